@@ -9,6 +9,8 @@ package pb
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	durationpb "google.golang.org/protobuf/types/known/durationpb"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -225,12 +227,715 @@ func (x *RevokeSessionResponse) GetLeases() []*Lease {
 	return nil
 }
 
+type BackupRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupRequest) Reset() {
+	*x = BackupRequest{}
+	mi := &file_lkactor_v1_admin_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupRequest) ProtoMessage() {}
+
+func (x *BackupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_admin_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
+func (*BackupRequest) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{4}
+}
+
+type BackupResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The next chunk of the file.
+	Data          []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupResponse) Reset() {
+	*x = BackupResponse{}
+	mi := &file_lkactor_v1_admin_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupResponse) ProtoMessage() {}
+
+func (x *BackupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_admin_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
+func (*BackupResponse) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *BackupResponse) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+// ClusterStatus is one member's view of the cluster.
+type ClusterStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty if no leader is known.
+	Leader      string                 `protobuf:"bytes,1,opt,name=leader,proto3" json:"leader,omitempty"`
+	LeaderSince *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=leader_since,json=leaderSince,proto3" json:"leader_since,omitempty"`
+	// In name order.
+	Members []*Member `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
+	// The cluster version in use. It rises once every member supports a higher one.
+	Version       uint32 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterStatus) Reset() {
+	*x = ClusterStatus{}
+	mi := &file_lkactor_v1_admin_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterStatus) ProtoMessage() {}
+
+func (x *ClusterStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_admin_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterStatus.ProtoReflect.Descriptor instead.
+func (*ClusterStatus) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ClusterStatus) GetLeader() string {
+	if x != nil {
+		return x.Leader
+	}
+	return ""
+}
+
+func (x *ClusterStatus) GetLeaderSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LeaderSince
+	}
+	return nil
+}
+
+func (x *ClusterStatus) GetMembers() []*Member {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+func (x *ClusterStatus) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+// Member describes one server of a cluster.
+type Member struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The HOST:PORT for traffic between members. Empty for a standalone server.
+	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	// A new member becomes a voter when it has caught up.
+	Voter bool `protobuf:"varint,3,opt,name=voter,proto3" json:"voter,omitempty"`
+	// The number of committed log entries that the member has yet to apply.
+	Lag uint64 `protobuf:"varint,4,opt,name=lag,proto3" json:"lag,omitempty"`
+	// Set if the member is unreachable.
+	Error string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	// The member's wall clock minus that of the reporting member. Skew affects no lease (E5).
+	ClockSkew *durationpb.Duration `protobuf:"bytes,6,opt,name=clock_skew,json=clockSkew,proto3" json:"clock_skew,omitempty"`
+	// The highest cluster version that the member supports.
+	MaxVersion    uint32 `protobuf:"varint,7,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Member) Reset() {
+	*x = Member{}
+	mi := &file_lkactor_v1_admin_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Member) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Member) ProtoMessage() {}
+
+func (x *Member) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_admin_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Member.ProtoReflect.Descriptor instead.
+func (*Member) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Member) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Member) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *Member) GetVoter() bool {
+	if x != nil {
+		return x.Voter
+	}
+	return false
+}
+
+func (x *Member) GetLag() uint64 {
+	if x != nil {
+		return x.Lag
+	}
+	return 0
+}
+
+func (x *Member) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *Member) GetClockSkew() *durationpb.Duration {
+	if x != nil {
+		return x.ClockSkew
+	}
+	return nil
+}
+
+func (x *Member) GetMaxVersion() uint32 {
+	if x != nil {
+		return x.MaxVersion
+	}
+	return 0
+}
+
+type GetClusterStatusRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetClusterStatusRequest) Reset() {
+	*x = GetClusterStatusRequest{}
+	mi := &file_lkactor_v1_admin_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetClusterStatusRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetClusterStatusRequest) ProtoMessage() {}
+
+func (x *GetClusterStatusRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_admin_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetClusterStatusRequest.ProtoReflect.Descriptor instead.
+func (*GetClusterStatusRequest) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{8}
+}
+
+type GetClusterStatusResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cluster       *ClusterStatus         `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetClusterStatusResponse) Reset() {
+	*x = GetClusterStatusResponse{}
+	mi := &file_lkactor_v1_admin_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetClusterStatusResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetClusterStatusResponse) ProtoMessage() {}
+
+func (x *GetClusterStatusResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_admin_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetClusterStatusResponse.ProtoReflect.Descriptor instead.
+func (*GetClusterStatusResponse) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *GetClusterStatusResponse) GetCluster() *ClusterStatus {
+	if x != nil {
+		return x.Cluster
+	}
+	return nil
+}
+
+type AddMemberRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The HOST:PORT for traffic between members.
+	Address       string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddMemberRequest) Reset() {
+	*x = AddMemberRequest{}
+	mi := &file_lkactor_v1_admin_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddMemberRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddMemberRequest) ProtoMessage() {}
+
+func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_admin_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
+func (*AddMemberRequest) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *AddMemberRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *AddMemberRequest) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+type AddMemberResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cluster       *ClusterStatus         `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddMemberResponse) Reset() {
+	*x = AddMemberResponse{}
+	mi := &file_lkactor_v1_admin_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddMemberResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddMemberResponse) ProtoMessage() {}
+
+func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_admin_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddMemberResponse.ProtoReflect.Descriptor instead.
+func (*AddMemberResponse) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *AddMemberResponse) GetCluster() *ClusterStatus {
+	if x != nil {
+		return x.Cluster
+	}
+	return nil
+}
+
+type RemoveMemberRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveMemberRequest) Reset() {
+	*x = RemoveMemberRequest{}
+	mi := &file_lkactor_v1_admin_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveMemberRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveMemberRequest) ProtoMessage() {}
+
+func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_admin_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
+func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *RemoveMemberRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type RemoveMemberResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cluster       *ClusterStatus         `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveMemberResponse) Reset() {
+	*x = RemoveMemberResponse{}
+	mi := &file_lkactor_v1_admin_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveMemberResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveMemberResponse) ProtoMessage() {}
+
+func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_admin_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
+func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *RemoveMemberResponse) GetCluster() *ClusterStatus {
+	if x != nil {
+		return x.Cluster
+	}
+	return nil
+}
+
+type ReplaceMemberRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The HOST:PORT for traffic between members.
+	Address       string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplaceMemberRequest) Reset() {
+	*x = ReplaceMemberRequest{}
+	mi := &file_lkactor_v1_admin_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplaceMemberRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplaceMemberRequest) ProtoMessage() {}
+
+func (x *ReplaceMemberRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_admin_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplaceMemberRequest.ProtoReflect.Descriptor instead.
+func (*ReplaceMemberRequest) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *ReplaceMemberRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ReplaceMemberRequest) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+type ReplaceMemberResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cluster       *ClusterStatus         `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplaceMemberResponse) Reset() {
+	*x = ReplaceMemberResponse{}
+	mi := &file_lkactor_v1_admin_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplaceMemberResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplaceMemberResponse) ProtoMessage() {}
+
+func (x *ReplaceMemberResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_admin_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplaceMemberResponse.ProtoReflect.Descriptor instead.
+func (*ReplaceMemberResponse) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *ReplaceMemberResponse) GetCluster() *ClusterStatus {
+	if x != nil {
+		return x.Cluster
+	}
+	return nil
+}
+
+type TransferLeaderRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The default is the most up-to-date follower. Naming the current leader does nothing.
+	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransferLeaderRequest) Reset() {
+	*x = TransferLeaderRequest{}
+	mi := &file_lkactor_v1_admin_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransferLeaderRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransferLeaderRequest) ProtoMessage() {}
+
+func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_admin_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
+func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *TransferLeaderRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type TransferLeaderResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cluster       *ClusterStatus         `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransferLeaderResponse) Reset() {
+	*x = TransferLeaderResponse{}
+	mi := &file_lkactor_v1_admin_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransferLeaderResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransferLeaderResponse) ProtoMessage() {}
+
+func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_admin_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
+func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *TransferLeaderResponse) GetCluster() *ClusterStatus {
+	if x != nil {
+		return x.Cluster
+	}
+	return nil
+}
+
 var File_lkactor_v1_admin_proto protoreflect.FileDescriptor
 
 const file_lkactor_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x16lkactor/v1/admin.proto\x12\n" +
-	"lkactor.v1\x1a\x16lkactor/v1/types.proto\"O\n" +
+	"lkactor.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16lkactor/v1/types.proto\"O\n" +
 	"\rRevokeRequest\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\tR\x04lock\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x03R\x05token\x12\x14\n" +
@@ -242,10 +947,55 @@ const file_lkactor_v1_admin_proto_rawDesc = "" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\"B\n" +
 	"\x15RevokeSessionResponse\x12)\n" +
-	"\x06leases\x18\x01 \x03(\v2\x11.lkactor.v1.LeaseR\x06leases2\xa5\x01\n" +
+	"\x06leases\x18\x01 \x03(\v2\x11.lkactor.v1.LeaseR\x06leases\"\x0f\n" +
+	"\rBackupRequest\"$\n" +
+	"\x0eBackupResponse\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\xae\x01\n" +
+	"\rClusterStatus\x12\x16\n" +
+	"\x06leader\x18\x01 \x01(\tR\x06leader\x12=\n" +
+	"\fleader_since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\vleaderSince\x12,\n" +
+	"\amembers\x18\x03 \x03(\v2\x12.lkactor.v1.MemberR\amembers\x12\x18\n" +
+	"\aversion\x18\x04 \x01(\rR\aversion\"\xcf\x01\n" +
+	"\x06Member\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
+	"\x05voter\x18\x03 \x01(\bR\x05voter\x12\x10\n" +
+	"\x03lag\x18\x04 \x01(\x04R\x03lag\x12\x14\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\x128\n" +
+	"\n" +
+	"clock_skew\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\tclockSkew\x12\x1f\n" +
+	"\vmax_version\x18\a \x01(\rR\n" +
+	"maxVersion\"\x19\n" +
+	"\x17GetClusterStatusRequest\"O\n" +
+	"\x18GetClusterStatusResponse\x123\n" +
+	"\acluster\x18\x01 \x01(\v2\x19.lkactor.v1.ClusterStatusR\acluster\"@\n" +
+	"\x10AddMemberRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"H\n" +
+	"\x11AddMemberResponse\x123\n" +
+	"\acluster\x18\x01 \x01(\v2\x19.lkactor.v1.ClusterStatusR\acluster\")\n" +
+	"\x13RemoveMemberRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"K\n" +
+	"\x14RemoveMemberResponse\x123\n" +
+	"\acluster\x18\x01 \x01(\v2\x19.lkactor.v1.ClusterStatusR\acluster\"D\n" +
+	"\x14ReplaceMemberRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"L\n" +
+	"\x15ReplaceMemberResponse\x123\n" +
+	"\acluster\x18\x01 \x01(\v2\x19.lkactor.v1.ClusterStatusR\acluster\"+\n" +
+	"\x15TransferLeaderRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"M\n" +
+	"\x16TransferLeaderResponse\x123\n" +
+	"\acluster\x18\x01 \x01(\v2\x19.lkactor.v1.ClusterStatusR\acluster2\x93\x05\n" +
 	"\fAdminService\x12?\n" +
 	"\x06Revoke\x12\x19.lkactor.v1.RevokeRequest\x1a\x1a.lkactor.v1.RevokeResponse\x12T\n" +
-	"\rRevokeSession\x12 .lkactor.v1.RevokeSessionRequest\x1a!.lkactor.v1.RevokeSessionResponseB-Z+github.com/leasekeeper/lkactor/sequencer/pbb\x06proto3"
+	"\rRevokeSession\x12 .lkactor.v1.RevokeSessionRequest\x1a!.lkactor.v1.RevokeSessionResponse\x12A\n" +
+	"\x06Backup\x12\x19.lkactor.v1.BackupRequest\x1a\x1a.lkactor.v1.BackupResponse0\x01\x12]\n" +
+	"\x10GetClusterStatus\x12#.lkactor.v1.GetClusterStatusRequest\x1a$.lkactor.v1.GetClusterStatusResponse\x12H\n" +
+	"\tAddMember\x12\x1c.lkactor.v1.AddMemberRequest\x1a\x1d.lkactor.v1.AddMemberResponse\x12Q\n" +
+	"\fRemoveMember\x12\x1f.lkactor.v1.RemoveMemberRequest\x1a .lkactor.v1.RemoveMemberResponse\x12T\n" +
+	"\rReplaceMember\x12 .lkactor.v1.ReplaceMemberRequest\x1a!.lkactor.v1.ReplaceMemberResponse\x12W\n" +
+	"\x0eTransferLeader\x12!.lkactor.v1.TransferLeaderRequest\x1a\".lkactor.v1.TransferLeaderResponseB-Z+github.com/leasekeeper/lkactor/sequencer/pbb\x06proto3"
 
 var (
 	file_lkactor_v1_admin_proto_rawDescOnce sync.Once
@@ -259,26 +1009,62 @@ func file_lkactor_v1_admin_proto_rawDescGZIP() []byte {
 	return file_lkactor_v1_admin_proto_rawDescData
 }
 
-var file_lkactor_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_lkactor_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_lkactor_v1_admin_proto_goTypes = []any{
-	(*RevokeRequest)(nil),         // 0: lkactor.v1.RevokeRequest
-	(*RevokeResponse)(nil),        // 1: lkactor.v1.RevokeResponse
-	(*RevokeSessionRequest)(nil),  // 2: lkactor.v1.RevokeSessionRequest
-	(*RevokeSessionResponse)(nil), // 3: lkactor.v1.RevokeSessionResponse
-	(*Lease)(nil),                 // 4: lkactor.v1.Lease
+	(*RevokeRequest)(nil),            // 0: lkactor.v1.RevokeRequest
+	(*RevokeResponse)(nil),           // 1: lkactor.v1.RevokeResponse
+	(*RevokeSessionRequest)(nil),     // 2: lkactor.v1.RevokeSessionRequest
+	(*RevokeSessionResponse)(nil),    // 3: lkactor.v1.RevokeSessionResponse
+	(*BackupRequest)(nil),            // 4: lkactor.v1.BackupRequest
+	(*BackupResponse)(nil),           // 5: lkactor.v1.BackupResponse
+	(*ClusterStatus)(nil),            // 6: lkactor.v1.ClusterStatus
+	(*Member)(nil),                   // 7: lkactor.v1.Member
+	(*GetClusterStatusRequest)(nil),  // 8: lkactor.v1.GetClusterStatusRequest
+	(*GetClusterStatusResponse)(nil), // 9: lkactor.v1.GetClusterStatusResponse
+	(*AddMemberRequest)(nil),         // 10: lkactor.v1.AddMemberRequest
+	(*AddMemberResponse)(nil),        // 11: lkactor.v1.AddMemberResponse
+	(*RemoveMemberRequest)(nil),      // 12: lkactor.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),     // 13: lkactor.v1.RemoveMemberResponse
+	(*ReplaceMemberRequest)(nil),     // 14: lkactor.v1.ReplaceMemberRequest
+	(*ReplaceMemberResponse)(nil),    // 15: lkactor.v1.ReplaceMemberResponse
+	(*TransferLeaderRequest)(nil),    // 16: lkactor.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),   // 17: lkactor.v1.TransferLeaderResponse
+	(*Lease)(nil),                    // 18: lkactor.v1.Lease
+	(*timestamppb.Timestamp)(nil),    // 19: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),      // 20: google.protobuf.Duration
 }
 var file_lkactor_v1_admin_proto_depIdxs = []int32{
-	4, // 0: lkactor.v1.RevokeResponse.lease:type_name -> lkactor.v1.Lease
-	4, // 1: lkactor.v1.RevokeSessionResponse.leases:type_name -> lkactor.v1.Lease
-	0, // 2: lkactor.v1.AdminService.Revoke:input_type -> lkactor.v1.RevokeRequest
-	2, // 3: lkactor.v1.AdminService.RevokeSession:input_type -> lkactor.v1.RevokeSessionRequest
-	1, // 4: lkactor.v1.AdminService.Revoke:output_type -> lkactor.v1.RevokeResponse
-	3, // 5: lkactor.v1.AdminService.RevokeSession:output_type -> lkactor.v1.RevokeSessionResponse
-	4, // [4:6] is the sub-list for method output_type
-	2, // [2:4] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	18, // 0: lkactor.v1.RevokeResponse.lease:type_name -> lkactor.v1.Lease
+	18, // 1: lkactor.v1.RevokeSessionResponse.leases:type_name -> lkactor.v1.Lease
+	19, // 2: lkactor.v1.ClusterStatus.leader_since:type_name -> google.protobuf.Timestamp
+	7,  // 3: lkactor.v1.ClusterStatus.members:type_name -> lkactor.v1.Member
+	20, // 4: lkactor.v1.Member.clock_skew:type_name -> google.protobuf.Duration
+	6,  // 5: lkactor.v1.GetClusterStatusResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	6,  // 6: lkactor.v1.AddMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	6,  // 7: lkactor.v1.RemoveMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	6,  // 8: lkactor.v1.ReplaceMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	6,  // 9: lkactor.v1.TransferLeaderResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	0,  // 10: lkactor.v1.AdminService.Revoke:input_type -> lkactor.v1.RevokeRequest
+	2,  // 11: lkactor.v1.AdminService.RevokeSession:input_type -> lkactor.v1.RevokeSessionRequest
+	4,  // 12: lkactor.v1.AdminService.Backup:input_type -> lkactor.v1.BackupRequest
+	8,  // 13: lkactor.v1.AdminService.GetClusterStatus:input_type -> lkactor.v1.GetClusterStatusRequest
+	10, // 14: lkactor.v1.AdminService.AddMember:input_type -> lkactor.v1.AddMemberRequest
+	12, // 15: lkactor.v1.AdminService.RemoveMember:input_type -> lkactor.v1.RemoveMemberRequest
+	14, // 16: lkactor.v1.AdminService.ReplaceMember:input_type -> lkactor.v1.ReplaceMemberRequest
+	16, // 17: lkactor.v1.AdminService.TransferLeader:input_type -> lkactor.v1.TransferLeaderRequest
+	1,  // 18: lkactor.v1.AdminService.Revoke:output_type -> lkactor.v1.RevokeResponse
+	3,  // 19: lkactor.v1.AdminService.RevokeSession:output_type -> lkactor.v1.RevokeSessionResponse
+	5,  // 20: lkactor.v1.AdminService.Backup:output_type -> lkactor.v1.BackupResponse
+	9,  // 21: lkactor.v1.AdminService.GetClusterStatus:output_type -> lkactor.v1.GetClusterStatusResponse
+	11, // 22: lkactor.v1.AdminService.AddMember:output_type -> lkactor.v1.AddMemberResponse
+	13, // 23: lkactor.v1.AdminService.RemoveMember:output_type -> lkactor.v1.RemoveMemberResponse
+	15, // 24: lkactor.v1.AdminService.ReplaceMember:output_type -> lkactor.v1.ReplaceMemberResponse
+	17, // 25: lkactor.v1.AdminService.TransferLeader:output_type -> lkactor.v1.TransferLeaderResponse
+	18, // [18:26] is the sub-list for method output_type
+	10, // [10:18] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_admin_proto_init() }
@@ -293,7 +1079,7 @@ func file_lkactor_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lkactor_v1_admin_proto_rawDesc), len(file_lkactor_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

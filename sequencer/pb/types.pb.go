@@ -329,6 +329,8 @@ const (
 	Reason_REASON_STOPPED Reason = 11
 	// out_of_range: the events after this revision are not available (A4).
 	Reason_REASON_REVISION_OUT_OF_RANGE Reason = 12
+	// failed_precondition: a backup or cluster action is not possible in the cluster's current state.
+	Reason_REASON_CLUSTER_STATE Reason = 13
 )
 
 // Enum value maps for Reason.
@@ -347,6 +349,7 @@ var (
 		10: "REASON_OUTCOME_UNKNOWN",
 		11: "REASON_STOPPED",
 		12: "REASON_REVISION_OUT_OF_RANGE",
+		13: "REASON_CLUSTER_STATE",
 	}
 	Reason_value = map[string]int32{
 		"REASON_UNSPECIFIED":           0,
@@ -362,6 +365,7 @@ var (
 		"REASON_OUTCOME_UNKNOWN":       10,
 		"REASON_STOPPED":               11,
 		"REASON_REVISION_OUT_OF_RANGE": 12,
+		"REASON_CLUSTER_STATE":         13,
 	}
 )
 
@@ -1353,7 +1357,7 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\rCAUSE_REVOKED\x10\x04\x12\x19\n" +
 	"\x15CAUSE_DEADLOCK_VICTIM\x10\x05\x12\x19\n" +
 	"\x15CAUSE_SESSION_EXPIRED\x10\x06\x12\x18\n" +
-	"\x14CAUSE_SESSION_CLOSED\x10\a*\xe7\x02\n" +
+	"\x14CAUSE_SESSION_CLOSED\x10\a*\x81\x03\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17REASON_INVALID_ARGUMENT\x10\x01\x12\x1c\n" +
@@ -1368,7 +1372,8 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x16REASON_OUTCOME_UNKNOWN\x10\n" +
 	"\x12\x12\n" +
 	"\x0eREASON_STOPPED\x10\v\x12 \n" +
-	"\x1cREASON_REVISION_OUT_OF_RANGE\x10\fB-Z+github.com/leasekeeper/lkactor/sequencer/pbb\x06proto3"
+	"\x1cREASON_REVISION_OUT_OF_RANGE\x10\f\x12\x18\n" +
+	"\x14REASON_CLUSTER_STATE\x10\rB-Z+github.com/leasekeeper/lkactor/sequencer/pbb\x06proto3"
 
 var (
 	file_lkactor_v1_types_proto_rawDescOnce sync.Once

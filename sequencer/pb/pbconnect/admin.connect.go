@@ -38,6 +38,22 @@ const (
 	// AdminServiceRevokeSessionProcedure is the fully-qualified name of the AdminService's
 	// RevokeSession RPC.
 	AdminServiceRevokeSessionProcedure = "/lkactor.v1.AdminService/RevokeSession"
+	// AdminServiceBackupProcedure is the fully-qualified name of the AdminService's Backup RPC.
+	AdminServiceBackupProcedure = "/lkactor.v1.AdminService/Backup"
+	// AdminServiceGetClusterStatusProcedure is the fully-qualified name of the AdminService's
+	// GetClusterStatus RPC.
+	AdminServiceGetClusterStatusProcedure = "/lkactor.v1.AdminService/GetClusterStatus"
+	// AdminServiceAddMemberProcedure is the fully-qualified name of the AdminService's AddMember RPC.
+	AdminServiceAddMemberProcedure = "/lkactor.v1.AdminService/AddMember"
+	// AdminServiceRemoveMemberProcedure is the fully-qualified name of the AdminService's RemoveMember
+	// RPC.
+	AdminServiceRemoveMemberProcedure = "/lkactor.v1.AdminService/RemoveMember"
+	// AdminServiceReplaceMemberProcedure is the fully-qualified name of the AdminService's
+	// ReplaceMember RPC.
+	AdminServiceReplaceMemberProcedure = "/lkactor.v1.AdminService/ReplaceMember"
+	// AdminServiceTransferLeaderProcedure is the fully-qualified name of the AdminService's
+	// TransferLeader RPC.
+	AdminServiceTransferLeaderProcedure = "/lkactor.v1.AdminService/TransferLeader"
 )
 
 // AdminServiceClient is a client for the lkactor.v1.AdminService service.
@@ -46,6 +62,19 @@ type AdminServiceClient interface {
 	Revoke(context.Context, *pb.RevokeRequest) (*pb.RevokeResponse, error)
 	// RevokeSession cancels a session's queued request and revokes all its leases (N9).
 	RevokeSession(context.Context, *pb.RevokeSessionRequest) (*pb.RevokeSessionResponse, error)
+	// Backup streams the leader's state in the format that "lkactor restore" reads. The backup is
+	// complete only if the stream ends without an error.
+	Backup(context.Context, *pb.BackupRequest) (*connect.ServerStreamForClient[pb.BackupResponse], error)
+	// GetClusterStatus returns the called member's view of the cluster. It needs no leader.
+	GetClusterStatus(context.Context, *pb.GetClusterStatusRequest) (*pb.GetClusterStatusResponse, error)
+	// AddMember adds a running server with an empty data directory, and waits until it is a voter.
+	AddMember(context.Context, *pb.AddMemberRequest) (*pb.AddMemberResponse, error)
+	// RemoveMember removes a member other than the leader.
+	RemoveMember(context.Context, *pb.RemoveMemberRequest) (*pb.RemoveMemberResponse, error)
+	// ReplaceMember is AddMember for a server that takes over the name of a lost member.
+	ReplaceMember(context.Context, *pb.ReplaceMemberRequest) (*pb.ReplaceMemberResponse, error)
+	// TransferLeader makes another member the leader.
+	TransferLeader(context.Context, *pb.TransferLeaderRequest) (*pb.TransferLeaderResponse, error)
 }
 
 // NewAdminServiceClient constructs a client for the lkactor.v1.AdminService service. By default, it
@@ -71,13 +100,55 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(adminServiceMethods.ByName("RevokeSession")),
 			connect.WithClientOptions(opts...),
 		),
+		backup: connect.NewClient[pb.BackupRequest, pb.BackupResponse](
+			httpClient,
+			baseURL+AdminServiceBackupProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("Backup")),
+			connect.WithClientOptions(opts...),
+		),
+		getClusterStatus: connect.NewClient[pb.GetClusterStatusRequest, pb.GetClusterStatusResponse](
+			httpClient,
+			baseURL+AdminServiceGetClusterStatusProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("GetClusterStatus")),
+			connect.WithClientOptions(opts...),
+		),
+		addMember: connect.NewClient[pb.AddMemberRequest, pb.AddMemberResponse](
+			httpClient,
+			baseURL+AdminServiceAddMemberProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("AddMember")),
+			connect.WithClientOptions(opts...),
+		),
+		removeMember: connect.NewClient[pb.RemoveMemberRequest, pb.RemoveMemberResponse](
+			httpClient,
+			baseURL+AdminServiceRemoveMemberProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("RemoveMember")),
+			connect.WithClientOptions(opts...),
+		),
+		replaceMember: connect.NewClient[pb.ReplaceMemberRequest, pb.ReplaceMemberResponse](
+			httpClient,
+			baseURL+AdminServiceReplaceMemberProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ReplaceMember")),
+			connect.WithClientOptions(opts...),
+		),
+		transferLeader: connect.NewClient[pb.TransferLeaderRequest, pb.TransferLeaderResponse](
+			httpClient,
+			baseURL+AdminServiceTransferLeaderProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("TransferLeader")),
+			connect.WithClientOptions(opts...),
+		),
 	}
 }
 
 // adminServiceClient implements AdminServiceClient.
 type adminServiceClient struct {
-	revoke        *connect.Client[pb.RevokeRequest, pb.RevokeResponse]
-	revokeSession *connect.Client[pb.RevokeSessionRequest, pb.RevokeSessionResponse]
+	revoke           *connect.Client[pb.RevokeRequest, pb.RevokeResponse]
+	revokeSession    *connect.Client[pb.RevokeSessionRequest, pb.RevokeSessionResponse]
+	backup           *connect.Client[pb.BackupRequest, pb.BackupResponse]
+	getClusterStatus *connect.Client[pb.GetClusterStatusRequest, pb.GetClusterStatusResponse]
+	addMember        *connect.Client[pb.AddMemberRequest, pb.AddMemberResponse]
+	removeMember     *connect.Client[pb.RemoveMemberRequest, pb.RemoveMemberResponse]
+	replaceMember    *connect.Client[pb.ReplaceMemberRequest, pb.ReplaceMemberResponse]
+	transferLeader   *connect.Client[pb.TransferLeaderRequest, pb.TransferLeaderResponse]
 }
 
 // Revoke calls lkactor.v1.AdminService.Revoke.
@@ -98,12 +169,75 @@ func (c *adminServiceClient) RevokeSession(ctx context.Context, req *pb.RevokeSe
 	return nil, err
 }
 
+// Backup calls lkactor.v1.AdminService.Backup.
+func (c *adminServiceClient) Backup(ctx context.Context, req *pb.BackupRequest) (*connect.ServerStreamForClient[pb.BackupResponse], error) {
+	return c.backup.CallServerStream(ctx, connect.NewRequest(req))
+}
+
+// GetClusterStatus calls lkactor.v1.AdminService.GetClusterStatus.
+func (c *adminServiceClient) GetClusterStatus(ctx context.Context, req *pb.GetClusterStatusRequest) (*pb.GetClusterStatusResponse, error) {
+	response, err := c.getClusterStatus.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// AddMember calls lkactor.v1.AdminService.AddMember.
+func (c *adminServiceClient) AddMember(ctx context.Context, req *pb.AddMemberRequest) (*pb.AddMemberResponse, error) {
+	response, err := c.addMember.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// RemoveMember calls lkactor.v1.AdminService.RemoveMember.
+func (c *adminServiceClient) RemoveMember(ctx context.Context, req *pb.RemoveMemberRequest) (*pb.RemoveMemberResponse, error) {
+	response, err := c.removeMember.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ReplaceMember calls lkactor.v1.AdminService.ReplaceMember.
+func (c *adminServiceClient) ReplaceMember(ctx context.Context, req *pb.ReplaceMemberRequest) (*pb.ReplaceMemberResponse, error) {
+	response, err := c.replaceMember.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// TransferLeader calls lkactor.v1.AdminService.TransferLeader.
+func (c *adminServiceClient) TransferLeader(ctx context.Context, req *pb.TransferLeaderRequest) (*pb.TransferLeaderResponse, error) {
+	response, err := c.transferLeader.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // AdminServiceHandler is an implementation of the lkactor.v1.AdminService service.
 type AdminServiceHandler interface {
 	// Revoke prevents a lease from being extended. It succeeds if the lease has already ended (N9).
 	Revoke(context.Context, *pb.RevokeRequest) (*pb.RevokeResponse, error)
 	// RevokeSession cancels a session's queued request and revokes all its leases (N9).
 	RevokeSession(context.Context, *pb.RevokeSessionRequest) (*pb.RevokeSessionResponse, error)
+	// Backup streams the leader's state in the format that "lkactor restore" reads. The backup is
+	// complete only if the stream ends without an error.
+	Backup(context.Context, *pb.BackupRequest, *connect.ServerStream[pb.BackupResponse]) error
+	// GetClusterStatus returns the called member's view of the cluster. It needs no leader.
+	GetClusterStatus(context.Context, *pb.GetClusterStatusRequest) (*pb.GetClusterStatusResponse, error)
+	// AddMember adds a running server with an empty data directory, and waits until it is a voter.
+	AddMember(context.Context, *pb.AddMemberRequest) (*pb.AddMemberResponse, error)
+	// RemoveMember removes a member other than the leader.
+	RemoveMember(context.Context, *pb.RemoveMemberRequest) (*pb.RemoveMemberResponse, error)
+	// ReplaceMember is AddMember for a server that takes over the name of a lost member.
+	ReplaceMember(context.Context, *pb.ReplaceMemberRequest) (*pb.ReplaceMemberResponse, error)
+	// TransferLeader makes another member the leader.
+	TransferLeader(context.Context, *pb.TransferLeaderRequest) (*pb.TransferLeaderResponse, error)
 }
 
 // NewAdminServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -125,12 +259,60 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		connect.WithSchema(adminServiceMethods.ByName("RevokeSession")),
 		connect.WithHandlerOptions(opts...),
 	)
+	adminServiceBackupHandler := connect.NewServerStreamHandlerSimple(
+		AdminServiceBackupProcedure,
+		svc.Backup,
+		connect.WithSchema(adminServiceMethods.ByName("Backup")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceGetClusterStatusHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceGetClusterStatusProcedure,
+		svc.GetClusterStatus,
+		connect.WithSchema(adminServiceMethods.ByName("GetClusterStatus")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceAddMemberHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceAddMemberProcedure,
+		svc.AddMember,
+		connect.WithSchema(adminServiceMethods.ByName("AddMember")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceRemoveMemberHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceRemoveMemberProcedure,
+		svc.RemoveMember,
+		connect.WithSchema(adminServiceMethods.ByName("RemoveMember")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceReplaceMemberHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceReplaceMemberProcedure,
+		svc.ReplaceMember,
+		connect.WithSchema(adminServiceMethods.ByName("ReplaceMember")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceTransferLeaderHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceTransferLeaderProcedure,
+		svc.TransferLeader,
+		connect.WithSchema(adminServiceMethods.ByName("TransferLeader")),
+		connect.WithHandlerOptions(opts...),
+	)
 	return "/lkactor.v1.AdminService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case AdminServiceRevokeProcedure:
 			adminServiceRevokeHandler.ServeHTTP(w, r)
 		case AdminServiceRevokeSessionProcedure:
 			adminServiceRevokeSessionHandler.ServeHTTP(w, r)
+		case AdminServiceBackupProcedure:
+			adminServiceBackupHandler.ServeHTTP(w, r)
+		case AdminServiceGetClusterStatusProcedure:
+			adminServiceGetClusterStatusHandler.ServeHTTP(w, r)
+		case AdminServiceAddMemberProcedure:
+			adminServiceAddMemberHandler.ServeHTTP(w, r)
+		case AdminServiceRemoveMemberProcedure:
+			adminServiceRemoveMemberHandler.ServeHTTP(w, r)
+		case AdminServiceReplaceMemberProcedure:
+			adminServiceReplaceMemberHandler.ServeHTTP(w, r)
+		case AdminServiceTransferLeaderProcedure:
+			adminServiceTransferLeaderHandler.ServeHTTP(w, r)
 		default:
 			http.NotFound(w, r)
 		}
@@ -146,4 +328,28 @@ func (UnimplementedAdminServiceHandler) Revoke(context.Context, *pb.RevokeReques
 
 func (UnimplementedAdminServiceHandler) RevokeSession(context.Context, *pb.RevokeSessionRequest) (*pb.RevokeSessionResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("lkactor.v1.AdminService.RevokeSession is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) Backup(context.Context, *pb.BackupRequest, *connect.ServerStream[pb.BackupResponse]) error {
+	return connect.NewError(connect.CodeUnimplemented, errors.New("lkactor.v1.AdminService.Backup is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) GetClusterStatus(context.Context, *pb.GetClusterStatusRequest) (*pb.GetClusterStatusResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("lkactor.v1.AdminService.GetClusterStatus is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) AddMember(context.Context, *pb.AddMemberRequest) (*pb.AddMemberResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("lkactor.v1.AdminService.AddMember is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) RemoveMember(context.Context, *pb.RemoveMemberRequest) (*pb.RemoveMemberResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("lkactor.v1.AdminService.RemoveMember is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ReplaceMember(context.Context, *pb.ReplaceMemberRequest) (*pb.ReplaceMemberResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("lkactor.v1.AdminService.ReplaceMember is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) TransferLeader(context.Context, *pb.TransferLeaderRequest) (*pb.TransferLeaderResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("lkactor.v1.AdminService.TransferLeader is not implemented"))
 }
