@@ -68,7 +68,7 @@ func (m *maker) clear() {
 // there when it closes.
 func (m *maker) pause() {
 	if m.percent(15) {
-		m.now += m.p.unit()
+		m.now++
 	}
 }
 

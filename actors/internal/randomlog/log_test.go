@@ -7,17 +7,13 @@ import (
 	"testing"
 
 	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
-	"github.com/leasekeeper/lkactor/actors/internal/reference"
 )
-
-// all is every profile there is.
-var all = slices.Concat(randomlog.Profiles, randomlog.LiveProfiles)
 
 func equal(a, b [][]byte) bool { return slices.EqualFunc(a, b, bytes.Equal) }
 
 func TestLog_dependsOnSeedAndProfileOnly(t *testing.T) {
 	t.Parallel()
-	for _, p := range all {
+	for _, p := range randomlog.Profiles {
 		for seed := range uint64(6) {
 			log := randomlog.Log(seed, p)
 			if !equal(log, randomlog.Log(seed, p)) {
@@ -32,13 +28,11 @@ func TestLog_dependsOnSeedAndProfileOnly(t *testing.T) {
 
 func TestLog_sizes(t *testing.T) {
 	t.Parallel()
-	short, long, huge := 0, 0, 0
-	for _, p := range all {
+	short, long := 0, 0
+	for _, p := range randomlog.Profiles {
 		for seed := range uint64(20) {
 			n := len(randomlog.Log(seed, p))
-			if p.Name == "many ids" && n >= 1130 && n <= 1200 {
-				huge++
-			} else if n < 5 || n > 200 {
+			if n < 5 || n > 200 {
 				t.Errorf("%s, seed %d: %d operations", p.Name, seed, n)
 			}
 			if n <= 40 {
@@ -49,8 +43,8 @@ func TestLog_sizes(t *testing.T) {
 			}
 		}
 	}
-	if short < 150 || long < 50 || huge < 2 || huge > 10 {
-		t.Errorf("%d short logs, %d long ones and %d huge ones of 420", short, long, huge)
+	if short < 75 || long < 25 {
+		t.Errorf("got %d short and %d long logs, want at least 75 and 25", short, long)
 	}
 }
 
@@ -58,7 +52,7 @@ func TestLog_sizes(t *testing.T) {
 // whole log. Bytes that are not UTF-8 are a matter of rule O10, not of grammar.
 func TestLog_isJSON(t *testing.T) {
 	t.Parallel()
-	for _, p := range all {
+	for _, p := range randomlog.Profiles {
 		for seed := range uint64(20) {
 			log := randomlog.Log(seed, p)
 			for i, op := range log {
@@ -75,22 +69,11 @@ func TestLog_isJSON(t *testing.T) {
 
 func TestProfiles_namesDiffer(t *testing.T) {
 	seen := map[string]bool{}
-	for i, p := range all {
-		if p.Name == "" || seen[p.Name] || p.Live != (i >= len(randomlog.Profiles)) {
-			t.Errorf("name %q, live %v", p.Name, p.Live)
+	for _, p := range randomlog.Profiles {
+		if p.Name == "" || seen[p.Name] {
+			t.Errorf("empty or duplicate name %q", p.Name)
 		}
 		seen[p.Name] = true
-	}
-}
-
-func TestLiveText(t *testing.T) {
-	text := randomlog.LiveText([][]byte{[]byte(`["tick",0]`), []byte(`["repeat",0,1,0,["tick"]]`)})
-	results, err := reference.Replay(text)
-	if err != nil || !slices.Equal(results, []string{"null", `"error: unknown operation"`}) {
-		t.Errorf("%s gives %v, %v", text, results, err)
-	}
-	if want := "[" + randomlog.Header + ",\n "; !bytes.HasPrefix(text, []byte(want)) {
-		t.Errorf("%s begins otherwise", text)
 	}
 }
 

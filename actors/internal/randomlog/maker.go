@@ -30,18 +30,13 @@ type maker struct {
 	written []pair           // lock and key of the latest writes
 	plans   map[string][]string
 
-	forgotten int64            // about the highest counter that was forgotten (E4)
-	requests  []request        // all that had an id, in the order of their first use (E3)
-	lives     map[string]int64 // by client: the end of its latest life (E6)
-	with      []member         // what the object of the next operation is to have, whatever else it has
-
 	mangle bool // whether the next operation is to be spoilt
 }
 
 // mostWritten is how many writes a maker remembers.
 const mostWritten = 6
 
-// mostWait is how far, in units, a maker goes for the end of a lease: farther
+// mostWait is how far, in seconds, a maker goes for the end of a lease: farther
 // than any ttl of a profile.
 const mostWait = 10_000
 
@@ -55,17 +50,14 @@ func newMaker(rng *rand.Rand, p Profile, size int) *maker {
 	m := &maker{
 		rng: rng, p: p, size: size,
 		service: reference.New(),
-		freeAt:  map[string]int64{}, asked: map[string]int64{}, plans: map[string][]string{}, lives: map[string]int64{},
+		freeAt:  map[string]int64{}, asked: map[string]int64{}, plans: map[string][]string{},
 	}
 	strange := m.percent(p.strange)
 	m.clients = m.names("c", m.in(p.clients), strange)
 	m.locks = m.names("L", m.in(p.locks), strange)
 	m.keys = m.names("k", 3, strange)
 	if m.percent(20) {
-		m.now = (int64(rng.IntN(2000)) - 1000) * p.unit()
-	}
-	if p.Live {
-		m.service = reference.NewLive()
+		m.now = int64(rng.IntN(2000)) - 1000
 	}
 	return m
 }
@@ -108,14 +100,6 @@ type raw string
 // emit adds one operation at the current instant and gives its result. Arguments
 // are strings, numbers and raw values.
 func (m *maker) emit(name string, args ...any) string {
-	if m.p.Live {
-		return m.request(name, args)
-	}
-	return m.plainly(name, args)
-}
-
-// plainly is emit without anything that the operation does not need to have.
-func (m *maker) plainly(name string, args []any) string {
 	return m.add(m.tokens(name, raw(strconv.FormatInt(m.now, 10)), args))
 }
 
@@ -166,19 +150,14 @@ func (m *maker) append(op string) string {
 	return m.service.Do([]byte(op))
 }
 
-// tick lets some time pass, or none: by one of the profile's steps, or to where
-// a lease or a life ends, or to just before.
+// tick advances the clock by one of the profile's steps, or to the expiry of a lease or just before
+// it.
 func (m *maker) tick() {
 	if m.percent(m.p.aim) {
-		client, s := m.find(holds)
-		ends := s.ends
-		if m.lives[client] > m.now {
-			ends = append(ends, m.lives[client])
-		}
-		if len(ends) > 0 {
+		if _, s := m.find(holds); len(s.ends) > 0 {
 			// Where the service has run far ahead of the maker, nothing ends that
 			// the maker could wait for.
-			if end := pick(m, ends) - pick(m, []int64{0, 0, 0, 1}); end < m.now+mostWait*m.p.unit() {
+			if end := pick(m, s.ends) - pick(m, []int64{0, 0, 0, 1}); end < m.now+mostWait {
 				m.now = max(m.now, end)
 				return
 			}
@@ -244,15 +223,9 @@ func (m *maker) percent(n int) bool { return m.rng.IntN(100) < n }
 // in gives a number of a span.
 func (m *maker) in(s span) int64 { return s.least + m.rng.Int64N(s.most-s.least+1) }
 
-// ttl gives one of the profile's, in a live log sometimes one that ends together
-// with a life.
+// ttl returns a random ttl in the profile's range.
 func (m *maker) ttl() int64 {
-	if m.p.Live && m.percent(20) {
-		if ttl := m.lives[m.client()] - m.now; ttl >= millisecond && ttl < mostWait*millisecond {
-			return ttl
-		}
-	}
-	return m.in(m.p.ttl) * m.p.unit()
+	return m.in(m.p.ttl)
 }
 
 func pick[T any](m *maker, list []T) T { return list[m.rng.IntN(len(list))] }

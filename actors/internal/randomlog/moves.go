@@ -44,8 +44,8 @@ func (m *maker) ask(client, lock string, shared bool) {
 	if result := m.emit("acquire", args...); strings.HasPrefix(result, `"error`) {
 		return
 	}
-	m.asked[lock] = max(m.asked[lock], m.forgotten) + 1
-	m.freeAt[lock] = max(max(m.freeAt[lock], m.now)+ttl, m.lives[client])
+	m.asked[lock]++
+	m.freeAt[lock] = max(m.freeAt[lock], m.now) + ttl
 }
 
 // renewOwn renews a lease that is held, as a rule.
@@ -138,7 +138,7 @@ func (m *maker) read() {
 
 // hop lets enough time pass for a few leases to end one after the other.
 func (m *maker) hop() {
-	m.now += (2 + m.rng.Int64N(12)) * m.p.unit()
+	m.now += 2 + m.rng.Int64N(12)
 	m.emit("inspect", m.lock())
 }
 
@@ -149,13 +149,13 @@ func (m *maker) jump() {
 	for _, lock := range m.locks {
 		end = max(end, m.freeAt[lock])
 	}
-	m.now = max(m.now, end+pick(m, []int64{-1, 0, 0, 1, 1000 * m.p.unit()}))
+	m.now = max(m.now, end+pick(m, []int64{-1, 0, 0, 1, 1000}))
 	m.emit("inspect", m.lock())
 }
 
 // goBack makes time go back, until the log has caught up with itself.
 func (m *maker) goBack() {
-	m.now -= (1 + m.rng.Int64N(30)) * m.p.unit()
+	m.now -= 1 + m.rng.Int64N(30)
 	m.emit("inspect", m.lock())
 }
 

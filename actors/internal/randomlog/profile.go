@@ -1,42 +1,18 @@
 package randomlog
 
-// Profile is a kind of log. The zero value is of no use: take one of [Profiles]
-// or [LiveProfiles].
+// Profile describes a kind of plain log. Use one of [Profiles].
 type Profile struct {
 	// Name says which profile it is, for failure messages.
 	Name string
-	// Live says that the log is a live one: to be run behind a header (E1).
-	Live bool
 
 	clients, locks span // how many there are
-	ttl            span // asked for: seconds, in a live log milliseconds
+	ttl            span // in seconds
 	steps          []int64
 	aim            int // percent of operations at the end of a lease, or just before it
 	shared         int // percent of acquires in shared mode
 	strange        int // percent of logs with strange names
 	moves          []choice
-
-	// Of live logs only.
-	ids     int  // percent of the operations with a client that have an id
-	expects int  // percent of renews, releases and evictions that say which lease they mean
-	keeps   int  // percent of acquires and renews with a keep
-	places  int  // percent of acquires that say how far back they may stand
-	again   int  // percent of acquires with again, whoever holds the lock
-	life    span // how long a keepalive lasts, in milliseconds
-	long    int  // percent of logs in which one client uses more ids than are remembered
 }
-
-// unit is a second in a plain log and a millisecond in a live one: what ttls are
-// multiples of.
-func (p *Profile) unit() int64 {
-	if p.Live {
-		return millisecond
-	}
-	return 1
-}
-
-// millisecond is one in the unit of live logs, and the shortest ttl there (E1).
-const millisecond = 1_000_000
 
 // span is a range of numbers, both ends included.
 type span struct{ least, most int64 }
@@ -47,8 +23,7 @@ type choice struct {
 	move   func(*maker)
 }
 
-// Profiles are those of plain logs. The last one changes among the others within one
-// log.
+// Profiles lists the profiles for [Log]. The last one alternates between the others.
 var Profiles = []Profile{
 	tight, transactions, readers, lapseChains, bystanders, sparse, badInput, repeats, looks, mix,
 }

@@ -27,10 +27,8 @@ var everyResult = []string{
 	"granted", "queued", "renewed", "released", "withdrawn", "inspect", "status", "ok", "value read", "null", "repeat",
 	"granted with a victim", "granted with victims", "queued with a victim", "queued with victims",
 	"deadlock with a victim", "deadlock with victims",
-	"alive", "draining", "bumped", "forgotten", "closed",
 	"error: invalid arguments", "error: unknown operation", "error: invalid ttl", "error: client busy",
-	"error: not holder", "error: stale token", "error: id reused", "error: stale lease", "error: lock taken",
-	"error: lease draining", "error: lock in use", "error: client not alive",
+	"error: not holder", "error: stale token",
 }
 
 // TestStatistics keeps the random logs honest: whatever a profile is for must
@@ -40,12 +38,12 @@ func TestStatistics(t *testing.T) {
 	var mu sync.Mutex
 	total := tally{}
 	t.Run("profiles", func(t *testing.T) {
-		for _, p := range all {
+		for _, p := range randomlog.Profiles {
 			t.Run(p.Name, func(t *testing.T) {
 				t.Parallel()
 				counts := tally{}
 				for seed := range uint64(logsPerProfile / slowdown) {
-					count(counts, p, randomlog.Log(seed, p))
+					count(counts, randomlog.Log(seed, p))
 				}
 				t.Logf("\n%s", counts)
 				checkMinimums(t, counts, p)
@@ -58,7 +56,7 @@ func TestStatistics(t *testing.T) {
 		}
 	})
 	for _, result := range everyResult {
-		if total[result] < 100/slowdown {
+		if total[result] < 50/slowdown {
 			t.Errorf("%s: %d in all profiles together", result, total[result])
 		}
 	}
@@ -68,9 +66,6 @@ func TestStatistics(t *testing.T) {
 func checkMinimums(t *testing.T, counts tally, p randomlog.Profile) {
 	t.Helper()
 	least, found := minimums[p.Name]
-	if p.Live {
-		least, found = liveMinimums[p.Name]
-	}
 	if !found {
 		t.Error("no minimums are set for this profile")
 	}
@@ -83,22 +78,11 @@ func checkMinimums(t *testing.T, counts tally, p randomlog.Profile) {
 }
 
 // count runs a log and counts its results.
-func count(counts tally, p randomlog.Profile, log [][]byte) {
+func count(counts tally, log [][]byte) {
 	service := reference.New()
-	if p.Live {
-		service = reference.NewLive()
-	}
-	h := newHistory(service)
 	lastTs, lastToken := 0.0, map[string]float64{}
 	for i, text := range log {
-		live, ok := parse(text)
-		if p.Live && ok {
-			h.before(counts, live)
-		}
 		result := service.Do(text)
-		if p.Live && ok {
-			h.after(counts, live, result)
-		}
 		counts["operations"]++
 		for _, kind := range textKinds(text) {
 			counts[kind]++
@@ -177,8 +161,7 @@ func kinds(result string) []string {
 		return []string{"null"}
 	case string:
 		switch {
-		case strings.HasPrefix(value, "error: "), value == "released", value == "withdrawn", value == "ok",
-			value == "forgotten", value == "closed":
+		case strings.HasPrefix(value, "error: "), value == "released", value == "withdrawn", value == "ok":
 			return []string{value}
 		}
 		return []string{"value read"}

@@ -38,7 +38,7 @@ func TestCases(t *testing.T) {
 }
 
 const rulesWithCases = "o1 o2 o3 o4 o5 o6 o7 o8 o9 o10 o11 t1 t2 t3 l1 l2 l3 l4 l5 q1 q2 q3 " +
-	"f1 f2 c1 c2 c3 d1 d2 d3 d4 d5 d6 d7 r1 r2 r3 r4 p3 p4 e1 e2 e3 e4 e6 e7"
+	"f1 f2 c1 c2 c3 d1 d2 d3 d4 d5 d6 d7 r1 r2 r3 r4 p3 p4 e1"
 
 // TestCases_everyRuleHasOne keeps a case for each rule that a log can show. The
 // rules about cost (S), durability (P1, P2) and restarts (E5) are tested where
@@ -89,11 +89,10 @@ func TestCases_badFolders(t *testing.T) {
 		t.Error("a folder without cases gave no error")
 	}
 	for name, text := range map[string]string{
-		"no JSON":          `{`,
-		"ops is no list":   `{"ops": 5, "expect": []}`,
-		"uneven":           `{"ops": [["inspect", 0, "L"]], "expect": []}`,
-		"a header counted": `{"ops": [{"lkactor": 1}, ["tick", 0]], "expect": [null, null]}`,
-		"ops are missing":  `{"expect": ["ok"]}`,
+		"no JSON":         `{`,
+		"ops is no list":  `{"ops": 5, "expect": []}`,
+		"uneven":          `{"ops": [["inspect", 0, "L"]], "expect": []}`,
+		"ops are missing": `{"expect": ["ok"]}`,
 	} {
 		dir := t.TempDir()
 		if err := os.WriteFile(filepath.Join(dir, "x.json"), []byte(text), 0o644); err != nil {

@@ -1,7 +1,7 @@
 package reference
 
-// resolve is D3 to D6 for the requester just queued. It gives the clients it
-// aborted, in order.
+// resolve breaks every cycle through a newly queued requester and returns the victims in abort
+// order (D3 to D6).
 func (s *Service) resolve(requester string) (victims []string) {
 	for {
 		victim, found := s.youngestOnCycle(requester)
@@ -16,8 +16,7 @@ func (s *Service) resolve(requester string) (victims []string) {
 	}
 }
 
-// abort is D5: the request first, then the leases by name, then the
-// registration. It ends no life (E6).
+// abort withdraws the victim's request, releases its leases in name order and unregisters it (D5).
 func (s *Service) abort(victim string) {
 	if i := s.request(victim); i >= 0 {
 		s.endRequest(i)
@@ -28,15 +27,14 @@ func (s *Service) abort(victim string) {
 	delete(s.ages, victim)
 }
 
-// youngestOnCycle gives the client of the largest age among those that the
-// requester can reach and that can reach the requester (D3, D4).
+// youngestOnCycle returns the client with the largest age on any cycle through requester (D3, D4).
 func (s *Service) youngestOnCycle(requester string) (youngest string, found bool) {
 	edges := s.waitFor()
 	for client := range reachable(edges, requester) {
 		if !reachable(edges, client)[requester] {
 			continue
 		}
-		// Ages differ, so the order in which a map gives them does not matter.
+		// Ages differ, so map order does not matter.
 		if !found || s.ages[client] > s.ages[youngest] {
 			youngest, found = client, true
 		}
@@ -44,8 +42,8 @@ func (s *Service) youngestOnCycle(requester string) (youngest string, found bool
 	return youngest, found
 }
 
-// waitFor draws the whole graph of D1: for each who waits, an edge to every
-// holder of the lock and to everybody queued ahead.
+// waitFor builds the wait-for graph. Each waiter has an edge to every holder of its lock and to
+// every waiter ahead of it (D1).
 func (s *Service) waitFor() map[string][]string {
 	edges := map[string][]string{}
 	for i, waiting := range s.queue {
@@ -63,7 +61,7 @@ func (s *Service) waitFor() map[string][]string {
 	return edges
 }
 
-// reachable gives the clients that can be reached from one by one edge or more.
+// reachable returns the nodes that can be reached from a node by one or more edges.
 func reachable(edges map[string][]string, from string) map[string]bool {
 	seen := map[string]bool{}
 	var visit func(client string)

@@ -2,59 +2,34 @@ package reference
 
 import "slices"
 
-// lease is one live lease of one client on one lock (L1).
+// lease is a client's hold on a lock (L1).
 type lease struct {
 	lock, client, mode string
 	token              int64
-	until              int64 // its own end; not used while it is kept
-
-	kept     bool // ends when the life of its client ends (E6)
-	draining bool // keeps the end it has (E4)
+	expiresAt          int64
 }
 
 // request is one queued acquire (Q1).
 type request struct {
 	lock, client, mode string
 	ttl                int64
-	keep               string // "place", "lease" or empty (E6)
 }
 
-// end gives the expires_at of a lease (T2): the until of its client if it is kept
-// (E6).
-func (s *Service) end(l lease) int64 {
-	if l.kept {
-		return s.until(l.client)
-	}
-	return l.until
-}
-
-// endLease takes away lease number i, now, and lets the lock pass on (T3, L4).
+// endLease removes the lease at index i and advances the queue (T3, L4).
 func (s *Service) endLease(i int) {
 	lock := s.leases[i].lock
-	s.removeLease(i)
+	s.leases = slices.Delete(s.leases, i, i+1)
 	s.promote(lock, s.now)
 }
 
-// endRequest takes request number i out of its queue, now, and lets those behind
-// move up (L5).
+// endRequest withdraws the request at index i and advances the queue (L5).
 func (s *Service) endRequest(i int) {
 	lock := s.queue[i].lock
-	s.removeRequest(i)
+	s.queue = slices.Delete(s.queue, i, i+1)
 	s.promote(lock, s.now)
 }
 
-// removeLease takes away lease number i and nothing else.
-func (s *Service) removeLease(i int) {
-	if s.leases[i].kept {
-		s.countEnded(s.leases[i].client) // E6
-	}
-	s.leases = slices.Delete(s.leases, i, i+1)
-}
-
-// removeRequest takes request number i out of its queue and does nothing else.
-func (s *Service) removeRequest(i int) { s.queue = slices.Delete(s.queue, i, i+1) }
-
-// promote is Q3: while the head of the queue is compatible, grant it.
+// promote grants requests from the head of the queue while they are compatible (Q3).
 func (s *Service) promote(lock string, at int64) {
 	for {
 		i := s.head(lock)
@@ -62,34 +37,21 @@ func (s *Service) promote(lock string, at int64) {
 			return
 		}
 		granted := s.queue[i]
-		s.removeRequest(i)
+		s.queue = slices.Delete(s.queue, i, i+1)
 		s.grant(granted, at)
 	}
 }
 
-// grant gives r its lease from instant at on, under the next token of the lock
-// (T2, Q2).
+// grant issues the lock's next token to r, for a lease that starts at the given time (T2, Q2).
 func (s *Service) grant(r request, at int64) {
-	s.record(r.lock)
 	s.counters[r.lock]++
 	s.leases = append(s.leases, lease{
 		lock: r.lock, client: r.client, mode: r.mode,
-		token: s.counters[r.lock], until: at + r.ttl,
-		kept: r.keep == "lease", // E6: with "place" it is an ordinary lease
+		token: s.counters[r.lock], expiresAt: at + r.ttl,
 	})
 }
 
-// record begins the record of a lock that has none: with a grant, a bump or an
-// accepted write. Its counter then starts at the highest that was ever forgotten
-// (E4).
-func (s *Service) record(lock string) {
-	if _, found := s.counters[lock]; !found {
-		s.counters[lock] = s.forgotten
-	}
-}
-
-// compatible tells whether r could hold its lock beside those who hold it now
-// (L1).
+// compatible reports whether r is compatible with the current holders (L1).
 func (s *Service) compatible(r request) bool {
 	for _, l := range s.leases {
 		if l.lock == r.lock && (l.mode != "shared" || r.mode != "shared") {
@@ -99,28 +61,17 @@ func (s *Service) compatible(r request) bool {
 	return true
 }
 
-// head finds the oldest request for a lock; -1 if there is none.
+// head returns the index of the oldest request for lock, or -1.
 func (s *Service) head(lock string) int {
 	return slices.IndexFunc(s.queue, func(r request) bool { return r.lock == lock })
 }
 
-// queued tells how many requests wait for a lock.
-func (s *Service) queued(lock string) (n int64) {
-	for _, r := range s.queue {
-		if r.lock == lock {
-			n++
-		}
-	}
-	return n
-}
-
-// request finds the one request a client may have in any queue (C1); -1 if it
-// does not wait.
+// request returns the index of the client's queued request, or -1.
 func (s *Service) request(client string) int {
 	return slices.IndexFunc(s.queue, func(r request) bool { return r.client == client })
 }
 
-// lease finds the lease of a client on a lock; -1 if there is none.
+// lease returns the index of the client's lease on lock, or -1.
 func (s *Service) lease(client, lock string) int {
 	return slices.IndexFunc(s.leases, func(l lease) bool { return l.client == client && l.lock == lock })
 }

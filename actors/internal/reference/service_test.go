@@ -79,7 +79,7 @@ func TestDo_noJSON(t *testing.T) {
 }
 
 func TestReplay_unreadable(t *testing.T) {
-	for _, log := range []string{``, `{}`, `5`, `null`, `[`, `[["inspect",0,"L"],]`, `[{"lkactor":1}]`, `[{"lkactor":null,"x":2},5]`} {
+	for _, log := range []string{``, `{}`, `5`, `null`, `[`, `[["inspect",0,"L"],]`} {
 		if _, err := reference.Replay([]byte(log)); err == nil {
 			t.Errorf("%s: no error", log)
 		}

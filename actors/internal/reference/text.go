@@ -13,17 +13,10 @@ import (
 // limit is 2^62, the largest magnitude of a ts, token, count or step (O9).
 var limit = new(big.Int).Lsh(big.NewInt(1), 62)
 
-// The bounds of a ttl: in a plain log in seconds (O7), in a live one in
-// nanoseconds (E1).
-const (
-	leastTTL     = 1
-	mostTTL      = 86_400
-	leastLiveTTL = 1_000_000
-	mostLiveTTL  = 86_400 * 1_000_000_000
-)
+// maxTTL is the longest ttl of a plain log, in seconds (O7).
+const maxTTL = 86_400
 
-// elements gives the elements of a JSON list, each as it was written; ok is
-// false for anything else.
+// elements splits a JSON array into its raw elements.
 func elements(raw []byte) (list []json.RawMessage, ok bool) {
 	if !bytes.HasPrefix(bytes.TrimLeft(raw, " \t\r\n"), []byte("[")) {
 		return nil, false
@@ -32,38 +25,8 @@ func elements(raw []byte) (list []json.RawMessage, ok bool) {
 	return list, err == nil
 }
 
-// member is one key of a JSON object and its value.
-type member struct {
-	key   string
-	value json.RawMessage
-}
-
-// members gives the members of a JSON object in their order, doubles and all; ok
-// is false for anything else.
-func members(raw []byte) (list []member, ok bool) {
-	decoder := json.NewDecoder(bytes.NewReader(raw))
-	if first, err := decoder.Token(); err != nil || first != json.Delim('{') {
-		return nil, false
-	}
-	for decoder.More() {
-		// What is no Unicode in a key comes out as U+FFFD, and so as none of the keys
-		// that anybody asks for.
-		key, err := decoder.Token()
-		if err != nil {
-			return nil, false
-		}
-		m := member{key: key.(string)}
-		if decoder.Decode(&m.value) != nil {
-			return nil, false
-		}
-		list = append(list, m)
-	}
-	return list, true
-}
-
-// text gives the string that raw is; ok is false if it is no string, which
-// includes one that is not valid Unicode (O10). The JSON decoder would quietly
-// turn those into U+FFFD, so the text is looked at before it is decoded.
+// text decodes a JSON string. It rejects invalid Unicode (O10), which encoding/json would silently
+// replace with U+FFFD.
 func text(raw json.RawMessage) (s string, ok bool) {
 	if len(raw) < 2 || raw[0] != '"' || !utf8.Valid(raw) || hasLoneSurrogate(string(raw)) {
 		return "", false
@@ -72,8 +35,7 @@ func text(raw json.RawMessage) (s string, ok bool) {
 	return s, err == nil
 }
 
-// hasLoneSurrogate looks for an escape of half a surrogate pair in the JSON text
-// of a string.
+// hasLoneSurrogate reports whether a JSON string literal contains an unpaired surrogate escape.
 func hasLoneSurrogate(raw string) bool {
 	for i := 0; i < len(raw); i++ {
 		if raw[i] != '\\' {
@@ -82,7 +44,7 @@ func hasLoneSurrogate(raw string) bool {
 		unit := escapedUnit(raw[i:])
 		switch {
 		case unit >= 0xDC00 && unit <= 0xDFFF:
-			return true // a low half that no high half came before
+			return true // unpaired low surrogate
 		case unit >= 0xD800 && unit <= 0xDBFF:
 			low := escapedUnit(raw[i+6:])
 			if low < 0xDC00 || low > 0xDFFF {
@@ -96,8 +58,7 @@ func hasLoneSurrogate(raw string) bool {
 	return false
 }
 
-// escapedUnit gives the number of a \uXXXX at the start of s, -1 if there is
-// none.
+// escapedUnit returns the value of the \uXXXX escape at the start of s, or -1.
 func escapedUnit(s string) int64 {
 	if len(s) < 6 || s[:2] != `\u` {
 		return -1
@@ -109,14 +70,13 @@ func escapedUnit(s string) int64 {
 	return int64(unit)
 }
 
-// name gives the non-empty string that raw is (O6).
+// name decodes a non-empty string (O6).
 func name(raw json.RawMessage) (s string, ok bool) {
 	s, ok = text(raw)
 	return s, ok && s != ""
 }
 
-// integer gives the integer that raw is, of any size: a number written with
-// neither fraction nor exponent (O9).
+// integer decodes an integer of any size, written without a fraction or exponent (O9).
 func integer(raw json.RawMessage) (n *big.Int, ok bool) {
 	if len(raw) == 0 || !strings.Contains("-0123456789", string(raw[:1])) || bytes.ContainsAny(raw, ".eE") {
 		return nil, false
@@ -124,8 +84,7 @@ func integer(raw json.RawMessage) (n *big.Int, ok bool) {
 	return new(big.Int).SetString(string(raw), 10)
 }
 
-// limited gives the integer that raw is if it is no larger in magnitude than a
-// ts, token, count or step may be (O9).
+// limited decodes an integer whose magnitude is at most limit (O9).
 func limited(raw json.RawMessage) (n int64, ok bool) {
 	exact, ok := integer(raw)
 	if !ok || exact.CmpAbs(limit) > 0 {
@@ -134,13 +93,9 @@ func limited(raw json.RawMessage) (n int64, ok bool) {
 	return exact.Int64(), true
 }
 
-// isTTL tells whether an integer is in the range of O7 or E1.
-func (s *Service) isTTL(n *big.Int) bool {
-	least, most := int64(leastTTL), int64(mostTTL)
-	if s.live {
-		least, most = leastLiveTTL, mostLiveTTL
-	}
-	return n.Cmp(big.NewInt(least)) >= 0 && n.Cmp(big.NewInt(most)) <= 0
+// isTTL reports whether n is a valid ttl (O7).
+func isTTL(n *big.Int) bool {
+	return n.Sign() > 0 && n.Cmp(big.NewInt(maxTTL)) <= 0
 }
 
 // quote writes a string as JSON, escaping only what must be escaped.

@@ -25,7 +25,7 @@ func (s *Service) inspect(args []json.RawMessage) string {
 	sort.Slice(held, func(a, b int) bool { return held[a].token < held[b].token })
 	var holders, queue []string
 	for _, l := range held {
-		holders = append(holders, fmt.Sprintf(`[%s,"%s",%d,%d]`, quote(l.client), l.mode, l.token, s.end(l)))
+		holders = append(holders, fmt.Sprintf(`[%s,"%s",%d,%d]`, quote(l.client), l.mode, l.token, l.expiresAt))
 	}
 	for _, r := range s.queue {
 		if r.lock == lock {
@@ -44,11 +44,6 @@ func (s *Service) status(args []json.RawMessage) string {
 	if !ok {
 		return invalidArguments
 	}
-	return s.once(client, []string{"status", client}, func() string { return s.describe(client) })
-}
-
-// describe is the result of a status.
-func (s *Service) describe(client string) string {
 	age, waiting := "null", "null"
 	if s.ages[client] != 0 {
 		age = fmt.Sprint(s.ages[client])
@@ -59,13 +54,12 @@ func (s *Service) describe(client string) string {
 	var holds []string
 	for _, lock := range s.locksOf(client) {
 		l := s.leases[s.lease(client, lock)]
-		holds = append(holds, fmt.Sprintf(`[%s,"%s",%d,%d]`, quote(lock), l.mode, l.token, s.end(l)))
+		holds = append(holds, fmt.Sprintf(`[%s,"%s",%d,%d]`, quote(lock), l.mode, l.token, l.expiresAt))
 	}
 	return fmt.Sprintf(`{"age":%s,"holds":[%s],"waiting":%s}`, age, strings.Join(holds, ","), waiting)
 }
 
-// locksOf gives the locks a client holds, ascending. UTF-8 was made so that the
-// order of bytes is the order of code points (O10).
+// locksOf returns the locks that client holds, in code-point order (O10).
 func (s *Service) locksOf(client string) []string {
 	var locks []string
 	for _, l := range s.leases {
@@ -77,10 +71,10 @@ func (s *Service) locksOf(client string) []string {
 	return locks
 }
 
-// lockKey is where the fenced store keeps one value (F2).
+// lockKey identifies a stored value (F2).
 type lockKey struct{ lock, key string }
 
-// write asks the fenced store to keep a value (F1).
+// write stores a value unless its token is stale (F1).
 func (s *Service) write(args []json.RawMessage) string {
 	if len(args) != 4 {
 		return invalidArguments
@@ -95,13 +89,12 @@ func (s *Service) write(args []json.RawMessage) string {
 	if token < s.accepted[lock] {
 		return staleToken
 	}
-	s.record(lock)
 	s.accepted[lock] = token
 	s.stored[lockKey{lock, key}] = value
 	return `"ok"`
 }
 
-// read asks the fenced store for a value (F2).
+// read returns a stored value, or null (F2).
 func (s *Service) read(args []json.RawMessage) string {
 	if len(args) != 2 {
 		return invalidArguments
