@@ -2,16 +2,13 @@ package randomlog
 
 import "slices"
 
-// mostPaired is how long a log may be for Shrink to try every pair of
-// operations.
-const mostPaired = 48
+// maxPaired is the longest log for which Shrink tries removing every pair of entries.
+const maxPaired = 48
 
-// Shrink gives a log that still fails and from which no single operation can be
-// taken away without mending it, nor, if it is short, any two. It leaves out ever
-// smaller runs of operations, starting with halves, for as long as the rest
-// fails. The log itself is not changed; one that does not fail is given back
-// whole. fails must answer the same every time it is asked.
-func Shrink(log [][]byte, fails func(log [][]byte) bool) [][]byte {
+// Shrink returns a subsequence of log that still fails, but passes if any one entry is removed (or
+// any two, if it is short). If log does not fail, Shrink returns a copy of it. The fails function
+// must be deterministic.
+func Shrink[T any](log []T, fails func(log []T) bool) []T {
 	log = slices.Clone(log)
 	if !fails(log) {
 		return log
@@ -21,16 +18,15 @@ func Shrink(log [][]byte, fails func(log [][]byte) bool) [][]byte {
 	}
 	for smaller := true; smaller; {
 		log, smaller = withoutRuns(log, 1, fails)
-		if !smaller && len(log) <= mostPaired {
+		if !smaller && len(log) <= maxPaired {
 			log, smaller = withoutPair(log, fails)
 		}
 	}
 	return log
 }
 
-// withoutRuns leaves out every run of a size that is not needed; smaller tells
-// whether there was one.
-func withoutRuns(log [][]byte, size int, fails func([][]byte) bool) (rest [][]byte, smaller bool) {
+// withoutRuns removes every unneeded run of size entries and reports whether it found one.
+func withoutRuns[T any](log []T, size int, fails func([]T) bool) (rest []T, smaller bool) {
 	for from := 0; from < len(log); {
 		rest := slices.Concat(log[:from], log[min(from+size, len(log)):])
 		if fails(rest) {
@@ -42,9 +38,8 @@ func withoutRuns(log [][]byte, size int, fails func([][]byte) bool) (rest [][]by
 	return log, smaller
 }
 
-// withoutPair leaves out two operations where one alone could not go, such as an
-// acquire and its release.
-func withoutPair(log [][]byte, fails func([][]byte) bool) (rest [][]byte, smaller bool) {
+// withoutPair removes two entries that can only go together, such as an acquire and its release.
+func withoutPair[T any](log []T, fails func([]T) bool) (rest []T, smaller bool) {
 	for j := range log {
 		for i := range j {
 			rest := slices.Concat(log[:i], log[i+1:j], log[j+1:])

@@ -1,0 +1,186 @@
+package randomlog
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/actors/internal/reference"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// quantum divides most durations and clock steps, so that deadlines often coincide.
+const quantum = 100 * time.Millisecond
+
+// liveSteps is the number of random actions in a log, not counting the profile's setup.
+const liveSteps = 200
+
+// LiveProfile describes a kind of command log. Use one of [LiveProfiles].
+type LiveProfile struct {
+	// Name identifies the profile in failure messages.
+	Name string
+
+	sessions, locks int
+	acquires        int // weight of new acquires; all other actions weigh about 100 together
+	advance         int // percentage of actions that advance the clock
+	shared          int // percentage of acquires in shared mode
+	minHold         int // percentage of exclusive acquires with a minimum hold
+	mutate          int // percentage of requests with one field set to a boundary value
+
+	// setup builds a state that random actions are unlikely to reach.
+	setup func(*generator)
+}
+
+// LiveProfiles lists the profiles for [Commands].
+var LiveProfiles = []LiveProfile{
+	{Name: "expiry", sessions: 5, locks: 2, acquires: 50, advance: 25, shared: 30, minHold: 30},
+	{Name: "minimum holds", sessions: 3, locks: 2, acquires: 30, advance: 8, minHold: 90},
+	{Name: "semaphores", sessions: 9, locks: 2, acquires: 60, advance: 5, shared: 95},
+	{Name: "deadlocks", sessions: 12, locks: 5, acquires: 250, advance: 2, shared: 55, minHold: 10},
+	{Name: "idle locks", sessions: 2, locks: 6, acquires: 20, advance: 30, shared: 20, minHold: 20},
+	{Name: "boundary values", sessions: 4, locks: 3, acquires: 50, advance: 8, shared: 40, minHold: 30, mutate: 35},
+	{Name: "many holders", sessions: 36, locks: 2, acquires: 40, advance: 2, shared: 90, setup: (*generator).manyHolders},
+	{Name: "many leases", sessions: 3, locks: 36, acquires: 40, advance: 2, shared: 40, setup: (*generator).manyLeases},
+	{Name: "long cycle", sessions: 20, locks: 20, acquires: 80, advance: 2, shared: 30, setup: (*generator).longCycle},
+	{Name: "many victims", sessions: 70, locks: 3, acquires: 40, advance: 2, shared: 50, setup: (*generator).manyVictims},
+}
+
+// Commands returns a log of a few hundred commands, including reads, with non-decreasing times. A
+// request has at most one malformed field. The result depends only on seed and p.
+func Commands(seed uint64, p LiveProfile) []*pb.Command {
+	g := &generator{rng: rand.New(rand.NewPCG(seed, stream)), p: p, model: reference.NewLive()}
+	for range p.sessions {
+		c := &client{}
+		g.clients = append(g.clients, c)
+		g.open(c)
+	}
+	if p.setup != nil {
+		p.setup(g)
+	}
+	for range liveSteps {
+		g.step()
+	}
+	g.send("", &pb.ListLocksRequest{})
+	g.send("", &pb.ListSessionsRequest{})
+	// Let everything expire. The counters then show how many grants happened on the way.
+	g.now += 49 * time.Hour
+	for i := range p.locks {
+		g.send("", &pb.GetLockRequest{Lock: lockName(i)})
+	}
+	return g.log
+}
+
+type generator struct {
+	rng     *rand.Rand
+	p       LiveProfile
+	model   *reference.Live // has applied log
+	log     []*pb.Command
+	now     time.Duration
+	clients []*client
+}
+
+// client is what the generator remembers about a session.
+type client struct {
+	id, user string
+	seq      uint64
+	last     *pb.AcquireRequest
+}
+
+// step advances the clock, possibly by zero, and runs one action.
+func (g *generator) step() {
+	if g.percent(g.p.advance) {
+		if next := g.model.NextDeadline(); next-g.now < time.Minute && g.percent(50) {
+			g.now = next + choose[time.Duration](g, -1, 0, 0, 0, 0, 1)
+		} else {
+			g.now = g.now.Truncate(quantum) + quantum*choose[time.Duration](g, 1, 1, 1, 2, 8)
+		}
+	}
+	c := choose(g, g.clients...)
+	if g.session(c).GetWaitingFor() != "" {
+		c = choose(g, g.clients...) // disturb waiters less often, so that queues grow
+	}
+	if g.session(c) == nil && g.percent(80) {
+		g.open(c)
+	}
+	n := g.rng.IntN(100 + g.p.acquires)
+	for _, a := range actions {
+		if n -= a.weight; n < 0 {
+			a.run(g, c)
+			return
+		}
+	}
+	g.acquire(c)
+}
+
+// send logs a request. It occasionally changes the user or a field first.
+func (g *generator) send(user string, op proto.Message) *pb.Response {
+	if g.percent(g.p.mutate) {
+		op = g.mutate(op)
+	}
+	if g.p.setup == nil && g.percent(2) {
+		user = "mallory"
+	}
+	return g.append(Command(0, user, op))
+}
+
+// append stamps cmd as a leader would and logs it.
+func (g *generator) append(cmd *pb.Command) *pb.Response {
+	cmd.Time = int64(g.now)
+	if cmd.GetRequest().GetOpenSession() != nil {
+		// The random prefix makes the order of IDs independent of the order of ages.
+		cmd.NewSessionId = fmt.Sprintf("s%d-%d", g.rng.IntN(10), len(g.log))
+	}
+	g.log = append(g.log, cmd)
+	return g.model.Apply(cmd)
+}
+
+// Command wraps op, such as a *pb.AcquireRequest, in a command at the given engine time in
+// nanoseconds. It panics if pb.Request has no field of that type.
+func Command(at int64, user string, op proto.Message) *pb.Command {
+	req := &pb.Request{}
+	fields := req.ProtoReflect().Descriptor().Fields()
+	for i := range fields.Len() {
+		if field := fields.Get(i); field.Message() == op.ProtoReflect().Descriptor() {
+			req.ProtoReflect().Set(field, protoreflect.ValueOfMessage(op.ProtoReflect()))
+			return &pb.Command{Time: at, User: user, Kind: &pb.Command_Request{Request: req}}
+		}
+	}
+	panic(fmt.Sprintf("randomlog: %T is not a request", op))
+}
+
+// session returns the current state of c's session, or nil if it has ended.
+func (g *generator) session(c *client) *pb.Session {
+	resp := g.model.Apply(Command(int64(g.now), "", &pb.GetSessionRequest{SessionId: c.id}))
+	return resp.GetGetSession().GetSession()
+}
+
+// token returns the lock's last token or one close to it.
+func (g *generator) token(lock string) int64 {
+	resp := g.model.Apply(Command(int64(g.now), "", &pb.GetLockRequest{Lock: lock}))
+	return max(1, resp.GetGetLock().GetLock().GetLastToken()+choose[int64](g, -2, -1, 0, 0, 0, 0, 0, 1))
+}
+
+// lease usually returns a lease that c holds or held recently.
+func (g *generator) lease(c *client) (lock string, token int64) {
+	if leases := g.session(c).GetLeases(); len(leases) > 0 && g.percent(80) {
+		l := choose(g, leases...)
+		return l.Lock, l.Token
+	}
+	lock = choose(g, c.last.Lock, g.lock())
+	return lock, g.token(lock)
+}
+
+func lockName(i int) string { return fmt.Sprint("L", i) }
+
+func (g *generator) lock() string       { return lockName(g.rng.IntN(g.p.locks)) }
+func (g *generator) percent(n int) bool { return g.rng.IntN(100) < n }
+
+func (g *generator) duration() *durationpb.Duration {
+	return durationpb.New(quantum * choose[time.Duration](g, 1, 1, 2, 3, 5, 10))
+}
+
+func choose[T any](g *generator, options ...T) T { return options[g.rng.IntN(len(options))] }

@@ -1,0 +1,208 @@
+package randomlog
+
+import (
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// actions lists everything but new acquires. The weights add up to 100.
+var actions = []struct {
+	weight int
+	run    func(*generator, *client)
+}{
+	{12, (*generator).retry},
+	{7, (*generator).cancel},
+	{15, (*generator).release},
+	{7, (*generator).renew},
+	{11, (*generator).keepAlive},
+	{2, (*generator).close},
+	{6, (*generator).revoke},
+	{11, (*generator).store},
+	{14, (*generator).inspect},
+	{9, (*generator).duplicate},
+	{6, (*generator).maintain},
+}
+
+func (g *generator) open(c *client) {
+	req := &pb.OpenSessionRequest{Name: choose(g, "a", "a/1", "a\x00", "b", "é")}
+	if g.percent(80) {
+		req.Ttl = durationpb.New(quantum * choose[time.Duration](g, 0, 2, 5, 5, 10, 10))
+	}
+	if g.percent(10) {
+		req.Metadata = map[string]string{"pid": fmt.Sprint(len(g.log))}
+	}
+	*c = client{id: "unknown", user: choose(g, "", "alice", "bob")}
+	if resp := g.send(c.user, req).GetOpenSession(); resp != nil {
+		c.id, c.user = resp.SessionId, g.log[len(g.log)-1].User
+	}
+	c.last = &pb.AcquireRequest{SessionId: c.id, Seq: 1, Lock: g.lock()}
+}
+
+func (g *generator) acquire(c *client) {
+	req := &pb.AcquireRequest{Lock: g.lock(), NoWait: g.percent(8), Mode: choose(g, 0, pb.Mode_MODE_EXCLUSIVE)}
+	if g.percent(g.p.shared) {
+		req.Mode, req.Limit = pb.Mode_MODE_SHARED, choose[uint32](g, 0, 0, 0, 1, 2, 3, 4, 30, 100)
+	} else if g.percent(g.p.minHold) {
+		req.MinHold = g.duration()
+	}
+	if g.percent(40) {
+		req.Ttl = g.duration()
+	}
+	if g.percent(15) {
+		req.MaxQueue = choose[uint32](g, 1, 2, 3)
+	}
+	g.sendAcquire(c, req)
+}
+
+// sendAcquire sends req with a new seq.
+func (g *generator) sendAcquire(c *client, req *pb.AcquireRequest) {
+	c.seq += choose[uint64](g, 1, 1, 1, 3)
+	req.SessionId, req.Seq = c.id, c.seq
+	c.last = req
+	g.send(c.user, req)
+}
+
+// retry repeats the last acquire with identical, equivalent or different arguments.
+func (g *generator) retry(c *client) {
+	req := proto.CloneOf(c.last)
+	switch g.rng.IntN(24) {
+	case 0:
+		req.Lock = g.lock()
+	case 1:
+		req.NoWait = !req.NoWait
+	case 2:
+		req.MaxQueue++
+	case 3:
+		req.Ttl = g.duration()
+	case 4:
+		if req.Mode == pb.Mode_MODE_SHARED {
+			req.Limit++
+		} else {
+			req.MinHold = g.duration()
+		}
+	case 5, 6:
+		req.Mode, req.Limit = pb.Mode_MODE_EXCLUSIVE, 0
+	case 7, 8:
+		req.Ttl, req.PollTimeout = durationpb.New(req.Ttl.AsDuration()), g.duration()
+	}
+	g.send(c.user, req)
+}
+
+// cancel cancels the last acquire, an earlier one, or one that has not been sent yet.
+func (g *generator) cancel(c *client) {
+	seq := choose(g, c.seq, c.seq, c.seq, c.seq, c.seq/2, c.seq+1)
+	g.send(c.user, &pb.CancelAcquireRequest{SessionId: c.id, Seq: max(1, seq)})
+}
+
+func (g *generator) release(c *client) {
+	lock, token := g.lease(c)
+	g.send(c.user, &pb.ReleaseRequest{SessionId: c.id, Lock: lock, Token: token, SkipMinHold: g.percent(30)})
+}
+
+func (g *generator) renew(c *client) {
+	lock, token := g.lease(c)
+	g.send(c.user, &pb.RenewRequest{SessionId: c.id, Lock: lock, Token: token, Ttl: g.duration()})
+}
+
+func (g *generator) keepAlive(c *client) { g.send(c.user, &pb.KeepAliveRequest{SessionId: c.id}) }
+func (g *generator) close(c *client)     { g.send(c.user, &pb.CloseSessionRequest{SessionId: c.id}) }
+
+func (g *generator) revoke(c *client) {
+	if g.percent(30) {
+		g.send("admin", &pb.RevokeSessionRequest{SessionId: c.id, Force: g.percent(40)})
+		return
+	}
+	lock, token := g.lease(c)
+	g.send("admin", &pb.RevokeRequest{Lock: lock, Token: token, Force: g.percent(40)})
+}
+
+func (g *generator) store(c *client) {
+	lock, token := g.lease(c)
+	key := choose(g, "k", "k", "k", "other")
+	g.send(c.user, choose[proto.Message](g,
+		&pb.WriteRequest{Lock: lock, Key: key, Token: token, Value: fmt.Sprint("v", len(g.log))},
+		&pb.DeleteRequest{Lock: lock, Key: key, Token: token},
+		&pb.ReadRequest{Lock: lock, Key: key}))
+}
+
+func (g *generator) inspect(c *client) {
+	pageSize := choose[uint32](g, 0, 1, 3, 5000)
+	g.send(choose(g, c.user, "viewer"), choose[proto.Message](g,
+		&pb.GetLockRequest{Lock: g.lock()},
+		&pb.GetSessionRequest{SessionId: c.id},
+		&pb.GetWaitChainRequest{SessionId: choose(g, g.clients...).id},
+		&pb.ListLocksRequest{Prefix: choose(g, "", "L", "L1"), Contended: g.percent(30), PageSize: pageSize},
+		&pb.ListSessionsRequest{Prefix: choose(g, "", "a", "a/", "b"), PageSize: pageSize}))
+}
+
+// duplicate delivers an earlier command again.
+func (g *generator) duplicate(*client) {
+	window := min(len(g.log), choose(g, 3, 20, 200))
+	g.append(proto.CloneOf(choose(g, g.log[len(g.log)-window:]...)))
+}
+
+// maintain logs one of the leader's own commands.
+func (g *generator) maintain(*client) {
+	cmd := &pb.Command{}
+	switch g.rng.IntN(10) {
+	case 0:
+		cmd.Kind = &pb.Command_TokenFloor{TokenFloor: g.token(g.lock()) + g.rng.Int64N(3)}
+	case 1, 2:
+		wall := timestamppb.New(time.Unix(1_800_000_000+g.rng.Int64N(1000), 0))
+		cmd.Kind = &pb.Command_Tick_{Tick: &pb.Command_Tick{WallTime: choose(g, wall, nil)}}
+	default:
+		locks := []string{g.lock(), "unknown", g.lock()}
+		cmd.Kind = &pb.Command_DropLocks_{DropLocks: &pb.Command_DropLocks{Locks: locks}}
+	}
+	g.append(cmd)
+}
+
+// manyHolders makes every session share one lock.
+func (g *generator) manyHolders() {
+	for _, i := range g.rng.Perm(len(g.clients)) {
+		g.sendAcquire(g.clients[i], &pb.AcquireRequest{
+			Lock: lockName(0), Mode: pb.Mode_MODE_SHARED,
+			Limit: choose[uint32](g, 0, 100, 100), Ttl: choose(g, nil, g.duration()),
+		})
+	}
+}
+
+// manyLeases makes one session hold every lock.
+func (g *generator) manyLeases() {
+	c := choose(g, g.clients...)
+	for _, i := range g.rng.Perm(g.p.locks) {
+		g.sendAcquire(c, &pb.AcquireRequest{
+			Lock: lockName(i), Ttl: choose(g, nil, g.duration()), MinHold: choose(g, nil, g.duration()),
+		})
+	}
+}
+
+// longCycle builds a cycle of about the length at which reports are truncated.
+func (g *generator) longCycle() {
+	ring := g.rng.Perm(len(g.clients) - g.rng.IntN(6))
+	for offset := range 2 {
+		for _, i := range g.rng.Perm(len(ring)) {
+			g.sendAcquire(g.clients[ring[i]], &pb.AcquireRequest{Lock: lockName((i + offset) % len(ring))})
+		}
+	}
+}
+
+// manyVictims queues bystanders in the middle of a deadlock between the two oldest sessions (D6).
+func (g *generator) manyVictims() {
+	a, b := g.clients[0], g.clients[1]
+	bystanders := g.clients[2:choose(g, 8, 12, 16, 20, 24, len(g.clients))]
+	g.sendAcquire(a, &pb.AcquireRequest{Lock: lockName(0), Mode: pb.Mode_MODE_SHARED})
+	g.sendAcquire(b, &pb.AcquireRequest{Lock: lockName(1)})
+	for _, i := range g.rng.Perm(len(bystanders)) {
+		mode := choose(g, pb.Mode_MODE_SHARED, pb.Mode_MODE_EXCLUSIVE, pb.Mode_MODE_EXCLUSIVE)
+		g.sendAcquire(bystanders[i], &pb.AcquireRequest{Lock: lockName(0), Mode: mode})
+	}
+	g.sendAcquire(a, &pb.AcquireRequest{Lock: lockName(1)})
+	g.sendAcquire(b, &pb.AcquireRequest{Lock: lockName(0), Mode: choose(g, 0, pb.Mode_MODE_SHARED)})
+}

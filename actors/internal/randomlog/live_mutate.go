@@ -1,0 +1,62 @@
+package randomlog
+
+import (
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+var boundaryDurations = []*durationpb.Duration{
+	{}, {Nanos: 1}, {Nanos: -1}, {Seconds: 1, Nanos: -1}, {Nanos: 1e9}, {Seconds: 1 << 35}, {Seconds: math.MaxInt64},
+	durationpb.New(time.Millisecond - 1), durationpb.New(time.Millisecond),
+	durationpb.New(100*time.Millisecond - 1), durationpb.New(100 * time.Millisecond),
+	durationpb.New(24 * time.Hour), durationpb.New(24*time.Hour + 1),
+}
+
+// mutate returns a copy of op with a random field just inside or outside its valid range. Fields
+// that have no such range are left unchanged.
+func (g *generator) mutate(op proto.Message) proto.Message {
+	op = proto.Clone(op)
+	fields := op.ProtoReflect().Descriptor().Fields()
+	field := fields.Get(g.rng.IntN(fields.Len()))
+	set := func(v any) { op.ProtoReflect().Set(field, protoreflect.ValueOf(v)) }
+	switch field.Name() {
+	case "session_id":
+		set(choose(g, "", "unknown"))
+	case "name", "lock", "key":
+		set(g.boundaryText(1024))
+	case "value":
+		set(g.boundaryText(64 << 10))
+	case "seq":
+		set(choose[uint64](g, 0, 0, 0, math.MaxUint64))
+	case "token":
+		set(choose[int64](g, -1, 0, 1<<62, 1<<62+1))
+	case "limit", "max_queue":
+		set(choose[uint32](g, 1, math.MaxUint32))
+	case "ttl", "min_hold", "poll_timeout":
+		set(proto.Clone(choose(g, boundaryDurations...)).ProtoReflect())
+	case "mode":
+		op.(*pb.AcquireRequest).Limit = 0 // would be a second invalid field
+		set(choose[protoreflect.EnumNumber](g, -1, 2, 3, 257))
+	case "metadata":
+		many := map[string]string{}
+		for i := range choose(g, 32, 33) {
+			many[fmt.Sprint(i)] = ""
+		}
+		large := map[string]string{"k": g.boundaryText(4095)}
+		op.(*pb.OpenSessionRequest).Metadata = choose(g, many, large, map[string]string{"": "v"})
+	}
+	return op
+}
+
+func (g *generator) boundaryText(maxBytes int) string {
+	long := strings.Repeat("x", maxBytes+1)
+	return choose(g, "", "\xff", long, long[1:])
+}

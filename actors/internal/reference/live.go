@@ -1,0 +1,238 @@
+package reference
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// never is the deadline of something that does not expire.
+const never = time.Duration(math.MaxInt64)
+
+// Live models a live engine (E4, N). It is not safe for concurrent use.
+//
+// It omits what the rules leave to the implementation. Responses have no error messages, revisions
+// or cycles (see [Live.CheckCycle]), lists are not paginated, and there are no events.
+type Live struct {
+	// Reached counts how often each special case of the rules has applied, so that a test can
+	// verify its own coverage.
+	Reached map[string]int
+
+	now      time.Duration // all times are offsets from engine time 0
+	sessions []*session    // oldest first
+	leases   []*claim      // of all locks, in grant order
+	queue    []*claim      // of all locks, in arrival order
+	minHolds []*claim      // ended leases that still block their lock (N10)
+	records  map[string]record
+	values   map[lockKey]string
+	floor    int64
+	lastAge  int64
+}
+
+type session struct {
+	info          *pb.SessionInfo
+	ttl, deadline time.Duration
+	last          *claim // the last acquire; its seq is 0 if there was none
+}
+
+// arguments are the normalized arguments of an acquire (N5).
+type arguments struct {
+	lock            string
+	mode            pb.Mode
+	ttl, minHold    time.Duration
+	noWait          bool
+	maxQueue, limit uint32
+}
+
+// A claim is one acquire in any stage: a queued request, a lease or a minimum hold.
+type claim struct {
+	arguments
+	session  *session
+	seq      uint64
+	status   pb.AcquireStatus
+	since    time.Duration // when it was queued or granted
+	token    int64
+	slot     *uint32
+	deadline time.Duration // the lease's own deadline, or never
+	revoked  bool
+	deadlock *deadlock // for status DEADLOCK
+}
+
+func (c *claim) expiry() time.Duration     { return min(c.deadline, c.session.deadline) } // N4
+func (c *claim) minHoldEnd() time.Duration { return c.since + c.minHold }
+
+// NewLive returns an empty Live at time 0.
+func NewLive() *Live {
+	return &Live{Reached: map[string]int{}, records: map[string]record{}, values: map[lockKey]string{}}
+}
+
+// Apply advances the clock and runs cmd. It returns nil if cmd is not a request, and panics for
+// ListEvents. The response shares memory with the model and must not be modified.
+func (m *Live) Apply(cmd *pb.Command) *pb.Response {
+	m.advance(time.Duration(cmd.Time))
+	switch kind := cmd.Kind.(type) {
+	case *pb.Command_Request:
+		if field := invalidField(kind.Request); field != "" {
+			return invalid(field)
+		}
+		return m.dispatch(cmd)
+	case *pb.Command_DropLocks_:
+		m.dropLocks(kind.DropLocks.Locks)
+	case *pb.Command_TokenFloor:
+		m.raiseFloor(kind.TokenFloor)
+	}
+	return nil
+}
+
+// dispatch runs a request whose fields are valid.
+func (m *Live) dispatch(cmd *pb.Command) *pb.Response {
+	switch op := cmd.GetRequest().Op.(type) {
+	case *pb.Request_OpenSession:
+		return m.openSession(cmd.NewSessionId, cmd.User, op.OpenSession)
+	case *pb.Request_KeepAlive:
+		return asOwner(m, cmd.User, op.KeepAlive, m.keepAlive)
+	case *pb.Request_CloseSession:
+		return m.closeSession(cmd.User, op.CloseSession)
+	case *pb.Request_Acquire:
+		return asOwner(m, cmd.User, op.Acquire, m.acquire)
+	case *pb.Request_CancelAcquire:
+		return asOwner(m, cmd.User, op.CancelAcquire, m.cancelAcquire)
+	case *pb.Request_Renew:
+		return asOwner(m, cmd.User, op.Renew, m.renew)
+	case *pb.Request_Release:
+		return asOwner(m, cmd.User, op.Release, m.release)
+	case *pb.Request_Revoke:
+		return m.revoke(op.Revoke)
+	case *pb.Request_RevokeSession:
+		return m.revokeSession(op.RevokeSession)
+	case *pb.Request_Write:
+		return m.write(op.Write)
+	case *pb.Request_Delete:
+		return m.delete(op.Delete)
+	case *pb.Request_Read:
+		return m.read(op.Read)
+	case *pb.Request_GetLock:
+		return m.getLock(op.GetLock)
+	case *pb.Request_GetSession:
+		return m.getSession(op.GetSession)
+	case *pb.Request_ListLocks:
+		return m.listLocks(op.ListLocks)
+	case *pb.Request_ListSessions:
+		return m.listSessions(op.ListSessions)
+	case *pb.Request_GetWaitChain:
+		return m.getWaitChain(op.GetWaitChain)
+	}
+	panic("reference: unsupported request " + cmd.String())
+}
+
+type sessionRequest interface{ GetSessionId() string }
+
+// asOwner calls handle if the request's session exists and belongs to user (N1, N3).
+func asOwner[R sessionRequest](m *Live, user string, req R, handle func(*session, R) *pb.Response) *pb.Response {
+	s := m.session(req.GetSessionId())
+	if s == nil {
+		return reject(pb.Reason_REASON_SESSION_NOT_FOUND)
+	}
+	if s.info.User != user {
+		return reject(pb.Reason_REASON_PERMISSION_DENIED)
+	}
+	return handle(s, req)
+}
+
+// NextDeadline returns the engine time at which the next session, lease or minimum hold expires,
+// or the largest duration if there is none.
+func (m *Live) NextDeadline() time.Duration {
+	next := never
+	for _, s := range m.sessions {
+		next = min(next, s.deadline)
+	}
+	for _, c := range m.leases {
+		next = min(next, c.expiry())
+	}
+	for _, c := range m.minHolds {
+		next = min(next, c.minHoldEnd())
+	}
+	return next
+}
+
+// advance moves the clock forward, stopping at each deadline on the way (T1, T3).
+func (m *Live) advance(to time.Duration) {
+	m.note("T2 command exactly at a deadline", m.NextDeadline() == to)
+	m.note("T2 command just before a deadline", m.NextDeadline() == to+1)
+	for m.NextDeadline() <= to {
+		m.now = m.NextDeadline()
+		m.expire()
+	}
+	m.now = max(m.now, to)
+}
+
+// expire ends everything that is due now, in the order of N3.
+func (m *Live) expire() {
+	ending := func(s *session) bool { return s.deadline == m.now }
+	for _, c := range filter(m.queue, func(c *claim) bool { return ending(c.session) }) {
+		m.note("N3 waiter and holder expire together",
+			slices.ContainsFunc(onLock(m.leases, c.lock), func(h *claim) bool { return h.expiry() == m.now }))
+		m.queue = without(m.queue, c)
+	}
+	for _, c := range filter(m.leases, func(c *claim) bool { return c.expiry() == m.now }) {
+		m.note("N4 lease expires before its session", !ending(c.session))
+		m.note("N9 revoked lease expires before its session", c.revoked && !ending(c.session))
+		m.endLease(c)
+	}
+	m.minHolds = filter(m.minHolds, func(c *claim) bool { return c.minHoldEnd() > m.now })
+	m.sessions = slices.DeleteFunc(m.sessions, ending)
+	m.advanceQueues()
+}
+
+func (m *Live) note(label string, reached bool) {
+	if reached {
+		m.Reached[label]++
+	}
+}
+
+// session returns the open session with the given ID, or nil.
+func (m *Live) session(id string) *session {
+	return find(m.sessions, func(s *session) bool { return s.info.Id == id })
+}
+
+func onLock(claims []*claim, lock string) []*claim {
+	return filter(claims, func(c *claim) bool { return c.lock == lock })
+}
+
+func ownedBy(claims []*claim, s *session) []*claim {
+	return filter(claims, func(c *claim) bool { return c.session == s })
+}
+
+func withToken(claims []*claim, lock string, token int64) *claim {
+	return find(claims, func(c *claim) bool { return c.lock == lock && c.token == token })
+}
+
+func without(claims []*claim, removed *claim) []*claim {
+	return filter(claims, func(c *claim) bool { return c != removed })
+}
+
+// filter returns a new slice of the matching elements.
+func filter[T any](list []T, match func(T) bool) (matches []T) {
+	for _, v := range list {
+		if match(v) {
+			matches = append(matches, v)
+		}
+	}
+	return matches
+}
+
+// find returns the first matching element, or nil.
+func find[T any](list []*T, match func(*T) bool) *T {
+	if i := slices.IndexFunc(list, match); i >= 0 {
+		return list[i]
+	}
+	return nil
+}
+
+func reject(reason pb.Reason) *pb.Response { return (&pb.Error{Reason: reason}).Response() }
+
+func invalid(field string) *pb.Response {
+	return (&pb.Error{Reason: pb.Reason_REASON_INVALID_ARGUMENT, Field: field}).Response()
+}

@@ -1,0 +1,115 @@
+package reference
+
+import (
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// Limits on AcquireResponse.cycle.
+const (
+	maxCycleEdges = 16
+	maxCycles     = 64 // per acquire
+)
+
+// deadlock is the wait-for graph at the moment a victim was chosen.
+type deadlock struct {
+	victim string
+	edges  []edge
+}
+
+type edge struct {
+	waiter, blocker *claim
+	token           int64 // the blocker's token at the time, or 0 if it was queued
+}
+
+// waitFor returns every edge of the wait-for graph (D1).
+func (m *Live) waitFor() (edges []edge) {
+	for i, waiter := range m.queue {
+		for _, blocker := range append(onLock(m.leases, waiter.lock), onLock(m.queue[:i], waiter.lock)...) {
+			edges = append(edges, edge{waiter, blocker, blocker.token})
+		}
+	}
+	return edges
+}
+
+// onCycle returns the IDs of the sessions that are reachable from id and can also reach it (D3).
+func onCycle(edges []edge, id string) map[string]bool {
+	forward, backward := map[string][]string{}, map[string][]string{}
+	for _, e := range edges {
+		from, to := e.waiter.session.info.Id, e.blocker.session.info.Id
+		forward[from] = append(forward[from], to)
+		backward[to] = append(backward[to], from)
+	}
+	members, ancestors := map[string]bool{}, reachable(backward, id)
+	for descendant := range reachable(forward, id) {
+		if ancestors[descendant] {
+			members[descendant] = true
+		}
+	}
+	return members
+}
+
+// resolveDeadlocks aborts victims until no cycle passes through requester (D3, D4, D6, N8).
+func (m *Live) resolveDeadlocks(requester *session) {
+	var reported *deadlock
+	for n := 1; ; n++ {
+		edges := m.waitFor()
+		members := onCycle(edges, requester.info.Id)
+		if len(members) == 0 {
+			m.note("N8 abort grants the requester", requester.last.token != 0)
+			return
+		}
+		candidates := filter(m.sessions, func(s *session) bool { return members[s.info.Id] })
+		victim := candidates[len(candidates)-1] // the youngest
+		m.note("N8 victim is the requester", victim == requester)
+		m.note("N8 victim holds nothing", len(ownedBy(m.leases, victim)) == 0)
+		m.note("N8 victim waits for a semaphore", victim.last.limit > 0)
+		m.note("N8 several victims", n == 2)
+		m.note("N8 more than 64 victims", n > maxCycles)
+		if n <= maxCycles {
+			reported = &deadlock{victim.info.Id, edges}
+		}
+		victim.last.deadlock = reported
+		m.abort(victim, pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK)
+	}
+}
+
+// CheckCycle returns an error unless cycle is a valid AcquireResponse.cycle for the session's last
+// acquire. The engine may report any cycle that passed through the victim when it was chosen.
+func (m *Live) CheckCycle(sessionID string, cycle []*pb.WaitEdge) error {
+	s := m.session(sessionID)
+	if s == nil || s.last.deadlock == nil {
+		return fmt.Errorf("session %s is not a deadlock victim", sessionID)
+	}
+	if len(cycle) == 0 || len(cycle) > maxCycleEdges {
+		return fmt.Errorf("cycle has %d edges, want 1 to %d", len(cycle), maxCycleEdges)
+	}
+	d := s.last.deadlock
+	at, visited := d.victim, map[string]bool{}
+	for i, e := range cycle {
+		if e.Waiter.GetId() != at || visited[at] || !d.contains(e) {
+			return fmt.Errorf("edge %d does not continue a simple path from %s: %v", i, d.victim, cycle)
+		}
+		visited[at] = true
+		at = e.Blocker.Id
+	}
+	truncated := len(cycle) == maxCycleEdges && !visited[at] && onCycle(d.edges, d.victim)[at]
+	m.note("N8 cycle is truncated", truncated)
+	if at != d.victim && !truncated {
+		return fmt.Errorf("cycle does not return to %s: %v", d.victim, cycle)
+	}
+	return nil
+}
+
+func (d *deadlock) contains(want *pb.WaitEdge) bool {
+	for _, e := range d.edges {
+		waiter, blocker := e.waiter.session.info, e.blocker.session.info
+		if waiter.Id == want.Waiter.GetId() && blocker.Id == want.Blocker.GetId() {
+			return proto.Equal(want, &pb.WaitEdge{Waiter: waiter, Lock: e.waiter.lock, Blocker: blocker, Token: e.token})
+		}
+	}
+	return false
+}

@@ -1,0 +1,155 @@
+package reference
+
+import (
+	"slices"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// record holds a lock's last issued token (Q2) and highest accepted token (F1).
+type record struct{ counter, accepted int64 }
+
+// record returns the lock's record, which defaults to the token floor (E4).
+func (m *Live) record(lock string) record {
+	if r, ok := m.records[lock]; ok {
+		return r
+	}
+	return record{m.floor, m.floor}
+}
+
+// compatible reports whether c could hold its lock now (L1, N10, N11).
+func (m *Live) compatible(c *claim) bool {
+	if len(onLock(m.minHolds, c.lock)) > 0 {
+		m.note("N10 minimum hold blocks", true)
+		return false
+	}
+	holders := onLock(m.leases, c.lock)
+	for _, h := range holders {
+		if h.mode != pb.Mode_MODE_SHARED || c.mode != pb.Mode_MODE_SHARED {
+			return false
+		}
+	}
+	full := c.limit > 0 && uint32(len(holders)) >= c.limit
+	m.note("N11 limit blocks", full)
+	return !full
+}
+
+// advanceQueues applies Q3 to every lock. A grant on one lock cannot affect another, so the order
+// of the locks would be visible only in events.
+func (m *Live) advanceQueues() {
+	blocked := map[string]bool{}
+	for _, c := range m.queue {
+		if blocked[c.lock] || !m.compatible(c) {
+			blocked[c.lock] = true
+			continue
+		}
+		m.queue = without(m.queue, c)
+		m.grant(c)
+	}
+}
+
+// grant turns c into a lease that starts now (Q2, N4, N11).
+func (m *Live) grant(c *claim) {
+	r := m.record(c.lock)
+	r.counter++
+	m.records[c.lock] = r
+	c.status, c.token, c.since, c.deadline = pb.AcquireStatus_ACQUIRE_STATUS_GRANTED, r.counter, m.now, never
+	if c.ttl > 0 {
+		c.deadline = m.now + c.ttl
+	}
+	holders := onLock(m.leases, c.lock)
+	m.note("L1 more than 20 holders", len(holders) > 20)
+	if c.limit > 0 {
+		var slot uint32
+		for slices.ContainsFunc(holders, func(h *claim) bool { return h.slot != nil && *h.slot == slot }) {
+			slot++
+		}
+		c.slot = &slot
+		m.note("N11 slot fills a gap",
+			slices.ContainsFunc(holders, func(h *claim) bool { return h.slot != nil && *h.slot > slot }))
+	}
+	m.leases = append(m.leases, c)
+}
+
+// endLease ends c and starts its minimum hold, if any (N10). The caller must advance the queues.
+func (m *Live) endLease(c *claim) {
+	m.leases = without(m.leases, c)
+	c.status = pb.AcquireStatus_ACQUIRE_STATUS_ENDED
+	early := m.now < c.minHoldEnd()
+	m.note("N10 revoked lease leaves no hold", early && c.revoked)
+	if early && !c.revoked {
+		m.minHolds = append(m.minHolds, c)
+	}
+}
+
+// fence records token as accepted and returns nil, or returns the rejection (F1, N12).
+func (m *Live) fence(lock string, token int64) *pb.Response {
+	r := m.record(lock)
+	if token > r.counter {
+		m.note("N12 token was never issued", true)
+		return invalid("token")
+	}
+	if token < r.accepted {
+		_, exists := m.records[lock]
+		m.note("E4 floor rejects a write", !exists)
+		return reject(pb.Reason_REASON_STALE_TOKEN)
+	}
+	m.records[lock] = record{r.counter, token}
+	return nil
+}
+
+func (m *Live) write(req *pb.WriteRequest) *pb.Response {
+	if rejection := m.fence(req.Lock, req.Token); rejection != nil {
+		return rejection
+	}
+	m.values[lockKey{req.Lock, req.Key}] = req.Value
+	return &pb.Response{Result: &pb.Response_Write{Write: &pb.WriteResponse{}}}
+}
+
+func (m *Live) delete(req *pb.DeleteRequest) *pb.Response {
+	if rejection := m.fence(req.Lock, req.Token); rejection != nil {
+		return rejection
+	}
+	delete(m.values, lockKey{req.Lock, req.Key})
+	return &pb.Response{Result: &pb.Response_Delete{Delete: &pb.DeleteResponse{}}}
+}
+
+func (m *Live) read(req *pb.ReadRequest) *pb.Response {
+	resp := &pb.ReadResponse{}
+	if value, ok := m.values[lockKey{req.Lock, req.Key}]; ok {
+		m.note("N12 read finds a value", true)
+		resp.Value = &value
+	}
+	return &pb.Response{Result: &pb.Response_Read{Read: resp}}
+}
+
+// inUse reports whether lock has a holder, waiter or minimum hold.
+func (m *Live) inUse(lock string) bool {
+	return len(onLock(m.leases, lock))+len(onLock(m.queue, lock))+len(onLock(m.minHolds, lock)) > 0
+}
+
+// dropLocks deletes the records of those locks that are idle (E4).
+func (m *Live) dropLocks(locks []string) {
+	hasValues := map[string]bool{}
+	for key := range m.values {
+		hasValues[key.lock] = true
+	}
+	for _, lock := range locks {
+		m.note("E4 value prevents a drop", !m.inUse(lock) && hasValues[lock])
+		m.note("E4 minimum hold prevents a drop", len(onLock(m.minHolds, lock)) > 0)
+		if !m.inUse(lock) && !hasValues[lock] {
+			m.note("E4 drop raises the floor", m.record(lock).counter > m.floor)
+			m.floor = max(m.floor, m.record(lock).counter)
+			delete(m.records, lock)
+		}
+	}
+}
+
+// raiseFloor raises the token floor and every record to at least n (E4).
+func (m *Live) raiseFloor(n int64) {
+	m.floor = max(m.floor, n)
+	for lock, r := range m.records {
+		m.note("E4 floor raises a record", n > r.counter)
+		m.records[lock] = record{max(r.counter, n), max(r.accepted, n)}
+	}
+}

@@ -1,0 +1,198 @@
+package reference
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// openSession implements N1.
+func (m *Live) openSession(id, user string, req *pb.OpenSessionRequest) *pb.Response {
+	m.lastAge++
+	ttl := cmp.Or(req.Ttl.AsDuration(), 15*time.Second)
+	info := &pb.SessionInfo{Id: id, Name: req.Name, User: user, Metadata: req.Metadata, Age: m.lastAge}
+	m.sessions = append(m.sessions, &session{info: info, ttl: ttl, deadline: m.now + ttl, last: &claim{}})
+	return &pb.Response{Result: &pb.Response_OpenSession{OpenSession: &pb.OpenSessionResponse{SessionId: id}}}
+}
+
+// keepAlive implements N2.
+func (m *Live) keepAlive(s *session, _ *pb.KeepAliveRequest) *pb.Response {
+	s.deadline = m.now + s.ttl
+	resp := &pb.KeepAliveResponse{Leases: m.describeLeases(s), LastSeq: s.last.seq, LastStatus: s.last.status}
+	m.note("N2 more than 20 leases", len(resp.Leases) > 20)
+	return &pb.Response{Result: &pb.Response_KeepAlive{KeepAlive: resp}}
+}
+
+// closeSession implements N3.
+func (m *Live) closeSession(user string, req *pb.CloseSessionRequest) *pb.Response {
+	if s := m.session(req.SessionId); s != nil {
+		if s.info.User != user {
+			return reject(pb.Reason_REASON_PERMISSION_DENIED)
+		}
+		m.endSession(s)
+	}
+	return &pb.Response{Result: &pb.Response_CloseSession{CloseSession: &pb.CloseSessionResponse{}}}
+}
+
+func (m *Live) endSession(s *session) {
+	s.deadline = m.now
+	m.expire()
+}
+
+// acquire implements N5.
+func (m *Live) acquire(s *session, req *pb.AcquireRequest) *pb.Response {
+	args := arguments{
+		lock: req.Lock, mode: cmp.Or(req.Mode, pb.Mode_MODE_EXCLUSIVE),
+		ttl: req.Ttl.AsDuration(), minHold: req.MinHold.AsDuration(),
+		noWait: req.NoWait, maxQueue: req.MaxQueue, limit: req.Limit,
+	}
+	if req.Seq < s.last.seq {
+		return reject(pb.Reason_REASON_STALE_REQUEST)
+	}
+	retry := req.Seq == s.last.seq
+	if retry && args != s.last.arguments && s.last.status != pb.AcquireStatus_ACQUIRE_STATUS_CANCELED {
+		m.note("N5 retry with different arguments", true)
+		return invalid("seq")
+	}
+	m.note("N5 retry in "+s.last.status.String(), retry)
+	s.deadline = m.now + s.ttl
+	if !retry {
+		m.note("N5 higher seq withdraws", s.waiting())
+		m.withdraw(s, pb.AcquireStatus_ACQUIRE_STATUS_CANCELED)
+		s.last = &claim{arguments: args, session: s, seq: req.Seq, since: m.now}
+		m.decide(s.last)
+	}
+	return &pb.Response{Result: &pb.Response_Acquire{Acquire: m.describeAcquire(s.last)}}
+}
+
+// decide sets the status of a new request, checking in the order of N5.
+func (m *Live) decide(c *claim) {
+	position := uint32(len(onLock(m.queue, c.lock))) + 1
+	switch {
+	case len(onLock(ownedBy(m.leases, c.session), c.lock)) > 0:
+		c.status = pb.AcquireStatus_ACQUIRE_STATUS_ALREADY_HELD
+	case position == 1 && m.compatible(c):
+		m.grant(c)
+	case c.noWait || c.maxQueue > 0 && position > c.maxQueue:
+		m.note("N5 max_queue exceeded", !c.noWait)
+		c.status = pb.AcquireStatus_ACQUIRE_STATUS_LOCKED
+	default:
+		m.note("N5 max_queue reached", position == c.maxQueue)
+		c.status = pb.AcquireStatus_ACQUIRE_STATUS_QUEUED
+		m.queue = append(m.queue, c)
+		m.resolveDeadlocks(c.session)
+	}
+}
+
+// cancelAcquire implements N6.
+func (m *Live) cancelAcquire(s *session, req *pb.CancelAcquireRequest) *pb.Response {
+	const canceled = pb.AcquireStatus_ACQUIRE_STATUS_CANCELED
+	if req.Seq < s.last.seq {
+		return reject(pb.Reason_REASON_STALE_REQUEST)
+	}
+	m.note("N6 cancel in "+s.last.status.String(), req.Seq == s.last.seq)
+	m.note("N6 higher seq withdraws", req.Seq > s.last.seq && s.waiting())
+	m.withdraw(s, canceled)
+	if req.Seq > s.last.seq {
+		s.last = &claim{seq: req.Seq, status: canceled}
+	}
+	m.note("N10 late cancel", slices.Contains(m.minHolds, s.last))
+	if s.last.status == pb.AcquireStatus_ACQUIRE_STATUS_GRANTED {
+		m.endLease(s.last)
+		s.last.status = canceled
+	}
+	m.minHolds = without(m.minHolds, s.last)
+	m.advanceQueues()
+	resp := &pb.CancelAcquireResponse{Status: s.last.status}
+	return &pb.Response{Result: &pb.Response_CancelAcquire{CancelAcquire: resp}}
+}
+
+// release implements the first half of N7.
+func (m *Live) release(s *session, req *pb.ReleaseRequest) *pb.Response {
+	c := withToken(ownedBy(m.leases, s), req.Lock, req.Token)
+	if c != nil {
+		m.endLease(c)
+	}
+	if hold := withToken(ownedBy(m.minHolds, s), req.Lock, req.Token); hold != nil && req.SkipMinHold {
+		m.note("N10 skip_min_hold", c != nil)
+		m.note("N10 late skip_min_hold", c == nil)
+		m.minHolds = without(m.minHolds, hold)
+	}
+	m.advanceQueues()
+	return &pb.Response{Result: &pb.Response_Release{Release: &pb.ReleaseResponse{Released: c != nil}}}
+}
+
+// renew implements the second half of N7.
+func (m *Live) renew(s *session, req *pb.RenewRequest) *pb.Response {
+	c := withToken(ownedBy(m.leases, s), req.Lock, req.Token)
+	if c == nil {
+		return reject(pb.Reason_REASON_LEASE_NOT_FOUND)
+	}
+	deadline := m.now + req.Ttl.AsDuration()
+	m.note("N7 renew of a revoked lease", c.revoked && deadline > c.deadline)
+	m.note("N7 renew without a deadline", c.deadline == never)
+	m.note("N7 renew would shorten", c.deadline != never && deadline < c.deadline)
+	if !c.revoked {
+		c.deadline = max(c.deadline, deadline)
+	}
+	return &pb.Response{Result: &pb.Response_Renew{Renew: &pb.RenewResponse{Lease: m.describeLease(c)}}}
+}
+
+// revoke implements N9 for one lease.
+func (m *Live) revoke(req *pb.RevokeRequest) *pb.Response {
+	resp := &pb.RevokeResponse{}
+	if c := withToken(m.leases, req.Lock, req.Token); c != nil {
+		m.note("N9 force ends a lease", req.Force)
+		c.revoke()
+		if req.Force {
+			m.endLease(c)
+		} else {
+			resp.Lease = m.describeLease(c)
+		}
+	}
+	if hold := withToken(m.minHolds, req.Lock, req.Token); hold != nil && req.Force {
+		m.note("N9 force clears a minimum hold", true)
+		m.minHolds = without(m.minHolds, hold)
+	}
+	m.advanceQueues()
+	return &pb.Response{Result: &pb.Response_Revoke{Revoke: resp}}
+}
+
+// revokeSession implements N9 for a session.
+func (m *Live) revokeSession(req *pb.RevokeSessionRequest) *pb.Response {
+	s := m.session(req.SessionId)
+	if s == nil {
+		return reject(pb.Reason_REASON_SESSION_NOT_FOUND)
+	}
+	m.note("N9 revoked session was waiting", s.waiting())
+	m.note("N9 force ends a session", req.Force)
+	m.abort(s, pb.AcquireStatus_ACQUIRE_STATUS_CANCELED)
+	if req.Force {
+		m.endSession(s)
+	}
+	resp := &pb.RevokeSessionResponse{Leases: m.describeLeases(s)}
+	return &pb.Response{Result: &pb.Response_RevokeSession{RevokeSession: resp}}
+}
+
+// abort withdraws the session's request and revokes its leases (N8, N9).
+func (m *Live) abort(s *session, status pb.AcquireStatus) {
+	m.withdraw(s, status)
+	for _, c := range ownedBy(m.leases, s) {
+		c.revoke()
+	}
+}
+
+// withdraw removes the session's queued request, if any, and gives it a final status.
+func (m *Live) withdraw(s *session, status pb.AcquireStatus) {
+	if s.waiting() {
+		s.last.status = status
+		m.queue = without(m.queue, s.last)
+		m.advanceQueues()
+	}
+}
+
+func (s *session) waiting() bool { return s.last.status == pb.AcquireStatus_ACQUIRE_STATUS_QUEUED }
+
+func (c *claim) revoke() { c.deadline, c.revoked = c.expiry(), true }

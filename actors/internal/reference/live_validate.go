@@ -1,0 +1,100 @@
+package reference
+
+import (
+	"cmp"
+	"time"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+const day = 24 * time.Hour
+
+// invalidField returns the name of an invalid field of req, or "". The check functions below follow
+// the same convention.
+func invalidField(req *pb.Request) string {
+	switch op := req.Op.(type) {
+	case *pb.Request_OpenSession:
+		r := op.OpenSession
+		return cmp.Or(checkName("name", r.Name), checkDuration("ttl", r.Ttl, 100*time.Millisecond, day),
+			checkMetadata(r.Metadata))
+	case *pb.Request_KeepAlive:
+		return checkSession(op.KeepAlive)
+	case *pb.Request_CloseSession:
+		return checkSession(op.CloseSession)
+	case *pb.Request_Acquire:
+		r := op.Acquire
+		shared := r.Mode == pb.Mode_MODE_SHARED
+		return cmp.Or(checkSession(r), check("seq", r.Seq > 0), checkName("lock", r.Lock),
+			check("mode", pb.Mode_name[int32(r.Mode)] != ""),
+			checkDuration("ttl", r.Ttl, time.Millisecond, day),
+			checkDuration("min_hold", r.MinHold, 0, day),
+			check("min_hold", !shared || r.MinHold.AsDuration() == 0),
+			check("limit", shared || r.Limit == 0),
+			checkDuration("poll_timeout", r.PollTimeout, 0, never))
+	case *pb.Request_CancelAcquire:
+		return cmp.Or(checkSession(op.CancelAcquire), check("seq", op.CancelAcquire.Seq > 0))
+	case *pb.Request_Renew:
+		r := op.Renew
+		return cmp.Or(checkSession(r), checkLease(r.Lock, r.Token),
+			check("ttl", r.Ttl.AsDuration() != 0), checkDuration("ttl", r.Ttl, time.Millisecond, day))
+	case *pb.Request_Release:
+		return cmp.Or(checkSession(op.Release), checkLease(op.Release.Lock, op.Release.Token))
+	case *pb.Request_Revoke:
+		return checkLease(op.Revoke.Lock, op.Revoke.Token)
+	case *pb.Request_RevokeSession:
+		return checkSession(op.RevokeSession)
+	case *pb.Request_Write:
+		r := op.Write
+		return cmp.Or(checkLease(r.Lock, r.Token), checkName("key", r.Key), checkText("value", r.Value, 64<<10))
+	case *pb.Request_Delete:
+		return cmp.Or(checkLease(op.Delete.Lock, op.Delete.Token), checkName("key", op.Delete.Key))
+	case *pb.Request_Read:
+		return cmp.Or(checkName("lock", op.Read.Lock), checkName("key", op.Read.Key))
+	case *pb.Request_GetLock:
+		return checkName("lock", op.GetLock.Lock)
+	case *pb.Request_GetSession:
+		return checkSession(op.GetSession)
+	case *pb.Request_GetWaitChain:
+		return checkSession(op.GetWaitChain)
+	}
+	return ""
+}
+
+func check(field string, valid bool) string {
+	if valid {
+		return ""
+	}
+	return field
+}
+
+func checkSession(req sessionRequest) string { return check("session_id", req.GetSessionId() != "") }
+
+func checkName(field, s string) string { return checkText(field, s, 1024) }
+
+func checkText(field, s string, maxBytes int) string {
+	return check(field, s != "" && len(s) <= maxBytes && utf8.ValidString(s))
+}
+
+func checkLease(lock string, token int64) string {
+	return cmp.Or(checkName("lock", lock), check("token", 1 <= token && token <= 1<<62))
+}
+
+// checkDuration accepts a duration that is unset, zero or in the range [lo, hi].
+func checkDuration(field string, d *durationpb.Duration, lo, hi time.Duration) string {
+	v := d.AsDuration()
+	return check(field, d == nil || d.IsValid() && (v == 0 || lo <= v && v <= hi))
+}
+
+func checkMetadata(metadata map[string]string) string {
+	size := 0
+	for key, value := range metadata {
+		if key == "" || !utf8.ValidString(key) || !utf8.ValidString(value) {
+			return "metadata"
+		}
+		size += len(key) + len(value)
+	}
+	return check("metadata", len(metadata) <= 32 && size <= 4096)
+}

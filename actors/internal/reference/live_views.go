@@ -1,0 +1,153 @@
+package reference
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// Limits on the lists in responses, as documented in the schema.
+const (
+	maxSummary = 10
+	maxDetail  = 1000
+	maxLinks   = 100
+)
+
+func (m *Live) getLock(req *pb.GetLockRequest) *pb.Response {
+	resp := &pb.GetLockResponse{Lock: m.describeLock(req.Lock, maxDetail)}
+	return &pb.Response{Result: &pb.Response_GetLock{GetLock: resp}}
+}
+
+func (m *Live) getSession(req *pb.GetSessionRequest) *pb.Response {
+	s := m.session(req.SessionId)
+	if s == nil {
+		return reject(pb.Reason_REASON_SESSION_NOT_FOUND)
+	}
+	resp := &pb.GetSessionResponse{Session: m.describeSession(s)}
+	return &pb.Response{Result: &pb.Response_GetSession{GetSession: resp}}
+}
+
+func (m *Live) listLocks(req *pb.ListLocksRequest) *pb.Response {
+	resp := &pb.ListLocksResponse{}
+	for _, name := range slices.Sorted(maps.Keys(m.records)) {
+		contended := len(onLock(m.queue, name)) > 0
+		if m.inUse(name) && strings.HasPrefix(name, req.Prefix) && (contended || !req.Contended) {
+			resp.Locks = append(resp.Locks, m.describeLock(name, maxSummary))
+		}
+	}
+	return &pb.Response{Result: &pb.Response_ListLocks{ListLocks: resp}}
+}
+
+func (m *Live) listSessions(req *pb.ListSessionsRequest) *pb.Response {
+	sessions := filter(m.sessions, func(s *session) bool { return strings.HasPrefix(s.info.Name, req.Prefix) })
+	slices.SortStableFunc(sessions, func(a, b *session) int { return strings.Compare(a.info.Name, b.info.Name) })
+	resp := &pb.ListSessionsResponse{}
+	for _, s := range sessions {
+		view := m.describeSession(s)
+		view.Leases = first(view.Leases, maxSummary)
+		resp.Sessions = append(resp.Sessions, view)
+	}
+	return &pb.Response{Result: &pb.Response_ListSessions{ListSessions: resp}}
+}
+
+func (m *Live) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
+	s := m.session(req.SessionId)
+	if s == nil {
+		return reject(pb.Reason_REASON_SESSION_NOT_FOUND)
+	}
+	chain := ownedBy(m.queue, s)
+	for i := 0; i < len(chain); i++ {
+		for _, h := range first(onLock(m.leases, chain[i].lock), maxSummary) {
+			if h.session.waiting() && !slices.Contains(chain, h.session.last) {
+				chain = append(chain, h.session.last)
+			}
+		}
+	}
+	m.note("A1 wait chain with several links", len(chain) > 1)
+	resp := &pb.GetWaitChainResponse{Truncated: len(chain) > maxLinks}
+	for _, c := range first(chain, maxLinks) {
+		lock := m.describeLock(c.lock, maxSummary)
+		resp.Links = append(resp.Links, &pb.GetWaitChainResponse_Link{Waiter: m.describeWaiter(c), Lock: lock})
+		resp.Truncated = resp.Truncated || lock.HolderCount > maxSummary
+	}
+	return &pb.Response{Result: &pb.Response_GetWaitChain{GetWaitChain: resp}}
+}
+
+func (m *Live) describeAcquire(c *claim) *pb.AcquireResponse {
+	resp := &pb.AcquireResponse{Status: c.status}
+	switch c.status {
+	case pb.AcquireStatus_ACQUIRE_STATUS_GRANTED:
+		resp.Lease = m.describeLease(c)
+	case pb.AcquireStatus_ACQUIRE_STATUS_QUEUED, pb.AcquireStatus_ACQUIRE_STATUS_LOCKED:
+		lock := m.describeLock(c.lock, maxSummary)
+		resp.Position = m.position(c)
+		resp.Holders, resp.HolderCount = lock.Holders, lock.HolderCount
+		resp.WaiterCount, resp.MinHold = lock.WaiterCount, lock.MinHold
+	}
+	return resp
+}
+
+// describeLock lists at most limit holders and limit waiters.
+func (m *Live) describeLock(name string, limit int) *pb.Lock {
+	holders, waiters := onLock(m.leases, name), onLock(m.queue, name)
+	lock := &pb.Lock{
+		Name: name, LastToken: m.record(name).counter,
+		HolderCount: uint32(len(holders)), WaiterCount: uint32(len(waiters)),
+	}
+	for _, c := range first(holders, limit) {
+		holder := &pb.Holder{Session: c.session.info, Lease: m.describeLease(c), HeldFor: durationpb.New(m.now - c.since)}
+		lock.Holders = append(lock.Holders, holder)
+	}
+	for _, c := range first(waiters, limit) {
+		lock.Waiters = append(lock.Waiters, m.describeWaiter(c))
+	}
+	for _, c := range onLock(m.minHolds, name) {
+		remaining := durationpb.New(c.minHoldEnd() - m.now)
+		lock.MinHold = &pb.MinHold{Token: c.token, Remaining: remaining, Session: c.session.info}
+	}
+	return lock
+}
+
+func (m *Live) describeSession(s *session) *pb.Session {
+	leases := m.describeLeases(s)
+	view := &pb.Session{
+		Info: s.info, Ttl: durationpb.New(s.ttl), Remaining: durationpb.New(s.deadline - m.now),
+		Leases: leases, LeaseCount: uint32(len(leases)),
+	}
+	if s.waiting() {
+		view.WaitingFor = s.last.lock
+	}
+	return view
+}
+
+// describeLeases returns the session's leases in lock-name order.
+func (m *Live) describeLeases(s *session) (leases []*pb.Lease) {
+	for _, c := range ownedBy(m.leases, s) {
+		leases = append(leases, m.describeLease(c))
+	}
+	slices.SortFunc(leases, func(a, b *pb.Lease) int { return strings.Compare(a.Lock, b.Lock) })
+	return leases
+}
+
+func (m *Live) describeLease(c *claim) *pb.Lease {
+	return &pb.Lease{
+		Lock: c.lock, Token: c.token, Mode: c.mode, Slot: c.slot,
+		Remaining: durationpb.New(c.expiry() - m.now), Revoked: c.revoked,
+	}
+}
+
+func (m *Live) describeWaiter(c *claim) *pb.Waiter {
+	return &pb.Waiter{
+		Session: c.session.info, Mode: c.mode, Limit: c.limit,
+		Position: m.position(c), WaitedFor: durationpb.New(m.now - c.since),
+	}
+}
+
+// position returns c's position in its queue, starting at 1, or 0 if it is not queued.
+func (m *Live) position(c *claim) uint32 { return uint32(slices.Index(onLock(m.queue, c.lock), c) + 1) }
+
+func first[T any](list []T, n int) []T { return list[:min(n, len(list))] }
