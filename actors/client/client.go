@@ -4,182 +4,111 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"runtime"
-	"sync/atomic"
-
-	"github.com/google/uuid"
+	"maps"
+	"slices"
+	"sync"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// Client is one client of a lock service (C). All methods may be called from any goroutine. A client waits for one lock
-// at a time: while it does, every other acquire that needs the service's word is refused with a *[BusyError] (C1).
-// Make one with [Open].
-type Client struct{ *session }
-
-// Option changes how a Client works.
-type Option func(*session)
-
-// WithRequestIDs gives every acquire, renew and release a request id (E3). If its answer is lost ([ErrUnanswered]), it is
-// sent again under the same id, and done once. A [Service] that can lose answers asks for this by itself.
-//
-// The service remembers a request for 24 hours, or until its client has made 1,024 later ones.
-func WithRequestIDs() Option { return func(s *session) { s.ids = true } }
-
-// CloseWith closes the Client when ctx ends, as [Client.Close] does. The ctx of [Open] only limits the opening.
-func CloseWith(ctx context.Context) Option {
-	return func(s *session) { s.owners = append(s.owners, contextOwner{ctx}) }
+// A Transport delivers requests to an engine. It may lose, duplicate, delay or reorder them, and
+// must be safe for concurrent use.
+type Transport interface {
+	// RoundTrip makes one attempt and returns promptly once ctx is done. A rejection is a Response
+	// with an Error; a non-nil error means that no response arrived. It must not modify req.
+	RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, error)
 }
 
-// KeepEarlier leaves alone what the name has from before: an acquire of a lock that it has already is refused with a *[BusyError]. It is for
-// callers who say themselves when they come back.
-func KeepEarlier() Option {
-	return func(s *session) {
-		s.keepEarlier = true
-		s.inherited.Store(true)
+// A Client is a handle to a lock service. It is safe for concurrent use. Share one Client among all
+// sessions of a process, so that their requests can be batched.
+type Client struct {
+	transport Transport
+	network   *network        // the transport of a dialed client, otherwise nil
+	ctx       context.Context // canceled by Close
+	cancel    context.CancelCauseFunc
+
+	mu       sync.Mutex
+	sessions map[*Session]struct{} // nil after Close
+}
+
+// New returns a Client that reaches a single engine through t.
+func New(t Transport) *Client {
+	c := &Client{transport: t, sessions: make(map[*Session]struct{})}
+	c.ctx, c.cancel = context.WithCancelCause(context.Background())
+	return c
+}
+
+// Close closes the client's sessions, as by [Session.Close], and then its connections. Pending and
+// later calls fail with [ErrClosed].
+func (c *Client) Close() error {
+	c.mu.Lock()
+	sessions := slices.Collect(maps.Keys(c.sessions))
+	c.sessions = nil
+	c.mu.Unlock()
+
+	errs := make([]error, len(sessions))
+	var wg sync.WaitGroup
+	for i, s := range sessions {
+		wg.Go(func() { errs[i] = s.Close() })
 	}
-}
-
-// WithLogger says where a Client warns that its program has forgotten it; [slog.Default] if not given.
-func WithLogger(log *slog.Logger) Option { return func(s *session) { s.log = log } }
-
-// Owner is something in a program that a Client belongs to. When it ends, the Client is closed.
-type Owner interface {
-	// Watch has ended called, on any goroutine, when the owner has ended. stop calls that off.
-	Watch(s Service, ended func()) (stop func(), err error)
-}
-
-// OwnedBy names the owner. A second [Open] of the same name with the same id takes the Client over from the first:
-// all leases of the first are lost to it. actors.ForActor makes such an option for an actor.
-func OwnedBy(id uuid.UUID, owner Owner) Option {
-	return func(s *session) {
-		copy(s.instance[:8], id[:8]) // see Service.Watch
-		s.owners = append(s.owners, owner)
+	wg.Wait()
+	c.cancel(ErrClosed)
+	if c.network != nil {
+		c.network.close()
 	}
+	return errors.Join(errs...)
 }
 
-type contextOwner struct{ context.Context }
-
-func (o contextOwner) Watch(_ Service, ended func()) (func(), error) {
-	stop := context.AfterFunc(o.Context, ended)
-	return func() { stop() }, nil
-}
-
-// Open gives the Client of the name. The error matches [ErrClientInUse] while another Client of that name is open.
-//
-// A program that comes back after a crash opens a Client under its old name. Acquire then gives it its old locks at once,
-// with new tokens. What it doesn't ask for runs out within one ttl.
-func Open(ctx context.Context, service Service, name string, options ...Option) (*Client, error) {
-	s := newSession(service, name)
-	for _, o := range options {
-		if o != nil {
-			o(s)
-		}
-	}
-	if err := s.begin(ctx); err != nil {
-		return nil, &Error{Op: "open", Client: name, Err: err}
-	}
-	c := &Client{s}
-	runtime.AddCleanup(c, func(forgotten *atomic.Bool) { forgotten.Store(true) }, &s.forgotten)
-	return c, nil
-}
-
-// Name is the client's name.
-func (c *Client) Name() string { return c.name }
-
-// Instance tells this Client from any other of the same name.
-func (c *Client) Instance() uuid.UUID { return c.instance }
-
-// Close gives up every wait, releases every lease and ends the client's registration (E4). A lease with a
-// Terms.AtLeast that is not over keeps its lock until then.
-//
-// ctx limits how long Close waits until the service has confirmed all that; if it has ended already, the [Grace] does. What is
-// left is then done in the background for up to [Parting], and the name is in use until then. Calling Close again waits
-// once more. Closing a nil Client does nothing.
-func (c *Client) Close(ctx context.Context) error {
-	if c == nil {
-		return nil
-	}
-	c.close()
-	if ctx.Err() != nil {
-		graceful, cancel := c.graceful(ctx)
-		defer cancel()
-		ctx = graceful
-	}
-	select {
-	case <-c.gone:
-		return c.fail("close", "", c.left)
-	case <-ctx.Done():
-		c.clock.AfterFunc(Parting, func() { c.over(ErrClosed) })
-		return c.fail("close", "", unsure(ctx))
-	}
-}
-
-// Leave ends the Client for this program, and leaves its leases at the service: each lasts until its end, or for one ttl more if it was kept
-// alive. The name is free at once. No acquire may be under way.
-func (c *Client) Leave() {
-	c.parting.Do(func() {
-		c.end(ErrClosed)
-		c.mu.Lock()
-		c.alive.timer.Stop()
-		for _, held := range c.claims {
-			held.finish(ErrClosed)
-		}
-		c.mu.Unlock()
-		c.finishUp(ErrClosed)
-		close(c.gone)
-	})
-}
-
-// Waiting is a wait for a lock that goes on.
-type Waiting struct {
-	Lock    string
-	Place   int      // in the queue; 1 is next in line
-	Ahead   []string // the clients ahead, next first
-	Holders []Holder
-}
-
-// Waiting tells which lock the client waits for, at which place, and who is ahead; nil if it waits for none.
-func (c *Client) Waiting(ctx context.Context) (*Waiting, error) {
-	lock := c.awaited()
-	if lock == "" {
-		return nil, nil
-	}
-	a, err := c.ask(ctx, lease.Operation{Kind: lease.Inspect, Lock: lock})
+// do sends a request that belongs to no session. Errors start with op and the quoted subject.
+func (c *Client) do(ctx context.Context, op, subject string, req *pb.Request) (*pb.Response, error) {
+	retryAfter := maxRetryAfter + req.GetListEvents().GetPollTimeout().AsDuration()
+	r, err := c.newCall(c.ctx, req, retryAfter).run(ctx)
 	if err != nil {
-		return nil, c.fail("look at the queue", lock, err)
+		return nil, fmt.Errorf("%s %q: %w", op, subject, err)
 	}
-	w := &Waiting{Lock: lock, Holders: c.holders(a.Result.Detail.Lock.Holders)}
-	for i, other := range a.Result.Detail.Lock.Queue {
-		if other.Client == c.name {
-			w.Place = i + 1
-			return w, nil
-		}
-		w.Ahead = append(w.Ahead, other.Client)
-	}
-	return nil, nil // it was granted meanwhile
+	return r.Response, nil
 }
 
-// fail is the error of what was tried; nil for none.
-func (s *session) fail(op, lock string, err error) error {
-	if err == nil {
-		return nil
-	}
-	return &Error{Op: op, Client: s.name, Lock: lock, Err: err}
+// Write stores a non-empty value of at most 64 KiB in the service's own fenced store (N12). It
+// returns [ErrStaleToken] if the store has accepted a higher token for the lock.
+//
+// Write is retried only if it certainly had no effect. If the response is lost or takes more than
+// 10 s, Write returns [ErrOutcomeUnknown].
+func (c *Client) Write(ctx context.Context, lock, key, value string, token lease.Token) error {
+	req := &pb.WriteRequest{Lock: lock, Key: key, Value: value, Token: int64(token)}
+	_, err := c.do(ctx, "write to", lock, &pb.Request{Op: &pb.Request_Write{Write: req}})
+	return err
 }
 
-// ended is the error of an ended context: what it ended with, and why if somebody has said so.
-func ended(ctx context.Context) error {
-	err, cause := ctx.Err(), context.Cause(ctx)
-	if cause == err {
-		return err
-	}
-	return fmt.Errorf("%w: %w", err, cause)
+// Delete removes a key, which need not exist. It is fenced and retried like [Client.Write].
+func (c *Client) Delete(ctx context.Context, lock, key string, token lease.Token) error {
+	req := &pb.DeleteRequest{Lock: lock, Key: key, Token: int64(token)}
+	_, err := c.do(ctx, "delete from", lock, &pb.Request{Op: &pb.Request_Delete{Delete: req}})
+	return err
 }
 
-// unsure is the error of an operation whose caller left before it was answered.
-func unsure(ctx context.Context) error { return fmt.Errorf("%w: %w", ErrUnanswered, ended(ctx)) }
+// Read returns the last value written to a key, and whether there is one. It needs no lease (F2).
+func (c *Client) Read(ctx context.Context, lock, key string) (value string, ok bool, err error) {
+	req := &pb.ReadRequest{Lock: lock, Key: key}
+	resp, err := c.do(ctx, "read from", lock, &pb.Request{Op: &pb.Request_Read{Read: req}})
+	value = resp.GetRead().GetValue()
+	return value, value != "", err
+}
 
-// isUnsure tells whether an operation with the error may have been done.
-func isUnsure(err error) bool { return errors.Is(err, ErrUnanswered) }
+// Revoke prevents a lease from being extended, so that its holder stops before the next one starts
+// (N9). With force the lease ends now, and only fencing protects the data. Revoke returns the
+// lease, or nil if it has ended.
+func (c *Client) Revoke(ctx context.Context, lock string, token lease.Token, force bool) (*pb.Lease, error) {
+	req := &pb.RevokeRequest{Lock: lock, Token: int64(token), Force: force}
+	resp, err := c.do(ctx, "revoke", lock, &pb.Request{Op: &pb.Request_Revoke{Revoke: req}})
+	return resp.GetRevoke().GetLease(), err
+}
+
+// RevokeSession cancels a session's queued request and revokes its leases. With force it also ends
+// the session (N9). It returns the leases that have not ended yet, or [ErrSessionNotFound].
+func (c *Client) RevokeSession(ctx context.Context, id string, force bool) ([]*pb.Lease, error) {
+	req := &pb.RevokeSessionRequest{SessionId: id, Force: force}
+	resp, err := c.do(ctx, "revoke session", id, &pb.Request{Op: &pb.Request_RevokeSession{RevokeSession: req}})
+	return resp.GetRevokeSession().GetLeases(), err
+}

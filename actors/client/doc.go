@@ -1,14 +1,19 @@
-// Package client is the lock service as a job sees it: acquire a lock, work under its lease, give it back.
+// Package client acquires locks from an lkactor engine or server.
 //
-//	c, err := client.Open(ctx, engine, "etl-a")
-//	l, err := c.Acquire(ctx, "exports/daily", client.Terms{TTL: 30 * time.Second, KeepAlive: true})
-//	err = export(l.Context(), l.Token()) // stops before the lease ends
-//	err = l.Release(ctx)
+// [Dial] returns a [Client] for a server, and Engine.Client in package actors returns one for an
+// engine in the same process. Both behave alike and return the same errors. For a single lock,
+// [Client.WithLock] is all that a job needs:
 //
-// A [Client] is one client of the service, by its name; at most one of a name is open at a time. What it has lasts as long as its program
-// lives and one ttl more. A [Lease] knows by its own clock when it can't be relied on any more, whether or not the service answers. Every
-// grant carries a fencing token, which goes with each write to the store that the lock protects: no local clock replaces it.
+//	err := c.WithLock(ctx, "exports/daily", func(ctx context.Context, l *client.Lease) error {
+//		return export(ctx, l.Token())
+//	})
 //
-// How it is built: acquire.go has the way of an acquire, inherit.go what an earlier run has left, claim.go what becomes of one lock, life.go the keepalives, and send.go operations that are
-// sent until they are answered.
+// Longer-lived jobs open a [Session], which sends keepalives in the background, and acquire a
+// [Lease] for each lock. A lease can be lost at any time, so do the work under [Lease.Context] and
+// pass [Lease.Token] to the store that holds the data.
+//
+// Calls are retried until the service responds or their context is done. The exceptions are
+// [Client.Write] and [Client.Delete], which are not idempotent.
+//
+// Rule numbers such as N4 refer to docs/RULES.md, and step numbers to docs/PROTOCOL.md.
 package client

@@ -3,356 +3,250 @@ package client
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"strconv"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// Lease is one lease of a [Client], from its grant to its end. All methods may be called from any goroutine.
-//
-// It watches its own end. When its time is up by the local clock it is lost, whether or not the service answers, and never later
-// than the service lets the next holder in. A little earlier, by the margin, its context ends.
+// maxMargin limits how long before its deadline a lease's context is canceled. Short leases use a
+// twentieth of their duration.
+const maxMargin = 250 * time.Millisecond
+
+// A Lease is a session's hold on a lock. It is safe for concurrent use.
 type Lease struct {
-	client *Client
-	claim  *claim
+	session *Session
+	seq     uint64
+	granted *pb.Lease
+	margin  time.Duration
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
+
+	// The remaining fields are guarded by session.mu.
+	deadline time.Time
+	timer    *time.Timer   // fires at deadline-margin, and again at deadline
+	extended chan struct{} // created on demand
+	group    *Group        // or nil
+	lost     error
 }
 
-// Lock is the name of the lock.
-func (l *Lease) Lock() string { return l.claim.lock }
-
-// Mode is how the lock is held.
-func (l *Lease) Mode() lease.Mode { return l.claim.terms.Mode }
-
-// Token is the fencing token of the grant. Renewals do not change it (L2).
-func (l *Lease) Token() lease.Token { return l.claim.token }
-
-// Expiry is when the lease ends, as far as its holder knows: not later than by the service. It is a time of the local
-// monotonic clock; steps of the wall clock do not move it.
-func (l *Lease) Expiry() time.Time {
-	l.claim.mu.Lock()
-	defer l.claim.mu.Unlock()
-	return l.claim.time(l.claim.expiry())
+// localDeadline returns a time at which the service has not yet expired l, even if its clock runs
+// 0.1% faster than the local one (step 4).
+func localDeadline(l *pb.Lease, sent time.Time) time.Time {
+	remaining := l.GetRemaining().AsDuration()
+	return sent.Add(remaining - remaining/1000)
 }
 
-// Lost is closed when the lease has ended without its holder's doing: at its local expiry at the latest. It is not closed by
-// Release. [Lease.Err] says why.
-func (l *Lease) Lost() <-chan struct{} { return l.claim.lost }
-
-// Context is for the work under the lease. It has the values of the context that the lock was acquired with, but not its end. It
-// ends by the margin before the local expiry, and at once when the lease is lost or released. Its cause matches [ErrClosing],
-// [ErrLost], [ErrReleased] or [ErrClosed].
-func (l *Lease) Context() context.Context {
-	l.claim.mu.Lock()
-	defer l.claim.mu.Unlock()
-	l.claim.expire()
-	return withHandle{l.claim.context(), l}
+// addLease starts tracking a granted lease. It returns nil and no error if the response is too old
+// to prove that the lease is still held.
+func (s *Session) addLease(req *pb.AcquireRequest, granted *pb.Lease, sent time.Time) (*Lease, error) {
+	if granted.GetRevoked() {
+		return nil, fmt.Errorf("%w: %w", ErrLeaseLost, ErrRevoked)
+	}
+	duration := min(granted.GetRemaining().AsDuration(), cmp.Or(req.Ttl.AsDuration(), s.ttl))
+	l := &Lease{
+		session:  s,
+		seq:      req.Seq,
+		granted:  granted,
+		margin:   min(duration/20, maxMargin),
+		deadline: localDeadline(granted, sent),
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	usable := time.Until(l.deadline) - l.margin
+	if s.ctx.Err() != nil || usable <= 0 {
+		return nil, s.Err()
+	}
+	if previous := s.leases[req.Lock]; previous != nil {
+		previous.ended()
+	}
+	l.ctx, l.cancel = context.WithCancelCause(context.Background())
+	l.timer = time.AfterFunc(usable, l.onTimer)
+	s.leases[req.Lock] = l
+	return l, nil
 }
 
-// withHandle is a context that refers to a lease or a set: whoever works under it has not forgotten it.
-type withHandle struct {
-	context.Context
-	handle any
+// Lock returns the name of the lock.
+func (l *Lease) Lock() string { return l.granted.Lock }
+
+// Token returns the fencing token, which is higher than that of every earlier lease on the lock (Q2).
+func (l *Lease) Token() lease.Token { return lease.Token(l.granted.Token) }
+
+// Slot returns the lease's semaphore slot, counting from 0, if it was acquired with [Limit] (N11).
+func (l *Lease) Slot() (slot int, ok bool) { return int(l.granted.GetSlot()), l.granted.Slot != nil }
+
+// Scope returns the name under which an external store should compare tokens (P3): the name of the
+// lock, or "NAME#SLOT" if the lease has a slot (N11).
+func (l *Lease) Scope() string {
+	if slot, ok := l.Slot(); ok {
+		return l.Lock() + "#" + strconv.Itoa(slot)
+	}
+	return l.Lock()
 }
 
-// Err tells why the lease is over: a *[LostError], [ErrReleased] or [ErrClosed]; nil while it is not. It looks at the clock.
-func (l *Lease) Err() error {
-	l.claim.mu.Lock()
-	defer l.claim.mu.Unlock()
-	l.claim.expire()
-	return l.claim.err
-}
+// Context returns a context that is canceled when the holder must stop: shortly before the
+// deadline, on revocation, on release, and when the session ends. Except after a release, its
+// [context.Cause] matches [ErrLeaseLost].
+func (l *Lease) Context() context.Context { return l.ctx }
 
-// Renew makes the lease last for ttl from now (L2), which can shorten it. A lease that is kept alive is kept with that ttl from now
-// on; of several leases the smallest ttl counts. If the program dies, it may still last as long as an earlier, longer ttl would have.
+// Deadline returns the time before which the lock does not pass on, unless the lease is released or
+// revoked by force. Keepalives move the deadline later until the lease's context is canceled.
 //
-// After an error that matches [ErrLost] the lease is over. After one that matches [ErrUnanswered] it lasts as long as before, or for
-// ttl, whichever is less. After any other nothing has changed.
+// The client uses Go's monotonic clock, which on some systems stops while the machine is suspended.
+func (l *Lease) Deadline() time.Time {
+	l.session.mu.Lock()
+	defer l.session.mu.Unlock()
+	return l.deadline
+}
+
+// Extended returns a channel that is closed when the deadline next moves. To see every change, call
+// Extended before [Lease.Deadline].
+func (l *Lease) Extended() <-chan struct{} {
+	l.session.mu.Lock()
+	defer l.session.mu.Unlock()
+	if l.extended == nil {
+		l.extended = make(chan struct{})
+	}
+	return l.extended
+}
+
+// Renew extends a lease that was acquired with [TTL] to ttl from now, from 1 ms to 24 h. It never
+// shortens a lease, and has no effect on one without a TTL (N7). It does not wait for a pending
+// Acquire. If the lease is lost first, Renew returns [ErrLeaseLost].
 func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
-	err := checkTTL(&l.claim.terms, ttl)
+	s := l.session
+	req := &pb.RenewRequest{SessionId: s.id, Lock: l.Lock(), Token: l.granted.Token, Ttl: durationpb.New(ttl)}
+	r, err := s.run(ctx, s.client.newCall(l.ctx, &pb.Request{Op: &pb.Request_Renew{Renew: req}}, s.retryAfter()))
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if err == nil {
-		err = l.claim.renew(ctx, renewal{ttl: ttl})
+		l.update(r.GetRenew().GetLease(), r.sent)
+	} else if reasonOf(err) == pb.Reason_REASON_LEASE_NOT_FOUND {
+		l.ended()
 	}
-	return l.client.fail("renew", l.claim.lock, err)
+	if l.lost == nil && err != nil {
+		return fmt.Errorf("renew %q: %w", l.Lock(), err)
+	}
+	return l.lost
 }
 
-// KeepAlive switches Terms.KeepAlive on or off. Without it the lease lasts for its ttl from now. For errors see [Lease.Renew].
-func (l *Lease) KeepAlive(ctx context.Context, on bool) error {
-	return l.client.fail("keep alive", l.claim.lock, l.claim.renew(ctx, renewal{keep: &on}))
-}
-
-// Release gives the lock back. When it returns the lease is over for its holder, whatever the error. If Terms.AtLeast is not over,
-// the lock stays taken until then.
+// Release cancels the lease's context and passes the lock on (N7). Call it for a lost lease too: a
+// revoked lease blocks the lock until it is released or expires.
 //
-// ctx limits how long Release waits until the service has confirmed it; if it has ended already, the [Grace] does. After an error
-// that matches [ErrUnanswered] the service is told in the background. An error that matches [ErrLost] says that the lease had ended
-// before: what was done last under it may have come too late. Releasing a nil Lease, or one twice, does nothing.
-func (l *Lease) Release(ctx context.Context) error {
-	if l == nil {
-		return nil
+// Release returns [ErrLeaseLost] if the lease is known to have been lost first, in which case the
+// work may have been unprotected. After any other error, including that of ctx, the release
+// continues in the background. Calling Release again is harmless.
+func (l *Lease) Release(ctx context.Context) error { return l.release(ctx, false) }
+
+func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
+	s := l.session
+	s.mu.Lock()
+	l.checkExpiry()
+	l.stop(errReleased)
+	lost := l.lost
+	// Even a lease that has ended may have a minimum hold to clear (N10).
+	if !l.remove() && !skipMinHold {
+		s.mu.Unlock()
+		return lost
 	}
-	return l.client.fail("release", l.claim.lock, l.claim.release(ctx))
+	req := l.queueRelease(skipMinHold)
+	s.mu.Unlock()
+
+	if err := s.cleanUp(ctx, req); err != nil && s.ctx.Err() == nil {
+		s.cleanUpInBackground(req)
+		return cmp.Or(lost, fmt.Errorf("release %q: %w", l.Lock(), err))
+	}
+	return lost
 }
 
-func checkTTL(t *Terms, ttl time.Duration) error {
-	if ttl < time.Duration(lease.Live.MinTTL()) || ttl > time.Duration(lease.Live.MaxTTL()) {
-		return lease.InvalidTTL
+// onTimer cancels the lease's context shortly before the deadline and releases the lease at the
+// deadline (step 7). If the deadline has moved, it only resets the timer.
+func (l *Lease) onTimer() {
+	s := l.session
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.leases[l.Lock()] != l {
+		return
 	}
-	if t.Margin >= ttl {
-		return fmt.Errorf("%w: Margin %v leaves nothing of %v", ErrTerms, t.Margin, ttl)
+	l.checkExpiry()
+	switch left := time.Until(l.deadline); {
+	case l.ctx.Err() == nil:
+		l.timer.Reset(left - l.margin)
+	case left > 0:
+		l.timer.Reset(left)
+	default:
+		l.remove()
+		s.cleanUpInBackground(l.queueRelease(false))
 	}
-	return nil
 }
 
-// keepFor changes the ttl of a lease that is kept alive. It answers false for any other, and for one whose end is being changed.
-func (c *claim) keepFor(ttl time.Duration) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.expire()
-	if !c.kept || c.phase != holds || len(c.renewing) > 0 {
+// The caller of the following methods must hold session.mu.
+
+// update applies a response that lists the lease (steps 5 and 8).
+func (l *Lease) update(state *pb.Lease, sent time.Time) {
+	if deadline := localDeadline(state, sent); deadline.After(l.deadline) && l.ctx.Err() == nil {
+		l.deadline = deadline
+		if l.extended != nil {
+			close(l.extended)
+			l.extended = nil
+		}
+	}
+	if state.GetRevoked() {
+		l.lose(ErrRevoked)
+	}
+}
+
+// checkExpiry marks the lease lost if its time is up. The timer may be late after a stall.
+func (l *Lease) checkExpiry() {
+	if time.Until(l.deadline) <= l.margin {
+		l.lose(errExpired)
+	}
+}
+
+// ended records that the service no longer has the lease. Before the deadline, that can only be
+// the result of a forced revocation (N4).
+func (l *Lease) ended() {
+	l.checkExpiry()
+	l.lose(ErrRevoked)
+	l.remove()
+}
+
+// lose marks the lease lost, unless it is already lost or released.
+func (l *Lease) lose(cause error) {
+	if l.ctx.Err() == nil {
+		l.lost = fmt.Errorf("lock %q, token %d: %w: %w", l.Lock(), l.Token(), ErrLeaseLost, cause)
+		l.stop(l.lost)
+	}
+}
+
+// stop cancels the contexts of the lease and its group.
+func (l *Lease) stop(cause error) {
+	l.cancel(cause)
+	if l.group != nil {
+		l.group.cancel(cause)
+	}
+}
+
+// remove stops tracking the lease and reports whether it was tracked.
+func (l *Lease) remove() bool {
+	if l.session.leases[l.Lock()] != l {
 		return false
 	}
-	c.terms.TTL = ttl
+	delete(l.session.leases, l.Lock())
+	l.timer.Stop()
 	return true
 }
 
-// renewal is what a lease is to become.
-type renewal struct {
-	ttl  time.Duration // zero for the one that it has
-	keep *bool         // nil for as it is
-	must bool          // it gives something back
-}
-
-// renew gives the lease another end: ttl from now, or that of the client's life. Renewals of a lease take turns, so none is
-// done after a later one.
-func (c *claim) renew(ctx context.Context, r renewal) error {
-	if ctx.Err() != nil {
-		return ended(ctx)
-	}
-	select {
-	case c.renewing <- struct{}{}:
-	case <-ctx.Done():
-		return ended(ctx)
-	case <-c.rest.Done(): // whose turn it is may wait for an answer that doesn't come any more
-		return cmp.Or(c.why(), c.closed())
-	}
-	c.mu.Lock()
-	c.expire()
-	ttl, keep, err := cmp.Or(r.ttl, c.terms.TTL), c.kept, c.err
-	if r.keep != nil {
-		keep = *r.keep
-	}
-	shared := err == nil && keep && c.kept // with all others that are kept
-	if shared {
-		c.terms.TTL = ttl
-		ttl = c.smallestTTL()
-	}
-	c.mu.Unlock()
-	if err != nil || shared {
-		<-c.renewing
-		if shared {
-			err = c.beatNow(ctx, ttl)
-		}
-		return cmp.Or(c.why(), err)
-	}
-	op := lease.Operation{Kind: lease.Renew, Client: c.name, Lock: c.lock, TTL: lease.Duration(ttl), Expect: c.token}
-	if keep {
-		op.Keep = lease.KeepLease
-		c.stayAlive(ctx, ttl)
-	}
-	// Until the answer comes nobody knows which end the lease has.
-	c.mu.Lock()
-	before := *c
-	before.until = c.expiry()
-	c.until, c.kept, c.span = min(before.until, c.now()+lease.Instant(ttl)), false, min(c.span, ttl)
-	c.rearm()
-	c.mu.Unlock()
-	send := c.submit
-	if r.must {
-		send = c.insist
-	}
-	answer := send(ctx, op)
-	select {
-	case a := <-answer:
-		return c.renewed(&a, &before, ttl, keep)
-	case <-ctx.Done():
-		err = unsure(ctx)
-	case <-c.life.Done():
-		err = c.closed()
-	}
-	go func() {
-		select {
-		case a := <-answer:
-			_ = c.renewed(&a, &before, ttl, keep)
-		case <-c.rest.Done():
-		}
-	}()
-	return err
-}
-
-// why is the error of a lease that is over.
-func (c *claim) why() error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.expire()
-	return c.err
-}
-
-// renewed takes the answer to a renew.
-func (c *claim) renewed(a *Answer, before *claim, ttl time.Duration, keep bool) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	defer func() { <-c.renewing }()
-	if c.expire(); c.phase != holds {
-		return c.err
-	}
-	err := a.failure()
-	switch {
-	case errors.Is(err, lease.NotHolder) || errors.Is(err, lease.StaleLease):
-		c.lose(Disowned)
-		return c.err
-	case isUnsure(err):
-		return err
-	case err != nil: // it was not done; what a keepalive has said meanwhile was not about this lease
-		c.until, c.kept, c.sure, c.span = before.until, before.kept, false, before.span
-		c.alive.doubt = c.alive.doubt || c.kept
-	default:
-		if before.kept && !keep {
-			c.alive.ends = append(c.alive.ends, a.Seq)
-		}
-		c.terms.TTL, c.span, c.kept, c.seq = ttl, ttl, keep, a.Seq
-		if c.until = a.until(ttl); keep {
-			c.until, c.sure = a.at(a.Result.Until), a.Seq > c.alive.asOf
-			c.alive.doubt = c.alive.doubt || !c.sure
-		}
-	}
-	if c.kept && !c.alive.on { // nothing was to be kept when the last keepalive was answered
-		c.alive.on = true
-		c.alive.timer.Reset(max(c.alive.due(c.now(), c.terms.TTL), 0))
-	}
-	c.rearm()
-	return err
-}
-
-var on, off = true, false
-
-// keepMeanwhile has leases kept alive that could end before the function it gives is called.
-func (s *session) keepMeanwhile(leases []*claim) (stop func()) {
-	var kept []*claim
-	wait := idleLook
-	s.mu.Lock()
-	for _, l := range leases {
-		if l.phase == holds && !l.kept {
-			kept = append(kept, l)
-			wait = min(wait, time.Duration(l.expiry()-s.now())-l.span/2)
-		}
-	}
-	s.mu.Unlock()
-	if len(kept) == 0 {
-		return func() {}
-	}
-	begun := make(chan struct{})
-	timer := s.clock.AfterFunc(max(wait, 0), func() {
-		defer close(begun)
-		_ = together(kept, func(l *claim) error { return l.renew(s.rest, renewal{keep: &on}) }) // who loses one is told so
-	})
-	return func() {
-		if timer.Stop() {
-			return
-		}
-		ended := make(chan struct{})
-		go func() {
-			defer close(ended)
-			<-begun
-			_ = together(kept, func(l *claim) error { return l.renew(s.rest, renewal{keep: &off, must: true}) })
-		}()
-		over, grace := s.after(Grace)
-		defer grace.Stop()
-		select {
-		case <-ended:
-		case <-over: // it goes on in the background
-		}
-	}
-}
-
-func (c *claim) release(ctx context.Context) error {
-	c.mu.Lock()
-	c.expire()
-	mine := c.phase == holds
-	if mine {
-		c.gone = make(chan struct{})
-		c.finish(ErrReleased)
-		c.calls.Add(1)
-	}
-	gone, err := c.gone, c.err
-	c.mu.Unlock()
-	if gone == nil {
-		return err // it was lost
-	}
-	if ctx.Err() != nil {
-		graceful, cancel := c.graceful(ctx)
-		defer cancel()
-		ctx = graceful
-	}
-	if mine {
-		c.giveBack(ctx)
-		c.calls.Done()
-	}
-	select {
-	case <-gone:
-		return c.outcome
-	case <-ctx.Done():
-		return unsure(ctx)
-	}
-}
-
-// giveBack ends a lease at the service. If ctx ends before that is confirmed, it is done in the background.
-func (c *claim) giveBack(ctx context.Context) {
-	a := c.endLease(ctx)
-	if a.Err != nil && ctx.Err() != nil && c.rest.Err() == nil {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.tidy(func() { c.givenBack(c.endLease(c.rest).Err) })
-		return
-	}
-	err := a.Err
-	if err == nil && a.Result.Outcome == lease.Failed && (c.ids || !a.repeated) { // or an earlier try has done it
-		err = &LostError{Lock: c.lock, Token: c.token, Reason: Disowned}
-	}
-	c.givenBack(err)
-}
-
-func (c *claim) givenBack(err error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.outcome = err
-	close(c.gone)
-	c.forget()
-}
-
-// endLease has the service end the lease, and no later one (E3). If its holder has let it go and it must last longer, it gets its end
-// and keeps it (E4).
-func (c *claim) endLease(ctx context.Context) Answer {
-	c.mu.Lock()
-	left, stays := lease.Duration(c.least-c.now()), c.terms.AtLeast > 0 && c.gone != nil
-	c.mu.Unlock()
-	if stays && left > 0 {
-		renew := lease.Operation{
-			Kind: lease.Renew, Client: c.name, Lock: c.lock, TTL: max(left, lease.Duration(time.Millisecond)), Expect: c.token,
-		}
-		a, err := c.ask(ctx, renew)
-		if err != nil {
-			return a
-		}
-		a, _ = c.ask(ctx, lease.Operation{Kind: lease.Drain, Client: c.name, Lock: c.lock, Token: c.token})
-		return a
-	}
-	a, _ := c.ask(ctx, lease.Operation{Kind: lease.Release, Client: c.name, Lock: c.lock, Expect: c.token})
-	if a.Err == nil && a.Result.Outcome == lease.Released {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.unkept(cmp.Or(a.First, a.Seq))
-	}
-	return a
+// queueRelease adds a Release request to the session's cleanups. The caller must send it.
+func (l *Lease) queueRelease(skipMinHold bool) *pb.Request {
+	s := l.session
+	release := &pb.ReleaseRequest{SessionId: s.id, Lock: l.Lock(), Token: l.granted.Token, SkipMinHold: skipMinHold}
+	req := &pb.Request{Op: &pb.Request_Release{Release: release}}
+	s.cleanups = append(s.cleanups, req)
+	return req
 }

@@ -1,276 +1,265 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"log/slog"
+	"fmt"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/google/uuid"
-
-	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// session does the work of a [Client]. Timers and the service refer to it and never to the Client, so the garbage
-// collector can tell when the program has forgotten the Client and all of its leases.
-type session struct {
-	service  Service
-	name     string
-	instance uuid.UUID
-	ids      bool
-	owners   []Owner
-	log      *slog.Logger
+const (
+	defaultSessionTTL    = 15 * time.Second // N1
+	maxKeepAliveInterval = 5 * time.Second
+	// Close waits for one TTL, clamped to this range.
+	minCloseTimeout = time.Second
+	maxCloseTimeout = 5 * time.Second
+)
 
-	keepEarlier bool // KeepEarlier
+// A Session holds leases and keeps them alive until it is closed (N1). It survives lost connections
+// and leader changes. If the process dies or stalls, the session expires after its TTL.
+//
+// A Session is safe for concurrent use, but it waits for one lock at a time and is the unit of
+// deadlock detection. Open one for each job.
+type Session struct {
+	client *Client
+	id     string
+	name   string
+	ttl    time.Duration
+	ctx    context.Context // canceled when the session ends
+	cancel context.CancelCauseFunc
+	turn   chan struct{} // full while an acquire is in progress (step 3)
 
-	clock Clock
-	epoch time.Time     // what the session's own instants count from
-	began time.Duration // likewise, on the clock
-	skew  atomic.Int64  // added to an instant of the service it gives one of this clock, not later than it is
+	closeOnce sync.Once
+	closeErr  error
 
-	life  context.Context // ends when Close is called: nothing new is begun
-	end   context.CancelCauseFunc
-	rest  context.Context // ends when nothing is sent any more
-	over  context.CancelCauseFunc
-	stops []func() // what is watched until then
-
-	parting   sync.Once
-	gone      chan struct{} // closed when Close has done all
-	left      error         // why something may be left at the service then
-	forgotten atomic.Bool   // the program refers neither to the Client nor to a lease
-
-	inheriting chan struct{} // has something in it while somebody looks what an earlier run has left
-	inherited  atomic.Bool   // that was done
-
-	mu           sync.Mutex
-	claims       map[string]*claim     // by lock
-	earlier      map[string]lease.Mode // locks that an earlier run has left
-	earlierPlace string                // the lock in whose queue a request of an earlier run is left, since it is wanted
-	alive        alive
-	calls        sync.WaitGroup // acquires and releases under way
-	tidying      int            // how much is being cleaned up in the background
-	tidied       chan struct{}  // closed when nothing is
-	stale        []*claim       // leases to be given back that nobody relies on
+	mu        sync.Mutex // also guards the session's leases and groups
+	keepAlive *time.Timer
+	seq       uint64            // of the latest acquire
+	poll      *call             // the latest acquire's call, while it is running
+	leases    map[string]*Lease // by lock, until they end or their release is sent
+	// cleanups lists the unacknowledged Release and CancelAcquire requests. No acquire is sent
+	// until it is empty, so its length is bounded by the number of leases.
+	cleanups []*pb.Request
 }
 
-func newSession(s Service, name string) *session {
-	lossy, ok := s.(interface{ LosesAnswers() bool })
-	return &session{
-		service: s, name: name, instance: uuid.New(), ids: ok && lossy.LosesAnswers(), log: slog.Default(),
-		gone: make(chan struct{}), inheriting: make(chan struct{}, 1), claims: make(map[string]*claim),
+// NewSession opens a session. The name is a label for lists and errors and need not be unique. ctx
+// limits only this call; the caller must close the session.
+func (c *Client) NewSession(ctx context.Context, name string, opts ...SessionOption) (*Session, error) {
+	req := &pb.OpenSessionRequest{Name: name}
+	for _, opt := range opts {
+		opt(req)
 	}
-}
-
-// begin opens the client at the service.
-func (s *session) begin(ctx context.Context) error {
-	s.startClock()
-	s.rest, s.over = context.WithCancelCause(context.Background())
-	s.life, s.end = context.WithCancelCause(s.rest)
-	s.alive.first = make(chan struct{}, 1)
-	s.alive.timer = s.clock.AfterFunc(idleLook, s.look)
-	stop, err := s.service.Watch(ctx, s.name, s.instance, s.told)
-	for _, o := range s.owners {
-		if err == nil {
-			s.untilOver(stop)
-			stop, err = o.Watch(s.service, s.closeAlone)
-		}
+	s := &Session{
+		client: c,
+		name:   name,
+		ttl:    cmp.Or(req.Ttl.AsDuration(), defaultSessionTTL),
+		turn:   make(chan struct{}, 1),
+		leases: make(map[string]*Lease),
+	}
+	r, err := c.newCall(c.ctx, &pb.Request{Op: &pb.Request_OpenSession{OpenSession: req}}, s.retryAfter()).run(ctx)
+	if err == nil {
+		err = s.start(r)
 	}
 	if err != nil {
-		s.over(ErrClosed)
-		s.alive.timer.Stop()
-		return err
+		return nil, fmt.Errorf("open session %q: %w", name, err)
 	}
-	s.untilOver(stop)
+	return s, nil
+}
+
+// start registers a session that has just been opened and schedules its first keepalive.
+func (s *Session) start(opened reply) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.client.mu.Lock()
+	defer s.client.mu.Unlock()
+	if s.client.sessions == nil {
+		return ErrClosed
+	}
+	s.client.sessions[s] = struct{}{}
+	s.id = opened.GetOpenSession().GetSessionId()
+	s.ctx, s.cancel = context.WithCancelCause(context.Background())
+	s.keepAlive = time.AfterFunc(s.keepAliveInterval()-time.Since(opened.sent), s.sendKeepAlive)
 	return nil
 }
 
-// untilOver has something stopped when the client has ended.
-func (s *session) untilOver(stop func()) {
-	s.mu.Lock()
-	over := s.rest.Err() != nil
-	if !over {
-		s.stops = append(s.stops, stop)
-	}
-	s.mu.Unlock()
-	if over {
-		stop()
-	}
-}
+// ID returns the unique ID that the service assigned to the session.
+func (s *Session) ID() string { return s.id }
 
-// finishUp ends the client for good.
-func (s *session) finishUp(why error) {
-	s.mu.Lock()
-	s.over(why)
-	stops := s.stops
-	s.stops = nil
-	s.mu.Unlock()
-	for _, stop := range stops {
-		stop()
-	}
-}
+// Done returns a channel that is closed when the session is known to have ended. It stays open
+// while the service is unreachable, so use [Lease.Context] to decide when to stop working.
+func (s *Session) Done() <-chan struct{} { return s.ctx.Done() }
 
-// closeAlone closes a client for which nobody waits.
-func (s *session) closeAlone() {
-	s.close()
-	s.clock.AfterFunc(Parting, func() { s.over(ErrClosed) })
-}
+// Err returns nil until Done is closed, and then [ErrClosed], [ErrSessionNotFound] or [ErrStopped].
+func (s *Session) Err() error { return context.Cause(s.ctx) }
 
-// close ends everything for the program, and begins to give it back.
-func (s *session) close() {
-	s.parting.Do(func() {
-		s.end(ErrClosed)
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.alive.timer.Stop()
-		var held []*claim
-		for _, c := range s.claims {
-			if c.expire(); c.phase == holds {
-				c.gone = make(chan struct{})
-				c.finish(ErrClosed)
-				held = append(held, c)
-			}
+// Close cancels the contexts of the session's leases and then ends the session, which passes its
+// locks on (N3). Finish all work under them first. Close waits at most 5 s; if it returns an error,
+// the session expires after its TTL. Later calls return the same result.
+func (s *Session) Close() error {
+	s.closeOnce.Do(func() {
+		if !s.end(ErrClosed) {
+			return
 		}
-		go s.part(held)
+		defer s.unregister()
+		if err := s.sendClose(); err != nil && !errors.Is(err, ErrSessionNotFound) {
+			s.closeErr = fmt.Errorf("close session %q: %w", s.name, err)
+		}
 	})
+	return s.closeErr
 }
 
-// part gives back what the client holds, waits until nothing is left of what was given up, and ends the registration.
-func (s *session) part(held []*claim) {
-	defer close(s.gone)
-	defer s.finishUp(ErrClosed)
-	err := together(held, func(c *claim) error {
-		c.giveBack(s.rest)
-		return c.outcome
-	})
-	asked := make(chan struct{})
+func (s *Session) sendClose() error {
+	ctx, cancel := context.WithTimeout(s.client.ctx, s.closeTimeout())
+	defer cancel()
+
+	// Cleanups go first, including that of an acquire which Close has just interrupted. Otherwise a
+	// lease that the application never used could leave a minimum hold (N10).
+	s.turn <- struct{}{}
+	defer func() { <-s.turn }()
+	closing := &pb.Request{Op: &pb.Request_CloseSession{CloseSession: &pb.CloseSessionRequest{SessionId: s.id}}}
+	for _, req := range append(s.pendingCleanups(), closing) {
+		if _, err := s.client.newCall(ctx, req, s.retryAfter()).run(context.Background()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// end cancels the session's leases and calls. It reports whether the session was still open.
+func (s *Session) end(cause error) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ctx.Err() != nil {
+		return false
+	}
+	for _, l := range s.leases {
+		l.lose(cause)
+		l.remove()
+	}
+	s.keepAlive.Stop()
+	s.cancel(cause)
+	return true
+}
+
+func (s *Session) unregister() {
+	s.client.mu.Lock()
+	defer s.client.mu.Unlock()
+	delete(s.client.sessions, s)
+}
+
+func (s *Session) retryAfter() time.Duration { return min(max(s.ttl/8, minRetryAfter), maxRetryAfter) }
+
+func (s *Session) keepAliveInterval() time.Duration { return min(s.ttl/3, maxKeepAliveInterval) }
+
+func (s *Session) closeTimeout() time.Duration {
+	return min(max(s.ttl, minCloseTimeout), maxCloseTimeout)
+}
+
+// do sends a request that the service answers without parking it.
+func (s *Session) do(ctx context.Context, req *pb.Request) (reply, error) {
+	return s.run(ctx, s.client.newCall(s.ctx, req, min(s.retryAfter(), s.keepAliveInterval())))
+}
+
+// run runs a call and ends the session if the service no longer has it (step 2).
+func (s *Session) run(ctx context.Context, c *call) (reply, error) {
+	r, err := c.run(ctx)
+	// Unlike err, c.err never includes the cause of ctx, which may describe another session.
+	if (errors.Is(c.err, ErrSessionNotFound) || errors.Is(c.err, ErrStopped)) && s.end(c.err) {
+		s.unregister()
+	}
+	return r, err
+}
+
+// sendKeepAlive sends one keepalive and schedules the next (step 2).
+func (s *Session) sendKeepAlive() {
+	req := &pb.KeepAliveRequest{SessionId: s.id}
+	r, err := s.do(context.Background(), &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: req}})
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ctx.Err() != nil {
+		return
+	}
+	if err != nil {
+		s.keepAlive.Reset(min(s.retryAfter(), s.keepAliveInterval()))
+		return
+	}
+	s.reconcile(r.GetKeepAlive(), r.sent)
+	s.keepAlive.Reset(s.keepAliveInterval() - time.Since(r.sent))
+}
+
+// reconcile applies a keepalive response, which may be older than the latest grant (steps 5, 6 and
+// 8). The caller must hold mu.
+func (s *Session) reconcile(resp *pb.KeepAliveResponse, sent time.Time) {
+	lastSeq, lastStatus := resp.GetLastSeq(), resp.GetLastStatus()
+	decided := func(seq uint64) bool {
+		return seq < lastSeq || seq == lastSeq && lastStatus != pb.AcquireStatus_ACQUIRE_STATUS_QUEUED
+	}
+	s.checkDeadlock(lastSeq, lastStatus)
+	for lock, l := range s.leases {
+		i, listed := slices.BinarySearchFunc(resp.GetLeases(), lock, func(l *pb.Lease, lock string) int {
+			return cmp.Compare(l.Lock, lock)
+		})
+		if listed && resp.Leases[i].Token == l.granted.Token {
+			l.update(resp.Leases[i], sent)
+		} else if decided(l.seq) {
+			l.ended()
+		}
+	}
+	if s.poll != nil && (decided(s.seq) || s.seq > lastSeq) {
+		s.poll.retryNow()
+	}
+}
+
+// checkDeadlock cancels all earlier leases if request seq made the session a deadlock victim
+// (step 8). The caller must hold mu.
+func (s *Session) checkDeadlock(seq uint64, status pb.AcquireStatus) {
+	if status != pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK {
+		return
+	}
+	for _, l := range s.leases {
+		if l.seq < seq {
+			l.lose(ErrDeadlock)
+		}
+	}
+}
+
+func (s *Session) pendingCleanups() []*pb.Request {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.cleanups)
+}
+
+// cleanUp sends a request from s.cleanups and removes it once it is acknowledged. Several
+// goroutines may send the same request.
+func (s *Session) cleanUp(ctx context.Context, req *pb.Request) error {
+	r, err := s.do(ctx, req)
+	// A cancel is stale if a duplicate was acknowledged and the next acquire has arrived.
+	if err != nil && reasonOf(err) != pb.Reason_REASON_STALE_REQUEST {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.checkDeadlock(req.GetCancelAcquire().GetSeq(), r.GetCancelAcquire().GetStatus())
+	if i := slices.Index(s.cleanups, req); i >= 0 {
+		s.cleanups = slices.Delete(s.cleanups, i, i+1)
+	}
+	return nil
+}
+
+// cleanUpInBackground repeats cleanUp, even after a rejection, until it succeeds or the session
+// ends. Otherwise keepalives would preserve a lease that the application does not know about.
+func (s *Session) cleanUpInBackground(req *pb.Request) {
 	go func() {
-		s.calls.Wait() // they give up by themselves
-		close(asked)
-	}()
-	select {
-	case <-asked:
-		s.isTidy(s.rest)
-	case <-s.rest.Done():
-	}
-	_ = s.inherit(s.rest, Want{}, false) // a request of an earlier run is given up, too
-	_, closed := s.ask(s.rest, lease.Operation{Kind: lease.Close, Client: s.name})
-	if errors.Is(closed, lease.ClientBusy) { // a lease that lasts until Terms.AtLeast, or one from an earlier run
-		closed = nil
-	}
-	if s.left = closed; closed == nil && !errors.Is(err, ErrLost) {
-		s.left = err
-	}
-}
-
-// tidy has something cleaned up in the background. Until it is done no acquire begins: what is left could stand in its way,
-// or have the client aborted (D). The mutex is held.
-func (s *session) tidy(f func()) {
-	if s.tidying++; s.tidying == 1 {
-		s.tidied = make(chan struct{})
-	}
-	go func() {
-		f()
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if s.tidying--; s.tidying == 0 {
-			close(s.tidied)
-		}
-	}()
-}
-
-// isTidy waits until nothing is cleaned up any more. It answers false if ctx, or the client, ends first.
-func (s *session) isTidy(ctx context.Context) bool {
-	for {
-		s.mu.Lock()
-		done, tidied := s.tidying == 0, s.tidied
-		s.mu.Unlock()
-		if done {
-			return true
-		}
-		select {
-		case <-tidied:
-		case <-ctx.Done():
-			return false
-		case <-s.rest.Done():
-			return false
-		}
-	}
-}
-
-// dispose gives back a lease that the service may keep and nobody relies on. The mutex is held.
-func (s *session) dispose(c *claim) {
-	if s.stale = append(s.stale, c); len(s.stale) > 1 {
-		return // somebody is at it
-	}
-	s.tidy(func() {
-		for {
-			s.mu.Lock()
-			batch := s.stale
-			s.stale = nil
-			s.mu.Unlock()
-			if len(batch) == 0 {
+		for s.cleanUp(context.Background(), req) != nil {
+			if !sleep(s.ctx, s.retryAfter()) {
 				return
 			}
-			_ = together(batch, func(c *claim) error { return c.endLease(s.rest).Err })
 		}
-	})
-}
-
-// told takes an event of the client's. The service calls it, one event at a time.
-func (s *session) told(e lease.Event) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch {
-	case e.Kind == lease.EventCurrent:
-		for _, c := range s.claims {
-			c.tell(e)
-		}
-	case e.Kind != lease.EventEnded:
-		if c := s.claims[e.Lock]; c != nil {
-			c.tell(e)
-		}
-	case errors.Is(e.Err, ErrClientInUse) || errors.Is(e.Err, ErrStateLost): // an operator has freed the name, or its owner has come back
-		s.over(e.Err)
-		s.alive.timer.Stop()
-		go s.finishUp(e.Err)
-		reason := TakenOver
-		if errors.Is(e.Err, ErrStateLost) {
-			reason = Disowned
-		}
-		for _, c := range s.claims {
-			c.lose(reason)
-		}
-	default: // the service has ended, and leases last until their ends
-		s.alive.over = true
-		for _, c := range s.claims {
-			if c.phase != holds {
-				c.settle(e.Err)
-			}
-		}
-	}
-}
-
-// awaited is the lock for which the client waits in a queue; empty for none.
-func (s *session) awaited() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, c := range s.claims {
-		if c.phase == waits {
-			return c.lock
-		}
-	}
-	return ""
-}
-
-// closed is the error of everything after the end, nil before it.
-func (s *session) closed() error {
-	switch {
-	case s.life.Err() == nil:
-		return nil
-	case errors.Is(context.Cause(s.life), ErrClientInUse) || errors.Is(context.Cause(s.life), ErrStateLost):
-		return context.Cause(s.life)
-	}
-	return ErrClosed
+	}()
 }

@@ -1,0 +1,216 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+const (
+	// An unanswered attempt is followed by another after TTL/8, clamped to this range.
+	minRetryAfter = 250 * time.Millisecond
+	maxRetryAfter = 2 * time.Second
+	// A failed attempt is followed by another after a backoff that doubles within this range.
+	minBackoff = 5 * time.Millisecond
+	maxBackoff = 250 * time.Millisecond
+	// maxOverlap limits the retries in flight: each is abandoned after this many retry intervals.
+	maxOverlap = 8
+	// writeTimeout limits an attempt to Write or Delete.
+	writeTimeout = 10 * time.Second
+)
+
+// A reply is a response together with the send time of the attempt that it answers.
+type reply struct {
+	*pb.Response
+	sent time.Time
+}
+
+// A call sends one request until it is answered (step 1).
+//
+// A slow attempt is left running when the next one starts, because the service may only be slow,
+// and the first response wins. The first attempt runs on the caller's goroutine and retries run on
+// the timer's, so the common case starts no goroutine:
+//
+//	caller:  attempt 1 ------------------------------------------x canceled, run returns
+//	timer:   |-- retryAfter --| attempt 2 --x fails              |
+//	timer:                                  |- backoff -| attempt 3 --> response
+type call struct {
+	client     *Client
+	req        *pb.Request
+	retryAfter time.Duration
+	ctx        context.Context // canceled when the call is over
+	cancel     context.CancelFunc
+
+	mu       sync.Mutex
+	timer    *time.Timer // starts the next attempt
+	attempts int
+	waiting  time.Time // the send time of the latest attempt while it is unanswered, otherwise zero
+	lastErr  error     // why an earlier attempt failed
+	reply    reply
+	err      error
+}
+
+// newCall returns a call that is aborted with the cause of owner, the context of its session or
+// client. The caller must run it.
+func (c *Client) newCall(owner context.Context, req *pb.Request, retryAfter time.Duration) *call {
+	ctx, cancel := context.WithCancel(owner)
+	if !idempotent(req) {
+		retryAfter = writeTimeout
+	}
+	return &call{client: c, req: req, retryAfter: retryAfter, ctx: ctx, cancel: cancel}
+}
+
+// run returns the first response, or an error if the request was rejected or ctx is done.
+func (c *call) run(ctx context.Context) (reply, error) {
+	if ctx.Err() != nil {
+		c.cancel()
+	} else if ctx.Done() != nil {
+		defer context.AfterFunc(ctx, c.cancel)()
+	}
+	c.attempt(c.ctx)
+	<-c.ctx.Done()
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.timer != nil {
+		c.timer.Stop()
+	}
+	if c.reply.Response != nil || c.err != nil {
+		return c.reply, c.err
+	}
+	err := context.Cause(c.ctx)
+	if ctx.Err() != nil {
+		err = contextError(ctx)
+	}
+	if !c.waiting.IsZero() && !idempotent(c.req) {
+		return reply{}, fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
+	}
+	if c.lastErr != nil {
+		return reply{}, fmt.Errorf("%w (last attempt: %s)", err, c.lastErr.Error())
+	}
+	return reply{}, err
+}
+
+// retryNow starts another attempt without counting the latest one against its endpoint.
+func (c *call) retryNow() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.timer != nil && c.ctx.Err() == nil {
+		c.waiting = time.Time{}
+		c.timer.Reset(0)
+	}
+}
+
+func (c *call) retry() {
+	ctx, cancel := context.WithTimeout(c.ctx, maxOverlap*c.retryAfter)
+	defer cancel()
+	c.attempt(ctx)
+}
+
+// attempt sends the request once. It either ends the call or leaves the timer running.
+func (c *call) attempt(ctx context.Context) {
+	n, sent := c.begin()
+	if n == 0 {
+		return
+	}
+	resp, err := c.client.transport.RoundTrip(ctx, c.req)
+	if rejection := resp.GetError(); rejection != nil {
+		err = rejection
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.ctx.Err() != nil {
+		return
+	}
+	latest := n == c.attempts
+	if err == nil {
+		// A retry makes the parked attempt return QUEUED (A2). Polling again because of that would
+		// displace the retry in turn.
+		if latest || resp.GetAcquire().GetStatus() != pb.AcquireStatus_ACQUIRE_STATUS_QUEUED {
+			c.reply = reply{resp, sent}
+			c.cancel()
+		}
+		return
+	}
+	if c.err = c.finalError(err); c.err != nil {
+		c.cancel()
+	} else if latest {
+		c.waiting, c.lastErr = time.Time{}, err
+		c.timer.Reset(min(backoff(n), c.retryAfter))
+	}
+}
+
+// begin returns the number and send time of a new attempt, or 0 if the call is over.
+func (c *call) begin() (n int, sent time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.ctx.Err() != nil {
+		return 0, time.Time{}
+	}
+	if !c.waiting.IsZero() {
+		if c.client.network != nil {
+			c.client.network.failOver(c.waiting)
+		}
+		if !idempotent(c.req) {
+			c.err = fmt.Errorf("%w: no response within %v", ErrOutcomeUnknown, writeTimeout)
+			c.cancel()
+			return 0, time.Time{}
+		}
+	}
+	if c.timer == nil {
+		c.timer = time.AfterFunc(c.retryAfter, c.retry)
+	} else {
+		c.timer.Reset(c.retryAfter)
+	}
+	c.attempts++
+	c.waiting = time.Now()
+	return c.attempts, c.waiting
+}
+
+// finalError returns the error with which a failed attempt ends the call, or nil to retry.
+func (c *call) finalError(err error) error {
+	detail, ok := errors.AsType[*pb.Error](err)
+	embedded := c.client.network == nil
+	switch reason := detail.GetReason(); {
+	case !ok, reason == pb.Reason_REASON_OUTCOME_UNKNOWN, reason == pb.Reason_REASON_STOPPED && !embedded:
+		if idempotent(c.req) {
+			return nil
+		}
+		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
+	case reason == pb.Reason_REASON_STOPPED && !idempotent(c.req):
+		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, rejectedError{detail})
+	case reason == pb.Reason_REASON_NOT_LOGGED && (!embedded || detail.Leader == ""):
+		return nil
+	}
+	return rejectedError{detail}
+}
+
+// idempotent reports whether req may be repeated after an unknown outcome (N12).
+func idempotent(req *pb.Request) bool {
+	return req.GetWrite() == nil && req.GetDelete() == nil
+}
+
+// backoff returns a jittered delay to follow the nth failure, counting from 1.
+func backoff(n int) time.Duration {
+	d := minBackoff
+	for ; n > 1 && d < maxBackoff; n-- {
+		d = min(2*d, maxBackoff)
+	}
+	return d/2 + rand.N(d/2)
+}
+
+// sleep reports whether d elapsed before ctx was done.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

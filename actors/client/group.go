@@ -1,0 +1,197 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+)
+
+// A Group is a set of leases that are used and released together. [Session.AcquireAll] and
+// [Session.Transact] create groups. A Group is safe for concurrent use.
+type Group struct {
+	session *Session
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
+	leases  []*Lease // guarded by session.mu
+}
+
+func (s *Session) newGroup(parent context.Context) *Group {
+	ctx, cancel := context.WithCancelCause(parent)
+	return &Group{session: s, ctx: ctx, cancel: cancel}
+}
+
+// Context returns a context that is canceled along with that of any lease in the group, and with
+// the same cause.
+func (g *Group) Context() context.Context { return g.ctx }
+
+// Leases returns the group's leases in the order in which they were acquired.
+func (g *Group) Leases() []*Lease {
+	g.session.mu.Lock()
+	defer g.session.mu.Unlock()
+	return slices.Clone(g.leases)
+}
+
+// Acquire is like [Session.Acquire] and adds the lease to the group. It also stops waiting when the
+// group's context is canceled.
+func (g *Group) Acquire(ctx context.Context, lock string, opts ...Option) (*Lease, error) {
+	waitCtx, stop := withCancelOf(ctx, g.ctx)
+	defer stop()
+	l, err := g.session.Acquire(waitCtx, lock, opts...)
+	if failure, ok := errors.AsType[*AcquireError](err); ok {
+		if ctx.Err() == nil && errors.Is(err, context.Canceled) {
+			failure.Err = context.Cause(g.ctx)
+		} else if errors.Is(err, ErrDeadlock) {
+			g.cancel(err)
+		}
+		return nil, err
+	}
+	if err := g.add(l); err != nil {
+		_ = l.release(ctx, true) // continues in the background if it fails
+		return nil, &AcquireError{Lock: lock, Err: err}
+	}
+	return l, nil
+}
+
+// add adds l to the group, unless either of them has been canceled.
+func (g *Group) add(l *Lease) error {
+	g.session.mu.Lock()
+	defer g.session.mu.Unlock()
+	if l.lost != nil {
+		return l.lost
+	}
+	if g.ctx.Err() != nil {
+		return context.Cause(g.ctx)
+	}
+	l.group = g
+	g.leases = append(g.leases, l)
+	return nil
+}
+
+// Release releases every lease, as by [Lease.Release], and joins the errors.
+func (g *Group) Release(ctx context.Context) error { return g.release(ctx, false) }
+
+func (g *Group) release(ctx context.Context, skipMinHold bool) error {
+	// Stop all leases first, so that none counts as lost because another took long to release.
+	g.session.mu.Lock()
+	for _, l := range g.leases {
+		l.checkExpiry()
+		l.stop(errReleased)
+	}
+	g.cancel(errReleased)
+	g.session.mu.Unlock()
+
+	var errs []error
+	for _, l := range slices.Backward(g.Leases()) {
+		errs = append(errs, l.release(ctx, skipMinHold))
+	}
+	return errors.Join(errs...)
+}
+
+// finish releases the group, waiting a bounded time. It returns an error only if a lease was lost.
+func (g *Group) finish(ctx context.Context, skipMinHold bool) error {
+	ctx, cancel := context.WithTimeout(ctx, g.session.closeTimeout())
+	defer cancel()
+	if err := g.release(ctx, skipMinHold); errors.Is(err, ErrLeaseLost) {
+		return err
+	}
+	return nil
+}
+
+// AcquireAll acquires each lock with the same options, ignoring duplicates. It proceeds in name
+// order, so sessions that use only AcquireAll cannot deadlock. If it fails, it releases the leases
+// acquired so far without leaving a minimum hold (N10). Errors are as for [Session.Acquire].
+func (s *Session) AcquireAll(ctx context.Context, locks []string, opts ...Option) (*Group, error) {
+	g := s.newGroup(context.Background())
+	for _, lock := range slices.Compact(slices.Sorted(slices.Values(locks))) {
+		if _, err := g.Acquire(ctx, lock, opts...); err != nil {
+			_ = g.finish(ctx, true) // a loss does not matter, because no work has started
+			return nil, err
+		}
+	}
+	return g, nil
+}
+
+// Transact calls fn with an empty group, to which fn adds locks in any order, and releases the
+// group when fn returns or panics. The context passed to fn is the group's, derived from ctx.
+//
+// If fn fails after the session became a deadlock victim, Transact calls it again until ctx is
+// done. The session keeps its age, so newer sessions cannot starve it (N8). Nothing is rolled back:
+// fn must be safe to repeat. Otherwise Transact returns the error of fn, joined with [ErrLeaseLost]
+// if a lease was lost.
+func (s *Session) Transact(ctx context.Context, fn func(context.Context, *Group) error) error {
+	for attempt := 1; ; attempt++ {
+		retry, err := s.transactOnce(ctx, fn)
+		if !retry {
+			return err
+		}
+		if !sleep(ctx, backoff(attempt)) {
+			return fmt.Errorf("%w (last attempt: %w)", contextError(ctx), err)
+		}
+	}
+}
+
+func (s *Session) transactOnce(ctx context.Context, fn func(context.Context, *Group) error) (retry bool, err error) {
+	g := s.newGroup(ctx)
+	defer func() { err = joinLoss(err, g.finish(ctx, false)) }()
+	err = fn(g.ctx, g)
+	return err != nil && errors.Is(context.Cause(g.ctx), ErrDeadlock), err
+}
+
+// WithLock opens a session named after the program, acquires the lock, calls fn and closes the
+// session. The context passed to fn is canceled when ctx is done or the lease is lost.
+//
+// WithLock starts over if it becomes a deadlock victim or its session expires while it waits, but
+// it calls fn at most once. It returns the error of [Session.Acquire], or that of fn joined with
+// [ErrLeaseLost] if the lease was lost.
+func (c *Client) WithLock(ctx context.Context, lock string, fn func(context.Context, *Lease) error, opts ...Option) error {
+	for attempt := 1; ; attempt++ {
+		s, err := c.NewSession(ctx, filepath.Base(os.Args[0]))
+		if err != nil {
+			return err
+		}
+		l, err := s.Acquire(ctx, lock, opts...)
+		if err == nil {
+			return l.runAndClose(ctx, fn)
+		}
+		_ = s.Close() // the session expires if this fails
+		if !errors.Is(err, ErrDeadlock) && !errors.Is(err, ErrLeaseLost) && !errors.Is(err, ErrSessionNotFound) {
+			return err
+		}
+		sleep(ctx, backoff(attempt))
+	}
+}
+
+// runAndClose calls fn under the lease and then closes its session.
+func (l *Lease) runAndClose(ctx context.Context, fn func(context.Context, *Lease) error) error {
+	s := l.session
+	defer func() { _ = s.Close() }() // the session expires if this fails
+	ctx, stop := withCancelOf(ctx, l.ctx)
+	defer stop()
+	err := fn(ctx, l)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l.checkExpiry()
+	return joinLoss(err, l.lost)
+}
+
+// joinLoss adds the loss of a lease, if any, to the error of the work done under it.
+func joinLoss(err, lost error) error {
+	if lost == nil || errors.Is(err, ErrLeaseLost) {
+		return err
+	}
+	return errors.Join(err, lost)
+}
+
+// withCancelOf returns a child of parent that is also canceled with the cause of other.
+func withCancelOf(parent, other context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(parent)
+	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })
+	return ctx, func() {
+		stop()
+		cancel(nil)
+	}
+}

@@ -1,0 +1,122 @@
+package client
+
+import (
+	"context"
+	"iter"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// watchPoll is how long the service may park one poll of Watch.
+const watchPoll = 10 * time.Second
+
+// GetLock returns the holders and waiters of a lock. A lock that was never used has none.
+func (c *Client) GetLock(ctx context.Context, lock string) (*pb.Lock, error) {
+	req := &pb.GetLockRequest{Lock: lock}
+	resp, err := c.do(ctx, "get lock", lock, &pb.Request{Op: &pb.Request_GetLock{GetLock: req}})
+	return resp.GetGetLock().GetLock(), err
+}
+
+// GetSession returns the session with the given ID, or [ErrSessionNotFound].
+func (c *Client) GetSession(ctx context.Context, id string) (*pb.Session, error) {
+	req := &pb.GetSessionRequest{SessionId: id}
+	resp, err := c.do(ctx, "get session", id, &pb.Request{Op: &pb.Request_GetSession{GetSession: req}})
+	return resp.GetGetSession().GetSession(), err
+}
+
+// GetWaitChain returns what the session with the given ID is waiting for, directly or through other
+// sessions, or [ErrSessionNotFound].
+func (c *Client) GetWaitChain(ctx context.Context, id string) (*pb.GetWaitChainResponse, error) {
+	req := &pb.GetWaitChainRequest{SessionId: id}
+	resp, err := c.do(ctx, "get wait chain", id, &pb.Request{Op: &pb.Request_GetWaitChain{GetWaitChain: req}})
+	return resp.GetGetWaitChain(), err
+}
+
+// Locks iterates in name order over the locks that start with prefix and have a holder, waiter or
+// minimum hold. It reads a page at a time, so a long list is not a snapshot. An error ends the
+// iteration.
+func (c *Client) Locks(ctx context.Context, prefix string) iter.Seq2[*pb.Lock, error] {
+	return paginate(func(cursor string) ([]*pb.Lock, string, error) {
+		req := &pb.ListLocksRequest{Prefix: prefix, Cursor: cursor}
+		resp, err := c.do(ctx, "list locks", prefix, &pb.Request{Op: &pb.Request_ListLocks{ListLocks: req}})
+		return resp.GetListLocks().GetLocks(), resp.GetListLocks().GetNextCursor(), err
+	})
+}
+
+// Sessions is like [Client.Locks] for the open sessions whose name starts with prefix.
+func (c *Client) Sessions(ctx context.Context, prefix string) iter.Seq2[*pb.Session, error] {
+	return paginate(func(cursor string) ([]*pb.Session, string, error) {
+		req := &pb.ListSessionsRequest{Prefix: prefix, Cursor: cursor}
+		resp, err := c.do(ctx, "list sessions", prefix, &pb.Request{Op: &pb.Request_ListSessions{ListSessions: req}})
+		return resp.GetListSessions().GetSessions(), resp.GetListSessions().GetNextCursor(), err
+	})
+}
+
+func paginate[T any](fetch func(cursor string) (items []*T, next string, err error)) iter.Seq2[*T, error] {
+	return func(yield func(*T, error) bool) {
+		for cursor := ""; ; {
+			items, next, err := fetch(cursor)
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			for _, item := range items {
+				if !yield(item, nil) {
+					return
+				}
+			}
+			if next == "" {
+				return
+			}
+			cursor = next
+		}
+	}
+}
+
+// Revision returns the revision of the latest event (A4). To follow a list without missing a
+// change, call Revision, read the list, and then watch after that revision.
+func (c *Client) Revision(ctx context.Context) (uint64, error) {
+	page, err := c.listEvents(ctx, &pb.ListEventsRequest{})
+	return page.GetRevision(), err
+}
+
+// Watch iterates over the events that match filter, which may be nil. Without an AfterRevision it
+// starts when the iteration does. There are no gaps or duplicates, even across leader changes (A4).
+// The caller must not modify the events.
+//
+// The iteration ends with an error when ctx is done, or with REASON_REVISION_OUT_OF_RANGE if the
+// service no longer retains the next event.
+func (c *Client) Watch(ctx context.Context, filter *pb.WatchRequest) iter.Seq2[*pb.Event, error] {
+	return func(yield func(*pb.Event, error) bool) {
+		var after *uint64
+		if filter != nil {
+			after = filter.AfterRevision
+		}
+		for {
+			req := &pb.ListEventsRequest{AfterRevision: after, Prefix: filter.GetPrefix(), SessionId: filter.GetSessionId()}
+			// A poll without a revision must not be parked: its retry would skip events.
+			if after != nil {
+				req.PollTimeout = durationpb.New(watchPoll)
+			}
+			page, err := c.listEvents(ctx, req)
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			for _, event := range page.GetEvents() {
+				if !yield(event, nil) {
+					return
+				}
+			}
+			after = new(page.GetRevision())
+		}
+	}
+}
+
+func (c *Client) listEvents(ctx context.Context, req *pb.ListEventsRequest) (*pb.ListEventsResponse, error) {
+	resp, err := c.do(ctx, "list events", req.Prefix, &pb.Request{Op: &pb.Request_ListEvents{ListEvents: req}})
+	return resp.GetListEvents(), err
+}

@@ -1,0 +1,76 @@
+package client
+
+import (
+	"maps"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// A SessionOption configures [Client.NewSession].
+type SessionOption func(*pb.OpenSessionRequest)
+
+// SessionTTL sets how long the session and its leases outlive the last keepalive, from 100 ms to
+// 24 h (N1). Zero selects the default of 15 s.
+func SessionTTL(ttl time.Duration) SessionOption {
+	return func(req *pb.OpenSessionRequest) { req.Ttl = durationpb.New(ttl) }
+}
+
+// Metadata sets labels that appear in lists and events: at most 32 entries and 4,096 bytes.
+func Metadata(metadata map[string]string) SessionOption {
+	return func(req *pb.OpenSessionRequest) { req.Metadata = maps.Clone(metadata) }
+}
+
+// An Option configures [Session.Acquire]. An option with a zero argument has no effect.
+type Option func(*acquireOptions)
+
+type acquireOptions struct {
+	req      pb.AcquireRequest
+	onQueued func(string, *pb.AcquireResponse)
+}
+
+// Shared requests a lease that can coexist with other shared leases (L1). The default is exclusive.
+func Shared() Option {
+	return func(o *acquireOptions) { o.req.Mode = pb.Mode_MODE_SHARED }
+}
+
+// Limit uses the lock as a semaphore: the lease is shared and is granted once the lock has fewer
+// than n holders (N11). See [Lease.Slot] and [Lease.Scope].
+func Limit(n uint32) Option {
+	return func(o *acquireOptions) {
+		if n > 0 {
+			o.req.Mode, o.req.Limit = pb.Mode_MODE_SHARED, n
+		}
+	}
+}
+
+// NoWait makes Acquire return [ErrLocked] instead of waiting (N5).
+func NoWait() Option {
+	return func(o *acquireOptions) { o.req.NoWait = true }
+}
+
+// MaxQueue makes Acquire return [ErrLocked] instead of waiting at a position above n (N5).
+func MaxQueue(n uint32) Option {
+	return func(o *acquireOptions) { o.req.MaxQueue = n }
+}
+
+// TTL sets a deadline for the lease, from 1 ms to 24 h after the grant, that only [Lease.Renew]
+// extends (N4). By default a lease lasts as long as its session.
+func TTL(ttl time.Duration) Option {
+	return func(o *acquireOptions) { o.req.Ttl = durationpb.New(ttl) }
+}
+
+// MinHold keeps an exclusive lock unavailable for d after the grant, at most 24 h, even if the
+// lease ends sooner (N10). With [NoWait], it runs a job once although many machines schedule it.
+func MinHold(d time.Duration) Option {
+	return func(o *acquireOptions) { o.req.MinHold = durationpb.New(d) }
+}
+
+// OnQueued calls fn when the request joins a queue, and again whenever a poll finds it at a new
+// position. The response has the position and the holders. fn runs on the goroutine that called
+// Acquire and must not block.
+func OnQueued(fn func(lock string, resp *pb.AcquireResponse)) Option {
+	return func(o *acquireOptions) { o.onQueued = fn }
+}
