@@ -12,8 +12,7 @@ import (
 
 const casesDir = "testdata/cases"
 
-// TestCases holds the package against every golden case: the worked examples, the
-// cases that came with the rules, and those derived from the rules by hand.
+// TestCases checks the model against the hand-derived results.
 func TestCases(t *testing.T) {
 	cases, err := reference.Cases(casesDir)
 	if err != nil {
@@ -40,10 +39,11 @@ func TestCases(t *testing.T) {
 const rulesWithCases = "o1 o2 o3 o4 o5 o6 o7 o8 o9 o10 o11 t1 t2 t3 l1 l2 l3 l4 l5 q1 q2 q3 " +
 	"f1 f2 c1 c2 c3 d1 d2 d3 d4 d5 d6 d7 r1 r2 r3 r4 p3 p4 e1"
 
-// TestCases_everyRuleHasOne keeps a case for each rule that a log can show. The
-// rules about cost (S), durability (P1, P2) and restarts (E5) are tested where
-// they are kept.
-func TestCases_everyRuleHasOne(t *testing.T) {
+// otherRules cannot be demonstrated by a plain log.
+const otherRules = "S P1 P2 E2 E3 E4 E5 N1 N2 N3 N4 N5 N6 N7 N8 N9 N10 N11 N12 A1 A2 A3 A4 A5"
+
+// TestEveryPlainRuleHasCase checks that each rule has a case named after it.
+func TestEveryPlainRuleHasCase(t *testing.T) {
 	cases, err := reference.Cases(casesDir)
 	if err != nil {
 		t.Fatal(err)
@@ -62,13 +62,13 @@ func TestCases_everyRuleHasOne(t *testing.T) {
 	}
 }
 
-// The document of the rules has every rule, and the examples that it names are cases.
+// TestRulesDocument checks that the document defines every rule and cites only existing cases.
 func TestRulesDocument(t *testing.T) {
 	text, err := os.ReadFile("../../../docs/RULES.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for r := range strings.FieldsSeq("S P1 P2 E5 " + strings.ToUpper(rulesWithCases)) {
+	for r := range strings.FieldsSeq(otherRules + " " + strings.ToUpper(rulesWithCases)) {
 		if !strings.Contains(string(text), "**"+r+"**") && !strings.Contains(string(text), "\n## "+r+". ") {
 			t.Errorf("rule %s is missing", r)
 		}
@@ -84,7 +84,7 @@ func TestRulesDocument(t *testing.T) {
 	}
 }
 
-func TestCases_badFolders(t *testing.T) {
+func TestCasesRejectsBadFiles(t *testing.T) {
 	if _, err := reference.Cases(t.TempDir()); err == nil {
 		t.Error("a folder without cases gave no error")
 	}
