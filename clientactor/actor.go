@@ -1,21 +1,33 @@
 package clientactor
 
-import (
-	"github.com/asynkron/protoactor-go/actor"
+import "github.com/asynkron/protoactor-go/actor"
 
-	"github.com/leasekeeper/lkactor/lockactor"
-)
+// A Message asks an [Actor] to handle a command. The sender must not use the message or the client
+// until the actor has finished with it.
+type Message struct {
+	// Client is the recipient. It changes only when an idle actor is reused.
+	Client  *Client
+	Command Command
+	Verdict Verdict // the reply
+}
 
-// Actor serves one client at a time. It is given one by sending it a *[Client]; then its
-// message is the *[lockactor.Event].
-type Actor struct{ client *Client }
+// An Actor runs one client for as long as that client is in use, and can then be reused for
+// another.
+type Actor struct {
+	client *Client // nil while the actor is idle
+}
 
-// Receive has the client learn of an event.
+// Receive handles a [*Message].
 func (a *Actor) Receive(ctx actor.Context) {
-	switch m := ctx.Message().(type) {
-	case *lockactor.Event:
-		a.client.Tell(m)
-	case *Client:
-		a.client = m
+	m, ok := ctx.Message().(*Message)
+	if !ok {
+		return
+	}
+	if a.client == nil {
+		a.client = m.Client
+	}
+	m.Verdict = a.client.Handle(&m.Command)
+	if !a.client.InUse() {
+		a.client = nil
 	}
 }

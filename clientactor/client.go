@@ -4,151 +4,163 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/lockactor/slicemap"
 )
 
-// Client is one client. Make one with [New]. One goroutine at a time may use it.
+// A Client is the state of one client. The zero value is a plain client that holds nothing. A
+// Client is not safe for concurrent use.
 type Client struct {
-	lease.Client
-
-	// Waiting is the request with which the client waits, nil if it does not (C1).
-	Waiting *lockactor.Claim
-
-	held   []*lockactor.Claim                   // the leases, in no order
-	byLock map[*lockactor.Lock]*lockactor.Claim // the same, once there are many
-
-	since lease.Instant // when its life began (E6)
-	ended int64         // how often a lease has stopped being kept in this life
-
-	requests *requests // what it has asked under ids (E3); nil for nothing
-
-	// Alarm and Used belong to the sequencer: when it looks at the client next, and whether
-	// an operation has named the client lately.
-	Alarm lease.Instant
-	Used  bool
-	// Actor takes events in the place of Tell; nil if the client has none. Package actors sets
-	// it.
-	Actor func(*lockactor.Event)
+	leases  slicemap.Map[string, lease.Lease] // by lock name
+	waiting string                            // the lock that the client is queued for, if any
+	session *Session                          // nil for a plain client and after the session ends
 }
 
-// New gives a client that is not registered.
-func New(name string) *Client {
-	return &Client{Client: lease.Client{Name: name, AliveUntil: lease.MinInstant}, Alarm: lease.Never}
+// Session is the state that distinguishes a session from a plain client.
+type Session struct {
+	TTL      lease.Duration
+	Deadline lease.Instant
+	Last     Request
 }
 
-// listed is how many leases a client has before it finds them by a map.
-const listed = 16
+// A Request is a session's last acquire. Remembering it makes retries idempotent (N5).
+type Request struct {
+	Seq     uint64
+	Lock    string
+	Options lease.Options
+	Status  Status
+	Token   lease.Token  // set once the request is granted
+	Cycle   []lease.Wait // set if the status is Deadlock
+}
 
-// Held gives the client's lease of a lock, nil if there is none.
-func (c *Client) Held(l *lockactor.Lock) *lockactor.Claim {
-	if c.byLock != nil {
-		return c.byLock[l]
+// NewSession returns a client with session state s that neither holds nor awaits a lock.
+func NewSession(s Session) Client { return Client{session: &s} }
+
+// Restore adds a lease or queued request from a snapshot. It reports whether l is consistent with
+// the rest of the session's state.
+func (c *Client) Restore(l lease.Lease) bool {
+	if c.Lease(l.Lock) != nil || c.waiting == l.Lock {
+		return false
 	}
-	for _, h := range c.held {
-		if h.Lock == l {
-			return h
-		}
-	}
-	return nil
-}
-
-// Claim gives what the client has of a lock: its lease or its request; nil for neither.
-func (c *Client) Claim(l *lockactor.Lock) *lockactor.Claim {
-	if c.Waiting != nil && c.Waiting.Lock == l {
-		return c.Waiting
-	}
-	return c.Held(l)
-}
-
-// Busy tells whether an acquire of the lock is refused: the client waits for some lock, or
-// holds this one (C1).
-func (c *Client) Busy(l *lockactor.Lock) bool { return c.Waiting != nil || c.Held(l) != nil }
-
-// Blocks tells whether somebody may wait for a lock that the client holds. If not, no
-// cycle passes through it (D).
-func (c *Client) Blocks() bool {
-	if len(c.held) > listed {
+	if l.Granted() {
+		c.leases.Add(l.Lock, l)
 		return true
 	}
-	for _, h := range c.held {
-		if h.Lock.Waiters() > 0 {
-			return true
+	c.waiting = l.Lock
+	return c.session.Last.Status == Queued && c.session.Last.Lock == l.Lock
+}
+
+// Handle executes cmd.
+func (c *Client) Handle(cmd *Command) Verdict {
+	switch cmd.Op {
+	case Notify:
+		c.notify(cmd.Event)
+	case CheckBusy:
+		if c.waiting != "" || c.Lease(cmd.Lock) != nil {
+			return Busy
 		}
+	case KeepAlive:
+		c.session.keepAlive(cmd.Now)
+	case Acquire:
+		return c.acquire(cmd)
+	case Cancel:
+		return c.session.Last.cancel(cmd.Seq)
 	}
-	return false
+	return Accepted
 }
 
-// Idle tells whether the client neither holds nor awaits anything.
-func (c *Client) Idle() bool { return len(c.held) == 0 && c.Waiting == nil }
+func (s *Session) keepAlive(now lease.Instant) { s.Deadline = now.Add(s.TTL) }
 
-// Tell has the client learn what has happened to a claim of its own.
-func (c *Client) Tell(e *lockactor.Event) {
-	switch e.Change {
-	case lease.ChangeQueued:
-		c.Waiting = e.Claim
-	case lease.ChangeGranted:
-		if c.Waiting == e.Claim {
-			c.Waiting = nil
-		}
-		c.add(e.Claim)
-	case lease.ChangeEnded:
-		c.remove(e.Claim)
-	case lease.ChangeWithdrawn:
-		c.Waiting = nil
+func (c *Client) acquire(cmd *Command) Verdict {
+	last := &c.session.Last
+	retry := cmd.Seq == last.Seq
+	if cmd.Seq < last.Seq {
+		return Stale
 	}
-	if e.Unkept {
-		c.ended++
+	if retry && last.Status != Canceled && (cmd.Lock != last.Lock || cmd.Options != last.Options) {
+		return Mismatch
+	}
+	c.session.keepAlive(cmd.Now)
+	if retry {
+		return Retry
+	}
+	// The status stays Locked unless the lock reports that it granted or queued the request.
+	*last = Request{Seq: cmd.Seq, Lock: cmd.Lock, Options: cmd.Options, Status: Locked}
+	if c.Lease(cmd.Lock) != nil {
+		last.Status = AlreadyHeld
+		return Busy
+	}
+	return Accepted
+}
+
+func (r *Request) cancel(seq uint64) Verdict {
+	switch {
+	case seq < r.Seq:
+		return Stale
+	case seq > r.Seq:
+		*r = Request{Seq: seq, Status: Canceled}
+	case r.Status == Queued || r.Status == Granted:
+		r.Status = Canceled
+	}
+	return Accepted
+}
+
+func (c *Client) notify(e *lease.Event) {
+	switch e.Type {
+	case lease.EventQueued:
+		c.waiting = e.Lock
+	case lease.EventWithdrawn:
+		c.waiting = ""
+	case lease.EventGranted:
+		c.waiting = ""
+		c.leases.Add(e.Lock, e.Lease)
+	case lease.EventRenewed, lease.EventRevoked:
+		*c.leases.Get(e.Lock) = e.Lease
+	case lease.EventLeaseEnded:
+		c.leases.Delete(e.Lock)
+	case lease.EventClientEnded:
+		c.session = nil
+	}
+	if c.session != nil {
+		c.session.Last.update(e)
 	}
 }
 
-func (c *Client) add(h *lockactor.Claim) {
-	h.Index = len(c.held)
-	c.held = append(c.held, h)
-	if c.byLock != nil {
-		c.byLock[h.Lock] = h
-	} else if len(c.held) > listed {
-		c.byLock = make(map[*lockactor.Lock]*lockactor.Claim, 2*listed)
-		for _, h := range c.held {
-			c.byLock[h.Lock] = h
-		}
+// update applies the status transition that e causes, if any.
+func (r *Request) update(e *lease.Event) {
+	switch {
+	case e.Type == lease.EventQueued:
+		r.Status = Queued
+	case e.Type == lease.EventGranted:
+		r.Status, r.Token = Granted, e.Token
+	case e.Type == lease.EventDeadlock:
+		r.Status, r.Cycle = Deadlock, e.Detail.Deadlock.Through
+	case e.Type == lease.EventWithdrawn && r.Status == Queued:
+		r.Status = Canceled
+	case e.Type == lease.EventLeaseEnded && r.Status == Granted && e.Lock == r.Lock:
+		r.Status = Ended
 	}
 }
 
-func (c *Client) remove(h *lockactor.Claim) {
-	n := len(c.held) - 1
-	last := c.held[n]
-	c.held[h.Index], last.Index = last, h.Index
-	c.held[n] = nil
-	c.held = c.held[:n]
-	if c.byLock != nil {
-		if delete(c.byLock, h.Lock); n == 0 {
-			c.held, c.byLock = nil, nil
-		}
+// InUse reports whether the client is an open session, or holds or awaits a lock.
+func (c *Client) InUse() bool { return c.session != nil || c.waiting != "" || c.leases.Len() > 0 }
+
+// Session returns the session state, or nil if there is none. The caller must not modify it.
+func (c *Client) Session() *Session { return c.session }
+
+// Waiting returns the lock that the client is queued for, or "".
+func (c *Client) Waiting() string { return c.waiting }
+
+// Lease returns the client's lease on a lock, or nil. It is valid until the next command, and the
+// caller must not modify it.
+func (c *Client) Lease(lock string) *lease.Lease { return c.leases.Get(lock) }
+
+// Leases returns a copy of the client's leases in lock-name order.
+func (c *Client) Leases() []lease.Lease {
+	leases := make([]lease.Lease, c.leases.Len())
+	for i := range leases {
+		leases[i] = *c.leases.At(i)
 	}
+	slices.SortFunc(leases, func(a, b lease.Lease) int { return strings.Compare(a.Lock, b.Lock) })
+	return leases
 }
-
-// Holds gives the client's leases, ascending by the name of the lock (O10).
-func (c *Client) Holds() []*lockactor.Claim {
-	held := slices.Clone(c.held)
-	slices.SortFunc(held, func(a, b *lockactor.Claim) int { return strings.Compare(a.Lock.Name, b.Lock.Name) })
-	return held
-}
-
-// View gives the client as status shows it (C3).
-func (c *Client) View() *lease.ClientView {
-	v := &lease.ClientView{Age: c.Age}
-	for _, h := range c.Holds() {
-		v.Holds = append(v.Holds, lease.HoldView{Lock: h.Lock.Name, Mode: h.Mode, Token: h.Token, Until: h.Until()})
-	}
-	if c.Waiting != nil {
-		v.Waiting = c.Waiting.Lock.Name
-	}
-	return v
-}
-
-// Place is the client's place in the sequencer's list of clients.
-func (c *Client) Place() *int32 { return &c.Index }
-
-// Leases is how many locks the client holds.
-func (c *Client) Leases() int { return len(c.held) }

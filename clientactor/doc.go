@@ -1,8 +1,7 @@
-// Package clientactor is one client: its age, what it holds and awaits, its life and what
-// it has asked under request ids.
+// Package clientactor implements one client of a plain log, or one session: what it holds and
+// awaits, its deadline, and its last acquire (rules C1, N2, N5 and N6).
 //
-// [Client] is a pure state machine. It answers whether a client is busy before the lock is
-// asked. All it knows of its leases and of its request it learns from the events of locks.
-//
-// Rules: C, E3 (ids) and E6 (lives).
+// [Client] is a deterministic state machine. It decides whether an acquire is new, a retry or
+// stale before the lock sees it, and it learns about its leases from the locks' events. [Actor]
+// runs a Client as a Proto.Actor actor.
 package clientactor

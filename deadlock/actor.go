@@ -2,12 +2,21 @@ package deadlock
 
 import "github.com/asynkron/protoactor-go/actor"
 
-// Actor answers each *[Inquiry] that it gets.
-type Actor struct{}
+// A Message asks an [Actor] to handle a command. The sender must not use the message until the
+// actor has finished with it.
+type Message struct {
+	Command Command
+	Reply   Reply
+}
 
-// Receive asks the graph.
-func (Actor) Receive(ctx actor.Context) {
-	if in, ok := ctx.Message().(*Inquiry); ok {
-		in.Victims = in.Graph.Victims(in.Requester)
+// An Actor owns the wait-for graph of one engine.
+type Actor struct {
+	Graph *Graph
+}
+
+// Receive handles a [*Message].
+func (a *Actor) Receive(ctx actor.Context) {
+	if m, ok := ctx.Message().(*Message); ok {
+		a.Graph.Handle(&m.Command, &m.Reply)
 	}
 }

@@ -1,17 +1,40 @@
 package lockactor
 
-import "github.com/asynkron/protoactor-go/actor"
+import (
+	"context"
+	"runtime/pprof"
 
-// Actor serves one lock at a time. It is given one by sending it a *[Lock]; then its
-// message is the *[Request].
-type Actor struct{ lock *Lock }
+	"github.com/asynkron/protoactor-go/actor"
+)
 
-// Receive has the lock decide a request.
+// A Message asks an [Actor] to handle a command. The sender must not use the message or the lock
+// until the actor has finished with it.
+type Message struct {
+	// Lock is the recipient. It changes only when an idle actor is reused.
+	Lock    *Lock
+	Command Command
+	Reply   Reply
+}
+
+// An Actor runs one lock for as long as that lock is in use, and can then be reused for another.
+// It needs a dispatcher with a dedicated goroutine, which it labels lock=NAME for the profiler.
+type Actor struct {
+	lock *Lock // nil while the actor is idle
+}
+
+// Receive handles a [*Message].
 func (a *Actor) Receive(ctx actor.Context) {
-	switch m := ctx.Message().(type) {
-	case *Request:
-		a.lock.Do(m)
-	case *Lock:
-		a.lock = m
+	m, ok := ctx.Message().(*Message)
+	if !ok {
+		return
+	}
+	if a.lock == nil {
+		a.lock = m.Lock
+		pprof.SetGoroutineLabels(pprof.WithLabels(context.Background(), pprof.Labels("lock", a.lock.name)))
+	}
+	a.lock.Handle(&m.Command, &m.Reply)
+	if !a.lock.InUse() {
+		a.lock = nil
+		pprof.SetGoroutineLabels(context.Background())
 	}
 }

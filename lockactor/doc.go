@@ -1,9 +1,7 @@
-// Package lockactor is one lock: who holds it, who waits for it, its token counter and
-// the values stored under it.
+// Package lockactor implements one lock: its holders, queue, token counter, minimum hold and
+// stored values (rules L, Q, F, N7 and N9 to N12).
 //
-// [Lock] is a pure state machine. [Lock.Do] takes one [Request], decides it and fills in
-// the answer and the [Event]s: what happened to which [Claim]. A lock knows nothing of
-// other locks, and of a client only its name, age and life.
-//
-// Rules: L, Q, F, T2, T3, and of the live logs E3, E4 and E6 as far as they concern a lock.
+// [Lock] is a deterministic state machine. It handles one [Command] at a time and reports the
+// changes as events. It knows nothing about other locks or about session deadlines. [Actor] runs
+// a Lock as a Proto.Actor actor.
 package lockactor

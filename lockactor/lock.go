@@ -1,251 +1,170 @@
 package lockactor
 
 import (
+	"container/heap"
+
 	"github.com/leasekeeper/lkactor/lockactor/fence/cell"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// Lock is one lock. Make one with [New]. One goroutine at a time may use it.
+// A Lock is the state of one lock. It is not safe for concurrent use.
 type Lock struct {
-	Name string
-
+	name    string
 	counter lease.Token // the last token issued (Q2)
-	store   cell.Cell   // the fenced store (F)
 
-	holders     []*Claim // in no order
-	first, last *Claim   // the queue, oldest first
-	waiters     int32
+	holders   list                     // in token order
+	queue     list                     // oldest first
+	byClient  map[*lease.Client]*entry // indexes both lists; nil while they are short
+	deadlines deadlineHeap             // the holders again
+	minHold   *lease.Lease             // the ended lease that blocks the lock until its Deadline (N10)
+	slots     slotSet                  // the semaphore slots in use (N11)
 
-	// Index and Visit belong to the sequencer and to the wait-for graph: the lock's place in
-	// the list of all locks, and in the search in hand.
-	Index int32
-	Visit Visit
-	// Actor decides requests in the place of Do, on a goroutine of the lock's own; nil if the
-	// lock has none. Package actors sets it.
-	Actor func(*Request)
-	// Used is set by the sequencer whenever an operation names the lock.
-	Used bool
+	store cell.Cell
 }
 
-// Visit is where the wait-for graph has a lock in its latest search.
-type Visit struct {
-	Search uint32 // the number of the search
-	Node   int32  // the place of the lock in it
+// New returns an unused lock whose counter and highest accepted token are floor (E4).
+func New(name string, floor lease.Token) Lock {
+	return Lock{name: name, counter: floor, store: cell.NewCell(floor, nil)}
 }
 
-// New gives a lock that nobody holds. Its first token is counter + 1 (Q2, E4).
-func New(name string, counter lease.Token) *Lock { return &Lock{Name: name, counter: counter} }
-
-// Step is what a lock is asked to do.
-type Step uint8
-
-// The steps. What is said of Claim is said of that of the [Request].
-const (
-	Acquire    Step = iota // the new Claim wants the lock (Q1)
-	Regrant                // the new Claim takes the place of the lease Old, ahead of the queue (E3)
-	StayQueued             // Claim waits already and keeps its place (E3)
-	Renew                  // Claim gets another end (L2)
-	Release                // Claim ends, for Reason, and the next get their turn (L4, L5)
-	End                    // Claim ends, for Reason; Promote follows (T3, E6)
-	Promote                // the next get their turn (Q3)
-	Drain                  // Claim keeps its end (E4)
-	Serve                  // what needs no claim: an inspect, write, read or bump, as Op says
-)
-
-// Request asks a lock for one decision. The lock fills in Result and Events.
-type Request struct {
-	Step   Step
-	Reason lease.Reason // Release, End
-	Now    lease.Instant
-	Claim  *Claim
-	Old    *Claim
-	Op     *lease.Operation // the operation in hand; its arguments count
-	Expect lease.Token      // Renew, Release, Drain: the token the lease must have; zero for any (E3)
-
-	Result *lease.Result // Acquire, Regrant, StayQueued, Renew, Release, Drain, Serve
-	Events []Event       // what has happened; none yet when the lock is asked
-}
-
-// Do decides one request.
-func (l *Lock) Do(r *Request) {
-	if r.Expect != 0 && r.Expect != r.Claim.Token {
-		*r.Result = lease.Fail(lease.StaleLease)
-		return
-	}
-	switch r.Step {
+// Handle executes c and stores the outcome in r.
+func (l *Lock) Handle(c *Command, r *Reply) {
+	r.OK, r.Joined, r.Events = true, false, r.Events[:0]
+	switch c.Op {
 	case Acquire:
-		l.acquire(r)
-	case Regrant:
-		if r.Old.Draining {
-			*r.Result = lease.Fail(lease.LeaseDraining)
-			return
-		}
-		l.end(r, r.Old, lease.Renewal)
-		l.grant(r, r.Claim, Event{})
-		*r.Result = l.granted(r.Claim)
-	case StayQueued:
-		r.Claim.TTL, r.Claim.Keep = r.Op.TTL, r.Op.Keep
-		*r.Result = lease.Result{Outcome: lease.Queued, Position: r.Claim.Position()}
-	case Renew:
-		l.renew(r)
+		r.OK = l.acquire(c, r)
+	case Renew, Extend, Revoke:
+		r.OK = l.moveDeadline(c, r)
 	case Release:
-		*r.Result = lease.Result{Outcome: lease.Withdrawn}
-		if r.Claim.Holds() {
-			r.Result.Outcome = lease.Released
-		}
-		l.end(r, r.Claim, r.Reason)
-		l.promote(r)
+		r.OK = l.end(c, r)
+		l.advance(c.Now, r)
 	case End:
-		l.end(r, r.Claim, r.Reason)
-	case Promote:
-		l.promote(r)
-	case Drain:
-		l.drain(r)
-	case Serve:
-		l.serve(r)
+		r.OK = l.end(c, r)
+	case Expire:
+		l.expire(c.Now, r)
+	case Advance:
+		l.advance(c.Now, r)
+	case Write:
+		r.OK = l.store.Write(c.Key, c.Value, c.Token) == lease.OK
+	case Delete:
+		r.OK = l.store.Delete(c.Key, c.Token) == lease.OK
+	case RaiseFloor:
+		accepted, values := l.store.Contents()
+		l.counter, l.store = max(l.counter, c.Token), cell.NewCell(max(accepted, c.Token), values)
 	}
 }
 
-// serve does what needs no claim (F1, F2, E4).
-func (l *Lock) serve(r *Request) {
-	switch op := r.Op; op.Kind {
-	case lease.Inspect:
-		*r.Result = lease.Result{Outcome: lease.Inspected, Detail: &lease.Detail{Lock: l.View()}}
-	case lease.Write:
-		*r.Result = lease.Result{Outcome: lease.Written}
-		if code := l.store.Write(op.Key, op.Value, op.Token); code != lease.OK {
-			*r.Result = lease.Fail(code)
-		}
-	case lease.Read:
-		*r.Result = lease.Result{Outcome: lease.Null}
-		if value, ok := l.store.Read(op.Key); ok {
-			*r.Result = lease.Result{Outcome: lease.Value, Value: value}
-		}
-	case lease.Bump:
-		l.counter = max(l.counter, op.Token)
-		*r.Result = lease.Result{Outcome: lease.Bumped, Token: l.counter}
+func (l *Lock) acquire(c *Command, r *Reply) bool {
+	o := &c.Options
+	free := l.queue.len == 0 && l.compatible(o)
+	if !free && (o.NoWait || o.MaxQueue != 0 && uint32(l.queue.len) >= o.MaxQueue) {
+		return false
+	}
+	e := &entry{Lease: lease.Lease{Lock: l.name, Client: c.Client, Options: *o, Since: c.Now, Deadline: lease.Never}}
+	if free {
+		l.grant(e, c.Now, r)
+	} else {
+		l.add(e)
+		r.emit(lease.EventQueued, 0, c.Now, &e.Lease).Position = l.queue.len
+	}
+	return true
+}
+
+// compatible reports whether a request with options o can hold the lock now (L1, N10, N11).
+func (l *Lock) compatible(o *lease.Options) bool {
+	switch {
+	case l.minHold != nil:
+		return false
+	case l.holders.len == 0:
+		return true
+	case o.Mode != lease.Shared || l.holders.first.Mode != lease.Shared:
+		return false
+	}
+	return o.Limit == 0 || uint32(l.holders.len) < o.Limit
+}
+
+func (l *Lock) advance(now lease.Instant, r *Reply) {
+	held := l.holders.len > 0
+	for e := l.queue.first; e != nil && l.compatible(&e.Options); e = l.queue.first {
+		l.queue.remove(e)
+		waited := now.Sub(e.Since)
+		granted := l.grant(e, now, r)
+		granted.FromQueue, granted.Waited = true, waited
+		r.Joined = held
 	}
 }
 
-// acquire grants the new claim on the spot or puts it at the end of the queue (Q1), unless
-// it would wait farther back than allowed (E3).
-func (l *Lock) acquire(r *Request) {
-	c := r.Claim
-	if l.first == nil && l.compatible(c.Mode) {
-		l.grant(r, c, Event{})
-		*r.Result = l.granted(c)
-		return
-	}
-	position := l.Waiters() + 1
-	if places := r.Op.Places; places != 0 && int64(position) > max(places, 0) {
-		*r.Result = lease.Fail(lease.LockTaken)
-		r.Result.Position = position
-		return
-	}
-	c.Since = r.Now
-	l.push(c)
-	r.Events = append(r.Events, Event{Change: lease.ChangeQueued, Claim: c})
-	*r.Result = lease.Result{Outcome: lease.Queued, Position: position}
-}
-
-func (l *Lock) granted(c *Claim) lease.Result {
-	return lease.Result{Outcome: lease.Granted, Token: c.Token, Until: c.Until()}
-}
-
-// renew gives the lease another end, measured from now (L2). With the key keep its end is
-// that of the client's life, without it the lease has one of its own (E6).
-func (l *Lock) renew(r *Request) {
-	c := r.Claim
-	if c.Draining {
-		*r.Result = lease.Fail(lease.LeaseDraining)
-		return
-	}
-	kept := c.Keep == lease.KeepLease
-	c.Keep, c.until = r.Op.Keep, r.Now+lease.Instant(r.Op.TTL)
-	r.Events = append(r.Events, Event{Change: lease.ChangeRenewed, Unkept: kept && c.Keep != lease.KeepLease, Claim: c})
-	*r.Result = lease.Result{Outcome: lease.Renewed, Token: c.Token, Until: c.Until()}
-}
-
-// drain has the lease keep the end it has now (E4).
-func (l *Lock) drain(r *Request) {
-	c := r.Claim
-	if !c.Draining {
-		kept := c.Keep == lease.KeepLease
-		c.until, c.Keep, c.Draining = c.Until(), lease.KeepNothing, true
-		r.Events = append(r.Events, Event{Change: lease.ChangeDraining, Unkept: kept, Claim: c})
-	}
-	*r.Result = lease.Result{Outcome: lease.Draining, Until: c.until}
-}
-
-// compatible tells whether a request of that mode can join the holders (L1).
-func (l *Lock) compatible(mode lease.Mode) bool {
-	return len(l.holders) == 0 || mode == lease.Shared && l.holders[0].Mode == lease.Shared
-}
-
-// promote grants from the head of the queue while it is compatible with the holders (Q3).
-func (l *Lock) promote(r *Request) {
-	joined := len(l.holders) > 0
-	for l.first != nil && l.compatible(l.first.Mode) {
-		c := l.first
-		l.pull(c)
-		l.grant(r, c, Event{FromQueue: true, Joined: joined})
-	}
-}
-
-// grant makes the claim a lease that starts now, with the next token (T2, Q2).
-func (l *Lock) grant(r *Request, c *Claim, how Event) {
+// grant turns e into a lease that starts now and has the next token (T2, Q2).
+func (l *Lock) grant(e *entry, now lease.Instant, r *Reply) *lease.Event {
 	l.counter++
-	c.Token, c.until = l.counter, r.Now+lease.Instant(c.TTL)
-	if c.Keep == lease.KeepPlace {
-		c.Keep = lease.KeepNothing // the lease is an ordinary one (E6)
+	e.Token, e.Since = l.counter, now
+	if e.TTL != 0 {
+		e.Deadline = now.Add(e.TTL)
 	}
-	c.place = len(l.holders)
-	l.holders = append(l.holders, c)
-	how.Change, how.Claim, how.Since = lease.ChangeGranted, c, c.Since
-	c.Since = r.Now
-	r.Events = append(r.Events, how)
+	if e.Limit != 0 {
+		e.Slot = l.slots.lowestFree()
+	}
+	l.add(e)
+	return r.emit(lease.EventGranted, 0, now, &e.Lease)
 }
 
-// end takes the claim from the holders or out of the queue.
-func (l *Lock) end(r *Request, c *Claim, why lease.Reason) {
-	e := Event{Change: lease.ChangeWithdrawn, Reason: why, Claim: c, Since: c.Since}
-	if c.Holds() {
-		e.Change, e.Unkept = lease.ChangeEnded, c.Keep == lease.KeepLease
-		n := len(l.holders) - 1
-		last := l.holders[n]
-		l.holders[c.place], last.place = last, c.place
-		l.holders[n] = nil
-		l.holders = l.holders[:n]
-	} else {
-		l.pull(c)
+// moveDeadline handles Renew, Extend and Revoke.
+func (l *Lock) moveDeadline(c *Command, r *Reply) bool {
+	e := l.find(c.Client, c.Token)
+	switch {
+	case e == nil || !e.Granted():
+		return false
+	case e.Revoked, c.Op == Extend && c.Deadline <= e.Deadline:
+		return true
+	case c.Op == Revoke:
+		e.Deadline, e.Revoked = min(e.Deadline, c.Deadline), true
+		r.emit(lease.EventRevoked, c.Cause, c.Now, &e.Lease)
+	default:
+		e.Deadline = c.Deadline
+		r.emit(lease.EventRenewed, 0, c.Now, &e.Lease)
 	}
-	r.Events = append(r.Events, e)
+	heap.Fix(&l.deadlines, e.heapIndex)
+	return true
 }
 
-// push puts the claim at the end of the queue.
-func (l *Lock) push(c *Claim) {
-	c.Ahead = l.last
-	if l.last != nil {
-		l.last.behind = c
-	} else {
-		l.first = c
+func (l *Lock) end(c *Command, r *Reply) bool {
+	e := l.find(c.Client, c.Token)
+	switch {
+	case e == nil:
+		// Compare ages, not pointers: a snapshot stores its own copy of a minimum hold's session.
+		if h := l.minHold; c.SkipMinHold && h != nil && h.Token == c.Token && h.Client.Age == c.Client.Age {
+			l.endMinHold(c.Cause, c.Now, r)
+		}
+		return false
+	case e.Granted():
+		l.endLease(e, c.Cause, c.SkipMinHold, c.Now, r)
+	default:
+		l.remove(e)
+		r.emit(lease.EventWithdrawn, c.Cause, c.Now, &e.Lease).Waited = c.Now.Sub(e.Since)
 	}
-	l.last = c
-	l.waiters++
+	return true
 }
 
-// pull takes the claim out of the queue.
-func (l *Lock) pull(c *Claim) {
-	if c.Ahead != nil {
-		c.Ahead.behind = c.behind
-	} else {
-		l.first = c.behind
+func (l *Lock) expire(now lease.Instant, r *Reply) {
+	for len(l.deadlines) > 0 && l.deadlines[0].Deadline <= now {
+		l.endLease(l.deadlines[0], lease.CauseExpired, false, now, r)
 	}
-	if c.behind != nil {
-		c.behind.Ahead = c.Ahead
-	} else {
-		l.last = c.Ahead
+	if l.minHold != nil && l.minHold.Deadline <= now {
+		l.endMinHold(lease.CauseExpired, now, r)
 	}
-	c.Ahead, c.behind = nil, nil
-	l.waiters--
+}
+
+// endLease removes a holder, and starts a minimum hold if the lease ended too soon (N10).
+func (l *Lock) endLease(e *entry, cause lease.Cause, skipMinHold bool, now lease.Instant, r *Reply) {
+	l.remove(e)
+	r.emit(lease.EventLeaseEnded, cause, now, &e.Lease)
+	if until := e.Since.Add(e.MinHold); now < until && !e.Revoked && !skipMinHold {
+		l.minHold = &lease.Lease{Lock: l.name, Client: e.Client, Token: e.Token, Deadline: until}
+		r.emit(lease.EventMinHoldStarted, 0, now, l.minHold)
+	}
+}
+
+func (l *Lock) endMinHold(cause lease.Cause, now lease.Instant, r *Reply) {
+	r.emit(lease.EventMinHoldEnded, cause, now, l.minHold)
+	l.minHold = nil
 }

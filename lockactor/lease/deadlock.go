@@ -1,66 +1,47 @@
 package lease
 
-// Wait is one edge of the wait-for graph of rule D1: Waiter waits for Lock, and
-// Blocker holds it or is queued ahead.
+// A Wait is an edge of the wait-for graph: Waiter is queued for Lock, and Blocker holds that lock
+// or is queued ahead (D1).
 type Wait struct {
-	Waiter, Lock, Blocker string
-
-	Mode  Mode  // of the lease or request of Blocker
-	Token Token // of the lease of Blocker; zero if it is queued ahead
-	Age   Age   // of Blocker
+	Waiter  *Client
+	Lock    string
+	Blocker *Client
+	Mode    Mode  // of the blocker's lease or request
+	Token   Token // of the blocker's lease, or zero if it is queued
 }
 
-// Deadlock is one round of rule D3 as it stands just before its victim is
-// aborted. It is for people: nothing is decided by it.
+// A Deadlock explains one round of rule D3, just before its victim is aborted. A live engine keeps
+// only the first edges of Through, starting at the victim, and uses them for Cycle as well.
 type Deadlock struct {
-	Requester string // whose acquire of Lock has closed the cycles
-	Lock      string
-	Victim    Member // the youngest on a cycle (D4)
+	Requester *Client // the client whose acquire closed the cycles
+	Lock      string  // the lock that it asked for
+	Victim    Member  // the youngest client on a cycle (D4)
 
-	// Cycle is a shortest cycle: its first edge starts at the requester, its last
-	// one ends there. Of several the choice depends on leases and queues alone.
+	// Cycle is a shortest cycle. It starts and ends at the requester.
 	Cycle []Wait
-	// Through is a shortest one of those that the victim is on: the same as Cycle if
-	// the victim is on that.
+	// Through is a shortest cycle that includes the victim. It may be the same as Cycle.
 	Through []Wait
-	// Count is how many clients are on at least one cycle through the requester: C of
-	// rule D3. Members are the youngest of them, [MostMembers] at most, ascending by
-	// age; the last one is the victim.
-	Count   int
+	// Count is the number of clients on cycles through the requester.
+	Count int
+	// Members lists the youngest [MaxMembers] of them by age, ending with the victim.
 	Members []Member
-	// Unexplained says that what follows Victim is that of an earlier one: of one acquire
-	// only the first [MostExplained] victims are explained, since each costs as much as
-	// there are edges, and nobody reads thousands.
+	// Unexplained is set after the first [MaxExplained] victims of an acquire. The fields from
+	// Cycle to Members then describe the last victim that was explained.
 	Unexplained bool
 }
 
-// What is told of one deadlock.
 const (
-	// MostExplained is how many victims of one acquire are explained.
-	MostExplained = 64
-	// MostMembers is how many of the clients on cycles are named.
-	MostMembers = 100
+	// MaxExplained is the number of victims per acquire that get an explanation of their own. Each
+	// one costs a search of the graph.
+	MaxExplained = 64
+	// MaxMembers is the maximum length of [Deadlock.Members].
+	MaxMembers = 100
 )
 
-// Member is a client on a cycle.
+// A Member is a client on a cycle.
 type Member struct {
-	Client string
-	Age    Age
-	// Bystander says that nobody on a cycle waits for a lease of the client: it is on
-	// one only because it is queued ahead of somebody (D6).
+	*Client
+	// Bystander is set if the client is on a cycle only because it is queued ahead of another
+	// client, not because of a lease (D6).
 	Bystander bool
-}
-
-// Explanation is what the victim of a deadlock is told.
-type Explanation struct {
-	Requester string // the client whose acquire closed the cycle
-	Victim    string
-	// Cycle is a shortest one of those that the victim is on. Of many victims of one
-	// acquire the last are told the cycle of one of the first.
-	Cycle []Wait
-}
-
-// Explain gives what the victim is told.
-func (d *Deadlock) Explain() *Explanation {
-	return &Explanation{Requester: d.Requester, Victim: d.Victim.Client, Cycle: d.Through}
 }

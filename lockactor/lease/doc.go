@@ -1,11 +1,5 @@
-// Package lease is the vocabulary of the engine: the nouns of the lease rules
-// and nothing that acts on them.
+// Package lease defines the values that the state machines exchange: a [Client], its [Lease], the
+// [Event] that reports a change, and the [Operation] and [Result] of a plain log.
 //
-// It imports no other package of this module, so every other package may import it.
-//
-// Reading order: [Operation] (what somebody asks), [Result] (what they are
-// told), [Effect] (what happened to a lease on the way), [Event] (what the
-// subscribers of a client are told).
-//
-// Rule numbers in comments (T3, Q1, D5 …) are those of docs/RULES.md.
+// It imports no other package of this module. Rule numbers such as T3 refer to docs/RULES.md.
 package lease

@@ -1,55 +1,71 @@
 package lease
 
-// EventKind is what an [Event] tells.
-type EventKind uint8
+// An EventType identifies a change of state. Its values match those of the protobuf enum.
+type EventType uint8
 
-// The kinds of events.
+// The event types.
 const (
-	// EventCurrent: State is how the client stands. It is the first event of a
-	// subscription, and the one that stands for events that could not be kept.
-	EventCurrent EventKind = iota + 1
-	// EventGranted: a request that had waited became a lease at At (Q3). What the answer
-	// to the acquire says, that it is granted on the spot or after aborts (D7), is no event.
-	EventGranted
-	// EventLost: a lease ended at At, for Reason.
-	EventLost
-	// EventWithdrawn: a request left the queue at At without a grant, for Reason.
-	EventWithdrawn
-	// EventDeadlock: the client was aborted (D5). It follows the EventLost and the
-	// EventWithdrawn of what the client had; Why says why.
-	EventDeadlock
-	// EventEnded: the engine tells nothing any more, for Err; what the client has is
-	// not known from now on.
-	EventEnded
+	EventQueued         EventType = iota + 1 // a request joined a queue (Q1)
+	EventGranted                             // a request became a lease (Q2)
+	EventRenewed                             // a lease's own deadline moved (L2, N7)
+	EventRevoked                             // a lease was marked revoked and is still held (N9)
+	EventLeaseEnded                          // a lease ended
+	EventWithdrawn                           // a request left its queue without a grant
+	EventMinHoldStarted                      // an ended lease blocks its lock until Deadline (N10)
+	EventMinHoldEnded                        // a minimum hold expired or was cleared
+	EventDeadlock                            // the client is about to be aborted (D4)
+	EventWriteRejected                       // a live engine rejected a stale token (F1)
+	EventSessionOpened                       // a session opened (N1)
+	EventClientEnded                         // a session ended (N3) or a victim was unregistered (D5)
 )
 
-var eventNames = [...]string{
-	EventCurrent: "current", EventGranted: "granted", EventLost: "lost", EventWithdrawn: "withdrawn",
-	EventDeadlock: "deadlock", EventEnded: "ended",
+// A Cause is why something ended or was revoked. Its values match those of the protobuf enum.
+type Cause uint8
+
+// The causes.
+const (
+	CauseExpired        Cause = iota + 1 // T2, N4
+	CauseReleased                        // L4, L5, N7
+	CauseCanceled                        // N5, N6
+	CauseRevoked                         // N9
+	CauseDeadlockVictim                  // D5, N8
+	CauseSessionExpired                  // N3
+	CauseSessionClosed                   // N3
+)
+
+var causeNames = [...]string{
+	CauseExpired:        "expired",
+	CauseReleased:       "released",
+	CauseCanceled:       "canceled",
+	CauseRevoked:        "revoked",
+	CauseDeadlockVictim: "deadlock victim",
+	CauseSessionExpired: "session expired",
+	CauseSessionClosed:  "session closed",
 }
 
-// String names the kind.
-func (k EventKind) String() string { return eventNames[k] }
+// String returns a short description such as "session expired".
+func (c Cause) String() string { return causeNames[c] }
 
-// Event is what the subscribers of a client are told. It is a value of its own:
-// nobody changes it, and whoever gets it may keep it.
+// An Event is one change of state. Everything it points to is immutable.
 type Event struct {
-	Kind   EventKind
-	Reason Reason // EventLost, EventWithdrawn
-	Mode   Mode   // of the lease or request
+	Type      EventType
+	Cause     Cause
+	FromQueue bool    // for EventGranted: the request had been queued
+	Position  int32   // for EventQueued
+	At        Instant // when the change took effect, which may be before it was noticed (T3)
 
-	Client string
-	Lock   string // EventGranted, EventLost, EventWithdrawn
+	// Lease is the lease or request after the change. An event about a client sets only Client
+	// (and Lock, for a deadlock). A rejected write sets only Lock and Token.
+	Lease
 
-	Token Token   // of the lease; zero for requests
-	At    Instant // when it happened, never when it was noticed (T3)
-	Until Instant // EventGranted: expires_at
+	Waited Duration     // for EventGranted and EventWithdrawn: the time spent in the queue
+	Detail *EventDetail // nil unless one of its fields applies
+}
 
-	// Seq is the number of the operation at which it happened or was noticed; of
-	// EventCurrent the last one that State knows of.
-	Seq uint64
-
-	State *ClientView  // EventCurrent
-	Why   *Explanation // EventDeadlock
-	Err   error        // EventEnded
+// EventDetail holds the rarely used fields of an [Event].
+type EventDetail struct {
+	Deadlock *Deadlock // for EventDeadlock
+	User     string    // for CauseRevoked and EventWriteRejected: who sent the request
+	Key      string    // for EventWriteRejected
+	Accepted Token     // for EventWriteRejected: the highest token that the store has accepted
 }

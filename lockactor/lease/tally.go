@@ -13,7 +13,7 @@ type Tally struct {
 	// The counts by what gives a result its label: few of the many runs of a
 	// repeat have a text of their own.
 	outcomes [len(labels)]int64
-	failures [len(codeTexts)]int64
+	failures [len(failureTexts)]int64
 	values   map[string]int64
 }
 
@@ -31,12 +31,6 @@ var labels = [...]string{
 	Written:    "ok",
 	Null:       "other",
 	Repeated:   "other",
-	Ticked:     "other",
-	Bumped:     "bumped",
-	Forgotten:  "forgotten",
-	Closed:     "closed",
-	Draining:   "draining",
-	Alive:      "alive",
 }
 
 // Add counts one result: a string under its text, a list under its first

@@ -35,6 +35,16 @@ func (c *Cell) Write(key, value string, token lease.Token) lease.Code {
 	return lease.OK
 }
 
+// Delete removes the value under key, if any. It is fenced like Write (N12).
+func (c *Cell) Delete(key string, token lease.Token) lease.Code {
+	if token < c.accepted {
+		return lease.StaleToken
+	}
+	c.accepted = token
+	delete(c.values, key)
+	return lease.OK
+}
+
 // Read gives the last accepted value under key; ok is false if there is none
 // (F2).
 func (c *Cell) Read(key string) (value string, ok bool) {

@@ -1,0 +1,146 @@
+package deadlock
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+// noPath is the cost of a path that does not exist.
+const noPath lease.Age = math.MaxInt64
+
+// lockMarks are the results of one search for a lock.
+type lockMarks struct {
+	search     uint64
+	nextHolder int         // the holder that pass 1 examines next
+	out        lease.Age   // the cheapest path from the lock to the requester
+	in         lease.Age   // the cheapest path from the requester to the lock
+	rear       *clientNode // the rearmost waiter at which a path enters the queue
+}
+
+// clientMarks are the results of one search for a waiter.
+type clientMarks struct {
+	search  uint64
+	in      lease.Age // the cheapest path from the requester that enters the queue here
+	reached bool      // a path enters the queue here or farther back
+	victim  bool
+}
+
+// victims returns the clients to abort after r has joined a queue, youngest first.
+//
+// Rules D3 to D6 abort the youngest client on any cycle and then search again, which is quadratic
+// if there are many victims. One search is enough, because a client is aborted exactly if it is
+// the youngest member of some cycle: aborting younger clients leaves that cycle intact.
+//
+// Let the cost of a path be the highest age on it. A client is then a victim if its age exceeds
+// the costs of both the cheapest path from r to it and the cheapest path from it back to r. In
+// this example, numbers are ages, letters are locks, and r has age 2:
+//
+//	             ┌─▶ 5 ─▶ B ─▶ 3 ─┐
+//	r ─▶ A ──────┤                ├─▶ C ─▶ r       client ─▶ lock: waits for
+//	  (shared)   └─▶ 4 ───────────┘                lock ─▶ client: is held by
+//
+// Suppose that 4 is ahead of 3 in C's queue. Client 5 is reached at cost 2 and returns at cost 3,
+// so it is a victim. So is 4, with costs 2 and 0. Client 3 is reached only at cost 5 and survives,
+// and so does r, whose cheapest cycle costs 4.
+//
+// Every cycle passes through r, so the rest of the graph is acyclic. Pass 1 computes the costs back
+// to r depth first. Pass 2 computes the costs from r in topological order. Each pass examines a
+// reachable holder or waiter at most twice (S).
+func (g *Graph) victims(r *clientNode) []*lease.Client {
+	if r.holds == 0 {
+		return nil // r is last in its queue and blocks no other, so no edge leads to it
+	}
+	g.findPathsTo(r)
+	if r.waitsFor.out == noPath {
+		return nil
+	}
+	var victims []*lease.Client
+	// consider selects c if it is younger than the rest of a cycle, whose cost is others.
+	consider := func(c *clientNode, others lease.Age) {
+		if marks := g.marks(c); c.age > others && !marks.victim {
+			marks.victim = true
+			victims = append(victims, c.client)
+		}
+	}
+	consider(r, r.waitsFor.out)
+	g.enterQueue(r, r.age)
+	for _, l := range slices.Backward(g.finished) {
+		if l.out == noPath {
+			continue
+		}
+		// A path that enters the queue can take a detour through any waiter ahead.
+		behind := noPath
+		for c := l.rear; c != nil; c = c.ahead {
+			consider(c, max(behind, l.out))
+			behind = min(behind, g.marks(c).in)
+		}
+		for i := range l.holders.Len() {
+			if c := l.holders.At(i).clientNode; c != r && c.onCycle() {
+				g.visits++
+				consider(c, max(l.in, c.waitsFor.out))
+				g.enterQueue(c, max(l.in, c.age))
+			}
+		}
+	}
+	slices.SortFunc(victims, func(a, b *lease.Client) int { return cmp.Compare(b.Age, a.Age) })
+	return victims
+}
+
+// findPathsTo starts a new search and runs pass 1. It sets out for every lock reachable from r.
+func (g *Graph) findPathsTo(r *clientNode) {
+	g.search++
+	g.finished = g.finished[:0]
+	g.push(r.waitsFor)
+	for len(g.stack) > 0 {
+		l := g.stack[len(g.stack)-1]
+		if l.nextHolder == l.holders.Len() {
+			g.finished = append(g.finished, l)
+			g.stack = g.stack[:len(g.stack)-1]
+			continue
+		}
+		g.visits++
+		switch c := l.holders.At(l.nextHolder).clientNode; {
+		case c == r:
+			l.out = 0
+		case c.waitsFor == nil:
+		case c.waitsFor.search != g.search:
+			g.push(c.waitsFor)
+			continue // return to this holder when its lock is finished
+		default:
+			l.out = min(l.out, max(c.age, c.waitsFor.out))
+		}
+		l.nextHolder++
+	}
+}
+
+func (g *Graph) push(l *lockNode) {
+	l.lockMarks = lockMarks{search: g.search, out: noPath, in: noPath}
+	g.stack = append(g.stack, l)
+}
+
+// onCycle reports whether c, which must be reachable from the requester, has a path back to it.
+func (c *clientNode) onCycle() bool { return c.waitsFor != nil && c.waitsFor.out != noPath }
+
+// enterQueue records that a path with the given cost enters a queue at waiter c.
+func (g *Graph) enterQueue(c *clientNode, cost lease.Age) {
+	l, marks := c.waitsFor, g.marks(c)
+	l.in, marks.in = min(l.in, cost), min(marks.in, cost)
+	if !marks.reached {
+		l.rear = c
+	}
+	for ; c != nil && !g.marks(c).reached; c = c.ahead {
+		g.visits++
+		c.reached = true
+	}
+}
+
+// marks returns the marks of c, resetting those of an earlier search.
+func (g *Graph) marks(c *clientNode) *clientMarks {
+	if c.search != g.search {
+		c.clientMarks = clientMarks{search: g.search, in: noPath}
+	}
+	return &c.clientMarks
+}

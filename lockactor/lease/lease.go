@@ -1,0 +1,48 @@
+package lease
+
+// A Token is a fencing token. Each grant of a lock gets a higher one (Q2). Zero means no token.
+type Token int64
+
+// An Age is a client's registration number, starting at 1 (C2). A younger client has a higher one.
+type Age int64
+
+// A Client identifies a client of a plain log, or a session. It is immutable, so actors share it
+// freely and compare clients by pointer.
+type Client struct {
+	Name string
+	Age  Age
+	// Index is a small number that is unique among the current clients, for use as a slice index.
+	// It differs between replicas and must never affect a result.
+	Index int
+
+	// The remaining fields are set for sessions only (N1).
+	ID       string
+	User     string
+	Metadata map[string]string
+}
+
+// Options are the arguments of an acquire (N5). A zero field means "not given".
+type Options struct {
+	Mode     Mode
+	NoWait   bool
+	MaxQueue uint32   // the highest acceptable queue position
+	Limit    uint32   // the size of the semaphore (N11)
+	TTL      Duration // counted from the grant
+	MinHold  Duration // counted from the grant (N10)
+}
+
+// A Lease is a client's hold on a lock or, until it is granted, the queued request for one.
+type Lease struct {
+	Lock   string
+	Client *Client
+	Options
+
+	Token    Token   // zero while the request is queued
+	Since    Instant // when the lease was granted or the request was queued
+	Deadline Instant // the lease's own deadline, or Never if only its session has one (N4)
+	Slot     uint32  // meaningful if Limit is set (N11)
+	Revoked  bool    // the deadline can no longer be extended (N9)
+}
+
+// Granted reports whether the request has been granted.
+func (l *Lease) Granted() bool { return l.Token != 0 }
