@@ -1,21 +1,11 @@
-// Package actors is the lease-lock engine that a program embeds.
+// Package actors runs the lock service inside a Proto.Actor system.
 //
-//	engine, err := actors.Start(system, actors.WithClock(actors.SystemClock()))
-//	result, err := engine.Do(ctx, lease.Operation{…})
-//	err = engine.Stop(ctx)
+// [Start] spawns a sequencer actor, which timestamps requests, puts them in one order and forwards
+// them to its children: an actor with its own goroutine for each lock in use, an actor for each
+// session, and an actor that owns the wait-for graph. The sequencer waits for each child, so the
+// actors provide ownership and observability, not parallelism.
 //
-// An [Engine] is a state machine that applies operations in one order. For each it does four
-// things: stamp it, log it if there is a journal, apply it, answer it:
-//
-//	           ┌────────────────────── one engine ──────────────────────┐
-//	callers ─▶ │ sequencer ─▶ log ─▶ sequencer ─▶ lock actor            │ ─▶ answers, events
-//	           │   stamps              applies ├─▶ client actor         │
-//	           │                               └─▶ deadlock actor       │
-//	           └────────────────────────────────────────────────────────┘
-//
-// The rules live in pure state machines, one package each: sequencer, lockactor, clientactor
-// and deadlock. This package gives them callers, goroutines, time and a disk.
-//
-// Most programs get their locks by package client, which needs an engine with a clock. Start
-// reading in engine.go.
+// Jobs use the engine through [Engine.Client], or through package job if they are actors. Package
+// durable adds persistence and replication, and package server adds the network API. [Replay] runs
+// a plain operation log on the same actors.
 package actors

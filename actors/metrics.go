@@ -3,190 +3,160 @@ package actors
 import (
 	"context"
 	"errors"
-	"sync/atomic"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
+	"go.opentelemetry.io/otel/metric/noop"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer"
 )
 
-// metrics records what happens in an engine with a clock by OpenTelemetry. An instrument that
-// takes its time holds up nobody. A nil *metrics measures nothing.
-type metrics struct {
-	samples notifications // what is yet to be measured
-	waiting atomic.Int64  // how much that is
-
-	deadlock uint64 // the last operation that led to an abort; it belongs to whoever measures
-
-	lost         atomic.Int64 // samples at which an instrument panicked, or for which there was no room
-	registration metric.Registration
-
-	grants, lapses, deadlocks, victims metric.Int64Counter
-	waited, held, writing              metric.Float64Histogram
-	queued, entries                    metric.Int64Histogram
-}
-
-// samplesKept is how many measurements may wait for an instrument.
-const samplesKept = 1 << 16
-
-// Buckets of histograms, their upper bounds.
 var (
 	secondsBuckets = []float64{.0001, .0003, .001, .003, .01, .03, .1, .3, 1, 3, 10, 30, 100, 300, 1000, 3600}
 	countBuckets   = []float64{1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 4096, 16384}
+
+	// Attribute sets are expensive to build, so they are shared.
+	notWaited  = []metric.AddOption{metric.WithAttributes(attribute.Bool("waited", false))}
+	waited     = []metric.AddOption{metric.WithAttributes(attribute.Bool("waited", true))}
+	notGranted = []metric.RecordOption{metric.WithAttributes(attribute.Bool("granted", false))}
+	granted    = []metric.RecordOption{metric.WithAttributes(attribute.Bool("granted", true))}
 )
 
-// newMetrics makes the instruments; nil without a meter.
-func newMetrics(meter metric.Meter, e *Engine) (*metrics, error) {
-	if meter == nil {
-		return nil, nil
-	}
-	m := new(metrics)
-	m.samples.begin(func(error) {})
-	var errs []error
-	counter := func(name, unit, what string) metric.Int64Counter {
-		c, err := meter.Int64Counter(name, metric.WithUnit(unit), metric.WithDescription(what))
-		errs = append(errs, err)
-		return c
-	}
-	seconds := func(name, what string) metric.Float64Histogram {
-		h, err := meter.Float64Histogram(name, metric.WithUnit("s"), metric.WithDescription(what),
-			metric.WithExplicitBucketBoundaries(secondsBuckets...))
-		errs = append(errs, err)
-		return h
-	}
-	sizes := func(name, unit, what string) metric.Int64Histogram {
-		h, err := meter.Int64Histogram(name, metric.WithUnit(unit), metric.WithDescription(what),
-			metric.WithExplicitBucketBoundaries(countBuckets...))
-		errs = append(errs, err)
-		return h
-	}
-	m.grants = counter("lkactor.grants", "{lease}", "Leases granted, on the spot or out of the queue (waited).")
-	m.lapses = counter("lkactor.lapses", "{lease}", "Leases that ran out.")
-	m.deadlocks = counter("lkactor.deadlocks", "{deadlock}", "Acquires that closed a cycle.")
-	m.victims = counter("lkactor.victims", "{client}", "Clients aborted to break cycles.")
-	m.waited = seconds("lkactor.wait.duration", "How long requests were in a queue, until a grant or not (granted).")
-	m.held = seconds("lkactor.hold.duration", "How long leases lasted, by how they ended (end).")
-	m.writing = seconds("lkactor.entry.duration", "How long it took to write an entry, and in a cluster to hear that most members have it. Its operations wait for that.")
-	m.queued = sizes("lkactor.queue.length", "{request}", "Length of a lock's queue when a request had joined it.")
-	m.entries = sizes("lkactor.entry.size", "{operation}", "Operations of one entry.")
-	return m, errors.Join(errors.Join(errs...), m.observe(meter, e))
+// metrics holds an engine's instruments. Only the leader records events, so sums over a cluster
+// count each one once. No attribute contains the name of a lock or session.
+type metrics struct {
+	meter        metric.Meter
+	registration metric.Registration
+
+	grants, expiries, deadlocks, victims, rejected             metric.Int64Counter
+	waitTime, holdTime, commitTime, queueLength, entryCommands metric.Float64Histogram
+
+	// Only the sequencer's goroutine uses these.
+	byCause  map[lease.Cause][]metric.RecordOption
+	aborting bool // the most recently queued request has already caused a victim
 }
 
-// observe registers what is read when metrics are collected.
-func (m *metrics) observe(meter metric.Meter, e *Engine) error {
+func newMetrics(meter metric.Meter) (*metrics, error) {
+	if meter == nil {
+		meter = noop.Meter{}
+	}
 	var errs []error
-	var all []metric.Observable
-	counter := func(name, unit, what string) metric.Int64ObservableCounter {
-		c, err := meter.Int64ObservableCounter(name, metric.WithUnit(unit), metric.WithDescription(what))
-		errs, all = append(errs, err), append(all, c)
+	counter := func(name, unit, description string) metric.Int64Counter {
+		c, err := meter.Int64Counter(name, metric.WithUnit(unit), metric.WithDescription(description))
+		errs = append(errs, err)
 		return c
 	}
-	operations := counter("lkactor.operations", "{operation}", "Operations handled, ticks included.")
-	visits := counter("lkactor.graph.visits", "{edge}", "Edges of the wait-for graph looked at for cycles.")
-	lost := counter("lkactor.samples.dropped", "{sample}", "Measurements that could not be recorded.")
-	refused := counter("lkactor.operations.refused", "{operation}", "Operations for which the engine had no room.")
-	gauge := func(name, unit, what string) metric.Int64ObservableGauge {
-		g, err := meter.Int64ObservableGauge(name, metric.WithUnit(unit), metric.WithDescription(what))
-		errs, all = append(errs, err), append(all, g)
+	histogram := func(name, unit, description string) metric.Float64Histogram {
+		buckets := countBuckets
+		if unit == "s" {
+			buckets = secondsBuckets
+		}
+		h, err := meter.Float64Histogram(name, metric.WithUnit(unit), metric.WithDescription(description),
+			metric.WithExplicitBucketBoundaries(buckets...))
+		errs = append(errs, err)
+		return h
+	}
+	m := &metrics{
+		meter:         meter,
+		grants:        counter("lkactor.grants", "{lease}", "Leases granted, by whether the request had to wait."),
+		expiries:      counter("lkactor.expiries", "{lease}", "Leases that expired, alone or with their session."),
+		deadlocks:     counter("lkactor.deadlocks", "{deadlock}", "Acquires that closed a cycle."),
+		victims:       counter("lkactor.victims", "{session}", "Sessions aborted to break a cycle."),
+		rejected:      counter("lkactor.requests.rejected", "{request}", "Requests rejected by a limit."),
+		waitTime:      histogram("lkactor.wait.duration", "s", "Time spent in a queue, by whether it ended in a grant."),
+		holdTime:      histogram("lkactor.hold.duration", "s", "Duration of leases, by the cause of their end."),
+		commitTime:    histogram("lkactor.entry.duration", "s", "Time to commit and apply a log entry."),
+		queueLength:   histogram("lkactor.queue.length", "{request}", "Length of a queue after a request joined it."),
+		entryCommands: histogram("lkactor.entry.size", "{operation}", "Operations per log entry."),
+		byCause:       make(map[lease.Cause][]metric.RecordOption),
+	}
+	return m, errors.Join(errs...)
+}
+
+// observe registers the metrics that are read from the sequencer when they are collected.
+func (m *metrics) observe(handle *sequencer.Handle) error {
+	var errs []error
+	counter := func(name, unit, description string) metric.Int64Observable {
+		c, err := m.meter.Int64ObservableCounter(name, metric.WithUnit(unit), metric.WithDescription(description))
+		errs = append(errs, err)
+		return c
+	}
+	gauge := func(name, unit, description string) metric.Int64Observable {
+		g, err := m.meter.Int64ObservableGauge(name, metric.WithUnit(unit), metric.WithDescription(description))
+		errs = append(errs, err)
 		return g
 	}
-	waiting := gauge("lkactor.waiting", "{request}", "Requests in queues. All members of a cluster know of the same ones.")
-	leads := gauge("lkactor.leads", "", "1 if the engine takes operations, 0 if another member of its cluster does, or none.")
+	operations := counter("lkactor.operations", "{operation}", "Operations applied, including ticks.")
+	visits := counter("lkactor.graph.visits", "{edge}", "Edges examined by deadlock searches.")
+	sessions := gauge("lkactor.sessions", "{session}", "Open sessions in the cluster.")
+	waiting := gauge("lkactor.waiting", "{request}", "Queued requests in the cluster.")
+	leader := gauge("lkactor.leader", "", "1 if this member is the leader, otherwise 0.")
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	registration, err := meter.RegisterCallback(func(_ context.Context, o metric.Observer) error {
-		e.mu.Lock()
-		counts, leading := e.sequencer.Counts(), int64(0)
-		if e.journal == nil || e.leadership.leads {
-			leading = 1
+	var err error
+	m.registration, err = m.meter.RegisterCallback(func(_ context.Context, o metric.Observer) error {
+		stats, err := handle.Stats()
+		if err != nil {
+			return nil // a stopped engine has nothing to report
 		}
-		e.mu.Unlock()
-		o.ObserveInt64(operations, int64(counts.Operations))
-		o.ObserveInt64(visits, int64(counts.Visits))
-		o.ObserveInt64(waiting, int64(counts.Waiting))
-		o.ObserveInt64(leads, leading)
-		o.ObserveInt64(lost, m.lost.Load())
-		o.ObserveInt64(refused, int64(e.overload.refused.Load()))
+		o.ObserveInt64(operations, int64(stats.Applied))
+		o.ObserveInt64(visits, int64(stats.Visits))
+		o.ObserveInt64(sessions, int64(stats.Clients))
+		o.ObserveInt64(waiting, int64(stats.Waiters))
+		if stats.Leader {
+			o.ObserveInt64(leader, 1)
+		} else {
+			o.ObserveInt64(leader, 0)
+		}
 		return nil
-	}, all...)
-	m.registration = registration
+	}, operations, visits, sessions, waiting, leader)
 	return err
 }
 
-// guard has an instrument that panics harm nobody: nothing of the engine depends on who
-// measures it. It is to be deferred.
-func (m *metrics) guard() {
-	if recover() != nil {
-		m.lost.Add(1)
+func (m *metrics) close() {
+	if m.registration != nil {
+		_ = m.registration.Unregister() // a callback that stays registered reports nothing
 	}
 }
 
-// tell has something measured. The engine's mutex must be locked.
-func (m *metrics) tell(measure func()) {
-	if m.waiting.Load() >= samplesKept {
-		m.lost.Add(1)
-		return
-	}
-	m.waiting.Add(1)
-	m.samples.add(func() {
-		defer m.waiting.Add(-1)
-		defer m.guard()
-		measure()
-	})
-	m.samples.start()
-}
-
-// entry measures an entry of so many operations.
-func (m *metrics) entry(operations int) {
-	m.entries.Record(context.Background(), int64(operations))
-}
-
-// written measures how long an entry took to be written.
-func (m *metrics) written(took time.Duration) {
-	m.writing.Record(context.Background(), took.Seconds())
-}
-
-// effect measures what an effect shows.
-func (m *metrics) effect(f *lease.Effect) {
+func (m *metrics) recordEvent(e *lease.Event) {
 	ctx := context.Background()
-	switch f.Change {
-	case lease.ChangeQueued:
-		m.queued.Record(ctx, int64(f.Waiting))
-	case lease.ChangeGranted:
-		if f.FromQueue {
-			m.endOfWait(f)
+	switch e.Type {
+	case lease.EventQueued:
+		m.aborting = false
+		m.queueLength.Record(ctx, float64(e.Position))
+	case lease.EventGranted:
+		if e.FromQueue {
+			m.grants.Add(ctx, 1, waited...)
+			m.waitTime.Record(ctx, time.Duration(e.Waited).Seconds(), granted...)
+		} else {
+			m.grants.Add(ctx, 1, notWaited...)
 		}
-		m.grants.Add(ctx, 1, metric.WithAttributes(attribute.Bool("waited", f.FromQueue)))
-	case lease.ChangeWithdrawn:
-		m.endOfWait(f)
-	case lease.ChangeEnded:
-		if f.Reason == lease.Lapse {
-			m.lapses.Add(ctx, 1)
+	case lease.EventWithdrawn:
+		m.waitTime.Record(ctx, time.Duration(e.Waited).Seconds(), notGranted...)
+	case lease.EventLeaseEnded:
+		if m.byCause[e.Cause] == nil {
+			m.byCause[e.Cause] = []metric.RecordOption{metric.WithAttributes(attribute.Stringer("cause", e.Cause))}
 		}
-		m.held.Record(ctx, time.Duration(f.At-f.Since).Seconds(), metric.WithAttributes(attribute.String("end", f.Reason.String())))
-	case lease.ChangeAborted:
-		if m.deadlock != f.Seq {
-			m.deadlock = f.Seq
+		m.holdTime.Record(ctx, time.Duration(e.At.Sub(e.Since)).Seconds(), m.byCause[e.Cause]...)
+		if isExpiry(e) {
+			m.expiries.Add(ctx, 1)
+		}
+	case lease.EventDeadlock:
+		if !m.aborting {
+			m.aborting = true
 			m.deadlocks.Add(ctx, 1)
 		}
 		m.victims.Add(ctx, 1)
 	}
 }
 
-func (m *metrics) endOfWait(f *lease.Effect) {
-	m.waited.Record(context.Background(), time.Duration(f.At-f.Since).Seconds(),
-		metric.WithAttributes(attribute.Bool("granted", f.Change == lease.ChangeGranted)))
+func (m *metrics) recordCommit(commands int, latency time.Duration) {
+	m.entryCommands.Record(context.Background(), float64(commands))
+	m.commitTime.Record(context.Background(), latency.Seconds())
 }
 
-// close ends what the meter knows of the engine, when all has been measured. It only ever fails
-// for a meter that knows nothing any more.
-func (m *metrics) close() {
-	if m != nil {
-		m.samples.wait()
-		defer m.guard()
-		_ = m.registration.Unregister()
-	}
-}
+func (m *metrics) recordRejected(requests int) { m.rejected.Add(context.Background(), int64(requests)) }

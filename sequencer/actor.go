@@ -1,31 +1,237 @@
 package sequencer
 
 import (
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"time"
+
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// Actor puts a sequencer behind a mailbox. Its message is the *[Batch].
-type Actor struct{ *Sequencer }
+// The sequencer's messages, besides []*Call, *pb.Request and *poll (a poll's timeout).
+type (
+	// A task runs a function on the actor's goroutine for a caller that waits.
+	task struct {
+		run  func(*sequencerActor)
+		done chan struct{} // closed if the actor is still running afterwards
+	}
+	// appended reports that Journal.Append has returned.
+	appended struct{ err error }
+	// flush follows the calls that should share the next proposal.
+	flush struct{}
+	// timerFired reports that it may be time for a tick.
+	timerFired struct{}
+	stop       struct{ err error }
+)
 
-// Batch is operations to be handled one after the other.
-type Batch struct {
-	Ops     []lease.Operation
-	Results []lease.Result // as long as Ops
-	Stamps  []lease.Stamp  // likewise, or nil if nobody wants to know
+// sequencerActor owns the state machine. Everything that changes the state is a message to it, so
+// there is no mutex. A request passes through four steps: stamp and log (actor_leader.go), and then
+// apply and respond (actor_apply.go).
+type sequencerActor struct {
+	*Handle
+	ctx        actor.Context
+	dispatcher *dispatcher
+	machine    *Machine
+
+	term   *term  // nil unless this member is the leader
+	leader string // otherwise, the leader's name if it is known
+
+	queue    []*Call   // waiting for the next proposal
+	flushing bool      // a flush message is in the mailbox
+	proposed *proposal // in Journal.Append; nil if there is none
+
+	acquirePolls map[*lease.Client]*poll
+	decided      []*poll // acquire polls whose requests have just left their queues
+	eventPolls   map[*poll]struct{}
+
+	timer   *time.Timer
+	timerAt lease.Instant // when the timer fires, or Never
+
+	// What is being applied, for the error message if it fails.
+	entry   string
+	command *pb.Command
+
+	err error // why the actor is stopping
 }
 
-// Receive handles a batch.
-func (a Actor) Receive(ctx actor.Context) {
-	b, ok := ctx.Message().(*Batch)
-	if !ok {
+func newActor(h *Handle) *sequencerActor {
+	a := &sequencerActor{
+		Handle:       h,
+		dispatcher:   newDispatcher(),
+		acquirePolls: make(map[*lease.Client]*poll),
+		eventPolls:   make(map[*poll]struct{}),
+		timer:        time.AfterFunc(time.Hour, func() { h.post(timerFired{}) }),
+	}
+	a.stopTimer()
+	return a
+}
+
+// Receive implements actor.Actor.
+func (a *sequencerActor) Receive(ctx actor.Context) {
+	if _, ok := ctx.Message().(*actor.Stopped); ok {
+		a.dispatcher.stop()
+		a.markStopped(a.err)
+	}
+	if a.err != nil {
 		return
 	}
-	for i := range b.Ops {
-		a.Do(&b.Ops[i], &b.Results[i])
-		if b.Stamps != nil {
-			b.Stamps[i] = a.Stamp()
+	// A supervisor would restart the actor without its state, and tokens would repeat.
+	defer func() {
+		if err := panicError(recover()); err != nil {
+			a.fail(err)
+		}
+	}()
+
+	switch msg := ctx.Message().(type) {
+	case *actor.Started:
+		a.start(ctx)
+	case []*Call:
+		for _, call := range msg {
+			a.accept(call)
+		}
+	case *pb.Request:
+		a.acceptMessage(msg, ctx.Sender())
+	case flush:
+		a.flushing = false
+		a.propose()
+	case appended:
+		a.finishProposal(msg.err)
+	case timerFired:
+		a.timerAt = lease.Never
+		a.propose()
+	case *poll:
+		a.finishPoll(msg)
+	case *task:
+		if msg.run(a); a.err == nil {
+			close(msg.done)
+		}
+	case stop:
+		a.shutDown(msg.err)
+	case *actor.Stopping:
+		a.shutDown(ErrStopped)
+	}
+	a.schedule()
+}
+
+func (a *sequencerActor) start(ctx actor.Context) {
+	a.ctx = ctx
+	a.setMachine(NewMachine())
+	if a.config.Journal == nil && !a.config.Plain {
+		a.lead(Term{Since: time.Now()})
+	}
+}
+
+// setMachine replaces the state and the child actors.
+func (a *sequencerActor) setMachine(m *Machine) {
+	for _, pid := range a.ctx.Children() {
+		a.ctx.Stop(pid)
+	}
+	a.machine = m
+	if !a.config.Plain {
+		m.makeLive()
+		m.Observe(Observer{Event: a.onEvent})
+	}
+	if !a.config.Inline {
+		spawnChildren(a.ctx, m)
+	}
+}
+
+// acceptMessage accepts a request that was sent to the PID, and so has not been admitted yet.
+func (a *sequencerActor) acceptMessage(req *pb.Request, sender *actor.PID) {
+	call := &Call{Request: req, Reply: func(resp *pb.Response) {
+		if sender != nil {
+			a.root.Send(sender, resp)
+		}
+	}}
+	if !a.inFlight.TryAcquire(1) {
+		call.Reply(a.overloaded(1).Response())
+		return
+	}
+	a.accept(call)
+}
+
+// accept answers an admitted call at once, or queues it for the next proposal.
+func (a *sequencerActor) accept(call *Call) {
+	if err := validate(call.Request); err != nil {
+		a.reply(call, err.Response())
+		return
+	}
+	if a.term == nil {
+		a.reply(call, a.notLeader().Response())
+		return
+	}
+	if isQuery(call.Request) {
+		if now := a.term.now(); a.canAnswerLocally(call.Request, now) {
+			a.answerQuery(call, now)
+			return
 		}
 	}
+	a.queue = append(a.queue, call)
+}
+
+// canAnswerLocally reports whether a query needs neither a tick nor proof of leadership (E2).
+func (a *sequencerActor) canAnswerLocally(req *pb.Request, now lease.Instant) bool {
+	// Committed events never change, so a watcher that resumes cannot see stale data.
+	if r := req.GetListEvents(); r != nil && r.AfterRevision != nil && *r.AfterRevision <= a.machine.live.events.revision {
+		return true
+	}
+	return !a.term.ConfirmReads && a.machine.nextDeadline() > now
+}
+
+// reply answers a call that is in flight.
+func (a *sequencerActor) reply(call *Call, resp *pb.Response) {
+	a.inFlight.Release(1)
+	call.Reply(resp)
+}
+
+func (a *sequencerActor) notLeader() *pb.Error {
+	if a.leader == "" {
+		return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "no leader is available")
+	}
+	err := pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "this member is a follower; the leader is %q", a.leader)
+	err.Leader = a.leader
+	return err
+}
+
+// fail stops the actor because its state can no longer be trusted.
+func (a *sequencerActor) fail(err error) {
+	if a.command != nil {
+		err = fmt.Errorf("command {%.200s}: %w", a.command, err)
+	}
+	if a.entry != "" {
+		err = fmt.Errorf("%s: %w", a.entry, err)
+	}
+	a.shutDown(fmt.Errorf("the engine has failed: %w", err))
+}
+
+// shutDown fails the queued and parked calls and stops the actor. Other callers notice Done.
+func (a *sequencerActor) shutDown(err error) {
+	a.err = err
+	a.ctx.Stop(a.ctx.Self())
+	a.stepDown(stoppedError(err), stoppedError(err))
+}
+
+func stoppedError(cause error) *pb.Error { return pb.Errorf(pb.Reason_REASON_STOPPED, "%v", cause) }
+
+// A PanicError is a panic in one of the engine's actors.
+type PanicError struct {
+	Value any    // the argument of panic
+	Stack []byte // the stack of the goroutine that panicked
+}
+
+func (e *PanicError) Error() string { return fmt.Sprint("panic: ", e.Value) }
+
+// panicError converts the result of recover to an error, or nil if there was no panic.
+func panicError(value any) error {
+	if value == nil {
+		return nil
+	}
+	if err, ok := value.(error); ok && errors.As(err, new(*PanicError)) {
+		return err // a child's panic, which already has the useful stack
+	}
+	return &PanicError{Value: value, Stack: debug.Stack()}
 }

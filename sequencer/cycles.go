@@ -1,96 +1,120 @@
 package sequencer
 
 import (
-	"github.com/leasekeeper/lkactor/clientactor"
+	"slices"
+
 	"github.com/leasekeeper/lkactor/deadlock"
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// breakCycles aborts clients until no cycle passes through c, which has just been queued
-// with the claim, and answers its acquire (D3 to D7).
-func (s *Sequencer) breakCycles(c *clientactor.Client, claim *lockactor.Claim, result *lease.Result) {
-	var aborted []string
-	s.why = nil
-	for again := true; again && c.Waiting != nil; again = s.joined {
-		s.joined = false
-		for _, victim := range s.victims(claim) {
-			s.explain(claim, victim, len(aborted))
-			aborted = append(aborted, victim.Name)
-			s.abort(s.clients.list[victim.Index])
-			if s.joined || c.Waiting == nil {
+const (
+	// maxCycleEdges is the number of edges that a live engine keeps of a deadlock's cycle (A3).
+	maxCycleEdges = 16
+	// manyHolders is the number of holders above which a lock stays in the graph when its queue
+	// empties. Otherwise each new first waiter would pay for sending all the holders again (S).
+	manyHolders = 8
+)
+
+// updateGraph forwards a lock's events to the wait-for graph. Only contended locks contribute
+// edges, so a lock enters the graph with its first waiter and usually leaves with its last.
+func (m *Machine) updateGraph(l *lockRecord, events []lease.Event) {
+	switch contended := l.NumWaiters() > 0; {
+	case !l.inGraph && contended:
+		l.inGraph = true
+		m.synthetic = m.synthetic[:0]
+		for h := range l.Holders() {
+			m.synthetic = append(m.synthetic, lease.Event{Type: lease.EventGranted, Lease: h})
+		}
+		for w := range l.Waiters() {
+			m.synthetic = append(m.synthetic, lease.Event{Type: lease.EventQueued, Lease: w})
+		}
+		m.askGraph(deadlock.Command{Op: deadlock.Update, Lock: l.index, Events: m.synthetic})
+	case l.inGraph && !contended && l.NumHolders() <= manyHolders:
+		l.inGraph = false
+		m.askGraph(deadlock.Command{Op: deadlock.Remove, Lock: l.index})
+	case l.inGraph && len(events) > 0:
+		m.askGraph(deadlock.Command{Op: deadlock.Update, Lock: l.index, Events: events})
+	}
+}
+
+// request forwards an acquire to its lock. If the request is queued, it aborts clients until no
+// cycle remains, and returns their names in abort order (D2 to D6).
+func (m *Machine) request(c *clientRecord, l *lockRecord, o lease.Options) (victims []string) {
+	m.askLock(l, lockactor.Command{Op: lockactor.Acquire, Client: c.id, Options: o})
+	var explained *lease.Deadlock
+	for search := true; search && c.Waiting() != ""; {
+		search = false
+		for _, id := range m.askGraph(deadlock.Command{Op: deadlock.FindVictims, Requester: c.id}).Victims {
+			victim := m.clients.at(id.Index)
+			if m.observed() {
+				if len(victims) < lease.MaxExplained {
+					explained = m.explain(c.id, id)
+				}
+				m.emitDeadlock(victim, *explained)
+			}
+			victims = append(victims, id.Name)
+			if search = m.abort(victim); search || c.Waiting() == "" {
 				break
 			}
 		}
 	}
-	if aborted == nil {
-		return
-	}
-	switch {
-	case aborted[len(aborted)-1] == c.Name:
-		*result = lease.Result{Outcome: lease.Deadlocked}
-		if s.why != nil {
-			result.Detail = &lease.Detail{Victims: aborted, Why: s.why.Explain()}
-			return
-		}
-	case c.Waiting == nil:
-		*result = lease.Result{Outcome: lease.Granted, Token: claim.Token, Until: claim.Until()}
-	default:
-		result.Position = claim.Lock.Waiters() // it is still the last
-	}
-	result.Detail = &lease.Detail{Victims: aborted}
+	return victims
 }
 
-// victims asks the graph.
-func (s *Sequencer) victims(claim *lockactor.Claim) []*lease.Client {
-	if s.actors.Graph == nil {
-		return s.graph.Victims(claim)
+// explain asks the graph why victim was chosen.
+func (m *Machine) explain(requester, victim *lease.Client) *lease.Deadlock {
+	d := m.askGraph(deadlock.Command{Op: deadlock.Explain, Requester: requester, Victim: victim}).Deadlock
+	if m.live == nil {
+		return d
 	}
-	in := deadlock.Inquiry{Graph: &s.graph, Requester: claim}
-	s.actors.Graph(&in)
-	return in.Victims
+	// The session and the event log retain the explanation, so its size must be bounded.
+	start := slices.IndexFunc(d.Through, func(w lease.Wait) bool { return w.Waiter == victim })
+	cycle := make([]lease.Wait, min(len(d.Through), maxCycleEdges))
+	for i := range cycle {
+		cycle[i] = d.Through[(start+i)%len(d.Through)]
+	}
+	d.Cycle, d.Through = cycle, cycle
+	return d
 }
 
-// explain tells the watcher why a client is about to be aborted, the n-th of this acquire.
-// In a live log the requester is told in its answer, too.
-func (s *Sequencer) explain(claim *lockactor.Claim, victim *lease.Client, n int) {
-	if s.watcher == nil && (s.dialect != lease.Live || victim != claim.Client) {
-		return
+// emitDeadlock announces a victim. The explanation d may be that of an earlier victim.
+func (m *Machine) emitDeadlock(victim *clientRecord, d lease.Deadlock) {
+	if d.Victim.Client != victim.id {
+		d.Victim, d.Unexplained = lease.Member{Client: victim.id}, true
 	}
-	if n < lease.MostExplained || s.why == nil {
-		s.why = s.graph.Explain(claim, victim)
-	} else {
-		last := *s.why
-		last.Victim, last.Unexplained = lease.Member{Client: victim.Name, Age: victim.Age}, true
-		s.why = &last
-	}
-	if s.watcher != nil {
-		s.watcher.Deadlock(s.why)
-	}
+	m.emit(&lease.Event{
+		Type:   lease.EventDeadlock,
+		At:     m.now,
+		Lease:  lease.Lease{Lock: victim.Waiting(), Client: victim.id},
+		Detail: &lease.EventDetail{Deadlock: &d},
+	})
 }
 
-// abort takes everything from the victim, its locks in the order of their names, and
-// unregisters it (D5).
-func (s *Sequencer) abort(victim *clientactor.Client) {
-	if victim.Waiting != nil {
-		s.release(victim.Waiting)
+// abort withdraws a victim's request. A plain client then loses its leases and its registration
+// (D5). A session may still be using its locks, so its leases are only revoked (N8). abort reports
+// whether a waiter joined existing holders, which invalidates the remaining victims.
+func (m *Machine) abort(victim *clientRecord) (joined bool) {
+	const cause = lease.CauseDeadlockVictim
+	joined = m.withdraw(victim, cause)
+	if m.live != nil {
+		m.revokeAll(victim, cause)
+		return joined
 	}
-	for _, held := range victim.Holds() {
-		s.release(held)
+	for _, held := range victim.Leases() {
+		reply := m.askLock(m.locks.get(held.Lock), lockactor.Command{Op: lockactor.Release, Client: victim.id, Cause: cause})
+		joined = joined || reply.Joined
 	}
-	if s.watcher != nil {
-		s.watcher.Effect(&lease.Effect{
-			Change: lease.ChangeAborted, Client: victim.Name, Age: victim.Age, At: s.now, Seq: s.seq,
-		})
-	}
-	s.unregister(victim)
+	m.emitClientEvent(lease.EventClientEnded, cause, victim)
+	m.clients.remove(victim.id.Name, victim.id.Index)
+	return joined
 }
 
-// release ends a claim of a victim.
-func (s *Sequencer) release(c *lockactor.Claim) {
-	var result lease.Result
-	l := c.Lock
-	r := s.prepare(lockactor.Release, c, s.now)
-	r.Reason, r.Result = lease.Abortion, &result
-	s.ask(l)
+// withdraw removes the queued request of c, if any, and advances that queue. It reports whether a
+// waiter joined existing holders as a result.
+func (m *Machine) withdraw(c *clientRecord, cause lease.Cause) (joined bool) {
+	if c.Waiting() == "" {
+		return false
+	}
+	return m.askLock(m.locks.get(c.Waiting()), lockactor.Command{Op: lockactor.Release, Client: c.id, Cause: cause}).Joined
 }

@@ -1,9 +1,13 @@
-// Package sequencer puts the state machines together: it handles stamped operations in one
-// order, and hands each to the lock and the client concerned.
+// Package sequencer puts all operations in one global order and routes them to the locks, the
+// clients and the wait-for graph.
 //
-// [Sequencer.Do] handles one operation from beginning to end. Before it, all that has ended
-// by its instant is settled. It is the one place that knows locks, clients and the wait-for
-// graph. It reads no clock: instants come with the operations.
+// It has two layers. [Machine] is the deterministic state machine: it reads no clock and does no
+// I/O, so the same log produces the same results everywhere. It runs either plain operations
+// ([Machine.Do]) or the commands of a live engine ([Machine.Apply]).
 //
-// Rules: O, T, C2, D2 to D7, R, and E2 to E7.
+// The files named actor*.go implement the sequencer actor around it ([Spawn]). The actor stamps
+// each request, logs it through a [Journal], applies it and responds. It gives each lock, each
+// client and the graph a child actor, and waits for a child's reply before it continues.
+//
+// Most programs use package actors instead.
 package sequencer

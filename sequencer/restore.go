@@ -1,111 +1,203 @@
 package sequencer
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
+	"io"
+	"maps"
 	"slices"
 
 	"github.com/leasekeeper/lkactor/clientactor"
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// Restore gives the service of a state. The leases and requests of the locks are told as
-// events, as if they had just come about: so clients, alarms and the wait-for graph need
-// no code for it. It panics, with words that say why, if clients and locks contradict each other;
-// whether each record by itself makes sense is for whoever has read it to check.
-func Restore(d lease.Dialect, state State) *Sequencer {
-	s := New(d)
-	s.now, s.seq, s.registered, s.forgotten = state.Now, state.Seq, state.Registered, state.Forgotten
-	s.clients.reserve(state.ClientCount)
-	s.locks.reserve(state.LockCount)
-	for cs := range state.Clients {
-		c := clientactor.Restore(cs)
-		s.clients.add(c.Name, c)
-		s.requests, s.alive = s.requests+c.Requests(), s.alive+c.Lives()
-		if c.Age != 0 {
-			s.ageCount++
+// Restore returns a live machine with the state of a snapshot. It calls next once per record and
+// does not read past the last one. It returns an error if the snapshot is truncated, inconsistent
+// or from a newer cluster version.
+func Restore(next func() (*pb.SnapshotRecord, error)) (*Machine, error) {
+	m := NewMachine()
+	m.makeLive()
+	if err := m.restore(next); err != nil {
+		if err == io.EOF {
+			err = io.ErrUnexpectedEOF
 		}
-		s.wake(alarm{client: c})
+		return nil, fmt.Errorf("reading snapshot: %w", err)
 	}
-	client := func(name string) *lease.Client {
-		c := s.clients.get(name)
-		if c == nil || c.Age == 0 {
-			panic(fmt.Sprintf("client %q has a lease or waits, and is not registered", name))
-		}
-		return &c.Client
-	}
-	tell := func(e *lockactor.Event) {
-		s.checkClaim(e.Claim)
-		s.tell(e)
-	}
-	for ls := range state.Locks {
-		l := lockactor.Restore(ls, client, tell)
-		s.locks.add(l.Name, l)
-	}
-	if len(s.clients.byName) != len(s.clients.list) || len(s.locks.byName) != len(s.locks.list) {
-		panic("a client or a lock is there twice")
-	}
-	if s.agesRepeat() {
-		panic("two clients have one age")
-	}
-	if s.waiting > 0 && s.hasCycle() {
-		panic("clients wait for each other in a ring")
-	}
-	return s
+	return m, nil
 }
 
-// checkClaim panics if the client of a restored claim cannot have it beside what it has already.
-func (s *Sequencer) checkClaim(claim *lockactor.Claim) {
-	c := s.clients.list[claim.Client.Index]
-	switch {
-	case c.Claim(claim.Lock) != nil:
-		panic(fmt.Sprintf("client %q has two claims on lock %q", c.Name, claim.Lock.Name))
-	case !claim.Holds() && c.Waiting != nil:
-		panic(fmt.Sprintf("client %q waits for the locks %q and %q", c.Name, c.Waiting.Lock.Name, claim.Lock.Name))
-	case claim.Keep != lease.KeepNothing && c.Lives() == 0:
-		panic(fmt.Sprintf("client %q has a claim on lock %q for as long as it is alive, and is not alive", c.Name, claim.Lock.Name))
+func (m *Machine) restore(next func() (*pb.SnapshotRecord, error)) error {
+	first, err := next()
+	if err != nil {
+		return err
 	}
-}
-
-// agesRepeat tells whether two clients have one registration number (C2).
-func (s *Sequencer) agesRepeat() bool {
-	ages := make([]lease.Age, 0, s.ageCount)
-	for _, c := range s.clients.list {
-		if c.Age != 0 {
-			ages = append(ages, c.Age)
+	engine := first.GetEngine()
+	if err := m.restoreEngine(engine); err != nil {
+		return err
+	}
+	var locks []*pb.LockState // restored last, because they refer to sessions
+	for uint64(m.clients.len()) < engine.SessionCount || uint64(len(locks)) < engine.LockCount {
+		record, err := next()
+		if err != nil {
+			return err
 		}
-	}
-	slices.Sort(ages)
-	return len(slices.Compact(ages)) < s.ageCount
-}
-
-// hasCycle tells whether locks are on a cycle: a lock leads to those that its holders wait for (D).
-// A lock to which none leads is on no cycle. Without it that is true of others; if some are left in
-// the end, they are on cycles or behind one.
-func (s *Sequencer) hasCycle() bool {
-	next := func(l *lockactor.Lock, visit func(*lockactor.Lock)) {
-		for _, h := range l.Holders() {
-			if w := s.clients.list[h.Client.Index].Waiting; w != nil {
-				visit(w.Lock)
+		switch s, l := record.GetSession(), record.GetLock(); {
+		case s != nil && uint64(m.clients.len()) < engine.SessionCount:
+			if err := m.restoreSession(s); err != nil {
+				return fmt.Errorf("session %q: %w", s.Info.GetId(), err)
 			}
+		case l != nil && uint64(len(locks)) < engine.LockCount:
+			locks = append(locks, l)
+		default:
+			return errors.New("the records do not match the session and lock counts")
 		}
 	}
-	leading := make([]int, len(s.locks.list)) // how many ways lead to the lock
-	for _, l := range s.locks.list {
-		next(l, func(to *lockactor.Lock) { leading[to.Index]++ })
-	}
-	var free []*lockactor.Lock
-	for _, l := range s.locks.list {
-		if leading[l.Index] == 0 {
-			free = append(free, l)
+	slices.SortFunc(locks, func(a, b *pb.LockState) int { return cmp.Compare(a.LastUsed, b.LastUsed) })
+	for _, l := range locks {
+		if err := m.restoreLock(l); err != nil {
+			return fmt.Errorf("lock %q: %w", l.Name, err)
 		}
 	}
-	for i := 0; i < len(free); i++ {
-		next(free[i], func(to *lockactor.Lock) {
-			if leading[to.Index]--; leading[to.Index] == 0 {
-				free = append(free, to)
-			}
+	return m.checkRestored()
+}
+
+func (m *Machine) restoreEngine(s *pb.EngineState) error {
+	if s.GetClusterVersion() == 0 {
+		return errors.New("the first record is not the engine state")
+	}
+	if err := checkVersion(s.ClusterVersion); err != nil {
+		return err
+	}
+	if min(s.Time, s.LastAge, s.TokenFloor) < 0 || max(s.Time, s.LastAge, s.TokenFloor) > lease.MaxMagnitude ||
+		s.Revision > lease.MaxMagnitude {
+		return errors.New("the clock or a counter is out of range")
+	}
+	m.now, m.lastAge, m.floor = lease.Instant(s.Time), lease.Age(s.LastAge), lease.Token(s.TokenFloor)
+	m.live.version, m.live.applied, m.live.events.revision = s.ClusterVersion, s.Applied, s.Revision
+	if s.Epoch.IsValid() {
+		m.live.epoch = new(s.Epoch.AsTime())
+	}
+	return nil
+}
+
+func (m *Machine) restoreSession(s *pb.SessionState) error {
+	id := clientFromProto(s.Info)
+	if id.ID == "" || m.clients.get(id.ID) != nil {
+		return errors.New("the ID is empty or not unique")
+	}
+	if s.Ttl < int64(minSessionTTL) || s.Ttl > int64(maxTTL) || s.Deadline > int64(m.now)+s.Ttl {
+		return errors.New("the TTL or deadline is out of range")
+	}
+	last := clientactor.Request{
+		Seq:     s.LastSeq,
+		Lock:    s.LastLock,
+		Options: optionsFromProto(s.LastOptions),
+		Status:  clientactor.Status(s.LastStatus),
+		Token:   lease.Token(s.LastToken),
+	}
+	for _, e := range s.LastCycle {
+		last.Cycle = append(last.Cycle, lease.Wait{
+			Waiter: clientFromProto(e.Waiter), Lock: e.Lock, Blocker: clientFromProto(e.Blocker), Token: lease.Token(e.Token),
 		})
 	}
-	return len(free) < len(s.locks.list)
+	m.addSession(id, clientactor.Session{TTL: lease.Duration(s.Ttl), Deadline: lease.Instant(s.Deadline), Last: last})
+	return nil
+}
+
+func (m *Machine) restoreLock(s *pb.LockState) error {
+	if s.Name == "" || m.locks.get(s.Name) != nil {
+		return errors.New("the name is empty or not unique")
+	}
+	state := lockactor.State{
+		Name: s.Name, LastToken: lease.Token(s.LastToken), Accepted: lease.Token(s.AcceptedToken), Values: maps.Clone(s.Values),
+	}
+	for _, claim := range s.Claims {
+		x, err := m.restoreLease(s.Name, claim)
+		if err != nil {
+			return fmt.Errorf("session %q: %w", claim.SessionId, err)
+		}
+		state.Leases = append(state.Leases, x)
+	}
+	if h := s.MinHold; h != nil {
+		state.MinHold = &lease.Lease{
+			Lock: s.Name, Client: clientFromProto(h.Session), Token: lease.Token(h.Token), Deadline: lease.Instant(h.Deadline),
+		}
+	}
+	restored, err := lockactor.Restore(state)
+	if err != nil {
+		return err
+	}
+	l := m.addLock(restored)
+	m.waiters += l.NumWaiters()
+	m.lockDeadlines.set(l.index, l.Deadline())
+	m.updateGraph(l, nil)
+	m.live.locks.update(l, lease.Instant(s.LastUsed))
+	return nil
+}
+
+// restoreLease adds a lease or queued request to its session and returns it.
+func (m *Machine) restoreLease(lock string, s *pb.LockState_Claim) (lease.Lease, error) {
+	c := m.clients.get(s.SessionId)
+	if c == nil {
+		return lease.Lease{}, errors.New("not found")
+	}
+	x := lease.Lease{
+		Lock:     lock,
+		Client:   c.id,
+		Options:  optionsFromProto(s.Options),
+		Token:    lease.Token(s.Token),
+		Since:    lease.Instant(s.Since),
+		Deadline: lease.Instant(s.Deadline),
+		Slot:     s.Slot,
+		Revoked:  s.Revoked,
+	}
+	switch {
+	case min(x.TTL, x.MinHold) < 0 || max(x.TTL, x.MinHold) > lease.Duration(maxTTL),
+		x.MinHold != 0 && x.Mode == lease.Shared,
+		x.Since > m.now,
+		!x.Granted() && x.Deadline != lease.Never:
+		return x, errors.New("an option or time is out of range")
+	case !c.Restore(x):
+		return x, errors.New("the lease or request contradicts the session's state")
+	}
+	return x, nil
+}
+
+// checkRestored checks the invariants that span several records.
+func (m *Machine) checkRestored() error {
+	ages := make(map[lease.Age]bool, m.clients.len())
+	for c := range m.clients.all {
+		if age := c.id.Age; age < 1 || age > m.lastAge || ages[age] {
+			return fmt.Errorf("session %q: age %d is out of range or not unique", c.id.ID, age)
+		}
+		ages[c.id.Age] = true
+		last := &c.Session().Last
+		if last.Status == clientactor.Queued && c.Waiting() == "" ||
+			last.Status == clientactor.Granted && c.Lease(last.Lock) == nil {
+			return fmt.Errorf("session %q: lock %q has no record of its last acquire", c.id.ID, last.Lock)
+		}
+	}
+	if m.nextDeadline() <= m.now {
+		return errors.New("a lease, minimum hold or session should have expired")
+	}
+	if m.graph.HasCycle() {
+		return errors.New("the wait-for graph has a cycle")
+	}
+	return nil
+}
+
+func clientFromProto(s *pb.SessionInfo) *lease.Client {
+	return &lease.Client{
+		ID: s.GetId(), Name: s.GetName(), User: s.GetUser(), Metadata: maps.Clone(s.GetMetadata()), Age: lease.Age(s.GetAge()),
+	}
+}
+
+func optionsFromProto(o *pb.AcquireOptions) lease.Options {
+	return lease.Options{
+		Mode: modeFromProto(o.GetMode()), NoWait: o.GetNoWait(), MaxQueue: o.GetMaxQueue(), Limit: o.GetLimit(),
+		TTL: lease.Duration(o.GetTtl()), MinHold: lease.Duration(o.GetMinHold()),
+	}
 }

@@ -1,0 +1,121 @@
+package actors
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer"
+)
+
+// maxPendingRecords is the number of log records that may wait for a slow handler.
+const maxPendingRecords = 256
+
+// An engineLog writes records on a goroutine of its own, so that a full pipe or a slow disk cannot
+// stall the sequencer and make sessions expire.
+type engineLog struct {
+	*slog.Logger
+	pending chan func() // nil ends the goroutine
+	dropped atomic.Int64
+	done    chan struct{}
+
+	limitWarnings rate.Sometimes
+}
+
+func newEngineLog(out *slog.Logger) *engineLog {
+	if out == nil {
+		out = slog.New(slog.DiscardHandler)
+	}
+	l := &engineLog{
+		pending:       make(chan func(), maxPendingRecords),
+		done:          make(chan struct{}),
+		limitWarnings: rate.Sometimes{Interval: time.Second},
+	}
+	l.Logger = slog.New(asyncHandler{out.Handler(), l})
+	go func() {
+		defer close(l.done)
+		for write := <-l.pending; write != nil; write = <-l.pending {
+			write()
+			if n := l.dropped.Swap(0); n > 0 {
+				out.Warn("dropped log records", "count", n)
+			}
+		}
+	}()
+	return l
+}
+
+// close waits until the pending records are written. Later records are discarded.
+func (l *engineLog) close() {
+	l.pending <- nil
+	<-l.done
+}
+
+// event logs the events that an operator may need to know about.
+func (l *engineLog) event(e *lease.Event) {
+	log := func(level slog.Level, message string, args ...any) {
+		l.Log(context.Background(), level, message, append(args, "session", e.Client.Name, "session_id", e.Client.ID)...)
+	}
+	switch {
+	case e.Type == lease.EventDeadlock:
+		var cycle []string
+		for _, w := range e.Detail.Deadlock.Through {
+			cycle = append(cycle, fmt.Sprintf("%s waits for %s on %s", w.Waiter.Name, w.Blocker.Name, w.Lock))
+		}
+		log(slog.LevelInfo, "aborted a deadlock victim", "cycle", strings.Join(cycle, ", "))
+	case e.Cause == lease.CauseRevoked && e.Granted():
+		log(slog.LevelInfo, "revoked a lease",
+			"lock", e.Lock, "token", e.Token, "force", e.Type != lease.EventRevoked, "by", e.Detail.User)
+	case isExpiry(e):
+		log(slog.LevelDebug, "lease expired", "lock", e.Lock, "token", e.Token)
+	}
+}
+
+// isExpiry reports whether e ends a lease that reached its own or its session's deadline.
+func isExpiry(e *lease.Event) bool {
+	return e.Type == lease.EventLeaseEnded && (e.Cause == lease.CauseExpired || e.Cause == lease.CauseSessionExpired)
+}
+
+func (l *engineLog) limit(err error) {
+	l.limitWarnings.Do(func() { l.Warn("rejecting requests", "error", err.Error()) })
+}
+
+func (l *engineLog) stopped(err error) {
+	if p, ok := errors.AsType[*sequencer.PanicError](err); ok {
+		l.Error("engine failed", "error", err, "stack", string(p.Stack))
+	} else if err != nil {
+		l.Error("engine failed", "error", err)
+	} else {
+		l.Info("engine stopped")
+	}
+}
+
+// An asyncHandler passes records to its Handler through the queue of an engineLog.
+type asyncHandler struct {
+	slog.Handler
+	log *engineLog
+}
+
+func (h asyncHandler) Handle(ctx context.Context, r slog.Record) error {
+	r = r.Clone()
+	select {
+	case h.log.pending <- func() { _ = h.Handler.Handle(ctx, r) }:
+	default:
+		h.log.dropped.Add(1)
+	}
+	return nil
+}
+
+func (h asyncHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return asyncHandler{h.Handler.WithAttrs(attrs), h.log}
+}
+
+func (h asyncHandler) WithGroup(name string) slog.Handler {
+	return asyncHandler{h.Handler.WithGroup(name), h.log}
+}

@@ -1,0 +1,78 @@
+package actors
+
+import (
+	"context"
+	"io"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer"
+)
+
+// replayBatch is the maximum number of operations in one message to the sequencer.
+const replayBatch = 512
+
+// Replay runs a plain operation log against a fresh lock service (rule O). The service runs on
+// actors in system, or inline on the calling goroutine if system is nil. The results are the same.
+//
+// Like an io.Reader, read fills a slice with operations and returns io.EOF at the end;
+// oplog.Decoder.Read is such a function. Replay passes their results to write before it reads
+// again. Neither function may retain its argument.
+//
+// Replay returns nil at the end of the log, and otherwise the first error from read, write, ctx or
+// an actor. The actors stop shortly after it returns.
+func Replay(ctx context.Context, system *actor.ActorSystem,
+	read func([]lease.Operation) (int, error), write func([]lease.Result) error) error {
+	run := runInline(sequencer.NewMachine())
+	if system != nil {
+		handle, err := sequencer.Spawn(system, sequencer.Config{Plain: true})
+		if err != nil {
+			return err
+		}
+		defer handle.Stop()
+		run = handle.Run
+	}
+	buf, results := make([]lease.Operation, replayBatch), make([]lease.Result, replayBatch)
+	for {
+		n, readErr := read(buf)
+		for ops := buf[:n]; len(ops) > 0; ops = ops[n:] {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			n = nextBatch(ops)
+			if err := run(ops[:n], results); err != nil {
+				return err
+			}
+			if err := write(results[:n]); err != nil {
+				return err
+			}
+		}
+		if readErr == io.EOF {
+			return nil
+		}
+		if readErr != nil {
+			return readErr
+		}
+	}
+}
+
+// nextBatch returns how many of ops to run together. A repeat can take long, so it runs alone:
+// earlier results are written first, and cancellation is noticed after it.
+func nextBatch(ops []lease.Operation) int {
+	for i := range ops {
+		if ops[i].Kind == lease.Repeat {
+			return max(i, 1)
+		}
+	}
+	return len(ops)
+}
+
+func runInline(m *sequencer.Machine) func([]lease.Operation, []lease.Result) error {
+	return func(ops []lease.Operation, results []lease.Result) error {
+		for i := range ops {
+			m.Do(&ops[i], &results[i])
+		}
+		return nil
+	}
+}

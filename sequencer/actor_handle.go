@@ -1,0 +1,161 @@
+package sequencer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+	"github.com/google/uuid"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// ErrStopped is the error of a sequencer that was stopped deliberately.
+var ErrStopped = errors.New("the engine has stopped")
+
+// Config configures a sequencer actor. The zero value is a live sequencer without a journal.
+type Config struct {
+	// Name is the actor's ID. The default is unique.
+	Name string
+	// Plain selects a sequencer that runs a plain log with [Handle.Run] and accepts no calls.
+	Plain bool
+	// Inline runs the locks, clients and graph as function calls instead of child actors.
+	Inline bool
+	// Journal logs the commands. The caller must start it with [Handle.Replica], and stop it.
+	Journal Journal
+	// TokenFloor is logged by a leader whose token floor is lower (E4).
+	TokenFloor lease.Token
+	Limits     Limits
+	// Logger may be nil. Its handler must not block.
+	Logger *slog.Logger
+
+	// The callbacks may be nil, and must not block.
+
+	// OnEvent is called for each event while this member is the leader.
+	OnEvent func(*lease.Event)
+	// OnCommit is called when the journal has committed one of this member's proposals.
+	OnCommit func(commands int, latency time.Duration)
+	// OnLimit is called, possibly concurrently, when a limit rejects requests.
+	OnLimit func(requests int, err error)
+}
+
+// A Call is a request to the sequencer. It must not be modified or sent again after it is sent.
+type Call struct {
+	// User is the authenticated sender, if any. It must be valid UTF-8.
+	User    string
+	Request *pb.Request
+	// Reply receives the response, at most once. It runs on the sequencer's goroutine and must not
+	// block. If the sequencer stops, Reply may never be called, so also wait for [Handle.Done].
+	Reply func(*pb.Response)
+	// Parked, if not nil, is called in the same way before Reply if the call becomes a long poll.
+	Parked func()
+}
+
+// A Handle refers to a running sequencer actor. It is safe for concurrent use.
+type Handle struct {
+	config   Config
+	root     *actor.RootContext
+	pid      *actor.PID
+	inFlight *semaphore.Weighted // bounds the mailbox; a call counts until it is answered or parked
+
+	// stopped is canceled, with the reason, when the actor and all its children have stopped.
+	stopped     context.Context
+	markStopped context.CancelCauseFunc
+}
+
+// Spawn starts a sequencer actor. It returns an error if the configuration is invalid or the name
+// is taken.
+func Spawn(system *actor.ActorSystem, config Config) (*Handle, error) {
+	if err := checkTokenFloor(config.TokenFloor); err != nil {
+		return nil, err
+	}
+	if err := config.Limits.setDefaults(); err != nil {
+		return nil, err
+	}
+	config.Name = cmp.Or(config.Name, "lkactor-"+uuid.NewString())
+	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
+	h := &Handle{
+		config:   config,
+		root:     system.Root,
+		pid:      system.NewLocalPID(config.Name),
+		inFlight: semaphore.NewWeighted(int64(config.Limits.InFlight)),
+	}
+	h.stopped, h.markStopped = context.WithCancelCause(context.Background())
+
+	a := newActor(h)
+	props := actor.PropsFromProducer(func() actor.Actor { return a }, actor.WithDispatcher(a.dispatcher))
+	if _, err := system.Root.SpawnNamed(props, config.Name); err != nil {
+		a.dispatcher.Schedule(a.dispatcher.stop)
+		return nil, fmt.Errorf("spawning actor %q: %w", config.Name, err)
+	}
+	return h, nil
+}
+
+// PID returns the actor's address. The actor answers a *pb.Request message by sending a
+// *pb.Response to its sender. Such a request has no user.
+func (h *Handle) PID() *actor.PID { return h.pid }
+
+// Send delivers calls to the sequencer, without waiting for their responses. At the in-flight
+// limit it blocks until there is capacity or ctx ends. An error is a *pb.Error and means that none
+// of the calls was sent.
+func (h *Handle) Send(ctx context.Context, calls ...*Call) error {
+	if err := h.admit(ctx, len(calls)); err != nil {
+		return err
+	}
+	h.post(calls)
+	return nil
+}
+
+// post sends a message to the actor, unless it has stopped. A new sequencer may have its name.
+func (h *Handle) post(msg any) {
+	if h.stopped.Err() == nil {
+		h.root.Send(h.pid, msg)
+	}
+}
+
+// do runs f on the actor's goroutine and waits for it. It returns an error if the actor has
+// stopped, or stops because of f.
+func (h *Handle) do(f func(*sequencerActor)) error {
+	t := &task{run: f, done: make(chan struct{})}
+	h.post(t)
+	select {
+	case <-t.done:
+		return nil
+	case <-h.Done():
+		return h.Err()
+	}
+}
+
+// Run runs operations on a plain sequencer and stores their results, for which there must be
+// space. It returns an error only if the sequencer has stopped.
+func (h *Handle) Run(ops []lease.Operation, results []lease.Result) error {
+	return h.do(func(a *sequencerActor) {
+		for i := range ops {
+			a.machine.Do(&ops[i], &results[i])
+		}
+	})
+}
+
+// Stats returns the current statistics, or an error if the sequencer has stopped.
+func (h *Handle) Stats() (stats Stats, err error) {
+	err = h.do(func(a *sequencerActor) {
+		stats = a.machine.Stats()
+		stats.Leader = a.term != nil
+	})
+	return stats, err
+}
+
+// Stop asks the actor to fail its pending calls and stop. It does not wait.
+func (h *Handle) Stop() { h.post(stop{ErrStopped}) }
+
+// Done returns a channel that is closed when the actor and its children have stopped.
+func (h *Handle) Done() <-chan struct{} { return h.stopped.Done() }
+
+// Err returns nil until Done is closed, and then [ErrStopped] or the failure.
+func (h *Handle) Err() error { return context.Cause(h.stopped) }

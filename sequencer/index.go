@@ -1,0 +1,85 @@
+package sequencer
+
+import (
+	"container/list"
+
+	"github.com/google/btree"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+const (
+	// keptIdleLocks is the number of recently used idle records that are never dropped (E4).
+	keptIdleLocks = 10_000
+	// One command drops between minDrop and maxDrop records. The maximum keeps up with proposals in
+	// which every call leaves a lock idle.
+	minDrop = 256
+	maxDrop = maxProposalCalls
+
+	btreeDegree = 16
+)
+
+// A lockIndex classifies the locks of a live machine, so that listing and dropping them does not
+// require a scan.
+type lockIndex struct {
+	inUse     *btree.BTreeG[string]
+	contended *btree.BTreeG[string]
+	idle      *list.List // of *lockRecord, least recently used first
+}
+
+// lockIndexState records where a lock is in the lockIndex.
+type lockIndexState struct {
+	listedInUse     bool
+	listedContended bool
+	idle            *list.Element // nil if the lock is in use or stores a value
+	lastUsed        lease.Instant
+}
+
+func newLockIndex() lockIndex {
+	return lockIndex{
+		inUse:     btree.NewOrderedG[string](btreeDegree),
+		contended: btree.NewOrderedG[string](btreeDegree),
+		idle:      list.New(),
+	}
+}
+
+func newSessionIndex() *btree.BTreeG[*lease.Client] {
+	return btree.NewG(btreeDegree, func(a, b *lease.Client) bool {
+		return a.Name < b.Name || a.Name == b.Name && a.Age < b.Age
+	})
+}
+
+// update reclassifies a lock that was used at the given instant.
+func (x *lockIndex) update(l *lockRecord, usedAt lease.Instant) {
+	l.lastUsed = usedAt
+	setListed(x.inUse, l.Name(), &l.listedInUse, l.InUse())
+	setListed(x.contended, l.Name(), &l.listedContended, l.NumWaiters() > 0)
+	if l.idle != nil {
+		x.idle.Remove(l.idle)
+		l.idle = nil
+	}
+	if _, values := l.Store(); !l.InUse() && len(values) == 0 {
+		l.idle = x.idle.PushBack(l)
+	}
+}
+
+func setListed(tree *btree.BTreeG[string], name string, listed *bool, want bool) {
+	if want && !*listed {
+		tree.ReplaceOrInsert(name)
+	} else if !want && *listed {
+		tree.Delete(name)
+	}
+	*listed = want
+}
+
+// hasSurplus reports whether there are enough idle records to drop some.
+func (x *lockIndex) hasSurplus() bool { return x.idle.Len() >= keptIdleLocks+minDrop }
+
+// surplus returns the names of the records to drop next. hasSurplus must be true.
+func (x *lockIndex) surplus() []string {
+	names := make([]string, 0, min(x.idle.Len()-keptIdleLocks, maxDrop))
+	for e := x.idle.Front(); len(names) < cap(names); e = e.Next() {
+		names = append(names, e.Value.(*lockRecord).Name())
+	}
+	return names
+}

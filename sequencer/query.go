@@ -1,0 +1,169 @@
+package sequencer
+
+import (
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+const (
+	// A page ends after maxPageItems, or with the item that takes it past maxPageBytes.
+	maxPageItems = 1000
+	maxPageBytes = 1 << 20
+	// maxChainLinks is the maximum length of a wait chain.
+	maxChainLinks = 100
+)
+
+// isQuery reports whether req only reads the state, and so needs no log entry (E2).
+func isQuery(req *pb.Request) bool {
+	switch req.Op.(type) {
+	case *pb.Request_Read, *pb.Request_GetLock, *pb.Request_GetSession, *pb.Request_ListLocks,
+		*pb.Request_ListSessions, *pb.Request_GetWaitChain, *pb.Request_ListEvents:
+		return true
+	}
+	return false
+}
+
+// query answers a valid request for which isQuery is true. Nothing may be due at v.at.
+func (v view) query(req *pb.Request) *pb.Response {
+	switch op := req.Op.(type) {
+	case *pb.Request_Read:
+		resp := new(pb.ReadResponse)
+		if value, ok := v.m.storedValue(op.Read.Lock, op.Read.Key); ok {
+			resp.Value = &value
+		}
+		return &pb.Response{Result: &pb.Response_Read{Read: resp}}
+	case *pb.Request_GetLock:
+		resp := &pb.GetLockResponse{Lock: v.lock(v.m.peekLock(op.GetLock.Lock), maxPageItems), Revision: v.revision()}
+		return &pb.Response{Result: &pb.Response_GetLock{GetLock: resp}}
+	case *pb.Request_GetSession:
+		return v.getSession(op.GetSession)
+	case *pb.Request_ListLocks:
+		return v.listLocks(op.ListLocks)
+	case *pb.Request_ListSessions:
+		return v.listSessions(op.ListSessions)
+	case *pb.Request_GetWaitChain:
+		return v.getWaitChain(op.GetWaitChain)
+	case *pb.Request_ListEvents:
+		after := v.revision()
+		if op.ListEvents.AfterRevision != nil {
+			after = *op.ListEvents.AfterRevision
+		}
+		return v.m.listEvents(op.ListEvents, after)
+	}
+	panic(fmt.Sprintf("no handler for %T", req.Op))
+}
+
+func (v view) revision() uint64 { return v.m.live.events.revision }
+
+// A page collects the items of a list response.
+type page[T proto.Message] struct {
+	limit uint32 // zero means maxPageItems
+	items []T
+	bytes int
+}
+
+func (p *page[T]) add(item T) {
+	p.items = append(p.items, item)
+	p.bytes += proto.Size(item)
+}
+
+func (p *page[T]) full() bool {
+	n := uint32(len(p.items))
+	return n == maxPageItems || p.limit != 0 && n == p.limit || p.bytes >= maxPageBytes
+}
+
+func (v view) getSession(req *pb.GetSessionRequest) *pb.Response {
+	c := v.m.clients.get(req.SessionId)
+	if c == nil {
+		return sessionNotFound(req.SessionId).Response()
+	}
+	resp := &pb.GetSessionResponse{Session: v.session(c, math.MaxInt), Revision: v.revision()}
+	return &pb.Response{Result: &pb.Response_GetSession{GetSession: resp}}
+}
+
+// listLocks returns a page of locks. The cursor is the name of the page's first lock.
+func (v view) listLocks(req *pb.ListLocksRequest) *pb.Response {
+	names := v.m.live.locks.inUse
+	if req.GetContended() {
+		names = v.m.live.locks.contended
+	}
+	resp := &pb.ListLocksResponse{Revision: v.revision()}
+	p := page[*pb.Lock]{limit: req.GetPageSize()}
+	names.AscendGreaterOrEqual(max(req.GetPrefix(), req.GetCursor()), func(name string) bool {
+		if !strings.HasPrefix(name, req.GetPrefix()) {
+			return false
+		}
+		if p.full() {
+			resp.NextCursor = name
+			return false
+		}
+		p.add(v.lock(v.m.peekLock(name), maxSummaryItems))
+		return true
+	})
+	resp.Locks = p.items
+	return &pb.Response{Result: &pb.Response_ListLocks{ListLocks: resp}}
+}
+
+// listSessions returns a page of sessions. The cursor is "AGE/NAME" of the page's first session.
+func (v view) listSessions(req *pb.ListSessionsRequest) *pb.Response {
+	start := &lease.Client{Name: req.GetPrefix()}
+	if req.GetCursor() != "" {
+		number, name, _ := strings.Cut(req.Cursor, "/")
+		age, err := strconv.ParseInt(number, 10, 64)
+		if err != nil || !strings.HasPrefix(name, req.Prefix) {
+			return invalid("cursor", "must be the next_cursor of an earlier page with the same prefix").Response()
+		}
+		start = &lease.Client{Name: name, Age: lease.Age(age)}
+	}
+	resp := &pb.ListSessionsResponse{Revision: v.revision()}
+	p := page[*pb.Session]{limit: req.GetPageSize()}
+	v.m.live.sessions.AscendGreaterOrEqual(start, func(id *lease.Client) bool {
+		if !strings.HasPrefix(id.Name, req.GetPrefix()) {
+			return false
+		}
+		if p.full() {
+			resp.NextCursor = fmt.Sprintf("%d/%s", id.Age, id.Name)
+			return false
+		}
+		p.add(v.session(v.m.clients.at(id.Index), maxSummaryItems))
+		return true
+	})
+	resp.Sessions = p.items
+	return &pb.Response{Result: &pb.Response_ListSessions{ListSessions: resp}}
+}
+
+func (v view) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
+	if v.m.clients.get(req.SessionId) == nil {
+		return sessionNotFound(req.SessionId).Response()
+	}
+	resp := &pb.GetWaitChainResponse{Revision: v.revision()}
+	p := page[*pb.GetWaitChainResponse_Link]{limit: maxChainLinks}
+	seen := make(map[*clientRecord]bool)
+	for queue := []string{req.SessionId}; len(queue) > 0; queue = queue[1:] {
+		c := v.m.clients.get(queue[0])
+		if seen[c] || c.Waiting() == "" {
+			continue
+		}
+		if p.full() {
+			resp.Truncated = true
+			break
+		}
+		seen[c] = true
+		l := v.m.peekLock(c.Waiting())
+		link := &pb.GetWaitChainResponse_Link{Waiter: v.waiter(l.Waiter(c.id)), Lock: v.lock(l, maxSummaryItems)}
+		p.add(link)
+		resp.Truncated = resp.Truncated || l.NumHolders() > maxSummaryItems
+		for _, h := range link.Lock.Holders {
+			queue = append(queue, h.Session.Id)
+		}
+	}
+	resp.Links = p.items
+	return &pb.Response{Result: &pb.Response_GetWaitChain{GetWaitChain: resp}}
+}

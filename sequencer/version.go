@@ -1,0 +1,13 @@
+//go:build !nextrules
+
+package sequencer
+
+import "github.com/leasekeeper/lkactor/sequencer/pb"
+
+// ClusterVersion is the newest version of the live rules that this program supports. A change to
+// the response or effect of any command must increase it, and must keep the old behavior while a
+// lower version is in force. Members are upgraded one at a time and must always agree.
+const ClusterVersion = 1
+
+// checkNewerRules applies the checks added after version 1. There are none yet.
+func (m *Machine) checkNewerRules(*pb.Request) *pb.Error { return nil }
