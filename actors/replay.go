@@ -24,9 +24,10 @@ const replayBatch = 512
 // an actor. The actors stop shortly after it returns.
 func Replay(ctx context.Context, system *actor.ActorSystem,
 	read func([]lease.Operation) (int, error), write func([]lease.Result) error) error {
-	run := runInline(sequencer.NewMachine())
+	machine := sequencer.NewMachine()
+	run := func(f func(*sequencer.Machine)) error { f(machine); return nil }
 	if system != nil {
-		handle, err := sequencer.Spawn(system, sequencer.Config{Plain: true})
+		handle, err := sequencer.Spawn(system, sequencer.Config{Replay: machine})
 		if err != nil {
 			return err
 		}
@@ -41,7 +42,12 @@ func Replay(ctx context.Context, system *actor.ActorSystem,
 				return err
 			}
 			n = nextBatch(ops)
-			if err := run(ops[:n], results); err != nil {
+			err := run(func(m *sequencer.Machine) {
+				for i := range n {
+					m.Do(&ops[i], &results[i])
+				}
+			})
+			if err != nil {
 				return err
 			}
 			if err := write(results[:n]); err != nil {
@@ -66,13 +72,4 @@ func nextBatch(ops []lease.Operation) int {
 		}
 	}
 	return len(ops)
-}
-
-func runInline(m *sequencer.Machine) func([]lease.Operation, []lease.Result) error {
-	return func(ops []lease.Operation, results []lease.Result) error {
-		for i := range ops {
-			m.Do(&ops[i], &results[i])
-		}
-		return nil
-	}
 }

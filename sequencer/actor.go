@@ -1,6 +1,7 @@
 package sequencer
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"runtime/debug"
@@ -119,8 +120,8 @@ func (a *sequencerActor) Receive(ctx actor.Context) {
 
 func (a *sequencerActor) start(ctx actor.Context) {
 	a.ctx = ctx
-	a.setMachine(NewMachine())
-	if a.config.Journal == nil && !a.config.Plain {
+	a.setMachine(cmp.Or(a.config.Replay, NewMachine()))
+	if a.config.Journal == nil && a.config.Replay == nil {
 		a.lead(Term{Since: time.Now()})
 	}
 }
@@ -131,7 +132,7 @@ func (a *sequencerActor) setMachine(m *Machine) {
 		a.ctx.Stop(pid)
 	}
 	a.machine = m
-	if !a.config.Plain {
+	if a.config.Replay == nil {
 		m.makeLive()
 		m.Observe(Observer{Event: a.onEvent})
 	}

@@ -23,8 +23,9 @@ var ErrStopped = errors.New("the engine has stopped")
 type Config struct {
 	// Name is the actor's ID. The default is unique.
 	Name string
-	// Plain selects a sequencer that runs a plain log with [Handle.Run] and accepts no calls.
-	Plain bool
+	// Replay, if not nil, is a machine on which to replay a log with [Handle.Run]. The sequencer
+	// then has no clock and accepts no calls.
+	Replay *Machine
 	// Inline runs the locks, clients and graph as function calls instead of child actors.
 	Inline bool
 	// Journal logs the commands. The caller must start it with [Handle.Replica], and stop it.
@@ -132,14 +133,10 @@ func (h *Handle) do(f func(*sequencerActor)) error {
 	}
 }
 
-// Run runs operations on a plain sequencer and stores their results, for which there must be
-// space. It returns an error only if the sequencer has stopped.
-func (h *Handle) Run(ops []lease.Operation, results []lease.Result) error {
-	return h.do(func(a *sequencerActor) {
-		for i := range ops {
-			a.machine.Do(&ops[i], &results[i])
-		}
-	})
+// Run calls f inside the actor with the machine of [Config.Replay], which forwards each operation
+// to the child actors. It returns an error if the sequencer has stopped or f panics.
+func (h *Handle) Run(f func(*Machine)) error {
+	return h.do(func(a *sequencerActor) { f(a.machine) })
 }
 
 // Stats returns the current statistics, or an error if the sequencer has stopped.

@@ -8,7 +8,7 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// Decoder reads the operations of a log, plain or live, one after another, holding no more of
+// Decoder reads the operations of a plain log one after another, holding no more of
 // the text than one operation and a window. It is for one goroutine at a time.
 //
 // The strings of decoded operations are ordinary Go strings and stay valid for
@@ -24,9 +24,7 @@ type Decoder struct {
 	begun  bool  // Array: the opening bracket has been read
 	failed error // sticky; io.EOF at the end
 
-	looked bool    // the first entry has been seen, so header says which dialect this is
-	header *Header // nil in a plain log
-	ahead  string  // the text of the first operation, if it was read to look for a header
+	looked bool // the first entry has been checked
 
 	// Where the text is read to, in lines. In Array line ends are counted as
 	// they go by; in Lines the source knows.
@@ -54,35 +52,15 @@ func NewDecoder(input io.Reader, file string, format Format) *Decoder {
 		source: s,
 		json: jsontext.NewDecoder(s,
 			jsontext.AllowInvalidUTF8(true),    // such a string is no string, but text all the same (O10)
-			jsontext.AllowDuplicateNames(true), // whether an object may have them is for the rules to say (E3)
+			jsontext.AllowDuplicateNames(true), // an object is an invalid argument, not a syntax error
 		),
 		line: 1,
 	}
 }
 
-// Header gives the header of a live log, and nil for a plain one (E1). It reads
-// the first entry of the log, so it waits for that; there is no need to ask, and
-// any number of operations may have been read before. The errors are those of
-// [Decoder.Next], but an empty log is a plain one. Once it has answered, any
-// goroutine may ask again.
-func (d *Decoder) Header() (*Header, error) {
-	if !d.looked && d.failed == nil {
-		text, err := d.text()
-		if err != nil {
-			d.failed = err
-		} else if d.header == nil {
-			d.ahead = d.texts.keep(text)
-		}
-	}
-	if d.looked || d.failed == io.EOF {
-		return d.header, nil
-	}
-	return nil, d.failed
-}
-
 // Next decodes the next operation into op, whatever op was before. An operation
 // that fails one of the checks O1..O7 is decoded as one of kind Refused, so that
-// every entry of a log but its header gives exactly one operation.
+// every entry of a log gives exactly one operation.
 //
 // It answers io.EOF after the last operation, a *[SyntaxError] where the text is
 // no log, and what the input itself answered where it cannot be read. Each of
@@ -92,7 +70,7 @@ func (d *Decoder) Next(op *lease.Operation) error {
 	if err != nil {
 		return err
 	}
-	operation(entry, op, d.header.Dialect())
+	operation(entry, op)
 	return nil
 }
 
@@ -100,13 +78,6 @@ func (d *Decoder) Next(op *lease.Operation) error {
 // leaves open what it is: for files that are laid out as logs and hold something
 // else, such as results. Its errors are those of [Decoder.Next].
 func (d *Decoder) NextText() (string, error) {
-	if !d.looked {
-		d.Header()
-	}
-	if entry := d.ahead; entry != "" {
-		d.ahead = ""
-		return entry, nil
-	}
 	if d.failed != nil {
 		return "", d.failed
 	}

@@ -3,7 +3,6 @@ package oplog
 import (
 	"fmt"
 	"math"
-	"strings"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
@@ -14,7 +13,7 @@ import (
 //
 // That an operation is refused, and by which code, is decided where it is decoded; this
 // looks once more for what the code leaves out.
-func FormOf(op *lease.Operation, text string, d lease.Dialect) *lease.Form {
+func FormOf(op *lease.Operation, text string) *lease.Form {
 	if op.Kind == lease.Repeat && op.Repeat.Template.Op.Kind == lease.Refused {
 		return formOfTemplate(text, op.Repeat.Template.Op.Code)
 	}
@@ -30,14 +29,14 @@ func FormOf(op *lease.Operation, text string, d lease.Dialect) *lease.Form {
 	if !timed {
 		return describe("O1", "the operation", text, "does not begin with a name and a timestamp")
 	}
-	kind, form := kindOf(name, d)
+	kind, form := kindOf(name)
 	switch {
 	case form == nil && op.Untimed:
 		form = describe("O3", "the timestamp", at.text, notWithin(at, -lease.MaxMagnitude, lease.MaxMagnitude))
 	case form == nil && kind == lease.Repeat:
 		form = formOfRepeat(args)
 	case form == nil:
-		form = formOfArguments(kind, args, d, op.Code)
+		form = formOfArguments(kind, args, op.Code)
 	}
 	if form.Kind = kind; kind != lease.Repeat && kind != lease.Refused {
 		form.Client, form.Lock = namesIn(kind, args)
@@ -49,22 +48,16 @@ func describe(rule, part, given, fault string) *lease.Form {
 	return &lease.Form{Rule: rule, Part: part, Given: given, Fault: fault}
 }
 
-// kindOf reads the name of an operation (O2); the form is nil if the dialect has it.
-func kindOf(name element, d lease.Dialect) (lease.Kind, *lease.Form) {
+// kindOf reads the name of an operation (O2); the form is nil if it is known.
+func kindOf(name element) (lease.Kind, *lease.Form) {
 	word, isText := content(name)
 	if !isText {
 		return lease.Refused, describe("O2", "the name", name.text, notText(name))
 	}
-	if kind, known := lease.ParseKind(word, d); known {
+	if kind, known := lease.ParseKind(word); known {
 		return kind, nil
 	}
-	fault := "is that of no operation"
-	if _, plain := lease.ParseKind(word, lease.Plain); plain {
-		fault = "is that of an operation of plain logs, and the log is live"
-	} else if _, live := lease.ParseKind(word, lease.Live); live {
-		fault = "is that of an operation of live logs, and the log has no header of one"
-	}
-	return lease.Refused, describe("O2", "the name", name.text, fault)
+	return lease.Refused, describe("O2", "the name", name.text, "is that of no operation")
 }
 
 // namesIn gives the client and the lock that the arguments of an operation name, empty where
@@ -105,9 +98,9 @@ func formOfTemplate(text string, code lease.Code) *lease.Form {
 	args, _ := openList(text)
 	args, _ = openList(args.all()[4].text)
 	name, _ := args.next()
-	kind, form := kindOf(name, lease.Plain)
+	kind, form := kindOf(name)
 	if form == nil {
-		form = formOfArguments(kind, args, lease.Plain, code)
+		form = formOfArguments(kind, args, code)
 	}
 	form.Kind = kind
 	return form
@@ -115,13 +108,9 @@ func formOfTemplate(text string, code lease.Code) *lease.Form {
 
 // formOfArguments says which of the arguments of an operation is not as it has to be, or
 // that there are too many or too few of them.
-func formOfArguments(kind lease.Kind, args list, d lease.Dialect, code lease.Code) *lease.Form {
+func formOfArguments(kind lease.Kind, args list, code lease.Code) *lease.Form {
 	s := &shapes[kind]
 	given := args.all()
-	var added *element // what live logs may add (E3)
-	if n := len(given); d == lease.Live && n > s.least && given[n-1].text[0] == '{' {
-		given, added = given[:n-1], &given[n-1]
-	}
 	if len(given) < s.least || len(given) > len(s.fields) {
 		takes := fmt.Sprintf("%d to %d", s.least, len(s.fields))
 		if s.least == len(s.fields) {
@@ -131,100 +120,12 @@ func formOfArguments(kind lease.Kind, args list, d lease.Dialect, code lease.Cod
 	}
 	for i, e := range given {
 		if f := s.fields[i]; code == lease.InvalidTTL && f == ttl {
-			return describe("O7", "the ttl", e.text, notWithin(e, int64(d.MinTTL()), int64(d.MaxTTL())))
+			return describe("O7", "the ttl", e.text, notWithin(e, lease.MinTTLSeconds, lease.MaxTTLSeconds))
 		} else if fault := f.fault(e); code != lease.InvalidTTL && fault != "" {
 			return describe("O6", fieldNames[f], e.text, fault)
 		}
 	}
-	if added != nil {
-		return formOfAddition(kind, *added)
-	}
 	return describe("O6", "an argument", "", "is not as it has to be") // for the sake of completeness
-}
-
-// formOfAddition says what is wrong with the object at the end of an operation (E3).
-func formOfAddition(kind lease.Kind, object element) *lease.Form {
-	members, _ := openObject(object.text)
-	seen := map[string]bool{}
-	for {
-		name, ok := members.next()
-		if !ok {
-			break
-		}
-		value, _ := members.next()
-		key, _ := content(name)
-		part, fault, sample := faultOfAdded(kind, key, value)
-		switch {
-		case part == "":
-			return describe("E3", "the key", name.text, `is none of "id", "token", "places", "again", "keep" and "by"`)
-		case seen[key]:
-			return describe("E3", "the key", name.text, "stands there twice")
-		case !takes(kind, sample):
-			return describe("E3", "the key", name.text, "is of no use: only "+takers(sample))
-		case fault != "":
-			return describe("E3", part, value.text, fault)
-		}
-		seen[key] = true
-	}
-	return describe("E3", "the object at the end", object.text, "has no key")
-}
-
-// faultOfAdded says what is wrong with the value of one key of the object, empty if
-// nothing is. Part names the value; it is empty if there is no such key. The sample has
-// a good value of the key and nothing else.
-func faultOfAdded(kind lease.Kind, key string, v element) (part, fault string, sample lease.Operation) {
-	switch key {
-	case idKey:
-		sample.ID = "?"
-		return "the request id", client.fault(v), sample
-	case tokenKey:
-		sample.Expect = 1
-		return "the expected token", token.fault(v), sample
-	case placesKey:
-		sample.Places = 1
-		return "the number of places", notWithin(v, 0, lease.MaxMagnitude), sample
-	case againKey:
-		sample.Again = true
-		if v.text != "true" {
-			fault = "is not true"
-		}
-		return "the value of again", fault, sample
-	case keepKey:
-		sample.Keep = lease.KeepLease
-		text, _ := content(v)
-		if keep, ok := lease.ParseKeep(text); !ok {
-			fault = `is neither "place" nor "lease"`
-		} else if keep == lease.KeepPlace && kind == lease.Renew {
-			fault = `is not "lease": a renew has no place in a queue`
-		}
-		return "the value of keep", fault, sample
-	case byKey:
-		sample.By = "?"
-		return "the operator", client.fault(v), sample
-	}
-	return "", "", sample
-}
-
-// takes tells whether operations of the kind may have the key that the sample has.
-func takes(kind lease.Kind, sample lease.Operation) bool {
-	sample.Kind, sample.Client, sample.Lock, sample.TTL, sample.Token = kind, "?", "?", lease.MinTTLNanoseconds, 1
-	return sample.Check(lease.Live) == lease.OK
-}
-
-// takers names all operations that may have the key that the sample has: "acquire and
-// renew take it".
-func takers(sample lease.Operation) string {
-	var names []string
-	for kind := range lease.Kind(len(shapes)) {
-		if takes(kind, sample) {
-			names = append(names, kind.String())
-		}
-	}
-	last := len(names) - 1
-	if last == 0 {
-		return names[0] + " takes it"
-	}
-	return strings.Join(names[:last], ", ") + " and " + names[last] + " take it"
 }
 
 func miscounted(kind lease.Kind, given []element, takes string) *lease.Form {
@@ -246,8 +147,6 @@ func (f field) fault(e element) string {
 		return notText(e)
 	case f == mode && !isMode:
 		return `is neither "exclusive" nor "shared"`
-	case f == timeOfDay && !lease.IsTimeOfDay(text):
-		return "is no RFC 3339 time"
 	case text == "":
 		return "is empty"
 	}

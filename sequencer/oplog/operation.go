@@ -17,16 +17,14 @@ const (
 	ttl
 	token
 	mode
-	timeOfDay
 )
 
 // fieldNames are what people are told of arguments by.
 var fieldNames = [...]string{
 	client: "the client", lock: "the lock", key: "the key", value: "the value", ttl: "the ttl", token: "the token", mode: "the mode",
-	timeOfDay: "the time of day",
 }
 
-// shape is the arguments of an operation in their order (O, E); those from least on
+// shape is the arguments of an operation in their order (O); those from least on
 // may be left out.
 type shape struct {
 	fields []field
@@ -34,26 +32,19 @@ type shape struct {
 }
 
 var shapes = [...]shape{
-	lease.Acquire:   {[]field{client, lock, ttl, mode}, 3},
-	lease.Renew:     {[]field{client, lock, ttl}, 3},
-	lease.Release:   {[]field{client, lock}, 2},
-	lease.Inspect:   {[]field{lock}, 1},
-	lease.Status:    {[]field{client}, 1},
-	lease.Write:     {[]field{lock, key, value, token}, 4},
-	lease.Read:      {[]field{lock, key}, 2},
-	lease.Tick:      {[]field{timeOfDay}, 0},
-	lease.Evict:     {[]field{client, lock}, 2},
-	lease.Drain:     {[]field{client, lock, token}, 3},
-	lease.Bump:      {[]field{lock, token}, 2},
-	lease.Forget:    {[]field{lock}, 1},
-	lease.Close:     {[]field{client}, 1},
-	lease.KeepAlive: {[]field{client, ttl}, 2},
+	lease.Acquire: {[]field{client, lock, ttl, mode}, 3},
+	lease.Renew:   {[]field{client, lock, ttl}, 3},
+	lease.Release: {[]field{client, lock}, 2},
+	lease.Inspect: {[]field{lock}, 1},
+	lease.Status:  {[]field{client}, 1},
+	lease.Write:   {[]field{lock, key, value, token}, 4},
+	lease.Read:    {[]field{lock, key}, 2},
 }
 
-// operation decodes the text of one JSON value into op as the dialect has it: the
+// operation decodes the text of one JSON value into op: the
 // checks O1, O2, O3, O5, O6 and O7 in their order. What fails before O4 does not
 // move the clock.
-func operation(text string, op *lease.Operation, d lease.Dialect) {
+func operation(text string, op *lease.Operation) {
 	args, ok := openList(text)
 	if !ok {
 		*op = lease.RefuseUntimed(lease.InvalidArguments) // O1
@@ -66,7 +57,7 @@ func operation(text string, op *lease.Operation, d lease.Dialect) {
 		return
 	}
 	name, _ := content(first) // empty, and so unknown, if it is no string
-	kind, ok := lease.ParseKind(name, d)
+	kind, ok := lease.ParseKind(name)
 	if !ok {
 		*op = lease.RefuseUntimed(lease.UnknownOperation) // O2
 		return
@@ -79,11 +70,11 @@ func operation(text string, op *lease.Operation, d lease.Dialect) {
 	*op = lease.Operation{Kind: kind, At: lease.Instant(at)}
 	if kind == lease.Repeat {
 		op.Repeat = repetition(&args)
-	} else if !arguments(op, &args, d) {
+	} else if !arguments(op, &args) {
 		*op = lease.Refuse(op.At, lease.InvalidArguments) // O5, O6
 		return
 	}
-	if code := op.Check(d); code != lease.OK {
+	if code := op.Check(); code != lease.OK {
 		*op = lease.Refuse(op.At, code) // O6, O7, R3
 	}
 }
@@ -93,7 +84,7 @@ func operation(text string, op *lease.Operation, d lease.Dialect) {
 // that is no string is left empty, which is for [lease.Operation.Check] to find
 // like everything else that arguments say. No order among these is needed: all
 // give the same answer.
-func arguments(op *lease.Operation, args *list, d lease.Dialect) bool {
+func arguments(op *lease.Operation, args *list) bool {
 	s := &shapes[op.Kind]
 	for i, f := range s.fields {
 		e, ok := args.next()
@@ -122,30 +113,23 @@ func arguments(op *lease.Operation, args *list, d lease.Dialect) bool {
 			}
 			op.Token = lease.Token(n)
 		case mode:
-			text, ok := content(e)
-			if !ok {
-				return addition(op, e, args, d) // the mode is left out
-			}
+			text, _ := content(e)
 			if op.Mode, ok = lease.ParseMode(text); !ok {
 				return false
 			}
-		case timeOfDay:
-			if op.Value, _ = content(e); op.Value == "" {
-				return false // to the rest of the program an empty one is none
-			}
 		}
 	}
-	e, more := args.next()
-	return !more || addition(op, e, args, d)
+	_, more := args.next()
+	return !more
 }
 
 // ParseOperation decodes the text of one operation, as [AppendOperation] gives it,
 // into op. It answers false for a text that is no JSON value; every other one gives an
 // operation, one of kind Refused if need be.
-func ParseOperation(text string, op *lease.Operation, d lease.Dialect) bool {
+func ParseOperation(text string, op *lease.Operation) bool {
 	if !jsontext.Value(text).IsValid(jsontext.AllowInvalidUTF8(true), jsontext.AllowDuplicateNames(true)) {
 		return false
 	}
-	operation(text, op, d)
+	operation(text, op)
 	return true
 }

@@ -33,35 +33,18 @@ func AppendResult(buf []byte, r *lease.Result) []byte {
 		return append(buf, `"ok"`...)
 	case lease.Value:
 		return appendString(buf, r.Value)
-	case lease.Null, lease.Ticked:
+	case lease.Null:
 		return append(buf, `null`...)
 	case lease.Repeated:
 		return appendTally(buf, r.Detail.Tally)
-	case lease.Bumped:
-		return append(appendInt(append(buf, `["bumped",`...), r.Token), ']')
-	case lease.Forgotten:
-		return append(buf, `"forgotten"`...)
-	case lease.Closed:
-		return append(buf, `"closed"`...)
-	case lease.Draining:
-		return append(appendInt(append(buf, `["draining",`...), r.Until), ']')
-	case lease.Alive:
-		return appendLife(buf, r.Until, r.Detail.Life)
 	}
 	panic("oplog: a result of no known outcome")
-}
-
-// appendLife adds what a keepalive tells: until, since, ended (E6).
-func appendLife(buf []byte, until lease.Instant, life *lease.LifeView) []byte {
-	buf = appendInt(append(buf, `["alive",`...), until)
-	buf = appendInt(append(buf, ','), life.Since)
-	return append(appendInt(append(buf, ','), life.Ended), ']')
 }
 
 // appendLease adds the two numbers of a lease: token, expires_at.
 func appendLease(buf []byte, r *lease.Result) []byte {
 	buf = append(appendInt(buf, r.Token), ',')
-	return appendInt(buf, r.Until)
+	return appendInt(buf, r.ExpiresAt)
 }
 
 // appendVictims adds the victims as one element more, if there are any (D7), and
@@ -94,7 +77,7 @@ func appendLock(buf []byte, l *lease.LockView) []byte {
 	for i := range l.Holders {
 		h := &l.Holders[i]
 		buf = append(comma(buf, i), '[')
-		buf = appendHold(buf, h.Client, h.Mode, h.Token, h.Until)
+		buf = appendHold(buf, h.Client, h.Mode, h.Token, h.ExpiresAt)
 	}
 	buf = append(buf, `],"queue":[`...)
 	for i := range l.Queue {
@@ -116,7 +99,7 @@ func appendClient(buf []byte, c *lease.ClientView) []byte {
 	for i := range c.Holds {
 		h := &c.Holds[i]
 		buf = append(comma(buf, i), '[')
-		buf = appendHold(buf, h.Lock, h.Mode, h.Token, h.Until)
+		buf = appendHold(buf, h.Lock, h.Mode, h.Token, h.ExpiresAt)
 	}
 	buf = append(buf, `],"waiting":`...)
 	if c.Waiting == "" {

@@ -48,7 +48,7 @@ func template(t *lease.Template, text string) bool {
 	if !ok {
 		return false
 	}
-	kind, known := lease.ParseKind(name, lease.Plain)
+	kind, known := lease.ParseKind(name)
 	if kind == lease.Repeat || !patternsHold(args) {
 		return false
 	}
@@ -57,11 +57,11 @@ func template(t *lease.Template, text string) bool {
 		return true
 	}
 	t.Op = lease.Operation{Kind: kind}
-	if !arguments(&t.Op, &args, lease.Plain) {
+	if !arguments(&t.Op, &args) {
 		t.Op = lease.Refuse(0, lease.InvalidArguments)
 		return true
 	}
-	if code := t.Op.Check(lease.Plain); code != lease.OK {
+	if code := t.Op.Check(); code != lease.OK {
 		t.Op = lease.Refuse(0, code)
 		return true
 	}

@@ -3,31 +3,16 @@ package oplog
 import "github.com/leasekeeper/lkactor/lockactor/lease"
 
 // AppendOperation adds the text of an operation to buf: one JSON array on one
-// line without spaces, which decodes to the same operation again in a log of its
-// dialect. An exclusive mode is left out. The keys of the object at the end (E3) come in
-// the order id, token, places, again, keep, by.
+// line without spaces, which decodes to the same operation again. An exclusive mode is left out.
 //
 // An operation that fails its checks is written as it was asked for, too, if that is
 // refused in the same way when it is read again. What one of kind Refused looked like is not
 // known any more, and of some others a log has no text, such as a name that is no valid
 // Unicode: they are written as the shortest operation that is refused in the same way at
 // the same instant.
-//
-// Which dialect the operation is of is seen from it. Where that is known, and there may
-// be operations that are none of it, [AppendOperationIn] is right in any case.
 func AppendOperation(buf []byte, op *lease.Operation) []byte {
-	d := lease.Plain
-	if lease.Live.Has(op.Kind) && (!d.Has(op.Kind) || op.Check(d) != lease.OK) {
-		d = lease.Live
-	}
-	return AppendOperationIn(buf, op, d)
-}
-
-// AppendOperationIn is [AppendOperation] for an operation of a log of the dialect: one
-// that does not occur there is written as one that is unknown there.
-func AppendOperationIn(buf []byte, op *lease.Operation, d lease.Dialect) []byte {
-	if refused := refusal(op, d); refused != nil {
-		if text, ok := asked(buf, op, refused, d); ok {
+	if refused := refusal(op); refused != nil {
+		if text, ok := asked(buf, op, refused); ok {
 			return text
 		}
 		op = refused
@@ -48,8 +33,8 @@ func appendEntry(buf []byte, op *lease.Operation) []byte {
 
 // asked adds an operation that is refused as it was asked for; ok is false where that
 // would not be refused in the same way.
-func asked(buf []byte, op, refused *lease.Operation, d lease.Dialect) (text []byte, ok bool) {
-	if op.Kind == lease.Refused || int(op.Kind) >= len(shapes) {
+func asked(buf []byte, op, refused *lease.Operation) (text []byte, ok bool) {
+	if op.Kind == lease.Refused || op.Kind > lease.Repeat {
 		return buf, false
 	}
 	if op.Kind == lease.Repeat && (op.Repeat == nil || op.Repeat.Template.Op.Kind >= lease.Repeat) {
@@ -57,19 +42,19 @@ func asked(buf []byte, op, refused *lease.Operation, d lease.Dialect) (text []by
 	}
 	text = appendEntry(buf, op)
 	var again lease.Operation
-	operation(string(text[len(buf):]), &again, d)
+	operation(string(text[len(buf):]), &again)
 	return text, again == *refused
 }
 
 // refusal gives the refused operation in the place of one that fails its checks; nil
 // for one that passes them.
-func refusal(op *lease.Operation, d lease.Dialect) *lease.Operation {
-	code := op.Check(d)
+func refusal(op *lease.Operation) *lease.Operation {
+	code := op.Check()
 	if code == lease.OK {
 		return nil
 	}
 	refused := lease.Refuse(op.At, code)
-	if op.Timeless(d) {
+	if op.Timeless() {
 		refused = lease.RefuseUntimed(code)
 	}
 	return &refused
@@ -115,13 +100,9 @@ func appendArguments(buf []byte, op *lease.Operation) []byte {
 			if op.Mode != lease.Exclusive {
 				buf = appendMode(append(buf, ','), op.Mode)
 			}
-		case timeOfDay:
-			if op.Value != "" {
-				buf = appendString(append(buf, ','), op.Value)
-			}
 		}
 	}
-	return appendAddition(buf, op)
+	return buf
 }
 
 // appendRepetition adds count, step and template. The strings of a template's
