@@ -103,6 +103,12 @@ func (g *generator) cancel(c *client) {
 func (g *generator) release(c *client) {
 	lock, token := g.lease(c)
 	g.send(c.user, &pb.ReleaseRequest{SessionId: c.id, Lock: lock, Token: token, SkipMinHold: g.percent(30)})
+	if c.last.MinHold != nil && g.percent(40) { // try to clear the minimum hold that may have started
+		g.send(c.user, choose[proto.Message](g,
+			&pb.CancelAcquireRequest{SessionId: c.id, Seq: c.seq},
+			&pb.ReleaseRequest{SessionId: c.id, Lock: lock, Token: token, SkipMinHold: true},
+			&pb.RevokeRequest{Lock: lock, Token: token, Force: g.percent(70)}))
+	}
 }
 
 func (g *generator) renew(c *client) {

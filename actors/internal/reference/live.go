@@ -19,6 +19,8 @@ type Live struct {
 	// Reached counts how often each special case of the rules has applied, so that a test can
 	// verify its own coverage.
 	Reached map[string]int
+	// Granted names the lock of each grant that the last command caused, in order.
+	Granted []string
 
 	now      time.Duration // all times are offsets from engine time 0
 	sessions []*session    // oldest first
@@ -71,6 +73,7 @@ func NewLive() *Live {
 // Apply advances the clock and runs cmd. It returns nil if cmd is not a request, and panics for
 // ListEvents. The response shares memory with the model and must not be modified.
 func (m *Live) Apply(cmd *pb.Command) *pb.Response {
+	m.Granted = nil
 	m.advance(time.Duration(cmd.Time))
 	switch kind := cmd.Kind.(type) {
 	case *pb.Command_Request:

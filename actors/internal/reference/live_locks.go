@@ -2,6 +2,7 @@ package reference
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -34,11 +35,11 @@ func (m *Live) compatible(c *claim) bool {
 	return !full
 }
 
-// advanceQueues applies Q3 to every lock. A grant on one lock cannot affect another, so the order
-// of the locks would be visible only in events.
+// advanceQueues applies Q3 to every lock, in name order (N3).
 func (m *Live) advanceQueues() {
 	blocked := map[string]bool{}
-	for _, c := range m.queue {
+	byLock := func(a, b *claim) int { return strings.Compare(a.lock, b.lock) }
+	for _, c := range slices.SortedStableFunc(slices.Values(m.queue), byLock) {
 		if blocked[c.lock] || !m.compatible(c) {
 			blocked[c.lock] = true
 			continue
@@ -69,6 +70,7 @@ func (m *Live) grant(c *claim) {
 			slices.ContainsFunc(holders, func(h *claim) bool { return h.slot != nil && *h.slot > slot }))
 	}
 	m.leases = append(m.leases, c)
+	m.Granted = append(m.Granted, c.lock)
 }
 
 // endLease ends c and starts its minimum hold, if any (N10). The caller must advance the queues.

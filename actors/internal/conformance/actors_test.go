@@ -1,0 +1,175 @@
+package conformance
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
+	"github.com/leasekeeper/lkactor/actors/internal/reference"
+	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// TestActorsMatchModel sends each log to an engine on actors, which uses its own clock, timers and
+// session IDs and is periodically restored from a snapshot. Its responses must match the model's,
+// and its events those of an inline machine that follows the journal.
+func TestActorsMatchModel(t *testing.T) {
+	t.Parallel()
+	checkLiveLogs(t, 10, func(log []*pb.Command) (err error) {
+		synctest.Test(t, func(t *testing.T) { err = checkOnActors(t, log) })
+		return err
+	})
+}
+
+func checkOnActors(t *testing.T, log []*pb.Command) error {
+	j := &journal{start: time.Now(), follower: sequencer.NewMachine()}
+	engine, err := actors.Start(newSystem(t), actors.Config{Journal: j, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if err := engine.Stop(t.Context()); err != nil {
+			t.Error(err)
+		}
+	}()
+	send := func(cmd *pb.Command) *pb.Response { return roundTrip(t, engine, cmd) }
+
+	model, ids, revision := reference.NewLive(), map[string]string{}, uint64(0)
+	for i, generated := range log {
+		time.Sleep(time.Duration(generated.Time) - time.Since(j.start))
+		synctest.Wait()
+
+		var got outcome
+		cmd := adapt(generated, ids)
+		if cmd.GetRequest() != nil {
+			got.response = allPages(cmd, send)
+		} else if err := j.inject(cmd); err != nil {
+			return err
+		}
+		if opened := got.response.GetOpenSession(); opened != nil {
+			ids[generated.NewSessionId], cmd.NewSessionId = opened.SessionId, opened.SessionId
+		}
+		page := send(randomlog.Command(0, "", &pb.ListEventsRequest{AfterRevision: new(revision)})).GetListEvents()
+		got.events, got.revision = page.GetEvents(), page.GetRevision()
+		synctest.Wait()
+
+		err := cmp.Or(checkResponse(model, cmd, got), compareEvents(got.events, j.events(revision)))
+		if err == nil && i%100 == 99 {
+			err = j.restart()
+		}
+		if err != nil {
+			return fmt.Errorf("command %d: %w", i, err)
+		}
+		revision = got.revision
+	}
+	return nil
+}
+
+// adapt returns a copy of cmd that uses the engine's session IDs and is never parked.
+func adapt(cmd *pb.Command, ids map[string]string) *pb.Command {
+	cmd = proto.CloneOf(cmd)
+	for field, op := range cmd.GetRequest().ProtoReflect().Range {
+		if idField := field.Message().Fields().ByName("session_id"); idField != nil {
+			id := op.Message().Get(idField).String()
+			op.Message().Set(idField, protoreflect.ValueOfString(cmp.Or(ids[id], id)))
+		}
+	}
+	if acquire := cmd.GetRequest().GetAcquire(); acquire != nil {
+		acquire.PollTimeout = durationpb.New(0)
+	}
+	return cmd
+}
+
+func roundTrip(t *testing.T, engine *actors.Engine, cmd *pb.Command) *pb.Response {
+	replies := make(chan *pb.Response, 1)
+	call := &sequencer.Call{User: cmd.User, Request: cmd.GetRequest(), Reply: func(r *pb.Response) { replies <- r }}
+	if err := engine.Send(t.Context(), call); err != nil {
+		return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "%v", err).Response()
+	}
+	select {
+	case resp := <-replies:
+		return resp
+	case <-engine.Done():
+		return pb.Errorf(pb.Reason_REASON_STOPPED, "%v", engine.Err()).Response()
+	}
+}
+
+// journal commits every proposal immediately, and also applies it to an inline follower.
+type journal struct {
+	replica *sequencer.Replica
+	start   time.Time // engine time 0
+	term    uint64
+
+	mu       sync.Mutex
+	follower *sequencer.Machine
+	applied  uint64
+	lastTime time.Duration
+}
+
+func (j *journal) Start(replica *sequencer.Replica) error {
+	j.replica = replica
+	j.lead()
+	return nil
+}
+
+func (j *journal) Append(p *pb.Proposal) error {
+	j.mu.Lock()
+	for _, cmd := range p.Commands {
+		j.follower.Apply(cmd)
+		j.applied, j.lastTime = j.applied+1, time.Duration(cmd.Time)
+	}
+	j.mu.Unlock()
+	return j.replica.Apply(fmt.Sprint("proposal ", p.Id), p)
+}
+
+func (j *journal) Stop() {}
+
+// lead starts a new term without any loss of engine time. Every other term confirms reads.
+func (j *journal) lead() {
+	j.term++
+	j.mu.Lock()
+	since := j.start.Add(j.lastTime)
+	j.mu.Unlock()
+	j.replica.Lead(sequencer.Term{Number: j.term, Since: since, ConfirmReads: j.term%2 == 0})
+}
+
+// inject commits a command that no client can request. The engine must be idle.
+func (j *journal) inject(cmd *pb.Command) error {
+	j.mu.Lock()
+	p := &pb.Proposal{Applied: j.applied, Commands: []*pb.Command{cmd}}
+	j.mu.Unlock()
+	return j.Append(p)
+}
+
+// restart replaces the engine's state with a snapshot of itself. The engine must be idle.
+func (j *journal) restart() error {
+	snapshot, err := j.replica.Snapshot()
+	if err != nil {
+		return err
+	}
+	machine, err := restore(snapshot, func() {})
+	if err != nil {
+		return err
+	}
+	if err := j.replica.Restore(machine); err != nil {
+		return err
+	}
+	j.lead()
+	return nil
+}
+
+func (j *journal) events(after uint64) []*pb.Event {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.follower.Events(after)
+}

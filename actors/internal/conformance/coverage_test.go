@@ -1,0 +1,106 @@
+package conformance
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// specialCases are the labels of [reference.Live.Reached] that do not depend on a status.
+var specialCases = []string{
+	"A1 wait chain with several links",
+	"E4 drop raises the floor",
+	"E4 floor raises a record",
+	"E4 floor rejects a write",
+	"E4 minimum hold prevents a drop",
+	"E4 value prevents a drop",
+	"L1 more than 20 holders",
+	"N2 more than 20 leases",
+	"N3 waiter and holder expire together",
+	"N4 lease expires before its session",
+	"N5 higher seq withdraws",
+	"N5 max_queue exceeded",
+	"N5 max_queue reached",
+	"N5 retry with different arguments",
+	"N6 higher seq withdraws",
+	"N7 renew of a revoked lease",
+	"N7 renew without a deadline",
+	"N7 renew would shorten",
+	"N8 abort grants the requester",
+	"N8 cycle is truncated",
+	"N8 more than 64 victims",
+	"N8 several victims",
+	"N8 victim holds nothing",
+	"N8 victim is the requester",
+	"N8 victim waits for a semaphore",
+	"N9 force clears a minimum hold",
+	"N9 force ends a lease",
+	"N9 force ends a session",
+	"N9 revoked lease expires before its session",
+	"N9 revoked session was waiting",
+	"N10 late cancel",
+	"N10 late skip_min_hold",
+	"N10 minimum hold blocks",
+	"N10 revoked lease leaves no hold",
+	"N10 skip_min_hold",
+	"N11 limit blocks",
+	"N11 slot fills a gap",
+	"N12 read finds a value",
+	"N12 token was never issued",
+	"T2 command exactly at a deadline",
+	"T2 command just before a deadline",
+}
+
+// Results and invalid fields that the state machine itself can report.
+const (
+	results = `open_session keep_alive close_session acquire cancel_acquire renew release write delete read
+		revoke revoke_session get_lock get_session list_locks list_sessions get_wait_chain
+		REASON_INVALID_ARGUMENT REASON_SESSION_NOT_FOUND REASON_STALE_REQUEST REASON_STALE_TOKEN
+		REASON_LEASE_NOT_FOUND REASON_PERMISSION_DENIED`
+	invalidFields = "name ttl metadata session_id seq lock mode min_hold limit poll_timeout token key value"
+)
+
+func countOutcome(reached map[string]int, o outcome) {
+	for field := range o.response.ProtoReflect().Range {
+		reached[string(field.Name())]++
+	}
+	if e := o.response.GetError(); e != nil {
+		reached[e.Reason.String()]++
+		reached["invalid "+e.Field]++
+	}
+	for _, e := range o.events {
+		reached[e.Type.String()]++
+		reached[e.Cause.String()]++
+	}
+}
+
+// checkCoverage fails if the random logs missed a special case, result, status, event or cause.
+func checkCoverage(t *testing.T, reached map[string]int) {
+	t.Helper()
+	labels := slices.Concat(specialCases, strings.Fields(results), names(pb.EventType_name), names(pb.Cause_name))
+	for field := range strings.FieldsSeq(invalidFields) {
+		labels = append(labels, "invalid "+field)
+	}
+	for _, status := range names(pb.AcquireStatus_name) {
+		labels = append(labels, "N5 retry in "+status, "N6 cancel in "+status)
+	}
+	for _, label := range labels {
+		t.Logf("%7d %s", reached[label], label)
+		if reached[label] == 0 {
+			t.Errorf("no random log reached %q", label)
+		}
+	}
+}
+
+// names returns the names of an enum's non-zero values.
+func names(enum map[int32]string) (list []string) {
+	for value, name := range enum {
+		if value != 0 {
+			list = append(list, name)
+		}
+	}
+	slices.Sort(list)
+	return list
+}

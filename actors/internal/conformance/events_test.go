@@ -1,0 +1,148 @@
+package conformance
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
+	"github.com/leasekeeper/lkactor/actors/internal/reference"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// eventState is the state that a watcher reconstructs from events alone (A4).
+type eventState struct {
+	revision uint64
+	sessions map[string]bool
+	locks    map[string]lockState // only locks in use
+}
+
+type lockState struct {
+	holders, waiters []claim
+	minHold          claim
+}
+
+type claim struct {
+	session          string
+	mode             pb.Mode
+	token            int64
+	slot             uint32
+	hasSlot, revoked bool
+}
+
+func newEventState() *eventState {
+	return &eventState{sessions: map[string]bool{}, locks: map[string]lockState{}}
+}
+
+// apply folds in the events of the command that the model applied last.
+func (s *eventState) apply(model *reference.Live, events []*pb.Event) error {
+	var granted []string
+	for _, e := range events {
+		s.revision++
+		if e.Revision != s.revision || !s.allows(e) {
+			return fmt.Errorf("event %v is impossible as revision %d in lock state %+v", e, s.revision, s.locks[e.Lock])
+		}
+		if e.Type == pb.EventType_EVENT_TYPE_DEADLOCK {
+			if err := model.CheckCycle(e.Session.GetId(), e.Cycle); err != nil {
+				return fmt.Errorf("event %d: %w", e.Revision, err)
+			}
+		}
+		if e.Type == pb.EventType_EVENT_TYPE_GRANTED {
+			granted = append(granted, e.Lock)
+		}
+		s.fold(e)
+	}
+	if !slices.Equal(granted, model.Granted) {
+		return fmt.Errorf("locks were granted in the order %q, want %q", granted, model.Granted)
+	}
+	return nil
+}
+
+// allows reports whether e can happen in the current state.
+func (s *eventState) allows(e *pb.Event) bool {
+	id, lock := e.Session.GetId(), s.locks[e.Lock]
+	position := slices.IndexFunc(lock.waiters, func(c claim) bool { return c.session == id })
+	held := slices.IndexFunc(lock.holders, func(c claim) bool { return c.session == id && c.token == e.Token })
+	switch e.Type {
+	case pb.EventType_EVENT_TYPE_SESSION_OPENED:
+		return !s.sessions[id]
+	case pb.EventType_EVENT_TYPE_SESSION_ENDED:
+		return s.sessions[id]
+	case pb.EventType_EVENT_TYPE_QUEUED:
+		return s.sessions[id] && position < 0
+	case pb.EventType_EVENT_TYPE_GRANTED:
+		compatible := len(lock.holders) == 0 || e.Mode == pb.Mode_MODE_SHARED && lock.holders[0].mode == e.Mode
+		return s.sessions[id] && compatible && lock.minHold.token == 0 && (len(lock.waiters) == 0 || position == 0)
+	case pb.EventType_EVENT_TYPE_WITHDRAWN, pb.EventType_EVENT_TYPE_DEADLOCK:
+		return position >= 0
+	case pb.EventType_EVENT_TYPE_RENEWED, pb.EventType_EVENT_TYPE_REVOKED:
+		return held >= 0 && !lock.holders[held].revoked
+	case pb.EventType_EVENT_TYPE_LEASE_ENDED:
+		return held >= 0
+	case pb.EventType_EVENT_TYPE_MIN_HOLD_STARTED:
+		return len(lock.holders) == 0 && lock.minHold.token == 0
+	case pb.EventType_EVENT_TYPE_MIN_HOLD_ENDED:
+		return lock.minHold == claim{session: id, token: e.Token}
+	case pb.EventType_EVENT_TYPE_WRITE_REJECTED:
+		return e.Token < e.AcceptedToken
+	}
+	return false
+}
+
+func (s *eventState) fold(e *pb.Event) {
+	id, lock := e.Session.GetId(), s.locks[e.Lock]
+	own := func(c claim) bool { return c.session == id }
+	switch e.Type {
+	case pb.EventType_EVENT_TYPE_SESSION_OPENED:
+		s.sessions[id] = true
+	case pb.EventType_EVENT_TYPE_SESSION_ENDED:
+		delete(s.sessions, id)
+	case pb.EventType_EVENT_TYPE_QUEUED:
+		lock.waiters = append(lock.waiters, claim{session: id, mode: e.Mode})
+	case pb.EventType_EVENT_TYPE_GRANTED:
+		lock.waiters = slices.DeleteFunc(lock.waiters, own)
+		lock.holders = append(lock.holders, claim{id, e.Mode, e.Token, e.GetSlot(), e.Slot != nil, false})
+	case pb.EventType_EVENT_TYPE_WITHDRAWN:
+		lock.waiters = slices.DeleteFunc(lock.waiters, own)
+	case pb.EventType_EVENT_TYPE_REVOKED:
+		lock.holders[slices.IndexFunc(lock.holders, own)].revoked = true
+	case pb.EventType_EVENT_TYPE_LEASE_ENDED:
+		lock.holders = slices.DeleteFunc(lock.holders, own)
+	case pb.EventType_EVENT_TYPE_MIN_HOLD_STARTED:
+		lock.minHold = claim{session: id, token: e.Token}
+	case pb.EventType_EVENT_TYPE_MIN_HOLD_ENDED:
+		lock.minHold = claim{}
+	}
+	s.locks[e.Lock] = lock
+	if lock.equal(lockState{}) {
+		delete(s.locks, e.Lock)
+	}
+}
+
+// compare returns an error unless s has the same sessions and locks as the model.
+func (s *eventState) compare(model *reference.Live) error {
+	want := newEventState()
+	for _, session := range model.Apply(randomlog.Command(0, "", &pb.ListSessionsRequest{})).GetListSessions().Sessions {
+		want.sessions[session.Info.Id] = true
+	}
+	for _, listed := range model.Apply(randomlog.Command(0, "", &pb.ListLocksRequest{})).GetListLocks().Locks {
+		lock := model.Apply(randomlog.Command(0, "", &pb.GetLockRequest{Lock: listed.Name})).GetGetLock().Lock
+		state := lockState{minHold: claim{session: lock.MinHold.GetSession().GetId(), token: lock.MinHold.GetToken()}}
+		for _, h := range lock.Holders {
+			l := h.Lease
+			state.holders = append(state.holders, claim{h.Session.Id, l.Mode, l.Token, l.GetSlot(), l.Slot != nil, l.Revoked})
+		}
+		for _, w := range lock.Waiters {
+			state.waiters = append(state.waiters, claim{session: w.Session.Id, mode: w.Mode})
+		}
+		want.locks[lock.Name] = state
+	}
+	if !maps.Equal(s.sessions, want.sessions) || !maps.EqualFunc(s.locks, want.locks, lockState.equal) {
+		return fmt.Errorf("state from events:\n got %v %+v\nwant %v %+v", s.sessions, s.locks, want.sessions, want.locks)
+	}
+	return nil
+}
+
+func (l lockState) equal(other lockState) bool {
+	return slices.Equal(l.holders, other.holders) && slices.Equal(l.waiters, other.waiters) && l.minHold == other.minHold
+}

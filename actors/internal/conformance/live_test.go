@@ -1,0 +1,136 @@
+package conformance
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
+	"github.com/leasekeeper/lkactor/actors/internal/reference"
+	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// TestLiveMatchesModel compares every response with the model's, and the state implied by the
+// event stream with the model's state.
+func TestLiveMatchesModel(t *testing.T) {
+	t.Parallel()
+	reached := map[string]int{}
+	checkLiveLogs(t, 50, func(log []*pb.Command) error {
+		machine, model, state := &recorder{machine: sequencer.NewMachine()}, reference.NewLive(), newEventState()
+		model.Reached = reached
+		for i, cmd := range log {
+			got := machine.apply(cmd)
+			countOutcome(reached, got)
+			err := cmp.Or(checkResponse(model, cmd, got), state.apply(model, got.events))
+			if err == nil && (i%10 == 0 || i == len(log)-1) {
+				err = state.compare(model)
+			}
+			if err != nil {
+				return fmt.Errorf("command %d: %w", i, err)
+			}
+		}
+		return nil
+	})
+	checkCoverage(t, reached)
+}
+
+// checkLiveLogs runs check on n logs of every profile.
+func checkLiveLogs(t *testing.T, n uint64, check func([]*pb.Command) error) {
+	t.Helper()
+	for _, seed := range seeds(n) {
+		for _, p := range randomlog.LiveProfiles {
+			if log, err := checkAndShrink(randomlog.Commands(seed, p), check); err != nil {
+				var text strings.Builder
+				for i, cmd := range log {
+					fmt.Fprintf(&text, "%4d  %.300s\n", i, cmd)
+				}
+				t.Fatalf("profile %q, seed %d: %v\n%s", p.Name, seed, err, &text)
+			}
+		}
+	}
+}
+
+// outcome is everything observable about one command.
+type outcome struct {
+	response *pb.Response
+	events   []*pb.Event
+	revision uint64 // after the command
+}
+
+// recorder pairs a machine's responses with its events.
+type recorder struct {
+	machine  *sequencer.Machine
+	revision uint64
+}
+
+func (r *recorder) apply(cmd *pb.Command) outcome {
+	response := allPages(cmd, r.machine.Apply)
+	events := r.machine.Events(r.revision)
+	r.revision += uint64(len(events))
+	return outcome{response, events, r.revision}
+}
+
+// allPages applies cmd. For a list request, it follows the cursors and merges the pages.
+func allPages(cmd *pb.Command, apply func(*pb.Command) *pb.Response) *pb.Response {
+	resp := proto.CloneOf(apply(cmd))
+	for list := resp.GetListLocks(); list.GetNextCursor() != ""; {
+		cmd = proto.CloneOf(cmd)
+		cmd.GetRequest().GetListLocks().Cursor, list.NextCursor = list.NextCursor, ""
+		proto.Merge(resp, apply(cmd))
+	}
+	for list := resp.GetListSessions(); list.GetNextCursor() != ""; {
+		cmd = proto.CloneOf(cmd)
+		cmd.GetRequest().GetListSessions().Cursor, list.NextCursor = list.NextCursor, ""
+		proto.Merge(resp, apply(cmd))
+	}
+	return resp
+}
+
+// checkResponse applies cmd to the model and compares the responses. Fields that the model omits
+// are checked separately and then copied.
+func checkResponse(model *reference.Live, cmd *pb.Command, got outcome) error {
+	want := proto.CloneOf(model.Apply(cmd))
+	if e := want.GetError(); e != nil {
+		e.Message = cmp.Or(got.response.GetError().GetMessage(), "any non-empty message")
+	}
+	if acquire := want.GetAcquire(); acquire.GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK {
+		acquire.Cycle = got.response.GetAcquire().GetCycle()
+		if err := model.CheckCycle(cmd.GetRequest().GetAcquire().SessionId, acquire.Cycle); err != nil {
+			return fmt.Errorf("response %v: %w", got.response, err)
+		}
+	}
+	for field, result := range want.ProtoReflect().Range {
+		if revision := field.Message().Fields().ByName("revision"); revision != nil {
+			result.Message().Set(revision, protoreflect.ValueOfUint64(got.revision))
+		}
+	}
+	if !proto.Equal(got.response, want) {
+		return fmt.Errorf("\n got %v\nwant %v", got.response, want)
+	}
+	return nil
+}
+
+// compareOutcomes returns an error unless two runs of a command had identical outcomes.
+func compareOutcomes(got, want outcome) error {
+	if !proto.Equal(got.response, want.response) {
+		return fmt.Errorf("\n got %v\nwant %v", got.response, want.response)
+	}
+	return compareEvents(got.events, want.events)
+}
+
+func compareEvents(got, want []*pb.Event) error {
+	for i := range min(len(got), len(want)) {
+		if !proto.Equal(got[i], want[i]) {
+			return fmt.Errorf("\n got event %v\nwant event %v", got[i], want[i])
+		}
+	}
+	if len(got) != len(want) {
+		return fmt.Errorf("got %d events, want %d", len(got), len(want))
+	}
+	return nil
+}

@@ -1,0 +1,51 @@
+package conformance
+
+import (
+	"flag"
+	"log/slog"
+	"runtime/debug"
+	"testing"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
+)
+
+var (
+	scale     = flag.Uint64("scale", 1, "multiplier for the number of random logs")
+	firstSeed = flag.Uint64("seed", 0, "seed of the first random log")
+)
+
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(800) // the model allocates heavily but retains little
+	m.Run()
+}
+
+// seeds returns n consecutive seeds, adjusted by the flags.
+func seeds(n uint64) (list []uint64) {
+	for i := range n * *scale {
+		list = append(list, *firstSeed+i)
+	}
+	return list
+}
+
+// checkAndShrink returns a nil error if log passes check. Otherwise it returns a minimal failing
+// log and its error.
+func checkAndShrink[T any](log []T, check func([]T) error) ([]T, error) {
+	err := check(log)
+	if err == nil {
+		return nil, nil
+	}
+	small := randomlog.Shrink(log, func(log []T) bool { return check(log) != nil })
+	if err := check(small); err != nil {
+		return small, err
+	}
+	return log, err // the failure is not deterministic
+}
+
+func newSystem(t testing.TB) *actor.ActorSystem {
+	discard := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
+	system := actor.NewActorSystem(actor.WithLoggerFactory(discard))
+	t.Cleanup(system.Shutdown)
+	return system
+}

@@ -1,0 +1,114 @@
+package conformance
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
+	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// TestRestoredMachineMatches checks that snapshots lose nothing observable (P1).
+func TestRestoredMachineMatches(t *testing.T) {
+	t.Parallel()
+	checkLiveLogs(t, 12, func(log []*pb.Command) error {
+		_, err := checkRestores(log, 0)
+		return err
+	})
+}
+
+// TestSnapshotInSteps adds idle sessions to each log, so that a snapshot takes more than one step.
+func TestSnapshotInSteps(t *testing.T) {
+	t.Parallel()
+	var padding []*pb.Command
+	for i := range 508 {
+		cmd := randomlog.Command(0, "", &pb.OpenSessionRequest{Name: "idle"})
+		cmd.NewSessionId = fmt.Sprint("idle", i)
+		padding = append(padding, cmd)
+	}
+	isList := func(cmd *pb.Command) bool { return cmd.GetRequest().GetListSessions() != nil }
+	maxSteps := 0
+	checkLiveLogs(t, 2, func(log []*pb.Command) error {
+		log = slices.DeleteFunc(slices.Clone(log), isList) // paging through the padding is slow
+		steps, err := checkRestores(slices.Insert(log, min(5, len(log)), padding...), len(padding))
+		maxSteps = max(maxSteps, steps)
+		return err
+	})
+	if maxSteps < 2 {
+		t.Error("no snapshot took more than one step; add more idle sessions")
+	}
+}
+
+// checkRestores compares an uninterrupted run of log with one that is repeatedly restored, starting
+// at index from. Commands continue during each snapshot, and the restored machine runs them again.
+// It returns the largest number of steps that a snapshot took.
+func checkRestores(log []*pb.Command, from int) (maxSteps int, err error) {
+	var want []outcome
+	original := &recorder{machine: sequencer.NewMachine()}
+	for _, cmd := range log {
+		want = append(want, original.apply(cmd))
+	}
+
+	current, next := &recorder{machine: sequencer.NewMachine()}, 0
+	run := func(n int) {
+		for end := min(next+n, len(log)); next < end && err == nil; next++ {
+			if diff := compareOutcomes(current.apply(log[next]), want[next]); diff != nil {
+				err = fmt.Errorf("command %d: %w", next, diff)
+			}
+		}
+	}
+	rng := rand.New(rand.NewPCG(1, 1))
+	for run(from); next < len(log) && err == nil; run(1 + rng.IntN(30)) {
+		start, revision, calls := next, current.revision, 0
+		machine, restoreErr := restore(current.machine.Snapshot(), func() {
+			run(rng.IntN(10))
+			calls++
+		})
+		if restoreErr != nil {
+			return 0, fmt.Errorf("snapshot before command %d: %w", start, restoreErr)
+		}
+		current, next = &recorder{machine, revision}, start
+		maxSteps = max(maxSteps, calls-1) // the last call only reports io.EOF
+	}
+	return maxSteps, err
+}
+
+// restore reads and closes snapshot, and builds a machine from it. It calls beforeStep before each
+// call to Next.
+func restore(snapshot *sequencer.Snapshot, beforeStep func()) (*sequencer.Machine, error) {
+	defer snapshot.Close()
+	var records []*pb.SnapshotRecord
+	for {
+		beforeStep()
+		step, err := snapshot.Next()
+		if errors.Is(err, io.EOF) {
+			break
+		} else if err != nil {
+			return nil, err
+		}
+		records = append(records, step...)
+	}
+	// The schema allows any order after the first record.
+	rest := records[1:]
+	rand.New(rand.NewPCG(1, 1)).Shuffle(len(rest), func(i, j int) { rest[i], rest[j] = rest[j], rest[i] })
+
+	return sequencer.Restore(func() (*pb.SnapshotRecord, error) {
+		if len(records) == 0 {
+			return nil, io.EOF
+		}
+		data, err := proto.Marshal(records[0])
+		if err != nil {
+			return nil, err
+		}
+		records = records[1:]
+		record := &pb.SnapshotRecord{}
+		return record, proto.Unmarshal(data, record)
+	})
+}
