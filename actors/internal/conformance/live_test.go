@@ -36,7 +36,9 @@ func TestLiveMatchesModel(t *testing.T) {
 		}
 		return nil
 	})
-	checkCoverage(t, reached)
+	if !testing.Short() {
+		checkCoverage(t, reached)
+	}
 }
 
 // checkLiveLogs runs check on n logs of every profile.

@@ -23,6 +23,9 @@ func TestMain(m *testing.M) {
 
 // seeds returns n consecutive seeds, adjusted by the flags.
 func seeds(n uint64) (list []uint64) {
+	if testing.Short() {
+		n = max(1, n/10)
+	}
 	for i := range n * *scale {
 		list = append(list, *firstSeed+i)
 	}

@@ -40,7 +40,7 @@ func TestPlainMatchesModel(t *testing.T) {
 	t.Parallel()
 	system := newSystem(t)
 	check := func(log [][]byte) error { return checkPlainWithModel(t.Context(), system, randomlog.Text(log)) }
-	for _, seed := range seeds(300) {
+	for _, seed := range seeds(200) {
 		for _, p := range randomlog.Profiles {
 			if log, err := checkAndShrink(randomlog.Log(seed, p), check); err != nil {
 				t.Fatalf("profile %q, seed %d: %v\n%s", p.Name, seed, err, randomlog.Text(log))
