@@ -11,9 +11,10 @@ import (
 // A Client is the state of one client. The zero value is a plain client that holds nothing. A
 // Client is not safe for concurrent use.
 type Client struct {
-	leases  slicemap.Map[string, lease.Lease] // by lock name
-	waiting string                            // the lock that the client is queued for, if any
-	session *Session                          // nil for a plain client and after the session ends
+	leases     slicemap.Map[string, lease.Lease] // by lock name
+	waiting    string                            // the lock that the client is queued for, if any
+	waitingRef lease.Ref
+	session    *Session // nil for a plain client and after the session ends
 }
 
 // Session is the state that distinguishes a session from a plain client.
@@ -46,7 +47,7 @@ func (c *Client) Restore(l lease.Lease) bool {
 		c.leases.Add(l.Lock, l)
 		return true
 	}
-	c.waiting = l.Lock
+	c.waiting, c.waitingRef = l.Lock, l.Ref
 	return c.session.Last.Status == Queued && c.session.Last.Lock == l.Lock
 }
 
@@ -108,7 +109,7 @@ func (r *Request) cancel(seq uint64) Verdict {
 func (c *Client) notify(e *lease.Event) {
 	switch e.Type {
 	case lease.EventQueued:
-		c.waiting = e.Lock
+		c.waiting, c.waitingRef = e.Lock, e.Ref
 	case lease.EventWithdrawn:
 		c.waiting = ""
 	case lease.EventGranted:
@@ -150,6 +151,17 @@ func (c *Client) Session() *Session { return c.session }
 
 // Waiting returns the lock that the client is queued for, or "".
 func (c *Client) Waiting() string { return c.waiting }
+
+// Ref returns the Ref of the client's lease or request on a lock, or 0 if it has neither.
+func (c *Client) Ref(lock string) lease.Ref {
+	if l := c.Lease(lock); l != nil {
+		return l.Ref
+	}
+	if lock == c.waiting {
+		return c.waitingRef
+	}
+	return 0
+}
 
 // Lease returns the client's lease on a lock, or nil. It is valid until the next command, and the
 // caller must not modify it.

@@ -32,8 +32,8 @@ const (
 	RaiseFloor
 )
 
-// A Command asks a lock for one decision. An operation on a lease or request fails if Client has
-// none, or if Token is set and does not match.
+// A Command asks a lock for one decision. An operation on a lease or request fails unless Ref,
+// Client and, if it is set, Token all match one.
 type Command struct {
 	Op    Op
 	Cause lease.Cause // for Revoke, Release and End
@@ -41,6 +41,7 @@ type Command struct {
 	// ended, they clear the one it left (N10).
 	SkipMinHold bool
 
+	Ref        lease.Ref
 	Now        lease.Instant
 	Client     *lease.Client
 	Token      lease.Token

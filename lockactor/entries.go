@@ -8,68 +8,68 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// maxScan is the number of entries up to which a lock finds clients by linear search.
-const maxScan = 8
+// maxIdleEntries is the number of unused entries that an idle lock may keep.
+const maxIdleEntries = 4
 
 // An entry is a lease or request in one of a lock's two lists.
 type entry struct {
 	lease.Lease
 	prev, next *entry
-	number     int // see list.position
-	heapIndex  int // in Lock.deadlines
+	number     int32 // see list.position; differences are correct even if it wraps
+	heapIndex  int32 // in Lock.deadlines
 }
 
-// add appends e to the holders or the queue and indexes it.
+// newEntry returns an unused entry, of which only Ref is set.
+func (l *Lock) newEntry() *entry {
+	e := l.unused
+	if e != nil {
+		l.unused = e.next
+		return e
+	}
+	e = new(entry)
+	l.entries = append(l.entries, e)
+	e.Ref = lease.Ref(len(l.entries))
+	return e
+}
+
+// add appends e to the holders or the queue.
 func (l *Lock) add(e *entry) {
-	if e.Granted() {
-		l.holders.push(e)
-		heap.Push(&l.deadlines, e)
-		if e.Limit != 0 {
-			l.slots.add(e.Slot)
-		}
-	} else {
+	if !e.Granted() {
 		l.queue.push(e)
+		return
 	}
-	if l.byClient != nil {
-		l.byClient[e.Client] = e
-	} else if l.holders.len+l.queue.len > maxScan {
-		l.byClient = make(map[*lease.Client]*entry)
-		for _, first := range []*entry{l.holders.first, l.queue.first} {
-			for e := first; e != nil; e = e.next {
-				l.byClient[e.Client] = e
-			}
-		}
+	l.holders.push(e)
+	heap.Push(&l.deadlines, e)
+	if e.Limit != 0 {
+		l.slots.add(e.Slot)
 	}
 }
 
-// remove undoes add.
+// remove undoes add and clears e for reuse.
 func (l *Lock) remove(e *entry) {
 	if e.Granted() {
 		l.holders.remove(e)
-		heap.Remove(&l.deadlines, e.heapIndex)
+		heap.Remove(&l.deadlines, int(e.heapIndex))
 		if e.Limit != 0 {
 			l.slots.remove(e.Slot)
 		}
 	} else {
 		l.queue.remove(e)
 	}
-	if l.byClient != nil {
-		delete(l.byClient, e.Client)
-		if len(l.byClient) == 0 {
-			l.byClient, l.deadlines, l.slots = nil, nil, nil // keep idle locks small
-		}
+	*e = entry{Lease: lease.Lease{Ref: e.Ref}, next: l.unused}
+	l.unused = e
+	if l.holders.len+l.queue.len == 0 && len(l.entries) > maxIdleEntries {
+		l.entries, l.unused, l.deadlines, l.slots = nil, nil, nil, nil
 	}
 }
 
-// find returns the client's entry, or nil. A nonzero token must match as well.
-func (l *Lock) find(c *lease.Client, token lease.Token) *entry {
-	var e *entry
-	if l.byClient != nil {
-		e = l.byClient[c]
-	} else if e = l.holders.find(c); e == nil {
-		e = l.queue.find(c)
+// find returns the entry that c refers to, or nil.
+func (l *Lock) find(c *Command) *entry {
+	if c.Ref < 1 || int(c.Ref) > len(l.entries) {
+		return nil
 	}
-	if e == nil || token != 0 && token != e.Token {
+	e := l.entries[c.Ref-1]
+	if e.Client != c.Client || c.Token != 0 && c.Token != e.Token {
 		return nil
 	}
 	return e
@@ -108,14 +108,6 @@ func (l *list) remove(e *entry) {
 	l.len--
 }
 
-func (l *list) find(c *lease.Client) *entry {
-	e := l.first
-	for e != nil && e.Client != c {
-		e = e.next
-	}
-	return e
-}
-
 // position returns the position of e, starting at 1. Every poll of every waiter needs it, so the
 // entries are numbered consecutively, and the list is walked only to close gaps in the numbers.
 func (l *list) position(e *entry) int {
@@ -128,7 +120,7 @@ func (l *list) position(e *entry) int {
 		}
 		l.hasGaps = false
 	}
-	return e.number - l.first.number + 1
+	return int(e.number-l.first.number) + 1
 }
 
 func (l *list) all(yield func(lease.Lease) bool) {
@@ -151,12 +143,12 @@ func (h deadlineHeap) Less(i, j int) bool {
 
 func (h deadlineHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].heapIndex, h[j].heapIndex = i, j
+	h[i].heapIndex, h[j].heapIndex = int32(i), int32(j)
 }
 
 func (h *deadlineHeap) Push(x any) {
 	e := x.(*entry)
-	e.heapIndex = len(*h)
+	e.heapIndex = int32(len(*h))
 	*h = append(*h, e)
 }
 

@@ -12,12 +12,13 @@ type Lock struct {
 	name    string
 	counter lease.Token // the last token issued (Q2)
 
-	holders   list                     // in token order
-	queue     list                     // oldest first
-	byClient  map[*lease.Client]*entry // indexes both lists; nil while they are short
-	deadlines deadlineHeap             // the holders again
-	minHold   *lease.Lease             // the ended lease that blocks the lock until its Deadline (N10)
-	slots     slotSet                  // the semaphore slots in use (N11)
+	holders   list         // in token order
+	queue     list         // oldest first
+	entries   []*entry     // by Ref, starting at 1
+	unused    *entry       // a free list, linked through next
+	deadlines deadlineHeap // the holders again
+	minHold   *lease.Lease // the ended lease that blocks the lock until its Deadline (N10)
+	slots     slotSet      // the semaphore slots in use (N11)
 
 	store cell.Cell
 }
@@ -60,7 +61,8 @@ func (l *Lock) acquire(c *Command, r *Reply) bool {
 	if !free && (o.NoWait || o.MaxQueue != 0 && uint32(l.queue.len) >= o.MaxQueue) {
 		return false
 	}
-	e := &entry{Lease: lease.Lease{Lock: l.name, Client: c.Client, Options: *o, Since: c.Now, Deadline: lease.Never}}
+	e := l.newEntry()
+	e.Lock, e.Client, e.Options, e.Since, e.Deadline = l.name, c.Client, *o, c.Now, lease.Never
 	if free {
 		l.grant(e, c.Now, r)
 	} else {
@@ -110,7 +112,7 @@ func (l *Lock) grant(e *entry, now lease.Instant, r *Reply) *lease.Event {
 
 // moveDeadline handles Renew, Extend and Revoke.
 func (l *Lock) moveDeadline(c *Command, r *Reply) bool {
-	e := l.find(c.Client, c.Token)
+	e := l.find(c)
 	switch {
 	case e == nil || !e.Granted():
 		return false
@@ -123,12 +125,12 @@ func (l *Lock) moveDeadline(c *Command, r *Reply) bool {
 		e.Deadline = c.Deadline
 		r.emit(lease.EventRenewed, 0, c.Now, &e.Lease)
 	}
-	heap.Fix(&l.deadlines, e.heapIndex)
+	heap.Fix(&l.deadlines, int(e.heapIndex))
 	return true
 }
 
 func (l *Lock) end(c *Command, r *Reply) bool {
-	e := l.find(c.Client, c.Token)
+	e := l.find(c)
 	switch {
 	case e == nil:
 		// Compare ages, not pointers: a snapshot stores its own copy of a minimum hold's session.
@@ -139,8 +141,8 @@ func (l *Lock) end(c *Command, r *Reply) bool {
 	case e.Granted():
 		l.endLease(e, c.Cause, c.SkipMinHold, c.Now, r)
 	default:
-		l.remove(e)
 		r.emit(lease.EventWithdrawn, c.Cause, c.Now, &e.Lease).Waited = c.Now.Sub(e.Since)
+		l.remove(e)
 	}
 	return true
 }
@@ -156,12 +158,12 @@ func (l *Lock) expire(now lease.Instant, r *Reply) {
 
 // endLease removes a holder, and starts a minimum hold if the lease ended too soon (N10).
 func (l *Lock) endLease(e *entry, cause lease.Cause, skipMinHold bool, now lease.Instant, r *Reply) {
-	l.remove(e)
 	r.emit(lease.EventLeaseEnded, cause, now, &e.Lease)
 	if until := e.Since.Add(e.MinHold); now < until && !e.Revoked && !skipMinHold {
 		l.minHold = &lease.Lease{Lock: l.name, Client: e.Client, Token: e.Token, Deadline: until}
 		r.emit(lease.EventMinHoldStarted, 0, now, l.minHold)
 	}
+	l.remove(e)
 }
 
 func (l *Lock) endMinHold(cause lease.Cause, now lease.Instant, r *Reply) {

@@ -30,9 +30,9 @@ func (l *Lock) Waiters() iter.Seq[lease.Lease] { return l.queue.all }
 // NumWaiters returns the length of the queue.
 func (l *Lock) NumWaiters() int { return int(l.queue.len) }
 
-// Waiter returns the request of c, which must be queued, and its position. 1 is next in line.
-func (l *Lock) Waiter(c *lease.Client) (request lease.Lease, position int) {
-	e := l.find(c, 0)
+// Waiter returns a queued request and its position. 1 is next in line.
+func (l *Lock) Waiter(ref lease.Ref) (request lease.Lease, position int) {
+	e := l.entries[ref-1]
 	return e.Lease, l.queue.position(e)
 }
 
@@ -61,7 +61,7 @@ type State struct {
 	LastToken lease.Token
 	Accepted  lease.Token
 	Values    map[string]string
-	Leases    []lease.Lease // the holders in token order, then the queue
+	Leases    []lease.Lease // the holders in token order, then the queue, with Refs 1, 2, …
 	MinHold   *lease.Lease
 }
 
@@ -83,7 +83,9 @@ func Restore(s State) (Lock, error) {
 			}
 			previous = x.Token
 		}
-		l.add(&entry{Lease: x})
+		e := l.newEntry()
+		e.Lease = x
+		l.add(e)
 	}
 	if head := l.queue.first; head != nil && l.compatible(&head.Options) {
 		return l, errors.New("the first waiter should have been granted the lock")

@@ -132,12 +132,14 @@ func (a *sequencerActor) setMachine(m *Machine) {
 		a.ctx.Stop(pid)
 	}
 	a.machine = m
+	maxIdle := maxIdleActorsInReplay
 	if a.config.Replay == nil {
+		maxIdle = maxIdleActors
 		m.makeLive()
 		m.Observe(Observer{Event: a.onEvent})
 	}
 	if !a.config.Inline {
-		spawnChildren(a.ctx, m)
+		spawnChildren(a.ctx, m, maxIdle)
 	}
 }
 

@@ -12,9 +12,13 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor"
 )
 
-// maxIdleActors is the number of idle lock actors, and of idle client actors, kept for reuse.
-// Spawning an actor costs several times as much as an acquire.
-const maxIdleActors = 1024
+// The number of idle lock actors, and of idle client actors, that are kept for reuse. Spawning an
+// actor costs several times as much as an acquire. A replay keeps more, because it does not need
+// to release memory after a burst.
+const (
+	maxIdleActors         = 1 << 10
+	maxIdleActorsInReplay = 1 << 17
+)
 
 // children manages the sequencer's child actors. Its ask methods send a message and wait until the
 // child has handled it, which makes the order of operations global. If a child fails, they panic,
@@ -22,13 +26,14 @@ const maxIdleActors = 1024
 type children struct {
 	ctx         actor.Context // the sequencer's
 	graph       *child
+	maxIdle     int
 	idleLocks   []*child
 	idleClients []*child
 }
 
 // spawnChildren moves the graph of m, and every lock and client in use, to an actor.
-func spawnChildren(ctx actor.Context, m *Machine) {
-	c := &children{ctx: ctx}
+func spawnChildren(ctx actor.Context, m *Machine, maxIdle int) {
+	c := &children{ctx: ctx, maxIdle: maxIdle}
 	c.graph = c.spawn(&deadlock.Actor{Graph: &m.graph}, nil)
 	m.children = c
 	for l := range m.locks.all {
@@ -102,7 +107,7 @@ func (c *children) spawn(a actor.Actor, own *dispatcher) *child {
 
 // recycle adds an idle actor to a pool, or stops it if the pool is full.
 func (c *children) recycle(pool *[]*child, ch *child) {
-	if len(*pool) < maxIdleActors {
+	if len(*pool) < c.maxIdle {
 		*pool = append(*pool, ch)
 		return
 	}

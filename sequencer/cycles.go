@@ -102,7 +102,7 @@ func (m *Machine) abort(victim *clientRecord) (joined bool) {
 		return joined
 	}
 	for _, held := range victim.Leases() {
-		reply := m.askLock(m.locks.get(held.Lock), lockactor.Command{Op: lockactor.Release, Client: victim.id, Cause: cause})
+		reply := m.changeLease(victim, held.Lock, lockactor.Command{Op: lockactor.Release, Cause: cause})
 		joined = joined || reply.Joined
 	}
 	m.emitClientEvent(lease.EventClientEnded, cause, victim)
@@ -116,5 +116,5 @@ func (m *Machine) withdraw(c *clientRecord, cause lease.Cause) (joined bool) {
 	if c.Waiting() == "" {
 		return false
 	}
-	return m.askLock(m.locks.get(c.Waiting()), lockactor.Command{Op: lockactor.Release, Client: c.id, Cause: cause}).Joined
+	return m.changeLease(c, c.Waiting(), lockactor.Command{Op: lockactor.Release, Cause: cause}).Joined
 }

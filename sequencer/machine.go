@@ -155,6 +155,16 @@ func (m *Machine) askLock(l *lockRecord, cmd lockactor.Command) *lockactor.Reply
 	return &msg.Reply
 }
 
+// changeLease sends a lock a command about the lease or request that c has there, if any.
+func (m *Machine) changeLease(c *clientRecord, lock string, cmd lockactor.Command) *lockactor.Reply {
+	l := m.locks.get(lock)
+	if l == nil {
+		return new(lockactor.Reply)
+	}
+	cmd.Client, cmd.Ref = c.id, c.Ref(l.Name())
+	return m.askLock(l, cmd)
+}
+
 // askClient sends cmd to a client.
 func (m *Machine) askClient(c *clientRecord, cmd clientactor.Command) clientactor.Verdict {
 	if m.live != nil {
@@ -254,7 +264,7 @@ func (m *Machine) end(sessions []*clientRecord, cause lease.Cause, due []*lockRe
 	}
 	for _, c := range sessions {
 		if name := c.Waiting(); name != "" {
-			ask(m.locks.get(name), lockactor.Command{Op: lockactor.End, Client: c.id, Cause: cause})
+			ask(m.locks.get(name), lockactor.Command{Op: lockactor.End, Client: c.id, Ref: c.Ref(name), Cause: cause})
 		}
 	}
 	for _, l := range due {
@@ -262,7 +272,7 @@ func (m *Machine) end(sessions []*clientRecord, cause lease.Cause, due []*lockRe
 	}
 	for _, c := range sessions {
 		for _, held := range c.Leases() {
-			ask(m.locks.get(held.Lock), lockactor.Command{Op: lockactor.End, Client: c.id, Cause: cause})
+			ask(m.locks.get(held.Lock), lockactor.Command{Op: lockactor.End, Client: c.id, Ref: held.Ref, Cause: cause})
 		}
 		m.removeSession(c, cause)
 	}

@@ -85,12 +85,11 @@ func (m *Machine) doAcquire(op *lease.Operation) lease.Result {
 
 // doChange forwards a renew or release to its lock (L2 to L5).
 func (m *Machine) doChange(op *lease.Operation, cmd lockactor.Command) lease.Result {
-	c, l := m.clients.get(op.Client), m.locks.get(op.Lock)
-	if c == nil || l == nil {
+	c := m.clients.get(op.Client)
+	if c == nil {
 		return lease.Fail(lease.NotHolder)
 	}
-	cmd.Client = c.id
-	reply := m.askLock(l, cmd)
+	reply := m.changeLease(c, op.Lock, cmd)
 	if !reply.OK {
 		return lease.Fail(lease.NotHolder)
 	}

@@ -157,7 +157,8 @@ func (v view) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
 		}
 		seen[c] = true
 		l := v.m.peekLock(c.Waiting())
-		link := &pb.GetWaitChainResponse_Link{Waiter: v.waiter(l.Waiter(c.id)), Lock: v.lock(l, maxSummaryItems)}
+		waiter := v.waiter(l.Waiter(c.Ref(l.Name())))
+		link := &pb.GetWaitChainResponse_Link{Waiter: waiter, Lock: v.lock(l, maxSummaryItems)}
 		p.add(link)
 		resp.Truncated = resp.Truncated || l.NumHolders() > maxSummaryItems
 		for _, h := range link.Lock.Holders {

@@ -114,8 +114,8 @@ func (m *Machine) restoreLock(s *pb.LockState) error {
 	state := lockactor.State{
 		Name: s.Name, LastToken: lease.Token(s.LastToken), Accepted: lease.Token(s.AcceptedToken), Values: maps.Clone(s.Values),
 	}
-	for _, claim := range s.Claims {
-		x, err := m.restoreLease(s.Name, claim)
+	for i, claim := range s.Claims {
+		x, err := m.restoreLease(s.Name, lease.Ref(i+1), claim)
 		if err != nil {
 			return fmt.Errorf("session %q: %w", claim.SessionId, err)
 		}
@@ -139,7 +139,7 @@ func (m *Machine) restoreLock(s *pb.LockState) error {
 }
 
 // restoreLease adds a lease or queued request to its session and returns it.
-func (m *Machine) restoreLease(lock string, s *pb.LockState_Claim) (lease.Lease, error) {
+func (m *Machine) restoreLease(lock string, ref lease.Ref, s *pb.LockState_Claim) (lease.Lease, error) {
 	c := m.clients.get(s.SessionId)
 	if c == nil {
 		return lease.Lease{}, errors.New("not found")
@@ -153,6 +153,7 @@ func (m *Machine) restoreLease(lock string, s *pb.LockState_Claim) (lease.Lease,
 		Deadline: lease.Instant(s.Deadline),
 		Slot:     s.Slot,
 		Revoked:  s.Revoked,
+		Ref:      ref,
 	}
 	switch {
 	case min(x.TTL, x.MinHold) < 0 || max(x.TTL, x.MinHold) > lease.Duration(maxTTL),

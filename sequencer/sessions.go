@@ -120,18 +120,12 @@ func (m *Machine) cancelAcquire(req *pb.CancelAcquireRequest) *pb.Response {
 	m.withdraw(c, lease.CauseCanceled)
 	last := &c.Session().Last
 	if last.Token != 0 {
-		m.changeLease(last.Lock, lockactor.Command{
-			Op: lockactor.Release, Client: c.id, Token: last.Token, Cause: lease.CauseCanceled, SkipMinHold: true,
+		m.changeLease(c, last.Lock, lockactor.Command{
+			Op: lockactor.Release, Token: last.Token, Cause: lease.CauseCanceled, SkipMinHold: true,
 		})
 	}
 	resp := &pb.CancelAcquireResponse{Status: pb.AcquireStatus(last.Status)}
 	return &pb.Response{Result: &pb.Response_CancelAcquire{CancelAcquire: resp}}
-}
-
-// changeLease forwards a command about a lease to its lock and reports whether the lease existed.
-func (m *Machine) changeLease(lock string, cmd lockactor.Command) bool {
-	l := m.locks.get(lock)
-	return l != nil && m.askLock(l, cmd).OK
 }
 
 func (m *Machine) renew(req *pb.RenewRequest) *pb.Response {
@@ -140,8 +134,8 @@ func (m *Machine) renew(req *pb.RenewRequest) *pb.Response {
 		return err.Response()
 	}
 	deadline := m.now.Add(lease.Duration(req.Ttl.AsDuration()))
-	cmd := lockactor.Command{Op: lockactor.Extend, Client: c.id, Token: lease.Token(req.Token), Deadline: deadline}
-	if !m.changeLease(req.Lock, cmd) {
+	cmd := lockactor.Command{Op: lockactor.Extend, Token: lease.Token(req.Token), Deadline: deadline}
+	if !m.changeLease(c, req.Lock, cmd).OK {
 		return pb.Errorf(pb.Reason_REASON_LEASE_NOT_FOUND,
 			"lease not found: the session does not hold lock %q with token %d", req.Lock, req.Token).Response()
 	}
@@ -154,33 +148,34 @@ func (m *Machine) release(req *pb.ReleaseRequest) *pb.Response {
 	if err != nil {
 		return err.Response()
 	}
-	released := m.changeLease(req.Lock, lockactor.Command{
-		Op: lockactor.Release, Client: c.id, Token: lease.Token(req.Token),
+	released := m.changeLease(c, req.Lock, lockactor.Command{
+		Op: lockactor.Release, Token: lease.Token(req.Token),
 		Cause: lease.CauseReleased, SkipMinHold: req.SkipMinHold,
-	})
+	}).OK
 	return &pb.Response{Result: &pb.Response_Release{Release: &pb.ReleaseResponse{Released: released}}}
 }
 
 func (m *Machine) revoke(req *pb.RevokeRequest) *pb.Response {
 	l, token, resp := m.peekLock(req.Lock), lease.Token(req.Token), new(pb.RevokeResponse)
-	var owner *lease.Client
+	var target lease.Lease
 	for h := range l.Holders() {
 		if h.Token == token {
-			owner = h.Client
+			target = h
 			break
 		}
 	}
 	if req.Force && l.MinHold() != nil {
-		owner = l.MinHold().Client // the lock checks the token
+		target = *l.MinHold()
 	}
 	switch {
-	case owner == nil: // the lease has already ended
+	case target.Token != token: // the lease has already ended
 	case req.Force:
-		m.changeLease(req.Lock, lockactor.Command{
-			Op: lockactor.Release, Client: owner, Token: token, Cause: lease.CauseRevoked, SkipMinHold: true,
+		m.askLock(m.locks.get(req.Lock), lockactor.Command{
+			Op: lockactor.Release, Client: target.Client, Ref: target.Ref, Token: token,
+			Cause: lease.CauseRevoked, SkipMinHold: true,
 		})
 	default:
-		c := m.clients.at(owner.Index)
+		c := m.clients.at(target.Client.Index)
 		m.revokeLease(c, req.Lock, lease.CauseRevoked)
 		resp.Lease = m.viewAt(m.now).lease(c.Lease(req.Lock))
 	}
@@ -209,5 +204,5 @@ func (m *Machine) revokeAll(c *clientRecord, cause lease.Cause) {
 
 // revokeLease freezes a lease at its current expiry, so that keepalives no longer extend it (N9).
 func (m *Machine) revokeLease(c *clientRecord, lock string, cause lease.Cause) {
-	m.changeLease(lock, lockactor.Command{Op: lockactor.Revoke, Client: c.id, Cause: cause, Deadline: c.Session().Deadline})
+	m.changeLease(c, lock, lockactor.Command{Op: lockactor.Revoke, Cause: cause, Deadline: c.Session().Deadline})
 }

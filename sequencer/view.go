@@ -49,7 +49,7 @@ func (v view) acquireStatus(c *clientRecord, seq uint64) *pb.Response {
 		resp.Holders, resp.MinHold = v.holders(l, maxSummaryItems), v.minHold(l)
 		resp.HolderCount, resp.WaiterCount = uint32(l.NumHolders()), uint32(l.NumWaiters())
 		if last.Status == clientactor.Queued {
-			_, position := l.Waiter(c.id)
+			_, position := l.Waiter(c.Ref(last.Lock))
 			resp.Position = uint32(position)
 		}
 	}

@@ -42,7 +42,12 @@ type Lease struct {
 	Deadline Instant // the lease's own deadline, or Never if only its session has one (N4)
 	Slot     uint32  // meaningful if Limit is set (N11)
 	Revoked  bool    // the deadline can no longer be extended (N9)
+	Ref      Ref
 }
+
+// A Ref locates a lease or request within its lock, which saves a search. Refs start at 1 and are
+// reused. They differ between replicas and must never affect a result.
+type Ref int32
 
 // Granted reports whether the request has been granted.
 func (l *Lease) Granted() bool { return l.Token != 0 }
