@@ -143,7 +143,7 @@ func (s *Session) sendPoll(ctx context.Context, req *pb.AcquireRequest) (reply, 
 	} else if req.PollTimeout != nil {
 		parked = req.PollTimeout.AsDuration()
 	}
-	c := s.client.newCall(s.ctx, &pb.Request{Op: &pb.Request_Acquire{Acquire: req}}, s.retryAfter()+parked)
+	c := s.newCall(&pb.Request{Op: &pb.Request_Acquire{Acquire: req}}, s.retryAfter()+parked)
 	s.mu.Lock()
 	s.poll = c
 	s.mu.Unlock()

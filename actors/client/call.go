@@ -43,7 +43,7 @@ type call struct {
 	client     *Client
 	req        *pb.Request
 	retryAfter time.Duration
-	ctx        context.Context // canceled when the call is over
+	ctx        context.Context // canceling it ends the call and all its attempts
 	cancel     context.CancelFunc
 
 	mu       sync.Mutex
@@ -67,12 +67,26 @@ func (c *Client) newCall(owner context.Context, req *pb.Request, retryAfter time
 
 // run returns the first response, or an error if the request was rejected or ctx is done.
 func (c *call) run(ctx context.Context) (reply, error) {
+	defer c.cancel()
+	return c.runReusable(ctx)
+}
+
+// runReusable is like run, but leaves c.ctx uncanceled if the first attempt succeeded and was the
+// only one. The caller must then either cancel the call or reset it for another request.
+func (c *call) runReusable(ctx context.Context) (reply, error) {
 	if ctx.Err() != nil {
 		c.cancel()
 	} else if ctx.Done() != nil {
-		defer context.AfterFunc(ctx, c.cancel)()
+		stop := context.AfterFunc(ctx, c.cancel)
+		defer func() {
+			if !stop() {
+				c.cancel() // do not let the pending cancellation hit the next request
+			}
+		}()
 	}
-	c.attempt(c.ctx)
+	if c.attempt(c.ctx) {
+		return c.reply, nil
+	}
 	<-c.ctx.Done()
 
 	c.mu.Lock()
@@ -96,11 +110,16 @@ func (c *call) run(ctx context.Context) (reply, error) {
 	return reply{}, err
 }
 
+// reset prepares a reusable call for another idempotent request.
+func (c *call) reset(req *pb.Request, retryAfter time.Duration) {
+	c.req, c.retryAfter, c.attempts, c.reply = req, retryAfter, 0, reply{}
+}
+
 // retryNow starts another attempt without counting the latest one against its endpoint.
 func (c *call) retryNow() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.timer != nil && c.ctx.Err() == nil {
+	if !c.waiting.IsZero() && c.ctx.Err() == nil {
 		c.waiting = time.Time{}
 		c.timer.Reset(0)
 	}
@@ -112,11 +131,12 @@ func (c *call) retry() {
 	c.attempt(ctx)
 }
 
-// attempt sends the request once. It either ends the call or leaves the timer running.
-func (c *call) attempt(ctx context.Context) {
+// attempt sends the request once. It either ends the call or leaves the timer running, and reports
+// whether it ended the call in a reusable state.
+func (c *call) attempt(ctx context.Context) (reusable bool) {
 	n, sent := c.begin()
 	if n == 0 {
-		return
+		return false
 	}
 	resp, err := c.client.transport.RoundTrip(ctx, c.req)
 	if rejection := resp.GetError(); rejection != nil {
@@ -126,7 +146,11 @@ func (c *call) attempt(ctx context.Context) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.ctx.Err() != nil {
-		return
+		return false
+	}
+	if err == nil && c.attempts == 1 && !c.waiting.IsZero() && c.timer.Stop() {
+		c.reply, c.waiting = reply{resp, sent}, time.Time{}
+		return true
 	}
 	latest := n == c.attempts
 	if err == nil {
@@ -136,7 +160,7 @@ func (c *call) attempt(ctx context.Context) {
 			c.reply = reply{resp, sent}
 			c.cancel()
 		}
-		return
+		return false
 	}
 	if c.err = c.finalError(err); c.err != nil {
 		c.cancel()
@@ -144,6 +168,7 @@ func (c *call) attempt(ctx context.Context) {
 		c.waiting, c.lastErr = time.Time{}, err
 		c.timer.Reset(min(backoff(n), c.retryAfter))
 	}
+	return false
 }
 
 // begin returns the number and send time of a new attempt, or 0 if the call is over.

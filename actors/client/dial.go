@@ -188,5 +188,11 @@ func (c authClient) Do(req *http.Request) (*http.Response, error) {
 	if c.apiKey != "" {
 		req.Header.Set("Authorization", "Bearer "+c.apiKey)
 	}
-	return c.transport.RoundTrip(req)
+	resp, err := c.transport.RoundTrip(req)
+	// This is how net/http responds to plaintext on a TLS port.
+	if err == nil && resp.StatusCode == http.StatusBadRequest && resp.Proto == "HTTP/1.0" {
+		_ = resp.Body.Close()
+		return nil, pb.Errorf(pb.Reason_REASON_UNAUTHENTICATED, "the server requires TLS")
+	}
+	return resp, err
 }

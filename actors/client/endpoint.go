@@ -83,6 +83,9 @@ func (e endpoint) unary(ctx context.Context, req *pb.Request) (*pb.Response, err
 
 // rejectionOf converts an RPC error to a rejection. It returns nil if the outcome is unknown.
 func rejectionOf(err error) *pb.Error {
+	if rejection, ok := errors.AsType[*pb.Error](err); ok {
+		return rejection
+	}
 	if rpcErr, ok := errors.AsType[*connect.Error](err); ok {
 		for _, detail := range rpcErr.Details() {
 			value, _ := detail.Value() // nil for an unknown type

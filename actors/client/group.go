@@ -189,6 +189,9 @@ func joinLoss(err, lost error) error {
 // withCancelOf returns a child of parent that is also canceled with the cause of other.
 func withCancelOf(parent, other context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(parent)
+	if other.Err() != nil {
+		cancel(context.Cause(other))
+	}
 	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })
 	return ctx, func() {
 		stop()

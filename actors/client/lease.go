@@ -120,7 +120,9 @@ func (l *Lease) Extended() <-chan struct{} {
 func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 	s := l.session
 	req := &pb.RenewRequest{SessionId: s.id, Lock: l.Lock(), Token: l.granted.Token, Ttl: durationpb.New(ttl)}
-	r, err := s.run(ctx, s.client.newCall(l.ctx, &pb.Request{Op: &pb.Request_Renew{Renew: req}}, s.retryAfter()))
+	ctx, stop := withCancelOf(ctx, l.ctx)
+	defer stop()
+	r, err := s.do(ctx, &pb.Request{Op: &pb.Request_Renew{Renew: req}})
 
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -32,7 +33,8 @@ type Session struct {
 	ttl    time.Duration
 	ctx    context.Context // canceled when the session ends
 	cancel context.CancelCauseFunc
-	turn   chan struct{} // full while an acquire is in progress (step 3)
+	turn   chan struct{}        // full while an acquire is in progress (step 3)
+	spare  atomic.Pointer[call] // a reusable call, or nil
 
 	closeOnce sync.Once
 	closeErr  error
@@ -119,8 +121,10 @@ func (s *Session) sendClose() error {
 
 	// Cleanups go first, including that of an acquire which Close has just interrupted. Otherwise a
 	// lease that the application never used could leave a minimum hold (N10).
-	s.turn <- struct{}{}
-	defer func() { <-s.turn }()
+	select {
+	case s.turn <- struct{}{}: // never drained, because the session has ended
+	case <-ctx.Done():
+	}
 	closing := &pb.Request{Op: &pb.Request_CloseSession{CloseSession: &pb.CloseSessionRequest{SessionId: s.id}}}
 	for _, req := range append(s.pendingCleanups(), closing) {
 		if _, err := s.client.newCall(ctx, req, s.retryAfter()).run(context.Background()); err != nil {
@@ -162,12 +166,26 @@ func (s *Session) closeTimeout() time.Duration {
 
 // do sends a request that the service answers without parking it.
 func (s *Session) do(ctx context.Context, req *pb.Request) (reply, error) {
-	return s.run(ctx, s.client.newCall(s.ctx, req, min(s.retryAfter(), s.keepAliveInterval())))
+	return s.run(ctx, s.newCall(req, min(s.retryAfter(), s.keepAliveInterval())))
+}
+
+// newCall returns a call for s.run. Reusing the previous one saves a context and a timer, which
+// matters with an embedded engine.
+func (s *Session) newCall(req *pb.Request, retryAfter time.Duration) *call {
+	if c := s.spare.Swap(nil); c != nil {
+		c.reset(req, retryAfter)
+		return c
+	}
+	return s.client.newCall(s.ctx, req, retryAfter)
 }
 
 // run runs a call and ends the session if the service no longer has it (step 2).
 func (s *Session) run(ctx context.Context, c *call) (reply, error) {
-	r, err := c.run(ctx)
+	r, err := c.runReusable(ctx)
+	if c.ctx.Err() == nil && s.spare.CompareAndSwap(nil, c) {
+		return r, nil
+	}
+	c.cancel()
 	// Unlike err, c.err never includes the cause of ctx, which may describe another session.
 	if (errors.Is(c.err, ErrSessionNotFound) || errors.Is(c.err, ErrStopped)) && s.end(c.err) {
 		s.unregister()

@@ -1,0 +1,150 @@
+package client_test
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+func TestAcquireWaitsInOrder(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		l := acquire(t, open(t, c, "a"), "L")
+		second := enqueue(t, open(t, c, "b"), "L")
+		third := open(t, c, "c")
+		var positions []uint32
+		time.AfterFunc(time.Minute, func() { wantError(t, l.Release(t.Context()), nil) })
+		_, err := third.Acquire(timeout(t, 2*time.Minute), "L", client.OnQueued(func(_ string, r *pb.AcquireResponse) {
+			positions = append(positions, r.Position)
+		}))
+		wantError(t, err, context.DeadlineExceeded)
+		check(t, <-second)
+		wantEqual(t, "positions", fmt.Sprint(positions), "[2 1]")
+	})
+}
+
+func TestAcquireTimeoutNamesHolder(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		acquire(t, open(t, c, "a"), "L")
+		_, err := open(t, c, "b").Acquire(timeout(t, time.Second), "L")
+		wantError(t, err, context.DeadlineExceeded, client.ErrLocked)
+		wantEqual(t, "message", err.Error(), `acquire "L": context deadline exceeded: locked: held by "a" with token 1`)
+		wantLock(t, c, "L", "a")
+	})
+}
+
+func TestAbandonedGrantIsCanceled(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+		link, remote := newLink(t, engine)
+		s := open(t, remote, "a")
+		link.dropResponses.Store(true)
+		_, err := s.Acquire(timeout(t, time.Second), "L", client.MinHold(time.Hour))
+		wantError(t, err, context.DeadlineExceeded)
+		wantLock(t, c, "L", "")
+	})
+}
+
+func TestAcquireWaitsForUnacknowledgedRelease(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, _ *client.Client) {
+		link, remote := newLink(t, engine)
+		s := open(t, remote, "a")
+		l := acquire(t, s, "L")
+		link.dropRequests.Store(true)
+		wantError(t, l.Release(timeout(t, time.Second)), context.DeadlineExceeded)
+		synctest.Wait()
+		link.dropRequests.Store(false)
+		wantEqual(t, "token", acquire(t, s, "L").Token(), 2)
+	})
+}
+
+// The first attempt is queued and its response is lost. The retry arrives at the instant at which
+// the holder expires.
+func TestRetryThatExpiresHolderIsGranted(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+		acquire(t, open(t, c, "a"), "L", client.TTL(time.Second))
+		expiry := time.Now().Add(time.Second)
+		var attempts atomic.Int32
+		remote := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+			if req.GetAcquire() != nil {
+				if attempts.Add(1) == 1 {
+					return engine.RoundTrip(timeout(t, time.Millisecond), req)
+				}
+				time.Sleep(time.Until(expiry))
+			}
+			return engine.RoundTrip(ctx, req)
+		})
+		wantEqual(t, "token", acquire(t, open(t, remote, "b"), "L").Token(), 2)
+		wantEqual(t, "attempts", attempts.Load(), 2)
+		wantEqual(t, "delay after the expiry", time.Since(expiry), 0)
+	})
+}
+
+func TestKeepAliveRevealsLostGrant(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, _ *client.Client) {
+		link, remote := newLink(t, engine)
+		s, start := open(t, remote, "a", client.SessionTTL(time.Minute)), time.Now()
+		link.dropResponses.Store(true)
+		time.AfterFunc(time.Second, func() { link.dropResponses.Store(false) })
+		acquire(t, s, "L")
+		wantEqual(t, "wait", time.Since(start), 5*time.Second) // one keepalive interval, not a 20 s poll
+	})
+}
+
+func TestSlowResponseCountsFromSendTime(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+		const latency = 3 * time.Second // longer than the retry interval
+		slow := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+			defer sleep(ctx, latency)
+			return engine.RoundTrip(ctx, req)
+		})
+		s := open(t, slow, "a")
+		sent := time.Now()
+		l := acquire(t, s, "L", client.NoWait())
+		wantEqual(t, "wait", time.Since(sent), latency)
+		wantEqual(t, "deadline", l.Deadline().Sub(sent), defaultTTL*999/1000)
+
+		_, err := s.Acquire(t.Context(), "M", client.TTL(time.Second), client.MinHold(time.Hour))
+		wantError(t, err, client.ErrLeaseLost)
+		wantLock(t, c, "M", "")
+	})
+}
+
+func TestSemaphoreSlots(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		s := open(t, c, "a")
+		first := acquire(t, s, "L", client.Limit(2))
+		wantEqual(t, "scope", first.Scope(), "L#0")
+		wantEqual(t, "scope", acquire(t, open(t, c, "b"), "L", client.Limit(2)).Scope(), "L#1")
+		third := open(t, c, "c")
+		wantError(t, errorOf(third.Acquire(t.Context(), "L", client.Limit(2), client.NoWait())), client.ErrLocked)
+		check(t, first.Release(t.Context()))
+		wantEqual(t, "scope", acquire(t, third, "L", client.Limit(2)).Scope(), "L#0")
+		wantEqual(t, "scope", acquire(t, s, "L", client.Shared()).Scope(), "L")
+	})
+}
+
+func TestDeadlockVictimKeepsLocksUntilRelease(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		older, victim := open(t, c, "older"), open(t, c, "victim")
+		acquire(t, older, "A")
+		held := acquire(t, victim, "B")
+		aborted := enqueue(t, victim, "A")
+		granted := enqueue(t, older, "B")
+		err := <-aborted
+		wantEqual(t, "message", err.Error(),
+			`acquire "A": deadlock victim: "victim" waits for "older" on "A", "older" waits for "victim" on "B"`)
+		wantError(t, context.Cause(held.Context()), client.ErrLeaseLost, client.ErrDeadlock)
+
+		time.Sleep(defaultTTL / 2)
+		wantLock(t, c, "B", "victim <older")
+		wantError(t, held.Release(t.Context()), client.ErrDeadlock)
+		wantLock(t, c, "B", "older")
+		check(t, <-granted)
+	})
+}

@@ -1,0 +1,47 @@
+package client_test
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+)
+
+// BenchmarkCycle measures acquire and release through one Client.
+func BenchmarkCycle(b *testing.B) {
+	for _, load := range []struct{ sessions, locks int }{{1, 1}, {64, 64}, {256, 256}, {64, 8}} {
+		name := fmt.Sprintf("sessions=%d,locks=%d", load.sessions, load.locks)
+		b.Run("embedded/"+name, func(b *testing.B) {
+			runCycles(b, newClient(b, startEngine(b).RoundTrip), load.sessions, load.locks)
+		})
+		b.Run("dialed/"+name, func(b *testing.B) { runCycles(b, dialNewServer(b), load.sessions, load.locks) })
+	}
+}
+
+func runCycles(b *testing.B, c *client.Client, sessions, locks int) {
+	var cycles atomic.Int64
+	var wg sync.WaitGroup
+	ctx, start := b.Context(), make(chan struct{})
+	for i := range sessions {
+		s, lock := open(b, c, "job"), fmt.Sprint("lock-", i%locks)
+		wg.Go(func() {
+			<-start
+			for cycles.Add(1) <= int64(b.N) {
+				l, err := s.Acquire(ctx, lock)
+				if err == nil {
+					err = l.Release(ctx)
+				}
+				if err != nil {
+					b.Error(err)
+					return
+				}
+			}
+		})
+	}
+	b.ReportAllocs()
+	b.ResetTimer()
+	close(start)
+	wg.Wait()
+}

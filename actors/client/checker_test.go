@@ -1,0 +1,232 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// A checker compares what the simulation's workers believe with the engine's events. Each failure
+// starts with the name of the violation:
+//
+//   - overlap: conflicting holders both rely on their leases, and neither was revoked by force.
+//   - early end: the engine ended a lease, other than by force, while its holder relied on it.
+//   - false loss: the client reported a revocation that never happened.
+//   - orphan: a live session has a lease or request that its worker does not know about.
+//   - position: a waiter moved back, was overtaken, or was withdrawn although it did not give up.
+//   - token: a lock's tokens did not increase.
+//   - watch: an event was missed or repeated.
+//   - hang, leak: a worker never finished, or a session, lock or actor remained at the end.
+//
+// In addition, synctest checks for leaked goroutines.
+type checker struct {
+	t *testing.T
+
+	mu       sync.Mutex
+	coverage map[string]int
+	holders  []*holder
+	forced   map[string]bool     // by lease or session ID
+	revoked  map[string]bool     // by lease ID, according to the events
+	reported []string            // IDs of the leases that the client reported as revoked
+	cancels  map[string]int      // by session and lock: canceled acquires minus withdrawals
+	queues   map[string][]string // session IDs by lock
+	tokens   map[string]int64    // the latest by lock
+	revision uint64
+
+	sessions, peakSessions int
+}
+
+// A holder is a worker that is using a lease.
+type holder struct {
+	*client.Lease
+	session string
+	shared  bool
+}
+
+func leaseID(lock string, token lease.Token) string { return fmt.Sprint(lock, "/", token) }
+
+func (h *holder) id() string { return leaseID(h.Lock(), h.Token()) }
+
+func newChecker(t *testing.T, coverage map[string]int) *checker {
+	return &checker{
+		t:        t,
+		coverage: coverage,
+		forced:   make(map[string]bool),
+		revoked:  make(map[string]bool),
+		cancels:  make(map[string]int),
+		queues:   make(map[string][]string),
+		tokens:   make(map[string]int64),
+	}
+}
+
+func (c *checker) count(kind string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.coverage[kind]++
+}
+
+// allow fails the test unless err is nil or matches one of expected.
+func (c *checker) allow(err error, expected ...error) {
+	c.t.Helper()
+	if err != nil && !slices.ContainsFunc(expected, func(target error) bool { return errors.Is(err, target) }) {
+		c.t.Errorf("unexpected error: %v", err)
+	}
+}
+
+// revoking records that the operator is about to revoke a lease or session.
+func (c *checker) revoking(id string, force bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.forced[id] = c.forced[id] || force
+}
+
+// protected reports whether h may rely on its lease. That includes the time for cleaning up between
+// the cancellation of its context and its deadline. The caller must hold mu.
+func (c *checker) protected(h *holder) bool {
+	return !c.forced[h.id()] && !c.forced[h.session] && (h.Context().Err() == nil || time.Now().Before(h.Deadline()))
+}
+
+func (c *checker) started(h *holder) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	slot, hasSlot := h.Slot()
+	if slot >= simLimit {
+		c.t.Errorf("overlap: %s has slot %d", h.id(), slot)
+	}
+	for _, other := range c.holders {
+		conflict := other.Scope() == h.Scope() && (hasSlot || !h.shared || !other.shared)
+		if conflict && c.protected(h) && c.protected(other) {
+			c.t.Errorf("overlap: %s and %s", other.id(), h.id())
+		}
+	}
+	c.holders = append(c.holders, h)
+}
+
+func (c *checker) stopped(h *holder) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.holders = slices.DeleteFunc(c.holders, func(other *holder) bool { return other == h })
+	if cause := context.Cause(h.Context()); errors.Is(cause, client.ErrRevoked) || errors.Is(cause, client.ErrDeadlock) {
+		if !c.forced[h.id()] && !c.forced[h.session] && h.Deadline().After(time.Now()) {
+			c.reported = append(c.reported, h.id())
+		}
+	}
+}
+
+func (c *checker) acquireFailed(s *client.Session, lock string, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case errors.Is(err, context.Canceled):
+		c.cancels[s.ID()+" "+lock]++
+	case errors.Is(err, client.ErrAlreadyHeld):
+		c.t.Errorf("orphan: %v", err)
+	case errors.Is(err, context.DeadlineExceeded):
+		c.t.Errorf("hang: %v", err)
+	default:
+		c.allow(err, client.ErrLocked, client.ErrDeadlock, client.ErrRevoked, client.ErrLeaseLost,
+			client.ErrSessionNotFound)
+	}
+}
+
+// trackPosition returns the OnQueued callback for one acquire.
+func (c *checker) trackPosition() func(string, *pb.AcquireResponse) {
+	var last uint32
+	return func(lock string, resp *pb.AcquireResponse) {
+		if last != 0 && resp.Position > last {
+			c.t.Errorf("position: a waiter for %s moved from %d to %d", lock, last, resp.Position)
+		}
+		last = resp.Position
+	}
+}
+
+// watch checks every event until the client is closed.
+func (c *checker) watch(ctx context.Context, watching *client.Client) {
+	for event, err := range watching.Watch(ctx, &pb.WatchRequest{AfterRevision: new(uint64)}) {
+		if err != nil {
+			c.allow(err, client.ErrClosed)
+			return
+		}
+		c.observe(event)
+	}
+}
+
+func (c *checker) observe(event *pb.Event) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	kind := strings.TrimPrefix(event.Type.String(), "EVENT_TYPE_")
+	if event.Cause != pb.Cause_CAUSE_UNSPECIFIED {
+		kind += " " + strings.TrimPrefix(event.Cause.String(), "CAUSE_")
+	}
+	c.coverage[kind]++
+	if event.Revision != c.revision+1 {
+		c.t.Errorf("watch: revision %d follows %d", event.Revision, c.revision)
+	}
+	c.revision = event.Revision
+
+	session, queue, id := event.Session.GetId(), c.queues[event.Lock], leaseID(event.Lock, lease.Token(event.Token))
+	dequeue := func() { c.queues[event.Lock] = slices.DeleteFunc(queue, func(s string) bool { return s == session }) }
+	switch event.Type {
+	case pb.EventType_EVENT_TYPE_SESSION_OPENED:
+		c.sessions++
+		c.peakSessions = max(c.peakSessions, c.sessions)
+	case pb.EventType_EVENT_TYPE_SESSION_ENDED:
+		c.sessions--
+	case pb.EventType_EVENT_TYPE_QUEUED:
+		c.queues[event.Lock] = append(queue, session)
+	case pb.EventType_EVENT_TYPE_WITHDRAWN:
+		if event.Cause == pb.Cause_CAUSE_CANCELED {
+			c.cancels[session+" "+event.Lock]--
+		}
+		dequeue()
+	case pb.EventType_EVENT_TYPE_GRANTED:
+		if len(queue) > 0 && queue[0] != session {
+			c.t.Errorf("position: %s overtook session %s", id, queue[0])
+		}
+		if event.Token <= c.tokens[event.Lock] {
+			c.t.Errorf("token: %s follows %d", id, c.tokens[event.Lock])
+		}
+		c.tokens[event.Lock] = event.Token
+		dequeue()
+	case pb.EventType_EVENT_TYPE_REVOKED:
+		c.revoked[id] = true
+	case pb.EventType_EVENT_TYPE_LEASE_ENDED:
+		if slices.ContainsFunc(c.holders, func(h *holder) bool { return h.id() == id && c.protected(h) }) {
+			c.t.Errorf("early end: %s, %v", id, event.Cause)
+		}
+	}
+}
+
+func (c *checker) lastRevision() uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.revision
+}
+
+// finish runs the checks that need all events, the last of which has the given revision.
+func (c *checker) finish(revision uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.revision != revision {
+		c.t.Errorf("watch: stopped at revision %d of %d", c.revision, revision)
+	}
+	for _, id := range c.reported {
+		if !c.revoked[id] {
+			c.t.Errorf("false loss: %s was never revoked", id)
+		}
+	}
+	for waiter, balance := range c.cancels {
+		if balance < 0 {
+			c.t.Errorf("position: %s was withdrawn without being canceled", waiter)
+		}
+	}
+}

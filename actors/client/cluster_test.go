@@ -1,0 +1,219 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+const (
+	clusterSize = 3
+	commitDelay = time.Millisecond
+)
+
+// A cluster is a set of engines that share an in-memory log. The test decides which one leads.
+type cluster struct {
+	t       *testing.T
+	members []*member
+
+	mu        sync.Mutex
+	leader    *member // the latest one; it rejects requests once it is deposed
+	term      uint64
+	lastEntry time.Time
+	stalled   chan struct{} // if set, Append waits until it is closed
+	pending   *pb.Proposal  // appended in this term and not committed yet
+}
+
+// A member is the sequencer.Journal of one engine.
+type member struct {
+	cluster *cluster
+	system  *actor.ActorSystem
+	engine  *actors.Engine
+	replica *sequencer.Replica
+}
+
+func startCluster(t *testing.T) *cluster {
+	c := &cluster{t: t, lastEntry: time.Now()}
+	for range clusterSize {
+		m := &member{cluster: c, system: newSystem()}
+		m.engine = startEngineOn(t, m.system, actors.Config{Journal: m})
+		c.members = append(c.members, m)
+	}
+	c.elect(0)
+	t.Cleanup(func() { c.depose(false) })
+	return c
+}
+
+// RoundTrip forwards a request to the leader, as a server does.
+func (c *cluster) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+	c.mu.Lock()
+	leader := c.leader
+	c.mu.Unlock()
+	resp, err := leader.engine.RoundTrip(ctx, req)
+	if resp.GetError().GetLeader() != "" {
+		return c.RoundTrip(ctx, req)
+	}
+	return resp, err
+}
+
+// stall keeps the leader from committing until it is deposed.
+func (c *cluster) stall() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.stalled = make(chan struct{})
+}
+
+// depose ends the current term. The leader's last proposal may still commit, without a response.
+func (c *cluster) depose(commitPending bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.term++
+	for _, m := range c.members {
+		m.replica.Follow("")
+	}
+	if c.pending != nil && commitPending {
+		c.commit()
+	}
+	if c.stalled != nil {
+		close(c.stalled)
+	}
+	c.pending, c.stalled = nil, nil
+}
+
+// elect makes member i the leader. There must be none.
+func (c *cluster) elect(i int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.term++
+	c.leader = c.members[i]
+	for _, m := range c.members {
+		if m == c.leader {
+			m.replica.Lead(sequencer.Term{Number: c.term, Since: c.lastEntry, ConfirmReads: true})
+		} else {
+			m.replica.Follow(fmt.Sprint("member-", i))
+		}
+	}
+}
+
+// commit applies the pending proposal on every member. The caller must hold mu.
+func (c *cluster) commit() {
+	if len(c.pending.Commands) > 0 {
+		c.lastEntry = time.Now()
+	}
+	for _, m := range c.members {
+		wantError(c.t, m.replica.Apply("entry", proto.CloneOf(c.pending)), nil)
+	}
+	c.pending = nil
+}
+
+func (m *member) Start(r *sequencer.Replica) error {
+	m.replica = r
+	return nil
+}
+
+func (m *member) Append(p *pb.Proposal) error {
+	c := m.cluster
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if p.Term != c.term {
+		return sequencer.ErrNotLogged
+	}
+	c.pending = p
+	stalled := c.stalled
+
+	c.mu.Unlock()
+	time.Sleep(commitDelay)
+	if stalled != nil {
+		<-stalled
+	}
+	c.mu.Lock()
+
+	if p.Term != c.term {
+		return errors.New("leadership lost")
+	}
+	c.commit()
+	return nil
+}
+
+// Stop has nothing to do, because the cluster deposes its leader before the engines stop.
+func (*member) Stop() {}
+
+func TestWaitersKeepPositionAcrossLeaderChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := startCluster(t)
+		c := newClient(t, cluster.RoundTrip)
+		l := acquire(t, open(t, c, "a"), "L")
+		next := enqueue(t, open(t, c, "b"), "L")
+		enqueue(t, open(t, c, "c"), "L")
+		cluster.depose(false)
+		time.Sleep(time.Second)
+		cluster.elect(1)
+		time.Sleep(time.Minute)
+		wantLock(t, c, "L", "a <b <c")
+		check(t, l.Release(t.Context()))
+		check(t, <-next)
+	})
+}
+
+func TestWatchContinuesAcrossLeaderChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := startCluster(t)
+		c := newClient(t, cluster.RoundTrip)
+		var names []string
+		var watcher sync.WaitGroup
+		watcher.Go(func() {
+			for event, err := range c.Watch(timeout(t, time.Minute), nil) {
+				if err != nil {
+					wantError(t, err, context.DeadlineExceeded)
+					return
+				}
+				names = append(names, event.Session.Name)
+			}
+		})
+		for i, name := range []string{"a", "b", "c"} {
+			time.Sleep(time.Second)
+			cluster.depose(false)
+			cluster.elect((i + 1) % clusterSize)
+			open(t, c, name)
+		}
+		watcher.Wait()
+		wantEqual(t, "opened sessions", fmt.Sprint(names), "[a b c]")
+	})
+}
+
+func TestEmbeddedFollowerReturnsErrNotLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := startCluster(t)
+		c := newClient(t, cluster.members[0].engine.RoundTrip)
+		s := open(t, c, "a")
+		l := acquire(t, s, "A")
+		cluster.depose(false)
+		cluster.elect(1)
+		wantError(t, errorOf(s.Acquire(t.Context(), "B")), client.ErrNotLeader)
+		wantError(t, l.Release(t.Context()), client.ErrNotLeader)
+		wantError(t, errorOf(s.Acquire(t.Context(), "B")), client.ErrNotLeader)
+		for _, err := range c.Watch(t.Context(), nil) {
+			wantError(t, err, client.ErrNotLeader)
+		}
+
+		// The session survives, and the release goes through once the member leads again.
+		time.Sleep(defaultTTL / 2)
+		cluster.depose(false)
+		cluster.elect(0)
+		time.Sleep(time.Minute)
+		wantLock(t, c, "A", "")
+		acquire(t, s, "B")
+	})
+}

@@ -1,0 +1,259 @@
+package client_test
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
+)
+
+func listen(t testing.TB) net.Listener {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	t.Cleanup(func() { _ = l.Close() })
+	return l
+}
+
+// serve starts a server and returns its address.
+func serve(t testing.TB, engine *actors.Engine, cfg server.Config) (string, *server.Server) {
+	l, srv := listen(t), server.New(engine, cfg)
+	go srv.Serve(l)
+	t.Cleanup(func() { _ = srv.Close() })
+	return l.Addr().String(), srv
+}
+
+// newProxy returns an unstarted proxy for address. It never responds to requests that stall accepts.
+func newProxy(t testing.TB, address string, stall func(*http.Request) bool) *httptest.Server {
+	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: address})
+	forward.ErrorLog = log.New(io.Discard, "", 0)
+	proxy := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		if stall(r) {
+			<-r.Context().Done()
+			return
+		}
+		forward.ServeHTTP(w, r)
+	}))
+	proxy.Config.ErrorLog = forward.ErrorLog
+	t.Cleanup(proxy.Close)
+	return proxy
+}
+
+func dial(t testing.TB, endpoints ...string) *client.Client {
+	c, err := client.Dial(t.Context(), client.Config{Endpoints: endpoints})
+	check(t, err)
+	t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+func dialNewServer(t testing.TB) *client.Client {
+	address, _ := serve(t, startEngine(t), server.Config{})
+	return dial(t, address)
+}
+
+func TestEmbeddedAndDialedClientsAgree(t *testing.T) {
+	embedded := exerciseAPI(t, newClient(t, startEngine(t).RoundTrip))
+	for i, dialed := range exerciseAPI(t, dialNewServer(t)) {
+		wantEqual(t, "error of the dialed client", dialed, embedded[i])
+	}
+}
+
+// exerciseAPI makes every kind of request and returns the messages of the errors that it provokes.
+func exerciseAPI(t *testing.T, c *client.Client) (messages []string) {
+	ctx := t.Context()
+	fails := func(err, want error) {
+		t.Helper()
+		wantError(t, err, want)
+		detail, _ := errors.AsType[*pb.Error](err)
+		messages = append(messages, fmt.Sprintln(err, detail.GetReason(), detail.GetField()))
+	}
+	a, b := open(t, c, "a", client.Metadata(map[string]string{"host": "h"})), open(t, c, "b")
+	check(t, acquire(t, a, "A").Release(ctx))
+	l := acquire(t, a, "A")
+	held := acquire(t, b, "B")
+	fails(errorOf(c.NewSession(ctx, "x", client.SessionTTL(time.Millisecond))), client.ErrInvalidArgument)
+	fails(errorOf(a.Acquire(ctx, "")), client.ErrInvalidArgument)
+	fails(errorOf(a.Acquire(ctx, "\xff")), client.ErrInvalidArgument)
+	fails(errorOf(a.Acquire(ctx, "A")), client.ErrAlreadyHeld)
+	fails(errorOf(b.Acquire(ctx, "A", client.NoWait())), client.ErrLocked)
+	fails(l.Renew(ctx, -time.Second), client.ErrInvalidArgument)
+	fails(errorOf(c.GetSession(ctx, "unknown")), client.ErrSessionNotFound)
+
+	check(t, c.Write(ctx, "A", "k", "v", l.Token()))
+	fails(c.Write(ctx, "A", "k", "late", 1), client.ErrStaleToken)
+	fails(c.Delete(ctx, "A", "k", 1), client.ErrStaleToken)
+	wantError(t, c.Write(ctx, "A", "k", strings.Repeat("x", 5<<20), l.Token()), client.ErrInvalidArgument)
+	wantEqual(t, "Read", fmt.Sprintln(c.Read(ctx, "A", "k")), "v true <nil>\n")
+	check(t, c.Delete(ctx, "A", "k", l.Token()))
+	wantEqual(t, "Read", fmt.Sprintln(c.Read(ctx, "A", "k")), " false <nil>\n")
+
+	waiting := enqueue(t, a, "B")
+	chain, err := c.GetWaitChain(ctx, a.ID())
+	check(t, err)
+	wantEqual(t, "metadata", chain.Links[0].Waiter.Session.Metadata["host"], "h")
+	for lock, err := range c.Locks(ctx, "B") {
+		check(t, err)
+		wantEqual(t, "waiters", lock.WaiterCount, 1)
+	}
+	for s, err := range c.Sessions(ctx, "a") {
+		check(t, err)
+		wantEqual(t, "awaited lock", s.WaitingFor, "B")
+	}
+	fails(errorOf(open(t, c, "c").Acquire(ctx, "B", client.MaxQueue(1))), client.ErrLocked)
+	fails(errorOf(b.Acquire(ctx, "A")), client.ErrDeadlock)
+	check(t, errorOf(c.Revoke(ctx, "A", l.Token(), true)))
+	fails(l.Renew(ctx, time.Second), client.ErrRevoked)
+	check(t, errorOf(c.RevokeSession(ctx, a.ID(), false)))
+	fails(<-waiting, client.ErrRevoked)
+	fails(held.Release(ctx), client.ErrLeaseLost)
+	check(t, c.Close())
+	fails(errorOf(a.Acquire(ctx, "A")), client.ErrClosed)
+	return messages
+}
+
+func TestDialRejectsInvalidConfig(t *testing.T) {
+	for _, cfg := range []client.Config{
+		{},
+		{Endpoints: []string{"localhost"}},
+		{Endpoints: []string{"http://localhost"}},
+		{Endpoints: []string{"localhost:1"}, APIKey: "key\n"},
+		{Endpoints: []string{"localhost:1", "192.0.2.1:1"}, APIKey: "key"},
+	} {
+		wantError(t, errorOf(client.Dial(t.Context(), cfg)), client.ErrInvalidArgument)
+	}
+}
+
+func TestDialAuthentication(t *testing.T) {
+	authenticate := func(r *http.Request) (server.User, error) {
+		if r.Header.Get("Authorization") != "Bearer key" {
+			return server.User{}, errors.New("invalid API key")
+		}
+		return server.User{Name: "u", Role: server.RoleUser}, nil
+	}
+	plaintext, _ := serve(t, startEngine(t), server.Config{Authenticate: authenticate})
+	proxy := newProxy(t, plaintext, func(*http.Request) bool { return false })
+	proxy.EnableHTTP2 = true
+	proxy.StartTLS()
+	trusted := &tls.Config{RootCAs: x509.NewCertPool()}
+	trusted.RootCAs.AddCert(proxy.Certificate())
+	endpoints := []string{proxy.Listener.Addr().String()}
+
+	for _, cfg := range []client.Config{
+		{Endpoints: endpoints, TLS: trusted, APIKey: "wrong"},
+		{Endpoints: endpoints, TLS: &tls.Config{}, APIKey: "key"},
+		{Endpoints: []string{plaintext}, TLS: trusted, APIKey: "key"},
+		{Endpoints: endpoints, APIKey: "key"},
+	} {
+		wantError(t, errorOf(client.Dial(timeout(t, time.Minute), cfg)), client.ErrPermissionDenied)
+	}
+	c, err := client.Dial(t.Context(), client.Config{Endpoints: endpoints, TLS: trusted, APIKey: "key"})
+	check(t, err)
+	defer c.Close()
+	acquire(t, open(t, c, "a"), "L")
+	wantError(t, errorOf(c.Revoke(t.Context(), "L", 1, false)), client.ErrPermissionDenied)
+}
+
+func TestFailoverKeepsLeasesAndQueue(t *testing.T) {
+	engine := startEngine(t)
+	first, firstServer := serve(t, engine, server.Config{})
+	second, _ := serve(t, engine, server.Config{})
+	var frozen atomic.Bool
+	freezing := newProxy(t, first, func(*http.Request) bool { return frozen.Load() })
+	freezing.Start()
+	const refused = "127.0.0.1:1"
+	c := dial(t, refused, listen(t).Addr().String(), freezing.Listener.Addr().String(), first, second)
+
+	l := acquire(t, open(t, c, "a", client.SessionTTL(time.Hour)), "L")
+	next := enqueue(t, open(t, c, "b", client.SessionTTL(time.Hour)), "L")
+	enqueue(t, open(t, c, "c"), "L")
+	frozen.Store(true)
+	eventually(t, "a call with a short timeout to pass the frozen endpoint", func() bool {
+		return errorOf(c.GetLock(timeout(t, 500*time.Millisecond), "L")) == nil
+	})
+	check(t, firstServer.Close())
+	check(t, l.Release(t.Context()))
+	check(t, <-next)
+}
+
+func TestBatchesStayWithinServerLimits(t *testing.T) {
+	address, _ := serve(t, startEngine(t), server.Config{})
+	var calls, batches atomic.Int32
+	proxy := newProxy(t, address, func(r *http.Request) bool {
+		calls.Add(1)
+		if r.URL.Path == pbconnect.LockServiceBatchProcedure {
+			batches.Add(1)
+		}
+		return false
+	})
+	proxy.Start()
+	c := dial(t, proxy.Listener.Addr().String())
+	l := acquire(t, open(t, c, "a"), "L")
+	wantEqual(t, "batches for lone requests", batches.Load(), 0)
+
+	for count, value := range map[int]string{3000: "v", 200: strings.Repeat("v", 64<<10)} {
+		calls.Store(0)
+		var wg sync.WaitGroup
+		for range count {
+			wg.Go(func() { wantError(t, c.Write(t.Context(), "L", "k", value, l.Token()), nil) })
+		}
+		wantError(t, c.Write(t.Context(), "L", "\xff", value, l.Token()), client.ErrInvalidArgument)
+		wg.Wait()
+		if n := int(calls.Load()); n >= count {
+			t.Errorf("%d concurrent writes took %d HTTP requests", count, n)
+		}
+	}
+}
+
+func TestStuckBatchDoesNotBlockOtherRequests(t *testing.T) {
+	address, _ := serve(t, startEngine(t), server.Config{})
+	stuck := make(chan context.Context, 2)
+	var writing atomic.Bool
+	proxy := newProxy(t, address, func(r *http.Request) bool {
+		if r.URL.Path == pbconnect.LockServiceKeepAliveProcedure || !writing.Swap(false) {
+			return false
+		}
+		stuck <- r.Context()
+		return true
+	})
+	proxy.Start()
+	c := dial(t, proxy.Listener.Addr().String())
+	l := acquire(t, open(t, c, "a", client.SessionTTL(6*time.Second)), "L")
+
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var batch context.Context
+	for range 2 { // a unary call, and then a batch
+		writing.Store(true)
+		go c.Write(ctx, "L", "k", "v", l.Token())
+		batch = <-stuck
+	}
+	select {
+	case <-l.Extended():
+	case <-l.Context().Done():
+	}
+	check(t, l.Release(t.Context()))
+	check(t, batch.Err())
+	cancel()
+	eventually(t, "the abandoned batch to be canceled", func() bool { return batch.Err() != nil })
+}

@@ -1,0 +1,133 @@
+package client_test
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// embed starts an in-memory engine and returns a client for it.
+func embed() (c *client.Client, stop func()) {
+	engine, err := actors.Start(actor.NewActorSystem(), actors.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	return engine.Client(), func() { _ = engine.Stop(context.Background()) }
+}
+
+func Example() {
+	ctx := context.Background()
+	c, stop := embed()
+	defer stop()
+
+	s, err := c.NewSession(ctx, "etl-a")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer s.Close()
+	l, err := s.Acquire(ctx, "exports/daily")
+	if err != nil {
+		log.Fatal(err)
+	}
+	err = c.Write(l.Context(), l.Lock(), "part-1", "rows 1-100", l.Token())
+	if err := errors.Join(err, l.Release(ctx)); err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println("exported with token", l.Token())
+	// Output: exported with token 1
+}
+
+func ExampleDial() {
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	defer cancel()
+	c, err := client.Dial(ctx, client.Config{
+		Endpoints: []string{"locks-1.example.com:443", "locks-2.example.com:443", "locks-3.example.com:443"},
+		TLS:       &tls.Config{},
+		APIKey:    os.Getenv("API_KEY"),
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+}
+
+// Several machines schedule the same job, and only the first one runs it.
+func ExampleClient_WithLock() {
+	c, stop := embed()
+	defer stop()
+
+	for _, machine := range []string{"web-1", "web-2"} {
+		err := c.WithLock(context.Background(), "report", func(context.Context, *client.Lease) error {
+			fmt.Println(machine, "sends the report")
+			return nil
+		}, client.NoWait(), client.MinHold(time.Hour))
+		if errors.Is(err, client.ErrLocked) {
+			fmt.Println(machine, "skips it")
+		} else if err != nil {
+			log.Fatal(err)
+		}
+	}
+	// Output:
+	// web-1 sends the report
+	// web-2 skips it
+}
+
+func ExampleSession_Transact() {
+	c, stop := embed()
+	defer stop()
+	s, err := c.NewSession(context.Background(), "transfer")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer s.Close()
+
+	err = s.Transact(context.Background(), func(ctx context.Context, g *client.Group) error {
+		for _, account := range []string{"accounts/bob", "accounts/alice"} {
+			if _, err := g.Acquire(ctx, account); err != nil {
+				return err // after a deadlock, Transact starts over
+			}
+		}
+		fmt.Println("holding", len(g.Leases()), "locks")
+		return nil
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	// Output: holding 2 locks
+}
+
+func ExampleClient_Watch() {
+	ctx := context.Background()
+	c, stop := embed()
+	defer stop()
+	revision, err := c.Revision(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := c.WithLock(ctx, "exports/daily", func(context.Context, *client.Lease) error { return nil }); err != nil {
+		log.Fatal(err)
+	}
+
+	for event, err := range c.Watch(ctx, &pb.WatchRequest{AfterRevision: &revision, Prefix: "exports/"}) {
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Println(event.Type, event.Lock, event.Token)
+		if event.Type == pb.EventType_EVENT_TYPE_LEASE_ENDED {
+			break
+		}
+	}
+	// Output:
+	// EVENT_TYPE_GRANTED exports/daily 1
+	// EVENT_TYPE_LEASE_ENDED exports/daily 1
+}

@@ -1,0 +1,134 @@
+package client_test
+
+import (
+	"context"
+	"io"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
+)
+
+func TestAcquireAllUsesNameOrder(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		g, err := open(t, c, "a").AcquireAll(t.Context(), []string{"B", "A", "B"})
+		check(t, err)
+		wantEqual(t, "leases", len(g.Leases()), 2)
+		wantEqual(t, "first lock", g.Leases()[0].Lock(), "A")
+		check(t, errorOf(c.Revoke(t.Context(), "B", 1, false)))
+		<-g.Context().Done()
+		wantError(t, g.Release(t.Context()), client.ErrRevoked)
+		wantLock(t, c, "A", "")
+		wantLock(t, c, "B", "")
+	})
+}
+
+func TestFailedAcquireAllLeavesNothing(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		acquire(t, open(t, c, "other"), "B")
+		s := open(t, c, "a")
+		for want, opt := range map[error]client.Option{
+			client.ErrLocked:         client.NoWait(),
+			client.ErrLeaseLost:      client.TTL(time.Second), // A expires during the wait for B
+			context.DeadlineExceeded: client.TTL(time.Hour),
+		} {
+			_, err := s.AcquireAll(timeout(t, time.Minute), []string{"A", "B"}, opt, client.MinHold(time.Hour))
+			wantError(t, err, want)
+			wantLock(t, c, "A", "")
+			wantLock(t, c, "B", "other")
+		}
+	})
+}
+
+func TestTransactRetriesVictim(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		var attempts [2]int
+		var wg sync.WaitGroup
+		for i, locks := range [][]string{{"A", "B"}, {"B", "A"}} {
+			s := open(t, c, "job")
+			wg.Go(func() {
+				err := s.Transact(t.Context(), func(ctx context.Context, g *client.Group) error {
+					attempts[i]++
+					for _, lock := range locks {
+						if _, err := g.Acquire(ctx, lock); err != nil {
+							return err
+						}
+						time.Sleep(time.Second)
+					}
+					return nil
+				})
+				wantError(t, err, nil)
+			})
+		}
+		wg.Wait()
+		wantEqual(t, "attempts", attempts, [2]int{1, 2})
+		wantLock(t, c, "A", "")
+	})
+}
+
+func TestTransactDoesNotRetryDeadlockOfOtherSession(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		attempts := 0
+		err := open(t, c, "a").Transact(timeout(t, time.Minute), func(context.Context, *client.Group) error {
+			attempts++
+			return client.ErrDeadlock
+		})
+		wantError(t, err, client.ErrDeadlock)
+		wantEqual(t, "attempts", attempts, 1)
+	})
+}
+
+func TestPanicReleasesLocks(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		defer func() {
+			wantEqual(t, "panic", recover(), "bug")
+			wantLock(t, c, "A", "")
+			wantLock(t, c, "B", "")
+		}()
+		check(t, open(t, c, "a").Transact(t.Context(), func(ctx context.Context, g *client.Group) error {
+			check(t, errorOf(g.Acquire(ctx, "A")))
+			return c.WithLock(ctx, "B", func(context.Context, *client.Lease) error { panic("bug") })
+		}))
+	})
+}
+
+func TestWithLockReportsLoss(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		err := c.WithLock(t.Context(), "L", func(ctx context.Context, _ *client.Lease) error {
+			<-ctx.Done()
+			return io.EOF
+		}, client.TTL(time.Second))
+		wantError(t, err, io.EOF, client.ErrLeaseLost)
+		for s := range c.Sessions(t.Context(), "") {
+			t.Errorf("session was not closed: %v", s)
+		}
+	})
+}
+
+func TestWithLockStartsOver(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+		a, b := open(t, c, "a"), open(t, c, "b")
+		l := acquire(t, a, "L")
+		acquire(t, b, "M")
+		link, remote := newLink(t, engine)
+		result := make(chan error)
+		go func() {
+			result <- remote.WithLock(t.Context(), "L", func(context.Context, *client.Lease) error { return io.EOF })
+		}()
+		synctest.Wait()
+
+		// The waiter becomes a deadlock victim as a bystander (D6), and then its next session expires.
+		enqueue(t, a, "M")
+		wantError(t, <-enqueue(t, b, "L"), client.ErrDeadlock)
+		time.Sleep(time.Second)
+		link.dropRequests.Store(true)
+		time.Sleep(2 * defaultTTL)
+		wantLock(t, c, "L", "a")
+		link.dropRequests.Store(false)
+		check(t, l.Release(t.Context()))
+		wantError(t, <-result, io.EOF)
+	})
+}

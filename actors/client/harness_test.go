@@ -1,0 +1,191 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+	"go.uber.org/goleak"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+const defaultTTL = 15 * time.Second
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+func check(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// wantError checks that err matches all targets.
+func wantError(t testing.TB, err error, targets ...error) {
+	t.Helper()
+	for _, target := range targets {
+		if !errors.Is(err, target) {
+			t.Errorf("got error %v, want %v", err, target)
+		}
+	}
+}
+
+func wantEqual[T comparable](t testing.TB, what string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Errorf("%s = %v, want %v", what, got, want)
+	}
+}
+
+func newSystem() *actor.ActorSystem {
+	return actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
+		return slog.New(slog.DiscardHandler)
+	}))
+}
+
+func countActors(system *actor.ActorSystem) (n int) {
+	for _, shard := range system.ProcessRegistry.LocalPIDs.LocalPIDs {
+		n += shard.Count()
+	}
+	return n
+}
+
+func startEngine(t testing.TB) *actors.Engine { return startEngineOn(t, newSystem(), actors.Config{}) }
+
+// startEngineOn starts an engine. When the test ends, it stops it and checks that no actor is left.
+func startEngineOn(t testing.TB, system *actor.ActorSystem, cfg actors.Config) *actors.Engine {
+	before := countActors(system)
+	engine, err := actors.Start(system, cfg)
+	check(t, err)
+	t.Cleanup(func() {
+		check(t, engine.Stop(context.Background()))
+		eventually(t, "all actors to stop", func() bool { return countActors(system) == before })
+		system.Shutdown()
+	})
+	return engine
+}
+
+func eventually(t testing.TB, what string, cond func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(time.Minute); !cond(); time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("timed out waiting for", what)
+		}
+	}
+}
+
+// inBubble runs a test on a fake clock, with a new engine and a client for it.
+func inBubble(t *testing.T, test func(*testing.T, *actors.Engine, *client.Client)) {
+	synctest.Test(t, func(t *testing.T) {
+		engine := startEngine(t)
+		test(t, engine, newClient(t, engine.RoundTrip))
+	})
+}
+
+type transportFunc func(context.Context, *pb.Request) (*pb.Response, error)
+
+func (f transportFunc) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+	return f(ctx, req)
+}
+
+func newClient(t testing.TB, transport transportFunc) *client.Client {
+	c := client.New(transport)
+	t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+// A link is a transport that loses requests or responses on demand.
+type link struct {
+	next                        client.Transport
+	dropRequests, dropResponses atomic.Bool
+}
+
+func newLink(t testing.TB, next client.Transport) (*link, *client.Client) {
+	l := &link{next: next}
+	return l, newClient(t, l.RoundTrip)
+}
+
+func (l *link) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+	if !l.dropRequests.Load() {
+		if resp, err := l.next.RoundTrip(ctx, req); !l.dropResponses.Load() {
+			return resp, err
+		}
+	}
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+// sleep reports whether d elapsed before ctx was done.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func timeout(t testing.TB, d time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), d)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+func open(t testing.TB, c *client.Client, name string, opts ...client.SessionOption) *client.Session {
+	t.Helper()
+	s, err := c.NewSession(t.Context(), name, opts...)
+	check(t, err)
+	return s
+}
+
+func acquire(t testing.TB, s *client.Session, lock string, opts ...client.Option) *client.Lease {
+	t.Helper()
+	l, err := s.Acquire(timeout(t, 2*time.Hour), lock, opts...)
+	check(t, err)
+	return l
+}
+
+// enqueue returns once s is queued for lock. The result of the acquire arrives on the channel.
+func enqueue(t testing.TB, s *client.Session, lock string) <-chan error {
+	ctx, result := timeout(t, 2*time.Hour), make(chan error, 1)
+	queued, signal := context.WithCancel(ctx)
+	go func() {
+		defer signal()
+		_, err := s.Acquire(ctx, lock, client.OnQueued(func(string, *pb.AcquireResponse) { signal() }))
+		result <- err
+	}()
+	<-queued.Done()
+	return result
+}
+
+// wantLock waits for the bubble to be idle and checks a lock's state, written as in
+// "holder holder <waiter <waiter" or "(min hold)".
+func wantLock(t *testing.T, c *client.Client, name, want string) {
+	t.Helper()
+	synctest.Wait()
+	lock, err := c.GetLock(t.Context(), name)
+	check(t, err)
+	var parts []string
+	if lock.MinHold != nil {
+		parts = append(parts, "(min hold)")
+	}
+	for _, holder := range lock.Holders {
+		parts = append(parts, holder.Session.Name)
+	}
+	for _, waiter := range lock.Waiters {
+		parts = append(parts, "<"+waiter.Session.Name)
+	}
+	wantEqual(t, "lock "+name, strings.Join(parts, " "), want)
+}
+
+// errorOf returns the error of a call with two results.
+func errorOf[T any](_ T, err error) error { return err }

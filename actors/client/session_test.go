@@ -1,0 +1,140 @@
+package client_test
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+func TestOnlyServiceExpiresSession(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, _ *client.Client) {
+		link, remote := newLink(t, engine)
+		s := open(t, remote, "a")
+		link.dropRequests.Store(true)
+		time.Sleep(10 * defaultTTL)
+		check(t, s.Err())
+		link.dropRequests.Store(false)
+		<-s.Done()
+		wantError(t, s.Err(), client.ErrSessionNotFound)
+		check(t, s.Close())
+	})
+}
+
+func TestLeaseContextOfOtherSessionDoesNotEndSession(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		a, b := open(t, c, "a"), open(t, c, "b")
+		l := acquire(t, a, "A")
+		acquire(t, open(t, c, "other"), "B")
+		check(t, errorOf(c.RevokeSession(t.Context(), a.ID(), true)))
+		wantError(t, errorOf(b.Acquire(l.Context(), "B")), context.Canceled, client.ErrSessionNotFound)
+		check(t, b.Err())
+	})
+}
+
+func TestCloseCancelsLeasesFirstAndIsBounded(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, _ *client.Client) {
+		link, remote := newLink(t, engine)
+		s := open(t, remote, "a")
+		l, start := acquire(t, s, "L"), time.Now()
+		context.AfterFunc(l.Context(), func() { wantEqual(t, "time until the cancellation", time.Since(start), 0) })
+		link.dropRequests.Store(true)
+		wantError(t, s.Close(), context.DeadlineExceeded)
+		wantEqual(t, "time in Close", time.Since(start), 5*time.Second)
+		wantError(t, context.Cause(l.Context()), client.ErrClosed)
+	})
+}
+
+func TestCloseLeavesMinHoldOnlyForDeliveredLeases(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+		link, remote := newLink(t, engine)
+		s := open(t, remote, "a")
+		acquire(t, s, "used", client.MinHold(time.Hour))
+		link.dropResponses.Store(true)
+		go func() {
+			wantError(t, errorOf(s.Acquire(t.Context(), "unused", client.MinHold(time.Hour))), client.ErrClosed)
+		}()
+		wantLock(t, c, "unused", "a")
+		link.dropResponses.Store(false)
+		check(t, remote.Close())
+		wantLock(t, c, "used", "(min hold)")
+		wantLock(t, c, "unused", "")
+		wantError(t, errorOf(remote.NewSession(t.Context(), "b")), client.ErrClosed)
+	})
+}
+
+func TestEngineStopEndsSession(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+		s := open(t, c, "a")
+		l := acquire(t, s, "L")
+		waiter := enqueue(t, open(t, c, "b"), "L")
+		check(t, engine.Stop(t.Context()))
+		wantError(t, <-waiter, client.ErrStopped)
+		<-s.Done()
+		wantError(t, context.Cause(l.Context()), client.ErrLeaseLost, client.ErrStopped)
+	})
+}
+
+func TestWriteIsRetriedOnlyIfNotLogged(t *testing.T) {
+	for name, test := range map[string]struct {
+		failure error // of the first attempt, which hangs if this is nil
+		timeout time.Duration
+		want    error
+	}{
+		"not logged":      {&pb.Error{Reason: pb.Reason_REASON_NOT_LOGGED}, time.Hour, nil},
+		"outcome unknown": {&pb.Error{Reason: pb.Reason_REASON_OUTCOME_UNKNOWN}, time.Hour, client.ErrOutcomeUnknown},
+		"stopped":         {&pb.Error{Reason: pb.Reason_REASON_STOPPED}, time.Hour, client.ErrOutcomeUnknown},
+		"disconnected":    {io.EOF, time.Hour, client.ErrOutcomeUnknown},
+		"no response":     {nil, time.Hour, client.ErrOutcomeUnknown},
+		"canceled":        {nil, time.Second, client.ErrOutcomeUnknown},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var attempts atomic.Int32
+				c := newClient(t, func(ctx context.Context, _ *pb.Request) (*pb.Response, error) {
+					if attempts.Add(1) > 1 {
+						return &pb.Response{Result: &pb.Response_Write{}}, nil
+					}
+					if test.failure == nil {
+						<-ctx.Done()
+					}
+					return nil, cmp.Or(test.failure, ctx.Err())
+				})
+				wantError(t, c.Write(timeout(t, test.timeout), "L", "k", "v", 1), test.want)
+				wantEqual(t, "retried", attempts.Load() > 1, test.want == nil)
+			})
+		})
+	}
+}
+
+func TestListsSpanPages(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		const count = 1010
+		name := func(i int) string { return fmt.Sprintf("x/%04d", i) }
+		acquire(t, open(t, c, "other"), "other")
+		for i := range count {
+			acquire(t, open(t, c, name(i)), name(i))
+		}
+		locks, sessions := 0, 0
+		for lock, err := range c.Locks(t.Context(), "x/") {
+			check(t, err)
+			wantEqual(t, "lock", lock.Name, name(locks))
+			locks++
+		}
+		for s, err := range c.Sessions(t.Context(), "x/") {
+			check(t, err)
+			wantEqual(t, "session", s.Info.Name, name(sessions))
+			sessions++
+		}
+		wantEqual(t, "locks", locks, count)
+		wantEqual(t, "sessions", sessions, count)
+	})
+}

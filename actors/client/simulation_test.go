@@ -1,0 +1,352 @@
+package client_test
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+var (
+	seeds     = flag.Uint64("seeds", 24, "number of simulation runs")
+	firstSeed = flag.Uint64("first-seed", 1, "seed of the first simulation run")
+)
+
+const (
+	simTTL      = 3 * time.Second
+	simDuration = 60 * simTTL
+	simWorkers  = 6
+	simLimit    = 2 // of the semaphore
+	maxDelay    = 2 * simTTL
+)
+
+var simLocks = []string{"a", "b", "c", "semaphore"}
+
+// TestSimulation runs real clients against three real engines on a fake clock. The network loses,
+// duplicates and delays messages, the leader changes, an operator revokes leases, and workers
+// cancel acquires and run into deadlocks. The checker lists the invariants.
+//
+// A seed fixes the fault rates and the random numbers but not the goroutine schedule, so
+// reproducing a failure may take several runs:
+//
+//	go test ./actors/client -run Simulation -first-seed 17 -seeds 1 -count 100
+func TestSimulation(t *testing.T) {
+	coverage := make(map[string]int)
+	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { simulate(t, seed, coverage) })
+		})
+	}
+	for _, kind := range slices.Sorted(maps.Keys(coverage)) {
+		t.Logf("%7d %s", coverage[kind], kind)
+	}
+	if coverage["runs"] < 20 {
+		return
+	}
+	for _, kind := range []string{
+		"elections", "audits", "DEADLOCK", "MIN_HOLD_STARTED", "RENEWED", "REVOKED REVOKED", "WITHDRAWN CANCELED",
+		"LEASE_ENDED CANCELED", "LEASE_ENDED REVOKED", "LEASE_ENDED SESSION_EXPIRED",
+	} {
+		if coverage[kind] == 0 {
+			t.Errorf("no run covered %s", kind)
+		}
+	}
+}
+
+type simulation struct {
+	*checker
+	random
+	ctx     context.Context // expires if the run hangs
+	end     time.Time       // when workers stop starting jobs
+	cluster *cluster
+	admin   *client.Client // has a reliable network
+
+	loss, duplication, delay float64 // probabilities per message
+}
+
+func simulate(t *testing.T, seed uint64, coverage map[string]int) {
+	sim := &simulation{
+		checker: newChecker(t, coverage),
+		random:  random{rand.New(&lockedSource{source: rand.NewPCG(seed, 0)})},
+		ctx:     timeout(t, 5*simDuration),
+		end:     time.Now().Add(simDuration),
+		cluster: startCluster(t),
+	}
+	sim.loss, sim.duplication, sim.delay = sim.Float64()/4, sim.Float64()/4, sim.Float64()/4
+	sim.admin = newClient(t, sim.cluster.RoundTrip)
+	sim.count("runs")
+	system := sim.cluster.members[0].system
+	baseActors := countActors(system)
+
+	var watcher, participants sync.WaitGroup
+	watching := newClient(t, (&faultyNetwork{sim: sim}).RoundTrip)
+	watcher.Go(func() { sim.watch(sim.ctx, watching) })
+	participants.Go(sim.changeLeaders)
+	participants.Go(sim.revokeLeases)
+	for i := range simWorkers {
+		w := &worker{simulation: sim, name: fmt.Sprint("worker-", i), network: &faultyNetwork{sim: sim}}
+		c := newClient(t, w.network.RoundTrip)
+		participants.Go(func() { w.run(c) })
+	}
+	participants.Wait()
+	if sim.ctx.Err() != nil {
+		t.Error("hang: the workers did not finish")
+	}
+
+	// Late messages can still open or extend a session, which must then expire.
+	time.Sleep(maxDelay + 3*simTTL)
+	for s, err := range sim.admin.Sessions(t.Context(), "") {
+		t.Errorf("leak: session %v (error %v)", s, err)
+	}
+	for lock, err := range sim.admin.Locks(t.Context(), "") {
+		t.Errorf("leak: lock %v (error %v)", lock, err)
+	}
+	revision, err := sim.admin.Revision(t.Context())
+	wantError(t, err, nil)
+	for sim.lastRevision() < revision && sim.ctx.Err() == nil {
+		time.Sleep(simTTL)
+	}
+	wantError(t, watching.Close(), nil)
+	watcher.Wait()
+	time.Sleep(time.Minute) // for parked polls to return
+	sim.finish(revision)
+	// Idle actors are reused, so there are never more than were needed at one time.
+	if n := countActors(system) - baseActors; n > sim.peakSessions+len(simLocks) {
+		t.Errorf("leak: %d actors for at most %d sessions and %d locks", n, sim.peakSessions, len(simLocks))
+	}
+}
+
+func (sim *simulation) running() bool { return time.Now().Before(sim.end) }
+
+func (sim *simulation) changeLeaders() {
+	for sim.running() {
+		time.Sleep(sim.upTo(12 * simTTL))
+		// Proposals pile up, and the next leader has either all or none of them.
+		sim.cluster.stall()
+		time.Sleep(sim.upTo(simTTL / 6))
+		sim.cluster.depose(sim.chance(0.5))
+		time.Sleep(sim.upTo(simTTL / 3))
+		sim.cluster.elect(sim.IntN(clusterSize))
+		sim.count("elections")
+	}
+}
+
+func (sim *simulation) revokeLeases() {
+	for sim.running() {
+		time.Sleep(sim.upTo(3 * simTTL))
+		lock, err := sim.admin.GetLock(sim.ctx, sim.shuffledLocks()[0])
+		wantError(sim.t, err, nil)
+		if len(lock.GetHolders()) == 0 {
+			continue
+		}
+		holder, force := lock.Holders[sim.IntN(len(lock.Holders))], sim.chance(0.3)
+		if token := lease.Token(holder.Lease.Token); sim.chance(0.7) {
+			sim.revoking(leaseID(lock.Name, token), force)
+			_, err = sim.admin.Revoke(sim.ctx, lock.Name, token, force)
+		} else {
+			sim.revoking(holder.Session.Id, force)
+			_, err = sim.admin.RevokeSession(sim.ctx, holder.Session.Id, force)
+		}
+		sim.allow(err, client.ErrSessionNotFound)
+	}
+}
+
+func (sim *simulation) shuffledLocks() []string {
+	locks := slices.Clone(simLocks)
+	sim.Shuffle(len(locks), func(i, j int) { locks[i], locks[j] = locks[j], locks[i] })
+	return locks
+}
+
+// A worker is a process that runs one job after another.
+type worker struct {
+	*simulation
+	name    string
+	network *faultyNetwork
+}
+
+func (w *worker) run(c *client.Client) {
+	for w.running() {
+		s, err := c.NewSession(w.ctx, w.name, client.SessionTTL(simTTL))
+		if err != nil {
+			w.t.Error(err)
+			return
+		}
+		for w.running() && s.Err() == nil && w.chance(0.9) {
+			w.runJob(s)
+			if w.chance(0.15) {
+				w.audit(s)
+			}
+		}
+		w.allow(s.Close(), context.DeadlineExceeded)
+	}
+}
+
+// runJob acquires up to three locks in random order, works, and gives the locks up.
+func (w *worker) runJob(s *client.Session) {
+	var held []*holder
+	for _, lock := range w.shuffledLocks()[:1+w.IntN(3)] {
+		h := w.acquire(s, lock)
+		if h == nil {
+			break
+		}
+		held = append(held, h)
+		work := w.upTo(simTTL / 4)
+		if w.chance(0.08) {
+			work = w.upTo(2 * simTTL)
+			w.network.partition(work, w.chance(0.5))
+		}
+		if sleep(h.Context(), work) && w.chance(0.3) {
+			w.allow(h.Renew(w.ctx, time.Millisecond+w.upTo(simTTL)), client.ErrLeaseLost)
+		}
+	}
+	time.Sleep(w.upTo(simTTL / 6)) // a job takes time to stop, even after a loss
+	for _, h := range held {
+		if h.Context().Err() != nil && w.chance(0.5) {
+			// Keep working until the deadline, and leave the release to the client.
+			time.Sleep(time.Until(h.Deadline()) + time.Millisecond)
+			w.stopped(h)
+			continue
+		}
+		w.stopped(h)
+		ctx, cancel := context.WithTimeout(w.ctx, w.upTo(simTTL/10))
+		w.allow(h.Release(ctx), client.ErrLeaseLost, context.DeadlineExceeded)
+		cancel()
+	}
+}
+
+// acquire requests a lock with random options. It returns nil if that fails.
+func (w *worker) acquire(s *client.Session, lock string) *holder {
+	var opts []client.Option
+	maybe := func(probability float64, opt client.Option) bool {
+		chosen := w.chance(probability)
+		if chosen {
+			opts = append(opts, opt)
+		}
+		return chosen
+	}
+	shared := lock == "semaphore" && maybe(1, client.Limit(simLimit)) || maybe(0.3, client.Shared())
+	if !shared {
+		maybe(0.1, client.MinHold(w.upTo(simTTL)))
+	}
+	maybe(0.25, client.TTL(time.Millisecond+w.upTo(simTTL)))
+	maybe(0.1, client.NoWait())
+	maybe(0.1, client.MaxQueue(1))
+	maybe(0.5, client.OnQueued(w.trackPosition()))
+	ctx, cancel := context.WithCancel(w.ctx)
+	defer cancel()
+	if w.chance(0.3) {
+		defer time.AfterFunc(w.upTo(simTTL/2), cancel).Stop()
+	}
+
+	l, err := s.Acquire(ctx, lock, opts...)
+	if err != nil {
+		w.acquireFailed(s, lock, err)
+		return nil
+	}
+	h := &holder{Lease: l, session: s.ID(), shared: shared}
+	w.started(h)
+	return h
+}
+
+// audit checks that an idle session neither holds nor awaits a lock once its network has healed.
+func (w *worker) audit(s *client.Session) {
+	w.network.healed.Store(true)
+	defer w.network.healed.Store(false)
+	for deadline := time.Now().Add(3 * simTTL); ; time.Sleep(simTTL / 4) {
+		state, err := w.admin.GetSession(w.ctx, s.ID())
+		w.allow(err, client.ErrSessionNotFound)
+		if state.GetLeaseCount() == 0 && state.GetWaitingFor() == "" {
+			w.count("audits")
+			return
+		}
+		if time.Now().After(deadline) {
+			w.t.Errorf("orphan: an idle session has a lease or request: %v", state)
+			return
+		}
+	}
+}
+
+// A faultyNetwork connects one client to the cluster.
+type faultyNetwork struct {
+	sim    *simulation
+	healed atomic.Bool
+	// All messages in one direction are lost until these times, in Unix nanoseconds.
+	requestsCut, responsesCut atomic.Int64
+}
+
+// partition drops all responses for d, and optionally all requests.
+func (n *faultyNetwork) partition(d time.Duration, requests bool) {
+	until := time.Now().Add(d).UnixNano()
+	n.responsesCut.Store(until)
+	if requests {
+		n.requestsCut.Store(until)
+	}
+}
+
+// transmit waits for one message to travel and reports whether it arrived.
+func (n *faultyNetwork) transmit(cut *atomic.Int64) bool {
+	sim, faulty := n.sim, !n.healed.Load()
+	time.Sleep(sim.upTo(20 * time.Millisecond))
+	if faulty && sim.chance(sim.delay) {
+		time.Sleep(sim.upTo(maxDelay >> sim.IntN(5)))
+	}
+	return !faulty || !sim.chance(sim.loss) && time.Now().UnixNano() >= cut.Load()
+}
+
+func (n *faultyNetwork) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+	responses := make(chan *pb.Response, 2) // nil for a broken connection
+	// A request stays in flight even if its sender gives up.
+	deliver := func() {
+		var resp *pb.Response
+		if n.transmit(&n.requestsCut) {
+			resp, _ = n.sim.cluster.RoundTrip(context.Background(), req)
+		}
+		if resp != nil && n.transmit(&n.responsesCut) {
+			responses <- resp
+		} else if n.sim.chance(0.3) {
+			responses <- nil
+		}
+	}
+	go deliver()
+	if n.sim.chance(n.sim.duplication) {
+		go deliver()
+	}
+	select {
+	case resp := <-responses:
+		if resp == nil {
+			return nil, io.ErrUnexpectedEOF
+		}
+		return resp, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+type random struct{ *rand.Rand }
+
+func (r random) chance(probability float64) bool { return r.Float64() < probability }
+
+func (r random) upTo(d time.Duration) time.Duration { return time.Duration(r.Int64N(int64(d))) }
+
+type lockedSource struct {
+	mu     sync.Mutex
+	source rand.Source
+}
+
+func (s *lockedSource) Uint64() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.source.Uint64()
+}
