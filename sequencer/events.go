@@ -54,9 +54,21 @@ func (m *Machine) Events(after uint64) []*pb.Event {
 	m.makeLive()
 	var events []*pb.Event
 	for after = max(after, m.live.events.compacted()); after < m.live.events.revision; after++ {
-		events = append(events, m.event(after+1))
+		events = append(events, m.live.events.at(after+1).toProto(after+1))
 	}
 	return events
+}
+
+// ApplyWithEvents is like [Machine.Apply], but also returns all the events that the command causes.
+// It does not call the observer.
+func (m *Machine) ApplyWithEvents(cmd *pb.Command) (resp *pb.Response, events []*pb.Event) {
+	defer m.Observe(m.observer)
+	m.Observe(Observer{Event: func(*lease.Event) {
+		log := &m.live.events
+		events = append(events, log.at(log.revision).toProto(log.revision))
+	}})
+	resp = m.Apply(cmd)
+	return resp, events
 }
 
 // listEvents returns a page of the events after a revision that match the filters of req.
@@ -74,16 +86,14 @@ func (m *Machine) listEvents(req *pb.ListEventsRequest, after uint64) *pb.Respon
 	for after < log.revision && !p.full() {
 		after++
 		if log.at(after).matches(req) {
-			p.add(m.event(after))
+			p.add(log.at(after).toProto(after))
 		}
 	}
 	resp := &pb.ListEventsResponse{Events: p.items, Revision: after}
 	return &pb.Response{Result: &pb.Response_ListEvents{ListEvents: resp}}
 }
 
-// event converts a retained event.
-func (m *Machine) event(revision uint64) *pb.Event {
-	e := m.live.events.at(revision)
+func (e *loggedEvent) toProto(revision uint64) *pb.Event {
 	out := &pb.Event{
 		Revision: revision,
 		Type:     pb.EventType(e.Type),

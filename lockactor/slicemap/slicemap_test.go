@@ -1,0 +1,29 @@
+package slicemap
+
+import (
+	"math/rand/v2"
+	"testing"
+)
+
+func TestMatchesBuiltinMap(t *testing.T) {
+	const keys = 3 * maxScan
+	rng := rand.New(rand.NewPCG(1, 1))
+	var m Map[int, int]
+	want := make(map[int]int)
+	for i := range 10_000 {
+		key, growing := rng.IntN(keys), i/200%2 == 0
+		if _, ok := want[key]; growing && !ok {
+			m.Add(key, i)
+			want[key] = i
+		} else {
+			m.Delete(key)
+			delete(want, key)
+		}
+		for key := range keys {
+			value, ok := want[key]
+			if got := m.Get(key); (got != nil) != ok || ok && *got != value || m.Len() != len(want) {
+				t.Fatalf("step %d: got %v, want %v", i, m.entries, want)
+			}
+		}
+	}
+}

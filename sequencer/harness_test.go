@@ -1,0 +1,148 @@
+package sequencer
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+	"google.golang.org/protobuf/encoding/prototext"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+var errLost = errors.New("connection lost")
+
+// A testJournal commits each proposal at once, unless it is stalled.
+type testJournal struct {
+	mu        sync.Mutex
+	replica   *Replica
+	proposals []*pb.Proposal
+	outcome   chan error // not nil while stalled
+}
+
+func (j *testJournal) Start(r *Replica) error { j.replica = r; return nil }
+func (j *testJournal) Stop()                  {}
+
+func (j *testJournal) Append(p *pb.Proposal) error {
+	j.mu.Lock()
+	j.proposals = append(j.proposals, p)
+	outcome := j.outcome
+	j.mu.Unlock()
+	if outcome != nil {
+		if err := <-outcome; err != nil {
+			return err
+		}
+	}
+	return j.replica.Apply(fmt.Sprint("entry ", p.Id), p)
+}
+
+func (j *testJournal) stall() {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.outcome = make(chan error, 1)
+}
+
+func (j *testJournal) resume(outcome error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.outcome <- outcome
+	j.outcome = nil
+}
+
+// drain returns the proposals since the last call.
+func (j *testJournal) drain() (proposals []*pb.Proposal) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	proposals, j.proposals = j.proposals, nil
+	return proposals
+}
+
+// A harness is a leading sequencer in a synctest bubble, which also detects leaked goroutines.
+type harness struct {
+	*Handle
+	t        *testing.T
+	system   *actor.ActorSystem
+	journal  *testJournal
+	term     Term
+	sessions map[string]string // IDs by name
+}
+
+func newHarness(t *testing.T, config Config, cluster bool) *harness {
+	h := &harness{t: t, journal: new(testJournal), term: Term{ConfirmReads: cluster}, sessions: map[string]string{}}
+	h.system = actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
+		return slog.New(slog.DiscardHandler)
+	}))
+	config.Journal = h.journal
+	var err error
+	if h.Handle, err = Spawn(h.system, config); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		h.Stop()
+		<-h.Done()
+		time.Sleep(time.Minute) // for the timer that throttles dead letters
+	})
+	_ = h.journal.Start(h.Replica())
+	h.lead()
+	return h
+}
+
+func (h *harness) lead() {
+	h.term.Number, h.term.Since = h.term.Number+1, time.Now()
+	h.Replica().Lead(h.term)
+	synctest.Wait()
+}
+
+// parse converts "SESSION REQUEST ARGS" to a request.
+func (h *harness) parse(line string) *pb.Request {
+	f := append(strings.SplitN(line, " ", 3), "")
+	session, op, args := f[0], f[1], f[2]
+	if op == "open_session" {
+		args += fmt.Sprintf(" name:%q", session)
+	} else if session != "-" {
+		args += fmt.Sprintf(" session_id:%q", h.sessions[session])
+	}
+	req := new(pb.Request)
+	if err := prototext.Unmarshal([]byte(op+"{"+args+"}"), req); err != nil {
+		h.t.Fatalf("%s: %v", line, err)
+	}
+	return req
+}
+
+func (h *harness) send(line string, reply func(*pb.Response)) {
+	req := h.parse(line)
+	err := h.Send(h.t.Context(), &Call{Request: req, Reply: func(resp *pb.Response) {
+		if opened := resp.GetOpenSession(); opened != nil {
+			h.sessions[req.GetOpenSession().Name] = opened.SessionId
+		}
+		reply(resp)
+	}})
+	if err != nil {
+		reply(err.(*pb.Error).Response())
+	}
+}
+
+// call sends a request and returns its response, or nil if the sequencer stops first.
+func (h *harness) call(format string, args ...any) *pb.Response {
+	replies := make(chan *pb.Response, 1)
+	h.send(fmt.Sprintf(format, args...), func(resp *pb.Response) { replies <- resp })
+	select {
+	case resp := <-replies:
+		return resp
+	case <-h.Done():
+		return nil
+	}
+}
+
+// oneofName returns the name of the field that is set in the first oneof of m.
+func oneofName(m proto.Message) string {
+	r := m.ProtoReflect()
+	return string(r.WhichOneof(r.Descriptor().Oneofs().Get(0)).Name())
+}

@@ -1,0 +1,128 @@
+package sequencer
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/datadriven"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// TestScripts runs each block in testdata on a new sequencer actor, in simulated time. The output
+// lists the responses in the order in which they arrive, each with its time and input line number.
+// An input line is one of:
+//
+//	SESSION REQUEST ARGS  send a request, in protobuf text format; SESSION is a name or "-"
+//	sleep DURATION
+//	lead, follow [NAME]   change leadership
+//	stall                 block the journal
+//	commit, drop, lose    unblock it: its proposal commits, is not logged, or has an unknown outcome
+//	log                   print the proposals since the last "log"
+//
+// The block's arguments set limits, and "cluster" makes reads confirm leadership.
+func TestScripts(t *testing.T) {
+	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
+		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) (out string) {
+			var config Config
+			d.MaybeScanArgs(t, "sessions", &config.Limits.Sessions)
+			d.MaybeScanArgs(t, "locks", &config.Limits.Locks)
+			d.MaybeScanArgs(t, "waiters", &config.Limits.Waiters)
+			d.MaybeScanArgs(t, "watchers", &config.Limits.Watchers)
+			d.MaybeScanArgs(t, "floor", (*int64)(&config.TokenFloor))
+			synctest.Test(t, func(t *testing.T) {
+				s := script{harness: newHarness(t, config, d.HasArg("cluster")), start: time.Now()}
+				for i, line := range strings.Split(d.Input, "\n") {
+					s.run(i+1, line)
+					synctest.Wait()
+				}
+				out = s.out.String()
+			})
+			return out
+		})
+	})
+}
+
+type script struct {
+	*harness
+	start time.Time
+	out   strings.Builder
+}
+
+func (s *script) run(number int, line string) {
+	switch word, rest, _ := strings.Cut(line, " "); word {
+	case "sleep":
+		d, err := time.ParseDuration(rest)
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		time.Sleep(d)
+	case "lead":
+		s.lead()
+	case "follow":
+		s.Replica().Follow(rest)
+	case "stall":
+		s.journal.stall()
+	case "commit", "drop", "lose":
+		s.journal.resume(map[string]error{"drop": ErrNotLogged, "lose": errLost}[word])
+	case "log":
+		for _, p := range s.journal.drain() {
+			fmt.Fprintf(&s.out, "logged %s\n", describeProposal(p))
+		}
+	default:
+		s.send(line, func(resp *pb.Response) {
+			fmt.Fprintf(&s.out, "%v #%d %s\n", time.Since(s.start), number, describeResponse(resp))
+		})
+	}
+}
+
+func describeProposal(p *pb.Proposal) string {
+	var names []string
+	for _, cmd := range p.Commands {
+		name := oneofName(cmd)
+		if req := cmd.GetRequest(); req != nil {
+			name = oneofName(req)
+		} else if cmd.GetTick().GetWallTime() != nil {
+			name = "wall_time"
+		}
+		names = append(names, fmt.Sprintf("%s@%v", name, time.Duration(cmd.Time)))
+	}
+	return fmt.Sprint(names)
+}
+
+func describeResponse(resp *pb.Response) string {
+	switch r := resp.Result.(type) {
+	case *pb.Response_Error:
+		return strings.Join(strings.Fields(fmt.Sprint(r.Error.Reason, " ", r.Error.Field, " ", r.Error.Leader)), " ")
+	case *pb.Response_Acquire:
+		out := strings.TrimPrefix(r.Acquire.Status.String(), "ACQUIRE_STATUS_")
+		if l := r.Acquire.Lease; l != nil {
+			out += fmt.Sprintf(" token=%d remaining=%v", l.Token, l.Remaining.AsDuration())
+		}
+		if r.Acquire.Position != 0 {
+			out += fmt.Sprint(" position=", r.Acquire.Position)
+		}
+		for _, e := range r.Acquire.Cycle {
+			out += fmt.Sprintf(" %s-%s->%s", e.Waiter.Name, e.Lock, e.Blocker.Name)
+		}
+		return out
+	case *pb.Response_GetLock:
+		out := "holders:"
+		for _, h := range r.GetLock.Lock.Holders {
+			out += fmt.Sprintf(" %s remaining=%v", h.Session.Name, h.Lease.Remaining.AsDuration())
+		}
+		return out
+	case *pb.Response_ListEvents:
+		out := fmt.Sprint("revision=", r.ListEvents.Revision)
+		for _, e := range r.ListEvents.Events {
+			line := fmt.Sprintln(e.Revision, e.Type, e.Session.GetName(), e.Lock, e.Cause)
+			line = strings.NewReplacer("EVENT_TYPE_", "", "CAUSE_UNSPECIFIED", "").Replace(line)
+			out += "\n  " + strings.Join(strings.Fields(line), " ")
+		}
+		return out
+	}
+	return oneofName(resp)
+}
