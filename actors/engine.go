@@ -26,7 +26,8 @@ type Config struct {
 	Journal sequencer.Journal
 
 	// TokenFloor makes all new tokens higher than this one (E4). Set it, on every member, when a
-	// new engine replaces one whose tokens have reached a store. It is at most 2^61.
+	// new engine replaces one whose tokens have reached a store. It is at most 2^61. Raising it
+	// on existing state makes the built-in store reject the current holders' writes.
 	TokenFloor lease.Token
 
 	// Limits bounds the engine's resources.

@@ -72,7 +72,14 @@ func newMetrics(meter metric.Meter) (*metrics, error) {
 		entryCommands: histogram("lkactor.entry.size", "{operation}", "Operations per log entry."),
 		byCause:       make(map[lease.Cause][]metric.RecordOption),
 	}
-	return m, errors.Join(errs...)
+	if err := errors.Join(errs...); err != nil {
+		return nil, err
+	}
+	// An alert on the increase of a counter misses the first event unless the series starts at 0.
+	for _, c := range []metric.Int64Counter{m.expiries, m.deadlocks, m.victims, m.rejected} {
+		c.Add(context.Background(), 0)
+	}
+	return m, nil
 }
 
 // observe registers the metrics that are read from the sequencer when they are collected.

@@ -1,0 +1,155 @@
+package actors_test
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const (
+	module       = "github.com/leasekeeper/lkactor/"
+	protoActor   = "github.com/asynkron/protoactor-go/actor"
+	contributing = ".github/CONTRIBUTING.md"
+)
+
+var repository = os.DirFS("..")
+
+// layers ranks the top-level folders. Imports between them must point to a higher number.
+var layers = map[string]int{
+	"cmd": 1, "bench": 1, "docs": 1, "actors": 2, "sequencer": 3, "clientactor": 4, "deadlock": 4, "lockactor": 5,
+}
+
+// A source is a Go file that is not a test.
+type source struct {
+	path, text string
+	file       *ast.File
+	imports    []string
+}
+
+func sources(t *testing.T) (all []source) {
+	err := fs.WalkDir(repository, ".", func(name string, _ fs.DirEntry, err error) error {
+		if err != nil || path.Ext(name) != ".go" || strings.HasSuffix(name, "_test.go") {
+			return err
+		}
+		s := source{path: name, text: read(t, name)}
+		if s.file, err = parser.ParseFile(token.NewFileSet(), name, s.text, parser.SkipObjectResolution); err != nil {
+			return err
+		}
+		for _, spec := range s.file.Imports {
+			s.imports = append(s.imports, strings.Trim(spec.Path.Value, `"`))
+		}
+		all = append(all, s)
+		return nil
+	})
+	if err != nil || len(all) < 100 {
+		t.Fatalf("found %d files: %v", len(all), err)
+	}
+	return all
+}
+
+func read(t *testing.T, name string) string {
+	text, err := fs.ReadFile(repository, name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+func topLevel(name string) string { return strings.Split(name, "/")[0] }
+
+func (s source) isActor() bool { return strings.HasPrefix(path.Base(s.path), "actor") }
+
+func TestImportsPointDown(t *testing.T) {
+	for _, s := range sources(t) {
+		from := topLevel(s.path)
+		if layers[from] == 0 {
+			t.Errorf("%s is in an unknown top-level folder", s.path)
+		}
+		for _, name := range s.imports {
+			name, own := strings.CutPrefix(name, module)
+			upward := own && topLevel(name) != from && layers[topLevel(name)] <= layers[from]
+			if upward || name == protoActor && layers[from] > layers["actors"] && !s.isActor() {
+				t.Errorf("%s must not import %s", s.path, name)
+			}
+		}
+	}
+}
+
+func TestStateMachinesAreDeterministic(t *testing.T) {
+	machines := []string{
+		"lockactor", "lockactor/lease", "lockactor/slicemap", "lockactor/fence/cell", "clientactor", "deadlock", "sequencer",
+	}
+	impure := regexp.MustCompile(`^(math/rand|crypto/rand|os|net|sync|log|context|runtime|github.com/google/uuid)\b`)
+	clock := regexp.MustCompile(`\b(time|timestamppb)\.(Now|Since|Until|Sleep|After|Tick|NewTi)\w*`)
+	for _, s := range sources(t) {
+		if !slices.Contains(machines, path.Dir(s.path)) || s.isActor() {
+			continue
+		}
+		if i := slices.IndexFunc(s.imports, impure.MatchString); i >= 0 {
+			t.Errorf("%s must not import %s", s.path, s.imports[i])
+		}
+		if call := clock.FindString(s.text); call != "" {
+			t.Errorf("%s must not call %s", s.path, call)
+		}
+		for node := range ast.Preorder(s.file) {
+			switch node.(type) {
+			case *ast.GoStmt, *ast.SelectStmt, *ast.SendStmt, *ast.ChanType:
+				t.Errorf("%s must not use goroutines or channels", s.path)
+			}
+		}
+	}
+}
+
+func TestEngineLinksNoJournalOrGRPC(t *testing.T) {
+	out, err := exec.Command("go", "list", "-deps", ".").Output()
+	if err != nil || !strings.Contains(string(out), module+"sequencer\n") {
+		t.Fatalf("go list: %v: %.200s", err, out)
+	}
+	for _, name := range []string{"hashicorp", "bbolt", "google.golang.org/grpc", module + "sequencer/oplog"} {
+		if strings.Contains(string(out), name) {
+			t.Errorf("package actors links %s", name)
+		}
+	}
+}
+
+func TestContributingListsThePackages(t *testing.T) {
+	text := read(t, contributing)
+	for _, s := range sources(t) {
+		dir := path.Dir(s.path)
+		public := strings.Count(dir, "/") <= 1 && layers[topLevel(dir)] > 1
+		if public && !strings.Contains(text, "| `"+dir+"` |") {
+			t.Errorf("%s does not list %s", contributing, dir)
+		}
+	}
+}
+
+func TestContributingListsTheFilesOfARequest(t *testing.T) {
+	_, steps, _ := strings.Cut(read(t, contributing), "## Add a request")
+	steps, _, _ = strings.Cut(steps, "\n## ")
+	for _, s := range sources(t) {
+		if strings.Contains(s.text, "RevokeSession") && layers[topLevel(s.path)] > 1 &&
+			!strings.HasPrefix(s.path, "sequencer/pb/") &&
+			!strings.Contains(steps, "`"+s.path+"`") && !strings.Contains(steps, "`"+path.Dir(s.path)+"/`") {
+			t.Errorf("%s handles RevokeSession, but is missing from the steps in %s", s.path, contributing)
+		}
+	}
+}
+
+func TestGuidesNameExistingFiles(t *testing.T) {
+	mention := regexp.MustCompile("`(\\w+/[\\w/.]+?)/?`")
+	for _, guide := range []string{contributing, "docs/ARCHITECTURE.md"} {
+		for _, match := range mention.FindAllStringSubmatch(read(t, guide), -1) {
+			if _, err := fs.Stat(repository, match[1]); err != nil && layers[topLevel(match[1])] != 0 {
+				t.Errorf("%s: %v", guide, err)
+			}
+		}
+	}
+}

@@ -1,0 +1,244 @@
+package actors_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"runtime"
+	"runtime/pprof"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+	"go.opentelemetry.io/otel/sdk/metric"
+	"go.opentelemetry.io/otel/sdk/metric/metricdata"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+func newSystem() *actor.ActorSystem {
+	return actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
+		return slog.New(slog.DiscardHandler)
+	}))
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+// start starts an engine that stops with the test. In a synctest bubble, that also checks that no
+// goroutine leaks.
+func start(t *testing.T, config actors.Config) (*actors.Engine, *client.Client) {
+	engine := must(actors.Start(newSystem(), config))
+	c := engine.Client()
+	t.Cleanup(func() {
+		c.Close()
+		engine.Stop(context.Background())
+	})
+	return engine, c
+}
+
+// A brokenJournal never elects a leader.
+type brokenJournal struct {
+	startErr error
+	replica  *sequencer.Replica
+	stopped  bool
+}
+
+func (j *brokenJournal) Start(r *sequencer.Replica) error { j.replica = r; return j.startErr }
+func (j *brokenJournal) Append(*pb.Proposal) error        { return sequencer.ErrNotLogged }
+func (j *brokenJournal) Stop()                            { j.stopped = true }
+
+func TestStartErrors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		system := newSystem()
+		defer must(actors.Start(system, actors.Config{Name: "locks"})).Stop(t.Context())
+		for want, config := range map[string]actors.Config{
+			`actor "locks"`:        {Name: "locks"},
+			"token_floor":          {TokenFloor: lease.MaxTokenFloor + 1},
+			"must not be negative": {Limits: sequencer.Limits{Locks: -1}},
+			"disk full":            {Journal: &brokenJournal{startErr: errors.New("disk full")}},
+		} {
+			if _, err := actors.Start(system, config); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("got error %v, want one with %q", err, want)
+			}
+		}
+	})
+}
+
+func TestJournalFailureStopsTheEngine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		journal := new(brokenJournal)
+		engine, c := start(t, actors.Config{Journal: journal})
+		time.AfterFunc(time.Second, func() { journal.replica.Fail(io.ErrShortWrite) })
+		if _, err := c.NewSession(t.Context(), "a"); !errors.Is(err, client.ErrStopped) {
+			t.Errorf("NewSession: got %v, want ErrStopped", err)
+		}
+		if err := engine.Stop(t.Context()); !errors.Is(err, io.ErrShortWrite) || !journal.stopped {
+			t.Errorf("Stop: got %v with the journal stopped = %v, want the journal's error", err, journal.stopped)
+		}
+	})
+}
+
+func TestLoggerAndMeter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, reader := t.Context(), metric.NewManualReader()
+		var log strings.Builder
+		engine, c := start(t, actors.Config{
+			Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug})),
+			Meter:  metric.NewMeterProvider(metric.WithReader(reader)).Meter("test"),
+			Limits: sequencer.Limits{Sessions: 2},
+		})
+		a, b := must(c.NewSession(ctx, "a")), must(c.NewSession(ctx, "b"))
+		c.NewSession(ctx, "over the limit")
+		must(a.Acquire(ctx, "L"))
+		must(b.Acquire(ctx, "M"))
+		go func() {
+			b.Acquire(ctx, "L")
+			time.Sleep(2 * time.Second)
+			b.Close()
+		}()
+		synctest.Wait()
+		must(a.Acquire(ctx, "M"))
+		for _, req := range []*pb.Request{
+			{Op: &pb.Request_Revoke{Revoke: &pb.RevokeRequest{Lock: "L", Token: 1, Force: true}}},
+			{Op: &pb.Request_Acquire{Acquire: &pb.AcquireRequest{SessionId: a.ID(), Seq: 9, Lock: "N"}}},
+			{Op: &pb.Request_Revoke{Revoke: &pb.RevokeRequest{Lock: "N", Token: 1}}},
+		} {
+			must(engine.RoundTrip(ctx, req))
+		}
+		time.Sleep(time.Minute)
+
+		got := collect(t, reader)
+		for name, want := range map[string]float64{
+			"grants": 4, "expiries": 1, "deadlocks": 1, "victims": 1, "requests.rejected": 1, "sessions": 1,
+			"leader": 1, "wait.duration": 2, "hold.duration": 2 + 2 + 15, "queue.length": 2,
+		} {
+			if got["lkactor."+name] != want {
+				t.Errorf("lkactor.%s = %v, want %v", name, got["lkactor."+name], want)
+			}
+		}
+		if err := engine.Stop(ctx); err != nil {
+			t.Fatal(err)
+		}
+		for _, want := range []string{
+			"limit of 2 sessions", `cycle="b waits for a on L, a waits for b on M" session=b`,
+			`"revoked a lease" lock=L token=1 force=true`, `"lease expired" lock=N`, "engine stopped",
+		} {
+			if !strings.Contains(log.String(), want) {
+				t.Errorf("the log does not contain %s:\n%s", want, &log)
+			}
+		}
+	})
+}
+
+// collect returns the sum of each metric.
+func collect(t *testing.T, reader metric.Reader) map[string]float64 {
+	var data metricdata.ResourceMetrics
+	if err := reader.Collect(t.Context(), &data); err != nil {
+		t.Fatal(err)
+	}
+	sums := make(map[string]float64)
+	for _, m := range data.ScopeMetrics[0].Metrics {
+		switch data := m.Data.(type) {
+		case metricdata.Sum[int64]:
+			for _, p := range data.DataPoints {
+				sums[m.Name] += float64(p.Value)
+			}
+		case metricdata.Gauge[int64]:
+			sums[m.Name] = float64(data.DataPoints[0].Value)
+		case metricdata.Histogram[float64]:
+			for _, p := range data.DataPoints {
+				sums[m.Name] += p.Sum
+			}
+		}
+	}
+	return sums
+}
+
+func TestBlockedLoggerDoesNotBlockTheEngine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		r, w := io.Pipe()
+		engine, c := start(t, actors.Config{Logger: slog.New(slog.NewTextHandler(w, nil))})
+		s := must(c.NewSession(ctx, "a"))
+		for i := range 1000 {
+			must(s.Acquire(ctx, fmt.Sprint(i)))
+		}
+		revoke := &pb.RevokeSessionRequest{SessionId: s.ID()}
+		must(engine.RoundTrip(ctx, &pb.Request{Op: &pb.Request_RevokeSession{RevokeSession: revoke}}))
+
+		go func() { w.CloseWithError(engine.Stop(ctx)) }()
+		if log := string(must(io.ReadAll(r))); !strings.Contains(log, "dropped log records") {
+			t.Errorf("the log does not report the dropped records:\n%.500s", log)
+		}
+	})
+}
+
+func TestReplayRunsLocksOnActors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var profile strings.Builder
+		err := actors.Replay(t.Context(), newSystem(),
+			func(ops []lease.Operation) (int, error) {
+				ops[0] = lease.Operation{Kind: lease.Acquire, Client: "a", Lock: "replayed", TTL: 1}
+				return 1, io.EOF
+			},
+			func([]lease.Result) error { return pprof.Lookup("goroutine").WriteTo(&profile, 1) })
+		if err != nil || !strings.Contains(profile.String(), `{"lock":"replayed"}`) {
+			t.Errorf("got error %v and no goroutine for the lock:\n%s", err, &profile)
+		}
+	})
+}
+
+func TestFinishedJobsLeaveLittleMemory(t *testing.T) {
+	const workers, limit = 50, 30 << 20
+	jobs := 300_000
+	if testing.Short() {
+		jobs = 15_000
+	}
+	liveBytes := func() int {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return int(stats.HeapAlloc + stats.StackInuse)
+	}
+	_, c := start(t, actors.Config{})
+	idle := liveBytes()
+	g, ctx := errgroup.WithContext(t.Context())
+	for worker := range workers {
+		g.Go(func() error {
+			for i := worker; i < jobs; i += workers {
+				s, err := c.NewSession(ctx, fmt.Sprint("export@host-", i), client.SessionTTL(24*time.Hour),
+					client.Metadata(map[string]string{"host": fmt.Sprint("host-", i), "pid": fmt.Sprint(i)}))
+				if err != nil {
+					return err
+				}
+				_, err = s.Acquire(ctx, fmt.Sprint("exports/", i))
+				if err = errors.Join(err, s.Close()); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	if err := g.Wait(); err != nil {
+		t.Fatal(err)
+	}
+	growth := liveBytes() - idle
+	t.Logf("%d jobs left %.1f MiB", jobs, float64(growth)/(1<<20))
+	if growth > limit {
+		t.Errorf("want at most %d MiB", limit>>20)
+	}
+}

@@ -1,0 +1,53 @@
+package actors_test
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"os"
+	"strings"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/sequencer/oplog"
+)
+
+func ExampleStart() {
+	ctx := context.Background()
+	engine, err := actors.Start(actor.NewActorSystem(), actors.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer engine.Stop(ctx)
+
+	session, err := engine.Client().NewSession(ctx, "etl-a")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer session.Close()
+
+	lease, err := session.Acquire(ctx, "exports/daily")
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println("exporting with token", lease.Token())
+	// Output: exporting with token 1
+}
+
+func ExampleReplay() {
+	in := oplog.NewDecoder(strings.NewReader(`
+		["acquire", 0, "etl-a", "exports/daily", 30]
+		["acquire", 5, "etl-b", "exports/daily", 20]
+		["renew", 30, "etl-a", "exports/daily", 30]`), "example", oplog.Lines)
+	out := oplog.NewEncoder(os.Stdout, oplog.Lines)
+	defer out.Close()
+
+	if err := actors.Replay(context.Background(), actor.NewActorSystem(), in.Read, out.Write); err != nil {
+		log.Fatal(err)
+	}
+	// Output:
+	// ["granted",1,30]
+	// ["queued",1]
+	// "error: not holder"
+}
