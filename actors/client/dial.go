@@ -167,7 +167,7 @@ func (n *network) RoundTrip(ctx context.Context, req *pb.Request) (resp *pb.Resp
 		pb.Reason_REASON_UNAUTHENTICATED:
 		n.failOver(sent)
 	default:
-		// A caller whose timeout is shorter than the retry interval must also get past a frozen member.
+		// A caller that times out before its first retry must also get past a frozen member.
 		if err != nil && (ctx.Err() == nil || !mayPark(req) && time.Since(sent) >= minRetryAfter) {
 			n.failOver(sent)
 		}

@@ -42,7 +42,7 @@ func serve(t testing.TB, engine *actors.Engine, cfg server.Config) (string, *ser
 	return l.Addr().String(), srv
 }
 
-// newProxy returns an unstarted proxy for address. It never responds to requests that stall accepts.
+// newProxy returns an unstarted proxy for address. It ignores requests that match stall.
 func newProxy(t testing.TB, address string, stall func(*http.Request) bool) *httptest.Server {
 	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: address})
 	forward.ErrorLog = log.New(io.Discard, "", 0)

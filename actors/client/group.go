@@ -146,7 +146,9 @@ func (s *Session) transactOnce(ctx context.Context, fn func(context.Context, *Gr
 // WithLock starts over if it becomes a deadlock victim or its session expires while it waits, but
 // it calls fn at most once. It returns the error of [Session.Acquire], or that of fn joined with
 // [ErrLeaseLost] if the lease was lost.
-func (c *Client) WithLock(ctx context.Context, lock string, fn func(context.Context, *Lease) error, opts ...Option) error {
+func (c *Client) WithLock(
+	ctx context.Context, lock string, fn func(context.Context, *Lease) error, opts ...Option,
+) error {
 	for attempt := 1; ; attempt++ {
 		s, err := c.NewSession(ctx, filepath.Base(os.Args[0]))
 		if err != nil {

@@ -120,7 +120,7 @@ func TestWithLockStartsOver(t *testing.T) {
 		}()
 		synctest.Wait()
 
-		// The waiter becomes a deadlock victim as a bystander (D6), and then its next session expires.
+		// The waiter becomes a bystander victim (D6), and then its next session expires.
 		enqueue(t, a, "M")
 		wantError(t, <-enqueue(t, b, "L"), client.ErrDeadlock)
 		time.Sleep(time.Second)

@@ -73,7 +73,7 @@ func (s *Session) addLease(req *pb.AcquireRequest, granted *pb.Lease, sent time.
 // Lock returns the name of the lock.
 func (l *Lease) Lock() string { return l.granted.Lock }
 
-// Token returns the fencing token, which is higher than that of every earlier lease on the lock (Q2).
+// Token returns the fencing token, which increases with every grant of the lock (Q2).
 func (l *Lease) Token() lease.Token { return lease.Token(l.granted.Token) }
 
 // Slot returns the lease's semaphore slot, counting from 0, if it was acquired with [Limit] (N11).

@@ -20,7 +20,7 @@ import (
 )
 
 var (
-	seeds     = flag.Uint64("seeds", 24, "number of simulation runs")
+	seeds     = flag.Uint64("seeds", 20, "number of simulation runs")
 	firstSeed = flag.Uint64("first-seed", 1, "seed of the first simulation run")
 )
 

@@ -5,8 +5,8 @@
 // All messages are pointers. The job needs no goroutine or timer of its own.
 //
 // The session actor runs in the job's process, so a process that freezes stops sending keepalives
-// and loses its locks. The engine may be embedded, behind a server, or reached through Proto.Actor's
-// remote package with [NewTransport]: only the [client.Client] differs.
+// and loses its locks. The engine may be embedded, behind a server, or reached through
+// Proto.Actor's remote package with [NewTransport]: only the [client.Client] differs.
 package job
 
 import (

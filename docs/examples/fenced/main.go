@@ -1,13 +1,12 @@
-// Command fenced tells the story that fencing tokens are for, with real
-// processes: two workers, a lock engine and a PostgreSQL.
+// Command fenced demonstrates fencing tokens with two worker processes, a lock server and
+// PostgreSQL.
 //
-// Worker A gets the lease and is stopped before it writes, past the end of its
-// lease. Worker B takes over and writes. A goes on where it was, not knowing that
-// any time has passed, and is refused: the table holds B's rows only.
+// Worker A acquires the lock and is frozen until its lease has expired. Worker B takes over and
+// writes. When A resumes, the database rejects its write, so the table keeps B's rows.
 //
-//	go run .                  with a PostgreSQL of its own, started for the story
-//	go run . -dsn postgres:…  in a database of yours (it makes two tables there)
-//	go run . -unfenced        what happens without the fence
+//	go run .                    # starts a temporary PostgreSQL server
+//	go run . -dsn postgres:...  # creates two tables in an existing database
+//	go run . -unfenced          # shows what happens without fencing
 package main
 
 import (
@@ -19,13 +18,13 @@ import (
 
 func main() {
 	var s settings
-	flag.StringVar(&s.dsn, "dsn", "", "PostgreSQL to use; its own if empty")
+	flag.StringVar(&s.dsn, "dsn", "", "PostgreSQL connection string (default: a temporary server)")
 	flag.BoolVar(&s.unfenced, "unfenced", false, "write without checking the token")
-	flag.StringVar(&s.name, "worker", "", "be the worker of that name (the story starts these)")
-	flag.StringVar(&s.locks, "locks", "", "where a worker finds the lock service")
+	flag.StringVar(&s.name, "worker", "", "run as the worker with this name (internal)")
+	flag.StringVar(&s.locks, "locks", "", "address of the lock server (internal)")
 	flag.Parse()
 
-	run := story
+	run := demo
 	if s.name != "" {
 		run = work
 	}
@@ -35,7 +34,7 @@ func main() {
 	}
 }
 
-// settings are the flags.
+// settings holds the command-line flags.
 type settings struct {
 	dsn      string
 	unfenced bool

@@ -1,150 +1,126 @@
-// Command scheduler runs 30 jobs under the locks of 5 exports. Each job is an actor. One panics, one forgets to release its lock, one stalls
-// until its lease is over; and after half a second the whole program is restarted. All others finish.
+// Command scheduler runs jobs that compete for the locks of five exports. Each job is an actor. On
+// their first attempt one job panics and another outlives its lease, and a third never releases its
+// lock. All of them finish.
 //
-//	go run ./docs/examples/scheduler
+// The same jobs run against any engine:
+//
+//	scheduler                    # embedded
+//	scheduler -server HOST:PORT  # behind "lkactor serve"
+//	scheduler -host 8090         # no jobs, only an engine for the next command
+//	scheduler -remote 8090       # through Proto.Actor's remote package
 package main
 
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
-	"io"
+	"log"
 	"log/slog"
+	"net"
 	"os"
-	"sync"
+	"os/signal"
+	"strconv"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
+	"github.com/asynkron/protoactor-go/remote"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/durable"
-	"github.com/leasekeeper/lkactor/lockactor/fence"
+	"github.com/leasekeeper/lkactor/actors/job"
 )
 
-const jobs, exports, ttl = 30, 5, 500 * time.Millisecond // a job that dies frees its lock within the ttl
+const (
+	engineName  = "locks"
+	loopback    = "127.0.0.1" // remote has no authentication, so this example stays on one machine
+	dialTimeout = 30 * time.Second
+)
 
-var errBug = errors.New("a bug") // of a job, the first time it runs
-
-// plan has what is left to do over a restart, and what the jobs write.
-type plan struct {
-	out     io.Writer
-	store   fence.Memory // refuses a job whose lease has gone to another one
-	mu      sync.Mutex
-	left    map[string]bool
-	crashed bool
-}
-
-// job is one job of one run of the program.
-type job struct {
-	*plan
-	engine *actors.Engine
-	number int
-}
-
-// ended tells an actor what has come of its work.
-type ended struct{ err error }
+var (
+	hostPort   = flag.Int("host", 0, "host an engine for -remote on this `port`")
+	remotePort = flag.Int("remote", 0, "use the engine hosted on this `port`")
+	serverAddr = flag.String("server", "", "use the lkactor server at this `address`")
+	jobs       = flag.Int("jobs", 30, "number of jobs")
+	work       = flag.Duration("work", 20*time.Millisecond, "how long each job holds its lock")
+	ttl        = flag.Duration("ttl", 15*time.Second, "how long a frozen process keeps its locks")
+)
 
 func main() {
-	dir, err := os.MkdirTemp("", "scheduler-")
-	if err == nil {
-		err = errors.Join(run(dir, os.Stdout), os.RemoveAll(dir))
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
+	flag.Parse()
+	if err := run(); err != nil {
+		log.Fatal(err)
 	}
 }
 
-func run(dir string, out io.Writer) error {
-	p := &plan{out: out, left: map[string]bool{}}
-	for i := range jobs {
-		p.left[fmt.Sprint("job-", i)] = true
+func run() (err error) {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	defer stop()
+	system := newSystem()
+	defer system.Shutdown()
+
+	var c *client.Client
+	switch {
+	case *serverAddr != "":
+		dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
+		defer cancel()
+		if c, err = client.Dial(dialCtx, client.Config{Endpoints: []string{*serverAddr}}); err != nil {
+			return err
+		}
+	case *remotePort != 0:
+		defer startRemote(system, 0).Shutdown(false)
+		engine := actor.NewPID(net.JoinHostPort(loopback, strconv.Itoa(*remotePort)), engineName)
+		c = client.New(job.NewTransport(system, engine))
+	default:
+		if *hostPort != 0 {
+			defer startRemote(system, *hostPort).Shutdown(false)
+		}
+		var engine *actors.Engine
+		if engine, err = actors.Start(system, actors.Config{Name: engineName}); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, engine.Stop(context.Background())) }()
+		if *hostPort != 0 {
+			fmt.Println("hosting an engine at", system.Address())
+			<-ctx.Done()
+			return nil
+		}
+		c = engine.Client()
 	}
-	if err := p.runFor(dir, time.Second/2); err != nil {
-		return err
-	}
-	fmt.Fprintln(out, "the program is restarted")
-	return p.runFor(dir, time.Minute)
+	return errors.Join(schedule(ctx, system, c), c.Close())
 }
 
-// runFor starts all jobs that are left, and stops the engine under them when they are done or the time is over.
-func (p *plan) runFor(dir string, long time.Duration) error {
-	journal, err := durable.Open(dir, durable.Options{})
-	if err != nil {
-		return err
+// schedule runs the jobs until all have finished, one has failed or ctx is done.
+func schedule(ctx context.Context, system *actor.ActorSystem, c *client.Client) error {
+	results := make(chan error, max(*jobs, 0))
+	for i := range *jobs {
+		t := newTask(i, results)
+		newJob := func(session *actor.PID) actor.Actor { return &exportJob{task: t, session: session} }
+		pid := system.Root.Spawn(actor.PropsFromProducer(job.Producer(c, t.name, newJob, client.SessionTTL(*ttl))))
+		defer func() { _ = system.Root.StopFuture(pid).Wait() }()
 	}
-	quiet := slog.New(slog.DiscardHandler)
-	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return quiet }))
-	engine, err := actors.Start(system, actors.WithJournal(journal))
-	if err != nil {
-		return errors.Join(err, journal.Close())
-	}
-	for i := range jobs {
-		if name := fmt.Sprint("job-", i); p.isLeft(name) {
-			_, _ = system.Root.SpawnNamed(actor.PropsFromProducer(func() actor.Actor { return &job{p, engine, i} }), name)
+	for range *jobs {
+		select {
+		case err := <-results:
+			if err != nil {
+				return err
+			}
+		case <-ctx.Done():
+			return context.Cause(ctx)
 		}
 	}
-	for end := time.Now().Add(long); time.Now().Before(end) && p.isLeft(""); {
-		time.Sleep(10 * time.Millisecond)
-	}
-	system.Shutdown() // the jobs give nothing back
-	return errors.Join(engine.Stop(context.Background()), journal.Close())
+	return nil
 }
 
-// isLeft tells whether a job is still to be done; any of them if it has no name.
-func (p *plan) isLeft(name string) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.left[name] || name == "" && len(p.left) > 0
+func newSystem() *actor.ActorSystem {
+	return actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
+		return slog.New(slog.DiscardHandler)
+	}))
 }
 
-// Receive starts the work beside the actor, which must not wait, and takes what comes of it.
-func (j *job) Receive(ctx actor.Context) {
-	switch m := ctx.Message().(type) {
-	case *actor.Started:
-		root, self := ctx.ActorSystem().Root, ctx.Self()
-		go func() { root.Send(self, &ended{j.work(self)}) }()
-	case *ended:
-		name := ctx.Self().Id
-		if m.err == errBug {
-			panic(m.err) // Proto.Actor makes a new actor of the name, which has the lock at once
-		}
-		j.mu.Lock()
-		defer j.mu.Unlock()
-		switch {
-		case errors.Is(m.err, client.ErrStopped) || errors.Is(m.err, client.ErrUnanswered) || !j.left[name]:
-			return // the next run does it, or has done it
-		case m.err == nil:
-			fmt.Fprintln(j.out, name, "is done")
-		default:
-			fmt.Fprintln(j.out, name, "failed:", m.err)
-		}
-		delete(j.left, name)
-		ctx.Stop(ctx.Self())
-	}
-}
-
-func (j *job) work(self *actor.PID) error {
-	ctx, export := context.Background(), fmt.Sprint("exports/", j.number%exports)
-	c, err := client.Open(ctx, j.engine, self.Id, actors.ForActor(self)) // it is closed when the actor ends
-	if err != nil {
-		return err
-	}
-	l, err := c.Acquire(ctx, export, client.Terms{TTL: ttl, KeepAlive: j.number != 7})
-	if err != nil {
-		return err
-	}
-	if j.number != 6 { // which forgets it
-		defer l.Release(ctx)
-	}
-	time.Sleep(20 * time.Millisecond) // the work
-	if j.number == 5 && !j.crashed {
-		j.crashed = true
-		return errBug
-	}
-	if j.number == 7 {
-		time.Sleep(2 * ttl) // it stalls, and others have written meanwhile
-	}
-	return j.store.Write(ctx, export, "newest", self.Id, l.Token())
+// startRemote connects system to other processes. Port 0 selects a free port.
+func startRemote(system *actor.ActorSystem, port int) *remote.Remote {
+	r := remote.NewRemote(system, remote.Configure(loopback, port))
+	r.Start()
+	return r
 }

@@ -1,18 +1,139 @@
+//go:build unix
+
 package main
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// All jobs finish, whatever the four troublemakers do; only the one that stalls can be refused by the store.
-func TestAllJobsFinish(t *testing.T) {
-	var out strings.Builder
-	if err := run(t.TempDir(), &out); err != nil {
+// runMainEnv makes the test binary act as the scheduler.
+const runMainEnv = "SCHEDULER_TEST_RUN_MAIN"
+
+func TestMain(m *testing.M) {
+	if os.Getenv(runMainEnv) != "" {
+		main()
+		return
+	}
+	m.Run()
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
 		t.Fatal(err)
 	}
-	text := out.String() // the one that stalls may be the last of its export, and is not refused then
-	if n := strings.Count(text, "is done\n") + strings.Count(text, "job-7 failed: fence: stale token"); n != jobs || !strings.Contains(text, "restarted") {
-		t.Errorf("%d jobs have ended:\n%s", n, text)
+}
+
+func scheduler(ctx context.Context, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, os.Args[0], args...)
+	cmd.Env, cmd.Stderr = append(os.Environ(), runMainEnv+"=1"), os.Stderr
+	return cmd
+}
+
+// TestScheduler uses one engine for all subtests, because starting the remote package twice in one
+// process races on gRPC's global logger.
+func TestScheduler(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	system := newSystem()
+	defer system.Shutdown()
+	defer startRemote(system, 0).Shutdown(false)
+	_, port, err := net.SplitHostPort(system.Address())
+	check(t, err)
+	engine, err := actors.Start(system, actors.Config{Name: engineName})
+	check(t, err)
+	defer engine.Stop(ctx)
+	listener, err := net.Listen("tcp", loopback+":0")
+	check(t, err)
+	srv := server.New(engine, server.Config{})
+	go srv.Serve(listener)
+	defer srv.Close()
+	c, err := client.Dial(ctx, client.Config{Endpoints: []string{listener.Addr().String()}})
+	check(t, err)
+	defer c.Close()
+
+	t.Run("embedded/AllJobsFinish", func(t *testing.T) { testAllJobsFinish(t, scheduler(ctx)) })
+	for mode, address := range map[string]string{"remote": port, "server": listener.Addr().String()} {
+		t.Run(mode+"/AllJobsFinish", func(t *testing.T) { testAllJobsFinish(t, scheduler(ctx, "-"+mode, address)) })
+		t.Run(mode+"/FrozenWorkerLosesLock", func(t *testing.T) { testFrozenWorker(ctx, t, c, "-"+mode+"="+address) })
+	}
+}
+
+func testAllJobsFinish(t *testing.T, cmd *exec.Cmd) {
+	out, err := cmd.Output()
+	check(t, err)
+	lines := []string{"job-5 panics", "job-7 starts over"}
+	for i := range *jobs {
+		lines = append(lines, fmt.Sprintf("job-%d finished", i))
+	}
+	for _, line := range lines {
+		if strings.Count(string(out), line) != 1 {
+			t.Fatalf("want %q exactly once in:\n%s", line, out)
+		}
+	}
+}
+
+func testFrozenWorker(ctx context.Context, t *testing.T, c *client.Client, engineFlag string) {
+	const lock, ttl = "exports/0", 3 * time.Second
+	worker := scheduler(ctx, engineFlag, "-jobs=1", "-work=1h", "-ttl="+ttl.String())
+	check(t, worker.Start())
+	defer worker.Wait()
+	defer worker.Process.Kill()
+
+	// Freeze the worker right after a keepalive. That is the worst case, and none is in flight.
+	for range time.Tick(10 * time.Millisecond) {
+		state, err := c.GetLock(ctx, lock)
+		check(t, err)
+		if h := state.Holders; len(h) == 1 && h[0].HeldFor.AsDuration()+h[0].Lease.Remaining.AsDuration() > ttl {
+			break
+		}
+	}
+	revision, err := c.Revision(ctx)
+	check(t, err)
+	freeze(t, worker.Process)
+	check(t, c.WithLock(ctx, lock, func(context.Context, *client.Lease) error { return nil }))
+
+	// The successor's session marks the time of the freeze on the engine's clock.
+	var frozen time.Time
+	var ended *pb.Event
+	for event, err := range c.Watch(ctx, &pb.WatchRequest{AfterRevision: &revision}) {
+		check(t, err)
+		if event.Type == pb.EventType_EVENT_TYPE_SESSION_OPENED {
+			frozen = event.Time.AsTime()
+		} else if event.Type == pb.EventType_EVENT_TYPE_LEASE_ENDED {
+			ended = event
+		} else if event.Type == pb.EventType_EVENT_TYPE_GRANTED {
+			break
+		}
+	}
+	held := ended.GetTime().AsTime().Sub(frozen)
+	t.Logf("the frozen worker kept its lock for %v", held)
+	if ended.GetCause() != pb.Cause_CAUSE_SESSION_EXPIRED || held > ttl {
+		t.Errorf("got %v, want the session to expire within %v", ended, ttl)
+	}
+}
+
+// freeze stops a child process and waits until it has stopped.
+func freeze(t *testing.T, p *os.Process) {
+	check(t, p.Signal(syscall.SIGSTOP))
+	for {
+		if _, err := syscall.Wait4(p.Pid, nil, syscall.WUNTRACED, nil); !errors.Is(err, syscall.EINTR) {
+			check(t, err)
+			return
+		}
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/fence/storetest/servers"
 )
 
-// story tells it once, on stdout.
-func story(ctx context.Context, s settings) (err error) {
+// demo runs both workers and prints their progress.
+func demo(ctx context.Context, s settings) (err error) {
 	if s.dsn == "" {
 		server, err := servers.Postgres()
 		if err != nil {
@@ -33,54 +33,52 @@ func story(ctx context.Context, s settings) (err error) {
 	if err := prepare(ctx, db); err != nil {
 		return err
 	}
-	locks, err := startLocks()
+	address, stopLocks, err := startLocks(ctx)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, locks.stop(ctx)) }()
-	s.locks = locks.listener.Addr().String()
+	defer func() { err = errors.Join(err, stopLocks()) }()
+	s.locks = address
 
 	a, err := startWorker("A", s)
 	if err != nil {
 		return err
 	}
-	defer a.end()
-	if err := a.says(1); err != nil { // it holds the lease
+	defer a.kill()
+	if err := a.relayLine(); err != nil { // it holds the lease
 		return err
 	}
 	if err := a.pause(); err != nil {
 		return err
 	}
-	fmt.Println("A is stopped")
-	a.goOn() // it will find the line when it is woken up
+	fmt.Println("A is frozen")
+	a.startWrite() // takes effect when A resumes
 
 	b, err := startWorker("B", s)
 	if err != nil {
 		return err
 	}
-	defer b.end()
-	if err := b.says(1); err != nil { // it holds the lease, so A's has run out
+	defer b.kill()
+	if err := b.relayLine(); err != nil { // it holds the lease, so A's has expired
 		return err
 	}
-	b.goOn()
-	if err := errors.Join(b.says(1), b.finish()); err != nil {
+	b.startWrite()
+	if err := errors.Join(b.relayLine(), b.wait()); err != nil {
 		return err
 	}
 
 	if err := a.resume(); err != nil {
 		return err
 	}
-	fmt.Println("A continues")
-	if err := errors.Join(a.says(1), a.finish()); err != nil {
+	fmt.Println("A resumes")
+	if err := errors.Join(a.relayLine(), a.wait()); err != nil {
 		return err
 	}
 	return show(ctx, db)
 }
 
-// prepare makes the table of the fence, which stays, and an empty one of the
-// story's own. It also takes back what an earlier story left in the fence: this
-// engine is a new one and counts from 1 again. An engine with a journal never
-// does, and then nobody may do this.
+// prepare creates the tables and deletes the token of any earlier run, because the in-memory engine
+// starts again at token 1. Never delete a token in production.
 func prepare(ctx context.Context, db *sql.DB) error {
 	if err := sqlfence.New(db, sqlfence.PostgreSQL).CreateSchema(ctx); err != nil {
 		return err
@@ -115,7 +113,7 @@ func show(ctx context.Context, db *sql.DB) error {
 	return rows.Err()
 }
 
-// worker is a worker process.
+// A worker is a child process that runs work.
 type worker struct {
 	name   string
 	cmd    *exec.Cmd
@@ -142,21 +140,19 @@ func startWorker(name string, s settings) (*worker, error) {
 	return w, cmd.Start()
 }
 
-// says repeats so many lines of the worker's.
-func (w *worker) says(lines int) error {
-	for range lines {
-		if !w.stdout.Scan() {
-			return fmt.Errorf("worker %s has nothing to say: %w", w.name, errors.Join(w.stdout.Err(), io.EOF))
-		}
-		fmt.Println(w.name, w.stdout.Text())
+// relayLine waits for the worker's next line of output and prints it.
+func (w *worker) relayLine() error {
+	if !w.stdout.Scan() {
+		return fmt.Errorf("read from worker %s: %w", w.name, errors.Join(w.stdout.Err(), io.EOF))
 	}
+	fmt.Println(w.name, w.stdout.Text())
 	return nil
 }
 
-// goOn tells the worker that it is prepared to write.
-func (w *worker) goOn() { fmt.Fprintln(w.stdin) }
+// startWrite signals the worker to write its rows.
+func (w *worker) startWrite() { fmt.Fprintln(w.stdin) }
 
-// pause stops the process where it is, and returns when it has stopped.
+// pause freezes the process and waits until it has stopped.
 func (w *worker) pause() error {
 	if err := w.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 		return err
@@ -169,21 +165,19 @@ func (w *worker) pause() error {
 		case err != nil:
 			return err
 		case !status.Stopped():
-			return fmt.Errorf("worker %s ended instead of stopping", w.name)
+			return fmt.Errorf("worker %s exited instead of stopping", w.name)
 		default:
 			return nil
 		}
 	}
 }
 
-// resume lets the process go on.
 func (w *worker) resume() error { return w.cmd.Process.Signal(syscall.SIGCONT) }
 
-// finish waits for the process to end.
-func (w *worker) finish() error { return w.cmd.Wait() }
+func (w *worker) wait() error { return w.cmd.Wait() }
 
-// end ends a process that the story no longer has a use for.
-func (w *worker) end() {
+// kill terminates the process if it is still running.
+func (w *worker) kill() {
 	if w.cmd.ProcessState == nil {
 		_ = w.cmd.Process.Kill()
 		_ = w.cmd.Wait()

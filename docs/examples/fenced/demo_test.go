@@ -10,8 +10,7 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/fence/storetest/servers"
 )
 
-// The story, with and without the fence, in one PostgreSQL.
-func TestStory(t *testing.T) {
+func TestLateWrite(t *testing.T) {
 	binary := filepath.Join(t.TempDir(), "fenced")
 	if out, err := exec.Command("go", "build", "-o", binary, ".").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
@@ -27,10 +26,10 @@ func TestStory(t *testing.T) {
 	})
 	begin := []string{
 		"A holds exports/daily with token 1",
-		"A is stopped",
+		"A is frozen",
 		"B holds exports/daily with token 2",
 		"B has written 3 rows",
-		"A continues",
+		"A resumes",
 	}
 	for _, c := range []struct {
 		name string
@@ -38,13 +37,12 @@ func TestStory(t *testing.T) {
 		end  []string
 	}{
 		{"fenced", nil, []string{
-			"A is refused: its token is 1, and 2 has written since",
+			"A is rejected: token 1 is older than token 2",
 			"the table:",
 			"  part 1 by B with token 2",
 			"  part 2 by B with token 2",
 			"  part 3 by B with token 2",
 		}},
-		// What the fence is for: without it the same story ends badly.
 		{"unfenced", []string{"-unfenced"}, []string{
 			"A has written 3 rows",
 			"the table:",
