@@ -1,0 +1,250 @@
+package server
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/encoding/prototext"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
+)
+
+const (
+	// clusterActionTimeout limits a cluster action. A new member may have a large state to copy.
+	clusterActionTimeout = 10 * time.Minute
+	// backupChunkBytes limits one message of a backup.
+	backupChunkBytes = 64 << 10
+)
+
+type adminClient = pbconnect.AdminServiceClient
+
+// registerAdmin registers the RPCs that the journal answers.
+func (s *Server) registerAdmin(mux *http.ServeMux) {
+	handleStream(mux, pbconnect.AdminServiceBackupProcedure, new(pb.BackupRequest), s.backup)
+	handleUnary(mux, pbconnect.AdminServiceGetClusterStatusProcedure, new(pb.GetClusterStatusRequest),
+		s.getClusterStatus)
+	handleUnary(mux, pbconnect.AdminServiceAddMemberProcedure, new(pb.AddMemberRequest),
+		clusterAction(s, s.addMember, adminClient.AddMember))
+	handleUnary(mux, pbconnect.AdminServiceRemoveMemberProcedure, new(pb.RemoveMemberRequest),
+		clusterAction(s, s.removeMember, adminClient.RemoveMember))
+	handleUnary(mux, pbconnect.AdminServiceReplaceMemberProcedure, new(pb.ReplaceMemberRequest),
+		clusterAction(s, s.replaceMember, adminClient.ReplaceMember))
+	handleUnary(mux, pbconnect.AdminServiceTransferLeaderProcedure, new(pb.TransferLeaderRequest),
+		clusterAction(s, s.transferLeader, adminClient.TransferLeader))
+}
+
+// audit logs an admin request on the member that received it from the client.
+func (s *Server) audit(id identity, req proto.Message) {
+	if !id.forwarded {
+		s.config.Logger.Info("admin request", "user", id.Name, "type", proto.MessageName(req).Name(),
+			"request", prototext.MarshalOptions{}.Format(req))
+	}
+}
+
+func errNoJournal() error {
+	return pb.Errorf(pb.Reason_REASON_CLUSTER_STATE, "an in-memory server has no cluster and no backups")
+}
+
+// journalError gives a reason to an error from the journal that has none.
+func journalError(err error) error {
+	if _, ok := errors.AsType[*pb.Error](err); ok || err == nil {
+		return err
+	}
+	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+		return asError(err)
+	}
+	return pb.Errorf(pb.Reason_REASON_CLUSTER_STATE, "%v", err)
+}
+
+// onLeader authorizes an admin request. It calls local if this member is the leader, and remote
+// with a client for the leader otherwise.
+func (s *Server) onLeader(ctx context.Context, req proto.Message,
+	local func() error, remote func(context.Context, adminClient) error,
+) error {
+	id := exchangeOf(ctx).identity
+	if err := id.require(RoleAdmin); err != nil {
+		return err
+	}
+	if s.config.Journal == nil {
+		return errNoJournal()
+	}
+	s.audit(id, req)
+	try := func() error {
+		if leader := s.remoteLeader(id); leader != nil {
+			if err := callAs(ctx, id.Name, func(ctx context.Context) error { return remote(ctx, leader.admin) }); err != nil {
+				return err
+			}
+			return nil
+		}
+		if err := s.confirmLeader(ctx, identity{forwarded: true}); err != nil {
+			return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "%v", err)
+		}
+		return journalError(local())
+	}
+	if id.forwarded {
+		return try() // the forwarding member retries
+	}
+	return s.retryNotLogged(ctx, try)
+}
+
+// clusterAction returns the handler of a unary RPC that must run on the leader.
+func clusterAction[Req, Resp proto.Message](s *Server,
+	local func(context.Context, Req) (Resp, error), remote func(adminClient, context.Context, Req) (Resp, error),
+) func(context.Context, Req) (proto.Message, error) {
+	return func(ctx context.Context, req Req) (resp proto.Message, err error) {
+		ctx, cancel := context.WithTimeout(ctx, clusterActionTimeout)
+		defer cancel()
+		_ = exchangeOf(ctx).response.SetWriteDeadline(time.Now().Add(clusterActionTimeout + writeTimeout))
+		err = s.onLeader(ctx, req, func() error {
+			resp, err = local(ctx, req)
+			return err
+		}, func(ctx context.Context, leader adminClient) error {
+			resp, err = remote(leader, ctx, req)
+			return err
+		})
+		return resp, err
+	}
+}
+
+func (s *Server) addMember(ctx context.Context, req *pb.AddMemberRequest) (*pb.AddMemberResponse, error) {
+	if err := cmp.Or(required("name", req.Name), required("address", req.Address)); err != nil {
+		return nil, err
+	}
+	if err := s.config.Journal.AddMember(ctx, req.Name, req.Address); err != nil {
+		return nil, err
+	}
+	status, err := s.clusterStatus(ctx)
+	return &pb.AddMemberResponse{Cluster: status}, err
+}
+
+func (s *Server) removeMember(ctx context.Context, req *pb.RemoveMemberRequest) (*pb.RemoveMemberResponse, error) {
+	if err := required("name", req.Name); err != nil {
+		return nil, err
+	}
+	if err := s.config.Journal.RemoveMember(ctx, req.Name); err != nil {
+		return nil, err
+	}
+	status, err := s.clusterStatus(ctx)
+	return &pb.RemoveMemberResponse{Cluster: status}, err
+}
+
+func (s *Server) replaceMember(ctx context.Context, req *pb.ReplaceMemberRequest) (*pb.ReplaceMemberResponse, error) {
+	if err := cmp.Or(required("name", req.Name), required("address", req.Address)); err != nil {
+		return nil, err
+	}
+	if err := s.config.Journal.ReplaceMember(ctx, req.Name, req.Address); err != nil {
+		return nil, err
+	}
+	status, err := s.clusterStatus(ctx)
+	return &pb.ReplaceMemberResponse{Cluster: status}, err
+}
+
+func (s *Server) transferLeader(ctx context.Context, req *pb.TransferLeaderRequest) (*pb.TransferLeaderResponse, error) {
+	if req.Name != s.config.Journal.Member() {
+		if err := s.config.Journal.TransferLeader(ctx, req.Name); err != nil {
+			return nil, err
+		}
+	}
+	status, err := s.clusterStatus(ctx)
+	return &pb.TransferLeaderResponse{Cluster: status}, err
+}
+
+// required returns an error if the value of a field is empty.
+func required(field, value string) error {
+	if value != "" {
+		return nil
+	}
+	return &pb.Error{Reason: pb.Reason_REASON_INVALID_ARGUMENT, Field: field, Message: field + " must not be empty"}
+}
+
+func (s *Server) getClusterStatus(ctx context.Context, _ *pb.GetClusterStatusRequest) (proto.Message, error) {
+	if s.config.Journal == nil {
+		return nil, errNoJournal()
+	}
+	status, err := s.clusterStatus(ctx)
+	return &pb.GetClusterStatusResponse{Cluster: status}, err
+}
+
+// clusterStatus returns this member's view of the cluster, after giving an election time to finish.
+func (s *Server) clusterStatus(ctx context.Context) (*pb.ClusterStatus, error) {
+	_ = s.retryNotLogged(ctx, func() error {
+		if s.config.Journal.Leader() == "" {
+			return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "no leader")
+		}
+		return nil
+	})
+	status, err := s.config.Journal.Status(ctx)
+	if err != nil {
+		return nil, pb.Errorf(pb.Reason_REASON_OUTCOME_UNKNOWN, "get cluster status: %v", err)
+	}
+	cluster := &pb.ClusterStatus{Leader: status.Leader, Version: status.Version}
+	if !status.Since.IsZero() {
+		cluster.LeaderSince = timestamppb.New(status.Since)
+	}
+	for _, m := range status.Members {
+		member := &pb.Member{
+			Name: m.Name, Address: m.Address, Voter: m.Voter, Lag: m.Lag,
+			ClockSkew: durationpb.New(m.ClockSkew), MaxVersion: m.Version,
+		}
+		if m.Err != nil {
+			member.Error = m.Err.Error()
+		}
+		cluster.Members = append(cluster.Members, member)
+	}
+	return cluster, nil
+}
+
+func (s *Server) backup(ctx context.Context, req *pb.BackupRequest, send sendFunc) error {
+	out := bufio.NewWriterSize(&backupWriter{exchangeOf(ctx), send}, backupChunkBytes)
+	err := s.onLeader(ctx, req, func() error {
+		if err := s.config.Journal.Backup(ctx, out); err != nil {
+			return fmt.Errorf("backup: %v", err) // drops the reason: a retry would repeat data
+		}
+		return nil
+	}, func(ctx context.Context, leader adminClient) error {
+		stream, err := leader.Backup(ctx, req)
+		if err != nil {
+			return err
+		}
+		defer stream.Close()
+		for stream.Receive() {
+			if _, err := out.Write(stream.Msg().Data); err != nil {
+				return err
+			}
+		}
+		return stream.Err()
+	})
+	if err != nil {
+		return err
+	}
+	return out.Flush()
+}
+
+// A backupWriter turns writes into messages of a Backup stream.
+type backupWriter struct {
+	exchange *exchange
+	send     sendFunc
+}
+
+func (w *backupWriter) Write(data []byte) (n int, err error) {
+	for chunk := range slices.Chunk(data, backupChunkBytes) {
+		if err := w.exchange.extend(RoleAdmin); err != nil {
+			return n, err
+		}
+		if err := w.send(&pb.BackupResponse{Data: chunk}, false); err != nil {
+			return n, err
+		}
+		n += len(chunk)
+	}
+	return n, nil
+}

@@ -1,0 +1,171 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"testing"
+
+	"github.com/leasekeeper/lkactor/actors/durable"
+	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// listenFixed listens below the ephemeral range, so the port stays free after it is closed.
+func listenFixed() net.Listener {
+	for {
+		if l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 20_000+rand.IntN(10_000))); err == nil {
+			return l
+		}
+	}
+}
+
+// startCluster starts three members, of which a is the leader. The harnesses call as an admin.
+func startCluster(t *testing.T) (a, b, c *harness) {
+	t.Parallel()
+	addresses, reserved, members := map[string]string{}, map[string]net.Listener{}, map[string]*harness{}
+	for _, name := range []string{"a", "b", "c"} {
+		reserved[name] = listenFixed()
+		addresses[name] = reserved[name].Addr().String()
+	}
+	for name, l := range reserved {
+		l.Close()
+		journal, err := durable.Open(t.TempDir(), durable.Options{Member: name, Cluster: &durable.Cluster{Members: addresses}})
+		check(t, err)
+		t.Cleanup(func() { _ = journal.Close() })
+		members[name] = start(t, Config{Journal: journal, Authenticate: byRole}).as("admin")
+		go members[name].server.ServeMembers()
+	}
+	for _, member := range members {
+		member.transferLeader("a")
+	}
+	return members["a"], members["b"], members["c"]
+}
+
+func (h *harness) transferLeader(name string) {
+	h.t.Helper()
+	eventually(h.t, "leader "+name, func() bool {
+		return h.call("AdminService/TransferLeader", `{"name": %q}`, name).get("cluster.leader") == name
+	})
+}
+
+func TestFollowerForwards(t *testing.T) {
+	a, b, c := startCluster(t)
+	const user = "user zoë+100%"
+	id := b.as(user).hold("L")
+	a.retry("GetLock", `{"lock": "L"}`).ok("lock.holders.0.session.user=" + user)
+	c.as(user).retry("KeepAlive", `{"sessionId": %q}`, id).ok("leases.0.lock=L")
+	c.retry("KeepAlive", `{"sessionId": %q}`, id).fails("permission_denied", "PERMISSION_DENIED")
+	testBatch(t, b.as(user))
+
+	b.as(user).call("AdminService/RemoveMember", `{"name": "c"}`).fails("permission_denied", "PERMISSION_DENIED")
+	b.retry("AdminService/RemoveMember", `{"name": "x"}`).fails("failed_precondition", "CLUSTER_STATE")
+	b.retry("AdminService/AddMember", `{"name": "x"}`).fails("invalid_argument", "INVALID_ARGUMENT")
+	if r := b.retry("AdminService/Backup", `{}`).ok(); r.get("data") == "<nil>" {
+		t.Errorf("Backup returned %s", r.body)
+	}
+	eventually(t, "readiness", func() bool { return b.getStatus("/readyz") == http.StatusOK })
+}
+
+func TestRenewConcurrentWithAcquire(t *testing.T) {
+	a, _, _ := startCluster(t)
+	id := a.open("job")
+	a.retry("Acquire", `{"sessionId": %q, "seq": 1, "lock": "A", "ttl": "600s"}`, id).ok(granted)
+	for seq := 2; seq < 50; seq++ {
+		acquire := async(func() reply { return a.retry("Acquire", acquireJSON, id, seq, fmt.Sprint("B", seq)) })
+		a.retry("Renew", `{"sessionId": %q, "lock": "A", "token": 1, "ttl": "600s"}`, id).ok("lease.token=1")
+		(<-acquire).ok(granted)
+	}
+}
+
+func TestWaitersSurviveLeaderLoss(t *testing.T) {
+	a, b, _ := startCluster(t)
+	holder := b.hold("L")
+	var ids []string
+	var polls []<-chan reply
+	for i := range 12 {
+		id := b.open("waiter")
+		ids = append(ids, id)
+		polls = append(polls, async(func() reply {
+			for {
+				if r := b.retry("Acquire", acquireJSON, id, 1, "L"); r.get("status") != "ACQUIRE_STATUS_QUEUED" {
+					return r
+				}
+			}
+		}))
+		b.awaitWaiters("L", i+1)
+	}
+	a.stop()
+	for i, poll := range polls {
+		b.retry("CloseSession", `{"sessionId": %q}`, holder).ok()
+		(<-poll).ok(granted, fmt.Sprint("lease.token=", i+2))
+		holder = ids[i]
+	}
+}
+
+func TestWatchSurvivesLeaderChange(t *testing.T) {
+	a, b, c := startCluster(t)
+	var watches []func() reply
+	for _, member := range []*harness{a, b, c} { // the old leader, a follower and the new leader
+		watches = append(watches, member.stream("Watch", `{"afterRevision": 0}`))
+	}
+	b.hold("before")
+	b.transferLeader("c")
+	b.hold("after")
+	for _, next := range watches {
+		for revision, lock := 0, ""; lock != "after"; {
+			r := next().ok("error=<nil>")
+			for i := 0; strconv.Itoa(revision) != r.get("revision"); i++ {
+				revision++
+				r.has(fmt.Sprintf("events.%d.revision=%d", i, revision))
+				lock = r.get(fmt.Sprintf("events.%d.lock", i))
+			}
+		}
+	}
+}
+
+func TestNoQuorum(t *testing.T) {
+	a, b, c := startCluster(t)
+	next := b.stream("Watch", `{}`)
+	next().ok("events=[]")
+	c.stop()
+	a.stop()
+	eventually(t, "loss of the leader", func() bool { return b.server.config.Journal.Leader() == "" })
+	b.call("OpenSession", `{"name": "job"}`).fails("unavailable", "NOT_LOGGED")
+	b.call("AdminService/GetClusterStatus", `{}`).ok("cluster.leader=", "cluster.members.2.name=c")
+	if got := b.getStatus("/readyz"); got != http.StatusServiceUnavailable {
+		t.Errorf("/readyz returned %d", got)
+	}
+	next().has("error.reason=REASON_NOT_LOGGED")
+}
+
+// A client may retry a Write after NOT_LOGGED, so a follower must report it only if it is certain.
+func TestForwardingFailureReason(t *testing.T) {
+	leader := httptest.NewUnstartedServer(nil)
+	leader.Config = New(nil, Config{}).httpServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		leader.Config.Close() // crashes after receiving the request
+	}))
+	leader.Start()
+	defer leader.Close()
+	frozen := listen(t) // completes the TCP handshake, but never responds
+	defer frozen.Close()
+
+	for _, c := range []struct {
+		name, address string
+		want          pb.Reason
+	}{
+		{"crashed", leader.Listener.Addr().String(), pb.Reason_REASON_OUTCOME_UNKNOWN},
+		{"frozen", frozen.Addr().String(), pb.Reason_REASON_OUTCOME_UNKNOWN},
+		{"down", "127.0.0.1:1", pb.Reason_REASON_NOT_LOGGED},
+	} {
+		peers := newPeers(func(context.Context, string) (net.Conn, error) { return net.Dial("tcp", c.address) })
+		err := peers.get("a").forward(t.Context(), "", []*sequencer.Call{{Request: new(pb.Request)}})
+		if err.GetReason() != c.want {
+			t.Errorf("%s leader: got %v (%v), want %v", c.name, err.GetReason(), err, c.want)
+		}
+	}
+}

@@ -1,0 +1,143 @@
+package server
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"net/url"
+	"sync/atomic"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
+)
+
+const (
+	// userHeader names the user of a forwarded call. Only the members' port reads it.
+	userHeader = "Lkactor-User"
+	// memberTimeout limits a dial or a ping between members. It is short because clients wait
+	// until the follower notices that the leader is gone.
+	memberTimeout = time.Second
+)
+
+var errDial = errors.New("cannot connect to the leader")
+
+// forwardedUser is the authenticator of the members' port. The journal has authenticated the
+// member, and the member has checked the user's role.
+func forwardedUser(r *http.Request) (identity, *pb.Error) {
+	name, err := url.QueryUnescape(r.Header.Get(userHeader))
+	if err != nil {
+		return identity{}, pb.Errorf(pb.Reason_REASON_UNAUTHENTICATED, "%s: %v", userHeader, err)
+	}
+	return identity{User: User{Name: name, Role: RoleAdmin}, forwarded: true}, nil
+}
+
+// peers connects to the other members. The host in a URL is a member's name in hexadecimal.
+type peers struct {
+	client *http.Client
+	last   atomic.Pointer[peer] // the most recent leader
+}
+
+// A peer holds the RPC clients for one member.
+type peer struct {
+	name  string
+	locks pbconnect.LockServiceClient
+	admin pbconnect.AdminServiceClient
+}
+
+func newPeers(dial func(ctx context.Context, member string) (net.Conn, error)) *peers {
+	protocols := new(http.Protocols)
+	protocols.SetUnencryptedHTTP2(true) // the journal's connections have their own TLS
+	return &peers{client: &http.Client{Transport: &http.Transport{
+		Protocols:       protocols,
+		IdleConnTimeout: idleTimeout / 2,
+		HTTP2:           &http.HTTP2Config{SendPingTimeout: memberTimeout / 2, PingTimeout: memberTimeout},
+		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+			ctx, cancel := context.WithTimeout(ctx, memberTimeout)
+			defer cancel()
+			host, _, _ := net.SplitHostPort(address)
+			name, _ := hex.DecodeString(host)
+			conn, err := dial(ctx, string(name))
+			if err != nil {
+				return nil, fmt.Errorf("%w %q: %v", errDial, name, err)
+			}
+			return conn, nil
+		},
+	}}}
+}
+
+func (ps *peers) get(name string) *peer {
+	p := ps.last.Load()
+	if p == nil || p.name != name {
+		base := "http://" + hex.EncodeToString([]byte(name))
+		p = &peer{name, pbconnect.NewLockServiceClient(ps.client, base), pbconnect.NewAdminServiceClient(ps.client, base)}
+		ps.last.Store(p)
+	}
+	return p
+}
+
+// remoteLeader returns the member to which a call must be forwarded, or nil to handle it locally.
+func (s *Server) remoteLeader(id identity) *peer {
+	journal := s.config.Journal
+	if journal == nil || id.forwarded {
+		return nil
+	}
+	leader := journal.Leader()
+	if leader == "" || leader == journal.Member() {
+		return nil
+	}
+	return s.peers.get(leader)
+}
+
+// callAs runs one RPC to a peer on behalf of user. A transport error is REASON_NOT_LOGGED only if
+// the RPC never had a connection. Otherwise the leader may have received it.
+func callAs(ctx context.Context, user string, rpc func(context.Context) error) *pb.Error {
+	var connected atomic.Bool
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
+	})
+	ctx, info := connect.NewClientContext(ctx)
+	info.RequestHeader().Set(userHeader, url.QueryEscape(user))
+	switch err := rpc(ctx); {
+	case err == nil:
+		return nil
+	case errors.Is(err, errDial) && !connected.Load():
+		return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "%v", err)
+	default:
+		return asError(err)
+	}
+}
+
+// forward sends calls to the leader as one Batch and runs their callbacks as responses arrive. An
+// error applies to the calls that are still unanswered.
+func (p *peer) forward(ctx context.Context, user string, calls []*sequencer.Call) *pb.Error {
+	batch := &pb.BatchRequest{Requests: make([]*pb.Request, len(calls))}
+	for i, call := range calls {
+		batch.Requests[i] = call.Request
+	}
+	return callAs(ctx, user, func(ctx context.Context) error {
+		stream, err := p.locks.Batch(ctx, batch)
+		if err != nil {
+			return err
+		}
+		defer stream.Close()
+		for first := true; stream.Receive(); first = false {
+			for _, item := range stream.Msg().Items {
+				calls[item.Index].Reply(item.Response)
+			}
+			if first {
+				for _, call := range calls {
+					call.Parked() // the collector ignores this for answered calls
+				}
+			}
+		}
+		return stream.Err()
+	})
+}

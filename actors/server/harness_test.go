@@ -1,0 +1,287 @@
+package server
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/leasekeeper/lkactor/actors"
+)
+
+// A harness is a running server and an HTTP/1.1 client for it.
+type harness struct {
+	t       testing.TB
+	engine  *actors.Engine
+	server  *Server
+	address string
+	client  *http.Client
+	header  http.Header // added to every request
+}
+
+func check(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// eventually polls until condition holds.
+func eventually(t testing.TB, what string, condition func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(time.Minute); !condition(); time.Sleep(5 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("timed out waiting for %s", what)
+		}
+	}
+}
+
+func listen(t testing.TB) net.Listener {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	return l
+}
+
+// start starts an engine and a server on a loopback port.
+func start(t testing.TB, config Config) *harness { return startOn(t, listen(t), config) }
+
+func startOn(t testing.TB, l net.Listener, config Config) *harness {
+	t.Helper()
+	quiet := slog.New(slog.DiscardHandler)
+	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return quiet }))
+	engineConfig := actors.Config{Logger: quiet}
+	if config.Journal != nil {
+		engineConfig.Journal = config.Journal
+	}
+	engine, err := actors.Start(system, engineConfig)
+	check(t, err)
+	transport := new(http.Transport)
+	if pipes, ok := l.(*pipeListener); ok {
+		transport.DialContext = pipes.dial
+	}
+	h := &harness{t, engine, New(engine, config), l.Addr().String(), &http.Client{Transport: transport}, http.Header{}}
+	go h.server.Serve(l)
+	t.Cleanup(func() {
+		h.stop()
+		transport.CloseIdleConnections()
+		system.Shutdown()
+	})
+	return h
+}
+
+// stop cuts all connections, and then stops the engine.
+func (h *harness) stop() {
+	_ = h.server.Close()
+	_ = h.engine.Stop(context.Background())
+}
+
+// byRole authenticates the API key "ROLE" or "ROLE anything" as a user of that name and role.
+func byRole(r *http.Request) (User, error) {
+	key := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
+	for role := range RoleAdmin + 1 {
+		if strings.HasPrefix(key, role.String()) {
+			return User{key, role}, nil
+		}
+	}
+	return User{}, errors.New("invalid API key")
+}
+
+// with returns a copy of h that sends another header.
+func (h *harness) with(name, value string) *harness {
+	c := *h
+	c.header = h.header.Clone()
+	c.header.Set(name, value)
+	return &c
+}
+
+func (h *harness) as(key string) *harness { return h.with("Authorization", "Bearer "+key) }
+
+func (h *harness) url() string { return "http://" + h.address }
+
+// h2c returns an HTTP/2 client.
+func (h *harness) h2c() *http.Client {
+	transport := &http.Transport{Protocols: new(http.Protocols)}
+	transport.Protocols.SetUnencryptedHTTP2(true)
+	h.t.Cleanup(transport.CloseIdleConnections)
+	return &http.Client{Transport: transport}
+}
+
+// post sends a body to "Service/Method", or to a method of LockService.
+func (h *harness) post(ctx context.Context, method, body string) (*http.Response, error) {
+	if !strings.Contains(method, "/") {
+		method = "LockService/" + method
+	}
+	r, err := http.NewRequestWithContext(ctx, "POST", h.url()+"/lkactor.v1."+method, strings.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	r.Header, r.Host = h.header.Clone(), h.header.Get("Host")
+	if r.Header.Get("Content-Type") == "" {
+		r.Header.Set("Content-Type", jsonType)
+	}
+	return h.client.Do(r)
+}
+
+func (h *harness) getStatus(path string) int {
+	resp, err := h.client.Get(h.url() + path)
+	check(h.t, err)
+	defer resp.Body.Close()
+	return resp.StatusCode
+}
+
+// A reply is a response, or one line of a stream.
+type reply struct {
+	t      testing.TB
+	status int // 0 after a transport error
+	header http.Header
+	body   string
+}
+
+// call makes a JSON call, as curl would. It may be used from any goroutine.
+func (h *harness) call(method, format string, args ...any) reply {
+	resp, err := h.post(h.t.Context(), method, fmt.Sprintf(format, args...))
+	if err != nil {
+		return reply{t: h.t, body: err.Error()}
+	}
+	defer resp.Body.Close()
+	body, _ := io.ReadAll(resp.Body)
+	return reply{h.t, resp.StatusCode, resp.Header, string(body)}
+}
+
+// retry repeats a call while the service is unavailable.
+func (h *harness) retry(method, format string, args ...any) reply {
+	for {
+		if r := h.call(method, format, args...); r.status != http.StatusServiceUnavailable {
+			return r
+		}
+	}
+}
+
+// stream starts a streaming JSON call. The function returns its next line, empty at the end.
+func (h *harness) stream(method, format string, args ...any) (next func() reply) {
+	resp, err := h.post(h.t.Context(), method, fmt.Sprintf(format, args...))
+	check(h.t, err)
+	h.t.Cleanup(func() { resp.Body.Close() })
+	lines := bufio.NewReader(resp.Body)
+	return func() reply {
+		line, _ := lines.ReadString('\n')
+		return reply{h.t, resp.StatusCode, resp.Header, line}
+	}
+}
+
+// get returns the JSON value at a path such as "leases.0.token", or "<nil>".
+func (r reply) get(path string) string {
+	var value any
+	_ = json.Unmarshal([]byte(r.body), &value)
+	for key := range strings.SplitSeq(path, ".") {
+		object, _ := value.(map[string]any)
+		list, _ := value.([]any)
+		value = object[key]
+		if i, err := strconv.Atoi(key); err == nil && i < len(list) {
+			value = list[i]
+		}
+	}
+	return fmt.Sprint(value)
+}
+
+// ok checks that the call succeeded, and checks fields given as "path=value".
+func (r reply) ok(fields ...string) reply {
+	r.t.Helper()
+	if r.status != http.StatusOK {
+		r.t.Fatalf("status %d: %s", r.status, r.body)
+	}
+	return r.has(fields...)
+}
+
+func (r reply) has(fields ...string) reply {
+	r.t.Helper()
+	for _, field := range fields {
+		if path, want, _ := strings.Cut(field, "="); r.get(path) != want {
+			r.t.Fatalf("%s = %s, want %s in %s", path, r.get(path), want, r.body)
+		}
+	}
+	return r
+}
+
+// fails checks the error code, and that both the body and the header carry the reason.
+func (r reply) fails(code, reason string) reply {
+	r.t.Helper()
+	r.has("code="+code, "details.0.debug.reason=REASON_"+reason)
+	if got := r.header.Get(reasonHeader); got != "REASON_"+reason {
+		r.t.Fatalf("%s = %q, want REASON_%s", reasonHeader, got, reason)
+	}
+	return r
+}
+
+const (
+	granted     = "status=ACQUIRE_STATUS_GRANTED"
+	acquireJSON = `{"sessionId": %q, "seq": %d, "lock": %q}`
+)
+
+// open opens a session that outlasts the test, and returns its ID.
+func (h *harness) open(name string) string {
+	h.t.Helper()
+	return h.retry("OpenSession", `{"name": %q, "ttl": "3600s"}`, name).ok().get("sessionId")
+}
+
+// hold opens a session named "holder" that holds lock, and returns its ID.
+func (h *harness) hold(lock string) string {
+	h.t.Helper()
+	id := h.open("holder")
+	h.retry("Acquire", acquireJSON, id, 1, lock).ok(granted)
+	return id
+}
+
+func (h *harness) awaitWaiters(lock string, n int) {
+	h.t.Helper()
+	eventually(h.t, "waiters", func() bool {
+		return h.call("GetLock", `{"lock": %q}`, lock).get("lock.waiterCount") == strconv.Itoa(n)
+	})
+}
+
+// async runs f on another goroutine.
+func async[T any](f func() T) <-chan T {
+	result := make(chan T, 1)
+	go func() { result <- f() }()
+	return result
+}
+
+// A pipeListener is an unbuffered in-memory network for synctest.
+type pipeListener struct {
+	conns chan net.Conn
+	once  sync.Once
+}
+
+func newPipeListener() *pipeListener { return &pipeListener{conns: make(chan net.Conn)} }
+
+func (l *pipeListener) dial(context.Context, string, string) (net.Conn, error) {
+	client, server := net.Pipe()
+	l.conns <- server
+	return client, nil
+}
+
+func (l *pipeListener) Accept() (net.Conn, error) {
+	if conn, ok := <-l.conns; ok {
+		return conn, nil
+	}
+	return nil, net.ErrClosed
+}
+
+func (l *pipeListener) Close() error {
+	l.once.Do(func() { close(l.conns) })
+	return nil
+}
+
+func (*pipeListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }

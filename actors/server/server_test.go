@@ -1,0 +1,181 @@
+package server
+
+import (
+	"encoding/binary"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"connectrpc.com/connect"
+	"connectrpc.com/grpchealth"
+	"connectrpc.com/grpcreflect"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
+)
+
+func TestUnknownJSONFields(t *testing.T) {
+	h := start(t, Config{})
+	const unary = `{"name": "job", "tll": "1s"}`
+	const batch = `{"requests": [{"openSession": ` + unary + `}]}`
+	frame := func(s string) string { return string(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(s)))) + s }
+	for _, c := range []struct{ method, contentType, body string }{
+		{"OpenSession", "application/json", unary},
+		{"OpenSession", "application/grpc+json", frame(unary)},
+		{"OpenSession", "application/grpc-web+json", frame(unary)},
+		{"Batch", "application/json", batch},
+		{"Batch", "application/connect+json", frame(batch)},
+		{"Batch", "application/grpc+json", frame(batch)},
+		{"Watch", "application/json", `{"tll": 1}`},
+		{"AdminService/AddMember", "application/json", unary},
+	} {
+		for _, suffix := range []string{"", "; charset=utf-8", ";charset=utf-8", ` ; charset="utf-8"; x=y`} {
+			for _, contentType := range []string{c.contentType + suffix, strings.ToUpper(c.contentType + suffix)} {
+				resp, err := h.with("Content-Type", contentType).post(t.Context(), c.method, c.body)
+				check(t, err)
+				body, _ := io.ReadAll(resp.Body)
+				resp.Body.Close()
+				got := fmt.Sprint(resp.Header, string(body), resp.Trailer)
+				if !strings.Contains(got, "REASON_INVALID_ARGUMENT") || !strings.Contains(got, "tll") {
+					t.Errorf("%s as %s: %s", c.method, contentType, got)
+				}
+			}
+		}
+	}
+	h.with("Content-Type", "Application/JSON; Charset=UTF-8").call("ListSessions", `{}`).ok("sessions=[]")
+}
+
+func TestBinaryProtocols(t *testing.T) {
+	h := start(t, Config{})
+	for name, locks := range map[string]pbconnect.LockServiceClient{
+		"Connect over HTTP1": pbconnect.NewLockServiceClient(h.client, h.url()),
+		"Connect over HTTP2": pbconnect.NewLockServiceClient(h.h2c(), h.url()),
+		"gRPC":               pbconnect.NewLockServiceClient(h.h2c(), h.url(), connect.WithGRPC()),
+	} {
+		t.Run(name, func(t *testing.T) {
+			open := &pb.OpenSessionRequest{Name: "job"}
+			batch := &pb.BatchRequest{Requests: []*pb.Request{{Op: &pb.Request_OpenSession{OpenSession: open}}}}
+			_, err := locks.OpenSession(t.Context(), open)
+			check(t, err)
+			stream, err := locks.Batch(t.Context(), batch)
+			check(t, err)
+			if !stream.Receive() || stream.Msg().Items[0].Response.GetOpenSession() == nil || stream.Receive() {
+				t.Errorf("Batch returned %v", stream.Msg())
+			}
+			check(t, stream.Err())
+
+			open.ProtoReflect().SetUnknown(append(protowire.AppendTag(nil, 99, protowire.VarintType), 1))
+			stream, err = locks.Batch(t.Context(), batch)
+			check(t, err)
+			stream.Receive()
+			_, err = locks.OpenSession(t.Context(), open)
+			for _, err := range []error{err, stream.Err()} {
+				e := asError(err)
+				if e.Reason != pb.Reason_REASON_INVALID_ARGUMENT || !strings.Contains(e.Message, "unknown field 99") {
+					t.Errorf("got %v, want an unknown field", err)
+				}
+			}
+		})
+	}
+}
+
+func TestMalformedRequests(t *testing.T) {
+	h := start(t, Config{})
+	for _, body := range []string{``, `{`, `[]`, "\xff", `{"name": "job", "ttl": "5m"}`, "{\"name\": \"caf\xe9\"}"} {
+		h.call("OpenSession", "%s", body).fails("invalid_argument", "INVALID_ARGUMENT")
+	}
+	h.with("Content-Type", "application/x-www-form-urlencoded").call("ListLocks", `{}`).
+		fails("invalid_argument", "INVALID_ARGUMENT")
+	h.call("ListLocks", "{}%s", strings.Repeat(" ", maxRequestBytes-2)).ok()
+	h.call("ListLocks", "{}%s", strings.Repeat(" ", maxRequestBytes-1)).fails("resource_exhausted", "LIMIT_EXCEEDED")
+}
+
+func TestEveryReasonHasCode(t *testing.T) {
+	for number, name := range pb.Reason_name {
+		if number != 0 && statusCode(pb.Reason(number)) == connect.CodeInternal {
+			t.Errorf("%s has no status code", name)
+		}
+	}
+}
+
+func TestStalledClientIsDisconnected(t *testing.T) {
+	for _, c := range []struct{ name, method, body string }{
+		{"incomplete request", "ListLocks", "{"},
+		{"unread response", "ListLocks", "{}"},
+		{"unread stream", "Watch", "{}"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := newPipeListener()
+				startOn(t, l, Config{})
+				conn, _ := l.dial(t.Context(), "", "")
+				fmt.Fprintf(conn, "POST /lkactor.v1.LockService/%s HTTP/1.1\r\nHost: localhost\r\n"+
+					"Content-Type: application/json\r\nContent-Length: 2\r\n\r\n%s", c.method, c.body)
+				time.Sleep(writeTimeout + time.Second)
+				_ = conn.SetReadDeadline(time.Now().Add(time.Second))
+				if _, err := conn.Read(make([]byte, 1)); err != io.EOF {
+					t.Errorf("Read returned %v, want EOF", err)
+				}
+			})
+		})
+	}
+}
+
+func TestShutdownEndsParkedCalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := startOn(t, newPipeListener(), Config{})
+		h.hold("L")
+		id := h.open("waiter")
+		poll := async(func() reply { return h.call("Acquire", acquireJSON, id, 1, "L") })
+		synctest.Wait()
+		watch := async(func() reply { return h.call("Watch", `{}`) })
+		synctest.Wait()
+
+		begin := time.Now()
+		check(t, h.server.Shutdown(t.Context()))
+		if got := time.Since(begin); got > time.Second {
+			t.Errorf("Shutdown took %v", got)
+		}
+		(<-poll).fails("unavailable", "STOPPED")
+		if body := (<-watch).body; !strings.Contains(body, "REASON_STOPPED") {
+			t.Errorf("Watch ended with %s", body)
+		}
+	})
+}
+
+func TestProbes(t *testing.T) {
+	h := start(t, Config{Authenticate: byRole})
+	health := grpchealth.NewClient(h.h2c(), h.url(), connect.WithGRPC())
+	expect := func(code int, status grpchealth.Status) {
+		eventually(t, "probes", func() bool {
+			resp, err := health.Check(t.Context(), &grpchealth.CheckRequest{Service: pbconnect.LockServiceName})
+			check(t, err)
+			return resp.Status == status && h.getStatus("/healthz") == code && h.getStatus("/readyz") == code
+		})
+	}
+	expect(http.StatusOK, grpchealth.StatusServing)
+	check(t, h.engine.Stop(t.Context()))
+	expect(http.StatusServiceUnavailable, grpchealth.StatusNotServing)
+}
+
+func TestReflection(t *testing.T) {
+	h := start(t, Config{})
+	stream := grpcreflect.NewClient(h.h2c(), h.url(), connect.WithGRPC()).NewStream(t.Context())
+	defer stream.Close()
+	services, err := stream.ListServices()
+	check(t, err)
+	if !slices.Contains(services, pbconnect.LockServiceName) || !slices.Contains(services, pbconnect.AdminServiceName) {
+		t.Errorf("services = %v", services)
+	}
+	for _, service := range services {
+		if _, err := stream.FileContainingSymbol(service); err != nil {
+			t.Errorf("%s: %v", service, err)
+		}
+	}
+}
