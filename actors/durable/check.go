@@ -1,6 +1,7 @@
 package durable
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -9,45 +10,34 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/leasekeeper/lkactor/actors/durable/internal/disk"
-	"github.com/leasekeeper/lkactor/actors/durable/internal/state"
 )
 
-// Check reads a directory that nobody has open: all entries of the log, and all snapshots. It changes nothing. The
-// error names the first damage and matches [ErrDamaged]. Replace such a member, or restore a backup.
-func Check(dir string) error {
-	if err := check(dir); err != nil {
-		return fmt.Errorf("durable: check %s: %w", dir, err)
-	}
-	return nil
-}
-
-func check(dir string) error {
-	me, err := readMember(dir)
-	if err != nil {
-		return err
-	}
-	if me == nil {
-		return errors.New("nobody has used it")
+// Check verifies every log entry and snapshot in a data directory that is not in use, without
+// changing them. It reports the first corruption with an error that matches [ErrCorrupt].
+func Check(dir string) (err error) {
+	defer wrap(&err, "check %s", dir)
+	if self, err := readIdentity(dir); self == nil {
+		return cmp.Or(err, errors.New("not a data directory"))
 	}
 	if err := disk.Check(filepath.Join(dir, logFile)); err != nil {
 		return err
 	}
-	files, err := raft.NewFileSnapshotStoreWithLogger(dir, snapshotsKept, hclog.NewNullLogger())
+	store, err := raft.NewFileSnapshotStoreWithLogger(dir, retainedSnapshots, hclog.NewNullLogger())
 	if err != nil {
 		return err
 	}
-	all, err := files.List()
+	snapshots, err := store.List()
 	if err != nil {
 		return err
 	}
-	for _, meta := range all {
-		_, in, err := files.Open(meta.ID)
+	for _, meta := range snapshots {
+		_, in, err := store.Open(meta.ID)
 		if err == nil {
-			_, _, err = state.Read(in)
+			_, _, err = readSnapshot(in)
 			err = errors.Join(err, in.Close())
 		}
 		if err != nil {
-			return fmt.Errorf("%w: snapshot %s: %w", ErrDamaged, meta.ID, err)
+			return fmt.Errorf("%w: snapshot %s: %w", ErrCorrupt, meta.ID, err)
 		}
 	}
 	return nil

@@ -1,7 +1,10 @@
-// Package durable keeps the operations of an engine on disk, on one machine or on several, so that its locks outlive a
-// crash (P1). [Open] gives a [Journal], which actors.WithJournal takes; docs/DURABILITY.md has the tasks, one by one.
+// Package durable stores an engine's commands on disk, on one machine or in a Raft cluster, so that
+// its state survives a crash (P1). Pass the [Journal] that [Open] returns as actors.Config.Journal.
+// See docs/DURABILITY.md for the guarantees and the operating procedures.
 //
-// hashicorp/raft decides which entries count. This package writes operations as entries (entry.go), has the engine
-// apply those that are committed (machine.go), and sees to who leads and who is a member (journal.go, meet.go, members.go).
-// Members talk to each other over one port (port.go).
+// A single server is a Raft cluster of one, so there is only one path through the package:
+//
+//	sequencer ─▶ Journal.Append ─▶ hashicorp/raft ─▶ FSM ─▶ sequencer.Replica.Apply
+//	                                 │        │       └───▶ history files
+//	                               disk   other members
 package durable

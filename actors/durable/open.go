@@ -1,12 +1,12 @@
 package durable
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 
 	"golang.org/x/sync/semaphore"
 
@@ -14,126 +14,141 @@ import (
 	"github.com/leasekeeper/lkactor/actors/durable/internal/files"
 )
 
-// What an error of this package may match.
-var (
-	// ErrDamaged: the files are not as they were written. The error names what and where.
-	ErrDamaged = disk.ErrDamaged
-	// ErrInUse: another process, or another Journal of this one, has the directory open.
-	ErrInUse = disk.ErrInUse
-	// ErrTaken: an engine has used this Journal before. Open the directory anew.
-	ErrTaken = errors.New("durable: an engine has used this Journal; open the directory anew")
+// The contents of a data directory.
+const (
+	identityFile = "member.json" // written before Raft starts
+	logFile      = "raft.db"     // the log, the term and the vote
+	snapshotDir  = "snapshots"
+	historyDir   = "history"
+	pidFile      = "process" // the process that opened the directory last
 )
 
-// Open opens a directory, or makes one. Only one process can have it open at a time. Pass the
-// Journal to actors.WithJournal, and close it after the engine has stopped.
+var (
+	// ErrCorrupt means that a file is missing or has changed since it was written.
+	ErrCorrupt = disk.ErrDamaged
+	// ErrInUse means that another Journal, in any process, has the directory open.
+	ErrInUse = disk.ErrInUse
+)
+
+// Open opens a data directory, creating it if necessary. The caller must close the journal after
+// the engine has stopped.
 //
-// A directory that is damaged, belongs to another member or was written by another version gives an
-// error that says what to do, and is not changed.
-func Open(dir string, o Options) (*Journal, error) {
-	o, err := o.complete()
-	if err != nil {
+// Open refuses a directory that is in use ([ErrInUse]), is corrupt ([ErrCorrupt]), belongs to
+// another member or has an unsupported format, and leaves it unchanged.
+func Open(dir string, o Options) (j *Journal, err error) {
+	defer wrap(&err, "open")
+	if j, err = newJournal(dir, o); err != nil {
 		return nil, err
 	}
-	// The program may change its working directory later.
-	if dir, err = filepath.Abs(dir); err != nil {
-		return nil, fmt.Errorf("durable: %w", err)
-	}
-	j := &Journal{
-		dir: dir, options: o,
-		copying: semaphore.NewWeighted(1), proposing: semaphore.NewWeighted(1),
-		notify: make(chan bool, 1), joined: make(chan struct{}), stopping: make(chan struct{}),
-	}
-	j.machine.journal = j
 	if err := j.open(); err != nil {
-		return nil, fmt.Errorf("durable: open: %w", advise(err))
+		return nil, withRecoveryHint(err)
 	}
 	return j, nil
 }
 
-func (j *Journal) open() error {
-	if err := files.MakeDir(j.dir); err != nil {
-		return err
+// newJournal returns a journal that has not touched its directory yet.
+func newJournal(dir string, o Options) (*Journal, error) {
+	o, err := o.withDefaults()
+	if err != nil {
+		return nil, err
 	}
-	me, err := readMember(j.dir)
+	if dir, err = filepath.Abs(dir); err != nil { // the working directory may change
+		return nil, err
+	}
+	j := &Journal{
+		dir:         dir,
+		options:     o,
+		joined:      make(chan struct{}),
+		snapshotDue: make(chan struct{}, 1),
+		proposing:   semaphore.NewWeighted(1),
+		backingUp:   semaphore.NewWeighted(1),
+		waitReason:  errStarting,
+	}
+	j.ctx, j.cancel = context.WithCancel(context.Background())
+	return j, nil
+}
+
+func (j *Journal) open() error {
+	self, err := readIdentity(j.dir)
 	if err != nil {
 		return err
 	}
-	if me != nil && me.Name != j.options.Member {
-		return fmt.Errorf("%s belongs to member %q, not %q: set Options.Member, or choose another directory", j.dir, me.Name, j.options.Member)
+	if self != nil && self.Name != j.Member() {
+		return fmt.Errorf("%s belongs to member %q, not %q; set Options.Member or choose another directory",
+			j.dir, self.Name, j.Member())
 	}
-	limits := disk.Options{Stored: j.received.note, Failed: j.fail, Writing: j.options.writing}
-	if j.options.Cluster != nil {
-		limits.WriteLimit = j.options.Cluster.WriteLimit
+	if err := j.openStore(self == nil); err != nil {
+		return err
 	}
-	if j.store, err = disk.Open(filepath.Join(j.dir, logFile), limits); err != nil {
-		return j.explain(err)
+	err = os.WriteFile(filepath.Join(j.dir, pidFile), []byte(strconv.Itoa(os.Getpid())), files.FileMode)
+	if err == nil && self == nil {
+		self = newIdentity(j.Member())
+		err = self.write(j.dir)
 	}
-	if err := j.take(me); err != nil {
+	if err != nil {
 		return errors.Join(err, j.store.Close())
 	}
+	j.self, j.id = *self, self.ID
 	return nil
 }
 
-// take makes the open directory this member's.
-func (j *Journal) take(me *member) (err error) {
-	if j.folder, err = os.Stat(j.dir); err != nil {
+// openStore opens the log, which locks the directory. The log of a new member must be empty.
+func (j *Journal) openStore(newMember bool) (err error) {
+	if err := files.MakeDir(j.dir); err != nil {
 		return err
 	}
-	if err := os.WriteFile(filepath.Join(j.dir, ownerFile), []byte(strconv.Itoa(os.Getpid())), files.FileMode); err != nil {
+	if j.dirInfo, err = os.Stat(j.dir); err != nil {
 		return err
 	}
-	if me == nil {
-		if last, _ := j.store.LastIndex(); last > 0 {
-			return fmt.Errorf("%s: %w: it has entries, and %s has gone", j.dir, ErrDamaged, memberFile)
-		}
-		fresh := newMember(j.options.Member)
-		me = &fresh
-		if err := me.write(j.dir); err != nil {
-			return err
-		}
+	options := disk.Options{Stored: j.receipts.add, Failed: j.fail, Writing: j.options.beforeWrite}
+	if j.options.Cluster != nil {
+		options.WriteLimit = j.options.Cluster.WriteLimit
 	}
-	j.me, j.id = *me, me.ID
+	if j.store, err = disk.Open(filepath.Join(j.dir, logFile), options); err != nil {
+		if pid, _ := os.ReadFile(filepath.Join(j.dir, pidFile)); len(pid) > 0 && errors.Is(err, ErrInUse) {
+			return fmt.Errorf("%w (process %s)", err, pid)
+		}
+		return err
+	}
+	if last, _ := j.store.LastIndex(); newMember && last > 0 {
+		return errors.Join(fmt.Errorf("%s: %w: %s is missing", j.dir, ErrCorrupt, identityFile), j.store.Close())
+	}
 	return nil
 }
 
-// advise says what to do about damage.
-func advise(err error) error {
-	if errors.Is(err, ErrDamaged) {
-		err = fmt.Errorf("%w: replace this member, or restore a backup", err)
+// checkNotMoved returns an error if j.dir no longer names the directory that was opened.
+func (j *Journal) checkNotMoved() error {
+	info, err := os.Stat(j.dir)
+	if err == nil && !os.SameFile(info, j.dirInfo) {
+		return fmt.Errorf("%s was moved and replaced by another directory", j.dir)
 	}
 	return err
 }
 
-// explain says which process has the directory.
-func (j *Journal) explain(err error) error {
-	if !errors.Is(err, ErrInUse) {
-		return err
-	}
-	if owner, unread := os.ReadFile(filepath.Join(j.dir, ownerFile)); unread == nil {
-		return fmt.Errorf("%w: process %s has it", err, strings.TrimSpace(string(owner)))
-	}
-	return err
-}
-
-// inPlace tells whether the directory is still where it was opened. What is written by its name would
-// otherwise go somewhere else.
-func (j *Journal) inPlace() error {
-	there, err := os.Stat(j.dir)
-	if err == nil && !os.SameFile(there, j.folder) {
-		err = fmt.Errorf("%s was moved and another directory put in its place", j.dir)
-	}
-	return err
-}
-
-// Close frees the directory. Stop the engine first: one that still uses the Journal fails. It may be called
-// again.
+// Close releases the directory. An engine that is still using the journal fails. Close may be
+// called more than once.
 func (j *Journal) Close() error {
-	j.closing.Do(func() {
-		if j.engine != nil {
-			j.engine.Fail(errors.New("its directory was closed")) // unless it has stopped
-		}
+	j.closeOnce.Do(func() {
+		j.fail(errors.New("it was closed before the engine stopped"))
 		j.Stop()
-		j.closed = errors.Join(j.store.Close(), j.closeHistory())
+		if j.history != nil {
+			j.closeErr = j.history.Close()
+		}
+		j.closeErr = errors.Join(j.closeErr, j.store.Close())
 	})
-	return j.closed
+	return j.closeErr
+}
+
+func withRecoveryHint(err error) error {
+	if errors.Is(err, ErrCorrupt) {
+		return fmt.Errorf("%w; replace this member or restore a backup", err)
+	}
+	return err
+}
+
+// wrap prefixes a non-nil error with the package and the operation.
+func wrap(err *error, format string, args ...any) {
+	if *err != nil {
+		*err = fmt.Errorf("durable: %s: %w", fmt.Sprintf(format, args...), *err)
+	}
 }

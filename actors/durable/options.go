@@ -1,145 +1,112 @@
 package durable
 
 import (
+	"cmp"
 	"crypto/tls"
 	"fmt"
 	"maps"
 	"net"
 	"slices"
 	"time"
-
-	"github.com/leasekeeper/lkactor/actors/durable/internal/state"
 )
 
-// What is meant by an option that is zero.
+// Defaults for [Options.Member], [Cluster.Timeout] and [Cluster.WriteLimit].
 const (
-	DefaultMember        = "a"
-	DefaultSnapshotBytes = 64 << 20
-	DefaultTimeout       = time.Second
-	DefaultWriteLimit    = 500 * time.Millisecond
+	DefaultMember     = "a"
+	DefaultTimeout    = time.Second
+	DefaultWriteLimit = 500 * time.Millisecond
 )
 
-// Options says how a directory is opened. The zero value is a single member without a network.
+const (
+	minTimeout = 20 * time.Millisecond
+	// defaultSnapshotBytes is how much the log grows between snapshots.
+	defaultSnapshotBytes = 64 << 20
+)
+
+// Options configures a [Journal]. The zero value is a single server that opens no port.
 type Options struct {
-	// Member is the name of this member: [DefaultMember] if empty. It can't be changed later.
+	// Member is this member's name. It cannot change once the directory exists.
 	Member string
-	// Cluster makes this one of several members; nil for a single one without a network.
+	// Cluster configures replication. It is nil for a single server.
 	Cluster *Cluster
-
-	// History keeps every operation in plain files in the directory "history", which lkactor replay
-	// and explain read. They grow without a bound. Results puts the answers there, too.
-	History, Results bool
-
-	// SnapshotBytes is how many bytes of operations are applied before the state is written to disk
-	// and older operations are deleted: [DefaultSnapshotBytes] if zero, never if negative. A start
-	// applies the operations since then again.
-	SnapshotBytes int64
-	// SnapshotFailed is told why that could not be done, on a goroutine of its own. It is tried again after
-	// as many bytes more. May be nil.
-	SnapshotFailed func(error)
-	// Progress is told how far a start has read the state. May be nil.
-	Progress func(Progress)
-
-	// Skip lists entries that are not applied, because an operation in them makes the engine panic. All members need the
-	// same list.
+	// History records every command in the subdirectory "history", for lkactor replay and explain
+	// (E3). The files grow without limit, and a failure to write them stops the engine.
+	History bool
+	// Skip lists log entries that are not applied because they make the engine panic. It must be
+	// the same on all members.
 	Skip []Skip
 
-	writing func() error // for tests: disk.Options
+	// Tests use these to control the disk.
+	beforeWrite   func() error
+	snapshotBytes int
 }
 
-// Progress is how far the state has been read from disk, in bytes.
-type Progress struct{ Read, Total int64 }
-
-// Skip names an entry of the log. The error of the engine that failed at it has both numbers.
-type Skip = state.Skipped
-
-// Cluster says how members find and trust each other.
+// Cluster configures how members find and authenticate each other.
 type Cluster struct {
-	// Members has the address (host:port) of each member by its name. All members need the same list for the
-	// very first start. After that the log says who is a member, and only the own address
-	// is taken from here; the others are asked if this member does not know what to do.
+	// Members maps names to addresses (host:port). It must be the same on all members when the
+	// cluster first starts. After that the log defines the membership, and a member uses only its
+	// own address.
 	Members map[string]string
-	// Join has a member with an empty directory wait until a running cluster adds it. Members needs only its own address then.
+	// Join makes a member with an empty directory wait for [Journal.AddMember] instead of starting
+	// a new cluster. Members then needs only this member's address.
 	Join bool
-	// TLS is for connections between members, in both directions: each has a certificate for its address, and asks for
-	// one. Without it only loopback addresses are allowed.
+	// TLS enables mutual TLS between members, each of which needs a certificate for its address.
+	// ClientCAs defaults to RootCAs. Without TLS, only loopback addresses are allowed.
 	TLS *tls.Config
-	// Timeout is how long a leader may be silent before the others elect another one; [DefaultTimeout] if zero.
+	// Timeout is how long followers wait for a silent leader before they start an election. It must
+	// be at least 20 ms.
 	Timeout time.Duration
-	// WriteLimit is how long a write to disk may take before this member gives up leading;
-	// [DefaultWriteLimit] if zero.
+	// WriteLimit is how long a disk write may take before a leader steps down.
 	WriteLimit time.Duration
 
-	network network // for tests
+	network network
 }
 
-// network is how members reach each other.
-type network interface {
-	Listen(address string) (net.Listener, error)
-	Dial(address string, timeout time.Duration) (net.Conn, error)
-}
-
-// complete checks the options and fills in what is zero.
-func (o Options) complete() (Options, error) {
-	if o.Member == "" {
-		o.Member = DefaultMember
-	}
-	if o.SnapshotBytes == 0 {
-		o.SnapshotBytes = DefaultSnapshotBytes
-	}
-	if o.Results && !o.History {
-		return o, fmt.Errorf("durable: Options.Results has no meaning without Options.History")
-	}
+// withDefaults returns a validated copy of o with the defaults filled in.
+func (o Options) withDefaults() (Options, error) {
+	o.Member = cmp.Or(o.Member, DefaultMember)
+	o.snapshotBytes = cmp.Or(o.snapshotBytes, defaultSnapshotBytes)
 	if o.Cluster == nil {
 		return o, nil
 	}
 	c := *o.Cluster
-	if c.Timeout == 0 {
-		c.Timeout = DefaultTimeout
-	}
-	if c.WriteLimit == 0 {
-		c.WriteLimit = DefaultWriteLimit
-	}
+	c.Timeout = cmp.Or(c.Timeout, DefaultTimeout)
+	c.WriteLimit = cmp.Or(c.WriteLimit, DefaultWriteLimit)
 	if c.network == nil {
-		c.network = tcp{c.TLS}
+		c.network = tcpNetwork{c.TLS}
 	}
 	o.Cluster = &c
-	return o, c.check(o.Member)
+	return o, c.validate(o.Member)
 }
 
-// check tells what is wrong with a cluster.
-func (c *Cluster) check(member string) error {
-	if c.Members[member] == "" {
-		return fmt.Errorf("durable: Cluster.Members has no address for %q, which is this member", member)
+func (c *Cluster) validate(self string) error {
+	if c.Members[self] == "" {
+		return fmt.Errorf("Cluster.Members has no address for %q, which is this member", self)
 	}
 	if c.Timeout < minTimeout {
-		return fmt.Errorf("durable: Cluster.Timeout is %v, and at least %v is needed", c.Timeout, minTimeout)
+		return fmt.Errorf("Cluster.Timeout is %v, but must be at least %v", c.Timeout, minTimeout)
 	}
 	byAddress := make(map[string]string)
 	for _, name := range slices.Sorted(maps.Keys(c.Members)) {
 		address := c.Members[name]
 		if err := c.checkAddress(address); err != nil {
-			return fmt.Errorf("durable: address of member %q: %w", name, err)
+			return fmt.Errorf("member %q: %w", name, err)
 		}
 		if other := byAddress[address]; other != "" {
-			return fmt.Errorf("durable: members %q and %q have one address, %s", other, name, address)
+			return fmt.Errorf("members %q and %q have the same address %s", other, name, address)
 		}
 		byAddress[address] = name
 	}
 	return nil
 }
 
-// checkAddress refuses what the members' port can't or must not be.
 func (c *Cluster) checkAddress(address string) error {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || port == "" || port == "0" || host == "" {
-		return fmt.Errorf("%q is no host:port that others can reach", address)
+		return fmt.Errorf("invalid address %q: want a host:port that other members can reach", address)
 	}
-	if ip := net.ParseIP(host); c.TLS == nil && host != "localhost" && !(ip != nil && ip.IsLoopback()) {
-		return fmt.Errorf("%s is beyond loopback: set Cluster.TLS, or anybody who reaches it could take and give every lock", address)
+	if c.TLS == nil && host != "localhost" && !net.ParseIP(host).IsLoopback() {
+		return fmt.Errorf("%s is beyond loopback; set Cluster.TLS, because this port controls every lock", address)
 	}
 	return nil
 }
-
-// minTimeout is what a network and a scheduler need.
-const minTimeout = 20 * time.Millisecond

@@ -1,6 +1,9 @@
 package durable
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -9,136 +12,152 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 const (
-	// alone is the address of a member without a network.
-	alone = "none"
-	// aloneTimeout is how long such a member waits at its start before it elects itself.
-	aloneTimeout = 10 * time.Millisecond
-	// snapshotsKept is how many snapshots stay. If the newest is damaged the one before is read, and the
-	// entries since then.
-	snapshotsKept = 2
-	// entriesAtOnce is how many entries are sent to another member in one message.
-	entriesAtOnce = 16
+	// singleTimeout is how long a single server waits before it elects itself.
+	singleTimeout = 10 * time.Millisecond
+	// maxAppendEntries limits the entries in one message to a follower.
+	maxAppendEntries = 16
+	// maxIdleConns limits the pooled Raft connections to each member.
+	maxIdleConns = 3
 )
 
-// join has this member take part in its cluster: it reads the state and starts Raft.
+// join loads the newest snapshot and starts Raft.
 func (j *Journal) join() error {
-	j.start()
-	transport, config := j.transport()
-	config.LocalID = j.id
-	config.Logger = j.raftLog()
-	config.NotifyCh = j.notify
-	config.ShutdownOnRemove = false
-	config.MaxAppendEntries = entriesAtOnce
-	config.TrailingLogs = 1                                                          // the store keeps what is needed
-	config.SnapshotThreshold, config.SnapshotInterval = math.MaxUint64, 24*time.Hour // see snapshotSoon
-	var r *raft.Raft
-	var err error
-	// The store ends the goroutine where Raft would panic.
-	if !finishes(func() { r, err = j.startRaft(config, transport) }) {
-		err = j.store.Err()
+	r, err := j.newRaft()
+	if err != nil {
+		return fmt.Errorf("%s: %w", j.dir, err)
+	}
+	switch c, n := j.options.Cluster, len(r.GetConfiguration().Configuration().Servers); {
+	case c == nil && n > 1:
+		err = fmt.Errorf("%s belongs to a member of a cluster; set Options.Cluster", j.dir)
+	case c != nil && len(c.Members) > 1 && n == 1:
+		err = fmt.Errorf("%s holds a one-member cluster, but Cluster.Members lists others; list only this "+
+			"member and use AddMember, or empty the directory to join their cluster", j.dir)
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w", j.dir, advise(err))
+		return errors.Join(err, r.Shutdown().Error())
 	}
-	if c := j.options.Cluster; c != nil && len(c.Members) > 1 && len(r.GetConfiguration().Configuration().Servers) == 1 {
-		_ = r.Shutdown().Error()
-		return fmt.Errorf("%s is a cluster of its own, and Cluster.Members has others: list only this member and call AddMember for the others, or empty the directory to have it take part in theirs", j.dir)
-	}
-	if j.options.Cluster == nil && len(r.GetConfiguration().Configuration().Servers) > 1 {
-		_ = r.Shutdown().Error()
-		return fmt.Errorf("%s is that of a member of a cluster: open it with a Cluster", j.dir)
-	}
-	leaders := make(chan raft.Observation, 16)
-	r.RegisterObserver(raft.NewObserver(leaders, false, func(o *raft.Observation) bool {
-		_, changed := o.Data.(raft.LeaderObservation)
-		return changed
+	changed := make(chan raft.Observation, 1)
+	r.RegisterObserver(raft.NewObserver(changed, false, func(o *raft.Observation) bool {
+		switch o.Data.(type) {
+		case raft.RaftState, raft.LeaderObservation:
+			return true
+		}
+		return false
 	}))
-	j.mu.Lock()
-	defer j.mu.Unlock()
 	j.raft = r
 	close(j.joined)
-	j.running.run(func() { j.watch(leaders) })
+	j.workers.run(func() { j.watchLeadership(changed) })
+	j.workers.run(j.takeSnapshots)
 	return nil
 }
 
-func (j *Journal) startRaft(config *raft.Config, transport raft.Transport) (*raft.Raft, error) {
-	began, err := j.hasBegun()
-	if founders := j.identity().Founders; err == nil && !began && len(founders) > 0 {
-		err = raft.BootstrapCluster(config, j.store, j.store, j.snapshots, transport, raft.Configuration{Servers: founders})
+// hasJoined reports whether j.raft is set.
+func (j *Journal) hasJoined() bool {
+	select {
+	case <-j.joined:
+		return true
+	default:
+		return false
 	}
-	if err != nil {
-		return nil, err
-	}
-	return raft.NewRaft(config, &j.machine, j.store, j.store, j.snapshots, transport)
 }
 
-// hasBegun tells whether the member has taken part in Raft.
-func (j *Journal) hasBegun() (bool, error) {
+// checkJoined returns an error that explains why j.raft is not set, or nil if it is.
+func (j *Journal) checkJoined() error {
+	if j.hasJoined() {
+		return nil
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "member %q has not joined a cluster: %v", j.Member(), j.waitReason)
+}
+
+func (j *Journal) hasRaftState() (bool, error) {
 	return raft.HasExistingState(j.store, j.store, j.snapshots)
 }
 
-// finishes runs f on a goroutine of its own, and tells whether it has returned.
-func finishes(f func()) (returned bool) {
+func (j *Journal) newRaft() (r *raft.Raft, err error) {
+	hasState, err := j.hasRaftState()
+	if err != nil {
+		return nil, err
+	}
+	config, transport := j.raftConfig()
 	done := make(chan struct{})
-	go func() {
+	go func() { // the store exits this goroutine where Raft would panic on its error
 		defer close(done)
-		f()
-		returned = true
+		if initial := (raft.Configuration{Servers: j.identity().Initial}); !hasState && len(initial.Servers) > 0 {
+			err = raft.BootstrapCluster(config, j.store, j.store, j.snapshots, transport, initial)
+		}
+		if err == nil {
+			r, err = raft.NewRaft(config, j.fsm, j.store, j.store, j.snapshots, transport)
+		}
 	}()
 	<-done
-	return returned
+	if r == nil {
+		_ = transport.(raft.WithClose).Close() // always nil
+		return nil, cmp.Or(j.store.Err(), err, errStopped)
+	}
+	return r, nil
 }
 
-// transport gives how Raft reaches other members, and what comes of that for its timeouts.
-func (j *Journal) transport() (raft.Transport, *raft.Config) {
-	config := raft.DefaultConfig()
-	if j.port == nil {
-		config.HeartbeatTimeout, config.ElectionTimeout, config.LeaderLeaseTimeout = aloneTimeout, aloneTimeout, aloneTimeout
-		config.PreVoteDisabled = true
-		_, transport := raft.NewInmemTransport(alone)
-		return transport, config
+func (j *Journal) raftConfig() (*raft.Config, raft.Transport) {
+	c := raft.DefaultConfig()
+	c.LocalID = j.id
+	c.Logger = j.raftLogger()
+	c.ShutdownOnRemove = false
+	c.MaxAppendEntries = maxAppendEntries
+	c.TrailingLogs = 1 // snapshotStore.Create decides what to retain
+	// The FSM triggers snapshots by size.
+	c.SnapshotThreshold, c.SnapshotInterval = math.MaxUint64, 24*time.Hour
+	if j.transport == nil {
+		c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = singleTimeout, singleTimeout, singleTimeout
+		c.PreVoteDisabled = true
+		_, transport := raft.NewInmemTransport(j.localAddress())
+		return c, transport
 	}
 	timeout := j.options.Cluster.Timeout
-	config.HeartbeatTimeout, config.ElectionTimeout, config.LeaderLeaseTimeout = timeout, timeout, timeout/2
-	config.CommitTimeout = min(config.CommitTimeout, timeout/10)
-	return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: j.port, MaxPool: 3, Timeout: timeout, Logger: j.raftLog(),
-		// One request after the other: with several in a pipeline, Raft 1.7.2 can stop sending entries to a follower that has
-		// refused one, for as long as this member leads, and then can't be shut down.
+	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = timeout, timeout, timeout/2
+	c.CommitTimeout = min(c.CommitTimeout, timeout/10)
+	return c, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream:  streamLayer{j.transport.listenerFor(purposeRaft), j},
+		MaxPool: maxIdleConns,
+		Timeout: timeout,
+		Logger:  c.Logger,
+		// With pipelining, Raft v1.7.2 can stop replicating to a follower that has rejected an entry,
+		// for the rest of the term, and then hangs on shutdown.
 		MaxRPCsInFlight: 1,
-	}), config
+	})
 }
 
-// raftLog has Raft write to the engine's log.
-func (j *Journal) raftLog() hclog.Logger {
-	log := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "raft", Output: io.Discard, Level: hclog.Off})
-	log.RegisterSink(sink{j})
-	return log
+// raftLogger returns a logger that forwards to the engine's.
+func (j *Journal) raftLogger() hclog.Logger {
+	logger := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "raft", Output: io.Discard, Level: hclog.Off})
+	logger.RegisterSink(logSink{j.logger, j.options.Cluster != nil})
+	return logger
 }
 
-// sink passes on the lines of Raft's log. Raft says too much, so most become lines for debugging.
-type sink struct{ *Journal }
+// A logSink implements hclog.SinkAdapter. It demotes Raft's routine messages to the debug level.
+type logSink struct {
+	logger    *slog.Logger
+	clustered bool // a single server's warnings are about its own election
+}
 
-// Accept implements hclog.SinkAdapter.
-func (s sink) Accept(_ string, level hclog.Level, message string, args ...any) {
-	l := slog.LevelDebug
+func (s logSink) Accept(_ string, raftLevel hclog.Level, message string, args ...any) {
+	level := slog.LevelDebug
 	switch {
-	case level >= hclog.Error:
-		l = slog.LevelError
-	case level == hclog.Warn && s.port != nil:
-		l = slog.LevelWarn
+	case raftLevel >= hclog.Error:
+		level = slog.LevelError
+	case raftLevel == hclog.Warn && s.clustered:
+		level = slog.LevelWarn
 	}
 	for i := range args {
 		if f, ok := args[i].(hclog.Format); ok {
 			args[i] = fmt.Sprintf(f[0].(string), f[1:]...)
 		}
 	}
-	record := slog.NewRecord(time.Time{}, l, message, 0)
-	record.Add(args...)
-	attrs := make([]slog.Attr, 0, record.NumAttrs())
-	record.Attrs(func(a slog.Attr) bool { attrs = append(attrs, a); return true })
-	s.log(l, "raft: "+message, attrs...)
+	s.logger.Log(context.Background(), level, "raft: "+message, args...)
 }

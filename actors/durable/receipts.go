@@ -6,37 +6,28 @@ import (
 	"time"
 )
 
-// receipts is when entries came to this machine (E5), for those that have not been applied yet.
+// receipts records when this machine stored the entries that it has not applied yet (E5). It is
+// safe for concurrent use.
 type receipts struct {
-	clock func() time.Duration
-
-	mu    sync.Mutex
-	began time.Duration
-	list  []receipt
+	mu   sync.Mutex
+	list []receipt
 }
 
 type receipt struct {
-	first, last uint64 // entries
-	at          time.Duration
+	first, last uint64 // log indexes
+	at          time.Time
 }
 
-func (r *receipts) start(clock func() time.Duration) {
+// add records that a range of entries was stored just now, possibly replacing earlier ones.
+func (r *receipts) add(first, last uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.clock, r.began = clock, clock()
+	r.list = append(r.list, receipt{first, last, time.Now()})
 }
 
-// note takes note that entries have come. Later ones may replace earlier ones.
-func (r *receipts) note(first, last uint64) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.clock != nil {
-		r.list = append(r.list, receipt{first, last, r.clock()})
-	}
-}
-
-// of tells when an entry came. Those that were on disk at the start count as received then. Call it with rising indexes.
-func (r *receipts) of(index uint64) time.Duration {
+// take returns when an entry was stored, or the zero time if it was already on disk at startup. It
+// discards the receipts of lower indexes.
+func (r *receipts) take(index uint64) time.Time {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.list = slices.DeleteFunc(r.list, func(c receipt) bool { return c.last < index })
@@ -45,5 +36,5 @@ func (r *receipts) of(index uint64) time.Duration {
 			return c.at
 		}
 	}
-	return r.began
+	return time.Time{}
 }

@@ -1,203 +1,121 @@
 package durable
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
-	"os"
-	"path/filepath"
-	"slices"
+	"math"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/encoding/protodelim"
 
-	"github.com/leasekeeper/lkactor/actors/durable/internal/files"
-	"github.com/leasekeeper/lkactor/actors/durable/internal/state"
 	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// Snapshot implements raft.FSM. It only marks the state; the rest is done beside the engine.
-func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
-	s, err := m.mark()
-	if err != nil {
-		return nil, err // s is no nil interface
-	}
-	return s, nil
-}
+const (
+	// maxRecordBytes is protobuf's limit for a message. A record holds all the values of its lock.
+	maxRecordBytes = math.MaxInt32
+	// oldSnapshotPrefix starts the snapshots and backups of format 1.
+	oldSnapshotPrefix = `{"lkactor_state":`
+)
 
-func (m *machine) mark() (*snapshot, error) {
-	m.mu.Lock()
-	s := &snapshot{journal: m.journal, head: m.head, ctx: context.Background()}
-	m.mu.Unlock()
-	s.head.Skipped = slices.Clone(s.head.Skipped)
-	return s, m.journal.engine.Look(func(order *sequencer.Sequencer) { s.copy = order.Copy() })
-}
-
-// snapshot is a state that is being written.
-type snapshot struct {
-	journal *Journal
-	ctx     context.Context // ends it early
-	head    state.Head
-	copy    *sequencer.Copy
-}
-
-// Persist implements raft.FSMSnapshot.
-func (s *snapshot) Persist(sink raft.SnapshotSink) error {
-	if err := s.journal.syncHistory(); err != nil { // Raft deletes the entries after this
+// Snapshot writes the state to disk and deletes the log entries that precede the previous snapshot.
+// The journal also does this by itself after every 64 MiB of entries. If ctx ends first, the
+// snapshot continues in the background.
+func (j *Journal) Snapshot(ctx context.Context) (err error) {
+	defer wrap(&err, "snapshot")
+	if err := j.checkJoined(); err != nil {
 		return err
 	}
-	return s.write(sink)
-}
-
-// write writes the state, some records at a time.
-func (s *snapshot) write(out io.Writer) error {
-	var ended error
-	err := state.Write(out, s.head, state.Portions(s.copy, func(fetch func()) {
-		select {
-		case <-s.ctx.Done():
-			ended = s.ctx.Err()
-		case <-s.journal.stopping:
-			ended = errStopped
-		default:
-			ended = s.journal.engine.Look(func(*sequencer.Sequencer) { fetch() })
-		}
-	}))
-	return cmp.Or(ended, err)
-}
-
-// Release implements raft.FSMSnapshot.
-func (s *snapshot) Release() {
-	_ = s.journal.engine.Look(func(*sequencer.Sequencer) { s.copy.End() }) // an engine that has failed changes nothing any more
-}
-
-// unfinishedSuffix is what Raft's library adds to the name of a snapshot while it writes it.
-const unfinishedSuffix = ".tmp"
-
-// snapshots is Raft's file snapshots in a directory that nobody else can read.
-type snapshots struct {
-	*raft.FileSnapshotStore
-	journal *Journal
-}
-
-func newSnapshots(j *Journal, log hclog.Logger) (*snapshots, error) {
-	dir := filepath.Join(j.dir, snapshotDir)
-	if err := files.MakeDir(dir); err != nil {
-		return nil, err
-	}
-	unfinished, _ := filepath.Glob(filepath.Join(dir, "*"+unfinishedSuffix)) // by a process that was killed
-	for _, path := range unfinished {
-		if err := os.RemoveAll(path); err != nil {
-			return nil, err
-		}
-	}
-	store, err := raft.NewFileSnapshotStoreWithLogger(j.dir, snapshotsKept, log)
-	return &snapshots{store, j}, err
-}
-
-// Create implements raft.SnapshotStore. The entries since the snapshot before are kept.
-func (s *snapshots) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, at uint64, t raft.Transport) (raft.SnapshotSink, error) {
-	if err := s.journal.inPlace(); err != nil {
-		return nil, err
-	}
-	before, err := s.List()
-	if err != nil {
-		return nil, err
-	}
-	if len(before) == 0 {
-		s.journal.store.Keep(1)
-	} else {
-		s.journal.store.Keep(before[0].Index + 1)
-	}
-	sink, err := s.FileSnapshotStore.Create(version, index, term, c, at, t)
-	if err != nil {
-		return nil, err
-	}
-	dir := filepath.Join(s.journal.dir, snapshotDir, sink.ID()+unfinishedSuffix)
-	state := filepath.Join(dir, "state.bin")
-	file, err := os.Open(state)
-	err = errors.Join(err, os.Chmod(dir, files.DirMode), os.Chmod(state, files.FileMode), os.Chmod(filepath.Join(dir, "meta.json"), files.FileMode))
-	if err != nil {
-		return nil, errors.Join(err, sink.Cancel())
-	}
-	return &syncedSink{SnapshotSink: sink, file: file}, nil
-}
-
-// syncedSink has a snapshot synced while it is written. All at the end would hold up entries for a quarter of a second.
-type syncedSink struct {
-	raft.SnapshotSink
-	file    *os.File
-	written int // since the last sync
-}
-
-// syncBytes is how much of a snapshot is written between two syncs, in bytes.
-const syncBytes = 256 << 10
-
-func (s *syncedSink) Write(b []byte) (int, error) {
-	n, err := s.SnapshotSink.Write(b)
-	if s.written += n; err == nil && s.written >= syncBytes {
-		s.written, err = 0, s.file.Sync()
-	}
-	return n, err
-}
-
-func (s *syncedSink) Close() error { return errors.Join(s.SnapshotSink.Close(), s.file.Close()) }
-
-func (s *syncedSink) Cancel() error { return errors.Join(s.SnapshotSink.Cancel(), s.file.Close()) }
-
-// Open implements raft.SnapshotStore.
-func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
-	meta, in, err := s.FileSnapshotStore.Open(id)
-	if err == nil && s.journal.options.Progress != nil {
-		in = &progress{ReadCloser: in, told: s.journal.options.Progress, at: Progress{Total: meta.Size}}
-	}
-	return meta, in, err
-}
-
-// progressBytes is after how much progress is told.
-const progressBytes = 1 << 20
-
-type progress struct {
-	io.ReadCloser
-	told func(Progress)
-	at   Progress
-	next int64
-}
-
-func (p *progress) Read(b []byte) (int, error) {
-	n, err := p.ReadCloser.Read(b)
-	if p.at.Read += int64(n); p.at.Read >= p.next || err == io.EOF {
-		p.next = p.at.Read + progressBytes
-		p.told(p.at)
-	}
-	return n, err
-}
-
-// snapshotSoon has a snapshot made beside the engine.
-func (j *Journal) snapshotSoon() {
-	j.running.run(func() {
-		if err := j.Snapshot(context.Background()); err != nil && j.options.SnapshotFailed != nil {
-			j.options.SnapshotFailed(err)
-		}
-	})
-}
-
-// Snapshot writes the whole state to disk now, and deletes operations that are older than the snapshot before. It
-// returns when that is done, or when ctx ends; then it goes on.
-func (j *Journal) Snapshot(ctx context.Context) error {
-	r, err := j.taken()
-	if err != nil {
-		return err
-	}
-	err = j.await(ctx, func() error {
-		if err := j.copying.Acquire(ctx, 1); err != nil {
-			return err
-		}
-		defer j.copying.Release(1)
-		return r.Snapshot().Error()
-	})
-	if err != nil && err.Error() == raft.ErrNothingNewToSnapshot.Error() {
+	err = j.await(ctx, func() error { return j.raft.Snapshot().Error() })
+	if errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return nil
 	}
 	return err
+}
+
+// takeSnapshots takes a snapshot whenever the FSM asks for one.
+func (j *Journal) takeSnapshots() {
+	for {
+		select {
+		case <-j.snapshotDue:
+			_ = j.Snapshot(j.ctx) // Raft logs a failure and keeps the entries
+		case <-j.ctx.Done():
+			return
+		}
+	}
+}
+
+// An fsmSnapshot implements raft.FSMSnapshot.
+type fsmSnapshot struct {
+	journal *Journal
+	header  *pb.SnapshotHeader
+	state   *sequencer.Snapshot
+}
+
+func (s *fsmSnapshot) Persist(sink raft.SnapshotSink) error {
+	// A restart can repair the history only from the entries that follow the snapshot.
+	if err := s.journal.syncHistory(); err != nil {
+		return err
+	}
+	return writeSnapshot(s.journal.ctx, sink, s.header, s.state)
+}
+
+func (s *fsmSnapshot) Release() { s.state.Close() }
+
+// writeSnapshot encodes a snapshot as [pb.SnapshotHeader] describes. It does not close state.
+func writeSnapshot(ctx context.Context, out io.Writer, header *pb.SnapshotHeader, state *sequencer.Snapshot) error {
+	w := bufio.NewWriter(out)
+	if _, err := protodelim.MarshalTo(w, header); err != nil {
+		return err
+	}
+	for ctx.Err() == nil {
+		records, err := state.Next()
+		if err == io.EOF {
+			return w.Flush()
+		}
+		if err != nil {
+			return err
+		}
+		for _, record := range records {
+			n, err := protodelim.MarshalTo(w, record)
+			if err != nil {
+				return err
+			}
+			if n > maxRecordBytes {
+				return fmt.Errorf("lock %q exceeds 2 GiB; delete some of its values", record.GetLock().GetName())
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+// readSnapshot decodes a snapshot. It reads to the end of in, where gzip verifies its checksum.
+func readSnapshot(in io.Reader) (*pb.SnapshotHeader, *sequencer.Machine, error) {
+	r := bufio.NewReader(in)
+	if prefix, _ := r.Peek(len(oldSnapshotPrefix)); string(prefix) == oldSnapshotPrefix {
+		return nil, nil, checkFormat(1)
+	}
+	header := new(pb.SnapshotHeader)
+	if err := protodelim.UnmarshalFrom(r, header); err != nil {
+		return nil, nil, fmt.Errorf("reading snapshot header: %w", err)
+	}
+	if err := checkFormat(header.Format); err != nil {
+		return nil, nil, err
+	}
+	machine, err := sequencer.Restore(func() (*pb.SnapshotRecord, error) {
+		record := new(pb.SnapshotRecord)
+		return record, protodelim.UnmarshalOptions{MaxSize: maxRecordBytes}.UnmarshalFrom(r, record)
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	if _, err := r.ReadByte(); err != io.EOF {
+		return nil, nil, fmt.Errorf("reading snapshot: %w", cmp.Or(err, errors.New("data follows the last record")))
+	}
+	return header, machine, nil
 }

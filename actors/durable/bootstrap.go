@@ -1,0 +1,179 @@
+package durable
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/google/uuid"
+	"github.com/hashicorp/raft"
+)
+
+// A member that has lost its disk has forgotten its votes and the entries that it acknowledged. A
+// member with an empty directory therefore starts Raft in only two cases: the whole cluster is new,
+// or the leader of a running cluster adds it under a new ID.
+//
+// In a new cluster, each member polls the others until it knows all their IDs, and stores that
+// list. It starts Raft once all the others have stored the same list, or one of them has started
+// with a list that includes it.
+
+// errStarting is a reason to wait that needs no attention from the operator.
+var errStarting = errors.New("it is still starting")
+
+// bootstrap starts Raft, or starts discovery if that depends on other members.
+func (j *Journal) bootstrap() error {
+	hasState, err := j.hasRaftState()
+	switch self, c := j.identity(), j.options.Cluster; {
+	case err != nil:
+		return withRecoveryHint(err)
+	case hasState || self.Cluster != uuid.Nil && len(self.Initial) <= 1: // a restart
+	case c == nil || len(c.Members) == 1 && !c.Join:
+		if err := j.storeInitial([]raft.Server{{ID: j.id, Address: j.localAddress()}}); err != nil {
+			return err
+		}
+	default:
+		j.workers.run(j.discover)
+		return nil
+	}
+	if !j.claimJoin() {
+		return nil
+	}
+	return withRecoveryHint(j.join())
+}
+
+// claimJoin reports whether the caller is the first to decide to start Raft, and so must call join.
+func (j *Journal) claimJoin() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	first := !j.joining
+	j.joining = true
+	return first
+}
+
+func (j *Journal) joinOrFail() {
+	if err := j.join(); err != nil {
+		j.fail(err)
+	}
+}
+
+// storeInitial stores the initial members, and a cluster ID that is derived from their random IDs.
+func (j *Journal) storeInitial(servers []raft.Server) error {
+	var list []byte
+	for _, s := range servers {
+		list = fmt.Appendln(list, s.ID, s.Address)
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.setCluster(uuid.NewSHA1(uuid.Nil, list), servers)
+}
+
+// setCluster updates the identity, which is final once Raft starts. The caller must hold j.mu.
+func (j *Journal) setCluster(cluster uuid.UUID, initial []raft.Server) error {
+	if cluster == j.self.Cluster {
+		return nil
+	}
+	hasState, err := j.hasRaftState()
+	if err != nil {
+		return err
+	}
+	if j.joining || hasState {
+		return fmt.Errorf("member %q belongs to cluster %v; empty its directory to join another one",
+			j.Member(), j.self.Cluster)
+	}
+	next := j.self
+	next.Cluster, next.Initial = cluster, initial
+	if err := next.write(j.dir); err != nil {
+		return err
+	}
+	j.self = next
+	return nil
+}
+
+// acceptInvitation joins a running cluster at its leader's request. It is idempotent. The caller
+// must hold j.mu.
+func (j *Journal) acceptInvitation(cluster uuid.UUID) error {
+	if err := j.setCluster(cluster, nil); err != nil || j.joining {
+		return err
+	}
+	j.joining = true
+	j.workers.run(j.joinOrFail)
+	return nil
+}
+
+// discover polls the other members until this one can start Raft or has been added.
+func (j *Journal) discover() {
+	for {
+		leader, err := j.pollPeers()
+		if err == nil {
+			break
+		}
+		if !j.reportWaiting(leader, err) || !j.sleep(j.options.Cluster.Timeout/4) {
+			return
+		}
+	}
+	if j.claimJoin() {
+		j.joinOrFail()
+	}
+}
+
+// reportWaiting publishes why the member is waiting. It returns false if it has been added since.
+func (j *Journal) reportWaiting(leader string, reason error) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.joining {
+		return false
+	}
+	if reason != errStarting && reason.Error() != j.waitReason.Error() {
+		j.logger.Warn("waiting to join a cluster", "reason", reason)
+	}
+	j.waitReason = reason
+	j.replica.Follow(leader)
+	return true
+}
+
+// pollPeers queries each other member once. It returns nil if this member may start Raft.
+// Otherwise it returns the reason, and the leader's name if a cluster is running without it.
+func (j *Journal) pollPeers() (leader string, reason error) {
+	self, c := j.identity(), j.options.Cluster
+	notAdded := fmt.Errorf("its directory is empty; add it with 'lkactor cluster add %s %s' (AddMember), or with "+
+		"'lkactor cluster replace' (ReplaceMember) if it has lost its disk", self.Name, c.Members[self.Name])
+	if c.Join {
+		return "", notAdded
+	}
+	initial := []raft.Server{{ID: j.id, Address: j.localAddress()}}
+	agreed := true
+	for _, name := range slices.Sorted(maps.Keys(c.Members)) {
+		if name == self.Name {
+			continue
+		}
+		address := c.Members[name]
+		switch peer, err := j.probe(raftAddress("", address), c.Timeout); {
+		case err != nil:
+			reason = fmt.Errorf("all members must be running for the first start: %w", err)
+		case peer.Member.Name != name:
+			reason = fmt.Errorf("the member at %s is named %q, not %q", address, peer.Member.Name, name)
+		case peer.Joined && slices.ContainsFunc(peer.Member.Initial, func(s raft.Server) bool { return s.ID == j.id }):
+			return "", j.storeInitial(peer.Member.Initial)
+		case peer.Joined:
+			return memberName(peer.Leader), notAdded
+		case !maps.Equal(peer.Members, c.Members):
+			reason = fmt.Errorf("member %q has a different member list, %v; all need the same one", name, peer.Members)
+		default:
+			initial = append(initial, raft.Server{ID: peer.Member.ID, Address: raftAddress(peer.Member.ID, address)})
+			agreed = agreed && peer.Member.Cluster == self.Cluster
+		}
+	}
+	if reason != nil {
+		return "", reason
+	}
+	slices.SortFunc(initial, func(a, b raft.Server) int { return cmp.Compare(a.ID, b.ID) })
+	if err := j.storeInitial(initial); err != nil {
+		return "", err
+	}
+	if !agreed || j.identity().Cluster != self.Cluster {
+		return "", errStarting
+	}
+	return "", nil
+}

@@ -1,0 +1,173 @@
+package durable
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/leasekeeper/lkactor/sequencer/history"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// entryOverheadBytes approximates what the log store adds to each entry.
+const entryOverheadBytes = 128
+
+// errStaleTerm is the result of an entry that every member ignores. Its proposer lost leadership
+// and regained it before logging the entry, so its timestamps come from an outdated clock.
+var errStaleTerm = notLogged(errors.New("it was stamped in an earlier term"))
+
+// An fsm applies committed entries to the replica. Raft calls it from one goroutine.
+type fsm struct {
+	journal *Journal
+
+	received time.Time // see sequencer.Term.Since (E5)
+	logBytes int       // applied since the last snapshot was requested
+	err      error     // the first failure, after which nothing is applied
+
+	mu        sync.Mutex    // guards the following fields
+	termStart *pb.TermStart // the last one applied, or nil
+	skipped   []Skip
+}
+
+var _ raft.ConfigurationStore = (*fsm)(nil)
+
+// Apply implements raft.FSM. It returns nil or an error. An entry that cannot be applied stops the
+// engine.
+func (f *fsm) Apply(l *raft.Log) any {
+	if f.err != nil {
+		return f.err
+	}
+	j := f.journal
+	id := Skip{Index: l.Index, Checksum: crc32.ChecksumIEEE(l.Data)}
+	err := f.apply(l, id)
+	if err != nil && err != errStaleTerm {
+		f.err = fmt.Errorf("%v: %w", id, err)
+		j.fail(f.err)
+		return f.err
+	}
+	if f.logBytes += len(l.Data) + entryOverheadBytes; f.logBytes >= j.options.snapshotBytes {
+		f.logBytes = 0
+		select {
+		case j.snapshotDue <- struct{}{}:
+		default:
+		}
+	}
+	return err
+}
+
+func (f *fsm) apply(l *raft.Log, id Skip) error {
+	received := f.journal.receipts.take(l.Index)
+	if skipped, err := f.skip(id); skipped || err != nil {
+		return err
+	}
+	var entry pb.LogEntry
+	if err := proto.Unmarshal(l.Data, &entry); err != nil {
+		return fmt.Errorf("%w: %w", ErrCorrupt, err)
+	}
+	switch kind := entry.Kind.(type) {
+	case *pb.LogEntry_Proposal:
+		if kind.Proposal.Term != l.Term {
+			return errStaleTerm
+		}
+		// An empty proposal has no timestamp from which the clock could continue.
+		if len(kind.Proposal.Commands) > 0 && received.After(f.received) {
+			f.received = received
+		}
+		return f.applyProposal(kind.Proposal, id)
+	case *pb.LogEntry_TermStart:
+		if kind.TermStart.Term != l.Term {
+			return errStaleTerm
+		}
+		return f.applyTermStart(kind.TermStart)
+	default:
+		return errors.New("unknown kind of entry; upgrade lkactor")
+	}
+}
+
+func (f *fsm) applyProposal(p *pb.Proposal, id Skip) error {
+	j := f.journal
+	if j.history != nil && j.history.NeedsFile(p) {
+		state, err := j.replica.Snapshot()
+		if err != nil {
+			return err
+		}
+		cluster := j.identity().Cluster.String()
+		j.history.StartFile(p.Applied, func(w io.Writer) error {
+			defer state.Close()
+			return history.WriteStart(w, cluster, state)
+		})
+	}
+	if err := j.replica.Apply(id.String(), p); err != nil || j.history == nil {
+		return err
+	}
+	return j.history.Append(p)
+}
+
+func (f *fsm) applyTermStart(start *pb.TermStart) error {
+	j := f.journal
+	<-j.joined
+	// Leaders of earlier terms may predate the decision to skip an entry.
+	ours, theirs := f.skips(), skipsFromProto(start.Skipped)
+	if start.Term == j.raft.CurrentTerm() && !slices.Equal(ours, theirs) {
+		return fmt.Errorf("the leader skips %v, but this member skips %v; set the same Options.Skip on all members",
+			theirs, ours)
+	}
+	f.mu.Lock()
+	f.termStart = start
+	f.mu.Unlock()
+	j.lead(start.Term, f.received)
+	return nil
+}
+
+// currentTerm returns the first entry of Raft's current term, or nil if it has not been applied.
+// It is safe for concurrent use.
+func (f *fsm) currentTerm() *pb.TermStart {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.termStart.GetTerm() != f.journal.raft.CurrentTerm() {
+		return nil
+	}
+	return f.termStart
+}
+
+// Snapshot implements raft.FSM. The state is copied later, in steps, while requests continue.
+func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
+	if f.err != nil {
+		return nil, f.err
+	}
+	state, err := f.journal.replica.Snapshot()
+	if err != nil {
+		return nil, err
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	header := &pb.SnapshotHeader{Format: formatVersion, TermStart: f.termStart, Skipped: skipsToProto(f.skipped)}
+	return &fsmSnapshot{f.journal, header, state}, nil
+}
+
+// Restore implements raft.FSM.
+func (f *fsm) Restore(in io.ReadCloser) error {
+	header, machine, err := readSnapshot(in)
+	if err != nil {
+		return err
+	}
+	if err := f.journal.replica.Restore(machine); err != nil {
+		return err
+	}
+	f.received = time.Now()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.termStart, f.skipped = header.TermStart, skipsFromProto(header.Skipped)
+	return nil
+}
+
+// StoreConfiguration implements raft.ConfigurationStore. Without it, Raft refuses to take a
+// snapshot while the last entry is a membership change.
+func (f *fsm) StoreConfiguration(uint64, raft.Configuration) {}

@@ -1,0 +1,169 @@
+package durable
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/leasekeeper/lkactor/sequencer"
+)
+
+// Every connection between members starts with a handshake: one line of JSON in each direction. It
+// names the format, the cluster and the intended member, so Raft never talks to an incompatible
+// program, another cluster or a member that has lost its disk. The fields "lkactor_members" and
+// "error" must keep their names, so that any two versions can report a mismatch.
+
+const (
+	maxHandshakeBytes = 64 << 10
+	handshakeTimeout  = 5 * time.Second
+)
+
+// A purpose is what a connection is for.
+type purpose string
+
+const (
+	purposeRaft   purpose = "raft"   // Raft RPCs follow
+	purposeCalls  purpose = "calls"  // forwarded calls follow; see Journal.Calls
+	purposeStatus purpose = "status" // nothing follows
+	purposeJoin   purpose = "join"   // the receiver joins the sender's cluster; nothing follows
+)
+
+type handshakeRequest struct {
+	Format  uint32        `json:"lkactor_members"`
+	From    identity      `json:"from"`
+	To      raft.ServerID `json:"to,omitempty"` // empty for any member
+	Purpose purpose       `json:"purpose"`
+}
+
+type handshakeResponse struct {
+	Format  uint32            `json:"lkactor_members"`
+	Error   string            `json:"error,omitempty"`
+	Member  identity          `json:"member"`
+	Joined  bool              `json:"joined"`  // Raft is running or about to start
+	Members map[string]string `json:"members"` // its Cluster.Members
+	Applied uint64            `json:"applied"` // a log index
+	Leader  raft.ServerID     `json:"leader,omitempty"`
+	Version uint32            `json:"version"` // the newest cluster version that it supports
+	Time    time.Time         `json:"time"`    // its wall clock
+}
+
+// timeout returns how long to wait for another member.
+func (j *Journal) timeout(ctx context.Context) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return min(time.Until(deadline), j.options.Cluster.Timeout)
+	}
+	return j.options.Cluster.Timeout
+}
+
+// probe returns the status of another member.
+func (j *Journal) probe(to raft.ServerAddress, timeout time.Duration) (*handshakeResponse, error) {
+	conn, resp, err := j.connect(to, purposeStatus, timeout)
+	if err == nil {
+		_ = conn.Close()
+	}
+	return resp, err
+}
+
+// connect dials a member and performs the handshake. The caller must close the connection.
+func (j *Journal) connect(
+	to raft.ServerAddress, p purpose, timeout time.Duration,
+) (net.Conn, *handshakeResponse, error) {
+	id, address := splitAddress(to)
+	conn, err := j.options.Cluster.network.Dial(address, timeout)
+	if err != nil {
+		return nil, nil, fmt.Errorf("connecting to %s: %w", address, err)
+	}
+	_ = conn.SetDeadline(time.Now().Add(timeout))
+	resp, err := handshake(conn, &handshakeRequest{Format: formatVersion, From: j.identity(), To: id, Purpose: p})
+	if err != nil {
+		_ = conn.Close()
+		return nil, nil, fmt.Errorf("handshake with %s: %w", address, err)
+	}
+	_ = conn.SetDeadline(time.Time{})
+	return conn, resp, nil
+}
+
+func handshake(conn net.Conn, req *handshakeRequest) (*handshakeResponse, error) {
+	resp := new(handshakeResponse)
+	err := json.NewEncoder(conn).Encode(req)
+	if err == nil {
+		err = readJSONLine(conn, resp)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w; check that this is a member's port and that the TLS settings match", err)
+	}
+	if err := checkFormat(resp.Format); err != nil {
+		return nil, err
+	}
+	if resp.Error != "" {
+		return nil, errors.New(resp.Error)
+	}
+	return resp, nil
+}
+
+// answerHandshake returns the response to another member's request.
+func (j *Journal) answerHandshake(req *handshakeRequest) *handshakeResponse {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	err := j.checkHandshake(req)
+	if err == nil && req.Purpose == purposeJoin {
+		err = j.acceptInvitation(req.From.Cluster)
+	}
+	if err != nil {
+		j.logger.Warn("rejected a connection from a member", "from", req.From.ID, "error", err)
+		return &handshakeResponse{Format: formatVersion, Error: err.Error()}
+	}
+	resp := &handshakeResponse{
+		Format:  formatVersion,
+		Member:  j.self,
+		Joined:  j.joining,
+		Members: j.options.Cluster.Members,
+		Version: sequencer.ClusterVersion,
+		Time:    time.Now(),
+	}
+	if j.hasJoined() {
+		_, resp.Leader = j.raft.LeaderWithID()
+		resp.Applied = j.raft.AppliedIndex()
+	}
+	return resp
+}
+
+// checkHandshake returns why a request must be rejected, or nil. The caller must hold j.mu.
+func (j *Journal) checkHandshake(req *handshakeRequest) error {
+	switch {
+	case req.Format != formatVersion:
+		return fmt.Errorf("member %q rejects %q: %w", j.Member(), req.From.Name, checkFormat(req.Format))
+	case req.To != "" && req.To != j.id:
+		return fmt.Errorf("this is member %q, not %q; either two members have the same address, "+
+			"or one has lost its disk and must be replaced", j.id, req.To)
+	case req.Purpose == purposeStatus:
+	case req.From.Name == j.Member() && req.From.ID != j.id:
+		return fmt.Errorf("two members are named %q", j.Member())
+	case req.Purpose == purposeJoin:
+	case !j.hasJoined():
+		return fmt.Errorf("member %q has not joined a cluster yet", j.Member())
+	case req.From.Cluster != j.self.Cluster:
+		return fmt.Errorf("member %q belongs to cluster %v, not %v", j.Member(), j.self.Cluster, req.From.Cluster)
+	}
+	return nil
+}
+
+// readJSONLine decodes one line into v. It does not read ahead, because another protocol follows.
+func readJSONLine(in io.Reader, v any) error {
+	var line []byte
+	for next := make([]byte, 1); len(line) < maxHandshakeBytes; line = append(line, next[0]) {
+		if _, err := io.ReadFull(in, next); err != nil {
+			return err
+		}
+		if next[0] == '\n' {
+			return json.Unmarshal(line, v)
+		}
+	}
+	return fmt.Errorf("the handshake exceeds %d bytes", maxHandshakeBytes)
+}

@@ -1,0 +1,114 @@
+package durable
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/google/uuid"
+	"github.com/hashicorp/raft"
+
+	"github.com/leasekeeper/lkactor/actors/durable/internal/files"
+)
+
+// formatVersion is the version of the data directory, of backups and of the protocol between
+// members. Format 1 had no sessions.
+const formatVersion = 2
+
+func checkFormat(version uint32) error {
+	switch {
+	case version == 0:
+		return errors.New("the format version is missing")
+	case version < formatVersion:
+		return fmt.Errorf("format %d is from an older lkactor and is no longer supported; start a new data "+
+			"directory with 'lkactor serve --token-floor N', where N is at least the highest token in use", version)
+	case version > formatVersion:
+		return fmt.Errorf("format %d is from a newer lkactor; upgrade this one", version)
+	}
+	return nil
+}
+
+// An identity is the content of identityFile.
+type identity struct {
+	Format uint32 `json:"lkactor_member"`
+	Name   string `json:"name"`
+	// ID is the name plus a suffix that is random for each directory, so Raft never mistakes a
+	// member that has lost its disk for the one that voted and acknowledged entries.
+	ID raft.ServerID `json:"id"`
+	// Cluster is uuid.Nil until the member has discovered its peers or has been added.
+	Cluster uuid.UUID `json:"cluster"`
+	// Initial lists the members that bootstrap the cluster. It is empty if this one was added later.
+	Initial []raft.Server `json:"initial,omitempty"`
+}
+
+func newIdentity(name string) *identity {
+	suffix := make([]byte, 8)
+	_, _ = rand.Read(suffix) // never fails
+	return &identity{Format: formatVersion, Name: name, ID: raft.ServerID(name + "/" + hex.EncodeToString(suffix))}
+}
+
+func memberName(id raft.ServerID) string {
+	return string(id[:max(strings.LastIndexByte(string(id), '/'), 0)])
+}
+
+// Member returns this member's name.
+func (j *Journal) Member() string { return j.options.Member }
+
+func (j *Journal) identity() identity {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.self
+}
+
+// readIdentity returns the identity stored in dir, or nil if dir is unused or does not exist.
+func readIdentity(dir string) (*identity, error) {
+	path := filepath.Join(dir, identityFile)
+	data, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, checkUnused(dir)
+	}
+	if err != nil {
+		return nil, err
+	}
+	self := new(identity)
+	if err := json.Unmarshal(data, self); err != nil {
+		return nil, fmt.Errorf("%s: %w: %w", path, ErrCorrupt, err)
+	}
+	if err := checkFormat(self.Format); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	if _, err := os.Stat(filepath.Join(dir, logFile)); err != nil {
+		return nil, fmt.Errorf("%s: %w: the log is missing: %w", dir, ErrCorrupt, err)
+	}
+	return self, nil
+}
+
+// checkUnused returns an error if dir holds more than an interrupted first start can leave behind.
+func checkUnused(dir string) error {
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, e := range entries {
+		switch e.Name() {
+		case logFile, logFile + ".new", pidFile, identityFile + ".new", "lost+found":
+		default:
+			return fmt.Errorf("%s contains %s but no %s; choose an empty directory", dir, e.Name(), identityFile)
+		}
+	}
+	return err
+}
+
+func (id *identity) write(dir string) error {
+	data, err := json.Marshal(id)
+	if err != nil {
+		return err
+	}
+	return files.Replace(filepath.Join(dir, identityFile), append(data, '\n'))
+}

@@ -1,0 +1,186 @@
+package durable
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// upgradeInterval is how often a leader checks whether all members support a newer cluster version.
+const upgradeInterval = time.Second
+
+// watchLeadership keeps the replica's role in step with Raft's. It reads Raft's current state after
+// each notification, so notifications may be coalesced.
+func (j *Journal) watchLeadership(changed <-chan raft.Observation) {
+	for {
+		j.updateRole()
+		select {
+		case <-changed:
+		case <-j.ctx.Done():
+			return
+		}
+	}
+}
+
+func (j *Journal) updateRole() {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	switch term := j.raft.CurrentTerm(); {
+	case j.raft.State() != raft.Leader:
+		j.leaderTerm = 0
+		j.replica.Follow(j.remoteLeader())
+	case term != j.leaderTerm:
+		j.leaderTerm = term
+		j.replica.Follow("") // until the log has been applied
+		j.workers.run(func() { j.proposeTermStart(term) })
+	}
+}
+
+func (j *Journal) isLeaderIn(term uint64) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.leaderTerm == term
+}
+
+// proposeTermStart logs a new leader's first entry. The FSM calls lead when it applies it.
+func (j *Journal) proposeTermStart(term uint64) {
+	start := &pb.TermStart{Term: term, WallTime: timestamppb.Now(), Skipped: skipsToProto(j.fsm.skips())}
+	for j.isLeaderIn(term) {
+		err := j.propose(&pb.LogEntry{Kind: &pb.LogEntry_TermStart{TermStart: start}})
+		if !errors.Is(err, sequencer.ErrNotLogged) || !j.sleep(retryInterval) {
+			return
+		}
+	}
+}
+
+// lead makes the replica accept requests if this member is the leader in term.
+func (j *Journal) lead(term uint64, since time.Time) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.leaderTerm != term || j.raft.State() != raft.Leader {
+		return
+	}
+	// Reads are confirmed with a log entry, because Raft's VerifyLeader also counts responses to
+	// heartbeats that were sent before the read arrived.
+	j.replica.Lead(sequencer.Term{Number: term, Since: since, ConfirmReads: j.transport != nil})
+	j.workers.run(func() { j.upgradeCluster(term) })
+	if j.transport != nil {
+		j.workers.run(j.publishAddress)
+	}
+}
+
+// upgradeCluster enables newer cluster versions as soon as every member supports them. It returns
+// when this program's version is in force or the term ends.
+func (j *Journal) upgradeCluster(term uint64) {
+	for j.isLeaderIn(term) {
+		if stats, err := j.replica.Stats(); err != nil || stats.ClusterVersion == sequencer.ClusterVersion {
+			return
+		}
+		if status, err := j.Status(j.ctx); err == nil {
+			supported := uint32(sequencer.ClusterVersion)
+			for _, m := range status.Members {
+				supported = min(supported, m.Version) // 0 if it is unreachable
+			}
+			j.replica.EnableVersion(supported)
+		}
+		if !j.sleep(upgradeInterval) {
+			return
+		}
+	}
+}
+
+// publishAddress updates the leader's own address in the Raft configuration. A member that began
+// without Options.Cluster has none there. After a failure, its next term tries again.
+func (j *Journal) publishAddress() {
+	for _, s := range j.servers() {
+		if s.ID == j.id && s.Address != j.localAddress() {
+			_ = j.await(j.ctx, func() error { return j.raft.AddVoter(j.id, j.localAddress(), 0, 0).Error() })
+		}
+	}
+}
+
+// Leader returns the leader's name, or "" if this member knows of none. It does not block, and the
+// result may be out of date.
+func (j *Journal) Leader() string {
+	if !j.hasJoined() {
+		return ""
+	}
+	_, id := j.raft.LeaderWithID()
+	return memberName(id)
+}
+
+// remoteLeader is like Leader, but never returns this member's name.
+func (j *Journal) remoteLeader() string {
+	if leader := j.Leader(); leader != j.Member() {
+		return leader
+	}
+	return ""
+}
+
+// checkLeader returns an error unless this member is the leader of a cluster with a transport.
+func (j *Journal) checkLeader() error {
+	if err := j.checkJoined(); err != nil {
+		return err
+	}
+	if j.transport == nil {
+		return errors.New("this is a single server; restart it with Options.Cluster listing only itself, " +
+			"then add the other members")
+	}
+	if j.raft.State() != raft.Leader {
+		err := pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "member %q is not the leader", j.Member())
+		err.Leader = j.remoteLeader()
+		return err
+	}
+	return nil
+}
+
+// TransferLeader makes the named member the leader, or the most up-to-date voter if name is empty.
+// It must be called on the leader. Requests wait during the transfer, which takes at most a few
+// times Cluster.Timeout. The context limits only the wait for a proposal that is in flight.
+func (j *Journal) TransferLeader(ctx context.Context, name string) (err error) {
+	defer wrap(&err, "transfer leadership")
+	if err := j.proposing.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer j.proposing.Release(1)
+	if err := j.checkLeader(); err != nil {
+		return err
+	}
+	if j.fsm.currentTerm() == nil {
+		return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "the leader has only just been elected; try again")
+	}
+	next, ok := j.successor(name)
+	if !ok {
+		return errors.New("no matching voter is reachable and following this leader")
+	}
+	err = j.await(j.ctx, func() error { return j.raft.LeadershipTransferToServer(next.ID, next.Address).Error() })
+	if j.raft.State() != raft.Leader {
+		return nil
+	}
+	j.sleep(retryInterval) // Raft rejects entries for a moment after a failed transfer
+	return fmt.Errorf("this member is still the leader: %w", cmp.Or(err, errors.New("no member took over")))
+}
+
+// successor picks the target of a leadership transfer. It probes the candidates, because Raft can
+// reject entries indefinitely while it transfers leadership to an unreachable member.
+func (j *Journal) successor(name string) (best raft.Server, ok bool) {
+	var applied uint64
+	for _, s := range j.servers() {
+		if s.Suffrage != raft.Voter || s.ID == j.id || name != "" && memberName(s.ID) != name {
+			continue
+		}
+		resp, err := j.probe(s.Address, j.options.Cluster.Timeout/2)
+		if err == nil && resp.Leader == j.id && resp.Applied > applied {
+			best, applied = s, resp.Applied
+		}
+	}
+	return best, applied > 0
+}

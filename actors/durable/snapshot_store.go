@@ -1,0 +1,96 @@
+package durable
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+
+	"github.com/leasekeeper/lkactor/actors/durable/internal/files"
+)
+
+const (
+	// retainedSnapshots allows a member whose newest snapshot is corrupt to start from the previous
+	// one and the entries that follow it.
+	retainedSnapshots = 2
+	// tmpSuffix is what Raft appends to a snapshot's name while writing it.
+	tmpSuffix = ".tmp"
+	// snapshotSyncBytes is how much of a snapshot is written between syncs.
+	snapshotSyncBytes = 256 << 10
+)
+
+// A snapshotStore adds private file modes, incremental syncs and log retention to Raft's store.
+type snapshotStore struct {
+	*raft.FileSnapshotStore
+	journal *Journal
+}
+
+func newSnapshotStore(j *Journal, logger hclog.Logger) (*snapshotStore, error) {
+	dir := filepath.Join(j.dir, snapshotDir)
+	if err := files.MakeDir(dir); err != nil {
+		return nil, err
+	}
+	unfinished, _ := fs.Glob(os.DirFS(dir), "*"+tmpSuffix) // left by a crash
+	for _, name := range unfinished {
+		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
+			return nil, err
+		}
+	}
+	store, err := raft.NewFileSnapshotStoreWithLogger(j.dir, retainedSnapshots, logger)
+	return &snapshotStore{store, j}, err
+}
+
+// Create implements raft.SnapshotStore. It retains the entries that follow the previous snapshot.
+func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
+	config raft.Configuration, configIndex uint64, t raft.Transport,
+) (raft.SnapshotSink, error) {
+	if err := s.journal.checkNotMoved(); err != nil {
+		return nil, err
+	}
+	previous, err := s.List()
+	if err != nil {
+		return nil, err
+	}
+	if len(previous) == 0 {
+		s.journal.store.Keep(1)
+	} else {
+		s.journal.store.Keep(previous[0].Index + 1)
+	}
+	sink, err := s.FileSnapshotStore.Create(version, index, term, config, configIndex, t)
+	if err != nil {
+		return nil, err
+	}
+	dir := filepath.Join(s.journal.dir, snapshotDir, sink.ID()+tmpSuffix)
+	state, meta := filepath.Join(dir, "state.bin"), filepath.Join(dir, "meta.json")
+	err = errors.Join(os.Chmod(dir, files.DirMode), os.Chmod(state, files.FileMode), os.Chmod(meta, files.FileMode))
+	if err != nil {
+		return nil, errors.Join(err, sink.Cancel())
+	}
+	file, err := os.Open(state)
+	if err != nil {
+		return nil, errors.Join(err, sink.Cancel())
+	}
+	return &syncingSink{SnapshotSink: sink, file: file}, nil
+}
+
+// A syncingSink syncs a snapshot as it is written. One large sync at the end would stall the log.
+type syncingSink struct {
+	raft.SnapshotSink
+	file     *os.File
+	unsynced int // bytes
+}
+
+func (s *syncingSink) Write(b []byte) (int, error) {
+	n, err := s.SnapshotSink.Write(b)
+	if s.unsynced += n; err == nil && s.unsynced >= snapshotSyncBytes {
+		s.unsynced, err = 0, s.file.Sync()
+	}
+	return n, err
+}
+
+func (s *syncingSink) Close() error { return errors.Join(s.SnapshotSink.Close(), s.file.Close()) }
+
+func (s *syncingSink) Cancel() error { return errors.Join(s.SnapshotSink.Cancel(), s.file.Close()) }
