@@ -1,103 +1,95 @@
-package durable_test
+package durable
 
 import (
-	"bytes"
-	"crypto/sha256"
+	"bufio"
+	"encoding/json"
 	"flag"
 	"fmt"
 	"io"
 	"maps"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/go-json-experiment/json"
-
-	"github.com/leasekeeper/lkactor/actors/durable/internal/state"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
-	"github.com/leasekeeper/lkactor/sequencer"
-	"github.com/leasekeeper/lkactor/sequencer/oplog"
 )
 
 var (
-	kills    = flag.Int("kills", 3, "how many times the tests of killed processes kill")
-	killSeed = flag.Uint64("killseed", 1, "chooses whom they kill, and about when")
+	kills    = flag.Int("kills", 3, "number of rounds in the tests that kill processes")
+	killSeed = flag.Uint64("killseed", 1, "seed for choosing which processes to kill, and when")
 )
 
-// killPatience is how long members may take for something that takes them a second at most.
-const killPatience = 30 * time.Second
-
-// Processes are killed under load: one, two and all members of a cluster in turns, or a single member. Nothing
-// that anybody was told is ever lost, no token comes twice, and in the end all members have the same state and
-// history.
-func TestKilledProcesses(t *testing.T) {
-	if config := os.Getenv(killedEnv); config != "" {
-		runKilledMember(t, config)
+// One, two and all members are killed under load. Nothing acknowledged is lost, no token repeats,
+// and all members end with the same state and a history that leads to it.
+func TestKillUnderLoad(t *testing.T) {
+	if config := os.Getenv(childEnv); config != "" {
+		runChild(t, config)
 		return
 	}
-	t.Parallel()
-	for _, test := range []struct {
-		name          string
-		members       []string
-		snapshotBytes int64
-	}{
-		{"three members", []string{"a", "b", "c"}, 4 << 20}, // a member that was sent a snapshot has no whole history
-		{"a single member", []string{"a"}, 1 << 20},
-	} {
-		t.Run(test.name, func(t *testing.T) {
-			t.Parallel()
-			k := newKilling(t, test.members, test.snapshotBytes, *killSeed)
+	for _, names := range [][]string{{"a"}, {"a", "b", "c"}} {
+		t.Run(fmt.Sprint("members=", len(names)), func(t *testing.T) {
+			k := newKiller(t, *killSeed, names...)
 			for n := range *kills {
-				k.round(1 + n%len(test.members))
+				before := k.grantCount()
+				eventually(t, "a grant", func() bool { return k.grantCount() > before })
+				k.round(1 + n%len(names))
 			}
-			k.end()
-			t.Logf("%d grants, %d leases kept", k.grants, len(k.kept))
+			k.stop()
+
+			k.config.Jobs = 0
+			k.start(names)
+			k.checkAcknowledged()
+			k.converge()
+			k.checkAcknowledged() // logs a command, which starts a history file after a snapshot
+			k.converge()
+			k.stop()
+			t.Logf("%d grants", k.grantCount())
 		})
 	}
 }
 
-// The same while a cluster begins.
-func TestKilledAtFirstStart(t *testing.T) {
-	t.Parallel()
+func TestKillDuringBootstrap(t *testing.T) {
 	for n := range 1 + *kills/5 {
-		k := newKilling(t, []string{"a", "b", "c"}, 0, *killSeed+uint64(n))
+		k := newKiller(t, *killSeed+uint64(n), "a", "b", "c")
 		k.round(1 + n%3)
 		k.stop()
 	}
 }
 
-// killing is a cluster of processes, and what they have told.
-type killing struct {
-	t       *testing.T
-	rng     *rand.Rand
-	config  killedConfig // of all members, but for the name
-	names   []string
-	running map[string]*killedProcess
+// A killer runs members as child processes, and records what they acknowledge.
+type killer struct {
+	t        *testing.T
+	rng      *rand.Rand
+	config   childConfig
+	names    []string
+	children map[string]*child
 
-	mu      sync.Mutex // guards what follows
-	grants  int
-	told    map[string]bool        // each lock with each token that was granted
-	highest map[string]lease.Token // of each shared lock
-	kept    map[string]lease.Token // the keeper's leases; zero for those that it has released
+	mu     sync.Mutex       // guards the following fields
+	grants map[string]bool  // by lock and token
+	tokens map[string]int64 // like report.Tokens, with 0 for a released lock
 }
 
-func newKilling(t *testing.T, names []string, snapshotBytes int64, seed uint64) *killing {
-	k := &killing{
-		t: t, names: names, rng: rand.New(rand.NewPCG(seed, 14)), running: map[string]*killedProcess{},
-		config: killedConfig{Dir: t.TempDir(), SnapshotBytes: snapshotBytes, Jobs: 32},
-		told:   map[string]bool{}, highest: map[string]lease.Token{}, kept: map[string]lease.Token{},
+type child struct {
+	*exec.Cmd
+	stdin   io.WriteCloser
+	answers chan report // closed when the process exits
+}
+
+func newKiller(t *testing.T, seed uint64, names ...string) *killer {
+	k := &killer{
+		t: t, rng: rand.New(rand.NewPCG(seed, 14)), config: childConfig{Dir: t.TempDir(), Jobs: 32}, names: names,
+		children: map[string]*child{}, grants: map[string]bool{}, tokens: map[string]int64{},
 	}
 	if len(names) > 1 {
-		k.config.Members = freeAddresses(t, names)
+		k.config.Members = freeAddresses(t, names...)
 	}
 	t.Cleanup(func() {
-		for name, p := range k.running { // after a failure
-			_ = p.Process.Kill()
+		for name, c := range k.children {
+			_ = c.Process.Kill()
 			k.wait(name)
 		}
 	})
@@ -105,159 +97,139 @@ func newKilling(t *testing.T, names []string, snapshotBytes int64, seed uint64) 
 	return k
 }
 
-// note takes note of a lease that was granted or released, and compares it with those before.
-func (k *killing) note(name string, p *killedProcess, what, client, lock string, token lease.Token) {
+func (k *killer) start(names []string) {
+	for _, name := range names {
+		config := k.config
+		config.Dir, config.Member = filepath.Join(config.Dir, name), name
+		configJSON, err := json.Marshal(config)
+		must(k.t, err)
+		c := &child{Cmd: exec.Command(os.Args[0], "-test.run=^TestKillUnderLoad$"), answers: make(chan report, 1)}
+		c.Env, c.Stderr = append(os.Environ(), childEnv+"="+string(configJSON)), os.Stderr
+		c.stdin, err = c.StdinPipe()
+		must(k.t, err)
+		stdout, err := c.StdoutPipe()
+		must(k.t, err)
+		must(k.t, c.Start())
+		k.children[name] = c
+		go k.readReports(name, bufio.NewReader(stdout), c.answers)
+	}
+}
+
+func (k *killer) readReports(name string, stdout *bufio.Reader, answers chan<- report) {
+	defer close(answers)
+	for {
+		var r report
+		switch line, err := stdout.ReadBytes('\n'); {
+		case err != nil:
+			return
+		case json.Unmarshal(line, &r) != nil:
+			k.t.Errorf("member %s: %s", name, line)
+		case r.Granted == "" && r.Released == "":
+			answers <- r
+		default:
+			k.record(r)
+		}
+	}
+}
+
+func (k *killer) record(r report) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if what == "released" {
-		if client == keeper {
-			k.kept[lock] = 0
-		}
+	if strings.HasPrefix(r.Released, releasedPrefix) {
+		k.tokens[r.Released] = 0
+	}
+	if r.Granted == "" {
 		return
 	}
-	k.grants++
-	grant, asked := fmt.Sprint(lock, " ", token), client+" "+lock
-	if k.told[grant] {
-		k.t.Errorf("member %s: %s is granted token %d of %s, which somebody had before", name, client, token, lock)
+	grant := fmt.Sprintf("token %d of %s", r.Token, r.Granted)
+	if k.grants[grant] {
+		k.t.Errorf("%s was granted twice", grant)
 	}
-	if token <= p.last[asked] {
-		k.t.Errorf("member %s: %s is granted token %d of %s after %d", name, client, token, lock, p.last[asked])
-	}
-	k.told[grant], p.last[asked] = true, token
-	if client != keeper {
-		k.highest[lock] = max(k.highest[lock], token)
-	} else if strings.HasPrefix(lock, keptLocks) {
-		k.kept[lock] = token
+	k.grants[grant] = true
+	if !strings.HasPrefix(r.Granted, releasedPrefix) {
+		k.tokens[r.Granted] = max(k.tokens[r.Granted], r.Token)
 	}
 }
 
-// round kills so many members at a random moment, starts them again, and looks whether all is there that was told.
-func (k *killing) round(victims int) {
-	k.t.Helper()
-	pause := func() { time.Sleep(time.Duration(k.rng.IntN(200)) * time.Millisecond) }
-	k.rng.Shuffle(len(k.names), func(i, j int) { k.names[i], k.names[j] = k.names[j], k.names[i] })
-	killed := k.names[:victims]
-	pause()
-	for _, name := range killed {
-		if err := k.running[name].Process.Kill(); err != nil {
-			k.t.Errorf("member %s has ended before it was killed: %v", name, err)
-		}
-	}
-	for _, name := range killed {
-		if code := k.wait(name); code >= 0 {
-			k.t.Errorf("member %s has ended by itself, with %d", name, code)
-		}
-	}
-	if victims < len(k.names) {
-		pause() // the others go on if they can
-	}
-	k.start(killed)
-	k.check()
-}
-
-// check asks whoever leads for all leases that were told of before.
-func (k *killing) check() {
-	k.t.Helper()
+func (k *killer) grantCount() int {
 	k.mu.Lock()
-	kept, highest := maps.Clone(k.kept), maps.Clone(k.highest)
+	defer k.mu.Unlock()
+	return len(k.grants)
+}
+
+// round kills some members at a random moment, restarts them and checks the state.
+func (k *killer) round(count int) {
+	k.rng.Shuffle(len(k.names), func(i, j int) { k.names[i], k.names[j] = k.names[j], k.names[i] })
+	victims := k.names[:count]
+	time.Sleep(randomDuration(k.rng, 200*time.Millisecond))
+	for _, name := range victims {
+		must(k.t, k.children[name].Process.Kill())
+	}
+	for _, name := range victims {
+		equal(k.t, "exit code of "+name, k.wait(name), -1)
+	}
+	if count < len(k.names) {
+		time.Sleep(randomDuration(k.rng, 200*time.Millisecond)) // the others continue if they can
+	}
+	k.start(victims)
+	k.checkAcknowledged()
+}
+
+// checkAcknowledged compares the leader's state with everything that has been reported so far.
+func (k *killer) checkAcknowledged() {
+	k.mu.Lock()
+	acknowledged := maps.Clone(k.tokens)
 	k.mu.Unlock()
-	var tokens map[string]lease.Token
-	for begun := time.Now(); tokens == nil; {
-		if time.Since(begun) > killPatience {
-			k.t.Fatal("nobody leads")
-		}
-		for _, name := range k.names {
-			if answer := k.ask(name, "leases"); answer != "" {
-				if err := json.Unmarshal([]byte(answer), &tokens); err != nil {
-					k.t.Fatal(err)
-				}
-				break
-			}
-		}
-	}
-	for lock, token := range kept {
-		if tokens[lock] != token {
-			k.t.Errorf("%s is held with token %d, and its client was told %d", lock, tokens[lock], token)
-		}
-	}
-	for lock, token := range highest {
-		if tokens[lock] < token {
-			k.t.Errorf("the counter of %s is %d, and somebody has token %d", lock, tokens[lock], token)
+	var tokens map[string]int64
+	eventually(k.t, "a leader", func() bool {
+		return slices.ContainsFunc(k.names, func(name string) bool {
+			tokens = k.query(name, "tokens").Tokens
+			return tokens != nil
+		})
+	})
+	for lock, want := range acknowledged {
+		if got := tokens[lock]; got < want || got > want && !strings.HasPrefix(lock, contendedPrefix) {
+			k.t.Errorf("%s has token %d, but %d was acknowledged", lock, got, want)
 		}
 	}
 }
 
-// end stops all members in order, starts them without jobs, and compares their states and histories.
-func (k *killing) end() {
-	k.t.Helper()
-	k.stop()
-	k.config.Jobs = 0
-	k.start(k.names)
-	k.check()
-	var states []string
-	for begun := time.Now(); len(states) != 1; { // the leader may still have something to write, and others to catch up
-		if time.Since(begun) > killPatience {
-			k.t.Fatalf("the members %v have different states or histories: %q", k.names, states)
-		}
-		time.Sleep(20 * time.Millisecond)
-		states = nil
+func (k *killer) converge() {
+	eventually(k.t, "equal states", func() bool {
+		states := make(map[string]bool)
 		for _, name := range k.names {
-			states = append(states, k.ask(name, "state"))
-			if history := k.history(name); history != "" {
-				states = append(states, history)
-			}
+			states[k.query(name, "state").State] = true
 		}
-		slices.Sort(states)
-		states = slices.Compact(states)
-	}
-	k.stop()
-	if k.grants == 0 {
-		k.t.Error("no lease was granted, so nothing was tried")
-	}
+		return len(states) == 1
+	})
 }
 
-// stop stops all members in order.
-func (k *killing) stop() {
-	k.t.Helper()
+func (k *killer) query(name, query string) report {
+	c := k.children[name]
+	fmt.Fprintln(c.stdin, query)
+	answer, ok := <-c.answers
+	if !ok {
+		k.t.Fatalf("member %s has exited", name)
+	}
+	return answer
+}
+
+// stop stops all members gracefully. A member without jobs verifies its history before it exits.
+func (k *killer) stop() {
 	for _, name := range k.names {
-		_ = k.running[name].in.Close()
+		must(k.t, k.children[name].stdin.Close())
 	}
 	for _, name := range k.names {
-		if code := k.wait(name); code != 0 {
-			k.t.Errorf("member %s has ended with %d", name, code)
-		}
+		equal(k.t, "exit code of "+name, k.wait(name), 0)
 	}
 }
 
-// history gives the state to which the history of a member leads, or what is wrong with it: a line may be half
-// written. It gives nothing if the member was sent a snapshot.
-func (k *killing) history(name string) string {
-	files, err := filepath.Glob(filepath.Join(k.config.Dir, name, "history", "*.ndjson"))
-	if err != nil || len(files) == 0 {
-		return "no history"
+// wait returns a member's exit code after all its reports have been recorded.
+func (k *killer) wait(name string) int {
+	c := k.children[name]
+	delete(k.children, name)
+	for range c.answers {
 	}
-	if len(files) > 1 {
-		k.t.Logf("member %s has histories %q", name, files)
-		return ""
-	}
-	log, err := os.ReadFile(files[0])
-	if err != nil {
-		return err.Error()
-	}
-	d, order := oplog.NewDecoder(bytes.NewReader(log), files[0], oplog.Lines), sequencer.New(lease.Live)
-	header, err := d.Header()
-	for err == nil {
-		var op lease.Operation
-		if err = d.Next(&op); err == nil {
-			order.Do(&op, new(lease.Result))
-		}
-	}
-	sum := sha256.New()
-	if err == io.EOF && header != nil {
-		err = state.Write(sum, state.Head{Log: *header, Rules: sequencer.Rules}, order.State())
-	}
-	if err != nil {
-		return err.Error()
-	}
-	return fmt.Sprintf("%x", sum.Sum(nil))
+	_ = c.Wait()
+	return c.ProcessState.ExitCode()
 }

@@ -1,4 +1,4 @@
-package durable_test
+package durable
 
 import (
 	"errors"
@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// simulated is a network in memory whose links a test can cut. What is sent over a link that is cut arrives when
-// it is mended, as with TCP; nobody is told. It works in the time of a synctest bubble.
-type simulated struct {
+// A fakeNetwork is an in-memory network for synctest bubbles. As with TCP, data that is sent over a
+// cut link arrives when the link is restored, and neither side sees an error.
+type fakeNetwork struct {
 	mu        sync.Mutex
 	changed   *sync.Cond
 	listeners map[string]*listener
@@ -19,22 +19,22 @@ type simulated struct {
 	conns     map[*conn]bool
 }
 
-func newNetwork() *simulated {
-	n := &simulated{listeners: map[string]*listener{}, cut: map[[2]string]bool{}, conns: map[*conn]bool{}}
+func newNetwork() *fakeNetwork {
+	n := &fakeNetwork{listeners: map[string]*listener{}, cut: map[[2]string]bool{}, conns: map[*conn]bool{}}
 	n.changed = sync.NewCond(&n.mu)
 	return n
 }
 
-// change does something to the network, and has everybody look.
-func (n *simulated) change(f func()) {
+// change calls f with the lock held and wakes all blocked operations.
+func (n *fakeNetwork) change(f func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	f()
 	n.changed.Broadcast()
 }
 
-// isolate cuts all links between one address and the others, or mends them.
-func (n *simulated) isolate(address string, cut bool, others ...string) {
+// isolate cuts or restores the links between address and the others.
+func (n *fakeNetwork) isolate(address string, cut bool, others ...string) {
 	n.change(func() {
 		for _, other := range others {
 			if other != address {
@@ -44,8 +44,8 @@ func (n *simulated) isolate(address string, cut bool, others ...string) {
 	})
 }
 
-// crash ends all connections of an address.
-func (n *simulated) crash(address string) {
+// crash closes all connections of an address.
+func (n *fakeNetwork) crash(address string) {
 	n.change(func() {
 		for c := range n.conns {
 			if c.from == address || c.to == address {
@@ -56,14 +56,14 @@ func (n *simulated) crash(address string) {
 	})
 }
 
-// node is the network as one member has it.
+// A node is one member's view of the network.
 type node struct {
-	*simulated
+	*fakeNetwork
 	address string
 }
 
 func (n node) Listen(address string) (net.Listener, error) {
-	l := &listener{network: n.simulated, address: address}
+	l := &listener{network: n.fakeNetwork, address: address}
 	n.change(func() { n.listeners[address] = l })
 	return l, nil
 }
@@ -83,7 +83,8 @@ func (n node) Dial(address string, timeout time.Duration) (net.Conn, error) {
 	if l == nil {
 		return nil, errors.New("connection refused")
 	}
-	here, there := &conn{network: n.simulated, from: n.address, to: address}, &conn{network: n.simulated, from: address, to: n.address}
+	here := &conn{network: n.fakeNetwork, from: n.address, to: address}
+	there := &conn{network: n.fakeNetwork, from: address, to: n.address}
 	here.other, there.other = there, here
 	n.conns[here], n.conns[there] = true, true
 	l.waiting = append(l.waiting, there)
@@ -92,7 +93,7 @@ func (n node) Dial(address string, timeout time.Duration) (net.Conn, error) {
 }
 
 type listener struct {
-	network *simulated
+	network *fakeNetwork
 	address string
 	waiting []*conn
 	closed  bool
@@ -126,7 +127,7 @@ func (l *listener) Addr() net.Addr { return &net.UnixAddr{Name: l.address} }
 
 // conn is one end of a connection.
 type conn struct {
-	network  *simulated
+	network  *fakeNetwork
 	from, to string
 	other    *conn
 	received []byte

@@ -1,125 +1,188 @@
-package durable_test
+package durable
 
 import (
-	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// openClient opens a client that must be had.
-func openClient(t *testing.T, m *running, name string) *client.Client {
-	t.Helper()
-	c, err := client.Open(t.Context(), m.engine, name)
-	if err != nil {
-		t.Fatal(err)
+// populate creates every kind of state that P1 lists, except the token floor.
+func populate(m *member) {
+	open := openRequest()
+	open.Metadata = map[string]string{"host": "worker-1"}
+	a, b := m.do(open).GetOpenSession().SessionId, m.openSession()
+	long := durationpb.New(30 * time.Minute)
+
+	token := m.do(&pb.AcquireRequest{SessionId: a, Seq: 1, Lock: "held", MinHold: long}).GetAcquire().Lease.Token
+	m.do(&pb.WriteRequest{Lock: "held", Key: "k", Value: "v", Token: token})
+	m.do(&pb.ReleaseRequest{SessionId: a, Lock: "held", Token: token})
+	equal(m.t, "status during the minimum hold", m.acquire("held").Status, queued)
+	m.acquire("held")
+
+	for _, id := range []string{a, b} {
+		m.do(&pb.AcquireRequest{SessionId: id, Seq: 2, Lock: "pool", Mode: pb.Mode_MODE_SHARED, Limit: 2, Ttl: long})
+		m.do(acquireRequest(id, 3, id))
 	}
-	return c
+	m.do(acquireRequest(a, 4, b))
+	victim := m.do(acquireRequest(b, 4, a)).GetAcquire()
+	equal(m.t, "status", victim.Status, pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK)
+
+	m.do(&pb.RevokeRequest{Lock: "revoked", Token: m.acquire("revoked").Lease.Token})
+	m.do(&pb.RevokeRequest{Lock: "idle", Token: m.acquire("idle").Lease.Token, Force: true})
+	m.do(&pb.CloseSessionRequest{SessionId: m.openSession()})
 }
 
-// A program ends without giving anything back, with a lease and five jobs that wait for it. In the next run nobody waits for the dead: a new
-// job has the lock when the old lease has ended, and the holder, if it comes back, at once, with the next token.
-func TestARestartedProgram(t *testing.T) {
-	for _, comesBack := range []bool{false, true} {
-		t.Run(fmt.Sprint("comes back: ", comesBack), func(t *testing.T) {
-			dir, terms := t.TempDir(), client.Terms{TTL: time.Second, KeepAlive: true}
-			m := open(t, dir, durable.Options{})
-			if _, err := openClient(t, m, "holder").Acquire(t.Context(), "L", terms); err != nil {
-				t.Fatal(err)
-			}
-			for i := range 5 {
-				c := openClient(t, m, fmt.Sprint("waiter-", i))
-				go func() { _, _ = c.Acquire(t.Context(), "L", terms) }()
-			}
-			for m.do(t, lease.Operation{Kind: lease.Inspect, Lock: "L"}).Detail.Lock.Queue == nil {
-				time.Sleep(time.Millisecond)
-			}
-			time.Sleep(100 * time.Millisecond)
-			m.close(t)
+func TestP1_WholeStateSurvivesRestart(t *testing.T) {
+	for _, source := range []string{"log", "snapshot", "snapshot and log"} {
+		runBubble(t, source, func(t *testing.T) {
+			m, err := tryStart(t, tempDir(t), Options{}, actors.Config{TokenFloor: 500})
+			must(t, err)
+			time.Sleep(time.Minute)
+			populate(m)
+			for range 3 {
+				if source != "log" {
+					must(t, m.Snapshot(t.Context()))
+				}
+				if source != "snapshot" {
+					m.acquire("held")
+				}
+				before := m.records()
+				m.stop()
+				time.Sleep(48 * time.Hour)
 
-			m = open(t, dir, durable.Options{})
-			begun, name, most := time.Now(), "next", 2*time.Second
-			if comesBack {
-				name, most = "holder", 500*time.Millisecond
+				restarted := time.Now()
+				m = start(t, m.dir, Options{})
+				time.Sleep(time.Second)
+				after := m.records()
+
+				// The only difference is the new leader's tick. The outage does not count (E5).
+				was, is := before[0].GetEngine(), after[0].GetEngine()
+				tick := is.Epoch.AsTime().Add(time.Duration(is.Time))
+				equal(t, "clock advance", time.Duration(is.Time-was.Time), tick.Sub(restarted))
+				is.Time, is.Epoch, is.Applied = was.Time, was.Epoch, is.Applied-1
+				equal(t, "state", canonical(after), canonical(before))
 			}
-			l, err := openClient(t, m, name).Acquire(t.Context(), "L", terms)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if took := time.Since(begun); took > most || comesBack && l.Token() != 2 {
-				t.Errorf("it had the lock after %v, with token %d", took, l.Token())
-			}
-			m.close(t)
 		})
 	}
 }
 
-// A free lock is granted however short Wait is; a lease that has ended while the disk wrote it down is none.
-func TestShortTimesOnASlowDisk(t *testing.T) {
-	m := open(t, t.TempDir(), durable.Options{}.Writing(func() error { time.Sleep(20 * time.Millisecond); return nil }))
-	c := openClient(t, m, "job")
-	for i := range 5 {
-		if _, err := c.Acquire(t.Context(), fmt.Sprint("free-", i), client.Terms{TTL: time.Minute, Wait: time.Microsecond}); err != nil {
-			t.Error(err)
-		}
+func TestE4_TokenFloorNeverDecreases(t *testing.T) {
+	dir := tempDir(t)
+	for _, run := range []struct{ floor, want int64 }{{100, 101}, {100, 102}, {0, 103}, {50, 104}, {200, 201}} {
+		m, err := tryStart(t, dir, Options{}, actors.Config{TokenFloor: lease.Token(run.floor)})
+		must(t, err)
+		equal(t, "token", m.acquire("L").Lease.Token, run.want)
+		m.do(&pb.RevokeRequest{Lock: "L", Token: run.want, Force: true})
+		m.stop()
 	}
-	_, err := m.engine.Ask(t.Context(), lease.Operation{Kind: lease.Acquire, Client: "x", Lock: "L", TTL: lease.Duration(2 * time.Millisecond)})
-	if !errors.Is(err, client.ErrLost) {
-		t.Errorf("Ask has given a lease that was over: %v", err)
-	}
-	if l, err := c.Acquire(t.Context(), "L", client.Terms{TTL: 2 * time.Millisecond}); !errors.Is(err, client.ErrLost) {
-		t.Errorf("Acquire has given a lease that was over: %v, %v", l, err)
-	}
-	if err := c.Close(t.Context()); err != nil {
-		t.Error(err)
-	}
-	m.close(t)
 }
 
-// The engine is stopped while a slow disk writes down what 100 callers have asked for. Each of them learns whether it was done, was not done, or
-// may have been done; after the restart that turns out to be true.
-func TestDoneNotDoneOrUnknown(t *testing.T) {
-	dir := t.TempDir()
-	m := open(t, dir, durable.Options{}.Writing(func() error { time.Sleep(100 * time.Millisecond); return nil }))
-	m.do(t, take("first", "first"))
-	errs := make([]error, 100)
-	var callers sync.WaitGroup
-	for i := range errs {
-		callers.Go(func() {
-			time.Sleep(time.Duration(i) * 3 * time.Millisecond)
-			_, errs[i] = m.engine.Do(t.Context(), take("c", fmt.Sprint("L", i)))
-		})
+func TestLimitsDoNotAffectLoggedCommands(t *testing.T) {
+	m := start(t, tempDir(t), Options{})
+	for range 4 {
+		m.acquire("L")
 	}
-	time.Sleep(150 * time.Millisecond)
-	ended, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-	defer cancel()
-	_ = m.engine.Stop(ended)
-	callers.Wait()
-	if err := m.journal.Close(); err != nil {
-		t.Error(err)
-	}
-	m = open(t, dir, durable.Options{})
-	counts := map[string]int{}
-	for i, err := range errs {
-		held := len(m.do(t, lease.Operation{Kind: lease.Inspect, Lock: fmt.Sprint("L", i)}).Detail.Lock.Holders) > 0
-		fate := "done"
-		if errors.Is(err, client.ErrUnanswered) {
-			fate = "unknown"
-		} else if err != nil {
-			fate = "not done"
+	m.stop()
+	m, err := tryStart(t, m.dir, Options{}, actors.Config{Limits: sequencer.Limits{Sessions: 1, Waiters: 1}})
+	must(t, err)
+	equal(t, "waiters", m.lock("L").WaiterCount, 3)
+	equal(t, "reason", m.try(openRequest()).GetError().GetReason(), pb.Reason_REASON_LIMIT_EXCEEDED)
+	m.stop()
+	sessions := start(t, m.dir, Options{}).do(&pb.ListSessionsRequest{}).GetListSessions().Sessions
+	equal(t, "sessions", len(sessions), 4)
+}
+
+func TestAbandonedSessionsExpireTogetherAfterRestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := start(t, tempDir(t), Options{})
+		for range 6 {
+			open := m.do(&pb.OpenSessionRequest{Name: "job", Ttl: durationpb.New(time.Second)}).GetOpenSession()
+			m.do(acquireRequest(open.SessionId, 1, "L"))
 		}
-		if counts[fate]++; fate == "done" && !held || fate == "not done" && held {
-			t.Errorf("L%d: %v, and held after the restart: %v", i, err, held)
+		m.stop()
+		restarted := time.Now()
+		m = start(t, m.dir, Options{})
+		resp := m.do(&pb.AcquireRequest{SessionId: m.openSession(), Seq: 1, Lock: "L"}).GetAcquire()
+		equal(t, "token", resp.Lease.GetToken(), 2)
+		equal(t, "wait", time.Since(restarted), time.Second)
+	})
+}
+
+func TestLogIsCompacted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := start(t, tempDir(t), Options{snapshotBytes: 10 * entryOverheadBytes})
+		for range 100 {
+			m.acquire("L")
+			synctest.Wait()
 		}
-	}
-	if t.Log(counts); counts["not done"] == 0 || counts["unknown"]+counts["done"] == 0 {
-		t.Errorf("%v", counts)
-	}
-	m.close(t)
+		if first, _ := m.store.FirstIndex(); m.raft.LastIndex()-first > 25 {
+			t.Errorf("the log still has entries %d to %d", first, m.raft.LastIndex())
+		}
+		m.stop()
+		equal(t, "position", start(t, m.dir, Options{}).acquire("L").Position, 100)
+	})
+}
+
+func slowDisk(delay time.Duration) Options {
+	return Options{beforeWrite: func() error { time.Sleep(delay); return nil }}
+}
+
+func TestShortDurationsOnSlowDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := start(t, tempDir(t), slowDisk(2*time.Millisecond))
+		req := acquireRequest(m.openSession(), 1, "free")
+		req.PollTimeout = durationpb.New(time.Microsecond)
+		equal(t, "status of a free lock", m.do(req).GetAcquire().Status, granted)
+
+		s, err := m.engine.Client().NewSession(t.Context(), "job")
+		must(t, err)
+		defer s.Close()
+		if _, err := s.Acquire(t.Context(), "L", client.TTL(time.Millisecond)); !errors.Is(err, client.ErrLeaseLost) {
+			t.Errorf("acquiring a lease that expires during the write: got %v, want ErrLeaseLost", err)
+		}
+	})
+}
+
+func TestOutcomesDuringStopAreTruthful(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := start(t, tempDir(t), slowDisk(100*time.Millisecond))
+		reasons := make([]pb.Reason, 100)
+		var sessions []string
+		for range reasons {
+			sessions = append(sessions, m.openSession())
+		}
+		var callers sync.WaitGroup
+		for i, id := range sessions {
+			callers.Go(func() {
+				time.Sleep(time.Duration(i) * 3 * time.Millisecond)
+				reasons[i] = m.try(acquireRequest(id, 1, id)).GetError().GetReason()
+			})
+		}
+		time.Sleep(150 * time.Millisecond)
+		m.stop()
+		callers.Wait()
+
+		m = start(t, m.dir, Options{})
+		holders := map[pb.Reason]uint32{pb.Reason_REASON_UNSPECIFIED: 1, pb.Reason_REASON_NOT_LOGGED: 0}
+		for i, reason := range reasons {
+			if want, ok := holders[reason]; ok {
+				equal(t, fmt.Sprint("holders after ", reason), m.lock(sessions[i]).HolderCount, want)
+			}
+		}
+		for reason := range holders {
+			equal(t, fmt.Sprint("some caller got ", reason), slices.Contains(reasons, reason), true)
+		}
+	})
 }

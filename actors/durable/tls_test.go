@@ -1,26 +1,21 @@
-package durable_test
+package durable
 
 import (
 	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
-	crand "crypto/rand"
+	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
-	"fmt"
-	"io"
 	"math/big"
-	"math/rand/v2"
 	"net"
-	"path/filepath"
 	"testing"
 	"time"
 
-	"github.com/leasekeeper/lkactor/actors/durable"
+	"github.com/leasekeeper/lkactor/actors/client"
 )
 
-// authority gives certificates for the loopback address.
+// An authority issues certificates for the loopback address.
 type authority struct {
 	t    *testing.T
 	cert *x509.Certificate
@@ -34,7 +29,7 @@ func newAuthority(t *testing.T) *authority {
 }
 
 func (a *authority) sign(c *x509.Certificate) (*x509.Certificate, *ecdsa.PrivateKey) {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), crand.Reader)
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		a.t.Fatal(err)
 	}
@@ -43,7 +38,7 @@ func (a *authority) sign(c *x509.Certificate) (*x509.Certificate, *ecdsa.Private
 	if parent == nil {
 		parent, signer = c, key
 	}
-	der, err := x509.CreateCertificate(crand.Reader, c, parent, &key.PublicKey, signer)
+	der, err := x509.CreateCertificate(rand.Reader, c, parent, &key.PublicKey, signer)
 	if err == nil {
 		c, err = x509.ParseCertificate(der)
 	}
@@ -53,7 +48,7 @@ func (a *authority) sign(c *x509.Certificate) (*x509.Certificate, *ecdsa.Private
 	return c, key
 }
 
-// config gives a member's settings.
+// config returns the TLS configuration for a new member.
 func (a *authority) config() *tls.Config {
 	cert, key := a.sign(&x509.Certificate{
 		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, KeyUsage: x509.KeyUsageDigitalSignature,
@@ -64,58 +59,30 @@ func (a *authority) config() *tls.Config {
 	return &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{{Certificate: [][]byte{cert.Raw}, PrivateKey: key}}}
 }
 
-// freeAddress gives one on which nobody listens.
-func freeAddress(t testing.TB) string {
-	t.Helper()
-	for range 100 { // below the ports that the system gives to whoever connects
-		l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 10_000+rand.IntN(20_000)))
-		if err == nil {
-			defer l.Close()
-			return l.Addr().String()
-		}
+func TestMutualTLS(t *testing.T) {
+	ca := newAuthority(t)
+	c := newStoppedCluster(t)
+	addresses := freeAddresses(t, "a", "b", "c")
+	for name := range addresses {
+		config := &Cluster{Members: addresses, TLS: ca.config(), Timeout: c.timeout}
+		c.members[name] = start(t, tempDir(t), Options{Member: name, Cluster: config})
 	}
-	t.Fatal("no port is free")
-	return ""
-}
+	must(t, c.client().WithLock(t.Context(), "L", func(context.Context, *client.Lease) error { return nil }))
 
-// Members with certificates of one authority form a cluster over real connections. Whoever has none, or one of another
-// authority, is not heard.
-func TestTLS(t *testing.T) {
-	ours, others := newAuthority(t), newAuthority(t)
-	list := map[string]string{"a": freeAddress(t), "b": freeAddress(t), "c": freeAddress(t)}
-	dir := t.TempDir()
-	members := make(map[string]*running)
-	for name := range list {
-		members[name] = open(t, filepath.Join(dir, name), durable.Options{
-			Member: name, Cluster: &durable.Cluster{Members: list, TLS: ours.config(), Timeout: 200 * time.Millisecond},
-		})
-	}
-	c := &cluster{t: t, running: members, timeout: 200 * time.Millisecond}
-	l := c.leader()
-	l.do(t, take("x", "L"))
-	address := list[l.journalName(t)]
-	for name, config := range map[string]*tls.Config{"another authority": others.config(), "no certificate": {RootCAs: ours.config().RootCAs}} {
-		conn, err := tls.Dial("tcp", address, config)
-		if err == nil {
-			_ = conn.SetDeadline(time.Now().Add(5 * time.Second))
-			_, _ = io.WriteString(conn, `{"lkactor_members":1,"want":"status"}`+"\n")
-			_, err = conn.Read(make([]byte, 1))
-			_ = conn.Close()
+	probe := func(certificates []tls.Certificate) error {
+		conn, err := tls.Dial("tcp", addresses["a"], &tls.Config{RootCAs: ca.config().RootCAs, Certificates: certificates})
+		if err != nil {
+			return err
 		}
-		if err == nil || errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("%s: it is answered, or not refused: %v", name, err)
-		}
+		defer conn.Close()
+		_, err = handshake(conn, &handshakeRequest{Format: formatVersion, Purpose: purposeStatus})
+		return err
 	}
-	for _, m := range members {
-		m.close(t)
+	must(t, probe(ca.config().Certificates))
+	if probe(newAuthority(t).config().Certificates) == nil {
+		t.Error("a certificate from another CA was accepted")
 	}
-}
-
-// journalName is the name by which the member knows itself.
-func (m *running) journalName(t *testing.T) string {
-	s, err := m.journal.Status(t.Context())
-	if err != nil {
-		t.Fatal(err)
+	if probe(nil) == nil {
+		t.Error("a connection without a certificate was accepted")
 	}
-	return s.Member
 }

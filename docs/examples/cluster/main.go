@@ -1,11 +1,11 @@
-// Command cluster is one of three members of a lock service, with a job that takes a lock again and again. Start
-// all three, each in a terminal of its own:
+// Command cluster runs one member of an embedded three-member cluster, and a job that repeatedly
+// acquires a lock. Start each member in its own terminal:
 //
 //	go run ./docs/examples/cluster a
 //	go run ./docs/examples/cluster b
 //	go run ./docs/examples/cluster c
 //
-// Only the one that leads has a job at work. End it with Ctrl-C, and another one goes on: with higher tokens.
+// Only the leader's job runs. Stop it with Ctrl-C, and another member continues with higher tokens.
 package main
 
 import (
@@ -39,7 +39,7 @@ func main() {
 	}
 }
 
-// run is one member, until ctx ends.
+// run runs one member until ctx ends.
 func run(ctx context.Context, name, dir string, members map[string]string, out io.Writer) error {
 	journal, err := durable.Open(filepath.Join(dir, name), durable.Options{
 		Member: name, Cluster: &durable.Cluster{Members: members},
@@ -50,37 +50,29 @@ func run(ctx context.Context, name, dir string, members map[string]string, out i
 	defer journal.Close()
 	quiet := slog.New(slog.DiscardHandler)
 	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return quiet }))
-	engine, err := actors.Start(system, actors.WithJournal(journal))
+	defer system.Shutdown()
+	engine, err := actors.Start(system, actors.Config{Journal: journal})
 	if err != nil {
 		return err
 	}
-	for ctx.Err() == nil {
-		if err := work(ctx, engine, name, out); err != nil && ctx.Err() == nil {
+	locks := engine.Client()
+	for ctx.Err() == nil && engine.Err() == nil {
+		err := locks.WithLock(ctx, "exports/daily", func(ctx context.Context, l *client.Lease) error {
+			fmt.Fprintf(out, "%s: working with token %d\n", name, l.Token())
+			sleep(ctx, time.Second)
+			return nil
+		})
+		if err != nil && ctx.Err() == nil { // client.ErrNotLeader on a follower
 			fmt.Fprintf(out, "%s: %v\n", name, err)
-			time.Sleep(time.Second)
+			sleep(ctx, time.Second)
 		}
 	}
-	last, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-	defer cancel()
-	return engine.Stop(last)
+	return engine.Stop(context.Background())
 }
 
-// work does a piece of work under the lock every second. It returns when this member does not lead.
-func work(ctx context.Context, engine *actors.Engine, name string, out io.Writer) error {
-	job, err := client.Open(ctx, engine, "job-on-"+name)
-	if err != nil {
-		return err
-	}
-	defer job.Close(ctx)
-	for {
-		l, err := job.Acquire(ctx, "exports/daily", client.Terms{TTL: 10 * time.Second})
-		if err != nil {
-			return err
-		}
-		fmt.Fprintf(out, "%s: working with token %d\n", name, l.Token())
-		time.Sleep(time.Second)
-		if err := l.Release(ctx); err != nil {
-			return err
-		}
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
 	}
 }

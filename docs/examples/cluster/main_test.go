@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net"
 	"regexp"
@@ -25,7 +24,7 @@ func (o *output) Write(b []byte) (int, error) {
 	return o.text.Write(b)
 }
 
-// await waits until something is printed, and gives the first part of it in brackets.
+// await waits until the output matches pattern, and returns the first submatch.
 func (o *output) await(t *testing.T, pattern string) string {
 	t.Helper()
 	for range 600 {
@@ -37,14 +36,14 @@ func (o *output) await(t *testing.T, pattern string) string {
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
-	t.Fatalf("nobody prints %s, but: %s", pattern, o.text.String())
+	t.Fatalf("the output does not match %s:\n%s", pattern, o.text.String())
 	return ""
 }
 
-// freeAddress gives one on which nobody listens.
+// freeAddress returns an unused loopback address.
 func freeAddress(t *testing.T) string {
 	t.Helper()
-	for range 100 { // below the ports that the system gives to whoever connects
+	for range 100 { // below the range of ephemeral ports
 		l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 10_000+rand.IntN(20_000)))
 		if err == nil {
 			defer l.Close()
@@ -55,7 +54,7 @@ func freeAddress(t *testing.T) string {
 	return ""
 }
 
-// When the member that leads is stopped, another one goes on.
+// When the leader stops, the job continues on another member.
 func TestThreeMembers(t *testing.T) {
 	members, out, dir := map[string]string{}, new(output), t.TempDir()
 	for _, name := range []string{"a", "b", "c"} {
@@ -68,7 +67,7 @@ func TestThreeMembers(t *testing.T) {
 		defer stop()
 		stops[name] = stop
 		running.Go(func() {
-			if err := run(ctx, name, dir, members, io.Writer(out)); err != nil {
+			if err := run(ctx, name, dir, members, out); err != nil {
 				t.Errorf("%s at %s: %v", name, address, err)
 			}
 		})

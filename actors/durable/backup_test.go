@@ -1,0 +1,85 @@
+package durable
+
+import (
+	"bytes"
+	"compress/gzip"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+func TestE4_RestoreRaisesTokens(t *testing.T) {
+	const floor = 1000
+	old := start(t, tempDir(t), Options{})
+	holder := old.openSession()
+	old.do(acquireRequest(holder, 1, "L"))
+	old.acquire("L")
+	var backup bytes.Buffer
+	must(t, old.Backup(t.Context(), &backup))
+
+	dir := filepath.Join(tempDir(t), "restored")
+	must(t, Restore(dir, bytes.NewReader(backup.Bytes()), floor, Options{}))
+	wantError(t, Restore(dir, &backup, floor, Options{}), "not empty")
+	m := start(t, dir, Options{})
+	equal(t, "same cluster ID", m.identity().Cluster == old.identity().Cluster, false)
+	equal(t, "token of a new lock", m.acquire("new").Lease.Token, floor+1)
+	write := m.try(&pb.WriteRequest{Lock: "L", Key: "k", Value: "v", Token: 1})
+	equal(t, "write with a restored token", write.GetError().GetReason(), pb.Reason_REASON_STALE_TOKEN)
+	m.do(&pb.ReleaseRequest{SessionId: holder, Lock: "L", Token: 1})
+	equal(t, "token of the restored waiter", m.lock("L").Holders[0].Lease.Token, floor+1)
+}
+
+func TestRestoreRefusesBadInput(t *testing.T) {
+	m := start(t, tempDir(t), Options{})
+	m.acquire("L")
+	var buf bytes.Buffer
+	must(t, m.Backup(t.Context(), &buf))
+	backup, dir := buf.Bytes(), tempDir(t)
+	restore := func(data []byte, floor lease.Token) error {
+		return Restore(dir, bytes.NewReader(data), floor, Options{})
+	}
+
+	old, err := os.ReadFile("testdata/format1.backup") // written by the last version without sessions
+	must(t, err)
+	wantError(t, restore(old, 0), upgradeHint)
+	wantError(t, restore(backup, -1), "floor")
+	wantError(t, restore(backup, 1<<62), "floor")
+	for size := range backup {
+		wantError(t, restore(backup[:size], 0), "backup")
+	}
+	for _, offset := range []int{len(backup) / 2, len(backup) - 8} { // the data and its checksum
+		corrupt := bytes.Clone(backup)
+		corrupt[offset] ^= 1
+		wantError(t, restore(corrupt, 0), "invalid backup")
+	}
+	equal(t, "files created", len(readTree(t, dir))-1, 0)
+}
+
+func TestStalledBackupBlocksNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := start(t, tempDir(t), Options{})
+		for i := range 1000 { // several snapshot steps
+			m.acquire(fmt.Sprint("L", i))
+		}
+		want := canonical(m.records())
+		r, w := io.Pipe()
+		go func() { w.CloseWithError(m.Backup(t.Context(), w)) }()
+		synctest.Wait()
+		for i := range 1000 {
+			m.do(&pb.RevokeRequest{Lock: fmt.Sprint("L", i), Token: 1, Force: true})
+		}
+		must(t, m.Snapshot(t.Context()))
+
+		in, err := gzip.NewReader(r)
+		must(t, err)
+		_, machine, err := readSnapshot(in)
+		must(t, err)
+		equal(t, "backup has the state at its start", canonical(readRecords(t, machine.Snapshot())) == want, true)
+	})
+}

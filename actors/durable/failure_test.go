@@ -1,0 +1,233 @@
+package durable
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// failedEntry extracts the entry that an engine's error names.
+func failedEntry(t *testing.T, failure error) (s Skip) {
+	t.Helper()
+	name := regexp.MustCompile(`entry \d+ with checksum \w{8}`).FindString(failure.Error())
+	if _, err := fmt.Sscanf(name, "entry %d with checksum %x", &s.Index, &s.Checksum); err != nil {
+		t.Fatalf("the error names no entry: %v", failure)
+	}
+	return s
+}
+
+func TestPanicStopsEngineAndNamesEntry(t *testing.T) {
+	for _, recovery := range []string{"fix", "skip"} {
+		runBubble(t, recovery, func(t *testing.T) {
+			m := start(t, tempDir(t), Options{})
+			// Reply runs while the entry is being applied.
+			must(t, m.engine.Send(t.Context(), &sequencer.Call{
+				Request: request(acquireRequest(m.openSession(), 1, "L")),
+				Reply:   func(*pb.Response) { panic("bug") },
+			}))
+			<-m.engine.Done()
+			wantError(t, m.Snapshot(t.Context()))
+			err := m.awaitFailure()
+			wantError(t, err, "panic: bug")
+
+			options, want := Options{}, queued
+			if recovery == "skip" {
+				options.Skip, want = []Skip{failedEntry(t, err)}, granted
+			}
+			equal(t, "status", start(t, m.dir, options).acquire("L").Status, want)
+		})
+	}
+}
+
+func TestPoisonedEntryFailsEveryStartUntilSkipped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := start(t, tempDir(t), Options{History: true})
+		m.acquire("L")
+		wantError(t, m.appendCommand(m.raft.CurrentTerm(), &pb.Command{}))
+		entry := failedEntry(t, m.awaitFailure())
+		equal(t, "entry", failedEntry(t, start(t, m.dir, Options{}).awaitFailure()), entry)
+		wrong := Skip{entry.Index, entry.Checksum + 1}
+		wantError(t, start(t, m.dir, Options{Skip: []Skip{wrong}}).awaitFailure(), "does not match")
+
+		m = start(t, m.dir, Options{History: true, Skip: []Skip{entry}})
+		equal(t, "position", m.acquire("L").Position, 1)
+		must(t, m.Snapshot(t.Context()))
+		m.stop()
+
+		m = start(t, m.dir, Options{History: true}) // the snapshot remembers the entry
+		equal(t, "position", m.acquire("L").Position, 2)
+		equal(t, "skipped", fmt.Sprint(m.fsm.skips()), fmt.Sprint([]Skip{entry}))
+		m.stopAndCheckHistory(1)
+	})
+}
+
+func TestMembersMustSkipTheSameEntries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		c.converge()
+		follower := c.next(c.leader())
+		follower.stop()
+		c.options.Skip = []Skip{{Index: 1000}}
+		wantError(t, c.start(follower.Member()).awaitFailure(), "the same Options.Skip on all members")
+	})
+}
+
+// acquireUntilFailure returns the number of acknowledged grants.
+func (m *member) acquireUntilFailure(session string) uint32 {
+	for n := range uint32(100_000) {
+		resp := m.try(acquireRequest(session, uint64(n+1), fmt.Sprintf("%0200d", n)))
+		if err := resp.GetError(); err != nil {
+			equal(m.t, "a failed write is NOT_LOGGED", err.Reason == pb.Reason_REASON_NOT_LOGGED, false)
+			return n
+		}
+	}
+	m.t.Fatal("no request failed")
+	return 0
+}
+
+// wantLeases checks that a session has its acknowledged leases, and at most one more.
+func (m *member) wantLeases(session string, acknowledged uint32) {
+	n := m.do(&pb.GetSessionRequest{SessionId: session}).GetGetSession().Session.LeaseCount
+	if n < acknowledged || n > acknowledged+1 {
+		m.t.Errorf("the session has %d leases, but %d were acknowledged", n, acknowledged)
+	}
+}
+
+func TestP1_FailedWriteIsFatal(t *testing.T) {
+	for _, failAt := range []int64{23, 30, 45} {
+		runBubble(t, fmt.Sprint(failAt), func(t *testing.T) {
+			var writes atomic.Int64
+			m := start(t, tempDir(t), Options{beforeWrite: func() error {
+				if writes.Add(1) >= failAt {
+					return syscall.EIO
+				}
+				return nil
+			}})
+			session := m.openSession()
+			acknowledged := m.acquireUntilFailure(session)
+			wantError(t, m.try(openRequest()).GetError(), syscall.EIO.Error())
+			equal(t, "the failure is EIO", errors.Is(m.awaitFailure(), syscall.EIO), true)
+			equal(t, "writes attempted", writes.Load(), failAt)
+			start(t, m.dir, Options{}).wantLeases(session, acknowledged)
+		})
+	}
+}
+
+// newStallingCluster returns a cluster, and switches that stall each member's disk.
+func newStallingCluster(t *testing.T, timeout time.Duration) (*cluster, map[*member]*atomic.Bool) {
+	c := newStoppedCluster(t, "a", "b", "c")
+	c.timeout = timeout
+	switches := make(map[*member]*atomic.Bool)
+	for name := range c.addresses {
+		stalled := new(atomic.Bool)
+		c.options.beforeWrite = func() error {
+			for stalled.Load() && t.Context().Err() == nil {
+				time.Sleep(10 * time.Millisecond)
+			}
+			return nil
+		}
+		switches[c.start(name)] = stalled
+	}
+	c.converge()
+	return c, switches
+}
+
+func TestStalledDisk(t *testing.T) {
+	for role, maxDelay := range map[string]time.Duration{"leader": 3 * time.Second, "follower": 0} {
+		runBubble(t, role, func(t *testing.T) {
+			c, stalled := newStallingCluster(t, 300*time.Millisecond)
+			leader := c.leader()
+			leader.acquire("L")
+			req := request(acquireRequest(leader.openSession(), 1, "L"))
+			victim := leader
+			if role == "follower" {
+				victim = c.next(leader)
+			}
+			stalled[victim].Store(true)
+			began := time.Now()
+			eventually(t, "the request to queue", func() bool {
+				resp, _ := c.RoundTrip(t.Context(), req)
+				return resp.GetAcquire().GetPosition() == 1
+			})
+			if delay := time.Since(began); delay > maxDelay {
+				t.Errorf("the request took %v, want at most %v", delay, maxDelay)
+			}
+			equal(t, "the leader changed", c.leader() != leader, victim == leader)
+			time.Sleep(time.Minute)
+			stalled[victim].Store(false)
+			c.converge()
+		})
+	}
+}
+
+// This is the regression test for MaxRPCsInFlight in raftConfig.
+func TestFollowerCatchesUpAfterRejectingEntries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, stalled := newStallingCluster(t, 2*DefaultWriteLimit)
+		keepAlive := &pb.KeepAliveRequest{SessionId: c.leader().openSession()}
+		for range 40 {
+			leader := c.leader()
+			for i := range 100 {
+				stalled[c.next(leader)].Store(i < 80)
+				leader.try(keepAlive)
+				time.Sleep(10 * time.Millisecond)
+			}
+			c.converge()
+		}
+	})
+}
+
+// corrupt flips a bit in each occurrence of text in a file.
+func corrupt(t *testing.T, path, text string) {
+	data, err := os.ReadFile(path)
+	must(t, err)
+	flipped := []byte(text)
+	flipped[0] ^= 1
+	must(t, os.WriteFile(path, bytes.ReplaceAll(data, []byte(text), flipped), 0o600))
+}
+
+func TestCorruptEntryIsNotApplied(t *testing.T) {
+	m := start(t, tempDir(t), Options{})
+	m.acquire("exports/daily")
+	m.acquire("L")
+	m.stop()
+	corrupt(t, filepath.Join(m.dir, logFile), "exports/daily")
+	equal(t, "Check reports corruption", errors.Is(Check(m.dir), ErrCorrupt), true)
+	_, err := tryStart(t, m.dir, Options{}, actors.Config{})
+	wantError(t, err, "replace this member")
+}
+
+func TestCorruptSnapshotFallsBackToPrevious(t *testing.T) {
+	m := start(t, tempDir(t), Options{})
+	for range 3 {
+		m.acquire("exports/daily")
+		must(t, m.Snapshot(t.Context()))
+	}
+	m.acquire("exports/daily")
+	snapshots, err := m.snapshots.List() // newest first
+	must(t, err)
+	m.stop()
+	must(t, Check(m.dir))
+
+	corrupt(t, filepath.Join(m.dir, snapshotDir, snapshots[0].ID, "state.bin"), "exports/daily")
+	wantError(t, Check(m.dir), ErrCorrupt.Error(), snapshots[0].ID)
+	m = start(t, m.dir, Options{})
+	equal(t, "waiters", m.lock("exports/daily").WaiterCount, 3)
+	m.stop()
+
+	corrupt(t, filepath.Join(m.dir, snapshotDir, snapshots[1].ID, "state.bin"), "exports/daily")
+	_, err = tryStart(t, m.dir, Options{}, actors.Config{})
+	wantError(t, err, "snapshot")
+}

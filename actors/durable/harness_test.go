@@ -1,0 +1,343 @@
+package durable
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
+	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+const (
+	granted = pb.AcquireStatus_ACQUIRE_STATUS_GRANTED
+	queued  = pb.AcquireStatus_ACQUIRE_STATUS_QUEUED
+)
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func equal[T comparable](t testing.TB, what string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Errorf("%s = %v, want %v", what, got, want)
+	}
+}
+
+// wantError checks that err is not nil and contains each of the substrings.
+func wantError(t testing.TB, err error, substrings ...string) {
+	t.Helper()
+	if err == nil {
+		t.Fatalf("got no error, want one with %q", substrings)
+	}
+	for _, s := range substrings {
+		if !strings.Contains(err.Error(), s) {
+			t.Errorf("error %q does not contain %q", err, s)
+		}
+	}
+}
+
+func eventually(t testing.TB, what string, condition func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(2 * time.Minute); !condition(); time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("timed out waiting for %s", what)
+		}
+	}
+}
+
+// runBubble runs a subtest in a synctest bubble.
+func runBubble(t *testing.T, name string, f func(*testing.T)) {
+	t.Run(name, func(t *testing.T) { synctest.Test(t, f) })
+}
+
+// tempDir is like t.TempDir, but prefers a file system on which syncs cost nothing.
+func tempDir(t testing.TB) string {
+	dir, err := os.MkdirTemp("/dev/shm", "lkactor-test-")
+	if err != nil {
+		return t.TempDir()
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	return dir
+}
+
+// freeAddresses returns unused loopback addresses, below the range of ephemeral ports.
+func freeAddresses(t testing.TB, names ...string) map[string]string {
+	addresses := make(map[string]string)
+	for _, name := range names {
+		var l net.Listener
+		eventually(t, "a free port", func() bool {
+			l, _ = net.Listen("tcp", fmt.Sprint("127.0.0.1:", 10_000+rand.IntN(20_000)))
+			return l != nil
+		})
+		defer l.Close()
+		addresses[name] = l.Addr().String()
+	}
+	return addresses
+}
+
+// A member is a journal and its engine. It is stopped at the end of the test at the latest.
+type member struct {
+	*Journal
+	t      testing.TB
+	engine *actors.Engine
+}
+
+func tryStart(t testing.TB, dir string, o Options, config actors.Config) (*member, error) {
+	j, err := Open(dir, o)
+	if err != nil {
+		return nil, err
+	}
+	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
+		return slog.New(slog.DiscardHandler)
+	}))
+	t.Cleanup(system.Shutdown)
+	config.Journal = j
+	engine, err := actors.Start(system, config)
+	if err != nil {
+		return nil, errors.Join(err, j.Close())
+	}
+	m := &member{j, t, engine}
+	t.Cleanup(func() { _ = m.shutDown() })
+	return m, nil
+}
+
+func start(t testing.TB, dir string, o Options) *member {
+	t.Helper()
+	m, err := tryStart(t, dir, o, actors.Config{})
+	must(t, err)
+	return m
+}
+
+func (m *member) shutDown() error { return errors.Join(m.engine.Stop(context.Background()), m.Close()) }
+
+func (m *member) stop() {
+	m.t.Helper()
+	must(m.t, m.shutDown())
+}
+
+// awaitFailure waits for the engine to fail, closes the journal and returns the error.
+func (m *member) awaitFailure() error {
+	m.t.Helper()
+	eventually(m.t, "the engine to fail", func() bool { return m.engine.Err() != nil })
+	return m.shutDown()
+}
+
+// request wraps a message such as *pb.AcquireRequest.
+func request(op proto.Message) *pb.Request { return randomlog.Command(0, "", op).GetRequest() }
+
+// try sends a request once.
+func (m *member) try(op proto.Message) *pb.Response {
+	resp, _ := m.engine.RoundTrip(context.Background(), request(op))
+	return resp
+}
+
+// do repeats a request until the member is the leader, and requires it to succeed.
+func (m *member) do(op proto.Message) (resp *pb.Response) {
+	m.t.Helper()
+	eventually(m.t, "leadership", func() bool {
+		resp = m.try(op)
+		return resp.GetError().GetReason() != pb.Reason_REASON_NOT_LOGGED
+	})
+	if err := resp.GetError(); err != nil {
+		m.t.Fatalf("%T{%v}: %v", op, op, err)
+	}
+	return resp
+}
+
+func openRequest() *pb.OpenSessionRequest {
+	return &pb.OpenSessionRequest{Name: "job", Ttl: durationpb.New(time.Hour)}
+}
+
+// acquireRequest returns a request that is never parked.
+func acquireRequest(session string, seq uint64, lock string) *pb.AcquireRequest {
+	return &pb.AcquireRequest{SessionId: session, Seq: seq, Lock: lock, PollTimeout: durationpb.New(0)}
+}
+
+func (m *member) openSession() string { return m.do(openRequest()).GetOpenSession().SessionId }
+
+// acquire requests a lock in a new session.
+func (m *member) acquire(lock string) *pb.AcquireResponse {
+	return m.do(acquireRequest(m.openSession(), 1, lock)).GetAcquire()
+}
+
+func (m *member) lock(name string) *pb.Lock {
+	return m.do(&pb.GetLockRequest{Lock: name}).GetGetLock().Lock
+}
+
+func (m *member) isLeader() bool { return m.try(&pb.GetLockRequest{Lock: "L"}).GetError() == nil }
+
+// records returns the member's whole state, starting with the EngineState.
+func (m *member) records() []*pb.SnapshotRecord {
+	s, err := m.replica.Snapshot()
+	must(m.t, err)
+	return readRecords(m.t, s)
+}
+
+func readRecords(t testing.TB, s *sequencer.Snapshot) (all []*pb.SnapshotRecord) {
+	defer s.Close()
+	for {
+		records, err := s.Next()
+		if err == io.EOF {
+			return all
+		}
+		must(t, err)
+		all = append(all, records...)
+	}
+}
+
+// canonical returns a text that is equal for equal states.
+func canonical(records []*pb.SnapshotRecord) string {
+	var lines []string
+	for _, r := range records {
+		lines = append(lines, r.String())
+	}
+	slices.Sort(lines)
+	return strings.Join(lines, "\n")
+}
+
+// A cluster runs members in one process, on a fake network.
+type cluster struct {
+	t         testing.TB
+	dir       string
+	network   *fakeNetwork
+	addresses map[string]string
+	options   Options // for members that start from now on
+	timeout   time.Duration
+
+	mu      sync.Mutex // guards members, which only the test's goroutine modifies
+	members map[string]*member
+}
+
+func newStoppedCluster(t testing.TB, names ...string) *cluster {
+	c := &cluster{
+		t: t, dir: tempDir(t), network: newNetwork(), timeout: 300 * time.Millisecond,
+		addresses: map[string]string{}, members: map[string]*member{},
+	}
+	for _, name := range names {
+		c.addresses[name] = address(name)
+	}
+	return c
+}
+
+// newCluster starts the members a, b and c.
+func newCluster(t testing.TB, o Options) *cluster {
+	c := newStoppedCluster(t, "a", "b", "c")
+	c.options = o
+	c.startAll()
+	return c
+}
+
+func address(name string) string { return fmt.Sprint("localhost:", 7000+int(name[0])) }
+
+func (c *cluster) startAll() {
+	for name := range c.addresses {
+		c.start(name)
+	}
+}
+
+func (c *cluster) start(name string) *member {
+	c.t.Helper()
+	o := c.options
+	o.Member = name
+	o.Cluster = &Cluster{Members: maps.Clone(c.addresses), Timeout: c.timeout, network: node{c.network, address(name)}}
+	m := start(c.t, filepath.Join(c.dir, name), o)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.members[name] = m
+	return m
+}
+
+// crash stops a member without a leadership transfer.
+func (c *cluster) crash(m *member) {
+	m.cancel()
+	c.network.crash(address(m.Member()))
+	m.stop()
+}
+
+func (c *cluster) isolate(m *member, cut bool) {
+	c.network.isolate(address(m.Member()), cut, slices.Collect(maps.Values(c.addresses))...)
+}
+
+// leader waits until a member answers reads, and returns it.
+func (c *cluster) leader() (leader *member) {
+	c.t.Helper()
+	eventually(c.t, "a leader", func() bool {
+		for _, leader = range c.members {
+			if leader.isLeader() {
+				return true
+			}
+		}
+		return false
+	})
+	return leader
+}
+
+// next returns the member after m in the cycle a, b, c.
+func (c *cluster) next(m *member) *member {
+	return c.members[map[string]string{"a": "b", "b": "c", "c": "a"}[m.Member()]]
+}
+
+// converge waits until all members have the same state, including the event revision.
+func (c *cluster) converge() {
+	c.t.Helper()
+	c.leader()
+	eventually(c.t, "equal states", func() bool {
+		states := make(map[string]bool)
+		for _, m := range c.members {
+			states[canonical(m.records())] = true
+		}
+		return len(states) == 1
+	})
+}
+
+// client returns a client that follows the leader.
+func (c *cluster) client() *client.Client {
+	cl := client.New(c)
+	c.t.Cleanup(func() { _ = cl.Close() })
+	return cl
+}
+
+// RoundTrip implements client.Transport. It picks any member that believes it is the leader.
+func (c *cluster) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+	c.mu.Lock()
+	members := slices.Collect(maps.Values(c.members))
+	c.mu.Unlock()
+	for _, m := range members {
+		if m.Leader() != m.Member() {
+			continue
+		}
+		switch resp, err := m.engine.RoundTrip(ctx, req); resp.GetError().GetReason() {
+		case pb.Reason_REASON_NOT_LOGGED:
+		case pb.Reason_REASON_STOPPED:
+			return nil, net.ErrClosed
+		default:
+			return resp, err
+		}
+	}
+	return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "no leader").Response(), nil
+}

@@ -1,0 +1,173 @@
+package durable
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strconv"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
+	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/history"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// replayHistory replays each history file by itself and checks that none overlaps or merely
+// continues the previous one. It returns the final state and the number of files. The visit
+// function may be nil.
+func replayHistory(t testing.TB, dir string, visit func(*pb.Command, *pb.Response)) (*sequencer.Machine, int) {
+	t.Helper()
+	paths, _ := filepath.Glob(filepath.Join(dir, historyDir, "*.ndjson"))
+	var last *sequencer.Machine
+	for _, path := range paths {
+		data, err := os.ReadFile(path)
+		must(t, err)
+		r, machine, err := history.NewReader(bytes.NewReader(data), path)
+		must(t, err)
+		if first := machine.Stats().Applied + 1; last != nil && first <= last.Stats().Applied+1 {
+			t.Errorf("%s starts at command %d, but the previous file ends at %d", path, first, last.Stats().Applied)
+		}
+		for cmd, err := r.Next(); err != io.EOF; cmd, err = r.Next() {
+			must(t, err)
+			if resp := machine.Apply(cmd); visit != nil && resp != nil {
+				visit(cmd, resp)
+			}
+		}
+		last = machine
+	}
+	if last == nil {
+		t.Fatalf("%s has no history", dir)
+	}
+	return last, len(paths)
+}
+
+// stopAndCheckHistory checks that the history leads to the member's final state. That state counts
+// the commands, so a lost or duplicated one shows.
+func (m *member) stopAndCheckHistory(wantFiles int) {
+	m.t.Helper()
+	m.Journal.Stop()
+	want := canonical(m.records())
+	m.stop()
+	machine, n := replayHistory(m.t, m.dir, nil)
+	equal(m.t, "history files", n, wantFiles)
+	equal(m.t, "history matches the state", canonical(readRecords(m.t, machine.Snapshot())) == want, true)
+}
+
+// sendRandom sends the requests among commands and returns a transcript of the logged ones. The
+// sessions map translates the generator's session IDs to the engine's.
+func (m *member) sendRandom(commands []*pb.Command, sessions map[string]string) (transcript []string) {
+	for i, cmd := range commands {
+		time.Sleep(min(time.Duration(cmd.Time-commands[max(i-1, 0)].Time), time.Minute))
+		text, err := protojson.Marshal(cmd.GetRequest())
+		if err != nil || cmd.GetRequest().GetListEvents() != nil {
+			continue // it is deliberately malformed, or could be parked
+		}
+		for generated, id := range sessions {
+			text = bytes.ReplaceAll(text, []byte(strconv.Quote(generated)), []byte(strconv.Quote(id)))
+		}
+		req := new(pb.Request)
+		must(m.t, protojson.Unmarshal(text, req))
+		if acquire := req.GetAcquire(); acquire != nil {
+			acquire.PollTimeout = durationpb.New(0)
+		}
+		synctest.Wait()
+		before := m.raft.LastIndex()
+		replies := make(chan *pb.Response, 1)
+		call := &sequencer.Call{User: cmd.User, Request: req, Reply: func(r *pb.Response) { replies <- r }}
+		must(m.t, m.engine.Send(m.t.Context(), call))
+		resp := <-replies
+		if open := resp.GetOpenSession(); open != nil {
+			sessions[cmd.NewSessionId] = open.SessionId
+		}
+		if m.raft.LastIndex() > before {
+			transcript = append(transcript, fmt.Sprintln(cmd.User, req, resp))
+		}
+	}
+	return transcript
+}
+
+func TestE3_ReplayReproducesResponsesAndEvents(t *testing.T) {
+	for seed, profile := range randomlog.LiveProfiles {
+		runBubble(t, profile.Name, func(t *testing.T) {
+			commands, sessions := randomlog.Commands(uint64(seed), profile), map[string]string{}
+			split := len(commands) / 3
+			m := start(t, tempDir(t), Options{})
+			eventually(t, "leadership", m.isLeader)
+			m.sendRandom(commands[:split], sessions)
+			must(t, m.Snapshot(t.Context()))
+			revision := m.records()[0].GetEngine().Revision
+			m.stop()
+
+			m = start(t, m.dir, Options{History: true})
+			eventually(t, "leadership", m.isLeader)
+			want := m.sendRandom(commands[split:], sessions)
+			var events []*pb.Event
+			for after := revision; after < m.records()[0].GetEngine().Revision; {
+				page := m.do(&pb.ListEventsRequest{AfterRevision: new(after)}).GetListEvents()
+				events, after = append(events, page.Events...), page.Revision
+			}
+			m.stopAndCheckHistory(1)
+			if len(want) < 20 || len(events) < 20 {
+				t.Fatalf("the workload produced only %d responses and %d events", len(want), len(events))
+			}
+
+			var got []string
+			machine, _ := replayHistory(t, m.dir, func(cmd *pb.Command, resp *pb.Response) {
+				got = append(got, fmt.Sprintln(cmd.User, cmd.GetRequest(), resp))
+			})
+			equal(t, "responses", fmt.Sprint(got), fmt.Sprint(want))
+			equal(t, "events", fmt.Sprint(machine.Events(revision)), fmt.Sprint(events))
+		})
+	}
+}
+
+func TestE3_NewFileOnlyAfterGap(t *testing.T) {
+	dir := tempDir(t)
+	for _, run := range []struct {
+		history, snapshot bool
+		files             int
+	}{
+		{true, false, 1}, {true, true, 1}, {true, false, 1},
+		{false, false, 0}, {true, false, 1}, // the log still has the missing commands
+		{false, true, 0}, {true, false, 2}, {true, false, 2},
+	} {
+		m := start(t, dir, Options{History: run.history})
+		m.acquire("L")
+		if run.snapshot {
+			must(t, m.Snapshot(t.Context()))
+		}
+		if run.history {
+			m.stopAndCheckHistory(run.files)
+		}
+		m.stop()
+	}
+}
+
+func TestE3_NewFileAfterInstalledSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{History: true})
+		leader := c.leader()
+		populate(leader)
+		c.converge()
+		follower := c.next(leader)
+		follower.stop()
+		for range 3 {
+			leader.acquire("L")
+			must(t, leader.Snapshot(t.Context()))
+		}
+		follower = c.start(follower.Member())
+		c.converge()
+		leader.acquire("L")
+		c.converge()
+		follower.stopAndCheckHistory(2)
+		leader.stopAndCheckHistory(1)
+	})
+}

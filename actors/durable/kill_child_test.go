@@ -1,0 +1,157 @@
+package durable
+
+import (
+	"bufio"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"os"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+const (
+	// childEnv makes the test binary run one member. Its value is a childConfig in JSON.
+	childEnv = "LKACTOR_TEST_MEMBER"
+
+	// The jobs compete for contendedLocks locks. They also take locks with unique names, which they
+	// keep or release at once.
+	contendedLocks  = 4
+	contendedPrefix = "contended/"
+	keptPrefix      = "kept/"
+	releasedPrefix  = "released/"
+)
+
+type childConfig struct {
+	Dir, Member string
+	Members     map[string]string // nil for a single server
+	Jobs        int
+}
+
+// A report is one line of a child's output: a grant, a release or the answer to a query.
+type report struct {
+	Granted, Released string // a lock name
+	Token             int64
+
+	// Tokens has the counter of each contended lock and the holder's token of each other lock. It is
+	// nil unless the member is the leader.
+	Tokens map[string]int64
+	State  string // a hash
+}
+
+// print writes r with one call, so that concurrent reports do not interleave.
+func (r report) print() {
+	if err := json.NewEncoder(os.Stdout).Encode(r); err != nil {
+		panic(err)
+	}
+}
+
+// runChild runs a member and its jobs until stdin is closed. Each input line is a query.
+func runChild(t *testing.T, configJSON string) {
+	var config childConfig
+	must(t, json.Unmarshal([]byte(configJSON), &config))
+	o := Options{Member: config.Member, History: true, snapshotBytes: 256 << 10}
+	if config.Members != nil {
+		o.Cluster = &Cluster{Members: config.Members, Timeout: 150 * time.Millisecond}
+	}
+	m := start(t, config.Dir, o)
+	for i := range config.Jobs {
+		go m.runJob(i)
+	}
+	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
+		m.answer(in.Text()).print()
+	}
+	if config.Jobs == 0 {
+		m.Journal.Stop()
+		must(t, m.syncHistory())
+		machine, n := replayHistory(t, m.dir, nil)
+		equal(t, "history matches the state", canonical(readRecords(t, machine.Snapshot())) == canonical(m.records()), true)
+		equal(t, "a single server's history has a gap", o.Cluster == nil && n > 1, false)
+	}
+	m.stop()
+	if !t.Failed() {
+		os.Exit(0) // without printing PASS
+	}
+}
+
+// answer responds to the query "state" or "tokens".
+func (m *member) answer(query string) (r report) {
+	if query == "state" {
+		return report{State: fmt.Sprintf("%x", sha256.Sum256([]byte(canonical(m.records()))))}
+	}
+	if m.try(openRequest()).GetError() != nil {
+		return r
+	}
+	r.Tokens = make(map[string]int64)
+	for _, record := range m.records() {
+		if l := record.GetLock(); strings.HasPrefix(l.GetName(), contendedPrefix) {
+			r.Tokens[l.Name] = l.LastToken
+		} else if len(l.GetClaims()) > 0 {
+			r.Tokens[l.Name] = l.Claims[0].Token
+		}
+	}
+	return r
+}
+
+// retry repeats a request until it succeeds. It exits the goroutine if the engine stops.
+func (m *member) retry(op proto.Message) *pb.Response {
+	for {
+		switch resp := m.try(op); resp.GetError().GetReason() {
+		case pb.Reason_REASON_UNSPECIFIED:
+			return resp
+		case pb.Reason_REASON_STOPPED:
+			runtime.Goexit()
+		case pb.Reason_REASON_NOT_LOGGED, pb.Reason_REASON_OUTCOME_UNKNOWN:
+			time.Sleep(10 * time.Millisecond)
+		default:
+			panic(fmt.Sprint(op, resp))
+		}
+	}
+}
+
+// runJob acquires and releases locks whenever this member is the leader.
+func (m *member) runJob(job int) {
+	session := m.retry(openRequest()).GetOpenSession().SessionId
+	var lastContended int64
+	for seq := uint64(job + 1); ; seq++ {
+		req := &pb.AcquireRequest{SessionId: session, Seq: seq}
+		switch seq % 8 {
+		case 0:
+			req.Lock = keptPrefix + uuid.NewString()
+		case 4:
+			req.Lock = releasedPrefix + uuid.NewString()
+		default:
+			req.Lock, req.Ttl = fmt.Sprint(contendedPrefix, job%contendedLocks), durationpb.New(20*time.Millisecond)
+			if job >= 2*contendedLocks {
+				req.Mode = pb.Mode_MODE_SHARED
+			}
+		}
+		resp := m.retry(req).GetAcquire()
+		for resp.Status == queued {
+			resp = m.retry(req).GetAcquire()
+		}
+		if resp.Status == pb.AcquireStatus_ACQUIRE_STATUS_ENDED {
+			continue
+		}
+		token := resp.Lease.Token
+		report{Granted: req.Lock, Token: token}.print()
+		if strings.HasPrefix(req.Lock, contendedPrefix) {
+			if token <= lastContended {
+				panic(fmt.Sprintf("%s: token %d follows token %d", req.Lock, token, lastContended))
+			}
+			lastContended = token
+		}
+		if !strings.HasPrefix(req.Lock, keptPrefix) {
+			m.retry(&pb.ReleaseRequest{SessionId: session, Lock: req.Lock, Token: token})
+			report{Released: req.Lock}.print()
+		}
+	}
+}

@@ -1,0 +1,193 @@
+package durable
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+func TestE2_DeposedLeaderAnswersNoRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		old := c.leader()
+		id := old.openSession()
+		old.do(acquireRequest(id, 1, "L"))
+		check := func(when string, want bool) {
+			var readers sync.WaitGroup
+			for _, read := range []proto.Message{
+				&pb.GetLockRequest{Lock: "L"}, &pb.ReadRequest{Lock: "L", Key: "k"},
+				&pb.GetSessionRequest{SessionId: id}, &pb.GetWaitChainRequest{SessionId: id},
+				&pb.ListLocksRequest{}, &pb.ListSessionsRequest{}, &pb.ListEventsRequest{},
+			} {
+				readers.Go(func() { equal(t, fmt.Sprintf("%T answered %s", read, when), old.try(read).GetError() == nil, want) })
+			}
+			readers.Wait()
+		}
+		check("before the partition", true)
+		c.isolate(old, true)
+		check("right after the partition", false)
+		time.Sleep(time.Minute)
+		check("a minute later", false)
+	})
+}
+
+// leaderChanges lists the ways in which a leader loses its role.
+var leaderChanges = map[string]func(*cluster, *member){
+	"transfer":  func(c *cluster, m *member) { must(c.t, m.TransferLeader(c.t.Context(), "")) },
+	"partition": func(c *cluster, m *member) { c.isolate(m, true) },
+	"crash":     (*cluster).crash,
+	"stop":      func(_ *cluster, m *member) { m.stop() },
+}
+
+func TestWaitersKeepPositionAcrossLeaderChange(t *testing.T) {
+	for name, depose := range leaderChanges {
+		runBubble(t, name, func(t *testing.T) {
+			c := newCluster(t, Options{})
+			old := c.leader()
+			old.acquire("L")
+			var waiters sync.WaitGroup
+			for i := range 12 {
+				waiters.Go(func() {
+					err := c.client().WithLock(t.Context(), "L", func(_ context.Context, l *client.Lease) error {
+						equal(t, "token", l.Token(), lease.Token(i+2))
+						return nil
+					})
+					equal(t, "error", err, nil)
+				})
+				eventually(t, "the waiter to queue", func() bool { return int(old.lock("L").WaiterCount) == i+1 })
+			}
+			depose(c, old)
+			time.Sleep(30 * time.Second)
+			equal(t, "position of a newcomer", c.leader().acquire("L").Position, 13)
+			c.leader().do(&pb.RevokeRequest{Lock: "L", Token: 1, Force: true})
+			waiters.Wait()
+		})
+	}
+}
+
+func TestE5_ClockContinuesOnNewLeader(t *testing.T) {
+	for name, depose := range leaderChanges {
+		runBubble(t, name, func(t *testing.T) {
+			c := newCluster(t, Options{})
+			time.Sleep(time.Minute)
+			old := c.leader()
+			old.acquire("L")
+			expiry := time.Now().Add(time.Hour)
+			// The fake network has no delay, so the clocks agree exactly.
+			check := func(m *member) {
+				equal(t, "remaining", m.lock("L").Holders[0].Lease.Remaining.AsDuration(), time.Until(expiry))
+			}
+			time.Sleep(5 * time.Second)
+			check(old) // logs an empty proposal, which must not restart the clock
+			depose(c, old)
+			time.Sleep(5 * time.Second)
+			check(c.leader())
+		})
+	}
+}
+
+func TestA4_EventsAreEqualOnAllMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		m := c.leader()
+		populate(m)
+		list := &pb.ListEventsRequest{AfterRevision: new(uint64(0))}
+		for range 3 {
+			m.acquire("L")
+			want := m.do(list)
+			c.converge()
+			must(t, m.TransferLeader(t.Context(), c.next(m).Member()))
+			m = c.next(m)
+			equal(t, "events", m.do(list).String(), want.String())
+		}
+	})
+}
+
+// appendCommand logs a command behind the back of an idle leader's sequencer.
+func (m *member) appendCommand(term uint64, cmd *pb.Command) error {
+	synctest.Wait()
+	return m.Append(&pb.Proposal{Term: term, Applied: m.records()[0].GetEngine().Applied, Commands: []*pb.Command{cmd}})
+}
+
+func TestProposalCountsOnlyInItsTerm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		m := c.leader()
+		term, raise := m.raft.CurrentTerm(), &pb.Command{Kind: &pb.Command_TokenFloor{TokenFloor: 100}}
+		for _, err := range []error{m.appendCommand(term-1, raise), c.next(m).appendCommand(term, raise)} {
+			equal(t, "not logged", errors.Is(err, sequencer.ErrNotLogged), true)
+		}
+		equal(t, "token", m.acquire("L").Lease.Token, 1)
+		c.converge()
+		must(t, m.appendCommand(term, raise))
+		equal(t, "token", m.acquire("M").Lease.Token, 101)
+	})
+}
+
+func TestPartitionMakesOutcomeUnknown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		old := c.leader()
+		s, err := c.client().NewSession(t.Context(), "job")
+		must(t, err)
+		c.converge()
+		equal(t, "leader named by a follower", c.next(old).try(openRequest()).GetError().GetLeader(), old.Member())
+
+		c.isolate(old, true)
+		inFlight := make(chan *pb.Response, 1)
+		go func() { inFlight <- old.try(openRequest()) }()
+		synctest.Wait()
+		_, err = s.Acquire(t.Context(), "L")
+		must(t, err)
+		equal(t, "call in flight", (<-inFlight).GetError().GetReason(), pb.Reason_REASON_OUTCOME_UNKNOWN)
+		equal(t, "later call", old.try(openRequest()).GetError().GetReason(), pb.Reason_REASON_NOT_LOGGED)
+		wantError(t, old.Backup(t.Context(), io.Discard), "no leader")
+	})
+}
+
+func TestTransferToUnreachableMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		m := c.leader()
+		target := c.next(m)
+		c.isolate(target, true)
+		for range 3 {
+			wantError(t, m.TransferLeader(t.Context(), target.Member()), "reachable")
+			m.acquire("L")
+		}
+		c.isolate(target, false)
+		c.converge()
+		must(t, m.TransferLeader(t.Context(), target.Member()))
+		equal(t, "leader", c.leader().Member(), target.Member())
+	})
+}
+
+func TestBusyLeaderTransfersOnStop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, slowDisk(time.Millisecond))
+		time.Sleep(5 * time.Second)
+		old := c.leader()
+		go func() {
+			for old.try(openRequest()).GetError() == nil {
+			}
+		}()
+		synctest.Wait()
+		stopped := time.Now()
+		old.stop()
+		if c.leader(); time.Since(stopped) >= c.timeout {
+			t.Errorf("the next leader took %v, which is an election timeout", time.Since(stopped))
+		}
+	})
+}

@@ -1,0 +1,166 @@
+package durable
+
+import (
+	"archive/zip"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"sync"
+	"testing"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+const upgradeHint = "lkactor serve --token-floor N"
+
+// readTree returns the mode and content of everything in a directory, by path.
+func readTree(t *testing.T, dir string) map[string]string {
+	tree := make(map[string]string)
+	must(t, filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
+		must(t, err)
+		var data []byte
+		if !info.IsDir() {
+			data, err = os.ReadFile(path)
+		}
+		tree[path] = info.Mode().String() + string(data)
+		return err
+	}))
+	return tree
+}
+
+func TestOpenRefusesAndChangesNothing(t *testing.T) {
+	type setup = func(t *testing.T, dir string)
+	used := func(t *testing.T, dir string) {
+		m := start(t, dir, Options{})
+		m.acquire("L")
+		m.stop()
+	}
+	with := func(name, text string) setup {
+		return func(t *testing.T, dir string) { must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600)) }
+	}
+	without := func(name string) setup {
+		return func(t *testing.T, dir string) {
+			used(t, dir)
+			must(t, os.Remove(filepath.Join(dir, name)))
+		}
+	}
+	inUse := func(t *testing.T, dir string) {
+		j, err := Open(dir, Options{})
+		must(t, err)
+		t.Cleanup(func() { must(t, j.Close()) })
+	}
+	format1 := func(t *testing.T, dir string) {
+		archive, err := zip.OpenReader("testdata/format1.zip") // written by the last version without sessions
+		must(t, err)
+		defer archive.Close()
+		must(t, os.CopyFS(dir, archive))
+		wantError(t, Check(dir), upgradeHint)
+	}
+	members := func(a, b string) Options {
+		return Options{Cluster: &Cluster{Members: map[string]string{"a": a, "b": b}}}
+	}
+	for name, test := range map[string]struct {
+		setup   setup
+		options Options
+		want    string
+	}{
+		"another member":   {used, Options{Member: "b"}, `belongs to member "a", not "b"; set Options.Member`},
+		"older format":     {format1, Options{History: true}, upgradeHint},
+		"newer format":     {with(identityFile, `{"lkactor_member":7}`), Options{}, "format 7 is from a newer"},
+		"foreign file":     {with("notes.txt", "x"), Options{}, "contains notes.txt"},
+		"missing log":      {without(logFile), Options{}, "replace this member or restore a backup"},
+		"missing identity": {without(identityFile), Options{}, "no member.json; choose an empty directory"},
+		"in use":           {inUse, Options{}, fmt.Sprint("process ", os.Getpid())},
+		"beyond loopback":  {nil, members("10.0.0.1:1", "localhost:2"), "beyond loopback; set Cluster.TLS"},
+		"no address":       {nil, members("", "localhost:2"), `no address for "a"`},
+		"same address":     {nil, members("localhost:1", "localhost:1"), `"a" and "b" have the same address`},
+		"no port":          {nil, members("localhost", "localhost:2"), "host:port"},
+	} {
+		runBubble(t, name, func(t *testing.T) {
+			dir := tempDir(t)
+			if test.setup != nil {
+				test.setup(t, dir)
+			}
+			before := readTree(t, dir)
+			_, err := Open(dir, test.options)
+			wantError(t, err, test.want)
+			equal(t, "directory unchanged", maps.Equal(before, readTree(t, dir)), true)
+		})
+	}
+}
+
+func TestFilesArePrivate(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "a", "b")
+	m := start(t, dir, Options{History: true})
+	m.acquire("L")
+	must(t, m.Snapshot(t.Context()))
+	m.stop()
+	for path, mode := range readTree(t, dir) {
+		equal(t, "group and other permissions of "+path, mode[4:10], "------")
+	}
+}
+
+func TestRelativePathSurvivesChdir(t *testing.T) {
+	t.Chdir(t.TempDir())
+	m := start(t, "locks", Options{History: true})
+	t.Chdir(t.TempDir())
+	m.acquire("L")
+	must(t, m.Snapshot(t.Context()))
+	m.stop()
+	equal(t, "files in the new working directory", len(readTree(t, "."))-1, 0)
+}
+
+// Between fork and exec, a child process shares the descriptor that locks the directory.
+func TestReopenWhileForking(t *testing.T) {
+	var forkers sync.WaitGroup
+	t.Cleanup(forkers.Wait)
+	for range 2 {
+		forkers.Go(func() {
+			for t.Context().Err() == nil {
+				_ = exec.Command("true").Run()
+			}
+		})
+	}
+	dir := tempDir(t)
+	for range 100 {
+		j, err := Open(dir, Options{})
+		must(t, err)
+		must(t, j.Close())
+	}
+}
+
+func TestMovedDirectory(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "locks")
+	m := start(t, dir, Options{})
+	m.acquire("L")
+	must(t, os.Rename(dir, dir+".old"))
+	must(t, os.Mkdir(dir, 0o700))
+	wantError(t, m.Snapshot(t.Context()), "was moved")
+	m.acquire("L")
+	m.stop()
+	equal(t, "files in the new directory", len(readTree(t, dir))-1, 0)
+	equal(t, "position", start(t, dir+".old", Options{}).acquire("L").Position, 2)
+}
+
+func TestCloseFailsRunningEngine(t *testing.T) {
+	for range 50 {
+		m := start(t, tempDir(t), Options{})
+		m.acquire("L")
+		var calls sync.WaitGroup
+		for range 4 {
+			calls.Go(func() {
+				for range 100 {
+					_ = m.Snapshot(t.Context())
+				}
+			})
+		}
+		must(t, m.Close())
+		calls.Wait()
+		wantError(t, m.try(openRequest()).GetError(), "closed")
+		wantError(t, m.try(&pb.GetLockRequest{Lock: "L"}).GetError(), "closed")
+		wantError(t, m.awaitFailure(), "closed")
+	}
+}

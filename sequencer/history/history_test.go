@@ -1,0 +1,131 @@
+package history_test
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/history"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+const (
+	header = `{"lkactor":2,"cluster":"test"}` + "\n"
+	start  = header + `{"engine":{"clusterVersion":1}}` + "\n"
+
+	commands = `{"time":"1","user":"etl","newSessionId":"s1","request":{"openSession":{"name":"etl-a"}}}
+{"time":"2","user":"etl","request":{"acquire":{"sessionId":"s1","seq":"1","lock":"a b\nc"}}}
+{"time":"3","newSessionId":"s2","request":{"openSession":{"name":"etl-b","ttl":"60s"}}}
+{"time":"4","request":{"acquire":{"sessionId":"s2","seq":"1","lock":"a b\nc"}}}
+{"time":"20000000000","tick":{}}
+{"time":"20000000001","request":{"keepAlive":{"sessionId":"s2"}}}
+`
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func read(text string) (*sequencer.Machine, []*pb.Command, error) {
+	r, m, err := history.NewReader(strings.NewReader(text), "file")
+	if err != nil {
+		return nil, nil, err
+	}
+	var all []*pb.Command
+	for cmd, err := r.Next(); err != io.EOF; cmd, err = r.Next() {
+		if err != nil {
+			return nil, all, err
+		}
+		all = append(all, cmd)
+	}
+	return m, all, nil
+}
+
+func write(t *testing.T, m *sequencer.Machine, commands []*pb.Command) string {
+	var out strings.Builder
+	s := m.Snapshot()
+	defer s.Close()
+	must(t, history.WriteStart(&out, "test", s))
+	for _, cmd := range commands {
+		must(t, history.WriteLine(&out, cmd))
+	}
+	return out.String()
+}
+
+func TestFormatIsStable(t *testing.T) {
+	m, all, err := read(start + commands)
+	must(t, err)
+	if got := write(t, m, all); got != start+commands {
+		t.Errorf("got:\n%swant:\n%s", got, start+commands)
+	}
+}
+
+func TestE3_FileCanStartAtAnyCommand(t *testing.T) {
+	for split := range strings.Count(commands, "\n") {
+		original, all, err := read(start + commands)
+		must(t, err)
+		for _, cmd := range all[:split] {
+			original.Apply(cmd)
+		}
+		revision := uint64(len(original.Events(0)))
+		replayed, rest, err := read(write(t, original, all[split:]))
+		must(t, err)
+		for i, cmd := range all[split:] {
+			if got, want := replayed.Apply(rest[i]), original.Apply(cmd); !proto.Equal(got, want) {
+				t.Errorf("split %d: response to %v = %v, want %v", split, cmd, got, want)
+			}
+		}
+		if got, want := fmt.Sprint(replayed.Events(revision)), fmt.Sprint(original.Events(revision)); got != want {
+			t.Errorf("split %d: events = %s, want %s", split, got, want)
+		}
+	}
+}
+
+func TestTruncatedLastLine(t *testing.T) {
+	for size := range len(commands) {
+		_, all, err := read(start + commands[:size])
+		var wantErr error
+		if size > 0 && commands[size-1] != '\n' && commands[size] != '\n' {
+			wantErr = history.ErrTruncated
+		}
+		if want := strings.Count(commands[:size+1], "\n"); len(all) != want || !errors.Is(err, wantErr) {
+			t.Errorf("%d bytes: got %d commands and %v, want %d and %v", size, len(all), err, want, wantErr)
+		}
+	}
+}
+
+func TestInvalidFiles(t *testing.T) {
+	for _, test := range []struct{ text, want string }{
+		{"", "file:1: not a history file"},
+		{`["inspect",0,"L"]`, "file:1: not a history file"},
+		{`{"lkactor":1,"unit":"ns"}`, "file:1: .*lkactor serve --token-floor N"},
+		{`{"lkactor":3}`, "file:1: .*upgrade lkactor"},
+		{header, "file:2: .*unexpected EOF"},
+		{header + `{"engine":{"clusterVersion":1,"lockCount":1}}` + "\n" + commands, "file:3: reading snapshot"},
+		{start + "\n" + `{"typo":1}` + "\n", "file:4: .*typo"},
+		{start + `{"clusterVersion":99}`, "file:3: .*upgrade lkactor"},
+	} {
+		if _, _, err := read(test.text); err == nil || !regexp.MustCompile(test.want).MatchString(err.Error()) {
+			t.Errorf("reading %q: got %v, want a match for %q", test.text, err, test.want)
+		}
+	}
+}
+
+func TestDetect(t *testing.T) {
+	for text, want := range map[string]bool{
+		header: true, ` { "lkactor" : 1`: true, "": false, `[["inspect",0,"L"]]`: false, `{"op":["lkactor"]}`: false,
+	} {
+		if got := history.Detect([]byte(text)); got != want {
+			t.Errorf("Detect(%q) = %v, want %v", text, got, want)
+		}
+	}
+}
