@@ -1,83 +1,112 @@
-//go:build unix
+//go:build linux
 
 package main
 
 import (
-	"context"
+	"encoding/json"
+	"errors"
 	"os"
-	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 )
 
-// Every command of docs/SERVICE.md works, in the order in which a reader tries them.
-func TestServiceDocument(t *testing.T) {
-	t.Parallel()
-	for _, tool := range []string{"bash", "curl", "jq", "openssl"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("%s is not installed", tool)
+// shellBlocks returns the shell code blocks of a document, with the ports 74xx replaced by free
+// ones. It also makes the replacement for the default port the default of sh.
+func shellBlocks(sh *shell, document string, atLeast int) (blocks []string) {
+	text, err := os.ReadFile("../../" + document)
+	check(sh.t, err)
+	ports := map[string]string{}
+	remap := func(port string) string {
+		if ports[port] == "" {
+			ports[port] = strings.TrimPrefix(freeAddress(), "127.0.0.1")
+		}
+		return ports[port]
+	}
+	sh.env = append(sh.env, "LKACTOR_SERVER=127.0.0.1"+remap(":7411"))
+	rewrite := strings.NewReplacer("go run ./cmd/lkactor", "lkactor", "0.0.0.0", "127.0.0.1")
+	for _, block := range strings.Split(rewrite.Replace(string(text)), "```sh\n")[1:] {
+		block, _, _ = strings.Cut(block, "```")
+		if !strings.HasPrefix(block, "go test") && !strings.HasPrefix(block, "go install") {
+			blocks = append(blocks, regexp.MustCompile(`:74\d\d\b`).ReplaceAllStringFunc(block, remap))
 		}
 	}
-	text, err := os.ReadFile("../../docs/SERVICE.md")
-	if err != nil {
-		t.Fatal(err)
+	if len(blocks) < atLeast {
+		sh.t.Fatalf("%s has only %d shell blocks", document, len(blocks))
 	}
-	dir := t.TempDir()
-	environment := append(os.Environ(), "PATH="+filepath.Dir(build(t))+":"+os.Getenv("PATH"), "LKACTOR_SERVER=127.0.0.1:17411")
-	ports := strings.NewReplacer("lkactor serve\n", "lkactor serve --listen 127.0.0.1:17411\n", ":74", ":174")
-	blocks := strings.Split(string(text), "```sh\n")[2:] // the first one installs the program
-	if len(blocks) < 9 {
-		t.Fatalf("%d blocks of commands", len(blocks))
-	}
-	tryCommands(t, blocks, ports, dir, environment)
+	return blocks
 }
 
-// Every command of the README works, but for the tests, which are running.
-func TestReadme(t *testing.T) {
-	text, err := os.ReadFile("../../README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	blocks := strings.Split(string(text), "```sh\n")[1:]
-	if len(blocks) != 4 || !strings.HasPrefix(blocks[1], "go test") {
-		t.Fatalf("%q", blocks)
-	}
-	change := strings.NewReplacer("go run ./cmd/lkactor", build(t), " serve\n", " serve --listen 127.0.0.1:17410 --data "+t.TempDir()+"\n")
-	tryCommands(t, slices.Delete(blocks, 1, 2), change, "../..", append(os.Environ(), "LKACTOR_SERVER=127.0.0.1:17410"))
-}
-
-// tryCommands runs blocks of commands of a document, changed as the test needs it. Servers run until it ends.
-func tryCommands(t *testing.T, blocks []string, change *strings.Replacer, dir string, environment []string) {
-	t.Helper()
+// runBlocks runs each block in a new shell. Servers run until the end of the test.
+func runBlocks(sh *shell, blocks []string) {
 	for _, block := range blocks {
-		commands, _, _ := strings.Cut(block, "```")
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-		t.Cleanup(cancel)
-		sh := exec.CommandContext(ctx, "bash", "-ec", change.Replace(commands))
-		sh.Dir, sh.Env = dir, environment
-		if first, _, _ := strings.Cut(commands, "\n"); strings.Contains(first, "lkactor serve") {
-			sh = exec.Command("bash", "-c", "exec "+change.Replace(commands))
-			sh.Dir, sh.Env = dir, environment
-			if err := sh.Start(); err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() {
-				_ = sh.Process.Signal(syscall.SIGTERM)
-				if err := sh.Wait(); err != nil {
-					t.Errorf("%s ends with %v", commands, err)
-				}
-			})
-			time.Sleep(time.Second)
+		if !strings.HasPrefix(block, "lkactor serve") {
+			sh.t.Logf("%s%s", block, sh.run("set -o pipefail\n"+block, 0, "(?s).*"))
 			continue
 		}
-		out, err := sh.CombinedOutput()
-		if err != nil {
-			t.Errorf("%s%v: %s", commands, err, out)
+		for _, flags := range strings.Split(block, "lkactor serve")[1:] {
+			p := sh.start("lkactor serve --listen $LKACTOR_SERVER" + flags)
+			p.await("serves locks")
+			sh.t.Cleanup(p.stop)
 		}
-		t.Logf("%s→ %s", commands, out)
 	}
+}
+
+func TestServiceDocument(t *testing.T) {
+	t.Parallel()
+	requireTools(t, "curl", "openssl")
+	sh := newShell(t)
+	runBlocks(sh, shellBlocks(sh, "docs/SERVICE.md", 12))
+}
+
+func TestReadme(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	docs, err := filepath.Abs("../../docs")
+	check(t, err)
+	check(t, os.Symlink(docs, filepath.Join(sh.dir, "docs")))
+	runBlocks(sh, shellBlocks(sh, "README.md", 3))
+}
+
+// Each response in docs/CURL.md must contain the JSON that follows its call after "#>".
+func TestCurlDocument(t *testing.T) {
+	t.Parallel()
+	requireTools(t, "curl")
+	sh := newShell(t)
+	blocks := shellBlocks(sh, "docs/CURL.md", 5)
+	runBlocks(sh, blocks[:1])
+	script := strings.Join(blocks[1:], "")
+	var documented strings.Builder
+	for line := range strings.Lines(script) {
+		if text, ok := strings.CutPrefix(line, "#>"); ok {
+			documented.WriteString(text)
+		}
+	}
+	wants := json.NewDecoder(strings.NewReader(documented.String()))
+	responses := json.NewDecoder(strings.NewReader(sh.run(script, 0, "(?s).+")))
+	for wants.More() || responses.More() {
+		var got, want any
+		check(t, errors.Join(responses.Decode(&got), wants.Decode(&want)))
+		if !containsJSON(got, want) {
+			t.Errorf("got %v, want %v", got, want)
+		}
+	}
+}
+
+// containsJSON reports whether got equals want, apart from extra fields in non-empty objects.
+func containsJSON(got, want any) bool {
+	switch want := want.(type) {
+	case map[string]any:
+		object, ok := got.(map[string]any)
+		for key, value := range want {
+			ok = ok && containsJSON(object[key], value)
+		}
+		return ok && (len(want) > 0 || len(object) == 0)
+	case []any:
+		list, ok := got.([]any)
+		return ok && slices.EqualFunc(list, want, containsJSON)
+	}
+	return got == want
 }

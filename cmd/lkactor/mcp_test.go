@@ -1,92 +1,65 @@
-//go:build unix
+//go:build linux
 
 package main
 
 import (
-	"io"
-	"os"
-	"os/exec"
-	"path/filepath"
+	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 )
 
-// Two agents work on one folder. The one whose lock was taken away can't overwrite what the other has written.
-func TestTwoAgents(t *testing.T) {
-	lkactor := build(t)
-	address := startServer(t, lkactor, "--memory")
-	folder := t.TempDir()
-	agent := func() func(tool string, arguments map[string]any) string {
-		c := mcp.NewClient(&mcp.Implementation{Name: "test"}, nil)
-		session, err := c.Connect(t.Context(), &mcp.CommandTransport{Command: exec.Command(lkactor, "mcp", "--server", address, "--folder", folder)}, nil)
-		if err != nil {
-			t.Fatal(err)
+// startAgent starts lkactor mcp. The function calls a tool on the lock "plan" and checks the result.
+func startAgent(sh *shell, name string) (call func(tool, content, want string), session *mcp.ClientSession) {
+	t := sh.t
+	transport := &mcp.CommandTransport{Command: sh.command("exec lkactor mcp --name " + name)}
+	session, err := mcp.NewClient(&mcp.Implementation{Name: "test"}, nil).Connect(t.Context(), transport, nil)
+	check(t, err)
+	t.Cleanup(func() { _ = session.Close() })
+	return func(tool, content, want string) {
+		t.Helper()
+		args := map[string]any{"lock": "plan"}
+		if tool == "publish" {
+			args["path"], args["content"] = "plan.md", content
 		}
-		t.Cleanup(func() { _ = session.Close() })
-		return func(tool string, arguments map[string]any) string {
-			t.Helper()
-			result, err := session.CallTool(t.Context(), &mcp.CallToolParams{Name: tool, Arguments: arguments})
-			if err != nil {
-				t.Fatal(err)
-			}
-			return result.Content[0].(*mcp.TextContent).Text
+		result, err := session.CallTool(t.Context(), &mcp.CallToolParams{Name: tool, Arguments: args})
+		check(t, err)
+		if got := result.Content[0].(*mcp.TextContent).Text; !strings.Contains(got, want) {
+			t.Fatalf("%s returned %s, want %s", tool, got, want)
 		}
-	}
-	first, second := agent(), agent()
-	lock := map[string]any{"lock": "plan"}
-	write := func(text string) map[string]any {
-		return map[string]any{"lock": "plan", "path": "plan.md", "content": text}
-	}
-	for _, step := range []struct{ got, want string }{
-		{first("publish", write("none")), "acquire it first"},
-		{first("acquire", lock), `"token":"1"`},
-		{first("publish", write("one")), "published"},
-		{second("who_holds", lock), `"holders":["agent@`},
-	} {
-		if !strings.Contains(step.got, step.want) {
-			t.Errorf("%s, want %s", step.got, step.want)
-		}
-	}
-	if out, err := exec.Command(lkactor, "take", "--now", "--server", address, "plan").CombinedOutput(); err != nil {
-		t.Fatalf("%s", out)
-	}
-	for _, step := range []struct{ got, want string }{
-		{second("acquire", lock), `"token":"2"`},
-		{second("publish", write("two")), "published"},
-		{first("publish", write("late")), "begin again"},
-		{second("release", lock), "released"},
-	} {
-		if !strings.Contains(step.got, step.want) {
-			t.Errorf("%s, want %s", step.got, step.want)
-		}
-	}
-	if text, err := os.ReadFile(filepath.Join(folder, "plan.md")); err != nil || string(text) != "two" {
-		t.Errorf("the file has %q, %v", text, err)
-	}
+	}, session
 }
 
-// A line that is no message doesn't end the agent's session.
-func TestAgentWithNoise(t *testing.T) {
-	lkactor := build(t)
-	agent := exec.Command(lkactor, "mcp", "--server", startServer(t, lkactor, "--memory"))
-	in, err := agent.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	answer := &lines{told: make(chan struct{})}
-	agent.Stdout = answer
-	if err := agent.Start(); err != nil {
-		t.Fatal(err)
-	}
-	_, _ = io.WriteString(in, "Warning: deprecated\n\n"+
-		`{"jsonrpc":"2.0","id":1,"method":"initialize","params":{"protocolVersion":"2025-06-18","capabilities":{},"clientInfo":{"name":"test","version":"1"}}}`+"\n")
-	ended := time.AfterFunc(10*time.Second, func() { _ = agent.Process.Kill() })
-	<-answer.told
-	_ = in.Close()
-	if err := agent.Wait(); err != nil || !ended.Stop() || !strings.Contains(answer.text.String(), `"protocolVersion"`) {
-		t.Errorf("%v %s", err, answer.text.String())
-	}
+func TestStaleAgentCannotPublish(t *testing.T) {
+	sh, _ := newServer(t)
+	first, firstSession := startAgent(sh, "first")
+	second, _ := startAgent(sh, "second")
+	first("publish", "none", "acquire it first")
+	first("acquire", "", `"token":"1"`)
+	first("renew", "", `"token":"1"`)
+	first("publish", "one", "published")
+	second("who_holds", "", `"holders":["first@`)
+
+	sh.run("lkactor revoke --force plan", 0, "may still be running")
+	second("acquire", "", `"token":"2"`)
+	first("publish", "late", "start over")
+	second("publish", "two", "published")
+	first("publish", "later", "start over")
+	second("release", "", "released")
+	sh.run("cat plan.md", 0, "^two$")
+
+	sh.run("lkactor revoke --force --session first", 0, "")
+	first("acquire", "", `"token":"3"`) // in a new session
+	check(t, firstSession.Close())
+	sh.run("lkactor locks", 0, "no lock is in use")
+}
+
+func TestMCPIgnoresNoise(t *testing.T) {
+	sh, _ := newServer(t)
+	agent := sh.start("lkactor mcp")
+	fmt.Fprintln(agent.stdin, "Warning: deprecated\n\n"+`{"jsonrpc":"2.0","id":1,"method":"initialize","params":`+
+		`{"protocolVersion":"2025-06-18","capabilities":{},"clientInfo":{"name":"test","version":"1"}}}`)
+	agent.await(`"protocolVersion"`)
+	agent.finish(0, "ignoring a line")
 }

@@ -13,9 +13,8 @@ import (
 // lists and small maps take less, tables that are computed and compiled patterns more.
 const startBytes = 4096
 
-// messages is the package whose generated code registers its messages before main, which
-// takes 0.04 ms.
-const messages = "github.com/leasekeeper/lkactor/actors/api"
+// messages is the package whose generated code registers its messages before main.
+const messages = "github.com/leasekeeper/lkactor/sequencer/pb"
 
 // TestNothingIsPreparedBeforeMain wants no package of ours to set up at start what
 // only some runs need: every command would wait for it, also one that replays an empty

@@ -1,4 +1,4 @@
-# Rules for Prometheus, which reads /metrics of each server under the job name lkactor.
+# Prometheus alerts. Scrape /metrics of each member under the job name lkactor.
 groups:
   - name: lkactor
     rules:
@@ -6,22 +6,22 @@ groups:
         expr: up{job="lkactor"} == 0
         for: 1m
         annotations:
-          summary: "The lock server {{ $labels.instance }} doesn't answer. With three servers the others go on."
-      - alert: NoLockServerLeads
-        expr: max(lkactor_leads) == 0
+          summary: "The lock server {{ $labels.instance }} is down. A cluster of three tolerates one failure."
+      - alert: LockServiceHasNoLeader
+        expr: max(lkactor_leader) == 0
         for: 1m
         annotations:
-          summary: "Nobody gets a lock or can renew one: most servers of the cluster are down, or don't reach each other."
+          summary: "The cluster has no quorum, so locks cannot be acquired or kept alive."
       - alert: JobsWaitForLocks
-        expr: max(lkactor_waiting) > 50 # each server of a cluster counts the same jobs
+        expr: max(lkactor_waiting) > 50 # all members report the same count
         for: 15m
         annotations:
-          summary: "{{ $value }} jobs have been waiting for locks. The console of the server shows who blocks them."
-      - alert: LeasesRunOut
-        expr: sum(increase(lkactor_hold_duration_seconds_count{end=~"lapsed|client not alive"}[15m])) > 5
+          summary: "{{ $value }} jobs have been waiting for locks. The console shows what blocks them."
+      - alert: LeasesExpiring
+        expr: sum(increase(lkactor_expiries_total[15m])) > 5
         annotations:
-          summary: "{{ $value | printf \"%.0f\" }} leases ended since nobody renewed them: jobs die, or can't reach the server."
+          summary: "{{ $value | printf \"%.0f\" }} leases expired: jobs are dying or cannot reach the service."
       - alert: LockServerOverloaded
-        expr: sum(increase(lkactor_operations_refused_total[5m])) > 0
+        expr: sum(increase(lkactor_requests_rejected_total[5m])) > 0
         annotations:
-          summary: "The lock server refuses operations for want of room."
+          summary: "The lock server is rejecting requests because it has reached a limit."

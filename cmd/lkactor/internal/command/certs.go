@@ -20,30 +20,31 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// certificateLife is how long certificates of members are good for.
+// certificateLife is the validity period of generated certificates.
 const certificateLife = 10 * 365 * 24 * time.Hour
 
-// newCerts makes lkactor cluster certs.
 func newCerts() *cobra.Command {
 	var hosts map[string]string
 	cmd := &cobra.Command{
 		Use:   "certs DIR",
-		Short: "Make certificates for the members",
-		Long: `certs makes a certificate and a key for each member, and ca.pem, which vouches for them. Each machine gets ca.pem and its own two files. ca.key can
-make more of them: keep it somewhere else. If it is in DIR already, it is used.`,
+		Short: "Create certificates for the members",
+		Long: `Create NAME.pem and NAME.key for each member, signed by the CA in DIR. The CA is
+created if there is none. Copy ca.pem and a member's two files to its machine.
+Keep ca.key elsewhere: it is needed only for new members.`,
 		Args: takes(1, "one directory"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(hosts) == 0 {
-				return &codeError{ExitUsage, errors.New("--cluster is missing: the members, as for lkactor serve")}
+				return exitf(ExitUsage, "--cluster is required")
 			}
 			if err := makeCertificates(args[0], hosts); err != nil {
 				return &codeError{ExitConfig, err}
 			}
-			fmt.Fprintf(cmd.OutOrStdout(), "%s has the certificates. Start each member with --cluster-ca ca.pem --cluster-cert NAME.pem --cluster-key NAME.key\n", args[0])
+			fmt.Fprintf(cmd.OutOrStdout(), "Wrote certificates to %s. Start each member with\n"+
+				"  --cluster-ca ca.pem --cluster-cert NAME.pem --cluster-key NAME.key\n", args[0])
 			return nil
 		},
 	}
-	cmd.Flags().StringToStringVar(&hosts, "cluster", nil, "`a=HOST:PORT,b=…` has the members, as for lkactor serve")
+	cmd.Flags().StringToStringVar(&hosts, "cluster", nil, "`LIST` of members: a=HOST:PORT,b=...")
 	return cmd
 }
 
@@ -54,7 +55,8 @@ func makeCertificates(dir string, members map[string]string) error {
 	ca, err := tls.LoadX509KeyPair(filepath.Join(dir, "ca.pem"), filepath.Join(dir, "ca.key"))
 	if errors.Is(err, fs.ErrNotExist) {
 		ca, err = makeCertificate(dir, "ca", nil, &x509.Certificate{
-			Subject: pkix.Name{CommonName: "lkactor cluster"}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+			Subject: pkix.Name{CommonName: "lkactor cluster"},
+			IsCA:    true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 		})
 	}
 	if err != nil {
@@ -81,14 +83,14 @@ func makeCertificates(dir string, members map[string]string) error {
 	return nil
 }
 
-// makeCertificate writes name.pem and name.key. Without a ca it vouches for itself.
+// makeCertificate writes name.pem and name.key. If ca is nil, the certificate is self-signed.
 func makeCertificate(dir, name string, ca *tls.Certificate, c *x509.Certificate) (tls.Certificate, error) {
 	fail := func(err error) (tls.Certificate, error) { return tls.Certificate{}, err }
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return fail(err)
 	}
-	c.NotBefore, c.NotAfter = time.Now().Add(-time.Hour), time.Now().Add(certificateLife) // clocks differ
+	c.NotBefore, c.NotAfter = time.Now().Add(-time.Hour), time.Now().Add(certificateLife) // allow for clock skew
 	parent, signer := c, crypto.PrivateKey(key)
 	if ca != nil {
 		parent, signer = ca.Leaf, ca.PrivateKey
@@ -102,10 +104,10 @@ func makeCertificate(dir, name string, ca *tls.Certificate, c *x509.Certificate)
 		return fail(err)
 	}
 	for _, file := range []struct {
-		ending, kind string
-		data         []byte
+		extension, kind string
+		data            []byte
 	}{{".key", "PRIVATE KEY", private}, {".pem", "CERTIFICATE", der}} {
-		out, err := os.OpenFile(filepath.Join(dir, name+file.ending), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		out, err := os.OpenFile(filepath.Join(dir, name+file.extension), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 		if errors.Is(err, fs.ErrExist) {
 			err = fmt.Errorf("%w: move %s.pem and %s.key away to make new ones", err, name, name)
 		}

@@ -1,92 +1,63 @@
 package command
 
 import (
-	"bufio"
+	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
-	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
-	"github.com/leasekeeper/lkactor/actors/api"
-	"github.com/leasekeeper/lkactor/actors/remote"
+	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// newLocks makes lkactor locks.
 func newLocks() *cobra.Command {
-	var c connection
 	cmd := &cobra.Command{
 		Use:   "locks [PREFIX]",
-		Short: "Show who holds and who awaits each lock",
-		Long: `locks prints each lock that is taken and whose name begins with PREFIX: who holds it since when and with
-which token, and who waits since when, next in line first.`,
+		Short: "List the holders and waiters of each lock",
+		Long: `List the locks that are in use and start with PREFIX, each with its holders,
+its minimum hold and its queue.`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			address, options, err := c.options()
+	}
+	return clientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
+		var out bytes.Buffer // so that a slow pager does not count against the timeout
+		for lock, err := range c.Locks(ctx, cmp.Or(args...)) {
+			if err == nil && unlisted(lock) > 0 {
+				lock, err = c.GetLock(ctx, lock.Name)
+			}
 			if err != nil {
 				return err
 			}
-			prefix := ""
-			if len(args) > 0 {
-				prefix = args[0]
-			}
-			any, err := listLocks(cmd.Context(), address, prefix, options, cmd.OutOrStdout())
-			if err == nil && !any {
-				fmt.Fprintln(cmd.ErrOrStderr(), "no lock is taken")
-			}
-			return err
-		},
-	}
-	c.flags(cmd.Flags())
-	return cmd
+			printLock(&out, lock)
+		}
+		if out.Len() == 0 {
+			fmt.Fprintln(cmd.ErrOrStderr(), "no lock is in use")
+		}
+		_, err := out.WriteTo(cmd.OutOrStdout())
+		return err
+	})
 }
 
-// locksTimeout is how long a server may take for a page.
-const locksTimeout = 10 * time.Second
-
-func listLocks(ctx context.Context, address, prefix string, options []remote.Option, to io.Writer) (any bool, err error) {
-	out := bufio.NewWriter(to)
-	calls := remote.Calls(address, options...)
-	for after := ""; ; {
-		limited, cancel := context.WithTimeout(ctx, locksTimeout)
-		page, err := calls.List(limited, connect.NewRequest(&api.ListRequest{Prefix: prefix, After: after}))
-		cancel()
-		if err != nil {
-			return any, unreachable(address, err)
-		}
-		for _, l := range page.Msg.Locks {
-			after = l.Name
-			if len(l.Holders)+len(l.Queue) == 0 {
-				continue
-			}
-			any = true
-			fmt.Fprintln(out, escape.Terminal(l.Name))
-			for _, h := range l.Holders {
-				how := "held by"
-				if h.Shared {
-					how = "shared by"
-				}
-				fmt.Fprintf(out, "  %s %s since %s until %s, token %d%s\n", how, escape.Terminal(h.Client), clockTime(h.Since), clockTime(h.Until), h.Token,
-					map[bool]string{true: ", taken away"}[h.Taken])
-			}
-			for _, w := range l.Queue {
-				fmt.Fprintf(out, "  awaited by %s since %s\n", escape.Terminal(w.Client), clockTime(w.Since))
-			}
-		}
-		if len(page.Msg.Locks) == 0 {
-			return any, out.Flush()
-		}
-	}
+// unlisted returns the number of holders and waiters that the service left out of lock.
+func unlisted(lock *pb.Lock) int {
+	return int(lock.HolderCount+lock.WaiterCount) - len(lock.Holders) - len(lock.Waiters)
 }
 
-// clockTime gives a time of the server's as people here read it.
-func clockTime(text string) string {
-	t, err := time.Parse(time.RFC3339, text)
-	if err != nil {
-		return text
+func printLock(out io.Writer, lock *pb.Lock) {
+	fmt.Fprintln(out, escape.Terminal(lock.Name))
+	if lock.MinHold != nil {
+		fmt.Fprintf(out, "  %s\n", formatMinHold(lock.MinHold))
 	}
-	return t.Local().Format("2006-01-02 15:04:05")
+	for _, h := range lock.Holders {
+		fmt.Fprintf(out, "  %s (%s)\n", formatHolder(h), sessionDetails(h.Session))
+	}
+	for _, w := range lock.Waiters {
+		fmt.Fprintf(out, "  %s (%s)\n", formatWaiter(w), sessionDetails(w.Session))
+	}
+	if n := unlisted(lock); n > 0 {
+		fmt.Fprintf(out, "  and %d more\n", n)
+	}
 }

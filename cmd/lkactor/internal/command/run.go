@@ -5,294 +5,196 @@ package command
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
-	"github.com/leasekeeper/lkactor/actors/api"
-	"github.com/leasekeeper/lkactor/actors/api/apiconnect"
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/remote"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/guard"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
-
-// job is a command that runs under locks.
-type job struct {
-	connection
-	locks   []string
-	shared  bool
-	ttl     time.Duration
-	wait    time.Duration
-	waits   bool // --wait was given
-	atLeast time.Duration
-	name    string
-}
 
 const (
-	// minTTL is the shortest ttl of a command: the guard has a third of it to end the command.
-	minTTL = time.Second
-	// serverPatience is how long lkactor run looks for a server if --wait is not given.
-	serverPatience = 30 * time.Second
-	// answerLimit is how much longer than --wait the server may take to answer, and releaseLimit how long the release may take when the command has ended.
-	answerLimit, releaseLimit = 5 * time.Second, 5 * time.Second
+	// minRunTTL leaves the guard enough time to stop a job: it has a third of the TTL.
+	minRunTTL = time.Second
+	// maxRunDuration is the service's limit for a TTL (N1) and a minimum hold (N10).
+	maxRunDuration = 24 * time.Hour
 )
 
-// newRun makes lkactor run.
+// runFlags holds the flags of lkactor run.
+type runFlags struct {
+	conn               connection
+	locks, meta        []string
+	name               string
+	shared             bool
+	limit              uint32
+	ttl, wait, minHold time.Duration
+	hasWait            bool
+}
+
+// withUnix returns the commands that need process groups and signals.
+func withUnix() []*cobra.Command { return []*cobra.Command{newRun(), newGuard()} }
+
 func newRun() *cobra.Command {
-	var j job
+	var r runFlags
 	cmd := &cobra.Command{
-		Use:   "run --lock NAME … [flags] -- COMMAND …",
+		Use:   "run --lock NAME [flags] -- COMMAND...",
 		Short: "Run a command under locks",
-		Long: `run takes the locks, runs the command, and gives them back. The command finds its fencing token in LKACTOR_TOKEN; with several locks
-LKACTOR_LEASES has them all, as JSON.
+		Long: `Acquire the locks, run the command and release them. If a lease is revoked or
+cannot be extended, the command gets SIGTERM. It is killed, along with its
+descendants, before the lock passes on.
 
-If the lease can't be prolonged the command gets SIGTERM, and is killed with all that it has started before somebody else gets the lock.
+The command's environment describes the first lock in name order:
+  LKACTOR_TOKEN   the fencing token
+  LKACTOR_SCOPE   the name under which a store should compare tokens
+  LKACTOR_SLOT    the slot, from 0 (only with --limit)
+  LKACTOR_LEASES  all locks and their tokens, as JSON
 
-The exit code is that of the command, or
-  64  the command line is wrong
-  69  no server answers
-  75  the lock is still taken after --wait
-  77  the server doesn't know you, or is not who it should be
-  78  a file with a secret or a certificate can't be used
-  79  the lease was lost, and the command ended
-  126, 127  the command could not be started, or does not exist
-  128+n     the command ended by signal n; 130 or 143 if you stopped the wait for the locks`,
+The exit status is that of the command, or:
+  64        invalid command line
+  69        the service is unavailable
+  75        a lock is still held after --wait
+  77        authentication or authorization failed
+  78        an API key or certificate file is unusable
+  79        a lease was lost or revoked
+  126, 127  the command cannot be executed, or was not found
+  128+n     signal n ended the command or the wait`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return errors.New("the command to run is missing: lkactor run --lock NAME -- COMMAND …")
+				return errors.New("missing command: lkactor run --lock NAME -- COMMAND")
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			j.waits = cmd.Flags().Changed("wait")
-			return j.run(cmd.Context(), args)
+			r.hasWait, r.name = cmd.Flags().Changed("wait"), cmp.Or(r.name, args[0])
+			if err := r.validate(cmd.Flags()); err != nil {
+				return err
+			}
+			return r.run(cmd.Context(), args, cmd.ErrOrStderr())
 		},
 	}
 	f := cmd.Flags()
-	f.StringArrayVar(&j.locks, "lock", nil, "the `NAME` of a lock; give it several times for several locks")
-	f.BoolVar(&j.shared, "shared", false, "share the locks with others that do the same")
-	f.DurationVar(&j.ttl, "ttl", 15*time.Second, "how long the locks stay taken if this machine dies")
-	f.DurationVar(&j.wait, "wait", 0, "how long to wait for the locks; 0s: not at all; no limit if not given")
-	f.DurationVar(&j.atLeast, "at-least", 0, "how long the locks stay taken at least, even if the command ends earlier")
-	f.StringVar(&j.name, "name", "", "a `LABEL` for lists of locks (default: the command's name)")
-	f.SetInterspersed(false) // what follows the command is its own
-	j.flags(f)
+	f.StringArrayVar(&r.locks, "lock", nil, "`NAME` of a lock (repeatable)")
+	f.BoolVar(&r.shared, "shared", false, "acquire the locks in shared mode")
+	f.Uint32Var(&r.limit, "limit", 0, "share each lock among at most `N` jobs")
+	f.DurationVar(&r.ttl, "ttl", 15*time.Second, "how long the locks stay held if this\nmachine dies")
+	f.DurationVar(&r.wait, "wait", 0, "how long to wait for the locks; 0s fails at once\n(default: no limit)")
+	f.DurationVar(&r.minHold, "min-hold", 0, "keep the locks for at least this long, even if\nthe command ends sooner")
+	f.StringVar(&r.name, "name", "", "session `NAME` (default: the command)")
+	f.StringArrayVar(&r.meta, "meta", nil, "session metadata as `KEY=VALUE` (repeatable)")
+	f.SetInterspersed(false) // flags after the command are the command's
+	r.conn.addFlags(f)
 	return cmd
 }
 
-func (j *job) run(ctx context.Context, command []string) error {
+func (r *runFlags) validate(f *pflag.FlagSet) error {
 	switch {
-	case len(j.locks) == 0 || slices.Contains(j.locks, ""):
-		return &codeError{ExitUsage, errors.New("--lock is missing or empty: the name of the lock to take")}
-	case j.wait < 0:
-		return &codeError{ExitUsage, fmt.Errorf("--wait %v is less than nothing", j.wait)}
-	case j.ttl < minTTL:
-		return &codeError{ExitUsage, fmt.Errorf("--ttl %v: at least %v is needed, or the command might be ended by a short pause", j.ttl, minTTL)}
+	case len(r.locks) == 0 || slices.Contains(r.locks, ""):
+		return exitf(ExitUsage, "--lock is required and must not be empty")
+	case r.wait < 0:
+		return exitf(ExitUsage, "--wait must not be negative")
+	case r.ttl < minRunTTL || r.ttl > maxRunDuration:
+		return exitf(ExitUsage, "--ttl must be between 1s and 24h")
+	case r.minHold < 0 || r.minHold > maxRunDuration:
+		return exitf(ExitUsage, "--min-hold must be between 0s and 24h")
+	case r.limit == 0 && f.Changed("limit"):
+		return exitf(ExitUsage, "--limit must be at least 1")
+	case r.minHold > 0 && (r.shared || r.limit > 0):
+		return exitf(ExitUsage, "--min-hold cannot be combined with --shared or --limit")
 	}
-	address, options, err := j.options()
+	for _, pair := range r.meta {
+		if strings.Index(pair, "=") < 1 {
+			return exitf(ExitUsage, "--meta %q must have the form KEY=VALUE", pair)
+		}
+	}
+	return nil
+}
+
+func (r *runFlags) run(ctx context.Context, command []string, stderr io.Writer) error {
+	timeout := jobConnectTimeout
+	if r.hasWait {
+		timeout = max(r.wait, responseTimeout)
+	}
+	c, err := r.conn.dial(ctx, timeout)
 	if err != nil {
-		return err
+		return cmp.Or(signalExit(ctx), err)
 	}
-	patience := serverPatience
-	if j.waits {
-		patience = max(j.wait, time.Second)
-	}
-	dialing, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	service, err := remote.Dial(dialing, address, options...)
-	if ctx.Err() != nil {
-		return interrupted(ctx)
-	}
+	defer c.Close()
+	held, err := r.acquire(ctx, c)
 	if err != nil {
-		return unreachable(address, err)
+		return cmp.Or(signalExit(ctx), acquireExit(err))
 	}
-	defer service.Close()
-	clock := &bootClock{}
-	host, _ := os.Hostname()
-	name := fmt.Sprintf("%s@%s-%d-%s", cmp.Or(j.name, command[0]), host, os.Getpid(), rand.Text()[:6]) // two runs are two clients
-	c, err := client.Open(dialing, service, name, client.WithClock(clock))
+	ended, err := guard.Command(ctx, r.ttl, held.guardDeadline, command, jobEnvironment(held.group.Leases()))
 	if err != nil {
-		return unreachable(address, err)
+		return cmp.Or(signalExit(ctx), err)
 	}
-	cleanup := sync.OnceValues(func() (context.Context, context.CancelFunc) { // when it is over, one way or the other
-		return context.WithTimeout(context.Background(), min(j.ttl, releaseLimit))
-	})
-	defer func() {
-		ctx, cancel := cleanup()
-		defer cancel()
-		_ = c.Close(ctx)
-	}()
-	set, err := j.take(ctx, c)
-	if err != nil {
-		return refusal(ctx, address, err)
-	}
-	environment, err := environment(set)
-	if err != nil {
-		return err
-	}
-	ended, err := guard.Command(ctx, j.ttl, j.end(set, clock), command, environment)
-	switch {
-	case ctx.Err() != nil && err != nil:
-		return interrupted(ctx)
-	case err != nil:
-		return err
-	}
-	lost := ""
-	if ended.Lost {
-		lost = whyLost(set, remote.Calls(address, options...))
-	}
-	releasing, _ := cleanup()
-	free := set.Expiry()
-	released := set.Release(releasing)
-	if errors.Is(released, context.DeadlineExceeded) {
-		fmt.Fprintf(os.Stderr, "lkactor: the locks could not be given back; they are free at %s\n", free.Format(time.TimeOnly))
+
+	lost := context.Cause(held.group.Context())
+	if err := held.session.Close(); err != nil {
+		fmt.Fprintf(stderr, "lkactor: cannot release the locks; they expire within %v\n", r.ttl)
 	}
 	switch {
 	case ended.Why != "":
-		return &codeError{ended.Code, fmt.Errorf("start %s: %s", command[0], ended.Why)}
-	case ended.Lost || errors.Is(released, client.ErrLost):
-		return &codeError{ExitLost, errors.New(cmp.Or(lost, notRenewed) + ", so the command was ended")}
+		return exitf(ended.Code, "start %s: %s", command[0], ended.Why)
+	case lost != nil:
+		return exitf(ExitLost, "stopped the command: %w", lost)
+	case ended.Lost:
+		return exitf(ExitLost, "stopped the command: its lease could not be extended in time")
 	case ended.Code != 0:
 		return &codeError{code: ended.Code}
 	}
 	return nil
 }
 
-const (
-	notRenewed = "the lease could not be prolonged in time"
-	takenAway  = "an operator has taken the lock away"
-)
-
-// whyLost says why the leases of a set end, if the server can be asked.
-func whyLost(set *client.Set, calls apiconnect.LocksClient) string {
-	var lost *client.LostError
-	if errors.As(set.Err(), &lost) && lost.Reason == client.Evicted {
-		return takenAway
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	for _, l := range set.Leases() {
-		answer, err := calls.List(ctx, connect.NewRequest(&api.ListRequest{Prefix: l.Lock(), Limit: 1}))
-		if err != nil {
-			return notRenewed
-		}
-		for _, lock := range answer.Msg.Locks {
-			if slices.ContainsFunc(lock.Holders, func(h *api.Claim) bool { return h.Taken && h.Token == int64(l.Token()) }) {
-				return takenAway
-			}
-		}
-	}
-	return notRenewed
-}
-
-// end gives what says when the lease ends. If the server has taken it away, the command has to go at once.
-func (j *job) end(set *client.Set, clock *bootClock) func() time.Duration {
-	lost := time.Duration(0)
-	return func() time.Duration {
-		end := clock.boot + set.Expiry().Sub(clock.wall)
-		if lost == 0 && set.Err() != nil {
-			lost = guard.Now()
-		}
-		if lost > 0 {
-			end = min(end, lost+j.ttl/5)
-		}
-		return end
-	}
-}
-
-// take waits for the locks.
-func (j *job) take(ctx context.Context, c *client.Client) (*client.Set, error) {
-	terms := client.Terms{TTL: j.ttl, Wait: j.wait, KeepAlive: true, AtLeast: j.atLeast}
-	wants := make([]client.Want, len(j.locks))
-	for i, lock := range j.locks {
-		wants[i].Lock = lock
-		if j.shared {
-			wants[i].Mode = lease.Shared
-		}
-	}
-	if j.waits {
-		limited, cancel := context.WithTimeout(ctx, j.wait+answerLimit)
-		defer cancel()
-		ctx = limited
-	}
-	take := c.AcquireWants
-	if j.waits && j.wait == 0 {
-		take = c.TryAcquireWants
-	}
-	for {
-		set, err := take(ctx, terms, wants...)
-		if !errors.Is(err, client.ErrLost) || ctx.Err() != nil { // a lease that was over before it was heard of: nothing has been done under it
-			return set, err
-		}
-	}
-}
-
-// interrupted ends lkactor as the signal would have that has ended ctx.
-func interrupted(ctx context.Context) error {
-	if strings.HasPrefix(context.Cause(ctx).Error(), syscall.SIGTERM.String()) {
+// signalExit returns the exit status for the signal that canceled ctx, or nil if there was none.
+func signalExit(ctx context.Context) error {
+	switch {
+	case ctx.Err() == nil:
+		return nil
+	case strings.HasPrefix(context.Cause(ctx).Error(), syscall.SIGTERM.String()):
 		return &codeError{code: 128 + int(syscall.SIGTERM)}
 	}
 	return &codeError{code: ExitInterrupted}
 }
 
-// refusal gives the error of locks that were not had.
-func refusal(ctx context.Context, address string, err error) error {
-	switch {
-	case ctx.Err() != nil:
-		return interrupted(ctx)
-	case errors.Is(err, client.ErrWouldBlock) || errors.Is(err, client.ErrWaitLimit):
-		return &codeError{ExitTaken, err}
-	case errors.Is(err, client.ErrTerms) || errors.Is(err, lease.InvalidTTL) || errors.Is(err, lease.InvalidArguments) || errors.Is(err, lease.ErrLimit):
-		return &codeError{ExitUsage, err}
-	}
-	return unreachable(address, err)
-}
-
-// environment is what the command finds: that of this process, and the tokens.
-func environment(set *client.Set) ([]string, error) {
-	type held struct {
+// jobEnvironment returns the environment of this process plus the variables that describe leases.
+func jobEnvironment(leases []*client.Lease) []string {
+	type entry struct {
 		Lock  string `json:"lock"`
-		Token string `json:"token"`
+		Token int64  `json:"token,string"`
+		Slot  *int   `json:"slot,omitempty"`
 	}
-	var all []held
-	for _, l := range set.Leases() {
-		all = append(all, held{l.Lock(), strconv.FormatInt(int64(l.Token()), 10)})
+	entries := make([]entry, len(leases))
+	for i, l := range leases {
+		entries[i] = entry{Lock: l.Lock(), Token: int64(l.Token())}
+		if slot, ok := l.Slot(); ok {
+			entries[i].Slot = &slot
+		}
 	}
-	text, err := json.Marshal(all)
-	return append(os.Environ(), "LKACTOR_TOKEN="+all[0].Token, "LKACTOR_LEASES="+string(text)), err
+	all, _ := json.Marshal(entries) // cannot fail for these types
+	// A nested run must not inherit its parent's slot.
+	env := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "LKACTOR_SLOT=") })
+	if slot, ok := leases[0].Slot(); ok {
+		env = append(env, fmt.Sprint("LKACTOR_SLOT=", slot))
+	}
+	return append(env,
+		fmt.Sprint("LKACTOR_TOKEN=", entries[0].Token), "LKACTOR_SCOPE="+leases[0].Scope(), "LKACTOR_LEASES="+string(all))
 }
 
-// bootClock is the clock of the client and its guard: it goes on while the machine is suspended.
-type bootClock struct {
-	wall time.Time     // when the client was opened, by the time of day
-	boot time.Duration // and by this clock
-}
-
-func (c *bootClock) Wall() time.Time {
-	c.wall, c.boot = time.Now().Round(0), guard.Now()
-	return c.wall
-}
-
-func (*bootClock) Elapsed() time.Duration { return guard.Now() }
-
-func (*bootClock) AfterFunc(d time.Duration, f func()) client.Timer { return time.AfterFunc(d, f) }
-
-// newGuard makes the second process of lkactor run.
+// newGuard returns the hidden command that supervises the job of lkactor run.
 func newGuard() *cobra.Command {
 	return &cobra.Command{
-		Use: "guard TTL -- COMMAND …", Hidden: true, Args: cobra.MinimumNArgs(2),
+		Use:    "guard TTL -- COMMAND...",
+		Hidden: true,
+		Args:   cobra.MinimumNArgs(2),
 		RunE: func(_ *cobra.Command, args []string) error {
 			ttl, err := time.ParseDuration(args[0])
 			if err != nil {
@@ -302,6 +204,3 @@ func newGuard() *cobra.Command {
 		},
 	}
 }
-
-// withUnix gives the commands that need process groups and signals.
-func withUnix() []*cobra.Command { return []*cobra.Command{newRun(), newGuard()} }

@@ -4,5 +4,5 @@ package command
 
 import "github.com/spf13/cobra"
 
-// withUnix gives the commands that need process groups and signals.
+// withUnix returns the commands that need process groups and signals.
 func withUnix() []*cobra.Command { return nil }

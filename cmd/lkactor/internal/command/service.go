@@ -1,32 +1,36 @@
 package command
 
 import (
+	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"strings"
+	"time"
 
-	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/remote"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// More exit codes: those of sysexits.h, and one more.
+// Exit codes from sysexits.h, plus ExitLost.
 const (
-	ExitUsage     = 64 // the command line
-	ExitData      = 65 // a log that can't be read
-	ExitNoServer  = 69 // no server answers
-	ExitTaken     = 75 // the lock is still taken
-	ExitForbidden = 77 // the server doesn't know the caller, or the caller the server
-	ExitConfig    = 78 // a file or a setting
-	ExitLost      = 79 // the lease was lost
+	ExitUsage       = 64 // invalid command line
+	ExitData        = 65 // unreadable log
+	ExitUnavailable = 69 // the service is unreachable or overloaded
+	ExitLocked      = 75 // the lock is still held after --wait
+	ExitForbidden   = 77 // authentication or authorization failed
+	ExitConfig      = 78 // unusable file or setting
+	ExitLost        = 79 // the lease was lost or revoked
 )
 
-// codeError ends lkactor with a code. Nothing is printed if err is nil.
+// A codeError makes lkactor exit with the given code. Nothing is printed if err is nil.
 type codeError struct {
 	code int
 	err  error
@@ -35,115 +39,159 @@ type codeError struct {
 func (e *codeError) Error() string { return fmt.Sprint(e.err) }
 func (e *codeError) Unwrap() error { return e.err }
 
-// defaultServer is where "lkactor serve" listens if nobody says otherwise.
-const defaultServer = "127.0.0.1:7411"
+// exitf returns a codeError with a formatted message.
+func exitf(code int, format string, args ...any) error {
+	return &codeError{code, fmt.Errorf(format, args...)}
+}
 
-// connection says how to reach a server. What is not given as a flag comes from the environment: LKACTOR_SERVER, LKACTOR_CA and so on.
+const (
+	defaultServer = "127.0.0.1:7411"
+	// responseTimeout is how long an interactive command waits for the service's first response.
+	responseTimeout = 5 * time.Second
+	// jobConnectTimeout is how long run and mcp try to reach the service.
+	jobConnectTimeout = 30 * time.Second
+	// commandTimeout limits an interactive command after it has connected.
+	commandTimeout = time.Minute
+)
+
+// connection holds the flags for reaching the service.
 type connection struct{ server, ca, cert, key, secretFile string }
 
-func (c *connection) flags(f *pflag.FlagSet) {
-	f.StringVar(&c.server, "server", "", "the server's `HOST:PORT`, or several with commas between them (LKACTOR_SERVER; "+defaultServer+" if not given)")
-	f.StringVar(&c.ca, "ca", "", "`FILE` with the certificates by which the server is known, if it isn't the system's that vouch for it (LKACTOR_CA)")
-	f.StringVar(&c.cert, "cert", "", "`FILE` with your own certificate (LKACTOR_CERT)")
-	f.StringVar(&c.key, "key", "", "`FILE` with its key (LKACTOR_KEY)")
-	f.StringVar(&c.secretFile, "secret-file", "", "`FILE` with the secret by which the server knows you (LKACTOR_SECRET_FILE)")
+func (c *connection) addFlags(f *pflag.FlagSet) {
+	f.StringVar(&c.server, "server", "",
+		"comma-separated `HOST:PORT` list\n(LKACTOR_SERVER, default "+defaultServer+")")
+	f.StringVar(&c.ca, "ca", "", "CA bundle `FILE` for verifying the server\n(LKACTOR_CA, default: system roots)")
+	f.StringVar(&c.cert, "cert", "", "client certificate `FILE` (LKACTOR_CERT)")
+	f.StringVar(&c.key, "key", "", "private key `FILE` for --cert (LKACTOR_KEY)")
+	f.StringVar(&c.secretFile, "secret-file", "", "`FILE` with your API key (LKACTOR_SECRET_FILE)")
 }
 
-// options reads the files and gives what remote.Dial needs.
-func (c *connection) options() (address string, options []remote.Option, err error) {
-	for variable, field := range map[string]*string{
-		"LKACTOR_SERVER": &c.server, "LKACTOR_CA": &c.ca, "LKACTOR_CERT": &c.cert, "LKACTOR_KEY": &c.key, "LKACTOR_SECRET_FILE": &c.secretFile,
-	} {
-		if *field == "" {
-			*field = os.Getenv(variable)
-		}
-	}
-	if c.server == "" {
-		c.server = defaultServer
-	}
-	if c.ca != "" || c.cert != "" || !remote.ThisMachine(c.server) {
-		config := new(tls.Config)
-		if c.ca != "" {
-			if config.RootCAs, err = pool(c.ca); err != nil {
-				return "", nil, err
-			}
-		}
-		if c.cert != "" {
-			pair, err := certificate("cert", c.cert, "key", c.key)
-			if err != nil {
-				return "", nil, err
-			}
-			config.Certificates = []tls.Certificate{pair}
-		}
-		options = append(options, remote.WithTLS(config))
-	}
-	if c.secretFile != "" {
-		secret, err := os.ReadFile(c.secretFile)
+// config combines the flags with the environment and reads the files that they name. TLS is used
+// if a certificate flag is set or an endpoint is not on loopback.
+func (c *connection) config() (config client.Config, err error) {
+	config.Endpoints = strings.Split(cmp.Or(c.server, os.Getenv("LKACTOR_SERVER"), defaultServer), ",")
+	ca, cert := cmp.Or(c.ca, os.Getenv("LKACTOR_CA")), cmp.Or(c.cert, os.Getenv("LKACTOR_CERT"))
+	for _, endpoint := range config.Endpoints {
+		loopback, err := isLoopback("--server", endpoint)
 		if err != nil {
-			return "", nil, &codeError{ExitConfig, fmt.Errorf("--secret-file: %w", err)}
+			return config, err
 		}
-		text := strings.TrimSpace(string(secret))
-		if text == "" || strings.ContainsAny(text, " \r\n") {
-			return "", nil, &codeError{ExitConfig, fmt.Errorf("--secret-file: %s must have your secret and nothing else", c.secretFile)}
+		if !loopback || ca != "" || cert != "" {
+			config.TLS = new(tls.Config)
 		}
-		options = append(options, remote.WithSecret(text))
 	}
-	return c.server, options, nil
+	if ca != "" {
+		if config.TLS.RootCAs, err = loadCA("--ca", ca); err != nil {
+			return config, err
+		}
+	}
+	if cert != "" {
+		key := cmp.Or(c.key, os.Getenv("LKACTOR_KEY"))
+		if config.TLS.Certificates, err = loadKeyPair("--cert and --key", cert, key); err != nil {
+			return config, err
+		}
+	}
+	if file := cmp.Or(c.secretFile, os.Getenv("LKACTOR_SECRET_FILE")); file != "" {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			return config, exitf(ExitConfig, "--secret-file: %w", err)
+		}
+		fields := strings.Fields(string(text))
+		if len(fields) != 1 {
+			return config, exitf(ExitConfig, "--secret-file: %s must contain only an API key", file)
+		}
+		config.APIKey = fields[0]
+	}
+	return config, nil
 }
 
-// certificate reads a certificate and its key, which two flags name.
-func certificate(certFlag, cert, keyFlag, key string) (tls.Certificate, error) {
-	if cert == "" || key == "" {
-		return tls.Certificate{}, &codeError{ExitUsage, fmt.Errorf("--%s and --%s are needed together", certFlag, keyFlag)}
-	}
-	pair, err := tls.LoadX509KeyPair(cert, key)
+// dial returns a client, which the caller must close.
+func (c *connection) dial(ctx context.Context, timeout time.Duration) (*client.Client, error) {
+	config, err := c.config()
 	if err != nil {
-		err = &codeError{ExitConfig, fmt.Errorf("--%s and --%s: %w", certFlag, keyFlag, err)}
+		return nil, err
 	}
-	return pair, err
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	locks, err := client.Dial(ctx, config)
+	return locks, serviceError(err)
 }
 
-// pool reads certificates.
-func pool(file string) (*x509.CertPool, error) {
+// clientCommand adds the connection flags to cmd and makes it call run with a connected client.
+func clientCommand(cmd *cobra.Command, run func(context.Context, *client.Client, []string) error) *cobra.Command {
+	var conn connection
+	conn.addFlags(cmd.Flags())
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		c, err := conn.dial(cmd.Context(), responseTimeout)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		ctx, cancel := context.WithTimeout(cmd.Context(), commandTimeout)
+		defer cancel()
+		return serviceError(run(ctx, c, args))
+	}
+	return cmd
+}
+
+// serviceError adds an exit code and advice to an error from the client. It returns any other
+// error, including nil, unchanged.
+func serviceError(err error) error {
+	rejection, rejected := errors.AsType[*pb.Error](err)
+	switch {
+	case rejection.GetReason() == pb.Reason_REASON_UNAUTHENTICATED:
+		return authenticationError(err)
+	case errors.Is(err, client.ErrPermissionDenied):
+		return &codeError{ExitForbidden, err}
+	case errors.Is(err, client.ErrInvalidArgument):
+		return &codeError{ExitUsage, err}
+	case errors.Is(err, client.ErrLimitExceeded):
+		return &codeError{ExitUnavailable, err}
+	case errors.Is(err, context.Canceled):
+		return &codeError{code: ExitInterrupted}
+	case errors.Is(err, context.DeadlineExceeded), rejected && rejection.Reason == pb.Reason_REASON_UNSPECIFIED:
+		return unavailableError(err)
+	}
+	return err
+}
+
+func authenticationError(err error) error {
+	return exitf(ExitForbidden, "authentication failed: %w\nCheck --secret-file, --ca and --cert.", err)
+}
+
+func unavailableError(err error) error {
+	return exitf(ExitUnavailable, "the lock service is unavailable: %w\n"+
+		"Check that 'lkactor serve' is running, and check --server and --ca.", err)
+}
+
+// isLoopback reports whether address, the value of the given flag, is on the loopback interface.
+func isLoopback(flag, address string) (bool, error) {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil {
+		return false, exitf(ExitUsage, "%s: %q must have the form HOST:PORT", flag, address)
+	}
+	return host == "localhost" || net.ParseIP(host).IsLoopback(), nil
+}
+
+func loadKeyPair(flags, certFile, keyFile string) ([]tls.Certificate, error) {
+	if certFile == "" || keyFile == "" {
+		return nil, exitf(ExitUsage, "%s are both required", flags)
+	}
+	pair, err := tls.LoadX509KeyPair(certFile, keyFile)
+	if err != nil {
+		return nil, exitf(ExitConfig, "%s: %w", flags, err)
+	}
+	return []tls.Certificate{pair}, nil
+}
+
+func loadCA(flag, file string) (*x509.CertPool, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return nil, &codeError{ExitConfig, err}
+		return nil, exitf(ExitConfig, "%s: %w", flag, err)
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(text) {
-		return nil, &codeError{ExitConfig, fmt.Errorf("%s has no certificate in PEM form", file)}
+		return nil, exitf(ExitConfig, "%s: %s contains no PEM certificate", flag, file)
 	}
 	return pool, nil
-}
-
-// unreachable gives the error of a server that can't be spoken to, with what to do.
-func unreachable(address string, err error) error {
-	why := err
-	var call *connect.Error
-	if errors.As(err, &call) {
-		why = errors.New(call.Message())
-	}
-	var certificate *tls.CertificateVerificationError
-	var alert tls.AlertError
-	var record tls.RecordHeaderError
-	switch text := why.Error(); {
-	case connect.IsWireError(err) && connect.CodeOf(err) == connect.CodeUnavailable: // a server has answered
-		return &codeError{ExitNoServer, why}
-	case errors.Is(err, client.ErrTerms):
-		return &codeError{ExitUsage, err}
-	case errors.As(err, &certificate):
-		return &codeError{ExitForbidden, fmt.Errorf("the server at %s is not who it should be: %w; see --ca", address, certificate.Err)}
-	case errors.As(err, &alert):
-		return &codeError{ExitForbidden, fmt.Errorf("the server at %s refuses your certificate: %w; see --cert", address, alert)}
-	case connect.CodeOf(err) == connect.CodeUnauthenticated:
-		return &codeError{ExitForbidden, fmt.Errorf("the server at %s doesn't know you: %w; see --secret-file and --cert", address, why)}
-	case connect.CodeOf(err) == connect.CodePermissionDenied:
-		return &codeError{ExitForbidden, why}
-	case errors.As(err, &record):
-		return &codeError{ExitNoServer, fmt.Errorf("what answers at %s speaks no TLS; on this machine leave out --ca and --cert", address)}
-	case connect.CodeOf(err) == connect.CodeUnimplemented || strings.Contains(text, "malformed HTTP") || strings.Contains(text, "HTTP/1.x") || strings.Contains(text, "http2: ") ||
-		strings.Contains(text, "connection reset"):
-		return &codeError{ExitNoServer, fmt.Errorf("what answers at %s is no lock server, or one with TLS (see --ca): %w", address, why)}
-	}
-	return &codeError{ExitNoServer, fmt.Errorf("no lock server answers at %s: %w; does one run ('lkactor serve'), and is this its address (--server)?", address, why)}
 }

@@ -17,6 +17,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// maxUpdateInterval limits how long the guard of a long lease takes to learn of a revocation.
+const maxUpdateInterval = 250 * time.Millisecond
+
 // Command runs a command under a guard, with the environment. until gives the end of the lease by [Now]; it is asked again and again. ttl is that of the
 // lease. Signals to this process go to the command. If ctx has ended, the command isn't started.
 func Command(ctx context.Context, ttl time.Duration, until func() time.Duration, command, environment []string) (Ended, error) {
@@ -52,7 +55,7 @@ func Command(ctx context.Context, ttl time.Duration, until func() time.Duration,
 		_ = guard.Wait()
 		ended <- string(text)
 	}()
-	ticker := time.NewTicker(max(ttl/50, time.Millisecond))
+	ticker := time.NewTicker(min(max(ttl/50, time.Millisecond), maxUpdateInterval))
 	defer ticker.Stop()
 	last := time.Duration(0)
 	for {

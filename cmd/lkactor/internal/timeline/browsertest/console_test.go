@@ -3,156 +3,169 @@ package browsertest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
 	"github.com/chromedp/chromedp"
-	"github.com/google/uuid"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/remote"
-	"github.com/leasekeeper/lkactor/actors/serve"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// console starts a server on which "mail" waits for "report", which waits for "loader".
-func console(t *testing.T, o serve.Options) (url string, engine *actors.Engine, disconnect func()) {
-	t.Helper()
+// A console is a server on which "mail" waits for "report", which waits for "loader".
+type console struct {
+	t       *testing.T
+	engine  *actors.Engine
+	client  *client.Client
+	config  server.Config
+	server  *server.Server
+	address string
+}
+
+func startConsole(t *testing.T, config server.Config) *console {
 	quiet := slog.New(slog.DiscardHandler)
 	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return quiet }))
-	engine, err := actors.Start(system, actors.WithClock(actors.SystemClock()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	server := httptest.NewUnstartedServer(nil)
-	server.Config = serve.Server(serve.Handler(engine, o))
-	server.Start()
+	engine, err := actors.Start(system, actors.Config{})
+	c := &console{t: t, engine: engine, config: config, address: "127.0.0.1:0"}
+	c.check(err)
+	c.client = engine.Client()
+	c.serve()
 	t.Cleanup(func() {
-		server.CloseClientConnections()
-		server.Close()
-		_ = engine.Stop(context.Background())
+		c.check(errors.Join(c.server.Close(), c.client.Close(), engine.Stop(context.Background())))
 		system.Shutdown()
 	})
-	terms := client.Terms{TTL: time.Hour}
-	for _, job := range []struct{ name, has, wants string }{{"loader@host-1", "warehouse", ""}, {"report@host-2", "reports", "warehouse"}, {"mail@host-3", "", "reports"}} {
-		c, err := client.Open(t.Context(), engine, job.name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if job.has != "" {
-			if _, err := c.Acquire(t.Context(), job.has, terms); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if job.wants != "" {
-			go func() { _, _ = c.Acquire(t.Context(), job.wants, terms) }()
-		}
-		for waits := job.wants != ""; waits; time.Sleep(time.Millisecond) {
-			info, err := engine.Client(t.Context(), job.name)
-			if err != nil {
-				t.Fatal(err)
-			}
-			waits = info.Waiting == ""
-		}
-	}
-	return server.URL, engine, server.CloseClientConnections
+	c.job("loader", "warehouse")
+	c.job("report", "reports", "warehouse")
+	c.job("mail", "reports")
+	return c
 }
 
-// until waits until the page says something.
-func (p *page) until(words string) {
-	p.t.Helper()
-	for end := time.Now().Add(patience / 3); !strings.Contains(p.text("body"), words); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			p.t.Fatalf("the page doesn't say %q but %q", words, p.text("body"))
-		}
-	}
-}
-
-// Whoever opens the console sees who blocks everybody, asks for one job, and takes the lock away, all by the keyboard.
-func TestConsole(t *testing.T) {
-	url, engine, disconnect := console(t, serve.Options{})
-	for _, wide := range []int64{390, 1200} {
-		p := tab(t, wide, 800)
-		p.run(chromedp.Navigate(url))
-		p.until("mail@host-3 has waited")
-		if text := p.text("main"); strings.Count(text, "blocked by loader@host-1 who holds warehouse") != 2 || strings.Count(text, "chain of jobs") != 1 {
-			t.Errorf("%s", text)
-		}
-		eval[any](p, `document.querySelector("#search input").focus()`)
-		p.run(chromedp.SendKeys(chromedp.CSS("#search input"), "mail\r"))
-		p.until("warehouse is held by loader@host-1")
-		if eval[bool](p, "document.documentElement.scrollWidth > innerWidth") {
-			t.Errorf("at %d pixels the page is too wide", wide)
-		}
-	}
-	service, err := remote.Dial(t.Context(), strings.TrimPrefix(url, "http://"))
+func (c *console) check(err error) {
+	c.t.Helper()
 	if err != nil {
-		t.Fatal(err)
+		c.t.Fatal(err)
 	}
-	defer service.Close()
-	for _, token := range []lease.Token{2, 1} {
-		answered := make(chan client.Answer, 1)
-		op := lease.Operation{Kind: lease.Write, Lock: "reports", Key: "monday.csv", Value: "rows", Token: token}
-		if err := service.Submit(t.Context(), uuid.New(), op, func(a client.Answer) { answered <- a }); err != nil {
-			t.Fatal(err)
-		}
-		<-answered
-	}
-	p := tab(t, 1200, 800)
-	p.run(chromedp.Navigate(url))
-	p.until("report@host-2 came too late to write monday.csv under token 1 of reports")
-	p.run(chromedp.Navigate(url + "/#lock=warehouse"))
-	p.until("What has happened since")
-	p.run(chromedp.SendKeys(chromedp.CSS("main button:last-of-type"), "\r"))
-	p.until("Its job may still run")
-	p.run(chromedp.SendKeys(chromedp.CSS("#yes"), "\r"))
-	p.until("warehouse is held by report")
-	if eval[int](p, `document.querySelectorAll("svg rect.held").length`) != 2 {
-		t.Error("the timeline doesn't show both leases")
-	}
-	if l, err := engine.Lock(t.Context(), "warehouse"); err != nil || l.Holders[0].Client != "report@host-2" {
-		t.Errorf("%+v, %v", l, err)
-	}
-	disconnect() // the page goes on by itself
-	for _, op := range []lease.Operation{
-		{Kind: lease.Evict, Client: "report@host-2", Lock: "warehouse"}, {Kind: lease.Acquire, Client: "late", Lock: "warehouse", TTL: lease.Duration(time.Hour)},
-		{Kind: lease.Release, Client: "late", Lock: "warehouse"},
-	} {
-		if _, err := engine.Do(t.Context(), op); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for end := time.Now().Add(patience / 3); eval[int](p, `document.querySelectorAll("svg rect.held").length`) != 3; time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("the timeline doesn't go on after the connection broke")
+}
+
+func (c *console) serve() {
+	l, err := net.Listen("tcp", c.address)
+	c.check(err)
+	c.server, c.address = server.New(c.engine, c.config), l.Addr().String()
+	go c.server.Serve(l)
+}
+
+func (c *console) open(p *page, fragment string) {
+	p.run(chromedp.Navigate("http://" + c.address + "/" + fragment))
+}
+
+// job returns a session that holds the locks or is queued for one of them.
+func (c *console) job(name string, locks ...string) *client.Session {
+	s, err := c.client.NewSession(c.t.Context(), name,
+		client.SessionTTL(time.Hour), client.Metadata(map[string]string{"host": "host"}))
+	c.check(err)
+	settled, done := context.WithCancel(c.t.Context())
+	go func() {
+		defer done()
+		_, _ = s.AcquireAll(c.t.Context(), locks, client.OnQueued(func(string, *pb.AcquireResponse) { done() }))
+	}()
+	<-settled.Done()
+	return s
+}
+
+// waitFor waits until a JavaScript expression is true.
+func (p *page) waitFor(condition string) {
+	p.t.Helper()
+	for deadline := time.Now().Add(patience / 3); !eval[bool](p, condition); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			p.t.Fatalf("timed out waiting for %s on:\n%s", condition, p.text("body"))
 		}
 	}
 }
 
-// A server that wants to know its callers asks for the secret once. Pages of others get nothing.
-func TestConsoleLogin(t *testing.T) {
-	url, _, _ := console(t, serve.Options{Caller: func(r *http.Request) (serve.Caller, error) {
-		if r.Header.Get("Authorization") != "Bearer open sesame" {
-			return serve.Caller{}, errors.New("nobody has this secret")
+func (p *page) waitForText(text string) {
+	p.t.Helper()
+	p.waitFor(fmt.Sprintf("document.body.innerText.includes(%q)", text))
+}
+
+// typeInto sends keys to an element. Unlike chromedp.SendKeys, it tolerates a redraw in between.
+func (p *page) typeInto(selector, keys string) {
+	eval[any](p, fmt.Sprintf("document.querySelector(%q).focus()", selector))
+	p.run(chromedp.KeyEvent(keys))
+}
+
+func (p *page) forceRevoke() {
+	p.waitForText("Recent history")
+	p.typeInto("main button:last-of-type", "\r")
+	p.waitForText("Its job may still run")
+	p.typeInto("#yes", "\r")
+}
+
+// An operator finds the job that blocks all others and revokes its lease, using only the keyboard.
+func TestConsole(t *testing.T) {
+	c := startConsole(t, server.Config{})
+	for _, width := range []int64{390, 1200} {
+		p := tab(t, width, 800)
+		c.open(p, "")
+		p.waitForText("mail@host has waited")
+		text := p.text("main")
+		if strings.Count(text, "blocked by loader@host, which holds warehouse") != 2 || strings.Count(text, "indirectly") != 1 {
+			t.Errorf("unexpected waits:\n%s", text)
 		}
-		return serve.Caller{Name: "ops", Role: serve.Look}, nil
+		p.typeInto("#search input", "mail\r")
+		p.waitForText("warehouse is held by loader@host")
+		if eval[bool](p, "document.documentElement.scrollWidth > innerWidth") {
+			t.Errorf("the page is wider than %d pixels", width)
+		}
+		p.typeInto("main a", "\r")
+		p.waitForText("loader@host is not waiting")
+		c.open(p, "#locks=rep")
+		p.waitForText("reports report@host; 1 waiting")
+	}
+
+	p := tab(t, 1200, 800)
+	c.open(p, "#lock=warehouse")
+	p.forceRevoke()
+	p.waitForText("warehouse is held by report")
+	p.waitFor(`document.querySelectorAll("svg rect.held").length == 2`)
+
+	// The page catches up on events that it missed during an outage.
+	c.check(c.server.Close())
+	p.waitForText("unreachable")
+	_, err := c.client.Revoke(t.Context(), "warehouse", 2, true)
+	c.check(err)
+	c.check(c.job("late", "warehouse").Close())
+	c.serve()
+	p.waitFor(`document.querySelectorAll("svg rect.held").length == 3`)
+
+	c.check(c.client.Write(t.Context(), "warehouse", "monday.csv", "rows", 2))
+	_ = c.client.Write(t.Context(), "warehouse", "monday.csv", "rows", 1)
+	c.open(p, "")
+	p.waitForText("loader@host tried to write monday.csv with stale token 1 of warehouse")
+}
+
+func TestConsoleLogin(t *testing.T) {
+	c := startConsole(t, server.Config{Authenticate: func(r *http.Request) (server.User, error) {
+		if r.Header.Get("Authorization") != "Bearer open sesame" {
+			return server.User{}, errors.New("invalid API key")
+		}
+		return server.User{Name: "ops", Role: server.RoleViewer}, nil
 	}})
 	p := tab(t, 800, 800)
-	p.run(chromedp.Navigate(url))
-	p.until("Your secret")
-	p.run(chromedp.SendKeys(chromedp.CSS("#secret"), "wrong\r"))
-	p.until("Your secret")
-	time.Sleep(100 * time.Millisecond)
-	p.run(chromedp.SendKeys(chromedp.CSS("#secret"), "open sesame\r"))
-	p.until("mail@host-3 has waited")
-	p.run(chromedp.Navigate(url + "/#lock=warehouse"))
-	p.until("has the lock")
-	p.run(chromedp.SendKeys(chromedp.CSS("main button:last-of-type"), "\r"), chromedp.SendKeys(chromedp.CSS("#yes"), "\r"))
-	p.until(`this needs operate`)
+	c.open(p, "")
+	for _, key := range []string{"wrong", "open sesame"} {
+		p.waitFor(`document.querySelector("#login[open] #key")?.value === ""`)
+		p.typeInto("#key", key+"\r")
+	}
+	p.waitForText("mail@host has waited")
+	c.open(p, "#lock=warehouse")
+	p.forceRevoke()
+	p.waitForText("requires the admin role")
 }

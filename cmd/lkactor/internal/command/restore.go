@@ -1,0 +1,47 @@
+package command
+
+import (
+	"fmt"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leasekeeper/lkactor/actors/durable"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+func newRestore() *cobra.Command {
+	var store journalFlags
+	cmd := &cobra.Command{
+		Use:   "restore FILE --token-floor N",
+		Short: "Create a data directory from a backup",
+		Long: `Create a data directory for 'lkactor serve' from a backup. Stop the old servers
+and all jobs first.
+
+The backup does not know about tokens that were issued after it was taken. Set
+--token-floor to at least the highest token that any store has accepted, or to
+0 if no store checks tokens.`,
+		Args: takes(1, "one backup file"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if !cmd.Flags().Changed("token-floor") {
+				return exitf(ExitUsage, "--token-floor is required: the highest token that any store has accepted")
+			}
+			options, err := store.options()
+			if err != nil {
+				return err
+			}
+			file, err := os.Open(args[0])
+			if err != nil {
+				return &codeError{ExitConfig, err}
+			}
+			defer file.Close()
+			if err := durable.Restore(store.dir, file, lease.Token(store.tokenFloor), options); err != nil {
+				return &codeError{ExitConfig, withFlagNames(err)}
+			}
+			fmt.Fprintf(cmd.OutOrStdout(), "Restored %s. All new tokens will be above %d.\n", store.dir, store.tokenFloor)
+			return nil
+		},
+	}
+	store.addFlags(cmd.Flags())
+	return cmd
+}

@@ -1,0 +1,35 @@
+package command
+
+import (
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/pprof"
+)
+
+// serveDebug serves pprof on a loopback address until the returned server is closed.
+func serveDebug(address string, logger *slog.Logger) (*http.Server, error) {
+	listener, err := net.Listen("tcp", address)
+	if err != nil {
+		return nil, exitf(ExitUnavailable, "--debug-listen: %w", err)
+	}
+	mux := http.NewServeMux()
+	mux.HandleFunc("/debug/pprof/", pprof.Index)
+	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
+	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
+	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
+	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		// Profiles contain lock names, which a web page must not read through DNS rebinding.
+		if loopback, _ := isLoopback("Host", r.Host); !loopback {
+			http.Error(w, "use localhost or a loopback address", http.StatusForbidden)
+			return
+		}
+		mux.ServeHTTP(w, r)
+	})
+	debug := &http.Server{Handler: handler, ReadHeaderTimeout: responseTimeout}
+	go func() { _ = debug.Serve(listener) }()
+	logger.Info("serving profiles", "url", fmt.Sprintf("http://%s/debug/pprof/", listener.Addr()))
+	return debug, nil
+}

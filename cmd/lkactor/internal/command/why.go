@@ -1,0 +1,164 @@
+package command
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// maxChainIndent limits the indentation of a long wait chain, in levels.
+const maxChainIndent = 8
+
+func newWhy() *cobra.Command {
+	var onlySession, onlyLock bool
+	cmd := &cobra.Command{
+		Use:   "why SESSION-OR-LOCK",
+		Short: "Show what a job is waiting for",
+		Long: `Show the lock that a session is waiting for, its holders, what they are waiting
+for, and so on. The argument is a session ID, a session name (--name of
+'lkactor run') or a lock name.`,
+		Args: takes(1, "one name"),
+	}
+	cmd.Flags().BoolVar(&onlySession, "session", false, "treat the argument as a session ID or name")
+	cmd.Flags().BoolVar(&onlyLock, "lock", false, "treat the argument as a lock name")
+	return clientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
+		tree := &waitTree{client: c, expanded: make(map[string]bool)}
+		if onlyLock || !onlySession {
+			if err := tree.addLock(ctx, args[0], 0); err != nil {
+				return err
+			}
+		}
+		if onlySession || !onlyLock {
+			if err := tree.addSessions(ctx, args[0]); err != nil {
+				return err
+			}
+		}
+		if tree.text.Len() == 0 {
+			return fmt.Errorf("no open session or lock in use is named %q", args[0])
+		}
+		if tree.blocker != "" {
+			fmt.Fprintf(cmd.OutOrStdout(), "blocked by %s\n\n", tree.blocker)
+		}
+		_, err := tree.text.WriteTo(cmd.OutOrStdout())
+		return err
+	})
+}
+
+// A waitTree renders part of the wait-for graph as indented text.
+type waitTree struct {
+	client   *client.Client
+	text     bytes.Buffer
+	expanded map[string]bool // locks whose holders are in the text
+	blocker  string          // the first end of a chain
+}
+
+func (t *waitTree) line(depth int, format string, args ...any) {
+	fmt.Fprintf(&t.text, strings.Repeat("  ", min(depth, maxChainIndent))+format+"\n", args...)
+}
+
+// addSessions adds the wait chain of each matching session, or its locks if it is not waiting.
+func (t *waitTree) addSessions(ctx context.Context, idOrName string) error {
+	sessions, err := findSessions(ctx, t.client, idOrName)
+	if err != nil {
+		return err
+	}
+	for _, s := range sessions {
+		if s.WaitingFor != "" {
+			if err := t.addChain(ctx, s.Info.Id, 0); err != nil {
+				return err
+			}
+			continue
+		}
+		t.line(0, "%s is not waiting (%s)", sessionLabel(s.Info), sessionDetails(s.Info))
+		for _, l := range s.Leases {
+			if err := t.addLock(ctx, l.Lock, 1); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// addLock adds a lock's holders, their wait chains and its queue.
+func (t *waitTree) addLock(ctx context.Context, name string, depth int) error {
+	lock, err := t.client.GetLock(ctx, name)
+	if err != nil {
+		return err
+	}
+	name = escape.Terminal(name)
+	if lock.MinHold != nil {
+		t.line(depth, "%s is %s", name, formatMinHold(lock.MinHold))
+	}
+	for _, h := range lock.Holders {
+		t.line(depth, "%s is %s", name, formatHolder(h))
+		if err := t.addChain(ctx, h.Session.Id, depth+1); err != nil {
+			return err
+		}
+	}
+	for _, w := range lock.Waiters {
+		t.addWaiter(lock, w, depth)
+	}
+	return nil
+}
+
+func (t *waitTree) addWaiter(lock *pb.Lock, w *pb.Waiter, depth int) {
+	t.line(depth, "%s has waited %v for %s, position %d",
+		sessionLabel(w.Session), rounded(w.WaitedFor), escape.Terminal(lock.Name), w.Position)
+}
+
+// addChain adds what a session is waiting for, if anything.
+func (t *waitTree) addChain(ctx context.Context, sessionID string, depth int) error {
+	chain, err := t.client.GetWaitChain(ctx, sessionID)
+	if err != nil && !errors.Is(err, client.ErrSessionNotFound) {
+		return err
+	}
+	if len(chain.GetLinks()) > 0 {
+		t.addLink(chain, chain.Links[0], depth)
+	}
+	if chain.GetTruncated() {
+		t.line(depth+1, "(the chain is truncated)")
+	}
+	return nil
+}
+
+func (t *waitTree) addLink(chain *pb.GetWaitChainResponse, link *pb.GetWaitChainResponse_Link, depth int) {
+	lock, name := link.Lock, escape.Terminal(link.Lock.Name)
+	t.addWaiter(lock, link.Waiter, depth)
+	if t.expanded[lock.Name] {
+		return
+	}
+	t.expanded[lock.Name] = true
+	// A shared request that could join the holders is waiting for the exclusive ones ahead (Q1).
+	if link.Waiter.Mode == pb.Mode_MODE_SHARED {
+		for _, w := range lock.Waiters {
+			if w.Position < link.Waiter.Position && w.Mode != pb.Mode_MODE_SHARED {
+				t.addWaiter(lock, w, depth+1)
+			}
+		}
+	}
+	if lock.MinHold != nil {
+		t.line(depth+1, "%s is %s", name, formatMinHold(lock.MinHold))
+		t.blocker = cmp.Or(t.blocker, "the minimum hold on "+name)
+	}
+	for _, h := range lock.Holders {
+		t.line(depth+1, "%s is %s", name, formatHolder(h))
+		next := slices.IndexFunc(chain.Links, func(l *pb.GetWaitChainResponse_Link) bool {
+			return l.Waiter.Session.Id == h.Session.Id
+		})
+		if next >= 0 {
+			t.addLink(chain, chain.Links[next], depth+2)
+		} else if t.blocker == "" {
+			t.blocker = fmt.Sprintf("%s, which holds %s (%s)", sessionLabel(h.Session), name, sessionDetails(h.Session))
+		}
+	}
+}

@@ -1,0 +1,32 @@
+//go:build unix
+
+package guard
+
+import (
+	"testing"
+	"time"
+)
+
+func TestConverterAcrossSuspension(t *testing.T) {
+	const ttl, interval = 15 * time.Second, 5 * time.Second
+	now := reading{time.Hour, time.Now()}
+	c := &Converter{ttl: ttl, base: now}
+	// keepAlive returns how much too late the deadline is if the machine sleeps before the response.
+	keepAlive := func(suspension time.Duration) time.Duration {
+		now = reading{now.shared + interval, now.local.Add(interval)}
+		sent := now
+		now.shared += suspension
+		c.convertAt(now, sent.local.Add(ttl))
+		return c.convertAt(now, sent.local.Add(ttl)) - (sent.shared + ttl)
+	}
+	for _, suspension := range []time.Duration{3 * time.Second, 0, time.Second, 4 * time.Second} {
+		for _, d := range []time.Duration{suspension, 0, 0} {
+			if late := keepAlive(d); late > 0 {
+				t.Fatalf("after a suspension of %v the deadline is %v too late", suspension, late)
+			}
+		}
+		if late := keepAlive(0); late != 0 {
+			t.Fatalf("a suspension of %v still costs %v three keepalives later", suspension, -late)
+		}
+	}
+}
