@@ -18,6 +18,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"sync"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -49,10 +50,10 @@ type header struct {
 	Cluster string `json:"cluster"`
 }
 
-var headerPrefix = regexp.MustCompile(`^\s*\{\s*"lkactor"\s*:`)
+var headerPrefix = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^\s*\{\s*"lkactor"\s*:`) })
 
 // Detect reports whether the first bytes of a file are those of a history file of any version.
-func Detect(prefix []byte) bool { return headerPrefix.Match(prefix) }
+func Detect(prefix []byte) bool { return headerPrefix().Match(prefix) }
 
 // WriteStart writes the header and the snapshot with which a file begins. It does not close s.
 func WriteStart(w io.Writer, cluster string, s *sequencer.Snapshot) error {
