@@ -209,7 +209,7 @@ func TestChaos(t *testing.T) {
 	})
 }
 
-// This is the control for TestChaos. Each new leader's clock jumps ahead by 0.3 s, as it might if it
+// This is the control for TestChaos. Each new leader's clock jumps by 0.3 s, as it might if it
 // followed the wall clock (E5), and the jobs must notice overlapping leases.
 func TestChaosDetectsClockJump(t *testing.T) {
 	const jump = 300 * time.Millisecond

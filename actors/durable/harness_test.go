@@ -114,8 +114,11 @@ func tryStart(t testing.TB, dir string, o Options, config actors.Config) (*membe
 	}
 	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
 		return slog.New(slog.DiscardHandler)
-	}))
-	t.Cleanup(system.Shutdown)
+	}), actor.WithDeadLetterThrottleInterval(time.Microsecond))
+	t.Cleanup(func() {
+		system.Shutdown()
+		time.Sleep(time.Millisecond) // the dead-letter throttle's goroutine must not outlive a bubble
+	})
 	config.Journal = j
 	engine, err := actors.Start(system, config)
 	if err != nil {

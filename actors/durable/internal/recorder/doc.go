@@ -4,6 +4,6 @@
 // its first command. A new file begins only where there would be a gap: because the history was
 // switched off, or because the member caught up from a snapshot.
 //
-// Files are synced only before a Raft snapshot. After a crash, Open drops the torn end of the newest
+// Files are synced only before a Raft snapshot. After a crash, Open repairs the newest
 // file, the journal replays its log, and Append ignores the commands that are already recorded.
 package recorder
