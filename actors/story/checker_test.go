@@ -31,8 +31,6 @@ type checker struct {
 	aborted  int
 	problems []string
 	last     lease.Instant
-
-	had map[[2]string]story.Place // by lock and client: where what it had ended last, forgotten or not
 }
 
 type lock struct {
@@ -47,7 +45,7 @@ type lock struct {
 }
 
 func newChecker() *checker {
-	return &checker{locks: map[string]*lock{}, ages: map[string]lease.Age{}, last: lease.MinInstant, had: map[[2]string]story.Place{}}
+	return &checker{locks: map[string]*lock{}, ages: map[string]lease.Age{}, last: lease.MinInstant}
 }
 
 func (c *checker) complain(format string, args ...any) {
@@ -161,12 +159,11 @@ func (c *checker) change(e *story.Event) bool {
 		l := c.lock(e.Lock)
 		if e.FromQueue {
 			q := c.pull(&l.queue, e)
-			if q.At != e.Since || q.Keep != e.Keep || e.Cause == nil || e.Cause.At != e.At || !isEnd(e.Cause, l.latest) {
+			if q.At != e.Since || e.Cause == nil || e.Cause.At != e.At || !isEnd(e.Cause, l.latest) {
 				c.complain("granted %+v after it was queued as %+v and %+v", *e, q, l.latest)
 			}
 		} else {
-			again := l.latest != nil && l.latest.Reason == lease.Renewal && l.latest.Place == e.Place
-			if c.acquired(e); again != (e.Cause != nil) || again && !isEnd(e.Cause, l.latest) {
+			if c.acquired(e); e.Cause != nil {
 				c.complain("granted %+v after %+v", *e, l.latest)
 			}
 		}
@@ -233,7 +230,7 @@ func (c *checker) renewed(e *story.Event) {
 		c.complain("renewed %+v of %+v", *e, l.holders)
 		return
 	}
-	l.holders[i].Until, l.holders[i].Keep = e.Until, e.Keep
+	l.holders[i].Until = e.Until
 	c.reply(fmt.Sprintf(`["renewed",%d,%d]`, e.Token, e.Until))
 }
 
@@ -246,12 +243,8 @@ func (c *checker) ended(e *story.Event) {
 	if was := c.pull(from, e); was.At != e.Since || was.Token != e.Token || e.Kind == story.Lapsed && (was.Until != e.At || e.Until != e.At) {
 		c.complain("%v %+v, which began as %+v", e.Kind, *e, was)
 	}
-	l.latest, l.ended[e.Client], c.had[[2]string{e.Lock, e.Client}] = e, e, e.Place
-	switch e.Reason {
-	case lease.GivenUp, lease.Eviction:
-		if (e.Reason == lease.Eviction) != (e.Doing == lease.Evict) {
-			c.complain("%v by an operation of kind %v", e.Reason, e.Doing)
-		}
+	l.latest, l.ended[e.Client] = e, e
+	if e.Reason == lease.CauseReleased {
 		c.reply(word)
 	}
 }
@@ -272,7 +265,7 @@ func (c *checker) pull(from *[]story.Event, e *story.Event) story.Event {
 // explained.
 func (c *checker) deadlock(e *story.Event) {
 	d := e.Deadlock
-	if d.Requester != c.asks || d.Lock != c.of || e.Round != len(c.victims)+1 || d.Victim.Client != e.Client || d.Unexplained != (e.Round > lease.MostExplained) {
+	if d.Requester.Name != c.asks || d.Lock != c.of || e.Round != len(c.victims)+1 || d.Victim.Name != e.Client || d.Unexplained != (e.Round > lease.MaxExplained) {
 		c.complain("deadlock %+v in the acquire of %q", *d, c.asks)
 	}
 	if d.Unexplained {
@@ -284,15 +277,15 @@ func (c *checker) deadlock(e *story.Event) {
 	for _, edges := range [][]lease.Wait{d.Cycle, d.Through} {
 		for i, edge := range edges {
 			l := c.lock(edge.Lock)
-			waits := slices.IndexFunc(l.queue, func(q story.Event) bool { return q.Client == edge.Waiter })
+			waits := slices.IndexFunc(l.queue, func(q story.Event) bool { return q.Client == edge.Waiter.Name })
 			line := l.holders
 			if edge.Token == 0 {
 				line = l.queue[:max(waits, 0)]
 			}
 			blocks := func(b story.Event) bool {
-				return b.Client == edge.Blocker && b.Token == edge.Token && b.Mode == edge.Mode
+				return b.Client == edge.Blocker.Name && b.Token == edge.Token && b.Mode == edge.Mode
 			}
-			if waits < 0 || !slices.ContainsFunc(line, blocks) || edges[(i+1)%len(edges)].Waiter != edge.Blocker || c.ages[edge.Blocker] != edge.Age {
+			if waits < 0 || !slices.ContainsFunc(line, blocks) || edges[(i+1)%len(edges)].Waiter != edge.Blocker || c.ages[edge.Blocker.Name] != edge.Blocker.Age {
 				c.complain("no such edge: %+v", edge)
 			}
 		}
@@ -328,45 +321,6 @@ func (c *checker) answered(e *story.Event) bool {
 	case story.Failed:
 		c.checkFacts(l, e)
 		c.reply(text("error: " + e.Code.Error()))
-	case story.Remembered:
-		c.reply(c.results[e.First.Operation-1])
-	case story.Stayed:
-		c.reply(fmt.Sprintf(`["queued",%d]`, e.Position))
-		if i := e.Position - 1; i < len(l.queue) && l.queue[i].Client == e.Client {
-			l.queue[i].Keep = e.Keep
-		} else {
-			c.complain("%q stayed at %d in %+v", e.Client, e.Position, l.queue)
-		}
-	case story.Draining:
-		i := slices.IndexFunc(l.holders, func(h story.Event) bool { return h.Client == e.Client })
-		if i < 0 || l.holders[i].Token != e.Token || l.holders[i].Until != e.Until {
-			c.complain("draining %+v of %+v", *e, l.holders)
-			return true
-		}
-		l.holders[i].Keep = lease.KeepNothing
-		c.reply(fmt.Sprintf(`["draining",%d]`, e.Until))
-	case story.Alive:
-		for _, l := range c.locks {
-			for i := range l.holders {
-				if h := &l.holders[i]; h.Client == e.Client && h.Keep == lease.KeepLease {
-					h.Until = e.Until
-				}
-			}
-		}
-		c.reply(fmt.Sprintf(`["alive",%d,%d,%d]`, e.Until, e.Result.Detail.Life.Since, e.Result.Detail.Life.Ended))
-	case story.Ticked:
-		c.reply("null")
-	case story.Bumped:
-		c.reply(fmt.Sprintf(`["bumped",%d]`, e.Token))
-	case story.Forgotten:
-		if len(l.holders)+len(l.queue)+len(l.values) > 0 {
-			c.complain("forgotten: %+v", *l)
-		}
-		delete(c.locks, e.Lock)
-		c.reply(`"forgotten"`)
-	case story.Closed:
-		delete(c.ages, e.Client)
-		c.reply(`"closed"`)
 	case story.Repeated:
 		result := fmt.Sprintf(`{"ops":%d,"results":%s`, c.runs, text(c.tally))
 		if c.aborted > 0 {

@@ -43,35 +43,14 @@ func (c *checker) checkFacts(l *lock, e *story.Event) {
 		return claim.Client == of.Client && claim.Lock == of.Lock && claim.Token == of.Token && claim.Until == of.Until && claim.Since == of.At && claim.Mode == of.Mode
 	}
 	switch e.Code {
-	case lease.NotHolder, lease.StaleLease:
+	case lease.NotHolder:
 		if !isClaim(e.Claim, has) || !isEnd(e.Cause, l.ended[e.Client]) {
 			c.complain("%v says %+v and %+v; want %+v and %+v", e.Code, e.Claim, e.Cause, has, l.ended[e.Client])
 		}
-		c.checkNothing(e)
 	case lease.ClientBusy:
 		if e.Claim == nil || e.Claim.Client != e.Client || has != nil && !isClaim(e.Claim, has) {
 			c.complain("busy says %+v, want %+v", e.Claim, has)
 		}
-	case lease.LockInUse:
-		if len(l.holders)+len(l.queue) > 0 && (e.Claim == nil || e.Claim.Lock != e.Lock) || !isWrite(e.Newer, l.wrote) {
-			c.complain("in use says %+v and %+v, want %+v", e.Claim, e.Newer, l.wrote)
-		}
-	case lease.IDReused:
-		if e.First.Operation == 0 || e.First.Operation >= e.Operation {
-			c.complain("the request id is of %+v", e.First)
-		}
-	}
-}
-
-// checkNothing sees to it that who is said to have had nothing of a lock, ever or since the lock
-// was forgotten, has had nothing.
-func (c *checker) checkNothing(e *story.Event) {
-	if e.Claim != nil || e.Cause != nil {
-		return
-	}
-	had, some := c.had[[2]string{e.Lock, e.Client}]
-	if by := e.Forgot.Operation; by == 0 && some || by != 0 && (had.Operation > by || c.results[by-1] != `"forgotten"`) {
-		c.complain("%q had something of %q at %+v, and is said to have had nothing since %+v", e.Client, e.Lock, had, e.Forgot)
 	}
 }
 

@@ -1,11 +1,7 @@
-// Package story tells what happened in an operation log, plain or live: who was granted
-// what and why just then, who waited behind whom, which lease ended and when that was
-// noticed, which write was refused because of which other, who was aborted and why.
+// Package story traces what happened in a log, and why: which expiry caused a grant, which write
+// made another one stale, which cycle caused an abort.
 //
-// [Story.Do] runs the next operation of the log in a service of its own and tells its
-// [Event]s. They come from the service itself (lease.Watcher): no rule is applied here a
-// second time. The package adds memory. [State] is what the events so far amount to, and
-// supplies what an event needs from the past, such as the lease whose end made room.
-//
-// The package writes no text and draws no picture.
+// [Story] runs a plain log and [History] runs a history file. Both take their events from the
+// state machine, so no rule is implemented twice, and add context from earlier events ([State]).
+// Rendering the events is left to the caller.
 package story

@@ -2,6 +2,7 @@ package story
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
@@ -18,7 +19,7 @@ const (
 	Queued
 	// Renewed: the end of a lease moved, later or sooner (L2).
 	Renewed
-	// Lapsed: a lease ended by itself, at its expires_at (T2, E6).
+	// Lapsed: a lease ended by itself, at its expires_at (T2, N4).
 	Lapsed
 	// Released: a lease ended early, for Reason.
 	Released
@@ -29,12 +30,6 @@ const (
 	// Aborted: the victim has lost everything and is unregistered (D5).
 	Aborted
 
-	// Stayed: a request was made again and kept its place in the queue (E3).
-	Stayed
-	// Draining: a lease keeps the end it has (E4).
-	Draining
-	// Alive: a keepalive was answered (E6).
-	Alive
 	// Wrote: a write was accepted (F1).
 	Wrote
 	// Refused: a write was refused as stale (F1).
@@ -49,13 +44,13 @@ const (
 	Failed
 	// Repeated: a repeat has come to its end (R). Its runs come before it.
 	Repeated
-	// Remembered: a request that was sent before got its first answer again (E3).
-	Remembered
-	// Ticked, Bumped, Forgotten, Closed: a tick or an operator's change (E2, E4).
-	Ticked
-	Bumped
-	Forgotten
-	Closed
+
+	// These occur only in history files (N1, N3, N9, N10).
+	SessionOpened
+	SessionEnded
+	Revoked
+	MinHoldStarted
+	MinHoldEnded
 
 	// Differs: production gave another answer than the rules do. A [Story] never tells it: whoever
 	// has the recorded answers adds it.
@@ -67,9 +62,10 @@ var Troubles = []Kind{Differs, Refused, Deadlock}
 
 var kindNames = [...]string{
 	Granted: "granted", Queued: "queued", Renewed: "renewed", Lapsed: "lapsed", Released: "released",
-	Withdrawn: "withdrawn", Deadlock: "deadlock", Aborted: "aborted", Stayed: "stayed", Draining: "draining", Alive: "alive",
+	Withdrawn: "withdrawn", Deadlock: "deadlock", Aborted: "aborted",
 	Wrote: "wrote", Refused: "refused", Read: "read", Inspected: "inspected", Reported: "reported", Failed: "failed",
-	Repeated: "repeated", Remembered: "again", Ticked: "ticked", Bumped: "bumped", Forgotten: "forgotten", Closed: "closed",
+	Repeated: "repeated", SessionOpened: "session_opened", SessionEnded: "session_ended", Revoked: "revoked",
+	MinHoldStarted: "min_hold_started", MinHoldEnded: "min_hold_ended",
 	Differs: "differs",
 }
 
@@ -80,6 +76,7 @@ func (k Kind) String() string { return kindNames[k] }
 // others are zero. Nobody changes an event after it was told, so it may be kept.
 type Event struct {
 	Kind Kind
+	Live bool // the event comes from a history file
 
 	// Place is the operation that brought this about or noticed it.
 	Place
@@ -94,9 +91,8 @@ type Event struct {
 	Client string
 
 	Mode  lease.Mode    // of the lease or request
-	Keep  lease.Keep    // Granted, Queued, Renewed, Stayed: what lasts only while the client is alive (E6)
-	Token lease.Token   // of the lease; Wrote, Refused: that of the write; Bumped: the counter
-	Until lease.Instant // expires_at of the lease after this; Alive: see E6
+	Token lease.Token   // of the lease; Wrote, Refused: that of the write
+	Until lease.Instant // expires_at of the lease after this; Never if only its session limits it
 	Age   lease.Age     // of the client
 
 	// FromQueue of Granted: the request had waited.
@@ -107,43 +103,34 @@ type Event struct {
 	// Was of Renewed is the expires_at before. See [Event.Shortened].
 	Was lease.Instant
 	// Reason of Lapsed, Released and Withdrawn is why it ended.
-	Reason lease.Reason
-	// By is the operator who asked for the operation; empty if it names none (E3).
+	Reason lease.Cause
+	// By is the user who opened a session or revoked a lease, if known.
 	By string
+	// Metadata is that of an opened session.
+	Metadata map[string]string
 
-	// Position of Queued and Stayed is the place in the queue, 1 is next in line; of Failed
-	// for "lock taken" the place that the request would have had.
+	// Position is the position of a queued request. 1 is next in line.
 	Position int
 	// Behind of Queued is the request right ahead in the queue, nil at its head.
 	Behind *Claim
-	// Holders of Queued, and of Failed for "lock taken", are those who hold the lock, by
+	// Holders of Queued are those who hold the lock, by
 	// token, at most [MostHolders] of them. HolderCount is how many there are.
 	Holders     []Claim
 	HolderCount int
 
-	// Cause of Granted is the end that made room; nil if the lock was free. Its Reason is
-	// lease.Renewal if the client had the lock already and acquired it again. Cause of
-	// Failed for "not holder" is how what the client had of the lock ended last, nil if that
-	// is not known.
+	// Cause is the end of the claim that made a grant possible or, for "not holder", of the
+	// client's last claim on the lock. It is nil if there is none.
 	Cause *Ending
-	// Forgot of Failed for "not holder" is the operation that last forgot the lock (E4):
-	// what was before is not known. Zero if none did.
-	Forgot Place
-	// Claim of Failed is what the client has of the lock or, for "client busy", waits for or
-	// holds elsewhere. For "lock in use" it is somebody's claim on the lock. Nil if there is
-	// none.
+	// Claim is the lease or request that explains a failure, or nil.
 	Claim *Claim
-	// AliveUntil of Failed for "client not alive" is when its last life ended;
-	// [lease.MinInstant] if it had none.
-	AliveUntil lease.Instant
 
 	// Owner of Wrote and Refused is who was granted the token of the write; empty if nobody
 	// was, since a store does not ask (F2).
 	Owner string
 
-	Key, Value string // Wrote, Refused, Read: empty if there was none; Ticked: the time of day
-	// Newer of Refused is the accepted write with the higher token; of Failed for "lock in
-	// use" one that is stored.
+	Key, Value string // Wrote, Refused, Read: empty if there was none
+	// Newer of Refused is the accepted write with the higher token. Only its Token is set if the
+	// token comes from the snapshot or the token floor.
 	Newer *Write
 
 	// Deadlock of a Deadlock is why; Round says which victim of its acquire this is, from 1.
@@ -153,9 +140,8 @@ type Event struct {
 	// Recorded and Right of Differs are the answer of production and the right one, as JSON.
 	Recorded, Right string
 
-	// First of Remembered, and of Failed for "id reused", is where the request id was first
-	// used.
-	First Place
+	// Request and Message are the name and the error of a request that failed in a history file.
+	Request, Message string
 
 	// Code of Failed and Refused is why.
 	Code lease.Code
@@ -163,7 +149,7 @@ type Event struct {
 	// nobody said what.
 	Form *lease.Form
 	// Result is the answer, where the other fields do not have all of it: Inspected, Reported,
-	// Repeated, Remembered, Alive.
+	// Repeated.
 	Result *lease.Result
 }
 
@@ -172,7 +158,7 @@ const MostHolders = 8
 
 // Place is where in a log an operation stands.
 type Place struct {
-	Operation int64 // its number, from 1; the header of a live log is none
+	Operation int64 // its number, from 1; 0 is the snapshot of a history file
 	Run       int64 // which run of a repeat it is, from 1; zero if it is none
 }
 
@@ -193,8 +179,9 @@ func (e *Event) Concerns(lock, client string) bool {
 	if lock != "" && e.Lock != lock && (d == nil || !slices.ContainsFunc(slices.Concat(d.Cycle, d.Through), func(w lease.Wait) bool { return w.Lock == lock })) {
 		return false
 	}
-	return client == "" || e.Client == client || e.Owner == client || e.Newer != nil && e.Newer.Owner == client ||
-		d != nil && slices.ContainsFunc(d.Members, func(m lease.Member) bool { return m.Client == client })
+	is := func(name string) bool { return name == client || e.Live && strings.HasPrefix(name, client+"#") }
+	return client == "" || is(e.Client) || is(e.Owner) || e.Newer != nil && is(e.Newer.Owner) ||
+		d != nil && slices.ContainsFunc(d.Members, func(m lease.Member) bool { return is(m.Name) })
 }
 
 // OtherCycle gives the cycle that the victim of a deadlock is on, if it is not on the
@@ -211,8 +198,6 @@ type Claim struct {
 	Lock, Client string
 	Age          lease.Age // of the client when it asked
 	Mode         lease.Mode
-	Keep         lease.Keep    // what lasts only while the client is alive (E6)
-	Draining     bool          // the lease keeps its end (E4)
 	Token        lease.Token   // zero of a request
 	Since        lease.Instant // when the lease began or the request was queued
 	Until        lease.Instant // expires_at of a lease
@@ -226,7 +211,7 @@ func (c *Claim) Holds() bool { return c.Token != 0 }
 type Ending struct {
 	Claim
 	Kind   Kind // Lapsed, Released or Withdrawn
-	Reason lease.Reason
+	Reason lease.Cause
 	At     lease.Instant
 	By     Place // the operation that ended it, or noticed that it had ended
 }

@@ -11,11 +11,9 @@ import (
 // State is the state of all locks as the events so far make it. It belongs to its [Story],
 // and is there to be looked at between two operations.
 type State struct {
-	locks     map[string]*lock
-	waiting   map[string]*Claim            // by client: it waits for at most one lock (C1)
-	holding   map[string]map[string]*Claim // by client and lock
-	lives     map[string]lease.Instant     // by client: when its life ends or ended (E6)
-	forgotten map[string]Place             // by lock: which forget was the last
+	locks   map[string]*lock
+	waiting map[string]*Claim            // by client: it waits for at most one lock (C1)
+	holding map[string]map[string]*Claim // by client and lock
 }
 
 // lock is what is known of one lock.
@@ -30,12 +28,10 @@ type lock struct {
 func newState() *State {
 	return &State{
 		locks: map[string]*lock{}, waiting: map[string]*Claim{}, holding: map[string]map[string]*Claim{},
-		lives: map[string]lease.Instant{}, forgotten: map[string]Place{},
 	}
 }
 
-// Locks gives the names of all locks that anything has happened to since they were last
-// forgotten, ascending (O10).
+// Locks gives the names of all locks that anything has happened to, ascending (O10).
 func (s *State) Locks() []string { return slices.Sorted(maps.Keys(s.locks)) }
 
 // Holders gives the leases of a lock, by token, lowest first.
@@ -79,21 +75,7 @@ func (s *State) Holding(client string) []Claim {
 	return all
 }
 
-// AliveUntil gives when the client's last life ends or ended (E6); [lease.MinInstant] if it
-// had none.
-func (s *State) AliveUntil(client string) lease.Instant {
-	if until, known := s.lives[client]; known {
-		return until
-	}
-	return lease.MinInstant
-}
-
-// Forgotten gives the operation that last forgot a lock (E4); the zero Place if none did.
-// The state has nothing from before that.
-func (s *State) Forgotten(lock string) Place { return s.forgotten[lock] }
-
-// Last gives how what a client had of a lock ended last; nil if nothing has ended since the
-// lock was forgotten.
+// Last gives how what a client had of a lock ended last; nil if nothing has ended.
 func (s *State) Last(lock, client string) *Ending { return s.peek(lock).endings[client] }
 
 // Accepted gives the write with the highest token that a lock's store has accepted, the
@@ -125,14 +107,6 @@ func (s *State) peek(name string) *lock {
 	return newLock()
 }
 
-// forget drops the record of a lock, and keeps that there was one.
-func (s *State) forget(lock string, by Place) {
-	if s.locks[lock] != nil || s.forgotten[lock] != (Place{}) {
-		delete(s.locks, lock)
-		s.forgotten[lock] = by
-	}
-}
-
 // hold enters a lease.
 func (s *State) hold(l *lock, c *Claim) {
 	l.holders.push(c)
@@ -158,16 +132,6 @@ func (s *State) leave(l *lock, name, client string) *Claim {
 		delete(s.holding, client)
 	}
 	return c
-}
-
-// alive sets the end of a client's life, and with it that of the leases which it keeps.
-func (s *State) alive(client string, until lease.Instant) {
-	s.lives[client] = until
-	for _, c := range s.holding[client] {
-		if c.Keep == lease.KeepLease {
-			c.Until = until
-		}
-	}
 }
 
 func (c *Claim) copy() *Claim {

@@ -29,29 +29,22 @@ func TestEventsGiveBackTheResults(t *testing.T) {
 	}
 	for i := range n {
 		s := *seed + uint64(i)
-		profiles := randomlog.Profiles
-		if i%3 == 2 {
-			profiles = randomlog.LiveProfiles
-		}
-		profile := profiles[i/3%len(profiles)]
+		profile := randomlog.Profiles[i%len(randomlog.Profiles)]
 		log := randomlog.Log(s, profile)
-		if wrong := retold(t, log, profile.Live); wrong != "" {
-			small := randomlog.Shrink(log, func(log [][]byte) bool { return retold(t, log, profile.Live) != "" })
-			t.Fatalf("profile %q, seed %d: %s\n%s", profile.Name, s, retold(t, small, profile.Live), bytes.Join(small, []byte("\n")))
+		if wrong := retold(t, log); wrong != "" {
+			small := randomlog.Shrink(log, func(log [][]byte) bool { return retold(t, log) != "" })
+			t.Fatalf("profile %q, seed %d: %s\n%s", profile.Name, s, retold(t, small), bytes.Join(small, []byte("\n")))
 		}
 	}
 }
 
 // retold says where the results worked out from the events differ from those of
 // the rules, or what else is wrong with the events; nothing if all is well.
-func retold(t *testing.T, log [][]byte, live bool) string {
-	rules, ops := reference.New(), decode(t, log, live)
-	if live {
-		rules = reference.NewLive()
-	}
+func retold(t *testing.T, log [][]byte) string {
+	rules, ops := reference.New(), decode(t, log)
 	c := newChecker()
 	var s *story.Story
-	s = story.New(dialect(live), func(e *story.Event) {
+	s = story.New(func(e *story.Event) {
 		c.see(e)
 		c.checkState(s.State(), e)
 	})
@@ -73,19 +66,9 @@ func retold(t *testing.T, log [][]byte, live bool) string {
 	return ""
 }
 
-func dialect(live bool) lease.Dialect {
-	if live {
-		return lease.Live
-	}
-	return lease.Plain
-}
-
-func decode(t testing.TB, log [][]byte, live bool) []lease.Operation {
+func decode(t testing.TB, log [][]byte) []lease.Operation {
 	t.Helper()
 	text := randomlog.Text(log)
-	if live {
-		text = randomlog.LiveText(log)
-	}
 	d := oplog.NewDecoder(bytes.NewReader(text), "log", oplog.Array)
 	var ops []lease.Operation
 	for {

@@ -93,7 +93,7 @@ func typicalResults() []lease.Result {
 	for i := range results {
 		switch i % 4 {
 		case 0, 1:
-			results[i] = lease.Result{Outcome: lease.Granted, Token: lease.Token(i), Until: lease.Instant(1_700_000_000 + i)}
+			results[i] = lease.Result{Outcome: lease.Granted, Token: lease.Token(i), ExpiresAt: lease.Instant(1_700_000_000 + i)}
 		case 2:
 			results[i] = lease.Result{Outcome: lease.Queued, Position: i%17 + 1}
 		case 3:

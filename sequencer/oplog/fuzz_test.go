@@ -3,7 +3,6 @@ package oplog
 import (
 	"bytes"
 	"encoding/json"
-	"io"
 	"reflect"
 	"testing"
 	"testing/iotest"
@@ -14,7 +13,7 @@ import (
 
 // FuzzDecode feeds any text to the decoder, in both formats and however it is
 // chopped. Nothing may panic; what is decoded must not depend on how it was laid
-// out or read; and what is written must decode to what it was written from.
+// out or read.
 func FuzzDecode(f *testing.F) {
 	for _, seed := range []string{
 		"", "[]", "[\n]\n", "[1,[],\n{}]", `[["acquire",0,"c","l",60],["release",1,"c","l"]]`,
@@ -22,10 +21,6 @@ func FuzzDecode(f *testing.F) {
 		`[["acq\u0075ire",-0,"\ud83d\ude00","\ud800",1e3]]`, "[[\"status\",0,\"\xff\"],[\"status\",0,\"\ufffd\"]]",
 		`["repeat",5,3,2,["acquire","job{i}","L{i%100}",60]]`, `[["repeat",5,3,2,["write","{i+1%2}","{{i}}","{i%0}",1]]]`,
 		`[["acquire",1,"c","l",100000000000000000000000000000],["acquire",4611686018427387905]]`, "[1,]", "1\n2 3", "[\"a\nb\"]",
-		"[" + headerText + `,["acquire",0,"c","l",1000000,{"id":"r"}],["tick",5],["repeat",0]]`,
-		"[" + headerText + `,["acquire",0,"c","l",1000000,"shared",{"places":0,"again":true,"keep":"place"}],["tick",5,"2026-03-01T08:30:00Z"]]`,
-		headerText + "\n" + `["keepalive",1,"c",1000000]` + "\n" + `["drain",2,"c","l",7,{"by":"o"}]` + "\n" + `["renew",2,"c","l",1000000,{"keep":"lease"}]`, "[\n" + headerText + "]",
-		headerText + "\n" + `["release",1,"c","l",{"token":3,"\u0069d":"\ud83d\ude00"}]` + "\n" + `["bump",2,"l",7,{}]` + "\n" + headerText,
 		`[{"lkactor":1,"unit":"ns"}]`, `{"lkact\u006fr":1,"lkactor":2}`, `[{"lkacto":1},["tick",0]]`,
 	} {
 		f.Add([]byte(seed))
@@ -33,33 +28,17 @@ func FuzzDecode(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text []byte) {
 		checkAgainstGeneric(t, text)
 		for _, format := range []Format{Array, Lines} {
-			header, ops, err := decodeLog(bytes.NewReader(text), format)
+			ops, err := decodeAll(bytes.NewReader(text), format)
 			checkPosition(t, text, err)
-			slowHeader, slow, slowErr := decodeLog(iotest.OneByteReader(bytes.NewReader(text)), format)
-			if !reflect.DeepEqual(header, slowHeader) || !reflect.DeepEqual(ops, slow) || !reflect.DeepEqual(err, slowErr) {
+			slow, slowErr := decodeAll(iotest.OneByteReader(bytes.NewReader(text)), format)
+			if !reflect.DeepEqual(ops, slow) || !reflect.DeepEqual(err, slowErr) {
 				t.Errorf("%v: read byte by byte it is %v, %v; at once %v, %v", format, slow, slowErr, ops, err)
 			}
-			checkRoundTrip(t, header, ops)
+			for i := range ops {
+				checkDecoded(t, &ops[i])
+			}
 		}
 	})
-}
-
-// decodeLog decodes a whole log and gives its header too.
-func decodeLog(input io.Reader, format Format) (header *Header, ops []lease.Operation, err error) {
-	d := NewDecoder(input, "log", format)
-	for {
-		var op lease.Operation
-		err := d.Next(&op)
-		if err == nil {
-			ops = append(ops, op)
-			continue
-		}
-		if err == io.EOF {
-			err = nil
-		}
-		header, _ = d.Header()
-		return header, ops, err
-	}
 }
 
 // checkPosition compares the two forms of an error's position.
@@ -74,7 +53,7 @@ func checkPosition(t *testing.T, text []byte, err error) {
 // checkAgainstGeneric compares with what encoding/json takes for an array, and
 // the formats with each other.
 func checkAgainstGeneric(t *testing.T, text []byte) {
-	header, ops, err := decodeLog(bytes.NewReader(text), Array)
+	ops, err := decodeAll(bytes.NewReader(text), Array)
 	var elements []json.RawMessage
 	if json.Unmarshal(text, &elements) != nil || elements == nil {
 		if err == nil {
@@ -94,46 +73,18 @@ func checkAgainstGeneric(t *testing.T, text []byte) {
 		lines.Write(bytes.ReplaceAll(element, []byte("\n"), []byte(" ")))
 		lines.WriteByte('\n')
 	}
-	headerOfLines, fromLines, err := decodeLog(&lines, Lines)
-	if err != nil || !reflect.DeepEqual(ops, fromLines) || !reflect.DeepEqual(header, headerOfLines) {
+	fromLines, err := decodeAll(&lines, Lines)
+	if err != nil || !reflect.DeepEqual(ops, fromLines) {
 		t.Errorf("as an array it decodes to %v, as lines to %v, %v", ops, fromLines, err)
 	}
 }
 
-// checkRoundTrip writes operations and decodes them again.
-func checkRoundTrip(t *testing.T, header *Header, ops []lease.Operation) {
-	var lines []byte
-	if header != nil {
-		lines = append(AppendHeader(lines, *header), '\n')
-	}
-	for i := range ops {
-		checkDecoded(t, &ops[i], header.Dialect())
-		lines = append(AppendOperation(lines, &ops[i]), '\n')
-	}
-	d := NewDecoder(bytes.NewReader(lines), "log", Lines)
-	if again, err := d.Header(); err != nil || !reflect.DeepEqual(again, header) {
-		t.Errorf("%+v is written and decodes to %+v, %v", header, again, err)
-	}
-	for i := range ops {
-		var again lease.Operation
-		if err := d.Next(&again); err != nil {
-			t.Fatalf("%+v is written as what does not decode: %v", ops[i], err)
-		}
-		if !reflect.DeepEqual(again, ops[i]) {
-			t.Errorf("%+v is written and decodes to %+v", ops[i], again)
-		}
-	}
-	if err := d.Next(new(lease.Operation)); err != io.EOF {
-		t.Errorf("%v after the last operation", err)
-	}
-}
-
 // checkDecoded tests what must hold for every decoded operation.
-func checkDecoded(t *testing.T, op *lease.Operation, d lease.Dialect) {
-	if op.Kind != lease.Refused && op.Check(d) != lease.OK {
+func checkDecoded(t *testing.T, op *lease.Operation) {
+	if op.Kind != lease.Refused && op.Check() != lease.OK {
 		t.Errorf("%+v does not pass its own check", op)
 	}
-	for _, name := range []string{op.Client, op.Lock, op.Key, op.Value, op.ID, op.By} {
+	for _, name := range []string{op.Client, op.Lock, op.Key, op.Value} {
 		if !utf8.ValidString(name) {
 			t.Errorf("%q is not valid Unicode", name)
 		}

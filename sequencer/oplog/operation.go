@@ -1,8 +1,6 @@
 package oplog
 
 import (
-	"github.com/go-json-experiment/json/jsontext"
-
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
@@ -121,15 +119,4 @@ func arguments(op *lease.Operation, args *list) bool {
 	}
 	_, more := args.next()
 	return !more
-}
-
-// ParseOperation decodes the text of one operation, as [AppendOperation] gives it,
-// into op. It answers false for a text that is no JSON value; every other one gives an
-// operation, one of kind Refused if need be.
-func ParseOperation(text string, op *lease.Operation) bool {
-	if !jsontext.Value(text).IsValid(jsontext.AllowInvalidUTF8(true), jsontext.AllowDuplicateNames(true)) {
-		return false
-	}
-	operation(text, op)
-	return true
 }

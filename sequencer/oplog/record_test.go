@@ -62,7 +62,6 @@ func TestBadRecordsAreRefused(t *testing.T) {
 // checkBad reads to the end with each way to read records.
 func checkBad(t *testing.T, d *Decoder, want string) {
 	t.Helper()
-	d.Header()
 	var err error
 	for i := 0; err == nil; i++ {
 		var op lease.Operation

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 
@@ -27,18 +26,6 @@ func refusals(op lease.Operation, texts ...string) (entries []entry) {
 
 // checkEntries decodes entries as a plain log, in both formats.
 func checkEntries(t *testing.T, entries ...[]entry) {
-	t.Helper()
-	checkLog(t, nil, entries)
-}
-
-// checkLive decodes entries as a live log, in both formats.
-func checkLive(t *testing.T, entries ...[]entry) {
-	t.Helper()
-	checkLog(t, []string{headerText}, entries)
-}
-
-// checkLog decodes a log of these entries behind the texts that come before them.
-func checkLog(t *testing.T, before []string, entries [][]entry) {
 	t.Helper()
 	var texts []string
 	var wants []lease.Operation
@@ -64,9 +51,8 @@ func checkLog(t *testing.T, before []string, entries [][]entry) {
 			}
 		}
 	}
-	all := slices.Concat(before, texts)
-	check("["+strings.Join(all, ",")+"]", Array, wants)
-	check(strings.Join(all, "\n"), Lines, wants)
+	check("["+strings.Join(texts, ",")+"]", Array, wants)
+	check(strings.Join(texts, "\n"), Lines, wants)
 }
 
 var (

@@ -53,7 +53,7 @@ func (x *trial) report(t *testing.T) *Report {
 func (x *trial) check(t *testing.T) *Report {
 	t.Helper()
 	l := x.report(t)
-	if err := l.Read(t.Context(), nil); err != nil {
+	if err := l.Read(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	return l
@@ -652,7 +652,7 @@ func TestFiles(t *testing.T) {
 		{log + log + strings.Repeat("x", longestLine+1), "line 3 is longer than 16 MB"},
 	} {
 		r := (&trial{log: x.log}).report(t)
-		if err := r.Read(t.Context(), nil); x.want == "" && (err != nil || r.seen[Granted] != 1) || x.want != "" && !strings.Contains(fmt.Sprint(err), x.want) {
+		if err := r.Read(t.Context()); x.want == "" && (err != nil || r.seen[Granted] != 1) || x.want != "" && !strings.Contains(fmt.Sprint(err), x.want) {
 			t.Errorf("%v, want %q", err, x.want)
 		}
 	}
@@ -687,7 +687,7 @@ func TestDamagedLogs(t *testing.T) {
 			}
 			x.log = string(log)
 			r := x.report(t)
-			if err := r.Read(t.Context(), io.Discard); r.first == nil && err != nil {
+			if err := r.Read(t.Context()); r.first == nil && err != nil {
 				continue // nothing of it could be read
 			}
 			var out strings.Builder

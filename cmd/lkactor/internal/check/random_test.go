@@ -35,16 +35,17 @@ func (l *line) text() string {
 // history runs random operations of a few clients, and writes the log that a correct service would.
 func history(rng *rand.Rand) (lines []line) {
 	zero := time.Date(2026, 11, 3, 2, 0, 0, 0, time.UTC)
-	s := story.New(lease.Live, func(e *story.Event) {
-		l := line{at: zero.Add(time.Duration(e.At)), lock: e.Lock, owner: e.Client, clock: "clock-" + e.Client}
-		ttl := time.Duration(e.Until - e.At).String()
+	const unit = time.Millisecond // what one second of the plain log stands for
+	s := story.New(func(e *story.Event) {
+		l := line{at: zero.Add(time.Duration(e.At) * unit), lock: e.Lock, owner: e.Client, clock: "clock-" + e.Client}
+		ttl := (time.Duration(e.Until-e.At) * unit).String()
 		switch e.Kind {
 		case story.Granted:
 			l.kind, l.token, l.ttl = "granted", fmt.Sprint(e.Token), ttl
 		case story.Renewed:
 			l.kind, l.token, l.ttl = "renewed", fmt.Sprint(e.Token), ttl
 		case story.Released:
-			if l.kind = "released"; e.Reason == lease.Abortion {
+			if l.kind = "released"; e.Reason == lease.CauseDeadlockVictim {
 				l.kind = "lost"
 			}
 		case story.Queued:
@@ -53,25 +54,30 @@ func history(rng *rand.Rand) (lines []line) {
 			l.kind = "refused"
 		case story.Wrote:
 			l.kind, l.owner, l.clock, l.token = "write", "", "", fmt.Sprint(e.Token)
-		case story.Failed:
-			if e.Doing != lease.Acquire || len(e.Holders) == 0 {
-				return
-			}
-			l.kind, l.holder = "refused", e.Holders[0].Client
 		default:
 			return
 		}
 		lines = append(lines, l)
 	})
-	now, pace := lease.Instant(0), []int64{4e9, 4e9, 3e8}[rng.IntN(3)]
+	now, pace := lease.Instant(0), []int64{4000, 4000, 300}[rng.IntN(3)]
 	clients, locks := 2+rng.IntN(5), 1+rng.IntN(3)
 	for range 100 {
 		now += lease.Instant(rng.Int64N(pace))
 		op := lease.Operation{At: now, Client: fmt.Sprint("c", rng.IntN(clients)), Lock: fmt.Sprint("l", rng.IntN(locks))}
-		ttl := lease.Duration((5 + rng.Int64N(20)) * 1e9)
+		ttl := lease.Duration((5 + rng.Int64N(20)) * 1000)
 		switch dice := rng.IntN(10); {
 		case dice < 4:
-			op.Kind, op.TTL, op.Places = lease.Acquire, ttl, []int64{0, lease.AtOnce}[rng.IntN(2)]
+			op.Kind, op.TTL = lease.Acquire, ttl
+			holders := s.Do(&lease.Operation{Kind: lease.Inspect, At: now, Lock: op.Lock}).Detail.Lock.Holders
+			if noWait := rng.IntN(2) == 1; noWait && len(holders) > 0 {
+				if s.State().Claim(op.Lock, op.Client) == nil && s.State().Waiting(op.Client) == nil {
+					lines = append(lines, line{
+						at: zero.Add(time.Duration(now) * unit), kind: "refused", lock: op.Lock,
+						owner: op.Client, clock: "clock-" + op.Client, holder: holders[0].Client,
+					})
+				}
+				continue
+			}
 		case dice < 7:
 			op.Kind, op.TTL = lease.Renew, ttl
 		case dice < 9:

@@ -28,11 +28,10 @@ type Report struct {
 	lacking       [kinds]map[string]int // how many events lack a fact
 }
 
-// Read reads the whole log. It writes its operations if there is a place for them.
-func (r *Report) Read(ctx context.Context, operations io.Writer) error {
-	o := Operations{To: operations}
+// Read reads the whole log.
+func (r *Report) Read(ctx context.Context) error {
 	r.locks, r.owners = map[string]bool{}, map[string]bool{}
-	for ctx.Err() == nil && o.Err == nil {
+	for ctx.Err() == nil {
 		entry, err := r.Next()
 		if err == io.EOF {
 			break
@@ -53,14 +52,11 @@ func (r *Report) Read(ctx context.Context, operations io.Writer) error {
 		}
 		r.count(event)
 		r.Checker.See(event)
-		if operations != nil && event.Lock != "" {
-			o.See(event)
-		}
 	}
 	if r.first == nil {
 		return errors.New("the log is empty")
 	}
-	return cmp.Or(ctx.Err(), o.Err)
+	return ctx.Err()
 }
 
 var warns = pattern(`\b(?:WARN(?:ING)?|ERROR|FATAL|CRITICAL)\b|\blevel"?[:=] ?"?(?i:warn|error|fatal)`)

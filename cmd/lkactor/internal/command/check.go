@@ -2,11 +2,8 @@ package command
 
 import (
 	"bufio"
-	"cmp"
-	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -53,12 +50,11 @@ Exit codes: 0 nothing found, 1 something found, 64 wrong flags, 65 unreadable lo
 
 // checking is check with its command line read.
 type checking struct {
-	maps           []string
-	preset         string
-	layout, zone   string
-	skew           time.Duration
-	fifo, json     bool
-	operationsFile string
+	maps         []string
+	preset       string
+	layout, zone string
+	skew         time.Duration
+	fifo, json   bool
 }
 
 // newCheck makes lkactor check.
@@ -78,7 +74,6 @@ func newCheck() *cobra.Command {
 	f.StringVar(&c.zone, "zone", "", "the time `ZONE` of times that name none, such as Europe/Berlin (default UTC)")
 	f.DurationVar(&c.skew, "skew", time.Second, "by how much the clocks of several machines may differ")
 	f.BoolVar(&c.fifo, "fifo", false, "the service promises first come, first served: report who was overtaken")
-	f.StringVar(&c.operationsFile, "as-operations", "", "write the log as operations to `FILE.ndjson`: 'lkactor replay --expect' says which answers break the rules of lkactor, and 'lkactor explain' shows the right ones beside them")
 	f.BoolVar(&c.json, "json", false, "one JSON object for each finding")
 	return cmd
 }
@@ -106,25 +101,7 @@ func (c *checking) run(cmd *cobra.Command, file string) error {
 	}
 	defer in.close()
 	log := logcheck.Report{Reader: logcheck.NewReader(in, mapping, c.layout, zone), Checker: logcheck.Checker{Skew: c.skew, Fifo: c.fifo}}
-	if c.operationsFile == "" {
-		err = log.Read(cmd.Context(), nil)
-	} else if sameFile(c.operationsFile, file) {
-		return flagError(cmd, "as-operations", errors.New("it is the log itself"))
-	} else {
-		to, failed := os.Create(c.operationsFile)
-		if failed != nil {
-			return &outputError{failed}
-		}
-		operations := bufio.NewWriter(to)
-		err = log.Read(cmd.Context(), operations)
-		failed = operations.Flush()
-		if err != nil {
-			to.Truncate(0) // a part of the operations would mislead
-		}
-		if failed = cmp.Or(failed, to.Close()); failed != nil {
-			return &outputError{failed}
-		}
-	}
+	err = log.Read(cmd.Context())
 	if cmd.Context().Err() != nil {
 		return &interruption{"lines read", int64(log.Lines())}
 	} else if err != nil {
@@ -141,14 +118,4 @@ func (c *checking) run(cmd *cobra.Command, file string) error {
 		return &codeError{code: ExitFailed}
 	}
 	return nil
-}
-
-// sameFile tells whether an output is the file that the log is read from.
-func sameFile(output, log string) bool {
-	if log == stdinName {
-		log = "/dev/stdin"
-	}
-	one, err := os.Stat(output)
-	other, failed := os.Stat(log)
-	return err == nil && failed == nil && os.SameFile(one, other)
 }

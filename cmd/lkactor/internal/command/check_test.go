@@ -1,7 +1,6 @@
 package command
 
 import (
-	"os"
 	"strings"
 	"testing"
 )
@@ -33,34 +32,10 @@ func TestCheck(t *testing.T) {
 		{at("wrong.log") + " --map lock=~(", ExitUsage, "missing closing )"},
 		{at("wrong.log") + " --preset etcd", ExitUsage, "consul, kubernetes, redisson, shedlock"},
 		{at("wrong.log") + " --zone Atlantis", ExitUsage, "Atlantis"},
-		{at("wrong.log") + " --as-operations " + at("wrong.log"), ExitUsage, "the log itself"},
-		{at("wrong.log") + " --as-operations " + at("no/folder"), ExitUnwritten, "no such file"},
 	} {
 		code, stdout, stderr := invoke(t, append([]string{"check"}, strings.Fields(x.args)...), nil)
 		if code != x.code || !strings.Contains(stdout+stderr, x.want) || strings.ContainsAny(stdout+stderr, "\x1b\a\u202e") {
 			t.Errorf("%s: exit code %d, want %d with %q\n%s%s", x.args, code, x.code, x.want, stdout, stderr)
 		}
-	}
-}
-
-// If the log can't be written as operations, no part of them is left.
-func TestCheckWithoutOperations(t *testing.T) {
-	at := files(t, map[string]string{"log": twoHolders + "2026-11-03T02:01:30Z granted lock=l owner=a\n"})
-	code, _, stderr := invoke(t, []string{"check", at("log"), "--as-operations", at("operations.ndjson")}, nil)
-	if left, err := os.ReadFile(at("operations.ndjson")); code != ExitData || err != nil || len(left) > 0 {
-		t.Errorf("exit code %d: %s%s %v", code, stderr, left, err)
-	}
-}
-
-// What check writes as operations is reviewed by replay --expect.
-func TestCheckThenReplay(t *testing.T) {
-	at := files(t, map[string]string{"wrong.log": twoHolders})
-	operations := at("operations.ndjson")
-	if code, _, stderr := invoke(t, []string{"check", at("wrong.log"), "--as-operations", operations}, nil); code != ExitFailed {
-		t.Fatalf("exit code %d: %s", code, stderr)
-	}
-	code, stdout, stderr := invoke(t, []string{"replay", "--expect", operations}, nil)
-	if code != ExitFailed || !strings.Contains(stdout, "lock taken") {
-		t.Errorf("exit code %d: %s%s", code, stdout, stderr)
 	}
 }

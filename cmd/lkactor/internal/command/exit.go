@@ -60,7 +60,7 @@ func exitCode(err error) int {
 		return coded.code
 	case errors.As(err, &usage):
 		return ExitUsage
-	case errors.As(err, &input), errors.As(err, &syntax):
+	case errors.As(err, &input), errors.As(err, &syntax), errors.As(err, new(historyError)):
 		return ExitData
 	case errors.As(err, &signal):
 		return ExitInterrupted
@@ -76,7 +76,7 @@ func say(stderr io.Writer, line string) { fmt.Fprintln(stderr, escape.Message(li
 // its line, where editors look for it; everything else says who speaks.
 func message(err error) string {
 	var syntax *oplog.SyntaxError
-	if errors.As(err, &syntax) {
+	if errors.As(err, &syntax) || errors.As(err, new(historyError)) {
 		return err.Error()
 	}
 	return "lkactor: " + strings.TrimPrefix(err.Error(), "lkactor: ")

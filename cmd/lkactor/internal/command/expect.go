@@ -56,7 +56,7 @@ func (c *comparison) run(cmd *cobra.Command, args []string) (err error) {
 	}
 	defer log.close()
 	c.name = log.in.name
-	r := review.New(log.header, c.all)
+	r := review.New(c.all)
 	var operations int64
 	err = log.each(cmd.Context(), func(number int64, op *lease.Operation, record oplog.Record) error {
 		operations = number

@@ -48,7 +48,6 @@ func TestExpect(t *testing.T) {
 		"open.ndjson":    `{"op":["acquire",0,"a","L",5],"result":["granted",1,5]}` + "\n" + `{"op":["acquire",1,"b","L",5]}` + "\n" + `["renew", 5, "a", "L", 5]` + "\n",
 		"records.json":   `[{"op":["acquire",0,"a","L",5],"result":["granted",1,5]},{"op":["acquire",1,"b","L",5],"result":["queued",1]},{"op":["renew",5,"a","L",5],"result":["renewed",1,10]}]`,
 		"others.json":    `[{"op":["acquire",0,"a","L",5],"result":["granted",1,5]},{"op":["acquire",1,"c","L",5],"result":["queued",1]}]`,
-		"live.ndjson":    liveHeader + `{"op":["acquire",0,"a","L",1000000],"result":["granted",1,1000000]}` + "\n" + `{"op":["tick",1000000],"result":null}` + "\n",
 		"empty.json":     " \n",
 		"none.json":      "[]",
 		"both.ndjson":    `{"op":["acquire",0,"a","L",5],"result":["granted",1,5]}` + "\n" + `{"op":["acquire",1,"b","L",5],"result":["queued",1],"host":"h"}` + "\n",
@@ -94,7 +93,6 @@ func TestExpect(t *testing.T) {
 		{"answers cut off", "replay " + at("log.json") + " --expect " + at("cut.json"), "", 65, "", at("cut.json") + ":1:33: expected the rest of the operation, found the end of the input\n"},
 		{"no file of answers", "replay " + at("log.json") + " --expect no/such", "", 65, "", "lkactor: cannot read no/such: no such file or directory\n"},
 		{"no log", "replay no/such --expect " + at("right.json"), "", 65, "", "lkactor: cannot read no/such: no such file or directory\n"},
-		{"live", "replay --expect " + at("live.ndjson"), "", 0, "2 recorded answers are those of the rules\n", ""},
 		{"back in time", "replay --expect " + at("back.json"), "", 0, "2 recorded answers are those of the rules\n",
 			"lkactor: " + at("back.json") + " goes back in time: operation 2 is at 3, after the log had reached 9; the clock does not go back with it (O11, said once)\n"},
 		{"json of nothing", "replay --json " + at("log.json"), "", 2, "", "lkactor: --json and --all go with --expect\nRun 'lkactor replay --help' for what it takes.\n"},
@@ -127,65 +125,6 @@ func TestExpectAll(t *testing.T) {
 		code, stdout, stderr := invoke(t, strings.Fields(test.args), strings.NewReader(log))
 		if code != 1 || strings.Count(stdout, test.details) != test.count || !strings.Contains(stdout, test.has) || stderr != "lkactor: wrong answers: 2 of 2\n" {
 			t.Errorf("%s: exit code %d, stderr %q, stdout\n%s", test.args, code, stderr, stdout)
-		}
-	}
-}
-
-// The log of a live engine, with the answers that it gave, is reviewed and told like any other.
-func TestALiveLog(t *testing.T) {
-	const records = liveHeader + `{"op":["tick",0,"2026-03-01T12:00:00Z"],"result":null}
-{"op":["keepalive",0,"a",5000000000],"result":["alive",5000000000,0,0]}
-{"op":["acquire",0,"a","L",60000000000,{"id":"r1","keep":"lease"}],"result":["granted",1,5000000000]}
-{"op":["acquire",1000000,"b","L",60000000000,"shared",{"places":1}],"result":["queued",1]}
-{"op":["acquire",2000000,"a","L",60000000000,{"again":true,"keep":"lease"}],"result":["granted",2,5000000000]}
-{"op":["tick",6000000000,"2026-03-01T13:00:06Z"],"result":null}
-{"op":["drain",6000000000,"b","L",3,{"by":"eve"}],"result":["draining",65000000000]}
-`
-	for _, test := range []struct {
-		name, args, log string
-		code            int
-		want            []string
-	}{
-		{"right answers", "replay --expect -", records, 0, []string{"7 recorded answers are those of the rules\n"}},
-		{"a wrong answer", "replay --expect -", strings.Replace(records, `["granted",1,`, `["granted",2,`, 1), 1, []string{"Q2  tokens were left out: once, at 2026-03-01T12:00:00Z (#3)."}},
-		{"its story", "explain -", records, 0, []string{
-			`"L": granted to "a" at once: token 1 until 12:00:05, longer if "a" stays alive`,
-			`"b" queued at position 1 to share, waiting for "a"`, `"a" acquired the lock again: token 1 has ended, and it has token 2`,
-			`2026-03-01T12:00:05Z  #6    "L": token 2 of "a" ended after 4.998s, since "a" is no longer alive (noticed at 13:00:06 by the tick)`,
-			`2026-03-01T13:00:06Z  #7    "L": the operator "eve" lets token 3 of "b" run out: it ends at 13:01:05`,
-		}},
-	} {
-		code, stdout, stderr := invoke(t, append(strings.Fields(test.args), "--format", "lines"), strings.NewReader(test.log))
-		if code != test.code {
-			t.Errorf("%s: exit code %d, stderr %s", test.name, code, stderr)
-		}
-		for _, want := range test.want {
-			if !strings.Contains(stdout, want) {
-				t.Errorf("%s: no %s in\n%s", test.name, want, stdout)
-			}
-		}
-	}
-}
-
-// An engine that was down for an hour: parts of its log are chosen by the times of day that
-// people saw.
-func TestPartsOfALogWithAnOutage(t *testing.T) {
-	const log = liveHeader + `["acquire",1000000000,"a","L",2000000000]
-["tick",5000000000,"2026-03-01T13:00:00Z"]
-["acquire",6000000000,"b","L",2000000000]
-["inspect",9000000000,"L"]
-`
-	for args, want := range map[string]int{
-		"--from 2026-03-01T12:30:00Z":                           3,
-		"--to 2026-03-01T12:30:00Z":                             2,
-		"--from 2026-03-01T13:00:01Z --to 2026-03-01T13:00:01Z": 1,
-		"--from 2026-03-01T12:00:03Z --to 2026-03-01T13:00:03Z": 3,
-		"--from 2026-03-01T12:00:04Z --to 2026-03-01T12:00:05Z": 0,
-		"--from 2026-03-01T12:00:03.000000001Z --to 6000000000": 1,
-	} {
-		code, stdout, stderr := invoke(t, append(strings.Fields(args), "explain", "--format", "lines", "-"), strings.NewReader(log))
-		if n := strings.Count(stdout, ` "L": `); code != 0 || n != want {
-			t.Errorf("%s: exit code %d, %d lines, want %d:\n%s%s", args, code, n, want, stdout, stderr)
 		}
 	}
 }

@@ -30,8 +30,6 @@ TROUBLE: late write refused (1), first #7 at 32
   write of "part-1" under token 1 of "etl-a" refused as stale: a write under token 2 of "etl-b" was accepted at 31 (#6)
 `
 
-const liveHeader = `{"lkactor":1,"unit":"ns","zero":"2026-03-01T12:00:00Z","engine":"0b5b8d5e-8a4e-4c55-9d7c-5b1f7a0c2f11"}` + "\n"
-
 // The summary comes first, and then what was asked for.
 func TestExplain(t *testing.T) {
 	rows := strings.SplitAfter(incidentStory, "\n")
@@ -40,7 +38,6 @@ func TestExplain(t *testing.T) {
 	}
 	const usage = "\nRun 'lkactor explain --help' for what it takes.\n"
 	const nothing = "lkactor: nothing to tell: the log has no event that fits what was chosen\n"
-	live := liveHeader + `["acquire",0,"a","L",1000000]` + "\n" + `["tick",2000000]` + "\n"
 	check(t, []invocation{
 		{"the incident", "explain " + incident, "", 0, incidentSummary + "\n" + incidentStory, ""},
 		{"trouble", "explain --trouble " + incident, "", 0, incidentSummary + "\n" + rows[8], ""},
@@ -54,9 +51,6 @@ func TestExplain(t *testing.T) {
 				"     0  #1    \"L\": production answered the acquire with [\"granted\",2,5]; right is [\"granted\",1,5]\n", ""},
 		{"right answers", "explain --trouble --format lines -", `{"op":["inspect",0,"L"],"result":{"queue": [], "holders": []}}`, 0,
 			strings.TrimSuffix(quiet("1 operation by 0 clients on 1 lock, from 0 to 0"), "\n"), ""},
-		{"live", "explain --format lines --from 2026-03-01T12:00:00.001Z --to 1000000 -", live, 0,
-			"1 operation by 1 client on 1 lock, from 2026-03-01T12:00:00.001Z to 2026-03-01T12:00:00.001Z\nhand-overs: 0, leases that ran out: 1, refusals: 0, deadlocks: 0\nno trouble found\n\n" +
-				`2026-03-01T12:00:00.001Z  #2    "L": token 1 of "a" lapsed after 1ms (noticed at 12:00:00.002 by the tick)` + "\n", ""},
 		{"no lock", "explain --lock= " + incident, "", 2, "", "lkactor: --lock: no name is empty; leave the flag out for all of them" + usage},
 		{"no instant", "explain --from noon " + incident, "", 2, "",
 			"lkactor: invalid argument \"noon\" for \"--from\" flag: \"noon\" is neither an instant as it stands in the log nor a time like 2026-03-01T02:00:00Z" + usage},
@@ -66,7 +60,6 @@ func TestExplain(t *testing.T) {
 		{"no log", "explain -", `[["acquire",0,"a","L",5],`, 2, quiet("1 operation by 1 client on 1 lock, from 0 to 0") + `     0  #1    "L": granted to "a" at once: token 1 until 5` + "\n",
 			"stdin:1:26: expected an operation after ',', found the end of the input\n"},
 		{"no file", "explain no/such.json", "", 2, "", "lkactor: cannot read no/such.json: no such file or directory\n"},
-		{"a bad header", "explain --format lines -", `{"lkactor":2}`, 2, "", "stdin:1:12: expected version 1 of live logs, found 2\n"},
 	})
 }
 

@@ -1,10 +1,13 @@
 package command
 
 import (
+	"bufio"
 	"context"
 	"fmt"
 	"io"
 	"os"
+
+	"github.com/leasekeeper/lkactor/sequencer/history"
 )
 
 // stdinName is the FILE that stands for standard input.
@@ -13,7 +16,7 @@ const stdinName = "-"
 // input is a log that is being read.
 type input struct {
 	name string // for messages
-	from io.Reader
+	from *bufio.Reader
 	file *os.File // to be closed; nil for standard input
 }
 
@@ -38,13 +41,23 @@ func openInput(ctx context.Context, name string, stdin io.Reader) (*input, error
 			to.CloseWithError(err)
 		}()
 		context.AfterFunc(ctx, func() { to.CloseWithError(ctx.Err()) })
-		return &input{name: "stdin", from: from}, nil
+		return &input{name: "stdin", from: bufio.NewReader(from)}, nil
 	}
 	file, err := os.Open(name)
 	if err != nil {
 		return nil, &inputError{name, cause(err)}
 	}
-	return &input{name: name, from: file, file: file}, nil
+	return &input{name: name, from: bufio.NewReader(file), file: file}, nil
+}
+
+// isHistory reports whether the input is a history file. It waits for more than one byte only if
+// that byte could begin a header, so that an interactive replay responds at once.
+func (in *input) isHistory() bool {
+	if first, _ := in.from.Peek(1); string(first) != "{" {
+		return false
+	}
+	prefix, _ := in.from.Peek(len(`{ "lkactor" :`))
+	return history.Detect(prefix)
 }
 
 // Read implements io.Reader and marks its errors as those of the input.

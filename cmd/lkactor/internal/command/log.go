@@ -9,34 +9,24 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/story"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/review"
-	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/wording"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
 )
 
-// logReader reads the log of a FILE argument, plain or live, for the commands that
-// tell its story. An entry may be a record with an answer, which is passed over.
+// A logReader reads a plain log. An entry may be a record that includes a result.
 type logReader struct {
 	*oplog.Decoder
-	in     *input
-	header *oplog.Header
-	clock  *wording.Clock
-	steps  steps
+	in    *input
+	steps steps
 }
 
-// openLog opens the log of a FILE argument and reads its header, if it has one.
+// openLog opens the log of a FILE argument.
 func openLog(cmd *cobra.Command, file string, format formatFlag) (*logReader, error) {
 	in, err := openInput(cmd.Context(), file, cmd.InOrStdin())
 	if err != nil {
 		return nil, err
 	}
-	d := oplog.NewDecoder(in, in.name, format.of(file))
-	header, err := d.Header()
-	if err != nil {
-		in.close()
-		return nil, hint(err, format)
-	}
-	return &logReader{Decoder: d, in: in, header: header, clock: wording.ClockOf(header)}, nil
+	return &logReader{Decoder: oplog.NewDecoder(in, in.name, format.of(file)), in: in}, nil
 }
 
 func (r *logReader) close() { r.in.close() }
@@ -55,7 +45,7 @@ func (r *logReader) each(ctx context.Context, do func(number int64, op *lease.Op
 		case err != nil:
 			return err
 		}
-		r.steps.see(&op, r.header.Dialect())
+		r.steps.see(&op)
 		if err := do(number, &op, record); err != nil {
 			return err
 		}
@@ -77,20 +67,22 @@ func tellLog(cmd *cobra.Command, file string, format formatFlag, chosen *selecti
 		return err
 	}
 	defer log.close()
-	if err := chosen.read(cmd, log.clock); err != nil {
+	if log.in.isHistory() {
+		return traceHistory(cmd, log.in, chosen, tell)
+	}
+	if err := chosen.read(cmd, nil); err != nil {
 		return err
 	}
 	var failed error
 	var last *story.Event
-	s := story.New(log.header.Dialect(), func(e *story.Event) {
+	s := story.New(func(e *story.Event) {
 		if last = e; failed == nil {
 			failed = tell(e)
 		}
 	})
-	production := review.New(log.header, true)
+	production := review.New(true)
 	err = log.each(cmd.Context(), func(number int64, op *lease.Operation, record oplog.Record) error {
-		log.clock.See(op)
-		s.DoForm(op, oplog.FormOf(op, record.Op, log.header.Dialect()))
+		s.DoForm(op, oplog.FormOf(op, record.Op))
 		if f := production.Do(number, op, record.Op, record.Result); f != nil && failed == nil {
 			failed = tell(&story.Event{
 				Kind: story.Differs, Place: story.Place{Operation: number}, Doing: op.Kind, At: last.Noticed, Noticed: last.Noticed,

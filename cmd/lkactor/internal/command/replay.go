@@ -1,14 +1,15 @@
 package command
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"io"
 
+	"github.com/asynkron/protoactor-go/actor"
 	"github.com/spf13/cobra"
 
+	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
-	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
 )
 
@@ -19,6 +20,9 @@ A log is a JSON array of operations, and so are its results, one on each line
 inside the array. With --format lines it is one operation on each line and one
 result on each line, read and written as it comes, so that a log may be longer
 than memory. Files named .ndjson or .jsonl are lines unless told otherwise.
+
+FILE may also be a history file from "lkactor serve --history". Replay then
+writes one JSON object per command, with its line number, response and events.
 
 An operation may be 16 MiB long and lists in it 10,000 deep.
 
@@ -44,6 +48,7 @@ Exit codes:
 func newReplay() *cobra.Command {
 	var format formatFlag
 	var expect comparison
+	var inline bool
 	cmd := &cobra.Command{
 		Use:   "replay FILE",
 		Short: "Run an operation log and print its results",
@@ -68,65 +73,62 @@ func newReplay() *cobra.Command {
 				expect.format = format
 				return expect.run(cmd, args)
 			}
-			return runReplay(cmd, args[0], format)
+			return runReplay(cmd, args[0], format, inline)
 		},
 	}
 	cmd.Flags().Var(&format, "format", "how the log is laid out (default by the name of FILE)")
+	cmd.Flags().BoolVar(&inline, "inline", false, "run without actors: faster, with the same results")
 	cmd.Flags().StringVar(&expect.file, "expect", "", "compare with the recorded answers of this file")
 	cmd.Flags().BoolVar(&expect.all, "all", false, "with --expect: show every wrong answer, not only the first of each kind")
 	cmd.Flags().BoolVar(&expect.json, "json", false, "with --expect: one JSON object on each line")
 	return cmd
 }
 
-// batch is how many operations are read at a time, at most.
-const batch = 512
-
-// runReplay is replay with its command line read.
-func runReplay(cmd *cobra.Command, file string, format formatFlag) error {
+func runReplay(cmd *cobra.Command, file string, format formatFlag, inline bool) error {
 	log, err := openLog(cmd, file, format)
 	if err != nil {
 		return err
 	}
 	defer log.close()
+	var system *actor.ActorSystem
+	if !inline {
+		system = newActorSystem()
+	}
+	if log.in.isHistory() {
+		return replayHistory(cmd, log.in, system)
+	}
 	defer log.notice(cmd)
-	out := oplog.NewEncoder(shown(cmd.OutOrStdout()), format.of(file))
-	service, dialect := sequencer.New(log.header.Dialect()), log.header.Dialect()
-	operations, results, understood := make([]lease.Operation, batch), make([]lease.Result, 1), false
-	for written := int64(0); ; {
-		n, err := log.Read(operations)
-		for i := range operations[:n] {
-			op := &operations[i]
-			if op.Kind == lease.Repeat { // it may take long
-				out.Flush()
-			}
-			if cmd.Context().Err() != nil {
-				break
-			}
-			log.steps.see(op, dialect)
-			understood = understood || op.Kind != lease.Refused || !op.Untimed
-			results[0] = lease.Result{}
-			service.Do(op, &results[0])
-			if err := out.Write(results); err != nil {
-				return err
-			}
-			written++
+
+	ctx, cancel := context.WithCancel(cmd.Context())
+	defer cancel()
+	decode, understood := readAhead(ctx, log.Read), false
+	read := func(ops []lease.Operation) (int, error) {
+		n, err := decode(ops)
+		for i := range ops[:n] {
+			log.steps.see(&ops[i])
+			understood = understood || !ops[i].Untimed
 		}
-		switch {
-		case cmd.Context().Err() != nil:
-			return errors.Join(&interruption{"results written", written}, out.BreakOff())
-		case err == io.EOF:
-			if written > 0 && !understood {
-				say(cmd.ErrOrStderr(), fmt.Sprintf("lkactor: nothing in %s is an operation; it was read as %v, is that right? (--format; for a log that carries its answers, --expect)",
-					log.in.name, format.of(file)))
-			}
-			return out.Close()
-		case err != nil:
-			return errors.Join(hint(err, format), out.BreakOff())
-		}
-		if err := out.Flush(); err != nil { // somebody may wait for the answers
+		return n, err
+	}
+	out, written := oplog.NewEncoder(shown(cmd.OutOrStdout()), format.of(file)), int64(0)
+	write := func(results []lease.Result) error {
+		written += int64(len(results))
+		if err := out.Write(results); err != nil {
 			return err
 		}
+		return out.Flush() // an interactive caller is waiting for these results
 	}
+	switch err := actors.Replay(ctx, system, read, write); {
+	case ctx.Err() != nil:
+		return errors.Join(&interruption{"results written", written}, out.BreakOff())
+	case err != nil:
+		return errors.Join(hint(err, format), out.BreakOff())
+	}
+	if written > 0 && !understood {
+		say(cmd.ErrOrStderr(), fmt.Sprintf("lkactor: nothing in %s is an operation; it was read as %v, is that right? "+
+			"(--format; for a log that carries its answers, --expect)", log.in.name, format.of(file)))
+	}
+	return out.Close()
 }
 
 // hint adds to the error of an array that goes on behind its end what it may be.

@@ -14,10 +14,10 @@ type steps struct {
 	back   string // where the log first went back; empty if it has not
 }
 
-// see takes the next operation of a log of the dialect.
-func (s *steps) see(op *lease.Operation, d lease.Dialect) {
+// see takes the next operation of a log.
+func (s *steps) see(op *lease.Operation) {
 	s.seen++
-	if op.Timeless(d) {
+	if op.Timeless() {
 		return
 	}
 	if s.set && op.At < s.latest {
@@ -27,7 +27,7 @@ func (s *steps) see(op *lease.Operation, d lease.Dialect) {
 	} else {
 		s.latest, s.set = op.At, true
 	}
-	if r := op.Repeat; op.Kind == lease.Repeat && r.Fits(s.latest) && !r.Template.Op.Timeless(lease.Plain) {
+	if r := op.Repeat; op.Kind == lease.Repeat && r.Fits(s.latest) && !r.Template.Op.Timeless() {
 		s.latest += lease.Instant(r.Count-1) * lease.Instant(r.Step) // its runs move the clock (R4)
 	}
 }

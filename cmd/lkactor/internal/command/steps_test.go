@@ -40,7 +40,7 @@ func TestO11_StepsBackAreSeenOnce(t *testing.T) {
 	for _, test := range tests {
 		var c steps
 		for i := range test.ops {
-			c.see(&test.ops[i], lease.Plain)
+			c.see(&test.ops[i])
 		}
 		if c.back != test.want {
 			t.Errorf("%s: %q, want %q", test.name, c.back, test.want)
@@ -48,21 +48,10 @@ func TestO11_StepsBackAreSeenOnce(t *testing.T) {
 	}
 }
 
-func TestO11_TicksOfALiveLogMoveTheClock(t *testing.T) {
-	var c steps
-	for _, op := range []lease.Operation{{Kind: lease.Tick, At: 5}, repeated(9, at(0)), at(4)} {
-		c.see(&op, lease.Live)
-	}
-	// A live log has no repeat, so that one moves nothing.
-	if want := "operation 3 is at 4, after the log had reached 5"; c.back != want {
-		t.Errorf("%q, want %q", c.back, want)
-	}
-}
-
 func TestO11_ARepeatMovesTheClockFromWhereItIs(t *testing.T) {
 	var c steps
 	for _, op := range []lease.Operation{at(10), repeated(1, at(0))} {
-		c.see(&op, lease.Plain)
+		c.see(&op)
 	}
 	if c.latest != 15 {
 		t.Errorf("the latest instant is %d, want 15", c.latest)

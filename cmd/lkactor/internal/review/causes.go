@@ -47,22 +47,15 @@ var (
 	busy           = cause("C1", "the service was wrong about who is busy", "a client is busy while it waits for a lock, or if it has this one already")
 	wrongAge       = cause("C2", "the age of a client is wrong", "clients are numbered in the order in which they first asked for a lock")
 	badForm        = cause("O6", "a valid operation was refused, or an invalid one accepted", "what an operation must look like doesn't depend on any lock")
-	badTTL         = cause("O7", "a valid ttl was refused, or an invalid one accepted", "a ttl is from 1 s, in live logs from 1 ms, to 24 h")
+	badTTL         = cause("O7", "a valid ttl was refused, or an invalid one accepted", "a ttl is from 1 s to 24 h")
 	unknownKind    = cause("O2", "a known operation was refused, or an unknown one accepted", "only the operations listed in the rules exist")
-	requestID      = cause("E3", "a repeated request, or one for a certain token, got a wrong answer", "the same request id gets the same answer, and a request that names a token is for that lease only")
-	places         = cause("E3", "a request was refused or queued against its limit of places", "a request waits only if it would get one of the places that it allows")
-	operator       = cause("E4", "an operator's command got a wrong answer", "rule E4 says what each command does and answers")
-	life           = cause("E6", "the service was wrong about who is alive", "a client is alive until its last keepalive runs out")
 	tally          = cause("R2", "the runs of a repeat had other answers", "a repeat gives the number of each answer")
-	tick           = cause("E2", "a tick got an answer", "a tick only moves the clock")
 	noAnswer       = cause("O8", "an answer makes no sense for its operation", "each operation has a few possible answers")
 )
 
 // errorCauses are the causes of a difference in whether an operation is refused with that error.
 var errorCauses = map[string]causes{
 	lease.UnknownOperation.Error(): unknownKind, lease.InvalidArguments.Error(): badForm, lease.InvalidTTL.Error(): badTTL,
-	lease.IDReused.Error(): requestID, lease.StaleLease.Error(): requestID, lease.ClientNotAlive.Error(): life,
-	lease.LeaseDraining.Error(): operator, lease.LockInUse.Error(): operator,
 }
 
 // consequences are the causes that a difference only seems to have if somebody else got the lock before than

@@ -18,14 +18,13 @@ func (d *difference) facts() string {
 	if len(victims) > 0 {
 		all = append(all, "the youngest on a cycle was "+strings.Join(victims, ", then "))
 	}
-	lock := d.service.Lock(d.op.Lock)
 	switch d.op.Kind {
 	case lease.Write:
 		if token := d.lock(d.op.Lock).wrote; token > 0 {
 			return fmt.Sprintf("the highest token of an accepted write was %d", token)
 		}
 		return "nothing was written before"
-	case lease.Acquire, lease.Renew, lease.Release, lease.Evict, lease.Drain, lease.Inspect:
+	case lease.Acquire, lease.Renew, lease.Release, lease.Inspect:
 		own, last := d.leases[pair{d.op.Lock, d.op.Client}], d.lock(d.op.Lock).last
 		if own != nil && own.reason != 0 && own != last {
 			all = append(all, d.ending(own))
@@ -33,9 +32,7 @@ func (d *difference) facts() string {
 		if last != nil {
 			all = append(all, d.ending(last))
 		}
-		if lock != nil {
-			all = append(all, d.Clock.Lock(lock.View()))
-		}
+		all = append(all, d.Clock.Lock(d.service.inspect(d.op.Lock)))
 	}
 	return strings.Join(all, "; ")
 }

@@ -23,18 +23,11 @@ func produce(ops []lease.Operation, do func(*lease.Operation, *lease.Result)) []
 }
 
 // reviewed gives all that is found in a log with these answers.
-func reviewed(d lease.Dialect, ops []lease.Operation, recorded []string) (*Review, []*Finding) {
-	var header *oplog.Header
-	if d == lease.Live {
-		header = new(oplog.Header)
-	}
-	r := New(header, true)
+func reviewed(ops []lease.Operation, recorded []string) (*Review, []*Finding) {
+	r := New(true)
 	var found []*Finding
 	for i := range ops {
-		var op lease.Operation // as it is read from a log
-		text := string(oplog.AppendOperationIn(nil, &ops[i], d))
-		oplog.ParseOperation(text, &op, d)
-		if f := r.Do(int64(i+1), &op, text, recorded[i]); f != nil {
+		if f := r.Do(int64(i+1), &ops[i], "", recorded[i]); f != nil {
 			found = append(found, f)
 		}
 	}
@@ -51,9 +44,9 @@ func TestTheFirstLineNamesTheFault(t *testing.T) {
 				if seed == 10000 {
 					t.Fatal("too few logs in which the fault changes an answer")
 				}
-				ops := randomLog(rand.New(rand.NewPCG(seed, 1)), lease.Plain)
-				recorded := produce(ops, fault.make(newService(lease.Plain)))
-				right := produce(ops, newService(lease.Plain).Do)
+				ops := randomLog(rand.New(rand.NewPCG(seed, 1)))
+				recorded := produce(ops, fault.make(newService()))
+				right := produce(ops, newService().Do)
 				if slices.Equal(recorded, right) {
 					continue
 				}
@@ -63,7 +56,7 @@ func TestTheFirstLineNamesTheFault(t *testing.T) {
 						wrong++
 					}
 				}
-				r, found := reviewed(lease.Plain, ops, recorded)
+				r, found := reviewed(ops, recorded)
 				differences += len(found)
 				kinds += len(r.Kinds)
 				if first := r.Line(r.Kinds[0]); !says.MatchString(first) {
@@ -92,17 +85,16 @@ func TestTwoFaultsAreTwoLines(t *testing.T) {
 			if seed == 10000 {
 				t.Fatalf("%v: too few logs in which both change an answer", names)
 			}
-			ops := randomLog(rand.New(rand.NewPCG(seed, 1)), lease.Plain)
+			ops := randomLog(rand.New(rand.NewPCG(seed, 1)))
 			half := len(ops) / 2
 			run := func(faults ...broken) []string {
-				s := newService(lease.Plain)
+				s := newService()
 				first, second := s.Do, s.Do
 				if len(faults) > 0 {
 					first = faults[0].make(s)
 				}
 				answers := produce(ops[:half], first)
-				s.before, s.after = nil, nil
-				s.Use(sequencer.Actors{Lock: s.ask})
+				s.onChange, s.abort, s.findVictims = func(change) {}, s.abortClaim, s.youngestOnCycles
 				if len(faults) > 1 {
 					second = faults[1].make(s)
 				}
@@ -113,12 +105,24 @@ func TestTwoFaultsAreTwoLines(t *testing.T) {
 				continue
 			}
 			logs++
-			r, _ := reviewed(lease.Plain, ops, recorded)
+			r, _ := reviewed(ops, recorded)
 			for _, b := range both {
 				says := regexp.MustCompile(b.says)
 				if !slices.ContainsFunc(r.Kinds, func(k *Kind) bool { return says.MatchString(r.Line(k)) }) {
 					t.Errorf("%v, seed %d: no line says %s", names, seed, b.says)
 				}
+			}
+		}
+	}
+}
+
+func TestServiceMatchesEngine(t *testing.T) {
+	for seed := range uint64(3000) {
+		ops := oddLog(rand.New(rand.NewPCG(seed, 2)))
+		got, want := produce(ops, newService().Do), produce(ops, sequencer.NewMachine().Do)
+		for i := range want {
+			if got[i] != want[i] {
+				t.Fatalf("seed %d, operation %d: got %s, want %s", seed, i+1, got[i], want[i])
 			}
 		}
 	}

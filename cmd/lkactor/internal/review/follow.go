@@ -4,7 +4,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
@@ -17,7 +16,7 @@ func (d *difference) follow(k *Kind) {
 			d.abort()
 		}
 		if want.form == "granted" && got.form != "granted" {
-			d.service.count(of.lock, want.token-1)
+			d.service.lock(of.lock).counter = want.token - 1
 		}
 		switch {
 		case got.form == "granted":
@@ -43,13 +42,13 @@ func (d *difference) follow(k *Kind) {
 		}
 	case lease.Write:
 		if got.form == "ok" {
-			d.service.store(of.lock, d.op.Key, d.op.Value, true, max(d.lock(of.lock).wrote, d.op.Token))
+			d.service.setValue(of.lock, d.op.Key, d.op.Value, true, max(d.lock(of.lock).wrote, d.op.Token))
 		} else {
-			d.service.store(of.lock, d.op.Key, d.old, d.old != "", d.lock(of.lock).wrote)
+			d.service.setValue(of.lock, d.op.Key, d.old, d.old != "", d.lock(of.lock).wrote)
 		}
 	case lease.Read:
 		value, stored := got.value.(string)
-		d.service.store(of.lock, d.op.Key, value, stored, d.lock(of.lock).wrote)
+		d.service.setValue(of.lock, d.op.Key, value, stored, d.lock(of.lock).wrote)
 	}
 }
 
@@ -58,20 +57,20 @@ func (d *difference) hold(k *Kind, of pair, mode lease.Mode, token lease.Token, 
 	if token < 1 {
 		return
 	}
-	d.service.take(of.lock, of.client)
+	d.service.erase(of.lock, of.client)
 	var wonBy *Kind
-	if mode == lease.Exclusive || d.service.heldBy(of.lock, lease.Exclusive) {
+	if mode == lease.Exclusive || d.service.lock(of.lock).heldIn(lease.Exclusive) {
 		for _, h := range d.service.holders(of.lock) {
 			if p := d.leases[of]; p != nil && p.lostBy != nil && d.op.Kind != lease.Acquire {
 				return // it was granted before the other one
 			}
-			d.leases[pair{of.lock, h.Client.Name}].lostBy, wonBy = k, k
-			d.service.take(of.lock, h.Client.Name)
+			d.leases[pair{of.lock, h.client}].lostBy, wonBy = k, k
+			d.service.erase(of.lock, h.client)
 		}
 	}
-	d.service.give(of.lock, lockactor.ClaimState{Client: of.client, Mode: mode, Token: token, Until: until})
+	d.service.insert(claim{pair: of, mode: mode, token: token, expiresAt: until})
 	if mode == lease.Exclusive || d.op.Kind == lease.Acquire {
-		d.service.count(of.lock, token)
+		d.service.lock(of.lock).counter = token
 	}
 	p := d.leases[of]
 	p.Until, p.lostBy, p.wonBy = until, nil, wonBy
@@ -81,7 +80,7 @@ func (d *difference) hold(k *Kind, of pair, mode lease.Mode, token lease.Token, 
 // has the lock, the one before still does.
 func (d *difference) wait(k *Kind, of pair, mode lease.Mode) {
 	c, last := d.claim(of), d.lock(of.lock).last
-	if c != nil && !c.Holds() {
+	if c != nil && !c.granted() {
 		return
 	}
 	first := c != nil && d.leases[of].fromQueue
@@ -89,22 +88,22 @@ func (d *difference) wait(k *Kind, of pair, mode lease.Mode) {
 		last = d.leases[of].predecessor
 	}
 	if c != nil {
-		d.service.take(of.lock, of.client)
+		d.service.erase(of.lock, of.client)
 	}
 	d.idle(k, of.client)
 	if len(d.service.holders(of.lock)) == 0 && last != nil && last.Client != of.client && d.claim(last.pair()) == nil {
 		d.leases[last.pair()] = last
-		d.service.give(of.lock, lockactor.ClaimState{Client: last.Client, Mode: last.Mode, Token: last.Token, Until: max(last.Until, d.service.Now()+1)})
-		d.service.count(of.lock, last.Token)
+		d.service.insert(claim{pair: last.pair(), mode: last.Mode, token: last.Token, expiresAt: last.Until})
+		d.service.lock(of.lock).counter = last.Token
 	}
-	request := lockactor.ClaimState{Client: of.client, Mode: mode, TTL: d.ttls[of]}
+	request := claim{pair: of, mode: mode, ttl: d.ttls[of]}
 	if !first {
-		d.service.give(of.lock, request)
+		d.service.insert(request)
 		return
 	}
-	claims := d.service.Lock(of.lock).State().Claims
-	holders := len(d.service.Lock(of.lock).Holders())
-	d.service.put(of.lock, slices.Insert(claims, holders, request))
+	image := d.service.image(of.lock)
+	image.claims = slices.Insert(image.claims, d.service.lock(of.lock).holders.Len(), request)
+	d.service.restore(of.lock, image)
 }
 
 // lose takes a lease from a client: if production has never said that it was its turn, it still waits.
@@ -118,8 +117,8 @@ func (d *difference) lose(k *Kind, of pair) {
 
 // idle has a client wait for nothing.
 func (d *difference) idle(k *Kind, client string) {
-	if c := d.service.Client(client); c != nil && c.Waiting != nil {
-		d.leave(k, pair{c.Waiting.Lock.Name, client})
+	if c := d.service.client(client); c.waiting != nil {
+		d.leave(k, pair{c.waiting.lock, client})
 	}
 }
 
@@ -129,10 +128,10 @@ func (d *difference) leave(k *Kind, of pair) {
 	if c == nil {
 		return
 	}
-	if c.Holds() {
+	if c.granted() {
 		d.leases[of].lostBy = k
 	}
-	d.service.Do(&lease.Operation{Kind: lease.Release, At: d.service.Now(), Client: of.client, Lock: of.lock}, new(lease.Result))
+	d.service.release(c, lease.CauseReleased)
 }
 
 // show is for an inspect or a status: who is shown has it, and who is not has nothing.
@@ -147,17 +146,17 @@ func (d *difference) show(k *Kind) {
 			p.lostBy = k
 		}
 		if !there[s.name] || s.token == 0 && d.op.Kind == lease.Inspect { // whose queue is made anew
-			d.service.take(of.lock, of.client)
+			d.service.erase(of.lock, of.client)
 		}
 	}
 	for _, s := range d.got.claims {
 		if of := d.of(s); s.token == 0 {
 			d.wait(k, of, modeOf(s))
-		} else if c := d.claim(of); c == nil || c.Token != s.token || c.Until() != s.until {
+		} else if c := d.claim(of); c == nil || c.token != s.token || c.expiresAt != s.until {
 			d.hold(k, of, modeOf(s), s.token, s.until)
 		}
 	}
-	if c := d.service.Client(d.op.Client); c != nil && d.got.age > 0 {
+	if c := d.service.client(d.op.Client); c.Age != 0 && d.got.age > 0 {
 		c.Age = lease.Age(d.got.age)
 	}
 }
@@ -172,26 +171,22 @@ func modeOf(s shown) lease.Mode {
 // abort takes back the aborts by the rules, and aborts whom production has aborted.
 func (d *difference) abort() {
 	for _, lock := range slices.Sorted(maps.Keys(d.undo)) {
-		d.service.put(lock, d.undo[lock].Claims)
-		d.service.count(lock, d.undo[lock].Counter)
+		d.service.restore(lock, d.undo[lock])
 		d.lock(lock).last = nil
 	}
 	d.agesUnknown = true
 	for _, v := range d.victims {
-		d.service.Client(v.Name).Age = v.Age
+		d.service.client(v.Name).Age = v.Age
 	}
 	for _, name := range d.got.victims {
-		c := d.service.Client(name)
-		if c == nil {
-			continue
-		}
+		c := d.service.client(name)
 		d.idle(nil, name)
-		for _, held := range c.Holds() {
-			of := pair{held.Lock.Name, name}
+		for _, held := range c.leases() {
+			of := pair{held.lock, name}
 			d.leave(nil, of)
-			d.leases[of].reason = lease.Abortion
+			d.leases[of].reason = lease.CauseDeadlockVictim
 		}
-		if c.Idle() {
+		if c.waiting == nil && len(c.held) == 0 {
 			c.Age = 0 // it is unregistered
 		}
 	}

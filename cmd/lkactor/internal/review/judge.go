@@ -3,9 +3,7 @@ package review
 import (
 	"cmp"
 	"slices"
-	"time"
 
-	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
@@ -14,7 +12,6 @@ type difference struct {
 	*Review
 	op        *lease.Operation
 	want, got answer
-	again     bool          // the operation repeats a request, and nothing was done
 	old       string        // of a write that was refused: the value before
 	by        lease.Instant // how much later a lease ends than it should
 	blame     *Kind         // an earlier difference that this one is known to follow from
@@ -23,8 +20,7 @@ type difference struct {
 // forms are the answers that an operation can have beside errors, by its kind.
 var forms = map[lease.Kind][]string{
 	lease.Acquire: {"granted", "queued", "deadlock"}, lease.Renew: {"renewed"}, lease.Release: {"released", "withdrawn"},
-	lease.Evict: {"released", "withdrawn"}, lease.Inspect: {formLock}, lease.Status: {formClient}, lease.Write: {"ok"},
-	lease.Drain: {"draining"}, lease.KeepAlive: {"alive"}, lease.Bump: {"bumped"}, lease.Forget: {"forgotten"}, lease.Close: {"closed"},
+	lease.Inspect: {formLock}, lease.Status: {formClient}, lease.Write: {"ok"},
 }
 
 // judge gives the causes that the difference may have.
@@ -32,8 +28,6 @@ func (d *difference) judge() causes {
 	kind, want, got := d.op.Kind, &d.want, &d.got
 	known := forms[kind]
 	switch c := cmp.Or(errorCauses[want.code], errorCauses[got.code]); {
-	case d.again:
-		return requestID
 	case c != 0:
 		return c
 	case known != nil && got.form != "error" && !slices.Contains(known, got.form):
@@ -43,7 +37,7 @@ func (d *difference) judge() causes {
 	switch kind {
 	case lease.Acquire:
 		return d.acquire(of)
-	case lease.Renew, lease.Release, lease.Evict, lease.Drain:
+	case lease.Renew, lease.Release:
 		return d.change(of)
 	case lease.Inspect, lease.Status:
 		return d.view()
@@ -59,20 +53,16 @@ func (d *difference) judge() causes {
 		return wrongValue
 	case lease.Repeat:
 		return tally
-	case lease.Tick:
-		return tick
-	case lease.KeepAlive:
-		return life
 	}
-	return operator
+	return noAnswer
 }
 
 func (d *difference) acquire(of pair) causes {
 	want, got := &d.want, &d.got
 	switch {
 	case want.code == clientBusy:
-		if c := d.service.Client(of.client); c.Waiting != nil {
-			return d.tooSoon(pair{c.Waiting.Lock.Name, of.client}) | busy
+		if c := d.service.client(of.client); c.waiting != nil {
+			return d.tooSoon(pair{c.waiting.lock, of.client}) | busy
 		}
 		return d.missing(of)
 	case got.code == clientBusy:
@@ -95,14 +85,14 @@ func (d *difference) acquire(of pair) causes {
 	case want.form == got.form:
 		return d.longerQueue(of.lock)
 	}
-	return places
+	return noAnswer
 }
 
 // longerQueue is about a queue that is longer than it should be: somebody who has the lock still waits.
 func (d *difference) longerQueue(lock string) causes {
 	c := d.lock(lock).suspect & victimKeeps
 	for _, h := range d.service.holders(lock) {
-		if p := d.leases[pair{lock, h.Client.Name}]; p.fromQueue && !p.confirmed {
+		if p := d.leases[pair{lock, h.client}]; p.fromQueue && !p.confirmed {
 			c |= d.notHandedOver(p) &^ overtaken
 		}
 	}
@@ -139,11 +129,11 @@ func (d *difference) deadlock(of pair) (c causes) {
 	for _, l := range d.locks {
 		c |= l.suspect
 	}
-	if claim := d.claim(of); claim != nil && claim.Ahead != nil {
+	if claim := d.claim(of); claim != nil && !claim.granted() && claim.element.Prev() != nil {
 		c |= overtaken // the ring may lead through the queue
 	}
 	if p := d.lock(of.lock).last; p != nil {
-		if client := d.service.Client(p.Client); client != nil && client.Waiting != nil {
+		if client := d.service.client(p.Client); client.waiting != nil {
 			c |= d.stillCounted(p)
 		}
 	}
@@ -161,7 +151,7 @@ func (d *difference) change(of pair) causes {
 	case want.form == "withdrawn":
 		return d.tooSoon(of)
 	case want.form == "error":
-		if p := d.leases[of]; got.form == "released" && p != nil && p.reason == lease.Lapse {
+		if p := d.leases[of]; got.form == "released" && p != nil && p.reason == lease.CauseExpired {
 			d.lock(of.lock).suspect |= lateRelease
 		} else if got.form == "released" {
 			d.lock(of.lock).suspect |= stranger
@@ -169,8 +159,6 @@ func (d *difference) change(of pair) causes {
 		return d.wrongHolder(of)
 	case got.form == "error", got.form == "withdrawn":
 		return d.missing(of)
-	case got.form == "draining":
-		return operator
 	}
 	return d.lease(of, want.token, got.token, want.until, got.until)
 }
@@ -207,13 +195,15 @@ func (d *difference) lease(of pair, token, gotToken lease.Token, until, gotUntil
 	case d.op.Kind == lease.Renew:
 		return c | wrongRenewal
 	case p != nil && p.fromQueue && !p.renewed && off > 0:
-		if c |= lateStart; off <= (p.chain+1)*d.second() {
+		if c |= lateStart; off <= p.chain+1 {
 			c |= tooLong
 		}
-		if p.predecessor != nil && p.predecessor.reason != lease.Lapse {
+		if p.predecessor != nil && p.predecessor.reason != lease.CauseExpired {
 			c |= d.stillCounted(p.predecessor)
 		}
 		return c
+	case p != nil && p.fromQueue && !p.renewed && p.Mode == lease.Shared:
+		c |= overtaken // it may have joined the other holders ahead of its turn
 	case d.op.Kind == lease.Acquire:
 		d.off = off
 	}
@@ -222,7 +212,7 @@ func (d *difference) lease(of pair, token, gotToken lease.Token, until, gotUntil
 
 // hasToken tells whether a lease of the lock has that token.
 func (d *difference) hasToken(lock string, token lease.Token) bool {
-	return slices.ContainsFunc(d.service.holders(lock), func(c *lockactor.Claim) bool { return c.Token == token })
+	return slices.ContainsFunc(d.service.holders(lock), func(c *claim) bool { return c.token == token })
 }
 
 // wrongHolder is about somebody who is taken as the holder of a lock, and is not.
@@ -242,11 +232,9 @@ func (d *difference) stillCounted(p *leasePast) causes {
 	switch {
 	case p.lostBy != nil:
 		d.blame = p.lostBy
-	case p.reason == lease.Abortion:
+	case p.reason == lease.CauseDeadlockVictim:
 		return victimKeeps
-	case p.reason == lease.LifeOver:
-		return life
-	case p.reason != lease.Lapse:
+	case p.reason != lease.CauseExpired:
 		return releaseIgnored
 	}
 	c := d.lock(p.Lock).suspect & lateRelease
@@ -261,13 +249,13 @@ func (d *difference) tooSoon(of pair) (c causes) {
 	c = d.lock(of.lock).suspect & (lateRelease | stranger) // which may have taken the lock from its holder
 	mode := d.op.Mode
 	if claim := d.claim(of); claim != nil {
-		mode = claim.Mode
+		mode = claim.mode
 	}
 	for _, h := range d.service.holders(of.lock) {
-		if h.Mode == lease.Shared && mode == lease.Shared {
+		if h.mode == lease.Shared && mode == lease.Shared {
 			continue // they can share the lock, but others wait
 		}
-		switch p := d.leases[pair{of.lock, h.Client.Name}]; {
+		switch p := d.leases[pair{of.lock, h.client}]; {
 		case p.wonBy != nil:
 			d.blame = p.wonBy
 		case p.fromQueue && !p.confirmed:
@@ -275,7 +263,7 @@ func (d *difference) tooSoon(of pair) (c causes) {
 		default:
 			c |= twoHolders
 		}
-		if h.Until()-d.service.Now() <= d.second() {
+		if h.expiresAt-d.service.now <= 1 {
 			c |= tooShort
 		}
 	}
@@ -285,7 +273,7 @@ func (d *difference) tooSoon(of pair) (c causes) {
 // missing is about somebody who has a lease or waits, and is taken for somebody who doesn't.
 func (d *difference) missing(of pair) causes {
 	p := d.leases[of]
-	if c := d.claim(of); c != nil && !c.Holds() || p == nil {
+	if c := d.claim(of); c != nil && !c.granted() || p == nil {
 		if p != nil {
 			d.blame = p.lostBy
 		}
@@ -296,7 +284,7 @@ func (d *difference) missing(of pair) causes {
 	if d.op.Kind == lease.Renew {
 		until = p.was
 	}
-	switch early := until-d.service.Now() <= d.second(); {
+	switch early := until-d.service.now <= 1; {
 	case p.confirmed || !p.fromQueue:
 		return tooShort
 	case early:
@@ -337,7 +325,7 @@ func (d *difference) view() causes {
 		switch right, there := want[s.name]; {
 		case s.token == 0 || right == s:
 		case !there || right.token == 0:
-			if p := d.leases[d.of(s)]; p != nil && p.reason == lease.Lapse && p.Until == s.until && p.lostBy == nil {
+			if p := d.leases[d.of(s)]; p != nil && p.reason == lease.CauseExpired && p.Until == s.until && p.lostBy == nil {
 				return tooLong // it is shown with the right end, which has passed
 			}
 			return d.wrongHolder(d.of(s))
@@ -356,12 +344,4 @@ func (d *difference) view() causes {
 		return wrongAge
 	}
 	return overtaken // the queue is in another order
-}
-
-// second is what one second is in the log.
-func (d *difference) second() lease.Instant {
-	if d.dialect == lease.Live {
-		return lease.Instant(time.Second)
-	}
-	return 1
 }

@@ -25,21 +25,15 @@ var strange = []string{
 }
 
 // oddLog makes a random log in which some operations fail for their form, or act on many.
-func oddLog(rng *rand.Rand, d lease.Dialect) []lease.Operation {
-	ops := randomLog(rng, d)
-	ttl := lease.Duration(5 * second(d))
+func oddLog(rng *rand.Rand) []lease.Operation {
+	ops := randomLog(rng)
 	for range 5 {
 		at := rng.IntN(len(ops))
 		odd := []lease.Operation{
 			{Kind: lease.Refused, Code: lease.InvalidArguments},
 			{Kind: lease.Refused, Untimed: true, Code: lease.UnknownOperation},
 			{Kind: lease.Repeat, Repeat: &lease.Repetition{Count: 3, Template: lease.Template{Op: lease.Operation{Kind: lease.Release, Client: "c0", Lock: "L0"}}}},
-			{Kind: lease.Close, Client: "c0"},
-			{Kind: lease.Forget, Lock: "L0"},
-			{Kind: lease.Bump, Lock: "L0", Token: 9},
-			{Kind: lease.Acquire, Client: "c0", Lock: "L0", TTL: ttl, ID: "x"},
-			{Kind: lease.Acquire, Client: "c0", Lock: "L0", TTL: ttl, Places: lease.AtOnce, Again: true},
-		}[rng.IntN(8)]
+		}[rng.IntN(3)]
 		odd.At = ops[at].At
 		ops[at] = odd
 	}
@@ -50,11 +44,10 @@ func oddLog(rng *rand.Rand, d lease.Dialect) []lease.Operation {
 // no differences, unless a wrong one came before.
 func TestAnyAnswerIsJudged(t *testing.T) {
 	for seed := range uint64(600) {
-		d := lease.Dialect(seed % 2)
 		rng := rand.New(rand.NewPCG(seed, 10))
-		ops := oddLog(rng, d)
-		right := produce(ops, newService(d).Do)
-		if _, found := reviewed(d, ops, right); len(found) > 0 {
+		ops := oddLog(rng)
+		right := produce(ops, newService().Do)
+		if _, found := reviewed(ops, right); len(found) > 0 {
 			t.Fatalf("seed %d: in right answers found %+v", seed, *found[0])
 		}
 		recorded := slices.Clone(right)
@@ -70,7 +63,7 @@ func TestAnyAnswerIsJudged(t *testing.T) {
 				first = k
 			}
 		}
-		r, found := reviewed(d, ops, recorded)
+		r, found := reviewed(ops, recorded)
 		if first >= 0 && (len(found) == 0 || found[0].Number != int64(first+1)) {
 			t.Fatalf("seed %d: operation %d has the first wrong answer, found %+v", seed, first+1, found)
 		}

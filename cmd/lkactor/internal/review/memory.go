@@ -2,7 +2,6 @@ package review
 
 import (
 	"github.com/leasekeeper/lkactor/actors/story"
-	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
@@ -18,7 +17,7 @@ type leasePast struct {
 	was         lease.Instant // then: the end before the last renewal
 	afterIdle   bool          // nobody had the lock before
 	confirmed   bool          // production has said that it is there
-	reason      lease.Reason  // why it ended; zero while it lasts
+	reason      lease.Cause   // why it ended; zero while it lasts
 	ended       lease.Instant
 	endedBy     story.Place
 	lostBy      *Kind // the difference after which it was gone, or another one had taken its place
@@ -68,56 +67,53 @@ func (r *Review) hear(op *lease.Operation, form string) {
 	}
 }
 
-// keep has the state of a lock kept before clients lose it in a deadlock.
-func (r *Review) keep(l *lockactor.Lock, q *lockactor.Request) {
-	if q.Step != lockactor.Release || q.Reason != lease.Abortion {
-		return
+// abortClaim ends a claim of a deadlock victim, and saves what is needed to undo that.
+func (r *Review) abortClaim(c *claim) {
+	if _, saved := r.undo[c.lock]; !saved {
+		r.undo[c.lock] = r.service.image(c.lock)
 	}
-	if _, kept := r.undo[l.Name]; !kept {
-		state := l.State()
-		state.Counter += r.service.ahead[l.Name]
-		r.undo[l.Name] = state
+	if n := len(r.victims); n == 0 || r.victims[n-1].Name != c.client {
+		r.victims = append(r.victims, r.service.client(c.client).Client)
 	}
-	if n := len(r.victims); n == 0 || r.victims[n-1].Name != q.Claim.Client.Name {
-		r.victims = append(r.victims, *q.Claim.Client)
+	r.service.abortClaim(c)
+}
+
+// record remembers which leases begin and end.
+func (r *Review) record(c change) {
+	switch p := r.leases[c.pair]; c.event {
+	case lease.EventQueued:
+		r.ttls[c.pair] = c.ttl
+	case lease.EventGranted:
+		if r.service.editing && p != nil && p.Token == c.token {
+			p.reason, p.Until = 0, c.expiresAt // production still has the lease
+		} else {
+			r.recordGrant(c, p)
+		}
+	case lease.EventRenewed:
+		p.was, p.Until, p.renewed = p.Until, c.expiresAt, true
+	case lease.EventLeaseEnded:
+		if !r.service.editing {
+			p.reason, p.ended, p.endedBy = c.cause, c.at, story.Place{Operation: r.number}
+			r.lock(c.lock).last = p
+		}
 	}
 }
 
-// see remembers which leases begin and end.
-func (r *Review) see(q *lockactor.Request) {
-	for i := range q.Events {
-		e := &q.Events[i]
-		of := pair{e.Claim.Lock.Name, e.Claim.Client.Name}
-		switch e.Change {
-		case lease.ChangeQueued:
-			r.ttls[of] = e.Claim.TTL
-		case lease.ChangeGranted:
-			if old := r.leases[of]; r.service.force != nil && old != nil && old.Token == e.Claim.Token {
-				old.reason, old.Until = 0, e.Claim.Until() // production still has it
-				continue
-			}
-			p := &leasePast{earlier: r.leases[of]}
-			p.Claim = story.Claim{Lock: of.lock, Client: of.client, Mode: e.Claim.Mode, Token: e.Claim.Token, Until: e.Claim.Until()}
-			if p.earlier != nil {
-				p.earlier.earlier = nil
-			}
-			r.leases[of] = p
-			if e.FromQueue {
-				if p.predecessor = r.lock(of.lock).last; p.predecessor != nil {
-					p.predecessor.predecessor, p.chain = nil, p.predecessor.chain+1
-				}
-				p.fromQueue, p.rivals = true, e.Claim.Lock.Waiters() > 0
-				r.promoted[of.client] = p
-			} else if len(e.Claim.Lock.Holders()) == 1 {
-				p.afterIdle = true
-			}
-		case lease.ChangeRenewed:
-			p := r.leases[of]
-			p.was, p.Until, p.renewed = p.Until, e.Claim.Until(), true
-		case lease.ChangeEnded:
-			p := r.leases[of]
-			p.reason, p.ended, p.endedBy = e.Reason, q.Now, story.Place{Operation: r.number}
-			r.lock(of.lock).last = p
-		}
+func (r *Review) recordGrant(c change, earlier *leasePast) {
+	p := &leasePast{earlier: earlier}
+	p.Claim = story.Claim{Lock: c.lock, Client: c.client, Mode: c.mode, Token: c.token, Until: c.expiresAt}
+	if earlier != nil {
+		earlier.earlier = nil
 	}
+	r.leases[c.pair] = p
+	l := r.service.lock(c.lock)
+	if !c.fromQueue {
+		p.afterIdle = l.holders.Len() == 1
+		return
+	}
+	if p.predecessor = r.lock(c.lock).last; p.predecessor != nil {
+		p.predecessor.predecessor, p.chain = nil, p.predecessor.chain+1
+	}
+	p.fromQueue, p.rivals = true, l.queue.Len() > 0
+	r.promoted[c.client] = p
 }

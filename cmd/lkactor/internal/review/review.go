@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/wording"
-	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
 )
@@ -46,40 +45,34 @@ type Finding struct {
 // Review goes through a log and its recorded answers. Make one with [New].
 type Review struct {
 	Kinds []*Kind        // in the order of their first cases
-	Clock *wording.Clock // of the log
+	Clock *wording.Clock // nil, the clock of plain logs
 
 	all     bool
 	service *service
-	dialect lease.Dialect
 	text    []byte
 
 	locks       map[string]*lockPast
-	leases      map[pair]*leasePast        // the last lease of each client of each lock
-	promoted    map[string]*leasePast      // by client: the last lease that began in the queue
-	ttls        map[pair]lease.Duration    // of requests in queues
-	undo        map[string]lockactor.State // by lock: what it was before the operation in hand aborted clients
-	victims     []lease.Client             // whom it aborted, as they were
-	agesUnknown bool                       // the ages of clients are not those of production any more
-	answered    map[request]string         // the wrong answers to requests with ids
-	number      int64                      // of the operation in hand
-	off         lease.Instant              // by how much the end of a lease was last wrong in the answer to an acquire
+	leases      map[pair]*leasePast     // the last lease of each client of each lock
+	promoted    map[string]*leasePast   // by client: the last lease that began in the queue
+	ttls        map[pair]lease.Duration // of requests in queues
+	undo        map[string]lockImage    // by lock: what it was before the operation in hand aborted clients
+	victims     []lease.Client          // whom it aborted, as they were
+	agesUnknown bool                    // the ages of clients are not those of production any more
+	number      int64                   // of the operation in hand
+	off         lease.Instant           // by how much the end of a lease was last wrong in the answer to an acquire
 }
 
 type pair struct{ lock, client string }
 
-// request is a request id of a client (E3).
-type request struct{ client, id string }
-
-// New begins the review of a log with that header; nil for a plain log. Of each kind only the first
-// difference is told, unless all are asked for.
-func New(h *oplog.Header, all bool) *Review {
+// New returns the review of a plain log. Unless all is set, it reports only the first difference
+// of each kind.
+func New(all bool) *Review {
 	r := &Review{
-		all:   all,
-		Clock: wording.ClockOf(h), dialect: h.Dialect(), service: newService(h.Dialect()),
+		all: all, service: newService(),
 		locks: map[string]*lockPast{}, leases: map[pair]*leasePast{}, promoted: map[string]*leasePast{},
-		ttls: map[pair]lease.Duration{}, undo: map[string]lockactor.State{}, answered: map[request]string{},
+		ttls: map[pair]lease.Duration{}, undo: map[string]lockImage{},
 	}
-	r.service.before, r.service.after = r.keep, r.see
+	r.service.abort, r.service.onChange = r.abortClaim, r.record
 	return r
 }
 
@@ -88,17 +81,11 @@ func New(h *oplog.Header, all bool) *Review {
 func (r *Review) Do(number int64, op *lease.Operation, text, recorded string) *Finding {
 	clear(r.undo)
 	r.victims, r.number = r.victims[:0], number
-	r.Clock.See(op)
-	var old, result lease.Result
-	if op.Kind == lease.Write && recorded != "" && recorded != `"ok"` {
-		r.service.Read(&lease.Operation{Kind: lease.Read, Lock: op.Lock, Key: op.Key}, &old)
-	}
+	var result lease.Result
+	old, _ := r.service.lock(op.Lock).store.Read(op.Key)
 	r.service.Do(op, &result)
 	r.text = oplog.AppendResult(r.text[:0], &result)
-	d := &difference{Review: r, op: op, old: old.Value, again: r.service.Stamp().First != 0}
-	if first, wrong := r.answered[request{op.Client, op.ID}]; wrong && d.again {
-		r.text = append(r.text[:0], first...) // it is right to give the same answer again, whatever it was
-	}
+	d := &difference{Review: r, op: op, old: old}
 	if recorded != "" && !bytes.Equal(r.text, []byte(recorded)) {
 		d.want, d.got = parse(string(r.text)), parse(recorded)
 	}
@@ -113,18 +100,13 @@ func (r *Review) Do(number int64, op *lease.Operation, text, recorded string) *F
 	}
 	var f *Finding
 	if r.all || k.Count == 1 {
-		f = &Finding{k, number, r.service.Now(), text, recorded, string(r.text), d.facts()}
+		f = &Finding{k, number, r.service.now, text, recorded, string(r.text), d.facts()}
 	}
 	if k.Count == 1 {
 		k.First = f
 	}
-	if op.ID != "" {
-		r.answered[request{op.Client, op.ID}] = recorded
-	}
-	if !d.again {
-		d.follow(k)
-		r.hear(op, d.got.form)
-	}
+	d.follow(k)
+	r.hear(op, d.got.form)
 	return f
 }
 
@@ -149,4 +131,4 @@ func (d *difference) kind() *Kind {
 	return k
 }
 
-func (r *Review) claim(of pair) *lockactor.Claim { return r.service.claim(of.lock, of.client) }
+func (r *Review) claim(of pair) *claim { return r.service.claim(of.lock, of.client) }

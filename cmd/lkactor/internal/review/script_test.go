@@ -26,11 +26,7 @@ func TestScripts(t *testing.T) {
 			}
 		}
 		in := oplog.NewDecoder(strings.NewReader(log.String()), "script", oplog.Lines)
-		header, err := in.Header()
-		if err != nil {
-			t.Fatal(err)
-		}
-		r := New(header, false)
+		r := New(false)
 		for number := int64(1); ; number++ {
 			var op lease.Operation
 			record, err := in.NextRecord(&op)

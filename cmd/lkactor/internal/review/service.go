@@ -1,193 +1,236 @@
 package review
 
 import (
+	"cmp"
+	"container/list"
+	"maps"
 	"slices"
 
-	"github.com/leasekeeper/lkactor/lockactor"
+	"github.com/google/btree"
+
 	"github.com/leasekeeper/lkactor/lockactor/fence/cell"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
-	"github.com/leasekeeper/lkactor/sequencer"
 )
 
-// service is a lock service that can be brought to any state. The review needs that to follow production,
-// its tests to build services with faults. It sits where the actors of an engine sit: between the sequencer
-// and the locks.
+// A service is a model of the plain rules whose state can be edited. To follow a faulty production
+// service, the review needs states that the engine refuses to represent, such as a repeated token.
+// TestServiceMatchesEngine checks that an unedited service behaves like the engine.
 type service struct {
-	*sequencer.Sequencer
-	dialect lease.Dialect
-	before  func(*lockactor.Lock, *lockactor.Request) // sees each request before its lock decides it; or nil
-	after   func(*lockactor.Request)                  // and after that, and each lease and request that is given; or nil
+	now      lease.Instant
+	lastAge  lease.Age
+	locks    map[string]*lockState
+	clients  map[string]*clientState
+	expiries *btree.BTreeG[*claim] // all leases, earliest expiry first
+	editing  bool                  // the current change is an edit, not a consequence of the rules
 
-	force  func(*lockactor.Lock, *lockactor.Request) // decides in the place of a lock; nil while the rules do
-	ahead  map[string]lease.Token                    // by lock: how far the tokens are ahead of those that the lock itself counts
-	stores map[string]*cell.Cell                     // by lock
+	// onChange is called after a claim has changed.
+	onChange func(change)
+	// abort ends one claim of a deadlock victim, and findVictims chooses the victims.
+	abort       func(*claim)
+	findVictims func(requester *clientState) []*clientState
+	joined      bool // a waiter has joined existing holders since the last search
 }
 
-func newService(d lease.Dialect) *service {
-	s := &service{Sequencer: sequencer.New(d), dialect: d, ahead: map[string]lease.Token{}, stores: map[string]*cell.Cell{}}
-	s.Use(sequencer.Actors{Lock: s.ask})
+type lockState struct {
+	name           string
+	counter        lease.Token
+	holders, queue list.List // of *claim
+	store          cell.Cell
+}
+
+type clientState struct {
+	lease.Client // Age is zero while the client is not registered
+	held         map[string]*claim
+	waiting      *claim
+}
+
+// A claim is a lease or, if its token is zero, a queued request.
+type claim struct {
+	pair
+	mode      lease.Mode
+	ttl       lease.Duration
+	token     lease.Token
+	expiresAt lease.Instant
+	element   *list.Element
+}
+
+func (c *claim) granted() bool { return c.token != 0 }
+
+type change struct {
+	*claim
+	event     lease.EventType
+	cause     lease.Cause
+	at        lease.Instant
+	fromQueue bool
+}
+
+// A lockImage is a copy of a lock's counter and claims: the leases by token, then the queue.
+type lockImage struct {
+	counter lease.Token
+	claims  []claim
+}
+
+func newService() *service {
+	s := &service{
+		now:      lease.MinInstant,
+		locks:    make(map[string]*lockState),
+		clients:  make(map[string]*clientState),
+		onChange: func(change) {},
+		expiries: btree.NewG(16, func(a, b *claim) bool {
+			if a.expiresAt != b.expiresAt {
+				return a.expiresAt < b.expiresAt
+			}
+			return cmp.Or(cmp.Compare(a.lock, b.lock), cmp.Compare(a.token, b.token), cmp.Compare(a.client, b.client)) < 0
+		}),
+	}
+	s.abort, s.findVictims = s.abortClaim, s.youngestOnCycles
 	return s
 }
 
-// ask has a lock decide a request.
-func (s *service) ask(l *lockactor.Lock, r *lockactor.Request) {
-	if s.force != nil && (r.Step == lockactor.Acquire || r.Step == lockactor.Release) {
-		s.force(l, r)
-		return
+func (s *service) lock(name string) *lockState {
+	if s.locks[name] == nil {
+		s.locks[name] = &lockState{name: name}
 	}
-	if s.before != nil {
-		s.before(l, r)
-	}
-	counter := l.Counter() + s.ahead[l.Name]
-	l.Do(r)
-	if r.Step == lockactor.Serve {
-		s.serve(l, r, counter)
-	}
-	for _, e := range r.Events {
-		if e.Change == lease.ChangeGranted {
-			e.Claim.Token += s.ahead[l.Name]
-			if r.Result != nil && e.Claim == r.Claim {
-				r.Result.Token = e.Claim.Token
-			}
-		}
-	}
-	if s.after != nil {
-		s.after(r)
-	}
+	return s.locks[name]
 }
 
-// serve answers reads, writes and bumps from what the service has in the place of the lock.
-func (s *service) serve(l *lockactor.Lock, r *lockactor.Request, counter lease.Token) {
-	switch op := r.Op; op.Kind {
-	case lease.Write:
-		*r.Result = lease.Result{Outcome: lease.Written}
-		if code := s.cell(op.Lock).Write(op.Key, op.Value, op.Token); code != lease.OK {
-			*r.Result = lease.Fail(code)
-		}
-	case lease.Read:
-		*r.Result = lease.Result{Outcome: lease.Null}
-		if value, ok := s.cell(op.Lock).Read(op.Key); ok {
-			*r.Result = lease.Result{Outcome: lease.Value, Value: value}
-		}
-	case lease.Bump:
-		r.Result.Token = max(counter, op.Token)
-		s.ahead[l.Name] = r.Result.Token - l.Counter()
+func (s *service) client(name string) *clientState {
+	if s.clients[name] == nil {
+		s.clients[name] = &clientState{Client: lease.Client{Name: name}, held: make(map[string]*claim)}
 	}
+	return s.clients[name]
 }
 
-func (s *service) cell(lock string) *cell.Cell {
-	c := s.stores[lock]
-	if c == nil {
-		c = new(cell.Cell)
-		s.stores[lock] = c
+// claim returns a client's lease or request on a lock, or nil.
+func (s *service) claim(lock, client string) *claim {
+	c := s.client(client)
+	if c.waiting != nil && c.waiting.lock == lock {
+		return c.waiting
 	}
-	return c
+	return c.held[lock]
 }
 
-// store puts a value under a key, or nothing, and sets the highest token that was accepted.
-func (s *service) store(lock, key, value string, stored bool, accepted lease.Token) {
-	c := s.cell(lock)
-	_, values := c.Contents()
+// leases returns the client's leases in lock-name order.
+func (c *clientState) leases() []*claim {
+	return slices.SortedFunc(maps.Values(c.held), func(a, b *claim) int { return cmp.Compare(a.lock, b.lock) })
+}
+
+func claimsIn(l *list.List) (claims []*claim) {
+	for e := l.Front(); e != nil; e = e.Next() {
+		claims = append(claims, e.Value.(*claim))
+	}
+	return claims
+}
+
+// holders returns the leases of a lock in token order.
+func (s *service) holders(lock string) []*claim {
+	holders := claimsIn(&s.lock(lock).holders)
+	slices.SortStableFunc(holders, func(a, b *claim) int { return cmp.Compare(a.token, b.token) })
+	return holders
+}
+
+// claims returns the leases of a lock in token order, and then its queue.
+func (s *service) claims(lock string) []*claim {
+	return append(s.holders(lock), claimsIn(&s.lock(lock).queue)...)
+}
+
+func (l *lockState) heldIn(mode lease.Mode) bool {
+	return l.holders.Len() > 0 && l.holders.Front().Value.(*claim).mode == mode
+}
+
+// add makes c a holder or appends it to the queue, and registers its client (C2).
+func (s *service) add(c *claim, at lease.Instant, fromQueue bool) {
+	l, client, event := s.lock(c.lock), s.client(c.client), lease.EventQueued
+	if client.Age == 0 {
+		s.lastAge++
+		client.Age = s.lastAge
+	}
+	if c.granted() {
+		c.element, client.held[c.lock], event = l.holders.PushBack(c), c, lease.EventGranted
+		s.expiries.ReplaceOrInsert(c)
+	} else {
+		c.element, client.waiting = l.queue.PushBack(c), c
+	}
+	s.onChange(change{claim: c, event: event, at: at, fromQueue: fromQueue})
+}
+
+// remove ends a claim without advancing the queue.
+func (s *service) remove(c *claim, cause lease.Cause, at lease.Instant) {
+	l, client, event := s.lock(c.lock), s.client(c.client), lease.EventWithdrawn
+	if c.granted() {
+		event = lease.EventLeaseEnded
+		l.holders.Remove(c.element)
+		delete(client.held, c.lock)
+		s.expiries.Delete(c)
+	} else {
+		l.queue.Remove(c.element)
+		client.waiting = nil
+	}
+	s.onChange(change{claim: c, event: event, cause: cause, at: at})
+}
+
+func (s *service) setExpiry(c *claim, at lease.Instant) {
+	s.expiries.Delete(c)
+	c.expiresAt = at
+	s.expiries.ReplaceOrInsert(c)
+}
+
+// The remaining methods edit the state. They never advance a queue or look for deadlocks.
+
+// setValue stores or deletes a value, and sets the highest accepted token.
+func (s *service) setValue(lock, key, value string, stored bool, accepted lease.Token) {
+	l := s.lock(lock)
+	_, values := l.store.Contents()
 	if values == nil {
-		values = map[string]string{}
+		values = make(map[string]string)
 	}
 	if values[key] = value; !stored {
 		delete(values, key)
 	}
-	*c = cell.NewCell(accepted, values)
+	l.store = cell.NewCell(accepted, values)
 }
 
-// count has the next lease of a lock get the token after this one.
-func (s *service) count(lock string, token lease.Token) {
-	if l := s.Lock(lock); l != nil {
-		s.ahead[lock] = token - l.Counter()
-	}
-}
-
-// take ends what a client has of a lock. Nobody gets its turn by that.
-func (s *service) take(lock, client string) {
-	if s.claim(lock, client) == nil {
-		return
-	}
-	s.force = func(l *lockactor.Lock, r *lockactor.Request) {
-		r.Step = lockactor.End
-		l.Do(r)
-	}
-	s.Do(&lease.Operation{Kind: lease.Release, At: s.Now(), Client: client, Lock: lock}, new(lease.Result))
-	s.force = nil
-}
-
-// give gives a client a lease, or with the token 0 a place at the end of the queue. Who holds or awaits the
-// lock already doesn't matter, but of a lock that nobody holds there is no queue.
-func (s *service) give(lock string, c lockactor.ClaimState) {
-	s.take(lock, c.Client)
-	if c.TTL = max(c.TTL, s.dialect.MinTTL()); c.Token != 0 {
-		c.TTL = lease.Duration(max(c.Until-s.Now(), 1))
-	}
-	s.force = func(l *lockactor.Lock, r *lockactor.Request) {
-		own, counter := r.Claim, l.Counter()
-		defer func() {
-			s.ahead[lock] += counter - l.Counter() // this is no grant that counts
-			if s.after != nil {
-				s.after(r)
-			}
-		}()
-		own.TTL = c.TTL
-		if l.Do(r); c.Token == 0 {
-			r.Result.Outcome = lease.Written // so that nobody looks for a deadlock
-			return
-		}
-		if !own.Holds() { // it has joined the queue: a lease takes the place of the request
-			lent := &lockactor.Claim{Lock: l, Client: own.Client, Mode: c.Mode, TTL: c.TTL, Alarm: lease.Never}
-			again := lockactor.Request{Step: lockactor.Regrant, Now: r.Now, Claim: lent, Old: own, Result: r.Result}
-			l.Do(&again)
-			r.Events = again.Events[1:]
-			own = lent
-		}
-		own.Token = c.Token
-	}
-	var waiting *lockactor.Claim
-	if known := s.Client(c.Client); known != nil && c.Token != 0 {
-		waiting, known.Waiting = known.Waiting, nil // it may wait for another lock, and have this one
-	}
-	s.Do(&lease.Operation{Kind: lease.Acquire, At: s.Now(), Client: c.Client, Lock: lock, Mode: c.Mode, TTL: s.dialect.MinTTL()}, new(lease.Result))
-	if s.force = nil; waiting != nil {
-		s.Client(c.Client).Waiting = waiting
+// erase removes a client's claim on a lock, if any.
+func (s *service) erase(lock, client string) {
+	if c := s.claim(lock, client); c != nil {
+		s.editing = true
+		s.remove(c, 0, s.now)
+		s.editing = false
 	}
 }
 
-// put gives a lock these leases and this queue.
-func (s *service) put(lock string, claims []lockactor.ClaimState) {
-	if l := s.Lock(lock); l != nil {
-		for _, c := range slices.Collect(l.Claims()) {
-			s.take(lock, c.Client.Name)
-		}
+// insert replaces a client's claim with c. A lease ignores the other holders. A request is granted
+// if the lock is available, and is dropped if the client is waiting elsewhere.
+func (s *service) insert(c claim) {
+	s.erase(c.lock, c.client)
+	s.editing = true
+	if l := s.lock(c.lock); c.granted() {
+		c.expiresAt = max(c.expiresAt, s.now+1)
+		c.ttl = c.expiresAt.Sub(s.now)
+		s.add(&c, s.now, false)
+	} else if s.client(c.client).waiting == nil {
+		counter := l.counter
+		c.ttl = max(c.ttl, lease.MinTTLSeconds)
+		s.request(&c)
+		l.counter = counter
 	}
-	for _, c := range claims {
-		s.give(lock, c)
-	}
+	s.editing = false
 }
 
-// claim gives what a client has of a lock; nil if that is nothing.
-func (s *service) claim(lock, client string) *lockactor.Claim {
-	l, c := s.Lock(lock), s.Client(client)
-	if l == nil || c == nil {
-		return nil
+func (s *service) image(lock string) lockImage {
+	image := lockImage{counter: s.lock(lock).counter}
+	for _, c := range s.claims(lock) {
+		image.claims = append(image.claims, *c)
 	}
-	return c.Claim(l)
+	return image
 }
 
-// heldBy tells whether a lock is held in that mode.
-func (s *service) heldBy(lock string, mode lease.Mode) bool {
-	l := s.Lock(lock)
-	return l != nil && len(l.Holders()) > 0 && l.Holders()[0].Mode == mode
-}
-
-// holders gives the leases of a lock, by token.
-func (s *service) holders(lock string) []*lockactor.Claim {
-	l := s.Lock(lock)
-	if l == nil {
-		return nil
+func (s *service) restore(lock string, image lockImage) {
+	for _, c := range s.claims(lock) {
+		s.erase(lock, c.client)
 	}
-	return slices.SortedFunc(slices.Values(l.Holders()), func(a, b *lockactor.Claim) int { return int(a.Token - b.Token) })
+	for _, c := range image.claims {
+		s.insert(c)
+	}
+	s.lock(lock).counter = image.counter
 }

@@ -26,10 +26,9 @@ var (
 type Builder struct {
 	chart Chart
 
-	told  int                      // events so far
-	begun bool                     // an event was in the part of the log that is drawn
-	open  map[claim]*Bar           // the bar of each lease and request there is now
-	alive map[string]lease.Instant // by client: when its life ends (E6)
+	told  int            // events so far
+	begun bool           // an event was in the part of the log that is drawn
+	open  map[claim]*Bar // the bar of each lease and request there is now
 }
 
 // claim is what a client has of a lock: one lease or one request (C1).
@@ -37,16 +36,13 @@ type claim struct{ lock, client string }
 
 // NewBuilder begins a chart of a log with that clock.
 func NewBuilder(clock *wording.Clock) *Builder {
-	return &Builder{chart: Chart{clock: clock}, open: map[claim]*Bar{}, alive: map[string]lease.Instant{}}
+	return &Builder{chart: Chart{clock: clock}, open: map[claim]*Bar{}}
 }
 
 // Add takes the next event of the log, in the order in which they are told. Only those that are chosen are drawn; of a
 // client and a lock choose all or none. Of what happened before the part that is drawn, only leases and waits that reach
 // into it are shown.
 func (b *Builder) Add(e *story.Event, chosen, before bool) error {
-	if e.Kind == story.Alive {
-		b.alive[e.Client] = e.Until
-	}
 	if e.At == lease.MinInstant {
 		return nil // the clock has not been set
 	}
@@ -93,11 +89,11 @@ func (b *Builder) follow(e *story.Event, event *Event, before bool) {
 		}
 		b.open[c] = &Bar{
 			Wait: e.Kind == story.Queued, Shared: e.Mode == lease.Shared, Token: e.Token, From: e.At, To: e.Until, Open: true,
-			kept: e.Keep == lease.KeepLease, lock: e.Lock, client: e.Client, events: []*Event{event},
+			lock: e.Lock, client: e.Client, events: []*Event{event},
 		}
-	case story.Renewed, story.Draining:
+	case story.Renewed, story.Revoked:
 		bar := b.open[c]
-		bar.To, bar.kept = e.Until, e.Keep == lease.KeepLease
+		bar.To = e.Until
 		if !before {
 			bar.events = append(bar.events, event)
 		}
@@ -124,10 +120,7 @@ func (b *Builder) Chart(title string) (*Chart, error) {
 	}
 	c.Title = escape.Message(title)
 	for _, bar := range b.open {
-		if bar.kept {
-			bar.To = b.alive[bar.client]
-		}
-		if bar.Wait {
+		if bar.Wait || bar.To == lease.Never {
 			bar.To = c.Last
 		}
 		c.Bars = append(c.Bars, bar)

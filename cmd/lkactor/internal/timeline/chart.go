@@ -59,7 +59,6 @@ type Bar struct {
 
 	lock, client string
 	events       []*Event
-	kept         bool // it lasts while its client is alive (E6)
 }
 
 // Event is something that happened, in words.

@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/datadriven"
 
@@ -23,13 +24,8 @@ import (
 func draw(t testing.TB, log string, from lease.Instant) (*Chart, *story.State) {
 	t.Helper()
 	d := oplog.NewDecoder(strings.NewReader(log), "log", oplog.Lines)
-	header, err := d.Header()
-	if err != nil {
-		t.Fatal(err)
-	}
-	clock := wording.ClockOf(header)
-	b := NewBuilder(clock)
-	s := story.New(header.Dialect(), func(e *story.Event) {
+	b := NewBuilder(nil)
+	s := story.New(func(e *story.Event) {
 		if err := b.Add(e, true, e.At < from); err != nil {
 			t.Fatal(err)
 		}
@@ -41,7 +37,6 @@ func draw(t testing.TB, log string, from lease.Instant) (*Chart, *story.State) {
 		} else if err != nil {
 			t.Fatal(err)
 		}
-		clock.See(&op)
 		s.Do(&op)
 	}
 	c, err := b.Chart("log")
@@ -196,10 +191,7 @@ func TestLicences(t *testing.T) {
 
 // The axis has round instants and times of day, also where the first one is none.
 func TestTicks(t *testing.T) {
-	zero, err := oplog.NewDecoder(strings.NewReader(`{"lkactor":1,"unit":"ns","zero":"2026-03-01T23:58:00.25Z","engine":"0b5b8d5e-8a4e-4c55-9d7c-5b1f7a0c2f11"}`), "log", oplog.Lines).Header()
-	if err != nil {
-		t.Fatal(err)
-	}
+	zero := time.Date(2026, 3, 1, 23, 58, 0, 250e6, time.UTC)
 	for _, test := range []struct {
 		clock    *wording.Clock
 		from, to lease.Instant
@@ -207,7 +199,7 @@ func TestTicks(t *testing.T) {
 	}{
 		{nil, 0, 65, "0 10 20 30 40 50 60"}, {nil, -7, 13, "-6 -4 -2 0 2 4 6 8 10 12"}, {nil, 5, 5, "5"},
 		{nil, -1 << 62, 1<<62 - 1, "-4000000000000000000 -3000000000000000000 -2000000000000000000 -1000000000000000000 0 1000000000000000000 2000000000000000000 3000000000000000000 4000000000000000000"},
-		{wording.ClockOf(zero), 0, 60e9, "23:58:15 23:58:30 23:58:45 23:59:00"},
+		{wording.NewClock(zero), 0, 60e9, "23:58:15 23:58:30 23:58:45 23:59:00"},
 	} {
 		var got []string
 		ticks(test.clock, test.from, test.to, func(_ lease.Instant, label string) { got = append(got, label) })

@@ -66,13 +66,11 @@ func signOf(e *story.Event) Sign {
 		return SignRenewed
 	case story.Lapsed, story.Released, story.Withdrawn:
 		switch e.Reason {
-		case lease.Lapse, lease.LifeOver:
+		case lease.CauseExpired, lease.CauseSessionExpired:
 			return SignLapsed
-		case lease.Renewal:
-			return SignRenewed
-		case lease.Abortion:
+		case lease.CauseDeadlockVictim:
 			return SignAborted
-		case lease.Eviction:
+		case lease.CauseRevoked:
 			return SignOperator
 		}
 		return SignReleased
@@ -86,7 +84,10 @@ func signOf(e *story.Event) Sign {
 		return SignDeadlock
 	case story.Differs:
 		return SignDiffers
-	case story.Draining, story.Bumped, story.Forgotten:
+	case story.Revoked:
+		if e.Reason == lease.CauseDeadlockVictim {
+			return SignAborted
+		}
 		return SignOperator
 	}
 	return SignAnswer

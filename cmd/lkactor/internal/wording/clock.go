@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
-	"github.com/leasekeeper/lkactor/sequencer/oplog"
 )
 
 // Clock writes the instants of one log: as UTC times of day where the log is live, else as
@@ -25,29 +24,19 @@ type Mark struct {
 	Time time.Time
 }
 
-// ClockOf gives the clock of a log with that header; nil for a plain log.
-func ClockOf(h *oplog.Header) *Clock {
-	if h == nil {
-		return nil
-	}
-	return &Clock{marks: []Mark{{0, h.Zero}}}
-}
+// NewClock returns the clock of a history file whose instant 0 is at epoch.
+func NewClock(epoch time.Time) *Clock { return &Clock{marks: []Mark{{0, epoch}}} }
 
-// See takes note of the time of day that an operation tells, if it is a tick that does. It
-// comes before the operation is run.
-func (c *Clock) See(op *lease.Operation) {
-	if c == nil || op.Kind != lease.Tick || op.Value == "" {
-		return
-	}
-	now, err := time.Parse(time.RFC3339Nano, op.Value)
-	if err != nil || c.Time(op.At).Equal(now) {
+// Set records the wall-clock time of a tick (E2). Call it before applying the tick.
+func (c *Clock) Set(at lease.Instant, wall time.Time) {
+	if c.Time(at).Equal(wall) {
 		return
 	}
 	last := c.marks[len(c.marks)-1]
-	if op.At <= last.At {
+	if at <= last.At || last.Time.Unix() == 0 { // the first file of a cluster has no epoch yet
 		c.marks = c.marks[:len(c.marks)-1]
 	}
-	c.marks = append(c.marks, Mark{max(op.At, last.At), now.UTC()})
+	c.marks = append(c.marks, Mark{max(at, last.At), wall.UTC()})
 }
 
 // Live tells whether instants are times of day.
@@ -80,6 +69,9 @@ func (c *Clock) Instant(at lease.Instant) string {
 
 // Short writes an instant for the sentence behind an Instant: to the millisecond, and with the date only if that is another one.
 func (c *Clock) Short(at lease.Instant) string {
+	if c != nil && at == lease.Never {
+		return "its session ends"
+	}
 	if c == nil || at == lease.MinInstant {
 		return c.Instant(at)
 	}

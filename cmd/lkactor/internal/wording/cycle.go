@@ -15,11 +15,11 @@ func Cycle(d *lease.Deadlock) []string {
 	}
 	var lines []string
 	for _, w := range cycle {
-		how := fmt.Sprintf("held by %s (token %d)", name(w.Blocker), w.Token)
+		how := fmt.Sprintf("held by %s (token %d)", name(w.Blocker.Name), w.Token)
 		if w.Token == 0 {
-			how = fmt.Sprintf("behind %s in the queue", name(w.Blocker))
+			how = fmt.Sprintf("behind %s in the queue", name(w.Blocker.Name))
 		}
-		lines = append(lines, fmt.Sprintf("%s waits for %s, %s", name(w.Waiter), name(w.Lock), how))
+		lines = append(lines, fmt.Sprintf("%s waits for %s, %s", name(w.Waiter.Name), name(w.Lock), how))
 	}
 	return lines
 }

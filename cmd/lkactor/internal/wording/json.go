@@ -35,8 +35,10 @@ func (c *Clock) JSON(e *story.Event) []byte {
 		l.Client = e.Owner
 	}
 	switch e.Kind {
-	case story.Granted, story.Renewed, story.Draining, story.Alive:
-		l.Until = &e.Until
+	case story.Granted, story.Renewed, story.Revoked, story.MinHoldStarted:
+		if e.Until != lease.Never {
+			l.Until = &e.Until
+		}
 	case story.Deadlock:
 		l.Cycle = Cycle(e.Deadlock)
 	}

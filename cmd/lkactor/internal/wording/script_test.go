@@ -19,12 +19,9 @@ func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			log := oplog.NewDecoder(strings.NewReader(d.Input), path, oplog.Lines)
-			header, err := log.Header()
-			if err != nil {
-				d.Fatalf(t, "%v", err)
-			}
-			clock, out := ClockOf(header), []byte(nil)
-			s := story.New(header.Dialect(), func(e *story.Event) {
+			var clock *Clock
+			var out []byte
+			s := story.New(func(e *story.Event) {
 				if d.Cmd == "json" {
 					out = append(out, clock.JSON(e)...)
 				} else {
@@ -39,8 +36,7 @@ func TestScripts(t *testing.T) {
 				} else if err != nil {
 					d.Fatalf(t, "%v", err)
 				}
-				clock.See(&op)
-				s.DoForm(&op, oplog.FormOf(&op, record.Op, header.Dialect()))
+				s.DoForm(&op, oplog.FormOf(&op, record.Op))
 			}
 		})
 	})

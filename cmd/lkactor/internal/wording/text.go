@@ -2,6 +2,8 @@ package wording
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/leasekeeper/lkactor/actors/story"
@@ -11,12 +13,8 @@ import (
 
 // Text adds the lines of an event to buf: the instant at which it happened, the
 // operation, the lock, and what happened; for a deadlock the cycle on lines of its
-// own. Ticks have no line, nor has the end of a lease whose client acquires the lock again:
-// the new lease tells of both.
+// own.
 func (c *Clock) Text(buf []byte, e *story.Event) []byte {
-	if e.Kind == story.Ticked || e.Reason == lease.Renewal {
-		return buf
-	}
 	lock := ""
 	if e.Lock != "" {
 		lock = name(e.Lock) + ": "
@@ -74,23 +72,16 @@ func (c *Clock) Sentence(e *story.Event) string {
 	case story.Deadlock:
 		d := e.Deadlock
 		if d.Unexplained {
-			return fmt.Sprintf("deadlock: the acquire by %s closes very many cycles; %s (age %d) has to be aborted, too", name(d.Requester), name(e.Client), e.Age)
+			return fmt.Sprintf("deadlock: the acquire by %s closes very many cycles; %s (age %d) has to be aborted, too", name(d.Requester.Name), name(e.Client), e.Age)
 		}
 		return fmt.Sprintf("deadlock: the acquire by %s closes a cycle; %s (age %d) has to be aborted, the youngest of %d clients on cycles with %s",
-			name(d.Requester), name(e.Client), e.Age, d.Count, name(d.Requester))
+			name(d.Requester.Name), name(e.Client), e.Age, d.Count, name(d.Requester.Name))
 	case story.Aborted:
 		return fmt.Sprintf("%s (age %d) is aborted and unregistered", name(e.Client), e.Age)
 	case story.Failed:
 		return c.failed(e)
 	case story.Repeated:
 		return "the repeat has ended: " + c.answer(e)
-	case story.Stayed:
-		return fmt.Sprintf("%s asked again and keeps position %d in the queue", name(e.Client), e.Position)
-	case story.Alive:
-		return fmt.Sprintf("%s is alive until %s, and has been since %s", name(e.Client), c.Short(e.Until), c.Short(e.Result.Detail.Life.Since))
-	case story.Remembered:
-		return fmt.Sprintf("%s by %s repeats the request of %s under the same request id: nothing is done, and the answer is that of then, %s",
-			e.Doing, name(e.Client), Place(e.First), c.answer(e))
 	}
 	return c.other(e)
 }
@@ -99,6 +90,9 @@ func (c *Clock) Sentence(e *story.Event) string {
 func (c *Clock) other(e *story.Event) string {
 	switch e.Kind {
 	case story.Wrote:
+		if e.Value == "" {
+			return fmt.Sprintf("delete of %s under token %d%s accepted", name(e.Key), e.Token, owner(e.Owner))
+		}
 		return fmt.Sprintf("write of %s under token %d%s accepted, with the value %s", name(e.Key), e.Token, owner(e.Owner), name(e.Value))
 	case story.Refused:
 		return fmt.Sprintf("write of %s under token %d%s refused as stale: %s", name(e.Key), e.Token, owner(e.Owner), c.Newer(e.Newer))
@@ -111,20 +105,35 @@ func (c *Clock) other(e *story.Event) string {
 		return "inspected: " + c.Lock(e.Result.Detail.Lock)
 	case story.Reported:
 		return fmt.Sprintf("status of %s: %s", name(e.Client), c.client(e.Result.Detail.Client))
-	case story.Draining:
-		return fmt.Sprintf("%s lets token %d of %s run out: it ends at %s at the latest, and cannot be renewed", operator(e), e.Token, name(e.Client), c.Short(e.Until))
-	case story.Bumped:
-		return fmt.Sprintf("%s bumped the counter, which is %d now", operator(e), e.Token)
-	case story.Forgotten:
-		return operator(e) + " had the lock forgotten"
-	case story.Closed:
-		return fmt.Sprintf("%s closed %s", operator(e), name(e.Client))
-	case story.Ticked:
-		return "tick"
+	case story.SessionOpened:
+		return sessionOpened(e)
+	case story.SessionEnded:
+		return fmt.Sprintf("session %s %s", name(e.Client), strings.TrimPrefix(e.Reason.String(), "session "))
+	case story.Revoked:
+		by := operator(e)
+		if e.Reason == lease.CauseDeadlockVictim {
+			by = "the deadlock"
+		}
+		return fmt.Sprintf("%s revoked token %d of %s, which expires at %s", by, e.Token, name(e.Client), c.Short(e.Until))
+	case story.MinHoldStarted:
+		return fmt.Sprintf("the minimum hold of token %d blocks the lock until %s", e.Token, c.Short(e.Until))
+	case story.MinHoldEnded:
+		return fmt.Sprintf("the minimum hold of token %d ended (%s)", e.Token, e.Reason)
 	case story.Differs:
 		return fmt.Sprintf("production answered the %s with %s; right is %s", doing(e), Answer(e.Recorded), Answer(e.Right))
 	}
 	return e.Kind.String()
+}
+
+func sessionOpened(e *story.Event) string {
+	text := fmt.Sprintf("session %s opened", name(e.Client))
+	if e.By != "" {
+		text += " by user " + name(e.By)
+	}
+	for _, key := range slices.Sorted(maps.Keys(e.Metadata)) {
+		text += ", " + name(key+"="+e.Metadata[key])
+	}
+	return text
 }
 
 // operator names who did it, where the log does.
@@ -137,12 +146,9 @@ func operator(e *story.Event) string {
 
 func (c *Clock) granted(e *story.Event) string {
 	lent := fmt.Sprintf("%stoken %d until %s", shared(e.Mode), e.Token, c.Short(e.Until))
-	if e.Keep == lease.KeepLease {
-		lent += fmt.Sprintf(", longer if %s stays alive", name(e.Client))
-	}
 	switch {
-	case !e.FromQueue && e.Cause != nil:
-		return fmt.Sprintf("%s acquired the lock again: token %d has ended, and it has %s", name(e.Client), e.Cause.Token, lent)
+	case e.Operation == 0:
+		return fmt.Sprintf("granted to %s before this file begins: %s", name(e.Client), lent)
 	case !e.FromQueue:
 		return fmt.Sprintf("granted to %s at once: %s", name(e.Client), lent)
 	case e.Cause == nil:
@@ -152,7 +158,13 @@ func (c *Clock) granted(e *story.Event) string {
 }
 
 func (c *Clock) queued(e *story.Event) string {
+	if e.Operation == 0 {
+		return fmt.Sprintf("%s queued before this file begins, and is at position %d", name(e.Client), e.Position)
+	}
 	behind := "waiting for " + c.holders(e)
+	if e.HolderCount == 0 {
+		behind = "waiting for a minimum hold"
+	}
 	if e.Behind != nil {
 		behind = "right behind " + name(e.Behind.Client) + ", which waits, too"
 	}
@@ -181,6 +193,9 @@ func (c *Clock) failed(e *story.Event) string {
 	if e.Client != "" {
 		by = " by " + name(e.Client)
 	}
+	if e.Live {
+		return fmt.Sprintf("%s%s failed: %s", e.Request, by, Answer(e.Message))
+	}
 	text := fmt.Sprintf("%s%s refused, %v", doing(e), by, e.Code)
 	if why := c.because(e); why != "" {
 		text += ": " + why
@@ -193,22 +208,12 @@ func (c *Clock) because(e *story.Event) string {
 	switch {
 	case e.Form != nil:
 		return fmt.Sprintf("%s (%s)", Form(e.Form), e.Form.Rule)
-	case e.Code == lease.IDReused:
-		return "the request id is that of " + Place(e.First)
-	case e.Code == lease.LockTaken:
-		return fmt.Sprintf("the request would be at position %d in the queue, waiting for %s", e.Position, c.holders(e))
-	case e.Code == lease.ClientNotAlive && e.AliveUntil == lease.MinInstant:
-		return "it has sent no keepalive"
-	case e.Code == lease.ClientNotAlive:
-		return "it was alive until " + c.Short(e.AliveUntil)
 	case e.Claim != nil:
 		return fmt.Sprintf("%s %s", name(e.Claim.Client), c.Claim(e.Claim))
 	case e.Code == lease.NotHolder && e.Cause != nil:
 		return c.Ending(e.Cause)
 	case e.Code == lease.NotHolder:
-		return Never(name(e.Client), "the lock", e.Forgot)
-	case e.Code == lease.LockInUse && e.Newer != nil:
-		return c.Newer(e.Newer)
+		return name(e.Client) + " never held or awaited the lock"
 	}
 	return ""
 }
@@ -223,6 +228,9 @@ func Form(f *lease.Form) string {
 
 // Newer says which write keeps older ones out.
 func (c *Clock) Newer(w *story.Write) string {
+	if w.By.Operation == 0 {
+		return fmt.Sprintf("the store accepts only tokens from %d", w.Token)
+	}
 	return fmt.Sprintf("a write under token %d%s was accepted at %s (%s)", w.Token, owner(w.Owner), c.Short(w.At), Place(w.By))
 }
 
@@ -235,7 +243,7 @@ func (c *Clock) answer(e *story.Event) string {
 func (c *Clock) Lock(v *lease.LockView) string {
 	var holders, queue []string
 	for _, h := range v.Holders {
-		holders = append(holders, c.Lease(&story.Claim{Client: h.Client, Mode: h.Mode, Token: h.Token, Until: h.Until}))
+		holders = append(holders, c.Lease(&story.Claim{Client: h.Client, Mode: h.Mode, Token: h.Token, Until: h.ExpiresAt}))
 	}
 	for _, w := range v.Queue {
 		queue = append(queue, name(w.Client)+wants(w.Mode))
@@ -257,7 +265,7 @@ func (c *Clock) client(v *lease.ClientView) string {
 	text := fmt.Sprintf("age %d", v.Age)
 	var holds []string
 	for _, h := range v.Holds {
-		holds = append(holds, fmt.Sprintf("%s (%stoken %d until %s)", name(h.Lock), shared(h.Mode), h.Token, c.Short(h.Until)))
+		holds = append(holds, fmt.Sprintf("%s (%stoken %d until %s)", name(h.Lock), shared(h.Mode), h.Token, c.Short(h.ExpiresAt)))
 	}
 	if len(holds) > 0 {
 		text += ", holds " + listed(holds, len(holds))

@@ -45,29 +45,29 @@ func (c *Clock) Claim(claim *story.Claim) string {
 // Ending describes how a claim ended: "token 1 of etl-a lapsed at 30".
 func (c *Clock) Ending(e *story.Ending) string {
 	at := "at " + c.Short(e.At)
-	if e.Reason != lease.Lapse && e.Reason != lease.LifeOver {
+	if e.Reason != lease.CauseExpired && e.Reason != lease.CauseSessionExpired {
 		at += fmt.Sprintf(" (%s)", Place(e.By))
 	}
 	return ended(e.Client, e.Token, e.Reason, "an operator", at)
 }
 
 // ended says how what a client had of a lock ended, and when or after what time. The token is zero of a request.
-func ended(client string, token lease.Token, reason lease.Reason, operator, when string) string {
+func ended(client string, token lease.Token, reason lease.Cause, operator, when string) string {
 	who, what := name(client), fmt.Sprintf("token %d", token)
 	if token == 0 {
 		what = "the place in the queue"
 	}
 	switch reason {
-	case lease.Lapse:
+	case lease.CauseExpired:
 		return fmt.Sprintf("%s of %s lapsed %s", what, who, when)
-	case lease.LifeOver:
-		return fmt.Sprintf("%s of %s ended %s, since %[2]s is no longer alive", what, who, when)
-	case lease.Abortion:
+	case lease.CauseSessionExpired:
+		return fmt.Sprintf("%s of %s expired with its session %s", what, who, when)
+	case lease.CauseDeadlockVictim:
 		return fmt.Sprintf("%s lost %s %s, aborted in a deadlock", who, what, when)
-	case lease.Eviction:
-		return fmt.Sprintf("%s took %s from %s %s", operator, what, who, when)
-	case lease.Renewal:
-		return fmt.Sprintf("%s acquired the lock again %s, which ended %s", who, when, what)
+	case lease.CauseRevoked:
+		return fmt.Sprintf("%s revoked %s of %s %s", operator, what, who, when)
+	case lease.CauseSessionClosed:
+		return fmt.Sprintf("%s of %s ended with its session %s", what, who, when)
 	}
 	if token == 0 {
 		return fmt.Sprintf("%s left the queue %s", who, when)
@@ -121,12 +121,3 @@ func listed(items []string, count int) string {
 }
 
 func joined(items []string) string { return strings.Join(items, ", ") }
-
-// Never says that somebody has had nothing of a lock, or nothing since it was last forgotten,
-// if it was.
-func Never(who, lock string, forgot story.Place) string {
-	if forgot == (story.Place{}) {
-		return fmt.Sprintf("%s never held or awaited %s", who, lock)
-	}
-	return fmt.Sprintf("%s has not held or awaited %s since it was forgotten (%s)", who, lock, Place(forgot))
-}

@@ -89,9 +89,12 @@ func TestColours(t *testing.T) {
 
 // The axis has round times, as exact as the zoom asks for.
 func TestAxis(t *testing.T) {
-	p := open(t, `{"lkactor":1,"unit":"ns","zero":"2026-03-01T23:58:00.25Z","engine":"0b5b8d5e-8a4e-4c55-9d7c-5b1f7a0c2f11"}
-["acquire",0,"a","L",1000000]
-["write",179750000000,"L","k","v",1]
+	p := open(t, `{"lkactor":2,"cluster":"0b5b8d5e-8a4e-4c55-9d7c-5b1f7a0c2f11"}
+{"engine":{"clusterVersion":1}}
+{"tick":{"wallTime":"2026-03-01T23:58:00.25Z"}}
+{"newSessionId":"a","request":{"openSession":{"name":"a"}}}
+{"request":{"acquire":{"sessionId":"a","seq":"1","lock":"L","ttl":"0.001s"}}}
+{"time":"179750000000","request":{"write":{"lock":"L","key":"k","value":"v","token":"1"}}}
 `)
 	if got := strings.Join(p.axis(), " "); got != "23:58:30 23:59:00 23:59:30 2026-03-02 00:00:30 00:01:00" {
 		t.Errorf("ticks at %s", got)
@@ -114,11 +117,13 @@ func (p *page) axis() []string {
 
 // After an outage the axis goes on with the times of day that the log tells, and so do events.
 func TestAxisAfterAnOutage(t *testing.T) {
-	p := open(t, `{"lkactor":1,"unit":"ns","zero":"2026-03-01T12:00:00Z","engine":"0b5b8d5e-8a4e-4c55-9d7c-5b1f7a0c2f11"}
-["tick",0,"2026-03-01T12:00:00Z"]
-["acquire",0,"a","L",1000000]
-["tick",60500000000,"2026-03-01T15:00:30.5Z"]
-["write",120000000000,"L","k","v",1]
+	p := open(t, `{"lkactor":2,"cluster":"0b5b8d5e-8a4e-4c55-9d7c-5b1f7a0c2f11"}
+{"engine":{"clusterVersion":1}}
+{"tick":{"wallTime":"2026-03-01T12:00:00Z"}}
+{"newSessionId":"a","request":{"openSession":{"name":"a"}}}
+{"request":{"acquire":{"sessionId":"a","seq":"1","lock":"L","ttl":"0.001s"}}}
+{"time":"60500000000","tick":{"wallTime":"2026-03-01T15:00:30.5Z"}}
+{"time":"120000000000","request":{"write":{"lock":"L","key":"k","value":"v","token":"1"}}}
 `)
 	if got := strings.Join(p.axis(), " "); got != "12:00:00 12:00:15 12:00:30 12:00:45 12:01:00 15:00:45 15:01:00 15:01:15 15:01:30" {
 		t.Errorf("ticks at %s", got)

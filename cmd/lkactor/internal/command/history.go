@@ -1,0 +1,124 @@
+package command
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/asynkron/protoactor-go/actor"
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/leasekeeper/lkactor/actors/story"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/wording"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/history"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// A historyError is a history file that cannot be decoded.
+type historyError struct{ error }
+
+func (e historyError) Unwrap() error { return e.error }
+
+// forEachCommand calls f for each command in a history file. An incomplete last line causes only a
+// warning, because the server may still be writing it.
+func forEachCommand(ctx context.Context, r *history.Reader, stderr io.Writer, f func(*pb.Command) error) error {
+	for done := int64(0); ; done++ {
+		cmd, err := r.Next()
+		switch {
+		case ctx.Err() != nil:
+			return &interruption{"commands applied", done}
+		case err == io.EOF:
+			return nil
+		case errors.Is(err, history.ErrTruncated):
+			say(stderr, fmt.Sprintf("lkactor: %v and was ignored", err))
+			return nil
+		case err != nil:
+			return historyError{err}
+		}
+		if err := f(cmd); err != nil {
+			return err
+		}
+	}
+}
+
+// traceHistory emits the events of a history file.
+func traceHistory(cmd *cobra.Command, in *input, chosen *selection, emit func(*story.Event) error) error {
+	r, machine, err := history.NewReader(in, in.name)
+	if err != nil {
+		return historyError{err}
+	}
+	h := story.NewHistory(machine)
+	clock := wording.NewClock(h.Epoch)
+	if err := chosen.read(cmd, clock); err != nil {
+		return err
+	}
+	var emitErr error
+	h.Start(func(e *story.Event) {
+		if emitErr == nil {
+			emitErr = emit(e)
+		}
+	})
+	err = forEachCommand(cmd.Context(), r, cmd.ErrOrStderr(), func(c *pb.Command) error {
+		if wall := c.GetTick().GetWallTime(); wall.IsValid() {
+			clock.Set(lease.Instant(c.Time), wall.AsTime())
+		}
+		h.Apply(c)
+		return emitErr
+	})
+	return cmp.Or(err, emitErr)
+}
+
+// replayHistory writes one JSON object for each command in a history file. It runs on actors in
+// system, or inline if system is nil.
+func replayHistory(cmd *cobra.Command, in *input, system *actor.ActorSystem) error {
+	r, machine, err := history.NewReader(in, in.name)
+	if err != nil {
+		return historyError{err}
+	}
+	run := func(f func(*sequencer.Machine)) error { f(machine); return nil }
+	if system != nil {
+		handle, err := sequencer.Spawn(system, sequencer.Config{Replay: machine})
+		if err != nil {
+			return err
+		}
+		defer handle.Stop()
+		run = handle.Run
+	}
+	out := bufio.NewWriter(shown(cmd.OutOrStdout()))
+	err = forEachCommand(cmd.Context(), r, cmd.ErrOrStderr(), func(c *pb.Command) error {
+		var resp *pb.Response
+		var events []*pb.Event
+		if err := run(func(m *sequencer.Machine) { resp, events = m.ApplyWithEvents(c) }); err != nil {
+			return err
+		}
+		return writeOutcome(out, r.Line(), resp, events)
+	})
+	return errors.Join(err, out.Flush())
+}
+
+// writeOutcome writes the response and events of the command on the given line.
+func writeOutcome(w io.Writer, line int, resp *pb.Response, events []*pb.Event) (err error) {
+	outcome := struct {
+		Line     int               `json:"line"`
+		Response json.RawMessage   `json:"response,omitempty"`
+		Events   []json.RawMessage `json:"events,omitempty"`
+	}{Line: line, Events: make([]json.RawMessage, len(events))}
+	if resp != nil {
+		if outcome.Response, err = protojson.Marshal(resp); err != nil {
+			return err
+		}
+	}
+	for i, e := range events {
+		if outcome.Events[i], err = protojson.Marshal(e); err != nil {
+			return err
+		}
+	}
+	return json.NewEncoder(w).Encode(outcome)
+}
