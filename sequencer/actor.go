@@ -45,6 +45,10 @@ type sequencerActor struct {
 	flushing bool      // a flush message is in the mailbox
 	proposed *proposal // in Journal.Append; nil if there is none
 
+	// While a proposal is being applied, its responses wait in the outbox; see applyOwn.
+	holding bool
+	outbox  []delivery
+
 	acquirePolls map[*lease.Client]*poll
 	decided      []*poll // acquire polls whose requests have just left their queues
 	eventPolls   map[*poll]struct{}
@@ -188,7 +192,24 @@ func (a *sequencerActor) canAnswerLocally(req *pb.Request, now lease.Instant) bo
 // reply answers a call that is in flight.
 func (a *sequencerActor) reply(call *Call, resp *pb.Response) {
 	a.inFlight.Release(1)
-	call.Reply(resp)
+	a.deliver(call, resp)
+}
+
+// A delivery is a response for a call or, if resp is nil, the notice that it is parked.
+type delivery struct {
+	call *Call
+	resp *pb.Response
+}
+
+func (a *sequencerActor) deliver(call *Call, resp *pb.Response) {
+	switch {
+	case a.holding:
+		a.outbox = append(a.outbox, delivery{call, resp})
+	case resp != nil:
+		call.Reply(resp)
+	case call.Parked != nil:
+		call.Parked()
+	}
 }
 
 func (a *sequencerActor) notLeader() *pb.Error {
@@ -213,7 +234,7 @@ func (a *sequencerActor) fail(err error) {
 
 // shutDown fails the queued and parked calls and stops the actor. Other callers notice Done.
 func (a *sequencerActor) shutDown(err error) {
-	a.err = err
+	a.err, a.holding = err, false
 	a.ctx.Stop(a.ctx.Self())
 	a.stepDown(stoppedError(err), stoppedError(err))
 }

@@ -48,14 +48,24 @@ func (a *sequencerActor) applyCommitted(committed *pb.Proposal) error {
 }
 
 // applyOwn applies one of this member's proposals and answers its calls.
+//
+// No response leaves before the last command is applied. If a command panics, an operator may skip
+// the whole entry, and a token that had already been reported would then be issued again.
 func (a *sequencerActor) applyOwn(p *proposal) {
-	p.applied = true
+	p.applied, a.holding = true, true
 	for i, cmd := range p.Commands {
 		a.apply(cmd, p.calls[i])
 		if cmd.GetTick().GetWallTime() != nil && a.term != nil {
 			a.term.nextWallTime = p.at.Add(wallTimeInterval)
 		}
 	}
+	a.holding = false
+	for _, d := range a.outbox {
+		a.deliver(d.call, d.resp)
+	}
+	clear(a.outbox)
+	a.outbox = a.outbox[:0]
+
 	a.wakeEventPolls()
 	for _, call := range p.queries {
 		a.answerQuery(call, p.at)
@@ -142,9 +152,7 @@ func isEmptyEventPage(resp *pb.Response) bool {
 func (a *sequencerActor) park(p *poll, timeout time.Duration) {
 	p.timer = time.AfterFunc(timeout, func() { a.post(p) })
 	a.inFlight.Release(1)
-	if p.call.Parked != nil {
-		p.call.Parked()
-	}
+	a.deliver(p.call, nil)
 }
 
 func (a *sequencerActor) unpark(p *poll, resp *pb.Response) {
@@ -156,7 +164,7 @@ func (a *sequencerActor) unpark(p *poll, resp *pb.Response) {
 	call := p.call
 	p.call = nil
 	p.timer.Stop()
-	call.Reply(resp)
+	a.deliver(call, resp)
 }
 
 // finishPoll answers a poll with the current state, unless it has already been answered.

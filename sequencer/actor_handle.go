@@ -63,6 +63,7 @@ type Handle struct {
 	config   Config
 	root     *actor.RootContext
 	pid      *actor.PID
+	process  actor.Process
 	inFlight *semaphore.Weighted // bounds the mailbox; a call counts until it is answered or parked
 
 	// stopped is canceled, with the reason, when the actor and all its children have stopped.
@@ -90,7 +91,8 @@ func Spawn(system *actor.ActorSystem, config Config) (*Handle, error) {
 	h.stopped, h.markStopped = context.WithCancelCause(context.Background())
 
 	a := newActor(h)
-	props := actor.PropsFromProducer(func() actor.Actor { return a }, actor.WithDispatcher(a.dispatcher))
+	props := actor.PropsFromProducer(func() actor.Actor { return a }, actor.WithDispatcher(a.dispatcher),
+		actor.WithOnInit(func(ctx actor.Context) { h.process, _ = system.ProcessRegistry.Get(ctx.Self()) }))
 	if _, err := system.Root.SpawnNamed(props, config.Name); err != nil {
 		a.dispatcher.Schedule(a.dispatcher.stop)
 		return nil, fmt.Errorf("spawning actor %q: %w", config.Name, err)
@@ -113,10 +115,11 @@ func (h *Handle) Send(ctx context.Context, calls ...*Call) error {
 	return nil
 }
 
-// post sends a message to the actor, unless it has stopped. A new sequencer may have its name.
+// post sends a message to the actor, unless it has stopped. It bypasses the lookup by name, which
+// after a stop would log a dead letter or find a new sequencer.
 func (h *Handle) post(msg any) {
 	if h.stopped.Err() == nil {
-		h.root.Send(h.pid, msg)
+		h.process.SendUserMessage(h.pid, msg)
 	}
 }
 

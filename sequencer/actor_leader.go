@@ -84,6 +84,9 @@ func (a *sequencerActor) stepDown(queuedErr, parkedErr *pb.Error) {
 
 // schedule arranges the next proposal. It runs after every message.
 func (a *sequencerActor) schedule() {
+	for a.config.Journal == nil && len(a.queue) > 0 {
+		a.propose() // there is no write to share
+	}
 	if a.term == nil || a.proposed != nil || a.flushing {
 		return
 	}

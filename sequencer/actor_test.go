@@ -128,6 +128,26 @@ func TestFailureStopsTheEngine(t *testing.T) {
 	}
 }
 
+// An operator may skip an entry that panics, so none of its tokens may have been reported.
+func TestFailedProposalSendsNoResponse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t, Config{OnEvent: func(e *lease.Event) {
+			if e.Lock == "poison" {
+				panic(e.Lock)
+			}
+		}}, false)
+		h.call("a open_session")
+		reply := func(resp *pb.Response) { t.Errorf("got response %v", resp) }
+		err := h.Send(t.Context(),
+			&Call{Request: h.parse("a acquire seq:1 lock:'L'"), Reply: reply},
+			&Call{Request: h.parse("a acquire seq:2 lock:'poison'"), Reply: reply})
+		if err != nil {
+			t.Fatal(err)
+		}
+		<-h.Done()
+	})
+}
+
 func TestFollowerStopsAtAnEntryThatItCannotApply(t *testing.T) {
 	newer := &pb.Command{Kind: &pb.Command_ClusterVersion{ClusterVersion: ClusterVersion + 1}}
 	for want, p := range map[string]*pb.Proposal{
