@@ -3,7 +3,7 @@
 //
 // # How to run it
 //
-// From the root of the repository, everything, in five minutes:
+// From the root of the repository, run all benchmarks with:
 //
 //	go test ./bench -run '^$' -bench .
 //
@@ -21,20 +21,18 @@
 // # What there is
 //
 //	Bulk/<workload>/how=<level>                     every workload of package workloads, many operations at a time
-//	Callers/locks=<n>/callers=<n>/how=<level>       callers at once, each waiting for each of its answers
+//	Callers/locks=<n>/callers=<n>/how=<level>       concurrent sessions; one op is an acquire and its release
 //	Deadlock/victims=<n>/how=<level>                one acquire after which so many clients are aborted
 //	Deadlock/ring=<n>/how=<level>                   one acquire that closes a ring of so many clients
 //	Memory/<kind>/how=<level>                       bytes kept of an idle lock, an idle client, a held lock
 //	Durable/callers=<n>/how=<level>                 an engine with a journal, and the bare disk
-//	Storm/how=<level>                               how late grants are when 100,000 leases end within a second
+//	Storm/how=<level>                               how late grants are when 10,000 leases end within a second
 //
-// The levels are plain, a hand-written service in one goroutine (bench/internal/plain);
-// inline, the engine with actors.Inline; and goroutines, the engine with
-// actors.OwnGoroutine. Durable has disk in the place of plain: it writes as many bytes
-// with nothing around them. Files are made where TMPDIR says; that must be on a disk.
-//
-// All levels get the same operations, made before anything is timed. A test compares
-// their results. Other tests run each benchmark once in a small form.
+// The levels are plain, a hand-written baseline (bench/internal/plain); inline, the state machine
+// without child actors; and actors, the default. Bulk, Deadlock and Memory run the same plain
+// operations at every level, and a test compares the results. Callers, Durable and Storm use client
+// sessions on a live engine, so they have no plain level. Durable's baseline is the bare disk;
+// TMPDIR must be on a real disk.
 //
 // Other lock services are measured by the module in bench/peers, with bench/peers/run.
 // Files under bench/results are from earlier runs; docs/PERFORMANCE.md explains them.

@@ -6,132 +6,90 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable"
-	"github.com/leasekeeper/lkactor/bench/internal/level"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// BenchmarkDurable has many callers acquire and release locks of an engine with a
-// journal, as Durable/callers=<n>/how=<level>: each operation is on disk before its
-// answer. how=disk is the limit, the same bytes with no engine around them.
+// BenchmarkDurable is like BenchmarkCallers with a journal. The baseline, how=disk, makes two
+// synchronous writes per op without an engine.
 func BenchmarkDurable(b *testing.B) { journals(b, 10_000) }
 
 func TestDurable(t *testing.T) { once(t, func(b *testing.B) { journals(b, 10) }) }
 
 func journals(b *testing.B, locks int) {
 	for _, callers := range callerCounts {
-		for _, how := range []struct {
-			name string
-			open func(dir string) level.Service
-		}{
-			{"disk", openDisk},
-			{"inline", func(dir string) level.Service { return openDurable(dir, actors.Inline) }},
-			{"goroutines", func(dir string) level.Service { return openDurable(dir, actors.OwnGoroutine) }},
-		} {
-			b.Run(fmt.Sprintf("callers=%d/how=%s", callers, how.name), func(b *testing.B) {
-				s := how.open(b.TempDir())
-				defer s.Close()
-				together(b, s, callers, locks)
+		b.Run(fmt.Sprintf("callers=%d/how=disk", callers), func(b *testing.B) { bareDisk(b, callers) })
+		for _, l := range liveLevels {
+			b.Run(fmt.Sprintf("callers=%d/how=%s", callers, l.name), func(b *testing.B) {
+				journal, err := durable.Open(b.TempDir(), durable.Options{})
+				if err != nil {
+					b.Fatal(err)
+				}
+				cycles(b, actors.Config{Inline: l.inline, Journal: journal}, callers, locks)
+				if err := journal.Close(); err != nil {
+					b.Error(err)
+				}
 			})
 		}
 	}
 }
 
-// withJournal is an engine with a journal. It takes the operations of the workloads,
-// whose ttls are in seconds.
-type withJournal struct {
-	*level.Engine
-	store *durable.Journal
-}
-
-func openDurable(dir string, d actors.Dispatch) *withJournal {
-	store, err := durable.Open(dir, durable.Options{})
+func bareDisk(b *testing.B, callers int) {
+	file, err := os.OpenFile(filepath.Join(b.TempDir(), "disk"), os.O_CREATE|os.O_WRONLY|unix.O_DSYNC, 0o600)
 	if err != nil {
-		panic(err)
+		b.Fatal(err)
 	}
-	return &withJournal{level.Start(actors.WithDispatch(d), actors.WithJournal(store)), store}
-}
-
-func (s *withJournal) Do(op *lease.Operation) lease.Result {
-	live := *op
-	live.TTL *= lease.Duration(time.Second)
-	return s.Engine.Do(&live)
-}
-
-func (s *withJournal) Run(ops []lease.Operation, results []lease.Result) {
-	ops = slices.Clone(ops)
-	for i := range ops {
-		ops[i].TTL *= lease.Duration(time.Second)
+	defer file.Close()
+	d := &disk{file: file}
+	d.changed.L = &d.mu
+	if err := d.write(callers); err != nil { // preallocate the largest batch
+		b.Fatal(err)
 	}
-	s.Engine.Run(ops, results)
+	b.ResetTimer()
+	parallel(b, callers, 2*b.N, func(_, _ int) error { return d.commit() })
+	b.StopTimer()
 }
 
-func (s *withJournal) Close() {
-	s.Engine.Close()
-	if err := s.store.Close(); err != nil {
-		panic(err)
-	}
-}
+// recordSize is the number of bytes that the baseline writes per request.
+const recordSize = 100
 
-// disk writes a hundred bytes for each operation, about what it takes in a journal, and
-// waits until they are on disk. One caller writes for all that wait.
+// disk implements group commit: one caller writes the records of all waiting callers.
 type disk struct {
 	file *os.File
 
-	mu           sync.Mutex
-	changed      *sync.Cond
-	asked, there int // operations
-	busy         bool
+	mu              sync.Mutex
+	changed         sync.Cond
+	queued, written int // records
+	busy            bool
 }
 
-// record is what is written for an operation.
-var record [100]byte
-
-func openDisk(dir string) level.Service {
-	file, err := os.OpenFile(filepath.Join(dir, "disk"), os.O_CREATE|os.O_WRONLY|unix.O_DSYNC, 0o600)
-	if err != nil {
-		panic(err)
-	}
-	d := &disk{file: file}
-	d.changed = sync.NewCond(&d.mu)
-	d.write(1_000) // from now on the file does not grow
-	return d
-}
-
-func (d *disk) Do(*lease.Operation) lease.Result {
+// commit returns once one more record is on disk.
+func (d *disk) commit() (err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.asked++
-	for mine := d.asked; d.there < mine; {
+	d.queued++
+	for target := d.queued; d.written < target; {
 		if d.busy {
 			d.changed.Wait()
 			continue
 		}
 		d.busy = true
-		from, to := d.there, d.asked
+		from, to := d.written, d.queued
 		d.mu.Unlock()
-		d.write(to - from)
+		err = d.write(to - from)
 		d.mu.Lock()
-		d.busy, d.there = false, to
+		d.busy, d.written = false, to
 		d.changed.Broadcast()
 	}
-	return lease.Result{Outcome: lease.Granted}
+	return err
 }
 
-func (d *disk) write(operations int) {
-	if _, err := d.file.WriteAt(slices.Repeat(record[:], operations), 0); err != nil {
-		panic(err)
-	}
+func (d *disk) write(records int) error {
+	_, err := d.file.WriteAt(make([]byte, records*recordSize), 0)
+	return err
 }
-
-func (d *disk) Run([]lease.Operation, []lease.Result) {}
-
-func (d *disk) Close() { _ = d.file.Close() }

@@ -39,7 +39,7 @@ func memory(b *testing.B, count int, rest time.Duration) {
 						ops := kind.make(first, min(first+chunk, count), others)
 						s.Run(ops, make([]lease.Result, len(ops)))
 					}
-					if _, engine := s.(*level.Engine); engine {
+					if l.Name == level.Actors.Name {
 						time.Sleep(rest)
 					}
 					each = (inUse()-before)/float64(count) - float64(kind.nameBytes)

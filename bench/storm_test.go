@@ -1,86 +1,78 @@
 package bench_test
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/leasekeeper/lkactor/actors"
-	"github.com/leasekeeper/lkactor/bench/internal/level"
 	"github.com/leasekeeper/lkactor/bench/internal/rounds"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// BenchmarkStorm has the leases of 100,000 locks end within one second, and one client
-// wait for each. It measures how long after the end of a lease the next holder is told,
-// as Storm/how=<level>.
-func BenchmarkStorm(b *testing.B) { storms(b, 100_000, time.Second) }
-
-func TestStorm(t *testing.T) {
-	once(t, func(b *testing.B) { storms(b, 100, 200*time.Millisecond) })
-}
-
-func storms(b *testing.B, locks int, span time.Duration) {
-	for _, how := range []struct {
-		name     string
-		dispatch actors.Dispatch
-	}{{"inline", actors.Inline}, {"goroutines", actors.OwnGoroutine}} {
-		b.Run("how="+how.name, func(b *testing.B) {
-			var late []int64
+// BenchmarkStorm lets 10,000 leases expire within one second, each with one waiter. It reports the
+// delay from an expiry until the waiter's Acquire returns.
+func BenchmarkStorm(b *testing.B) {
+	for _, l := range liveLevels {
+		b.Run("how="+l.name, func(b *testing.B) {
+			var delays []int64
 			for range b.N {
-				e := level.Start(actors.WithDispatch(how.dispatch), actors.WithClock(actors.SystemClock()))
-				late = append(late, storm(b, e, locks, span)...)
-				e.Close()
+				delays = append(delays, storm(b, l.inline, 10_000)...)
 			}
-			slices.Sort(late)
-			b.ReportMetric(rounds.Quantile(late, 0.50), "p50-ns")
-			b.ReportMetric(rounds.Quantile(late, 0.99), "p99-ns")
-			b.ReportMetric(0, "ns/op") // not shown: it means nothing
+			slices.Sort(delays)
+			b.ReportMetric(rounds.Quantile(delays, 0.50), "p50-ns")
+			b.ReportMetric(rounds.Quantile(delays, 0.99), "p99-ns")
+			b.ReportMetric(0, "ns/op") // suppress the default metric
 		})
 	}
 }
 
-// storm gives how many nanoseconds late each grant was told. All leases end between one
-// span and two from now.
-func storm(b *testing.B, e *level.Engine, locks int, span time.Duration) []int64 {
-	late := make([]int64, locks)
-	var told sync.WaitGroup
-	told.Add(locks)
-	ops := make([]lease.Operation, 0, 2*locks)
+func TestStorm(t *testing.T) {
+	for _, l := range liveLevels {
+		synctest.Test(t, func(t *testing.T) {
+			if d := slices.Min(storm(t, l.inline, 100)); d < 0 {
+				t.Errorf("%s: a lock was granted %v before its lease expired", l.name, time.Duration(-d))
+			}
+		})
+	}
+}
+
+// storm returns the delay of each grant in nanoseconds. The delays are upper bounds, because they
+// include the time that the holder's request took to reach the engine.
+func storm(tb testing.TB, inline bool, locks int) []int64 {
+	const setupLimit = 5 * time.Second
+	engine, c, stop := startEngine(tb, actors.Config{Inline: inline})
+	defer stop()
+	holders, waiters := openSessions(tb, c, locks), openSessions(tb, c, locks)
+	delays := make([]int64, locks)
+	var wg sync.WaitGroup
+	start := time.Now().Add(setupLimit)
 	for i := range locks {
-		lock, next := fmt.Sprint("lock-", i), fmt.Sprint("next-", i)
-		if _, err := e.Subscribe(context.Background(), next, "", waiter{e, &late[i], &told}); err != nil {
-			b.Fatal(err)
+		if time.Now().After(start) {
+			tb.Errorf("setup took more than %v", setupLimit)
+			break
 		}
-		ops = append(ops,
-			lease.Operation{Kind: lease.Acquire, Client: fmt.Sprint("first-", i), Lock: lock, TTL: lease.Duration(span + rand.N(span))},
-			lease.Operation{Kind: lease.Acquire, Client: next, Lock: lock, TTL: lease.MaxTTLNanoseconds})
-	}
-	results := make([]lease.Result, len(ops))
-	e.Run(ops, results)
-	for i := range results {
-		if want := []lease.Outcome{lease.Granted, lease.Queued}[i%2]; results[i].Outcome != want {
-			b.Fatalf("%v: outcome %d, want %d", ops[i], results[i].Outcome, want)
+		lock, expiry := fmt.Sprint("lock-", i), start.Add(rand.N(time.Second))
+		// Bypass the client, which would release the lease just before it expires.
+		req := &pb.AcquireRequest{SessionId: holders[i].ID(), Seq: 1, Lock: lock, Ttl: durationpb.New(time.Until(expiry))}
+		resp, err := engine.RoundTrip(tb.Context(), &pb.Request{Op: &pb.Request_Acquire{Acquire: req}})
+		if resp.GetAcquire().GetLease() == nil {
+			tb.Errorf("acquire %s: response %v, error %v", lock, resp, err)
+			break
 		}
+		wg.Go(func() {
+			if _, err := waiters[i].Acquire(tb.Context(), lock); err != nil {
+				tb.Error(err)
+			}
+			delays[i] = int64(time.Since(expiry))
+		})
 	}
-	told.Wait()
-	return late
-}
-
-// waiter is told that a client has got its lock.
-type waiter struct {
-	engine *level.Engine
-	late   *int64
-	told   *sync.WaitGroup
-}
-
-func (w waiter) Tell(event lease.Event) {
-	if event.Kind == lease.EventGranted {
-		*w.late = int64(w.engine.Now() - event.At)
-		w.told.Done()
-	}
+	wg.Wait()
+	return delays
 }

@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/remote"
 	"github.com/leasekeeper/lkactor/bench/peers/internal/result"
 	"github.com/leasekeeper/lkactor/bench/peers/internal/server"
 )
@@ -28,25 +26,20 @@ func measureIdle(ctx context.Context, dir string) (idle *result.Idle, err error)
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, s.Stop()) }()
-	var leases []*client.Lease // who is forgotten is warned of
-	defer func() { runtime.KeepAlive(leases) }()
 	for i := range idleClients {
-		service, err := remote.Dial(ctx, s.Address)
+		c, err := client.Dial(ctx, client.Config{Endpoints: []string{s.Address}})
 		if err != nil {
 			return nil, err
 		}
-		defer service.Close()
+		defer c.Close()
 		name := fmt.Sprintf("idle-%d", i)
-		c, err := client.Open(ctx, service, name)
+		session, err := c.NewSession(ctx, name, client.SessionTTL(idleTTL))
 		if err != nil {
 			return nil, err
 		}
-		defer c.Close(ctx)
-		l, err := c.Acquire(ctx, name, client.Terms{TTL: idleTTL, KeepAlive: true})
-		if err != nil {
+		if _, err := session.Acquire(ctx, name); err != nil {
 			return nil, err
 		}
-		leases = append(leases, l)
 	}
 	time.Sleep(idleTTL / 3) // until all of them are only kept alive
 	before := s.CPU()

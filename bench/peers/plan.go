@@ -56,25 +56,24 @@ func (p plan) contenders(s *servers) []contender {
 	case service:
 		return append(served(s), etcd(s))
 	}
-	engine := func(d actors.Dispatch) func() (peer.System, error) {
-		return func() (peer.System, error) { return peer.NewEngine(actors.WithDispatch(d)) }
+	engine := func(config actors.Config) func() (peer.System, error) {
+		return func() (peer.System, error) { return peer.NewEngine(config) }
 	}
 	first := []contender{
 		{
-			result.System{Name: "engine, own goroutine", Guarantees: result.Engine, About: "in process, one Do after the other; " +
-				"each lock in use has a goroutine of its own; no journal. Do answers at once, so who hands a lock on inspects who has it " +
-				"now and wakes that one"},
-			engine(actors.OwnGoroutine), nil,
+			result.System{Name: "engine, actors", Guarantees: result.Engine, About: "in process, " +
+				"a session for each client, an actor for each lock in use; no journal"},
+			engine(actors.Config{}), nil,
 		},
 		{
-			result.System{Name: "engine, inline", Guarantees: result.Engine, About: "the same with everything on the goroutine of whoever calls"},
-			engine(actors.Inline), nil,
+			result.System{Name: "engine, inline", Guarantees: result.Engine, About: "the same without child actors"},
+			engine(actors.Config{Inline: true}), nil,
 		},
 		{
 			result.System{Name: "engine with a journal", Guarantees: result.EngineDurable, About: "the same, inline, with every " +
 				"operation on disk before its answer"},
 			func() (peer.System, error) {
-				return peer.NewDurable(filepath.Join(s.dir, "journal"), actors.WithDispatch(actors.Inline))
+				return peer.NewDurable(filepath.Join(s.dir, "journal"))
 			}, nil,
 		},
 		{
@@ -113,8 +112,8 @@ func served(s *servers) []contender {
 	}
 	return []contender{
 		{
-			result.System{Name: "lkactor serve --memory", Guarantees: result.ServerMemory, About: "remote.Dial and the client " +
-				"package, one connection for all clients; leases that are kept alive, and operations with request ids"},
+			result.System{Name: "lkactor serve --memory", Guarantees: result.ServerMemory, About: "client.Dial, " +
+				"a session for each client, one connection for all"},
 			remote(s.memory), []*server.Server{s.memory},
 		},
 		{
@@ -140,9 +139,9 @@ func replicated(s *servers) []contender {
 		{
 			result.System{Name: "engine, three members", Guarantees: result.EngineThree, About: "each in a process of its own, with a " +
 				"journal and Cluster.Timeout at 1 s; two members have an operation on disk before its answer. The clients are in the " +
-				"process of the member that leads, and call Do, as those of the engine without a journal"},
+				"process of the leader"},
 			func() (peer.System, error) {
-				return peer.NewLeader(filepath.Join(s.dir, "leader"), s.members, actors.WithDispatch(actors.Inline))
+				return peer.NewLeader(filepath.Join(s.dir, "leader"), s.members)
 			}, nil,
 		},
 		{
@@ -218,8 +217,8 @@ var ringSizes = []int{2, 8, 64}
 // deadlocks measures how long they last: in the engine, and on the servers that
 // look for them.
 func (p plan) deadlocks(ctx context.Context, s *servers, r *result.Result) error {
-	for _, l := range level.Named("own", "inline") {
-		name := map[string]string{"own": "engine, own goroutine", "inline": "engine, inline"}[l.Name]
+	for _, l := range []level.Level{level.Actors, level.Inline} {
+		name := "engine, " + l.Name
 		progress("deadlocks: %s", name)
 		d := result.Deadlock{Name: name, About: "looks when a request is queued"}
 		for _, size := range ringSizes {

@@ -110,10 +110,8 @@ func TestDeadlocks(t *testing.T) {
 // TestNamesAreCopies wants the names of any two operations at addresses of their
 // own, and those of one operation beside each other.
 func TestNamesAreCopies(t *testing.T) {
-	streams := workloads.Callers(3, 5, 6_000)
 	trace := workloads.Queued().Cut(5_000)
-	streams = append(streams, trace.Setup, trace.Ops, workloads.NewRing(8).Setup, workloads.Warm(3, 5),
-		workloads.IdleLocks(0, 2_000, 7))
+	streams := [][]lease.Operation{trace.Setup, trace.Ops, workloads.NewRing(8).Setup, workloads.IdleLocks(0, 2_000, 7)}
 	seen := make(map[*byte]bool)
 	for _, ops := range streams {
 		for i := range ops {

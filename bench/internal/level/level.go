@@ -1,123 +1,104 @@
-// Package level starts the lock services that the benchmarks compare, and gives them
-// one interface: the plain yardstick, and the engine under each dispatch policy.
+// Package level puts one interface on the three ways to run a plain log: a hand-written baseline,
+// the inline state machine and the actors.
 package level
 
 import (
-	"context"
-	"fmt"
 	"log/slog"
-	"sync"
 
 	"github.com/asynkron/protoactor-go/actor"
 
-	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/bench/internal/plain"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer"
 )
 
-// Level is one way to run operations.
+// A Level is one way to run operations.
 type Level struct {
 	Name string
 	Open func() Service // starts a fresh service
 }
 
-// Service is a running lock service, for any number of goroutines.
+// A Service runs plain operations. It is not safe for concurrent use, and panics on failure.
 type Service interface {
-	// Do handles one operation and gives its result.
+	// Do runs one operation and returns its result.
 	Do(op *lease.Operation) lease.Result
-	// Run handles ops and puts their results into results, which must be as long.
+	// Run runs ops and stores their results in results, which must have the same length.
 	Run(ops []lease.Operation, results []lease.Result)
 	Close()
 }
 
-// All gives the levels under the names that benchmarks have for them, the yardstick
-// first.
+var (
+	// Inline runs the state machine on the caller's goroutine.
+	Inline = Level{"inline", func() Service { return inline{sequencer.NewMachine()} }}
+	// Actors runs it in a sequencer actor, with a child actor for each lock and client.
+	Actors = Level{"actors", spawn}
+)
+
+// All returns the levels, starting with the baseline.
 func All() []Level {
-	return []Level{
-		{"plain", func() Service { return &locked{service: plain.New()} }},
-		engine("inline", actors.Inline),
-		engine("goroutines", actors.OwnGoroutine),
-	}
+	return []Level{{"plain", func() Service { return baseline{plain.New()} }}, Inline, Actors}
 }
 
-// Named gives the engine's levels under the names that bench/peers has for them:
-// "own" and "inline".
-func Named(names ...string) []Level {
-	policies := map[string]actors.Dispatch{"own": actors.OwnGoroutine, "inline": actors.Inline}
-	picked := make([]Level, len(names))
-	for i, name := range names {
-		policy, ok := policies[name]
-		if !ok {
-			panic("level: no level " + name)
-		}
-		picked[i] = engine(name, policy)
-	}
-	return picked
+// NewSystem returns an actor system that logs nothing.
+func NewSystem() *actor.ActorSystem {
+	discard := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
+	return actor.NewActorSystem(actor.WithLoggerFactory(discard))
 }
 
-func engine(name string, d actors.Dispatch) Level {
-	return Level{name, func() Service { return Start(actors.WithDispatch(d)) }}
-}
+type baseline struct{ *plain.Service }
 
-// locked is the yardstick behind a mutex.
-type locked struct {
-	mu      sync.Mutex
-	service *plain.Service
-}
+func (baseline) Close() {}
 
-func (s *locked) Do(op *lease.Operation) lease.Result {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.service.Do(op)
-}
+type inline struct{ machine *sequencer.Machine }
 
-func (s *locked) Run(ops []lease.Operation, results []lease.Result) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.service.Run(ops, results)
-}
-
-func (s *locked) Close() {}
-
-// Engine is an engine in an actor system of its own. It panics if anything goes wrong.
-type Engine struct {
-	*actors.Engine
-	system *actor.ActorSystem
-}
-
-// Start starts an engine.
-func Start(options ...actors.Option) *Engine {
-	silent := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
-	system := actor.NewActorSystem(actor.WithLoggerFactory(silent))
-	e, err := actors.Start(system, options...)
-	must("start", err)
-	return &Engine{e, system}
-}
-
-func (e *Engine) Do(op *lease.Operation) lease.Result {
-	result, err := e.Engine.Do(context.Background(), *op)
-	must("do", err)
+func (s inline) Do(op *lease.Operation) (result lease.Result) {
+	s.machine.Do(op, &result)
 	return result
 }
 
-// portion is how many operations the engine gets at a time.
-const portion = 4_096
-
-// Run hands the operations on in portions.
-func (e *Engine) Run(ops []lease.Operation, results []lease.Result) {
-	for first := 0; first < len(ops); first += portion {
-		end := min(first+portion, len(ops))
-		must("run", e.Engine.Run(context.Background(), ops[first:end], results[first:end]))
+func (s inline) Run(ops []lease.Operation, results []lease.Result) {
+	for i := range ops {
+		s.machine.Do(&ops[i], &results[i])
 	}
 }
 
-func (e *Engine) Close() {
-	must("stop", e.Stop(context.Background()))
-	e.system.Shutdown()
+func (inline) Close() {}
+
+type spawned struct {
+	system *actor.ActorSystem
+	handle *sequencer.Handle
 }
 
-func must(what string, err error) {
+func spawn() Service {
+	system := NewSystem()
+	handle, err := sequencer.Spawn(system, sequencer.Config{Replay: sequencer.NewMachine()})
+	must(err)
+	return spawned{system, handle}
+}
+
+func (s spawned) Do(op *lease.Operation) (result lease.Result) {
+	must(s.handle.Run(func(m *sequencer.Machine) { m.Do(op, &result) }))
+	return result
+}
+
+// batchSize is the number of operations in one message to the sequencer.
+const batchSize = 4_096
+
+func (s spawned) Run(ops []lease.Operation, results []lease.Result) {
+	for first := 0; first < len(ops); first += batchSize {
+		end := min(first+batchSize, len(ops))
+		must(s.handle.Run(func(m *sequencer.Machine) { inline{m}.Run(ops[first:end], results[first:end]) }))
+	}
+}
+
+func (s spawned) Close() {
+	s.handle.Stop()
+	<-s.handle.Done()
+	s.system.Shutdown()
+}
+
+func must(err error) {
 	if err != nil {
-		panic(fmt.Errorf("level: %s: %w", what, err))
+		panic(err)
 	}
 }

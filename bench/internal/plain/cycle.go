@@ -50,7 +50,7 @@ func (s *Service) resolve(c *client, l *lock) lease.Result {
 	r := lease.Result{Outcome: lease.Queued, Position: l.waiters} // c is the last in the queue
 	if c.waiting == nil {
 		h := find(c, l)
-		r = lease.Result{Outcome: lease.Granted, Token: h.token, Until: h.until}
+		r = lease.Result{Outcome: lease.Granted, Token: h.token, ExpiresAt: h.until}
 	}
 	if victims != nil {
 		r.Detail = &lease.Detail{Victims: victims}

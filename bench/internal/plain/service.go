@@ -48,10 +48,10 @@ func (s *Service) Run(ops []lease.Operation, results []lease.Result) {
 // Do handles one operation and gives its result (O). Strings that stay are
 // copied, so that they pin no buffer of the caller's.
 func (s *Service) Do(op *lease.Operation) lease.Result {
-	if !op.Timeless(lease.Plain) && op.At > s.now {
+	if !op.Timeless() && op.At > s.now {
 		s.now = op.At
 	}
-	if code := op.Check(lease.Plain); code != lease.OK {
+	if code := op.Check(); code != lease.OK {
 		return lease.Fail(code)
 	}
 	switch op.Kind {
@@ -101,7 +101,7 @@ func (s *Service) acquire(op *lease.Operation) lease.Result {
 	r.client, r.lock, r.mode, r.ttl = c, l, op.Mode, op.TTL
 	if l.first == nil && l.compatible(r.mode) {
 		l.grant(r, s.now)
-		return lease.Result{Outcome: lease.Granted, Token: r.token, Until: r.until}
+		return lease.Result{Outcome: lease.Granted, Token: r.token, ExpiresAt: r.until}
 	}
 	l.push(r)
 	if blocksOthers(c) {
@@ -117,7 +117,7 @@ func (s *Service) renew(op *lease.Operation) lease.Result {
 		return lease.Fail(lease.NotHolder)
 	}
 	h.lock.move(h, s.now+lease.Instant(op.TTL))
-	return lease.Result{Outcome: lease.Renewed, Token: h.token, Until: h.until}
+	return lease.Result{Outcome: lease.Renewed, Token: h.token, ExpiresAt: h.until}
 }
 
 // release ends a lease (L4) or withdraws a request (L5).

@@ -16,7 +16,7 @@ func (s *Service) inspect(op *lease.Operation) lease.Result {
 		for _, h := range l.holders {
 			c := h.claim
 			view.Holders = append(view.Holders, lease.HolderView{
-				Client: c.client.name, Mode: c.mode, Token: c.token, Until: c.until,
+				Client: c.client.name, Mode: c.mode, Token: c.token, ExpiresAt: c.until,
 			})
 		}
 		slices.SortFunc(view.Holders, func(a, b lease.HolderView) int { return cmp.Compare(a.Token, b.Token) })
@@ -42,7 +42,7 @@ func (s *Service) status(op *lease.Operation) lease.Result {
 		for _, h := range c.holds {
 			if h.until > s.now {
 				view.Holds = append(view.Holds, lease.HoldView{
-					Lock: h.lock.name, Mode: h.mode, Token: h.token, Until: h.until,
+					Lock: h.lock.name, Mode: h.mode, Token: h.token, ExpiresAt: h.until,
 				})
 			}
 		}

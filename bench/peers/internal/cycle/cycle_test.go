@@ -12,15 +12,15 @@ import (
 // TestCycles runs the systems that need no server, alone and contended. That
 // nobody holds a lock that somebody else holds is checked by the run itself.
 func TestCycles(t *testing.T) {
-	engine := func(d actors.Dispatch) peer.System {
-		e, err := peer.NewEngine(actors.WithDispatch(d))
+	engine := func(config actors.Config) peer.System {
+		e, err := peer.NewEngine(config)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return e
 	}
 	for name, system := range map[string]peer.System{
-		"shards": peer.NewShards(), "inline": engine(actors.Inline), "own": engine(actors.OwnGoroutine),
+		"shards": peer.NewShards(), "inline": engine(actors.Config{Inline: true}), "actors": engine(actors.Config{}),
 	} {
 		for _, c := range []cycle.Case{{1, 1}, {5, 5}, {12, 3}} {
 			stand, err := c.Open(t.Context(), system)

@@ -9,9 +9,8 @@ import (
 
 	"github.com/go-json-experiment/json"
 
-	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/durable"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 // Members has the addresses of an engine's members by their names.
@@ -23,34 +22,34 @@ const Leader = "a"
 // leadLimit is how long the members may take to agree on their leader.
 const leadLimit = 20 * time.Second
 
-// handOverPause is how often a member that is not to lead looks whether it does.
-const handOverPause = 100 * time.Millisecond
+// transferInterval is how often a member that is not to lead looks whether it does.
+const transferInterval = 100 * time.Millisecond
 
 // NewLeader starts the member that leads, in this process, and waits until it does. The
 // others must run.
-func NewLeader(dir string, members Members, options ...actors.Option) (*Engine, error) {
-	e, err := newMember(dir, Leader, members, options...)
+func NewLeader(dir string, members Members) (*Engine, error) {
+	e, err := newMember(dir, Leader, members)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), leadLimit)
 	defer cancel()
 	for {
-		_, err := e.engine.Do(ctx, lease.Operation{Kind: lease.Inspect, Lock: "any"})
+		_, err := e.client.Revision(ctx)
 		if err == nil {
 			return e, nil
 		}
-		if !errors.Is(err, actors.ErrNotLeader) {
+		if !errors.Is(err, client.ErrNotLeader) {
 			return nil, errors.Join(fmt.Errorf("wait until member %q leads: %w", Leader, err), e.Close())
 		}
-		time.Sleep(handOverPause / 10)
+		time.Sleep(transferInterval / 10)
 	}
 }
 
-func newMember(dir, name string, members Members, options ...actors.Option) (*Engine, error) {
+func newMember(dir, name string, members Members) (*Engine, error) {
 	return newStored(dir, durable.Options{
 		Member: name, Cluster: &durable.Cluster{Members: members, Timeout: time.Second},
-	}, options...)
+	})
 }
 
 // followArg marks the arguments of a process that is a member without clients.
@@ -82,13 +81,13 @@ func follow(dir, name, list string) error {
 	if err := json.Unmarshal([]byte(list), &members); err != nil {
 		return err
 	}
-	e, err := newMember(dir, name, members, actors.WithDispatch(actors.Inline))
+	e, err := newMember(dir, name, members)
 	if err != nil {
 		return err
 	}
 	for e.engine.Err() == nil {
-		time.Sleep(handOverPause)
-		_ = e.store.HandOver(context.Background(), Leader) // refused unless this member leads
+		time.Sleep(transferInterval)
+		_ = e.journal.TransferLeader(context.Background(), Leader) // refused unless this member leads
 	}
 	return e.engine.Err()
 }
