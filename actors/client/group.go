@@ -73,6 +73,9 @@ func (g *Group) add(l *Lease) error {
 // Release releases every lease, as by [Lease.Release], and joins the errors.
 func (g *Group) Release(ctx context.Context) error { return g.release(ctx, false) }
 
+// Abandon is like Release, but leaves no minimum hold. Use it if the work never started (N10).
+func (g *Group) Abandon(ctx context.Context) error { return g.release(ctx, true) }
+
 func (g *Group) release(ctx context.Context, skipMinHold bool) error {
 	// Stop all leases first, so that none counts as lost because another took long to release.
 	g.session.mu.Lock()

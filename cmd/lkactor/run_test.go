@@ -75,7 +75,8 @@ func TestRunMinHold(t *testing.T) {
 	sh, _ := newServer(t)
 	sh.run("lkactor run --lock b --min-hold 1h -- true", 0, "^$")
 	sh.run("lkactor run --lock a --lock b --min-hold 1h --wait 0s -- true", 75, "minimum hold by true@")
-	sh.run("lkactor locks", 0, "^b\n  under a minimum hold") // the job that never ran left none on a
+	sh.run("echo '#!/missing' >bad; chmod +x bad; lkactor run --lock a --min-hold 1h -- ./bad || true", 0, "start ./bad")
+	sh.run("lkactor locks", 0, "^b\n  under a minimum hold") // the jobs that never ran left none on a
 	waiter := sh.waiter("next", "--lock b")
 	sh.run("lkactor why next", 0, "^blocked by the minimum hold on b")
 	sh.run("lkactor revoke b", 1, "use --force")

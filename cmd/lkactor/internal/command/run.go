@@ -133,6 +133,9 @@ func (r *runFlags) run(ctx context.Context, command []string, stderr io.Writer) 
 		return cmp.Or(signalExit(ctx), acquireExit(err))
 	}
 	ended, err := guard.Command(ctx, r.ttl, held.guardDeadline, command, jobEnvironment(held.group.Leases()))
+	if err != nil || ended.Why != "" {
+		held.abandon()
+	}
 	if err != nil {
 		return cmp.Or(signalExit(ctx), err)
 	}

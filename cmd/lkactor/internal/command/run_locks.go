@@ -48,18 +48,15 @@ func (r *runFlags) acquire(ctx context.Context, c *client.Client) (*heldLocks, e
 		}
 		held := &heldLocks{session: session, ttl: r.ttl, clock: guard.NewConverter(r.ttl)}
 		if held.group, err = session.AcquireAll(ctx, r.locks, options...); err == nil {
-			err = held.awaitMargin()
-		}
-		if err == nil {
-			return held, nil
+			if err = held.awaitMargin(ctx); err == nil {
+				return held, nil
+			}
+			held.abandon()
 		}
 		startOver := errors.Is(err, client.ErrDeadlock) || errors.Is(err, client.ErrSessionNotFound) ||
 			errors.Is(err, client.ErrLeaseLost) && !errors.Is(err, client.ErrRevoked)
 		if !startOver {
 			return nil, err
-		}
-		if held.group != nil {
-			_ = held.group.Release(ctx) // continues in the background if it fails
 		}
 	}
 }
@@ -109,17 +106,27 @@ type heldLocks struct {
 
 // awaitMargin waits until half the TTL is left on every lease, or one is lost. A delayed grant may
 // have so little time left that the guard would stop the job right after starting it.
-func (h *heldLocks) awaitMargin() error {
-	ctx := h.group.Context()
+func (h *heldLocks) awaitMargin(ctx context.Context) error {
+	held := h.group.Context()
 	for _, l := range h.group.Leases() {
-		for extended := l.Extended(); ctx.Err() == nil && time.Until(l.Deadline()) < h.ttl/2; extended = l.Extended() {
+		for extended := l.Extended(); held.Err() == nil && time.Until(l.Deadline()) < h.ttl/2; extended = l.Extended() {
 			select {
 			case <-extended:
+			case <-held.Done():
 			case <-ctx.Done():
+				return ctx.Err()
 			}
 		}
 	}
-	return context.Cause(ctx)
+	return context.Cause(held)
+}
+
+// abandon releases the locks of a job that never started, so that they leave no minimum hold. It
+// does not wait: the session finishes the releases before its next acquire, or when it closes.
+func (h *heldLocks) abandon() {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	_ = h.group.Abandon(ctx)
 }
 
 // guardDeadline returns the time, by guard.Now, before which the job must be dead. The guard sends

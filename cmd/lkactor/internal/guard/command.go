@@ -78,7 +78,7 @@ func Command(ctx context.Context, ttl time.Duration, until func() time.Duration,
 				_, e.Why, _ = strings.Cut(strings.TrimPrefix(text, fmt.Sprint(e.Code, " ")), " ")
 				return e, nil
 			}
-			killAll() // somebody has killed the guard
+			killAll() // the guard was killed
 			return Ended{Code: 128 + int(syscall.SIGKILL), Lost: Now() >= last-ttl/3}, nil
 		}
 	}
