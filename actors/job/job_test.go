@@ -234,3 +234,28 @@ func TestTransportNamesMissingEngine(t *testing.T) {
 		}
 	})
 }
+
+func TestNilLeaseKeepsTheSession(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.spawn("a")
+		l := p.acquire("L")
+		p.send(&job.Release{})
+		p.send(&job.Renew{TTL: time.Second})
+		wantError(t, expect[*job.Failed](p).Err, client.ErrInvalidArgument)
+		check(t, l.Context().Err())
+	})
+}
+
+func TestTransportRetriesAnEngineThatRestarts(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		resp := pb.Errorf(pb.Reason_REASON_STOPPED, "stopped").Response()
+		engine := h.system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
+			if _, ok := ctx.Message().(*pb.Request); ok {
+				ctx.Respond(resp)
+				resp = &pb.Response{Result: &pb.Response_GetLock{GetLock: &pb.GetLockResponse{}}}
+			}
+		}))
+		_, err := client.New(job.NewTransport(h.system, engine)).GetLock(t.Context(), "L")
+		check(t, err)
+	})
+}

@@ -58,6 +58,9 @@ func (a *sessionActor) Receive(ctx actor.Context) {
 	case *Renew:
 		a.renew(ctx, msg)
 	case *Release:
+		if msg.Lease == nil {
+			return
+		}
 		// With a canceled context, Release continues in the background instead of blocking.
 		msg.Lease.cancel(nil)
 		_ = msg.Lease.Release(msg.Lease.ctx)
@@ -152,6 +155,10 @@ func (a *sessionActor) finishAcquire(ctx actor.Context, result acquired) {
 
 func (a *sessionActor) renew(ctx actor.Context, req *Renew) {
 	l, notify := req.Lease, a.notify(ctx, ctx.Parent())
+	if l == nil {
+		notify(&Failed{Err: fmt.Errorf("renew: %w: Lease is nil", client.ErrInvalidArgument)})
+		return
+	}
 	a.calls.Go(func() {
 		if err := l.Renew(a.ctx, req.TTL); err != nil && l.ctx.Err() == nil {
 			notify(&Failed{Lock: l.Lock(), Err: err})

@@ -38,7 +38,8 @@ func (t *transport) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Respons
 	t.system.Root.RequestWithCustomSender(t.engine, req, sender)
 	select {
 	case msg := <-replies:
-		if resp, ok := msg.(*pb.Response); ok {
+		// Unlike an embedded engine, one that has stopped may return under the same PID.
+		if resp, ok := msg.(*pb.Response); ok && resp.GetError().GetReason() != pb.Reason_REASON_STOPPED {
 			return resp, nil
 		}
 		return nil, fmt.Errorf("no engine %q is reachable at %s", t.engine.Id, t.engine.Address)
