@@ -3,6 +3,7 @@ package durable
 import (
 	"cmp"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -51,7 +52,8 @@ type Cluster struct {
 	// a new cluster. Members then needs only this member's address.
 	Join bool
 	// TLS enables mutual TLS between members, each of which needs a certificate for its address.
-	// ClientCAs defaults to RootCAs. Without TLS, only loopback addresses are allowed.
+	// RootCAs is required, and is the default for ClientCAs. Without TLS, only loopback addresses
+	// are allowed.
 	TLS *tls.Config
 	// Timeout is how long followers wait for a silent leader before they start an election. It must
 	// be at least 20 ms.
@@ -85,6 +87,9 @@ func (c *Cluster) validate(self string) error {
 	}
 	if c.Timeout < minTimeout {
 		return fmt.Errorf("Cluster.Timeout is %v, but must be at least %v", c.Timeout, minTimeout)
+	}
+	if c.TLS != nil && c.TLS.RootCAs == nil {
+		return errors.New("Cluster.TLS.RootCAs must be set, or any publicly issued certificate would pass as a member's")
 	}
 	byAddress := make(map[string]string)
 	for _, name := range slices.Sorted(maps.Keys(c.Members)) {

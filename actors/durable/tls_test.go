@@ -86,3 +86,8 @@ func TestMutualTLS(t *testing.T) {
 		t.Error("a connection without a certificate was accepted")
 	}
 }
+
+func TestTLSNeverTrustsTheSystemRoots(t *testing.T) {
+	_, err := Open(t.TempDir(), Options{Cluster: &Cluster{Members: map[string]string{"a": "127.0.0.1:1"}, TLS: new(tls.Config)}})
+	wantError(t, err, "RootCAs must be set")
+}

@@ -62,6 +62,10 @@ func (s *Server) batch(ctx context.Context, req *pb.BatchRequest, send sendFunc)
 		return pb.Errorf(pb.Reason_REASON_LIMIT_EXCEEDED,
 			"batch of %d requests exceeds the limit of %d", n, maxBatchRequests)
 	}
+	if n := countLargeReads(req.Requests); n > maxBatchLargeReads {
+		return pb.Errorf(pb.Reason_REASON_LIMIT_EXCEEDED,
+			"batch with %d List and Get requests exceeds the limit of %d", n, maxBatchLargeReads)
+	}
 	pending := s.submit(ctx, exchangeOf(ctx).identity, req.Requests)
 	for {
 		items, last := s.await(ctx, pending)
@@ -105,4 +109,16 @@ func (s *Server) watch(ctx context.Context, req *pb.WatchRequest, send sendFunc)
 			return errStopping()
 		}
 	}
+}
+
+// countLargeReads returns the number of requests whose response can be a full page.
+func countLargeReads(requests []*pb.Request) (n int) {
+	for _, req := range requests {
+		switch req.GetOp().(type) {
+		case *pb.Request_ListLocks, *pb.Request_ListSessions, *pb.Request_ListEvents,
+			*pb.Request_GetLock, *pb.Request_GetSession, *pb.Request_GetWaitChain:
+			n++
+		}
+	}
+	return n
 }

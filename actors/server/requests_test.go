@@ -110,6 +110,8 @@ func testBatch(t *testing.T, h *harness) {
 
 	// The first message is sent even if it is empty, because the client's next batch waits for it.
 	h.stream("Batch", `{"requests": [{"acquire": `+acquireJSON+`}]}`, h.open("late"), 1, "batch")().ok("items=[]")
+	h.call("Batch", `{"requests": [{}%s]}`, strings.Repeat(`,{"listLocks": {}}`, maxBatchLargeReads+1)).
+		fails("resource_exhausted", "LIMIT_EXCEEDED")
 	h.call("Batch", `{}`).ok("items=[]")
 	h.call("Batch", `{"requests": [{}%s]}`, strings.Repeat(",{}", maxBatchRequests)).
 		fails("resource_exhausted", "LIMIT_EXCEEDED")

@@ -24,6 +24,9 @@ const (
 	maxRequestBytes = 4 << 20
 	// maxBatchRequests limits the requests in one Batch.
 	maxBatchRequests = 1024
+	// maxBatchLargeReads limits the List and Get requests among them. Keepalives wait while the
+	// sequencer builds their responses.
+	maxBatchLargeReads = 16
 	// maxStreams limits the concurrent calls on one HTTP/2 connection.
 	maxStreams = 1000
 
