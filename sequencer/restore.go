@@ -158,7 +158,7 @@ func (m *Machine) restoreLease(lock string, ref lease.Ref, s *pb.LockState_Claim
 	switch {
 	case min(x.TTL, x.MinHold) < 0 || max(x.TTL, x.MinHold) > lease.Duration(maxTTL),
 		x.MinHold != 0 && x.Mode == lease.Shared,
-		x.Since > m.now,
+		x.Since < 0 || x.Since > m.now,
 		!x.Granted() && x.Deadline != lease.Never:
 		return x, errors.New("an option or time is out of range")
 	case !c.Restore(x):

@@ -64,6 +64,7 @@ func TestRestoreRejectsInconsistentSnapshots(t *testing.T) {
 			"accepted token 2":                func() { l.AcceptedToken = 2 },
 			`"x": not found`:                  func() { l.Claims[0].SessionId = "x" },
 			"an option or time":               func() { l.Claims[1].Options.Ttl = -1 },
+			"time is out of range":            func() { l.Claims[0].Since = -1 },
 			"conflicts with another":          func() { l.LastToken, l.Claims[1].Token = 2, 2 },
 			"should have been granted":        func() { l.Claims = l.Claims[1:] },
 			"has a cycle": func() {
