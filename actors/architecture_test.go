@@ -7,198 +7,149 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
-	"path/filepath"
+	"path"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 )
 
 const (
-	module     = "github.com/leasekeeper/lkactor/"
-	protoActor = "github.com/asynkron/protoactor-go/"
+	module       = "github.com/leasekeeper/lkactor/"
+	protoActor   = "github.com/asynkron/protoactor-go/actor"
+	contributing = ".github/CONTRIBUTING.md"
 )
 
-// layers are the top-level folders, those above first. Between them imports only go down.
-var layers = [][]string{{"cmd", "bench", "docs"}, {"actors"}, {"sequencer"}, {"clientactor", "deadlock"}, {"lockactor"}}
+var repository = os.DirFS("..")
 
-// stateMachines are the packages in which results come about. They read no clock, do no I/O,
-// start no goroutine and use no randomness.
-var stateMachines = []string{
-	"lockactor", "lockactor/lease", "lockactor/fence/cell", "clientactor", "deadlock", "sequencer",
-	"actors/internal/feed", "actors/client/claim",
+// layers ranks the top-level folders. Imports between them must point to a higher number.
+var layers = map[string]int{
+	"cmd": 1, "bench": 1, "docs": 1, "actors": 2, "sequencer": 3, "clientactor": 4, "deadlock": 4, "lockactor": 5,
 }
 
-// impure is what a state machine does not import.
-var impure = []string{
-	"time", "math/rand", "math/rand/v2", "crypto/rand", "os", "io", "net", "sync", "sync/atomic", "log", "log/slog", "context", "runtime",
+// A source is a Go file that is not a test.
+type source struct {
+	path, text string
+	file       *ast.File
+	imports    []string
 }
 
-// forEachSource calls f with every file of the module's packages that is no test: the folder
-// of its package, its syntax, and what it imports.
-func forEachSource(t *testing.T, f func(path, folder string, file *ast.File, imports []string)) {
-	t.Helper()
-	files := 0
-	err := filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
+func sources(t *testing.T) (all []source) {
+	err := fs.WalkDir(repository, ".", func(name string, _ fs.DirEntry, err error) error {
+		if err != nil || path.Ext(name) != ".go" || strings.HasSuffix(name, "_test.go") {
 			return err
 		}
-		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
-		if err != nil || file.Name.Name == "main" { // a program may use anything
+		s := source{path: name, text: read(t, name)}
+		if s.file, err = parser.ParseFile(token.NewFileSet(), name, s.text, parser.SkipObjectResolution); err != nil {
 			return err
 		}
-		var imports []string
-		for _, i := range file.Imports {
-			name, _ := strconv.Unquote(i.Path.Value)
-			imports = append(imports, name)
+		for _, spec := range s.file.Imports {
+			s.imports = append(s.imports, strings.Trim(spec.Path.Value, `"`))
 		}
-		path = filepath.ToSlash(path)[len("../"):]
-		f(path, path[:max(strings.LastIndex(path, "/"), 0)], file, imports)
-		files++
+		all = append(all, s)
 		return nil
 	})
-	if err != nil || files < 100 {
-		t.Fatalf("%d files: %v", files, err)
+	if err != nil || len(all) < 100 {
+		t.Fatalf("found %d files: %v", len(all), err)
 	}
+	return all
 }
 
-func TestLayers(t *testing.T) {
-	layer := func(folder string) int {
-		top, _, _ := strings.Cut(folder, "/")
-		return slices.IndexFunc(layers, func(l []string) bool { return slices.Contains(l, top) })
-	}
-	forEachSource(t, func(path, folder string, _ *ast.File, imports []string) {
-		if layer(folder) < 0 {
-			t.Errorf("%s is in no layer", path)
-			return
-		}
-		for _, name := range imports {
-			ours, own := strings.CutPrefix(name, module)
-			top, _, _ := strings.Cut(ours, "/")
-			if own && !strings.HasPrefix(folder+"/", top+"/") && layer(ours) <= layer(folder) {
-				t.Errorf("%s imports %s", path, ours)
-			}
-		}
-	})
-}
-
-// Below package actors only files named actor.go know Proto.Actor.
-func TestProtoActorStaysOutside(t *testing.T) {
-	forEachSource(t, func(path, folder string, _ *ast.File, imports []string) {
-		if strings.HasSuffix(path, "/actor.go") || folder == "actors" || slices.Contains(layers[0], strings.Split(folder, "/")[0]) {
-			return
-		}
-		for _, name := range imports {
-			if strings.HasPrefix(name, protoActor) {
-				t.Errorf("%s imports %s", path, name)
-			}
-		}
-	})
-}
-
-// An embedder links only what it imports: the log on disk and its libraries come with package durable alone.
-func TestAnEngineLinksNoLog(t *testing.T) {
-	out, err := exec.Command("go", "list", "-deps", ".", "./client").Output()
-	if err != nil || !strings.Contains(string(out), module+"sequencer\n") {
-		t.Fatalf("%v: %.200s", err, out)
-	}
-	for _, name := range []string{"hashicorp", "bbolt", module + "actors/durable", module + "sequencer/oplog"} {
-		if strings.Contains(string(out), name) {
-			t.Errorf("it links %s", name)
-		}
-	}
-}
-
-func TestStateMachinesArePure(t *testing.T) {
-	forEachSource(t, func(path, folder string, file *ast.File, imports []string) {
-		if !slices.Contains(stateMachines, folder) {
-			return
-		}
-		for _, name := range imports {
-			if slices.Contains(impure, name) {
-				t.Errorf("%s imports %s", path, name)
-			}
-		}
-		ast.Inspect(file, func(n ast.Node) bool {
-			switch n.(type) {
-			case *ast.GoStmt, *ast.SelectStmt, *ast.SendStmt, *ast.ChanType:
-				t.Errorf("%s starts or waits for something", path)
-			}
-			return true
-		})
-	})
-}
-
-const contributing = "../.github/CONTRIBUTING.md"
-
-// The list of packages for contributors has all packages, if need be by the folder above them, and nothing else.
-func TestContributorsFindAllPackages(t *testing.T) {
-	listed := map[string]bool{} // and whether there is such a package
-	for _, row := range regexp.MustCompile("(?m)^\\| `([a-z/]+)` \\|").FindAllStringSubmatch(read(t, contributing), -1) {
-		listed[row[1]] = row[1] == "cmd/lkactor" || row[1] == "docs/examples" // programs, which forEachSource leaves out
-	}
-	forEachSource(t, func(path, folder string, _ *ast.File, _ []string) {
-		for up := folder; up != "."; up = filepath.Dir(up) {
-			if _, ok := listed[up]; ok {
-				listed[up] = true
-				return
-			}
-		}
-		t.Errorf("%s lacks the package of %s", contributing, path)
-	})
-	for name, exists := range listed {
-		if !exists {
-			t.Errorf("%s lists %s, which has no Go files", contributing, name)
-		}
-	}
-}
-
-// The steps for a new operation name all files that know the example, drain, and no others.
-func TestContributorsFindAllPlacesOfAnOperation(t *testing.T) {
-	_, steps, _ := strings.Cut(read(t, contributing), "## Add an operation")
-	steps, _, _ = strings.Cut(steps, "\n## ")
-	listed := map[string]bool{} // and whether it knows the operation
-	for _, name := range regexp.MustCompile("`([a-z/_]+(?:\\.go|/))`").FindAllStringSubmatch(steps, -1) {
-		listed[name[1]] = false
-	}
-	forEachSource(t, func(path, folder string, file *ast.File, _ []string) {
-		if slices.Contains(layers[0], strings.Split(folder, "/")[0]) || strings.HasSuffix(path, ".pb.go") {
-			return // not the core, or generated
-		}
-		knows := false
-		ast.Inspect(file, func(n ast.Node) bool {
-			switch n := n.(type) {
-			case *ast.Ident:
-				knows = knows || strings.Contains(n.Name, "Drain")
-			case *ast.BasicLit:
-				knows = knows || strings.Contains(n.Value, "drain")
-			}
-			return true
-		})
-		if !knows {
-			return
-		}
-		for _, name := range []string{path, folder + "/"} {
-			if _, ok := listed[name]; ok {
-				listed[name] = true
-				return
-			}
-		}
-		t.Errorf("%s knows the operation drain, and is missing in the steps of %s", path, contributing)
-	})
-	for name, knows := range listed {
-		if !knows && !strings.Contains(name, "testdata") {
-			t.Errorf("%s lists %s, which doesn't know the operation drain", contributing, name)
-		}
-	}
-}
-
-func read(t *testing.T, path string) string {
-	t.Helper()
-	text, err := os.ReadFile(path)
+func read(t *testing.T, name string) string {
+	text, err := fs.ReadFile(repository, name)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return string(text)
+}
+
+func topLevel(name string) string { return strings.Split(name, "/")[0] }
+
+func (s source) isActor() bool { return strings.HasPrefix(path.Base(s.path), "actor") }
+
+func TestImportsPointDown(t *testing.T) {
+	for _, s := range sources(t) {
+		from := topLevel(s.path)
+		if layers[from] == 0 {
+			t.Errorf("%s is in an unknown top-level folder", s.path)
+		}
+		for _, name := range s.imports {
+			name, own := strings.CutPrefix(name, module)
+			upward := own && topLevel(name) != from && layers[topLevel(name)] <= layers[from]
+			if upward || name == protoActor && layers[from] > layers["actors"] && !s.isActor() {
+				t.Errorf("%s must not import %s", s.path, name)
+			}
+		}
+	}
+}
+
+func TestStateMachinesAreDeterministic(t *testing.T) {
+	machines := []string{
+		"lockactor", "lockactor/lease", "lockactor/slicemap", "lockactor/fence/cell", "clientactor", "deadlock", "sequencer",
+	}
+	impure := regexp.MustCompile(`^(math/rand|crypto/rand|os|net|sync|log|context|runtime|github.com/google/uuid)\b`)
+	clock := regexp.MustCompile(`\b(time|timestamppb)\.(Now|Since|Until|Sleep|After|Tick|NewTi)\w*`)
+	for _, s := range sources(t) {
+		if !slices.Contains(machines, path.Dir(s.path)) || s.isActor() {
+			continue
+		}
+		if i := slices.IndexFunc(s.imports, impure.MatchString); i >= 0 {
+			t.Errorf("%s must not import %s", s.path, s.imports[i])
+		}
+		if call := clock.FindString(s.text); call != "" {
+			t.Errorf("%s must not call %s", s.path, call)
+		}
+		for node := range ast.Preorder(s.file) {
+			switch node.(type) {
+			case *ast.GoStmt, *ast.SelectStmt, *ast.SendStmt, *ast.ChanType:
+				t.Errorf("%s must not use goroutines or channels", s.path)
+			}
+		}
+	}
+}
+
+func TestEngineLinksNoJournalOrGRPC(t *testing.T) {
+	out, err := exec.Command("go", "list", "-deps", ".").Output()
+	if err != nil || !strings.Contains(string(out), module+"sequencer\n") {
+		t.Fatalf("go list: %v: %.200s", err, out)
+	}
+	for _, name := range []string{"hashicorp", "bbolt", "google.golang.org/grpc", module + "sequencer/oplog"} {
+		if strings.Contains(string(out), name) {
+			t.Errorf("package actors links %s", name)
+		}
+	}
+}
+
+func TestContributingListsThePackages(t *testing.T) {
+	text := read(t, contributing)
+	for _, s := range sources(t) {
+		dir := path.Dir(s.path)
+		public := strings.Count(dir, "/") <= 1 && layers[topLevel(dir)] > 1
+		if public && !strings.Contains(text, "| `"+dir+"` |") {
+			t.Errorf("%s does not list %s", contributing, dir)
+		}
+	}
+}
+
+func TestContributingListsTheFilesOfARequest(t *testing.T) {
+	_, steps, _ := strings.Cut(read(t, contributing), "## Add a request")
+	steps, _, _ = strings.Cut(steps, "\n## ")
+	for _, s := range sources(t) {
+		if strings.Contains(s.text, "RevokeSession") && layers[topLevel(s.path)] > 1 &&
+			!strings.HasPrefix(s.path, "sequencer/pb/") &&
+			!strings.Contains(steps, "`"+s.path+"`") && !strings.Contains(steps, "`"+path.Dir(s.path)+"/`") {
+			t.Errorf("%s handles RevokeSession, but is missing from the steps in %s", s.path, contributing)
+		}
+	}
+}
+
+func TestGuidesNameExistingFiles(t *testing.T) {
+	mention := regexp.MustCompile("`(\\w+/[\\w/.]+?)/?`")
+	for _, guide := range []string{contributing, "docs/ARCHITECTURE.md"} {
+		for _, match := range mention.FindAllStringSubmatch(read(t, guide), -1) {
+			if _, err := fs.Stat(repository, match[1]); err != nil && layers[topLevel(match[1])] != 0 {
+				t.Errorf("%s: %v", guide, err)
+			}
+		}
+	}
 }

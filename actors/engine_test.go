@@ -4,282 +4,241 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"log/slog"
+	"runtime"
+	"runtime/pprof"
 	"strings"
-	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
-	"go.uber.org/goleak"
+	"go.opentelemetry.io/otel/sdk/metric"
+	"go.opentelemetry.io/otel/sdk/metric/metricdata"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// An engine leaves neither goroutines nor actors behind.
-func TestStopLeavesNothing(t *testing.T) {
-	system := newSystem(t)
-	// The first engine of a system brings the guardian that all of them share.
-	stop(t, start(t, system))
-	for _, d := range dispatches {
-		t.Run(d.String(), func(t *testing.T) {
-			base := goleak.IgnoreCurrent()
-			before := population(system)
-			engine := start(t, system, actors.WithDispatch(d))
-			for i := range 300 {
-				op := acquire(lease.Instant(i), fmt.Sprint("c", i%20), fmt.Sprint("L", i%30))
-				if _, err := engine.Do(t.Context(), op); err != nil {
-					t.Fatal(err)
-				}
-			}
-			stop(t, engine)
-			stop(t, engine) // twice is harmless
-			if _, err := engine.Do(t.Context(), acquire(400, "c", "L")); !errors.Is(err, actors.ErrStopped) {
-				t.Fatalf("Do after Stop: %v", err)
-			}
-			if _, err := engine.Counts(t.Context()); !errors.Is(err, actors.ErrStopped) {
-				t.Fatalf("Counts after Stop: %v", err)
-			}
-			if after := population(system); after != before {
-				t.Fatalf("%d actors before, %d after", before, after)
-			}
-			goleak.VerifyNone(t, base)
-		})
-	}
+func newSystem() *actor.ActorSystem {
+	return actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
+		return slog.New(slog.DiscardHandler)
+	}))
 }
 
-// population is how many processes the system has.
-func population(system *actor.ActorSystem) int {
-	n := 0
-	for _, bucket := range system.ProcessRegistry.LocalPIDs.LocalPIDs {
-		n += bucket.Count()
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
 	}
-	return n
+	return value
 }
 
-// Stop answers whatever was accepted before it.
-func TestStopAnswersEverybody(t *testing.T) {
-	system := newSystem(t)
-	for _, d := range dispatches {
-		engine := start(t, system, actors.WithDispatch(d))
-		var group sync.WaitGroup
-		for caller := range 32 {
-			group.Go(func() {
-				for i := 0; ; i++ {
-					_, err := engine.Do(t.Context(), acquire(lease.Instant(i), fmt.Sprint("c", caller), "L"))
-					if err != nil {
-						if !errors.Is(err, actors.ErrStopped) {
-							t.Errorf("%v: %v", d, err)
-						}
-						return
-					}
-				}
-			})
-		}
-		stop(t, engine)
-		group.Wait()
-	}
+// start starts an engine that stops with the test. In a synctest bubble, that also checks that no
+// goroutine leaks.
+func start(t *testing.T, config actors.Config) (*actors.Engine, *client.Client) {
+	engine := must(actors.Start(newSystem(), config))
+	c := engine.Client()
+	t.Cleanup(func() {
+		c.Close()
+		engine.Stop(context.Background())
+	})
+	return engine, c
 }
 
-// An engine leaves the supervision of other actors in its system as it was, and
-// many can be started at once.
-func TestStartChangesNothingElse(t *testing.T) {
-	system := newSystem(t)
-	var group sync.WaitGroup
-	for range 8 {
-		group.Go(func() { stop(t, start(t, system)) })
-	}
-	group.Wait()
-	fragile := actor.PropsFromFunc(func(ctx actor.Context) {
-		switch ctx.Message() {
-		case "fail":
-			panic("as asked")
-		case "alive?":
-			ctx.Respond("alive")
+// A brokenJournal never elects a leader.
+type brokenJournal struct {
+	startErr error
+	replica  *sequencer.Replica
+	stopped  bool
+}
+
+func (j *brokenJournal) Start(r *sequencer.Replica) error { j.replica = r; return j.startErr }
+func (j *brokenJournal) Append(*pb.Proposal) error        { return sequencer.ErrNotLogged }
+func (j *brokenJournal) Stop()                            { j.stopped = true }
+
+func TestStartErrors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		system := newSystem()
+		defer must(actors.Start(system, actors.Config{Name: "locks"})).Stop(t.Context())
+		for want, config := range map[string]actors.Config{
+			`actor "locks"`:        {Name: "locks"},
+			"token_floor":          {TokenFloor: lease.MaxTokenFloor + 1},
+			"must not be negative": {Limits: sequencer.Limits{Locks: -1}},
+			"disk full":            {Journal: &brokenJournal{startErr: errors.New("disk full")}},
+		} {
+			if _, err := actors.Start(system, config); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("got error %v, want one with %q", err, want)
+			}
 		}
 	})
-	pid := system.Root.Spawn(fragile)
-	system.Root.Send(pid, "fail")
-	if answer, err := system.Root.RequestFuture(pid, "alive?", time.Minute).Result(); answer != "alive" {
-		t.Errorf("an actor of the embedder's was not restarted: %v, %v", answer, err)
-	}
 }
 
-// What strangers send to the engine's PID does it no harm.
-func TestStrangersAtTheEngine(t *testing.T) {
-	system := newSystem(t)
-	for _, options := range [][]actors.Option{nil, {actors.WithClock(actors.SystemClock())}} {
-		engine := start(t, system, options...)
-		job := system.Root.Spawn(actor.PropsFromFunc(func(actor.Context) {}))
-		for _, message := range []any{
-			&actors.Attach{}, (*actors.Attach)(nil), &actors.Attach{To: engine.PID()}, &actors.Attach{Client: "x", To: engine.PID()},
-			&actors.Attach{Client: "c", To: job, AtEnd: actors.ReleaseAll},
-			&actors.Detach{}, (*actors.Detach)(nil), &actors.Detach{Client: "c"}, &actors.Confirm{}, (*actors.Confirm)(nil), &actors.Notice{},
-			&actor.Terminated{}, &actor.Terminated{Who: job}, (*actor.Terminated)(nil),
-			(*actors.Request)(nil), &actors.Request{}, nil, "nonsense", &actor.Started{}, &actor.Stopped{}, &actor.PoisonPill{},
-		} {
-			system.Root.Send(engine.PID(), message)
+func TestJournalFailureStopsTheEngine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		journal := new(brokenJournal)
+		engine, c := start(t, actors.Config{Journal: journal})
+		time.AfterFunc(time.Second, func() { journal.replica.Fail(io.ErrShortWrite) })
+		if _, err := c.NewSession(t.Context(), "a"); !errors.Is(err, client.ErrStopped) {
+			t.Errorf("NewSession: got %v, want ErrStopped", err)
 		}
-		op := acquire(0, "c", "L")
-		if !engine.Zero().IsZero() {
-			op.TTL = lease.MaxTTLNanoseconds
+		if err := engine.Stop(t.Context()); !errors.Is(err, io.ErrShortWrite) || !journal.stopped {
+			t.Errorf("Stop: got %v with the journal stopped = %v, want the journal's error", err, journal.stopped)
 		}
-		if r, err := engine.Do(t.Context(), op); err != nil || r.Token != 1 {
-			t.Fatalf("%+v, %v", r, err)
-		}
-		system.Root.Send(engine.PID(), &actor.Terminated{Who: job}) // it has not: the lease stays
-		op.Kind = lease.Renew
-		if r, err := engine.Do(t.Context(), op); err != nil || r.Outcome != lease.Renewed {
-			t.Fatalf("%+v, %v", r, err)
-		}
-		stop(t, engine)
-	}
+	})
 }
 
-// Others cannot stop an engine's actors, nor confuse them, under load or not.
-func TestStrangersAtTheActors(t *testing.T) {
-	system := newSystem(t)
-	for _, d := range dispatches {
-		t.Run(d.String(), func(t *testing.T) {
-			engine := start(t, system, actors.WithDispatch(d))
-			disturb := func() {
-				for _, pid := range append(members(system, engine), engine.PID()) {
-					system.Root.Stop(pid)
-					system.Root.Poison(pid)
-					system.Root.Send(pid, "nonsense")
-					system.Root.Send(pid, nil)
-				}
-			}
-			for i, want := range []lease.Outcome{lease.Granted, lease.Queued} {
-				if r, err := engine.Do(t.Context(), acquire(0, fmt.Sprint("d", i), "L")); err != nil || r.Outcome != want {
-					t.Fatalf("%+v, %v", r, err)
-				}
-				disturb()
-			}
-			var group sync.WaitGroup
-			for caller := range 8 {
-				group.Go(func() {
-					for i := range 300 {
-						op := acquire(lease.Instant(i), fmt.Sprint("c", caller), fmt.Sprint("L", (i+caller)%10))
-						if r, err := engine.Do(t.Context(), op); err != nil || r == (lease.Result{}) {
-							t.Errorf("caller %d: %+v, %v", caller, r, err)
-							return
-						}
-					}
-				})
-			}
-			group.Go(func() {
-				for range 20 {
-					disturb()
-				}
-			})
-			group.Wait()
-			stop(t, engine)
-			if left := members(system, engine); len(left) != 0 {
-				t.Errorf("%d actors are left", len(left))
-			}
+func TestLoggerAndMeter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, reader := t.Context(), metric.NewManualReader()
+		var log strings.Builder
+		engine, c := start(t, actors.Config{
+			Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug})),
+			Meter:  metric.NewMeterProvider(metric.WithReader(reader)).Meter("test"),
+			Limits: sequencer.Limits{Sessions: 2},
 		})
-	}
-}
+		a, b := must(c.NewSession(ctx, "a")), must(c.NewSession(ctx, "b"))
+		c.NewSession(ctx, "over the limit")
+		must(a.Acquire(ctx, "L"))
+		must(b.Acquire(ctx, "M"))
+		go func() {
+			b.Acquire(ctx, "L")
+			time.Sleep(2 * time.Second)
+			b.Close()
+		}()
+		synctest.Wait()
+		must(a.Acquire(ctx, "M"))
+		for _, req := range []*pb.Request{
+			{Op: &pb.Request_Revoke{Revoke: &pb.RevokeRequest{Lock: "L", Token: 1, Force: true}}},
+			{Op: &pb.Request_Acquire{Acquire: &pb.AcquireRequest{SessionId: a.ID(), Seq: 9, Lock: "N"}}},
+			{Op: &pb.Request_Revoke{Revoke: &pb.RevokeRequest{Lock: "N", Token: 1}}},
+		} {
+			must(engine.RoundTrip(ctx, req))
+		}
+		time.Sleep(time.Minute)
 
-// members gives the actors of an engine, but for the one that has its PID.
-func members(system *actor.ActorSystem, engine *actors.Engine) (all []*actor.PID) {
-	for _, bucket := range system.ProcessRegistry.LocalPIDs.LocalPIDs {
-		for _, id := range bucket.Keys() {
-			if strings.HasPrefix(id, engine.PID().Id+"/") {
-				all = append(all, system.NewLocalPID(id))
+		got := collect(t, reader)
+		for name, want := range map[string]float64{
+			"grants": 4, "expiries": 1, "deadlocks": 1, "victims": 1, "requests.rejected": 1, "sessions": 1,
+			"leader": 1, "wait.duration": 2, "hold.duration": 2 + 2 + 15, "queue.length": 2,
+		} {
+			if got["lkactor."+name] != want {
+				t.Errorf("lkactor.%s = %v, want %v", name, got["lkactor."+name], want)
 			}
 		}
-	}
-	return all
+		if err := engine.Stop(ctx); err != nil {
+			t.Fatal(err)
+		}
+		for _, want := range []string{
+			"limit of 2 sessions", `cycle="b waits for a on L, a waits for b on M" session=b`,
+			`"revoked a lease" lock=L token=1 force=true`, `"lease expired" lock=N`, "engine stopped",
+		} {
+			if !strings.Contains(log.String(), want) {
+				t.Errorf("the log does not contain %s:\n%s", want, &log)
+			}
+		}
+	})
 }
 
-// A context that has ended submits nothing.
-func TestDoHonoursContext(t *testing.T) {
-	engine := start(t, newSystem(t))
-	ended, cancel := context.WithCancel(t.Context())
-	cancel()
-	if _, err := engine.Do(ended, acquire(0, "c", "L")); !errors.Is(err, context.Canceled) {
+// collect returns the sum of each metric.
+func collect(t *testing.T, reader metric.Reader) map[string]float64 {
+	var data metricdata.ResourceMetrics
+	if err := reader.Collect(t.Context(), &data); err != nil {
 		t.Fatal(err)
 	}
-	result, err := engine.Do(t.Context(), lease.Operation{Kind: lease.Inspect, Lock: "L"})
-	if err != nil || len(result.Detail.Lock.Holders) != 0 {
-		t.Fatalf("%+v, %v", result, err)
-	}
-	stop(t, engine)
-}
-
-// Engines in one system share nothing.
-func TestManyEnginesInOneSystem(t *testing.T) {
-	system := newSystem(t)
-	var engines []*actors.Engine
-	for range 5 {
-		engines = append(engines, start(t, system))
-	}
-	for _, e := range engines {
-		result, err := e.Do(t.Context(), acquire(0, "c", "L"))
-		if err != nil || result.Outcome != lease.Granted || result.Token != 1 {
-			t.Fatalf("%+v, %v", result, err)
+	sums := make(map[string]float64)
+	for _, m := range data.ScopeMetrics[0].Metrics {
+		switch data := m.Data.(type) {
+		case metricdata.Sum[int64]:
+			for _, p := range data.DataPoints {
+				sums[m.Name] += float64(p.Value)
+			}
+		case metricdata.Gauge[int64]:
+			sums[m.Name] = float64(data.DataPoints[0].Value)
+		case metricdata.Histogram[float64]:
+			for _, p := range data.DataPoints {
+				sums[m.Name] += p.Sum
+			}
 		}
 	}
-	for _, e := range engines {
-		stop(t, e)
-	}
+	return sums
 }
 
-// Another actor may send operations to the engine's PID.
-func TestRequestByActor(t *testing.T) {
-	system := newSystem(t)
-	engine := start(t, system)
-	for i, want := range []lease.Outcome{lease.Granted, lease.Failed} {
-		request := &actors.Request{Op: acquire(lease.Instant(i), "c", "L")}
-		answer, err := system.Root.RequestFuture(engine.PID(), request, time.Minute).Result()
-		if err != nil {
-			t.Fatal(err)
+func TestBlockedLoggerDoesNotBlockTheEngine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		r, w := io.Pipe()
+		engine, c := start(t, actors.Config{Logger: slog.New(slog.NewTextHandler(w, nil))})
+		s := must(c.NewSession(ctx, "a"))
+		for i := range 1000 {
+			must(s.Acquire(ctx, fmt.Sprint(i)))
 		}
-		if reply := answer.(*actors.Reply); reply.Err != nil || reply.Result.Outcome != want || reply.Request != request {
-			t.Fatalf("%+v", reply)
+		revoke := &pb.RevokeSessionRequest{SessionId: s.ID()}
+		must(engine.RoundTrip(ctx, &pb.Request{Op: &pb.Request_RevokeSession{RevokeSession: revoke}}))
+
+		go func() { w.CloseWithError(engine.Stop(ctx)) }()
+		if log := string(must(io.ReadAll(r))); !strings.Contains(log, "dropped log records") {
+			t.Errorf("the log does not report the dropped records:\n%.500s", log)
 		}
-	}
-	stop(t, engine)
-	answer, err := system.Root.RequestFuture(engine.PID(), &actors.Request{}, time.Second).Result()
-	if err == nil {
-		t.Fatalf("an engine that has stopped answers %+v", answer)
-	}
+	})
 }
 
-// Requests of actors that come while an engine stops keep it from nothing.
-func TestStopAmidRequests(t *testing.T) {
-	system := newSystem(t)
-	for round := range 20 {
-		engine := start(t, system, actors.WithDispatch(dispatches[round%2]))
-		done := make(chan struct{})
-		var flood sync.WaitGroup
-		flood.Go(func() {
-			for n := 0; ; n++ {
-				select {
-				case <-done:
-					return
-				default:
-					system.Root.Send(engine.PID(), &actors.Request{Op: acquire(0, "late", fmt.Sprint(n%200))})
+func TestReplayRunsLocksOnActors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var profile strings.Builder
+		err := actors.Replay(t.Context(), newSystem(),
+			func(ops []lease.Operation) (int, error) {
+				ops[0] = lease.Operation{Kind: lease.Acquire, Client: "a", Lock: "replayed", TTL: 1}
+				return 1, io.EOF
+			},
+			func([]lease.Result) error { return pprof.Lookup("goroutine").WriteTo(&profile, 1) })
+		if err != nil || !strings.Contains(profile.String(), `{"lock":"replayed"}`) {
+			t.Errorf("got error %v and no goroutine for the lock:\n%s", err, &profile)
+		}
+	})
+}
+
+func TestFinishedJobsLeaveLittleMemory(t *testing.T) {
+	const workers, limit = 50, 30 << 20
+	jobs := 300_000
+	if testing.Short() {
+		jobs = 15_000
+	}
+	liveBytes := func() int {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return int(stats.HeapAlloc + stats.StackInuse)
+	}
+	_, c := start(t, actors.Config{})
+	idle := liveBytes()
+	g, ctx := errgroup.WithContext(t.Context())
+	for worker := range workers {
+		g.Go(func() error {
+			for i := worker; i < jobs; i += workers {
+				s, err := c.NewSession(ctx, fmt.Sprint("export@host-", i), client.SessionTTL(24*time.Hour),
+					client.Metadata(map[string]string{"host": fmt.Sprint("host-", i), "pid": fmt.Sprint(i)}))
+				if err != nil {
+					return err
+				}
+				_, err = s.Acquire(ctx, fmt.Sprint("exports/", i))
+				if err = errors.Join(err, s.Close()); err != nil {
+					return err
 				}
 			}
+			return nil
 		})
-		time.Sleep(time.Duration(round) * 50 * time.Microsecond)
-		stop(t, engine)
-		close(done)
-		flood.Wait()
 	}
-}
-
-// An engine can be stopped as soon as a lock has come into use. The race detector watches.
-func TestStopRightAfterAnAcquire(t *testing.T) {
-	system := newSystem(t)
-	for range 200 {
-		engine := start(t, system)
-		if _, err := engine.Do(t.Context(), acquire(0, "c", "L")); err != nil {
-			t.Fatal(err)
-		}
-		stop(t, engine)
+	if err := g.Wait(); err != nil {
+		t.Fatal(err)
+	}
+	growth := liveBytes() - idle
+	t.Logf("%d jobs left %.1f MiB", jobs, float64(growth)/(1<<20))
+	if growth > limit {
+		t.Errorf("want at most %d MiB", limit>>20)
 	}
 }

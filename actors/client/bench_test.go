@@ -1,66 +1,47 @@
 package client_test
 
 import (
-	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
-	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// What a lease costs its holder: an acquire and a release of a free lock, beside the
-// same two operations without a client, and a renew. One caller, and as many as
-// there are processors.
-func BenchmarkLease(b *testing.B) {
-	engine := start(b, actors.WithDispatch(actors.Inline))
-	terms := client.Terms{TTL: time.Minute}
-	ctx := context.Background()
-	b.Run("operations", func(b *testing.B) {
-		b.ReportAllocs()
-		for b.Loop() {
-			for _, kind := range []lease.Kind{lease.Acquire, lease.Release} {
-				op := lease.Operation{Kind: kind, Client: "plain", Lock: "plain", TTL: lease.Duration(time.Minute)}
-				if _, err := engine.Ask(ctx, op); err != nil {
-					b.Fatal(err)
+// BenchmarkCycle measures acquire and release through one Client.
+func BenchmarkCycle(b *testing.B) {
+	for _, load := range []struct{ sessions, locks int }{{1, 1}, {64, 64}, {256, 256}, {64, 8}} {
+		name := fmt.Sprintf("sessions=%d,locks=%d", load.sessions, load.locks)
+		b.Run("embedded/"+name, func(b *testing.B) {
+			runCycles(b, newClient(b, startEngine(b).RoundTrip), load.sessions, load.locks)
+		})
+		b.Run("dialed/"+name, func(b *testing.B) { runCycles(b, dialNewServer(b), load.sessions, load.locks) })
+	}
+}
+
+func runCycles(b *testing.B, c *client.Client, sessions, locks int) {
+	var cycles atomic.Int64
+	var wg sync.WaitGroup
+	ctx, start := b.Context(), make(chan struct{})
+	for i := range sessions {
+		s, lock := open(b, c, "job"), fmt.Sprint("lock-", i%locks)
+		wg.Go(func() {
+			<-start
+			for cycles.Add(1) <= int64(b.N) {
+				l, err := s.Acquire(ctx, lock)
+				if err == nil {
+					err = l.Release(ctx)
+				}
+				if err != nil {
+					b.Error(err)
+					return
 				}
 			}
-		}
-	})
-	c := open(b, engine, "one")
-	b.Run("acquire and release", func(b *testing.B) {
-		b.ReportAllocs()
-		for b.Loop() {
-			release(b, acquire(b, c, "one", terms))
-		}
-	})
-	b.Run("renew", func(b *testing.B) {
-		b.ReportAllocs()
-		l := acquire(b, c, "one", terms)
-		for b.Loop() {
-			if err := l.Renew(ctx, time.Minute); err != nil {
-				b.Fatal(err)
-			}
-		}
-		release(b, l)
-	})
-	var callers atomic.Int64
-	b.Run("acquire and release, many callers", func(b *testing.B) {
-		b.ReportAllocs()
-		b.RunParallel(func(pb *testing.PB) {
-			name := fmt.Sprint("caller-", callers.Add(1))
-			c := open(b, engine, name)
-			for pb.Next() {
-				release(b, acquire(b, c, name, terms))
-			}
-			shut(b, c)
 		})
-	})
-	shut(b, c)
-	if err := engine.Stop(ctx); err != nil {
-		b.Fatal(err)
 	}
+	b.ReportAllocs()
+	b.ResetTimer()
+	close(start)
+	wg.Wait()
 }

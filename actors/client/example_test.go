@@ -2,142 +2,132 @@ package client_test
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
-	"log/slog"
+	"log"
+	"os"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/lockactor/fence"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// engine starts a lock service for an example, and gives what ends it.
-func engine() (*actors.Engine, func()) {
-	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
-		return slog.New(slog.NewTextHandler(io.Discard, nil))
-	}))
-	e, err := actors.Start(system, actors.WithClock(actors.SystemClock()))
+// embed starts an in-memory engine and returns a client for it.
+func embed() (c *client.Client, stop func()) {
+	engine, err := actors.Start(actor.NewActorSystem(), actors.Config{})
 	if err != nil {
-		panic(err)
+		log.Fatal(err)
 	}
-	return e, func() {
-		if err := e.Stop(context.Background()); err != nil {
-			fmt.Println(err)
-		}
-		system.Shutdown()
-	}
+	return engine.Client(), func() { _ = engine.Stop(context.Background()) }
 }
 
-// A job works under a lease that is kept alive, and its writes carry the token.
 func Example() {
 	ctx := context.Background()
-	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
-		return slog.New(slog.NewTextHandler(io.Discard, nil))
-	}))
-	defer system.Shutdown()
-	engine, err := actors.Start(system, actors.WithClock(actors.SystemClock()))
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
-	var store fence.Memory // stands for the data that the lock protects
+	c, stop := embed()
+	defer stop()
 
-	job, err := client.Open(ctx, engine, "etl-a")
+	s, err := c.NewSession(ctx, "etl-a")
 	if err != nil {
-		fmt.Println(err)
-		return
+		log.Fatal(err)
 	}
-	l, err := job.Acquire(ctx, "exports/daily", client.Terms{TTL: 30 * time.Second, KeepAlive: true})
+	defer s.Close()
+	l, err := s.Acquire(ctx, "exports/daily")
 	if err != nil {
-		fmt.Println(err)
-		return
+		log.Fatal(err)
 	}
-	// The context ends before the lease does; the token makes sure of the rest.
-	if err := store.Write(l.Context(), l.Lock(), "part-1", "rows 1-100", l.Token()); err != nil {
-		fmt.Println(err)
+	err = c.Write(l.Context(), l.Lock(), "part-1", "rows 1-100", l.Token())
+	if err := errors.Join(err, l.Release(ctx)); err != nil {
+		log.Fatal(err)
 	}
-	fmt.Println(l.Lock(), "written with token", l.Token())
-	if err := l.Release(ctx); err != nil {
-		fmt.Println("what was written last may have come too late:", err)
-	}
-
-	if err := errors.Join(job.Close(ctx), engine.Stop(ctx)); err != nil {
-		fmt.Println(err)
-	}
-	// Output:
-	// exports/daily written with token 1
+	fmt.Println("exported with token", l.Token())
+	// Output: exported with token 1
 }
 
-// Who will not wait, or not for long, says so.
-func ExampleClient_TryAcquire() {
-	engine, stop := engine()
-	defer stop()
-	ctx := context.Background()
-	a, _ := client.Open(ctx, engine, "a")
-	b, _ := client.Open(ctx, engine, "b")
-	if _, err := a.Acquire(ctx, "L", client.Terms{TTL: time.Minute}); err != nil {
-		fmt.Println(err)
-	}
-	_, err := b.TryAcquire(ctx, "L", client.Terms{TTL: time.Minute})
-	var taken *client.TakenError
-	if errors.As(err, &taken) {
-		fmt.Println("taken by", taken.Holders[0].Client)
-	}
-	_, err = b.Acquire(ctx, "L", client.Terms{TTL: time.Minute, Wait: time.Millisecond})
-	fmt.Println(errors.Is(err, client.ErrWaitLimit))
-	// Output:
-	// taken by a
-	// true
-}
-
-// All locks or none, in ascending order of their names: so nobody runs into a
-// deadlock.
-func ExampleClient_AcquireAll() {
-	engine, stop := engine()
-	defer stop()
-	ctx := context.Background()
-	c, _ := client.Open(ctx, engine, "reindex")
-	set, err := c.AcquireAll(ctx, client.Terms{TTL: time.Minute, KeepAlive: true}, "warehouse", "catalog")
+func ExampleDial() {
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	defer cancel()
+	c, err := client.Dial(ctx, client.Config{
+		Endpoints: []string{"locks-1.example.com:443", "locks-2.example.com:443", "locks-3.example.com:443"},
+		TLS:       &tls.Config{},
+		APIKey:    os.Getenv("API_KEY"),
+	})
 	if err != nil {
-		fmt.Println(err)
-		return
+		log.Fatal(err)
 	}
-	for _, l := range set.Leases() {
-		fmt.Println(l.Lock(), l.Token())
-	}
-	if err := set.Release(ctx); err != nil {
-		fmt.Println(err)
-	}
-	// Output:
-	// catalog 1
-	// warehouse 1
+	defer c.Close()
 }
 
-// Who learns only on the way which locks it needs may end up in a deadlock. The work
-// is then done again, and from the second time on with all its locks taken in order.
-func ExampleClient_Transact() {
-	engine, stop := engine()
+// Several machines schedule the same job, and only the first one runs it.
+func ExampleClient_WithLock() {
+	c, stop := embed()
 	defer stop()
-	ctx := context.Background()
-	c, _ := client.Open(ctx, engine, "rollup")
-	err := c.Transact(ctx, client.Terms{TTL: time.Minute}, client.Retry{InOrder: true}, func(tx *client.Transaction) error {
-		source, err := tx.Acquire("warehouse")
-		if err != nil {
-			return err
+
+	for _, machine := range []string{"web-1", "web-2"} {
+		err := c.WithLock(context.Background(), "report", func(context.Context, *client.Lease) error {
+			fmt.Println(machine, "sends the report")
+			return nil
+		}, client.NoWait(), client.MinHold(time.Hour))
+		if errors.Is(err, client.ErrLocked) {
+			fmt.Println(machine, "skips it")
+		} else if err != nil {
+			log.Fatal(err)
 		}
-		target, err := tx.Acquire("catalog")
-		if err != nil {
-			return err
+	}
+	// Output:
+	// web-1 sends the report
+	// web-2 skips it
+}
+
+func ExampleSession_Transact() {
+	c, stop := embed()
+	defer stop()
+	s, err := c.NewSession(context.Background(), "transfer")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer s.Close()
+
+	err = s.Transact(context.Background(), func(ctx context.Context, g *client.Group) error {
+		for _, account := range []string{"accounts/bob", "accounts/alice"} {
+			if _, err := g.Acquire(ctx, account); err != nil {
+				return err // after a deadlock, Transact starts over
+			}
 		}
-		fmt.Println(source.Token(), target.Token(), tx.Context().Err())
+		fmt.Println("holding", len(g.Leases()), "locks")
 		return nil
 	})
-	fmt.Println(err)
+	if err != nil {
+		log.Fatal(err)
+	}
+	// Output: holding 2 locks
+}
+
+func ExampleClient_Watch() {
+	ctx := context.Background()
+	c, stop := embed()
+	defer stop()
+	revision, err := c.Revision(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := c.WithLock(ctx, "exports/daily", func(context.Context, *client.Lease) error { return nil }); err != nil {
+		log.Fatal(err)
+	}
+
+	for event, err := range c.Watch(ctx, &pb.WatchRequest{AfterRevision: &revision, Prefix: "exports/"}) {
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Println(event.Type, event.Lock, event.Token)
+		if event.Type == pb.EventType_EVENT_TYPE_LEASE_ENDED {
+			break
+		}
+	}
 	// Output:
-	// 1 1 <nil>
-	// <nil>
+	// EVENT_TYPE_GRANTED exports/daily 1
+	// EVENT_TYPE_LEASE_ENDED exports/daily 1
 }

@@ -1,0 +1,185 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"syscall"
+
+	"github.com/leasekeeper/lkactor/lockactor/fence/sqlfence"
+	"github.com/leasekeeper/lkactor/lockactor/fence/storetest/servers"
+)
+
+// demo runs both workers and prints their progress.
+func demo(ctx context.Context, s settings) (err error) {
+	if s.dsn == "" {
+		server, err := servers.Postgres()
+		if err != nil {
+			return err
+		}
+		defer server.Stop()
+		s.dsn = servers.PostgresDSN(server.Addr)
+	}
+	db, err := sql.Open("pgx", s.dsn)
+	if err != nil {
+		return err
+	}
+	defer db.Close()
+	if err := prepare(ctx, db); err != nil {
+		return err
+	}
+	address, stopLocks, err := startLocks(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, stopLocks()) }()
+	s.locks = address
+
+	a, err := startWorker("A", s)
+	if err != nil {
+		return err
+	}
+	defer a.kill()
+	if err := a.relayLine(); err != nil { // it holds the lease
+		return err
+	}
+	if err := a.pause(); err != nil {
+		return err
+	}
+	fmt.Println("A is frozen")
+	a.startWrite() // takes effect when A resumes
+
+	b, err := startWorker("B", s)
+	if err != nil {
+		return err
+	}
+	defer b.kill()
+	if err := b.relayLine(); err != nil { // it holds the lease, so A's has expired
+		return err
+	}
+	b.startWrite()
+	if err := errors.Join(b.relayLine(), b.wait()); err != nil {
+		return err
+	}
+
+	if err := a.resume(); err != nil {
+		return err
+	}
+	fmt.Println("A resumes")
+	if err := errors.Join(a.relayLine(), a.wait()); err != nil {
+		return err
+	}
+	return show(ctx, db)
+}
+
+// prepare creates the tables and deletes the token of any earlier run, because the in-memory engine
+// starts again at token 1. Never delete a token in production.
+func prepare(ctx context.Context, db *sql.DB) error {
+	if err := sqlfence.New(db, sqlfence.PostgreSQL).CreateSchema(ctx); err != nil {
+		return err
+	}
+	for _, statement := range []string{
+		`DROP TABLE IF EXISTS fenced_export`,
+		`CREATE TABLE fenced_export (part int PRIMARY KEY, worker text NOT NULL, token bigint NOT NULL)`,
+	} {
+		if _, err := db.ExecContext(ctx, statement); err != nil {
+			return err
+		}
+	}
+	_, err := db.ExecContext(ctx, `DELETE FROM lkactor_fence WHERE scope = $1`, []byte(lockName))
+	return err
+}
+
+func show(ctx context.Context, db *sql.DB) error {
+	rows, err := db.QueryContext(ctx, `SELECT part, worker, token FROM fenced_export ORDER BY part`)
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+	fmt.Println("the table:")
+	for rows.Next() {
+		var part, token int
+		var worker string
+		if err := rows.Scan(&part, &worker, &token); err != nil {
+			return err
+		}
+		fmt.Printf("  part %d by %s with token %d\n", part, worker, token)
+	}
+	return rows.Err()
+}
+
+// A worker is a child process that runs work.
+type worker struct {
+	name   string
+	cmd    *exec.Cmd
+	stdin  io.WriteCloser
+	stdout *bufio.Scanner
+}
+
+func startWorker(name string, s settings) (*worker, error) {
+	self, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.Command(self, "-worker", name, "-locks", s.locks, "-dsn", s.dsn, fmt.Sprint("-unfenced=", s.unfenced))
+	cmd.Stderr = os.Stderr
+	w := &worker{name: name, cmd: cmd}
+	if w.stdin, err = cmd.StdinPipe(); err != nil {
+		return nil, err
+	}
+	stdout, err := cmd.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	w.stdout = bufio.NewScanner(stdout)
+	return w, cmd.Start()
+}
+
+// relayLine waits for the worker's next line of output and prints it.
+func (w *worker) relayLine() error {
+	if !w.stdout.Scan() {
+		return fmt.Errorf("read from worker %s: %w", w.name, errors.Join(w.stdout.Err(), io.EOF))
+	}
+	fmt.Println(w.name, w.stdout.Text())
+	return nil
+}
+
+// startWrite signals the worker to write its rows.
+func (w *worker) startWrite() { fmt.Fprintln(w.stdin) }
+
+// pause freezes the process and waits until it has stopped.
+func (w *worker) pause() error {
+	if err := w.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
+		return err
+	}
+	var status syscall.WaitStatus
+	for {
+		_, err := syscall.Wait4(w.cmd.Process.Pid, &status, syscall.WUNTRACED, nil)
+		switch {
+		case errors.Is(err, syscall.EINTR):
+		case err != nil:
+			return err
+		case !status.Stopped():
+			return fmt.Errorf("worker %s exited instead of stopping", w.name)
+		default:
+			return nil
+		}
+	}
+}
+
+func (w *worker) resume() error { return w.cmd.Process.Signal(syscall.SIGCONT) }
+
+func (w *worker) wait() error { return w.cmd.Wait() }
+
+// kill terminates the process if it is still running.
+func (w *worker) kill() {
+	if w.cmd.ProcessState == nil {
+		_ = w.cmd.Process.Kill()
+		_ = w.cmd.Wait()
+	}
+}
