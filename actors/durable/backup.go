@@ -43,19 +43,24 @@ func (j *Journal) Backup(ctx context.Context, out io.Writer) (err error) {
 	return zip.Close()
 }
 
+// restoreRevisionGap moves a restored cluster's revisions past those that the old cluster issued
+// after the backup. Its watchers then fail with out_of_range instead of missing events (A4).
+const restoreRevisionGap = 1 << 40
+
 // Restore creates the data directory of a new one-member cluster from a backup. The directory must
 // be empty or not exist, and is not touched if the backup is invalid. Afterwards, open it with the
 // same options and add the other members.
 //
-// A backup does not know the tokens that were issued after it was taken. Set floor to at least the
-// highest token that any store has accepted: all new tokens of all locks will be higher (E4).
+// A backup does not know the tokens that were issued after it was taken. Set floor well above the
+// highest token that any store has accepted, because a job may hold a newer one that it has not used
+// yet. All new tokens of all locks will be above floor (E4).
 func Restore(dir string, backup io.Reader, floor lease.Token, o Options) (err error) {
 	defer wrap(&err, "restore")
 	zip, err := gzip.NewReader(backup)
 	if err != nil {
 		return fmt.Errorf("not a backup: %w", err)
 	}
-	_, machine, err := readSnapshot(zip)
+	_, machine, err := readSnapshot(zip, restoreRevisionGap)
 	if err != nil {
 		return fmt.Errorf("invalid backup: %w", err)
 	}

@@ -27,6 +27,8 @@ func TestE4_RestoreRaisesTokens(t *testing.T) {
 	must(t, Restore(dir, bytes.NewReader(backup.Bytes()), floor, Options{}))
 	wantError(t, Restore(dir, &backup, floor, Options{}), "not empty")
 	m := start(t, dir, Options{})
+	events := m.try(&pb.ListEventsRequest{AfterRevision: new(old.do(&pb.ListEventsRequest{}).GetListEvents().Revision)})
+	equal(t, "watch from an old revision", events.GetError().GetReason(), pb.Reason_REASON_REVISION_OUT_OF_RANGE)
 	equal(t, "same cluster ID", m.identity().Cluster == old.identity().Cluster, false)
 	equal(t, "token of a new lock", m.acquire("new").Lease.Token, floor+1)
 	write := m.try(&pb.WriteRequest{Lock: "L", Key: "k", Value: "v", Token: 1})
@@ -78,7 +80,7 @@ func TestStalledBackupBlocksNothing(t *testing.T) {
 
 		in, err := gzip.NewReader(r)
 		must(t, err)
-		_, machine, err := readSnapshot(in)
+		_, machine, err := readSnapshot(in, 0)
 		must(t, err)
 		equal(t, "backup has the state at its start", canonical(readRecords(t, machine.Snapshot())) == want, true)
 	})

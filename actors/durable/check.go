@@ -33,7 +33,7 @@ func Check(dir string) (err error) {
 	for _, meta := range snapshots {
 		_, in, err := store.Open(meta.ID)
 		if err == nil {
-			_, _, err = readSnapshot(in)
+			_, _, err = readSnapshot(in, 0)
 			err = errors.Join(err, in.Close())
 		}
 		if err != nil {

@@ -154,7 +154,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 
 // Restore implements raft.FSM.
 func (f *fsm) Restore(in io.ReadCloser) error {
-	header, machine, err := readSnapshot(in)
+	header, machine, err := readSnapshot(in, 0)
 	if err != nil {
 		return err
 	}

@@ -27,7 +27,7 @@ func checkFormat(version uint32) error {
 		return errors.New("the format version is missing")
 	case version < formatVersion:
 		return fmt.Errorf("format %d is from an older lkactor and is no longer supported; start a new data "+
-			"directory with 'lkactor serve --token-floor N', where N is at least the highest token in use", version)
+			"directory with 'lkactor serve --token-floor N', where N is well above the highest token in use", version)
 	case version > formatVersion:
 		return fmt.Errorf("format %d is from a newer lkactor; upgrade this one", version)
 	}

@@ -95,7 +95,8 @@ func writeSnapshot(ctx context.Context, out io.Writer, header *pb.SnapshotHeader
 }
 
 // readSnapshot decodes a snapshot. It reads to the end of in, where gzip verifies its checksum.
-func readSnapshot(in io.Reader) (*pb.SnapshotHeader, *sequencer.Machine, error) {
+// It adds revisionGap to the event revision.
+func readSnapshot(in io.Reader, revisionGap uint64) (*pb.SnapshotHeader, *sequencer.Machine, error) {
 	r := bufio.NewReader(in)
 	if prefix, _ := r.Peek(len(oldSnapshotPrefix)); string(prefix) == oldSnapshotPrefix {
 		return nil, nil, checkFormat(1)
@@ -109,7 +110,11 @@ func readSnapshot(in io.Reader) (*pb.SnapshotHeader, *sequencer.Machine, error) 
 	}
 	machine, err := sequencer.Restore(func() (*pb.SnapshotRecord, error) {
 		record := new(pb.SnapshotRecord)
-		return record, protodelim.UnmarshalOptions{MaxSize: maxRecordBytes}.UnmarshalFrom(r, record)
+		err := protodelim.UnmarshalOptions{MaxSize: maxRecordBytes}.UnmarshalFrom(r, record)
+		if engine := record.GetEngine(); engine != nil {
+			engine.Revision += revisionGap
+		}
+		return record, err
 	})
 	if err != nil {
 		return nil, nil, err

@@ -38,7 +38,7 @@ var (
 	// ErrOldFormat is returned for a file that was written before sessions existed.
 	ErrOldFormat = errors.New("this history file has an old format, which only the lkactor version that wrote it " +
 		"can read; to upgrade that server, start a new data directory with 'lkactor serve --token-floor N', " +
-		"where N is at least the highest token in use")
+		"where N is well above the highest token in use")
 
 	// ErrTruncated is returned if the last line is incomplete, as it may be while the server is
 	// running or after a crash.

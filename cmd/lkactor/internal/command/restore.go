@@ -19,12 +19,12 @@ func newRestore() *cobra.Command {
 and all jobs first.
 
 The backup does not know about tokens that were issued after it was taken. Set
---token-floor to at least the highest token that any store has accepted, or to
-0 if no store checks tokens.`,
+--token-floor well above the highest token that any store has accepted (add a
+million, for example), because a job may hold a token that it has not used yet.`,
 		Args: takes(1, "one backup file"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !cmd.Flags().Changed("token-floor") {
-				return exitf(ExitUsage, "--token-floor is required: the highest token that any store has accepted")
+				return exitf(ExitUsage, "--token-floor is required: a number well above the highest token in any store")
 			}
 			options, err := store.options()
 			if err != nil {
