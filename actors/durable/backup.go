@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
@@ -43,10 +44,6 @@ func (j *Journal) Backup(ctx context.Context, out io.Writer) (err error) {
 	return zip.Close()
 }
 
-// restoreRevisionGap moves a restored cluster's revisions past those that the old cluster issued
-// after the backup. Its watchers then fail with out_of_range instead of missing events (A4).
-const restoreRevisionGap = 1 << 40
-
 // Restore creates the data directory of a new one-member cluster from a backup. The directory must
 // be empty or not exist, and is not touched if the backup is invalid. Afterwards, open it with the
 // same options and add the other members.
@@ -60,7 +57,9 @@ func Restore(dir string, backup io.Reader, floor lease.Token, o Options) (err er
 	if err != nil {
 		return fmt.Errorf("not a backup: %w", err)
 	}
-	_, machine, err := readSnapshot(zip, restoreRevisionGap)
+	// No cluster sustains an event per microsecond, so this revision is above those of the old cluster
+	// and of earlier restores. Their watchers fail with out_of_range instead of missing events (A4).
+	_, machine, err := readSnapshot(zip, uint64(time.Now().UnixMicro()))
 	if err != nil {
 		return fmt.Errorf("invalid backup: %w", err)
 	}

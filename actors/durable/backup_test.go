@@ -27,14 +27,28 @@ func TestE4_RestoreRaisesTokens(t *testing.T) {
 	must(t, Restore(dir, bytes.NewReader(backup.Bytes()), floor, Options{}))
 	wantError(t, Restore(dir, &backup, floor, Options{}), "not empty")
 	m := start(t, dir, Options{})
-	events := m.try(&pb.ListEventsRequest{AfterRevision: new(old.do(&pb.ListEventsRequest{}).GetListEvents().Revision)})
-	equal(t, "watch from an old revision", events.GetError().GetReason(), pb.Reason_REASON_REVISION_OUT_OF_RANGE)
 	equal(t, "same cluster ID", m.identity().Cluster == old.identity().Cluster, false)
 	equal(t, "token of a new lock", m.acquire("new").Lease.Token, floor+1)
 	write := m.try(&pb.WriteRequest{Lock: "L", Key: "k", Value: "v", Token: 1})
 	equal(t, "write with a restored token", write.GetError().GetReason(), pb.Reason_REASON_STALE_TOKEN)
 	m.do(&pb.ReleaseRequest{SessionId: holder, Lock: "L", Token: 1})
 	equal(t, "token of the restored waiter", m.lock("L").Holders[0].Lease.Token, floor+1)
+}
+
+func TestA4_RestoreInvalidatesEarlierRevisions(t *testing.T) {
+	m := start(t, tempDir(t), Options{})
+	m.acquire("L")
+	var backup bytes.Buffer
+	must(t, m.Backup(t.Context(), &backup))
+	for range 2 {
+		revision := m.do(&pb.ListEventsRequest{}).GetListEvents().Revision
+		dir := filepath.Join(tempDir(t), "restored")
+		must(t, Restore(dir, bytes.NewReader(backup.Bytes()), 1000, Options{}))
+		m = start(t, dir, Options{})
+		m.acquire("M")
+		resp := m.try(&pb.ListEventsRequest{AfterRevision: &revision})
+		equal(t, "reason", resp.GetError().GetReason(), pb.Reason_REASON_REVISION_OUT_OF_RANGE)
+	}
 }
 
 func TestRestoreRefusesBadInput(t *testing.T) {

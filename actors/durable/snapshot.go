@@ -95,8 +95,8 @@ func writeSnapshot(ctx context.Context, out io.Writer, header *pb.SnapshotHeader
 }
 
 // readSnapshot decodes a snapshot. It reads to the end of in, where gzip verifies its checksum.
-// It adds revisionGap to the event revision.
-func readSnapshot(in io.Reader, revisionGap uint64) (*pb.SnapshotHeader, *sequencer.Machine, error) {
+// It raises the event revision to at least minRevision.
+func readSnapshot(in io.Reader, minRevision uint64) (*pb.SnapshotHeader, *sequencer.Machine, error) {
 	r := bufio.NewReader(in)
 	if prefix, _ := r.Peek(len(oldSnapshotPrefix)); string(prefix) == oldSnapshotPrefix {
 		return nil, nil, checkFormat(1)
@@ -112,7 +112,7 @@ func readSnapshot(in io.Reader, revisionGap uint64) (*pb.SnapshotHeader, *sequen
 		record := new(pb.SnapshotRecord)
 		err := protodelim.UnmarshalOptions{MaxSize: maxRecordBytes}.UnmarshalFrom(r, record)
 		if engine := record.GetEngine(); engine != nil {
-			engine.Revision += revisionGap
+			engine.Revision = max(engine.Revision, minRevision)
 		}
 		return record, err
 	})
