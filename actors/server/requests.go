@@ -18,8 +18,8 @@ import (
 const (
 	// progressInterval is the longest silence on a Watch stream (A4).
 	progressInterval = 10 * time.Second
-	// maxWatchRetries limits how often in a row Watch repeats a poll that found no leader.
-	maxWatchRetries = 2
+	// watchLeaderWait is how long Watch keeps repeating polls that reach no leader.
+	watchLeaderWait = 5 * time.Second
 )
 
 // registerRequests registers the RPCs that the sequencer answers: one for each field of
@@ -81,7 +81,8 @@ func (s *Server) watch(ctx context.Context, req *pb.WatchRequest, send sendFunc)
 	x := exchangeOf(ctx)
 	after := req.AfterRevision
 	var timeout time.Duration // zero for the first message, and after a failed poll
-	for retries := 0; ; {
+	var giveUp time.Time      // zero unless the last poll failed
+	for {
 		resp, err := s.roundTrip(ctx, x.identity, &pb.Request{Op: &pb.Request_ListEvents{
 			ListEvents: &pb.ListEventsRequest{
 				AfterRevision: after,
@@ -91,10 +92,18 @@ func (s *Server) watch(ctx context.Context, req *pb.WatchRequest, send sendFunc)
 			},
 		}})
 		if err != nil {
-			if statusCode(asError(err).Reason) != connect.CodeUnavailable || retries == maxWatchRetries {
+			if statusCode(asError(err).Reason) != connect.CodeUnavailable {
 				return err
 			}
-			retries, timeout = retries+1, 0
+			if giveUp.IsZero() {
+				giveUp, timeout = time.Now().Add(watchLeaderWait), 0
+			}
+			if time.Now().After(giveUp) {
+				return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "cannot reach a leader: %v", err)
+			}
+			if !s.pause(ctx) {
+				return err
+			}
 		} else {
 			if err := x.extend(RoleViewer); err != nil {
 				return err
@@ -103,7 +112,7 @@ func (s *Server) watch(ctx context.Context, req *pb.WatchRequest, send sendFunc)
 			if err := send(&pb.WatchResponse{Events: page.Events, Revision: page.Revision}, false); err != nil {
 				return err
 			}
-			after, retries, timeout = &page.Revision, 0, progressInterval
+			after, giveUp, timeout = &page.Revision, time.Time{}, progressInterval
 		}
 		if s.stopping.Err() != nil {
 			return errStopping()

@@ -106,18 +106,22 @@ func (s *Server) retryNotLogged(ctx context.Context, try func() error) error {
 	deadline := time.Now().Add(leaderWait)
 	for {
 		err := try()
-		if err == nil || asError(err).Reason != pb.Reason_REASON_NOT_LOGGED || time.Now().After(deadline) {
+		if err == nil || asError(err).Reason != pb.Reason_REASON_NOT_LOGGED || time.Now().After(deadline) || !s.pause(ctx) {
 			return err
 		}
-		select {
-		case <-time.After(retryInterval):
-			continue
-		case <-ctx.Done():
-		case <-s.stopping.Done():
-		case <-s.engine.Done():
-		}
-		return err
 	}
+}
+
+// pause waits for retryInterval. It returns false if the call, the server or the engine ends first.
+func (s *Server) pause(ctx context.Context) bool {
+	select {
+	case <-time.After(retryInterval):
+		return true
+	case <-ctx.Done():
+	case <-s.stopping.Done():
+	case <-s.engine.Done():
+	}
+	return false
 }
 
 // A collector passes the responses to a batch from the sequencer, which must not block, to the
