@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -31,6 +32,8 @@ type fsm struct {
 	logBytes int       // applied since the last snapshot was requested
 	err      error     // the first failure, after which nothing is applied
 
+	applying atomic.Uint64 // the index of the entry that is being applied, or 0
+
 	mu        sync.Mutex    // guards the following fields
 	termStart *pb.TermStart // the last one applied, or nil
 	skipped   []Skip
@@ -45,6 +48,8 @@ func (f *fsm) Apply(l *raft.Log) any {
 		return f.err
 	}
 	j := f.journal
+	f.applying.Store(l.Index)
+	defer f.applying.Store(0)
 	id := Skip{Index: l.Index, Checksum: crc32.ChecksumIEEE(l.Data)}
 	err := f.apply(l, id)
 	if err != nil && err != errStaleTerm {
@@ -60,6 +65,16 @@ func (f *fsm) Apply(l *raft.Log) any {
 		}
 	}
 	return err
+}
+
+// backlog returns the number of entries that wait behind the one being applied. It is safe for
+// concurrent use.
+func (f *fsm) backlog() uint64 {
+	queued, current := f.journal.raft.AppliedIndex(), f.applying.Load()
+	if current == 0 {
+		return 0
+	}
+	return queued - min(current, queued)
 }
 
 func (f *fsm) apply(l *raft.Log, id Skip) error {

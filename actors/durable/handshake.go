@@ -55,10 +55,11 @@ type handshakeResponse struct {
 
 // timeout returns how long to wait for another member.
 func (j *Journal) timeout(ctx context.Context) time.Duration {
+	timeout := 2 * j.options.Cluster.Timeout
 	if deadline, ok := ctx.Deadline(); ok {
-		return min(time.Until(deadline), j.options.Cluster.Timeout)
+		return min(time.Until(deadline), timeout)
 	}
-	return j.options.Cluster.Timeout
+	return timeout
 }
 
 // probe returns the status of another member.

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -47,6 +48,10 @@ type Journal struct {
 
 	raft   *raft.Raft
 	joined chan struct{} // closed when raft is set
+
+	leader       atomic.Pointer[leaderView]
+	readyIndex   atomic.Uint64 // the entry that a follower must reach to be ready, or 0 if unknown
+	unresponsive sync.Map      // has the IDs of the followers to which replication is failing
 
 	receipts    receipts
 	snapshotDue chan struct{}
@@ -182,6 +187,7 @@ func (j *Journal) Stop() {
 			j.transport.close()
 		}
 		j.workers.wait()
+		j.publishLeader("")
 		j.stopRaft()        // a worker may have been starting it
 		_ = j.syncHistory() // a new file needs the replica; Close reports the error
 	})

@@ -21,6 +21,7 @@ const upgradeInterval = time.Second
 // each notification, so notifications may be coalesced.
 func (j *Journal) watchLeadership(changed <-chan raft.Observation) {
 	for {
+		j.publishLeader(j.Leader())
 		j.updateRole()
 		select {
 		case <-changed:
@@ -115,6 +116,51 @@ func (j *Journal) Leader() string {
 	}
 	_, id := j.raft.LeaderWithID()
 	return memberName(id)
+}
+
+// A leaderView is a result of WatchLeader.
+type leaderView struct {
+	name    string
+	changed context.Context
+	cancel  context.CancelFunc
+}
+
+func newLeaderView(name string) *leaderView {
+	changed, cancel := context.WithCancel(context.Background())
+	return &leaderView{name, changed, cancel}
+}
+
+// publishLeader updates the result of WatchLeader. It must not be called concurrently.
+func (j *Journal) publishLeader(name string) {
+	if j.leader.Load().name != name {
+		j.leader.Swap(newLeaderView(name)).cancel()
+	}
+}
+
+// WatchLeader is like [Journal.Leader], and also returns a context that is canceled once the result
+// changes. It neither blocks nor allocates.
+func (j *Journal) WatchLeader() (name string, changed context.Context) {
+	view := j.leader.Load()
+	return view.name, view.changed
+}
+
+// Ready returns nil if this member knows a leader and has caught up with it, and otherwise the
+// reason. It does no I/O, so it notices a partition only after a few times Cluster.Timeout.
+func (j *Journal) Ready() error {
+	var problem string
+	switch leader, index := j.Leader(), j.readyIndex.Load(); {
+	case j.ctx.Err() != nil:
+		problem = "has stopped"
+	case !j.hasJoined():
+		problem = "has not joined a cluster"
+	case leader == "":
+		problem = "has no leader"
+	case j.fsm.currentTerm() == nil, leader != j.Member() && (index == 0 || j.raft.AppliedIndex() < index):
+		problem = "is catching up"
+	default:
+		return nil
+	}
+	return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "this member %s", problem)
 }
 
 // remoteLeader is like Leader, but never returns this member's name.

@@ -65,6 +65,7 @@ func newJournal(dir string, o Options) (*Journal, error) {
 		waitReason:  errStarting,
 	}
 	j.ctx, j.cancel = context.WithCancel(context.Background())
+	j.leader.Store(newLeaderView(""))
 	return j, nil
 }
 

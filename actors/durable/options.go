@@ -14,7 +14,7 @@ import (
 // Defaults for [Options.Member], [Cluster.Timeout] and [Cluster.WriteLimit].
 const (
 	DefaultMember     = "a"
-	DefaultTimeout    = time.Second
+	DefaultTimeout    = 500 * time.Millisecond
 	DefaultWriteLimit = 500 * time.Millisecond
 )
 
@@ -48,6 +48,9 @@ type Cluster struct {
 	// cluster first starts. After that the log defines the membership, and a member uses only its
 	// own address.
 	Members map[string]string
+	// Listen is the address (host:port) to bind. The default is this member's address in Members,
+	// which is the one that the others dial.
+	Listen string
 	// Join makes a member with an empty directory wait for [Journal.AddMember] instead of starting
 	// a new cluster. Members then needs only this member's address.
 	Join bool
@@ -72,6 +75,7 @@ func (o Options) withDefaults() (Options, error) {
 		return o, nil
 	}
 	c := *o.Cluster
+	c.Listen = cmp.Or(c.Listen, c.Members[o.Member])
 	c.Timeout = cmp.Or(c.Timeout, DefaultTimeout)
 	c.WriteLimit = cmp.Or(c.WriteLimit, DefaultWriteLimit)
 	if c.network == nil {
@@ -102,13 +106,25 @@ func (c *Cluster) validate(self string) error {
 		}
 		byAddress[address] = name
 	}
+	if err := c.checkExposure(c.Listen); err != nil {
+		return fmt.Errorf("Cluster.Listen: %w", err)
+	}
 	return nil
 }
 
 func (c *Cluster) checkAddress(address string) error {
 	host, port, err := net.SplitHostPort(address)
-	if err != nil || port == "" || port == "0" || host == "" {
+	if err != nil || port == "" || port == "0" || host == "" || net.ParseIP(host).IsUnspecified() {
 		return fmt.Errorf("invalid address %q: want a host:port that other members can reach", address)
+	}
+	return c.checkExposure(address)
+}
+
+// checkExposure returns an error if other machines could use address without authentication.
+func (c *Cluster) checkExposure(address string) error {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil {
+		return err
 	}
 	if c.TLS == nil && host != "localhost" && !net.ParseIP(host).IsLoopback() {
 		return fmt.Errorf("%s is beyond loopback; set Cluster.TLS, because this port controls every lock", address)

@@ -16,14 +16,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-const (
-	// singleTimeout is how long a single server waits before it elects itself.
-	singleTimeout = 10 * time.Millisecond
-	// maxAppendEntries limits the entries in one message to a follower.
-	maxAppendEntries = 16
-	// maxIdleConns limits the pooled Raft connections to each member.
-	maxIdleConns = 3
-)
+// singleTimeout is how long a single server waits before it elects itself.
+const singleTimeout = 10 * time.Millisecond
 
 // join loads the newest snapshot and starts Raft.
 func (j *Journal) join() error {
@@ -120,17 +114,9 @@ func (j *Journal) raftConfig() (*raft.Config, raft.Transport) {
 		return c, transport
 	}
 	timeout := j.options.Cluster.Timeout
-	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = timeout, timeout, timeout/2
+	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = timeout, timeout, timeout
 	c.CommitTimeout = min(c.CommitTimeout, timeout/10)
-	return c, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream:  streamLayer{j.transport.listenerFor(purposeRaft), j},
-		MaxPool: maxIdleConns,
-		Timeout: timeout,
-		Logger:  c.Logger,
-		// With pipelining, Raft v1.7.2 can stop replicating to a follower that has rejected an entry,
-		// for the rest of the term, and then hangs on shutdown.
-		MaxRPCsInFlight: 1,
-	})
+	return c, j.newRaftTransport(c)
 }
 
 // raftLogger returns a logger that forwards to the engine's.

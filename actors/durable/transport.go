@@ -30,7 +30,7 @@ type transport struct {
 }
 
 func (j *Journal) listen() error {
-	l, err := j.options.Cluster.network.Listen(j.options.Cluster.Members[j.Member()])
+	l, err := j.options.Cluster.network.Listen(j.options.Cluster.Listen)
 	if err != nil {
 		return fmt.Errorf("listening for other members: %w", err)
 	}

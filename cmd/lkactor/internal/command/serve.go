@@ -39,6 +39,8 @@ type serveFlags struct {
 	memory, history     bool
 	tlsCert, tlsKey     string
 	clientCA, tokenFile string
+	clusterListen       string
+	electionTimeout     time.Duration
 }
 
 func newServe() *cobra.Command {
@@ -74,6 +76,8 @@ user who has a client certificate. SIGHUP reloads the file.`,
 	f.StringVar(&s.tlsKey, "tls-key", "", "private key `FILE` for --tls-cert")
 	f.StringVar(&s.clientCA, "client-ca", "", "CA bundle `FILE` for client certificates; the\ncommon name is the user's name")
 	f.StringVar(&s.tokenFile, "token-file", "", "`FILE` of users, API keys and roles")
+	f.StringVar(&s.clusterListen, "cluster-listen", "", "`ADDR` to bind for members")
+	f.DurationVar(&s.electionTimeout, "election-timeout", durable.DefaultTimeout, "`TIME` to wait for a silent leader\n")
 	s.journal.addFlags(f)
 	return cmd
 }
@@ -107,6 +111,9 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, logger *slog.Log
 	options, err := s.journal.options()
 	if err != nil {
 		return err
+	}
+	if c := options.Cluster; c != nil {
+		c.Listen, c.Timeout = s.clusterListen, s.electionTimeout
 	}
 	serverConfig := server.Config{Logger: logger}
 	if s.authenticates() {

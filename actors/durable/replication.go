@@ -1,0 +1,155 @@
+package durable
+
+import (
+	"io"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	// maxAppendEntries limits the entries that Raft reads for a follower at a time.
+	maxAppendEntries = 16
+	// maxAppendBytes limits the data in one message to a follower, unless it has a single entry.
+	maxAppendBytes = 1 << 20
+	// largeAppendBytes is the size from which a message waits for the follower's FSM. Raft queues up
+	// to 128 messages for the FSM, regardless of their size.
+	largeAppendBytes = 64 << 10
+	// maxReadyLag is how many entries a follower may fall behind before it is no longer ready.
+	maxReadyLag = 1024
+	// maxIdleConns limits the pooled Raft connections to each member.
+	maxIdleConns = 3
+)
+
+// A raftTransport adds flow control to Raft's network transport. It limits messages by size, and
+// replaces Raft's replication backoff, which would leave a restarted member behind for up to 10 s.
+type raftTransport struct {
+	*raft.NetworkTransport
+	journal  *Journal
+	incoming chan raft.RPC
+}
+
+func (j *Journal) newRaftTransport(c *raft.Config) *raftTransport {
+	t := &raftTransport{journal: j, incoming: make(chan raft.RPC)}
+	t.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream:  streamLayer{j.transport.listenerFor(purposeRaft), j},
+		MaxPool: maxIdleConns,
+		Timeout: j.timeout(j.ctx),
+		Logger:  c.Logger,
+		// With pipelining, Raft v1.7.2 can stop replicating to a follower that has rejected an entry,
+		// for the rest of the term, and then hangs on shutdown.
+		MaxRPCsInFlight: 1,
+	})
+	j.workers.run(t.receive)
+	return t
+}
+
+// Consumer implements raft.Transport. Heartbeats bypass it.
+func (t *raftTransport) Consumer() <-chan raft.RPC { return t.incoming }
+
+// receive passes incoming RPCs to Raft until the members' port is closed.
+func (t *raftTransport) receive() {
+	closed := t.journal.transport.ctx.Done()
+	for {
+		select {
+		case rpc := <-t.NetworkTransport.Consumer():
+			t.admit(rpc)
+			select {
+			case t.incoming <- rpc:
+			case <-closed:
+			}
+		case <-closed:
+			return
+		}
+	}
+}
+
+// admit records the leader's progress, and delays large entries while the FSM has a backlog.
+func (t *raftTransport) admit(rpc raft.RPC) {
+	j := t.journal
+	switch req := rpc.Command.(type) {
+	case *raft.InstallSnapshotRequest:
+		j.readyIndex.Store(0)
+	case *raft.AppendEntriesRequest:
+		if commit := req.LeaderCommitIndex; !j.readyIndex.CompareAndSwap(0, commit) && commit > maxReadyLag {
+			j.readyIndex.Store(max(j.readyIndex.Load(), commit-maxReadyLag))
+		}
+		if countWithin(req.Entries, largeAppendBytes) < len(req.Entries) {
+			for j.hasJoined() && j.fsm.backlog() > maxAppendEntries && j.sleep(time.Millisecond) {
+			}
+		}
+	}
+}
+
+// countWithin returns the number of leading entries whose data fits in limit bytes.
+func countWithin(entries []*raft.Log, limit int) int {
+	for i, e := range entries {
+		if limit -= len(e.Data); limit < 0 {
+			return i
+		}
+	}
+	return len(entries)
+}
+
+// AppendEntries implements raft.Transport.
+func (t *raftTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress,
+	req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
+	err := t.appendInParts(id, to, *req, resp)
+	switch {
+	case req.PrevLogEntry == 0 && len(req.Entries) == 0: // a heartbeat, whose backoff is short
+	case err != nil:
+		ping := *req
+		ping.Entries, ping.LeaderCommitIndex = nil, 0
+		t.awaitPeer(id, to, &ping)
+	case !resp.Success && !resp.NoRetryBackoff && resp.Term == req.Term: // the follower's disk is slow
+		resp.NoRetryBackoff = t.pause()
+	}
+	return err
+}
+
+// appendInParts sends a request as messages of at most maxAppendBytes, until one fails.
+func (t *raftTransport) appendInParts(id raft.ServerID, to raft.ServerAddress,
+	part raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
+	for rest := part.Entries; ; {
+		n := min(max(countWithin(rest, maxAppendBytes), 1), len(rest))
+		part.Entries, rest = rest[:n], rest[n:]
+		if err := t.NetworkTransport.AppendEntries(id, to, &part, resp); err != nil || !resp.Success || len(rest) == 0 {
+			return err
+		}
+		part.PrevLogEntry, part.PrevLogTerm = part.Entries[n-1].Index, part.Entries[n-1].Term
+	}
+}
+
+// InstallSnapshot implements raft.Transport.
+func (t *raftTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress,
+	req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
+) error {
+	err := t.NetworkTransport.InstallSnapshot(id, to, req, resp, data)
+	if err != nil {
+		t.awaitPeer(id, to, &raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term})
+	}
+	return err
+}
+
+// awaitPeer repeats ping until the follower responds or Raft no longer replicates to it. Raft thus
+// counts an outage of any length as one failure, and retries promptly.
+func (t *raftTransport) awaitPeer(id raft.ServerID, to raft.ServerAddress, ping *raft.AppendEntriesRequest) {
+	j := t.journal
+	j.unresponsive.Store(id, ping)
+	defer j.unresponsive.CompareAndDelete(id, ping)
+	replicating := func() bool {
+		return j.hasJoined() && j.raft.State() == raft.Leader && j.raft.CurrentTerm() == ping.Term &&
+			slices.ContainsFunc(j.servers(), func(s raft.Server) bool { return s.Address == to })
+	}
+	for replicating() {
+		if t.NetworkTransport.AppendEntries(id, to, ping, new(raft.AppendEntriesResponse)) == nil || !t.pause() {
+			return
+		}
+	}
+}
+
+// pause waits between attempts to reach a follower. It returns false if the journal stops first.
+func (t *raftTransport) pause() bool { return t.journal.sleep(t.journal.options.Cluster.Timeout / 5) }
