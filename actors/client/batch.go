@@ -4,21 +4,31 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"connectrpc.com/connect"
+	"golang.org/x/sync/semaphore"
+
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
 
 const (
-	// A batch is full at maxBatchRequests or maxBatchBytes. Its last request may overshoot by up to
-	// maxRequestBytes, which still leaves it below the server's limit of 4 MiB.
+	maxRequestBytes  = 256 << 10
 	maxBatchRequests = 1024
-	maxBatchBytes    = 1 << 20
-	maxRequestBytes  = 1 << 20
-	// maxQueuedRequests limits a batcher's queue. Further callers block.
-	maxQueuedRequests = maxBatchRequests
+	// maxSessionBatchBytes keeps a batch small enough for the capacity that the server reserves for
+	// existing sessions. maxBulkBatchBytes applies to writes. A larger request is sent alone.
+	maxSessionBatchBytes = 60 << 10
+	maxBulkBatchBytes    = 256 << 10
+	// itemOverhead is the most that framing adds to a request in a batch, in bytes.
+	itemOverhead = 4
+	// maxPendingBytes and maxPendingRequests limit what a batcher has queued, or has sent recently
+	// without a response. Further callers block.
+	maxPendingBytes    = 2 << 20
+	maxPendingRequests = 2 * maxBatchRequests
 	// maxBatchDelay limits how long an unanswered batch holds back the next one.
 	maxBatchDelay = 25 * time.Millisecond
 	// abandonGrace is how long a batch stays open, at least, after its last caller has left.
@@ -30,9 +40,15 @@ var errBatchEnded = errors.New("the batch ended without a response")
 // A batcher coalesces concurrent requests into Batch RPCs. It never waits to fill a batch: the
 // requests that arrive before one batch's first response form the next.
 type batcher struct {
-	network *network
-	queue   chan *batchItem
-	callers atomic.Int64 // in roundTrip
+	ctx      context.Context
+	conn     *conn
+	maxBytes int                 // of a batch
+	pending  *semaphore.Weighted // see batchItem.weight
+	callers  atomic.Int64        // in roundTrip
+
+	mu      sync.Mutex
+	queue   []*batchItem
+	running bool // a goroutine is draining the queue
 }
 
 type batchItem struct {
@@ -44,25 +60,33 @@ type batchItem struct {
 	err  error
 }
 
-// startBatcher returns a batcher that runs until ctx is done.
-func (n *network) startBatcher(ctx context.Context) *batcher {
-	b := &batcher{network: n, queue: make(chan *batchItem, maxQueuedRequests)}
-	n.wg.Go(func() { b.run(ctx) })
-	return b
+// weight returns the item's share of maxPendingBytes. The minimum enforces maxPendingRequests.
+func (item *batchItem) weight() int64 {
+	return int64(max(item.size, maxPendingBytes/maxPendingRequests))
+}
+
+func newBatcher(ctx context.Context, c *conn, maxBytes int) *batcher {
+	return &batcher{ctx: ctx, conn: c, maxBytes: maxBytes, pending: semaphore.NewWeighted(maxPendingBytes)}
 }
 
 // roundTrip sends a request of size bytes in the next batch, or as a unary call if it is alone.
 func (b *batcher) roundTrip(ctx context.Context, req *pb.Request, size int) (*pb.Response, error) {
 	defer b.callers.Add(-1)
 	if b.callers.Add(1) == 1 {
-		return b.network.endpoint().unary(ctx, req)
+		return b.conn.unary(ctx, req)
 	}
-	item := &batchItem{ctx: ctx, req: req, size: size, done: make(chan struct{})}
-	select {
-	case b.queue <- item:
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	item := &batchItem{ctx: ctx, req: req, size: size + itemOverhead, done: make(chan struct{})}
+	if err := b.pending.Acquire(ctx, item.weight()); err != nil {
+		return nil, err
 	}
+	b.mu.Lock()
+	b.queue = append(b.queue, item)
+	if !b.running {
+		b.running = true
+		go b.drain()
+	}
+	b.mu.Unlock()
+
 	select {
 	case <-item.done:
 		return item.resp, item.err
@@ -71,47 +95,65 @@ func (b *batcher) roundTrip(ctx context.Context, req *pb.Request, size int) (*pb
 	}
 }
 
-func (b *batcher) run(ctx context.Context) {
+// drain sends batches until the queue is empty.
+func (b *batcher) drain() {
 	for {
-		select {
-		case first := <-b.queue:
-			items := b.collect(first)
-			answered := make(chan struct{})
-			b.network.wg.Go(func() { b.send(ctx, items, sync.OnceFunc(func() { close(answered) })) })
-			select {
-			case <-answered:
-			case <-time.After(maxBatchDelay):
-			}
-		case <-ctx.Done():
+		items, weight := b.collect()
+		if len(items) == 0 {
 			return
+		}
+		answered := make(chan struct{})
+		go b.send(items, sync.OnceFunc(func() {
+			b.pending.Release(weight)
+			close(answered)
+		}))
+		select {
+		case <-answered:
+		case <-time.After(maxBatchDelay):
 		}
 	}
 }
 
-// collect returns first and as many queued items as fit in its batch.
-func (b *batcher) collect(first *batchItem) []*batchItem {
-	items := append(make([]*batchItem, 0, 1+len(b.queue)), first)
-	for size := first.size; len(b.queue) > 0 && len(items) < maxBatchRequests && size < maxBatchBytes; {
-		item := <-b.queue
-		items = append(items, item)
-		size += item.size
+// collect removes the next batch from the queue, dropping items whose callers have left. If it
+// returns no items, the caller must stop draining.
+func (b *batcher) collect() (items []*batchItem, weight int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	items = make([]*batchItem, 0, min(len(b.queue), maxBatchRequests))
+	taken, size := 0, 0
+	for _, item := range b.queue {
+		if len(items) == maxBatchRequests || len(items) > 0 && size+item.size > b.maxBytes {
+			break
+		}
+		taken++
+		if item.ctx.Err() != nil {
+			b.pending.Release(item.weight())
+			continue
+		}
+		items, size, weight = append(items, item), size+item.size, weight+item.weight()
 	}
-	return items
+	b.queue, b.running = slices.Delete(b.queue, 0, taken), len(items) > 0
+	return items, weight
 }
 
-// send runs one Batch RPC and completes every item. It calls answered after each response message
-// and when it returns.
-func (b *batcher) send(ctx context.Context, items []*batchItem, answered func()) {
+// send runs one Batch RPC and completes every item. It calls answered after each response message,
+// when it returns, and after abandonGrace, so that a stuck batch cannot block its own retries.
+func (b *batcher) send(items []*batchItem, answered func()) {
 	defer answered()
-	ctx, cancel := context.WithCancel(ctx)
+	defer b.conn.finishCall()
+	ctx, cancel := context.WithCancel(b.ctx)
 	defer cancel()
-	defer time.AfterFunc(abandonGrace, func() { cancelWhenAbandoned(ctx, items, cancel) }).Stop()
+	defer time.AfterFunc(abandonGrace, func() {
+		answered()
+		cancelWhenAbandoned(ctx, items, cancel)
+	}).Stop()
 
 	batch := &pb.BatchRequest{Requests: make([]*pb.Request, len(items))}
 	for i, item := range items {
 		batch.Requests[i] = item.req
 	}
-	stream, err := b.network.endpoint().locks.Batch(ctx, batch)
+	rpc := rpcClient[pb.BatchRequest, pb.BatchResponse](b.conn, pbconnect.LockServiceBatchProcedure)
+	stream, err := rpc.CallServerStream(ctx, connect.NewRequest(batch))
 	if err == nil {
 		for stream.Receive() {
 			for _, result := range stream.Msg().Items {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/server"
 )
 
 // BenchmarkCycle measures acquire and release through one Client.
@@ -17,6 +18,18 @@ func BenchmarkCycle(b *testing.B) {
 			runCycles(b, newClient(b, startEngine(b).RoundTrip), load.sessions, load.locks)
 		})
 		b.Run("dialed/"+name, func(b *testing.B) { runCycles(b, dialNewServer(b), load.sessions, load.locks) })
+	}
+}
+
+// BenchmarkJob measures a whole job on its own connection: dial, open, acquire and close.
+func BenchmarkJob(b *testing.B) {
+	address, _ := serve(b, startEngine(b), server.Config{})
+	b.ReportAllocs()
+	for b.Loop() {
+		c, err := client.Dial(b.Context(), client.Config{Endpoints: []string{address, address, address}})
+		check(b, err)
+		check(b, errorOf(open(b, c, "job").Acquire(b.Context(), "L")))
+		check(b, c.Close())
 	}
 }
 

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,8 @@ const (
 	maxOverlap = 8
 	// writeTimeout limits an attempt to Write or Delete.
 	writeTimeout = 10 * time.Second
+	// refusalGrace is how long a call is retried while the endpoints refuse the client.
+	refusalGrace = 15 * time.Second
 )
 
 // A reply is a response together with the send time of the attempt that it answers.
@@ -50,6 +53,8 @@ type call struct {
 	timer    *time.Timer // starts the next attempt
 	attempts int
 	waiting  time.Time // the send time of the latest attempt while it is unanswered, otherwise zero
+	conn     *conn     // of the latest attempt, for a dialed client
+	refused  time.Time // when the endpoints first refused the client, or zero
 	lastErr  error     // why an earlier attempt failed
 	reply    reply
 	err      error
@@ -84,7 +89,7 @@ func (c *call) runReusable(ctx context.Context) (reply, error) {
 			}
 		}()
 	}
-	if c.attempt(c.ctx) {
+	if c.attempt() {
 		return c.reply, nil
 	}
 	<-c.ctx.Done()
@@ -103,6 +108,9 @@ func (c *call) runReusable(ctx context.Context) (reply, error) {
 	}
 	if !c.waiting.IsZero() && !idempotent(c.req) {
 		return reply{}, fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
+	}
+	if isRefusal(c.lastErr) || isOverload(c.lastErr) {
+		return reply{}, fmt.Errorf("%w (last attempt: %w)", err, rpcError(c.lastErr))
 	}
 	if c.lastErr != nil {
 		return reply{}, fmt.Errorf("%w (last attempt: %s)", err, c.lastErr.Error())
@@ -125,20 +133,14 @@ func (c *call) retryNow() {
 	}
 }
 
-func (c *call) retry() {
-	ctx, cancel := context.WithTimeout(c.ctx, maxOverlap*c.retryAfter)
-	defer cancel()
-	c.attempt(ctx)
-}
-
 // attempt sends the request once. It either ends the call or leaves the timer running, and reports
 // whether it ended the call in a reusable state.
-func (c *call) attempt(ctx context.Context) (reusable bool) {
-	n, sent := c.begin()
+func (c *call) attempt() (reusable bool) {
+	n := c.begin()
 	if n == 0 {
 		return false
 	}
-	resp, err := c.client.transport.RoundTrip(ctx, c.req)
+	resp, sent, err := c.send(n)
 	if rejection := resp.GetError(); rejection != nil {
 		err = rejection
 	}
@@ -155,8 +157,9 @@ func (c *call) attempt(ctx context.Context) (reusable bool) {
 	latest := n == c.attempts
 	if err == nil {
 		// A retry makes the parked attempt return QUEUED (A2). Polling again because of that would
-		// displace the retry in turn.
-		if latest || resp.GetAcquire().GetStatus() != pb.AcquireStatus_ACQUIRE_STATUS_QUEUED {
+		// displace the retry in turn. The exception is a shortened first poll, which is never repeated.
+		queued := resp.GetAcquire().GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_QUEUED
+		if latest || !queued || c.req.GetAcquire().GetPollTimeout() != nil {
 			c.reply = reply{resp, sent}
 			c.cancel()
 		}
@@ -166,39 +169,78 @@ func (c *call) attempt(ctx context.Context) (reusable bool) {
 		c.cancel()
 	} else if latest {
 		c.waiting, c.lastErr = time.Time{}, err
-		c.timer.Reset(min(backoff(n), c.retryAfter))
+		c.schedule(min(backoff(n), c.retryAfter))
 	}
 	return false
 }
 
-// begin returns the number and send time of a new attempt, or 0 if the call is over.
-func (c *call) begin() (n int, sent time.Time) {
+// begin returns the number of a new attempt, or 0 if the call is over.
+func (c *call) begin() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.ctx.Err() != nil {
-		return 0, time.Time{}
+		return 0
 	}
 	if !c.waiting.IsZero() {
-		if c.client.network != nil {
-			c.client.network.failOver(c.waiting)
+		if c.conn != nil {
+			c.client.network.failOver(c.conn, c.waiting)
 		}
 		if !idempotent(c.req) {
 			c.err = fmt.Errorf("%w: no response within %v", ErrOutcomeUnknown, writeTimeout)
 			c.cancel()
-			return 0, time.Time{}
+			return 0
 		}
 	}
-	if c.timer == nil {
-		c.timer = time.AfterFunc(c.retryAfter, c.retry)
-	} else {
-		c.timer.Reset(c.retryAfter)
-	}
+	c.waiting = time.Time{}
 	c.attempts++
-	c.waiting = time.Now()
-	return c.attempts, c.waiting
+	return c.attempts
 }
 
-// finalError returns the error with which a failed attempt ends the call, or nil to retry.
+// send makes attempt n and schedules the next. The timer does not run while the client reconnects,
+// so attempts do not pile up during an outage.
+func (c *call) send(n int) (resp *pb.Response, sent time.Time, err error) {
+	ctx, network := c.ctx, c.client.network
+	var conn *conn
+	if network != nil {
+		if conn, err = network.await(ctx, !idempotent(c.req)); err != nil {
+			return nil, sent, err
+		}
+	}
+	c.mu.Lock()
+	if err = ctx.Err(); err == nil {
+		sent = time.Now()
+		c.conn, c.waiting = conn, sent
+		c.schedule(c.retryAfter)
+	}
+	c.mu.Unlock()
+	if err != nil {
+		return nil, sent, err
+	}
+
+	if n > 1 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, maxOverlap*c.retryAfter)
+		defer cancel()
+	}
+	if network != nil {
+		resp, err = network.roundTrip(ctx, conn, c.req)
+	} else {
+		resp, err = c.client.transport.RoundTrip(ctx, c.req)
+	}
+	return resp, sent, err
+}
+
+// schedule starts the next attempt after d. The caller must hold mu.
+func (c *call) schedule(d time.Duration) {
+	if c.timer == nil {
+		c.timer = time.AfterFunc(d, func() { c.attempt() })
+	} else {
+		c.timer.Reset(d)
+	}
+}
+
+// finalError returns the error with which a failed attempt ends the call, or nil to retry. The
+// caller must hold mu.
 func (c *call) finalError(err error) error {
 	detail, ok := errors.AsType[*pb.Error](err)
 	embedded := c.client.network == nil
@@ -210,8 +252,12 @@ func (c *call) finalError(err error) error {
 		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 	case reason == pb.Reason_REASON_STOPPED && !idempotent(c.req):
 		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, rejectedError{detail})
-	case reason == pb.Reason_REASON_NOT_LOGGED && (!embedded || detail.Leader == ""):
+	case reason == pb.Reason_REASON_NOT_LOGGED && (!embedded || detail.Leader == ""), isOverload(err):
 		return nil
+	case isRefusal(err) && !embedded:
+		if c.refused = cmp.Or(c.refused, time.Now()); time.Since(c.refused) < refusalGrace {
+			return nil
+		}
 	}
 	return rejectedError{detail}
 }
@@ -227,8 +273,11 @@ func backoff(n int) time.Duration {
 	for ; n > 1 && d < maxBackoff; n-- {
 		d = min(2*d, maxBackoff)
 	}
-	return d/2 + rand.N(d/2)
+	return jitter(d)
 }
+
+// jitter returns a random duration between d/2 and d.
+func jitter(d time.Duration) time.Duration { return d/2 + rand.N(d/2) }
 
 // sleep reports whether d elapsed before ctx was done.
 func sleep(ctx context.Context, d time.Duration) bool {

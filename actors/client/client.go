@@ -23,8 +23,8 @@ type Transport interface {
 // A Client is a handle to a lock service. It is safe for concurrent use. Share one Client among all
 // sessions of a process, so that their requests can be batched.
 type Client struct {
-	transport Transport
-	network   *network        // the transport of a dialed client, otherwise nil
+	transport Transport       // nil for a dialed client
+	network   *network        // nil for any other
 	ctx       context.Context // canceled by Close
 	cancel    context.CancelCauseFunc
 

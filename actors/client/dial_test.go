@@ -230,7 +230,7 @@ func TestStuckBatchDoesNotBlockOtherRequests(t *testing.T) {
 	stuck := make(chan context.Context, 2)
 	var writing atomic.Bool
 	proxy := newProxy(t, address, func(r *http.Request) bool {
-		if r.URL.Path == pbconnect.LockServiceKeepAliveProcedure || !writing.Swap(false) {
+		if r.URL.Path == pbconnect.LockServiceKeepAliveProcedure || isProbe(r) || !writing.Swap(false) {
 			return false
 		}
 		stuck <- r.Context()

@@ -36,10 +36,11 @@ var (
 	ErrOutcomeUnknown = errors.New("outcome unknown")
 	// ErrInvalidArgument means that a request or Config is malformed. Nothing has changed.
 	ErrInvalidArgument = errors.New("invalid argument")
-	// ErrLimitExceeded means that a request would exceed a limit of the service.
+	// ErrLimitExceeded means that a request would exceed a limit of the service. Limits on
+	// concurrent work are retried until the caller's context is done.
 	ErrLimitExceeded = errors.New("limit exceeded")
 	// ErrPermissionDenied means that the client or server failed authentication, or that the user
-	// is not allowed to make the request.
+	// is not allowed to make the request. After Dial, a call retries failed authentication for 15 s.
 	ErrPermissionDenied = errors.New("permission denied")
 	// ErrNotLeader means that the embedded engine is a follower. Only servers forward requests.
 	ErrNotLeader = errors.New("not the leader")

@@ -140,7 +140,25 @@ func (s *Session) transactOnce(ctx context.Context, fn func(context.Context, *Gr
 	g := s.newGroup(ctx)
 	defer func() { err = joinLoss(err, g.finish(ctx, false)) }()
 	err = fn(g.ctx, g)
-	return err != nil && errors.Is(context.Cause(g.ctx), ErrDeadlock), err
+	return err != nil && g.deadlocked(ctx), err
+}
+
+// deadlocked reports whether the group was canceled because its session became a deadlock victim.
+func (g *Group) deadlocked(ctx context.Context) bool {
+	s, cause := g.session, context.Cause(g.ctx)
+	if !errors.Is(cause, ErrRevoked) {
+		return errors.Is(cause, ErrDeadlock)
+	}
+	// A Renew can report the revocation, and so interrupt the acquire, before DEADLOCK arrives. The
+	// response to CancelAcquire then has the status, and takeTurn waits for it.
+	ctx, cancel := context.WithTimeout(ctx, s.closeTimeout())
+	defer cancel()
+	if s.takeTurn(ctx) == nil {
+		<-s.turn
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(g.leases) > 0 && g.leases[0].seq < s.victimSeq
 }
 
 // WithLock opens a session named after the program, acquires the lock, calls fn and closes the

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 func TestAcquireAllUsesNameOrder(t *testing.T) {
@@ -130,5 +131,32 @@ func TestWithLockStartsOver(t *testing.T) {
 		link.dropRequests.Store(false)
 		check(t, l.Release(t.Context()))
 		wantError(t, <-result, io.EOF)
+	})
+}
+
+func TestTransactRetriesWhenRenewSeesDeadlockFirst(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+		older := open(t, c, "older")
+		acquire(t, older, "B")
+		var held *client.Lease
+		victim := open(t, newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+			resp, err := engine.RoundTrip(ctx, req)
+			if resp.GetAcquire().GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK {
+				wantError(t, held.Renew(t.Context(), time.Second), client.ErrRevoked)
+				<-ctx.Done()
+			}
+			return resp, err
+		}), "victim")
+		calls := 0
+		check(t, victim.Transact(t.Context(), func(ctx context.Context, g *client.Group) (err error) {
+			if calls++; calls > 1 {
+				return nil
+			}
+			held, err = g.Acquire(ctx, "A")
+			check(t, err)
+			enqueue(t, older, "A")
+			return errorOf(g.Acquire(ctx, "B"))
+		}))
+		wantEqual(t, "calls", calls, 2)
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -42,6 +43,7 @@ type Session struct {
 	mu        sync.Mutex // also guards the session's leases and groups
 	keepAlive *time.Timer
 	seq       uint64            // of the latest acquire
+	victimSeq uint64            // of the latest acquire known to have ended in DEADLOCK
 	poll      *call             // the latest acquire's call, while it is running
 	leases    map[string]*Lease // by lock, until they end or their release is sent
 	// cleanups lists the unacknowledged Release and CancelAcquire requests. No acquire is sent
@@ -85,7 +87,7 @@ func (s *Session) start(opened reply) error {
 	s.client.sessions[s] = struct{}{}
 	s.id = opened.GetOpenSession().GetSessionId()
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
-	s.keepAlive = time.AfterFunc(s.keepAliveInterval()-time.Since(opened.sent), s.sendKeepAlive)
+	s.keepAlive = time.AfterFunc(s.untilKeepAlive(opened.sent), s.sendKeepAlive)
 	return nil
 }
 
@@ -160,6 +162,16 @@ func (s *Session) retryAfter() time.Duration { return min(max(s.ttl/8, minRetryA
 
 func (s *Session) keepAliveInterval() time.Duration { return min(s.ttl/3, maxKeepAliveInterval) }
 
+// untilKeepAlive returns the time until the keepalive that follows one sent at the given time. Over
+// a network it is up to 10% early, which spreads out sessions that started or reconnected together.
+func (s *Session) untilKeepAlive(sent time.Time) time.Duration {
+	interval := s.keepAliveInterval()
+	if s.client.network != nil {
+		interval -= rand.N(interval / 10)
+	}
+	return interval - time.Since(sent)
+}
+
 func (s *Session) closeTimeout() time.Duration {
 	return min(max(s.ttl, minCloseTimeout), maxCloseTimeout)
 }
@@ -208,7 +220,7 @@ func (s *Session) sendKeepAlive() {
 		return
 	}
 	s.reconcile(r.GetKeepAlive(), r.sent)
-	s.keepAlive.Reset(s.keepAliveInterval() - time.Since(r.sent))
+	s.keepAlive.Reset(s.untilKeepAlive(r.sent))
 }
 
 // reconcile applies a keepalive response, which may be older than the latest grant (steps 5, 6 and
@@ -240,6 +252,7 @@ func (s *Session) checkDeadlock(seq uint64, status pb.AcquireStatus) {
 	if status != pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK {
 		return
 	}
+	s.victimSeq = max(s.victimSeq, seq)
 	for _, l := range s.leases {
 		if l.seq < seq {
 			l.lose(ErrDeadlock)

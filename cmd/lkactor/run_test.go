@@ -11,7 +11,7 @@ import (
 
 func TestRun(t *testing.T) {
 	sh, _ := newServer(t)
-	unreachable := sh.start("lkactor run --lock a --server 127.0.0.1:1 --wait 0s -- true")
+	unreachable := sh.start("lkactor run --lock a --server 127.0.0.1:1 --connect-timeout 1s -- true")
 	for _, c := range []struct {
 		args    string
 		code    int

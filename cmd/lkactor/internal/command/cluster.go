@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -31,10 +32,7 @@ func newCluster() *cobra.Command {
 	}
 	cmd.AddCommand(
 		newCerts(),
-		clusterAction("status", "Show the leader and the state of each member", takes(0, "no argument"),
-			func(_ context.Context, admin adminConn, _ []string) (clusterResponse, error) {
-				return &pb.GetClusterStatusResponse{Cluster: admin.status}, nil
-			}),
+		newClusterStatus(),
 		clusterAction("add NAME HOST:PORT", "Add a server that was started with --join", takes(2, "NAME and HOST:PORT"),
 			func(ctx context.Context, admin adminConn, args []string) (clusterResponse, error) {
 				return admin.AddMember(ctx, &pb.AddMemberRequest{Name: args[0], Address: args[1]})
@@ -52,6 +50,24 @@ func newCluster() *cobra.Command {
 				return admin.TransferLeader(ctx, &pb.TransferLeaderRequest{Name: cmp.Or(args...)})
 			}),
 	)
+	return cmd
+}
+
+func newClusterStatus() *cobra.Command {
+	var conn connection
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show the leader and the state of each member",
+		Args:  takes(0, "no argument"),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			status, err := reach(cmd.Context(), &conn, client.ClusterStatus)
+			if err != nil {
+				return err
+			}
+			return printCluster(cmd.OutOrStdout(), status)
+		},
+	}
+	conn.addFlags(cmd.Flags())
 	return cmd
 }
 

@@ -35,7 +35,7 @@ released when the agent exits.`,
 			if err != nil {
 				return exitf(ExitConfig, "--folder: %w", err)
 			}
-			c, err := conn.dial(cmd.Context(), jobConnectTimeout)
+			c, err := conn.dial(cmd.Context())
 			if err != nil {
 				return err
 			}

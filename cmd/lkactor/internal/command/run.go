@@ -37,7 +37,7 @@ type runFlags struct {
 	shared             bool
 	limit              uint32
 	ttl, wait, minHold time.Duration
-	hasWait            bool
+	hasWait, verbose   bool
 }
 
 // withUnix returns the commands that need process groups and signals.
@@ -60,7 +60,7 @@ The command's environment describes the first lock in name order:
 
 The exit status is that of the command, or:
   64        invalid command line
-  69        the service is unavailable
+  69        the service is unavailable or overloaded, or a quota is used up
   75        a lock is still held after --wait
   77        authentication or authorization failed
   78        an API key or certificate file is unusable
@@ -75,6 +75,9 @@ The exit status is that of the command, or:
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r.hasWait, r.name = cmd.Flags().Changed("wait"), cmp.Or(r.name, args[0])
+			if !cmd.Flags().Changed("verbose") {
+				r.verbose = isTerminal(cmd.ErrOrStderr())
+			}
 			if err := r.validate(cmd.Flags()); err != nil {
 				return err
 			}
@@ -86,10 +89,11 @@ The exit status is that of the command, or:
 	f.BoolVar(&r.shared, "shared", false, "acquire the locks in shared mode")
 	f.Uint32Var(&r.limit, "limit", 0, "share each lock among at most `N` jobs")
 	f.DurationVar(&r.ttl, "ttl", 15*time.Second, "how long the locks stay held if this\nmachine dies")
-	f.DurationVar(&r.wait, "wait", 0, "how long to wait for the locks; 0s fails at once\n(default: no limit)")
+	f.DurationVar(&r.wait, "wait", 0, "how long to wait in the queue; 0s fails at once\n(default: no limit)")
 	f.DurationVar(&r.minHold, "min-hold", 0, "keep the locks for at least this long, even if\nthe command ends sooner")
 	f.StringVar(&r.name, "name", "", "session `NAME` (default: the command)")
 	f.StringArrayVar(&r.meta, "meta", nil, "session metadata as `KEY=VALUE` (repeatable)")
+	f.BoolVarP(&r.verbose, "verbose", "v", false, "while waiting, print the holders and the queue\nposition (default: only on a terminal)")
 	f.SetInterspersed(false) // flags after the command are the command's
 	r.conn.addFlags(f)
 	return cmd
@@ -119,16 +123,12 @@ func (r *runFlags) validate(f *pflag.FlagSet) error {
 }
 
 func (r *runFlags) run(ctx context.Context, command []string, stderr io.Writer) error {
-	timeout := jobConnectTimeout
-	if r.hasWait {
-		timeout = max(r.wait, responseTimeout)
-	}
-	c, err := r.conn.dial(ctx, timeout)
+	c, err := r.conn.dial(ctx)
 	if err != nil {
 		return cmp.Or(signalExit(ctx), err)
 	}
 	defer c.Close()
-	held, err := r.acquire(ctx, c)
+	held, err := r.acquire(ctx, c, stderr)
 	if err != nil {
 		return cmp.Or(signalExit(ctx), acquireExit(err))
 	}

@@ -6,30 +6,23 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
+	"io"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/guard"
-	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 // acquire waits for the locks. Since the job has not started, it starts over if it becomes a
 // deadlock victim or loses a lease or its session. Closing c closes the session.
-func (r *runFlags) acquire(ctx context.Context, c *client.Client) (*heldLocks, error) {
-	options := []client.Option{client.Limit(r.limit), client.MinHold(r.minHold)}
+func (r *runFlags) acquire(ctx context.Context, c *client.Client, stderr io.Writer) (*heldLocks, error) {
+	ctx, clock := r.startWaitClock(ctx)
+	defer clock.stop()
+	options := []client.Option{client.Limit(r.limit), client.MinHold(r.minHold), clock.option(stderr)}
 	if r.shared {
 		options = append(options, client.Shared())
-	}
-	if r.hasWait {
-		var option client.Option
-		var cancel context.CancelFunc
-		ctx, option, cancel = limitWait(ctx, r.wait)
-		defer cancel()
-		options = append(options, option)
 	}
 	metadata := processMetadata()
 	for _, pair := range r.meta {
@@ -47,52 +40,25 @@ func (r *runFlags) acquire(ctx context.Context, c *client.Client) (*heldLocks, e
 			}
 		}
 		held := &heldLocks{session: session, ttl: r.ttl, clock: guard.NewConverter(r.ttl)}
-		if held.group, err = session.AcquireAll(ctx, r.locks, options...); err == nil {
+		held.group, _ = session.AcquireAll(ctx, nil) // an empty group, which cannot fail
+		for _, lock := range slices.Compact(slices.Sorted(slices.Values(r.locks))) {
+			_, err = held.group.Acquire(ctx, lock, options...)
+			if clock.leaveQueue(); err != nil {
+				break
+			}
+		}
+		if err == nil {
 			if err = held.awaitMargin(ctx); err == nil {
 				return held, nil
 			}
-			held.abandon()
 		}
+		held.abandon()
 		startOver := errors.Is(err, client.ErrDeadlock) || errors.Is(err, client.ErrSessionNotFound) ||
 			errors.Is(err, client.ErrLeaseLost) && !errors.Is(err, client.ErrRevoked)
 		if !startOver {
 			return nil, err
 		}
 	}
-}
-
-// limitWait implements --wait. The limit applies only once a request is queued, so that a free lock
-// is granted however short it is. A service that does not respond gets responseTimeout more.
-func limitWait(ctx context.Context, wait time.Duration) (context.Context, client.Option, context.CancelFunc) {
-	deadline := time.Now().Add(wait)
-	ctx, cancel := context.WithDeadline(ctx, deadline.Add(responseTimeout))
-	if wait == 0 {
-		return ctx, client.NoWait(), cancel
-	}
-	startTimer := sync.OnceFunc(func() { time.AfterFunc(time.Until(deadline), cancel) })
-	return ctx, client.OnQueued(func(string, *pb.AcquireResponse) { startTimer() }), cancel
-}
-
-// acquireExit adds an exit code to an error from acquire that no signal caused.
-func acquireExit(err error) error {
-	if errors.Is(err, client.ErrRevoked) {
-		return &codeError{ExitLost, err}
-	}
-	if !errors.Is(err, client.ErrLocked) && !errors.Is(err, context.Canceled) {
-		return serviceError(err)
-	}
-	failure, ok := errors.AsType[*client.AcquireError](err)
-	if !ok {
-		return exitf(ExitLocked, "the locks were not granted within --wait")
-	}
-	lines := []string{fmt.Sprintf("%q is locked", failure.Lock)}
-	for _, h := range failure.Response.GetHolders() {
-		lines = append(lines, fmt.Sprintf("%s (%s)", formatHolder(h), sessionDetails(h.Session)))
-	}
-	if hold := failure.Response.GetMinHold(); hold != nil {
-		lines = append(lines, formatMinHold(hold))
-	}
-	return exitf(ExitLocked, "%s", strings.Join(lines, "\n  "))
 }
 
 // heldLocks tracks the leases of a job. It is not safe for concurrent use.
@@ -114,7 +80,7 @@ func (h *heldLocks) awaitMargin(ctx context.Context) error {
 			case <-extended:
 			case <-held.Done():
 			case <-ctx.Done():
-				return ctx.Err()
+				return context.Cause(ctx)
 			}
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/pprof"
+	"time"
 )
 
 // serveDebug serves pprof on a loopback address until the returned server is closed.
@@ -28,7 +29,7 @@ func serveDebug(address string, logger *slog.Logger) (*http.Server, error) {
 		}
 		mux.ServeHTTP(w, r)
 	})
-	debug := &http.Server{Handler: handler, ReadHeaderTimeout: responseTimeout}
+	debug := &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second}
 	go func() { _ = debug.Serve(listener) }()
 	logger.Info("serving profiles", "url", fmt.Sprintf("http://%s/debug/pprof/", listener.Addr()))
 	return debug, nil

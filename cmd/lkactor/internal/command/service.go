@@ -1,7 +1,6 @@
 package command
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -9,11 +8,9 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -46,83 +43,16 @@ func exitf(code int, format string, args ...any) error {
 
 const (
 	defaultServer = "127.0.0.1:7411"
-	// responseTimeout is how long an interactive command waits for the service's first response.
-	responseTimeout = 5 * time.Second
-	// jobConnectTimeout is how long run and mcp try to reach the service.
-	jobConnectTimeout = 30 * time.Second
 	// commandTimeout limits an interactive command after it has connected.
 	commandTimeout = time.Minute
 )
-
-// connection holds the flags for reaching the service.
-type connection struct{ server, ca, cert, key, secretFile string }
-
-func (c *connection) addFlags(f *pflag.FlagSet) {
-	f.StringVar(&c.server, "server", "",
-		"comma-separated `HOST:PORT` list\n(LKACTOR_SERVER, default "+defaultServer+")")
-	f.StringVar(&c.ca, "ca", "", "CA bundle `FILE` for verifying the server\n(LKACTOR_CA, default: system roots)")
-	f.StringVar(&c.cert, "cert", "", "client certificate `FILE` (LKACTOR_CERT)")
-	f.StringVar(&c.key, "key", "", "private key `FILE` for --cert (LKACTOR_KEY)")
-	f.StringVar(&c.secretFile, "secret-file", "", "`FILE` with your API key (LKACTOR_SECRET_FILE)")
-}
-
-// config combines the flags with the environment and reads the files that they name. TLS is used
-// if a certificate flag is set or an endpoint is not on loopback.
-func (c *connection) config() (config client.Config, err error) {
-	config.Endpoints = strings.Split(cmp.Or(c.server, os.Getenv("LKACTOR_SERVER"), defaultServer), ",")
-	ca, cert := cmp.Or(c.ca, os.Getenv("LKACTOR_CA")), cmp.Or(c.cert, os.Getenv("LKACTOR_CERT"))
-	for _, endpoint := range config.Endpoints {
-		loopback, err := isLoopback("--server", endpoint)
-		if err != nil {
-			return config, err
-		}
-		if !loopback || ca != "" || cert != "" {
-			config.TLS = new(tls.Config)
-		}
-	}
-	if ca != "" {
-		if config.TLS.RootCAs, err = loadCA("--ca", ca); err != nil {
-			return config, err
-		}
-	}
-	if cert != "" {
-		key := cmp.Or(c.key, os.Getenv("LKACTOR_KEY"))
-		if config.TLS.Certificates, err = loadKeyPair("--cert and --key", cert, key); err != nil {
-			return config, err
-		}
-	}
-	if file := cmp.Or(c.secretFile, os.Getenv("LKACTOR_SECRET_FILE")); file != "" {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			return config, exitf(ExitConfig, "--secret-file: %w", err)
-		}
-		fields := strings.Fields(string(text))
-		if len(fields) != 1 {
-			return config, exitf(ExitConfig, "--secret-file: %s must contain only an API key", file)
-		}
-		config.APIKey = fields[0]
-	}
-	return config, nil
-}
-
-// dial returns a client, which the caller must close.
-func (c *connection) dial(ctx context.Context, timeout time.Duration) (*client.Client, error) {
-	config, err := c.config()
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	locks, err := client.Dial(ctx, config)
-	return locks, serviceError(err)
-}
 
 // clientCommand adds the connection flags to cmd and makes it call run with a connected client.
 func clientCommand(cmd *cobra.Command, run func(context.Context, *client.Client, []string) error) *cobra.Command {
 	var conn connection
 	conn.addFlags(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		c, err := conn.dial(cmd.Context(), responseTimeout)
+		c, err := conn.dial(cmd.Context())
 		if err != nil {
 			return err
 		}
@@ -147,10 +77,13 @@ func serviceError(err error) error {
 		return &codeError{ExitUsage, err}
 	case errors.Is(err, client.ErrLimitExceeded):
 		return &codeError{ExitUnavailable, err}
-	case errors.Is(err, context.Canceled):
+	case rejection.GetReason() == pb.Reason_REASON_CLUSTER_STATE:
+		return withFlagNames(err)
+	case errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded):
 		return &codeError{code: ExitInterrupted}
-	case errors.Is(err, context.DeadlineExceeded), rejected && rejection.Reason == pb.Reason_REASON_UNSPECIFIED:
-		return unavailableError(err)
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, client.ErrOutcomeUnknown),
+		rejected && rejection.Reason == pb.Reason_REASON_UNSPECIFIED:
+		return unavailableError(withFlagNames(err))
 	}
 	return err
 }

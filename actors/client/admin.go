@@ -1,0 +1,120 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
+)
+
+const (
+	// adminSilence is how long a member may fail to answer a probe during a call to Admin.
+	adminSilence = 10 * time.Second
+	// leaderlessGrace is how long ClusterStatus waits for a member that knows a leader, after
+	// hearing from one that does not.
+	leaderlessGrace = 3 * time.Second
+)
+
+// Admin calls fn with the AdminService of a member that reaches the leader. It requires a dialed
+// client. fn should make one RPC, such as a cluster action or a backup, and return its error.
+//
+// Admin calls fn again only if that RPC certainly had no effect. It returns [ErrOutcomeUnknown] if
+// the member fails or stops responding during the call.
+func (c *Client) Admin(ctx context.Context, fn func(context.Context, pbconnect.AdminServiceClient) error) error {
+	if c.network == nil {
+		return fmt.Errorf("%w: Admin requires a client from Dial", ErrInvalidArgument)
+	}
+	ctx, stop := withCancelOf(ctx, c.ctx)
+	defer stop()
+	for attempt := 1; ; attempt++ {
+		conn, err := c.network.await(ctx, true)
+		if err != nil {
+			return err
+		}
+		sent := time.Now()
+		err = conn.admin(ctx, fn)
+		if _, fromRPC := errors.AsType[*connect.Error](err); !fromRPC {
+			return err
+		}
+		if err = rpcError(err); !needsFailover(err) {
+			return err
+		}
+		c.network.failOver(conn, sent)
+		switch reason := reasonOf(err); {
+		case reason == pb.Reason_REASON_OUTCOME_UNKNOWN, isRefusal(err):
+			return err
+		case reason != pb.Reason_REASON_NOT_LOGGED:
+			return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
+		case !sleep(ctx, backoff(attempt)):
+			return fmt.Errorf("%w (last attempt: %v)", contextError(ctx), err)
+		}
+	}
+}
+
+// admin calls fn once. An action can take minutes, so probes tell a slow one from a frozen member.
+func (c *conn) admin(ctx context.Context, fn func(context.Context, pbconnect.AdminServiceClient) error) error {
+	defer c.finishCall()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	silent := connect.NewError(connect.CodeUnavailable, fmt.Errorf("%s stopped responding", c.url))
+	go func() {
+		for sleep(ctx, maxSilence) {
+			watchdog := time.AfterFunc(adminSilence, func() { cancel(silent) })
+			_ = c.probe(ctx) // any result shows that the member is not frozen
+			watchdog.Stop()
+		}
+	}()
+	err := fn(ctx, pbconnect.NewAdminServiceClient(c, c.url, clientOptions()))
+	if err != nil && context.Cause(ctx) == silent {
+		return silent
+	}
+	return err
+}
+
+// ClusterStatus returns one member's view of the cluster, preferring a member that knows a leader.
+// Unlike [Dial], it succeeds without a quorum. It retries until a member responds or ctx is done.
+func ClusterStatus(ctx context.Context, cfg Config) (*pb.ClusterStatus, error) {
+	if err := cfg.validate(); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrInvalidArgument, err)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var (
+		mu        sync.Mutex
+		best      *pb.ClusterStatus
+		rejection error
+	)
+	probe := func(c *conn, attempt context.Context) error {
+		resp, err := invoke[pb.GetClusterStatusResponse](
+			attempt, c, pbconnect.AdminServiceGetClusterStatusProcedure, &pb.GetClusterStatusRequest{})
+		responded := err == nil || connect.IsWireError(err)
+		if err = rpcError(err); !responded || isRefusal(err) {
+			return err
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		if rejection = err; err == nil && best.GetLeader() == "" {
+			best = resp.Cluster
+		}
+		if best.GetLeader() != "" || len(cfg.Endpoints) == 1 {
+			return nil
+		}
+		time.AfterFunc(leaderlessGrace, cancel)
+		return errors.New("no leader")
+	}
+	winner, err := newDialer(ctx, cfg, probe).race(ctx, nil)
+	if err == nil {
+		winner.close()
+	}
+	if best == nil {
+		return nil, cmp.Or(rejection, err)
+	}
+	return best, nil
+}

@@ -1,0 +1,165 @@
+package client
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+const (
+	// connectTimeout limits one connection attempt. It allows for a name server that times out.
+	connectTimeout = 20 * time.Second
+	// pingTimeout is the silence after which an HTTP/2 ping is sent, and the time for its reply.
+	pingTimeout      = 3 * time.Second
+	idleTimeout      = 30 * time.Second
+	maxIdleConns     = 64
+	maxHeaderBytes   = 64 << 10 // of a response
+	maxResponseBytes = 64 << 20 // per message
+)
+
+// A conn is a pool of HTTP connections to one endpoint with one set of credentials.
+type conn struct {
+	index  int // in Config.Endpoints
+	url    string
+	apiKey string
+	http   *http.Transport
+	rpcs   sync.Map // Connect clients by procedure, created on first use
+	closed atomic.Bool
+
+	// Each kind of request has its own queue, so that a backlog cannot expire a session.
+	keepAlives, sessions, bulk *batcher
+}
+
+// newConn returns a conn that connects on first use. Its batches are canceled when ctx is done.
+func newConn(ctx context.Context, cfg Config, index int) *conn {
+	scheme := "http://"
+	if cfg.TLS != nil {
+		scheme = "https://"
+	}
+	c := &conn{index: index, url: scheme + cfg.Endpoints[index], apiKey: cfg.APIKey}
+	// Plaintext connections use HTTP/1.1, which needs less CPU. With TLS, HTTP/2 saves handshakes.
+	c.http = &http.Transport{
+		Proxy:                  http.ProxyFromEnvironment,
+		DialContext:            (&net.Dialer{Timeout: connectTimeout}).DialContext,
+		TLSClientConfig:        cfg.TLS.Clone(),
+		TLSHandshakeTimeout:    connectTimeout,
+		ForceAttemptHTTP2:      cfg.TLS != nil,
+		HTTP2:                  &http.HTTP2Config{SendPingTimeout: pingTimeout, PingTimeout: pingTimeout},
+		IdleConnTimeout:        idleTimeout,
+		MaxIdleConnsPerHost:    maxIdleConns,
+		MaxResponseHeaderBytes: maxHeaderBytes,
+		DisableCompression:     true,
+	}
+	c.keepAlives = newBatcher(ctx, c, maxSessionBatchBytes)
+	c.sessions = newBatcher(ctx, c, maxSessionBatchBytes)
+	c.bulk = newBatcher(ctx, c, maxBulkBatchBytes)
+	return c
+}
+
+// close closes the idle connections now, and the others once their calls have finished.
+func (c *conn) close() {
+	c.closed.Store(true)
+	c.http.CloseIdleConnections()
+}
+
+// finishCall must be called after every RPC.
+func (c *conn) finishCall() {
+	if c.closed.Load() {
+		c.http.CloseIdleConnections()
+	}
+}
+
+// roundTrip sends req once, as [Transport.RoundTrip] does.
+func (c *conn) roundTrip(ctx context.Context, req *pb.Request) (resp *pb.Response, err error) {
+	size, invalid := encodedSize(req)
+	if invalid != nil {
+		return invalid.Response(), nil
+	}
+	switch req.Op.(type) {
+	case *pb.Request_KeepAlive:
+		resp, err = c.keepAlives.roundTrip(ctx, req, size)
+	case *pb.Request_OpenSession, *pb.Request_CloseSession, *pb.Request_Acquire, *pb.Request_CancelAcquire,
+		*pb.Request_Renew, *pb.Request_Release:
+		resp, err = c.sessions.roundTrip(ctx, req, size)
+	case *pb.Request_Write, *pb.Request_Delete:
+		resp, err = c.bulk.roundTrip(ctx, req, size)
+	default: // not batched, because the response can be large
+		resp, err = c.unary(ctx, req)
+	}
+	if rejection := rejectionOf(err); rejection != nil {
+		return rejection.Response(), nil
+	}
+	return resp, err
+}
+
+// probe returns nil if the endpoint accepts the credentials and reaches a leader with a quorum. A
+// handshake alone proves neither, so probe performs the cheapest read (E2). During an election the
+// server holds that read until there is a leader.
+func (c *conn) probe(ctx context.Context) error {
+	_, err := c.unary(ctx, &pb.Request{Op: &pb.Request_ListEvents{ListEvents: &pb.ListEventsRequest{}}})
+	if err = rpcError(err); needsFailover(err) {
+		return err
+	}
+	return nil
+}
+
+// Do implements [connect.HTTPClient]. It adds the API key and never follows redirects.
+func (c *conn) Do(req *http.Request) (*http.Response, error) {
+	if c.apiKey != "" {
+		req.Header.Set("Authorization", "Bearer "+c.apiKey)
+	}
+	var connected atomic.Bool
+	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
+	resp, err := c.http.RoundTrip(req.WithContext(httptrace.WithClientTrace(req.Context(), trace)))
+	switch {
+	case isTLSRejection(err):
+		return nil, pb.Errorf(pb.Reason_REASON_UNAUTHENTICATED, "%v", err)
+	case err != nil && !connected.Load() && req.Context().Err() == nil:
+		return nil, pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "%v", err)
+	case err != nil, resp.StatusCode == http.StatusOK, resp.Header.Get("Lkactor-Reason") != "":
+		return resp, err
+	}
+	_ = resp.Body.Close()
+	return nil, statusError(resp)
+}
+
+// statusError interprets an HTTP error that comes from a proxy or the server's HTTP layer.
+func statusError(resp *http.Response) error {
+	switch code := resp.StatusCode; {
+	case code == http.StatusBadRequest && resp.Proto == "HTTP/1.0":
+		// This is how net/http responds to plaintext on a TLS port.
+		return pb.Errorf(pb.Reason_REASON_UNAUTHENTICATED, "the server requires TLS")
+	case code == http.StatusUnauthorized, code == http.StatusForbidden:
+		return pb.Errorf(pb.Reason_REASON_UNAUTHENTICATED, "HTTP status %s", resp.Status)
+	case code == http.StatusRequestEntityTooLarge:
+		return pb.Errorf(pb.Reason_REASON_LIMIT_EXCEEDED, "HTTP status %s", resp.Status)
+	case code == http.StatusTooManyRequests:
+		return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "HTTP status %s", resp.Status)
+	case code == http.StatusNotFound:
+		return errIncompatible
+	}
+	// Even after 502 or 503, the proxy may have passed the request on.
+	return fmt.Errorf("HTTP status %s", resp.Status)
+}
+
+var errIncompatible = &pb.Error{Message: "the endpoint is not a compatible lkactor server: HTTP status 404"}
+
+// isTLSRejection reports whether either side of a TLS handshake rejected the other.
+func isTLSRejection(err error) bool {
+	_, badCertificate := errors.AsType[*tls.CertificateVerificationError](err)
+	header, badHeader := errors.AsType[tls.RecordHeaderError](err)
+	netErr, isNet := errors.AsType[*net.OpError](err)
+	// crypto/tls has no exported type for the alerts that it receives.
+	alert := isNet && netErr.Op == "remote error" && strings.Contains(netErr.Error(), "certificate")
+	return badCertificate || alert || badHeader && header.Conn != nil
+}

@@ -1,0 +1,261 @@
+package client_test
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
+)
+
+// A fault handles a request in place of the server, or returns false to let it through.
+type fault func(http.ResponseWriter, *http.Request) bool
+
+// A front is a reverse proxy that stands in for one member.
+type front struct {
+	address string
+	tls     *tls.Config // for clients; valid for every front
+	fault   atomic.Pointer[fault]
+}
+
+// newFront starts a front for target. The protocol is "http", "https" (HTTP/1.1 only) or "h2".
+func newFront(t *testing.T, target, protocol string) *front {
+	proxy := newProxy(t, target, func(*http.Request) bool { return false })
+	f, next := &front{address: proxy.Listener.Addr().String()}, proxy.Config.Handler
+	f.set(nil)
+	proxy.Config.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+		if handle := *f.fault.Load(); handle == nil || !handle(w, r) {
+			next.ServeHTTP(w, r)
+		}
+	})
+	if proxy.EnableHTTP2 = protocol == "h2"; protocol == "http" {
+		proxy.Start()
+		return f
+	}
+	proxy.StartTLS()
+	f.tls = &tls.Config{RootCAs: x509.NewCertPool()}
+	f.tls.RootCAs.AddCert(proxy.Certificate())
+	return f
+}
+
+func (f *front) set(handle fault) { f.fault.Store(&handle) }
+
+func isProbe(r *http.Request) bool { return r.URL.Path == pbconnect.LockServiceListEventsProcedure }
+
+func freeze(_ http.ResponseWriter, r *http.Request) bool {
+	<-r.Context().Done()
+	return true
+}
+
+func errorPage(status int) fault {
+	return func(w http.ResponseWriter, _ *http.Request) bool {
+		http.Error(w, "<html><body>Sorry</body></html>", status)
+		return true
+	}
+}
+
+func reject(reason pb.Reason) fault {
+	return func(w http.ResponseWriter, r *http.Request) bool {
+		rejection := pb.Errorf(reason, "injected")
+		detail, _ := connect.NewErrorDetail(rejection)
+		err := connect.NewError(connect.CodeUnavailable, rejection)
+		err.AddDetail(detail)
+		w.Header().Set("Lkactor-Reason", reason.String())
+		_ = connect.NewErrorWriter().Write(w, r, err)
+		return true
+	}
+}
+
+func dialConfig(t *testing.T, cfg client.Config) *client.Client {
+	c, err := client.Dial(timeout(t, time.Minute), cfg)
+	check(t, err)
+	t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+func TestOneFaultyMember(t *testing.T) {
+	t.Parallel()
+	target, _ := serve(t, startEngine(t), server.Config{})
+	test := func(t *testing.T, protocol string, f fault) {
+		bad, good := newFront(t, target, protocol), newFront(t, target, protocol)
+		cfg := client.Config{Endpoints: []string{bad.address, good.address}, TLS: good.tls}
+		good.set(freeze) // so that the first two clients select the other member
+		holder, idle := dialConfig(t, cfg), dialConfig(t, cfg)
+		l := acquire(t, open(t, holder, "a", client.SessionTTL(time.Hour)), t.Name())
+		good.set(nil)
+		bad.set(f)
+
+		ctx := timeout(t, time.Minute)
+		cfg.Endpoints = append([]string{"127.0.0.1:1", listen(t).Addr().String()}, cfg.Endpoints...)
+		check(t, dialConfig(t, cfg).Write(ctx, l.Lock(), "k", "as the first call", l.Token()))
+		extended := l.Extended()
+		eventually(t, "a keepalive", func() bool { return isClosed(extended) })
+		check(t, idle.Write(ctx, l.Lock(), "k", "after a long silence", l.Token()))
+		check(t, l.Release(ctx))
+	}
+	var tests sync.WaitGroup // they mostly wait, so all run at once
+	for name, f := range map[string]fault{
+		"frozen":             freeze,
+		"crashing":           func(http.ResponseWriter, *http.Request) bool { panic(http.ErrAbortHandler) },
+		"partitioned":        reject(pb.Reason_REASON_NOT_LOGGED),
+		"outdated auth file": reject(pb.Reason_REASON_UNAUTHENTICATED),
+		"maintenance page":   errorPage(http.StatusOK),
+		"404":                errorPage(http.StatusNotFound),
+		"502":                errorPage(http.StatusBadGateway),
+	} {
+		for _, protocol := range []string{"http", "https", "h2"} {
+			tests.Go(func() { t.Run(name+"/"+protocol, func(t *testing.T) { test(t, protocol, f) }) })
+		}
+	}
+	tests.Wait()
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+func TestProxyErrors(t *testing.T) {
+	target, _ := serve(t, startEngine(t), server.Config{})
+	proxy := newFront(t, target, "http")
+	c, ctx := dial(t, proxy.address), timeout(t, time.Minute)
+	l := acquire(t, open(t, dial(t, target), "a"), "L")
+	for status, writeErr := range map[int]error{
+		401: nil, 404: nil, 429: nil,
+		502: client.ErrOutcomeUnknown, 503: client.ErrOutcomeUnknown, 504: client.ErrOutcomeUnknown,
+	} {
+		failOnce := func(procedure string) {
+			var failed atomic.Bool
+			proxy.set(func(w http.ResponseWriter, r *http.Request) bool {
+				return r.URL.Path == procedure && !failed.Swap(true) && errorPage(status)(w, r)
+			})
+		}
+		failOnce(pbconnect.LockServiceGetLockProcedure)
+		check(t, errorOf(c.GetLock(ctx, "L")))
+		failOnce(pbconnect.LockServiceWriteProcedure)
+		wantError(t, c.Write(ctx, "L", "k", "v", l.Token()), writeErr)
+	}
+}
+
+// A TCP load balancer ties each connection to a member, so only a new one escapes a broken member.
+func TestReconnectThroughLoadBalancer(t *testing.T) {
+	target, _ := serve(t, startEngine(t), server.Config{})
+	balancer := newFront(t, target, "h2")
+	c := dialConfig(t, client.Config{Endpoints: []string{balancer.address}, TLS: balancer.tls})
+	var broken atomic.Value
+	balancer.set(func(w http.ResponseWriter, r *http.Request) bool {
+		broken.CompareAndSwap(nil, r.RemoteAddr)
+		return broken.Load() == r.RemoteAddr && reject(pb.Reason_REASON_NOT_LOGGED)(w, r)
+	})
+	check(t, errorOf(c.GetLock(timeout(t, time.Minute), "L")))
+}
+
+func TestNoRetriesDuringOutage(t *testing.T) {
+	t.Parallel()
+	const callers = 50
+	target, _ := serve(t, startEngine(t), server.Config{})
+	member := newFront(t, target, "http")
+	c, ctx := dial(t, member.address), timeout(t, time.Minute)
+	var probes, requests atomic.Int32
+	member.set(func(w http.ResponseWriter, r *http.Request) bool {
+		if isProbe(r) {
+			probes.Add(1)
+		} else {
+			requests.Add(1)
+		}
+		return reject(pb.Reason_REASON_NOT_LOGGED)(w, r)
+	})
+	var wg sync.WaitGroup
+	for range callers {
+		wg.Go(func() { wantError(t, errorOf(c.GetLock(ctx, "L")), nil) })
+	}
+	eventually(t, "several probes", func() bool { return probes.Load() > 12 })
+	if n := requests.Load(); n > callers {
+		t.Errorf("%d callers sent %d requests during the outage", callers, n)
+	}
+	member.set(nil)
+	wg.Wait()
+}
+
+func TestSessionBatchesStaySmall(t *testing.T) {
+	target, _ := serve(t, startEngine(t), server.Config{})
+	member := newFront(t, target, "http")
+	member.set(func(_ http.ResponseWriter, r *http.Request) bool {
+		if r.ContentLength > 64<<10 {
+			t.Errorf("%s has a body of %d bytes", r.URL.Path, r.ContentLength)
+		}
+		return false
+	})
+	c := dial(t, member.address)
+	var wg sync.WaitGroup
+	for i := range 500 {
+		lock := fmt.Sprint(strings.Repeat("x", 1000), i)
+		wg.Go(func() {
+			wantError(t, c.WithLock(t.Context(), lock, func(context.Context, *client.Lease) error { return nil }), nil)
+		})
+	}
+	wg.Wait()
+}
+
+func TestOverloadIsRetried(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, direct *client.Client) {
+		var rejections atomic.Int32
+		limit := "in_flight"
+		c := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+			if rejections.Add(-1) >= 0 {
+				return (&pb.Error{Reason: pb.Reason_REASON_LIMIT_EXCEEDED, Field: limit}).Response(), nil
+			}
+			return engine.RoundTrip(ctx, req)
+		})
+		s := open(t, c, "a")
+		rejections.Store(3)
+		acquire(t, s, "L")
+		rejections.Store(3)
+		check(t, s.Close())
+		wantLock(t, direct, "L", "")
+
+		limit = "sessions" // a quota, which retrying would not help
+		rejections.Store(1)
+		wantError(t, errorOf(c.NewSession(t.Context(), "b")), client.ErrLimitExceeded)
+		limit = "calls"
+		rejections.Store(1000)
+		wantError(t, errorOf(c.NewSession(timeout(t, time.Second), "b")), client.ErrLimitExceeded, context.DeadlineExceeded)
+	})
+}
+
+func TestAdminRetriesOnlyWithoutEffect(t *testing.T) {
+	t.Parallel()
+	target, _ := serve(t, startEngine(t), server.Config{})
+	member := newFront(t, target, "http")
+	c, calls := dial(t, member.address), 0
+	err := c.Admin(timeout(t, time.Minute), func(ctx context.Context, admin pbconnect.AdminServiceClient) error {
+		member.set([]fault{reject(pb.Reason_REASON_NOT_LOGGED), freeze}[calls])
+		defer member.set(nil)
+		calls++
+		return errorOf(admin.TransferLeader(ctx, &pb.TransferLeaderRequest{}))
+	})
+	wantError(t, err, client.ErrOutcomeUnknown)
+	wantEqual(t, "frozen member detected", strings.Contains(err.Error(), "stopped responding"), true)
+	wantEqual(t, "calls", calls, 2)
+}

@@ -1,0 +1,156 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	// headStart is the longest time for which a candidate runs before the next one joins the race.
+	headStart = 100 * time.Millisecond
+	// redialAfter is the longest time before an unanswered connection attempt is joined by another
+	// to the same endpoint. A load balancer may pass that one to a different member.
+	redialAfter = 1500 * time.Millisecond
+	// minorityGrace is how long a race continues once most endpoints have refused the client.
+	minorityGrace = 2 * time.Second
+)
+
+// A dialer finds a working endpoint by racing connection attempts, much like Happy Eyeballs
+// (RFC 8305). Only probes take part in a race; requests go to the winner alone.
+type dialer struct {
+	ctx       context.Context // for new conns
+	endpoints []string
+	probe     func(*conn, context.Context) error
+
+	mu  sync.Mutex
+	cfg Config // with the latest valid credentials
+}
+
+func newDialer(ctx context.Context, cfg Config, probe func(*conn, context.Context) error) *dialer {
+	return &dialer{ctx: ctx, endpoints: cfg.Endpoints, probe: probe, cfg: cfg}
+}
+
+// newConn returns a conn for an endpoint, after reloading the credentials if reload is set.
+func (d *dialer) newConn(index int, reload bool) *conn {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if cfg := d.cfg; reload && cfg.Reload != nil {
+		if cfg.TLS, cfg.APIKey = cfg.Reload(); cfg.validate() == nil {
+			d.cfg = cfg
+		}
+	}
+	return newConn(d.ctx, d.cfg, index)
+}
+
+// A race is the state of one call to dialer.race.
+type race struct {
+	dialer   *dialer
+	previous *conn // or nil
+	stop     context.CancelFunc
+	workers  sync.WaitGroup
+
+	mu      sync.Mutex
+	winner  *conn
+	errs    []error // the latest failure of a new conn, by endpoint
+	refusal error   // set once most endpoints have refused the client
+}
+
+// race returns the first conn that passes the probe. The candidates start in turn: previous, unless
+// it is nil, and then new conns to each endpoint, beginning after that of previous. Each keeps
+// trying until there is a winner, ctx is done or the endpoints have refused the client.
+//
+// The previous conn goes first because it needs no name lookup or handshake, and the failure may
+// have been the leader's. New conns pick up rotated credentials and changed addresses.
+func (d *dialer) race(ctx context.Context, previous *conn) (*conn, error) {
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	r := &race{dialer: d, previous: previous, stop: stop, errs: make([]error, len(d.endpoints))}
+	first := 0
+	if previous != nil {
+		first = previous.index + 1
+		r.enter(running, func(int) *conn { return previous })
+	}
+	for i := 0; i < len(d.endpoints) && running.Err() == nil; i++ {
+		index := (first + i) % len(d.endpoints)
+		r.enter(running, func(attempt int) *conn { return d.newConn(index, previous != nil || attempt > 1) })
+	}
+	r.workers.Wait()
+
+	switch {
+	case r.winner != nil:
+		return r.winner, nil
+	case r.refusal != nil:
+		return nil, r.refusal
+	}
+	failures := make([]string, len(r.errs))
+	for i, err := range r.errs {
+		failures[i] = d.endpoints[i] + ": no response"
+		if err != nil {
+			failures[i] = d.endpoints[i] + ": " + err.Error()
+		}
+	}
+	return nil, fmt.Errorf("%w (%s)", contextError(ctx), strings.Join(failures, "; "))
+}
+
+// enter starts a candidate, which makes attempts until ctx is done. It returns when the first
+// attempt has ended or the candidate's head start is over.
+func (r *race) enter(ctx context.Context, connFor func(attempt int) *conn) {
+	first := r.try(ctx, connFor(1))
+	r.workers.Go(func() {
+		for n, attempt := 1, first; ; n++ {
+			sleep(attempt, jitter(redialAfter))
+			if !sleep(ctx, backoff(n)) {
+				return
+			}
+			attempt = r.try(ctx, connFor(n+1))
+		}
+	})
+	sleep(first, jitter(headStart))
+}
+
+// try probes c in the background. The returned context is done when that attempt has ended.
+func (r *race) try(ctx context.Context, c *conn) context.Context {
+	attempt, cancel := context.WithTimeout(ctx, connectTimeout)
+	r.workers.Go(func() {
+		defer cancel()
+		err := r.dialer.probe(c, attempt)
+
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if err == nil && r.winner == nil {
+			r.winner = c
+			r.stop()
+		} else if c != r.previous {
+			c.close()
+			if attempt.Err() == nil {
+				r.recordFailure(ctx, c.index, err)
+			}
+		}
+	})
+	return attempt
+}
+
+// recordFailure notes why an endpoint failed, and ends the race if the client is not welcome. One
+// member with a bad certificate or an outdated auth file does not end it. The caller must hold mu.
+func (r *race) recordFailure(ctx context.Context, index int, err error) {
+	r.errs[index] = err
+	refusals := 0
+	for _, err := range r.errs {
+		if isRefusal(err) {
+			refusals++
+		}
+	}
+	if refusals > len(r.errs)/2 && r.refusal == nil {
+		r.refusal = err
+		r.workers.Go(func() {
+			sleep(ctx, minorityGrace)
+			r.stop()
+		})
+	}
+	if refusals == len(r.errs) {
+		r.stop()
+	}
+}

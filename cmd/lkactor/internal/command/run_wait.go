@@ -1,0 +1,104 @@
+//go:build unix
+
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+var (
+	errWaitOver       = errors.New("--wait has elapsed")
+	errConnectTimeout = fmt.Errorf("no response within --connect-timeout: %w", context.DeadlineExceeded)
+)
+
+// A waitClock implements --wait and --connect-timeout for acquiring. --wait is a budget for the
+// time in queues, so a free lock is granted however short it is and however slow the service. Each
+// period outside a queue is limited by --connect-timeout.
+type waitClock struct {
+	flags  *runFlags
+	cancel context.CancelCauseFunc
+	timer  *time.Timer
+	waited time.Duration // in earlier queues
+	queued time.Time     // when the request joined its queue, or zero
+}
+
+// startWaitClock returns a context that is canceled with errWaitOver or errConnectTimeout. The
+// caller must stop the clock.
+func (r *runFlags) startWaitClock(ctx context.Context) (context.Context, *waitClock) {
+	w := &waitClock{flags: r}
+	ctx, w.cancel = context.WithCancelCause(ctx)
+	w.cancelAfter(r.conn.timeout, errConnectTimeout)
+	return ctx, w
+}
+
+func (w *waitClock) cancelAfter(d time.Duration, cause error) {
+	w.timer = time.AfterFunc(d, func() { w.cancel(cause) })
+}
+
+func (w *waitClock) stop() { w.timer.Stop() }
+
+func (w *waitClock) enterQueue() {
+	if !w.queued.IsZero() {
+		return
+	}
+	w.stop()
+	if w.queued = time.Now(); w.flags.hasWait {
+		w.cancelAfter(w.flags.wait-w.waited, errWaitOver)
+	}
+}
+
+func (w *waitClock) leaveQueue() {
+	if w.queued.IsZero() {
+		return
+	}
+	w.stop()
+	w.waited, w.queued = w.waited+time.Since(w.queued), time.Time{}
+	w.cancelAfter(w.flags.conn.timeout, errConnectTimeout)
+}
+
+// option returns the acquire option that drives the clock and reports the wait, if required.
+func (w *waitClock) option(stderr io.Writer) client.Option {
+	if w.flags.hasWait && w.flags.wait == 0 {
+		return client.NoWait()
+	}
+	return client.OnQueued(func(lock string, resp *pb.AcquireResponse) {
+		w.enterQueue()
+		if w.flags.verbose {
+			say(stderr, fmt.Sprintf("lkactor: waiting for %q at position %d%s", lock, resp.Position, blockers(resp)))
+		}
+	})
+}
+
+// blockers describes the holders and the minimum hold in resp, each on a new line.
+func blockers(resp *pb.AcquireResponse) string {
+	lines := []string{""}
+	for _, h := range resp.GetHolders() {
+		lines = append(lines, fmt.Sprintf("%s (%s)", formatHolder(h), sessionDetails(h.Session)))
+	}
+	if hold := resp.GetMinHold(); hold != nil {
+		lines = append(lines, formatMinHold(hold))
+	}
+	return strings.Join(lines, "\n  ")
+}
+
+// acquireExit adds an exit code to an error from acquire that no signal caused.
+func acquireExit(err error) error {
+	failure, ok := errors.AsType[*client.AcquireError](err)
+	switch {
+	case errors.Is(err, client.ErrRevoked):
+		return &codeError{ExitLost, err}
+	case ok && errors.Is(err, client.ErrLocked):
+		return exitf(ExitLocked, "%q is locked%s", failure.Lock, blockers(failure.Response))
+	case errors.Is(err, errWaitOver):
+		return exitf(ExitLocked, "the locks were not granted within --wait")
+	}
+	return serviceError(err)
+}
