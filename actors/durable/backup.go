@@ -36,6 +36,11 @@ func (j *Journal) Backup(ctx context.Context, out io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
+	return writeBackup(ctx, out, state)
+}
+
+// writeBackup writes a compressed snapshot and closes state.
+func writeBackup(ctx context.Context, out io.Writer, state *sequencer.Snapshot) error {
 	defer state.Close()
 	zip := gzip.NewWriter(out)
 	if err := writeSnapshot(ctx, zip, &pb.SnapshotHeader{Format: formatVersion}, state); err != nil {

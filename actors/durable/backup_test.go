@@ -3,14 +3,18 @@ package durable
 import (
 	"bytes"
 	"compress/gzip"
+	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"testing"
 	"testing/synctest"
 
+	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -97,5 +101,71 @@ func TestStalledBackupBlocksNothing(t *testing.T) {
 		_, machine, err := readSnapshot(in, 0)
 		must(t, err)
 		equal(t, "backup has the state at its start", canonical(readRecords(t, machine.Snapshot())) == want, true)
+	})
+}
+
+func verify(dir string, skip ...Skip) error {
+	_, err := Verify(dir, skip)
+	return err
+}
+
+// restoreFromDir starts a single server from a backup of a stopped member, with token floor 1000.
+func restoreFromDir(t *testing.T, dir string, skip ...Skip) *member {
+	var backup bytes.Buffer
+	must(t, BackupDir(t.Context(), dir, skip, &backup))
+	restored := tempDir(t)
+	must(t, Restore(restored, &backup, 1000, Options{}))
+	return start(t, restored, Options{})
+}
+
+func TestBackupDirAfterQuorumLoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		leader := c.leader()
+		survivor := c.next(leader)
+		leader.acquire("L")
+		c.converge()
+		must(t, survivor.Snapshot(t.Context()))
+		leader.acquire("L")
+		c.converge()
+		equal(t, "a running member is refused", errors.Is(verify(survivor.dir), ErrInUse), true)
+		for _, m := range c.members {
+			c.crash(m)
+		}
+		before := readTree(t, survivor.dir)
+		end, err := Verify(survivor.dir, nil)
+		must(t, err)
+		equal(t, "last index", end.Index, survivor.raft.LastIndex())
+		m := restoreFromDir(t, survivor.dir)
+		equal(t, "waiters", m.lock("L").WaiterCount, 1)
+		equal(t, "token", m.acquire("new").Lease.Token, 1001)
+		equal(t, "the directory is unchanged", maps.Equal(readTree(t, survivor.dir), before), true)
+	})
+}
+
+// A snapshot, which is also the content of a backup, is either rejected or yields a usable state.
+func FuzzSnapshot(f *testing.F) {
+	encode := func(t testing.TB, state *sequencer.Snapshot) []byte {
+		defer state.Close()
+		var buf bytes.Buffer
+		must(t, writeSnapshot(t.Context(), &buf, &pb.SnapshotHeader{Format: formatVersion}, state))
+		return buf.Bytes()
+	}
+	for seed, profile := range randomlog.LiveProfiles {
+		machine, commands := sequencer.NewMachine(), randomlog.Commands(uint64(seed), profile)
+		for _, cmd := range commands[:min(len(commands), 60)] {
+			machine.Apply(cmd)
+		}
+		f.Add(encode(f, machine.Snapshot()))
+	}
+	f.Fuzz(func(t *testing.T, data []byte) {
+		_, machine, err := readSnapshot(bytes.NewReader(data), 0)
+		if err != nil {
+			return
+		}
+		_, again, err := readSnapshot(bytes.NewReader(encode(t, machine.Snapshot())), 0)
+		must(t, err)
+		equal(t, "state", canonical(readRecords(t, again.Snapshot())), canonical(readRecords(t, machine.Snapshot())))
+		machine.Apply(&pb.Command{Time: lease.MaxMagnitude, Kind: &pb.Command_Tick_{}}) // expires everything
 	})
 }

@@ -7,11 +7,14 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/sequencer"
@@ -58,6 +61,9 @@ func TestPoisonedEntryFailsEveryStartUntilSkipped(t *testing.T) {
 		wantError(t, m.appendCommand(m.raft.CurrentTerm(), &pb.Command{}))
 		entry := failedEntry(t, m.awaitFailure())
 		equal(t, "entry", failedEntry(t, start(t, m.dir, Options{}).awaitFailure()), entry)
+		equal(t, "entry that Verify names", failedEntry(t, verify(m.dir)), entry)
+		must(t, verify(m.dir, entry))
+		equal(t, "holders in a backup", restoreFromDir(t, m.dir, entry).lock("L").HolderCount, 1)
 		wrong := Skip{entry.Index, entry.Checksum + 1}
 		wantError(t, start(t, m.dir, Options{Skip: []Skip{wrong}}).awaitFailure(), "does not match")
 
@@ -125,6 +131,16 @@ func TestP1_FailedWriteIsFatal(t *testing.T) {
 	}
 }
 
+// stallingDisk returns options for a member whose writes block while stalled is set.
+func stallingDisk(t *testing.T, stalled *atomic.Bool) Options {
+	return Options{beforeWrite: func() error {
+		for stalled.Load() && t.Context().Err() == nil {
+			time.Sleep(10 * time.Millisecond)
+		}
+		return nil
+	}}
+}
+
 // newStallingCluster returns a cluster, and switches that stall each member's disk.
 func newStallingCluster(t *testing.T, timeout time.Duration) (*cluster, map[*member]*atomic.Bool) {
 	c := newStoppedCluster(t, "a", "b", "c")
@@ -132,12 +148,7 @@ func newStallingCluster(t *testing.T, timeout time.Duration) (*cluster, map[*mem
 	switches := make(map[*member]*atomic.Bool)
 	for name := range c.addresses {
 		stalled := new(atomic.Bool)
-		c.options.beforeWrite = func() error {
-			for stalled.Load() && t.Context().Err() == nil {
-				time.Sleep(10 * time.Millisecond)
-			}
-			return nil
-		}
+		c.options = stallingDisk(t, stalled)
 		switches[c.start(name)] = stalled
 	}
 	c.converge()
@@ -204,7 +215,7 @@ func TestCorruptEntryIsNotApplied(t *testing.T) {
 	m.acquire("L")
 	m.stop()
 	corrupt(t, filepath.Join(m.dir, logFile), "exports/daily")
-	equal(t, "Check reports corruption", errors.Is(Check(m.dir), ErrCorrupt), true)
+	equal(t, "Verify reports corruption", errors.Is(verify(m.dir), ErrCorrupt), true)
 	_, err := tryStart(t, m.dir, Options{}, actors.Config{})
 	wantError(t, err, "replace this member")
 }
@@ -219,10 +230,11 @@ func TestCorruptSnapshotFallsBackToPrevious(t *testing.T) {
 	snapshots, err := m.snapshots.List() // newest first
 	must(t, err)
 	m.stop()
-	must(t, Check(m.dir))
+	must(t, verify(m.dir))
 
 	corrupt(t, filepath.Join(m.dir, snapshotDir, snapshots[0].ID, "state.bin"), "exports/daily")
-	wantError(t, Check(m.dir), ErrCorrupt.Error(), snapshots[0].ID)
+	wantError(t, verify(m.dir), ErrCorrupt.Error(), snapshots[0].ID)
+	equal(t, "waiters in a backup", restoreFromDir(t, m.dir).lock("exports/daily").WaiterCount, 3)
 	m = start(t, m.dir, Options{})
 	equal(t, "waiters", m.lock("exports/daily").WaiterCount, 3)
 	m.stop()
@@ -230,4 +242,62 @@ func TestCorruptSnapshotFallsBackToPrevious(t *testing.T) {
 	corrupt(t, filepath.Join(m.dir, snapshotDir, snapshots[1].ID, "state.bin"), "exports/daily")
 	_, err = tryStart(t, m.dir, Options{}, actors.Config{})
 	wantError(t, err, "snapshot")
+}
+
+// A panic in Raft would end the test binary.
+func TestWriteFailureDuringStartup(t *testing.T) {
+	for failAt := range int64(8) { // the bootstrap, the term, the vote and the first entries
+		runBubble(t, fmt.Sprint(failAt), func(t *testing.T) {
+			var writes atomic.Int64
+			m, err := tryStart(t, tempDir(t), Options{beforeWrite: func() error {
+				if writes.Add(1) > failAt {
+					return syscall.EIO
+				}
+				return nil
+			}}, actors.Config{})
+			if err == nil {
+				err = m.awaitFailure()
+			}
+			wantError(t, err, logFile, syscall.EIO.Error())
+		})
+	}
+}
+
+func TestUnreadableEntryCallsFatal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var fatal atomic.Pointer[error]
+		c := newCluster(t, Options{Fatal: func(err error) {
+			fatal.Store(&err)
+			runtime.Goexit()
+		}})
+		c.converge()
+		leader := c.leader()
+		follower := c.next(leader)
+		follower.stop()
+		leader.acquire("L")
+		leader.acquire("exports/daily")
+		for range cachedEntries {
+			leader.acquire("L")
+		}
+		synctest.Wait()
+		corrupt(t, filepath.Join(leader.dir, logFile), "exports/daily")
+		c.start(follower.Member())
+		wantError(t, leader.awaitFailure(), "wrong checksum")
+		wantError(t, *fatal.Load(), logFile, "wrong checksum", "replace this member")
+		equal(t, "holders", c.leader().lock("exports/daily").HolderCount, 1)
+	})
+}
+
+func TestMissingEntriesFailStart(t *testing.T) {
+	m := start(t, tempDir(t), Options{})
+	for range 2 {
+		m.acquire("L")
+		must(t, m.Snapshot(t.Context()))
+	}
+	equal(t, "reading a compacted entry", m.store.GetLog(1, new(raft.Log)), raft.ErrLogNotFound)
+	m.stop()
+	must(t, os.RemoveAll(filepath.Join(m.dir, snapshotDir)))
+	wantError(t, verify(m.dir), "entry 1 is missing")
+	_, err := tryStart(t, m.dir, Options{}, actors.Config{})
+	wantError(t, err, ErrCorrupt.Error(), "replace this member")
 }

@@ -1,9 +1,9 @@
 package durable
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"slices"
 	"sync"
@@ -50,14 +50,14 @@ func (f *fsm) Apply(l *raft.Log) any {
 	j := f.journal
 	f.applying.Store(l.Index)
 	defer f.applying.Store(0)
-	id := Skip{Index: l.Index, Checksum: crc32.ChecksumIEEE(l.Data)}
+	id := skipFor(l)
 	err := f.apply(l, id)
 	if err != nil && err != errStaleTerm {
 		f.err = fmt.Errorf("%v: %w", id, err)
 		j.fail(f.err)
 		return f.err
 	}
-	if f.logBytes += len(l.Data) + entryOverheadBytes; f.logBytes >= j.options.snapshotBytes {
+	if f.logBytes += len(l.Data) + entryOverheadBytes; f.logBytes >= j.snapshots.interval() {
 		f.logBytes = 0
 		select {
 		case j.snapshotDue <- struct{}{}:
@@ -82,28 +82,33 @@ func (f *fsm) apply(l *raft.Log, id Skip) error {
 	if skipped, err := f.skip(id); skipped || err != nil {
 		return err
 	}
-	var entry pb.LogEntry
-	if err := proto.Unmarshal(l.Data, &entry); err != nil {
-		return fmt.Errorf("%w: %w", ErrCorrupt, err)
+	entry, err := decodeEntry(l)
+	if err != nil {
+		return err
 	}
-	switch kind := entry.Kind.(type) {
-	case *pb.LogEntry_Proposal:
-		if kind.Proposal.Term != l.Term {
-			return errStaleTerm
-		}
-		// An empty proposal has no timestamp from which the clock could continue.
-		if len(kind.Proposal.Commands) > 0 && received.After(f.received) {
-			f.received = received
-		}
-		return f.applyProposal(kind.Proposal, id)
-	case *pb.LogEntry_TermStart:
-		if kind.TermStart.Term != l.Term {
-			return errStaleTerm
-		}
-		return f.applyTermStart(kind.TermStart)
-	default:
-		return errors.New("unknown kind of entry; upgrade lkactor")
+	p := entry.GetProposal()
+	if p == nil {
+		return f.applyTermStart(entry.GetTermStart())
 	}
+	// An empty proposal has no timestamp from which the clock could continue.
+	if len(p.Commands) > 0 && received.After(f.received) {
+		f.received = received
+	}
+	return f.applyProposal(p, id)
+}
+
+// decodeEntry returns the content of a log entry, or errStaleTerm if it must be ignored.
+func decodeEntry(l *raft.Log) (*pb.LogEntry, error) {
+	entry := new(pb.LogEntry)
+	switch err := proto.Unmarshal(l.Data, entry); {
+	case err != nil:
+		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
+	case entry.Kind == nil:
+		return nil, errors.New("unknown kind of entry; upgrade lkactor")
+	case cmp.Or(entry.GetProposal().GetTerm(), entry.GetTermStart().GetTerm()) != l.Term:
+		return nil, errStaleTerm
+	}
+	return entry, nil
 }
 
 func (f *fsm) applyProposal(p *pb.Proposal, id Skip) error {
@@ -114,10 +119,8 @@ func (f *fsm) applyProposal(p *pb.Proposal, id Skip) error {
 			return err
 		}
 		cluster := j.identity().Cluster.String()
-		j.history.StartFile(p.Applied, func(w io.Writer) error {
-			defer state.Close()
-			return history.WriteStart(w, cluster, state)
-		})
+		write := func(w io.Writer) error { return history.WriteStart(w, cluster, state) }
+		j.history.StartFile(p.Applied, write, state.Close)
 	}
 	if err := j.replica.Apply(id.String(), p); err != nil || j.history == nil {
 		return err

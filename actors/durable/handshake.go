@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"time"
 
@@ -22,6 +23,8 @@ import (
 const (
 	maxHandshakeBytes = 64 << 10
 	handshakeTimeout  = 5 * time.Second
+	// maxPendingHandshakes limits the accepted connections that have not completed the handshake.
+	maxPendingHandshakes = 256
 )
 
 // A purpose is what a connection is for.
@@ -117,7 +120,7 @@ func (j *Journal) answerHandshake(req *handshakeRequest) *handshakeResponse {
 		err = j.acceptInvitation(req.From.Cluster)
 	}
 	if err != nil {
-		j.logger.Warn("rejected a connection from a member", "from", req.From.ID, "error", err)
+		j.throttled.log(slog.LevelWarn, "rejected a connection from a member", "from", req.From.ID, "error", err)
 		return &handshakeResponse{Format: formatVersion, Error: err.Error()}
 	}
 	resp := &handshakeResponse{

@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -108,6 +109,9 @@ type member struct {
 }
 
 func tryStart(t testing.TB, dir string, o Options, config actors.Config) (*member, error) {
+	if o.Fatal == nil {
+		o.Fatal = func(error) { runtime.Goexit() } // the engine reports the failure too
+	}
 	j, err := Open(dir, o)
 	if err != nil {
 		return nil, err
@@ -231,6 +235,7 @@ type cluster struct {
 	addresses map[string]string
 	options   Options // for members that start from now on
 	timeout   time.Duration
+	logger    *slog.Logger
 
 	mu      sync.Mutex // guards members, which only the test's goroutine modifies
 	members map[string]*member
@@ -268,7 +273,8 @@ func (c *cluster) start(name string) *member {
 	o := c.options
 	o.Member = name
 	o.Cluster = &Cluster{Members: maps.Clone(c.addresses), Timeout: c.timeout, network: node{c.network, address(name)}}
-	m := start(c.t, filepath.Join(c.dir, name), o)
+	m, err := tryStart(c.t, filepath.Join(c.dir, name), o, actors.Config{Logger: c.logger})
+	must(c.t, err)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.members[name] = m

@@ -42,12 +42,14 @@ type Journal struct {
 	// Start sets these.
 	replica   *sequencer.Replica
 	logger    *slog.Logger
+	throttled throttledLogger
 	fsm       *fsm
 	snapshots *snapshotStore
 	transport *transport // nil without Options.Cluster
 
-	raft   *raft.Raft
-	joined chan struct{} // closed when raft is set
+	raft     *raft.Raft
+	shutdown func() raft.Future // only the first future from raft.Shutdown waits, so this repeats it
+	joined   chan struct{}      // closed when raft is set
 
 	leader       atomic.Pointer[leaderView]
 	readyIndex   atomic.Uint64 // the entry that a follower must reach to be ready, or 0 if unknown
@@ -57,6 +59,7 @@ type Journal struct {
 	snapshotDue chan struct{}
 	proposing   *semaphore.Weighted // held during a proposal or a leadership transfer
 	backingUp   *semaphore.Weighted // held during a backup
+	removing    *semaphore.Weighted // held from the quorum check to the removal of a member
 
 	// mu guards the following fields, and orders the calls to Replica.Lead and Replica.Follow.
 	mu         sync.Mutex
@@ -82,12 +85,14 @@ func (j *Journal) Start(replica *sequencer.Replica) (err error) {
 		return errors.New("durable: another engine has used this journal; close it and open the directory again")
 	}
 	j.replica, j.logger = replica, replica.Logger()
+	j.throttled.out = j.logger
 	j.fsm = &fsm{journal: j, received: time.Now()}
 	if err := j.store.Err(); err != nil {
 		return err
 	}
 	if j.options.History {
-		if j.history, err = recorder.Open(filepath.Join(j.dir, historyDir)); err != nil {
+		limits := recorder.Limits{FileBytes: j.options.HistoryFileBytes, TotalBytes: j.options.HistoryMaxBytes}
+		if j.history, err = recorder.Open(filepath.Join(j.dir, historyDir), limits); err != nil {
 			return err
 		}
 	}
@@ -173,8 +178,8 @@ func (j *Journal) fail(err error) {
 // leadership.
 func (j *Journal) Stop() {
 	j.stopOnce.Do(func() {
-		if c := j.options.Cluster; c != nil && j.store.Err() == nil {
-			ctx, cancel := context.WithTimeout(j.ctx, c.Timeout)
+		if j.options.Cluster != nil && j.store.Err() == nil {
+			ctx, cancel := context.WithTimeout(j.ctx, 2*j.timeout(j.ctx))
 			_ = j.TransferLeader(ctx, "") // on failure, the other members hold an election
 			cancel()
 		}
@@ -195,7 +200,7 @@ func (j *Journal) Stop() {
 
 func (j *Journal) stopRaft() {
 	if j.hasJoined() {
-		_ = j.raft.Shutdown().Error() // always nil
+		_ = j.shutdown().Error() // always nil
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -188,15 +189,11 @@ func (j *Journal) checkLeader() error {
 	return nil
 }
 
-// TransferLeader makes the named member the leader, or the most up-to-date voter if name is empty.
+// TransferLeader makes the named member the leader, or an up-to-date voter if name is empty.
 // It must be called on the leader. Requests wait during the transfer, which takes at most a few
 // times Cluster.Timeout. The context limits only the wait for a proposal that is in flight.
 func (j *Journal) TransferLeader(ctx context.Context, name string) (err error) {
 	defer wrap(&err, "transfer leadership")
-	if err := j.proposing.Acquire(ctx, 1); err != nil {
-		return err
-	}
-	defer j.proposing.Release(1)
 	if err := j.checkLeader(); err != nil {
 		return err
 	}
@@ -206,6 +203,13 @@ func (j *Journal) TransferLeader(ctx context.Context, name string) (err error) {
 	next, ok := j.successor(name)
 	if !ok {
 		return errors.New("no matching voter is reachable and following this leader")
+	}
+	if err := j.proposing.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer j.proposing.Release(1)
+	if err := j.checkLeader(); err != nil { // it may have changed while waiting
+		return err
 	}
 	err = j.await(j.ctx, func() error { return j.raft.LeadershipTransferToServer(next.ID, next.Address).Error() })
 	if j.raft.State() != raft.Leader {
@@ -218,14 +222,34 @@ func (j *Journal) TransferLeader(ctx context.Context, name string) (err error) {
 // successor picks the target of a leadership transfer. It probes the candidates, because Raft can
 // reject entries indefinitely while it transfers leadership to an unreachable member.
 func (j *Journal) successor(name string) (best raft.Server, ok bool) {
-	var applied uint64
-	for _, s := range j.servers() {
-		if s.Suffrage != raft.Voter || s.ID == j.id || name != "" && memberName(s.ID) != name {
-			continue
+	candidates := slices.DeleteFunc(slices.Clone(j.servers()), func(s raft.Server) bool {
+		return s.Suffrage != raft.Voter || s.ID == j.id || name != "" && memberName(s.ID) != name
+	})
+	type progress struct {
+		server  raft.Server
+		applied uint64 // 0 if it cannot take over
+	}
+	committed, results := j.raft.CommitIndex(), make(chan progress, len(candidates))
+	for _, s := range candidates {
+		probe := func() {
+			p := progress{server: s}
+			resp, err := j.probe(s.Address, j.timeout(j.ctx))
+			if _, failing := j.unresponsive.Load(s.ID); err == nil && resp.Leader == j.id && !failing {
+				p.applied = resp.Applied
+			}
+			results <- p
 		}
-		resp, err := j.probe(s.Address, j.options.Cluster.Timeout/2)
-		if err == nil && resp.Leader == j.id && resp.Applied > applied {
-			best, applied = s, resp.Applied
+		if !j.workers.run(probe) {
+			return best, false
+		}
+	}
+	var applied uint64
+	for range candidates {
+		if p := <-results; p.applied > applied {
+			best, applied = p.server, p.applied
+			if applied+maxAppendEntries >= committed {
+				break // the remaining candidates may be frozen
+			}
 		}
 	}
 	return best, applied > 0

@@ -1,14 +1,16 @@
 package durable
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 // catchUpInterval is how often the leader checks the progress of a membership change.
@@ -17,15 +19,26 @@ const catchUpInterval = 20 * time.Millisecond
 var errIsLeader = errors.New("it is the leader; use TransferLeader first")
 
 // AddMember adds a member that is running at address with an empty directory and [Cluster.Join].
-// It returns when the member has caught up and become a voter. If ctx ends first, call it again.
-// It must be called on the leader.
+// It returns when the member has caught up and become a voter. It must be called on the leader.
+//
+// AddMember is idempotent. Call it again if ctx ends first, or if the error wraps a *pb.Error with
+// REASON_OUTCOME_UNKNOWN, which any membership change returns when the leader changes.
 func (j *Journal) AddMember(ctx context.Context, name, address string) (err error) {
 	defer wrap(&err, "add member %q", name)
 	if err := j.checkLeader(); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(j.serversNamed(name), func(s raft.Server) bool { return s.Suffrage == raft.Voter }) {
-		return errors.New("it already exists; choose another name or use ReplaceMember")
+	for _, s := range j.serversNamed(name) {
+		if s.Suffrage != raft.Voter {
+			continue
+		}
+		const exists = "it already exists; choose another name or use ReplaceMember"
+		if s.Address != raftAddress(s.ID, address) {
+			return errors.New(exists)
+		}
+		if _, err := j.probe(s.Address, j.timeout(ctx)); err != nil {
+			return fmt.Errorf("%s: %w", exists, err)
+		}
 	}
 	return j.addVoter(ctx, name, address)
 }
@@ -44,7 +57,7 @@ func (j *Journal) ReplaceMember(ctx context.Context, name, address string) (err 
 }
 
 // RemoveMember removes a follower, which should then be stopped and its directory deleted. It must
-// be called on the leader.
+// be called on the leader. It fails unless a quorum of the remaining voters is reachable.
 func (j *Journal) RemoveMember(ctx context.Context, name string) (err error) {
 	defer wrap(&err, "remove member %q", name)
 	switch err := j.checkLeader(); {
@@ -74,22 +87,25 @@ func (j *Journal) addVoter(ctx context.Context, name, address string) error {
 	}
 	to := raftAddress(id, address)
 	// For an existing voter, AddNonvoter changes only the address.
-	if err := j.await(ctx, func() error { return j.raft.AddNonvoter(id, to, 0, 0).Error() }); err != nil {
+	if err := j.changeMembers(ctx, func() raft.Future { return j.raft.AddNonvoter(id, to, 0, 0) }); err != nil {
 		return err
 	}
 	for target := j.raft.CommitIndex(); ; {
 		if resp, err := j.probe(to, j.timeout(ctx)); err == nil && resp.Applied >= target {
 			break
 		}
-		if !j.sleep(catchUpInterval) || ctx.Err() != nil {
-			return fmt.Errorf("it has not caught up yet: %w", cmp.Or(ctx.Err(), errStopped))
+		if !j.sleep(catchUpInterval) || j.raft.State() != raft.Leader {
+			return changeInterrupted(raft.ErrLeadershipLost)
+		}
+		if ctx.Err() != nil {
+			return fmt.Errorf("it has not caught up yet: %w", ctx.Err())
 		}
 	}
 	// Remove first, or the lost member would count towards a larger quorum.
 	if err := j.removeServers(ctx, name, id); err != nil {
 		return err
 	}
-	if err := j.await(ctx, func() error { return j.raft.AddVoter(id, to, 0, 0).Error() }); err != nil {
+	if err := j.changeMembers(ctx, func() raft.Future { return j.raft.AddVoter(id, to, 0, 0) }); err != nil {
 		return err
 	}
 	// Until a follower knows the new voter, it neither grants it a vote nor asks it for one. Stopping
@@ -138,13 +154,54 @@ func (j *Journal) awaitFollowers(ctx context.Context, index uint64) {
 
 // removeServers removes every server with a member name, except keep.
 func (j *Journal) removeServers(ctx context.Context, name string, keep raft.ServerID) error {
+	if err := j.removing.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer j.removing.Release(1)
 	for _, s := range j.serversNamed(name) {
 		if s.ID == keep {
 			continue
 		}
-		if err := j.await(ctx, func() error { return j.raft.RemoveServer(s.ID, 0, 0).Error() }); err != nil {
+		if err := j.checkQuorumWithout(ctx, s.ID); err != nil {
+			return err
+		}
+		if err := j.changeMembers(ctx, func() raft.Future { return j.raft.RemoveServer(s.ID, 0, 0) }); err != nil {
 			return fmt.Errorf("removing %q: %w", s.ID, err)
 		}
 	}
 	return nil
+}
+
+// checkQuorumWithout returns an error if removing a server would leave no reachable quorum. Raft
+// uses a new configuration before it commits, so such a removal could not even be undone.
+func (j *Journal) checkQuorumWithout(ctx context.Context, id raft.ServerID) error {
+	voters := slices.DeleteFunc(slices.Clone(j.servers()), func(s raft.Server) bool {
+		return s.ID == id || s.Suffrage != raft.Voter
+	})
+	var down []string
+	for _, m := range j.memberStatuses(ctx, voters) {
+		if m.Err != nil {
+			down = append(down, m.Name)
+		}
+	}
+	if 2*len(down) >= len(voters) {
+		return fmt.Errorf("the remaining %d members would have no quorum; first restart or remove the unreachable ones: %s",
+			len(voters), strings.Join(down, ", "))
+	}
+	return nil
+}
+
+// changeMembers starts a configuration change and waits until it commits.
+func (j *Journal) changeMembers(ctx context.Context, change func() raft.Future) error {
+	err := j.await(ctx, func() error { return change().Error() })
+	if err != nil && ctx.Err() == nil {
+		return changeInterrupted(err)
+	}
+	return err
+}
+
+// changeInterrupted returns the error for a membership change that the next leader may complete.
+func changeInterrupted(cause error) error {
+	return pb.Errorf(pb.Reason_REASON_OUTCOME_UNKNOWN,
+		"the membership change may have taken effect (%v); check the cluster status and repeat it if necessary", cause)
 }

@@ -2,10 +2,13 @@ package durable
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -55,7 +58,8 @@ func TestGrowFromSingleServer(t *testing.T) {
 			must(t, a.AddMember(ctx, name, address(name)))
 		}
 		equal(t, "members", a.memberList(), "a b c")
-		wantError(t, a.AddMember(ctx, "b", address("b")), "already exists")
+		must(t, a.AddMember(ctx, "b", address("b")))
+		wantError(t, a.AddMember(ctx, "b", address("c")), "already exists")
 		wantError(t, c.next(a).RemoveMember(ctx, "c"), "not the leader")
 
 		a.stop()
@@ -107,6 +111,7 @@ func TestEmptyDiskDoesNotVote(t *testing.T) {
 
 		c.start(leader.Member())
 		wiped.wantWaiting("ReplaceMember")
+		wantError(t, c.leader().AddMember(t.Context(), wiped.Member(), address(wiped.Member())), "already exists")
 		must(t, c.leader().ReplaceMember(t.Context(), wiped.Member(), address(wiped.Member())))
 		c.converge()
 		equal(t, "holders", c.leader().lock("L").HolderCount, 1)
@@ -194,5 +199,70 @@ func TestAddMemberAgainAfterDiskLoss(t *testing.T) {
 		equal(t, "members", leader.memberList(), "a b c d")
 		must(t, leader.RemoveMember(t.Context(), "d"))
 		equal(t, "members", leader.memberList(), "a b c")
+	})
+}
+
+func TestRemoveMemberKeepsQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		c.converge()
+		leader := c.leader()
+		down := c.next(leader)
+		c.isolate(down, true)
+		wantError(t, leader.RemoveMember(t.Context(), c.next(down).Member()), "no quorum", ": "+down.Member())
+		equal(t, "members", leader.memberList(), "a b c")
+		must(t, leader.RemoveMember(t.Context(), down.Member()))
+		leader.acquire("L")
+	})
+}
+
+func TestLeaderChangeDuringMembershipChange(t *testing.T) {
+	for name, cutAfter := range map[string]time.Duration{"commit": 0, "catch-up": 100 * time.Millisecond} {
+		runBubble(t, name, func(t *testing.T) {
+			c := newCluster(t, Options{})
+			c.converge()
+			leader := c.leader()
+			var stalled atomic.Bool
+			stalled.Store(true)
+			c.addresses["d"], c.options = address("d"), stallingDisk(t, &stalled)
+			c.start("d")
+			time.AfterFunc(cutAfter, func() {
+				c.network.isolate(address(leader.Member()), true, address("a"), address("b"), address("c"))
+			})
+			time.Sleep(time.Nanosecond)
+			err, _ := errors.AsType[*pb.Error](leader.AddMember(t.Context(), "d", address("d")))
+			equal(t, "reason", err.GetReason(), pb.Reason_REASON_OUTCOME_UNKNOWN)
+
+			stalled.Store(false)
+			c.isolate(leader, false)
+			eventually(t, "a successful retry", func() bool {
+				return c.leader().AddMember(t.Context(), "d", address("d")) == nil
+			})
+			equal(t, "members", c.leader().memberList(), "a b c d")
+		})
+	}
+}
+
+func TestStatusAndTransferWithFrozenMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newStoppedCluster(t, "a", "b", "c", "d", "e")
+		c.startAll()
+		c.converge()
+		leader := c.leader()
+		frozen := slices.DeleteFunc([]string{"a", "b", "c"}, func(name string) bool { return name == leader.Member() })[:2]
+		for _, name := range frozen {
+			c.isolate(c.members[name], true)
+		}
+		began := time.Now()
+		status, err := leader.Status(t.Context())
+		must(t, err)
+		equal(t, "time for the status", time.Since(began), 2*c.timeout)
+		for _, m := range status.Members {
+			equal(t, m.Name+" is unreachable", m.Err != nil, slices.Contains(frozen, m.Name))
+		}
+		wantError(t, leader.TransferLeader(t.Context(), frozen[0]), "reachable")
+		began = time.Now()
+		must(t, leader.TransferLeader(t.Context(), ""))
+		equal(t, "the transfer waited for a frozen member", time.Since(began) >= c.timeout/2, false)
 	})
 }

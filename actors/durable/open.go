@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"syscall"
 
 	"golang.org/x/sync/semaphore"
 
@@ -19,6 +20,8 @@ const (
 	identityFile = "member.json" // written before Raft starts
 	logFile      = "raft.db"     // the log, the term and the vote
 	snapshotDir  = "snapshots"
+	stateFile    = "state.bin" // in each snapshot's directory
+	metaFile     = "meta.json" // likewise
 	historyDir   = "history"
 	pidFile      = "process" // the process that opened the directory last
 )
@@ -62,6 +65,7 @@ func newJournal(dir string, o Options) (*Journal, error) {
 		snapshotDue: make(chan struct{}, 1),
 		proposing:   semaphore.NewWeighted(1),
 		backingUp:   semaphore.NewWeighted(1),
+		removing:    semaphore.NewWeighted(1),
 		waitReason:  errStarting,
 	}
 	j.ctx, j.cancel = context.WithCancel(context.Background())
@@ -101,7 +105,7 @@ func (j *Journal) openStore(newMember bool) (err error) {
 	if j.dirInfo, err = os.Stat(j.dir); err != nil {
 		return err
 	}
-	options := disk.Options{Stored: j.receipts.add, Failed: j.fail, Writing: j.options.beforeWrite}
+	options := disk.Options{Stored: j.receipts.add, Failed: j.storeFailed, Writing: j.options.beforeWrite}
 	if j.options.Cluster != nil {
 		options.WriteLimit = j.options.Cluster.WriteLimit
 	}
@@ -141,8 +145,11 @@ func (j *Journal) Close() error {
 }
 
 func withRecoveryHint(err error) error {
-	if errors.Is(err, ErrCorrupt) {
+	switch {
+	case errors.Is(err, ErrCorrupt):
 		return fmt.Errorf("%w; replace this member or restore a backup", err)
+	case errors.Is(err, syscall.ENOSPC):
+		return fmt.Errorf("%w; free some space and restart this member", err)
 	}
 	return err
 }

@@ -57,7 +57,7 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		must(t, err)
 		defer archive.Close()
 		must(t, os.CopyFS(dir, archive))
-		wantError(t, Check(dir), upgradeHint)
+		wantError(t, verify(dir), upgradeHint)
 	}
 	members := func(a, b string) Options {
 		return Options{Cluster: &Cluster{Members: map[string]string{"a": a, "b": b}}}

@@ -11,17 +11,22 @@ import (
 	"time"
 )
 
-// Defaults for [Options.Member], [Cluster.Timeout] and [Cluster.WriteLimit].
+// Defaults for [Options] and [Cluster].
 const (
-	DefaultMember     = "a"
-	DefaultTimeout    = 500 * time.Millisecond
-	DefaultWriteLimit = 500 * time.Millisecond
+	DefaultMember           = "a"
+	DefaultTimeout          = 500 * time.Millisecond
+	DefaultWriteLimit       = 500 * time.Millisecond
+	DefaultHistoryFileBytes = 64 << 20
+	DefaultHistoryMaxBytes  = 1 << 30
 )
 
 const (
 	minTimeout = 20 * time.Millisecond
-	// defaultSnapshotBytes is how much the log grows between snapshots.
-	defaultSnapshotBytes = 64 << 20
+	// minSnapshotBytes is how much the log grows between snapshots of a small state. The log holds two
+	// such intervals, and counts towards the resident memory because it is memory-mapped.
+	minSnapshotBytes = 8 << 20
+	// maxSnapshotBytes is how much it grows between snapshots of a large state.
+	maxSnapshotBytes = 64 << 20
 )
 
 // Options configures a [Journal]. The zero value is a single server that opens no port.
@@ -31,11 +36,20 @@ type Options struct {
 	// Cluster configures replication. It is nil for a single server.
 	Cluster *Cluster
 	// History records every command in the subdirectory "history", for lkactor replay and explain
-	// (E3). The files grow without limit, and a failure to write them stops the engine.
+	// (E3). The files may be deleted at any time, but a failure to write them stops the engine.
 	History bool
+	// HistoryFileBytes is the size at which a new history file begins. It is capped at half of
+	// HistoryMaxBytes. A file always grows to twice the size of the snapshot with which it starts.
+	HistoryFileBytes int64
+	// HistoryMaxBytes is the total size above which the oldest history files are deleted.
+	HistoryMaxBytes int64
 	// Skip lists log entries that are not applied because they make the engine panic. It must be
 	// the same on all members.
 	Skip []Skip
+	// Fatal ends the process after a storage failure. Such a failure always stops the engine, but Raft
+	// cannot shut down cleanly if it is reading an entry or storing its term at that moment. Fatal may
+	// be called concurrently and must not return. The default prints the error and exits with status 1.
+	Fatal func(error)
 
 	// Tests use these to control the disk.
 	beforeWrite   func() error
@@ -56,8 +70,8 @@ type Cluster struct {
 	Join bool
 	// TLS enables mutual TLS between members, each of which needs a certificate for its address.
 	// RootCAs is required, and is the default for ClientCAs. Without TLS, only loopback addresses
-	// are allowed.
-	TLS *tls.Config
+	// are allowed. It is called concurrently, for each new connection, so certificates can be rotated.
+	TLS func() *tls.Config
 	// Timeout is how long followers wait for a silent leader before they start an election. It must
 	// be at least 20 ms.
 	Timeout time.Duration
@@ -70,7 +84,11 @@ type Cluster struct {
 // withDefaults returns a validated copy of o with the defaults filled in.
 func (o Options) withDefaults() (Options, error) {
 	o.Member = cmp.Or(o.Member, DefaultMember)
-	o.snapshotBytes = cmp.Or(o.snapshotBytes, defaultSnapshotBytes)
+	o.HistoryMaxBytes = cmp.Or(o.HistoryMaxBytes, DefaultHistoryMaxBytes)
+	o.HistoryFileBytes = min(cmp.Or(o.HistoryFileBytes, DefaultHistoryFileBytes), o.HistoryMaxBytes/2)
+	if o.Fatal == nil {
+		o.Fatal = exitProcess
+	}
 	if o.Cluster == nil {
 		return o, nil
 	}
@@ -92,7 +110,7 @@ func (c *Cluster) validate(self string) error {
 	if c.Timeout < minTimeout {
 		return fmt.Errorf("Cluster.Timeout is %v, but must be at least %v", c.Timeout, minTimeout)
 	}
-	if c.TLS != nil && c.TLS.RootCAs == nil {
+	if c.TLS != nil && c.TLS().RootCAs == nil {
 		return errors.New("Cluster.TLS.RootCAs must be set, or any publicly issued certificate would pass as a member's")
 	}
 	byAddress := make(map[string]string)

@@ -2,22 +2,23 @@ package durable
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
-	"io"
-	"log/slog"
 	"math"
+	"sync"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// singleTimeout is how long a single server waits before it elects itself.
-const singleTimeout = 10 * time.Millisecond
+const (
+	// singleTimeout is how long a single server waits before it elects itself.
+	singleTimeout = 10 * time.Millisecond
+	// cachedEntries is how many recent entries stay in memory for replication.
+	cachedEntries = 8
+)
 
 // join loads the newest snapshot and starts Raft.
 func (j *Journal) join() error {
@@ -43,7 +44,7 @@ func (j *Journal) join() error {
 		}
 		return false
 	}))
-	j.raft = r
+	j.raft, j.shutdown = r, sync.OnceValue(r.Shutdown)
 	close(j.joined)
 	j.workers.run(func() { j.watchLeadership(changed) })
 	j.workers.run(j.takeSnapshots)
@@ -80,22 +81,27 @@ func (j *Journal) newRaft() (r *raft.Raft, err error) {
 		return nil, err
 	}
 	config, transport := j.raftConfig()
-	done := make(chan struct{})
-	go func() { // the store exits this goroutine where Raft would panic on its error
-		defer close(done)
-		if initial := (raft.Configuration{Servers: j.identity().Initial}); !hasState && len(initial.Servers) > 0 {
-			err = raft.BootstrapCluster(config, j.store, j.store, j.snapshots, transport, initial)
+	defer func() {
+		if p := recover(); p != nil { // NewRaft panics if it cannot read an entry or store the term
+			err = fmt.Errorf("%w: reading the entries after the last snapshot: %v", ErrCorrupt, p)
 		}
-		if err == nil {
-			r, err = raft.NewRaft(config, j.fsm, j.store, j.store, j.snapshots, transport)
+		if err != nil {
+			_ = transport.(raft.WithClose).Close() // always nil
+			err = cmp.Or(j.store.Err(), err)
 		}
 	}()
-	<-done
-	if r == nil {
-		_ = transport.(raft.WithClose).Close() // always nil
-		return nil, cmp.Or(j.store.Err(), err, errStopped)
+	if initial := (raft.Configuration{Servers: j.identity().Initial}); !hasState && len(initial.Servers) > 0 {
+		if err := raft.BootstrapCluster(config, j.store, j.store, j.snapshots, transport, initial); err != nil {
+			return nil, err
+		}
 	}
-	return r, nil
+	store := &failStopStore{Store: j.store, fatal: j.options.Fatal}
+	defer store.running.Store(true)
+	log, err := raft.NewLogCache(cachedEntries, store)
+	if err != nil {
+		return nil, err
+	}
+	return raft.NewRaft(config, j.fsm, log, store, j.snapshots, transport)
 }
 
 func (j *Journal) raftConfig() (*raft.Config, raft.Transport) {
@@ -117,33 +123,4 @@ func (j *Journal) raftConfig() (*raft.Config, raft.Transport) {
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = timeout, timeout, timeout
 	c.CommitTimeout = min(c.CommitTimeout, timeout/10)
 	return c, j.newRaftTransport(c)
-}
-
-// raftLogger returns a logger that forwards to the engine's.
-func (j *Journal) raftLogger() hclog.Logger {
-	logger := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "raft", Output: io.Discard, Level: hclog.Off})
-	logger.RegisterSink(logSink{j.logger, j.options.Cluster != nil})
-	return logger
-}
-
-// A logSink implements hclog.SinkAdapter. It demotes Raft's routine messages to the debug level.
-type logSink struct {
-	logger    *slog.Logger
-	clustered bool // a single server's warnings are about its own election
-}
-
-func (s logSink) Accept(_ string, raftLevel hclog.Level, message string, args ...any) {
-	level := slog.LevelDebug
-	switch {
-	case raftLevel >= hclog.Error:
-		level = slog.LevelError
-	case raftLevel == hclog.Warn && s.clustered:
-		level = slog.LevelWarn
-	}
-	for i := range args {
-		if f, ok := args[i].(hclog.Format); ok {
-			args[i] = fmt.Sprintf(f[0].(string), f[1:]...)
-		}
-	}
-	s.logger.Log(context.Background(), level, "raft: "+message, args...)
 }

@@ -3,7 +3,10 @@ package durable
 import (
 	"cmp"
 	"fmt"
+	"hash/crc32"
 	"slices"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -14,6 +17,8 @@ type Skip struct {
 	Index    uint64
 	Checksum uint32
 }
+
+func skipFor(l *raft.Log) Skip { return Skip{Index: l.Index, Checksum: crc32.ChecksumIEEE(l.Data)} }
 
 // String returns the entry's name as it appears in errors, with the checksum in hexadecimal.
 func (s Skip) String() string { return fmt.Sprintf("entry %d with checksum %08x", s.Index, s.Checksum) }

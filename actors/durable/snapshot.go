@@ -2,8 +2,10 @@ package durable
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/encoding/protodelim"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -24,8 +27,8 @@ const (
 )
 
 // Snapshot writes the state to disk and deletes the log entries that precede the previous snapshot.
-// The journal also does this by itself after every 64 MiB of entries. If ctx ends first, the
-// snapshot continues in the background.
+// The journal also does this by itself as the log grows. If ctx ends first, the snapshot continues
+// in the background.
 func (j *Journal) Snapshot(ctx context.Context) (err error) {
 	defer wrap(&err, "snapshot")
 	if err := j.checkJoined(); err != nil {
@@ -108,9 +111,10 @@ func readSnapshot(in io.Reader, minRevision uint64) (*pb.SnapshotHeader, *sequen
 	if err := checkFormat(header.Format); err != nil {
 		return nil, nil, err
 	}
+	var buf bytes.Buffer
 	machine, err := sequencer.Restore(func() (*pb.SnapshotRecord, error) {
 		record := new(pb.SnapshotRecord)
-		err := protodelim.UnmarshalOptions{MaxSize: maxRecordBytes}.UnmarshalFrom(r, record)
+		err := readRecord(r, &buf, record)
 		if engine := record.GetEngine(); engine != nil {
 			engine.Revision = max(engine.Revision, minRevision)
 		}
@@ -123,4 +127,23 @@ func readSnapshot(in io.Reader, minRevision uint64) (*pb.SnapshotHeader, *sequen
 		return nil, nil, fmt.Errorf("reading snapshot: %w", cmp.Or(err, errors.New("data follows the last record")))
 	}
 	return header, machine, nil
+}
+
+// readRecord is like protodelim.UnmarshalFrom, but allocates only as data arrives, so a corrupt
+// length cannot exhaust the memory. It uses buf as scratch space.
+func readRecord(r *bufio.Reader, buf *bytes.Buffer, record *pb.SnapshotRecord) error {
+	size, err := binary.ReadUvarint(r)
+	if err != nil {
+		return err
+	}
+	if size > maxRecordBytes {
+		return fmt.Errorf("invalid record length %d", size)
+	}
+	buf.Reset()
+	if _, err := io.CopyN(buf, r, int64(size)); err == io.EOF {
+		return io.ErrUnexpectedEOF
+	} else if err != nil {
+		return err
+	}
+	return proto.Unmarshal(buf.Bytes(), record)
 }

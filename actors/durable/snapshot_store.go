@@ -1,10 +1,12 @@
 package durable
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -25,7 +27,8 @@ const (
 // A snapshotStore adds private file modes, incremental syncs and log retention to Raft's store.
 type snapshotStore struct {
 	*raft.FileSnapshotStore
-	journal *Journal
+	journal  *Journal
+	lastSize atomic.Int64 // bytes in the last snapshot that this process wrote
 }
 
 func newSnapshotStore(j *Journal, logger hclog.Logger) (*snapshotStore, error) {
@@ -40,7 +43,14 @@ func newSnapshotStore(j *Journal, logger hclog.Logger) (*snapshotStore, error) {
 		}
 	}
 	store, err := raft.NewFileSnapshotStoreWithLogger(j.dir, retainedSnapshots, logger)
-	return &snapshotStore{store, j}, err
+	return &snapshotStore{FileSnapshotStore: store, journal: j}, err
+}
+
+// interval returns how many bytes the log may grow before the next snapshot. It scales with the
+// state, so that snapshots do not dominate the disk traffic.
+func (s *snapshotStore) interval() int {
+	scaled := min(max(s.lastSize.Load()/2, minSnapshotBytes), maxSnapshotBytes)
+	return cmp.Or(s.journal.options.snapshotBytes, int(scaled))
 }
 
 // Create implements raft.SnapshotStore. It retains the entries that follow the previous snapshot.
@@ -64,7 +74,7 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 		return nil, err
 	}
 	dir := filepath.Join(s.journal.dir, snapshotDir, sink.ID()+tmpSuffix)
-	state, meta := filepath.Join(dir, "state.bin"), filepath.Join(dir, "meta.json")
+	state, meta := filepath.Join(dir, stateFile), filepath.Join(dir, metaFile)
 	err = errors.Join(os.Chmod(dir, files.DirMode), os.Chmod(state, files.FileMode), os.Chmod(meta, files.FileMode))
 	if err != nil {
 		return nil, errors.Join(err, sink.Cancel())
@@ -73,24 +83,30 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	if err != nil {
 		return nil, errors.Join(err, sink.Cancel())
 	}
-	return &syncingSink{SnapshotSink: sink, file: file}, nil
+	return &syncingSink{SnapshotSink: sink, store: s, file: file}, nil
 }
 
 // A syncingSink syncs a snapshot as it is written. One large sync at the end would stall the log.
 type syncingSink struct {
 	raft.SnapshotSink
+	store    *snapshotStore
 	file     *os.File
-	unsynced int // bytes
+	size     int64 // bytes
+	unsynced int   // bytes
 }
 
 func (s *syncingSink) Write(b []byte) (int, error) {
 	n, err := s.SnapshotSink.Write(b)
+	s.size += int64(n)
 	if s.unsynced += n; err == nil && s.unsynced >= snapshotSyncBytes {
 		s.unsynced, err = 0, s.file.Sync()
 	}
 	return n, err
 }
 
-func (s *syncingSink) Close() error { return errors.Join(s.SnapshotSink.Close(), s.file.Close()) }
+func (s *syncingSink) Close() error {
+	s.store.lastSize.Store(s.size)
+	return errors.Join(s.SnapshotSink.Close(), s.file.Close())
+}
 
 func (s *syncingSink) Cancel() error { return errors.Join(s.SnapshotSink.Cancel(), s.file.Close()) }

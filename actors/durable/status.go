@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -32,7 +33,7 @@ type MemberStatus struct {
 	ClockSkew time.Duration
 }
 
-// Status queries every member, waiting up to Cluster.Timeout for each. It works on followers too.
+// Status queries every member, waiting up to twice Cluster.Timeout. It works on followers too.
 // If this member has not joined a cluster, the error explains what it is waiting for.
 func (j *Journal) Status(ctx context.Context) (s Status, err error) {
 	defer wrap(&err, "status")
@@ -47,14 +48,24 @@ func (j *Journal) Status(ctx context.Context) (s Status, err error) {
 	if start := j.fsm.currentTerm(); start != nil && s.Leader != "" {
 		s.Since = start.WallTime.AsTime()
 	}
-	committed := j.raft.CommitIndex()
-	for _, server := range j.servers() {
-		m := j.memberStatus(ctx, server)
-		m.Lag = committed - min(m.Applied, committed)
-		s.Members = append(s.Members, m)
-	}
+	s.Members = j.memberStatuses(ctx, j.servers())
 	slices.SortFunc(s.Members, func(a, b MemberStatus) int { return strings.Compare(a.Name, b.Name) })
 	return s, ctx.Err()
+}
+
+// memberStatuses queries servers concurrently, so that a frozen one does not delay the others.
+func (j *Journal) memberStatuses(ctx context.Context, servers []raft.Server) []MemberStatus {
+	committed := j.raft.CommitIndex()
+	members := make([]MemberStatus, len(servers))
+	var queries sync.WaitGroup
+	for i, s := range servers {
+		queries.Go(func() {
+			members[i] = j.memberStatus(ctx, s)
+			members[i].Lag = committed - min(members[i].Applied, committed)
+		})
+	}
+	queries.Wait()
+	return members
 }
 
 func (j *Journal) memberStatus(ctx context.Context, s raft.Server) MemberStatus {

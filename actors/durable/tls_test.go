@@ -9,6 +9,7 @@ import (
 	"crypto/x509"
 	"math/big"
 	"net"
+	"sync"
 	"testing"
 	"time"
 
@@ -64,7 +65,7 @@ func TestMutualTLS(t *testing.T) {
 	c := newStoppedCluster(t)
 	addresses := freeAddresses(t, "a", "b", "c")
 	for name := range addresses {
-		config := &Cluster{Members: addresses, TLS: ca.config(), Timeout: c.timeout}
+		config := &Cluster{Members: addresses, TLS: sync.OnceValue(ca.config), Timeout: c.timeout}
 		c.members[name] = start(t, tempDir(t), Options{Member: name, Cluster: config})
 	}
 	must(t, c.client().WithLock(t.Context(), "L", func(context.Context, *client.Lease) error { return nil }))
@@ -88,6 +89,7 @@ func TestMutualTLS(t *testing.T) {
 }
 
 func TestTLSNeverTrustsTheSystemRoots(t *testing.T) {
-	_, err := Open(t.TempDir(), Options{Cluster: &Cluster{Members: map[string]string{"a": "127.0.0.1:1"}, TLS: new(tls.Config)}})
+	config := func() *tls.Config { return new(tls.Config) }
+	_, err := Open(t.TempDir(), Options{Cluster: &Cluster{Members: map[string]string{"a": "127.0.0.1:1"}, TLS: config}})
 	wantError(t, err, "RootCAs must be set")
 }

@@ -7,7 +7,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -23,6 +26,9 @@ type transport struct {
 	journal  *Journal
 	listener net.Listener
 	routes   map[purpose]chan net.Conn
+
+	mu      sync.Mutex
+	pending []net.Conn // awaiting their handshake, oldest first
 
 	ctx    context.Context // canceled by close
 	cancel context.CancelFunc
@@ -49,7 +55,9 @@ func (t *transport) serve() {
 	for {
 		if conn, err := t.listener.Accept(); err == nil {
 			detach := context.AfterFunc(t.ctx, func() { _ = conn.Close() })
-			t.wg.Go(func() { t.route(&inboundConn{conn, detach}) })
+			inbound := &inboundConn{conn, detach}
+			t.addPending(inbound)
+			t.wg.Go(func() { t.route(inbound) })
 			continue
 		}
 		select {
@@ -60,13 +68,36 @@ func (t *transport) serve() {
 	}
 }
 
+// addPending starts the handshake timeout of a new connection. At the limit it expires the oldest
+// pending one, so that idle connections cannot lock the members out.
+func (t *transport) addPending(conn net.Conn) {
+	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.pending) == maxPendingHandshakes {
+		_ = t.pending[0].SetDeadline(time.Now())
+		t.pending = slices.Delete(t.pending, 0, 1)
+	}
+	t.pending = append(t.pending, conn)
+}
+
+func (t *transport) removePending(conn net.Conn) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.pending = slices.DeleteFunc(t.pending, func(c net.Conn) bool { return c == conn })
+}
+
 // route answers the handshake, and then passes the connection on or closes it.
 func (t *transport) route(conn net.Conn) {
-	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	var req handshakeRequest
 	resp := &handshakeResponse{Format: formatVersion, Error: "invalid handshake; this port is for cluster members"}
-	if readJSONLine(conn, &req) == nil {
+	err := readJSONLine(conn, &req)
+	t.removePending(conn)
+	if err == nil {
 		resp = t.journal.answerHandshake(&req)
+	} else if err != io.EOF && t.ctx.Err() == nil { // TCP health checks send nothing
+		t.journal.throttled.log(slog.LevelWarn, "handshake failed on the members' port",
+			"from", conn.RemoteAddr().String(), "error", err)
 	}
 	if err := json.NewEncoder(conn).Encode(resp); err == nil && resp.Error == "" && t.routes[req.Purpose] != nil {
 		_ = conn.SetDeadline(time.Time{})
@@ -142,8 +173,8 @@ func (s streamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Con
 func (j *Journal) Calls() net.Listener { return j.transport.listenerFor(purposeCalls) }
 
 // Dial connects to the [Journal.Calls] listener of the named member, with the same authentication
-// as Raft's connections. It observes the deadline of ctx and Cluster.Timeout. The journal must have
-// a [Cluster].
+// as Raft's connections. It times out at the deadline of ctx or after twice Cluster.Timeout. The
+// journal must have a [Cluster].
 func (j *Journal) Dial(ctx context.Context, name string) (conn net.Conn, err error) {
 	defer wrap(&err, "dial member %q", name)
 	if err := j.checkJoined(); err != nil {
@@ -189,17 +220,19 @@ type network interface {
 }
 
 // A tcpNetwork uses mutual TLS unless config is nil.
-type tcpNetwork struct{ config *tls.Config }
+type tcpNetwork struct{ config func() *tls.Config }
 
 func (n tcpNetwork) Listen(address string) (net.Listener, error) {
 	l, err := net.Listen("tcp", address)
 	if err != nil || n.config == nil {
 		return l, err
 	}
-	config := n.config.Clone()
-	config.ClientAuth = tls.RequireAndVerifyClientCert
-	config.ClientCAs = cmp.Or(config.ClientCAs, config.RootCAs)
-	return tls.NewListener(l, config), nil
+	return tls.NewListener(l, &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		config := n.config().Clone()
+		config.ClientAuth = tls.RequireAndVerifyClientCert
+		config.ClientCAs = cmp.Or(config.ClientCAs, config.RootCAs)
+		return config, nil
+	}}), nil
 }
 
 func (n tcpNetwork) Dial(address string, timeout time.Duration) (net.Conn, error) {
@@ -207,5 +240,5 @@ func (n tcpNetwork) Dial(address string, timeout time.Duration) (net.Conn, error
 	if n.config == nil {
 		return dialer.Dial("tcp", address)
 	}
-	return tls.DialWithDialer(&dialer, "tcp", address, n.config)
+	return tls.DialWithDialer(&dialer, "tcp", address, n.config())
 }

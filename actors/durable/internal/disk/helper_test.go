@@ -163,3 +163,12 @@ func openFaulty(t testing.TB, path string, o Options) (*Store, *faulty) {
 	}
 	return s, f
 }
+
+// verifyFile returns the first corruption in a closed file.
+func verifyFile(path string) error {
+	s, err := OpenReadOnly(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(s.Verify(), s.Close())
+}

@@ -49,11 +49,7 @@ func (s *Store) has(index uint64) bool {
 // GetLog reads an entry. It returns raft.ErrLogNotFound for one before the first or after the last.
 func (s *Store) GetLog(index uint64, log *raft.Log) error {
 	if !s.has(index) {
-		if !raftWouldPanic() {
-			return raft.ErrLogNotFound
-		}
-		first, last := s.ends()
-		return endGoroutine(s.fail(fmt.Errorf("%w: Raft needs entry %d, and there are %d to %d", ErrDamaged, index, first, last)))
+		return raft.ErrLogNotFound
 	}
 	var stored raft.Log
 	err := s.read(func() error {
@@ -67,7 +63,7 @@ func (s *Store) GetLog(index uint64, log *raft.Log) error {
 		return unseal(index, &stored)
 	})
 	if err != nil {
-		return endGoroutine(err)
+		return err
 	}
 	*log = stored
 	return nil

@@ -14,7 +14,7 @@ import (
 	bbolterrors "go.etcd.io/bbolt/errors"
 )
 
-// lockWait is how long Open and Check wait for whoever has the file open.
+// lockWait is how long to wait for another process to close the file.
 const lockWait = time.Second
 
 // boltOptions don't store the list of free pages: after Raft has deleted 40,000 entries it would
@@ -42,23 +42,19 @@ func open(path string, o Options, b bbolt.Options) (*Store, error) {
 	return openStore(path, o, b, until)
 }
 
-// Check reads a whole file that is closed and returns the first damage. It changes nothing.
-func Check(path string) error {
+// OpenReadOnly is like Open for an existing file, which it does not change.
+func OpenReadOnly(path string) (*Store, error) {
 	until := time.Now().Add(lockWait)
 	if err := checkPages(path, until); err != nil {
-		return fmt.Errorf("%s: %w", path, err)
+		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	b := boltOptions
 	b.ReadOnly = true
-	s, err := openStore(path, Options{}, b, until)
-	if err != nil {
-		return err
-	}
-	err = s.readAll()
-	return errors.Join(err, s.Close())
+	return openStore(path, Options{}, b, until)
 }
 
-func (s *Store) readAll() error {
+// Verify reads every entry and returns the first error.
+func (s *Store) Verify() error {
 	first, last := s.ends()
 	for i := first; i <= last && last != 0; i++ {
 		if err := s.GetLog(i, new(raft.Log)); err != nil {

@@ -100,7 +100,7 @@ func TestCloseWaitsForSlowWrite(t *testing.T) {
 	if err := <-closed; err != nil {
 		t.Fatal(err)
 	}
-	if err := Check(path); err != nil {
+	if err := verifyFile(path); err != nil {
 		t.Error(err)
 	}
 }

@@ -29,13 +29,12 @@ func (s *Store) Set(key, value []byte) error {
 		value = append(binary.BigEndian.AppendUint64(nil, term), value...)
 	}
 	record := binary.BigEndian.AppendUint32(value[:len(value):len(value)], valueSum(key, value))
-	err := s.write(change{do: func() error {
+	return s.write(change{do: func() error {
 		if err := s.backend.Set(key, record); err != nil {
 			return fmt.Errorf("storing %s: %w", key, err)
 		}
 		return nil
 	}})
-	return endGoroutine(err)
 }
 
 // Get returns the value of this name, or nil.

@@ -1,6 +1,5 @@
-// Package disk keeps Raft's log, term and vote in one file. It stands on raft-boltdb and adds
-// what that lacks: checksums, an end to all writing after the first failure, and a process
-// that survives damage.
+// Package disk stores Raft's log, term and vote in one file. It adds checksums and a write timeout
+// to raft-boltdb, reports corruption as an error, and stops writing after the first failure.
 package disk
 
 import (
@@ -19,7 +18,7 @@ const closeLimit = time.Second
 
 var (
 	// ErrDamaged says that the file isn't as it was written.
-	ErrDamaged = errors.New("damaged")
+	ErrDamaged = errors.New("corrupt")
 	// ErrInUse says that somebody else has the file open.
 	ErrInUse = errors.New("in use by another process, or still open in this one")
 
@@ -42,8 +41,7 @@ type Options struct {
 	Failed func(error)
 }
 
-// Store is a raft.LogStore and a raft.StableStore. After its first failure it does nothing any
-// more. Where Raft would panic at an error, the Store ends the goroutine that has called it.
+// Store is a raft.LogStore and a raft.StableStore. After a failure, all reads and writes fail.
 type Store struct {
 	path    string
 	options Options

@@ -52,7 +52,7 @@ func TestStoreKeepsEntries(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := Check(path); err != nil {
+	if err := verifyFile(path); err != nil {
 		t.Error(err)
 	}
 	s = openFast(t, path, Options{})
@@ -182,7 +182,7 @@ func TestOpen(t *testing.T) {
 	if err := s.StoreLogs(entries(1, 1, 1)); err == nil || s.Err() != nil {
 		t.Errorf("after Close: stored with %v, and the failure is %v", err, s.Err())
 	}
-	if err := Check(path); err != nil {
+	if err := verifyFile(path); err != nil {
 		t.Error(err)
 	}
 	if err := os.Truncate(path, 0); err != nil {
@@ -190,5 +190,32 @@ func TestOpen(t *testing.T) {
 	}
 	if _, err := Open(path, Options{}); !errors.Is(err, ErrDamaged) {
 		t.Errorf("an empty file: %v", err)
+	}
+}
+
+func TestFirstFailureIsFinal(t *testing.T) {
+	calls := map[string]func(*Store) error{
+		"GetLog":      func(s *Store) error { return s.GetLog(1, new(raft.Log)) },
+		"StoreLogs":   func(s *Store) error { return s.StoreLogs(entries(6, 6, 1)) },
+		"DeleteRange": func(s *Store) error { return s.DeleteRange(5, 5) },
+		"Set":         func(s *Store) error { return s.Set([]byte("key"), nil) },
+		"Get":         func(s *Store) error { _, err := s.Get([]byte("key")); return err },
+	}
+	for name, first := range calls {
+		for _, fail := range []func() error{func() error { return errPlanted }, func() error { panic(errPlanted) }} {
+			var reports, backendCalls int
+			s, backend := openFaulty(t, newPath(t), Options{Failed: func(error) { reports++ }})
+			store(t, s, entries(1, 5, 1))
+			backend.set(func(string) error { backendCalls++; return fail() })
+			failure := first(s)
+			for later, call := range calls {
+				if err := call(s); err == nil || err != failure {
+					t.Errorf("%s returned %v after %s returned %v", later, err, name, failure)
+				}
+			}
+			if reports != 1 || backendCalls != 1 {
+				t.Errorf("%s: got %d reports and %d backend calls, want one of each", name, reports, backendCalls)
+			}
+		}
 	}
 }

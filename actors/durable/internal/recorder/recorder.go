@@ -21,7 +21,7 @@ import (
 
 // maxPendingBytes limits the commands that are buffered while a new file's snapshot is written.
 // Beyond it, Append waits.
-const maxPendingBytes = 64 << 20
+const maxPendingBytes = 16 << 20
 
 // A Recorder appends commands to the newest history file. Its methods must be called by one
 // goroutine at a time, except that Sync may be called concurrently.
@@ -29,22 +29,24 @@ const maxPendingBytes = 64 << 20
 // Errors are permanent. In particular Sync keeps failing, so the journal retains the log entries
 // from which a restart completes the history.
 type Recorder struct {
-	dir string
+	dir    string
+	limits Limits
 
 	// slow is held while syncing or starting a file, which Append normally does not wait for.
 	slow *semaphore.Weighted
 
-	mu      sync.Mutex // guards the following fields
-	file    *os.File   // nil if there is none, or while it is being started
-	end     position   // Applied includes the pending commands, but Offset does not
-	pending bytes.Buffer
-	err     error
+	mu       sync.Mutex // guards the following fields
+	file     *os.File   // nil if there is none, or while it is being started
+	end      position   // Applied includes the pending commands, but Offset does not
+	fullSize int64      // the size at which file is rotated
+	pending  bytes.Buffer
+	err      error
 }
 
 // Open opens or creates a history directory, and repairs the end of its newest file. The caller
 // must ensure that no other Recorder uses it.
-func Open(dir string) (*Recorder, error) {
-	r := &Recorder{dir: dir, slow: semaphore.NewWeighted(1)}
+func Open(dir string, limits Limits) (*Recorder, error) {
+	r := &Recorder{dir: dir, limits: limits, fullSize: limits.FileBytes, slow: semaphore.NewWeighted(1)}
 	if err := r.resume(); err != nil {
 		return nil, fmt.Errorf("opening the history: %w", err)
 	}
@@ -55,35 +57,64 @@ func Open(dir string) (*Recorder, error) {
 func (r *Recorder) NeedsFile(p *pb.Proposal) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.end.File == "" || p.Applied > r.end.Applied
+	switch {
+	case r.end.File == "" || p.Applied > r.end.Applied:
+		return true
+	case r.file == nil || p.Applied < r.end.Applied: // a file is being started, or p is a replay
+		return false
+	case r.end.Offset >= r.fullSize && r.slow.TryAcquire(1): // rotation can wait until a sync is over
+		r.slow.Release(1)
+		return true
+	}
+	info, err := os.Stat(filepath.Join(r.dir, r.end.File))
+	return err != nil || info.Size() < r.end.Offset // deleted or truncated
 }
 
-// StartFile begins a file with the state after the given number of commands. It calls writeStart
-// in the background, and the file appears once that is durable. Later calls report any error.
-func (r *Recorder) StartFile(applied uint64, writeStart func(io.Writer) error) {
+// StartFile begins a file with the state after the given number of commands, and deletes old files.
+// It calls writeStart in the background, and the file appears once that is durable. It calls done
+// when it no longer needs writeStart. Later calls report any error.
+func (r *Recorder) StartFile(applied uint64, writeStart func(io.Writer) error, done func()) {
 	_ = r.slow.Acquire(context.Background(), 1)
-	if r.closeFile() != nil {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.err != nil {
 		r.slow.Release(1)
+		done()
 		return
 	}
-	name := fileName(applied + 1)
-	r.mu.Lock()
-	r.end = position{File: name, Applied: applied}
-	r.mu.Unlock()
+	previous, name := r.file, fileName(applied+1)
+	r.file, r.end = nil, position{File: name, Applied: applied}
+	r.pending.Reset() // not empty only if their file was deleted while it was being started
 	go func() {
 		defer r.slow.Release(1)
-		file, size, err := r.create(name, writeStart)
+		file, size, err := r.create(previous, name, writeStart)
+		done()
+		fullSize := max(r.limits.FileBytes, 2*size)
+		if err == nil {
+			err = r.prune(fullSize)
+		}
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.file, r.end.Offset = file, size
-		r.setErr(err)
+		r.file, r.end.Offset, r.fullSize = file, size, fullSize
+		if r.setErr(ignoreDeleted(err)); r.err == nil && file == nil {
+			r.end.File = "" // try again with the next command
+		}
 		r.flush()
 		r.pending = bytes.Buffer{} // it may have grown large
 	}()
 }
 
-// create atomically creates a file, and returns it with its size.
-func (r *Recorder) create(name string, writeStart func(io.Writer) error) (*os.File, int64, error) {
+// create closes the previous file, if any. It then atomically creates the next one, and returns it
+// with its size.
+func (r *Recorder) create(previous *os.File, name string, writeStart func(io.Writer) error) (*os.File, int64, error) {
+	if previous != nil {
+		if err := cmp.Or(previous.Sync(), previous.Close()); err != nil {
+			return nil, 0, err
+		}
+	}
+	if err := files.MakeDir(r.dir); err != nil { // it may have been deleted
+		return nil, 0, err
+	}
 	tmp, path := filepath.Join(r.dir, tmpFile), filepath.Join(r.dir, name)
 	file, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, files.FileMode)
 	if err != nil {
@@ -150,7 +181,7 @@ func (r *Recorder) sync() error {
 		return err
 	}
 	if err = file.Sync(); err == nil {
-		err = r.writeCheckpoint(end)
+		err = ignoreDeleted(r.writeCheckpoint(end))
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -162,11 +193,6 @@ func (r *Recorder) sync() error {
 func (r *Recorder) Close() error {
 	_ = r.slow.Acquire(context.Background(), 1)
 	defer r.slow.Release(1)
-	return r.closeFile()
-}
-
-// closeFile syncs and closes the current file, if any. The caller must hold r.slow.
-func (r *Recorder) closeFile() error {
 	_ = r.sync() // sets r.err
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -35,9 +35,11 @@ func tempDir(t *testing.T) string {
 	return dir
 }
 
+var noLimits = Limits{FileBytes: 1 << 40, TotalBytes: 1 << 50}
+
 func open(t testing.TB, dir string) *Recorder {
 	t.Helper()
-	r, err := Open(dir)
+	r, err := Open(dir, noLimits)
 	must(t, err)
 	return r
 }
@@ -63,7 +65,7 @@ func record(t testing.TB, r *Recorder, first, last uint64) {
 	t.Helper()
 	p := proposal(first, last)
 	if r.NeedsFile(p) {
-		r.StartFile(p.Applied, func(w io.Writer) error { return writeStart(w, p.Applied) })
+		r.StartFile(p.Applied, func(w io.Writer) error { return writeStart(w, p.Applied) }, func() {})
 	}
 	must(t, r.Append(p))
 }
@@ -146,7 +148,7 @@ func TestOnlySyncWaitsForNewFile(t *testing.T) {
 		r.StartFile(4, func(w io.Writer) error {
 			<-proceed
 			return writeStart(w, 4)
-		})
+		}, func() {})
 		record(t, r, 5, 6)
 		synced := make(chan error, 1)
 		go func() { synced <- r.Sync() }()
@@ -169,7 +171,7 @@ func TestOnlySyncWaitsForNewFile(t *testing.T) {
 
 func TestErrorsArePermanent(t *testing.T) {
 	r := open(t, tempDir(t))
-	r.StartFile(0, func(io.Writer) error { return io.ErrShortWrite })
+	r.StartFile(0, func(io.Writer) error { return io.ErrShortWrite }, func() {})
 	for i, err := range []error{r.Sync(), r.Append(proposal(1, 1)), r.Sync(), r.Close()} {
 		if !errors.Is(err, io.ErrShortWrite) {
 			t.Errorf("call %d returned %v", i, err)
@@ -189,11 +191,55 @@ func TestDeletedFiles(t *testing.T) {
 	wantFiles(t, dir, "3-5")
 }
 
+func TestFilesDeletedWhileRecording(t *testing.T) {
+	for name, remove := range map[string]func(path string) error{
+		"file":      os.Remove,
+		"directory": func(path string) error { return os.RemoveAll(filepath.Dir(path)) },
+		"content":   func(path string) error { return os.Truncate(path, 0) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := open(t, tempDir(t))
+			record(t, r, 1, 3)
+			must(t, r.Sync())
+			must(t, remove(filepath.Join(r.dir, fileName(1))))
+			must(t, r.Sync())
+			record(t, r, 4, 5)
+			must(t, r.Close())
+			run(t, r.dir, 1, 6)
+			wantFiles(t, r.dir, "4-6")
+		})
+	}
+}
+
+func TestDirectoryDeletedWhileStartingFile(t *testing.T) {
+	r := open(t, tempDir(t))
+	r.StartFile(0, func(io.Writer) error { return os.RemoveAll(r.dir) }, func() {})
+	must(t, r.Append(proposal(1, 2)))
+	must(t, r.Sync())
+	record(t, r, 3, 4)
+	must(t, r.Close())
+	wantFiles(t, r.dir, "3-4")
+}
+
+func TestRotationAndRetention(t *testing.T) {
+	dir := tempDir(t)
+	for _, last := range []uint64{500, 1000} { // the second run starts with a replay
+		r, err := Open(dir, Limits{FileBytes: 2000, TotalBytes: 8000})
+		must(t, err)
+		for n := uint64(50); n <= last; n += 50 {
+			record(t, r, n-49, n) // about 1,250 bytes
+			must(t, r.Sync())
+		}
+		must(t, r.Close())
+	}
+	wantFiles(t, dir, "701-800", "801-900", "901-1000")
+}
+
 func TestUnreadableFileIsRefused(t *testing.T) {
 	dir := tempDir(t)
 	run(t, dir, 1, 3)
 	must(t, os.Truncate(filepath.Join(dir, fileName(1)), 40))
-	if _, err := Open(dir); err == nil || !strings.Contains(err.Error(), fileName(1)) {
+	if _, err := Open(dir, noLimits); err == nil || !strings.Contains(err.Error(), fileName(1)) {
 		t.Errorf("Open returned %v, want an error that names the file", err)
 	}
 }

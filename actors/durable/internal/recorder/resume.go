@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"math"
 	"os"
 	"path/filepath"
@@ -50,10 +49,18 @@ func (r *Recorder) resume() error {
 	if err := files.MakeDir(r.dir); err != nil {
 		return err
 	}
-	names, err := fs.Glob(os.DirFS(r.dir), fileNamePattern)
-	if err != nil {
+	for _, name := range r.list() {
+		path := filepath.Join(r.dir, name)
+		if info, err := os.Stat(path); err == nil && info.Size() == 0 { // truncated to free space
+			if err := os.Remove(path); err != nil {
+				return err
+			}
+		}
+	}
+	if err := r.prune(r.fullSize); err != nil {
 		return err
 	}
+	names := r.list()
 	if len(names) == 0 {
 		return r.writeCheckpoint(position{}) // a new file may get the name of a deleted one
 	}

@@ -1,0 +1,50 @@
+package recorder
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+)
+
+// Limits bounds the size of a history.
+type Limits struct {
+	// FileBytes is the size at which a new file begins. A file always grows to twice the size of its
+	// snapshot, so that a large state does not cause constant rotation.
+	FileBytes int64
+	// TotalBytes is the size of all files above which the oldest are deleted. The newest never is.
+	TotalBytes int64
+}
+
+// list returns the names of the history files, oldest first.
+func (r *Recorder) list() []string {
+	names, _ := fs.Glob(os.DirFS(r.dir), fileNamePattern) // the pattern is valid
+	return names
+}
+
+// prune deletes old files until the newest one has space to grow to its full size.
+func (r *Recorder) prune(fullSize int64) error {
+	names, total := r.list(), fullSize
+	for _, name := range slices.Backward(names[:max(len(names)-1, 0)]) {
+		path := filepath.Join(r.dir, name)
+		info, err := os.Stat(path)
+		if err == nil {
+			if total += info.Size(); total > r.limits.TotalBytes {
+				err = os.Remove(path)
+			}
+		}
+		if err := ignoreDeleted(err); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ignoreDeleted returns nil if err was caused by an operator deleting files, and otherwise err.
+func ignoreDeleted(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,178 @@
+package durable
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+func (m *member) isReady() bool { return m.Ready() == nil }
+
+func TestWatchLeaderAndReady(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newStoppedCluster(t, "a", "b", "c")
+		wantError(t, c.start("a").Ready(), "has not joined")
+		c.start("b")
+		c.start("c")
+		leader := c.leader()
+		follower := c.next(leader)
+		eventually(t, "readiness", follower.isReady)
+		synctest.Wait()
+		name, changed := follower.WatchLeader()
+		equal(t, "leader", name, leader.Member())
+		time.Sleep(time.Second)
+		must(t, changed.Err())
+		must(t, leader.Ready())
+
+		c.isolate(leader, true)
+		eventually(t, "a new leader", func() bool { return changed.Err() != nil && follower.isReady() })
+		time.Sleep(time.Second)
+		wantError(t, leader.Ready(), "no leader")
+		follower.stop()
+		wantError(t, follower.Ready(), "stopped")
+	})
+}
+
+// Raft's own backoff reaches 10 s after an outage of this length.
+func TestMemberCatchesUpPromptly(t *testing.T) {
+	for _, outage := range []string{"restart", "restart after compaction", "partition", "stalled disk"} {
+		runBubble(t, outage, func(t *testing.T) {
+			c, stalled := newStallingCluster(t, DefaultTimeout)
+			leader := c.leader()
+			m := c.next(leader)
+			must(t, m.Snapshot(t.Context()))
+			restart := strings.HasPrefix(outage, "restart")
+			if restart {
+				m.stop()
+			}
+			c.isolate(m, outage == "partition")
+			stalled[m].Store(outage == "stalled disk")
+			for range 35 {
+				leader.acquire("L")
+				time.Sleep(time.Second)
+				if outage == "restart after compaction" {
+					must(t, leader.Snapshot(t.Context()))
+				}
+			}
+			c.isolate(m, false)
+			stalled[m].Store(false)
+			began, committed := time.Now(), leader.raft.CommitIndex()
+			caughtUp := func() bool { return m.raft.AppliedIndex() >= committed }
+			if restart {
+				c.options = slowDisk(20 * time.Millisecond)
+				m = c.start(m.Member())
+				eventually(t, "readiness", m.isReady)
+				equal(t, "a ready member has caught up", caughtUp(), true)
+			}
+			eventually(t, "the member to catch up", caughtUp)
+			if elapsed := time.Since(began); elapsed > time.Second {
+				t.Errorf("catching up took %v", elapsed)
+			}
+		})
+	}
+}
+
+// writeValues logs about the given number of bytes without growing the state.
+func (m *member) writeValues(size int) {
+	write := &pb.WriteRequest{Lock: "L", Key: "k", Value: strings.Repeat("x", 64<<10), Token: 1}
+	for range size / len(write.Value) {
+		m.do(write)
+		synctest.Wait()
+	}
+}
+
+func TestLogSizeIsBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := start(t, tempDir(t), Options{})
+		m.acquire("L")
+		m.writeValues(48 << 20)
+		info, err := os.Stat(filepath.Join(m.dir, logFile))
+		must(t, err)
+		if info.Size() > 40<<20 {
+			t.Errorf("the log has %d MiB", info.Size()>>20)
+		}
+	})
+}
+
+func TestLargeEntriesAreSentInParts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		leader := c.leader()
+		leader.acquire("L")
+		c.converge()
+		m := c.next(leader)
+		m.stop()
+		leader.writeValues(3 * maxAppendBytes)
+		c.options = slowDisk(50 * time.Millisecond)
+		m = c.start(m.Member())
+		for last := m.raft.LastIndex(); last < leader.raft.LastIndex(); {
+			eventually(t, "more entries", func() bool { return m.raft.LastIndex() > last })
+			n := m.raft.LastIndex() - last
+			if last += n; n*(64<<10) >= maxAppendBytes {
+				t.Errorf("one message had %d entries of over 64 KiB", n)
+			}
+		}
+		c.converge()
+	})
+}
+
+func TestLogIsThrottled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		c := newStoppedCluster(t, "a", "b", "c")
+		c.logger = slog.New(slog.NewTextHandler(&log, nil))
+		c.startAll()
+		c.converge()
+		leader := c.leader()
+		c.next(leader).stop()
+		for range 100 {
+			for _, line := range []string{"GET / HTTP/1.1", "{}"} {
+				conn, err := node{c.network, "stranger"}.Dial(address(leader.Member()), time.Second)
+				must(t, err)
+				fmt.Fprintln(conn, line)
+			}
+			time.Sleep(repeatInterval / 120)
+		}
+		for _, m := range c.members {
+			c.crash(m)
+		}
+		for _, message := range []string{"failed to heartbeat", "handshake failed", "rejected a connection"} {
+			if n := strings.Count(log.String(), message); n == 0 || n > len(c.members) {
+				t.Errorf("%q was logged %d times", message, n)
+			}
+		}
+	})
+}
+
+func TestIdleConnectionsOnMembersPort(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		c.converge()
+		var open atomic.Int64
+		for range maxPendingHandshakes + 50 {
+			conn, err := node{c.network, "stranger"}.Dial(address("a"), time.Second)
+			must(t, err)
+			open.Add(1)
+			go func() {
+				_, _ = io.Copy(io.Discard, conn)
+				open.Add(-1)
+			}()
+		}
+		time.Sleep(time.Millisecond)
+		equal(t, "within the limit", open.Load() <= maxPendingHandshakes, true)
+		_, err := c.members["b"].probe(c.members["a"].localAddress(), time.Second)
+		must(t, err)
+		time.Sleep(handshakeTimeout)
+		equal(t, "open connections", open.Load(), 0)
+	})
+}
