@@ -4,39 +4,71 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 
 	"github.com/spf13/cobra"
 
+	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 func newBackup() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup FILE",
-		Short: "Save the state of a running service to a new file",
-		Args:  takes(1, "one file name"),
+		Short: "Save the state of the service to a new file",
+		Long: `Save the state of the running service to a new file, for 'lkactor restore'.
+
+If the cluster has lost its quorum, stop a surviving member and back up its
+directory with --data. 'lkactor verify' shows which one is the most up to date.`,
+		Args: takes(1, "one file name"),
 	}
-	return adminCommand(cmd, func(ctx context.Context, admin adminConn, args []string) error {
-		stream, err := admin.Backup(ctx, &pb.BackupRequest{})
-		if err != nil {
+	online := adminCommand(cmd, func(ctx context.Context, admin adminConn, args []string) error {
+		return saveBackup(cmd.OutOrStdout(), args[0], func(w io.Writer) error { return downloadBackup(ctx, admin, w) })
+	}).RunE
+	dir := cmd.Flags().String("data", "", "back up the data `DIR` of a stopped server")
+	var skip skipList
+	skip.addFlag(cmd.Flags())
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		switch {
+		case *dir == "" && skip != nil:
+			return exitf(ExitUsage, "--skip-entry requires --data")
+		case *dir == "":
+			return online(cmd, args)
+		}
+		return saveBackup(cmd.OutOrStdout(), args[0], func(w io.Writer) error {
+			return offlineError(durable.BackupDir(cmd.Context(), *dir, skip, w))
+		})
+	}
+	return cmd
+}
+
+func downloadBackup(ctx context.Context, admin adminConn, out io.Writer) error {
+	stream, err := admin.Backup(ctx, &pb.BackupRequest{})
+	if err != nil {
+		return err
+	}
+	defer stream.Close()
+	for stream.Receive() {
+		if _, err := out.Write(stream.Msg().Data); err != nil {
 			return err
 		}
-		defer stream.Close()
-		file, err := os.OpenFile(args[0], os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-		if err != nil {
-			return &codeError{ExitConfig, err}
-		}
-		size := 0
-		for err == nil && stream.Receive() {
-			size += len(stream.Msg().Data)
-			_, err = file.Write(stream.Msg().Data)
-		}
-		if err = errors.Join(err, stream.Err(), file.Sync(), file.Close()); err != nil {
-			_ = os.Remove(args[0]) // leave no partial backup
-			return err
-		}
-		fmt.Fprintf(cmd.OutOrStdout(), "Wrote %d bytes to %s.\n", size, args[0])
-		return nil
-	})
+	}
+	return stream.Err()
+}
+
+// saveBackup creates a file with the output of write. It removes the file after an error.
+func saveBackup(stdout io.Writer, path string, write func(io.Writer) error) error {
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return &codeError{ExitConfig, err}
+	}
+	err = write(file)
+	size, seekErr := file.Seek(0, io.SeekCurrent)
+	if err := errors.Join(err, seekErr, file.Sync(), file.Close()); err != nil {
+		_ = os.Remove(path)
+		return err
+	}
+	fmt.Fprintf(stdout, "Wrote %d bytes to %s.\n", size, path)
+	return nil
 }

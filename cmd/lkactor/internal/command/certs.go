@@ -15,6 +15,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -27,10 +28,13 @@ func newCerts() *cobra.Command {
 	var hosts map[string]string
 	cmd := &cobra.Command{
 		Use:   "certs DIR",
-		Short: "Create certificates for the members",
+		Short: "Create or renew certificates for the members",
 		Long: `Create NAME.pem and NAME.key for each member, signed by the CA in DIR. The CA is
 created if there is none. Copy ca.pem and a member's two files to its machine.
-Keep ca.key elsewhere: it is needed only for new members.`,
+Keep ca.key elsewhere: it is needed only to run this command again.
+
+Existing member certificates and keys are replaced. A running member loads its
+new files without a restart.`,
 		Args: takes(1, "one directory"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(hosts) == 0 {
@@ -53,16 +57,23 @@ func makeCertificates(dir string, members map[string]string) error {
 		return err
 	}
 	ca, err := tls.LoadX509KeyPair(filepath.Join(dir, "ca.pem"), filepath.Join(dir, "ca.key"))
-	if errors.Is(err, fs.ErrNotExist) {
+	missing := func(name string) bool {
+		_, err := os.Stat(filepath.Join(dir, name))
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	if missing("ca.pem") && missing("ca.key") {
 		ca, err = makeCertificate(dir, "ca", nil, &x509.Certificate{
 			Subject: pkix.Name{CommonName: "lkactor cluster"},
 			IsCA:    true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 		})
 	}
 	if err != nil {
-		return err
+		return fmt.Errorf("the CA in %s: %w", dir, err)
 	}
 	for name, address := range members {
+		if strings.EqualFold(name, "ca") || name != filepath.Base(name) {
+			return fmt.Errorf("cannot create files for a member named %q; choose another name", name)
+		}
 		host, _, err := net.SplitHostPort(address)
 		if err != nil {
 			return fmt.Errorf("the address of %q: %w", name, err)
@@ -107,14 +118,12 @@ func makeCertificate(dir, name string, ca *tls.Certificate, c *x509.Certificate)
 		extension, kind string
 		data            []byte
 	}{{".key", "PRIVATE KEY", private}, {".pem", "CERTIFICATE", der}} {
-		out, err := os.OpenFile(filepath.Join(dir, name+file.extension), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-		if errors.Is(err, fs.ErrExist) {
-			err = fmt.Errorf("%w: move %s.pem and %s.key away to make new ones", err, name, name)
-		}
-		if err != nil {
+		path := filepath.Join(dir, name+file.extension)
+		text := pem.EncodeToMemory(&pem.Block{Type: file.kind, Bytes: file.data})
+		if err := os.WriteFile(path+".new", text, 0o600); err != nil {
 			return fail(err)
 		}
-		if err := errors.Join(pem.Encode(out, &pem.Block{Type: file.kind, Bytes: file.data}), out.Close()); err != nil {
+		if err := os.Rename(path+".new", path); err != nil {
 			return fail(err)
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"crypto/tls"
 	"errors"
+	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -29,7 +31,7 @@ func (j *journalFlags) addFlags(f *pflag.FlagSet) {
 	f.Int64Var(&j.tokenFloor, "token-floor", 0, "issue only tokens above `N`")
 	f.StringVar(&j.id, "id", durable.DefaultMember, "`NAME` of this member")
 	f.StringToStringVar(&j.members, "cluster", nil, "`LIST` of initial members, including this one:\na=HOST:PORT,b=...")
-	f.StringVar(&j.join, "join", "", "listen for members on `HOST:PORT` and wait for\n'lkactor cluster add'")
+	f.StringVar(&j.join, "join", "", "advertise `HOST:PORT` to members and wait for\n'lkactor cluster add'")
 	f.StringVar(&j.ca, "cluster-ca", "", "CA `FILE` that signs only member certificates")
 	f.StringVar(&j.cert, "cluster-cert", "", "certificate `FILE` of this member")
 	f.StringVar(&j.key, "cluster-key", "", "private key `FILE` for --cluster-cert")
@@ -37,8 +39,8 @@ func (j *journalFlags) addFlags(f *pflag.FlagSet) {
 
 func (j *journalFlags) clustered() bool { return j.members != nil || j.join != "" }
 
-// options validates the flags and reads the files that they name.
-func (j *journalFlags) options() (o durable.Options, err error) {
+// options validates the flags and adds the files that they name to files.
+func (j *journalFlags) options(files *reloader) (o durable.Options, err error) {
 	o.Member = j.id
 	useTLS := cmp.Or(j.ca, j.cert, j.key) != ""
 	switch {
@@ -56,12 +58,57 @@ func (j *journalFlags) options() (o durable.Options, err error) {
 	if !useTLS {
 		return o, nil
 	}
-	o.Cluster.TLS = &tls.Config{MinVersion: tls.VersionTLS13}
-	if o.Cluster.TLS.Certificates, err = loadKeyPair("--cluster-cert and --cluster-key", j.cert, j.key); err != nil {
-		return o, err
+	const flags = "--cluster-ca, --cluster-cert and --cluster-key"
+	if j.ca == "" || j.cert == "" || j.key == "" {
+		return o, exitf(ExitUsage, "%s must be used together", flags)
 	}
-	o.Cluster.TLS.RootCAs, err = loadCA("--cluster-ca", j.ca)
+	address := o.Cluster.Members[j.id]
+	o.Cluster.TLS, err = watchFiles(files, flags, func(contents [][]byte) (*tls.Config, error) {
+		return parseClusterTLS(contents[0], contents[1], contents[2], address)
+	}, j.ca, j.cert, j.key)
 	return o, err
+}
+
+// A skipList is the value of --skip-entry.
+type skipList []durable.Skip
+
+func (l *skipList) addFlag(f *pflag.FlagSet) {
+	f.Var(l, "skip-entry", "`LIST` of log entries that cannot be applied:\nINDEX:CHECKSUM,...")
+}
+
+func (*skipList) Type() string { return "list" }
+
+func (l *skipList) String() string {
+	var items []string
+	for _, s := range *l {
+		items = append(items, fmt.Sprintf("%d:%08x", s.Index, s.Checksum))
+	}
+	return strings.Join(items, ",")
+}
+
+func (l *skipList) Set(text string) error {
+	for item := range strings.SplitSeq(text, ",") {
+		var s durable.Skip
+		if _, err := fmt.Sscanf(item, "%d:%x\n", &s.Index, &s.Checksum); err != nil {
+			return errors.New("want INDEX:CHECKSUM from the server's error, such as 812:1f3c09ab")
+		}
+		*l = append(*l, s)
+	}
+	return nil
+}
+
+// journalError is like withFlagNames, but also says how to skip a log entry that panicked. It
+// returns nil if err is nil.
+func journalError(err error) error {
+	if err == nil {
+		return nil
+	}
+	entry := regexp.MustCompile(`entry (\d+) with checksum (\w{8}):.*panic`).FindStringSubmatch(err.Error())
+	if entry != nil {
+		err = fmt.Errorf("%w\nIf this entry fails on every member, restart all of them with --skip-entry %s:%s",
+			err, entry[1], entry[2])
+	}
+	return withFlagNames(err)
 }
 
 // withFlagNames rewrites an error from package durable to name flags instead of Go identifiers.
@@ -70,6 +117,9 @@ func withFlagNames(err error) error {
 		"durable: ", "",
 		"Options.Member", "--id",
 		"Options.Cluster", "--cluster",
+		"Options.Skip", "--skip-entry",
+		"Cluster.Listen", "--cluster-listen",
+		"Cluster.Timeout", "--election-timeout",
 		"Cluster.Members", "--cluster",
 		"Cluster.TLS", "--cluster-ca, --cluster-cert and --cluster-key",
 		" (AddMember)", "",

@@ -26,7 +26,7 @@ million, for example), because a job may hold a token that it has not used yet.`
 			if !cmd.Flags().Changed("token-floor") {
 				return exitf(ExitUsage, "--token-floor is required: a number well above the highest token in any store")
 			}
-			options, err := store.options()
+			options, err := store.options(new(reloader))
 			if err != nil {
 				return err
 			}

@@ -4,10 +4,15 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net"
+	"net/http"
+	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
@@ -15,7 +20,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 	otelprometheus "go.opentelemetry.io/otel/exporters/prometheus"
 	"go.opentelemetry.io/otel/sdk/metric"
 
@@ -32,16 +36,7 @@ const (
 	drainTimeout = 500 * time.Millisecond
 )
 
-// serveFlags holds the flags of lkactor serve.
-type serveFlags struct {
-	journal             journalFlags
-	listen, debugListen string
-	memory, history     bool
-	tlsCert, tlsKey     string
-	clientCA, tokenFile string
-	clusterListen       string
-	electionTimeout     time.Duration
-}
+var errStopTimeout = errors.New("timed out stopping the engine; check whether the disk is responding")
 
 func newServe() *cobra.Command {
 	var s serveFlags
@@ -54,77 +49,59 @@ data directory and survive a restart.
 Listening beyond loopback requires TLS and authentication:
 
   lkactor serve --listen :7411 --tls-cert server.pem --tls-key server.key \
-    --token-file tokens
+    --auth-file auth.yaml
 
-The token file has one line per user: NAME API-KEY [ROLE]. ROLE is look
-(viewer), use (user, the default) or operate (admin). Write - as the key of a
-user who has a client certificate. SIGHUP reloads the file.`,
+'lkactor key create' adds users to the auth file. The server reloads that file
+and all certificates when they change, and on SIGHUP.
+
+Every flag has an environment variable, such as LKACTOR_LOG_LEVEL for
+--log-level. The command line takes precedence.`,
 		Args: takes(0, "no argument"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := s.validate(cmd.Flags()); err != nil {
+			if err := cmp.Or(setFromEnvironment(cmd.Flags()), s.validate(cmd.Flags())); err != nil {
 				return err
 			}
-			return s.run(cmd.Context(), cmd.OutOrStdout(), slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)))
+			// Neither a closed log pipe nor a second SIGTERM during shutdown may kill the process.
+			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE, syscall.SIGTERM)
+			stdout := cmd.OutOrStdout()
+			if out, ok := stdout.(*output); ok {
+				stdout = out.Writer // a failed write must not affect the exit status
+			}
+			log := newServerLog(cmd.ErrOrStderr(), s.logFormat == "json", s.logLevel)
+			err := s.run(cmd.Context(), stdout, log)
+			if log.close(err); err != nil {
+				return &codeError{code: exitCode(err)}
+			}
+			return nil
 		},
 	}
-	f := cmd.Flags()
-	f.StringVar(&s.listen, "listen", defaultServer, "`ADDR` for clients")
-	f.StringVar(&s.debugListen, "debug-listen", "", "serve pprof on this loopback `ADDR`")
-	f.BoolVar(&s.memory, "memory", false, "store nothing; a restart frees all locks and\nreuses tokens (for testing only)")
-	f.BoolVar(&s.history, "history", false, "record every request in DIR/history")
-	f.StringVar(&s.tlsCert, "tls-cert", "", "server certificate `FILE`")
-	f.StringVar(&s.tlsKey, "tls-key", "", "private key `FILE` for --tls-cert")
-	f.StringVar(&s.clientCA, "client-ca", "", "CA bundle `FILE` for client certificates; the\ncommon name is the user's name")
-	f.StringVar(&s.tokenFile, "token-file", "", "`FILE` of users, API keys and roles")
-	f.StringVar(&s.clusterListen, "cluster-listen", "", "`ADDR` to bind for members")
-	f.DurationVar(&s.electionTimeout, "election-timeout", durable.DefaultTimeout, "`TIME` to wait for a silent leader\n")
-	s.journal.addFlags(f)
+	s.addFlags(cmd.Flags())
 	return cmd
 }
 
-func (s *serveFlags) authenticates() bool { return s.tokenFile != "" || s.clientCA != "" }
-
-// validate rejects contradictory flags, and flags that would expose the server.
-func (s *serveFlags) validate(f *pflag.FlagSet) error {
-	loopback, err := isLoopback("--listen", s.listen)
-	switch {
-	case err != nil:
-		return err
-	case !loopback && (s.tlsCert == "" || !s.authenticates()):
-		return exitf(ExitUsage, "--listen %s is reachable from other machines and requires "+
-			"--tls-cert, --tls-key, and --token-file or --client-ca", s.listen)
-	case s.memory && (s.history || s.journal.clustered() || f.Changed("data")):
-		return exitf(ExitUsage, "--memory cannot be combined with --data, --history, --cluster or --join")
-	case s.authenticates() && s.journal.clustered() && s.journal.cert == "":
-		return exitf(ExitUsage, "a cluster with authentication requires --cluster-ca, --cluster-cert and "+
-			"--cluster-key; otherwise any local program could act as a member")
-	case s.debugListen == "":
-		return nil
-	}
-	if loopback, err = isLoopback("--debug-listen", s.debugListen); err == nil && !loopback {
-		return exitf(ExitUsage, "--debug-listen must be a loopback address, such as 127.0.0.1:6060")
-	}
-	return err
-}
-
-func (s *serveFlags) run(ctx context.Context, stdout io.Writer, logger *slog.Logger) error {
-	options, err := s.journal.options()
+func (s *serveFlags) run(ctx context.Context, stdout io.Writer, log *serverLog) (err error) {
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP)
+	files, logger := new(reloader), log.Logger
+	options, err := s.journalOptions(files)
 	if err != nil {
 		return err
 	}
-	if c := options.Cluster; c != nil {
-		c.Listen, c.Timeout = s.clusterListen, s.electionTimeout
+	options.Fatal = func(err error) {
+		log.close(journalError(err))
+		os.Exit(ExitFailed)
 	}
 	serverConfig := server.Config{Logger: logger}
-	if s.authenticates() {
-		users := &userFile{path: s.tokenFile}
-		if err := users.load(); err != nil {
+	if s.authFile != "" {
+		users, err := watchFiles(files, "--auth-file", func(contents [][]byte) (*userFile, error) {
+			return parseUserFile(contents[0])
+		}, s.authFile)
+		if err != nil {
 			return err
 		}
-		defer users.reloadOnSIGHUP(logger)()
-		serverConfig.Authenticate = users.authenticate
+		serverConfig.Authenticate = func(r *http.Request) (server.User, error) { return users().authenticate(r) }
 	}
-	listener, err := s.listenForClients()
+	listener, err := s.listenForClients(files)
 	if err != nil {
 		return err
 	}
@@ -151,12 +128,15 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, logger *slog.Log
 	}
 	storage := "memory only"
 	if !s.memory {
-		options.History = s.history
-		journal, err := durable.Open(s.journal.dir, options)
-		if err != nil {
+		var journal *durable.Journal
+		if journal, err = durable.Open(s.journal.dir, options); err != nil {
 			return &codeError{ExitConfig, withFlagNames(err)}
 		}
-		defer journal.Close()
+		defer func() {
+			if !errors.Is(err, errStopTimeout) { // Close would hang too
+				err = cmp.Or(err, journal.Close())
+			}
+		}()
 		engineConfig.Journal, serverConfig.Journal, storage = journal, journal, s.journal.dir
 	}
 	system := newActorSystem()
@@ -165,7 +145,12 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, logger *slog.Log
 	if err != nil {
 		return &codeError{ExitConfig, withFlagNames(err)}
 	}
-	fmt.Fprintf(stdout, "lkactor serves locks on %s and keeps its state in %s\n", listener.Addr(), storage)
+	if log.json {
+		logger.Info("serving locks", "address", listener.Addr().String(), "storage", storage)
+	} else { // in the background, because stdout may be a full pipe
+		go fmt.Fprintf(stdout, "lkactor serves locks on %s and keeps its state in %s\n", listener.Addr(), storage)
+	}
+	go files.run(ctx, hangups, logger)
 	return s.serve(ctx, engine, server.New(engine, serverConfig), listener)
 }
 
@@ -185,27 +170,20 @@ func (s *serveFlags) serve(ctx context.Context, engine *actors.Engine, srv *serv
 	// The engine stops first, so that the leadership transfer does not wait for slow clients.
 	stopCtx, cancel := context.WithTimeout(context.Background(), engineStopTimeout)
 	defer cancel()
-	err = cmp.Or(engine.Stop(stopCtx), err)
+	stopErr := engine.Stop(stopCtx)
+	if stopErr == context.DeadlineExceeded {
+		return errors.Join(journalError(err), errStopTimeout)
+	}
 	drainCtx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
 	_ = srv.Shutdown(drainCtx) // clients that are cut off retry
-	return err
+	return journalError(cmp.Or(stopErr, err))
 }
 
-func (s *serveFlags) listenForClients() (net.Listener, error) {
-	var config *tls.Config
-	var err error
-	if cmp.Or(s.tlsCert, s.tlsKey, s.clientCA) != "" {
-		config = &tls.Config{NextProtos: []string{"h2", "http/1.1"}}
-		if config.Certificates, err = loadKeyPair("--tls-cert and --tls-key", s.tlsCert, s.tlsKey); err != nil {
-			return nil, err
-		}
-	}
-	if s.clientCA != "" {
-		config.ClientAuth = tls.VerifyClientCertIfGiven
-		if config.ClientCAs, err = loadCA("--client-ca", s.clientCA); err != nil {
-			return nil, err
-		}
+func (s *serveFlags) listenForClients(files *reloader) (net.Listener, error) {
+	config, err := s.tlsConfig(files)
+	if err != nil {
+		return nil, err
 	}
 	listener, err := net.Listen("tcp", s.listen)
 	if err != nil {

@@ -5,14 +5,10 @@ import (
 	"crypto/subtle"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net/http"
-	"os"
-	"os/signal"
 	"slices"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"unicode/utf8"
 
 	"github.com/leasekeeper/lkactor/actors/server"
@@ -32,40 +28,11 @@ type userEntry struct {
 	apiKey string
 }
 
-// load reads the file. After an error, the previous users stay in effect.
-func (f *userFile) load() error {
-	var entries []userEntry
-	if f.path != "" {
-		text, err := os.ReadFile(f.path)
-		if err != nil {
-			return exitf(ExitConfig, "--token-file: %w", err)
-		}
-		if entries, err = parseUsers(string(text)); err != nil {
-			return exitf(ExitConfig, "--token-file: %s: %w", f.path, err)
-		}
-	}
+func parseUserFile(data []byte) (*userFile, error) {
+	entries, err := parseUsers(string(data))
+	f := new(userFile)
 	f.entries.Store(&entries)
-	return nil
-}
-
-// reloadOnSIGHUP calls load after each SIGHUP until stop is called. The signal handler is in place
-// when it returns.
-func (f *userFile) reloadOnSIGHUP(logger *slog.Logger) (stop func()) {
-	signals := make(chan os.Signal, 1)
-	signal.Notify(signals, syscall.SIGHUP)
-	go func() {
-		for range signals {
-			if err := f.load(); err != nil {
-				logger.Error("reload failed; keeping the previous users", "error", err)
-			} else {
-				logger.Info("reloaded the token file", "users", len(*f.entries.Load()))
-			}
-		}
-	}()
-	return func() {
-		signal.Stop(signals)
-		close(signals)
-	}
+	return f, err
 }
 
 func parseUsers(text string) ([]userEntry, error) {

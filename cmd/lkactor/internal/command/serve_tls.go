@@ -1,0 +1,101 @@
+package command
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+)
+
+// tlsConfig returns the configuration of the clients' port, or nil for plaintext.
+func (s *serveFlags) tlsConfig(files *reloader) (*tls.Config, error) {
+	if s.tlsCert == "" {
+		return nil, nil
+	}
+	started := false
+	pair, err := watchFiles(files, "--tls-cert and --tls-key", func(contents [][]byte) (*tls.Certificate, error) {
+		pair, err := parseKeyPair(contents[0], contents[1])
+		// At startup there is no better certificate to keep, and clients report the problem.
+		if now := time.Now(); err == nil && started && (now.Before(pair.Leaf.NotBefore) || now.After(pair.Leaf.NotAfter)) {
+			err = validityError(pair.Leaf)
+		}
+		started = true
+		return &pair, err
+	}, s.tlsCert, s.tlsKey)
+	var clientCAs func() *x509.CertPool
+	if err == nil && s.clientCA != "" {
+		clientCAs, err = watchFiles(files, "--client-ca", func(contents [][]byte) (*x509.CertPool, error) {
+			return parseCertificates(contents[0])
+		}, s.clientCA)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		config := &tls.Config{NextProtos: []string{"h2", "http/1.1"}, Certificates: []tls.Certificate{*pair()}}
+		if clientCAs != nil {
+			config.ClientAuth, config.ClientCAs = tls.VerifyClientCertIfGiven, clientCAs()
+		}
+		return config, nil
+	}}, nil
+}
+
+// parseClusterTLS returns the configuration of the member at address. It rejects a certificate that
+// other members with the same CA bundle would reject.
+func parseClusterTLS(ca, cert, key []byte, address string) (*tls.Config, error) {
+	roots, err := parseCertificates(ca)
+	if err != nil {
+		return nil, fmt.Errorf("CA bundle: %w", err)
+	}
+	pair, err := parseKeyPair(cert, key)
+	if err != nil {
+		return nil, err
+	}
+	chain, _ := parseCertificates(cert)      // checked by parseKeyPair
+	host, _, _ := net.SplitHostPort(address) // checked by durable.Open
+	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
+		_, err := pair.Leaf.Verify(x509.VerifyOptions{
+			DNSName: host, Roots: roots, Intermediates: chain, KeyUsages: []x509.ExtKeyUsage{usage},
+		})
+		if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
+			err = validityError(invalid.Cert) // the original contains the time, so it would be logged every second
+		}
+		if err != nil {
+			return nil, fmt.Errorf("other members would reject the certificate: %w", err)
+		}
+	}
+	return &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots, Certificates: []tls.Certificate{pair}}, nil
+}
+
+func validityError(c *x509.Certificate) error {
+	return fmt.Errorf("certificate %q has expired or is not yet valid (%s to %s)",
+		c.Subject.CommonName, c.NotBefore.Format(time.RFC3339), c.NotAfter.Format(time.RFC3339))
+}
+
+// parseKeyPair is like tls.X509KeyPair, but rejects a truncated chain.
+func parseKeyPair(cert, key []byte) (tls.Certificate, error) {
+	if _, err := parseCertificates(cert); err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
+}
+
+// parseCertificates is like CertPool.AppendCertsFromPEM, but rejects a truncated bundle.
+func parseCertificates(data []byte) (*x509.CertPool, error) {
+	begun := bytes.Count(data, []byte("-----BEGIN"))
+	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
+		begun--
+	}
+	if begun > 0 {
+		return nil, errors.New("a PEM block is truncated or corrupt")
+	}
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(data) {
+		return nil, errors.New("no PEM certificate found")
+	}
+	return pool, nil
+}

@@ -1,0 +1,43 @@
+package command
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leasekeeper/lkactor/actors/durable"
+)
+
+func newVerify() *cobra.Command {
+	var skip skipList
+	cmd := &cobra.Command{
+		Use:   "verify DIR",
+		Short: "Check the data directory of a stopped server",
+		Long: `Check every snapshot and log entry in the data directory of a stopped server,
+and replay the log. The directory is not changed. The exit status is 0 if it is
+intact, and 1 otherwise.
+
+The output shows where the log ends. The member with the highest term, and then
+the highest index, is the most up to date.`,
+		Args: takes(1, "one data directory"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			end, err := durable.Verify(args[0], skip)
+			if err != nil {
+				return offlineError(err)
+			}
+			fmt.Fprintf(cmd.OutOrStdout(), "%s is intact. Its log ends at term %d, index %d.\n", args[0], end.Term, end.Index)
+			return nil
+		},
+	}
+	skip.addFlag(cmd.Flags())
+	return cmd
+}
+
+// offlineError adds advice to an error from reading a stopped server's directory.
+func offlineError(err error) error {
+	if errors.Is(err, durable.ErrInUse) {
+		err = fmt.Errorf("%w; stop the server first", err)
+	}
+	return journalError(err)
+}
