@@ -12,6 +12,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -30,8 +31,9 @@ type Config struct {
 	// on existing state makes the built-in store reject the current holders' writes.
 	TokenFloor lease.Token
 
-	// Limits bounds the engine's resources.
-	Limits sequencer.Limits
+	// Quota limits the resources of the in-process clients together, and supplies the limits that
+	// a server's users do not set. The default of each is in [access.EngineQuota].
+	Quota access.Quota
 
 	// Inline runs locks, sessions and the wait-for graph as function calls inside the sequencer
 	// actor. The results are the same, but locks no longer appear in goroutine profiles.
@@ -76,28 +78,26 @@ func start(system *actor.ActorSystem, config Config) (*Engine, error) {
 		return nil, err
 	}
 	log := newEngineLog(config.Logger)
+	e := &Engine{journal: config.Journal, log: log, metrics: metrics, finished: make(chan struct{})}
 	handle, err := sequencer.Spawn(system, sequencer.Config{
 		Name:       config.Name,
 		Inline:     config.Inline,
 		Journal:    config.Journal,
 		TokenFloor: config.TokenFloor,
-		Limits:     config.Limits,
+		Quota:      config.Quota,
 		Logger:     log.Logger,
 		OnCommit:   metrics.recordCommit,
 		OnEvent: func(e *lease.Event) {
 			metrics.recordEvent(e)
 			log.event(e)
 		},
-		OnLimit: func(requests int, err error) {
-			metrics.recordRejected(requests)
-			log.limit(err)
-		},
+		OnLimit: e.RecordRejection,
 	})
 	if err != nil {
 		log.close()
 		return nil, err
 	}
-	e := &Engine{sequencer: handle, journal: config.Journal, log: log, metrics: metrics, finished: make(chan struct{})}
+	e.sequencer = handle
 	err = metrics.observe(handle)
 	if err == nil && e.journal != nil {
 		err = e.journal.Start(handle.Replica())
@@ -142,9 +142,19 @@ func (e *Engine) Client() *client.Client { return client.New(e) }
 // it through Proto.Actor remote only on a trusted network.
 func (e *Engine) PID() *actor.PID { return e.sequencer.PID() }
 
-// Send delivers calls to the sequencer, without waiting for their responses. At the in-flight
-// limit it blocks until there is capacity or ctx ends. An error is a *pb.Error and means that none
-// of the calls was sent. Send is for servers; jobs use [Engine.Client].
+// Quota returns [Config.Quota] with its defaults.
+func (e *Engine) Quota() access.Quota { return e.sequencer.Quota() }
+
+// RecordRejection reports in the engine's log and metrics that a limit has rejected a request of
+// the named user. A server calls it for the limits that it enforces itself.
+func (e *Engine) RecordRejection(user string, err *pb.Error) {
+	e.metrics.recordRejected(user, err.Field)
+	e.log.limit(user, err)
+}
+
+// Send delivers calls to the sequencer, without waiting for their responses. It blocks while the
+// mailbox is full, until ctx ends. An error is a *pb.Error and means that none of the calls was
+// sent. Send is for servers; jobs use [Engine.Client].
 func (e *Engine) Send(ctx context.Context, calls ...*sequencer.Call) error {
 	return e.sequencer.Send(ctx, calls...)
 }
@@ -153,7 +163,8 @@ func (e *Engine) Send(ctx context.Context, calls ...*sequencer.Call) error {
 // returns an error only if ctx ends first, in which case the request may still take effect.
 func (e *Engine) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 	replies := make(chan *pb.Response, 1)
-	if err := e.Send(ctx, &sequencer.Call{Request: req, Reply: func(r *pb.Response) { replies <- r }}); err != nil {
+	call := &sequencer.Call{Request: req, Reply: func(r *pb.Response) { replies <- r }, Abandoned: ctx.Done()}
+	if err := e.Send(ctx, call); err != nil {
 		return err.(*pb.Error).Response(), nil
 	}
 	select {

@@ -22,6 +22,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -68,7 +69,7 @@ func TestStartErrors(t *testing.T) {
 		for want, config := range map[string]actors.Config{
 			`actor "locks"`:        {Name: "locks"},
 			"token_floor":          {TokenFloor: lease.MaxTokenFloor + 1},
-			"must not be negative": {Limits: sequencer.Limits{Locks: -1}},
+			"quota leases must be": {Quota: access.Quota{Leases: -1}},
 			"disk full":            {Journal: &brokenJournal{startErr: errors.New("disk full")}},
 		} {
 			if _, err := actors.Start(system, config); err == nil || !strings.Contains(err.Error(), want) {
@@ -99,7 +100,7 @@ func TestLoggerAndMeter(t *testing.T) {
 		engine, c := start(t, actors.Config{
 			Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 			Meter:  metric.NewMeterProvider(metric.WithReader(reader)).Meter("test"),
-			Limits: sequencer.Limits{Sessions: 2},
+			Quota:  access.Quota{Sessions: 2},
 		})
 		a, b := must(c.NewSession(ctx, "a")), must(c.NewSession(ctx, "b"))
 		c.NewSession(ctx, "over the limit")
@@ -121,10 +122,11 @@ func TestLoggerAndMeter(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 
+		synctest.Wait()
 		got := collect(t, reader)
 		for name, want := range map[string]float64{
 			"grants": 4, "expiries": 1, "deadlocks": 1, "victims": 1, "requests.rejected": 1, "sessions": 1,
-			"leader": 1, "wait.duration": 2, "hold.duration": 2 + 2 + 15, "queue.length": 2,
+			"leader": 1, "wait.duration": 2, "hold.duration": 2 + 2 + 15, "queue.length": 2, "quota.used": 2,
 		} {
 			if got["lkactor."+name] != want {
 				t.Errorf("lkactor.%s = %v, want %v", name, got["lkactor."+name], want)
@@ -134,7 +136,7 @@ func TestLoggerAndMeter(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, want := range []string{
-			"limit of 2 sessions", `cycle="b waits for a on L, a waits for b on M" session=b`,
+			"sessions limit of 2", `cycle="b waits for a on L, a waits for b on M" session=b`,
 			`"revoked a lease" lock=L token=1 force=true`, `"lease expired" lock=N`, "engine stopped",
 		} {
 			if !strings.Contains(log.String(), want) {
@@ -158,7 +160,9 @@ func collect(t *testing.T, reader metric.Reader) map[string]float64 {
 				sums[m.Name] += float64(p.Value)
 			}
 		case metricdata.Gauge[int64]:
-			sums[m.Name] = float64(data.DataPoints[0].Value)
+			for _, p := range data.DataPoints {
+				sums[m.Name] += float64(p.Value)
+			}
 		case metricdata.Histogram[float64]:
 			for _, p := range data.DataPoints {
 				sums[m.Name] += p.Sum

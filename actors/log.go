@@ -82,8 +82,8 @@ func isExpiry(e *lease.Event) bool {
 	return e.Type == lease.EventLeaseEnded && (e.Cause == lease.CauseExpired || e.Cause == lease.CauseSessionExpired)
 }
 
-func (l *engineLog) limit(err error) {
-	l.limitWarnings.Do(func() { l.Warn("rejecting requests", "error", err.Error()) })
+func (l *engineLog) limit(user string, err error) {
+	l.limitWarnings.Do(func() { l.Warn("rejecting requests", "user", user, "error", err.Error()) })
 }
 
 func (l *engineLog) stopped(err error) {

@@ -64,7 +64,7 @@ func newMetrics(meter metric.Meter) (*metrics, error) {
 		expiries:      counter("lkactor.expiries", "{lease}", "Leases that expired, alone or with their session."),
 		deadlocks:     counter("lkactor.deadlocks", "{deadlock}", "Acquires that closed a cycle."),
 		victims:       counter("lkactor.victims", "{session}", "Sessions aborted to break a cycle."),
-		rejected:      counter("lkactor.requests.rejected", "{request}", "Requests rejected by a limit."),
+		rejected:      counter("lkactor.requests.rejected", "{request}", "Requests rejected, by user and limit."),
 		waitTime:      histogram("lkactor.wait.duration", "s", "Time spent in a queue, by whether it ended in a grant."),
 		holdTime:      histogram("lkactor.hold.duration", "s", "Duration of leases, by the cause of their end."),
 		commitTime:    histogram("lkactor.entry.duration", "s", "Time to commit and apply a log entry."),
@@ -100,6 +100,8 @@ func (m *metrics) observe(handle *sequencer.Handle) error {
 	sessions := gauge("lkactor.sessions", "{session}", "Open sessions in the cluster.")
 	waiting := gauge("lkactor.waiting", "{request}", "Queued requests in the cluster.")
 	leader := gauge("lkactor.leader", "", "1 if this member is the leader, otherwise 0.")
+	used := gauge("lkactor.quota.used", "", "Usage of a quota, by user and limit. Only the leader reports it.")
+	quota := gauge("lkactor.quota.max", "", "Size of a quota, by user and limit. Only the leader reports it.")
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
@@ -118,8 +120,12 @@ func (m *metrics) observe(handle *sequencer.Handle) error {
 		} else {
 			o.ObserveInt64(leader, 0)
 		}
+		for _, u := range handle.Usage() {
+			o.ObserveInt64(used, int64(u.Used), limitAttributes(u.User, u.Limit))
+			o.ObserveInt64(quota, int64(u.Max), limitAttributes(u.User, u.Limit))
+		}
 		return nil
-	}, operations, visits, sessions, waiting, leader)
+	}, operations, visits, sessions, waiting, leader, used, quota)
 	return err
 }
 
@@ -166,4 +172,10 @@ func (m *metrics) recordCommit(commands int, latency time.Duration) {
 	m.commitTime.Record(context.Background(), latency.Seconds())
 }
 
-func (m *metrics) recordRejected(requests int) { m.rejected.Add(context.Background(), int64(requests)) }
+func (m *metrics) recordRejected(user, limit string) {
+	m.rejected.Add(context.Background(), 1, limitAttributes(user, limit))
+}
+
+func limitAttributes(user, limit string) metric.MeasurementOption {
+	return metric.WithAttributes(attribute.String("user", user), attribute.String("limit", limit))
+}

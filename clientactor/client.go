@@ -167,6 +167,9 @@ func (c *Client) Ref(lock string) lease.Ref {
 // caller must not modify it.
 func (c *Client) Lease(lock string) *lease.Lease { return c.leases.Get(lock) }
 
+// NumLeases returns the number of leases.
+func (c *Client) NumLeases() int { return c.leases.Len() }
+
 // Leases returns a copy of the client's leases in lock-name order.
 func (c *Client) Leases() []lease.Lease {
 	leases := make([]lease.Lease, c.leases.Len())

@@ -41,7 +41,11 @@ type sequencerActor struct {
 	term   *term  // nil unless this member is the leader
 	leader string // otherwise, the leader's name if it is known
 
-	queue    []*Call   // waiting for the next proposal
+	tenants  map[string]*tenant // by user
+	backlog  []*lane            // the lanes with queued calls, in the order in which they are served
+	arrivals uint64             // the number of calls queued so far
+	round    uint64             // the number of this member's proposals applied so far
+
 	flushing bool      // a flush message is in the mailbox
 	proposed *proposal // in Journal.Append; nil if there is none
 
@@ -52,6 +56,7 @@ type sequencerActor struct {
 	acquirePolls map[*lease.Client]*poll
 	decided      []*poll // acquire polls whose requests have just left their queues
 	eventPolls   map[*poll]struct{}
+	pollsBehind  bool // some event polls have new events, but must wait for the next round
 
 	timer   *time.Timer
 	timerAt lease.Instant // when the timer fires, or Never
@@ -67,6 +72,7 @@ func newActor(h *Handle) *sequencerActor {
 	a := &sequencerActor{
 		Handle:       h,
 		dispatcher:   newDispatcher(),
+		tenants:      make(map[string]*tenant),
 		acquirePolls: make(map[*lease.Client]*poll),
 		eventPolls:   make(map[*poll]struct{}),
 		timer:        time.AfterFunc(time.Hour, func() { h.post(timerFired{}) }),
@@ -98,6 +104,7 @@ func (a *sequencerActor) Receive(ctx actor.Context) {
 		for _, call := range msg {
 			a.accept(call)
 		}
+		<-a.mailbox
 	case *pb.Request:
 		a.acceptMessage(msg, ctx.Sender())
 	case flush:
@@ -147,22 +154,18 @@ func (a *sequencerActor) setMachine(m *Machine) {
 	}
 }
 
-// acceptMessage accepts a request that was sent to the PID, and so has not been admitted yet.
+// acceptMessage accepts a request that was sent to the PID.
 func (a *sequencerActor) acceptMessage(req *pb.Request, sender *actor.PID) {
-	call := &Call{Request: req, Reply: func(resp *pb.Response) {
+	a.accept(&Call{Request: req, Reply: func(resp *pb.Response) {
 		if sender != nil {
 			a.root.Send(sender, resp)
 		}
-	}}
-	if !a.inFlight.TryAcquire(1) {
-		call.Reply(a.overloaded(1).Response())
-		return
-	}
-	a.accept(call)
+	}})
 }
 
-// accept answers an admitted call at once, or queues it for the next proposal.
+// accept answers a call at once, or queues it for the next proposal.
 func (a *sequencerActor) accept(call *Call) {
+	call.User = cmp.Or(call.User, localUser)
 	if err := validate(call.Request); err != nil {
 		a.reply(call, err.Response())
 		return
@@ -171,13 +174,15 @@ func (a *sequencerActor) accept(call *Call) {
 		a.reply(call, a.notLeader().Response())
 		return
 	}
-	if isQuery(call.Request) {
+	t := a.tenantOf(call.User)
+	call.tenant = t
+	if isQuery(call.Request) && len(t.reads.queue) == 0 && a.mayRead(t) {
 		if now := a.term.now(); a.canAnswerLocally(call.Request, now) {
 			a.answerQuery(call, now)
 			return
 		}
 	}
-	a.queue = append(a.queue, call)
+	a.enqueue(call)
 }
 
 // canAnswerLocally reports whether a query needs neither a tick nor proof of leadership (E2).
@@ -191,7 +196,7 @@ func (a *sequencerActor) canAnswerLocally(req *pb.Request, now lease.Instant) bo
 
 // reply answers a call that is in flight.
 func (a *sequencerActor) reply(call *Call, resp *pb.Response) {
-	a.inFlight.Release(1)
+	call.leaveLane()
 	a.deliver(call, resp)
 }
 
@@ -206,6 +211,7 @@ func (a *sequencerActor) deliver(call *Call, resp *pb.Response) {
 	case a.holding:
 		a.outbox = append(a.outbox, delivery{call, resp})
 	case resp != nil:
+		redactCycle(resp.GetAcquire().GetCycle(), call.User)
 		call.Reply(resp)
 	case call.Parked != nil:
 		call.Parked()

@@ -2,9 +2,11 @@ package sequencer
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -23,6 +25,7 @@ type poll struct {
 
 	session *clientRecord // for Acquire
 	at      lease.Instant // for Acquire: the request's timestamp
+	filter  *eventFilter  // for ListEvents
 	after   uint64        // for ListEvents: the last revision examined
 }
 
@@ -66,9 +69,21 @@ func (a *sequencerActor) applyOwn(p *proposal) {
 	clear(a.outbox)
 	a.outbox = a.outbox[:0]
 
+	a.round++
 	a.wakeEventPolls()
+	var postponed []*Call
 	for _, call := range p.queries {
-		a.answerQuery(call, p.at)
+		switch {
+		case a.mayRead(call.tenant):
+			a.answerQuery(call, p.at)
+		case a.term != nil:
+			postponed = append(postponed, call)
+		default:
+			a.reply(call, a.notLeader().Response())
+		}
+	}
+	for _, call := range slices.Backward(postponed) {
+		a.insert(call, 0)
 	}
 }
 
@@ -130,16 +145,19 @@ func (a *sequencerActor) answerAcquire(call *Call, resp *pb.Response) {
 
 // answerQuery responds to a query as of now, or parks a ListEvents that found no events.
 func (a *sequencerActor) answerQuery(call *Call, now lease.Instant) {
-	resp := a.machine.viewAt(now).query(call.Request)
+	resp := view{a.machine, now, call.User}.query(call.Request)
+	a.chargeRead(call, resp)
 	timeout := min(call.Request.GetListEvents().GetPollTimeout().AsDuration(), maxEventPoll)
-	switch limit := a.config.Limits.Watchers; {
+	switch t := call.tenant; {
 	case !isEmptyEventPage(resp) || timeout == 0 || a.term == nil:
 		a.reply(call, resp)
-	case len(a.eventPolls) >= limit:
-		a.reply(call, a.limitError(1, "watchers", limit).Response())
+	case !a.mayWatch(t):
+		a.reject(call, access.LimitError("watches", t.quota.Watches))
 	default:
-		p := &poll{call: call, after: resp.GetListEvents().Revision}
+		filter := newEventFilter(call.Request.GetListEvents(), call.User)
+		p := &poll{call: call, filter: filter, after: resp.GetListEvents().Revision}
 		a.eventPolls[p] = struct{}{}
+		t.watches++
 		a.park(p, timeout)
 	}
 }
@@ -151,7 +169,7 @@ func isEmptyEventPage(resp *pb.Response) bool {
 
 func (a *sequencerActor) park(p *poll, timeout time.Duration) {
 	p.timer = time.AfterFunc(timeout, func() { a.post(p) })
-	a.inFlight.Release(1)
+	p.call.leaveLane()
 	a.deliver(p.call, nil)
 }
 
@@ -160,6 +178,7 @@ func (a *sequencerActor) unpark(p *poll, resp *pb.Response) {
 		delete(a.acquirePolls, p.session.id)
 	} else {
 		delete(a.eventPolls, p)
+		p.call.tenant.watches--
 	}
 	call := p.call
 	p.call = nil
@@ -172,7 +191,9 @@ func (a *sequencerActor) finishPoll(p *poll) {
 	switch {
 	case p.call == nil:
 	case p.session == nil:
-		a.unpark(p, a.machine.listEvents(p.call.Request.GetListEvents(), p.after))
+		resp := a.machine.listEvents(p.filter, p.after)
+		a.chargeRead(p.call, resp)
+		a.unpark(p, resp)
 	case p.session.Session() == nil:
 		a.unpark(p, sessionNotFound(p.session.id.ID).Response())
 	default:
@@ -191,13 +212,17 @@ func (a *sequencerActor) wakeAcquirePolls() {
 // wakeEventPolls answers the polls that match a new event.
 func (a *sequencerActor) wakeEventPolls() {
 	log := &a.machine.live.events
+	a.pollsBehind = false
 	for p := range a.eventPolls {
-		req := p.call.Request.GetListEvents()
-		for log.compacted() <= p.after && p.after < log.revision && !log.at(p.after+1).matches(req) {
+		for log.compacted() <= p.after && p.after < log.revision && !p.filter.matches(log.at(p.after+1)) {
 			p.after++
 		}
-		if p.after < log.revision {
+		switch {
+		case p.after == log.revision:
+		case a.mayRead(p.call.tenant):
 			a.finishPoll(p)
+		default:
+			a.pollsBehind = true
 		}
 	}
 }

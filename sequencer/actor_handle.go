@@ -10,11 +10,15 @@ import (
 
 	"github.com/asynkron/protoactor-go/actor"
 	"github.com/google/uuid"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
+
+// maxMailbox limits the groups of calls in the sequencer's mailbox. The actor only sorts them into
+// lanes, so the mailbox empties between any two proposals.
+const maxMailbox = 1 << 14
 
 // ErrStopped is the error of a sequencer that was stopped deliberately.
 var ErrStopped = errors.New("the engine has stopped")
@@ -32,7 +36,9 @@ type Config struct {
 	Journal Journal
 	// TokenFloor is logged by a leader whose token floor is lower (E4).
 	TokenFloor lease.Token
-	Limits     Limits
+	// Quota supplies the limits that a call's user does not set. The default of each is in
+	// [access.EngineQuota].
+	Quota access.Quota
 	// Logger may be nil. Its handler must not block.
 	Logger *slog.Logger
 
@@ -42,29 +48,38 @@ type Config struct {
 	OnEvent func(*lease.Event)
 	// OnCommit is called when the journal has committed one of this member's proposals.
 	OnCommit func(commands int, latency time.Duration)
-	// OnLimit is called, possibly concurrently, when a limit rejects requests.
-	OnLimit func(requests int, err error)
+	// OnLimit is called when a limit rejects a request.
+	OnLimit func(user string, err *pb.Error)
 }
 
 // A Call is a request to the sequencer. It must not be modified or sent again after it is sent.
 type Call struct {
-	// User is the authenticated sender, if any. It must be valid UTF-8.
-	User    string
+	// User is the sender; nil means [access.Local]. The sequencer applies the user's quota and
+	// redacts the response, but the caller must have authorized the request.
+	User    *access.User
 	Request *pb.Request
 	// Reply receives the response, at most once. It runs on the sequencer's goroutine and must not
 	// block. If the sequencer stops, Reply may never be called, so also wait for [Handle.Done].
 	Reply func(*pb.Response)
 	// Parked, if not nil, is called in the same way before Reply if the call becomes a long poll.
 	Parked func()
+	// Abandoned, if not nil, is closed when the sender no longer wants the response. A parked
+	// ListEvents call then stops counting against the quota.
+	Abandoned <-chan struct{}
+
+	tenant  *tenant
+	lane    *lane // nil unless the call is in flight
+	size    int   // of the request, in bytes
+	arrival uint64
 }
 
 // A Handle refers to a running sequencer actor. It is safe for concurrent use.
 type Handle struct {
-	config   Config
-	root     *actor.RootContext
-	pid      *actor.PID
-	process  actor.Process
-	inFlight *semaphore.Weighted // bounds the mailbox; a call counts until it is answered or parked
+	config  Config
+	root    *actor.RootContext
+	pid     *actor.PID
+	process actor.Process
+	mailbox chan struct{} // holds one value for each group of calls in the mailbox
 
 	// stopped is canceled, with the reason, when the actor and all its children have stopped.
 	stopped     context.Context
@@ -77,16 +92,17 @@ func Spawn(system *actor.ActorSystem, config Config) (*Handle, error) {
 	if err := checkTokenFloor(config.TokenFloor); err != nil {
 		return nil, err
 	}
-	if err := config.Limits.setDefaults(); err != nil {
+	config.Quota = config.Quota.Or(access.EngineQuota())
+	if err := config.Quota.Validate(); err != nil {
 		return nil, err
 	}
 	config.Name = cmp.Or(config.Name, "lkactor-"+uuid.NewString())
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	h := &Handle{
-		config:   config,
-		root:     system.Root,
-		pid:      system.NewLocalPID(config.Name),
-		inFlight: semaphore.NewWeighted(int64(config.Limits.InFlight)),
+		config:  config,
+		root:    system.Root,
+		pid:     system.NewLocalPID(config.Name),
+		mailbox: make(chan struct{}, maxMailbox),
 	}
 	h.stopped, h.markStopped = context.WithCancelCause(context.Background())
 
@@ -104,12 +120,20 @@ func Spawn(system *actor.ActorSystem, config Config) (*Handle, error) {
 // *pb.Response to its sender. Such a request has no user.
 func (h *Handle) PID() *actor.PID { return h.pid }
 
-// Send delivers calls to the sequencer, without waiting for their responses. At the in-flight
-// limit it blocks until there is capacity or ctx ends. An error is a *pb.Error and means that none
-// of the calls was sent.
+// Quota returns [Config.Quota] with its defaults.
+func (h *Handle) Quota() access.Quota { return h.config.Quota }
+
+// Send delivers calls to the sequencer, without waiting for their responses. It blocks while the
+// mailbox is full, until ctx ends. An error is a *pb.Error and means that none of the calls was sent.
 func (h *Handle) Send(ctx context.Context, calls ...*Call) error {
-	if err := h.admit(ctx, len(calls)); err != nil {
-		return err
+	select {
+	case h.mailbox <- struct{}{}:
+	case <-h.Done():
+	case <-ctx.Done():
+		return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "the request was not sent: %v", ctx.Err())
+	}
+	if h.stopped.Err() != nil {
+		return stoppedError(h.Err())
 	}
 	h.post(calls)
 	return nil

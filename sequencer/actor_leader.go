@@ -2,11 +2,9 @@ package sequencer
 
 import (
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/google/uuid"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
@@ -14,10 +12,6 @@ import (
 )
 
 const (
-	// A proposal ends after maxProposalCalls, or with the call that takes it past maxProposalBytes.
-	maxProposalCalls = 4096
-	maxProposalBytes = 1 << 20
-
 	// maxTickInterval is the longest gap between commands while a deadline is pending. It bounds
 	// the time that a restart can lose (E2, E5).
 	maxTickInterval = lease.Duration(10 * time.Second)
@@ -68,12 +62,14 @@ func (a *sequencerActor) follow(leader string) {
 // stepDown ends the term, if any, and fails the queued and parked calls. Proposed calls keep
 // waiting, because the journal may still learn their outcome.
 func (a *sequencerActor) stepDown(queuedErr, parkedErr *pb.Error) {
-	queue := a.queue
-	a.term, a.queue = nil, nil
-	a.stopTimer()
-	for _, call := range queue {
-		a.reply(call, queuedErr.Response())
+	for _, l := range a.backlog {
+		for _, call := range l.queue {
+			a.reply(call, queuedErr.Response())
+		}
+		l.queue = nil
 	}
+	a.term, a.backlog = nil, nil
+	a.stopTimer()
 	for _, p := range a.acquirePolls {
 		a.unpark(p, parkedErr.Response())
 	}
@@ -84,13 +80,13 @@ func (a *sequencerActor) stepDown(queuedErr, parkedErr *pb.Error) {
 
 // schedule arranges the next proposal. It runs after every message.
 func (a *sequencerActor) schedule() {
-	for a.config.Journal == nil && len(a.queue) > 0 {
-		a.propose() // there is no write to share
+	if a.config.Journal == nil && len(a.backlog) > 0 && len(a.mailbox) == 0 && !a.flushing {
+		a.propose() // there is no write to share, and no other call that could come first
 	}
 	if a.term == nil || a.proposed != nil || a.flushing {
 		return
 	}
-	if len(a.queue) > 0 {
+	if len(a.backlog) > 0 || a.pollsBehind {
 		// Propose after the calls that are already in the mailbox, so that they share one write.
 		a.flushing = true
 		a.post(flush{})
@@ -170,30 +166,28 @@ func (a *sequencerActor) addMaintenance(p *proposal) {
 	}
 }
 
-// addCalls moves calls from the queue to p until it is full, and rejects those over a limit.
+// addCalls fills p from the lanes, and rejects the calls that are over a quota.
 func (a *sequencerActor) addCalls(p *proposal) {
-	reserved := reservation{requests: make(map[string]int)}
-	n := 0
-	for size := 0; n < min(len(a.queue), maxProposalCalls) && size < maxProposalBytes; n++ {
-		call := a.queue[n]
+	reserved := reservation{
+		usage:    make(map[*tenant]usage),
+		acquires: make(map[*clientRecord]reservedAcquires),
+		stores:   make(map[*lockRecord]*tenant),
+	}
+	for _, call := range a.dequeue() {
 		if isQuery(call.Request) {
 			p.queries = append(p.queries, call)
 			continue
 		}
-		if err := a.reserve(&reserved, call.Request); err != nil {
-			a.reply(call, err.Response())
+		if err := a.reserve(&reserved, call); err != nil {
+			a.reject(call, err)
 			continue
 		}
-		cmd := &pb.Command{User: call.User, Kind: &pb.Command_Request{Request: call.Request}}
+		cmd := &pb.Command{User: call.User.Name, Kind: &pb.Command_Request{Request: call.Request}}
 		if call.Request.GetOpenSession() != nil {
 			cmd.NewSessionId = uuid.NewString()
 		}
 		p.add(cmd, call)
-		if a.config.Journal != nil {
-			size += proto.Size(call.Request)
-		}
 	}
-	a.queue = slices.Delete(a.queue, 0, n)
 }
 
 // finishProposal handles the result of Journal.Append. It fails the proposal's calls unless they

@@ -1,7 +1,6 @@
 package sequencer
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"runtime/pprof"
@@ -174,52 +173,6 @@ func TestStoppingThePID(t *testing.T) {
 	})
 }
 
-func TestInFlightLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := newHarness(t, Config{Limits: Limits{InFlight: 1}}, false)
-		ignore := func(*pb.Response) {}
-		h.send("- list_events prefix:'x' poll_timeout:{seconds:10}", ignore) // parked calls do not count
-		h.journal.stall()
-		h.send("a open_session", ignore)
-
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		err := h.Send(ctx, &Call{Request: h.parse("b open_session"), Reply: ignore})
-		if e, _ := errors.AsType[*pb.Error](err); e.GetReason() != pb.Reason_REASON_LIMIT_EXCEEDED || ctx.Err() == nil {
-			t.Errorf("Send: got %v, want the limit's error after waiting", err)
-		}
-		resp, err := h.system.Root.RequestFuture(h.PID(), h.parse("b open_session"), time.Second).Result()
-		if err != nil || resp.(*pb.Response).GetError().GetReason() != pb.Reason_REASON_LIMIT_EXCEEDED {
-			t.Errorf("message: got %v, %v, want the limit's error", resp, err)
-		}
-
-		time.AfterFunc(time.Second, func() { h.journal.resume(nil) })
-		h.call("c open_session")
-		if stats, _ := h.Stats(); stats.Clients != 2 {
-			t.Errorf("got %d sessions, want a and c", stats.Clients)
-		}
-	})
-}
-
-func TestProposalsAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := newHarness(t, Config{}, false)
-		h.journal.drain()
-		req := h.parse("- write lock:'L' key:'k' token:1 value:'" + strings.Repeat("v", maxValueBytes) + "'")
-		calls := make([]*Call, 3*maxProposalBytes/maxValueBytes)
-		for i := range calls {
-			calls[i] = &Call{Request: req, Reply: func(*pb.Response) {}}
-		}
-		if err := h.Send(t.Context(), calls...); err != nil {
-			t.Fatal(err)
-		}
-		synctest.Wait()
-		if got := len(h.journal.drain()); got != 3 {
-			t.Errorf("got %d proposals, want 3", got)
-		}
-	})
-}
-
 func TestE4_LeastRecentlyUsedIdleLocksAreDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t, Config{Inline: true}, false)
@@ -259,12 +212,12 @@ func TestA4_OldEventsAreOutOfRange(t *testing.T) {
 	for revision := range lease.Token(retainedEvents + 10) {
 		m.live.events.append(loggedEvent{Event: lease.Event{Lease: lease.Lease{Token: revision + 1}}})
 	}
-	if resp := m.listEvents(&pb.ListEventsRequest{}, 9); resp.GetError().GetReason() != pb.Reason_REASON_REVISION_OUT_OF_RANGE {
+	if resp := m.listEvents(newEventFilter(&pb.ListEventsRequest{}, localUser), 9); resp.GetError().GetReason() != pb.Reason_REASON_REVISION_OUT_OF_RANGE {
 		t.Errorf("after revision 9: got %v, want out of range", resp.GetError())
 	}
 	next := uint64(11)
 	for after := uint64(0); after < m.live.events.revision; {
-		page := m.listEvents(&pb.ListEventsRequest{AllowGap: after == 0}, after).GetListEvents()
+		page := m.listEvents(newEventFilter(&pb.ListEventsRequest{AllowGap: after == 0}, localUser), after).GetListEvents()
 		for _, e := range page.Events {
 			if e.Revision != next || uint64(e.Token) != next || len(page.Events) > maxPageItems {
 				t.Fatalf("got %v in a page of %d, want revision %d", e, len(page.Events), next)

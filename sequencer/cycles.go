@@ -9,8 +9,10 @@ import (
 )
 
 const (
-	// maxCycleEdges is the number of edges that a live engine keeps of a deadlock's cycle (A3).
+	// A live engine keeps maxCycleEdges of a deadlock's cycle, or ends it with the edge that takes
+	// it past maxCycleBytes (A3).
 	maxCycleEdges = 16
+	maxCycleBytes = 8 << 10
 	// manyHolders is the number of holders above which a lock stays in the graph when its queue
 	// empties. Otherwise each new first waiter would pay for sending all the holders again (S).
 	manyHolders = 8
@@ -36,6 +38,11 @@ func (m *Machine) updateGraph(l *lockRecord, events []lease.Event) {
 	case l.inGraph && len(events) > 0:
 		m.askGraph(deadlock.Command{Op: deadlock.Update, Lock: l.index, Events: events})
 	}
+	edges := 0
+	if l.inGraph {
+		edges = l.NumHolders() + l.NumWaiters()
+	}
+	m.graphEdges, l.graphEdges = m.graphEdges-l.graphEdges+edges, edges
 }
 
 // request forwards an acquire to its lock. If the request is queued, it aborts clients until no
@@ -70,9 +77,11 @@ func (m *Machine) explain(requester, victim *lease.Client) *lease.Deadlock {
 	}
 	// The session and the event log retain the explanation, so its size must be bounded.
 	start := slices.IndexFunc(d.Through, func(w lease.Wait) bool { return w.Waiter == victim })
-	cycle := make([]lease.Wait, min(len(d.Through), maxCycleEdges))
-	for i := range cycle {
-		cycle[i] = d.Through[(start+i)%len(d.Through)]
+	var cycle []lease.Wait
+	for size := 0; len(cycle) < min(len(d.Through), maxCycleEdges) && size < maxCycleBytes; {
+		edge := d.Through[(start+len(cycle))%len(d.Through)]
+		cycle = append(cycle, edge)
+		size += len(edge.Lock) + sessionSize(edge.Blocker)
 	}
 	d.Cycle, d.Through = cycle, cycle
 	return d

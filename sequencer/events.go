@@ -1,23 +1,30 @@
 package sequencer
 
 import (
+	"slices"
 	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// retainedEvents is the number of recent events after which a watcher can resume (A4).
-const retainedEvents = 1 << 16
+// A watcher can resume after any of the last retainedEvents events, or after fewer if their names
+// and metadata exceed retainedEventBytes (A4).
+const (
+	retainedEvents     = 1 << 16
+	retainedEventBytes = 32 << 20
+)
 
 // An eventLog is a ring buffer of recent events. Snapshots include only its revision.
 type eventLog struct {
-	revision uint64 // of the newest event
-	ring     []loggedEvent
-	oldest   int // an index into ring
+	revision   uint64        // of the newest event
+	ring       []loggedEvent // grows to retainedEvents
+	oldest     int           // an index into ring
+	len, bytes int
 }
 
 type loggedEvent struct {
@@ -25,27 +32,61 @@ type loggedEvent struct {
 	epoch *time.Time // liveState.epoch at the time, so that later ticks do not change the event
 }
 
-// matches reports whether e passes the filters of req.
-func (e *loggedEvent) matches(req *pb.ListEventsRequest) bool {
-	return strings.HasPrefix(e.Lock, req.Prefix) &&
-		(req.SessionId == "" || e.Client != nil && e.Client.ID == req.SessionId)
+// size estimates the bytes that e keeps in memory. A session counts only with its last events,
+// because until then it is part of the state anyway.
+func (e *loggedEvent) size() int {
+	size := len(e.Lock)
+	if e.Type == lease.EventClientEnded || e.Type == lease.EventMinHoldEnded {
+		size += sessionSize(e.Client)
+	}
+	if d := e.Detail; d != nil {
+		size += len(d.Key)
+		if d.Deadlock != nil {
+			const edgeBytes = 64
+			size += len(d.Deadlock.Through) * edgeBytes
+		}
+	}
+	return size
+}
+
+// An eventFilter selects the events that a request asks for and its user may see.
+type eventFilter struct {
+	req      *pb.ListEventsRequest
+	user     *access.User
+	prefixes []string
+}
+
+func newEventFilter(req *pb.ListEventsRequest, user *access.User) *eventFilter {
+	return &eventFilter{req, user, user.Visible(req.Prefix)}
+}
+
+func (f *eventFilter) matches(e *loggedEvent) bool {
+	if id := f.req.SessionId; id != "" && (e.Client == nil || e.Client.ID != id) {
+		return false
+	}
+	return slices.ContainsFunc(f.prefixes, func(prefix string) bool { return strings.HasPrefix(e.Lock, prefix) }) ||
+		e.Lock == "" && f.req.Prefix == "" && e.Client.User == f.user.Name // the user's own session
 }
 
 func (l *eventLog) append(e loggedEvent) {
-	l.revision++
-	if len(l.ring) < retainedEvents {
-		l.ring = append(l.ring, e)
-		return
+	for l.bytes += e.size(); l.len == retainedEvents || l.bytes > retainedEventBytes && l.len > 0; l.len-- {
+		l.bytes -= l.ring[l.oldest].size()
+		l.ring[l.oldest] = loggedEvent{}
+		l.oldest = (l.oldest + 1) % retainedEvents
 	}
-	l.ring[l.oldest] = e
-	l.oldest = (l.oldest + 1) % retainedEvents
+	if len(l.ring) < retainedEvents {
+		l.ring = append(l.ring, loggedEvent{})
+	}
+	l.revision++
+	l.len++
+	*l.at(l.revision) = e
 }
 
 // compacted returns the newest revision that is no longer retained.
-func (l *eventLog) compacted() uint64 { return l.revision - uint64(len(l.ring)) }
+func (l *eventLog) compacted() uint64 { return l.revision - uint64(l.len) }
 
 func (l *eventLog) at(revision uint64) *loggedEvent {
-	return &l.ring[(l.oldest+int(revision-l.compacted()-1))%len(l.ring)]
+	return &l.ring[(l.oldest+int(revision-l.compacted()-1))%retainedEvents]
 }
 
 // Events returns the events of a live machine after the given revision. It omits those that are no
@@ -71,10 +112,10 @@ func (m *Machine) ApplyWithEvents(cmd *pb.Command) (resp *pb.Response, events []
 	return resp, events
 }
 
-// listEvents returns a page of the events after a revision that match the filters of req.
-func (m *Machine) listEvents(req *pb.ListEventsRequest, after uint64) *pb.Response {
+// listEvents returns a page of the events after a revision that match a filter.
+func (m *Machine) listEvents(filter *eventFilter, after uint64) *pb.Response {
 	log := &m.live.events
-	if req.AllowGap {
+	if filter.req.AllowGap {
 		after = max(after, log.compacted())
 	}
 	if after < log.compacted() || after > log.revision {
@@ -85,8 +126,10 @@ func (m *Machine) listEvents(req *pb.ListEventsRequest, after uint64) *pb.Respon
 	var p page[*pb.Event]
 	for after < log.revision && !p.full() {
 		after++
-		if log.at(after).matches(req) {
-			p.add(log.at(after).toProto(after))
+		if filter.matches(log.at(after)) {
+			e := log.at(after).toProto(after)
+			redactCycle(e.Cycle, filter.user)
+			p.add(e)
 		}
 	}
 	resp := &pb.ListEventsResponse{Events: p.items, Revision: after}

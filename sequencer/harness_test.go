@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -116,9 +117,14 @@ func (h *harness) parse(line string) *pb.Request {
 	return req
 }
 
+// send sends a line as for parse, which may start with "as USER".
 func (h *harness) send(line string, reply func(*pb.Response)) {
+	user := access.Local()
+	if rest, ok := strings.CutPrefix(line, "as "); ok {
+		user.Name, line, _ = strings.Cut(rest, " ")
+	}
 	req := h.parse(line)
-	err := h.Send(h.t.Context(), &Call{Request: req, Reply: func(resp *pb.Response) {
+	err := h.Send(h.t.Context(), &Call{User: user, Request: req, Reply: func(resp *pb.Response) {
 		if opened := resp.GetOpenSession(); opened != nil {
 			h.sessions[req.GetOpenSession().Name] = opened.SessionId
 		}

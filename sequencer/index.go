@@ -14,7 +14,7 @@ const (
 	// One command drops between minDrop and maxDrop records. The maximum keeps up with proposals in
 	// which every call leaves a lock idle.
 	minDrop = 256
-	maxDrop = maxProposalCalls
+	maxDrop = maxProposalCost
 
 	btreeDegree = 16
 )
@@ -43,10 +43,16 @@ func newLockIndex() lockIndex {
 	}
 }
 
-func newSessionIndex() *btree.BTreeG[*lease.Client] {
-	return btree.NewG(btreeDegree, func(a, b *lease.Client) bool {
-		return a.Name < b.Name || a.Name == b.Name && a.Age < b.Age
-	})
+// A sessionIndex orders the open sessions for listing.
+type sessionIndex struct {
+	byName *btree.BTreeG[*lease.Client] // by name and age
+	byUser *btree.BTreeG[*lease.Client] // by user, name and age
+}
+
+func newSessionIndex() sessionIndex {
+	byName := func(a, b *lease.Client) bool { return a.Name < b.Name || a.Name == b.Name && a.Age < b.Age }
+	byUser := func(a, b *lease.Client) bool { return a.User < b.User || a.User == b.User && byName(a, b) }
+	return sessionIndex{btree.NewG(btreeDegree, byName), btree.NewG(btreeDegree, byUser)}
 }
 
 // update reclassifies a lock that was used at the given instant.

@@ -3,8 +3,6 @@ package sequencer
 import (
 	"time"
 
-	"github.com/google/btree"
-
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -19,15 +17,16 @@ type liveState struct {
 
 	events    eventLog
 	locks     lockIndex
-	sessions  *btree.BTreeG[*lease.Client] // by name and age
-	snapshots []*Snapshot                  // in progress
+	sessions  sessionIndex
+	usage     map[string]usage // by user
+	snapshots []*Snapshot      // in progress
 }
 
 // makeLive turns a new machine into a live one. It does nothing if m is already live.
 func (m *Machine) makeLive() {
 	if m.live == nil {
 		m.now = 0
-		m.live = &liveState{version: 1, locks: newLockIndex(), sessions: newSessionIndex()}
+		m.live = &liveState{version: 1, locks: newLockIndex(), sessions: newSessionIndex(), usage: map[string]usage{}}
 	}
 }
 
@@ -124,8 +123,14 @@ func (m *Machine) changeStore(name string, cmd lockactor.Command) *pb.Error {
 	if last := state.LastToken(); cmd.Token > last {
 		return invalid("token", "%d was never issued for lock %q, whose last token is %d", cmd.Token, name, last)
 	}
+	growth := m.storeGrowth(name, cmd.Key, cmd.Value)
 	// A lock without a record accepts only the token floor, and a rejection must not create one.
 	if (m.locks.get(name) != nil || cmd.Token == m.floor) && m.askLock(m.ensureLock(name), cmd).OK {
+		if l := m.locks.get(name); cmd.Op == lockactor.Write {
+			m.live.chargeStore(l, m.live.user, growth)
+		} else {
+			m.live.chargeStore(l, l.storedBy, growth)
+		}
 		return nil
 	}
 	accepted, _ := state.Store()

@@ -22,10 +22,11 @@ type Machine struct {
 	floor   lease.Token // E4
 	live    *liveState  // nil in a plain machine
 
-	locks   table[lockRecord]   // by name
-	clients table[clientRecord] // by name, or by ID for sessions
-	graph   deadlock.Graph
-	waiters int // the total length of all queues
+	locks      table[lockRecord]   // by name
+	clients    table[clientRecord] // by name, or by ID for sessions
+	graph      deadlock.Graph
+	waiters    int // the total length of all queues
+	graphEdges int // the holders and waiters of the locks in the graph
 
 	lockDeadlines    deadlines
 	sessionDeadlines deadlines
@@ -44,10 +45,14 @@ type Machine struct {
 // A lockRecord is a lock and the sequencer's bookkeeping for it.
 type lockRecord struct {
 	lockactor.Lock
-	index   int    // in Machine.locks
-	actor   *child // nil unless the lock is in use and the machine runs on actors
-	inGraph bool
+	index      int    // in Machine.locks
+	actor      *child // nil unless the lock is in use and the machine runs on actors
+	inGraph    bool
+	graphEdges int // its part of Machine.graphEdges
 	lockIndexState
+
+	storedBy    string // the user against whose quota the values count
+	storedBytes int
 }
 
 // A clientRecord is a client and the sequencer's bookkeeping for it.
@@ -209,6 +214,7 @@ func (m *Machine) emit(e *lease.Event) {
 			e.Detail = &lease.EventDetail{User: m.live.user}
 		}
 		m.live.events.append(loggedEvent{*e, m.live.epoch})
+		m.live.chargeEvent(e)
 	}
 	if m.observer.Event != nil {
 		m.observer.Event(e)

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -16,6 +17,8 @@ const (
 	// A page ends after maxPageItems, or with the item that takes it past maxPageBytes.
 	maxPageItems = 1000
 	maxPageBytes = 1 << 20
+	// examinedLeaseBytes is what a lease counts when it is sorted, whether or not it is returned.
+	examinedLeaseBytes = 64
 	// maxChainLinks is the maximum length of a wait chain.
 	maxChainLinks = 100
 )
@@ -55,7 +58,7 @@ func (v view) query(req *pb.Request) *pb.Response {
 		if op.ListEvents.AfterRevision != nil {
 			after = *op.ListEvents.AfterRevision
 		}
-		return v.m.listEvents(op.ListEvents, after)
+		return v.m.listEvents(newEventFilter(op.ListEvents, v.user), after)
 	}
 	panic(fmt.Sprintf("no handler for %T", req.Op))
 }
@@ -80,9 +83,9 @@ func (p *page[T]) full() bool {
 }
 
 func (v view) getSession(req *pb.GetSessionRequest) *pb.Response {
-	c := v.m.clients.get(req.SessionId)
-	if c == nil {
-		return sessionNotFound(req.SessionId).Response()
+	c, err := v.visibleSession(req.SessionId)
+	if err != nil {
+		return err.Response()
 	}
 	resp := &pb.GetSessionResponse{Session: v.session(c, math.MaxInt), Revision: v.revision()}
 	return &pb.Response{Result: &pb.Response_GetSession{GetSession: resp}}
@@ -96,43 +99,51 @@ func (v view) listLocks(req *pb.ListLocksRequest) *pb.Response {
 	}
 	resp := &pb.ListLocksResponse{Revision: v.revision()}
 	p := page[*pb.Lock]{limit: req.GetPageSize()}
-	names.AscendGreaterOrEqual(max(req.GetPrefix(), req.GetCursor()), func(name string) bool {
-		if !strings.HasPrefix(name, req.GetPrefix()) {
-			return false
-		}
-		if p.full() {
-			resp.NextCursor = name
-			return false
-		}
-		p.add(v.lock(v.m.peekLock(name), maxSummaryItems))
-		return true
-	})
+	for _, prefix := range v.user.Visible(req.GetPrefix()) {
+		names.AscendGreaterOrEqual(max(prefix, req.GetCursor()), func(name string) bool {
+			if !strings.HasPrefix(name, prefix) || resp.NextCursor != "" {
+				return false
+			}
+			if p.full() {
+				resp.NextCursor = name
+				return false
+			}
+			p.add(v.lock(v.m.peekLock(name), maxSummaryItems))
+			return true
+		})
+	}
 	resp.Locks = p.items
 	return &pb.Response{Result: &pb.Response_ListLocks{ListLocks: resp}}
 }
 
 // listSessions returns a page of sessions. The cursor is "AGE/NAME" of the page's first session.
 func (v view) listSessions(req *pb.ListSessionsRequest) *pb.Response {
-	start := &lease.Client{Name: req.GetPrefix()}
+	start := &lease.Client{User: v.user.Name, Name: req.GetPrefix()}
 	if req.GetCursor() != "" {
 		number, name, _ := strings.Cut(req.Cursor, "/")
 		age, err := strconv.ParseInt(number, 10, 64)
 		if err != nil || !strings.HasPrefix(name, req.Prefix) {
 			return invalid("cursor", "must be the next_cursor of an earlier page with the same prefix").Response()
 		}
-		start = &lease.Client{Name: name, Age: lease.Age(age)}
+		start.Name, start.Age = name, lease.Age(age)
+	}
+	sessions, all := v.m.live.sessions.byUser, v.sees("")
+	if all {
+		sessions = v.m.live.sessions.byName
 	}
 	resp := &pb.ListSessionsResponse{Revision: v.revision()}
 	p := page[*pb.Session]{limit: req.GetPageSize()}
-	v.m.live.sessions.AscendGreaterOrEqual(start, func(id *lease.Client) bool {
-		if !strings.HasPrefix(id.Name, req.GetPrefix()) {
+	sessions.AscendGreaterOrEqual(start, func(id *lease.Client) bool {
+		if !strings.HasPrefix(id.Name, req.GetPrefix()) || !all && id.User != v.user.Name {
 			return false
 		}
 		if p.full() {
 			resp.NextCursor = fmt.Sprintf("%d/%s", id.Age, id.Name)
 			return false
 		}
-		p.add(v.session(v.m.clients.at(id.Index), maxSummaryItems))
+		c := v.m.clients.at(id.Index)
+		p.add(v.session(c, maxSummaryItems))
+		p.bytes += c.NumLeases() * examinedLeaseBytes
 		return true
 	})
 	resp.Sessions = p.items
@@ -140,8 +151,8 @@ func (v view) listSessions(req *pb.ListSessionsRequest) *pb.Response {
 }
 
 func (v view) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
-	if v.m.clients.get(req.SessionId) == nil {
-		return sessionNotFound(req.SessionId).Response()
+	if _, err := v.visibleSession(req.SessionId); err != nil {
+		return err.Response()
 	}
 	resp := &pb.GetWaitChainResponse{Revision: v.revision()}
 	p := page[*pb.GetWaitChainResponse_Link]{limit: maxChainLinks}
@@ -156,6 +167,11 @@ func (v view) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
 			break
 		}
 		seen[c] = true
+		if !v.sees(c.Waiting()) {
+			waiter := &pb.Waiter{Session: clientToProto(c.id)}
+			p.add(&pb.GetWaitChainResponse_Link{Waiter: waiter, Lock: &pb.Lock{Name: access.Redacted}})
+			continue
+		}
 		l := v.m.peekLock(c.Waiting())
 		waiter := v.waiter(l.Waiter(c.Ref(l.Name())))
 		link := &pb.GetWaitChainResponse_Link{Waiter: waiter, Lock: v.lock(l, maxSummaryItems)}

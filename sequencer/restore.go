@@ -120,17 +120,24 @@ func (m *Machine) restoreLock(s *pb.LockState) error {
 			return fmt.Errorf("session %q: %w", claim.SessionId, err)
 		}
 		state.Leases = append(state.Leases, x)
+		m.live.charge(x.Client.User, usage{leases: 1})
 	}
 	if h := s.MinHold; h != nil {
 		state.MinHold = &lease.Lease{
 			Lock: s.Name, Client: clientFromProto(h.Session), Token: lease.Token(h.Token), Deadline: lease.Instant(h.Deadline),
 		}
+		m.live.charge(h.Session.GetUser(), usage{leases: 1})
 	}
 	restored, err := lockactor.Restore(state)
 	if err != nil {
 		return err
 	}
 	l := m.addLock(restored)
+	size := 0
+	for key, value := range s.Values {
+		size += storedSize(s.Name, key, value)
+	}
+	m.live.chargeStore(l, s.StoredBy, size)
 	m.waiters += l.NumWaiters()
 	m.lockDeadlines.set(l.index, l.Deadline())
 	m.updateGraph(l, nil)

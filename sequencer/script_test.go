@@ -17,21 +17,25 @@ import (
 // An input line is one of:
 //
 //	SESSION REQUEST ARGS  send a request, in protobuf text format; SESSION is a name or "-"
+//	as USER ...           the same, as the named user
 //	sleep DURATION
 //	lead, follow [NAME]   change leadership
 //	stall                 block the journal
 //	commit, drop, lose    unblock it: its proposal commits, is not logged, or has an unknown outcome
 //	log                   print the proposals since the last "log"
 //
-// The block's arguments set limits, and "cluster" makes reads confirm leadership.
+// The block's arguments set every user's quota, and "cluster" makes reads confirm leadership.
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) (out string) {
 			var config Config
-			d.MaybeScanArgs(t, "sessions", &config.Limits.Sessions)
-			d.MaybeScanArgs(t, "locks", &config.Limits.Locks)
-			d.MaybeScanArgs(t, "waiters", &config.Limits.Waiters)
-			d.MaybeScanArgs(t, "watchers", &config.Limits.Watchers)
+			d.MaybeScanArgs(t, "sessions", &config.Quota.Sessions)
+			d.MaybeScanArgs(t, "leases", &config.Quota.Leases)
+			d.MaybeScanArgs(t, "leases_per_session", &config.Quota.LeasesPerSession)
+			d.MaybeScanArgs(t, "watches", &config.Quota.Watches)
+			d.MaybeScanArgs(t, "stored_bytes", &config.Quota.StoredBytes)
+			d.MaybeScanArgs(t, "in_flight", &config.Quota.InFlight)
+			d.MaybeScanArgs(t, "max_ttl", &config.Quota.MaxTTL)
 			d.MaybeScanArgs(t, "floor", (*int64)(&config.TokenFloor))
 			synctest.Test(t, func(t *testing.T) {
 				s := script{harness: newHarness(t, config, d.HasArg("cluster")), start: time.Now()}

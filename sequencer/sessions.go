@@ -27,7 +27,9 @@ func (m *Machine) openSession(req *pb.OpenSessionRequest, id string) *pb.Respons
 
 func (m *Machine) addSession(id *lease.Client, s clientactor.Session) *clientRecord {
 	c := m.addClient(id.ID, id, clientactor.NewSession(s))
-	m.live.sessions.ReplaceOrInsert(id)
+	m.live.sessions.byName.ReplaceOrInsert(id)
+	m.live.sessions.byUser.ReplaceOrInsert(id)
+	m.live.charge(id.User, usage{sessions: 1})
 	m.sessionDeadlines.set(id.Index, s.Deadline)
 	return c
 }
@@ -36,7 +38,9 @@ func (m *Machine) addSession(id *lease.Client, s clientactor.Session) *clientRec
 func (m *Machine) removeSession(c *clientRecord, cause lease.Cause) {
 	m.emitClientEvent(lease.EventClientEnded, cause, c)
 	m.sessionDeadlines.set(c.id.Index, lease.Never)
-	m.live.sessions.Delete(c.id)
+	m.live.sessions.byName.Delete(c.id)
+	m.live.sessions.byUser.Delete(c.id)
+	m.live.charge(c.id.User, usage{sessions: -1})
 	m.clients.remove(c.id.ID, c.id.Index)
 }
 
@@ -47,9 +51,13 @@ func (m *Machine) ownSession(id string) (*clientRecord, *pb.Error) {
 		return nil, sessionNotFound(id)
 	}
 	if c.id.User != m.live.user {
-		return nil, pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED, "session %q belongs to another user", id)
+		return nil, notOwner(id)
 	}
 	return c, nil
+}
+
+func notOwner(id string) *pb.Error {
+	return pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED, "session %q belongs to another user", id)
 }
 
 func sessionNotFound(id string) *pb.Error {

@@ -142,6 +142,7 @@ func (s *Snapshot) copyLock(index int) {
 		AcceptedToken: int64(accepted),
 		Values:        maps.Clone(values),
 		LastUsed:      int64(l.lastUsed),
+		StoredBy:      l.storedBy,
 	}
 	for _, x := range slices.AppendSeq(slices.Collect(l.Holders()), l.Waiters()) {
 		state.Claims = append(state.Claims, &pb.LockState_Claim{

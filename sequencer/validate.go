@@ -68,7 +68,7 @@ func validate(req *pb.Request) *pb.Error {
 	case *pb.Request_GetWaitChain:
 		return checkSessionID(op.GetWaitChain)
 	case *pb.Request_ListLocks:
-		return checkFilter("prefix", op.ListLocks.GetPrefix())
+		return cmp.Or(checkFilter("prefix", op.ListLocks.GetPrefix()), checkFilter("cursor", op.ListLocks.GetCursor()))
 	case *pb.Request_ListSessions:
 		return checkFilter("prefix", op.ListSessions.GetPrefix())
 	case *pb.Request_ListEvents:

@@ -9,6 +9,7 @@ import (
 	"github.com/leasekeeper/lkactor/clientactor"
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -21,9 +22,11 @@ type view struct {
 	// at is the timestamp of the request being answered, from which remaining times are measured
 	// (N4). It is before the machine's clock for a parked call, and after it for an unlogged read.
 	at lease.Instant
+	// user determines what the responses to queries omit.
+	user *access.User
 }
 
-func (m *Machine) viewAt(at lease.Instant) view { return view{m, at} }
+func (m *Machine) viewAt(at lease.Instant) view { return view{m, at, localUser} }
 
 func (v view) until(t lease.Instant) *durationpb.Duration {
 	return durationpb.New(time.Duration(t.Sub(v.at)))
@@ -78,10 +81,12 @@ func (v view) leases(leases []lease.Lease) []*pb.Lease {
 
 func (v view) holders(l *lockactor.Lock, limit int) []*pb.Holder {
 	var out []*pb.Holder
+	size := 0
 	for h := range l.Holders() {
-		if len(out) == limit {
+		if len(out) == limit || size >= maxPageBytes/2 {
 			break
 		}
+		size += len(h.Lock) + sessionSize(h.Client)
 		out = append(out, &pb.Holder{Session: clientToProto(h.Client), Lease: v.lease(&h), HeldFor: v.since(h.Since)})
 	}
 	return out
@@ -105,7 +110,7 @@ func (v view) minHold(l *lockactor.Lock) *pb.MinHold {
 	return &pb.MinHold{Token: int64(h.Token), Remaining: v.until(h.Deadline), Session: clientToProto(h.Client)}
 }
 
-// lock describes l with at most limit holders and limit waiters.
+// lock describes l with at most limit holders and limit waiters, and half a page of each.
 func (v view) lock(l *lockactor.Lock, limit int) *pb.Lock {
 	out := &pb.Lock{
 		Name:        l.Name(),
@@ -115,10 +120,12 @@ func (v view) lock(l *lockactor.Lock, limit int) *pb.Lock {
 		MinHold:     v.minHold(l),
 		LastToken:   int64(l.LastToken()),
 	}
+	size := 0
 	for w := range l.Waiters() {
-		if len(out.Waiters) == limit {
+		if len(out.Waiters) == limit || size >= maxPageBytes/2 {
 			break
 		}
+		size += sessionSize(w.Client)
 		out.Waiters = append(out.Waiters, v.waiter(w, len(out.Waiters)+1))
 	}
 	return out
@@ -126,14 +133,17 @@ func (v view) lock(l *lockactor.Lock, limit int) *pb.Lock {
 
 // session describes c with at most limit leases.
 func (v view) session(c *clientRecord, limit int) *pb.Session {
-	s, leases := c.Session(), c.Leases()
+	s, leases, waiting := c.Session(), v.visibleLeases(c), c.Waiting()
+	if waiting != "" && !v.sees(waiting) {
+		waiting = access.Redacted
+	}
 	return &pb.Session{
 		Info:       clientToProto(c.id),
 		Ttl:        durationpb.New(time.Duration(s.TTL)),
 		Remaining:  v.until(s.Deadline),
 		Leases:     v.leases(leases[:min(limit, len(leases))]),
 		LeaseCount: uint32(len(leases)),
-		WaitingFor: c.Waiting(),
+		WaitingFor: waiting,
 	}
 }
 

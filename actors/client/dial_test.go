@@ -23,6 +23,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
@@ -145,11 +146,11 @@ func TestDialRejectsInvalidConfig(t *testing.T) {
 }
 
 func TestDialAuthentication(t *testing.T) {
-	authenticate := func(r *http.Request) (server.User, error) {
+	authenticate := func(r *http.Request) (*access.User, error) {
 		if r.Header.Get("Authorization") != "Bearer key" {
-			return server.User{}, errors.New("invalid API key")
+			return nil, errors.New("invalid API key")
 		}
-		return server.User{Name: "u", Role: server.RoleUser}, nil
+		return &access.User{Name: "u", Roles: map[string]access.Role{"": access.RoleUser}}, nil
 	}
 	plaintext, _ := serve(t, startEngine(t), server.Config{Authenticate: authenticate})
 	proxy := newProxy(t, plaintext, func(*http.Request) bool { return false })

@@ -16,6 +16,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
 	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/history"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -81,7 +82,9 @@ func (m *member) sendRandom(commands []*pb.Command, sessions map[string]string) 
 		synctest.Wait()
 		before := m.raft.LastIndex()
 		replies := make(chan *pb.Response, 1)
-		call := &sequencer.Call{User: cmd.User, Request: req, Reply: func(r *pb.Response) { replies <- r }}
+		user := access.Local()
+		user.Name = cmd.User
+		call := &sequencer.Call{User: user, Request: req, Reply: func(r *pb.Response) { replies <- r }}
 		must(m.t, m.engine.Send(m.t.Context(), call))
 		resp := <-replies
 		if open := resp.GetOpenSession(); open != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
-	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -95,7 +95,7 @@ func TestLimitsDoNotAffectLoggedCommands(t *testing.T) {
 		m.acquire("L")
 	}
 	m.stop()
-	m, err := tryStart(t, m.dir, Options{}, actors.Config{Limits: sequencer.Limits{Sessions: 1, Waiters: 1}})
+	m, err := tryStart(t, m.dir, Options{}, actors.Config{Quota: access.Quota{Sessions: 1, Leases: 1}})
 	must(t, err)
 	equal(t, "waiters", m.lock("L").WaiterCount, 3)
 	equal(t, "reason", m.try(openRequest()).GetError().GetReason(), pb.Reason_REASON_LIMIT_EXCEEDED)

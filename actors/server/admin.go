@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
@@ -28,8 +29,13 @@ const (
 
 type adminClient = pbconnect.AdminServiceClient
 
-// registerAdmin registers the RPCs that the journal answers.
-func (s *Server) registerAdmin(mux *http.ServeMux) {
+// registerAdmin registers the RPCs that the journal answers. Unless it has a rule of its own, every
+// RPC of the service requires the admin role on the whole cluster.
+func (s *Server) registerAdmin(parent *http.ServeMux) {
+	mux := http.NewServeMux()
+	parent.Handle("/"+pbconnect.AdminServiceName+"/", requireRole(access.RoleAdmin, mux))
+	parent.Handle(pbconnect.AdminServiceGetClusterStatusProcedure, requireRole(access.RoleViewer, mux))
+
 	handleStream(mux, pbconnect.AdminServiceBackupProcedure, new(pb.BackupRequest), s.backup)
 	handleUnary(mux, pbconnect.AdminServiceGetClusterStatusProcedure, new(pb.GetClusterStatusRequest),
 		s.getClusterStatus)
@@ -47,7 +53,7 @@ func (s *Server) registerAdmin(mux *http.ServeMux) {
 func (s *Server) audit(id identity, req proto.Message) {
 	if !id.forwarded {
 		s.config.Logger.Info("admin request", "user", id.Name, "type", proto.MessageName(req).Name(),
-			"request", prototext.MarshalOptions{}.Format(req))
+			"request", fmt.Sprintf("%.2000s", prototext.MarshalOptions{}.Format(req)))
 	}
 }
 
@@ -66,27 +72,24 @@ func journalError(err error) error {
 	return pb.Errorf(pb.Reason_REASON_CLUSTER_STATE, "%v", err)
 }
 
-// onLeader authorizes an admin request. It calls local if this member is the leader, and remote
+// onLeader runs an admin request. It calls local if this member is the leader, and remote
 // with a client for the leader otherwise.
 func (s *Server) onLeader(ctx context.Context, req proto.Message,
 	local func() error, remote func(context.Context, adminClient) error,
 ) error {
 	id := exchangeOf(ctx).identity
-	if err := id.require(RoleAdmin); err != nil {
-		return err
-	}
 	if s.config.Journal == nil {
 		return errNoJournal()
 	}
 	s.audit(id, req)
 	try := func() error {
 		if leader := s.remoteLeader(id); leader != nil {
-			if err := callAs(ctx, id.Name, func(ctx context.Context) error { return remote(ctx, leader.admin) }); err != nil {
+			if err := callAs(ctx, id.User, func(ctx context.Context) error { return remote(ctx, leader.admin) }); err != nil {
 				return err
 			}
 			return nil
 		}
-		if err := s.confirmLeader(ctx, identity{forwarded: true}); err != nil {
+		if err := s.confirmLeader(ctx); err != nil {
 			return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "%v", err)
 		}
 		return journalError(local())
@@ -95,6 +98,15 @@ func (s *Server) onLeader(ctx context.Context, req proto.Message,
 		return try() // the forwarding member retries
 	}
 	return s.retryNotLogged(ctx, try)
+}
+
+// confirmLeader performs a read on this member, which only a leader with a quorum answers (E2).
+func (s *Server) confirmLeader(ctx context.Context) error {
+	resp, err := s.engine.RoundTrip(ctx, &pb.Request{Op: &pb.Request_ListEvents{ListEvents: new(pb.ListEventsRequest)}})
+	if resp.GetError() != nil {
+		return resp.GetError()
+	}
+	return err
 }
 
 // clusterAction returns the handler of a unary RPC that must run on the leader.
@@ -238,7 +250,10 @@ type backupWriter struct {
 
 func (w *backupWriter) Write(data []byte) (n int, err error) {
 	for chunk := range slices.Chunk(data, backupChunkBytes) {
-		if err := w.exchange.extend(RoleAdmin); err != nil {
+		if err := w.exchange.extend(); err != nil {
+			return n, err
+		}
+		if err := w.exchange.Require(access.RoleAdmin, ""); err != nil {
 			return n, err
 		}
 		if err := w.send(&pb.BackupResponse{Data: chunk}, false); err != nil {

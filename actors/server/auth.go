@@ -1,65 +1,21 @@
 package server
 
 import (
-	"context"
 	"net"
 	"net/http"
+	"net/netip"
 	"strings"
-	"time"
 
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// A User is the authenticated sender of a request.
-type User struct {
-	// Name identifies the owner of a session (N1) and the author of a revocation (N9).
-	Name string
-	Role Role
-}
-
-// A Role is a set of permissions. Each role includes the ones before it.
-type Role uint8
-
-const (
-	// RoleViewer may inspect locks, sessions, events and the cluster status.
-	RoleViewer Role = iota
-	// RoleUser may also open sessions, acquire locks and use the store.
-	RoleUser
-	// RoleAdmin may also revoke leases, change the cluster and take backups.
-	RoleAdmin
-)
-
-// String returns "viewer", "user" or "admin".
-func (r Role) String() string { return [...]string{"viewer", "user", "admin"}[r] }
-
-// require returns an error unless u has at least the given role.
-func (u User) require(role Role) *pb.Error {
-	if u.Role >= role {
-		return nil
-	}
-	return pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED,
-		"permission denied: this call requires the %v role, and %q has the %v role", role, u.Name, u.Role)
-}
-
-// requiredRole returns the lowest role that may send req. Unlisted requests are for admins only.
-func requiredRole(req *pb.Request) Role {
-	switch req.GetOp().(type) {
-	case nil: // the engine rejects it as invalid
-		return RoleViewer
-	case *pb.Request_GetLock, *pb.Request_GetSession, *pb.Request_GetWaitChain,
-		*pb.Request_ListLocks, *pb.Request_ListSessions, *pb.Request_ListEvents:
-		return RoleViewer
-	case *pb.Request_OpenSession, *pb.Request_KeepAlive, *pb.Request_CloseSession,
-		*pb.Request_Acquire, *pb.Request_CancelAcquire, *pb.Request_Renew, *pb.Request_Release,
-		*pb.Request_Write, *pb.Request_Delete, *pb.Request_Read:
-		return RoleUser
-	}
-	return RoleAdmin
-}
+// localUser sends all requests to a server without authentication.
+var localUser = access.Local()
 
 // An identity is a user together with the route by which the request arrived.
 type identity struct {
-	User
+	*access.User
 	// forwarded is set if another member has authorized and forwarded the request. It is never
 	// forwarded again, so members that disagree about the leader cannot form a loop.
 	forwarded bool
@@ -70,18 +26,30 @@ type authenticator func(*http.Request) (identity, *pb.Error)
 // authenticate is the authenticator of the public port.
 func (s *Server) authenticate(r *http.Request) (identity, *pb.Error) {
 	if s.config.Authenticate == nil {
-		return identity{User: User{Role: RoleAdmin}}, checkHost(r.Host)
+		return identity{User: localUser}, checkLocal(r)
 	}
 	applyLoginCookie(r)
 	user, err := s.config.Authenticate(r)
 	if err != nil {
+		s.failedLogins.warn("login failed", "address", r.RemoteAddr, "error", err.Error())
 		return identity{}, pb.Errorf(pb.Reason_REASON_UNAUTHENTICATED, "%v", err)
 	}
 	return identity{User: user}, nil
 }
 
-// checkHost prevents DNS rebinding, by which a web page could reach a server on loopback.
-func checkHost(host string) *pb.Error {
+// checkLocal returns an error unless r comes from this machine. It also checks the Host header,
+// because a web page could otherwise reach a server on loopback by DNS rebinding.
+func checkLocal(r *http.Request) *pb.Error {
+	if peer, err := netip.ParseAddrPort(r.RemoteAddr); err == nil && !peer.Addr().IsLoopback() {
+		return pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED, "a server without authentication serves only loopback")
+	}
+	for _, header := range []string{"Forwarded", "X-Forwarded-For", "X-Real-Ip"} {
+		if len(r.Header[header]) > 0 {
+			return pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED,
+				"the request has a %s header, and a server behind a proxy requires authentication", header)
+		}
+	}
+	host := r.Host
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
 	}
@@ -93,47 +61,45 @@ func checkHost(host string) *pb.Error {
 }
 
 // sameOrigin prevents cross-site request forgery.
-func sameOrigin(next http.Handler) http.Handler {
+func (s *Server) sameOrigin(next http.Handler) http.Handler {
 	protection := http.NewCrossOriginProtection()
 	protection.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		writeError(w, r, pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED, "cross-origin requests are not allowed"))
+		s.turnAway(w, r, pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED, "cross-origin requests are not allowed"))
 	}))
 	return protection.Handler(next)
 }
 
-// An exchange is an authenticated HTTP request. It is valid until the handler returns.
-type exchange struct {
-	identity
-	request      *http.Request
-	response     *http.ResponseController
-	authenticate authenticator
+// turnAway fails an unauthenticated request and, unless users share its connection, closes that.
+func (s *Server) turnAway(w http.ResponseWriter, r *http.Request, err *pb.Error) {
+	if s.conns.countAnonymous(r) {
+		w.Header().Set("Connection", "close")
+	}
+	writeError(w, r, err)
 }
 
-type exchangeKey struct{}
+// routes returns the handler of the public port. The requests that match a pattern of open need no
+// authentication, and all others do.
+func (s *Server) routes(open, protected *http.ServeMux) http.Handler {
+	authenticated := s.authenticated(s.authenticate, protected)
+	return s.sameOrigin(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		handler := authenticated
+		if !strings.HasPrefix(r.URL.Path, "/lkactor.") { // skip the lookup for RPCs
+			if h, pattern := open.Handler(r); pattern != "" {
+				s.conns.countAnonymous(r)
+				handler = h
+			}
+		}
+		handler.ServeHTTP(w, r)
+	}))
+}
 
-// exchangeOf returns the exchange in the context of an RPC handler.
-func exchangeOf(ctx context.Context) *exchange { return ctx.Value(exchangeKey{}).(*exchange) }
-
-// authenticated rejects unauthenticated requests and adds an exchange to the context of the rest.
-func authenticated(authenticate authenticator, next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		id, err := authenticate(r)
-		if err != nil {
+// requireRole admits only the users who have a role on the whole cluster.
+func requireRole(role access.Role, next http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if err := exchangeOf(r.Context()).Require(role, ""); err != nil {
 			writeError(w, r, err)
 			return
 		}
-		x := &exchange{id, r, http.NewResponseController(w), authenticate}
-		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), exchangeKey{}, x)))
-	})
-}
-
-// extend prepares a long-lived stream for its next message. It checks that the user still has the
-// given role, and restarts the write timeout.
-func (x *exchange) extend(role Role) *pb.Error {
-	_ = x.response.SetWriteDeadline(time.Now().Add(writeTimeout))
-	id, err := x.authenticate(x.request)
-	if err != nil {
-		return err
+		next.ServeHTTP(w, r)
 	}
-	return id.require(role)
 }

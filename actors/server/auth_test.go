@@ -1,41 +1,146 @@
 package server
 
 import (
-	"errors"
+	"log/slog"
 	"net/http"
-	"regexp"
+	"net/http/httptest"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 func TestEveryRPCChecksRole(t *testing.T) {
-	h := start(t, Config{Authenticate: byRole})
-	readOnly := regexp.MustCompile(`/(Get|List|Watch|Batch)`)
-	for service, role := range map[protoreflect.ServiceDescriptor]Role{
-		pb.File_lkactor_v1_lock_proto.Services().Get(0):  RoleUser,
-		pb.File_lkactor_v1_admin_proto.Services().Get(0): RoleAdmin,
+	// Each rule is the lowest role, and where it is needed: on any prefix, the lock or the cluster.
+	rules := make(map[protoreflect.Name][]string)
+	for rule, methods := range map[string]string{
+		"none any":       "Batch", // its requests are authorized one by one
+		"viewer any":     "GetSession GetWaitChain ListLocks ListSessions ListEvents Watch",
+		"viewer lock":    "GetLock",
+		"viewer cluster": "GetClusterStatus",
+		"user any":       "OpenSession KeepAlive CloseSession CancelAcquire Release",
+		"user lock":      "Acquire Renew Read Write Delete",
+		"admin lock":     "Revoke",
+		"admin cluster":  "RevokeSession Backup AddMember RemoveMember ReplaceMember TransferLeader",
 	} {
-		for i := range service.Methods().Len() {
-			method, required := string(service.Name()+"/"+service.Methods().Get(i).Name()), role
-			if readOnly.MatchString(method) {
-				required = RoleViewer
+		for method := range strings.FieldsSeq(methods) {
+			rules[protoreflect.Name(method)] = strings.Fields(rule)
+		}
+	}
+	h := start(t, Config{Authenticate: byRole})
+	for _, file := range []protoreflect.FileDescriptor{pb.File_lkactor_v1_lock_proto, pb.File_lkactor_v1_admin_proto} {
+		methods := file.Services().Get(0).Methods()
+		for i := range methods.Len() {
+			rule := rules[methods.Get(i).Name()]
+			if rule == nil {
+				t.Fatalf("%s has no rule", methods.Get(i).Name())
 			}
-			h.call(method, `{}`).fails("unauthenticated", "UNAUTHENTICATED")
-			for role := range RoleAdmin + 1 {
-				r := h.as(role.String()).stream(method, `{}`)()
-				if role < required {
-					r.fails("permission_denied", "PERMISSION_DENIED")
-				} else if r.status != http.StatusOK && r.status != http.StatusBadRequest {
-					t.Errorf("%s as %v: status %d: %s", method, role, r.status, r.body)
+			required, _ := access.ParseRole(rule[0])
+			testRule(t, h, methods.Get(i), required, rule[1])
+		}
+	}
+	h.as("user").call("AdminService/NotYetInvented", `{}`).fails("permission_denied", "PERMISSION_DENIED")
+}
+
+func testRule(t *testing.T, h *harness, method protoreflect.MethodDescriptor, required access.Role, where string) {
+	name, body := string(method.Name()), `{}`
+	path, field := string(method.Parent().Name())+"/"+name, strings.ToLower(name[:1])+name[1:]
+	if method.Input().Fields().ByName("lock") != nil {
+		body = `{"lock": "team/L"}`
+	}
+	h.call(path, "%s", body).fails("unauthenticated", "UNAUTHENTICATED")
+	for role := range access.RoleAdmin + 1 {
+		for prefix, covers := range map[string]bool{"": true, "team/": where != "cluster", "other/": where == "any"} {
+			user := h.as(role.String() + ":" + prefix)
+			replies := []reply{user.stream(path, "%s", body)()}
+			if new(pb.Request).ProtoReflect().Descriptor().Fields().ByJSONName(field) != nil {
+				replies = append(replies, user.call("Batch", `{"requests": [{%q: %s}]}`, field, body).ok())
+			}
+			for _, r := range replies {
+				if denied := strings.Contains(r.body, "REASON_PERMISSION_DENIED"); denied == (role >= required && covers) {
+					t.Errorf("%s as %v on %q: status %d: %s", path, role, prefix, r.status, r.body)
 				}
 			}
 		}
 	}
+}
+
+func TestOnlyProbesAndConsoleArePublic(t *testing.T) {
+	h := start(t, Config{Authenticate: byRole, Metrics: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})})
+	for _, c := range []struct {
+		key, path string
+		want      int
+	}{
+		{"", "/", 200}, {"", "/healthz", 200}, {"", "/readyz", 200}, {"", "/unknown", 401}, {"", "/readyz/../metrics", 401},
+		{"", "/metrics", 401}, {"admin:team/", "/metrics", 403}, {"viewer", "/metrics", 200},
+	} {
+		if got := h.as(c.key).getStatus(c.path); got != c.want {
+			t.Errorf("GET %s as %q: got %d, want %d", c.path, c.key, got, c.want)
+		}
+	}
+}
+
+func TestResponsesAreRedacted(t *testing.T) {
+	h := start(t, Config{Authenticate: byRole})
+	root, team := h.as("admin"), h.as("user:team/")
+	acquire := func(h *harness, id string, seq int, lock string) reply {
+		return h.call("Acquire", `{"sessionId": %q, "seq": %d, "lock": %q, "pollTimeout": "0s"}`, id, seq, lock).ok()
+	}
+	// mine ─team/a─▶ first ─secret/1─▶ secret-job ─secret/2─▶ last ─team/b─▶ mine
+	first, hidden, last, mine := root.open("first"), root.open("secret-job"), root.open("last"), team.open("mine")
+	acquire(root, first, 1, "team/a")
+	acquire(root, hidden, 1, "secret/1")
+	acquire(root, last, 1, "secret/2")
+	acquire(team, mine, 1, "team/b")
+	acquire(root, first, 2, "secret/1")
+	acquire(root, hidden, 2, "secret/2")
+	acquire(team, mine, 2, "team/a")
+	replies := []reply{
+		team.call("GetWaitChain", `{"sessionId": %q}`, mine).
+			ok("links.0.lock.holders.0.session.name=first", "links.1.lock.name=(redacted)", "links.2=<nil>"),
+		team.call("GetSession", `{"sessionId": %q}`, first).ok("session.waitingFor=(redacted)", "session.leaseCount=1"),
+	}
+	acquire(root, last, 2, "team/b")
+	replies = append(replies,
+		acquire(team, mine, 2, "team/a").has("cycle.0.lock=team/a", "cycle.1.lock=(redacted)", "cycle.3.lock=team/b"),
+		team.call("GetSession", `{"sessionId": %q}`, last).ok("session.waitingFor=team/b", "session.leaseCount=0"),
+		team.call("ListLocks", `{"pageSize": 1}`).ok("locks.0.name=team/a", "nextCursor=team/b"),
+		team.call("ListLocks", `{"prefix": "sec"}`).ok("locks=[]"),
+		team.call("ListSessions", `{"pageSize": 1}`).ok("sessions.0.info.name=mine", "nextCursor="),
+		team.call("ListEvents", `{"afterRevision": 0}`).ok("events.0.session.name=mine", "events.1.lock=team/a"),
+		team.call("ListEvents", `{"afterRevision": 0, "sessionId": %q}`, hidden).ok("events=[]"),
+		team.stream("Watch", `{"afterRevision": 0}`)().ok("events.5.cycle.1.lock=(redacted)"))
+	for _, r := range replies {
+		if strings.Contains(r.body, "secret") || strings.Contains(r.body, hidden) {
+			t.Errorf("the response reveals a hidden lock or session: %s", r.body)
+		}
+	}
+	team.call("GetSession", `{"sessionId": %q}`, hidden).fails("permission_denied", "PERMISSION_DENIED")
+	team.call("GetWaitChain", `{"sessionId": %q}`, hidden).fails("permission_denied", "PERMISSION_DENIED")
+	root.call("ListEvents", `{"afterRevision": 0, "prefix": "team/"}`).ok("events.4.cycle.1.lock=secret/1")
+}
+
+func TestFailedLoginsAreLoggedAtALimitedRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		h := startOn(t, newPipeListener(), Config{Authenticate: byRole, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		for range warningBurst + 20 {
+			h.as("hunter2").call("ListLocks", `{}`)
+		}
+		time.Sleep(warningInterval)
+		h.as("hunter2").call("ListLocks", `{}`)
+		synctest.Wait()
+		if got := log.String(); strings.Count(got, "login failed") != warningBurst+1 ||
+			!strings.Contains(got, "suppressed=20") || strings.Contains(got, "hunter2") {
+			t.Errorf("got log:\n%s", got)
+		}
+	})
 }
 
 func TestSessionBelongsToItsUser(t *testing.T) {
@@ -46,20 +151,37 @@ func TestSessionBelongsToItsUser(t *testing.T) {
 	other.call("CloseSession", `{"sessionId": %q}`, id).fails("permission_denied", "PERMISSION_DENIED")
 }
 
-func TestWatchEndsWhenUserIsRemoved(t *testing.T) {
+func TestWatchFollowsChangesToItsUser(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var removed atomic.Bool
-		h := startOn(t, newPipeListener(), Config{Authenticate: func(*http.Request) (User, error) {
-			if removed.Load() {
-				return User{}, errors.New("invalid API key")
+		var key atomic.Value // of requests without one
+		key.Store("viewer")
+		h := startOn(t, newPipeListener(), Config{Authenticate: func(r *http.Request) (*access.User, error) {
+			if r.Header.Get("Authorization") == "" {
+				r = &http.Request{Header: http.Header{"Authorization": {key.Load().(string)}}}
 			}
-			return User{Name: "ops"}, nil
+			return byRole(r)
 		}})
 		next := h.stream("Watch", `{}`)
 		next().ok("events=[]")
-		removed.Store(true)
+		synctest.Wait()
+		key.Store("viewer:team/")
+		h.as("admin").hold("secret")
+		next().ok("events=[]")
+		key.Store("removed")
 		next().has("error.reason=REASON_UNAUTHENTICATED")
 	})
+}
+
+func TestOnlyLoopbackIsAdminWithoutAuthentication(t *testing.T) {
+	h := start(t, Config{})
+	for address, want := range map[string]int{"127.0.0.1:9": 200, "[::1]:9": 200, "192.0.2.1:9": 403} {
+		r, w := httptest.NewRequest("POST", "http://localhost/login", nil), httptest.NewRecorder()
+		r.RemoteAddr = address
+		if h.server.public.Handler.ServeHTTP(w, r); w.Code != want {
+			t.Errorf("from %s: got %d, want %d", address, w.Code, want)
+		}
+	}
+	h.with("X-Forwarded-For", "192.0.2.1").call("ListLocks", `{}`).fails("permission_denied", "PERMISSION_DENIED")
 }
 
 func TestHostAndOriginChecks(t *testing.T) {

@@ -9,6 +9,8 @@ import (
 	"net/http/httptest"
 	"strconv"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/sequencer"
@@ -34,7 +36,8 @@ func startCluster(t *testing.T) (a, b, c *harness) {
 	}
 	for name, l := range reserved {
 		l.Close()
-		journal, err := durable.Open(t.TempDir(), durable.Options{Member: name, Cluster: &durable.Cluster{Members: addresses}})
+		cluster := &durable.Cluster{Members: addresses, Timeout: time.Second} // the machine may be busy
+		journal, err := durable.Open(t.TempDir(), durable.Options{Member: name, Cluster: cluster})
 		check(t, err)
 		t.Cleanup(func() { _ = journal.Close() })
 		members[name] = start(t, Config{Journal: journal, Authenticate: byRole}).as("admin")
@@ -60,6 +63,7 @@ func TestFollowerForwards(t *testing.T) {
 	a.retry("GetLock", `{"lock": "L"}`).ok("lock.holders.0.session.user=" + user)
 	c.as(user).retry("KeepAlive", `{"sessionId": %q}`, id).ok("leases.0.lock=L")
 	c.retry("KeepAlive", `{"sessionId": %q}`, id).fails("permission_denied", "PERMISSION_DENIED")
+	b.as("user:other/").retry("ListLocks", `{}`).ok("locks=[]") // the leader knows the user's roles
 	testBatch(t, b.as(user))
 
 	b.as(user).call("AdminService/RemoveMember", `{"name": "c"}`).fails("permission_denied", "PERMISSION_DENIED")
@@ -143,6 +147,26 @@ func TestNoQuorum(t *testing.T) {
 	next().has("error.reason=REASON_NOT_LOGGED")
 }
 
+func TestForwardedCallEndsWhenLeaderChanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newPipeListener()
+		stalled := New(nil, Config{}).httpServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			<-r.Context().Done() // but the connection still answers pings
+		}))
+		go stalled.Serve(l)
+		defer stalled.Close()
+		peers := newPeers(func(ctx context.Context, _ string) (net.Conn, error) { return l.dial(ctx, "", "") })
+
+		begin := time.Now()
+		term, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		err := peers.get(term, "a").forward(t.Context(), localUser, []*sequencer.Call{{Request: new(pb.Request)}})
+		if took := time.Since(begin); took != 3*time.Second+abortDelay || err.GetReason() != pb.Reason_REASON_OUTCOME_UNKNOWN {
+			t.Errorf("got %v after %v, want an unknown outcome right after the term", err, took)
+		}
+	})
+}
+
 // A client may retry a Write after NOT_LOGGED, so a follower must report it only if it is certain.
 func TestForwardingFailureReason(t *testing.T) {
 	leader := httptest.NewUnstartedServer(nil)
@@ -163,7 +187,7 @@ func TestForwardingFailureReason(t *testing.T) {
 		{"down", "127.0.0.1:1", pb.Reason_REASON_NOT_LOGGED},
 	} {
 		peers := newPeers(func(context.Context, string) (net.Conn, error) { return net.Dial("tcp", c.address) })
-		err := peers.get("a").forward(t.Context(), "", []*sequencer.Call{{Request: new(pb.Request)}})
+		err := peers.get(t.Context(), "a").forward(t.Context(), localUser, []*sequencer.Call{{Request: new(pb.Request)}})
 		if err.GetReason() != c.want {
 			t.Errorf("%s leader: got %v (%v), want %v", c.name, err.GetReason(), err, c.want)
 		}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 
@@ -13,19 +14,45 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// A payload is the request or response of any RPC. The codecs store a decoding error in it instead
-// of returning one, because Connect would send that error without a reason.
-type payload struct {
-	proto.Message
-	err error
+// An inbound is the encoded request of any RPC. The codecs leave decoding to the handler, which
+// knows the user and can give an error a reason.
+type inbound struct {
+	data      []byte
+	unmarshal func([]byte, proto.Message) error
 }
 
-// reject records a decoding error, if there is one.
-func (p *payload) reject(err error) {
-	if err != nil {
-		p.err = pb.Errorf(pb.Reason_REASON_INVALID_ARGUMENT, "invalid %s: %s",
-			p.ProtoReflect().Descriptor().Name(), strings.ToValidUTF8(err.Error(), "?"))
+// decode returns the request in a new message of the same type as prototype. It drops the encoded
+// form, because the call may be parked for a long time.
+func decode[Req proto.Message](x *exchange, in *inbound, prototype Req) (req Req, err error) {
+	req = prototype.ProtoReflect().New().Interface().(Req)
+	if len(in.data) > 0 {
+		x.account.inTurn(len(in.data), func() { err = in.unmarshal(in.data, req) })
 	}
+	in.data = nil
+	x.body.Reset(nil)
+	if err != nil {
+		err = pb.Errorf(pb.Reason_REASON_INVALID_ARGUMENT, "invalid %s: %.500s",
+			proto.MessageName(req).Name(), strings.ToValidUTF8(err.Error(), "?"))
+	}
+	return req, err
+}
+
+// An outbound is the response of any RPC.
+type outbound struct {
+	message proto.Message
+	x       *exchange
+}
+
+// encode appends m to buf. It is an *outbound, or a message that Connect has built for an error.
+func encode(buf []byte, m any, marshal func([]byte, proto.Message) ([]byte, error)) (data []byte, err error) {
+	out, ok := m.(*outbound)
+	if !ok {
+		return marshal(buf, m.(proto.Message))
+	}
+	buffer := &out.x.buffer
+	out.x.account.inTurn(buffer.size, func() { data, err = marshal(buf, out.message) })
+	buffer.force(max(0, len(data)-buffer.size)) // JSON can be several times larger
+	return data, err
 }
 
 // jsonCodec rejects unknown fields, so that a misspelled option is not silently ignored. It writes
@@ -35,13 +62,11 @@ type jsonCodec struct{}
 func (jsonCodec) Name() string { return "json" }
 
 func (jsonCodec) Marshal(m any) ([]byte, error) {
-	return protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(m.(proto.Message))
+	return encode(nil, m, protojson.MarshalOptions{EmitDefaultValues: true}.MarshalAppend)
 }
 
 func (jsonCodec) Unmarshal(data []byte, m any) error {
-	if p := m.(*payload); len(data) > 0 {
-		p.reject(protojson.Unmarshal(data, p.Message))
-	}
+	*m.(*inbound) = inbound{bytes.Clone(data), protojson.Unmarshal}
 	return nil
 }
 
@@ -54,12 +79,11 @@ func (c binaryCodec) Marshal(m any) ([]byte, error) { return c.MarshalAppend(nil
 
 // MarshalAppend lets Connect reuse its buffers.
 func (binaryCodec) MarshalAppend(buf []byte, m any) ([]byte, error) {
-	return proto.MarshalOptions{}.MarshalAppend(buf, m.(proto.Message))
+	return encode(buf, m, proto.MarshalOptions{}.MarshalAppend)
 }
 
 func (binaryCodec) Unmarshal(data []byte, m any) error {
-	p := m.(*payload)
-	p.reject(unmarshalStrict(data, p.Message))
+	*m.(*inbound) = inbound{bytes.Clone(data), unmarshalStrict}
 	return nil
 }
 

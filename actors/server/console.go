@@ -18,15 +18,15 @@ var consolePage string
 // send it with cross-site requests.
 const loginCookie = "lkactor_api_key"
 
-func (s *Server) registerConsole(mux *http.ServeMux) {
+func registerConsole(open, protected *http.ServeMux) {
 	policy := "default-src 'none'; connect-src 'self'; frame-ancestors 'none'" +
 		"; script-src " + inlineHash("script") + "; style-src " + inlineHash("style")
-	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
+	open.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
 		w.Header().Set("Content-Security-Policy", policy)
 		_, _ = io.WriteString(w, consolePage)
 	})
-	mux.Handle("POST /login", authenticated(s.authenticate, http.HandlerFunc(login)))
+	protected.HandleFunc("POST /login", login)
 }
 
 // login stores the request's API key in a cookie.
@@ -36,7 +36,7 @@ func login(w http.ResponseWriter, r *http.Request) {
 		Value:    strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "),
 		Path:     "/",
 		HttpOnly: true,
-		Secure:   r.TLS != nil,
+		Secure:   r.TLS != nil || strings.HasPrefix(r.Header.Get("Origin"), "https:"), // a proxy may end TLS
 		SameSite: http.SameSiteStrictMode,
 	})
 }

@@ -2,41 +2,51 @@ package server
 
 import (
 	"context"
+	"encoding/base64"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptrace"
-	"net/url"
 	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect"
 
 	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
 
 const (
-	// userHeader names the user of a forwarded call. Only the members' port reads it.
+	// userHeader carries the user of a forwarded call, with its roles and quota, as JSON in base64.
+	// Only the members' port reads it.
 	userHeader = "Lkactor-User"
 	// memberTimeout limits a dial or a ping between members. It is short because clients wait
 	// until the follower notices that the leader is gone.
 	memberTimeout = time.Second
+	// abortDelay is how long a forwarded call outlives its leader's term. After an orderly transfer,
+	// the old leader uses that time to report a definite outcome.
+	abortDelay = 100 * time.Millisecond
 )
 
 var errDial = errors.New("cannot connect to the leader")
 
 // forwardedUser is the authenticator of the members' port. The journal has authenticated the
-// member, and the member has checked the user's role.
+// member, and the member has authenticated the user.
 func forwardedUser(r *http.Request) (identity, *pb.Error) {
-	name, err := url.QueryUnescape(r.Header.Get(userHeader))
+	user := new(access.User)
+	data, err := base64.StdEncoding.DecodeString(r.Header.Get(userHeader))
+	if err == nil {
+		err = json.Unmarshal(data, user)
+	}
 	if err != nil {
 		return identity{}, pb.Errorf(pb.Reason_REASON_UNAUTHENTICATED, "%s: %v", userHeader, err)
 	}
-	return identity{User: User{Name: name, Role: RoleAdmin}, forwarded: true}, nil
+	return identity{User: user, forwarded: true}, nil
 }
 
 // peers connects to the other members. The host in a URL is a member's name in hexadecimal.
@@ -45,9 +55,9 @@ type peers struct {
 	last   atomic.Pointer[peer] // the most recent leader
 }
 
-// A peer holds the RPC clients for one member.
+// A peer holds the RPC clients for a leader.
 type peer struct {
-	name  string
+	term  context.Context // canceled when this member no longer considers it the leader
 	locks pbconnect.LockServiceClient
 	admin pbconnect.AdminServiceClient
 }
@@ -73,11 +83,11 @@ func newPeers(dial func(ctx context.Context, member string) (net.Conn, error)) *
 	}}}
 }
 
-func (ps *peers) get(name string) *peer {
+func (ps *peers) get(term context.Context, name string) *peer {
 	p := ps.last.Load()
-	if p == nil || p.name != name {
+	if p == nil || p.term != term {
 		base := "http://" + hex.EncodeToString([]byte(name))
-		p = &peer{name, pbconnect.NewLockServiceClient(ps.client, base), pbconnect.NewAdminServiceClient(ps.client, base)}
+		p = &peer{term, pbconnect.NewLockServiceClient(ps.client, base), pbconnect.NewAdminServiceClient(ps.client, base)}
 		ps.last.Store(p)
 	}
 	return p
@@ -89,22 +99,23 @@ func (s *Server) remoteLeader(id identity) *peer {
 	if journal == nil || id.forwarded {
 		return nil
 	}
-	leader := journal.Leader()
+	leader, term := journal.WatchLeader()
 	if leader == "" || leader == journal.Member() {
 		return nil
 	}
-	return s.peers.get(leader)
+	return s.peers.get(term, leader)
 }
 
 // callAs runs one RPC to a peer on behalf of user. A transport error is REASON_NOT_LOGGED only if
 // the RPC never had a connection. Otherwise the leader may have received it.
-func callAs(ctx context.Context, user string, rpc func(context.Context) error) *pb.Error {
+func callAs(ctx context.Context, user *access.User, rpc func(context.Context) error) *pb.Error {
 	var connected atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
 	})
 	ctx, info := connect.NewClientContext(ctx)
-	info.RequestHeader().Set(userHeader, url.QueryEscape(user))
+	data, _ := json.Marshal(user) // it has only strings and numbers
+	info.RequestHeader().Set(userHeader, base64.StdEncoding.EncodeToString(data))
 	switch err := rpc(ctx); {
 	case err == nil:
 		return nil
@@ -116,8 +127,12 @@ func callAs(ctx context.Context, user string, rpc func(context.Context) error) *
 }
 
 // forward sends calls to the leader as one Batch and runs their callbacks as responses arrive. An
-// error applies to the calls that are still unanswered.
-func (p *peer) forward(ctx context.Context, user string, calls []*sequencer.Call) *pb.Error {
+// error applies to the calls that are still unanswered. It gives up when the leader changes: a
+// stalled leader may answer pings but not calls.
+func (p *peer) forward(ctx context.Context, user *access.User, calls []*sequencer.Call) *pb.Error {
+	ctx, abort := context.WithCancel(ctx)
+	defer abort()
+	defer context.AfterFunc(p.term, func() { time.AfterFunc(abortDelay, abort) })()
 	batch := &pb.BatchRequest{Requests: make([]*pb.Request, len(calls))}
 	for i, call := range calls {
 		batch.Requests[i] = call.Request
@@ -128,13 +143,18 @@ func (p *peer) forward(ctx context.Context, user string, calls []*sequencer.Call
 			return err
 		}
 		defer stream.Close()
+		batch.Requests = nil // a parked request must not keep the others in memory
 		for first := true; stream.Receive(); first = false {
 			for _, item := range stream.Msg().Items {
 				calls[item.Index].Reply(item.Response)
+				calls[item.Index] = nil
 			}
+			stream.Msg().Items = nil
 			if first {
 				for _, call := range calls {
-					call.Parked() // the collector ignores this for answered calls
+					if call != nil {
+						call.Parked()
+					}
 				}
 			}
 		}

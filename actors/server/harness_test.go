@@ -13,12 +13,16 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 // A harness is a running server and an HTTP/1.1 client for it.
@@ -29,6 +33,18 @@ type harness struct {
 	address string
 	client  *http.Client
 	header  http.Header // added to every request
+	commits *atomic.Int64
+}
+
+// A countingJournal counts the proposals of its member.
+type countingJournal struct {
+	sequencer.Journal
+	appends *atomic.Int64
+}
+
+func (j countingJournal) Append(p *pb.Proposal) error {
+	j.appends.Add(1)
+	return j.Journal.Append(p)
 }
 
 func check(t testing.TB, err error) {
@@ -61,9 +77,9 @@ func startOn(t testing.TB, l net.Listener, config Config) *harness {
 	t.Helper()
 	quiet := slog.New(slog.DiscardHandler)
 	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return quiet }))
-	engineConfig := actors.Config{Logger: quiet}
+	engineConfig, commits := actors.Config{Logger: quiet}, new(atomic.Int64)
 	if config.Journal != nil {
-		engineConfig.Journal = config.Journal
+		engineConfig.Journal = countingJournal{config.Journal, commits}
 	}
 	engine, err := actors.Start(system, engineConfig)
 	check(t, err)
@@ -71,7 +87,7 @@ func startOn(t testing.TB, l net.Listener, config Config) *harness {
 	if pipes, ok := l.(*pipeListener); ok {
 		transport.DialContext = pipes.dial
 	}
-	h := &harness{t, engine, New(engine, config), l.Addr().String(), &http.Client{Transport: transport}, http.Header{}}
+	h := &harness{t, engine, New(engine, config), l.Addr().String(), &http.Client{Transport: transport}, http.Header{}, commits}
 	go h.server.Serve(l)
 	t.Cleanup(func() {
 		h.stop()
@@ -87,15 +103,16 @@ func (h *harness) stop() {
 	_ = h.engine.Stop(context.Background())
 }
 
-// byRole authenticates the API key "ROLE" or "ROLE anything" as a user of that name and role.
-func byRole(r *http.Request) (User, error) {
+// byRole authenticates the API key "ROLE[:PREFIX] [anything]" as a user of that name and role.
+func byRole(r *http.Request) (*access.User, error) {
 	key := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
-	for role := range RoleAdmin + 1 {
-		if strings.HasPrefix(key, role.String()) {
-			return User{key, role}, nil
-		}
+	grant, _, _ := strings.Cut(key, " ")
+	name, prefix, _ := strings.Cut(grant, ":")
+	role, err := access.ParseRole(name)
+	if err != nil && name != "none" {
+		return nil, errors.New("invalid API key")
 	}
-	return User{}, errors.New("invalid API key")
+	return &access.User{Name: key, Roles: map[string]access.Role{prefix: role}, Quota: access.TenantQuota()}, nil
 }
 
 // with returns a copy of h that sends another header.
@@ -135,7 +152,9 @@ func (h *harness) post(ctx context.Context, method, body string) (*http.Response
 }
 
 func (h *harness) getStatus(path string) int {
-	resp, err := h.client.Get(h.url() + path)
+	r, _ := http.NewRequest("GET", h.url()+path, nil)
+	r.Header = h.header
+	resp, err := h.client.Do(r)
 	check(h.t, err)
 	defer resp.Body.Close()
 	return resp.StatusCode

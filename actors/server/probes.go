@@ -10,16 +10,11 @@ import (
 	"connectrpc.com/grpchealth"
 	"connectrpc.com/grpcreflect"
 
-	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
 
-const (
-	// readyTimeout limits a readiness check.
-	readyTimeout = time.Second
-	// maxProbeBytes limits a health or reflection request.
-	maxProbeBytes = 4 << 10
-)
+// maxProbeBytes limits a health or reflection request.
+const maxProbeBytes = 4 << 10
 
 // registerProbes registers the health checks, which need no authentication.
 func (s *Server) registerProbes(mux *http.ServeMux) {
@@ -30,36 +25,37 @@ func (s *Server) registerProbes(mux *http.ServeMux) {
 		default:
 		}
 	})
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
-		if err := s.ready(r.Context()); err != nil {
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
+		if err := s.ready(); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		}
 	})
-	mux.Handle(grpchealth.NewHandler(healthChecker{s}, connect.WithReadMaxBytes(maxProbeBytes)))
+	mux.Handle(grpchealth.NewHandler(healthChecker{s}, connect.WithReadMaxBytes(maxProbeBytes),
+		connect.WithCompression("gzip", nil, nil)))
 }
 
-// ready returns nil if a call to this member reaches a working leader.
-func (s *Server) ready(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
-	defer cancel()
-	return s.confirmLeader(ctx, identity{})
-}
-
-// confirmLeader performs a read, which only a leader with a quorum answers (E2). If id.forwarded
-// is set, that leader must be this member.
-func (s *Server) confirmLeader(ctx context.Context, id identity) error {
-	_, err := s.attempt(ctx, id, &pb.Request{Op: &pb.Request_GetLock{GetLock: &pb.GetLockRequest{Lock: "readyz"}}})
-	return err
+// ready returns nil if this member knows a leader and has caught up with it. Any client can ask, so
+// it must not use the disk, the network or the sequencer.
+func (s *Server) ready() error {
+	select {
+	case <-s.engine.Done():
+		return errStopping()
+	default:
+	}
+	if s.config.Journal == nil {
+		return nil
+	}
+	return s.config.Journal.Ready()
 }
 
 // healthChecker reports readiness through the gRPC health protocol.
 type healthChecker struct{ server *Server }
 
-func (h healthChecker) Check(ctx context.Context, req *grpchealth.CheckRequest) (*grpchealth.CheckResponse, error) {
+func (h healthChecker) Check(_ context.Context, req *grpchealth.CheckRequest) (*grpchealth.CheckResponse, error) {
 	if req.Service != "" && req.Service != pbconnect.LockServiceName && req.Service != pbconnect.AdminServiceName {
 		return nil, connect.NewError(connect.CodeNotFound, fmt.Errorf("unknown service %q", req.Service))
 	}
-	if h.server.ready(ctx) != nil {
+	if h.server.ready() != nil {
 		return &grpchealth.CheckResponse{Status: grpchealth.StatusNotServing}, nil
 	}
 	return &grpchealth.CheckResponse{Status: grpchealth.StatusServing}, nil

@@ -3,7 +3,9 @@ package server
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"time"
 
 	"connectrpc.com/connect"
@@ -11,6 +13,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
@@ -18,8 +21,8 @@ import (
 const (
 	// progressInterval is the longest silence on a Watch stream (A4).
 	progressInterval = 10 * time.Second
-	// watchLeaderWait is how long Watch keeps repeating polls that reach no leader.
-	watchLeaderWait = 5 * time.Second
+	// watchRetryTime is how long Watch waits for a leader, or for its user's other calls to finish.
+	watchRetryTime = 8 * time.Second
 )
 
 // registerRequests registers the RPCs that the sequencer answers: one for each field of
@@ -58,19 +61,27 @@ func (s *Server) registerOp(mux *http.ServeMux, procedure string, op protoreflec
 }
 
 func (s *Server) batch(ctx context.Context, req *pb.BatchRequest, send sendFunc) error {
-	if n := len(req.Requests); n > maxBatchRequests {
-		return pb.Errorf(pb.Reason_REASON_LIMIT_EXCEEDED,
-			"batch of %d requests exceeds the limit of %d", n, maxBatchRequests)
+	x := exchangeOf(ctx)
+	if len(req.Requests) > maxBatchRequests {
+		return x.reject(access.LimitError("batch_requests", maxBatchRequests))
 	}
-	if n := countLargeReads(req.Requests); n > maxBatchLargeReads {
-		return pb.Errorf(pb.Reason_REASON_LIMIT_EXCEEDED,
-			"batch with %d List and Get requests exceeds the limit of %d", n, maxBatchLargeReads)
+	if countLargeReads(req.Requests) > maxBatchLargeReads {
+		return x.reject(access.LimitError("batch_list_and_get_requests", maxBatchLargeReads))
 	}
-	pending := s.submit(ctx, exchangeOf(ctx).identity, req.Requests)
+	if err := x.buffer.grow(len(req.Requests)*itemBytes, slices.ContainsFunc(req.Requests, mayBeReserved)); err != nil {
+		return x.reject(err)
+	}
+	pending := s.submit(ctx, x.identity, req.Requests)
+	req.Requests = nil // a parked request must not keep the others in memory
 	for {
 		items, last := s.await(ctx, pending)
-		if err := send(&pb.BatchResponse{Items: items}, last); err != nil || last {
+		if err := send(&pb.BatchResponse{Items: items}, last); err != nil {
+			pending.fail(asError(err))
+			pending.take() // so that the exchange releases their buffer
 			return err
+		}
+		if last {
+			return nil
 		}
 	}
 }
@@ -79,43 +90,56 @@ func (s *Server) batch(ctx context.Context, req *pb.BatchRequest, send sendFunc)
 // on all members, so the stream continues across a leader change (A4).
 func (s *Server) watch(ctx context.Context, req *pb.WatchRequest, send sendFunc) error {
 	x := exchangeOf(ctx)
-	after := req.AfterRevision
-	var timeout time.Duration // zero for the first message, and after a failed poll
-	var giveUp time.Time      // zero unless the last poll failed
-	for {
-		resp, err := s.roundTrip(ctx, x.identity, &pb.Request{Op: &pb.Request_ListEvents{
-			ListEvents: &pb.ListEventsRequest{
-				AfterRevision: after,
-				Prefix:        req.Prefix,
-				SessionId:     req.SessionId,
-				PollTimeout:   durationpb.New(timeout),
-			},
-		}})
+	// The sequencer counts a watch only while its poll is parked.
+	if !x.account.watches.tryAdd(1, x.quota.Watches) {
+		return x.reject(access.LimitError("watches", x.quota.Watches))
+	}
+	defer x.account.watches.add(-1)
+	for timeout := time.Duration(0); s.stopping.Err() == nil; timeout = progressInterval {
+		page, err := s.pollEvents(ctx, req, timeout)
 		if err != nil {
-			if statusCode(asError(err).Reason) != connect.CodeUnavailable {
-				return err
-			}
-			if giveUp.IsZero() {
-				giveUp, timeout = time.Now().Add(watchLeaderWait), 0
-			}
-			if time.Now().After(giveUp) {
-				return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "cannot reach a leader: %v", err)
-			}
-			if !s.pause(ctx) {
-				return err
-			}
-		} else {
-			if err := x.extend(RoleViewer); err != nil {
-				return err
-			}
-			page := resp.GetListEvents()
-			if err := send(&pb.WatchResponse{Events: page.Events, Revision: page.Revision}, false); err != nil {
-				return err
-			}
-			after, giveUp, timeout = &page.Revision, time.Time{}, progressInterval
+			return err
 		}
-		if s.stopping.Err() != nil {
-			return errStopping()
+		if err := send(&pb.WatchResponse{Events: page.Events, Revision: page.Revision}, false); err != nil {
+			return err
+		}
+		req.AfterRevision = new(page.Revision)
+	}
+	return errStopping()
+}
+
+// pollEvents returns the next page of a watch. It retries transient errors for watchRetryTime.
+func (s *Server) pollEvents(ctx context.Context, req *pb.WatchRequest, timeout time.Duration,
+) (*pb.ListEventsResponse, error) {
+	x := exchangeOf(ctx)
+	for giveUp := (time.Time{}); ; timeout = 0 {
+		id := x.identity
+		resp, err := s.attempt(ctx, id, &pb.Request{Op: &pb.Request_ListEvents{ListEvents: &pb.ListEventsRequest{
+			AfterRevision: req.AfterRevision,
+			Prefix:        req.Prefix,
+			SessionId:     req.SessionId,
+			PollTimeout:   durationpb.New(timeout),
+		}}})
+		if err := x.extend(); err != nil {
+			return nil, err
+		}
+		if !maps.Equal(id.Roles, x.Roles) {
+			continue // the page was filtered by the previous roles
+		}
+		if err == nil {
+			return resp.GetListEvents(), nil
+		}
+		switch e := asError(err); {
+		case statusCode(e.Reason) == connect.CodeUnavailable && s.stopping.Err() == nil:
+			err = pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "cannot reach a leader: %v", e)
+		case e.Reason != pb.Reason_REASON_LIMIT_EXCEEDED || e.Field == "watches":
+			return nil, e
+		}
+		if giveUp.IsZero() {
+			giveUp = time.Now().Add(watchRetryTime)
+		}
+		if time.Now().After(giveUp) || !s.pause(ctx) {
+			return nil, err
 		}
 	}
 }

@@ -1,16 +1,14 @@
 package server
 
 import (
-	"bytes"
 	"context"
-	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"slices"
 	"strings"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -26,19 +24,21 @@ type sendFunc func(m proto.Message, last bool) error
 func handleUnary[Req proto.Message](mux *http.ServeMux, procedure string, prototype Req,
 	handle func(context.Context, Req) (proto.Message, error),
 ) {
-	handler := connect.NewUnaryHandlerSimple(procedure, func(ctx context.Context, in *payload) (*payload, error) {
-		if in.err != nil {
-			return nil, rpcError(in.err)
-		}
-		out, err := handle(ctx, in.Message.(Req))
+	handler := connect.NewUnaryHandlerSimple(procedure, func(ctx context.Context, in *inbound) (*outbound, error) {
+		x := exchangeOf(ctx)
+		req, err := decode(x, in, prototype)
 		if err != nil {
 			return nil, rpcError(err)
 		}
-		return &payload{Message: out}, nil
-	}, handlerOptions(prototype))
+		out, err := handle(ctx, req)
+		if err != nil {
+			return nil, rpcError(err)
+		}
+		return &outbound{out, x}, nil
+	}, handlerOptions)
 
 	mux.HandleFunc("POST "+procedure, func(w http.ResponseWriter, r *http.Request) {
-		if _, err := readRequest(w, r, jsonType, "application/proto"); err != nil {
+		if _, err := readRequest(r, jsonType, "application/proto"); err != nil {
 			writeError(w, r, err)
 			return
 		}
@@ -50,15 +50,18 @@ func handleUnary[Req proto.Message](mux *http.ServeMux, procedure string, protot
 func handleStream[Req proto.Message](mux *http.ServeMux, procedure string, prototype Req,
 	handle func(context.Context, Req, sendFunc) error,
 ) {
-	serve := func(ctx context.Context, in *payload, write func(*payload) error) error {
-		if in.err != nil {
-			return rpcError(in.err)
+	serve := func(ctx context.Context, in *inbound, write func(*outbound) error) error {
+		x := exchangeOf(ctx)
+		req, err := decode(x, in, prototype)
+		if err != nil {
+			return rpcError(err)
 		}
-		err := handle(ctx, in.Message.(Req), func(m proto.Message, last bool) error {
-			if err := write(&payload{Message: m}); err != nil || last {
+		err = handle(ctx, req, func(m proto.Message, last bool) error {
+			defer x.buffer.release()
+			if err := write(&outbound{m, x}); err != nil || last {
 				return err
 			}
-			return exchangeOf(ctx).response.Flush()
+			return x.response.Flush()
 		})
 		if err != nil {
 			return rpcError(err)
@@ -66,19 +69,18 @@ func handleStream[Req proto.Message](mux *http.ServeMux, procedure string, proto
 		return nil
 	}
 	handler := connect.NewServerStreamHandlerSimple(procedure,
-		func(ctx context.Context, in *payload, stream *connect.ServerStream[payload]) error {
+		func(ctx context.Context, in *inbound, stream *connect.ServerStream[outbound]) error {
 			return serve(ctx, in, stream.Send)
-		}, handlerOptions(prototype))
+		}, handlerOptions)
 
 	mux.HandleFunc("POST "+procedure, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Accel-Buffering", "no") // reverse proxies must not hold messages back
-		body, err := readRequest(w, r, jsonType, "application/connect+json", "application/connect+proto")
+		body, err := readRequest(r, jsonType, "application/connect+json", "application/connect+proto")
 		switch contentType := r.Header.Get("Content-Type"); {
 		case err != nil:
 			writeError(w, r, err)
 		case contentType == jsonType:
-			in, out := &payload{Message: prototype.ProtoReflect().New().Interface()}, &lineWriter{w: w}
-			_ = jsonCodec{}.Unmarshal(body, in)
+			in, out := &inbound{body, protojson.Unmarshal}, &lineWriter{w: w}
 			if err := serve(r.Context(), in, out.write); err != nil {
 				out.fail(r, err)
 			}
@@ -90,26 +92,19 @@ func handleStream[Req proto.Message](mux *http.ServeMux, procedure string, proto
 	})
 }
 
-func handlerOptions(prototype proto.Message) connect.HandlerOption {
-	requestType := prototype.ProtoReflect().Type()
-	return connect.WithHandlerOptions(
-		connect.WithCodec(jsonCodec{}),
-		connect.WithCodec(binaryCodec{}),
-		connect.WithCompression("gzip", nil, nil), // disabled: messages are small
-		connect.WithReadMaxBytes(maxRequestBytes),
-		connect.WithRequestInitializer(func(_ connect.Spec, in any) error {
-			in.(*payload).Message = requestType.New().Interface()
-			return nil
-		}),
-	)
-}
+var handlerOptions = connect.WithHandlerOptions(
+	connect.WithCodec(jsonCodec{}),
+	connect.WithCodec(binaryCodec{}),
+	connect.WithCompression("gzip", nil, nil), // disabled: messages are small
+	connect.WithReadMaxBytes(maxRequestBytes),
+)
 
 func isGRPC(contentType string) bool { return strings.HasPrefix(contentType, "application/grpc") }
 
 // readRequest buffers and returns the body of r, which must be gRPC or have one of the given
 // content types. It also normalizes the Content-Type header, because Connect would decode
 // "application/json; charset=utf-8" with its own lenient codec.
-func readRequest(w http.ResponseWriter, r *http.Request, contentTypes ...string) ([]byte, error) {
+func readRequest(r *http.Request, contentTypes ...string) ([]byte, error) {
 	contentType, _, _ := strings.Cut(r.Header.Get("Content-Type"), ";")
 	contentType = strings.ToLower(strings.TrimSpace(contentType))
 	if !slices.Contains(contentTypes, contentType) && !isGRPC(contentType) {
@@ -118,15 +113,13 @@ func readRequest(w http.ResponseWriter, r *http.Request, contentTypes ...string)
 	}
 	r.Header.Set("Content-Type", contentType)
 
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequestBytes))
-	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return nil, pb.Errorf(pb.Reason_REASON_LIMIT_EXCEEDED,
-			"request body exceeds the limit of %d bytes", maxRequestBytes)
-	}
+	x := exchangeOf(r.Context())
+	body, err := x.readBody()
 	if err != nil {
-		return nil, pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "read request body: %v", err)
+		return nil, err
 	}
-	r.Body = io.NopCloser(bytes.NewReader(body))
+	x.body.Reset(body)
+	r.Body = io.NopCloser(&x.body)
 	return body, nil
 }
 
@@ -142,7 +135,7 @@ type lineWriter struct {
 	started bool
 }
 
-func (l *lineWriter) write(m *payload) error {
+func (l *lineWriter) write(m *outbound) error {
 	line, err := jsonCodec{}.Marshal(m)
 	if err != nil {
 		return err
@@ -151,7 +144,7 @@ func (l *lineWriter) write(m *payload) error {
 		l.started = true
 		l.w.Header().Set("Content-Type", "application/x-ndjson")
 	}
-	_, err = fmt.Fprintf(l.w, "%s\n", line)
+	_, err = l.w.Write(append(line, '\n'))
 	return err
 }
 
@@ -162,5 +155,5 @@ func (l *lineWriter) fail(r *http.Request, err error) {
 		writeError(l.w, r, err)
 		return
 	}
-	_ = l.write(&payload{Message: asError(err).Response()})
+	_ = l.write(&outbound{asError(err).Response(), exchangeOf(r.Context())})
 }

@@ -10,22 +10,30 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log"
 	"log/slog"
 	"net"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 
 const (
 	// maxRequestBytes limits the body of an RPC.
-	maxRequestBytes = 4 << 20
+	maxRequestBytes = 1 << 20
+	// maxResponseBytes limits one message of a Batch, which ends with the response that exceeds it.
+	maxResponseBytes = 4 << 20
+	// maxHeaderBytes limits the headers of a client's request, and maxFrameBytes an HTTP/2 frame.
+	maxHeaderBytes = 16 << 10
+	maxFrameBytes  = 16 << 10
 	// maxBatchRequests limits the requests in one Batch.
 	maxBatchRequests = 1024
-	// maxBatchLargeReads limits the List and Get requests among them. Keepalives wait while the
-	// sequencer builds their responses.
+	// maxBatchLargeReads limits the List and Get requests among them. The batch's other responses
+	// wait for theirs.
 	maxBatchLargeReads = 16
 	// maxStreams limits the concurrent calls on one HTTP/2 connection.
 	maxStreams = 1000
@@ -43,18 +51,20 @@ const (
 )
 
 // Config configures a Server. The zero value serves an in-memory engine without authentication,
-// which is safe only on a loopback address.
+// to loopback clients only.
 type Config struct {
 	// Authenticate identifies the user of a request. The text of its error is sent to the client.
 	// It is called concurrently, and again before each message of Watch and Backup. If it is nil,
-	// every request comes from an unnamed admin and must address localhost or an IP address.
-	Authenticate func(*http.Request) (User, error)
+	// requests from loopback come from [access.Local] and others are denied. Package authfile has an
+	// implementation. The server keeps a small record for every user name that it has seen.
+	Authenticate func(*http.Request) (*access.User, error)
 	// Journal is the engine's journal, if it has one. It enables backups, cluster actions and
 	// forwarding to the leader.
 	Journal *durable.Journal
-	// Logger receives admin actions and connection errors. The default discards them.
+	// Logger receives admin actions and, at a limited rate, failed logins and connection errors.
+	// The default discards them.
 	Logger *slog.Logger
-	// Metrics, if set, serves GET /metrics without authentication.
+	// Metrics, if set, serves GET /metrics to users with a role on the empty prefix.
 	Metrics http.Handler
 }
 
@@ -66,6 +76,10 @@ type Server struct {
 	members *http.Server // serves the calls that other members forward
 	peers   *peers
 
+	conns        conns
+	accounts     sync.Map // of *account, by user name
+	failedLogins *limitedLog
+
 	stopping context.Context // canceled by Shutdown and Close
 	stop     context.CancelFunc
 }
@@ -75,21 +89,20 @@ func New(engine *actors.Engine, config Config) *Server {
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	s := &Server{engine: engine, config: config, peers: newPeers(config.Journal.Dial)}
 	s.stopping, s.stop = context.WithCancel(context.Background())
+	s.conns.open, s.failedLogins = make(map[net.Conn]*conn), newLimitedLog(config.Logger)
 
-	rpcs := http.NewServeMux()
-	s.registerRequests(rpcs)
-	s.registerAdmin(rpcs)
-	registerReflection(rpcs)
-	s.members = s.httpServer(authenticated(forwardedUser, rpcs))
-
-	public := http.NewServeMux()
-	public.Handle("/", authenticated(s.authenticate, rpcs))
-	s.registerProbes(public)
-	s.registerConsole(public)
+	open, protected := http.NewServeMux(), http.NewServeMux()
+	s.registerProbes(open)
+	registerConsole(open, protected)
+	s.registerRequests(protected)
+	s.registerAdmin(protected)
+	registerReflection(protected)
 	if config.Metrics != nil {
-		public.Handle("GET /metrics", config.Metrics)
+		protected.Handle("GET /metrics", requireRole(access.RoleViewer, config.Metrics))
 	}
-	s.public = s.httpServer(sameOrigin(public))
+	s.members = s.httpServer(s.authenticated(forwardedUser, protected))
+	s.public = s.httpServer(s.routes(open, protected))
+	s.public.MaxHeaderBytes, s.public.ConnContext, s.public.ConnState = maxHeaderBytes, s.conns.accept, s.conns.update
 	return s
 }
 
@@ -104,11 +117,12 @@ func (s *Server) httpServer(handler http.Handler) *http.Server {
 		ReadTimeout:  readTimeout,
 		WriteTimeout: writeTimeout,
 		IdleTimeout:  idleTimeout,
-		ErrorLog:     slog.NewLogLogger(s.config.Logger.Handler(), slog.LevelWarn),
+		ErrorLog:     log.New(newLimitedLog(s.config.Logger), "", 0),
 		HTTP2: &http.HTTP2Config{
 			SendPingTimeout:      pingTimeout,
 			PingTimeout:          pingTimeout,
 			MaxConcurrentStreams: maxStreams,
+			MaxReadFrameSize:     maxFrameBytes,
 		},
 	}
 }

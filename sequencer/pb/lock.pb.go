@@ -457,8 +457,8 @@ type AcquireResponse struct {
 	WaiterCount uint32 `protobuf:"varint,6,opt,name=waiter_count,json=waiterCount,proto3" json:"waiter_count,omitempty"`
 	// For QUEUED and LOCKED.
 	MinHold *MinHold `protobuf:"bytes,7,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
-	// For DEADLOCK: the first 16 edges of a cycle, starting at the victim. If one acquire causes
-	// more than 64 victims, the later ones get the cycle of the 64th.
+	// For DEADLOCK: the first 16 edges of a cycle, or fewer if they are large, starting at the
+	// victim. If one acquire causes more than 64 victims, the later ones get the cycle of the 64th.
 	Cycle         []*WaitEdge `protobuf:"bytes,8,rep,name=cycle,proto3" json:"cycle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2758,7 +2758,8 @@ func (*Response_GetWaitChain) isResponse_Result() {}
 
 func (*Response_ListEvents) isResponse_Result() {}
 
-// Link is a waiting session and the lock it waits for.
+// Link is a waiting session and the lock it waits for. A lock that the user may not see has only
+// the name "(redacted)".
 type GetWaitChainResponse_Link struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Waiter        *Waiter                `protobuf:"bytes,1,opt,name=waiter,proto3" json:"waiter,omitempty"`

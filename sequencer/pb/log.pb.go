@@ -670,7 +670,9 @@ type LockState struct {
 	Claims  []*LockState_Claim `protobuf:"bytes,5,rep,name=claims,proto3" json:"claims,omitempty"`
 	MinHold *LockState_MinHold `protobuf:"bytes,6,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
 	// When the lock was last used. Idle locks are dropped in this order (E4).
-	LastUsed      int64 `protobuf:"varint,7,opt,name=last_used,json=lastUsed,proto3" json:"last_used,omitempty"`
+	LastUsed int64 `protobuf:"varint,7,opt,name=last_used,json=lastUsed,proto3" json:"last_used,omitempty"`
+	// The user against whose quota the values count: the last one who wrote.
+	StoredBy      string `protobuf:"bytes,8,opt,name=stored_by,json=storedBy,proto3" json:"stored_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -752,6 +754,13 @@ func (x *LockState) GetLastUsed() int64 {
 		return x.LastUsed
 	}
 	return 0
+}
+
+func (x *LockState) GetStoredBy() string {
+	if x != nil {
+		return x.StoredBy
+	}
+	return ""
 }
 
 // Tick advances the clock (E2).
@@ -1063,7 +1072,7 @@ const file_lkactor_v1_log_proto_rawDesc = "" +
 	"\ano_wait\x18\x03 \x01(\bR\x06noWait\x12\x1b\n" +
 	"\tmax_queue\x18\x04 \x01(\rR\bmaxQueue\x12\x19\n" +
 	"\bmin_hold\x18\x05 \x01(\x03R\aminHold\x12\x14\n" +
-	"\x05limit\x18\x06 \x01(\rR\x05limit\"\xac\x05\n" +
+	"\x05limit\x18\x06 \x01(\rR\x05limit\"\xc9\x05\n" +
 	"\tLockState\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
@@ -1072,7 +1081,8 @@ const file_lkactor_v1_log_proto_rawDesc = "" +
 	"\x06values\x18\x04 \x03(\v2!.lkactor.v1.LockState.ValuesEntryR\x06values\x123\n" +
 	"\x06claims\x18\x05 \x03(\v2\x1b.lkactor.v1.LockState.ClaimR\x06claims\x128\n" +
 	"\bmin_hold\x18\x06 \x01(\v2\x1d.lkactor.v1.LockState.MinHoldR\aminHold\x12\x1b\n" +
-	"\tlast_used\x18\a \x01(\x03R\blastUsed\x1a\xd2\x01\n" +
+	"\tlast_used\x18\a \x01(\x03R\blastUsed\x12\x1b\n" +
+	"\tstored_by\x18\b \x01(\tR\bstoredBy\x1a\xd2\x01\n" +
 	"\x05Claim\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x124\n" +

@@ -319,7 +319,7 @@ const (
 	Reason_REASON_UNAUTHENTICATED Reason = 6
 	// permission_denied.
 	Reason_REASON_PERMISSION_DENIED Reason = 7
-	// resource_exhausted: the request had no effect. The message names the limit.
+	// resource_exhausted: the request had no effect. Error.field names the limit.
 	Reason_REASON_LIMIT_EXCEEDED Reason = 8
 	// unavailable: the request had no effect and is always safe to retry.
 	Reason_REASON_NOT_LOGGED Reason = 9
@@ -575,7 +575,7 @@ type Session struct {
 	// In lock-name order. ListSessions returns the first 10.
 	Leases     []*Lease `protobuf:"bytes,4,rep,name=leases,proto3" json:"leases,omitempty"`
 	LeaseCount uint32   `protobuf:"varint,5,opt,name=lease_count,json=leaseCount,proto3" json:"lease_count,omitempty"`
-	// The lock that the session is waiting for, if any.
+	// The lock that the session is waiting for, if any, or "(redacted)" if the user may not see it.
 	WaitingFor    string `protobuf:"bytes,6,opt,name=waiting_for,json=waitingFor,proto3" json:"waiting_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -854,8 +854,8 @@ func (x *MinHold) GetSession() *SessionInfo {
 	return nil
 }
 
-// Lock describes a lock. GetLock returns the first 1,000 holders and waiters, and other calls
-// the first 10.
+// Lock describes a lock. GetLock returns the first 1,000 holders and waiters, or fewer if they
+// are large, and other calls the first 10.
 type Lock struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -952,7 +952,7 @@ func (x *Lock) GetLastToken() int64 {
 }
 
 // WaitEdge is an edge of the wait-for graph: waiter is queued for lock, and blocker holds that
-// lock or is queued ahead (D1).
+// lock or is queued ahead (D1). If the user may not see the lock, all three names are "(redacted)".
 type WaitEdge struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Waiter  *SessionInfo           `protobuf:"bytes,1,opt,name=waiter,proto3" json:"waiter,omitempty"`
@@ -1173,7 +1173,7 @@ type Error struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Reason  Reason                 `protobuf:"varint,1,opt,name=reason,proto3,enum=lkactor.v1.Reason" json:"reason,omitempty"`
 	Message string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	// The invalid field, for REASON_INVALID_ARGUMENT.
+	// The invalid field, for REASON_INVALID_ARGUMENT, or the limit, for REASON_LIMIT_EXCEEDED.
 	Field string `protobuf:"bytes,3,opt,name=field,proto3" json:"field,omitempty"`
 	// The name of the leader, if a follower rejected the request with REASON_NOT_LOGGED and knows it.
 	Leader        string `protobuf:"bytes,4,opt,name=leader,proto3" json:"leader,omitempty"`

@@ -17,6 +17,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
 	"github.com/leasekeeper/lkactor/actors/internal/reference"
 	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -92,7 +93,9 @@ func adapt(cmd *pb.Command, ids map[string]string) *pb.Command {
 
 func roundTrip(t *testing.T, engine *actors.Engine, cmd *pb.Command) *pb.Response {
 	replies := make(chan *pb.Response, 1)
-	call := &sequencer.Call{User: cmd.User, Request: cmd.GetRequest(), Reply: func(r *pb.Response) { replies <- r }}
+	user := access.Local()
+	user.Name = cmd.User
+	call := &sequencer.Call{User: user, Request: cmd.GetRequest(), Reply: func(r *pb.Response) { replies <- r }}
 	if err := engine.Send(t.Context(), call); err != nil {
 		return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "%v", err).Response()
 	}

@@ -103,7 +103,8 @@ type LockServiceClient interface {
 	GetSession(context.Context, *pb.GetSessionRequest) (*pb.GetSessionResponse, error)
 	// ListLocks returns the locks that have a holder, waiter or minimum hold, in name order.
 	ListLocks(context.Context, *pb.ListLocksRequest) (*pb.ListLocksResponse, error)
-	// ListSessions returns the open sessions, ordered by name and then by age.
+	// ListSessions returns the open sessions, ordered by name and then by age. A user without a role
+	// on the empty prefix gets only their own.
 	ListSessions(context.Context, *pb.ListSessionsRequest) (*pb.ListSessionsResponse, error)
 	// GetWaitChain returns what a session is waiting for, directly or through other sessions.
 	GetWaitChain(context.Context, *pb.GetWaitChainRequest) (*pb.GetWaitChainResponse, error)
@@ -442,7 +443,8 @@ type LockServiceHandler interface {
 	GetSession(context.Context, *pb.GetSessionRequest) (*pb.GetSessionResponse, error)
 	// ListLocks returns the locks that have a holder, waiter or minimum hold, in name order.
 	ListLocks(context.Context, *pb.ListLocksRequest) (*pb.ListLocksResponse, error)
-	// ListSessions returns the open sessions, ordered by name and then by age.
+	// ListSessions returns the open sessions, ordered by name and then by age. A user without a role
+	// on the empty prefix gets only their own.
 	ListSessions(context.Context, *pb.ListSessionsRequest) (*pb.ListSessionsResponse, error)
 	// GetWaitChain returns what a session is waiting for, directly or through other sessions.
 	GetWaitChain(context.Context, *pb.GetWaitChainRequest) (*pb.GetWaitChainResponse, error)

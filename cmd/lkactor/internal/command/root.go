@@ -80,7 +80,7 @@ result, worked out by the same engine; equal logs give equal results, to the byt
 		SilenceErrors:     true, // Run prints them
 		SilenceUsage:      true,
 	}
-	root.AddCommand(newServe(), newLocks(), newWhy(), newRevoke(), newCluster(), newBackup(), newRestore(), newVerify(), newMCP(), newCheck(), newReplay(), newExplain(), newTimeline(), newVersion())
+	root.AddCommand(newServe(), newKey(), newLocks(), newWhy(), newRevoke(), newCluster(), newBackup(), newRestore(), newVerify(), newMCP(), newCheck(), newReplay(), newExplain(), newTimeline(), newVersion())
 	root.AddCommand(withUnix()...)
 	return root
 }

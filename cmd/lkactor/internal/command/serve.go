@@ -26,7 +26,9 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/actors/server/authfile"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 
 const (
@@ -93,13 +95,13 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, log *serverLog) 
 	}
 	serverConfig := server.Config{Logger: logger}
 	if s.authFile != "" {
-		users, err := watchFiles(files, "--auth-file", func(contents [][]byte) (*userFile, error) {
-			return parseUserFile(contents[0])
+		users, err := watchFiles(files, "--auth-file", func(contents [][]byte) (*authfile.File, error) {
+			return authfile.Parse(contents[0])
 		}, s.authFile)
 		if err != nil {
 			return err
 		}
-		serverConfig.Authenticate = func(r *http.Request) (server.User, error) { return users().authenticate(r) }
+		serverConfig.Authenticate = func(r *http.Request) (*access.User, error) { return users().Authenticate(r) }
 	}
 	listener, err := s.listenForClients(files)
 	if err != nil {

@@ -1,0 +1,109 @@
+package server
+
+import (
+	"runtime"
+	"sync/atomic"
+
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
+)
+
+// The sequencer enforces a user's quota. The limits here are derived from that quota, and protect
+// each member from what happens before a request reaches the sequencer and after it is answered.
+const (
+	// A user's requests and responses may occupy bufferBytesPerRequest for each request that the
+	// quota allows in flight, and at least minBufferBytes. Reserved calls may take it to twice that.
+	bufferBytesPerRequest = 2 << 10
+	minBufferBytes        = 4 << 20
+	// smallBytes is the size up to which a message always gets a buffer and does not wait for a turn.
+	smallBytes = 4 << 10
+	// maxReservedBodyBytes is the size up to which the body of a Batch counts as reserved.
+	maxReservedBodyBytes = 64 << 10
+	// itemBytes is what each request of a Batch counts in addition to its size.
+	itemBytes = 256
+)
+
+// reservedProcedures may carry a request that keeps or ends a lease; see [access.Reserved].
+var reservedProcedures = map[string]bool{
+	pbconnect.LockServiceKeepAliveProcedure:     true,
+	pbconnect.LockServiceAcquireProcedure:       true,
+	pbconnect.LockServiceCancelAcquireProcedure: true,
+	pbconnect.LockServiceRenewProcedure:         true,
+	pbconnect.LockServiceReleaseProcedure:       true,
+	pbconnect.LockServiceCloseSessionProcedure:  true,
+	pbconnect.LockServiceBatchProcedure:         true,
+}
+
+// mayBeReserved is like [access.Reserved], but includes every acquire, because it may be a retry.
+func mayBeReserved(req *pb.Request) bool { return access.Reserved(req) || req.GetAcquire() != nil }
+
+// An account is what one user is using on this member.
+type account struct {
+	conns, calls, reservedCalls, watches, buffered gauge
+	// turns limits the large messages that are being encoded or decoded, so that one user cannot
+	// occupy every processor.
+	turns chan struct{}
+}
+
+func (s *Server) accountOf(user string) *account {
+	a, ok := s.accounts.Load(user)
+	if !ok {
+		a, _ = s.accounts.LoadOrStore(user, &account{turns: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))})
+	}
+	return a.(*account)
+}
+
+// inTurn calls f, which encodes or decodes a message of the given size.
+func (a *account) inTurn(size int, f func()) {
+	if size > smallBytes {
+		a.turns <- struct{}{}
+		defer func() { <-a.turns }()
+	}
+	f()
+}
+
+// A gauge is a count that is safe for concurrent use.
+type gauge struct{ n atomic.Int64 }
+
+func (g *gauge) add(n int) { g.n.Add(int64(n)) }
+
+// tryAdd adds n and returns true, unless the count has already reached limit.
+func (g *gauge) tryAdd(n, limit int) bool {
+	for old := g.n.Load(); old < int64(limit); old = g.n.Load() {
+		if g.n.CompareAndSwap(old, old+int64(n)) {
+			return true
+		}
+	}
+	return false
+}
+
+// A buffer accounts for memory that a call occupies. It is not safe for concurrent use.
+type buffer struct {
+	used  *gauge // the total of the user's buffers
+	limit int
+	size  int
+}
+
+// grow adds n bytes, or returns an error if b is not small and the user's buffers are full.
+func (b *buffer) grow(n int, reserved bool) *pb.Error {
+	limit := b.limit
+	if reserved {
+		limit *= 2
+	}
+	if b.size+n <= smallBytes {
+		b.used.add(n)
+	} else if !b.used.tryAdd(n, limit) {
+		return access.LimitError("buffered_bytes", limit)
+	}
+	b.size += n
+	return nil
+}
+
+// force adds n bytes that cannot be rejected.
+func (b *buffer) force(n int) {
+	b.used.add(n)
+	b.size += n
+}
+
+func (b *buffer) release() { b.force(-b.size) }

@@ -1,0 +1,214 @@
+// Package authfile reads the YAML file that lists a server's users. See docs/ACCESS.md.
+//
+//	users:
+//	  etl:
+//	    keys: ["sha256:9f86…"]        # hashes of API keys
+//	    certificate: etl.example.com  # the common name of a client certificate
+//	    roles: {"exports/": user}
+//	    quota: {sessions: 100}
+package authfile
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/leasekeeper/lkactor/sequencer/access"
+)
+
+// A user's roles travel with every forwarded call, so their size is limited.
+const (
+	maxRoles       = 64
+	maxPrefixBytes = 1 << 10
+)
+
+var (
+	validName = regexp.MustCompile(`^[\pL\pN_.@:/+-]{1,128}$`)
+	validHash = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
+)
+
+// A File is a parsed auth file. It is immutable and safe for concurrent use.
+type File struct {
+	byHash        map[string]*access.User
+	byCertificate map[string]*access.User
+}
+
+// Parse parses an auth file. A limit that it omits has the default of [access.TenantQuota]. Unknown
+// fields, credentials that two users share and a file without users are errors.
+func Parse(data []byte) (*File, error) {
+	doc, err := parseYAML(data)
+	if err != nil {
+		return nil, err
+	}
+	f := &File{byHash: make(map[string]*access.User), byCertificate: make(map[string]*access.User)}
+	err = eachField(doc.Content[0], func(field string, users *yaml.Node) error {
+		if field != "users" {
+			return fmt.Errorf("unknown field %q: use users", field)
+		}
+		return eachField(users, f.addUser)
+	})
+	if err != nil {
+		return nil, err
+	}
+	if len(f.byHash)+len(f.byCertificate) == 0 {
+		return nil, errors.New("no user has an API key or a certificate; add one with lkactor key create")
+	}
+	return f, nil
+}
+
+// parseYAML returns the only document in data. If there is none, it returns an empty mapping.
+func parseYAML(data []byte) (*yaml.Node, error) {
+	doc := &yaml.Node{Kind: yaml.DocumentNode, Content: []*yaml.Node{{Kind: yaml.MappingNode}}}
+	decoder := yaml.NewDecoder(bytes.NewReader(data))
+	if err := decoder.Decode(doc); err != nil && err != io.EOF {
+		return nil, err
+	}
+	if decoder.Decode(new(yaml.Node)) != io.EOF {
+		return nil, errors.New("unexpected text after the first YAML document")
+	}
+	return doc, nil
+}
+
+// A lineError is an error at a line of the file.
+type lineError struct {
+	line int
+	error
+}
+
+func (e lineError) Error() string { return fmt.Sprintf("line %d: %v", e.line, e.error) }
+
+// eachField calls visit for each entry of a mapping, and adds the entry's line to an error.
+func eachField(mapping *yaml.Node, visit func(key string, value *yaml.Node) error) error {
+	if mapping.Alias != nil {
+		mapping = mapping.Alias
+	}
+	if mapping.Kind != yaml.MappingNode && mapping.Tag != "!!null" {
+		return lineError{mapping.Line, errors.New("expected entries of the form NAME: VALUE")}
+	}
+	seen := make(map[string]bool)
+	for i := 0; i+1 < len(mapping.Content); i += 2 {
+		key := mapping.Content[i]
+		// Anything but a scalar has the value "", which as a prefix would cover every lock.
+		if key.Kind != yaml.ScalarNode || key.Tag == "!!null" || seen[key.Value] {
+			return lineError{key.Line, fmt.Errorf("%q is repeated or is not a string", key.Value)}
+		}
+		seen[key.Value] = true
+		if err := visit(key.Value, mapping.Content[i+1]); errors.As(err, new(lineError)) {
+			return err
+		} else if err != nil {
+			return lineError{key.Line, err}
+		}
+	}
+	return nil
+}
+
+func (f *File) addUser(name string, fields *yaml.Node) error {
+	if !validName.MatchString(name) {
+		return fmt.Errorf("user name %q must be 1 to 128 letters, digits or characters of _.@:/+-", name)
+	}
+	user := &access.User{Name: name, Roles: make(map[string]access.Role), Quota: access.TenantQuota()}
+	return eachField(fields, func(field string, value *yaml.Node) error {
+		switch field {
+		case "keys":
+			return f.addKeys(user, value)
+		case "certificate":
+			var commonName string
+			if value.Decode(&commonName) != nil || commonName == "" {
+				return errors.New("certificate must be the common name of a client certificate")
+			}
+			return claim(f.byCertificate, "certificate", commonName, user)
+		case "roles":
+			return eachField(value, func(prefix string, role *yaml.Node) error { return setRole(user, prefix, role) })
+		case "quota":
+			return eachField(value, func(limit string, n *yaml.Node) error { return setLimit(&user.Quota, limit, n) })
+		}
+		return fmt.Errorf("unknown field %q: use keys, certificate, roles or quota", field)
+	})
+}
+
+// addKeys adds a list of hashes. Its errors do not quote them, in case one is the key itself.
+func (f *File) addKeys(user *access.User, list *yaml.Node) error {
+	var hashes []string
+	if list.Decode(&hashes) != nil {
+		return errors.New("keys must be a list of hashes")
+	}
+	for i, hash := range hashes {
+		if !validHash.MatchString(hash) {
+			return fmt.Errorf("key %d must be sha256: and 64 lowercase hex digits; use lkactor key create", i+1)
+		}
+		if err := claim(f.byHash, "API key", hash, user); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// claim assigns a credential to user, unless it is already assigned.
+func claim(users map[string]*access.User, kind, credential string, user *access.User) error {
+	if other := users[credential]; other != nil {
+		return fmt.Errorf("user %q already has this %s", other.Name, kind)
+	}
+	users[credential] = user
+	return nil
+}
+
+func setRole(user *access.User, prefix string, value *yaml.Node) (err error) {
+	var name string
+	_ = value.Decode(&name) // ParseRole rejects ""
+	switch {
+	case len(user.Roles) == maxRoles || len(prefix) > maxPrefixBytes:
+		return fmt.Errorf("a user can have at most %d prefixes of at most %d bytes", maxRoles, maxPrefixBytes)
+	case strings.HasSuffix(prefix, "*"):
+		return fmt.Errorf("prefixes have no wildcards: write %q", strings.TrimRight(prefix, "*"))
+	}
+	user.Roles[prefix], err = access.ParseRole(name)
+	return err
+}
+
+func setLimit(q *access.Quota, name string, value *yaml.Node) error {
+	limit := map[string]any{
+		"sessions": &q.Sessions, "leases": &q.Leases, "leases_per_session": &q.LeasesPerSession,
+		"watches": &q.Watches, "stored_bytes": &q.StoredBytes, "in_flight": &q.InFlight, "max_ttl": &q.MaxTTL,
+	}[name]
+	switch {
+	case limit == nil:
+		return fmt.Errorf("unknown quota %q: use sessions, leases, leases_per_session, watches, stored_bytes, "+
+			"in_flight or max_ttl", name)
+	case value.Decode(limit) == nil:
+		return q.Validate()
+	case name == "max_ttl":
+		return errors.New("quota max_ttl must be a duration, such as 10m")
+	}
+	return fmt.Errorf("quota %s must be an integer", name)
+}
+
+// hashKey returns the form in which the file stores an API key. A key has 128 random bits, so it
+// needs neither a salt nor a slow hash, and the time to look up its hash reveals nothing useful.
+func hashKey(key string) string { return fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(key))) }
+
+// Authenticate returns the user who sent r. It uses the Authorization header if there is one, and
+// otherwise the client certificate, which the TLS configuration must have verified.
+func (f *File) Authenticate(r *http.Request) (*access.User, error) {
+	if header := r.Header.Get("Authorization"); header != "" {
+		scheme, key, _ := strings.Cut(header, " ")
+		if user := f.byHash[hashKey(key)]; user != nil && key != "" && strings.EqualFold(scheme, "Bearer") {
+			return user, nil
+		}
+		return nil, errors.New("invalid API key")
+	}
+	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {
+		return nil, errors.New("missing client certificate or 'Authorization: Bearer API-KEY' header")
+	}
+	name := r.TLS.VerifiedChains[0][0].Subject.CommonName
+	if user := f.byCertificate[name]; user != nil {
+		return user, nil
+	}
+	return nil, fmt.Errorf("no user has a certificate with the common name %.128q", name)
+}

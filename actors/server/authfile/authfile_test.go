@@ -1,0 +1,130 @@
+package authfile
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"net/http"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leasekeeper/lkactor/sequencer/access"
+)
+
+var example = `# Who may do what.
+users:
+  etl:
+    keys: ["` + hashKey("old") + `", "` + hashKey("new") + `"]
+    roles: &shared {"exports/": user, "": viewer}
+    quota: {sessions: 5, max_ttl: 1m}
+  web: # the front end
+    certificate: web.example.com
+    roles: *shared
+`
+
+func request(authorization, commonName string) *http.Request {
+	r := &http.Request{Header: http.Header{"Authorization": {authorization}}}
+	if commonName != "" {
+		r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{Subject: pkix.Name{CommonName: commonName}}}}}
+	}
+	return r
+}
+
+func TestAuthenticate(t *testing.T) {
+	f, err := Parse([]byte(example))
+	if err != nil {
+		t.Fatal(err)
+	}
+	roles := map[string]access.Role{"exports/": access.RoleUser, "": access.RoleViewer}
+	etl := &access.User{Name: "etl", Roles: roles, Quota: access.Quota{Sessions: 5, MaxTTL: time.Minute}.Or(access.TenantQuota())}
+	for _, c := range []struct {
+		authorization, commonName string
+		want                      *access.User
+	}{
+		{"Bearer old", "", etl},
+		{"bearer new", "web.example.com", etl},
+		{"", "web.example.com", &access.User{Name: "web", Roles: roles, Quota: access.TenantQuota()}},
+		{"", "", nil},
+		{"", "etl", nil}, // a valid certificate, but the file does not list it
+		{"Basic old", "", nil},
+		{"Bearer " + hashKey("old"), "", nil},
+		{"Bearer wrong", "web.example.com", nil},
+	} {
+		got, err := f.Authenticate(request(c.authorization, c.commonName))
+		if !reflect.DeepEqual(got, c.want) || (err == nil) != (c.want != nil) {
+			t.Errorf("%q, %q: got %+v, %v, want %+v", c.authorization, c.commonName, got, err, c.want)
+		}
+	}
+}
+
+func TestParseErrors(t *testing.T) {
+	for _, c := range []struct{ old, new, want string }{
+		{example, "", "no user has"},
+		{example, "etl secret use", "line 1: expected entries"},
+		{"users:", "user:", `line 2: unknown field "user"`},
+		{"etl:", "e t l:", "line 3: user name"},
+		{hashKey("new"), "secret", "line 4: key 2 must be"},
+		{"viewer", "look", `line 5: unknown role "look"`},
+		{"exports/", "exports/*", `line 5: prefixes have no wildcards: write "exports/"`},
+		{`"":`, "[a]:", "line 5:"},
+		{"sessions: 5", "sessions: 0", "line 6: quota sessions must be between"},
+		{"sessions: 5", "stored_bytes: 5MB", "line 6: quota stored_bytes must be an integer"},
+		{"sessions", "locks", `line 6: unknown quota "locks"`},
+		{"1m", "60", "line 6: quota max_ttl must be a duration"},
+		{"web:", "etl:", `line 7: "etl" is repeated`},
+		{"certificate: web.example.com", "keys: [" + hashKey("old") + "]", `line 8: user "etl" already has this API key`},
+		{"  web:", "---\n  web:", "after the first YAML document"},
+	} {
+		_, err := Parse([]byte(strings.Replace(example, c.old, c.new, 1)))
+		if err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "secret") {
+			t.Errorf("with %q: got %v, want %q", c.new, err, c.want)
+		}
+	}
+}
+
+func TestAddKey(t *testing.T) {
+	key, text, err := AddKey([]byte(example), "web", nil)
+	if err != nil || strings.Contains(string(text), key) || !strings.Contains(string(text), "# the front end") {
+		t.Errorf("got error %v and file:\n%s", err, text)
+	}
+	if _, _, err := AddKey(nil, "new", nil); err == nil {
+		t.Error("created a user without a role")
+	}
+	if _, _, err := AddKey([]byte(example), "etl", map[string]access.Role{"": access.RoleAdmin}); err == nil {
+		t.Error("changed roles that another user shares")
+	}
+}
+
+// FuzzAuthFile checks that a new key works and changes nothing for the other users.
+func FuzzAuthFile(f *testing.F) {
+	f.Add([]byte(example), "ops")
+	f.Add([]byte("users:\n"), "007")
+	f.Add([]byte("users: {a: {certificate: a, roles: {x: user}}, b: {certificate: b}}"), "a")
+	f.Fuzz(func(t *testing.T, data []byte, name string) {
+		before, _ := Parse(data)
+		key, updated, err := AddKey(data, name, map[string]access.Role{"": access.RoleAdmin})
+		if err != nil {
+			return
+		}
+		after, err := Parse(updated)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if user, err := after.Authenticate(request("Bearer "+key, "")); err != nil || !user.Has(access.RoleAdmin, "") {
+			t.Errorf("the new key authenticates as %+v, %v", user, err)
+		}
+		compare := func(before, after map[string]*access.User) {
+			for credential, user := range before {
+				if user.Name != name && !reflect.DeepEqual(user, after[credential]) {
+					t.Errorf("%+v became %+v", user, after[credential])
+				}
+			}
+		}
+		if before != nil {
+			compare(before.byHash, after.byHash)
+			compare(before.byCertificate, after.byCertificate)
+		}
+	})
+}

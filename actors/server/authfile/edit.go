@@ -1,0 +1,82 @@
+package authfile
+
+import (
+	"bytes"
+	"crypto/rand"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/leasekeeper/lkactor/sequencer/access"
+)
+
+// keyPrefix lets people and secret scanners recognize an API key.
+const keyPrefix = "lka_"
+
+// AddKey creates an API key for a user, and returns it with the updated text of the auth file,
+// which may be empty. It adds the user if necessary, sets the given roles, and keeps all other
+// entries and comments. It returns an error if the result is invalid or the user would have no role.
+func AddKey(data []byte, name string, roles map[string]access.Role) (key string, updated []byte, err error) {
+	doc, err := parseYAML(data)
+	if err != nil {
+		return "", nil, err
+	}
+	key = keyPrefix + rand.Text()
+	hash := scalar(hashKey(key))
+	hash.LineComment = "created " + time.Now().UTC().Format(time.RFC3339)
+
+	user := child(child(doc.Content[0], "users", yaml.MappingNode), name, yaml.MappingNode)
+	keys := child(user, "keys", yaml.SequenceNode)
+	keys.Content = append(keys.Content, hash)
+	for _, prefix := range slices.Sorted(maps.Keys(roles)) {
+		list := child(user, "roles", yaml.MappingNode)
+		role := child(list, prefix, yaml.ScalarNode)
+		if list.Anchor != "" || list.Alias != nil || role.Anchor != "" {
+			return "", nil, fmt.Errorf("line %d: other users may share these roles; edit them by hand", list.Line)
+		}
+		role.SetString(roles[prefix].String())
+	}
+
+	var out bytes.Buffer
+	encoder := yaml.NewEncoder(&out)
+	encoder.SetIndent(2)
+	if err := encoder.Encode(doc); err != nil {
+		return "", nil, err
+	}
+	f, err := Parse(out.Bytes())
+	if err != nil {
+		return "", nil, err
+	}
+	if added := f.byHash[hash.Value]; added == nil || added.Name != name {
+		return "", nil, fmt.Errorf("user %q uses a YAML alias; replace it and try again", name)
+	} else if len(added.Roles) == 0 {
+		return "", nil, fmt.Errorf("user %q needs a role, such as --role user:PREFIX", name)
+	}
+	return key, out.Bytes(), nil
+}
+
+func scalar(s string) *yaml.Node {
+	n := new(yaml.Node)
+	n.SetString(s)
+	return n
+}
+
+// child returns the value of a key in a mapping. It replaces a missing or null value with an empty
+// one of the given kind, and switches to block style, in which every line can have a comment.
+func child(mapping *yaml.Node, key string, kind yaml.Kind) *yaml.Node {
+	for i := 0; i+1 < len(mapping.Content); i += 2 {
+		if value := mapping.Content[i+1]; mapping.Content[i].Value == key {
+			if value.Tag == "!!null" {
+				*value = yaml.Node{Kind: kind}
+			}
+			mapping.Style, value.Style = 0, 0
+			return value
+		}
+	}
+	value := &yaml.Node{Kind: kind}
+	mapping.Content = append(mapping.Content, scalar(key), value)
+	return value
+}

@@ -1,0 +1,131 @@
+package server
+
+import (
+	"sync"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// A collector passes the responses to a batch from the sequencer, which must not block, to the
+// handler. It holds at most one response per request.
+type collector struct {
+	x     *exchange
+	ready chan struct{} // holds a value when the handler should call take
+	taken bool          // take has been called; used by the handler only
+
+	mu         sync.Mutex
+	slots      []slot
+	items      []*pb.BatchResponse_Item // answered, but not taken yet
+	buffer     buffer                   // of items
+	inFlight   int                      // requests that are neither parked nor answered
+	unanswered int
+}
+
+type slot struct{ parked, answered bool }
+
+func newCollector(x *exchange, n int) *collector {
+	c := &collector{
+		x:          x,
+		ready:      make(chan struct{}, 1),
+		slots:      make([]slot, n),
+		items:      make([]*pb.BatchResponse_Item, 0, n),
+		buffer:     x.newBuffer(),
+		inFlight:   n,
+		unanswered: n,
+	}
+	c.notify() // an empty batch is complete
+	return c
+}
+
+// park records that request i is parked, unless it has been answered.
+func (c *collector) park(i int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if s := &c.slots[i]; !s.parked && !s.answered {
+		s.parked = true
+		c.inFlight--
+		c.notify()
+	}
+}
+
+// reply records the response to request i, unless it has been answered.
+func (c *collector) reply(i int, resp *pb.Response) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s := &c.slots[i]
+	if s.answered {
+		return
+	}
+	s.answered = true
+	c.items = append(c.items, &pb.BatchResponse_Item{Index: uint32(i), Response: c.admit(resp)})
+	c.unanswered--
+	if !s.parked {
+		c.inFlight--
+	}
+	c.notify()
+}
+
+// admit returns resp if there is space for it, and otherwise an error. The caller must hold mu.
+func (c *collector) admit(resp *pb.Response) *pb.Response {
+	var logged bool
+	switch resp.Result.(type) {
+	case *pb.Response_KeepAlive, *pb.Response_Acquire, *pb.Response_RevokeSession:
+		logged = true
+	case *pb.Response_Read, *pb.Response_GetLock, *pb.Response_GetSession, *pb.Response_GetWaitChain,
+		*pb.Response_ListLocks, *pb.Response_ListSessions, *pb.Response_ListEvents:
+	default:
+		return resp // it is about as large as its request, which has been counted
+	}
+	size := proto.Size(resp)
+	var err *pb.Error
+	switch {
+	case size <= itemBytes:
+	case c.buffer.size >= maxResponseBytes:
+		err = access.LimitError("buffered_bytes", maxResponseBytes)
+	default:
+		err = c.buffer.grow(size, logged)
+	}
+	if err == nil {
+		return resp
+	}
+	if c.x.reject(err); logged {
+		err = pb.Errorf(pb.Reason_REASON_OUTCOME_UNKNOWN, "the response was dropped: %v", err)
+	}
+	return err.Response()
+}
+
+// fail answers all unanswered requests with err. It does nothing if err is nil.
+func (c *collector) fail(err *pb.Error) {
+	if err == nil {
+		return
+	}
+	resp := err.Response()
+	for i := range c.slots {
+		c.reply(i, resp)
+	}
+}
+
+// notify wakes the handler if no request is in flight. The caller must hold mu.
+func (c *collector) notify() {
+	if c.inFlight == 0 && len(c.ready) == 0 {
+		c.ready <- struct{}{}
+	}
+}
+
+// take returns the responses recorded since the last call, and reports whether they are the last.
+// From then on they count towards the exchange's buffer.
+func (c *collector) take() (items []*pb.BatchResponse_Item, last bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.ready) > 0 {
+		<-c.ready
+	}
+	c.taken = true
+	c.x.buffer.force(c.buffer.size)
+	c.buffer.release()
+	items, c.items = c.items, nil
+	return items, c.unanswered == 0
+}

@@ -1,0 +1,113 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// An exchange is an authenticated HTTP request. It is valid until the handler returns.
+type exchange struct {
+	identity
+	server       *Server
+	request      *http.Request
+	response     *http.ResponseController
+	authenticate authenticator
+
+	userName string // unlike identity, it never changes, so any goroutine may read it
+	account  *account
+	quota    access.Quota
+	buffer   buffer // the request, and the response that is being sent
+	body     bytes.Reader
+}
+
+type exchangeKey struct{}
+
+// exchangeOf returns the exchange in the context of an RPC handler.
+func exchangeOf(ctx context.Context) *exchange { return ctx.Value(exchangeKey{}).(*exchange) }
+
+// authenticated rejects the requests that are unauthenticated or over their user's limits, and adds
+// an exchange to the context of the rest.
+func (s *Server) authenticated(authenticate authenticator, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		id, err := authenticate(r)
+		if err != nil {
+			s.turnAway(w, r, err)
+			return
+		}
+		x := &exchange{
+			identity: id, server: s, request: r, response: http.NewResponseController(w), authenticate: authenticate,
+			userName: id.Name, account: s.accountOf(id.Name), quota: id.Quota.Or(s.engine.Quota()),
+		}
+		q := &x.quota
+		if !s.conns.adopt(r, x.account, q.Sessions+q.Watches+q.InFlight) {
+			w.Header().Set("Connection", "close") // serve the call, which may be a keepalive
+		}
+		calls, limit := &x.account.calls, q.InFlight+q.Watches
+		if reservedProcedures[r.URL.Path] {
+			calls, limit = &x.account.reservedCalls, q.InFlight+q.Watches+q.Sessions
+		}
+		if !calls.tryAdd(1, limit) {
+			writeError(w, r, x.reject(access.LimitError("calls", limit)))
+			return
+		}
+		defer calls.add(-1)
+		x.buffer = x.newBuffer()
+		defer x.buffer.release()
+		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), exchangeKey{}, x)))
+	})
+}
+
+func (x *exchange) newBuffer() buffer {
+	return buffer{used: &x.account.buffered, limit: max(minBufferBytes, x.quota.InFlight*bufferBytesPerRequest)}
+}
+
+// reject records that a limit has rejected a request, and returns err.
+func (x *exchange) reject(err *pb.Error) *pb.Error {
+	x.server.engine.RecordRejection(x.userName, err)
+	return err
+}
+
+// readBody reads the request's body into memory that counts against the user's limit. It does not
+// wait for space, because an unread HTTP/2 body would block the other calls on its connection.
+func (x *exchange) readBody() ([]byte, *pb.Error) {
+	r, body := x.request, []byte(nil)
+	for {
+		// The extra byte lets Read report the end of a body whose length is known.
+		need := int(min(max(r.ContentLength, int64(len(body))), maxRequestBytes+1))
+		if need > maxRequestBytes {
+			return nil, x.reject(access.LimitError("request_bytes", maxRequestBytes))
+		}
+		if len(body) == cap(body) {
+			more := max(need, itemBytes) + 1
+			if err := x.buffer.grow(more, reservedProcedures[r.URL.Path] && need <= maxReservedBodyBytes); err != nil {
+				return nil, x.reject(err)
+			}
+			body = slices.Grow(body, more)
+		}
+		n, err := r.Body.Read(body[len(body):cap(body)])
+		body = body[:len(body)+n]
+		if err == io.EOF && len(body) <= maxRequestBytes {
+			return body, nil
+		} else if err != nil && err != io.EOF {
+			return nil, pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "read request body: %v", err)
+		}
+	}
+}
+
+// extend prepares a long-lived stream for its next message. It restarts the write timeout and
+// authenticates the request again, so that a change to the user's keys or roles takes effect.
+func (x *exchange) extend() *pb.Error {
+	_ = x.response.SetWriteDeadline(time.Now().Add(writeTimeout))
+	id, err := x.authenticate(x.request)
+	if err == nil {
+		x.identity = id
+	}
+	return err
+}

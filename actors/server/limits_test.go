@@ -1,0 +1,216 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
+)
+
+// rawCall returns the text of an HTTP/1.1 call that announces a body of the given length.
+func rawCall(key, method string, length int, body string) string {
+	return fmt.Sprintf("POST /lkactor.v1.LockService/%s HTTP/1.1\r\nHost: localhost\r\nAuthorization: %s\r\n"+
+		"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", method, key, length, body)
+}
+
+// send writes text to a new connection, and waits until the server has handled it.
+func (l *pipeListener) send(text string) net.Conn {
+	conn, _ := l.dial(context.Background(), "", "")
+	go io.WriteString(conn, text)
+	synctest.Wait()
+	return conn
+}
+
+// isClosed reports whether the server has closed a connection from a pipeListener.
+func isClosed(conn net.Conn) bool {
+	synctest.Wait()
+	return conn.SetDeadline(time.Time{}) != nil
+}
+
+func (r reply) exceeds(limit string) {
+	r.t.Helper()
+	r.fails("resource_exhausted", "LIMIT_EXCEEDED").has("details.0.debug.field=" + limit)
+}
+
+// checkIdle checks that a user without calls in progress has returned everything to the account.
+func (h *harness) checkIdle(user string) {
+	h.t.Helper()
+	a := h.server.accountOf(user)
+	if got := [...]int64{a.calls.n.Load(), a.reservedCalls.n.Load(), a.watches.n.Load(), a.buffered.n.Load()}; got != [4]int64{} {
+		h.t.Errorf("calls, reserved calls, watches and bytes: got %v, want none", got)
+	}
+}
+
+func TestAnonymousConnectionsTimeOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newPipeListener()
+		startOn(t, l, Config{Authenticate: byRole})
+		conns := map[string]net.Conn{
+			"silent":        l.send(""),
+			"slow body":     l.send(rawCall("wrong", "ListLocks", 100, "{")),
+			"after a probe": l.send("GET /readyz HTTP/1.1\r\nHost: localhost\r\n\r\n"),
+			"authenticated": l.send(rawCall("viewer", "ListLocks", 2, "{}")),
+		}
+		for _, conn := range conns {
+			go io.Copy(io.Discard, conn)
+		}
+		time.Sleep(anonymousTimeout)
+		for name, conn := range conns {
+			if got := isClosed(conn); got != (name != "authenticated") {
+				t.Errorf("%s: closed is %v", name, got)
+			}
+		}
+		time.Sleep(time.Second) // net/http lingers after an unread body
+	})
+}
+
+func TestAnonymousConnectionsAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newPipeListener()
+		h := startOn(t, l, Config{Authenticate: byRole})
+		user, oldest := l.send(rawCall("viewer", "Watch", 2, "{}")), l.send("")
+		for range maxAnonymousConns {
+			l.send("")
+		}
+		if !isClosed(oldest) || isClosed(user) {
+			t.Error("a new connection must replace the oldest anonymous one")
+		}
+		h.as("user").hold("L")
+
+		prober := l.send(strings.Repeat("GET /readyz HTTP/1.1\r\nHost: localhost\r\n\r\n", maxAnonymousRequests+2))
+		go io.Copy(io.Discard, prober)
+		if !isClosed(prober) {
+			t.Error("the connection is open after too many anonymous requests")
+		}
+	})
+}
+
+func TestSlowUserFillsOnlyOwnBuffers(t *testing.T) {
+	const read = `{"lock": "L", "key": "k"}`
+	write := fmt.Sprintf(`{"lock": "L", "key": "k", "token": 1, "value": %q}`, strings.Repeat("v", 64<<10))
+	for _, slow := range []string{rawCall("user", "Write", len(write), "{"), rawCall("user", "Read", len(read), read)} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newPipeListener()
+			h := startOn(t, l, Config{Authenticate: byRole}).as("user")
+			id := h.hold("L")
+			h.call("Write", "%s", write).ok()
+			for range minBufferBytes / (64 << 10) {
+				l.send(slow)
+			}
+			h.call("Write", "%s", write).exceeds("buffered_bytes")
+			h.call("Read", read).exceeds("buffered_bytes")
+			keepAlives := strings.Repeat(fmt.Sprintf(`, {"keepAlive": {"sessionId": %q}}`, id), 500)
+			h.call("Batch", `{"requests": [{"openSession": {"name": "x"}} %s]}`, keepAlives).
+				ok("items.0.response.error.field=buffered_bytes", "items.500.response.keepAlive.leases.0.lock=L")
+			h.as("user two").call("Write", "%s", write).ok()
+			h.as("user two").call("Read", read).ok()
+
+			time.Sleep(2 * writeTimeout)
+			h.checkIdle("user")
+		})
+	}
+}
+
+func TestBatchResponseIsBounded(t *testing.T) {
+	h := start(t, Config{})
+	h.hold("L")
+	h.call("Write", `{"lock": "L", "key": "k", "token": 1, "value": %q}`, strings.Repeat("v", 64<<10)).ok()
+	r := h.call("Batch", `{"requests": [{}%s]}`, strings.Repeat(`, {"read": {"lock": "L", "key": "k"}}`, 200))
+	if r.ok("items.200.response.error.field=buffered_bytes"); len(r.body) > maxResponseBytes+100<<10 {
+		t.Errorf("got %d bytes", len(r.body))
+	}
+}
+
+func TestCallsAndWatchesAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newPipeListener()
+		h := startOn(t, l, Config{Authenticate: func(r *http.Request) (*access.User, error) {
+			user, err := byRole(r)
+			user.Quota = access.Quota{Sessions: 1, Watches: 1, InFlight: 1}
+			return user, err
+		}}).as("user")
+		id := h.hold("L")
+		l.send(rawCall("user", "Watch", 2, "{}"))
+		h.call("Watch", `{}`).exceeds("watches")
+		l.send(rawCall("user", "ListLocks", 2, "{"))
+		h.call("ListLocks", `{}`).exceeds("calls")
+		h.call("KeepAlive", `{"sessionId": %q}`, id).ok()
+		h.as("user two").call("ListLocks", `{}`).ok()
+
+		fourth := l.send(rawCall("user", "KeepAlive", 2, "{}"))
+		go io.Copy(io.Discard, fourth)
+		if !isClosed(fourth) {
+			t.Error("a connection over the user's limit stays open")
+		}
+		time.Sleep(2 * writeTimeout)
+		h.checkIdle("user")
+	})
+}
+
+func TestProbesWriteNoLogEntry(t *testing.T) {
+	a, b, _ := startCluster(t)
+	// An election also writes entries, so repeat the measurement until none interferes.
+	eventually(t, "probes without a commit", func() bool {
+		before := a.commits.Load()
+		for range 20 {
+			if a.getStatus("/readyz") != http.StatusOK || b.getStatus("/readyz") != http.StatusOK {
+				return false
+			}
+		}
+		return before > 0 && a.commits.Load() == before
+	})
+}
+
+// FuzzRequests sends a batch, in JSON or binary, as a user who has no role on the lock "secret".
+func FuzzRequests(f *testing.F) {
+	const placeholder = "SSSSSSSS-SSSS-SSSS-SSSS-SSSSSSSSSSSS" // for the ID of the user's session
+	for _, request := range []string{
+		`"openSession": {"name": "a", "ttl": "1s", "metadata": {"k": "v"}}`,
+		`"acquire": {"sessionId": "$", "seq": 2, "lock": "team/M", "mode": "MODE_SHARED", "limit": 2}`,
+		`"cancelAcquire": {"sessionId": "$", "seq": 1}}, {"keepAlive": {"sessionId": "$"}`,
+		`"write": {"lock": "team/L", "key": "k", "value": "v", "token": 1}`,
+		`"release": {"sessionId": "$", "lock": "secret", "token": 1}`,
+		`"revoke": {"lock": "secret", "token": 1, "force": true}`,
+		`"listSessions": {"cursor": "1/a"}}, {"listLocks": {"pageSize": 1}`,
+		`"listEvents": {"afterRevision": 0, "pollTimeout": "1s"}`,
+	} {
+		text, batch := []byte(`{"requests": [{`+strings.ReplaceAll(request, "$", placeholder)+`}]}`), new(pb.BatchRequest)
+		check(f, protojson.Unmarshal(text, batch))
+		binary, _ := proto.Marshal(batch)
+		f.Add(text, true)
+		f.Add(binary, false)
+	}
+	f.Fuzz(func(t *testing.T, body []byte, json bool) {
+		synctest.Test(t, func(t *testing.T) {
+			const user = "admin:team/"
+			h := startOn(t, newPipeListener(), Config{Authenticate: byRole})
+			victim := h.as("user").hold("secret")
+			body, contentType := bytes.ReplaceAll(body, []byte(placeholder), []byte(h.as(user).hold("team/L"))), jsonType
+			if n := len(body); !json {
+				body, contentType = append([]byte{0, 0, byte(n >> 16), byte(n >> 8), byte(n)}, body...), "application/connect+proto"
+			}
+			r, w := httptest.NewRequest("POST", pbconnect.LockServiceBatchProcedure, bytes.NewReader(body)), httptest.NewRecorder()
+			r.Header = http.Header{"Authorization": {user}, "Content-Type": {contentType}}
+			if h.server.public.Handler.ServeHTTP(w, r); w.Code >= 500 || strings.Contains(w.Body.String(), victim) {
+				t.Errorf("status %d: %q", w.Code, w.Body)
+			}
+			h.as("user").call("KeepAlive", `{"sessionId": %q}`, victim).ok("leases.0.lock=secret", "leases.0.revoked=false")
+			synctest.Wait()
+			h.checkIdle(user)
+		})
+	})
+}

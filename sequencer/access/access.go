@@ -1,0 +1,151 @@
+// Package access defines users, their roles and their quotas. See docs/ACCESS.md.
+//
+// None of these is replicated: they travel with each call, and the log records only the user's
+// name. Changing them therefore never changes the result of a logged command.
+package access
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// Redacted replaces the name of a lock or session that the user may not see.
+const Redacted = "(redacted)"
+
+// A User is the authenticated sender of a request. It must not be modified once it is in use.
+type User struct {
+	// Name identifies the owner of a session (N1) and the author of a revocation (N9). It must be
+	// valid UTF-8.
+	Name string
+	// Roles maps lock-name prefixes to roles. The highest role among the matching prefixes applies.
+	// A role on the empty prefix also covers calls about the whole cluster.
+	Roles map[string]Role
+	// Quota limits the user's resources. A zero field selects the engine's setting.
+	Quota Quota
+}
+
+// Local returns the sender of unauthenticated requests: an admin without a name.
+func Local() *User { return &User{Roles: map[string]Role{"": RoleAdmin}} }
+
+// A Role is a set of permissions. Each role includes the ones before it.
+type Role uint8
+
+const (
+	// RoleNone permits nothing.
+	RoleNone Role = iota
+	// RoleViewer may inspect locks, sessions and events.
+	RoleViewer
+	// RoleUser may also open sessions, acquire locks and use the store.
+	RoleUser
+	// RoleAdmin may also revoke leases.
+	RoleAdmin
+)
+
+var roleNames = []string{"none", "viewer", "user", "admin"}
+
+// String returns "none", "viewer", "user" or "admin".
+func (r Role) String() string { return roleNames[r] }
+
+// ParseRole returns the role named "viewer", "user" or "admin".
+func ParseRole(name string) (Role, error) {
+	if i := slices.Index(roleNames, name); i > 0 {
+		return Role(i), nil
+	}
+	return RoleNone, fmt.Errorf("unknown role %q: use viewer, user or admin", name)
+}
+
+// Has reports whether u has at least the given role on a lock or, if lock is empty, on the cluster.
+func (u *User) Has(role Role, lock string) bool {
+	for prefix, r := range u.Roles {
+		if r >= role && strings.HasPrefix(lock, prefix) {
+			return true
+		}
+	}
+	return false
+}
+
+// Require is like Has, but returns a REASON_PERMISSION_DENIED error instead of false.
+func (u *User) Require(role Role, lock string) *pb.Error {
+	switch {
+	case u.Has(role, lock):
+		return nil
+	case lock == "":
+		return u.deny(role, "the empty prefix")
+	}
+	return u.deny(role, fmt.Sprintf("lock %.200q", lock))
+}
+
+// requireLock is Require for the lock in a request. It leaves a missing name to the sequencer,
+// which rejects the request as invalid.
+func (u *User) requireLock(role Role, lock string) *pb.Error {
+	if lock == "" {
+		return u.requireAny(role)
+	}
+	return u.Require(role, lock)
+}
+
+// requireAny returns an error unless u has at least the given role on some prefix.
+func (u *User) requireAny(role Role) *pb.Error {
+	for _, r := range u.Roles {
+		if r >= role {
+			return nil
+		}
+	}
+	return u.deny(role, "any prefix")
+}
+
+func (u *User) deny(role Role, where string) *pb.Error {
+	return pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED,
+		"permission denied: %q does not have the %v role on %s", u.Name, role, where)
+}
+
+// Authorize returns an error unless u may send req. A request without a rule is denied.
+func (u *User) Authorize(req *pb.Request) *pb.Error {
+	switch op := req.GetOp().(type) {
+	case nil:
+		return nil // the sequencer rejects it as invalid
+	case *pb.Request_GetSession, *pb.Request_GetWaitChain,
+		*pb.Request_ListLocks, *pb.Request_ListSessions, *pb.Request_ListEvents:
+		return u.requireAny(RoleViewer) // the sequencer redacts the response
+	case *pb.Request_OpenSession, *pb.Request_KeepAlive, *pb.Request_CloseSession,
+		*pb.Request_CancelAcquire, *pb.Request_Release:
+		// These affect only the user's own sessions (N1). A user who loses a prefix can therefore
+		// still release its locks.
+		return u.requireAny(RoleUser)
+	case *pb.Request_GetLock:
+		return u.requireLock(RoleViewer, op.GetLock.GetLock())
+	case *pb.Request_Acquire:
+		return u.requireLock(RoleUser, op.Acquire.GetLock())
+	case *pb.Request_Renew:
+		return u.requireLock(RoleUser, op.Renew.GetLock())
+	case *pb.Request_Read:
+		return u.requireLock(RoleUser, op.Read.GetLock())
+	case *pb.Request_Write:
+		return u.requireLock(RoleUser, op.Write.GetLock())
+	case *pb.Request_Delete:
+		return u.requireLock(RoleUser, op.Delete.GetLock())
+	case *pb.Request_Revoke:
+		return u.requireLock(RoleAdmin, op.Revoke.GetLock())
+	case *pb.Request_RevokeSession:
+		return u.Require(RoleAdmin, "") // a session can hold locks under any prefix
+	}
+	return pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED, "permission denied: there is no rule for %T", req.Op)
+}
+
+// Visible returns sorted, disjoint prefixes that cover the locks under prefix that u may see.
+func (u *User) Visible(prefix string) []string {
+	if u.Has(RoleViewer, prefix) {
+		return []string{prefix}
+	}
+	var visible []string
+	for p, role := range u.Roles {
+		if role >= RoleViewer && strings.HasPrefix(p, prefix) && !u.Has(RoleViewer, p[:len(p)-1]) {
+			visible = append(visible, p)
+		}
+	}
+	slices.Sort(visible)
+	return visible
+}

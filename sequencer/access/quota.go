@@ -1,0 +1,107 @@
+package access
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// maxStoredBytes keeps the snapshot record of a lock well below protobuf's limit of 2 GiB.
+const maxStoredBytes = 1 << 30
+
+// A Quota limits the resources of one user. The leader checks it before logging, so a request over
+// a limit fails with REASON_LIMIT_EXCEEDED and has no effect. Only InFlight can reject a keepalive,
+// cancel, renew, release, close or the retry of an acquire.
+//
+// The auth file, errors and metrics spell the names in snake case, such as leases_per_session.
+type Quota struct {
+	// Sessions limits the open sessions, and with them the parked Acquire calls.
+	Sessions int
+	// Leases limits the sum of leases, queued requests and minimum holds.
+	Leases int
+	// LeasesPerSession limits the leases of one session, all of which every keepalive returns (N2).
+	LeasesPerSession int
+	// Watches limits the Watch streams and parked ListEvents calls.
+	Watches int
+	// StoredBytes limits the store, and is at most 1 GiB. A value counts with its key, its lock's
+	// name and 256 bytes of overhead. All values of a lock count for the user who last wrote to it.
+	StoredBytes int
+	// InFlight limits the requests that are neither answered nor parked, which may average 4 KiB.
+	// It applies separately to reads, to the requests that keep or end a lease, and to the rest.
+	InFlight int
+	// MaxTTL limits the TTL of a session and the minimum hold of a lease, and so the time for which
+	// a dead job can block a lock.
+	MaxTTL time.Duration
+}
+
+// TenantQuota returns the defaults for one of many users, such as those in an auth file.
+func TenantQuota() Quota {
+	return Quota{
+		Sessions: 2000, Leases: 10_000, LeasesPerSession: 1000, Watches: 64,
+		StoredBytes: 16 << 20, InFlight: 2048, MaxTTL: 24 * time.Hour,
+	}
+}
+
+// EngineQuota returns the defaults of an engine, which suit a user who has it to themselves.
+func EngineQuota() Quota {
+	return Quota{
+		Sessions: 1 << 20, Leases: 1 << 20, LeasesPerSession: 10_000, Watches: 4096,
+		StoredBytes: 256 << 20, InFlight: 1 << 16, MaxTTL: 24 * time.Hour,
+	}
+}
+
+// Or returns q with its zero fields replaced by those of defaults.
+func (q Quota) Or(defaults Quota) Quota {
+	return Quota{
+		Sessions:         cmp.Or(q.Sessions, defaults.Sessions),
+		Leases:           cmp.Or(q.Leases, defaults.Leases),
+		LeasesPerSession: cmp.Or(q.LeasesPerSession, defaults.LeasesPerSession),
+		Watches:          cmp.Or(q.Watches, defaults.Watches),
+		StoredBytes:      cmp.Or(q.StoredBytes, defaults.StoredBytes),
+		InFlight:         cmp.Or(q.InFlight, defaults.InFlight),
+		MaxTTL:           cmp.Or(q.MaxTTL, defaults.MaxTTL),
+	}
+}
+
+// Validate returns an error unless every limit is positive and in range.
+func (q Quota) Validate() error {
+	const maxCount = 1 << 28 // sums of counts must not overflow
+	check := func(name string, value, maximum int) error {
+		if value < 1 || value > maximum {
+			return fmt.Errorf("quota %s must be between 1 and %d, got %d", name, maximum, value)
+		}
+		return nil
+	}
+	if q.MaxTTL <= 0 {
+		return fmt.Errorf("quota max_ttl must be positive, got %v", q.MaxTTL)
+	}
+	return cmp.Or(
+		check("sessions", q.Sessions, maxCount),
+		check("leases", q.Leases, maxCount),
+		check("leases_per_session", q.LeasesPerSession, maxCount),
+		check("watches", q.Watches, maxCount),
+		check("stored_bytes", q.StoredBytes, maxStoredBytes),
+		check("in_flight", q.InFlight, maxCount),
+	)
+}
+
+// LimitError returns the error for a request that would exceed the named limit.
+func LimitError(name string, value any) *pb.Error {
+	err := pb.Errorf(pb.Reason_REASON_LIMIT_EXCEEDED, "the request exceeds the %s limit of %v", name, value)
+	err.Field = name
+	return err
+}
+
+// Reserved reports whether req keeps or ends what a session already has. Such requests have their
+// own capacity, so that a user's other traffic cannot cost it a lease. The retry of an acquire also
+// qualifies, but only the sequencer can recognize one.
+func Reserved(req *pb.Request) bool {
+	switch req.GetOp().(type) {
+	case *pb.Request_KeepAlive, *pb.Request_CancelAcquire, *pb.Request_Renew,
+		*pb.Request_Release, *pb.Request_CloseSession:
+		return true
+	}
+	return false
+}

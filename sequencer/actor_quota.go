@@ -1,0 +1,167 @@
+package sequencer
+
+import (
+	"cmp"
+
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// A tenant is the leader's bookkeeping for one user. It is not replicated.
+type tenant struct {
+	name  string
+	quota access.Quota // as of the user's latest call
+
+	reserved, regular, reads lane
+
+	watches   int    // parked ListEvents calls
+	readBytes int    // spent on queries in readRound; see mayRead
+	readRound uint64 // a value of sequencerActor.round
+}
+
+func (a *sequencerActor) tenantOf(user *access.User) *tenant {
+	t := a.tenants[user.Name]
+	if t == nil {
+		t = &tenant{name: user.Name}
+		a.tenants[user.Name] = t
+	}
+	t.quota = user.Quota.Or(a.config.Quota)
+	return t
+}
+
+// reject answers a call that would exceed a limit.
+func (a *sequencerActor) reject(call *Call, err *pb.Error) {
+	if a.config.OnLimit != nil {
+		a.config.OnLimit(call.User.Name, err)
+	}
+	a.reply(call, err.Response())
+}
+
+// A reservation counts what the commands of one proposal may add to the state. It ignores what
+// they may free, so a request can be rejected slightly below a limit.
+type reservation struct {
+	usage    map[*tenant]usage
+	acquires map[*clientRecord]reservedAcquires
+	stores   map[*lockRecord]*tenant // the last writer
+}
+
+// reservedAcquires describes the new acquires of one session in a proposal.
+type reservedAcquires struct {
+	count   int
+	lastSeq uint64
+}
+
+// reserve adds a call to r, or returns an error if it could exceed the user's quota.
+func (a *sequencerActor) reserve(r *reservation, call *Call) *pb.Error {
+	t := call.tenant
+	switch op := call.Request.Op.(type) {
+	case *pb.Request_OpenSession:
+		if cmp.Or(op.OpenSession.Ttl.AsDuration(), defaultSessionTTL) > t.quota.MaxTTL {
+			return access.LimitError("max_ttl", t.quota.MaxTTL)
+		}
+		return a.reserveUsage(r, t, usage{sessions: 1})
+	case *pb.Request_Acquire:
+		return a.reserveAcquire(r, t, op.Acquire)
+	case *pb.Request_Write:
+		return a.reserveWrite(r, t, op.Write)
+	}
+	return nil
+}
+
+func (a *sequencerActor) reserveUsage(r *reservation, t *tenant, delta usage) *pb.Error {
+	reserved := r.usage[t].plus(delta)
+	switch total := a.machine.live.usage[t.name].plus(reserved); {
+	case delta.sessions > 0 && total.sessions > t.quota.Sessions:
+		return access.LimitError("sessions", t.quota.Sessions)
+	case delta.leases > 0 && total.leases > t.quota.Leases:
+		return access.LimitError("leases", t.quota.Leases)
+	case delta.storedBytes > 0 && total.storedBytes > t.quota.StoredBytes:
+		return access.LimitError("stored_bytes", t.quota.StoredBytes)
+	}
+	r.usage[t] = reserved
+	return nil
+}
+
+func (a *sequencerActor) reserveAcquire(r *reservation, t *tenant, req *pb.AcquireRequest) *pb.Error {
+	c := a.machine.clients.get(req.SessionId)
+	if c == nil || c.id.User != t.name {
+		return nil // the request will fail (N1)
+	}
+	reserved := r.acquires[c]
+	if req.Seq <= max(c.Session().Last.Seq, reserved.lastSeq) {
+		return nil // a retry adds nothing, and rejecting it would hide a grant from its session
+	}
+	if req.MinHold.AsDuration() > t.quota.MaxTTL {
+		return access.LimitError("max_ttl", t.quota.MaxTTL)
+	}
+	leases := c.NumLeases() + reserved.count
+	if c.Waiting() != "" {
+		leases++ // that request may be granted first
+	}
+	if leases >= t.quota.LeasesPerSession {
+		return access.LimitError("leases_per_session", t.quota.LeasesPerSession)
+	}
+	if err := a.reserveUsage(r, t, usage{leases: 1}); err != nil {
+		return err
+	}
+	r.acquires[c] = reservedAcquires{reserved.count + 1, req.Seq}
+	return nil
+}
+
+func (a *sequencerActor) reserveWrite(r *reservation, t *tenant, req *pb.WriteRequest) *pb.Error {
+	growth := max(0, a.machine.storeGrowth(req.Lock, req.Key, req.Value))
+	l := a.machine.locks.get(req.Lock)
+	if l != nil && l.storedBy != t.name && r.stores[l] != t {
+		growth += l.storedBytes // the writer takes over the lock's other values
+	}
+	if err := a.reserveUsage(r, t, usage{storedBytes: growth}); err != nil {
+		return err
+	}
+	r.stores[l] = t
+	return nil
+}
+
+// mayWatch reports whether t may park another ListEvents call. At the limit, it first ends the
+// polls whose callers are gone.
+func (a *sequencerActor) mayWatch(t *tenant) bool {
+	if t.watches >= t.quota.Watches {
+		for p := range a.eventPolls {
+			select {
+			case <-p.call.Abandoned:
+				a.finishPoll(p)
+			default:
+			}
+		}
+	}
+	return t.watches < t.quota.Watches
+}
+
+// Usage is how much of one limit of its [access.Quota] a user is using.
+type Usage struct {
+	User, Limit string
+	Used, Max   int
+}
+
+// Usage returns the usage of every user who has called this member while it was the leader, in no
+// particular order. It returns nil if the member is not the leader or has stopped.
+func (h *Handle) Usage() []Usage {
+	var all []Usage
+	err := h.do(func(a *sequencerActor) {
+		if a.term == nil {
+			return
+		}
+		for name, t := range a.tenants {
+			u, inFlight := a.machine.live.usage[name], max(t.reserved.inFlight, t.regular.inFlight, t.reads.inFlight)
+			all = append(all,
+				Usage{name, "sessions", u.sessions, t.quota.Sessions},
+				Usage{name, "leases", u.leases, t.quota.Leases},
+				Usage{name, "stored_bytes", u.storedBytes, t.quota.StoredBytes},
+				Usage{name, "watches", t.watches, t.quota.Watches},
+				Usage{name, "in_flight", inFlight, t.quota.InFlight})
+		}
+	})
+	if err != nil {
+		return nil
+	}
+	return all
+}

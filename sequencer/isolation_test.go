@@ -1,0 +1,246 @@
+package sequencer
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+var (
+	bigWrite    = "- write lock:'L' key:'k' token:1 value:'" + strings.Repeat("v", maxValueBytes) + "'"
+	bigMetadata = "metadata:{key:'k' value:'" + strings.Repeat("v", maxMetadataBytes-1) + "'}"
+)
+
+// backlog sends lines while the journal is stalled, and returns the proposals that result.
+func (h *harness) backlog(lines []string) []*pb.Proposal {
+	h.journal.stall()
+	h.send("as blocker blocker open_session", func(*pb.Response) {})
+	synctest.Wait()
+	h.journal.drain()
+	for _, line := range lines {
+		h.send(line, func(*pb.Response) {})
+	}
+	synctest.Wait()
+	h.journal.resume(nil)
+	synctest.Wait()
+	return h.journal.drain()
+}
+
+func TestBacklogDelaysNoOtherLane(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t, Config{}, false)
+		h.call("a open_session")
+		proposals := h.backlog(append(slices.Repeat([]string{bigWrite}, 40), "a keep_alive", "as other b open_session"))
+		const want = "[write@0s write@0s write@0s write@0s keep_alive@0s open_session@0s]"
+		if got := describeProposal(proposals[0]); got != want || len(proposals) != 10 {
+			t.Errorf("got %s as the first of %d proposals, want %s of 10", got, len(proposals), want)
+		}
+	})
+}
+
+func TestUsersTakeTurnsInFullProposals(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const users = 40
+		var lines []string
+		for i := range 2 * users {
+			lines = append(lines, fmt.Sprintf("as %d %s", i/2, bigWrite))
+		}
+		logged := make(map[string]int)
+		for _, p := range newHarness(t, Config{}, false).backlog(lines) {
+			if size := proto.Size(p); size > 1<<20+maxValueBytes {
+				t.Errorf("got a proposal of %d bytes", size)
+			}
+			for _, cmd := range p.Commands {
+				logged[cmd.User]++
+			}
+			if len(logged) < users && slices.Max(slices.Collect(maps.Values(logged))) > 1 {
+				t.Fatalf("a user got a second turn before all had one: %v", logged)
+			}
+		}
+	})
+}
+
+func TestLaneIsBoundedInBytes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t, Config{Quota: access.Quota{InFlight: 32}}, false)
+		if got := describeProposal(h.backlog(slices.Repeat([]string{bigWrite}, 4))[0]); got != "[write@0s write@0s]" {
+			t.Errorf("got %s, want the two writes that fill 32 × 4 KiB", got)
+		}
+	})
+}
+
+func TestDeadlockSearchesFillOnlyTheirShare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const chain = 2000
+		h := newHarness(t, Config{Inline: true}, false)
+		for i := range chain {
+			h.call("s%d open_session", i)
+			h.call("s%d acquire seq:1 lock:'L%d'", i, i)
+			h.call("s%d acquire seq:2 lock:'L%d' poll_timeout:{}", i, i-1)
+		}
+		h.call("a open_session")
+		h.call("b open_session")
+		// Session a holds nothing yet, so its searches become expensive within the proposal.
+		lines := []string{"a acquire seq:1 lock:'A'", "b acquire seq:1 lock:'A'"}
+		for seq := 2; seq < 500; seq++ {
+			lines = append(lines, fmt.Sprintf("a acquire seq:%d lock:'L%d'", seq, chain-1))
+		}
+		before, _ := h.Stats()
+		proposals := h.backlog(append(lines, "as other c open_session"))
+		after, _ := h.Stats()
+
+		first, perSearch := proposals[0].Commands, int(after.Visits-before.Visits)/len(lines)
+		if perSearch < chain || len(first)*perSearch > 2*maxLaneCost*edgesPerUnit || first[len(first)-1].User != "other" {
+			t.Errorf("the first proposal has %d searches of %d edges, and ends with %v", len(first), perSearch, first[len(first)-1])
+		}
+	})
+}
+
+func TestLargeReadsDelayNoOtherUser(t *testing.T) {
+	for _, query := range []string{"list_sessions", "list_events after_revision:0", "get_lock lock:'L'"} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHarness(t, Config{Inline: true}, true)
+			for range 400 {
+				h.call("a open_session %s", bigMetadata)
+				h.call("a acquire seq:1 lock:'L' poll_timeout:{}")
+			}
+			var calls []*Call
+			answered, ahead := 0, -1
+			for range 20 {
+				calls = append(calls, &Call{Request: h.parse("- " + query), Reply: func(resp *pb.Response) {
+					if answered++; resp.GetError() != nil || proto.Size(resp) > maxPageBytes+10<<10 {
+						t.Errorf("%s: got %d bytes, error %v", query, proto.Size(resp), resp.GetError())
+					}
+				}})
+			}
+			_ = h.Send(t.Context(), append(calls, &Call{
+				User: &access.User{Name: "other"}, Request: h.parse("- list_locks"), Reply: func(*pb.Response) { ahead = answered },
+			})...)
+			if synctest.Wait(); ahead < 0 || ahead > 2 || answered != 20 {
+				t.Errorf("%s: the other user waited for %d of %d responses", query, ahead, answered)
+			}
+		})
+	}
+}
+
+func TestWatchersOverTheReadLimitAreWokenInLaterRounds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t, Config{}, false)
+		var a *sequencerActor
+		_ = h.do(func(actor *sequencerActor) { a = actor })
+		var rounds []uint64
+		for range 1000 {
+			h.send("- list_events poll_timeout:{seconds:10}", func(*pb.Response) { rounds = append(rounds, a.round) })
+		}
+		h.call("a open_session %s", bigMetadata)
+		if synctest.Wait(); len(rounds) != 1000 || rounds[999]-rounds[0] < 3 {
+			t.Errorf("got %d responses in rounds %v, want 4 MiB in at least 4 rounds", len(rounds), slices.Compact(rounds))
+		}
+	})
+}
+
+func TestAbandonedWatchDoesNotCount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t, Config{Quota: access.Quota{Watches: 1}}, false)
+		const watch = "- list_events poll_timeout:{seconds:10}"
+		gone := make(chan struct{})
+		_ = h.Send(t.Context(), &Call{Request: h.parse(watch), Reply: func(*pb.Response) {}, Abandoned: gone})
+		close(gone)
+		if err := h.call(watch).GetError(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// A restore counts usage from scratch, which checks the incremental count.
+func TestUsageMatchesRestoredState(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, random := newHarness(t, Config{Inline: true}, false), rand.New(rand.NewPCG(1, 2))
+		for seq := 1; seq < 2000; seq++ {
+			session, lock := random.IntN(6), random.IntN(4)
+			token := h.call("- get_lock lock:'%d'", lock).GetGetLock().Lock.LastToken
+			acquire := fmt.Sprintf("%d acquire seq:%d lock:'%d' poll_timeout:{}", session, seq, lock)
+			store := fmt.Sprintf("lock:'%d' token:%d key:'%d'", lock, token, random.IntN(3))
+			h.call("as %d %s", session%2, []string{
+				fmt.Sprint(session, " open_session"), fmt.Sprint(session, " close_session"),
+				acquire, acquire + " mode:MODE_SHARED", acquire + " ttl:{seconds:1} min_hold:{seconds:3}",
+				fmt.Sprintf("- write %s value:'%d'", store, random.IntN(200)), "- delete " + store,
+			}[random.IntN(7)])
+			time.Sleep(200 * time.Millisecond)
+			synctest.Wait()
+
+			restored, err := restoreFrom(h.snapshot())
+			if err != nil {
+				t.Fatal(err)
+			}
+			var got map[string]usage
+			_ = h.Run(func(m *Machine) { got = maps.Clone(m.live.usage) })
+			if !maps.Equal(got, restored.live.usage) {
+				t.Fatalf("step %d: got usage %v, want %v", seq, got, restored.live.usage)
+			}
+		}
+	})
+}
+
+func TestRetainedEventsAreBoundedInBytes(t *testing.T) {
+	var log eventLog
+	name := strings.Repeat("L", maxNameBytes)
+	for token := range lease.Token(2 * retainedEvents) {
+		log.append(loggedEvent{Event: lease.Event{Lease: lease.Lease{Lock: name, Token: token + 1}}})
+	}
+	oldest := log.compacted() + 1
+	if log.len != retainedEventBytes/maxNameBytes || uint64(log.at(oldest).Token) != oldest {
+		t.Errorf("got %d events, of which revision %d has token %d", log.len, oldest, log.at(oldest).Token)
+	}
+}
+
+func TestRetainedCycleIsBoundedInBytes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t, Config{}, false)
+		for i := range 5 {
+			h.call("%d open_session %s", i, bigMetadata)
+			h.call("%d acquire seq:1 lock:'%d'", i, i)
+		}
+		var cycle []*pb.WaitEdge
+		for i := range 5 {
+			cycle = h.call("%d acquire seq:2 lock:'%d' poll_timeout:{}", i, (i+1)%5).GetAcquire().Cycle
+		}
+		if len(cycle) != 2 {
+			t.Errorf("got %d edges, want 2", len(cycle))
+		}
+	})
+}
+
+func TestListPagesThroughSeveralPrefixes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t, Config{}, false)
+		h.call("a open_session")
+		for i, lock := range strings.Fields("a b/1 b/x/2 c d/3 e/4 f") {
+			h.call("a acquire seq:%d lock:%q", i+1, lock)
+		}
+		user := &access.User{Roles: map[string]access.Role{
+			"b/": access.RoleViewer, "b/x/": access.RoleAdmin, "d/": access.RoleUser, "e/": access.RoleUser, "f": access.RoleNone,
+		}}
+		var got []string
+		_ = h.Run(func(m *Machine) {
+			for req := (&pb.ListLocksRequest{PageSize: 1}); got == nil || req.Cursor != ""; {
+				page := view{m, m.now, user}.listLocks(req).GetListLocks()
+				got, req.Cursor = append(got, page.Locks[0].Name), page.NextCursor
+			}
+		})
+		if want := strings.Fields("b/1 b/x/2 d/3 e/4"); !slices.Equal(got, want) {
+			t.Errorf("got %v, want %v", got, want)
+		}
+	})
+}

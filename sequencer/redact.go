@@ -1,0 +1,46 @@
+package sequencer
+
+import (
+	"slices"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// localUser is the sender of calls without a user. It sees everything.
+var localUser = access.Local()
+
+// sees reports whether the view's user may see a lock or, if lock is empty, everything.
+func (v view) sees(lock string) bool { return v.user.Has(access.RoleViewer, lock) }
+
+// visibleSession returns a session that belongs to the view's user, or that holds or awaits a lock
+// that the user may see.
+func (v view) visibleSession(id string) (*clientRecord, *pb.Error) {
+	c := v.m.clients.get(id)
+	switch {
+	case c == nil:
+		return nil, sessionNotFound(id)
+	case c.id.User == v.user.Name || v.sees(c.Waiting()) || len(v.visibleLeases(c)) > 0:
+		return c, nil
+	}
+	return nil, notOwner(id)
+}
+
+// visibleLeases returns the leases of c on the locks that the view's user may see.
+func (v view) visibleLeases(c *clientRecord) []lease.Lease {
+	if v.sees("") {
+		return c.Leases()
+	}
+	return slices.DeleteFunc(c.Leases(), func(l lease.Lease) bool { return !v.sees(l.Lock) })
+}
+
+// redactCycle hides the edges of a cycle whose locks the user may not see.
+func redactCycle(cycle []*pb.WaitEdge, user *access.User) {
+	for i, edge := range cycle {
+		if !user.Has(access.RoleViewer, edge.Lock) {
+			hidden := &pb.SessionInfo{Name: access.Redacted}
+			cycle[i] = &pb.WaitEdge{Waiter: hidden, Lock: access.Redacted, Blocker: hidden}
+		}
+	}
+}
