@@ -4,6 +4,7 @@ package main
 
 import (
 	"flag"
+	"fmt"
 	"net"
 	"strconv"
 	"sync"
@@ -12,10 +13,10 @@ import (
 	"testing"
 )
 
-var troubles = flag.Int("troubles", 4, "number of jobs per fault in TestDeadBeforeSuccessor")
+var troubles = flag.Int("troubles", 2, "number of jobs per fault in TestDeadBeforeSuccessor")
 
 // maxConcurrentFaults keeps the machine responsive enough for short TTLs.
-const maxConcurrentFaults = 5
+const maxConcurrentFaults = 16
 
 // A proxy forwards TCP connections. Once cut, it drops all data silently.
 type proxy struct {
@@ -64,8 +65,8 @@ func newProxy(t *testing.T, target string) *proxy {
 // the wrapper and the guard, both are dead before the next job starts.
 func TestDeadBeforeSuccessor(t *testing.T) {
 	const stubborn = `trap "" TERM
-		setsid sh -c 'echo "child $$."; while :; do sleep 0.1; done' &
-		echo "job $$, guard $PPID."; while :; do sleep 0.1; done`
+		setsid sh -c 'echo "child $$."; while :; do sleep 1; done' &
+		echo "job $$, guard $PPID."; while :; do sleep 1; done`
 	type victim struct {
 		sh      *shell
 		wrapper *process
@@ -76,6 +77,8 @@ func TestDeadBeforeSuccessor(t *testing.T) {
 		"network cut":     func(v victim) { v.network.cut.Store(true) },
 		"wrapper killed":  func(v victim) { v.wrapper.signal(syscall.SIGKILL) },
 		"wrapper stopped": func(v victim) { v.wrapper.signal(syscall.SIGSTOP) },
+		"group killed":    func(v victim) { _ = syscall.Kill(-v.wrapper.cmd.Process.Pid, syscall.SIGKILL) },
+		"group stopped":   func(v victim) { _ = syscall.Kill(-v.wrapper.cmd.Process.Pid, syscall.SIGSTOP) },
 		"guard killed":    func(v victim) { _ = syscall.Kill(v.guard, syscall.SIGKILL) },
 		"guard stopped and network cut": func(v victim) {
 			_ = syscall.Kill(v.guard, syscall.SIGSTOP)
@@ -88,14 +91,18 @@ func TestDeadBeforeSuccessor(t *testing.T) {
 		v := victim{sh: newShell(t), network: newProxy(t, address)}
 		v.sh.env = append(v.sh.env, "LKACTOR_SERVER="+address, "LOCK="+t.Name())
 		v.sh.write("job", stubborn)
-		v.wrapper = v.sh.start("lkactor run --server " + v.network.address + " --ttl 2s --lock $LOCK -- sh job")
+		v.wrapper = v.sh.start("setsid lkactor run --server " + v.network.address + " --ttl 5s --lock $LOCK -- sh job")
 		pids := v.wrapper.await(`job (\d+),`) + " " + v.wrapper.await(`child (\d+)\.`)
 		v.guard, _ = strconv.Atoi(v.wrapper.await(`guard (\d+)\.`))
+		await(t, "false", func() string { // until the guard has left the group
+			group, _ := syscall.Getpgid(v.guard)
+			return fmt.Sprint(group == v.wrapper.cmd.Process.Pid)
+		})
 		faults[fault](v)
 		v.sh.run(`lkactor run --lock $LOCK -- sh -c 'for p; do kill -0 $p 2>/dev/null && echo $p lives; done; true' - `+pids,
 			0, "^$")
 		v.wrapper.signal(syscall.SIGCONT)
-		if code := v.wrapper.wait(); fault != "wrapper killed" && code != 79 && code != 137 {
+		if code := v.wrapper.wait(); code != 79 && code != 137 {
 			t.Errorf("the wrapper exited with %d: %s", code, &v.wrapper.out)
 		}
 	}
@@ -111,4 +118,11 @@ func TestDeadBeforeSuccessor(t *testing.T) {
 		}
 	}
 	tests.Wait()
+}
+
+// Each generation of the leftover process lives for less time than a scan of /proc takes.
+func TestForkingLeftoverIsKilled(t *testing.T) {
+	sh, _ := newServer(t)
+	sh.write("hop", `trap "" TERM; sh hop &`)
+	sh.run("lkactor run --ttl 6s --lock a -- sh hop", 0, "^$")
 }

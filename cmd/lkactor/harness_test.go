@@ -252,13 +252,16 @@ func (p *process) await(pattern string) string {
 	return await(p.t, pattern, p.out.String)
 }
 
-// wait returns the exit code.
+// wait returns the exit code, which is 128+n after signal n.
 func (p *process) wait() int {
 	p.t.Helper()
 	select {
 	case <-p.done:
 	case <-time.After(testTimeout):
 		p.t.Fatalf("%s: still running:\n%s", p.script, &p.out)
+	}
+	if status := p.cmd.ProcessState.Sys().(syscall.WaitStatus); status.Signaled() {
+		return 128 + int(status.Signal())
 	}
 	return p.cmd.ProcessState.ExitCode()
 }

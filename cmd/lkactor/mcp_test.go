@@ -10,7 +10,7 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 )
 
-// startAgent starts lkactor mcp. The function calls a tool on the lock "plan" and checks the result.
+// startAgent starts lkactor mcp. The function calls a tool on "plan.md" and checks the result.
 func startAgent(sh *shell, name string) (call func(tool, content, want string), session *mcp.ClientSession) {
 	t := sh.t
 	transport := &mcp.CommandTransport{Command: sh.command("exec lkactor mcp --name " + name)}
@@ -19,16 +19,21 @@ func startAgent(sh *shell, name string) (call func(tool, content, want string), 
 	t.Cleanup(func() { _ = session.Close() })
 	return func(tool, content, want string) {
 		t.Helper()
-		args := map[string]any{"lock": "plan"}
+		args := map[string]any{"lock": "plan.md"}
 		if tool == "publish" {
 			args["path"], args["content"] = "plan.md", content
 		}
-		result, err := session.CallTool(t.Context(), &mcp.CallToolParams{Name: tool, Arguments: args})
-		check(t, err)
-		if got := result.Content[0].(*mcp.TextContent).Text; !strings.Contains(got, want) {
-			t.Fatalf("%s returned %s, want %s", tool, got, want)
-		}
+		callTool(t, session, tool, args, want)
 	}, session
+}
+
+func callTool(t *testing.T, session *mcp.ClientSession, tool string, args map[string]any, want string) {
+	t.Helper()
+	result, err := session.CallTool(t.Context(), &mcp.CallToolParams{Name: tool, Arguments: args})
+	check(t, err)
+	if got := result.Content[0].(*mcp.TextContent).Text; !strings.Contains(got, want) {
+		t.Fatalf("%s returned %s, want %s", tool, got, want)
+	}
 }
 
 func TestStaleAgentCannotPublish(t *testing.T) {
@@ -41,7 +46,7 @@ func TestStaleAgentCannotPublish(t *testing.T) {
 	first("publish", "one", "published")
 	second("who_holds", "", `"holders":["first@`)
 
-	sh.run("lkactor revoke --force plan", 0, "may still be running")
+	sh.run("lkactor revoke --force plan.md", 0, "may still be running")
 	second("acquire", "", `"token":"2"`)
 	first("publish", "late", "start over")
 	second("publish", "two", "published")
@@ -62,4 +67,27 @@ func TestMCPIgnoresNoise(t *testing.T) {
 		`{"protocolVersion":"2025-06-18","capabilities":{},"clientInfo":{"name":"test","version":"1"}}}`)
 	agent.await(`"protocolVersion"`)
 	agent.finish(0, "ignoring a line")
+}
+
+func TestPublishRequiresTheFilesOwnLock(t *testing.T) {
+	sh, _ := newServer(t)
+	sh.run("mkdir -p dir/sub; ln -s dir/sub link; ln -s plan.md alias; echo old >plan.md; chmod 710 plan.md", 0, "")
+	_, session := startAgent(sh, "agent")
+	publish := func(lock, path, want string) {
+		t.Helper()
+		callTool(t, session, "acquire", map[string]any{"lock": lock}, "token")
+		callTool(t, session, "publish", map[string]any{"lock": lock, "path": path, "content": "new"}, want)
+		callTool(t, session, "release", map[string]any{"lock": lock}, "released")
+	}
+	publish("other", "plan.md", `under the lock "plan.md"`)
+	publish("./plan.md", "./plan.md", `under the lock "plan.md"`)
+	publish("../plan.md", "../plan.md", "inside the shared folder")
+	publish("plan.md", "/plan.md", "inside the shared folder")
+	publish("alias", "alias", "symbolic link")
+	publish("link/file", "link/file", "symbolic link")
+	publish("plan.md", "link/../plan.md", "symbolic link")
+	sh.run("cat alias", 0, "^old")
+	publish("plan.md", "./dir/..//plan.md", "published ./dir")
+	publish("new/file", "new/file", "published new")
+	sh.run("stat -c %a plan.md; cat alias new/file", 0, "^710\nnewnew$")
 }

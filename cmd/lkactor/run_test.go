@@ -3,6 +3,7 @@
 package main
 
 import (
+	"strings"
 	"syscall"
 	"testing"
 
@@ -23,8 +24,6 @@ func TestRun(t *testing.T) {
 		{`--lock a -- printenv LKACTOR_TOKEN LKACTOR_SCOPE`, 0, `^4\na\n$`},
 		{`--lock b --lock a -- printenv LKACTOR_LEASES`, 0, `^\[{"lock":"a","token":"5"},{"lock":"b","token":"1"}\]`},
 		{`--lock a -- sh -c 'sleep 1000 & echo $! >pid'; kill -0 $(<pid)`, 1, `No such process`},
-		{`--lock a -- lkactor run --wait 0s --lock a -- true`, 75, `held by lkactor@.* expires in`},
-		{`--lock a -- lkactor run --wait 1ns --lock a -- true`, 75, `held by lkactor@`},
 		{`--lock a --wait 1ns -- echo free`, 0, `^free`},
 		{`--shared --lock a -- lkactor run --shared --wait 0s --lock a -- echo both`, 0, `^both`},
 		{`--lock a --meta team=etl --meta q=x=y -- lkactor locks a`, 0, `held by lkactor@.* pid=\d+ q="?x=y"? team=etl`},
@@ -106,4 +105,47 @@ func TestRunStartsOverAsDeadlockVictim(t *testing.T) {
 	check(t, err)
 	check(t, older.Close())
 	victim.finish(0, "^token=3 scope=a")
+}
+
+func TestNestedRunFailsAtOnce(t *testing.T) {
+	sh, _ := newServer(t)
+	for _, args := range []string{
+		"--lock a -- lkactor run --lock a",
+		"--lock a -- lkactor run --lock b -- lkactor run --shared --lock a",
+		"--lock a --shared -- lkactor run --lock a",
+		"--lock a --limit 1 -- lkactor run --limit 1 --lock a",
+	} {
+		sh.run("lkactor run "+args+" -- true", 64, `"a" is held by a parent`)
+	}
+	_, other := newShell(t).serve("--memory")
+	sh.run("lkactor run --lock a -- lkactor run --server "+other+" --lock a -- echo unrelated", 0, "^unrelated")
+}
+
+func TestRunReportsWait(t *testing.T) {
+	sh, _ := newServer(t)
+	sh.holder("--lock a --name first")
+	sh.run("lkactor run --lock a --wait 0s -- true", 75, `^lkactor: "a" is locked\n  held by first@.* expires in`)
+	sh.run("lkactor run --lock a --wait 1ns -- true", 75, `^lkactor: "a" is locked\n  held by first@`)
+	sh.converse("lkactor run --lock a --wait 1ns -- true", `waiting for "a" at position 1\s+held by first@`, "")
+	sh.waiter("second", "--lock a")
+	sh.job("--lock a --verbose").await(`waiting for "a" at position 2\s+held by first@`)
+}
+
+// The job's child reports when the guard has stopped it. The guard signals parents first.
+func TestRunSendsOneSIGTERM(t *testing.T) {
+	sh, _ := newServer(t)
+	sh.write("job", "(trap 'kill -VTALRM $$; exit' TERM; echo child; while :; do sleep 0.1; done) 2>&- &\n"+countingJob)
+	fresh, signaled := sh.start("lkactor run --ttl 1h --shared --lock a -- bash job"),
+		sh.start("lkactor run --ttl 1h --shared --lock a -- bash job")
+	for _, p := range []*process{fresh, signaled} {
+		p.await("(?s)ready.*child|child.*ready")
+	}
+	signaled.signal(syscall.SIGTERM)
+	signaled.await("got SIGTERM")
+	sh.run("lkactor revoke a", 0, "Revoked")
+	for _, p := range []*process{fresh, signaled} {
+		if out := p.exits(79, "(?s).*"); strings.Count(out, "got SIGTERM") != 1 {
+			t.Errorf("want one SIGTERM in:\n%s", out)
+		}
+	}
 }

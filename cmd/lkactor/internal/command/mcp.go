@@ -24,8 +24,9 @@ func newMCP() *cobra.Command {
 		Short: "Serve locks to an AI agent over the Model Context Protocol",
 		Long: `Run a Model Context Protocol server on standard input and output. Agents that
 share a folder use it to acquire locks and to publish files under their fencing
-tokens, so that a stale agent cannot overwrite newer work. The locks are
-released when the agent exits.`,
+tokens, so that a stale agent cannot overwrite newer work. A file's lock is its
+normalized path in the folder, such as docs/plan.md. The locks are released when
+the agent exits.`,
 		Args: takes(0, "no argument"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			root, err := filepath.Abs(folder)
@@ -40,7 +41,8 @@ released when the agent exits.`,
 				return err
 			}
 			defer c.Close()
-			a := &agent{client: c, name: name, folder: filefence.New(root), leases: make(map[string]*client.Lease)}
+			a := &agent{client: c, name: name, root: root, folder: filefence.New(root)}
+			a.leases = make(map[string]*client.Lease)
 			input := jsonLines(cmd.InOrStdin(), cmd.ErrOrStderr())
 			return a.server().Run(cmd.Context(), &mcp.IOTransport{Reader: input, Writer: os.Stdout})
 		},

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -28,17 +29,18 @@ const (
 type agent struct {
 	client *client.Client
 	name   string
+	root   string // the absolute path of folder
 	folder *filefence.Publisher
 
 	mu      sync.Mutex
 	session *client.Session          // nil until the first acquire
-	leases  map[string]*client.Lease // by lock, including lost ones
+	leases  map[string]*client.Lease // by lock, including lost ones; all are exclusive
 }
 
 // The inputs and outputs of the tools.
 type (
 	lockInput struct {
-		Lock string `json:"lock" jsonschema:"the name of the lock, such as the path of the file that it protects"`
+		Lock string `json:"lock" jsonschema:"the lock's name; for a file, its normalized relative path, like docs/a.md"`
 	}
 	leaseInput struct {
 		lockInput
@@ -76,7 +78,7 @@ func (a *agent) server() *mcp.Server {
 	addTool(s, "renew", "Keep a lock for longer.", a.renew)
 	addTool(s, "release", "Release a lock.", a.release)
 	addTool(s, "who_holds", "List the holders and waiters of a lock.", a.whoHolds)
-	addTool(s, "publish", "Write a file in the shared folder under a lock that you hold. "+
+	addTool(s, "publish", "Write a file in the shared folder while holding the lock named after its path. "+
 		"Fails if you have lost the lock.", a.publish)
 	return s
 }
@@ -165,13 +167,24 @@ func (a *agent) whoHolds(ctx context.Context, in lockInput) (holdersOutput, erro
 }
 
 func (a *agent) publish(ctx context.Context, in publishInput) (doneOutput, error) {
+	lock, err := lockForPath(a.root, in.Path)
+	if err != nil {
+		return doneOutput{}, err
+	}
+	if in.Lock != lock {
+		return doneOutput{}, fmt.Errorf("%q can only be published under the lock %q: acquire that one", in.Path, lock)
+	}
 	l, err := a.lease(in.Lock)
 	if err != nil {
 		return doneOutput{}, err
 	}
 	// The shortest renewal changes nothing, but reveals a revocation before the next keepalive does.
 	if err = l.Renew(ctx, time.Millisecond); err == nil {
-		err = a.folder.File(ctx, in.Lock, l.Token(), in.Path, func(f *os.File) error {
+		name := filepath.FromSlash(lock)
+		err = a.folder.File(ctx, lock, l.Token(), name, func(f *os.File) error {
+			if err := copyMode(f, filepath.Join(a.root, name)); err != nil {
+				return err
+			}
 			_, err := f.WriteString(in.Content)
 			return err
 		})

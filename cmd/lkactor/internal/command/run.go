@@ -18,7 +18,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/guard"
 )
 
@@ -59,7 +58,7 @@ The command's environment describes the first lock in name order:
   LKACTOR_LEASES  all locks and their tokens, as JSON
 
 The exit status is that of the command, or:
-  64        invalid command line
+  64        invalid command line, or a parent run holds the lock
   69        the service is unavailable or overloaded, or a quota is used up
   75        a lock is still held after --wait
   77        authentication or authorization failed
@@ -74,7 +73,7 @@ The exit status is that of the command, or:
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			r.hasWait, r.name = cmd.Flags().Changed("wait"), cmp.Or(r.name, args[0])
+			r.hasWait, r.name = cmd.Flags().Changed("wait"), cmp.Or(r.name, strings.ToValidUTF8(args[0], "?"))
 			if !cmd.Flags().Changed("verbose") {
 				r.verbose = isTerminal(cmd.ErrOrStderr())
 			}
@@ -122,54 +121,68 @@ func (r *runFlags) validate(f *pflag.FlagSet) error {
 	return nil
 }
 
+// run runs the job. If a signal ends the wait or the job, run terminates the process by the same
+// signal once the locks are released.
 func (r *runFlags) run(ctx context.Context, command []string, stderr io.Writer) error {
-	c, err := r.conn.dial(ctx)
-	if err != nil {
-		return cmp.Or(signalExit(ctx), err)
-	}
-	defer c.Close()
-	held, err := r.acquire(ctx, c, stderr)
-	if err != nil {
-		return cmp.Or(signalExit(ctx), acquireExit(err))
-	}
-	ended, err := guard.Command(ctx, r.ttl, held.guardDeadline, command, jobEnvironment(held.group.Leases()))
-	if err != nil || ended.Why != "" {
-		held.abandon()
-	}
-	if err != nil {
-		return cmp.Or(signalExit(ctx), err)
-	}
-
-	lost := context.Cause(held.group.Context())
-	if err := held.session.Close(); err != nil {
-		fmt.Fprintf(stderr, "lkactor: cannot release the locks; they expire within %v\n", r.ttl)
+	ctx, signals := guard.CatchSignals(ctx)
+	result, err := r.runJob(ctx, signals, command, stderr)
+	if err != nil && !result.Lost && ctx.Err() != nil {
+		result.Signal, err = cmp.Or(signals.Interruption(), startupSignal(ctx)), nil
 	}
 	switch {
-	case ended.Why != "":
-		return exitf(ended.Code, "start %s: %s", command[0], ended.Why)
-	case lost != nil:
-		return exitf(ExitLost, "stopped the command: %w", lost)
-	case ended.Lost:
+	case err != nil:
+		return err
+	case result.StartError != "":
+		return exitf(cmp.Or(result.Code, ExitLost), "start %s: %s", command[0], result.StartError)
+	case result.Lost:
 		return exitf(ExitLost, "stopped the command: its lease could not be extended in time")
-	case ended.Code != 0:
-		return &codeError{code: ended.Code}
+	case result.Signal != 0:
+		guard.Raise(result.Signal)
+		return &codeError{code: 128 + int(result.Signal)}
+	case result.Code != 0:
+		return &codeError{code: result.Code}
 	}
 	return nil
 }
 
-// signalExit returns the exit status for the signal that canceled ctx, or nil if there was none.
-func signalExit(ctx context.Context) error {
-	switch {
-	case ctx.Err() == nil:
-		return nil
-	case strings.HasPrefix(context.Cause(ctx).Error(), syscall.SIGTERM.String()):
-		return &codeError{code: 128 + int(syscall.SIGTERM)}
+// runJob acquires the locks, runs the job and releases the locks. An error means that the job never
+// started, unless the result is marked as lost.
+func (r *runFlags) runJob(
+	ctx context.Context, signals *guard.Signals, command []string, stderr io.Writer,
+) (guard.Result, error) {
+	c, err := r.conn.dial(ctx)
+	if err != nil {
+		return guard.Result{}, err
 	}
-	return &codeError{code: ExitInterrupted}
+	defer c.Close()
+	held, err := r.acquire(ctx, c, stderr)
+	if err != nil {
+		return guard.Result{}, acquireExit(err)
+	}
+	job := guard.Job{Args: command, Env: jobEnvironment(held), TTL: r.ttl, Deadline: held.guardDeadline}
+	result, err := job.Run(ctx, signals)
+	if err != nil || result.StartError != "" {
+		held.abandon()
+	} else if lost := context.Cause(held.group.Context()); lost != nil {
+		result.Lost, err = true, exitf(ExitLost, "stopped the command: %w", lost)
+	}
+	if held.session.Close() != nil {
+		fmt.Fprintf(stderr, "lkactor: cannot release the locks; they expire within %v\n", r.ttl)
+	}
+	return result, err
+}
+
+// startupSignal returns the signal for which main canceled ctx before run could catch it.
+func startupSignal(ctx context.Context) syscall.Signal {
+	if strings.HasPrefix(context.Cause(ctx).Error(), syscall.SIGTERM.String()) {
+		return syscall.SIGTERM
+	}
+	return syscall.SIGINT
 }
 
 // jobEnvironment returns the environment of this process plus the variables that describe leases.
-func jobEnvironment(leases []*client.Lease) []string {
+func jobEnvironment(held *heldLocks) []string {
+	leases := held.group.Leases()
 	type entry struct {
 		Lock  string `json:"lock"`
 		Token int64  `json:"token,string"`
@@ -183,27 +196,26 @@ func jobEnvironment(leases []*client.Lease) []string {
 		}
 	}
 	all, _ := json.Marshal(entries) // cannot fail for these types
-	// A nested run must not inherit its parent's slot.
-	env := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "LKACTOR_SLOT=") })
+	sessions := strings.TrimSpace(os.Getenv(sessionsVariable) + " " + held.session.ID())
+	// A nested run replaces its parent's variables.
+	own := []string{"LKACTOR_TOKEN", "LKACTOR_SCOPE", "LKACTOR_SLOT", "LKACTOR_LEASES", sessionsVariable}
+	env := slices.DeleteFunc(os.Environ(), func(variable string) bool {
+		name, _, _ := strings.Cut(variable, "=")
+		return slices.Contains(own, name)
+	})
 	if slot, ok := leases[0].Slot(); ok {
 		env = append(env, fmt.Sprint("LKACTOR_SLOT=", slot))
 	}
-	return append(env,
-		fmt.Sprint("LKACTOR_TOKEN=", entries[0].Token), "LKACTOR_SCOPE="+leases[0].Scope(), "LKACTOR_LEASES="+string(all))
+	return append(env, fmt.Sprint("LKACTOR_TOKEN=", entries[0].Token), "LKACTOR_SCOPE="+leases[0].Scope(),
+		"LKACTOR_LEASES="+string(all), sessionsVariable+"="+sessions)
 }
 
 // newGuard returns the hidden command that supervises the job of lkactor run.
 func newGuard() *cobra.Command {
 	return &cobra.Command{
-		Use:    "guard TTL -- COMMAND...",
-		Hidden: true,
-		Args:   cobra.MinimumNArgs(2),
-		RunE: func(_ *cobra.Command, args []string) error {
-			ttl, err := time.ParseDuration(args[0])
-			if err != nil {
-				return err
-			}
-			return guard.Run(ttl, args[1:])
-		},
+		Use:                "guard FD TTL COMMAND...",
+		Hidden:             true,
+		DisableFlagParsing: true,
+		RunE:               func(_ *cobra.Command, args []string) error { return guard.Main(args) },
 	}
 }

@@ -30,9 +30,25 @@ func (r *runFlags) acquire(ctx context.Context, c *client.Client, stderr io.Writ
 		metadata[key] = value
 	}
 
+	enclosing, err := r.enclosingLocks(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	acquireOne := func(group *client.Group, lock string) error {
+		defer clock.leaveQueue()
+		if !slices.Contains(enclosing, lock) {
+			_, err := group.Acquire(ctx, lock, options...)
+			return err
+		}
+		_, err := group.Acquire(ctx, lock, append(options, client.NoWait())...)
+		if errors.Is(err, client.ErrLocked) {
+			return nestedError(lock)
+		}
+		return err
+	}
+
 	var session *client.Session
 	for {
-		var err error
 		if session == nil || session.Err() != nil {
 			session, err = c.NewSession(ctx, r.name, client.SessionTTL(r.ttl), client.Metadata(metadata))
 			if err != nil {
@@ -42,8 +58,7 @@ func (r *runFlags) acquire(ctx context.Context, c *client.Client, stderr io.Writ
 		held := &heldLocks{session: session, ttl: r.ttl, clock: guard.NewConverter(r.ttl)}
 		held.group, _ = session.AcquireAll(ctx, nil) // an empty group, which cannot fail
 		for _, lock := range slices.Compact(slices.Sorted(slices.Values(r.locks))) {
-			_, err = held.group.Acquire(ctx, lock, options...)
-			if clock.leaveQueue(); err != nil {
+			if err = acquireOne(held.group, lock); err != nil {
 				break
 			}
 		}

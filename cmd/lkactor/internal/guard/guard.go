@@ -1,213 +1,178 @@
 //go:build unix
 
-// Package guard runs a command that must be dead before its lease ends, whatever becomes of the program that started it.
-//
-// There are two processes. "lkactor run" has the lease, and tells the guard again and again until when it lasts. The guard starts the command. When a third
-// of the ttl is left it ends the command and all that the command has started. It needs nobody for that: so the command also ends when "lkactor run" is
-// killed or stopped, and when the network is cut.
 package guard
 
 import (
-	"encoding/binary"
+	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
-	"io/fs"
 	"os"
-	"os/exec"
 	"os/signal"
 	"runtime"
-	"sync/atomic"
+	"strconv"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// The files by which both processes speak: until when the lease lasts, and how the command has ended.
 const (
-	deadlines = 3
-	result    = 4
+	// The job gets SIGTERM when TTL/termFraction is left, and SIGKILL when TTL/killFraction is. The
+	// rest is a margin for a busy machine.
+	termFraction = 3
+	killFraction = 6
+	// pollInterval is how often the guard reads the clock. A timer would stop during a suspension.
+	pollInterval = 20 * time.Millisecond
+	// Processes that outlive the job's main process get SIGTERM after leftoverDelay, which lets a
+	// logger flush its input, and SIGKILL at most leftoverGrace later.
+	leftoverDelay = time.Second
+	leftoverGrace = 5 * time.Second
 )
 
-const (
-	// look is how often the guard looks at the clock.
-	look = 20 * time.Millisecond
-	// killShare is which part of the ttl before the end the command is killed: the sixth. A busy machine may take a while.
-	killShare = 6
-	// patience is how long what a command has left running may take to end.
-	patience = 5 * time.Second
-)
-
-// Ended is how a command has ended.
-type Ended struct {
-	Code int    // as a shell gives it: 128 more than a signal, 126 and 127 if it could not be started
-	Lost bool   // it was ended since its lease was about to
-	Why  string // it could not be started
-}
-
-// Run is the guard: it starts the command, and returns when nothing of it is left. It is what "lkactor guard" does, in a process of its own.
-func Run(ttl time.Duration, command []string) error {
-	runtime.LockOSThread() // the command dies with the thread that has started it
-	becomeReaper()
-	syscall.CloseOnExec(deadlines) // whoever has them could be taken for the guard
-	syscall.CloseOnExec(result)
-	g := &guarded{ttl: ttl, deadlines: os.NewFile(deadlines, "deadlines")}
-	g.runGroup, _ = unix.Getpgid(os.Getppid())
-	if !g.next() {
-		return errors.New("this command is for lkactor run, which says until when a lease lasts")
+// Main is the guard process. A program that uses [Job.Run] must call Main with the remaining
+// arguments when its first argument is "guard". Main returns once the whole job has ended.
+func Main(args []string) error {
+	errUsage := errors.New("guard is an internal command; use lkactor run")
+	if len(args) < 3 {
+		return errUsage
 	}
-	signals := catch()
-	ended := g.start(command)
-	if ended == nil {
-		go g.listen()
-		go func() {
-			for s := range signals {
-				if s, ok := s.(syscall.Signal); ok && passedOn(s) {
-					_ = syscall.Kill(-g.pid, s)
-				}
-			}
-		}()
-		ended = g.wait()
+	fd, fdErr := strconv.Atoi(args[0])
+	ttl, ttlErr := time.ParseDuration(args[1])
+	if fdErr != nil || ttlErr != nil {
+		return errUsage
 	}
-	passTerminal(g.pid, g.runGroup)
-	_, _ = fmt.Fprintf(os.NewFile(result, "result"), "%d %t %s", ended.Code, ended.Lost, ended.Why) // nobody may be there to read it
+	runtime.LockOSThread() // the job is killed when the thread that started it exits
+	becomeSubreaper()
+	catchForwarded() // and drop them: the job's signals arrive as updates
+	discard(syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
+	syscall.CloseOnExec(fd)
+	conn := os.NewFile(uintptr(fd), "wrapper")
+
+	// Writes fail only if the wrapper is gone, and then updates is closed.
+	_, _ = conn.Write([]byte{0})
+	updates := readUpdates(conn)
+	if first, ok := <-updates; ok {
+		g := &guard{ttl: ttl, deadline: first.Deadline}
+		_ = json.NewEncoder(conn).Encode(g.run(args[2:], updates))
+	}
 	return nil
 }
 
-// catch gives the signals that come from now on. Those that this process was told to ignore, as by nohup, the command ignores, too.
-func catch() chan os.Signal {
-	signals := make(chan os.Signal, 100)
-	var all []os.Signal
-	for s := syscall.Signal(1); s < 32; s++ {
-		if !signal.Ignored(s) {
-			all = append(all, s)
+func readUpdates(conn *os.File) <-chan update {
+	updates := make(chan update)
+	go func() {
+		defer close(updates)
+		var u update
+		for decoder := json.NewDecoder(conn); decoder.Decode(&u) == nil; {
+			updates <- u
 		}
+	}()
+	return updates
+}
+
+// A guard is the state of the guard process. All times are by Now.
+type guard struct {
+	ttl      time.Duration
+	deadline time.Duration
+	group    int // the caller's process group
+	job      *processTree
+	result   Result
+	exitedAt time.Duration // when the job's main process ended, or zero
+
+	// These record which processes have had SIGTERM. Many programs take a second one as an order to
+	// skip their cleanup.
+	termedMain, termedGroup, termedAll bool
+}
+
+// run starts the job and returns once it and its descendants have ended.
+func (g *guard) run(args []string, updates <-chan update) Result {
+	if Now() >= g.deadline-g.ttl/termFraction {
+		return Result{Lost: true, StartError: "the lease is about to expire"}
 	}
-	signal.Notify(signals, all...)
-	return signals
-}
-
-// passedOn tells whether a signal is the command's: not those that are about the guard's own work.
-func passedOn(s syscall.Signal) bool {
-	return s != syscall.SIGCHLD && s != syscall.SIGURG && s != syscall.SIGPIPE && s != syscall.SIGTTIN && s != syscall.SIGTTOU
-}
-
-// guarded is the command.
-type guarded struct {
-	ttl       time.Duration
-	pid       int          // of the command, and of its process group
-	runGroup  int          // the process group of "lkactor run"
-	reads     atomic.Bool  // it was stopped since it reads the terminal from the background
-	deadlines *os.File     // from "lkactor run"; a second File of the same number would close it when it is collected
-	deadline  atomic.Int64 // when the lease ends, by [Now]
-}
-
-// next reads until when the lease lasts.
-func (g *guarded) next() bool {
-	var at [8]byte
-	if _, err := io.ReadFull(g.deadlines, at[:]); err != nil {
-		return false
+	children := make(chan os.Signal, 1)
+	signal.Notify(children, syscall.SIGCHLD)
+	g.group, _ = unix.Getpgid(os.Getppid())
+	var err error
+	if g.job, err = startTree(args, g.group); err != nil {
+		return startFailure(err)
 	}
-	g.deadline.Store(int64(binary.LittleEndian.Uint64(at[:])))
-	return true
-}
-
-// listen takes each new end of the lease. When "lkactor run" is no more, the command gets SIGTERM at once.
-func (g *guarded) listen() {
-	for g.next() {
-	}
-	g.deadline.Store(min(g.deadline.Load(), int64(Now()+g.ttl/3)))
-}
-
-func (g *guarded) start(command []string) *Ended {
-	path, err := exec.LookPath(command[0])
-	if err == nil {
-		attr := &syscall.SysProcAttr{Setpgid: true}
-		if tty := terminal(g.runGroup); tty != nil {
-			defer tty.Close()
-			attr.Foreground, attr.Ctty = true, int(tty.Fd())
-		}
-		dieWithParent(attr)
-		g.pid, err = syscall.ForkExec(path, command, &syscall.ProcAttr{Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: attr})
-	}
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist):
-		return &Ended{Code: 127, Why: err.Error()}
-	}
-	return &Ended{Code: 126, Why: err.Error()}
-}
-
-// wait returns when the command and all that it has started have ended. It ends them if the lease is about to.
-func (g *guarded) wait() *Ended {
-	exited := make(chan Ended, 1)
-	none := make(chan struct{})
-	go g.reap(exited, none)
-	var ended *Ended
-	lost, termAt := false, time.Duration(0)
-	ticker := time.NewTicker(look)
+	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
 	for {
 		select {
-		case e := <-exited:
-			ended = &e
-		case <-none:
-			if ended == nil { // both have come at once
-				e := <-exited
-				ended = &e
+		case u, ok := <-updates:
+			if ok {
+				g.apply(u)
+			} else { // the wrapper has died, so stop the job now
+				updates, g.deadline = nil, min(g.deadline, Now()+g.ttl/termFraction)
 			}
-			ended.Lost = lost
-			return ended
+		case <-children:
 		case <-ticker.C:
 		}
-		if g.reads.Load() && passTerminal(g.runGroup, g.pid) { // the shell's "fg" has brought "lkactor run" to the front
-			g.reads.Store(false)
-			_ = syscall.Kill(-g.pid, syscall.SIGCONT)
+		if !g.job.poll(g.reap()) {
+			return g.result
 		}
-		now, end := Now(), time.Duration(g.deadline.Load())
-		expiring := now >= end-g.ttl/3
-		lost = lost || expiring && ended == nil
-		switch {
-		case now >= end-g.ttl/killShare || termAt > 0 && ended != nil && now >= termAt+min(g.ttl/3, patience):
-			g.signal(syscall.SIGKILL)
-		case termAt == 0 && (expiring || ended != nil): // what it has left running goes, too
-			termAt = now
-			g.signal(syscall.SIGTERM)
-			g.signal(syscall.SIGCONT)
-		}
+		g.enforce()
 	}
 }
 
-// signal sends a signal to the command, its process group, and all that it has started.
-func (g *guarded) signal(s syscall.Signal) {
-	_ = syscall.Kill(-g.pid, s)
-	for _, pid := range descendants(os.Getpid()) {
-		_ = syscall.Kill(pid, s)
+// apply records a deadline and forwards a signal, unless the job has received it directly.
+func (g *guard) apply(u update) {
+	g.deadline = u.Deadline
+	if u.Signal != 0 && g.exitedAt == 0 && !(u.ToGroup && g.inGroup(g.job.pid)) {
+		_ = syscall.Kill(g.job.pid, u.Signal)
+	}
+	if u.Signal == syscall.SIGTERM {
+		g.termedMain, g.termedGroup = true, g.termedGroup || u.ToGroup
 	}
 }
 
-// reap takes note of each process that has ended: the command, and what it has left behind, which is the guard's then.
-func (g *guarded) reap(exited chan<- Ended, none chan<- struct{}) {
-	for {
+func (g *guard) inGroup(pid int) bool {
+	group, err := unix.Getpgid(pid)
+	return err == nil && group == g.group
+}
+
+// reap collects the children that have ended and reports whether any are left. It stops after
+// pollInterval, so that a job which keeps forking cannot distract the guard from the deadline.
+func (g *guard) reap() (hasChildren bool) {
+	for start := Now(); Now()-start < pollInterval; {
 		var status unix.WaitStatus
-		pid, err := unix.Wait4(-1, &status, unix.WUNTRACED, nil)
-		switch {
-		case errors.Is(err, unix.EINTR):
-		case err != nil: // there is nobody left
-			close(none)
-			return
-		case pid != g.pid:
+		switch pid, err := unix.Wait4(-1, &status, unix.WNOHANG|unix.WUNTRACED, nil); {
+		case pid <= 0:
+			return !errors.Is(err, unix.ECHILD)
+		case pid != g.job.pid || g.exitedAt != 0:
 		case status.Stopped():
-			if status.StopSignal() == unix.SIGTSTP { // Ctrl-Z: who is stopped would keep the lock
-				_ = syscall.Kill(-g.pid, syscall.SIGCONT)
-			}
-			g.reads.Store(status.StopSignal() == unix.SIGTTIN || status.StopSignal() == unix.SIGTTOU)
+			g.job.stopped(status.StopSignal())
 		case status.Signaled():
-			exited <- Ended{Code: 128 + int(status.Signal())}
+			g.exitedAt, g.result.Code, g.result.Signal = Now(), 128+int(status.Signal()), status.Signal()
 		default:
-			exited <- Ended{Code: status.ExitStatus()}
+			g.exitedAt, g.result.Code = Now(), status.ExitStatus()
+		}
+	}
+	return true
+}
+
+// enforce stops the job if the lease is expiring, and its leftovers if the main process has ended.
+func (g *guard) enforce() {
+	now, termAt, killAt := Now(), g.deadline-g.ttl/termFraction, g.deadline-g.ttl/killFraction
+	if g.exitedAt != 0 {
+		termAt = min(termAt, g.exitedAt+leftoverDelay)
+		killAt = min(killAt, g.exitedAt+leftoverDelay+min(g.ttl/termFraction, leftoverGrace))
+	} else if now >= termAt {
+		g.result.Lost = true
+	}
+	switch {
+	case now >= killAt:
+		if g.exitedAt == 0 {
+			_ = syscall.Kill(g.job.pid, syscall.SIGKILL)
+		}
+		g.job.kill()
+	case now >= termAt && !g.termedAll:
+		g.termedAll = true
+		for _, pid := range g.job.targets() {
+			if termed := g.termedMain && pid == g.job.pid || g.termedGroup && g.inGroup(pid); !termed {
+				_ = syscall.Kill(pid, syscall.SIGTERM)
+			}
+			_ = syscall.Kill(pid, syscall.SIGCONT) // a stopped process cannot clean up
 		}
 	}
 }

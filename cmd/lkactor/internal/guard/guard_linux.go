@@ -2,54 +2,101 @@ package guard
 
 import (
 	"bytes"
+	"fmt"
 	"os"
+	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// Now is a clock that all processes of the machine share, and that goes on while it is suspended.
+const (
+	sharesGroup = true // the job runs in the caller's process group
+	maxSignal   = 64
+)
+
+// Now reads a clock that all processes share and that keeps running while the machine is suspended.
 func Now() time.Duration {
 	var t unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t); err != nil {
-		panic(err) // every Linux since 2.6.39 has it
+		panic(err) // available since Linux 2.6.39
 	}
 	return time.Duration(t.Nano())
 }
 
-// becomeReaper makes this process the parent of what its descendants leave running.
-func becomeReaper() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
+// executable returns a path to this program that survives an upgrade during the wait for a lock.
+func executable() (string, error) { return "/proc/self/exe", nil }
 
-// dieWithParent has the command killed if the guard is.
-func dieWithParent(attr *syscall.SysProcAttr) { attr.Pdeathsig = syscall.SIGKILL }
+// becomeSubreaper makes this process the parent of its orphaned descendants.
+func becomeSubreaper() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
 
-// descendants gives all processes that the process has started, and those that they have.
-func descendants(of int) (all []int) {
-	children := map[int][]int{}
+// A processTree is the job's main process and all other descendants of the guard.
+type processTree struct{ pid int }
+
+// startTree starts the job in the caller's process group. The guard then leaves that group, so that
+// it survives when the group is killed or stopped.
+//
+// It must leave the session too. With a parent in another group of the same session, the job's exit
+// could orphan the caller's group, and the kernel would hang up on it if any member were stopped.
+func startTree(args []string, _ int) (*processTree, error) {
+	pid, err := spawn(args, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL})
+	_, _ = unix.Setsid() // cannot fail, because the guard is not a group leader
+	return &processTree{pid}, err
+}
+
+// poll reports whether any process of the job is left.
+func (*processTree) poll(hasChildren bool) bool { return hasChildren }
+
+// stopped does nothing, because job control is up to the caller's shell.
+func (*processTree) stopped(syscall.Signal) {}
+
+// targets returns the arguments for kill(2) that reach each process of the job once.
+func (*processTree) targets() []int { return descendants() }
+
+func (*processTree) kill() { killDescendants() }
+
+// killDescendants sends SIGKILL to all descendants. The caller must repeat it until none is left.
+func killDescendants() {
+	// A process that keeps forking and exiting outruns a scan of /proc. Its successors are orphans,
+	// which the main thread adopts, and most kernels can list those quickly.
+	children, _ := os.ReadFile(fmt.Sprintf("/proc/self/task/%d/children", os.Getpid()))
+	for _, field := range slices.Backward(strings.Fields(string(children))) {
+		if pid, err := strconv.Atoi(field); err == nil {
+			_ = syscall.Kill(pid, syscall.SIGKILL)
+		}
+	}
+	for _, pid := range descendants() {
+		_ = syscall.Kill(pid, syscall.SIGKILL)
+	}
+}
+
+// descendants returns the descendants of this process, parents first. It includes zombies, because
+// a process looks like one as soon as its main thread has exited.
+func descendants() []int {
+	children := make(map[int][]int)
 	entries, _ := os.ReadDir("/proc")
 	for _, e := range entries {
-		pid, err := strconv.Atoi(e.Name())
-		if err != nil {
-			continue
-		}
-		stat, err := os.ReadFile("/proc/" + e.Name() + "/stat")
-		if err != nil {
-			continue
-		}
-		// The name is in brackets, and can be anything; the state and the parent come after it.
-		fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-		if len(fields) < 2 || fields[0][0] == 'Z' {
-			continue
-		}
-		if parent, err := strconv.Atoi(string(fields[1])); err == nil {
+		if pid, err := strconv.Atoi(e.Name()); err == nil {
+			parent := parentOf(pid)
 			children[parent] = append(children[parent], pid)
 		}
 	}
-	for todo := []int{of}; len(todo) > 0; todo = todo[1:] {
-		all = append(all, children[todo[0]]...)
-		todo = append(todo, children[todo[0]]...)
+	all := children[os.Getpid()]
+	for i := 0; i < len(all); i++ {
+		all = append(all, children[all[i]]...)
 	}
 	return all
+}
+
+// parentOf returns the parent of a process, or 0 if the process is gone.
+func parentOf(pid int) (parent int) {
+	// The format is "PID (NAME) STATE PARENT ...", and NAME may contain any character.
+	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	if fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]); len(fields) > 1 {
+		parent, _ = strconv.Atoi(string(fields[1]))
+	}
+	return parent
 }

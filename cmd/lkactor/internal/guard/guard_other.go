@@ -3,13 +3,20 @@
 package guard
 
 import (
+	"os"
+	"os/signal"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// Now is a clock that all processes of the machine share. It may stand still while the machine is suspended.
+const (
+	sharesGroup = false // the guard and the job each have their own process group
+	maxSignal   = 31
+)
+
+// Now reads a clock that all processes share. It may stop while the machine is suspended.
 func Now() time.Duration {
 	var t unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &t); err != nil {
@@ -18,7 +25,75 @@ func Now() time.Duration {
 	return time.Duration(t.Nano())
 }
 
-// What only Linux has. Here the process group of the command is ended, and not what has left it.
-func becomeReaper()                      {}
-func dieWithParent(*syscall.SysProcAttr) {}
-func descendants(int) []int              { return nil }
+func executable() (string, error) { return os.Executable() }
+
+// Without subreapers, orphans cannot be found.
+func becomeSubreaper() {}
+func killDescendants() {}
+
+// A witness has nothing to do here, because signals to the caller's group do not reach the job.
+type witness struct{}
+
+func newWitness() *witness                   { return nil }
+func (*witness) close()                      {}
+func (*witness) justSaw(syscall.Signal) bool { return false }
+func (*witness) saw(syscall.Signal) bool     { return false }
+
+// A processTree is the job's process group. Only the foreground group can read a terminal, so the
+// job borrows that position from the caller's group.
+type processTree struct {
+	pid           int // of the main process, and of its group
+	callerGroup   int
+	tty           int  // the controlling terminal, or -1
+	needsTerminal bool // the job was stopped for using the terminal in the background
+}
+
+func startTree(args []string, callerGroup int) (t *processTree, err error) {
+	t = &processTree{callerGroup: callerGroup}
+	if t.tty, err = unix.Open("/dev/tty", unix.O_RDWR|unix.O_CLOEXEC, 0); err != nil {
+		t.tty = -1
+	}
+	foreground := t.isForeground(callerGroup)
+	t.pid, err = spawn(args, &syscall.SysProcAttr{Setpgid: true, Foreground: foreground, Ctty: t.tty})
+	signal.Ignore(syscall.SIGTTOU) // allows setForeground from the background
+	if err != nil && foreground {
+		t.setForeground(callerGroup)
+	}
+	return t, err
+}
+
+func (t *processTree) isForeground(group int) bool {
+	foreground, err := unix.IoctlGetInt(t.tty, unix.TIOCGPGRP)
+	return err == nil && foreground == group
+}
+
+func (t *processTree) setForeground(group int) {
+	_ = unix.IoctlSetPointerInt(t.tty, unix.TIOCSPGRP, group)
+}
+
+// poll reports whether any process of the job is left. It passes the terminal to the job after the
+// shell's "fg", and returns it at the end.
+func (t *processTree) poll(hasChildren bool) bool {
+	alive := hasChildren || syscall.Kill(-t.pid, 0) == nil
+	if alive && t.needsTerminal && t.isForeground(t.callerGroup) {
+		t.needsTerminal = false
+		t.setForeground(t.pid)
+		_ = syscall.Kill(-t.pid, syscall.SIGCONT)
+	} else if !alive && t.isForeground(t.pid) {
+		t.setForeground(t.callerGroup)
+	}
+	return alive
+}
+
+// stopped handles a stop of the main process. It undoes Ctrl-Z, which the shell would not notice.
+func (t *processTree) stopped(s syscall.Signal) {
+	if s == syscall.SIGTSTP {
+		_ = syscall.Kill(-t.pid, syscall.SIGCONT)
+	}
+	t.needsTerminal = s == syscall.SIGTTIN || s == syscall.SIGTTOU
+}
+
+// targets returns the arguments for kill(2) that reach each process of the job once.
+func (t *processTree) targets() []int { return []int{-t.pid} }
+
+func (t *processTree) kill() { _ = syscall.Kill(-t.pid, syscall.SIGKILL) }

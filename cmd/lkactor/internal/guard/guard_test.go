@@ -4,36 +4,51 @@ package guard
 
 import (
 	"os"
+	"os/signal"
 	"runtime"
 	"testing"
 	"time"
 )
 
-// Command starts this program as the guard.
+// TestMain also acts as the guard.
 func TestMain(m *testing.M) {
-	if len(os.Args) < 4 || os.Args[1] != "guard" {
+	if len(os.Args) < 2 || os.Args[1] != "guard" {
 		os.Exit(m.Run())
 	}
 	go func() {
-		for { // a guard of a long job collects garbage now and then
-			runtime.GC()
-			time.Sleep(time.Millisecond)
+		for range time.Tick(time.Millisecond) {
+			runtime.GC() // as during a long job; a finalizer must not close the connection
 		}
 	}()
-	ttl, err := time.ParseDuration(os.Args[2])
-	if err == nil {
-		err = Run(ttl, os.Args[4:])
-	}
-	if err != nil {
+	if err := Main(os.Args[2:]); err != nil {
 		panic(err)
 	}
 }
 
-// A command goes on for as long as its lease is renewed.
-func TestALongCommand(t *testing.T) {
-	ttl := 300 * time.Millisecond
-	ended, err := Command(t.Context(), ttl, func() time.Duration { return Now() + ttl }, []string{"sh", "-c", "sleep 1; exit 7"}, os.Environ())
-	if err != nil || ended != (Ended{Code: 7}) {
-		t.Errorf("%+v, %v", ended, err)
+// runScript runs a job whose TTL is an hour and whose lease always has the given time left.
+func runScript(t *testing.T, script string, left time.Duration) Result {
+	job := Job{
+		Args:     []string{"sh", "-c", script},
+		Env:      os.Environ(),
+		TTL:      time.Hour,
+		Deadline: func() time.Duration { return Now() + left },
+	}
+	defer signal.Reset()
+	result, err := job.Run(CatchSignals(t.Context()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return result
+}
+
+func TestJobRunsWhileLeaseIsExtended(t *testing.T) {
+	if got := runScript(t, "sleep 4; exit 7", time.Hour/termFraction+3*time.Second); got != (Result{Code: 7}) {
+		t.Errorf("got %+v, want exit status 7", got)
+	}
+}
+
+func TestJobDoesNotStartOnExpiringLease(t *testing.T) {
+	if got := runScript(t, "true", time.Minute); !got.Lost || got.StartError == "" {
+		t.Errorf("got %+v, want a job that never started", got)
 	}
 }

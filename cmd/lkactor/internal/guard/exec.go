@@ -1,0 +1,62 @@
+//go:build unix
+
+package guard
+
+import (
+	"cmp"
+	"errors"
+	"os"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// defaultPath is searched if PATH is not set.
+const defaultPath = "/bin:/usr/bin"
+
+var errNotFound = errors.New("command not found")
+
+// spawn starts a command by the rules of execvp(3) and returns its process ID. Unlike os/exec, it
+// accepts relative directories in PATH and passes a script without a "#!" line to the shell.
+func spawn(args []string, sys *syscall.SysProcAttr) (pid int, err error) {
+	attr := &syscall.ProcAttr{Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: sys}
+	try := func(file string) (int, error) {
+		if err := unix.Access(file, unix.F_OK); err != nil { // cheaper than a fork
+			return 0, err
+		}
+		pid, err := syscall.ForkExec(file, args, attr)
+		if errors.Is(err, syscall.ENOEXEC) {
+			return syscall.ForkExec("/bin/sh", append([]string{"/bin/sh", file}, args[1:]...), attr)
+		}
+		return pid, err
+	}
+	if args[0] == "" || strings.Contains(args[0], "/") {
+		return try(args[0])
+	}
+	path, ok := os.LookupEnv("PATH")
+	if !ok {
+		path = defaultPath
+	}
+	failure := errNotFound
+	for dir := range strings.SplitSeq(path, ":") {
+		switch pid, err := try(cmp.Or(dir, ".") + "/" + args[0]); err {
+		case syscall.ENOENT, syscall.ENOTDIR:
+		case syscall.EACCES:
+			if _, statErr := os.Stat(cmp.Or(dir, ".") + "/" + args[0]); statErr == nil {
+				failure = err // an unreadable directory alone still means "not found"
+			}
+		default:
+			return pid, err
+		}
+	}
+	return 0, failure
+}
+
+// startFailure returns the result for an error from spawn.
+func startFailure(err error) Result {
+	if errors.Is(err, errNotFound) || errors.Is(err, syscall.ENOENT) {
+		return Result{Code: 127, StartError: err.Error()}
+	}
+	return Result{Code: 126, StartError: err.Error()}
+}

@@ -1,0 +1,102 @@
+//go:build unix
+
+package guard
+
+import (
+	"context"
+	"os"
+	"os/signal"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// maxPendingSignals limits the signals that are waiting to be forwarded. Further ones are dropped.
+const maxPendingSignals = 64
+
+// Signals holds the signals that the wrapper receives. Until the job starts, the first one that
+// would terminate an ordinary process cancels a context, so that the wrapper can leave the queue.
+type Signals struct {
+	caught        chan os.Signal
+	stopCanceling func() // idempotent; fatal is final once it returns
+	fatal         syscall.Signal
+}
+
+// CatchSignals catches signals for the rest of the life of the process. The returned context is
+// canceled if one of them, or parent, interrupts the wait for the job to start.
+func CatchSignals(parent context.Context) (context.Context, *Signals) {
+	ctx, cancel := context.WithCancel(parent)
+	stop, stopped := make(chan struct{}), make(chan struct{})
+	s := &Signals{caught: catchForwarded()}
+	handle := func(sig os.Signal) {
+		if s.fatal == 0 && sig != syscall.SIGWINCH {
+			s.fatal = sig.(syscall.Signal)
+			cancel()
+		}
+	}
+	s.stopCanceling = sync.OnceFunc(func() {
+		close(stop)
+		<-stopped
+		for len(s.caught) > 0 {
+			handle(<-s.caught)
+		}
+	})
+	go func() {
+		defer close(stopped)
+		for {
+			select {
+			case sig := <-s.caught:
+				handle(sig)
+			case <-stop:
+				return
+			}
+		}
+	}()
+	discard(syscall.SIGPIPE) // a closed stderr must not kill the wrapper while it holds a lock
+	return ctx, s
+}
+
+// Interruption returns the signal that canceled the context, or zero. Later signals cancel nothing.
+func (s *Signals) Interruption() syscall.Signal {
+	s.stopCanceling()
+	return s.fatal
+}
+
+// catchForwarded catches the signals that are meant for the job. An ignored signal, as under nohup,
+// stays ignored, and the job inherits that.
+func catchForwarded() chan os.Signal {
+	caught := make(chan os.Signal, maxPendingSignals)
+	for s := syscall.Signal(1); s <= maxSignal; s++ {
+		switch s {
+		case syscall.SIGKILL, syscall.SIGSTOP:
+		case syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU, syscall.SIGCONT: // job control
+		case syscall.SIGCHLD, syscall.SIGPIPE, syscall.SIGURG, syscall.SIGPROF: // caused by this process
+		case 32, 33, 34: // reserved by C libraries
+		default:
+			if !signal.Ignored(s) {
+				signal.Notify(caught, s)
+			}
+		}
+	}
+	return caught
+}
+
+// discard makes signals have no effect. Unlike with signal.Ignore, children do not inherit that.
+func discard(signals ...os.Signal) {
+	for _, s := range signals {
+		if !signal.Ignored(s) {
+			signal.Notify(make(chan os.Signal, 1), s)
+		}
+	}
+}
+
+// Raise terminates the process by s, which is how a shell learns that it should abort its script.
+// Go supports that only for SIGHUP, SIGINT and SIGTERM, and init cannot be terminated by a signal.
+// If Raise returns, the caller should exit with status 128+s.
+func Raise(s syscall.Signal) {
+	if (s == syscall.SIGHUP || s == syscall.SIGINT || s == syscall.SIGTERM) && os.Getpid() != 1 {
+		signal.Reset(s)
+		_ = syscall.Kill(os.Getpid(), s)
+		time.Sleep(5 * time.Second) // another thread may be handling the signal
+	}
+}

@@ -1,0 +1,105 @@
+package guard
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"runtime"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// broadcastDelay lets a sender that signals processes one by one, as systemd and timeout(1) do,
+	// reach the witness too.
+	broadcastDelay = 20 * time.Millisecond
+	// mergeWindow is how long after a signal to the group the wrapper's own copy may still arrive.
+	mergeWindow = 500 * time.Millisecond
+)
+
+// A witness tells signals to the process group from signals to the wrapper alone. The job receives
+// the former directly, so forwarding them would deliver Ctrl-C twice.
+//
+// The kernel does not tell a process how a signal was addressed. The witness is therefore another
+// member of the group: an idle cat(1) with all signals blocked, whose pending signals show in
+// /proc. A Go program cannot keep signals blocked. Without cat, every signal is forwarded.
+type witness struct {
+	cat  *exec.Cmd // or nil
+	seen map[syscall.Signal]time.Time
+}
+
+func newWitness() *witness { return &witness{startCat(), make(map[syscall.Signal]time.Time)} }
+
+func (w *witness) close() { stopCat(w.cat) }
+
+// justSaw reports whether s, which the wrapper has just received, went to the whole group.
+func (w *witness) justSaw(s syscall.Signal) bool {
+	since := time.Now().Add(-mergeWindow)
+	if w.collect(); w.seen[s].Before(since) {
+		time.Sleep(broadcastDelay)
+		w.collect()
+	}
+	return w.seen[s].After(since)
+}
+
+// saw reports whether s has ever gone to the whole group.
+func (w *witness) saw(s syscall.Signal) bool {
+	w.collect()
+	return !w.seen[s].IsZero()
+}
+
+// collect records the pending signals, and clears them by replacing the process. The two processes
+// overlap, so no signal is missed.
+func (w *witness) collect() {
+	old := w.cat
+	if pendingSignals(old) == 0 {
+		return
+	}
+	w.cat = startCat()
+	pending := pendingSignals(old)
+	stopCat(old)
+	for s := syscall.Signal(1); s <= maxSignal; s++ {
+		if pending&(1<<(s-1)) != 0 {
+			w.seen[s] = time.Now()
+		}
+	}
+}
+
+// startCat returns a process that has all signals blocked and exits with the wrapper, or nil.
+func startCat() *exec.Cmd {
+	runtime.LockOSThread() // a child inherits the signal mask of the thread that starts it
+	defer runtime.UnlockOSThread()
+	var all, previous unix.Sigset_t
+	for i := range all.Val {
+		all.Val[i] = ^all.Val[i]
+	}
+	_ = unix.PthreadSigmask(unix.SIG_SETMASK, &all, &previous)
+	defer unix.PthreadSigmask(unix.SIG_SETMASK, &previous, nil)
+	for _, name := range []string{"/bin/cat", "cat"} {
+		cat := exec.Command(name)
+		if _, err := cat.StdinPipe(); err == nil && cat.Start() == nil {
+			return cat
+		}
+	}
+	return nil
+}
+
+func stopCat(cat *exec.Cmd) {
+	if cat != nil {
+		_ = cat.Process.Kill()
+		_ = cat.Wait()
+	}
+}
+
+// pendingSignals returns a mask in which bit n-1 stands for signal n.
+func pendingSignals(cat *exec.Cmd) (mask uint64) {
+	if cat != nil {
+		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", cat.Process.Pid))
+		_, value, _ := strings.Cut(string(status), "ShdPnd:")
+		_, _ = fmt.Sscanf(value, "%x", &mask)
+	}
+	return mask
+}

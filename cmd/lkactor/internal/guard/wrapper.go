@@ -1,0 +1,151 @@
+//go:build unix
+
+package guard
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"strconv"
+	"syscall"
+	"time"
+)
+
+// maxUpdateInterval limits how long the guard of a long lease takes to learn of a revocation.
+const maxUpdateInterval = 250 * time.Millisecond
+
+// A Job is a command that runs under a lease. It inherits all descriptors that this process did.
+type Job struct {
+	Args []string      // the command, which is looked up as by execvp, and its arguments
+	Env  []string      // the complete environment
+	TTL  time.Duration // of the session
+	// Deadline returns the time, by [Now], at which the lease expires. Run polls it.
+	Deadline func() time.Duration
+}
+
+// A Result describes how a job ended.
+type Result struct {
+	// Code is the exit status as a shell reports it: 128+n after signal n, and 126 or 127 if the
+	// command could not be executed or was not found.
+	Code int
+	// Signal, if not zero, is a signal to the wrapper that ended the job. See [Raise].
+	Signal syscall.Signal
+	// Lost reports whether the guard stopped or skipped the job because the lease was expiring.
+	Lost bool
+	// StartError is empty unless the job never started.
+	StartError string
+}
+
+// An update is a message from the wrapper to the guard. The first one starts the job. In the other
+// direction, the guard sends one byte when it is ready and then a Result. Messages are JSON.
+type update struct {
+	Deadline time.Duration
+	Signal   syscall.Signal // to forward, or zero
+	ToGroup  bool           // the caller's whole process group has received Signal
+}
+
+// Run runs the job under a guard and returns once it and its descendants have ended. From the start
+// of the job, signals are forwarded to it. ctx must come from the same call to [CatchSignals].
+//
+// Run returns an error only if the job never started, for example because ctx was canceled.
+func (j Job) Run(ctx context.Context, signals *Signals) (Result, error) {
+	becomeSubreaper() // in case the guard is killed
+	guard, conn, err := j.startGuard()
+	if err != nil {
+		return Result{}, fmt.Errorf("start the guard: %w", err)
+	}
+	defer guard.Wait()
+	defer conn.Close()
+	if _, err := conn.Read(make([]byte, 1)); err != nil {
+		return Result{}, errors.New("the guard exited before starting the command")
+	}
+	witness := newWitness()
+	defer witness.close()
+	if signals.stopCanceling(); ctx.Err() != nil {
+		return Result{}, ctx.Err()
+	}
+	return j.supervise(guard, conn, signals.caught, witness), nil
+}
+
+// startGuard starts the guard and returns a connection to it. The guard inherits its end under the
+// same number, because exec.Cmd.ExtraFiles would replace the caller's descriptor 3.
+func (j Job) startGuard() (*os.Process, *os.File, error) {
+	self, err := executable()
+	if err != nil {
+		return nil, nil, err
+	}
+	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer syscall.Close(fds[1])
+	syscall.CloseOnExec(fds[0])
+	args := append([]string{os.Args[0], "guard", strconv.Itoa(fds[1]), j.TTL.String()}, j.Args...)
+	guard, err := os.StartProcess(self, args, &os.ProcAttr{
+		Env:   j.Env,
+		Files: []*os.File{os.Stdin, os.Stdout, os.Stderr},
+		Sys:   &syscall.SysProcAttr{Setpgid: !sharesGroup},
+	})
+	if err != nil {
+		_ = syscall.Close(fds[0])
+		return nil, nil, err
+	}
+	return guard, os.NewFile(uintptr(fds[0]), "guard"), nil
+}
+
+// supervise sends updates to the guard until it reports a result or dies.
+func (j Job) supervise(guard *os.Process, conn *os.File, signals <-chan os.Signal, witness *witness) Result {
+	var result Result
+	done := make(chan error, 1)
+	go func() { done <- json.NewDecoder(conn).Decode(&result) }()
+	ticker := time.NewTicker(min(j.TTL/50, maxUpdateInterval))
+	defer ticker.Stop()
+
+	received := make(map[syscall.Signal]bool)
+	var next update
+	for {
+		deadline := j.Deadline()
+		expiring := Now() >= deadline-j.TTL/termFraction
+		if deadline != next.Deadline || next.Signal != 0 || expiring {
+			next.Deadline = deadline
+			_ = json.NewEncoder(conn).Encode(next) // done reports a dead guard
+			_ = guard.Signal(syscall.SIGCONT)      // a stopped guard could not enforce the deadline
+			next = update{Deadline: deadline}
+		}
+		select {
+		case <-ticker.C:
+		case s := <-signals:
+			next.Signal = s.(syscall.Signal)
+			next.ToGroup, received[next.Signal] = witness.justSaw(next.Signal), true
+		case err := <-done:
+			switch {
+			case err != nil:
+				killOrphans()
+				return Result{Code: 128 + int(syscall.SIGKILL), Lost: expiring}
+			case result.Code == 0:
+			case witness.saw(syscall.SIGINT) && !signal.Ignored(syscall.SIGINT):
+				// Ctrl-C must end the calling script even if the job caught it and then failed.
+				result.Signal = syscall.SIGINT
+			case result.Signal != 0 && !received[result.Signal] && !witness.saw(result.Signal):
+				result.Signal = 0
+			}
+			return result
+		}
+	}
+}
+
+// killOrphans kills and reaps the processes that a dead guard has left to the wrapper.
+func killOrphans() {
+	for {
+		switch pid, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil); {
+		case errors.Is(err, syscall.ECHILD):
+			return
+		case pid == 0:
+			killDescendants()
+			time.Sleep(time.Millisecond)
+		}
+	}
+}
