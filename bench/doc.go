@@ -34,6 +34,6 @@
 // sessions on a live engine, so they have no plain level. Durable's baseline is the bare disk;
 // TMPDIR must be on a real disk.
 //
-// Other lock services are measured by the module in bench/peers, with bench/peers/run.
-// Files under bench/results are from earlier runs; docs/PERFORMANCE.md explains them.
+// The commands in faults, noisy, scale and peers test real server processes. docs/PERFORMANCE.md
+// explains them and shows their results.
 package bench

@@ -1,99 +1,94 @@
-// Command peers measures other lock services beside the engine: the same cycle of
-// acquire and release, and the time until a deadlock is broken. It starts the
-// servers itself, from Debian's packages, on free ports of the loopback interface
-// with their data in a temporary directory, and stops them again:
+//go:build linux
+
+// Peers compares lkactor with etcd. It is a separate module because it depends on etcd.
 //
-//	bench/peers/run
+// Both services run as server processes with their default settings and their data in TMPDIR,
+// which must be on a real disk. Each is reached over loopback through its own Go client. They take
+// turns in every round, so that changes in the machine's speed affect both.
 //
-// takes some five minutes and writes a table under bench/results. With -part three it
-// measures only the systems with three members, etcd and the engine, in 40 seconds, and with
-// -part service only lkactor serve and one etcd, in a minute; etcd is all they need.
+// Usage:
+//
+//	go run -C bench/peers . [flags] throughput|failover
 package main
 
 import (
 	"context"
 	"errors"
 	"flag"
-	"fmt"
 	"os"
-	"os/signal"
-	"slices"
-	"syscall"
+	"path/filepath"
+	"strings"
 	"time"
 
+	"github.com/leasekeeper/lkactor/bench/internal/harness"
 	"github.com/leasekeeper/lkactor/bench/internal/report"
-	"github.com/leasekeeper/lkactor/bench/internal/rounds"
-	"github.com/leasekeeper/lkactor/bench/peers/internal/peer"
-	"github.com/leasekeeper/lkactor/bench/peers/internal/result"
 )
 
+var (
+	rounds   = flag.Uint("rounds", 0, "number of rounds (default 5 for throughput, 15 for failover)")
+	duration = flag.Duration("duration", 1500*time.Millisecond, "length of one throughput measurement")
+	pattern  = flag.String("row", "", "measure only the throughput rows that match this `regexp`")
+)
+
+// A service is a cluster of lkactor or etcd.
+type service interface {
+	// start starts the members that are down, waits until all are healthy and returns the leader.
+	start(ctx context.Context) (leader int, err error)
+	// term returns a number that changes with every election.
+	term(ctx context.Context) (int64, error)
+	// dial connects to the given members.
+	dial(ctx context.Context, members ...int) (conn, error)
+	kill(member int)
+	Close()
+}
+
+// A conn is one instance of a service's Go client.
+type conn interface {
+	// open starts a session with lkactor's default TTL.
+	open(ctx context.Context) (session, error)
+	Close() error
+}
+
+// A session holds one lock at a time.
+type session interface {
+	acquire(ctx context.Context, lock string) error
+	// acquireRetrying is like acquire, but survives the loss of the leader.
+	acquireRetrying(ctx context.Context, lock string) error
+	release(ctx context.Context) error
+	Close() error
+}
+
+// A pair holds one value for each service.
+type pair[T any] [2]T
+
+// The indexes of a pair.
+const (
+	lkactor = iota
+	etcd
+)
+
+// turns returns the order of the services in a round.
+func turns(round int) []int { return []int{round % 2, 1 - round%2} }
+
 func main() {
-	peer.Follow()
-	var p plan
-	flag.DurationVar(&p.length, "length", 600*time.Millisecond, "how long a round of cycles lasts")
-	flag.IntVar(&p.rounds, "rounds", 5, "rounds of each system and case")
-	flag.IntVar(&p.rings, "rings", 5, "deadlocks of each size on each server")
-	flag.StringVar(&p.part, "part", everything, "what to measure: "+everything+", "+threeOnly+" (systems with three members) or "+
-		service+" (lkactor serve beside etcd)")
-	out := flag.String("out", "../results", "the `directory` for the files; empty: write none")
-	dir := flag.String("dir", os.TempDir(), "the `directory` on whose disk the servers keep their data meanwhile")
-	flag.Parse()
-	if !slices.Contains([]string{everything, threeOnly, service}, p.part) {
-		fmt.Fprintf(os.Stderr, "peers: -part %s: there are %s, %s and %s\n", p.part, everything, threeOnly, service)
-		os.Exit(2)
-	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	if err := run(ctx, p, *dir, *out); err != nil {
-		stop()
-		fmt.Fprintln(os.Stderr, "peers:", err)
-		os.Exit(1)
-	}
+	harness.Main(func(ctx context.Context, binary string) (*report.Result, error) {
+		measure := throughput
+		if name := strings.Join(flag.Args(), " "); name == "failover" {
+			measure = failover
+		} else if name != "throughput" {
+			return nil, errors.New("usage: peers [flags] throughput|failover")
+		}
+		binaries := pair[string]{binary, filepath.Join(os.TempDir(), "etcd")}
+		if err := harness.Build(".", "-o", binaries[etcd], "go.etcd.io/etcd/server/v3"); err != nil {
+			return nil, err
+		}
+		return measure(ctx, binaries)
+	})
 }
 
-// run starts the servers, measures, stops them, and writes.
-func run(ctx context.Context, p plan, dir, out string) (err error) {
-	start := time.Now()
-	r := result.Result{Environment: report.Surroundings(start), RoundMs: float64(p.length.Microseconds()) / 1e3}
-	progress("starting the servers")
-	s, err := startServers(dir, p.part)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, s.stop()) }()
-	r.Versions = s.versions()
-	if r.SyncUs, err = s.sync(); err != nil {
-		return err
-	}
-	// The servers' own time is not that of others: what counts is the rest.
-	meter := report.NewMeter(func() time.Duration { return rounds.CPUTime() + cpu(s.all) })
-	if err := p.cycles(ctx, s, &r); err != nil {
-		return err
-	}
-	if p.part != threeOnly {
-		progress("idle clients")
-		if r.Idle, err = measureIdle(ctx, s.dir); err != nil {
-			return fmt.Errorf("idle clients: %w", err)
-		}
-	}
-	if p.part == everything {
-		if err := p.deadlocks(ctx, s, &r); err != nil {
-			return err
-		}
-	}
-	r.Load = meter.Load()
-	r.Took = time.Since(start).Seconds()
-	r.Table(os.Stdout)
-	if out == "" {
-		return nil
-	}
-	name := "peers-"
-	if p.part != everything {
-		name += p.part + "-"
-	}
-	return r.Write(out, name+start.UTC().Format(time.DateOnly))
-}
-
-func progress(format string, values ...any) {
-	fmt.Fprintf(os.Stderr, format+"\n", values...)
+// newServices prepares a cluster of each service. The caller must close them.
+func newServices(binaries pair[string], size int) (pair[service], error) {
+	ours, ourErr := harness.NewCluster(binaries[lkactor], size)
+	theirs, theirErr := newEtcd(binaries[etcd], size)
+	return pair[service]{lkactorService{ours}, theirs}, errors.Join(ourErr, theirErr)
 }

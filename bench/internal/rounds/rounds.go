@@ -1,4 +1,4 @@
-// Package rounds has what the benchmarks and bench/peers share for measuring.
+// Package rounds provides timing helpers for the benchmarks.
 package rounds
 
 import (

@@ -1,0 +1,96 @@
+//go:build linux && integration
+
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/leasekeeper/lkactor/bench/internal/harness"
+)
+
+// Each bug is a statement at the start of a function. All are compiled into one binary, whose file
+// name selects the active one.
+var bugs = []struct {
+	name, file, function, statement string
+	fault                           string
+	want                            error
+}{
+	{"grants-held-locks", "lockactor/lock.go", "compatible", "return true", "rolling", errOverlap},
+	{"accepts-stale-tokens", "lockactor/fence/cell/cell.go", "Write", "c.accepted = 0", "rolling", errNotLinearizable},
+	{"drops-sessions", "sequencer/sessions.go", "keepAlive",
+		"m.closeSession(&pb.CloseSessionRequest{SessionId: req.SessionId})", "rolling", errLost},
+	{"forgets-on-restart", "actors/durable/open.go", "Open", "bugOS.RemoveAll(dir)", "kill all", errNotLinearizable},
+}
+
+func TestMain(m *testing.M) {
+	unshare()
+	m.Run()
+}
+
+func TestBrokenServersAreCaught(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("TMPDIR", dir)
+	broken := buildBroken(t, dir)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for _, bug := range bugs {
+		binary := filepath.Join(dir, bug.name)
+		must(t, os.Link(broken, binary))
+		wg.Go(func() {
+			// The workload is random, so a short run can miss the bug.
+			var err error
+			for duration := 10 * time.Second; duration < 2*harness.Timeout; duration *= 2 {
+				ctx, cancel := context.WithTimeout(t.Context(), duration)
+				_, err = run(ctx, binary, bug.fault, duration)
+				cancel()
+				if errors.Is(err, bug.want) {
+					return
+				}
+			}
+			t.Errorf("%s: got %v, want %v", bug.name, err, bug.want)
+		})
+	}
+}
+
+// buildBroken builds lkactor with an overlay that adds the bugs, and returns its path.
+func buildBroken(t *testing.T, dir string) string {
+	root, err := harness.Root()
+	must(t, err)
+	replace := make(map[string]string)
+	for _, bug := range bugs {
+		path := filepath.Join(root, bug.file)
+		source, err := os.ReadFile(path)
+		must(t, err)
+		function := regexp.MustCompile(`(?m)^func (\(.*?\) )?` + bug.function + `\(.*\{$`)
+		if !function.Match(source) {
+			t.Fatalf("%s has no function %s; update the bug %s", bug.file, bug.function, bug.name)
+		}
+		source = function.ReplaceAll(source,
+			fmt.Appendf(nil, "$0 if bugOS.Args[0] == %q { %s }", filepath.Join(dir, bug.name), bug.statement))
+		source = regexp.MustCompile(`(?m)^package \w+`).ReplaceAll(source, []byte(`$0; import bugOS "os"`))
+		replace[path] = filepath.Join(dir, bug.name+".go")
+		must(t, os.WriteFile(replace[path], source, 0o600))
+	}
+	encoded, err := json.Marshal(map[string]any{"Replace": replace})
+	must(t, err)
+	overlay, binary := filepath.Join(dir, "overlay.json"), filepath.Join(dir, "broken")
+	must(t, os.WriteFile(overlay, encoded, 0o600))
+	must(t, harness.Build(root, "-overlay", overlay, "-ldflags=-s", "-o", binary, "./cmd/lkactor"))
+	return binary
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

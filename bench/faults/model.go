@@ -1,0 +1,110 @@
+//go:build linux
+
+package main
+
+import (
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/anishathalye/porcupine"
+)
+
+// The model is one exclusive lock with one stored value. Clients don't learn every outcome, so the
+// history is recorded in a way that accepts every correct execution:
+//
+//   - A grant spans the whole acquire, including retries. An acquire that failed is left out. It
+//     may have used a token, so tokens must increase but can skip.
+//   - A lease ends, by release or expiry, after its job last found it valid. Unless a release was
+//     acknowledged, that operation never returns.
+//   - A write with an unknown outcome never returns either. The checker can apply it at any later
+//     time, or after everything else, which is the same as not at all.
+//   - Failed reads are left out, and so are writes that the service says had no effect. Values are
+//     unique, so reading such a write is a violation.
+var model = porcupine.Model{
+	Init:              func() any { return state{} },
+	Step:              func(s, op, _ any) (bool, any) { return op.(operation).step(s.(state)) },
+	DescribeOperation: func(op, _ any) string { return fmt.Sprintf("%+v", op) },
+	DescribeState:     func(s any) string { return fmt.Sprintf("%+v", s) },
+}
+
+// forever is the return time of an operation whose outcome is unknown.
+const forever = time.Duration(math.MaxInt64)
+
+type state struct {
+	token    int64 // the highest token known to have been issued
+	held     bool  // by a job in the history
+	orphaned bool  // possibly held because of an acquire that failed
+	accepted int64 // the highest token that the store has accepted
+	value    string
+}
+
+type opKind string
+
+const (
+	opGrant        opKind = "grant"
+	opEnd          opKind = "release or expiry"
+	opInspect      opKind = "GetLock"
+	opRead         opKind = "read"
+	opWrite        opKind = "write"
+	opStaleWrite   opKind = "write, stale token"
+	opUnknownWrite opKind = "write, outcome unknown"
+)
+
+// An operation is a request together with its outcome.
+type operation struct {
+	kind  opKind
+	token int64
+	value string // for reads and writes
+	held  bool   // for opInspect
+}
+
+// step reports whether op can happen in state s, and returns the next state.
+func (op operation) step(s state) (ok bool, next state) {
+	switch op.kind {
+	case opGrant: // L1, Q2
+		ok = !s.held && op.token > s.token
+		s.token, s.held, s.orphaned = op.token, true, false
+	case opEnd:
+		ok = s.held && op.token == s.token
+		s.held = false
+	case opInspect:
+		if s.held {
+			return op.held && op.token == s.token, s
+		}
+		ok = op.token > s.token || op.token == s.token && (!op.held || s.orphaned)
+		s.token, s.orphaned = op.token, op.held
+	case opRead: // F2
+		ok = op.value == s.value
+	case opStaleWrite: // F1
+		ok = op.token < s.accepted
+	case opWrite, opUnknownWrite:
+		if op.token < s.accepted {
+			return op.kind == opUnknownWrite, s
+		}
+		ok, s.accepted, s.value = true, op.token, op.value
+	}
+	return ok, s
+}
+
+// prune removes redundant writes with an unknown outcome, each of which could double the search.
+// If nobody read such a write, its only visible effect is to fence lower tokens, and the earliest
+// one with the same token can stand in for it. The operations must be sorted by call time.
+func prune(operations []porcupine.Operation) (kept []porcupine.Operation) {
+	read, fencing := make(map[string]bool), make(map[int64]bool)
+	for _, o := range operations {
+		if op := o.Input.(operation); op.kind == opRead {
+			read[op.value] = true
+		}
+	}
+	for _, o := range operations {
+		if op := o.Input.(operation); op.kind == opUnknownWrite && !read[op.value] {
+			if fencing[op.token] {
+				continue
+			}
+			fencing[op.token] = true
+		}
+		kept = append(kept, o)
+	}
+	return kept
+}

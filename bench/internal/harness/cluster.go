@@ -1,0 +1,136 @@
+//go:build linux
+
+package harness
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"connectrpc.com/connect"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
+)
+
+// maxLag is how many log entries a healthy member may have left to apply.
+const maxLag = 16
+
+// A Member is one "lkactor serve" process.
+type Member struct {
+	Process
+	Name     string
+	Data     string // the data directory
+	Endpoint string // the address for clients
+	Peer     string // the address that other members dial
+}
+
+// Admin returns a client for the member's AdminService.
+func (m *Member) Admin() pbconnect.AdminServiceClient {
+	return pbconnect.NewAdminServiceClient(http.DefaultClient, "http://"+m.Endpoint)
+}
+
+// A Cluster is a single server or several members, with their data in a temporary directory.
+type Cluster struct {
+	Members []*Member
+	APIKey  string // for status calls, if the servers have an auth file
+}
+
+// NewCluster prepares a cluster without starting it. The flags are passed to "lkactor serve".
+func NewCluster(binary string, size int, flags ...string) (*Cluster, error) {
+	dir, err := os.MkdirTemp("", "cluster-")
+	if err != nil {
+		return nil, err
+	}
+	c := new(Cluster)
+	var peers []string
+	for i := range size {
+		name, host := string(rune('a'+i)), Loopback()
+		m := &Member{Name: name, Data: filepath.Join(dir, name), Endpoint: host + ":17411", Peer: host + ":17412"}
+		m.Log = m.Data + ".log"
+		m.Args = append([]string{binary, "serve", "--id", name, "--data", m.Data, "--listen", m.Endpoint}, flags...)
+		c.Members, peers = append(c.Members, m), append(peers, name+"="+m.Peer)
+	}
+	if size > 1 {
+		for _, m := range c.Members {
+			m.Args = append(m.Args, "--cluster", strings.Join(peers, ","))
+		}
+	}
+	return c, nil
+}
+
+// Start starts the members that are not running, and then calls [Cluster.Healthy].
+func (c *Cluster) Start(ctx context.Context) (leader int, err error) {
+	for _, m := range c.Members {
+		if !m.Running() {
+			if err := m.Start(); err != nil {
+				return 0, err
+			}
+		}
+	}
+	return c.Healthy(ctx)
+}
+
+// Close kills the members and removes their data. It keeps their logs.
+func (c *Cluster) Close() {
+	for _, m := range c.Members {
+		m.Kill()
+		_ = os.RemoveAll(m.Data)
+	}
+}
+
+// Endpoints returns the addresses for clients, starting at index first modulo the cluster's size.
+func (c *Cluster) Endpoints(first int) (endpoints []string) {
+	for i := range c.Members {
+		endpoints = append(endpoints, c.Members[(first+i)%len(c.Members)].Endpoint)
+	}
+	return endpoints
+}
+
+// Status returns m's view of the cluster. It is safe for concurrent use.
+func (c *Cluster) Status(ctx context.Context, m *Member) (*pb.ClusterStatus, error) {
+	ctx, info := connect.NewClientContext(ctx)
+	if c.APIKey != "" {
+		info.RequestHeader().Set("Authorization", "Bearer "+c.APIKey)
+	}
+	resp, err := m.Admin().GetClusterStatus(ctx, &pb.GetClusterStatusRequest{})
+	return resp.GetCluster(), err
+}
+
+// Healthy waits until all members are voters, have caught up and agree on a leader. It returns the
+// leader's index.
+func (c *Cluster) Healthy(ctx context.Context) (leader int, err error) {
+	unhealthy := func(m *pb.Member) bool { return !m.Voter || m.Error != "" || m.Lag > maxLag }
+	err = Retry(ctx, func(ctx context.Context) error {
+		for i, m := range c.Members {
+			status, err := c.Status(ctx, m)
+			if err != nil {
+				return fmt.Errorf("member %s: %w; see %s", m.Name, err, m.Log)
+			}
+			seen := slices.IndexFunc(c.Members, func(m *Member) bool { return m.Name == status.Leader })
+			if seen < 0 || i > 0 && seen != leader || status.LeaderSince == nil ||
+				len(status.Members) != len(c.Members) || slices.ContainsFunc(status.Members, unhealthy) {
+				return fmt.Errorf("member %s reports an unhealthy cluster: %v", m.Name, status)
+			}
+			leader = seen
+		}
+		return nil
+	})
+	return leader, err
+}
+
+// PeakMemory returns the highest peak RSS of any member in MiB, or an error if one has exited.
+func (c *Cluster) PeakMemory() (peak float64, err error) {
+	for _, m := range c.Members {
+		memory, err := m.Memory()
+		if err != nil {
+			return 0, err
+		}
+		peak = max(peak, memory.Peak)
+	}
+	return peak, nil
+}

@@ -1,0 +1,127 @@
+// Package report stores benchmark results in bench/results, and generates the tables and charts of
+// docs/PERFORMANCE.md from them.
+package report
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const document = "docs/PERFORMANCE.md"
+
+// section matches a generated part of the document and captures the name of its result.
+var section = regexp.MustCompile(`(?s)<!-- result: (\S+) -->\n.*?<!-- end -->`)
+
+// A Result is the table that one benchmark produces.
+type Result struct {
+	Name        string // of its file, its chart and its section of the document
+	Environment string
+	Setup       string // a sentence about the parameters of the run
+	Columns     []string
+	Rows        [][]any // of strings and numbers; the first cell labels the row
+	Chart       *Chart  `json:",omitempty"`
+}
+
+// Add appends a row.
+func (r *Result) Add(cells ...any) { r.Rows = append(r.Rows, cells) }
+
+// Table returns the result in Markdown.
+func (r *Result) Table() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "| %s |\n|---|%s\n", strings.Join(r.Columns, " | "), strings.Repeat("--:|", len(r.Columns)-1))
+	for _, row := range r.Rows {
+		for _, cell := range row {
+			fmt.Fprintf(&b, "| %s ", format(cell))
+		}
+		b.WriteString("|\n")
+	}
+	fmt.Fprintf(&b, "\n%s\n%s\n", r.Setup, r.Environment)
+	return b.String()
+}
+
+// format rounds a number to the precision that a benchmark can support.
+func format(cell any) string {
+	switch v, ok := cell.(float64); {
+	case !ok:
+		return fmt.Sprint(cell)
+	case v >= 10 || v == math.Trunc(v):
+		return strconv.FormatFloat(v, 'f', 0, 64)
+	default:
+		return strconv.FormatFloat(v, 'f', 2, 64)
+	}
+}
+
+// Save writes the result file into the repository at root and regenerates the document.
+func (r *Result) Save(root string) error {
+	data, err := json.MarshalIndent(r, "", "\t")
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(filepath.Join(root, resultFile(r.Name)), append(data, '\n'), 0o644); err != nil {
+		return err
+	}
+	files, err := generate(os.DirFS(root))
+	for name, text := range files {
+		err = errors.Join(err, os.WriteFile(filepath.Join(root, name), []byte(text), 0o644))
+	}
+	return err
+}
+
+func resultFile(name string) string { return "bench/results/" + name + ".json" }
+
+// generate returns the document and its charts by path. It skips sections without a result file.
+func generate(repository fs.FS) (map[string]string, error) {
+	text, err := fs.ReadFile(repository, document)
+	if err != nil {
+		return nil, err
+	}
+	files := map[string]string{document: string(text)}
+	for _, match := range section.FindAllStringSubmatch(string(text), -1) {
+		name := match[1]
+		data, err := fs.ReadFile(repository, resultFile(name))
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		var r Result
+		if err := cmp.Or(err, json.Unmarshal(data, &r)); err != nil {
+			return nil, fmt.Errorf("%s: %w", resultFile(name), err)
+		}
+		body := r.Table()
+		if r.Chart != nil {
+			picture := "pictures/bench-" + name + ".svg"
+			files["docs/"+picture] = r.svg()
+			body = fmt.Sprintf("![%s](%s)\n\n%s", r.Chart.Title, picture, body)
+		}
+		body = fmt.Sprintf("<!-- result: %s -->\n%s<!-- end -->", name, body)
+		files[document] = strings.Replace(files[document], match[0], body, 1)
+	}
+	return files, nil
+}
+
+// Environment returns a sentence with the date, the commit and the kind of machine.
+func Environment() string {
+	commit, _ := exec.Command("git", "rev-parse", "--short", "HEAD").Output()
+	return fmt.Sprintf("Measured on %s at commit %s with %s on %d %s cores.", time.Now().Format(time.DateOnly),
+		cmp.Or(strings.TrimSpace(string(commit)), "unknown"), runtime.Version(), runtime.NumCPU(), runtime.GOARCH)
+}
+
+// Percentile returns the p-th percentile of a non-empty sample by nearest rank, for 0 < p <= 100.
+func Percentile(sample []float64, p int) float64 {
+	return slices.Sorted(slices.Values(sample))[(len(sample)*p-1)/100]
+}
+
+// MillisSince returns the time since t in milliseconds.
+func MillisSince(t time.Time) float64 { return time.Since(t).Seconds() * 1000 }

@@ -1,0 +1,261 @@
+//go:build linux
+
+package main
+
+import (
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+const (
+	prefix = "noisy/"
+
+	// The limits of the API, and the default quotas.
+	maxName          = 1 << 10
+	maxValue         = 64 << 10
+	maxBody          = 1 << 20
+	maxBatch         = 1024
+	sessionQuota     = 2000
+	leasesPerSession = 1000
+
+	// The sizes of the floods.
+	batchConns = 32
+	unaryConns = 256
+	manyConns  = 4096
+)
+
+// An attack is one way to overload the service.
+type attack struct {
+	name   string
+	start  func(*attacker)  // builds up state, and returns once the flood has started
+	landed func(tally) bool // reports whether the attack had its intended effect
+}
+
+var attacks = []attack{
+	{"none", func(*attacker) {}, func(t tally) bool { return t.Served == 0 }},
+	{"big-writes", bigWrites, served},
+	{"fill-store", fillStore, reachedQuota},
+	{"sessions", sessionFlood(time.Hour), reachedQuota},
+	{"session-churn", sessionFlood(100 * time.Millisecond), served},
+	{"leases", leaseFlood, reachedQuota},
+	{"min-holds", minHoldFlood, served},
+	{"deadlock-search", deadlockSearch, served},
+	{"keepalive-batches", keepAliveBatches, served},
+	{"read-batches", readBatches, served},
+	{"inspect-batches", inspectBatches, served},
+	{"json-lists", jsonLists, served},
+	{"watches", watchFlood, reachedQuota},
+	{"slow-readers", slowReaders, served},
+	{"unary", unaryFlood, served},
+	{"slow-bodies", slowBodies("Authorization: Bearer " + attackerKey + "\r\n"), served},
+	{"anonymous-bodies", slowBodies(""), served},
+	{"anonymous-idle", idleConns, served},
+	{"anonymous-readyz", readyzFlood, served},
+}
+
+func served(t tally) bool { return t.Served > 0 }
+
+func reachedQuota(t tally) bool {
+	return served(t) && t.Limits["sessions"]+t.Limits["leases"]+t.Limits["stored_bytes"]+t.Limits["watches"] > 0
+}
+
+var bigValue = strings.Repeat("v", maxValue)
+
+// longName returns a name of the maximum length. Names differ only at the end, which makes them
+// expensive to compare.
+func longName(i, j int) string {
+	return prefix + strings.Repeat("n", maxName-len(prefix)-16) + fmt.Sprintf("%08x%08x", i, j)
+}
+
+// openBig returns a request for a session with the largest name and metadata.
+func openBig(ttl time.Duration) *pb.Request {
+	r := &pb.OpenSessionRequest{Name: longName(0, 0), Ttl: durationpb.New(ttl), Metadata: make(map[string]string)}
+	for i := range 32 {
+		r.Metadata[fmt.Sprintf("%02d", i)] = bigValue[:126]
+	}
+	return &pb.Request{Op: &pb.Request_OpenSession{OpenSession: r}}
+}
+
+func acquire(session string, seq int, lock string, mode pb.Mode) *pb.Request {
+	return &pb.Request{Op: &pb.Request_Acquire{Acquire: &pb.AcquireRequest{
+		SessionId: session, Seq: uint64(seq), Lock: lock, Mode: mode, PollTimeout: durationpb.New(0),
+	}}}
+}
+
+// write returns a request that uses the lock of prepareStore.
+func write(key, value string) *pb.Request {
+	return &pb.Request{Op: &pb.Request_Write{Write: &pb.WriteRequest{Lock: prefix, Key: key, Value: value, Token: 1}}}
+}
+
+func always(r *pb.Request) func(int) *pb.Request { return func(int) *pb.Request { return r } }
+
+// openSessions returns the IDs of n new sessions.
+func (a *attacker) openSessions(n int) (ids []string) {
+	for _, resp := range a.setup(n, always(openBig(time.Hour))) {
+		ids = append(ids, resp.GetOpenSession().GetSessionId())
+	}
+	if len(ids) < n {
+		log.Fatalf("attacker: opened only %d of %d sessions: %+v", len(ids), n, a.tally)
+	}
+	return ids
+}
+
+// prepareStore obtains a token and stores a value of the maximum size under the key "big".
+func (a *attacker) prepareStore() {
+	a.setup(1, always(acquire(a.openSessions(1)[0], 1, prefix, pb.Mode_MODE_EXCLUSIVE)))
+	a.setup(1, always(write("big", bigValue)))
+}
+
+// prepareLeases returns a session that holds as many locks as it may.
+func (a *attacker) prepareLeases() string {
+	id := a.openSessions(1)[0]
+	a.setup(leasesPerSession, func(i int) *pb.Request { return acquire(id, i+1, longName(0, i), pb.Mode_MODE_EXCLUSIVE) })
+	return id
+}
+
+// bigWrites overwrites one key, so it fills the log without reaching the storage quota.
+func bigWrites(a *attacker) {
+	a.prepareStore()
+	a.flood(batchConns, batchCall(maxBody/maxValue-1, always(write("big", bigValue))))
+}
+
+func fillStore(a *attacker) {
+	a.prepareStore()
+	a.floodBatches(batchConns, 100, func(w, n int) *pb.Request { return write(longName(w, n), bigValue[:4<<10]) })
+}
+
+// sessionFlood opens sessions. With a short TTL they expire and fill the buffer of recent events.
+func sessionFlood(ttl time.Duration) func(*attacker) {
+	return func(a *attacker) { a.flood(batchConns, batchCall(150, always(openBig(ttl)))) }
+}
+
+func leaseFlood(a *attacker) {
+	ids := a.openSessions(batchConns)
+	a.floodBatches(len(ids), 200, func(w, n int) *pb.Request {
+		return acquire(ids[w], n+1, longName(w, n), pb.Mode_MODE_EXCLUSIVE)
+	})
+}
+
+// minHoldFlood acquires leases that expire at once and leave a minimum hold behind (N10).
+func minHoldFlood(a *attacker) {
+	ids := a.openSessions(batchConns)
+	a.floodBatches(len(ids), 200, func(w, n int) *pb.Request {
+		r := acquire(ids[w], n+1, longName(w, n), pb.Mode_MODE_EXCLUSIVE)
+		r.GetAcquire().Ttl, r.GetAcquire().MinHold = durationpb.New(time.Millisecond), durationpb.New(time.Hour)
+		return r
+	})
+}
+
+// deadlockSearch builds two long chains of waiters and keeps joining them, so that every acquire
+// needs a long search in either direction (D3). Session i holds lock i and waits for lock i+1,
+// except that the joiners hold the lock in the middle:
+//
+//	0 -> 1 -> ... -> joiners  ?->  middle+1 -> ... -> last
+func deadlockSearch(a *attacker) {
+	ids := a.openSessions(sessionQuota)
+	joiners, chain := ids[:batchConns], ids[batchConns:]
+	middle := len(chain) / 2
+	chain[middle] = joiners[0]
+	lock := func(i int) string { return fmt.Sprint(prefix, i) }
+	a.setup(len(joiners), func(i int) *pb.Request { return acquire(joiners[i], 1, lock(middle), pb.Mode_MODE_SHARED) })
+	a.setup(len(chain), func(i int) *pb.Request { return acquire(chain[i], 1, lock(i), pb.Mode_MODE_SHARED) })
+	a.setup(len(chain)-1, func(i int) *pb.Request { return acquire(chain[i], 2, lock(i+1), pb.Mode_MODE_EXCLUSIVE) })
+	a.floodBatches(len(joiners), maxBatch/2, func(w, n int) *pb.Request {
+		return acquire(joiners[w], n+3, lock(middle+1), pb.Mode_MODE_EXCLUSIVE)
+	})
+}
+
+// keepAliveBatches asks for 1 GiB of lease lists in each small Batch.
+func keepAliveBatches(a *attacker) {
+	r := &pb.KeepAliveRequest{SessionId: a.prepareLeases()}
+	a.flood(batchConns, batchCall(maxBatch, always(&pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: r}})))
+}
+
+// bigReads returns a small Batch that asks for 64 MiB of values.
+func (a *attacker) bigReads() call {
+	a.prepareStore()
+	return batchCall(maxBatch, always(&pb.Request{Op: &pb.Request_Read{Read: &pb.ReadRequest{Lock: prefix, Key: "big"}}}))
+}
+
+func readBatches(a *attacker) { a.flood(batchConns, a.bigReads()) }
+
+// inspectBatches reads a lock that has a thousand holders.
+func inspectBatches(a *attacker) {
+	ids := a.openSessions(1000)
+	a.setup(len(ids), func(i int) *pb.Request { return acquire(ids[i], 1, prefix, pb.Mode_MODE_SHARED) })
+	r := &pb.GetLockRequest{Lock: prefix}
+	a.flood(batchConns, batchCall(maxBatch, always(&pb.Request{Op: &pb.Request_GetLock{GetLock: r}})))
+}
+
+func jsonLists(a *attacker) {
+	a.prepareLeases()
+	a.openSessions(1000)
+	a.flood(batchConns, jsonCall("ListLocks", &pb.ListLocksRequest{Prefix: prefix}))
+	a.flood(batchConns, jsonCall("ListSessions", &pb.ListSessionsRequest{}))
+	a.flood(batchConns, jsonCall("ListEvents", &pb.ListEventsRequest{AfterRevision: new(uint64), AllowGap: true}))
+}
+
+// watchFlood opens too many watches and produces large events for them.
+func watchFlood(a *attacker) {
+	id := a.openSessions(1)[0]
+	a.flood(unaryConns, streamCall("Watch", &pb.WatchRequest{Prefix: prefix}))
+	a.floodBatches(1, 200, func(_, n int) *pb.Request {
+		r := acquire(id, n+1, longName(0, n), pb.Mode_MODE_EXCLUSIVE)
+		r.GetAcquire().Ttl = durationpb.New(time.Millisecond)
+		return r
+	})
+}
+
+// slowReaders requests large responses and never reads them.
+func slowReaders(a *attacker) {
+	a.prepareLeases()
+	for _, c := range []call{
+		a.bigReads(),
+		jsonCall("ListLocks", &pb.ListLocksRequest{Prefix: prefix}),
+		streamCall("Watch", &pb.WatchRequest{Prefix: prefix, AfterRevision: new(uint64)}),
+	} {
+		a.occupy(unaryConns, func(conn net.Conn) {
+			for c.request(conn.RemoteAddr().String()).Write(conn) == nil {
+				time.Sleep(time.Second)
+			}
+		})
+	}
+}
+
+func unaryFlood(a *attacker) {
+	a.flood(manyConns/4, jsonCall("KeepAlive", &pb.KeepAliveRequest{SessionId: a.openSessions(1)[0]}))
+}
+
+// slowBodies sends all but the last byte of the largest body, with the given extra header lines.
+func slowBodies(header string) func(*attacker) {
+	return func(a *attacker) {
+		request := fmt.Appendf(nil,
+			"POST %sWrite HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: %d\r\n%s\r\n%s",
+			service, maxBody, header, strings.Repeat(" ", maxBody-1))
+		a.occupy(manyConns/4, func(conn net.Conn) {
+			_, _ = conn.Write(request)
+			_, _ = io.Copy(io.Discard, conn)
+		})
+	}
+}
+
+func idleConns(a *attacker) {
+	a.occupy(manyConns, func(conn net.Conn) { _, _ = io.Copy(io.Discard, conn) })
+}
+
+func readyzFlood(a *attacker) {
+	a.spawn(unaryConns, func(endpoint string, _, _ int) {
+		req, err := http.NewRequest(http.MethodGet, "http://"+endpoint+"/readyz", nil)
+		check(err)
+		a.send(req)
+	})
+}

@@ -1,0 +1,156 @@
+//go:build linux
+
+// Noisy measures how much one user can disturb another at the default quotas.
+//
+// Each attack runs in a separate process against fresh servers. The benchmark fails if the victim
+// loses a job, its p99 acquire latency reaches 250 ms, a server reaches 512 MiB, or the attack did
+// not have its intended effect.
+//
+// Usage:
+//
+//	go run ./bench/noisy [-attack REGEXP] [-members 3] [-- SERVE-FLAGS]
+package main
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"path/filepath"
+	"regexp"
+	"time"
+
+	"github.com/leasekeeper/lkactor/bench/internal/harness"
+	"github.com/leasekeeper/lkactor/bench/internal/report"
+)
+
+const (
+	maxP99Millis = 250
+	maxMemoryMiB = 512
+
+	victimKey   = "the-api-key-of-the-benchmark-victim"
+	attackerKey = "the-api-key-of-the-benchmark-attacker"
+	authFile    = `users:
+  victim:
+    keys: ["sha256:%x"]
+    roles: {"victim/": user, "": viewer}
+  attacker:
+    keys: ["sha256:%x"]
+    roles: {"noisy/": user}
+`
+	// planVariable holds a plan in JSON, and makes this program the attacker.
+	planVariable = "NOISY_PLAN"
+)
+
+var (
+	pattern  = flag.String("attack", "", "run only the attacks that match this `regexp`")
+	members  = flag.Int("members", 1, "number of servers")
+	duration = flag.Duration("duration", 6*time.Second, "length of each attack, after its setup")
+)
+
+// A plan tells the attacker process what to do.
+type plan struct {
+	Attack    int // an index in attacks
+	Endpoints []string
+	Duration  time.Duration
+}
+
+func main() {
+	if encoded := os.Getenv(planVariable); encoded != "" {
+		attackerMain(encoded)
+		return
+	}
+	harness.Main(run)
+}
+
+func run(ctx context.Context, binary string) (*report.Result, error) {
+	selected, err := regexp.Compile(*pattern)
+	if err != nil {
+		return nil, fmt.Errorf("-attack: %w", err)
+	}
+	r := &report.Result{
+		Name:    fmt.Sprint("noisy-", *members),
+		Setup:   fmt.Sprintf("Servers: %d. Each attack lasts %v after its setup.", *members, *duration),
+		Columns: []string{"Attack", "p99 ms", "Lost jobs", "Peak MiB", "Served", "Rejected", "Limits reached"},
+		Chart:   &report.Chart{Title: "The victim's acquire latency during each attack", Columns: []int{1}},
+	}
+	var errs []error
+	var names []string
+	for i, a := range attacks {
+		names = append(names, a.name)
+		if selected.MatchString(a.name) && ctx.Err() == nil {
+			if err := measure(ctx, binary, i, r); err != nil {
+				errs = append(errs, fmt.Errorf("%s: %w", a.name, err))
+			}
+		}
+	}
+	if len(r.Rows)+len(errs) == 0 {
+		return nil, fmt.Errorf("-attack matches none of %v", names)
+	}
+	return r, errors.Join(errs...)
+}
+
+// measure runs one attack and adds its row to r.
+func measure(ctx context.Context, binary string, index int, r *report.Result) error {
+	ctx, cancel := context.WithTimeout(ctx, *duration+2*harness.Timeout)
+	defer cancel()
+	path := filepath.Join(os.TempDir(), "auth.yaml")
+	users := fmt.Appendf(nil, authFile, sha256.Sum256([]byte(victimKey)), sha256.Sum256([]byte(attackerKey)))
+	if err := os.WriteFile(path, users, 0o600); err != nil {
+		return err
+	}
+	cluster, err := harness.NewCluster(binary, *members, append(flag.Args(), "--auth-file", path)...)
+	if err != nil {
+		return err
+	}
+	defer cluster.Close()
+	cluster.APIKey = victimKey
+	leader, err := cluster.Start(ctx)
+	if err != nil {
+		return err
+	}
+	// The victim prefers a follower, so that it shares the forwarding path with the attacker.
+	v, err := startVictim(ctx, binary, cluster.Endpoints(leader+1))
+	if err != nil {
+		return err
+	}
+	t, attackErr := runAttacker(ctx, plan{index, cluster.Endpoints(leader), *duration})
+	v.stop()
+	peak, err := cluster.PeakMemory()
+	if err := errors.Join(attackErr, err); err != nil {
+		return err
+	}
+	a, p99 := attacks[index], report.Percentile(v.latencies, 99)
+	r.Add(a.name, p99, len(v.lost), peak, t.Served, t.rejected(), t.limitNames())
+	log.Printf("%s: p50 %.0f ms, p99 %.0f ms, max %.0f ms, %d lost, %.0f MiB; attacker: %+v",
+		a.name, report.Percentile(v.latencies, 50), p99, report.Percentile(v.latencies, 100), len(v.lost), peak, t)
+	switch {
+	case len(v.lost) > 0:
+		return fmt.Errorf("the victim lost %d jobs, the first with: %w", len(v.lost), v.lost[0])
+	case p99 >= maxP99Millis:
+		return fmt.Errorf("the victim's p99 is %.0f ms; the limit is %d", p99, maxP99Millis)
+	case peak >= maxMemoryMiB:
+		return fmt.Errorf("a server used %.0f MiB; the limit is %d", peak, maxMemoryMiB)
+	case t.Unexpected != "" || !a.landed(t):
+		return fmt.Errorf("the attack did not land: %+v", t)
+	}
+	return nil
+}
+
+func runAttacker(ctx context.Context, p plan) (t tally, err error) {
+	encoded, _ := json.Marshal(p) // cannot fail
+	cmd := harness.Command(ctx, "/proc/self/exe")
+	// A real attacker would not use the server's CPUs at all. This one gets at most one.
+	cmd.Env = append(os.Environ(), planVariable+"="+string(encoded), "GOMAXPROCS=1")
+	cmd.Stderr = os.Stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return t, fmt.Errorf("attacker: %w", err)
+	}
+	err = json.Unmarshal(out, &t)
+	return t, err
+}

@@ -1,0 +1,148 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/concurrency"
+	"go.uber.org/zap"
+
+	"github.com/leasekeeper/lkactor/bench/internal/harness"
+)
+
+// etcdRetry is the interval between attempts during a failover. Without it, a request that a
+// follower has forwarded to the dead leader would wait for a timeout of several seconds.
+const etcdRetry = 100 * time.Millisecond
+
+type etcdService struct{ members []*harness.Member }
+
+func newEtcd(binary string, size int) (s etcdService, err error) {
+	dir, err := os.MkdirTemp("", "etcd-")
+	if err != nil {
+		return s, err
+	}
+	var peers []string
+	for i := range size {
+		name, host := fmt.Sprint("m", i), "http://"+harness.Loopback()
+		m := &harness.Member{Name: name, Data: filepath.Join(dir, name), Endpoint: host + ":12379", Peer: host + ":12380"}
+		s.members, peers = append(s.members, m), append(peers, name+"="+m.Peer)
+	}
+	for _, m := range s.members {
+		m.Log = m.Data + ".log"
+		m.Args = []string{
+			binary, "--name", m.Name, "--data-dir", m.Data, "--initial-cluster", strings.Join(peers, ","),
+			"--listen-client-urls", m.Endpoint, "--advertise-client-urls", m.Endpoint,
+			"--listen-peer-urls", m.Peer, "--initial-advertise-peer-urls", m.Peer,
+			"--log-level", "error", // otherwise etcd spends time on a warning for each slow request
+		}
+	}
+	return s, nil
+}
+
+func (s etcdService) start(ctx context.Context) (leader int, err error) {
+	for _, m := range s.members {
+		if !m.Running() {
+			if err := m.Start(); err != nil {
+				return 0, err
+			}
+		}
+	}
+	err = harness.Retry(ctx, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, time.Second/2) // shorter than gRPC's reconnect delay
+		defer cancel()
+		noLeader := errors.New("etcd has no leader")
+		for i, m := range s.members {
+			status, err := s.status(ctx, i)
+			if err != nil {
+				return fmt.Errorf("etcd: %w; see %s", err, m.Log)
+			}
+			if status.Leader == status.Header.MemberId {
+				leader, noLeader = i, nil
+			}
+		}
+		return noLeader
+	})
+	return leader, err
+}
+
+// status returns the status of a member once it has caught up.
+func (s etcdService) status(ctx context.Context, member int) (*clientv3.StatusResponse, error) {
+	c, err := s.dial(ctx, member)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	return c.(etcdConn).Status(ctx, s.members[member].Endpoint)
+}
+
+func (s etcdService) term(ctx context.Context) (int64, error) {
+	status, err := s.status(ctx, 0)
+	if err != nil {
+		return 0, err
+	}
+	return int64(status.RaftTerm), nil
+}
+
+func (s etcdService) dial(ctx context.Context, members ...int) (conn, error) {
+	config := clientv3.Config{Logger: zap.NewNop()}
+	for _, i := range members {
+		config.Endpoints = append(config.Endpoints, s.members[i].Endpoint)
+	}
+	c, err := clientv3.New(config)
+	if err != nil {
+		return nil, err
+	}
+	// Connect now, as lkactor's Dial does.
+	if _, err := c.Get(ctx, "ready"); err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
+	return etcdConn{c}, nil
+}
+
+func (s etcdService) kill(member int) { s.members[member].Kill() }
+
+func (s etcdService) Close() {
+	for _, m := range s.members {
+		m.Kill()
+		_ = os.RemoveAll(m.Data)
+	}
+}
+
+type etcdConn struct{ *clientv3.Client }
+
+func (c etcdConn) open(ctx context.Context) (session, error) {
+	ttl := concurrency.WithTTL(int(harness.DefaultTTL.Seconds()))
+	s, err := concurrency.NewSession(c.Client, ttl, concurrency.WithContext(ctx))
+	return &etcdSession{Session: s}, err
+}
+
+type etcdSession struct {
+	*concurrency.Session
+	mutex *concurrency.Mutex
+}
+
+func (s *etcdSession) acquire(ctx context.Context, lock string) error {
+	s.mutex = concurrency.NewMutex(s.Session, lock)
+	return s.mutex.Lock(ctx)
+}
+
+func (s *etcdSession) acquireRetrying(ctx context.Context, lock string) error {
+	for tick := time.Tick(etcdRetry); ; <-tick {
+		attempt, cancel := context.WithTimeout(ctx, etcdRetry)
+		err := s.acquire(attempt, lock)
+		cancel()
+		if err == nil || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
+func (s *etcdSession) release(ctx context.Context) error { return s.mutex.Unlock(ctx) }

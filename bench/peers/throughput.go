@@ -1,0 +1,191 @@
+//go:build linux
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"regexp"
+	"slices"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/version"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/leasekeeper/lkactor/bench/internal/harness"
+	"github.com/leasekeeper/lkactor/bench/internal/report"
+)
+
+// A load is a number of clients that use the leader as fast as they can, without contention.
+//
+// By default they share one conn, and each acquires and releases its own lock. With wholeJobs, each
+// has its own conn, on which it opens a session, acquires a new lock and closes the session.
+type load struct {
+	name             string
+	servers, clients int
+	wholeJobs        bool
+	target           float64 // for the ratio to etcd
+}
+
+var loads = []load{
+	{"1 server, 1 client", 1, 1, false, 0.9},
+	{"1 server, 64 clients", 1, 64, false, 3},
+	{"1 server, 256 clients", 1, 256, false, 4},
+	{"1 server, whole jobs", 1, 64, true, 1.2},
+	{"3 servers, 1 client", 3, 1, false, 0.7},
+	{"3 servers, 64 clients", 3, 64, false, 2.5},
+	{"3 servers, 256 clients", 3, 256, false, 4},
+	{"3 servers, whole jobs", 3, 64, true, 1.2},
+}
+
+// A sample collects the rounds of one service under one load.
+type sample struct {
+	rates     []float64 // cycles per second, by round
+	latencies []float64 // milliseconds, by cycle
+	elections int       // the number of rounds with an election
+}
+
+func throughput(ctx context.Context, binaries pair[string]) (*report.Result, error) {
+	selected, err := regexp.Compile(*pattern)
+	if err != nil {
+		return nil, fmt.Errorf("-row: %w", err)
+	}
+	r := &report.Result{
+		Name:    "throughput",
+		Columns: []string{"Load", "lkactor", "etcd", "Ratio", "Range", "Target", "lkactor p99 ms", "etcd p99 ms"},
+		Chart:   &report.Chart{Title: "Cycles per second (more is better)", Columns: []int{1, 2}},
+	}
+	n := cmp.Or(int(*rounds), 5)
+	var elections pair[int]
+	for _, l := range loads {
+		if !selected.MatchString(l.name) {
+			continue
+		}
+		samples, err := l.compare(ctx, binaries, n)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", l.name, err)
+		}
+		ours, theirs := samples[lkactor], samples[etcd]
+		ratios := make([]float64, n)
+		for i := range ratios {
+			ratios[i] = ours.rates[i] / theirs.rates[i]
+		}
+		log.Printf("%s: ratios %.2f", l.name, ratios)
+		ratio := report.Percentile(ratios, 50)
+		r.Add(l.name, report.Percentile(ours.rates, 50), report.Percentile(theirs.rates, 50), ratio,
+			fmt.Sprintf("%.2f–%.2f", slices.Min(ratios), slices.Max(ratios)), verdict(l.target, ratio >= l.target),
+			report.Percentile(ours.latencies, 99), report.Percentile(theirs.latencies, 99))
+		elections[lkactor] += ours.elections
+		elections[etcd] += theirs.elections
+	}
+	r.Setup = fmt.Sprintf("Medians of %d rounds of %v against etcd %s. Rounds with an election: lkactor %d, etcd %d.",
+		n, *duration, version.Version, elections[lkactor], elections[etcd])
+	return r, nil
+}
+
+func verdict(target float64, met bool) string {
+	if met {
+		return fmt.Sprint(target)
+	}
+	return fmt.Sprintf("%v, **missed**", target)
+}
+
+// compare measures fresh clusters of both services.
+func (l load) compare(ctx context.Context, binaries pair[string], rounds int) (samples pair[sample], err error) {
+	services, err := newServices(binaries, l.servers)
+	if err != nil {
+		return samples, err
+	}
+	var warmUp errgroup.Group
+	for _, s := range services {
+		defer s.Close()
+		warmUp.Go(func() error { return l.measure(ctx, s, "warm", *duration/3, new(sample)) })
+	}
+	if err := warmUp.Wait(); err != nil {
+		return samples, err
+	}
+	for round := range rounds {
+		for _, i := range turns(round) {
+			if err := l.measure(ctx, services[i], fmt.Sprint(round), *duration, &samples[i]); err != nil {
+				return samples, err
+			}
+		}
+	}
+	return samples, nil
+}
+
+// measure adds one round to result. Each round needs its own prefix for lock names, because etcd
+// would otherwise scan the deleted keys of earlier sessions.
+func (l load) measure(ctx context.Context, s service, prefix string, length time.Duration, result *sample) error {
+	ctx, cancel := context.WithTimeout(ctx, length+harness.Timeout)
+	defer cancel()
+	leader, err := s.start(ctx)
+	if err != nil {
+		return err
+	}
+	term, err := s.term(ctx)
+	if err != nil {
+		return err
+	}
+	conns := make([]conn, l.clients)
+	for i := range conns {
+		if conns[i] = conns[0]; i == 0 || l.wholeJobs {
+			if conns[i], err = s.dial(ctx, leader); err != nil {
+				return err
+			}
+			defer conns[i].Close()
+		}
+	}
+	sessions := make([]session, l.clients)
+	if !l.wholeJobs {
+		if err := l.each(func(i int) (err error) { sessions[i], err = conns[i].open(ctx); return err }); err != nil {
+			return err
+		}
+		defer l.each(func(i int) error { return sessions[i].Close() })
+	}
+
+	start, latencies := time.Now(), make([][]float64, l.clients)
+	err = l.each(func(i int) (err error) {
+		for lock := fmt.Sprint(prefix, "/", i); err == nil && time.Since(start) < length; {
+			began := time.Now()
+			if l.wholeJobs {
+				err = wholeJob(ctx, conns[i], fmt.Sprint(lock, "/", len(latencies[i])))
+			} else if err = sessions[i].acquire(ctx, lock); err == nil {
+				err = sessions[i].release(ctx)
+			}
+			latencies[i] = append(latencies[i], report.MillisSince(began))
+		}
+		return err
+	})
+	elapsed, all := time.Since(start), slices.Concat(latencies...)
+	if err != nil {
+		return err
+	}
+	result.rates = append(result.rates, float64(len(all))/elapsed.Seconds())
+	result.latencies = append(result.latencies, all...)
+	after, err := s.term(ctx)
+	if after != term {
+		result.elections++
+	}
+	return err
+}
+
+// each calls f concurrently for every client, and returns the first error.
+func (l load) each(f func(client int) error) error {
+	var g errgroup.Group
+	for i := range l.clients {
+		g.Go(func() error { return f(i) })
+	}
+	return g.Wait()
+}
+
+func wholeJob(ctx context.Context, c conn, lock string) error {
+	s, err := c.open(ctx)
+	if err != nil {
+		return err
+	}
+	return errors.Join(s.acquire(ctx, lock), s.Close())
+}

@@ -1,0 +1,87 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"log"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/bench/internal/harness"
+	"github.com/leasekeeper/lkactor/bench/internal/report"
+)
+
+const (
+	samples = 10
+	// The log grows until its second snapshot. Usage is flat if the samples after the first warmUp
+	// exceed their maximum by at most the factor maxGrowth.
+	warmUp    = 7
+	maxGrowth = 1.15
+)
+
+// manyJobs runs n jobs with unique session and lock names on one server.
+func manyJobs(ctx context.Context, binary string, n int) (*report.Result, error) {
+	cluster, err := harness.NewCluster(binary, 1)
+	if err != nil {
+		return nil, err
+	}
+	defer cluster.Close()
+	if _, err := cluster.Start(ctx); err != nil {
+		return nil, err
+	}
+	c, err := client.Dial(ctx, client.Config{Endpoints: cluster.Endpoints(0)})
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	r := &report.Result{
+		Name:    "jobs",
+		Setup:   fmt.Sprintf("One server and %d concurrent jobs.", concurrency),
+		Columns: []string{"Finished jobs", "Jobs/s", "RSS MiB", "Anonymous MiB", "Disk MiB"},
+		Chart:   &report.Chart{Title: "Memory and disk by the number of finished jobs", Columns: []int{2, 3, 4}},
+	}
+	server, step := cluster.Members[0], n/samples
+	var rss, disk []float64
+	for sample := range samples {
+		start := time.Now()
+		err := forEach(step, func(i int) error {
+			lock := fmt.Sprintf("exports/customers/daily/partition-%07d", sample*step+i)
+			job, err := harness.GoJobs(c)(ctx, lock, harness.DefaultTTL)
+			if err == nil && !job.Finish() {
+				return fmt.Errorf("%s: closing the session failed", lock)
+			}
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+		memory, err := server.Memory()
+		if err != nil {
+			return nil, err
+		}
+		rss, disk = append(rss, memory.Current), append(disk, diskMiB(server.Data))
+		r.Add((sample+1)*step, float64(step)/time.Since(start).Seconds(), rss[sample], memory.Anonymous, disk[sample])
+		log.Printf("%d jobs finished", (sample+1)*step)
+	}
+	for name, usage := range map[string][]float64{"memory": rss, "disk": disk} {
+		if before, after := slices.Max(usage[:warmUp]), slices.Max(usage[warmUp:]); after > maxGrowth*before {
+			return r, fmt.Errorf("%s grew from %.0f to %.0f MiB after %d jobs", name, before, after, warmUp*step)
+		}
+	}
+	return r, nil
+}
+
+func diskMiB(dir string) (size float64) {
+	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
+		if err == nil { // old snapshots can vanish during the walk
+			size += float64(info.Size()) / (1 << 20)
+		}
+		return nil
+	})
+	return size
+}

@@ -1,0 +1,55 @@
+//go:build linux
+
+// Scale measures the limits of a deployment.
+//
+// Usage:
+//
+//	go run ./bench/scale [flags] sessions   # many sessions survive kill -9 of the leader
+//	go run ./bench/scale [flags] jobs       # memory and disk stay flat over many jobs
+//	go run ./bench/scale [flags] ttl        # the shortest TTL that survives a member failure
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/leasekeeper/lkactor/bench/internal/harness"
+	"github.com/leasekeeper/lkactor/bench/internal/report"
+)
+
+// concurrency is the number of jobs that start at the same time.
+const concurrency = 512
+
+func main() {
+	n := flag.Uint("n", 0, "number of sessions (default 50000), jobs (1000000) or ttl rounds (5)")
+	harness.Main(func(ctx context.Context, binary string) (*report.Result, error) {
+		switch strings.Join(flag.Args(), " ") {
+		case "sessions":
+			return manySessions(ctx, binary, cmp.Or(int(*n), 50_000))
+		case "jobs":
+			return manyJobs(ctx, binary, cmp.Or(int(*n), 1_000_000))
+		case "ttl":
+			return shortestTTL(ctx, binary, cmp.Or(int(*n), 5))
+		}
+		return nil, errors.New("usage: scale [flags] sessions|jobs|ttl")
+	})
+}
+
+// forEach calls f concurrently for 0 to n-1, and returns the first error.
+func forEach(n int, f func(i int) error) error {
+	var g errgroup.Group
+	for first := range min(n, concurrency) {
+		g.Go(func() (err error) {
+			for i := first; i < n && err == nil; i += concurrency {
+				err = f(i)
+			}
+			return err
+		})
+	}
+	return g.Wait()
+}

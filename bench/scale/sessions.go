@@ -1,0 +1,103 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/bench/internal/harness"
+	"github.com/leasekeeper/lkactor/bench/internal/report"
+)
+
+const (
+	batchingClients = 4
+	maxMemberMiB    = 1024
+	// observation is how long jobs must survive a failure. It exceeds the default TTL, so a
+	// survivor has had a keepalive answered since.
+	observation = harness.DefaultTTL + 2*time.Second
+)
+
+// manySessions kills the leader while n sessions hold a lock each.
+func manySessions(ctx context.Context, binary string, n int) (*report.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, 5*harness.Timeout)
+	defer cancel()
+	cluster, err := harness.NewCluster(binary, 3)
+	if err != nil {
+		return nil, err
+	}
+	defer cluster.Close()
+	if _, err := cluster.Start(ctx); err != nil {
+		return nil, err
+	}
+	var clients [batchingClients]*client.Client
+	for i := range clients {
+		if clients[i], err = client.Dial(ctx, client.Config{Endpoints: cluster.Endpoints(i)}); err != nil {
+			return nil, err
+		}
+		defer clients[i].Close()
+	}
+	start, jobs := time.Now(), make([]harness.Job, n)
+	err = forEach(n, func(i int) (err error) {
+		jobs[i], err = harness.GoJobs(clients[i%len(clients)])(ctx, fmt.Sprint("job/", i), harness.DefaultTTL)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	rampUp := time.Since(start).Seconds()
+	harness.Sleep(ctx, harness.DefaultTTL/3) // a full round of keepalives
+	leader, err := cluster.Healthy(ctx)
+	if err != nil {
+		return nil, err
+	}
+	peak, err := cluster.PeakMemory()
+	if err != nil {
+		return nil, err
+	}
+
+	log.Printf("killing the leader; %d sessions lost so far", countLost(jobs))
+	cluster.Members[leader].Kill()
+	harness.Sleep(ctx, observation)
+	log.Printf("restarting it; %d sessions lost so far", countLost(jobs))
+	if err := cluster.Members[leader].Start(); err != nil {
+		return nil, err
+	}
+	if _, err := cluster.Healthy(ctx); err != nil {
+		return nil, err
+	}
+	held := 0
+	for lock, err := range clients[0].Locks(ctx, "job/") {
+		if err != nil {
+			return nil, err
+		}
+		held += int(lock.HolderCount)
+	}
+	after, err := cluster.PeakMemory()
+	if err != nil {
+		return nil, err
+	}
+	lost, peak := max(countLost(jobs), n-held), max(peak, after)
+	r := &report.Result{
+		Name:    "sessions",
+		Setup:   fmt.Sprintf("Three members and %d clients. The leader is down for %v.", len(clients), observation),
+		Columns: []string{"Sessions", "Seconds to start all", "Lost", "Peak MiB per member"},
+	}
+	r.Add(n, rampUp, lost, peak)
+	if lost > 0 || peak >= maxMemberMiB {
+		return r, fmt.Errorf("lost %d sessions and used %.0f MiB, want none and under %d", lost, peak, maxMemberMiB)
+	}
+	return r, nil
+}
+
+func countLost(jobs []harness.Job) (lost int) {
+	for _, job := range jobs {
+		if job.Check() != nil {
+			lost++
+		}
+	}
+	return lost
+}
