@@ -22,6 +22,9 @@ groups:
         annotations:
           summary: "{{ $value | printf \"%.0f\" }} leases expired: jobs are dying or cannot reach the service."
       - alert: LockServerOverloaded
-        expr: sum(increase(lkactor_requests_rejected_total[5m])) > 0
+        # The series of a user and limit starts with its first rejection, which increase() does not count.
+        expr: >
+          sum by (user, limit) (increase(lkactor_requests_rejected_total[5m]) > 0
+            or (lkactor_requests_rejected_total > 0 unless lkactor_requests_rejected_total offset 5m))
         annotations:
-          summary: "The lock server is rejecting requests because it has reached a limit."
+          summary: "Requests of user '{{ $labels.user }}' exceed the {{ $labels.limit }} limit."
