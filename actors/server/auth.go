@@ -61,12 +61,23 @@ func checkLocal(r *http.Request) *pb.Error {
 }
 
 // sameOrigin prevents cross-site request forgery.
+//
+// If a browser sends no Sec-Fetch-Site header, the check compares Origin with Host, which a proxy
+// may have rewritten. A server with authentication skips that comparison. It is still safe, because
+// the content type of every RPC requires a CORS preflight, which the server never approves.
 func (s *Server) sameOrigin(next http.Handler) http.Handler {
 	protection := http.NewCrossOriginProtection()
 	protection.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.turnAway(w, r, pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED, "cross-origin requests are not allowed"))
 	}))
-	return protection.Handler(next)
+	protected := protection.Handler(next)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if s.config.Authenticate != nil && r.Header.Get("Sec-Fetch-Site") == "" {
+			next.ServeHTTP(w, r)
+		} else {
+			protected.ServeHTTP(w, r)
+		}
+	})
 }
 
 // turnAway fails an unauthenticated request and, unless users share its connection, closes that.

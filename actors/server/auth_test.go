@@ -194,5 +194,10 @@ func TestHostAndOriginChecks(t *testing.T) {
 
 	h = start(t, Config{Authenticate: byRole}).with("Cookie", loginCookie+"=admin")
 	h.with("Host", "locks.example").call("ListLocks", `{}`).ok()
-	h.with("Origin", "http://evil.example").call("ListLocks", `{}`).fails("permission_denied", "PERMISSION_DENIED")
+	h.with("Origin", "http://proxy.example").call("ListLocks", `{}`).ok()
+	h.with("Sec-Fetch-Site", "same-site").call("ListLocks", `{}`).fails("permission_denied", "PERMISSION_DENIED")
+	// A browser sends these to another origin without a preflight.
+	for _, simple := range []string{"text/plain; application/json", "multipart/form-data", "application/x-www-form-urlencoded"} {
+		h.with("Content-Type", simple).call("ListLocks", `{}`).fails("invalid_argument", "INVALID_ARGUMENT")
+	}
 }

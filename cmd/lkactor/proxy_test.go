@@ -1,0 +1,83 @@
+//go:build linux && integration
+
+package main
+
+import (
+	"os"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// nginxMain runs the file "site" as an ordinary user, in the foreground.
+const nginxMain = `daemon off; master_process off; pid nginx.pid; events {}
+http {
+	access_log off;
+	client_body_temp_path temp; proxy_temp_path temp; fastcgi_temp_path temp; uwsgi_temp_path temp; scgi_temp_path temp;
+	include site;
+}`
+
+// TestBehindProxy runs the example configurations in front of a cluster.
+func TestBehindProxy(t *testing.T) {
+	const nginx = `nginx -e stderr -p "$PWD" -c "$PWD/main"`
+	for _, proxy := range []struct{ name, example, omit, command string }{
+		{"nginx", "nginx.conf", "", nginx},
+		{"nginx defaults", "nginx.conf", ` http2|(keepalive|proxy_http|proxy_set|proxy_connect).*`, nginx},
+		{"HAProxy", "haproxy.cfg", "", "haproxy -db -n 1000 -f site"},
+	} {
+		t.Run(proxy.name, func(t *testing.T) {
+			t.Parallel()
+			c, front := newCluster(t, onLoopback), freeAddress()
+			c.run(`lkactor key create ops --auth-file auth.yaml --role admin > key
+				cp a.pem proxy.pem; cp a.key proxy.key; cat a.pem a.key > proxy-bundle.pem`, 0, "")
+			c.env = append(c.env, "LKACTOR_AUTH_FILE=auth.yaml", "LKACTOR_BEHIND_PROXY=true", "LKACTOR_API_KEY_FILE=key")
+			c.startMembers("lkactor", memberNames...)
+			c.awaitHealthy()
+
+			example, err := os.ReadFile("../../docs/examples/deploy/" + proxy.example)
+			check(t, err)
+			c.write("main", nginxMain)
+			c.write("site", strings.NewReplacer(":443", front, "443", front, "/etc/lkactor", c.dir,
+				"10.0.0.1:7411", c.endpoints[0], "10.0.0.2:7411", c.endpoints[1], "10.0.0.3:7411", c.endpoints[2],
+			).Replace(regexp.MustCompile(proxy.omit).ReplaceAllString(string(example), "")))
+			c.running["the proxy"] = c.start("env PATH=$PATH:/usr/sbin " + proxy.command)
+			c.env = append(c.env, "LKACTOR_SERVER="+front, "LKACTOR_CA=ca.pem")
+			c.awaitHealthy()
+
+			testConsoleBehindProxy(c.shell)
+			testJobsBehindProxy(c)
+		})
+	}
+}
+
+const (
+	curlJSON   = `curl -sN --noproxy '*' --cacert ca.pem -b cookies -H content-type:application/json `
+	serviceURL = ` https://$LKACTOR_SERVER/lkactor.v1.LockService/`
+)
+
+// testConsoleBehindProxy sends what a browser would, and leaves its login in the file "cookies".
+func testConsoleBehindProxy(sh *shell) {
+	const browser = curlJSON + `-i -c cookies -H "Origin: https://$LKACTOR_SERVER" `
+	sh.await(browser+"https://$LKACTOR_SERVER/", "<html")
+	sh.await(browser+"-d {}"+serviceURL+"ListLocks", "unauthenticated")
+	sh.await(browser+`-d {} -H "Authorization: Bearer $(cat key)" https://$LKACTOR_SERVER/login`, "HttpOnly; Secure")
+	sh.await(browser+"-d {}"+serviceURL+"ListLocks", `"locks"`)
+}
+
+func testJobsBehindProxy(c *cluster) {
+	holder := c.holder("--lock L")
+	waiter := c.waiter("next", "--lock L")
+	// The stream stays open, so its messages arrive only if the proxy does not buffer them.
+	c.start(curlJSON + `-d '{"afterRevision": 0}'` + serviceURL + "Watch").await("EVENT_TYPE_QUEUED")
+	c.await("lkactor backup state.backup && echo saved", "saved")
+
+	c.transferLeader("a")
+	c.running["a"].signal(syscall.SIGSTOP)
+	c.run("lkactor run --lock other -- true", 0, "")
+	holder.finish(0, "token=1")
+	waiter.await("token=2")
+	c.running["a"].kill()
+	c.run("lkactor locks", 0, "next")
+	waiter.finish(0, "")
+}
