@@ -74,7 +74,7 @@ func (a *sequencerActor) applyOwn(p *proposal) {
 	var postponed []*Call
 	for _, call := range p.queries {
 		switch {
-		case a.mayRead(call.tenant):
+		case a.mayRead(call.tenant), isPing(call.Request):
 			a.answerQuery(call, p.at)
 		case a.term != nil:
 			postponed = append(postponed, call)

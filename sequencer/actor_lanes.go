@@ -48,10 +48,10 @@ type lane struct {
 func (a *sequencerActor) enqueue(call *Call) {
 	t := call.tenant
 	l := &t.regular
-	if isQuery(call.Request) {
-		l = &t.reads
-	} else if access.Reserved(call.Request) || a.isRetry(call.Request.GetAcquire()) {
+	if req := call.Request; access.Reserved(req) || a.isRetry(req.GetAcquire()) || isPing(req) {
 		l = &t.reserved
+	} else if isQuery(req) {
+		l = &t.reads
 	}
 	switch limit := t.quota.InFlight; {
 	case l.inFlight >= limit:
@@ -87,6 +87,13 @@ func (call *Call) leaveLane() {
 func (a *sequencerActor) isRetry(req *pb.AcquireRequest) bool {
 	c := a.machine.clients.get(req.GetSessionId())
 	return c != nil && req.Seq <= c.Session().Last.Seq
+}
+
+// isPing reports whether req asks for nothing but the current revision. Clients find a working
+// member that way, and their keepalives wait until they have.
+func isPing(req *pb.Request) bool {
+	r := req.GetListEvents()
+	return r != nil && r.AfterRevision == nil && r.PollTimeout == nil
 }
 
 // dequeue removes the calls for the next proposal from their lanes. If the proposal fills up, the

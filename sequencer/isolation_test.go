@@ -117,6 +117,7 @@ func TestLargeReadsDelayNoOtherUser(t *testing.T) {
 			}
 			var calls []*Call
 			answered, ahead := 0, -1
+			record := func(*pb.Response) { ahead = answered }
 			for range 20 {
 				calls = append(calls, &Call{Request: h.parse("- " + query), Reply: func(resp *pb.Response) {
 					if answered++; resp.GetError() != nil || proto.Size(resp) > maxPageBytes+10<<10 {
@@ -124,11 +125,11 @@ func TestLargeReadsDelayNoOtherUser(t *testing.T) {
 					}
 				}})
 			}
-			_ = h.Send(t.Context(), append(calls, &Call{
-				User: &access.User{Name: "other"}, Request: h.parse("- list_locks"), Reply: func(*pb.Response) { ahead = answered },
-			})...)
+			_ = h.Send(t.Context(), append(calls,
+				&Call{User: &access.User{Name: "other"}, Request: h.parse("- list_locks"), Reply: record},
+				&Call{Request: h.parse("- list_events"), Reply: record})...)
 			if synctest.Wait(); ahead < 0 || ahead > 2 || answered != 20 {
-				t.Errorf("%s: the other user waited for %d of %d responses", query, ahead, answered)
+				t.Errorf("%s: a ping or the other user waited for %d of %d responses", query, ahead, answered)
 			}
 		})
 	}
