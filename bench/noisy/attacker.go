@@ -43,7 +43,7 @@ type tally struct {
 	Setup      int            // succeeded before the flood
 	Served     int            // succeeded during the flood; for connection attacks, the connections
 	Limits     map[string]int // rejected, by the name of the limit
-	Dropped    int            // the server closed the connection or was unavailable
+	Dropped    int            // failed without naming a limit, as on a closed connection
 	Unexpected string         // the first error which suggests that the attack is malformed
 }
 
@@ -194,9 +194,22 @@ func (a *attacker) flood(workers int, c call) {
 	a.spawn(workers, func(endpoint string, _, _ int) { a.send(c.request(endpoint)) })
 }
 
-// floodBatches starts workers that send batches of the given size. A worker numbers its requests.
-func (a *attacker) floodBatches(workers, size int, request func(worker, n int) *pb.Request) {
+// batchSize gives workers different sizes, so that some batches get past any limit on the size.
+func batchSize(largest, worker int) int { return max(1, largest>>(worker%8)) }
+
+// repeatBatches starts workers that send batches of up to largest copies of r.
+func (a *attacker) repeatBatches(largest int, r *pb.Request) {
+	var calls [batchConns]call
+	for worker := range calls {
+		calls[worker] = batchCall(batchSize(largest, worker), always(r))
+	}
+	a.spawn(len(calls), func(endpoint string, worker, _ int) { a.send(calls[worker].request(endpoint)) })
+}
+
+// floodBatches is like repeatBatches for distinct requests, which each worker numbers from 0.
+func (a *attacker) floodBatches(workers, largest int, request func(worker, n int) *pb.Request) {
 	a.spawn(workers, func(endpoint string, worker, round int) {
+		size := batchSize(largest, worker)
 		a.send(batchCall(size, func(i int) *pb.Request { return request(worker, round*size+i) }).request(endpoint))
 	})
 }

@@ -25,7 +25,9 @@ const (
 	maxBody          = 1 << 20
 	maxBatch         = 1024
 	sessionQuota     = 2000
+	leaseQuota       = 10_000
 	leasesPerSession = 1000
+	storeQuota       = 16 << 20
 
 	// The sizes of the floods.
 	batchConns = 32
@@ -47,7 +49,7 @@ var attacks = []attack{
 	{"sessions", sessionFlood(time.Hour), reachedQuota},
 	{"session-churn", sessionFlood(100 * time.Millisecond), served},
 	{"leases", leaseFlood, reachedQuota},
-	{"min-holds", minHoldFlood, served},
+	{"min-holds", minHoldFlood, reachedQuota},
 	{"deadlock-search", deadlockSearch, served},
 	{"keepalive-batches", keepAliveBatches, served},
 	{"read-batches", readBatches, served},
@@ -65,15 +67,16 @@ var attacks = []attack{
 func served(t tally) bool { return t.Served > 0 }
 
 func reachedQuota(t tally) bool {
-	return served(t) && t.Limits["sessions"]+t.Limits["leases"]+t.Limits["stored_bytes"]+t.Limits["watches"] > 0
+	return t.Limits["sessions"]+t.Limits["leases"]+t.Limits["stored_bytes"]+t.Limits["watches"] > 0
 }
 
 var bigValue = strings.Repeat("v", maxValue)
 
 // longName returns a name of the maximum length. Names differ only at the end, which makes them
 // expensive to compare.
-func longName(i, j int) string {
-	return prefix + strings.Repeat("n", maxName-len(prefix)-16) + fmt.Sprintf("%08x%08x", i, j)
+func longName(group any, i int) string {
+	suffix := fmt.Sprint(group, "/", i)
+	return prefix + bigValue[:maxName-len(prefix)-len(suffix)] + suffix
 }
 
 // openBig returns a request for a session with the largest name and metadata.
@@ -118,27 +121,37 @@ func (a *attacker) prepareStore() {
 // prepareLeases returns a session that holds as many locks as it may.
 func (a *attacker) prepareLeases() string {
 	id := a.openSessions(1)[0]
-	a.setup(leasesPerSession, func(i int) *pb.Request { return acquire(id, i+1, longName(0, i), pb.Mode_MODE_EXCLUSIVE) })
+	a.setup(leasesPerSession, func(i int) *pb.Request {
+		return acquire(id, i+1, longName(id, i), pb.Mode_MODE_EXCLUSIVE)
+	})
 	return id
 }
 
 // bigWrites overwrites one key, so it fills the log without reaching the storage quota.
 func bigWrites(a *attacker) {
 	a.prepareStore()
-	a.flood(batchConns, batchCall(maxBody/maxValue-1, always(write("big", bigValue))))
+	a.repeatBatches(maxBody/maxValue-1, write("big", bigValue))
 }
 
 func fillStore(a *attacker) {
 	a.prepareStore()
-	a.floodBatches(batchConns, 100, func(w, n int) *pb.Request { return write(longName(w, n), bigValue[:4<<10]) })
+	const size = 4 << 10
+	a.setup(storeQuota/size, func(i int) *pb.Request { return write(longName("setup", i), bigValue[:size]) })
+	a.floodBatches(batchConns, 100, func(w, n int) *pb.Request { return write(longName(w, n), bigValue[:size]) })
 }
 
 // sessionFlood opens sessions. With a short TTL they expire and fill the buffer of recent events.
 func sessionFlood(ttl time.Duration) func(*attacker) {
-	return func(a *attacker) { a.flood(batchConns, batchCall(150, always(openBig(ttl)))) }
+	return func(a *attacker) {
+		a.setup(sessionQuota, always(openBig(ttl)))
+		a.repeatBatches(150, openBig(ttl))
+	}
 }
 
 func leaseFlood(a *attacker) {
+	for range leaseQuota / leasesPerSession {
+		a.prepareLeases()
+	}
 	ids := a.openSessions(batchConns)
 	a.floodBatches(len(ids), 200, func(w, n int) *pb.Request {
 		return acquire(ids[w], n+1, longName(w, n), pb.Mode_MODE_EXCLUSIVE)
@@ -147,12 +160,14 @@ func leaseFlood(a *attacker) {
 
 // minHoldFlood acquires leases that expire at once and leave a minimum hold behind (N10).
 func minHoldFlood(a *attacker) {
-	ids := a.openSessions(batchConns)
-	a.floodBatches(len(ids), 200, func(w, n int) *pb.Request {
+	ids := a.openSessions(batchConns + 1)
+	request := func(w, n int) *pb.Request {
 		r := acquire(ids[w], n+1, longName(w, n), pb.Mode_MODE_EXCLUSIVE)
 		r.GetAcquire().Ttl, r.GetAcquire().MinHold = durationpb.New(time.Millisecond), durationpb.New(time.Hour)
 		return r
-	})
+	}
+	a.setup(leaseQuota, func(n int) *pb.Request { return request(batchConns, n) })
+	a.floodBatches(batchConns, 200, request)
 }
 
 // deadlockSearch builds two long chains of waiters and keeps joining them, so that every acquire
@@ -174,26 +189,26 @@ func deadlockSearch(a *attacker) {
 	})
 }
 
-// keepAliveBatches asks for 1 GiB of lease lists in each small Batch.
+// keepAliveBatches asks for up to 1 GiB of lease lists in each small Batch.
 func keepAliveBatches(a *attacker) {
 	r := &pb.KeepAliveRequest{SessionId: a.prepareLeases()}
-	a.flood(batchConns, batchCall(maxBatch, always(&pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: r}})))
+	a.repeatBatches(maxBatch, &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: r}})
 }
 
-// bigReads returns a small Batch that asks for 64 MiB of values.
-func (a *attacker) bigReads() call {
+// bigRead stores a value of the maximum size and returns a request for it.
+func (a *attacker) bigRead() *pb.Request {
 	a.prepareStore()
-	return batchCall(maxBatch, always(&pb.Request{Op: &pb.Request_Read{Read: &pb.ReadRequest{Lock: prefix, Key: "big"}}}))
+	return &pb.Request{Op: &pb.Request_Read{Read: &pb.ReadRequest{Lock: prefix, Key: "big"}}}
 }
 
-func readBatches(a *attacker) { a.flood(batchConns, a.bigReads()) }
+func readBatches(a *attacker) { a.repeatBatches(maxBatch, a.bigRead()) }
 
 // inspectBatches reads a lock that has a thousand holders.
 func inspectBatches(a *attacker) {
 	ids := a.openSessions(1000)
 	a.setup(len(ids), func(i int) *pb.Request { return acquire(ids[i], 1, prefix, pb.Mode_MODE_SHARED) })
 	r := &pb.GetLockRequest{Lock: prefix}
-	a.flood(batchConns, batchCall(maxBatch, always(&pb.Request{Op: &pb.Request_GetLock{GetLock: r}})))
+	a.repeatBatches(maxBatch, &pb.Request{Op: &pb.Request_GetLock{GetLock: r}})
 }
 
 func jsonLists(a *attacker) {
@@ -218,9 +233,15 @@ func watchFlood(a *attacker) {
 // slowReaders requests large responses and never reads them.
 func slowReaders(a *attacker) {
 	a.prepareLeases()
+	reads := batchCall(maxBatch, always(a.bigRead()))
+	list := jsonCall("ListLocks", &pb.ListLocksRequest{Prefix: prefix})
+	a.spawn(1, func(endpoint string, _, _ int) { // shows whether the unread responses fill the buffers
+		time.Sleep(time.Second)
+		a.send(list.request(endpoint))
+	})
 	for _, c := range []call{
-		a.bigReads(),
-		jsonCall("ListLocks", &pb.ListLocksRequest{Prefix: prefix}),
+		reads,
+		list,
 		streamCall("Watch", &pb.WatchRequest{Prefix: prefix, AfterRevision: new(uint64)}),
 	} {
 		a.occupy(unaryConns, func(conn net.Conn) {

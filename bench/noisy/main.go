@@ -125,7 +125,7 @@ func measure(ctx context.Context, binary string, index int, r *report.Result) er
 		return err
 	}
 	a, p99 := attacks[index], report.Percentile(v.latencies, 99)
-	r.Add(a.name, p99, len(v.lost), peak, t.Served, t.rejected(), t.limitNames())
+	r.Add(a.name, p99, len(v.lost), peak, t.Setup+t.Served, t.rejected(), t.limitNames())
 	log.Printf("%s: p50 %.0f ms, p99 %.0f ms, max %.0f ms, %d lost, %.0f MiB; attacker: %+v",
 		a.name, report.Percentile(v.latencies, 50), p99, report.Percentile(v.latencies, 100), len(v.lost), peak, t)
 	switch {

@@ -58,7 +58,7 @@ func startVictim(ctx context.Context, binary string, endpoints []string) (_ *vic
 			return nil, err
 		}
 	}
-	starters := []harness.Starter{harness.GoJobs(v.client), harness.RunJobs(binary, endpoints, "--secret-file", keyFile)}
+	starters := []harness.Starter{harness.GoJobs(v.client), harness.RunJobs(binary, endpoints, "--api-key-file", keyFile)}
 	for i, start := range starters {
 		job, err := start(ctx, fmt.Sprint("victim/held/", i), holderTTL)
 		if err != nil {

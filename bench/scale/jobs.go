@@ -18,8 +18,8 @@ import (
 
 const (
 	samples = 10
-	// The log grows until its second snapshot. Usage is flat if the samples after the first warmUp
-	// exceed their maximum by at most the factor maxGrowth.
+	// The log grows until its second snapshot, so a run with much less than a million jobs fails.
+	// After warmUp samples, usage may exceed its earlier maximum by the factor maxGrowth.
 	warmUp    = 7
 	maxGrowth = 1.15
 )

@@ -108,7 +108,12 @@ func trial(ctx context.Context, binary string, f failure, lost *losses) error {
 		if clients[i], err = client.Dial(ctx, client.Config{Endpoints: endpoints}); err != nil {
 			return err
 		}
-		if goJobs[i], err = harness.GoJobs(clients[i])(ctx, fmt.Sprint("go/", i), ttl); err != nil {
+		// On a busy machine, a short session can expire before its first acquire.
+		err = harness.Retry(ctx, func(context.Context) (err error) {
+			goJobs[i], err = harness.GoJobs(clients[i])(ctx, fmt.Sprint("go/", i), ttl)
+			return err
+		})
+		if err != nil {
 			return err
 		}
 		runJobs[i], err = harness.RunJobs(binary, endpoints)(ctx, fmt.Sprint("run/", i), ttl)
