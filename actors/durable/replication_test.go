@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -122,6 +123,27 @@ func TestLargeEntriesAreSentInParts(t *testing.T) {
 				t.Errorf("one message had %d entries of over 64 KiB", n)
 			}
 		}
+		c.converge()
+	})
+}
+
+func TestSlowFollowerDoesNotQueueLargeEntries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		leader := c.leader()
+		leader.acquire("L")
+		c.converge()
+		m, resume := c.next(leader), make(chan struct{})
+		// Reply runs on the sequencer, and so blocks the FSM.
+		must(t, m.engine.Send(t.Context(), &sequencer.Call{
+			Request: request(openRequest()),
+			Reply:   func(*pb.Response) { <-resume },
+		}))
+		leader.writeValues(4 << 20)
+		if n := m.fsm.backlog(); n == 0 || n > 2*maxAppendEntries {
+			t.Errorf("%d entries wait for the FSM", n)
+		}
+		close(resume)
 		c.converge()
 	})
 }

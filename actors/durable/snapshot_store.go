@@ -20,8 +20,6 @@ const (
 	retainedSnapshots = 2
 	// tmpSuffix is what Raft appends to a snapshot's name while writing it.
 	tmpSuffix = ".tmp"
-	// snapshotSyncBytes is how much of a snapshot is written between syncs.
-	snapshotSyncBytes = 256 << 10
 )
 
 // A snapshotStore adds private file modes, incremental syncs and log retention to Raft's store.
@@ -83,30 +81,21 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	if err != nil {
 		return nil, errors.Join(err, sink.Cancel())
 	}
-	return &syncingSink{SnapshotSink: sink, store: s, file: file}, nil
+	return &syncingSink{sink, s, files.SyncWriter{W: sink, File: file}}, nil
 }
 
-// A syncingSink syncs a snapshot as it is written. One large sync at the end would stall the log.
+// A syncingSink syncs a snapshot as it is written.
 type syncingSink struct {
 	raft.SnapshotSink
-	store    *snapshotStore
-	file     *os.File
-	size     int64 // bytes
-	unsynced int   // bytes
+	store *snapshotStore
+	out   files.SyncWriter
 }
 
-func (s *syncingSink) Write(b []byte) (int, error) {
-	n, err := s.SnapshotSink.Write(b)
-	s.size += int64(n)
-	if s.unsynced += n; err == nil && s.unsynced >= snapshotSyncBytes {
-		s.unsynced, err = 0, s.file.Sync()
-	}
-	return n, err
-}
+func (s *syncingSink) Write(b []byte) (int, error) { return s.out.Write(b) }
 
 func (s *syncingSink) Close() error {
-	s.store.lastSize.Store(s.size)
-	return errors.Join(s.SnapshotSink.Close(), s.file.Close())
+	s.store.lastSize.Store(s.out.Written)
+	return errors.Join(s.SnapshotSink.Close(), s.out.File.Close())
 }
 
-func (s *syncingSink) Cancel() error { return errors.Join(s.SnapshotSink.Cancel(), s.file.Close()) }
+func (s *syncingSink) Cancel() error { return errors.Join(s.SnapshotSink.Cancel(), s.out.File.Close()) }

@@ -44,11 +44,11 @@ func (j *Journal) Status(ctx context.Context) (s Status, err error) {
 	if err != nil {
 		return s, err
 	}
+	s.Members = j.memberStatuses(ctx, j.servers()) // first, because an election may finish meanwhile
 	s.Leader, s.Version = j.Leader(), stats.ClusterVersion
 	if start := j.fsm.currentTerm(); start != nil && s.Leader != "" {
 		s.Since = start.WallTime.AsTime()
 	}
-	s.Members = j.memberStatuses(ctx, j.servers())
 	slices.SortFunc(s.Members, func(a, b MemberStatus) int { return strings.Compare(a.Name, b.Name) })
 	return s, ctx.Err()
 }

@@ -99,8 +99,7 @@ func TestContainer(t *testing.T) {
 	requireTools(t, "podman")
 	sh, address := newShell(t), freeAddress()
 	sh.run("lkactor cluster certs tls --cluster server="+address, 0, "")
-	sh.write("tls/tokens", "etl key")
-	sh.write("key", "key")
+	sh.run("lkactor key create etl --auth-file tls/auth.yaml --role user >key", 0, "")
 	sh.write("Containerfile", deployFile(t, "Containerfile"))
 	static := exec.Command("go", "build", "-o", filepath.Join(sh.dir, "lkactor"), ".")
 	static.Env = append(os.Environ(), "CGO_ENABLED=0")
@@ -118,7 +117,7 @@ func TestContainer(t *testing.T) {
 			t.Skipf("cannot run containers: %s", &p.out)
 		}
 		p.exits(0, "")
-		sh.run("lkactor run --server "+address+" --ca tls/ca.pem --secret-file key --lock a -- printenv LKACTOR_TOKEN",
+		sh.run("lkactor run --server "+address+" --ca tls/ca.pem --api-key-file key --lock a -- printenv LKACTOR_TOKEN",
 			0, "^"+token+"\n")
 		sh.run(podman+"stop locks; "+podman+"rm locks", 0, "")
 	}

@@ -56,9 +56,17 @@ func runBlocks(sh *shell, blocks []string) {
 
 func TestServiceDocument(t *testing.T) {
 	t.Parallel()
+	sh := newShell(t)
+	runBlocks(sh, shellBlocks(sh, "docs/SERVICE.md", 3))
+}
+
+func TestOperationsDocument(t *testing.T) {
+	t.Parallel()
 	requireTools(t, "curl", "openssl")
 	sh := newShell(t)
-	runBlocks(sh, shellBlocks(sh, "docs/SERVICE.md", 12))
+	// The commands are not retried, so a busy machine must not cause an election between them.
+	sh.env = append(sh.env, "LKACTOR_ELECTION_TIMEOUT=3s")
+	runBlocks(sh, shellBlocks(sh, "docs/OPERATIONS.md", 12))
 }
 
 func TestReadme(t *testing.T) {

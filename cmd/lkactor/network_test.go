@@ -33,9 +33,8 @@ func TestPartitions(t *testing.T) {
 	}
 	host := func(i int) string { return fmt.Sprint("10.0.0.", i%3+1) }
 	c := newCluster(t, func(i int) (string, string) { return host(i) + ":7421", host(i) + ":7411" })
-	c.write("tokens", "test key operate")
-	c.write("key", "key")
-	c.env = append(c.env, "LKACTOR_CA=ca.pem", "LKACTOR_SECRET_FILE=key")
+	key := c.run("lkactor key create test --auth-file auth.yaml --role admin | tee key", 0, `\S+`)
+	c.env = append(c.env, "LKACTOR_CA=ca.pem", "LKACTOR_API_KEY_FILE=key")
 	c.run(`ip link set lo up
 		ip link add switch type bridge
 		ip address add 10.0.0.100/24 dev switch
@@ -51,14 +50,14 @@ func TestPartitions(t *testing.T) {
 			ip link set to-%[1]s up master switch
 			%[3]s sh -ec 'ip link set lo up; ip address add %[4]s/24 dev eth0; ip link set eth0 up'`,
 			name, owner.Process.Pid, enter[i], host(i)), 0, "")
-		c.flags[name] += " --tls-cert " + name + ".pem --tls-key " + name + ".key --token-file tokens"
+		c.flags[name] += " --tls-cert " + name + ".pem --tls-key " + name + ".key --auth-file auth.yaml"
 		c.startMembers(enter[i]+"lkactor", name)
 	}
 	c.awaitHealthy()
 
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(c.run("cat ca.pem", 0, "(?s).*")))
-	startLoad(t, client.Config{Endpoints: c.endpoints, TLS: &tls.Config{RootCAs: roots}, APIKey: "key"}, 16)
+	startLoad(t, client.Config{Endpoints: c.endpoints, TLS: &tls.Config{RootCAs: roots}, APIKey: key}, 16)
 	for i, name := range memberNames {
 		for _, peers := range []string{host(i + 1), host(i+1) + " " + host(i+2)} {
 			route := func(action string) {

@@ -12,7 +12,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 )
@@ -21,10 +20,15 @@ func TestServeRejectsUnsafeFlags(t *testing.T) {
 	sh, address := newServer(t)
 	for flags, pattern := range map[string]string{
 		"--listen :0":                              "reachable from other machines",
-		"--listen 0.0.0.0:0 --token-file t":        "reachable from other machines",
+		"--listen 0.0.0.0:0 --auth-file t":         "reachable from other machines",
 		"--listen [::]:0 --tls-cert c --tls-key k": "reachable from other machines",
 		"--debug-listen :0":                        "must be a loopback address",
-		"--cluster a=127.0.0.1:1 --token-file t":   "requires --cluster-ca",
+		"--cluster a=127.0.0.1:1 --auth-file t":    "requires --cluster-ca",
+		"--behind-proxy":                           "requires --auth-file",
+		"--client-ca c":                            "requires --auth-file",
+		"--tls-cert c":                             "requires both",
+		"--log-format xml":                         "text or json",
+		"--skip-entry 12":                          "INDEX:CHECKSUM",
 		"--memory --history":                       "cannot be combined",
 		"--token-floor -1":                         "--token-floor must be",
 	} {
@@ -113,48 +117,31 @@ func TestClientCertificates(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
 	sh.run("lkactor cluster certs . --cluster server=127.0.0.1:1,etl=etl:1,ops=ops:1,guest=guest:1", 0, "")
-	sh.write("tokens", "ops - operate\nguest - look")
+	sh.write("auth.yaml", `users:
+  ops: {certificate: ops, roles: {"": admin}}
+  etl: {certificate: etl, roles: {"": user}}
+  guest: {certificate: guest, roles: {"": viewer}}`)
 	sh.write("dash", "-")
-	sh.serve("--tls-cert server.pem --tls-key server.key --client-ca ca.pem --token-file tokens")
+	sh.serve("--tls-cert server.pem --tls-key server.key --client-ca ca.pem --auth-file auth.yaml")
 	sh.env = append(sh.env, "LKACTOR_CA=ca.pem")
 	as := func(user string) string { return " --cert " + user + ".pem --key " + user + ".key" }
 
 	sh.holder("--lock a" + as("etl"))
 	sh.run("lkactor locks", 77, "missing client certificate")
-	sh.run("lkactor locks --secret-file dash", 77, "invalid API key")
+	sh.run("lkactor locks --api-key-file dash", 77, "invalid API key")
+	sh.run("lkactor locks"+as("server"), 77, "no user has a certificate")
 	sh.run("lkactor locks"+as("guest"), 0, "user=etl")
 	sh.run("lkactor cluster status"+as("guest"), 0, "standalone")
-	sh.run("lkactor run --lock b"+as("guest")+" -- true", 77, "requires the user role")
-	sh.run("lkactor revoke a"+as("etl"), 77, "requires the admin role")
-	sh.run("lkactor backup file"+as("etl"), 77, "requires the admin role")
+	sh.run("lkactor run --lock b"+as("guest")+" -- true", 77, "have the user role")
+	sh.run("lkactor revoke a"+as("etl"), 77, "have the admin role")
+	sh.run("lkactor backup file"+as("etl"), 77, "have the admin role")
 	sh.run("lkactor backup file"+as("ops"), 0, "Wrote")
 	sh.run("lkactor backup file"+as("ops"), 78, "exists")
 }
 
-func TestTokenFileReload(t *testing.T) {
-	t.Parallel()
-	sh := newShell(t)
-	sh.write("tokens", "old 1")
-	sh.write("key", "2")
-	sh.env = append(sh.env, "LKACTOR_SECRET_FILE=key")
-	srv, _ := sh.serve("--memory --token-file tokens")
-	reload := func(text, log string) {
-		sh.write("tokens", text)
-		srv.signal(syscall.SIGHUP)
-		srv.await(log)
-	}
-	sh.run("lkactor locks", 77, "invalid API key")
-	reload("old 1\nnew 2", "users=2")
-	job := sh.holder("--ttl 5s --lock a")
-	reload("old 1\nnew 2 3 4", "keeping the previous users.*line 2")
-	sh.run("lkactor locks", 0, "user=new")
-	reload("old 1", "users=1")
-	job.exits(79, "stopped the command")
-}
-
 func TestServiceHelpFitsTerminal(t *testing.T) {
 	sh := newShell(t)
-	for _, name := range []string{"serve", "run", "locks", "why", "revoke", "mcp", "backup", "restore",
+	for _, name := range []string{"serve", "run", "locks", "why", "revoke", "mcp", "backup", "restore", "verify",
 		"cluster", "cluster certs", "cluster add"} {
 		sh.run("lkactor "+name+" --help", 0, `^(.{0,80}\n)+$`)
 	}

@@ -1,23 +1,26 @@
-// Package files makes directories and replaces small files so that they survive a power failure.
+// Package files creates directories and writes files so that they survive a power failure.
 package files
 
 import (
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 )
 
+// Permissions of everything in a data directory.
 const (
 	DirMode  fs.FileMode = 0o700
 	FileMode fs.FileMode = 0o600
 )
 
-// MakeDir makes a directory and those above it, durably. One that is there stays as it is.
+// MakeDir is like os.MkdirAll, but syncs each new directory.
 func MakeDir(dir string) error {
 	info, err := os.Stat(dir)
 	if err == nil && !info.IsDir() {
-		return &fs.PathError{Op: "open", Path: dir, Err: errors.New("it is no directory")}
+		return &fs.PathError{Op: "open", Path: dir, Err: errors.New("not a directory")}
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -31,7 +34,7 @@ func MakeDir(dir string) error {
 	return SyncDir(filepath.Dir(dir))
 }
 
-// Replace writes a small file so that after any crash there is the old one or the new one.
+// Replace atomically and durably replaces the content of a small file.
 func Replace(path string, text []byte) error {
 	temp := path + ".new"
 	file, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, FileMode)
@@ -62,4 +65,29 @@ func SyncDir(path string) error {
 	}
 	defer dir.Close()
 	return dir.Sync()
+}
+
+// SyncBytes is how much of a large file should be written between syncs. One large sync at the end
+// would stall the log, which shares the disk.
+const SyncBytes = 256 << 10
+
+// A SyncWriter syncs File after every SyncBytes that it writes to W. The caller syncs the rest.
+type SyncWriter struct {
+	W       io.Writer // File, or a buffer in front of it
+	File    *os.File
+	Written int64 // bytes so far
+}
+
+func (w *SyncWriter) Write(data []byte) (total int, err error) {
+	for chunk := range slices.Chunk(data, SyncBytes) {
+		n, err := w.W.Write(chunk)
+		if err == nil && w.Written%SyncBytes+int64(n) >= SyncBytes {
+			err = w.File.Sync()
+		}
+		total, w.Written = total+n, w.Written+int64(n)
+		if err != nil {
+			return total, err
+		}
+	}
+	return total, nil
 }

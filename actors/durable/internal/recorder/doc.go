@@ -4,6 +4,6 @@
 // its first command. A new file begins when the newest is full or has been deleted, and after a gap:
 // because the history was switched off, or because the member caught up from a snapshot.
 //
-// Files are synced only before a Raft snapshot. After a crash, Open repairs the newest
+// Commands must be durable only before a Raft snapshot. After a crash, Open repairs the newest
 // file, the journal replays its log, and Append ignores the commands that are already recorded.
 package recorder

@@ -39,6 +39,7 @@ type Recorder struct {
 	file     *os.File   // nil if there is none, or while it is being started
 	end      position   // Applied includes the pending commands, but Offset does not
 	fullSize int64      // the size at which file is rotated
+	unsynced int        // bytes written since the last background sync began
 	pending  bytes.Buffer
 	err      error
 }
@@ -84,7 +85,7 @@ func (r *Recorder) StartFile(applied uint64, writeStart func(io.Writer) error, d
 	}
 	previous, name := r.file, fileName(applied+1)
 	r.file, r.end = nil, position{File: name, Applied: applied}
-	r.pending.Reset() // not empty only if their file was deleted while it was being started
+	r.pending.Reset() // left over if the last file was deleted while it was being started
 	go func() {
 		defer r.slow.Release(1)
 		file, size, err := r.create(previous, name, writeStart)
@@ -120,7 +121,7 @@ func (r *Recorder) create(previous *os.File, name string, writeStart func(io.Wri
 	if err != nil {
 		return nil, 0, err
 	}
-	w := bufio.NewWriter(file)
+	w := bufio.NewWriter(&files.SyncWriter{W: file, File: file})
 	err = cmp.Or(writeStart(w), w.Flush(), file.Sync())
 	size, seekErr := file.Seek(0, io.SeekCurrent)
 	if err := cmp.Or(err, seekErr, file.Close()); err != nil {
@@ -133,7 +134,7 @@ func (r *Recorder) create(previous *os.File, name string, writeStart func(io.Wri
 	return file, size, err
 }
 
-// Append records the commands of p that are not in the history yet. It does not sync them.
+// Append records the commands of p that are not in the history yet. It does not wait for a sync.
 func (r *Recorder) Append(p *pb.Proposal) error {
 	r.mu.Lock()
 	for i, cmd := range p.Commands {
@@ -143,6 +144,7 @@ func (r *Recorder) Append(p *pb.Proposal) error {
 		}
 	}
 	r.flush()
+	r.syncInBackground()
 	full, err := r.pending.Len() > maxPendingBytes, r.err
 	r.mu.Unlock()
 	if full {
@@ -162,7 +164,24 @@ func (r *Recorder) flush() {
 		return
 	}
 	r.end.Offset += int64(r.pending.Len())
+	r.unsynced += r.pending.Len()
 	r.pending.Reset()
+}
+
+// syncInBackground keeps the unsynced data small. It leaves a full file to StartFile, which would
+// otherwise never get its turn. The caller must hold r.mu.
+func (r *Recorder) syncInBackground() {
+	if r.unsynced < files.SyncBytes || r.file == nil || r.end.Offset >= r.fullSize || !r.slow.TryAcquire(1) {
+		return
+	}
+	r.unsynced = 0
+	go func(file *os.File) {
+		defer r.slow.Release(1)
+		err := file.Sync()
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.setErr(err)
+	}(r.file)
 }
 
 // Sync returns when every command appended before the call is durable.

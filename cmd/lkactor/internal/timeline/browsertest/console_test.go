@@ -17,6 +17,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -152,11 +153,12 @@ func TestConsole(t *testing.T) {
 }
 
 func TestConsoleLogin(t *testing.T) {
-	c := startConsole(t, server.Config{Authenticate: func(r *http.Request) (server.User, error) {
+	c := startConsole(t, server.Config{Authenticate: func(r *http.Request) (*access.User, error) {
 		if r.Header.Get("Authorization") != "Bearer open sesame" {
-			return server.User{}, errors.New("invalid API key")
+			return nil, errors.New("invalid API key")
 		}
-		return server.User{Name: "ops", Role: server.RoleViewer}, nil
+		roles := map[string]access.Role{"": access.RoleViewer}
+		return &access.User{Name: "ops", Roles: roles, Quota: access.TenantQuota()}, nil
 	}})
 	p := tab(t, 800, 800)
 	c.open(p, "")
@@ -167,5 +169,5 @@ func TestConsoleLogin(t *testing.T) {
 	p.waitForText("mail@host has waited")
 	c.open(p, "#lock=warehouse")
 	p.forceRevoke()
-	p.waitForText("requires the admin role")
+	p.waitForText("have the admin role")
 }
