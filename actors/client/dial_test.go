@@ -45,8 +45,10 @@ func serve(t testing.TB, engine *actors.Engine, cfg server.Config) (string, *ser
 
 // newProxy returns an unstarted proxy for address. It ignores requests that match stall.
 func newProxy(t testing.TB, address string, stall func(*http.Request) bool) *httptest.Server {
-	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: address})
-	forward.ErrorLog = log.New(io.Discard, "", 0)
+	forward := &httputil.ReverseProxy{
+		Rewrite:  func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: address}) },
+		ErrorLog: log.New(io.Discard, "", 0),
+	}
 	proxy := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		r.Body = io.NopCloser(bytes.NewReader(body))

@@ -8,13 +8,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-const (
-	// maxSilence is how recently an endpoint must have responded to be trusted with a request that
-	// cannot be repeated.
-	maxSilence = time.Second
-	// refusalPause is the longest pause after a race in which the endpoints refused the client.
-	refusalPause = 500 * time.Millisecond
-)
+// maxSilence is how recently an endpoint must have responded to be trusted with a request that
+// cannot be repeated.
+const maxSilence = time.Second
 
 // A network selects the conn over which a dialed client sends all its requests. When that conn
 // fails or is slow, requests wait for one race to select the next. The traffic during an outage
@@ -93,7 +89,7 @@ func (n *network) startRace() {
 	if n.ready == nil && n.ctx.Err() == nil {
 		n.ready = make(chan struct{})
 		n.racing.Go(func() {
-			for !n.reconnect() && sleep(n.ctx, jitter(refusalPause)) {
+			for !n.reconnect() && n.ctx.Err() == nil {
 			}
 		})
 	}

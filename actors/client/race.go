@@ -133,8 +133,8 @@ func (r *race) try(ctx context.Context, c *conn) context.Context {
 	return attempt
 }
 
-// recordFailure notes why an endpoint failed, and ends the race if the client is not welcome. One
-// member with a bad certificate or an outdated auth file does not end it. The caller must hold mu.
+// recordFailure notes why an endpoint failed, and ends the race if most have refused the client.
+// One member with a bad certificate or an outdated auth file is tolerated. The caller must hold mu.
 func (r *race) recordFailure(ctx context.Context, index int, err error) {
 	r.errs[index] = err
 	refusals := 0
@@ -150,7 +150,7 @@ func (r *race) recordFailure(ctx context.Context, index int, err error) {
 			r.stop()
 		})
 	}
-	if refusals == len(r.errs) {
+	if refusals == len(r.errs) && r.previous == nil { // the previous conn might still pass
 		r.stop()
 	}
 }

@@ -149,7 +149,7 @@ func isRefusal(err error) bool {
 func isOverload(err error) bool {
 	detail, _ := errors.AsType[*pb.Error](err)
 	return detail.GetReason() == pb.Reason_REASON_LIMIT_EXCEEDED &&
-		slices.Contains([]string{"in_flight", "buffered_bytes", "calls"}, detail.Field)
+		slices.Contains([]string{"in_flight", "in_flight_bytes", "buffered_bytes", "calls"}, detail.Field)
 }
 
 // encodedSize returns the size of req in bytes. It rejects a request that cannot be sent, which

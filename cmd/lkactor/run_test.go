@@ -40,7 +40,7 @@ func TestRun(t *testing.T) {
 		{`--lock $'caf\xe9' -- true`, 64, `UTF-8`},
 		{`--lock a --server nowhere -- true`, 64, `HOST:PORT`},
 		{`--lokc a -- true`, 64, `unknown flag`},
-		{`--lock a --secret-file missing -- true`, 78, `--secret-file`},
+		{`--lock a --api-key-file missing -- true`, 78, `--api-key-file`},
 	} {
 		sh.run("lkactor run "+c.args, c.code, c.pattern)
 	}
@@ -75,6 +75,10 @@ func TestRunMinHold(t *testing.T) {
 	sh.run("lkactor run --lock b --min-hold 1h -- true", 0, "^$")
 	sh.run("lkactor run --lock a --lock b --min-hold 1h --wait 0s -- true", 75, "minimum hold by true@")
 	sh.run("echo '#!/missing' >bad; chmod +x bad; lkactor run --lock a --min-hold 1h -- ./bad || true", 0, "start ./bad")
+	hungUp := sh.start(defaultSignals + "lkactor run --lock a --lock b --min-hold 1h --verbose -- true")
+	hungUp.await(`waiting for "b"`)
+	hungUp.signal(syscall.SIGHUP)
+	hungUp.exits(129, "")
 	sh.run("lkactor locks", 0, "^b\n  under a minimum hold") // the jobs that never ran left none on a
 	waiter := sh.waiter("next", "--lock b")
 	sh.run("lkactor why next", 0, "^blocked by the minimum hold on b")

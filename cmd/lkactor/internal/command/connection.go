@@ -22,7 +22,7 @@ const (
 
 // connection holds the flags for reaching the service.
 type connection struct {
-	server, ca, cert, key, secretFile string
+	server, ca, cert, key, apiKeyFile string
 	timeout                           time.Duration
 }
 
@@ -33,7 +33,7 @@ func (c *connection) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&c.ca, "ca", "", "CA bundle `FILE` for verifying the server\n(LKACTOR_CA, default: system roots)")
 	f.StringVar(&c.cert, "cert", "", "client certificate `FILE` (LKACTOR_CERT)")
 	f.StringVar(&c.key, "key", "", "private key `FILE` for --cert (LKACTOR_KEY)")
-	f.StringVar(&c.secretFile, "secret-file", "", "`FILE` with your API key (LKACTOR_SECRET_FILE)")
+	f.StringVar(&c.apiKeyFile, "api-key-file", "", "`FILE` with your API key (LKACTOR_API_KEY_FILE)")
 }
 
 // config combines the flags with the environment and reads the files that they name. TLS is used
@@ -43,10 +43,10 @@ func (c *connection) config() (config client.Config, err error) {
 		return config, exitf(ExitUsage, "--connect-timeout must be positive")
 	}
 	files := &credentialFiles{
-		ca:     cmp.Or(c.ca, os.Getenv("LKACTOR_CA")),
-		cert:   cmp.Or(c.cert, os.Getenv("LKACTOR_CERT")),
-		key:    cmp.Or(c.key, os.Getenv("LKACTOR_KEY")),
-		secret: cmp.Or(c.secretFile, os.Getenv("LKACTOR_SECRET_FILE")),
+		ca:         cmp.Or(c.ca, os.Getenv("LKACTOR_CA")),
+		cert:       cmp.Or(c.cert, os.Getenv("LKACTOR_CERT")),
+		key:        cmp.Or(c.key, os.Getenv("LKACTOR_KEY")),
+		apiKeyFile: cmp.Or(c.apiKeyFile, os.Getenv("LKACTOR_API_KEY_FILE")),
 	}
 	config.Endpoints = strings.Split(cmp.Or(c.server, os.Getenv("LKACTOR_SERVER"), defaultServer), ",")
 	for _, endpoint := range config.Endpoints {
@@ -88,7 +88,7 @@ func reach[T any](
 
 // credentialFiles holds the names of a client's credential files and their last valid contents.
 type credentialFiles struct {
-	ca, cert, key, secret string
+	ca, cert, key, apiKeyFile string
 
 	tls    *tls.Config // nil for plaintext
 	apiKey string
@@ -110,8 +110,8 @@ func (f *credentialFiles) load(selected func(name string) bool) (firstErr error)
 			f.tls.Certificates = pair
 		}
 	}
-	if selected(f.secret) {
-		if key, err := loadAPIKey(f.secret); ok(err) {
+	if selected(f.apiKeyFile) {
+		if key, err := loadAPIKey(f.apiKeyFile); ok(err) {
 			f.apiKey = key
 		}
 	}
@@ -131,11 +131,11 @@ func (f *credentialFiles) reload() (*tls.Config, string) {
 func loadAPIKey(file string) (string, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return "", exitf(ExitConfig, "--secret-file: %w", err)
+		return "", exitf(ExitConfig, "--api-key-file: %w", err)
 	}
 	fields := strings.Fields(string(text))
 	if len(fields) != 1 {
-		return "", exitf(ExitConfig, "--secret-file: %s must contain only an API key", file)
+		return "", exitf(ExitConfig, "--api-key-file: %s must contain only an API key", file)
 	}
 	return fields[0], nil
 }

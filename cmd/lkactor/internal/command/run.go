@@ -92,7 +92,8 @@ The exit status is that of the command, or:
 	f.DurationVar(&r.minHold, "min-hold", 0, "keep the locks for at least this long, even if\nthe command ends sooner")
 	f.StringVar(&r.name, "name", "", "session `NAME` (default: the command)")
 	f.StringArrayVar(&r.meta, "meta", nil, "session metadata as `KEY=VALUE` (repeatable)")
-	f.BoolVarP(&r.verbose, "verbose", "v", false, "while waiting, print the holders and the queue\nposition (default: only on a terminal)")
+	f.BoolVarP(&r.verbose, "verbose", "v", false,
+		"while waiting, print the holders and the queue\nposition (default: only on a terminal)")
 	f.SetInterspersed(false) // flags after the command are the command's
 	r.conn.addFlags(f)
 	return cmd
