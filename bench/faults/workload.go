@@ -29,6 +29,8 @@ const (
 	maxWork       = 100 * time.Millisecond // the length of a short job
 	maxPause      = time.Second            // between the jobs of one worker
 	maxStorePause = 400 * time.Millisecond
+	// soakSlowdown stretches the pauses after the first minute, so that a long run needs little CPU.
+	soakSlowdown = 3
 )
 
 // A workload is the set of clients.
@@ -94,8 +96,13 @@ func startWorkload(ctx context.Context, binary string, cluster *harness.Cluster,
 // repeat calls f with random pauses until ctx is done.
 func (w *workload) repeat(ctx context.Context, maxPause time.Duration, f func()) {
 	w.wg.Go(func() {
-		for ok := true; ok; ok = harness.Sleep(ctx, rand.N(maxPause)) {
+		for ctx.Err() == nil {
 			f()
+			pause := rand.N(maxPause)
+			if w.now() > time.Minute {
+				pause *= soakSlowdown
+			}
+			harness.Sleep(ctx, pause)
 		}
 	})
 }
@@ -137,7 +144,8 @@ func (w *workload) hold(
 			break
 		}
 		valid = now
-		if now-granted >= work || !harness.Sleep(ctx, min(work, maxWork)) {
+		// Long jobs are checked less often.
+		if now-granted >= work || !harness.Sleep(ctx, min(work, maxWork+(now-granted)/10, time.Second)) {
 			break
 		}
 	}

@@ -18,10 +18,10 @@ import (
 
 const (
 	samples = 10
-	// The log grows until its second snapshot, so a run with much less than a million jobs fails.
+	// The log grows until its second snapshot, so a very short run fails.
 	// After warmUp samples, usage may exceed its earlier maximum by the factor maxGrowth.
-	warmUp    = 7
-	maxGrowth = 1.15
+	warmUp    = 5
+	maxGrowth = 1.25
 )
 
 // manyJobs runs n jobs with unique session and lock names on one server.

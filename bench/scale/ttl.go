@@ -17,10 +17,10 @@ import (
 	"github.com/leasekeeper/lkactor/bench/internal/report"
 )
 
-// jobsPerTTL is the number of jobs of each kind in a trial. Each lists a different member first.
-const jobsPerTTL = 3
+// jobsPerTTL is the number of jobs of each kind in a trial. One lists the failing member first.
+const jobsPerTTL = 2
 
-var ttlSeconds = [...]int{1, 2, 3, 4, 5, 6, 8, 10, 12, 15}
+var ttlSeconds = [...]int{1, 2, 3, 4, 6, 8, 10, 15}
 
 // A failure is a signal to the leader (offset 0) or a follower (offset 1).
 type failure struct {
@@ -29,10 +29,10 @@ type failure struct {
 	offset int
 }
 
+// A killed follower is left out: clients notice it at once, and there is no election.
 var failures = [...]failure{
 	{"Leader killed", syscall.SIGKILL, 0},
 	{"Leader frozen", syscall.SIGSTOP, 0},
-	{"Follower killed", syscall.SIGKILL, 1},
 	{"Follower frozen", syscall.SIGSTOP, 1},
 }
 
@@ -85,9 +85,11 @@ func trial(ctx context.Context, binary string, f failure, lost *losses) error {
 		return err
 	}
 	defer cluster.Close()
-	if _, err := cluster.Start(ctx); err != nil {
+	leader, err := cluster.Start(ctx)
+	if err != nil {
 		return err
 	}
+	endpoints := func(job int) []string { return cluster.Endpoints(leader + f.offset + job%jobsPerTTL) }
 	const n = len(ttlSeconds) * jobsPerTTL
 	var goJobs, runJobs [n]harness.Job
 	// A shared client would let the jobs with short TTLs detect the failure for the others.
@@ -101,29 +103,25 @@ func trial(ctx context.Context, binary string, f failure, lost *losses) error {
 		}
 		return nil
 	})
-	err = forEach(n, func(i int) (err error) {
-		// The failure must hit the jobs at different points of their keepalive interval.
-		harness.Sleep(ctx, rand.N(harness.DefaultTTL/3))
-		endpoints, ttl := cluster.Endpoints(i), time.Duration(ttlSeconds[i/jobsPerTTL])*time.Second
-		if clients[i], err = client.Dial(ctx, client.Config{Endpoints: endpoints}); err != nil {
+	for i := range clients {
+		if clients[i], err = client.Dial(ctx, client.Config{Endpoints: endpoints(i)}); err != nil {
 			return err
 		}
-		// On a busy machine, a short session can expire before its first acquire.
-		err = harness.Retry(ctx, func(context.Context) (err error) {
-			goJobs[i], err = harness.GoJobs(clients[i])(ctx, fmt.Sprint("go/", i), ttl)
-			return err
-		})
-		if err != nil {
-			return err
-		}
-		runJobs[i], err = harness.RunJobs(binary, endpoints)(ctx, fmt.Sprint("run/", i), ttl)
-		return err
-	})
-	if err != nil {
-		return err
 	}
-	leader, err := cluster.Healthy(ctx)
-	if err != nil {
+	// The failure must hit the jobs at different points of their keepalive interval, so they start
+	// in random order over the longest interval.
+	tick := time.Tick(harness.DefaultTTL / 3 / time.Duration(n))
+	for _, i := range rand.Perm(n) {
+		<-tick
+		ttl := time.Duration(ttlSeconds[i/jobsPerTTL]) * time.Second
+		if goJobs[i], err = startShort(ctx, harness.GoJobs(clients[i]), fmt.Sprint("go/", i), ttl); err != nil {
+			return err
+		}
+		if runJobs[i], err = startShort(ctx, harness.RunJobs(binary, endpoints(i)), fmt.Sprint("run/", i), ttl); err != nil {
+			return err
+		}
+	}
+	if leader, err = cluster.Healthy(ctx); err != nil {
 		return err
 	}
 	if early := countLost(slices.Concat(goJobs[:], runJobs[:])); early > 0 {
@@ -136,4 +134,14 @@ func trial(ctx context.Context, binary string, f failure, lost *losses) error {
 		lost[i].runJobs += countLost(runJobs[i*jobsPerTTL:][:jobsPerTTL])
 	}
 	return ctx.Err()
+}
+
+// startShort calls start until it succeeds, because a short lease can expire before its job begins.
+func startShort(ctx context.Context, start harness.Starter, lock string, ttl time.Duration) (harness.Job, error) {
+	var job harness.Job
+	err := harness.Retry(ctx, func(context.Context) (err error) {
+		job, err = start(ctx, lock, ttl)
+		return err
+	})
+	return job, err
 }
