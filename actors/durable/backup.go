@@ -54,8 +54,8 @@ func writeBackup(ctx context.Context, out io.Writer, state *sequencer.Snapshot) 
 // same options and add the other members.
 //
 // A backup does not know the tokens that were issued after it was taken. Set floor well above the
-// highest token that any store has accepted, because a job may hold a newer one that it has not used
-// yet. All new tokens of all locks will be above floor (E4).
+// highest token that any store has accepted, because a job may hold a newer one that it has not
+// used yet. All new tokens of all locks will be above floor (E4).
 func Restore(dir string, backup io.Reader, floor lease.Token, o Options) (err error) {
 	defer wrap(&err, "restore")
 	zip, err := gzip.NewReader(backup)

@@ -156,7 +156,7 @@ func newStallingCluster(t *testing.T, timeout time.Duration) (*cluster, map[*mem
 }
 
 func TestStalledDisk(t *testing.T) {
-	for role, maxDelay := range map[string]time.Duration{"leader": 3 * time.Second, "follower": 0} {
+	for role, maxDelay := range map[string]time.Duration{"leader": 3500 * time.Millisecond, "follower": 0} {
 		runBubble(t, role, func(t *testing.T) {
 			c, stalled := newStallingCluster(t, 300*time.Millisecond)
 			leader := c.leader()
@@ -188,12 +188,16 @@ func TestFollowerCatchesUpAfterRejectingEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, stalled := newStallingCluster(t, 2*DefaultWriteLimit)
 		keepAlive := &pb.KeepAliveRequest{SessionId: c.leader().openSession()}
-		for range 40 {
+		rounds := 40
+		if testing.Short() {
+			rounds = 4
+		}
+		for range rounds {
 			leader := c.leader()
 			for i := range 100 {
 				stalled[c.next(leader)].Store(i < 80)
 				leader.try(keepAlive)
-				time.Sleep(10 * time.Millisecond)
+				time.Sleep(DefaultWriteLimit / 50)
 			}
 			c.converge()
 		}

@@ -15,7 +15,7 @@ import (
 const (
 	DefaultMember           = "a"
 	DefaultTimeout          = 500 * time.Millisecond
-	DefaultWriteLimit       = 500 * time.Millisecond
+	DefaultWriteLimit       = time.Second
 	DefaultHistoryFileBytes = 64 << 20
 	DefaultHistoryMaxBytes  = 1 << 30
 )

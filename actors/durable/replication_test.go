@@ -76,7 +76,7 @@ func TestMemberCatchesUpPromptly(t *testing.T) {
 				equal(t, "a ready member has caught up", caughtUp(), true)
 			}
 			eventually(t, "the member to catch up", caughtUp)
-			if elapsed := time.Since(began); elapsed > time.Second {
+			if elapsed := time.Since(began); elapsed > 2*time.Second {
 				t.Errorf("catching up took %v", elapsed)
 			}
 		})

@@ -1,8 +1,8 @@
 // Package recorder maintains a directory of history files (E3) across restarts and crashes.
 //
 // Commands are numbered from 1 in the order in which they are applied, and each file is named after
-// its first command. A new file begins when the newest is full or has been deleted, and after a gap:
-// because the history was switched off, or because the member caught up from a snapshot.
+// its first command. A new file begins when the newest is full or has been deleted, and after a
+// gap: the history was switched off, or the member caught up from a snapshot.
 //
 // Commands must be durable only before a Raft snapshot. After a crash, Open repairs the newest
 // file, the journal replays its log, and Append ignores the commands that are already recorded.
