@@ -35,7 +35,10 @@ const (
 	abandonGrace = time.Second
 )
 
-var errBatchEnded = errors.New("the batch ended without a response")
+var (
+	errBatchEnded = errors.New("the batch ended without a response")
+	errNotSent    = pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "the client switched connections before sending")
+)
 
 // A batcher coalesces concurrent requests into Batch RPCs. It never waits to fill a batch: the
 // requests that arrive before one batch's first response form the next.
@@ -114,7 +117,8 @@ func (b *batcher) drain() {
 	}
 }
 
-// collect removes the next batch from the queue, dropping items whose callers have left. If it
+// collect removes the next batch from the queue. It drops the items whose callers have left, and
+// all items once the conn has been replaced, so that a backlog is not sent over both conns. If it
 // returns no items, the caller must stop draining.
 func (b *batcher) collect() (items []*batchItem, weight int64) {
 	b.mu.Lock()
@@ -126,7 +130,9 @@ func (b *batcher) collect() (items []*batchItem, weight int64) {
 			break
 		}
 		taken++
-		if item.ctx.Err() != nil {
+		if item.ctx.Err() != nil || b.conn.closed.Load() {
+			item.err = cmp.Or[error](item.ctx.Err(), errNotSent)
+			close(item.done)
 			b.pending.Release(item.weight())
 			continue
 		}
@@ -137,13 +143,13 @@ func (b *batcher) collect() (items []*batchItem, weight int64) {
 }
 
 // send runs one Batch RPC and completes every item. It calls answered after each response message,
-// when it returns, and after abandonGrace, so that a stuck batch cannot block its own retries.
+// when it returns, and after maxRetryAfter, so that a stuck batch cannot block its own retries.
 func (b *batcher) send(items []*batchItem, answered func()) {
 	defer answered()
 	defer b.conn.finishCall()
 	ctx, cancel := context.WithCancel(b.ctx)
 	defer cancel()
-	defer time.AfterFunc(abandonGrace, func() {
+	defer time.AfterFunc(maxRetryAfter, func() {
 		answered()
 		cancelWhenAbandoned(ctx, items, cancel)
 	}).Stop()

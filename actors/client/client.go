@@ -27,6 +27,9 @@ type Client struct {
 	network   *network        // nil for any other
 	ctx       context.Context // canceled by Close
 	cancel    context.CancelCauseFunc
+	// keepAlives has a value for each keepalive in progress. When the service falls behind, further
+	// sessions wait here in order, instead of timing out in a queue and retrying.
+	keepAlives chan struct{}
 
 	mu       sync.Mutex
 	sessions map[*Session]struct{} // nil after Close
@@ -34,7 +37,7 @@ type Client struct {
 
 // New returns a Client that reaches a single engine through t.
 func New(t Transport) *Client {
-	c := &Client{transport: t, sessions: make(map[*Session]struct{})}
+	c := &Client{transport: t, sessions: make(map[*Session]struct{}), keepAlives: make(chan struct{}, maxKeepAlives)}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	return c
 }

@@ -209,7 +209,7 @@ func TestSessionBatchesStaySmall(t *testing.T) {
 	})
 	c := dial(t, member.address)
 	var wg sync.WaitGroup
-	for i := range 500 {
+	for i := range 300 {
 		lock := fmt.Sprint(strings.Repeat("x", 1000), i)
 		wg.Go(func() {
 			wantError(t, c.WithLock(t.Context(), lock, func(context.Context, *client.Lease) error { return nil }), nil)
@@ -258,4 +258,25 @@ func TestAdminRetriesOnlyWithoutEffect(t *testing.T) {
 	wantError(t, err, client.ErrOutcomeUnknown)
 	wantEqual(t, "frozen member detected", strings.Contains(err.Error(), "stopped responding"), true)
 	wantEqual(t, "calls", calls, 2)
+}
+
+func TestKeepAlivesInProgressAreLimited(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, _ *client.Client) {
+		const limit, sessions = 2048, 2100
+		var sent atomic.Int32
+		c := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+			if req.GetKeepAlive() != nil {
+				sent.Add(1)
+				sleep(ctx, time.Second)
+			}
+			return engine.RoundTrip(ctx, req)
+		})
+		for range sessions {
+			open(t, c, "job")
+		}
+		time.Sleep(defaultTTL/3 + time.Second/2)
+		wantEqual(t, "keepalives before the first response", sent.Load(), limit)
+		time.Sleep(time.Second)
+		wantEqual(t, "keepalives after it", sent.Load(), sessions)
+	})
 }

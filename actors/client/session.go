@@ -17,6 +17,7 @@ import (
 const (
 	defaultSessionTTL    = 15 * time.Second // N1
 	maxKeepAliveInterval = 5 * time.Second
+	maxKeepAlives        = 2048 // in progress, per client
 	// Close waits for one TTL, clamped to this range.
 	minCloseTimeout = time.Second
 	maxCloseTimeout = 5 * time.Second
@@ -207,6 +208,12 @@ func (s *Session) run(ctx context.Context, c *call) (reply, error) {
 
 // sendKeepAlive sends one keepalive and schedules the next (step 2).
 func (s *Session) sendKeepAlive() {
+	select {
+	case s.client.keepAlives <- struct{}{}:
+		defer func() { <-s.client.keepAlives }()
+	case <-s.Done():
+		return
+	}
 	req := &pb.KeepAliveRequest{SessionId: s.id}
 	r, err := s.do(context.Background(), &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: req}})
 

@@ -43,8 +43,12 @@ var simLocks = []string{"a", "b", "c", "semaphore"}
 //
 //	go test ./actors/client -run Simulation -first-seed 17 -seeds 1 -count 100
 func TestSimulation(t *testing.T) {
-	coverage := make(map[string]int)
-	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+	t.Parallel()
+	coverage, runs := make(map[string]int), *seeds
+	if testing.Short() {
+		runs = min(runs, 5)
+	}
+	for seed := *firstSeed; seed < *firstSeed+runs; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { simulate(t, seed, coverage) })
 		})
