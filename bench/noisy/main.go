@@ -109,6 +109,11 @@ func measure(ctx context.Context, binary string, index int, r *report.Result) er
 	}
 	defer cluster.Close()
 	cluster.APIKey = victimKey
+	if *members > 1 {
+		if err := addCertificates(ctx, binary, cluster); err != nil {
+			return err
+		}
+	}
 	leader, err := cluster.Start(ctx)
 	if err != nil {
 		return err
@@ -137,6 +142,22 @@ func measure(ctx context.Context, binary string, index int, r *report.Result) er
 		return fmt.Errorf("a server used %.0f MiB; the limit is %d", peak, maxMemoryMiB)
 	case t.Unexpected != "" || !a.landed(t):
 		return fmt.Errorf("the attack did not land: %+v", t)
+	}
+	return nil
+}
+
+// addCertificates enables TLS between the members, which a cluster with an auth file requires.
+func addCertificates(ctx context.Context, binary string, cluster *harness.Cluster) error {
+	dir := filepath.Join(os.TempDir(), "certs")
+	cmd := harness.Command(ctx, binary, "cluster", "certs", dir)
+	for _, m := range cluster.Members {
+		cmd.Args = append(cmd.Args, "--cluster", m.Name+"="+m.Peer)
+		base := filepath.Join(dir, m.Name)
+		m.Args = append(m.Args,
+			"--cluster-ca", filepath.Join(dir, "ca.pem"), "--cluster-cert", base+".pem", "--cluster-key", base+".key")
+	}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("lkactor cluster certs: %w: %s", err, out)
 	}
 	return nil
 }

@@ -105,7 +105,15 @@ func (c *Cluster) Status(ctx context.Context, m *Member) (*pb.ClusterStatus, err
 // leader's index.
 func (c *Cluster) Healthy(ctx context.Context) (leader int, err error) {
 	unhealthy := func(m *pb.Member) bool { return !m.Voter || m.Error != "" || m.Lag > maxLag }
+	ctx, giveUp := context.WithCancel(ctx)
+	defer giveUp()
 	err = Retry(ctx, func(ctx context.Context) error {
+		for _, m := range c.Members {
+			if !m.Running() {
+				giveUp()
+				return fmt.Errorf("member %s has exited; see %s", m.Name, m.Log)
+			}
+		}
 		for i, m := range c.Members {
 			status, err := c.Status(ctx, m)
 			if err != nil {
