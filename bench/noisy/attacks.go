@@ -51,7 +51,7 @@ var attacks = []attack{
 	{"leases", leaseFlood, reachedQuota},
 	{"min-holds", minHoldFlood, reachedQuota},
 	{"deadlock-search", deadlockSearch, served},
-	{"keepalive-batches", keepAliveBatches, served},
+	{"keepalive-batches", keepAliveBatches, admitted},
 	{"read-batches", readBatches, served},
 	{"inspect-batches", inspectBatches, served},
 	{"json-lists", jsonLists, served},
@@ -65,6 +65,9 @@ var attacks = []attack{
 }
 
 func served(t tally) bool { return t.Served > 0 }
+
+// admitted also accepts a full lane, for batches that can take longer than the attack.
+func admitted(t tally) bool { return served(t) || t.Limits["in_flight"] > 0 }
 
 func reachedQuota(t tally) bool {
 	return t.Limits["sessions"]+t.Limits["leases"]+t.Limits["stored_bytes"]+t.Limits["watches"] > 0
