@@ -89,7 +89,7 @@ func serviceError(err error) error {
 }
 
 func authenticationError(err error) error {
-	return exitf(ExitForbidden, "authentication failed: %w\nCheck --secret-file, --ca and --cert.", err)
+	return exitf(ExitForbidden, "authentication failed: %w\nCheck --api-key-file, --ca and --cert.", err)
 }
 
 func unavailableError(err error) error {
