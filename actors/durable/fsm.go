@@ -1,6 +1,7 @@
 package durable
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -32,11 +33,17 @@ type fsm struct {
 	logBytes int       // applied since the last snapshot was requested
 	err      error     // the first failure, after which nothing is applied
 
-	applying atomic.Uint64 // the index of the entry that is being applied, or 0
+	applying atomic.Uint64                // the index of the entry that is being applied, or 0
+	proposed atomic.Pointer[encodedEntry] // this member's latest entry, which needs no decoding
 
 	mu        sync.Mutex    // guards the following fields
 	termStart *pb.TermStart // the last one applied, or nil
 	skipped   []Skip
+}
+
+type encodedEntry struct {
+	*pb.LogEntry
+	data []byte
 }
 
 var _ raft.ConfigurationStore = (*fsm)(nil)
@@ -82,7 +89,7 @@ func (f *fsm) apply(l *raft.Log, id Skip) error {
 	if skipped, err := f.skip(id); skipped || err != nil {
 		return err
 	}
-	entry, err := decodeEntry(l)
+	entry, err := decodeEntry(l, f.proposed.Load())
 	if err != nil {
 		return err
 	}
@@ -97,12 +104,16 @@ func (f *fsm) apply(l *raft.Log, id Skip) error {
 	return f.applyProposal(p, id)
 }
 
-// decodeEntry returns the content of a log entry, or errStaleTerm if it must be ignored.
-func decodeEntry(l *raft.Log) (*pb.LogEntry, error) {
+// decodeEntry returns the content of a log entry, or errStaleTerm if it must be ignored. It reuses
+// known, which may be nil, if that has the same encoding.
+func decodeEntry(l *raft.Log, known *encodedEntry) (*pb.LogEntry, error) {
 	entry := new(pb.LogEntry)
-	switch err := proto.Unmarshal(l.Data, entry); {
-	case err != nil:
+	if known != nil && bytes.Equal(known.data, l.Data) {
+		entry = known.LogEntry
+	} else if err := proto.Unmarshal(l.Data, entry); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
+	}
+	switch {
 	case entry.Kind == nil:
 		return nil, errors.New("unknown kind of entry; upgrade lkactor")
 	case cmp.Or(entry.GetProposal().GetTerm(), entry.GetTermStart().GetTerm()) != l.Term:

@@ -125,6 +125,7 @@ func (j *Journal) propose(entry *pb.LogEntry) error {
 		return notLogged(errStopped)
 	}
 	defer j.proposing.Release(1)
+	j.fsm.proposed.Store(&encodedEntry{entry, data})
 	return j.await(context.Background(), func() error {
 		future := j.raft.Apply(data, 0)
 		err := future.Error()

@@ -164,7 +164,7 @@ func replayEntry(machine *sequencer.Machine, l *raft.Log) (err error) {
 			err = fmt.Errorf("panic: %v", p)
 		}
 	}()
-	entry, err := decodeEntry(l)
+	entry, err := decodeEntry(l, nil)
 	p := entry.GetProposal()
 	if p == nil {
 		return err
