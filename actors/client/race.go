@@ -12,7 +12,8 @@ const (
 	// headStart is the longest time for which a candidate runs before the next one joins the race.
 	headStart = 100 * time.Millisecond
 	// redialAfter is the longest time before an unanswered connection attempt is joined by another
-	// to the same endpoint. A load balancer may pass that one to a different member.
+	// to the same endpoint. A load balancer may pass that one to a different member. The time
+	// then doubles, because more attempts would only add to an overload.
 	redialAfter = 1500 * time.Millisecond
 	// minorityGrace is how long a race continues once most endpoints have refused the client.
 	minorityGrace = 2 * time.Second
@@ -100,8 +101,12 @@ func (d *dialer) race(ctx context.Context, previous *conn) (*conn, error) {
 func (r *race) enter(ctx context.Context, connFor func(attempt int) *conn) {
 	first := r.try(ctx, connFor(1))
 	r.workers.Go(func() {
+		patience := redialAfter
 		for n, attempt := 1, first; ; n++ {
-			sleep(attempt, jitter(redialAfter))
+			sleep(attempt, jitter(patience))
+			if attempt.Err() == nil {
+				patience = min(2*patience, connectTimeout/4)
+			}
 			if !sleep(ctx, backoff(n)) {
 				return
 			}
