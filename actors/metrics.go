@@ -3,6 +3,7 @@ package actors
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
@@ -32,6 +33,8 @@ type metrics struct {
 
 	grants, expiries, deadlocks, victims, rejected             metric.Int64Counter
 	waitTime, holdTime, commitTime, queueLength, entryCommands metric.Float64Histogram
+
+	byLimit sync.Map // of []metric.AddOption, by user and limit
 
 	// Only the sequencer's goroutine uses these.
 	byCause  map[lease.Cause][]metric.RecordOption
@@ -173,7 +176,12 @@ func (m *metrics) recordCommit(commands int, latency time.Duration) {
 }
 
 func (m *metrics) recordRejected(user, limit string) {
-	m.rejected.Add(context.Background(), 1, limitAttributes(user, limit))
+	key := [2]string{user, limit}
+	options, ok := m.byLimit.Load(key)
+	if !ok {
+		options, _ = m.byLimit.LoadOrStore(key, []metric.AddOption{limitAttributes(user, limit)})
+	}
+	m.rejected.Add(context.Background(), 1, options.([]metric.AddOption)...)
 }
 
 func limitAttributes(user, limit string) metric.MeasurementOption {

@@ -2,7 +2,6 @@ package sequencer
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
@@ -71,19 +70,19 @@ func (a *sequencerActor) applyOwn(p *proposal) {
 
 	a.round++
 	a.wakeEventPolls()
-	var postponed []*Call
+	postponed := make(map[*lane][]*Call)
 	for _, call := range p.queries {
 		switch {
 		case a.mayRead(call.tenant), isPing(call.Request):
 			a.answerQuery(call, p.at)
 		case a.term != nil:
-			postponed = append(postponed, call)
+			postponed[call.lane] = append(postponed[call.lane], call)
 		default:
 			a.reply(call, a.notLeader().Response())
 		}
 	}
-	for _, call := range slices.Backward(postponed) {
-		a.insert(call, 0)
+	for l, calls := range postponed {
+		a.insert(l, 0, calls...)
 	}
 }
 

@@ -23,14 +23,14 @@ import (
 const (
 	// A proposal, or a lane's share of it, ends with the call that takes it past its maximum.
 	maxProposalCost = 4096
-	maxLaneCost     = 1024
+	maxLaneCost     = 512
 
-	bytesPerUnit  = 256 // so a proposal has about 1 MiB at most
-	leasesPerUnit = 4   // in a keepalive response
+	bytesPerUnit  = 128 // so a proposal has about 512 KiB at most
+	leasesPerUnit = 2   // in a keepalive response
 	edgesPerUnit  = 256 // in a deadlock search
 
 	// maxReadBytes limits the responses to one user's queries between two proposals.
-	maxReadBytes = 1 << 20
+	maxReadBytes = maxPageBytes
 	// examinedEventBytes is what an event counts against that limit when a filter examines it.
 	examinedEventBytes = 4
 	// inFlightBytes is the average size that the calls of a full lane may have.
@@ -64,16 +64,15 @@ func (a *sequencerActor) enqueue(call *Call) {
 	a.arrivals++
 	call.lane, call.size, call.arrival = l, proto.Size(call.Request), a.arrivals
 	l.inFlight, l.bytes = l.inFlight+1, l.bytes+call.size
-	a.insert(call, len(l.queue))
+	a.insert(l, len(l.queue), call)
 }
 
-// insert puts a call at index i of its lane.
-func (a *sequencerActor) insert(call *Call, i int) {
-	l := call.lane
+// insert puts calls at index i of their lane.
+func (a *sequencerActor) insert(l *lane, i int, calls ...*Call) {
 	if len(l.queue) == 0 {
 		a.backlog = append(a.backlog, l)
 	}
-	l.queue = slices.Insert(l.queue, i, call)
+	l.queue = slices.Insert(l.queue, i, calls...)
 }
 
 // leaveLane stops counting a call as in flight.

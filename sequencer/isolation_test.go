@@ -42,9 +42,9 @@ func TestBacklogDelaysNoOtherLane(t *testing.T) {
 		h := newHarness(t, Config{}, false)
 		h.call("a open_session")
 		proposals := h.backlog(append(slices.Repeat([]string{bigWrite}, 40), "a keep_alive", "as other b open_session"))
-		const want = "[write@0s write@0s write@0s write@0s keep_alive@0s open_session@0s]"
-		if got := describeProposal(proposals[0]); got != want || len(proposals) != 10 {
-			t.Errorf("got %s as the first of %d proposals, want %s of 10", got, len(proposals), want)
+		const want = "[write@0s keep_alive@0s open_session@0s]"
+		if got := describeProposal(proposals[0]); got != want || len(proposals) != 40 {
+			t.Errorf("got %s as the first of %d proposals, want %s of 40", got, len(proposals), want)
 		}
 	})
 }
@@ -58,7 +58,7 @@ func TestUsersTakeTurnsInFullProposals(t *testing.T) {
 		}
 		logged := make(map[string]int)
 		for _, p := range newHarness(t, Config{}, false).backlog(lines) {
-			if size := proto.Size(p); size > 1<<20+maxValueBytes {
+			if size := proto.Size(p); size > 512<<10+maxValueBytes {
 				t.Errorf("got a proposal of %d bytes", size)
 			}
 			for _, cmd := range p.Commands {
@@ -74,8 +74,8 @@ func TestUsersTakeTurnsInFullProposals(t *testing.T) {
 func TestLaneIsBoundedInBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t, Config{Quota: access.Quota{InFlight: 32}}, false)
-		if got := describeProposal(h.backlog(slices.Repeat([]string{bigWrite}, 4))[0]); got != "[write@0s write@0s]" {
-			t.Errorf("got %s, want the two writes that fill 32 × 4 KiB", got)
+		if got := len(h.backlog(slices.Repeat([]string{bigWrite}, 4))); got != 2 {
+			t.Errorf("got %d proposals, want the two writes that fill 32 × 4 KiB", got)
 		}
 	})
 }
@@ -146,7 +146,7 @@ func TestWatchersOverTheReadLimitAreWokenInLaterRounds(t *testing.T) {
 		}
 		h.call("a open_session %s", bigMetadata)
 		if synctest.Wait(); len(rounds) != 1000 || rounds[999]-rounds[0] < 3 {
-			t.Errorf("got %d responses in rounds %v, want 4 MiB in at least 4 rounds", len(rounds), slices.Compact(rounds))
+			t.Errorf("got %d responses in rounds %v, want 4 MiB in several rounds", len(rounds), slices.Compact(rounds))
 		}
 	})
 }

@@ -16,7 +16,7 @@ import (
 const (
 	// A page ends after maxPageItems, or with the item that takes it past maxPageBytes.
 	maxPageItems = 1000
-	maxPageBytes = 1 << 20
+	maxPageBytes = 512 << 10
 	// examinedLeaseBytes is what a lease counts when it is sorted, whether or not it is returned.
 	examinedLeaseBytes = 64
 	// maxChainLinks is the maximum length of a wait chain.

@@ -3,6 +3,9 @@ package server
 import (
 	"runtime"
 	"sync/atomic"
+	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -16,12 +19,19 @@ const (
 	// quota allows in flight, and at least minBufferBytes. Reserved calls may take it to twice that.
 	bufferBytesPerRequest = 2 << 10
 	minBufferBytes        = 4 << 20
-	// smallBytes is the size up to which a message always gets a buffer and does not wait for a turn.
+	// smallBytes is the size up to which a message always gets a buffer and waits for no larger one.
 	smallBytes = 4 << 10
 	// maxReservedBodyBytes is the size up to which the body of a Batch counts as reserved.
 	maxReservedBodyBytes = 64 << 10
 	// itemBytes is what each request of a Batch counts in addition to its size.
 	itemBytes = 256
+
+	// Rejecting a request costs CPU too. Beyond rejectionRate calls per second, a user's rejections
+	// are delayed by up to maxRejectionDelay, which slows down clients that retry without a backoff.
+	// In a Batch, itemsPerRejection rejected requests count as one call.
+	rejectionRate     = 100
+	maxRejectionDelay = time.Second
+	itemsPerRejection = 32
 )
 
 // reservedProcedures may carry a request that keeps or ends a lease; see [access.Reserved].
@@ -41,25 +51,33 @@ func mayBeReserved(req *pb.Request) bool { return access.Reserved(req) || req.Ge
 // An account is what one user is using on this member.
 type account struct {
 	conns, calls, reservedCalls, watches, buffered gauge
-	// turns limits the large messages that are being encoded or decoded, so that one user cannot
-	// occupy every processor.
-	turns chan struct{}
+	// These limit the messages that are being encoded or decoded. A user's other calls wait here,
+	// and not in the scheduler's run queue, where other users' calls would wait behind them.
+	smallTurns, largeTurns chan struct{}
+	rejections             *rate.Limiter
 }
 
 func (s *Server) accountOf(user string) *account {
 	a, ok := s.accounts.Load(user)
 	if !ok {
-		a, _ = s.accounts.LoadOrStore(user, &account{turns: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))})
+		turns := max(1, runtime.GOMAXPROCS(0)/2)
+		a, _ = s.accounts.LoadOrStore(user, &account{
+			smallTurns: make(chan struct{}, turns),
+			largeTurns: make(chan struct{}, turns),
+			rejections: rate.NewLimiter(rejectionRate, rejectionRate),
+		})
 	}
 	return a.(*account)
 }
 
 // inTurn calls f, which encodes or decodes a message of the given size.
 func (a *account) inTurn(size int, f func()) {
+	turns := a.smallTurns
 	if size > smallBytes {
-		a.turns <- struct{}{}
-		defer func() { <-a.turns }()
+		turns = a.largeTurns
 	}
+	turns <- struct{}{}
+	defer func() { <-turns }()
 	f()
 }
 

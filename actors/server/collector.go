@@ -70,6 +70,12 @@ func (c *collector) reply(i int, resp *pb.Response) {
 
 // admit returns resp if there is space for it, and otherwise an error. The caller must hold mu.
 func (c *collector) admit(resp *pb.Response) *pb.Response {
+	if resp.GetError().GetReason() == pb.Reason_REASON_LIMIT_EXCEEDED {
+		c.x.rejected.Add(1)
+	}
+	if resp.GetAcquire().GetLease() != nil {
+		return resp // a grant is small
+	}
 	var logged bool
 	switch resp.Result.(type) {
 	case *pb.Response_KeepAlive, *pb.Response_Acquire, *pb.Response_RevokeSession:

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/leasekeeper/lkactor/sequencer/access"
@@ -25,6 +26,7 @@ type exchange struct {
 	quota    access.Quota
 	buffer   buffer // the request, and the response that is being sent
 	body     bytes.Reader
+	rejected atomic.Int64 // the requests that a limit has rejected
 }
 
 type exchangeKey struct{}
@@ -58,6 +60,7 @@ func (s *Server) authenticated(authenticate authenticator, next http.Handler) ht
 			return
 		}
 		defer calls.add(-1)
+		defer x.slowDown()
 		x.buffer = x.newBuffer()
 		defer x.buffer.release()
 		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), exchangeKey{}, x)))
@@ -70,8 +73,22 @@ func (x *exchange) newBuffer() buffer {
 
 // reject records that a limit has rejected a request, and returns err.
 func (x *exchange) reject(err *pb.Error) *pb.Error {
+	x.rejected.Add(1)
 	x.server.engine.RecordRejection(x.userName, err)
 	return err
+}
+
+// slowDown delays the end of a call if its user's requests are being rejected at a high rate.
+func (x *exchange) slowDown() {
+	n := int(x.rejected.Load())
+	if n == 0 || x.forwarded {
+		return
+	}
+	ctx, cancel := context.WithTimeout(x.request.Context(), maxRejectionDelay)
+	defer cancel()
+	if x.account.rejections.WaitN(ctx, 1+n/itemsPerRejection) != nil {
+		<-ctx.Done()
+	}
 }
 
 // readBody reads the request's body into memory that counts against the user's limit. It does not

@@ -161,6 +161,24 @@ func TestCallsAndWatchesAreBounded(t *testing.T) {
 	})
 }
 
+func TestRejectionsSlowDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := startOn(t, newPipeListener(), Config{Authenticate: func(r *http.Request) (*access.User, error) {
+			user, err := byRole(r)
+			user.Quota.Sessions = 1
+			return user, err
+		}}).as("user")
+		id, begin := h.hold("L"), time.Now()
+		for range 3 * rejectionRate {
+			h.call("OpenSession", `{"name": "second"}`).exceeds("sessions")
+			h.call("KeepAlive", `{"sessionId": %q}`, id).ok()
+		}
+		if got := time.Since(begin).Round(time.Millisecond); got != 2*time.Second {
+			t.Errorf("the calls took %v, want 2s after the initial burst", got)
+		}
+	})
+}
+
 func TestProbesWriteNoLogEntry(t *testing.T) {
 	a, b, _ := startCluster(t)
 	// An election also writes entries, so repeat the measurement until none interferes.
