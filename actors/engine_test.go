@@ -146,6 +146,21 @@ func TestLoggerAndMeter(t *testing.T) {
 	})
 }
 
+func TestEventsAreLoggedAtALimitedRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		_, c := start(t, actors.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		for range 300 {
+			l := must(must(c.NewSession(t.Context(), "a")).Acquire(t.Context(), "L"))
+			must(c.Revoke(t.Context(), "L", l.Token(), true))
+			synctest.Wait()
+		}
+		if got := strings.Count(log.String(), "revoked a lease"); got != 100 {
+			t.Errorf("got %d records, want the first 100", got)
+		}
+	})
+}
+
 // collect returns the sum of each metric.
 func collect(t *testing.T, reader metric.Reader) map[string]float64 {
 	var data metricdata.ResourceMetrics

@@ -15,8 +15,13 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer"
 )
 
-// maxPendingRecords is the number of log records that may wait for a slow handler.
-const maxPendingRecords = 256
+const (
+	// maxPendingRecords is the number of log records that may wait for a slow handler.
+	maxPendingRecords = 256
+	// The events of one user's sessions are logged at eventsPerSecond, after a burst of eventBurst.
+	eventsPerSecond = 2
+	eventBurst      = 100
+)
 
 // An engineLog writes records on a goroutine of its own, so that a full pipe or a slow disk cannot
 // stall the sequencer and make sessions expire.
@@ -27,6 +32,7 @@ type engineLog struct {
 	done    chan struct{}
 
 	limitWarnings rate.Sometimes
+	eventLimits   map[string]*rate.Limiter // by user; only the sequencer's goroutine uses it
 }
 
 func newEngineLog(out *slog.Logger) *engineLog {
@@ -37,6 +43,7 @@ func newEngineLog(out *slog.Logger) *engineLog {
 		pending:       make(chan func(), maxPendingRecords),
 		done:          make(chan struct{}),
 		limitWarnings: rate.Sometimes{Interval: time.Second},
+		eventLimits:   make(map[string]*rate.Limiter),
 	}
 	l.Logger = slog.New(asyncHandler{out.Handler(), l})
 	go func() {
@@ -60,13 +67,23 @@ func (l *engineLog) close() {
 // event logs the events that an operator may need to know about.
 func (l *engineLog) event(e *lease.Event) {
 	log := func(level slog.Level, message string, args ...any) {
+		if !l.Enabled(context.Background(), level) {
+			return
+		}
+		if l.eventLimits[e.Client.User] == nil {
+			l.eventLimits[e.Client.User] = rate.NewLimiter(eventsPerSecond, eventBurst)
+		}
+		if !l.eventLimits[e.Client.User].Allow() {
+			l.dropped.Add(1)
+			return
+		}
 		l.Log(context.Background(), level, message, append(args, "session", e.Client.Name, "session_id", e.Client.ID)...)
 	}
 	switch {
 	case e.Type == lease.EventDeadlock:
 		var cycle []string
 		for _, w := range e.Detail.Deadlock.Through {
-			cycle = append(cycle, fmt.Sprintf("%s waits for %s on %s", w.Waiter.Name, w.Blocker.Name, w.Lock))
+			cycle = append(cycle, fmt.Sprintf("%.100s waits for %.100s on %.100s", w.Waiter.Name, w.Blocker.Name, w.Lock))
 		}
 		log(slog.LevelInfo, "aborted a deadlock victim", "cycle", strings.Join(cycle, ", "))
 	case e.Cause == lease.CauseRevoked && e.Granted():

@@ -19,10 +19,13 @@ const (
 	// quota allows in flight, and at least minBufferBytes. Reserved calls may take it to twice that.
 	bufferBytesPerRequest = 2 << 10
 	minBufferBytes        = 4 << 20
-	// smallBytes is the size up to which a message always gets a buffer and waits for no larger one.
+	// smallBytes is the size up to which a message always gets a buffer, and does not queue behind
+	// large messages.
 	smallBytes = 4 << 10
 	// maxReservedBodyBytes is the size up to which the body of a Batch counts as reserved.
 	maxReservedBodyBytes = 64 << 10
+	// maxExcessCalls limits the calls that are being rejected for their number. Further ones are reset.
+	maxExcessCalls = 2048
 	// itemBytes is what each request of a Batch counts in addition to its size.
 	itemBytes = 256
 
@@ -34,15 +37,24 @@ const (
 	itemsPerRejection = 32
 )
 
-// reservedProcedures may carry a request that keeps or ends a lease; see [access.Reserved].
-var reservedProcedures = map[string]bool{
-	pbconnect.LockServiceKeepAliveProcedure:     true,
-	pbconnect.LockServiceAcquireProcedure:       true,
-	pbconnect.LockServiceCancelAcquireProcedure: true,
-	pbconnect.LockServiceRenewProcedure:         true,
-	pbconnect.LockServiceReleaseProcedure:       true,
-	pbconnect.LockServiceCloseSessionProcedure:  true,
-	pbconnect.LockServiceBatchProcedure:         true,
+// A callClass says whether an RPC keeps or ends a lease; see [access.Reserved]. The calls of each
+// class are counted separately.
+type callClass int
+
+const (
+	regularCall callClass = iota
+	mixedCall             // it depends on the request
+	reservedCall
+)
+
+var callClasses = map[string]callClass{
+	pbconnect.LockServiceAcquireProcedure:       mixedCall,
+	pbconnect.LockServiceBatchProcedure:         mixedCall,
+	pbconnect.LockServiceKeepAliveProcedure:     reservedCall,
+	pbconnect.LockServiceCancelAcquireProcedure: reservedCall,
+	pbconnect.LockServiceRenewProcedure:         reservedCall,
+	pbconnect.LockServiceReleaseProcedure:       reservedCall,
+	pbconnect.LockServiceCloseSessionProcedure:  reservedCall,
 }
 
 // mayBeReserved is like [access.Reserved], but includes every acquire, because it may be a retry.
@@ -50,7 +62,8 @@ func mayBeReserved(req *pb.Request) bool { return access.Reserved(req) || req.Ge
 
 // An account is what one user is using on this member.
 type account struct {
-	conns, calls, reservedCalls, watches, buffered gauge
+	conns, watches, buffered, excessCalls gauge
+	calls                                 [reservedCall + 1]gauge
 	// These limit the messages that are being encoded or decoded. A user's other calls wait here,
 	// and not in the scheduler's run queue, where other users' calls would wait behind them.
 	smallTurns, largeTurns chan struct{}

@@ -84,7 +84,8 @@ func (s *Server) onLeader(ctx context.Context, req proto.Message,
 	s.audit(id, req)
 	try := func() error {
 		if leader := s.remoteLeader(id); leader != nil {
-			if err := callAs(ctx, id.User, func(ctx context.Context) error { return remote(ctx, leader.admin) }); err != nil {
+			rpc := func(ctx context.Context) error { return remote(ctx, leader.admin) }
+			if err := leader.callAs(ctx, id.User, adminAbortDelay, rpc); err != nil {
 				return err
 			}
 			return nil

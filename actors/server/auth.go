@@ -68,7 +68,7 @@ func checkLocal(r *http.Request) *pb.Error {
 func (s *Server) sameOrigin(next http.Handler) http.Handler {
 	protection := http.NewCrossOriginProtection()
 	protection.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		s.turnAway(w, r, pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED, "cross-origin requests are not allowed"))
+		s.rejectAnonymous(w, r, pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED, "cross-origin requests are not allowed"))
 	}))
 	protected := protection.Handler(next)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -80,12 +80,12 @@ func (s *Server) sameOrigin(next http.Handler) http.Handler {
 	})
 }
 
-// turnAway fails an unauthenticated request and, unless users share its connection, closes that.
-func (s *Server) turnAway(w http.ResponseWriter, r *http.Request, err *pb.Error) {
-	if s.conns.countAnonymous(r) {
+// rejectAnonymous fails an unauthenticated request. It closes the connection unless users share it.
+func (s *Server) rejectAnonymous(w http.ResponseWriter, r *http.Request, err *pb.Error) {
+	if isAnonymous(r) {
 		w.Header().Set("Connection", "close")
 	}
-	writeError(w, r, err)
+	s.conns.serveAnonymous(w, r, func() { writeError(w, r, err) })
 }
 
 // routes returns the handler of the public port. The requests that match a pattern of open need no
@@ -93,14 +93,13 @@ func (s *Server) turnAway(w http.ResponseWriter, r *http.Request, err *pb.Error)
 func (s *Server) routes(open, protected *http.ServeMux) http.Handler {
 	authenticated := s.authenticated(s.authenticate, protected)
 	return s.sameOrigin(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		handler := authenticated
 		if !strings.HasPrefix(r.URL.Path, "/lkactor.") { // skip the lookup for RPCs
 			if h, pattern := open.Handler(r); pattern != "" {
-				s.conns.countAnonymous(r)
-				handler = h
+				s.conns.serveAnonymous(w, r, func() { h.ServeHTTP(w, r) })
+				return
 			}
 		}
-		handler.ServeHTTP(w, r)
+		authenticated.ServeHTTP(w, r)
 	}))
 }
 

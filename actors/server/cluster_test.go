@@ -17,10 +17,11 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// listenFixed listens below the ephemeral range, so the port stays free after it is closed.
+// listenFixed listens below the ephemeral range, so the port stays free after it is closed. Each
+// package has its own range, because their tests run in parallel.
 func listenFixed() net.Listener {
 	for {
-		if l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 20_000+rand.IntN(10_000))); err == nil {
+		if l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 20_000+rand.IntN(3000))); err == nil {
 			return l
 		}
 	}
@@ -36,7 +37,7 @@ func startCluster(t *testing.T) (a, b, c *harness) {
 	}
 	for name, l := range reserved {
 		l.Close()
-		cluster := &durable.Cluster{Members: addresses, Timeout: time.Second} // the machine may be busy
+		cluster := &durable.Cluster{Members: addresses, Timeout: 2 * time.Second, WriteLimit: time.Minute} // the machine may be busy
 		journal, err := durable.Open(t.TempDir(), durable.Options{Member: name, Cluster: cluster})
 		check(t, err)
 		t.Cleanup(func() { _ = journal.Close() })

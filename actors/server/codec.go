@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"strings"
 
@@ -11,8 +12,13 @@ import (
 	"google.golang.org/protobuf/reflect/protopath"
 	"google.golang.org/protobuf/reflect/protorange"
 
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
+
+// errBatchTooLong is detected before a batch is decoded, because empty requests take 30 times as
+// much memory afterwards.
+var errBatchTooLong = access.LimitError("batch_requests", maxBatchRequests)
 
 // An inbound is the encoded request of any RPC. The codecs leave decoding to the handler, which
 // knows the user and can give an error a reason.
@@ -30,6 +36,9 @@ func decode[Req proto.Message](x *exchange, in *inbound, prototype Req) (req Req
 	}
 	in.data = nil
 	x.body.Reset(nil)
+	if err == errBatchTooLong {
+		return req, x.reject(errBatchTooLong)
+	}
 	if err != nil {
 		err = pb.Errorf(pb.Reason_REASON_INVALID_ARGUMENT, "invalid %s: %.500s",
 			proto.MessageName(req).Name(), strings.ToValidUTF8(err.Error(), "?"))
@@ -66,7 +75,28 @@ func (jsonCodec) Marshal(m any) ([]byte, error) {
 }
 
 func (jsonCodec) Unmarshal(data []byte, m any) error {
-	*m.(*inbound) = inbound{bytes.Clone(data), protojson.Unmarshal}
+	*m.(*inbound) = inbound{bytes.Clone(data), unmarshalJSON}
+	return nil
+}
+
+func unmarshalJSON(data []byte, m proto.Message) error {
+	if _, ok := m.(*pb.BatchRequest); ok {
+		var batch struct{ Requests requestCount }
+		if err := json.Unmarshal(data, &batch); err != nil {
+			return err
+		}
+	}
+	return protojson.Unmarshal(data, m)
+}
+
+// A requestCount checks the length of a JSON array without storing it.
+type requestCount struct{}
+
+func (*requestCount) UnmarshalJSON(data []byte) error {
+	var requests []struct{}
+	if _ = json.Unmarshal(data, &requests); len(requests) > maxBatchRequests { // protojson reports type errors
+		return errBatchTooLong
+	}
 	return nil
 }
 
@@ -83,11 +113,25 @@ func (binaryCodec) MarshalAppend(buf []byte, m any) ([]byte, error) {
 }
 
 func (binaryCodec) Unmarshal(data []byte, m any) error {
-	*m.(*inbound) = inbound{bytes.Clone(data), unmarshalStrict}
+	*m.(*inbound) = inbound{bytes.Clone(data), unmarshalBinary}
 	return nil
 }
 
-func unmarshalStrict(data []byte, m proto.Message) error {
+// countFields returns the number of well-formed fields at the start of an encoded message.
+func countFields(data []byte) int {
+	for n := 0; ; n++ {
+		_, _, size := protowire.ConsumeField(data)
+		if size < 0 {
+			return n
+		}
+		data = data[size:]
+	}
+}
+
+func unmarshalBinary(data []byte, m proto.Message) error {
+	if _, ok := m.(*pb.BatchRequest); ok && countFields(data) > maxBatchRequests {
+		return errBatchTooLong
+	}
 	// Walking a message by reflection is slow. Skip it if the known fields account for all bytes.
 	err := proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(data, m)
 	if err != nil || proto.Size(m) == len(data) {

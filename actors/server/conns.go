@@ -17,10 +17,10 @@ const (
 	anonymousTimeout = 10 * time.Second
 	// maxAnonymousConns limits their number. A new one replaces the oldest, so idle connections
 	// cannot lock users out.
-	maxAnonymousConns = 2048
-	// maxAnonymousRequests limits the requests that the open anonymous connections have made, not
-	// counting the first of each. With HTTP/2, all of them could still be in progress.
-	maxAnonymousRequests = 4096
+	maxAnonymousConns = 1024
+	// maxAnonymousStreams limits the unauthenticated HTTP/2 requests in progress, not counting one
+	// per connection.
+	maxAnonymousStreams = 1024
 )
 
 // conns tracks the connections of the public port.
@@ -28,17 +28,15 @@ type conns struct {
 	mu        sync.Mutex
 	open      map[net.Conn]*conn
 	anonymous list.List // of *conn, oldest first
-	requests  int       // counted against maxAnonymousRequests
+	streams   gauge     // see maxAnonymousStreams
 }
 
 type conn struct {
-	socket net.Conn                // below TLS, so that Close does not block
-	owner  atomic.Pointer[account] // nil while the connection is anonymous
-	timer  *time.Timer
-
-	// These are guarded by conns.mu.
-	element  *list.Element // in conns.anonymous, or nil
-	requests int
+	socket  net.Conn                // below TLS, so that Close does not block
+	owner   atomic.Pointer[account] // nil while the connection is anonymous
+	timer   *time.Timer
+	streams gauge         // 1 while an unauthenticated request is in progress
+	element *list.Element // in conns.anonymous, or nil; guarded by conns.mu
 }
 
 type connKey struct{}
@@ -81,7 +79,6 @@ func (cs *conns) update(nc net.Conn, state http.ConnState) {
 func (cs *conns) unlist(c *conn) {
 	if c.element != nil {
 		cs.anonymous.Remove(c.element)
-		cs.requests -= max(0, c.requests-1)
 		c.element = nil
 		c.timer.Stop()
 	}
@@ -107,21 +104,36 @@ func (cs *conns) adopt(r *http.Request, owner *account, limit int) bool {
 	return true
 }
 
-// countAnonymous records an unauthenticated request, and closes its connection if that is over
-// maxAnonymousRequests. It reports whether the connection is anonymous: one from a proxy may also
-// carry the calls of users.
-func (cs *conns) countAnonymous(r *http.Request) bool {
+// isAnonymous reports whether no user has made a call over the connection of r.
+func isAnonymous(r *http.Request) bool {
 	c, _ := r.Context().Value(connKey{}).(*conn)
-	cs.mu.Lock()
-	defer cs.mu.Unlock()
-	if c == nil || c.element == nil {
-		return false
-	}
-	if c.requests++; c.requests > 1 {
-		if cs.requests++; cs.requests > maxAnonymousRequests {
-			cs.unlist(c)
+	return c != nil && c.owner.Load() == nil
+}
+
+// serveAnonymous calls respond for an unauthenticated request. Beyond maxAnonymousStreams it resets
+// the stream instead, and closes the connection unless users share it, as they do behind a proxy.
+func (cs *conns) serveAnonymous(w http.ResponseWriter, r *http.Request, respond func()) {
+	c, _ := r.Context().Value(connKey{}).(*conn)
+	switch {
+	case c == nil: // on the members' port
+	case c.streams.tryAdd(1, 1):
+		defer c.streams.add(-1)
+	case cs.streams.tryAdd(1, maxAnonymousStreams):
+		defer cs.streams.add(-1)
+	default:
+		if isAnonymous(r) {
 			c.socket.Close()
 		}
+		panic(http.ErrAbortHandler)
 	}
-	return true
+	respond()
+	finishStream(w, r)
+}
+
+// finishStream sends the rest of an HTTP/2 response. A client that does not read it would otherwise
+// keep the stream in memory after the handler has returned, when no limit counts it.
+func finishStream(w http.ResponseWriter, r *http.Request) {
+	if r.ProtoMajor == 2 {
+		_, _ = r.Body.Close(), http.NewResponseController(w).Flush()
+	}
 }

@@ -21,7 +21,8 @@ type exchange struct {
 	response     *http.ResponseController
 	authenticate authenticator
 
-	userName string // unlike identity, it never changes, so any goroutine may read it
+	userName string // immutable, unlike identity, so any goroutine may read it
+	class    callClass
 	account  *account
 	quota    access.Quota
 	buffer   buffer // the request, and the response that is being sent
@@ -40,31 +41,53 @@ func (s *Server) authenticated(authenticate authenticator, next http.Handler) ht
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		id, err := authenticate(r)
 		if err != nil {
-			s.turnAway(w, r, err)
+			s.rejectAnonymous(w, r, err)
 			return
 		}
 		x := &exchange{
 			identity: id, server: s, request: r, response: http.NewResponseController(w), authenticate: authenticate,
 			userName: id.Name, account: s.accountOf(id.Name), quota: id.Quota.Or(s.engine.Quota()),
+			class: callClasses[r.URL.Path],
 		}
 		q := &x.quota
 		if !s.conns.adopt(r, x.account, q.Sessions+q.Watches+q.InFlight) {
 			w.Header().Set("Connection", "close") // serve the call, which may be a keepalive
 		}
-		calls, limit := &x.account.calls, q.InFlight+q.Watches
-		if reservedProcedures[r.URL.Path] {
-			calls, limit = &x.account.reservedCalls, q.InFlight+q.Watches+q.Sessions
+		calls, limit := &x.account.calls[x.class], q.InFlight+q.Watches
+		if x.class == mixedCall {
+			limit += q.Sessions // for parked polls
 		}
-		if !calls.tryAdd(1, limit) {
-			writeError(w, r, x.reject(access.LimitError("calls", limit)))
-			return
+		admitted := calls.tryAdd(1, limit)
+		if !admitted {
+			if calls = &x.account.excessCalls; !calls.tryAdd(1, maxExcessCalls) {
+				panic(http.ErrAbortHandler)
+			}
 		}
 		defer calls.add(-1)
-		defer x.slowDown()
-		x.buffer = x.newBuffer()
-		defer x.buffer.release()
-		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), exchangeKey{}, x)))
+		if admitted {
+			x.serve(w, next)
+		} else {
+			writeError(w, r, x.reject(access.LimitError("calls", limit)))
+		}
+		if !id.forwarded { // the follower does both
+			x.slowDown()
+			finishStream(w, r)
+		}
 	})
+}
+
+func (x *exchange) serve(w http.ResponseWriter, handler http.Handler) {
+	x.buffer = x.newBuffer()
+	defer x.buffer.release()
+	handler.ServeHTTP(w, x.request.WithContext(context.WithValue(x.request.Context(), exchangeKey{}, x)))
+}
+
+// startWatch counts a long-lived stream against the user's quota until the caller calls end.
+func (x *exchange) startWatch() (end func(), err *pb.Error) {
+	if !x.account.watches.tryAdd(1, x.quota.Watches) {
+		return nil, x.reject(access.LimitError("watches", x.quota.Watches))
+	}
+	return func() { x.account.watches.add(-1) }, nil
 }
 
 func (x *exchange) newBuffer() buffer {
@@ -81,7 +104,7 @@ func (x *exchange) reject(err *pb.Error) *pb.Error {
 // slowDown delays the end of a call if its user's requests are being rejected at a high rate.
 func (x *exchange) slowDown() {
 	n := int(x.rejected.Load())
-	if n == 0 || x.forwarded {
+	if n == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(x.request.Context(), maxRejectionDelay)
@@ -103,7 +126,7 @@ func (x *exchange) readBody() ([]byte, *pb.Error) {
 		}
 		if len(body) == cap(body) {
 			more := max(need, itemBytes) + 1
-			if err := x.buffer.grow(more, reservedProcedures[r.URL.Path] && need <= maxReservedBodyBytes); err != nil {
+			if err := x.buffer.grow(more, x.class != regularCall && need <= maxReservedBodyBytes); err != nil {
 				return nil, x.reject(err)
 			}
 			body = slices.Grow(body, more)

@@ -31,6 +31,8 @@ const (
 	// abortDelay is how long a forwarded call outlives its leader's term. After an orderly transfer,
 	// the old leader uses that time to report a definite outcome.
 	abortDelay = 100 * time.Millisecond
+	// adminAbortDelay is the same for admin calls. A transfer reports the cluster's status afterwards.
+	adminAbortDelay = 5 * time.Second
 )
 
 var errDial = errors.New("cannot connect to the leader")
@@ -108,7 +110,15 @@ func (s *Server) remoteLeader(id identity) *peer {
 
 // callAs runs one RPC to a peer on behalf of user. A transport error is REASON_NOT_LOGGED only if
 // the RPC never had a connection. Otherwise the leader may have received it.
-func callAs(ctx context.Context, user *access.User, rpc func(context.Context) error) *pb.Error {
+//
+// The RPC is aborted once the leader has changed and grace has elapsed, because a stalled leader may
+// answer pings but not calls.
+func (p *peer) callAs(ctx context.Context, user *access.User, grace time.Duration,
+	rpc func(context.Context) error,
+) *pb.Error {
+	ctx, abort := context.WithCancel(ctx)
+	defer abort()
+	defer context.AfterFunc(p.term, func() { time.AfterFunc(grace, abort) })()
 	var connected atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
@@ -127,17 +137,13 @@ func callAs(ctx context.Context, user *access.User, rpc func(context.Context) er
 }
 
 // forward sends calls to the leader as one Batch and runs their callbacks as responses arrive. An
-// error applies to the calls that are still unanswered. It gives up when the leader changes: a
-// stalled leader may answer pings but not calls.
+// error applies to the calls that are still unanswered.
 func (p *peer) forward(ctx context.Context, user *access.User, calls []*sequencer.Call) *pb.Error {
-	ctx, abort := context.WithCancel(ctx)
-	defer abort()
-	defer context.AfterFunc(p.term, func() { time.AfterFunc(abortDelay, abort) })()
 	batch := &pb.BatchRequest{Requests: make([]*pb.Request, len(calls))}
 	for i, call := range calls {
 		batch.Requests[i] = call.Request
 	}
-	return callAs(ctx, user, func(ctx context.Context) error {
+	return p.callAs(ctx, user, abortDelay, func(ctx context.Context) error {
 		stream, err := p.locks.Batch(ctx, batch)
 		if err != nil {
 			return err

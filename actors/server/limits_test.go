@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -50,8 +51,8 @@ func (r reply) exceeds(limit string) {
 func (h *harness) checkIdle(user string) {
 	h.t.Helper()
 	a := h.server.accountOf(user)
-	if got := [...]int64{a.calls.n.Load(), a.reservedCalls.n.Load(), a.watches.n.Load(), a.buffered.n.Load()}; got != [4]int64{} {
-		h.t.Errorf("calls, reserved calls, watches and bytes: got %v, want none", got)
+	if got := [...]int64{a.calls[regularCall].n.Load(), a.calls[mixedCall].n.Load(), a.watches.n.Load(), a.buffered.n.Load()}; got != [4]int64{} {
+		h.t.Errorf("regular calls, mixed calls, watches and bytes: got %v, want none", got)
 	}
 }
 
@@ -90,13 +91,48 @@ func TestAnonymousConnectionsAreBounded(t *testing.T) {
 			t.Error("a new connection must replace the oldest anonymous one")
 		}
 		h.as("user").hold("L")
-
-		prober := l.send(strings.Repeat("GET /readyz HTTP/1.1\r\nHost: localhost\r\n\r\n", maxAnonymousRequests+2))
-		go io.Copy(io.Discard, prober)
-		if !isClosed(prober) {
-			t.Error("the connection is open after too many anonymous requests")
-		}
 	})
+}
+
+// stalledStreams returns HTTP/2 frames for maxStreams GET requests with a flow-control window of 0.
+func stalledStreams(key, path string) string {
+	frames := []byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + "\x00\x00\x06\x04\x00\x00\x00\x00\x00" + "\x00\x04\x00\x00\x00\x00")
+	var block []byte
+	for _, h := range [][2]string{{":method", "GET"}, {":scheme", "http"}, {":path", path}, {"authorization", key}} {
+		block = fmt.Appendf(block, "\x00%c%s%c%s", len(h[0]), h[0], len(h[1]), h[1])
+	}
+	for i := range byte(maxStreams) {
+		const headers, endStreamAndHeaders = 1, 5
+		frames = append(append(frames, 0, 0, byte(len(block)), headers, endStreamAndHeaders, 0, 0, 0, 2*i+1), block...)
+	}
+	return string(frames)
+}
+
+func TestUnreadHTTP2ResponsesAreBounded(t *testing.T) {
+	const conns = 60
+	for _, c := range []struct {
+		key, path string
+		limit     int
+	}{{"", "/", maxAnonymousStreams}, {"viewer", "/unknown", 2 + maxExcessCalls}} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newPipeListener()
+			h := startOn(t, l, Config{Authenticate: func(r *http.Request) (*access.User, error) {
+				user, err := byRole(r)
+				user.Quota = access.Quota{Watches: 1, InFlight: 1}
+				return user, err
+			}})
+			before := runtime.NumGoroutine()
+			for range conns {
+				go io.Copy(io.Discard, l.send(stalledStreams(c.key, c.path)))
+			}
+			time.Sleep(2 * maxRejectionDelay)
+			synctest.Wait()
+			if got := runtime.NumGoroutine() - before; got < c.limit/2 || got > c.limit+10*conns {
+				t.Errorf("%q: %d streams left %d goroutines, want about %d", c.key, conns*maxStreams, got, c.limit)
+			}
+			h.as("user").hold("L")
+		})
+	}
 }
 
 func TestSlowUserFillsOnlyOwnBuffers(t *testing.T) {
@@ -135,6 +171,20 @@ func TestBatchResponseIsBounded(t *testing.T) {
 	}
 }
 
+func TestLongBatchIsNotDecoded(t *testing.T) {
+	items := strings.Repeat("{},", maxBatchRequests) + "{}"
+	for data, unmarshal := range map[string]func([]byte, proto.Message) error{
+		strings.Repeat("\x0a\x00", maxBatchRequests+1):  unmarshalBinary,
+		`{"requests": [` + items + `], "requests": []}`: unmarshalJSON,
+		`{"requests": [` + items:                        unmarshalJSON,
+	} {
+		batch := new(pb.BatchRequest)
+		if err := unmarshal([]byte(data), batch); err == nil || len(batch.Requests) > 0 {
+			t.Errorf("%.20q: decoded %d requests, with error %v", data, len(batch.Requests), err)
+		}
+	}
+}
+
 func TestCallsAndWatchesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newPipeListener()
@@ -148,12 +198,16 @@ func TestCallsAndWatchesAreBounded(t *testing.T) {
 		h.call("Watch", `{}`).exceeds("watches")
 		l.send(rawCall("user", "ListLocks", 2, "{"))
 		h.call("ListLocks", `{}`).exceeds("calls")
+		for range 3 {
+			l.send(rawCall("user", "Acquire", 2, "{"))
+		}
+		h.call("Acquire", `{}`).exceeds("calls")
 		h.call("KeepAlive", `{"sessionId": %q}`, id).ok()
 		h.as("user two").call("ListLocks", `{}`).ok()
 
-		fourth := l.send(rawCall("user", "KeepAlive", 2, "{}"))
-		go io.Copy(io.Discard, fourth)
-		if !isClosed(fourth) {
+		extra := l.send(rawCall("user", "KeepAlive", 2, "{}"))
+		go io.Copy(io.Discard, extra)
+		if !isClosed(extra) {
 			t.Error("a connection over the user's limit stays open")
 		}
 		time.Sleep(2 * writeTimeout)

@@ -67,6 +67,12 @@ func registerReflection(mux *http.ServeMux) {
 	register := func(path string, handler http.Handler) {
 		mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
 			// Tools keep this bidirectional stream open for as long as they run.
+			end, err := exchangeOf(r.Context()).startWatch()
+			if err != nil {
+				writeError(w, r, err)
+				return
+			}
+			defer end()
 			response := http.NewResponseController(w)
 			_, _ = response.SetReadDeadline(time.Time{}), response.SetWriteDeadline(time.Time{})
 			handler.ServeHTTP(w, r)

@@ -62,9 +62,6 @@ func (s *Server) registerOp(mux *http.ServeMux, procedure string, op protoreflec
 
 func (s *Server) batch(ctx context.Context, req *pb.BatchRequest, send sendFunc) error {
 	x := exchangeOf(ctx)
-	if len(req.Requests) > maxBatchRequests {
-		return x.reject(access.LimitError("batch_requests", maxBatchRequests))
-	}
 	if countLargeReads(req.Requests) > maxBatchLargeReads {
 		return x.reject(access.LimitError("batch_list_and_get_requests", maxBatchLargeReads))
 	}
@@ -75,7 +72,8 @@ func (s *Server) batch(ctx context.Context, req *pb.BatchRequest, send sendFunc)
 	req.Requests = nil // a parked request must not keep the others in memory
 	for {
 		items, last := s.await(ctx, pending)
-		if err := send(&pb.BatchResponse{Items: items}, last); err != nil {
+		// After a rejection the end of the stream may be delayed, which must not hold up the items.
+		if err := send(&pb.BatchResponse{Items: items}, last && x.rejected.Load() == 0); err != nil {
 			pending.fail(asError(err))
 			pending.take() // so that the exchange releases their buffer
 			return err
@@ -90,11 +88,11 @@ func (s *Server) batch(ctx context.Context, req *pb.BatchRequest, send sendFunc)
 // on all members, so the stream continues across a leader change (A4).
 func (s *Server) watch(ctx context.Context, req *pb.WatchRequest, send sendFunc) error {
 	x := exchangeOf(ctx)
-	// The sequencer counts a watch only while its poll is parked.
-	if !x.account.watches.tryAdd(1, x.quota.Watches) {
-		return x.reject(access.LimitError("watches", x.quota.Watches))
+	end, err := x.startWatch() // the sequencer counts a watch only while its poll is parked
+	if err != nil {
+		return err
 	}
-	defer x.account.watches.add(-1)
+	defer end()
 	for timeout := time.Duration(0); s.stopping.Err() == nil; timeout = progressInterval {
 		page, err := s.pollEvents(ctx, req, timeout)
 		if err != nil {

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"connectrpc.com/connect"
-	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -80,7 +79,7 @@ func handleStream[Req proto.Message](mux *http.ServeMux, procedure string, proto
 		case err != nil:
 			writeError(w, r, err)
 		case contentType == jsonType:
-			in, out := &inbound{body, protojson.Unmarshal}, &lineWriter{w: w}
+			in, out := &inbound{body, unmarshalJSON}, &lineWriter{w: w}
 			if err := serve(r.Context(), in, out.write); err != nil {
 				out.fail(r, err)
 			}

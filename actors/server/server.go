@@ -25,7 +25,7 @@ import (
 const (
 	// maxRequestBytes limits the body of an RPC.
 	maxRequestBytes = 1 << 20
-	// maxResponseBytes limits one message of a Batch, which ends with the response that exceeds it.
+	// maxResponseBytes limits one message of a Batch. Beyond it, large responses become errors.
 	maxResponseBytes = 4 << 20
 	// maxHeaderBytes limits the headers of a client's request, and maxFrameBytes an HTTP/2 frame.
 	maxHeaderBytes = 16 << 10
@@ -35,8 +35,12 @@ const (
 	// maxBatchLargeReads limits the List and Get requests among them. The batch's other responses
 	// wait for theirs.
 	maxBatchLargeReads = 16
-	// maxStreams limits the concurrent calls on one HTTP/2 connection.
-	maxStreams = 1000
+	// maxStreams limits the concurrent calls on a client's HTTP/2 connection, and maxUnreadBytes
+	// their unread bodies. net/http allocates both before any handler can check a limit.
+	maxStreams     = 100
+	maxUnreadBytes = 64 << 10
+	// maxMemberStreams limits the concurrent calls on a connection between members.
+	maxMemberStreams = 1000
 
 	// readTimeout limits the time for a request to arrive.
 	readTimeout = 10 * time.Second
@@ -103,6 +107,7 @@ func New(engine *actors.Engine, config Config) *Server {
 	s.members = s.httpServer(s.authenticated(forwardedUser, protected))
 	s.public = s.httpServer(s.routes(open, protected))
 	s.public.MaxHeaderBytes, s.public.ConnContext, s.public.ConnState = maxHeaderBytes, s.conns.accept, s.conns.update
+	s.public.HTTP2.MaxConcurrentStreams, s.public.HTTP2.MaxReceiveBufferPerConnection = maxStreams, maxUnreadBytes
 	return s
 }
 
@@ -121,7 +126,8 @@ func (s *Server) httpServer(handler http.Handler) *http.Server {
 		HTTP2: &http.HTTP2Config{
 			SendPingTimeout:      pingTimeout,
 			PingTimeout:          pingTimeout,
-			MaxConcurrentStreams: maxStreams,
+			MaxConcurrentStreams: maxMemberStreams,
+			WriteByteTimeout:     writeTimeout,
 			MaxReadFrameSize:     maxFrameBytes,
 		},
 	}

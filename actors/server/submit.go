@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -35,8 +36,11 @@ func (s *Server) submit(ctx context.Context, id identity, requests []*pb.Request
 			c.reply(i, err.Response())
 			continue
 		}
-		if req.GetRevoke() != nil || req.GetRevokeSession() != nil {
-			s.audit(id, req)
+		// The admin of a prefix could flood the log. The engine logs its effective revocations.
+		if r := req.GetRevoke(); r != nil && id.Has(access.RoleAdmin, "") {
+			s.audit(id, r)
+		} else if r := req.GetRevokeSession(); r != nil {
+			s.audit(id, r)
 		}
 		calls = append(calls, &sequencer.Call{
 			User:      id.User,

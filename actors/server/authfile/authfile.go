@@ -15,8 +15,8 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"regexp"
 	"strings"
+	"unicode"
 
 	"go.yaml.in/yaml/v3"
 
@@ -29,10 +29,16 @@ const (
 	maxPrefixBytes = 1 << 10
 )
 
-var (
-	validName = regexp.MustCompile(`^[\pL\pN_.@:/+-]{1,128}$`)
-	validHash = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
-)
+func validName(name string) bool {
+	return name != "" && len(name) <= 128 && !strings.ContainsFunc(name, func(r rune) bool {
+		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("_.@:/+-", r)
+	})
+}
+
+func validHash(hash string) bool {
+	digits, ok := strings.CutPrefix(hash, "sha256:")
+	return ok && len(digits) == 2*sha256.Size && strings.Trim(digits, "0123456789abcdef") == ""
+}
 
 // A File is a parsed auth file. It is immutable and safe for concurrent use.
 type File struct {
@@ -110,7 +116,7 @@ func eachField(mapping *yaml.Node, visit func(key string, value *yaml.Node) erro
 }
 
 func (f *File) addUser(name string, fields *yaml.Node) error {
-	if !validName.MatchString(name) {
+	if !validName(name) {
 		return fmt.Errorf("user name %q must be 1 to 128 letters, digits or characters of _.@:/+-", name)
 	}
 	user := &access.User{Name: name, Roles: make(map[string]access.Role), Quota: access.TenantQuota()}
@@ -140,7 +146,7 @@ func (f *File) addKeys(user *access.User, list *yaml.Node) error {
 		return errors.New("keys must be a list of hashes")
 	}
 	for i, hash := range hashes {
-		if !validHash.MatchString(hash) {
+		if !validHash(hash) {
 			return fmt.Errorf("key %d must be sha256: and 64 lowercase hex digits; use lkactor key create", i+1)
 		}
 		if err := claim(f.byHash, "API key", hash, user); err != nil {
