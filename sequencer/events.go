@@ -13,10 +13,12 @@ import (
 )
 
 // A watcher can resume after any of the last retainedEvents events, or after fewer if their names
-// and metadata exceed retainedEventBytes (A4).
+// and metadata exceed retainedEventBytes (A4). An event younger than minEventAge is not dropped for
+// its size, so that a burst of large events cannot overtake the watchers of other users.
 const (
 	retainedEvents     = 1 << 16
 	retainedEventBytes = 32 << 20
+	minEventAge        = lease.Duration(time.Second)
 )
 
 // An eventLog is a ring buffer of recent events. Snapshots include only its revision.
@@ -69,7 +71,7 @@ func (f *eventFilter) matches(e *loggedEvent) bool {
 }
 
 func (l *eventLog) append(e loggedEvent) {
-	for l.bytes += e.size(); l.len == retainedEvents || l.bytes > retainedEventBytes && l.len > 0; l.len-- {
+	for l.bytes += e.size(); l.mustDrop(e.At); l.len-- {
 		l.bytes -= l.ring[l.oldest].size()
 		l.ring[l.oldest] = loggedEvent{}
 		l.oldest = (l.oldest + 1) % retainedEvents
@@ -80,6 +82,12 @@ func (l *eventLog) append(e loggedEvent) {
 	l.revision++
 	l.len++
 	*l.at(l.revision) = e
+}
+
+// mustDrop reports whether the oldest event must make space for a new one.
+func (l *eventLog) mustDrop(now lease.Instant) bool {
+	return l.len == retainedEvents ||
+		l.bytes > retainedEventBytes && l.len > 0 && now.Sub(l.ring[l.oldest].At) >= minEventAge
 }
 
 // compacted returns the newest revision that is no longer retained.

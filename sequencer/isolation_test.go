@@ -200,6 +200,10 @@ func TestRetainedEventsAreBoundedInBytes(t *testing.T) {
 	for token := range lease.Token(2 * retainedEvents) {
 		log.append(loggedEvent{Event: lease.Event{Lease: lease.Lease{Lock: name, Token: token + 1}}})
 	}
+	if log.len != retainedEvents {
+		t.Errorf("got %d events right after a burst, want %d", log.len, retainedEvents)
+	}
+	log.append(loggedEvent{Event: lease.Event{At: lease.Instant(minEventAge), Lease: lease.Lease{Lock: name}}})
 	oldest := log.compacted() + 1
 	if log.len != retainedEventBytes/maxNameBytes || uint64(log.at(oldest).Token) != oldest {
 		t.Errorf("got %d events, of which revision %d has token %d", log.len, oldest, log.at(oldest).Token)

@@ -70,6 +70,9 @@ func validate(req *pb.Request) *pb.Error {
 	case *pb.Request_ListLocks:
 		return cmp.Or(checkFilter("prefix", op.ListLocks.GetPrefix()), checkFilter("cursor", op.ListLocks.GetCursor()))
 	case *pb.Request_ListSessions:
+		if cursor := op.ListSessions.GetCursor(); len(cursor) > 2*maxNameBytes { // an age and a name
+			return checkString("cursor", cursor, 2*maxNameBytes)
+		}
 		return checkFilter("prefix", op.ListSessions.GetPrefix())
 	case *pb.Request_ListEvents:
 		if r := op.ListEvents; r != nil {

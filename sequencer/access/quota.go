@@ -44,7 +44,7 @@ func TenantQuota() Quota {
 	}
 }
 
-// EngineQuota returns the defaults of an engine, which suit a user who has it to themselves.
+// EngineQuota returns the defaults of an engine, which suit a single user.
 func EngineQuota() Quota {
 	return Quota{
 		Sessions: 1 << 20, Leases: 1 << 20, LeasesPerSession: 10_000, Watches: 4096,
@@ -95,7 +95,7 @@ func LimitError(name string, value any) *pb.Error {
 }
 
 // Reserved reports whether req keeps or ends what a session already has. Such requests have their
-// own capacity, so that a user's other traffic cannot cost it a lease. The retry of an acquire also
+// own capacity, so they do not wait for the user's other requests. The retry of an acquire also
 // qualifies, but only the sequencer can recognize one.
 func Reserved(req *pb.Request) bool {
 	switch req.GetOp().(type) {
