@@ -92,7 +92,7 @@ func freeAddresses(t testing.TB, names ...string) map[string]string {
 	for _, name := range names {
 		var l net.Listener
 		eventually(t, "a free port", func() bool {
-			l, _ = net.Listen("tcp", fmt.Sprint("127.0.0.1:", 10_000+rand.IntN(20_000)))
+			l, _ = net.Listen("tcp", fmt.Sprint("127.0.0.1:", 27_000+rand.IntN(5000)))
 			return l != nil
 		})
 		defer l.Close()

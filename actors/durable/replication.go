@@ -75,6 +75,9 @@ func (t *raftTransport) admit(rpc raft.RPC) {
 		if commit := req.LeaderCommitIndex; !j.readyIndex.CompareAndSwap(0, commit) && commit > maxReadyLag {
 			j.readyIndex.Store(max(j.readyIndex.Load(), commit-maxReadyLag))
 		}
+		// Raft commits up to the end of the follower's log, but only the entries up to the end of this
+		// message are known to match the leader's.
+		req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
 		if countWithin(req.Entries, largeAppendBytes) < len(req.Entries) {
 			for j.hasJoined() && j.fsm.backlog() > maxAppendEntries && j.sleep(time.Millisecond) {
 			}
