@@ -42,7 +42,7 @@ func Main(args []string) error {
 	}
 	runtime.LockOSThread() // the job is killed when the thread that started it exits
 	becomeSubreaper()
-	catchForwarded() // and drop them: the job's signals arrive as updates
+	caught := catchForwarded()
 	discard(syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
 	syscall.CloseOnExec(fd)
 	conn := os.NewFile(uintptr(fd), "wrapper")
@@ -52,7 +52,7 @@ func Main(args []string) error {
 	updates := readUpdates(conn)
 	if first, ok := <-updates; ok {
 		g := &guard{ttl: ttl, deadline: first.Deadline}
-		_ = json.NewEncoder(conn).Encode(g.run(args[2:], updates))
+		_ = json.NewEncoder(conn).Encode(g.run(args[2:], updates, caught))
 	}
 	return nil
 }
@@ -84,16 +84,20 @@ type guard struct {
 }
 
 // run starts the job and returns once it and its descendants have ended.
-func (g *guard) run(args []string, updates <-chan update) Result {
+func (g *guard) run(args []string, updates <-chan update, caught <-chan os.Signal) Result {
 	if Now() >= g.deadline-g.ttl/termFraction {
 		return Result{Lost: true, StartError: "the lease is about to expire"}
 	}
 	children := make(chan os.Signal, 1)
 	signal.Notify(children, syscall.SIGCHLD)
 	g.group, _ = unix.Getpgid(os.Getppid())
+	missed := len(caught) // signals that went to the group before the job was in it
 	var err error
 	if g.job, err = startTree(args, g.group); err != nil {
 		return startFailure(err)
+	}
+	for range missed { // later signals arrive as updates
+		_ = syscall.Kill(g.job.pid, (<-caught).(syscall.Signal))
 	}
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()

@@ -16,33 +16,41 @@ const (
 	// broadcastDelay lets a sender that signals processes one by one, as systemd and timeout(1) do,
 	// reach the witness too.
 	broadcastDelay = 20 * time.Millisecond
-	// mergeWindow is how long after a signal to the group the wrapper's own copy may still arrive.
+	// mergeWindow is how long after a signal to the group a second copy to the wrapper is dropped.
 	mergeWindow = 500 * time.Millisecond
 )
 
-// A witness tells signals to the process group from signals to the wrapper alone. The job receives
-// the former directly, so forwarding them would deliver Ctrl-C twice.
+// A witness distinguishes signals to the process group from signals to the wrapper alone. The job
+// receives the former directly, so forwarding them would deliver Ctrl-C twice.
 //
 // The kernel does not tell a process how a signal was addressed. The witness is therefore another
 // member of the group: an idle cat(1) with all signals blocked, whose pending signals show in
 // /proc. A Go program cannot keep signals blocked. Without cat, every signal is forwarded.
 type witness struct {
-	cat  *exec.Cmd // or nil
-	seen map[syscall.Signal]time.Time
+	cat       *exec.Cmd // or nil
+	seen      map[syscall.Signal]time.Time
+	unclaimed uint64 // the signals seen whose copy to the wrapper has not been handled yet
 }
 
-func newWitness() *witness { return &witness{startCat(), make(map[syscall.Signal]time.Time)} }
+func newWitness() *witness {
+	return &witness{cat: startCat(), seen: make(map[syscall.Signal]time.Time)}
+}
 
 func (w *witness) close() { stopCat(w.cat) }
 
 // justSaw reports whether s, which the wrapper has just received, went to the whole group.
 func (w *witness) justSaw(s syscall.Signal) bool {
-	since := time.Now().Add(-mergeWindow)
-	if w.collect(); w.seen[s].Before(since) {
-		time.Sleep(broadcastDelay)
+	since, bit := time.Now().Add(-mergeWindow), uint64(1)<<(s-1)
+	check := func() bool {
 		w.collect()
+		return w.unclaimed&bit != 0 || w.seen[s].After(since)
 	}
-	return w.seen[s].After(since)
+	if !check() {
+		time.Sleep(broadcastDelay)
+	}
+	toGroup := check()
+	w.unclaimed &^= bit
+	return toGroup
 }
 
 // saw reports whether s has ever gone to the whole group.
@@ -61,6 +69,7 @@ func (w *witness) collect() {
 	w.cat = startCat()
 	pending := pendingSignals(old)
 	stopCat(old)
+	w.unclaimed |= pending
 	for s := syscall.Signal(1); s <= maxSignal; s++ {
 		if pending&(1<<(s-1)) != 0 {
 			w.seen[s] = time.Now()
