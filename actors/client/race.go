@@ -88,7 +88,7 @@ func (d *dialer) race(ctx context.Context, previous *conn) (*conn, error) {
 	}
 	failures := make([]string, len(r.errs))
 	for i, err := range r.errs {
-		failures[i] = d.endpoints[i] + ": no response"
+		failures[i] = d.endpoints[i] + ": no response, or no leader"
 		if err != nil {
 			failures[i] = d.endpoints[i] + ": " + err.Error()
 		}
@@ -101,11 +101,11 @@ func (d *dialer) race(ctx context.Context, previous *conn) (*conn, error) {
 func (r *race) enter(ctx context.Context, connFor func(attempt int) *conn) {
 	first := r.try(ctx, connFor(1))
 	r.workers.Go(func() {
-		patience := redialAfter
+		delay := redialAfter
 		for n, attempt := 1, first; ; n++ {
-			sleep(attempt, jitter(patience))
+			sleep(attempt, jitter(delay))
 			if attempt.Err() == nil {
-				patience = min(2*patience, connectTimeout/4)
+				delay = min(2*delay, connectTimeout/4)
 			}
 			if !sleep(ctx, backoff(n)) {
 				return

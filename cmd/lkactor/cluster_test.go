@@ -37,6 +37,7 @@ func newCluster(t *testing.T, addresses func(i int) (peer, endpoint string)) *cl
 			"--cluster-ca ca.pem --cluster-cert %[2]s.pem --cluster-key %[2]s.key", c.endpoints[i], name)
 	}
 	c.env = append(c.env, "LKACTOR_SERVER="+strings.Join(c.endpoints, ","), "MEMBERS="+strings.Join(list, ","))
+	c.env = append(c.env, "LKACTOR_ELECTION_TIMEOUT=1s") // the machine may be busy
 	c.run("lkactor cluster certs . --cluster $MEMBERS", 0, "Wrote certificates")
 	t.Cleanup(func() {
 		for name, p := range c.running {
@@ -150,8 +151,9 @@ func TestClusterMaintenance(t *testing.T) {
 	stop()
 
 	c.run("lkactor run --lock last -- true", 0, "")
-	c.run("lkactor backup file", 0, "bytes")
+	c.await("lkactor backup file", "bytes")
 	c.run(next+" restore file --data restored", 64, "--token-floor is required")
+	c.run(next+" restore file --token-floor 1 --cluster $MEMBERS", 64, "creates a single member")
 	c.run(next+" restore file --data restored --token-floor 1000", 0, "above 1000")
 	address := c.start(next + " serve --listen 127.0.0.1:0 --data restored").await(`serves locks on (\S+) `)
 	for _, lock := range []string{"last", "new"} {

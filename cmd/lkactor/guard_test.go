@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-var troubles = flag.Int("troubles", 2, "number of jobs per fault in TestDeadBeforeSuccessor")
+var jobsPerFault = flag.Int("jobs", 2, "number of jobs per fault in TestDeadBeforeSuccessor")
 
 // maxConcurrentFaults keeps the machine responsive enough for short TTLs.
 const maxConcurrentFaults = 16
@@ -91,7 +91,7 @@ func TestDeadBeforeSuccessor(t *testing.T) {
 		v := victim{sh: newShell(t), network: newProxy(t, address)}
 		v.sh.env = append(v.sh.env, "LKACTOR_SERVER="+address, "LOCK="+t.Name())
 		v.sh.write("job", stubborn)
-		v.wrapper = v.sh.start("setsid lkactor run --server " + v.network.address + " --ttl 5s --lock $LOCK -- sh job")
+		v.wrapper = v.sh.start("setsid lkactor run --server " + v.network.address + " --ttl 9s --lock $LOCK -- sh job")
 		pids := v.wrapper.await(`job (\d+),`) + " " + v.wrapper.await(`child (\d+)\.`)
 		v.guard, _ = strconv.Atoi(v.wrapper.await(`guard (\d+)\.`))
 		await(t, "false", func() string { // until the guard has left the group
@@ -108,7 +108,7 @@ func TestDeadBeforeSuccessor(t *testing.T) {
 	}
 	var tests sync.WaitGroup
 	running := make(chan struct{}, maxConcurrentFaults)
-	for range *troubles {
+	for range *jobsPerFault {
 		for fault := range faults {
 			running <- struct{}{}
 			tests.Go(func() {

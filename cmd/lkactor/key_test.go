@@ -37,6 +37,24 @@ func TestAccessDocument(t *testing.T) {
 	}
 }
 
+func TestCommandsWithPrefixRole(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	sh.env = append(sh.env, "LKACTOR_AUTH_FILE=auth.yaml", "LKACTOR_API_KEY_FILE=ops")
+	sh.run("lkactor key create ops --role admin >ops; lkactor key create team --role admin:a/ >team", 0, "")
+	sh.serve("--memory")
+	sh.holder("--name hidden --lock secret")
+	sh.waiter("loader", "--lock a/1 --lock secret")
+	sh.waiter("report", "--lock a/1")
+
+	sh.env = append(sh.env, "LKACTOR_API_KEY_FILE=team")
+	label := sh.run("lkactor why report", 0, `(loader@\S+) is waiting for a lock outside your prefixes`)
+	sh.run("lkactor why "+label, 0, "^loader@")
+	sh.run("lkactor why hidden", 77, "found no open session")
+	sh.run("lkactor revoke --session report", 77, "admin role on the empty prefix")
+	sh.run("lkactor revoke a/1 --session "+label, 0, "Revoked a/1")
+}
+
 func TestKeyCreate(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)

@@ -36,6 +36,14 @@ func callTool(t *testing.T, session *mcp.ClientSession, tool string, args map[st
 	}
 }
 
+func TestMCPSurvivesMalformedLines(t *testing.T) {
+	sh, _ := newServer(t)
+	p := sh.start("lkactor mcp")
+	const ping = `{"jsonrpc": "2.0", "method": "ping", "id": %v} ` + "\n"
+	fmt.Fprintf(p.stdin, "{}\n"+ping+ping+ping, true, 1, 2)
+	p.await(`"id":2,"result"`)
+}
+
 func TestStaleAgentCannotPublish(t *testing.T) {
 	sh, _ := newServer(t)
 	first, firstSession := startAgent(sh, "first")

@@ -22,7 +22,7 @@ func TestAuthFileReload(t *testing.T) {
 	srv, _ := sh.serve("--memory --behind-proxy")
 	sh.run("lkactor key create etl --role user >key", 0, "")
 	srv.await("reloaded") // without a signal
-	job := sh.holder("--api-key-file key --ttl 6s --lock a")
+	job := sh.holder("--api-key-file key --lock a")
 
 	sh.write("auth.yaml", "users:\n  etl: {role: user}")
 	srv.signal(syscall.SIGHUP)

@@ -48,10 +48,11 @@ tests:
   - name: the server rejects a request
     interval: 1m
     input_series:
-      - {series: lkactor_requests_rejected_total, values: 0x9 1x5}
+      - {series: 'lkactor_requests_rejected_total{user="etl", limit="leases"}', values: _x10 1x5}
     alert_rule_test:
       - {alertname: LockServerOverloaded, eval_time: 9m}
       - alertname: LockServerOverloaded
         eval_time: 11m
         exp_alerts:
-          - exp_annotations: {summary: "The lock server is rejecting requests because it has reached a limit."}
+          - exp_labels: {user: etl, limit: leases}
+            exp_annotations: {summary: "Requests of user 'etl' exceed the leases limit."}

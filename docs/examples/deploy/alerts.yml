@@ -23,8 +23,6 @@ groups:
           summary: "{{ $value | printf \"%.0f\" }} leases expired: jobs are dying or cannot reach the service."
       - alert: LockServerOverloaded
         # The series of a user and limit starts with its first rejection, which increase() does not count.
-        expr: >
-          sum by (user, limit) (increase(lkactor_requests_rejected_total[5m]) > 0
-            or (lkactor_requests_rejected_total > 0 unless lkactor_requests_rejected_total offset 5m))
+        expr: sum by (user, limit) ((lkactor_requests_rejected_total unless lkactor_requests_rejected_total offset 5m) or increase(lkactor_requests_rejected_total[5m])) > 0
         annotations:
           summary: "Requests of user '{{ $labels.user }}' exceed the {{ $labels.limit }} limit."

@@ -124,6 +124,7 @@ func withFlagNames(err error) error {
 		"Cluster.TLS", "--cluster-ca, --cluster-cert and --cluster-key",
 		" (AddMember)", "",
 		" (ReplaceMember)", "",
+		"AddMember", "'lkactor cluster add'",
 		"ReplaceMember", "'lkactor cluster replace'",
 		"TransferLeader", "'lkactor cluster transfer-leader'",
 	).Replace(err.Error()))

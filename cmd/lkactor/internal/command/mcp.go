@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/go-json-experiment/json/jsontext"
+	"github.com/modelcontextprotocol/go-sdk/jsonrpc"
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 	"github.com/spf13/cobra"
 
@@ -53,18 +54,19 @@ the agent exits.`,
 	return cmd
 }
 
-// jsonLines drops the lines of in that are not JSON objects. The MCP library would exit at the
-// first one, and the agent would lose its locks.
+// jsonLines drops the lines of in that are not JSON-RPC messages. The MCP library would exit
+// at the first one, and the agent would lose its locks.
 func jsonLines(in io.Reader, stderr io.Writer) io.ReadCloser {
 	r, w := io.Pipe()
 	go func() {
 		lines := bufio.NewReader(in)
 		for {
 			line, err := lines.ReadBytes('\n')
-			if value := jsontext.Value(bytes.TrimSpace(line)); value.IsValid() && value.Kind() == '{' {
-				_, _ = w.Write(line)
+			value := bytes.TrimSpace(line)
+			if _, invalid := jsonrpc.DecodeMessage(value); invalid == nil && jsontext.Value(value).IsValid() {
+				_, _ = fmt.Fprintf(w, "%s\n", value)
 			} else if len(value) > 0 {
-				fmt.Fprintf(stderr, "lkactor: ignoring a line that is not a JSON object: %.80q\n", line)
+				fmt.Fprintf(stderr, "lkactor: ignoring a line that is not a JSON-RPC message: %.80q\n", line)
 			}
 			if err != nil {
 				_ = w.CloseWithError(err)

@@ -26,6 +26,10 @@ million, for example), because a job may hold a token that it has not used yet.`
 			if !cmd.Flags().Changed("token-floor") {
 				return exitf(ExitUsage, "--token-floor is required: a number well above the highest token in any store")
 			}
+			if len(store.members) > 1 || store.join != "" {
+				return exitf(ExitUsage, "a restore creates a single member; omit --cluster and --join, "+
+					"and add the others afterwards with 'lkactor cluster add'")
+			}
 			options, err := store.options(new(reloader))
 			if err != nil {
 				return err

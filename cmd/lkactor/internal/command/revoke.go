@@ -52,7 +52,7 @@ func revokeLock(ctx context.Context, c *client.Client, out io.Writer, name, sess
 	if err != nil {
 		return err
 	}
-	selected := func(s *pb.SessionInfo) bool { return session == "" || session == s.GetId() || session == s.GetName() }
+	selected := func(s *pb.SessionInfo) bool { return session == "" || matchesSession(s, session) }
 	if hold := lock.MinHold; hold != nil && selected(hold.Session) {
 		if !force {
 			return fmt.Errorf("%q is %s; use --force to clear it", name, formatMinHold(hold))
@@ -88,7 +88,7 @@ func revokeLock(ctx context.Context, c *client.Client, out io.Writer, name, sess
 }
 
 func revokeSession(ctx context.Context, c *client.Client, out io.Writer, idOrName string, force bool) error {
-	sessions, err := findSessions(ctx, c, idOrName)
+	sessions, err := findSessions(ctx, c, idOrName, true)
 	switch {
 	case err != nil:
 		return err

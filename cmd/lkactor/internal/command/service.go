@@ -94,7 +94,7 @@ func authenticationError(err error) error {
 
 func unavailableError(err error) error {
 	return exitf(ExitUnavailable, "the lock service is unavailable: %w\n"+
-		"Check that 'lkactor serve' is running, and check --server and --ca.", err)
+		"Check --server and --ca, and that 'lkactor serve' is running on a majority of the members.", err)
 }
 
 // isLoopback reports whether address, the value of the given flag, is on the loopback interface.

@@ -23,8 +23,9 @@ func processMetadata() map[string]string {
 	return map[string]string{"host": host, "pid": strconv.Itoa(os.Getpid())}
 }
 
-// findSessions returns the session with the given ID, or else all sessions with that name.
-func findSessions(ctx context.Context, c *client.Client, idOrName string) ([]*pb.Session, error) {
+// findSessions returns the session with the given ID, or else all sessions with that name. If it
+// finds none and searchLocks is set, it continues with findSessionsByLock.
+func findSessions(ctx context.Context, c *client.Client, idOrName string, searchLocks bool) ([]*pb.Session, error) {
 	session, err := c.GetSession(ctx, idOrName)
 	if err == nil {
 		return []*pb.Session{session}, nil
@@ -42,7 +43,53 @@ func findSessions(ctx context.Context, c *client.Client, idOrName string) ([]*pb
 		}
 		named = append(named, session)
 	}
+	if len(named) == 0 && searchLocks {
+		return findSessionsByLock(ctx, c, idOrName)
+	}
 	return named, nil
+}
+
+// findSessionsByLock searches the holders and waiters of all visible locks. Unlike a list of
+// sessions, they include other users' sessions for a user whose roles cover only some prefixes.
+func findSessionsByLock(ctx context.Context, c *client.Client, name string) (found []*pb.Session, _ error) {
+	ids := make(map[string]bool)
+	consider := func(s *pb.SessionInfo) {
+		if matchesSession(s, name) {
+			ids[s.Id] = true
+		}
+	}
+	for lock, err := range c.Locks(ctx, "") {
+		if err == nil && unlisted(lock) > 0 {
+			lock, err = c.GetLock(ctx, lock.Name)
+		}
+		if err != nil {
+			return nil, err
+		}
+		for _, h := range lock.Holders {
+			consider(h.Session)
+		}
+		for _, w := range lock.Waiters {
+			consider(w.Session)
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(ids)) {
+		if session, err := c.GetSession(ctx, id); err == nil {
+			found = append(found, session)
+		} else if !isGone(err) {
+			return nil, err
+		}
+	}
+	return found, nil
+}
+
+// matchesSession reports whether name is the ID, name or label of s.
+func matchesSession(s *pb.SessionInfo, name string) bool {
+	return name == s.GetId() || name == s.GetName() || name == sessionLabel(s)
+}
+
+// isGone reports whether a session that was just listed has since ended or left the user's locks.
+func isGone(err error) bool {
+	return errors.Is(err, client.ErrSessionNotFound) || errors.Is(err, client.ErrPermissionDenied)
 }
 
 // sessionLabel returns "NAME@HOST", or only the name if the session has no host metadata.

@@ -33,8 +33,11 @@ for, and so on. The argument is a session ID, a session name (--name of
 	cmd.Flags().BoolVar(&onlyLock, "lock", false, "treat the argument as a lock name")
 	return clientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
 		tree := &waitTree{client: c, expanded: make(map[string]bool)}
+		var denied error // the name is outside the user's prefixes, but may be that of a session
 		if onlyLock || !onlySession {
-			if err := tree.addLock(ctx, args[0], 0); err != nil {
+			if err := tree.addLock(ctx, args[0], 0); errors.Is(err, client.ErrPermissionDenied) {
+				denied = err
+			} else if err != nil {
 				return err
 			}
 		}
@@ -44,7 +47,7 @@ for, and so on. The argument is a session ID, a session name (--name of
 			}
 		}
 		if tree.text.Len() == 0 {
-			return fmt.Errorf("no open session or lock in use is named %q", args[0])
+			return errors.Join(fmt.Errorf("found no open session or lock in use named %q", args[0]), denied)
 		}
 		if tree.blocker != "" {
 			fmt.Fprintf(cmd.OutOrStdout(), "blocked by %s\n\n", tree.blocker)
@@ -68,7 +71,7 @@ func (t *waitTree) line(depth int, format string, args ...any) {
 
 // addSessions adds the wait chain of each matching session, or its locks if it is not waiting.
 func (t *waitTree) addSessions(ctx context.Context, idOrName string) error {
-	sessions, err := findSessions(ctx, t.client, idOrName)
+	sessions, err := findSessions(ctx, t.client, idOrName, t.text.Len() == 0)
 	if err != nil {
 		return err
 	}
@@ -119,7 +122,7 @@ func (t *waitTree) addWaiter(lock *pb.Lock, w *pb.Waiter, depth int) {
 // addChain adds what a session is waiting for, if anything.
 func (t *waitTree) addChain(ctx context.Context, sessionID string, depth int) error {
 	chain, err := t.client.GetWaitChain(ctx, sessionID)
-	if err != nil && !errors.Is(err, client.ErrSessionNotFound) {
+	if err != nil && !isGone(err) {
 		return err
 	}
 	if len(chain.GetLinks()) > 0 {
@@ -133,6 +136,10 @@ func (t *waitTree) addChain(ctx context.Context, sessionID string, depth int) er
 
 func (t *waitTree) addLink(chain *pb.GetWaitChainResponse, link *pb.GetWaitChainResponse_Link, depth int) {
 	lock, name := link.Lock, escape.Terminal(link.Lock.Name)
+	if link.Waiter.Position == 0 { // redacted
+		t.line(depth, "%s is waiting for a lock outside your prefixes", sessionLabel(link.Waiter.Session))
+		return
+	}
 	t.addWaiter(lock, link.Waiter, depth)
 	if t.expanded[lock.Name] {
 		return
