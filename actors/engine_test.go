@@ -155,8 +155,8 @@ func TestEventsAreLoggedAtALimitedRate(t *testing.T) {
 			must(c.Revoke(t.Context(), "L", l.Token(), true))
 			synctest.Wait()
 		}
-		if got := strings.Count(log.String(), "revoked a lease"); got != 100 {
-			t.Errorf("got %d records, want the first 100", got)
+		if got := strings.Count(log.String(), `msg="revoked a lease"`); got != 100 || !strings.Contains(log.String(), "too many") {
+			t.Errorf("got %d records, want the first 100 and a warning", got)
 		}
 	})
 }

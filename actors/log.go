@@ -18,7 +18,7 @@ import (
 const (
 	// maxPendingRecords is the number of log records that may wait for a slow handler.
 	maxPendingRecords = 256
-	// The events of one user's sessions are logged at eventsPerSecond, after a burst of eventBurst.
+	// Each user's events of one kind are logged at eventsPerSecond, after a burst of eventBurst.
 	eventsPerSecond = 2
 	eventBurst      = 100
 )
@@ -31,8 +31,8 @@ type engineLog struct {
 	dropped atomic.Int64
 	done    chan struct{}
 
-	limitWarnings rate.Sometimes
-	eventLimits   map[string]*rate.Limiter // by user; only the sequencer's goroutine uses it
+	limitWarnings, eventWarnings rate.Sometimes
+	eventLimits                  map[[2]string]*rate.Limiter // by message and user; only the sequencer's goroutine uses it
 }
 
 func newEngineLog(out *slog.Logger) *engineLog {
@@ -43,7 +43,8 @@ func newEngineLog(out *slog.Logger) *engineLog {
 		pending:       make(chan func(), maxPendingRecords),
 		done:          make(chan struct{}),
 		limitWarnings: rate.Sometimes{Interval: time.Second},
-		eventLimits:   make(map[string]*rate.Limiter),
+		eventWarnings: rate.Sometimes{Interval: time.Second},
+		eventLimits:   make(map[[2]string]*rate.Limiter),
 	}
 	l.Logger = slog.New(asyncHandler{out.Handler(), l})
 	go func() {
@@ -70,11 +71,16 @@ func (l *engineLog) event(e *lease.Event) {
 		if !l.Enabled(context.Background(), level) {
 			return
 		}
-		if l.eventLimits[e.Client.User] == nil {
-			l.eventLimits[e.Client.User] = rate.NewLimiter(eventsPerSecond, eventBurst)
+		key := [2]string{message, e.Client.User}
+		if e.Cause == lease.CauseRevoked {
+			key[1] = e.Detail.User
 		}
-		if !l.eventLimits[e.Client.User].Allow() {
+		if l.eventLimits[key] == nil {
+			l.eventLimits[key] = rate.NewLimiter(eventsPerSecond, eventBurst)
+		}
+		if !l.eventLimits[key].Allow() {
 			l.dropped.Add(1)
+			l.eventWarnings.Do(func() { l.Warn("too many events to log", "event", message, "user", key[1]) })
 			return
 		}
 		l.Log(context.Background(), level, message, append(args, "session", e.Client.Name, "session_id", e.Client.ID)...)

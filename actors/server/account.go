@@ -24,7 +24,7 @@ const (
 	smallBytes = 4 << 10
 	// maxReservedBodyBytes is the size up to which the body of a Batch counts as reserved.
 	maxReservedBodyBytes = 64 << 10
-	// maxExcessCalls limits the calls that are being rejected for their number. Further ones are reset.
+	// maxExcessCalls limits the rejections by the calls limit that are in progress. More are reset.
 	maxExcessCalls = 2048
 	// itemBytes is what each request of a Batch counts in addition to its size.
 	itemBytes = 256

@@ -134,6 +134,7 @@ func (cs *conns) serveAnonymous(w http.ResponseWriter, r *http.Request, respond 
 // keep the stream in memory after the handler has returned, when no limit counts it.
 func finishStream(w http.ResponseWriter, r *http.Request) {
 	if r.ProtoMajor == 2 {
-		_, _ = r.Body.Close(), http.NewResponseController(w).Flush()
+		_ = r.Body.Close()
+		_ = http.NewResponseController(w).Flush()
 	}
 }

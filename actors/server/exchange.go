@@ -27,6 +27,7 @@ type exchange struct {
 	quota    access.Quota
 	buffer   buffer // the request, and the response that is being sent
 	body     bytes.Reader
+	bodyRead bool
 	rejected atomic.Int64 // the requests that a limit has rejected
 }
 
@@ -104,7 +105,8 @@ func (x *exchange) reject(err *pb.Error) *pb.Error {
 // slowDown delays the end of a call if its user's requests are being rejected at a high rate.
 func (x *exchange) slowDown() {
 	n := int(x.rejected.Load())
-	if n == 0 {
+	// An unread HTTP/2 body blocks the other calls on its connection until the stream ends.
+	if n == 0 || x.request.ProtoMajor == 2 && !x.bodyRead {
 		return
 	}
 	ctx, cancel := context.WithTimeout(x.request.Context(), maxRejectionDelay)
@@ -134,6 +136,7 @@ func (x *exchange) readBody() ([]byte, *pb.Error) {
 		n, err := r.Body.Read(body[len(body):cap(body)])
 		body = body[:len(body)+n]
 		if err == io.EOF && len(body) <= maxRequestBytes {
+			x.bodyRead = true
 			return body, nil
 		} else if err != nil && err != io.EOF {
 			return nil, pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "read request body: %v", err)

@@ -230,6 +230,14 @@ func TestRejectionsSlowDown(t *testing.T) {
 		if got := time.Since(begin).Round(time.Millisecond); got != 2*time.Second {
 			t.Errorf("the calls took %v, want 2s after the initial burst", got)
 		}
+
+		dial := h.client.Transport.(*http.Transport).DialContext
+		h.client, begin = h.h2c(), time.Now()
+		h.client.Transport.(*http.Transport).DialContext = dial
+		h.call("Write", "%s", strings.Repeat(" ", maxRequestBytes+1)).exceeds("request_bytes")
+		if got := time.Since(begin); got != 0 {
+			t.Errorf("an unread body blocked its HTTP/2 connection for %v", got)
+		}
 	})
 }
 

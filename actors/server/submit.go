@@ -36,7 +36,7 @@ func (s *Server) submit(ctx context.Context, id identity, requests []*pb.Request
 			c.reply(i, err.Response())
 			continue
 		}
-		// The admin of a prefix could flood the log. The engine logs its effective revocations.
+		// A prefix admin could flood the log, so the engine logs only the revocations that take effect.
 		if r := req.GetRevoke(); r != nil && id.Has(access.RoleAdmin, "") {
 			s.audit(id, r)
 		} else if r := req.GetRevokeSession(); r != nil {

@@ -117,7 +117,7 @@ func eachField(mapping *yaml.Node, visit func(key string, value *yaml.Node) erro
 
 func (f *File) addUser(name string, fields *yaml.Node) error {
 	if !validName(name) {
-		return fmt.Errorf("user name %q must be 1 to 128 letters, digits or characters of _.@:/+-", name)
+		return fmt.Errorf("user name %q must be 1 to 128 bytes of letters, digits or characters of _.@:/+-", name)
 	}
 	user := &access.User{Name: name, Roles: make(map[string]access.Role), Quota: access.TenantQuota()}
 	return eachField(fields, func(field string, value *yaml.Node) error {

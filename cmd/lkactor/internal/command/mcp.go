@@ -63,7 +63,7 @@ func jsonLines(in io.Reader, stderr io.Writer) io.ReadCloser {
 		for {
 			line, err := lines.ReadBytes('\n')
 			value := bytes.TrimSpace(line)
-			if _, invalid := jsonrpc.DecodeMessage(value); invalid == nil && jsontext.Value(value).IsValid() {
+			if _, decodeErr := jsonrpc.DecodeMessage(value); decodeErr == nil && jsontext.Value(value).IsValid() {
 				_, _ = fmt.Fprintf(w, "%s\n", value)
 			} else if len(value) > 0 {
 				fmt.Fprintf(stderr, "lkactor: ignoring a line that is not a JSON-RPC message: %.80q\n", line)
