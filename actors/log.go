@@ -15,8 +15,13 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer"
 )
 
-// maxPendingRecords is the number of log records that may wait for a slow handler.
-const maxPendingRecords = 256
+const (
+	// maxPendingRecords is the number of log records that may wait for a slow handler.
+	maxPendingRecords = 256
+	// Each user's events of one kind are logged at eventsPerSecond, after a burst of eventBurst.
+	eventsPerSecond = 2
+	eventBurst      = 100
+)
 
 // An engineLog writes records on a goroutine of its own, so that a full pipe or a slow disk cannot
 // stall the sequencer and make sessions expire.
@@ -26,7 +31,8 @@ type engineLog struct {
 	dropped atomic.Int64
 	done    chan struct{}
 
-	limitWarnings rate.Sometimes
+	limitWarnings, eventWarnings rate.Sometimes
+	eventLimits                  map[[2]string]*rate.Limiter // by message and user; only the sequencer's goroutine uses it
 }
 
 func newEngineLog(out *slog.Logger) *engineLog {
@@ -37,6 +43,8 @@ func newEngineLog(out *slog.Logger) *engineLog {
 		pending:       make(chan func(), maxPendingRecords),
 		done:          make(chan struct{}),
 		limitWarnings: rate.Sometimes{Interval: time.Second},
+		eventWarnings: rate.Sometimes{Interval: time.Second},
+		eventLimits:   make(map[[2]string]*rate.Limiter),
 	}
 	l.Logger = slog.New(asyncHandler{out.Handler(), l})
 	go func() {
@@ -60,13 +68,28 @@ func (l *engineLog) close() {
 // event logs the events that an operator may need to know about.
 func (l *engineLog) event(e *lease.Event) {
 	log := func(level slog.Level, message string, args ...any) {
+		if !l.Enabled(context.Background(), level) {
+			return
+		}
+		key := [2]string{message, e.Client.User}
+		if e.Cause == lease.CauseRevoked {
+			key[1] = e.Detail.User
+		}
+		if l.eventLimits[key] == nil {
+			l.eventLimits[key] = rate.NewLimiter(eventsPerSecond, eventBurst)
+		}
+		if !l.eventLimits[key].Allow() {
+			l.dropped.Add(1)
+			l.eventWarnings.Do(func() { l.Warn("too many events to log", "event", message, "user", key[1]) })
+			return
+		}
 		l.Log(context.Background(), level, message, append(args, "session", e.Client.Name, "session_id", e.Client.ID)...)
 	}
 	switch {
 	case e.Type == lease.EventDeadlock:
 		var cycle []string
 		for _, w := range e.Detail.Deadlock.Through {
-			cycle = append(cycle, fmt.Sprintf("%s waits for %s on %s", w.Waiter.Name, w.Blocker.Name, w.Lock))
+			cycle = append(cycle, fmt.Sprintf("%.100s waits for %.100s on %.100s", w.Waiter.Name, w.Blocker.Name, w.Lock))
 		}
 		log(slog.LevelInfo, "aborted a deadlock victim", "cycle", strings.Join(cycle, ", "))
 	case e.Cause == lease.CauseRevoked && e.Granted():
@@ -82,8 +105,8 @@ func isExpiry(e *lease.Event) bool {
 	return e.Type == lease.EventLeaseEnded && (e.Cause == lease.CauseExpired || e.Cause == lease.CauseSessionExpired)
 }
 
-func (l *engineLog) limit(err error) {
-	l.limitWarnings.Do(func() { l.Warn("rejecting requests", "error", err.Error()) })
+func (l *engineLog) limit(user string, err error) {
+	l.limitWarnings.Do(func() { l.Warn("rejecting requests", "user", user, "error", err.Error()) })
 }
 
 func (l *engineLog) stopped(err error) {

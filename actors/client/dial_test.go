@@ -23,6 +23,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
@@ -44,8 +45,10 @@ func serve(t testing.TB, engine *actors.Engine, cfg server.Config) (string, *ser
 
 // newProxy returns an unstarted proxy for address. It ignores requests that match stall.
 func newProxy(t testing.TB, address string, stall func(*http.Request) bool) *httptest.Server {
-	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: address})
-	forward.ErrorLog = log.New(io.Discard, "", 0)
+	forward := &httputil.ReverseProxy{
+		Rewrite:  func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: address}) },
+		ErrorLog: log.New(io.Discard, "", 0),
+	}
 	proxy := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		r.Body = io.NopCloser(bytes.NewReader(body))
@@ -145,11 +148,11 @@ func TestDialRejectsInvalidConfig(t *testing.T) {
 }
 
 func TestDialAuthentication(t *testing.T) {
-	authenticate := func(r *http.Request) (server.User, error) {
+	authenticate := func(r *http.Request) (*access.User, error) {
 		if r.Header.Get("Authorization") != "Bearer key" {
-			return server.User{}, errors.New("invalid API key")
+			return nil, errors.New("invalid API key")
 		}
-		return server.User{Name: "u", Role: server.RoleUser}, nil
+		return &access.User{Name: "u", Roles: map[string]access.Role{"": access.RoleUser}}, nil
 	}
 	plaintext, _ := serve(t, startEngine(t), server.Config{Authenticate: authenticate})
 	proxy := newProxy(t, plaintext, func(*http.Request) bool { return false })
@@ -230,7 +233,7 @@ func TestStuckBatchDoesNotBlockOtherRequests(t *testing.T) {
 	stuck := make(chan context.Context, 2)
 	var writing atomic.Bool
 	proxy := newProxy(t, address, func(r *http.Request) bool {
-		if r.URL.Path == pbconnect.LockServiceKeepAliveProcedure || !writing.Swap(false) {
+		if r.URL.Path == pbconnect.LockServiceKeepAliveProcedure || isProbe(r) || !writing.Swap(false) {
 			return false
 		}
 		stuck <- r.Context()

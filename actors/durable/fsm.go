@@ -1,12 +1,14 @@
 package durable
 
 import (
+	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -31,9 +33,17 @@ type fsm struct {
 	logBytes int       // applied since the last snapshot was requested
 	err      error     // the first failure, after which nothing is applied
 
+	applying atomic.Uint64                // the index of the entry that is being applied, or 0
+	proposed atomic.Pointer[encodedEntry] // this member's latest entry, which needs no decoding
+
 	mu        sync.Mutex    // guards the following fields
 	termStart *pb.TermStart // the last one applied, or nil
 	skipped   []Skip
+}
+
+type encodedEntry struct {
+	*pb.LogEntry
+	data []byte
 }
 
 var _ raft.ConfigurationStore = (*fsm)(nil)
@@ -45,14 +55,16 @@ func (f *fsm) Apply(l *raft.Log) any {
 		return f.err
 	}
 	j := f.journal
-	id := Skip{Index: l.Index, Checksum: crc32.ChecksumIEEE(l.Data)}
+	f.applying.Store(l.Index)
+	defer f.applying.Store(0)
+	id := skipFor(l)
 	err := f.apply(l, id)
 	if err != nil && err != errStaleTerm {
 		f.err = fmt.Errorf("%v: %w", id, err)
 		j.fail(f.err)
 		return f.err
 	}
-	if f.logBytes += len(l.Data) + entryOverheadBytes; f.logBytes >= j.options.snapshotBytes {
+	if f.logBytes += len(l.Data) + entryOverheadBytes; f.logBytes >= j.snapshots.interval() {
 		f.logBytes = 0
 		select {
 		case j.snapshotDue <- struct{}{}:
@@ -62,33 +74,52 @@ func (f *fsm) Apply(l *raft.Log) any {
 	return err
 }
 
+// backlog returns the number of entries that wait behind the one being applied. It is safe for
+// concurrent use.
+func (f *fsm) backlog() uint64 {
+	queued, current := f.journal.raft.AppliedIndex(), f.applying.Load()
+	if current == 0 {
+		return 0
+	}
+	return queued - min(current, queued)
+}
+
 func (f *fsm) apply(l *raft.Log, id Skip) error {
 	received := f.journal.receipts.take(l.Index)
 	if skipped, err := f.skip(id); skipped || err != nil {
 		return err
 	}
-	var entry pb.LogEntry
-	if err := proto.Unmarshal(l.Data, &entry); err != nil {
-		return fmt.Errorf("%w: %w", ErrCorrupt, err)
+	entry, err := decodeEntry(l, f.proposed.Load())
+	if err != nil {
+		return err
 	}
-	switch kind := entry.Kind.(type) {
-	case *pb.LogEntry_Proposal:
-		if kind.Proposal.Term != l.Term {
-			return errStaleTerm
-		}
-		// An empty proposal has no timestamp from which the clock could continue.
-		if len(kind.Proposal.Commands) > 0 && received.After(f.received) {
-			f.received = received
-		}
-		return f.applyProposal(kind.Proposal, id)
-	case *pb.LogEntry_TermStart:
-		if kind.TermStart.Term != l.Term {
-			return errStaleTerm
-		}
-		return f.applyTermStart(kind.TermStart)
-	default:
-		return errors.New("unknown kind of entry; upgrade lkactor")
+	p := entry.GetProposal()
+	if p == nil {
+		return f.applyTermStart(entry.GetTermStart())
 	}
+	// An empty proposal has no timestamp from which the clock could continue.
+	if len(p.Commands) > 0 && received.After(f.received) {
+		f.received = received
+	}
+	return f.applyProposal(p, id)
+}
+
+// decodeEntry returns the content of a log entry, or errStaleTerm if it must be ignored. It reuses
+// known, which may be nil, if that has the same encoding.
+func decodeEntry(l *raft.Log, known *encodedEntry) (*pb.LogEntry, error) {
+	entry := new(pb.LogEntry)
+	if known != nil && bytes.Equal(known.data, l.Data) {
+		entry = known.LogEntry
+	} else if err := proto.Unmarshal(l.Data, entry); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
+	}
+	switch {
+	case entry.Kind == nil:
+		return nil, errors.New("unknown kind of entry; upgrade lkactor")
+	case cmp.Or(entry.GetProposal().GetTerm(), entry.GetTermStart().GetTerm()) != l.Term:
+		return nil, errStaleTerm
+	}
+	return entry, nil
 }
 
 func (f *fsm) applyProposal(p *pb.Proposal, id Skip) error {
@@ -99,10 +130,8 @@ func (f *fsm) applyProposal(p *pb.Proposal, id Skip) error {
 			return err
 		}
 		cluster := j.identity().Cluster.String()
-		j.history.StartFile(p.Applied, func(w io.Writer) error {
-			defer state.Close()
-			return history.WriteStart(w, cluster, state)
-		})
+		write := func(w io.Writer) error { return history.WriteStart(w, cluster, state) }
+		j.history.StartFile(p.Applied, write, state.Close)
 	}
 	if err := j.replica.Apply(id.String(), p); err != nil || j.history == nil {
 		return err

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"time"
 
@@ -22,6 +23,8 @@ import (
 const (
 	maxHandshakeBytes = 64 << 10
 	handshakeTimeout  = 5 * time.Second
+	// maxPendingHandshakes limits the accepted connections that have not completed the handshake.
+	maxPendingHandshakes = 256
 )
 
 // A purpose is what a connection is for.
@@ -55,10 +58,11 @@ type handshakeResponse struct {
 
 // timeout returns how long to wait for another member.
 func (j *Journal) timeout(ctx context.Context) time.Duration {
+	timeout := 2 * j.options.Cluster.Timeout
 	if deadline, ok := ctx.Deadline(); ok {
-		return min(time.Until(deadline), j.options.Cluster.Timeout)
+		return min(time.Until(deadline), timeout)
 	}
-	return j.options.Cluster.Timeout
+	return timeout
 }
 
 // probe returns the status of another member.
@@ -116,7 +120,7 @@ func (j *Journal) answerHandshake(req *handshakeRequest) *handshakeResponse {
 		err = j.acceptInvitation(req.From.Cluster)
 	}
 	if err != nil {
-		j.logger.Warn("rejected a connection from a member", "from", req.From.ID, "error", err)
+		j.throttled.log(slog.LevelWarn, "rejected a connection from a member", "from", req.From.ID, "error", err)
 		return &handshakeResponse{Format: formatVersion, Error: err.Error()}
 	}
 	resp := &handshakeResponse{

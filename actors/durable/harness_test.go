@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -91,7 +92,7 @@ func freeAddresses(t testing.TB, names ...string) map[string]string {
 	for _, name := range names {
 		var l net.Listener
 		eventually(t, "a free port", func() bool {
-			l, _ = net.Listen("tcp", fmt.Sprint("127.0.0.1:", 10_000+rand.IntN(20_000)))
+			l, _ = net.Listen("tcp", fmt.Sprint("127.0.0.1:", 27_000+rand.IntN(5000)))
 			return l != nil
 		})
 		defer l.Close()
@@ -108,6 +109,9 @@ type member struct {
 }
 
 func tryStart(t testing.TB, dir string, o Options, config actors.Config) (*member, error) {
+	if o.Fatal == nil {
+		o.Fatal = func(error) { runtime.Goexit() } // the engine reports the failure too
+	}
 	j, err := Open(dir, o)
 	if err != nil {
 		return nil, err
@@ -231,6 +235,7 @@ type cluster struct {
 	addresses map[string]string
 	options   Options // for members that start from now on
 	timeout   time.Duration
+	logger    *slog.Logger
 
 	mu      sync.Mutex // guards members, which only the test's goroutine modifies
 	members map[string]*member
@@ -268,7 +273,8 @@ func (c *cluster) start(name string) *member {
 	o := c.options
 	o.Member = name
 	o.Cluster = &Cluster{Members: maps.Clone(c.addresses), Timeout: c.timeout, network: node{c.network, address(name)}}
-	m := start(c.t, filepath.Join(c.dir, name), o)
+	m, err := tryStart(c.t, filepath.Join(c.dir, name), o, actors.Config{Logger: c.logger})
+	must(c.t, err)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.members[name] = m

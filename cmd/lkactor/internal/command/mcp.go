@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/go-json-experiment/json/jsontext"
+	"github.com/modelcontextprotocol/go-sdk/jsonrpc"
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 	"github.com/spf13/cobra"
 
@@ -24,8 +25,9 @@ func newMCP() *cobra.Command {
 		Short: "Serve locks to an AI agent over the Model Context Protocol",
 		Long: `Run a Model Context Protocol server on standard input and output. Agents that
 share a folder use it to acquire locks and to publish files under their fencing
-tokens, so that a stale agent cannot overwrite newer work. The locks are
-released when the agent exits.`,
+tokens, so that a stale agent cannot overwrite newer work. A file's lock is its
+normalized path in the folder, such as docs/plan.md. The locks are released when
+the agent exits.`,
 		Args: takes(0, "no argument"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			root, err := filepath.Abs(folder)
@@ -35,12 +37,13 @@ released when the agent exits.`,
 			if err != nil {
 				return exitf(ExitConfig, "--folder: %w", err)
 			}
-			c, err := conn.dial(cmd.Context(), jobConnectTimeout)
+			c, err := conn.dial(cmd.Context())
 			if err != nil {
 				return err
 			}
 			defer c.Close()
-			a := &agent{client: c, name: name, folder: filefence.New(root), leases: make(map[string]*client.Lease)}
+			a := &agent{client: c, name: name, root: root, folder: filefence.New(root)}
+			a.leases = make(map[string]*client.Lease)
 			input := jsonLines(cmd.InOrStdin(), cmd.ErrOrStderr())
 			return a.server().Run(cmd.Context(), &mcp.IOTransport{Reader: input, Writer: os.Stdout})
 		},
@@ -51,18 +54,19 @@ released when the agent exits.`,
 	return cmd
 }
 
-// jsonLines drops the lines of in that are not JSON objects. The MCP library would exit at the
-// first one, and the agent would lose its locks.
+// jsonLines drops the lines of in that are not JSON-RPC messages. The MCP library would exit
+// at the first one, and the agent would lose its locks.
 func jsonLines(in io.Reader, stderr io.Writer) io.ReadCloser {
 	r, w := io.Pipe()
 	go func() {
 		lines := bufio.NewReader(in)
 		for {
 			line, err := lines.ReadBytes('\n')
-			if value := jsontext.Value(bytes.TrimSpace(line)); value.IsValid() && value.Kind() == '{' {
-				_, _ = w.Write(line)
+			value := bytes.TrimSpace(line)
+			if _, decodeErr := jsonrpc.DecodeMessage(value); decodeErr == nil && jsontext.Value(value).IsValid() {
+				_, _ = fmt.Fprintf(w, "%s\n", value)
 			} else if len(value) > 0 {
-				fmt.Fprintf(stderr, "lkactor: ignoring a line that is not a JSON object: %.80q\n", line)
+				fmt.Fprintf(stderr, "lkactor: ignoring a line that is not a JSON-RPC message: %.80q\n", line)
 			}
 			if err != nil {
 				_ = w.CloseWithError(err)

@@ -1,0 +1,140 @@
+package server
+
+import (
+	"container/list"
+	"context"
+	"crypto/tls"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// A connection is anonymous until it carries an authenticated request.
+const (
+	// anonymousTimeout is how long a connection may stay anonymous.
+	anonymousTimeout = 10 * time.Second
+	// maxAnonymousConns limits their number. A new one replaces the oldest, so idle connections
+	// cannot lock users out.
+	maxAnonymousConns = 1024
+	// maxAnonymousStreams limits the unauthenticated HTTP/2 requests in progress, not counting one
+	// per connection.
+	maxAnonymousStreams = 1024
+)
+
+// conns tracks the connections of the public port.
+type conns struct {
+	mu        sync.Mutex
+	open      map[net.Conn]*conn
+	anonymous list.List // of *conn, oldest first
+	streams   gauge     // see maxAnonymousStreams
+}
+
+type conn struct {
+	socket  net.Conn                // below TLS, so that Close does not block
+	owner   atomic.Pointer[account] // nil while the connection is anonymous
+	timer   *time.Timer
+	streams gauge         // 1 while an unauthenticated request is in progress
+	element *list.Element // in conns.anonymous, or nil; guarded by conns.mu
+}
+
+type connKey struct{}
+
+// accept implements [http.Server.ConnContext].
+func (cs *conns) accept(ctx context.Context, nc net.Conn) context.Context {
+	c := &conn{socket: nc}
+	if secure, ok := nc.(*tls.Conn); ok {
+		c.socket = secure.NetConn()
+	}
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	if cs.anonymous.Len() == maxAnonymousConns {
+		oldest := cs.anonymous.Front().Value.(*conn)
+		cs.unlist(oldest)
+		oldest.socket.Close()
+	}
+	cs.open[nc], c.element = c, cs.anonymous.PushBack(c)
+	c.timer = time.AfterFunc(anonymousTimeout, func() { c.socket.Close() })
+	return context.WithValue(ctx, connKey{}, c)
+}
+
+// update implements [http.Server.ConnState].
+func (cs *conns) update(nc net.Conn, state http.ConnState) {
+	if state != http.StateClosed {
+		return
+	}
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	if c := cs.open[nc]; c != nil {
+		delete(cs.open, nc)
+		cs.unlist(c)
+		if owner := c.owner.Load(); owner != nil {
+			owner.conns.add(-1)
+		}
+	}
+}
+
+// unlist stops treating c as anonymous. The caller must hold mu.
+func (cs *conns) unlist(c *conn) {
+	if c.element != nil {
+		cs.anonymous.Remove(c.element)
+		c.element = nil
+		c.timer.Stop()
+	}
+}
+
+// adopt assigns the connection of r to an account, if it is anonymous. It returns false if the
+// account already has limit connections.
+func (cs *conns) adopt(r *http.Request, owner *account, limit int) bool {
+	c, _ := r.Context().Value(connKey{}).(*conn)
+	if c == nil || c.owner.Load() != nil {
+		return true
+	}
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	if c.element == nil {
+		return true // closed or adopted meanwhile
+	}
+	if !owner.conns.tryAdd(1, limit) {
+		return false
+	}
+	cs.unlist(c)
+	c.owner.Store(owner)
+	return true
+}
+
+// isAnonymous reports whether no user has made a call over the connection of r.
+func isAnonymous(r *http.Request) bool {
+	c, _ := r.Context().Value(connKey{}).(*conn)
+	return c != nil && c.owner.Load() == nil
+}
+
+// serveAnonymous calls respond for an unauthenticated request. Beyond maxAnonymousStreams it resets
+// the stream instead, and closes the connection unless users share it, as they do behind a proxy.
+func (cs *conns) serveAnonymous(w http.ResponseWriter, r *http.Request, respond func()) {
+	c, _ := r.Context().Value(connKey{}).(*conn)
+	switch {
+	case c == nil: // on the members' port
+	case c.streams.tryAdd(1, 1):
+		defer c.streams.add(-1)
+	case cs.streams.tryAdd(1, maxAnonymousStreams):
+		defer cs.streams.add(-1)
+	default:
+		if isAnonymous(r) {
+			c.socket.Close()
+		}
+		panic(http.ErrAbortHandler)
+	}
+	respond()
+	finishStream(w, r)
+}
+
+// finishStream sends the rest of an HTTP/2 response. A client that does not read it would otherwise
+// keep the stream in memory after the handler has returned, when no limit counts it.
+func finishStream(w http.ResponseWriter, r *http.Request) {
+	if r.ProtoMajor == 2 {
+		_ = r.Body.Close()
+		_ = http.NewResponseController(w).Flush()
+	}
+}

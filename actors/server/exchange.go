@@ -1,0 +1,156 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"net/http"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// An exchange is an authenticated HTTP request. It is valid until the handler returns.
+type exchange struct {
+	identity
+	server       *Server
+	request      *http.Request
+	response     *http.ResponseController
+	authenticate authenticator
+
+	userName string // immutable, unlike identity, so any goroutine may read it
+	class    callClass
+	account  *account
+	quota    access.Quota
+	buffer   buffer // the request, and the response that is being sent
+	body     bytes.Reader
+	bodyRead bool
+	rejected atomic.Int64 // the requests that a limit has rejected
+}
+
+type exchangeKey struct{}
+
+// exchangeOf returns the exchange in the context of an RPC handler.
+func exchangeOf(ctx context.Context) *exchange { return ctx.Value(exchangeKey{}).(*exchange) }
+
+// authenticated rejects the requests that are unauthenticated or over their user's limits, and adds
+// an exchange to the context of the rest.
+func (s *Server) authenticated(authenticate authenticator, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		id, err := authenticate(r)
+		if err != nil {
+			s.rejectAnonymous(w, r, err)
+			return
+		}
+		x := &exchange{
+			identity: id, server: s, request: r, response: http.NewResponseController(w), authenticate: authenticate,
+			userName: id.Name, account: s.accountOf(id.Name), quota: id.Quota.Or(s.engine.Quota()),
+			class: callClasses[r.URL.Path],
+		}
+		q := &x.quota
+		if !s.conns.adopt(r, x.account, q.Sessions+q.Watches+q.InFlight) {
+			w.Header().Set("Connection", "close") // serve the call, which may be a keepalive
+		}
+		calls, limit := &x.account.calls[x.class], q.InFlight+q.Watches
+		if x.class == mixedCall {
+			limit += q.Sessions // for parked polls
+		}
+		admitted := calls.tryAdd(1, limit)
+		if !admitted {
+			if calls = &x.account.excessCalls; !calls.tryAdd(1, maxExcessCalls) {
+				panic(http.ErrAbortHandler)
+			}
+		}
+		defer calls.add(-1)
+		if admitted {
+			x.serve(w, next)
+		} else {
+			writeError(w, r, x.reject(access.LimitError("calls", limit)))
+		}
+		if !id.forwarded { // the follower does both
+			x.slowDown()
+			finishStream(w, r)
+		}
+	})
+}
+
+func (x *exchange) serve(w http.ResponseWriter, handler http.Handler) {
+	x.buffer = x.newBuffer()
+	defer x.buffer.release()
+	handler.ServeHTTP(w, x.request.WithContext(context.WithValue(x.request.Context(), exchangeKey{}, x)))
+}
+
+// startWatch counts a long-lived stream against the user's quota until the caller calls end.
+func (x *exchange) startWatch() (end func(), err *pb.Error) {
+	if !x.account.watches.tryAdd(1, x.quota.Watches) {
+		return nil, x.reject(access.LimitError("watches", x.quota.Watches))
+	}
+	return func() { x.account.watches.add(-1) }, nil
+}
+
+func (x *exchange) newBuffer() buffer {
+	return buffer{used: &x.account.buffered, limit: max(minBufferBytes, x.quota.InFlight*bufferBytesPerRequest)}
+}
+
+// reject records that a limit has rejected a request, and returns err.
+func (x *exchange) reject(err *pb.Error) *pb.Error {
+	x.rejected.Add(1)
+	x.server.engine.RecordRejection(x.userName, err)
+	return err
+}
+
+// slowDown delays the end of a call if its user's requests are being rejected at a high rate.
+func (x *exchange) slowDown() {
+	n := int(x.rejected.Load())
+	// An unread HTTP/2 body blocks the other calls on its connection until the stream ends.
+	if n == 0 || x.request.ProtoMajor == 2 && !x.bodyRead {
+		return
+	}
+	ctx, cancel := context.WithTimeout(x.request.Context(), maxRejectionDelay)
+	defer cancel()
+	if x.account.rejections.WaitN(ctx, 1+n/itemsPerRejection) != nil {
+		<-ctx.Done()
+	}
+}
+
+// readBody reads the request's body into memory that counts against the user's limit. It does not
+// wait for space, because an unread HTTP/2 body would block the other calls on its connection.
+func (x *exchange) readBody() ([]byte, *pb.Error) {
+	r, body := x.request, []byte(nil)
+	for {
+		// The extra byte lets Read report the end of a body whose length is known.
+		need := int(min(max(r.ContentLength, int64(len(body))), maxRequestBytes+1))
+		if need > maxRequestBytes {
+			return nil, x.reject(access.LimitError("request_bytes", maxRequestBytes))
+		}
+		if len(body) == cap(body) {
+			more := max(need, itemBytes) + 1
+			if err := x.buffer.grow(more, x.class != regularCall && need <= maxReservedBodyBytes); err != nil {
+				return nil, x.reject(err)
+			}
+			body = slices.Grow(body, more)
+		}
+		n, err := r.Body.Read(body[len(body):cap(body)])
+		body = body[:len(body)+n]
+		if err == io.EOF && len(body) <= maxRequestBytes {
+			x.bodyRead = true
+			return body, nil
+		} else if err != nil && err != io.EOF {
+			return nil, pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "read request body: %v", err)
+		}
+	}
+}
+
+// extend prepares a long-lived stream for its next message. It restarts the write timeout and
+// authenticates the request again, so that a change to the user's keys or roles takes effect.
+func (x *exchange) extend() *pb.Error {
+	_ = x.response.SetWriteDeadline(time.Now().Add(writeTimeout))
+	id, err := x.authenticate(x.request)
+	if err == nil {
+		x.identity = id
+	}
+	return err
+}
