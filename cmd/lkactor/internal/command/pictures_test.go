@@ -33,7 +33,9 @@ func TestThePicturesAreTrue(t *testing.T) {
 			t.Errorf("%s is not what its command draws: %v", file, err)
 		}
 	}
-	if there, err := os.ReadDir("docs/pictures"); err != nil || len(there) != len(pictures) {
-		t.Errorf("%d files in docs/pictures, want %d: %v", len(there), len(pictures), err)
+	charts, _ := filepath.Glob("docs/pictures/bench-*.svg") // checked in bench/internal/report
+	want := len(pictures) + len(charts)
+	if there, err := os.ReadDir("docs/pictures"); err != nil || len(there) != want {
+		t.Errorf("%d files in docs/pictures, want %d: %v", len(there), want, err)
 	}
 }
