@@ -100,16 +100,27 @@ func (t *raftTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress,
 	req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
 	err := t.appendInParts(id, to, *req, resp)
-	switch {
-	case req.PrevLogEntry == 0 && len(req.Entries) == 0: // a heartbeat, whose backoff is short
-	case err != nil:
-		ping := *req
-		ping.Entries, ping.LeaderCommitIndex = nil, 0
-		t.awaitPeer(id, to, &ping)
-	case !resp.Success && !resp.NoRetryBackoff && resp.Term == req.Term: // the follower's disk is slow
+	if req.PrevLogEntry == 0 && len(req.Entries) == 0 {
+		return err // a heartbeat, whose backoff is short
+	}
+	// Retry here, because a follower with a stalled disk answers pings while its appends time out,
+	// and Raft would double its backoff each time.
+	for err != nil {
+		retry := *req
+		retry.LeaderCommitIndex = 0 // a stale index would make the follower ready too early
+		ping := retry
+		ping.Entries = nil
+		if !t.awaitPeer(id, to, &ping) {
+			return err
+		}
+		if err = t.appendInParts(id, to, retry, resp); err != nil && !t.pause() {
+			return err
+		}
+	}
+	if !resp.Success && !resp.NoRetryBackoff && resp.Term == req.Term { // the follower's disk is slow
 		resp.NoRetryBackoff = t.pause()
 	}
-	return err
+	return nil
 }
 
 // appendInParts sends a request as messages of at most maxAppendBytes, until one fails.
@@ -137,9 +148,9 @@ func (t *raftTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress,
 	return err
 }
 
-// awaitPeer repeats ping until the follower responds or Raft no longer replicates to it. Raft thus
-// counts an outage of any length as one failure, and retries promptly.
-func (t *raftTransport) awaitPeer(id raft.ServerID, to raft.ServerAddress, ping *raft.AppendEntriesRequest) {
+// awaitPeer repeats ping for as long as Raft replicates to the follower, and reports whether the
+// follower responded.
+func (t *raftTransport) awaitPeer(id raft.ServerID, to raft.ServerAddress, ping *raft.AppendEntriesRequest) bool {
 	j := t.journal
 	j.unresponsive.Store(id, ping)
 	defer j.unresponsive.CompareAndDelete(id, ping)
@@ -148,10 +159,14 @@ func (t *raftTransport) awaitPeer(id raft.ServerID, to raft.ServerAddress, ping 
 			slices.ContainsFunc(j.servers(), func(s raft.Server) bool { return s.Address == to })
 	}
 	for replicating() {
-		if t.NetworkTransport.AppendEntries(id, to, ping, new(raft.AppendEntriesResponse)) == nil || !t.pause() {
-			return
+		if t.NetworkTransport.AppendEntries(id, to, ping, new(raft.AppendEntriesResponse)) == nil {
+			return true
+		}
+		if !t.pause() {
+			break
 		}
 	}
+	return false
 }
 
 // pause waits between attempts to reach a follower. It returns false if the journal stops first.

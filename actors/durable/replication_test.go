@@ -46,9 +46,15 @@ func TestWatchLeaderAndReady(t *testing.T) {
 
 // Raft's own backoff reaches 10 s after an outage of this length.
 func TestMemberCatchesUpPromptly(t *testing.T) {
-	for _, outage := range []string{"restart", "restart after compaction", "partition", "stalled disk"} {
+	for outage, timeout := range map[string]time.Duration{
+		"restart":                        DefaultTimeout,
+		"restart after compaction":       DefaultTimeout,
+		"partition":                      DefaultTimeout,
+		"stalled disk, appends time out": DefaultWriteLimit * 2 / 5,
+		"stalled disk, appends rejected": DefaultWriteLimit * 3 / 5,
+	} {
 		runBubble(t, outage, func(t *testing.T) {
-			c, stalled := newStallingCluster(t, DefaultTimeout)
+			c, stalled := newStallingCluster(t, timeout)
 			leader := c.leader()
 			m := c.next(leader)
 			must(t, m.Snapshot(t.Context()))
@@ -57,7 +63,7 @@ func TestMemberCatchesUpPromptly(t *testing.T) {
 				m.stop()
 			}
 			c.isolate(m, outage == "partition")
-			stalled[m].Store(outage == "stalled disk")
+			stalled[m].Store(strings.HasPrefix(outage, "stalled disk"))
 			for range 35 {
 				leader.acquire("L")
 				time.Sleep(time.Second)
