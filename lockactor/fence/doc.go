@@ -1,20 +1,18 @@
-// Package fence is what stands in front of the data: a store that takes a write
-// only from an owner that nobody has overtaken.
+// Package fence defines the contract for stores that check fencing tokens: a write is rejected if
+// the store has already accepted a higher token in the same scope.
 //
-// It owns the contract, [Store], with its errors, and the store in memory,
-// [Memory]. The stores for real data are beside it, each in a package of its own
-// so that a program links only what it uses:
+// The package contains the [Store] interface, its errors, an in-memory implementation, and the
+// types for publishing files. Each real store has its own package, so that a program links only
+// what it uses:
 //
 //	fence/sqlfence    PostgreSQL, SQLite, MySQL and MariaDB over database/sql
-//	fence/filefence   files and directories on a POSIX file system
-//	fence/casfence    object stores and anything else with compare-and-set
-//	fence/fencetest   the kit that tells whether a store keeps the contract
-//	fence/cell        the rule itself, F1, as a pure value
+//	fence/filefence   files and directories on a local POSIX file system
+//	fence/s3fence     files and directories in an S3-compatible object store
+//	fence/fencetest   conformance tests for Store implementations
+//	fence/cell        the token comparison (F1) as a plain value
 //
-// A store never asks who holds a lease (F2) and never reads a clock to decide:
-// a job that was paused for an hour between looking at its lease and writing is
-// refused by its token alone. What a store compares, it compares and writes in
-// one step (P2).
+// A store decides by the token alone. It consults neither the lock service (F2) nor a clock, and it
+// compares and writes in one atomic step (P2).
 //
-// docs/FENCING.md says which form to use when, and what fencing does not give.
+// See docs/FENCING.md for how to choose a store, and for the limits of fencing.
 package fence

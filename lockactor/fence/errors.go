@@ -9,30 +9,24 @@ import (
 )
 
 var (
-	// ErrStale is matched by the refusal of a write whose token is lower than one
-	// already accepted (F1). The owner has been overtaken: it must stop, and not
-	// try again. errors.As with *[StaleError] tells by whom.
+	// ErrStale means that the store has accepted a higher token (F1). The caller must stop and not
+	// retry. The error is a *[StaleError], which has both tokens.
 	ErrStale error = lease.StaleToken
 
-	// ErrInvalid is matched when an argument is none: a name that [CheckName]
-	// refuses, or a token out of range. Nothing was asked of the store.
+	// ErrInvalid means that a name or token is invalid. Nothing was written.
 	ErrInvalid error = lease.InvalidArguments
 
-	// ErrConflict is matched when the store gave this attempt up in favour of
-	// another: a serialisation failure, a deadlock, a lock not to be had in time,
-	// a race lost too often. Nothing was written; trying again may succeed.
-	ErrConflict = errors.New("fence: gave way to another writer")
+	// ErrConflict reports a serialization failure, a deadlock, a lock timeout or too many lost
+	// races. Nothing was written, and a retry may succeed.
+	ErrConflict = errors.New("fence: conflict with another writer")
 
-	// ErrAmbiguous is matched when the store cannot tell whether the write was
-	// done: the answer to it was lost, and it may still be under way. Doing it again
-	// under the same token is right if doing it twice is (P4). Otherwise settle it
-	// before reading, as docs/FENCING.md says for each store: a read alone may come
-	// before the write.
-	ErrAmbiguous = errors.New("fence: it is not known whether the write was done")
+	// ErrAmbiguous means that the write may have been applied or may still be in flight, so a read
+	// alone cannot reveal the outcome. Retry it if it is idempotent (P4); otherwise see
+	// docs/FENCING.md.
+	ErrAmbiguous = errors.New("fence: the outcome of the write is unknown")
 )
 
-// StaleError is the refusal of a write by an owner that has been overtaken. It
-// matches [ErrStale].
+// A StaleError reports a write that was rejected for its token. It matches [ErrStale].
 type StaleError struct {
 	Scope    string
 	Refused  lease.Token // the token of the write
@@ -49,15 +43,15 @@ func (e *StaleError) Unwrap() error { return ErrStale }
 
 // Limits of a store's arguments.
 const (
-	// MaxNameBytes is how long a scope or key may be, in bytes. It is what the
-	// index of every supported database has room for; a value has no such limit.
+	// MaxNameBytes is the maximum length of a scope or key. It fits the index of every supported
+	// database.
 	MaxNameBytes = 1024
 	// MaxToken is the highest token, the limit of O9.
 	MaxToken lease.Token = lease.MaxMagnitude
 )
 
-// CheckName tells why name cannot name a scope or a key, nil if it can: a name is
-// not empty, valid Unicode (O6, O10) and no longer than [MaxNameBytes].
+// CheckName returns [ErrInvalid] unless name is non-empty, valid UTF-8 (O6, O10) and at most
+// [MaxNameBytes] long.
 func CheckName(name string) error {
 	switch {
 	case name == "":
@@ -70,8 +64,8 @@ func CheckName(name string) error {
 	return nil
 }
 
-// CheckOwner tells why a write in scope cannot carry token, nil if it can: the
-// scope is a name and the token lies in 1 to [MaxToken].
+// CheckOwner returns [ErrInvalid] unless scope is a valid name and token is between 1 and
+// [MaxToken].
 func CheckOwner(scope string, token lease.Token) error {
 	if err := CheckName(scope); err != nil {
 		return err

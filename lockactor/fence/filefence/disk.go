@@ -8,15 +8,13 @@ import (
 	"time"
 )
 
-// disk is every step that changes something, or makes it durable. There is one
-// implementation for use; the tests have others that die at a chosen step.
+// disk abstracts the file system, so that tests can simulate a crash at every step.
 type disk interface {
-	// mkdir makes one directory; it is no error if there is one, but it is if there
-	// is a link to one.
+	// mkdir creates a directory. An existing directory is not an error, but a link to one is.
 	mkdir(path string) error
-	// create makes a new file for writing.
+	// create opens a new file for writing.
 	create(path string) (*os.File, error)
-	// sync makes the content of f durable; then f may be closed.
+	// sync makes the content of f durable.
 	sync(f *os.File) error
 	// syncPath makes a file's content or a directory's entries durable.
 	syncPath(path string) error
@@ -24,9 +22,11 @@ type disk interface {
 	symlink(target, link string) error
 	remove(path string) error
 	removeAll(path string) error
+	// remoteType returns the type of the network or FUSE file system at path, or "" if it is local.
+	remoteType(path string) (string, error)
 }
 
-// posix is the disk itself.
+// posix is the real file system.
 type posix struct{}
 
 func (posix) mkdir(path string) error {
@@ -64,9 +64,7 @@ func (posix) symlink(target, link string) error { return os.Symlink(target, link
 func (posix) remove(path string) error          { return os.Remove(path) }
 func (posix) removeAll(path string) error       { return os.RemoveAll(path) }
 
-// syncTree makes everything in the directory path durable, what is inside a
-// directory before the directory itself. Links and what is no file are part of
-// their directory.
+// syncTree syncs the directory at path and everything below it, children first.
 func syncTree(d disk, path string) error {
 	entries, err := os.ReadDir(path)
 	if err != nil {
@@ -87,10 +85,9 @@ func syncTree(d disk, path string) error {
 	return d.syncPath(path)
 }
 
-// replace puts data durably in place of the file path; through is a name beside
-// it for the time being.
-func replace(d disk, path, through string, data []byte) error {
-	f, err := d.create(through)
+// replace atomically and durably replaces the file at path, using temp as a temporary name.
+func replace(d disk, path, temp string, data []byte) error {
+	f, err := d.create(temp)
 	if err != nil {
 		return err
 	}
@@ -104,25 +101,22 @@ func replace(d disk, path, through string, data []byte) error {
 	if err := f.Close(); err != nil {
 		return err
 	}
-	if err := d.rename(through, path); err != nil {
+	if err := d.rename(temp, path); err != nil {
 		return err
 	}
 	return d.syncPath(filepath.Dir(path))
 }
 
-// The pauses while somebody else has a lock file. The system call that waits
-// cannot be told to stop waiting.
+// Bounds of the polling interval for a lock file. A blocking flock could not be canceled.
 const (
 	minPause = time.Millisecond
 	maxPause = 20 * time.Millisecond
 )
 
-// lockFile is a lock file that this process has locked. The lock ends with it,
-// and with the process, whatever ends that.
+// A lockFile is locked until it is closed or the process exits.
 type lockFile struct{ *os.File }
 
-// lock locks the file path, which is made if it is not there, waiting as long as
-// ctx lasts.
+// lock creates the file at path if necessary and locks it, waiting until ctx is done.
 func lock(ctx context.Context, path string) (lockFile, error) {
 	for wait := minPause; ; wait = min(2*wait, maxPause) {
 		l, ok, err := tryLock(path)
@@ -139,7 +133,7 @@ func lock(ctx context.Context, path string) (lockFile, error) {
 	}
 }
 
-// tryLock locks the file path if nobody else has; ok tells.
+// tryLock is like lock but reports false instead of waiting.
 func tryLock(path string) (l lockFile, ok bool, err error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o666)
 	if err != nil {
@@ -151,4 +145,29 @@ func tryLock(path string) (l lockFile, ok bool, err error) {
 		return lockFile{}, false, err
 	}
 	return lockFile{f}, true, nil
+}
+
+// makeDurable creates the directory at path and its parents below the root, and syncs them. It
+// syncs existing directories too, because their creator may not have done so yet.
+func (p *Publisher) makeDurable(path string) error {
+	if path == p.root {
+		return nil
+	}
+	if _, known := p.durable.Load(path); known {
+		if info, err := os.Lstat(path); err == nil && info.IsDir() {
+			return nil
+		}
+	}
+	parent := filepath.Dir(path)
+	if err := p.makeDurable(parent); err != nil {
+		return err
+	}
+	if err := p.disk.mkdir(path); err != nil {
+		return err
+	}
+	if err := p.disk.syncPath(parent); err != nil {
+		return err
+	}
+	p.durable.Store(path, struct{}{})
+	return nil
 }

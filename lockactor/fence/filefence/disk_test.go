@@ -8,8 +8,7 @@ import (
 	"sync/atomic"
 )
 
-// mortal is a disk whose user dies at a step: that step and all that follow are
-// not done.
+// mortal is a disk that simulates a crash: from a given step on, every operation fails.
 type mortal struct {
 	posix
 	left atomic.Int64 // steps to live
@@ -81,16 +80,16 @@ func first(err error, then func() error) error {
 	return then()
 }
 
-// short gives a path without what differs from run to run.
+// short replaces the parts of path that vary between runs.
 func short(path string) string {
 	parts := strings.Split(path, string(filepath.Separator))
 	for i, part := range parts {
 		prefix, id, _ := strings.Cut(part, "-")
 		switch {
+		case len(id) == 32 && strings.Contains(prefix, "_"):
+			parts[i] = "<record>"
 		case len(part) == 64:
 			parts[i] = "<digest>"
-		case len(part) == 32:
-			parts[i] = "<id>"
 		case len(id) == 32:
 			parts[i] = prefix + "-<id>"
 		}

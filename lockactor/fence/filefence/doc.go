@@ -1,29 +1,26 @@
-// Package filefence fences jobs whose output is a file or a directory on a local
-// POSIX file system.
+// Package filefence publishes files and directories on a local POSIX file system under a fencing
+// token.
 //
-// It owns a hidden directory under a root and publishes beside it:
+// Its state lives in a hidden directory below the root. SCOPE, NAME and KEY stand for digests:
 //
-//	root/report.csv                      a file, replaced by rename
-//	root/tables -> .fence/…/trees/…/7f   a directory: a link, replaced by rename
-//	root/.fence/<scope>/lock             the scope's lock file, never removed
-//	root/.fence/<scope>/token            the highest accepted token
-//	root/.fence/<scope>/stage-<id>/      output of a job that is still at work
-//	root/.fence/<scope>/trees/<name>/    the versions of a published directory
-//	root/.fence/<scope>/values/<key>     the values of a [Store]
+//	report.csv                  a file, replaced by rename
+//	tables -> .fence/…/VERSION  a link to an immutable version, replaced by rename
+//	.fence/owners/NAME          a link to the scope that owns the name
+//	.fence/SCOPE/lock           the scope's lock file; never removed
+//	.fence/SCOPE/token          the highest accepted token
+//	.fence/SCOPE/stage-ID/      output that is still being written
+//	.fence/SCOPE/trees/NAME/    the versions of a name, and their history
+//	.fence/SCOPE/values/KEY     the values of a [Store]
 //
-// A job writes its output into a stage, however long that takes. Then, under the
-// scope's lock file: compare the token, record it durably, rename the output into
-// its place. A rename is the only step that anybody can see, and whoever looks,
-// after a crash too, sees the old or the new. Since rename cannot replace a
-// directory that has something in it, a directory is published as a link to it.
+// A job writes its output to a staging directory. Then, holding the scope's lock file, it compares
+// the token, records it durably and renames the output into place. Readers see either the old or
+// the new output, even after a power failure. Directories are published as symbolic links because
+// rename cannot replace a non-empty directory.
 //
-// The token is recorded before the output becomes visible. A crash between the
-// two leaves the old output and the new token: then nobody older can publish, and
-// the owner, or the next one, does it again.
+// A crash between the last two steps leaves the old output with the new token. That is safe: older
+// tokens are rejected, and the holder or its successor can publish again.
 //
-// It is not for network file systems: what rename, flock and fsync promise on a
-// local disk they do not promise there. Everything below the root must be on one
-// file system, and everything that publishes a name must go through the package,
-// under one scope for that name (P3). What is published is never changed through
-// a name further down: nothing is published through a symbolic link.
+// Network and FUSE file systems do not guarantee the necessary behavior of flock, rename and fsync.
+// They are detected and refused on Linux, macOS and FreeBSD. Everything below the root must be on
+// one file system, and all publishers of a path must use the same root.
 package filefence

@@ -7,7 +7,7 @@ import (
 	"os"
 )
 
-// flock is not to be had here: nothing can be published.
+// flock is not supported on this platform, so publishing always fails.
 func flock(f *os.File) (bool, error) {
 	return false, &os.PathError{Op: "flock", Path: f.Name(), Err: errors.ErrUnsupported}
 }

@@ -12,42 +12,40 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/fence"
 )
 
-// hidden is the directory under the root that is not for readers.
+// hidden is the directory below the root that holds the package's state.
 const hidden = ".fence"
 
-// Why nothing can be published under a name, as things are on the disk.
+// Errors for existing entries that conflict with a name.
 var (
 	errNotOurs     = errors.New("is a directory that was not published; move it away first")
-	errLink        = errors.New("is a symbolic link; nothing is published through one")
-	errNoDirectory = errors.New("is no directory")
+	errLink        = errors.New("cannot publish through a symbolic link")
+	errNoDirectory = errors.New("is not a directory")
 	errHidden      = errors.New("is the publisher's own directory")
 )
 
-// checkName tells why nothing can be published under name, whatever is on the
-// disk; nil if something can. No part of it is the name of the hidden directory,
-// which another root further down has too, nor differs from that in case only, for
-// the sake of disks that do not tell the two apart.
+// checkName returns an error unless name is a clean path below the root and is not hidden.
 func checkName(name string) error {
-	ours := func(part string) bool { return strings.EqualFold(part, hidden) }
-	switch {
-	case !filepath.IsLocal(name), filepath.Clean(name) != name, name == ".":
-	case strings.ContainsRune(name, 0):
-	case slices.ContainsFunc(strings.Split(name, string(filepath.Separator)), ours):
-	default:
-		return nil
+	if !filepath.IsLocal(name) || filepath.Clean(name) != name || name == "." ||
+		strings.ContainsRune(name, 0) || isHidden(name) {
+		return fmt.Errorf("filefence: %w: %q must be a clean relative path outside %s", fence.ErrInvalid, name, hidden)
 	}
-	return fmt.Errorf("filefence: %w: %q is no name below the root", fence.ErrInvalid, name)
+	return nil
 }
 
-// clear gives the path of name, or what is in its way. A symbolic link on the way
-// is in it: it may lead out of the root, into the hidden directory, or into a
-// directory that was published, which must stay as it is. So is a directory in
-// its place. What is not there yet is not in the way.
+// isHidden reports whether path passes through the hidden directory of any root. It ignores case,
+// as some file systems do.
+func isHidden(path string) bool {
+	return slices.ContainsFunc(strings.Split(path, string(filepath.Separator)), func(part string) bool {
+		return strings.EqualFold(part, hidden)
+	})
+}
+
+// targetPath returns the absolute path of name. It fails if name is a directory or if a parent is a
+// symbolic link, which could lead outside the root or into an immutable version.
 //
-// What it says stays right while everybody who changes directories here is a
-// publisher: publishers make no link where a directory is and no directory where a
-// link is.
-func (p *Publisher) clear(name string) (target string, err error) {
+// The result stays valid as long as only publishers modify the root, because they never replace a
+// directory with a link or a link with a directory.
+func (p *Publisher) targetPath(name string) (target string, err error) {
 	target = p.root
 	parts := strings.Split(name, string(filepath.Separator))
 	for i, part := range parts {
@@ -57,11 +55,11 @@ func (p *Publisher) clear(name string) (target string, err error) {
 			return filepath.Join(p.root, name), nil
 		}
 		if err == nil {
-			err = p.inTheWay(part, info, i == len(parts)-1)
+			err = p.checkElement(part, info, i == len(parts)-1)
 		}
-		var told *fs.PathError
+		var pathErr *fs.PathError
 		switch {
-		case errors.As(err, &told):
+		case errors.As(err, &pathErr):
 			return "", err
 		case err != nil:
 			return "", &fs.PathError{Op: "publish", Path: target, Err: err}
@@ -70,9 +68,8 @@ func (p *Publisher) clear(name string) (target string, err error) {
 	return target, nil
 }
 
-// inTheWay tells why the entry cannot be what it is in a name: a directory on the
-// way, or the last.
-func (p *Publisher) inTheWay(part string, info fs.FileInfo, last bool) error {
+// checkElement returns an error if an existing entry cannot serve as an element of a name.
+func (p *Publisher) checkElement(part string, info fs.FileInfo, last bool) error {
 	switch {
 	case last && info.IsDir():
 		return errNotOurs
@@ -83,9 +80,9 @@ func (p *Publisher) inTheWay(part string, info fs.FileInfo, last bool) error {
 	case !info.IsDir():
 		return errNoDirectory
 	case part == hidden:
-		return nil // asked for by ourselves, see checkName
+		return nil // a Store value; checkName rejects such names from callers
 	}
-	// Some disks take names for the same that no comparison of ours does.
+	// Some file systems fold more than case, so compare the directories themselves.
 	if own, err := os.Lstat(filepath.Join(p.root, hidden)); err == nil && os.SameFile(own, info) {
 		return errHidden
 	}

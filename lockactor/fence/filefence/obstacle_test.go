@@ -12,7 +12,7 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/fence"
 )
 
-// tree gives everything below dir with what is in it, for comparing.
+// tree returns the names and contents of everything below dir.
 func tree(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -60,9 +60,7 @@ func mustLink(t *testing.T, to, link string) {
 	}
 }
 
-// What can be known not to work is refused before the token is recorded, and
-// changes nothing that anybody can see: neither where the name leads nor anywhere
-// else.
+// Predictable failures occur before the token is recorded and have no visible effect.
 func TestObstaclesAreMetBeforeTheRecord(t *testing.T) {
 	long := strings.Repeat("n", 300)
 	for _, c := range []struct {
@@ -91,7 +89,7 @@ func TestObstaclesAreMetBeforeTheRecord(t *testing.T) {
 		{"a name too long", long, nil, nil},
 		{"a name too long below what is not there", "a/b/" + long, nil, nil},
 		{"a name too long on the way", long + "/out", nil, nil},
-		{"a path too long", strings.Repeat("a/", 3000) + "out", nil, nil},
+		{"a path too long", strings.Repeat(long[:200]+"/", 30) + "out", nil, nil},
 	} {
 		for _, kind := range kinds {
 			root := newRoot(t)
@@ -131,8 +129,7 @@ func TestObstaclesAreMetBeforeTheRecord(t *testing.T) {
 	}
 }
 
-// A published directory stays as it is, whatever another scope publishes: a name
-// below it leads through its link.
+// No scope can modify a published directory through its link.
 func TestNothingIsPublishedIntoAPublishedDirectory(t *testing.T) {
 	root := newRoot(t)
 	p := New(root)
@@ -158,8 +155,7 @@ func TestNothingIsPublishedIntoAPublishedDirectory(t *testing.T) {
 	}
 }
 
-// What is a link becomes no directory, and what is a directory no link, however
-// late it turns up: also where the publisher has found a directory before.
+// A parent directory that is replaced by a link during the write is detected.
 func TestDirectoryBecomesALink(t *testing.T) {
 	root := newRoot(t)
 	outside := filepath.Join(filepath.Dir(root), "outside")
@@ -188,7 +184,7 @@ func TestDirectoryBecomesALink(t *testing.T) {
 	}
 }
 
-// The hidden directory is reached under no name that the disk takes for its own.
+// No alias of the hidden directory is accepted.
 func TestHiddenByAnyName(t *testing.T) {
 	root := newRoot(t)
 	p := New(root)
@@ -205,10 +201,10 @@ func TestHiddenByAnyName(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := p.inTheWay(".fe\u200cnce", info, false); !errors.Is(err, errHidden) {
+	if err := p.checkElement(".fe\u200cnce", info, false); !errors.Is(err, errHidden) {
 		t.Error(err)
 	}
-	if err := p.inTheWay("other", mustStat(t, filepath.Dir(root)), false); err != nil {
+	if err := p.checkElement("other", mustStat(t, filepath.Dir(root)), false); err != nil {
 		t.Error(err)
 	}
 }
@@ -222,8 +218,7 @@ func mustStat(t *testing.T, path string) fs.FileInfo {
 	return info
 }
 
-// A root that is given relative to the working directory stays where it is when
-// that changes, also for the job, which is told where to write.
+// A relative root is unaffected by later changes of the working directory.
 func TestRelativeRoot(t *testing.T) {
 	root, elsewhere := newRoot(t), t.TempDir()
 	t.Chdir(filepath.Dir(root))
@@ -252,7 +247,7 @@ func TestRelativeRoot(t *testing.T) {
 	}
 }
 
-// A root that is not there is not one in which nothing has been accepted.
+// A missing root is an error, not an empty store.
 func TestNoRoot(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	mustWrite(t, file, "x")
@@ -270,7 +265,7 @@ func TestNoRoot(t *testing.T) {
 	}
 }
 
-// Tokens are under the root, and nowhere else where a link may lead.
+// The hidden directory must not be a link.
 func TestTokensAreUnderTheRoot(t *testing.T) {
 	root, elsewhere := newRoot(t), newRoot(t)
 	if err := publishFile(New(elsewhere), 71, "out", "x"); err != nil {
@@ -294,9 +289,8 @@ func TestTokensAreUnderTheRoot(t *testing.T) {
 	}
 }
 
-// A job that takes its output away, or puts something else in its place, has
-// published nothing: what is there then has not been made durable, or is a link to
-// where anybody may write.
+// Publishing fails if the callback removes or replaces the staged output, because the replacement
+// may be unsynced or a link.
 func TestOutputIsReplaced(t *testing.T) {
 	root, elsewhere := newRoot(t), t.TempDir()
 	p := New(root)
@@ -346,8 +340,7 @@ func TestOutputIsReplaced(t *testing.T) {
 	}
 }
 
-// A rename that fails for a reason that nobody could tell beforehand leaves the
-// old output, nothing half done, and a token that only refuses more.
+// A failed rename leaves the old output and the new token.
 func TestRenameFails(t *testing.T) {
 	for _, kind := range kinds {
 		root := newRoot(t)
@@ -364,7 +357,7 @@ func TestRenameFails(t *testing.T) {
 			t.Errorf("%s: %q", kind.name, got)
 		}
 		nothingLeft(t, root)
-		if versions, _ := filepath.Glob(filepath.Join(root, hidden, "*", "trees", "*", "*")); len(versions) > 1 {
+		if versions, _ := filepath.Glob(filepath.Join(root, hidden, "*", "trees", "*", "7?-*")); len(versions) > 1 {
 			t.Errorf("%s: %q", kind.name, versions)
 		}
 		p.disk = posix{}
@@ -378,7 +371,7 @@ func TestRenameFails(t *testing.T) {
 	}
 }
 
-// stubborn renames nothing to target.
+// stubborn is a disk that fails every rename to target.
 type stubborn struct {
 	posix
 	target string

@@ -16,13 +16,11 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// The power fails. What a kill leaves is what everybody saw; what a power
-// failure leaves may be less: an entry of a directory that was not synced may be
-// there or not, and a file that was not synced may have anything in it. These
-// tests record what a publisher does to a disk, and then look at every state in
-// which the disk can be after each step.
+// After a power failure, an unsynced directory entry may be missing and an unsynced file may
+// contain anything. These tests record a publisher's disk operations and check every state that is
+// possible after each one.
 
-// entry is what a directory has under a name.
+// An entry is a directory entry.
 type entry struct {
 	inode uint64
 	dir   bool
@@ -35,7 +33,7 @@ type change struct {
 	to   *entry
 }
 
-// platter is what is on the disk for certain, and what may be.
+// A platter holds the synced state of a disk and its pending changes.
 type platter struct {
 	root    uint64
 	dirs    map[uint64]map[string]entry
@@ -58,8 +56,7 @@ func (p *platter) clone() *platter {
 	return c
 }
 
-// recorder is a disk that keeps, for every step, what the platter is like after
-// it.
+// A recorder is a disk that saves a platter after every operation.
 type recorder struct {
 	posix
 	now     *platter
@@ -90,7 +87,7 @@ func (r *recorder) did(step, path string) {
 	r.steps = append(r.steps, step+" "+short(path))
 }
 
-// change says that the entry path has become what it is now, or is gone.
+// change records that the entry at path was replaced or removed.
 func (r *recorder) change(path string, gone bool) {
 	c := change{name: filepath.Base(path)}
 	if !gone {
@@ -183,8 +180,7 @@ func (r *recorder) removeAll(path string) error {
 	return nil
 }
 
-// outcomes gives every state in which the platter can be found: of each
-// directory the changes up to some point have reached it.
+// outcomes visits every state in which each directory has applied a prefix of its pending changes.
 func (p *platter) outcomes(visit func(*platter)) {
 	var open []uint64
 	for _, inode := range slices.Sorted(maps.Keys(p.pending)) {
@@ -231,7 +227,7 @@ func (p *platter) find(path string) (e entry, ok bool) {
 	return e, true
 }
 
-// read gives the content of the file path, "" if there is none.
+// read returns the content of the file at path, or "" if there is none.
 func (p *platter) read(path string) string {
 	e, ok := p.find(path)
 	if !ok {
@@ -244,7 +240,7 @@ func (p *platter) read(path string) string {
 	return content
 }
 
-// published gives what a reader would find.
+// published returns what a reader would see.
 func (p *platter) published(directory bool, name string) string {
 	if !directory {
 		return p.read(name)
@@ -256,8 +252,8 @@ func (p *platter) published(directory bool, name string) string {
 	return a
 }
 
-// After a power failure at any step the old or the new is there, whole; the new
-// only with its token; and once Publish has answered, the new for certain.
+// A power failure leaves the old or the new output intact, along with its token and owner. Once the
+// call has returned, it leaves the new output.
 func TestPowerFailsAtEveryStep(t *testing.T) {
 	for _, kind := range kinds {
 		root := newRoot(t)
@@ -288,6 +284,8 @@ func TestPowerFailsAtEveryStep(t *testing.T) {
 				got := found.published(kind.name == "directory", "deep/out")
 				mark := found.read(token)
 				switch {
+				case got != "" && found.read(filepath.Join(hidden, "owners", digest("deep/out"), "token")) == "":
+					t.Errorf("%s, power fails after step %d (%s): %q has no owner", kind.name, i, disk.steps[i], got)
 				case !slices.Contains(lawful, got):
 					t.Errorf("%s, power fails after step %d (%s): found %q", kind.name, i, disk.steps[i], got)
 				case certain != "" && got != certain:
@@ -304,7 +302,7 @@ func TestPowerFailsAtEveryStep(t *testing.T) {
 	}
 }
 
-// The order of the steps, for people.
+// TestStepsInOrder documents the disk operations of one publication.
 func TestStepsInOrder(t *testing.T) {
 	root := newRoot(t)
 	disk := newRecorder(root)
@@ -324,7 +322,7 @@ func TestStepsInOrder(t *testing.T) {
 		"sync root/.fence/<digest>/stage-<id>/output/b/c",
 		"sync root/.fence/<digest>/stage-<id>/output/b",
 		"sync root/.fence/<digest>/stage-<id>/output",
-		"rename to root/.fence/<digest>/trees/<digest>/<id>",
+		"rename to root/.fence/<digest>/trees/<digest>/72-<id>",
 		"sync root/.fence/<digest>/trees/<digest>",
 		"link root/.fence/<digest>/link-<id>",
 		"create root/.fence/<digest>/token-<id>",
@@ -333,6 +331,7 @@ func TestStepsInOrder(t *testing.T) {
 		"sync root/.fence/<digest>",
 		"rename to root/out",
 		"sync root",
+		"create root/.fence/<digest>/trees/<digest>/<record>",
 		"remove root/.fence/<digest>/stage-<id>",
 	}
 	if !slices.Equal(disk.steps, want) {

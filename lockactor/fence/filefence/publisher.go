@@ -13,50 +13,46 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// Publisher publishes files and directories under one root. All methods may be
-// called from any goroutine, and from many processes that have a publisher on the
-// same root. Make one with [New].
+// A Publisher publishes files and directories below one root. It is safe for concurrent use, and
+// any number of processes may share a root.
 type Publisher struct {
 	root string // absolute
-	err  error  // why it could not be made absolute
+	err  error  // from making root absolute
 	disk disk
-	// durable has the directories that this publisher has made durable, so that
-	// it does so once.
-	durable sync.Map // of path to struct{}
+	// durable caches the directories and owner links that are known to be synced.
+	durable sync.Map // set of paths
 }
 
-// New gives a publisher on root, which must be an existing directory of a local
-// file system; all that is published is in it. A relative root is taken from the
-// working directory as it is now, whatever becomes of that later.
+// New returns a Publisher for root, which must be an existing directory on a local file system. A
+// relative root is resolved against the current working directory once.
 func New(root string) *Publisher {
 	path, err := filepath.Abs(root)
 	return &Publisher{root: path, err: err, disk: posix{}}
 }
 
-// File publishes what write writes as the file name, a path below the root. Only
-// when write is finished does anything change for a reader, and then at once.
-// write must leave f open, and under its name. The file is a new one: its mode is
-// what the process gives to new files, not that of the one before, unless write
-// changes it.
+// File calls write with a new, empty file and then atomically renames it to name, a path below the
+// root. It keeps no earlier versions. The callback must not close or move f. The file has the
+// default mode unless the callback changes it.
 //
-// No directory on the way to name may be a symbolic link, and name itself may be
-// no directory: then, as after any other error that can be told beforehand,
-// nothing changes and the token is not recorded.
+// No parent of name below the root may be a symbolic link, and name must not be a directory.
 //
-// If token is lower than one accepted in scope before, nothing changes and the
-// error is a *fence.StaleError; write may have run. It matches
-// fence.ErrAmbiguous if the new file is in its place and may still be lost in a
-// crash of the machine. After any other error, that of write or of ctx too, the
-// old file is in its place.
-func (p *Publisher) File(ctx context.Context, scope string, token lease.Token, name string, write func(f *os.File) error) error {
+// File returns a *[fence.StaleError] if the scope has accepted a higher token (F1),
+// [fence.ErrWrongScope] if another scope has published name, and [fence.ErrUnsafeStore] on a
+// network file system. After [fence.ErrAmbiguous] the new file is visible but may not survive a
+// power failure. After any other error the old file is unchanged.
+func (p *Publisher) File(
+	ctx context.Context, scope string, token lease.Token, name string, write func(f *os.File) error,
+) error {
 	if err := checkName(name); err != nil {
 		return err
 	}
 	return p.file(ctx, scope, token, name, write)
 }
 
-// file is File for names of ours too.
-func (p *Publisher) file(ctx context.Context, scope string, token lease.Token, name string, write func(f *os.File) error) error {
+// file is like File but also accepts names in the hidden directory.
+func (p *Publisher) file(
+	ctx context.Context, scope string, token lease.Token, name string, write func(f *os.File) error,
+) error {
 	return p.run(ctx, scope, token, name, job{
 		produce: func(s *stage) error {
 			f, err := p.disk.create(s.output())
@@ -72,67 +68,35 @@ func (p *Publisher) file(ctx context.Context, scope string, token lease.Token, n
 			}
 			return errors.Join(s.holdsFile(f), f.Close())
 		},
-		ready: func(s *stage, _ string) (*swap, error) { return &swap{from: s.output()}, nil },
+		prepare: func(s *stage, _ string) (*swap, error) { return &swap{from: s.output()}, nil },
 	})
 }
 
-// Directory publishes the directory that fill has filled as name, a path below
-// the root. There it is a symbolic link; a reader that opens files through it one
-// after the other may find that it leads elsewhere between two of them, so it
-// should resolve the link once and stay with what it found. The version before
-// is kept for such readers until the next one is published.
-//
-// Errors are as with [Publisher.File]. A directory that is no such link is never
-// replaced.
-func (p *Publisher) Directory(ctx context.Context, scope string, token lease.Token, name string, fill func(dir string) error) error {
-	if err := checkName(name); err != nil {
-		return err
-	}
-	return p.run(ctx, scope, token, name, job{
-		produce: func(s *stage) error {
-			if err := p.disk.mkdir(s.output()); err != nil {
-				return err
-			}
-			if err := fill(s.output()); err != nil {
-				return err
-			}
-			if err := s.holdsDirectory(); err != nil {
-				return err
-			}
-			return syncTree(p.disk, s.output())
-		},
-		ready: func(s *stage, target string) (*swap, error) { return p.readyTree(s, scope, name, target) },
-	})
-}
-
-// Accepted gives the highest token accepted in scope, zero if none. It waits for
-// whoever is publishing: a token that is recorded and whose output is not yet in
-// place has not been accepted yet. One whose output then could not be put in
-// place, for a reason that showed only in the attempt, is among the accepted.
+// Accepted returns the highest token recorded in scope, or 0 if there is none. It waits for a
+// commit in progress. A token stays recorded even if the final rename then fails.
 func (p *Publisher) Accepted(ctx context.Context, scope string) (lease.Token, error) {
 	if err := errors.Join(fence.CheckName(scope), ctx.Err()); err != nil {
 		return 0, err
 	}
-	if err := p.exists(); err != nil {
-		return 0, p.explain(scope, err)
+	if err := p.checkRoot(); err != nil {
+		return 0, wrapError(scope, err)
 	}
 	dir := p.scopeDir(scope)
 	l, err := lock(ctx, filepath.Join(dir, "lock"))
-	if errors.Is(err, fs.ErrNotExist) { // no directory, no scope
+	if errors.Is(err, fs.ErrNotExist) { // the scope has never been used
 		return 0, nil
 	}
 	if err != nil {
-		return 0, p.explain(scope, err)
+		return 0, wrapError(scope, err)
 	}
 	defer l.Close()
-	token, err := readToken(dir, scope)
-	return token, p.explain(scope, err)
+	token, err := readToken(dir)
+	return token, wrapError(scope, err)
 }
 
-// exists tells why there is no root, or one whose tokens are somewhere else. To
-// take a root that is not there for one in which nothing has been accepted would
-// be wrong: it may only not be mounted.
-func (p *Publisher) exists() error {
+// checkRoot returns an error if the root is missing or its hidden directory is a link. A missing
+// root may be an unmounted disk, so it must not be mistaken for one without tokens.
+func (p *Publisher) checkRoot() error {
 	if p.err != nil {
 		return p.err
 	}
@@ -146,24 +110,43 @@ func (p *Publisher) exists() error {
 	return nil
 }
 
+// checkWritable returns an error if it is unsafe to publish below the root.
+func (p *Publisher) checkWritable() error {
+	if err := p.checkRoot(); err != nil {
+		return err
+	}
+	root, err := filepath.EvalSymlinks(p.root)
+	if err != nil {
+		return err
+	}
+	if isHidden(root) {
+		return fmt.Errorf("%w: %s is inside a published version; choose another destination", fence.ErrInvalid, p.root)
+	}
+	remote, err := p.disk.remoteType(root)
+	if remote != "" {
+		return fmt.Errorf("%w: %s is on a network or user-space file system (%s); use a local disk or S3",
+			fence.ErrUnsafeStore, p.root, remote)
+	}
+	return err
+}
+
 func (p *Publisher) scopeDir(scope string) string {
 	return filepath.Join(p.root, hidden, digest(scope))
 }
 
-// job is what differs between publishing a file and a directory.
+// A job holds the steps that differ between a plain file and a version.
 type job struct {
-	// produce fills the stage; it may take long.
+	// produce writes the output to the stage. It runs without the scope's lock.
 	produce func(*stage) error
-	// ready does, under the scope's lock, all that can be done before a reader
-	// sees anything of it.
-	ready func(s *stage, target string) (*swap, error)
+	// prepare runs under the scope's lock and must not change what readers see.
+	prepare func(s *stage, target string) (*swap, error)
 }
 
-// swap is a new entry that is ready to be renamed to its place.
+// A swap is a directory entry that is ready to be renamed into place.
 type swap struct {
 	from   string
-	placed func() // after it has been
-	undo   func() // if it will not be
+	placed func() // optional; called after a durable rename
+	undo   func() // optional; called if the rename does not happen
 }
 
 // run stages an output and publishes it.
@@ -171,38 +154,38 @@ func (p *Publisher) run(ctx context.Context, scope string, token lease.Token, na
 	if err := errors.Join(fence.CheckOwner(scope, token), ctx.Err()); err != nil {
 		return err
 	}
-	if err := p.exists(); err != nil {
-		return p.explain(scope, err)
+	if err := p.checkWritable(); err != nil {
+		return wrapError(scope, err)
+	}
+	if err := p.checkOwner(scope, name); err != nil {
+		return wrapError(scope, err)
 	}
 	s, err := p.newStage(ctx, scope, token)
 	if err != nil {
-		return p.explain(scope, err)
+		return wrapError(scope, err)
 	}
 	defer s.discard(p.disk)
-	// What stands in the way now is told before the work is done for nothing.
-	if _, err := p.clear(name); err != nil {
-		return p.explain(scope, err)
+	// Fail early, before the output is written. commit checks again.
+	if _, err := p.targetPath(name); err != nil {
+		return wrapError(scope, err)
 	}
 	if err := j.produce(s); err != nil {
-		return p.explain(scope, err)
+		return wrapError(scope, err)
 	}
-	return p.explain(scope, p.publish(ctx, scope, token, name, s, j))
+	return wrapError(scope, p.commit(ctx, scope, token, name, s, j))
 }
 
-// explain says which scope an error is about; what says so already stays as it
-// is.
-func (p *Publisher) explain(scope string, err error) error {
-	if err == nil || errors.Is(err, fence.ErrStale) {
+// wrapError adds the scope to an error that does not already name it.
+func wrapError(scope string, err error) error {
+	if err == nil || errors.Is(err, fence.ErrStale) || errors.Is(err, fence.ErrWrongScope) {
 		return err
 	}
 	return fmt.Errorf("filefence: scope %q: %w", scope, err)
 }
 
-// publish is the part that counts: compare, record, place, all under the scope's
-// lock (P2). It works to the end once it has the lock, whatever happens to ctx;
-// nothing in it takes long. Everything that can fail comes before the record, as
-// far as that can be arranged.
-func (p *Publisher) publish(ctx context.Context, scope string, token lease.Token, name string, s *stage, j job) error {
+// commit compares the token, records it and renames the output, all under the scope's lock (P2).
+// Steps that are likely to fail come before the token is recorded.
+func (p *Publisher) commit(ctx context.Context, scope string, token lease.Token, name string, s *stage, j job) error {
 	dir := p.scopeDir(scope)
 	l, err := lock(ctx, filepath.Join(dir, "lock"))
 	if err != nil {
@@ -212,7 +195,7 @@ func (p *Publisher) publish(ctx context.Context, scope string, token lease.Token
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	accepted, err := readToken(dir, scope)
+	accepted, err := readToken(dir)
 	if err != nil {
 		return err
 	}
@@ -222,11 +205,11 @@ func (p *Publisher) publish(ctx context.Context, scope string, token lease.Token
 	if err := p.makeDurable(filepath.Dir(filepath.Join(p.root, name))); err != nil {
 		return err
 	}
-	target, err := p.clear(name)
+	target, err := p.targetPath(name)
 	if err != nil {
 		return err
 	}
-	swap, err := j.ready(s, target)
+	swap, err := j.prepare(s, target)
 	if err != nil {
 		return err
 	}
@@ -236,11 +219,15 @@ func (p *Publisher) publish(ctx context.Context, scope string, token lease.Token
 			return fmt.Errorf("record the token: %w", err)
 		}
 	}
+	if err := p.claim(scope, name); err != nil {
+		swap.cancel()
+		return err
+	}
 	return p.place(swap, target)
 }
 
-// place renames the new entry to its place and makes it durable. It is visible by
-// then, so if that fails nobody knows what a crash would leave.
+// place renames the entry to target and syncs the directory. The entry is already visible if the
+// sync fails, so that outcome is ambiguous.
 func (p *Publisher) place(s *swap, target string) error {
 	if err := p.disk.rename(s.from, target); err != nil {
 		s.cancel()
@@ -255,7 +242,7 @@ func (p *Publisher) place(s *swap, target string) error {
 	return nil
 }
 
-// cancel undoes what has been made ready.
+// cancel removes what was prepared.
 func (s *swap) cancel() {
 	if s.undo != nil {
 		s.undo()

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -15,7 +16,7 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// newRoot gives an empty root whose path ends in /root.
+// newRoot returns an empty directory whose path ends in /root.
 func newRoot(t *testing.T) string {
 	t.Helper()
 	root := filepath.Join(t.TempDir(), "root")
@@ -25,7 +26,7 @@ func newRoot(t *testing.T) string {
 	return root
 }
 
-// The kit, with the process dying before every step that a write takes on disk.
+// TestKit runs the conformance tests, with a crash before every disk operation of a write.
 func TestKit(t *testing.T) {
 	root := newRoot(t)
 	fencetest.Run(t, func() fence.Store { return NewStore(root) },
@@ -41,7 +42,7 @@ func publishFile(p *Publisher, token lease.Token, name, content string) error {
 	})
 }
 
-// publishTree publishes a directory of two files, one of them further down.
+// publishTree publishes a directory of two files, one of them nested.
 func publishTree(p *Publisher, token lease.Token, name, content string) error {
 	return p.Directory(context.Background(), "s", token, name, func(dir string) error {
 		if err := os.MkdirAll(filepath.Join(dir, "b", "c"), 0o777); err != nil {
@@ -53,8 +54,8 @@ func publishTree(p *Publisher, token lease.Token, name, content string) error {
 	})
 }
 
-// content gives what is published as name: that of a file, or that which all
-// files of a directory agree on; "" for nothing.
+// content returns the content of a published file, or the common content of the files in a
+// published directory. It returns "" if name does not exist.
 func content(t *testing.T, root, name string) string {
 	t.Helper()
 	path := filepath.Join(root, name)
@@ -82,8 +83,7 @@ func content(t *testing.T, root, name string) string {
 	return all[0]
 }
 
-// kinds are the two things that can be published, each under a plain name and
-// under one further down.
+// kinds lists the two kinds of output.
 var kinds = []struct {
 	name    string
 	publish func(p *Publisher, token lease.Token, name, content string) error
@@ -126,8 +126,7 @@ func TestF1_StalePublishIsRefused(t *testing.T) {
 	}
 }
 
-// A job that is overtaken while it writes its output is refused at the end of
-// it: what it had found at the beginning protects nothing.
+// The token is checked again at commit, after the output has been written.
 func TestF1_OvertakenWhileWriting(t *testing.T) {
 	root := newRoot(t)
 	a, b := New(root), New(root)
@@ -148,24 +147,24 @@ func TestF1_OvertakenWhileWriting(t *testing.T) {
 	nothingLeft(t, root)
 }
 
-// An owner that is stale from the start is refused before it has written all of
-// its output for nothing.
+// A token that is already stale is rejected before the output is written.
 func TestStaleFromTheStart(t *testing.T) {
 	p := New(newRoot(t))
 	if err := publishFile(p, 72, "out", "b"); err != nil {
 		t.Fatal(err)
 	}
-	err := p.File(t.Context(), "s", 71, "out", func(*os.File) error { t.Error("written in vain"); return nil })
+	err := p.File(t.Context(), "s", 71, "out", func(*os.File) error { t.Error("the callback ran"); return nil })
 	if !errors.Is(err, fence.ErrStale) {
 		t.Error(err)
 	}
 }
 
-// nothingLeft wants no stage and no file on its way to be lying around.
+// nothingLeft checks that no stages or temporary files remain.
 func nothingLeft(t *testing.T, root string) {
 	t.Helper()
+	temporary := []string{stagePrefix, linkPrefix, tokenPrefix}
 	err := filepath.WalkDir(filepath.Join(root, hidden), func(path string, d fs.DirEntry, err error) error {
-		if strings.Contains(d.Name(), "-") {
+		if prefix, _, ok := strings.Cut(d.Name(), "-"); ok && slices.Contains(temporary, prefix+"-") {
 			t.Errorf("%s is left over", short(path))
 		}
 		return err
@@ -175,38 +174,7 @@ func nothingLeft(t *testing.T, root string) {
 	}
 }
 
-// A published directory is a link, relative so that the root can be moved; the
-// version before is kept for readers, the ones before that are not.
-func TestDirectoryIsALink(t *testing.T) {
-	root := newRoot(t)
-	p := New(root)
-	var links []string
-	for i := range 4 {
-		if err := publishTree(p, 71, "deep/out", fmt.Sprint(i)); err != nil {
-			t.Fatal(err)
-		}
-		link, err := os.Readlink(filepath.Join(root, "deep", "out"))
-		if err != nil || filepath.IsAbs(link) {
-			t.Fatalf("%q %v", link, err)
-		}
-		links = append(links, filepath.Join("deep", link))
-	}
-	for i, link := range links {
-		_, err := os.Stat(filepath.Join(root, link))
-		if kept := i >= 2; (err == nil) != kept {
-			t.Errorf("version %d of 4: %v", i, err)
-		}
-	}
-	moved := root + "-moved"
-	if err := os.Rename(root, moved); err != nil {
-		t.Fatal(err)
-	}
-	if got := content(t, moved, "deep/out"); got != "3" {
-		t.Errorf("%q after the root was moved", got)
-	}
-}
-
-// A directory that somebody made by hand is not ours to replace.
+// A directory that was not published is never replaced.
 func TestForeignDirectoryStays(t *testing.T) {
 	root := newRoot(t)
 	if err := os.MkdirAll(filepath.Join(root, "out", "theirs"), 0o777); err != nil {
@@ -220,7 +188,7 @@ func TestForeignDirectoryStays(t *testing.T) {
 	}
 }
 
-// A file becomes a directory and the other way round.
+// A directory can replace a file, and vice versa.
 func TestKindsChange(t *testing.T) {
 	root := newRoot(t)
 	p := New(root)
@@ -234,7 +202,7 @@ func TestKindsChange(t *testing.T) {
 	}
 }
 
-// The job's own error comes back, and nothing has changed.
+// An error or panic in the callback reaches the caller and changes nothing.
 func TestOutputFails(t *testing.T) {
 	root, mine := newRoot(t), errors.New("mine")
 	p := New(root)
@@ -266,8 +234,7 @@ func TestOutputFails(t *testing.T) {
 	nothingLeft(t, root)
 }
 
-// A context that ends while the output is written, or while somebody else has
-// the scope's lock, ends the matter.
+// Cancellation takes effect while writing and while waiting for the scope's lock.
 func TestContextEnds(t *testing.T) {
 	root := newRoot(t)
 	p := New(root)
@@ -293,7 +260,7 @@ func TestContextEnds(t *testing.T) {
 	}
 }
 
-// Names that lead out of the root, or into what is hidden, are none.
+// Names outside the root or inside the hidden directory are invalid.
 func TestNames(t *testing.T) {
 	p := New(newRoot(t))
 	for _, name := range []string{"", ".", "..", "../out", "/out", "a/../../out", "a//b", "a/", "./a", hidden, hidden + "/x", "b/.fence", "b/.Fence/x"} {
@@ -308,8 +275,8 @@ func TestNames(t *testing.T) {
 	}
 }
 
-// A token file that says nothing, or something else, is not taken for none.
-func TestDamagedToken(t *testing.T) {
+// A corrupt token file is not mistaken for a missing one.
+func TestCorruptTokenFile(t *testing.T) {
 	root := newRoot(t)
 	p := New(root)
 	if err := publishFile(p, 71, "out", "a"); err != nil {

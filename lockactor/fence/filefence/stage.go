@@ -15,26 +15,23 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// stage is where one job's output comes into being. Its directory has a lock
-// file that is locked as long as the job lives, so that what a dead job has left
-// can be told from what a slow one is still writing.
+// A stage is the directory in which a job writes its output. The job holds a lock file in it, which
+// distinguishes a slow job from a dead one.
 type stage struct {
 	dir   string
 	owner lockFile
 }
 
-// output is the file or directory in the stage.
+// output returns the path of the staged file or directory.
 func (s *stage) output() string { return filepath.Join(s.dir, "output") }
 
-// discard removes the stage with all that is in it. What cannot be removed is
-// removed by whoever sweeps next.
+// discard removes the stage. A later sweep removes whatever remains after an error.
 func (s *stage) discard(d disk) {
 	_ = d.removeAll(s.dir)
 	s.owner.Close()
 }
 
-// holdsFile tells why the output is not f any more: the job has moved it, or put
-// something else in its place, and that is not what was made durable.
+// holdsFile returns an error if the output is no longer f, the file that was synced.
 func (s *stage) holdsFile(f *os.File) error {
 	opened, err := f.Stat()
 	if err != nil {
@@ -47,7 +44,7 @@ func (s *stage) holdsFile(f *os.File) error {
 	return err
 }
 
-// holdsDirectory tells why the output is no directory any more.
+// holdsDirectory returns an error if the output is no longer a directory.
 func (s *stage) holdsDirectory() error {
 	found, err := os.Lstat(s.output())
 	if err == nil && !found.IsDir() {
@@ -56,27 +53,23 @@ func (s *stage) holdsDirectory() error {
 	return err
 }
 
-// errReplaced is why an output is not published that the job itself has taken
-// away.
-var errReplaced = errors.New("the job has put something else in its place")
+var errReplaced = errors.New("the callback replaced the staged output")
 
-// What a scope's directory has for the time being; the rest of the name is an id.
+// Prefixes of temporary entries in a scope's directory.
 const (
 	stagePrefix = "stage-"
 	linkPrefix  = "link-"
 	tokenPrefix = "token-"
 )
 
-// newStage makes a stage in the scope's directory, unless token is stale already:
-// then nothing need be written in vain. That it is not stale now protects
-// nothing; publish compares again.
+// newStage creates a stage in the scope's directory. It rejects a stale token early to save work;
+// safety depends only on the check in commit.
 func (p *Publisher) newStage(ctx context.Context, scope string, token lease.Token) (*stage, error) {
 	dir := p.scopeDir(scope)
 	if err := p.makeDurable(dir); err != nil {
 		return nil, err
 	}
-	// Under the lock nobody sweeps, so nobody takes the new stage for one whose
-	// owner is dead.
+	// The scope's lock keeps sweep from removing the stage before its owner file is locked.
 	l, err := lock(ctx, filepath.Join(dir, "lock"))
 	if err != nil {
 		return nil, err
@@ -101,19 +94,17 @@ func (p *Publisher) newStage(ctx context.Context, scope string, token lease.Toke
 	return s, nil
 }
 
-// compare gives a *fence.StaleError if token is lower than the highest accepted
-// in scope (F1).
+// compare returns a *fence.StaleError if scope has accepted a higher token (F1).
 func (p *Publisher) compare(scope string, token lease.Token) error {
-	accepted, err := readToken(p.scopeDir(scope), scope)
+	accepted, err := readToken(p.scopeDir(scope))
 	if err == nil && token < accepted {
 		err = &fence.StaleError{Scope: scope, Refused: token, Accepted: accepted}
 	}
 	return err
 }
 
-// sweep removes the stages of jobs that have died and what they had on the way
-// to the token file. It is called under the scope's lock. An error only means
-// that something is left lying.
+// sweep removes the stages and temporary files of dead jobs, ignoring errors. The caller must hold
+// the scope's lock.
 func (p *Publisher) sweep(dir string) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -133,7 +124,7 @@ func (p *Publisher) sweep(dir string) {
 	}
 }
 
-// newID gives a name that nobody else has.
+// newID returns a unique file name.
 func newID() string {
 	var nonce [16]byte
 	rand.Read(nonce[:]) // never fails

@@ -12,18 +12,16 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// Store is a fence.Store in files, one for each key, whose names are digests,
-// beside the scope's token. It is for small values and few writers: each write makes its file durable. Make
-// one with [NewStore].
+// Store is a [fence.Store] that keeps each value in a file. Every write is synced, so it suits
+// small values and few writers. It is safe for concurrent use.
 type Store struct{ publisher *Publisher }
 
 var _ fence.Store = Store{}
 
-// NewStore gives a store on root, which is as with [New] and may be shared with a
-// publisher.
+// NewStore returns a Store for root, which it may share with a Publisher. See [New].
 func NewStore(root string) Store { return Store{New(root)} }
 
-// name is the file of a key.
+// name returns the path of a key's file, relative to the root.
 func (s Store) name(scope, key string) string {
 	return filepath.Join(hidden, digest(scope), "values", digest(key))
 }
@@ -40,12 +38,12 @@ func (s Store) Write(ctx context.Context, scope, key, value string, token lease.
 	})
 }
 
-// Read gives the last accepted value of key in scope (F2).
+// Read returns the last accepted value of key in scope (F2).
 func (s Store) Read(ctx context.Context, scope, key string) (value string, ok bool, err error) {
 	if err := errors.Join(fence.CheckName(scope), fence.CheckName(key), ctx.Err()); err != nil {
 		return "", false, err
 	}
-	if err := s.publisher.exists(); err != nil {
+	if err := s.publisher.checkRoot(); err != nil {
 		return "", false, fmt.Errorf("filefence: %w", err)
 	}
 	data, err := os.ReadFile(filepath.Join(s.publisher.root, s.name(scope, key)))
@@ -58,7 +56,7 @@ func (s Store) Read(ctx context.Context, scope, key string) (value string, ok bo
 	return string(data), true, nil
 }
 
-// Accepted gives the highest token accepted in scope, zero if none.
+// Accepted returns the highest token accepted in scope, or 0 if there is none.
 func (s Store) Accepted(ctx context.Context, scope string) (lease.Token, error) {
 	return s.publisher.Accepted(ctx, scope)
 }

@@ -13,50 +13,51 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// record is what a scope's token file says. The scope is in it for people, who
-// could not tell from a digest which one it is.
+// A record is the content of a scope's token file.
 type record struct {
 	Scope string      `json:"scope"`
 	Token lease.Token `json:"token"`
 }
 
-// readToken gives the highest token accepted in the scope with that directory,
-// zero if none. A file that says anything else is an error: to take it for none
-// would let everybody in.
-func readToken(dir, scope string) (lease.Token, error) {
+// readRecord reads the token file in a scope's directory.
+func readRecord(dir string) (record, error) {
 	path := filepath.Join(dir, "token")
 	data, err := os.ReadFile(path)
+	if err != nil {
+		return record{}, err
+	}
+	var r record
+	if json.Unmarshal(data, &r) != nil || digest(r.Scope) != filepath.Base(dir) || r.Token < 1 {
+		return record{}, fmt.Errorf("%s is corrupt; restore it with the highest token used so far", path)
+	}
+	return r, nil
+}
+
+// readToken returns the highest token accepted in a scope's directory, or 0 if there is none. A
+// corrupt file is an error: treating it as missing would admit every token.
+func readToken(dir string) (lease.Token, error) {
+	r, err := readRecord(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}
-	if err != nil {
-		return 0, err
-	}
-	var r record
-	if err := json.Unmarshal(data, &r); err != nil {
-		return 0, fmt.Errorf("%s is damaged: %w", path, err)
-	}
-	if r.Scope != scope || r.Token < 1 {
-		return 0, fmt.Errorf("%s is not the token of scope %q", path, scope)
-	}
-	return r.Token, nil
+	return r.Token, err
 }
 
-// writeToken makes token the highest accepted, durably.
+// writeToken durably records token as the highest accepted.
 func writeToken(d disk, dir, scope string, token lease.Token) error {
 	data, err := json.Marshal(record{Scope: scope, Token: token})
 	if err != nil {
 		return err
 	}
-	through := filepath.Join(dir, tokenPrefix+newID())
-	if err := replace(d, filepath.Join(dir, "token"), through, append(data, '\n')); err != nil {
-		_ = d.remove(through)
+	temp := filepath.Join(dir, tokenPrefix+newID())
+	if err := replace(d, filepath.Join(dir, "token"), temp, append(data, '\n')); err != nil {
+		_ = d.remove(temp)
 		return err
 	}
 	return nil
 }
 
-// digest gives a file name for any name there is.
+// digest maps an arbitrary string to a safe file name.
 func digest(name string) string {
 	sum := sha256.Sum256([]byte(name))
 	return hex.EncodeToString(sum[:])

@@ -12,11 +12,8 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/lockactor/fence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/casfence"
 	"github.com/leasekeeper/lkactor/lockactor/fence/filefence"
 	"github.com/leasekeeper/lkactor/lockactor/fence/sqlfence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/storetest/etcdcas"
-	"github.com/leasekeeper/lkactor/lockactor/fence/storetest/servers"
 )
 
 // writers is how many goroutines write at once where a server is asked.
@@ -130,24 +127,6 @@ func BenchmarkSQL(b *testing.B) {
 			b.Run("WriteRow", func(b *testing.B) { beside(b, at, alone, row) })
 		})
 	}
-}
-
-// A write through casfence beside a plain put, in etcd.
-func BenchmarkEtcd(b *testing.B) {
-	client, err := servers.EtcdClient(etcd.addr(b))
-	if err != nil {
-		b.Fatal(err)
-	}
-	defer client.Close()
-	ctx, store := context.Background(), casfence.New(etcdcas.New(client), "bench/")
-	beside(b, writers,
-		func(writer, n int) error {
-			_, err := client.Put(ctx, fmt.Sprintf("plain/%d/%d", writer, n%8), "body")
-			return err
-		},
-		func(writer, n int) error {
-			return store.Write(ctx, fmt.Sprint("scope ", writer), fmt.Sprint(n%8), "body", 1)
-		})
 }
 
 // A published file beside one that is written, synced and renamed.

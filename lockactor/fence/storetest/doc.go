@@ -1,12 +1,8 @@
-// Package storetest tries the stores of package fence on real databases:
-// PostgreSQL, MariaDB, SQLite and etcd.
+// Package storetest tests the fenced stores on PostgreSQL, MariaDB and SQLite.
 //
-// It is a module of its own, so that the drivers and clients it needs are in
-// nobody's module graph but its own. It exports nothing; see etcdcas for a
-// Conditional on etcd that can be used, and servers for how the databases are
-// started. Debian's packages postgresql, mariadb-server-core, mariadb-client-core and
-// etcd-server must be installed. A missing server is a failure, never a test that is
-// skipped.
+// It is a separate module to keep the drivers out of the main module's dependencies. The Debian
+// packages postgresql, mariadb-server-core and mariadb-client-core must be installed; a missing
+// server fails the tests.
 //
 //	cd lockactor/fence/storetest
 //	go test ./...

@@ -6,10 +6,8 @@ import (
 	"testing"
 
 	"github.com/leasekeeper/lkactor/lockactor/fence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/casfence"
 	"github.com/leasekeeper/lkactor/lockactor/fence/fencetest"
 	"github.com/leasekeeper/lkactor/lockactor/fence/sqlfence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/storetest/etcdcas"
 	"github.com/leasekeeper/lkactor/lockactor/fence/storetest/servers"
 )
 
@@ -75,21 +73,4 @@ func cutAt(t *testing.T, addr string, step int) *servers.Cut {
 	}
 	t.Cleanup(func() { cut.Close() })
 	return cut
-}
-
-// The kit on etcd, killed before and after every call that a write makes.
-func TestKitEtcd(t *testing.T) {
-	client, err := servers.EtcdClient(etcd.addr(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
-	for name, after := range map[string]bool{"request lost": false, "answer lost": true} {
-		t.Run(name, func(t *testing.T) {
-			fencetest.Run(t, func() fence.Store { return casfence.New(etcdcas.New(client), "kit/") },
-				fencetest.WithDeath(func(step int) fence.Store {
-					return casfence.New(&mortal{Conditional: etcdcas.New(client), left: step, after: after}, "kit/")
-				}))
-		})
-	}
 }

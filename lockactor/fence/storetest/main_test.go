@@ -23,7 +23,6 @@ import (
 var (
 	postgres = started{start: servers.Postgres}
 	mariadb  = started{start: servers.MariaDB}
-	etcd     = started{start: servers.Etcd}
 )
 
 func TestMain(m *testing.M) {
@@ -31,7 +30,7 @@ func TestMain(m *testing.M) {
 		os.Exit(victim())
 	}
 	code := m.Run()
-	for _, s := range []*started{&postgres, &mariadb, &etcd} {
+	for _, s := range []*started{&postgres, &mariadb} {
 		if err := s.stop(); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			code = 1

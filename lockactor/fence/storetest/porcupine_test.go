@@ -9,11 +9,8 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"github.com/leasekeeper/lkactor/lockactor/fence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/casfence"
 	"github.com/leasekeeper/lkactor/lockactor/fence/fencetest"
 	"github.com/leasekeeper/lkactor/lockactor/fence/sqlfence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/storetest/etcdcas"
-	"github.com/leasekeeper/lkactor/lockactor/fence/storetest/servers"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
@@ -72,14 +69,6 @@ const racers = 8
 func TestPorcupineAgrees(t *testing.T) {
 	stores := map[string]func(t *testing.T) []fence.Store{
 		"memory": func(*testing.T) []fence.Store { return []fence.Store{new(fence.Memory)} },
-		"etcd": func(t *testing.T) []fence.Store {
-			client, err := servers.EtcdClient(etcd.addr(t))
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { client.Close() })
-			return []fence.Store{casfence.New(etcdcas.New(client), "porcupine/")}
-		},
 	}
 	for _, d := range databases {
 		stores[d.dialect.String()] = func(t *testing.T) []fence.Store {

@@ -1,16 +1,12 @@
 package servers
 
 import (
-	"context"
 	"database/sql"
 	"path/filepath"
 	"strconv"
-	"time"
 
 	_ "github.com/go-sql-driver/mysql"
 	_ "github.com/jackc/pgx/v5/stdlib"
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 )
 
 // Postgres starts a PostgreSQL that makes its commits durable. Connect with
@@ -71,41 +67,6 @@ func MariaDB() (*Server, error) {
 // driver mysql.
 func MariaDSN(addr, database string) string {
 	return "root@tcp(" + addr + ")/" + database + "?clientFoundRows=true"
-}
-
-// Etcd starts an etcd of one member. Connect to its Addr.
-func Etcd() (*Server, error) {
-	r := recipe{name: "etcd", packages: "etcd-server", binary: "etcd"}
-	r.command = func(s *setup) []string {
-		client, peer := "http://127.0.0.1:"+strconv.Itoa(s.port), "http://127.0.0.1:"+strconv.Itoa(s.spare)
-		return []string{"--data-dir", filepath.Join(s.dir, "data"), "--name", "one",
-			"--listen-client-urls", client, "--advertise-client-urls", client,
-			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
-			"--initial-cluster", "one=" + peer}
-	}
-	r.ready = func(addr string) (ping, error) {
-		client, err := EtcdClient(addr)
-		if err != nil {
-			return ping{}, err
-		}
-		ask := func(ctx context.Context) error {
-			ctx, cancel := context.WithTimeout(ctx, time.Second)
-			defer cancel()
-			_, err := client.Get(ctx, "ping")
-			return err
-		}
-		return ping{ask, client.Close}, nil
-	}
-	return r.start()
-}
-
-// EtcdClient connects to the etcd at addr.
-func EtcdClient(addr string) (*clientv3.Client, error) {
-	return clientv3.New(clientv3.Config{
-		Endpoints:   []string{"http://" + addr},
-		DialTimeout: patience,
-		Logger:      zap.NewNop(),
-	})
 }
 
 func pingSQL(driver, dsn string) (ping, error) {

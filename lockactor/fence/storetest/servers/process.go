@@ -72,7 +72,6 @@ type ping struct {
 type setup struct {
 	dir    string // for everything the server writes
 	port   int
-	spare  int // a second free port
 	binary string
 }
 
@@ -106,7 +105,7 @@ func (r *recipe) start() (*Server, error) {
 
 func (r *recipe) try(s *setup) (*Server, error) {
 	var err error
-	if s.port, s.spare, err = freePorts(); err != nil {
+	if s.port, err = freePort(); err != nil {
 		return nil, err
 	}
 	server := &Server{
@@ -211,18 +210,14 @@ func giveAway(dir string) error {
 	return nil
 }
 
-// freePorts gives two ports of loopback that nobody listens on just now.
-func freePorts() (int, int, error) {
-	var ports [2]int
-	for i := range ports {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return 0, 0, err
-		}
-		defer l.Close() // only after both are known, so that they differ
-		ports[i] = l.Addr().(*net.TCPAddr).Port
+// freePort returns a loopback port that is currently unused.
+func freePort() (int, error) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return 0, err
 	}
-	return ports[0], ports[1], nil
+	defer l.Close()
+	return l.Addr().(*net.TCPAddr).Port, nil
 }
 
 // buffer keeps what a server says.

@@ -1,0 +1,23 @@
+// Package s3fence publishes files and directories to an S3-compatible store under a fencing token.
+//
+// A destination is a key prefix with this layout:
+//
+//	manifest.json               the scope, token and path of the current version
+//	versions/TOKEN-NONCE/NAME   the files of each version; never overwritten
+//	.fence/history/RECORD       an empty object for each superseded version
+//	.fence/probe                an object for testing conditional writes
+//
+// A publisher uploads a new version, reads the manifest, compares tokens, and replaces the manifest
+// with a conditional PUT. That PUT is the only step that readers can observe (P2, P5).
+//
+// An ETag is a hash of the content, so If-Match on a data object would admit a stale writer
+// whenever its successor had written identical data. Every manifest contains a new nonce, so its
+// ETag never recurs.
+//
+// Before a manifest is replaced, its version is recorded in the history. The history tells a
+// publisher that lost a response whether its PUT was applied, and tells [Publisher.Prune] when each
+// version was superseded.
+//
+// The store must offer strongly consistent reads and listings, and atomic If-Match and
+// If-None-Match on PUT. The package is tested on MinIO. It has not been tested on Amazon S3.
+package s3fence
