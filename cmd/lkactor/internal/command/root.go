@@ -81,6 +81,7 @@ result, worked out by the same engine; equal logs give equal results, to the byt
 		SilenceUsage:      true,
 	}
 	root.AddCommand(newServe(), newKey(), newLocks(), newWhy(), newRevoke(), newCluster(), newBackup(), newRestore(), newVerify(), newMCP(), newCheck(), newReplay(), newExplain(), newTimeline(), newVersion())
+	root.AddCommand(newPublish(), newResolve())
 	root.AddCommand(withUnix()...)
 	return root
 }

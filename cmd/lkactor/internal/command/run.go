@@ -160,7 +160,7 @@ func (r *runFlags) runJob(
 	if err != nil {
 		return guard.Result{}, acquireExit(err)
 	}
-	job := guard.Job{Args: command, Env: jobEnvironment(held), TTL: r.ttl, Deadline: held.guardDeadline}
+	job := guard.Job{Args: command, Env: r.jobEnvironment(held), TTL: r.ttl, Deadline: held.guardDeadline}
 	result, err := job.Run(ctx, signals)
 	if err != nil || result.StartError != "" {
 		held.abandon()
@@ -182,16 +182,11 @@ func startupSignal(ctx context.Context) syscall.Signal {
 }
 
 // jobEnvironment returns the environment of this process plus the variables that describe leases.
-func jobEnvironment(held *heldLocks) []string {
+func (r *runFlags) jobEnvironment(held *heldLocks) []string {
 	leases := held.group.Leases()
-	type entry struct {
-		Lock  string `json:"lock"`
-		Token int64  `json:"token,string"`
-		Slot  *int   `json:"slot,omitempty"`
-	}
-	entries := make([]entry, len(leases))
+	entries := make([]jobLease, len(leases))
 	for i, l := range leases {
-		entries[i] = entry{Lock: l.Lock(), Token: int64(l.Token())}
+		entries[i] = jobLease{Lock: l.Lock(), Token: l.Token(), Shared: r.shared || r.limit > 0}
 		if slot, ok := l.Slot(); ok {
 			entries[i].Slot = &slot
 		}

@@ -1,0 +1,99 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+
+	"github.com/leasekeeper/lkactor/lockactor/fence"
+	"github.com/leasekeeper/lkactor/lockactor/fence/filefence"
+	"github.com/leasekeeper/lkactor/lockactor/fence/s3fence"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+// A destination is the DEST argument of publish and resolve.
+type destination interface {
+	Publish(ctx context.Context, scope string, token lease.Token, src *fence.Source) (fence.Publication, error)
+	Prune(ctx context.Context, scope string, token lease.Token, keep fence.Retention) error
+	Resolve(ctx context.Context) (fence.Publication, error)
+}
+
+func openDestination(ctx context.Context, dest string) (destination, error) {
+	if strings.HasPrefix(dest, "s3://") {
+		client, err := s3fence.NewClient(ctx)
+		if err != nil {
+			return nil, &codeError{ExitConfig, err}
+		}
+		return s3fence.New(client, dest)
+	}
+	if dest == "" || strings.Contains(dest, "://") {
+		return nil, exitf(ExitUsage, "DEST must be a local path or s3://BUCKET/PREFIX")
+	}
+	dest = filepath.Clean(dest)
+	root := filepath.Dir(dest)
+	if _, err := os.Stat(root); errors.Is(err, fs.ErrNotExist) {
+		return nil, exitf(ExitConfig, "the directory %s does not exist; create or mount it", root)
+	}
+	return localDestination{filefence.New(root), filepath.Base(dest)}, nil
+}
+
+// A localDestination binds a filefence.Publisher to one name.
+type localDestination struct {
+	root *filefence.Publisher
+	name string
+}
+
+func (d localDestination) Publish(
+	ctx context.Context, scope string, token lease.Token, src *fence.Source,
+) (fence.Publication, error) {
+	return d.root.Publish(ctx, scope, token, d.name, src)
+}
+
+func (d localDestination) Prune(ctx context.Context, scope string, token lease.Token, keep fence.Retention) error {
+	return d.root.Prune(ctx, scope, token, d.name, keep)
+}
+
+func (d localDestination) Resolve(context.Context) (fence.Publication, error) {
+	return d.root.Resolve(d.name)
+}
+
+// destinationError adds the destination, an exit code and advice to a non-nil error.
+func destinationError(ctx context.Context, dest string, err error) error {
+	err = fmt.Errorf("%s: %w", dest, err)
+	stale, isStale := errors.AsType[*fence.StaleError](err)
+	response, _ := errors.AsType[minio.ErrorResponse](err)
+	switch {
+	case isStale:
+		return exitf(ExitLost, "%s: stale token %d: a later holder of %q has published with token %d",
+			dest, stale.Refused, stale.Scope, stale.Accepted)
+	case errors.Is(err, fence.ErrAmbiguous):
+		return exitf(ExitUnavailable, "%w\nReaders see either the old or the new version. Publish again.", err)
+	case ctx.Err() != nil:
+		return exitf(ExitInterrupted, "%s: interrupted; the current version is unchanged", dest)
+	case errors.As(err, new(*codeError)):
+		return err
+	case errors.Is(err, fence.ErrInvalid):
+		return &codeError{ExitUsage, err}
+	case errors.Is(err, fence.ErrWrongScope):
+		return exitf(ExitConfig, "%w\nPublish under that lock, or choose another destination.", err)
+	case errors.Is(err, fence.ErrUnsafeStore), response.Code == minio.NoSuchBucket:
+		return &codeError{ExitConfig, err}
+	case response.StatusCode == http.StatusForbidden:
+		return exitf(ExitForbidden, "%w\nCheck the AWS credentials and the bucket's policy.", err)
+	case errors.Is(err, fs.ErrPermission):
+		return &codeError{ExitForbidden, err}
+	case errors.As(err, new(*url.Error)), errors.Is(err, context.DeadlineExceeded):
+		return exitf(ExitUnavailable, "%w\nCheck AWS_ENDPOINT_URL, and that the store is running.", err)
+	case response.StatusCode >= http.StatusInternalServerError, errors.Is(err, fence.ErrConflict):
+		return &codeError{ExitUnavailable, err}
+	}
+	return err
+}
