@@ -3,7 +3,7 @@
 // Faults is a black-box test of a three-member cluster.
 //
 // It injects every kind of fault at least once, and continues for the given duration. Meanwhile Go,
-// JSON and "lkactor run" clients compete for locks. The test fails unless
+// Python, JSON and "lkactor run" clients compete for locks. The test fails unless
 //
 //   - the history of every lock is linearizable,
 //   - no two jobs held a lock at the same time,
@@ -11,7 +11,7 @@
 //   - every kind of client completed a job during each such failure.
 //
 // Each member stores its data on a tmpfs in a private mount namespace. That requires root or
-// unprivileged user namespaces. The test does not simulate power loss.
+// unprivileged user namespaces. The test needs python3 on PATH. It does not simulate power loss.
 //
 // Usage:
 //

@@ -67,9 +67,15 @@ func startWorkload(ctx context.Context, binary string, cluster *harness.Cluster,
 			return nil, err
 		}
 		clients = append(clients, goClient)
+		viaPython, err := w.pythonJobs(ctx, endpoints)
+		if err != nil {
+			stop()
+			return nil, err
+		}
 		viaJSON := &jsonClient{endpoints: endpoints}
 		for _, c := range []jobClient{
 			{"Go", harness.GoJobs(goClient)},
+			{"Python", viaPython},
 			{"JSON", viaJSON.start},
 			{"run", harness.RunJobs(binary, endpoints)},
 		} {

@@ -1,0 +1,45 @@
+"""A PEP 517 backend without dependencies, so that pip can install this folder offline."""
+
+import base64
+import hashlib
+import io
+import tarfile
+import zipfile
+from pathlib import Path
+
+VERSION = "0.1.0"
+STEM = f"lkactor-{VERSION}"
+METADATA = f"""\
+Metadata-Version: 2.2
+Name: lkactor
+Version: {VERSION}
+Summary: Distributed locks with fencing tokens
+Requires-Python: >=3.10
+""".encode()
+WHEEL = b"Wheel-Version: 1.0\nGenerator: lkactor\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
+SOURCES = [*sorted(path.as_posix() for path in Path("lkactor").glob("*.py")), "lkactor/py.typed"]
+
+
+def build_wheel(wheel_directory: str, config_settings: object = None, metadata_directory: object = None) -> str:
+    name, info = f"{STEM}-py3-none-any.whl", f"{STEM}.dist-info"
+    files = {path: Path(path).read_bytes() for path in SOURCES}
+    files |= {f"{info}/METADATA": METADATA, f"{info}/WHEEL": WHEEL}
+    record = f"{info}/RECORD,,\n"
+    with zipfile.ZipFile(Path(wheel_directory, name), "w") as wheel:
+        for path, data in files.items():
+            wheel.writestr(path, data)
+            digest = base64.urlsafe_b64encode(hashlib.sha256(data).digest()).decode().rstrip("=")
+            record += f"{path},sha256={digest},{len(data)}\n"
+        wheel.writestr(f"{info}/RECORD", record)
+    return name
+
+
+def build_sdist(sdist_directory: str, config_settings: object = None) -> str:
+    name = f"{STEM}.tar.gz"
+    with tarfile.open(Path(sdist_directory, name), "w:gz") as sdist:
+        for path in [*SOURCES, "README.md", "pyproject.toml", "build_backend.py"]:
+            sdist.add(path, f"{STEM}/{path}")
+        info = tarfile.TarInfo(f"{STEM}/PKG-INFO")
+        info.size = len(METADATA)
+        sdist.addfile(info, io.BytesIO(METADATA))
+    return name

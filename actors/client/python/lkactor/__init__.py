@@ -1,0 +1,14 @@
+"""Distributed locks with fencing tokens.
+
+    with lkactor.Client().lock("exports/daily", timeout=600) as lease:
+        export(token=lease.token)
+
+Durations are in seconds. Step numbers refer to docs/PROTOCOL.md, and rules to docs/RULES.md.
+"""
+
+from ._client import Client as Client
+from ._lease import Lease as Lease
+from ._session import Session as Session
+from ._sql import create_fence_table as create_fence_table
+from ._sql import fenced as fenced
+from .errors import *

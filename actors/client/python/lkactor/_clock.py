@@ -1,0 +1,19 @@
+"""The clock for all deadlines."""
+
+import sys
+import time
+
+# Timed waits may stop during a suspend, so loops read the clock at least this often.
+MAX_WAIT = 1.0
+
+
+def now() -> float:
+    """Return monotonic seconds. On Linux they include suspends, unlike time.monotonic."""
+    if sys.platform == "linux":
+        return time.clock_gettime(time.CLOCK_BOOTTIME)
+    return time.monotonic()
+
+
+def until(deadline: float) -> float:
+    """Return how long to wait before checking the deadline again."""
+    return min(max(deadline - now(), 0), MAX_WAIT)

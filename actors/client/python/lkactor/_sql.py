@@ -1,0 +1,91 @@
+"""Fenced DB-API transactions, on the same table as the Go package sqlfence."""
+
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager, suppress
+from typing import Any
+
+from ._lease import Lease
+from .errors import Error, StaleTokenError
+
+_POSTGRESQL_SCHEMA = [
+    "SELECT pg_advisory_xact_lock(7811887370228231493)",  # IF NOT EXISTS alone is racy
+    """CREATE TABLE IF NOT EXISTS lkactor_fence (
+        scope bytea PRIMARY KEY, token bigint NOT NULL CHECK (token >= 0))""",
+]
+_SQLITE_SCHEMA = [
+    """CREATE TABLE IF NOT EXISTS lkactor_fence (
+        scope BLOB NOT NULL PRIMARY KEY, token INTEGER NOT NULL CHECK (token >= 0)) WITHOUT ROWID"""
+]
+# This locks the row until the transaction ends, so the check and the writes are one step (P2).
+_ADVANCE = """INSERT INTO lkactor_fence (scope, token) VALUES ({0}, {0})
+    ON CONFLICT (scope) DO UPDATE SET token = excluded.token WHERE lkactor_fence.token <= excluded.token"""
+
+
+def create_fence_table(connection: Any) -> None:
+    """Create the table lkactor_fence unless it exists, and commit. Jobs may do so concurrently."""
+    with _transaction(connection) as cursor:
+        for statement in _SQLITE_SCHEMA if _is_sqlite(connection) else _POSTGRESQL_SCHEMA:
+            cursor.execute(statement)
+
+
+@contextmanager
+def fenced(connection: Any, lease: Lease | tuple[str, int], *more: Lease | tuple[str, int]) -> Iterator[Any]:
+    """Run a with block in one transaction that first checks the token, and yield a cursor.
+
+    connection is a psycopg, psycopg2 or sqlite3 connection with no transaction in progress. Each
+    lease is a Lease or a (scope, token) pair. If the database has accepted a higher token, this
+    raises StaleTokenError instead of running the block (F1). It commits at the end of the block,
+    or rolls back if the block raises. The block itself must do neither.
+    """
+    tokens = sorted(map(_scope_and_token, (lease, *more)))
+    parameter = "?" if _is_sqlite(connection) else "%s"
+    with _transaction(connection) as cursor:
+        for scope, token in tokens:
+            cursor.execute(_ADVANCE.format(parameter), (scope.encode(), token))
+            cursor.execute(f"SELECT token FROM lkactor_fence WHERE scope = {parameter}", (scope.encode(),))
+            row = cursor.fetchone()
+            accepted = row["token"] if isinstance(row, Mapping) else row[0]
+            if token < accepted:
+                raise StaleTokenError(f"{scope!r}: token {token} is stale; the database has accepted {accepted}")
+        cursor.execute("SAVEPOINT lkactor_guard")
+        with closing(connection.cursor()) as work:
+            yield work
+        try:
+            cursor.execute("RELEASE SAVEPOINT lkactor_guard")  # fails in any other transaction
+        except Exception as e:
+            raise Error(f"the fenced transaction ended or failed inside the block: {e}") from e
+
+
+def _scope_and_token(lease: Lease | tuple[str, int]) -> tuple[str, int]:
+    if isinstance(lease, tuple):
+        return lease
+    if lease.shared and lease.slot is None:
+        raise ValueError(f"a shared lease on {lease.lock!r} cannot fence writes; use an exclusive lock or a limit")
+    return lease.scope, lease.token
+
+
+def _is_sqlite(connection: Any) -> bool:
+    return "sqlite3" in sys.modules and isinstance(connection, sys.modules["sqlite3"].Connection)
+
+
+@contextmanager
+def _transaction(connection: Any) -> Iterator[Any]:
+    # Unless autocommit is off, the driver may not begin a transaction, and may ignore commit().
+    explicit = getattr(connection, "autocommit", None) is not False
+    if _is_sqlite(connection):
+        busy = explicit and connection.in_transaction  # with autocommit off, one is always open
+    else:
+        busy = not connection.closed and connection.info.transaction_status != 0
+    if busy:
+        raise Error("the connection is already in a transaction; commit or roll back first")
+    with closing(connection.cursor()) as cursor:
+        try:
+            if explicit:
+                cursor.execute("BEGIN")
+            yield cursor
+            cursor.execute("COMMIT") if explicit else connection.commit()
+        except BaseException:
+            with suppress(Exception):  # report the original error
+                cursor.execute("ROLLBACK") if explicit else connection.rollback()
+            raise

@@ -1,0 +1,70 @@
+"""The exceptions of this package. All of them can be pickled."""
+
+import typing as _typing
+
+
+class Holder(_typing.NamedTuple):
+    """The name and metadata of a session that holds a lock, and its token."""
+
+    name: str
+    token: int
+    metadata: dict[str, str]
+
+    def __str__(self) -> str:
+        origin = "".join(f", {key} {self.metadata[key]}" for key in ("host", "pid") if key in self.metadata)
+        return f"{self.name!r} (token {self.token}{origin})"
+
+
+class WaitEdge(_typing.NamedTuple):
+    """The session named waiter is queued for lock, which blocker holds or is ahead for (D1)."""
+
+    waiter: str
+    lock: str
+    blocker: str
+
+    def __str__(self) -> str:
+        return f"{self.waiter!r} waits for {self.lock!r} behind {self.blocker!r}"
+
+
+class Error(Exception):
+    """The base class. Raised directly for invalid arguments, quotas and canceled requests."""
+
+
+class LockedError(Error):
+    """The lock was not granted in time. holders has up to 10 holders, or the minimum hold."""
+
+    def __init__(self, message: str, lock: str = "", holders: tuple[Holder, ...] = ()) -> None:
+        super().__init__(message)
+        self.lock, self.holders = lock, holders
+
+
+class DeadlockError(Error):
+    """The session is the victim of the deadlock in cycle, and its leases are revoked (N8)."""
+
+    def __init__(self, message: str, cycle: tuple[WaitEdge, ...] = ()) -> None:
+        super().__init__(message)
+        self.cycle = cycle
+
+
+class LeaseLostError(Error):
+    """The lease no longer protects the work."""
+
+
+class SessionEndedError(Error):
+    """The session has expired, was closed or belongs to another process."""
+
+
+class StaleTokenError(Error):
+    """The store has accepted a higher token and rejected this write (F1)."""
+
+
+class PermissionDeniedError(Error):
+    """A credential or certificate was rejected, or the user lacks the required role."""
+
+
+class UnavailableError(Error):
+    """The service could not be reached in time. It is safe to retry."""
+
+
+class OutcomeUnknownError(Error):
+    """A write or delete may have taken effect, or may still do so (N12)."""

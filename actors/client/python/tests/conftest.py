@@ -1,0 +1,72 @@
+import os
+import socket
+import time
+from contextlib import ExitStack, suppress
+
+import pytest
+from harness import LONG_TTL, Proxy, Server, background, eventually
+
+import lkactor
+
+
+@pytest.fixture(scope="session")
+def ports():
+    """Free ports below the ephemeral range. A UDP socket reserves each for this worker."""
+
+    def generate():
+        for port in range(24000, 25000):
+            with suppress(OSError):
+                reserved.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind(("127.0.0.1", port))
+                socket.create_server(("127.0.0.1", port)).close()
+                yield port
+
+    with ExitStack() as reserved:
+        yield generate()
+
+
+@pytest.fixture(autouse=True)
+def clean_environment(monkeypatch):
+    for name in list(os.environ):
+        if name.startswith("LKACTOR_"):
+            monkeypatch.delenv(name)
+
+
+@pytest.fixture
+def server(ports, monkeypatch):
+    with Server(next(ports), "--memory") as server:
+        eventually(server.listening)
+        monkeypatch.setenv("LKACTOR_SERVER", server.address)
+        yield server
+
+
+@pytest.fixture
+def client(server):
+    return lkactor.Client(name="etl", ttl=LONG_TTL)
+
+
+@pytest.fixture
+def proxy(server):
+    with Proxy(server.address) as proxy:
+        background(proxy.serve_forever, 0.02)
+        yield proxy
+        proxy.shutdown()
+
+
+@pytest.fixture
+def fast_keepalives(monkeypatch):
+    """Send frequent keepalives without the risk of a short TTL."""
+    monkeypatch.setattr("lkactor._session.MAX_KEEPALIVE_INTERVAL", 0.05)
+
+
+@pytest.fixture(autouse=True)
+def patient_cleanup(monkeypatch):
+    """Wait for releases even on a busy machine."""
+    monkeypatch.setattr("lkactor._session.CLEANUP_TIMEOUT", 60)
+
+
+@pytest.fixture
+def suspend(monkeypatch):
+    """A function that advances only CLOCK_BOOTTIME, as a suspend does."""
+    real, pauses = time.clock_gettime, []
+    monkeypatch.setattr(time, "clock_gettime", lambda clock: real(clock) + sum(pauses) * (clock == time.CLOCK_BOOTTIME))
+    return pauses.append

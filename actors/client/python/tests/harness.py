@@ -1,0 +1,150 @@
+"""Real servers, jobs in child processes, and a proxy that injects faults."""
+
+import json
+import re
+import socket
+import subprocess
+import sys
+import textwrap
+import threading
+import time
+from concurrent.futures import Future
+from contextlib import closing, suppress
+from http.client import HTTPConnection
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+ROOT = Path(__file__).parent.parent
+EXAMPLES = re.findall(r"```python\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)
+TIMEOUT = 90  # only a failing test waits this long
+LONG_TTL = 3600  # so that expiry cannot hide a missing release
+
+
+def eventually(condition):
+    deadline = time.monotonic() + TIMEOUT
+    while not (result := condition()):
+        assert time.monotonic() < deadline, "timed out"
+        time.sleep(0.02)
+    return result
+
+
+def background(function, *args, **kwargs):
+    future = Future()
+
+    def run():
+        try:
+            future.set_result(function(*args, **kwargs))
+        except Exception as e:
+            future.set_exception(e)
+
+    threading.Thread(target=run, daemon=True).start()
+    return future
+
+
+def token(client, lock, **options):
+    """Acquire and release a lock, and return the token."""
+    with client.lock(lock, **{"timeout": TIMEOUT} | options) as lease:
+        return lease.token
+
+
+def post(address, path, body):
+    with closing(HTTPConnection(address, timeout=TIMEOUT)) as conn:
+        conn.request("POST", path, json.dumps(body), {"Content-Type": "application/json"})
+        response = conn.getresponse()
+        return response.status, response.getheader("Lkactor-Reason"), json.load(response)
+
+
+class Process(subprocess.Popen):
+    def __exit__(self, *error):
+        self.kill()
+        super().__exit__(*error)
+
+
+class Server(Process):
+    def __init__(self, port, *flags):
+        self.port, self.address = port, f"127.0.0.1:{port}"
+        super().__init__(["lkactor", "serve", "--log-level=error", "--listen", self.address, *flags])
+
+    def listening(self):
+        assert self.poll() is None, "the server exited"
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", self.port)) == 0
+
+    def call(self, method, service="Lock", **body):
+        def attempt():
+            status, _, response = post(self.address, f"/lkactor.v1.{service}Service/{method}", body)
+            assert status in (200, 503), response
+            return status == 200 and [response]
+
+        return eventually(attempt)[0]
+
+    def counts(self, lock):
+        """Return the numbers of holders and waiters."""
+        state = self.call("GetLock", lock=lock)["lock"]
+        return state.get("holderCount", 0), state.get("waiterCount", 0)
+
+    def await_counts(self, lock, holders, waiters):
+        eventually(lambda: self.counts(lock) == (holders, waiters))
+
+    def revoke(self, lease, force=False):
+        self.call("Revoke", "Admin", lock=lease.lock, token=lease.token, force=force)
+
+
+class Job(Process):
+    def __init__(self, code):
+        command = [sys.executable, "-u", "-Wignore::DeprecationWarning", "-c", textwrap.dedent(code)]
+        pipe = subprocess.PIPE
+        super().__init__(command, cwd=ROOT, stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT, text=True)
+
+    @classmethod
+    def holding(cls, code):
+        """Start a job with a short TTL and wait until it prints "holding"."""
+        while not (job := cls(code)).line().startswith("holding"):
+            with job:  # on a busy machine, the session can expire first
+                assert "SessionEndedError" in job.finish()
+        return job
+
+    def line(self):
+        return background(self.stdout.readline).result(TIMEOUT).strip()
+
+    def finish(self):
+        """Press Enter, wait for the exit and return the remaining output."""
+        with suppress(BrokenPipeError), self.stdin:
+            self.stdin.write("\n")
+        self.wait(TIMEOUT)
+        return self.stdout.read()
+
+
+class Proxy(ThreadingHTTPServer):
+    """Forwards calls. If faults has a function for the method, that handles the call instead.
+
+    The function's argument forwards the call. Both return (status, reason, body), and the function
+    may return None to drop the connection.
+    """
+
+    request_queue_size = 128
+
+    def __init__(self, upstream):
+        super().__init__(("127.0.0.1", 0), ProxyHandler)
+        self.upstream, self.address = upstream, f"127.0.0.1:{self.server_port}"
+        self.faults, self.calls = {}, []
+
+    def once(self, method, fault):
+        pending = iter([fault])
+        self.faults[method] = lambda forward: next(pending, lambda forward: forward())(forward)
+
+
+class ProxyHandler(BaseHTTPRequestHandler):
+    def do_POST(self):
+        method = self.path.split("/")[-1]
+        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        self.server.calls.append(method)
+        fault = self.server.faults.get(method, lambda forward: forward())
+        with suppress(OSError):
+            if result := fault(lambda: post(self.server.upstream, self.path, body)):
+                status, reason, response = result
+                self.send_response_only(status)
+                if reason:
+                    self.send_header("Lkactor-Reason", reason)
+                self.end_headers()
+                self.wfile.write(json.dumps(response).encode())

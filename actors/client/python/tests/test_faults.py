@@ -1,0 +1,166 @@
+"""Lost, duplicated and delayed messages, and failing members."""
+
+import os
+import random
+import signal
+import threading
+from contextlib import ExitStack
+
+import pytest
+from harness import LONG_TTL, TIMEOUT, Server, background, eventually, token
+
+import lkactor
+
+
+@pytest.fixture
+def proxied(proxy):
+    return lkactor.Client(proxy.address, ttl=LONG_TTL)
+
+
+def lose_request(forward):
+    return None
+
+
+def lose_response(forward):
+    forward()
+
+
+def duplicate(forward):
+    forward()
+    return forward()
+
+
+def proxy_error(forward):
+    return 404, None, "no such route"
+
+
+def await_extension(lease):
+    deadline = lease._deadline
+    eventually(lambda: lease.check() or lease._deadline > deadline)
+
+
+@pytest.mark.parametrize("fault", [lose_request, lose_response, duplicate, proxy_error])
+def test_every_session_call_survives(server, proxy, proxied, fast_keepalives, fault):
+    for method in ("OpenSession", "Acquire", "KeepAlive", "Release", "CancelAcquire", "CloseSession"):
+        proxy.once(method, fault)
+    state = random.getstate()
+    with proxied.session() as session, proxied.session() as waiter:
+        with session.lock("a") as lease:
+            assert lease.token == 1
+            await_extension(lease)
+            pytest.raises(lkactor.LockedError, token, waiter, "a", timeout=0.1)
+        assert server.counts("a") == (0, 0)
+    assert waiter.id not in str(server.call("ListSessions"))
+    assert random.getstate() == state
+
+
+def test_write_is_repeated_only_if_it_had_no_effect(proxy, proxied):
+    current = token(proxied, "a")
+    proxy.once("Write", lose_response)
+    pytest.raises(lkactor.OutcomeUnknownError, proxied.write, "a", "k", "v", current)
+    assert proxy.calls.count("Write") == 1
+    overloaded = 429, "REASON_LIMIT_EXCEEDED", {"details": [{"debug": {"field": "in_flight"}}]}
+    for rejection in (503, "REASON_NOT_LOGGED", {}), overloaded:
+        proxy.once("Write", lambda forward: rejection)
+        proxied.write("a", "k", rejection[1], current)
+        assert proxied.read("a", "k") == rejection[1]
+
+
+def test_deadline_counts_from_send_time(server, proxy, proxied, suspend):
+    def delay_grant(forward):
+        grant = forward()
+        server.call("Revoke", "Admin", lock="a", token=1, force=True)
+        suspend(LONG_TTL)
+        proxy.faults.clear()
+        return grant
+
+    first = iter([delay_grant])
+    proxy.faults["Acquire"] = lambda forward: next(first, lose_request)(forward)
+    assert token(proxied, "a", timeout=None, min_hold=3600) == 2
+
+
+def test_old_keepalive_does_not_end_new_lease(proxy, proxied, fast_keepalives):
+    answered, granted = threading.Event(), threading.Event()
+
+    def delay(forward):
+        response = forward()
+        answered.set()
+        granted.wait(TIMEOUT)
+        return response
+
+    proxy.faults["KeepAlive"] = delay
+    with proxied.session() as session:
+        assert answered.wait(TIMEOUT)
+        with session.lock("a") as lease:
+            granted.set()
+            await_extension(lease)
+
+
+def test_keepalive_restarts_stuck_poll(proxy, proxied, fast_keepalives, monkeypatch):
+    monkeypatch.setattr(proxied._transport, "_retry_after", LONG_TTL)
+    monkeypatch.setattr("lkactor._transport.ATTEMPT_TIMEOUT", LONG_TTL)
+    done = threading.Event()
+    proxy.once("Acquire", lambda forward: (forward(), done.wait())[0])
+    assert token(proxied, "a") == 1
+    done.set()
+
+
+def test_lease_expires_during_suspend_and_is_released(server, client, suspend):
+    with client.session() as session:
+        with pytest.raises(lkactor.LeaseLostError, match="expired"), session.lock("a") as lease:
+            suspend(LONG_TTL)
+            assert lease.lost.is_set()
+            server.await_counts("a", 0, 0)
+        assert token(session, "a") == 2
+
+
+def test_next_acquire_waits_for_release(proxy, proxied, monkeypatch):
+    monkeypatch.setattr("lkactor._session.CLEANUP_TIMEOUT", 0)
+    proxy.faults["Release"] = lose_request
+    with proxied.session() as session:
+        token(session, "a")
+        again = background(token, session, "a")
+        eventually(lambda: proxy.calls.count("Release") > 3)
+        proxy.faults.clear()
+        assert again.result(TIMEOUT) == 2
+
+
+def test_unreachable_service(ports):
+    address = f"127.0.0.1:{next(ports)}"
+    client = lkactor.Client(address, connect_timeout=0.1)
+    pytest.raises(lkactor.UnavailableError, token, client, "a").match(address)
+    pytest.raises(lkactor.UnavailableError, client.write, "a", "k", "v", 1)
+
+
+@pytest.mark.parametrize("failure", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "frozen"])
+def test_failover_keeps_lease_and_queue(ports, tmp_path, fast_keepalives, failure):
+    cluster = ",".join(f"{name}=127.0.0.1:{next(ports)}" for name in "abc")
+    with ExitStack() as stack:
+        members = {
+            name: stack.enter_context(
+                Server(next(ports), "--id", name, "--data", tmp_path / name, "--cluster", cluster)
+            )
+            for name in "abc"
+        }
+        eventually(lambda: all(member.listening() for member in members.values()))
+        leader = members.pop(
+            eventually(lambda: members["a"].call("GetClusterStatus", "Admin")["cluster"].get("leader"))
+        )
+        addresses = ",".join(member.address for member in [leader, *members.values()])
+        holder, other = (lkactor.Client(addresses, ttl=LONG_TTL, connect_timeout=TIMEOUT) for _ in range(2))
+        with holder.lock("a") as lease:
+            waiter = background(token, other, "a")
+            leader.await_counts("a", 1, 1)
+            leader.send_signal(failure)
+            await_extension(lease)  # this response may predate the failure
+            await_extension(lease)
+        assert waiter.result(TIMEOUT) == lease.token + 1
+
+
+def test_write_avoids_frozen_member(ports, server, client):
+    with Server(next(ports), "--memory") as frozen:
+        eventually(frozen.listening)
+        frozen.send_signal(signal.SIGSTOP)
+        os.waitpid(frozen.pid, os.WUNTRACED)
+        lkactor.Client(f"{frozen.address},{server.address}", ttl=1).write("a", "k", "v", token(client, "a"))
+    assert client.read("a", "k") == "v"

@@ -1,0 +1,143 @@
+import os
+import pickle
+import subprocess
+import sys
+
+import pytest
+from harness import EXAMPLES, LONG_TTL, ROOT, TIMEOUT, background, token
+
+import lkactor
+
+
+def test_readme_examples(client):
+    exec("\n".join(code for code in EXAMPLES if "psycopg" not in code), {})
+    assert client.read("imports", "next") == "3"
+
+
+@pytest.mark.parametrize("sdist", [False, True])
+def test_pip_installs_offline(tmp_path, sdist):
+    source = ROOT
+    if sdist:
+        build = f"import build_backend; build_backend.build_sdist({str(tmp_path)!r})"
+        subprocess.run([sys.executable, "-c", build], cwd=ROOT, check=True)
+        (source,) = tmp_path.glob("*.tar.gz")
+    subprocess.run([sys.executable, "-m", "pip", "install", "--no-index", "--target", tmp_path, source], check=True)
+    subprocess.run([sys.executable, "-ESc", "import lkactor; lkactor.Client()"], cwd=tmp_path, check=True)
+    assert (tmp_path / "lkactor/py.typed").exists()
+
+
+@pytest.mark.parametrize("timeout", [0, 0.001, 0.2])
+def test_timeout_names_holder_and_leaves_queue(server, client, timeout):
+    with client.lock("a"), client.session() as session:
+        with pytest.raises(lkactor.LockedError, match=f"'a' is held by 'etl' .token 1, .*pid {os.getpid()}") as e:
+            token(session, "a", timeout=timeout)
+        assert server.counts("a") == (1, 0)
+        assert token(session, "free", timeout=timeout) == 1
+    assert pickle.loads(pickle.dumps(e.value)).holders[0].name == "etl"
+
+
+def test_shared_locks_exclude_writer(client):
+    with client.lock("a", shared=True), client.lock("a", shared=True, timeout=0) as lease:
+        assert (lease.slot, lease.scope) == (None, "a")
+        with pytest.raises(lkactor.LockedError):
+            token(client, "a", timeout=0)
+
+
+def test_semaphore(client):
+    with client.lock("a", limit=2) as first, client.lock("a", limit=2, timeout=0) as second:
+        assert (first.slot, first.scope, second.scope) == (0, "a#0", "a#1")
+        with pytest.raises(lkactor.LockedError):
+            token(client, "a", limit=2, timeout=0)
+
+
+def test_min_hold(client):
+    token(client, "a", min_hold=3600)
+    with pytest.raises(lkactor.LockedError, match="minimum hold of 'etl'"):
+        token(client, "a", timeout=0)
+
+
+def test_lock_all_acquires_in_order_and_rolls_back(client):
+    with client.lock("b"), pytest.raises(lkactor.LockedError), client.lock_all(["b", "a"], timeout=0, min_hold=3600):
+        pass
+    assert token(client, "a", timeout=0) == 2
+
+
+def test_deadlock_names_cycle_and_stops_leases(server, client):
+    victim = lkactor.Client(name="victim", ttl=LONG_TTL)
+    with client.session() as older, older.lock("a"), victim.session() as younger:
+        with pytest.raises(lkactor.LeaseLostError), younger.lock("b") as lease:
+            waiter = background(token, older, "b")
+            server.await_counts("b", 1, 1)
+            with pytest.raises(lkactor.DeadlockError, match="'victim' waits for 'a' behind 'etl'") as e:
+                token(younger, "a")
+            assert e.value.cycle == (("victim", "a", "etl"), ("etl", "b", "victim"))
+            assert lease.lost.is_set()
+        assert waiter.result(TIMEOUT) == 2
+
+
+def test_victim_starts_over_before_work(server, client):
+    def both():
+        with client.lock_all(["a", "b"]) as leases:
+            return leases["a"].token
+
+    with client.session() as older, older.lock("b"):
+        victim = background(both)
+        server.await_counts("b", 1, 1)
+        assert token(older, "a") == 2
+    assert victim.result(TIMEOUT) == 3
+
+
+@pytest.mark.parametrize("force", [False, True])
+def test_revocation(server, client, fast_keepalives, force):
+    with pytest.raises(lkactor.LeaseLostError, match="revoked"), client.lock("a") as lease:
+        assert not lease.lost.wait(0.01)
+        server.revoke(lease, force)
+        assert lease.lost.wait(TIMEOUT)
+        pytest.raises(lkactor.LeaseLostError, lease.check)
+        assert server.counts("a") == (0 if force else 1, 0)
+    assert server.counts("a") == (0, 0)
+
+
+def test_session_end_stops_leases_and_waits(server, client):
+    with client.lock("b"), client.session() as session, pytest.raises(KeyError), session.lock("a") as lease:
+        waiter = background(token, session, "b")
+        server.await_counts("b", 1, 1)
+        server.call("CloseSession", sessionId=session.id)
+        assert isinstance(waiter.exception(TIMEOUT), lkactor.SessionEndedError)
+        assert lease.lost.is_set()
+        raise KeyError("the loss must not replace this")
+
+
+def test_threads_share_client(client):
+    def increment():
+        with client.lock("a") as lease:
+            client.write("a", "n", str(int(client.read("a", "n") or 0) + 1), lease.token)
+
+    for thread in [background(increment) for _ in range(20)]:
+        thread.result(TIMEOUT)
+    assert client.read("a", "n") == "20"
+
+
+def test_threads_share_session(client):
+    with client.session() as session:
+        threads = [background(token, session, str(i)) for i in range(20)]
+        assert [thread.result(TIMEOUT) for thread in threads] == [1] * 20
+
+
+def test_store_is_fenced(client):
+    old, new = token(client, "a"), token(client, "a")
+    client.write("a", "k", "é", new)
+    pytest.raises(lkactor.StaleTokenError, client.write, "a", "k", "old", old)
+    pytest.raises(lkactor.StaleTokenError, client.delete, "a", "k", old)
+    assert client.read("a", "k") == "é"
+    client.delete("a", "k", new)
+    assert client.read("a", "k") is None
+
+
+def test_invalid_requests_leave_session_usable(client):
+    with client.session() as session, session.lock("a") as lease:
+        pytest.raises(lkactor.Error, token, session, "a").match("not reentrant")
+        pytest.raises(lkactor.Error, token, session, "b", shared=True, min_hold=1).match("min_hold")
+        pytest.raises(lkactor.Error, token, session, "b", limit=1.5).match("limit")
+        assert token(session, "b") == 1
+    pytest.raises(lkactor.LeaseLostError, lease.check).match("released")

@@ -1,0 +1,115 @@
+"""Signals, fork, exit and the GIL."""
+
+import inspect
+import itertools
+import signal
+import sys
+from contextlib import suppress
+
+import pytest
+from harness import Job, token
+
+PRELUDE = """
+        import ctypes, os, signal, sys, lkactor
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        lkactor._session.CLEANUP_TIMEOUT = 60
+        client = lkactor.Client(ttl=3600)"""
+
+
+def test_ctrl_c_leaves_queue(server, client):
+    code = f"""{PRELUDE}
+        with client.lock("a"):
+            pass
+    """
+    with client.lock("a"), Job(code) as job:
+        server.await_counts("a", 1, 1)
+        job.send_signal(signal.SIGINT)
+        assert "KeyboardInterrupt" in job.finish()
+        assert server.counts("a") == (1, 0)
+
+
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
+def test_interrupt_at_any_call_leaks_no_lock(server, client):
+    def interrupt(frame, event, arg):
+        if frame.f_code.co_flags & inspect.CO_GENERATOR:
+            return  # unlike a signal, an error from here would skip the generator's finally clauses
+        if frame.f_globals.get("__name__", "").startswith(("lkactor", "contextlib")) and next(calls) == target:
+            raise KeyboardInterrupt
+
+    for target in itertools.count():
+        calls = itertools.count()
+        with suppress(KeyboardInterrupt):
+            sys.settrace(interrupt)
+            try:
+                token(client, "a")
+            finally:
+                sys.settrace(None)
+        server.await_counts("a", 0, 0)
+        if next(calls) <= target:
+            break
+    assert target > 20
+
+
+def test_forked_child_does_not_release(server):
+    code = f"""{PRELUDE}
+        with client.session() as session, session.lock("a") as lease:
+            if os.fork():
+                for _ in range(50):  # the child must not use the same connections
+                    assert client.read("a", "k") is None
+                print(os.wait()[1])
+                input()
+            else:
+                assert lease.lost.is_set() and lease.lost.wait()
+                with client.lock("b") as own:
+                    for i in range(20):
+                        client.write("b", "k", str(i), own.token)
+                        assert client.read("b", "k") == str(i)
+                try:
+                    session.lock("c").__enter__()
+                except lkactor.SessionEndedError as e:
+                    print(e)
+    """
+    with Job(code) as job:
+        assert "belongs to the parent" in job.line()
+        assert job.line() == "0"
+        assert (server.counts("a"), server.counts("b")) == ((1, 0), (0, 0))
+        assert job.finish() == ""
+
+
+def test_forked_child_does_not_renew(client):
+    code = f"""{PRELUDE}
+        client = lkactor.Client(ttl=1)
+        with client.lock("a"):
+            if os.fork():
+                os._exit(0)
+            print("holding")
+            input()
+            print("alive")
+    """
+    with Job.holding(code) as job:
+        assert token(client, "a") > 1
+        assert job.finish() == "alive\n"
+
+
+def test_exit_inside_block_neither_hangs_nor_releases(server):
+    code = f"""{PRELUDE}
+        block = client.lock("a")
+        block.__enter__()
+    """
+    with Job(code) as job:
+        assert job.finish() == ""
+    assert server.counts("a") == (1, 0)
+
+
+def test_holding_the_gil_loses_the_lease(client):
+    code = f"""{PRELUDE}
+        with lkactor.Client(ttl=1).lock("a") as lease:
+            print("holding")
+            sys.setswitchinterval(60)  # no other thread gets to notice the loss first
+            ctypes.PyDLL(None).getchar()  # PyDLL does not release the GIL
+            print(lease.lost.is_set())
+    """
+    with Job.holding(code) as job:
+        assert token(client, "a") > 1
+        output = job.finish()
+    assert output.startswith("True\n") and "LeaseLostError" in output

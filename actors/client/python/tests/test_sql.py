@@ -1,0 +1,141 @@
+import glob
+import os
+import shutil
+import signal
+import sqlite3
+import subprocess
+import sys
+import tempfile
+from contextlib import closing
+from pathlib import Path
+
+import psycopg
+import psycopg2
+import pytest
+from harness import EXAMPLES, TIMEOUT, Job, background, eventually
+
+import lkactor
+
+
+@pytest.fixture(scope="session")
+def postgres():
+    initdb = shutil.which("initdb") or max(glob.glob("/usr/lib/postgresql/*/bin/initdb"), default=None)
+    assert initdb, "PostgreSQL is not installed"
+    user = "nobody" if os.getuid() == 0 else None  # PostgreSQL refuses to run as root
+    with tempfile.TemporaryDirectory() as data:
+
+        def run(program, *args):
+            subprocess.run([Path(initdb).with_name(program), "-D", data, *args], user=user, cwd=data, check=True)
+
+        if user:
+            shutil.chown(data, user)
+        run("initdb", "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-locale", "--no-sync")
+        run("pg_ctl", "start", "-l", "log", "-o", f"-F -h '' -k {data}")
+        yield f"host={data} user=postgres"
+        run("pg_ctl", "stop", "-m", "immediate")
+
+
+@pytest.fixture
+def url(postgres):
+    with psycopg.connect(postgres) as conn:
+        conn.execute("DROP TABLE IF EXISTS lkactor_fence, exports")
+    return postgres
+
+
+@pytest.fixture(
+    params=[
+        (psycopg, "autocommit", False),
+        (psycopg, "autocommit", True),
+        (psycopg, "row_factory", psycopg.rows.dict_row),
+        (psycopg2, "autocommit", False),
+        (psycopg2, "autocommit", True),
+        (sqlite3, "isolation_level", ""),
+        (sqlite3, "isolation_level", None),
+        *[(sqlite3, "autocommit", on) for on in (False, True) if sys.version_info >= (3, 12)],
+    ],
+    ids=lambda param: f"{param[0].__name__}-{param[1]}",
+)
+def database(request, url, tmp_path):
+    """A connection, and a function that returns the committed rows."""
+    driver, setting, value = request.param
+    address = tmp_path / "db" if driver is sqlite3 else url
+
+    def committed():
+        with closing(driver.connect(address)) as reader:
+            cursor = reader.cursor()
+            cursor.execute("SELECT token FROM exports ORDER BY 1")
+            return [row[0] for row in cursor]
+
+    with closing(driver.connect(address)) as conn:
+        setattr(conn, setting, value)
+        lkactor.create_fence_table(conn)
+        with lkactor.fenced(conn, ("schema", 1)) as cursor:
+            cursor.execute("CREATE TABLE exports (token bigint)")
+        yield conn, committed
+
+
+def insert(conn, token, *more):
+    with lkactor.fenced(conn, ("a", token), *more) as cursor:
+        cursor.execute(f"INSERT INTO exports VALUES ({token})")
+
+
+def test_stale_token_is_rejected(database):
+    conn, committed = database
+    insert(conn, 2, ("b", 5))
+    pytest.raises(lkactor.StaleTokenError, insert, conn, 1).match("token 1 .* accepted 2")
+    pytest.raises(lkactor.StaleTokenError, insert, conn, 3, ("b", 4))
+    insert(conn, 2)
+    assert committed() == [2, 2]
+
+
+def test_exception_rolls_back_data_and_token(database):
+    conn, committed = database
+    with pytest.raises(KeyboardInterrupt), lkactor.fenced(conn, ("a", 2)) as cursor:
+        cursor.execute("INSERT INTO exports VALUES (2)")
+        raise KeyboardInterrupt
+    insert(conn, 1)
+    assert committed() == [1]
+
+
+def test_ending_the_transaction_is_reported(database):
+    conn, _ = database
+    with pytest.raises(lkactor.Error, match="transaction"), lkactor.fenced(conn, ("b", 1)):
+        insert(conn, 1)
+    with pytest.raises(lkactor.Error, match="inside the block"), lkactor.fenced(conn, ("a", 1)) as cursor:
+        cursor.execute("COMMIT")
+
+
+def test_check_and_write_are_atomic(url):
+    with psycopg.connect(url) as old, psycopg.connect(url) as new:
+        lkactor.create_fence_table(old)
+        with lkactor.fenced(old, ("a", 1)) as cursor:
+            cursor.execute("CREATE TABLE exports (token bigint)")
+        with lkactor.fenced(old, ("a", 1)) as cursor:
+            successor = background(insert, new, 2)
+            eventually(lambda: cursor.execute("SELECT 1 FROM pg_locks WHERE NOT granted").fetchone())
+        successor.result(TIMEOUT)
+
+
+def test_shared_lease_needs_slot(client):
+    with closing(sqlite3.connect(":memory:")) as conn:
+        lkactor.create_fence_table(conn)
+        with client.lock("a", limit=2) as first, client.lock("a", limit=2) as second:
+            for lease in second, first:
+                with lkactor.fenced(conn, lease):
+                    pass
+        assert conn.execute("SELECT * FROM lkactor_fence").fetchall() == [(b"a#0", 1), (b"a#1", 2)]
+        with client.lock("a", shared=True) as lease, pytest.raises(ValueError), lkactor.fenced(conn, lease):
+            pass
+
+
+def test_readme_job_is_frozen_overtaken_and_resumed(server, url, monkeypatch):
+    monkeypatch.setenv("DATABASE_URL", url)
+    (code,) = (code for code in EXAMPLES if "psycopg" in code)
+    with Job.holding(code) as old:
+        old.send_signal(signal.SIGSTOP)
+        with Job.holding(code) as new:
+            assert "committed" in new.finish()
+        old.send_signal(signal.SIGCONT)
+        assert "lkactor.errors.StaleTokenError: 'exports/daily': token" in old.finish()
+    with psycopg.connect(url) as conn:
+        assert conn.execute("TABLE exports").fetchall() == conn.execute("SELECT token FROM lkactor_fence").fetchall()

@@ -1,0 +1,80 @@
+import select
+import subprocess
+from http.client import HTTPSConnection
+from pathlib import Path
+
+import pytest
+from harness import TIMEOUT, Server, eventually, token
+
+import lkactor
+
+
+@pytest.fixture
+def secure(ports, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    script = """
+        for name in server job stranger; do
+            openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=$name \
+                -addext subjectAltName=IP:127.0.0.1 -keyout $name.key -out $name.pem
+        done
+        printf 'users:\n  job:\n    certificate: job\n    roles: {a: user}\n' >auth.yaml
+        lkactor key create etl --auth-file auth.yaml --role user:a >api.key
+    """
+    subprocess.run(["sh", "-ec", script], check=True)
+    flags = "--memory --tls-cert server.pem --tls-key server.key --client-ca job.pem --auth-file auth.yaml"
+    with Server(next(ports), *flags.split()) as server:
+        eventually(server.listening)
+        monkeypatch.setenv("LKACTOR_SERVER", server.address)
+        monkeypatch.setenv("LKACTOR_CA", "server.pem")
+        yield server
+
+
+@pytest.mark.parametrize("variables", [{"API_KEY_FILE": "api.key"}, {"CERT": "job.pem", "KEY": "job.key"}])
+def test_credentials_from_environment(secure, monkeypatch, variables):
+    pytest.raises(lkactor.PermissionDeniedError, token, lkactor.Client(), "a")
+    for name, value in variables.items():
+        monkeypatch.setenv(f"LKACTOR_{name}", value)
+    assert token(lkactor.Client(), "a") == 1
+    pytest.raises(lkactor.PermissionDeniedError, token, lkactor.Client(), "forbidden")
+
+
+def test_server_is_verified(secure):
+    for options in {"ca": "stranger.pem"}, {"server": f"localhost:{secure.port}"}:
+        client = lkactor.Client(api_key_file="api.key", **options)
+        pytest.raises(lkactor.PermissionDeniedError, token, client, "a").match("CERTIFICATE_VERIFY_FAILED")
+
+
+def test_rejected_api_key_is_reloaded(secure):
+    Path("current").write_text("expired")
+    client = lkactor.Client(api_key_file="current")
+    Path("api.key").replace("current")
+    assert token(client, "a") == 1
+
+
+def test_rejected_certificate_is_reloaded(secure):
+    client = lkactor.Client(cert="stranger.pem", key="stranger.key")
+    pytest.raises(lkactor.PermissionDeniedError, token, client, "a")
+    Path("job.pem").replace("stranger.pem")
+    Path("job.key").replace("stranger.key")
+    assert token(client, "a") == 1
+
+
+def test_alert_is_read_after_failed_send(secure, monkeypatch):
+    def send_late(conn, data, send=HTTPSConnection.send):
+        closed = select.poll()
+        closed.register(conn.sock, select.POLLRDHUP)
+        closed.poll(TIMEOUT * 1000)
+        send(conn, data)
+
+    monkeypatch.setattr(HTTPSConnection, "send", send_late)
+    pytest.raises(lkactor.PermissionDeniedError, token, lkactor.Client(cert="stranger.pem", key="stranger.key"), "a")
+
+
+def test_plaintext_only_on_loopback():
+    assert not lkactor.Client("localhost:1,[::1]:1,127.0.0.2:1")._transport._tls
+    assert lkactor.Client("localhost:1,locks.example.com:1")._transport._tls
+
+
+@pytest.mark.parametrize("address", ["host", "http://host:1", "a:1,", "a:99999"])
+def test_invalid_address(address):
+    pytest.raises(ValueError, lkactor.Client, address).match("host:port")
