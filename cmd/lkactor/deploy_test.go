@@ -17,7 +17,7 @@ import (
 
 func deployFile(t *testing.T, name string) string {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/examples/deploy/" + name)
+	text, err := os.ReadFile("../../docs/deploy/" + name)
 	check(t, err)
 	return string(text)
 }
@@ -108,9 +108,12 @@ func TestContainer(t *testing.T) {
 	}
 	const podman = "podman --root $PWD/images --runroot $PWD/running --storage-driver vfs --cgroup-manager cgroupfs "
 	sh.run(podman+"build -t lkactor .", 0, "")
+	sh.write("Containerfile.job", deployFile(t, "Containerfile.job"))
+	sh.run(podman+"build -f Containerfile.job --build-arg BASE=scratch -t job .", 0, "")
+	const limits = "--read-only --read-only-tmpfs=false --cap-drop all " + // as on Kubernetes
+		"--ulimit nofile=1024:1024 --ulimit nproc=1000:1000 " // raising them needs privileges
 	t.Cleanup(func() { _ = sh.command(podman + "rm --all --force --time 0").Run() })
 	for _, token := range []string{"1", "2"} {
-		const limits = "--ulimit nofile=1024:1024 --ulimit nproc=1000:1000 " // raising them needs privileges
 		p := sh.start(podman + "run --detach --name locks " + limits +
 			"-v locks:/data -v ./tls:/tls:ro -p " + address + ":7411 lkactor")
 		if p.wait() == 125 {
@@ -119,6 +122,10 @@ func TestContainer(t *testing.T) {
 		p.exits(0, "")
 		sh.run("lkactor run --server "+address+" --ca tls/ca.pem --api-key-file key --lock a -- printenv LKACTOR_TOKEN",
 			0, "^"+token+"\n")
+		if token == "1" {
+			sh.run(podman+"run --network host -v .:/files:ro "+limits+"job lkactor run --server "+address+
+				" --ca /files/tls/ca.pem --api-key-file /files/key --lock b -- lkactor --help", 0, "Usage:")
+		}
 		sh.run(podman+"stop locks; "+podman+"rm locks", 0, "")
 	}
 }

@@ -35,7 +35,7 @@ func TestBehindProxy(t *testing.T) {
 			c.startMembers("lkactor", memberNames...)
 			c.awaitHealthy()
 
-			example, err := os.ReadFile("../../docs/examples/deploy/" + proxy.example)
+			example, err := os.ReadFile("../../docs/deploy/" + proxy.example)
 			check(t, err)
 			c.write("main", nginxMain)
 			c.write("site", strings.NewReplacer(":443", front, "443", front, "/etc/lkactor", c.dir,

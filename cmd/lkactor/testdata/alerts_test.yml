@@ -1,5 +1,5 @@
 # Each alert of the example fires when it should, and not before. Run by promtool test rules.
-rule_files: [../../../docs/examples/deploy/alerts.yml]
+rule_files: [../../../docs/deploy/alerts.yml]
 evaluation_interval: 1m
 tests:
   - name: one server of three is down, and then all but one

@@ -1,0 +1,14 @@
+# A three-member cluster and an example job. Create the images and Secrets first; see README.md.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+namespace: lkactor
+resources:
+  - cluster.yaml
+  - cronjob.yaml
+images:
+  - name: lkactor
+    newName: registry.example.com/lkactor
+    newTag: v1
+  - name: export
+    newName: registry.example.com/export
+    newTag: v1
