@@ -1,9 +1,9 @@
 // Command cluster runs one member of an embedded three-member cluster, and a job that repeatedly
 // acquires a lock. Start each member in its own terminal:
 //
-//	go run ./docs/examples/cluster a
-//	go run ./docs/examples/cluster b
-//	go run ./docs/examples/cluster c
+//	go run -C docs/examples ./cluster a
+//	go run -C docs/examples ./cluster b
+//	go run -C docs/examples ./cluster c
 //
 // Only the leader's job runs. Stop it with Ctrl-C, and another member continues with higher tokens.
 package main

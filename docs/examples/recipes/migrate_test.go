@@ -1,0 +1,56 @@
+//go:build integration
+
+package recipes
+
+import (
+	"database/sql"
+	"errors"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/leasekeeper/lkactor/lockactor/fence"
+	"github.com/leasekeeper/lkactor/lockactor/fence/storetest/servers"
+)
+
+func TestMigrateAppliesEachStepOnce(t *testing.T) {
+	server, err := servers.Postgres()
+	check(t, err)
+	defer func() { check(t, server.Stop()) }()
+	db, err := sql.Open("pgx", servers.PostgresDSN(server.Addr))
+	check(t, err)
+	defer db.Close()
+	wantRows := func(want int) {
+		t.Helper()
+		var got int
+		check(t, db.QueryRow(`SELECT count(*) FROM orders`).Scan(&got))
+		if got != want {
+			t.Fatalf("got %d rows, want %d", got, want)
+		}
+	}
+	const lock, insert = "migrations/shop", `INSERT INTO orders VALUES (1)`
+	c, steps := newClient(t), []string{`CREATE TABLE orders (id int)`, insert}
+
+	var replicas sync.WaitGroup
+	for range 5 {
+		replicas.Go(func() { wantError(t, Migrate(t.Context(), c, lock, db, steps), nil) })
+	}
+	replicas.Wait()
+	wantRows(1)
+
+	err = Migrate(t.Context(), c, lock, db, append(steps, insert+`; SELECT 1/0`))
+	if err == nil || !strings.Contains(err.Error(), "step 3") {
+		t.Errorf("a failing step returned %v", err)
+	}
+	wantRows(1)
+
+	// A new engine grants token 1, so its client looks like a replica that has been overtaken.
+	err = Migrate(t.Context(), newClient(t), lock, db, append(steps, insert))
+	if _, ok := errors.AsType[*fence.StaleError](err); !ok {
+		t.Errorf("a stale replica got %v", err)
+	}
+	wantRows(1)
+
+	check(t, Migrate(t.Context(), c, lock, db, append(steps, insert)))
+	wantRows(2)
+}
