@@ -201,8 +201,14 @@ func (j *Journal) TransferLeader(ctx context.Context, name string) (err error) {
 		return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "the leader has only just been elected; try again")
 	}
 	next, ok := j.successor(name)
-	if !ok {
-		return errors.New("no matching voter is reachable and following this leader")
+	switch {
+	case ok:
+	case name == "":
+		return errors.New("no other voter is reachable and following this leader")
+	case !slices.ContainsFunc(j.servers(), func(s raft.Server) bool { return memberName(s.ID) == name }):
+		return fmt.Errorf("the cluster has no member named %q", name)
+	default:
+		return fmt.Errorf("member %q is not a reachable voter that follows this leader", name)
 	}
 	if err := j.proposing.Acquire(ctx, 1); err != nil {
 		return err

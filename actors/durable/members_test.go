@@ -261,6 +261,7 @@ func TestStatusAndTransferWithFrozenMembers(t *testing.T) {
 			equal(t, m.Name+" is unreachable", m.Err != nil, slices.Contains(frozen, m.Name))
 		}
 		wantError(t, leader.TransferLeader(t.Context(), frozen[0]), "reachable")
+		wantError(t, leader.TransferLeader(t.Context(), "typo"), `no member named "typo"`)
 		began = time.Now()
 		must(t, leader.TransferLeader(t.Context(), ""))
 		equal(t, "the transfer waited for a frozen member", time.Since(began) >= c.timeout/2, false)

@@ -80,8 +80,11 @@ type storedSnapshot struct {
 
 // openStopped opens a directory. No member can start on it until the caller closes the log.
 func openStopped(dir string) (*stoppedMember, error) {
-	if self, err := readIdentity(dir); self == nil {
-		return nil, cmp.Or(err, errors.New("not a data directory"))
+	if _, err := os.Stat(filepath.Join(dir, identityFile)); err != nil {
+		return nil, fmt.Errorf("not a data directory: %w", err)
+	}
+	if _, err := readIdentity(dir); err != nil {
+		return nil, err
 	}
 	log, err := disk.OpenReadOnly(filepath.Join(dir, logFile))
 	if err != nil {

@@ -54,10 +54,11 @@ func TestCommandsWithFrozenMember(t *testing.T) {
 	c.run("lkactor cluster status", 0, `\na +\S+ +unreachable`)
 	// An election can interrupt these, and they are not repeated automatically.
 	c.await("lkactor backup file", "Wrote")
+	c.run("lkactor backup file", 78, "already exists")
 	c.transferLeader("b")
 
 	c.running["b"].kill()
-	c.await("lkactor cluster status", "No leader")
+	c.run("lkactor cluster status", 69, "(?s)unreachable.*no leader")
 }
 
 func TestWaitAndConnectTimeoutAreSeparate(t *testing.T) {

@@ -138,7 +138,10 @@ func TestRecoveryCommands(t *testing.T) {
 	sh.run("lkactor backup --data d file", 1, "stop the server first")
 	srv.kill()
 	sh.run("lkactor verify d", 0, `intact.*term \d+, index \d+`)
-	sh.run("lkactor verify missing", 1, "not a data directory")
+	sh.run("mkdir other; touch other/file", 0, "")
+	for _, path := range []string{"missing", "other", "other/file"} {
+		sh.run("lkactor verify "+path, 1, "not a data directory")
+	}
 	sh.run("cp -r d bad; sed -i s/exports/imports/g bad/raft.db; lkactor verify bad", 1, "corrupt: entry")
 
 	poison(t, filepath.Join(sh.dir, "d"))

@@ -60,7 +60,9 @@ func downloadBackup(ctx context.Context, admin adminConn, out io.Writer) error {
 // saveBackup creates a file with the output of write. It removes the file after an error.
 func saveBackup(stdout io.Writer, path string, write func(io.Writer) error) error {
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
+	if errors.Is(err, os.ErrExist) {
+		return exitf(ExitConfig, "%s already exists; a backup never overwrites a file, so choose another name", path)
+	} else if err != nil {
 		return &codeError{ExitConfig, err}
 	}
 	err = write(file)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"text/tabwriter"
 	"time"
 
@@ -58,13 +59,17 @@ func newClusterStatus() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the leader and the state of each member",
+		Long:  "Show the state of each member. The exit status is 69 if there is no leader.",
 		Args:  takes(0, "no argument"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			status, err := reach(cmd.Context(), &conn, client.ClusterStatus)
 			if err != nil {
 				return err
 			}
-			return printCluster(cmd.OutOrStdout(), status)
+			if err := printCluster(cmd.OutOrStdout(), status); err != nil || hasLeader(status) {
+				return err
+			}
+			return exitf(ExitUnavailable, "no leader: a majority of the members must be running and connected")
 		},
 	}
 	conn.addFlags(cmd.Flags())
@@ -85,10 +90,15 @@ func clusterAction(use, short string, args cobra.PositionalArgs,
 	})
 }
 
+// hasLeader reports whether the cluster has a reachable leader. Followers keep naming a dead one
+// until their election timeout.
+func hasLeader(cluster *pb.ClusterStatus) bool {
+	return slices.ContainsFunc(cluster.Members, func(m *pb.Member) bool {
+		return m.Name == cluster.Leader && m.Error == ""
+	})
+}
+
 func printCluster(out io.Writer, cluster *pb.ClusterStatus) error {
-	if cluster.Leader == "" {
-		fmt.Fprintln(out, "No leader: a majority of the members must be running and connected.")
-	}
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "NAME\tADDRESS\tSTATE")
 	for _, m := range cluster.Members {

@@ -167,8 +167,8 @@ func (r *runFlags) runJob(
 	} else if lost := context.Cause(held.group.Context()); lost != nil {
 		result.Lost, err = true, exitf(ExitLost, "stopped the command: %w", lost)
 	}
-	if held.session.Close() != nil {
-		fmt.Fprintf(stderr, "lkactor: cannot release the locks; they expire within %v\n", r.ttl)
+	if err := held.session.Close(); err != nil {
+		say(stderr, fmt.Sprintf("lkactor: cannot release the locks; they expire within %v: %v", r.ttl, err))
 	}
 	return result, err
 }

@@ -19,7 +19,9 @@ and replay the log. The directory is not changed. The exit status is 0 if it is
 intact, and 1 otherwise.
 
 The output shows where the log ends. The member with the highest term, and then
-the highest index, is the most up to date.`,
+the highest index, is the most up to date.
+
+To check a backup file, restore it into a temporary directory.`,
 		Args: takes(1, "one data directory"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			end, err := durable.Verify(args[0], skip)
