@@ -110,8 +110,8 @@ func (h *heldLocks) abandon() {
 	_ = h.group.Abandon(ctx)
 }
 
-// guardDeadline returns the time, by guard.Now, before which the job must be dead. The guard sends
-// SIGTERM when a third of the TTL is left, so a lost or revoked lease leaves exactly that much.
+// guardDeadline returns the time, by guard.Now, before which the job must be dead. A lost or
+// revoked lease moves it forward, so that the guard sends SIGTERM at once.
 func (h *heldLocks) guardDeadline() time.Duration {
 	var deadlines []time.Time
 	for _, l := range h.group.Leases() {
@@ -122,5 +122,5 @@ func (h *heldLocks) guardDeadline() time.Duration {
 		return deadline
 	}
 	h.lostAt = cmp.Or(h.lostAt, guard.Now())
-	return min(deadline, h.lostAt+h.ttl/3)
+	return min(deadline, h.lostAt+guard.StopTime(h.ttl))
 }

@@ -122,9 +122,9 @@ func loadCA(flag, file string) (*x509.CertPool, error) {
 	if err != nil {
 		return nil, exitf(ExitConfig, "%s: %w", flag, err)
 	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(text) {
-		return nil, exitf(ExitConfig, "%s: %s contains no PEM certificate", flag, file)
+	pool, err := parseCertificates(text)
+	if err != nil {
+		return nil, exitf(ExitConfig, "%s: %s: %w", flag, file, err)
 	}
 	return pool, nil
 }

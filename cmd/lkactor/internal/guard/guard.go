@@ -28,6 +28,9 @@ const (
 	leftoverGrace = 5 * time.Second
 )
 
+// StopTime returns how long before its lease expires a job gets SIGTERM.
+func StopTime(ttl time.Duration) time.Duration { return ttl / termFraction }
+
 // Main is the guard process. A program that uses [Job.Run] must call Main with the remaining
 // arguments when its first argument is "guard". Main returns once the whole job has ended.
 func Main(args []string) error {
@@ -52,7 +55,14 @@ func Main(args []string) error {
 	updates := readUpdates(conn)
 	if first, ok := <-updates; ok {
 		g := &guard{ttl: ttl, deadline: first.Deadline}
-		_ = json.NewEncoder(conn).Encode(g.run(args[2:], updates, caught))
+		out := json.NewEncoder(conn)
+		if g.start(args[2:], caught) {
+			_ = out.Encode(g.job.pid)
+			g.wait(updates)
+		} else {
+			_ = out.Encode(0)
+		}
+		_ = out.Encode(g.result)
 	}
 	return nil
 }
@@ -75,6 +85,7 @@ type guard struct {
 	deadline time.Duration
 	group    int // the caller's process group
 	job      *processTree
+	children chan os.Signal // SIGCHLD
 	result   Result
 	exitedAt time.Duration // when the job's main process ended, or zero
 
@@ -83,22 +94,29 @@ type guard struct {
 	termedMain, termedGroup, termedAll bool
 }
 
-// run starts the job and returns once it and its descendants have ended.
-func (g *guard) run(args []string, updates <-chan update, caught <-chan os.Signal) Result {
-	if Now() >= g.deadline-g.ttl/termFraction {
-		return Result{Lost: true, StartError: "the lease is about to expire"}
+// start starts the job and reports whether it is running. If not, g.result says why.
+func (g *guard) start(args []string, caught <-chan os.Signal) bool {
+	if Now() >= g.deadline-StopTime(g.ttl) {
+		g.result = Result{Lost: true, StartError: "the lease is about to expire"}
+		return false
 	}
-	children := make(chan os.Signal, 1)
-	signal.Notify(children, syscall.SIGCHLD)
+	g.children = make(chan os.Signal, 1)
+	signal.Notify(g.children, syscall.SIGCHLD)
 	g.group, _ = unix.Getpgid(os.Getppid())
 	missed := len(caught) // signals that went to the group before the job was in it
 	var err error
 	if g.job, err = startTree(args, g.group); err != nil {
-		return startFailure(err)
+		g.result = startFailure(err)
+		return false
 	}
 	for range missed { // later signals arrive as updates
 		_ = syscall.Kill(g.job.pid, (<-caught).(syscall.Signal))
 	}
+	return true
+}
+
+// wait enforces the deadline until the job and its descendants have ended.
+func (g *guard) wait(updates <-chan update) {
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
 	for {
@@ -107,13 +125,13 @@ func (g *guard) run(args []string, updates <-chan update, caught <-chan os.Signa
 			if ok {
 				g.apply(u)
 			} else { // the wrapper has died, so stop the job now
-				updates, g.deadline = nil, min(g.deadline, Now()+g.ttl/termFraction)
+				updates, g.deadline = nil, min(g.deadline, Now()+StopTime(g.ttl))
 			}
-		case <-children:
+		case <-g.children:
 		case <-ticker.C:
 		}
 		if !g.job.poll(g.reap()) {
-			return g.result
+			return
 		}
 		g.enforce()
 	}
@@ -157,10 +175,10 @@ func (g *guard) reap() (hasChildren bool) {
 
 // enforce stops the job if the lease is expiring, and its leftovers if the main process has ended.
 func (g *guard) enforce() {
-	now, termAt, killAt := Now(), g.deadline-g.ttl/termFraction, g.deadline-g.ttl/killFraction
+	now, termAt, killAt := Now(), g.deadline-StopTime(g.ttl), g.deadline-g.ttl/killFraction
 	if g.exitedAt != 0 {
 		termAt = min(termAt, g.exitedAt+leftoverDelay)
-		killAt = min(killAt, g.exitedAt+leftoverDelay+min(g.ttl/termFraction, leftoverGrace))
+		killAt = min(killAt, g.exitedAt+leftoverDelay+min(StopTime(g.ttl), leftoverGrace))
 	} else if now >= termAt {
 		g.result.Lost = true
 	}

@@ -40,7 +40,8 @@ type Result struct {
 }
 
 // An update is a message from the wrapper to the guard. The first one starts the job. In the other
-// direction, the guard sends one byte when it is ready and then a Result. Messages are JSON.
+// direction, the guard sends one byte when it is ready, the job's PID (0 if it did not start), and
+// a Result. Messages are JSON.
 type update struct {
 	Deadline time.Duration
 	Signal   syscall.Signal // to forward, or zero
@@ -98,9 +99,15 @@ func (j Job) startGuard() (*os.Process, *os.File, error) {
 
 // supervise sends updates to the guard until it reports a result or dies.
 func (j Job) supervise(guard *os.Process, conn *os.File, signals <-chan os.Signal, witness *witness) Result {
-	var result Result
+	var (
+		pid    int
+		result Result
+	)
 	done := make(chan error, 1)
-	go func() { done <- json.NewDecoder(conn).Decode(&result) }()
+	go func() {
+		decoder := json.NewDecoder(conn)
+		done <- errors.Join(decoder.Decode(&pid), decoder.Decode(&result))
+	}()
 	ticker := time.NewTicker(min(j.TTL/50, maxUpdateInterval))
 	defer ticker.Stop()
 
@@ -108,7 +115,7 @@ func (j Job) supervise(guard *os.Process, conn *os.File, signals <-chan os.Signa
 	var next update
 	for {
 		deadline := j.Deadline()
-		expiring := Now() >= deadline-j.TTL/termFraction
+		expiring := Now() >= deadline-StopTime(j.TTL)
 		if deadline != next.Deadline || next.Signal != 0 || expiring {
 			next.Deadline = deadline
 			_ = json.NewEncoder(conn).Encode(next) // done reports a dead guard
@@ -123,7 +130,7 @@ func (j Job) supervise(guard *os.Process, conn *os.File, signals <-chan os.Signa
 		case err := <-done:
 			switch {
 			case err != nil:
-				killOrphans()
+				killOrphans(pid)
 				return Result{Code: 128 + int(syscall.SIGKILL), Lost: expiring}
 			case result.Code == 0:
 			case witness.saw(syscall.SIGINT) && !signal.Ignored(syscall.SIGINT):
@@ -137,8 +144,11 @@ func (j Job) supervise(guard *os.Process, conn *os.File, signals <-chan os.Signa
 	}
 }
 
-// killOrphans kills and reaps the processes that a dead guard has left to the wrapper.
-func killOrphans() {
+// killOrphans kills the job of a dead guard, and reaps the processes that passed to the wrapper.
+func killOrphans(job int) {
+	if !sharesGroup && job != 0 {
+		_ = syscall.Kill(-job, syscall.SIGKILL)
+	}
 	for {
 		switch pid, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil); {
 		case errors.Is(err, syscall.ECHILD):
