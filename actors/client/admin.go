@@ -33,6 +33,9 @@ func (c *Client) Admin(ctx context.Context, fn func(context.Context, pbconnect.A
 	}
 	ctx, stop := withCancelOf(ctx, c.ctx)
 	defer stop()
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
 	for attempt := 1; ; attempt++ {
 		conn, err := c.network.await(ctx, true)
 		if err != nil {

@@ -258,6 +258,9 @@ func TestAdminRetriesOnlyWithoutEffect(t *testing.T) {
 	wantError(t, err, client.ErrOutcomeUnknown)
 	wantEqual(t, "frozen member detected", strings.Contains(err.Error(), "stopped responding"), true)
 	wantEqual(t, "calls", calls, 2)
+
+	check(t, c.Close())
+	wantError(t, c.Admin(t.Context(), nil), client.ErrClosed)
 }
 
 func TestKeepAlivesInProgressAreLimited(t *testing.T) {

@@ -49,7 +49,7 @@ func (g *Group) Acquire(ctx context.Context, lock string, opts ...Option) (*Leas
 		return nil, err
 	}
 	if err := g.add(l); err != nil {
-		_ = l.release(ctx, true) // continues in the background if it fails
+		_ = l.Abandon(ctx) // continues in the background if it fails
 		return nil, &AcquireError{Lock: lock, Err: err}
 	}
 	return l, nil
@@ -165,8 +165,8 @@ func (g *Group) deadlocked(ctx context.Context) bool {
 // session. The context passed to fn is canceled when ctx is done or the lease is lost.
 //
 // WithLock starts over if it becomes a deadlock victim or its session expires while it waits, but
-// it calls fn at most once. It returns the error of [Session.Acquire], or that of fn joined with
-// [ErrLeaseLost] if the lease was lost.
+// not after a revocation. It calls fn at most once. It returns the error of [Session.Acquire], or
+// that of fn joined with [ErrLeaseLost] if the lease was lost.
 func (c *Client) WithLock(
 	ctx context.Context, lock string, fn func(context.Context, *Lease) error, opts ...Option,
 ) error {
@@ -180,7 +180,8 @@ func (c *Client) WithLock(
 			return l.runAndClose(ctx, fn)
 		}
 		_ = s.Close() // the session expires if this fails
-		if !errors.Is(err, ErrDeadlock) && !errors.Is(err, ErrLeaseLost) && !errors.Is(err, ErrSessionNotFound) {
+		lost := errors.Is(err, ErrDeadlock) || errors.Is(err, ErrLeaseLost) || errors.Is(err, ErrSessionNotFound)
+		if !lost || errors.Is(err, ErrRevoked) {
 			return err
 		}
 		sleep(ctx, backoff(attempt))

@@ -134,6 +134,21 @@ func TestWithLockStartsOver(t *testing.T) {
 	})
 }
 
+func TestWithLockStopsAfterRevocation(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+		remote := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+			resp, err := engine.RoundTrip(ctx, req)
+			if resp.GetAcquire().GetLease().GetToken() == 1 { // revoke the lease before its grant arrives
+				check(t, errorOf(c.Revoke(ctx, "L", 1, false)))
+				return engine.RoundTrip(ctx, req)
+			}
+			return resp, err
+		})
+		err := remote.WithLock(t.Context(), "L", func(context.Context, *client.Lease) error { return nil })
+		wantError(t, err, client.ErrRevoked)
+	})
+}
+
 func TestTransactRetriesWhenRenewSeesDeadlockFirst(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
 		older := open(t, c, "older")

@@ -145,6 +145,9 @@ func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 // continues in the background. Calling Release again is harmless.
 func (l *Lease) Release(ctx context.Context) error { return l.release(ctx, false) }
 
+// Abandon is like Release, but leaves no minimum hold. Use it if the work never started (N10).
+func (l *Lease) Abandon(ctx context.Context) error { return l.release(ctx, true) }
+
 func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
 	s := l.session
 	s.mu.Lock()

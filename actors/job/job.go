@@ -11,6 +11,7 @@ package job
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
@@ -58,8 +59,9 @@ type Lost struct {
 // are for worker goroutines; in Receive, send the messages instead.
 type Lease struct {
 	*client.Lease
-	ctx    context.Context
-	cancel context.CancelCauseFunc
+	ctx       context.Context
+	cancel    context.CancelCauseFunc
+	delivered atomic.Bool // the job has received Granted
 }
 
 // Context is like [client.Lease.Context], and is also canceled when the job stops or restarts. It
@@ -74,7 +76,8 @@ func (l *Lease) Context() context.Context { return l.ctx }
 //
 //  1. The contexts of its leases are canceled and its pending acquires are withdrawn.
 //  2. It receives Stopping or Restarting. If it has worker goroutines, it waits for them there.
-//  3. The session is closed, which passes the locks on.
+//  3. The session is closed, which passes the locks on. A lease that the job never received leaves
+//     no minimum hold.
 //
 // A restarted job never receives messages from its previous session. To supervise the job's own
 // children, use [actor.WithSupervisor]; the strategy must not stop or restart their siblings.
@@ -115,6 +118,9 @@ func (a *jobActor) Receive(ctx actor.Context) {
 	case *Granted, *Failed, *Lost:
 		if a.stopping || !a.session.Equal(ctx.Sender()) {
 			return
+		}
+		if granted, ok := msg.(*Granted); ok {
+			granted.Lease.delivered.Store(true)
 		}
 	}
 	if a.job != nil {

@@ -212,14 +212,18 @@ func TestRestartedJobDoesNotReceiveOldGrant(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		a, b := h.spawn("a"), h.spawn("b")
 		l := b.acquire("L")
-		a.send(&job.Acquire{Lock: "L"})
+		a.send(&job.Acquire{Lock: "L", Options: []client.Option{client.MinHold(time.Hour)}})
 		a.send(func() {
 			b.send(&job.Release{Lease: l})
 			time.Sleep(time.Second) // token 2 arrives in the mailbox
 			panic("bug")
 		})
+		start := time.Now()
 		if token := a.acquire("L").Token(); token != 3 {
 			t.Errorf("token = %d, want 3", token)
+		}
+		if waited := time.Since(start); waited > time.Minute {
+			t.Errorf("waited %v for the minimum hold of a lease that was never used", waited)
 		}
 	})
 }

@@ -23,11 +23,8 @@ const (
 type (
 	// interrupt cancels all leases and calls but keeps the session open.
 	interrupt struct{}
-	// acquired is the result of the oldest pending Acquire.
-	acquired struct {
-		lease *client.Lease
-		err   error
-	}
+	// acquired reports that the oldest pending Acquire has ended.
+	acquired struct{ err error }
 	// leaseDone reports that a lease's context was canceled.
 	leaseDone struct{ lease *Lease }
 )
@@ -39,9 +36,12 @@ type sessionActor struct {
 	ctx     context.Context // canceled by interrupt
 	cancel  context.CancelFunc
 	calls   sync.WaitGroup
-	session *client.Session // or nil; owned by the goroutine of the running acquire, if any
-	pending []*Acquire      // the first is running
+	pending []*Acquire // the first is running
 	leases  map[*Lease]struct{}
+
+	// The goroutine of the running acquire, if any, owns these.
+	session *client.Session // or nil
+	granted *client.Lease   // its result, until that moves to leases
 }
 
 func newSessionActor(open func(context.Context) (*client.Session, error)) *sessionActor {
@@ -78,6 +78,7 @@ func (a *sessionActor) Receive(ctx actor.Context) {
 		if a.session == nil {
 			return
 		}
+		a.abandonUndelivered()
 		if err := a.session.Close(); err != nil {
 			ctx.Logger().Warn("session will expire because it could not be closed", "error", err)
 		}
@@ -88,6 +89,19 @@ func (a *sessionActor) interrupt() {
 	a.cancel()
 	for l := range a.leases {
 		l.cancel(client.ErrClosed)
+	}
+}
+
+// abandonUndelivered releases the leases that never reached the job (N10). It does not block,
+// because a.ctx is canceled; closing the session finishes the releases.
+func (a *sessionActor) abandonUndelivered() {
+	if a.granted != nil {
+		_ = a.granted.Abandon(a.ctx)
+	}
+	for l := range a.leases {
+		if !l.delivered.Load() {
+			_ = l.Abandon(a.ctx)
+		}
 	}
 }
 
@@ -117,8 +131,9 @@ func (a *sessionActor) enqueue(ctx actor.Context, req *Acquire) {
 func (a *sessionActor) startAcquire(ctx actor.Context) {
 	req, notify := a.pending[0], a.notify(ctx, ctx.Self())
 	a.calls.Go(func() {
-		l, err := a.acquire(req)
-		notify(acquired{l, err})
+		var err error
+		a.granted, err = a.acquire(req)
+		notify(acquired{err})
 	})
 }
 
@@ -141,8 +156,9 @@ func (a *sessionActor) finishAcquire(ctx actor.Context, result acquired) {
 	if result.err != nil {
 		ctx.Request(ctx.Parent(), &Failed{Lock: a.pending[0].Lock, Err: result.err})
 	} else {
-		l, notify := &Lease{Lease: result.lease}, a.notify(ctx, ctx.Self())
-		l.ctx, l.cancel = context.WithCancelCause(result.lease.Context())
+		l, notify := &Lease{Lease: a.granted}, a.notify(ctx, ctx.Self())
+		l.ctx, l.cancel = context.WithCancelCause(a.granted.Context())
+		a.granted = nil
 		context.AfterFunc(l.ctx, func() { notify(leaseDone{l}) })
 		a.leases[l] = struct{}{}
 		ctx.Request(ctx.Parent(), &Granted{Lease: l})
