@@ -196,8 +196,10 @@ func TestBlockedLoggerDoesNotBlockTheEngine(t *testing.T) {
 		for i := range 1000 {
 			must(s.Acquire(ctx, fmt.Sprint(i)))
 		}
-		revoke := &pb.RevokeSessionRequest{SessionId: s.ID()}
-		must(engine.RoundTrip(ctx, &pb.Request{Op: &pb.Request_RevokeSession{RevokeSession: revoke}}))
+		for i := range 1000 {
+			must(c.Revoke(ctx, fmt.Sprint(i), 1, false))
+			time.Sleep(time.Second) // stay below the rate limit, so that the queue fills
+		}
 
 		go func() { w.CloseWithError(engine.Stop(ctx)) }()
 		if log := string(must(io.ReadAll(r))); !strings.Contains(log, "dropped log records") {

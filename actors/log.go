@@ -79,7 +79,6 @@ func (l *engineLog) event(e *lease.Event) {
 			l.eventLimits[key] = rate.NewLimiter(eventsPerSecond, eventBurst)
 		}
 		if !l.eventLimits[key].Allow() {
-			l.dropped.Add(1)
 			l.eventWarnings.Do(func() { l.Warn("too many events to log", "event", message, "user", key[1]) })
 			return
 		}

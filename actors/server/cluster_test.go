@@ -1,13 +1,16 @@
 package server
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -130,6 +133,37 @@ func TestWatchSurvivesLeaderChange(t *testing.T) {
 				lock = r.get(fmt.Sprintf("events.%d.lock", i))
 			}
 		}
+	}
+}
+
+// A messageCounter is a log destination that counts the lines with a given text.
+type messageCounter struct {
+	text  string
+	count atomic.Int64
+}
+
+func (c *messageCounter) Write(line []byte) (int, error) {
+	c.count.Add(int64(bytes.Count(line, []byte(c.text))))
+	return len(line), nil
+}
+
+// The server retries the request while it waits for a leader.
+func TestRevocationIsAuditedOnce(t *testing.T) {
+	t.Parallel()
+	members := map[string]string{}
+	for _, name := range []string{"a", "b"} {
+		l := listenFixed()
+		members[name] = l.Addr().String()
+		l.Close()
+	}
+	journal, err := durable.Open(t.TempDir(), durable.Options{Member: "a", Cluster: &durable.Cluster{Members: members}})
+	check(t, err)
+	t.Cleanup(func() { _ = journal.Close() })
+	audits := &messageCounter{text: "RevokeRequest"}
+	h := start(t, Config{Journal: journal, Logger: slog.New(slog.NewTextHandler(audits, nil))})
+	h.call("AdminService/Revoke", `{"lock": "L", "token": 1}`).fails("unavailable", "NOT_LOGGED")
+	if n := audits.count.Load(); n != 1 {
+		t.Errorf("the revocation was logged %d times", n)
 	}
 }
 

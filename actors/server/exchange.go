@@ -70,7 +70,7 @@ func (s *Server) authenticated(authenticate authenticator, next http.Handler) ht
 		} else {
 			writeError(w, r, x.reject(access.LimitError("calls", limit)))
 		}
-		if !id.forwarded { // the follower does both
+		if !id.forwarded { // otherwise the follower delays the response and ends the stream
 			x.slowDown()
 			finishStream(w, r)
 		}

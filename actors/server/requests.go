@@ -52,7 +52,9 @@ func (s *Server) registerOp(mux *http.ServeMux, procedure string, op protoreflec
 	handleUnary(mux, procedure, prototype, func(ctx context.Context, in proto.Message) (proto.Message, error) {
 		req := new(pb.Request)
 		req.ProtoReflect().Set(op, protoreflect.ValueOfMessage(in.ProtoReflect()))
-		resp, err := s.roundTrip(ctx, exchangeOf(ctx).identity, req)
+		id := exchangeOf(ctx).identity
+		s.auditRevocation(id, req)
+		resp, err := s.roundTrip(ctx, id, req)
 		if err != nil {
 			return nil, err
 		}
@@ -67,6 +69,9 @@ func (s *Server) batch(ctx context.Context, req *pb.BatchRequest, send sendFunc)
 	}
 	if err := x.buffer.grow(len(req.Requests)*itemBytes, slices.ContainsFunc(req.Requests, mayBeReserved)); err != nil {
 		return x.reject(err)
+	}
+	for _, r := range req.Requests {
+		s.auditRevocation(x.identity, r)
 	}
 	pending := s.submit(ctx, x.identity, req.Requests)
 	req.Requests = nil // a parked request must not keep the others in memory

@@ -36,12 +36,6 @@ func (s *Server) submit(ctx context.Context, id identity, requests []*pb.Request
 			c.reply(i, err.Response())
 			continue
 		}
-		// A prefix admin could flood the log, so the engine logs only the revocations that take effect.
-		if r := req.GetRevoke(); r != nil && id.Has(access.RoleAdmin, "") {
-			s.audit(id, r)
-		} else if r := req.GetRevokeSession(); r != nil {
-			s.audit(id, r)
-		}
 		calls = append(calls, &sequencer.Call{
 			User:      id.User,
 			Request:   req,
@@ -63,6 +57,16 @@ func (s *Server) submit(ctx context.Context, id identity, requests []*pb.Request
 		c.fail(e)
 	}
 	return c
+}
+
+// auditRevocation logs req if it is a revocation by a cluster admin. A prefix admin could flood the
+// log, so their revocations appear only in the engine's rate-limited records.
+func (s *Server) auditRevocation(id identity, req *pb.Request) {
+	if r := req.GetRevoke(); r != nil && id.Has(access.RoleAdmin, "") {
+		s.audit(id, r)
+	} else if r := req.GetRevokeSession(); r != nil && id.Has(access.RoleAdmin, "") {
+		s.audit(id, r)
+	}
 }
 
 // await returns the next responses, and reports whether they are the last. The first call returns
