@@ -8,10 +8,10 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// maxIdleEntries is the number of unused entries that an idle lock may keep.
-const maxIdleEntries = 4
+// maxSpareEntries is the number of unused entries that a lock keeps for reuse.
+const maxSpareEntries = 4
 
-// An entry is a lease or request in one of a lock's two lists.
+// An entry is a lease or request in one of a lock's lists. Its Ref is the entry's own address.
 type entry struct {
 	lease.Lease
 	prev, next *entry
@@ -19,16 +19,15 @@ type entry struct {
 	heapIndex  int32 // in Lock.deadlines
 }
 
-// newEntry returns an unused entry, of which only Ref is set.
+// newEntry returns an entry that is in no list, and of which only Ref is set.
 func (l *Lock) newEntry() *entry {
-	e := l.unused
+	e := l.spares.last
 	if e != nil {
-		l.unused = e.next
-		return e
+		l.spares.remove(e)
+	} else {
+		e = new(entry)
 	}
-	e = new(entry)
-	l.entries = append(l.entries, e)
-	e.Ref = lease.Ref(len(l.entries))
+	e.Ref = e
 	return e
 }
 
@@ -56,20 +55,16 @@ func (l *Lock) remove(e *entry) {
 	} else {
 		l.queue.remove(e)
 	}
-	*e = entry{Lease: lease.Lease{Ref: e.Ref}, next: l.unused}
-	l.unused = e
-	if l.holders.len+l.queue.len == 0 && len(l.entries) > maxIdleEntries {
-		l.entries, l.unused, l.deadlines, l.slots = nil, nil, nil, nil
+	*e = entry{}
+	if l.spares.len < maxSpareEntries {
+		l.spares.push(e)
 	}
 }
 
 // find returns the entry that c refers to, or nil.
 func (l *Lock) find(c *Command) *entry {
-	if c.Ref < 1 || int(c.Ref) > len(l.entries) {
-		return nil
-	}
-	e := l.entries[c.Ref-1]
-	if e.Client != c.Client || c.Token != 0 && c.Token != e.Token {
+	e, ok := c.Ref.(*entry)
+	if !ok || e.Lock != l.name || e.Client != c.Client || c.Token != 0 && c.Token != e.Token {
 		return nil
 	}
 	return e
@@ -156,7 +151,9 @@ func (h *deadlineHeap) Pop() any {
 	last := len(*h) - 1
 	e := (*h)[last]
 	(*h)[last] = nil
-	*h = (*h)[:last]
+	if *h = (*h)[:last]; cap(*h) > 4*(last+maxSpareEntries) {
+		*h = append(deadlineHeap(nil), *h...) // release the memory of earlier holders
+	}
 	return e
 }
 

@@ -14,8 +14,7 @@ type Lock struct {
 
 	holders   list         // in token order
 	queue     list         // oldest first
-	entries   []*entry     // by Ref, starting at 1
-	unused    *entry       // a free list, linked through next
+	spares    list         // unused entries
 	deadlines deadlineHeap // the holders again
 	minHold   *lease.Lease // the ended lease that blocks the lock until its Deadline (N10)
 	slots     slotSet      // the semaphore slots in use (N11)

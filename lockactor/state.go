@@ -32,7 +32,7 @@ func (l *Lock) NumWaiters() int { return int(l.queue.len) }
 
 // Waiter returns a queued request and its position. 1 is next in line.
 func (l *Lock) Waiter(ref lease.Ref) (request lease.Lease, position int) {
-	e := l.entries[ref-1]
+	e := ref.(*entry)
 	return e.Lease, l.queue.position(e)
 }
 
@@ -61,7 +61,7 @@ type State struct {
 	LastToken lease.Token
 	Accepted  lease.Token
 	Values    map[string]string
-	Leases    []lease.Lease // the holders in token order, then the queue, with Refs 1, 2, …
+	Leases    []lease.Lease // the holders in token order, then the queue; Refs are ignored
 	MinHold   *lease.Lease
 }
 
@@ -84,7 +84,7 @@ func Restore(s State) (Lock, error) {
 			previous = x.Token
 		}
 		e := l.newEntry()
-		e.Lease = x
+		e.Lease, e.Ref = x, e
 		l.add(e)
 	}
 	if head := l.queue.first; head != nil && l.compatible(&head.Options) {

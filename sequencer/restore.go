@@ -114,8 +114,8 @@ func (m *Machine) restoreLock(s *pb.LockState) error {
 	state := lockactor.State{
 		Name: s.Name, LastToken: lease.Token(s.LastToken), Accepted: lease.Token(s.AcceptedToken), Values: maps.Clone(s.Values),
 	}
-	for i, claim := range s.Claims {
-		x, err := m.restoreLease(s.Name, lease.Ref(i+1), claim)
+	for _, claim := range s.Claims {
+		x, err := m.decodeLease(s.Name, claim)
 		if err != nil {
 			return fmt.Errorf("session %q: %w", claim.SessionId, err)
 		}
@@ -133,6 +133,11 @@ func (m *Machine) restoreLock(s *pb.LockState) error {
 		return err
 	}
 	l := m.addLock(restored)
+	for _, x := range slices.AppendSeq(slices.Collect(l.Holders()), l.Waiters()) {
+		if !m.clients.at(x.Client.Index).Restore(x) {
+			return fmt.Errorf("session %q: the lease or request contradicts the session's state", x.Client.ID)
+		}
+	}
 	size := 0
 	for key, value := range s.Values {
 		size += storedSize(s.Name, key, value)
@@ -145,8 +150,8 @@ func (m *Machine) restoreLock(s *pb.LockState) error {
 	return nil
 }
 
-// restoreLease adds a lease or queued request to its session and returns it.
-func (m *Machine) restoreLease(lock string, ref lease.Ref, s *pb.LockState_Claim) (lease.Lease, error) {
+// decodeLease converts and validates a lease or queued request.
+func (m *Machine) decodeLease(lock string, s *pb.LockState_Claim) (lease.Lease, error) {
 	c := m.clients.get(s.SessionId)
 	if c == nil {
 		return lease.Lease{}, errors.New("not found")
@@ -160,7 +165,6 @@ func (m *Machine) restoreLease(lock string, ref lease.Ref, s *pb.LockState_Claim
 		Deadline: lease.Instant(s.Deadline),
 		Slot:     s.Slot,
 		Revoked:  s.Revoked,
-		Ref:      ref,
 	}
 	switch {
 	case min(x.TTL, x.MinHold) < 0 || max(x.TTL, x.MinHold) > lease.Duration(maxTTL),
@@ -168,8 +172,6 @@ func (m *Machine) restoreLease(lock string, ref lease.Ref, s *pb.LockState_Claim
 		x.Since < 0 || x.Since > m.now,
 		!x.Granted() && x.Deadline != lease.Never:
 		return x, errors.New("an option or time is out of range")
-	case !c.Restore(x):
-		return x, errors.New("the lease or request contradicts the session's state")
 	}
 	return x, nil
 }

@@ -45,9 +45,9 @@ type Lease struct {
 	Ref      Ref
 }
 
-// A Ref locates a lease or request within its lock, which saves a search. Refs start at 1 and are
+// A Ref is an opaque handle with which a lock finds a lease or request without a search. Refs are
 // reused. They differ between replicas and must never affect a result.
-type Ref int32
+type Ref any
 
 // Granted reports whether the request has been granted.
 func (l *Lease) Granted() bool { return l.Token != 0 }

@@ -6,8 +6,8 @@ package slicemap
 // maxScan is the size up to which a Map finds keys by linear search.
 const maxScan = 8
 
-// A Map maps keys to values in constant time. The zero value is empty and ready to use. A Map is
-// not safe for concurrent use.
+// A Map maps keys to values in amortized constant time, and shrinks as entries are deleted. The
+// zero value is empty and ready to use. A Map is not safe for concurrent use.
 type Map[K comparable, V any] struct {
 	entries []entry[K, V]
 	index   map[K]int // nil until there are more than maxScan entries
@@ -59,8 +59,17 @@ func (m *Map[K, V]) Delete(key K) {
 	m.entries[i] = m.entries[last]
 	m.entries[last] = entry[K, V]{}
 	m.entries = m.entries[:last]
-	if last == 0 && m.index != nil {
-		*m = Map[K, V]{} // release the memory of a large map
+	if m.index != nil && last < cap(m.entries)/4 {
+		m.shrink()
+	}
+}
+
+// shrink releases the memory of deleted entries.
+func (m *Map[K, V]) shrink() {
+	entries := m.entries
+	*m = Map[K, V]{}
+	for _, e := range entries {
+		m.Add(e.key, e.value)
 	}
 }
 

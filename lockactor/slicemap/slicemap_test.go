@@ -27,3 +27,16 @@ func TestMatchesBuiltinMap(t *testing.T) {
 		}
 	}
 }
+
+func TestShrinks(t *testing.T) {
+	var m Map[int, int]
+	for i := range 1000 {
+		m.Add(i, i)
+	}
+	for i := range 999 {
+		m.Delete(i)
+	}
+	if cap(m.entries) > maxScan || m.index != nil || *m.Get(999) != 999 {
+		t.Errorf("got %v with capacity %d and index %v", m.entries, cap(m.entries), m.index)
+	}
+}

@@ -1,6 +1,7 @@
 package cell
 
 import (
+	"maps"
 	"strings"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
@@ -12,6 +13,7 @@ import (
 type Cell struct {
 	accepted lease.Token
 	values   map[string]string
+	deletes  int // since values was allocated
 }
 
 // NewCell gives a store that goes on from what an earlier one had accepted.
@@ -42,6 +44,10 @@ func (c *Cell) Delete(key string, token lease.Token) lease.Code {
 	}
 	c.accepted = token
 	delete(c.values, key)
+	// A Go map never shrinks, so replace it once it may be mostly empty.
+	if c.deletes++; c.deletes > len(c.values) {
+		c.values, c.deletes = maps.Collect(maps.All(c.values)), 0
+	}
 	return lease.OK
 }
 
