@@ -11,8 +11,11 @@ import (
 // A Client is the state of one client. The zero value is a plain client that holds nothing. A
 // Client is not safe for concurrent use.
 type Client struct {
-	leases     slicemap.Map[string, lease.Lease] // by lock name
-	waiting    string                            // the lock that the client is queued for, if any
+	// Leases are stored by lock name. The revoked ones are kept apart, so that a session that
+	// becomes a deadlock victim again does not pay for them again (S).
+	leases, revoked slicemap.Map[string, lease.Lease]
+
+	waiting    string // the lock that the client is queued for, if any
 	waitingRef lease.Ref
 	session    *Session // nil for a plain client and after the session ends
 }
@@ -44,7 +47,7 @@ func (c *Client) Restore(l lease.Lease) bool {
 		return false
 	}
 	if l.Granted() {
-		c.leases.Add(l.Lock, l)
+		c.putLease(&l)
 		return true
 	}
 	c.waiting, c.waitingRef = l.Lock, l.Ref
@@ -116,14 +119,28 @@ func (c *Client) notify(e *lease.Event) {
 		c.waiting = ""
 		c.leases.Add(e.Lock, e.Lease)
 	case lease.EventRenewed, lease.EventRevoked:
-		*c.leases.Get(e.Lock) = e.Lease
+		c.putLease(&e.Lease)
 	case lease.EventLeaseEnded:
 		c.leases.Delete(e.Lock)
+		c.revoked.Delete(e.Lock)
 	case lease.EventClientEnded:
 		c.session = nil
 	}
 	if c.session != nil {
 		c.session.Last.update(e)
+	}
+}
+
+// putLease adds or replaces a lease. A revoked lease never changes again.
+func (c *Client) putLease(l *lease.Lease) {
+	switch old := c.leases.Get(l.Lock); {
+	case l.Revoked:
+		c.leases.Delete(l.Lock)
+		c.revoked.Add(l.Lock, *l)
+	case old != nil:
+		*old = *l
+	default:
+		c.leases.Add(l.Lock, *l)
 	}
 }
 
@@ -144,7 +161,7 @@ func (r *Request) update(e *lease.Event) {
 }
 
 // InUse reports whether the client is an open session, or holds or awaits a lock.
-func (c *Client) InUse() bool { return c.session != nil || c.waiting != "" || c.leases.Len() > 0 }
+func (c *Client) InUse() bool { return c.session != nil || c.waiting != "" || c.NumLeases() > 0 }
 
 // Session returns the session state, or nil if there is none. The caller must not modify it.
 func (c *Client) Session() *Session { return c.session }
@@ -152,7 +169,7 @@ func (c *Client) Session() *Session { return c.session }
 // Waiting returns the lock that the client is queued for, or "".
 func (c *Client) Waiting() string { return c.waiting }
 
-// Ref returns the Ref of the client's lease or request on a lock, or 0 if it has neither.
+// Ref returns the Ref of the client's lease or request on a lock, or nil if it has neither.
 func (c *Client) Ref(lock string) lease.Ref {
 	if l := c.Lease(lock); l != nil {
 		return l.Ref
@@ -160,21 +177,33 @@ func (c *Client) Ref(lock string) lease.Ref {
 	if lock == c.waiting {
 		return c.waitingRef
 	}
-	return 0
+	return nil
 }
 
 // Lease returns the client's lease on a lock, or nil. It is valid until the next command, and the
 // caller must not modify it.
-func (c *Client) Lease(lock string) *lease.Lease { return c.leases.Get(lock) }
+func (c *Client) Lease(lock string) *lease.Lease {
+	if l := c.leases.Get(lock); l != nil {
+		return l
+	}
+	return c.revoked.Get(lock)
+}
 
 // NumLeases returns the number of leases.
-func (c *Client) NumLeases() int { return c.leases.Len() }
+func (c *Client) NumLeases() int { return c.leases.Len() + c.revoked.Len() }
 
 // Leases returns a copy of the client's leases in lock-name order.
-func (c *Client) Leases() []lease.Lease {
-	leases := make([]lease.Lease, c.leases.Len())
-	for i := range leases {
-		leases[i] = *c.leases.At(i)
+func (c *Client) Leases() []lease.Lease { return sorted(&c.leases, &c.revoked) }
+
+// Revocable is like [Client.Leases], but omits the leases that are already revoked.
+func (c *Client) Revocable() []lease.Lease { return sorted(&c.leases) }
+
+func sorted(sets ...*slicemap.Map[string, lease.Lease]) (leases []lease.Lease) {
+	for _, set := range sets {
+		leases = slices.Grow(leases, set.Len())
+		for i := range set.Len() {
+			leases = append(leases, *set.At(i))
+		}
 	}
 	slices.SortFunc(leases, func(a, b lease.Lease) int { return strings.Compare(a.Lock, b.Lock) })
 	return leases

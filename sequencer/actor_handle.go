@@ -67,10 +67,11 @@ type Call struct {
 	// ListEvents call then stops counting against the quota.
 	Abandoned <-chan struct{}
 
-	tenant  *tenant
-	lane    *lane // nil unless the call is in flight
-	size    int   // of the request, in bytes
-	arrival uint64
+	tenant   *tenant
+	lane     *lane // nil unless the call is in flight
+	size     int   // of the request, in bytes
+	arrival  uint64
+	acquirer *clientRecord // the session, while the call counts in its pendingAcquires
 }
 
 // A Handle refers to a running sequencer actor. It is safe for concurrent use.

@@ -64,6 +64,12 @@ func (a *sequencerActor) enqueue(call *Call) {
 	a.arrivals++
 	call.lane, call.size, call.arrival = l, proto.Size(call.Request), a.arrivals
 	l.inFlight, l.bytes = l.inFlight+1, l.bytes+call.size
+	if r := call.Request.GetAcquire(); r != nil && l == &t.regular {
+		if c := a.machine.clients.get(r.SessionId); c != nil && c.id.User == t.name {
+			call.acquirer = c
+			c.pendingAcquires++
+		}
+	}
 	a.insert(l, len(l.queue), call)
 }
 
@@ -79,6 +85,10 @@ func (a *sequencerActor) insert(l *lane, i int, calls ...*Call) {
 func (call *Call) leaveLane() {
 	if l := call.lane; l != nil {
 		call.lane, l.inFlight, l.bytes = nil, l.inFlight-1, l.bytes-call.size
+	}
+	if c := call.acquirer; c != nil {
+		call.acquirer = nil
+		c.pendingAcquires--
 	}
 }
 
@@ -119,7 +129,7 @@ func (a *sequencerActor) dequeue() (calls []*Call) {
 }
 
 // stateCost estimates the part of a command's cost that depends on the state. It keeps in acquired
-// the sessions and locks of the proposal's acquires, which the state does not reflect yet.
+// the locks of the proposal's acquires, which the state does not reflect yet.
 func (a *sequencerActor) stateCost(req *pb.Request, acquired map[string]bool) (cost int) {
 	m := a.machine
 	switch op := req.Op.(type) {
@@ -139,12 +149,12 @@ func (a *sequencerActor) stateCost(req *pb.Request, acquired map[string]bool) (c
 			return cost
 		}
 		// A search runs only if a session that holds a lock has to wait. It may visit every edge.
-		mayHold := c.NumLeases() > 0 || c.Waiting() != "" || acquired[r.SessionId]
+		mayHold := c.NumLeases() > 0 || c.Waiting() != "" || c.pendingAcquires > 1
 		mayWait := !r.NoWait && (l != nil && l.InUse() || acquired[r.Lock])
 		if mayHold && mayWait {
 			cost += m.graphEdges / edgesPerUnit
 		}
-		acquired[r.SessionId], acquired[r.Lock] = true, true
+		acquired[r.Lock] = true
 	}
 	return cost
 }
@@ -172,10 +182,11 @@ func (a *sequencerActor) chargeRead(call *Call, resp *pb.Response) {
 	}
 }
 
-// numLeases returns the number of leases of a session, or 0 if there is no such session.
+// numLeases returns the number of leases that a session may have once its pending acquires are
+// applied, or 0 if there is no such session.
 func (a *sequencerActor) numLeases(sessionID string) int {
 	if c := a.machine.clients.get(sessionID); c != nil {
-		return c.NumLeases()
+		return c.NumLeases() + c.pendingAcquires
 	}
 	return 0
 }

@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
@@ -105,6 +107,93 @@ func TestDeadlockSearchesFillOnlyTheirShare(t *testing.T) {
 			t.Errorf("the first proposal has %d searches of %d edges, and ends with %v", len(first), perSearch, first[len(first)-1])
 		}
 	})
+}
+
+func TestKeepAlivesPayForLeasesFromTheSameProposal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const leases = 400
+		h := newHarness(t, Config{Inline: true}, false)
+		h.call("a open_session")
+		lines := []string{"a keep_alive"} // the reserved lane is served first
+		for seq := range leases {
+			lines = append(lines, fmt.Sprintf("a acquire seq:%d lock:'%d'", seq+1, seq))
+		}
+		first := h.backlog(append(lines, slices.Repeat([]string{"a keep_alive"}, 400)...))[0]
+		if n := strings.Count(describeProposal(first), "keep_alive"); n*leases > 2*maxLaneCost*leasesPerUnit {
+			t.Errorf("the first proposal has %d keepalives that list %d leases each", n, leases)
+		}
+	})
+}
+
+func TestRepeatedVictimPaysOnlyForNewLeases(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t, Config{Inline: true}, false)
+		h.call("old open_session")
+		h.call("young open_session")
+		h.call("old acquire seq:1 lock:'O'")
+		for seq := range 100 {
+			h.call("young acquire seq:%d lock:'%d'", seq+1, seq)
+		}
+		h.call("old acquire seq:2 lock:'0' poll_timeout:{}")
+		h.call("young acquire seq:101 lock:'O'")
+		h.call("young acquire seq:102 lock:'new'")
+		time.Sleep(time.Second)
+		resp := h.call("young acquire seq:103 lock:'O'").GetAcquire()
+
+		var used []string // every command to a lock updates lastUsed
+		_ = h.Run(func(m *Machine) {
+			for l := range m.locks.all {
+				if l.lastUsed == m.now {
+					used = append(used, l.Name())
+				}
+			}
+		})
+		if resp.Status != pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK || !slices.Equal(used, []string{"O", "new"}) {
+			t.Errorf("got %v and commands to the locks %v, want a deadlock that involves O and new", resp.Status, used)
+		}
+	})
+}
+
+// Quotas count live state, so a lock or session must not keep the memory of its largest size.
+func TestMemoryFollowsLiveState(t *testing.T) {
+	const peak, rounds = 500, 40
+	m, seq := NewMachine(), 0
+	apply := func(format string, args ...any) {
+		cmd := new(pb.Command)
+		if err := prototext.Unmarshal(fmt.Appendf(nil, format, args...), cmd); err != nil {
+			t.Fatal(err)
+		}
+		if err := m.Apply(cmd).GetError(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	const acquire = "request:{acquire:{session_id:'%d' seq:%d lock:'%d' mode:MODE_SHARED}}"
+	for i := range peak {
+		apply("new_session_id:'%d' request:{open_session:{name:'job'}}", i)
+	}
+	heapAfter := func(rounds int) int {
+		for range rounds {
+			seq++
+			for i := range peak {
+				apply(acquire, i, seq, seq)
+				apply("request:{write:{lock:'%d' key:'%d' value:'v' token:1}}", seq, i)
+			}
+			for i := range peak - 1 { // the last holder and value remain
+				apply("request:{cancel_acquire:{session_id:'%d' seq:%d}}", i, seq)
+				apply("request:{delete:{lock:'%d' key:'%d' token:1}}", seq, i)
+			}
+		}
+		m.live.events = eventLog{}
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return int(stats.HeapAlloc)
+	}
+	before := heapAfter(1)
+	if perLock := (heapAfter(rounds) - before) / rounds; perLock > 4<<10 {
+		t.Errorf("each lock with one holder and one value keeps %d bytes", perLock)
+	}
+	runtime.KeepAlive(m)
 }
 
 func TestLargeReadsDelayNoOtherUser(t *testing.T) {

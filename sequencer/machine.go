@@ -60,6 +60,8 @@ type clientRecord struct {
 	clientactor.Client
 	id    *lease.Client
 	actor *child // nil unless the client is in use and the machine runs on actors
+	// pendingAcquires counts the new acquires in the leader's lanes. It never affects a result.
+	pendingAcquires int
 }
 
 // An Observer receives callbacks from a [Machine]. Any of them may be nil. They must not call the

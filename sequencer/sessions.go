@@ -205,7 +205,7 @@ func (m *Machine) revokeSession(req *pb.RevokeSessionRequest) *pb.Response {
 }
 
 func (m *Machine) revokeAll(c *clientRecord, cause lease.Cause) {
-	for _, held := range c.Leases() {
+	for _, held := range c.Revocable() {
 		m.revokeLease(c, held.Lock, cause)
 	}
 }

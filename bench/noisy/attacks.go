@@ -51,6 +51,7 @@ var attacks = []attack{
 	{"leases", leaseFlood, reachedQuota},
 	{"min-holds", minHoldFlood, reachedQuota},
 	{"deadlock-search", deadlockSearch, served},
+	{"deadlock-victims", deadlockVictims, served},
 	{"keepalive-batches", keepAliveBatches, admitted},
 	{"read-batches", readBatches, served},
 	{"inspect-batches", inspectBatches, served},
@@ -189,6 +190,22 @@ func deadlockSearch(a *attacker) {
 	a.setup(len(chain)-1, func(i int) *pb.Request { return acquire(chain[i], 2, lock(i+1), pb.Mode_MODE_EXCLUSIVE) })
 	a.floodBatches(len(joiners), maxBatch/2, func(w, n int) *pb.Request {
 		return acquire(joiners[w], n+3, lock(middle+1), pb.Mode_MODE_EXCLUSIVE)
+	})
+}
+
+// deadlockVictims makes sessions with many leases deadlock victims over and over (N8). An older
+// session holds one lock and waits for another that they share.
+func deadlockVictims(a *attacker) {
+	ids := a.openSessions(leaseQuota / leasesPerSession)
+	older, victims, held := ids[0], ids[1:], leasesPerSession/2
+	for _, id := range victims {
+		a.setup(held, func(i int) *pb.Request { return acquire(id, i+1, longName(id, i), pb.Mode_MODE_EXCLUSIVE) })
+		a.setup(1, always(acquire(id, held+1, prefix+"shared", pb.Mode_MODE_SHARED)))
+	}
+	a.setup(1, always(acquire(older, 1, prefix+"older", pb.Mode_MODE_EXCLUSIVE)))
+	a.setup(1, always(acquire(older, 2, prefix+"shared", pb.Mode_MODE_EXCLUSIVE)))
+	a.floodBatches(len(victims), maxBatch/4, func(w, n int) *pb.Request {
+		return acquire(victims[w], held+n+2, prefix+"older", pb.Mode_MODE_EXCLUSIVE)
 	})
 }
 
