@@ -117,7 +117,7 @@ func TestSignalsBehaveAsUnderFlock(t *testing.T) {
 			sh.start("$LOCKED sh -c 'echo ready; exec cat'").await("ready")
 			p := sh.startScript("ulimit -c 0; exec " + defaultSignals + "$LOCKED echo ran")
 			pid := p.cmd.Process.Pid
-			sh.await(fmt.Sprintf("cat /proc/%d/comm; lkactor locks", pid), fmt.Sprintf(`^flock|awaited.*pid=%d\b`, pid))
+			sh.await(fmt.Sprintf("cat /proc/%d/comm; lkactor locks --json", pid), fmt.Sprintf(`^flock|"waiters".*"pid":"%d"`, pid))
 			p.signal(s)
 			status := p.wait()
 			sh.run("lkactor why echo", 1, "no open session") // so it cannot be granted a minimum hold

@@ -219,7 +219,7 @@ func (sh *shell) holder(flags string) *process {
 func (sh *shell) waiter(name, flags string) *process {
 	sh.t.Helper()
 	p := sh.job("--name " + name + " " + flags)
-	sh.await("lkactor locks", "awaited by "+name+"@")
+	sh.await("lkactor locks", `waiting +\S+ +`+name+" ")
 	return p
 }
 

@@ -65,7 +65,7 @@ func TestStaleAgentCannotPublish(t *testing.T) {
 	sh.run("lkactor revoke --force --session first", 0, "")
 	first("acquire", "", `"token":"3"`) // in a new session
 	check(t, firstSession.Close())
-	sh.run("lkactor locks", 0, "no lock is in use")
+	sh.run("lkactor locks", 0, "No locks found")
 }
 
 func TestMCPIgnoresNoise(t *testing.T) {

@@ -45,7 +45,7 @@ func TestRecipeAssignsGPUs(t *testing.T) {
 		jobs[gpu].await(fmt.Sprintln("GPU", gpu))
 	}
 	fifth := sh.start(command)
-	sh.await("lkactor locks", "awaited by")
+	sh.await("lkactor locks", "waiting")
 	jobs[2].finish(0, "")
 	fifth.finish(0, "^GPU 2\n$")
 	for _, job := range jobs {

@@ -51,7 +51,7 @@ func TestRevokeSession(t *testing.T) {
 	sh.run("lkactor revoke --session waiter", 1, "not found")
 	sh.run("lkactor revoke --session twin", 1, "2 sessions are named")
 
-	id := sh.run("lkactor locks c", 0, `session=(\S+)`)
+	id := sh.run("lkactor locks c --json", 0, `"id":"([^"]+)"`)
 	sh.run("lkactor revoke --force --session "+id, 0, "Ended session twin@")
 	sh.run("lkactor run --lock c --wait 0s -- true", 0, "")
 	sh.run("lkactor revoke --session twin", 0, "lease on a .*\n.*lease on b ")

@@ -27,7 +27,7 @@ func TestAuthFileReload(t *testing.T) {
 	sh.write("auth.yaml", "users:\n  etl: {role: user}")
 	srv.signal(syscall.SIGHUP)
 	srv.await("keeping the previous configuration.*auth.yaml.*line 2")
-	sh.run("lkactor locks --api-key-file key", 0, "user=etl")
+	sh.run("lkactor sessions --api-key-file key", 0, " etl ")
 
 	sh.run("mv without-etl auth.yaml", 0, "")
 	srv.signal(syscall.SIGHUP)

@@ -26,8 +26,8 @@ func TestRun(t *testing.T) {
 		{`--lock a -- sh -c 'sleep 1000 & echo $! >pid'; kill -0 $(<pid)`, 1, `No such process`},
 		{`--lock a --wait 1ns -- echo free`, 0, `^free`},
 		{`--shared --lock a -- lkactor run --shared --wait 0s --lock a -- echo both`, 0, `^both`},
-		{`--lock a --meta team=etl --meta q=x=y -- lkactor locks a`, 0, `held by lkactor@.* pid=\d+ q="?x=y"? team=etl`},
-		{`--lock a --meta host=pod -- lkactor locks a`, 0, `held by lkactor@pod `},
+		{`--lock a --meta team=etl --meta q=x=y -- lkactor sessions`, 0, `\nlkactor .* pid=\d+ q="?x=y"? team=etl`},
+		{`--lock a --meta host=pod -- lkactor locks a`, 0, `held +exclusive +lkactor +pod `},
 		{`--lock s --limit 2 -- printenv LKACTOR_LEASES`, 0, `"slot":0`},
 		{`--lock s --limit 2 -- lkactor run --lock a -- printenv LKACTOR_SLOT`, 1, `^$`},
 		{`--lock a -- no-such-command`, 127, `not found`},
@@ -79,7 +79,7 @@ func TestRunMinHold(t *testing.T) {
 	hungUp.await(`waiting for "b"`)
 	hungUp.signal(syscall.SIGHUP)
 	hungUp.exits(129, "")
-	sh.run("lkactor locks", 0, "^b\n  under a minimum hold") // the jobs that never ran left none on a
+	sh.run("lkactor locks", 0, `^LOCK.*\nb +min-hold .*\n$`) // the jobs that never ran left none on a
 	waiter := sh.waiter("next", "--lock b")
 	sh.run("lkactor why next", 0, "^blocked by the minimum hold on b")
 	sh.run("lkactor revoke b", 1, "use --force")
@@ -93,7 +93,7 @@ func TestRunReopensExpiredSession(t *testing.T) {
 	waiter.signal(syscall.SIGSTOP)
 	sh.await("lkactor why waiter", "no open session")
 	waiter.signal(syscall.SIGCONT)
-	sh.await("lkactor locks", "awaited by waiter@")
+	sh.await("lkactor locks", "waiting +exclusive +waiter ")
 	holder.finish(0, "")
 	waiter.finish(0, "^token=2 scope=a")
 }

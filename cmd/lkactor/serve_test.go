@@ -130,7 +130,7 @@ func TestClientCertificates(t *testing.T) {
 	sh.run("lkactor locks", 77, "missing client certificate")
 	sh.run("lkactor locks --api-key-file dash", 77, "invalid API key")
 	sh.run("lkactor locks"+as("server"), 77, "no user has a certificate")
-	sh.run("lkactor locks"+as("guest"), 0, "user=etl")
+	sh.run("lkactor locks --json"+as("guest"), 0, `"user":"etl"`)
 	sh.run("lkactor cluster status"+as("guest"), 0, "standalone")
 	sh.run("lkactor run --lock b"+as("guest")+" -- true", 77, "have the user role")
 	sh.run("lkactor revoke a"+as("etl"), 77, "have the admin role")

@@ -3,7 +3,6 @@ package command
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 
@@ -21,10 +20,13 @@ func newBackup() *cobra.Command {
 
 If the cluster has lost its quorum, stop a surviving member and back up its
 directory with --data. 'lkactor verify' shows which one is the most up to date.`,
+		Example: `  lkactor backup monday.backup
+  lkactor backup --data /var/lib/lkactor survivor.backup`,
 		Args: takes(1, "one file name"),
 	}
+	out := newReporter(cmd)
 	online := adminCommand(cmd, func(ctx context.Context, admin adminConn, args []string) error {
-		return saveBackup(cmd.OutOrStdout(), args[0], func(w io.Writer) error { return downloadBackup(ctx, admin, w) })
+		return saveBackup(out, args[0], func(w io.Writer) error { return downloadBackup(ctx, admin, w) })
 	}).RunE
 	dir := cmd.Flags().String("data", "", "back up the data `DIR` of a stopped server")
 	var skip skipList
@@ -36,7 +38,7 @@ directory with --data. 'lkactor verify' shows which one is the most up to date.`
 		case *dir == "":
 			return online(cmd, args)
 		}
-		return saveBackup(cmd.OutOrStdout(), args[0], func(w io.Writer) error {
+		return saveBackup(out, args[0], func(w io.Writer) error {
 			return offlineError(durable.BackupDir(cmd.Context(), *dir, skip, w))
 		})
 	}
@@ -58,7 +60,7 @@ func downloadBackup(ctx context.Context, admin adminConn, out io.Writer) error {
 }
 
 // saveBackup creates a file with the output of write. It removes the file after an error.
-func saveBackup(stdout io.Writer, path string, write func(io.Writer) error) error {
+func saveBackup(out *reporter, path string, write func(io.Writer) error) error {
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, os.ErrExist) {
 		return exitf(ExitConfig, "%s already exists; a backup never overwrites a file, so choose another name", path)
@@ -71,6 +73,5 @@ func saveBackup(stdout io.Writer, path string, write func(io.Writer) error) erro
 		_ = os.Remove(path)
 		return err
 	}
-	fmt.Fprintf(stdout, "Wrote %d bytes to %s.\n", size, path)
-	return nil
+	return out.print(fields{"file": path, "bytes": size}, "Wrote %d bytes to %s.", size, path)
 }

@@ -35,18 +35,19 @@ Keep ca.key elsewhere: it is needed only to run this command again.
 
 Existing member certificates and keys are replaced. A running member loads its
 new files without a restart.`,
-		Args: takes(1, "one directory"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(hosts) == 0 {
-				return exitf(ExitUsage, "--cluster is required")
-			}
-			if err := makeCertificates(args[0], hosts); err != nil {
-				return &codeError{ExitConfig, err}
-			}
-			fmt.Fprintf(cmd.OutOrStdout(), "Wrote certificates to %s. Start each member with\n"+
-				"  --cluster-ca ca.pem --cluster-cert NAME.pem --cluster-key NAME.key\n", args[0])
-			return nil
-		},
+		Example: `  lkactor cluster certs certs --cluster a=locks-1:7421,b=locks-2:7421`,
+		Args:    takes(1, "one directory"),
+	}
+	out := newReporter(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(hosts) == 0 {
+			return exitf(ExitUsage, "--cluster is required")
+		}
+		if err := makeCertificates(args[0], hosts); err != nil {
+			return &codeError{ExitConfig, err}
+		}
+		return out.print(fields{"dir": args[0]}, "Wrote certificates to %s. Start each member with\n"+
+			"  --cluster-ca ca.pem --cluster-cert NAME.pem --cluster-key NAME.key", args[0])
 	}
 	cmd.Flags().StringToStringVar(&hosts, "cluster", nil, "`LIST` of members: a=HOST:PORT,b=...")
 	return cmd

@@ -5,9 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
-	"text/tabwriter"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -27,6 +26,8 @@ func newCluster() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster",
 		Short: "Show and change the members of a cluster",
+		Example: `  lkactor cluster status
+  lkactor cluster transfer-leader b`,
 		RunE: func(*cobra.Command, []string) error {
 			return exitf(ExitUsage, "cluster requires an action: status, add, remove, replace, transfer-leader or certs")
 		},
@@ -34,19 +35,23 @@ func newCluster() *cobra.Command {
 	cmd.AddCommand(
 		newCerts(),
 		newClusterStatus(),
-		clusterAction("add NAME HOST:PORT", "Add a server that was started with --join", takes(2, "NAME and HOST:PORT"),
+		clusterAction("add NAME HOST:PORT", "add d locks-4:7421",
+			"Add a server that was started with --join", takes(2, "NAME and HOST:PORT"),
 			func(ctx context.Context, admin adminConn, args []string) (clusterResponse, error) {
 				return admin.AddMember(ctx, &pb.AddMemberRequest{Name: args[0], Address: args[1]})
 			}),
-		clusterAction("remove NAME", "Remove a follower; its data directory cannot be reused", takes(1, "one name"),
+		clusterAction("remove NAME", "remove c",
+			"Remove a follower; its data directory cannot be reused", takes(1, "one name"),
 			func(ctx context.Context, admin adminConn, args []string) (clusterResponse, error) {
 				return admin.RemoveMember(ctx, &pb.RemoveMemberRequest{Name: args[0]})
 			}),
-		clusterAction("replace NAME HOST:PORT", "Replace a lost member by a new server", takes(2, "NAME and HOST:PORT"),
+		clusterAction("replace NAME HOST:PORT", "replace c locks-4:7421",
+			"Replace a lost member by a new server", takes(2, "NAME and HOST:PORT"),
 			func(ctx context.Context, admin adminConn, args []string) (clusterResponse, error) {
 				return admin.ReplaceMember(ctx, &pb.ReplaceMemberRequest{Name: args[0], Address: args[1]})
 			}),
-		clusterAction("transfer-leader [NAME]", "Make another member the leader", cobra.MaximumNArgs(1),
+		clusterAction("transfer-leader [NAME]", "transfer-leader b",
+			"Make another member the leader", cobra.MaximumNArgs(1),
 			func(ctx context.Context, admin adminConn, args []string) (clusterResponse, error) {
 				return admin.TransferLeader(ctx, &pb.TransferLeaderRequest{Name: cmp.Or(args...)})
 			}),
@@ -59,34 +64,39 @@ func newClusterStatus() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the leader and the state of each member",
-		Long:  "Show the state of each member. The exit status is 69 if there is no leader.",
-		Args:  takes(0, "no argument"),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			status, err := reach(cmd.Context(), &conn, client.ClusterStatus)
-			if err != nil {
-				return err
-			}
-			if err := printCluster(cmd.OutOrStdout(), status); err != nil || hasLeader(status) {
-				return err
-			}
-			return exitf(ExitUnavailable, "no leader: a majority of the members must be running and connected")
-		},
+		Long: `Show the state of each member. LAG counts the committed log entries that it has
+yet to apply. The exit code is 69 if there is no leader.`,
+		Example: `  lkactor cluster status
+  lkactor cluster status --json | jq -r .leader`,
+		Args: takes(0, "no argument"),
 	}
 	conn.addFlags(cmd.Flags())
+	out := newReporter(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		status, err := reach(cmd.Context(), &conn, client.ClusterStatus)
+		if err != nil {
+			return err
+		}
+		if err := printCluster(out, status); err != nil || hasLeader(status) {
+			return err
+		}
+		return exitf(ExitUnavailable, "no leader: a majority of the members must be running and connected")
+	}
 	return cmd
 }
 
 // clusterAction returns a command that makes one call and prints the resulting status.
-func clusterAction(use, short string, args cobra.PositionalArgs,
+func clusterAction(use, example, short string, args cobra.PositionalArgs,
 	call func(context.Context, adminConn, []string) (clusterResponse, error),
 ) *cobra.Command {
-	cmd := &cobra.Command{Use: use, Short: short, Args: args}
+	cmd := &cobra.Command{Use: use, Short: short, Example: "  lkactor cluster " + example, Args: args}
+	out := newReporter(cmd)
 	return adminCommand(cmd, func(ctx context.Context, admin adminConn, args []string) error {
 		resp, err := call(ctx, admin, args)
 		if err != nil {
 			return err
 		}
-		return printCluster(cmd.OutOrStdout(), resp.GetCluster())
+		return printCluster(out, resp.GetCluster())
 	})
 }
 
@@ -98,39 +108,44 @@ func hasLeader(cluster *pb.ClusterStatus) bool {
 	})
 }
 
-func printCluster(out io.Writer, cluster *pb.ClusterStatus) error {
-	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "NAME\tADDRESS\tSTATE")
-	for _, m := range cluster.Members {
-		fmt.Fprintf(table, "%s\t%s\t%s\n",
-			escape.Terminal(m.Name), escape.Message(cmp.Or(m.Address, "-")), memberState(cluster, m))
+func printCluster(out *reporter, cluster *pb.ClusterStatus) error {
+	if out.json {
+		return writeJSON(out.cmd.OutOrStdout(), cluster)
 	}
-	return table.Flush()
+	return table[*pb.Member]{
+		header: []string{"NAME", "ADDRESS", "STATE", "LAG", "NOTES"},
+		rows: func(m *pb.Member) [][]string {
+			state, notes := memberState(cluster, m)
+			lag := fmt.Sprint(m.Lag)
+			if m.Error != "" {
+				lag = ""
+			}
+			return [][]string{{cell(m.Name), escape.Message(m.Address), state, lag, strings.Join(notes, "; ")}}
+		},
+		empty: "This server has not joined a cluster yet.",
+	}.print(out, cluster.Members)
 }
 
-func memberState(cluster *pb.ClusterStatus, m *pb.Member) string {
-	state := "follower"
+func memberState(cluster *pb.ClusterStatus, m *pb.Member) (state string, notes []string) {
+	state = "follower"
 	switch {
 	case m.Address == "":
-		return "standalone; restart it with --cluster NAME=HOST:PORT to add members"
+		return "standalone", []string{"restart it with --cluster NAME=HOST:PORT to add members"}
 	case m.Error != "":
-		return "unreachable: " + escape.Message(withFlagNames(errors.New(m.Error)).Error())
+		return "unreachable", []string{escape.Message(withFlagNames(errors.New(m.Error)).Error())}
 	case m.Name == cluster.Leader:
 		state = "leader"
 		if cluster.LeaderSince != nil {
-			state += " since " + cluster.LeaderSince.AsTime().Local().Format(time.DateTime)
+			notes = append(notes, "elected "+shortDuration(time.Since(cluster.LeaderSince.AsTime()))+" ago")
 		}
 	case !m.Voter:
-		state = "catching up"
-	}
-	if m.Lag > 0 {
-		state += fmt.Sprintf(", lag %d", m.Lag)
+		state = "catching-up"
 	}
 	if m.MaxVersion > cluster.Version {
-		state += fmt.Sprintf(", supports cluster version %d (%d in use)", m.MaxVersion, cluster.Version)
+		notes = append(notes, fmt.Sprintf("supports cluster version %d (%d in use)", m.MaxVersion, cluster.Version))
 	}
-	if m.ClockSkew.AsDuration().Abs() > maxClockSkew {
-		state += fmt.Sprintf(", clock skew %v", rounded(m.ClockSkew))
+	if skew := m.ClockSkew.AsDuration(); skew.Abs() > maxClockSkew {
+		notes = append(notes, fmt.Sprintf("clock skew %v", skew.Round(time.Second)))
 	}
-	return state
+	return state, notes
 }

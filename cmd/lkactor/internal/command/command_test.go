@@ -137,8 +137,8 @@ func TestO11_GoingBackIsSaidOnce(t *testing.T) {
 
 func TestCommandLinesThatSayNothing(t *testing.T) {
 	const (
-		see       = "Run 'lkactor --help' for what it takes.\n"
-		seeReplay = "Run 'lkactor replay --help' for what it takes.\n"
+		see       = "Run 'lkactor --help' for usage.\n"
+		seeReplay = "Run 'lkactor replay --help' for usage.\n"
 	)
 	check(t, []invocation{
 		{"no file", "replay", "", 2, "", "lkactor: replay takes one FILE, not 0\n" + seeReplay},
@@ -147,10 +147,10 @@ func TestCommandLinesThatSayNothing(t *testing.T) {
 		{"unknown format", "replay --format yaml -", "", 2, "",
 			"lkactor: invalid argument \"yaml\" for \"--format\" flag: it is array or lines\n" + seeReplay},
 		{"format of nothing", "replay - --format", "", 2, "", "lkactor: flag needs an argument: --format\n" + seeReplay},
-		{"unknown command", "frobnicate", "", 2, "", "lkactor: unknown command \"frobnicate\" for \"lkactor\"\n" + see},
-		{"version of something", "version 5", "", 2, "", "lkactor: version takes no argument, not 1\nRun 'lkactor version --help' for what it takes.\n"},
+		{"unknown command", "frobnicate", "", 64, "", "lkactor: unknown command \"frobnicate\" for \"lkactor\"\n" + see},
+		{"version of something", "version 5", "", 64, "", "lkactor: version takes no argument, not 1\nRun 'lkactor version --help' for usage.\n"},
 	})
-	if code, stdout, stderr := invoke(t, nil, nil); code != 2 || !strings.Contains(stdout, "replay") || stderr != "lkactor: no command\n"+see {
+	if code, stdout, stderr := invoke(t, nil, nil); code != 64 || !strings.Contains(stdout, "replay") || stderr != "lkactor: no command\n"+see {
 		t.Errorf("no arguments: exit code %d, stdout\n%sstderr\n%s", code, stdout, stderr)
 	}
 }

@@ -1,18 +1,15 @@
 package command
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
 	"slices"
 	"strconv"
-	"time"
+	"strings"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -21,75 +18,6 @@ import (
 func processMetadata() map[string]string {
 	host, _ := os.Hostname()
 	return map[string]string{"host": host, "pid": strconv.Itoa(os.Getpid())}
-}
-
-// findSessions returns the session with the given ID, or else all sessions with that name. If it
-// finds none and searchLocks is set, it continues with findSessionsByLock.
-func findSessions(ctx context.Context, c *client.Client, idOrName string, searchLocks bool) ([]*pb.Session, error) {
-	session, err := c.GetSession(ctx, idOrName)
-	if err == nil {
-		return []*pb.Session{session}, nil
-	}
-	if !errors.Is(err, client.ErrSessionNotFound) && !errors.Is(err, client.ErrInvalidArgument) {
-		return nil, err
-	}
-	var named []*pb.Session
-	for session, err := range c.Sessions(ctx, idOrName) {
-		if err != nil {
-			return nil, err
-		}
-		if session.Info.Name != idOrName { // exact matches sort first
-			break
-		}
-		named = append(named, session)
-	}
-	if len(named) == 0 && searchLocks {
-		return findSessionsByLock(ctx, c, idOrName)
-	}
-	return named, nil
-}
-
-// findSessionsByLock searches the holders and waiters of all visible locks. Unlike a list of
-// sessions, they include other users' sessions for a user whose roles cover only some prefixes.
-func findSessionsByLock(ctx context.Context, c *client.Client, name string) (found []*pb.Session, _ error) {
-	ids := make(map[string]bool)
-	consider := func(s *pb.SessionInfo) {
-		if matchesSession(s, name) {
-			ids[s.Id] = true
-		}
-	}
-	for lock, err := range c.Locks(ctx, "") {
-		if err == nil && unlisted(lock) > 0 {
-			lock, err = c.GetLock(ctx, lock.Name)
-		}
-		if err != nil {
-			return nil, err
-		}
-		for _, h := range lock.Holders {
-			consider(h.Session)
-		}
-		for _, w := range lock.Waiters {
-			consider(w.Session)
-		}
-	}
-	for _, id := range slices.Sorted(maps.Keys(ids)) {
-		if session, err := c.GetSession(ctx, id); err == nil {
-			found = append(found, session)
-		} else if !isGone(err) {
-			return nil, err
-		}
-	}
-	return found, nil
-}
-
-// matchesSession reports whether name is the ID, name or label of s.
-func matchesSession(s *pb.SessionInfo, name string) bool {
-	return name == s.GetId() || name == s.GetName() || name == sessionLabel(s)
-}
-
-// isGone reports whether a session that was just listed has since ended or left the user's locks.
-func isGone(err error) bool {
-	return errors.Is(err, client.ErrSessionNotFound) || errors.Is(err, client.ErrPermissionDenied)
 }
 
 // sessionLabel returns "NAME@HOST", or only the name if the session has no host metadata.
@@ -106,12 +34,35 @@ func sessionDetails(s *pb.SessionInfo) string {
 	if s.User != "" {
 		details += " user=" + escape.Terminal(s.User)
 	}
+	return strings.TrimSpace(details + " " + metadataPairs(s))
+}
+
+// metadataPairs returns a session's metadata, except for the host, as KEY=VALUE pairs.
+func metadataPairs(s *pb.SessionInfo) string {
+	var pairs []string
 	for _, key := range slices.Sorted(maps.Keys(s.Metadata)) {
 		if key != "host" {
-			details += " " + escape.Terminal(key) + "=" + escape.Terminal(s.Metadata[key])
+			pairs = append(pairs, escape.Terminal(key)+"="+escape.Terminal(s.Metadata[key]))
 		}
 	}
-	return details
+	return strings.Join(pairs, " ")
+}
+
+// cell escapes a name for a table. An empty name stays empty.
+func cell(name string) string {
+	if name == "" {
+		return ""
+	}
+	return escape.Terminal(name)
+}
+
+func hostCell(s *pb.SessionInfo) string { return cell(s.GetMetadata()["host"]) }
+
+var enumPrefixes = strings.NewReplacer("MODE_", "", "CAUSE_", "", "EVENT_TYPE_", "", "_", "-")
+
+// enumName converts a value such as EVENT_TYPE_LEASE_ENDED to "lease-ended".
+func enumName(value fmt.Stringer) string {
+	return strings.ToLower(enumPrefixes.Replace(value.String()))
 }
 
 func formatHolder(h *pb.Holder) string {
@@ -129,13 +80,9 @@ func formatHolder(h *pb.Holder) string {
 	return fmt.Sprintf("%s, expires in %v", text, rounded(h.Lease.Remaining))
 }
 
-func formatWaiter(w *pb.Waiter) string {
-	return fmt.Sprintf("awaited by %s for %v, position %d", sessionLabel(w.Session), rounded(w.WaitedFor), w.Position)
-}
-
 func formatMinHold(h *pb.MinHold) string {
 	return fmt.Sprintf("under a minimum hold by %s, token %d, ends in %v",
 		sessionLabel(h.Session), h.Token, rounded(h.Remaining))
 }
 
-func rounded(d *durationpb.Duration) time.Duration { return d.AsDuration().Round(time.Second) }
+func rounded(d *durationpb.Duration) string { return shortDuration(d.AsDuration()) }

@@ -10,73 +10,106 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
 )
 
-// The exit codes of lkactor.
+// The exit codes of all commands; exitCodesHelp describes them. Those from 64 to 78 follow
+// sysexits.h.
 const (
-	// ExitOK: what was asked for has been done. Results that are errors of the
-	// rules are results.
-	ExitOK = 0
-	// ExitFailed: --expect found a difference, or what was asked for could not be done.
-	ExitFailed = 1
-	// ExitUnreadable: replay, explain or timeline can't read the log, or the command line. With --expect it is [ExitData] or [ExitUsage].
-	ExitUnreadable = 2
-	// ExitUnwritten: the output could not be written, so nothing is known of what it would
-	// have said.
-	ExitUnwritten = 4
-	// ExitInterrupted: a signal ended the command, after the output so far.
-	ExitInterrupted = 130
+	ExitOK           = 0
+	ExitFailed       = 1
+	ExitInconclusive = 2 // check only
+	ExitUnreadable   = 2 // replay only
+	ExitUnwritten    = 4
+	ExitUsage        = 64
+	ExitData         = 65
+	ExitUnavailable  = 69
+	ExitLocked       = 75
+	ExitForbidden    = 77
+	ExitConfig       = 78
+	ExitLost         = 79
+	ExitInterrupted  = 130
 )
 
-// usageError is a command line that says nothing lkactor can do.
+// exitCodesHelp is the text of "lkactor help exit-codes". docs/CLI.md repeats it.
+const exitCodesHelp = `0    Success. check: no problems found.
+1    Any other failure, or the named thing was not found.
+     check: problems found.
+2    check: inconclusive.
+     replay: invalid command line or unreadable log, instead of 64 and 65.
+4    The output could not be written.
+64   Invalid command line. run: a parent run holds the lock.
+     publish: the job has no suitable lease.
+65   The log, or the SOURCE of publish, is missing or unusable.
+69   The service or store is unavailable or overloaded, a quota is used up, or
+     the outcome is unknown. cluster status: there is no leader.
+75   run: a lock is still held after --wait.
+77   Authentication or authorization failed.
+78   A file, directory, bucket or setting is unusable.
+     publish: DEST belongs to another lock or cannot be fenced.
+79   run: a lease was lost or revoked. publish: the token is stale.
+130  SIGINT or SIGTERM interrupted the command.
+
+Otherwise run exits as its command does, or with 126 if that cannot be executed,
+127 if it was not found, and 128+n if signal n ended the command or the wait.`
+
+// A codeError makes lkactor exit with the given code. Nothing is printed if err is nil.
+type codeError struct {
+	code int
+	err  error
+}
+
+func (e *codeError) Error() string { return fmt.Sprint(e.err) }
+func (e *codeError) Unwrap() error { return e.err }
+
+// exitf returns a codeError with a formatted message.
+func exitf(code int, format string, args ...any) error {
+	return &codeError{code, fmt.Errorf(format, args...)}
+}
+
+// A usageError is an invalid command line.
 type usageError struct {
 	err  error
-	path string // of the command whose help to look at
+	path string // the command whose help applies
 }
 
 func (e *usageError) Error() string {
-	return fmt.Sprintf("%v\nRun '%s --help' for what it takes.", e.err, e.path)
+	return fmt.Sprintf("%v\nRun '%s --help' for usage.", e.err, e.path)
 }
 
-// outputError tells that the output could not be written.
+// An outputError is a failed write to standard output.
 type outputError struct{ err error }
 
 func (e *outputError) Error() string { return fmt.Sprintf("cannot write the output: %v", e.err) }
 
-// exitCode gives the code that err ends the program with.
+// exitCode returns the exit code for err.
 func exitCode(err error) int {
-	var (
-		usage  *usageError
-		input  *inputError
-		syntax *oplog.SyntaxError
-		signal *interruption
-		output *outputError
-		coded  *codeError
-	)
+	var coded *codeError
 	switch {
 	case err == nil:
 		return ExitOK
-	case errors.As(err, &output):
+	case errors.As(err, new(*outputError)):
 		return ExitUnwritten
 	case errors.As(err, &coded):
 		return coded.code
-	case errors.As(err, &usage):
+	case errors.As(err, new(*usageError)):
 		return ExitUsage
-	case errors.As(err, &input), errors.As(err, &syntax), errors.As(err, new(historyError)):
+	case errors.As(err, new(*inputError)), hasPosition(err):
 		return ExitData
-	case errors.As(err, &signal):
+	case errors.As(err, new(*interruption)):
 		return ExitInterrupted
 	}
 	return ExitFailed
 }
 
-// say writes a line for people. File names and flags stand in it as they were given, and
-// are anybody's text.
+// hasPosition reports whether the text of err starts with a file name and line.
+func hasPosition(err error) bool {
+	return errors.As(err, new(*oplog.SyntaxError)) || errors.As(err, new(historyError))
+}
+
+// say writes a line to standard error, escaping any control characters.
 func say(stderr io.Writer, line string) { fmt.Fprintln(stderr, escape.Message(line)) }
 
-// message gives the text for err on stderr. The position in a log comes first on
-// its line, where editors look for it; everything else says who speaks.
+// message returns the text to print for err. A position stays first, where editors look for it.
 func message(err error) string {
-	var syntax *oplog.SyntaxError
-	if errors.As(err, &syntax) || errors.As(err, new(historyError)) {
+	if hasPosition(err) {
 		return err.Error()
 	}
 	return "lkactor: " + strings.TrimPrefix(err.Error(), "lkactor: ")

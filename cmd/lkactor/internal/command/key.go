@@ -21,40 +21,41 @@ func newKey() *cobra.Command {
 	create := &cobra.Command{
 		Use:   "create USER",
 		Short: "Create an API key and add it to an auth file",
-		Long: `Create an API key, add its hash to the auth file, and print the key, which cannot
+		Long: `Create an API key, add its hash to the auth file, and print the key. It cannot
 be shown again. The file and the user are created if necessary. The user's other
 keys stay valid until you delete them from the file.`,
 		Example: `  lkactor key create ops --auth-file auth.yaml --role admin > ops.key
   lkactor key create etl --auth-file auth.yaml --role user:exports/ > etl.key`,
 		Args: takes(1, "a user name"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if path = cmp.Or(path, os.Getenv("LKACTOR_AUTH_FILE")); path == "" {
-				return exitf(ExitUsage, "--auth-file is required")
-			}
-			roles, err := parseRoles(grants)
-			if err != nil {
-				return exitf(ExitUsage, "--role: %w", err)
-			}
-			var key string
-			err = updateFile(path, func(old []byte) (updated []byte, err error) {
-				key, updated, err = authfile.AddKey(old, args[0], roles)
-				return updated, err
-			})
-			if err != nil {
-				return exitf(ExitConfig, "%s: %w", path, err)
-			}
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), key)
-			return err
-		},
+	}
+	out := newReporter(create)
+	create.RunE = func(cmd *cobra.Command, args []string) error {
+		if path = cmp.Or(path, os.Getenv("LKACTOR_AUTH_FILE")); path == "" {
+			return exitf(ExitUsage, "--auth-file is required")
+		}
+		roles, err := parseRoles(grants)
+		if err != nil {
+			return exitf(ExitUsage, "--role: %w", err)
+		}
+		var key string
+		err = updateFile(path, func(old []byte) (updated []byte, err error) {
+			key, updated, err = authfile.AddKey(old, args[0], roles)
+			return updated, err
+		})
+		if err != nil {
+			return exitf(ExitConfig, "%s: %w", path, err)
+		}
+		return out.print(fields{"user": args[0], "key": key}, "%s", key)
 	}
 	create.Flags().StringVar(&path, "auth-file", "", "auth `FILE` (default: $LKACTOR_AUTH_FILE)")
 	create.Flags().StringArrayVar(&grants, "role", nil,
 		"give the user `ROLE[:PREFIX]`: viewer, user or admin,\non all locks or those with a prefix; repeatable")
 	cmd := &cobra.Command{
-		Use:   "key",
-		Short: "Create API keys",
-		Args:  takes(0, "the subcommand create"),
-		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		Use:     "key",
+		Short:   "Create API keys",
+		Example: create.Example,
+		Args:    takes(0, "the subcommand create"),
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(create)
 	return cmd

@@ -1,11 +1,9 @@
 package command
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 
 	"github.com/spf13/cobra"
 
@@ -18,27 +16,45 @@ func newLocks() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "locks [PREFIX]",
 		Short: "List the holders and waiters of each lock",
-		Long: `List the locks that are in use and start with PREFIX, each with its holders,
-its minimum hold and its queue.`,
+		Long: `List the locks that are in use and start with PREFIX. Each holder, waiter and
+minimum hold has a row. Waiters are in queue order. FOR is the time held or
+waited.`,
+		Example: `  lkactor locks exports/
+  lkactor locks --contended --json | jq -r .name`,
 		Args: cobra.MaximumNArgs(1),
 	}
+	contended := cmd.Flags().Bool("contended", false, "list only the locks that have waiters")
+	out := newReporter(cmd)
 	return clientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
-		var out bytes.Buffer // so that a slow pager does not count against the timeout
-		for lock, err := range c.Locks(ctx, cmp.Or(args...)) {
-			if err == nil && unlisted(lock) > 0 {
-				lock, err = c.GetLock(ctx, lock.Name)
-			}
-			if err != nil {
-				return err
-			}
-			printLock(&out, lock)
+		locks, err := listLocks(ctx, c, cmp.Or(args...), *contended)
+		if err != nil {
+			return err
 		}
-		if out.Len() == 0 {
-			fmt.Fprintln(cmd.ErrOrStderr(), "no lock is in use")
-		}
-		_, err := out.WriteTo(cmd.OutOrStdout())
-		return err
+		return table[*pb.Lock]{
+			header: []string{"LOCK", "STATE", "MODE", "SESSION", "HOST", "TOKEN", "FOR", "EXPIRES IN"},
+			rows:   lockRows,
+			empty:  "No locks found.",
+		}.print(out, locks)
 	})
+}
+
+// listLocks returns the locks in use that start with prefix, each with as many holders and waiters
+// as the service reports for a single lock.
+func listLocks(ctx context.Context, c *client.Client, prefix string, onlyContended bool) ([]*pb.Lock, error) {
+	var locks []*pb.Lock
+	for lock, err := range c.Locks(ctx, prefix) {
+		if err == nil && onlyContended && lock.WaiterCount == 0 {
+			continue
+		}
+		if err == nil && unlisted(lock) > 0 {
+			lock, err = c.GetLock(ctx, lock.Name)
+		}
+		if err != nil {
+			return nil, err
+		}
+		locks = append(locks, lock)
+	}
+	return locks, nil
 }
 
 // unlisted returns the number of holders and waiters that the service left out of lock.
@@ -46,18 +62,33 @@ func unlisted(lock *pb.Lock) int {
 	return int(lock.HolderCount+lock.WaiterCount) - len(lock.Holders) - len(lock.Waiters)
 }
 
-func printLock(out io.Writer, lock *pb.Lock) {
-	fmt.Fprintln(out, escape.Terminal(lock.Name))
-	if lock.MinHold != nil {
-		fmt.Fprintf(out, "  %s\n", formatMinHold(lock.MinHold))
+func lockRows(lock *pb.Lock) (rows [][]string) {
+	add := func(state, mode string, s *pb.SessionInfo, token, since, expires string) {
+		rows = append(rows,
+			[]string{escape.Terminal(lock.Name), state, mode, cell(s.GetName()), hostCell(s), token, since, expires})
+	}
+	if h := lock.MinHold; h != nil {
+		add("min-hold", "", h.Session, fmt.Sprint(h.Token), "", rounded(h.Remaining))
 	}
 	for _, h := range lock.Holders {
-		fmt.Fprintf(out, "  %s (%s)\n", formatHolder(h), sessionDetails(h.Session))
+		state, mode := "held", enumName(h.Lease.Mode)
+		if h.Lease.Revoked {
+			state = "revoked"
+		}
+		if h.Lease.Slot != nil {
+			mode = fmt.Sprintf("slot-%d", *h.Lease.Slot)
+		}
+		add(state, mode, h.Session, fmt.Sprint(h.Lease.Token), rounded(h.HeldFor), rounded(h.Lease.Remaining))
 	}
 	for _, w := range lock.Waiters {
-		fmt.Fprintf(out, "  %s (%s)\n", formatWaiter(w), sessionDetails(w.Session))
+		mode := enumName(w.Mode)
+		if w.Limit > 0 {
+			mode = fmt.Sprintf("limit-%d", w.Limit)
+		}
+		add("waiting", mode, w.Session, "", rounded(w.WaitedFor), "")
 	}
 	if n := unlisted(lock); n > 0 {
-		fmt.Fprintf(out, "  and %d more\n", n)
+		add(fmt.Sprintf("(%d more)", n), "", nil, "", "", "")
 	}
+	return rows
 }

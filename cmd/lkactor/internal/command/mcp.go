@@ -28,7 +28,8 @@ share a folder use it to acquire locks and to publish files under their fencing
 tokens, so that a stale agent cannot overwrite newer work. A file's lock is its
 normalized path in the folder, such as docs/plan.md. The locks are released when
 the agent exits.`,
-		Args: takes(0, "no argument"),
+		Example: `  lkactor mcp --folder /srv/shared`,
+		Args:    takes(0, "no argument"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			root, err := filepath.Abs(folder)
 			if err == nil {

@@ -73,7 +73,8 @@ func (in leaseInput) output(l *client.Lease) leaseOutput {
 }
 
 func (a *agent) server() *mcp.Server {
-	s := mcp.NewServer(&mcp.Implementation{Name: "lkactor", Version: version()}, nil)
+	module, _ := version()
+	s := mcp.NewServer(&mcp.Implementation{Name: "lkactor", Version: module}, nil)
 	addTool(s, "acquire", "Acquire a lock before changing anything shared. Waits up to 30 seconds.", a.acquire)
 	addTool(s, "renew", "Keep a lock for longer.", a.renew)
 	addTool(s, "release", "Release a lock.", a.release)

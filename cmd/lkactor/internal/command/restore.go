@@ -21,30 +21,32 @@ and all jobs first.
 The backup does not know about tokens that were issued after it was taken. Set
 --token-floor well above the highest token that any store has accepted (add a
 million, for example), because a job may hold a token that it has not used yet.`,
-		Args: takes(1, "one backup file"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if !cmd.Flags().Changed("token-floor") {
-				return exitf(ExitUsage, "--token-floor is required: a number well above the highest token in any store")
-			}
-			if len(store.members) > 1 || store.join != "" {
-				return exitf(ExitUsage, "a restore creates a single member; omit --cluster and --join, "+
-					"and add the others afterwards with 'lkactor cluster add'")
-			}
-			options, err := store.options(new(reloader))
-			if err != nil {
-				return err
-			}
-			file, err := os.Open(args[0])
-			if err != nil {
-				return &codeError{ExitConfig, err}
-			}
-			defer file.Close()
-			if err := durable.Restore(store.dir, file, lease.Token(store.tokenFloor), options); err != nil {
-				return &codeError{ExitConfig, withFlagNames(err)}
-			}
-			fmt.Fprintf(cmd.OutOrStdout(), "Restored %s. All new tokens will be above %d.\n", store.dir, store.tokenFloor)
-			return nil
-		},
+		Example: `  lkactor restore monday.backup --data restored.data --token-floor 1041200`,
+		Args:    takes(1, "one backup file"),
+	}
+	out := newReporter(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if !cmd.Flags().Changed("token-floor") {
+			return exitf(ExitUsage, "--token-floor is required: a number well above the highest token in any store")
+		}
+		if len(store.members) > 1 || store.join != "" {
+			return exitf(ExitUsage, "a restore creates a single member; omit --cluster and --join, "+
+				"and add the others afterwards with 'lkactor cluster add'")
+		}
+		options, err := store.options(new(reloader))
+		if err != nil {
+			return err
+		}
+		file, err := os.Open(args[0])
+		if err != nil {
+			return &codeError{ExitConfig, err}
+		}
+		defer file.Close()
+		if err := durable.Restore(store.dir, file, lease.Token(store.tokenFloor), options); err != nil {
+			return &codeError{ExitConfig, withFlagNames(err)}
+		}
+		return out.print(fields{"dir": store.dir, "tokenFloor": fmt.Sprint(store.tokenFloor)},
+			"Restored %s. All new tokens will be above %d.", store.dir, store.tokenFloor)
 	}
 	store.addFlags(cmd.Flags())
 	return cmd

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -29,6 +28,8 @@ from a minimum hold: jobs may overlap, and only fencing protects the data.
 
 With --session and no LOCK, cancel the session's queued request and revoke all
 its leases. With --force, also end the session.`,
+		Example: `  lkactor revoke exports/daily
+  lkactor revoke --force --session nightly-report`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 || session == "" && (len(args) == 0 || cmd.Flags().Changed("session")) {
 				return errors.New("revoke requires one lock, a non-empty --session, or both")
@@ -38,16 +39,17 @@ its leases. With --force, also end the session.`,
 	}
 	cmd.Flags().StringVar(&session, "session", "", "ID or name of the `SESSION` to revoke from")
 	cmd.Flags().BoolVar(&force, "force", false, "do not wait for the holder to stop")
+	out := newReporter(cmd)
 	return clientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
 		if len(args) == 0 {
-			return revokeSession(ctx, c, cmd.OutOrStdout(), session, force)
+			return revokeSession(ctx, c, out, session, force)
 		}
-		return revokeLock(ctx, c, cmd.OutOrStdout(), args[0], session, force)
+		return revokeLock(ctx, c, out, args[0], session, force)
 	})
 }
 
 // revokeLock revokes a lock's leases. If session is not empty, it selects them by ID or name.
-func revokeLock(ctx context.Context, c *client.Client, out io.Writer, name, session string, force bool) error {
+func revokeLock(ctx context.Context, c *client.Client, out *reporter, name, session string, force bool) error {
 	lock, err := c.GetLock(ctx, name)
 	if err != nil {
 		return err
@@ -60,8 +62,8 @@ func revokeLock(ctx context.Context, c *client.Client, out io.Writer, name, sess
 		if _, err := c.Revoke(ctx, name, lease.Token(hold.Token), true); err != nil {
 			return err
 		}
-		fmt.Fprintf(out, "Cleared the minimum hold on %s.\n", escape.Terminal(name))
-		return nil
+		return out.print(revocation(hold.Session, name, hold.Token, nil),
+			"Cleared the minimum hold on %s.", escape.Terminal(name))
 	}
 	skipped := int(lock.HolderCount) - len(lock.Holders)
 	holders := slices.DeleteFunc(lock.Holders, func(h *pb.Holder) bool { return !selected(h.Session) })
@@ -74,7 +76,8 @@ func revokeLock(ctx context.Context, c *client.Client, out io.Writer, name, sess
 		if !force {
 			note = fmt.Sprintf("The lease ends within %v.", rounded(revoked.GetRemaining()))
 		}
-		fmt.Fprintf(out, "Revoked %s from %s. %s\n", escape.Terminal(name), sessionLabel(h.Session), note)
+		_ = out.print(revocation(h.Session, name, h.Lease.Token, revoked), // Run reports a failed write
+			"Revoked %s from %s. %s", escape.Terminal(name), sessionLabel(h.Session), note)
 	}
 	switch {
 	case skipped > 0:
@@ -87,7 +90,7 @@ func revokeLock(ctx context.Context, c *client.Client, out io.Writer, name, sess
 	return fmt.Errorf("%q is not held", name)
 }
 
-func revokeSession(ctx context.Context, c *client.Client, out io.Writer, idOrName string, force bool) error {
+func revokeSession(ctx context.Context, c *client.Client, out *reporter, idOrName string, force bool) error {
 	sessions, err := findSessions(ctx, c, idOrName, true)
 	switch {
 	case err != nil:
@@ -95,20 +98,26 @@ func revokeSession(ctx context.Context, c *client.Client, out io.Writer, idOrNam
 	case len(sessions) == 0:
 		return fmt.Errorf("session %q not found", idOrName)
 	case len(sessions) > 1:
-		return fmt.Errorf("%d sessions are named %q; use an ID from 'lkactor locks'", len(sessions), idOrName)
+		return fmt.Errorf("%d sessions are named %q; use an ID from 'lkactor sessions'", len(sessions), idOrName)
 	}
 	info := sessions[0].Info
 	leases, err := c.RevokeSession(ctx, info.Id, force)
 	if err != nil && !errors.Is(err, client.ErrSessionNotFound) { // a retry finds it ended
 		return err
 	}
+	text := fmt.Sprintf("Revoked session %s.", sessionLabel(info))
 	if force {
-		fmt.Fprintf(out, "Ended session %s. %s\n", sessionLabel(info), forceWarning)
-		return nil
+		text = fmt.Sprintf("Ended session %s. %s", sessionLabel(info), forceWarning)
 	}
-	fmt.Fprintf(out, "Revoked session %s.\n", sessionLabel(info))
-	for _, l := range leases {
-		fmt.Fprintf(out, "Its lease on %s ends within %v.\n", escape.Terminal(l.Lock), rounded(l.Remaining))
+	remaining := make([]apiJSON, len(leases))
+	for i, l := range leases {
+		remaining[i] = apiJSON{l}
+		text += fmt.Sprintf("\nIts lease on %s ends within %v.", escape.Terminal(l.Lock), rounded(l.Remaining))
 	}
-	return nil
+	return out.print(fields{"session": apiJSON{info}, "leases": remaining}, "%s", text)
+}
+
+// revocation describes a revoked lease for --json. The lease is nil if it has ended.
+func revocation(s *pb.SessionInfo, lock string, token int64, l *pb.Lease) fields {
+	return fields{"session": apiJSON{s}, "lock": lock, "token": fmt.Sprint(token), "lease": apiJSON{l}}
 }

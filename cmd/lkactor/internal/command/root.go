@@ -11,9 +11,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Run runs lkactor with the arguments of a command line, its name not among
-// them, and answers its exit code. It may be called by a test as well as by
-// main.
+// Run runs lkactor with the given arguments, which exclude the program's name, and returns its exit
+// code.
 func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	started := false
 	root := newRoot()
@@ -27,7 +26,6 @@ func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	if err == nil && len(args) == 0 {
 		err = errors.New("no command")
 	}
-	// Whatever kept a command from starting was in the command line.
 	if err != nil && !started {
 		err = &usageError{err, cmd.CommandPath()}
 	}
@@ -38,26 +36,20 @@ func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		say(stderr, message(err))
 	}
 	code := exitCode(err)
-	if (code == ExitUsage || code == ExitData) && onlyTells(cmd.Name(), args) {
+	compares := slices.ContainsFunc(args, func(a string) bool { return strings.HasPrefix(a, "--expect") })
+	if (code == ExitUsage || code == ExitData) && cmd.Name() == "replay" && !compares {
 		code = ExitUnreadable
 	}
 	return code
 }
 
-// onlyTells tells of commands whose exit code says nothing of what is in a log: replay without --expect, explain, timeline, and those without a log.
-func onlyTells(name string, args []string) bool {
-	compares := slices.ContainsFunc(args, func(a string) bool { return strings.HasPrefix(a, "--expect") })
-	return slices.Contains([]string{"lkactor", "replay", "explain", "timeline", "version"}, name) && !compares
-}
-
-// output is stdout. It remembers that something could not be written to it, however the
-// command took that.
+// An output wraps standard output and records the first failed write, even if the command ignores
+// it.
 type output struct {
 	io.Writer
 	failed error
 }
 
-// Write implements io.Writer.
 func (o *output) Write(text []byte) (int, error) {
 	n, err := o.Writer.Write(text)
 	if o.failed == nil {
@@ -66,27 +58,37 @@ func (o *output) Write(text []byte) (int, error) {
 	return n, err
 }
 
+func init() { cobra.EnableCommandSorting = false } // the help lists the most useful commands first
+
 func newRoot() *cobra.Command {
 	root := &cobra.Command{
-		Use:   "lkactor",
-		Short: "Locks with leases, queues and fencing tokens, on actors",
-		Long: `serve is a lock server for a fleet of jobs, run runs a command under a lock, and locks and why show who holds what, and who waits for whom.
-
-check finds faults in the log of any lock service.
-
-replay, explain and timeline take the log of lock operations of an incident. Every operation gets exactly one
-result, worked out by the same engine; equal logs give equal results, to the byte.`,
+		Use:  "lkactor",
+		Long: "lkactor is a lock service for batch jobs, with leases and fencing tokens.",
+		Example: `  lkactor demo
+  lkactor serve
+  lkactor run --lock exports/daily -- ./export.sh
+  lkactor locks`,
 		CompletionOptions: cobra.CompletionOptions{HiddenDefaultCmd: true},
 		SilenceErrors:     true, // Run prints them
 		SilenceUsage:      true,
 	}
-	root.AddCommand(newServe(), newKey(), newLocks(), newWhy(), newRevoke(), newCluster(), newBackup(), newRestore(), newVerify(), newMCP(), newCheck(), newReplay(), newExplain(), newTimeline(), newVersion())
-	root.AddCommand(newPublish(), newResolve())
-	root.AddCommand(withUnix()...)
+	group := func(title string, commands ...*cobra.Command) {
+		root.AddGroup(&cobra.Group{ID: title, Title: title + ":"})
+		for _, cmd := range commands {
+			cmd.GroupID = title
+		}
+		root.AddCommand(commands...)
+	}
+	group("Run jobs", append(withUnix(), newPublish(), newResolve(), newMCP())...)
+	group("Inspect and unblock", newLocks(), newSessions(), newWhy(), newWatch(), newRevoke())
+	group("Operate the service", newServe(), newCluster(), newKey(), newBackup(), newRestore(), newVerify())
+	group("Investigate incidents", newCheck(), newExplain(), newTimeline(), newReplay())
+	root.AddCommand(newDemo(), newVersion())
+	root.AddCommand(&cobra.Command{Use: "exit-codes", Short: "The exit codes of all commands", Long: exitCodesHelp})
 	return root
 }
 
-// takes makes a check of the number of arguments.
+// takes returns a check for exactly n arguments, which what describes.
 func takes(n int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != n {

@@ -57,15 +57,11 @@ The command's environment describes the first lock in name order:
   LKACTOR_SLOT    the slot, from 0 (only with --limit)
   LKACTOR_LEASES  all locks and their tokens, as JSON
 
-The exit status is that of the command, or:
-  64        invalid command line, or a parent run holds the lock
-  69        the service is unavailable or overloaded, or a quota is used up
-  75        a lock is still held after --wait
-  77        authentication or authorization failed
-  78        an API key or certificate file is unusable
-  79        a lease was lost or revoked
-  126, 127  the command cannot be executed, or was not found
-  128+n     signal n ended the command or the wait`,
+The exit code is that of the command. It is 75 if a lock is still held after
+--wait, and 79 if a lease was lost; see 'lkactor help exit-codes' for others.`,
+		Example: `  lkactor run --lock exports/daily -- ./export.sh
+  lkactor run --lock nightly --wait 0s --min-hold 5m -- ./nightly.sh
+  lkactor run --lock gpus --limit 4 -- sh -c './train --gpu $LKACTOR_SLOT'`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return errors.New("missing command: lkactor run --lock NAME -- COMMAND")

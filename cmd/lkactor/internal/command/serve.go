@@ -48,16 +48,15 @@ func newServe() *cobra.Command {
 		Long: `Run a lock server until SIGTERM or Ctrl-C. Sessions and leases are stored in the
 data directory and survive a restart.
 
-Listening beyond loopback requires TLS and authentication:
-
-  lkactor serve --listen :7411 --tls-cert server.pem --tls-key server.key \
-    --auth-file auth.yaml
-
-'lkactor key create' adds users to the auth file. The server reloads that file
-and all certificates when they change, and on SIGHUP.
+Listening beyond loopback requires TLS and authentication. 'lkactor key create'
+adds users to the auth file. The server reloads that file and all certificates
+when they change, and on SIGHUP.
 
 Every flag has an environment variable, such as LKACTOR_LOG_LEVEL for
 --log-level. The command line takes precedence.`,
+		Example: `  lkactor serve --memory
+  lkactor serve --listen :7411 --tls-cert server.pem --tls-key server.key \
+    --auth-file auth.yaml`,
 		Args: takes(0, "no argument"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := cmp.Or(setFromEnvironment(cmd.Flags()), s.validate(cmd.Flags())); err != nil {

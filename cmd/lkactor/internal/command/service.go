@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"fmt"
 	"net"
 	"os"
 	"time"
@@ -15,31 +14,6 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
-
-// Exit codes from sysexits.h, plus ExitLost.
-const (
-	ExitUsage       = 64 // invalid command line
-	ExitData        = 65 // unreadable log
-	ExitUnavailable = 69 // the service is unreachable or overloaded
-	ExitLocked      = 75 // the lock is still held after --wait
-	ExitForbidden   = 77 // authentication or authorization failed
-	ExitConfig      = 78 // unusable file or setting
-	ExitLost        = 79 // the lease was lost or revoked
-)
-
-// A codeError makes lkactor exit with the given code. Nothing is printed if err is nil.
-type codeError struct {
-	code int
-	err  error
-}
-
-func (e *codeError) Error() string { return fmt.Sprint(e.err) }
-func (e *codeError) Unwrap() error { return e.err }
-
-// exitf returns a codeError with a formatted message.
-func exitf(code int, format string, args ...any) error {
-	return &codeError{code, fmt.Errorf(format, args...)}
-}
 
 const (
 	defaultServer = "127.0.0.1:7411"

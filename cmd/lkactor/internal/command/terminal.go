@@ -17,8 +17,8 @@ func isTerminal(w io.Writer) bool {
 	return ok && term.IsTerminal(int(file.Fd()))
 }
 
-// shown gives what JSON is written to: on a terminal with all that cannot be seen as escapes,
-// which is the same to whoever reads it; elsewhere as it is.
+// shown returns the writer for JSON output. On a terminal it escapes invisible characters, which
+// does not change the JSON values.
 func shown(stdout io.Writer) io.Writer {
 	if isTerminal(stdout) {
 		return escape.NewWriter(stdout)

@@ -22,15 +22,17 @@ The output shows where the log ends. The member with the highest term, and then
 the highest index, is the most up to date.
 
 To check a backup file, restore it into a temporary directory.`,
-		Args: takes(1, "one data directory"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			end, err := durable.Verify(args[0], skip)
-			if err != nil {
-				return offlineError(err)
-			}
-			fmt.Fprintf(cmd.OutOrStdout(), "%s is intact. Its log ends at term %d, index %d.\n", args[0], end.Term, end.Index)
-			return nil
-		},
+		Example: `  lkactor verify /var/lib/lkactor`,
+		Args:    takes(1, "one data directory"),
+	}
+	out := newReporter(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		end, err := durable.Verify(args[0], skip)
+		if err != nil {
+			return offlineError(err)
+		}
+		return out.print(fields{"dir": args[0], "term": end.Term, "index": end.Index},
+			"%s is intact. Its log ends at term %d, index %d.", args[0], end.Term, end.Index)
 	}
 	skip.addFlag(cmd.Flags())
 	return cmd

@@ -1,40 +1,41 @@
 package command
 
 import (
-	"fmt"
+	"cmp"
 	"runtime"
 	"runtime/debug"
+	"strings"
 
 	"github.com/spf13/cobra"
 )
 
-// newVersion makes lkactor version.
 func newVersion() *cobra.Command {
-	return &cobra.Command{
-		Use:   "version",
-		Short: "Print the version",
-		Args:  takes(0, "no argument"),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "lkactor %s %s %s/%s\n", version(), runtime.Version(), runtime.GOOS, runtime.GOARCH)
-			return err
-		},
+	cmd := &cobra.Command{
+		Use:     "version",
+		Short:   "Print the version",
+		Example: `  lkactor version --json | jq -r .version`,
+		Args:    takes(0, "no argument"),
 	}
+	out := newReporter(cmd)
+	cmd.RunE = func(*cobra.Command, []string) error {
+		module, commit := version()
+		platform := runtime.GOOS + "/" + runtime.GOARCH
+		return out.print(fields{"version": module, "commit": commit, "go": runtime.Version(), "platform": platform},
+			"lkactor %s %s %s", strings.TrimSpace(module+" "+commit), runtime.Version(), platform)
+	}
+	return cmd
 }
 
-// version is that of the module, with the commit where the build recorded one.
-func version() string {
+// version returns the version of the module, and the commit if the build recorded one.
+func version() (module, commit string) {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
-		return "(unknown)"
-	}
-	version := info.Main.Version
-	if version == "" {
-		version = "(devel)"
+		return "(unknown)", ""
 	}
 	for _, setting := range info.Settings {
 		if setting.Key == "vcs.revision" {
-			version += " " + setting.Value
+			commit = setting.Value
 		}
 	}
-	return version
+	return cmp.Or(info.Main.Version, "(devel)"), commit
 }

@@ -22,17 +22,28 @@ const maxChainIndent = 8
 func newWhy() *cobra.Command {
 	var onlySession, onlyLock bool
 	cmd := &cobra.Command{
-		Use:   "why SESSION-OR-LOCK",
-		Short: "Show what a job is waiting for",
+		Use:   "why [SESSION-OR-LOCK]",
+		Short: "Find the job that blocks the others",
 		Long: `Show the lock that a session is waiting for, its holders, what they are waiting
 for, and so on. The argument is a session ID, a session name (--name of
-'lkactor run') or a lock name.`,
-		Args: takes(1, "one name"),
+'lkactor run') or a lock name.
+
+Without an argument, list the root blockers: the sessions that others wait for
+and that are not waiting themselves. BLOCKED counts the sessions that wait for
+the lock, directly or through other sessions.`,
+		Example: `  lkactor why
+  lkactor why nightly-report
+  lkactor why --lock exports/daily --json | jq .blocker`,
+		Args: cobra.MaximumNArgs(1),
 	}
 	cmd.Flags().BoolVar(&onlySession, "session", false, "treat the argument as a session ID or name")
 	cmd.Flags().BoolVar(&onlyLock, "lock", false, "treat the argument as a lock name")
+	out := newReporter(cmd)
 	return clientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
-		tree := &waitTree{client: c, expanded: make(map[string]bool)}
+		if len(args) == 0 {
+			return printRootBlockers(ctx, c, out)
+		}
+		tree := &waitTree{client: c, expanded: make(map[string]bool), locks: make(map[string]apiJSON)}
 		var denied error // the name is outside the user's prefixes, but may be that of a session
 		if onlyLock || !onlySession {
 			if err := tree.addLock(ctx, args[0], 0); errors.Is(err, client.ErrPermissionDenied) {
@@ -49,11 +60,11 @@ for, and so on. The argument is a session ID, a session name (--name of
 		if tree.text.Len() == 0 {
 			return errors.Join(fmt.Errorf("found no open session or lock in use named %q", args[0]), denied)
 		}
-		if tree.blocker != "" {
-			fmt.Fprintf(cmd.OutOrStdout(), "blocked by %s\n\n", tree.blocker)
+		text := strings.TrimSuffix(tree.text.String(), "\n")
+		if tree.blocker != nil {
+			text = fmt.Sprintf("blocked by %s\n\n%s", tree.blocker, text)
 		}
-		_, err := tree.text.WriteTo(cmd.OutOrStdout())
-		return err
+		return out.print(fields{"blocker": tree.blocker, "locks": tree.locks}, "%s", text)
 	})
 }
 
@@ -61,8 +72,9 @@ for, and so on. The argument is a session ID, a session name (--name of
 type waitTree struct {
 	client   *client.Client
 	text     bytes.Buffer
-	expanded map[string]bool // locks whose holders are in the text
-	blocker  string          // the first end of a chain
+	locks    map[string]apiJSON // all locks in the text, by name
+	expanded map[string]bool    // locks whose holders are in the text
+	blocker  *blocker           // the first end of a chain, or nil
 }
 
 func (t *waitTree) line(depth int, format string, args ...any) {
@@ -98,7 +110,11 @@ func (t *waitTree) addLock(ctx context.Context, name string, depth int) error {
 	if err != nil {
 		return err
 	}
-	name = escape.Terminal(name)
+	candidates := blockersOf(lock)
+	if len(candidates) == 0 {
+		return nil // the lock is not in use
+	}
+	t.locks[name], name = apiJSON{lock}, escape.Terminal(name)
 	if lock.MinHold != nil {
 		t.line(depth, "%s is %s", name, formatMinHold(lock.MinHold))
 	}
@@ -110,6 +126,9 @@ func (t *waitTree) addLock(ctx context.Context, name string, depth int) error {
 	}
 	for _, w := range lock.Waiters {
 		t.addWaiter(lock, w, depth)
+	}
+	if depth == 0 && lock.WaiterCount > 0 {
+		t.blocker = cmp.Or(t.blocker, candidates[0]) // unless a holder's chain led to another
 	}
 	return nil
 }
@@ -145,6 +164,7 @@ func (t *waitTree) addLink(chain *pb.GetWaitChainResponse, link *pb.GetWaitChain
 		return
 	}
 	t.expanded[lock.Name] = true
+	t.locks[lock.Name] = cmp.Or(t.locks[lock.Name], apiJSON{lock})
 	// A shared request that could join the holders is waiting for the exclusive ones ahead (Q1).
 	if link.Waiter.Mode == pb.Mode_MODE_SHARED {
 		for _, w := range lock.Waiters {
@@ -155,7 +175,7 @@ func (t *waitTree) addLink(chain *pb.GetWaitChainResponse, link *pb.GetWaitChain
 	}
 	if lock.MinHold != nil {
 		t.line(depth+1, "%s is %s", name, formatMinHold(lock.MinHold))
-		t.blocker = cmp.Or(t.blocker, "the minimum hold on "+name)
+		t.blocker = cmp.Or(t.blocker, blockersOf(lock)[0])
 	}
 	for _, h := range lock.Holders {
 		t.line(depth+1, "%s is %s", name, formatHolder(h))
@@ -164,8 +184,8 @@ func (t *waitTree) addLink(chain *pb.GetWaitChainResponse, link *pb.GetWaitChain
 		})
 		if next >= 0 {
 			t.addLink(chain, chain.Links[next], depth+2)
-		} else if t.blocker == "" {
-			t.blocker = fmt.Sprintf("%s, which holds %s (%s)", sessionLabel(h.Session), name, sessionDetails(h.Session))
+		} else {
+			t.blocker = cmp.Or(t.blocker, &blocker{lock: lock.Name, holder: h})
 		}
 	}
 }

@@ -1,0 +1,116 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// A blocker is a holder or a minimum hold that keeps a lock from its waiters.
+type blocker struct {
+	lock    string
+	holder  *pb.Holder  // nil for a minimum hold
+	minHold *pb.MinHold // nil for a holder
+	blocked int         // the direct and indirect waiters, or 0 if they were not counted
+}
+
+func blockersOf(lock *pb.Lock) (all []*blocker) {
+	if lock.MinHold != nil {
+		all = append(all, &blocker{lock: lock.Name, minHold: lock.MinHold})
+	}
+	for _, h := range lock.Holders {
+		all = append(all, &blocker{lock: lock.Name, holder: h})
+	}
+	return all
+}
+
+func (b *blocker) session() *pb.SessionInfo {
+	return cmp.Or(b.holder.GetSession(), b.minHold.GetSession())
+}
+
+func (b *blocker) String() string {
+	if b.minHold != nil {
+		return "the minimum hold on " + escape.Terminal(b.lock)
+	}
+	s := b.session()
+	return fmt.Sprintf("%s, which holds %s (%s)", sessionLabel(s), escape.Terminal(b.lock), sessionDetails(s))
+}
+
+func (b *blocker) MarshalJSON() ([]byte, error) {
+	object := fields{"lock": b.lock, "session": apiJSON{b.session()}, "minHold": b.minHold != nil}
+	if b.blocked > 0 {
+		object["blocked"] = b.blocked
+	}
+	return json.Marshal(object)
+}
+
+func printRootBlockers(ctx context.Context, c *client.Client, out *reporter) error {
+	locks, err := listLocks(ctx, c, "", true)
+	if err != nil {
+		return err
+	}
+	return table[*blocker]{
+		header: []string{"BLOCKED", "SESSION", "HOST", "LOCK", "HELD FOR", "ID", "METADATA"},
+		rows: func(b *blocker) [][]string {
+			s, held := b.session(), "min-hold"
+			if b.holder != nil {
+				held = rounded(b.holder.HeldFor)
+			}
+			return [][]string{
+				{fmt.Sprint(b.blocked), cell(s.Name), hostCell(s), cell(b.lock), held, cell(s.Id), metadataPairs(s)},
+			}
+		},
+		empty: "No session is waiting.",
+	}.print(out, rootBlockers(locks))
+}
+
+// rootBlockers returns the blockers of the given contended locks that wait for none of them, those
+// with the most blocked sessions first.
+func rootBlockers(locks []*pb.Lock) (roots []*blocker) {
+	held, waiting := make(map[string][]*pb.Lock), make(map[string]bool) // by session ID
+	for _, lock := range locks {
+		for _, h := range lock.Holders {
+			held[h.Session.Id] = append(held[h.Session.Id], lock)
+		}
+		for _, w := range lock.Waiters {
+			waiting[w.Session.Id] = true
+		}
+	}
+	for _, lock := range locks {
+		blocked := 0
+		for _, b := range blockersOf(lock) {
+			if b.minHold == nil && waiting[b.session().Id] {
+				continue
+			}
+			if blocked == 0 {
+				blocked = countBlocked(lock, held, make(map[*pb.Lock]bool))
+			}
+			b.blocked = blocked
+			roots = append(roots, b)
+		}
+	}
+	slices.SortStableFunc(roots, func(a, b *blocker) int { return cmp.Compare(b.blocked, a.blocked) })
+	return roots
+}
+
+// countBlocked counts the sessions that wait for lock, or for a lock that one of those holds, and so
+// on. A session waits for only one lock, so visiting each lock once counts each session once.
+func countBlocked(lock *pb.Lock, held map[string][]*pb.Lock, seen map[*pb.Lock]bool) int {
+	if seen[lock] {
+		return 0
+	}
+	seen[lock] = true
+	n := int(lock.WaiterCount)
+	for _, w := range lock.Waiters {
+		for _, next := range held[w.Session.Id] {
+			n += countBlocked(next, held, seen)
+		}
+	}
+	return n
+}
