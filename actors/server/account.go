@@ -16,7 +16,7 @@ import (
 // each member from what happens before a request reaches the sequencer and after it is answered.
 const (
 	// A user's requests and responses may occupy bufferBytesPerRequest for each request that the
-	// quota allows in flight, and at least minBufferBytes. Reserved calls may take it to twice that.
+	// quota allows in flight, and at least minBufferBytes. Reserved calls have as much again.
 	bufferBytesPerRequest = 2 << 10
 	minBufferBytes        = 4 << 20
 	// smallBytes is the size up to which a message always gets a buffer, and does not queue behind
@@ -62,8 +62,11 @@ func mayBeReserved(req *pb.Request) bool { return access.Reserved(req) || req.Ge
 
 // An account is what one user is using on this member.
 type account struct {
-	conns, watches, buffered, excessCalls gauge
-	calls                                 [reservedCall + 1]gauge
+	conns, watches, excessCalls gauge
+	calls                       [reservedCall + 1]gauge
+	// Reserved calls use reservedBytes once sharedBytes is full. Nothing else is added to it, so
+	// other calls cannot exhaust it, however far they take sharedBytes over the limit.
+	sharedBytes, reservedBytes gauge
 	// These limit the messages that are being encoded or decoded. A user's other calls wait here,
 	// and not in the scheduler's run queue, where other users' calls would wait behind them.
 	smallTurns, largeTurns chan struct{}
@@ -111,21 +114,22 @@ func (g *gauge) tryAdd(n, limit int) bool {
 
 // A buffer accounts for memory that a call occupies. It is not safe for concurrent use.
 type buffer struct {
-	used  *gauge // the total of the user's buffers
-	limit int
-	size  int
+	account  *account
+	limit    int // of each of the account's two byte gauges
+	size     int
+	reserved int // the part of size that counts in account.reservedBytes
 }
 
 // grow adds n bytes, or returns an error if b is not small and the user's buffers are full.
 func (b *buffer) grow(n int, reserved bool) *pb.Error {
-	limit := b.limit
-	if reserved {
-		limit *= 2
-	}
-	if b.size+n <= smallBytes {
-		b.used.add(n)
-	} else if !b.used.tryAdd(n, limit) {
-		return access.LimitError("buffered_bytes", limit)
+	switch {
+	case b.size+n <= smallBytes:
+		b.account.sharedBytes.add(n)
+	case b.account.sharedBytes.tryAdd(n, b.limit):
+	case reserved && b.account.reservedBytes.tryAdd(n, b.limit):
+		b.reserved += n
+	default:
+		return access.LimitError("buffered_bytes", b.limit)
 	}
 	b.size += n
 	return nil
@@ -133,8 +137,18 @@ func (b *buffer) grow(n int, reserved bool) *pb.Error {
 
 // force adds n bytes that cannot be rejected.
 func (b *buffer) force(n int) {
-	b.used.add(n)
+	b.account.sharedBytes.add(n)
 	b.size += n
 }
 
-func (b *buffer) release() { b.force(-b.size) }
+// moveTo transfers all bytes to another buffer of the same account.
+func (b *buffer) moveTo(other *buffer) {
+	other.size, other.reserved = other.size+b.size, other.reserved+b.reserved
+	b.size, b.reserved = 0, 0
+}
+
+func (b *buffer) release() {
+	b.account.sharedBytes.add(b.reserved - b.size)
+	b.account.reservedBytes.add(-b.reserved)
+	b.size, b.reserved = 0, 0
+}

@@ -130,8 +130,7 @@ func (c *collector) take() (items []*pb.BatchResponse_Item, last bool) {
 		<-c.ready
 	}
 	c.taken = true
-	c.x.buffer.force(c.buffer.size)
-	c.buffer.release()
+	c.buffer.moveTo(&c.x.buffer)
 	items, c.items = c.items, nil
 	return items, c.unanswered == 0
 }

@@ -92,7 +92,7 @@ func (x *exchange) startWatch() (end func(), err *pb.Error) {
 }
 
 func (x *exchange) newBuffer() buffer {
-	return buffer{used: &x.account.buffered, limit: max(minBufferBytes, x.quota.InFlight*bufferBytesPerRequest)}
+	return buffer{account: x.account, limit: max(minBufferBytes, x.quota.InFlight*bufferBytesPerRequest)}
 }
 
 // reject records that a limit has rejected a request, and returns err.

@@ -51,8 +51,13 @@ func (r reply) exceeds(limit string) {
 func (h *harness) checkIdle(user string) {
 	h.t.Helper()
 	a := h.server.accountOf(user)
-	if got := [...]int64{a.calls[regularCall].n.Load(), a.calls[mixedCall].n.Load(), a.watches.n.Load(), a.buffered.n.Load()}; got != [4]int64{} {
-		h.t.Errorf("regular calls, mixed calls, watches and bytes: got %v, want none", got)
+	for name, g := range map[string]*gauge{
+		"regular calls": &a.calls[regularCall], "mixed calls": &a.calls[mixedCall], "watches": &a.watches,
+		"shared bytes": &a.sharedBytes, "reserved bytes": &a.reservedBytes,
+	} {
+		if n := g.n.Load(); n != 0 {
+			h.t.Errorf("%s: got %d, want 0", name, n)
+		}
 	}
 }
 
@@ -159,6 +164,34 @@ func TestSlowUserFillsOnlyOwnBuffers(t *testing.T) {
 			h.checkIdle("user")
 		})
 	}
+}
+
+// Escaping makes the unread response six times as large as the size for which it was admitted.
+func TestUnreadJSONLeavesReservedBuffersFree(t *testing.T) {
+	batch := func(request string, n int) string {
+		return `{"requests": [` + strings.Repeat(request+",", n-1) + request + `]}`
+	}
+	synctest.Test(t, func(t *testing.T) {
+		l := newPipeListener()
+		h := startOn(t, l, Config{Authenticate: byRole}).as("user")
+		id := h.hold(strings.Repeat("L", 1000))
+		h.hold("store")
+		h.call("Write", `{"lock": "store", "key": "k", "token": 1, "value": "%s"}`, strings.Repeat(`\u0001`, 64<<10)).ok()
+		reads := batch(`{"read": {"lock": "store", "key": "k"}}`, 22)
+		l.send(rawCall("user", "Batch", len(reads), reads))
+
+		h.call("Read", `{"lock": "store", "key": "k"}`).exceeds("buffered_bytes")
+		keepAlives := batch(fmt.Sprintf(`{"keepAlive": {"sessionId": %q}}`, id), 500)
+		h.call("Batch", "%s", keepAlives).ok("items.499.response.keepAlive.leases.0.token=1")
+
+		// The reserve is bounded too.
+		for range minBufferBytes / (500 * 1000) {
+			l.send(rawCall("user", "Batch", len(keepAlives), keepAlives))
+		}
+		h.call("Batch", "%s", keepAlives).exceeds("buffered_bytes")
+		time.Sleep(2 * writeTimeout)
+		h.checkIdle("user")
+	})
 }
 
 func TestBatchResponseIsBounded(t *testing.T) {
