@@ -80,10 +80,10 @@ func (s *Server) sameOrigin(next http.Handler) http.Handler {
 	})
 }
 
-// rejectAnonymous fails an unauthenticated request. It closes an anonymous HTTP/1.1 connection, so
-// that the response does not wait for the body. With HTTP/2, curl would then discard the response.
+// rejectAnonymous fails an unauthenticated request. It closes an HTTP/1.1 connection, so that the
+// response does not wait for the body. With HTTP/2, curl would then discard the response.
 func (s *Server) rejectAnonymous(w http.ResponseWriter, r *http.Request, err *pb.Error) {
-	if r.ProtoMajor == 1 && isAnonymous(r) {
+	if r.ProtoMajor == 1 {
 		w.Header().Set("Connection", "close")
 	}
 	s.conns.serveAnonymous(w, r, func() { writeError(w, r, err) })

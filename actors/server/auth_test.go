@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -10,6 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"connectrpc.com/connect"
+	"connectrpc.com/grpcreflect"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/leasekeeper/lkactor/sequencer/access"
@@ -169,6 +172,48 @@ func TestWatchFollowsChangesToItsUser(t *testing.T) {
 		next().ok("events=[]")
 		key.Store("removed")
 		next().has("error.reason=REASON_UNAUTHENTICATED")
+	})
+}
+
+func TestRemovedKeyLosesStreamsAndConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var removed atomic.Bool
+		l := newPipeListener()
+		h := startOn(t, l, Config{Authenticate: func(r *http.Request) (*access.User, error) {
+			if removed.Load() {
+				return nil, errors.New("invalid API key")
+			}
+			return byRole(r)
+		}}).as("viewer")
+		want := func(when string, watches, conns int64) {
+			t.Helper()
+			synctest.Wait()
+			if a := h.server.accountOf("viewer"); a.watches.n.Load() != watches || a.conns.n.Load() != conns {
+				t.Errorf("%s: %d watches and %d connections, want %d and %d",
+					when, a.watches.n.Load(), a.conns.n.Load(), watches, conns)
+			}
+		}
+		h2 := h.h2c()
+		h2.Transport.(*http.Transport).DialContext = l.dial
+		stream := grpcreflect.NewClient(h2, h.url(), connect.WithGRPC()).
+			NewStream(t.Context(), grpcreflect.WithRequestHeaders(h.header))
+		defer stream.Close()
+		_, err := stream.ListServices()
+		check(t, err)
+		time.Sleep(2 * unusedTimeout)
+		h.call("ListLocks", `{}`).ok()
+		want("with a valid key", 1, 2)
+
+		removed.Store(true)
+		h.call("ListLocks", `{}`).fails("unauthenticated", "UNAUTHENTICATED")
+		time.Sleep(progressInterval)
+		want("after the removal", 0, 1)
+		h.client = h2
+		for range unusedTimeout/time.Minute + 1 {
+			h.getStatus("/readyz")
+			time.Sleep(time.Minute)
+		}
+		want("after only unauthenticated requests", 0, 0)
 	})
 }
 

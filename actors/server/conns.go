@@ -23,6 +23,10 @@ const (
 	maxAnonymousStreams = 1024
 )
 
+// unusedTimeout is how long a user's connection stays open without an authenticated call, whatever
+// else it carries. It exceeds idleTimeout so that net/http closes an idle connection gracefully.
+const unusedTimeout = idleTimeout + 5*time.Second
+
 // conns tracks the connections of the public port.
 type conns struct {
 	mu        sync.Mutex
@@ -33,10 +37,28 @@ type conns struct {
 
 type conn struct {
 	socket  net.Conn                // below TLS, so that Close does not block
-	owner   atomic.Pointer[account] // nil while the connection is anonymous
-	timer   *time.Timer
-	streams gauge         // 1 while an unauthenticated request is in progress
-	element *list.Element // in conns.anonymous, or nil; guarded by conns.mu
+	owner   atomic.Pointer[account] // nil while the connection is anonymous, and once it is closed
+	timer   *time.Timer             // calls expire
+	calls   gauge                   // the authenticated calls in progress
+	streams gauge                   // 1 while an unauthenticated request is in progress
+	element *list.Element           // in conns.anonymous, or nil; guarded by conns.mu
+}
+
+// expire closes the connection, unless it has an owner and is in use.
+func (c *conn) expire() {
+	if c.owner.Load() == nil || c.calls.n.Load() == 0 {
+		c.socket.Close()
+	}
+}
+
+// startCall records an authenticated call. The caller must call endCall afterwards.
+func (c *conn) startCall() { c.calls.add(1) }
+
+func (c *conn) endCall() {
+	if c.owner.Load() != nil {
+		c.timer.Reset(unusedTimeout)
+	}
+	c.calls.add(-1)
 }
 
 type connKey struct{}
@@ -55,7 +77,7 @@ func (cs *conns) accept(ctx context.Context, nc net.Conn) context.Context {
 		oldest.socket.Close()
 	}
 	cs.open[nc], c.element = c, cs.anonymous.PushBack(c)
-	c.timer = time.AfterFunc(anonymousTimeout, func() { c.socket.Close() })
+	c.timer = time.AfterFunc(anonymousTimeout, c.expire)
 	return context.WithValue(ctx, connKey{}, c)
 }
 
@@ -69,8 +91,9 @@ func (cs *conns) update(nc net.Conn, state http.ConnState) {
 	if c := cs.open[nc]; c != nil {
 		delete(cs.open, nc)
 		cs.unlist(c)
-		if owner := c.owner.Load(); owner != nil {
+		if owner := c.owner.Swap(nil); owner != nil {
 			owner.conns.add(-1)
+			c.timer.Stop()
 		}
 	}
 }
@@ -84,11 +107,10 @@ func (cs *conns) unlist(c *conn) {
 	}
 }
 
-// adopt assigns the connection of r to an account, if it is anonymous. It returns false if the
-// account already has limit connections.
-func (cs *conns) adopt(r *http.Request, owner *account, limit int) bool {
-	c, _ := r.Context().Value(connKey{}).(*conn)
-	if c == nil || c.owner.Load() != nil {
+// adopt assigns c to an account, if it is anonymous. It returns false if the account already has
+// limit connections.
+func (cs *conns) adopt(c *conn, owner *account, limit int) bool {
+	if c.owner.Load() != nil {
 		return true
 	}
 	cs.mu.Lock()
@@ -104,12 +126,6 @@ func (cs *conns) adopt(r *http.Request, owner *account, limit int) bool {
 	return true
 }
 
-// isAnonymous reports whether no user has made a call over the connection of r.
-func isAnonymous(r *http.Request) bool {
-	c, _ := r.Context().Value(connKey{}).(*conn)
-	return c != nil && c.owner.Load() == nil
-}
-
 // serveAnonymous calls respond for an unauthenticated request. Beyond maxAnonymousStreams it resets
 // the stream instead, and closes the connection unless users share it, as they do behind a proxy.
 func (cs *conns) serveAnonymous(w http.ResponseWriter, r *http.Request, respond func()) {
@@ -121,7 +137,7 @@ func (cs *conns) serveAnonymous(w http.ResponseWriter, r *http.Request, respond 
 	case cs.streams.tryAdd(1, maxAnonymousStreams):
 		defer cs.streams.add(-1)
 	default:
-		if isAnonymous(r) {
+		if c.owner.Load() == nil {
 			c.socket.Close()
 		}
 		panic(http.ErrAbortHandler)

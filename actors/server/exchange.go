@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -51,8 +52,12 @@ func (s *Server) authenticated(authenticate authenticator, next http.Handler) ht
 			class: callClasses[r.URL.Path],
 		}
 		q := &x.quota
-		if !s.conns.adopt(r, x.account, q.Sessions+q.Watches+q.InFlight) {
-			w.Header().Set("Connection", "close") // serve the call, which may be a keepalive
+		if c, public := r.Context().Value(connKey{}).(*conn); public {
+			c.startCall()
+			defer c.endCall()
+			if !s.conns.adopt(c, x.account, q.Sessions+q.Watches+q.InFlight) {
+				w.Header().Set("Connection", "close") // serve the call, which may be a keepalive
+			}
 		}
 		calls, limit := &x.account.calls[x.class], q.InFlight+q.Watches
 		if x.class == mixedCall {
@@ -153,4 +158,26 @@ func (x *exchange) extend() *pb.Error {
 		x.identity = id
 	}
 	return err
+}
+
+// extendInBackground lifts the read timeout of a stream that waits for its client, and calls extend
+// periodically until stop returns. It aborts the stream once the credentials are no longer valid.
+func (x *exchange) extendInBackground() (stop func()) {
+	_ = x.response.SetReadDeadline(time.Time{})
+	ctx, cancel := context.WithCancel(x.request.Context())
+	var extending sync.WaitGroup
+	extending.Go(func() {
+		for x.extend() == nil {
+			select {
+			case <-time.After(progressInterval):
+			case <-ctx.Done():
+				return
+			}
+		}
+		_, _ = x.response.SetReadDeadline(time.Now()), x.response.SetWriteDeadline(time.Now())
+	})
+	return func() {
+		cancel()
+		extending.Wait()
+	}
 }

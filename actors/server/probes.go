@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"time"
 
 	"connectrpc.com/connect"
 	"connectrpc.com/grpchealth"
@@ -67,15 +66,16 @@ func registerReflection(mux *http.ServeMux) {
 	register := func(path string, handler http.Handler) {
 		mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
 			// Tools keep this bidirectional stream open for as long as they run.
-			end, err := exchangeOf(r.Context()).startWatch()
+			x := exchangeOf(r.Context())
+			end, err := x.startWatch()
 			if err != nil {
 				writeError(w, r, err)
 				return
 			}
 			defer end()
-			response := http.NewResponseController(w)
-			_, _ = response.SetReadDeadline(time.Time{}), response.SetWriteDeadline(time.Time{})
-			handler.ServeHTTP(w, r)
+			stop := x.extendInBackground()
+			defer stop()
+			handler.ServeHTTP(w, r.Clone(r.Context())) // Connect writes to the header, which extend reads
 		})
 	}
 	register(grpcreflect.NewHandlerV1(reflector, connect.WithReadMaxBytes(maxProbeBytes)))

@@ -58,7 +58,7 @@ const (
 // to loopback clients only.
 type Config struct {
 	// Authenticate identifies the user of a request. The text of its error is sent to the client.
-	// It is called concurrently, and again before each message of Watch and Backup. If it is nil,
+	// It is called concurrently, and repeatedly during Watch, Backup and reflection. If it is nil,
 	// requests from loopback come from [access.Local] and others are denied. Package authfile has an
 	// implementation. The server keeps a small record for every user name that it has seen.
 	Authenticate func(*http.Request) (*access.User, error)
