@@ -18,6 +18,8 @@ const (
 	// maxAnonymousConns limits their number. A new one replaces the oldest, so idle connections
 	// cannot lock users out.
 	maxAnonymousConns = 1024
+	// They also get at most 1/anonymousFileFraction of the process's file descriptors.
+	anonymousFileFraction = 4
 	// maxAnonymousStreams limits the unauthenticated HTTP/2 requests in progress, not counting one
 	// per connection.
 	maxAnonymousStreams = 1024
@@ -29,10 +31,17 @@ const unusedTimeout = idleTimeout + 5*time.Second
 
 // conns tracks the connections of the public port.
 type conns struct {
+	maxAnonymous int
+
 	mu        sync.Mutex
 	open      map[net.Conn]*conn
 	anonymous list.List // of *conn, oldest first
 	streams   gauge     // see maxAnonymousStreams
+}
+
+func newConns() *conns {
+	limit := min(maxAnonymousConns, openFileLimit()/anonymousFileFraction)
+	return &conns{maxAnonymous: max(1, int(limit)), open: make(map[net.Conn]*conn)}
 }
 
 type conn struct {
@@ -71,7 +80,7 @@ func (cs *conns) accept(ctx context.Context, nc net.Conn) context.Context {
 	}
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	if cs.anonymous.Len() == maxAnonymousConns {
+	if cs.anonymous.Len() == cs.maxAnonymous {
 		oldest := cs.anonymous.Front().Value.(*conn)
 		cs.unlist(oldest)
 		oldest.socket.Close()

@@ -80,7 +80,7 @@ type Server struct {
 	members *http.Server // serves the calls that other members forward
 	peers   *peers
 
-	conns        conns
+	conns        *conns
 	accounts     sync.Map // of *account, by user name
 	failedLogins *limitedLog
 
@@ -93,7 +93,7 @@ func New(engine *actors.Engine, config Config) *Server {
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	s := &Server{engine: engine, config: config, peers: newPeers(config.Journal.Dial)}
 	s.stopping, s.stop = context.WithCancel(context.Background())
-	s.conns.open, s.failedLogins = make(map[net.Conn]*conn), newLimitedLog(config.Logger)
+	s.conns, s.failedLogins = newConns(), newLimitedLog(config.Logger)
 
 	open, protected := http.NewServeMux(), http.NewServeMux()
 	s.registerProbes(open)

@@ -5,8 +5,10 @@ package main
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -155,5 +157,23 @@ func TestRecoveryCommands(t *testing.T) {
 	for _, flags := range []string{"--data d" + skip, "--data restored"} {
 		sh.serve(flags)
 		sh.run("lkactor run --lock exports --wait 0s -- true", 75, "minimum hold")
+	}
+}
+
+func TestAnonymousConnectionsLeaveDescriptorsFree(t *testing.T) {
+	t.Parallel()
+	const limit = 64
+	sh := newShell(t)
+	srv := sh.startScript(fmt.Sprintf("ulimit -n %d; exec lkactor serve --memory --listen 127.0.0.1:0", limit))
+	address := srv.await(`serves locks on (\S+) `)
+	for range limit {
+		conn, err := net.Dial("tcp", address)
+		check(t, err)
+		defer conn.Close()
+	}
+	sh.run("lkactor run --server "+address+" --lock a -- true", 0, "^$")
+	srv.stop()
+	if log := srv.out.String(); strings.Contains(log, "too many open files") {
+		t.Errorf("the server ran out of descriptors:\n%s", log)
 	}
 }
