@@ -126,3 +126,14 @@ func TestForkingLeftoverIsKilled(t *testing.T) {
 	sh.write("hop", `trap "" TERM; sh hop &`)
 	sh.run("lkactor run --ttl 6s --lock a -- sh hop", 0, "^$")
 }
+
+func TestRunRequiresOwnProc(t *testing.T) {
+	sh, _ := newServer(t)
+	if out, err := sh.command("unshare -rpf --mount-proc true").CombinedOutput(); err != nil {
+		t.Skipf("PID namespaces are unavailable: %s", out)
+	}
+	const run = "lkactor run --lock a -- printenv LKACTOR_TOKEN"
+	sh.run("unshare -rpf "+run, 78, "/proc belongs to another PID namespace")
+	sh.run("unshare -rm sh -c 'mount -t tmpfs none /proc && "+run+"'", 78, "mount a proc file system")
+	sh.run("unshare -rpf --mount-proc "+run, 0, "^1\n$") // the first two did not acquire the lock
+}

@@ -62,7 +62,7 @@ The exit status is that of the command, or:
   69        the service is unavailable or overloaded, or a quota is used up
   75        a lock is still held after --wait
   77        authentication or authorization failed
-  78        an API key or certificate file is unusable
+  78        an API key file, a certificate file or /proc is unusable
   79        a lease was lost or revoked
   126, 127  the command cannot be executed, or was not found
   128+n     signal n ended the command or the wait`,
@@ -79,6 +79,9 @@ The exit status is that of the command, or:
 			}
 			if err := r.validate(cmd.Flags()); err != nil {
 				return err
+			}
+			if err := guard.Check(); err != nil {
+				return exitf(ExitConfig, "cannot track the command's processes: %w", err)
 			}
 			return r.run(cmd.Context(), args, cmd.ErrOrStderr())
 		},

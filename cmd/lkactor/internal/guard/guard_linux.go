@@ -2,6 +2,7 @@ package guard
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -25,6 +26,25 @@ func Now() time.Duration {
 		panic(err) // available since Linux 2.6.39
 	}
 	return time.Duration(t.Nano())
+}
+
+// Check returns an error if the guard could not find a job's processes on this system. The PIDs in
+// /proc belong to the PID namespace that mounted it, which must be the namespace of this process.
+func Check() error {
+	status, err := os.ReadFile("/proc/self/status")
+	if err != nil {
+		return fmt.Errorf("%w; mount a proc file system on /proc", err)
+	}
+	// NSpid has one PID for each namespace from that of /proc to ours. Some kernels lack it.
+	own := []string{strconv.Itoa(os.Getpid())}
+	for line := range strings.Lines(string(status)) {
+		name, pids, _ := strings.Cut(line, ":")
+		if (name == "Pid" || name == "NSpid") && !slices.Equal(strings.Fields(pids), own) {
+			return errors.New("/proc belongs to another PID namespace; " +
+				"mount a new one, for example with unshare --mount-proc")
+		}
+	}
+	return nil
 }
 
 // executable returns a path to this program that survives an upgrade during the wait for a lock.

@@ -25,6 +25,10 @@ func Now() time.Duration {
 	return time.Duration(t.Nano())
 }
 
+// Check returns an error if the guard could not find a job's processes on this system. Process
+// groups are always available.
+func Check() error { return nil }
+
 func executable() (string, error) { return os.Executable() }
 
 // Without subreapers, orphans cannot be found.

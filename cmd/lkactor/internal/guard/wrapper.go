@@ -50,6 +50,7 @@ type update struct {
 
 // Run runs the job under a guard and returns once it and its descendants have ended. From the start
 // of the job, signals are forwarded to it. ctx must come from the same call to [CatchSignals].
+// The caller must have called [Check], preferably before it acquired the lease.
 //
 // Run returns an error only if the job never started, for example because ctx was canceled.
 func (j Job) Run(ctx context.Context, signals *Signals) (Result, error) {
