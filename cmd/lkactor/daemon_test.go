@@ -24,6 +24,19 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// fullPipe creates a named pipe on which every write blocks, and returns its only reader.
+func (sh *shell) fullPipe(name string) *os.File {
+	sh.run("mkfifo "+name, 0, "")
+	pipe, err := os.OpenFile(filepath.Join(sh.dir, name), os.O_RDWR, 0)
+	check(sh.t, err)
+	sh.t.Cleanup(func() { pipe.Close() })
+	size, err := unix.FcntlInt(pipe.Fd(), unix.F_GETPIPE_SZ, 0)
+	check(sh.t, err)
+	_, err = io.WriteString(pipe, strings.Repeat("x", size))
+	check(sh.t, err)
+	return pipe
+}
+
 func TestServeSurvivesSignalsAndLogPipes(t *testing.T) {
 	t.Parallel()
 	for _, state := range []string{"closed", "full"} {
@@ -31,14 +44,7 @@ func TestServeSurvivesSignalsAndLogPipes(t *testing.T) {
 			t.Parallel()
 			sh, address := newShell(t), freeAddress()
 			sh.env = append(sh.env, "LKACTOR_SERVER="+address)
-			sh.run("mkfifo pipe", 0, "")
-			pipe, err := os.OpenFile(filepath.Join(sh.dir, "pipe"), os.O_RDWR, 0)
-			check(t, err)
-			defer pipe.Close()
-			size, err := unix.FcntlInt(pipe.Fd(), unix.F_GETPIPE_SZ, 0)
-			check(t, err)
-			_, err = io.WriteString(pipe, strings.Repeat("x", size))
-			check(t, err)
+			pipe := sh.fullPipe("pipe")
 
 			srv := sh.start("lkactor serve --log-level debug --listen " + address + " >pipe 2>&1")
 			job := sh.holder("--lock a")

@@ -3,11 +3,14 @@
 package main
 
 import (
+	"context"
+	"fmt"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 func TestRun(t *testing.T) {
@@ -133,6 +136,31 @@ func TestRunReportsWait(t *testing.T) {
 	sh.converse("lkactor run --lock a --wait 1ns -- true", `waiting for "a" at position 1\s+held by first@`, "")
 	sh.waiter("second", "--lock a")
 	sh.job("--lock a --verbose").await(`waiting for "a" at position 2\s+held by first@`)
+}
+
+func TestRunWithBlockedStderr(t *testing.T) {
+	sh, address := newServer(t)
+	sh.fullPipe("pipe")
+	const flags = "--lock a --verbose 2>pipe"
+	holder, signaled := sh.holder("--lock a"), sh.waiter("signaled", flags)
+	signaled.signal(syscall.SIGTERM)
+	signaled.exits(143, "")
+
+	// After --wait, run closes its session and blocks on the error message until a signal ends it.
+	impatient := sh.job("--name impatient --wait 1ns " + flags)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	defer cancel()
+	c := dial(t, client.Config{Endpoints: []string{address}})
+	for e, err := range c.Watch(ctx, &pb.WatchRequest{AfterRevision: new(uint64(0))}) {
+		if check(t, err); e.Type == pb.EventType_EVENT_TYPE_SESSION_ENDED && e.Session.Name == "impatient" {
+			break
+		}
+	}
+	await(t, "already finished", func() string { return fmt.Sprint(impatient.cmd.Process.Signal(syscall.SIGTERM)) })
+
+	patient := sh.waiter("patient", flags)
+	holder.finish(0, "")
+	patient.finish(0, "^token=2")
 }
 
 // The job's child reports when the guard has stopped it. The guard signals parents first.

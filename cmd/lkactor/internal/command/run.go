@@ -129,7 +129,8 @@ func (r *runFlags) validate(f *pflag.FlagSet) error {
 // signal once the locks are released.
 func (r *runFlags) run(ctx context.Context, command []string, stderr io.Writer) error {
 	ctx, signals := guard.CatchSignals(ctx)
-	result, err := r.runJob(ctx, signals, command, stderr)
+	defer signals.Restore() // the caller may block while it prints the error
+	result, err := r.runJob(ctx, signals, command, newNoticeWriter(stderr))
 	if err != nil && !result.Lost && ctx.Err() != nil {
 		result.Signal, err = cmp.Or(signals.Interruption(), startupSignal(ctx)), nil
 	}

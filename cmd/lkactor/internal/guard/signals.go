@@ -22,7 +22,7 @@ type Signals struct {
 	fatal         syscall.Signal
 }
 
-// CatchSignals catches signals for the rest of the life of the process. The returned context is
+// CatchSignals starts catching the signals that are meant for the job. The returned context is
 // canceled if one of them, or parent, interrupts the wait for the job to start.
 func CatchSignals(parent context.Context) (context.Context, *Signals) {
 	ctx, cancel := context.WithCancel(parent)
@@ -61,6 +61,10 @@ func (s *Signals) Interruption() syscall.Signal {
 	s.stopCanceling()
 	return s.fatal
 }
+
+// Restore lets SIGHUP, SIGINT and SIGTERM terminate the process again. The caller must have
+// released its locks.
+func (*Signals) Restore() { signal.Reset(syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM) }
 
 // catchForwarded catches the signals that are meant for the job. An ignored signal, as under nohup,
 // stays ignored, and the job inherits that.
