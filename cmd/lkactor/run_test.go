@@ -34,6 +34,8 @@ func TestRun(t *testing.T) {
 		{`--lock s --limit 2 -- printenv LKACTOR_LEASES`, 0, `"slot":0`},
 		{`--lock s --limit 2 -- lkactor run --lock a -- printenv LKACTOR_SLOT`, 1, `^$`},
 		{`--lock a -- no-such-command`, 127, `not found`},
+		{`--lock a -- ''`, 127, `no such file`},
+		{`--lock a -- /bin` + strings.Repeat("/.", 600) + `/echo long`, 0, `^long`},
 		{`--lock a -- /dev/null`, 126, `permission denied`},
 		{`--lock a --ttl 0 -- true`, 64, `--ttl must be`},
 		{`--lock a --wait -1s -- true`, 64, `--wait must not be negative`},

@@ -26,6 +26,8 @@ const (
 	minRunTTL = time.Second
 	// maxRunDuration is the service's limit for a TTL (N1) and a minimum hold (N10).
 	maxRunDuration = 24 * time.Hour
+	// maxSessionNameBytes is the service's limit for a name.
+	maxSessionNameBytes = 1 << 10
 )
 
 // runFlags holds the flags of lkactor run.
@@ -73,7 +75,7 @@ The exit status is that of the command, or:
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			r.hasWait, r.name = cmd.Flags().Changed("wait"), cmp.Or(r.name, strings.ToValidUTF8(args[0], "?"))
+			r.hasWait, r.name = cmd.Flags().Changed("wait"), cmp.Or(r.name, defaultSessionName(args[0]))
 			if !cmd.Flags().Changed("verbose") {
 				r.verbose = isTerminal(cmd.ErrOrStderr())
 			}
@@ -100,6 +102,12 @@ The exit status is that of the command, or:
 	f.SetInterspersed(false) // flags after the command are the command's
 	r.conn.addFlags(f)
 	return cmd
+}
+
+// defaultSessionName returns a valid session name for any command. It keeps the end of a long path.
+func defaultSessionName(command string) string {
+	command = command[max(0, len(command)-maxSessionNameBytes):]
+	return cmp.Or(strings.ToValidUTF8(command, "?"), "?")
 }
 
 func (r *runFlags) validate(f *pflag.FlagSet) error {
