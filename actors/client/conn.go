@@ -27,6 +27,17 @@ const (
 	maxResponseBytes = 64 << 20 // per message
 )
 
+// immediateHeader marks a call that the server never parks, if its procedure does not show that. A
+// proxy can then avoid a member on which such calls accumulate; see docs/deploy/nginx.conf.
+const immediateHeader = "Lkactor-Immediate"
+
+type immediateKey struct{}
+
+// immediate returns a context whose calls carry immediateHeader.
+func immediate(ctx context.Context) context.Context {
+	return context.WithValue(ctx, immediateKey{}, true)
+}
+
 // A conn is a pool of HTTP connections to one endpoint with one set of credentials.
 type conn struct {
 	index  int // in Config.Endpoints
@@ -60,7 +71,7 @@ func newConn(ctx context.Context, cfg Config, index int) *conn {
 		MaxResponseHeaderBytes: maxHeaderBytes,
 		DisableCompression:     true,
 	}
-	c.keepAlives = newBatcher(ctx, c, maxSessionBatchBytes)
+	c.keepAlives = newBatcher(immediate(ctx), c, maxSessionBatchBytes)
 	c.sessions = newBatcher(ctx, c, maxSessionBatchBytes)
 	c.bulk = newBatcher(ctx, c, maxBulkBatchBytes)
 	return c
@@ -106,17 +117,20 @@ func (c *conn) roundTrip(ctx context.Context, req *pb.Request) (resp *pb.Respons
 // handshake alone proves neither, so probe performs the cheapest read (E2). During an election the
 // server holds that read until there is a leader.
 func (c *conn) probe(ctx context.Context) error {
-	_, err := c.unary(ctx, &pb.Request{Op: &pb.Request_ListEvents{ListEvents: &pb.ListEventsRequest{}}})
+	_, err := c.unary(immediate(ctx), &pb.Request{Op: &pb.Request_ListEvents{ListEvents: &pb.ListEventsRequest{}}})
 	if err = rpcError(err); needsFailover(err) {
 		return err
 	}
 	return nil
 }
 
-// Do implements [connect.HTTPClient]. It adds the API key and never follows redirects.
+// Do implements [connect.HTTPClient]. It adds the client's headers and never follows redirects.
 func (c *conn) Do(req *http.Request) (*http.Response, error) {
 	if c.apiKey != "" {
 		req.Header.Set("Authorization", "Bearer "+c.apiKey)
+	}
+	if req.Context().Value(immediateKey{}) != nil {
+		req.Header.Set(immediateHeader, "1")
 	}
 	var connected atomic.Bool
 	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}

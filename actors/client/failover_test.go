@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
@@ -169,6 +170,29 @@ func TestReconnectThroughLoadBalancer(t *testing.T) {
 		return broken.Load() == r.RemoteAddr && reject(pb.Reason_REASON_NOT_LOGGED)(w, r)
 	})
 	check(t, errorOf(c.GetLock(timeout(t, time.Minute), "L")))
+}
+
+func TestProbesAndKeepAliveBatchesAreMarkedImmediate(t *testing.T) {
+	t.Parallel()
+	target, _ := serve(t, startEngine(t), server.Config{})
+	proxy := newFront(t, target, "http")
+	var batched atomic.Bool
+	proxy.set(func(w http.ResponseWriter, r *http.Request) bool {
+		body, _ := io.ReadAll(r.Body)
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		var batch pb.BatchRequest
+		const envelopeBytes = 5
+		keepAlives := r.URL.Path == pbconnect.LockServiceBatchProcedure &&
+			proto.Unmarshal(body[envelopeBytes:], &batch) == nil && batch.Requests[0].GetKeepAlive() != nil
+		if marked := r.Header.Get("Lkactor-Immediate") == "1"; marked != (keepAlives || isProbe(r)) {
+			t.Errorf("%s %v: marked is %v", r.URL.Path, &batch, marked)
+		}
+		batched.CompareAndSwap(false, keepAlives)
+		// The retry of a stuck keepalive is not alone, so it is batched.
+		return r.URL.Path == pbconnect.LockServiceKeepAliveProcedure && freeze(w, r)
+	})
+	open(t, dial(t, proxy.address), "a", client.SessionTTL(time.Second))
+	eventually(t, "a batch of keepalives", batched.Load)
 }
 
 func TestNoRetriesDuringOutage(t *testing.T) {

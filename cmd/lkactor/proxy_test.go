@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 )
 
 // nginxMain runs the file "site" as an ordinary user, in the foreground.
@@ -23,7 +24,7 @@ func TestBehindProxy(t *testing.T) {
 	const nginx = `nginx -e stderr -p "$PWD" -c "$PWD/main"`
 	for _, proxy := range []struct{ name, example, omit, command string }{
 		{"nginx", "nginx.conf", "", nginx},
-		{"nginx defaults", "nginx.conf", ` http2|(keepalive|proxy_http|proxy_set|proxy_connect).*`, nginx},
+		{"nginx defaults", "nginx.conf", ` http2|(keepalive|proxy_http|proxy_set|proxy_connect|least_conn).*`, nginx},
 		{"HAProxy", "haproxy.cfg", "", "haproxy -db -n 1000 -f site"},
 	} {
 		t.Run(proxy.name, func(t *testing.T) {
@@ -46,7 +47,7 @@ func TestBehindProxy(t *testing.T) {
 			c.awaitHealthy()
 
 			testConsoleBehindProxy(c.shell)
-			testJobsBehindProxy(c)
+			testJobsBehindProxy(c, proxy.omit == "")
 		})
 	}
 }
@@ -65,7 +66,7 @@ func testConsoleBehindProxy(sh *shell) {
 	sh.await(browser+"-d {}"+serviceURL+"ListLocks", `"locks"`)
 }
 
-func testJobsBehindProxy(c *cluster) {
+func testJobsBehindProxy(c *cluster, avoidsFrozen bool) {
 	holder := c.holder("--lock L")
 	waiter := c.waiter("next", "--lock L")
 	// The stream stays open, so its messages arrive only if the proxy does not buffer them.
@@ -75,9 +76,36 @@ func testJobsBehindProxy(c *cluster) {
 	c.transferLeader("a")
 	c.running["a"].signal(syscall.SIGSTOP)
 	c.run("lkactor run --lock other -- true", 0, "")
+	if avoidsFrozen {
+		testKeepAlivesAvoidFrozenMember(c.shell)
+	}
 	holder.finish(0, "token=1")
 	waiter.await("token=2")
 	c.running["a"].kill()
 	c.run("lkactor locks", 0, "next")
 	waiter.finish(0, "")
+}
+
+// testKeepAlivesAvoidFrozenMember sends keepalives as clients do, leaving the slow ones running,
+// until many in a row are answered. A proxy that takes the members in turn never gets there.
+func testKeepAlivesAvoidFrozenMember(sh *shell) {
+	const inARow, retryAfter = 12, 250 * time.Millisecond
+	calls := []string{
+		`-d {}` + serviceURL + "KeepAlive",
+		`-d '{"requests": [{"keepAlive": {}}]}' -H 'Lkactor-Immediate: 1'` + serviceURL + "Batch",
+	}
+	giveUp := time.After(testTimeout / 2) // before proxy_read_timeout marks the member as failed
+	for answered := 0; answered < inARow; {
+		p := sh.start(curlJSON + calls[answered%len(calls)])
+		select {
+		case <-p.done:
+			if answered++; !strings.Contains(p.out.String(), "REASON_INVALID_ARGUMENT") { // no session ID
+				answered = 0
+			}
+		case <-time.After(retryAfter):
+			answered = 0
+		case <-giveUp:
+			sh.t.Fatal("the proxy keeps sending keepalives to the frozen member")
+		}
+	}
 }
