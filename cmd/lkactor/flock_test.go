@@ -72,6 +72,7 @@ func TestScriptsBehaveAsUnderFlock(t *testing.T) {
 		{"signal mask", defaultSignals + `$LOCKED grep -E '^Sig(Blk|Ign)' /proc/self/status`, "^SigBlk"},
 		{"no interpreter line", script + `$LOCKED ./job a`, "^ran a"},
 		{"relative PATH", script + `PATH=.:$PATH $LOCKED job a; PATH=:$PATH $LOCKED job b`, "^ran a\nran b"},
+		{"empty PATH entry", `echo 'echo $0' >job; chmod +x job; PATH=:$PATH $LOCKED job`, "^job"},
 		{"not executable in PATH", `: >echo; PATH=$PWD:$PATH $LOCKED echo next`, "^next"},
 		{"no PATH", `set -- $LOCKED; env -u PATH "$(command -v $1)" "${@:2}" echo found`, "^found"},
 		{"stopped sibling", `setsid -w bash -c 'sleep 1000 & kill -STOP $!; $LOCKED true; echo $?; kill -9 $!'`, "^0"},

@@ -3,7 +3,6 @@
 package guard
 
 import (
-	"cmp"
 	"errors"
 	"os"
 	"strings"
@@ -40,10 +39,14 @@ func spawn(args []string, sys *syscall.SysProcAttr) (pid int, err error) {
 	}
 	failure := errNotFound
 	for dir := range strings.SplitSeq(path, ":") {
-		switch pid, err := try(cmp.Or(dir, ".") + "/" + args[0]); err {
+		file := args[0]
+		if dir != "" { // an empty entry is the working directory
+			file = dir + "/" + file
+		}
+		switch pid, err := try(file); err {
 		case syscall.ENOENT, syscall.ENOTDIR:
 		case syscall.EACCES:
-			if _, statErr := os.Stat(cmp.Or(dir, ".") + "/" + args[0]); statErr == nil {
+			if _, statErr := os.Stat(file); statErr == nil {
 				failure = err // an unreadable directory alone still means "not found"
 			}
 		default:
