@@ -2,10 +2,13 @@ package filefence
 
 import (
 	"context"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/leasekeeper/lkactor/lockactor/fence"
 )
 
 // disk abstracts the file system, so that tests can simulate a crash at every step.
@@ -113,15 +116,25 @@ const (
 	maxPause = 20 * time.Millisecond
 )
 
+// lockTimeout limits the wait for a lock file. A holder needs it only for a few renames and syncs,
+// but one that is frozen keeps it, and taking it away would break P2.
+const lockTimeout = 30 * time.Second
+
 // A lockFile is locked until it is closed or the process exits.
 type lockFile struct{ *os.File }
 
-// lock creates the file at path if necessary and locks it, waiting until ctx is done.
+// lock creates the file at path if necessary and locks it. It waits until ctx is done, and returns
+// fence.ErrConflict after lockTimeout.
 func lock(ctx context.Context, path string) (lockFile, error) {
+	deadline := time.Now().Add(lockTimeout)
 	for wait := minPause; ; wait = min(2*wait, maxPause) {
 		l, ok, err := tryLock(path)
 		if ok || err != nil {
 			return l, err
+		}
+		if time.Now().After(deadline) {
+			return lockFile{}, fmt.Errorf("%w: %s is still locked after %v; resume or kill the process that holds it "+
+				"(see lslocks or lsof), and try again", fence.ErrConflict, path, lockTimeout)
 		}
 		timer := time.NewTimer(wait)
 		select {

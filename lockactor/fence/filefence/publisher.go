@@ -37,9 +37,10 @@ func New(root string) *Publisher {
 // No parent of name below the root may be a symbolic link, and name must not be a directory.
 //
 // File returns a *[fence.StaleError] if the scope has accepted a higher token (F1),
-// [fence.ErrWrongScope] if another scope has published name, and [fence.ErrUnsafeStore] on a
-// network file system. After [fence.ErrAmbiguous] the new file is visible but may not survive a
-// power failure. After any other error the old file is unchanged.
+// [fence.ErrWrongScope] if another scope has published name, [fence.ErrUnsafeStore] on a network
+// file system, and [fence.ErrConflict] after waiting 30 seconds for the scope's lock file. After
+// [fence.ErrAmbiguous] the new file is visible but may not survive a power failure. After any other
+// error the old file is unchanged.
 func (p *Publisher) File(
 	ctx context.Context, scope string, token lease.Token, name string, write func(f *os.File) error,
 ) error {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/leasekeeper/lkactor/lockactor/fence"
 	"github.com/leasekeeper/lkactor/lockactor/fence/fencetest"
@@ -258,6 +259,50 @@ func TestContextEnds(t *testing.T) {
 	if got := content(t, root, "out"); got != "" {
 		t.Errorf("%q", got)
 	}
+}
+
+func TestFrozenLockHolderCausesConflict(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := New(newRoot(t))
+		check(t, publishTree(p, 71, "out", "old"))
+		frozen, err := lock(t.Context(), filepath.Join(p.scopeDir("s"), "lock"))
+		check(t, err)
+		defer frozen.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), 2*lockTimeout)
+		defer cancel()
+		err = p.Directory(ctx, "s", 72, "out", func(string) error { return nil })
+		if !errors.Is(err, fence.ErrConflict) || !strings.Contains(err.Error(), frozen.Name()) {
+			t.Errorf("got %v, want ErrConflict with the path of the lock file", err)
+		}
+	})
+}
+
+// watchedDisk calls onRemove before it removes a tree.
+type watchedDisk struct {
+	stubborn
+	onRemove func(path string)
+}
+
+func (d watchedDisk) removeAll(path string) error {
+	d.onRemove(path)
+	return d.stubborn.removeAll(path)
+}
+
+// Removing a dead job's stage or a failed version can take long, and must not block a successor.
+func TestTreesAreRemovedWithoutLock(t *testing.T) {
+	p := New(newRoot(t))
+	mustMkdir(t, filepath.Join(p.scopeDir("s"), stagePrefix+newID()))
+	p.disk = watchedDisk{stubborn{target: filepath.Join(p.root, "out")}, func(path string) {
+		l, ok, err := tryLock(filepath.Join(p.scopeDir("s"), "lock"))
+		if !ok {
+			t.Errorf("%s is removed under the scope's lock (%v)", short(path), err)
+		}
+		l.Close()
+	}}
+	if err := publishTree(p, 71, "out", "new"); !errors.Is(err, errDead) {
+		t.Errorf("got %v, want a failed rename", err)
+	}
+	nothingLeft(t, p.root)
 }
 
 // Names outside the root or inside the hidden directory are invalid.

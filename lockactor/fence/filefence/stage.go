@@ -62,23 +62,24 @@ const (
 	tokenPrefix = "token-"
 )
 
-// newStage creates a stage in the scope's directory. It rejects a stale token early to save work;
-// safety depends only on the check in commit.
+// newStage creates a stage in the scope's directory and removes what dead jobs have left there. It
+// rejects a stale token early to save work; safety depends only on the check in commit.
 func (p *Publisher) newStage(ctx context.Context, scope string, token lease.Token) (*stage, error) {
 	dir := p.scopeDir(scope)
 	if err := p.makeDurable(dir); err != nil {
 		return nil, err
 	}
-	// The scope's lock keeps sweep from removing the stage before its owner file is locked.
+	// The scope's lock keeps others from listing the stage before its owner file is locked.
 	l, err := lock(ctx, filepath.Join(dir, "lock"))
 	if err != nil {
 		return nil, err
 	}
+	names, _ := readNames(dir)
+	defer p.sweep(dir, names) // may be slow, so it runs after the unlock
 	defer l.Close()
 	if err := p.compare(scope, token); err != nil {
 		return nil, err
 	}
-	p.sweep(dir)
 	s := &stage{dir: filepath.Join(dir, stagePrefix+newID())}
 	if err := p.disk.mkdir(s.dir); err != nil {
 		return nil, err
@@ -103,19 +104,16 @@ func (p *Publisher) compare(scope string, token lease.Token) error {
 	return err
 }
 
-// sweep removes the stages and temporary files of dead jobs, ignoring errors. The caller must hold
-// the scope's lock.
-func (p *Publisher) sweep(dir string) {
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return
-	}
-	for _, e := range entries {
-		path := filepath.Join(dir, e.Name())
+// sweep removes the stages and temporary files of dead jobs, ignoring errors. The names must have
+// been listed under the scope's lock, when no temporary file is in use and every live stage is
+// locked. Names never recur, so sweep itself needs no lock.
+func (p *Publisher) sweep(dir string, names []string) {
+	for _, name := range names {
+		path := filepath.Join(dir, name)
 		switch {
-		case strings.HasPrefix(e.Name(), tokenPrefix), strings.HasPrefix(e.Name(), linkPrefix):
+		case strings.HasPrefix(name, tokenPrefix), strings.HasPrefix(name, linkPrefix):
 			_ = p.disk.remove(path)
-		case strings.HasPrefix(e.Name(), stagePrefix):
+		case strings.HasPrefix(name, stagePrefix):
 			if owner, ok, err := tryLock(filepath.Join(path, "owner")); ok && err == nil {
 				_ = p.disk.removeAll(path)
 				owner.Close()

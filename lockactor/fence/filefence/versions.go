@@ -102,7 +102,7 @@ func (p *Publisher) prepareLink(s *stage, version, file, target string) (*swap, 
 		placed: func() { p.appendHistory(dir, filepath.Base(version)) },
 		undo: func() {
 			_ = p.disk.remove(link)
-			_ = p.disk.removeAll(version)
+			_ = p.disk.rename(version, s.output()) // deleted with the stage, after the unlock
 		},
 	}
 	if err := errors.Join(p.disk.syncPath(dir), p.disk.symlink(to, link)); err != nil {
