@@ -55,6 +55,17 @@ func TestPublishLocal(t *testing.T) {
 	sh.run("lkactor resolve link", 1, "nothing has been published")
 }
 
+func TestPublishResolvesParentPhysically(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	sh.env = append(sh.env, "LKACTOR_SCOPE=a", "LKACTOR_TOKEN=1")
+	sh.run("mkdir -p releases/5; ln -s releases/5 current; touch releases/5/file", 0, "")
+	sh.run("LKACTOR_TOKEN=2 lkactor publish current/file releases/daily", 0, "")
+	sh.run("lkactor publish current/file current/../daily", 79, "stale token 1")
+	sh.run("cd current; lkactor publish file ../daily", 79, "stale token 1")
+	sh.run("cd current; lkactor resolve ../daily", 0, `/releases/\.fence/`)
+}
+
 func TestPublishRejectsBadInput(t *testing.T) {
 	sh, _ := newServer(t)
 	sh.run(`mkdir -p empty/sub link pipe control binary

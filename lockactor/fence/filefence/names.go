@@ -23,6 +23,23 @@ var (
 	errHidden      = errors.New("is the publisher's own directory")
 )
 
+// absolute is like filepath.Abs, but resolves ".." as the kernel does. Abs removes it lexically,
+// which names a different directory if the path or $PWD passes through a symbolic link.
+func absolute(path string) (string, error) {
+	const separator = string(filepath.Separator)
+	if !slices.Contains(strings.Split(path, separator), "..") {
+		return filepath.Abs(path)
+	}
+	if !filepath.IsAbs(path) {
+		dir, err := os.Getwd()
+		if err != nil {
+			return "", err
+		}
+		path = dir + separator + path // Join would clean it
+	}
+	return filepath.EvalSymlinks(path)
+}
+
 // checkName returns an error unless name is a clean path below the root and is not hidden.
 func checkName(name string) error {
 	if !filepath.IsLocal(name) || filepath.Clean(name) != name || name == "." ||

@@ -26,9 +26,12 @@ type Publisher struct {
 // New returns a Publisher for root, which must be an existing directory on a local file system. A
 // relative root is resolved against the current working directory once.
 func New(root string) *Publisher {
-	path, err := filepath.Abs(root)
+	path, err := absolute(root)
 	return &Publisher{root: path, err: err, disk: posix{}}
 }
+
+// Root returns the absolute path of the root, or "" if it could not be resolved.
+func (p *Publisher) Root() string { return p.root }
 
 // File calls write with a new, empty file and then atomically renames it to name, a path below the
 // root. It keeps no earlier versions. The callback must not close or move f. The file has the

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,12 +38,13 @@ func openDestination(ctx context.Context, dest string) (destination, error) {
 	if dest == "" || strings.Contains(dest, "://") {
 		return nil, exitf(ExitUsage, "DEST must be a local path or s3://BUCKET/PREFIX")
 	}
-	dest = filepath.Clean(dest)
-	root := filepath.Dir(dest)
+	// Don't clean the path: "link/.." need not be the directory that contains the link.
+	root, name := filepath.Split(strings.TrimRight(dest, string(filepath.Separator)))
+	root = cmp.Or(root, ".")
 	if _, err := os.Stat(root); errors.Is(err, fs.ErrNotExist) {
 		return nil, exitf(ExitConfig, "the directory %s does not exist; create or mount it", root)
 	}
-	return localDestination{filefence.New(root), filepath.Base(dest)}, nil
+	return localDestination{filefence.New(root), name}, nil
 }
 
 // A localDestination binds a filefence.Publisher to one name.

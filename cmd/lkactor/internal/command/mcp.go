@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 
 	"github.com/go-json-experiment/json/jsontext"
 	"github.com/modelcontextprotocol/go-sdk/jsonrpc"
@@ -30,11 +29,7 @@ normalized path in the folder, such as docs/plan.md. The locks are released when
 the agent exits.`,
 		Args: takes(0, "no argument"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			root, err := filepath.Abs(folder)
-			if err == nil {
-				_, err = os.ReadDir(root)
-			}
-			if err != nil {
+			if _, err := os.ReadDir(folder); err != nil {
 				return exitf(ExitConfig, "--folder: %w", err)
 			}
 			c, err := conn.dial(cmd.Context())
@@ -42,7 +37,7 @@ the agent exits.`,
 				return err
 			}
 			defer c.Close()
-			a := &agent{client: c, name: name, root: root, folder: filefence.New(root)}
+			a := &agent{client: c, name: name, folder: filefence.New(folder)}
 			a.leases = make(map[string]*client.Lease)
 			input := jsonLines(cmd.InOrStdin(), cmd.ErrOrStderr())
 			return a.server().Run(cmd.Context(), &mcp.IOTransport{Reader: input, Writer: os.Stdout})

@@ -29,7 +29,6 @@ const (
 type agent struct {
 	client *client.Client
 	name   string
-	root   string // the absolute path of folder
 	folder *filefence.Publisher
 
 	mu      sync.Mutex
@@ -167,7 +166,7 @@ func (a *agent) whoHolds(ctx context.Context, in lockInput) (holdersOutput, erro
 }
 
 func (a *agent) publish(ctx context.Context, in publishInput) (doneOutput, error) {
-	lock, err := lockForPath(a.root, in.Path)
+	lock, err := lockForPath(a.folder.Root(), in.Path)
 	if err != nil {
 		return doneOutput{}, err
 	}
@@ -182,7 +181,7 @@ func (a *agent) publish(ctx context.Context, in publishInput) (doneOutput, error
 	if err = l.Renew(ctx, time.Millisecond); err == nil {
 		name := filepath.FromSlash(lock)
 		err = a.folder.File(ctx, lock, l.Token(), name, func(f *os.File) error {
-			if err := copyMode(f, filepath.Join(a.root, name)); err != nil {
+			if err := copyMode(f, filepath.Join(a.folder.Root(), name)); err != nil {
 				return err
 			}
 			_, err := f.WriteString(in.Content)
