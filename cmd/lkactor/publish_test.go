@@ -66,6 +66,17 @@ func TestPublishResolvesParentPhysically(t *testing.T) {
 	sh.run("cd current; lkactor resolve ../daily", 0, `/releases/\.fence/`)
 }
 
+func TestPublishReplacesOnlyFilesAndItsOwnLinks(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	sh.env = append(sh.env, "LKACTOR_SCOPE=a", "LKACTOR_TOKEN=1")
+	sh.run("touch file out; lkactor publish file out; lkactor publish file out", 0, "")
+	sh.run("mkdir dir; mkfifo pipe; ln -s dir link; ln -s missing dangling; cp -P out pinned", 0, "")
+	for _, dest := range []string{"dir", "pipe", "link", "link/", "dangling", "pinned"} {
+		sh.run("lkactor publish file "+dest, 78, "move it away")
+	}
+}
+
 func TestPublishRejectsBadInput(t *testing.T) {
 	sh, _ := newServer(t)
 	sh.run(`mkdir -p empty/sub link pipe control binary

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/leasekeeper/lkactor/lockactor/fence"
 )
@@ -17,7 +18,7 @@ const hidden = ".fence"
 
 // Errors for existing entries that conflict with a name.
 var (
-	errNotOurs     = errors.New("is a directory that was not published; move it away first")
+	errNotOurs     = fmt.Errorf("%w and is not a regular file or a published link; move it away first", fs.ErrExist)
 	errLink        = errors.New("cannot publish through a symbolic link")
 	errNoDirectory = errors.New("is not a directory")
 	errHidden      = errors.New("is the publisher's own directory")
@@ -57,8 +58,8 @@ func isHidden(path string) bool {
 	})
 }
 
-// targetPath returns the absolute path of name. It fails if name is a directory or if a parent is a
-// symbolic link, which could lead outside the root or into an immutable version.
+// targetPath returns the absolute path of name. It fails if name must not be replaced or if a
+// parent is a symbolic link, which could lead outside the root or into an immutable version.
 //
 // The result stays valid as long as only publishers modify the root, because they never replace a
 // directory with a link or a link with a directory.
@@ -71,8 +72,10 @@ func (p *Publisher) targetPath(name string) (target string, err error) {
 		if errors.Is(err, fs.ErrNotExist) {
 			return filepath.Join(p.root, name), nil
 		}
-		if err == nil {
-			err = p.checkElement(part, info, i == len(parts)-1)
+		if err == nil && i < len(parts)-1 {
+			err = p.checkParent(part, info)
+		} else if err == nil && !p.replaceable(name, info) {
+			err = errNotOurs
 		}
 		var pathErr *fs.PathError
 		switch {
@@ -85,13 +88,23 @@ func (p *Publisher) targetPath(name string) (target string, err error) {
 	return target, nil
 }
 
-// checkElement returns an error if an existing entry cannot serve as an element of a name.
-func (p *Publisher) checkElement(part string, info fs.FileInfo, last bool) error {
+// replaceable reports whether name, which info describes, is a regular file or a link to one of its
+// own versions. The scope does not matter here; claim checks it.
+func (p *Publisher) replaceable(name string, info fs.FileInfo) bool {
+	if info.Mode().Type() != fs.ModeSymlink {
+		return info.Mode().IsRegular()
+	}
+	link, err := os.Readlink(filepath.Join(p.root, name))
+	if err != nil {
+		return errors.Is(err, syscall.EINVAL) // another publisher has just replaced it with a file
+	}
+	rest, ok := strings.CutPrefix(filepath.Join(filepath.Dir(name), link), hidden+string(filepath.Separator))
+	return ok && strings.Contains(rest, digest(name))
+}
+
+// checkParent returns an error if an existing entry cannot serve as a parent of a name.
+func (p *Publisher) checkParent(part string, info fs.FileInfo) error {
 	switch {
-	case last && info.IsDir():
-		return errNotOurs
-	case last:
-		return nil
 	case info.Mode().Type() == fs.ModeSymlink:
 		return errLink
 	case !info.IsDir():

@@ -201,10 +201,10 @@ func TestHiddenByAnyName(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := p.checkElement(".fe\u200cnce", info, false); !errors.Is(err, errHidden) {
+	if err := p.checkParent(".fe\u200cnce", info); !errors.Is(err, errHidden) {
 		t.Error(err)
 	}
-	if err := p.checkElement("other", mustStat(t, filepath.Dir(root)), false); err != nil {
+	if err := p.checkParent("other", mustStat(t, filepath.Dir(root))); err != nil {
 		t.Error(err)
 	}
 }

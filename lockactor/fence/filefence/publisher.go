@@ -37,7 +37,8 @@ func (p *Publisher) Root() string { return p.root }
 // root. It keeps no earlier versions. The callback must not close or move f. The file has the
 // default mode unless the callback changes it.
 //
-// No parent of name below the root may be a symbolic link, and name must not be a directory.
+// No parent of name below the root may be a symbolic link. If name exists, it must be a regular
+// file or a link that was published under that name; otherwise the error matches [fs.ErrExist].
 //
 // File returns a *[fence.StaleError] if the scope has accepted a higher token (F1),
 // [fence.ErrWrongScope] if another scope has published name, [fence.ErrUnsafeStore] on a network

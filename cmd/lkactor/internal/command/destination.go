@@ -86,7 +86,7 @@ func destinationError(ctx context.Context, dest string, err error) error {
 		return &codeError{ExitUsage, err}
 	case errors.Is(err, fence.ErrWrongScope):
 		return exitf(ExitConfig, "%w\nPublish under that lock, or choose another destination.", err)
-	case errors.Is(err, fence.ErrUnsafeStore), response.Code == minio.NoSuchBucket:
+	case errors.Is(err, fence.ErrUnsafeStore), errors.Is(err, fs.ErrExist), response.Code == minio.NoSuchBucket:
 		return &codeError{ExitConfig, err}
 	case response.StatusCode == http.StatusForbidden:
 		return exitf(ExitForbidden, "%w\nCheck the AWS credentials and the bucket's policy.", err)
