@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -20,12 +21,17 @@ import (
 // metadata service are often dropped silently.
 const roleTimeout = 5 * time.Second
 
+// stallTimeout limits how long a connection may transfer nothing. Tests shorten it.
+var stallTimeout = time.Minute
+
 // NewClient returns a client configured by the standard AWS environment variables:
 // AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL, AWS_REGION or AWS_DEFAULT_REGION, and AWS_CA_BUNDLE.
 //
 // Credentials come from the first of: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (with
 // AWS_SESSION_TOKEN), the shared files (with AWS_PROFILE), and the role of the pod, container or
 // instance. NewClient returns an error if there are none. It does not contact the store.
+//
+// The client abandons a connection that makes no progress for a minute.
 func NewClient(ctx context.Context) (*minio.Client, error) {
 	endpoint := cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com")
 	u, err := url.Parse(endpoint)
@@ -36,6 +42,14 @@ func NewClient(ctx context.Context) (*minio.Client, error) {
 	transport, err := minio.DefaultTransport(secure)
 	if err != nil {
 		return nil, err
+	}
+	dial, timeout := transport.DialContext, stallTimeout
+	transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := dial(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		return progressConn{conn, timeout}, nil
 	}
 	if file := os.Getenv("AWS_CA_BUNDLE"); file != "" && secure {
 		pem, err := os.ReadFile(file)
@@ -53,6 +67,25 @@ func NewClient(ctx context.Context) (*minio.Client, error) {
 	}
 	region := cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
 	return minio.New(u.Host, &minio.Options{Creds: creds, Secure: secure, Transport: transport, Region: region})
+}
+
+// A progressConn fails once no read or write has started for timeout. The transport itself limits
+// only the wait for response headers, not the transfer of bodies.
+//
+// Each call extends both deadlines, because the transport has a read pending throughout an upload.
+type progressConn struct {
+	net.Conn
+	timeout time.Duration
+}
+
+func (c progressConn) Read(p []byte) (int, error) {
+	_ = c.SetDeadline(time.Now().Add(c.timeout)) // fails only on a closed connection
+	return c.Conn.Read(p)
+}
+
+func (c progressConn) Write(p []byte) (int, error) {
+	_ = c.SetDeadline(time.Now().Add(c.timeout))
+	return c.Conn.Write(p)
 }
 
 // findCredentials does not use credentials.Chain, which hides errors, falls back to anonymous

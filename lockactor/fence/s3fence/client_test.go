@@ -5,6 +5,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -13,6 +14,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/minio/minio-go/v7"
 
 	"github.com/leasekeeper/lkactor/lockactor/fence"
 	"github.com/leasekeeper/lkactor/lockactor/fence/internal/versions"
@@ -84,6 +87,57 @@ func TestSilentMetadataServiceTimesOut(t *testing.T) {
 		_, err := NewClient(t.Context())
 		if elapsed := time.Since(start); !errors.Is(err, context.DeadlineExceeded) || elapsed > 2*roleTimeout {
 			t.Errorf("got %v after %v, want a timeout within %v", err, elapsed, 2*roleTimeout)
+		}
+	})
+}
+
+func TestStalledTransferFails(t *testing.T) {
+	defer func(timeout time.Duration, retries int) {
+		stallTimeout, minio.MaxRetry = timeout, retries
+	}(stallTimeout, minio.MaxRetry)
+	stallTimeout, minio.MaxRetry = 50*time.Millisecond, 1
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	store := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodGet {
+			w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
+			w.Header().Set("Content-Length", "100")
+			w.(http.Flusher).Flush()
+		}
+		<-ctx.Done()
+	}))
+	defer store.Close()
+	defer cancel()
+	setAWSEnv(t, "ACCESS_KEY_ID=a SECRET_ACCESS_KEY=x REGION=north ENDPOINT_URL="+store.URL)
+	client, err := NewClient(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := &Publisher{client: client, bucket: "bucket"}
+	_, readErr := p.readManifest(ctx)
+	writeErr := p.putIf(ctx, "key", "", make([]byte, 15<<20)) // more than the socket buffers
+	if !errors.As(readErr, new(*net.OpError)) || writeErr == nil || ctx.Err() != nil {
+		t.Errorf("got %v and %v, want both transfers to time out before the context", readErr, writeErr)
+	}
+}
+
+func TestSlowUploadKeepsConnectionAlive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		local, store := net.Pipe()
+		conn := progressConn{local, stallTimeout}
+		defer conn.Close()
+		const size = 10
+		go func() {
+			for range size {
+				time.Sleep(stallTimeout / 2)
+				_, _ = conn.Write([]byte{0})
+			}
+		}()
+		go func() {
+			_, _ = io.CopyN(io.Discard, store, size)
+			_, _ = store.Write([]byte{0})
+		}()
+		if _, err := conn.Read(make([]byte, 1)); err != nil {
+			t.Error(err)
 		}
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -92,7 +93,7 @@ func destinationError(ctx context.Context, dest string, err error) error {
 		return exitf(ExitForbidden, "%w\nCheck the AWS credentials and the bucket's policy.", err)
 	case errors.Is(err, fs.ErrPermission):
 		return &codeError{ExitForbidden, err}
-	case errors.As(err, new(*url.Error)), errors.Is(err, context.DeadlineExceeded):
+	case errors.As(err, new(*url.Error)), errors.As(err, new(*net.OpError)), errors.Is(err, context.DeadlineExceeded):
 		return exitf(ExitUnavailable, "%w\nCheck AWS_ENDPOINT_URL, and that the store is running.", err)
 	case response.StatusCode >= http.StatusInternalServerError, errors.Is(err, fence.ErrConflict):
 		return &codeError{ExitUnavailable, err}
