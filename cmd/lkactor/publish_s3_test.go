@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -41,9 +42,33 @@ func TestPublishOnMinIO(t *testing.T) {
 		sh.run("lkactor resolve s3://missing/daily", 78, "bucket does not exist")
 	})
 	run("Document", func(_ *testing.T, sh *shell) { runBlocks(sh, shellBlocks(sh, "docs/PUBLISHING.md", 4)) })
+	run("ExitStatus", func(t *testing.T, sh *shell) { testExitStatusAfterFault(t, sh, store) })
 	for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGTERM, syscall.SIGKILL} {
 		run(signal.String(), func(t *testing.T, sh *shell) { testSignalDuringUpload(t, sh, store, signal) })
 	}
+}
+
+func testExitStatusAfterFault(t *testing.T, sh *shell, store *miniotest.Server) {
+	var lost atomic.Bool
+	proxy := store.Proxy(t, func(w http.ResponseWriter, r *http.Request, store http.Handler) {
+		switch request := r.Method + " " + r.URL.Path; {
+		case request == "PUT /exports/denied/manifest.json":
+			http.Error(w, "<Error><Code>AccessDenied</Code></Error>", http.StatusForbidden)
+		case request == "GET /exports/truncated/manifest.json":
+			w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
+			w.Header().Set("Content-Length", "100")
+		case strings.HasPrefix(request, "POST /exports/lost/") && r.URL.Query().Has("uploadId") && !lost.Swap(true):
+			store.ServeHTTP(httptest.NewRecorder(), r)
+			panic(http.ErrAbortHandler)
+		default:
+			store.ServeHTTP(w, r)
+		}
+	})
+	sh.env = append(append(sh.env, proxy.Env...), "LKACTOR_SCOPE=a", "LKACTOR_TOKEN=1")
+	sh.run("touch small; truncate -s 17M big", 0, "")
+	sh.run("lkactor publish small s3://exports/denied", 77, "policy")
+	sh.run("lkactor publish small s3://exports/truncated", 69, "unexpected EOF")
+	sh.run("lkactor publish big s3://exports/lost", 69, "upload does not exist")
 }
 
 // testSignalDuringUpload freezes, interrupts or kills a publisher in a multipart upload, and lets

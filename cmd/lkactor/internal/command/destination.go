@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net"
 	"net/http"
@@ -77,6 +78,8 @@ func destinationError(ctx context.Context, dest string, err error) error {
 	case isStale:
 		return exitf(ExitLost, "%s: stale token %d: a later holder of %q has published with token %d",
 			dest, stale.Refused, stale.Scope, stale.Accepted)
+	case response.StatusCode == http.StatusForbidden: // even if ambiguous, since a retry cannot help
+		return exitf(ExitForbidden, "%w\nCheck the AWS credentials and the bucket's policy.", err)
 	case errors.Is(err, fence.ErrAmbiguous):
 		return exitf(ExitUnavailable, "%w\nReaders see either the old or the new version. Publish again.", err)
 	case ctx.Err() != nil:
@@ -89,12 +92,13 @@ func destinationError(ctx context.Context, dest string, err error) error {
 		return exitf(ExitConfig, "%w\nPublish under that lock, or choose another destination.", err)
 	case errors.Is(err, fence.ErrUnsafeStore), errors.Is(err, fs.ErrExist), response.Code == minio.NoSuchBucket:
 		return &codeError{ExitConfig, err}
-	case response.StatusCode == http.StatusForbidden:
-		return exitf(ExitForbidden, "%w\nCheck the AWS credentials and the bucket's policy.", err)
 	case errors.Is(err, fs.ErrPermission):
 		return &codeError{ExitForbidden, err}
 	case errors.As(err, new(*url.Error)), errors.As(err, new(*net.OpError)), errors.Is(err, context.DeadlineExceeded):
 		return exitf(ExitUnavailable, "%w\nCheck AWS_ENDPOINT_URL, and that the store is running.", err)
+	case errors.Is(err, io.ErrUnexpectedEOF), response.Code == minio.NoSuchUpload:
+		// If the response that completes an upload is lost, the retry no longer finds the upload.
+		return exitf(ExitUnavailable, "%w\nA response from the store was lost. Try again.", err)
 	case response.StatusCode >= http.StatusInternalServerError, errors.Is(err, fence.ErrConflict):
 		return &codeError{ExitUnavailable, err}
 	}
