@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -43,6 +44,7 @@ func TestPublishOnMinIO(t *testing.T) {
 	})
 	run("Document", func(_ *testing.T, sh *shell) { runBlocks(sh, shellBlocks(sh, "docs/PUBLISHING.md", 4)) })
 	run("ExitStatus", func(t *testing.T, sh *shell) { testExitStatusAfterFault(t, sh, store) })
+	run("BoundedMemory", func(t *testing.T, sh *shell) { testBoundedMemory(t, sh, store) })
 	for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGTERM, syscall.SIGKILL} {
 		run(signal.String(), func(t *testing.T, sh *shell) { testSignalDuringUpload(t, sh, store, signal) })
 	}
@@ -69,6 +71,30 @@ func testExitStatusAfterFault(t *testing.T, sh *shell, store *miniotest.Server) 
 	sh.run("lkactor publish small s3://exports/denied", 77, "policy")
 	sh.run("lkactor publish small s3://exports/truncated", 69, "unexpected EOF")
 	sh.run("lkactor publish big s3://exports/lost", 69, "upload does not exist")
+}
+
+// testBoundedMemory reads the publisher's peak memory while its commit is held up. The rusage of a
+// child process would include the memory of the test.
+func testBoundedMemory(t *testing.T, sh *shell, store *miniotest.Server) {
+	const fileMiB, limitMiB = 256, 100
+	var uploaded atomic.Bool
+	proxy := store.Proxy(t, func(w http.ResponseWriter, r *http.Request, store http.Handler) {
+		if r.Method == http.MethodPut && strings.HasSuffix(r.URL.Path, "manifest.json") {
+			uploaded.Store(true)
+			<-r.Context().Done()
+			return
+		}
+		store.ServeHTTP(w, r)
+	})
+	sh.env = append(append(sh.env, proxy.Env...), "LKACTOR_SCOPE=a", "LKACTOR_TOKEN=1")
+	sh.run(fmt.Sprintf("truncate -s %dM big", fileMiB), 0, "")
+	p := sh.start("lkactor publish big s3://exports/memory")
+	await(t, "^true", func() string { return fmt.Sprint(uploaded.Load(), &p.out) })
+	peakKiB, err := strconv.Atoi(sh.run(fmt.Sprintf("cat /proc/%d/status", p.cmd.Process.Pid), 0, `VmHWM:\s*(\d+)`))
+	check(t, err)
+	if peakKiB>>10 >= limitMiB {
+		t.Errorf("publishing %d MiB used %d MiB of memory, want less than %d", fileMiB, peakKiB>>10, limitMiB)
+	}
 }
 
 // testSignalDuringUpload freezes, interrupts or kills a publisher in a multipart upload, and lets
