@@ -45,6 +45,7 @@ func TestKubernetes(t *testing.T) {
 
 	k.run(createSecrets, 0, "")
 	checkValidation(k)
+	checkAntiAffinity(k)
 
 	applying := k.startScript(apply)
 	for _, name := range memberPods {
@@ -90,6 +91,23 @@ func checkValidation(k *kubelet) {
 	k.await("sed 's/runAsUser: .*/runAsUser: 0/'"+create, `violate PodSecurity "restricted.*runAsUser=0`)
 }
 
+// checkAntiAffinity offers the scheduler two nodes for three pods with the members' labels and
+// affinity. The pods are in the default namespace, so they never run.
+func checkAntiAffinity(k *kubelet) {
+	defer k.startLogged("kube-scheduler --kubeconfig=kubeconfig --leader-elect=false --secure-port=0").kill()
+	k.await("kubectl get serviceaccount default -o name", "^serviceaccount/")
+	k.run(`jq -n '("a", "b") | {apiVersion: "v1", kind: "Node", status: {allocatable: {pods: "10"}},
+			metadata: {name: ., labels: {"kubernetes.io/hostname": .}}}' | kubectl create -f -
+		kubectl create --dry-run=client -o json -f all.yaml |
+		jq 'select(.kind == "StatefulSet").spec | .template as $pod | range(.replicas) |
+			{apiVersion: "v1", kind: "Pod", metadata: {name: "member-\(.)", labels: $pod.metadata.labels}, spec: {
+				affinity: $pod.spec.affinity, tolerations: [{operator: "Exists"}], containers: [{name: "c", image: "c"}]
+			}}' | kubectl create -f -`, 0, "")
+	k.await(`kubectl get pods -o json |
+		jq -c '[.items[] | .spec.nodeName // .status.conditions[0].message] | sort'`,
+		`^\["0/2 nodes .* anti-affinity rules.*","a","b"\]`)
+}
+
 // awaitUnready waits until a member logs why it cannot join. It must be live but not ready.
 func awaitUnready(k *kubelet, name, reason string) {
 	k.syncUntil(name+" to log "+reason, func() bool {
@@ -129,7 +147,7 @@ func startControlPlane(t *testing.T) *kubelet {
 		contexts: [{name: test, context: {cluster: test, user: admin}}],
 		clusters: [{name: test, cluster: {server: "`+apiServer+`", insecure-skip-tls-verify: true}}],
 		users: [{name: admin, user: {token: admin}}]}`)
-	k.run(`type etcd kube-apiserver kube-controller-manager kubectl
+	k.run(`type etcd kube-apiserver kube-controller-manager kube-scheduler kubectl jq
 		ip link set lo up
 		ip address add 10.0.0.1/24 dev lo
 		mount --bind resolv.conf /etc/resolv.conf
