@@ -10,6 +10,8 @@ from ._clock import now, until
 from ._transport import Message
 from .errors import LeaseLostError
 
+REVOKED = "the lease was revoked"
+
 
 class Lease:
     """A session's hold on a lock. It is safe for concurrent use.
@@ -31,7 +33,7 @@ class Lease:
         self.scope = self.lock if self.slot is None else f"{self.lock}#{self.slot}"
         self.lost: threading.Event = _LostEvent(self)
         self._stopped: SimpleQueue[None] = SimpleQueue()
-        self._pid, self._margin, self._cause = os.getpid(), margin, ""
+        self._pid, self._margin, self._cause = os.getpid(), margin, REVOKED if granted.get("revoked") else ""
         self._deadline = _local_deadline(granted, sent)
 
     def __repr__(self) -> str:
@@ -59,7 +61,7 @@ class Lease:
         if not self._loss():
             self._deadline = max(self._deadline, _local_deadline(state, sent))
         if state.get("revoked"):
-            self._stop("the lease was revoked")
+            self._stop(REVOKED)
 
 
 def _local_deadline(state: Message, sent: float) -> float:

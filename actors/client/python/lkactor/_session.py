@@ -17,7 +17,7 @@ from queue import SimpleQueue
 
 from . import errors
 from ._clock import now, until
-from ._lease import Lease
+from ._lease import REVOKED, Lease
 from ._transport import MAX_BACKOFF, QUEUED, Attempt, Message, Transport, duration, spawn
 
 CLEANUP_TIMEOUT = 3.0  # how long the application waits for a release, or for a session to close
@@ -85,7 +85,10 @@ class Session:
                     leases = [self._acquire(request, options, deadline) for request in requests]
                     for lease in leases:
                         lease.check()
-                except (errors.DeadlockError, errors.LeaseLostError):
+                except (errors.DeadlockError, errors.LeaseLostError) as e:
+                    revoked = any(r.lease and r.lease._loss().startswith(REVOKED) for r in requests)
+                    if now() >= deadline or (revoked and not isinstance(e, errors.DeadlockError)):
+                        raise
                     with self._mutex:
                         if any(request.started for request in self._requests):
                             raise
@@ -132,10 +135,10 @@ class Session:
                     queued = result.response
                 elif result.response["status"] == "ACQUIRE_STATUS_GRANTED":
                     lease = Lease(result.response["lease"], result.sent, margin=self._ttl / 10)
-                    if not lease.lost.is_set():  # otherwise the response is too old (step 4)
-                        lease._update(result.response["lease"], result.sent)
+                    if lease._loss() in ("", REVOKED):  # otherwise the response is too old (step 4)
                         request.lease = lease
                         self._changed.notify_all()
+                        lease.check()
                         return lease
                 else:
                     error = _acquire_error(request.lock, result.response)
@@ -167,7 +170,7 @@ class Session:
             elif state := listed.get((request.lock, request.lease.token)):
                 request.lease._update(state, sent)
             elif decided:
-                request.lease._stop("the lease was revoked by force")
+                request.lease._stop(f"{REVOKED} by force")
 
     def _monitor(self) -> None:
         """Clean up expired leases and finished requests until the session ends (steps 7 and 9)."""

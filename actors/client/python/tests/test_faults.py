@@ -7,7 +7,7 @@ import threading
 from contextlib import ExitStack
 
 import pytest
-from harness import LONG_TTL, TIMEOUT, Server, background, eventually, token
+from harness import LONG_TTL, TIMEOUT, Server, background, eventually, post, token
 
 import lkactor
 
@@ -164,3 +164,21 @@ def test_write_avoids_frozen_member(ports, server, client):
         os.waitpid(frozen.pid, os.WUNTRACED)
         lkactor.Client(f"{frozen.address},{server.address}", ttl=1).write("a", "k", "v", token(client, "a"))
     assert client.read("a", "k") == "v"
+
+
+def test_starting_over_respects_timeout(proxy, proxied):
+    proxy.faults["Acquire"] = lambda forward: (200, None, {"status": "ACQUIRE_STATUS_ENDED"})
+    assert isinstance(background(token, proxied, "a", timeout=0.1).exception(TIMEOUT), lkactor.LeaseLostError)
+
+
+def test_revoked_grant_does_not_start_over(server, proxy, proxied):
+    def revoke_grant(forward):
+        forward()
+        post(server.address, "/lkactor.v1.AdminService/Revoke", {"lock": "a", "token": 1})
+        return forward()
+
+    proxy.faults["Acquire"] = revoke_grant
+    with pytest.raises(lkactor.LeaseLostError, match="token 1: .* revoked"), proxied.lock_all(["a", "b"]):
+        pass
+    proxy.faults.clear()
+    assert (token(proxied, "a"), token(proxied, "b")) == (2, 1)

@@ -98,6 +98,18 @@ def test_revocation(server, client, fast_keepalives, force):
     assert server.counts("a") == (0, 0)
 
 
+@pytest.mark.parametrize("force", [False, True])
+def test_revocation_while_waiting_does_not_start_over(server, client, fast_keepalives, force):
+    with client.session() as session:
+        with client.lock("b"):
+            waiter = background(lambda: session.lock_all(["a", "b"]).__enter__())
+            server.await_counts("b", 1, 1)
+            lease = session._requests[0].lease
+            server.revoke(lease, force)
+            assert lease.lost.wait(TIMEOUT)
+        pytest.raises(lkactor.LeaseLostError, waiter.result, TIMEOUT).match("revoked")
+
+
 def test_session_end_stops_leases_and_waits(server, client):
     with client.lock("b"), client.session() as session, pytest.raises(KeyError), session.lock("a") as lease:
         waiter = background(token, session, "b")
