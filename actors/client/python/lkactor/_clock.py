@@ -2,6 +2,8 @@
 
 import sys
 import time
+from contextlib import suppress
+from queue import Empty, SimpleQueue
 
 # Timed waits may stop during a suspend, so loops read the clock at least this often.
 MAX_WAIT = 1.0
@@ -17,3 +19,12 @@ def now() -> float:
 def until(deadline: float) -> float:
     """Return how long to wait before checking the deadline again."""
     return min(max(deadline - now(), 0), MAX_WAIT)
+
+
+def wait_for(event: SimpleQueue[None], deadline: float) -> None:
+    """Wait at most until(deadline) for an item in event, and put it back for the next waiter.
+
+    Unlike threading.Event and threading.Condition, this is safe from KeyboardInterrupt.
+    """
+    with suppress(Empty):
+        event.put(event.get(timeout=until(deadline)))

@@ -3,10 +3,9 @@
 import math
 import os
 import threading
-from contextlib import suppress
-from queue import Empty, SimpleQueue
+from queue import SimpleQueue
 
-from ._clock import now, until
+from ._clock import now, wait_for
 from ._transport import Message
 from .errors import LeaseLostError
 
@@ -87,7 +86,5 @@ class _LostEvent(threading.Event):
     def wait(self, timeout: float | None = None) -> bool:
         lease, deadline = self._lease, math.inf if timeout is None else now() + timeout
         while not self.is_set() and now() < deadline:
-            with suppress(Empty):
-                lease._stopped.get(timeout=until(min(deadline, lease._deadline - lease._margin)))
-                lease._stopped.put(None)  # wake the next waiter
+            wait_for(lease._stopped, min(deadline, lease._deadline - lease._margin))
         return self.is_set()

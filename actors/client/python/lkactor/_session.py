@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from queue import SimpleQueue
 
 from . import errors
-from ._clock import now, until
+from ._clock import now, wait_for
 from ._lease import REVOKED, Lease
 from ._transport import MAX_BACKOFF, QUEUED, Attempt, Message, Transport, duration, spawn
 
@@ -46,7 +46,7 @@ class Session:
         self._transport, self._ttl, self._connect_timeout = transport, ttl, connect_timeout
         self._pid = os.getpid()
         self._mutex = threading.RLock()  # guards the following
-        self._changed = threading.Condition(self._mutex)
+        self._changed: SimpleQueue[None] = SimpleQueue()  # see _notify
         self._requests: list[_Request] = []
         self._seq = 0
         self._ended = False
@@ -106,18 +106,15 @@ class Session:
                 if self._has_threads():
                     with self._mutex:
                         _stop_leases(requests, "the lease was released")
-                        self._changed.notify_all()
-                        self._wait(lambda: set(requests).isdisjoint(self._requests), now() + CLEANUP_TIMEOUT)
+                        self._notify()
+                    self._wait(lambda: set(requests).isdisjoint(self._requests), now() + CLEANUP_TIMEOUT)
 
     def _acquire(self, request: _Request, options: Message, deadline: float) -> Lease:
         self._check()
         # However short the timeout is, allow enough time to learn whether the lock is free.
         respond_by = max(deadline, now() + self._connect_timeout)
-        with self._mutex:
-            if not self._wait(lambda: all(r.lease and not r.done for r in self._requests), respond_by):
-                raise errors.UnavailableError(f"lock {request.lock!r}: an earlier request is still pending")
-            request.seq = self._seq = self._seq + 1  # step 3
-            self._requests.append(request)
+        if not self._wait(lambda: self._register(request), respond_by):
+            raise errors.UnavailableError(f"lock {request.lock!r}: an earlier request is still pending")
         body = options | {"seq": request.seq, "lock": request.lock, "noWait": now() >= deadline}
         queued = None
         while True:
@@ -137,7 +134,7 @@ class Session:
                     lease = Lease(result.response["lease"], result.sent, margin=self._ttl / 10)
                     if lease._loss() in ("", REVOKED):  # otherwise the response is too old (step 4)
                         request.lease = lease
-                        self._changed.notify_all()
+                        self._notify()
                         lease.check()
                         return lease
                 else:
@@ -146,13 +143,17 @@ class Session:
                         _stop_leases(self._requests, str(error))  # step 8
                     raise error
 
+    def _register(self, request: _Request) -> bool:
+        """Add request unless an earlier one is pending (step 3). The caller must hold the mutex."""
+        if idle := all(r.lease and not r.done for r in self._requests):
+            request.seq = self._seq = self._seq + 1
+            self._requests.append(request)
+        return idle
+
     def _keep_alive(self) -> None:
         """Send keepalives until the session ends (step 2)."""
         sent = now()
-        while True:
-            with self._mutex:
-                if self._wait(lambda: self._ended, sent + min(self._ttl / 3, MAX_KEEPALIVE_INTERVAL)):
-                    return
+        while not self._wait(lambda: self._ended, sent + min(self._ttl / 3, MAX_KEEPALIVE_INTERVAL)):
             if result := self._call_until_ended("KeepAlive", {}):
                 sent = result.sent
                 with self._mutex:
@@ -174,9 +175,9 @@ class Session:
 
     def _monitor(self) -> None:
         """Clean up expired leases and finished requests until the session ends (steps 7 and 9)."""
-        with self._mutex:
-            while not self._ended:
-                wake_at = math.inf
+        while not self._ended:
+            with self._mutex:
+                changed, wake_at = self._changed, math.inf
                 for request in self._requests:
                     if request.lease and now() >= request.lease._deadline:
                         request.done = True
@@ -186,7 +187,7 @@ class Session:
                         with suppress(RuntimeError):  # out of threads; try again in the next round
                             spawn(self._clean_up, request)
                             request.cleaning = True
-                self._changed.wait(until(wake_at))
+            wait_for(changed, wake_at)
 
     def _clean_up(self, request: _Request) -> None:
         if request.lease:
@@ -197,7 +198,7 @@ class Session:
             self._call_until_ended("CancelAcquire", {"seq": request.seq})
         with self._mutex:
             self._requests.remove(request)
-            self._changed.notify_all()
+            self._notify()
 
     def _close(self) -> None:
         if self._has_threads():
@@ -209,7 +210,7 @@ class Session:
         with self._mutex:
             self._ended = True
             _stop_leases(self._requests, cause)
-            self._changed.notify_all()
+            self._notify()
 
     def _call(
         self,
@@ -234,12 +235,20 @@ class Session:
         return None
 
     def _wait(self, condition: Callable[[], bool], deadline: float) -> bool:
-        """With the mutex held, wait for condition or the session's end. Return False on timeout."""
-        while not (self._ended or condition()):
+        """Wait until the session ends or condition holds under the mutex. False means timeout."""
+        while True:
+            with self._mutex:
+                if self._ended or condition():
+                    return True
+                changed = self._changed
             if now() >= deadline:
                 return False
-            self._changed.wait(until(deadline))
-        return True
+            wait_for(changed, deadline)
+
+    def _notify(self) -> None:
+        """Wake all waiting threads. The caller must hold the mutex."""
+        changed, self._changed = self._changed, SimpleQueue()
+        changed.put(None)
 
     def _check(self) -> None:
         if self._pid != os.getpid():

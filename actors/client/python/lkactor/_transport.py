@@ -1,12 +1,12 @@
 """JSON over HTTP, with retries and failover (step 1)."""
 
+import _thread
 import ipaddress
 import json
 import os
 import random
 import re
 import ssl
-import threading
 import time
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
@@ -41,7 +41,8 @@ def duration(seconds: float) -> str:
 
 
 def spawn(target: Callable[..., object], *args: object) -> None:
-    threading.Thread(target=target, args=args, name="lkactor", daemon=True).start()
+    """Start a daemon thread. Thread.start can turn a KeyboardInterrupt into a RuntimeError."""
+    _thread.start_new_thread(target, args)
 
 
 def backoff() -> Iterator[float]:

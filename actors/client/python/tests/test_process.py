@@ -50,6 +50,26 @@ def test_interrupt_at_any_call_leaks_no_lock(server, client):
     assert target > 20
 
 
+def test_interrupt_inside_threading_reaches_caller(client):
+    def interrupt(frame, event, arg):
+        if frame.f_globals.get("__name__") != "threading":
+            return None
+        if next(steps) == target:
+            raise KeyboardInterrupt
+        return interrupt  # trace every line
+
+    for target in itertools.count():
+        steps = itertools.count()
+        with suppress(KeyboardInterrupt):
+            sys.settrace(interrupt)
+            try:
+                token(client, f"a{target}")
+            finally:
+                sys.settrace(None)
+            assert next(steps) <= target, "the interrupt was swallowed"
+            break
+
+
 def test_forked_child_does_not_release(server):
     code = f"""{PRELUDE}
         with client.session() as session, session.lock("a") as lease:
