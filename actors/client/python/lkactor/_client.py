@@ -4,8 +4,8 @@ import os
 import socket
 import sys
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
 
+from ._block import block
 from ._clock import now
 from ._lease import Lease
 from ._session import Session
@@ -58,7 +58,7 @@ class Client:
             ttl=ttl,
         )
 
-    @contextmanager
+    @block
     def lock(
         self, name: str, *, timeout: float | None = None, shared: bool = False, limit: int = 0, min_hold: float = 0
     ) -> Iterator[Lease]:
@@ -75,7 +75,7 @@ class Client:
         with self.lock_all([name], timeout=timeout, shared=shared, limit=limit, min_hold=min_hold) as leases:
             yield leases[name]
 
-    @contextmanager
+    @block
     def lock_all(
         self,
         names: Iterable[str],
@@ -92,7 +92,7 @@ class Client:
         ):
             yield leases
 
-    @contextmanager
+    @block
     def session(self) -> Iterator[Session]:
         """Keep a session open for the duration of a with block. Its leases end with it (N3)."""
         metadata = {"host": socket.gethostname(), "pid": str(os.getpid())} | self._metadata

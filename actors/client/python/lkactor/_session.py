@@ -11,11 +11,12 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from dataclasses import dataclass, field
 from queue import SimpleQueue
 
 from . import errors
+from ._block import block
 from ._clock import now, wait_for
 from ._lease import REVOKED, Lease
 from ._transport import MAX_BACKOFF, QUEUED, Attempt, Message, Transport, duration, spawn
@@ -51,7 +52,7 @@ class Session:
         self._seq = 0
         self._ended = False
 
-    @contextmanager
+    @block
     def lock(
         self, name: str, *, timeout: float | None = None, shared: bool = False, limit: int = 0, min_hold: float = 0
     ) -> Iterator[Lease]:
@@ -59,7 +60,7 @@ class Session:
         with self.lock_all([name], timeout=timeout, shared=shared, limit=limit, min_hold=min_hold) as leases:
             yield leases[name]
 
-    @contextmanager
+    @block
     def lock_all(
         self,
         names: Iterable[str],

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from typing import Any
 
+from ._block import block
 from ._lease import Lease
 from .errors import Error, StaleTokenError
 
@@ -29,7 +30,7 @@ def create_fence_table(connection: Any) -> None:
             cursor.execute(statement)
 
 
-@contextmanager
+@block
 def fenced(connection: Any, lease: Lease | tuple[str, int], *more: Lease | tuple[str, int]) -> Iterator[Any]:
     """Run a with block in one transaction that first checks the token, and yield a cursor.
 

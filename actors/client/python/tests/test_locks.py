@@ -43,6 +43,13 @@ def test_shared_locks_exclude_writer(client):
             token(client, "a", timeout=0)
 
 
+def test_blocks_are_not_decorators(client):
+    with client.session() as session:
+        locks = [block for owner in (client, session) for block in (owner.lock("a"), owner.lock_all(["a"]))]
+        for block in *locks, client.session(), lkactor.fenced(None, ("a", 1)):
+            pytest.raises(TypeError, block, print).match("with statement")
+
+
 def test_semaphore(client):
     with client.lock("a", limit=2) as first, client.lock("a", limit=2, timeout=0) as second:
         assert (first.slot, first.scope, second.scope) == (0, "a#0", "a#1")
