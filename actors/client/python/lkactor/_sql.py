@@ -1,5 +1,6 @@
 """Fenced DB-API transactions, on the same table as the Go package sqlfence."""
 
+import os
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
@@ -40,7 +41,7 @@ def fenced(connection: Any, lease: Lease | tuple[str, int], *more: Lease | tuple
     or rolls back if the block raises. The block itself must do neither.
     """
     tokens = sorted(map(_scope_and_token, (lease, *more)))
-    parameter = "?" if _is_sqlite(connection) else "%s"
+    parameter, pid = "?" if _is_sqlite(connection) else "%s", os.getpid()
     with _transaction(connection) as cursor:
         for scope, token in tokens:
             cursor.execute(_ADVANCE.format(parameter), (scope.encode(), token))
@@ -53,7 +54,8 @@ def fenced(connection: Any, lease: Lease | tuple[str, int], *more: Lease | tuple
         with closing(connection.cursor()) as work:
             yield work
         try:
-            cursor.execute("RELEASE SAVEPOINT lkactor_guard")  # fails in any other transaction
+            if os.getpid() == pid:
+                cursor.execute("RELEASE SAVEPOINT lkactor_guard")  # fails in any other transaction
         except Exception as e:
             raise Error(f"the fenced transaction ended or failed inside the block: {e}") from e
 
@@ -80,13 +82,16 @@ def _transaction(connection: Any) -> Iterator[Any]:
         busy = not connection.closed and connection.info.transaction_status != 0
     if busy:
         raise Error("the connection is already in a transaction; commit or roll back first")
+    pid = os.getpid()  # a forked child shares the connection, and must not end the transaction
     with closing(connection.cursor()) as cursor:
         try:
             if explicit:
                 cursor.execute("BEGIN")
             yield cursor
-            cursor.execute("COMMIT") if explicit else connection.commit()
+            if os.getpid() == pid:
+                cursor.execute("COMMIT") if explicit else connection.commit()
         except BaseException:
             with suppress(Exception):  # report the original error
-                cursor.execute("ROLLBACK") if explicit else connection.rollback()
+                if os.getpid() == pid:
+                    cursor.execute("ROLLBACK") if explicit else connection.rollback()
             raise

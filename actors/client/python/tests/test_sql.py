@@ -116,6 +116,25 @@ def test_check_and_write_are_atomic(url):
         successor.result(TIMEOUT)
 
 
+@pytest.mark.parametrize("driver", ["psycopg", "psycopg2"])
+@pytest.mark.parametrize("leave", ["sys.exit()", "pass"])
+def test_forked_child_leaves_transaction_alone(url, driver, leave):
+    code = f"""
+        import os, sys, lkactor, {driver}
+        db = {driver}.connect({url!r})
+        lkactor.create_fence_table(db)
+        with lkactor.fenced(db, ("a", 1)) as cursor:
+            if os.fork():
+                print(os.wait()[1])
+            else:
+                {leave}
+    """
+    with Job(code) as job:
+        assert job.finish() == "0\n"
+    with psycopg.connect(url) as conn:
+        assert conn.execute("SELECT token FROM lkactor_fence").fetchall() == [(1,)]
+
+
 def test_shared_lease_needs_slot(client):
     with closing(sqlite3.connect(":memory:")) as conn:
         lkactor.create_fence_table(conn)
