@@ -19,6 +19,7 @@ _SQLITE_SCHEMA = [
     """CREATE TABLE IF NOT EXISTS lkactor_fence (
         scope BLOB NOT NULL PRIMARY KEY, token INTEGER NOT NULL CHECK (token >= 0)) WITHOUT ROWID"""
 ]
+_PSYCOPG2_LEVELS = {1: "READ COMMITTED", 2: "REPEATABLE READ", 3: "SERIALIZABLE", 4: "READ UNCOMMITTED"}
 # This locks the row until the transaction ends, so the check and the writes are one step (P2).
 _ADVANCE = """INSERT INTO lkactor_fence (scope, token) VALUES ({0}, {0})
     ON CONFLICT (scope) DO UPDATE SET token = excluded.token WHERE lkactor_fence.token <= excluded.token"""
@@ -72,6 +73,15 @@ def _is_sqlite(connection: Any) -> bool:
     return "sqlite3" in sys.modules and isinstance(connection, sys.modules["sqlite3"].Connection)
 
 
+def _begin(connection: Any) -> str:
+    """Return a BEGIN statement that keeps the isolation level of a PostgreSQL connection."""
+    level = connection.isolation_level
+    if not isinstance(level, int):
+        return "BEGIN"
+    name = getattr(level, "name", _PSYCOPG2_LEVELS[level])  # psycopg has an enum instead
+    return f"BEGIN ISOLATION LEVEL {name.replace('_', ' ')}"
+
+
 @contextmanager
 def _transaction(connection: Any) -> Iterator[Any]:
     # Unless autocommit is off, the driver may not begin a transaction, and may ignore commit().
@@ -86,7 +96,7 @@ def _transaction(connection: Any) -> Iterator[Any]:
     with closing(connection.cursor()) as cursor:
         try:
             if explicit:
-                cursor.execute("BEGIN")
+                cursor.execute(_begin(connection))
             yield cursor
             if os.getpid() == pid:
                 cursor.execute("COMMIT") if explicit else connection.commit()

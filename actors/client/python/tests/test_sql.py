@@ -135,6 +135,18 @@ def test_forked_child_leaves_transaction_alone(url, driver, leave):
         assert conn.execute("SELECT token FROM lkactor_fence").fetchall() == [(1,)]
 
 
+@pytest.mark.parametrize("driver", [psycopg, psycopg2])
+@pytest.mark.parametrize("level", ["READ_COMMITTED", "REPEATABLE_READ", "SERIALIZABLE"])
+def test_autocommit_keeps_isolation_level(url, driver, level):
+    with closing(driver.connect(url)) as conn:
+        conn.isolation_level = psycopg.IsolationLevel[level] if driver is psycopg else level.replace("_", " ")
+        conn.autocommit = True
+        lkactor.create_fence_table(conn)
+        with lkactor.fenced(conn, ("a", 1)) as cursor:
+            cursor.execute("SHOW transaction_isolation")
+            assert cursor.fetchone() == (level.replace("_", " ").lower(),)
+
+
 def test_shared_lease_needs_slot(client):
     with closing(sqlite3.connect(":memory:")) as conn:
         lkactor.create_fence_table(conn)
