@@ -56,20 +56,26 @@ const (
 	releaseSavepoint = `RELEASE SAVEPOINT lkactor_guard`
 )
 
-// creating is the lock under which PostgreSQL creates the tables: there "if not
-// exists" is no protection from somebody who creates the same at once.
-const creating = `SELECT pg_advisory_xact_lock(7811887370228231493)`
+// createOnPostgreSQL returns a statement that creates a table unless one of that name is on the
+// search path. IF NOT EXISTS alone is racy, needs the CREATE privilege even if the table exists,
+// and checks only the first schema, where a new table would hide the tokens of the old one.
+func createOnPostgreSQL(table, columns string) []string {
+	return []string{`DO $$ BEGIN IF to_regclass('` + table + `') IS NULL THEN
+		PERFORM pg_advisory_xact_lock(7811887370228231493);
+		CREATE TABLE IF NOT EXISTS ` + table + ` (` + columns + `);
+		END IF; END $$`}
+}
 
 var dialects = [...]statements{
 	PostgreSQL: {
-		fence: []string{creating, `CREATE TABLE IF NOT EXISTS lkactor_fence (
+		fence: createOnPostgreSQL("lkactor_fence", `
 			scope bytea PRIMARY KEY,
-			token bigint NOT NULL CHECK (token >= 0))`},
-		value: []string{creating, `CREATE TABLE IF NOT EXISTS lkactor_value (
+			token bigint NOT NULL CHECK (token >= 0)`),
+		value: createOnPostgreSQL("lkactor_value", `
 			scope bytea NOT NULL,
 			name bytea NOT NULL,
 			value bytea NOT NULL,
-			PRIMARY KEY (scope, name))`},
+			PRIMARY KEY (scope, name)`),
 		// NO KEY: rows of the caller's that refer to a scope stay insertable. The
 		// isolation level is asked of the server, which may have a default of its own.
 		lock: `SELECT token, current_setting('transaction_isolation') IN ('repeatable read', 'serializable')

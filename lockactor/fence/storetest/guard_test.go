@@ -378,3 +378,20 @@ func TestCreateSchemaAtOnce(t *testing.T) {
 		wait.Wait()
 	})
 }
+
+// CreateSchema needs no privilege for existing tables, and does not hide them behind new ones.
+func TestCreateSchemaUsesExistingTables(t *testing.T) {
+	d := databases[0] // PostgreSQL
+	for _, setup := range []string{"SET ROLE pg_write_all_data", "SET search_path = pg_temp, public"} {
+		db := open(t, d.driver, d.where(t))
+		db.SetMaxOpenConns(1)
+		store := sqlfence.NewStore(db, d.dialect)
+		want(t, "create", store.CreateSchema(within(t)), nil)
+		want(t, "write", store.Write(within(t), t.Name(), "k", "v", 2), nil)
+		_, err := db.Exec(setup)
+		want(t, setup, errors.Join(err, store.CreateSchema(within(t))), nil)
+		_, err = db.Exec("RESET ROLE")
+		want(t, "reset", err, nil)
+		want(t, "stale write", store.Write(within(t), t.Name(), "k", "v", 1), fence.ErrStale)
+	}
+}

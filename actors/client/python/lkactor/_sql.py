@@ -10,15 +10,13 @@ from ._block import block
 from ._lease import Lease
 from .errors import Error, StaleTokenError
 
-_POSTGRESQL_SCHEMA = [
-    "SELECT pg_advisory_xact_lock(7811887370228231493)",  # IF NOT EXISTS alone is racy
-    """CREATE TABLE IF NOT EXISTS lkactor_fence (
-        scope bytea PRIMARY KEY, token bigint NOT NULL CHECK (token >= 0))""",
-]
-_SQLITE_SCHEMA = [
-    """CREATE TABLE IF NOT EXISTS lkactor_fence (
-        scope BLOB NOT NULL PRIMARY KEY, token INTEGER NOT NULL CHECK (token >= 0)) WITHOUT ROWID"""
-]
+# IF NOT EXISTS alone is racy, needs the CREATE privilege, and checks only the first schema.
+_POSTGRESQL_SCHEMA = """DO $$ BEGIN IF to_regclass('lkactor_fence') IS NULL THEN
+    PERFORM pg_advisory_xact_lock(7811887370228231493);
+    CREATE TABLE IF NOT EXISTS lkactor_fence (scope bytea PRIMARY KEY, token bigint NOT NULL CHECK (token >= 0));
+    END IF; END $$"""
+_SQLITE_SCHEMA = """CREATE TABLE IF NOT EXISTS lkactor_fence (
+    scope BLOB NOT NULL PRIMARY KEY, token INTEGER NOT NULL CHECK (token >= 0)) WITHOUT ROWID"""
 _PSYCOPG2_LEVELS = {1: "READ COMMITTED", 2: "REPEATABLE READ", 3: "SERIALIZABLE", 4: "READ UNCOMMITTED"}
 # This locks the row until the transaction ends, so the check and the writes are one step (P2).
 _ADVANCE = """INSERT INTO lkactor_fence (scope, token) VALUES ({0}, {0})
@@ -28,8 +26,7 @@ _ADVANCE = """INSERT INTO lkactor_fence (scope, token) VALUES ({0}, {0})
 def create_fence_table(connection: Any) -> None:
     """Create the table lkactor_fence unless it exists, and commit. Jobs may do so concurrently."""
     with _transaction(connection) as cursor:
-        for statement in _SQLITE_SCHEMA if _is_sqlite(connection) else _POSTGRESQL_SCHEMA:
-            cursor.execute(statement)
+        cursor.execute(_SQLITE_SCHEMA if _is_sqlite(connection) else _POSTGRESQL_SCHEMA)
 
 
 @block

@@ -147,6 +147,17 @@ def test_autocommit_keeps_isolation_level(url, driver, level):
             assert cursor.fetchone() == (level.replace("_", " ").lower(),)
 
 
+@pytest.mark.parametrize("setup", ["SET ROLE pg_write_all_data", "SET search_path = pg_temp, public"])
+def test_existing_table_is_used(url, setup):
+    with psycopg.connect(url, autocommit=True) as conn:
+        lkactor.create_fence_table(conn)
+        conn.execute("INSERT INTO lkactor_fence VALUES ('a', 2)")
+        conn.execute(setup)
+        lkactor.create_fence_table(conn)
+        conn.execute("RESET ROLE")
+        pytest.raises(lkactor.StaleTokenError, insert, conn, 1)
+
+
 def test_shared_lease_needs_slot(client):
     with closing(sqlite3.connect(":memory:")) as conn:
         lkactor.create_fence_table(conn)
