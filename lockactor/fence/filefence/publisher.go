@@ -26,20 +26,25 @@ type Publisher struct {
 // New returns a Publisher for root, which must be an existing directory on a local file system. A
 // relative root is resolved against the current working directory once.
 func New(root string) *Publisher {
-	path, err := filepath.Abs(root)
+	path, err := absolute(root)
 	return &Publisher{root: path, err: err, disk: posix{}}
 }
+
+// Root returns the absolute path of the root, or "" if it could not be resolved.
+func (p *Publisher) Root() string { return p.root }
 
 // File calls write with a new, empty file and then atomically renames it to name, a path below the
 // root. It keeps no earlier versions. The callback must not close or move f. The file has the
 // default mode unless the callback changes it.
 //
-// No parent of name below the root may be a symbolic link, and name must not be a directory.
+// No parent of name below the root may be a symbolic link. If name exists, it must be a regular
+// file or a link that was published under that name; otherwise the error matches [fs.ErrExist].
 //
 // File returns a *[fence.StaleError] if the scope has accepted a higher token (F1),
-// [fence.ErrWrongScope] if another scope has published name, and [fence.ErrUnsafeStore] on a
-// network file system. After [fence.ErrAmbiguous] the new file is visible but may not survive a
-// power failure. After any other error the old file is unchanged.
+// [fence.ErrWrongScope] if another scope has published name, [fence.ErrUnsafeStore] on a network
+// file system, and [fence.ErrConflict] after waiting 30 seconds for the scope's lock file. After
+// [fence.ErrAmbiguous] the new file is visible but may not survive a power failure. After any other
+// error the old file is unchanged.
 func (p *Publisher) File(
 	ctx context.Context, scope string, token lease.Token, name string, write func(f *os.File) error,
 ) error {

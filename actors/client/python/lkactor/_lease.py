@@ -3,12 +3,13 @@
 import math
 import os
 import threading
-from contextlib import suppress
-from queue import Empty, SimpleQueue
+from queue import SimpleQueue
 
-from ._clock import now, until
+from ._clock import now, wait_for
 from ._transport import Message
 from .errors import LeaseLostError
+
+REVOKED = "the lease was revoked"
 
 
 class Lease:
@@ -31,7 +32,7 @@ class Lease:
         self.scope = self.lock if self.slot is None else f"{self.lock}#{self.slot}"
         self.lost: threading.Event = _LostEvent(self)
         self._stopped: SimpleQueue[None] = SimpleQueue()
-        self._pid, self._margin, self._cause = os.getpid(), margin, ""
+        self._pid, self._margin, self._cause = os.getpid(), margin, REVOKED if granted.get("revoked") else ""
         self._deadline = _local_deadline(granted, sent)
 
     def __repr__(self) -> str:
@@ -59,7 +60,7 @@ class Lease:
         if not self._loss():
             self._deadline = max(self._deadline, _local_deadline(state, sent))
         if state.get("revoked"):
-            self._stop("the lease was revoked")
+            self._stop(REVOKED)
 
 
 def _local_deadline(state: Message, sent: float) -> float:
@@ -85,7 +86,5 @@ class _LostEvent(threading.Event):
     def wait(self, timeout: float | None = None) -> bool:
         lease, deadline = self._lease, math.inf if timeout is None else now() + timeout
         while not self.is_set() and now() < deadline:
-            with suppress(Empty):
-                lease._stopped.get(timeout=until(min(deadline, lease._deadline - lease._margin)))
-                lease._stopped.put(None)  # wake the next waiter
+            wait_for(lease._stopped, min(deadline, lease._deadline - lease._margin))
         return self.is_set()

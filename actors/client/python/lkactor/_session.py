@@ -11,13 +11,14 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from dataclasses import dataclass, field
 from queue import SimpleQueue
 
 from . import errors
-from ._clock import now, until
-from ._lease import Lease
+from ._block import block
+from ._clock import now, wait_for
+from ._lease import REVOKED, Lease
 from ._transport import MAX_BACKOFF, QUEUED, Attempt, Message, Transport, duration, spawn
 
 CLEANUP_TIMEOUT = 3.0  # how long the application waits for a release, or for a session to close
@@ -46,12 +47,12 @@ class Session:
         self._transport, self._ttl, self._connect_timeout = transport, ttl, connect_timeout
         self._pid = os.getpid()
         self._mutex = threading.RLock()  # guards the following
-        self._changed = threading.Condition(self._mutex)
+        self._changed: SimpleQueue[None] = SimpleQueue()  # see _notify
         self._requests: list[_Request] = []
         self._seq = 0
         self._ended = False
 
-    @contextmanager
+    @block
     def lock(
         self, name: str, *, timeout: float | None = None, shared: bool = False, limit: int = 0, min_hold: float = 0
     ) -> Iterator[Lease]:
@@ -59,7 +60,7 @@ class Session:
         with self.lock_all([name], timeout=timeout, shared=shared, limit=limit, min_hold=min_hold) as leases:
             yield leases[name]
 
-    @contextmanager
+    @block
     def lock_all(
         self,
         names: Iterable[str],
@@ -85,7 +86,10 @@ class Session:
                     leases = [self._acquire(request, options, deadline) for request in requests]
                     for lease in leases:
                         lease.check()
-                except (errors.DeadlockError, errors.LeaseLostError):
+                except (errors.DeadlockError, errors.LeaseLostError) as e:
+                    revoked = any(r.lease and r.lease._loss().startswith(REVOKED) for r in requests)
+                    if now() >= deadline or (revoked and not isinstance(e, errors.DeadlockError)):
+                        raise
                     with self._mutex:
                         if any(request.started for request in self._requests):
                             raise
@@ -103,18 +107,15 @@ class Session:
                 if self._has_threads():
                     with self._mutex:
                         _stop_leases(requests, "the lease was released")
-                        self._changed.notify_all()
-                        self._wait(lambda: set(requests).isdisjoint(self._requests), now() + CLEANUP_TIMEOUT)
+                        self._notify()
+                    self._wait(lambda: set(requests).isdisjoint(self._requests), now() + CLEANUP_TIMEOUT)
 
     def _acquire(self, request: _Request, options: Message, deadline: float) -> Lease:
         self._check()
         # However short the timeout is, allow enough time to learn whether the lock is free.
         respond_by = max(deadline, now() + self._connect_timeout)
-        with self._mutex:
-            if not self._wait(lambda: all(r.lease and not r.done for r in self._requests), respond_by):
-                raise errors.UnavailableError(f"lock {request.lock!r}: an earlier request is still pending")
-            request.seq = self._seq = self._seq + 1  # step 3
-            self._requests.append(request)
+        if not self._wait(lambda: self._register(request), respond_by):
+            raise errors.UnavailableError(f"lock {request.lock!r}: an earlier request is still pending")
         body = options | {"seq": request.seq, "lock": request.lock, "noWait": now() >= deadline}
         queued = None
         while True:
@@ -132,10 +133,10 @@ class Session:
                     queued = result.response
                 elif result.response["status"] == "ACQUIRE_STATUS_GRANTED":
                     lease = Lease(result.response["lease"], result.sent, margin=self._ttl / 10)
-                    if not lease.lost.is_set():  # otherwise the response is too old (step 4)
-                        lease._update(result.response["lease"], result.sent)
+                    if lease._loss() in ("", REVOKED):  # otherwise the response is too old (step 4)
                         request.lease = lease
-                        self._changed.notify_all()
+                        self._notify()
+                        lease.check()
                         return lease
                 else:
                     error = _acquire_error(request.lock, result.response)
@@ -143,13 +144,17 @@ class Session:
                         _stop_leases(self._requests, str(error))  # step 8
                     raise error
 
+    def _register(self, request: _Request) -> bool:
+        """Add request unless an earlier one is pending (step 3). The caller must hold the mutex."""
+        if idle := all(r.lease and not r.done for r in self._requests):
+            request.seq = self._seq = self._seq + 1
+            self._requests.append(request)
+        return idle
+
     def _keep_alive(self) -> None:
         """Send keepalives until the session ends (step 2)."""
         sent = now()
-        while True:
-            with self._mutex:
-                if self._wait(lambda: self._ended, sent + min(self._ttl / 3, MAX_KEEPALIVE_INTERVAL)):
-                    return
+        while not self._wait(lambda: self._ended, sent + min(self._ttl / 3, MAX_KEEPALIVE_INTERVAL)):
             if result := self._call_until_ended("KeepAlive", {}):
                 sent = result.sent
                 with self._mutex:
@@ -167,13 +172,13 @@ class Session:
             elif state := listed.get((request.lock, request.lease.token)):
                 request.lease._update(state, sent)
             elif decided:
-                request.lease._stop("the lease was revoked by force")
+                request.lease._stop(f"{REVOKED} by force")
 
     def _monitor(self) -> None:
         """Clean up expired leases and finished requests until the session ends (steps 7 and 9)."""
-        with self._mutex:
-            while not self._ended:
-                wake_at = math.inf
+        while not self._ended:
+            with self._mutex:
+                changed, wake_at = self._changed, math.inf
                 for request in self._requests:
                     if request.lease and now() >= request.lease._deadline:
                         request.done = True
@@ -183,7 +188,7 @@ class Session:
                         with suppress(RuntimeError):  # out of threads; try again in the next round
                             spawn(self._clean_up, request)
                             request.cleaning = True
-                self._changed.wait(until(wake_at))
+            wait_for(changed, wake_at)
 
     def _clean_up(self, request: _Request) -> None:
         if request.lease:
@@ -194,7 +199,7 @@ class Session:
             self._call_until_ended("CancelAcquire", {"seq": request.seq})
         with self._mutex:
             self._requests.remove(request)
-            self._changed.notify_all()
+            self._notify()
 
     def _close(self) -> None:
         if self._has_threads():
@@ -206,7 +211,7 @@ class Session:
         with self._mutex:
             self._ended = True
             _stop_leases(self._requests, cause)
-            self._changed.notify_all()
+            self._notify()
 
     def _call(
         self,
@@ -231,12 +236,20 @@ class Session:
         return None
 
     def _wait(self, condition: Callable[[], bool], deadline: float) -> bool:
-        """With the mutex held, wait for condition or the session's end. Return False on timeout."""
-        while not (self._ended or condition()):
+        """Wait until the session ends or condition holds under the mutex. False means timeout."""
+        while True:
+            with self._mutex:
+                if self._ended or condition():
+                    return True
+                changed = self._changed
             if now() >= deadline:
                 return False
-            self._changed.wait(until(deadline))
-        return True
+            wait_for(changed, deadline)
+
+    def _notify(self) -> None:
+        """Wake all waiting threads. The caller must hold the mutex."""
+        changed, self._changed = self._changed, SimpleQueue()
+        changed.put(None)
 
     def _check(self) -> None:
         if self._pid != os.getpid():

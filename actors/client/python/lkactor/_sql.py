@@ -1,22 +1,23 @@
 """Fenced DB-API transactions, on the same table as the Go package sqlfence."""
 
+import os
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from typing import Any
 
+from ._block import block
 from ._lease import Lease
 from .errors import Error, StaleTokenError
 
-_POSTGRESQL_SCHEMA = [
-    "SELECT pg_advisory_xact_lock(7811887370228231493)",  # IF NOT EXISTS alone is racy
-    """CREATE TABLE IF NOT EXISTS lkactor_fence (
-        scope bytea PRIMARY KEY, token bigint NOT NULL CHECK (token >= 0))""",
-]
-_SQLITE_SCHEMA = [
-    """CREATE TABLE IF NOT EXISTS lkactor_fence (
-        scope BLOB NOT NULL PRIMARY KEY, token INTEGER NOT NULL CHECK (token >= 0)) WITHOUT ROWID"""
-]
+# IF NOT EXISTS alone is racy, needs the CREATE privilege, and checks only the first schema.
+_POSTGRESQL_SCHEMA = """DO $$ BEGIN IF to_regclass('lkactor_fence') IS NULL THEN
+    PERFORM pg_advisory_xact_lock(7811887370228231493);
+    CREATE TABLE IF NOT EXISTS lkactor_fence (scope bytea PRIMARY KEY, token bigint NOT NULL CHECK (token >= 0));
+    END IF; END $$"""
+_SQLITE_SCHEMA = """CREATE TABLE IF NOT EXISTS lkactor_fence (
+    scope BLOB NOT NULL PRIMARY KEY, token INTEGER NOT NULL CHECK (token >= 0)) WITHOUT ROWID"""
+_PSYCOPG2_LEVELS = {1: "READ COMMITTED", 2: "REPEATABLE READ", 3: "SERIALIZABLE", 4: "READ UNCOMMITTED"}
 # This locks the row until the transaction ends, so the check and the writes are one step (P2).
 _ADVANCE = """INSERT INTO lkactor_fence (scope, token) VALUES ({0}, {0})
     ON CONFLICT (scope) DO UPDATE SET token = excluded.token WHERE lkactor_fence.token <= excluded.token"""
@@ -25,11 +26,10 @@ _ADVANCE = """INSERT INTO lkactor_fence (scope, token) VALUES ({0}, {0})
 def create_fence_table(connection: Any) -> None:
     """Create the table lkactor_fence unless it exists, and commit. Jobs may do so concurrently."""
     with _transaction(connection) as cursor:
-        for statement in _SQLITE_SCHEMA if _is_sqlite(connection) else _POSTGRESQL_SCHEMA:
-            cursor.execute(statement)
+        cursor.execute(_SQLITE_SCHEMA if _is_sqlite(connection) else _POSTGRESQL_SCHEMA)
 
 
-@contextmanager
+@block
 def fenced(connection: Any, lease: Lease | tuple[str, int], *more: Lease | tuple[str, int]) -> Iterator[Any]:
     """Run a with block in one transaction that first checks the token, and yield a cursor.
 
@@ -39,7 +39,7 @@ def fenced(connection: Any, lease: Lease | tuple[str, int], *more: Lease | tuple
     or rolls back if the block raises. The block itself must do neither.
     """
     tokens = sorted(map(_scope_and_token, (lease, *more)))
-    parameter = "?" if _is_sqlite(connection) else "%s"
+    parameter, pid = "?" if _is_sqlite(connection) else "%s", os.getpid()
     with _transaction(connection) as cursor:
         for scope, token in tokens:
             cursor.execute(_ADVANCE.format(parameter), (scope.encode(), token))
@@ -52,7 +52,8 @@ def fenced(connection: Any, lease: Lease | tuple[str, int], *more: Lease | tuple
         with closing(connection.cursor()) as work:
             yield work
         try:
-            cursor.execute("RELEASE SAVEPOINT lkactor_guard")  # fails in any other transaction
+            if os.getpid() == pid:
+                cursor.execute("RELEASE SAVEPOINT lkactor_guard")  # fails in any other transaction
         except Exception as e:
             raise Error(f"the fenced transaction ended or failed inside the block: {e}") from e
 
@@ -69,6 +70,15 @@ def _is_sqlite(connection: Any) -> bool:
     return "sqlite3" in sys.modules and isinstance(connection, sys.modules["sqlite3"].Connection)
 
 
+def _begin(connection: Any) -> str:
+    """Return a BEGIN statement that keeps the isolation level of a PostgreSQL connection."""
+    level = connection.isolation_level
+    if not isinstance(level, int):
+        return "BEGIN"
+    name = getattr(level, "name", _PSYCOPG2_LEVELS[level])  # psycopg has an enum instead
+    return f"BEGIN ISOLATION LEVEL {name.replace('_', ' ')}"
+
+
 @contextmanager
 def _transaction(connection: Any) -> Iterator[Any]:
     # Unless autocommit is off, the driver may not begin a transaction, and may ignore commit().
@@ -79,13 +89,16 @@ def _transaction(connection: Any) -> Iterator[Any]:
         busy = not connection.closed and connection.info.transaction_status != 0
     if busy:
         raise Error("the connection is already in a transaction; commit or roll back first")
+    pid = os.getpid()  # a forked child shares the connection, and must not end the transaction
     with closing(connection.cursor()) as cursor:
         try:
             if explicit:
-                cursor.execute("BEGIN")
+                cursor.execute(_begin(connection))
             yield cursor
-            cursor.execute("COMMIT") if explicit else connection.commit()
+            if os.getpid() == pid:
+                cursor.execute("COMMIT") if explicit else connection.commit()
         except BaseException:
             with suppress(Exception):  # report the original error
-                cursor.execute("ROLLBACK") if explicit else connection.rollback()
+                if os.getpid() == pid:
+                    cursor.execute("ROLLBACK") if explicit else connection.rollback()
             raise

@@ -116,6 +116,48 @@ def test_check_and_write_are_atomic(url):
         successor.result(TIMEOUT)
 
 
+@pytest.mark.parametrize("driver", ["psycopg", "psycopg2"])
+@pytest.mark.parametrize("leave", ["sys.exit()", "pass"])
+def test_forked_child_leaves_transaction_alone(url, driver, leave):
+    code = f"""
+        import os, sys, lkactor, {driver}
+        db = {driver}.connect({url!r})
+        lkactor.create_fence_table(db)
+        with lkactor.fenced(db, ("a", 1)) as cursor:
+            if os.fork():
+                print(os.wait()[1])
+            else:
+                {leave}
+    """
+    with Job(code) as job:
+        assert job.finish() == "0\n"
+    with psycopg.connect(url) as conn:
+        assert conn.execute("SELECT token FROM lkactor_fence").fetchall() == [(1,)]
+
+
+@pytest.mark.parametrize("driver", [psycopg, psycopg2])
+@pytest.mark.parametrize("level", ["READ_COMMITTED", "REPEATABLE_READ", "SERIALIZABLE"])
+def test_autocommit_keeps_isolation_level(url, driver, level):
+    with closing(driver.connect(url)) as conn:
+        conn.isolation_level = psycopg.IsolationLevel[level] if driver is psycopg else level.replace("_", " ")
+        conn.autocommit = True
+        lkactor.create_fence_table(conn)
+        with lkactor.fenced(conn, ("a", 1)) as cursor:
+            cursor.execute("SHOW transaction_isolation")
+            assert cursor.fetchone() == (level.replace("_", " ").lower(),)
+
+
+@pytest.mark.parametrize("setup", ["SET ROLE pg_write_all_data", "SET search_path = pg_temp, public"])
+def test_existing_table_is_used(url, setup):
+    with psycopg.connect(url, autocommit=True) as conn:
+        lkactor.create_fence_table(conn)
+        conn.execute("INSERT INTO lkactor_fence VALUES ('a', 2)")
+        conn.execute(setup)
+        lkactor.create_fence_table(conn)
+        conn.execute("RESET ROLE")
+        pytest.raises(lkactor.StaleTokenError, insert, conn, 1)
+
+
 def test_shared_lease_needs_slot(client):
     with closing(sqlite3.connect(":memory:")) as conn:
         lkactor.create_fence_table(conn)

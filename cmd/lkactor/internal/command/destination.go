@@ -1,10 +1,13 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -37,12 +40,13 @@ func openDestination(ctx context.Context, dest string) (destination, error) {
 	if dest == "" || strings.Contains(dest, "://") {
 		return nil, exitf(ExitUsage, "DEST must be a local path or s3://BUCKET/PREFIX")
 	}
-	dest = filepath.Clean(dest)
-	root := filepath.Dir(dest)
+	// Don't clean the path: "link/.." need not be the directory that contains the link.
+	root, name := filepath.Split(strings.TrimRight(dest, string(filepath.Separator)))
+	root = cmp.Or(root, ".")
 	if _, err := os.Stat(root); errors.Is(err, fs.ErrNotExist) {
 		return nil, exitf(ExitConfig, "the directory %s does not exist; create or mount it", root)
 	}
-	return localDestination{filefence.New(root), filepath.Base(dest)}, nil
+	return localDestination{filefence.New(root), name}, nil
 }
 
 // A localDestination binds a filefence.Publisher to one name.
@@ -74,6 +78,8 @@ func destinationError(ctx context.Context, dest string, err error) error {
 	case isStale:
 		return exitf(ExitLost, "%s: stale token %d: a later holder of %q has published with token %d",
 			dest, stale.Refused, stale.Scope, stale.Accepted)
+	case response.StatusCode == http.StatusForbidden: // even if ambiguous, since a retry cannot help
+		return exitf(ExitForbidden, "%w\nCheck the AWS credentials and the bucket's policy.", err)
 	case errors.Is(err, fence.ErrAmbiguous):
 		return exitf(ExitUnavailable, "%w\nReaders see either the old or the new version. Publish again.", err)
 	case ctx.Err() != nil:
@@ -84,14 +90,15 @@ func destinationError(ctx context.Context, dest string, err error) error {
 		return &codeError{ExitUsage, err}
 	case errors.Is(err, fence.ErrWrongScope):
 		return exitf(ExitConfig, "%w\nPublish under that lock, or choose another destination.", err)
-	case errors.Is(err, fence.ErrUnsafeStore), response.Code == minio.NoSuchBucket:
+	case errors.Is(err, fence.ErrUnsafeStore), errors.Is(err, fs.ErrExist), response.Code == minio.NoSuchBucket:
 		return &codeError{ExitConfig, err}
-	case response.StatusCode == http.StatusForbidden:
-		return exitf(ExitForbidden, "%w\nCheck the AWS credentials and the bucket's policy.", err)
 	case errors.Is(err, fs.ErrPermission):
 		return &codeError{ExitForbidden, err}
-	case errors.As(err, new(*url.Error)), errors.Is(err, context.DeadlineExceeded):
+	case errors.As(err, new(*url.Error)), errors.As(err, new(*net.OpError)), errors.Is(err, context.DeadlineExceeded):
 		return exitf(ExitUnavailable, "%w\nCheck AWS_ENDPOINT_URL, and that the store is running.", err)
+	case errors.Is(err, io.ErrUnexpectedEOF), response.Code == minio.NoSuchUpload:
+		// If the response that completes an upload is lost, the retry no longer finds the upload.
+		return exitf(ExitUnavailable, "%w\nA response from the store was lost. Try again.", err)
 	case response.StatusCode >= http.StatusInternalServerError, errors.Is(err, fence.ErrConflict):
 		return &codeError{ExitUnavailable, err}
 	}
