@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sync/semaphore"
@@ -55,7 +56,7 @@ func newJournal(dir string, o Options) (*Journal, error) {
 	if err != nil {
 		return nil, err
 	}
-	if dir, err = filepath.Abs(dir); err != nil { // the working directory may change
+	if dir, err = absolute(dir); err != nil { // the working directory may change
 		return nil, err
 	}
 	j := &Journal{
@@ -159,4 +160,17 @@ func wrap(err *error, format string, args ...any) {
 	if *err != nil {
 		*err = fmt.Errorf("durable: %s: %w", fmt.Sprintf(format, args...), *err)
 	}
+}
+
+// absolute is like filepath.Abs, but ignores the symbolic links in $PWD. Otherwise "../data" would
+// depend on how the shell reached its directory, and a restart could begin again at token 1.
+func absolute(dir string) (string, error) {
+	if !strings.HasPrefix(filepath.Clean(dir), "..") {
+		return filepath.Abs(dir)
+	}
+	wd, err := os.Getwd()
+	if err == nil {
+		wd, err = filepath.EvalSymlinks(wd)
+	}
+	return filepath.Join(wd, dir), err
 }

@@ -164,3 +164,15 @@ func TestCloseFailsRunningEngine(t *testing.T) {
 		wantError(t, m.awaitFailure(), "closed")
 	}
 }
+
+func TestOpenFromSymlinkedWorkingDirectory(t *testing.T) {
+	root := t.TempDir()
+	must(t, os.MkdirAll(filepath.Join(root, "releases", "5"), 0o700))
+	must(t, os.Symlink(filepath.Join("releases", "5"), filepath.Join(root, "current")))
+	t.Chdir(filepath.Join(root, "current"))
+	j, err := Open("../data", Options{})
+	must(t, err)
+	must(t, j.Close())
+	_, err = os.Stat(filepath.Join(root, "releases", "data", identityFile))
+	must(t, err)
+}
