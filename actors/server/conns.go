@@ -18,25 +18,56 @@ const (
 	// maxAnonymousConns limits their number. A new one replaces the oldest, so idle connections
 	// cannot lock users out.
 	maxAnonymousConns = 1024
+	// They also get at most 1/anonymousFileFraction of the process's file descriptors.
+	anonymousFileFraction = 4
 	// maxAnonymousStreams limits the unauthenticated HTTP/2 requests in progress, not counting one
 	// per connection.
 	maxAnonymousStreams = 1024
 )
 
+// unusedTimeout is how long a user's connection stays open without an authenticated call, whatever
+// else it carries. It exceeds idleTimeout so that net/http closes an idle connection gracefully.
+const unusedTimeout = idleTimeout + 5*time.Second
+
 // conns tracks the connections of the public port.
 type conns struct {
+	maxAnonymous int
+
 	mu        sync.Mutex
 	open      map[net.Conn]*conn
 	anonymous list.List // of *conn, oldest first
 	streams   gauge     // see maxAnonymousStreams
 }
 
+func newConns() *conns {
+	limit := min(maxAnonymousConns, openFileLimit()/anonymousFileFraction)
+	return &conns{maxAnonymous: max(1, int(limit)), open: make(map[net.Conn]*conn)}
+}
+
 type conn struct {
 	socket  net.Conn                // below TLS, so that Close does not block
-	owner   atomic.Pointer[account] // nil while the connection is anonymous
-	timer   *time.Timer
-	streams gauge         // 1 while an unauthenticated request is in progress
-	element *list.Element // in conns.anonymous, or nil; guarded by conns.mu
+	owner   atomic.Pointer[account] // nil while the connection is anonymous, and once it is closed
+	timer   *time.Timer             // calls expire
+	calls   gauge                   // the authenticated calls in progress
+	streams gauge                   // 1 while an unauthenticated request is in progress
+	element *list.Element           // in conns.anonymous, or nil; guarded by conns.mu
+}
+
+// expire closes the connection, unless it has an owner and is in use.
+func (c *conn) expire() {
+	if c.owner.Load() == nil || c.calls.n.Load() == 0 {
+		c.socket.Close()
+	}
+}
+
+// startCall records an authenticated call. The caller must call endCall afterwards.
+func (c *conn) startCall() { c.calls.add(1) }
+
+func (c *conn) endCall() {
+	if c.owner.Load() != nil {
+		c.timer.Reset(unusedTimeout)
+	}
+	c.calls.add(-1)
 }
 
 type connKey struct{}
@@ -49,13 +80,13 @@ func (cs *conns) accept(ctx context.Context, nc net.Conn) context.Context {
 	}
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	if cs.anonymous.Len() == maxAnonymousConns {
+	if cs.anonymous.Len() == cs.maxAnonymous {
 		oldest := cs.anonymous.Front().Value.(*conn)
 		cs.unlist(oldest)
 		oldest.socket.Close()
 	}
 	cs.open[nc], c.element = c, cs.anonymous.PushBack(c)
-	c.timer = time.AfterFunc(anonymousTimeout, func() { c.socket.Close() })
+	c.timer = time.AfterFunc(anonymousTimeout, c.expire)
 	return context.WithValue(ctx, connKey{}, c)
 }
 
@@ -69,8 +100,9 @@ func (cs *conns) update(nc net.Conn, state http.ConnState) {
 	if c := cs.open[nc]; c != nil {
 		delete(cs.open, nc)
 		cs.unlist(c)
-		if owner := c.owner.Load(); owner != nil {
+		if owner := c.owner.Swap(nil); owner != nil {
 			owner.conns.add(-1)
+			c.timer.Stop()
 		}
 	}
 }
@@ -84,11 +116,10 @@ func (cs *conns) unlist(c *conn) {
 	}
 }
 
-// adopt assigns the connection of r to an account, if it is anonymous. It returns false if the
-// account already has limit connections.
-func (cs *conns) adopt(r *http.Request, owner *account, limit int) bool {
-	c, _ := r.Context().Value(connKey{}).(*conn)
-	if c == nil || c.owner.Load() != nil {
+// adopt assigns c to an account, if it is anonymous. It returns false if the account already has
+// limit connections.
+func (cs *conns) adopt(c *conn, owner *account, limit int) bool {
+	if c.owner.Load() != nil {
 		return true
 	}
 	cs.mu.Lock()
@@ -104,12 +135,6 @@ func (cs *conns) adopt(r *http.Request, owner *account, limit int) bool {
 	return true
 }
 
-// isAnonymous reports whether no user has made a call over the connection of r.
-func isAnonymous(r *http.Request) bool {
-	c, _ := r.Context().Value(connKey{}).(*conn)
-	return c != nil && c.owner.Load() == nil
-}
-
 // serveAnonymous calls respond for an unauthenticated request. Beyond maxAnonymousStreams it resets
 // the stream instead, and closes the connection unless users share it, as they do behind a proxy.
 func (cs *conns) serveAnonymous(w http.ResponseWriter, r *http.Request, respond func()) {
@@ -121,7 +146,7 @@ func (cs *conns) serveAnonymous(w http.ResponseWriter, r *http.Request, respond 
 	case cs.streams.tryAdd(1, maxAnonymousStreams):
 		defer cs.streams.add(-1)
 	default:
-		if isAnonymous(r) {
+		if c.owner.Load() == nil {
 			c.socket.Close()
 		}
 		panic(http.ErrAbortHandler)

@@ -58,7 +58,7 @@ const (
 // to loopback clients only.
 type Config struct {
 	// Authenticate identifies the user of a request. The text of its error is sent to the client.
-	// It is called concurrently, and again before each message of Watch and Backup. If it is nil,
+	// It is called concurrently, and repeatedly during Watch, Backup and reflection. If it is nil,
 	// requests from loopback come from [access.Local] and others are denied. Package authfile has an
 	// implementation. The server keeps a small record for every user name that it has seen.
 	Authenticate func(*http.Request) (*access.User, error)
@@ -80,7 +80,7 @@ type Server struct {
 	members *http.Server // serves the calls that other members forward
 	peers   *peers
 
-	conns        conns
+	conns        *conns
 	accounts     sync.Map // of *account, by user name
 	failedLogins *limitedLog
 
@@ -93,7 +93,7 @@ func New(engine *actors.Engine, config Config) *Server {
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	s := &Server{engine: engine, config: config, peers: newPeers(config.Journal.Dial)}
 	s.stopping, s.stop = context.WithCancel(context.Background())
-	s.conns.open, s.failedLogins = make(map[net.Conn]*conn), newLimitedLog(config.Logger)
+	s.conns, s.failedLogins = newConns(), newLimitedLog(config.Logger)
 
 	open, protected := http.NewServeMux(), http.NewServeMux()
 	s.registerProbes(open)

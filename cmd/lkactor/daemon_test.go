@@ -5,8 +5,10 @@ package main
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -22,6 +24,19 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// fullPipe creates a named pipe on which every write blocks, and returns its only reader.
+func (sh *shell) fullPipe(name string) *os.File {
+	sh.run("mkfifo "+name, 0, "")
+	pipe, err := os.OpenFile(filepath.Join(sh.dir, name), os.O_RDWR, 0)
+	check(sh.t, err)
+	sh.t.Cleanup(func() { pipe.Close() })
+	size, err := unix.FcntlInt(pipe.Fd(), unix.F_GETPIPE_SZ, 0)
+	check(sh.t, err)
+	_, err = io.WriteString(pipe, strings.Repeat("x", size))
+	check(sh.t, err)
+	return pipe
+}
+
 func TestServeSurvivesSignalsAndLogPipes(t *testing.T) {
 	t.Parallel()
 	for _, state := range []string{"closed", "full"} {
@@ -29,14 +44,7 @@ func TestServeSurvivesSignalsAndLogPipes(t *testing.T) {
 			t.Parallel()
 			sh, address := newShell(t), freeAddress()
 			sh.env = append(sh.env, "LKACTOR_SERVER="+address)
-			sh.run("mkfifo pipe", 0, "")
-			pipe, err := os.OpenFile(filepath.Join(sh.dir, "pipe"), os.O_RDWR, 0)
-			check(t, err)
-			defer pipe.Close()
-			size, err := unix.FcntlInt(pipe.Fd(), unix.F_GETPIPE_SZ, 0)
-			check(t, err)
-			_, err = io.WriteString(pipe, strings.Repeat("x", size))
-			check(t, err)
+			pipe := sh.fullPipe("pipe")
 
 			srv := sh.start("lkactor serve --log-level debug --listen " + address + " >pipe 2>&1")
 			job := sh.holder("--lock a")
@@ -155,5 +163,23 @@ func TestRecoveryCommands(t *testing.T) {
 	for _, flags := range []string{"--data d" + skip, "--data restored"} {
 		sh.serve(flags)
 		sh.run("lkactor run --lock exports --wait 0s -- true", 75, "minimum hold")
+	}
+}
+
+func TestAnonymousConnectionsLeaveDescriptorsFree(t *testing.T) {
+	t.Parallel()
+	const limit = 64
+	sh := newShell(t)
+	srv := sh.startScript(fmt.Sprintf("ulimit -n %d; exec lkactor serve --memory --listen 127.0.0.1:0", limit))
+	address := srv.await(`serves locks on (\S+) `)
+	for range limit {
+		conn, err := net.Dial("tcp", address)
+		check(t, err)
+		defer conn.Close()
+	}
+	sh.run("lkactor run --server "+address+" --lock a -- true", 0, "^$")
+	srv.stop()
+	if log := srv.out.String(); strings.Contains(log, "too many open files") {
+		t.Errorf("the server ran out of descriptors:\n%s", log)
 	}
 }

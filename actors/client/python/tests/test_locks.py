@@ -43,6 +43,13 @@ def test_shared_locks_exclude_writer(client):
             token(client, "a", timeout=0)
 
 
+def test_blocks_are_not_decorators(client):
+    with client.session() as session:
+        locks = [block for owner in (client, session) for block in (owner.lock("a"), owner.lock_all(["a"]))]
+        for block in *locks, client.session(), lkactor.fenced(None, ("a", 1)):
+            pytest.raises(TypeError, block, print).match("with statement")
+
+
 def test_semaphore(client):
     with client.lock("a", limit=2) as first, client.lock("a", limit=2, timeout=0) as second:
         assert (first.slot, first.scope, second.scope) == (0, "a#0", "a#1")
@@ -96,6 +103,18 @@ def test_revocation(server, client, fast_keepalives, force):
         pytest.raises(lkactor.LeaseLostError, lease.check)
         assert server.counts("a") == (0 if force else 1, 0)
     assert server.counts("a") == (0, 0)
+
+
+@pytest.mark.parametrize("force", [False, True])
+def test_revocation_while_waiting_does_not_start_over(server, client, fast_keepalives, force):
+    with client.session() as session:
+        with client.lock("b"):
+            waiter = background(lambda: session.lock_all(["a", "b"]).__enter__())
+            server.await_counts("b", 1, 1)
+            lease = session._requests[0].lease
+            server.revoke(lease, force)
+            assert lease.lost.wait(TIMEOUT)
+        pytest.raises(lkactor.LeaseLostError, waiter.result, TIMEOUT).match("revoked")
 
 
 def test_session_end_stops_leases_and_waits(server, client):

@@ -26,6 +26,8 @@ const (
 	minRunTTL = time.Second
 	// maxRunDuration is the service's limit for a TTL (N1) and a minimum hold (N10).
 	maxRunDuration = 24 * time.Hour
+	// maxSessionNameBytes is the service's limit for a name.
+	maxSessionNameBytes = 1 << 10
 )
 
 // runFlags holds the flags of lkactor run.
@@ -69,12 +71,15 @@ The exit code is that of the command. It is 75 if a lock is still held after
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			r.hasWait, r.name = cmd.Flags().Changed("wait"), cmp.Or(r.name, strings.ToValidUTF8(args[0], "?"))
+			r.hasWait, r.name = cmd.Flags().Changed("wait"), cmp.Or(r.name, defaultSessionName(args[0]))
 			if !cmd.Flags().Changed("verbose") {
 				r.verbose = isTerminal(cmd.ErrOrStderr())
 			}
 			if err := r.validate(cmd.Flags()); err != nil {
 				return err
+			}
+			if err := guard.Check(); err != nil {
+				return exitf(ExitConfig, "cannot track the command's processes: %w", err)
 			}
 			return r.run(cmd.Context(), args, cmd.ErrOrStderr())
 		},
@@ -93,6 +98,12 @@ The exit code is that of the command. It is 75 if a lock is still held after
 	f.SetInterspersed(false) // flags after the command are the command's
 	r.conn.addFlags(f)
 	return cmd
+}
+
+// defaultSessionName returns a valid session name for any command. It keeps the end of a long path.
+func defaultSessionName(command string) string {
+	command = command[max(0, len(command)-maxSessionNameBytes):]
+	return cmp.Or(strings.ToValidUTF8(command, "?"), "?")
 }
 
 func (r *runFlags) validate(f *pflag.FlagSet) error {
@@ -122,7 +133,8 @@ func (r *runFlags) validate(f *pflag.FlagSet) error {
 // signal once the locks are released.
 func (r *runFlags) run(ctx context.Context, command []string, stderr io.Writer) error {
 	ctx, signals := guard.CatchSignals(ctx)
-	result, err := r.runJob(ctx, signals, command, stderr)
+	defer signals.Restore() // the caller may block while it prints the error
+	result, err := r.runJob(ctx, signals, command, newNoticeWriter(stderr))
 	if err != nil && !result.Lost && ctx.Err() != nil {
 		result.Signal, err = cmp.Or(signals.Interruption(), startupSignal(ctx)), nil
 	}
