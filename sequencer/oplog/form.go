@@ -22,7 +22,7 @@ func FormOf(op *lease.Operation, text string) *lease.Form {
 	}
 	args, isList := openList(text)
 	if !isList {
-		return describe("O1", "the operation", text, "is no array")
+		return describe("O1", "the operation", text, "is not an array")
 	}
 	name, _ := args.next()
 	at, timed := args.next()
@@ -57,7 +57,7 @@ func kindOf(name element) (lease.Kind, *lease.Form) {
 	if kind, known := lease.ParseKind(word); known {
 		return kind, nil
 	}
-	return lease.Refused, describe("O2", "the name", name.text, "is that of no operation")
+	return lease.Refused, describe("O2", "the name", name.text, "is not a known operation")
 }
 
 // namesIn gives the client and the lock that the arguments of an operation name, empty where
@@ -89,7 +89,7 @@ func formOfRepeat(args list) *lease.Form {
 	if fault := notWithin(given[1], 0, lease.MaxMagnitude); fault != "" {
 		return describe("R3", "the step", given[1].text, fault)
 	}
-	return describe("R3", "the template", given[2].text, "is none that can be repeated")
+	return describe("R3", "the template", given[2].text, "cannot be repeated")
 }
 
 // formOfTemplate says what is wrong with the template of a repeat that every run is refused
@@ -125,7 +125,7 @@ func formOfArguments(kind lease.Kind, args list, code lease.Code) *lease.Form {
 			return describe("O6", fieldNames[f], e.text, fault)
 		}
 	}
-	return describe("O6", "an argument", "", "is not as it has to be") // for the sake of completeness
+	return describe("O6", "an argument", "", "is invalid") // for the sake of completeness
 }
 
 func miscounted(kind lease.Kind, given []element, takes string) *lease.Form {
@@ -159,9 +159,9 @@ func notWithin(e element, least, most int64) string {
 	n, ok := integer(e.text)
 	switch c := e.text[0]; {
 	case !ok && (c == '-' || '0' <= c && c <= '9'):
-		return "is no integer: it has a fraction or an exponent"
+		return "is not an integer: it has a fraction or an exponent"
 	case !ok:
-		return "is no integer"
+		return "is not an integer"
 	case n < least || n > most:
 		return fmt.Sprintf("is not from %d to %d", least, most)
 	}
@@ -171,7 +171,7 @@ func notWithin(e element, least, most int64) string {
 // notText says why a JSON value is no string (O10).
 func notText(e element) string {
 	if e.text[0] == '"' {
-		return "is no valid Unicode"
+		return "is not valid Unicode"
 	}
-	return "is no string"
+	return "is not a string"
 }
