@@ -1,0 +1,131 @@
+package trace
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/history"
+	"github.com/leasekeeper/lkactor/sequencer/oplog"
+)
+
+// peekSize is how much of a log is examined to detect its format.
+const peekSize = 64 << 10
+
+var (
+	plainStart     = regexp.MustCompile(`^\s*(\[\s*[\["\]]|(\[\s*)?\{\s*("result".*?)?"op"\s*:\s*\[)`)
+	operationStart = regexp.MustCompile(`^\[\s*"\w+"\s*,\s*[-\d]`)
+)
+
+// A Log is an input whose format is detected from its content.
+type Log struct {
+	io.Reader
+	Name string // for messages
+	// Warnings lists the irregularities that [Log.Run] tolerated.
+	Warnings []string
+
+	start []byte
+}
+
+// NewLog reads the start of r. It returns an error if that fails or r is empty.
+func NewLog(r io.Reader, name string) (*Log, error) {
+	buffered := bufio.NewReaderSize(r, peekSize)
+	start, err := buffered.Peek(peekSize)
+	start = bytes.Clone(bytes.TrimSpace(start))
+	switch {
+	case err != nil && err != io.EOF:
+		return nil, err
+	case err == io.EOF && len(start) == 0:
+		return nil, fmt.Errorf("%s:1: the log is empty", name)
+	}
+	return &Log{Reader: buffered, Name: name, start: start}, nil
+}
+
+// IsHistory reports whether l is a history file.
+func (l *Log) IsHistory() bool { return history.Detect(l.start) }
+
+// IsPlain reports whether l starts like a plain log, with or without recorded results.
+func (l *Log) IsPlain() bool { return plainStart.Match(l.start) }
+
+// Decoder returns a decoder for a plain log or a file of results, which may be one JSON array or
+// one value per line.
+func (l *Log) Decoder() *oplog.Decoder {
+	first := jsontext.NewDecoder(bytes.NewReader(l.start), jsontext.AllowInvalidUTF8(true))
+	severalValues := first.SkipValue() == nil && first.InputOffset() < int64(len(l.start))
+	if severalValues || operationStart.Match(l.start) || !bytes.HasPrefix(l.start, []byte("[")) {
+		return oplog.NewDecoder(l, l.Name, oplog.Lines)
+	}
+	return oplog.NewDecoder(l, l.Name, oplog.Array)
+}
+
+// Run runs a plain log or a history file and calls emit for each event. It stops at the first
+// error from emit and returns it. Errors in the log start with its name and a line number.
+func (l *Log) Run(ctx context.Context, emit func(*Event) error) error {
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	run := l.runPlain
+	if l.IsHistory() {
+		run = l.runHistory
+	}
+	err := run(ctx, func(e *Event) {
+		if ctx.Err() == nil {
+			if err := emit(e); err != nil {
+				stop(err)
+			}
+		}
+	})
+	return cmp.Or(context.Cause(ctx), err)
+}
+
+func (l *Log) runPlain(ctx context.Context, emit func(*Event)) error {
+	decoder, p := l.Decoder(), NewPlain(emit)
+	for ctx.Err() == nil {
+		var op lease.Operation
+		record, err := decoder.NextRecord(&op)
+		switch {
+		case err == io.EOF && p.position.Operation == 0:
+			return fmt.Errorf("%s:1: the log has no operations", l.Name)
+		case err == io.EOF:
+			return nil
+		case err != nil:
+			return err
+		}
+		if now := p.machine.Now(); !op.Timeless() && op.At < now && l.Warnings == nil {
+			l.Warnings = append(l.Warnings, fmt.Sprintf(
+				"%s: operation %d goes back in time, from %d to %d; the clock stays at %[3]d (O11)",
+				l.Name, p.position.Operation+1, now, op.At))
+		}
+		p.Do(&op, record.Op)
+	}
+	return nil
+}
+
+func (l *Log) runHistory(ctx context.Context, emit func(*Event)) error {
+	reader, machine, err := history.NewReader(l, l.Name)
+	if err != nil {
+		return err
+	}
+	h := newHistoryTracer(machine, emit)
+	for ctx.Err() == nil {
+		cmd, err := reader.Next()
+		switch {
+		case err == io.EOF:
+			return nil
+		case errors.Is(err, history.ErrTruncated): // the server may still be writing
+			l.Warnings = append(l.Warnings, fmt.Sprintf("%v and was ignored", err))
+			return nil
+		case err != nil:
+			return err
+		}
+		h.apply(cmd)
+	}
+	return nil
+}

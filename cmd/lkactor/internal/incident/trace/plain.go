@@ -1,0 +1,122 @@
+package trace
+
+import (
+	"fmt"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/oplog"
+)
+
+// A Plain runs the operations of a plain log. It is not safe for concurrent use.
+type Plain struct {
+	tracer
+	machine *sequencer.Machine
+	ends    map[holder]*Event // how each client's latest lease or request on a lock ended
+
+	op     *lease.Operation // the current operation, or the current run of a repeat
+	repeat *lease.Operation // the repeat in progress, if any
+	text   string           // the source text of the current operation
+	now    lease.Instant
+}
+
+type holder struct{ lock, client string }
+
+// NewPlain returns a Plain that calls emit for each event, in order. Events are immutable, so emit
+// may retain them.
+func NewPlain(emit func(*Event)) *Plain {
+	p := &Plain{machine: sequencer.NewMachine(), ends: make(map[holder]*Event)}
+	p.locks = make(map[string]*lockState)
+	p.emit = func(e *Event) {
+		if e.Kind == Released || e.Kind == Expired || e.Kind == Withdrawn {
+			p.ends[holder{e.Lock, e.Client}] = e
+		}
+		emit(e)
+	}
+	p.machine.Observe(sequencer.Observer{Begin: p.begin, Event: p.observe, End: p.end})
+	return p
+}
+
+// Do runs op, which was decoded from text, emits its events and returns its result.
+func (p *Plain) Do(op *lease.Operation, text string) (result lease.Result) {
+	p.position, p.text = Position{Operation: p.position.Operation + 1}, text
+	p.machine.Do(op, &result)
+	return result
+}
+
+// LastEnd returns the event that ended the client's latest lease or request on the lock, or nil.
+func (p *Plain) LastEnd(lock, client string) *Event { return p.ends[holder{lock, client}] }
+
+// Grant returns the event that granted the client's current lease on the lock, or nil.
+func (p *Plain) Grant(lock, client string) *Event { return p.lock(lock).holders[client] }
+
+func (p *Plain) begin(now lease.Instant, op *lease.Operation) {
+	if p.repeat != nil {
+		p.position.Run++
+	}
+	if op.Kind == lease.Repeat {
+		p.repeat = op
+	}
+	p.op, p.now = op, now
+}
+
+// end emits an event for a result that changed no lease or queue.
+func (p *Plain) end(r *lease.Result) {
+	if r.Outcome == lease.Repeated {
+		p.op, p.position.Run = p.repeat, 0
+	}
+	e := p.newEvent(Result, p.now)
+	e.Lock, e.Client, e.Token = p.op.Lock, p.op.Client, p.op.Token
+	switch {
+	case r.Outcome == lease.Written:
+		p.wrote(e, p.op.Key, p.op.Value)
+	case r.Outcome == lease.Failed && r.Code == lease.StaleToken:
+		p.staleWrite(e, p.op.Key, 0)
+	case r.Outcome == lease.Failed:
+		e.Kind, e.Text = Failed, p.describeFailure(e, r.Code)
+	case p.op.Kind == lease.Acquire, p.op.Kind == lease.Renew, p.op.Kind == lease.Release:
+		return
+	default:
+		e.Text = p.op.Kind.String()
+		if subject := p.op.Key + p.op.Client; subject != "" { // at most one is set
+			e.Text += " of " + escape.Quoted(subject)
+		}
+		e.Text += " returned " + Excerpt(string(oplog.AppendResult(nil, r)))
+	}
+	if p.op == p.repeat {
+		p.repeat = nil
+	}
+	p.emit(e)
+}
+
+// describeFailure explains why the current operation was rejected.
+func (p *Plain) describeFailure(e *Event, code lease.Code) string {
+	if code != lease.NotHolder && code != lease.ClientBusy {
+		op := p.op
+		if p.position.Run > 0 {
+			op = p.repeat
+		}
+		form := oplog.FormOf(op, p.text)
+		if form == nil {
+			return fmt.Sprintf("operation rejected (%v)", code)
+		}
+		e.Lock, e.Client = form.Lock, form.Client
+		problem := Excerpt(form.Part + " " + form.Given + " " + form.Fault)
+		return fmt.Sprintf("operation rejected (%v): %s (%s)", code, problem, form.Rule)
+	}
+	var reason string
+	switch l, end := p.lock(e.Lock), p.LastEnd(e.Lock, e.Client); {
+	case l.holders[e.Client] != nil:
+		reason = "it already holds the lock"
+	case l.waiters[e.Client] != nil:
+		reason = "it is waiting for the lock"
+	case code == lease.ClientBusy:
+		reason = "it is waiting for another lock"
+	case end != nil:
+		reason = fmt.Sprintf("at %s, %s", end.At, end.Text)
+	default:
+		reason = "it never requested the lock"
+	}
+	return fmt.Sprintf("%v by %s rejected (%v): %s", p.op.Kind, escape.Quoted(e.Client), code, reason)
+}

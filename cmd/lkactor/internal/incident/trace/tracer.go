@@ -1,0 +1,274 @@
+package trace
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+const (
+	// maxOwners is the number of recent tokens per lock whose owners are remembered.
+	maxOwners = 1000
+	// maxValue is the number of bytes of a result or argument that a sentence shows.
+	maxValue = 400
+)
+
+// A tracer turns the events of a state machine into sentences.
+type tracer struct {
+	emit     func(*Event)
+	clock    *wallClock // nil for a plain log
+	position Position
+	locks    map[string]*lockState
+}
+
+// lockState is what a tracer remembers about one lock.
+type lockState struct {
+	holders, waiters map[string]*Event // by client: the Granted or Queued event
+	owners           map[lease.Token]string
+	lastEnd          string // how the latest lease or request ended
+	lastWrite        *Event // the latest accepted write
+}
+
+func (t *tracer) lock(name string) *lockState {
+	l := t.locks[name]
+	if l == nil {
+		l = &lockState{
+			holders: make(map[string]*Event),
+			waiters: make(map[string]*Event),
+			owners:  make(map[lease.Token]string),
+		}
+		t.locks[strings.Clone(name)] = l
+	}
+	return l
+}
+
+func (t *tracer) time(at lease.Instant) Time {
+	switch {
+	case at == lease.MinInstant || at == lease.Never:
+		return Time{}
+	case t.clock != nil:
+		return Time{Instant: at, Wall: t.clock.time(at), Valid: true}
+	}
+	return Time{Instant: at, Valid: true}
+}
+
+func (t *tracer) newEvent(kind Kind, at lease.Instant) *Event {
+	return &Event{Kind: kind, Position: t.position, At: t.time(at)}
+}
+
+// observe emits the Event for a change of state.
+func (t *tracer) observe(change *lease.Event) {
+	e := t.newEvent("", change.At)
+	e.Lock, e.Token, e.Shared = change.Lock, change.Token, change.Mode == lease.Shared
+	if change.Client != nil {
+		e.Client = change.Client.Name
+	}
+	client := escape.Quoted(e.Client)
+	switch change.Type {
+	case lease.EventQueued:
+		t.queued(e)
+	case lease.EventGranted:
+		e.Expires = t.time(change.Deadline)
+		t.granted(e)
+	case lease.EventRenewed:
+		e.Kind, e.Expires = Renewed, t.time(change.Deadline)
+		e.Text = fmt.Sprintf("%s renewed token %d until %s", client, e.Token, e.format(e.Expires))
+	case lease.EventRevoked:
+		e.Kind, e.Expires = Revoked, t.time(change.Deadline)
+		e.Text = fmt.Sprintf("token %d of %s %s; it expires at %s",
+			e.Token, client, outcome(change), e.format(e.Expires))
+	case lease.EventLeaseEnded, lease.EventWithdrawn:
+		t.ended(e, change)
+	case lease.EventMinHoldStarted:
+		e.Kind, e.Expires = MinHoldStarted, t.time(change.Deadline)
+		e.Text = fmt.Sprintf("the minimum hold of token %d blocks the lock until %s",
+			e.Token, e.format(e.Expires))
+	case lease.EventMinHoldEnded:
+		e.Kind, e.Text = MinHoldEnded, fmt.Sprintf("the minimum hold of token %d ended", e.Token)
+		t.lock(e.Lock).lastEnd = e.Text
+	case lease.EventDeadlock:
+		describeDeadlock(e, change.Detail.Deadlock)
+	case lease.EventWriteRejected:
+		t.staleWrite(e, change.Detail.Key, change.Detail.Accepted)
+	case lease.EventSessionOpened:
+		e.Kind, e.Text = SessionOpened, describeSession(change.Client)
+	case lease.EventClientEnded:
+		e.Kind, e.Text = Aborted, client+" was aborted and unregistered"
+		if t.clock != nil {
+			how := strings.TrimPrefix(change.Cause.String(), "session ")
+			e.Kind, e.Text = SessionEnded, fmt.Sprintf("session %s %s", client, how)
+		}
+	}
+	t.emit(e)
+}
+
+func (t *tracer) queued(e *Event) {
+	l := t.lock(e.Lock)
+	l.waiters[e.Client] = e
+	blocker := "blocked by a minimum hold"
+	if len(l.holders) > 1 {
+		blocker = fmt.Sprintf("held by %d clients", len(l.holders))
+	} else {
+		for holder := range l.holders {
+			blocker = "held by " + escape.Quoted(holder)
+		}
+	}
+	e.Kind, e.Text = Queued, fmt.Sprintf("%s queued at position %d%s; %s",
+		escape.Quoted(e.Client), len(l.waiters), e.mode(), blocker)
+}
+
+func (t *tracer) granted(e *Event) {
+	l := t.lock(e.Lock)
+	e.Kind = Granted
+	e.Text = fmt.Sprintf("granted to %s%s with token %d", escape.Quoted(e.Client), e.mode(), e.Token)
+	if e.Expires.Valid {
+		e.Text += " until " + e.format(e.Expires)
+	}
+	if request := l.waiters[e.Client]; request != nil {
+		e.Text += fmt.Sprintf(" after waiting %s (%s)", e.since(request), l.lastEnd)
+	}
+	delete(l.waiters, e.Client)
+	delete(l.owners, e.Token-maxOwners)
+	l.holders[e.Client], l.owners[e.Token] = e, e.Client
+}
+
+func (t *tracer) ended(e *Event, change *lease.Event) {
+	l := t.lock(e.Lock)
+	start, subject := l.holders[e.Client], fmt.Sprintf("token %d", e.Token)
+	switch {
+	case change.Type == lease.EventWithdrawn:
+		e.Kind, start, subject = Withdrawn, l.waiters[e.Client], "the request"
+	case change.Cause == lease.CauseExpired, change.Cause == lease.CauseSessionExpired:
+		e.Kind = Expired
+	default:
+		e.Kind = Released
+	}
+	delete(l.holders, e.Client)
+	delete(l.waiters, e.Client)
+	l.lastEnd = fmt.Sprintf("%s of %s %s", subject, escape.Quoted(e.Client), outcome(change))
+	e.Text = l.lastEnd + " after " + e.since(start)
+}
+
+// outcome returns a verb phrase for the cause of an event.
+func outcome(change *lease.Event) string {
+	switch change.Cause {
+	case lease.CauseExpired:
+		return "expired"
+	case lease.CauseSessionExpired:
+		return "expired with its session"
+	case lease.CauseSessionClosed:
+		return "ended with its session"
+	case lease.CauseDeadlockVictim:
+		return "was lost in a deadlock"
+	case lease.CauseRevoked:
+		if change.Detail != nil && change.Detail.User != "" {
+			return "was revoked by " + escape.Quoted(change.Detail.User)
+		}
+		return "was revoked"
+	}
+	if change.Type == lease.EventWithdrawn {
+		return "was withdrawn"
+	}
+	return "was released"
+}
+
+func describeDeadlock(e *Event, d *lease.Deadlock) {
+	e.Kind, e.Lock, e.Clients = Deadlock, d.Lock, []string{d.Requester.Name}
+	e.Text = fmt.Sprintf("deadlock: the acquire by %s closed a cycle; the victim is %s (age %d)",
+		escape.Quoted(d.Requester.Name), escape.Quoted(e.Client), d.Victim.Age)
+	if d.Unexplained { // the other fields describe an earlier victim
+		return
+	}
+	e.Text += fmt.Sprintf(", the youngest of %d", d.Count)
+	for _, member := range d.Members {
+		e.Clients = append(e.Clients, member.Name)
+	}
+	for _, w := range d.Through {
+		blocker := "held by " + escape.Quoted(w.Blocker.Name)
+		if w.Token == 0 {
+			blocker = "queued behind " + escape.Quoted(w.Blocker.Name)
+		}
+		e.Locks = append(e.Locks, w.Lock)
+		e.Cycle = append(e.Cycle, fmt.Sprintf("%s waits for %s, %s",
+			escape.Quoted(w.Waiter.Name), escape.Quoted(w.Lock), blocker))
+	}
+}
+
+func describeSession(c *lease.Client) string {
+	text := fmt.Sprintf("session %s opened", escape.Quoted(c.Name))
+	if c.User != "" {
+		text += " by user " + escape.Quoted(c.User)
+	}
+	for _, key := range slices.Sorted(maps.Keys(c.Metadata)) {
+		text += fmt.Sprintf(", %s=%s", escape.Terminal(key), escape.Terminal(c.Metadata[key]))
+	}
+	return text
+}
+
+// wrote describes an accepted write, or a delete if value is empty.
+func (t *tracer) wrote(e *Event, key, value string) {
+	l := t.lock(e.Lock)
+	e.Kind, e.Client, l.lastWrite = Wrote, l.owners[e.Token], e
+	e.Text = fmt.Sprintf("%s set %s to %s", e.writer(), escape.Quoted(key), escape.Quoted(value))
+	if value == "" {
+		e.Text = fmt.Sprintf("%s deleted %s", e.writer(), escape.Quoted(key))
+	}
+}
+
+// staleWrite describes a write that was rejected because the store had accepted a higher token.
+// If accepted is zero, that token is the one of the latest write.
+func (t *tracer) staleWrite(e *Event, key string, accepted lease.Token) {
+	l := t.lock(e.Lock)
+	reason := fmt.Sprintf("the store requires token %d or higher", accepted)
+	if w := l.lastWrite; w != nil && w.Token == cmp.Or(accepted, w.Token) {
+		reason = fmt.Sprintf("%s wrote at %s (%s)", w.writer(), e.format(w.At), w.Position)
+		e.Clients = []string{w.Client}
+	}
+	e.Kind, e.Client = StaleWrite, l.owners[e.Token]
+	e.Text = fmt.Sprintf("stale write to %s with %s rejected: %s", escape.Quoted(key), e.writer(), reason)
+}
+
+func (e *Event) writer() string {
+	if e.Client == "" { // the store accepts tokens that were never granted (F2)
+		return fmt.Sprintf("token %d", e.Token)
+	}
+	return fmt.Sprintf("token %d of %s", e.Token, escape.Quoted(e.Client))
+}
+
+func (e *Event) mode() string {
+	if e.Shared {
+		return " (shared)"
+	}
+	return ""
+}
+
+// format formats t for the text of e, omitting the date if it is the date of e.
+func (e *Event) format(t Time) string {
+	if t.IsWall() && t.Wall.Format(time.DateOnly) == e.At.Wall.Format(time.DateOnly) {
+		return t.Wall.Format("15:04:05.999")
+	}
+	return t.String()
+}
+
+// since formats the log time that passed between start and e.
+func (e *Event) since(start *Event) string {
+	elapsed := uint64(e.At.Instant - start.At.Instant) // timestamps may be 2^63 apart
+	if e.At.IsWall() {
+		return time.Duration(elapsed).Round(time.Microsecond).String()
+	}
+	return fmt.Sprintf("%ds", elapsed)
+}
+
+// Excerpt returns the start of an untrusted text as one printable line.
+func Excerpt(text string) string {
+	if len(text) > maxValue {
+		text = strings.ToValidUTF8(text[:maxValue], "") + "..."
+	}
+	return escape.Message(strings.Join(strings.Fields(text), " "))
+}
