@@ -1,0 +1,88 @@
+// Package check finds lock faults in logs.
+//
+// A log of another program goes through four steps:
+//
+//	reader.go     lines become entries, with a time and fields
+//	parser.go     entries become events, by a known format, by their words or by a [Mapping]
+//	leases.go     events, sorted by time, become leases
+//	handover.go   consecutive leases of a lock are compared
+//
+// lkactor's own logs are run by the state machine instead (results.go).
+//
+// Recognition is guesswork, so it is designed to fail safe. Anything that does not add up, such as
+// a release without a grant or a line about locks that fits no rule, becomes a doubt, and a single
+// doubt prevents the verdict [NoneFound].
+package check
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"time"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
+)
+
+// DefaultSkew is the difference between two hosts' clocks that is assumed to be possible.
+const DefaultSkew = time.Second
+
+// ErrSeveralLogs is returned if a plain log or a history file is combined with other logs.
+var ErrSeveralLogs = errors.New("plain logs and history files are checked one at a time")
+
+// Options configures [Run]. The zero value detects everything.
+type Options struct {
+	Mapping Mapping
+	// Layout is the format of timestamps, as in [time.Parse] or strftime.
+	Layout string
+	// Zone applies to timestamps that have none. The default is UTC.
+	Zone *time.Location
+	// Skew, if not nil, is the difference between clocks that the caller accepts. By default, an
+	// overlap within DefaultSkew is a doubt.
+	Skew *time.Duration
+	// Results holds the recorded results of a plain log, if the log does not include them.
+	Results *trace.Log
+}
+
+// Run checks the logs as one. If a log is unreadable, it returns an error with the file name and
+// the line, and no report.
+func Run(ctx context.Context, logs []*trace.Log, opts Options) (*Report, error) {
+	for _, log := range logs {
+		switch {
+		case opts.Results == nil && !log.IsPlain() && !log.IsHistory():
+			continue
+		case len(logs) > 1:
+			return nil, ErrSeveralLogs
+		case log.IsHistory() && opts.Results == nil:
+			return checkHistory(ctx, log)
+		}
+		return checkResults(ctx, log, opts.Results)
+	}
+
+	p := newParser(opts)
+	for _, log := range logs {
+		r := &reader{name: log.Name, times: newTimeParser(opts), mapping: opts.Mapping, rules: make(ruleCache)}
+		if sourceOf(log.Name) != sourceOf(logs[0].Name) {
+			p.severalSources = true
+		}
+		if err := r.read(ctx, log, p.add); err != nil {
+			return nil, err
+		}
+		p.report.Lines += r.lines
+		if r.truncated || len(p.events) >= maxEvents {
+			p.report.doubt(Truncated, "", fmt.Sprintf(
+				"Only the first %d events were checked. Split the log by time or by lock.", maxEvents))
+		}
+	}
+	report := p.analyze()
+	if len(report.Problems) == 0 && report.hasDoubt(misread...) {
+		report.Suggestion = p.suggest()
+	}
+	return report.finish(), nil
+}
+
+var rotationSuffix = regexp.MustCompile(`(\.log)([.-][\d_-]+)?(\.gz)?$`)
+
+// sourceOf returns a name that the rotated parts of one log have in common.
+func sourceOf(file string) string { return cmp.Or(rotationSuffix.ReplaceAllString(file, "$1"), file) }

@@ -1,0 +1,350 @@
+package check
+
+import (
+	"bytes"
+	"compress/gzip"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/datadriven"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
+)
+
+type file struct{ name, text string }
+
+// run checks the files. One that is named "expect" holds recorded results.
+func run(t testing.TB, opts Options, files ...file) (*Report, error) {
+	var logs []*trace.Log
+	for _, f := range files {
+		log, err := trace.NewLog(strings.NewReader(f.text), f.name)
+		if err != nil {
+			return nil, err
+		}
+		if f.name == "expect" {
+			opts.Results = log
+		} else {
+			logs = append(logs, log)
+		}
+	}
+	return Run(t.Context(), logs, opts)
+}
+
+func mustRun(t *testing.T, text string) *Report {
+	t.Helper()
+	report, err := run(t, Options{}, file{"log", text})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return report
+}
+
+func mustMap(t *testing.T, specs []string) Mapping {
+	t.Helper()
+	m, err := ParseMapping(specs)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return m
+}
+
+// outline lists the verdict and the findings with their line numbers.
+func outline(r *Report) string {
+	lines := []string{fmt.Sprintf("%s, locks %q, owners %q", r.Verdict, r.Locks, r.Owners)}
+	for i, f := range slices.Concat(r.Problems, r.Doubts) {
+		line := "problem " + string(f.Kind)
+		if i >= len(r.Problems) {
+			line = "doubt " + string(f.Kind)
+		}
+		if f.Rule != "" {
+			line += " " + f.Rule
+		}
+		for _, l := range slices.Concat(f.Lines, f.Repeats) {
+			line += fmt.Sprint(" ", int64(l.Number)+l.Operation)
+		}
+		lines = append(lines, line)
+	}
+	return strings.Join(lines, "\n") + "\n"
+}
+
+// TestScripts runs testdata/scripts. The input is a log, optionally preceded by flags, or several
+// logs that each follow a line "-- NAME". If there is a suggestion, it is applied too.
+func TestScripts(t *testing.T) {
+	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
+		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
+			var opts Options
+			var specs []string
+			files := []file{{name: "log"}}
+			for line := range strings.Lines(d.Input + "\n") {
+				switch flag, value, _ := strings.Cut(strings.TrimSpace(line), " "); flag {
+				case "--map":
+					specs = append(specs, value)
+				case "--time":
+					opts.Layout = value
+				case "--skew":
+					opts.Skew = new(parseDuration(value, 0))
+				case "--":
+					files = append(files, file{name: value})
+				default:
+					files[len(files)-1].text += line
+				}
+			}
+			files = slices.DeleteFunc(files, func(f file) bool { return f.text == "" })
+			opts.Mapping = mustMap(t, specs)
+			report, err := run(t, opts, files...)
+			if err != nil {
+				return "error: " + err.Error()
+			}
+			s := report.Suggestion
+			if s == nil {
+				return outline(report)
+			}
+			opts.Mapping = mustMap(t, s.Maps)
+			second, err := run(t, opts, files...)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return fmt.Sprintf("%ssuggestion from line %d, tested=%t: %s\n%s",
+				outline(report), s.Line.Number, s.Tested, strings.Join(s.Maps, "  "), outline(second))
+		})
+	})
+}
+
+// The captured logs come from real programs; see capture.sh next to them.
+func TestCapturedLogs(t *testing.T) {
+	want := map[string]Kind{
+		"filelock-clean.log": "", "filelock-deleted.log": TwoHolders,
+		"flock-clean.log": "", "flock-deleted.log": TwoHolders,
+		"redis-clean.log": "", "redis-overrun.log": TwoHolders,
+		"postgresql-clean.log": "", "postgresql-deadlock.log": Deadlock,
+		"mariadb-deadlock.log": Deadlock,
+	}
+	for name, kind := range want {
+		text, err := os.ReadFile(filepath.Join("testdata/captured", name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		lines := slices.Collect(strings.Lines(string(text)))
+		slices.Reverse(lines)
+		logs := map[string]string{"as captured": string(text), "gzipped": gzipped(string(text))}
+		if kind != Deadlock { // reversing lines would tear its multi-line entries apart
+			logs["newest first"] = strings.Join(lines, "")
+		}
+		for variant, log := range logs {
+			r := mustRun(t, log)
+			clean := kind == "" && r.Verdict == NoneFound && len(r.Locks) == 1
+			faulty := len(r.Problems) == 1 && r.Problems[0].Kind == kind && r.Problems[0].Count == 1
+			if !clean && !faulty || len(r.Doubts) > 0 {
+				t.Errorf("%s, %s: want %q, got\n%s", name, variant, kind, r)
+			}
+		}
+	}
+}
+
+func gzipped(text string) string {
+	var b bytes.Buffer
+	w := gzip.NewWriter(&b)
+	w.Write([]byte(text))
+	w.Close()
+	return b.String()
+}
+
+func TestBadInput(t *testing.T) {
+	const line = "01:00:00 w1 acquired lock db/1\n"
+	zipped := gzipped(line + line)
+	for text, want := range map[string]string{
+		"":                                       "log:1: the log is empty",
+		" \n\n":                                  "log:1: the log is empty",
+		gzipped(""):                              "log:1: the log has no entries",
+		"time,lock,owner\n":                      "log:1: the log has no entries",
+		"[]":                                     "log:1: the log has no operations",
+		line + "a\x00b\n":                        "log:2: binary data",
+		line + line + "\x01\x02\x03\x04\n":       "log:3: binary data",
+		"\xff\xfe0\x001\x00":                     "log:1: binary data",
+		zipped[:len(zipped)-4]:                   "log:3: unexpected EOF",
+		line + strings.Repeat("x", maxLineBytes): "log:2: the line is longer than 16 MiB",
+		`[["acquire",0,"a","L",5],` + "\n[":      "log:2:2: expected",
+	} {
+		report, err := run(t, Options{}, file{"log", text})
+		if report != nil || !strings.HasPrefix(fmt.Sprint(err), want) {
+			t.Errorf("%.40q: got %v, want %q", text, err, want)
+		}
+	}
+}
+
+func TestInvalidMapping(t *testing.T) {
+	for spec, want := range map[string]string{
+		"lock":       "must have the form NAME=SOURCE",
+		"lock=~":     "must have the form NAME=SOURCE",
+		"lock=~(":    "lock: error parsing regexp",
+		"grant=~got": `unknown name "grant"`,
+	} {
+		if _, err := ParseMapping([]string{spec}); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %q", spec, err, want)
+		}
+	}
+}
+
+func TestMappingSources(t *testing.T) {
+	const object = `{"data":{"key":"L","n":7},"msg":"got lock-9","host":"h"}`
+	for _, test := range []struct{ line, specs, want string }{
+		{object, `lock=data.key`, "L"},
+		{object, `lock=msg~lock-(\d)`, "9"},
+		{object, `lock=~got.lock`, "got lock"},
+		{object, `lock==all`, "all"},
+		{object, `lock=missing lock=data.n`, "7"},
+		{object, `n=data.n lock=host+n`, "h/7"},
+		{object, `lock=file`, "app.log"},
+		{`lock="a b" x=1`, `lock=lock`, "a b"},
+		{`1,"a,b",3`, `lock=2`, "a,b"},
+	} {
+		m := mustMap(t, strings.Fields(test.specs))
+		e := &entry{Line: Line{File: "app.log.2.gz", Text: test.line}, reader: &reader{times: newTimeParser(Options{})}}
+		if e.parse(); m.get(e, "lock") != test.want {
+			t.Errorf("%s: got %q, want %q", test.specs, m.get(e, "lock"), test.want)
+		}
+	}
+}
+
+func TestTimestamps(t *testing.T) {
+	berlin := time.FixedZone("", 3600)
+	for text, want := range map[string]string{
+		"1804122000":                      "2027-03-04T01:00:00Z",
+		"x 1804122000.25 y":               "2027-03-04T01:00:00.25Z",
+		"1804122000250":                   "2027-03-04T01:00:00.25Z",
+		"1804122000250000":                "2027-03-04T01:00:00.25Z",
+		"1804122000250000000":             "2027-03-04T01:00:00.25Z",
+		"2027-03-04T01:00:00.25Z":         "2027-03-04T01:00:00.25Z",
+		"2027-03-04 02:00:00,250 17 INFO": "2027-03-04T01:00:00.25Z",
+		"2027-03-04 01:00:00.250 UTC":     "2027-03-04T01:00:00.25Z",
+		"2027-03-03 20:00:00-05":          "2027-03-04T01:00:00Z",
+		"[04/Mar/2027:03:00:00 +0200]":    "2027-03-04T01:00:00Z",
+		"Mar 04, 2027 2:00:00 PM":         "2027-03-04T13:00:00Z",
+		"Thu Mar  4 02:00:00 CET 2027":    "2027-03-04T01:00:00Z",
+		"04.03.2027 02:00:00":             "2027-03-04T01:00:00Z",
+		"Jan  1 02:00:00 host":            "2027-01-01T01:00:00Z", // the year after the previous line
+		"I1231 23:59:59.500000 1":         "2026-12-31T22:59:59.5Z",
+		"00:00:01":                        "2026-12-31T23:00:01Z", // the day after the previous line
+	} {
+		p := timeParser{zone: berlin, previous: time.Date(2026, 12, 31, 23, 59, 0, 0, berlin)}
+		if got, _ := p.find(text); got.UTC().Format(time.RFC3339Nano) != want {
+			t.Errorf("%s: got %v, want %s", text, got.UTC(), want)
+		}
+	}
+}
+
+// formats are ways to log (time, owner, verb, lock).
+var formats = []string{
+	`{"ts":%q,"owner":%q,"msg":"lock %s","lock":%q}`,
+	`time=%s client=%s event=lock_%s resource=%s`,
+	`%s INFO [%s] c.e.Jobs - Successfully %s lock '%s'`,
+	`%s %s %s the lock on %s`,
+	`%[2]s  | %[1]s Lock %[4]s %[3]s`,
+}
+
+// randomLog returns the lines of a log in which jobs take turns on a few locks. If faulty is set,
+// one release comes after the next grant, and the returned indexes are of the lines that show it.
+func randomLog(rng *rand.Rand, faulty bool) (lines []string, proof []int) {
+	format, now := formats[rng.IntN(len(formats))], time.Date(2027, 3, 4, 1, 0, 0, 0, time.UTC)
+	log := func(owner int, verb string, lock int) int {
+		now = now.Add(time.Duration(1500+rng.IntN(3000)) * time.Millisecond)
+		lines = append(lines, fmt.Sprintf(format, now.Format(time.RFC3339Nano),
+			fmt.Sprint("job-", owner), verb, fmt.Sprint("db/", lock)))
+		return len(lines) - 1
+	}
+	const turns = 12
+	fault := rng.IntN(turns)
+	for turn := range turns {
+		owner, lock := turn%5, rng.IntN(3)
+		grant := log(owner, "acquired", lock)
+		if rng.IntN(3) == 0 {
+			log(owner, "renewed", lock)
+		}
+		if faulty && turn == fault {
+			proof = []int{grant, log(owner+1, "acquired", lock), log(owner, "released", lock)}
+			owner++
+		}
+		log(owner, "released", lock)
+	}
+	return lines, proof
+}
+
+func TestRandomLogs(t *testing.T) {
+	for seed := range uint64(300) {
+		faulty, want := seed%2 == 0, NoneFound
+		if faulty {
+			want = ProblemsFound
+		}
+		lines, _ := randomLog(rand.New(rand.NewPCG(seed, 1)), faulty)
+		if r := mustRun(t, strings.Join(lines, "\n")); r.Verdict != want {
+			t.Fatalf("seed %d: want %s, got\n%s\n%s", seed, want, r, strings.Join(lines, "\n"))
+		}
+	}
+}
+
+// Losing or rewording lines must neither raise an alarm nor, if one line of the fault is reworded,
+// give an all-clear.
+func TestMisreadLinesFailSafe(t *testing.T) {
+	reword := strings.NewReplacer("acquired", "nabbed", "released", "ceded")
+	for seed := range uint64(100) {
+		rng := rand.New(rand.NewPCG(seed, 2))
+		lines, proof := randomLog(rng, true)
+		i := proof[rng.IntN(len(proof))]
+		lines[i] = reword.Replace(lines[i])
+		if r := mustRun(t, strings.Join(lines, "\n")); r.Verdict == NoneFound {
+			t.Fatalf("seed %d: all-clear for\n%s", seed, strings.Join(lines, "\n"))
+		}
+		lines, _ = randomLog(rng, false)
+		i = rng.IntN(len(lines))
+		lines = slices.Delete(lines, i, i+1)
+		if r := mustRun(t, strings.Join(lines, "\n")); r.Verdict == ProblemsFound {
+			t.Fatalf("seed %d: false alarm\n%s\n%s", seed, r, strings.Join(lines, "\n"))
+		}
+	}
+}
+
+func TestOtherLinesAreNotKept(t *testing.T) {
+	p, r := newParser(Options{}), &reader{times: newTimeParser(Options{}), rules: make(ruleCache)}
+	log := strings.Repeat("01:00:00 GET /index.html 200\n", 5*orderSample) + "01:00:01 w1 acquired lock db/1\n"
+	if err := r.read(t.Context(), strings.NewReader(log), p.add); err != nil {
+		t.Fatal(err)
+	}
+	if kept := len(p.events) + len(p.relevant) + len(p.other); len(p.events) != 1 || kept > 2+sampleSize {
+		t.Errorf("kept %d events and %d entries in all", len(p.events), kept)
+	}
+}
+
+func TestTooManyEventsIsInconclusive(t *testing.T) {
+	lines, _ := randomLog(rand.New(rand.NewPCG(1, 1)), false)
+	defer func(limit int) { maxEvents = limit }(maxEvents)
+	maxEvents = len(lines) - 1
+	if r := mustRun(t, strings.Join(lines, "\n")); !r.hasDoubt(Truncated) {
+		t.Errorf("got\n%s", r)
+	}
+}
+
+// Any input gets an error or a report that is safe to print.
+func FuzzRun(f *testing.F) {
+	logs, _ := filepath.Glob("testdata/captured/*.log")
+	for _, name := range logs {
+		text, _ := os.ReadFile(name)
+		f.Add(string(text[:min(len(text), 700)]))
+	}
+	f.Add("01:00:00 w\x1b]0;x\a acquired lock \u202ea\n01:00:05 w2 acquired lock \u202ea\n")
+	f.Add(`{"op":["inspect",0,"L"],"result":{"holders":[["a"],[]]}}`)
+	f.Add("t,op,lock,owner\n1804122000,acquire,L,a\n")
+	f.Add(`{"msg":"lock.acquired","a":[1,{"owner":"\u001b"}],"ok":false}`)
+	f.Fuzz(func(t *testing.T, text string) {
+		r, err := run(t, Options{}, file{"log", text})
+		if err == nil && strings.ContainsFunc(strings.ReplaceAll(r.String(), "\n", ""), escape.Hidden) {
+			t.Errorf("unprintable report: %q", r)
+		}
+	})
+}

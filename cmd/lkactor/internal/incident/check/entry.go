@@ -1,0 +1,203 @@
+package check
+
+import (
+	"cmp"
+	"encoding/csv"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+)
+
+// An entry is one record of a log, usually a line.
+type entry struct {
+	Line
+	lower  string // Text in lower case
+	reader *reader
+
+	// The remaining fields are set by parse.
+	parsed bool
+	time   time.Time
+	form   dateForm
+	fields []field
+	prose  string // the free text and the message fields, without timestamps and other fields
+}
+
+// A field is a JSON value, a key=value pair or a CSV column.
+type field struct {
+	path  string // as written, with dots between the levels of JSON
+	key   string // the last part of the path, in lower case and without punctuation
+	value string
+}
+
+var (
+	pairPattern = regexp.MustCompile(`([A-Za-z_@][\w.@-]*)=("(?:[^"\\]|\\.)*"|'[^']*'|[^\s,;)\]}]*)`)
+	columnName  = regexp.MustCompile(`^ *[A-Za-z_@][\w.@-]*( [\w()]+){0,2} *$`)
+	punctuation = strings.NewReplacer("_", "", "-", "", ".", "", "@", "", " ", "")
+	delimiters  = []rune{',', ';', '\t', '|'}
+)
+
+// Field keys, in order of preference.
+var (
+	timeKeys = strings.Fields("time timestamp ts datetime eventtime realtimetimestamp " +
+		"tsms timems timestampms asctime t at date")
+	messageKeys = strings.Fields("msg message log text textpayload event action op operation type")
+	resultKeys  = strings.Fields("result status outcome state success ok acquired granted")
+)
+
+// parse splits the entry into its parts. It is idempotent.
+func (e *entry) parse() {
+	if e.parsed {
+		return
+	}
+	e.parsed = true
+	r := e.reader
+	if r.table != nil {
+		for i, value := range splitColumns(e.Text, r.table.delimiter) {
+			if i < len(r.table.names) {
+				e.addField(r.table.names[i], value)
+			}
+		}
+	} else {
+		e.addText(e.Text)
+	}
+	for i := 0; i < len(e.fields); i++ { // a message may itself contain fields
+		if slices.Contains(messageKeys, e.fields[i].key) {
+			e.addText(e.fields[i].value)
+		}
+	}
+	for _, f := range e.fields {
+		switch isResult := slices.Contains(resultKeys, f.key); {
+		case isResult && f.value == "true":
+			e.prose += " ; " + f.key
+		case isResult && f.value == "false":
+			e.prose += " ; failed"
+		case isResult:
+			e.prose += " ; " + f.value
+		case (f.key == "error" || f.key == "err") && !strings.Contains(f.value, "nil") && f.value != "false":
+			e.prose += " ; failed"
+		}
+	}
+	n := timestampsEnd(e.prose)
+	e.prose = timestampPattern.ReplaceAllString(e.prose[:n], " ") + e.prose[n:]
+
+	if r.mapping.has("time") {
+		e.time, e.form = r.times.find(r.mapping.get(e, "time"))
+	} else if e.time, e.form = r.times.find(e.lookup(timeKeys)); e.form == noTimestamp {
+		e.time, e.form = r.times.find(expiryPattern.ReplaceAllString(e.Text, ""))
+	}
+	if e.form != noTimestamp {
+		r.times.previous = e.time
+	}
+}
+
+// matches reports whether the entry contains hint and matches pattern. Every match must contain
+// hint, in any case: looking for it first is a hundred times faster.
+func (e *entry) matches(hint string, pattern *regexp.Regexp) bool {
+	return strings.Contains(e.lower, hint) && pattern.MatchString(e.Text)
+}
+
+// addText adds the JSON object or the key=value pairs in text to the fields, and the rest to the
+// prose.
+func (e *entry) addText(text string) {
+	if i := strings.Index(text, `{"`); i >= 0 && jsontext.Value(text[i:]).IsValid(lenientJSON) {
+		e.addJSON(text[i:])
+		text = text[:i]
+	}
+	if strings.Contains(text, "=") {
+		text = pairPattern.ReplaceAllStringFunc(text, func(pair string) string {
+			path, value, _ := strings.Cut(pair, "=")
+			unquoted, err := strconv.Unquote(value)
+			if err != nil {
+				unquoted = strings.Trim(value, `'"`)
+			}
+			e.addField(path, unquoted)
+			return ""
+		})
+	}
+	e.prose += " " + text
+}
+
+var lenientJSON = json.JoinOptions(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+
+func (e *entry) addJSON(text string) {
+	d := jsontext.NewDecoder(strings.NewReader(text), lenientJSON)
+	for token, err := d.ReadToken(); err == nil; token, err = d.ReadToken() {
+		container, length := d.StackIndex(d.StackDepth())
+		isName := container == '{' && length%2 == 1
+		if !isName && strings.ContainsRune(`"0tf`, rune(token.Kind())) {
+			value := token.String()
+			e.addField(strings.Join(slices.Collect(d.StackPointer().Tokens()), "."), value)
+		}
+	}
+}
+
+func (e *entry) addField(path, value string) {
+	key := strings.ToLower(punctuation.Replace(path))
+	if !slices.Contains(lockKeys, key) { // lock.name is more specific than name
+		key = strings.ToLower(punctuation.Replace(path[strings.LastIndex(path, ".")+1:]))
+	}
+	if value = strings.TrimSpace(value); value != "" {
+		e.fields = append(e.fields, field{path, key, value})
+	}
+}
+
+// lookup returns the value for the first of keys that the entry has, or "".
+func (e *entry) lookup(keys []string) string {
+	for _, key := range keys {
+		if i := slices.IndexFunc(e.fields, func(f field) bool { return f.key == key }); i >= 0 {
+			return e.fields[i].value
+		}
+	}
+	return ""
+}
+
+// field returns the field that a mapping names: a path, a column number from 1, or "file".
+func (e *entry) field(path string) string {
+	if i := slices.IndexFunc(e.fields, func(f field) bool { return f.path == path }); i >= 0 {
+		return e.fields[i].value
+	}
+	if path == "file" {
+		return sourceOf(e.File)
+	}
+	if n, err := strconv.Atoi(path); err == nil && n > 0 && n <= len(e.columns()) {
+		return strings.TrimSpace(e.columns()[n-1])
+	}
+	return ""
+}
+
+// columns splits the entry at its most frequent delimiter.
+func (e *entry) columns() []string {
+	return splitColumns(e.Text, slices.MaxFunc(delimiters, func(a, b rune) int {
+		return cmp.Compare(strings.Count(e.Text, string(a)), strings.Count(e.Text, string(b)))
+	}))
+}
+
+// A table describes the columns of a CSV file.
+type table struct {
+	delimiter rune
+	names     []string
+}
+
+// parseHeader returns nil unless line consists of three or more column names.
+func parseHeader(line string) *table {
+	for _, delimiter := range delimiters {
+		names := splitColumns(line, delimiter)
+		isData := func(name string) bool { return !columnName.MatchString(name) }
+		if len(names) >= 3 && !slices.ContainsFunc(names, isData) {
+			return &table{delimiter, names}
+		}
+	}
+	return nil
+}
+
+func splitColumns(line string, delimiter rune) []string {
+	r := csv.NewReader(strings.NewReader(line))
+	r.Comma, r.LazyQuotes, r.TrimLeadingSpace = delimiter, true, delimiter != '\t'
+	columns, _ := r.Read() // with LazyQuotes, any line is valid
+	return columns
+}

@@ -1,0 +1,178 @@
+package check
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// This file parses the logs of servers, in which the words alone would be misleading. Each parse
+// method reports whether the entry has its format, even if it contains no event.
+
+var (
+	monitorLine = regexp.MustCompile(`\d\.\d+ \[\d+ (\S+)\] (".*)`)
+	monitorArg  = regexp.MustCompile(`"((?:[^"\\]|\\.)*)"`)
+	// constantValues are stored by locks that do not record their owner.
+	constantValues = wordSet("1 true lock locked yes x")
+)
+
+// A redisParser parses the output of Redis MONITOR, which shows commands but not their results.
+// The analysis infers whether a SET NX succeeded from the TTL and the deletions.
+type redisParser struct {
+	locks    map[string]bool      // the keys that are used as locks
+	values   map[[2]string]bool   // the lock keys and values that were passed to SET
+	latest   map[[2]string]string // by lock key and connection: the owner that tried last
+	caller   string               // the connection whose script is running
+	previous string               // the previous command
+}
+
+func (r *redisParser) parse(e *entry) ([]event, bool) {
+	if !e.matches(monitorMark, monitorLine) {
+		return nil, false
+	}
+	match := monitorLine.FindStringSubmatch(e.Text)
+	var args []string
+	for _, arg := range monitorArg.FindAllStringSubmatch(match[2], -1) {
+		args = append(args, arg[1])
+	}
+	inScript := match[1] == "lua"
+	if !inScript {
+		r.caller = match[1]
+	}
+	if len(args) < 2 {
+		return nil, true
+	}
+	command := strings.ToLower(args[0])
+	events := r.command(command, args[1], args[2:], inScript)
+	r.previous = command
+	for i := range events {
+		events[i].exact, events[i].alias = true, r.caller
+	}
+	return events, true
+}
+
+func (r *redisParser) command(command, key string, args []string, inScript bool) []event {
+	isLock := r.locks[key]
+	// Scripts that implement a lock check the key before they set it.
+	guarded := inScript && (r.previous == "exists" || r.previous == "hexists")
+	switch {
+	case command == "eval", command == "evalsha":
+		return r.script(args)
+	case command == "del", command == "unlink", command == "getdel":
+		var events []event
+		for _, key := range append(args, key) {
+			if owner := r.latest[[2]string{key, r.caller}]; owner != "" && !inScript {
+				events = append(events, event{kind: used, lock: key, owner: owner})
+			}
+			if r.locks[key] {
+				events = append(events, event{kind: released, lock: key})
+			}
+		}
+		return events
+	case len(args) == 0:
+	case command == "set", command == "setnx":
+		return r.set(key, args, command == "setnx", isLock || guarded || strings.HasPrefix(key, "lock"))
+	case command == "expire" && isLock:
+		return []event{{kind: renewed, lock: key, ttl: parseDuration(args[0], time.Second)}}
+	case command == "pexpire" && isLock:
+		return []event{{kind: renewed, lock: key, ttl: parseDuration(args[0], time.Millisecond)}}
+
+	// Redisson keeps a hash from the owner to the number of times that it holds the lock.
+	case command == "hincrby" && isLock && args[len(args)-1] == "-1":
+		return []event{{kind: released, lock: key, owner: args[0]}}
+	case (command == "hincrby" || command == "hset") && (guarded || isLock) && args[len(args)-1] == "1":
+		r.locks[key] = true
+		return []event{{kind: granted, lock: key, owner: args[0]}}
+	case command == "hexists" && inScript && isLock && r.previous != "exists":
+		return []event{{kind: used, lock: key, owner: args[0]}}
+	}
+	return nil
+}
+
+// script handles the arguments of EVAL. Passing an owner's value along with a lock's key means
+// that the owner is trying to release or extend the lock.
+func (r *redisParser) script(args []string) (events []event) {
+	for _, key := range args {
+		isValue := func(arg string) bool { return r.values[[2]string{key, arg}] }
+		if r.locks[key] && slices.ContainsFunc(args, isValue) {
+			events = append(events, event{kind: used, lock: key, owner: args[slices.IndexFunc(args, isValue)]})
+		}
+	}
+	return events
+}
+
+func (r *redisParser) set(key string, args []string, ifAbsent, isLock bool) []event {
+	e := event{kind: granted, lock: key, owner: args[0]}
+	if constantValues[strings.ToLower(e.owner)] {
+		e.owner = r.caller
+	}
+	for i := 1; i < len(args); i++ {
+		switch option := strings.ToUpper(args[i]); {
+		case option == "NX":
+			ifAbsent = true
+		case option == "EX" && i+1 < len(args):
+			e.ttl = parseDuration(args[i+1], time.Second)
+		case option == "PX" && i+1 < len(args):
+			e.ttl = parseDuration(args[i+1], time.Millisecond)
+		}
+	}
+	if ifAbsent {
+		e.kind = tried
+	} else if !isLock {
+		return nil
+	}
+	r.locks[key], r.values[[2]string{key, e.owner}] = true, true
+	r.latest[[2]string{key, r.caller}] = e.owner
+	return []event{e}
+}
+
+// longWait is the duration from which a PostgreSQL lock wait is a doubt.
+const longWait = 10 * time.Second
+
+var (
+	postgresWait = regexp.MustCompile(
+		`process (\d+) (still waiting for|acquired) \w+Lock on (.+?) after ([\d.]+) ms`)
+	postgresHolders = regexp.MustCompile(`Process(?:es)? holding the lock: ([\d, ]*)\.`)
+	postgresCycle   = regexp.MustCompile(`Process \d+ waits for \w+Lock on .*; blocked by process`)
+	postgresContext = regexp.MustCompile(`\b(STATEMENT|CONTEXT|HINT|QUERY):  `)
+	postgresFatal   = regexp.MustCompile(`\bFATAL:  terminating connection`)
+)
+
+// A postgresParser parses the messages of PostgreSQL's log_lock_waits.
+type postgresParser struct {
+	lock string // of the latest wait, which the following DETAIL line refers to
+}
+
+func (p *postgresParser) parse(e *entry) (events []event, ok bool) {
+	if !strings.Contains(e.lower, "process") && !strings.Contains(e.Text, ":  ") {
+		return nil, false
+	}
+	if match := postgresWait.FindStringSubmatch(e.Text); match != nil {
+		p.lock = match[3]
+		kind := queued
+		if match[2] == "acquired" {
+			kind = held
+		}
+		events = append(events, event{kind: kind, lock: p.lock, owner: match[1], exact: true})
+		if ms, _ := strconv.ParseFloat(match[4], 64); ms >= float64(longWait.Milliseconds()) {
+			events[0].reason = fmt.Sprintf("Process %s waited %.0fs for a lock.", match[1], ms/1000)
+		}
+	}
+	if match := postgresHolders.FindStringSubmatch(e.Text); match != nil {
+		for pid := range strings.FieldsSeq(strings.ReplaceAll(match[1], ",", " ")) {
+			events = append(events, event{kind: held, lock: cmp.Or(p.lock, unnamed), owner: pid, exact: true})
+		}
+	}
+	switch {
+	case postgresCycle.MatchString(e.Text):
+		events = append(events, event{kind: deadlocked})
+	case postgresFatal.MatchString(e.Text):
+		reason := "A session was terminated. Its client may not have noticed that it lost its locks."
+		events = append(events, event{reason: reason})
+	}
+	return events, events != nil || postgresContext.MatchString(e.Text)
+}

@@ -1,0 +1,430 @@
+package check
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+)
+
+const (
+	// minDeadlock is how long an owner must have waited in a cycle before giving up, so that
+	// colliding try-locks are not reported.
+	minDeadlock = time.Second
+	// maxCycle is the length of the longest cycle that is searched for.
+	maxCycle = 100
+)
+
+// A hold is a lease as the log shows it: the time in which an owner acted as the holder.
+type hold struct {
+	start   *event    // the grant or, if the log has none, the first other event
+	last    *event    // the latest sign that the owner held the lock
+	end     *event    // the release or loss, if any
+	expires time.Time // zero if unknown
+	ttl     time.Duration
+	depth   int  // grants minus releases; a reentrant lock can exceed 1
+	deleted bool // someone other than the owner ended it
+}
+
+func (l *hold) hasGrant() bool {
+	return l.start.kind == granted || l.start.kind == tried || l.start.kind == held
+}
+
+func (l *hold) expiredAt(t time.Time) bool { return !l.expires.IsZero() && !t.Before(l.expires) }
+
+// lockState is what is known about one lock.
+type lockState struct {
+	leases  map[string]*hold // each owner's latest
+	latest  *hold
+	writer  *hold   // the latest exclusive lease
+	readers []*hold // the shared leases since then
+
+	topGrant, topWrite *event // those with the highest tokens
+	lastRefusal        *event
+	longest            time.Duration // of the leases that were released
+	inferred           bool          // grants are inferred from attempts
+	hasOrphans         bool          // an event belongs to no grant, so owners may be misidentified
+	// balance is the number of grants minus releases, whatever their owners. Unless it is ever
+	// other than 0 or 1, they alternate.
+	balance    int
+	unbalanced bool
+}
+
+// An analysis finds faults in a sequence of events.
+type analysis struct {
+	*parser
+	locks      map[string]*lockState
+	waiting    map[string]*event // by owner
+	lastLock   map[string]string // by owner: the lock that it was granted last
+	handovers  []handover
+	resolution time.Duration // of the timestamps, if it is as coarse as a second
+	untimed    bool          // only the order of the lines is known
+	deadlock   *event        // the latest mention of a deadlock
+}
+
+// analyze completes the parser's report.
+func (p *parser) analyze() *Report {
+	a := &analysis{
+		parser:   p,
+		locks:    make(map[string]*lockState),
+		waiting:  make(map[string]*event),
+		lastLock: make(map[string]string),
+	}
+	a.sortEvents()
+	for _, e := range p.events {
+		a.apply(e)
+	}
+	a.checkEnd()
+	a.checkHandovers()
+	return p.report
+}
+
+// sortEvents puts the events in time order. If their timestamps are not comparable, it keeps the
+// order of the lines and treats the events as a second apart.
+func (a *analysis) sortEvents() {
+	var first, previous *event
+	seen := make(map[[2]string]bool) // by file and owner
+	ordered := true
+	a.resolution = time.Second
+	for _, e := range a.events {
+		if e.kind == deadlocked || e.kind == queued || e.kind == refused {
+			continue
+		}
+		if first = cmp.Or(first, e); e.form == noTimestamp || e.form != first.form {
+			ordered = false
+			a.report.doubt(NoTimestamps, "", "Timestamps are missing or differ in form, so only the order of "+
+				"the lines was used. See --time and --map time=SOURCE.", e.Line)
+		}
+		if e.time.Nanosecond() != 0 {
+			a.resolution = 0
+		}
+		// Concatenated logs go back in time too, but to an owner that is new to the file.
+		key := [2]string{e.File, e.owner}
+		if ordered && seen[key] && previous.File == e.File && previous.time.Sub(e.time) > a.skew() {
+			a.report.doubt(ClockSkew, "", "The order of the lines contradicts their timestamps, which were "+
+				"trusted. A clock may be wrong or have jumped.", previous.Line, e.Line)
+		}
+		seen[key], previous = true, e
+	}
+	if ordered {
+		slices.SortStableFunc(a.events, func(x, y *event) int { return x.time.Compare(y.time) })
+	}
+	for i, e := range a.events {
+		if e.seq = i; !ordered {
+			e.time, e.ttl, a.resolution = time.Unix(int64(i), 0), 0, time.Second
+		}
+	}
+	a.untimed = !ordered
+}
+
+// identify completes the lock, owner and clock of e, and reports whether e is usable.
+func (a *analysis) identify(e *event) bool {
+	if a.severalSources && !(e.exact && e.alias != "") {
+		e.clock = cmp.Or(e.clock, sourceOf(e.File))
+		if e.guessed {
+			e.alias, e.owner = e.owner, strings.TrimSpace(sourceOf(e.File)+" "+e.owner)
+		}
+	}
+	if e.lock == "" && !a.opts.Mapping.has("lock") {
+		if e.lock = unnamed; e.kind != granted && e.kind != queued {
+			e.lock = cmp.Or(a.lastLock[e.owner], unnamed)
+		}
+	}
+	missing := ""
+	if e.lock == "" {
+		missing = "lock"
+	} else if l := a.locks[e.lock]; e.owner == "" && e.kind != wrote && !e.exact && (l == nil || !l.inferred) {
+		missing = "owner"
+	}
+	if missing != "" && e.kind != refused && e.kind != queued {
+		a.report.doubt(MissingFact, "", fmt.Sprintf("An event has no %s. See --map %[1]s=SOURCE.", missing), e.Line)
+	}
+	return missing == ""
+}
+
+func (a *analysis) apply(e *event) {
+	if e.kind == deadlocked {
+		a.mentionDeadlock(e)
+		return
+	}
+	usable := a.identify(e)
+	if !usable || e.lock == unnamed && (e.kind == refused || e.kind == queued) {
+		a.report.count(string(e.kind), "", e.owner)
+	} else {
+		a.report.count(string(e.kind), e.lock, e.owner)
+	}
+	if !usable {
+		return
+	}
+	l := a.locks[e.lock]
+	if l == nil {
+		l = &lockState{leases: make(map[string]*hold)}
+		a.locks[e.lock] = l
+	}
+	switch e.kind {
+	case queued:
+		if w := a.waiting[e.owner]; w == nil || w.lock != e.lock {
+			a.waiting[e.owner] = e
+		}
+	case refused:
+		if w := a.waiting[e.owner]; w != nil && e.time.Sub(w.time) >= minDeadlock {
+			a.findCycle(w)
+		}
+		delete(a.waiting, e.owner)
+		l.lastRefusal = e
+	case tried:
+		a.try(l, e)
+	case granted, held:
+		a.grant(l, e)
+	case wrote:
+		if !a.isStale(l, e) && e.owner != "" && !e.guessed {
+			a.use(l, e)
+		}
+	default:
+		a.use(l, e)
+	}
+}
+
+// try infers the result of an attempt: it succeeds if the lock is free.
+func (a *analysis) try(l *lockState, e *event) {
+	l.inferred = true
+	current := l.writer
+	switch {
+	case e.ttl == 0 && !e.exact:
+		a.report.doubt(MissingFact, "", "The result of an attempt cannot be inferred without its TTL. "+
+			"See --map ttl=SOURCE and --map granted=SOURCE.", e.Line)
+	case current == nil || current.end != nil || current.expiredAt(e.time):
+		a.grant(l, e)
+	case current.start.owner == e.owner && current.last == current.start:
+		// It is retrying, so the lock was already taken when the log began.
+		current.start, current.last = e, e
+		current.extend(e)
+	default:
+		l.lastRefusal = e
+	}
+}
+
+func (a *analysis) grant(l *lockState, e *event) {
+	if w := a.waiting[e.owner]; w != nil && w.lock == e.lock {
+		delete(a.waiting, e.owner)
+	}
+	a.lastLock[e.owner] = e.lock
+	l.count(+1)
+	own := l.leases[e.owner]
+	if own != nil && own.depth > 0 && (own == l.latest || e.shared) && !own.expiredAt(e.time) && !own.deleted &&
+		(e.token == 0 || e.token == own.start.token) {
+		// Either the lock is reentrant, or two owners look the same.
+		if !e.exact && (!a.opts.Mapping.has("owner") || a.strict) || e.clock != own.start.clock {
+			a.report.doubt(RepeatedGrant, e.lock, escape.Quoted(e.owner)+" was granted a lock that it held. "+
+				"These may be two owners, or a reentrant lock. --map owner=SOURCE settles it.", own.start.Line, e.Line)
+		}
+		own.depth++
+		own.last, own.end = e, nil
+		own.extend(e)
+		return
+	}
+	if top := l.topGrant; top == nil || e.token > top.token {
+		l.topGrant = e
+	} else if e.token != 0 && !(e.shared && top.shared) {
+		a.addFault(true, Finding{Kind: TokenReused, Lock: e.lock, Lines: []Line{top.Line, e.Line},
+			Message: fmt.Sprintf("Token %d was granted after token %d, so a store cannot tell the new "+
+				"holder from an old one.", e.token, top.token)})
+	}
+	if started := a.startLease(l, e); e.kind == held {
+		started.end, started.depth = e, 0
+		a.report.note("PostgreSQL logs only waits longer than deadlock_timeout, and no releases. " +
+			"The check covers deadlocks, and waits that were long or never ended.")
+	}
+}
+
+// startLease starts a lease at e, and records a hand-over from each lease that it conflicts with.
+func (a *analysis) startLease(l *lockState, e *event) *hold {
+	next := &hold{start: e, last: e, depth: 1}
+	next.extend(e)
+	previous := []*hold{l.writer}
+	if !e.shared {
+		previous = append(previous, l.readers...)
+	}
+	for _, from := range previous {
+		if from != nil && from.start.owner != e.owner {
+			a.handovers = append(a.handovers, handover{from, next, from.expires})
+		}
+	}
+	l.leases[e.owner] = next
+	switch {
+	case !next.hasGrant() && l.latest != nil && l.latest.end == nil: // it does not displace the holder
+	case e.shared:
+		l.latest, l.readers = next, append(l.readers, next)
+	default:
+		l.latest, l.writer, l.readers = next, next, nil
+	}
+	return next
+}
+
+// use applies an event that requires a lease.
+func (a *analysis) use(l *lockState, e *event) {
+	isRelease := e.kind == released || e.kind == releasing
+	own := l.leases[e.owner]
+	switch {
+	case e.owner == "": // a server's command that affects whoever holds the lock
+		if own = l.latest; own == nil || own.end != nil || own.expiredAt(e.time) {
+			return
+		}
+		if own.extend(e); isRelease {
+			l.longest = max(l.longest, e.time.Sub(own.start.time))
+			own.end, own.deleted = e, own.last.kind != used
+			if !own.deleted {
+				own.depth = 0
+			}
+		}
+		return
+	case own != nil && own.end != nil && own.end.kind == releasing && e.kind == released:
+		own.end = e // the second line about the same release
+		return
+	case own != nil && own.depth == 0 && (e.kind == lost || own == l.latest && (isRelease || e.kind == used)):
+		return // a harmless repetition
+	case own == nil || own.depth == 0:
+		if l.latest != nil {
+			l.hasOrphans = true
+			a.report.doubt(NoGrant, e.lock, fmt.Sprintf("No grant to %s precedes this line. Lines may be "+
+				"missing, or the owner may be misread.", escape.Quoted(e.owner)), e.Line)
+			if e.kind == used || e.kind == lost {
+				l.unbalanced = true
+				return
+			}
+		} else {
+			l.count(+1) // the log begins during this lease
+		}
+		own = a.startLease(l, e)
+	}
+	if e.kind == lost {
+		own.end = cmp.Or(own.end, e)
+		l.count(-1)
+		return
+	}
+	if own.expiredAt(e.time.Add(-logDelay-a.resolution)) && own == l.latest {
+		a.report.doubt(ExpiredUse, e.lock, fmt.Sprintf("%s still used its lease%s after it expired, unless "+
+			"renewals are missing from the log.", escape.Quoted(e.owner), a.span(e.time.Sub(own.expires))),
+			own.last.Line, e.Line)
+	}
+	own.last = e
+	switch {
+	case isRelease:
+		l.count(-1)
+		l.longest = max(l.longest, e.time.Sub(own.start.time))
+		if own.depth--; own.end == nil || own.end.kind != lost {
+			own.end = e
+		}
+	case e.kind == renewed:
+		own.end, l.unbalanced = nil, true
+		own.extend(e)
+	}
+}
+
+// extend moves the expiry for a grant or renewal. A renewal without a TTL reuses the previous one.
+func (l *hold) extend(e *event) {
+	if l.ttl = cmp.Or(e.ttl, l.ttl); l.ttl > 0 && e.kind != released {
+		l.expires = e.time.Add(l.ttl)
+	}
+}
+
+func (l *lockState) count(delta int) {
+	l.balance += delta
+	l.unbalanced = l.unbalanced || l.balance < 0 || l.balance > 1
+}
+
+// isStale reports whether an accepted write had a lower token than an earlier one (F1).
+func (a *analysis) isStale(l *lockState, e *event) bool {
+	top := l.topWrite
+	if top == nil || e.token >= top.token {
+		l.topWrite = e
+	} else if e.token != 0 {
+		a.addFault(true, Finding{Kind: StaleWrite, Lock: e.lock, Lines: []Line{top.Line, e.Line},
+			Message: fmt.Sprintf("A late write with token %d was accepted after token %d.", e.token, top.token)})
+		return true
+	}
+	return false
+}
+
+// mentionDeadlock reports a deadlock that the log itself names. Lines within a second of each
+// other describe the same one.
+func (a *analysis) mentionDeadlock(e *event) {
+	if a.deadlock == nil || e.time.Sub(a.deadlock.time) > time.Second {
+		a.report.count(string(e.kind), "", "")
+		a.report.problem(Deadlock, "", "The log reports a deadlock.")
+		a.deadlock = e
+	}
+	if f := a.report.groups[group{true, Deadlock, " "}]; f.Count == 1 && len(f.Lines) < maxPrinted {
+		f.Lines = append(f.Lines, e.Line)
+	}
+}
+
+// findCycle reports a deadlock if the wait first is part of a cycle.
+func (a *analysis) findCycle(first *event) {
+	var cycle []*event
+	for w := first; w != nil && len(cycle) < maxCycle; {
+		holder := a.locks[w.lock].writer
+		if holder == nil || holder.end != nil || holder.expiredAt(first.time) || holder.start.owner == w.owner {
+			return
+		}
+		cycle = append(cycle, w)
+		if w = a.waiting[holder.start.owner]; w != first {
+			continue
+		}
+		var waits []string
+		var lines []Line
+		for i, w := range cycle {
+			waits = append(waits, fmt.Sprintf("%s waits for %s, held by %s", escape.Quoted(w.owner),
+				escape.Quoted(w.lock), escape.Quoted(cycle[(i+1)%len(cycle)].owner)))
+			lines = append(lines, w.Line)
+			delete(a.waiting, w.owner)
+		}
+		a.report.problem(Deadlock, first.lock, strings.Join(waits, "; ")+".", lines...)
+		return
+	}
+}
+
+// checkEnd looks at the owners that are still waiting or being refused when the log ends.
+func (a *analysis) checkEnd() {
+	waits := slices.SortedFunc(maps.Values(a.waiting), func(x, y *event) int { return x.seq - y.seq })
+	for _, w := range waits {
+		a.findCycle(w)
+	}
+	for _, w := range waits {
+		holder := a.locks[w.lock].latest
+		blocked := w.exact || holder != nil && holder.end == nil && holder.start.owner != w.owner &&
+			(holder.last == holder.start || holder.last.seq < w.seq)
+		if blocked && a.waiting[w.owner] == w && (a.deadlock == nil || !w.exact) {
+			a.report.doubt(StuckLock, w.lock, escape.Quoted(w.owner)+" is still waiting when the log ends.", w.Line)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(a.locks)) {
+		l := a.locks[name]
+		holder, refusal := l.latest, l.lastRefusal
+		if holder == nil || holder.end != nil || refusal == nil {
+			continue
+		}
+		overdue := refusal.time.Sub(holder.last.time) > 2*l.longest
+		if !holder.expires.IsZero() {
+			overdue = holder.expiredAt(refusal.time.Add(-a.skew()))
+		}
+		if overdue {
+			a.report.doubt(StuckLock, name, escape.Quoted(holder.start.owner)+" never released the lock, and "+
+				"others were refused for longer than usual.", holder.last.Line, refusal.Line)
+		}
+	}
+}
+
+func (a *analysis) skew() time.Duration { return *cmp.Or(a.opts.Skew, new(DefaultSkew)) }
+
+// span formats a duration with a leading space, or returns "" if the log has no real times.
+func (a *analysis) span(d time.Duration) string {
+	if a.untimed {
+		return ""
+	}
+	return " " + d.Round(time.Millisecond).String()
+}

@@ -1,0 +1,116 @@
+package check
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// facts are the names of the values that a mapping can extract.
+var facts = []string{
+	"time", "lock", "owner", "clock", "holder", "token", "ttl", "ttl_ms", "expires", "mode",
+}
+
+// A Mapping tells the parser where to find facts and how to recognize events. Whatever it does not
+// name is detected. The zero value names nothing.
+type Mapping struct {
+	specs   []string
+	sources map[string][]source // alternatives; the first that yields a value wins
+}
+
+// A source is the right-hand side of NAME=SOURCE.
+type source struct {
+	constant string
+	parts    []string // fields or other mapped names; none means the whole entry
+	pattern  *regexp.Regexp
+}
+
+// ParseMapping parses specs of the form NAME=SOURCE. NAME is a fact, an event, or a helper that
+// another source uses. SOURCE is FIELD, A+B, ~REGEXP, FIELD~REGEXP or =TEXT.
+func ParseMapping(specs []string) (Mapping, error) {
+	m := Mapping{specs: specs, sources: make(map[string][]source)}
+	used := slices.Clone(facts)
+	for _, kind := range mappableKinds {
+		used = append(used, string(kind))
+	}
+	known := strings.Join(used, ", ")
+	for _, spec := range specs {
+		name, text, _ := strings.Cut(spec, "=")
+		if name == "" || strings.Trim(text, "=~") == "" {
+			return m, fmt.Errorf("%q must have the form NAME=SOURCE, such as lock=data.key", spec)
+		}
+		s, err := parseSource(text)
+		if err != nil {
+			return m, fmt.Errorf("%s: %w", name, err)
+		}
+		m.sources[name], used = append(m.sources[name], s), append(used, s.parts...)
+	}
+	for _, spec := range specs {
+		if name, _, _ := strings.Cut(spec, "="); !slices.Contains(used, name) {
+			return m, fmt.Errorf("unknown name %q; use it in another SOURCE, or choose from %s", name, known)
+		}
+	}
+	return m, nil
+}
+
+func parseSource(text string) (s source, err error) {
+	if constant, ok := strings.CutPrefix(text, "="); ok {
+		return source{constant: constant}, nil
+	}
+	fields, pattern, hasPattern := strings.Cut(text, "~")
+	if fields != "" {
+		s.parts = strings.Split(fields, "+")
+	}
+	if hasPattern {
+		s.pattern, err = regexp.Compile(pattern)
+	}
+	return s, err
+}
+
+func (m Mapping) has(name string) bool { return m.sources[name] != nil }
+
+// get returns the value of a mapped name in e, or "". outer lists the names that are being
+// resolved: within its own source, a name refers to the field.
+func (m Mapping) get(e *entry, name string, outer ...string) string {
+	for _, s := range m.sources[name] {
+		if value := m.evaluate(e, s, append(outer, name)); value != "" {
+			return value
+		}
+	}
+	return ""
+}
+
+func (m Mapping) evaluate(e *entry, s source, outer []string) string {
+	var values []string
+	for _, part := range s.parts {
+		value := e.field(part)
+		if m.has(part) && !slices.Contains(outer, part) {
+			value = m.get(e, part, outer...)
+		}
+		if value == "" {
+			return ""
+		}
+		values = append(values, value)
+	}
+	text := cmp.Or(s.constant, strings.Join(values, "/"), e.Text)
+	if s.pattern == nil {
+		return text
+	}
+	match := s.pattern.FindStringSubmatch(text)
+	if match == nil {
+		return ""
+	}
+	return cmp.Or(cmp.Or(match[1:]...), match[0])
+}
+
+// kind returns the first mapped event that e matches, or "".
+func (m Mapping) kind(e *entry) eventKind {
+	for _, kind := range mappableKinds {
+		if value := m.get(e, string(kind)); value != "" && value != "false" {
+			return kind
+		}
+	}
+	return ""
+}

@@ -1,0 +1,374 @@
+package check
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+)
+
+// maxEvents bounds memory. Events must be sorted, so all of them are kept; other lines are not.
+// It is a variable for tests.
+var maxEvents = 1_000_000
+
+const (
+	// maxEvidenceBytes is how much of an event's line is kept.
+	maxEvidenceBytes = 500
+	// unnamed stands for the lock in a log that does not name it.
+	unnamed = "(unnamed)"
+)
+
+// An eventKind is what an entry says about a lock.
+type eventKind string
+
+const (
+	granted    eventKind = "granted"
+	renewed    eventKind = "renewed"
+	released   eventKind = "released"
+	releasing  eventKind = "releasing" // logged before the release, and maybe followed by released
+	lost       eventKind = "lost"      // the lease ended without a release
+	refused    eventKind = "refused"
+	queued     eventKind = "queued"
+	tried      eventKind = "tried" // an attempt whose result is not logged
+	wrote      eventKind = "write" // the protected resource accepted a write
+	used       eventKind = "used"  // the owner acted as if it held the lock
+	held       eventKind = "held"  // the owner held the lock at this instant; no release will follow
+	deadlocked eventKind = "deadlock"
+
+	// These kinds go straight into the report.
+	notOwned     eventKind = "not_owned" // a release or renewal found the lock gone
+	unrecognized eventKind = "unrecognized"
+	ignored      eventKind = "ignore"
+)
+
+// mappableKinds are the events that a [Mapping] can define, in the order in which they are tried.
+var mappableKinds = []eventKind{
+	ignored, deadlocked, wrote, lost, refused, queued, renewed, released, granted, tried,
+}
+
+// An event is a statement about a lock.
+type event struct {
+	Line
+	kind        eventKind
+	time        time.Time
+	lock, owner string
+	clock       string // the host whose clock stamped the line, if known
+	alias       string // how the owner appears in other lines, if not by its name
+	reason      string // why the line is a doubt, if it is
+	token       int64
+	ttl         time.Duration
+	seq         int // the position in time order
+	form        dateForm
+	shared      bool
+	exact       bool // logged by the server or before the action, so not delayed
+	guessed     bool // the owner is the writer of the line, not a value in it
+}
+
+// Field keys, in order of preference.
+var (
+	lockKeys     = strings.Fields("lockname lockkey lock resource resourcename mutex leasename lease lockfile")
+	weakLockKeys = strings.Fields("key name path lockid") // only the first outranks the message
+	ownerKeys    = strings.Fields("owner ownerid client clientid holder holderid holderidentity identity " +
+		"session sessionid")
+	hostKeys   = strings.Fields("host hostname pod podname node instance")
+	writerKeys = slices.Concat(hostKeys, strings.Fields("containername pid process worker workerid "+
+		"thread threadname threadid job jobid"))
+	tokenKeys   = strings.Fields("fencingtoken fencetoken fence token")
+	ttlKeys     = strings.Fields("ttl ttls ttlsec ttlseconds ttlinseconds leaseduration leasedurationseconds")
+	ttlMSKeys   = strings.Fields("ttlms ttlmillis leasems")
+	expiresKeys = strings.Fields("expires expiresat expiry until validuntil lockuntil lockeduntil")
+	modeKeys    = strings.Fields("mode lockmode type")
+)
+
+var (
+	// keywords are substrings of every line that can contain an event, unless it is mapped.
+	keywords = strings.Fields(`lock lease mutex semaphore lead acquir obtain grant renew extend ` +
+		`refresh expire lost token fenc fatal`)
+	// monitorMark is in every line of Redis MONITOR.
+	monitorMark = `] "`
+
+	deadlockPattern = regexp.MustCompile(`(?i)deadlock.?(detected|found|victim|loser)|deadlocked|lock_deadlock|` +
+		`(detected|found|victim of|due to|aborted by) (a |one |\S+-level )?deadlock\b|deadlock\w*(error|exception)`)
+	noDeadlockPattern = regexp.MustCompile(`(?i)\b(no|0|not|without) deadlock|deadlock\w*"?[=:] ?(0|false)\b`)
+	notOwnedPattern   = regexp.MustCompile(`(?i)LockNotOwned|lock that's no longer owned|you don't own a lock`)
+	// requestPattern matches lock requests in SQL logs, which omit their results.
+	requestPattern  = regexp.MustCompile(`(?i)\bGET_LOCK\(|\bpg_\w*advisory\w*_lock\w*\(`)
+	innodbDump      = regexp.MustCompile(`^(RECORD LOCKS|Record lock,|LOCK WAIT|mysql tables)`)
+	alarmingPattern = regexp.MustCompile(
+		`\b(stale|stolen?|steal\w*|forc\w+|break\w*|broken?|overrid\w+|anyway|without|ignoring|proceeding)\b`)
+	// qualifiedPattern is alarming only in a line that otherwise reports success.
+	qualifiedPattern = regexp.MustCompile(`\b(expired|another|but|not|false|failed)\b`)
+	sharedPattern    = regexp.MustCompile(`\b((shared|read|reader) ?lock|shared mode|semaphore)\b`)
+	expiryPattern    = regexp.MustCompile(`\b(?:until|expires at|expires) (\d\S+(?: \d\d:\S+)?)`)
+	ttlPattern       = regexp.MustCompile(`(?i)\b(?:ttl|expires in|valid for|lease of):? ([\d.]+ ?[a-z]*)`)
+	tokenPattern     = regexp.MustCompile(`(?i)\b(?:token|fence):? #?(\d+)(?:$|[\s,.)])`)
+	// hostPattern matches the prefixes of kubectl, docker compose and syslog.
+	hostPattern = regexp.MustCompile(`^(?:\[pod/([^/]+)|(\S+) +\| |` +
+		`(?:\w{3} +\d+ [\d:.]+|\d{4}-\S+T\S+) (\S+) \S+\[\d+\]: )`)
+)
+
+// A parser turns the entries of all files into events.
+type parser struct {
+	opts           Options
+	report         *Report
+	severalSources bool // the logs come from different writers
+	strict         bool // a repeated grant is a doubt even if the owner is mapped
+	redis          redisParser
+	postgres       postgresParser
+
+	events []*event
+	// activity holds the latest line for each word in the name of an owner whose lease can be lost.
+	activity map[string]*event
+	// relevant and other are the first entries with and without words about locks, for suggest.
+	relevant, other []*entry
+}
+
+func newParser(opts Options) *parser {
+	return &parser{
+		opts:     opts,
+		report:   newReport(),
+		activity: make(map[string]*event),
+		redis: redisParser{
+			locks:  make(map[string]bool),
+			values: make(map[[2]string]bool),
+			latest: make(map[[2]string]string),
+		},
+	}
+}
+
+// add parses the next entry.
+func (p *parser) add(e *entry) {
+	if len(p.events) >= maxEvents {
+		return
+	}
+	e.lower = strings.ToLower(e.Text)
+	hasKeyword := slices.ContainsFunc(keywords, func(word string) bool { return strings.Contains(e.lower, word) })
+	p.sample(e, hasKeyword)
+	if hasKeyword || strings.Contains(e.Text, monitorMark) || e.reader.table != nil || p.opts.Mapping.specs != nil {
+		e.parse()
+		for _, ev := range p.recognize(e) {
+			p.record(e, ev)
+		}
+	}
+	if len(p.activity) > 0 {
+		p.recordActivity(e)
+	}
+}
+
+// recognize returns the events in e. The mapping takes precedence over what is detected.
+func (p *parser) recognize(e *entry) []event {
+	events, known := p.redis.parse(e)
+	if !known {
+		events, known = p.postgres.parse(e)
+	}
+	mapping := p.opts.Mapping
+	kind := mapping.kind(e)
+	if !known || kind != "" && len(events) == 0 {
+		events = []event{guess(e)}
+	}
+	switch {
+	case kind == ignored || len(events) == 0:
+		return nil
+	case events[0].kind == deadlocked || events[0].kind == notOwned: // too important to override
+	case kind != "":
+		events = events[len(events)-1:]
+		events[0].kind = kind
+	case !known && events[0].kind != ignored && mapping.has(string(events[0].kind)):
+		events[0].kind = unrecognized // it looks like an event that the user defined differently
+	}
+	for i := range events {
+		if events[i].kind != "" && events[i].kind != ignored {
+			p.applyFacts(e, &events[i], known)
+		}
+	}
+	if holder := mapping.get(e, "holder"); holder != "" && len(events) == 1 && events[0].kind == refused {
+		events = append(events, event{kind: used, lock: events[0].lock, owner: holder})
+	}
+	return events
+}
+
+// guess interprets an entry in an unknown format. It fills in the facts even if it finds no event.
+func guess(e *entry) event {
+	m := e.reader.rules.parseMessage(e.prose)
+	ev := event{kind: m.kind, lock: e.lookup(lockKeys), owner: e.lookup(ownerKeys), clock: e.lookup(hostKeys)}
+	if ev.kind == "" && e.lookup(resultKeys) == "" {
+		ev.kind = operations[strings.ToLower(e.lookup(messageKeys))]
+	}
+	ev.token, _ = strconv.ParseInt(cmp.Or(e.lookup(tokenKeys), submatch(tokenPattern, e.prose)), 10, 64)
+	aboutLocks := m.hasNoun || ev.lock != "" || ev.token != 0 && ev.kind == wrote ||
+		e.lookup(weakLockKeys) != "" && ev.owner != "" && ev.kind != ""
+	switch {
+	case e.matches("deadlock", deadlockPattern) && !noDeadlockPattern.MatchString(e.Text):
+		ev.kind = deadlocked
+	case e.matches("own", notOwnedPattern), strings.Contains(e.lower, "not locked by current thread"):
+		ev.kind = notOwned
+	case strings.Contains(m.words, "deadlock") && !noDeadlockPattern.MatchString(e.Text):
+		ev.kind = unrecognized
+	case e.matches("_lock", requestPattern), strings.Contains(e.Text, "?acquire="):
+		ev.kind = tried
+	case innodbDump.MatchString(e.Text), strings.Contains(e.Text, "InnoDB: ***"),
+		!aboutLocks && !(lockVerbs[ev.kind] && strings.ContainsAny(m.lock(), "/:-_.0123456789")):
+		ev.kind = ""
+	case ev.kind == "" || !aboutLocks && !strings.Contains(e.lower, "lock"):
+		ev.kind = unrecognized
+	case ev.kind != ignored && alarmingPattern.MatchString(m.words),
+		lockVerbs[ev.kind] && qualifiedPattern.MatchString(m.words):
+		ev.reason = "This line suggests that a lock was broken, bypassed or lost."
+	}
+	ev.exact = ev.kind == releasing
+	ev.lock = cmp.Or(ev.lock, e.lookup(weakLockKeys[:1]), m.lock(), e.lookup(weakLockKeys))
+	ev.clock = cmp.Or(ev.clock, submatch(hostPattern, e.Text))
+	ev.shared = sharedPattern.MatchString(m.words) || isShared(e.lookup(modeKeys))
+
+	if ev.owner == "" && lockVerbs[m.kind] {
+		ev.owner = m.agent()
+	}
+	if ev.owner == "" {
+		parts := m.identity()
+		for _, f := range e.fields {
+			if slices.Contains(writerKeys, f.key) {
+				parts = append(parts, f.value)
+			}
+		}
+		ev.owner, ev.guessed = strings.Join(parts, " "), true
+	}
+
+	// A large TTL without a unit could be seconds or milliseconds.
+	ttl := cmp.Or(e.lookup(ttlKeys), submatch(ttlPattern, e.prose))
+	if n, _ := strconv.Atoi(ttl); n < 1000 {
+		ev.ttl = parseDuration(ttl, time.Second)
+	}
+	ev.ttl = cmp.Or(ev.ttl, parseDuration(e.lookup(ttlMSKeys), time.Millisecond),
+		e.timeUntil(cmp.Or(e.lookup(expiresKeys), submatch(expiryPattern, e.Text))))
+	return ev
+}
+
+// lockVerbs are the events that start, extend or end a lease.
+var lockVerbs = map[eventKind]bool{granted: true, renewed: true, released: true, releasing: true}
+
+// applyFacts replaces the detected facts of ev with the mapped ones. In a known format, detected
+// facts remain as a fallback.
+func (p *parser) applyFacts(e *entry, ev *event, knownFormat bool) {
+	mapping := p.opts.Mapping
+	for _, fact := range facts {
+		value := mapping.get(e, fact)
+		if !mapping.has(fact) || value == "" && knownFormat {
+			continue
+		}
+		valid := true
+		switch fact {
+		case "lock":
+			ev.lock = value
+		case "owner":
+			ev.owner, ev.guessed = value, false
+		case "clock":
+			ev.clock, valid = value, value != ""
+		case "mode":
+			ev.shared = isShared(value)
+		case "token":
+			ev.token, _ = strconv.ParseInt(value, 10, 64)
+			valid = ev.token != 0
+		case "ttl", "ttl_ms", "expires":
+			ev.ttl = cmp.Or(parseDuration(mapping.get(e, "ttl"), time.Second),
+				parseDuration(mapping.get(e, "ttl_ms"), time.Millisecond), e.timeUntil(mapping.get(e, "expires")))
+			valid = ev.ttl > 0
+		}
+		if !valid && ev.kind == granted {
+			p.report.doubt(MissingFact, "", fmt.Sprintf("--map %s finds no valid value in a grant.", fact), e.Line)
+		}
+	}
+}
+
+// record adds ev to the events or to the report.
+func (p *parser) record(e *entry, ev event) {
+	ev.Line, ev.time, ev.form = e.evidence(), e.time, e.form
+	if ev.reason != "" {
+		p.report.doubt(Suspicious, "", ev.reason, ev.Line)
+	}
+	switch ev.kind {
+	case "", ignored:
+	case notOwned:
+		p.report.problem(NotHolder, "", "The log reports that a client no longer owned its lock.", ev.Line)
+	case unrecognized:
+		p.report.doubt(Unrecognized, "", "This line may be about a lock. "+
+			"Map it to an event, or dismiss it with --map 'ignore=~REGEXP'.", ev.Line)
+	default:
+		p.events = append(p.events, &ev)
+		if ev.ttl > 0 || ev.kind == lost {
+			for _, word := range nameWords(cmp.Or(ev.alias, ev.owner)) {
+				if _, watched := p.activity[word]; !watched {
+					p.activity[word] = nil
+				}
+			}
+		}
+	}
+}
+
+// recordActivity notes which owners e mentions.
+func (p *parser) recordActivity(e *entry) {
+	var mention *event
+	for _, word := range nameWords(e.Text) {
+		if latest, watched := p.activity[word]; watched {
+			if mention == nil {
+				if mention = (&event{Line: e.evidence(), time: e.time}); !e.parsed {
+					mention.time, _ = e.reader.times.find(e.Text)
+				}
+			}
+			if latest == nil || !mention.time.Before(latest.time) {
+				p.activity[word] = mention
+			}
+		}
+	}
+}
+
+// mentionAfter returns a line later than t that mentions the owner of grant, or nil.
+func (p *parser) mentionAfter(grant *event, t time.Time) (earliest *event) {
+	for _, word := range nameWords(cmp.Or(grant.alias, grant.owner)) {
+		if m := p.activity[word]; m != nil && (earliest == nil || m.time.Before(earliest.time)) {
+			earliest = m
+		}
+	}
+	if earliest == nil || !earliest.time.After(t) {
+		return nil
+	}
+	return earliest
+}
+
+func nameWords(text string) []string {
+	return strings.FieldsFunc(text, func(r rune) bool {
+		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && r != '-' && r != '_'
+	})
+}
+
+// evidence returns the entry's line, shortened so that it is cheap to keep.
+func (e *entry) evidence() Line {
+	line := e.Line
+	if len(line.Text) > maxEvidenceBytes {
+		line.Text = strings.Clone(line.Text[:maxEvidenceBytes])
+	}
+	return line
+}
+
+// timeUntil returns the time from the entry to a timestamp, or 0 if they are not comparable.
+func (e *entry) timeUntil(timestamp string) time.Duration {
+	if t, form := e.reader.times.find(timestamp); form == e.form && form != noTimestamp {
+		return max(t.Sub(e.time), 0)
+	}
+	return 0
+}
+
+func isShared(mode string) bool {
+	return slices.Contains([]string{"shared", "share", "read"}, strings.ToLower(mode))
+}
+
+// submatch returns the first non-empty group of the first match, or "".
+func submatch(pattern *regexp.Regexp, text string) string {
+	if match := pattern.FindStringSubmatch(text); match != nil {
+		return cmp.Or(match[1:]...)
+	}
+	return ""
+}

@@ -1,0 +1,145 @@
+package check
+
+import (
+	"bufio"
+	"compress/gzip"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+const (
+	maxLineBytes   = 16 << 20
+	maxJoinedBytes = 4 << 10 // an entry stops absorbing continuation lines at this size
+	orderSample    = 1000    // entries examined to detect a newest-first log
+)
+
+var (
+	ansiColor = regexp.MustCompile("\x1b\\[[0-9;]*m")
+	// julHeader matches the first of the two lines that java.util.logging writes for an entry.
+	julHeader = regexp.MustCompile(`^\w{3} \d+, \d{4} [\d:]+ [AP]M \S+( \S+)?$`)
+)
+
+// A reader splits one file into entries.
+type reader struct {
+	name    string
+	mapping Mapping
+	times   timeParser
+	rules   ruleCache
+	table   *table // nil unless the first line is a CSV header
+
+	lines     int
+	truncated bool // a newest-first log had more than maxEvents entries
+}
+
+// read calls emit for each entry, oldest first. It streams, unless the log is newest first.
+func (r *reader) read(ctx context.Context, in io.Reader, emit func(*entry)) error {
+	var held []*entry
+	var previous *entry // the latest held entry with a timestamp
+	trend := 0          // the number of steps forward in time, minus those backward
+	streaming := false
+	flush := func() {
+		if trend < 0 {
+			slices.Reverse(held)
+		}
+		for _, e := range held {
+			emit(e)
+		}
+		held, streaming = nil, true
+	}
+	err := r.scan(ctx, in, func(e *entry) {
+		switch {
+		case streaming:
+			emit(e)
+		case len(held) < orderSample:
+			held = append(held, e)
+			if e.parse(); e.form != noTimestamp {
+				if previous != nil {
+					trend += e.time.Compare(previous.time)
+				}
+				previous = e
+			}
+		case trend >= 0:
+			flush()
+			emit(e)
+		case len(held) < maxEvents:
+			held = append(held, e)
+		default:
+			r.truncated = true
+		}
+	})
+	flush()
+	return err
+}
+
+// scan calls emit for each entry, in file order.
+func (r *reader) scan(ctx context.Context, in io.Reader, emit func(*entry)) error {
+	buffered := bufio.NewReader(in)
+	in = buffered
+	if magic, _ := buffered.Peek(2); string(magic) == "\x1f\x8b" {
+		var err error
+		if in, err = gzip.NewReader(buffered); err != nil {
+			return fmt.Errorf("%s:1: %w", r.name, err)
+		}
+	}
+	scanner := bufio.NewScanner(in)
+	scanner.Buffer(nil, maxLineBytes)
+	var pending *entry
+	for scanner.Scan() && ctx.Err() == nil {
+		r.lines++
+		text := strings.TrimPrefix(scanner.Text(), "\ufeff")
+		if strings.Contains(text, "\x1b") {
+			text = ansiColor.ReplaceAllString(text, "")
+		}
+		switch {
+		case isBinary(text):
+			return fmt.Errorf("%s:%d: binary data; a log must be UTF-8 text or gzip", r.name, r.lines)
+		case strings.TrimSpace(text) == "":
+			continue
+		case pending == nil && r.table == nil:
+			if r.table = parseHeader(text); r.table != nil {
+				continue
+			}
+		case pending != nil && continues(pending.Text, text):
+			pending.Text += "\n" + text
+			continue
+		case pending != nil:
+			emit(pending)
+		}
+		pending = &entry{Line: Line{File: r.name, Number: r.lines, Text: text}, reader: r}
+	}
+	switch err := scanner.Err(); {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case errors.Is(err, bufio.ErrTooLong):
+		return fmt.Errorf("%s:%d: the line is longer than %d MiB", r.name, r.lines+1, maxLineBytes>>20)
+	case err != nil:
+		return fmt.Errorf("%s:%d: %w", r.name, r.lines+1, err)
+	case pending == nil:
+		return fmt.Errorf("%s:%d: the log has no entries", r.name, max(r.lines, 1))
+	}
+	emit(pending)
+	return nil
+}
+
+// continues reports whether line belongs to the entry that precedes it.
+func continues(entry, line string) bool {
+	indented := line[0] == ' ' || line[0] == '\t'
+	return (indented || julHeader.MatchString(entry)) && len(entry) < maxJoinedBytes &&
+		timestampPattern.MatchString(entry) && !timestampPattern.MatchString(line[:min(len(line), 24)])
+}
+
+// isBinary reports whether a line has a NUL byte or many control characters.
+func isBinary(line string) bool {
+	controls := 0
+	for _, c := range []byte(line) {
+		if c < ' ' && c != '\t' && c != '\r' && c != '\x1b' {
+			controls++
+		}
+	}
+	return strings.Contains(line, "\x00") || controls >= 3 && controls*20 > len(line)
+}

@@ -1,0 +1,265 @@
+package check
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
+)
+
+// A Verdict is the overall result of a check.
+type Verdict string
+
+// The verdicts. A problem outranks any doubt.
+const (
+	NoneFound     Verdict = "none_found"
+	ProblemsFound Verdict = "problems_found"
+	Inconclusive  Verdict = "inconclusive"
+)
+
+// A Kind classifies a [Finding].
+type Kind string
+
+// Faults. Each is a problem if the log proves it, and otherwise a doubt.
+const (
+	TwoHolders  Kind = "two_holders"
+	ExpiredUse  Kind = "expired_lease_used"
+	EarlyGrant  Kind = "early_grant"
+	NotHolder   Kind = "not_holder"
+	TokenReused Kind = "token_reused"
+	StaleWrite  Kind = "stale_write"
+	Deadlock    Kind = "deadlock"
+	WrongResult Kind = "wrong_result" // any other difference from the rules in a plain log
+)
+
+// Kinds that are always doubts.
+const (
+	NoContention  Kind = "no_contention"
+	MissingFact   Kind = "missing_fact"
+	NoTimestamps  Kind = "no_timestamps"
+	Unrecognized  Kind = "unrecognized_line"
+	Suspicious    Kind = "suspicious_line"
+	NoGrant       Kind = "no_grant"
+	NoRelease     Kind = "no_release"
+	RepeatedGrant Kind = "repeated_grant"
+	StuckLock     Kind = "stuck_lock"
+	ClockSkew     Kind = "clock_skew"
+	Truncated     Kind = "truncated"
+)
+
+const (
+	maxFindings = 1000 // of each severity; further ones are counted by kind, without their lock
+	maxRepeats  = 3
+	maxPrinted  = 10 // findings of each severity, and names, in the text of a report
+)
+
+// A Report is the result of [Run].
+type Report struct {
+	Verdict Verdict `json:"verdict"`
+	// Lines is the number of lines read, or of operations for lkactor's own logs.
+	Lines  int            `json:"lines"`
+	Events map[string]int `json:"events"` // the recognized events by type
+	Locks  []string       `json:"locks"`
+	Owners []string       `json:"owners"`
+
+	Problems []*Finding `json:"problems"`
+	Doubts   []*Finding `json:"doubts"`
+	// Notes qualify the verdict without changing it.
+	Notes      []string    `json:"notes"`
+	Suggestion *Suggestion `json:"suggestion,omitzero"`
+
+	locks, owners map[string]bool
+	groups        map[group]*Finding
+	contended     bool // some lock passed from one owner to another
+}
+
+// A Finding is a problem or a doubt. It describes the first occurrence of its kind on its lock.
+type Finding struct {
+	Kind    Kind   `json:"kind"`
+	Lock    string `json:"lock,omitzero"`
+	Rule    string `json:"rule,omitzero"` // from docs/RULES.md, for plain logs
+	Message string `json:"message"`
+	Count   int    `json:"count"`
+	Lines   []Line `json:"lines"`
+	// Repeats has one line for each of the next few occurrences.
+	Repeats []Line `json:"repeats"`
+}
+
+// A Line is evidence for a finding. In lkactor's own logs it has an operation instead of a number.
+type Line struct {
+	File      string `json:"file"`
+	Number    int    `json:"line,omitzero"`
+	Operation int64  `json:"operation,omitzero"`
+	Text      string `json:"text"`
+}
+
+// A Suggestion is a mapping that may fit the log better.
+type Suggestion struct {
+	Line Line     `json:"line"` // the line that it was derived from
+	Maps []string `json:"maps"` // values for --map
+	// Tested reports whether the mapping pairs up grants and releases at the start of the log.
+	Tested bool `json:"tested"`
+}
+
+type group struct {
+	problem bool
+	kind    Kind
+	key     string
+}
+
+func newReport() *Report {
+	return &Report{
+		Events: make(map[string]int),
+		locks:  make(map[string]bool),
+		owners: make(map[string]bool),
+		groups: make(map[group]*Finding),
+	}
+}
+
+// count records a recognized event.
+func (r *Report) count(event, lock, owner string) {
+	r.Events[event]++
+	r.locks[lock], r.owners[owner] = true, true
+}
+
+// add records an occurrence of f, and returns the finding that it is counted in.
+func (r *Report) add(problem bool, f Finding) *Finding {
+	list := &r.Doubts
+	if problem {
+		list = &r.Problems
+	}
+	g := group{problem, f.Kind, f.Rule + " " + f.Lock}
+	if f.Kind == MissingFact {
+		g.key = f.Message
+	} else if r.groups[g] == nil && len(*list) >= maxFindings {
+		g.key = ""
+	}
+	if first := r.groups[g]; first == nil {
+		r.groups[g] = new(f)
+		*list = append(*list, r.groups[g])
+	} else if len(first.Repeats) < maxRepeats && len(f.Lines) > 0 {
+		first.Repeats = append(first.Repeats, f.Lines[min(1, len(f.Lines)-1)]) // the first is context
+	}
+	r.groups[g].Count++
+	return r.groups[g]
+}
+
+func (r *Report) doubt(kind Kind, lock, message string, lines ...Line) *Finding {
+	return r.add(false, Finding{Kind: kind, Lock: lock, Message: message, Lines: lines})
+}
+
+func (r *Report) problem(kind Kind, lock, message string, lines ...Line) *Finding {
+	return r.add(true, Finding{Kind: kind, Lock: lock, Message: message, Lines: lines})
+}
+
+func (r *Report) note(text string) {
+	if !slices.Contains(r.Notes, text) {
+		r.Notes = append(r.Notes, text)
+	}
+}
+
+func (r *Report) hasDoubt(kinds ...Kind) bool {
+	return slices.ContainsFunc(r.Doubts, func(f *Finding) bool { return slices.Contains(kinds, f.Kind) })
+}
+
+// finish fills in the verdict and the lists of names.
+func (r *Report) finish() *Report {
+	delete(r.locks, "")
+	delete(r.owners, "")
+	r.Locks, r.Owners = slices.Sorted(maps.Keys(r.locks)), slices.Sorted(maps.Keys(r.owners))
+	switch {
+	case len(r.Problems) > 0:
+		r.Verdict = ProblemsFound
+	case len(r.Doubts) > 0:
+		r.Verdict = Inconclusive
+	default:
+		r.Verdict = NoneFound
+	}
+	return r
+}
+
+// String formats the report for a terminal. The last line is the verdict.
+func (r *Report) String() string {
+	var b strings.Builder
+	var events []string
+	for _, name := range slices.Sorted(maps.Keys(r.Events)) {
+		events = append(events, fmt.Sprintf("%d %s", r.Events[name], name))
+	}
+	fmt.Fprintf(&b, "Events: %s\nLocks:  %s\nOwners: %s\n",
+		cmp.Or(strings.Join(events, ", "), "none"), listNames(r.Locks), listNames(r.Owners))
+	writeFindings(&b, "PROBLEM", r.Problems)
+	writeFindings(&b, "DOUBT", r.Doubts)
+	for _, note := range r.Notes {
+		fmt.Fprintf(&b, "\nNote: %s\n", note)
+	}
+	if s := r.Suggestion; s != nil {
+		advice := "start from these flags and adjust them"
+		if s.Tested {
+			advice = "try these flags"
+		}
+		fmt.Fprintf(&b, "\nFor lines such as\n    %s\n%s:\n   ", s.Line, advice)
+		for _, m := range s.Maps {
+			fmt.Fprintf(&b, " --map '%s'", strings.ReplaceAll(m, "'", `'\''`))
+		}
+		b.WriteString("\n")
+	}
+	switch r.Verdict {
+	case ProblemsFound:
+		fmt.Fprintf(&b, "\n%s found.\n", english.Plural(len(r.Problems), "problem", ""))
+	case Inconclusive:
+		b.WriteString("\nInconclusive: this log neither proves a fault nor rules one out.\n")
+	default:
+		b.WriteString("\nNo problems found.\n")
+	}
+	return escape.Message(b.String())
+}
+
+func writeFindings(b *strings.Builder, severity string, findings []*Finding) {
+	for _, f := range findings[:min(len(findings), maxPrinted)] {
+		fmt.Fprintf(b, "\n%s: %s", severity, strings.ReplaceAll(string(f.Kind), "_", " "))
+		if f.Lock != "" {
+			fmt.Fprintf(b, " on %s", escape.Terminal(f.Lock))
+		}
+		if f.Rule != "" {
+			fmt.Fprintf(b, " (rule %s)", f.Rule)
+		}
+		if f.Count > 1 {
+			fmt.Fprintf(b, ", %d times", f.Count)
+		}
+		fmt.Fprintf(b, "\n  %s\n", f.Message)
+		for _, line := range f.Lines {
+			fmt.Fprintf(b, "    %s\n", line)
+		}
+		for _, line := range f.Repeats {
+			fmt.Fprintf(b, "    again at %s\n", line)
+		}
+	}
+	if len(findings) > maxPrinted {
+		fmt.Fprintf(b, "\n... and %d more; --json lists them.\n", len(findings)-maxPrinted)
+	}
+}
+
+func listNames(names []string) string {
+	var shown []string
+	for _, name := range names[:min(len(names), maxPrinted)] {
+		shown = append(shown, escape.Terminal(name))
+	}
+	if len(names) > maxPrinted {
+		shown = append(shown, fmt.Sprintf("and %d more", len(names)-maxPrinted))
+	}
+	return cmp.Or(strings.Join(shown, ", "), "none")
+}
+
+// String returns "FILE:LINE: TEXT", or "FILE #OPERATION: TEXT".
+func (l Line) String() string {
+	if l.Number == 0 {
+		return fmt.Sprintf("%s #%d: %s", l.File, l.Operation, trace.Excerpt(l.Text))
+	}
+	return fmt.Sprintf("%s:%d: %s", l.File, l.Number, trace.Excerpt(l.Text))
+}

@@ -1,0 +1,237 @@
+package check
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/oplog"
+)
+
+// A comparison runs a plain log and compares the recorded results with those of the rules.
+//
+// After a wrong result, the state of the recorded service is unknown. Further differences that
+// involve the same lock or client are therefore counted as consequences, not as new problems. The
+// store is independent of the leases (F2) and is tracked separately.
+type comparison struct {
+	report       *Report
+	plain        *trace.Plain
+	diverged     map[string]bool
+	consequences int
+}
+
+// checkResults checks a plain log. results is nil if the log includes its results.
+func checkResults(ctx context.Context, log, results *trace.Log) (*Report, error) {
+	c := &comparison{report: newReport(), diverged: make(map[string]bool)}
+	c.plain = trace.NewPlain(func(e *trace.Event) {
+		if e.IsProblem() {
+			c.report.note("By the rules, this log contains a deadlock or a rejected stale write. " +
+				"See 'lkactor explain --problems'.")
+		}
+	})
+	operations := log.Decoder()
+	var recorded *oplog.Decoder
+	if results != nil {
+		recorded = results.Decoder()
+	}
+	for ctx.Err() == nil {
+		var op lease.Operation
+		record, err := operations.NextRecord(&op)
+		if err == io.EOF {
+			break
+		} else if err != nil {
+			return nil, err
+		}
+		c.report.Lines++
+		line := Line{File: log.Name, Operation: int64(c.report.Lines), Text: record.Op}
+		if recorded != nil {
+			other, err := recorded.NextAnswer()
+			if err != nil && err != io.EOF {
+				return nil, err
+			}
+			if other.Op != "" && !reflect.DeepEqual(decode(other.Op), decode(record.Op)) {
+				return nil, fmt.Errorf("%s: operation %d differs from that of %s",
+					results.Name, line.Operation, log.Name)
+			}
+			record.Result = other.Result
+		}
+		c.compare(&op, record.Result, line)
+	}
+	switch {
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
+	case c.report.Lines == 0:
+		return nil, fmt.Errorf("%s:1: the log has no operations", log.Name)
+	case recorded != nil:
+		if _, err := recorded.NextAnswer(); err == nil {
+			c.report.doubt(Truncated, "", "There are more results than operations.")
+		} else if err != io.EOF {
+			return nil, err
+		}
+	}
+	if c.consequences > 0 {
+		c.report.note(fmt.Sprintf("Later differences that may follow from these problems: %d.", c.consequences))
+	}
+	return c.report.finish(), nil
+}
+
+func (c *comparison) compare(op *lease.Operation, recorded string, line Line) {
+	result := c.plain.Do(op, line.Text)
+	c.report.count(op.Kind.String(), op.Lock, op.Client)
+	if recorded == "" {
+		c.report.doubt(MissingFact, "", `An operation has no recorded result. Write it as {"op": [...], `+
+			`"result": ...}, or pass the results with --expect FILE.`, line)
+		return
+	}
+	expected := string(oplog.AppendResult(nil, &result))
+	if expected == recorded || reflect.DeepEqual(decode(expected), decode(recorded)) {
+		return
+	}
+	scopes := []string{"lock " + op.Lock, "client " + op.Client}
+	if op.Kind == lease.Write || op.Kind == lease.Read {
+		scopes = []string{"store " + op.Lock}
+	}
+	scopes = slices.DeleteFunc(scopes, func(s string) bool { return strings.HasSuffix(s, " ") })
+	spansLocks := op.Kind == lease.Status || op.Kind == lease.Repeat
+	follows := spansLocks && len(c.diverged) > 0
+	for _, scope := range scopes {
+		follows, c.diverged[scope] = follows || c.diverged[scope], true
+	}
+	if follows {
+		c.consequences++
+		return
+	}
+	f := c.diagnose(op, parseResult(expected, op.Client), parseResult(recorded, op.Client))
+	f.Lock, f.Lines = op.Lock, []Line{line}
+	f.Message += fmt.Sprintf("\n  Recorded %s, expected %s.", trace.Excerpt(recorded), trace.Excerpt(expected))
+	c.report.add(true, f)
+}
+
+// diagnose names the rule that a wrong result most likely breaks.
+func (c *comparison) diagnose(op *lease.Operation, want, got result) Finding {
+	fault := func(kind Kind, rule, message string) Finding {
+		return Finding{Kind: kind, Rule: rule, Message: message}
+	}
+	const stale, notHolder = "error: stale token", "error: not holder"
+	end := c.plain.LastEnd(op.Lock, op.Client)
+	expired := end != nil && end.Kind == trace.Expired
+	grant := c.plain.Grant(op.Lock, want.client)
+	switch {
+	case want.outcome == stale && got.outcome == "ok":
+		return fault(StaleWrite, "F1", "A late write was accepted after a write with a higher token.")
+	case want.outcome == "ok" && got.outcome == stale:
+		return fault(WrongResult, "F1", "A valid write was rejected. "+
+			"A token is good for any number of writes until a higher one is used.")
+	case op.Kind == lease.Read:
+		return fault(WrongResult, "F2", "A read did not return the last accepted value.")
+	case want.outcome == notHolder && got.outcome == "renewed" && expired:
+		return fault(ExpiredUse, "T2", fmt.Sprintf("A lease was renewed although it had expired at %s.", end.At))
+	case want.outcome == notHolder && got.outcome == "released" && expired:
+		return fault(ExpiredUse, "L5", fmt.Sprintf("A release was accepted although the lease had expired at "+
+			"%s. It may have ended or restarted the next holder's lease.", end.At))
+	case want.outcome == notHolder:
+		return fault(NotHolder, "L3", "A client that did not hold the lock was treated as its holder.")
+	case got.outcome == notHolder:
+		return fault(WrongResult, "T2", "A lease or a queued request ended too early.")
+	case want.outcome == "queued" && got.outcome == "granted":
+		return fault(TwoHolders, "Q1", "The lock was granted although it was held, or others were waiting.")
+	case !reflect.DeepEqual(want.victims, got.victims):
+		return fault(Deadlock, "D4", "The wrong clients were aborted. The victim is the youngest client on a cycle.")
+	case want.outcome != got.outcome || want.client != got.client:
+	case got.token < want.token:
+		return fault(TokenReused, "Q2", "A token was issued twice. A lock's counter must never restart, "+
+			"even after the lock has been idle.")
+	case got.token > want.token:
+		return fault(WrongResult, "Q2", "A token was skipped, or an extra lease was granted.")
+	case got.expires != want.expires && op.Kind == lease.Renew:
+		return fault(WrongResult, "L2", "A renewal must set the expiry to its own time plus the TTL.")
+	case got.expires > want.expires && op.Kind != lease.Acquire && grant != nil:
+		return fault(WrongResult, "T3", fmt.Sprintf("A lease started late, as if when the lock was next "+
+			"looked at. It starts at the hand-over, which was at %s.", grant.At))
+	case got.expires != want.expires:
+		return fault(WrongResult, "T2", "A lease must expire at its grant time plus the TTL.")
+	}
+	return fault(WrongResult, "", "The result differs from the rules.")
+}
+
+// A result is the part of a JSON result that diagnose looks at. For inspect, that is the first
+// holder.
+type result struct {
+	outcome        string
+	client         string
+	token, expires float64
+	victims        []any
+}
+
+func parseResult(text, client string) result {
+	var value any
+	_ = json.Unmarshal([]byte(text), &value) // the decoder has validated the text
+	r := result{client: client}
+	list, _ := value.([]any)
+	if view, ok := value.(map[string]any); ok {
+		holders, _ := view["holders"].([]any)
+		if list, _ = append(holders, nil)[0].([]any); len(list) > 0 {
+			r.client, _ = list[0].(string)
+			list = list[1:]
+		}
+	}
+	r.outcome, _ = value.(string)
+	if len(list) > 0 {
+		r.outcome, _ = list[0].(string)
+		r.victims, _ = list[len(list)-1].([]any)
+	}
+	if len(list) >= 3 && r.outcome != "queued" {
+		r.token, _ = list[1].(float64)
+		r.expires, _ = list[2].(float64)
+	}
+	return r
+}
+
+// decode returns a JSON value in a form that can be compared. Numbers keep their text (O9).
+func decode(text string) (value any) {
+	d := json.NewDecoder(strings.NewReader(text))
+	d.UseNumber()
+	if err := d.Decode(&value); err != nil {
+		return text
+	}
+	return value
+}
+
+// checkHistory reports the deadlocks and stale writes in a history file. It records no responses,
+// so there is nothing to compare.
+func checkHistory(ctx context.Context, log *trace.Log) (*Report, error) {
+	report, contended := newReport(), false
+	firstOwner := make(map[string]string)
+	err := log.Run(ctx, func(e *trace.Event) error {
+		report.Lines = int(e.Operation)
+		report.count(string(e.Kind), e.Lock, e.Client)
+		line := Line{File: log.Name, Operation: e.Operation, Text: e.At.String() + " " + e.Text}
+		switch e.Kind {
+		case trace.Deadlock:
+			report.problem(Deadlock, e.Lock, strings.Join(e.Cycle, "; ")+".", line)
+		case trace.StaleWrite:
+			report.doubt(ExpiredUse, e.Lock, "A client kept writing after its lease had ended. "+
+				"Fencing rejected this write, but its other work was unprotected.", line)
+		case trace.Granted:
+			if firstOwner[e.Lock] == "" {
+				firstOwner[e.Lock] = e.Client
+			}
+			contended = contended || firstOwner[e.Lock] != e.Client
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	if !contended && len(report.Problems) == 0 {
+		report.doubt(NoContention, "", "No lock was granted to two different owners.")
+	}
+	report.Notes = log.Warnings
+	return report.finish(), nil
+}

@@ -1,0 +1,150 @@
+package check
+
+import (
+	"cmp"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// A dateForm says how much of the date a timestamp includes. Different forms cannot be compared.
+type dateForm int8
+
+const (
+	noTimestamp dateForm = iota
+	noDate
+	noYear
+	fullDate
+)
+
+const month = `(?:Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)`
+
+// timestampPattern matches an epoch time, or a time of day with an optional date and zone.
+var timestampPattern = regexp.MustCompile(`\b(?P<epoch>(?:1[5-9]|2[01])\d{8}(?:\.\d+|(?:\d{3}){1,3})?)\b|` +
+	`\b(?:(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun),? +)?` +
+	`(?:(?P<date>\d{1,4}[-/.]\d\d?[-/.]\d{1,4}|\d\d?[-/ ]` + month + `[-/ ]\d{4}|` +
+	month + ` +\d\d?(?:,? \d{4})?|^\d{4}|^\d{6})(?:[T_:-]|,? +)|[IWEF](?P<klog>\d{4}) )?` +
+	`(?P<clock>\d\d?:\d\d:\d\d(?:,\d{3}|\.\d+)?)(?P<half> [AP]M)?` +
+	`(?P<zone>Z| ?[+-]\d\d:?\d\d\b|[+-]\d\d\b| [A-Z]{1,3}T\b| UTC)?(?P<year> 20\d\d\b\]?(?:[: ]|$))?`)
+
+var dateLayouts = []string{
+	"2006-1-2", "2006/1/2", "2006.1.2", "2.1.2006", "1/2/2006", "2/1/2006", "2-1-2006", "06/01/02",
+	"2/Jan/2006", "2-Jan-2006", "2 Jan 2006", "Jan 2, 2006", "Jan 2 2006", "Jan 2", "0102", "060102", "",
+}
+
+var strftime = strings.NewReplacer(
+	"%Y", "2006", "%y", "06", "%m", "01", "%b", "Jan", "%d", "02", "%e", "_2", "%a", "Mon",
+	"%H", "15", "%I", "03", "%M", "04", "%S", "05", "%p", "PM", "%z", "-0700", "%Z", "MST",
+	"%F", "2006-01-02", "%T", "15:04:05", ".%f", "", ",%f", "")
+
+// A timeParser parses the timestamps of one file, in the order of its lines.
+type timeParser struct {
+	layout   string // chosen by the user; empty to detect it
+	zone     *time.Location
+	previous time.Time // supplies the date or year if a timestamp has none
+}
+
+func newTimeParser(opts Options) timeParser {
+	return timeParser{layout: strftime.Replace(opts.Layout), zone: cmp.Or(opts.Zone, time.UTC)}
+}
+
+// find returns the first timestamp in text.
+func (p *timeParser) find(text string) (time.Time, dateForm) {
+	if p.layout != "" {
+		return p.findLayout(text)
+	}
+	match := timestampPattern.FindStringSubmatch(text)
+	if match == nil {
+		return time.Time{}, noTimestamp
+	}
+	part := func(name string) string { return match[timestampPattern.SubexpIndex(name)] }
+	if whole, fraction, _ := strings.Cut(part("epoch"), "."); whole != "" {
+		nanos, _ := strconv.ParseInt((whole + fraction + "000000000")[:19], 10, 64)
+		return time.Unix(0, nanos), fullDate
+	}
+
+	clock, clockLayout, zone := part("clock"), "15:04:05", p.parseZone(part("zone"))
+	if part("half") != "" {
+		clock, clockLayout = clock+part("half"), "3:04:05 PM"
+	}
+	date := strings.Join(strings.Fields(part("date")+part("klog")), " ")
+	for _, layout := range dateLayouts {
+		if t, err := time.ParseInLocation(layout+" "+clockLayout, date+" "+clock, zone); err == nil {
+			if year, err := strconv.Atoi(strings.Trim(part("year"), " ]:")); err == nil && layout == "Jan 2" {
+				return t.AddDate(year, 0, 0), fullDate
+			}
+			return p.complete(t, layout)
+		}
+	}
+	return time.Time{}, noTimestamp
+}
+
+// timestampsEnd returns an index after which text has no timestamp, so that the slow
+// timestampPattern can skip the rest.
+func timestampsEnd(text string) (end int) {
+	run := 0 // of digits and colons
+	for i := range len(text) {
+		if run++; text[i] < '0' || text[i] > ':' {
+			run = 0
+		} else if run >= len("1:00:00") {
+			end = i + len(".000000000 +00:00 2006]")
+		}
+	}
+	return min(end, len(text))
+}
+
+// parseZone returns the zone for an offset or UTC. Other abbreviations are ambiguous.
+func (p *timeParser) parseZone(text string) *time.Location {
+	for _, layout := range []string{"Z07:00", "Z0700", "Z07", "UTC", "GMT"} {
+		if t, err := time.Parse(layout, strings.TrimSpace(text)); err == nil {
+			_, offset := t.Zone()
+			return time.FixedZone("", offset)
+		}
+	}
+	return p.zone
+}
+
+// findLayout tries the user's layout on each run of words in text.
+func (p *timeParser) findLayout(text string) (time.Time, dateForm) {
+	words, n := strings.Fields(text), len(strings.Fields(p.layout))
+	for i := 0; i+n <= len(words); i++ {
+		run := strings.Trim(strings.Join(words[i:i+n], " "), `[]():,"`)
+		if t, err := time.ParseInLocation(p.layout, run, p.zone); err == nil {
+			return p.complete(t, p.layout)
+		}
+	}
+	return time.Time{}, noTimestamp
+}
+
+// complete adds the year or date that layout lacks. A long jump backwards means that the log has
+// reached the next year or day.
+func (p *timeParser) complete(t time.Time, layout string) (time.Time, dateForm) {
+	if strings.Contains(layout, "06") {
+		return t, fullDate
+	}
+	previous := cmp.Or(p.previous, time.Date(2000, 1, 1, 0, 0, 0, 0, t.Location())) // a leap year
+	year, month, day := previous.Date()
+	form, years, days, longJump := noDate, 0, 1, 12*time.Hour
+	if strings.Contains(layout, "2") {
+		form, years, days, longJump = noYear, 1, 0, 180*24*time.Hour
+		_, month, day = t.Date()
+	}
+	t = time.Date(year, month, day, t.Hour(), t.Minute(), t.Second(), t.Nanosecond(), t.Location())
+	if previous.Sub(t) > longJump {
+		t = t.AddDate(years, 0, days)
+	}
+	return t, form
+}
+
+var durationUnits = strings.NewReplacer(" ", "", "pt", "", "milliseconds", "ms", "millis", "ms",
+	"seconds", "s", "second", "s", "secs", "s", "sec", "s", "minutes", "m", "minute", "m", "min", "m")
+
+// parseDuration parses forms such as 30, 30s, "30 seconds" and PT30S. It returns 0 on failure.
+func parseDuration(text string, unit time.Duration) time.Duration {
+	if n, err := strconv.ParseFloat(text, 64); err == nil {
+		return time.Duration(n * float64(unit))
+	}
+	d, _ := time.ParseDuration(durationUnits.Replace(strings.ToLower(text)))
+	return d
+}

@@ -1,0 +1,264 @@
+package check
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+)
+
+// This file guesses the meaning of a message in an unknown format. For example:
+//
+//	web-1 | INFO [pool-3] c.e.Jobs: Successfully acquired lock for export-17 after 3 ms
+//	\____________________________/ \__________/ \______/ \______/ \_______/
+//	   header: names the owner       skipped      rule    skipped   lock
+
+// Parts of the rules.
+const (
+	failedTo  = `(?:(?:failed|unable|refused) to|(?:could|can|did) ?n[o']t|can't|error|failure|timeout|timed out)`
+	thenFails = `(?: \S+){0,4}? (?:fail|failed|failure|false|refused|denied|rejected|stale|conflict|busy|timed out)`
+	thenWorks = `(?: \S+){0,4}? (?:ok|success|succeeded|successful|true)`
+	wasNot    = `(?:not|never)(?: be| been| yet)*`
+)
+
+// rules classify a message. The leftmost match wins, and the earlier rule if there is a tie. They
+// match lower-case words, in which each name has been replaced by "_".
+var rules = []struct {
+	kind    eventKind
+	pattern string
+}{
+	{unrecognized, failedTo + `(?: while)? (?:releas|unlock)\w*|(?:release|unlock)\w*` + thenFails +
+		`|` + wasNot + ` (?:released|unlocked)|(?:will be|to be) (?:acquired|granted)`},
+	{lost, failedTo + `(?: while)? (?:renew|extend|refresh)\w*|(?:renew|extend|extension)\w*` + thenFails +
+		`|` + wasNot + ` (?:renewed|extended)|lost|expired|revoked|no longer (?:the )?leader`},
+	{queued, wasNot + ` acquired(?: \S+){0,3} waiting|(?:still )?waiting|waits|queued|blocked|acquiring|requesting` +
+		`|(?:attempting|trying|about|going) to (?:acquire|obtain|get|take|lock)`},
+	{refused, failedTo + `(?: on| while)? (?:acquir|obtain|get|tak|lock|wait|grant)\w*` +
+		`|(?:acquir|acquisition|obtain|grant)\w*(?: lock| lease| _| ;)* ` +
+		`(?:fail\w*|false|timed out|timeout exceeded)` +
+		`|acquire` + thenFails + `|` + wasNot + ` (?:acquired|obtained|granted|available|executing|expired)` +
+		`|(?:already|is|it's|still|currently) (?:held|locked|taken|acquired)|held by|wait timeout` +
+		`|refused|denied|rejected|busy|skipping|giving up`},
+	{ignored, `(?:write|put)` + thenFails},
+	{renewed, `renewed|extended|refreshed|(?:renew|renewal|extend|refresh|heartbeat)` + thenWorks},
+	{released, `released|unlocked|freed|stopped leading|(?:release|unlock)` + thenWorks},
+	{releasing, `releasing|unlocking|will be released|(?:attempting|trying|about|going) to (?:release|unlock)`},
+	{granted, `acquired|obtained|granted|locked|got(?: the| a)?(?: \S+)? (?:lock|lease)` +
+		`|(?:became|is now)(?: the)? leader|started leading|(?:acquire|acquisition)` + thenWorks},
+	{ignored, `renewing|extending|refreshing`},
+	{wrote, `wrote|(?:write|put)(?:` + thenWorks + `| accepted)`},
+}
+
+// rulePattern has one group for each rule.
+var rulePattern = func() *regexp.Regexp {
+	var groups []string
+	for _, rule := range rules {
+		groups = append(groups, "("+rule.pattern+")")
+	}
+	return regexp.MustCompile(`\b(?:` + strings.Join(groups, "|") + `)\b`)
+}()
+
+// A ruleCache remembers the matches of rulePattern. Without their names, messages repeat a lot.
+type ruleCache map[string][]int
+
+const maxCachedRules = 10_000
+
+// operations classifies a field such as op=acquire, which has no tense.
+var operations = map[string]eventKind{
+	"acquire": granted, "grant": granted, "lock": granted, "release": released, "unlock": released,
+	"renew": renewed, "extend": renewed, "expire": lost, "write": wrote,
+}
+
+var (
+	nouns = wordSet("lock lease mutex semaphore leader leadership leading flock lockfile locked unlocked")
+	// fillers may stand between a verb and the name of the lock.
+	fillers = wordSet("a the for on of is was has been not be will now successfully named name key id " +
+		"resource file distributed exclusive shared read write advisory at most held true")
+	// terminators end the part of a message that can name the lock.
+	terminators = wordSet("after in with until by to from and but as because ttl token expires ; - " +
+		"pid thread owner worker client session ok failed")
+	ownerLabels = wordSet("pid process thread owner worker client session node host instance")
+	levels      = wordSet("trace debug info notice warn warning error fatal critical log fine finer finest " +
+		"dbg inf wrn err d i w e")
+
+	camelCase      = regexp.MustCompile(`[A-Z]?[a-z]+|[A-Z]+`)
+	quantity       = regexp.MustCompile(`^[+-]?(\d+\.\d+|[\d.]+(ns|[uµm]?s|sec|m|h))$`)
+	sourceLocation = regexp.MustCompile(`^[\w./$-]+\.[a-z]{1,5}:\d+$|` + // job.py:17
+		`^[a-zA-Z]\w*([.:]+[a-zA-Z_$]+\d?[a-zA-Z]*)+(:\d+)?$`) // com.example.Job
+	objectID    = regexp.MustCompile(`^\d{12,}$`)
+	levelPrefix = regexp.MustCompile(`^(DEBUG|INFO|WARNING|ERROR)\b`) // as in Celery's INFO/Worker-1
+	brackets    = strings.NewReplacer("[", ":", "]", "")
+)
+
+func wordSet(words string) map[string]bool {
+	set := make(map[string]bool)
+	for word := range strings.FieldsSeq(words) {
+		set[word] = true
+	}
+	return set
+}
+
+// A token is a run of non-space characters in a message.
+type token struct {
+	raw  string
+	text string // without the surrounding punctuation
+	word string // text in lower case, or "_" if the token is a name and not a word
+}
+
+func (t token) isName() bool { return t.word == "_" }
+
+func (t token) isQuoted() bool {
+	raw := strings.TrimRight(t.raw, ".,:;")
+	return len(raw) > 2 && strings.ContainsRune("'\"`", rune(raw[0])) && raw[len(raw)-1] == raw[0]
+}
+
+func tokenize(prose string) (tokens []token) {
+	for raw := range strings.FieldsSeq(prose) {
+		t := token{raw: raw, text: strings.Trim(raw, "'\"`.,:;!?()[]{}<>|*-=")}
+		t.word = cmp.Or(strings.ToLower(t.text), ";")
+		notLetter := func(r rune) bool { return !unicode.IsLetter(r) && r != '\'' }
+		if t.isQuoted() || strings.ContainsFunc(t.text, notLetter) {
+			t.word = "_"
+		}
+		tokens = append(tokens, t)
+	}
+	return tokens
+}
+
+// A message is the analyzed prose of an entry.
+type message struct {
+	tokens     []token
+	words      string    // the words of the tokens, separated by spaces
+	kind       eventKind // empty if no rule matches
+	start      int       // the first token after the header
+	verb, rest int       // the tokens that the rule matched are tokens[verb:rest]
+	hasNoun    bool
+}
+
+func (c ruleCache) parseMessage(prose string) message {
+	if strings.Count(prose, ",") >= 3 && !strings.Contains(prose, ", ") { // CSV without a header
+		prose = strings.ReplaceAll(prose, ",", " ; ")
+	}
+	m := c.classify(tokenize(strings.ReplaceAll(prose, "|", " | ")))
+	if m.kind != "" {
+		return m
+	}
+	// Try the words inside identifiers such as lock.acquired and LockReleased.
+	for i, t := range m.tokens {
+		parts := camelCase.FindAllString(t.text, -1)
+		if len(parts) < 2 || strings.ContainsAny(t.text, "/0123456789") || t.isQuoted() {
+			continue
+		}
+		after := strings.Join(strings.Fields(m.words)[i+1:], " ")
+		if split := c.classify(tokenize(strings.Join(parts, " ") + " " + after)); split.kind != "" {
+			m.kind, m.hasNoun, m.words = split.kind, m.hasNoun || split.hasNoun, split.words
+			m.start, m.verb, m.rest, m.tokens[i].word = min(m.start, i), i, i+1, "lock"
+			break
+		}
+	}
+	return m
+}
+
+func (c ruleCache) classify(tokens []token) message {
+	m := message{tokens: tokens, start: len(tokens)}
+	var words []string
+	for i, t := range tokens {
+		words = append(words, t.word)
+		isLogger := strings.HasSuffix(t.raw, ":") || strings.HasSuffix(t.raw, "]")
+		if m.hasNoun = m.hasNoun || nouns[t.word]; nouns[t.word] && !isLogger {
+			m.start = min(m.start, i)
+		}
+	}
+	m.words = strings.Join(words, " ")
+	match, cached := c[m.words]
+	if !cached {
+		if match = rulePattern.FindStringSubmatchIndex(m.words); len(c) < maxCachedRules {
+			c[m.words] = match
+		}
+	}
+	if match == nil {
+		return m
+	}
+	m.kind = rules[slices.IndexFunc(match[2:], func(i int) bool { return i >= 0 })/2].kind
+	m.verb, m.rest = strings.Count(m.words[:match[0]], " "), strings.Count(m.words[:match[1]], " ")+1
+	m.start = min(m.start, m.verb)
+	return m
+}
+
+// lock returns the name of the lock, or "". If in doubt it includes too many words: two names for
+// one lock cause doubts, but one name for two locks causes false alarms.
+func (m message) lock() string {
+	tokens := m.tokens[m.start:]
+	for i, t := range tokens {
+		if t.isQuoted() && (i == 0 || !terminators[tokens[i-1].word]) {
+			return t.text
+		}
+	}
+	var name []string
+	for i, t := range tokens {
+		inRule := m.start+i >= m.verb && m.start+i < m.rest && !t.isName()
+		switch {
+		case nouns[t.word]:
+		case inRule, fillers[t.word], quantity.MatchString(t.text), objectID.MatchString(t.text):
+			if name != nil {
+				return strings.Join(name, " ")
+			}
+		case terminators[t.word], strings.HasPrefix(t.raw, "(") && !t.isName():
+			return strings.Join(name, " ")
+		default:
+			name = append(name, t.text)
+		}
+		endsClause := strings.ContainsAny(t.raw[len(t.raw)-1:], ",;.") && m.start+i+1 >= m.rest
+		if endsClause || name != nil && (t.isName() || strings.HasSuffix(t.raw, ":")) {
+			break
+		}
+	}
+	return strings.Join(name, " ")
+}
+
+// agent returns the X of "acquired by X" or "granted to X", or "".
+func (m message) agent() string {
+	for i := max(m.rest, 1); i+1 < len(m.tokens); i++ {
+		if word := m.tokens[i].word; word == "by" || word == "to" && m.tokens[m.verb].word == "granted" {
+			if ownerLabels[m.tokens[i+1].word] && i+2 < len(m.tokens) {
+				return m.tokens[i+1].text + " " + m.tokens[i+2].text
+			}
+			return m.tokens[i+1].text
+		}
+	}
+	return ""
+}
+
+// identity returns the tokens that may identify the writer of the message: those of the header,
+// labeled values such as "pid 17", and object IDs such as those of Python's filelock.
+func (m message) identity() (parts []string) {
+	var trailing []string // words at the end of the header, which may start the sentence
+	for _, t := range m.tokens[:m.start] {
+		text := strings.Trim(brackets.Replace(levelPrefix.ReplaceAllString(t.text, "")), ":/")
+		isWord := !t.isName() && t.word != ";" && !strings.ContainsAny(t.raw, "[]:")
+		isLogger := sourceLocation.MatchString(text) || !t.isName() && strings.Contains(t.word, "lock")
+		switch {
+		case isWord && !levels[t.word] && !isLogger:
+			trailing = append(trailing, text)
+			continue
+		case text == "", levels[t.word], nouns[t.word], quantity.MatchString(text), isLogger:
+			parts = append(parts, trailing...)
+		default:
+			parts = append(append(parts, trailing...), text)
+		}
+		trailing = nil
+	}
+	// A single word before the verb is its subject, as in "alice acquired the lock".
+	trailing = slices.DeleteFunc(trailing, func(word string) bool { return fillers[strings.ToLower(word)] })
+	if len(trailing) == 1 && !strings.HasSuffix(m.tokens[m.start-1].raw, ",") {
+		parts = append(parts, trailing...)
+	}
+	for i := m.start + 1; i < len(m.tokens); i++ {
+		t, label := m.tokens[i], m.tokens[i-1].word
+		if t.isName() && ownerLabels[label] || label == "lock" && objectID.MatchString(t.text) {
+			parts = append(parts, t.text)
+		}
+	}
+	return parts
+}
