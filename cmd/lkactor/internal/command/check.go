@@ -1,121 +1,143 @@
 package command
 
 import (
-	"bufio"
+	"errors"
 	"fmt"
-	"maps"
-	"slices"
-	"strings"
+	"io"
 	"time"
-	_ "time/tzdata" // --zone works on machines without a time zone database, too
+	_ "time/tzdata" // --zone must work on machines without a time zone database
 
 	"github.com/spf13/cobra"
 
-	logcheck "github.com/leasekeeper/lkactor/cmd/lkactor/internal/check"
+	logcheck "github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/check"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
 )
 
-const checkHelp = `Find out what went wrong from the log of any lock service, or of the jobs that use it:
+// exitInconclusive is check's exit code for a log that neither proves nor rules out a fault.
+const exitInconclusive = 2
 
-  lkactor check service.log
-  kubectl logs -l app=invoice --prefix | lkactor check --preset shedlock -
-  lkactor check worker.log --map granted='~Got lock' --map released='~Released lock' \
-      --map lock='~lock (\S+)$' --map owner='~(TID-\w+)' --map ttl==10s
+const checkHelp = `Check looks for lock faults in logs: two holders, early grants, reused tokens,
+late writes and deadlocks. It reads text, JSON lines, key=value and CSV from any
+program, gzipped or not, and merges several files by time. "-" is stdin.
 
-Begin without flags. The log may be JSON lines, key=value, CSV or plain text, also in a gzip file.
-The first line of the output counts what was understood. If your grants and releases aren't in it, say with
---map NAME=SOURCE where they are.
+For a plain lkactor log, it compares the recorded results with the rules.
 
-NAME is what happened:
-  granted  renewed  released  lost
-  refused  queued   somebody didn't get the lock, or waits for it
-  tried             somebody tried to get it, and the log doesn't say whether it worked
-  write             the store accepted a write (with its token)
-or what is known of it:
-  lock  owner  token
-  ttl  ttl_ms  expires      how long the lease lasts, or when it ends
-  clock                     the machine that wrote the line, if there are several
-  time  holder  mode        holder: who has the lock, as a refusal says; mode: shared or exclusive
-or any other name, to be used in another SOURCE.
+Start without flags. If the report shows the wrong events, locks or owners,
+describe the log with --map NAME=SOURCE.
 
-SOURCE is where it stands:
-  data.key        a field of JSON or key=value, or a column of CSV by its name or number
-  '~lock (\S+)'   a regular expression for the whole line; what is in brackets counts
-  'msg~granted'   the same for one field
-  host+thread     two together
-  =30s            the same in every line
+NAME is an event, a fact, or a helper to use in another SOURCE:
+  granted renewed released lost refused queued deadlock
+  tried                an attempt whose result is not logged
+  write                an accepted write, with its token
+  ignore               a line that is irrelevant
+  lock owner token time
+  ttl ttl_ms expires   how long the lease lasts, or when it ends
+  clock                the host that wrote the line
+  holder               the current holder, as named by a refusal
+  mode                 shared or exclusive
 
-Lines with > show the fault. "Only possible" means that one missing line could explain it.
+SOURCE is one of:
+  data.key             a JSON path, a key, a CSV column or its number, or "file"
+  '~lock (\S+)'        a regular expression; the first group is the value
+  'msg~granted'        the same, applied to one field
+  host+thread          several values combined
+  =30s                 a constant
 
-Exit codes: 0 nothing found, 1 something found, 64 wrong flags, 65 unreadable log, or one without grants.`
+Exit codes:
+  0   no problems found
+  1   problems found
+  2   inconclusive
+  64  invalid command line
+  65  unreadable, empty or binary log`
 
-// checking is check with its command line read.
-type checking struct {
-	maps         []string
-	preset       string
-	layout, zone string
-	skew         time.Duration
-	fifo, json   bool
+const checkExample = `  lkactor check worker-1.log worker-2.log
+  kubectl logs -l app=invoice --prefix --tail=-1 | lkactor check -
+  lkactor check app.log --map 'owner=~TID-(\w+)' --map ttl==10s
+  lkactor check audit.json --expect recorded.json`
+
+type checkFlags struct {
+	maps                 []string
+	layout, zone, expect string
+	skew                 time.Duration
+	json                 bool
 }
 
-// newCheck makes lkactor check.
 func newCheck() *cobra.Command {
-	var c checking
+	var flags checkFlags
 	cmd := &cobra.Command{
-		Use:   "check LOG",
-		Short: "Find faults in the log of any lock service",
-		Long:  checkHelp,
-		Args:  takes(1, "one LOG"),
-		RunE:  func(cmd *cobra.Command, args []string) error { return c.run(cmd, args[0]) },
+		Use:     "check LOG...",
+		Short:   "Find lock faults in the logs of any program",
+		Long:    checkHelp,
+		Example: checkExample,
+		Args:    cobra.MinimumNArgs(1),
+		RunE:    flags.run,
 	}
 	f := cmd.Flags()
-	f.StringArrayVar(&c.maps, "map", nil, "where something stands in the log, as `NAME=SOURCE`; once for each")
-	f.StringVar(&c.preset, "preset", "", "the mappings for `SERVICE`: "+presetNames())
-	f.StringVar(&c.layout, "time", "", "how times are written, if they aren't understood: a `LAYOUT` such as %d.%m.%Y-%Hh%M, or 02.01.2006-15h04")
-	f.StringVar(&c.zone, "zone", "", "the time `ZONE` of times that name none, such as Europe/Berlin (default UTC)")
-	f.DurationVar(&c.skew, "skew", time.Second, "by how much the clocks of several machines may differ")
-	f.BoolVar(&c.fifo, "fifo", false, "the service promises first come, first served: report who was overtaken")
-	f.BoolVar(&c.json, "json", false, "one JSON object for each finding")
+	f.StringArrayVar(&flags.maps, "map", nil, "describe the log with `NAME=SOURCE` (repeatable)")
+	f.StringVar(&flags.layout, "time", "", "timestamp `LAYOUT`, such as %d.%m.%Y-%Hh%M")
+	f.StringVar(&flags.zone, "zone", "UTC", "time `ZONE` of timestamps without one")
+	f.DurationVar(&flags.skew, "skew", 0, "accept this difference between hosts' clocks")
+	f.StringVar(&flags.expect, "expect", "", "`FILE` with the recorded results of a plain log")
+	f.BoolVar(&flags.json, "json", false, "print the report as JSON")
 	return cmd
 }
 
-func presetNames() string { return strings.Join(slices.Sorted(maps.Keys(logcheck.Presets)), ", ") }
+func (f *checkFlags) options(cmd *cobra.Command) (opts logcheck.Options, err error) {
+	opts.Layout = f.layout
+	if opts.Mapping, err = logcheck.ParseMapping(f.maps); err != nil {
+		return opts, flagError(cmd, "map", err)
+	}
+	if opts.Zone, err = time.LoadLocation(f.zone); err != nil {
+		return opts, flagError(cmd, "zone", fmt.Errorf("%w; use a name such as Europe/Berlin", err))
+	}
+	if f.skew < 0 {
+		return opts, flagError(cmd, "skew", errors.New("must not be negative"))
+	}
+	if cmd.Flags().Changed("skew") {
+		opts.Skew = &f.skew
+	}
+	return opts, nil
+}
 
-func (c *checking) run(cmd *cobra.Command, file string) error {
-	preset, known := logcheck.Presets[c.preset]
-	if c.preset != "" && !known {
-		return flagError(cmd, "preset", fmt.Errorf("there is none for %s, but for %s", c.preset, presetNames()))
-	}
-	mapping, err := logcheck.NewMapping(c.maps, preset)
+func (f *checkFlags) run(cmd *cobra.Command, files []string) error {
+	opts, err := f.options(cmd)
 	if err != nil {
-		return flagError(cmd, "map", err)
+		return err
 	}
-	var zone *time.Location
-	if c.zone != "" {
-		if zone, err = time.LoadLocation(c.zone); err != nil {
-			return flagError(cmd, "zone", err)
+	if f.expect != "" {
+		files = append(files, f.expect)
+	}
+	var logs []*trace.Log
+	for _, file := range files {
+		log, closeLog, err := openIncidentLog(cmd, file)
+		if err != nil {
+			return err
 		}
+		defer closeLog()
+		logs = append(logs, log)
 	}
-	in, err := openInput(cmd.Context(), file, cmd.InOrStdin())
-	if err != nil {
-		return &codeError{ExitData, err}
+	if f.expect != "" {
+		logs, opts.Results = logs[:len(logs)-1], logs[len(logs)-1]
 	}
-	defer in.close()
-	log := logcheck.Report{Reader: logcheck.NewReader(in, mapping, c.layout, zone), Checker: logcheck.Checker{Skew: c.skew, Fifo: c.fifo}}
-	err = log.Read(cmd.Context())
-	if cmd.Context().Err() != nil {
-		return &interruption{"lines read", int64(log.Lines())}
+
+	report, err := logcheck.Run(cmd.Context(), logs, opts)
+	if errors.Is(err, logcheck.ErrSeveralLogs) {
+		return exitf(ExitUsage, "%w; pass a file of recorded results with --expect", err)
 	} else if err != nil {
-		return &codeError{ExitData, err}
+		return logError(cmd, err)
 	}
-	out := bufio.NewWriter(cmd.OutOrStdout())
-	found, err := log.Write(out, c.json)
-	if failed := out.Flush(); failed != nil {
-		return &outputError{failed}
-	} else if err != nil {
-		return &codeError{ExitData, err}
+	if f.json {
+		err = writeJSONLine(cmd.OutOrStdout(), report)
+	} else {
+		_, err = io.WriteString(cmd.OutOrStdout(), report.String())
 	}
-	if found {
+	switch {
+	case err != nil:
+		return &outputError{err}
+	case report.Verdict == logcheck.ProblemsFound:
 		return &codeError{code: ExitFailed}
+	case report.Verdict == logcheck.Inconclusive:
+		return &codeError{code: exitInconclusive}
 	}
 	return nil
 }

@@ -73,7 +73,7 @@ func TestReplayOfALog(t *testing.T) {
 		{"standard input", "replay -", `[["acquire",0,"a","L",5],["read",1,"L","k"]]`, 0, "[\n[\"granted\",1,5],\nnull\n]\n", ""},
 		{"lines", "replay --format lines -", twoLines, 0, "[\"granted\",1,5]\n[\"queued\",1]\n", ""},
 		{"nothing in it an operation", "replay --format lines -", `[["acquire",0,"a","L",5]]`, 0, "\"error: invalid arguments\"\n",
-			"lkactor: nothing in stdin is an operation; it was read as lines, is that right? (--format; for a log that carries its answers, --expect)\n"},
+			"lkactor: nothing in stdin is an operation; it was read as lines, is that right? (--format; for a log with recorded results, use lkactor check)\n"},
 		{"an empty array", "replay -", " [ ] ", 0, "[]\n", ""},
 		{"no lines", "replay --format=lines -", "", 0, "", ""},
 		{"errors are results", "replay -", `["ping",["evict",1.5],["acquire",0,"a","L",0]]`, 0,
@@ -160,7 +160,7 @@ func TestHelpAndVersion(t *testing.T) {
 		"--help":         {"lkactor", "replay", "version"},
 		"help":           {"replay", "version"},
 		"explain --help": {"FILE", "--lock", "--client", "--from", "--to", "--json", "Exit codes"},
-		"replay --help":  {"FILE", "--format array|lines", "--expect", "Exit codes", ".ndjson"},
+		"replay --help":  {"FILE", "--format array|lines", "Exit codes", ".ndjson"},
 		"replay -h":      {"FILE"},
 		"help replay":    {"FILE"},
 		"version":        {"lkactor ", " go1"},
@@ -199,8 +199,8 @@ func TestOutputThatCannotBeWritten(t *testing.T) {
 		defer stdout.Close()
 		var stderr bytes.Buffer
 		for _, args := range [][]string{
-			{"replay", incident}, {"replay", incident, "--expect", answers},
-			{"explain", incident}, {"explain", "--json", incident}, {"version"}, {"--help"}, {"timeline", "--help"},
+			{"replay", incident}, {"check", incident, "--expect", answers},
+			{"explain", incident}, {"explain", "--json", incident}, {"version"}, {"--help"}, {"explain", "--format", "svg", incident},
 		} {
 			stderr.Reset()
 			code := Run(context.Background(), args, nil, stdout, &stderr)
@@ -249,10 +249,10 @@ func TestHostileArguments(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, args := range [][]string{
-		{hostile}, {"--" + hostile}, {"replay", hostile}, {"replay", "--format", hostile, log}, {"replay", log}, {"replay", incident, "--expect", hostile},
-		{"replay", incident, "--expect", log}, {"explain", log}, {"explain", "--from", hostile, incident}, {"explain", "--" + hostile, incident},
-		{"explain", "--lock", hostile, incident}, {"timeline", incident, "-o", filepath.Join(dir, hostile, "x.svg")}, {"timeline", incident, "-o", hostile},
-		{"timeline", log, "-o", filepath.Join(dir, "x.svg")},
+		{hostile}, {"--" + hostile}, {"replay", hostile}, {"replay", "--format", hostile, log}, {"replay", log}, {"check", incident, "--expect", hostile},
+		{"check", log}, {"explain", log}, {"explain", "--from", hostile, incident}, {"explain", "--" + hostile, incident},
+		{"explain", "--lock", hostile, incident}, {"explain", incident, "-o", filepath.Join(dir, hostile, "x.svg")},
+		{"explain", log, "-o", filepath.Join(dir, "x.svg")},
 		{"version", hostile},
 	} {
 		_, stdout, stderr := invoke(t, args, strings.NewReader(""))

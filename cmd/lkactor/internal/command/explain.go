@@ -1,82 +1,202 @@
 package command
 
 import (
+	"bufio"
 	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
 	"io"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/leasekeeper/lkactor/actors/story"
-	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/wording"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/timeline"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-const explainHelp = `Explain runs the operation log FILE ("-" for standard input) against a fresh lock service and tells what happened: first a
-summary, the worst trouble first, then one event on each line: the instant, the operation (#7 is the seventh of the log, #7.3
-the third run of a repeat), the lock, and what happened. A lease that ran out is told at its own instant. The victim of a
-deadlock is followed by the cycle.
+const explainHelp = `Explain runs a plain log or a history file ("-" for stdin) and describes what
+happens under the rules. To compare recorded results with the rules, or to read
+another program's log, use "lkactor check".
 
-Trouble is a late write that was refused, a deadlock, and, if the log has the answers that production gave, as
-{"op": [...], "result": ...}, an answer that is wrong. --trouble tells nothing else.
+Formats:
+  text   one event per line, then a summary; #7 is the seventh operation
+  html   an interactive timeline in one self-contained file
+  svg    a static timeline
 
---lock and --client choose what concerns both. --from and --to choose a time, both ends included: instants as they stand in
-the log or, for a live log, times like 2026-03-01T02:00:00Z.
+--from and --to are inclusive. They take timestamps as written in a plain log,
+or times such as 2026-03-01T02:00:00Z for a history file.
 
-With --json every event is a JSON object on a line of its own, with names in full and instants as numbers, and there is no
-summary.
+Exit codes:
+  0   success
+  1   nothing to draw, or too much
+  64  invalid command line
+  65  unreadable, empty or binary log`
 
-Exit codes: 0 told, 2 wrong flags or an unreadable log, 4 the output could not be written, 130 interrupted.`
+const explainExample = `  lkactor explain docs/examples/inc-5127.json
+  lkactor explain audit.ndjson --lock exports/daily --from 30 --to 60
+  lkactor explain audit.ndjson --format html -o audit.html`
 
-// newExplain makes lkactor explain.
+type explainFlags struct {
+	format, output, title string
+	lock, client          string
+	from, to              timeFlag
+	problems, json        bool
+}
+
 func newExplain() *cobra.Command {
-	var chosen selection
-	var format formatFlag
-	var json, trouble bool
+	var flags explainFlags
 	cmd := &cobra.Command{
-		Use:   "explain FILE",
-		Short: "Tell what happened in an operation log",
-		Long:  explainHelp,
-		Example: `  lkactor explain docs/examples/inc-5127.json
-  lkactor explain --lock exports/daily --from 30 --to 60 audit.ndjson`,
-		Args: takes(1, "one FILE"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			var text bytes.Buffer // what follows the summary
-			summary := wording.NewSummary()
-			err := tellLog(cmd, args[0], format, &chosen, func(e *story.Event) error {
-				if chosen.before(e) || chosen.after(e) || !chosen.concerns(e) {
-					return nil
-				}
-				summary.Add(e)
-				switch {
-				case trouble && !e.Trouble():
-				case json:
-					text.Write(chosen.clock.JSON(e))
-				default:
-					text.Write(chosen.clock.Text(nil, e))
-				}
-				if !json || text.Len() < 1<<16 {
-					return nil
-				}
-				_, err := text.WriteTo(cmd.OutOrStdout())
-				return err
-			})
-			told := summary.Text(chosen.clock)
-			if err == nil && told == "" {
-				say(cmd.ErrOrStderr(), "lkactor: nothing to tell: the log has no event that fits what was chosen")
-			}
-			if !json {
-				io.WriteString(cmd.OutOrStdout(), told) // Run tells what can't be written
-				if text.Len() > 0 {
-					io.WriteString(cmd.OutOrStdout(), "\n")
-				}
-			}
-			text.WriteTo(cmd.OutOrStdout())
-			return err
-		},
+		Use:     "explain FILE",
+		Short:   "Describe a plain log or history file as text or a timeline",
+		Long:    explainHelp,
+		Example: explainExample,
+		Args:    takes(1, "one FILE"),
+		RunE:    flags.run,
 	}
 	f := cmd.Flags()
-	f.Var(&format, "format", "how the log is laid out (default by the name of FILE)")
-	chosen.flags(f)
-	f.BoolVar(&trouble, "trouble", false, "only trouble")
-	f.BoolVar(&json, "json", false, "one JSON object for each event")
+	f.StringVar(&flags.format, "format", "", "output `FORMAT`: text, html or svg (default: from -o)")
+	f.StringVarP(&flags.output, "output", "o", "", "write to `FILE` instead of stdout")
+	f.StringVar(&flags.title, "title", "", "`TITLE` of a timeline (default: the log's name)")
+	f.StringVar(&flags.lock, "lock", "", "only events that involve this lock `NAME`")
+	f.StringVar(&flags.client, "client", "", "only events that involve this client `NAME`")
+	f.Var(&flags.from, "from", "only events at or after this time")
+	f.Var(&flags.to, "to", "only events at or before this time")
+	f.BoolVar(&flags.problems, "problems", false, "list only deadlocks and stale writes")
+	f.BoolVar(&flags.json, "json", false, "print one JSON object per event")
 	return cmd
+}
+
+func (f *explainFlags) run(cmd *cobra.Command, args []string) error {
+	if ext := strings.ToLower(filepath.Ext(f.output)); f.format == "" && (ext == ".html" || ext == ".svg") {
+		f.format = ext[1:]
+	}
+	write := f.writeTimeline
+	switch {
+	case f.format == "" || f.format == "text":
+		write = f.writeEvents
+	case f.format != "html" && f.format != "svg":
+		return flagError(cmd, "format", errors.New("must be text, html or svg; the log's layout is detected"))
+	case f.json || f.problems:
+		return flagError(cmd, "format", errors.New("a timeline cannot be combined with --json or --problems"))
+	}
+	log, closeLog, err := openIncidentLog(cmd, args[0])
+	if err != nil {
+		return err
+	}
+	defer closeLog()
+	if !log.IsHistory() && !log.IsPlain() {
+		return exitf(ExitData, "%s:1: not a plain log or a history file; for other logs, use 'lkactor check'", log.Name)
+	}
+	if !log.IsHistory() && (f.from.IsWall() || f.to.IsWall()) {
+		return exitf(ExitUsage, "--from and --to must be integers, because %s is a plain log", log.Name)
+	}
+	defer func() {
+		for _, warning := range log.Warnings {
+			say(cmd.ErrOrStderr(), "lkactor: "+warning)
+		}
+	}()
+
+	if f.output == "" {
+		out := bufio.NewWriter(cmd.OutOrStdout())
+		return cmp.Or(write(cmd, log, out), out.Flush())
+	}
+	var out bytes.Buffer // a failure must leave an existing file untouched
+	if err := write(cmd, log, &out); err != nil {
+		return err
+	}
+	if err := os.WriteFile(f.output, out.Bytes(), 0o666); err != nil {
+		return &outputError{err}
+	}
+	return nil
+}
+
+// each calls emit for the events that match the filters, up to --to. Those before --from are
+// passed with inRange = false.
+func (f *explainFlags) each(cmd *cobra.Command, log *trace.Log, emit func(e *trace.Event, inRange bool) error) error {
+	var emitErr error
+	err := log.Run(cmd.Context(), func(e *trace.Event) error {
+		if e.Involves(f.lock, f.client) && f.to.compare(e.At) <= 0 {
+			emitErr = emit(e, f.from.compare(e.At) >= 0)
+		}
+		return emitErr
+	})
+	if err != nil && emitErr == nil {
+		return logError(cmd, err)
+	}
+	return err
+}
+
+func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writer) error {
+	var summary trace.Summary
+	err := f.each(cmd, log, func(e *trace.Event, inRange bool) (err error) {
+		if !inRange {
+			return nil
+		}
+		switch summary.Add(e); {
+		case f.problems && !e.IsProblem():
+		case f.json:
+			err = writeJSONLine(w, e)
+		default:
+			_, err = fmt.Fprintln(w, e)
+		}
+		return err
+	})
+	switch {
+	case err != nil:
+	case summary.Events == 0:
+		say(cmd.ErrOrStderr(), "lkactor: no event matches")
+	case !f.json:
+		_, err = fmt.Fprintf(w, "\n%s\n", &summary)
+	}
+	return err
+}
+
+func (f *explainFlags) writeTimeline(cmd *cobra.Command, log *trace.Log, w io.Writer) error {
+	chart := timeline.Chart{Title: cmp.Or(f.title, filepath.Base(log.Name))}
+	write := chart.WriteHTML
+	if f.format == "svg" {
+		write = chart.WriteSVG
+	}
+	err := f.each(cmd, log, chart.Add)
+	if err == nil {
+		err = write(w)
+	}
+	if errors.Is(err, timeline.ErrTooLarge) {
+		return fmt.Errorf("%w\nSelect a part with --lock, --client, --from and --to", err)
+	}
+	return err
+}
+
+// A timeFlag is the value of --from or --to. It implements pflag.Value.
+type timeFlag struct{ trace.Time }
+
+func (f *timeFlag) Type() string   { return "TIME" }
+func (f *timeFlag) String() string { return "" }
+
+func (f *timeFlag) Set(text string) error {
+	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
+		f.Time = trace.Time{Instant: lease.Instant(n), Valid: true}
+	} else if wall, err := time.Parse(time.RFC3339, text); err == nil {
+		f.Time = trace.Time{Wall: wall, Valid: true}
+	} else {
+		return errors.New("must be an integer or a time such as 2026-03-01T02:00:00Z")
+	}
+	return nil
+}
+
+// compare returns -1, 0 or +1 as t is before, at or after the flag's time, and 0 if it is unset.
+func (f *timeFlag) compare(t trace.Time) int {
+	switch {
+	case !f.Valid:
+		return 0
+	case f.IsWall():
+		return t.Wall.Compare(f.Wall)
+	}
+	return cmp.Compare(t.Instant, f.Instant)
 }

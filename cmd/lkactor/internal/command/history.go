@@ -2,7 +2,6 @@ package command
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,9 +12,6 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/encoding/protojson"
 
-	"github.com/leasekeeper/lkactor/actors/story"
-	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/wording"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/history"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -46,33 +42,6 @@ func forEachCommand(ctx context.Context, r *history.Reader, stderr io.Writer, f 
 			return err
 		}
 	}
-}
-
-// traceHistory emits the events of a history file.
-func traceHistory(cmd *cobra.Command, in *input, chosen *selection, emit func(*story.Event) error) error {
-	r, machine, err := history.NewReader(in, in.name)
-	if err != nil {
-		return historyError{err}
-	}
-	h := story.NewHistory(machine)
-	clock := wording.NewClock(h.Epoch)
-	if err := chosen.read(cmd, clock); err != nil {
-		return err
-	}
-	var emitErr error
-	h.Start(func(e *story.Event) {
-		if emitErr == nil {
-			emitErr = emit(e)
-		}
-	})
-	err = forEachCommand(cmd.Context(), r, cmd.ErrOrStderr(), func(c *pb.Command) error {
-		if wall := c.GetTick().GetWallTime(); wall.IsValid() {
-			clock.Set(lease.Instant(c.Time), wall.AsTime())
-		}
-		h.Apply(c)
-		return emitErr
-	})
-	return cmp.Or(err, emitErr)
 }
 
 // replayHistory writes one JSON object for each command in a history file. It runs on actors in

@@ -20,7 +20,7 @@ func TestHistoryFiles(t *testing.T) {
 			return ""
 		}
 		args, picture := append(strings.Fields(d.Input), "-"), filepath.Join(t.TempDir(), "out.svg")
-		if args[0] == "timeline" {
+		if strings.HasSuffix(d.Input, "svg") {
 			args = append(args, "-o", picture)
 		}
 		code, stdout, stderr := invoke(t, args, strings.NewReader(file))

@@ -26,61 +26,29 @@ writes one JSON object per command, with its line number, response and events.
 
 An operation may be 16 MiB long and lists in it 10,000 deep.
 
-With --expect the answers that production gave, recorded in another file, are
-compared with those of the rules. That file is laid out like results, or it is a log
-whose entries have both: {"op": [...], "result": ...}; then leave out FILE. First comes
-a line for each kind of fault: what production did wrong, how often, when first, and
-what is right. Then comes the first case of each; --all shows all cases. After a wrong
-answer the replay goes on from what production answered, so one fault is not reported
-again for all that follows from it. --json gives one JSON object on each line: the first
-case of each kind with its count, or with --all each case.
-
 Exit codes:
-  0    the log was replayed; with --expect: all answers are right
-  1    --expect found wrong or missing answers
+  0    the log was replayed
   2    wrong flags, or an unreadable log; the results before the bad place have been written
   4    the output could not be written
-  64   with --expect: wrong flags
-  65   with --expect: unreadable log
   130  interrupted, likewise`
 
 // newReplay makes lkactor replay.
 func newReplay() *cobra.Command {
 	var format formatFlag
-	var expect comparison
 	var inline bool
 	cmd := &cobra.Command{
 		Use:   "replay FILE",
 		Short: "Run an operation log and print its results",
 		Long:  replayHelp,
 		Example: `  lkactor replay docs/examples/inc-5127.json
-  generate | lkactor replay --format lines - > results.ndjson
-  lkactor replay audit.json --expect recorded.json
-  lkactor replay --expect audit-with-answers.ndjson`,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if expect.file != "" && len(args) == 0 {
-				return nil
-			}
-			return takes(1, "one FILE")(cmd, args)
-		},
+  generate | lkactor replay --format lines - > results.ndjson`,
+		Args: takes(1, "one FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			switch {
-			case expect.file == "" && cmd.Flags().Changed("expect"):
-				return flagError(cmd, "expect", errors.New("no file is named that"))
-			case (expect.json || expect.all) && expect.file == "":
-				return &usageError{errors.New("--json and --all go with --expect"), cmd.CommandPath()}
-			case expect.file != "":
-				expect.format = format
-				return expect.run(cmd, args)
-			}
 			return runReplay(cmd, args[0], format, inline)
 		},
 	}
 	cmd.Flags().Var(&format, "format", "how the log is laid out (default by the name of FILE)")
 	cmd.Flags().BoolVar(&inline, "inline", false, "run without actors: faster, with the same results")
-	cmd.Flags().StringVar(&expect.file, "expect", "", "compare with the recorded answers of this file")
-	cmd.Flags().BoolVar(&expect.all, "all", false, "with --expect: show every wrong answer, not only the first of each kind")
-	cmd.Flags().BoolVar(&expect.json, "json", false, "with --expect: one JSON object on each line")
 	return cmd
 }
 
@@ -126,7 +94,7 @@ func runReplay(cmd *cobra.Command, file string, format formatFlag, inline bool) 
 	}
 	if written > 0 && !understood {
 		say(cmd.ErrOrStderr(), fmt.Sprintf("lkactor: nothing in %s is an operation; it was read as %v, is that right? "+
-			"(--format; for a log that carries its answers, --expect)", log.in.name, format.of(file)))
+			"(--format; for a log with recorded results, use lkactor check)", log.in.name, format.of(file)))
 	}
 	return out.Close()
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 )
@@ -38,16 +37,15 @@ func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		say(stderr, message(err))
 	}
 	code := exitCode(err)
-	if (code == ExitUsage || code == ExitData) && onlyTells(cmd.Name(), args) {
+	if (code == ExitUsage || code == ExitData) && onlyTells(cmd.Name()) {
 		code = ExitUnreadable
 	}
 	return code
 }
 
-// onlyTells tells of commands whose exit code says nothing of what is in a log: replay without --expect, explain, timeline, and those without a log.
-func onlyTells(name string, args []string) bool {
-	compares := slices.ContainsFunc(args, func(a string) bool { return strings.HasPrefix(a, "--expect") })
-	return slices.Contains([]string{"lkactor", "replay", "explain", "timeline", "version"}, name) && !compares
+// onlyTells reports whether a command exits with ExitUnreadable instead of ExitUsage or ExitData.
+func onlyTells(name string) bool {
+	return slices.Contains([]string{"lkactor", "replay", "version"}, name)
 }
 
 // output is stdout. It remembers that something could not be written to it, however the
@@ -74,13 +72,13 @@ func newRoot() *cobra.Command {
 
 check finds faults in the log of any lock service.
 
-replay, explain and timeline take the log of lock operations of an incident. Every operation gets exactly one
+replay and explain take the log of lock operations of an incident. Every operation gets exactly one
 result, worked out by the same engine; equal logs give equal results, to the byte.`,
 		CompletionOptions: cobra.CompletionOptions{HiddenDefaultCmd: true},
 		SilenceErrors:     true, // Run prints them
 		SilenceUsage:      true,
 	}
-	root.AddCommand(newServe(), newKey(), newLocks(), newWhy(), newRevoke(), newCluster(), newBackup(), newRestore(), newVerify(), newMCP(), newCheck(), newReplay(), newExplain(), newTimeline(), newVersion())
+	root.AddCommand(newServe(), newKey(), newLocks(), newWhy(), newRevoke(), newCluster(), newBackup(), newRestore(), newVerify(), newMCP(), newCheck(), newReplay(), newExplain(), newVersion())
 	root.AddCommand(newPublish(), newResolve())
 	root.AddCommand(withUnix()...)
 	return root

@@ -1,0 +1,276 @@
+// Package timeline draws the events of package trace: a lane for each lock, a bar for each lease
+// and each wait, and a marker for every other event.
+//
+// [Chart.WriteSVG] writes a static picture and [Chart.WriteHTML] an interactive page. Both are
+// single files that load nothing.
+package timeline
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
+)
+
+// maxEvents limits a chart to what a browser opens within a few seconds.
+const maxEvents = 300_000
+
+var (
+	// ErrEmpty is returned for a chart without events.
+	ErrEmpty = errors.New("nothing to draw: no event on a lock matches")
+	// ErrTooLarge is returned if there are too many events for the output format.
+	ErrTooLarge = errors.New("too many events to draw")
+)
+
+// A Chart collects events and draws them. The zero value is an empty chart.
+type Chart struct {
+	Title string
+
+	summary trace.Summary
+	lanes   map[string]*lane
+	open    map[holder]*bar
+	colors  map[string]int // by client
+}
+
+type holder struct{ lock, client string }
+
+// A lane holds everything that is drawn for one lock. Its strings are already escaped for display,
+// and its times are in seconds (see [trace.Time.Seconds]). The page reads it as JSON.
+type lane struct {
+	Name    string    `json:"name"`
+	Bars    []*bar    `json:"bars"`
+	Markers []*marker `json:"markers"`
+	Rows    int       `json:"rows"` // the number of rows of bars
+}
+
+// A bar is a lease, or the wait for one.
+type bar struct {
+	Client string  `json:"client"`
+	Color  int     `json:"color"` // an index into the palette in chart.css
+	Label  string  `json:"label"`
+	Wait   bool    `json:"wait,omitzero"`
+	Shared bool    `json:"shared,omitzero"`
+	Row    int     `json:"row"` // within the lane; waits are below leases
+	From   float64 `json:"from"`
+	To     float64 `json:"to"`
+	// Events describes the start of the bar and, unless it is still open, its end.
+	Events []string `json:"events"`
+
+	lock string
+}
+
+// A marker is an event that does not start a bar.
+type marker struct {
+	Kind    trace.Kind `json:"kind"`
+	At      float64    `json:"at"`
+	Client  string     `json:"client"`
+	Label   string     `json:"label,omitzero"` // a few words to draw next to the marker
+	Problem bool       `json:"problem,omitzero"`
+	Text    string     `json:"text"`
+	Cycle   []string   `json:"cycle,omitzero"`
+	Row     int        `json:"row"` // the row of its bar, or the first row below the bars
+
+	bar *bar
+}
+
+// A symbol is the shape and the legend entry of a marker. chart.css styles it by kind.
+type symbol struct {
+	Kind   trace.Kind `json:"kind"`
+	Legend string     `json:"legend"`
+	Path   string     `json:"path"` // SVG path data, about ten pixels wide and centered on the origin
+}
+
+var symbols = []symbol{
+	{trace.Granted, "holds the lock", "M-8-5H8V5H-8Z"},
+	{trace.Queued, "waits", "M-8-4H8V4H-8Z"},
+	{trace.Renewed, "renewed", "M-2.5-4L2 0L-2.5 4"},
+	{trace.Released, "released", "M-3 0a3 3 0 1 0 6 0a3 3 0 1 0-6 0Z"},
+	{trace.Expired, "expired", "M-8-4.5H0V4.5Z"},
+	{trace.Withdrawn, "left the queue", "M-4 0H4"},
+	{trace.Revoked, "revoked", "M0-4L4 0L0 4L-4 0Z"},
+	{trace.MinHoldStarted, "minimum hold", "M-2-4V4M2-4V4"},
+	{trace.Result, "read or inspect", "M-2 0a2 2 0 1 0 4 0a2 2 0 1 0-4 0Z"},
+	{trace.Failed, "request rejected", "M-3-3L3 3M3-3L-3 3"},
+	{trace.Wrote, "write accepted", "M-4 0L-1 3.5L4.5-4"},
+	{trace.StaleWrite, "stale write rejected", "M-4.5-4.5L4.5 4.5M4.5-4.5L-4.5 4.5"},
+	{trace.Deadlock, "deadlock", "M0-6L6 0L0 6L-6 0Z"},
+}
+
+// paletteSize is the number of client colors in chart.css.
+const paletteSize = 8
+
+func symbolFor(kind trace.Kind) (symbol, bool) {
+	i := slices.IndexFunc(symbols, func(s symbol) bool { return s.Kind == kind })
+	return symbols[max(i, 0)], i >= 0
+}
+
+// Add adds the next event. Pass visible = false for events before the time range to draw: they
+// only contribute bars that reach into the range.
+func (c *Chart) Add(e *trace.Event, visible bool) error {
+	if _, drawn := symbolFor(e.Kind); !drawn || e.Lock == "" || !e.At.Valid {
+		return nil
+	}
+	if c.lanes == nil {
+		c.lanes, c.open, c.colors = make(map[string]*lane), make(map[holder]*bar), make(map[string]int)
+	}
+	text := fmt.Sprintf("At %s (%s): %s", e.At, e.Position, e.Text)
+	b := c.updateBar(e, text, visible)
+	if !visible {
+		return nil
+	}
+	if c.summary.Add(e); c.summary.Events > maxEvents {
+		return fmt.Errorf("%w: the limit is %d", ErrTooLarge, maxEvents)
+	}
+	if e.Kind != trace.Granted && e.Kind != trace.Queued {
+		l := c.lane(e.Lock)
+		l.Markers = append(l.Markers, &marker{
+			Kind: e.Kind, At: e.At.Seconds(), Client: escape.Terminal(e.Client),
+			Label: label(e), Problem: e.IsProblem(), Text: text, Cycle: e.Cycle, bar: b,
+		})
+	}
+	return nil
+}
+
+func (c *Chart) lane(lock string) *lane {
+	if c.lanes[lock] == nil {
+		c.lanes[lock] = &lane{Name: escape.Terminal(lock)}
+	}
+	return c.lanes[lock]
+}
+
+// updateBar starts, extends or ends a bar. It returns the bar on which e is drawn, if any.
+func (c *Chart) updateBar(e *trace.Event, text string, visible bool) *bar {
+	key := holder{e.Lock, e.Client}
+	b := c.open[key]
+	switch e.Kind {
+	case trace.Renewed, trace.Revoked:
+		if b != nil { // a wall clock that jumps back can put the grant after the time range
+			b.To = e.Expires.Seconds()
+		}
+		return b
+	case trace.Queued, trace.Granted, trace.Released, trace.Expired, trace.Withdrawn:
+		delete(c.open, key)
+	default:
+		return nil
+	}
+	if b != nil && visible {
+		b.To, b.Events = e.At.Seconds(), append(b.Events, text)
+		c.lane(e.Lock).Bars = append(c.lane(e.Lock).Bars, b)
+	}
+	if e.Kind == trace.Queued || e.Kind == trace.Granted {
+		c.open[key] = c.newBar(e, text)
+	}
+	return b
+}
+
+func (c *Chart) newBar(e *trace.Event, text string) *bar {
+	if _, ok := c.colors[e.Client]; !ok {
+		c.colors[e.Client] = len(c.colors) % paletteSize
+	}
+	b := &bar{
+		Client: escape.Terminal(e.Client), Color: c.colors[e.Client], Wait: e.Kind == trace.Queued,
+		Shared: e.Shared, From: e.At.Seconds(), To: math.Inf(1), Events: []string{text},
+		lock: e.Lock,
+	}
+	b.Label = fmt.Sprintf("%s holds token %d", b.Client, e.Token)
+	if b.Wait {
+		b.Label = b.Client + " waits"
+	}
+	if e.Expires.Valid {
+		b.To = e.Expires.Seconds()
+	}
+	return b
+}
+
+func label(e *trace.Event) string {
+	writer := fmt.Sprintf("with token %d", e.Token)
+	if e.Client != "" {
+		writer = fmt.Sprintf("by %s (token %d)", escape.Terminal(e.Client), e.Token)
+	}
+	switch e.Kind {
+	case trace.Wrote:
+		return "write " + writer
+	case trace.StaleWrite:
+		return "stale write " + writer + " rejected"
+	case trace.Deadlock:
+		return "deadlock: " + escape.Terminal(e.Client) + " is the victim"
+	}
+	return ""
+}
+
+// A layout is a finished chart.
+type layout struct {
+	Title   string   `json:"title"`
+	Scope   string   `json:"scope"`
+	Wall    bool     `json:"wall"` // times are Unix times
+	From    float64  `json:"from"`
+	To      float64  `json:"to"`
+	Lanes   []*lane  `json:"lanes"`   // in name order
+	Symbols []symbol `json:"symbols"` // those in use
+}
+
+// layout closes the open bars and assigns rows.
+func (c *Chart) layout() (*layout, error) {
+	if c.summary.Events == 0 {
+		return nil, ErrEmpty
+	}
+	out := &layout{
+		Title: escape.Message(c.Title), Scope: c.summary.Scope(), Wall: c.summary.First.IsWall(),
+		From: c.summary.First.Seconds(), To: c.summary.Last.Seconds(),
+	}
+	// Open bars extend a little beyond the last event, so that the newest ones are visible.
+	out.To += cmp.Or(math.Abs(out.To-out.From)/8, max(1, math.Abs(out.To)/1e12))
+	for _, b := range c.open {
+		b.To = min(b.To, out.To)
+		c.lane(b.lock).Bars = append(c.lane(b.lock).Bars, b)
+	}
+	clear(c.open)
+	used := map[trace.Kind]bool{trace.Granted: true}
+	for _, lock := range slices.Sorted(maps.Keys(c.lanes)) {
+		l := c.lanes[lock]
+		l.assignRows()
+		out.Lanes = append(out.Lanes, l)
+		if slices.ContainsFunc(l.Bars, func(b *bar) bool { return b.Wait }) {
+			used[trace.Queued] = true
+		}
+		for _, m := range l.Markers {
+			used[m.Kind] = true
+		}
+	}
+	out.Symbols = slices.DeleteFunc(slices.Clone(symbols), func(s symbol) bool { return !used[s.Kind] })
+	return out, nil
+}
+
+// assignRows puts each bar in the first row that is free, and each marker on its bar.
+func (l *lane) assignRows() {
+	slices.SortStableFunc(l.Bars, func(a, b *bar) int {
+		return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(a.To, b.To), cmp.Compare(a.Client, b.Client))
+	})
+	stack := func(wait bool, firstRow int) int {
+		var ends []float64 // of the last bar in each row
+		for _, b := range l.Bars {
+			if b.Wait != wait {
+				continue
+			}
+			row := slices.IndexFunc(ends, func(end float64) bool { return end <= b.From })
+			if row < 0 {
+				row, ends = len(ends), append(ends, 0)
+			}
+			b.Row, ends[row] = firstRow+row, b.To
+		}
+		return len(ends)
+	}
+	l.Rows = max(stack(false, 0), 1)
+	l.Rows += stack(true, l.Rows)
+	for _, m := range l.Markers {
+		m.Row = l.Rows
+		if m.bar != nil {
+			m.Row = m.bar.Row
+		}
+	}
+}

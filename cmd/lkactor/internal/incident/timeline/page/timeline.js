@@ -1,0 +1,251 @@
+
+// The interactive timeline. Only the part in view is rendered, so the size of the DOM does not
+// depend on the size of the log. Names are untrusted: set them with text(), never as HTML.
+
+const ROW_HEIGHT = 22;
+const AXIS_HEIGHT = 28;
+const LANE_PADDING = 6;
+const CHAR_WIDTH = 7.4; // an estimate, used to decide whether a label fits
+const MAX_LISTED_PROBLEMS = 200;
+
+const chart = JSON.parse(document.getElementById("data").textContent);
+const viewport = document.getElementById("viewport");
+const filter = document.getElementById("filter");
+const svg = d3.select("#chart");
+const paths = new Map(chart.symbols.map((symbol) => [symbol.kind, symbol.path]));
+
+// An item is a bar or a marker.
+for (const lane of chart.lanes) {
+  lane.height = (lane.rows + 1) * ROW_HEIGHT + 2 * LANE_PADDING;
+  lane.items = [...lane.bars, ...lane.markers];
+  for (const item of lane.items) Object.assign(item, { lane, at: item.at ?? item.from });
+  lane.items.sort((a, b) => a.at - b.at);
+}
+
+let lanes = []; // those that match the filter
+let problems = []; // in those lanes, in time order
+let selected = null;
+let renderPending = false;
+
+const fullScale = d3.scaleLinear().domain([chart.from, chart.to]);
+const currentScale = () => d3.zoomTransform(svg.node()).rescaleX(fullScale);
+const zoom = d3.zoom()
+  .scaleExtent([1, Math.max(1, (chart.to - chart.from) / (chart.wall ? 0.01 : 4))])
+  .filter((event) => (event.type === "wheel" ? event.ctrlKey || event.metaKey : !event.button))
+  .on("zoom", scheduleRender);
+
+function scheduleRender() {
+  if (!renderPending) requestAnimationFrame(render);
+  renderPending = true;
+}
+
+function add(parent, tag, attributes = {}) {
+  const element = parent.append(tag);
+  for (const [name, value] of Object.entries(attributes)) element.attr(name, value);
+  return element;
+}
+
+const addText = (x, y, className, text) => add(svg, "text", { x, y: y + 4.5, class: className }).text(text);
+const describe = (item) => item.events ?? [item.text, ...(item.cycle ?? [])];
+const laneTop = (lane) => AXIS_HEIGHT + lane.top - viewport.scrollTop;
+const rowCenter = (lane, row) => laneTop(lane) + LANE_PADDING + (row + 0.5) * ROW_HEIGHT;
+
+function render() {
+  renderPending = false;
+  const { clientWidth: width, clientHeight: height } = viewport;
+  const x = currentScale();
+  const inView = lanes.filter((lane) => laneTop(lane) < height && laneTop(lane) + lane.height > 0);
+  const ticks = axisTicks(x);
+
+  svg.selectChildren().remove();
+  for (const lane of inView.filter((lane) => lane.striped)) {
+    add(svg, "rect", { class: "lane", y: laneTop(lane), width, height: lane.height });
+  }
+  for (const { at } of ticks) add(svg, "path", { class: "grid", d: `M${x(at)} 0V${height}` });
+  for (const lane of inView) {
+    const room = Math.floor((x.range()[0] - 24) / CHAR_WIDTH);
+    const name = lane.name.length > room ? `${lane.name.slice(0, room - 1)}…` : lane.name;
+    addText(12, Math.max(rowCenter(lane, 0), Math.min(AXIS_HEIGHT + 12, rowCenter(lane, lane.rows))), "name", name);
+    const rowInView = (item) => rowCenter(lane, item.row) > 0 && rowCenter(lane, item.row) < height + ROW_HEIGHT;
+    renderBars(lane.bars.filter(rowInView), x);
+    renderMarkers(lane.markers.filter(rowInView), x);
+  }
+  if (selected && x(selected.to ?? selected.at) >= x.range()[0]) {
+    const cx = Math.max(x(selected.at), x.range()[0]);
+    add(svg, "circle", { class: "selected", cx, cy: rowCenter(selected.lane, selected.row), r: 10 });
+  }
+  add(svg, "rect", { class: "background", width, height: AXIS_HEIGHT });
+  addText(12, AXIS_HEIGHT / 2, "dim", chart.wall ? "UTC" : "seconds");
+  for (const { at, label } of ticks) addText(x(at), AXIS_HEIGHT / 2, "dim middle tick", label);
+}
+
+function axisTicks(x) {
+  const count = Math.max(2, (x.range()[1] - x.range()[0]) / 120);
+  if (!chart.wall) return x.ticks(count).filter(Number.isInteger).map((at) => ({ at, label: at }));
+  const dates = d3.scaleUtc().domain(x.domain().map((seconds) => seconds * 1000)).ticks(count);
+  return dates.map((date) => {
+    const [day, time] = date.toISOString().replace(/(\.000)?Z/, "").split("T");
+    return { at: date / 1000, label: time === "00:00:00" ? day : time };
+  });
+}
+
+function makeInteractive(element, item) {
+  element.classed("faded", !item.matches).on("click", () => select(item));
+  element.append("title").text(describe(item).join("\n"));
+}
+
+function renderBars(bars, x) {
+  const [left, right] = x.range();
+  const drawnUntil = []; // per row; of the bars within two pixels, only the first is drawn
+  for (const bar of bars) {
+    const from = Math.max(x(bar.from), left);
+    const to = Math.min(x(bar.to), right);
+    if (to < from || to < drawnUntil[bar.row]) continue;
+    drawnUntil[bar.row] = to + 2;
+    const y = rowCenter(bar.lane, bar.row);
+    const rect = add(svg, "rect", {
+      class: `bar color${bar.color}`,
+      x: from, y: y - ROW_HEIGHT / 2 + 1, width: Math.max(to - from, 1), height: ROW_HEIGHT - 2, rx: 3,
+    });
+    makeInteractive(rect.classed("wait", bar.wait).classed("shared", bar.shared), bar);
+    const label = [bar.label, bar.client].find((text) => text.length * CHAR_WIDTH + 12 <= to - from);
+    if (label) addText(from + 7, y, bar.matches ? "" : "faded", label);
+  }
+}
+
+function renderMarkers(markers, x) {
+  const [left, right] = x.range();
+  const drawnAt = new Map(); // by row and kind, to skip markers that would overlap
+  let labelLimit = right; // where the next marker below the bars starts
+  for (const marker of markers.toReversed()) {
+    const at = x(marker.at);
+    const key = `${marker.row} ${marker.kind}`;
+    if (at < left || at > right || drawnAt.get(key) - at < 8) continue;
+    drawnAt.set(key, at);
+    const y = rowCenter(marker.lane, marker.row);
+    const path = add(svg, "path", { class: `symbol ${marker.kind}`, d: paths.get(marker.kind) });
+    makeInteractive(path.attr("transform", `translate(${at} ${y})`), marker);
+    if (marker.row < marker.lane.rows) continue;
+    if (marker.label && marker.matches && at + marker.label.length * CHAR_WIDTH + 16 < labelLimit) {
+      addText(at + 10, y, `${marker.kind}-label`, marker.label);
+    }
+    labelLimit = at;
+  }
+}
+
+// select shows the details of an item and scrolls it into view. null clears the selection.
+function select(item) {
+  selected = item;
+  const details = d3.select("#details").text("");
+  if (item) {
+    details.append("h2").text(item.lane.name);
+    details.append("ul").selectAll("li").data(describe(item)).join("li").text((line) => line);
+    const y = rowCenter(item.lane, item.row);
+    if (y < AXIS_HEIGHT + ROW_HEIGHT || y > viewport.clientHeight - ROW_HEIGHT) {
+      viewport.scrollTop += y - viewport.clientHeight / 2;
+    }
+    const [from, to] = currentScale().domain();
+    if ((item.to ?? item.at) < from || item.at > to) svg.call(zoom.translateTo, fullScale(item.at), 0);
+  }
+  scheduleRender();
+}
+
+function applyFilter() {
+  const query = filter.value.trim().toLowerCase();
+  const matches = (name) => name.toLowerCase().includes(query);
+  for (const lane of chart.lanes) {
+    for (const item of lane.items) item.matches = matches(lane.name) || matches(item.client);
+  }
+  lanes = chart.lanes.filter((lane) => lane.items.some((item) => item.matches));
+  let top = 0;
+  lanes.forEach((lane, i) => {
+    Object.assign(lane, { top, striped: i % 2 === 0 });
+    top += lane.height;
+  });
+  problems = lanes.flatMap((lane) => lane.markers.filter((marker) => marker.problem && marker.matches));
+  problems.sort((a, b) => a.at - b.at);
+  listProblems();
+  select(selected?.matches ? selected : null);
+  resize();
+}
+
+function listProblems() {
+  const panel = d3.select("#problems").text("");
+  const none = lanes.length ? "No stale writes or deadlocks" : "No lock or client matches";
+  panel.append("h2").text(problems.length ? `Problems (${problems.length})` : none);
+  panel.append("ul").selectAll("li").data(problems.slice(0, MAX_LISTED_PROBLEMS)).join("li")
+    .append("button").text((problem) => problem.text).on("click", (_, problem) => select(problem));
+  d3.select("#next-problem").property("disabled", problems.length === 0);
+}
+
+function resize() {
+  const { clientWidth: width, clientHeight: height } = viewport;
+  const longestName = d3.max(chart.lanes, (lane) => lane.name.length);
+  const left = Math.min(Math.max(longestName, 8) * CHAR_WIDTH + 32, width * 0.3);
+  const right = width - 30;
+  fullScale.range([left, right]);
+  zoom.extent([[left, 0], [right, height]]).translateExtent([[left, -Infinity], [right, Infinity]]);
+  const contentHeight = AXIS_HEIGHT + d3.sum(lanes, (lane) => lane.height);
+  d3.select("#spacer").style("height", `${Math.max(0, contentHeight - height)}px`);
+  scheduleRender();
+}
+
+function stepProblem(direction) {
+  const current = problems.indexOf(selected);
+  const next = current < 0 ? Math.min(direction, 0) : (current + direction) % problems.length;
+  if (problems.length) select(problems.at(next));
+}
+
+function stepItem(direction) {
+  const items = (selected?.lane ?? lanes[0])?.items.filter((item) => item.matches) ?? [];
+  select(items[items.indexOf(selected) + direction] ?? selected);
+}
+
+// stepLane selects the item in the neighboring lane that is closest in time.
+function stepLane(direction) {
+  const lane = lanes[lanes.indexOf(selected?.lane) + direction];
+  const distance = (item) => Math.abs(item.at - (selected?.at ?? chart.from));
+  if (lane) select(d3.least(lane.items.filter((item) => item.matches), distance));
+}
+
+const zoomBy = (factor) => svg.call(zoom.scaleBy, factor, selected && [currentScale()(selected.at), 0]);
+const shortcuts = {
+  ArrowLeft: () => stepItem(-1),
+  ArrowRight: () => stepItem(1),
+  ArrowUp: () => stepLane(-1),
+  ArrowDown: () => stepLane(1),
+  n: () => stepProblem(1),
+  p: () => stepProblem(-1),
+  "+": () => zoomBy(2),
+  "-": () => zoomBy(0.5),
+  0: () => svg.call(zoom.transform, d3.zoomIdentity),
+  "/": () => filter.focus(),
+  Escape: () => {
+    filter.value = "";
+    selected = null;
+    applyFilter();
+  },
+};
+
+document.addEventListener("keydown", (event) => {
+  const typing = event.target === filter && event.key !== "Escape";
+  const scrollingPanel = event.target.closest("aside") && event.key.startsWith("Arrow");
+  if (typing || scrollingPanel || event.ctrlKey || event.metaKey || event.altKey || !shortcuts[event.key]) return;
+  event.preventDefault();
+  shortcuts[event.key]();
+});
+for (const [id, key] of [["zoom-in", "+"], ["zoom-out", "-"], ["zoom-reset", "0"], ["next-problem", "n"]]) {
+  document.getElementById(id).addEventListener("click", shortcuts[key]);
+}
+filter.addEventListener("input", applyFilter);
+viewport.addEventListener("scroll", scheduleRender);
+new ResizeObserver(resize).observe(viewport);
+
+d3.select("#scope").text(chart.scope);
+for (const symbol of chart.symbols) {
+  const entry = d3.select("#legend").append("li");
+  add(add(entry, "svg", { viewBox: "-10 -7 20 14" }), "path", { class: `symbol ${symbol.kind}`, d: symbol.path });
+  entry.append("span").text(symbol.legend);
+}
+svg.call(zoom);
+applyFilter();

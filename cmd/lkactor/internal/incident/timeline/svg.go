@@ -1,0 +1,247 @@
+package timeline
+
+import (
+	"bytes"
+	"fmt"
+	"html"
+	"io"
+	"math"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// Limits of a static picture.
+const (
+	maxSVGLanes  = 100
+	maxSVGEvents = 2000
+	maxLabelRows = 8 // per lane; further markers are drawn without their labels
+	maxCycles    = 5 // deadlocks whose cycles are listed
+)
+
+// Sizes in pixels.
+const (
+	svgWidth  = 900.0
+	margin    = 16.0
+	plotLeft  = 140.0 // lock names are to the left of this
+	plotRight = svgWidth - margin
+	plotTop   = 90.0
+	rowHeight = 22.0
+	fontSize  = 13.0
+)
+
+// A canvas accumulates the elements of a picture.
+type canvas struct {
+	bytes.Buffer
+	*layout
+}
+
+// WriteSVG writes the chart as a picture that follows the viewer's light or dark theme. It writes
+// nothing if it returns [ErrEmpty] or [ErrTooLarge].
+func (c *Chart) WriteSVG(w io.Writer) error {
+	l, err := c.layout()
+	if err != nil {
+		return err
+	}
+	if len(l.Lanes) > maxSVGLanes || c.summary.Events > maxSVGEvents {
+		return fmt.Errorf("%w: the limit for SVG is %d events on %d locks, and HTML allows more",
+			ErrTooLarge, maxSVGEvents, maxSVGLanes)
+	}
+	// The grid lies between the backgrounds and the lanes, but its height depends on the lanes.
+	back, front := &canvas{layout: l}, &canvas{layout: l}
+	y := plotTop
+	for i, lane := range l.Lanes {
+		bottom := front.drawLane(lane, y)
+		if i%2 == 0 {
+			back.printf(`<rect class="lane" y="%.0f" width="%.0f" height="%.0f"/>`, y, svgWidth, bottom-y)
+		}
+		y = bottom
+	}
+	back.text(margin, 24, "title", truncate(l.Title, svgWidth*2/3))
+	back.text(margin, 48, "dim", l.Scope)
+	back.drawAxis(y)
+	height := front.drawCycles(front.drawLegend(y+rowHeight)) + rowHeight
+	_, err = fmt.Fprintf(w, svgTemplate, svgWidth, height, html.EscapeString(l.Title),
+		asset("chart.css"), back.Bytes(), front.Bytes())
+	return err
+}
+
+const svgTemplate = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %.0f %.0f" width="%.0[1]f"
+ role="img" aria-label="%[3]s">
+<style>%s</style>
+<rect class="background" width="100%%" height="100%%"/>
+%s%s</svg>
+`
+
+// drawLane draws a lane that starts at top, and returns where it ends.
+func (c *canvas) drawLane(l *lane, top float64) float64 {
+	center := func(row int) float64 { return top + 6 + (float64(row)+0.5)*rowHeight }
+	c.text(margin, center(0), "name", truncate(l.Name, plotLeft-margin-10))
+	for _, b := range l.Bars {
+		c.drawBar(b, center(b.Row))
+	}
+	var rowEnds []float64 // where the last label in each row below the bars ends
+	for _, m := range l.Markers {
+		x, row := c.x(m.At), m.Row
+		if m.bar == nil {
+			// The label goes to the right of the marker, or to the left if it doesn't fit there.
+			width := textWidth(m.Label) + 12
+			from, to, textX, class := x-8, x+width, x+10, string(m.Kind)+"-label"
+			if to > plotRight {
+				from, to, textX, class = x-width, x+8, x-10, class+" end"
+			}
+			free := slices.IndexFunc(rowEnds, func(end float64) bool { return end <= from })
+			if free < 0 && len(rowEnds) < maxLabelRows {
+				free, rowEnds = len(rowEnds), append(rowEnds, 0)
+			}
+			if free >= 0 {
+				row, rowEnds[free] = row+free, to
+				c.text(textX, center(row), class, m.Label)
+			}
+		}
+		s, _ := symbolFor(m.Kind)
+		c.drawSymbol(s, x, center(row), m.Text)
+	}
+	return center(l.Rows+len(rowEnds)) - rowHeight/2 + 6
+}
+
+func (c *canvas) drawBar(b *bar, y float64) {
+	class := fmt.Sprintf("bar color%d", b.Color)
+	if b.Wait {
+		class += " wait"
+	}
+	if b.Shared {
+		class += " shared"
+	}
+	x, width := c.x(b.From), max(c.x(b.To)-c.x(b.From), 1)
+	c.printf(`<rect class="%s" x="%.1f" y="%.1f" width="%.1f" height="%.0f" rx="3"><title>%s</title></rect>`,
+		class, x, y-rowHeight/2+1, width, rowHeight-2, html.EscapeString(b.Events[0]))
+	for _, text := range []string{b.Label, b.Client} {
+		if textWidth(text)+12 <= width {
+			c.text(x+7, y, "", text)
+			return
+		}
+	}
+}
+
+func (c *canvas) drawSymbol(s symbol, x, y float64, tooltip string) {
+	c.printf(`<path class="symbol %s" transform="translate(%.1f %.1f)" d="%s"><title>%s</title></path>`,
+		s.Kind, x, y, s.Path, html.EscapeString(tooltip))
+}
+
+// drawAxis draws up to ten grid lines at round times.
+func (c *canvas) drawAxis(bottom float64) {
+	step := tickStep((c.To-c.From)/10, c.Wall)
+	for i := range 11 {
+		at := (math.Ceil(c.From/step) + float64(i)) * step
+		if at > c.To {
+			break
+		}
+		label := strconv.FormatFloat(at+0, 'f', 0, 64) // adding 0 normalizes -0
+		if c.Wall {
+			format := "15:04:05.999999"
+			if step >= 6*3600 {
+				format = "Jan 2 15h"
+			}
+			label = time.UnixMicro(int64(math.Round(at * 1e6))).UTC().Format(format)
+		}
+		c.printf(`<path class="grid" d="M%.1f %.0fV%.0f"/>`, c.x(at), plotTop-6, bottom)
+		c.text(min(c.x(at), svgWidth-textWidth(label)/2), plotTop-16, "dim middle", label)
+	}
+}
+
+// tickStep returns a round number of seconds that is at least atLeast.
+func tickStep(atLeast float64, wall bool) float64 {
+	unit := 1.0
+	switch {
+	case wall && atLeast < 1:
+		unit = 1e-6
+	case wall:
+		for _, step := range []float64{2, 5, 15, 30, 60, 300, 900, 3600, 3 * 3600, 6 * 3600} {
+			if step >= atLeast {
+				return step
+			}
+		}
+		unit = 24 * 3600
+	}
+	for ; ; unit *= 10 {
+		for _, step := range []float64{unit, 2 * unit, 5 * unit} {
+			if step >= atLeast {
+				return step
+			}
+		}
+	}
+}
+
+// drawLegend explains the symbols in use, starting on the line at y. It returns the last line.
+func (c *canvas) drawLegend(y float64) float64 {
+	x := margin
+	for _, s := range c.Symbols {
+		if x+24+textWidth(s.Legend) > plotRight {
+			x, y = margin, y+rowHeight
+		}
+		c.drawSymbol(s, x+8, y, s.Legend)
+		c.text(x+22, y, "dim", s.Legend)
+		x += 36 + textWidth(s.Legend)
+	}
+	return y
+}
+
+// drawCycles lists the waits of the first deadlocks below y. It returns the last line.
+func (c *canvas) drawCycles(y float64) float64 {
+	listed := 0
+	for _, l := range c.Lanes {
+		for _, m := range l.Markers {
+			if len(m.Cycle) == 0 || listed == maxCycles {
+				continue
+			}
+			listed++
+			y += rowHeight + 6
+			c.text(margin, y, "deadlock-label", truncate(m.Text, plotRight-margin))
+			for _, wait := range m.Cycle {
+				y += rowHeight - 3
+				c.text(2*margin, y, "dim", truncate(wait, plotRight-2*margin))
+			}
+		}
+	}
+	return y
+}
+
+func (c *canvas) printf(format string, args ...any) { fmt.Fprintf(c, format+"\n", args...) }
+
+// text draws a line of text that is vertically centered on y.
+func (c *canvas) text(x, y float64, class, text string) {
+	if text != "" {
+		c.printf(`<text x="%.1f" y="%.1f" class="%s">%s</text>`, x, y+4.5, class, html.EscapeString(text))
+	}
+}
+
+// x returns the horizontal position of a time, clamped to the plot.
+func (c *canvas) x(at float64) float64 {
+	return plotLeft + min(max((at-c.From)/(c.To-c.From), 0), 1)*(plotRight-plotLeft)
+}
+
+// textWidth estimates the width of text. The font is unknown, so it errs on the high side.
+func textWidth(text string) (width float64) {
+	for _, r := range text {
+		switch {
+		case r >= 0x1100: // mostly full-width scripts
+			width += fontSize
+		case r >= 'A' && r <= 'Z', r == 'm', r == 'w':
+			width += 0.78 * fontSize
+		default:
+			width += 0.56 * fontSize
+		}
+	}
+	return width
+}
+
+// truncate shortens text to the given width.
+func truncate(text string, width float64) string {
+	for i, r := range text {
+		if width -= textWidth(string(r)); width < 0 {
+			return text[:i] + "…"
+		}
+	}
+	return text
+}

@@ -1,0 +1,85 @@
+package timeline
+
+import (
+	"encoding/xml"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
+)
+
+func chartOf(t *testing.T, text string) *Chart {
+	t.Helper()
+	log, err := trace.NewLog(strings.NewReader(text), "log")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := new(Chart)
+	if err := log.Run(t.Context(), func(e *trace.Event) error { return c.Add(e, true) }); err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+func TestLayout(t *testing.T) {
+	l, err := chartOf(t, `[["acquire",0,"r1","L",10,"shared"], ["acquire",1,"r2","L",3,"shared"],
+		["acquire",2,"w","L",500], ["renew",3,"r1","L",13], ["write",16,"L","k","v",3]]`).layout()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for _, b := range l.Lanes[0].Bars {
+		got = append(got, fmt.Sprintf("%s: %v to %v, row %d", b.Label, b.From, b.To, b.Row))
+	}
+	for _, m := range l.Lanes[0].Markers {
+		got = append(got, fmt.Sprintf("%s at %v, row %d", m.Kind, m.At, m.Row))
+	}
+	want := []string{
+		"r1 holds token 1: 0 to 16, row 0",
+		"r2 holds token 2: 1 to 4, row 1",
+		"w waits: 2 to 16, row 2",
+		"w holds token 3: 16 to 18, row 0", // still open, and cut off
+		"renewed at 3, row 0", "expired at 4, row 1", "expired at 16, row 0", "wrote at 16, row 3",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestSVGIsWellFormed(t *testing.T) {
+	for _, log := range []string{
+		`[["acquire",0,"<script>&\u0000\uffff","]]></svg>",5], ["write",1,"]]></svg>","\"><script>","v",1]]`,
+		`[["acquire",-4611686018427387904,"a","L",5], ["acquire",4611686018427387904,"b","L",5]]`,
+		`[["acquire",4611686018427387904,"a","L",5]]`,
+	} {
+		c := chartOf(t, log)
+		c.Title = `"><script>`
+		var svg strings.Builder
+		if err := c.WriteSVG(&svg); err != nil {
+			t.Fatal(err)
+		}
+		if strings.Contains(svg.String(), "<script") || strings.Contains(svg.String(), "NaN") {
+			t.Errorf("%s:\n%s", log, &svg)
+		}
+		for d := xml.NewDecoder(strings.NewReader(svg.String())); ; {
+			if _, err := d.Token(); err == io.EOF {
+				break
+			} else if err != nil {
+				t.Fatalf("%s: %v", log, err)
+			}
+		}
+	}
+}
+
+func TestHTMLEscapesData(t *testing.T) {
+	var page strings.Builder
+	if err := chartOf(t, `[["acquire",0,"</script><b>","{{script}}",5]]`).WriteHTML(&page); err != nil {
+		t.Fatal(err)
+	}
+	if strings.Count(page.String(), "</script>") != 3 || !strings.Contains(page.String(), "{{script}}") {
+		t.Error("a name was interpreted as markup or as a placeholder")
+	}
+}
