@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 )
@@ -36,8 +34,7 @@ func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		say(stderr, message(err))
 	}
 	code := exitCode(err)
-	compares := slices.ContainsFunc(args, func(a string) bool { return strings.HasPrefix(a, "--expect") })
-	if (code == ExitUsage || code == ExitData) && cmd.Name() == "replay" && !compares {
+	if (code == ExitUsage || code == ExitData) && cmd.Name() == "replay" {
 		code = ExitUnreadable
 	}
 	return code
@@ -82,7 +79,7 @@ func newRoot() *cobra.Command {
 	group("Run jobs", append(withUnix(), newPublish(), newResolve(), newMCP())...)
 	group("Inspect and unblock", newLocks(), newSessions(), newWhy(), newWatch(), newRevoke())
 	group("Operate the service", newServe(), newCluster(), newKey(), newBackup(), newRestore(), newVerify())
-	group("Investigate incidents", newCheck(), newExplain(), newTimeline(), newReplay())
+	group("Investigate incidents", newCheck(), newExplain(), newReplay())
 	root.AddCommand(newDemo(), newVersion())
 	root.AddCommand(&cobra.Command{Use: "exit-codes", Short: "The exit codes of all commands", Long: exitCodesHelp})
 	return root
