@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -110,4 +111,20 @@ func TestDemo(t *testing.T) {
 	piped.exits(0, `(?s)^The console is at http://127\S+\n.*waits for reports/daily at position .*`+
 		`token 1: rejected as stale.*payroll +is the deadlock victim.*holds slot \d of gpus with token 4.*is done\n$`)
 	sh.run("ls -A", 0, "^$")
+}
+
+func TestReplayOnTerminalShowsOperations(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	history, err := filepath.Abs("examples/outage.ndjson")
+	check(t, err)
+	sh.write("log", "[[\"acquire\", 0,\n \"a\u202e\", \"L\", 5], [\"renew\", 9, \"a\", \"L\", 5], {}]")
+	for script, want := range map[string]string{
+		"lkactor replay log": `^\["acquire",0,"a\\u202e","L",5\] +-> \["granted",1,5\]\s+` +
+			`\["renew",9,"a","L",5\] +-> "error: not holder"\s+\{\} +-> "error: invalid arguments"\s+finished`,
+		"lkactor replay --json log": `^\[\s+\["granted",1,5\],`,
+		"lkactor replay " + history: `\{"acquire":.* -> \{"acquire":\{"status":"ACQUIRE_STATUS_GRANTED"`,
+	} {
+		sh.converse(script, want, "")
+	}
 }

@@ -70,7 +70,7 @@ func (d *Decoder) Next(op *lease.Operation) error {
 	if err != nil {
 		return err
 	}
-	operation(entry, op)
+	ParseOperation(entry, op)
 	return nil
 }
 

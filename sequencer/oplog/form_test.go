@@ -46,7 +46,7 @@ func TestFormOf(t *testing.T) {
 		{`["acquire",0,"a","L",5000000,{"id":"x"}]`, lease.Form{Rule: "O6", Kind: lease.Acquire, Client: "a", Lock: "L", Part: "the mode", Given: `{"id":"x"}`, Fault: "is not a string"}},
 	} {
 		var op lease.Operation
-		operation(test.text, &op)
+		ParseOperation(test.text, &op)
 		var got lease.Form
 		if f := FormOf(&op, test.text); f != nil {
 			got = *f
@@ -69,7 +69,7 @@ func FuzzFormOf(f *testing.F) {
 			return
 		}
 		var op lease.Operation
-		operation(strings.TrimSpace(text), &op)
+		ParseOperation(strings.TrimSpace(text), &op)
 		form := FormOf(&op, strings.TrimSpace(text))
 		refused := op.Kind == lease.Refused || op.Kind == lease.Repeat && op.Repeat.Template.Op.Kind == lease.Refused
 		if refused != (form != nil) {

@@ -39,10 +39,9 @@ var shapes = [...]shape{
 	lease.Read:    {[]field{lock, key}, 2},
 }
 
-// operation decodes the text of one JSON value into op: the
-// checks O1, O2, O3, O5, O6 and O7 in their order. What fails before O4 does not
-// move the clock.
-func operation(text string, op *lease.Operation) {
+// ParseOperation decodes an entry from [Decoder.NextText] into op. It applies the checks O1 to O3
+// and O5 to O7 in order, and records a failure in op. The text must be valid JSON.
+func ParseOperation(text string, op *lease.Operation) {
 	args, ok := openList(text)
 	if !ok {
 		*op = lease.RefuseUntimed(lease.InvalidArguments) // O1

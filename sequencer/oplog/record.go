@@ -105,7 +105,7 @@ func (d *Decoder) NextRecord(op *lease.Operation) (Record, error) {
 	if !ok {
 		r = Record{Op: entry}
 	}
-	operation(r.Op, op)
+	ParseOperation(r.Op, op)
 	return r, nil
 }
 

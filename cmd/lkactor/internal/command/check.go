@@ -13,9 +13,6 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
 )
 
-// exitInconclusive is check's exit code for a log that neither proves nor rules out a fault.
-const exitInconclusive = 2
-
 const checkHelp = `Check looks for lock faults in logs: two holders, early grants, reused tokens,
 late writes and deadlocks. It reads text, JSON lines, key=value and CSV from any
 program, gzipped or not, and merges several files by time. "-" is stdin.
@@ -43,12 +40,8 @@ SOURCE is one of:
   host+thread          several values combined
   =30s                 a constant
 
-Exit codes:
-  0   no problems found
-  1   problems found
-  2   inconclusive
-  64  invalid command line
-  65  unreadable, empty or binary log`
+The exit code is 0 if no problems were found, 1 if some were, and 2 if the log
+is inconclusive. See 'lkactor help exit-codes' for others.`
 
 const checkExample = `  lkactor check worker-1.log worker-2.log
   kubectl logs -l app=invoice --prefix --tail=-1 | lkactor check -
@@ -127,7 +120,7 @@ func (f *checkFlags) run(cmd *cobra.Command, files []string) error {
 		return logError(cmd, err)
 	}
 	if f.json {
-		err = writeJSONLine(cmd.OutOrStdout(), report)
+		err = writeJSON(cmd.OutOrStdout(), report)
 	} else {
 		_, err = io.WriteString(cmd.OutOrStdout(), report.String())
 	}
@@ -137,7 +130,7 @@ func (f *checkFlags) run(cmd *cobra.Command, files []string) error {
 	case report.Verdict == logcheck.ProblemsFound:
 		return &codeError{code: ExitFailed}
 	case report.Verdict == logcheck.Inconclusive:
-		return &codeError{code: exitInconclusive}
+		return &codeError{code: ExitInconclusive}
 	}
 	return nil
 }

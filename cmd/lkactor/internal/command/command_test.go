@@ -73,7 +73,7 @@ func TestReplayOfALog(t *testing.T) {
 		{"standard input", "replay -", `[["acquire",0,"a","L",5],["read",1,"L","k"]]`, 0, "[\n[\"granted\",1,5],\nnull\n]\n", ""},
 		{"lines", "replay --format lines -", twoLines, 0, "[\"granted\",1,5]\n[\"queued\",1]\n", ""},
 		{"nothing in it an operation", "replay --format lines -", `[["acquire",0,"a","L",5]]`, 0, "\"error: invalid arguments\"\n",
-			"lkactor: nothing in stdin is an operation; it was read as lines, is that right? (--format; for a log with recorded results, use lkactor check)\n"},
+			"lkactor: stdin, read as lines, has no operations; check --format, or use 'lkactor check' for a log with recorded results\n"},
 		{"an empty array", "replay -", " [ ] ", 0, "[]\n", ""},
 		{"no lines", "replay --format=lines -", "", 0, "", ""},
 		{"errors are results", "replay -", `["ping",["evict",1.5],["acquire",0,"a","L",0]]`, 0,
@@ -104,7 +104,7 @@ func TestReplayByTheNameOfTheFile(t *testing.T) {
 }
 
 func TestReplayOfWhatIsNoLog(t *testing.T) {
-	const hint = "lkactor: is it one operation on each line? Then try --format lines\n"
+	const hint = "lkactor: if the log has one operation per line, use --format lines\n"
 	check(t, []invocation{
 		{"nothing", "replay -", "", 2, "", "stdin:1:1: expected a JSON array of operations, found the end of the input\n"},
 		{"not JSON", "replay -", "hello", 2, "", "stdin:1:1: expected a JSON array of operations, found 'h'\n"},
@@ -145,7 +145,7 @@ func TestCommandLinesThatSayNothing(t *testing.T) {
 		{"two files", "replay a b", "", 2, "", "lkactor: replay takes one FILE, not 2\n" + seeReplay},
 		{"unknown flag", "replay --fast -", "", 2, "", "lkactor: unknown flag: --fast\n" + seeReplay},
 		{"unknown format", "replay --format yaml -", "", 2, "",
-			"lkactor: invalid argument \"yaml\" for \"--format\" flag: it is array or lines\n" + seeReplay},
+			"lkactor: invalid argument \"yaml\" for \"--format\" flag: must be array or lines\n" + seeReplay},
 		{"format of nothing", "replay - --format", "", 2, "", "lkactor: flag needs an argument: --format\n" + seeReplay},
 		{"unknown command", "frobnicate", "", 64, "", "lkactor: unknown command \"frobnicate\" for \"lkactor\"\n" + see},
 		{"version of something", "version 5", "", 64, "", "lkactor: version takes no argument, not 1\nRun 'lkactor version --help' for usage.\n"},
@@ -159,8 +159,8 @@ func TestHelpAndVersion(t *testing.T) {
 	for args, words := range map[string][]string{
 		"--help":         {"lkactor", "replay", "version"},
 		"help":           {"replay", "version"},
-		"explain --help": {"FILE", "--lock", "--client", "--from", "--to", "--json", "Exit codes"},
-		"replay --help":  {"FILE", "--format array|lines", "Exit codes", ".ndjson"},
+		"explain --help": {"FILE", "--lock", "--client", "--from", "--to", "--json", "exit code"},
+		"replay --help":  {"FILE", "--format array|lines", "exit code", ".ndjson"},
 		"replay -h":      {"FILE"},
 		"help replay":    {"FILE"},
 		"version":        {"lkactor ", " go1"},

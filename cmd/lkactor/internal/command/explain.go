@@ -32,11 +32,8 @@ Formats:
 --from and --to are inclusive. They take timestamps as written in a plain log,
 or times such as 2026-03-01T02:00:00Z for a history file.
 
-Exit codes:
-  0   success
-  1   nothing to draw, or too much
-  64  invalid command line
-  65  unreadable, empty or binary log`
+The exit code is 1 if there is nothing to draw, or too much. See
+'lkactor help exit-codes' for others.`
 
 const explainExample = `  lkactor explain docs/examples/inc-5127.json
   lkactor explain audit.ndjson --lock exports/daily --from 30 --to 60
@@ -141,7 +138,7 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 		switch summary.Add(e); {
 		case f.problems && !e.IsProblem():
 		case f.json:
-			err = writeJSONLine(w, e)
+			err = writeJSON(w, e)
 		default:
 			_, err = fmt.Fprintln(w, e)
 		}

@@ -44,9 +44,10 @@ func forEachCommand(ctx context.Context, r *history.Reader, stderr io.Writer, f 
 	}
 }
 
-// replayHistory writes one JSON object for each command in a history file. It runs on actors in
-// system, or inline if system is nil.
-func replayHistory(cmd *cobra.Command, in *input, system *actor.ActorSystem) error {
+// replayHistory writes one JSON object for each command in a history file. If paired is set, it
+// writes each request next to its response instead. It runs on actors in system, or inline if
+// system is nil.
+func replayHistory(cmd *cobra.Command, in *input, system *actor.ActorSystem, paired bool) error {
 	r, machine, err := history.NewReader(in, in.name)
 	if err != nil {
 		return historyError{err}
@@ -67,9 +68,25 @@ func replayHistory(cmd *cobra.Command, in *input, system *actor.ActorSystem) err
 		if err := run(func(m *sequencer.Machine) { resp, events = m.ApplyWithEvents(c) }); err != nil {
 			return err
 		}
+		if paired {
+			return writeExchange(out, c.GetRequest(), resp)
+		}
 		return writeOutcome(out, r.Line(), resp, events)
 	})
 	return errors.Join(err, out.Flush())
+}
+
+// writeExchange writes a request next to its response. A tick has no request and writes nothing.
+func writeExchange(w io.Writer, req *pb.Request, resp *pb.Response) error {
+	if req == nil {
+		return nil
+	}
+	left, leftErr := protojson.Marshal(req)
+	right, rightErr := protojson.Marshal(resp)
+	if err := errors.Join(leftErr, rightErr); err != nil {
+		return err
+	}
+	return writePair(w, left, right)
 }
 
 // writeOutcome writes the response and events of the command on the given line.

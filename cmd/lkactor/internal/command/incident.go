@@ -2,13 +2,9 @@ package command
 
 import (
 	"fmt"
-	"io"
 
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 	"github.com/spf13/cobra"
 
-	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
 )
 
@@ -35,14 +31,5 @@ func logError(cmd *cobra.Command, err error) error {
 
 // flagError reports an invalid flag value.
 func flagError(cmd *cobra.Command, flag string, err error) error {
-	return &codeError{ExitUsage, &usageError{fmt.Errorf("--%s: %w", flag, err), cmd.CommandPath()}}
-}
-
-// writeJSONLine writes v as one line of JSON, with invisible characters escaped.
-func writeJSONLine(w io.Writer, v any) error {
-	text, err := json.Marshal(v, json.Deterministic(true), jsontext.AllowInvalidUTF8(true))
-	if err == nil {
-		_, err = w.Write(append(escape.JSON(nil, text), '\n'))
-	}
-	return err
+	return &usageError{fmt.Errorf("--%s: %w", flag, err), cmd.CommandPath()}
 }

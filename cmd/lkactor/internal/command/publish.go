@@ -33,15 +33,8 @@ s3://BUCKET/PREFIX. Readers find the current version with 'lkactor resolve'.
 S3 is configured by AWS_ENDPOINT_URL, AWS_REGION and AWS_CA_BUNDLE. Credentials
 come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, AWS_PROFILE or a role.
 
-The exit status is 0 on success, or:
-  64   invalid command line, or no suitable lease
-  65   SOURCE is missing, has no files, or contains links or special files
-  69   the store is unavailable, or the outcome is unknown; try again
-  77   access was denied
-  78   DEST belongs to another lock, cannot be fenced or is misconfigured
-  79   the token is stale: a later holder of the lock has published
-  130  interrupted by a signal
-  1    any other failure`,
+The exit code is 79 if a later holder of the lock has published, and 69 if it is
+worth trying again. See 'lkactor help exit-codes' for others.`,
 		Example: `  lkactor run --lock exports/daily -- \
     sh -c './export out && lkactor publish --keep 3 out s3://exports/daily'`,
 		Args: takes(2, "two arguments, SOURCE and DEST"),

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 
 	"github.com/asynkron/protoactor-go/actor"
+	"github.com/go-json-experiment/json/jsontext"
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/actors"
@@ -13,29 +15,30 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
 )
 
-const replayHelp = `Replay runs the operation log FILE ("-" for standard input) against a fresh lock
-service and writes the result of every operation to standard output, in order.
+const replayHelp = `Run the operation log FILE ("-" for standard input) against a fresh lock
+service, and print the result of every operation in order. On a terminal, each
+operation is shown next to its result.
 
-A log is a JSON array of operations, and so are its results, one on each line
-inside the array. With --format lines it is one operation on each line and one
-result on each line, read and written as it comes, so that a log may be longer
-than memory. Files named .ndjson or .jsonl are lines unless told otherwise.
+A log is a JSON array of operations, and so are its results. With --format
+lines, there is one operation and one result per line, and the log may be larger
+than memory. An operation may be up to 16 MiB long and 10,000 levels deep.
 
-FILE may also be a history file from "lkactor serve --history". Replay then
-writes one JSON object per command, with its line number, response and events.
+FILE may also be a history file from 'lkactor serve --history'. Each command
+then yields one JSON object with its line number, response and events.
 
-An operation may be 16 MiB long and lists in it 10,000 deep.
+The exit code is 2 if the command line is invalid or the log is unreadable. The
+results before the error have then been printed.`
 
-Exit codes:
-  0    the log was replayed
-  2    wrong flags, or an unreadable log; the results before the bad place have been written
-  4    the output could not be written
-  130  interrupted, likewise`
+// operationWidth is the width of the column of operations on a terminal.
+const operationWidth = 56
 
-// newReplay makes lkactor replay.
+type replayFlags struct {
+	format       formatFlag
+	inline, json bool
+}
+
 func newReplay() *cobra.Command {
-	var format formatFlag
-	var inline bool
+	var r replayFlags
 	cmd := &cobra.Command{
 		Use:   "replay FILE",
 		Short: "Run an operation log and print its results",
@@ -43,42 +46,69 @@ func newReplay() *cobra.Command {
 		Example: `  lkactor replay docs/examples/inc-5127.json
   generate | lkactor replay --format lines - > results.ndjson`,
 		Args: takes(1, "one FILE"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return runReplay(cmd, args[0], format, inline)
-		},
+		RunE: func(cmd *cobra.Command, args []string) error { return r.run(cmd, args[0]) },
 	}
-	cmd.Flags().Var(&format, "format", "how the log is laid out (default by the name of FILE)")
-	cmd.Flags().BoolVar(&inline, "inline", false, "run without actors: faster, with the same results")
+	f := cmd.Flags()
+	f.Var(&r.format, "format", "layout of the log (default: lines for .ndjson\nand .jsonl files, otherwise array)")
+	f.BoolVar(&r.inline, "inline", false, "run without actors; faster, with the same results")
+	f.BoolVar(&r.json, "json", false, "print only JSON results, even on a terminal")
 	return cmd
 }
 
-func runReplay(cmd *cobra.Command, file string, format formatFlag, inline bool) error {
-	log, err := openLog(cmd, file, format)
+func (r *replayFlags) run(cmd *cobra.Command, file string) error {
+	in, err := openInput(cmd.Context(), file, cmd.InOrStdin())
 	if err != nil {
 		return err
 	}
-	defer log.close()
+	defer in.close()
 	var system *actor.ActorSystem
-	if !inline {
+	if !r.inline {
 		system = newActorSystem()
 	}
-	if log.in.isHistory() {
-		return replayHistory(cmd, log.in, system)
+	paired := !r.json && isTerminal(cmd.OutOrStdout())
+	if in.isHistory() {
+		return replayHistory(cmd, in, system, paired)
 	}
-	defer log.notice(cmd)
+	return r.replayPlain(cmd, in, system, paired)
+}
 
+// A resultWriter prints the results of a plain log. oplog.Encoder describes the methods.
+type resultWriter interface {
+	Write([]lease.Result) error
+	Flush() error
+	BreakOff() error
+	Close() error
+}
+
+func (r *replayFlags) replayPlain(cmd *cobra.Command, in *input, system *actor.ActorSystem, paired bool) error {
 	ctx, cancel := context.WithCancel(cmd.Context())
 	defer cancel()
-	decode, understood := readAhead(ctx, log.Read), false
+	format, stdout := r.format.of(in.name), shown(cmd.OutOrStdout())
+	decoder := oplog.NewDecoder(in, in.name, format)
+	var (
+		decode readFunc
+		out    resultWriter
+	)
+	if paired {
+		pairs := &pairWriter{decoder: decoder, out: stdout}
+		decode, out = pairs.read, pairs
+	} else {
+		decode, out = readAhead(ctx, decoder.Read), oplog.NewEncoder(stdout, format)
+	}
+
+	var (
+		clock      steps
+		understood bool // some entry was an operation
+		written    int64
+	)
 	read := func(ops []lease.Operation) (int, error) {
 		n, err := decode(ops)
 		for i := range ops[:n] {
-			log.steps.see(&ops[i])
+			clock.see(&ops[i])
 			understood = understood || !ops[i].Untimed
 		}
 		return n, err
 	}
-	out, written := oplog.NewEncoder(shown(cmd.OutOrStdout()), format.of(file)), int64(0)
 	write := func(results []lease.Result) error {
 		written += int64(len(results))
 		if err := out.Write(results); err != nil {
@@ -86,55 +116,80 @@ func runReplay(cmd *cobra.Command, file string, format formatFlag, inline bool) 
 		}
 		return out.Flush() // an interactive caller is waiting for these results
 	}
-	switch err := actors.Replay(ctx, system, read, write); {
+	err := actors.Replay(ctx, system, read, write)
+	if clock.back != "" {
+		defer say(cmd.ErrOrStderr(), fmt.Sprintf(
+			"lkactor: %s goes back in time: %s; the clock does not go back with it (O11, said once)", in.name, clock.back))
+	}
+	if syntax, ok := errors.AsType[*oplog.SyntaxError](err); ok && syntax.Want == oplog.WantEnd && r.format == "" {
+		err = fmt.Errorf("%w\nlkactor: if the log has one operation per line, use --format lines", err)
+	}
+	switch {
 	case ctx.Err() != nil:
 		return errors.Join(&interruption{"results written", written}, out.BreakOff())
 	case err != nil:
-		return errors.Join(hint(err, format), out.BreakOff())
-	}
-	if written > 0 && !understood {
-		say(cmd.ErrOrStderr(), fmt.Sprintf("lkactor: nothing in %s is an operation; it was read as %v, is that right? "+
-			"(--format; for a log with recorded results, use lkactor check)", log.in.name, format.of(file)))
+		return errors.Join(err, out.BreakOff())
+	case written > 0 && !understood:
+		say(cmd.ErrOrStderr(), fmt.Sprintf("lkactor: %s, read as %v, has no operations; "+
+			"check --format, or use 'lkactor check' for a log with recorded results", in.name, format))
 	}
 	return out.Close()
 }
 
-// hint adds to the error of an array that goes on behind its end what it may be.
-func hint(err error, format formatFlag) error {
-	var syntax *oplog.SyntaxError
-	if errors.As(err, &syntax) && syntax.Want == oplog.WantEnd && format == "" {
-		return fmt.Errorf("%w\nlkactor: is it one operation on each line? Then try --format lines", err)
+// A pairWriter prints each operation next to its result. It reads one operation at a time, so each
+// result belongs to the latest one.
+type pairWriter struct {
+	decoder *oplog.Decoder
+	out     io.Writer
+	latest  string
+}
+
+func (p *pairWriter) read(ops []lease.Operation) (n int, err error) {
+	if p.latest, err = p.decoder.NextText(); err != nil {
+		return 0, err
 	}
+	oplog.ParseOperation(p.latest, &ops[0])
+	return 1, nil
+}
+
+func (p *pairWriter) Write(results []lease.Result) error {
+	return writePair(p.out, []byte(p.latest), oplog.AppendResult(nil, &results[0]))
+}
+
+func (*pairWriter) Flush() error    { return nil }
+func (*pairWriter) BreakOff() error { return nil }
+func (*pairWriter) Close() error    { return nil }
+
+// writePair writes two JSON values on one line.
+func writePair(w io.Writer, operation, result jsontext.Value) error {
+	_, _ = operation.Compact(), result.Compact() // both are valid
+	_, err := fmt.Fprintf(w, "%-*s -> %s\n", operationWidth, []byte(operation), []byte(result))
 	return err
 }
 
-// interruption is the error of a log that a signal ended.
+// An interruption reports how far a replay got before a signal ended it.
 type interruption struct {
-	what string // that was done until then
+	what string
 	done int64
 }
 
 func (i *interruption) Error() string { return fmt.Sprintf("interrupted; %s: %d", i.what, i.done) }
 
-// formatFlag is the value of --format; empty means by the name of the file.
+// A formatFlag is the value of --format. It implements pflag.Value.
 type formatFlag string
 
-// String implements pflag.Value.
 func (f *formatFlag) String() string { return string(*f) }
+func (f *formatFlag) Type() string   { return "array|lines" }
 
-// Set implements pflag.Value.
 func (f *formatFlag) Set(text string) error {
 	if _, ok := oplog.ParseFormat(text); !ok {
-		return errors.New("it is array or lines")
+		return errors.New("must be array or lines")
 	}
 	*f = formatFlag(text)
 	return nil
 }
 
-// Type implements pflag.Value; it is what help shows in the place of a value.
-func (f *formatFlag) Type() string { return "array|lines" }
-
-// of gives the layout of a file under the flag.
+// of returns the format that the flag names, or else the default for a file name.
 func (f formatFlag) of(file string) oplog.Format {
 	if format, ok := oplog.ParseFormat(string(f)); ok {
 		return format

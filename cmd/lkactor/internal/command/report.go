@@ -2,16 +2,19 @@ package command
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
 	"text/tabwriter"
 	"time"
 
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 )
 
 // A reporter prints a command's results as text for people or, with --json, for programs.
@@ -89,14 +92,17 @@ func (m apiJSON) MarshalJSON() ([]byte, error) {
 	return protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(m.Message)
 }
 
-// writeJSON writes value, which may be a protobuf message, as one line.
+// writeJSON writes value, which may be a protobuf message, as one line with invisible characters
+// escaped.
 func writeJSON(stdout io.Writer, value any) error {
 	if m, ok := value.(proto.Message); ok {
 		value = apiJSON{m}
 	}
-	encoder := json.NewEncoder(shown(stdout))
-	encoder.SetEscapeHTML(false)
-	return encoder.Encode(value)
+	text, err := json.Marshal(value, json.Deterministic(true), jsontext.AllowInvalidUTF8(true))
+	if err == nil {
+		_, err = stdout.Write(append(escape.JSON(nil, text), '\n'))
+	}
+	return err
 }
 
 // shortDuration formats d with its two largest units, as in 45s, 3m10s, 2h5m or 3d4h.

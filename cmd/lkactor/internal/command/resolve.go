@@ -1,7 +1,6 @@
 package command
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 
@@ -18,8 +17,8 @@ func newResolve() *cobra.Command {
 		Long: `Print the path or s3:// URL of the file or directory that was last published to
 DEST. The data at that location never changes. No lock or server is needed.
 
-The exit status is 1 if nothing has been published. See 'lkactor publish --help'
-for the other statuses and the S3 settings.`,
+The exit code is 1 if nothing has been published. See 'lkactor publish --help'
+for the S3 settings.`,
 		Example: `  aws s3 cp --recursive "$(lkactor resolve s3://exports/daily)" daily`,
 		Args:    takes(1, "one argument, DEST"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -41,7 +40,7 @@ for the other statuses and the S3 settings.`,
 
 func printPublication(stdout io.Writer, p fence.Publication, asJSON bool) error {
 	if asJSON {
-		return json.NewEncoder(shown(stdout)).Encode(p)
+		return writeJSON(stdout, p)
 	}
 	_, err := fmt.Fprintln(shown(stdout), p.Location)
 	return err

@@ -15,7 +15,7 @@ func newVerify() *cobra.Command {
 		Use:   "verify DIR",
 		Short: "Check the data directory of a stopped server",
 		Long: `Check every snapshot and log entry in the data directory of a stopped server,
-and replay the log. The directory is not changed. The exit status is 0 if it is
+and replay the log. The directory is not changed. The exit code is 0 if it is
 intact, and 1 otherwise.
 
 The output shows where the log ends. The member with the highest term, and then
