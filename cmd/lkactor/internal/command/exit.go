@@ -46,6 +46,7 @@ const exitCodesHelp = `0    Success. check: no problems found.
      publish: DEST belongs to another lock or cannot be fenced.
 79   run: a lease was lost or revoked. publish: the token is stale.
 130  SIGINT or SIGTERM interrupted the command.
+141  The reader of the output exited first (SIGPIPE).
 
 Otherwise run exits as its command does, or with 126 if that cannot be executed,
 127 if it was not found, and 128+n if signal n ended the command or the wait.`

@@ -67,3 +67,11 @@ func TestShortDuration(t *testing.T) {
 		}
 	}
 }
+
+func TestAlign(t *testing.T) {
+	long := strings.Repeat("x", maxColumnWidth+1)
+	got := align([][]string{{"LOCK", "HOST"}, {"日本語", "a"}, {"", ""}, {long, "b"}})
+	if want := "LOCK    HOST\n日本語  a\n-       -\n" + long + "  b\n"; got != want {
+		t.Errorf("got\n%swant\n%s", got, want)
+	}
+}

@@ -1,21 +1,25 @@
 package command
 
 import (
-	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
 	"time"
+	"unicode"
 
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 	"github.com/spf13/cobra"
+	"golang.org/x/text/width"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 )
+
+// maxColumnWidth is the width up to which a cell widens its column.
+const maxColumnWidth = 48
 
 // A reporter prints a command's results as text for people or, with --json, for programs.
 type reporter struct {
@@ -60,22 +64,47 @@ func (t table[T]) print(r *reporter, items []T) error {
 		say(r.cmd.ErrOrStderr(), t.empty)
 		return nil
 	}
-	var out bytes.Buffer // a tabwriter makes a system call for each cell
-	columns := tabwriter.NewWriter(&out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(columns, strings.Join(t.header, "\t"))
+	rows := [][]string{t.header}
 	for _, item := range items {
-		for _, row := range t.rows(item) {
-			for i, cell := range row {
-				if cell == "" {
-					row[i] = "-"
-				}
+		rows = append(rows, t.rows(item)...)
+	}
+	_, err := io.WriteString(r.cmd.OutOrStdout(), align(rows))
+	return err
+}
+
+// align lays out rows in columns. Unlike text/tabwriter, it accounts for wide characters, and a cell
+// beyond maxColumnWidth shifts only its own row.
+func align(rows [][]string) string {
+	widths := make([]int, len(rows[0]))
+	for _, row := range rows {
+		for i := range row {
+			row[i] = cmp.Or(row[i], "-")
+			if n := displayWidth(row[i]); n <= maxColumnWidth {
+				widths[i] = max(widths[i], n)
 			}
-			fmt.Fprintln(columns, strings.Join(row, "\t"))
 		}
 	}
-	_ = columns.Flush() // cannot fail
-	_, err := out.WriteTo(r.cmd.OutOrStdout())
-	return err
+	var out strings.Builder
+	for _, row := range rows {
+		last := len(row) - 1
+		for i, text := range row[:last] {
+			out.WriteString(text + strings.Repeat(" ", 2+max(0, widths[i]-displayWidth(text))))
+		}
+		out.WriteString(row[last] + "\n")
+	}
+	return out.String()
+}
+
+// displayWidth returns the number of terminal columns that printable text occupies.
+func displayWidth(text string) (n int) {
+	for _, r := range text {
+		if kind := width.LookupRune(r).Kind(); kind == width.EastAsianWide || kind == width.EastAsianFullwidth {
+			n += 2
+		} else if !unicode.Is(unicode.Mn, r) {
+			n++
+		}
+	}
+	return n
 }
 
 // fields is a JSON object.

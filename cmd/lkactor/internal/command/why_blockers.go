@@ -9,8 +9,13 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
+
+// maxVerifiedRoots is the number of root blockers that are checked for a wait which the user's
+// roles hide.
+const maxVerifiedRoots = 20
 
 // A blocker is a holder or a minimum hold that keeps a lock from its waiters.
 type blocker struct {
@@ -55,6 +60,12 @@ func printRootBlockers(ctx context.Context, c *client.Client, out *reporter) err
 	if err != nil {
 		return err
 	}
+	roots := rootBlockers(locks)
+	for _, b := range roots[:min(len(roots), maxVerifiedRoots)] {
+		if s, _ := c.GetSession(ctx, b.session().Id); b.holder != nil && s.GetWaitingFor() == access.Redacted {
+			say(out.cmd.ErrOrStderr(), sessionLabel(s.Info)+" is itself waiting, for a lock outside your prefixes.")
+		}
+	}
 	return table[*blocker]{
 		header: []string{"BLOCKED", "SESSION", "HOST", "LOCK", "HELD FOR", "ID", "METADATA"},
 		rows: func(b *blocker) [][]string {
@@ -67,7 +78,7 @@ func printRootBlockers(ctx context.Context, c *client.Client, out *reporter) err
 			}
 		},
 		empty: "No session is waiting.",
-	}.print(out, rootBlockers(locks))
+	}.print(out, roots)
 }
 
 // rootBlockers returns the blockers of the given contended locks that wait for none of them, those
