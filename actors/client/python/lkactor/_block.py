@@ -10,7 +10,7 @@ T = TypeVar("T")
 
 
 def block(function: Callable[P, Iterator[T]]) -> Callable[P, AbstractContextManager[T]]:
-    """Like contextmanager, whose result would decorate a coroutine or generator unprotected."""
+    """Like contextmanager, but the result cannot be used as a decorator."""
     create = contextmanager(function)
     return wraps(function)(lambda *args, **kwargs: _Block(create(*args, **kwargs)))
 

@@ -1,9 +1,13 @@
-"""The clock for all deadlines."""
+"""The clock for all deadlines, and ways to wait for them."""
 
 import sys
+import threading
 import time
+from collections import deque
 from contextlib import suppress
-from queue import Empty, SimpleQueue
+from typing import Generic, TypeVar
+
+T = TypeVar("T")
 
 # Timed waits may stop during a suspend, so loops read the clock at least this often.
 MAX_WAIT = 1.0
@@ -21,10 +25,41 @@ def until(deadline: float) -> float:
     return min(max(deadline - now(), 0), MAX_WAIT)
 
 
-def wait_for(event: SimpleQueue[None], deadline: float) -> None:
-    """Wait at most until(deadline) for an item in event, and put it back for the next waiter.
+class Flag:
+    """An event that is set once, and that KeyboardInterrupt cannot corrupt.
 
-    Unlike threading.Event and threading.Condition, this is safe from KeyboardInterrupt.
+    The interrupt can leave the mutex of a threading.Event locked. A SimpleQueue is no substitute:
+    before Python 3.13, its get can wait forever if a signal arrives near the timeout.
     """
-    with suppress(Empty):
-        event.put(event.get(timeout=until(deadline)))
+
+    def __init__(self) -> None:
+        self._unset = threading.Lock()
+        self._unset.acquire()
+
+    def set(self) -> None:
+        with suppress(RuntimeError):  # already set
+            self._unset.release()
+
+    def wait(self, deadline: float) -> None:
+        """Wait at most until(deadline). The caller must then check its own condition."""
+        if self._unset.acquire(timeout=until(deadline)):
+            self.set()  # wake the next waiter
+
+
+class Inbox(Generic[T]):
+    """A queue with one consumer, which is as safe as a Flag."""
+
+    def __init__(self) -> None:
+        self._items: deque[T] = deque()
+        self._arrived = Flag()
+
+    def put(self, item: T) -> None:
+        self._items.append(item)
+        self._arrived.set()
+
+    def get(self, deadline: float) -> T:
+        """Return the oldest item. Raise IndexError if none arrives within until(deadline)."""
+        self._arrived = Flag()
+        if not self._items:
+            self._arrived.wait(deadline)
+        return self._items.popleft()

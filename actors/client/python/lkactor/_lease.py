@@ -3,9 +3,8 @@
 import math
 import os
 import threading
-from queue import SimpleQueue
 
-from ._clock import now, wait_for
+from ._clock import Flag, now
 from ._transport import Message
 from .errors import LeaseLostError
 
@@ -31,7 +30,7 @@ class Lease:
         self.slot: int | None = granted.get("slot")
         self.scope = self.lock if self.slot is None else f"{self.lock}#{self.slot}"
         self.lost: threading.Event = _LostEvent(self)
-        self._stopped: SimpleQueue[None] = SimpleQueue()
+        self._stopped = Flag()
         self._pid, self._margin, self._cause = os.getpid(), margin, REVOKED if granted.get("revoked") else ""
         self._deadline = _local_deadline(granted, sent)
 
@@ -54,7 +53,7 @@ class Lease:
     def _stop(self, cause: str) -> None:
         if not self._loss():
             self._cause = cause
-            self._stopped.put(None)
+            self._stopped.set()
 
     def _update(self, state: Message, sent: float) -> None:
         if not self._loss():
@@ -86,5 +85,5 @@ class _LostEvent(threading.Event):
     def wait(self, timeout: float | None = None) -> bool:
         lease, deadline = self._lease, math.inf if timeout is None else now() + timeout
         while not self.is_set() and now() < deadline:
-            wait_for(lease._stopped, min(deadline, lease._deadline - lease._margin))
+            lease._stopped.wait(min(deadline, lease._deadline - lease._margin))
         return self.is_set()

@@ -13,11 +13,10 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
-from queue import SimpleQueue
 
 from . import errors
 from ._block import block
-from ._clock import now, wait_for
+from ._clock import Flag, Inbox, now
 from ._lease import REVOKED, Lease
 from ._transport import MAX_BACKOFF, QUEUED, Attempt, Message, Transport, duration, spawn
 
@@ -36,7 +35,7 @@ class _Request:
     started: bool = False  # the application has received the lease
     done: bool = False  # it must be canceled or released
     cleaning: bool = False  # a thread is doing that
-    inbox: SimpleQueue[Attempt | None] = field(default_factory=SimpleQueue)  # of the current poll
+    inbox: Inbox[Attempt | None] = field(default_factory=Inbox)  # of the current poll
 
 
 class Session:
@@ -47,7 +46,7 @@ class Session:
         self._transport, self._ttl, self._connect_timeout = transport, ttl, connect_timeout
         self._pid = os.getpid()
         self._mutex = threading.RLock()  # guards the following
-        self._changed: SimpleQueue[None] = SimpleQueue()  # see _notify
+        self._changed = Flag()  # see _notify
         self._requests: list[_Request] = []
         self._seq = 0
         self._ended = False
@@ -120,7 +119,7 @@ class Session:
         queued = None
         while True:
             poll = min(self._ttl / 3, MAX_POLL) if queued else 0
-            body["pollTimeout"], request.inbox = duration(poll), SimpleQueue()
+            body["pollTimeout"], request.inbox = duration(poll), Inbox()
             try:
                 result = self._call("Acquire", body, deadline if queued else respond_by, poll, request.inbox)
             except errors.UnavailableError:
@@ -188,7 +187,7 @@ class Session:
                         with suppress(RuntimeError):  # out of threads; try again in the next round
                             spawn(self._clean_up, request)
                             request.cleaning = True
-            wait_for(changed, wake_at)
+            changed.wait(wake_at)
 
     def _clean_up(self, request: _Request) -> None:
         if request.lease:
@@ -219,7 +218,7 @@ class Session:
         body: Message,
         deadline: float,
         poll: float = 0,
-        inbox: SimpleQueue[Attempt | None] | None = None,
+        inbox: Inbox[Attempt | None] | None = None,
     ) -> Attempt:
         body = body | {"sessionId": self.id}
         try:
@@ -244,12 +243,12 @@ class Session:
                 changed = self._changed
             if now() >= deadline:
                 return False
-            wait_for(changed, deadline)
+            changed.wait(deadline)
 
     def _notify(self) -> None:
         """Wake all waiting threads. The caller must hold the mutex."""
-        changed, self._changed = self._changed, SimpleQueue()
-        changed.put(None)
+        changed, self._changed = self._changed, Flag()
+        changed.set()
 
     def _check(self) -> None:
         if self._pid != os.getpid():

@@ -13,11 +13,10 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
-from queue import Empty, SimpleQueue
 from typing import Any
 
 from . import errors
-from ._clock import now, until
+from ._clock import Inbox, now
 
 Message = dict[str, Any]
 
@@ -117,13 +116,13 @@ class Transport:
         *,
         check: Callable[[], None] = lambda: None,
         poll: float = 0,
-        inbox: SimpleQueue[Attempt | None] | None = None,
+        inbox: Inbox[Attempt | None] | None = None,
     ) -> Attempt:
         """Retry an idempotent call until it succeeds, fails for good, or check raises.
 
         The server may park the call for poll seconds. A None in inbox resends it at once.
         """
-        results, data, delays = inbox or SimpleQueue(), json.dumps(body).encode(), backoff()
+        results, data, delays = inbox or Inbox(), json.dumps(body).encode(), backoff()
         rejections: Counter[int] = Counter()
         latest, resend_at, error = None, now(), "no response"
         while now() < deadline:
@@ -135,8 +134,8 @@ class Transport:
                 resend_at = latest.sent + self._retry_after + poll
                 spawn(lambda attempt: results.put(self._send(attempt, method, data, poll)), latest)
             try:
-                result = results.get(timeout=until(min(resend_at, deadline)))
-            except Empty:
+                result = results.get(min(resend_at, deadline))
+            except IndexError:
                 continue
             if result is None:
                 latest, resend_at = None, now()

@@ -133,3 +133,15 @@ def test_holding_the_gil_loses_the_lease(client):
         assert token(client, "a") > 1
         output = job.finish()
     assert output.startswith("True\n") and "LeaseLostError" in output
+
+
+def test_wait_ends_when_a_signal_handler_outlasts_it(server):
+    code = f"""{PRELUDE}
+        import time
+        signal.signal(signal.SIGALRM, lambda *_: time.sleep(0.3))
+        with client.lock("a") as lease:
+            signal.setitimer(signal.ITIMER_REAL, 0.1)
+            print("lost:", lease.lost.wait(0.2))
+    """
+    with Job(code) as job:
+        assert "lost: False" in job.finish()
