@@ -111,7 +111,7 @@ func (h *heldLocks) abandon() {
 }
 
 // guardDeadline returns the time, by guard.Now, before which the job must be dead. A lost or
-// revoked lease moves it forward, so that the guard sends SIGTERM at once.
+// revoked lease makes it earlier, so that the guard sends SIGTERM at once.
 func (h *heldLocks) guardDeadline() time.Duration {
 	var deadlines []time.Time
 	for _, l := range h.group.Leases() {

@@ -147,8 +147,11 @@ func (j Job) supervise(guard *os.Process, conn *os.File, signals <-chan os.Signa
 
 // killOrphans kills the job of a dead guard, and reaps the processes that passed to the wrapper.
 func killOrphans(job int) {
-	if !sharesGroup && job != 0 {
-		_ = syscall.Kill(-job, syscall.SIGKILL)
+	// The limit is for zombies, which stay in the group if nothing reaps them.
+	for limit := Now() + leftoverGrace; !sharesGroup && job != 0 && Now() < limit; time.Sleep(time.Millisecond) {
+		if syscall.Kill(-job, syscall.SIGKILL) != nil {
+			break
+		}
 	}
 	for {
 		switch pid, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil); {
