@@ -8,9 +8,6 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// maxSpareEntries is the number of unused entries that a lock keeps for reuse.
-const maxSpareEntries = 4
-
 // An entry is a lease or request in one of a lock's lists. Its Ref is the entry's own address.
 type entry struct {
 	lease.Lease
@@ -21,13 +18,11 @@ type entry struct {
 
 // newEntry returns an entry that is in no list, and of which only Ref is set.
 func (l *Lock) newEntry() *entry {
-	e := l.spares.last
-	if e != nil {
-		l.spares.remove(e)
-	} else {
+	e := l.spare
+	if e == nil {
 		e = new(entry)
 	}
-	e.Ref = e
+	l.spare, e.Ref = nil, e
 	return e
 }
 
@@ -55,10 +50,7 @@ func (l *Lock) remove(e *entry) {
 	} else {
 		l.queue.remove(e)
 	}
-	*e = entry{}
-	if l.spares.len < maxSpareEntries {
-		l.spares.push(e)
-	}
+	*e, l.spare = entry{}, e
 }
 
 // find returns the entry that c refers to, or nil.
@@ -151,7 +143,7 @@ func (h *deadlineHeap) Pop() any {
 	last := len(*h) - 1
 	e := (*h)[last]
 	(*h)[last] = nil
-	if *h = (*h)[:last]; cap(*h) > 4*(last+maxSpareEntries) {
+	if *h = (*h)[:last]; cap(*h) > 4*(last+1) {
 		*h = append(deadlineHeap(nil), *h...) // release the memory of earlier holders
 	}
 	return e

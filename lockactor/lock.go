@@ -14,7 +14,7 @@ type Lock struct {
 
 	holders   list         // in token order
 	queue     list         // oldest first
-	spares    list         // unused entries
+	spare     *entry       // an unused entry that saves the next allocation, or nil
 	deadlines deadlineHeap // the holders again
 	minHold   *lease.Lease // the ended lease that blocks the lock until its Deadline (N10)
 	slots     slotSet      // the semaphore slots in use (N11)
