@@ -113,6 +113,11 @@ func (a *sequencerActor) onEvent(e *lease.Event) {
 			a.decided = append(a.decided, p)
 		}
 	}
+	if e.Type == lease.EventDeadlock {
+		if t := a.tenants[e.Detail.Deadlock.Requester.User]; t != nil {
+			t.deadlockProneUntil = e.At.Add(deadlockMemory)
+		}
+	}
 	if a.term != nil && a.config.OnEvent != nil {
 		a.config.OnEvent(e)
 	}

@@ -3,9 +3,11 @@ package sequencer
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -28,6 +30,11 @@ const (
 	bytesPerUnit  = 128 // so a proposal has about 512 KiB at most
 	leasesPerUnit = 2   // in a keepalive response
 	edgesPerUnit  = 256 // in a deadlock search
+
+	// Explaining a deadlock is far slower than searching for one, but rare. Only a user who has caused
+	// one within deadlockMemory pays for it in advance.
+	explainedEdgesPerUnit = 8
+	deadlockMemory        = lease.Duration(time.Minute)
 
 	// maxReadBytes limits the responses to one user's queries between two proposals.
 	maxReadBytes = maxPageBytes
@@ -115,7 +122,7 @@ func (a *sequencerActor) dequeue() (calls []*Call) {
 		l, share := a.backlog[served], min(maxLaneCost, 1+maxProposalCost/lanes)
 		n, cost := 0, 0
 		for ; n < len(l.queue) && cost < share; n++ {
-			cost += 1 + l.queue[n].size/bytesPerUnit + a.stateCost(l.queue[n].Request, acquired)
+			cost += 1 + l.queue[n].size/bytesPerUnit + a.stateCost(l.queue[n], acquired)
 		}
 		total += cost
 		calls = append(calls, l.queue[:n]...)
@@ -130,9 +137,9 @@ func (a *sequencerActor) dequeue() (calls []*Call) {
 
 // stateCost estimates the part of a command's cost that depends on the state. It keeps in acquired
 // the locks of the proposal's acquires, which the state does not reflect yet.
-func (a *sequencerActor) stateCost(req *pb.Request, acquired map[string]bool) (cost int) {
+func (a *sequencerActor) stateCost(call *Call, acquired map[string]bool) (cost int) {
 	m := a.machine
-	switch op := req.Op.(type) {
+	switch op := call.Request.Op.(type) {
 	case *pb.Request_KeepAlive:
 		return a.numLeases(op.KeepAlive.SessionId) / leasesPerUnit
 	case *pb.Request_CloseSession:
@@ -151,7 +158,11 @@ func (a *sequencerActor) stateCost(req *pb.Request, acquired map[string]bool) (c
 		// A search runs only if a session that holds a lock has to wait. It may visit every edge.
 		mayHold := c.NumLeases() > 0 || c.Waiting() != "" || c.pendingAcquires > 1
 		mayWait := !r.NoWait && (l != nil && l.InUse() || acquired[r.Lock])
-		if mayHold && mayWait {
+		switch {
+		case !mayHold || !mayWait:
+		case m.now < call.tenant.deadlockProneUntil:
+			cost += m.graphEdges / explainedEdgesPerUnit
+		default:
 			cost += m.graphEdges / edgesPerUnit
 		}
 		acquired[r.Lock] = true

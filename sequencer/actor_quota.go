@@ -3,6 +3,7 @@ package sequencer
 import (
 	"cmp"
 
+	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -17,6 +18,8 @@ type tenant struct {
 	watches   int    // parked ListEvents calls
 	readBytes int    // spent on queries in readRound; see mayRead
 	readRound uint64 // a value of sequencerActor.round
+
+	deadlockProneUntil lease.Instant // see deadlockMemory
 }
 
 func (a *sequencerActor) tenantOf(user *access.User) *tenant {

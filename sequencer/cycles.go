@@ -13,6 +13,9 @@ const (
 	// it past maxCycleBytes (A3).
 	maxCycleEdges = 16
 	maxCycleBytes = 8 << 10
+	// maxLiveExplained replaces [lease.MaxExplained] in a live engine, where other users wait for the
+	// searches.
+	maxLiveExplained = 4
 	// manyHolders is the number of holders above which a lock stays in the graph when its queue
 	// empties. Otherwise each new first waiter would pay for sending all the holders again (S).
 	manyHolders = 8
@@ -55,7 +58,7 @@ func (m *Machine) request(c *clientRecord, l *lockRecord, o lease.Options) (vict
 		for _, id := range m.askGraph(deadlock.Command{Op: deadlock.FindVictims, Requester: c.id}).Victims {
 			victim := m.clients.at(id.Index)
 			if m.observed() {
-				if len(victims) < lease.MaxExplained {
+				if len(victims) < maxLiveExplained || m.live == nil && len(victims) < lease.MaxExplained {
 					explained = m.explain(c.id, id)
 				}
 				m.emitDeadlock(victim, *explained)

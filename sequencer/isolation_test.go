@@ -109,6 +109,28 @@ func TestDeadlockSearchesFillOnlyTheirShare(t *testing.T) {
 	})
 }
 
+func TestRepeatedDeadlocksPayForTheirExplanations(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const chain = 1000
+		h := newHarness(t, Config{Inline: true}, false)
+		for i := range chain {
+			h.call("s%d open_session", i)
+			h.call("s%d acquire seq:1 lock:'L%d'", i, i)
+		}
+		for i := range chain - 1 {
+			h.call("s%d acquire seq:2 lock:'L%d' poll_timeout:{}", i, i+1)
+		}
+		var lines []string
+		for seq := 2; seq < 50; seq++ { // each closes the cycle and is its victim
+			lines = append(lines, fmt.Sprintf("s%d acquire seq:%d lock:'L0'", chain-1, seq))
+		}
+		h.call("%s", lines[0])
+		if n := len(h.backlog(lines[1:])[0].Commands); n*chain > maxLaneCost*explainedEdgesPerUnit {
+			t.Errorf("the first proposal explains %d cycles of %d edges", n, chain)
+		}
+	})
+}
+
 func TestKeepAlivesPayForLeasesFromTheSameProposal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const leases = 400

@@ -458,7 +458,7 @@ type AcquireResponse struct {
 	// For QUEUED and LOCKED.
 	MinHold *MinHold `protobuf:"bytes,7,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
 	// For DEADLOCK: the first 16 edges of a cycle, or fewer if they are large, starting at the
-	// victim. If one acquire causes more than 64 victims, the later ones get the cycle of the 64th.
+	// victim. If one acquire causes more than four victims, the others get the cycle of the fourth.
 	Cycle         []*WaitEdge `protobuf:"bytes,8,rep,name=cycle,proto3" json:"cycle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -30,7 +30,7 @@ var specialCases = []string{
 	"N7 renew would shorten",
 	"N8 abort grants the requester",
 	"N8 cycle is truncated",
-	"N8 more than 64 victims",
+	"N8 more than 4 victims",
 	"N8 several victims",
 	"N8 victim holds nothing",
 	"N8 victim is the requester",

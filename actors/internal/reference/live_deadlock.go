@@ -11,7 +11,7 @@ import (
 // Limits on AcquireResponse.cycle.
 const (
 	maxCycleEdges = 16
-	maxCycles     = 64 // per acquire
+	maxCycles     = 4 // per acquire
 )
 
 // deadlock is the wait-for graph at the moment a victim was chosen.
@@ -68,7 +68,7 @@ func (m *Live) resolveDeadlocks(requester *session) {
 		m.note("N8 victim holds nothing", len(ownedBy(m.leases, victim)) == 0)
 		m.note("N8 victim waits for a semaphore", victim.last.limit > 0)
 		m.note("N8 several victims", n == 2)
-		m.note("N8 more than 64 victims", n > maxCycles)
+		m.note("N8 more than 4 victims", n > maxCycles)
 		if n <= maxCycles {
 			reported = &deadlock{victim.info.Id, edges}
 		}
