@@ -172,6 +172,8 @@ func (a *sequencerActor) mayRead(t *tenant) bool {
 func (a *sequencerActor) chargeRead(call *Call, resp *pb.Response) {
 	t, req := call.tenant, call.Request
 	t.readBytes += bytesPerUnit + proto.Size(resp)
+	t.readBytes += a.machine.live.examined * examinedLeaseBytes
+	a.machine.live.examined = 0
 	for _, s := range resp.GetListSessions().GetSessions() {
 		t.readBytes += a.numLeases(s.Info.Id) * examinedLeaseBytes
 	}

@@ -24,13 +24,24 @@ const (
 type lockIndex struct {
 	inUse     *btree.BTreeG[string]
 	contended *btree.BTreeG[string]
-	idle      *list.List // of *lockRecord, least recently used first
+	queues    *btree.BTreeG[queueKey] // the contended locks again, longest queue first
+	idle      *list.List              // of *lockRecord, least recently used first
+}
+
+type queueKey struct {
+	waiters int
+	lock    string
+}
+
+func longerQueue(a, b queueKey) bool {
+	return a.waiters > b.waiters || a.waiters == b.waiters && a.lock < b.lock
 }
 
 // lockIndexState records where a lock is in the lockIndex.
 type lockIndexState struct {
 	listedInUse     bool
 	listedContended bool
+	listedWaiters   int
 	idle            *list.Element // nil if the lock is in use or stores a value
 	lastUsed        lease.Instant
 }
@@ -39,6 +50,7 @@ func newLockIndex() lockIndex {
 	return lockIndex{
 		inUse:     btree.NewOrderedG[string](btreeDegree),
 		contended: btree.NewOrderedG[string](btreeDegree),
+		queues:    btree.NewG(btreeDegree, longerQueue),
 		idle:      list.New(),
 	}
 }
@@ -60,6 +72,12 @@ func (x *lockIndex) update(l *lockRecord, usedAt lease.Instant) {
 	l.lastUsed = usedAt
 	setListed(x.inUse, l.Name(), &l.listedInUse, l.InUse())
 	setListed(x.contended, l.Name(), &l.listedContended, l.NumWaiters() > 0)
+	if waiters := l.NumWaiters(); waiters != l.listedWaiters {
+		x.queues.Delete(queueKey{l.listedWaiters, l.Name()})
+		if l.listedWaiters = waiters; waiters > 0 {
+			x.queues.ReplaceOrInsert(queueKey{waiters, l.Name()})
+		}
+	}
 	if l.idle != nil {
 		x.idle.Remove(l.idle)
 		l.idle = nil

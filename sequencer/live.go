@@ -20,6 +20,11 @@ type liveState struct {
 	sessions  sessionIndex
 	usage     map[string]usage // by user
 	snapshots []*Snapshot      // in progress
+
+	// The remaining fields serve only queries, and are not part of a snapshot (A6).
+	problems problems
+	activity activity
+	examined int // the locks, holders and problems examined by a query that is yet to be charged
 }
 
 // makeLive turns a new machine into a live one. It does nothing if m is already live.

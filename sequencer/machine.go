@@ -50,6 +50,7 @@ type lockRecord struct {
 	inGraph    bool
 	graphEdges int // its part of Machine.graphEdges
 	lockIndexState
+	timeline *recent[interval] // nil until a lease or wait of a live machine ends
 
 	storedBy    string // the user against whose quota the values count
 	storedBytes int
@@ -158,6 +159,7 @@ func (m *Machine) askLock(l *lockRecord, cmd lockactor.Command) *lockactor.Reply
 	}
 	if m.live != nil {
 		m.live.locks.update(l, m.now)
+		l.recordIntervals(events)
 	}
 	return &msg.Reply
 }
@@ -217,6 +219,8 @@ func (m *Machine) emit(e *lease.Event) {
 		}
 		m.live.events.append(loggedEvent{*e, m.live.epoch})
 		m.live.chargeEvent(e)
+		m.live.recordProblem(e)
+		m.live.activity.record(e)
 	}
 	if m.observer.Event != nil {
 		m.observer.Event(e)

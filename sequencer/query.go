@@ -27,7 +27,8 @@ const (
 func isQuery(req *pb.Request) bool {
 	switch req.Op.(type) {
 	case *pb.Request_Read, *pb.Request_GetLock, *pb.Request_GetSession, *pb.Request_ListLocks,
-		*pb.Request_ListSessions, *pb.Request_GetWaitChain, *pb.Request_ListEvents:
+		*pb.Request_ListSessions, *pb.Request_GetWaitChain, *pb.Request_ListEvents,
+		*pb.Request_ListProblems, *pb.Request_GetStats:
 		return true
 	}
 	return false
@@ -44,6 +45,9 @@ func (v view) query(req *pb.Request) *pb.Response {
 		return &pb.Response{Result: &pb.Response_Read{Read: resp}}
 	case *pb.Request_GetLock:
 		resp := &pb.GetLockResponse{Lock: v.lock(v.m.peekLock(op.GetLock.Lock), maxPageItems), Revision: v.revision()}
+		if op.GetLock.Timeline {
+			resp.Timeline = v.timeline(op.GetLock.Lock)
+		}
 		return &pb.Response{Result: &pb.Response_GetLock{GetLock: resp}}
 	case *pb.Request_GetSession:
 		return v.getSession(op.GetSession)
@@ -59,6 +63,10 @@ func (v view) query(req *pb.Request) *pb.Response {
 			after = *op.ListEvents.AfterRevision
 		}
 		return v.m.listEvents(newEventFilter(op.ListEvents, v.user), after)
+	case *pb.Request_ListProblems:
+		return v.listProblems(op.ListProblems)
+	case *pb.Request_GetStats:
+		return v.getStats()
 	}
 	panic(fmt.Sprintf("no handler for %T", req.Op))
 }
@@ -88,6 +96,13 @@ func (v view) getSession(req *pb.GetSessionRequest) *pb.Response {
 		return err.Response()
 	}
 	resp := &pb.GetSessionResponse{Session: v.session(c, math.MaxInt), Revision: v.revision()}
+	p := page[*pb.Lock]{limit: maxSummaryItems}
+	for _, held := range resp.Session.Leases {
+		if l := v.m.peekLock(held.Lock); l.NumWaiters() > 0 && !p.full() {
+			p.add(v.lock(l, maxSummaryItems))
+		}
+	}
+	resp.Contended = p.items
 	return &pb.Response{Result: &pb.Response_GetSession{GetSession: resp}}
 }
 

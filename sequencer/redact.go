@@ -35,6 +35,14 @@ func (v view) visibleLeases(c *clientRecord) []lease.Lease {
 	return slices.DeleteFunc(c.Leases(), func(l lease.Lease) bool { return !v.sees(l.Lock) })
 }
 
+// waitingFor returns the lock that c is waiting for, if any, as the view's user may see it.
+func (v view) waitingFor(c *clientRecord) string {
+	if c.Waiting() != "" && !v.sees(c.Waiting()) {
+		return access.Redacted
+	}
+	return c.Waiting()
+}
+
 // redactCycle hides the edges of a cycle whose locks the user may not see.
 func redactCycle(cycle []*pb.WaitEdge, user *access.User) {
 	for i, edge := range cycle {

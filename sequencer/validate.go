@@ -74,6 +74,11 @@ func validate(req *pb.Request) *pb.Error {
 			return checkString("cursor", cursor, 2*maxNameBytes)
 		}
 		return checkFilter("prefix", op.ListSessions.GetPrefix())
+	case *pb.Request_GetStats:
+		return nil
+	case *pb.Request_ListProblems:
+		r := op.ListProblems
+		return cmp.Or(checkFilter("lock", r.GetLock()), checkFilter("session_id", r.GetSessionId()))
 	case *pb.Request_ListEvents:
 		if r := op.ListEvents; r != nil {
 			return cmp.Or(checkFilter("prefix", r.Prefix), checkFilter("session_id", r.SessionId),

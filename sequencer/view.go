@@ -1,6 +1,7 @@
 package sequencer
 
 import (
+	"iter"
 	"maps"
 	"time"
 
@@ -87,9 +88,13 @@ func (v view) holders(l *lockactor.Lock, limit int) []*pb.Holder {
 			break
 		}
 		size += len(h.Lock) + sessionSize(h.Client)
-		out = append(out, &pb.Holder{Session: clientToProto(h.Client), Lease: v.lease(&h), HeldFor: v.since(h.Since)})
+		out = append(out, v.holder(&h))
 	}
 	return out
+}
+
+func (v view) holder(l *lease.Lease) *pb.Holder {
+	return &pb.Holder{Session: clientToProto(l.Client), Lease: v.lease(l), HeldFor: v.since(l.Since)}
 }
 
 func (v view) waiter(w lease.Lease, position int) *pb.Waiter {
@@ -120,6 +125,7 @@ func (v view) lock(l *lockactor.Lock, limit int) *pb.Lock {
 		MinHold:     v.minHold(l),
 		LastToken:   int64(l.LastToken()),
 	}
+	out.Limit = first(l.Holders()).Limit
 	size := 0
 	for w := range l.Waiters() {
 		if len(out.Waiters) == limit || size >= maxPageBytes/2 {
@@ -131,19 +137,24 @@ func (v view) lock(l *lockactor.Lock, limit int) *pb.Lock {
 	return out
 }
 
+// first returns the first of leases, or the zero value if there is none.
+func first(leases iter.Seq[lease.Lease]) lease.Lease {
+	for l := range leases {
+		return l
+	}
+	return lease.Lease{}
+}
+
 // session describes c with at most limit leases.
 func (v view) session(c *clientRecord, limit int) *pb.Session {
-	s, leases, waiting := c.Session(), v.visibleLeases(c), c.Waiting()
-	if waiting != "" && !v.sees(waiting) {
-		waiting = access.Redacted
-	}
+	s, leases := c.Session(), v.visibleLeases(c)
 	return &pb.Session{
 		Info:       clientToProto(c.id),
 		Ttl:        durationpb.New(time.Duration(s.TTL)),
 		Remaining:  v.until(s.Deadline),
 		Leases:     v.leases(leases[:min(limit, len(leases))]),
 		LeaseCount: uint32(len(leases)),
-		WaitingFor: waiting,
+		WaitingFor: v.waitingFor(c),
 	}
 }
 

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"time"
@@ -33,6 +34,20 @@ func (c *Client) GetWaitChain(ctx context.Context, id string) (*pb.GetWaitChainR
 	req := &pb.GetWaitChainRequest{SessionId: id}
 	resp, err := c.do(ctx, "get wait chain", id, &pb.Request{Op: &pb.Request_GetWaitChain{GetWaitChain: req}})
 	return resp.GetGetWaitChain(), err
+}
+
+// GetStats returns totals, recent activity and the sessions that block others (A6).
+func (c *Client) GetStats(ctx context.Context) (*pb.GetStatsResponse, error) {
+	resp, err := c.do(ctx, "get stats", "", &pb.Request{Op: &pb.Request_GetStats{GetStats: new(pb.GetStatsRequest)}})
+	return resp.GetGetStats(), err
+}
+
+// ListProblems returns the latest deadlocks, expired leases and rejected writes that match filter,
+// which may be nil (A6).
+func (c *Client) ListProblems(ctx context.Context, filter *pb.ListProblemsRequest) (*pb.ListProblemsResponse, error) {
+	req := &pb.Request{Op: &pb.Request_ListProblems{ListProblems: cmp.Or(filter, new(pb.ListProblemsRequest))}}
+	resp, err := c.do(ctx, "list problems", filter.GetLock(), req)
+	return resp.GetListProblems(), err
 }
 
 // Locks iterates in name order over the locks that start with prefix and have a holder, waiter or

@@ -30,6 +30,7 @@ func TestE2_DeposedLeaderAnswersNoRead(t *testing.T) {
 				&pb.GetLockRequest{Lock: "L"}, &pb.ReadRequest{Lock: "L", Key: "k"},
 				&pb.GetSessionRequest{SessionId: id}, &pb.GetWaitChainRequest{SessionId: id},
 				&pb.ListLocksRequest{}, &pb.ListSessionsRequest{}, &pb.ListEventsRequest{},
+				&pb.GetStatsRequest{}, &pb.ListProblemsRequest{},
 			} {
 				readers.Go(func() { equal(t, fmt.Sprintf("%T answered %s", read, when), old.try(read).GetError() == nil, want) })
 			}

@@ -1,10 +1,13 @@
 package server
 
 import (
+	"context"
 	"net"
 	"net/http"
 	"net/netip"
 	"strings"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -102,6 +105,17 @@ func (s *Server) routes(open, protected *http.ServeMux) http.Handler {
 		}
 		authenticated.ServeHTTP(w, r)
 	}))
+}
+
+func getUser(ctx context.Context, _ *pb.GetUserRequest) (proto.Message, error) {
+	user := exchangeOf(ctx).User
+	resp := &pb.GetUserResponse{Name: user.Name, Roles: make(map[string]string)}
+	for prefix, role := range user.Roles {
+		if role != access.RoleNone {
+			resp.Roles[prefix] = role.String()
+		}
+	}
+	return resp, nil
 }
 
 // requireRole admits only the users who have a role on the whole cluster.

@@ -23,8 +23,8 @@ func TestEveryRPCChecksRole(t *testing.T) {
 	// Each rule is the lowest role, and where it is needed: on any prefix, the lock or the cluster.
 	rules := make(map[protoreflect.Name][]string)
 	for rule, methods := range map[string]string{
-		"none any":       "Batch", // its requests are authorized one by one
-		"viewer any":     "GetSession GetWaitChain ListLocks ListSessions ListEvents Watch",
+		"none any":       "GetUser Batch", // the requests of a batch are authorized one by one
+		"viewer any":     "GetSession GetWaitChain ListLocks ListSessions ListEvents Watch ListProblems GetStats",
 		"viewer lock":    "GetLock",
 		"viewer cluster": "GetClusterStatus",
 		"user any":       "OpenSession KeepAlive CloseSession CancelAcquire Release",
@@ -107,9 +107,13 @@ func TestResponsesAreRedacted(t *testing.T) {
 	replies := []reply{
 		team.call("GetWaitChain", `{"sessionId": %q}`, mine).
 			ok("links.0.lock.holders.0.session.name=first", "links.1.lock.name=(redacted)", "links.2=<nil>"),
-		team.call("GetSession", `{"sessionId": %q}`, first).ok("session.waitingFor=(redacted)", "session.leaseCount=1"),
+		team.call("GetSession", `{"sessionId": %q}`, first).ok("session.waitingFor=(redacted)", "session.leaseCount=1",
+			"contended.0.name=team/a", "contended.1=<nil>"),
+		team.call("GetStats", `{}`).ok("totals=<nil>", "blockers.0.waitingFor=(redacted)", "blockers.1=<nil>", "roots=[]"),
 	}
 	acquire(root, last, 2, "team/b")
+	root.call("Acquire", `{"sessionId": %q, "seq": 1, "lock": "secret/3", "ttl": "0.001s"}`, root.open("secret-job")).ok()
+	eventually(t, "the expiry", func() bool { return root.call("ListProblems", `{}`).get("expiries.0.lock") == "secret/3" })
 	replies = append(replies,
 		acquire(team, mine, 2, "team/a").has("cycle.0.lock=team/a", "cycle.1.lock=(redacted)", "cycle.3.lock=team/b"),
 		team.call("GetSession", `{"sessionId": %q}`, last).ok("session.waitingFor=team/b", "session.leaseCount=0"),
@@ -118,6 +122,9 @@ func TestResponsesAreRedacted(t *testing.T) {
 		team.call("ListSessions", `{"pageSize": 1}`).ok("sessions.0.info.name=mine", "nextCursor="),
 		team.call("ListEvents", `{"afterRevision": 0}`).ok("events.0.session.name=mine", "events.1.lock=team/a"),
 		team.call("ListEvents", `{"afterRevision": 0, "sessionId": %q}`, hidden).ok("events=[]"),
+		team.call("ListProblems", `{}`).ok("deadlocks.0.cycle.1.lock=(redacted)"),
+		team.call("ListProblems", `{"lock": "secret/3"}`).ok("expiries=[]"),
+		team.call("GetUser", `{}`).ok("name=user:team/", "roles=map[team/:user]"),
 		team.stream("Watch", `{"afterRevision": 0}`)().ok("events.5.cycle.1.lock=(redacted)"))
 	for _, r := range replies {
 		if strings.Contains(r.body, "secret") || strings.Contains(r.body, hidden) {

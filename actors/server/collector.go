@@ -81,7 +81,8 @@ func (c *collector) admit(resp *pb.Response) *pb.Response {
 	case *pb.Response_KeepAlive, *pb.Response_Acquire, *pb.Response_RevokeSession:
 		logged = true
 	case *pb.Response_Read, *pb.Response_GetLock, *pb.Response_GetSession, *pb.Response_GetWaitChain,
-		*pb.Response_ListLocks, *pb.Response_ListSessions, *pb.Response_ListEvents:
+		*pb.Response_ListLocks, *pb.Response_ListSessions, *pb.Response_ListEvents,
+		*pb.Response_ListProblems, *pb.Response_GetStats:
 	default:
 		return resp // it is about as large as its request, which has been counted
 	}

@@ -151,8 +151,8 @@ func (s *Server) pollEvents(ctx context.Context, req *pb.WatchRequest, timeout t
 func countLargeReads(requests []*pb.Request) (n int) {
 	for _, req := range requests {
 		switch req.GetOp().(type) {
-		case *pb.Request_ListLocks, *pb.Request_ListSessions, *pb.Request_ListEvents,
-			*pb.Request_GetLock, *pb.Request_GetSession, *pb.Request_GetWaitChain:
+		case *pb.Request_ListLocks, *pb.Request_ListSessions, *pb.Request_ListEvents, *pb.Request_ListProblems,
+			*pb.Request_GetLock, *pb.Request_GetSession, *pb.Request_GetWaitChain, *pb.Request_GetStats:
 			n++
 		}
 	}

@@ -20,6 +20,8 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
 
 const (
@@ -100,6 +102,7 @@ func New(engine *actors.Engine, config Config) *Server {
 	registerConsole(open, protected)
 	s.registerRequests(protected)
 	s.registerAdmin(protected)
+	handleUnary(protected, pbconnect.LockServiceGetUserProcedure, new(pb.GetUserRequest), getUser)
 	registerReflection(protected)
 	if config.Metrics != nil {
 		protected.Handle("GET /metrics", requireRole(access.RoleViewer, config.Metrics))

@@ -107,7 +107,7 @@ func (u *User) Authorize(req *pb.Request) *pb.Error {
 	switch op := req.GetOp().(type) {
 	case nil:
 		return nil // the sequencer rejects it as invalid
-	case *pb.Request_GetSession, *pb.Request_GetWaitChain,
+	case *pb.Request_GetSession, *pb.Request_GetWaitChain, *pb.Request_GetStats, *pb.Request_ListProblems,
 		*pb.Request_ListLocks, *pb.Request_ListSessions, *pb.Request_ListEvents:
 		return u.requireAny(RoleViewer) // the sequencer redacts the response
 	case *pb.Request_OpenSession, *pb.Request_KeepAlive, *pb.Request_CloseSession,

@@ -1172,8 +1172,10 @@ func (x *ReadResponse) GetValue() string {
 }
 
 type GetLockRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Lock          string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Lock  string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
+	// Also return the timeline.
+	Timeline      bool `protobuf:"varint,2,opt,name=timeline,proto3" json:"timeline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1215,10 +1217,20 @@ func (x *GetLockRequest) GetLock() string {
 	return ""
 }
 
+func (x *GetLockRequest) GetTimeline() bool {
+	if x != nil {
+		return x.Timeline
+	}
+	return false
+}
+
 type GetLockResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Lock          *Lock                  `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
-	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Lock     *Lock                  `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
+	Revision uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The last 32 leases and waits that have ended, or fewer if their sessions are large, in the
+	// order in which they ended (A6).
+	Timeline      []*Interval `protobuf:"bytes,3,rep,name=timeline,proto3" json:"timeline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1267,6 +1279,13 @@ func (x *GetLockResponse) GetRevision() uint64 {
 	return 0
 }
 
+func (x *GetLockResponse) GetTimeline() []*Interval {
+	if x != nil {
+		return x.Timeline
+	}
+	return nil
+}
+
 type GetSessionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	SessionId     string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
@@ -1312,9 +1331,11 @@ func (x *GetSessionRequest) GetSessionId() string {
 }
 
 type GetSessionResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Session       *Session               `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
-	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Session  *Session               `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
+	Revision uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The first 10 locks that the session holds and others are waiting for, in name order.
+	Contended     []*Lock `protobuf:"bytes,3,rep,name=contended,proto3" json:"contended,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1361,6 +1382,13 @@ func (x *GetSessionResponse) GetRevision() uint64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *GetSessionResponse) GetContended() []*Lock {
+	if x != nil {
+		return x.Contended
+	}
+	return nil
 }
 
 type ListLocksRequest struct {
@@ -1860,6 +1888,356 @@ func (x *ListEventsResponse) GetRevision() uint64 {
 	return 0
 }
 
+type ListProblemsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If set, return only the problems of this lock.
+	Lock string `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
+	// If set, return only the problems of this session. A rejected write has no session.
+	SessionId string `protobuf:"bytes,2,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	// The maximum length of each list. The default and maximum are 1,000.
+	PageSize uint32 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// If set, return only problems up to this revision.
+	MaxRevision   uint64 `protobuf:"varint,4,opt,name=max_revision,json=maxRevision,proto3" json:"max_revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListProblemsRequest) Reset() {
+	*x = ListProblemsRequest{}
+	mi := &file_lkactor_v1_lock_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListProblemsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListProblemsRequest) ProtoMessage() {}
+
+func (x *ListProblemsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_lock_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListProblemsRequest.ProtoReflect.Descriptor instead.
+func (*ListProblemsRequest) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *ListProblemsRequest) GetLock() string {
+	if x != nil {
+		return x.Lock
+	}
+	return ""
+}
+
+func (x *ListProblemsRequest) GetSessionId() string {
+	if x != nil {
+		return x.SessionId
+	}
+	return ""
+}
+
+func (x *ListProblemsRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListProblemsRequest) GetMaxRevision() uint64 {
+	if x != nil {
+		return x.MaxRevision
+	}
+	return 0
+}
+
+// Each list is ordered newest first. It is shorter than page_size if its events are large.
+type ListProblemsResponse struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Deadlocks []*Event               `protobuf:"bytes,1,rep,name=deadlocks,proto3" json:"deadlocks,omitempty"`
+	// The leases that ended with CAUSE_EXPIRED or CAUSE_SESSION_EXPIRED.
+	Expiries       []*Event `protobuf:"bytes,2,rep,name=expiries,proto3" json:"expiries,omitempty"`
+	RejectedWrites []*Event `protobuf:"bytes,3,rep,name=rejected_writes,json=rejectedWrites,proto3" json:"rejected_writes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ListProblemsResponse) Reset() {
+	*x = ListProblemsResponse{}
+	mi := &file_lkactor_v1_lock_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListProblemsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListProblemsResponse) ProtoMessage() {}
+
+func (x *ListProblemsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_lock_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListProblemsResponse.ProtoReflect.Descriptor instead.
+func (*ListProblemsResponse) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *ListProblemsResponse) GetDeadlocks() []*Event {
+	if x != nil {
+		return x.Deadlocks
+	}
+	return nil
+}
+
+func (x *ListProblemsResponse) GetExpiries() []*Event {
+	if x != nil {
+		return x.Expiries
+	}
+	return nil
+}
+
+func (x *ListProblemsResponse) GetRejectedWrites() []*Event {
+	if x != nil {
+		return x.RejectedWrites
+	}
+	return nil
+}
+
+type GetStatsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetStatsRequest) Reset() {
+	*x = GetStatsRequest{}
+	mi := &file_lkactor_v1_lock_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetStatsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetStatsRequest) ProtoMessage() {}
+
+func (x *GetStatsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_lock_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetStatsRequest.ProtoReflect.Descriptor instead.
+func (*GetStatsRequest) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{34}
+}
+
+type GetStatsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Unset unless the user has a role on the empty prefix.
+	Totals *GetStatsResponse_Totals `protobuf:"bytes,1,opt,name=totals,proto3" json:"totals,omitempty"`
+	// The last 60 complete periods, oldest first. Empty if totals is unset.
+	Samples      []*GetStatsResponse_Sample `protobuf:"bytes,2,rep,name=samples,proto3" json:"samples,omitempty"`
+	SamplePeriod *durationpb.Duration       `protobuf:"bytes,3,opt,name=sample_period,json=samplePeriod,proto3" json:"sample_period,omitempty"`
+	// The 10 blockers with the most direct waiters, then with the longest wait.
+	Blockers []*GetStatsResponse_Blocker `protobuf:"bytes,4,rep,name=blockers,proto3" json:"blockers,omitempty"`
+	// The 10 blockers with the highest chain_length, if that is at least 2.
+	Roots []*GetStatsResponse_Blocker `protobuf:"bytes,5,rep,name=roots,proto3" json:"roots,omitempty"`
+	// Set if the search for blockers stopped after 8,192 locks and holders. It takes the longest
+	// queues first if the user has a role on the empty prefix, and otherwise goes by name.
+	Truncated     bool `protobuf:"varint,6,opt,name=truncated,proto3" json:"truncated,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetStatsResponse) Reset() {
+	*x = GetStatsResponse{}
+	mi := &file_lkactor_v1_lock_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetStatsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetStatsResponse) ProtoMessage() {}
+
+func (x *GetStatsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_lock_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetStatsResponse.ProtoReflect.Descriptor instead.
+func (*GetStatsResponse) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *GetStatsResponse) GetTotals() *GetStatsResponse_Totals {
+	if x != nil {
+		return x.Totals
+	}
+	return nil
+}
+
+func (x *GetStatsResponse) GetSamples() []*GetStatsResponse_Sample {
+	if x != nil {
+		return x.Samples
+	}
+	return nil
+}
+
+func (x *GetStatsResponse) GetSamplePeriod() *durationpb.Duration {
+	if x != nil {
+		return x.SamplePeriod
+	}
+	return nil
+}
+
+func (x *GetStatsResponse) GetBlockers() []*GetStatsResponse_Blocker {
+	if x != nil {
+		return x.Blockers
+	}
+	return nil
+}
+
+func (x *GetStatsResponse) GetRoots() []*GetStatsResponse_Blocker {
+	if x != nil {
+		return x.Roots
+	}
+	return nil
+}
+
+func (x *GetStatsResponse) GetTruncated() bool {
+	if x != nil {
+		return x.Truncated
+	}
+	return false
+}
+
+type GetUserRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetUserRequest) Reset() {
+	*x = GetUserRequest{}
+	mi := &file_lkactor_v1_lock_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetUserRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetUserRequest) ProtoMessage() {}
+
+func (x *GetUserRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_lock_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetUserRequest.ProtoReflect.Descriptor instead.
+func (*GetUserRequest) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{36}
+}
+
+type GetUserResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty without authentication.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// "viewer", "user" or "admin", by prefix.
+	Roles         map[string]string `protobuf:"bytes,2,rep,name=roles,proto3" json:"roles,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetUserResponse) Reset() {
+	*x = GetUserResponse{}
+	mi := &file_lkactor_v1_lock_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetUserResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetUserResponse) ProtoMessage() {}
+
+func (x *GetUserResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_lock_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetUserResponse.ProtoReflect.Descriptor instead.
+func (*GetUserResponse) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *GetUserResponse) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *GetUserResponse) GetRoles() map[string]string {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
 // The fields are as in ListEventsRequest.
 type WatchRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1872,7 +2250,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[32]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1884,7 +2262,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[32]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1897,7 +2275,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{32}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *WatchRequest) GetAfterRevision() uint64 {
@@ -1933,7 +2311,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[33]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1945,7 +2323,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[33]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1958,7 +2336,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{33}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *WatchResponse) GetEvents() []*Event {
@@ -1985,7 +2363,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[34]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1997,7 +2375,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[34]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2010,7 +2388,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{34}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *BatchRequest) GetRequests() []*Request {
@@ -2029,7 +2407,7 @@ type BatchResponse struct {
 
 func (x *BatchResponse) Reset() {
 	*x = BatchResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[35]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2041,7 +2419,7 @@ func (x *BatchResponse) String() string {
 func (*BatchResponse) ProtoMessage() {}
 
 func (x *BatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[35]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2054,7 +2432,7 @@ func (x *BatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResponse.ProtoReflect.Descriptor instead.
 func (*BatchResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{35}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *BatchResponse) GetItems() []*BatchResponse_Item {
@@ -2087,6 +2465,8 @@ type Request struct {
 	//	*Request_ListSessions
 	//	*Request_GetWaitChain
 	//	*Request_ListEvents
+	//	*Request_ListProblems
+	//	*Request_GetStats
 	Op            isRequest_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2094,7 +2474,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[36]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2106,7 +2486,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[36]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2119,7 +2499,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{36}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Request) GetOp() isRequest_Op {
@@ -2291,6 +2671,24 @@ func (x *Request) GetListEvents() *ListEventsRequest {
 	return nil
 }
 
+func (x *Request) GetListProblems() *ListProblemsRequest {
+	if x != nil {
+		if x, ok := x.Op.(*Request_ListProblems); ok {
+			return x.ListProblems
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetGetStats() *GetStatsRequest {
+	if x != nil {
+		if x, ok := x.Op.(*Request_GetStats); ok {
+			return x.GetStats
+		}
+	}
+	return nil
+}
+
 type isRequest_Op interface {
 	isRequest_Op()
 }
@@ -2367,6 +2765,14 @@ type Request_ListEvents struct {
 	ListEvents *ListEventsRequest `protobuf:"bytes,19,opt,name=list_events,json=listEvents,proto3,oneof"`
 }
 
+type Request_ListProblems struct {
+	ListProblems *ListProblemsRequest `protobuf:"bytes,20,opt,name=list_problems,json=listProblems,proto3,oneof"`
+}
+
+type Request_GetStats struct {
+	GetStats *GetStatsRequest `protobuf:"bytes,21,opt,name=get_stats,json=getStats,proto3,oneof"`
+}
+
 func (*Request_OpenSession) isRequest_Op() {}
 
 func (*Request_KeepAlive) isRequest_Op() {}
@@ -2403,6 +2809,10 @@ func (*Request_GetWaitChain) isRequest_Op() {}
 
 func (*Request_ListEvents) isRequest_Op() {}
 
+func (*Request_ListProblems) isRequest_Op() {}
+
+func (*Request_GetStats) isRequest_Op() {}
+
 // Response is the result of a Request: an error, or the field with the same name.
 type Response struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2427,6 +2837,8 @@ type Response struct {
 	//	*Response_ListSessions
 	//	*Response_GetWaitChain
 	//	*Response_ListEvents
+	//	*Response_ListProblems
+	//	*Response_GetStats
 	Result        isResponse_Result `protobuf_oneof:"result"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2434,7 +2846,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[37]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2446,7 +2858,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[37]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2459,7 +2871,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{37}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Response) GetResult() isResponse_Result {
@@ -2640,6 +3052,24 @@ func (x *Response) GetListEvents() *ListEventsResponse {
 	return nil
 }
 
+func (x *Response) GetListProblems() *ListProblemsResponse {
+	if x != nil {
+		if x, ok := x.Result.(*Response_ListProblems); ok {
+			return x.ListProblems
+		}
+	}
+	return nil
+}
+
+func (x *Response) GetGetStats() *GetStatsResponse {
+	if x != nil {
+		if x, ok := x.Result.(*Response_GetStats); ok {
+			return x.GetStats
+		}
+	}
+	return nil
+}
+
 type isResponse_Result interface {
 	isResponse_Result()
 }
@@ -2720,6 +3150,14 @@ type Response_ListEvents struct {
 	ListEvents *ListEventsResponse `protobuf:"bytes,19,opt,name=list_events,json=listEvents,proto3,oneof"`
 }
 
+type Response_ListProblems struct {
+	ListProblems *ListProblemsResponse `protobuf:"bytes,20,opt,name=list_problems,json=listProblems,proto3,oneof"`
+}
+
+type Response_GetStats struct {
+	GetStats *GetStatsResponse `protobuf:"bytes,21,opt,name=get_stats,json=getStats,proto3,oneof"`
+}
+
 func (*Response_Error) isResponse_Result() {}
 
 func (*Response_OpenSession) isResponse_Result() {}
@@ -2758,6 +3196,10 @@ func (*Response_GetWaitChain) isResponse_Result() {}
 
 func (*Response_ListEvents) isResponse_Result() {}
 
+func (*Response_ListProblems) isResponse_Result() {}
+
+func (*Response_GetStats) isResponse_Result() {}
+
 // Link is a waiting session and the lock it waits for. A lock that the user may not see has only
 // the name "(redacted)".
 type GetWaitChainResponse_Link struct {
@@ -2770,7 +3212,7 @@ type GetWaitChainResponse_Link struct {
 
 func (x *GetWaitChainResponse_Link) Reset() {
 	*x = GetWaitChainResponse_Link{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[39]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2782,7 +3224,7 @@ func (x *GetWaitChainResponse_Link) String() string {
 func (*GetWaitChainResponse_Link) ProtoMessage() {}
 
 func (x *GetWaitChainResponse_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[39]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2812,6 +3254,228 @@ func (x *GetWaitChainResponse_Link) GetLock() *Lock {
 	return nil
 }
 
+type GetStatsResponse_Totals struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Sessions uint32                 `protobuf:"varint,1,opt,name=sessions,proto3" json:"sessions,omitempty"`
+	// The locks that have a holder or a minimum hold.
+	HeldLocks uint32 `protobuf:"varint,2,opt,name=held_locks,json=heldLocks,proto3" json:"held_locks,omitempty"`
+	// The locks that have waiters.
+	ContendedLocks uint32 `protobuf:"varint,3,opt,name=contended_locks,json=contendedLocks,proto3" json:"contended_locks,omitempty"`
+	Waiters        uint32 `protobuf:"varint,4,opt,name=waiters,proto3" json:"waiters,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *GetStatsResponse_Totals) Reset() {
+	*x = GetStatsResponse_Totals{}
+	mi := &file_lkactor_v1_lock_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetStatsResponse_Totals) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetStatsResponse_Totals) ProtoMessage() {}
+
+func (x *GetStatsResponse_Totals) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_lock_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetStatsResponse_Totals.ProtoReflect.Descriptor instead.
+func (*GetStatsResponse_Totals) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{35, 0}
+}
+
+func (x *GetStatsResponse_Totals) GetSessions() uint32 {
+	if x != nil {
+		return x.Sessions
+	}
+	return 0
+}
+
+func (x *GetStatsResponse_Totals) GetHeldLocks() uint32 {
+	if x != nil {
+		return x.HeldLocks
+	}
+	return 0
+}
+
+func (x *GetStatsResponse_Totals) GetContendedLocks() uint32 {
+	if x != nil {
+		return x.ContendedLocks
+	}
+	return 0
+}
+
+func (x *GetStatsResponse_Totals) GetWaiters() uint32 {
+	if x != nil {
+		return x.Waiters
+	}
+	return 0
+}
+
+// Sample describes the grants of one sample_period. An immediate grant has waited for 0 s.
+type GetStatsResponse_Sample struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Grants        uint32                 `protobuf:"varint,1,opt,name=grants,proto3" json:"grants,omitempty"`
+	MeanWait      *durationpb.Duration   `protobuf:"bytes,2,opt,name=mean_wait,json=meanWait,proto3" json:"mean_wait,omitempty"`
+	MaxWait       *durationpb.Duration   `protobuf:"bytes,3,opt,name=max_wait,json=maxWait,proto3" json:"max_wait,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetStatsResponse_Sample) Reset() {
+	*x = GetStatsResponse_Sample{}
+	mi := &file_lkactor_v1_lock_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetStatsResponse_Sample) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetStatsResponse_Sample) ProtoMessage() {}
+
+func (x *GetStatsResponse_Sample) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_lock_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetStatsResponse_Sample.ProtoReflect.Descriptor instead.
+func (*GetStatsResponse_Sample) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{35, 1}
+}
+
+func (x *GetStatsResponse_Sample) GetGrants() uint32 {
+	if x != nil {
+		return x.Grants
+	}
+	return 0
+}
+
+func (x *GetStatsResponse_Sample) GetMeanWait() *durationpb.Duration {
+	if x != nil {
+		return x.MeanWait
+	}
+	return nil
+}
+
+func (x *GetStatsResponse_Sample) GetMaxWait() *durationpb.Duration {
+	if x != nil {
+		return x.MaxWait
+	}
+	return nil
+}
+
+// Blocker is a session that is among the first 10 holders of a lock with waiters.
+type GetStatsResponse_Blocker struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The session, with the lease that has the longest queue.
+	Holder *Holder `protobuf:"bytes,1,opt,name=holder,proto3" json:"holder,omitempty"`
+	// The total length of the queues for its leases.
+	DirectWaiters uint32 `protobuf:"varint,2,opt,name=direct_waiters,json=directWaiters,proto3" json:"direct_waiters,omitempty"`
+	// The longest time that one of these requests has been queued.
+	LongestWait *durationpb.Duration `protobuf:"bytes,3,opt,name=longest_wait,json=longestWait,proto3" json:"longest_wait,omitempty"`
+	// As in Session.
+	WaitingFor string `protobuf:"bytes,4,opt,name=waiting_for,json=waitingFor,proto3" json:"waiting_for,omitempty"`
+	// The number of waiting sessions in the longest wait chain that ends here, or 0 if none does.
+	ChainLength uint32 `protobuf:"varint,5,opt,name=chain_length,json=chainLength,proto3" json:"chain_length,omitempty"`
+	// The session at the other end of that chain.
+	ChainStart    *SessionInfo `protobuf:"bytes,6,opt,name=chain_start,json=chainStart,proto3" json:"chain_start,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetStatsResponse_Blocker) Reset() {
+	*x = GetStatsResponse_Blocker{}
+	mi := &file_lkactor_v1_lock_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetStatsResponse_Blocker) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetStatsResponse_Blocker) ProtoMessage() {}
+
+func (x *GetStatsResponse_Blocker) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_lock_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetStatsResponse_Blocker.ProtoReflect.Descriptor instead.
+func (*GetStatsResponse_Blocker) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{35, 2}
+}
+
+func (x *GetStatsResponse_Blocker) GetHolder() *Holder {
+	if x != nil {
+		return x.Holder
+	}
+	return nil
+}
+
+func (x *GetStatsResponse_Blocker) GetDirectWaiters() uint32 {
+	if x != nil {
+		return x.DirectWaiters
+	}
+	return 0
+}
+
+func (x *GetStatsResponse_Blocker) GetLongestWait() *durationpb.Duration {
+	if x != nil {
+		return x.LongestWait
+	}
+	return nil
+}
+
+func (x *GetStatsResponse_Blocker) GetWaitingFor() string {
+	if x != nil {
+		return x.WaitingFor
+	}
+	return ""
+}
+
+func (x *GetStatsResponse_Blocker) GetChainLength() uint32 {
+	if x != nil {
+		return x.ChainLength
+	}
+	return 0
+}
+
+func (x *GetStatsResponse_Blocker) GetChainStart() *SessionInfo {
+	if x != nil {
+		return x.ChainStart
+	}
+	return nil
+}
+
 type BatchResponse_Item struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The index in BatchRequest.requests.
@@ -2823,7 +3487,7 @@ type BatchResponse_Item struct {
 
 func (x *BatchResponse_Item) Reset() {
 	*x = BatchResponse_Item{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[40]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2835,7 +3499,7 @@ func (x *BatchResponse_Item) String() string {
 func (*BatchResponse_Item) ProtoMessage() {}
 
 func (x *BatchResponse_Item) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[40]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2848,7 +3512,7 @@ func (x *BatchResponse_Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResponse_Item.ProtoReflect.Descriptor instead.
 func (*BatchResponse_Item) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{35, 0}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{41, 0}
 }
 
 func (x *BatchResponse_Item) GetIndex() uint32 {
@@ -2953,18 +3617,21 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\x03key\x18\x02 \x01(\tR\x03key\"3\n" +
 	"\fReadResponse\x12\x19\n" +
 	"\x05value\x18\x01 \x01(\tH\x00R\x05value\x88\x01\x01B\b\n" +
-	"\x06_value\"$\n" +
+	"\x06_value\"@\n" +
 	"\x0eGetLockRequest\x12\x12\n" +
-	"\x04lock\x18\x01 \x01(\tR\x04lock\"S\n" +
+	"\x04lock\x18\x01 \x01(\tR\x04lock\x12\x1a\n" +
+	"\btimeline\x18\x02 \x01(\bR\btimeline\"\x85\x01\n" +
 	"\x0fGetLockResponse\x12$\n" +
 	"\x04lock\x18\x01 \x01(\v2\x10.lkactor.v1.LockR\x04lock\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"2\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x120\n" +
+	"\btimeline\x18\x03 \x03(\v2\x14.lkactor.v1.IntervalR\btimeline\"2\n" +
 	"\x11GetSessionRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"_\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\"\x8f\x01\n" +
 	"\x12GetSessionResponse\x12-\n" +
 	"\asession\x18\x01 \x01(\v2\x13.lkactor.v1.SessionR\asession\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"}\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x12.\n" +
+	"\tcontended\x18\x03 \x03(\v2\x10.lkactor.v1.LockR\tcontended\"}\n" +
 	"\x10ListLocksRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x16\n" +
@@ -3004,7 +3671,52 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\x0f_after_revision\"[\n" +
 	"\x12ListEventsResponse\x12)\n" +
 	"\x06events\x18\x01 \x03(\v2\x11.lkactor.v1.EventR\x06events\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\x84\x01\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\x88\x01\n" +
+	"\x13ListProblemsRequest\x12\x12\n" +
+	"\x04lock\x18\x01 \x01(\tR\x04lock\x12\x1d\n" +
+	"\n" +
+	"session_id\x18\x02 \x01(\tR\tsessionId\x12\x1b\n" +
+	"\tpage_size\x18\x03 \x01(\rR\bpageSize\x12!\n" +
+	"\fmax_revision\x18\x04 \x01(\x04R\vmaxRevision\"\xb2\x01\n" +
+	"\x14ListProblemsResponse\x12/\n" +
+	"\tdeadlocks\x18\x01 \x03(\v2\x11.lkactor.v1.EventR\tdeadlocks\x12-\n" +
+	"\bexpiries\x18\x02 \x03(\v2\x11.lkactor.v1.EventR\bexpiries\x12:\n" +
+	"\x0frejected_writes\x18\x03 \x03(\v2\x11.lkactor.v1.EventR\x0erejectedWrites\"\x11\n" +
+	"\x0fGetStatsRequest\"\x9f\a\n" +
+	"\x10GetStatsResponse\x12;\n" +
+	"\x06totals\x18\x01 \x01(\v2#.lkactor.v1.GetStatsResponse.TotalsR\x06totals\x12=\n" +
+	"\asamples\x18\x02 \x03(\v2#.lkactor.v1.GetStatsResponse.SampleR\asamples\x12>\n" +
+	"\rsample_period\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\fsamplePeriod\x12@\n" +
+	"\bblockers\x18\x04 \x03(\v2$.lkactor.v1.GetStatsResponse.BlockerR\bblockers\x12:\n" +
+	"\x05roots\x18\x05 \x03(\v2$.lkactor.v1.GetStatsResponse.BlockerR\x05roots\x12\x1c\n" +
+	"\ttruncated\x18\x06 \x01(\bR\ttruncated\x1a\x86\x01\n" +
+	"\x06Totals\x12\x1a\n" +
+	"\bsessions\x18\x01 \x01(\rR\bsessions\x12\x1d\n" +
+	"\n" +
+	"held_locks\x18\x02 \x01(\rR\theldLocks\x12'\n" +
+	"\x0fcontended_locks\x18\x03 \x01(\rR\x0econtendedLocks\x12\x18\n" +
+	"\awaiters\x18\x04 \x01(\rR\awaiters\x1a\x8e\x01\n" +
+	"\x06Sample\x12\x16\n" +
+	"\x06grants\x18\x01 \x01(\rR\x06grants\x126\n" +
+	"\tmean_wait\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\bmeanWait\x124\n" +
+	"\bmax_wait\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\amaxWait\x1a\x98\x02\n" +
+	"\aBlocker\x12*\n" +
+	"\x06holder\x18\x01 \x01(\v2\x12.lkactor.v1.HolderR\x06holder\x12%\n" +
+	"\x0edirect_waiters\x18\x02 \x01(\rR\rdirectWaiters\x12<\n" +
+	"\flongest_wait\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\vlongestWait\x12\x1f\n" +
+	"\vwaiting_for\x18\x04 \x01(\tR\n" +
+	"waitingFor\x12!\n" +
+	"\fchain_length\x18\x05 \x01(\rR\vchainLength\x128\n" +
+	"\vchain_start\x18\x06 \x01(\v2\x17.lkactor.v1.SessionInfoR\n" +
+	"chainStart\"\x10\n" +
+	"\x0eGetUserRequest\"\x9d\x01\n" +
+	"\x0fGetUserResponse\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12<\n" +
+	"\x05roles\x18\x02 \x03(\v2&.lkactor.v1.GetUserResponse.RolesEntryR\x05roles\x1a8\n" +
+	"\n" +
+	"RolesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x84\x01\n" +
 	"\fWatchRequest\x12*\n" +
 	"\x0eafter_revision\x18\x01 \x01(\x04H\x00R\rafterRevision\x88\x01\x01\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x1d\n" +
@@ -3020,7 +3732,7 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\x05items\x18\x01 \x03(\v2\x1e.lkactor.v1.BatchResponse.ItemR\x05items\x1aN\n" +
 	"\x04Item\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x120\n" +
-	"\bresponse\x18\x02 \x01(\v2\x14.lkactor.v1.ResponseR\bresponse\"\xeb\b\n" +
+	"\bresponse\x18\x02 \x01(\v2\x14.lkactor.v1.ResponseR\bresponse\"\xef\t\n" +
 	"\aRequest\x12C\n" +
 	"\fopen_session\x18\x02 \x01(\v2\x1e.lkactor.v1.OpenSessionRequestH\x00R\vopenSession\x12=\n" +
 	"\n" +
@@ -3044,8 +3756,11 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\rlist_sessions\x18\x11 \x01(\v2\x1f.lkactor.v1.ListSessionsRequestH\x00R\flistSessions\x12G\n" +
 	"\x0eget_wait_chain\x18\x12 \x01(\v2\x1f.lkactor.v1.GetWaitChainRequestH\x00R\fgetWaitChain\x12@\n" +
 	"\vlist_events\x18\x13 \x01(\v2\x1d.lkactor.v1.ListEventsRequestH\x00R\n" +
-	"listEventsB\x04\n" +
-	"\x02op\"\xad\t\n" +
+	"listEvents\x12F\n" +
+	"\rlist_problems\x18\x14 \x01(\v2\x1f.lkactor.v1.ListProblemsRequestH\x00R\flistProblems\x12:\n" +
+	"\tget_stats\x18\x15 \x01(\v2\x1b.lkactor.v1.GetStatsRequestH\x00R\bgetStatsB\x04\n" +
+	"\x02op\"\xb3\n" +
+	"\n" +
 	"\bResponse\x12)\n" +
 	"\x05error\x18\x01 \x01(\v2\x11.lkactor.v1.ErrorH\x00R\x05error\x12D\n" +
 	"\fopen_session\x18\x02 \x01(\v2\x1f.lkactor.v1.OpenSessionResponseH\x00R\vopenSession\x12>\n" +
@@ -3070,9 +3785,10 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\rlist_sessions\x18\x11 \x01(\v2 .lkactor.v1.ListSessionsResponseH\x00R\flistSessions\x12H\n" +
 	"\x0eget_wait_chain\x18\x12 \x01(\v2 .lkactor.v1.GetWaitChainResponseH\x00R\fgetWaitChain\x12A\n" +
 	"\vlist_events\x18\x13 \x01(\v2\x1e.lkactor.v1.ListEventsResponseH\x00R\n" +
-	"listEventsB\b\n" +
-	"\x06result2\x9e\n" +
-	"\n" +
+	"listEvents\x12G\n" +
+	"\rlist_problems\x18\x14 \x01(\v2 .lkactor.v1.ListProblemsResponseH\x00R\flistProblems\x12;\n" +
+	"\tget_stats\x18\x15 \x01(\v2\x1c.lkactor.v1.GetStatsResponseH\x00R\bgetStatsB\b\n" +
+	"\x06result2\xfc\v\n" +
 	"\vLockService\x12N\n" +
 	"\vOpenSession\x12\x1e.lkactor.v1.OpenSessionRequest\x1a\x1f.lkactor.v1.OpenSessionResponse\x12H\n" +
 	"\tKeepAlive\x12\x1c.lkactor.v1.KeepAliveRequest\x1a\x1d.lkactor.v1.KeepAliveResponse\x12Q\n" +
@@ -3091,7 +3807,10 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\fListSessions\x12\x1f.lkactor.v1.ListSessionsRequest\x1a .lkactor.v1.ListSessionsResponse\x12Q\n" +
 	"\fGetWaitChain\x12\x1f.lkactor.v1.GetWaitChainRequest\x1a .lkactor.v1.GetWaitChainResponse\x12K\n" +
 	"\n" +
-	"ListEvents\x12\x1d.lkactor.v1.ListEventsRequest\x1a\x1e.lkactor.v1.ListEventsResponse\x12>\n" +
+	"ListEvents\x12\x1d.lkactor.v1.ListEventsRequest\x1a\x1e.lkactor.v1.ListEventsResponse\x12Q\n" +
+	"\fListProblems\x12\x1f.lkactor.v1.ListProblemsRequest\x1a .lkactor.v1.ListProblemsResponse\x12E\n" +
+	"\bGetStats\x12\x1b.lkactor.v1.GetStatsRequest\x1a\x1c.lkactor.v1.GetStatsResponse\x12B\n" +
+	"\aGetUser\x12\x1a.lkactor.v1.GetUserRequest\x1a\x1b.lkactor.v1.GetUserResponse\x12>\n" +
 	"\x05Watch\x12\x18.lkactor.v1.WatchRequest\x1a\x19.lkactor.v1.WatchResponse0\x01\x12>\n" +
 	"\x05Batch\x12\x18.lkactor.v1.BatchRequest\x1a\x19.lkactor.v1.BatchResponse0\x01B-Z+github.com/leasekeeper/lkactor/sequencer/pbb\x06proto3"
 
@@ -3107,7 +3826,7 @@ func file_lkactor_v1_lock_proto_rawDescGZIP() []byte {
 	return file_lkactor_v1_lock_proto_rawDescData
 }
 
-var file_lkactor_v1_lock_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_lkactor_v1_lock_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_lkactor_v1_lock_proto_goTypes = []any{
 	(*OpenSessionRequest)(nil),        // 0: lkactor.v1.OpenSessionRequest
 	(*OpenSessionResponse)(nil),       // 1: lkactor.v1.OpenSessionResponse
@@ -3141,140 +3860,178 @@ var file_lkactor_v1_lock_proto_goTypes = []any{
 	(*GetWaitChainResponse)(nil),      // 29: lkactor.v1.GetWaitChainResponse
 	(*ListEventsRequest)(nil),         // 30: lkactor.v1.ListEventsRequest
 	(*ListEventsResponse)(nil),        // 31: lkactor.v1.ListEventsResponse
-	(*WatchRequest)(nil),              // 32: lkactor.v1.WatchRequest
-	(*WatchResponse)(nil),             // 33: lkactor.v1.WatchResponse
-	(*BatchRequest)(nil),              // 34: lkactor.v1.BatchRequest
-	(*BatchResponse)(nil),             // 35: lkactor.v1.BatchResponse
-	(*Request)(nil),                   // 36: lkactor.v1.Request
-	(*Response)(nil),                  // 37: lkactor.v1.Response
-	nil,                               // 38: lkactor.v1.OpenSessionRequest.MetadataEntry
-	(*GetWaitChainResponse_Link)(nil), // 39: lkactor.v1.GetWaitChainResponse.Link
-	(*BatchResponse_Item)(nil),        // 40: lkactor.v1.BatchResponse.Item
-	(*durationpb.Duration)(nil),       // 41: google.protobuf.Duration
-	(*Lease)(nil),                     // 42: lkactor.v1.Lease
-	(AcquireStatus)(0),                // 43: lkactor.v1.AcquireStatus
-	(Mode)(0),                         // 44: lkactor.v1.Mode
-	(*Holder)(nil),                    // 45: lkactor.v1.Holder
-	(*MinHold)(nil),                   // 46: lkactor.v1.MinHold
-	(*WaitEdge)(nil),                  // 47: lkactor.v1.WaitEdge
-	(*Lock)(nil),                      // 48: lkactor.v1.Lock
-	(*Session)(nil),                   // 49: lkactor.v1.Session
-	(*Event)(nil),                     // 50: lkactor.v1.Event
-	(*RevokeRequest)(nil),             // 51: lkactor.v1.RevokeRequest
-	(*RevokeSessionRequest)(nil),      // 52: lkactor.v1.RevokeSessionRequest
-	(*Error)(nil),                     // 53: lkactor.v1.Error
-	(*RevokeResponse)(nil),            // 54: lkactor.v1.RevokeResponse
-	(*RevokeSessionResponse)(nil),     // 55: lkactor.v1.RevokeSessionResponse
-	(*Waiter)(nil),                    // 56: lkactor.v1.Waiter
+	(*ListProblemsRequest)(nil),       // 32: lkactor.v1.ListProblemsRequest
+	(*ListProblemsResponse)(nil),      // 33: lkactor.v1.ListProblemsResponse
+	(*GetStatsRequest)(nil),           // 34: lkactor.v1.GetStatsRequest
+	(*GetStatsResponse)(nil),          // 35: lkactor.v1.GetStatsResponse
+	(*GetUserRequest)(nil),            // 36: lkactor.v1.GetUserRequest
+	(*GetUserResponse)(nil),           // 37: lkactor.v1.GetUserResponse
+	(*WatchRequest)(nil),              // 38: lkactor.v1.WatchRequest
+	(*WatchResponse)(nil),             // 39: lkactor.v1.WatchResponse
+	(*BatchRequest)(nil),              // 40: lkactor.v1.BatchRequest
+	(*BatchResponse)(nil),             // 41: lkactor.v1.BatchResponse
+	(*Request)(nil),                   // 42: lkactor.v1.Request
+	(*Response)(nil),                  // 43: lkactor.v1.Response
+	nil,                               // 44: lkactor.v1.OpenSessionRequest.MetadataEntry
+	(*GetWaitChainResponse_Link)(nil), // 45: lkactor.v1.GetWaitChainResponse.Link
+	(*GetStatsResponse_Totals)(nil),   // 46: lkactor.v1.GetStatsResponse.Totals
+	(*GetStatsResponse_Sample)(nil),   // 47: lkactor.v1.GetStatsResponse.Sample
+	(*GetStatsResponse_Blocker)(nil),  // 48: lkactor.v1.GetStatsResponse.Blocker
+	nil,                               // 49: lkactor.v1.GetUserResponse.RolesEntry
+	(*BatchResponse_Item)(nil),        // 50: lkactor.v1.BatchResponse.Item
+	(*durationpb.Duration)(nil),       // 51: google.protobuf.Duration
+	(*Lease)(nil),                     // 52: lkactor.v1.Lease
+	(AcquireStatus)(0),                // 53: lkactor.v1.AcquireStatus
+	(Mode)(0),                         // 54: lkactor.v1.Mode
+	(*Holder)(nil),                    // 55: lkactor.v1.Holder
+	(*MinHold)(nil),                   // 56: lkactor.v1.MinHold
+	(*WaitEdge)(nil),                  // 57: lkactor.v1.WaitEdge
+	(*Lock)(nil),                      // 58: lkactor.v1.Lock
+	(*Interval)(nil),                  // 59: lkactor.v1.Interval
+	(*Session)(nil),                   // 60: lkactor.v1.Session
+	(*Event)(nil),                     // 61: lkactor.v1.Event
+	(*RevokeRequest)(nil),             // 62: lkactor.v1.RevokeRequest
+	(*RevokeSessionRequest)(nil),      // 63: lkactor.v1.RevokeSessionRequest
+	(*Error)(nil),                     // 64: lkactor.v1.Error
+	(*RevokeResponse)(nil),            // 65: lkactor.v1.RevokeResponse
+	(*RevokeSessionResponse)(nil),     // 66: lkactor.v1.RevokeSessionResponse
+	(*Waiter)(nil),                    // 67: lkactor.v1.Waiter
+	(*SessionInfo)(nil),               // 68: lkactor.v1.SessionInfo
 }
 var file_lkactor_v1_lock_proto_depIdxs = []int32{
-	41, // 0: lkactor.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
-	38, // 1: lkactor.v1.OpenSessionRequest.metadata:type_name -> lkactor.v1.OpenSessionRequest.MetadataEntry
-	42, // 2: lkactor.v1.KeepAliveResponse.leases:type_name -> lkactor.v1.Lease
-	43, // 3: lkactor.v1.KeepAliveResponse.last_status:type_name -> lkactor.v1.AcquireStatus
-	44, // 4: lkactor.v1.AcquireRequest.mode:type_name -> lkactor.v1.Mode
-	41, // 5: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
-	41, // 6: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
-	41, // 7: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
-	43, // 8: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	42, // 9: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
-	45, // 10: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
-	46, // 11: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
-	47, // 12: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
-	43, // 13: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	41, // 14: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
-	42, // 15: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
-	48, // 16: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
-	49, // 17: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
-	48, // 18: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
-	49, // 19: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
-	39, // 20: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
-	41, // 21: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
-	50, // 22: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
-	50, // 23: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
-	36, // 24: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
-	40, // 25: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
-	0,  // 26: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
-	2,  // 27: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
-	4,  // 28: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
-	6,  // 29: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
-	8,  // 30: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
-	10, // 31: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
-	12, // 32: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
-	14, // 33: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
-	16, // 34: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
-	51, // 35: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
-	52, // 36: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
-	18, // 37: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
-	20, // 38: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
-	22, // 39: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
-	24, // 40: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
-	26, // 41: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
-	28, // 42: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
-	30, // 43: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
-	53, // 44: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
-	1,  // 45: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
-	3,  // 46: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
-	5,  // 47: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
-	7,  // 48: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
-	9,  // 49: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
-	11, // 50: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
-	13, // 51: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
-	15, // 52: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
-	17, // 53: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
-	54, // 54: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
-	55, // 55: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
-	19, // 56: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
-	21, // 57: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
-	23, // 58: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
-	25, // 59: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
-	27, // 60: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
-	29, // 61: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
-	31, // 62: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
-	56, // 63: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
-	48, // 64: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
-	37, // 65: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
-	0,  // 66: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
-	2,  // 67: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
-	4,  // 68: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
-	6,  // 69: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
-	8,  // 70: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
-	10, // 71: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
-	12, // 72: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
-	14, // 73: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
-	16, // 74: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
-	18, // 75: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
-	20, // 76: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
-	22, // 77: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
-	24, // 78: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
-	26, // 79: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
-	28, // 80: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
-	30, // 81: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
-	32, // 82: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
-	34, // 83: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
-	1,  // 84: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
-	3,  // 85: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
-	5,  // 86: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
-	7,  // 87: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
-	9,  // 88: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
-	11, // 89: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
-	13, // 90: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
-	15, // 91: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
-	17, // 92: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
-	19, // 93: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
-	21, // 94: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
-	23, // 95: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
-	25, // 96: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
-	27, // 97: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
-	29, // 98: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
-	31, // 99: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
-	33, // 100: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
-	35, // 101: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
-	84, // [84:102] is the sub-list for method output_type
-	66, // [66:84] is the sub-list for method input_type
-	66, // [66:66] is the sub-list for extension type_name
-	66, // [66:66] is the sub-list for extension extendee
-	0,  // [0:66] is the sub-list for field type_name
+	51,  // 0: lkactor.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	44,  // 1: lkactor.v1.OpenSessionRequest.metadata:type_name -> lkactor.v1.OpenSessionRequest.MetadataEntry
+	52,  // 2: lkactor.v1.KeepAliveResponse.leases:type_name -> lkactor.v1.Lease
+	53,  // 3: lkactor.v1.KeepAliveResponse.last_status:type_name -> lkactor.v1.AcquireStatus
+	54,  // 4: lkactor.v1.AcquireRequest.mode:type_name -> lkactor.v1.Mode
+	51,  // 5: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
+	51,  // 6: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
+	51,  // 7: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
+	53,  // 8: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	52,  // 9: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
+	55,  // 10: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
+	56,  // 11: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
+	57,  // 12: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
+	53,  // 13: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	51,  // 14: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
+	52,  // 15: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
+	58,  // 16: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
+	59,  // 17: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
+	60,  // 18: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
+	58,  // 19: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
+	58,  // 20: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
+	60,  // 21: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
+	45,  // 22: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
+	51,  // 23: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
+	61,  // 24: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
+	61,  // 25: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
+	61,  // 26: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
+	61,  // 27: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
+	46,  // 28: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
+	47,  // 29: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
+	51,  // 30: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
+	48,  // 31: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	48,  // 32: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	49,  // 33: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
+	61,  // 34: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
+	42,  // 35: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
+	50,  // 36: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
+	0,   // 37: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
+	2,   // 38: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
+	4,   // 39: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
+	6,   // 40: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
+	8,   // 41: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
+	10,  // 42: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
+	12,  // 43: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
+	14,  // 44: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
+	16,  // 45: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
+	62,  // 46: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
+	63,  // 47: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
+	18,  // 48: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
+	20,  // 49: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
+	22,  // 50: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
+	24,  // 51: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
+	26,  // 52: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
+	28,  // 53: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
+	30,  // 54: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
+	32,  // 55: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
+	34,  // 56: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
+	64,  // 57: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
+	1,   // 58: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
+	3,   // 59: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
+	5,   // 60: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
+	7,   // 61: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
+	9,   // 62: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
+	11,  // 63: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
+	13,  // 64: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
+	15,  // 65: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
+	17,  // 66: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
+	65,  // 67: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
+	66,  // 68: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
+	19,  // 69: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
+	21,  // 70: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
+	23,  // 71: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
+	25,  // 72: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
+	27,  // 73: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
+	29,  // 74: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
+	31,  // 75: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
+	33,  // 76: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
+	35,  // 77: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
+	67,  // 78: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
+	58,  // 79: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
+	51,  // 80: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
+	51,  // 81: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
+	55,  // 82: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
+	51,  // 83: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
+	68,  // 84: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
+	43,  // 85: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
+	0,   // 86: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
+	2,   // 87: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
+	4,   // 88: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
+	6,   // 89: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
+	8,   // 90: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
+	10,  // 91: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
+	12,  // 92: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
+	14,  // 93: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
+	16,  // 94: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
+	18,  // 95: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
+	20,  // 96: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
+	22,  // 97: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
+	24,  // 98: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
+	26,  // 99: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
+	28,  // 100: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
+	30,  // 101: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
+	32,  // 102: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
+	34,  // 103: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
+	36,  // 104: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
+	38,  // 105: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
+	40,  // 106: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
+	1,   // 107: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
+	3,   // 108: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
+	5,   // 109: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
+	7,   // 110: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
+	9,   // 111: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
+	11,  // 112: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
+	13,  // 113: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
+	15,  // 114: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
+	17,  // 115: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
+	19,  // 116: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
+	21,  // 117: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
+	23,  // 118: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
+	25,  // 119: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
+	27,  // 120: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
+	29,  // 121: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
+	31,  // 122: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
+	33,  // 123: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
+	35,  // 124: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
+	37,  // 125: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
+	39,  // 126: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
+	41,  // 127: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
+	107, // [107:128] is the sub-list for method output_type
+	86,  // [86:107] is the sub-list for method input_type
+	86,  // [86:86] is the sub-list for extension type_name
+	86,  // [86:86] is the sub-list for extension extendee
+	0,   // [0:86] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_lock_proto_init() }
@@ -3286,8 +4043,8 @@ func file_lkactor_v1_lock_proto_init() {
 	file_lkactor_v1_types_proto_init()
 	file_lkactor_v1_lock_proto_msgTypes[19].OneofWrappers = []any{}
 	file_lkactor_v1_lock_proto_msgTypes[30].OneofWrappers = []any{}
-	file_lkactor_v1_lock_proto_msgTypes[32].OneofWrappers = []any{}
-	file_lkactor_v1_lock_proto_msgTypes[36].OneofWrappers = []any{
+	file_lkactor_v1_lock_proto_msgTypes[38].OneofWrappers = []any{}
+	file_lkactor_v1_lock_proto_msgTypes[42].OneofWrappers = []any{
 		(*Request_OpenSession)(nil),
 		(*Request_KeepAlive)(nil),
 		(*Request_CloseSession)(nil),
@@ -3306,8 +4063,10 @@ func file_lkactor_v1_lock_proto_init() {
 		(*Request_ListSessions)(nil),
 		(*Request_GetWaitChain)(nil),
 		(*Request_ListEvents)(nil),
+		(*Request_ListProblems)(nil),
+		(*Request_GetStats)(nil),
 	}
-	file_lkactor_v1_lock_proto_msgTypes[37].OneofWrappers = []any{
+	file_lkactor_v1_lock_proto_msgTypes[43].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_OpenSession)(nil),
 		(*Response_KeepAlive)(nil),
@@ -3327,6 +4086,8 @@ func file_lkactor_v1_lock_proto_init() {
 		(*Response_ListSessions)(nil),
 		(*Response_GetWaitChain)(nil),
 		(*Response_ListEvents)(nil),
+		(*Response_ListProblems)(nil),
+		(*Response_GetStats)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -3334,7 +4095,7 @@ func file_lkactor_v1_lock_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lkactor_v1_lock_proto_rawDesc), len(file_lkactor_v1_lock_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   41,
+			NumMessages:   51,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

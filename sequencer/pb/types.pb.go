@@ -867,7 +867,9 @@ type Lock struct {
 	WaiterCount uint32    `protobuf:"varint,5,opt,name=waiter_count,json=waiterCount,proto3" json:"waiter_count,omitempty"`
 	MinHold     *MinHold  `protobuf:"bytes,6,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
 	// The last token issued, or the token floor if the lock has no record (E4).
-	LastToken     int64 `protobuf:"varint,7,opt,name=last_token,json=lastToken,proto3" json:"last_token,omitempty"`
+	LastToken int64 `protobuf:"varint,7,opt,name=last_token,json=lastToken,proto3" json:"last_token,omitempty"`
+	// The size of the semaphore according to its oldest holder, or 0 if that has no limit (N11).
+	Limit         uint32 `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -951,6 +953,102 @@ func (x *Lock) GetLastToken() int64 {
 	return 0
 }
 
+func (x *Lock) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+// Interval is a lease or a wait in the queue that has ended.
+type Interval struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Session *SessionInfo           `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
+	// The token of the lease, or 0 for a wait.
+	Token    int64                `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
+	Duration *durationpb.Duration `protobuf:"bytes,3,opt,name=duration,proto3" json:"duration,omitempty"`
+	// The time since it ended.
+	EndedAgo *durationpb.Duration `protobuf:"bytes,4,opt,name=ended_ago,json=endedAgo,proto3" json:"ended_ago,omitempty"`
+	// Unset for a wait that ended with a grant.
+	Cause Cause `protobuf:"varint,5,opt,name=cause,proto3,enum=lkactor.v1.Cause" json:"cause,omitempty"`
+	// Set if the lease had been revoked.
+	Revoked       bool `protobuf:"varint,6,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Interval) Reset() {
+	*x = Interval{}
+	mi := &file_lkactor_v1_types_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Interval) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Interval) ProtoMessage() {}
+
+func (x *Interval) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_types_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Interval.ProtoReflect.Descriptor instead.
+func (*Interval) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Interval) GetSession() *SessionInfo {
+	if x != nil {
+		return x.Session
+	}
+	return nil
+}
+
+func (x *Interval) GetToken() int64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
+func (x *Interval) GetDuration() *durationpb.Duration {
+	if x != nil {
+		return x.Duration
+	}
+	return nil
+}
+
+func (x *Interval) GetEndedAgo() *durationpb.Duration {
+	if x != nil {
+		return x.EndedAgo
+	}
+	return nil
+}
+
+func (x *Interval) GetCause() Cause {
+	if x != nil {
+		return x.Cause
+	}
+	return Cause_CAUSE_UNSPECIFIED
+}
+
+func (x *Interval) GetRevoked() bool {
+	if x != nil {
+		return x.Revoked
+	}
+	return false
+}
+
 // WaitEdge is an edge of the wait-for graph: waiter is queued for lock, and blocker holds that
 // lock or is queued ahead (D1). If the user may not see the lock, all three names are "(redacted)".
 type WaitEdge struct {
@@ -966,7 +1064,7 @@ type WaitEdge struct {
 
 func (x *WaitEdge) Reset() {
 	*x = WaitEdge{}
-	mi := &file_lkactor_v1_types_proto_msgTypes[7]
+	mi := &file_lkactor_v1_types_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -978,7 +1076,7 @@ func (x *WaitEdge) String() string {
 func (*WaitEdge) ProtoMessage() {}
 
 func (x *WaitEdge) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_types_proto_msgTypes[7]
+	mi := &file_lkactor_v1_types_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -991,7 +1089,7 @@ func (x *WaitEdge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitEdge.ProtoReflect.Descriptor instead.
 func (*WaitEdge) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{7}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WaitEdge) GetWaiter() *SessionInfo {
@@ -1048,7 +1146,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_lkactor_v1_types_proto_msgTypes[8]
+	mi := &file_lkactor_v1_types_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1060,7 +1158,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_types_proto_msgTypes[8]
+	mi := &file_lkactor_v1_types_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1073,7 +1171,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{8}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Event) GetRevision() uint64 {
@@ -1183,7 +1281,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_lkactor_v1_types_proto_msgTypes[9]
+	mi := &file_lkactor_v1_types_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1195,7 +1293,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_types_proto_msgTypes[9]
+	mi := &file_lkactor_v1_types_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1208,7 +1306,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{9}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Error) GetReason() Reason {
@@ -1285,7 +1383,7 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\aMinHold\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x03R\x05token\x127\n" +
 	"\tremaining\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\tremaining\x121\n" +
-	"\asession\x18\x03 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\"\x8b\x02\n" +
+	"\asession\x18\x03 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\"\xa1\x02\n" +
 	"\x04Lock\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12,\n" +
 	"\aholders\x18\x02 \x03(\v2\x12.lkactor.v1.HolderR\aholders\x12!\n" +
@@ -1294,7 +1392,15 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\fwaiter_count\x18\x05 \x01(\rR\vwaiterCount\x12.\n" +
 	"\bmin_hold\x18\x06 \x01(\v2\x13.lkactor.v1.MinHoldR\aminHold\x12\x1d\n" +
 	"\n" +
-	"last_token\x18\a \x01(\x03R\tlastToken\"\x98\x01\n" +
+	"last_token\x18\a \x01(\x03R\tlastToken\x12\x14\n" +
+	"\x05limit\x18\b \x01(\rR\x05limit\"\x85\x02\n" +
+	"\bInterval\x121\n" +
+	"\asession\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12\x14\n" +
+	"\x05token\x18\x02 \x01(\x03R\x05token\x125\n" +
+	"\bduration\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\bduration\x126\n" +
+	"\tended_ago\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\bendedAgo\x12'\n" +
+	"\x05cause\x18\x05 \x01(\x0e2\x11.lkactor.v1.CauseR\x05cause\x12\x18\n" +
+	"\arevoked\x18\x06 \x01(\bR\arevoked\"\x98\x01\n" +
 	"\bWaitEdge\x12/\n" +
 	"\x06waiter\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\x06waiter\x12\x12\n" +
 	"\x04lock\x18\x02 \x01(\tR\x04lock\x121\n" +
@@ -1388,7 +1494,7 @@ func file_lkactor_v1_types_proto_rawDescGZIP() []byte {
 }
 
 var file_lkactor_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_lkactor_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_lkactor_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_lkactor_v1_types_proto_goTypes = []any{
 	(Mode)(0),                     // 0: lkactor.v1.Mode
 	(AcquireStatus)(0),            // 1: lkactor.v1.AcquireStatus
@@ -1402,46 +1508,51 @@ var file_lkactor_v1_types_proto_goTypes = []any{
 	(*Waiter)(nil),                // 9: lkactor.v1.Waiter
 	(*MinHold)(nil),               // 10: lkactor.v1.MinHold
 	(*Lock)(nil),                  // 11: lkactor.v1.Lock
-	(*WaitEdge)(nil),              // 12: lkactor.v1.WaitEdge
-	(*Event)(nil),                 // 13: lkactor.v1.Event
-	(*Error)(nil),                 // 14: lkactor.v1.Error
-	nil,                           // 15: lkactor.v1.SessionInfo.MetadataEntry
-	(*durationpb.Duration)(nil),   // 16: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 17: google.protobuf.Timestamp
+	(*Interval)(nil),              // 12: lkactor.v1.Interval
+	(*WaitEdge)(nil),              // 13: lkactor.v1.WaitEdge
+	(*Event)(nil),                 // 14: lkactor.v1.Event
+	(*Error)(nil),                 // 15: lkactor.v1.Error
+	nil,                           // 16: lkactor.v1.SessionInfo.MetadataEntry
+	(*durationpb.Duration)(nil),   // 17: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 18: google.protobuf.Timestamp
 }
 var file_lkactor_v1_types_proto_depIdxs = []int32{
-	16, // 0: lkactor.v1.Lease.remaining:type_name -> google.protobuf.Duration
+	17, // 0: lkactor.v1.Lease.remaining:type_name -> google.protobuf.Duration
 	0,  // 1: lkactor.v1.Lease.mode:type_name -> lkactor.v1.Mode
-	15, // 2: lkactor.v1.SessionInfo.metadata:type_name -> lkactor.v1.SessionInfo.MetadataEntry
+	16, // 2: lkactor.v1.SessionInfo.metadata:type_name -> lkactor.v1.SessionInfo.MetadataEntry
 	6,  // 3: lkactor.v1.Session.info:type_name -> lkactor.v1.SessionInfo
-	16, // 4: lkactor.v1.Session.ttl:type_name -> google.protobuf.Duration
-	16, // 5: lkactor.v1.Session.remaining:type_name -> google.protobuf.Duration
+	17, // 4: lkactor.v1.Session.ttl:type_name -> google.protobuf.Duration
+	17, // 5: lkactor.v1.Session.remaining:type_name -> google.protobuf.Duration
 	5,  // 6: lkactor.v1.Session.leases:type_name -> lkactor.v1.Lease
 	6,  // 7: lkactor.v1.Holder.session:type_name -> lkactor.v1.SessionInfo
 	5,  // 8: lkactor.v1.Holder.lease:type_name -> lkactor.v1.Lease
-	16, // 9: lkactor.v1.Holder.held_for:type_name -> google.protobuf.Duration
+	17, // 9: lkactor.v1.Holder.held_for:type_name -> google.protobuf.Duration
 	6,  // 10: lkactor.v1.Waiter.session:type_name -> lkactor.v1.SessionInfo
 	0,  // 11: lkactor.v1.Waiter.mode:type_name -> lkactor.v1.Mode
-	16, // 12: lkactor.v1.Waiter.waited_for:type_name -> google.protobuf.Duration
-	16, // 13: lkactor.v1.MinHold.remaining:type_name -> google.protobuf.Duration
+	17, // 12: lkactor.v1.Waiter.waited_for:type_name -> google.protobuf.Duration
+	17, // 13: lkactor.v1.MinHold.remaining:type_name -> google.protobuf.Duration
 	6,  // 14: lkactor.v1.MinHold.session:type_name -> lkactor.v1.SessionInfo
 	8,  // 15: lkactor.v1.Lock.holders:type_name -> lkactor.v1.Holder
 	9,  // 16: lkactor.v1.Lock.waiters:type_name -> lkactor.v1.Waiter
 	10, // 17: lkactor.v1.Lock.min_hold:type_name -> lkactor.v1.MinHold
-	6,  // 18: lkactor.v1.WaitEdge.waiter:type_name -> lkactor.v1.SessionInfo
-	6,  // 19: lkactor.v1.WaitEdge.blocker:type_name -> lkactor.v1.SessionInfo
-	2,  // 20: lkactor.v1.Event.type:type_name -> lkactor.v1.EventType
-	17, // 21: lkactor.v1.Event.time:type_name -> google.protobuf.Timestamp
-	6,  // 22: lkactor.v1.Event.session:type_name -> lkactor.v1.SessionInfo
-	0,  // 23: lkactor.v1.Event.mode:type_name -> lkactor.v1.Mode
-	3,  // 24: lkactor.v1.Event.cause:type_name -> lkactor.v1.Cause
-	12, // 25: lkactor.v1.Event.cycle:type_name -> lkactor.v1.WaitEdge
-	4,  // 26: lkactor.v1.Error.reason:type_name -> lkactor.v1.Reason
-	27, // [27:27] is the sub-list for method output_type
-	27, // [27:27] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	6,  // 18: lkactor.v1.Interval.session:type_name -> lkactor.v1.SessionInfo
+	17, // 19: lkactor.v1.Interval.duration:type_name -> google.protobuf.Duration
+	17, // 20: lkactor.v1.Interval.ended_ago:type_name -> google.protobuf.Duration
+	3,  // 21: lkactor.v1.Interval.cause:type_name -> lkactor.v1.Cause
+	6,  // 22: lkactor.v1.WaitEdge.waiter:type_name -> lkactor.v1.SessionInfo
+	6,  // 23: lkactor.v1.WaitEdge.blocker:type_name -> lkactor.v1.SessionInfo
+	2,  // 24: lkactor.v1.Event.type:type_name -> lkactor.v1.EventType
+	18, // 25: lkactor.v1.Event.time:type_name -> google.protobuf.Timestamp
+	6,  // 26: lkactor.v1.Event.session:type_name -> lkactor.v1.SessionInfo
+	0,  // 27: lkactor.v1.Event.mode:type_name -> lkactor.v1.Mode
+	3,  // 28: lkactor.v1.Event.cause:type_name -> lkactor.v1.Cause
+	13, // 29: lkactor.v1.Event.cycle:type_name -> lkactor.v1.WaitEdge
+	4,  // 30: lkactor.v1.Error.reason:type_name -> lkactor.v1.Reason
+	31, // [31:31] is the sub-list for method output_type
+	31, // [31:31] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_types_proto_init() }
@@ -1450,14 +1561,14 @@ func file_lkactor_v1_types_proto_init() {
 		return
 	}
 	file_lkactor_v1_types_proto_msgTypes[0].OneofWrappers = []any{}
-	file_lkactor_v1_types_proto_msgTypes[8].OneofWrappers = []any{}
+	file_lkactor_v1_types_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lkactor_v1_types_proto_rawDesc), len(file_lkactor_v1_types_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

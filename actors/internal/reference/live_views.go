@@ -28,6 +28,11 @@ func (m *Live) getSession(req *pb.GetSessionRequest) *pb.Response {
 		return reject(pb.Reason_REASON_SESSION_NOT_FOUND)
 	}
 	resp := &pb.GetSessionResponse{Session: m.describeSession(s)}
+	for _, l := range resp.Session.Leases {
+		if len(onLock(m.queue, l.Lock)) > 0 {
+			resp.Contended = first(append(resp.Contended, m.describeLock(l.Lock, maxSummary)), maxSummary)
+		}
+	}
 	return &pb.Response{Result: &pb.Response_GetSession{GetSession: resp}}
 }
 
@@ -97,6 +102,9 @@ func (m *Live) describeLock(name string, limit int) *pb.Lock {
 	lock := &pb.Lock{
 		Name: name, LastToken: m.record(name).counter,
 		HolderCount: uint32(len(holders)), WaiterCount: uint32(len(waiters)),
+	}
+	if len(holders) > 0 {
+		lock.Limit = holders[0].limit
 	}
 	for _, c := range first(holders, limit) {
 		holder := &pb.Holder{Session: c.session.info, Lease: m.describeLease(c), HeldFor: durationpb.New(m.now - c.since)}

@@ -69,6 +69,13 @@ const (
 	LockServiceGetWaitChainProcedure = "/lkactor.v1.LockService/GetWaitChain"
 	// LockServiceListEventsProcedure is the fully-qualified name of the LockService's ListEvents RPC.
 	LockServiceListEventsProcedure = "/lkactor.v1.LockService/ListEvents"
+	// LockServiceListProblemsProcedure is the fully-qualified name of the LockService's ListProblems
+	// RPC.
+	LockServiceListProblemsProcedure = "/lkactor.v1.LockService/ListProblems"
+	// LockServiceGetStatsProcedure is the fully-qualified name of the LockService's GetStats RPC.
+	LockServiceGetStatsProcedure = "/lkactor.v1.LockService/GetStats"
+	// LockServiceGetUserProcedure is the fully-qualified name of the LockService's GetUser RPC.
+	LockServiceGetUserProcedure = "/lkactor.v1.LockService/GetUser"
 	// LockServiceWatchProcedure is the fully-qualified name of the LockService's Watch RPC.
 	LockServiceWatchProcedure = "/lkactor.v1.LockService/Watch"
 	// LockServiceBatchProcedure is the fully-qualified name of the LockService's Batch RPC.
@@ -110,6 +117,12 @@ type LockServiceClient interface {
 	GetWaitChain(context.Context, *pb.GetWaitChainRequest) (*pb.GetWaitChainResponse, error)
 	// ListEvents returns one page of recent events. It is the long-poll form of Watch.
 	ListEvents(context.Context, *pb.ListEventsRequest) (*pb.ListEventsResponse, error)
+	// ListProblems returns the latest deadlocks, expired leases and rejected writes (A6).
+	ListProblems(context.Context, *pb.ListProblemsRequest) (*pb.ListProblemsResponse, error)
+	// GetStats returns totals, recent activity and the sessions that block others (A6).
+	GetStats(context.Context, *pb.GetStatsRequest) (*pb.GetStatsResponse, error)
+	// GetUser returns the caller's name and roles. It needs no leader.
+	GetUser(context.Context, *pb.GetUserRequest) (*pb.GetUserResponse, error)
 	// Watch streams events without gaps or duplicates, or ends with an error (A4).
 	Watch(context.Context, *pb.WatchRequest) (*connect.ServerStreamForClient[pb.WatchResponse], error)
 	// Batch runs independent requests. The first message carries all immediate responses, and
@@ -224,6 +237,24 @@ func NewLockServiceClient(httpClient connect.HTTPClient, baseURL string, opts ..
 			connect.WithSchema(lockServiceMethods.ByName("ListEvents")),
 			connect.WithClientOptions(opts...),
 		),
+		listProblems: connect.NewClient[pb.ListProblemsRequest, pb.ListProblemsResponse](
+			httpClient,
+			baseURL+LockServiceListProblemsProcedure,
+			connect.WithSchema(lockServiceMethods.ByName("ListProblems")),
+			connect.WithClientOptions(opts...),
+		),
+		getStats: connect.NewClient[pb.GetStatsRequest, pb.GetStatsResponse](
+			httpClient,
+			baseURL+LockServiceGetStatsProcedure,
+			connect.WithSchema(lockServiceMethods.ByName("GetStats")),
+			connect.WithClientOptions(opts...),
+		),
+		getUser: connect.NewClient[pb.GetUserRequest, pb.GetUserResponse](
+			httpClient,
+			baseURL+LockServiceGetUserProcedure,
+			connect.WithSchema(lockServiceMethods.ByName("GetUser")),
+			connect.WithClientOptions(opts...),
+		),
 		watch: connect.NewClient[pb.WatchRequest, pb.WatchResponse](
 			httpClient,
 			baseURL+LockServiceWatchProcedure,
@@ -257,6 +288,9 @@ type lockServiceClient struct {
 	listSessions  *connect.Client[pb.ListSessionsRequest, pb.ListSessionsResponse]
 	getWaitChain  *connect.Client[pb.GetWaitChainRequest, pb.GetWaitChainResponse]
 	listEvents    *connect.Client[pb.ListEventsRequest, pb.ListEventsResponse]
+	listProblems  *connect.Client[pb.ListProblemsRequest, pb.ListProblemsResponse]
+	getStats      *connect.Client[pb.GetStatsRequest, pb.GetStatsResponse]
+	getUser       *connect.Client[pb.GetUserRequest, pb.GetUserResponse]
 	watch         *connect.Client[pb.WatchRequest, pb.WatchResponse]
 	batch         *connect.Client[pb.BatchRequest, pb.BatchResponse]
 }
@@ -405,6 +439,33 @@ func (c *lockServiceClient) ListEvents(ctx context.Context, req *pb.ListEventsRe
 	return nil, err
 }
 
+// ListProblems calls lkactor.v1.LockService.ListProblems.
+func (c *lockServiceClient) ListProblems(ctx context.Context, req *pb.ListProblemsRequest) (*pb.ListProblemsResponse, error) {
+	response, err := c.listProblems.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// GetStats calls lkactor.v1.LockService.GetStats.
+func (c *lockServiceClient) GetStats(ctx context.Context, req *pb.GetStatsRequest) (*pb.GetStatsResponse, error) {
+	response, err := c.getStats.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// GetUser calls lkactor.v1.LockService.GetUser.
+func (c *lockServiceClient) GetUser(ctx context.Context, req *pb.GetUserRequest) (*pb.GetUserResponse, error) {
+	response, err := c.getUser.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // Watch calls lkactor.v1.LockService.Watch.
 func (c *lockServiceClient) Watch(ctx context.Context, req *pb.WatchRequest) (*connect.ServerStreamForClient[pb.WatchResponse], error) {
 	return c.watch.CallServerStream(ctx, connect.NewRequest(req))
@@ -450,6 +511,12 @@ type LockServiceHandler interface {
 	GetWaitChain(context.Context, *pb.GetWaitChainRequest) (*pb.GetWaitChainResponse, error)
 	// ListEvents returns one page of recent events. It is the long-poll form of Watch.
 	ListEvents(context.Context, *pb.ListEventsRequest) (*pb.ListEventsResponse, error)
+	// ListProblems returns the latest deadlocks, expired leases and rejected writes (A6).
+	ListProblems(context.Context, *pb.ListProblemsRequest) (*pb.ListProblemsResponse, error)
+	// GetStats returns totals, recent activity and the sessions that block others (A6).
+	GetStats(context.Context, *pb.GetStatsRequest) (*pb.GetStatsResponse, error)
+	// GetUser returns the caller's name and roles. It needs no leader.
+	GetUser(context.Context, *pb.GetUserRequest) (*pb.GetUserResponse, error)
 	// Watch streams events without gaps or duplicates, or ends with an error (A4).
 	Watch(context.Context, *pb.WatchRequest, *connect.ServerStream[pb.WatchResponse]) error
 	// Batch runs independent requests. The first message carries all immediate responses, and
@@ -560,6 +627,24 @@ func NewLockServiceHandler(svc LockServiceHandler, opts ...connect.HandlerOption
 		connect.WithSchema(lockServiceMethods.ByName("ListEvents")),
 		connect.WithHandlerOptions(opts...),
 	)
+	lockServiceListProblemsHandler := connect.NewUnaryHandlerSimple(
+		LockServiceListProblemsProcedure,
+		svc.ListProblems,
+		connect.WithSchema(lockServiceMethods.ByName("ListProblems")),
+		connect.WithHandlerOptions(opts...),
+	)
+	lockServiceGetStatsHandler := connect.NewUnaryHandlerSimple(
+		LockServiceGetStatsProcedure,
+		svc.GetStats,
+		connect.WithSchema(lockServiceMethods.ByName("GetStats")),
+		connect.WithHandlerOptions(opts...),
+	)
+	lockServiceGetUserHandler := connect.NewUnaryHandlerSimple(
+		LockServiceGetUserProcedure,
+		svc.GetUser,
+		connect.WithSchema(lockServiceMethods.ByName("GetUser")),
+		connect.WithHandlerOptions(opts...),
+	)
 	lockServiceWatchHandler := connect.NewServerStreamHandlerSimple(
 		LockServiceWatchProcedure,
 		svc.Watch,
@@ -606,6 +691,12 @@ func NewLockServiceHandler(svc LockServiceHandler, opts ...connect.HandlerOption
 			lockServiceGetWaitChainHandler.ServeHTTP(w, r)
 		case LockServiceListEventsProcedure:
 			lockServiceListEventsHandler.ServeHTTP(w, r)
+		case LockServiceListProblemsProcedure:
+			lockServiceListProblemsHandler.ServeHTTP(w, r)
+		case LockServiceGetStatsProcedure:
+			lockServiceGetStatsHandler.ServeHTTP(w, r)
+		case LockServiceGetUserProcedure:
+			lockServiceGetUserHandler.ServeHTTP(w, r)
 		case LockServiceWatchProcedure:
 			lockServiceWatchHandler.ServeHTTP(w, r)
 		case LockServiceBatchProcedure:
@@ -681,6 +772,18 @@ func (UnimplementedLockServiceHandler) GetWaitChain(context.Context, *pb.GetWait
 
 func (UnimplementedLockServiceHandler) ListEvents(context.Context, *pb.ListEventsRequest) (*pb.ListEventsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("lkactor.v1.LockService.ListEvents is not implemented"))
+}
+
+func (UnimplementedLockServiceHandler) ListProblems(context.Context, *pb.ListProblemsRequest) (*pb.ListProblemsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("lkactor.v1.LockService.ListProblems is not implemented"))
+}
+
+func (UnimplementedLockServiceHandler) GetStats(context.Context, *pb.GetStatsRequest) (*pb.GetStatsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("lkactor.v1.LockService.GetStats is not implemented"))
+}
+
+func (UnimplementedLockServiceHandler) GetUser(context.Context, *pb.GetUserRequest) (*pb.GetUserResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("lkactor.v1.LockService.GetUser is not implemented"))
 }
 
 func (UnimplementedLockServiceHandler) Watch(context.Context, *pb.WatchRequest, *connect.ServerStream[pb.WatchResponse]) error {

@@ -1,0 +1,148 @@
+package sequencer
+
+import (
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// A busy server overwrites the event log within a second. Each lock's timeline and each kind of
+// problem therefore has a buffer of its own, which no other event can push anything out of (A6).
+const (
+	maxTimelineIntervals = 32
+	maxTimelineBytes     = 4 << 10
+	maxProblems          = 1000
+	maxProblemBytes      = 4 << 20
+)
+
+// A recent is a ring buffer that starts small, because every lock has one.
+type recent[T any] struct {
+	ring               []sized[T]
+	oldest, len, bytes int
+}
+
+type sized[T any] struct {
+	item  T
+	bytes int // of the names and metadata that the item keeps in memory
+}
+
+// at returns item i, where 0 is the oldest.
+func (r *recent[T]) at(i int) *sized[T] { return &r.ring[(r.oldest+i)%len(r.ring)] }
+
+// add appends an item, after dropping the older ones that would exceed a limit.
+func (r *recent[T]) add(item T, bytes, maxItems, maxBytes int) {
+	for r.bytes += bytes; r.len == maxItems || r.len > 0 && r.bytes > maxBytes; r.len-- {
+		r.bytes -= r.at(0).bytes
+		*r.at(0) = sized[T]{}
+		r.oldest = (r.oldest + 1) % len(r.ring)
+	}
+	if r.len == len(r.ring) {
+		grown := make([]sized[T], min(max(1, 2*r.len), maxItems))
+		for i := range r.len {
+			grown[i] = *r.at(i)
+		}
+		r.ring, r.oldest = grown, 0
+	}
+	*r.at(r.len) = sized[T]{item, bytes}
+	r.len++
+}
+
+// An interval is a lease that has ended, or a wait if its token is zero.
+type interval struct {
+	client     *lease.Client
+	token      lease.Token
+	start, end lease.Instant
+	cause      lease.Cause
+	revoked    bool
+}
+
+// recordIntervals adds the leases and waits that events end to the lock's timeline.
+func (l *lockRecord) recordIntervals(events []lease.Event) {
+	for i := range events {
+		switch e := &events[i]; {
+		case e.Type == lease.EventLeaseEnded, e.Type == lease.EventWithdrawn:
+			l.addInterval(interval{e.Client, e.Token, e.Since, e.At, e.Cause, e.Revoked}, sessionSize(e.Client))
+		case e.FromQueue: // the session counts when its lease ends
+			l.addInterval(interval{client: e.Client, start: e.At.Add(-e.Waited), end: e.At}, 0)
+		}
+	}
+}
+
+func (l *lockRecord) addInterval(x interval, bytes int) {
+	if l.timeline == nil {
+		l.timeline = new(recent[interval])
+	}
+	l.timeline.add(x, bytes, maxTimelineIntervals, maxTimelineBytes)
+}
+
+func (v view) timeline(lock string) (out []*pb.Interval) {
+	l := v.m.locks.get(lock)
+	if l == nil || l.timeline == nil {
+		return nil
+	}
+	for i := range l.timeline.len {
+		x := l.timeline.at(i).item
+		out = append(out, &pb.Interval{
+			Session:  clientToProto(x.client),
+			Token:    int64(x.token),
+			Duration: durationpb.New(time.Duration(x.end.Sub(x.start))),
+			EndedAgo: v.since(x.end),
+			Cause:    pb.Cause(x.cause),
+			Revoked:  x.revoked,
+		})
+	}
+	return out
+}
+
+type problems struct{ deadlocks, expiries, rejectedWrites recent[problem] }
+
+type problem struct {
+	loggedEvent
+	revision uint64
+}
+
+// recordProblem retains e, the newest event, if it is a problem.
+func (s *liveState) recordProblem(e *lease.Event) {
+	var buffer *recent[problem]
+	bytes := len(e.Lock)
+	switch {
+	case e.Type == lease.EventDeadlock:
+		buffer, bytes = &s.problems.deadlocks, bytes+sessionSize(e.Client)
+		for _, edge := range e.Detail.Deadlock.Through {
+			bytes += len(edge.Lock) + sessionSize(edge.Blocker)
+		}
+	case e.Type == lease.EventLeaseEnded && (e.Cause == lease.CauseExpired || e.Cause == lease.CauseSessionExpired):
+		buffer, bytes = &s.problems.expiries, bytes+sessionSize(e.Client)
+	case e.Type == lease.EventWriteRejected:
+		buffer, bytes = &s.problems.rejectedWrites, bytes+len(e.Detail.Key)
+	default:
+		return
+	}
+	buffer.add(problem{loggedEvent{*e, s.epoch}, s.events.revision}, bytes, maxProblems, maxProblemBytes)
+}
+
+func (v view) listProblems(req *pb.ListProblemsRequest) *pb.Response {
+	filter := newEventFilter(&pb.ListEventsRequest{Prefix: req.GetLock(), SessionId: req.GetSessionId()}, v.user)
+	list := func(buffer *recent[problem]) []*pb.Event {
+		p := page[*pb.Event]{limit: req.GetPageSize(), bytes: maxPageBytes * 2 / 3} // three lists share a page
+		for i := buffer.len - 1; i >= 0 && !p.full(); i-- {
+			v.m.live.examined++
+			x := &buffer.at(i).item
+			if filter.matches(&x.loggedEvent) && (req.GetLock() == "" || x.Lock == req.Lock) &&
+				(req.GetMaxRevision() == 0 || x.revision <= req.MaxRevision) {
+				e := x.toProto(x.revision)
+				redactCycle(e.Cycle, v.user)
+				p.add(e)
+			}
+		}
+		return p.items
+	}
+	all := &v.m.live.problems
+	resp := &pb.ListProblemsResponse{
+		Deadlocks: list(&all.deadlocks), Expiries: list(&all.expiries), RejectedWrites: list(&all.rejectedWrites),
+	}
+	return &pb.Response{Result: &pb.Response_ListProblems{ListProblems: resp}}
+}

@@ -1,0 +1,184 @@
+package sequencer
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+const (
+	samplePeriod = 5 * time.Second
+	numSamples   = 60
+	// maxSurveyed limits the locks and holders that GetStats examines to the cost of one page.
+	maxSurveyed = maxPageBytes / examinedLeaseBytes
+)
+
+// activity is a ring of the current sample and the numSamples before it.
+type activity [numSamples + 1]sample
+
+type sample struct {
+	period    int64 // counted from instant 0
+	grants    uint32
+	totalWait float64 // in nanoseconds; an int64 could overflow
+	maxWait   lease.Duration
+}
+
+func periodOf(t lease.Instant) int64 { return int64(t) / int64(samplePeriod) }
+
+// record counts e if it is a grant.
+func (a *activity) record(e *lease.Event) {
+	if e.Type != lease.EventGranted {
+		return
+	}
+	period := periodOf(e.At)
+	s := &a[period%int64(len(a))]
+	if s.period != period {
+		*s = sample{period: period}
+	}
+	s.grants, s.totalWait, s.maxWait = s.grants+1, s.totalWait+float64(e.Waited), max(s.maxWait, e.Waited)
+}
+
+// samples returns the periods that are complete at now.
+func (a *activity) samples(now lease.Instant) (out []*pb.GetStatsResponse_Sample) {
+	for period := periodOf(now) - numSamples; period < periodOf(now); period++ {
+		var s sample
+		if period >= 0 && a[period%int64(len(a))].period == period {
+			s = a[period%int64(len(a))]
+		}
+		out = append(out, &pb.GetStatsResponse_Sample{
+			Grants:   s.grants,
+			MeanWait: durationpb.New(time.Duration(s.totalWait / float64(max(s.grants, 1)))),
+			MaxWait:  durationpb.New(time.Duration(s.maxWait)),
+		})
+	}
+	return out
+}
+
+func (v view) getStats() *pb.Response {
+	live := v.m.live
+	resp := &pb.GetStatsResponse{SamplePeriod: durationpb.New(samplePeriod)}
+	s := survey{view: v, chains: make(map[*lockRecord]chain), byClient: make(map[*lease.Client]*blocker)}
+	visit := func(lock string) bool {
+		s.visit(v.m.locks.get(lock))
+		return !s.truncated
+	}
+	if v.sees("") {
+		resp.Totals = &pb.GetStatsResponse_Totals{
+			Sessions:       uint32(v.m.clients.len()),
+			HeldLocks:      uint32(live.locks.inUse.Len()),
+			ContendedLocks: uint32(live.locks.contended.Len()),
+			Waiters:        uint32(v.m.waiters),
+		}
+		resp.Samples = live.activity.samples(v.at)
+		live.locks.queues.Ascend(func(q queueKey) bool { return visit(q.lock) })
+	} else {
+		for _, prefix := range v.user.Visible("") {
+			live.locks.contended.AscendGreaterOrEqual(prefix, func(lock string) bool {
+				return strings.HasPrefix(lock, prefix) && visit(lock)
+			})
+		}
+	}
+	live.examined += s.examined
+	resp.Blockers = s.rank(1, func(b *blocker) int { return b.waiters })
+	resp.Roots = s.rank(2, func(b *blocker) int { return b.chainLength })
+	resp.Truncated = s.truncated
+	return &pb.Response{Result: &pb.Response_GetStats{GetStats: resp}}
+}
+
+// A survey finds the sessions that block others. It looks only at contended locks, once each.
+type survey struct {
+	view
+	chains    map[*lockRecord]chain // the longest that starts at each visited lock
+	blockers  []*blocker
+	byClient  map[*lease.Client]*blocker
+	examined  int
+	truncated bool
+}
+
+// A chain is a number of sessions of which each waits for the next, and the last one for root.
+type chain struct {
+	length int
+	root   *blocker
+}
+
+type blocker struct {
+	client      *clientRecord
+	lock        *lockRecord // the one with the longest queue
+	waiters     int
+	since       lease.Instant // when the earliest of them was queued
+	chainLength int
+	chainStart  *lease.Client
+}
+
+// visit credits the holders of a contended lock with its waiters, and returns the longest chain
+// that starts with one of those waiters. The wait-for graph has no cycle between commands (D3).
+func (s *survey) visit(l *lockRecord) chain {
+	longest, visited := s.chains[l]
+	if visited {
+		return longest
+	}
+	if s.examined >= maxSurveyed {
+		s.truncated = true
+		return chain{}
+	}
+	holders := min(l.NumHolders(), maxSummaryItems)
+	s.examined += 1 + holders
+	head := first(l.Waiters())
+	for h := range l.Holders() {
+		if holders--; holders < 0 {
+			break
+		}
+		b := s.credit(h.Client, l, head.Since)
+		rest := chain{root: b}
+		if next := b.client.Waiting(); next != "" && s.sees(next) {
+			rest = cmp.Or(s.visit(s.m.locks.get(next)), rest)
+		}
+		if rest.length >= longest.length {
+			longest = chain{rest.length + 1, rest.root}
+		}
+	}
+	if root := longest.root; root != nil && longest.length > root.chainLength {
+		root.chainLength, root.chainStart = longest.length, head.Client
+	}
+	s.chains[l] = longest
+	return longest
+}
+
+// credit adds the queue of l, whose head has waited since the given instant, to one of its holders.
+func (s *survey) credit(holder *lease.Client, l *lockRecord, since lease.Instant) *blocker {
+	b := s.byClient[holder]
+	if b == nil {
+		b = &blocker{client: s.m.clients.at(holder.Index), lock: l, since: since}
+		s.byClient[holder], s.blockers = b, append(s.blockers, b)
+	}
+	if l.NumWaiters() > b.lock.NumWaiters() {
+		b.lock = l
+	}
+	b.waiters, b.since = b.waiters+l.NumWaiters(), min(b.since, since)
+	return b
+}
+
+// rank returns the blockers with the highest scores, omitting those below minScore.
+func (s *survey) rank(minScore int, score func(*blocker) int) (out []*pb.GetStatsResponse_Blocker) {
+	ranked := slices.DeleteFunc(slices.Clone(s.blockers), func(b *blocker) bool { return score(b) < minScore })
+	slices.SortFunc(ranked, func(a, b *blocker) int {
+		return cmp.Or(score(b)-score(a), cmp.Compare(a.since, b.since), cmp.Compare(a.client.id.Age, b.client.id.Age))
+	})
+	for _, b := range ranked[:min(len(ranked), maxSummaryItems)] {
+		out = append(out, &pb.GetStatsResponse_Blocker{
+			Holder:        s.holder(b.client.Lease(b.lock.Name())),
+			DirectWaiters: uint32(b.waiters),
+			LongestWait:   s.since(b.since),
+			WaitingFor:    s.waitingFor(b.client),
+			ChainLength:   uint32(b.chainLength),
+			ChainStart:    clientToProto(b.chainStart),
+		})
+	}
+	return out
+}
