@@ -80,11 +80,25 @@ func TestOnlyProbesAndConsoleArePublic(t *testing.T) {
 		key, path string
 		want      int
 	}{
+		{"", "/console/main.js", 200}, {"", "/console/", 401}, {"", "/console/../metrics", 401},
 		{"", "/", 200}, {"", "/healthz", 200}, {"", "/readyz", 200}, {"", "/unknown", 401}, {"", "/readyz/../metrics", 401},
 		{"", "/metrics", 401}, {"admin:team/", "/metrics", 403}, {"viewer", "/metrics", 200},
 	} {
 		if got := h.as(c.key).getStatus(c.path); got != c.want {
 			t.Errorf("GET %s as %q: got %d, want %d", c.path, c.key, got, c.want)
+		}
+	}
+}
+
+func TestConsoleHasStrictPolicy(t *testing.T) {
+	h := start(t, Config{})
+	resp, err := h.client.Get(h.url())
+	check(t, err)
+	defer resp.Body.Close()
+	policy := resp.Header.Get("Content-Security-Policy")
+	for _, want := range []string{"default-src 'none';", "script-src 'self';", "frame-ancestors 'none';", "trusted-types 'none'"} {
+		if !strings.Contains(policy, want) || strings.Contains(policy, "unsafe") {
+			t.Errorf("got the policy %q, want %q and nothing unsafe", policy, want)
 		}
 	}
 }

@@ -1,32 +1,48 @@
 package server
 
 import (
-	"crypto/sha256"
-	_ "embed"
-	"encoding/base64"
-	"io"
+	"embed"
+	"io/fs"
 	"net/http"
 	"strings"
 )
 
-// consolePage is the web console, an ordinary client of the JSON API.
+// consoleFiles is the web console, an ordinary client of the JSON API. See docs/CONSOLE.md.
 //
-//go:embed console.html
-var consolePage string
+//go:embed console
+var consoleFiles embed.FS
+
+// consolePolicy allows only the console's own files, and makes the browser reject any attempt to
+// parse a string as HTML.
+const consolePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
+	"require-trusted-types-for 'script'; trusted-types 'none'"
 
 // loginCookie holds the API key of a console user. Scripts cannot read it, and browsers do not
 // send it with cross-site requests.
 const loginCookie = "lkactor_api_key"
 
 func registerConsole(open, protected *http.ServeMux) {
-	policy := "default-src 'none'; connect-src 'self'; frame-ancestors 'none'" +
-		"; script-src " + inlineHash("script") + "; style-src " + inlineHash("style")
-	open.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "text/html; charset=utf-8")
-		w.Header().Set("Content-Security-Policy", policy)
-		_, _ = io.WriteString(w, consolePage)
+	_ = fs.WalkDir(consoleFiles, "console", func(name string, entry fs.DirEntry, _ error) error {
+		if name == "console/index.html" {
+			open.Handle("GET /{$}", consoleFile(name))
+		} else if !entry.IsDir() {
+			open.Handle("GET /"+name, consoleFile(name))
+		}
+		return nil
 	})
 	protected.HandleFunc("POST /login", login)
+	protected.HandleFunc("DELETE /login", logout)
+}
+
+func consoleFile(name string) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Security-Policy", consolePolicy)
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		w.Header().Set("Cache-Control", "no-cache") // an upgrade must replace all files together
+		r.Header.Del("Range")                       // many ranges would be expensive for an anonymous request
+		http.ServeFileFS(w, r, consoleFiles, name)
+	}
 }
 
 // login stores the request's API key in a cookie.
@@ -41,18 +57,13 @@ func login(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
+func logout(w http.ResponseWriter, _ *http.Request) {
+	http.SetCookie(w, &http.Cookie{Name: loginCookie, Path: "/", MaxAge: -1})
+}
+
 // applyLoginCookie sets a missing Authorization header from the cookie.
 func applyLoginCookie(r *http.Request) {
 	if cookie, err := r.Cookie(loginCookie); err == nil && r.Header.Get("Authorization") == "" {
 		r.Header.Set("Authorization", "Bearer "+cookie.Value)
 	}
-}
-
-// inlineHash returns the Content-Security-Policy source that allows the page's element with the
-// given tag.
-func inlineHash(tag string) string {
-	_, text, _ := strings.Cut(consolePage, "<"+tag+">")
-	text, _, _ = strings.Cut(text, "</"+tag+">")
-	sum := sha256.Sum256([]byte(text))
-	return "'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "'"
 }

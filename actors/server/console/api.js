@@ -1,0 +1,74 @@
+// The JSON form of the public API. 64-bit integers arrive as strings, and durations as strings such as "1.5s".
+
+const timeoutMillis = 8000;
+// The Date header has a resolution of one second, so a smaller difference between the clocks is not measurable.
+const minSkewMillis = 3000;
+
+let skewMillis = 0;
+
+/** The name of a lock or session that the user may not see. */
+export const redacted = "(redacted)";
+
+/** Returns the server's wall-clock time in milliseconds, even if the browser's clock is wrong. */
+export const serverNow = () => Date.now() + skewMillis;
+
+/** A failed call. Its code is that of the Connect protocol, or "unreachable" if no lkactor server responded. */
+class APIError extends Error {
+  constructor(code, message) {
+    super(message);
+    this.code = code;
+  }
+}
+
+async function send(path, options) {
+  let response, body;
+  try {
+    response = await fetch(path, { ...options, signal: AbortSignal.timeout(timeoutMillis) });
+    body = JSON.parse((await response.text()) || "{}");
+  } catch {
+    throw new APIError("unreachable", response ? `HTTP status ${response.status}` : "no response");
+  }
+  if (!response.ok) throw new APIError(body.code ?? "unreachable", body.message ?? `HTTP status ${response.status}`);
+  const skew = Date.parse(response.headers.get("Date")) - Date.now();
+  skewMillis = Math.abs(skew) >= minSkewMillis ? skew : 0;
+  return body;
+}
+
+const service =
+  (name) =>
+  (method, request = {}) =>
+    send(`lkactor.v1.${name}/${method}`, {
+      method: "POST",
+      headers: { "Content-Type": "application/json" },
+      body: JSON.stringify(request),
+    });
+
+/** Calls a method of LockService and returns its response. It throws an APIError. */
+export const call = service("LockService");
+
+/** Like call, for AdminService. */
+export const callAdmin = service("AdminService");
+
+/** Returns a rejection handler that turns an error with one of the given codes into null. */
+export const ignore =
+  (...codes) =>
+  (error) => {
+    if (!codes.includes(error.code)) throw error;
+    return null;
+  };
+
+/** Has the server store an API key in a cookie that scripts cannot read. */
+export async function login(key) {
+  if (/[^ -~]/.test(key)) throw new APIError("unauthenticated", "invalid API key"); // not valid in a header
+  await send("login", { method: "POST", headers: { Authorization: `Bearer ${key}` } });
+}
+
+/** Has the server delete that cookie. */
+export const logout = () => send("login", { method: "DELETE" });
+
+/** Reports whether a user is an admin of a lock or, if lock is empty, of the cluster. */
+export const isAdmin = (user, lock) =>
+  Object.entries(user.roles).some(([prefix, role]) => role === "admin" && lock.startsWith(prefix));
+
+/** Reports whether a user has a role on the empty prefix. */
+export const seesCluster = (user) => Object.hasOwn(user.roles, "");

@@ -1,0 +1,48 @@
+import { serverNow } from "./api.js";
+
+/** Escapes the characters that are invisible or reorder text, with which one name could pose as another. */
+export const printable = (text) =>
+  text.replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, (character) => `\\u{${character.codePointAt(0).toString(16)}}`);
+
+/** Converts a duration of the API, or a number, to seconds. */
+export const seconds = (value) => parseFloat(value ?? 0);
+
+/** Returns the seconds that have passed since a timestamp of the API. */
+export const secondsSince = (time) => Math.max(0, serverNow() - Date.parse(time)) / 1000;
+
+const units = [
+  ["d", 86400],
+  ["h", 3600],
+  ["m", 60],
+  ["s", 1],
+];
+
+/** Formats a duration with at most two units: "250ms", "4m 5s", "2h". */
+export function duration(value) {
+  const total = seconds(value);
+  if (total < 0.0005) return total > 0 ? "<1ms" : "0s";
+  if (total < 0.9995) return `${Math.round(total * 1000)}ms`;
+  const whole = Math.round(total);
+  const largest = units.findIndex(([, size]) => whole >= size);
+  return units
+    .map(([unit, size], i) => [Math.floor((whole % (units[i - 1]?.[1] ?? Infinity)) / size), unit])
+    .slice(largest, largest + 2)
+    .filter(([n]) => n > 0)
+    .map(([n, unit]) => n + unit)
+    .join(" ");
+}
+
+/** Formats a number of seconds in the past. */
+export const ago = (value) => (seconds(value) < 1 ? "just now" : `${duration(value)} ago`);
+
+/** Formats a number with thousands separators and at most one decimal. */
+export const number = (n) => n.toLocaleString("en-US", { maximumFractionDigits: 1 });
+
+/** Formats a number with a noun that has a regular plural. */
+export const count = (n, noun) => `${number(n)} ${noun}${n === 1 ? "" : "s"}`;
+
+/** Converts an enum value such as "CAUSE_SESSION_EXPIRED" to "session expired". */
+export const enumText = (value) => value.toLowerCase().split("_").slice(1).join(" ");
+
+/** Converts a fraction to a CSS percentage. */
+export const percent = (fraction) => `${(100 * fraction).toFixed(2)}%`;

@@ -1,0 +1,130 @@
+// The entry point. It owns all state, polls the server for the current page, and renders after every change.
+//
+// A page is a module with these exports:
+//   section          the item of the navigation bar that it belongs to
+//   title(app, data) its name; data is undefined while it loads
+//   load(params)     fetches its data
+//   view(app, data)  returns its content
+
+import { call, callAdmin, ignore, seesCluster } from "./api.js";
+import { render } from "./dom.js";
+import { printable } from "./format.js";
+import * as deadlock from "./pages/deadlock.js";
+import * as lock from "./pages/lock.js";
+import * as locks from "./pages/locks.js";
+import * as overview from "./pages/overview.js";
+import * as problems from "./pages/problems.js";
+import * as search from "./pages/search.js";
+import * as session from "./pages/session.js";
+import * as sessions from "./pages/sessions.js";
+import { poll } from "./poll.js";
+import { currentRoute, href } from "./route.js";
+import { header } from "./ui/header.js";
+import { errorState, isTransient, loadingState, loginState, outageBanner, unknownPage } from "./ui/states.js";
+
+const pages = new Map(Object.entries({ "": overview, locks, lock, sessions, session, problems, deadlock, search }));
+
+/** What views may read and call. */
+const app = {
+  /** The parameters in the URL. */
+  params: {},
+  /** The response of GetUser, once it is known. */
+  user: undefined,
+  /** The cluster's status. It is null for an in-memory server, and undefined if it is unknown. */
+  cluster: undefined,
+  /** Why the last attempt to load the page failed, if it did. */
+  error: undefined,
+  /** Loads the page again without waiting for the next poll. */
+  reload,
+  /** Changes parameters, keeping the focus and adding nothing to the browser's history. */
+  setParams(changes) {
+    app.params = { ...app.params, ...changes };
+    history.replaceState(null, "", href(currentRoute().page, app.params));
+    reload();
+  },
+};
+
+let page;
+let loaded; // {data, time} of the last successful load
+let stopPage;
+let stopCluster;
+
+function draw() {
+  const title = needsLogin() ? "Sign in" : page.title(app, loaded?.data);
+  document.title = `${printable(title)} · lkactor`;
+  render(document.getElementById("header"), header(app, page.section));
+  render(document.getElementById("banner"), loaded && app.error && outageBanner(app.error, loaded.time));
+  render(document.getElementById("page"), content(title));
+}
+
+const needsLogin = () => app.error?.code === "unauthenticated";
+
+function content(title) {
+  if (needsLogin()) return loginState(app);
+  if (loaded) return page.view(app, loaded.data);
+  return app.error ? errorState(app) : loadingState(title);
+}
+
+function reload() {
+  stopPage?.();
+  stopPage = poll(async () => {
+    const [user, data] = await Promise.allSettled([call("GetUser"), page.load(app.params)]);
+    app.user = user.value ?? app.user;
+    if (user.reason ?? data.reason) throw user.reason ?? data.reason;
+    return data.value;
+  }, onLoad);
+}
+
+function onLoad({ value, error }) {
+  app.error = error;
+  if (!error) loaded = { data: value, time: new Date() };
+  else if (!isTransient(error)) loaded = undefined;
+  if (needsLogin()) {
+    app.user = undefined;
+    stopPage(); // the server logs every failed attempt
+  }
+  pollCluster(app.user !== undefined && seesCluster(app.user));
+  draw();
+  document.getElementById("key")?.focus();
+}
+
+// The status has a poll of its own: it is slow while a member is frozen, and it works while there is no leader.
+function pollCluster(enabled) {
+  if (enabled) {
+    stopCluster ??= poll(
+      () => callAdmin("GetClusterStatus").catch(ignore("failed_precondition")),
+      ({ value }) => {
+        app.cluster = value && value.cluster;
+        draw();
+      },
+    );
+  } else {
+    stopCluster?.();
+    stopCluster = app.cluster = undefined;
+  }
+}
+
+function navigate() {
+  const route = currentRoute();
+  page = pages.get(route.page) ?? unknownPage;
+  app.params = route.params;
+  loaded = app.error = undefined;
+  document.getElementById("dialog").close();
+  draw();
+  reload();
+}
+
+addEventListener("hashchange", () => {
+  navigate();
+  scrollTo(0, 0);
+  document.getElementById("main").focus({ preventScroll: true });
+});
+
+addEventListener("keydown", (event) => {
+  if (event.key === "/" && !event.ctrlKey && !event.metaKey && !event.target.closest("input, dialog")) {
+    event.preventDefault();
+    document.getElementById("search")?.select();
+  }
+});
+
+navigate();

@@ -1,0 +1,89 @@
+import { call } from "../api.js";
+import { h } from "../dom.js";
+import { href } from "../route.js";
+import { badge, card, columns, heading, muted, none, note, table } from "../ui/components.js";
+import { graph, lockNode, sessionNode } from "../ui/graph.js";
+import { lockLink, sessionLink, sessionOnHost } from "../ui/names.js";
+import { when } from "../ui/problems.js";
+import { fullPage } from "../ui/states.js";
+
+export const section = "problems";
+
+export const title = () => "Deadlock";
+
+export async function load({ revision }) {
+  const { deadlocks } = await call("ListProblems", { maxRevision: revision, pageSize: 1 });
+  return deadlocks.find((event) => event.revision === revision);
+}
+
+export function view(app, event) {
+  if (!event) {
+    const text = h("p", {}, "The server keeps only the latest deadlocks. Its log and history files have older ones.");
+    return fullPage("cycle", "This deadlock is not available", text);
+  }
+  // The cycle normally starts at the victim and leads back to it. The server shortens a long one, and gives the later
+  // victims of one acquire the cycle of an earlier one.
+  const { session: victim, cycle } = event;
+  const closed = cycle.at(-1).blocker.id === cycle[0].waiter.id && cycle[0].waiter.id !== "";
+  const remarks = [
+    !closed && note("This is only a part of the cycle."),
+    cycle[0].waiter.id !== victim.id && note("One acquire caused many victims. This is the cycle of an earlier one."),
+  ];
+  return [
+    heading("Deadlock", { parent: { text: "Problems", href: href("problems") }, status: muted(when(event)) }),
+    columns(card("Cycle", null, cycleGraph(victim, cycle, closed), remarks), explanation(event)),
+  ];
+}
+
+// A redacted edge hides its waiter, but the edge before it may name that session.
+const waiterAt = (cycle, i) => (cycle[i].waiter.id || i === 0 ? cycle[i].waiter : cycle[i - 1].blocker);
+
+function cycleGraph(victim, cycle, closed) {
+  const node = (session, edge) =>
+    sessionNode(session, {
+      via: edge?.token === "0" && session.id ? "behind" : "held by",
+      detail: session.id && `age ${session.age}`,
+      ...(session.id === victim.id && { tone: "root", tag: "Victim" }),
+    });
+  const steps = cycle.flatMap((edge, i) => [node(waiterAt(cycle, i), cycle[i - 1]), lockNode(edge.lock)]);
+  if (!closed) steps.push(node(cycle.at(-1).blocker, cycle.at(-1)));
+  const edges = steps.slice(1).map((_, i) => [i, i + 1]);
+  return graph("Cycle", new Map(steps.entries()), edges, { loop: closed });
+}
+
+function explanation({ session: victim, lock, cycle }) {
+  const members = new Map([victim, ...cycle.map((_, i) => waiterAt(cycle, i))].map((session) => [session.id, session]));
+  members.delete("");
+  const isBystander = cycle.some(({ blocker, token }) => blocker.id === victim.id && token === "0");
+  const paragraph = (...text) => h("p", { class: "prose" }, text);
+  return [
+    card(
+      "Why this victim",
+      null,
+      paragraph(
+        h("strong", {}, sessionOnHost(victim)),
+        " was the youngest session on the cycle. Sessions are numbered as they open, and the highest age is aborted.",
+        isBystander && " It was on the cycle only because another session was queued behind it.",
+      ),
+      table(
+        [...members.values()].sort((a, b) => b.age - a.age),
+        (session) => session.id,
+        [
+          ["Session", sessionLink],
+          ["Outcome", ({ id }) => (id === victim.id ? badge("bad", "aborted") : none()), "fit"],
+          ["Age", ({ age }) => age, "number"],
+        ],
+      ),
+    ),
+    card(
+      "What happened next",
+      null,
+      paragraph(
+        "Its request for ",
+        lockLink(lock),
+        " was withdrawn, which broke the cycle, and its leases were revoked.",
+      ),
+      paragraph("Jobs that acquire their locks in name order never deadlock."),
+    ),
+  ];
+}

@@ -1,0 +1,127 @@
+import { call, ignore, isAdmin } from "../api.js";
+import { h } from "../dom.js";
+import { ago, duration, enumText, number } from "../format.js";
+import { href } from "../route.js";
+import { rootCallout } from "../ui/chain.js";
+import { badge, card, columns, heading, icon, none, note, omitted, table, tiles } from "../ui/components.js";
+import { lockMode, pageSize, revokedMark } from "../ui/lists.js";
+import { fullName, host, metadata, sessionLink, sessionOnHost } from "../ui/names.js";
+import { allProblems, problemList } from "../ui/problems.js";
+import { clearMinHoldButton, revokeLeaseButton } from "../ui/revoke.js";
+import { endedBadly, timeline, timelineLegend } from "../ui/timeline.js";
+
+const problemsPerKind = 5;
+
+export const section = "locks";
+
+export const title = ({ params }) => params.name ?? "Lock";
+
+export async function load({ name }) {
+  const [{ lock, timeline: intervals }, problems] = await Promise.all([
+    call("GetLock", { lock: name, timeline: true }),
+    call("ListProblems", { lock: name, pageSize: problemsPerKind }),
+  ]);
+  // The first waiter may have moved on since GetLock.
+  const sessionId = lock.waiters[0]?.session.id;
+  const chain =
+    sessionId && (await call("GetWaitChain", { sessionId }).catch(ignore("not_found", "permission_denied")));
+  const holderIsWaiting = chain?.links.length > 1 && chain.links[0].lock.name === name;
+  return { lock, intervals, problems, chain: holderIsWaiting && chain };
+}
+
+export function view(app, { lock, intervals, problems, chain }) {
+  const hasTimeline = intervals.length > 0 || lock.holderCount > 0 || lock.waiterCount > 0;
+  return [
+    heading(fullName(lock.name), {
+      parent: { text: "Locks", href: href("locks") },
+      status: lockMode(lock),
+      actions:
+        chain &&
+        h("a", { class: "button", href: href("session", { id: lock.waiters[0].session.id }) }, "Show wait chain"),
+    }),
+    chain && rootCallout(app, chain),
+    lock.minHold && minHoldCallout(app, lock),
+    tiles([
+      { label: "Holders", value: number(lock.holderCount) + (lock.limit ? ` of ${number(lock.limit)}` : "") },
+      { label: "Waiters", value: number(lock.waiterCount) },
+      { label: "Longest wait", value: lock.waiterCount ? duration(lock.waiters[0].waitedFor) : "–" },
+      { label: "Last token", value: lock.lastToken },
+    ]),
+    lock.holderCount > 0 && holdersCard(app, lock),
+    lock.waiterCount > 0 && queueCard(lock),
+    hasTimeline && card("Timeline", timelineLegend(), timeline(lock, intervals, problems.rejectedWrites)),
+    columns(
+      historyCard(intervals),
+      card("Recent problems", null, problemList(allProblems(problems), problems.expiries)),
+    ),
+  ];
+}
+
+function minHoldCallout(app, lock) {
+  const { session, remaining } = lock.minHold;
+  const text = [sessionOnHost(session), ` has finished, but the lock stays unavailable for ${duration(remaining)}.`];
+  const cause = h("div", { class: "cause" }, h("p", {}, text), clearMinHoldButton(app, lock));
+  return h(
+    "section",
+    { class: "callout waiting", key: "hold" },
+    icon("clock"),
+    h("div", {}, h("h2", {}, "Minimum hold"), cause),
+  );
+}
+
+function holdersCard(app, lock) {
+  const holders = lock.holders.slice(0, pageSize);
+  return card(
+    "Holders",
+    null,
+    table(holders, ({ lease }) => lease.token, [
+      ["Session", ({ session, lease }) => [sessionLink(session), revokedMark(lease)]],
+      ["Host", ({ session }) => host(session)],
+      ["Metadata", ({ session }) => metadata(session), "optional"],
+      lock.limit > 0 && ["Slot", ({ lease }) => lease.slot ?? none(), "number"],
+      ["Token", ({ lease }) => lease.token, "number"],
+      ["Held for", ({ heldFor }) => duration(heldFor), "number"],
+      ["Expires in", ({ lease }) => duration(lease.remaining), "number"],
+      isAdmin(app.user, lock.name) && ["Action", (holder) => revokeLeaseButton(app, holder), "number action"],
+    ]),
+    omitted(holders.length, lock.holderCount),
+  );
+}
+
+function queueCard(lock) {
+  const waiters = lock.waiters.slice(0, pageSize);
+  return card(
+    "Queue",
+    "First come, first served",
+    table(waiters, ({ session }) => session.id, [
+      ["Session", ({ session, position }) => [h("span", { class: "position" }, position), sessionLink(session)]],
+      ["Host", ({ session }) => host(session)],
+      ["Metadata", ({ session }) => metadata(session), "optional"],
+      ["Mode", ({ mode, limit }) => (limit ? `semaphore of ${limit}` : enumText(mode)), "fit"],
+      ["Waiting for", ({ waitedFor }) => duration(waitedFor), "number"],
+    ]),
+    omitted(waiters.length, lock.waiterCount),
+  );
+}
+
+function historyCard(intervals) {
+  const ended = intervals.filter(({ cause }) => cause !== "CAUSE_UNSPECIFIED").reverse();
+  if (!ended.length) return card("History", null, note("No lease has ended recently."));
+  const outcome = (interval) => {
+    const cause = enumText(interval.cause);
+    const prefix = interval.token === "0" ? "left queue: " : interval.revoked && cause !== "revoked" && "revoked, ";
+    return badge(endedBadly(interval) ? "bad" : "neutral", prefix, cause);
+  };
+  return card(
+    "History",
+    null,
+    table(ended, ({ session, token }) => `${session.id} ${token}`, [
+      ["Session", ({ session }) => sessionLink(session)],
+      ["Host", ({ session }) => host(session)],
+      ["Outcome", outcome, "fit"],
+      ["Token", ({ token }) => (token === "0" ? none() : token), "number"],
+      ["Duration", (interval) => duration(interval.duration), "number"],
+      ["Ended", ({ endedAgo }) => ago(endedAgo), "number"],
+    ]),
+  );
+}

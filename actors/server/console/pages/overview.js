@@ -1,0 +1,121 @@
+import { call } from "../api.js";
+import { h } from "../dom.js";
+import { duration, number, percent, seconds } from "../format.js";
+import { href } from "../route.js";
+import { chart } from "../ui/chart.js";
+import { clusterCard } from "../ui/cluster.js";
+import { badge, card, columns, heading, muted, note, table, tiles } from "../ui/components.js";
+import { host, lockLink, sessionLink } from "../ui/names.js";
+import { allProblems, problemList } from "../ui/problems.js";
+import { firstLock } from "../ui/states.js";
+
+const problemsPerKind = 2;
+const maxChainDots = 10;
+// The figures above the charts cover this many samples.
+const recentSamples = 12;
+
+export const section = "";
+
+export const title = () => "Overview";
+
+export async function load() {
+  const [stats, problems] = await Promise.all([call("GetStats"), call("ListProblems", { pageSize: problemsPerKind })]);
+  const inUse = stats.totals?.heldLocks ?? (await call("ListLocks", { pageSize: 1 })).locks.length;
+  return { stats, problems, inUse };
+}
+
+export function view(app, { stats, problems, inUse }) {
+  const empty = h("div", { class: "card", key: "empty" }, firstLock("No lock is in use", app.user));
+  const problemsCard = card(
+    "Recent problems",
+    h("a", { href: href("problems") }, "Show all"),
+    problemList(allProblems(problems), problems.expiries),
+  );
+  return [
+    heading("Overview", { status: !stats.totals && muted("Totals and charts require a role on the empty prefix.") }),
+    stats.totals && [
+      totalTiles(stats.totals),
+      h("div", { class: "thirds", key: "thirds" }, charts(stats), clusterCard(app.cluster)),
+    ],
+    columns(inUse ? [stats.roots.length > 0 && chainsCard(stats), blockersCard(stats)] : empty, problemsCard),
+  ];
+}
+
+const totalTiles = (totals) =>
+  tiles([
+    { label: "Sessions", value: number(totals.sessions), href: href("sessions") },
+    { label: "Held locks", value: number(totals.heldLocks), href: href("locks") },
+    { label: "Contended locks", value: number(totals.contendedLocks), href: href("locks", { contended: "1" }) },
+    { label: "Waiters", value: number(totals.waiters), href: href("locks", { contended: "1" }) },
+  ]);
+
+function charts({ samples, samplePeriod }) {
+  const period = seconds(samplePeriod);
+  const recent = samples.slice(-recentSamples);
+  const grants = recent.reduce((sum, sample) => sum + sample.grants, 0);
+  const waited = recent.reduce((sum, sample) => sum + sample.grants * seconds(sample.meanWait), 0);
+  const figure = (value, text) => [h("strong", {}, value), ` ${text} ${duration(recent.length * period)}`];
+  const perSecond = (rate) => `${rate > 0 && rate < 0.05 ? "<0.1" : number(rate)}/s`;
+
+  const rates = [{ label: "Grants", className: "held", values: samples.map((sample) => sample.grants / period) }];
+  const waits = [
+    { label: "Longest wait", className: "waiting faint", values: samples.map((sample) => seconds(sample.maxWait)) },
+    { label: "mean", className: "waiting", values: samples.map((sample) => seconds(sample.meanWait)) },
+  ];
+  const scale = (wait) => Math.log1p(wait * 1000); // waits range from milliseconds to hours
+  return [
+    card(
+      "Grant rate",
+      figure(perSecond(grants / recent.length / period), "over"),
+      chart(rates, { period, format: perSecond }),
+    ),
+    card(
+      "Wait time",
+      figure(duration(waited / (grants || 1)), "mean over"),
+      chart(waits, { period, format: duration, scale, caption: "longest and mean, log scale" }),
+    ),
+  ];
+}
+
+const blockerKey = ({ holder }) => holder.session.id;
+
+const blockerColumns = (title) => [
+  [title, ({ holder, waitingFor }) => [sessionLink(holder.session), waitingFor && [" ", badge("waiting", "waiting")]]],
+  ["Host", ({ holder }) => host(holder.session)],
+  ["Holds", ({ holder }) => lockLink(holder.lease.lock)],
+];
+
+function chainsCard({ roots }) {
+  const chain = ({ chainLength, chainStart }) => {
+    const dots = Array.from({ length: Math.min(chainLength, maxChainDots) + 1 }, () => h("i", {}));
+    const target = href("session", { id: chainStart.id });
+    return h("a", { class: "chain", href: target }, h("span", {}, dots), `${number(chainLength)} deep`);
+  };
+  return card(
+    "Longest wait chains",
+    null,
+    table(roots, blockerKey, [
+      ...blockerColumns("Root blocker"),
+      ["Held for", ({ holder }) => duration(holder.heldFor), "number"],
+      ["Chain", chain, "number"],
+    ]),
+  );
+}
+
+function blockersCard({ blockers, truncated }) {
+  if (!blockers.length) return card("Top blockers", null, note("No session is waiting for another."));
+  const waiters = ({ directWaiters }) => {
+    const fill = h("span", { style: { width: percent(directWaiters / blockers[0].directWaiters) } });
+    return h("span", { class: "share" }, h("span", { class: "meter" }, fill), number(directWaiters));
+  };
+  return card(
+    "Top blockers",
+    "By direct waiters",
+    table(blockers, blockerKey, [
+      ...blockerColumns("Session"),
+      ["Longest wait", ({ longestWait }) => duration(longestWait), "number"],
+      ["Waiters", waiters, "number"],
+    ]),
+    truncated && note("Too many locks are contended to examine them all. Search for a stuck job to see its chain."),
+  );
+}

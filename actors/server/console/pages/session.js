@@ -1,0 +1,93 @@
+import { call, ignore, isAdmin } from "../api.js";
+import { h } from "../dom.js";
+import { duration, enumText, number } from "../format.js";
+import { href } from "../route.js";
+import { chainGraph, rootCallout } from "../ui/chain.js";
+import { badge, card, columns, facts, heading, none, note, table } from "../ui/components.js";
+import { pageSize, pager, revokedMark, sessionState } from "../ui/lists.js";
+import { fullName, host, lockLink, name } from "../ui/names.js";
+import { allProblems, problemList } from "../ui/problems.js";
+import { revokeLeaseButton, revokeSessionButton } from "../ui/revoke.js";
+import { fullPage } from "../ui/states.js";
+
+const problemsPerKind = 5;
+
+export const section = "sessions";
+
+export const title = (app, data) => data?.session?.info.name ?? "Session";
+
+export async function load({ id: sessionId }) {
+  const [state, chain, problems] = await Promise.all([
+    call("GetSession", { sessionId }).catch(ignore("not_found")),
+    call("GetWaitChain", { sessionId }).catch(ignore("not_found")),
+    call("ListProblems", { sessionId, pageSize: problemsPerKind }),
+  ]);
+  return { ...(chain && state), chain, problems: allProblems(problems) };
+}
+
+export function view(app, { session, contended, chain, problems }) {
+  const problemsCard = problems.length > 0 && card("Recent problems", null, problemList(problems, []));
+  if (!session) {
+    const text = h("p", {}, "It was closed, has expired or never existed.");
+    return [fullPage("session", "This session is not open", text), problemsCard];
+  }
+  const isWaiting = chain.links.length > 0;
+  const graph =
+    isWaiting || contended.length > 0
+      ? chainGraph(session.info, contended, chain)
+      : note("This session is not waiting, and no other is waiting for it.");
+  return [
+    heading(fullName(session.info.name), {
+      parent: { text: "Sessions", href: href("sessions") },
+      status: sessionState(session),
+      actions: revokeSessionButton(app, session),
+    }),
+    isWaiting && rootCallout(app, chain),
+    columns(
+      [card("Wait chain", null, graph), session.leaseCount > 0 && leasesCard(app, session, contended)],
+      [detailsCard(session), metadataCard(session.info), problemsCard],
+    ),
+  ];
+}
+
+const detailsCard = ({ info, ttl, remaining, leaseCount, waitingFor }) =>
+  card(
+    "Details",
+    null,
+    facts([
+      ["Host", host(info)],
+      info.user && ["User", name(info.user)],
+      waitingFor && ["Waiting for", lockLink(waitingFor)],
+      ["Leases", number(leaseCount)],
+      ["Expires in", `${duration(remaining)} of ${duration(ttl)}`],
+      ["Age", info.age],
+      ["ID", h("code", {}, info.id)],
+    ]),
+  );
+
+function metadataCard({ metadata }) {
+  const entries = Object.entries(metadata).map((entry) => entry.map(fullName));
+  return entries.length > 0 && card("Metadata", null, facts(entries));
+}
+
+// GetSession returns all leases, so the cursor is an index. Those with waiters come first.
+function leasesCard(app, { info, leases }, contended) {
+  const queues = new Map(contended.map((lock) => [lock.name, lock.waiterCount]));
+  const waiters = (lease) => queues.get(lease.lock) ?? 0;
+  const start = Number(app.params.cursor) || 0;
+  const shown = leases.toSorted((a, b) => waiters(b) - waiters(a)).slice(start, start + pageSize);
+  const revoke = (lease) => revokeLeaseButton(app, { session: info, lease });
+  return card(
+    "Leases",
+    null,
+    table(shown, (lease) => lease.lock, [
+      ["Lock", (lease) => [lockLink(lease.lock), revokedMark(lease)]],
+      ["Mode", ({ mode, slot }) => (slot === undefined ? enumText(mode) : `semaphore slot ${slot}`), "fit"],
+      ["Token", (lease) => lease.token, "number"],
+      ["Expires in", (lease) => duration(lease.remaining), "number"],
+      ["Queue", (lease) => (waiters(lease) > 0 ? badge("waiting", number(waiters(lease))) : none()), "number"],
+      shown.some((lease) => isAdmin(app.user, lease.lock)) && ["Action", revoke, "number action"],
+    ]),
+    pager("session", app.params, start + pageSize < leases.length && String(start + pageSize)),
+  );
+}

@@ -1,0 +1,115 @@
+// Interprets a GetWaitChain response. A root blocker is a holder in the chain that is not waiting itself.
+
+import { h } from "../dom.js";
+import { count, duration, number } from "../format.js";
+import { href } from "../route.js";
+import { icon } from "./components.js";
+import { graph, lockNode, sessionNode, textNode } from "./graph.js";
+import { lockLink, sessionOnHost } from "./names.js";
+import { revokeLeaseButton } from "./revoke.js";
+
+// The callout lists maxRoots, and the graph draws maxBranches holders of a lock, and as many locks of its session.
+const maxRoots = 3;
+const maxBranches = 3;
+
+const waitersOf = (links) => new Map(links.map(({ waiter }) => [waiter.session.id, waiter]));
+
+const locksOf = (links) => [...new Map(links.map(({ lock }) => [lock.name, lock])).values()];
+
+/** Returns the callout that says what a chain is ultimately waiting for, starting with the most distant cause. */
+export function rootCallout(app, { links, truncated }) {
+  const waiters = waitersOf(links);
+  const causes = locksOf(links)
+    .reverse()
+    .flatMap((lock) => {
+      // A redacted lock has no fields. Its name alone proves nothing, because a job can choose any name.
+      if (!lock.waiterCount) return [{ text: "The chain continues at a lock outside your prefixes." }];
+      if (lock.minHold) {
+        const text = [lockLink(lock.name), ` is under a minimum hold for another ${duration(lock.minHold.remaining)}.`];
+        return [{ text }];
+      }
+      return lock.holders.filter(({ session }) => !waiters.has(session.id)).map((holder) => describeRoot(app, holder));
+    });
+  const more = causes.length - maxRoots;
+  return h(
+    "section",
+    { class: "callout bad", key: "roots" },
+    icon("alert"),
+    h(
+      "div",
+      {},
+      h("h2", {}, causes.length > 1 ? "Root blockers" : "Root blocker"),
+      causes
+        .slice(0, maxRoots)
+        .map(({ key, text, action }) => h("div", { class: "cause", key }, h("p", {}, text), action)),
+      more > 0 && h("p", {}, `And ${number(more)} more.`),
+      truncated && h("p", {}, "The chain is too large to follow completely, so these may be waiting for others."),
+    ),
+  );
+}
+
+function describeRoot(app, holder) {
+  const { session, lease, heldFor } = holder;
+  const text = [
+    h("strong", {}, sessionOnHost(session)),
+    [" has held ", lockLink(lease.lock), ` for ${duration(heldFor)}.`],
+    lease.revoked && ` The lease is revoked, and expires in ${duration(lease.remaining)}.`,
+  ];
+  return { key: `${session.id} ${lease.lock}`, text, action: revokeLeaseButton(app, holder) };
+}
+
+/** Returns the graph from the direct waiters of a session, through that session, down to its root blockers. */
+export function chainGraph(self, contended, { links }) {
+  const waiters = waitersOf(links);
+  const nodes = new Map();
+  const edges = [];
+  const lockID = (lock) => `lock ${lock.name}`;
+  const toLock = (lock, text) => h("a", { href: href("lock", { name: lock.name }) }, text);
+
+  const addSession = (session, holder) => {
+    const waiter = waiters.get(session.id);
+    const isSelf = session.id === self.id;
+    const detail = waiter
+      ? waiter.waitedFor && `waiting ${duration(waiter.waitedFor)}`
+      : `held ${duration(holder?.heldFor)}`;
+    const style = waiter ? isSelf && { tone: "self", tag: "This session" } : { tone: "root", tag: "Root blocker" };
+    nodes.set(session.id, sessionNode(session, { via: "held by", detail, ...style }));
+  };
+
+  let ownLease;
+  for (const lock of contended.toSorted((a, b) => b.waiterCount - a.waiterCount).slice(0, maxBranches)) {
+    const [{ session, waitedFor }] = lock.waiters;
+    const id = `queue ${lock.name}`;
+    const single = sessionNode(session, { detail: `waiting ${duration(waitedFor)}` });
+    nodes.set(id, lock.waiterCount > 1 ? textNode("", toLock(lock, count(lock.waiterCount, "waiter"))) : single);
+    nodes.set(lockID(lock), lockNode(lock.name));
+    edges.push([id, lockID(lock)], [lockID(lock), self.id]);
+    ownLease ??= lock.holders.find((holder) => holder.session.id === self.id);
+  }
+  addSession(self, ownLease);
+
+  for (const { waiter, lock } of links) edges.push([waiter.session.id, lockID(lock)]);
+  for (const lock of locksOf(links)) {
+    nodes.set(lockID(lock), lockNode(lock.name));
+    // Holders that wait are always drawn, because the chain continues through them.
+    const isWaiting = ({ session }) => waiters.has(session.id);
+    const quota = lock.holderCount > maxBranches ? maxBranches - 1 : maxBranches;
+    const drawn = lock.holders
+      .toSorted((a, b) => isWaiting(b) - isWaiting(a))
+      .filter((holder, i) => i < quota || isWaiting(holder));
+    for (const holder of drawn) {
+      addSession(holder.session, holder);
+      edges.push([lockID(lock), holder.session.id]);
+    }
+    const more = lock.holderCount - drawn.length;
+    if (more > 0 || lock.minHold) {
+      const id = `rest ${lock.name}`;
+      const node = lock.minHold
+        ? textNode("under", toLock(lock, "a minimum hold"), "root")
+        : textNode("held by", toLock(lock, `${number(more)} more`));
+      nodes.set(id, node);
+      edges.push([lockID(lock), id]);
+    }
+  }
+  return graph("Wait chain", nodes, edges);
+}

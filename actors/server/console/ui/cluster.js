@@ -1,0 +1,51 @@
+import { h } from "../dom.js";
+import { duration, number, secondsSince } from "../format.js";
+import { badge, card, muted, note } from "./components.js";
+import { name } from "./names.js";
+
+// A busy follower is always a few entries behind.
+const maxHealthyLag = 1000;
+
+/** Summarizes a ClusterStatus as {tone, text}. */
+export function clusterHealth({ leader, members }) {
+  if (!leader) return { tone: "bad", text: "No leader" };
+  const degraded = members.some((member) => member.error || member.lag > maxHealthyLag);
+  return degraded ? { tone: "waiting", text: "Degraded" } : { tone: "good", text: "Healthy" };
+}
+
+/** Returns the card with the members and the leader. See app.cluster for the argument. */
+export function clusterCard(cluster) {
+  if (cluster === undefined) return card("Cluster", null, note("Waiting for the cluster’s status."));
+  if (cluster === null) {
+    return card(
+      "Cluster",
+      badge("neutral", "In memory"),
+      note("This is a single server without a journal. A restart ends all sessions and resets the tokens."),
+    );
+  }
+  const { tone, text } = clusterHealth(cluster);
+  const members = cluster.members.map((member) => {
+    const role = memberRole(member, cluster);
+    return h(
+      "li",
+      { key: member.name, title: member.error || undefined },
+      h("span", { class: `dot ${role.tone}` }),
+      h("strong", {}, name(member.name)),
+      muted(member.address),
+      h("span", { class: "role" }, role.text),
+    );
+  });
+  return card("Cluster", badge(tone, text), h("ul", { class: "members" }, members));
+}
+
+function memberRole(member, { leader, leaderSince }) {
+  if (member.error) return { tone: "bad", text: "Unreachable" };
+  if (member.name === leader) {
+    return {
+      tone: "good",
+      text: leaderSince ? `Leader for ${duration(Math.ceil(secondsSince(leaderSince)))}` : "Leader",
+    };
+  }
+  if (member.lag > maxHealthyLag) return { tone: "waiting", text: `${number(Number(member.lag))} entries behind` };
+  return member.voter ? { tone: "good", text: "Follower" } : { tone: "waiting", text: "Catching up" };
+}

@@ -1,0 +1,59 @@
+import { logout } from "../api.js";
+import { h } from "../dom.js";
+import { href } from "../route.js";
+import { clusterHealth } from "./cluster.js";
+import { icon } from "./components.js";
+import { name } from "./names.js";
+import { toast } from "./toast.js";
+
+const sections = [
+  { page: "", text: "Overview", iconName: "overview" },
+  { page: "locks", text: "Locks", iconName: "lock" },
+  { page: "sessions", text: "Sessions", iconName: "session" },
+  { page: "problems", text: "Problems", iconName: "alert" },
+];
+
+/** Returns the bar at the top of every page. */
+export function header(app, section) {
+  const brand = h("a", { class: "brand", href: href("") }, h("img", { src: "console/logo.svg", alt: "" }), "lkactor");
+  if (app.error?.code === "unauthenticated") return brand;
+  const links = sections.map(({ page, text, iconName }) =>
+    h("a", { href: href(page), "aria-current": page === section && "page" }, icon(iconName), text),
+  );
+  return [brand, h("nav", { "aria-label": "Main" }, links), searchForm(), status(app), app.user?.name && account(app)];
+}
+
+function searchForm() {
+  const onsubmit = (event) => {
+    event.preventDefault();
+    location.hash = href("search", { prefix: event.target.elements.search.value });
+  };
+  return h(
+    "form",
+    { class: "field", role: "search", "aria-label": "Locks and sessions", onsubmit },
+    icon("search"),
+    h("input", {
+      id: "search",
+      placeholder: "Find a lock or session",
+      "aria-label": "Find a lock or session by prefix",
+      "aria-keyshortcuts": "/",
+      autocomplete: "off",
+      spellcheck: "false",
+    }),
+    h("kbd", { "aria-hidden": "true" }, "/"),
+  );
+}
+
+function status({ user, cluster, error }) {
+  let state = { tone: "good", text: "Connected" };
+  if (error?.code === "unreachable") state = { tone: "bad", text: "Disconnected" };
+  else if (cluster) state = clusterHealth(cluster);
+  else if (error?.code === "unavailable") state = { tone: "bad", text: "Unavailable" };
+  else if (!user) state = { tone: "neutral", text: "Connecting" };
+  return h("span", { class: "status" }, h("span", { class: `dot ${state.tone}` }), state.text);
+}
+
+function account(app) {
+  const onclick = () => logout().then(app.reload, (error) => toast("bad", `Cannot sign out: ${error.message}`));
+  return h("div", { class: "account" }, name(app.user.name), h("button", { onclick }, "Sign out"));
+}

@@ -1,0 +1,41 @@
+// Names and metadata are chosen by jobs. Every view shows them through this module.
+
+import { redacted } from "../api.js";
+import { h } from "../dom.js";
+import { printable } from "../format.js";
+import { href } from "../route.js";
+import { muted, none } from "./components.js";
+
+const maxNameLength = 120;
+const maxInlineMetadata = 3;
+
+/** Returns untrusted text, isolated so that its writing direction does not affect the text around it. */
+export const fullName = (text) => h("bdi", {}, printable(text));
+
+/** Like fullName, but shortens a very long text. Its tooltip has all of it. */
+export function name(text) {
+  const shown = text.length > maxNameLength ? `${text.slice(0, maxNameLength).toWellFormed()}…` : text;
+  return h("bdi", { title: printable(text) }, printable(shown));
+}
+
+/** Returns the link to a lock's page. */
+export const lockLink = (lock) =>
+  lock === redacted ? muted(redacted) : h("a", { class: "lock", href: href("lock", { name: lock }) }, name(lock));
+
+/** Returns the link to a session's page. A redacted session has no ID. */
+export const sessionLink = (session) =>
+  session.id ? h("a", { href: href("session", { id: session.id }) }, name(session.name)) : muted(redacted);
+
+/** Returns the host from a session's metadata, or a placeholder. */
+export const host = (session) => (session.metadata.host ? name(session.metadata.host) : none());
+
+/** Returns a session's link and its host, for use in a sentence. */
+export const sessionOnHost = (session) => [sessionLink(session), session.metadata.host && [" on ", host(session)]];
+
+/** Returns the first entries of a session's metadata, other than its host. */
+export function metadata(session) {
+  const entries = Object.entries(session.metadata).filter(([key]) => key !== "host");
+  const more = entries.length - maxInlineMetadata;
+  const tags = entries.slice(0, maxInlineMetadata).map(([key, value]) => name(`${key}=${value}`));
+  return tags.length ? h("span", { class: "tags" }, tags, more > 0 && muted(`+${more}`)) : none();
+}

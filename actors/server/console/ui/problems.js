@@ -1,0 +1,51 @@
+import { h } from "../dom.js";
+import { ago, secondsSince } from "../format.js";
+import { href } from "../route.js";
+import { icon, note } from "./components.js";
+import { lockLink, name, sessionOnHost } from "./names.js";
+
+/** Returns how long ago an event happened. Its tooltip has the time. */
+export const when = ({ time }) =>
+  time && h("time", { datetime: time, title: new Date(time).toLocaleString() }, ago(secondsSince(time)));
+
+/** Returns the events of a ListProblems response, newest first. */
+export const allProblems = ({ deadlocks, expiries, rejectedWrites }) =>
+  [...deadlocks, ...expiries, ...rejectedWrites].sort((a, b) => b.revision - a.revision);
+
+/** Returns a list of problems. The expiries are searched for the sessions behind rejected writes. */
+export function problemList(events, expiries, emptyText = "No recent deadlocks, expiries or rejected writes.") {
+  if (!events.length) return note(emptyText);
+  const items = events.map((event) => {
+    const { tone, iconName, title, text } = describe(event, expiries);
+    return h(
+      "li",
+      { key: event.revision },
+      h("span", { class: `symbol ${tone}` }, icon(iconName)),
+      h("strong", {}, title),
+      when(event),
+      h("p", {}, text),
+    );
+  });
+  return h("ul", { class: "problems" }, items);
+}
+
+function describe(event, expiries) {
+  const { type, session, lock, token } = event;
+  if (type === "EVENT_TYPE_DEADLOCK") {
+    const cycle = h("a", { href: href("deadlock", { revision: event.revision }) }, "Show the cycle");
+    const text = [sessionOnHost(session), " was aborted while it waited for ", lockLink(lock), ". ", cycle];
+    return { tone: "bad", iconName: "cycle", title: "Deadlock", text };
+  }
+  if (type === "EVENT_TYPE_LEASE_ENDED") {
+    const reason = event.cause === "CAUSE_SESSION_EXPIRED" ? "its keepalives stopped" : "it reached its deadline";
+    const text = [sessionOnHost(session), " lost ", lockLink(lock), ` (token\u00a0${token}) when ${reason}.`];
+    return { tone: "waiting", iconName: "clock", title: "Lease expired", text };
+  }
+  const writer = expiries.find((expiry) => expiry.lock === lock && expiry.token === token)?.session;
+  const text = [
+    writer ? sessionOnHost(writer) : ["A job", event.user && [" of user ", name(event.user)]],
+    [" tried to write ", name(event.key), " under ", lockLink(lock)],
+    ` with token ${token}, but the store had accepted ${event.acceptedToken}.`,
+  ];
+  return { tone: "bad", iconName: "denied", title: "Write rejected", text };
+}

@@ -1,0 +1,99 @@
+// The buttons that revoke, each with a confirmation. They are false unless the user has the required role.
+
+import { callAdmin, isAdmin } from "../api.js";
+import { h } from "../dom.js";
+import { printable } from "../format.js";
+import { facts } from "./components.js";
+import { fullName, host } from "./names.js";
+import { toast } from "./toast.js";
+
+/** Returns the button that revokes a holder's lease. */
+export const revokeLeaseButton = (app, { session, lease: { lock, token } }) =>
+  isAdmin(app.user, lock) &&
+  button(app, "Revoke", {
+    key: `${token} ${lock}`,
+    label: `Revoke token ${token} of ${printable(lock)}`,
+    question: "Revoke this lease?",
+    subject: [["Lock", fullName(lock)], ...sessionFacts(session), ["Token", token]],
+    effect: "The job is told to stop. The lock passes on when the job releases it or the lease expires.",
+    send: (force) => callAdmin("Revoke", { lock, token, force }),
+    done: ({ lease }) => (lease ? "The lease was revoked." : "The lease has ended."),
+  });
+
+/** Returns the button that revokes all leases of a session. */
+export const revokeSessionButton = (app, { info, leaseCount }) =>
+  isAdmin(app.user, "") &&
+  button(app, "Revoke session", {
+    key: info.id,
+    question: "Revoke this session?",
+    subject: [...sessionFacts(info), ["Leases", leaseCount]],
+    effect: "Its queued request is canceled, and the job is told to stop. Each lock passes on when its lease ends.",
+    send: (force) => callAdmin("RevokeSession", { sessionId: info.id, force }),
+    done: () => "The session was revoked.",
+  });
+
+/** Returns the button that ends a lock's minimum hold. */
+export const clearMinHoldButton = (app, { name: lock, minHold: { session, token } }) =>
+  isAdmin(app.user, lock) &&
+  button(app, "Clear", {
+    key: `${token} ${lock}`,
+    question: "Clear the minimum hold?",
+    subject: [["Lock", fullName(lock)], ...sessionFacts(session), ["Token", token]],
+    effect: "The next job gets the lock at once, and may repeat the work of the last one.",
+    alwaysForced: true,
+    send: () => callAdmin("Revoke", { lock, token, force: true }),
+    done: () => "The minimum hold was cleared.",
+  });
+
+const sessionFacts = (session) => [
+  ["Session", fullName(session.name)],
+  ["Host", host(session)],
+];
+
+function button(app, text, action) {
+  const onclick = () => confirm(app, text, action);
+  return h("button", { class: "danger", key: action.key, "aria-label": action.label, onclick }, text);
+}
+
+// The dialog keeps the token that it shows, so it cannot revoke a later holder.
+function confirm(app, text, { question, subject, effect, alwaysForced, send, done }) {
+  const dialog = document.getElementById("dialog");
+  const force = h("input", { type: "checkbox", id: "force" });
+  const onsubmit = () =>
+    send(force.checked)
+      .then(
+        (response) => toast("good", done(response)),
+        (error) => toast("bad", `${text} failed: ${printable(error.message)}`),
+      )
+      .finally(app.reload);
+  const forceOption = h(
+    "label",
+    { class: "option" },
+    force,
+    h(
+      "span",
+      {},
+      h("strong", {}, "Force. "),
+      "Do not wait for the job. It may keep running next to its successor, ",
+      "and only stores that check the fencing token are protected.",
+    ),
+  );
+  const buttons = h(
+    "div",
+    { class: "actions" },
+    h("button", { type: "button", autofocus: true, onclick: () => dialog.close() }, "Cancel"),
+    h("button", { class: "danger primary", id: "confirm" }, text),
+  );
+  dialog.replaceChildren(
+    h(
+      "form",
+      { method: "dialog", onsubmit },
+      h("h2", { id: "dialog-title" }, question),
+      facts(subject),
+      h("p", {}, effect),
+      !alwaysForced && forceOption,
+      buttons,
+    ),
+  );
+  dialog.showModal();
+}

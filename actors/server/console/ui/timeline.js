@@ -1,0 +1,70 @@
+import { h } from "../dom.js";
+import { duration, percent, seconds, secondsSince } from "../format.js";
+import { muted } from "./components.js";
+import { host, name } from "./names.js";
+
+// The timeline has a row for each session of the past intervals, and for maxCurrent holders and as many waiters.
+const maxCurrent = 10;
+// The distances between the ticks of the axis, in seconds. Longer timelines use whole days.
+const steps = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 21600, 43200];
+const maxTicks = 6;
+
+/** Returns what the colors of the timeline mean. */
+export const timelineLegend = () => [
+  legend("held", "Holding"),
+  legend("waiting", "Waiting"),
+  legend("bad", "Expired or revoked"),
+  h("span", { class: "key" }, h("span", { class: "cross" }, "×"), " Write rejected"),
+];
+
+const legend = (tone, text) => h("span", { class: "key" }, h("span", { class: `dot ${tone}` }), text);
+
+/** Reports whether an interval ended against the will of its session. */
+export const endedBadly = ({ cause, revoked }) => revoked || /EXPIRED|REVOKED|VICTIM/.test(cause);
+
+/** Returns a chart of who held and awaited a lock until now. All times in it are seconds before now. */
+export function timeline(lock, intervals, rejectedWrites) {
+  const past = intervals.map((interval) => {
+    const end = seconds(interval.endedAgo);
+    const token = interval.token !== "0" && interval.token;
+    const tone = token ? (endedBadly(interval) ? "bad" : "held") : "waiting";
+    return { session: interval.session, token, tone, start: end + seconds(interval.duration), end };
+  });
+  const holding = lock.holders.slice(0, maxCurrent).map(({ session, lease, heldFor }) => {
+    return { session, token: lease.token, tone: lease.revoked ? "bad" : "held", start: seconds(heldFor), end: 0 };
+  });
+  const waiting = lock.waiters.slice(0, maxCurrent).map(({ session, waitedFor }) => {
+    return { session, tone: "waiting", start: seconds(waitedFor), end: 0 };
+  });
+  const bars = [...past, ...holding, ...waiting].sort((a, b) => b.start - a.start);
+
+  const span = Math.max(bars[0].start, maxTicks);
+  const step = steps.find((step) => step * maxTicks >= span) ?? 86400 * Math.ceil(span / maxTicks / 86400);
+  const ticks = Array.from({ length: Math.floor(span / step) + 1 }, (_, i) => i * step);
+  const at = (time) => ({ right: percent(time / span) });
+
+  const drawBar = ({ token, tone, start, end }) => {
+    const title = `${token ? `Held token ${token}` : "Waited"} for ${duration(start - end)}`;
+    const style = { ...at(end), width: percent((start - end) / span) };
+    const writes = rejectedWrites.filter((write) => write.token === token && secondsSince(write.time) < span);
+    return [
+      h("span", { class: `bar ${tone}`, title, style }, token && h("span", {}, token)),
+      writes.map(({ time }) =>
+        h("span", { class: "cross", title: "Write rejected", style: at(secondsSince(time)) }, "×"),
+      ),
+    ];
+  };
+  const gridLines = () => ticks.map((tick) => h("i", { style: at(tick) }));
+  const rows = [...Map.groupBy(bars, (bar) => bar.session.id)].map(([id, own]) => {
+    const { session } = own[0];
+    const label = h("div", { class: "label" }, name(session.name), session.metadata.host && muted(" ", host(session)));
+    return h("div", { class: "row", key: id }, label, h("div", { class: "track" }, gridLines(), own.map(drawBar)));
+  });
+  const labels = ticks.map((tick) => h("span", { style: at(tick) }, tick ? `−${duration(tick)}` : "now"));
+  return h(
+    "div",
+    { class: "timeline", role: "img", "aria-label": "Timeline. The tables on this page have the same data." },
+    rows,
+    h("div", { class: "row", key: "axis" }, h("div", {}), h("div", { class: "ticks" }, labels)),
+  );
+}
