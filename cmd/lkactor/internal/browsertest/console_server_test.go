@@ -1,0 +1,159 @@
+package browsertest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/durable"
+	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// A consoleServer is an engine and its server.
+type consoleServer struct {
+	t       *testing.T
+	engine  *actors.Engine
+	server  *server.Server
+	journal *durable.Journal
+	url     string
+}
+
+func startServer(t *testing.T, journal sequencer.Journal, config server.Config) *consoleServer {
+	quiet := slog.New(slog.DiscardHandler)
+	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return quiet }))
+	engine, err := actors.Start(system, actors.Config{Journal: journal, Inline: true})
+	must(t, err)
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	s := &consoleServer{t, engine, server.New(engine, config), config.Journal, "http://" + l.Addr().String() + "/"}
+	go s.server.Serve(l)
+	t.Cleanup(func() {
+		s.stop()
+		system.Shutdown()
+	})
+	return s
+}
+
+func (s *consoleServer) stop() {
+	_ = s.server.Close()
+	_ = s.engine.Stop(context.Background())
+	if s.journal != nil {
+		_ = s.journal.Close()
+	}
+}
+
+func (s *consoleServer) send(req *pb.Request) *pb.Response {
+	s.t.Helper()
+	resp, err := s.engine.RoundTrip(s.t.Context(), req)
+	must(s.t, err)
+	if err := resp.GetError(); err != nil {
+		s.t.Fatal(err)
+	}
+	return resp
+}
+
+// start opens a session that holds or awaits a lock.
+func (s *consoleServer) start(name, lock string) {
+	s.t.Helper()
+	id := s.send(openRequest(name, time.Hour, nil)).GetOpenSession().SessionId
+	s.send(acquireRequest(&pb.AcquireRequest{SessionId: id, Seq: 1, Lock: lock}))
+}
+
+func (s *consoleServer) holder(lock string) *pb.Holder {
+	req := &pb.Request{Op: &pb.Request_GetLock{GetLock: &pb.GetLockRequest{Lock: lock}}}
+	return s.send(req).GetGetLock().Lock.Holders[0]
+}
+
+// byRole accepts the API key "ROLE" or "ROLE:PREFIX".
+func byRole(r *http.Request) (*access.User, error) {
+	name, prefix, _ := strings.Cut(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "), ":")
+	role, err := access.ParseRole(name)
+	if err != nil {
+		return nil, errors.New("invalid API key")
+	}
+	return &access.User{Name: "ops", Roles: map[string]access.Role{prefix: role}, Quota: access.TenantQuota()}, nil
+}
+
+// startCluster starts three members, and returns them with the leader first.
+func startCluster(t *testing.T) (members []*consoleServer) {
+	addresses := make(map[string]string)
+	var reserved []net.Listener
+	for len(reserved) < 3 { // below the ephemeral range, so that the ports stay free
+		if l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 26_000+rand.IntN(1000))); err == nil {
+			reserved = append(reserved, l)
+			addresses[fmt.Sprint("locks-", len(reserved))] = l.Addr().String()
+		}
+	}
+	for i, l := range reserved {
+		l.Close()
+		cluster := &durable.Cluster{Members: addresses, Timeout: 2 * time.Second, WriteLimit: time.Minute}
+		journal, err := durable.Open(t.TempDir(), durable.Options{Member: fmt.Sprint("locks-", i+1), Cluster: cluster})
+		must(t, err)
+		members = append(members, startServer(t, journal, server.Config{Journal: journal}))
+		go members[i].server.ServeMembers()
+	}
+	for start := time.Now(); time.Since(start) < waitTimeout; time.Sleep(20 * time.Millisecond) {
+		for i, m := range members {
+			if resp, _ := m.engine.RoundTrip(t.Context(), &pb.Request{Op: &pb.Request_GetStats{}}); resp.GetGetStats() != nil {
+				members[0], members[i] = members[i], members[0]
+				return members
+			}
+		}
+	}
+	t.Fatal("the cluster has no leader")
+	return nil
+}
+
+// A proxy serves a console under a path of its own, and can hold up or fail its calls.
+type proxy struct {
+	url    string
+	held   sync.RWMutex // calls wait while it is locked
+	status atomic.Int32 // if set, calls fail with it
+}
+
+// startProxy sends AdminService calls to admin, and all others to s.
+func startProxy(t *testing.T, s, admin *consoleServer) *proxy {
+	forward := &httputil.ReverseProxy{
+		Rewrite: func(r *httputil.ProxyRequest) {
+			target, _ := url.Parse(s.url)
+			if strings.Contains(r.In.URL.Path, "AdminService") {
+				target, _ = url.Parse(admin.url)
+			}
+			r.SetURL(target)
+		},
+		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) },
+	}
+	p := new(proxy)
+	front := httptest.NewServer(http.StripPrefix("/locks", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPost {
+			p.held.RLock()
+			defer p.held.RUnlock()
+			if status := int(p.status.Load()); status != 0 {
+				http.Error(w, "<html>"+http.StatusText(status), status)
+				return
+			}
+		}
+		forward.ServeHTTP(w, r)
+	})))
+	t.Cleanup(front.Close)
+	p.url = front.URL + "/locks/"
+	return p
+}

@@ -1,0 +1,213 @@
+package browsertest
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/cdproto/log"
+	"github.com/chromedp/cdproto/runtime"
+	"github.com/chromedp/chromedp"
+)
+
+const (
+	// waitTimeout is generous, because only a failing test waits that long.
+	waitTimeout  = 30 * time.Second
+	desktopWidth = 1280
+	phoneWidth   = 390
+)
+
+var stopConsoleBrowser = func() {}
+
+// consoleBrowser starts the Chromium that the console's tests share.
+var consoleBrowser = sync.OnceValues(func() (context.Context, error) {
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.DisableGPU)
+	if os.Geteuid() == 0 {
+		options = append(options, chromedp.NoSandbox)
+	}
+	allocator, stop := chromedp.NewExecAllocator(context.Background(), options...)
+	ctx, _ := chromedp.NewContext(allocator)
+	stopConsoleBrowser = func() {
+		_ = chromedp.Cancel(ctx)
+		stop()
+	}
+	return ctx, chromedp.Do(ctx)
+})
+
+func TestMain(m *testing.M) {
+	defer func() { stopConsoleBrowser() }()
+	m.Run()
+}
+
+// A consoleTab is a browser tab with its own cookies. An uncaught exception or a violation of the
+// content security policy fails its test.
+type consoleTab struct {
+	ctx context.Context
+	t   *testing.T
+	url string
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// openConsole opens the page with the given fragment, without waiting for its data.
+func openConsole(t *testing.T, url, fragment string) *consoleTab {
+	t.Helper()
+	browser, err := consoleBrowser()
+	if err != nil {
+		t.Fatalf("cannot start Chromium: %v", err)
+	}
+	ctx, cancel := chromedp.NewContext(browser, chromedp.WithNewBrowserContext())
+	var mu sync.Mutex
+	var failures []string
+	t.Cleanup(func() {
+		cancel()
+		mu.Lock()
+		defer mu.Unlock()
+		for _, failure := range failures {
+			t.Error(failure)
+		}
+	})
+	must(t, chromedp.Listen(ctx, func(event any) {
+		mu.Lock()
+		defer mu.Unlock()
+		if e, ok := event.(*runtime.EventExceptionThrown); ok {
+			failures = append(failures, e.ExceptionDetails.Exception.Description)
+		} else if e, ok := event.(*log.EventEntryAdded); ok && e.Entry.Source == "security" {
+			failures = append(failures, e.Entry.Text)
+		}
+	}))
+	p := &consoleTab{ctx, t, url}
+	// Only one tab is in front, but each must behave as if it were.
+	_, err = chromedp.Call(ctx, emulation.SetFocusEmulationEnabled, emulation.SetFocusEmulationEnabledParams{Enabled: true})
+	must(t, err)
+	p.emulate("light", desktopWidth)
+	p.do(chromedp.Navigate(url + fragment))
+	return p
+}
+
+func (p *consoleTab) do(actions ...chromedp.Action[chromedp.Void]) {
+	p.t.Helper()
+	ctx, cancel := context.WithTimeout(p.ctx, waitTimeout)
+	defer cancel()
+	must(p.t, chromedp.Do(ctx, actions...))
+}
+
+func (p *consoleTab) emulate(scheme string, width int64) {
+	p.t.Helper()
+	features := []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}
+	_, err := chromedp.Call(p.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: features})
+	must(p.t, err)
+	p.do(chromedp.EmulateViewport(width, 800))
+}
+
+// eval returns the value of a JavaScript expression as a string. It awaits a promise.
+func (p *consoleTab) eval(format string, args ...any) string {
+	p.t.Helper()
+	expression := fmt.Sprintf("(async () => String(await ("+format+")))()", args...)
+	value, err := chromedp.Run(p.ctx, chromedp.Evaluate[string](expression, chromedp.EvalAwaitPromise))
+	if err != nil {
+		p.t.Fatalf("%.200s: %v", expression, err)
+	}
+	return value
+}
+
+// await waits until a JavaScript expression is true.
+func (p *consoleTab) await(format string, args ...any) {
+	p.t.Helper()
+	for start := time.Now(); p.eval(format, args...) != "true"; time.Sleep(20 * time.Millisecond) {
+		if time.Since(start) > waitTimeout {
+			p.t.Fatalf("timed out waiting for %s on:\n%.3000s", fmt.Sprintf(format, args...), p.text("body"))
+		}
+	}
+}
+
+// textOf is the JavaScript for the visible text of the elements that match a selector.
+func textOf(selector string) string {
+	return fmt.Sprintf(`[...document.querySelectorAll(%q)].map((e) => e.innerText).join(" ").replace(/\s+/g, " ")`, selector)
+}
+
+func (p *consoleTab) text(selector string) string { return p.eval("%s", textOf(selector)) }
+
+func (p *consoleTab) awaitText(selector, text string) {
+	p.t.Helper()
+	p.await("%s.includes(%q)", textOf(selector), text)
+}
+
+func (p *consoleTab) wantText(selector string, texts ...string) {
+	p.t.Helper()
+	got := p.text(selector)
+	for _, text := range texts {
+		if !strings.Contains(got, text) {
+			p.t.Errorf("%s does not contain %q: %.2000s", selector, text, got)
+		}
+	}
+}
+
+func (p *consoleTab) wantCount(selector string, want int) {
+	p.t.Helper()
+	if got := p.eval("document.querySelectorAll(%q).length", selector); got != fmt.Sprint(want) {
+		p.t.Errorf("%s matches %s elements, want %d", selector, got, want)
+	}
+}
+
+// visit goes to another page, and waits until the console has left the current one.
+func (p *consoleTab) visit(fragment string) {
+	p.t.Helper()
+	p.eval(`new Promise((done) => {
+		const before = location.href;
+		addEventListener("hashchange", done, { once: true });
+		location.hash = %q;
+		if (location.href === before) done();
+	})`, fragment)
+}
+
+// click clicks with the mouse on the first element that matches selector and contains text.
+func (p *consoleTab) click(selector, text string) {
+	p.t.Helper()
+	element := fmt.Sprintf("[...document.querySelectorAll(%q)].find((e) => e.innerText.includes(%q))", selector, text)
+	p.await("%s !== undefined", element)
+	var x, y float64
+	_, err := fmt.Sscan(p.eval(`((e) => {
+		e.scrollIntoView({ block: "center" });
+		const box = e.getClientRects()[0];
+		return (box.left + box.right) / 2 + " " + (box.top + box.bottom) / 2;
+	})(%s)`, element), &x, &y)
+	must(p.t, err)
+	p.do(chromedp.MouseClickXY(x, y))
+}
+
+func (p *consoleTab) press(keys string) {
+	p.t.Helper()
+	p.do(chromedp.KeyEvent(keys))
+}
+
+// tabTo presses Tab until the focus is visibly on a control with the given text.
+func (p *consoleTab) tabTo(text string) {
+	p.t.Helper()
+	const focused = `((e) => e.matches("a, button") && e.innerText.trim() === %q && getComputedStyle(e).outlineStyle !== "none")`
+	for range 40 {
+		if p.press("\t"); p.eval(focused+"(document.activeElement)", text) == "true" {
+			return
+		}
+	}
+	p.t.Fatalf("Tab does not reach %q", text)
+}
+
+// refresh makes the page poll now, as it does when its tab comes to the front.
+func (p *consoleTab) refresh() { p.eval(`document.dispatchEvent(new Event("visibilitychange"))`) }
+
+func (p *consoleTab) signIn(key string) {
+	p.t.Helper()
+	p.await(`document.activeElement.id === "key"`)
+	p.press(key + "\r")
+}
