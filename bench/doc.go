@@ -26,6 +26,8 @@
 //	Deadlock/ring=<n>/how=<level>                   one acquire that closes a ring of so many clients
 //	Memory/<kind>/how=<level>                       bytes kept of an idle lock, an idle client, a held lock
 //	Durable/callers=<n>/how=<level>                 an engine with a journal, and the bare disk
+//	ConsolePages/page=<name>                        the API calls behind a page of the console, with 100,000 held locks
+//	ConsoleOverhead                                 the throughput that other clients lose to an open console
 //	Storm/how=<level>                               how late grants are when 10,000 leases end within a second
 //
 // The levels are plain, a hand-written baseline (bench/internal/plain); inline, the state machine
