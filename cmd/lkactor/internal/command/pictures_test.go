@@ -34,7 +34,7 @@ func TestThePicturesAreTrue(t *testing.T) {
 		}
 	}
 	charts, _ := filepath.Glob("docs/pictures/bench-*.svg") // checked in bench/internal/report
-	want := len(pictures) + len(charts)
+	want := len(pictures) + len(charts) + 1                 // and console.png
 	if there, err := os.ReadDir("docs/pictures"); err != nil || len(there) != want {
 		t.Errorf("%d files in docs/pictures, want %d: %v", len(there), want, err)
 	}
