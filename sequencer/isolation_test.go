@@ -205,7 +205,10 @@ func TestMemoryFollowsLiveState(t *testing.T) {
 				apply("request:{delete:{lock:'%d' key:'%d' token:1}}", seq, i)
 			}
 		}
-		m.live.events = eventLog{}
+		m.live.events = eventLog{} // this and the timelines have their own limits
+		for l := range m.locks.all {
+			m.live.timelines.drop(l)
+		}
 		var stats runtime.MemStats
 		runtime.GC()
 		runtime.ReadMemStats(&stats)

@@ -22,9 +22,10 @@ type liveState struct {
 	snapshots []*Snapshot      // in progress
 
 	// The remaining fields serve only queries, and are not part of a snapshot (A6).
-	problems problems
-	activity activity
-	examined int // the locks, holders and problems examined by a query that is yet to be charged
+	problems  problems
+	timelines timelines
+	activity  activity
+	examined  int // the locks, holders and problems examined by a query that is yet to be charged
 }
 
 // makeLive turns a new machine into a live one. It does nothing if m is already live.
@@ -155,6 +156,7 @@ func (m *Machine) dropLocks(names []string) {
 		if l := m.locks.get(name); l != nil && l.idle != nil {
 			m.floor = max(m.floor, l.LastToken())
 			m.live.locks.idle.Remove(l.idle)
+			m.live.timelines.drop(l)
 			m.locks.remove(name, l.index)
 		}
 	}

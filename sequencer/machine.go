@@ -50,7 +50,7 @@ type lockRecord struct {
 	inGraph    bool
 	graphEdges int // its part of Machine.graphEdges
 	lockIndexState
-	timeline *recent[interval] // nil until a lease or wait of a live machine ends
+	timeline *timeline // nil until a lease or wait of a live machine ends
 
 	storedBy    string // the user against whose quota the values count
 	storedBytes int
@@ -159,7 +159,7 @@ func (m *Machine) askLock(l *lockRecord, cmd lockactor.Command) *lockactor.Reply
 	}
 	if m.live != nil {
 		m.live.locks.update(l, m.now)
-		l.recordIntervals(events)
+		m.live.timelines.record(l, events)
 	}
 	return &msg.Reply
 }

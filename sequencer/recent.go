@@ -1,6 +1,7 @@
 package sequencer
 
 import (
+	"container/list"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -16,6 +17,11 @@ const (
 	maxTimelineBytes     = 4 << 10
 	maxProblems          = 1000
 	maxProblemBytes      = 4 << 20
+
+	// No quota counts timelines. Beyond maxAllTimelinesBytes, the least recently extended ones are
+	// dropped. Each interval counts intervalBytes for itself and the session that it may keep alive.
+	maxAllTimelinesBytes = 16 << 20
+	intervalBytes        = 512
 )
 
 // A recent is a ring buffer that starts small, because every lock has one.
@@ -59,23 +65,52 @@ type interval struct {
 	revoked    bool
 }
 
-// recordIntervals adds the leases and waits that events end to the lock's timeline.
-func (l *lockRecord) recordIntervals(events []lease.Event) {
+// A timeline is the recent history of one lock.
+type timeline struct {
+	recent[interval]
+	element *list.Element // in timelines.locks
+}
+
+func (t *timeline) size() int { return t.bytes + t.len*intervalBytes }
+
+// timelines bounds the memory of all timelines together.
+type timelines struct {
+	locks list.List // of *lockRecord, least recently extended first
+	bytes int
+}
+
+// record adds the leases and waits that events end to the timeline of their lock.
+func (ts *timelines) record(l *lockRecord, events []lease.Event) {
 	for i := range events {
 		switch e := &events[i]; {
 		case e.Type == lease.EventLeaseEnded, e.Type == lease.EventWithdrawn:
-			l.addInterval(interval{e.Client, e.Token, e.Since, e.At, e.Cause, e.Revoked}, sessionSize(e.Client))
+			ts.add(l, interval{e.Client, e.Token, e.Since, e.At, e.Cause, e.Revoked}, sessionSize(e.Client))
 		case e.FromQueue: // the session counts when its lease ends
-			l.addInterval(interval{client: e.Client, start: e.At.Add(-e.Waited), end: e.At}, 0)
+			ts.add(l, interval{client: e.Client, start: e.At.Add(-e.Waited), end: e.At}, 0)
 		}
 	}
 }
 
-func (l *lockRecord) addInterval(x interval, bytes int) {
+func (ts *timelines) add(l *lockRecord, x interval, bytes int) {
 	if l.timeline == nil {
-		l.timeline = new(recent[interval])
+		l.timeline = &timeline{element: ts.locks.PushBack(l)}
 	}
-	l.timeline.add(x, bytes, maxTimelineIntervals, maxTimelineBytes)
+	t := l.timeline
+	ts.locks.MoveToBack(t.element)
+	ts.bytes -= t.size()
+	t.add(x, bytes, maxTimelineIntervals, maxTimelineBytes)
+	for ts.bytes += t.size(); ts.bytes > maxAllTimelinesBytes; {
+		ts.drop(ts.locks.Front().Value.(*lockRecord))
+	}
+}
+
+// drop deletes the timeline of l, if it has one.
+func (ts *timelines) drop(l *lockRecord) {
+	if t := l.timeline; t != nil {
+		ts.locks.Remove(t.element)
+		ts.bytes -= t.size()
+		l.timeline = nil
+	}
 }
 
 func (v view) timeline(lock string) (out []*pb.Interval) {
@@ -126,7 +161,7 @@ func (s *liveState) recordProblem(e *lease.Event) {
 
 func (v view) listProblems(req *pb.ListProblemsRequest) *pb.Response {
 	filter := newEventFilter(&pb.ListEventsRequest{Prefix: req.GetLock(), SessionId: req.GetSessionId()}, v.user)
-	list := func(buffer *recent[problem]) []*pb.Event {
+	newest := func(buffer *recent[problem]) []*pb.Event {
 		p := page[*pb.Event]{limit: req.GetPageSize(), bytes: maxPageBytes * 2 / 3} // three lists share a page
 		for i := buffer.len - 1; i >= 0 && !p.full(); i-- {
 			v.m.live.examined++
@@ -142,7 +177,7 @@ func (v view) listProblems(req *pb.ListProblemsRequest) *pb.Response {
 	}
 	all := &v.m.live.problems
 	resp := &pb.ListProblemsResponse{
-		Deadlocks: list(&all.deadlocks), Expiries: list(&all.expiries), RejectedWrites: list(&all.rejectedWrites),
+		Deadlocks: newest(&all.deadlocks), Expiries: newest(&all.expiries), RejectedWrites: newest(&all.rejectedWrites),
 	}
 	return &pb.Response{Result: &pb.Response_ListProblems{ListProblems: resp}}
 }
