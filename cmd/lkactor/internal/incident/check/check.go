@@ -76,7 +76,7 @@ func Run(ctx context.Context, logs []*trace.Log, opts Options) (*Report, error) 
 		}
 	}
 	report := p.analyze()
-	if len(report.Problems) == 0 && report.hasDoubt(misread...) {
+	if len(report.Problems) == 0 && report.hasDoubt(NoContention, MissingFact) {
 		report.Suggestion = p.suggest()
 	}
 	return report.finish(), nil

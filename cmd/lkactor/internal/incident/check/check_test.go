@@ -111,8 +111,8 @@ func TestScripts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			return fmt.Sprintf("%ssuggestion from line %d, tested=%t: %s\n%s",
-				outline(report), s.Line.Number, s.Tested, strings.Join(s.Maps, "  "), outline(second))
+			return fmt.Sprintf("%ssuggestion from line %d: %s\n%s",
+				outline(report), s.Line.Number, strings.Join(s.Maps, "  "), outline(second))
 		})
 	})
 }
@@ -316,8 +316,8 @@ func TestOtherLinesAreNotKept(t *testing.T) {
 	if err := r.read(t.Context(), strings.NewReader(log), p.add); err != nil {
 		t.Fatal(err)
 	}
-	if kept := len(p.events) + len(p.relevant) + len(p.other); len(p.events) != 1 || kept > 2+sampleSize {
-		t.Errorf("kept %d events and %d entries in all", len(p.events), kept)
+	if len(p.events) != 1 {
+		t.Errorf("kept %d events", len(p.events))
 	}
 }
 

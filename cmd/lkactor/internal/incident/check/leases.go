@@ -218,7 +218,7 @@ func (a *analysis) grant(l *lockState, e *event) {
 	if own != nil && own.depth > 0 && (own == l.latest || e.shared) && !own.expiredAt(e.time) && !own.deleted &&
 		(e.token == 0 || e.token == own.start.token) {
 		// Either the lock is reentrant, or two owners look the same.
-		if !e.exact && (!a.opts.Mapping.has("owner") || a.strict) || e.clock != own.start.clock {
+		if !e.exact && !a.opts.Mapping.has("owner") || e.clock != own.start.clock {
 			a.report.doubt(RepeatedGrant, e.lock, escape.Quoted(e.owner)+" was granted a lock that it held. "+
 				"These may be two owners, or a reentrant lock. --map owner=SOURCE settles it.", own.start.Line, e.Line)
 		}

@@ -56,9 +56,10 @@ type event struct {
 	kind        eventKind
 	time        time.Time
 	lock, owner string
-	clock       string // the host whose clock stamped the line, if known
-	alias       string // how the owner appears in other lines, if not by its name
-	reason      string // why the line is a doubt, if it is
+	clock       string  // the host whose clock stamped the line, if known
+	alias       string  // how the owner appears in other lines, if not by its name
+	reason      string  // why the line is a doubt, if it is
+	details     []field // values without a known meaning; those in the message have no path
 	token       int64
 	ttl         time.Duration
 	seq         int // the position in time order
@@ -66,6 +67,14 @@ type event struct {
 	shared      bool
 	exact       bool // logged by the server or before the action, so not delayed
 	guessed     bool // the owner is the writer of the line, not a value in it
+}
+
+// detail returns the value of the first detail with the given path, or "".
+func (e *event) detail(path string) string {
+	if i := slices.IndexFunc(e.details, func(f field) bool { return f.path == path }); i >= 0 {
+		return e.details[i].value
+	}
+	return ""
 }
 
 // Field keys, in order of preference.
@@ -81,7 +90,10 @@ var (
 	ttlKeys     = strings.Fields("ttl ttls ttlsec ttlseconds ttlinseconds leaseduration leasedurationseconds")
 	ttlMSKeys   = strings.Fields("ttlms ttlmillis leasems")
 	expiresKeys = strings.Fields("expires expiresat expiry until validuntil lockuntil lockeduntil")
-	modeKeys    = strings.Fields("mode lockmode type")
+	modeKeys    = strings.Fields("mode lockmode")
+	knownKeys   = wordSet("level severity logger caller requestid traceid spanid " + strings.Join(slices.Concat(
+		timeKeys, messageKeys, resultKeys, lockKeys, ownerKeys, writerKeys, tokenKeys, ttlKeys, ttlMSKeys,
+		expiresKeys), " "))
 )
 
 var (
@@ -116,15 +128,12 @@ type parser struct {
 	opts           Options
 	report         *Report
 	severalSources bool // the logs come from different writers
-	strict         bool // a repeated grant is a doubt even if the owner is mapped
 	redis          redisParser
 	postgres       postgresParser
 
 	events []*event
 	// activity holds the latest line for each word in the name of an owner whose lease can be lost.
 	activity map[string]*event
-	// relevant and other are the first entries with and without words about locks, for suggest.
-	relevant, other []*entry
 }
 
 func newParser(opts Options) *parser {
@@ -147,7 +156,6 @@ func (p *parser) add(e *entry) {
 	}
 	e.lower = strings.ToLower(e.Text)
 	hasKeyword := slices.ContainsFunc(keywords, func(word string) bool { return strings.Contains(e.lower, word) })
-	p.sample(e, hasKeyword)
 	if hasKeyword || strings.Contains(e.Text, monitorMark) || e.reader.table != nil || p.opts.Mapping.specs != nil {
 		e.parse()
 		for _, ev := range p.recognize(e) {
@@ -235,6 +243,12 @@ func guess(e *entry) event {
 			}
 		}
 		ev.owner, ev.guessed = strings.Join(parts, " "), true
+	}
+
+	for _, f := range e.fields {
+		if !knownKeys[f.key] {
+			ev.details = append(ev.details, f)
+		}
 	}
 
 	// A large TTL without a unit could be seconds or milliseconds.

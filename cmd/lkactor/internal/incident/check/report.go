@@ -103,8 +103,6 @@ type Line struct {
 type Suggestion struct {
 	Line Line     `json:"line"` // the line that it was derived from
 	Maps []string `json:"maps"` // values for --map
-	// Tested reports whether the mapping pairs up grants and releases at the start of the log.
-	Tested bool `json:"tested"`
 }
 
 type group struct {
@@ -199,11 +197,7 @@ func (r *Report) String() string {
 		fmt.Fprintf(&b, "\nNote: %s\n", note)
 	}
 	if s := r.Suggestion; s != nil {
-		advice := "start from these flags and adjust them"
-		if s.Tested {
-			advice = "try these flags"
-		}
-		fmt.Fprintf(&b, "\nFor lines such as\n    %s\n%s:\n   ", s.Line, advice)
+		fmt.Fprintf(&b, "\nFor lines such as\n    %s\nthese flags may fit, if that line reports a grant:\n   ", s.Line)
 		for _, m := range s.Maps {
 			fmt.Fprintf(&b, " --map '%s'", strings.ReplaceAll(m, "'", `'\''`))
 		}
