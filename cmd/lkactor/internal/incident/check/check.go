@@ -22,6 +22,7 @@ import (
 	"regexp"
 	"time"
 
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
 )
 
@@ -66,6 +67,7 @@ func Run(ctx context.Context, logs []*trace.Log, opts Options) (*Report, error) 
 		if sourceOf(log.Name) != sourceOf(logs[0].Name) {
 			p.severalSources = true
 		}
+		before := len(p.events)
 		if err := r.read(ctx, log, p.add); err != nil {
 			return nil, err
 		}
@@ -73,13 +75,15 @@ func Run(ctx context.Context, logs []*trace.Log, opts Options) (*Report, error) 
 		if r.truncated || len(p.events) >= maxEvents {
 			p.report.doubt(Truncated, "", fmt.Sprintf(
 				"Only the first %d events were checked. Split the log by time or by lock.", maxEvents))
+		} else if len(p.events) == before && len(logs) > 1 {
+			p.report.doubt(MissingFact, "", escape.Quoted(log.Name)+" has no recognized events.")
 		}
 	}
-	report := p.analyze()
+	report := p.analyze().finish()
 	if len(report.Problems) == 0 && report.hasDoubt(NoContention, MissingFact) {
 		report.Suggestion = p.suggest()
 	}
-	return report.finish(), nil
+	return report, nil
 }
 
 var rotationSuffix = regexp.MustCompile(`(\.log)([.-][\d_-]+)?(\.gz)?$`)

@@ -45,15 +45,6 @@ func (a *analysis) checkHandovers() {
 		}
 	}
 	a.report.contended = slices.ContainsFunc(a.handovers, func(h handover) bool { return h.to.hasGrant() })
-	switch events := a.report.Events; {
-	case a.report.contended || len(a.report.Problems) > 0:
-	case events[string(granted)]+events[string(tried)]+events[string(held)] > 0:
-		a.report.doubt(NoContention, "", "No lock was granted to two different owners, so a conflict "+
-			"could not have been seen. Check the locks and owners above, and include every client's log.")
-	default:
-		a.report.doubt(NoContention, "", "No grant was recognized, so a conflict could not have been seen. "+
-			"See --map granted=SOURCE.")
-	}
 }
 
 // uncertainty returns how far the timestamps of two leases may be off against each other.

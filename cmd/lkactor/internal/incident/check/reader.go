@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 )
 
 const (
@@ -133,11 +134,11 @@ func continues(entry, line string) bool {
 		timestampPattern.MatchString(entry) && !timestampPattern.MatchString(line[:min(len(line), 24)])
 }
 
-// isBinary reports whether a line has a NUL byte or many control characters.
+// isBinary reports whether a line has a NUL byte, or many control characters or invalid bytes.
 func isBinary(line string) bool {
 	controls := 0
-	for _, c := range []byte(line) {
-		if c < ' ' && c != '\t' && c != '\r' && c != '\x1b' {
+	for _, c := range line {
+		if c == utf8.RuneError || c < ' ' && c != '\t' && c != '\r' && c != '\x1b' {
 			controls++
 		}
 	}

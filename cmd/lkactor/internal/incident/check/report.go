@@ -76,7 +76,8 @@ type Report struct {
 
 	locks, owners map[string]bool
 	groups        map[group]*Finding
-	contended     bool // some lock passed from one owner to another
+	firstOwner    map[string]string // by lock
+	contended     bool              // some lock passed from one owner to another
 }
 
 // A Finding is a problem or a doubt. It describes the first occurrence of its kind on its lock.
@@ -113,10 +114,11 @@ type group struct {
 
 func newReport() *Report {
 	return &Report{
-		Events: make(map[string]int),
-		locks:  make(map[string]bool),
-		owners: make(map[string]bool),
-		groups: make(map[group]*Finding),
+		Events:     make(map[string]int),
+		locks:      make(map[string]bool),
+		owners:     make(map[string]bool),
+		groups:     make(map[group]*Finding),
+		firstOwner: make(map[string]string),
 	}
 }
 
@@ -124,6 +126,12 @@ func newReport() *Report {
 func (r *Report) count(event, lock, owner string) {
 	r.Events[event]++
 	r.locks[lock], r.owners[owner] = true, true
+}
+
+// contend records that owner competed for lock.
+func (r *Report) contend(lock, owner string) {
+	r.firstOwner[lock] = cmp.Or(r.firstOwner[lock], owner)
+	r.contended = r.contended || r.firstOwner[lock] != owner
 }
 
 // add records an occurrence of f, and returns the finding that it is counted in.
@@ -171,6 +179,10 @@ func (r *Report) finish() *Report {
 	delete(r.locks, "")
 	delete(r.owners, "")
 	r.Locks, r.Owners = slices.Sorted(maps.Keys(r.locks)), slices.Sorted(maps.Keys(r.owners))
+	if !r.contended && len(r.Problems) == 0 {
+		r.doubt(NoContention, "", "No lock was granted to two different owners, so a conflict could not "+
+			"have been seen. Check the events, locks and owners above, and include every client's log.")
+	}
 	switch {
 	case len(r.Problems) > 0:
 		r.Verdict = ProblemsFound

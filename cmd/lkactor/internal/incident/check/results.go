@@ -84,6 +84,9 @@ func checkResults(ctx context.Context, log, results *trace.Log) (*Report, error)
 func (c *comparison) compare(op *lease.Operation, recorded string, line Line) {
 	result := c.plain.Do(op, line.Text)
 	c.report.count(op.Kind.String(), op.Lock, op.Client)
+	if op.Kind == lease.Acquire && op.Lock != "" {
+		c.report.contend(op.Lock, op.Client)
+	}
 	if recorded == "" {
 		c.report.doubt(MissingFact, "", `An operation has no recorded result. Write it as {"op": [...], `+
 			`"result": ...}, or pass the results with --expect FILE.`, line)
@@ -206,8 +209,7 @@ func decode(text string) (value any) {
 // checkHistory reports the deadlocks and stale writes in a history file. It records no responses,
 // so there is nothing to compare.
 func checkHistory(ctx context.Context, log *trace.Log) (*Report, error) {
-	report, contended := newReport(), false
-	firstOwner := make(map[string]string)
+	report := newReport()
 	err := log.Run(ctx, func(e *trace.Event) error {
 		report.Lines = int(e.Operation)
 		report.count(string(e.Kind), e.Lock, e.Client)
@@ -219,18 +221,12 @@ func checkHistory(ctx context.Context, log *trace.Log) (*Report, error) {
 			report.doubt(ExpiredUse, e.Lock, "A client kept writing after its lease had ended. "+
 				"Fencing rejected this write, but its other work was unprotected.", line)
 		case trace.Granted:
-			if firstOwner[e.Lock] == "" {
-				firstOwner[e.Lock] = e.Client
-			}
-			contended = contended || firstOwner[e.Lock] != e.Client
+			report.contend(e.Lock, e.Client)
 		}
 		return nil
 	})
 	if err != nil {
 		return nil, err
-	}
-	if !contended && len(report.Problems) == 0 {
-		report.doubt(NoContention, "", "No lock was granted to two different owners.")
 	}
 	report.Notes = log.Warnings
 	return report.finish(), nil
