@@ -68,7 +68,7 @@ func newCheck() *cobra.Command {
 	f := cmd.Flags()
 	f.StringArrayVar(&flags.maps, "map", nil, "describe the log with `NAME=SOURCE` (repeatable)")
 	f.StringVar(&flags.layout, "time", "", "timestamp `LAYOUT`, such as %d.%m.%Y-%Hh%M")
-	f.StringVar(&flags.zone, "zone", "UTC", "time `ZONE` of timestamps without one")
+	f.StringVar(&flags.zone, "zone", "", "time `ZONE` of timestamps without one")
 	f.DurationVar(&flags.skew, "skew", 0, "accept this difference between hosts' clocks")
 	f.StringVar(&flags.expect, "expect", "", "`FILE` with the recorded results of a plain log")
 	f.BoolVar(&flags.json, "json", false, "print the report as JSON")
@@ -82,6 +82,8 @@ func (f *checkFlags) options(cmd *cobra.Command) (opts logcheck.Options, err err
 	}
 	if opts.Zone, err = time.LoadLocation(f.zone); err != nil {
 		return opts, flagError(cmd, "zone", fmt.Errorf("%w; use a name such as Europe/Berlin", err))
+	} else if f.zone == "" {
+		opts.Zone = nil
 	}
 	if f.skew < 0 {
 		return opts, flagError(cmd, "skew", errors.New("must not be negative"))

@@ -37,7 +37,8 @@ type Options struct {
 	Mapping Mapping
 	// Layout is the format of timestamps, as in [time.Parse] or strftime.
 	Layout string
-	// Zone applies to timestamps that have none. The default is UTC.
+	// Zone applies to timestamps that have none. If it is nil, they are read as UTC, and mixing
+	// them with other timestamps is a doubt.
 	Zone *time.Location
 	// Skew, if not nil, is the difference between clocks that the caller accepts. By default, an
 	// overlap within DefaultSkew is a doubt.

@@ -234,7 +234,7 @@ func TestTimestamps(t *testing.T) {
 		"00:00:01":                        "2026-12-31T23:00:01Z", // the day after the previous line
 	} {
 		p := timeParser{zone: berlin, previous: time.Date(2026, 12, 31, 23, 59, 0, 0, berlin)}
-		if got, _ := p.find(text); got.UTC().Format(time.RFC3339Nano) != want {
+		if got := p.find(text).time; got.UTC().Format(time.RFC3339Nano) != want {
 			t.Errorf("%s: got %v, want %s", text, got.UTC(), want)
 		}
 	}

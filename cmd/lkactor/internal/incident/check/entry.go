@@ -21,10 +21,10 @@ type entry struct {
 
 	// The remaining fields are set by parse.
 	parsed bool
-	time   time.Time
-	form   dateForm
-	fields []field
-	prose  string // the free text and the message fields, without timestamps and other fields
+	stamp
+	ambiguous bool // the entry has several times that could be its own
+	fields    []field
+	prose     string // the free text and the message fields, without timestamps and other fields
 }
 
 // A field is a JSON value, a key=value pair or a CSV column.
@@ -65,6 +65,7 @@ func (e *entry) parse() {
 	} else {
 		e.addText(e.Text)
 	}
+	text := e.prose
 	for i := 0; i < len(e.fields); i++ { // a message may itself contain fields
 		if slices.Contains(messageKeys, e.fields[i].key) {
 			e.addText(e.fields[i].value)
@@ -86,12 +87,44 @@ func (e *entry) parse() {
 	e.prose = timestampPattern.ReplaceAllString(e.prose[:n], " ") + e.prose[n:]
 
 	if r.mapping.has("time") {
-		e.time, e.form = r.times.find(r.mapping.get(e, "time"))
-	} else if e.time, e.form = r.times.find(e.lookup(timeKeys)); e.form == noTimestamp {
-		e.time, e.form = r.times.find(expiryPattern.ReplaceAllString(e.Text, ""))
+		e.stamp = r.times.find(r.mapping.get(e, "time"))
+	} else {
+		e.findTime(text)
 	}
 	if e.form != noTimestamp {
 		r.times.previous = e.time
+	}
+}
+
+// findTime sets the time from the text outside the fields, or else from a field. A later candidate
+// can add precision, but if it shows another time of day, one of the two is payload.
+func (e *entry) findTime(text string) {
+	const tolerance, day = 2 * time.Second, 24 * time.Hour
+	consider := func(text string) {
+		if strings.Contains(text, "until ") || strings.Contains(text, "expires ") {
+			text = expiryPattern.ReplaceAllString(text, "")
+		}
+		s := e.reader.times.find(text)
+		switch offset := (s.time.Sub(s.time.Truncate(day)) - e.time.Sub(e.time.Truncate(day))).Abs(); {
+		case s.form == noTimestamp:
+		case e.form != noTimestamp && (offset > tolerance || s.form == e.form && s.time.Sub(e.time).Abs() > tolerance):
+			e.ambiguous = true
+		case s.form > e.form || s.form == e.form && e.time.Nanosecond() == 0:
+			e.stamp = s
+		}
+	}
+	consider(text)
+	for _, f := range e.fields {
+		if slices.Contains(timeKeys, f.key) {
+			consider(f.value)
+		}
+	}
+	if e.form == noTimestamp {
+		for _, f := range e.fields {
+			if !slices.Contains(expiresKeys, f.key) {
+				consider(f.value)
+			}
+		}
 	}
 }
 

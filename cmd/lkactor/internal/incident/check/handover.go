@@ -157,7 +157,7 @@ func (a *analysis) addFault(certain bool, f Finding) {
 		a.report.doubt(MissingFact, "", "The log does not name the lock, so these may be different locks. "+
 			"If there is only one, add --map lock==NAME.")
 	}
-	a.report.add(certain, f)
+	a.report.add(certain && !a.unordered, f)
 }
 
 // findSkew looks for a host whose clock has a constant offset, and returns the overlapping

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -17,7 +18,12 @@ const (
 	minDeadlock = time.Second
 	// maxCycle is the length of the longest cycle that is searched for.
 	maxCycle = 100
+	// maxPause is the longest pause before a file's first event that does not suggest another zone.
+	maxPause = 20 * time.Minute
 )
+
+// maxSpan is the longest period in which timestamps of each form can be ordered.
+var maxSpan = [...]time.Duration{noDate: 12 * time.Hour, noYear: 180 * 24 * time.Hour, fullDate: math.MaxInt64}
 
 // A hold is a lease as the log shows it: the time in which an owner acted as the holder.
 type hold struct {
@@ -63,6 +69,7 @@ type analysis struct {
 	handovers  []handover
 	resolution time.Duration // of the timestamps, if it is as coarse as a second
 	untimed    bool          // only the order of the lines is known
+	unordered  bool          // even the order is a guess, so nothing is proven
 	deadlock   *event        // the latest mention of a deadlock
 }
 
@@ -99,6 +106,11 @@ func (a *analysis) sortEvents() {
 			a.report.doubt(NoTimestamps, "", "Timestamps are missing or differ in form, so only the order of "+
 				"the lines was used. See --time and --map time=SOURCE.", e.Line)
 		}
+		if ordered && e.zone != first.zone {
+			a.report.doubt(AmbiguousTime, "", "These timestamps may be in different zones. See --zone.", first.Line, e.Line)
+		} else if ordered && e.time.Sub(first.time).Abs() > maxSpan[e.form] {
+			a.report.doubt(AmbiguousTime, "", "Without full dates, the order of these lines is unknown.", first.Line, e.Line)
+		}
 		if e.time.Nanosecond() != 0 {
 			a.resolution = 0
 		}
@@ -113,12 +125,18 @@ func (a *analysis) sortEvents() {
 	if ordered {
 		slices.SortStableFunc(a.events, func(x, y *event) int { return x.time.Compare(y.time) })
 	}
+	files := make(map[string]bool)
 	for i, e := range a.events {
 		if e.seq = i; !ordered {
 			e.time, e.ttl, a.resolution = time.Unix(int64(i), 0), 0, time.Second
+		} else if i > 0 && !files[e.File] && e.zone == "" && e.time.Sub(a.events[i-1].time) > maxPause {
+			a.report.doubt(AmbiguousTime, "", "One file starts long after the others, so its time zone may "+
+				"differ. If it does not, confirm the zone with --zone.", a.events[i-1].Line, e.Line)
 		}
+		files[e.File] = true
 	}
 	a.untimed = !ordered
+	a.unordered = a.untimed && len(files) > 1 || a.report.hasDoubt(AmbiguousTime)
 }
 
 // identify completes the lock, owner and clock of e, and reports whether e is usable.

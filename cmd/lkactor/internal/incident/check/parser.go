@@ -53,8 +53,8 @@ var mappableKinds = []eventKind{
 // An event is a statement about a lock.
 type event struct {
 	Line
-	kind        eventKind
-	time        time.Time
+	kind eventKind
+	stamp
 	lock, owner string
 	clock       string  // the host whose clock stamped the line, if known
 	alias       string  // how the owner appears in other lines, if not by its name
@@ -63,7 +63,6 @@ type event struct {
 	token       int64
 	ttl         time.Duration
 	seq         int // the position in time order
-	form        dateForm
 	shared      bool
 	exact       bool // logged by the server or before the action, so not delayed
 	guessed     bool // the owner is the writer of the line, not a value in it
@@ -299,7 +298,10 @@ func (p *parser) applyFacts(e *entry, ev *event, knownFormat bool) {
 
 // record adds ev to the events or to the report.
 func (p *parser) record(e *entry, ev event) {
-	ev.Line, ev.time, ev.form = e.evidence(), e.time, e.form
+	ev.Line, ev.stamp = e.evidence(), e.stamp
+	if e.ambiguous && lockVerbs[ev.kind] {
+		p.report.doubt(AmbiguousTime, "", "This line has several timestamps. Choose one with --map time=SOURCE.", ev.Line)
+	}
 	if ev.reason != "" {
 		p.report.doubt(Suspicious, "", ev.reason, ev.Line)
 	}
@@ -328,8 +330,8 @@ func (p *parser) recordActivity(e *entry) {
 	for _, word := range nameWords(e.Text) {
 		if latest, watched := p.activity[word]; watched {
 			if mention == nil {
-				if mention = (&event{Line: e.evidence(), time: e.time}); !e.parsed {
-					mention.time, _ = e.reader.times.find(e.Text)
+				if mention = (&event{Line: e.evidence(), stamp: e.stamp}); !e.parsed {
+					mention.stamp = e.reader.times.find(e.Text)
 				}
 			}
 			if latest == nil || !mention.time.Before(latest.time) {
@@ -369,8 +371,8 @@ func (e *entry) evidence() Line {
 
 // timeUntil returns the time from the entry to a timestamp, or 0 if they are not comparable.
 func (e *entry) timeUntil(timestamp string) time.Duration {
-	if t, form := e.reader.times.find(timestamp); form == e.form && form != noTimestamp {
-		return max(t.Sub(e.time), 0)
+	if s := e.reader.times.find(timestamp); s.form == e.form && s.form != noTimestamp {
+		return max(s.time.Sub(e.time), 0)
 	}
 	return 0
 }

@@ -43,6 +43,7 @@ const (
 	NoContention  Kind = "no_contention"
 	MissingFact   Kind = "missing_fact"
 	NoTimestamps  Kind = "no_timestamps"
+	AmbiguousTime Kind = "ambiguous_time"
 	Unrecognized  Kind = "unrecognized_line"
 	Suspicious    Kind = "suspicious_line"
 	NoGrant       Kind = "no_grant"

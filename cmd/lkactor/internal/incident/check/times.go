@@ -18,6 +18,13 @@ const (
 	fullDate
 )
 
+// A stamp is a parsed timestamp.
+type stamp struct {
+	time time.Time
+	form dateForm
+	zone string // "UTC" if the offset is known; otherwise the zone as written, which may be empty
+}
+
 const month = `(?:Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)`
 
 // timestampPattern matches an epoch time, or a time of day with an optional date and zone.
@@ -26,7 +33,8 @@ var timestampPattern = regexp.MustCompile(`\b(?P<epoch>(?:1[5-9]|2[01])\d{8}(?:\
 	`(?:(?P<date>\d{1,4}[-/.]\d\d?[-/.]\d{1,4}|\d\d?[-/ ]` + month + `[-/ ]\d{4}|` +
 	month + ` +\d\d?(?:,? \d{4})?|^\d{4}|^\d{6})(?:[T_:-]|,? +)|[IWEF](?P<klog>\d{4}) )?` +
 	`(?P<clock>\d\d?:\d\d:\d\d(?:,\d{3}|\.\d+)?)(?P<half> [AP]M)?` +
-	`(?P<zone>Z| ?[+-]\d\d:?\d\d\b|[+-]\d\d\b| [A-Z]{1,3}T\b| UTC)?(?P<year> 20\d\d\b\]?(?:[: ]|$))?`)
+	`(?P<zone>Z| ?[+-]\d\d(?::?\d\d)?\b| (?:[A-Z]{1,3}T|UTC|MSK)\b(?:[+-][\d:]+)?| [A-Z][a-z]+/[A-Z][a-z_]+\b)?` +
+	`(?P<year> 20\d\d\b\]?(?:[: ]|$))?`)
 
 var dateLayouts = []string{
 	"2006-1-2", "2006/1/2", "2006.1.2", "2.1.2006", "1/2/2006", "2/1/2006", "2-1-2006", "06/01/02",
@@ -40,31 +48,39 @@ var strftime = strings.NewReplacer(
 
 // A timeParser parses the timestamps of one file, in the order of its lines.
 type timeParser struct {
-	layout   string // chosen by the user; empty to detect it
-	zone     *time.Location
-	previous time.Time // supplies the date or year if a timestamp has none
+	layout   string         // chosen by the user; empty to detect it
+	zone     *time.Location // nil unless chosen by the user
+	previous time.Time      // supplies the date or year if a timestamp has none
 }
 
 func newTimeParser(opts Options) timeParser {
-	return timeParser{layout: strftime.Replace(opts.Layout), zone: cmp.Or(opts.Zone, time.UTC)}
+	return timeParser{layout: strftime.Replace(opts.Layout), zone: opts.Zone}
 }
 
 // find returns the first timestamp in text.
-func (p *timeParser) find(text string) (time.Time, dateForm) {
+func (p *timeParser) find(text string) stamp {
 	if p.layout != "" {
 		return p.findLayout(text)
 	}
 	match := timestampPattern.FindStringSubmatch(text)
 	if match == nil {
-		return time.Time{}, noTimestamp
+		return stamp{}
 	}
 	part := func(name string) string { return match[timestampPattern.SubexpIndex(name)] }
 	if whole, fraction, _ := strings.Cut(part("epoch"), "."); whole != "" {
 		nanos, _ := strconv.ParseInt((whole + fraction + "000000000")[:19], 10, 64)
-		return time.Unix(0, nanos), fullDate
+		return stamp{time.Unix(0, nanos), fullDate, "UTC"}
 	}
 
-	clock, clockLayout, zone := part("clock"), "15:04:05", p.parseZone(part("zone"))
+	clock, clockLayout, name := part("clock"), "15:04:05", strings.TrimSpace(part("zone"))
+	zone := cmp.Or(p.zone, time.UTC)
+	for _, layout := range []string{"Z07:00", "Z0700", "Z07", "UTC", "GMT"} {
+		if t, err := time.Parse(layout, name); err == nil {
+			_, offset := t.Zone()
+			zone, name = time.FixedZone("", offset), "UTC"
+			break
+		}
+	}
 	if part("half") != "" {
 		clock, clockLayout = clock+part("half"), "3:04:05 PM"
 	}
@@ -72,12 +88,12 @@ func (p *timeParser) find(text string) (time.Time, dateForm) {
 	for _, layout := range dateLayouts {
 		if t, err := time.ParseInLocation(layout+" "+clockLayout, date+" "+clock, zone); err == nil {
 			if year, err := strconv.Atoi(strings.Trim(part("year"), " ]:")); err == nil && layout == "Jan 2" {
-				return t.AddDate(year, 0, 0), fullDate
+				t, layout = t.AddDate(year, 0, 0), "Jan 2 2006"
 			}
-			return p.complete(t, layout)
+			return p.complete(t, layout, name)
 		}
 	}
-	return time.Time{}, noTimestamp
+	return stamp{}
 }
 
 // timestampsEnd returns an index after which text has no timestamp, so that the slow
@@ -94,34 +110,32 @@ func timestampsEnd(text string) (end int) {
 	return min(end, len(text))
 }
 
-// parseZone returns the zone for an offset or UTC. Other abbreviations are ambiguous.
-func (p *timeParser) parseZone(text string) *time.Location {
-	for _, layout := range []string{"Z07:00", "Z0700", "Z07", "UTC", "GMT"} {
-		if t, err := time.Parse(layout, strings.TrimSpace(text)); err == nil {
-			_, offset := t.Zone()
-			return time.FixedZone("", offset)
-		}
-	}
-	return p.zone
-}
-
 // findLayout tries the user's layout on each run of words in text.
-func (p *timeParser) findLayout(text string) (time.Time, dateForm) {
+func (p *timeParser) findLayout(text string) stamp {
 	words, n := strings.Fields(text), len(strings.Fields(p.layout))
 	for i := 0; i+n <= len(words); i++ {
 		run := strings.Trim(strings.Join(words[i:i+n], " "), `[]():,"`)
-		if t, err := time.ParseInLocation(p.layout, run, p.zone); err == nil {
-			return p.complete(t, p.layout)
+		if t, err := time.ParseInLocation(p.layout, run, cmp.Or(p.zone, time.UTC)); err == nil {
+			name := ""
+			if strings.Contains(p.layout, "07") {
+				name = "UTC"
+			} else if strings.Contains(p.layout, "MST") {
+				name, _ = t.Zone()
+			}
+			return p.complete(t, p.layout, name)
 		}
 	}
-	return time.Time{}, noTimestamp
+	return stamp{}
 }
 
 // complete adds the year or date that layout lacks. A long jump backwards means that the log has
 // reached the next year or day.
-func (p *timeParser) complete(t time.Time, layout string) (time.Time, dateForm) {
+func (p *timeParser) complete(t time.Time, layout, zone string) stamp {
+	if p.zone != nil && (zone == "" || zone == t.In(p.zone).Format("MST")) {
+		zone = "UTC"
+	}
 	if strings.Contains(layout, "06") {
-		return t, fullDate
+		return stamp{t, fullDate, zone}
 	}
 	previous := cmp.Or(p.previous, time.Date(2000, 1, 1, 0, 0, 0, 0, t.Location())) // a leap year
 	year, month, day := previous.Date()
@@ -134,7 +148,7 @@ func (p *timeParser) complete(t time.Time, layout string) (time.Time, dateForm) 
 	if previous.Sub(t) > longJump {
 		t = t.AddDate(years, 0, days)
 	}
-	return t, form
+	return stamp{t, form, zone}
 }
 
 var durationUnits = strings.NewReplacer(" ", "", "pt", "", "milliseconds", "ms", "millis", "ms",
