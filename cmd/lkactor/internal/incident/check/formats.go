@@ -18,6 +18,10 @@ var (
 	monitorArg  = regexp.MustCompile(`"((?:[^"\\]|\\.)*)"`)
 	// constantValues are stored by locks that do not record their owner.
 	constantValues = wordSet("1 true lock locked yes x")
+	// harmlessCommands do not change the keys that they name. wipingCommands change any key.
+	harmlessCommands = wordSet("get mget exists ttl pttl type watch hget hgetall hexists script publish " +
+		"subscribe unsubscribe blpop lpush pexpire expire")
+	wipingCommands = wordSet("flushall flushdb swapdb")
 )
 
 // A redisParser parses the output of Redis MONITOR, which shows commands but not their results.
@@ -26,6 +30,7 @@ type redisParser struct {
 	locks    map[string]bool      // the keys that are used as locks
 	values   map[[2]string]bool   // the lock keys and values that were passed to SET
 	latest   map[[2]string]string // by lock key and connection: the owner that tried last
+	seen     map[string]time.Time // by client host: its latest command
 	caller   string               // the connection whose script is running
 	previous string               // the previous command
 }
@@ -41,19 +46,23 @@ func (r *redisParser) parse(e *entry) ([]event, bool) {
 	}
 	inScript := match[1] == "lua"
 	if !inScript {
-		r.caller = match[1]
+		if r.caller = match[1]; e.time.After(r.seen[hostOf(r.caller)]) {
+			r.seen[hostOf(r.caller)] = e.time
+		}
 	}
 	if len(args) < 2 {
-		return nil, true
+		args = append(args, "", "")
 	}
 	command := strings.ToLower(args[0])
 	events := r.command(command, args[1], args[2:], inScript)
 	r.previous = command
 	for i := range events {
-		events[i].exact, events[i].alias = true, r.caller
+		events[i].exact, events[i].conn = true, r.caller
 	}
 	return events, true
 }
+
+func hostOf(conn string) string { return conn[:strings.LastIndex(conn, ":")+1] }
 
 func (r *redisParser) command(command, key string, args []string, inScript bool) []event {
 	isLock := r.locks[key]
@@ -90,6 +99,10 @@ func (r *redisParser) command(command, key string, args []string, inScript bool)
 	case command == "hexists" && inScript && isLock && r.previous != "exists":
 		return []event{{kind: used, lock: key, owner: args[0]}}
 	}
+	touchesLock := slices.ContainsFunc(append(args, key), func(arg string) bool { return r.locks[arg] })
+	if wipingCommands[command] || !harmlessCommands[command] && (touchesLock || lockMention.MatchString(key)) {
+		return []event{{reason: "This command may have taken or removed a lock."}}
+	}
 	return nil
 }
 
@@ -122,6 +135,8 @@ func (r *redisParser) set(key string, args []string, ifAbsent, isLock bool) []ev
 	}
 	if ifAbsent {
 		e.kind = tried
+	} else if !isLock && lockMention.MatchString(key) {
+		return []event{{reason: "This command sets a lock without NX."}}
 	} else if !isLock {
 		return nil
 	}
@@ -138,7 +153,7 @@ var (
 		`process (\d+) (still waiting for|acquired) \w+Lock on (.+?) after ([\d.]+) ms`)
 	postgresHolders = regexp.MustCompile(`Process(?:es)? holding the lock: ([\d, ]*)\.`)
 	postgresCycle   = regexp.MustCompile(`Process \d+ waits for \w+Lock on .*; blocked by process`)
-	postgresContext = regexp.MustCompile(`\b(STATEMENT|CONTEXT|HINT|QUERY):  `)
+	postgresContext = regexp.MustCompile(`\b(STATEMENT|CONTEXT|HINT|QUERY):  |\bLOG:  (statement:|execute |duration:)`)
 	postgresFatal   = regexp.MustCompile(`\bFATAL:  terminating connection`)
 )
 

@@ -105,8 +105,6 @@ func (a *analysis) checkOverlap(h handover) {
 		f.Message += " Their clocks may differ by that much; --skew says how much to accept."
 	case !certain:
 		f.Message += " Delayed or coarse timestamps could explain this."
-	case from.end != nil && from.end.kind == lost:
-		f.Message, certain = f.Message+" It may have stopped when it noticed the loss.", false
 	case from.start.guessed && !a.locks[lock].unbalanced:
 		f.Message, certain = f.Message+" But grants and releases alternate, so the owners may be misread.", false
 	}
@@ -120,32 +118,19 @@ func (a *analysis) checkEnding(h handover) {
 	f := Finding{Kind: NoRelease, Lock: grant.lock, Lines: []Line{from.last.Line, grant.Line}}
 	early, certain := h.expires.Sub(grant.time), false
 	switch {
-	case from.end != nil && from.end.kind != lost:
+	case from.end != nil:
 		return
-	case from.end != nil && from.end.time.Sub(grant.time) > logDelay:
-		f.Kind, f.Lines = TwoHolders, append(f.Lines, from.end.Line)
-		f.Message = fmt.Sprintf("%s noticed that it had lost the lock only%s after %s was granted it.",
-			first, a.span(from.end.time.Sub(grant.time)), second)
-	case from.end == nil && !l.inferred && a.report.Events[string(released)]+a.report.Events[string(releasing)] == 0:
-		f = Finding{Kind: MissingFact, Lines: f.Lines, Message: "The lock changed hands, but no release was " +
-			"recognized, so the first owner may have been still running. See --map released=SOURCE."}
-	case from.end == nil && h.expires.IsZero():
-		f.Message = fmt.Sprintf("%s was granted the lock, but the log shows no release by %s. "+
-			"It may have crashed, or it may have been still running.", second, first)
-	case from.end == nil && early > logDelay+a.resolution:
-		f.Kind, certain = EarlyGrant, early > a.uncertainty(h) && !l.hasOrphans
+	case !h.expires.IsZero() && early > logDelay+a.resolution:
+		f.Kind, certain = EarlyGrant, early > a.uncertainty(h) && !l.hasOrphans &&
+			(l.inferred || a.report.Events[string(released)]+a.report.Events[string(releasing)] > 0)
 		f.Message = fmt.Sprintf("%s was granted the lock%s before the lease of %s expired, and the log "+
 			"shows no release.", second, a.span(early), first)
+	case h.expired() && from.last.conn != "" && !a.redis.seen[hostOf(from.last.conn)].After(h.expires):
+		a.report.note("A key expired, and its owner's host sent no further commands. It is assumed to have crashed.")
+		return
 	default:
-		mention := a.mentionAfter(from.start, grant.time.Add(logDelay))
-		if mention == nil {
-			a.report.note("A lease ended without a release, and its owner was not heard from again. " +
-				"It is assumed to have stopped.")
-			return
-		}
-		f.Kind, f.Lines = ExpiredUse, append(f.Lines, mention.Line)
-		f.Message = fmt.Sprintf("The lease of %s ended without a release and %s took over, but %[1]s "+
-			"appears again later. It may have been still running.", first, second)
+		f.Message = fmt.Sprintf("%s was granted the lock, but the log shows no release by %s. "+
+			"It may have crashed, or it may have been still running.", second, first)
 	}
 	a.addFault(certain, f)
 }

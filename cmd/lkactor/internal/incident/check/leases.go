@@ -32,8 +32,7 @@ type hold struct {
 	end     *event    // the release or loss, if any
 	expires time.Time // zero if unknown
 	ttl     time.Duration
-	depth   int  // grants minus releases; a reentrant lock can exceed 1
-	deleted bool // someone other than the owner ended it
+	depth   int // grants minus releases; a reentrant lock can exceed 1
 }
 
 func (l *hold) hasGrant() bool {
@@ -141,10 +140,10 @@ func (a *analysis) sortEvents() {
 
 // identify completes the lock, owner and clock of e, and reports whether e is usable.
 func (a *analysis) identify(e *event) bool {
-	if a.severalSources && !(e.exact && e.alias != "") {
+	if a.severalSources && e.conn == "" {
 		e.clock = cmp.Or(e.clock, sourceOf(e.File))
 		if e.guessed {
-			e.alias, e.owner = e.owner, strings.TrimSpace(sourceOf(e.File)+" "+e.owner)
+			e.owner = strings.TrimSpace(sourceOf(e.File) + " " + e.owner)
 		}
 	}
 	if e.lock == "" && !a.opts.Mapping.has("lock") {
@@ -217,7 +216,8 @@ func (a *analysis) try(l *lockState, e *event) {
 			"See --map ttl=SOURCE and --map granted=SOURCE.", e.Line)
 	case current == nil || current.end != nil || current.expiredAt(e.time):
 		a.grant(l, e)
-	case current.start.owner == e.owner && current.last == current.start:
+	case current.start.owner == e.owner && current.last == current.start && current.start.conn == e.conn &&
+		len(l.leases) == 1:
 		// It is retrying, so the lock was already taken when the log began.
 		current.start, current.last = e, e
 		current.extend(e)
@@ -233,17 +233,22 @@ func (a *analysis) grant(l *lockState, e *event) {
 	a.lastLock[e.owner] = e.lock
 	l.count(+1)
 	own := l.leases[e.owner]
-	if own != nil && own.depth > 0 && (own == l.latest || e.shared) && !own.expiredAt(e.time) && !own.deleted &&
-		(e.token == 0 || e.token == own.start.token) {
-		// Either the lock is reentrant, or two owners look the same.
-		if !e.exact && !a.opts.Mapping.has("owner") || e.clock != own.start.clock {
-			a.report.doubt(RepeatedGrant, e.lock, escape.Quoted(e.owner)+" was granted a lock that it held. "+
-				"These may be two owners, or a reentrant lock. --map owner=SOURCE settles it.", own.start.Line, e.Line)
+	if own != nil && own.depth > 0 {
+		// Either the lock is reentrant, or two owners have one name. Only a thread can reenter.
+		first := own.start
+		continues := (own == l.latest || e.shared) && !own.expiredAt(e.time) && (e.token == 0 || e.token == first.token)
+		isThread := a.opts.Mapping.has("owner") && strings.Contains(strings.ToLower(e.Text), "thread")
+		if !continues || e.writer != first.writer || e.clock != first.clock ||
+			!isThread && (!e.exact || e.conn != own.last.conn) {
+			a.report.doubt(RepeatedGrant, e.lock, escape.Quoted(e.owner)+" was granted a lock that it had not "+
+				"released. These may be two owners with one name. See --map owner=SOURCE.", first.Line, e.Line)
 		}
-		own.depth++
-		own.last, own.end = e, nil
-		own.extend(e)
-		return
+		if continues {
+			own.depth++
+			own.last = e
+			own.extend(e)
+			return
+		}
 	}
 	if top := l.topGrant; top == nil || e.token > top.token {
 		l.topGrant = e
@@ -288,29 +293,43 @@ func (a *analysis) use(l *lockState, e *event) {
 	isRelease := e.kind == released || e.kind == releasing
 	own := l.leases[e.owner]
 	switch {
+	case e.kind == lost:
+		a.report.doubt(NoRelease, e.lock, escape.Quoted(e.owner)+" lost the lock, and may have kept running.", e.Line)
+		if own != nil && own.end == nil {
+			own.end, own.depth, l.unbalanced = e, 0, true
+		}
+		return
 	case e.owner == "": // a server's command that affects whoever holds the lock
 		if own = l.latest; own == nil || own.end != nil || own.expiredAt(e.time) {
 			return
 		}
+		foreign := e.conn != own.last.conn
+		if foreign {
+			a.report.doubt(NotHolder, e.lock, "Another connection than the holder's deleted the lock or "+
+				"changed its TTL.", own.last.Line, e.Line)
+		}
 		if own.extend(e); isRelease {
 			l.longest = max(l.longest, e.time.Sub(own.start.time))
-			own.end, own.deleted = e, own.last.kind != used
-			if !own.deleted {
+			if own.end = e; !foreign {
 				own.depth = 0
 			}
 		}
 		return
 	case own != nil && own.end != nil && own.end.kind == releasing && e.kind == released:
-		own.end = e // the second line about the same release
+		if e.time.Sub(own.end.time) > DefaultSkew+a.resolution {
+			own.last, e.uncertain = e, true // too slow to be sure when it took effect
+		}
+		own.end = e
 		return
-	case own != nil && own.depth == 0 && (e.kind == lost || own == l.latest && (isRelease || e.kind == used)):
-		return // a harmless repetition
+	case own != nil && own.depth == 0 && own == l.latest &&
+		(e.kind == used || isRelease && e.time.Sub(own.end.time) <= logDelay):
+		return // a second line about the same release
 	case own == nil || own.depth == 0:
 		if l.latest != nil {
 			l.hasOrphans = true
 			a.report.doubt(NoGrant, e.lock, fmt.Sprintf("No grant to %s precedes this line. Lines may be "+
 				"missing, or the owner may be misread.", escape.Quoted(e.owner)), e.Line)
-			if e.kind == used || e.kind == lost {
+			if e.kind == used {
 				l.unbalanced = true
 				return
 			}
@@ -319,10 +338,9 @@ func (a *analysis) use(l *lockState, e *event) {
 		}
 		own = a.startLease(l, e)
 	}
-	if e.kind == lost {
-		own.end = cmp.Or(own.end, e)
-		l.count(-1)
-		return
+	if e.token != 0 && own.start.token != 0 && e.token != own.start.token || isRelease && e.clock != own.start.clock {
+		a.report.doubt(NoGrant, e.lock, "The token or the host differs from that of the grant, so these "+
+			"may be two owners with one name.", own.start.Line, e.Line)
 	}
 	if own.expiredAt(e.time.Add(-logDelay-a.resolution)) && own == l.latest {
 		a.report.doubt(ExpiredUse, e.lock, fmt.Sprintf("%s still used its lease%s after it expired, unless "+
@@ -334,7 +352,7 @@ func (a *analysis) use(l *lockState, e *event) {
 	case isRelease:
 		l.count(-1)
 		l.longest = max(l.longest, e.time.Sub(own.start.time))
-		if own.depth--; own.end == nil || own.end.kind != lost {
+		if own.depth--; own.depth == 0 {
 			own.end = e
 		}
 	case e.kind == renewed:

@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
 )
 
 // maxEvents bounds memory. Events must be sorted, so all of them are kept; other lines are not.
@@ -57,7 +56,8 @@ type event struct {
 	stamp
 	lock, owner string
 	clock       string  // the host whose clock stamped the line, if known
-	alias       string  // how the owner appears in other lines, if not by its name
+	conn        string  // the client's connection, in a server's log
+	writer      string  // whatever in the line identifies the process or thread
 	reason      string  // why the line is a doubt, if it is
 	details     []field // values without a known meaning; those in the message have no path
 	token       int64
@@ -65,6 +65,7 @@ type event struct {
 	seq         int // the position in time order
 	shared      bool
 	exact       bool // logged by the server or before the action, so not delayed
+	uncertain   bool // the line may mean something else, so it proves nothing
 	guessed     bool // the owner is the writer of the line, not a value in it
 }
 
@@ -102,6 +103,9 @@ var (
 	// monitorMark is in every line of Redis MONITOR.
 	monitorMark = `] "`
 
+	// lockMention matches "lock" and "lease" anywhere, except as in "block", "clock" and "release".
+	lockMention = regexp.MustCompile(`(?i)(^|[^bc])lock|(^|[^ep])lease|mutex|semaphore`)
+
 	deadlockPattern = regexp.MustCompile(`(?i)deadlock.?(detected|found|victim|loser)|deadlocked|lock_deadlock|` +
 		`(detected|found|victim of|due to|aborted by) (a |one |\S+-level )?deadlock\b|deadlock\w*(error|exception)`)
 	noDeadlockPattern = regexp.MustCompile(`(?i)\b(no|0|not|without) deadlock|deadlock\w*"?[=:] ?(0|false)\b`)
@@ -131,19 +135,17 @@ type parser struct {
 	postgres       postgresParser
 
 	events []*event
-	// activity holds the latest line for each word in the name of an owner whose lease can be lost.
-	activity map[string]*event
 }
 
 func newParser(opts Options) *parser {
 	return &parser{
-		opts:     opts,
-		report:   newReport(),
-		activity: make(map[string]*event),
+		opts:   opts,
+		report: newReport(),
 		redis: redisParser{
 			locks:  make(map[string]bool),
 			values: make(map[[2]string]bool),
 			latest: make(map[[2]string]string),
+			seen:   make(map[string]time.Time),
 		},
 	}
 }
@@ -160,9 +162,6 @@ func (p *parser) add(e *entry) {
 		for _, ev := range p.recognize(e) {
 			p.record(e, ev)
 		}
-	}
-	if len(p.activity) > 0 {
-		p.recordActivity(e)
 	}
 }
 
@@ -234,16 +233,15 @@ func guess(e *entry) event {
 	if ev.owner == "" && lockVerbs[m.kind] {
 		ev.owner = m.agent()
 	}
-	if ev.owner == "" {
-		parts := m.identity()
-		for _, f := range e.fields {
-			if slices.Contains(writerKeys, f.key) {
-				parts = append(parts, f.value)
-			}
+	parts := m.identity()
+	for _, f := range e.fields {
+		if slices.Contains(writerKeys, f.key) {
+			parts = append(parts, f.value)
 		}
-		ev.owner, ev.guessed = strings.Join(parts, " "), true
 	}
-
+	if ev.writer = strings.Join(parts, " "); ev.owner == "" {
+		ev.owner, ev.guessed = ev.writer, true
+	}
 	for _, f := range e.fields {
 		if !knownKeys[f.key] {
 			ev.details = append(ev.details, f)
@@ -314,50 +312,7 @@ func (p *parser) record(e *entry, ev event) {
 			"Map it to an event, or dismiss it with --map 'ignore=~REGEXP'.", ev.Line)
 	default:
 		p.events = append(p.events, &ev)
-		if ev.ttl > 0 || ev.kind == lost {
-			for _, word := range nameWords(cmp.Or(ev.alias, ev.owner)) {
-				if _, watched := p.activity[word]; !watched {
-					p.activity[word] = nil
-				}
-			}
-		}
 	}
-}
-
-// recordActivity notes which owners e mentions.
-func (p *parser) recordActivity(e *entry) {
-	var mention *event
-	for _, word := range nameWords(e.Text) {
-		if latest, watched := p.activity[word]; watched {
-			if mention == nil {
-				if mention = (&event{Line: e.evidence(), stamp: e.stamp}); !e.parsed {
-					mention.stamp = e.reader.times.find(e.Text)
-				}
-			}
-			if latest == nil || !mention.time.Before(latest.time) {
-				p.activity[word] = mention
-			}
-		}
-	}
-}
-
-// mentionAfter returns a line later than t that mentions the owner of grant, or nil.
-func (p *parser) mentionAfter(grant *event, t time.Time) (earliest *event) {
-	for _, word := range nameWords(cmp.Or(grant.alias, grant.owner)) {
-		if m := p.activity[word]; m != nil && (earliest == nil || m.time.Before(earliest.time)) {
-			earliest = m
-		}
-	}
-	if earliest == nil || !earliest.time.After(t) {
-		return nil
-	}
-	return earliest
-}
-
-func nameWords(text string) []string {
-	return strings.FieldsFunc(text, func(r rune) bool {
-		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && r != '-' && r != '_'
-	})
 }
 
 // evidence returns the entry's line, shortened so that it is cheap to keep.
