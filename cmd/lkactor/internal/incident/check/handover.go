@@ -14,6 +14,9 @@ import (
 // just before the release that allowed it.
 const logDelay = 100 * time.Millisecond
 
+// maxSuspects is the number of clocks that are tested for an offset.
+const maxSuspects = 10
+
 // A handover is a pair of leases of different owners that must not overlap.
 type handover struct {
 	from, to *hold
@@ -21,7 +24,19 @@ type handover struct {
 }
 
 // overlaps reports whether the first owner still acted as the holder after the second started.
-func (h handover) overlaps() bool { return h.from.last.seq > h.to.start.seq }
+// Between files, equal times say nothing about the order.
+func (h handover) overlaps() bool {
+	return h.from.last.seq > h.to.start.seq || h.gap() == 0 && h.from.last.File != h.to.start.File
+}
+
+// overlap returns how long both leases lasted at once.
+func (h handover) overlap() time.Duration {
+	if h.to.end != nil || !h.to.hasGrant() {
+		// The leases may also have happened in the opposite order.
+		return min(-h.gap(), h.to.last.time.Sub(h.from.start.time))
+	}
+	return -h.gap()
+}
 
 // gap returns the time from the end of the first lease to the start of the second.
 func (h handover) gap() time.Duration { return h.to.start.time.Sub(h.from.last.time) }
@@ -34,6 +49,8 @@ func (l *hold) length() time.Duration { return l.last.time.Sub(l.start.time) }
 
 // checkHandovers judges each hand-over, and whether there were any to judge.
 func (a *analysis) checkHandovers() {
+	// A finding shows its first occurrence, which should be the one that timing explains least.
+	slices.SortStableFunc(a.handovers, func(x, y handover) int { return cmp.Compare(max(y.overlap(), 0), max(x.overlap(), 0)) })
 	skewed := a.findSkew()
 	for _, h := range a.handovers {
 		switch {
@@ -65,26 +82,24 @@ func (a *analysis) uncertainty(h handover) time.Duration {
 //	to              |----------|
 //	                <---> overlap
 //
-// It is a problem if timing errors cannot explain it. It is accepted if it looks like a release
-// that was logged late: brief, and small compared with both leases. Anything else is a doubt.
+// It is a problem if timing errors cannot explain it. It is accepted if the timestamps are equal or
+// --skew covers it, provided that it is small compared with both leases. Anything else is a doubt.
 func (a *analysis) checkOverlap(h handover) {
 	from, to, lock := h.from, h.to, h.to.start.lock
-	overlap, shorter := -h.gap(), from.length()
+	overlap, shorter := h.overlap(), from.length()
 	if to.end != nil || !to.hasGrant() {
-		// The leases may also have happened in the opposite order.
-		overlap, shorter = min(overlap, to.last.time.Sub(from.start.time)), min(shorter, to.length())
+		shorter = min(shorter, to.length())
 	}
-	accepted := logDelay
-	if h.crossesClocks() && a.opts.Skew != nil {
-		accepted += *a.opts.Skew + a.resolution
-	}
-	certain := overlap > a.uncertainty(h)
-	if !certain && from.end != nil && overlap <= accepted && 4*overlap < shorter {
-		if overlap > 0 {
-			a.report.note(fmt.Sprintf("Overlaps of up to %v at a hand-over were attributed to timing.", accepted))
+	var accepted time.Duration
+	if a.opts.Skew != nil {
+		if accepted = *a.opts.Skew; !h.crossesClocks() {
+			accepted = min(accepted, logDelay)
 		}
+	}
+	if from.end != nil && overlap <= accepted && 4*overlap < shorter {
 		return
 	}
+	certain := overlap > a.uncertainty(h)
 
 	first, second := escape.Quoted(from.start.owner), escape.Quoted(to.start.owner)
 	f := Finding{Kind: TwoHolders, Lock: lock, Lines: []Line{from.start.Line, to.start.Line, from.last.Line}}
@@ -145,53 +160,86 @@ func (a *analysis) addFault(certain bool, f Finding) {
 	a.report.add(certain && !a.unordered, f)
 }
 
-// findSkew looks for a host whose clock has a constant offset, and returns the overlapping
-// hand-overs that the offset explains.
-//
-// If a clock is ahead by d, each hand-over from that host appears to overlap by up to d, and each
-// hand-over to it has a gap of at least d. If it is behind, the directions are swapped.
+// findSkew reports the hosts whose clocks have a constant offset, and returns the overlapping
+// hand-overs that offsets explain.
 func (a *analysis) findSkew() map[handover]bool {
-	type hypothesis struct{ clock, direction string }
-	overlapping := make(map[hypothesis][]handover)
-	opposite := make(map[hypothesis][]handover)
+	byClock := make(map[string][]handover) // the overlaps that involve each clock
+	byPair := make(map[[2]string][]handover)
 	for _, h := range a.handovers {
-		if !h.crossesClocks() || h.from.end == nil || !h.to.hasGrant() {
+		if h.crossesClocks() && h.from.end != nil && h.to.hasGrant() && -h.gap() > logDelay && !h.expired() {
+			from, to := h.from.start.clock, h.to.start.clock
+			byClock[from], byClock[to] = append(byClock[from], h), append(byClock[to], h)
+			byPair[[2]string{from, to}] = append(byPair[[2]string{from, to}], h)
+		}
+	}
+	clocks := slices.Sorted(maps.Keys(byClock))
+	slices.SortStableFunc(clocks, func(x, y string) int { return len(byClock[y]) - len(byClock[x]) })
+	explained := make(map[handover]bool)
+	for _, clock := range clocks[:min(len(clocks), maxSuspects)] {
+		overlaps := byClock[clock]
+		// Leases that start together look like a real fault.
+		isOpen := func(h handover) bool {
+			return !explained[h] && h.to.start.time.Sub(h.from.start.time) > h.from.length()/10
+		}
+		if len(overlaps) < 2 || !slices.ContainsFunc(overlaps, isOpen) {
 			continue
 		}
-		from, to := h.from.start.clock, h.to.start.clock
-		for _, k := range []hypothesis{{to, "ahead"}, {from, "behind"}} {
-			opposite[k] = append(opposite[k], h)
+		var ahead, behind time.Duration // the least offsets that separate all of these leases
+		for _, h := range overlaps {
+			own, other := h.from, h.to
+			if own.start.clock != clock {
+				own, other = other, own
+			}
+			ahead = max(ahead, own.last.time.Sub(other.start.time))
+			behind = max(behind, other.last.time.Sub(own.start.time))
 		}
-		// Leases that start together, or follow an expiry, look like real faults.
-		if -h.gap() > logDelay && -h.gap() < h.from.length()*9/10 && !h.expired() {
-			for _, k := range []hypothesis{{from, "ahead"}, {to, "behind"}} {
-				overlapping[k] = append(overlapping[k], h)
+		offset, direction := ahead, "ahead"
+		if behind < ahead {
+			offset, direction = -behind, "behind"
+		}
+		if a.opts.Skew != nil && offset.Abs() <= *a.opts.Skew || !a.fitsOffset(clock, offset) {
+			continue
+		}
+		a.report.doubt(ClockSkew, "", fmt.Sprintf("The clock of %s is probably %s by at least%s. That explains "+
+			"%d overlapping hand-overs, and fits the others. Fix the clock and check again.",
+			escape.Quoted(clock), direction, a.span(offset.Abs()), len(overlaps)),
+			overlaps[0].to.start.Line, overlaps[0].from.last.Line)
+		for _, h := range overlaps {
+			explained[h] = true
+		}
+	}
+	// One wrong clock makes others likely, so an overlap that recurs between two hosts is no proof.
+	for _, overlaps := range byPair {
+		for _, h := range overlaps {
+			if len(explained) > 0 && len(overlaps) > 1 {
+				explained[h] = true
 			}
 		}
 	}
-	byGap := func(x, y handover) int { return cmp.Compare(x.gap(), y.gap()) }
-	for _, k := range slices.SortedFunc(maps.Keys(overlapping), func(x, y hypothesis) int {
-		return cmp.Or(len(overlapping[y])-len(overlapping[x]),
-			cmp.Compare(x.direction, y.direction), cmp.Compare(x.clock, y.clock))
-	}) {
-		if len(overlapping[k]) < 2 || len(opposite[k]) == 0 {
-			continue
+	return explained
+}
+
+// fitsOffset reports whether, with clock corrected by offset, its leases overlap with no other
+// host's, and a lock passes both to and from it.
+func (a *analysis) fitsOffset(clock string, offset time.Duration) bool {
+	corrected := func(l *hold, e *event) time.Time {
+		if l.start.clock == clock {
+			return e.time.Add(-offset)
 		}
-		worst, closest := slices.MinFunc(overlapping[k], byGap), slices.MinFunc(opposite[k], byGap)
-		least, most := -worst.gap(), closest.gap()
-		if least > most+a.resolution || a.opts.Skew != nil && least <= *a.opts.Skew {
-			continue
-		}
-		a.report.doubt(ClockSkew, "", fmt.Sprintf("The clock of %s is probably %s by%s to%s. That explains %d "+
-			"overlapping hand-overs, and fits %d in the other direction. Fix the clock and check again.",
-			escape.Quoted(k.clock), k.direction, a.span(min(least, most)), a.span(max(least, most)),
-			len(overlapping[k]), len(opposite[k])),
-			worst.to.start.Line, worst.from.last.Line, closest.from.last.Line, closest.to.start.Line)
-		explained := make(map[handover]bool)
-		for _, h := range overlapping[k] {
-			explained[h] = true
-		}
-		return explained
+		return e.time
 	}
-	return nil
+	slices.SortStableFunc(a.holds, func(x, y *hold) int {
+		return cmp.Or(cmp.Compare(x.start.lock, y.start.lock), corrected(x, x.start).Compare(corrected(y, y.start)))
+	})
+	directions := make(map[bool]bool)
+	for i := 1; i < len(a.holds); i++ {
+		from, to := a.holds[i-1], a.holds[i]
+		if from.start.lock == to.start.lock && (from.start.clock == clock) != (to.start.clock == clock) {
+			if corrected(from, from.last).Sub(corrected(to, to.start)) > logDelay+a.resolution {
+				return false
+			}
+			directions[to.start.clock == clock] = true
+		}
+	}
+	return len(directions) == 2
 }

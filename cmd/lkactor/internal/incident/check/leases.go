@@ -65,6 +65,7 @@ type analysis struct {
 	locks      map[string]*lockState
 	waiting    map[string]*event // by owner
 	lastLock   map[string]string // by owner: the lock that it was granted last
+	holds      []*hold           // the exclusive leases
 	handovers  []handover
 	resolution time.Duration // of the timestamps, if it is as coarse as a second
 	untimed    bool          // only the order of the lines is known
@@ -283,7 +284,7 @@ func (a *analysis) startLease(l *lockState, e *event) *hold {
 	case e.shared:
 		l.latest, l.readers = next, append(l.readers, next)
 	default:
-		l.latest, l.writer, l.readers = next, next, nil
+		l.latest, l.writer, l.readers, a.holds = next, next, nil, append(a.holds, next)
 	}
 	return next
 }
