@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"time"
 
@@ -123,7 +124,7 @@ func (a *analysis) checkOverlap(h handover) {
 	case from.start.guessed && !a.locks[lock].unbalanced:
 		f.Message, certain = f.Message+" But grants and releases alternate, so the owners may be misread.", false
 	}
-	a.addFault(certain, f)
+	a.addConflict(certain, h, f)
 }
 
 // checkEnding judges a hand-over without an overlap by how the first lease ended.
@@ -146,6 +147,27 @@ func (a *analysis) checkEnding(h handover) {
 	default:
 		f.Message = fmt.Sprintf("%s was granted the lock, but the log shows no release by %s. "+
 			"It may have crashed, or it may have been still running.", second, first)
+	}
+	a.addConflict(certain, h, f)
+}
+
+var sharedPattern = regexp.MustCompile(`(?i)(\b|_)(share|read|rlock|semaphore|permit|slot)`)
+
+// addConflict adds a finding about a hand-over. It is not certain if the lines have another reading.
+func (a *analysis) addConflict(certain bool, h handover, f Finding) {
+	first, last, second := h.from.start, h.from.last, h.to.start
+	// A value that stays the same during one lease and differs in the other may be part of the name.
+	splitsLock := func(d field) bool {
+		return slices.Contains(last.details, d) && second.detail(d.path) != "" && !slices.Contains(second.details, d)
+	}
+	switch {
+	case !certain:
+	case first.uncertain || last.uncertain || second.uncertain:
+		f.Message, certain = f.Message+" But these lines may mean something else.", false
+	case !a.opts.Mapping.has("mode") && sharedPattern.MatchString(first.Text) && sharedPattern.MatchString(second.Text):
+		f.Message, certain = f.Message+" But the lock may be shared. See --map mode=SOURCE.", false
+	case !a.opts.Mapping.has("lock") && slices.ContainsFunc(first.details, splitsLock):
+		f.Message, certain = f.Message+" But these may be different locks. See --map lock=SOURCE.", false
 	}
 	a.addFault(certain, f)
 }

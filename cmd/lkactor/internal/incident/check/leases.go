@@ -18,6 +18,8 @@ const (
 	minDeadlock = time.Second
 	// maxCycle is the length of the longest cycle that is searched for.
 	maxCycle = 100
+	// maxTokenStep is the largest increase between two tokens that suggests a counter.
+	maxTokenStep = 10
 	// maxPause is the longest pause before a file's first event that does not suggest another zone.
 	maxPause = 20 * time.Minute
 )
@@ -51,6 +53,7 @@ type lockState struct {
 	topGrant, topWrite *event // those with the highest tokens
 	lastRefusal        *event
 	longest            time.Duration // of the leases that were released
+	counts             bool          // the tokens have increased like a counter
 	inferred           bool          // grants are inferred from attempts
 	hasOrphans         bool          // an event belongs to no grant, so owners may be misidentified
 	// balance is the number of grants minus releases, whatever their owners. Unless it is ever
@@ -252,9 +255,10 @@ func (a *analysis) grant(l *lockState, e *event) {
 		}
 	}
 	if top := l.topGrant; top == nil || e.token > top.token {
+		l.counts = l.counts || top != nil && top.token != 0 && e.token-top.token <= maxTokenStep
 		l.topGrant = e
 	} else if e.token != 0 && !(e.shared && top.shared) {
-		a.addFault(true, Finding{Kind: TokenReused, Lock: e.lock, Lines: []Line{top.Line, e.Line},
+		a.addFault(a.isFencing(l, e), Finding{Kind: TokenReused, Lock: e.lock, Lines: []Line{top.Line, e.Line},
 			Message: fmt.Sprintf("Token %d was granted after token %d, so a store cannot tell the new "+
 				"holder from an old one.", e.token, top.token)})
 	}
@@ -374,13 +378,18 @@ func (l *lockState) count(delta int) {
 	l.unbalanced = l.unbalanced || l.balance < 0 || l.balance > 1
 }
 
+// isFencing reports whether the token of e is known to be ordered. Many locks use random tokens.
+func (a *analysis) isFencing(l *lockState, e *event) bool {
+	return l.counts || a.opts.Mapping.has("token") || strings.Contains(strings.ToLower(e.Text), "fenc")
+}
+
 // isStale reports whether an accepted write had a lower token than an earlier one (F1).
 func (a *analysis) isStale(l *lockState, e *event) bool {
 	top := l.topWrite
 	if top == nil || e.token >= top.token {
 		l.topWrite = e
 	} else if e.token != 0 {
-		a.addFault(true, Finding{Kind: StaleWrite, Lock: e.lock, Lines: []Line{top.Line, e.Line},
+		a.addFault(a.isFencing(l, e), Finding{Kind: StaleWrite, Lock: e.lock, Lines: []Line{top.Line, e.Line},
 			Message: fmt.Sprintf("A late write with token %d was accepted after token %d.", e.token, top.token)})
 		return true
 	}

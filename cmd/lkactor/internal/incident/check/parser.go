@@ -106,18 +106,19 @@ var (
 	// lockMention matches "lock" and "lease" anywhere, except as in "block", "clock" and "release".
 	lockMention = regexp.MustCompile(`(?i)(^|[^bc])lock|(^|[^ep])lease|mutex|semaphore`)
 
-	deadlockPattern = regexp.MustCompile(`(?i)deadlock.?(detected|found|victim|loser)|deadlocked|lock_deadlock|` +
-		`(detected|found|victim of|due to|aborted by) (a |one |\S+-level )?deadlock\b|deadlock\w*(error|exception)`)
-	noDeadlockPattern = regexp.MustCompile(`(?i)\b(no|0|not|without) deadlock|deadlock\w*"?[=:] ?(0|false)\b`)
-	notOwnedPattern   = regexp.MustCompile(`(?i)LockNotOwned|lock that's no longer owned|you don't own a lock`)
-	// requestPattern matches lock requests in SQL logs, which omit their results.
-	requestPattern  = regexp.MustCompile(`(?i)\bGET_LOCK\(|\bpg_\w*advisory\w*_lock\w*\(`)
+	// deadlockPattern matches reports of a deadlock, as opposed to metrics, settings and class names.
+	deadlockPattern = regexp.MustCompile(`(?i)deadlock[ ._](detected|found|victim)\b|(was|were|is|are) deadlocked|` +
+		`(detected|found|victim of|due to|aborted by) (a |one |\S+-level )?deadlock\b|deadlock\w*(error|exception|detected):`)
+	hypotheticalPattern = regexp.MustCompile(`(?i)\b(if|when|on|for|not|never)( \w+){0,2} deadlock|deadlock \w+"?[=:] ?(0|false)`)
+	noDeadlockPattern   = regexp.MustCompile(`(?i)\bno deadlock| 0 deadlocks|deadlock_timeout|` +
+		`(deadlock\w+ |deadlock\w*"?[=:] ?)(0|0\.0|false)($|[\s,}])`)
+	notOwnedPattern = regexp.MustCompile(`(?i)LockNotOwned\w*[:(]|lock that's no longer owned|you don't own a lock`)
+	sourceFile      = regexp.MustCompile(`\w+\.[a-z]{1,5}:\d+`)
 	innodbDump      = regexp.MustCompile(`^(RECORD LOCKS|Record lock,|LOCK WAIT|mysql tables)`)
 	alarmingPattern = regexp.MustCompile(
 		`\b(stale|stolen?|steal\w*|forc\w+|break\w*|broken?|overrid\w+|anyway|without|ignoring|proceeding)\b`)
 	// qualifiedPattern is alarming only in a line that otherwise reports success.
 	qualifiedPattern = regexp.MustCompile(`\b(expired|another|but|not|false|failed)\b`)
-	sharedPattern    = regexp.MustCompile(`\b((shared|read|reader) ?lock|shared mode|semaphore)\b`)
 	expiryPattern    = regexp.MustCompile(`\b(?:until|expires at|expires) (\d\S+(?: \d\d:\S+)?)`)
 	ttlPattern       = regexp.MustCompile(`(?i)\b(?:ttl|expires in|valid for|lease of):? ([\d.]+ ?[a-z]*)`)
 	tokenPattern     = regexp.MustCompile(`(?i)\b(?:token|fence):? #?(\d+)(?:$|[\s,.)])`)
@@ -134,13 +135,15 @@ type parser struct {
 	redis          redisParser
 	postgres       postgresParser
 
-	events []*event
+	events  []*event
+	granted map[string]bool // the locks that have been granted
 }
 
 func newParser(opts Options) *parser {
 	return &parser{
-		opts:   opts,
-		report: newReport(),
+		opts:    opts,
+		report:  newReport(),
+		granted: make(map[string]bool),
 		redis: redisParser{
 			locks:  make(map[string]bool),
 			values: make(map[[2]string]bool),
@@ -174,7 +177,7 @@ func (p *parser) recognize(e *entry) []event {
 	mapping := p.opts.Mapping
 	kind := mapping.kind(e)
 	if !known || kind != "" && len(events) == 0 {
-		events = []event{guess(e)}
+		events = []event{p.guess(e)}
 	}
 	switch {
 	case kind == ignored || len(events) == 0:
@@ -198,7 +201,7 @@ func (p *parser) recognize(e *entry) []event {
 }
 
 // guess interprets an entry in an unknown format. It fills in the facts even if it finds no event.
-func guess(e *entry) event {
+func (p *parser) guess(e *entry) event {
 	m := e.reader.rules.parseMessage(e.prose)
 	ev := event{kind: m.kind, lock: e.lookup(lockKeys), owner: e.lookup(ownerKeys), clock: e.lookup(hostKeys)}
 	if ev.kind == "" && e.lookup(resultKeys) == "" {
@@ -207,18 +210,25 @@ func guess(e *entry) event {
 	ev.token, _ = strconv.ParseInt(cmp.Or(e.lookup(tokenKeys), submatch(tokenPattern, e.prose)), 10, 64)
 	aboutLocks := m.hasNoun || ev.lock != "" || ev.token != 0 && ev.kind == wrote ||
 		e.lookup(weakLockKeys) != "" && ev.owner != "" && ev.kind != ""
-	switch {
-	case e.matches("deadlock", deadlockPattern) && !noDeadlockPattern.MatchString(e.Text):
+	text := e.Text
+	if strings.Contains(e.lower, "deadlock") {
+		text = noDeadlockPattern.ReplaceAllString(text, " ")
+	}
+	switch mentionsDeadlock := strings.Contains(strings.ToLower(text), "deadlock"); {
+	case mentionsDeadlock && deadlockPattern.MatchString(text) && !hypotheticalPattern.MatchString(text):
 		ev.kind = deadlocked
 	case e.matches("own", notOwnedPattern), strings.Contains(e.lower, "not locked by current thread"):
 		ev.kind = notOwned
-	case strings.Contains(m.words, "deadlock") && !noDeadlockPattern.MatchString(e.Text):
-		ev.kind = unrecognized
-	case e.matches("_lock", requestPattern), strings.Contains(e.Text, "?acquire="):
-		ev.kind = tried
-	case innodbDump.MatchString(e.Text), strings.Contains(e.Text, "InnoDB: ***"),
-		!aboutLocks && !(lockVerbs[ev.kind] && strings.ContainsAny(m.lock(), "/:-_.0123456789")):
+	case mentionsDeadlock:
+		ev.kind, ev.reason = "", "This line may report a deadlock."
+	case innodbDump.MatchString(e.Text), strings.Contains(e.Text, "InnoDB: ***"):
 		ev.kind = ""
+	case !aboutLocks && !(lockVerbs[ev.kind] && strings.ContainsAny(m.lock(), "/:-_.0123456789")):
+		// The line is irrelevant, unless it mentions a lock other than by the name of a source file.
+		ev.kind = ""
+		if lockVerbs[m.kind] && p.granted[m.lock()] || lockMention.MatchString(sourceFile.ReplaceAllString(text, "")) {
+			ev.kind = unrecognized
+		}
 	case ev.kind == "" || !aboutLocks && !strings.Contains(e.lower, "lock"):
 		ev.kind = unrecognized
 	case ev.kind != ignored && alarmingPattern.MatchString(m.words),
@@ -228,7 +238,7 @@ func guess(e *entry) event {
 	ev.exact = ev.kind == releasing
 	ev.lock = cmp.Or(ev.lock, e.lookup(weakLockKeys[:1]), m.lock(), e.lookup(weakLockKeys))
 	ev.clock = cmp.Or(ev.clock, submatch(hostPattern, e.Text))
-	ev.shared = sharedPattern.MatchString(m.words) || isShared(e.lookup(modeKeys))
+	ev.shared = strings.EqualFold(e.lookup(modeKeys), "shared") && !strings.Contains(e.lower, "exclusive")
 
 	if ev.owner == "" && lockVerbs[m.kind] {
 		ev.owner = m.agent()
@@ -245,6 +255,11 @@ func guess(e *entry) event {
 	for _, f := range e.fields {
 		if !knownKeys[f.key] {
 			ev.details = append(ev.details, f)
+		}
+	}
+	for _, t := range m.tokens[m.start:] {
+		if t.isName() && !quantity.MatchString(t.text) && !strings.Contains(ev.lock+" "+ev.owner+" "+ev.writer, t.text) {
+			ev.details = append(ev.details, field{value: t.text})
 		}
 	}
 
@@ -312,6 +327,9 @@ func (p *parser) record(e *entry, ev event) {
 			"Map it to an event, or dismiss it with --map 'ignore=~REGEXP'.", ev.Line)
 	default:
 		p.events = append(p.events, &ev)
+		if ev.kind == granted {
+			p.granted[ev.lock] = true
+		}
 	}
 }
 

@@ -32,7 +32,7 @@ var rules = []struct {
 		`|` + wasNot + ` (?:released|unlocked)|(?:will be|to be) (?:acquired|granted)`},
 	{lost, failedTo + `(?: while)? (?:renew|extend|refresh)\w*|(?:renew|extend|extension)\w*` + thenFails +
 		`|` + wasNot + ` (?:renewed|extended)|lost|expired|revoked|no longer (?:the )?leader`},
-	{queued, wasNot + ` acquired(?: \S+){0,3} waiting|(?:still )?waiting|waits|queued|blocked|acquiring|requesting` +
+	{queued, wasNot + ` acquired(?: \S+){0,3} waiting|(?:still )?waiting|waits|queued|blocked|acquiring|request(?:ing|ed)|laying claim` +
 		`|(?:attempting|trying|about|going) to (?:acquire|obtain|get|take|lock)`},
 	{refused, failedTo + `(?: on| while)? (?:acquir|obtain|get|tak|lock|wait|grant)\w*` +
 		`|(?:acquir|acquisition|obtain|grant)\w*(?: lock| lease| _| ;)* ` +
