@@ -85,6 +85,8 @@ func (p *parser) analyze() *Report {
 		lastLock: make(map[string]string),
 	}
 	a.sortEvents()
+	a.checkWording()
+	a.checkNames()
 	for _, e := range p.events {
 		a.apply(e)
 	}
@@ -101,7 +103,7 @@ func (a *analysis) sortEvents() {
 	ordered := true
 	a.resolution = time.Second
 	for _, e := range a.events {
-		if e.kind == deadlocked || e.kind == queued || e.kind == refused {
+		if e.kind == deadlocked || e.kind == queued || e.kind == refused || e.kind == sequel {
 			continue
 		}
 		if first = cmp.Or(first, e); e.form == noTimestamp || e.form != first.form {
@@ -168,8 +170,12 @@ func (a *analysis) identify(e *event) bool {
 }
 
 func (a *analysis) apply(e *event) {
-	if e.kind == deadlocked {
+	switch e.kind {
+	case deadlocked:
 		a.mentionDeadlock(e)
+		return
+	case sequel:
+		a.checkSequel(e)
 		return
 	}
 	usable := a.identify(e)
@@ -231,7 +237,7 @@ func (a *analysis) try(l *lockState, e *event) {
 }
 
 func (a *analysis) grant(l *lockState, e *event) {
-	if w := a.waiting[e.owner]; w != nil && w.lock == e.lock {
+	if w := a.waiting[e.owner]; w != nil && (w.lock == e.lock || w.lock == unnamed) {
 		delete(a.waiting, e.owner)
 	}
 	a.lastLock[e.owner] = e.lock
@@ -442,15 +448,17 @@ func (a *analysis) checkEnd() {
 	}
 	for _, w := range waits {
 		holder := a.locks[w.lock].latest
-		blocked := w.exact || holder != nil && holder.end == nil && holder.start.owner != w.owner &&
-			(holder.last == holder.start || holder.last.seq < w.seq)
-		if blocked && a.waiting[w.owner] == w && (a.deadlock == nil || !w.exact) {
+		standby := holder != nil && holder.end == nil && holder.last != holder.start && holder.last.seq > w.seq
+		if !standby && a.waiting[w.owner] == w && (a.deadlock == nil || !w.exact) {
 			a.report.doubt(StuckLock, w.lock, escape.Quoted(w.owner)+" is still waiting when the log ends.", w.Line)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(a.locks)) {
 		l := a.locks[name]
 		holder, refusal := l.latest, l.lastRefusal
+		if holder == nil && refusal != nil && name != unnamed {
+			a.report.doubt(NoGrant, name, "The lock was refused, but the log shows no holder.", refusal.Line)
+		}
 		if holder == nil || holder.end != nil || refusal == nil {
 			continue
 		}

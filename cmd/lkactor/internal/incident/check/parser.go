@@ -17,6 +17,8 @@ var maxEvents = 1_000_000
 const (
 	// maxEvidenceBytes is how much of an event's line is kept.
 	maxEvidenceBytes = 500
+	// maxSequel is how long after a refusal the next line is taken to be its consequence.
+	maxSequel = 10 * time.Second
 	// unnamed stands for the lock in a log that does not name it.
 	unnamed = "(unnamed)"
 )
@@ -37,6 +39,7 @@ const (
 	used       eventKind = "used"  // the owner acted as if it held the lock
 	held       eventKind = "held"  // the owner held the lock at this instant; no release will follow
 	deadlocked eventKind = "deadlock"
+	sequel     eventKind = "sequel" // any other line right after a refusal
 
 	// These kinds go straight into the report.
 	notOwned     eventKind = "not_owned" // a release or renewal found the lock gone
@@ -55,11 +58,14 @@ type event struct {
 	kind eventKind
 	stamp
 	lock, owner string
-	clock       string  // the host whose clock stamped the line, if known
-	conn        string  // the client's connection, in a server's log
-	writer      string  // whatever in the line identifies the process or thread
-	reason      string  // why the line is a doubt, if it is
-	details     []field // values without a known meaning; those in the message have no path
+	clock       string   // the host whose clock stamped the line, if known
+	conn        string   // the client's connection, in a server's log
+	writer      string   // whatever in the line identifies the process or thread
+	reason      string   // why the line is a doubt, if it is
+	details     []field  // values without a known meaning; those in the message have no path
+	words       []string // unexplained words in the message
+	context     []string // unexplained words in the header and the fields
+	refusal     *event   // the event that a sequel follows
 	token       int64
 	ttl         time.Duration
 	seq         int // the position in time order
@@ -115,13 +121,11 @@ var (
 	notOwnedPattern = regexp.MustCompile(`(?i)LockNotOwned\w*[:(]|lock that's no longer owned|you don't own a lock`)
 	sourceFile      = regexp.MustCompile(`\w+\.[a-z]{1,5}:\d+`)
 	innodbDump      = regexp.MustCompile(`^(RECORD LOCKS|Record lock,|LOCK WAIT|mysql tables)`)
-	alarmingPattern = regexp.MustCompile(
-		`\b(stale|stolen?|steal\w*|forc\w+|break\w*|broken?|overrid\w+|anyway|without|ignoring|proceeding)\b`)
-	// qualifiedPattern is alarming only in a line that otherwise reports success.
-	qualifiedPattern = regexp.MustCompile(`\b(expired|another|but|not|false|failed)\b`)
-	expiryPattern    = regexp.MustCompile(`\b(?:until|expires at|expires) (\d\S+(?: \d\d:\S+)?)`)
-	ttlPattern       = regexp.MustCompile(`(?i)\b(?:ttl|expires in|valid for|lease of):? ([\d.]+ ?[a-z]*)`)
-	tokenPattern     = regexp.MustCompile(`(?i)\b(?:token|fence):? #?(\d+)(?:$|[\s,.)])`)
+	// alarmingPattern matches words that are never routine in a line that reports success.
+	alarmingPattern = regexp.MustCompile(`\b(stale|stolen?|forc\w+|overrid\w+|anyway|without|another|but|not|false|failed)\b`)
+	expiryPattern   = regexp.MustCompile(`\b(?:until|expires at|expires) (\d\S+(?: \d\d:\S+)?)`)
+	ttlPattern      = regexp.MustCompile(`(?i)\b(?:ttl|expires in|valid for|lease of):? ([\d.]+ ?[a-z]*)`)
+	tokenPattern    = regexp.MustCompile(`(?i)\b(?:token|fence):? #?(\d+)(?:$|[\s,.)])`)
 	// hostPattern matches the prefixes of kubectl, docker compose and syslog.
 	hostPattern = regexp.MustCompile(`^(?:\[pod/([^/]+)|(\S+) +\| |` +
 		`(?:\w{3} +\d+ [\d:.]+|\d{4}-\S+T\S+) (\S+) \S+\[\d+\]: )`)
@@ -136,6 +140,7 @@ type parser struct {
 	postgres       postgresParser
 
 	events  []*event
+	refusal *event          // the previous entry, if it was a refusal
 	granted map[string]bool // the locks that have been granted
 }
 
@@ -160,7 +165,7 @@ func (p *parser) add(e *entry) {
 	}
 	e.lower = strings.ToLower(e.Text)
 	hasKeyword := slices.ContainsFunc(keywords, func(word string) bool { return strings.Contains(e.lower, word) })
-	if hasKeyword || strings.Contains(e.Text, monitorMark) || e.reader.table != nil || p.opts.Mapping.specs != nil {
+	if hasKeyword || p.refusal != nil || strings.Contains(e.Text, monitorMark) || e.reader.table != nil || p.opts.Mapping.specs != nil {
 		e.parse()
 		for _, ev := range p.recognize(e) {
 			p.record(e, ev)
@@ -177,7 +182,7 @@ func (p *parser) recognize(e *entry) []event {
 	mapping := p.opts.Mapping
 	kind := mapping.kind(e)
 	if !known || kind != "" && len(events) == 0 {
-		events = []event{p.guess(e)}
+		events = []event{p.guess(e, mapping.get(e, string(kind)))}
 	}
 	switch {
 	case kind == ignored || len(events) == 0:
@@ -185,12 +190,15 @@ func (p *parser) recognize(e *entry) []event {
 	case events[0].kind == deadlocked || events[0].kind == notOwned: // too important to override
 	case kind != "":
 		events = events[len(events)-1:]
+		if detected := events[0].kind; lockVerbs[kind] && (detected == refused || detected == lost) {
+			events[0].reason = fmt.Sprintf("This line is mapped as %q, but reads as %q.", kind, detected)
+		}
 		events[0].kind = kind
-	case !known && events[0].kind != ignored && mapping.has(string(events[0].kind)):
+	case !known && mapping.has(string(events[0].kind)):
 		events[0].kind = unrecognized // it looks like an event that the user defined differently
 	}
 	for i := range events {
-		if events[i].kind != "" && events[i].kind != ignored {
+		if events[i].kind != "" {
 			p.applyFacts(e, &events[i], known)
 		}
 	}
@@ -201,14 +209,20 @@ func (p *parser) recognize(e *entry) []event {
 }
 
 // guess interprets an entry in an unknown format. It fills in the facts even if it finds no event.
-func (p *parser) guess(e *entry) event {
+// phrase is the text that a mapped event matched, if any.
+func (p *parser) guess(e *entry, phrase string) event {
 	m := e.reader.rules.parseMessage(e.prose)
+	verb, _, _ := strings.Cut(phrase, " ")
+	if i := slices.IndexFunc(m.tokens[:m.start], func(t token) bool { return t.word == strings.ToLower(verb) }); i >= 0 {
+		m.start, m.tokens[i].word = i, "lock" // the verb names neither the owner nor the lock
+	}
 	ev := event{kind: m.kind, lock: e.lookup(lockKeys), owner: e.lookup(ownerKeys), clock: e.lookup(hostKeys)}
 	if ev.kind == "" && e.lookup(resultKeys) == "" {
 		ev.kind = operations[strings.ToLower(e.lookup(messageKeys))]
 	}
 	ev.token, _ = strconv.ParseInt(cmp.Or(e.lookup(tokenKeys), submatch(tokenPattern, e.prose)), 10, 64)
 	aboutLocks := m.hasNoun || ev.lock != "" || ev.token != 0 && ev.kind == wrote ||
+		ev.kind == queued && lockMention.MatchString(e.prose) ||
 		e.lookup(weakLockKeys) != "" && ev.owner != "" && ev.kind != ""
 	text := e.Text
 	if strings.Contains(e.lower, "deadlock") {
@@ -231,8 +245,7 @@ func (p *parser) guess(e *entry) event {
 		}
 	case ev.kind == "" || !aboutLocks && !strings.Contains(e.lower, "lock"):
 		ev.kind = unrecognized
-	case ev.kind != ignored && alarmingPattern.MatchString(m.words),
-		lockVerbs[ev.kind] && qualifiedPattern.MatchString(m.words):
+	case lockVerbs[ev.kind] && alarmingPattern.MatchString(m.words):
 		ev.reason = "This line suggests that a lock was broken, bypassed or lost."
 	}
 	ev.exact = ev.kind == releasing
@@ -252,9 +265,20 @@ func (p *parser) guess(e *entry) event {
 	if ev.writer = strings.Join(parts, " "); ev.owner == "" {
 		ev.owner, ev.guessed = ev.writer, true
 	}
+	ev.words = m.extra
+	for _, t := range m.tokens[:m.start] {
+		if operations[t.word] == "" {
+			ev.context = append(ev.context, unknownWords(t.text)...)
+		}
+	}
 	for _, f := range e.fields {
-		if !knownKeys[f.key] {
-			ev.details = append(ev.details, f)
+		if knownKeys[f.key] {
+			continue
+		}
+		if ev.details = append(ev.details, f); f.value == "true" {
+			ev.context = append(ev.context, f.key)
+		} else if f.value != "false" {
+			ev.context = append(ev.context, unknownWords(f.value)...)
 		}
 	}
 	for _, t := range m.tokens[m.start:] {
@@ -319,7 +343,11 @@ func (p *parser) record(e *entry, ev event) {
 		p.report.doubt(Suspicious, "", ev.reason, ev.Line)
 	}
 	switch ev.kind {
-	case "", ignored:
+	case "":
+		if r := p.refusal; r != nil && r.File == e.File && (e.form == noTimestamp || e.time.Sub(r.time).Abs() < maxSequel) {
+			ev.kind, ev.lock, ev.stamp, ev.refusal = sequel, r.lock, r.stamp, r
+			p.events = append(p.events, &ev)
+		}
 	case notOwned:
 		p.report.problem(NotHolder, "", "The log reports that a client no longer owned its lock.", ev.Line)
 	case unrecognized:
@@ -330,6 +358,9 @@ func (p *parser) record(e *entry, ev event) {
 		if ev.kind == granted {
 			p.granted[ev.lock] = true
 		}
+	}
+	if p.refusal = nil; ev.kind == refused {
+		p.refusal = &ev
 	}
 }
 

@@ -29,7 +29,8 @@ var rules = []struct {
 	pattern string
 }{
 	{unrecognized, failedTo + `(?: while)? (?:releas|unlock)\w*|(?:release|unlock)\w*` + thenFails +
-		`|` + wasNot + ` (?:released|unlocked)|(?:will be|to be) (?:acquired|granted)`},
+		`|` + wasNot + ` (?:released|unlocked)|be(?:ing)? (?:acquired|granted|released|unlocked)` +
+		`|skipping(?: the)? (?:lock|lease)\w*|(?:write|put)` + thenFails},
 	{lost, failedTo + `(?: while)? (?:renew|extend|refresh)\w*|(?:renew|extend|extension)\w*` + thenFails +
 		`|` + wasNot + ` (?:renewed|extended)|lost|expired|revoked|no longer (?:the )?leader`},
 	{queued, wasNot + ` acquired(?: \S+){0,3} waiting|(?:still )?waiting|waits|queued|blocked|acquiring|request(?:ing|ed)|laying claim` +
@@ -39,14 +40,14 @@ var rules = []struct {
 		`(?:fail\w*|false|timed out|timeout exceeded)` +
 		`|acquire` + thenFails + `|` + wasNot + ` (?:acquired|obtained|granted|available|executing|expired)` +
 		`|(?:already|is|it's|still|currently) (?:held|locked|taken|acquired)|held by|wait timeout` +
-		`|refused|denied|rejected|busy|skipping|giving up`},
-	{ignored, `(?:write|put)` + thenFails},
+		`|refused|denied|rejected|busy|giving up|skipp(?:ing|ed)(?: this)?(?: run| execution)?`},
 	{renewed, `renewed|extended|refreshed|(?:renew|renewal|extend|refresh|heartbeat)` + thenWorks},
 	{released, `released|unlocked|freed|stopped leading|(?:release|unlock)` + thenWorks},
-	{releasing, `releasing|unlocking|will be released|(?:attempting|trying|about|going) to (?:release|unlock)`},
+	{releasing, `releasing|unlocking|(?:attempting|trying|about) to (?:release|unlock)` +
+		`|task finished lock _ will be released at`},
 	{granted, `acquired|obtained|granted|locked|got(?: the| a)?(?: \S+)? (?:lock|lease)` +
 		`|(?:became|is now)(?: the)? leader|started leading|(?:acquire|acquisition)` + thenWorks},
-	{ignored, `renewing|extending|refreshing`},
+	{used, `renewing|extending|refreshing`},
 	{wrote, `wrote|(?:write|put)(?:` + thenWorks + `| accepted)`},
 }
 
@@ -60,7 +61,7 @@ var rulePattern = func() *regexp.Regexp {
 }()
 
 // A ruleCache remembers the matches of rulePattern. Without their names, messages repeat a lot.
-type ruleCache map[string][]int
+type ruleCache map[string][][]int
 
 const maxCachedRules = 10_000
 
@@ -134,6 +135,7 @@ type message struct {
 	start      int       // the first token after the header
 	verb, rest int       // the tokens that the rule matched are tokens[verb:rest]
 	hasNoun    bool
+	extra      []string // the words after the header that the rule does not explain
 }
 
 func (c ruleCache) parseMessage(prose string) message {
@@ -153,6 +155,7 @@ func (c ruleCache) parseMessage(prose string) message {
 		after := strings.Join(strings.Fields(m.words)[i+1:], " ")
 		if split := c.classify(tokenize(strings.Join(parts, " ") + " " + after)); split.kind != "" {
 			m.kind, m.hasNoun, m.words = split.kind, m.hasNoun || split.hasNoun, split.words
+			m.extra = split.extra
 			m.start, m.verb, m.rest, m.tokens[i].word = min(m.start, i), i, i+1, "lock"
 			break
 		}
@@ -171,18 +174,27 @@ func (c ruleCache) classify(tokens []token) message {
 		}
 	}
 	m.words = strings.Join(words, " ")
-	match, cached := c[m.words]
+	matches, cached := c[m.words]
 	if !cached {
-		if match = rulePattern.FindStringSubmatchIndex(m.words); len(c) < maxCachedRules {
-			c[m.words] = match
+		if matches = rulePattern.FindAllStringSubmatchIndex(m.words, -1); len(c) < maxCachedRules {
+			c[m.words] = matches
 		}
 	}
-	if match == nil {
-		return m
+	for n, match := range matches {
+		kind := rules[slices.IndexFunc(match[2:], func(i int) bool { return i >= 0 })/2].kind
+		from, to := strings.Count(m.words[:match[0]], " "), strings.Count(m.words[:match[1]], " ")+1
+		if n == 0 {
+			m.kind, m.verb, m.rest, m.start = kind, from, to, min(m.start, from)
+		} else if kind != m.kind && kind != queued && (kind != refused || lockVerbs[m.kind]) {
+			m.extra = append(m.extra, words[from:to]...) // a second, different event
+		}
+		clear(words[from:to])
 	}
-	m.kind = rules[slices.IndexFunc(match[2:], func(i int) bool { return i >= 0 })/2].kind
-	m.verb, m.rest = strings.Count(m.words[:match[0]], " "), strings.Count(m.words[:match[1]], " ")+1
-	m.start = min(m.start, m.verb)
+	for i := m.start; i < len(tokens); i++ {
+		if words[i] != "" {
+			m.extra = append(m.extra, unknownWords(tokens[i].text)...)
+		}
+	}
 	return m
 }
 

@@ -1,0 +1,120 @@
+package check
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// A rule matches only part of a line, and the rest can change its meaning, as in "lock is held,
+// taking over". This file requires an explanation for every other word.
+
+// vocabulary lists the words that do not change the meaning of an event, besides those that
+// words.go knows. It must not be enough to say that a job proceeds without the lock.
+var vocabulary = wordSet("lock lease mutex semaphore leader leadership flock lockfile it s this an are were " +
+	"another other already still again later retry retrying attempt attempts sleeping exiting aborting " +
+	"backing off timeout conflict collision contention condition task job finished done completed closed " +
+	"open took duration elapsed second seconds sec ms")
+
+// unknownWords returns the words in text that are not known to be harmless. Numbers, paths and the
+// names of loggers have no words.
+func unknownWords(text string) (words []string) {
+	for _, t := range strings.Fields(text) {
+		if strings.ContainsAny(t, "/0123456789") || strings.Contains(strings.Trim(t, "."), ".") {
+			continue
+		}
+		for _, word := range camelCase.FindAllString(t, -1) {
+			word = strings.ToLower(word)
+			if !vocabulary[word] && !fillers[word] && !terminators[word] && !ownerLabels[word] && !levels[word] {
+				words = append(words, word)
+			}
+		}
+	}
+	return words
+}
+
+// checkWording doubts each event that has an unexplained word. A word is explained if
+//
+//   - it is part of the mapping, or of the name of a lock or an owner;
+//   - a grant has it outside its message, as with the name of a program; or
+//   - two owners use it in a grant, in a mapped event, or in the header of a release or renewal.
+func (a *analysis) checkWording() {
+	known := make(map[string]bool)
+	learn := func(words []string) {
+		for _, word := range words {
+			known[word] = true
+		}
+	}
+	learn(camelCase.FindAllString(strings.ToLower(strings.Join(a.opts.Mapping.specs, " ")), -1))
+	firstUser := make(map[string]string)
+	for _, e := range a.events {
+		if e.kind == granted {
+			learn(slices.Concat(e.context, unknownWords(e.lock+" "+e.owner)))
+		} else if !e.guessed {
+			learn(unknownWords(e.owner))
+		}
+		var routine []string
+		if e.kind == granted || a.opts.Mapping.has(string(e.kind)) {
+			routine = slices.Concat(e.words, e.context)
+		} else if lockVerbs[e.kind] {
+			routine = e.context
+		}
+		for _, word := range routine {
+			key := string(e.kind) + " " + word
+			firstUser[key] = cmp.Or(firstUser[key], e.File+e.owner)
+			known[key] = known[key] || firstUser[key] != e.File+e.owner
+		}
+	}
+	for _, e := range a.events {
+		e.words = slices.DeleteFunc(slices.Concat(e.words, e.context), func(word string) bool {
+			return known[word] || known[string(e.kind)+" "+word]
+		})
+		e.uncertain = e.kind == granted && (len(e.words) > 0 || e.reason != "")
+		if len(e.words) > 0 && e.reason == "" && e.kind != sequel && e.kind != deadlocked {
+			a.report.doubt(Suspicious, "", fmt.Sprintf("This line was read as %q, but that does not explain %q. If "+
+				"it is right, include those words in --map EVENT=~REGEXP.", e.kind, strings.Join(e.words, " ")), e.Line)
+		}
+	}
+}
+
+// checkSequel doubts an unexplained line right after a refusal, unless it is the holder's.
+func (a *analysis) checkSequel(e *event) {
+	if l := a.locks[e.lock]; l != nil && l.latest != nil {
+		for _, name := range strings.Fields(l.latest.start.owner + " " + l.latest.start.writer) {
+			if strings.Contains(e.Text, name) && !strings.Contains(e.refusal.Text, name) {
+				return
+			}
+		}
+	}
+	if len(e.words) > 0 {
+		a.report.doubt(Suspicious, "", "A job that was refused the lock may have carried on without it. "+
+			"If this line is unrelated, dismiss it with --map 'ignore=~REGEXP'.", e.refusal.Line, e.Line)
+	}
+}
+
+// checkNames doubts two names that may be one lock, because their leases were not compared.
+func (a *analysis) checkNames() {
+	byLower := make(map[string]string)
+	names := slices.Sorted(maps.Keys(a.granted))
+	for _, name := range names {
+		byLower[strings.ToLower(name)] = name
+	}
+	for _, name := range names {
+		lower := strings.ToLower(name)
+		variants := []string{lower, ""}
+		for i, c := range lower {
+			if c == ' ' {
+				variants = append(variants, lower[:i], lower[i+1:])
+			} else if c == '/' {
+				variants = append(variants, lower[i+1:])
+			}
+		}
+		for _, variant := range variants {
+			if other, ok := byLower[variant]; ok && other != name && !a.opts.Mapping.has("lock") {
+				a.report.doubt(Suspicious, "", fmt.Sprintf("%q and %q may be one lock. See --map lock=SOURCE.", other, name))
+			}
+		}
+	}
+}
