@@ -113,16 +113,13 @@ func (a *analysis) checkOverlap(h handover) {
 		f.Message = fmt.Sprintf("The lease of %s expired and %s was granted the lock, but %[1]s still acted "+
 			"as the holder%[3]s later.", first, second, a.span(-h.gap()))
 	}
-	if h.expired() && from.last.kind == released && to.last.seq > from.last.seq {
-		f.Message += " Its release may have freed the new lease."
-	}
 	switch {
 	case !certain && h.crossesClocks():
 		f.Message += " Their clocks may differ by that much; --skew says how much to accept."
 	case !certain:
 		f.Message += " Delayed or coarse timestamps could explain this."
-	case from.start.guessed && !a.locks[lock].unbalanced:
-		f.Message, certain = f.Message+" But grants and releases alternate, so the owners may be misread.", false
+	case from.start.guessed && from.start.conn == "" && a.locks[lock].hasOrphans:
+		f.Message, certain = f.Message+" But some lines fit no grant, so the owners may be misread.", false
 	}
 	a.addConflict(certain, h, f)
 }

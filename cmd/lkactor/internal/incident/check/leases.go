@@ -13,11 +13,8 @@ import (
 )
 
 const (
-	// minDeadlock is how long an owner must have waited in a cycle before giving up, so that
-	// colliding try-locks are not reported.
+	// minDeadlock is the shortest failed wait that suggests a deadlock instead of a try-lock.
 	minDeadlock = time.Second
-	// maxCycle is the length of the longest cycle that is searched for.
-	maxCycle = 100
 	// maxTokenStep is the largest increase between two tokens that suggests a counter.
 	maxTokenStep = 10
 	// maxPause is the longest pause before a file's first event that does not suggest another zone.
@@ -52,14 +49,9 @@ type lockState struct {
 
 	topGrant, topWrite *event // those with the highest tokens
 	lastRefusal        *event
-	longest            time.Duration // of the leases that were released
-	counts             bool          // the tokens have increased like a counter
-	inferred           bool          // grants are inferred from attempts
-	hasOrphans         bool          // an event belongs to no grant, so owners may be misidentified
-	// balance is the number of grants minus releases, whatever their owners. Unless it is ever
-	// other than 0 or 1, they alternate.
-	balance    int
-	unbalanced bool
+	counts             bool // the tokens have increased like a counter
+	inferred           bool // grants are inferred from attempts
+	hasOrphans         bool // an event belongs to no grant, so owners may be misidentified
 }
 
 // An analysis finds faults in a sequence of events.
@@ -179,12 +171,7 @@ func (a *analysis) apply(e *event) {
 		return
 	}
 	usable := a.identify(e)
-	if !usable || e.lock == unnamed && (e.kind == refused || e.kind == queued) {
-		a.report.count(string(e.kind), "", e.owner)
-	} else {
-		a.report.count(string(e.kind), e.lock, e.owner)
-	}
-	if !usable {
+	if a.report.count(string(e.kind), e.lock, e.owner); !usable {
 		return
 	}
 	l := a.locks[e.lock]
@@ -198,8 +185,9 @@ func (a *analysis) apply(e *event) {
 			a.waiting[e.owner] = e
 		}
 	case refused:
-		if w := a.waiting[e.owner]; w != nil && e.time.Sub(w.time) >= minDeadlock {
-			a.findCycle(w)
+		w, other := a.waiting[e.owner], a.locks[a.lastLock[e.owner]]
+		if w != nil && e.time.Sub(w.time) >= minDeadlock && other != nil && other.leases[e.owner].depth > 0 {
+			a.report.doubt(Deadlock, e.lock, "A wait failed while its owner held another lock.", w.Line, e.Line)
 		}
 		delete(a.waiting, e.owner)
 		l.lastRefusal = e
@@ -241,7 +229,6 @@ func (a *analysis) grant(l *lockState, e *event) {
 		delete(a.waiting, e.owner)
 	}
 	a.lastLock[e.owner] = e.lock
-	l.count(+1)
 	own := l.leases[e.owner]
 	if own != nil && own.depth > 0 {
 		// Either the lock is reentrant, or two owners have one name. Only a thread can reenter.
@@ -307,7 +294,7 @@ func (a *analysis) use(l *lockState, e *event) {
 	case e.kind == lost:
 		a.report.doubt(NoRelease, e.lock, escape.Quoted(e.owner)+" lost the lock, and may have kept running.", e.Line)
 		if own != nil && own.end == nil {
-			own.end, own.depth, l.unbalanced = e, 0, true
+			own.end, own.depth = e, 0
 		}
 		return
 	case e.owner == "": // a server's command that affects whoever holds the lock
@@ -320,7 +307,6 @@ func (a *analysis) use(l *lockState, e *event) {
 				"changed its TTL.", own.last.Line, e.Line)
 		}
 		if own.extend(e); isRelease {
-			l.longest = max(l.longest, e.time.Sub(own.start.time))
 			if own.end = e; !foreign {
 				own.depth = 0
 			}
@@ -336,16 +322,13 @@ func (a *analysis) use(l *lockState, e *event) {
 		(e.kind == used || isRelease && e.time.Sub(own.end.time) <= logDelay):
 		return // a second line about the same release
 	case own == nil || own.depth == 0:
-		if l.latest != nil {
+		if l.latest != nil { // otherwise the log begins during this lease
 			l.hasOrphans = true
 			a.report.doubt(NoGrant, e.lock, fmt.Sprintf("No grant to %s precedes this line. Lines may be "+
 				"missing, or the owner may be misread.", escape.Quoted(e.owner)), e.Line)
 			if e.kind == used {
-				l.unbalanced = true
 				return
 			}
-		} else {
-			l.count(+1) // the log begins during this lease
 		}
 		own = a.startLease(l, e)
 	}
@@ -361,13 +344,11 @@ func (a *analysis) use(l *lockState, e *event) {
 	own.last = e
 	switch {
 	case isRelease:
-		l.count(-1)
-		l.longest = max(l.longest, e.time.Sub(own.start.time))
 		if own.depth--; own.depth == 0 {
 			own.end = e
 		}
 	case e.kind == renewed:
-		own.end, l.unbalanced = nil, true
+		own.end = nil
 		own.extend(e)
 	}
 }
@@ -377,11 +358,6 @@ func (l *hold) extend(e *event) {
 	if l.ttl = cmp.Or(e.ttl, l.ttl); l.ttl > 0 && e.kind != released {
 		l.expires = e.time.Add(l.ttl)
 	}
-}
-
-func (l *lockState) count(delta int) {
-	l.balance += delta
-	l.unbalanced = l.unbalanced || l.balance < 0 || l.balance > 1
 }
 
 // isFencing reports whether the token of e is known to be ordered. Many locks use random tokens.
@@ -415,60 +391,21 @@ func (a *analysis) mentionDeadlock(e *event) {
 	}
 }
 
-// findCycle reports a deadlock if the wait first is part of a cycle.
-func (a *analysis) findCycle(first *event) {
-	var cycle []*event
-	for w := first; w != nil && len(cycle) < maxCycle; {
-		holder := a.locks[w.lock].writer
-		if holder == nil || holder.end != nil || holder.expiredAt(first.time) || holder.start.owner == w.owner {
-			return
-		}
-		cycle = append(cycle, w)
-		if w = a.waiting[holder.start.owner]; w != first {
-			continue
-		}
-		var waits []string
-		var lines []Line
-		for i, w := range cycle {
-			waits = append(waits, fmt.Sprintf("%s waits for %s, held by %s", escape.Quoted(w.owner),
-				escape.Quoted(w.lock), escape.Quoted(cycle[(i+1)%len(cycle)].owner)))
-			lines = append(lines, w.Line)
-			delete(a.waiting, w.owner)
-		}
-		a.report.problem(Deadlock, first.lock, strings.Join(waits, "; ")+".", lines...)
-		return
-	}
-}
-
 // checkEnd looks at the owners that are still waiting or being refused when the log ends.
 func (a *analysis) checkEnd() {
-	waits := slices.SortedFunc(maps.Values(a.waiting), func(x, y *event) int { return x.seq - y.seq })
-	for _, w := range waits {
-		a.findCycle(w)
-	}
-	for _, w := range waits {
-		holder := a.locks[w.lock].latest
-		standby := holder != nil && holder.end == nil && holder.last != holder.start && holder.last.seq > w.seq
-		if !standby && a.waiting[w.owner] == w && (a.deadlock == nil || !w.exact) {
+	for _, w := range slices.SortedFunc(maps.Values(a.waiting), func(x, y *event) int { return x.seq - y.seq }) {
+		if a.deadlock == nil {
 			a.report.doubt(StuckLock, w.lock, escape.Quoted(w.owner)+" is still waiting when the log ends.", w.Line)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(a.locks)) {
-		l := a.locks[name]
-		holder, refusal := l.latest, l.lastRefusal
-		if holder == nil && refusal != nil && name != unnamed {
+		switch holder, refusal := a.locks[name].latest, a.locks[name].lastRefusal; {
+		case refusal == nil:
+		case holder == nil && name != unnamed:
 			a.report.doubt(NoGrant, name, "The lock was refused, but the log shows no holder.", refusal.Line)
-		}
-		if holder == nil || holder.end != nil || refusal == nil {
-			continue
-		}
-		overdue := refusal.time.Sub(holder.last.time) > 2*l.longest
-		if !holder.expires.IsZero() {
-			overdue = holder.expiredAt(refusal.time.Add(-a.skew()))
-		}
-		if overdue {
+		case holder != nil && holder.end == nil && holder.last.seq < refusal.seq:
 			a.report.doubt(StuckLock, name, escape.Quoted(holder.start.owner)+" never released the lock, and "+
-				"others were refused for longer than usual.", holder.last.Line, refusal.Line)
+				"others were refused.", holder.last.Line, refusal.Line)
 		}
 	}
 }

@@ -142,7 +142,7 @@ func (r *Report) add(problem bool, f Finding) *Finding {
 		list = &r.Problems
 	}
 	g := group{problem, f.Kind, f.Rule + " " + f.Lock}
-	if f.Kind == MissingFact {
+	if f.Kind == MissingFact || f.Kind == ClockSkew {
 		g.key = f.Message
 	} else if r.groups[g] == nil && len(*list) >= maxFindings {
 		g.key = ""
