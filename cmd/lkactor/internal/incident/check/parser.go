@@ -113,12 +113,13 @@ var (
 	lockMention = regexp.MustCompile(`(?i)(^|[^bc])lock|(^|[^ep])lease|mutex|semaphore`)
 
 	// deadlockPattern matches reports of a deadlock, as opposed to metrics, settings and class names.
-	deadlockPattern = regexp.MustCompile(`(?i)deadlock[ ._](detected|found|victim)\b|(was|were|is|are) deadlocked|` +
+	deadlockPattern = regexp.MustCompile(`(?i)deadlock[ ._](detected|found)\b|(was|were|is|are) deadlocked|` +
 		`(detected|found|victim of|due to|aborted by) (a |one |\S+-level )?deadlock\b|deadlock\w*(error|exception|detected):`)
 	hypotheticalPattern = regexp.MustCompile(`(?i)\b(if|when|on|for|not|never)( \w+){0,2} deadlock|deadlock \w+"?[=:] ?(0|false)`)
 	noDeadlockPattern   = regexp.MustCompile(`(?i)\bno deadlock| 0 deadlocks|deadlock_timeout|` +
 		`(deadlock\w+ |deadlock\w*"?[=:] ?)(0|0\.0|false)($|[\s,}])`)
 	notOwnedPattern = regexp.MustCompile(`(?i)LockNotOwned\w*[:(]|lock that's no longer owned|you don't own a lock`)
+	warningPattern  = regexp.MustCompile(`(warn|error|fatal).*(expire|lost|token|fenc|leader)`)
 	sourceFile      = regexp.MustCompile(`\w+\.[a-z]{1,5}:\d+`)
 	innodbDump      = regexp.MustCompile(`^(RECORD LOCKS|Record lock,|LOCK WAIT|mysql tables)`)
 	// alarmingPattern matches words that are never routine in a line that reports success.
@@ -222,7 +223,6 @@ func (p *parser) guess(e *entry, phrase string) event {
 	}
 	ev.token, _ = strconv.ParseInt(cmp.Or(e.lookup(tokenKeys), submatch(tokenPattern, e.prose)), 10, 64)
 	aboutLocks := m.hasNoun || ev.lock != "" || ev.token != 0 && ev.kind == wrote ||
-		ev.kind == queued && lockMention.MatchString(e.prose) ||
 		e.lookup(weakLockKeys) != "" && ev.owner != "" && ev.kind != ""
 	text := e.Text
 	if strings.Contains(e.lower, "deadlock") {
@@ -238,11 +238,14 @@ func (p *parser) guess(e *entry, phrase string) event {
 	case innodbDump.MatchString(e.Text), strings.Contains(e.Text, "InnoDB: ***"):
 		ev.kind = ""
 	case !aboutLocks && !(lockVerbs[ev.kind] && strings.ContainsAny(m.lock(), "/:-_.0123456789")):
-		// The line is irrelevant, unless it mentions a lock other than by the name of a source file.
+		// The line is irrelevant, unless it mentions a lock or warns of something related.
 		ev.kind = ""
-		if lockVerbs[m.kind] && p.granted[m.lock()] || lockMention.MatchString(sourceFile.ReplaceAllString(text, "")) {
+		if lockVerbs[m.kind] && p.granted[m.lock()] || warningPattern.MatchString(e.lower) ||
+			lockMention.MatchString(sourceFile.ReplaceAllString(text, "")) {
 			ev.kind = unrecognized
 		}
+	case m.kind == unrecognized:
+		ev.kind, ev.reason = "", "This line reports something that failed or has yet to happen."
 	case ev.kind == "" || !aboutLocks && !strings.Contains(e.lower, "lock"):
 		ev.kind = unrecognized
 	case lockVerbs[ev.kind] && alarmingPattern.MatchString(m.words):
@@ -253,8 +256,10 @@ func (p *parser) guess(e *entry, phrase string) event {
 	ev.clock = cmp.Or(ev.clock, submatch(hostPattern, e.Text))
 	ev.shared = strings.EqualFold(e.lookup(modeKeys), "shared") && !strings.Contains(e.lower, "exclusive")
 
-	if ev.owner == "" && lockVerbs[m.kind] {
-		ev.owner = m.agent()
+	if agent := m.agent(); lockVerbs[m.kind] && agent != "" {
+		if ev.owner = cmp.Or(ev.owner, agent); ev.owner != agent {
+			ev.reason = "This line names two owners."
+		}
 	}
 	parts := m.identity()
 	for _, f := range e.fields {
@@ -266,16 +271,19 @@ func (p *parser) guess(e *entry, phrase string) event {
 		ev.owner, ev.guessed = ev.writer, true
 	}
 	ev.words = m.extra
-	for _, t := range m.tokens[:m.start] {
+	for _, t := range slices.Concat(m.tokens[:m.start], m.prefix) {
 		if operations[t.word] == "" {
 			ev.context = append(ev.context, unknownWords(t.text)...)
 		}
 	}
 	for _, f := range e.fields {
+		if _, err := strconv.Atoi(f.value); err == nil && slices.Contains(resultKeys, f.key) {
+			ev.context = append(ev.context, f.path+"="+f.value)
+		}
 		if knownKeys[f.key] {
 			continue
 		}
-		if ev.details = append(ev.details, f); f.value == "true" {
+		if ev.details = append(ev.details, f); f.value == "true" || f.value == "1" {
 			ev.context = append(ev.context, f.key)
 		} else if f.value != "false" {
 			ev.context = append(ev.context, unknownWords(f.value)...)

@@ -11,24 +11,33 @@ import (
 // A rule matches only part of a line, and the rest can change its meaning, as in "lock is held,
 // taking over". This file requires an explanation for every other word.
 
-// vocabulary lists the words that do not change the meaning of an event, besides those that
-// words.go knows. It must not be enough to say that a job proceeds without the lock.
-var vocabulary = wordSet("lock lease mutex semaphore leader leadership flock lockfile it s this an are were " +
-	"another other already still again later retry retrying attempt attempts sleeping exiting aborting " +
-	"backing off timeout conflict collision contention condition task job finished done completed closed " +
-	"open took duration elapsed second seconds sec ms")
+var (
+	// neutralWords do not change the meaning of any event.
+	neutralWords = wordSet("lock lease mutex semaphore leader leadership flock lockfile a an the for on of " +
+		"is was has been successfully named name key id resource file distributed exclusive shared advisory ok")
+	// harmlessWords lists further words by event. They must not suffice to say that a job proceeds
+	// without the lock, or that a release is yet to happen.
+	harmlessWords = map[eventKind]map[string]bool{
+		granted:  wordSet(durationWords + "at most will be by to until expires ttl token attempt attempts"),
+		renewed:  wordSet(durationWords + "by to until expires ttl token"),
+		released: wordSet(durationWords + "by token task job finished done completed closed open"),
+		wrote:    wordSet("by to with token"),
+		refused:  waitingWords, queued: waitingWords, sequel: waitingWords,
+	}
+	waitingWords = wordSet(durationWords + "it s by another other already still again later will retry " +
+		"retrying attempt attempts sleeping exiting aborting timeout conflict collision")
+)
 
-// unknownWords returns the words in text that are not known to be harmless. Numbers, paths and the
-// names of loggers have no words.
+const durationWords = "after in with and held took second seconds sec ms "
+
+// unknownWords returns the words in text that are not neutral. Numbers and paths have no words.
 func unknownWords(text string) (words []string) {
 	for _, t := range strings.Fields(text) {
-		if strings.ContainsAny(t, "/0123456789") || strings.Contains(strings.Trim(t, "."), ".") {
-			continue
-		}
-		for _, word := range camelCase.FindAllString(t, -1) {
-			word = strings.ToLower(word)
-			if !vocabulary[word] && !fillers[word] && !terminators[word] && !ownerLabels[word] && !levels[word] {
-				words = append(words, word)
+		if !strings.ContainsAny(t, "/0123456789") {
+			for _, word := range camelCase.FindAllString(t, -1) {
+				if word = strings.ToLower(word); !neutralWords[word] && !ownerLabels[word] && !levels[word] {
+					words = append(words, word)
+				}
 			}
 		}
 	}
@@ -69,7 +78,7 @@ func (a *analysis) checkWording() {
 	}
 	for _, e := range a.events {
 		e.words = slices.DeleteFunc(slices.Concat(e.words, e.context), func(word string) bool {
-			return known[word] || known[string(e.kind)+" "+word]
+			return harmlessWords[e.kind][word] || known[word] || known[string(e.kind)+" "+word]
 		})
 		e.uncertain = e.kind == granted && (len(e.words) > 0 || e.reason != "")
 		if len(e.words) > 0 && e.reason == "" && e.kind != sequel && e.kind != deadlocked {
@@ -83,7 +92,10 @@ func (a *analysis) checkWording() {
 func (a *analysis) checkSequel(e *event) {
 	if l := a.locks[e.lock]; l != nil && l.latest != nil {
 		for _, name := range strings.Fields(l.latest.start.owner + " " + l.latest.start.writer) {
-			if strings.Contains(e.Text, name) && !strings.Contains(e.refusal.Text, name) {
+			// The holder's name must be where it is in the grant, give or take the width of a level.
+			i := strings.Index(e.Text, name)
+			if shift := i - strings.Index(l.latest.start.Text, name); i >= 0 && max(shift, -shift) <= 3 &&
+				!strings.Contains(e.refusal.Text[:min(len(e.refusal.Text), i+len(name)+3)], name) {
 				return
 			}
 		}

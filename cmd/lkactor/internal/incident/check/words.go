@@ -33,7 +33,7 @@ var rules = []struct {
 		`|skipping(?: the)? (?:lock|lease)\w*|(?:write|put)` + thenFails},
 	{lost, failedTo + `(?: while)? (?:renew|extend|refresh)\w*|(?:renew|extend|extension)\w*` + thenFails +
 		`|` + wasNot + ` (?:renewed|extended)|lost|expired|revoked|no longer (?:the )?leader`},
-	{queued, wasNot + ` acquired(?: \S+){0,3} waiting|(?:still )?waiting|waits|queued|blocked|acquiring|request(?:ing|ed)|laying claim` +
+	{queued, wasNot + ` acquired(?: \S+){0,3} waiting|(?:still )?waiting|waits|queued|blocked|acquiring|request(?:ing|ed)` +
 		`|(?:attempting|trying|about|going) to (?:acquire|obtain|get|take|lock)`},
 	{refused, failedTo + `(?: on| while)? (?:acquir|obtain|get|tak|lock|wait|grant)\w*` +
 		`|(?:acquir|acquisition|obtain|grant)\w*(?: lock| lease| _| ;)* ` +
@@ -83,7 +83,7 @@ var (
 	levels      = wordSet("trace debug info notice warn warning error fatal critical log fine finer finest " +
 		"dbg inf wrn err d i w e")
 
-	camelCase      = regexp.MustCompile(`[A-Z]?[a-z]+|[A-Z]+`)
+	camelCase      = regexp.MustCompile(`\p{Lu}?\p{Ll}+|\p{Lu}+|\p{Lo}+`)
 	quantity       = regexp.MustCompile(`^[+-]?(\d+\.\d+|[\d.]+(ns|[uµm]?s|sec|m|h))$`)
 	sourceLocation = regexp.MustCompile(`^[\w./$-]+\.[a-z]{1,5}:\d+$|` + // job.py:17
 		`^[a-zA-Z]\w*([.:]+[a-zA-Z_$]+\d?[a-zA-Z]*)+(:\d+)?$`) // com.example.Job
@@ -135,6 +135,7 @@ type message struct {
 	start      int       // the first token after the header
 	verb, rest int       // the tokens that the rule matched are tokens[verb:rest]
 	hasNoun    bool
+	prefix     []token  // the parts of an identifier that precede the event in it
 	extra      []string // the words after the header that the rule does not explain
 }
 
@@ -155,7 +156,7 @@ func (c ruleCache) parseMessage(prose string) message {
 		after := strings.Join(strings.Fields(m.words)[i+1:], " ")
 		if split := c.classify(tokenize(strings.Join(parts, " ") + " " + after)); split.kind != "" {
 			m.kind, m.hasNoun, m.words = split.kind, m.hasNoun || split.hasNoun, split.words
-			m.extra = split.extra
+			m.extra, m.prefix = split.extra, split.tokens[:split.start]
 			m.start, m.verb, m.rest, m.tokens[i].word = min(m.start, i), i, i+1, "lock"
 			break
 		}
@@ -185,8 +186,8 @@ func (c ruleCache) classify(tokens []token) message {
 		from, to := strings.Count(m.words[:match[0]], " "), strings.Count(m.words[:match[1]], " ")+1
 		if n == 0 {
 			m.kind, m.verb, m.rest, m.start = kind, from, to, min(m.start, from)
-		} else if kind != m.kind && kind != queued && (kind != refused || lockVerbs[m.kind]) {
-			m.extra = append(m.extra, words[from:to]...) // a second, different event
+		} else if kind == granted || kind != m.kind && kind != queued && (kind != refused || lockVerbs[m.kind]) {
+			m.extra = append(m.extra, words[from:to]...) // a second event
 		}
 		clear(words[from:to])
 	}
