@@ -212,7 +212,8 @@ func (a *analysis) try(l *lockState, e *event) {
 	case e.ttl == 0 && !e.exact:
 		a.report.doubt(MissingFact, "", "The result of an attempt cannot be inferred without its TTL. "+
 			"See --map ttl=SOURCE and --map granted=SOURCE.", e.Line)
-	case current == nil || current.end != nil || current.expiredAt(e.time):
+	case current == nil || current.end != nil || current.expiredAt(e.time),
+		current.start.owner == e.owner && current.start.conn != e.conn: // grant doubts the shared name
 		a.grant(l, e)
 	case current.start.owner == e.owner && current.last == current.start && current.start.conn == e.conn &&
 		len(l.leases) == 1:
@@ -250,8 +251,8 @@ func (a *analysis) grant(l *lockState, e *event) {
 	if top := l.topGrant; top == nil || e.token > top.token {
 		l.counts = l.counts || top != nil && top.token != 0 && e.token-top.token <= maxTokenStep
 		l.topGrant = e
-	} else if e.token != 0 && !(e.shared && top.shared) {
-		a.addFault(a.isFencing(l, e), Finding{Kind: TokenReused, Lock: e.lock, Lines: []Line{top.Line, e.Line},
+	} else if top.token != 0 && !(e.shared && top.shared) {
+		a.addFault(e.token != 0 && a.isFencing(l, e), Finding{Kind: TokenReused, Lock: e.lock, Lines: []Line{top.Line, e.Line},
 			Message: fmt.Sprintf("Token %d was granted after token %d, so a store cannot tell the new "+
 				"holder from an old one.", e.token, top.token)})
 	}
@@ -369,7 +370,9 @@ func (a *analysis) isFencing(l *lockState, e *event) bool {
 func (a *analysis) isStale(l *lockState, e *event) bool {
 	top := l.topWrite
 	if top == nil || e.token >= top.token {
-		l.topWrite = e
+		if l.topWrite = e; l.topGrant != nil && e.token != 0 && e.token < l.topGrant.token {
+			a.report.doubt(ExpiredUse, e.lock, "A write used the token of an earlier lease.", l.topGrant.Line, e.Line)
+		}
 	} else if e.token != 0 {
 		a.addFault(a.isFencing(l, e), Finding{Kind: StaleWrite, Lock: e.lock, Lines: []Line{top.Line, e.Line},
 			Message: fmt.Sprintf("A late write with token %d was accepted after token %d.", e.token, top.token)})

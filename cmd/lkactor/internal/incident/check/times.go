@@ -33,7 +33,8 @@ var timestampPattern = regexp.MustCompile(`\b(?P<epoch>(?:1[5-9]|2[01])\d{8}(?:\
 	`(?:(?P<date>\d{1,4}[-/.]\d\d?[-/.]\d{1,4}|\d\d?[-/ ]` + month + `[-/ ]\d{4}|` +
 	month + ` +\d\d?(?:,? \d{4})?|^\d{4}|^\d{6})(?:[T_:-]|,? +)|[IWEF](?P<klog>\d{4}) )?` +
 	`(?P<clock>\d\d?:\d\d:\d\d(?:,\d{3}|\.\d+)?)(?P<half> [AP]M)?` +
-	`(?P<zone>Z| ?[+-]\d\d(?::?\d\d)?\b| (?:[A-Z]{1,3}T|UTC|MSK)\b(?:[+-][\d:]+)?| [A-Z][a-z]+/[A-Z][a-z_]+\b)?` +
+	`(?P<zone>Z| ?[+-]\d\d(?::?\d\d)?\b| \(?(?:[A-Z]{1,3}T|UTC|MSK|WIB|WITA)\b(?:[+-][\d:]+)?\)?|` +
+	` [A-Z][a-z]+/[A-Z][a-z_]+\b)?` +
 	`(?P<year> 20\d\d\b\]?(?:[: ]|$))?`)
 
 var dateLayouts = []string{
@@ -72,7 +73,7 @@ func (p *timeParser) find(text string) stamp {
 		return stamp{time.Unix(0, nanos), fullDate, "UTC"}
 	}
 
-	clock, clockLayout, name := part("clock"), "15:04:05", strings.TrimSpace(part("zone"))
+	clock, clockLayout, name := part("clock"), "15:04:05", strings.Trim(part("zone"), " ()")
 	zone := cmp.Or(p.zone, time.UTC)
 	for _, layout := range []string{"Z07:00", "Z0700", "Z07", "UTC", "GMT"} {
 		if t, err := time.Parse(layout, name); err == nil {
