@@ -83,8 +83,7 @@ func (e *entry) parse() {
 			e.prose += " ; failed"
 		}
 	}
-	n := timestampsEnd(e.prose)
-	e.prose = timestampPattern.ReplaceAllString(e.prose[:n], " ") + e.prose[n:]
+	e.prose = timestampPattern.ReplaceAllString(e.prose, " ")
 
 	if r.mapping.has("time") {
 		e.stamp = r.times.find(r.mapping.get(e, "time"))
@@ -101,10 +100,7 @@ func (e *entry) parse() {
 func (e *entry) findTime(text string) {
 	const tolerance, day = 2 * time.Second, 24 * time.Hour
 	consider := func(text string) {
-		if strings.Contains(text, "until ") || strings.Contains(text, "expires ") {
-			text = expiryPattern.ReplaceAllString(text, "")
-		}
-		s := e.reader.times.find(text)
+		s := e.reader.times.find(expiryPattern.ReplaceAllString(text, ""))
 		switch offset := (s.time.Sub(s.time.Truncate(day)) - e.time.Sub(e.time.Truncate(day))).Abs(); {
 		case s.form == noTimestamp:
 		case e.form != noTimestamp && (offset > tolerance || s.form == e.form && s.time.Sub(e.time).Abs() > tolerance):

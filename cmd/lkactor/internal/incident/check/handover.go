@@ -51,11 +51,13 @@ func (l *hold) length() time.Duration { return l.last.time.Sub(l.start.time) }
 // checkHandovers judges each hand-over, and whether there were any to judge.
 func (a *analysis) checkHandovers() {
 	// A finding shows its first occurrence, which should be the one that timing explains least.
-	slices.SortStableFunc(a.handovers, func(x, y handover) int { return cmp.Compare(max(y.overlap(), 0), max(x.overlap(), 0)) })
+	slices.SortStableFunc(a.handovers, func(x, y handover) int {
+		return cmp.Compare(max(y.overlap(), 0), max(x.overlap(), 0))
+	})
 	skewed := a.findSkew()
 	for _, h := range a.handovers {
 		switch {
-		case h.overlaps() && skewed[h]:
+		case h.overlaps() && skewed(h):
 		case h.overlaps():
 			a.checkOverlap(h)
 		case h.to.hasGrant():
@@ -110,8 +112,7 @@ func (a *analysis) checkOverlap(h handover) {
 	case !to.hasGrant():
 		f.Kind, f.Message = NotHolder, fmt.Sprintf("%s acted as the holder while %s held the lock.", second, first)
 	case h.expired():
-		f.Message = fmt.Sprintf("The lease of %s expired and %s was granted the lock, but %[1]s still acted "+
-			"as the holder%[3]s later.", first, second, a.span(-h.gap()))
+		f.Message += " The first lease had expired."
 	}
 	switch {
 	case !certain && h.crossesClocks():
@@ -179,16 +180,14 @@ func (a *analysis) addFault(certain bool, f Finding) {
 	a.report.add(certain && !a.unordered, f)
 }
 
-// findSkew reports the hosts whose clocks have a constant offset, and returns the overlapping
-// hand-overs that offsets explain.
-func (a *analysis) findSkew() map[handover]bool {
+// findSkew reports the hosts whose clocks have a constant offset, and returns a function that
+// reports whether an offset explains an overlap.
+func (a *analysis) findSkew() func(handover) bool {
 	byClock := make(map[string][]handover) // the overlaps that involve each clock
-	byPair := make(map[[2]string][]handover)
 	for _, h := range a.handovers {
 		if h.crossesClocks() && h.from.end != nil && h.to.hasGrant() && -h.gap() > logDelay && !h.expired() {
 			from, to := h.from.start.clock, h.to.start.clock
 			byClock[from], byClock[to] = append(byClock[from], h), append(byClock[to], h)
-			byPair[[2]string{from, to}] = append(byPair[[2]string{from, to}], h)
 		}
 	}
 	clocks := slices.Sorted(maps.Keys(byClock))
@@ -227,15 +226,11 @@ func (a *analysis) findSkew() map[handover]bool {
 			explained[h] = true
 		}
 	}
-	// One wrong clock makes others likely, so an overlap that recurs between two hosts is no proof.
-	for _, overlaps := range byPair {
-		for _, h := range overlaps {
-			if len(explained) > 0 && len(overlaps) > 1 {
-				explained[h] = true
-			}
-		}
+	// One wrong clock makes others likely, so overlaps that recur on both hosts are no proof either.
+	return func(h handover) bool {
+		return explained[h] || len(explained) > 0 && h.crossesClocks() &&
+			min(len(byClock[h.from.start.clock]), len(byClock[h.to.start.clock])) > 1
 	}
-	return explained
 }
 
 // fitsOffset reports whether, with clock corrected by offset, its leases overlap with no other

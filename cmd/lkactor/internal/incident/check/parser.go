@@ -326,7 +326,7 @@ func (p *parser) applyFacts(e *entry, ev *event, knownFormat bool) {
 		case "clock":
 			ev.clock, valid = value, value != ""
 		case "mode":
-			ev.shared = isShared(value)
+			ev.shared = slices.Contains([]string{"shared", "share", "read"}, strings.ToLower(value))
 		case "token":
 			ev.token, _ = strconv.ParseInt(value, 10, 64)
 			valid = ev.token != 0
@@ -387,10 +387,6 @@ func (e *entry) timeUntil(timestamp string) time.Duration {
 		return max(s.time.Sub(e.time), 0)
 	}
 	return 0
-}
-
-func isShared(mode string) bool {
-	return slices.Contains([]string{"shared", "share", "read"}, strings.ToLower(mode))
 }
 
 // submatch returns the first non-empty group of the first match, or "".

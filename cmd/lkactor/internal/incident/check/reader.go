@@ -2,6 +2,7 @@ package check
 
 import (
 	"bufio"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
 )
 
@@ -39,10 +41,9 @@ type reader struct {
 
 // read calls emit for each entry, oldest first. It streams, unless the log is newest first.
 func (r *reader) read(ctx context.Context, in io.Reader, emit func(*entry)) error {
-	var held []*entry
-	var previous *entry // the latest held entry with a timestamp
-	trend := 0          // the number of steps forward in time, minus those backward
-	streaming := false
+	var held []*entry      // the first entries, or all of a newest-first log
+	var previous time.Time // the latest timestamp among the first entries
+	count, trend := 0, 0   // trend is the number of steps forward in time, minus those backward
 	flush := func() {
 		if trend < 0 {
 			slices.Reverse(held)
@@ -50,31 +51,22 @@ func (r *reader) read(ctx context.Context, in io.Reader, emit func(*entry)) erro
 		for _, e := range held {
 			emit(e)
 		}
-		held, streaming = nil, true
+		held = held[:0]
 	}
-	err := r.scan(ctx, in, func(e *entry) {
-		switch {
-		case streaming:
-			emit(e)
-		case len(held) < orderSample:
-			held = append(held, e)
+	defer flush()
+	return r.scan(ctx, in, func(e *entry) {
+		if count++; count <= orderSample {
 			if e.parse(); e.form != noTimestamp {
-				if previous != nil {
-					trend += e.time.Compare(previous.time)
-				}
-				previous = e
+				trend, previous = trend+e.time.Compare(cmp.Or(previous, e.time)), e.time
 			}
-		case trend >= 0:
-			flush()
-			emit(e)
-		case len(held) < maxEvents:
+		}
+		if r.truncated = len(held) >= max(maxEvents, orderSample); !r.truncated {
 			held = append(held, e)
-		default:
-			r.truncated = true
+		}
+		if count >= orderSample && trend >= 0 {
+			flush()
 		}
 	})
-	flush()
-	return err
 }
 
 // scan calls emit for each entry, in file order.

@@ -97,20 +97,6 @@ func (p *timeParser) find(text string) stamp {
 	return stamp{}
 }
 
-// timestampsEnd returns an index after which text has no timestamp, so that the slow
-// timestampPattern can skip the rest.
-func timestampsEnd(text string) (end int) {
-	run := 0 // of digits and colons
-	for i := range len(text) {
-		if run++; text[i] < '0' || text[i] > ':' {
-			run = 0
-		} else if run >= len("1:00:00") {
-			end = i + len(".000000000 +00:00 2006]")
-		}
-	}
-	return min(end, len(text))
-}
-
 // findLayout tries the user's layout on each run of words in text.
 func (p *timeParser) findLayout(text string) stamp {
 	words, n := strings.Fields(text), len(strings.Fields(p.layout))

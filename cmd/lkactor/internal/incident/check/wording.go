@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 )
@@ -25,7 +26,7 @@ var (
 		refused:  waitingWords, queued: waitingWords, sequel: waitingWords,
 	}
 	waitingWords = wordSet(durationWords + "it s by another other already still again later will retry " +
-		"retrying attempt attempts sleeping exiting aborting timeout conflict collision")
+		"retrying attempt attempts sleeping exiting aborting failed timeout conflict collision")
 )
 
 const durationWords = "after in with and held took second seconds sec ms "
@@ -108,22 +109,15 @@ func (a *analysis) checkSequel(e *event) {
 
 // checkNames doubts two names that may be one lock, because their leases were not compared.
 func (a *analysis) checkNames() {
-	byLower := make(map[string]string)
 	names := slices.Sorted(maps.Keys(a.granted))
+	byLower := make(map[string]string)
 	for _, name := range names {
 		byLower[strings.ToLower(name)] = name
 	}
 	for _, name := range names {
 		lower := strings.ToLower(name)
-		variants := []string{lower, ""}
-		for i, c := range lower {
-			if c == ' ' {
-				variants = append(variants, lower[:i], lower[i+1:])
-			} else if c == '/' {
-				variants = append(variants, lower[i+1:])
-			}
-		}
-		for _, variant := range variants {
+		first, rest, _ := strings.Cut(lower, " ")
+		for _, variant := range []string{lower, first, rest, path.Base(lower), ""} {
 			if other, ok := byLower[variant]; ok && other != name && !a.opts.Mapping.has("lock") {
 				a.report.doubt(Suspicious, "", fmt.Sprintf("%q and %q may be one lock. See --map lock=SOURCE.", other, name))
 			}

@@ -140,9 +140,6 @@ type message struct {
 }
 
 func (c ruleCache) parseMessage(prose string) message {
-	if strings.Count(prose, ",") >= 3 && !strings.Contains(prose, ", ") { // CSV without a header
-		prose = strings.ReplaceAll(prose, ",", " ; ")
-	}
 	m := c.classify(tokenize(strings.ReplaceAll(prose, "|", " | ")))
 	if m.kind != "" {
 		return m
