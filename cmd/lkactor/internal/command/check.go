@@ -31,7 +31,6 @@ NAME is an event, a fact, or a helper to use in another SOURCE:
   ttl ttl_ms expires   how long the lease lasts, or when it ends
   clock                the host that wrote the line
   holder               the current holder, as named by a refusal
-  mode                 shared or exclusive
 
 SOURCE is one of:
   data.key             a JSON path, a key, a CSV column or its number, or "file"

@@ -162,8 +162,8 @@ func (a *analysis) addConflict(certain bool, h handover, f Finding) {
 	case !certain:
 	case first.uncertain || last.uncertain || second.uncertain:
 		f.Message, certain = f.Message+" But these lines may mean something else.", false
-	case !a.opts.Mapping.has("mode") && sharedPattern.MatchString(first.Text) && sharedPattern.MatchString(second.Text):
-		f.Message, certain = f.Message+" But the lock may be shared. See --map mode=SOURCE.", false
+	case sharedPattern.MatchString(first.Text) && sharedPattern.MatchString(second.Text):
+		f.Message, certain = f.Message+" But the lock may allow several holders.", false
 	case !a.opts.Mapping.has("lock") && slices.ContainsFunc(first.details, splitsLock):
 		f.Message, certain = f.Message+" But these may be different locks. See --map lock=SOURCE.", false
 	}

@@ -42,10 +42,8 @@ func (l *hold) expiredAt(t time.Time) bool { return !l.expires.IsZero() && !t.Be
 
 // lockState is what is known about one lock.
 type lockState struct {
-	leases  map[string]*hold // each owner's latest
-	latest  *hold
-	writer  *hold   // the latest exclusive lease
-	readers []*hold // the shared leases since then
+	leases map[string]*hold // each owner's latest
+	latest *hold
 
 	topGrant, topWrite *event // those with the highest tokens
 	lastRefusal        *event
@@ -60,7 +58,7 @@ type analysis struct {
 	locks      map[string]*lockState
 	waiting    map[string]*event // by owner
 	lastLock   map[string]string // by owner: the lock that it was granted last
-	holds      []*hold           // the exclusive leases
+	holds      []*hold
 	handovers  []handover
 	resolution time.Duration // of the timestamps, if it is as coarse as a second
 	untimed    bool          // only the order of the lines is known
@@ -207,7 +205,7 @@ func (a *analysis) apply(e *event) {
 // try infers the result of an attempt: it succeeds if the lock is free.
 func (a *analysis) try(l *lockState, e *event) {
 	l.inferred = true
-	current := l.writer
+	current := l.latest
 	switch {
 	case e.ttl == 0 && !e.exact:
 		a.report.doubt(MissingFact, "", "The result of an attempt cannot be inferred without its TTL. "+
@@ -234,7 +232,7 @@ func (a *analysis) grant(l *lockState, e *event) {
 	if own != nil && own.depth > 0 {
 		// Either the lock is reentrant, or two owners have one name. Only a thread can reenter.
 		first := own.start
-		continues := (own == l.latest || e.shared) && !own.expiredAt(e.time) && (e.token == 0 || e.token == first.token)
+		continues := own == l.latest && !own.expiredAt(e.time) && (e.token == 0 || e.token == first.token)
 		isThread := a.opts.Mapping.has("owner") && strings.Contains(strings.ToLower(e.Text), "thread")
 		if !continues || e.writer != first.writer || e.clock != first.clock ||
 			!isThread && (!e.exact || e.conn != own.last.conn) {
@@ -251,7 +249,7 @@ func (a *analysis) grant(l *lockState, e *event) {
 	if top := l.topGrant; top == nil || e.token > top.token {
 		l.counts = l.counts || top != nil && top.token != 0 && e.token-top.token <= maxTokenStep
 		l.topGrant = e
-	} else if top.token != 0 && !(e.shared && top.shared) {
+	} else if top.token != 0 {
 		a.addFault(e.token != 0 && a.isFencing(l, e), Finding{Kind: TokenReused, Lock: e.lock, Lines: []Line{top.Line, e.Line},
 			Message: fmt.Sprintf("Token %d was granted after token %d, so a store cannot tell the new "+
 				"holder from an old one.", e.token, top.token)})
@@ -263,26 +261,16 @@ func (a *analysis) grant(l *lockState, e *event) {
 	}
 }
 
-// startLease starts a lease at e, and records a hand-over from each lease that it conflicts with.
+// startLease starts a lease at e, and records a hand-over from the previous one.
 func (a *analysis) startLease(l *lockState, e *event) *hold {
 	next := &hold{start: e, last: e, depth: 1}
 	next.extend(e)
-	previous := []*hold{l.writer}
-	if !e.shared {
-		previous = append(previous, l.readers...)
-	}
-	for _, from := range previous {
-		if from != nil && from.start.owner != e.owner {
-			a.handovers = append(a.handovers, handover{from, next, from.expires})
-		}
+	if from := l.latest; from != nil && from.start.owner != e.owner {
+		a.handovers = append(a.handovers, handover{from, next, from.expires})
 	}
 	l.leases[e.owner] = next
-	switch {
-	case !next.hasGrant() && l.latest != nil && l.latest.end == nil: // it does not displace the holder
-	case e.shared:
-		l.latest, l.readers = next, append(l.readers, next)
-	default:
-		l.latest, l.writer, l.readers, a.holds = next, next, nil, append(a.holds, next)
+	if next.hasGrant() || l.latest == nil || l.latest.end != nil { // only a grant displaces a holder
+		l.latest, a.holds = next, append(a.holds, next)
 	}
 	return next
 }

@@ -9,9 +9,7 @@ import (
 )
 
 // facts are the names of the values that a mapping can extract.
-var facts = []string{
-	"time", "lock", "owner", "clock", "holder", "token", "ttl", "ttl_ms", "expires", "mode",
-}
+var facts = strings.Fields("time lock owner clock holder token ttl ttl_ms expires")
 
 // A Mapping tells the parser where to find facts and how to recognize events. Whatever it does not
 // name is detected. The zero value names nothing.

@@ -68,8 +68,7 @@ type event struct {
 	refusal     *event   // the event that a sequel follows
 	token       int64
 	ttl         time.Duration
-	seq         int // the position in time order
-	shared      bool
+	seq         int  // the position in time order
 	exact       bool // logged by the server or before the action, so not delayed
 	uncertain   bool // the line may mean something else, so it proves nothing
 	guessed     bool // the owner is the writer of the line, not a value in it
@@ -96,7 +95,6 @@ var (
 	ttlKeys     = strings.Fields("ttl ttls ttlsec ttlseconds ttlinseconds leaseduration leasedurationseconds")
 	ttlMSKeys   = strings.Fields("ttlms ttlmillis leasems")
 	expiresKeys = strings.Fields("expires expiresat expiry until validuntil lockuntil lockeduntil")
-	modeKeys    = strings.Fields("mode lockmode")
 	knownKeys   = wordSet("level severity logger caller requestid traceid spanid " + strings.Join(slices.Concat(
 		timeKeys, messageKeys, resultKeys, lockKeys, ownerKeys, writerKeys, tokenKeys, ttlKeys, ttlMSKeys,
 		expiresKeys), " "))
@@ -254,7 +252,6 @@ func (p *parser) guess(e *entry, phrase string) event {
 	ev.exact = ev.kind == releasing
 	ev.lock = cmp.Or(ev.lock, e.lookup(weakLockKeys[:1]), m.lock(), e.lookup(weakLockKeys))
 	ev.clock = cmp.Or(ev.clock, submatch(hostPattern, e.Text))
-	ev.shared = strings.EqualFold(e.lookup(modeKeys), "shared") && !strings.Contains(e.lower, "exclusive")
 
 	if agent := m.agent(); lockVerbs[m.kind] && agent != "" {
 		if ev.owner = cmp.Or(ev.owner, agent); ev.owner != agent {
@@ -325,8 +322,6 @@ func (p *parser) applyFacts(e *entry, ev *event, knownFormat bool) {
 			ev.owner, ev.guessed = value, false
 		case "clock":
 			ev.clock, valid = value, value != ""
-		case "mode":
-			ev.shared = slices.Contains([]string{"shared", "share", "read"}, strings.ToLower(value))
 		case "token":
 			ev.token, _ = strconv.ParseInt(value, 10, 64)
 			valid = ev.token != 0
