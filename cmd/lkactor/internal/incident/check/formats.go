@@ -22,6 +22,10 @@ var (
 	harmlessCommands = wordSet("get mget exists ttl pttl type watch hget hgetall hexists script publish " +
 		"subscribe unsubscribe blpop lpush pexpire expire")
 	wipingCommands = wordSet("flushall flushdb swapdb")
+	// ttlUnits is indexed by command or by option of SET.
+	ttlUnits = map[string]time.Duration{
+		"ex": time.Second, "expire": time.Second, "px": time.Millisecond, "pexpire": time.Millisecond,
+	}
 )
 
 // A redisParser parses the output of Redis MONITOR, which shows commands but not their results.
@@ -57,7 +61,7 @@ func (r *redisParser) parse(e *entry) ([]event, bool) {
 	events := r.command(command, args[1], args[2:], inScript)
 	r.previous = command
 	for i := range events {
-		events[i].exact, events[i].conn = true, r.caller
+		events[i].exact, events[i].conn = true, cmp.Or(r.caller, "lua")
 	}
 	return events, true
 }
@@ -83,12 +87,10 @@ func (r *redisParser) command(command, key string, args []string, inScript bool)
 		}
 		return events
 	case len(args) == 0:
-	case command == "set", command == "setnx":
-		return r.set(key, args, command == "setnx", isLock || guarded || strings.HasPrefix(key, "lock"))
-	case command == "expire" && isLock:
-		return []event{{kind: renewed, lock: key, ttl: parseDuration(args[0], time.Second)}}
-	case command == "pexpire" && isLock:
-		return []event{{kind: renewed, lock: key, ttl: parseDuration(args[0], time.Millisecond)}}
+	case command == "setnx", command == "set" && slices.ContainsFunc(args[1:], isNX):
+		return r.try(key, args)
+	case ttlUnits[command] != 0 && isLock:
+		return []event{{kind: renewed, lock: key, ttl: parseDuration(args[0], ttlUnits[command])}}
 
 	// Redisson keeps a hash from the owner to the number of times that it holds the lock.
 	case command == "hincrby" && isLock && args[len(args)-1] == "-1":
@@ -118,27 +120,17 @@ func (r *redisParser) script(args []string) (events []event) {
 	return events
 }
 
-func (r *redisParser) set(key string, args []string, ifAbsent, isLock bool) []event {
-	e := event{kind: granted, lock: key, owner: args[0]}
+func isNX(arg string) bool { return strings.EqualFold(arg, "NX") }
+
+func (r *redisParser) try(key string, args []string) []event {
+	e := event{kind: tried, lock: key, owner: args[0]}
 	if constantValues[strings.ToLower(e.owner)] {
 		e.owner = r.caller
 	}
-	for i := 1; i < len(args); i++ {
-		switch option := strings.ToUpper(args[i]); {
-		case option == "NX":
-			ifAbsent = true
-		case option == "EX" && i+1 < len(args):
-			e.ttl = parseDuration(args[i+1], time.Second)
-		case option == "PX" && i+1 < len(args):
-			e.ttl = parseDuration(args[i+1], time.Millisecond)
+	for i := 1; i+1 < len(args); i++ {
+		if unit := ttlUnits[strings.ToLower(args[i])]; unit != 0 {
+			e.ttl = parseDuration(args[i+1], unit)
 		}
-	}
-	if ifAbsent {
-		e.kind = tried
-	} else if !isLock && lockMention.MatchString(key) {
-		return []event{{reason: "This command sets a lock without NX."}}
-	} else if !isLock {
-		return nil
 	}
 	r.locks[key], r.values[[2]string{key, e.owner}] = true, true
 	r.latest[[2]string{key, r.caller}] = e.owner

@@ -119,7 +119,7 @@ func (a *analysis) checkOverlap(h handover) {
 		f.Message += " Their clocks may differ by that much; --skew says how much to accept."
 	case !certain:
 		f.Message += " Delayed or coarse timestamps could explain this."
-	case from.start.guessed && from.start.conn == "" && a.locks[lock].hasOrphans:
+	case from.start.guessed && a.locks[lock].hasOrphans:
 		f.Message, certain = f.Message+" But some lines fit no grant, so the owners may be misread.", false
 	}
 	a.addConflict(certain, h, f)

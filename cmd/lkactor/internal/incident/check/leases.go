@@ -150,7 +150,7 @@ func (a *analysis) identify(e *event) bool {
 	missing := ""
 	if e.lock == "" {
 		missing = "lock"
-	} else if l := a.locks[e.lock]; e.owner == "" && e.kind != wrote && !e.exact && (l == nil || !l.inferred) {
+	} else if l := a.locks[e.lock]; e.owner == "" && e.kind != wrote && e.conn == "" && (l == nil || !l.inferred) {
 		missing = "owner"
 	}
 	if missing != "" && e.kind != refused && e.kind != queued {

@@ -135,8 +135,8 @@ func (r *Report) contend(lock, owner string) {
 	r.contended = r.contended || r.firstOwner[lock] != owner
 }
 
-// add records an occurrence of f, and returns the finding that it is counted in.
-func (r *Report) add(problem bool, f Finding) *Finding {
+// add records an occurrence of f.
+func (r *Report) add(problem bool, f Finding) {
 	list := &r.Doubts
 	if problem {
 		list = &r.Problems
@@ -154,15 +154,14 @@ func (r *Report) add(problem bool, f Finding) *Finding {
 		first.Repeats = append(first.Repeats, f.Lines[min(1, len(f.Lines)-1)]) // the first is context
 	}
 	r.groups[g].Count++
-	return r.groups[g]
 }
 
-func (r *Report) doubt(kind Kind, lock, message string, lines ...Line) *Finding {
-	return r.add(false, Finding{Kind: kind, Lock: lock, Message: message, Lines: lines})
+func (r *Report) doubt(kind Kind, lock, message string, lines ...Line) {
+	r.add(false, Finding{Kind: kind, Lock: lock, Message: message, Lines: lines})
 }
 
-func (r *Report) problem(kind Kind, lock, message string, lines ...Line) *Finding {
-	return r.add(true, Finding{Kind: kind, Lock: lock, Message: message, Lines: lines})
+func (r *Report) problem(kind Kind, lock, message string, lines ...Line) {
+	r.add(true, Finding{Kind: kind, Lock: lock, Message: message, Lines: lines})
 }
 
 func (r *Report) note(text string) {
