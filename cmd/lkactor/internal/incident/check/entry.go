@@ -124,12 +124,6 @@ func (e *entry) findTime(text string) {
 	}
 }
 
-// matches reports whether the entry contains hint and matches pattern. Every match must contain
-// hint, in any case: looking for it first is a hundred times faster.
-func (e *entry) matches(hint string, pattern *regexp.Regexp) bool {
-	return strings.Contains(e.lower, hint) && pattern.MatchString(e.Text)
-}
-
 // addText adds the JSON object or the key=value pairs in text to the fields, and the rest to the
 // prose.
 func (e *entry) addText(text string) {

@@ -19,8 +19,8 @@ var (
 	// constantValues are stored by locks that do not record their owner.
 	constantValues = wordSet("1 true lock locked yes x")
 	// harmlessCommands do not change the keys that they name. wipingCommands change any key.
-	harmlessCommands = wordSet("get mget exists ttl pttl type watch hget hgetall hexists script publish " +
-		"subscribe unsubscribe blpop lpush pexpire expire")
+	harmlessCommands = wordSet("get mget exists ttl pttl type watch script publish subscribe blpop lpush " +
+		"expire pexpire")
 	wipingCommands = wordSet("flushall flushdb swapdb")
 	// ttlUnits is indexed by command or by option of SET.
 	ttlUnits = map[string]time.Duration{
@@ -31,16 +31,15 @@ var (
 // A redisParser parses the output of Redis MONITOR, which shows commands but not their results.
 // The analysis infers whether a SET NX succeeded from the TTL and the deletions.
 type redisParser struct {
-	locks    map[string]bool      // the keys that are used as locks
-	values   map[[2]string]bool   // the lock keys and values that were passed to SET
-	latest   map[[2]string]string // by lock key and connection: the owner that tried last
-	seen     map[string]time.Time // by client host: its latest command
-	caller   string               // the connection whose script is running
-	previous string               // the previous command
+	locks  map[string]bool      // the keys that are used as locks
+	values map[[2]string]bool   // the lock keys and values that were passed to SET
+	latest map[[2]string]string // by lock key and connection: the owner that tried last
+	seen   map[string]time.Time // by client host: its latest command
+	caller string               // the connection whose script is running
 }
 
 func (r *redisParser) parse(e *entry) ([]event, bool) {
-	if !e.matches(monitorMark, monitorLine) {
+	if !strings.Contains(e.Text, monitorMark) || !monitorLine.MatchString(e.Text) {
 		return nil, false
 	}
 	match := monitorLine.FindStringSubmatch(e.Text)
@@ -50,18 +49,17 @@ func (r *redisParser) parse(e *entry) ([]event, bool) {
 	}
 	inScript := match[1] == "lua"
 	if !inScript {
-		if r.caller = match[1]; e.time.After(r.seen[hostOf(r.caller)]) {
-			r.seen[hostOf(r.caller)] = e.time
-		}
+		r.caller = match[1]
 	}
-	if len(args) < 2 {
-		args = append(args, "", "")
+	if host := hostOf(r.caller); e.time.After(r.seen[host]) {
+		r.seen[host] = e.time
 	}
-	command := strings.ToLower(args[0])
-	events := r.command(command, args[1], args[2:], inScript)
-	r.previous = command
+	for len(args) < 2 {
+		args = append(args, "")
+	}
+	events := r.command(strings.ToLower(args[0]), args[1], args[2:], inScript)
 	for i := range events {
-		events[i].exact, events[i].conn = true, cmp.Or(r.caller, "lua")
+		events[i].conn = cmp.Or(r.caller, "lua")
 	}
 	return events, true
 }
@@ -69,9 +67,6 @@ func (r *redisParser) parse(e *entry) ([]event, bool) {
 func hostOf(conn string) string { return conn[:strings.LastIndex(conn, ":")+1] }
 
 func (r *redisParser) command(command, key string, args []string, inScript bool) []event {
-	isLock := r.locks[key]
-	// Scripts that implement a lock check the key before they set it.
-	guarded := inScript && (r.previous == "exists" || r.previous == "hexists")
 	switch {
 	case command == "eval", command == "evalsha":
 		return r.script(args)
@@ -89,17 +84,8 @@ func (r *redisParser) command(command, key string, args []string, inScript bool)
 	case len(args) == 0:
 	case command == "setnx", command == "set" && slices.ContainsFunc(args[1:], isNX):
 		return r.try(key, args)
-	case ttlUnits[command] != 0 && isLock:
+	case ttlUnits[command] != 0 && r.locks[key]:
 		return []event{{kind: renewed, lock: key, ttl: parseDuration(args[0], ttlUnits[command])}}
-
-	// Redisson keeps a hash from the owner to the number of times that it holds the lock.
-	case command == "hincrby" && isLock && args[len(args)-1] == "-1":
-		return []event{{kind: released, lock: key, owner: args[0]}}
-	case (command == "hincrby" || command == "hset") && (guarded || isLock) && args[len(args)-1] == "1":
-		r.locks[key] = true
-		return []event{{kind: granted, lock: key, owner: args[0]}}
-	case command == "hexists" && inScript && isLock && r.previous != "exists":
-		return []event{{kind: used, lock: key, owner: args[0]}}
 	}
 	touchesLock := slices.ContainsFunc(append(args, key), func(arg string) bool { return r.locks[arg] })
 	if wipingCommands[command] || !harmlessCommands[command] && (touchesLock || lockMention.MatchString(key)) {
@@ -164,14 +150,14 @@ func (p *postgresParser) parse(e *entry) (events []event, ok bool) {
 		if match[2] == "acquired" {
 			kind = held
 		}
-		events = append(events, event{kind: kind, lock: p.lock, owner: match[1], exact: true})
+		events = append(events, event{kind: kind, lock: p.lock, owner: match[1]})
 		if ms, _ := strconv.ParseFloat(match[4], 64); ms >= float64(longWait.Milliseconds()) {
 			events[0].reason = fmt.Sprintf("Process %s waited %.0fs for a lock.", match[1], ms/1000)
 		}
 	}
 	if match := postgresHolders.FindStringSubmatch(e.Text); match != nil {
 		for pid := range strings.FieldsSeq(strings.ReplaceAll(match[1], ",", " ")) {
-			events = append(events, event{kind: held, lock: cmp.Or(p.lock, unnamed), owner: pid, exact: true})
+			events = append(events, event{kind: held, lock: cmp.Or(p.lock, unnamed), owner: pid})
 		}
 	}
 	switch {

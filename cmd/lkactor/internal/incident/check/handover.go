@@ -70,7 +70,7 @@ func (a *analysis) checkHandovers() {
 // uncertainty returns how far the timestamps of two leases may be off against each other.
 func (a *analysis) uncertainty(h handover) time.Duration {
 	d := a.resolution
-	if !h.from.last.exact {
+	if h.from.last.conn == "" {
 		d += logDelay
 	}
 	if h.crossesClocks() {

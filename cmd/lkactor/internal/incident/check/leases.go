@@ -78,7 +78,14 @@ func (p *parser) analyze() *Report {
 	a.checkWording()
 	a.checkNames()
 	for _, e := range p.events {
-		a.apply(e)
+		switch e.kind {
+		case deadlocked:
+			a.mentionDeadlock(e)
+		case sequel:
+			a.checkSequel(e)
+		default:
+			a.apply(e)
+		}
 	}
 	a.checkEnd()
 	a.checkHandovers()
@@ -160,14 +167,6 @@ func (a *analysis) identify(e *event) bool {
 }
 
 func (a *analysis) apply(e *event) {
-	switch e.kind {
-	case deadlocked:
-		a.mentionDeadlock(e)
-		return
-	case sequel:
-		a.checkSequel(e)
-		return
-	}
 	usable := a.identify(e)
 	if a.report.count(string(e.kind), e.lock, e.owner); !usable {
 		return
@@ -207,14 +206,13 @@ func (a *analysis) try(l *lockState, e *event) {
 	l.inferred = true
 	current := l.latest
 	switch {
-	case e.ttl == 0 && !e.exact:
+	case e.ttl == 0 && e.conn == "":
 		a.report.doubt(MissingFact, "", "The result of an attempt cannot be inferred without its TTL. "+
 			"See --map ttl=SOURCE and --map granted=SOURCE.", e.Line)
 	case current == nil || current.end != nil || current.expiredAt(e.time),
 		current.start.owner == e.owner && current.start.conn != e.conn: // grant doubts the shared name
 		a.grant(l, e)
-	case current.start.owner == e.owner && current.last == current.start && current.start.conn == e.conn &&
-		len(l.leases) == 1:
+	case current.start.owner == e.owner && current.last == current.start && len(l.leases) == 1:
 		// It is retrying, so the lock was already taken when the log began.
 		current.start, current.last = e, e
 		current.extend(e)
@@ -234,8 +232,7 @@ func (a *analysis) grant(l *lockState, e *event) {
 		first := own.start
 		continues := own == l.latest && !own.expiredAt(e.time) && (e.token == 0 || e.token == first.token)
 		isThread := a.opts.Mapping.has("owner") && strings.Contains(strings.ToLower(e.Text), "thread")
-		if !continues || e.writer != first.writer || e.clock != first.clock ||
-			!isThread && (!e.exact || e.conn != own.last.conn) {
+		if !continues || e.writer != first.writer || e.clock != first.clock || !isThread {
 			a.report.doubt(RepeatedGrant, e.lock, escape.Quoted(e.owner)+" was granted a lock that it had not "+
 				"released. These may be two owners with one name. See --map owner=SOURCE.", first.Line, e.Line)
 		}
@@ -331,14 +328,12 @@ func (a *analysis) use(l *lockState, e *event) {
 			own.last.Line, e.Line)
 	}
 	own.last = e
-	switch {
-	case isRelease:
+	if e.kind == renewed {
+		own.extend(e)
+	} else if isRelease {
 		if own.depth--; own.depth == 0 {
 			own.end = e
 		}
-	case e.kind == renewed:
-		own.end = nil
-		own.extend(e)
 	}
 }
 

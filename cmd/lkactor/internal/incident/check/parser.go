@@ -69,7 +69,6 @@ type event struct {
 	token       int64
 	ttl         time.Duration
 	seq         int  // the position in time order
-	exact       bool // logged by the server or before the action, so not delayed
 	uncertain   bool // the line may mean something else, so it proves nothing
 	guessed     bool // the owner is the writer of the line, not a value in it
 }
@@ -112,7 +111,8 @@ var (
 
 	// deadlockPattern matches reports of a deadlock, as opposed to metrics, settings and class names.
 	deadlockPattern = regexp.MustCompile(`(?i)deadlock[ ._](detected|found)\b|(was|were|is|are) deadlocked|` +
-		`(detected|found|victim of|due to|aborted by) (a |one |\S+-level )?deadlock\b|deadlock\w*(error|exception|detected):`)
+		`(detected|found|victim of|due to|aborted by) (a |one |\S+-level )?deadlock\b|` +
+		`deadlock\w*(error|exception|detected):`)
 	hypotheticalPattern = regexp.MustCompile(`(?i)\b(if|when|on|for|not|never)( \w+){0,2} deadlock|deadlock \w+"?[=:] ?(0|false)`)
 	noDeadlockPattern   = regexp.MustCompile(`(?i)\bno deadlock| 0 deadlocks|deadlock_timeout|` +
 		`(deadlock\w+ |deadlock\w*"?[=:] ?)(0|0\.0|false)($|[\s,}])`)
@@ -121,7 +121,7 @@ var (
 	sourceFile      = regexp.MustCompile(`\w+\.[a-z]{1,5}:\d+`)
 	innodbDump      = regexp.MustCompile(`^(RECORD LOCKS|Record lock,|LOCK WAIT|mysql tables)`)
 	// alarmingPattern matches words that are never routine in a line that reports success.
-	alarmingPattern = regexp.MustCompile(`\b(stale|stolen?|forc\w+|overrid\w+|anyway|without|another|but|not|false|failed)\b`)
+	alarmingPattern = regexp.MustCompile(`\b(stale|stolen?|forc\w+|anyway|without|another|but|not|false|failed)\b`)
 	expiryPattern   = regexp.MustCompile(`\b(?:until|expires at|expires) (\d\S+(?: \d\d:\S+)?)`)
 	ttlPattern      = regexp.MustCompile(`(?i)\b(?:ttl|expires in|valid for|lease of):? ([\d.]+ ?[a-z]*)`)
 	tokenPattern    = regexp.MustCompile(`(?i)\b(?:token|fence):? #?(\d+)(?:$|[\s,.)])`)
@@ -164,7 +164,8 @@ func (p *parser) add(e *entry) {
 	}
 	e.lower = strings.ToLower(e.Text)
 	hasKeyword := slices.ContainsFunc(keywords, func(word string) bool { return strings.Contains(e.lower, word) })
-	if hasKeyword || p.refusal != nil || strings.Contains(e.Text, monitorMark) || e.reader.table != nil || p.opts.Mapping.specs != nil {
+	if hasKeyword || p.refusal != nil || strings.Contains(e.Text, monitorMark) ||
+		e.reader.table != nil || p.opts.Mapping.specs != nil {
 		e.parse()
 		for _, ev := range p.recognize(e) {
 			p.record(e, ev)
@@ -229,7 +230,8 @@ func (p *parser) guess(e *entry, phrase string) event {
 	switch mentionsDeadlock := strings.Contains(strings.ToLower(text), "deadlock"); {
 	case mentionsDeadlock && deadlockPattern.MatchString(text) && !hypotheticalPattern.MatchString(text):
 		ev.kind = deadlocked
-	case e.matches("own", notOwnedPattern), strings.Contains(e.lower, "not locked by current thread"):
+	case strings.Contains(e.lower, "own") && notOwnedPattern.MatchString(e.Text),
+		strings.Contains(e.lower, "not locked by current thread"):
 		ev.kind = notOwned
 	case mentionsDeadlock:
 		ev.kind, ev.reason = "", "This line may report a deadlock."
@@ -249,7 +251,6 @@ func (p *parser) guess(e *entry, phrase string) event {
 	case lockVerbs[ev.kind] && alarmingPattern.MatchString(m.words):
 		ev.reason = "This line suggests that a lock was broken, bypassed or lost."
 	}
-	ev.exact = ev.kind == releasing
 	ev.lock = cmp.Or(ev.lock, e.lookup(weakLockKeys[:1]), m.lock(), e.lookup(weakLockKeys))
 	ev.clock = cmp.Or(ev.clock, submatch(hostPattern, e.Text))
 
