@@ -66,9 +66,7 @@ func Run(ctx context.Context, logs []*trace.Log, opts Options) (*Report, error) 
 	p := newParser(opts)
 	for _, log := range logs {
 		r := &reader{name: log.Name, times: newTimeParser(opts), mapping: opts.Mapping, rules: make(ruleCache)}
-		if sourceOf(log.Name) != sourceOf(logs[0].Name) {
-			p.severalSources = true
-		}
+		p.severalSources = p.severalSources || sourceOf(log.Name) != sourceOf(logs[0].Name)
 		before := len(p.events)
 		if err := r.read(ctx, log, p.add); err != nil {
 			return nil, err

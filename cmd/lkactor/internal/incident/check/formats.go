@@ -16,12 +16,12 @@ import (
 var (
 	monitorLine = regexp.MustCompile(`\d\.\d+ \[\d+ (\S+)\] (".*)`)
 	monitorArg  = regexp.MustCompile(`"((?:[^"\\]|\\.)*)"`)
+	wipes       = regexp.MustCompile(`^(flush|swapdb)`)
 	// constantValues are stored by locks that do not record their owner.
 	constantValues = wordSet("1 true lock locked yes x")
-	// harmlessCommands do not change the keys that they name. wipingCommands change any key.
+	// harmlessCommands do not change the keys that they name.
 	harmlessCommands = wordSet("get mget exists ttl pttl type watch script publish subscribe blpop lpush " +
 		"expire pexpire")
-	wipingCommands = wordSet("flushall flushdb swapdb")
 	// ttlUnits is indexed by command or by option of SET.
 	ttlUnits = map[string]time.Duration{
 		"ex": time.Second, "expire": time.Second, "px": time.Millisecond, "pexpire": time.Millisecond,
@@ -54,9 +54,7 @@ func (r *redisParser) parse(e *entry) ([]event, bool) {
 	if host := hostOf(r.caller); e.time.After(r.seen[host]) {
 		r.seen[host] = e.time
 	}
-	for len(args) < 2 {
-		args = append(args, "")
-	}
+	args = append(args, make([]string, max(0, 2-len(args)))...) // a command and a key
 	events := r.command(strings.ToLower(args[0]), args[1], args[2:], inScript)
 	for i := range events {
 		events[i].conn = cmp.Or(r.caller, "lua")
@@ -88,7 +86,7 @@ func (r *redisParser) command(command, key string, args []string, inScript bool)
 		return []event{{kind: renewed, lock: key, ttl: parseDuration(args[0], ttlUnits[command])}}
 	}
 	touchesLock := slices.ContainsFunc(append(args, key), func(arg string) bool { return r.locks[arg] })
-	if wipingCommands[command] || !harmlessCommands[command] && (touchesLock || lockMention.MatchString(key)) {
+	if !harmlessCommands[command] && (touchesLock || lockMention.MatchString(key) || wipes.MatchString(command)) {
 		return []event{{reason: "This command may have taken or removed a lock."}}
 	}
 	return nil

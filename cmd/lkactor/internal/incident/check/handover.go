@@ -70,7 +70,7 @@ func (a *analysis) checkHandovers() {
 // uncertainty returns how far the timestamps of two leases may be off against each other.
 func (a *analysis) uncertainty(h handover) time.Duration {
 	d := a.resolution
-	if h.from.last.conn == "" {
+	if last := h.from.last; last.conn == "" && last.kind != releasing { // those are never logged late
 		d += logDelay
 	}
 	if h.crossesClocks() {
@@ -108,17 +108,14 @@ func (a *analysis) checkOverlap(h handover) {
 	f := Finding{Kind: TwoHolders, Lock: lock, Lines: []Line{from.start.Line, to.start.Line, from.last.Line}}
 	f.Message = fmt.Sprintf("%s was granted the lock while %s held it, and %[2]s still acted as the holder%s later.",
 		second, first, a.span(-h.gap()))
-	switch {
-	case !to.hasGrant():
+	if !to.hasGrant() {
 		f.Kind, f.Message = NotHolder, fmt.Sprintf("%s acted as the holder while %s held the lock.", second, first)
-	case h.expired():
+	} else if h.expired() {
 		f.Message += " The first lease had expired."
 	}
 	switch {
-	case !certain && h.crossesClocks():
-		f.Message += " Their clocks may differ by that much; --skew says how much to accept."
 	case !certain:
-		f.Message += " Delayed or coarse timestamps could explain this."
+		f.Message += " Timing errors could explain this; --skew says how much to accept."
 	case from.start.guessed && a.locks[lock].hasOrphans:
 		f.Message, certain = f.Message+" But some lines fit no grant, so the owners may be misread.", false
 	}

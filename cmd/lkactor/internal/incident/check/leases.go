@@ -61,8 +61,7 @@ type analysis struct {
 	holds      []*hold
 	handovers  []handover
 	resolution time.Duration // of the timestamps, if it is as coarse as a second
-	untimed    bool          // only the order of the lines is known
-	unordered  bool          // even the order is a guess, so nothing is proven
+	unordered  bool          // the order of the events is a guess, so nothing is proven
 	deadlock   *event        // the latest mention of a deadlock
 }
 
@@ -137,8 +136,7 @@ func (a *analysis) sortEvents() {
 		}
 		files[e.File] = true
 	}
-	a.untimed = !ordered
-	a.unordered = a.untimed && len(files) > 1 || a.report.hasDoubt(AmbiguousTime)
+	a.unordered = !ordered && len(files) > 1 || a.report.hasDoubt(AmbiguousTime)
 }
 
 // identify completes the lock, owner and clock of e, and reports whether e is usable.
@@ -247,7 +245,7 @@ func (a *analysis) grant(l *lockState, e *event) {
 		l.counts = l.counts || top != nil && top.token != 0 && e.token-top.token <= maxTokenStep
 		l.topGrant = e
 	} else if top.token != 0 {
-		a.addFault(e.token != 0 && a.isFencing(l, e), Finding{Kind: TokenReused, Lock: e.lock, Lines: []Line{top.Line, e.Line},
+		a.addFault(a.isFencing(l, e), Finding{Kind: TokenReused, Lock: e.lock, Lines: []Line{top.Line, e.Line},
 			Message: fmt.Sprintf("Token %d was granted after token %d, so a store cannot tell the new "+
 				"holder from an old one.", e.token, top.token)})
 	}
@@ -346,7 +344,7 @@ func (l *hold) extend(e *event) {
 
 // isFencing reports whether the token of e is known to be ordered. Many locks use random tokens.
 func (a *analysis) isFencing(l *lockState, e *event) bool {
-	return l.counts || a.opts.Mapping.has("token") || strings.Contains(strings.ToLower(e.Text), "fenc")
+	return e.token != 0 && (l.counts || a.opts.Mapping.has("token") || strings.Contains(strings.ToLower(e.Text), "fenc"))
 }
 
 // isStale reports whether an accepted write had a lower token than an earlier one (F1).
@@ -400,7 +398,7 @@ func (a *analysis) skew() time.Duration { return *cmp.Or(a.opts.Skew, new(Defaul
 
 // span formats a duration with a leading space, or returns "" if the log has no real times.
 func (a *analysis) span(d time.Duration) string {
-	if a.untimed {
+	if a.report.hasDoubt(NoTimestamps) {
 		return ""
 	}
 	return " " + d.Round(time.Millisecond).String()

@@ -113,8 +113,9 @@ var (
 	deadlockPattern = regexp.MustCompile(`(?i)deadlock[ ._](detected|found)\b|(was|were|is|are) deadlocked|` +
 		`(detected|found|victim of|due to|aborted by) (a |one |\S+-level )?deadlock\b|` +
 		`deadlock\w*(error|exception|detected):`)
-	hypotheticalPattern = regexp.MustCompile(`(?i)\b(if|when|on|for|not|never)( \w+){0,2} deadlock|deadlock \w+"?[=:] ?(0|false)`)
-	noDeadlockPattern   = regexp.MustCompile(`(?i)\bno deadlock| 0 deadlocks|deadlock_timeout|` +
+	hypotheticalPattern = regexp.MustCompile(`(?i)\b(if|when|on|for|not|never)( \w+){0,2} deadlock|` +
+		`deadlock \w+"?[=:] ?(0|false)`)
+	noDeadlockPattern = regexp.MustCompile(`(?i)\bno deadlock| 0 deadlocks|deadlock_timeout|` +
 		`(deadlock\w+ |deadlock\w*"?[=:] ?)(0|0\.0|false)($|[\s,}])`)
 	notOwnedPattern = regexp.MustCompile(`(?i)LockNotOwned\w*[:(]|lock that's no longer owned|you don't own a lock`)
 	warningPattern  = regexp.MustCompile(`(warn|error|fatal).*(expire|lost|token|fenc|leader)`)

@@ -33,8 +33,8 @@ var rules = []struct {
 		`|skipping(?: the)? (?:lock|lease)\w*|(?:write|put)` + thenFails},
 	{lost, failedTo + `(?: while)? (?:renew|extend|refresh)\w*|(?:renew|extend|extension)\w*` + thenFails +
 		`|` + wasNot + ` (?:renewed|extended)|lost|expired|revoked|no longer (?:the )?leader`},
-	{queued, wasNot + ` acquired(?: \S+){0,3} waiting|(?:still )?waiting|waits|queued|blocked|acquiring|request(?:ing|ed)` +
-		`|(?:attempting|trying|about|going) to (?:acquire|obtain|get|take|lock)`},
+	{queued, wasNot + ` acquired(?: \S+){0,3} waiting|(?:still )?waiting|waits|queued|blocked|acquiring` +
+		`|request(?:ing|ed)|(?:attempting|trying|about|going) to (?:acquire|obtain|get|take|lock)`},
 	{refused, failedTo + `(?: on| while)? (?:acquir|obtain|get|tak|lock|wait|grant)\w*` +
 		`|(?:acquir|acquisition|obtain|grant)\w*(?: lock| lease| _| ;)* ` +
 		`(?:fail\w*|false|timed out|timeout exceeded)` +
