@@ -27,9 +27,9 @@ func chdirWithFiles(t *testing.T, files map[string]string) {
 func TestCheckExitCodes(t *testing.T) {
 	chdirWithFiles(t, map[string]string{
 		"a.log": firstWorkerLog, "b.log": secondWorkerLog, "empty.log": "", "binary.log": "text\n\x00\x01",
-		"hostile.log": strings.ReplaceAll(secondWorkerLog, " acq", " w\x1b]0;x\a\u202e acq"),
-		"plain.json":  `[["acquire",0,"a","L",5]]`,
-		"right.json":  `[["granted",1,5]]`, "wrong.json": `[["granted",1,6]]`,
+		"hostile.log": strings.ReplaceAll(secondWorkerLog, "acquired", "w\x1b]0;x\a\u202e nabbed"),
+		"plain.json":  `[["acquire",0,"a","L",5],["acquire",0,"b","L",5]]`,
+		"right.json":  `[["granted",1,5],["queued",1]]`, "wrong.json": `[["granted",1,6],["queued",1]]`,
 	})
 	for _, test := range []struct {
 		args string
@@ -37,9 +37,10 @@ func TestCheckExitCodes(t *testing.T) {
 		want string
 	}{
 		{"a.log b.log --zone Europe/Berlin", 0, "Locks:  db/1\nOwners: a.log, b.log\n\nNo problems found.\n"},
-		{"a.log b.log", 1, "PROBLEM: two holders on db/1"},
-		{"a.log b.log --skew 1m", 2, "DOUBT: two holders on db/1"},
-		{"a.log -", 1, "stdin:1: 2027-03-04T01:00:05Z"},
+		{"a.log b.log", 2, "may be in different zones"},
+		{"a.log b.log --zone UTC", 1, "PROBLEM: two holders on db/1"},
+		{"a.log b.log --zone UTC --skew 1m", 2, "DOUBT: two holders on db/1"},
+		{"a.log - --zone UTC", 1, "stdin:1: 2027-03-04T01:00:05Z"},
 		{"a.log", 2, "Inconclusive"},
 		{"hostile.log", 2, `\x1b]0;x\a\u202e`},
 		{"plain.json --expect right.json", 0, "No problems found."},
@@ -69,7 +70,7 @@ func TestCheckExitCodes(t *testing.T) {
 
 func TestCheckJSON(t *testing.T) {
 	chdirWithFiles(t, map[string]string{"a.log": firstWorkerLog, "b.log": secondWorkerLog})
-	code, stdout, _ := invoke(t, []string{"check", "--json", "a.log", "b.log"}, nil)
+	code, stdout, _ := invoke(t, []string{"check", "--json", "--zone=UTC", "a.log", "b.log"}, nil)
 	var report struct {
 		Verdict       string
 		Locks, Owners []string

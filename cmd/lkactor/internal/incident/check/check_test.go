@@ -167,6 +167,7 @@ func TestBadInput(t *testing.T) {
 		"[]":                                     "log:1: the log has no operations",
 		line + "a\x00b\n":                        "log:2: binary data",
 		line + line + "\x01\x02\x03\x04\n":       "log:3: binary data",
+		line + "\x94E\xa1\xe7\xff{\n":            "log:2: binary data",
 		"\xff\xfe0\x001\x00":                     "log:1: binary data",
 		zipped[:len(zipped)-4]:                   "log:3: unexpected EOF",
 		line + strings.Repeat("x", maxLineBytes): "log:2: the line is longer than 16 MiB",
@@ -306,6 +307,55 @@ func TestMisreadLinesFailSafe(t *testing.T) {
 		lines = slices.Delete(lines, i, i+1)
 		if r := mustRun(t, strings.Join(lines, "\n")); r.Verdict == ProblemsFound {
 			t.Fatalf("seed %d: false alarm\n%s\n%s", seed, r, strings.Join(lines, "\n"))
+		}
+	}
+}
+
+// Each case adds lines to a clean log in which "a" holds the lock and "b" has held it.
+func TestAddedLines(t *testing.T) {
+	const (
+		text = "01:00:00.1 [b] acquired lock db/1\n01:00:01.1 [b] released lock db/1\n" +
+			"01:00:02.1 [a] acquired lock db/1\n01:00:03.1 %s\n01:00:09.1 [a] released lock db/1\n"
+		redis = `1804122000.0 [0 h2:1] "SET" "L" "b" "NX" "EX" "9"` + "\n" + `1804122001.0 [0 h2:1] "DEL" "L"` + "\n" +
+			`1804122002.0 [0 h1:1] "SET" "L" "a" "NX" "EX" "9"` + "\n1804122003.0 [0 h3:1] %s\n"
+	)
+	for _, test := range []struct {
+		log   string
+		want  Verdict
+		lines []string
+	}{
+		{text, NoneFound, []string{
+			"[b] could not acquire lock db/1, will retry in 5s",
+			"[b] lock db/1 is held by another process, skipping this run",
+			"[b] lock db/1 is busy\n01:00:03.2 [a] exporting",
+			"jvm_threads_deadlocked 0.0",
+		}},
+		{text, Inconclusive, []string{
+			"[b] lock db/1 is held by a, taking over",
+			"[b] lock db/1 is busy, not waiting",
+			"[b] lock db/1 is busy, skipping the lock",
+			"[b] lock db/1 is busy fallback=true",
+			"[b] lock db/1 is busy, продолжаем",
+			"[b] lock db/1 is busy\n01:00:03.2 [b] exporting",
+			"[a] lock db/1 will be released",
+			"[a] releasing lock db/1 later",
+			"[a] lost lock db/1",
+			"[b] LockBypassed",
+			"WARN session expired",
+			"retry policy registered for DeadlockLoserDataAccessException",
+			"will retry if deadlock detected",
+		}},
+		{text, ProblemsFound, []string{"Deadlock found when trying to get lock deadlock_retries=0"}},
+		{redis, NoneFound, []string{`"GET" "L"`, `"SETEX" "cache" "9" "c"`}},
+		{redis, Inconclusive, []string{
+			`"DEL" "L"`, `"SETEX" "L" "9" "c"`, `"SET" "L" "c"`, `"PEXPIRE" "L" "1"`, `"RENAME" "x" "L"`,
+			`"FLUSHALL"`, `"SET" "L" "a" "NX" "EX" "9"`,
+		}},
+	} {
+		for _, line := range test.lines {
+			if r := mustRun(t, fmt.Sprintf(test.log, line)); r.Verdict != test.want {
+				t.Errorf("%s: want %s, got\n%s", line, test.want, r)
+			}
 		}
 	}
 }
