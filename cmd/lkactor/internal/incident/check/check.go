@@ -1,9 +1,10 @@
 // Package check finds lock faults in logs.
 //
-// A log of another program goes through four steps:
+// A log of another program goes through five steps:
 //
 //	reader.go     lines become entries, with a time and fields
 //	parser.go     entries become events, by a known format, by their words or by a [Mapping]
+//	wording.go    every word of an event must be explained
 //	leases.go     events, sorted by time, become leases
 //	handover.go   consecutive leases of a lock are compared
 //
@@ -22,6 +23,7 @@ import (
 	"regexp"
 	"time"
 
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
 )
 
@@ -36,7 +38,8 @@ type Options struct {
 	Mapping Mapping
 	// Layout is the format of timestamps, as in [time.Parse] or strftime.
 	Layout string
-	// Zone applies to timestamps that have none. The default is UTC.
+	// Zone applies to timestamps that have none. If it is nil, they are read as UTC, and mixing
+	// them with other timestamps is a doubt.
 	Zone *time.Location
 	// Skew, if not nil, is the difference between clocks that the caller accepts. By default, an
 	// overlap within DefaultSkew is a doubt.
@@ -63,9 +66,8 @@ func Run(ctx context.Context, logs []*trace.Log, opts Options) (*Report, error) 
 	p := newParser(opts)
 	for _, log := range logs {
 		r := &reader{name: log.Name, times: newTimeParser(opts), mapping: opts.Mapping, rules: make(ruleCache)}
-		if sourceOf(log.Name) != sourceOf(logs[0].Name) {
-			p.severalSources = true
-		}
+		p.severalSources = p.severalSources || sourceOf(log.Name) != sourceOf(logs[0].Name)
+		before := len(p.events)
 		if err := r.read(ctx, log, p.add); err != nil {
 			return nil, err
 		}
@@ -73,13 +75,15 @@ func Run(ctx context.Context, logs []*trace.Log, opts Options) (*Report, error) 
 		if r.truncated || len(p.events) >= maxEvents {
 			p.report.doubt(Truncated, "", fmt.Sprintf(
 				"Only the first %d events were checked. Split the log by time or by lock.", maxEvents))
+		} else if len(p.events) == before && len(logs) > 1 {
+			p.report.doubt(MissingFact, "", escape.Quoted(log.Name)+" has no recognized events.")
 		}
 	}
-	report := p.analyze()
-	if len(report.Problems) == 0 && report.hasDoubt(misread...) {
+	report := p.analyze().finish()
+	if len(report.Problems) == 0 && report.hasDoubt(NoContention, MissingFact) {
 		report.Suggestion = p.suggest()
 	}
-	return report.finish(), nil
+	return report, nil
 }
 
 var rotationSuffix = regexp.MustCompile(`(\.log)([.-][\d_-]+)?(\.gz)?$`)

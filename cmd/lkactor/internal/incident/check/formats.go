@@ -16,22 +16,30 @@ import (
 var (
 	monitorLine = regexp.MustCompile(`\d\.\d+ \[\d+ (\S+)\] (".*)`)
 	monitorArg  = regexp.MustCompile(`"((?:[^"\\]|\\.)*)"`)
+	wipes       = regexp.MustCompile(`^(flush|swapdb)`)
 	// constantValues are stored by locks that do not record their owner.
 	constantValues = wordSet("1 true lock locked yes x")
+	// harmlessCommands do not change the keys that they name.
+	harmlessCommands = wordSet("get mget exists ttl pttl type watch script publish subscribe blpop lpush " +
+		"expire pexpire")
+	// ttlUnits is indexed by command or by option of SET.
+	ttlUnits = map[string]time.Duration{
+		"ex": time.Second, "expire": time.Second, "px": time.Millisecond, "pexpire": time.Millisecond,
+	}
 )
 
 // A redisParser parses the output of Redis MONITOR, which shows commands but not their results.
 // The analysis infers whether a SET NX succeeded from the TTL and the deletions.
 type redisParser struct {
-	locks    map[string]bool      // the keys that are used as locks
-	values   map[[2]string]bool   // the lock keys and values that were passed to SET
-	latest   map[[2]string]string // by lock key and connection: the owner that tried last
-	caller   string               // the connection whose script is running
-	previous string               // the previous command
+	locks  map[string]bool      // the keys that are used as locks
+	values map[[2]string]bool   // the lock keys and values that were passed to SET
+	latest map[[2]string]string // by lock key and connection: the owner that tried last
+	seen   map[string]time.Time // by client host: its latest command
+	caller string               // the connection whose script is running
 }
 
 func (r *redisParser) parse(e *entry) ([]event, bool) {
-	if !e.matches(monitorMark, monitorLine) {
+	if !strings.Contains(e.Text, monitorMark) || !monitorLine.MatchString(e.Text) {
 		return nil, false
 	}
 	match := monitorLine.FindStringSubmatch(e.Text)
@@ -43,22 +51,20 @@ func (r *redisParser) parse(e *entry) ([]event, bool) {
 	if !inScript {
 		r.caller = match[1]
 	}
-	if len(args) < 2 {
-		return nil, true
+	if host := hostOf(r.caller); e.time.After(r.seen[host]) {
+		r.seen[host] = e.time
 	}
-	command := strings.ToLower(args[0])
-	events := r.command(command, args[1], args[2:], inScript)
-	r.previous = command
+	args = append(args, make([]string, max(0, 2-len(args)))...) // a command and a key
+	events := r.command(strings.ToLower(args[0]), args[1], args[2:], inScript)
 	for i := range events {
-		events[i].exact, events[i].alias = true, r.caller
+		events[i].conn = cmp.Or(r.caller, "lua")
 	}
 	return events, true
 }
 
+func hostOf(conn string) string { return conn[:strings.LastIndex(conn, ":")+1] }
+
 func (r *redisParser) command(command, key string, args []string, inScript bool) []event {
-	isLock := r.locks[key]
-	// Scripts that implement a lock check the key before they set it.
-	guarded := inScript && (r.previous == "exists" || r.previous == "hexists")
 	switch {
 	case command == "eval", command == "evalsha":
 		return r.script(args)
@@ -74,21 +80,14 @@ func (r *redisParser) command(command, key string, args []string, inScript bool)
 		}
 		return events
 	case len(args) == 0:
-	case command == "set", command == "setnx":
-		return r.set(key, args, command == "setnx", isLock || guarded || strings.HasPrefix(key, "lock"))
-	case command == "expire" && isLock:
-		return []event{{kind: renewed, lock: key, ttl: parseDuration(args[0], time.Second)}}
-	case command == "pexpire" && isLock:
-		return []event{{kind: renewed, lock: key, ttl: parseDuration(args[0], time.Millisecond)}}
-
-	// Redisson keeps a hash from the owner to the number of times that it holds the lock.
-	case command == "hincrby" && isLock && args[len(args)-1] == "-1":
-		return []event{{kind: released, lock: key, owner: args[0]}}
-	case (command == "hincrby" || command == "hset") && (guarded || isLock) && args[len(args)-1] == "1":
-		r.locks[key] = true
-		return []event{{kind: granted, lock: key, owner: args[0]}}
-	case command == "hexists" && inScript && isLock && r.previous != "exists":
-		return []event{{kind: used, lock: key, owner: args[0]}}
+	case command == "setnx", command == "set" && slices.ContainsFunc(args[1:], isNX):
+		return r.try(key, args)
+	case ttlUnits[command] != 0 && r.locks[key]:
+		return []event{{kind: renewed, lock: key, ttl: parseDuration(args[0], ttlUnits[command])}}
+	}
+	touchesLock := slices.ContainsFunc(append(args, key), func(arg string) bool { return r.locks[arg] })
+	if !harmlessCommands[command] && (touchesLock || lockMention.MatchString(key) || wipes.MatchString(command)) {
+		return []event{{reason: "This command may have taken or removed a lock."}}
 	}
 	return nil
 }
@@ -105,25 +104,17 @@ func (r *redisParser) script(args []string) (events []event) {
 	return events
 }
 
-func (r *redisParser) set(key string, args []string, ifAbsent, isLock bool) []event {
-	e := event{kind: granted, lock: key, owner: args[0]}
+func isNX(arg string) bool { return strings.EqualFold(arg, "NX") }
+
+func (r *redisParser) try(key string, args []string) []event {
+	e := event{kind: tried, lock: key, owner: args[0]}
 	if constantValues[strings.ToLower(e.owner)] {
 		e.owner = r.caller
 	}
-	for i := 1; i < len(args); i++ {
-		switch option := strings.ToUpper(args[i]); {
-		case option == "NX":
-			ifAbsent = true
-		case option == "EX" && i+1 < len(args):
-			e.ttl = parseDuration(args[i+1], time.Second)
-		case option == "PX" && i+1 < len(args):
-			e.ttl = parseDuration(args[i+1], time.Millisecond)
+	for i := 1; i+1 < len(args); i++ {
+		if unit := ttlUnits[strings.ToLower(args[i])]; unit != 0 {
+			e.ttl = parseDuration(args[i+1], unit)
 		}
-	}
-	if ifAbsent {
-		e.kind = tried
-	} else if !isLock {
-		return nil
 	}
 	r.locks[key], r.values[[2]string{key, e.owner}] = true, true
 	r.latest[[2]string{key, r.caller}] = e.owner
@@ -138,7 +129,7 @@ var (
 		`process (\d+) (still waiting for|acquired) \w+Lock on (.+?) after ([\d.]+) ms`)
 	postgresHolders = regexp.MustCompile(`Process(?:es)? holding the lock: ([\d, ]*)\.`)
 	postgresCycle   = regexp.MustCompile(`Process \d+ waits for \w+Lock on .*; blocked by process`)
-	postgresContext = regexp.MustCompile(`\b(STATEMENT|CONTEXT|HINT|QUERY):  `)
+	postgresContext = regexp.MustCompile(`\b(STATEMENT|CONTEXT|HINT|QUERY):  |\bLOG:  (statement:|execute |duration:)`)
 	postgresFatal   = regexp.MustCompile(`\bFATAL:  terminating connection`)
 )
 
@@ -157,14 +148,14 @@ func (p *postgresParser) parse(e *entry) (events []event, ok bool) {
 		if match[2] == "acquired" {
 			kind = held
 		}
-		events = append(events, event{kind: kind, lock: p.lock, owner: match[1], exact: true})
+		events = append(events, event{kind: kind, lock: p.lock, owner: match[1]})
 		if ms, _ := strconv.ParseFloat(match[4], 64); ms >= float64(longWait.Milliseconds()) {
 			events[0].reason = fmt.Sprintf("Process %s waited %.0fs for a lock.", match[1], ms/1000)
 		}
 	}
 	if match := postgresHolders.FindStringSubmatch(e.Text); match != nil {
 		for pid := range strings.FieldsSeq(strings.ReplaceAll(match[1], ",", " ")) {
-			events = append(events, event{kind: held, lock: cmp.Or(p.lock, unnamed), owner: pid, exact: true})
+			events = append(events, event{kind: held, lock: cmp.Or(p.lock, unnamed), owner: pid})
 		}
 	}
 	switch {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"time"
 
@@ -14,6 +15,9 @@ import (
 // just before the release that allowed it.
 const logDelay = 100 * time.Millisecond
 
+// maxSuspects is the number of clocks that are tested for an offset.
+const maxSuspects = 10
+
 // A handover is a pair of leases of different owners that must not overlap.
 type handover struct {
 	from, to *hold
@@ -21,7 +25,19 @@ type handover struct {
 }
 
 // overlaps reports whether the first owner still acted as the holder after the second started.
-func (h handover) overlaps() bool { return h.from.last.seq > h.to.start.seq }
+// Between files, equal times say nothing about the order.
+func (h handover) overlaps() bool {
+	return h.from.last.seq > h.to.start.seq || h.gap() == 0 && h.from.last.File != h.to.start.File
+}
+
+// overlap returns how long both leases lasted at once.
+func (h handover) overlap() time.Duration {
+	if h.to.end != nil || !h.to.hasGrant() {
+		// The leases may also have happened in the opposite order.
+		return min(-h.gap(), h.to.last.time.Sub(h.from.start.time))
+	}
+	return -h.gap()
+}
 
 // gap returns the time from the end of the first lease to the start of the second.
 func (h handover) gap() time.Duration { return h.to.start.time.Sub(h.from.last.time) }
@@ -34,10 +50,14 @@ func (l *hold) length() time.Duration { return l.last.time.Sub(l.start.time) }
 
 // checkHandovers judges each hand-over, and whether there were any to judge.
 func (a *analysis) checkHandovers() {
+	// A finding shows its first occurrence, which should be the one that timing explains least.
+	slices.SortStableFunc(a.handovers, func(x, y handover) int {
+		return cmp.Compare(max(y.overlap(), 0), max(x.overlap(), 0))
+	})
 	skewed := a.findSkew()
 	for _, h := range a.handovers {
 		switch {
-		case h.overlaps() && skewed[h]:
+		case h.overlaps() && skewed(h):
 		case h.overlaps():
 			a.checkOverlap(h)
 		case h.to.hasGrant():
@@ -45,21 +65,12 @@ func (a *analysis) checkHandovers() {
 		}
 	}
 	a.report.contended = slices.ContainsFunc(a.handovers, func(h handover) bool { return h.to.hasGrant() })
-	switch events := a.report.Events; {
-	case a.report.contended || len(a.report.Problems) > 0:
-	case events[string(granted)]+events[string(tried)]+events[string(held)] > 0:
-		a.report.doubt(NoContention, "", "No lock was granted to two different owners, so a conflict "+
-			"could not have been seen. Check the locks and owners above, and include every client's log.")
-	default:
-		a.report.doubt(NoContention, "", "No grant was recognized, so a conflict could not have been seen. "+
-			"See --map granted=SOURCE.")
-	}
 }
 
 // uncertainty returns how far the timestamps of two leases may be off against each other.
 func (a *analysis) uncertainty(h handover) time.Duration {
 	d := a.resolution
-	if !h.from.last.exact {
+	if last := h.from.last; last.conn == "" && last.kind != releasing { // those are never logged late
 		d += logDelay
 	}
 	if h.crossesClocks() {
@@ -74,52 +85,41 @@ func (a *analysis) uncertainty(h handover) time.Duration {
 //	to              |----------|
 //	                <---> overlap
 //
-// It is a problem if timing errors cannot explain it. It is accepted if it looks like a release
-// that was logged late: brief, and small compared with both leases. Anything else is a doubt.
+// It is a problem if timing errors cannot explain it. It is accepted if the timestamps are equal or
+// --skew covers it, provided that it is small compared with both leases. Anything else is a doubt.
 func (a *analysis) checkOverlap(h handover) {
 	from, to, lock := h.from, h.to, h.to.start.lock
-	overlap, shorter := -h.gap(), from.length()
+	overlap, shorter := h.overlap(), from.length()
 	if to.end != nil || !to.hasGrant() {
-		// The leases may also have happened in the opposite order.
-		overlap, shorter = min(overlap, to.last.time.Sub(from.start.time)), min(shorter, to.length())
+		shorter = min(shorter, to.length())
 	}
-	accepted := logDelay
-	if h.crossesClocks() && a.opts.Skew != nil {
-		accepted += *a.opts.Skew + a.resolution
-	}
-	certain := overlap > a.uncertainty(h)
-	if !certain && from.end != nil && overlap <= accepted && 4*overlap < shorter {
-		if overlap > 0 {
-			a.report.note(fmt.Sprintf("Overlaps of up to %v at a hand-over were attributed to timing.", accepted))
+	var accepted time.Duration
+	if a.opts.Skew != nil {
+		if accepted = *a.opts.Skew; !h.crossesClocks() {
+			accepted = min(accepted, logDelay)
 		}
+	}
+	if from.end != nil && overlap <= accepted && 4*overlap < shorter {
 		return
 	}
+	certain := overlap > a.uncertainty(h)
 
 	first, second := escape.Quoted(from.start.owner), escape.Quoted(to.start.owner)
 	f := Finding{Kind: TwoHolders, Lock: lock, Lines: []Line{from.start.Line, to.start.Line, from.last.Line}}
 	f.Message = fmt.Sprintf("%s was granted the lock while %s held it, and %[2]s still acted as the holder%s later.",
 		second, first, a.span(-h.gap()))
-	switch {
-	case !to.hasGrant():
+	if !to.hasGrant() {
 		f.Kind, f.Message = NotHolder, fmt.Sprintf("%s acted as the holder while %s held the lock.", second, first)
-	case h.expired():
-		f.Message = fmt.Sprintf("The lease of %s expired and %s was granted the lock, but %[1]s still acted "+
-			"as the holder%[3]s later.", first, second, a.span(-h.gap()))
-	}
-	if h.expired() && from.last.kind == released && to.last.seq > from.last.seq {
-		f.Message += " Its release may have freed the new lease."
+	} else if h.expired() {
+		f.Message += " The first lease had expired."
 	}
 	switch {
-	case !certain && h.crossesClocks():
-		f.Message += " Their clocks may differ by that much; --skew says how much to accept."
 	case !certain:
-		f.Message += " Delayed or coarse timestamps could explain this."
-	case from.end != nil && from.end.kind == lost:
-		f.Message, certain = f.Message+" It may have stopped when it noticed the loss.", false
-	case from.start.guessed && !a.locks[lock].unbalanced:
-		f.Message, certain = f.Message+" But grants and releases alternate, so the owners may be misread.", false
+		f.Message += " Timing errors could explain this; --skew says how much to accept."
+	case from.start.guessed && a.locks[lock].hasOrphans:
+		f.Message, certain = f.Message+" But some lines fit no grant, so the owners may be misread.", false
 	}
-	a.addFault(certain, f)
+	a.addConflict(certain, h, f)
 }
 
 // checkEnding judges a hand-over without an overlap by how the first lease ended.
@@ -129,32 +129,40 @@ func (a *analysis) checkEnding(h handover) {
 	f := Finding{Kind: NoRelease, Lock: grant.lock, Lines: []Line{from.last.Line, grant.Line}}
 	early, certain := h.expires.Sub(grant.time), false
 	switch {
-	case from.end != nil && from.end.kind != lost:
+	case from.end != nil:
 		return
-	case from.end != nil && from.end.time.Sub(grant.time) > logDelay:
-		f.Kind, f.Lines = TwoHolders, append(f.Lines, from.end.Line)
-		f.Message = fmt.Sprintf("%s noticed that it had lost the lock only%s after %s was granted it.",
-			first, a.span(from.end.time.Sub(grant.time)), second)
-	case from.end == nil && !l.inferred && a.report.Events[string(released)]+a.report.Events[string(releasing)] == 0:
-		f = Finding{Kind: MissingFact, Lines: f.Lines, Message: "The lock changed hands, but no release was " +
-			"recognized, so the first owner may have been still running. See --map released=SOURCE."}
-	case from.end == nil && h.expires.IsZero():
-		f.Message = fmt.Sprintf("%s was granted the lock, but the log shows no release by %s. "+
-			"It may have crashed, or it may have been still running.", second, first)
-	case from.end == nil && early > logDelay+a.resolution:
-		f.Kind, certain = EarlyGrant, early > a.uncertainty(h) && !l.hasOrphans
+	case !h.expires.IsZero() && early > logDelay+a.resolution:
+		f.Kind, certain = EarlyGrant, early > a.uncertainty(h) && !l.hasOrphans &&
+			(l.inferred || a.report.Events[string(released)]+a.report.Events[string(releasing)] > 0)
 		f.Message = fmt.Sprintf("%s was granted the lock%s before the lease of %s expired, and the log "+
 			"shows no release.", second, a.span(early), first)
+	case h.expired() && from.last.conn != "" && !a.redis.seen[hostOf(from.last.conn)].After(h.expires):
+		a.report.note("A key expired, and its owner's host sent no further commands. It is assumed to have crashed.")
+		return
 	default:
-		mention := a.mentionAfter(from.start, grant.time.Add(logDelay))
-		if mention == nil {
-			a.report.note("A lease ended without a release, and its owner was not heard from again. " +
-				"It is assumed to have stopped.")
-			return
-		}
-		f.Kind, f.Lines = ExpiredUse, append(f.Lines, mention.Line)
-		f.Message = fmt.Sprintf("The lease of %s ended without a release and %s took over, but %[1]s "+
-			"appears again later. It may have been still running.", first, second)
+		f.Message = fmt.Sprintf("%s was granted the lock, but the log shows no release by %s. "+
+			"It may have crashed, or it may have been still running.", second, first)
+	}
+	a.addConflict(certain, h, f)
+}
+
+var sharedPattern = regexp.MustCompile(`(?i)(\b|_)(share|read|rlock|semaphore|permit|slot)`)
+
+// addConflict adds a finding about a hand-over. It is not certain if the lines have another reading.
+func (a *analysis) addConflict(certain bool, h handover, f Finding) {
+	first, last, second := h.from.start, h.from.last, h.to.start
+	// A value that stays the same during one lease and differs in the other may be part of the name.
+	splitsLock := func(d field) bool {
+		return slices.Contains(last.details, d) && second.detail(d.path) != "" && !slices.Contains(second.details, d)
+	}
+	switch {
+	case !certain:
+	case first.uncertain || last.uncertain || second.uncertain:
+		f.Message, certain = f.Message+" But these lines may mean something else.", false
+	case sharedPattern.MatchString(first.Text) && sharedPattern.MatchString(second.Text):
+		f.Message, certain = f.Message+" But the lock may allow several holders.", false
+	case !a.opts.Mapping.has("lock") && slices.ContainsFunc(first.details, splitsLock):
+		f.Message, certain = f.Message+" But these may be different locks. See --map lock=SOURCE.", false
 	}
 	a.addFault(certain, f)
 }
@@ -166,56 +174,83 @@ func (a *analysis) addFault(certain bool, f Finding) {
 		a.report.doubt(MissingFact, "", "The log does not name the lock, so these may be different locks. "+
 			"If there is only one, add --map lock==NAME.")
 	}
-	a.report.add(certain, f)
+	a.report.add(certain && !a.unordered, f)
 }
 
-// findSkew looks for a host whose clock has a constant offset, and returns the overlapping
-// hand-overs that the offset explains.
-//
-// If a clock is ahead by d, each hand-over from that host appears to overlap by up to d, and each
-// hand-over to it has a gap of at least d. If it is behind, the directions are swapped.
-func (a *analysis) findSkew() map[handover]bool {
-	type hypothesis struct{ clock, direction string }
-	overlapping := make(map[hypothesis][]handover)
-	opposite := make(map[hypothesis][]handover)
+// findSkew reports the hosts whose clocks have a constant offset, and returns a function that
+// reports whether an offset explains an overlap.
+func (a *analysis) findSkew() func(handover) bool {
+	byClock := make(map[string][]handover) // the overlaps that involve each clock
 	for _, h := range a.handovers {
-		if !h.crossesClocks() || h.from.end == nil || !h.to.hasGrant() {
-			continue
-		}
-		from, to := h.from.start.clock, h.to.start.clock
-		for _, k := range []hypothesis{{to, "ahead"}, {from, "behind"}} {
-			opposite[k] = append(opposite[k], h)
-		}
-		// Leases that start together, or follow an expiry, look like real faults.
-		if -h.gap() > logDelay && -h.gap() < h.from.length()*9/10 && !h.expired() {
-			for _, k := range []hypothesis{{from, "ahead"}, {to, "behind"}} {
-				overlapping[k] = append(overlapping[k], h)
-			}
+		if h.crossesClocks() && h.from.end != nil && h.to.hasGrant() && -h.gap() > logDelay && !h.expired() {
+			from, to := h.from.start.clock, h.to.start.clock
+			byClock[from], byClock[to] = append(byClock[from], h), append(byClock[to], h)
 		}
 	}
-	byGap := func(x, y handover) int { return cmp.Compare(x.gap(), y.gap()) }
-	for _, k := range slices.SortedFunc(maps.Keys(overlapping), func(x, y hypothesis) int {
-		return cmp.Or(len(overlapping[y])-len(overlapping[x]),
-			cmp.Compare(x.direction, y.direction), cmp.Compare(x.clock, y.clock))
-	}) {
-		if len(overlapping[k]) < 2 || len(opposite[k]) == 0 {
+	clocks := slices.Sorted(maps.Keys(byClock))
+	slices.SortStableFunc(clocks, func(x, y string) int { return len(byClock[y]) - len(byClock[x]) })
+	explained := make(map[handover]bool)
+	for _, clock := range clocks[:min(len(clocks), maxSuspects)] {
+		overlaps := byClock[clock]
+		// Leases that start together look like a real fault.
+		isOpen := func(h handover) bool {
+			return !explained[h] && h.to.start.time.Sub(h.from.start.time) > h.from.length()/10
+		}
+		if len(overlaps) < 2 || !slices.ContainsFunc(overlaps, isOpen) {
 			continue
 		}
-		worst, closest := slices.MinFunc(overlapping[k], byGap), slices.MinFunc(opposite[k], byGap)
-		least, most := -worst.gap(), closest.gap()
-		if least > most+a.resolution || a.opts.Skew != nil && least <= *a.opts.Skew {
+		var ahead, behind time.Duration // the least offsets that separate all of these leases
+		for _, h := range overlaps {
+			own, other := h.from, h.to
+			if own.start.clock != clock {
+				own, other = other, own
+			}
+			ahead = max(ahead, own.last.time.Sub(other.start.time))
+			behind = max(behind, other.last.time.Sub(own.start.time))
+		}
+		offset, direction := ahead, "ahead"
+		if behind < ahead {
+			offset, direction = -behind, "behind"
+		}
+		if a.opts.Skew != nil && offset.Abs() <= *a.opts.Skew || !a.fitsOffset(clock, offset) {
 			continue
 		}
-		a.report.doubt(ClockSkew, "", fmt.Sprintf("The clock of %s is probably %s by%s to%s. That explains %d "+
-			"overlapping hand-overs, and fits %d in the other direction. Fix the clock and check again.",
-			escape.Quoted(k.clock), k.direction, a.span(min(least, most)), a.span(max(least, most)),
-			len(overlapping[k]), len(opposite[k])),
-			worst.to.start.Line, worst.from.last.Line, closest.from.last.Line, closest.to.start.Line)
-		explained := make(map[handover]bool)
-		for _, h := range overlapping[k] {
+		a.report.doubt(ClockSkew, "", fmt.Sprintf("The clock of %s is probably %s by at least%s. That explains "+
+			"%d overlapping hand-overs, and fits the others. Fix the clock and check again.",
+			escape.Quoted(clock), direction, a.span(offset.Abs()), len(overlaps)),
+			overlaps[0].to.start.Line, overlaps[0].from.last.Line)
+		for _, h := range overlaps {
 			explained[h] = true
 		}
-		return explained
 	}
-	return nil
+	// One wrong clock makes others likely, so overlaps that recur on both hosts are no proof either.
+	return func(h handover) bool {
+		return explained[h] || len(explained) > 0 && h.crossesClocks() &&
+			min(len(byClock[h.from.start.clock]), len(byClock[h.to.start.clock])) > 1
+	}
+}
+
+// fitsOffset reports whether, with clock corrected by offset, its leases overlap with no other
+// host's, and a lock passes both to and from it.
+func (a *analysis) fitsOffset(clock string, offset time.Duration) bool {
+	corrected := func(l *hold, e *event) time.Time {
+		if l.start.clock == clock {
+			return e.time.Add(-offset)
+		}
+		return e.time
+	}
+	slices.SortStableFunc(a.holds, func(x, y *hold) int {
+		return cmp.Or(cmp.Compare(x.start.lock, y.start.lock), corrected(x, x.start).Compare(corrected(y, y.start)))
+	})
+	directions := make(map[bool]bool)
+	for i := 1; i < len(a.holds); i++ {
+		from, to := a.holds[i-1], a.holds[i]
+		if from.start.lock == to.start.lock && (from.start.clock == clock) != (to.start.clock == clock) {
+			if corrected(from, from.last).Sub(corrected(to, to.start)) > logDelay+a.resolution {
+				return false
+			}
+			directions[to.start.clock == clock] = true
+		}
+	}
+	return len(directions) == 2
 }

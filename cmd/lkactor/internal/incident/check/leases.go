@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -12,12 +13,16 @@ import (
 )
 
 const (
-	// minDeadlock is how long an owner must have waited in a cycle before giving up, so that
-	// colliding try-locks are not reported.
+	// minDeadlock is the shortest failed wait that suggests a deadlock instead of a try-lock.
 	minDeadlock = time.Second
-	// maxCycle is the length of the longest cycle that is searched for.
-	maxCycle = 100
+	// maxTokenStep is the largest increase between two tokens that suggests a counter.
+	maxTokenStep = 10
+	// maxPause is the longest pause before a file's first event that does not suggest another zone.
+	maxPause = 20 * time.Minute
 )
+
+// maxSpan is the longest period in which timestamps of each form can be ordered.
+var maxSpan = [...]time.Duration{noDate: 12 * time.Hour, noYear: 180 * 24 * time.Hour, fullDate: math.MaxInt64}
 
 // A hold is a lease as the log shows it: the time in which an owner acted as the holder.
 type hold struct {
@@ -26,8 +31,7 @@ type hold struct {
 	end     *event    // the release or loss, if any
 	expires time.Time // zero if unknown
 	ttl     time.Duration
-	depth   int  // grants minus releases; a reentrant lock can exceed 1
-	deleted bool // someone other than the owner ended it
+	depth   int // grants minus releases; a reentrant lock can exceed 1
 }
 
 func (l *hold) hasGrant() bool {
@@ -38,20 +42,14 @@ func (l *hold) expiredAt(t time.Time) bool { return !l.expires.IsZero() && !t.Be
 
 // lockState is what is known about one lock.
 type lockState struct {
-	leases  map[string]*hold // each owner's latest
-	latest  *hold
-	writer  *hold   // the latest exclusive lease
-	readers []*hold // the shared leases since then
+	leases map[string]*hold // each owner's latest
+	latest *hold
 
 	topGrant, topWrite *event // those with the highest tokens
 	lastRefusal        *event
-	longest            time.Duration // of the leases that were released
-	inferred           bool          // grants are inferred from attempts
-	hasOrphans         bool          // an event belongs to no grant, so owners may be misidentified
-	// balance is the number of grants minus releases, whatever their owners. Unless it is ever
-	// other than 0 or 1, they alternate.
-	balance    int
-	unbalanced bool
+	counts             bool // the tokens have increased like a counter
+	inferred           bool // grants are inferred from attempts
+	hasOrphans         bool // an event belongs to no grant, so owners may be misidentified
 }
 
 // An analysis finds faults in a sequence of events.
@@ -60,9 +58,10 @@ type analysis struct {
 	locks      map[string]*lockState
 	waiting    map[string]*event // by owner
 	lastLock   map[string]string // by owner: the lock that it was granted last
+	holds      []*hold
 	handovers  []handover
 	resolution time.Duration // of the timestamps, if it is as coarse as a second
-	untimed    bool          // only the order of the lines is known
+	unordered  bool          // the order of the events is a guess, so nothing is proven
 	deadlock   *event        // the latest mention of a deadlock
 }
 
@@ -75,8 +74,17 @@ func (p *parser) analyze() *Report {
 		lastLock: make(map[string]string),
 	}
 	a.sortEvents()
+	a.checkWording()
+	a.checkNames()
 	for _, e := range p.events {
-		a.apply(e)
+		switch e.kind {
+		case deadlocked:
+			a.mentionDeadlock(e)
+		case sequel:
+			a.checkSequel(e)
+		default:
+			a.apply(e)
+		}
 	}
 	a.checkEnd()
 	a.checkHandovers()
@@ -91,13 +99,18 @@ func (a *analysis) sortEvents() {
 	ordered := true
 	a.resolution = time.Second
 	for _, e := range a.events {
-		if e.kind == deadlocked || e.kind == queued || e.kind == refused {
+		if e.kind == deadlocked || e.kind == queued || e.kind == refused || e.kind == sequel {
 			continue
 		}
 		if first = cmp.Or(first, e); e.form == noTimestamp || e.form != first.form {
 			ordered = false
 			a.report.doubt(NoTimestamps, "", "Timestamps are missing or differ in form, so only the order of "+
 				"the lines was used. See --time and --map time=SOURCE.", e.Line)
+		}
+		if ordered && e.zone != first.zone {
+			a.report.doubt(AmbiguousTime, "", "These timestamps may be in different zones. See --zone.", first.Line, e.Line)
+		} else if ordered && e.time.Sub(first.time).Abs() > maxSpan[e.form] {
+			a.report.doubt(AmbiguousTime, "", "Without full dates, the order of these lines is unknown.", first.Line, e.Line)
 		}
 		if e.time.Nanosecond() != 0 {
 			a.resolution = 0
@@ -113,20 +126,25 @@ func (a *analysis) sortEvents() {
 	if ordered {
 		slices.SortStableFunc(a.events, func(x, y *event) int { return x.time.Compare(y.time) })
 	}
+	files := make(map[string]bool)
 	for i, e := range a.events {
 		if e.seq = i; !ordered {
 			e.time, e.ttl, a.resolution = time.Unix(int64(i), 0), 0, time.Second
+		} else if i > 0 && !files[e.File] && e.zone == "" && e.time.Sub(a.events[i-1].time) > maxPause {
+			a.report.doubt(AmbiguousTime, "", "One file starts long after the others, so its time zone may "+
+				"differ. If it does not, confirm the zone with --zone.", a.events[i-1].Line, e.Line)
 		}
+		files[e.File] = true
 	}
-	a.untimed = !ordered
+	a.unordered = !ordered && len(files) > 1 || a.report.hasDoubt(AmbiguousTime)
 }
 
 // identify completes the lock, owner and clock of e, and reports whether e is usable.
 func (a *analysis) identify(e *event) bool {
-	if a.severalSources && !(e.exact && e.alias != "") {
+	if a.severalSources && e.conn == "" {
 		e.clock = cmp.Or(e.clock, sourceOf(e.File))
 		if e.guessed {
-			e.alias, e.owner = e.owner, strings.TrimSpace(sourceOf(e.File)+" "+e.owner)
+			e.owner = strings.TrimSpace(sourceOf(e.File) + " " + e.owner)
 		}
 	}
 	if e.lock == "" && !a.opts.Mapping.has("lock") {
@@ -137,7 +155,7 @@ func (a *analysis) identify(e *event) bool {
 	missing := ""
 	if e.lock == "" {
 		missing = "lock"
-	} else if l := a.locks[e.lock]; e.owner == "" && e.kind != wrote && !e.exact && (l == nil || !l.inferred) {
+	} else if l := a.locks[e.lock]; e.owner == "" && e.kind != wrote && e.conn == "" && (l == nil || !l.inferred) {
 		missing = "owner"
 	}
 	if missing != "" && e.kind != refused && e.kind != queued {
@@ -147,17 +165,8 @@ func (a *analysis) identify(e *event) bool {
 }
 
 func (a *analysis) apply(e *event) {
-	if e.kind == deadlocked {
-		a.mentionDeadlock(e)
-		return
-	}
 	usable := a.identify(e)
-	if !usable || e.lock == unnamed && (e.kind == refused || e.kind == queued) {
-		a.report.count(string(e.kind), "", e.owner)
-	} else {
-		a.report.count(string(e.kind), e.lock, e.owner)
-	}
-	if !usable {
+	if a.report.count(string(e.kind), e.lock, e.owner); !usable {
 		return
 	}
 	l := a.locks[e.lock]
@@ -171,8 +180,9 @@ func (a *analysis) apply(e *event) {
 			a.waiting[e.owner] = e
 		}
 	case refused:
-		if w := a.waiting[e.owner]; w != nil && e.time.Sub(w.time) >= minDeadlock {
-			a.findCycle(w)
+		w, other := a.waiting[e.owner], a.locks[a.lastLock[e.owner]]
+		if w != nil && e.time.Sub(w.time) >= minDeadlock && other != nil && other.leases[e.owner].depth > 0 {
+			a.report.doubt(Deadlock, e.lock, "A wait failed while its owner held another lock.", w.Line, e.Line)
 		}
 		delete(a.waiting, e.owner)
 		l.lastRefusal = e
@@ -192,14 +202,15 @@ func (a *analysis) apply(e *event) {
 // try infers the result of an attempt: it succeeds if the lock is free.
 func (a *analysis) try(l *lockState, e *event) {
 	l.inferred = true
-	current := l.writer
+	current := l.latest
 	switch {
-	case e.ttl == 0 && !e.exact:
+	case e.ttl == 0 && e.conn == "":
 		a.report.doubt(MissingFact, "", "The result of an attempt cannot be inferred without its TTL. "+
 			"See --map ttl=SOURCE and --map granted=SOURCE.", e.Line)
-	case current == nil || current.end != nil || current.expiredAt(e.time):
+	case current == nil || current.end != nil || current.expiredAt(e.time),
+		current.start.owner == e.owner && current.start.conn != e.conn: // grant doubts the shared name
 		a.grant(l, e)
-	case current.start.owner == e.owner && current.last == current.start:
+	case current.start.owner == e.owner && current.last == current.start && len(l.leases) == 1:
 		// It is retrying, so the lock was already taken when the log began.
 		current.start, current.last = e, e
 		current.extend(e)
@@ -209,28 +220,32 @@ func (a *analysis) try(l *lockState, e *event) {
 }
 
 func (a *analysis) grant(l *lockState, e *event) {
-	if w := a.waiting[e.owner]; w != nil && w.lock == e.lock {
+	if w := a.waiting[e.owner]; w != nil && (w.lock == e.lock || w.lock == unnamed) {
 		delete(a.waiting, e.owner)
 	}
 	a.lastLock[e.owner] = e.lock
-	l.count(+1)
 	own := l.leases[e.owner]
-	if own != nil && own.depth > 0 && (own == l.latest || e.shared) && !own.expiredAt(e.time) && !own.deleted &&
-		(e.token == 0 || e.token == own.start.token) {
-		// Either the lock is reentrant, or two owners look the same.
-		if !e.exact && (!a.opts.Mapping.has("owner") || a.strict) || e.clock != own.start.clock {
-			a.report.doubt(RepeatedGrant, e.lock, escape.Quoted(e.owner)+" was granted a lock that it held. "+
-				"These may be two owners, or a reentrant lock. --map owner=SOURCE settles it.", own.start.Line, e.Line)
+	if own != nil && own.depth > 0 {
+		// Either the lock is reentrant, or two owners have one name. Only a thread can reenter.
+		first := own.start
+		continues := own == l.latest && !own.expiredAt(e.time) && (e.token == 0 || e.token == first.token)
+		isThread := a.opts.Mapping.has("owner") && strings.Contains(strings.ToLower(e.Text), "thread")
+		if !continues || e.writer != first.writer || e.clock != first.clock || !isThread {
+			a.report.doubt(RepeatedGrant, e.lock, escape.Quoted(e.owner)+" was granted a lock that it had not "+
+				"released. These may be two owners with one name. See --map owner=SOURCE.", first.Line, e.Line)
 		}
-		own.depth++
-		own.last, own.end = e, nil
-		own.extend(e)
-		return
+		if continues {
+			own.depth++
+			own.last = e
+			own.extend(e)
+			return
+		}
 	}
 	if top := l.topGrant; top == nil || e.token > top.token {
+		l.counts = l.counts || top != nil && top.token != 0 && e.token-top.token <= maxTokenStep
 		l.topGrant = e
-	} else if e.token != 0 && !(e.shared && top.shared) {
-		a.addFault(true, Finding{Kind: TokenReused, Lock: e.lock, Lines: []Line{top.Line, e.Line},
+	} else if top.token != 0 {
+		a.addFault(a.isFencing(l, e), Finding{Kind: TokenReused, Lock: e.lock, Lines: []Line{top.Line, e.Line},
 			Message: fmt.Sprintf("Token %d was granted after token %d, so a store cannot tell the new "+
 				"holder from an old one.", e.token, top.token)})
 	}
@@ -241,26 +256,16 @@ func (a *analysis) grant(l *lockState, e *event) {
 	}
 }
 
-// startLease starts a lease at e, and records a hand-over from each lease that it conflicts with.
+// startLease starts a lease at e, and records a hand-over from the previous one.
 func (a *analysis) startLease(l *lockState, e *event) *hold {
 	next := &hold{start: e, last: e, depth: 1}
 	next.extend(e)
-	previous := []*hold{l.writer}
-	if !e.shared {
-		previous = append(previous, l.readers...)
-	}
-	for _, from := range previous {
-		if from != nil && from.start.owner != e.owner {
-			a.handovers = append(a.handovers, handover{from, next, from.expires})
-		}
+	if from := l.latest; from != nil && from.start.owner != e.owner {
+		a.handovers = append(a.handovers, handover{from, next, from.expires})
 	}
 	l.leases[e.owner] = next
-	switch {
-	case !next.hasGrant() && l.latest != nil && l.latest.end == nil: // it does not displace the holder
-	case e.shared:
-		l.latest, l.readers = next, append(l.readers, next)
-	default:
-		l.latest, l.writer, l.readers = next, next, nil
+	if next.hasGrant() || l.latest == nil || l.latest.end != nil { // only a grant displaces a holder
+		l.latest, a.holds = next, append(a.holds, next)
 	}
 	return next
 }
@@ -270,41 +275,50 @@ func (a *analysis) use(l *lockState, e *event) {
 	isRelease := e.kind == released || e.kind == releasing
 	own := l.leases[e.owner]
 	switch {
+	case e.kind == lost:
+		a.report.doubt(NoRelease, e.lock, escape.Quoted(e.owner)+" lost the lock, and may have kept running.", e.Line)
+		if own != nil && own.end == nil {
+			own.end, own.depth = e, 0
+		}
+		return
 	case e.owner == "": // a server's command that affects whoever holds the lock
 		if own = l.latest; own == nil || own.end != nil || own.expiredAt(e.time) {
 			return
 		}
+		foreign := e.conn != own.last.conn
+		if foreign {
+			a.report.doubt(NotHolder, e.lock, "Another connection than the holder's deleted the lock or "+
+				"changed its TTL.", own.last.Line, e.Line)
+		}
 		if own.extend(e); isRelease {
-			l.longest = max(l.longest, e.time.Sub(own.start.time))
-			own.end, own.deleted = e, own.last.kind != used
-			if !own.deleted {
+			if own.end = e; !foreign {
 				own.depth = 0
 			}
 		}
 		return
 	case own != nil && own.end != nil && own.end.kind == releasing && e.kind == released:
-		own.end = e // the second line about the same release
+		if e.time.Sub(own.end.time) > DefaultSkew+a.resolution {
+			own.last, e.uncertain = e, true // too slow to be sure when it took effect
+		}
+		own.end = e
 		return
-	case own != nil && own.depth == 0 && (e.kind == lost || own == l.latest && (isRelease || e.kind == used)):
-		return // a harmless repetition
+	case own != nil && own.depth == 0 && own == l.latest &&
+		(e.kind == used || isRelease && e.time.Sub(own.end.time) <= logDelay):
+		return // a second line about the same release
 	case own == nil || own.depth == 0:
-		if l.latest != nil {
+		if l.latest != nil { // otherwise the log begins during this lease
 			l.hasOrphans = true
 			a.report.doubt(NoGrant, e.lock, fmt.Sprintf("No grant to %s precedes this line. Lines may be "+
 				"missing, or the owner may be misread.", escape.Quoted(e.owner)), e.Line)
-			if e.kind == used || e.kind == lost {
-				l.unbalanced = true
+			if e.kind == used {
 				return
 			}
-		} else {
-			l.count(+1) // the log begins during this lease
 		}
 		own = a.startLease(l, e)
 	}
-	if e.kind == lost {
-		own.end = cmp.Or(own.end, e)
-		l.count(-1)
-		return
+	if e.token != 0 && own.start.token != 0 && e.token != own.start.token || isRelease && e.clock != own.start.clock {
+		a.report.doubt(NoGrant, e.lock, "The token or the host differs from that of the grant, so these "+
+			"may be two owners with one name.", own.start.Line, e.Line)
 	}
 	if own.expiredAt(e.time.Add(-logDelay-a.resolution)) && own == l.latest {
 		a.report.doubt(ExpiredUse, e.lock, fmt.Sprintf("%s still used its lease%s after it expired, unless "+
@@ -312,16 +326,12 @@ func (a *analysis) use(l *lockState, e *event) {
 			own.last.Line, e.Line)
 	}
 	own.last = e
-	switch {
-	case isRelease:
-		l.count(-1)
-		l.longest = max(l.longest, e.time.Sub(own.start.time))
-		if own.depth--; own.end == nil || own.end.kind != lost {
+	if e.kind == renewed {
+		own.extend(e)
+	} else if isRelease {
+		if own.depth--; own.depth == 0 {
 			own.end = e
 		}
-	case e.kind == renewed:
-		own.end, l.unbalanced = nil, true
-		own.extend(e)
 	}
 }
 
@@ -332,18 +342,20 @@ func (l *hold) extend(e *event) {
 	}
 }
 
-func (l *lockState) count(delta int) {
-	l.balance += delta
-	l.unbalanced = l.unbalanced || l.balance < 0 || l.balance > 1
+// isFencing reports whether the token of e is known to be ordered. Many locks use random tokens.
+func (a *analysis) isFencing(l *lockState, e *event) bool {
+	return e.token != 0 && (l.counts || a.opts.Mapping.has("token") || strings.Contains(strings.ToLower(e.Text), "fenc"))
 }
 
 // isStale reports whether an accepted write had a lower token than an earlier one (F1).
 func (a *analysis) isStale(l *lockState, e *event) bool {
 	top := l.topWrite
 	if top == nil || e.token >= top.token {
-		l.topWrite = e
+		if l.topWrite = e; l.topGrant != nil && e.token != 0 && e.token < l.topGrant.token {
+			a.report.doubt(ExpiredUse, e.lock, "A write used the token of an earlier lease.", l.topGrant.Line, e.Line)
+		}
 	} else if e.token != 0 {
-		a.addFault(true, Finding{Kind: StaleWrite, Lock: e.lock, Lines: []Line{top.Line, e.Line},
+		a.addFault(a.isFencing(l, e), Finding{Kind: StaleWrite, Lock: e.lock, Lines: []Line{top.Line, e.Line},
 			Message: fmt.Sprintf("A late write with token %d was accepted after token %d.", e.token, top.token)})
 		return true
 	}
@@ -363,58 +375,21 @@ func (a *analysis) mentionDeadlock(e *event) {
 	}
 }
 
-// findCycle reports a deadlock if the wait first is part of a cycle.
-func (a *analysis) findCycle(first *event) {
-	var cycle []*event
-	for w := first; w != nil && len(cycle) < maxCycle; {
-		holder := a.locks[w.lock].writer
-		if holder == nil || holder.end != nil || holder.expiredAt(first.time) || holder.start.owner == w.owner {
-			return
-		}
-		cycle = append(cycle, w)
-		if w = a.waiting[holder.start.owner]; w != first {
-			continue
-		}
-		var waits []string
-		var lines []Line
-		for i, w := range cycle {
-			waits = append(waits, fmt.Sprintf("%s waits for %s, held by %s", escape.Quoted(w.owner),
-				escape.Quoted(w.lock), escape.Quoted(cycle[(i+1)%len(cycle)].owner)))
-			lines = append(lines, w.Line)
-			delete(a.waiting, w.owner)
-		}
-		a.report.problem(Deadlock, first.lock, strings.Join(waits, "; ")+".", lines...)
-		return
-	}
-}
-
 // checkEnd looks at the owners that are still waiting or being refused when the log ends.
 func (a *analysis) checkEnd() {
-	waits := slices.SortedFunc(maps.Values(a.waiting), func(x, y *event) int { return x.seq - y.seq })
-	for _, w := range waits {
-		a.findCycle(w)
-	}
-	for _, w := range waits {
-		holder := a.locks[w.lock].latest
-		blocked := w.exact || holder != nil && holder.end == nil && holder.start.owner != w.owner &&
-			(holder.last == holder.start || holder.last.seq < w.seq)
-		if blocked && a.waiting[w.owner] == w && (a.deadlock == nil || !w.exact) {
+	for _, w := range slices.SortedFunc(maps.Values(a.waiting), func(x, y *event) int { return x.seq - y.seq }) {
+		if a.deadlock == nil {
 			a.report.doubt(StuckLock, w.lock, escape.Quoted(w.owner)+" is still waiting when the log ends.", w.Line)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(a.locks)) {
-		l := a.locks[name]
-		holder, refusal := l.latest, l.lastRefusal
-		if holder == nil || holder.end != nil || refusal == nil {
-			continue
-		}
-		overdue := refusal.time.Sub(holder.last.time) > 2*l.longest
-		if !holder.expires.IsZero() {
-			overdue = holder.expiredAt(refusal.time.Add(-a.skew()))
-		}
-		if overdue {
+		switch holder, refusal := a.locks[name].latest, a.locks[name].lastRefusal; {
+		case refusal == nil:
+		case holder == nil && name != unnamed:
+			a.report.doubt(NoGrant, name, "The lock was refused, but the log shows no holder.", refusal.Line)
+		case holder != nil && holder.end == nil && holder.last.seq < refusal.seq:
 			a.report.doubt(StuckLock, name, escape.Quoted(holder.start.owner)+" never released the lock, and "+
-				"others were refused for longer than usual.", holder.last.Line, refusal.Line)
+				"others were refused.", holder.last.Line, refusal.Line)
 		}
 	}
 }
@@ -423,7 +398,7 @@ func (a *analysis) skew() time.Duration { return *cmp.Or(a.opts.Skew, new(Defaul
 
 // span formats a duration with a leading space, or returns "" if the log has no real times.
 func (a *analysis) span(d time.Duration) string {
-	if a.untimed {
+	if a.report.hasDoubt(NoTimestamps) {
 		return ""
 	}
 	return " " + d.Round(time.Millisecond).String()

@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
 )
 
 // maxEvents bounds memory. Events must be sorted, so all of them are kept; other lines are not.
@@ -18,6 +17,8 @@ var maxEvents = 1_000_000
 const (
 	// maxEvidenceBytes is how much of an event's line is kept.
 	maxEvidenceBytes = 500
+	// maxSequel is how long after a refusal the next line is taken to be its consequence.
+	maxSequel = 10 * time.Second
 	// unnamed stands for the lock in a log that does not name it.
 	unnamed = "(unnamed)"
 )
@@ -38,6 +39,7 @@ const (
 	used       eventKind = "used"  // the owner acted as if it held the lock
 	held       eventKind = "held"  // the owner held the lock at this instant; no release will follow
 	deadlocked eventKind = "deadlock"
+	sequel     eventKind = "sequel" // any other line right after a refusal
 
 	// These kinds go straight into the report.
 	notOwned     eventKind = "not_owned" // a release or renewal found the lock gone
@@ -53,19 +55,30 @@ var mappableKinds = []eventKind{
 // An event is a statement about a lock.
 type event struct {
 	Line
-	kind        eventKind
-	time        time.Time
+	kind eventKind
+	stamp
 	lock, owner string
-	clock       string // the host whose clock stamped the line, if known
-	alias       string // how the owner appears in other lines, if not by its name
-	reason      string // why the line is a doubt, if it is
+	clock       string   // the host whose clock stamped the line, if known
+	conn        string   // the client's connection, in a server's log
+	writer      string   // whatever in the line identifies the process or thread
+	reason      string   // why the line is a doubt, if it is
+	details     []field  // values without a known meaning; those in the message have no path
+	words       []string // unexplained words in the message
+	context     []string // unexplained words in the header and the fields
+	refusal     *event   // the event that a sequel follows
 	token       int64
 	ttl         time.Duration
-	seq         int // the position in time order
-	form        dateForm
-	shared      bool
-	exact       bool // logged by the server or before the action, so not delayed
+	seq         int  // the position in time order
+	uncertain   bool // the line may mean something else, so it proves nothing
 	guessed     bool // the owner is the writer of the line, not a value in it
+}
+
+// detail returns the value of the first detail with the given path, or "".
+func (e *event) detail(path string) string {
+	if i := slices.IndexFunc(e.details, func(f field) bool { return f.path == path }); i >= 0 {
+		return e.details[i].value
+	}
+	return ""
 }
 
 // Field keys, in order of preference.
@@ -81,7 +94,9 @@ var (
 	ttlKeys     = strings.Fields("ttl ttls ttlsec ttlseconds ttlinseconds leaseduration leasedurationseconds")
 	ttlMSKeys   = strings.Fields("ttlms ttlmillis leasems")
 	expiresKeys = strings.Fields("expires expiresat expiry until validuntil lockuntil lockeduntil")
-	modeKeys    = strings.Fields("mode lockmode type")
+	knownKeys   = wordSet("level severity logger caller requestid traceid spanid " + strings.Join(slices.Concat(
+		timeKeys, messageKeys, resultKeys, lockKeys, ownerKeys, writerKeys, tokenKeys, ttlKeys, ttlMSKeys,
+		expiresKeys), " "))
 )
 
 var (
@@ -91,21 +106,26 @@ var (
 	// monitorMark is in every line of Redis MONITOR.
 	monitorMark = `] "`
 
-	deadlockPattern = regexp.MustCompile(`(?i)deadlock.?(detected|found|victim|loser)|deadlocked|lock_deadlock|` +
-		`(detected|found|victim of|due to|aborted by) (a |one |\S+-level )?deadlock\b|deadlock\w*(error|exception)`)
-	noDeadlockPattern = regexp.MustCompile(`(?i)\b(no|0|not|without) deadlock|deadlock\w*"?[=:] ?(0|false)\b`)
-	notOwnedPattern   = regexp.MustCompile(`(?i)LockNotOwned|lock that's no longer owned|you don't own a lock`)
-	// requestPattern matches lock requests in SQL logs, which omit their results.
-	requestPattern  = regexp.MustCompile(`(?i)\bGET_LOCK\(|\bpg_\w*advisory\w*_lock\w*\(`)
+	// lockMention matches "lock" and "lease" anywhere, except as in "block", "clock" and "release".
+	lockMention = regexp.MustCompile(`(?i)(^|[^bc])lock|(^|[^ep])lease|mutex|semaphore`)
+
+	// deadlockPattern matches reports of a deadlock, as opposed to metrics, settings and class names.
+	deadlockPattern = regexp.MustCompile(`(?i)deadlock[ ._](detected|found)\b|(was|were|is|are) deadlocked|` +
+		`(detected|found|victim of|due to|aborted by) (a |one |\S+-level )?deadlock\b|` +
+		`deadlock\w*(error|exception|detected):`)
+	hypotheticalPattern = regexp.MustCompile(`(?i)\b(if|when|on|for|not|never)( \w+){0,2} deadlock|` +
+		`deadlock \w+"?[=:] ?(0|false)`)
+	noDeadlockPattern = regexp.MustCompile(`(?i)\bno deadlock| 0 deadlocks|deadlock_timeout|` +
+		`(deadlock\w+ |deadlock\w*"?[=:] ?)(0|0\.0|false)($|[\s,}])`)
+	notOwnedPattern = regexp.MustCompile(`(?i)LockNotOwned\w*[:(]|lock that's no longer owned|you don't own a lock`)
+	warningPattern  = regexp.MustCompile(`(warn|error|fatal).*(expire|lost|token|fenc|leader)`)
+	sourceFile      = regexp.MustCompile(`\w+\.[a-z]{1,5}:\d+`)
 	innodbDump      = regexp.MustCompile(`^(RECORD LOCKS|Record lock,|LOCK WAIT|mysql tables)`)
-	alarmingPattern = regexp.MustCompile(
-		`\b(stale|stolen?|steal\w*|forc\w+|break\w*|broken?|overrid\w+|anyway|without|ignoring|proceeding)\b`)
-	// qualifiedPattern is alarming only in a line that otherwise reports success.
-	qualifiedPattern = regexp.MustCompile(`\b(expired|another|but|not|false|failed)\b`)
-	sharedPattern    = regexp.MustCompile(`\b((shared|read|reader) ?lock|shared mode|semaphore)\b`)
-	expiryPattern    = regexp.MustCompile(`\b(?:until|expires at|expires) (\d\S+(?: \d\d:\S+)?)`)
-	ttlPattern       = regexp.MustCompile(`(?i)\b(?:ttl|expires in|valid for|lease of):? ([\d.]+ ?[a-z]*)`)
-	tokenPattern     = regexp.MustCompile(`(?i)\b(?:token|fence):? #?(\d+)(?:$|[\s,.)])`)
+	// alarmingPattern matches words that are never routine in a line that reports success.
+	alarmingPattern = regexp.MustCompile(`\b(stale|stolen?|forc\w+|anyway|without|another|but|not|false|failed)\b`)
+	expiryPattern   = regexp.MustCompile(`\b(?:until|expires at|expires) (\d\S+(?: \d\d:\S+)?)`)
+	ttlPattern      = regexp.MustCompile(`(?i)\b(?:ttl|expires in|valid for|lease of):? ([\d.]+ ?[a-z]*)`)
+	tokenPattern    = regexp.MustCompile(`(?i)\b(?:token|fence):? #?(\d+)(?:$|[\s,.)])`)
 	// hostPattern matches the prefixes of kubectl, docker compose and syslog.
 	hostPattern = regexp.MustCompile(`^(?:\[pod/([^/]+)|(\S+) +\| |` +
 		`(?:\w{3} +\d+ [\d:.]+|\d{4}-\S+T\S+) (\S+) \S+\[\d+\]: )`)
@@ -116,26 +136,24 @@ type parser struct {
 	opts           Options
 	report         *Report
 	severalSources bool // the logs come from different writers
-	strict         bool // a repeated grant is a doubt even if the owner is mapped
 	redis          redisParser
 	postgres       postgresParser
 
-	events []*event
-	// activity holds the latest line for each word in the name of an owner whose lease can be lost.
-	activity map[string]*event
-	// relevant and other are the first entries with and without words about locks, for suggest.
-	relevant, other []*entry
+	events  []*event
+	refusal *event          // the previous entry, if it was a refusal
+	granted map[string]bool // the locks that have been granted
 }
 
 func newParser(opts Options) *parser {
 	return &parser{
-		opts:     opts,
-		report:   newReport(),
-		activity: make(map[string]*event),
+		opts:    opts,
+		report:  newReport(),
+		granted: make(map[string]bool),
 		redis: redisParser{
 			locks:  make(map[string]bool),
 			values: make(map[[2]string]bool),
 			latest: make(map[[2]string]string),
+			seen:   make(map[string]time.Time),
 		},
 	}
 }
@@ -147,15 +165,12 @@ func (p *parser) add(e *entry) {
 	}
 	e.lower = strings.ToLower(e.Text)
 	hasKeyword := slices.ContainsFunc(keywords, func(word string) bool { return strings.Contains(e.lower, word) })
-	p.sample(e, hasKeyword)
-	if hasKeyword || strings.Contains(e.Text, monitorMark) || e.reader.table != nil || p.opts.Mapping.specs != nil {
+	if hasKeyword || p.refusal != nil || strings.Contains(e.Text, monitorMark) ||
+		e.reader.table != nil || p.opts.Mapping.specs != nil {
 		e.parse()
 		for _, ev := range p.recognize(e) {
 			p.record(e, ev)
 		}
-	}
-	if len(p.activity) > 0 {
-		p.recordActivity(e)
 	}
 }
 
@@ -168,7 +183,7 @@ func (p *parser) recognize(e *entry) []event {
 	mapping := p.opts.Mapping
 	kind := mapping.kind(e)
 	if !known || kind != "" && len(events) == 0 {
-		events = []event{guess(e)}
+		events = []event{p.guess(e, mapping.get(e, string(kind)))}
 	}
 	switch {
 	case kind == ignored || len(events) == 0:
@@ -176,12 +191,15 @@ func (p *parser) recognize(e *entry) []event {
 	case events[0].kind == deadlocked || events[0].kind == notOwned: // too important to override
 	case kind != "":
 		events = events[len(events)-1:]
+		if detected := events[0].kind; lockVerbs[kind] && (detected == refused || detected == lost) {
+			events[0].reason = fmt.Sprintf("This line is mapped as %q, but reads as %q.", kind, detected)
+		}
 		events[0].kind = kind
-	case !known && events[0].kind != ignored && mapping.has(string(events[0].kind)):
+	case !known && mapping.has(string(events[0].kind)):
 		events[0].kind = unrecognized // it looks like an event that the user defined differently
 	}
 	for i := range events {
-		if events[i].kind != "" && events[i].kind != ignored {
+		if events[i].kind != "" {
 			p.applyFacts(e, &events[i], known)
 		}
 	}
@@ -192,8 +210,13 @@ func (p *parser) recognize(e *entry) []event {
 }
 
 // guess interprets an entry in an unknown format. It fills in the facts even if it finds no event.
-func guess(e *entry) event {
+// phrase is the text that a mapped event matched, if any.
+func (p *parser) guess(e *entry, phrase string) event {
 	m := e.reader.rules.parseMessage(e.prose)
+	verb, _, _ := strings.Cut(phrase, " ")
+	if i := slices.IndexFunc(m.tokens[:m.start], func(t token) bool { return t.word == strings.ToLower(verb) }); i >= 0 {
+		m.start, m.tokens[i].word = i, "lock" // the verb names neither the owner nor the lock
+	}
 	ev := event{kind: m.kind, lock: e.lookup(lockKeys), owner: e.lookup(ownerKeys), clock: e.lookup(hostKeys)}
 	if ev.kind == "" && e.lookup(resultKeys) == "" {
 		ev.kind = operations[strings.ToLower(e.lookup(messageKeys))]
@@ -201,40 +224,74 @@ func guess(e *entry) event {
 	ev.token, _ = strconv.ParseInt(cmp.Or(e.lookup(tokenKeys), submatch(tokenPattern, e.prose)), 10, 64)
 	aboutLocks := m.hasNoun || ev.lock != "" || ev.token != 0 && ev.kind == wrote ||
 		e.lookup(weakLockKeys) != "" && ev.owner != "" && ev.kind != ""
-	switch {
-	case e.matches("deadlock", deadlockPattern) && !noDeadlockPattern.MatchString(e.Text):
+	text := e.Text
+	if strings.Contains(e.lower, "deadlock") {
+		text = noDeadlockPattern.ReplaceAllString(text, " ")
+	}
+	switch mentionsDeadlock := strings.Contains(strings.ToLower(text), "deadlock"); {
+	case mentionsDeadlock && deadlockPattern.MatchString(text) && !hypotheticalPattern.MatchString(text):
 		ev.kind = deadlocked
-	case e.matches("own", notOwnedPattern), strings.Contains(e.lower, "not locked by current thread"):
+	case strings.Contains(e.lower, "own") && notOwnedPattern.MatchString(e.Text),
+		strings.Contains(e.lower, "not locked by current thread"):
 		ev.kind = notOwned
-	case strings.Contains(m.words, "deadlock") && !noDeadlockPattern.MatchString(e.Text):
-		ev.kind = unrecognized
-	case e.matches("_lock", requestPattern), strings.Contains(e.Text, "?acquire="):
-		ev.kind = tried
-	case innodbDump.MatchString(e.Text), strings.Contains(e.Text, "InnoDB: ***"),
-		!aboutLocks && !(lockVerbs[ev.kind] && strings.ContainsAny(m.lock(), "/:-_.0123456789")):
+	case mentionsDeadlock:
+		ev.kind, ev.reason = "", "This line may report a deadlock."
+	case innodbDump.MatchString(e.Text), strings.Contains(e.Text, "InnoDB: ***"):
 		ev.kind = ""
+	case !aboutLocks && !(lockVerbs[ev.kind] && strings.ContainsAny(m.lock(), "/:-_.0123456789")):
+		// The line is irrelevant, unless it mentions a lock or warns of something related.
+		ev.kind = ""
+		if lockVerbs[m.kind] && p.granted[m.lock()] || warningPattern.MatchString(e.lower) ||
+			lockMention.MatchString(sourceFile.ReplaceAllString(text, "")) {
+			ev.kind = unrecognized
+		}
+	case m.kind == unrecognized:
+		ev.kind, ev.reason = "", "This line reports something that failed or has yet to happen."
 	case ev.kind == "" || !aboutLocks && !strings.Contains(e.lower, "lock"):
 		ev.kind = unrecognized
-	case ev.kind != ignored && alarmingPattern.MatchString(m.words),
-		lockVerbs[ev.kind] && qualifiedPattern.MatchString(m.words):
+	case lockVerbs[ev.kind] && alarmingPattern.MatchString(m.words):
 		ev.reason = "This line suggests that a lock was broken, bypassed or lost."
 	}
-	ev.exact = ev.kind == releasing
 	ev.lock = cmp.Or(ev.lock, e.lookup(weakLockKeys[:1]), m.lock(), e.lookup(weakLockKeys))
 	ev.clock = cmp.Or(ev.clock, submatch(hostPattern, e.Text))
-	ev.shared = sharedPattern.MatchString(m.words) || isShared(e.lookup(modeKeys))
 
-	if ev.owner == "" && lockVerbs[m.kind] {
-		ev.owner = m.agent()
-	}
-	if ev.owner == "" {
-		parts := m.identity()
-		for _, f := range e.fields {
-			if slices.Contains(writerKeys, f.key) {
-				parts = append(parts, f.value)
-			}
+	if agent := m.agent(); lockVerbs[m.kind] && agent != "" {
+		if ev.owner = cmp.Or(ev.owner, agent); ev.owner != agent {
+			ev.reason = "This line names two owners."
 		}
-		ev.owner, ev.guessed = strings.Join(parts, " "), true
+	}
+	parts := m.identity()
+	for _, f := range e.fields {
+		if slices.Contains(writerKeys, f.key) {
+			parts = append(parts, f.value)
+		}
+	}
+	if ev.writer = strings.Join(parts, " "); ev.owner == "" {
+		ev.owner, ev.guessed = ev.writer, true
+	}
+	ev.words = m.extra
+	for _, t := range slices.Concat(m.tokens[:m.start], m.prefix) {
+		if operations[t.word] == "" {
+			ev.context = append(ev.context, unknownWords(t.text)...)
+		}
+	}
+	for _, f := range e.fields {
+		if _, err := strconv.Atoi(f.value); err == nil && slices.Contains(resultKeys, f.key) {
+			ev.context = append(ev.context, f.path+"="+f.value)
+		}
+		if knownKeys[f.key] {
+			continue
+		}
+		if ev.details = append(ev.details, f); f.value == "true" || f.value == "1" {
+			ev.context = append(ev.context, f.key)
+		} else if f.value != "false" {
+			ev.context = append(ev.context, unknownWords(f.value)...)
+		}
+	}
+	for _, t := range m.tokens[m.start:] {
+		if t.isName() && !quantity.MatchString(t.text) && !strings.Contains(ev.lock+" "+ev.owner+" "+ev.writer, t.text) {
+			ev.details = append(ev.details, field{value: t.text})
+		}
 	}
 
 	// A large TTL without a unit could be seconds or milliseconds.
@@ -267,8 +324,6 @@ func (p *parser) applyFacts(e *entry, ev *event, knownFormat bool) {
 			ev.owner, ev.guessed = value, false
 		case "clock":
 			ev.clock, valid = value, value != ""
-		case "mode":
-			ev.shared = isShared(value)
 		case "token":
 			ev.token, _ = strconv.ParseInt(value, 10, 64)
 			valid = ev.token != 0
@@ -285,12 +340,19 @@ func (p *parser) applyFacts(e *entry, ev *event, knownFormat bool) {
 
 // record adds ev to the events or to the report.
 func (p *parser) record(e *entry, ev event) {
-	ev.Line, ev.time, ev.form = e.evidence(), e.time, e.form
+	ev.Line, ev.stamp = e.evidence(), e.stamp
+	if e.ambiguous && lockVerbs[ev.kind] {
+		p.report.doubt(AmbiguousTime, "", "This line has several timestamps. Choose one with --map time=SOURCE.", ev.Line)
+	}
 	if ev.reason != "" {
 		p.report.doubt(Suspicious, "", ev.reason, ev.Line)
 	}
 	switch ev.kind {
-	case "", ignored:
+	case "":
+		if r := p.refusal; r != nil && r.File == e.File && (e.form == noTimestamp || e.time.Sub(r.time).Abs() < maxSequel) {
+			ev.kind, ev.lock, ev.stamp, ev.refusal = sequel, r.lock, r.stamp, r
+			p.events = append(p.events, &ev)
+		}
 	case notOwned:
 		p.report.problem(NotHolder, "", "The log reports that a client no longer owned its lock.", ev.Line)
 	case unrecognized:
@@ -298,50 +360,13 @@ func (p *parser) record(e *entry, ev event) {
 			"Map it to an event, or dismiss it with --map 'ignore=~REGEXP'.", ev.Line)
 	default:
 		p.events = append(p.events, &ev)
-		if ev.ttl > 0 || ev.kind == lost {
-			for _, word := range nameWords(cmp.Or(ev.alias, ev.owner)) {
-				if _, watched := p.activity[word]; !watched {
-					p.activity[word] = nil
-				}
-			}
+		if ev.kind == granted {
+			p.granted[ev.lock] = true
 		}
 	}
-}
-
-// recordActivity notes which owners e mentions.
-func (p *parser) recordActivity(e *entry) {
-	var mention *event
-	for _, word := range nameWords(e.Text) {
-		if latest, watched := p.activity[word]; watched {
-			if mention == nil {
-				if mention = (&event{Line: e.evidence(), time: e.time}); !e.parsed {
-					mention.time, _ = e.reader.times.find(e.Text)
-				}
-			}
-			if latest == nil || !mention.time.Before(latest.time) {
-				p.activity[word] = mention
-			}
-		}
+	if p.refusal = nil; ev.kind == refused {
+		p.refusal = &ev
 	}
-}
-
-// mentionAfter returns a line later than t that mentions the owner of grant, or nil.
-func (p *parser) mentionAfter(grant *event, t time.Time) (earliest *event) {
-	for _, word := range nameWords(cmp.Or(grant.alias, grant.owner)) {
-		if m := p.activity[word]; m != nil && (earliest == nil || m.time.Before(earliest.time)) {
-			earliest = m
-		}
-	}
-	if earliest == nil || !earliest.time.After(t) {
-		return nil
-	}
-	return earliest
-}
-
-func nameWords(text string) []string {
-	return strings.FieldsFunc(text, func(r rune) bool {
-		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && r != '-' && r != '_'
-	})
 }
 
 // evidence returns the entry's line, shortened so that it is cheap to keep.
@@ -355,14 +380,10 @@ func (e *entry) evidence() Line {
 
 // timeUntil returns the time from the entry to a timestamp, or 0 if they are not comparable.
 func (e *entry) timeUntil(timestamp string) time.Duration {
-	if t, form := e.reader.times.find(timestamp); form == e.form && form != noTimestamp {
-		return max(t.Sub(e.time), 0)
+	if s := e.reader.times.find(timestamp); s.form == e.form && s.form != noTimestamp {
+		return max(s.time.Sub(e.time), 0)
 	}
 	return 0
-}
-
-func isShared(mode string) bool {
-	return slices.Contains([]string{"shared", "share", "read"}, strings.ToLower(mode))
 }
 
 // submatch returns the first non-empty group of the first match, or "".

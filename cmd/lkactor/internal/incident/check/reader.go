@@ -2,6 +2,7 @@ package check
 
 import (
 	"bufio"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"errors"
@@ -10,6 +11,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
+	"unicode/utf8"
 )
 
 const (
@@ -38,10 +41,9 @@ type reader struct {
 
 // read calls emit for each entry, oldest first. It streams, unless the log is newest first.
 func (r *reader) read(ctx context.Context, in io.Reader, emit func(*entry)) error {
-	var held []*entry
-	var previous *entry // the latest held entry with a timestamp
-	trend := 0          // the number of steps forward in time, minus those backward
-	streaming := false
+	var held []*entry      // the first entries, or all of a newest-first log
+	var previous time.Time // the latest timestamp among the first entries
+	count, trend := 0, 0   // trend is the number of steps forward in time, minus those backward
 	flush := func() {
 		if trend < 0 {
 			slices.Reverse(held)
@@ -49,31 +51,22 @@ func (r *reader) read(ctx context.Context, in io.Reader, emit func(*entry)) erro
 		for _, e := range held {
 			emit(e)
 		}
-		held, streaming = nil, true
+		held = held[:0]
 	}
-	err := r.scan(ctx, in, func(e *entry) {
-		switch {
-		case streaming:
-			emit(e)
-		case len(held) < orderSample:
-			held = append(held, e)
+	defer flush()
+	return r.scan(ctx, in, func(e *entry) {
+		if count++; count <= orderSample {
 			if e.parse(); e.form != noTimestamp {
-				if previous != nil {
-					trend += e.time.Compare(previous.time)
-				}
-				previous = e
+				trend, previous = trend+e.time.Compare(cmp.Or(previous, e.time)), e.time
 			}
-		case trend >= 0:
-			flush()
-			emit(e)
-		case len(held) < maxEvents:
+		}
+		if r.truncated = len(held) >= max(maxEvents, orderSample); !r.truncated {
 			held = append(held, e)
-		default:
-			r.truncated = true
+		}
+		if count >= orderSample && trend >= 0 {
+			flush()
 		}
 	})
-	flush()
-	return err
 }
 
 // scan calls emit for each entry, in file order.
@@ -133,11 +126,11 @@ func continues(entry, line string) bool {
 		timestampPattern.MatchString(entry) && !timestampPattern.MatchString(line[:min(len(line), 24)])
 }
 
-// isBinary reports whether a line has a NUL byte or many control characters.
+// isBinary reports whether a line has a NUL byte, or many control characters or invalid bytes.
 func isBinary(line string) bool {
 	controls := 0
-	for _, c := range []byte(line) {
-		if c < ' ' && c != '\t' && c != '\r' && c != '\x1b' {
+	for _, c := range line {
+		if c == utf8.RuneError || c < ' ' && c != '\t' && c != '\r' && c != '\x1b' {
 			controls++
 		}
 	}

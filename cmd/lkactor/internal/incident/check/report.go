@@ -43,6 +43,7 @@ const (
 	NoContention  Kind = "no_contention"
 	MissingFact   Kind = "missing_fact"
 	NoTimestamps  Kind = "no_timestamps"
+	AmbiguousTime Kind = "ambiguous_time"
 	Unrecognized  Kind = "unrecognized_line"
 	Suspicious    Kind = "suspicious_line"
 	NoGrant       Kind = "no_grant"
@@ -76,7 +77,8 @@ type Report struct {
 
 	locks, owners map[string]bool
 	groups        map[group]*Finding
-	contended     bool // some lock passed from one owner to another
+	firstOwner    map[string]string // by lock
+	contended     bool              // some lock passed from one owner to another
 }
 
 // A Finding is a problem or a doubt. It describes the first occurrence of its kind on its lock.
@@ -103,8 +105,6 @@ type Line struct {
 type Suggestion struct {
 	Line Line     `json:"line"` // the line that it was derived from
 	Maps []string `json:"maps"` // values for --map
-	// Tested reports whether the mapping pairs up grants and releases at the start of the log.
-	Tested bool `json:"tested"`
 }
 
 type group struct {
@@ -115,10 +115,11 @@ type group struct {
 
 func newReport() *Report {
 	return &Report{
-		Events: make(map[string]int),
-		locks:  make(map[string]bool),
-		owners: make(map[string]bool),
-		groups: make(map[group]*Finding),
+		Events:     make(map[string]int),
+		locks:      make(map[string]bool),
+		owners:     make(map[string]bool),
+		groups:     make(map[group]*Finding),
+		firstOwner: make(map[string]string),
 	}
 }
 
@@ -128,14 +129,20 @@ func (r *Report) count(event, lock, owner string) {
 	r.locks[lock], r.owners[owner] = true, true
 }
 
-// add records an occurrence of f, and returns the finding that it is counted in.
-func (r *Report) add(problem bool, f Finding) *Finding {
+// contend records that owner competed for lock.
+func (r *Report) contend(lock, owner string) {
+	r.firstOwner[lock] = cmp.Or(r.firstOwner[lock], owner)
+	r.contended = r.contended || r.firstOwner[lock] != owner
+}
+
+// add records an occurrence of f.
+func (r *Report) add(problem bool, f Finding) {
 	list := &r.Doubts
 	if problem {
 		list = &r.Problems
 	}
 	g := group{problem, f.Kind, f.Rule + " " + f.Lock}
-	if f.Kind == MissingFact {
+	if f.Kind == MissingFact || f.Kind == ClockSkew {
 		g.key = f.Message
 	} else if r.groups[g] == nil && len(*list) >= maxFindings {
 		g.key = ""
@@ -147,15 +154,14 @@ func (r *Report) add(problem bool, f Finding) *Finding {
 		first.Repeats = append(first.Repeats, f.Lines[min(1, len(f.Lines)-1)]) // the first is context
 	}
 	r.groups[g].Count++
-	return r.groups[g]
 }
 
-func (r *Report) doubt(kind Kind, lock, message string, lines ...Line) *Finding {
-	return r.add(false, Finding{Kind: kind, Lock: lock, Message: message, Lines: lines})
+func (r *Report) doubt(kind Kind, lock, message string, lines ...Line) {
+	r.add(false, Finding{Kind: kind, Lock: lock, Message: message, Lines: lines})
 }
 
-func (r *Report) problem(kind Kind, lock, message string, lines ...Line) *Finding {
-	return r.add(true, Finding{Kind: kind, Lock: lock, Message: message, Lines: lines})
+func (r *Report) problem(kind Kind, lock, message string, lines ...Line) {
+	r.add(true, Finding{Kind: kind, Lock: lock, Message: message, Lines: lines})
 }
 
 func (r *Report) note(text string) {
@@ -173,6 +179,10 @@ func (r *Report) finish() *Report {
 	delete(r.locks, "")
 	delete(r.owners, "")
 	r.Locks, r.Owners = slices.Sorted(maps.Keys(r.locks)), slices.Sorted(maps.Keys(r.owners))
+	if !r.contended && len(r.Problems) == 0 {
+		r.doubt(NoContention, "", "No lock was granted to two different owners, so a conflict could not "+
+			"have been seen. Check the events, locks and owners above, and include every client's log.")
+	}
 	switch {
 	case len(r.Problems) > 0:
 		r.Verdict = ProblemsFound
@@ -199,11 +209,7 @@ func (r *Report) String() string {
 		fmt.Fprintf(&b, "\nNote: %s\n", note)
 	}
 	if s := r.Suggestion; s != nil {
-		advice := "start from these flags and adjust them"
-		if s.Tested {
-			advice = "try these flags"
-		}
-		fmt.Fprintf(&b, "\nFor lines such as\n    %s\n%s:\n   ", s.Line, advice)
+		fmt.Fprintf(&b, "\nFor lines such as\n    %s\nthese flags may fit, if that line reports a grant:\n   ", s.Line)
 		for _, m := range s.Maps {
 			fmt.Fprintf(&b, " --map '%s'", strings.ReplaceAll(m, "'", `'\''`))
 		}
