@@ -380,6 +380,16 @@ func TestTooManyEventsIsInconclusive(t *testing.T) {
 	}
 }
 
+func TestDeadlockAfterTooManyProblems(t *testing.T) {
+	var log strings.Builder
+	for i := range 2 * maxFindings {
+		fmt.Fprintf(&log, "01:00:00 lock acquired lock=L%d owner=a%d fence=1\n", i/2, i%2)
+	}
+	if r := mustRun(t, log.String()+"01:00:01 deadlock detected"); r.Problems[maxFindings].Kind != Deadlock {
+		t.Errorf("got\n%s", r)
+	}
+}
+
 // Any input gets an error or a report that is safe to print.
 func FuzzRun(f *testing.F) {
 	logs, _ := filepath.Glob("testdata/captured/*.log")

@@ -62,7 +62,8 @@ type analysis struct {
 	handovers  []handover
 	resolution time.Duration // of the timestamps, if it is as coarse as a second
 	unordered  bool          // the order of the events is a guess, so nothing is proven
-	deadlock   *event        // the latest mention of a deadlock
+	deadlock   *Finding      // nil unless the log reports a deadlock
+	deadlockAt time.Time     // the time of the latest one
 }
 
 // analyze completes the parser's report.
@@ -365,12 +366,12 @@ func (a *analysis) isStale(l *lockState, e *event) bool {
 // mentionDeadlock reports a deadlock that the log itself names. Lines within a second of each
 // other describe the same one.
 func (a *analysis) mentionDeadlock(e *event) {
-	if a.deadlock == nil || e.time.Sub(a.deadlock.time) > time.Second {
+	if a.deadlock == nil || e.time.Sub(a.deadlockAt) > time.Second {
 		a.report.count(string(e.kind), "", "")
-		a.report.problem(Deadlock, "", "The log reports a deadlock.")
-		a.deadlock = e
+		a.deadlock = a.report.add(true, Finding{Kind: Deadlock, Message: "The log reports a deadlock."})
+		a.deadlockAt = e.time
 	}
-	if f := a.report.groups[group{true, Deadlock, " "}]; f.Count == 1 && len(f.Lines) < maxPrinted {
+	if f := a.deadlock; f.Count == 1 && len(f.Lines) < maxPrinted {
 		f.Lines = append(f.Lines, e.Line)
 	}
 }

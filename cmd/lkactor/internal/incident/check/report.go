@@ -135,8 +135,8 @@ func (r *Report) contend(lock, owner string) {
 	r.contended = r.contended || r.firstOwner[lock] != owner
 }
 
-// add records an occurrence of f.
-func (r *Report) add(problem bool, f Finding) {
+// add records an occurrence of f, and returns the finding that counts it.
+func (r *Report) add(problem bool, f Finding) *Finding {
 	list := &r.Doubts
 	if problem {
 		list = &r.Problems
@@ -154,6 +154,7 @@ func (r *Report) add(problem bool, f Finding) {
 		first.Repeats = append(first.Repeats, f.Lines[min(1, len(f.Lines)-1)]) // the first is context
 	}
 	r.groups[g].Count++
+	return r.groups[g]
 }
 
 func (r *Report) doubt(kind Kind, lock, message string, lines ...Line) {
