@@ -14,7 +14,7 @@ import (
 // method reports whether the entry has its format, even if it contains no event.
 
 var (
-	monitorLine = regexp.MustCompile(`\d\.\d+ \[\d+ (\S+)\] (".*)`)
+	monitorLine = regexp.MustCompile(`\d\.\d+ \[(\d+) (\S+)\] (".*)`)
 	monitorArg  = regexp.MustCompile(`"((?:[^"\\]|\\.)*)"`)
 	wipes       = regexp.MustCompile(`^(flush|swapdb)`)
 	// constantValues are stored by locks that do not record their owner.
@@ -32,6 +32,7 @@ var (
 // The analysis infers whether a SET NX succeeded from the TTL and the deletions.
 type redisParser struct {
 	locks  map[string]bool      // the keys that are used as locks
+	dbs    map[string]string    // by lock key: the database that used it first
 	values map[[2]string]bool   // the lock keys and values that were passed to SET
 	latest map[[2]string]string // by lock key and connection: the owner that tried last
 	seen   map[string]time.Time // by client host: its latest command
@@ -44,12 +45,12 @@ func (r *redisParser) parse(e *entry) ([]event, bool) {
 	}
 	match := monitorLine.FindStringSubmatch(e.Text)
 	var args []string
-	for _, arg := range monitorArg.FindAllStringSubmatch(match[2], -1) {
+	for _, arg := range monitorArg.FindAllStringSubmatch(match[3], -1) {
 		args = append(args, arg[1])
 	}
-	inScript := match[1] == "lua"
+	db, inScript := match[1], match[2] == "lua"
 	if !inScript {
-		r.caller = match[1]
+		r.caller = match[2]
 	}
 	if host := hostOf(r.caller); e.time.After(r.seen[host]) {
 		r.seen[host] = e.time
@@ -57,7 +58,12 @@ func (r *redisParser) parse(e *entry) ([]event, bool) {
 	args = append(args, make([]string, max(0, 2-len(args)))...) // a command and a key
 	events := r.command(strings.ToLower(args[0]), args[1], args[2:], inScript)
 	for i := range events {
-		events[i].conn = cmp.Or(r.caller, "lua")
+		ev := &events[i]
+		ev.conn, r.dbs[ev.lock] = cmp.Or(r.caller, "lua"), cmp.Or(r.dbs[ev.lock], db)
+		if ev.lock != "" && r.dbs[ev.lock] != db {
+			ev.lock += " in db " + db
+			ev.reason = "This key is also a lock in another database. The two do not exclude each other."
+		}
 	}
 	return events, true
 }

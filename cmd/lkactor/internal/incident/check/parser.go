@@ -151,6 +151,7 @@ func newParser(opts Options) *parser {
 		granted: make(map[string]bool),
 		redis: redisParser{
 			locks:  make(map[string]bool),
+			dbs:    make(map[string]string),
 			values: make(map[[2]string]bool),
 			latest: make(map[[2]string]string),
 			seen:   make(map[string]time.Time),
