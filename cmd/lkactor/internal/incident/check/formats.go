@@ -78,7 +78,7 @@ func (r *redisParser) command(command, key string, args []string, inScript bool)
 		var events []event
 		for _, key := range append(args, key) {
 			if owner := r.latest[[2]string{key, r.caller}]; owner != "" && !inScript {
-				events = append(events, event{kind: used, lock: key, owner: owner})
+				events = append(events, event{kind: used, lock: key, owner: owner, guessed: true})
 			}
 			if r.locks[key] {
 				events = append(events, event{kind: released, lock: key})

@@ -288,8 +288,8 @@ func (a *analysis) use(l *lockState, e *event) {
 		}
 		foreign := e.conn != own.last.conn
 		if foreign {
-			a.report.doubt(NotHolder, e.lock, "Another connection than the holder's deleted the lock or "+
-				"changed its TTL.", own.last.Line, e.Line)
+			a.report.doubt(NotHolder, e.lock, "The lock was deleted, or its TTL changed, on a connection other "+
+				"than the holder's. That is harmless only if it was the holder, using a connection pool.", own.last.Line, e.Line)
 		}
 		if own.extend(e); isRelease {
 			if own.end = e; !foreign {
