@@ -32,7 +32,7 @@ var timestampPattern = regexp.MustCompile(`\b(?P<epoch>(?:1[5-9]|2[01])\d{8}(?:\
 	`\b(?:(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun),? +)?` +
 	`(?:(?P<date>\d{1,4}[-/.]\d\d?[-/.]\d{1,4}|\d\d?[-/ ]` + month + `[-/ ]\d{4}|` +
 	month + ` +\d\d?(?:,? \d{4})?|^\d{4}|^\d{6})(?:[T_:-]|,? +)|[IWEF](?P<klog>\d{4}) )?` +
-	`(?P<clock>\d\d?:\d\d:\d\d(?:,\d{3}|\.\d+)?)(?P<half> [AP]M)?` +
+	`(?P<clock>\d\d?:\d\d:\d\d(?:,\d{9}|,\d{6}|,\d{3}|\.\d+)?)(?P<half> [AP]M)?` +
 	`(?P<zone>Z| ?[+-]\d\d(?::?\d\d)?\b| \(?(?:[A-Z]{1,3}T|UTC|MSK|WIB|WITA)\b(?:[+-][\d:]+)?\)?|` +
 	` [A-Z][a-z]+/[A-Z][a-z_]+\b)?` +
 	`(?P<year> 20\d\d\b\]?(?:[: ]|$))?`)
