@@ -247,7 +247,8 @@ func (m message) identity() (parts []string) {
 	for _, t := range m.tokens[:m.start] {
 		text := strings.Trim(brackets.Replace(levelPrefix.ReplaceAllString(t.text, "")), ":/")
 		isWord := !t.isName() && t.word != ";" && !strings.ContainsAny(t.raw, "[]:")
-		isLogger := sourceLocation.MatchString(text) || !t.isName() && strings.Contains(t.word, "lock")
+		isProcess := strings.HasSuffix(t.raw, "]:") && t.raw[0] != '[' // as in syslog's backup.sh[17]:
+		isLogger := !isProcess && sourceLocation.MatchString(text) || !t.isName() && strings.Contains(t.word, "lock")
 		switch {
 		case isWord && !levels[t.word] && !isLogger:
 			trailing = append(trailing, text)
