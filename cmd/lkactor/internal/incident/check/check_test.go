@@ -329,6 +329,7 @@ func TestAddedLines(t *testing.T) {
 			"[b] could not acquire lock db/1, will retry in 5s",
 			"[b] lock db/1 is held by another process, skipping this run",
 			"[b] lock db/1 is busy\n01:00:03.2 [a] exporting",
+			"[b] acquired lock db/2, waited 3ms",
 			"jvm_threads_deadlocked 0.0",
 		}},
 		{text, Inconclusive, []string{
@@ -346,7 +347,10 @@ func TestAddedLines(t *testing.T) {
 			"retry policy registered for DeadlockLoserDataAccessException",
 			"will retry if deadlock detected",
 		}},
-		{text, ProblemsFound, []string{"Deadlock found when trying to get lock deadlock_retries=0"}},
+		{text, ProblemsFound, []string{
+			"Deadlock found when trying to get lock deadlock_retries=0",
+			"fatal error: all goroutines are asleep - deadlock!",
+		}},
 		{redis, NoneFound, []string{`"GET" "L"`, `"SETEX" "cache" "9" "c"`}},
 		{redis, Inconclusive, []string{
 			`"DEL" "L"`, `"SETEX" "L" "9" "c"`, `"SET" "L" "c"`, `"PEXPIRE" "L" "1"`, `"RENAME" "x" "L"`,

@@ -112,7 +112,7 @@ var (
 	// deadlockPattern matches reports of a deadlock, as opposed to metrics, settings and class names.
 	deadlockPattern = regexp.MustCompile(`(?i)deadlock[ ._](detected|found)\b|(was|were|is|are) deadlocked|` +
 		`(detected|found|victim of|due to|aborted by) (a |one |\S+-level )?deadlock\b|` +
-		`deadlock\w*(error|exception|detected):`)
+		`deadlock\w*(error|exception|detected):|asleep - deadlock!`)
 	hypotheticalPattern = regexp.MustCompile(`(?i)\b(if|when|on|for|not|never)( \w+){0,2} deadlock|` +
 		`deadlock \w+"?[=:] ?(0|false)`)
 	noDeadlockPattern = regexp.MustCompile(`(?i)\bno deadlock| 0 deadlocks|deadlock_timeout|` +

@@ -29,7 +29,7 @@ var (
 		"retrying attempt attempts sleeping exiting aborting failed timeout conflict collision")
 )
 
-const durationWords = "after in with and held took second seconds sec ms "
+const durationWords = "after in with and held took waited second seconds sec ms "
 
 // unknownWords returns the words in text that are not neutral. Numbers and paths have no words.
 func unknownWords(text string) (words []string) {

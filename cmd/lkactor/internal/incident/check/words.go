@@ -87,9 +87,10 @@ var (
 	quantity       = regexp.MustCompile(`^[+-]?(\d+\.\d+|[\d.]+(ns|[uµm]?s|sec|m|h))$`)
 	sourceLocation = regexp.MustCompile(`^[\w./$-]+\.[a-z]{1,5}:\d+$|` + // job.py:17
 		`^[a-zA-Z]\w*([.:]+[a-zA-Z_$]+\d?[a-zA-Z]*)+(:\d+)?$`) // com.example.Job
-	objectID    = regexp.MustCompile(`^\d{12,}$`)
-	levelPrefix = regexp.MustCompile(`^(DEBUG|INFO|WARNING|ERROR)\b`) // as in Celery's INFO/Worker-1
-	brackets    = strings.NewReplacer("[", ":", "]", "")
+	objectID     = regexp.MustCompile(`^\d{12,}$`)
+	levelPrefix  = regexp.MustCompile(`^(DEBUG|INFO|WARNING|ERROR)\b`)            // as in Celery's INFO/Worker-1
+	pythonPrefix = regexp.MustCompile(`[ :](DEBUG|INFO|WARNING|ERROR):([\w.]+:)`) // no space before the message
+	brackets     = strings.NewReplacer("[", ":", "]", "")
 )
 
 func wordSet(words string) map[string]bool {
@@ -140,6 +141,7 @@ type message struct {
 }
 
 func (c ruleCache) parseMessage(prose string) message {
+	prose = pythonPrefix.ReplaceAllString(prose, " $1 $2 ")
 	m := c.classify(tokenize(strings.ReplaceAll(prose, "|", " | ")))
 	if m.kind != "" {
 		return m
