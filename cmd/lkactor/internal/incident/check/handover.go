@@ -148,7 +148,8 @@ func (a *analysis) checkEnding(h handover) {
 	a.addConflict(certain, h, f)
 }
 
-var sharedPattern = regexp.MustCompile(`(?i)(\b|_)(share|read|rlock|semaphore|permit|slot)`)
+// sharedPattern matches hints that a lock allows several holders, but not /mnt/shared or "ready".
+var sharedPattern = regexp.MustCompile(`(?i)(^|[^/a-z])share|(\b|_)(read($|[^y])|rlock|semaphore|permit|slot)`)
 
 // addConflict adds a finding about a hand-over. It is not certain if the lines have another reading.
 func (a *analysis) addConflict(certain bool, h handover, f Finding) {
