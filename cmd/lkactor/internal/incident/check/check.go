@@ -16,7 +16,6 @@
 package check
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,7 +65,8 @@ func Run(ctx context.Context, logs []*trace.Log, opts Options) (*Report, error) 
 	p := newParser(opts)
 	for _, log := range logs {
 		r := &reader{name: log.Name, times: newTimeParser(opts), mapping: opts.Mapping, rules: make(ruleCache)}
-		p.severalSources = p.severalSources || sourceOf(log.Name) != sourceOf(logs[0].Name)
+		p.sources[log.Name] = sourceOf(log.Name)
+		p.severalSources = p.severalSources || p.sources[log.Name] != p.sources[logs[0].Name]
 		before := len(p.events)
 		if err := r.read(ctx, log, p.add); err != nil {
 			return nil, err
@@ -89,4 +89,4 @@ func Run(ctx context.Context, logs []*trace.Log, opts Options) (*Report, error) 
 var rotationSuffix = regexp.MustCompile(`(\.log)([.-][\d_-]+)?(\.gz)?$`)
 
 // sourceOf returns a name that the rotated parts of one log have in common.
-func sourceOf(file string) string { return cmp.Or(rotationSuffix.ReplaceAllString(file, "$1"), file) }
+func sourceOf(file string) string { return rotationSuffix.ReplaceAllString(file, "$1") }

@@ -127,25 +127,25 @@ func (a *analysis) sortEvents() {
 	if ordered {
 		slices.SortStableFunc(a.events, func(x, y *event) int { return x.time.Compare(y.time) })
 	}
-	files := make(map[string]bool)
+	started := make(map[string]bool) // by source
 	for i, e := range a.events {
 		if e.seq = i; !ordered {
 			e.time, e.ttl, a.resolution = time.Unix(int64(i), 0), 0, time.Second
-		} else if i > 0 && !files[e.File] && e.zone == "" && e.time.Sub(a.events[i-1].time) > maxPause {
+		} else if i > 0 && !started[a.sources[e.File]] && e.zone == "" && e.time.Sub(a.events[i-1].time) > maxPause {
 			a.report.doubt(AmbiguousTime, "", "One file starts long after the others, so its time zone may "+
 				"differ. If it does not, confirm the zone with --zone.", a.events[i-1].Line, e.Line)
 		}
-		files[e.File] = true
+		started[a.sources[e.File]] = true
 	}
-	a.unordered = !ordered && len(files) > 1 || a.report.hasDoubt(AmbiguousTime)
+	a.unordered = !ordered && len(a.sources) > 1 || a.report.hasDoubt(AmbiguousTime)
 }
 
 // identify completes the lock, owner and clock of e, and reports whether e is usable.
 func (a *analysis) identify(e *event) bool {
 	if a.severalSources && e.conn == "" {
-		e.clock = cmp.Or(e.clock, sourceOf(e.File))
+		e.clock = cmp.Or(e.clock, a.sources[e.File])
 		if e.guessed {
-			e.owner = strings.TrimSpace(sourceOf(e.File) + " " + e.owner)
+			e.owner = strings.TrimSpace(a.sources[e.File] + " " + e.owner)
 		}
 	}
 	if e.lock == "" && !a.opts.Mapping.has("lock") {

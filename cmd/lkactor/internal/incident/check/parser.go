@@ -135,7 +135,8 @@ var (
 type parser struct {
 	opts           Options
 	report         *Report
-	severalSources bool // the logs come from different writers
+	sources        map[string]string // by file; see sourceOf
+	severalSources bool              // the logs come from different writers
 	redis          redisParser
 	postgres       postgresParser
 
@@ -148,6 +149,7 @@ func newParser(opts Options) *parser {
 	return &parser{
 		opts:    opts,
 		report:  newReport(),
+		sources: make(map[string]string),
 		granted: make(map[string]bool),
 		redis: redisParser{
 			locks:  make(map[string]bool),
