@@ -67,7 +67,7 @@ func newCheck() *cobra.Command {
 	f := cmd.Flags()
 	f.StringArrayVar(&flags.maps, "map", nil, "describe the log with `NAME=SOURCE` (repeatable)")
 	f.StringVar(&flags.layout, "time", "", "timestamp `LAYOUT`, such as %d.%m.%Y-%Hh%M")
-	f.StringVar(&flags.zone, "zone", "", "time `ZONE` of timestamps without one")
+	f.StringVar(&flags.zone, "zone", "", "time `ZONE` for timestamps that have none")
 	f.DurationVar(&flags.skew, "skew", 0, "accept overlaps up to this clock difference")
 	f.StringVar(&flags.expect, "expect", "", "`FILE` with the recorded results of a plain log")
 	f.BoolVar(&flags.json, "json", false, "print the report as JSON")

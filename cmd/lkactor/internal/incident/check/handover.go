@@ -116,6 +116,9 @@ func (a *analysis) checkOverlap(h handover) {
 	switch {
 	case !certain:
 		f.Message += " Timing errors could explain this; --skew says how much to accept."
+		if h.crossesClocks() && a.opts.Skew == nil {
+			f.Message += " If all logs come from one host, use --skew 0."
+		}
 	case from.last.guessed && from.last.conn != "" && from.end != nil && hostOf(from.end.conn) == hostOf(from.last.conn):
 		f.Message, certain = f.Message+" But with a connection pool, this DEL may be the second owner's.", false
 	case from.start.guessed && a.locks[lock].hasOrphans:

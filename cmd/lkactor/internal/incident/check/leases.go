@@ -106,7 +106,8 @@ func (a *analysis) sortEvents() {
 		if first = cmp.Or(first, e); e.form == noTimestamp || e.form != first.form {
 			ordered = false
 			a.report.doubt(NoTimestamps, "", "Timestamps are missing or differ in form, so only the order of "+
-				"the lines was used. See --time and --map time=SOURCE.", e.Line)
+				"the lines was used. That can show a fault, but not rule one out. Add timestamps to the log, or "+
+				"see --time and --map time=SOURCE.", e.Line)
 		}
 		if ordered && e.zone != first.zone {
 			a.report.doubt(AmbiguousTime, "", "These timestamps may be in different zones. See --zone.", first.Line, e.Line)
@@ -233,7 +234,7 @@ func (a *analysis) grant(l *lockState, e *event) {
 		isThread := a.opts.Mapping.has("owner") && strings.Contains(strings.ToLower(e.Text), "thread")
 		if !continues || e.writer != first.writer || e.clock != first.clock || !isThread {
 			a.report.doubt(RepeatedGrant, e.lock, escape.Quoted(e.owner)+" was granted a lock that it had not "+
-				"released. These may be two owners with one name. See --map owner=SOURCE.", first.Line, e.Line)
+				"released. Unless the lock is reentrant, these are two owners with one name; see --map owner=SOURCE.", first.Line, e.Line)
 		}
 		if continues {
 			own.depth++

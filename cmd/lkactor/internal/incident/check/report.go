@@ -182,7 +182,7 @@ func (r *Report) finish() *Report {
 	r.Locks, r.Owners = slices.Sorted(maps.Keys(r.locks)), slices.Sorted(maps.Keys(r.owners))
 	if !r.contended && len(r.Problems) == 0 {
 		r.doubt(NoContention, "", "No lock was granted to two different owners, so a conflict could not "+
-			"have been seen. Check the events, locks and owners above, and include every client's log.")
+			"have been seen. Include every client's log. If the locks or owners above are wrong, see --map.")
 	}
 	switch {
 	case len(r.Problems) > 0:
