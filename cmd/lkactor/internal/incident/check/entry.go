@@ -49,6 +49,12 @@ var (
 	resultKeys  = strings.Fields("result status outcome state success ok acquired granted")
 )
 
+// mentions reports whether the entry contains any of the lower-case strings. It is much cheaper
+// than a regular expression.
+func (e *entry) mentions(words ...string) bool {
+	return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(e.lower, word) })
+}
+
 // parse splits the entry into its parts. It is idempotent.
 func (e *entry) parse() {
 	if e.parsed {
@@ -100,7 +106,10 @@ func (e *entry) parse() {
 func (e *entry) findTime(text string) {
 	const tolerance, day = 2 * time.Second, 24 * time.Hour
 	consider := func(text string) {
-		s := e.reader.times.find(expiryPattern.ReplaceAllString(text, ""))
+		if e.mentions("until", "expires") {
+			text = expiryPattern.ReplaceAllString(text, "")
+		}
+		s := e.reader.times.find(text)
 		switch offset := (s.time.Sub(s.time.Truncate(day)) - e.time.Sub(e.time.Truncate(day))).Abs(); {
 		case s.form == noTimestamp:
 		case e.form != noTimestamp && (offset > tolerance || s.form == e.form && s.time.Sub(e.time).Abs() > tolerance):

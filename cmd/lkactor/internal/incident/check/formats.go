@@ -40,7 +40,7 @@ type redisParser struct {
 }
 
 func (r *redisParser) parse(e *entry) ([]event, bool) {
-	if !strings.Contains(e.Text, monitorMark) || !monitorLine.MatchString(e.Text) {
+	if !e.mentions(monitorMark) || !monitorLine.MatchString(e.Text) {
 		return nil, false
 	}
 	match := monitorLine.FindStringSubmatch(e.Text)
@@ -145,7 +145,7 @@ type postgresParser struct {
 }
 
 func (p *postgresParser) parse(e *entry) (events []event, ok bool) {
-	if !strings.Contains(e.lower, "process") && !strings.Contains(e.Text, ":  ") {
+	if !e.mentions("process", ":  ") {
 		return nil, false
 	}
 	if match := postgresWait.FindStringSubmatch(e.Text); match != nil {

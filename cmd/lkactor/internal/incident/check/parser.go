@@ -166,9 +166,7 @@ func (p *parser) add(e *entry) {
 	if len(p.events) >= maxEvents {
 		return
 	}
-	e.lower = strings.ToLower(e.Text)
-	hasKeyword := slices.ContainsFunc(keywords, func(word string) bool { return strings.Contains(e.lower, word) })
-	if hasKeyword || p.refusal != nil || strings.Contains(e.Text, monitorMark) ||
+	if e.mentions(keywords...) || e.mentions(monitorMark) || p.refusal != nil ||
 		e.reader.table != nil || p.opts.Mapping.specs != nil {
 		e.parse()
 		for _, ev := range p.recognize(e) {
@@ -224,18 +222,19 @@ func (p *parser) guess(e *entry, phrase string) event {
 	if ev.kind == "" && e.lookup(resultKeys) == "" {
 		ev.kind = operations[strings.ToLower(e.lookup(messageKeys))]
 	}
-	ev.token, _ = strconv.ParseInt(cmp.Or(e.lookup(tokenKeys), submatch(tokenPattern, e.prose)), 10, 64)
+	if e.reader.table != nil || e.mentions("token", "fenc") {
+		ev.token, _ = strconv.ParseInt(cmp.Or(e.lookup(tokenKeys), submatch(tokenPattern, e.prose)), 10, 64)
+	}
 	aboutLocks := m.hasNoun || ev.lock != "" || ev.token != 0 && ev.kind == wrote ||
 		e.lookup(weakLockKeys) != "" && ev.owner != "" && ev.kind != ""
 	text := e.Text
-	if strings.Contains(e.lower, "deadlock") {
+	if e.mentions("deadlock") {
 		text = noDeadlockPattern.ReplaceAllString(text, " ")
 	}
 	switch mentionsDeadlock := strings.Contains(strings.ToLower(text), "deadlock"); {
 	case mentionsDeadlock && deadlockPattern.MatchString(text) && !hypotheticalPattern.MatchString(text):
 		ev.kind = deadlocked
-	case strings.Contains(e.lower, "own") && notOwnedPattern.MatchString(e.Text),
-		strings.Contains(e.lower, "not locked by current thread"):
+	case e.mentions("own") && notOwnedPattern.MatchString(e.Text), e.mentions("not locked by current thread"):
 		ev.kind = notOwned
 	case mentionsDeadlock:
 		ev.kind, ev.reason = "", "This line may report a deadlock."
@@ -250,7 +249,7 @@ func (p *parser) guess(e *entry, phrase string) event {
 		}
 	case m.kind == unrecognized:
 		ev.kind, ev.reason = "", "This line reports something that failed or has yet to happen."
-	case ev.kind == "" || !aboutLocks && !strings.Contains(e.lower, "lock"):
+	case ev.kind == "" || !aboutLocks && !e.mentions("lock"):
 		ev.kind = unrecognized
 	case lockVerbs[ev.kind] && alarmingPattern.MatchString(m.words):
 		ev.reason = "This line suggests that a lock was broken, bypassed or lost."
@@ -297,6 +296,9 @@ func (p *parser) guess(e *entry, phrase string) event {
 		}
 	}
 
+	if e.fields == nil && !e.mentions("ttl", "expires", "valid for", "lease of", "until") {
+		return ev
+	}
 	// A large TTL without a unit could be seconds or milliseconds.
 	ttl := cmp.Or(e.lookup(ttlKeys), submatch(ttlPattern, e.prose))
 	if n, _ := strconv.Atoi(ttl); n < 1000 {

@@ -98,12 +98,12 @@ func (r *reader) scan(ctx context.Context, in io.Reader, emit func(*entry)) erro
 				continue
 			}
 		case pending != nil && continues(pending.Text, text):
-			pending.Text += "\n" + text
+			pending.Text, pending.lower = pending.Text+"\n"+text, pending.lower+"\n"+strings.ToLower(text)
 			continue
 		case pending != nil:
 			emit(pending)
 		}
-		pending = &entry{Line: Line{File: r.name, Number: r.lines, Text: text}, reader: r}
+		pending = &entry{Line: Line{File: r.name, Number: r.lines, Text: text}, lower: strings.ToLower(text), reader: r}
 	}
 	switch err := scanner.Err(); {
 	case ctx.Err() != nil:
