@@ -20,8 +20,7 @@ type input struct {
 	file *os.File // to be closed; nil for standard input
 }
 
-// inputError is an input that cannot be read, as opposed to one that can and is
-// no log.
+// An inputError reports a failure to read an input, as opposed to invalid content.
 type inputError struct {
 	name string
 	err  error
@@ -29,10 +28,9 @@ type inputError struct {
 
 func (e *inputError) Error() string { return fmt.Sprintf("cannot read %s: %v", e.name, e.err) }
 
-// Unwrap gives what the system answered.
 func (e *inputError) Unwrap() error { return e.err }
 
-// openInput opens the log of a FILE argument. Standard input ends when ctx does, though somebody may still be typing.
+// openInput opens the log of a FILE argument. Canceling ctx interrupts a read from stdin.
 func openInput(ctx context.Context, name string, stdin io.Reader) (*input, error) {
 	if name == stdinName {
 		from, to := io.Pipe()
@@ -71,11 +69,11 @@ func (in *input) Read(p []byte) (int, error) {
 
 func (in *input) close() {
 	if in.file != nil {
-		in.file.Close() // it was only read: nothing can be lost
+		in.file.Close()
 	}
 }
 
-// cause drops what the system's error repeats of the file's name.
+// cause strips the operation and the path from a file error.
 func cause(err error) error {
 	if path, ok := err.(*os.PathError); ok {
 		return path.Err
