@@ -77,6 +77,7 @@ func (v view) getStats() *pb.Response {
 		}
 		resp.Samples = live.activity.samples(v.at)
 		live.locks.queues.Ascend(func(q queueKey) bool { return visit(q.lock) })
+		resp.Totals.LongestWait = durationpb.New(s.longestWait())
 	} else {
 		for _, prefix := range v.user.Visible("") {
 			live.locks.contended.AscendGreaterOrEqual(prefix, func(lock string) bool {
@@ -91,7 +92,8 @@ func (v view) getStats() *pb.Response {
 	return &pb.Response{Result: &pb.Response_GetStats{GetStats: resp}}
 }
 
-// A survey finds the sessions that block others. It looks only at contended locks, once each.
+// A survey finds the sessions and minimum holds that block others. It looks only at contended
+// locks, once each.
 type survey struct {
 	view
 	chains    map[*lockRecord]chain // the longest that starts at each visited lock
@@ -107,8 +109,10 @@ type chain struct {
 	root   *blocker
 }
 
+// A blocker is a session, or the minimum hold on lock if client is nil.
 type blocker struct {
 	client      *clientRecord
+	age         lease.Age
 	lock        *lockRecord // the one with the longest queue
 	waiters     int
 	since       lease.Instant // when the earliest of them was queued
@@ -117,7 +121,8 @@ type blocker struct {
 }
 
 // visit credits the holders of a contended lock with its waiters, and returns the longest chain
-// that starts with one of those waiters. The wait-for graph has no cycle between commands (D3).
+// that starts with one of those waiters. It ignores the chains that maxSurveyed cuts off, and
+// returns the zero chain if that leaves none. The wait-for graph has no cycle between commands (D3).
 func (s *survey) visit(l *lockRecord) chain {
 	longest, visited := s.chains[l]
 	if visited {
@@ -130,6 +135,11 @@ func (s *survey) visit(l *lockRecord) chain {
 	holders := min(l.NumHolders(), maxSummaryItems)
 	s.examined += 1 + holders
 	head := first(l.Waiters())
+	if hold := l.MinHold(); hold != nil {
+		// The hold ends at its deadline, whatever its session is waiting for by now.
+		b := &blocker{age: hold.Client.Age, lock: l, waiters: l.NumWaiters(), since: head.Since}
+		s.blockers, longest = append(s.blockers, b), chain{1, b}
+	}
 	for h := range l.Holders() {
 		if holders--; holders < 0 {
 			break
@@ -137,9 +147,9 @@ func (s *survey) visit(l *lockRecord) chain {
 		b := s.credit(h.Client, l, head.Since)
 		rest := chain{root: b}
 		if next := b.client.Waiting(); next != "" && s.sees(next) {
-			rest = cmp.Or(s.visit(s.m.locks.get(next)), rest)
+			rest = s.visit(s.m.locks.get(next))
 		}
-		if rest.length >= longest.length {
+		if rest.root != nil && rest.length >= longest.length {
 			longest = chain{rest.length + 1, rest.root}
 		}
 	}
@@ -154,7 +164,7 @@ func (s *survey) visit(l *lockRecord) chain {
 func (s *survey) credit(holder *lease.Client, l *lockRecord, since lease.Instant) *blocker {
 	b := s.byClient[holder]
 	if b == nil {
-		b = &blocker{client: s.m.clients.at(holder.Index), lock: l, since: since}
+		b = &blocker{client: s.m.clients.at(holder.Index), age: holder.Age, lock: l, since: since}
 		s.byClient[holder], s.blockers = b, append(s.blockers, b)
 	}
 	if l.NumWaiters() > b.lock.NumWaiters() {
@@ -164,21 +174,35 @@ func (s *survey) credit(holder *lease.Client, l *lockRecord, since lease.Instant
 	return b
 }
 
+// longestWait returns the longest time that a request for a visited lock has been queued.
+func (s *survey) longestWait() time.Duration {
+	now := max(s.at, s.m.now)
+	earliest := now
+	for _, b := range s.blockers {
+		earliest = min(earliest, b.since)
+	}
+	return time.Duration(now.Sub(earliest))
+}
+
 // rank returns the blockers with the highest scores, omitting those below minScore.
 func (s *survey) rank(minScore int, score func(*blocker) int) (out []*pb.GetStatsResponse_Blocker) {
 	ranked := slices.DeleteFunc(slices.Clone(s.blockers), func(b *blocker) bool { return score(b) < minScore })
 	slices.SortFunc(ranked, func(a, b *blocker) int {
-		return cmp.Or(score(b)-score(a), cmp.Compare(a.since, b.since), cmp.Compare(a.client.id.Age, b.client.id.Age))
+		return cmp.Or(score(b)-score(a), cmp.Compare(a.since, b.since), cmp.Compare(a.age, b.age))
 	})
 	for _, b := range ranked[:min(len(ranked), maxSummaryItems)] {
-		out = append(out, &pb.GetStatsResponse_Blocker{
-			Holder:        s.holder(b.client.Lease(b.lock.Name())),
+		entry := &pb.GetStatsResponse_Blocker{
+			Lock:          b.lock.Name(),
+			MinHold:       s.minHold(s.m.peekLock(b.lock.Name())),
 			DirectWaiters: uint32(b.waiters),
 			LongestWait:   s.since(b.since),
-			WaitingFor:    s.waitingFor(b.client),
 			ChainLength:   uint32(b.chainLength),
 			ChainStart:    clientToProto(b.chainStart),
-		})
+		}
+		if b.client != nil {
+			entry.Holder, entry.WaitingFor = s.holder(b.client.Lease(entry.Lock)), s.waitingFor(b.client)
+		}
+		out = append(out, entry)
 	}
 	return out
 }

@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -82,7 +84,11 @@ func wantLines[T any](t *testing.T, items []T, describe func(T) string, want ...
 }
 
 func describeBlocker(b *pb.GetStatsResponse_Blocker) string {
-	return fmt.Sprintf("%s holds=%s waiters=%d wait=%v awaits=%s chain=%d,%s", b.Holder.Session.Name, b.Holder.Lease.Lock,
+	name := b.Holder.GetSession().GetName()
+	if b.MinHold != nil {
+		name += "min-hold:" + b.MinHold.Session.Name
+	}
+	return fmt.Sprintf("%s holds=%s waiters=%d wait=%v awaits=%s chain=%d,%s", name, b.Lock,
 		b.DirectWaiters, b.LongestWait.AsDuration(), b.WaitingFor, b.ChainLength, b.ChainStart.GetName())
 }
 
@@ -107,7 +113,8 @@ func TestA6_BlockersAreRankedByDirectWaiters(t *testing.T) {
 		"a holds=a waiters=2 wait=0s awaits= chain=2,2",
 		"b holds=b waiters=2 wait=0s awaits= chain=1,b-waiter0",
 		"early holds=early waiters=1 wait=1s awaits= chain=1,early-waiter0")
-	if s := stats.Totals; s.Sessions != 12 || s.HeldLocks != 7 || s.ContendedLocks != 5 || s.Waiters != 8 {
+	if s := stats.Totals; s.Sessions != 12 || s.HeldLocks != 7 || s.ContendedLocks != 5 || s.Waiters != 8 ||
+		s.LongestWait.AsDuration() != time.Second {
 		t.Errorf("got totals %v", s)
 	}
 
@@ -132,6 +139,35 @@ func TestA6_RootOfAnOutrankedChainIsReported(t *testing.T) {
 		f.acquire(fmt.Sprint("job", i), fmt.Sprint("L", i), fmt.Sprint("L", i-1))
 	}
 	wantLines(t, f.stats(localUser).Roots, describeBlocker, "root holds=R waiters=1 wait=0s awaits= chain=8,job7")
+}
+
+func TestA6_MinimumHoldIsARoot(t *testing.T) {
+	f := newFleet(t)
+	f.request(&pb.AcquireRequest{SessionId: "cron", Lock: "M", MinHold: durationpb.New(time.Hour)})
+	f.send(&pb.Request{Op: &pb.Request_Release{Release: &pb.ReleaseRequest{SessionId: "cron", Lock: "M", Token: 1}}}, "")
+	f.acquire("a", "A", "M")
+	wantLines(t, f.stats(localUser).Blockers, describeBlocker, "min-hold:cron holds=M waiters=1 wait=0s awaits= chain=1,a")
+
+	f.acquire("b", "A")
+	f.acquire("bystander", "B")
+	f.acquire("cron", "B") // does not prolong the hold
+	wantLines(t, f.stats(localUser).Roots, describeBlocker, "min-hold:cron holds=M waiters=1 wait=0s awaits= chain=2,b")
+}
+
+func TestA6_TruncatedChainHasNoRoot(t *testing.T) {
+	f := newFleet(t)
+	for i := range maxSurveyed/2 - 2 { // leaves enough for two of the chain's three locks
+		f.queue(fmt.Sprint("busy", i), 1)
+	}
+	f.acquire("root", "z3")
+	f.acquire("a", "z2", "z3")
+	f.acquire("b", "z1", "z2")
+	f.acquire("c", "z1")
+	if stats := f.stats(localUser); !stats.Truncated || stats.Roots != nil {
+		t.Errorf("got truncated=%v and roots %v, want true and none", stats.Truncated, stats.Roots)
+	}
+	f.close("busy0-waiter0")
+	wantLines(t, f.stats(localUser).Roots, describeBlocker, "root holds=z3 waiters=1 wait=0s awaits= chain=3,c")
 }
 
 func TestA6_SamplesCoverCompletePeriods(t *testing.T) {

@@ -2067,10 +2067,12 @@ type GetStatsResponse struct {
 	SamplePeriod *durationpb.Duration       `protobuf:"bytes,3,opt,name=sample_period,json=samplePeriod,proto3" json:"sample_period,omitempty"`
 	// The 10 blockers with the most direct waiters, then with the longest wait.
 	Blockers []*GetStatsResponse_Blocker `protobuf:"bytes,4,rep,name=blockers,proto3" json:"blockers,omitempty"`
-	// The 10 blockers with the highest chain_length, if that is at least 2.
+	// The 10 blockers with the highest chain_length, if that is at least 2. None of them is waiting,
+	// except for a lock that the user may not see.
 	Roots []*GetStatsResponse_Blocker `protobuf:"bytes,5,rep,name=roots,proto3" json:"roots,omitempty"`
 	// Set if the search for blockers stopped after 8,192 locks and holders. It takes the longest
-	// queues first if the user has a role on the empty prefix, and otherwise goes by name.
+	// queues first if the user has a role on the empty prefix, and otherwise goes by name. A chain
+	// that it could not follow to its end has no entry in roots.
 	Truncated     bool `protobuf:"varint,6,opt,name=truncated,proto3" json:"truncated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3262,8 +3264,10 @@ type GetStatsResponse_Totals struct {
 	// The locks that have waiters.
 	ContendedLocks uint32 `protobuf:"varint,3,opt,name=contended_locks,json=contendedLocks,proto3" json:"contended_locks,omitempty"`
 	Waiters        uint32 `protobuf:"varint,4,opt,name=waiters,proto3" json:"waiters,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The longest time that a request has been queued so far. A lower bound if truncated is set.
+	LongestWait   *durationpb.Duration `protobuf:"bytes,5,opt,name=longest_wait,json=longestWait,proto3" json:"longest_wait,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetStatsResponse_Totals) Reset() {
@@ -3322,6 +3326,13 @@ func (x *GetStatsResponse_Totals) GetWaiters() uint32 {
 		return x.Waiters
 	}
 	return 0
+}
+
+func (x *GetStatsResponse_Totals) GetLongestWait() *durationpb.Duration {
+	if x != nil {
+		return x.LongestWait
+	}
+	return nil
 }
 
 // Sample describes the grants of one sample_period. An immediate grant has waited for 0 s.
@@ -3385,10 +3396,11 @@ func (x *GetStatsResponse_Sample) GetMaxWait() *durationpb.Duration {
 	return nil
 }
 
-// Blocker is a session that is among the first 10 holders of a lock with waiters.
+// Blocker is a session that is among the first 10 holders of a lock with waiters, or the minimum
+// hold on such a lock.
 type GetStatsResponse_Blocker struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The session, with the lease that has the longest queue.
+	// The session, with its lease on lock. Unset for a minimum hold.
 	Holder *Holder `protobuf:"bytes,1,opt,name=holder,proto3" json:"holder,omitempty"`
 	// The total length of the queues for its leases.
 	DirectWaiters uint32 `protobuf:"varint,2,opt,name=direct_waiters,json=directWaiters,proto3" json:"direct_waiters,omitempty"`
@@ -3399,7 +3411,11 @@ type GetStatsResponse_Blocker struct {
 	// The number of waiting sessions in the longest wait chain that ends here, or 0 if none does.
 	ChainLength uint32 `protobuf:"varint,5,opt,name=chain_length,json=chainLength,proto3" json:"chain_length,omitempty"`
 	// The session at the other end of that chain.
-	ChainStart    *SessionInfo `protobuf:"bytes,6,opt,name=chain_start,json=chainStart,proto3" json:"chain_start,omitempty"`
+	ChainStart *SessionInfo `protobuf:"bytes,6,opt,name=chain_start,json=chainStart,proto3" json:"chain_start,omitempty"`
+	// Of the locks that it blocks, the one with the longest queue.
+	Lock string `protobuf:"bytes,7,opt,name=lock,proto3" json:"lock,omitempty"`
+	// Set instead of holder for a minimum hold.
+	MinHold       *MinHold `protobuf:"bytes,8,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3472,6 +3488,20 @@ func (x *GetStatsResponse_Blocker) GetChainLength() uint32 {
 func (x *GetStatsResponse_Blocker) GetChainStart() *SessionInfo {
 	if x != nil {
 		return x.ChainStart
+	}
+	return nil
+}
+
+func (x *GetStatsResponse_Blocker) GetLock() string {
+	if x != nil {
+		return x.Lock
+	}
+	return ""
+}
+
+func (x *GetStatsResponse_Blocker) GetMinHold() *MinHold {
+	if x != nil {
+		return x.MinHold
 	}
 	return nil
 }
@@ -3682,24 +3712,25 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\tdeadlocks\x18\x01 \x03(\v2\x11.lkactor.v1.EventR\tdeadlocks\x12-\n" +
 	"\bexpiries\x18\x02 \x03(\v2\x11.lkactor.v1.EventR\bexpiries\x12:\n" +
 	"\x0frejected_writes\x18\x03 \x03(\v2\x11.lkactor.v1.EventR\x0erejectedWrites\"\x11\n" +
-	"\x0fGetStatsRequest\"\x9f\a\n" +
+	"\x0fGetStatsRequest\"\xa1\b\n" +
 	"\x10GetStatsResponse\x12;\n" +
 	"\x06totals\x18\x01 \x01(\v2#.lkactor.v1.GetStatsResponse.TotalsR\x06totals\x12=\n" +
 	"\asamples\x18\x02 \x03(\v2#.lkactor.v1.GetStatsResponse.SampleR\asamples\x12>\n" +
 	"\rsample_period\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\fsamplePeriod\x12@\n" +
 	"\bblockers\x18\x04 \x03(\v2$.lkactor.v1.GetStatsResponse.BlockerR\bblockers\x12:\n" +
 	"\x05roots\x18\x05 \x03(\v2$.lkactor.v1.GetStatsResponse.BlockerR\x05roots\x12\x1c\n" +
-	"\ttruncated\x18\x06 \x01(\bR\ttruncated\x1a\x86\x01\n" +
+	"\ttruncated\x18\x06 \x01(\bR\ttruncated\x1a\xc4\x01\n" +
 	"\x06Totals\x12\x1a\n" +
 	"\bsessions\x18\x01 \x01(\rR\bsessions\x12\x1d\n" +
 	"\n" +
 	"held_locks\x18\x02 \x01(\rR\theldLocks\x12'\n" +
 	"\x0fcontended_locks\x18\x03 \x01(\rR\x0econtendedLocks\x12\x18\n" +
-	"\awaiters\x18\x04 \x01(\rR\awaiters\x1a\x8e\x01\n" +
+	"\awaiters\x18\x04 \x01(\rR\awaiters\x12<\n" +
+	"\flongest_wait\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\vlongestWait\x1a\x8e\x01\n" +
 	"\x06Sample\x12\x16\n" +
 	"\x06grants\x18\x01 \x01(\rR\x06grants\x126\n" +
 	"\tmean_wait\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\bmeanWait\x124\n" +
-	"\bmax_wait\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\amaxWait\x1a\x98\x02\n" +
+	"\bmax_wait\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\amaxWait\x1a\xdc\x02\n" +
 	"\aBlocker\x12*\n" +
 	"\x06holder\x18\x01 \x01(\v2\x12.lkactor.v1.HolderR\x06holder\x12%\n" +
 	"\x0edirect_waiters\x18\x02 \x01(\rR\rdirectWaiters\x12<\n" +
@@ -3708,7 +3739,9 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"waitingFor\x12!\n" +
 	"\fchain_length\x18\x05 \x01(\rR\vchainLength\x128\n" +
 	"\vchain_start\x18\x06 \x01(\v2\x17.lkactor.v1.SessionInfoR\n" +
-	"chainStart\"\x10\n" +
+	"chainStart\x12\x12\n" +
+	"\x04lock\x18\a \x01(\tR\x04lock\x12.\n" +
+	"\bmin_hold\x18\b \x01(\v2\x13.lkactor.v1.MinHoldR\aminHold\"\x10\n" +
 	"\x0eGetUserRequest\"\x9d\x01\n" +
 	"\x0fGetUserResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12<\n" +
@@ -3979,59 +4012,61 @@ var file_lkactor_v1_lock_proto_depIdxs = []int32{
 	35,  // 77: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
 	67,  // 78: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
 	58,  // 79: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
-	51,  // 80: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
-	51,  // 81: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
-	55,  // 82: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
-	51,  // 83: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
-	68,  // 84: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
-	43,  // 85: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
-	0,   // 86: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
-	2,   // 87: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
-	4,   // 88: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
-	6,   // 89: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
-	8,   // 90: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
-	10,  // 91: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
-	12,  // 92: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
-	14,  // 93: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
-	16,  // 94: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
-	18,  // 95: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
-	20,  // 96: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
-	22,  // 97: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
-	24,  // 98: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
-	26,  // 99: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
-	28,  // 100: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
-	30,  // 101: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
-	32,  // 102: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
-	34,  // 103: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
-	36,  // 104: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
-	38,  // 105: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
-	40,  // 106: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
-	1,   // 107: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
-	3,   // 108: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
-	5,   // 109: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
-	7,   // 110: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
-	9,   // 111: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
-	11,  // 112: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
-	13,  // 113: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
-	15,  // 114: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
-	17,  // 115: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
-	19,  // 116: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
-	21,  // 117: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
-	23,  // 118: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
-	25,  // 119: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
-	27,  // 120: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
-	29,  // 121: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
-	31,  // 122: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
-	33,  // 123: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
-	35,  // 124: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
-	37,  // 125: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
-	39,  // 126: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
-	41,  // 127: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
-	107, // [107:128] is the sub-list for method output_type
-	86,  // [86:107] is the sub-list for method input_type
-	86,  // [86:86] is the sub-list for extension type_name
-	86,  // [86:86] is the sub-list for extension extendee
-	0,   // [0:86] is the sub-list for field type_name
+	51,  // 80: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
+	51,  // 81: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
+	51,  // 82: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
+	55,  // 83: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
+	51,  // 84: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
+	68,  // 85: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
+	56,  // 86: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
+	43,  // 87: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
+	0,   // 88: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
+	2,   // 89: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
+	4,   // 90: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
+	6,   // 91: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
+	8,   // 92: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
+	10,  // 93: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
+	12,  // 94: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
+	14,  // 95: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
+	16,  // 96: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
+	18,  // 97: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
+	20,  // 98: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
+	22,  // 99: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
+	24,  // 100: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
+	26,  // 101: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
+	28,  // 102: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
+	30,  // 103: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
+	32,  // 104: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
+	34,  // 105: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
+	36,  // 106: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
+	38,  // 107: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
+	40,  // 108: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
+	1,   // 109: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
+	3,   // 110: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
+	5,   // 111: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
+	7,   // 112: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
+	9,   // 113: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
+	11,  // 114: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
+	13,  // 115: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
+	15,  // 116: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
+	17,  // 117: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
+	19,  // 118: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
+	21,  // 119: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
+	23,  // 120: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
+	25,  // 121: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
+	27,  // 122: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
+	29,  // 123: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
+	31,  // 124: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
+	33,  // 125: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
+	35,  // 126: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
+	37,  // 127: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
+	39,  // 128: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
+	41,  // 129: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
+	109, // [109:130] is the sub-list for method output_type
+	88,  // [88:109] is the sub-list for method input_type
+	88,  // [88:88] is the sub-list for extension type_name
+	88,  // [88:88] is the sub-list for extension extendee
+	0,   // [0:88] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_lock_proto_init() }

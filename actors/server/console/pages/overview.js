@@ -4,7 +4,7 @@ import { duration, number, percent, seconds } from "../format.js";
 import { href } from "../route.js";
 import { chart } from "../ui/chart.js";
 import { clusterCard } from "../ui/cluster.js";
-import { badge, card, columns, heading, muted, note, table, tiles } from "../ui/components.js";
+import { badge, card, columns, heading, muted, none, note, table, tiles } from "../ui/components.js";
 import { host, lockLink, sessionLink } from "../ui/names.js";
 import { allProblems, problemList } from "../ui/problems.js";
 import { firstLock } from "../ui/states.js";
@@ -34,19 +34,24 @@ export function view(app, { stats, problems, inUse }) {
   return [
     heading("Overview", { status: !stats.totals && muted("Totals and charts require a role on the empty prefix.") }),
     stats.totals && [
-      totalTiles(stats.totals),
+      totalTiles(stats),
       h("div", { class: "thirds", key: "thirds" }, charts(stats), clusterCard(app.cluster)),
     ],
-    columns(inUse ? [stats.roots.length > 0 && chainsCard(stats), blockersCard(stats)] : empty, problemsCard),
+    columns(inUse ? [chainsCard(stats), blockersCard(stats)] : empty, problemsCard),
   ];
 }
 
-const totalTiles = (totals) =>
+const totalTiles = ({ totals, truncated }) =>
   tiles([
     { label: "Sessions", value: number(totals.sessions), href: href("sessions") },
     { label: "Held locks", value: number(totals.heldLocks), href: href("locks") },
     { label: "Contended locks", value: number(totals.contendedLocks), href: href("locks", { contended: "1" }) },
-    { label: "Waiters", value: number(totals.waiters), href: href("locks", { contended: "1" }) },
+    {
+      label: "Waiters",
+      value: number(totals.waiters),
+      remark: totals.waiters > 0 && `longest ${truncated ? "≥ " : ""}${duration(totals.longestWait)}`,
+      href: href("locks", { contended: "1" }),
+    },
   ]);
 
 function charts({ samples, samplePeriod }) {
@@ -70,22 +75,40 @@ function charts({ samples, samplePeriod }) {
       chart(rates, { period, format: perSecond }),
     ),
     card(
-      "Wait time",
+      "Wait of granted requests",
       figure(duration(waited / (grants || 1)), "mean over"),
       chart(waits, { period, format: duration, scale, caption: "longest and mean, log scale" }),
     ),
   ];
 }
 
-const blockerKey = ({ holder }) => holder.session.id;
+const blockerKey = ({ holder, lock }) => holder?.session.id ?? `hold ${lock}`;
 
-const blockerColumns = (title) => [
-  [title, ({ holder, waitingFor }) => [sessionLink(holder.session), waitingFor && [" ", badge("waiting", "waiting")]]],
-  ["Host", ({ holder }) => host(holder.session)],
-  ["Holds", ({ holder }) => lockLink(holder.lease.lock)],
-];
+const blockerLink = ({ holder, minHold }) => sessionLink((holder ?? minHold).session);
 
-function chainsCard({ roots }) {
+const blockerName = (blocker) =>
+  blocker.minHold
+    ? [badge("neutral", "minimum hold"), muted(" of "), blockerLink(blocker)]
+    : [blockerLink(blocker), blocker.waitingFor && [" ", badge("waiting", "waiting")]];
+
+const blockerHost = ({ holder, minHold }) => host((holder ?? minHold).session);
+
+const blockerLock = ({ lock }) => lockLink(lock);
+
+const truncationNote = () =>
+  note(
+    "Too many locks are contended to examine them all, so this list is incomplete. Search for a stuck job or run ",
+    h("code", {}, "lkactor why"),
+    ".",
+  );
+
+function chainsCard({ roots, truncated }) {
+  if (!roots.length && !truncated) return false;
+  // A root that waits is only the last session that the user may see.
+  const who = (root) =>
+    root.waitingFor ? [muted("Outside your prefixes, via "), blockerLink(root)] : blockerName(root);
+  const unlessHidden = (cell) => (root) => (root.waitingFor ? none() : cell(root));
+  const heldFor = ({ holder, minHold }) => (holder ? duration(holder.heldFor) : `${duration(minHold.remaining)} more`);
   const chain = ({ chainLength, chainStart }) => {
     const dots = Array.from({ length: Math.min(chainLength, maxChainDots) + 1 }, () => h("i", {}));
     const target = href("session", { id: chainStart.id });
@@ -94,16 +117,20 @@ function chainsCard({ roots }) {
   return card(
     "Longest wait chains",
     null,
-    table(roots, blockerKey, [
-      ...blockerColumns("Root blocker"),
-      ["Held for", ({ holder }) => duration(holder.heldFor), "number"],
-      ["Chain", chain, "number"],
-    ]),
+    roots.length > 0 &&
+      table(roots, blockerKey, [
+        ["Root blocker", who],
+        ["Host", unlessHidden(blockerHost)],
+        ["Holds", unlessHidden(blockerLock)],
+        ["Held for", unlessHidden(heldFor), "number"],
+        ["Chain", chain, "number"],
+      ]),
+    truncated && truncationNote(),
   );
 }
 
 function blockersCard({ blockers, truncated }) {
-  if (!blockers.length) return card("Top blockers", null, note("No session is waiting for another."));
+  if (!blockers.length) return card("Top blockers", null, note("No session is waiting."));
   const waiters = ({ directWaiters }) => {
     const fill = h("span", { style: { width: percent(directWaiters / blockers[0].directWaiters) } });
     return h("span", { class: "share" }, h("span", { class: "meter" }, fill), number(directWaiters));
@@ -112,10 +139,12 @@ function blockersCard({ blockers, truncated }) {
     "Top blockers",
     "By direct waiters",
     table(blockers, blockerKey, [
-      ...blockerColumns("Session"),
+      ["Session", blockerName],
+      ["Host", blockerHost],
+      ["Holds", blockerLock],
       ["Longest wait", ({ longestWait }) => duration(longestWait), "number"],
       ["Waiters", waiters, "number"],
     ]),
-    truncated && note("Too many locks are contended to examine them all. Search for a stuck job to see its chain."),
+    truncated && truncationNote(),
   );
 }

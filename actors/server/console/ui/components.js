@@ -69,13 +69,18 @@ export const facts = (pairs) =>
     pairs.filter(Boolean).map(([term, value]) => h("div", {}, h("dt", {}, term), h("dd", {}, value))),
   );
 
-/** Returns a row of large figures. Each is {label, value, href}, where href is optional. */
+/** Returns a row of large figures. Each is {label, value, remark, href}, where the last two are optional. */
 export const tiles = (items) =>
   h(
     "div",
     { class: "tiles", key: "tiles" },
-    items.map(({ label, value, href }) =>
-      h(href ? "a" : "div", { class: "tile", href }, h("span", {}, label), h("strong", {}, value)),
+    items.map(({ label, value, remark, href }) =>
+      h(
+        href ? "a" : "div",
+        { class: "tile", href },
+        h("span", {}, label),
+        h("div", {}, h("strong", {}, value), remark && [" ", h("span", {}, remark)]),
+      ),
     ),
   );
 

@@ -72,7 +72,7 @@ func TestConsoleBranchesAndRedaction(t *testing.T) {
 	p.wantCount(".graph .root", 0)
 	p.wantText(".graph", "reader-1", "(redacted)")
 	p.visit("#/")
-	p.awaitText("[data-key='Longest wait chains']", "reader-1 waiting")
+	p.awaitText("[data-key='Longest wait chains']", "Outside your prefixes, via reader-1 – –")
 	p.screenshot("overview-team")
 	p.click("a", "Show the cycle")
 	p.awaitText(".graph", "team/L held by older")

@@ -1,0 +1,51 @@
+package browsertest
+
+import (
+	"fmt"
+	"testing"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+const chainsCard = "[data-key='Longest wait chains']"
+
+func sharedRequest(lock string) *pb.AcquireRequest {
+	return &pb.AcquireRequest{Lock: lock, Mode: pb.Mode_MODE_SHARED}
+}
+
+func TestConsoleTruncatedOverview(t *testing.T) {
+	t.Parallel()
+	history := new(past)
+	history.addChain()
+	for i := range 10 {
+		reader := history.job(90, fmt.Sprint("reader-", i), "h")
+		for lock := range 800 {
+			reader.request(90, sharedRequest(fmt.Sprint("busy/", lock)))
+		}
+	}
+	for lock := range 800 {
+		history.job(80, fmt.Sprint("writer-", lock), "h", fmt.Sprint("busy/", lock))
+	}
+	p := openConsole(t, history.serve(t, server.Config{}).url, "")
+	p.awaitText(chainsCard, "this list is incomplete")
+	p.wantText(".tiles", "longest ≥ 1m")
+	p.screenshot("overview-truncated")
+}
+
+// The scenarios share a tab, because opening one takes longer than any of them.
+func TestConsoleBlamesTheRightJob(t *testing.T) {
+	t.Parallel()
+	history := new(past)
+	history.job(900, "cron", "h").request(900, &pb.AcquireRequest{Lock: "cron", MinHold: durationpb.New(pastLength)}).close(890)
+	history.job(880, "after-cron", "h", "report", "cron")
+	history.job(870, "after-report", "h", "report")
+	s := history.serve(t, server.Config{Authenticate: byRole})
+	p := openConsole(t, s.url, "")
+	p.signIn("admin")
+
+	p.awaitText(chainsCard, "minimum hold of cron h cron")
+	p.screenshot("overview-min-hold")
+}
