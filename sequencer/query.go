@@ -3,6 +3,7 @@ package sequencer
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -96,13 +97,18 @@ func (v view) getSession(req *pb.GetSessionRequest) *pb.Response {
 		return err.Response()
 	}
 	resp := &pb.GetSessionResponse{Session: v.session(c, math.MaxInt), Revision: v.revision()}
-	p := page[*pb.Lock]{limit: maxSummaryItems}
+	var queues []queueKey
 	for _, held := range resp.Session.Leases {
-		if l := v.m.peekLock(held.Lock); l.NumWaiters() > 0 && !p.full() {
-			p.add(v.lock(l, maxSummaryItems))
+		if n := v.m.peekLock(held.Lock).NumWaiters(); n > 0 {
+			queues = append(queues, queueKey{n, held.Lock})
 		}
 	}
-	resp.Contended = p.items
+	slices.SortStableFunc(queues, func(a, b queueKey) int { return b.waiters - a.waiters })
+	p := page[*pb.Lock]{limit: maxSummaryItems}
+	for i := 0; i < len(queues) && !p.full(); i++ {
+		p.add(v.lock(v.m.peekLock(queues[i].lock), maxSummaryItems))
+	}
+	resp.Contended, resp.ContendedCount = p.items, uint32(len(queues))
 	return &pb.Response{Result: &pb.Response_GetSession{GetSession: resp}}
 }
 

@@ -1334,10 +1334,13 @@ type GetSessionResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Session  *Session               `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
 	Revision uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	// The first 10 locks that the session holds and others are waiting for, in name order.
-	Contended     []*Lock `protobuf:"bytes,3,rep,name=contended,proto3" json:"contended,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The locks that the session holds and others are waiting for, longest queue first and then in
+	// name order. At most 10, or fewer if they are large.
+	Contended []*Lock `protobuf:"bytes,3,rep,name=contended,proto3" json:"contended,omitempty"`
+	// The number of such locks, including those that were left out.
+	ContendedCount uint32 `protobuf:"varint,4,opt,name=contended_count,json=contendedCount,proto3" json:"contended_count,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GetSessionResponse) Reset() {
@@ -1389,6 +1392,13 @@ func (x *GetSessionResponse) GetContended() []*Lock {
 		return x.Contended
 	}
 	return nil
+}
+
+func (x *GetSessionResponse) GetContendedCount() uint32 {
+	if x != nil {
+		return x.ContendedCount
+	}
+	return 0
 }
 
 type ListLocksRequest struct {
@@ -3657,11 +3667,12 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\btimeline\x18\x03 \x03(\v2\x14.lkactor.v1.IntervalR\btimeline\"2\n" +
 	"\x11GetSessionRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"\x8f\x01\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\"\xb8\x01\n" +
 	"\x12GetSessionResponse\x12-\n" +
 	"\asession\x18\x01 \x01(\v2\x13.lkactor.v1.SessionR\asession\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12.\n" +
-	"\tcontended\x18\x03 \x03(\v2\x10.lkactor.v1.LockR\tcontended\"}\n" +
+	"\tcontended\x18\x03 \x03(\v2\x10.lkactor.v1.LockR\tcontended\x12'\n" +
+	"\x0fcontended_count\x18\x04 \x01(\rR\x0econtendedCount\"}\n" +
 	"\x10ListLocksRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x16\n" +

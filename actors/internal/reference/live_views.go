@@ -30,9 +30,11 @@ func (m *Live) getSession(req *pb.GetSessionRequest) *pb.Response {
 	resp := &pb.GetSessionResponse{Session: m.describeSession(s)}
 	for _, l := range resp.Session.Leases {
 		if len(onLock(m.queue, l.Lock)) > 0 {
-			resp.Contended = first(append(resp.Contended, m.describeLock(l.Lock, maxSummary)), maxSummary)
+			resp.Contended = append(resp.Contended, m.describeLock(l.Lock, maxSummary))
 		}
 	}
+	slices.SortStableFunc(resp.Contended, func(a, b *pb.Lock) int { return int(b.WaiterCount) - int(a.WaiterCount) })
+	resp.Contended, resp.ContendedCount = first(resp.Contended, maxSummary), uint32(len(resp.Contended))
 	return &pb.Response{Result: &pb.Response_GetSession{GetSession: resp}}
 }
 

@@ -3,7 +3,7 @@ import { h } from "../dom.js";
 import { duration, enumText, number } from "../format.js";
 import { href } from "../route.js";
 import { chainGraph, rootCallout } from "../ui/chain.js";
-import { badge, card, columns, facts, heading, none, note, table } from "../ui/components.js";
+import { badge, card, columns, facts, heading, muted, none, note, table } from "../ui/components.js";
 import { pageSize, pager, revokedMark, sessionState } from "../ui/lists.js";
 import { fullName, host, lockLink, name } from "../ui/names.js";
 import { allProblems, problemList } from "../ui/problems.js";
@@ -25,7 +25,7 @@ export async function load({ id: sessionId }) {
   return { ...(chain && state), chain, problems: allProblems(problems) };
 }
 
-export function view(app, { session, contended, chain, problems }) {
+export function view(app, { session, contended, contendedCount, chain, problems }) {
   const problemsCard = problems.length > 0 && card("Recent problems", null, problemList(problems, []));
   if (!session) {
     const text = h("p", {}, "It was closed, has expired or never existed.");
@@ -44,7 +44,7 @@ export function view(app, { session, contended, chain, problems }) {
     }),
     isWaiting && rootCallout(app, chain),
     columns(
-      [card("Wait chain", null, graph), session.leaseCount > 0 && leasesCard(app, session, contended)],
+      [card("Wait chain", null, graph), session.leaseCount > 0 && leasesCard(app, session, contended, contendedCount)],
       [detailsCard(session), metadataCard(session.info), problemsCard],
     ),
   ];
@@ -71,9 +71,11 @@ function metadataCard({ metadata }) {
 }
 
 // GetSession returns all leases, so the cursor is an index. Those with waiters come first.
-function leasesCard(app, { info, leases }, contended) {
+function leasesCard(app, { info, leases }, contended, contendedCount) {
   const queues = new Map(contended.map((lock) => [lock.name, lock.waiterCount]));
   const waiters = (lease) => queues.get(lease.lock) ?? 0;
+  const unlisted = contendedCount - contended.length;
+  const unknown = () => (unlisted > 0 ? muted(`≤ ${number(contended.at(-1).waiterCount)}`) : none());
   const start = Number(app.params.cursor) || 0;
   const shown = leases.toSorted((a, b) => waiters(b) - waiters(a)).slice(start, start + pageSize);
   const revoke = (lease) => revokeLeaseButton(app, { session: info, lease });
@@ -85,9 +87,10 @@ function leasesCard(app, { info, leases }, contended) {
       ["Mode", ({ mode, slot }) => (slot === undefined ? enumText(mode) : `semaphore slot ${slot}`), "fit"],
       ["Token", (lease) => lease.token, "number"],
       ["Expires in", (lease) => duration(lease.remaining), "number"],
-      ["Queue", (lease) => (waiters(lease) > 0 ? badge("waiting", number(waiters(lease))) : none()), "number"],
+      ["Queue", (lease) => (waiters(lease) > 0 ? badge("waiting", number(waiters(lease))) : unknown()), "number"],
       shown.some((lease) => isAdmin(app.user, lease.lock)) && ["Action", revoke, "number action"],
     ]),
+    unlisted > 0 && note(`Showing the ${contended.length} longest queues, and omitting ${number(unlisted)} more.`),
     pager("session", app.params, start + pageSize < leases.length && String(start + pageSize)),
   );
 }

@@ -77,7 +77,7 @@ export function chainGraph(self, contended, { links }) {
   };
 
   let ownLease;
-  for (const lock of contended.toSorted((a, b) => b.waiterCount - a.waiterCount).slice(0, maxBranches)) {
+  for (const lock of contended.slice(0, maxBranches)) {
     const [{ session, waitedFor }] = lock.waiters;
     const id = `queue ${lock.name}`;
     const single = sessionNode(session, { detail: `waiting ${duration(waitedFor)}` });

@@ -42,10 +42,24 @@ func TestConsoleBlamesTheRightJob(t *testing.T) {
 	history.job(900, "cron", "h").request(900, &pb.AcquireRequest{Lock: "cron", MinHold: durationpb.New(pastLength)}).close(890)
 	history.job(880, "after-cron", "h", "report", "cron")
 	history.job(870, "after-report", "h", "report")
+
+	many := history.job(800, "many", "h")
+	for i := range 12 {
+		many.acquire(800, fmt.Sprintf("queue/%02d", i))
+	}
+	for i := range 41 {
+		history.job(790, fmt.Sprint("queued-", i), "h", fmt.Sprintf("queue/%02d", min(i, 11)))
+	}
 	s := history.serve(t, server.Config{Authenticate: byRole})
 	p := openConsole(t, s.url, "")
 	p.signIn("admin")
 
 	p.awaitText(chainsCard, "minimum hold of cron h cron")
 	p.screenshot("overview-min-hold")
+
+	// The longest queue is the last by name.
+	p.visit(sessionPage("many", "h"))
+	p.awaitText("[data-key='queue/11'] .badge", "30")
+	p.wantText("[data-key=Leases]", "≤ 1", "omitting 2 more")
+	p.screenshot("session-many-queues")
 }
