@@ -183,11 +183,11 @@ func (v view) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
 		if seen[c] || c.Waiting() == "" {
 			continue
 		}
-		if p.full() {
-			resp.Truncated = true
-			break
-		}
 		seen[c] = true
+		if p.full() {
+			resp.Truncated, resp.ContinuesAt = true, append(resp.ContinuesAt, queue[0])
+			continue
+		}
 		if !v.sees(c.Waiting()) {
 			waiter := &pb.Waiter{Session: clientToProto(c.id)}
 			p.add(&pb.GetWaitChainResponse_Link{Waiter: waiter, Lock: &pb.Lock{Name: access.Redacted}})

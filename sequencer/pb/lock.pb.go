@@ -1706,8 +1706,11 @@ type GetWaitChainResponse struct {
 	// themselves. Empty if the session is not waiting. At most 100 links.
 	Links []*GetWaitChainResponse_Link `protobuf:"bytes,1,rep,name=links,proto3" json:"links,omitempty"`
 	// Set if holders or links were left out.
-	Truncated     bool   `protobuf:"varint,2,opt,name=truncated,proto3" json:"truncated,omitempty"`
-	Revision      uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	Truncated bool   `protobuf:"varint,2,opt,name=truncated,proto3" json:"truncated,omitempty"`
+	Revision  uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The IDs of the listed holders that are waiting, but whose links were left out. Call
+	// GetWaitChain for them to continue. Any other listed holder without a link is a root blocker.
+	ContinuesAt   []string `protobuf:"bytes,4,rep,name=continues_at,json=continuesAt,proto3" json:"continues_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1761,6 +1764,13 @@ func (x *GetWaitChainResponse) GetRevision() uint64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *GetWaitChainResponse) GetContinuesAt() []string {
+	if x != nil {
+		return x.ContinuesAt
+	}
+	return nil
 }
 
 type ListEventsRequest struct {
@@ -3694,11 +3704,12 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\brevision\x18\x03 \x01(\x04R\brevision\"4\n" +
 	"\x13GetWaitChainRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"\xe7\x01\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\"\x8a\x02\n" +
 	"\x14GetWaitChainResponse\x12;\n" +
 	"\x05links\x18\x01 \x03(\v2%.lkactor.v1.GetWaitChainResponse.LinkR\x05links\x12\x1c\n" +
 	"\ttruncated\x18\x02 \x01(\bR\ttruncated\x12\x1a\n" +
-	"\brevision\x18\x03 \x01(\x04R\brevision\x1aX\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\x12!\n" +
+	"\fcontinues_at\x18\x04 \x03(\tR\vcontinuesAt\x1aX\n" +
 	"\x04Link\x12*\n" +
 	"\x06waiter\x18\x01 \x01(\v2\x12.lkactor.v1.WaiterR\x06waiter\x12$\n" +
 	"\x04lock\x18\x02 \x01(\v2\x10.lkactor.v1.LockR\x04lock\"\xe4\x01\n" +

@@ -67,7 +67,7 @@ func (m *Live) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
 		return reject(pb.Reason_REASON_SESSION_NOT_FOUND)
 	}
 	chain := ownedBy(m.queue, s)
-	for i := 0; i < len(chain); i++ {
+	for i := 0; i < min(len(chain), maxLinks); i++ {
 		for _, h := range first(onLock(m.leases, chain[i].lock), maxSummary) {
 			if h.session.waiting() && !slices.Contains(chain, h.session.last) {
 				chain = append(chain, h.session.last)
@@ -80,6 +80,9 @@ func (m *Live) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
 		lock := m.describeLock(c.lock, maxSummary)
 		resp.Links = append(resp.Links, &pb.GetWaitChainResponse_Link{Waiter: m.describeWaiter(c), Lock: lock})
 		resp.Truncated = resp.Truncated || lock.HolderCount > maxSummary
+	}
+	for _, c := range chain[len(resp.Links):] {
+		resp.ContinuesAt = append(resp.ContinuesAt, c.session.info.Id)
 	}
 	return &pb.Response{Result: &pb.Response_GetWaitChain{GetWaitChain: resp}}
 }

@@ -1,4 +1,5 @@
 // Interprets a GetWaitChain response. A root blocker is a holder in the chain that is not waiting itself.
+// The holders in continuesAt are waiting, although the response has no link for them.
 
 import { h } from "../dom.js";
 import { count, duration, number } from "../format.js";
@@ -17,8 +18,12 @@ const waitersOf = (links) => new Map(links.map(({ waiter }) => [waiter.session.i
 const locksOf = (links) => [...new Map(links.map(({ lock }) => [lock.name, lock])).values()];
 
 /** Returns the callout that says what a chain is ultimately waiting for, starting with the most distant cause. */
-export function rootCallout(app, { links, truncated }) {
+export function rootCallout(app, { links, continuesAt }) {
   const waiters = waitersOf(links);
+  const describe = (holder) =>
+    continuesAt.includes(holder.session.id)
+      ? { text: ["The chain continues at ", sessionOnHost(holder.session), ", which is waiting too."] }
+      : describeRoot(app, holder);
   const causes = locksOf(links)
     .reverse()
     .flatMap((lock) => {
@@ -28,9 +33,10 @@ export function rootCallout(app, { links, truncated }) {
         const text = [lockLink(lock.name), ` is under a minimum hold for another ${duration(lock.minHold.remaining)}.`];
         return [{ text }];
       }
-      return lock.holders.filter(({ session }) => !waiters.has(session.id)).map((holder) => describeRoot(app, holder));
+      return lock.holders.filter(({ session }) => !waiters.has(session.id)).map(describe);
     });
   const more = causes.length - maxRoots;
+  const hasUnlistedHolders = links.some(({ lock }) => lock.holderCount > lock.holders.length);
   return h(
     "section",
     { class: "callout bad", key: "roots" },
@@ -43,7 +49,8 @@ export function rootCallout(app, { links, truncated }) {
         .slice(0, maxRoots)
         .map(({ key, text, action }) => h("div", { class: "cause", key }, h("p", {}, text), action)),
       more > 0 && h("p", {}, `And ${number(more)} more.`),
-      truncated && h("p", {}, "The chain is too large to follow completely, so these may be waiting for others."),
+      hasUnlistedHolders &&
+        h("p", {}, "A shared lock has too many holders to follow, so there may be other root blockers."),
     ),
   );
 }
@@ -59,7 +66,7 @@ function describeRoot(app, holder) {
 }
 
 /** Returns the graph from the direct waiters of a session, through that session, down to its root blockers. */
-export function chainGraph(self, contended, { links }) {
+export function chainGraph(self, contended, { links, continuesAt }) {
   const waiters = waitersOf(links);
   const nodes = new Map();
   const edges = [];
@@ -67,6 +74,10 @@ export function chainGraph(self, contended, { links }) {
   const toLock = (lock, text) => h("a", { href: href("lock", { name: lock.name }) }, text);
 
   const addSession = (session, holder) => {
+    if (continuesAt.includes(session.id)) {
+      nodes.set(session.id, sessionNode(session, { via: "held by", detail: "waiting", tag: "Chain continues" }));
+      return;
+    }
     const waiter = waiters.get(session.id);
     const isSelf = session.id === self.id;
     const detail = waiter
@@ -92,7 +103,7 @@ export function chainGraph(self, contended, { links }) {
   for (const lock of locksOf(links)) {
     nodes.set(lockID(lock), lockNode(lock.name));
     // Holders that wait are always drawn, because the chain continues through them.
-    const isWaiting = ({ session }) => waiters.has(session.id);
+    const isWaiting = ({ session }) => waiters.has(session.id) || continuesAt.includes(session.id);
     const quota = lock.holderCount > maxBranches ? maxBranches - 1 : maxBranches;
     const drawn = lock.holders
       .toSorted((a, b) => isWaiting(b) - isWaiting(a))

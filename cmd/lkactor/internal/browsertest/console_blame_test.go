@@ -50,6 +50,11 @@ func TestConsoleBlamesTheRightJob(t *testing.T) {
 	for i := range 41 {
 		history.job(790, fmt.Sprint("queued-", i), "h", fmt.Sprintf("queue/%02d", min(i, 11)))
 	}
+
+	history.job(700, "deep-0", "h", "deep/0")
+	for i := 1; i <= 120; i++ {
+		history.job(700, fmt.Sprint("deep-", i), "h", fmt.Sprint("deep/", i), fmt.Sprint("deep/", i-1))
+	}
 	s := history.serve(t, server.Config{Authenticate: byRole})
 	p := openConsole(t, s.url, "")
 	p.signIn("admin")
@@ -62,4 +67,12 @@ func TestConsoleBlamesTheRightJob(t *testing.T) {
 	p.awaitText("[data-key='queue/11'] .badge", "30")
 	p.wantText("[data-key=Leases]", "≤ 1", "omitting 2 more")
 	p.screenshot("session-many-queues")
+
+	// The chain is longer than one response.
+	p.visit(sessionPage("deep-120", "h"))
+	p.awaitText(".callout", "The chain continues at deep-20 on h")
+	p.wantCount(".callout button, .graph .root", 0)
+	p.screenshot("session-continues")
+	p.click(".callout a", "deep-20")
+	p.awaitText(".callout", "deep-0 on h has held deep/0")
 }
