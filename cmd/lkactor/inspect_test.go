@@ -3,8 +3,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"net/http"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -13,6 +15,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
 
 // openSession opens a session on the given host that holds the given locks.
@@ -80,6 +83,51 @@ func TestWhyFindsTheRootBlockerAmongManyLocks(t *testing.T) {
 	sh.run("lkactor why link-8", 0, `^blocked by culprit@host-17, which holds step/0 `)
 	sh.run("lkactor why step/0", 0, `^blocked by culprit@host-17, which holds step/0 `)
 	sh.run("lkactor why link-8 --json", 0, `^\{"blocker":\{"lock":"step/0".*"locks":\{"step/0":.*"step/7":.*\n$`)
+}
+
+func TestWhyFollowsLongChainsAndQueues(t *testing.T) {
+	sh, address := newServer(t)
+	c := dial(t, client.Config{Endpoints: []string{address}})
+	openSession(t, c, "culprit", "h", "step/0")
+	for range 1000 { // GetLock lists no more, so link-1 is not among the waiters
+		enqueue(t, openSession(t, c, "early", "h"), "step/0")
+	}
+	for i := 1; i <= 120; i++ {
+		enqueue(t, openSession(t, c, fmt.Sprint("link-", i), "h", fmt.Sprint("step/", i)), fmt.Sprint("step/", i-1))
+	}
+	sh.run("lkactor why link-120", 0, `^blocked by culprit@h, which holds step/0 `)
+	sh.run("lkactor why step/119", 0, `^blocked by culprit@h, which holds step/0 `)
+	sh.run("lkactor why", 0, `^BLOCKED.*\n\d+ +culprit .*\n$`)
+}
+
+// The command and the console's overview find the roots independently.
+func TestWhyAgreesWithGetStats(t *testing.T) {
+	sh, address := newServer(t)
+	c := dial(t, client.Config{Endpoints: []string{address}})
+	openSession(t, c, "culprit", "h", "chain/0")
+	cron := openSession(t, c, "cron", "h")
+	hold, err := cron.Acquire(t.Context(), "hold/0", client.MinHold(time.Hour))
+	check(t, err)
+	check(t, hold.Release(t.Context()))
+	for prefix, length := range map[string]int{"chain/": 3, "hold/": 2} {
+		for i := range length {
+			enqueue(t, openSession(t, c, "link", "h", fmt.Sprint(prefix, i+1)), fmt.Sprint(prefix, i))
+		}
+	}
+	enqueue(t, cron, "chain/3") // does not join the two chains
+
+	stats, err := pbconnect.NewLockServiceClient(http.DefaultClient, "http://"+address).GetStats(t.Context(), new(pb.GetStatsRequest))
+	check(t, err)
+	if len(stats.Roots) != 2 {
+		t.Fatalf("got roots %v, want 2", stats.Roots)
+	}
+	var want string
+	for _, root := range stats.Roots {
+		session := cmp.Or(root.Holder.GetSession(), root.MinHold.GetSession())
+		want += fmt.Sprintf(`\{"blocked":%d,"lock":%q,"minHold":%t,"session":\{"id":%q.*\n`,
+			root.ChainLength, root.Lock, root.MinHold != nil, session.Id)
+	}
+	sh.run("lkactor why --json", 0, "^"+want+"$")
 }
 
 func TestWatch(t *testing.T) {

@@ -50,6 +50,7 @@ func TestCommandsWithPrefixRole(t *testing.T) {
 	sh.env = append(sh.env, "LKACTOR_API_KEY_FILE=team")
 	label := sh.run("lkactor why report", 0, `(loader@\S+) is waiting for a lock outside your prefixes`)
 	sh.run("lkactor why "+label, 0, "^loader@")
+	sh.run("lkactor why a/1", 0, "^a/1 is held by loader@") // and not "blocked by loader"
 	sh.run("lkactor why", 0, `^loader@\S+ is itself waiting.*\nBLOCKED.*\n1 +loader `)
 	sh.run("lkactor why hidden", 77, "found no open session")
 	sh.run("lkactor revoke --session report", 77, "admin role on the empty prefix")

@@ -89,7 +89,7 @@ func (t *waitTree) addSessions(ctx context.Context, idOrName string) error {
 	}
 	for _, s := range sessions {
 		if s.WaitingFor != "" {
-			if err := t.addChain(ctx, s.Info.Id, 0); err != nil {
+			if _, err := t.addChain(ctx, s.Info.Id, 0); err != nil {
 				return err
 			}
 			continue
@@ -120,14 +120,18 @@ func (t *waitTree) addLock(ctx context.Context, name string, depth int) error {
 	}
 	for _, h := range lock.Holders {
 		t.line(depth, "%s is %s", name, formatHolder(h))
-		if err := t.addChain(ctx, h.Session.Id, depth+1); err != nil {
+		waiting, err := t.addChain(ctx, h.Session.Id, depth+1)
+		if err != nil {
 			return err
+		}
+		if waiting {
+			candidates = slices.DeleteFunc(candidates, func(b *blocker) bool { return b.holder == h })
 		}
 	}
 	for _, w := range lock.Waiters {
 		t.addWaiter(lock, w, depth)
 	}
-	if depth == 0 && lock.WaiterCount > 0 {
+	if depth == 0 && lock.WaiterCount > 0 && len(candidates) > 0 {
 		t.blocker = cmp.Or(t.blocker, candidates[0]) // unless a holder's chain led to another
 	}
 	return nil
@@ -138,30 +142,27 @@ func (t *waitTree) addWaiter(lock *pb.Lock, w *pb.Waiter, depth int) {
 		sessionLabel(w.Session), rounded(w.WaitedFor), escape.Terminal(lock.Name), w.Position)
 }
 
-// addChain adds what a session is waiting for, if anything.
-func (t *waitTree) addChain(ctx context.Context, sessionID string, depth int) error {
+// addChain adds what a session is waiting for, and reports whether it is waiting.
+func (t *waitTree) addChain(ctx context.Context, sessionID string, depth int) (waiting bool, err error) {
 	chain, err := t.client.GetWaitChain(ctx, sessionID)
 	if err != nil && !isGone(err) {
-		return err
+		return false, err
 	}
-	if len(chain.GetLinks()) > 0 {
-		t.addLink(chain, chain.Links[0], depth)
+	if len(chain.GetLinks()) == 0 {
+		return false, nil
 	}
-	if chain.GetTruncated() {
-		t.line(depth+1, "(the chain is truncated)")
-	}
-	return nil
+	return true, t.addLink(ctx, chain, chain.Links[0], depth)
 }
 
-func (t *waitTree) addLink(chain *pb.GetWaitChainResponse, link *pb.GetWaitChainResponse_Link, depth int) {
+func (t *waitTree) addLink(ctx context.Context, chain *pb.GetWaitChainResponse, link *pb.GetWaitChainResponse_Link, depth int) error {
 	lock, name := link.Lock, escape.Terminal(link.Lock.Name)
 	if link.Waiter.Position == 0 { // redacted
 		t.line(depth, "%s is waiting for a lock outside your prefixes", sessionLabel(link.Waiter.Session))
-		return
+		return nil
 	}
 	t.addWaiter(lock, link.Waiter, depth)
 	if t.expanded[lock.Name] {
-		return
+		return nil
 	}
 	t.expanded[lock.Name] = true
 	t.locks[lock.Name] = cmp.Or(t.locks[lock.Name], apiJSON{lock})
@@ -182,10 +183,21 @@ func (t *waitTree) addLink(chain *pb.GetWaitChainResponse, link *pb.GetWaitChain
 		next := slices.IndexFunc(chain.Links, func(l *pb.GetWaitChainResponse_Link) bool {
 			return l.Waiter.Session.Id == h.Session.Id
 		})
-		if next >= 0 {
-			t.addLink(chain, chain.Links[next], depth+2)
-		} else {
+		var err error
+		switch {
+		case next >= 0:
+			err = t.addLink(ctx, chain, chain.Links[next], depth+2)
+		case slices.Contains(chain.ContinuesAt, h.Session.Id):
+			_, err = t.addChain(ctx, h.Session.Id, depth+2)
+		default:
 			t.blocker = cmp.Or(t.blocker, &blocker{lock: lock.Name, holder: h})
 		}
+		if err != nil {
+			return err
+		}
 	}
+	if n := int(lock.HolderCount) - len(lock.Holders); n > 0 {
+		t.line(depth+1, "(%d more of its holders not shown)", n)
+	}
+	return nil
 }

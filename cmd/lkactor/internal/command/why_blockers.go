@@ -60,11 +60,18 @@ func printRootBlockers(ctx context.Context, c *client.Client, out *reporter) err
 	if err != nil {
 		return err
 	}
-	roots := rootBlockers(locks)
-	for _, b := range roots[:min(len(roots), maxVerifiedRoots)] {
-		if s, _ := c.GetSession(ctx, b.session().Id); b.holder != nil && s.GetWaitingFor() == access.Redacted {
-			say(out.cmd.ErrOrStderr(), sessionLabel(s.Info)+" is itself waiting, for a lock outside your prefixes.")
+	// A holder may be waiting in the part of a long queue that the service left out.
+	verifyAll := slices.ContainsFunc(locks, func(l *pb.Lock) bool { return int(l.WaiterCount) > len(l.Waiters) })
+	var roots []*blocker
+	for _, b := range rootBlockers(locks) {
+		if b.holder != nil && (verifyAll || len(roots) < maxVerifiedRoots) {
+			if s, _ := c.GetSession(ctx, b.session().Id); s.GetWaitingFor() == access.Redacted {
+				say(out.cmd.ErrOrStderr(), sessionLabel(s.Info)+" is itself waiting, for a lock outside your prefixes.")
+			} else if s.GetWaitingFor() != "" {
+				continue
+			}
 		}
+		roots = append(roots, b)
 	}
 	return table[*blocker]{
 		header: []string{"BLOCKED", "SESSION", "HOST", "LOCK", "HELD FOR", "ID", "METADATA"},
