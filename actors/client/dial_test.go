@@ -115,7 +115,7 @@ func exerciseAPI(t *testing.T, c *client.Client) (messages []string) {
 	chain, err := c.GetWaitChain(ctx, a.ID())
 	check(t, err)
 	wantEqual(t, "metadata", chain.Links[0].Waiter.Session.Metadata["host"], "h")
-	for lock, err := range c.Locks(ctx, "B") {
+	for lock, err := range c.ContendedLocks(ctx, "") {
 		check(t, err)
 		wantEqual(t, "waiters", lock.WaiterCount, 1)
 	}
@@ -125,12 +125,6 @@ func exerciseAPI(t *testing.T, c *client.Client) (messages []string) {
 	}
 	fails(errorOf(open(t, c, "c").Acquire(ctx, "B", client.MaxQueue(1))), client.ErrLocked)
 	fails(errorOf(b.Acquire(ctx, "A")), client.ErrDeadlock)
-	stats, err := c.GetStats(ctx)
-	check(t, err)
-	wantEqual(t, "blocker", stats.Blockers[0].Holder.Session.Name, "b")
-	problems, err := c.ListProblems(ctx, nil)
-	check(t, err)
-	wantEqual(t, "victim", problems.Deadlocks[0].Session.Name, "b")
 	check(t, errorOf(c.Revoke(ctx, "A", l.Token(), true)))
 	fails(l.Renew(ctx, time.Second), client.ErrRevoked)
 	check(t, errorOf(c.RevokeSession(ctx, a.ID(), false)))

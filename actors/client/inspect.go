@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"iter"
 	"time"
@@ -36,26 +35,22 @@ func (c *Client) GetWaitChain(ctx context.Context, id string) (*pb.GetWaitChainR
 	return resp.GetGetWaitChain(), err
 }
 
-// GetStats returns totals, recent activity and the sessions that block others (A6).
-func (c *Client) GetStats(ctx context.Context) (*pb.GetStatsResponse, error) {
-	resp, err := c.do(ctx, "get stats", "", &pb.Request{Op: &pb.Request_GetStats{GetStats: new(pb.GetStatsRequest)}})
-	return resp.GetGetStats(), err
-}
-
-// ListProblems returns the latest deadlocks, expired leases and rejected writes that match filter,
-// which may be nil (A6).
-func (c *Client) ListProblems(ctx context.Context, filter *pb.ListProblemsRequest) (*pb.ListProblemsResponse, error) {
-	req := &pb.Request{Op: &pb.Request_ListProblems{ListProblems: cmp.Or(filter, new(pb.ListProblemsRequest))}}
-	resp, err := c.do(ctx, "list problems", filter.GetLock(), req)
-	return resp.GetListProblems(), err
-}
-
 // Locks iterates in name order over the locks that start with prefix and have a holder, waiter or
 // minimum hold. It reads a page at a time, so a long list is not a snapshot. An error ends the
 // iteration.
 func (c *Client) Locks(ctx context.Context, prefix string) iter.Seq2[*pb.Lock, error] {
+	return c.locks(ctx, prefix, false)
+}
+
+// ContendedLocks is like [Client.Locks] for the locks that have waiters. The service filters them,
+// so its cost does not depend on the number of other locks.
+func (c *Client) ContendedLocks(ctx context.Context, prefix string) iter.Seq2[*pb.Lock, error] {
+	return c.locks(ctx, prefix, true)
+}
+
+func (c *Client) locks(ctx context.Context, prefix string, contended bool) iter.Seq2[*pb.Lock, error] {
 	return paginate(func(cursor string) ([]*pb.Lock, string, error) {
-		req := &pb.ListLocksRequest{Prefix: prefix, Cursor: cursor}
+		req := &pb.ListLocksRequest{Prefix: prefix, Cursor: cursor, Contended: contended}
 		resp, err := c.do(ctx, "list locks", prefix, &pb.Request{Op: &pb.Request_ListLocks{ListLocks: req}})
 		return resp.GetListLocks().GetLocks(), resp.GetListLocks().GetNextCursor(), err
 	})

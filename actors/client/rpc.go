@@ -92,12 +92,6 @@ func (c *conn) unary(ctx context.Context, req *pb.Request) (*pb.Response, error)
 	case *pb.Request_ListEvents:
 		resp, err := invoke[pb.ListEventsResponse](ctx, c, pbconnect.LockServiceListEventsProcedure, op.ListEvents)
 		return &pb.Response{Result: &pb.Response_ListEvents{ListEvents: resp}}, err
-	case *pb.Request_ListProblems:
-		resp, err := invoke[pb.ListProblemsResponse](ctx, c, pbconnect.LockServiceListProblemsProcedure, op.ListProblems)
-		return &pb.Response{Result: &pb.Response_ListProblems{ListProblems: resp}}, err
-	case *pb.Request_GetStats:
-		resp, err := invoke[pb.GetStatsResponse](ctx, c, pbconnect.LockServiceGetStatsProcedure, op.GetStats)
-		return &pb.Response{Result: &pb.Response_GetStats{GetStats: resp}}, err
 	case *pb.Request_Revoke:
 		resp, err := invoke[pb.RevokeResponse](ctx, c, pbconnect.AdminServiceRevokeProcedure, op.Revoke)
 		return &pb.Response{Result: &pb.Response_Revoke{Revoke: resp}}, err

@@ -41,11 +41,12 @@ waited.`,
 // listLocks returns the locks in use that start with prefix, each with as many holders and waiters
 // as the service reports for a single lock.
 func listLocks(ctx context.Context, c *client.Client, prefix string, onlyContended bool) ([]*pb.Lock, error) {
+	list := c.Locks
+	if onlyContended {
+		list = c.ContendedLocks
+	}
 	var locks []*pb.Lock
-	for lock, err := range c.Locks(ctx, prefix) {
-		if err == nil && onlyContended && lock.WaiterCount == 0 {
-			continue
-		}
+	for lock, err := range list(ctx, prefix) {
 		if err == nil && unlisted(lock) > 0 {
 			lock, err = c.GetLock(ctx, lock.Name)
 		}
