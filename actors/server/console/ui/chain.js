@@ -9,13 +9,19 @@ import { graph, lockNode, sessionNode, textNode } from "./graph.js";
 import { lockLink, sessionOnHost } from "./names.js";
 import { revokeLeaseButton } from "./revoke.js";
 
-// The callout lists maxRoots, and the graph draws maxBranches holders of a lock, and as many locks of its session.
+// The callout lists maxRoots, and the graph draws maxBranches of each list of holders, waiters or locks.
 const maxRoots = 3;
 const maxBranches = 3;
 
 const waitersOf = (links) => new Map(links.map(({ waiter }) => [waiter.session.id, waiter]));
 
 const locksOf = (links) => [...new Map(links.map(({ lock }) => [lock.name, lock])).values()];
+
+// A shared request that could join the holders is waiting for the exclusive ones ahead of it (Q1).
+const writersAhead = ({ waiter, lock }) =>
+  waiter.mode === "MODE_SHARED"
+    ? lock.waiters.filter(({ mode, position }) => mode !== "MODE_SHARED" && position < waiter.position)
+    : [];
 
 /** Returns the callout that says what a chain is ultimately waiting for, starting with the most distant cause. */
 export function rootCallout(app, { links, continuesAt }) {
@@ -99,7 +105,15 @@ export function chainGraph(self, contended, { links, continuesAt }) {
   }
   addSession(self, ownLease);
 
-  for (const { waiter, lock } of links) edges.push([waiter.session.id, lockID(lock)]);
+  for (const link of links) {
+    const writers = writersAhead(link).slice(0, maxBranches);
+    for (const { session, waitedFor } of writers) {
+      const id = `ahead ${session.id}`;
+      nodes.set(id, sessionNode(session, { via: "behind", detail: `waiting ${duration(waitedFor)}` }));
+      edges.push([link.waiter.session.id, id], [id, lockID(link.lock)]);
+    }
+    if (!writers.length) edges.push([link.waiter.session.id, lockID(link.lock)]);
+  }
   for (const lock of locksOf(links)) {
     nodes.set(lockID(lock), lockNode(lock.name));
     // Holders that wait are always drawn, because the chain continues through them.

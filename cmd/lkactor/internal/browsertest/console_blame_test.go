@@ -55,6 +55,10 @@ func TestConsoleBlamesTheRightJob(t *testing.T) {
 	for i := 1; i <= 120; i++ {
 		history.job(700, fmt.Sprint("deep-", i), "h", fmt.Sprint("deep/", i), fmt.Sprint("deep/", i-1))
 	}
+
+	history.job(600, "reader", "h").request(600, sharedRequest("config"))
+	history.job(590, "writer", "h", "config")
+	history.job(580, "late-reader", "h").request(580, sharedRequest("config"))
 	s := history.serve(t, server.Config{Authenticate: byRole})
 	p := openConsole(t, s.url, "")
 	p.signIn("admin")
@@ -75,4 +79,9 @@ func TestConsoleBlamesTheRightJob(t *testing.T) {
 	p.screenshot("session-continues")
 	p.click(".callout a", "deep-20")
 	p.awaitText(".callout", "deep-0 on h has held deep/0")
+
+	p.visit(sessionPage("late-reader", "h"))
+	p.awaitText(".graph", "behind writer")
+	p.wantText(".graph .root", "reader")
+	p.screenshot("session-behind")
 }
