@@ -12,7 +12,7 @@ export const when = ({ time }) =>
 export const allProblems = ({ deadlocks, expiries, rejectedWrites }) =>
   [...deadlocks, ...expiries, ...rejectedWrites].sort((a, b) => b.revision - a.revision);
 
-/** Returns a list of problems. The expiries are searched for the sessions behind rejected writes. */
+/** Returns a list of problems. The expiries are searched for the holders of rejected tokens. */
 export function problemList(events, expiries, emptyText = "No recent deadlocks, expiries or rejected writes.") {
   if (!events.length) return note(emptyText);
   const items = events.map((event) => {
@@ -41,11 +41,13 @@ function describe(event, expiries) {
     const text = [sessionOnHost(session), " lost ", lockLink(lock), ` (token\u00a0${token}) when ${reason}.`];
     return { tone: "waiting", iconName: "clock", title: "Lease expired", text };
   }
-  const writer = expiries.find((expiry) => expiry.lock === lock && expiry.token === token)?.session;
+  // A write has no session, and any job can send any token. The token's holder need not be the writer.
+  const holder = expiries.find((expiry) => expiry.lock === lock && expiry.token === token)?.session;
   const text = [
-    writer ? sessionOnHost(writer) : ["A job", event.user && [" of user ", name(event.user)]],
-    [" tried to write ", name(event.key), " under ", lockLink(lock)],
-    ` with token ${token}, but the store had accepted ${event.acceptedToken}.`,
+    ["A job", event.user && [" of user ", name(event.user)]],
+    [" tried to write key ", name(event.key), " under ", lockLink(lock), ` with token\u00a0${token}`],
+    holder && [", last held by ", sessionOnHost(holder)],
+    `. The store had accepted ${event.acceptedToken}.`,
   ];
   return { tone: "bad", iconName: "denied", title: "Write rejected", text };
 }

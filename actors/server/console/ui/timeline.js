@@ -50,7 +50,7 @@ export function timeline(lock, intervals, rejectedWrites) {
     return [
       h("span", { class: `bar ${tone}`, title, style }, token && h("span", {}, token)),
       writes.map(({ time }) =>
-        h("span", { class: "cross", title: "Write rejected", style: at(secondsSince(time)) }, "×"),
+        h("span", { class: "cross", title: `Write with token ${token} rejected`, style: at(secondsSince(time)) }, "×"),
       ),
     ];
   };

@@ -59,6 +59,11 @@ func TestConsoleBlamesTheRightJob(t *testing.T) {
 	history.job(600, "reader", "h").request(600, sharedRequest("config"))
 	history.job(590, "writer", "h", "config")
 	history.job(580, "late-reader", "h").request(580, sharedRequest("config"))
+
+	history.job(500, "expired", "h", "data").freeze(1)
+	history.job(490, "successor", "h", "data")
+	history.write(480, "data", "k", 2)
+	history.write(470, "data", "k", 1).User = "intruder"
 	s := history.serve(t, server.Config{Authenticate: byRole})
 	p := openConsole(t, s.url, "")
 	p.signIn("admin")
@@ -84,4 +89,7 @@ func TestConsoleBlamesTheRightJob(t *testing.T) {
 	p.awaitText(".graph", "behind writer")
 	p.wantText(".graph .root", "reader")
 	p.screenshot("session-behind")
+
+	p.visit("#/problems")
+	p.awaitText("main", "A job of user intruder tried to write key k under data with token 1, last held by expired")
 }

@@ -60,8 +60,8 @@ func (p *past) add(ago float64, req *pb.Request) *pb.Command {
 	return cmd
 }
 
-func (p *past) write(ago float64, lock, key string, token int64) {
-	p.add(ago, &pb.Request{Op: &pb.Request_Write{Write: &pb.WriteRequest{Lock: lock, Key: key, Value: "v", Token: token}}})
+func (p *past) write(ago float64, lock, key string, token int64) *pb.Command {
+	return p.add(ago, &pb.Request{Op: &pb.Request_Write{Write: &pb.WriteRequest{Lock: lock, Key: key, Value: "v", Token: token}}})
 }
 
 func openRequest(name string, ttl time.Duration, metadata map[string]string) *pb.Request {

@@ -82,7 +82,7 @@ func TestConsolePages(t *testing.T) {
 			"Wait of granted requests",
 			"schema-migration db-ops-02 warehouse/schema", "8 deep", "export-us-west batch-11 exports/daily",
 			"apply-refunds on billing-03 was aborted", "export-latam on batch-05 lost exports/daily (token 3)",
-			"export-latam on batch-05 tried to write part-0007.parquet under exports/daily with token 3",
+			"A job tried to write key part-0007.parquet under exports/daily with token 3, last held by export-latam",
 		}},
 		{"locks", "#/locks", []string{
 			"config/flags shared api-1 +2 web-01 pid=", "cron/backup minimum hold", "gpu/a100 semaphore 4/4 train-ranker-1 +3",
@@ -97,7 +97,7 @@ func TestConsolePages(t *testing.T) {
 		{"session-root", sessionPage("schema-migration", "db-ops-02"), []string{"load-orders", "ticket OPS-4127"}},
 		{"session-ended", sessionPage("sync-crm", "batch-12"), []string{"not open", "sync-crm on batch-12 lost crm/contacts"}},
 		{"lock-min-hold", "#/lock?name=cron/backup", []string{"backup-postgres on db-ops-01 has finished"}},
-		{"problems", "#/problems", []string{"Show the cycle", "crm/contacts", "the store had accepted 4"}},
+		{"problems", "#/problems", []string{"Show the cycle", "crm/contacts", "The store had accepted 4"}},
 	} {
 		p.visit(page.fragment)
 		p.awaitText("main", page.want[0])
