@@ -1,6 +1,6 @@
 // The buttons that revoke, each with a confirmation. They are false unless the user has the required role.
 
-import { callAdmin, isAdmin } from "../api.js";
+import { call, callAdmin, ignore, isAdmin } from "../api.js";
 import { h } from "../dom.js";
 import { printable } from "../format.js";
 import { facts } from "./components.js";
@@ -16,8 +16,14 @@ export const revokeLeaseButton = (app, { session, lease: { lock, token } }) =>
     question: "Revoke this lease?",
     subject: [["Lock", fullName(lock)], ...sessionFacts(session), ["Token", token]],
     effect: "The job is told to stop. The lock passes on when the job releases it or the lease expires.",
-    send: (force) => callAdmin("Revoke", { lock, token, force }),
-    done: ({ lease }) => (lease ? "The lease was revoked." : "The lease has ended."),
+    async send(force) {
+      const state = await call("GetSession", { sessionId: session.id }).catch(ignore("not_found", "permission_denied"));
+      if (!state?.session.leases.some((lease) => lease.lock === lock && lease.token === token)) {
+        return "The lease has already ended. Nothing was revoked.";
+      }
+      const { lease } = await callAdmin("Revoke", { lock, token, force });
+      return lease ? "The lease was revoked." : "The lease has ended.";
+    },
   });
 
 /** Returns the button that revokes all leases of a session. */
@@ -28,8 +34,7 @@ export const revokeSessionButton = (app, { info, leaseCount }) =>
     question: "Revoke this session?",
     subject: [...sessionFacts(info), ["Leases", leaseCount]],
     effect: "Its queued request is canceled, and the job is told to stop. Each lock passes on when its lease ends.",
-    send: (force) => callAdmin("RevokeSession", { sessionId: info.id, force }),
-    done: () => "The session was revoked.",
+    send: (force) => callAdmin("RevokeSession", { sessionId: info.id, force }).then(() => "The session was revoked."),
   });
 
 /** Returns the button that ends a lock's minimum hold. */
@@ -41,8 +46,14 @@ export const clearMinHoldButton = (app, { name: lock, minHold: { session, token 
     subject: [["Lock", fullName(lock)], ...sessionFacts(session), ["Token", token]],
     effect: "The next job gets the lock at once, and may repeat the work of the last one.",
     alwaysForced: true,
-    send: () => callAdmin("Revoke", { lock, token, force: true }),
-    done: () => "The minimum hold was cleared.",
+    async send() {
+      const { minHold } = (await call("GetLock", { lock })).lock;
+      if (minHold?.session.id !== session.id || minHold.token !== token) {
+        return "The minimum hold has already ended. Nothing was cleared.";
+      }
+      await callAdmin("Revoke", { lock, token, force: true });
+      return "The minimum hold was cleared.";
+    },
   });
 
 const sessionFacts = (session) => [
@@ -55,14 +66,15 @@ function button(app, text, action) {
   return h("button", { class: "danger", key: action.key, "aria-label": action.label, onclick }, text);
 }
 
-// The dialog keeps the token that it shows, so it cannot revoke a later holder.
-function confirm(app, text, { question, subject, effect, alwaysForced, send, done }) {
+// The dialog may stay open for long. By then its token may identify the lease's minimum hold or, if an in-memory server
+// has restarted, another session's lease. Send must therefore check its target again. It returns the text of the toast.
+function confirm(app, text, { question, subject, effect, alwaysForced, send }) {
   const dialog = document.getElementById("dialog");
   const force = h("input", { type: "checkbox", id: "force" });
   const onsubmit = () =>
     send(force.checked)
       .then(
-        (response) => toast("good", done(response)),
+        (outcome) => toast("good", outcome),
         (error) => toast("bad", `${text} failed: ${printable(error.message)}`),
       )
       .finally(app.reload);

@@ -35,6 +35,46 @@ func TestConsoleTruncatedOverview(t *testing.T) {
 	p.screenshot("overview-truncated")
 }
 
+func TestConsoleRevokeRechecksItsTarget(t *testing.T) {
+	t.Parallel()
+	serve := func(job string) *consoleServer {
+		history := new(past)
+		history.job(9, job, "h", "L").request(9, &pb.AcquireRequest{Lock: "M", MinHold: durationpb.New(pastLength)})
+		return history.serve(t, server.Config{})
+	}
+	finish := func(s *consoleServer) {
+		req := &pb.ReleaseRequest{SessionId: s.holder("M").Session.Id, Lock: "M", Token: 1}
+		s.send(&pb.Request{Op: &pb.Request_Release{Release: req}})
+	}
+	before, after := serve("before"), serve("after")
+	front := startProxy(t, before, before)
+	p := openConsole(t, front.url, "#/lock?name=M")
+
+	// The job finishes, and its token now identifies a minimum hold.
+	p.click("main button", "Revoke")
+	p.click("dialog label", "Force")
+	finish(before)
+	p.click("#confirm", "Revoke")
+	p.awaitText("#toast", "Nothing was revoked")
+
+	// After a restart, the same tokens belong to another session.
+	p.click("main button", "Clear")
+	finish(after)
+	front.restarted.Store(after)
+	p.click("#confirm", "Clear")
+	p.awaitText("#toast", "Nothing was cleared")
+
+	front.restarted.Store(nil)
+	p.visit("#/lock?name=L")
+	p.click("main button", "Revoke")
+	front.restarted.Store(after)
+	p.click("#confirm", "Revoke")
+	p.awaitText("#toast", "Nothing was revoked")
+	if before.lock("M").MinHold == nil || after.lock("M").MinHold == nil || after.holder("L").Lease.Revoked {
+		t.Error("a minimum hold was cleared or a lease revoked")
+	}
+}
+
 // The scenarios share a tab, because opening one takes longer than any of them.
 func TestConsoleBlamesTheRightJob(t *testing.T) {
 	t.Parallel()

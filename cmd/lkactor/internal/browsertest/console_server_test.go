@@ -77,10 +77,11 @@ func (s *consoleServer) start(name, lock string) {
 	s.send(acquireRequest(&pb.AcquireRequest{SessionId: id, Seq: 1, Lock: lock}))
 }
 
-func (s *consoleServer) holder(lock string) *pb.Holder {
-	req := &pb.Request{Op: &pb.Request_GetLock{GetLock: &pb.GetLockRequest{Lock: lock}}}
-	return s.send(req).GetGetLock().Lock.Holders[0]
+func (s *consoleServer) lock(name string) *pb.Lock {
+	return s.send(&pb.Request{Op: &pb.Request_GetLock{GetLock: &pb.GetLockRequest{Lock: name}}}).GetGetLock().Lock
 }
+
+func (s *consoleServer) holder(lock string) *pb.Holder { return s.lock(lock).Holders[0] }
 
 // byRole accepts the API key "ROLE" or "ROLE:PREFIX".
 func byRole(r *http.Request) (*access.User, error) {
@@ -124,24 +125,28 @@ func startCluster(t *testing.T) (members []*consoleServer) {
 
 // A proxy serves a console under a path of its own, and can hold up or fail its calls.
 type proxy struct {
-	url    string
-	held   sync.RWMutex // calls wait while it is locked
-	status atomic.Int32 // if set, calls fail with it
+	url       string
+	held      sync.RWMutex                  // calls wait while it is locked
+	status    atomic.Int32                  // if set, calls fail with it
+	restarted atomic.Pointer[consoleServer] // if set, it gets all calls
 }
 
 // startProxy sends AdminService calls to admin, and all others to s.
 func startProxy(t *testing.T, s, admin *consoleServer) *proxy {
+	p := new(proxy)
 	forward := &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
 			target, _ := url.Parse(s.url)
 			if strings.Contains(r.In.URL.Path, "AdminService") {
 				target, _ = url.Parse(admin.url)
 			}
+			if next := p.restarted.Load(); next != nil {
+				target, _ = url.Parse(next.url)
+			}
 			r.SetURL(target)
 		},
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) },
 	}
-	p := new(proxy)
 	front := httptest.NewServer(http.StripPrefix("/locks", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost {
 			p.held.RLock()

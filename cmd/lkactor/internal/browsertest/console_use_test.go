@@ -146,7 +146,7 @@ func TestConsoleRevoke(t *testing.T) {
 	p.refresh()
 	p.awaitText("[data-key=Holders]", "next")
 	p.click("#confirm", "Revoke")
-	p.awaitText("#toast", "The lease has ended")
+	p.awaitText("#toast", "Nothing was revoked")
 	if h := s.holder("team/L"); h.Session.Name != "next" || h.Lease.Revoked {
 		t.Errorf("got holder %v, want next", h)
 	}
