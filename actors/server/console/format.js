@@ -1,8 +1,11 @@
 import { serverNow } from "./api.js";
 
+// Control, format and blank characters, and the spaces that HTML collapses.
+const invisible = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}\u2800]|(?<!\S)\s|\s$/gu;
+
 /** Escapes the characters that are invisible or reorder text, with which one name could pose as another. */
 export const printable = (text) =>
-  text.replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, (character) => `\\u{${character.codePointAt(0).toString(16)}}`);
+  text.replace(invisible, (character) => `\\u{${character.codePointAt(0).toString(16)}}`);
 
 /** Converts a duration of the API, or a number, to seconds. */
 export const seconds = (value) => parseFloat(value ?? 0);

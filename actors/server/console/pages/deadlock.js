@@ -45,7 +45,10 @@ function cycleGraph(victim, cycle, closed) {
       detail: session.id && `age ${session.age}`,
       ...(session.id === victim.id && { tone: "root", tag: "Victim" }),
     });
-  const steps = cycle.flatMap((edge, i) => [node(waiterAt(cycle, i), cycle[i - 1]), lockNode(edge.lock)]);
+  const steps = cycle.flatMap((edge, i) => [
+    node(waiterAt(cycle, i), cycle[i - 1]),
+    lockNode(edge.lock, !edge.waiter.id),
+  ]);
   if (!closed) steps.push(node(cycle.at(-1).blocker, cycle.at(-1)));
   const edges = steps.slice(1).map((_, i) => [i, i + 1]);
   return graph("Cycle", new Map(steps.entries()), edges, { loop: closed });

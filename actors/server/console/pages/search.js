@@ -17,7 +17,7 @@ export async function load({ prefix }) {
   return { locks, sessions };
 }
 
-export function view({ params: { prefix = "" } }, { locks, sessions }) {
+export function view({ user, params: { prefix = "" } }, { locks, sessions }) {
   const showAll = (page, { nextCursor }) => nextCursor && h("a", { href: href(page, { prefix }) }, `Show all ${page}`);
   const noLocks = note("No matching lock is in use.", prefix && [" Show the history of ", lockLink(prefix), "."]);
   return [
@@ -25,7 +25,7 @@ export function view({ params: { prefix = "" } }, { locks, sessions }) {
     card(
       "Sessions",
       showAll("sessions", sessions),
-      sessions.sessions.length ? sessionTable(sessions.sessions) : note("No matching session is open."),
+      sessions.sessions.length ? sessionTable(user, sessions.sessions) : note("No matching session is open."),
     ),
     card("Locks", showAll("locks", locks), locks.locks.length ? lockTable(locks.locks) : noLocks),
   ];

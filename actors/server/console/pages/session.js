@@ -5,7 +5,7 @@ import { href } from "../route.js";
 import { chainGraph, rootCallout } from "../ui/chain.js";
 import { badge, card, columns, facts, heading, muted, none, note, table } from "../ui/components.js";
 import { pageSize, pager, revokedMark, sessionState } from "../ui/lists.js";
-import { fullName, host, lockLink, name } from "../ui/names.js";
+import { awaitedLink, fullName, host, lockLink, name } from "../ui/names.js";
 import { allProblems, problemList } from "../ui/problems.js";
 import { revokeLeaseButton, revokeSessionButton } from "../ui/revoke.js";
 import { fullPage } from "../ui/states.js";
@@ -45,19 +45,19 @@ export function view(app, { session, contended, contendedCount, chain, problems 
     isWaiting && rootCallout(app, chain),
     columns(
       [card("Wait chain", null, graph), session.leaseCount > 0 && leasesCard(app, session, contended, contendedCount)],
-      [detailsCard(session), metadataCard(session.info), problemsCard],
+      [detailsCard(app, session), metadataCard(session.info), problemsCard],
     ),
   ];
 }
 
-const detailsCard = ({ info, ttl, remaining, leaseCount, waitingFor }) =>
+const detailsCard = (app, { info, ttl, remaining, leaseCount, waitingFor }) =>
   card(
     "Details",
     null,
     facts([
       ["Host", host(info)],
       info.user && ["User", name(info.user)],
-      waitingFor && ["Waiting for", lockLink(waitingFor)],
+      waitingFor && ["Waiting for", awaitedLink(app.user, waitingFor)],
       ["Leases", number(leaseCount)],
       ["Expires in", `${duration(remaining)} of ${duration(ttl)}`],
       ["Age", info.age],

@@ -27,7 +27,7 @@ export function view(app, { sessions, nextCursor, filtered }) {
       "div",
       { class: "card", key: "list" },
       h("div", { class: "toolbar" }, prefixField(app, "Filter sessions by prefix")),
-      sessions.length ? sessionTable(sessions) : empty,
+      sessions.length ? sessionTable(app.user, sessions) : empty,
       pager("sessions", app.params, nextCursor),
     ),
   ];

@@ -13,6 +13,9 @@ import { revokeLeaseButton } from "./revoke.js";
 const maxRoots = 3;
 const maxBranches = 3;
 
+// A redacted lock has no fields. Its name alone proves nothing, because a job can choose any name.
+const isRedacted = (lock) => !lock.waiterCount;
+
 const waitersOf = (links) => new Map(links.map(({ waiter }) => [waiter.session.id, waiter]));
 
 const locksOf = (links) => [...new Map(links.map(({ lock }) => [lock.name, lock])).values()];
@@ -33,8 +36,7 @@ export function rootCallout(app, { links, continuesAt }) {
   const causes = locksOf(links)
     .reverse()
     .flatMap((lock) => {
-      // A redacted lock has no fields. Its name alone proves nothing, because a job can choose any name.
-      if (!lock.waiterCount) return [{ text: "The chain continues at a lock outside your prefixes." }];
+      if (isRedacted(lock)) return [{ text: "The chain continues at a lock outside your prefixes." }];
       if (lock.minHold) {
         const text = [lockLink(lock.name), ` is under a minimum hold for another ${duration(lock.minHold.remaining)}.`];
         return [{ text }];
@@ -115,7 +117,7 @@ export function chainGraph(self, contended, { links, continuesAt }) {
     if (!writers.length) edges.push([link.waiter.session.id, lockID(link.lock)]);
   }
   for (const lock of locksOf(links)) {
-    nodes.set(lockID(lock), lockNode(lock.name));
+    nodes.set(lockID(lock), lockNode(lock.name, isRedacted(lock)));
     // Holders that wait are always drawn, because the chain continues through them.
     const isWaiting = ({ session }) => waiters.has(session.id) || continuesAt.includes(session.id);
     const quota = lock.holderCount > maxBranches ? maxBranches - 1 : maxBranches;

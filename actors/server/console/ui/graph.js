@@ -4,7 +4,7 @@
 import { h } from "../dom.js";
 import { percent } from "../format.js";
 import { icon } from "./components.js";
-import { lockLink, name, sessionLink } from "./names.js";
+import { hidden, lockLink, name, sessionLink } from "./names.js";
 
 const sessionHeight = 46;
 const lockHeight = 24;
@@ -27,11 +27,11 @@ export function sessionNode(session, { via, detail, tone = "", tag }) {
 }
 
 /** Returns a node for a lock that a session waits for. */
-export const lockNode = (lock) => ({
+export const lockNode = (lock, isRedacted) => ({
   className: "pill",
   height: lockHeight,
   via: "waits for",
-  content: [icon("lock"), lockLink(lock)],
+  content: [icon("lock"), isRedacted ? hidden() : lockLink(lock)],
 });
 
 /** Returns a node that stands for something other than one session. */

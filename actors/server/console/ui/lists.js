@@ -4,7 +4,7 @@ import { h } from "../dom.js";
 import { count, duration, enumText, number, percent } from "../format.js";
 import { href } from "../route.js";
 import { badge, icon, muted, none, table } from "./components.js";
-import { host, lockLink, metadata, name, sessionLink } from "./names.js";
+import { awaitedLink, host, lockLink, metadata, name, sessionLink } from "./names.js";
 
 /** The number of rows on one page of a table. */
 export const pageSize = 50;
@@ -83,7 +83,7 @@ export function sessionState({ waitingFor, leaseCount }) {
 }
 
 /** Returns a table of sessions. */
-export function sessionTable(sessions) {
+export function sessionTable(user, sessions) {
   const holds = ({ leases, leaseCount }) => (leaseCount > 1 ? count(leaseCount, "lock") : lockLink(leases[0].lock));
   return table(sessions, (session) => session.info.id, [
     ["Session", ({ info }) => sessionLink(info)],
@@ -91,7 +91,7 @@ export function sessionTable(sessions) {
     ["Host", ({ info }) => host(info)],
     sessions.some(({ info }) => info.user) && ["User", ({ info }) => name(info.user)],
     ["Holds", (session) => (session.leaseCount ? holds(session) : none())],
-    ["Waiting for", ({ waitingFor }) => (waitingFor ? lockLink(waitingFor) : none())],
+    ["Waiting for", ({ waitingFor }) => (waitingFor ? awaitedLink(user, waitingFor) : none())],
     ["Metadata", ({ info }) => metadata(info), "optional"],
     ["Expires in", ({ remaining }) => duration(remaining), "number"],
   ]);

@@ -1,6 +1,6 @@
 // Names and metadata are chosen by jobs. Every view shows them through this module.
 
-import { redacted } from "../api.js";
+import { redacted, seesCluster } from "../api.js";
 import { h } from "../dom.js";
 import { printable } from "../format.js";
 import { href } from "../route.js";
@@ -19,12 +19,17 @@ export function name(text) {
 }
 
 /** Returns the link to a lock's page. */
-export const lockLink = (lock) =>
-  lock === redacted ? muted(redacted) : h("a", { class: "lock", href: href("lock", { name: lock }) }, name(lock));
+export const lockLink = (lock) => h("a", { class: "lock", href: href("lock", { name: lock }) }, name(lock));
+
+/** Returns what stands for a lock or session that the user may not see. */
+export const hidden = () => muted(redacted);
+
+/** Like lockLink, for the waitingFor of a session. Nothing is redacted for a user who sees the whole cluster. */
+export const awaitedLink = (user, lock) => (lock === redacted && !seesCluster(user) ? hidden() : lockLink(lock));
 
 /** Returns the link to a session's page. A redacted session has no ID. */
 export const sessionLink = (session) =>
-  session.id ? h("a", { href: href("session", { id: session.id }) }, name(session.name)) : muted(redacted);
+  session.id ? h("a", { href: href("session", { id: session.id }) }, name(session.name)) : hidden();
 
 /** Returns the host from a session's metadata, or a placeholder. */
 export const host = (session) => (session.metadata.host ? name(session.metadata.host) : none());

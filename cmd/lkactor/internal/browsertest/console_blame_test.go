@@ -104,6 +104,8 @@ func TestConsoleBlamesTheRightJob(t *testing.T) {
 	history.job(490, "successor", "h", "data")
 	history.write(480, "data", "k", 2)
 	history.write(470, "data", "k", 1).User = "intruder"
+
+	history.job(400, "odd-names", "h", "(redacted)", " ", "\u3164")
 	s := history.serve(t, server.Config{Authenticate: byRole})
 	p := openConsole(t, s.url, "")
 	p.signIn("admin")
@@ -132,4 +134,7 @@ func TestConsoleBlamesTheRightJob(t *testing.T) {
 
 	p.visit("#/problems")
 	p.awaitText("main", "A job of user intruder tried to write key k under data with token 1, last held by expired")
+
+	p.visit(sessionPage("odd-names", "h"))
+	p.awaitText("td a.lock", `\u{20} (redacted) \u{3164}`)
 }

@@ -71,12 +71,14 @@ func TestConsoleBranchesAndRedaction(t *testing.T) {
 	p.awaitText(".callout", "outside your prefixes")
 	p.wantCount(".graph .root", 0)
 	p.wantText(".graph", "reader-1", "(redacted)")
+	p.wantCount("a[href*=redacted]", 0)
 	p.visit("#/")
 	p.awaitText("[data-key='Longest wait chains']", "Outside your prefixes, via reader-1 – –")
 	p.screenshot("overview-team")
 	p.click("a", "Show the cycle")
 	p.awaitText(".graph", "team/L held by older")
 	p.wantText("main", "(redacted)", "only a part of the cycle")
+	p.wantCount("a[href*=redacted]", 0)
 }
 
 func TestConsoleKeyboardOnly(t *testing.T) {
