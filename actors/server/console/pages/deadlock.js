@@ -42,7 +42,7 @@ function cycleGraph(victim, cycle, closed) {
   const node = (session, edge) =>
     sessionNode(session, {
       via: edge?.token === "0" && session.id ? "behind" : "held by",
-      detail: session.id && `age ${session.age}`,
+      detail: session.id && `age #${session.age}`,
       ...(session.id === victim.id && { tone: "root", tag: "Victim" }),
     });
   const steps = cycle.flatMap((edge, i) => [
@@ -74,7 +74,7 @@ function explanation({ session: victim, lock, cycle }) {
         [
           ["Session", sessionLink],
           ["Outcome", ({ id }) => (id === victim.id ? badge("bad", "aborted") : none()), "fit"],
-          ["Age", ({ age }) => age, "number"],
+          ["Age", ({ age }) => `#${age}`, "number"],
         ],
       ),
     ),

@@ -5,7 +5,7 @@ import { href } from "../route.js";
 import { rootCallout } from "../ui/chain.js";
 import { badge, card, columns, heading, icon, none, note, omitted, table, tiles } from "../ui/components.js";
 import { lockMode, pageSize, revokedMark } from "../ui/lists.js";
-import { fullName, host, metadata, sessionLink, sessionOnHost } from "../ui/names.js";
+import { fullName, host, metadata, pastSessionLink, sessionLink, sessionOnHost } from "../ui/names.js";
 import { allProblems, problemList } from "../ui/problems.js";
 import { clearMinHoldButton, revokeLeaseButton } from "../ui/revoke.js";
 import { endedBadly, timeline, timelineLegend } from "../ui/timeline.js";
@@ -51,7 +51,7 @@ export function view(app, { lock, intervals, problems, chain }) {
     lock.waiterCount > 0 && queueCard(lock),
     hasTimeline && card("Timeline", timelineLegend(), timeline(lock, intervals, problems.rejectedWrites)),
     columns(
-      historyCard(intervals),
+      historyCard(lock, intervals),
       card("Recent problems", null, problemList(allProblems(problems), problems.expiries)),
     ),
   ];
@@ -59,7 +59,10 @@ export function view(app, { lock, intervals, problems, chain }) {
 
 function minHoldCallout(app, lock) {
   const { session, remaining } = lock.minHold;
-  const text = [sessionOnHost(session), ` has finished, but the lock stays unavailable for ${duration(remaining)}.`];
+  const text = [
+    sessionOnHost(session, pastSessionLink(session, lock.name)),
+    ` has finished, but the lock stays unavailable for ${duration(remaining)}.`,
+  ];
   const cause = h("div", { class: "cause" }, h("p", {}, text), clearMinHoldButton(app, lock));
   return h(
     "section",
@@ -104,7 +107,7 @@ function queueCard(lock) {
   );
 }
 
-function historyCard(intervals) {
+function historyCard(lock, intervals) {
   const ended = intervals.filter(({ cause }) => cause !== "CAUSE_UNSPECIFIED").reverse();
   if (!ended.length) return card("History", null, note("No lease has ended recently."));
   const outcome = (interval) => {
@@ -116,7 +119,7 @@ function historyCard(intervals) {
     "History",
     null,
     table(ended, ({ session, token }) => `${session.id} ${token}`, [
-      ["Session", ({ session }) => sessionLink(session)],
+      ["Session", ({ session }) => pastSessionLink(session, lock.name)],
       ["Host", ({ session }) => host(session)],
       ["Outcome", outcome, "fit"],
       ["Token", ({ token }) => (token === "0" ? none() : token), "number"],

@@ -5,7 +5,7 @@ import { href } from "../route.js";
 import { chart } from "../ui/chart.js";
 import { clusterCard } from "../ui/cluster.js";
 import { badge, card, columns, heading, muted, none, note, table, tiles } from "../ui/components.js";
-import { host, lockLink, sessionLink } from "../ui/names.js";
+import { host, lockLink, pastSessionLink, sessionLink } from "../ui/names.js";
 import { allProblems, problemList } from "../ui/problems.js";
 import { firstLock } from "../ui/states.js";
 
@@ -84,7 +84,8 @@ function charts({ samples, samplePeriod }) {
 
 const blockerKey = ({ holder, lock }) => holder?.session.id ?? `hold ${lock}`;
 
-const blockerLink = ({ holder, minHold }) => sessionLink((holder ?? minHold).session);
+const blockerLink = ({ holder, minHold, lock }) =>
+  holder ? sessionLink(holder.session) : pastSessionLink(minHold.session, lock);
 
 const blockerName = (blocker) =>
   blocker.minHold

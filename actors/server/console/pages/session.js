@@ -14,22 +14,47 @@ const problemsPerKind = 5;
 
 export const section = "sessions";
 
-export const title = (app, data) => data?.session?.info.name ?? "Session";
+export const title = (app, data) => (data?.session?.info ?? data?.ended)?.name ?? "Session";
 
-export async function load({ id: sessionId }) {
+export async function load({ id: sessionId, lock }) {
   const [state, chain, problems] = await Promise.all([
     call("GetSession", { sessionId }).catch(ignore("not_found")),
     call("GetWaitChain", { sessionId }).catch(ignore("not_found")),
     call("ListProblems", { sessionId, pageSize: problemsPerKind }),
   ]);
-  return { ...(chain && state), chain, problems: allProblems(problems) };
+  const events = allProblems(problems);
+  if (state && chain) return { ...state, chain, problems: events };
+  return { ended: events[0]?.session ?? (await findInTimeline(lock, sessionId)), problems: events };
 }
 
-export function view(app, { session, contended, contendedCount, chain, problems }) {
+async function findInTimeline(lock, sessionId) {
+  const response = lock && (await call("GetLock", { lock, timeline: true }).catch(ignore("permission_denied")));
+  return response?.timeline?.find(({ session }) => session.id === sessionId)?.session;
+}
+
+export function view(app, { session, contended, contendedCount, chain, ended, problems }) {
   const problemsCard = problems.length > 0 && card("Recent problems", null, problemList(problems, []));
+  const parent = { text: "Sessions", href: href("sessions") };
+  if (ended) {
+    return [
+      heading(fullName(ended.name), { parent, status: badge("neutral", "ended") }),
+      columns(
+        [
+          card(
+            "Details",
+            null,
+            note("This session is not open. It was closed or has expired."),
+            facts(identity(ended)),
+          ),
+          problemsCard,
+        ],
+        metadataCard(ended),
+      ),
+    ];
+  }
   if (!session) {
     const text = h("p", {}, "It was closed, has expired or never existed.");
-    return [fullPage("session", "This session is not open", text), problemsCard];
+    return fullPage("session", "This session is not open", text);
   }
   const isWaiting = chain.links.length > 0;
   const graph =
@@ -38,7 +63,7 @@ export function view(app, { session, contended, contendedCount, chain, problems 
       : note("This session is not waiting, and no other is waiting for it.");
   return [
     heading(fullName(session.info.name), {
-      parent: { text: "Sessions", href: href("sessions") },
+      parent,
       status: sessionState(session),
       actions: revokeSessionButton(app, session),
     }),
@@ -50,18 +75,22 @@ export function view(app, { session, contended, contendedCount, chain, problems 
   ];
 }
 
+const identity = (info) => [
+  ["Host", host(info)],
+  info.user && ["User", name(info.user)],
+  ["Age", [`#${info.age}`, muted(" in opening order")]],
+  ["ID", h("code", {}, info.id)],
+];
+
 const detailsCard = (app, { info, ttl, remaining, leaseCount, waitingFor }) =>
   card(
     "Details",
     null,
     facts([
-      ["Host", host(info)],
-      info.user && ["User", name(info.user)],
       waitingFor && ["Waiting for", awaitedLink(app.user, waitingFor)],
       ["Leases", number(leaseCount)],
       ["Expires in", `${duration(remaining)} of ${duration(ttl)}`],
-      ["Age", info.age],
-      ["ID", h("code", {}, info.id)],
+      ...identity(info),
     ]),
   );
 

@@ -4,7 +4,7 @@ import { h } from "../dom.js";
 import { count, duration, enumText, number, percent } from "../format.js";
 import { href } from "../route.js";
 import { badge, icon, muted, none, table } from "./components.js";
-import { awaitedLink, host, lockLink, metadata, name, sessionLink } from "./names.js";
+import { awaitedLink, host, lockLink, metadata, name, pastSessionLink, sessionLink } from "./names.js";
 
 /** The number of rows on one page of a table. */
 export const pageSize = 50;
@@ -60,7 +60,7 @@ export const revokedMark = (lease) => lease.revoked && [" ", badge("bad", "revok
 export function lockTable(locks) {
   const owner = (show) => (lock) => show((lock.holders[0] ?? lock.minHold).session);
   const holder = (lock) => [
-    owner(sessionLink)(lock),
+    lock.minHold ? pastSessionLink(lock.minHold.session, lock.name) : sessionLink(lock.holders[0].session),
     lock.holderCount > 1 && muted(` +${number(lock.holderCount - 1)}`),
     lock.holders.length > 0 && revokedMark(lock.holders[0].lease),
   ];

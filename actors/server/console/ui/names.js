@@ -31,11 +31,18 @@ export const awaitedLink = (user, lock) => (lock === redacted && !seesCluster(us
 export const sessionLink = (session) =>
   session.id ? h("a", { href: href("session", { id: session.id }) }, name(session.name)) : hidden();
 
+/** Like sessionLink, for a session that may have ended. Its page then finds it in the timeline of the given lock. */
+export const pastSessionLink = (session, lock) =>
+  h("a", { href: href("session", { id: session.id, lock }) }, name(session.name));
+
 /** Returns the host from a session's metadata, or a placeholder. */
 export const host = (session) => (session.metadata.host ? name(session.metadata.host) : none());
 
 /** Returns a session's link and its host, for use in a sentence. */
-export const sessionOnHost = (session) => [sessionLink(session), session.metadata.host && [" on ", host(session)]];
+export const sessionOnHost = (session, link = sessionLink(session)) => [
+  link,
+  session.metadata.host && [" on ", host(session)],
+];
 
 /** Returns the first entries of a session's metadata, other than its host. */
 export function metadata(session) {

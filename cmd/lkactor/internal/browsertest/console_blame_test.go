@@ -112,6 +112,11 @@ func TestConsoleBlamesTheRightJob(t *testing.T) {
 
 	p.awaitText(chainsCard, "minimum hold of cron h cron")
 	p.screenshot("overview-min-hold")
+	p.visit("#/lock?name=cron")
+	p.click("[data-key=History] a", "cron")
+	p.awaitText(".heading", "cron ended")
+	p.wantText("main", "Host h", "Age #1 in opening order")
+	p.screenshot("session-closed")
 
 	// The longest queue is the last by name.
 	p.visit(sessionPage("many", "h"))
