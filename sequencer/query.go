@@ -1,6 +1,7 @@
 package sequencer
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -76,9 +77,10 @@ func (v view) revision() uint64 { return v.m.live.events.revision }
 
 // A page collects the items of a list response.
 type page[T proto.Message] struct {
-	limit uint32 // zero means maxPageItems
-	items []T
-	bytes int
+	limit    uint32 // zero means maxPageItems
+	maxBytes int    // zero means maxPageBytes
+	items    []T
+	bytes    int
 }
 
 func (p *page[T]) add(item T) {
@@ -88,7 +90,7 @@ func (p *page[T]) add(item T) {
 
 func (p *page[T]) full() bool {
 	n := uint32(len(p.items))
-	return n == maxPageItems || p.limit != 0 && n == p.limit || p.bytes >= maxPageBytes
+	return n == maxPageItems || p.limit != 0 && n == p.limit || p.bytes >= cmp.Or(p.maxBytes, maxPageBytes)
 }
 
 func (v view) getSession(req *pb.GetSessionRequest) *pb.Response {

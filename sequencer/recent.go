@@ -162,7 +162,7 @@ func (s *liveState) recordProblem(e *lease.Event) {
 func (v view) listProblems(req *pb.ListProblemsRequest) *pb.Response {
 	filter := newEventFilter(&pb.ListEventsRequest{Prefix: req.GetLock(), SessionId: req.GetSessionId()}, v.user)
 	newest := func(buffer *recent[problem]) []*pb.Event {
-		p := page[*pb.Event]{limit: req.GetPageSize(), bytes: maxPageBytes * 2 / 3} // three lists share a page
+		p := page[*pb.Event]{limit: req.GetPageSize(), maxBytes: maxPageBytes / 3} // three lists share a page
 		for i := buffer.len - 1; i >= 0 && !p.full(); i-- {
 			v.m.live.examined++
 			x := &buffer.at(i).item
