@@ -20,8 +20,9 @@ import (
 )
 
 const (
-	beat      = time.Second // how long a job works
-	frozenTTL = 3 * time.Second
+	beat       = time.Second // how long a job works
+	frozenTTL  = 3 * time.Second
+	frozenLock = "exports/daily"
 )
 
 // A Fleet is a set of jobs. The narration reports the responses that they get.
@@ -56,7 +57,8 @@ func (f *Fleet) Story(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// Idle keeps some jobs busy, without narration, until ctx is done.
+// Idle keeps some jobs busy, without narration, until ctx is done. They stay away from the lock of
+// the frozen job, so that it remains on that lock's timeline.
 func (f *Fleet) Idle(ctx context.Context) {
 	quiet := New(f.client, f.direct, io.Discard)
 	var jobs sync.WaitGroup
@@ -73,7 +75,7 @@ func (f *Fleet) Idle(ctx context.Context) {
 	repeat("report", 2*beat, []string{"reports/weekly", "warehouse"})
 	repeat("mailer", 2*beat, []string{"reports/weekly"})
 	for _, x := range "abc" {
-		repeat("etl-"+string(x), beat, []string{"exports/daily"})
+		repeat("index-"+string(x), beat, []string{"search/index"})
 		repeat("train-"+string(x), 4*beat, []string{"gpus"}, client.Limit(2))
 	}
 	jobs.Wait()
@@ -92,7 +94,7 @@ func (f *Fleet) semaphore(ctx context.Context) error {
 }
 
 func (f *Fleet) frozenJob(ctx context.Context) error {
-	const lock = "exports/daily"
+	const lock = frozenLock
 	link := &freezer{Transport: f.direct}
 	frozen := client.New(link)
 	defer frozen.Close()

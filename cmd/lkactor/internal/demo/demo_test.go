@@ -1,0 +1,36 @@
+package demo
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
+)
+
+func TestIdleJobsLeaveTheFrozenJobsLockAlone(t *testing.T) {
+	quiet := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
+	system := actor.NewActorSystem(actor.WithLoggerFactory(quiet))
+	defer system.Shutdown()
+	synctest.Test(t, func(t *testing.T) {
+		engine, err := actors.Start(system, actors.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer engine.Stop(context.Background())
+		c := client.New(engine)
+		defer c.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		New(c, engine, io.Discard).Idle(ctx)
+		if lock, err := c.GetLock(t.Context(), frozenLock); err != nil || lock.LastToken != 0 {
+			t.Errorf("got %v and error %v, want a lock that was never granted", lock, err)
+		}
+	})
+}
