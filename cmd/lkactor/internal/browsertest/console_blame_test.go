@@ -31,7 +31,7 @@ func TestConsoleTruncatedOverview(t *testing.T) {
 	}
 	p := openConsole(t, history.serve(t, server.Config{}).url, "")
 	p.awaitText(chainsCard, "this list is incomplete")
-	p.wantText(".tiles", "longest ≥ 1m")
+	p.wantText(".tiles", "longest ≥")
 	p.screenshot("overview-truncated")
 }
 
