@@ -134,7 +134,7 @@ function blockersCard({ blockers, truncated }) {
   if (!blockers.length) return card("Top blockers", null, note("No session is waiting."));
   const waiters = ({ directWaiters }) => {
     const fill = h("span", { style: { width: percent(directWaiters / blockers[0].directWaiters) } });
-    return h("span", { class: "share" }, h("span", { class: "meter" }, fill), number(directWaiters));
+    return h("span", { class: "share" }, h("span", { class: "meter" }, fill), h("span", {}, number(directWaiters)));
   };
   return card(
     "Top blockers",
