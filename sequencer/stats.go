@@ -122,7 +122,7 @@ type blocker struct {
 
 // visit credits the holders of a contended lock with its waiters, and returns the longest chain
 // that starts with one of those waiters. It ignores the chains that maxSurveyed cuts off, and
-// returns the zero chain if that leaves none. The wait-for graph has no cycle between commands (D3).
+// returns the zero chain if none is left. The wait-for graph has no cycle between commands (D3).
 func (s *survey) visit(l *lockRecord) chain {
 	longest, visited := s.chains[l]
 	if visited {
