@@ -1,8 +1,10 @@
 package sequencer
 
 import (
+	"cmp"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -75,9 +77,10 @@ func (v view) revision() uint64 { return v.m.live.events.revision }
 
 // A page collects the items of a list response.
 type page[T proto.Message] struct {
-	limit uint32 // zero means maxPageItems
-	items []T
-	bytes int
+	limit    uint32 // zero means maxPageItems
+	maxBytes int    // zero means maxPageBytes
+	items    []T
+	bytes    int
 }
 
 func (p *page[T]) add(item T) {
@@ -87,7 +90,7 @@ func (p *page[T]) add(item T) {
 
 func (p *page[T]) full() bool {
 	n := uint32(len(p.items))
-	return n == maxPageItems || p.limit != 0 && n == p.limit || p.bytes >= maxPageBytes
+	return n == maxPageItems || p.limit != 0 && n == p.limit || p.bytes >= cmp.Or(p.maxBytes, maxPageBytes)
 }
 
 func (v view) getSession(req *pb.GetSessionRequest) *pb.Response {
@@ -96,13 +99,18 @@ func (v view) getSession(req *pb.GetSessionRequest) *pb.Response {
 		return err.Response()
 	}
 	resp := &pb.GetSessionResponse{Session: v.session(c, math.MaxInt), Revision: v.revision()}
-	p := page[*pb.Lock]{limit: maxSummaryItems}
+	var queues []queueKey
 	for _, held := range resp.Session.Leases {
-		if l := v.m.peekLock(held.Lock); l.NumWaiters() > 0 && !p.full() {
-			p.add(v.lock(l, maxSummaryItems))
+		if n := v.m.peekLock(held.Lock).NumWaiters(); n > 0 {
+			queues = append(queues, queueKey{n, held.Lock})
 		}
 	}
-	resp.Contended = p.items
+	slices.SortStableFunc(queues, func(a, b queueKey) int { return b.waiters - a.waiters })
+	p := page[*pb.Lock]{limit: maxSummaryItems}
+	for i := 0; i < len(queues) && !p.full(); i++ {
+		p.add(v.lock(v.m.peekLock(queues[i].lock), maxSummaryItems))
+	}
+	resp.Contended, resp.ContendedCount = p.items, uint32(len(queues))
 	return &pb.Response{Result: &pb.Response_GetSession{GetSession: resp}}
 }
 
@@ -177,11 +185,11 @@ func (v view) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
 		if seen[c] || c.Waiting() == "" {
 			continue
 		}
-		if p.full() {
-			resp.Truncated = true
-			break
-		}
 		seen[c] = true
+		if p.full() {
+			resp.Truncated, resp.ContinuesAt = true, append(resp.ContinuesAt, queue[0])
+			continue
+		}
 		if !v.sees(c.Waiting()) {
 			waiter := &pb.Waiter{Session: clientToProto(c.id)}
 			p.add(&pb.GetWaitChainResponse_Link{Waiter: waiter, Lock: &pb.Lock{Name: access.Redacted}})

@@ -42,10 +42,13 @@ function cycleGraph(victim, cycle, closed) {
   const node = (session, edge) =>
     sessionNode(session, {
       via: edge?.token === "0" && session.id ? "behind" : "held by",
-      detail: session.id && `age ${session.age}`,
+      detail: session.id && `age #${session.age}`,
       ...(session.id === victim.id && { tone: "root", tag: "Victim" }),
     });
-  const steps = cycle.flatMap((edge, i) => [node(waiterAt(cycle, i), cycle[i - 1]), lockNode(edge.lock)]);
+  const steps = cycle.flatMap((edge, i) => [
+    node(waiterAt(cycle, i), cycle[i - 1]),
+    lockNode(edge.lock, !edge.waiter.id),
+  ]);
   if (!closed) steps.push(node(cycle.at(-1).blocker, cycle.at(-1)));
   const edges = steps.slice(1).map((_, i) => [i, i + 1]);
   return graph("Cycle", new Map(steps.entries()), edges, { loop: closed });
@@ -71,7 +74,7 @@ function explanation({ session: victim, lock, cycle }) {
         [
           ["Session", sessionLink],
           ["Outcome", ({ id }) => (id === victim.id ? badge("bad", "aborted") : none()), "fit"],
-          ["Age", ({ age }) => age, "number"],
+          ["Age", ({ age }) => `#${age}`, "number"],
         ],
       ),
     ),

@@ -3,9 +3,9 @@ import { h } from "../dom.js";
 import { duration, enumText, number } from "../format.js";
 import { href } from "../route.js";
 import { chainGraph, rootCallout } from "../ui/chain.js";
-import { badge, card, columns, facts, heading, none, note, table } from "../ui/components.js";
+import { badge, card, columns, facts, heading, muted, none, note, table } from "../ui/components.js";
 import { pageSize, pager, revokedMark, sessionState } from "../ui/lists.js";
-import { fullName, host, lockLink, name } from "../ui/names.js";
+import { awaitedLink, fullName, host, lockLink, name } from "../ui/names.js";
 import { allProblems, problemList } from "../ui/problems.js";
 import { revokeLeaseButton, revokeSessionButton } from "../ui/revoke.js";
 import { fullPage } from "../ui/states.js";
@@ -14,22 +14,47 @@ const problemsPerKind = 5;
 
 export const section = "sessions";
 
-export const title = (app, data) => data?.session?.info.name ?? "Session";
+export const title = (app, data) => (data?.session?.info ?? data?.ended)?.name ?? "Session";
 
-export async function load({ id: sessionId }) {
+export async function load({ id: sessionId, lock }) {
   const [state, chain, problems] = await Promise.all([
     call("GetSession", { sessionId }).catch(ignore("not_found")),
     call("GetWaitChain", { sessionId }).catch(ignore("not_found")),
     call("ListProblems", { sessionId, pageSize: problemsPerKind }),
   ]);
-  return { ...(chain && state), chain, problems: allProblems(problems) };
+  const events = allProblems(problems);
+  if (state && chain) return { ...state, chain, problems: events };
+  return { ended: events[0]?.session ?? (await findInTimeline(lock, sessionId)), problems: events };
 }
 
-export function view(app, { session, contended, chain, problems }) {
+async function findInTimeline(lock, sessionId) {
+  const response = lock && (await call("GetLock", { lock, timeline: true }).catch(ignore("permission_denied")));
+  return response?.timeline?.find(({ session }) => session.id === sessionId)?.session;
+}
+
+export function view(app, { session, contended, contendedCount, chain, ended, problems }) {
   const problemsCard = problems.length > 0 && card("Recent problems", null, problemList(problems, []));
+  const parent = { text: "Sessions", href: href("sessions") };
+  if (ended) {
+    return [
+      heading(fullName(ended.name), { parent, status: badge("neutral", "ended") }),
+      columns(
+        [
+          card(
+            "Details",
+            null,
+            note("This session is not open. It was closed or has expired."),
+            facts(identity(ended)),
+          ),
+          problemsCard,
+        ],
+        metadataCard(ended),
+      ),
+    ];
+  }
   if (!session) {
     const text = h("p", {}, "It was closed, has expired or never existed.");
-    return [fullPage("session", "This session is not open", text), problemsCard];
+    return fullPage("session", "This session is not open", text);
   }
   const isWaiting = chain.links.length > 0;
   const graph =
@@ -38,30 +63,34 @@ export function view(app, { session, contended, chain, problems }) {
       : note("This session is not waiting, and no other is waiting for it.");
   return [
     heading(fullName(session.info.name), {
-      parent: { text: "Sessions", href: href("sessions") },
+      parent,
       status: sessionState(session),
       actions: revokeSessionButton(app, session),
     }),
     isWaiting && rootCallout(app, chain),
     columns(
-      [card("Wait chain", null, graph), session.leaseCount > 0 && leasesCard(app, session, contended)],
-      [detailsCard(session), metadataCard(session.info), problemsCard],
+      [card("Wait chain", null, graph), session.leaseCount > 0 && leasesCard(app, session, contended, contendedCount)],
+      [detailsCard(app, session), metadataCard(session.info), problemsCard],
     ),
   ];
 }
 
-const detailsCard = ({ info, ttl, remaining, leaseCount, waitingFor }) =>
+const identity = (info) => [
+  ["Host", host(info)],
+  info.user && ["User", name(info.user)],
+  ["Age", [`#${info.age}`, muted(" in opening order")]],
+  ["ID", h("code", {}, info.id)],
+];
+
+const detailsCard = (app, { info, ttl, remaining, leaseCount, waitingFor }) =>
   card(
     "Details",
     null,
     facts([
-      ["Host", host(info)],
-      info.user && ["User", name(info.user)],
-      waitingFor && ["Waiting for", lockLink(waitingFor)],
+      waitingFor && ["Waiting for", awaitedLink(app.user, waitingFor)],
       ["Leases", number(leaseCount)],
       ["Expires in", `${duration(remaining)} of ${duration(ttl)}`],
-      ["Age", info.age],
-      ["ID", h("code", {}, info.id)],
+      ...identity(info),
     ]),
   );
 
@@ -71,9 +100,11 @@ function metadataCard({ metadata }) {
 }
 
 // GetSession returns all leases, so the cursor is an index. Those with waiters come first.
-function leasesCard(app, { info, leases }, contended) {
+function leasesCard(app, { info, leases }, contended, contendedCount) {
   const queues = new Map(contended.map((lock) => [lock.name, lock.waiterCount]));
   const waiters = (lease) => queues.get(lease.lock) ?? 0;
+  const unlisted = contendedCount - contended.length;
+  const unknown = () => (unlisted > 0 ? muted(`≤ ${number(contended.at(-1).waiterCount)}`) : none());
   const start = Number(app.params.cursor) || 0;
   const shown = leases.toSorted((a, b) => waiters(b) - waiters(a)).slice(start, start + pageSize);
   const revoke = (lease) => revokeLeaseButton(app, { session: info, lease });
@@ -85,9 +116,10 @@ function leasesCard(app, { info, leases }, contended) {
       ["Mode", ({ mode, slot }) => (slot === undefined ? enumText(mode) : `semaphore slot ${slot}`), "fit"],
       ["Token", (lease) => lease.token, "number"],
       ["Expires in", (lease) => duration(lease.remaining), "number"],
-      ["Queue", (lease) => (waiters(lease) > 0 ? badge("waiting", number(waiters(lease))) : none()), "number"],
+      ["Queue", (lease) => (waiters(lease) > 0 ? badge("waiting", number(waiters(lease))) : unknown()), "number"],
       shown.some((lease) => isAdmin(app.user, lease.lock)) && ["Action", revoke, "number action"],
     ]),
+    unlisted > 0 && note(`Showing the ${contended.length} longest queues, and omitting ${number(unlisted)} more.`),
     pager("session", app.params, start + pageSize < leases.length && String(start + pageSize)),
   );
 }

@@ -1,6 +1,6 @@
 // Names and metadata are chosen by jobs. Every view shows them through this module.
 
-import { redacted } from "../api.js";
+import { redacted, seesCluster } from "../api.js";
 import { h } from "../dom.js";
 import { printable } from "../format.js";
 import { href } from "../route.js";
@@ -19,18 +19,30 @@ export function name(text) {
 }
 
 /** Returns the link to a lock's page. */
-export const lockLink = (lock) =>
-  lock === redacted ? muted(redacted) : h("a", { class: "lock", href: href("lock", { name: lock }) }, name(lock));
+export const lockLink = (lock) => h("a", { class: "lock", href: href("lock", { name: lock }) }, name(lock));
+
+/** Returns what stands for a lock or session that the user may not see. */
+export const hidden = () => muted(redacted);
+
+/** Like lockLink, for the waitingFor of a session. Nothing is redacted for a user who sees the whole cluster. */
+export const awaitedLink = (user, lock) => (lock === redacted && !seesCluster(user) ? hidden() : lockLink(lock));
 
 /** Returns the link to a session's page. A redacted session has no ID. */
 export const sessionLink = (session) =>
-  session.id ? h("a", { href: href("session", { id: session.id }) }, name(session.name)) : muted(redacted);
+  session.id ? h("a", { href: href("session", { id: session.id }) }, name(session.name)) : hidden();
+
+/** Like sessionLink, for a session that may have ended. Its page then finds it in the timeline of the given lock. */
+export const pastSessionLink = (session, lock) =>
+  h("a", { href: href("session", { id: session.id, lock }) }, name(session.name));
 
 /** Returns the host from a session's metadata, or a placeholder. */
 export const host = (session) => (session.metadata.host ? name(session.metadata.host) : none());
 
 /** Returns a session's link and its host, for use in a sentence. */
-export const sessionOnHost = (session) => [sessionLink(session), session.metadata.host && [" on ", host(session)]];
+export const sessionOnHost = (session, link = sessionLink(session)) => [
+  link,
+  session.metadata.host && [" on ", host(session)],
+];
 
 /** Returns the first entries of a session's metadata, other than its host. */
 export function metadata(session) {

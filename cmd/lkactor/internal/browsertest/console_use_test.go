@@ -71,12 +71,14 @@ func TestConsoleBranchesAndRedaction(t *testing.T) {
 	p.awaitText(".callout", "outside your prefixes")
 	p.wantCount(".graph .root", 0)
 	p.wantText(".graph", "reader-1", "(redacted)")
+	p.wantCount("a[href*=redacted]", 0)
 	p.visit("#/")
-	p.awaitText("[data-key='Longest wait chains']", "reader-1 waiting")
+	p.awaitText("[data-key='Longest wait chains']", "Outside your prefixes, via reader-1 – –")
 	p.screenshot("overview-team")
 	p.click("a", "Show the cycle")
 	p.awaitText(".graph", "team/L held by older")
 	p.wantText("main", "(redacted)", "only a part of the cycle")
+	p.wantCount("a[href*=redacted]", 0)
 }
 
 func TestConsoleKeyboardOnly(t *testing.T) {
@@ -146,7 +148,7 @@ func TestConsoleRevoke(t *testing.T) {
 	p.refresh()
 	p.awaitText("[data-key=Holders]", "next")
 	p.click("#confirm", "Revoke")
-	p.awaitText("#toast", "The lease has ended")
+	p.awaitText("#toast", "Nothing was revoked")
 	if h := s.holder("team/L"); h.Session.Name != "next" || h.Lease.Revoked {
 		t.Errorf("got holder %v, want next", h)
 	}

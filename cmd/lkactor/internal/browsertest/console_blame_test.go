@@ -1,0 +1,145 @@
+package browsertest
+
+import (
+	"fmt"
+	"testing"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+const chainsCard = "[data-key='Longest wait chains']"
+
+func sharedRequest(lock string) *pb.AcquireRequest {
+	return &pb.AcquireRequest{Lock: lock, Mode: pb.Mode_MODE_SHARED}
+}
+
+func TestConsoleTruncatedOverview(t *testing.T) {
+	t.Parallel()
+	history := new(past)
+	history.addChain()
+	for i := range 10 {
+		reader := history.job(90, fmt.Sprint("reader-", i), "h")
+		for lock := range 800 {
+			reader.request(90, sharedRequest(fmt.Sprint("busy/", lock)))
+		}
+	}
+	for lock := range 800 {
+		history.job(80, fmt.Sprint("writer-", lock), "h", fmt.Sprint("busy/", lock))
+	}
+	p := openConsole(t, history.serve(t, server.Config{}).url, "")
+	p.awaitText(chainsCard, "this list is incomplete")
+	p.wantText(".tiles", "longest ≥")
+	p.screenshot("overview-truncated")
+}
+
+func TestConsoleRevokeRechecksItsTarget(t *testing.T) {
+	t.Parallel()
+	serve := func(job string) *consoleServer {
+		history := new(past)
+		history.job(9, job, "h", "L").request(9, &pb.AcquireRequest{Lock: "M", MinHold: durationpb.New(pastLength)})
+		return history.serve(t, server.Config{})
+	}
+	finish := func(s *consoleServer) {
+		req := &pb.ReleaseRequest{SessionId: s.holder("M").Session.Id, Lock: "M", Token: 1}
+		s.send(&pb.Request{Op: &pb.Request_Release{Release: req}})
+	}
+	before, after := serve("before"), serve("after")
+	front := startProxy(t, before, before)
+	p := openConsole(t, front.url, "#/lock?name=M")
+
+	// The job finishes, and its token now identifies a minimum hold.
+	p.click("main button", "Revoke")
+	p.click("dialog label", "Force")
+	finish(before)
+	p.click("#confirm", "Revoke")
+	p.awaitText("#toast", "Nothing was revoked")
+
+	// After a restart, the same tokens belong to another session.
+	p.click("main button", "Clear")
+	finish(after)
+	front.restarted.Store(after)
+	p.click("#confirm", "Clear")
+	p.awaitText("#toast", "Nothing was cleared")
+
+	front.restarted.Store(nil)
+	p.visit("#/lock?name=L")
+	p.click("main button", "Revoke")
+	front.restarted.Store(after)
+	p.click("#confirm", "Revoke")
+	p.awaitText("#toast", "Nothing was revoked")
+	if before.lock("M").MinHold == nil || after.lock("M").MinHold == nil || after.holder("L").Lease.Revoked {
+		t.Error("a minimum hold was cleared or a lease revoked")
+	}
+}
+
+// The scenarios share a tab, because opening one takes longer than any of them.
+func TestConsoleBlamesTheRightJob(t *testing.T) {
+	t.Parallel()
+	history := new(past)
+	history.job(900, "cron", "h").request(900, &pb.AcquireRequest{Lock: "cron", MinHold: durationpb.New(pastLength)}).close(890)
+	history.job(880, "after-cron", "h", "report", "cron")
+	history.job(870, "after-report", "h", "report")
+
+	many := history.job(800, "many", "h")
+	for i := range 12 {
+		many.acquire(800, fmt.Sprintf("queue/%02d", i))
+	}
+	for i := range 41 {
+		history.job(790, fmt.Sprint("queued-", i), "h", fmt.Sprintf("queue/%02d", min(i, 11)))
+	}
+
+	history.job(700, "deep-0", "h", "deep/0")
+	for i := 1; i <= 120; i++ {
+		history.job(700, fmt.Sprint("deep-", i), "h", fmt.Sprint("deep/", i), fmt.Sprint("deep/", i-1))
+	}
+
+	history.job(600, "reader", "h").request(600, sharedRequest("config"))
+	history.job(590, "writer", "h", "config")
+	history.job(580, "late-reader", "h").request(580, sharedRequest("config"))
+
+	history.job(500, "expired", "h", "data").freeze(1)
+	history.job(490, "successor", "h", "data")
+	history.write(480, "data", "k", 2)
+	history.write(470, "data", "k", 1).User = "intruder"
+
+	history.job(400, "odd-names", "h", "(redacted)", " ", "\u3164")
+	s := history.serve(t, server.Config{Authenticate: byRole})
+	p := openConsole(t, s.url, "")
+	p.signIn("admin")
+
+	p.awaitText(chainsCard, "minimum hold of cron h cron")
+	p.screenshot("overview-min-hold")
+	p.visit("#/lock?name=cron")
+	p.click("[data-key=History] a", "cron")
+	p.awaitText(".heading", "cron ended")
+	p.wantText("main", "Host h", "Age #1 in opening order")
+	p.screenshot("session-closed")
+
+	// The longest queue is the last by name.
+	p.visit(sessionPage("many", "h"))
+	p.awaitText("[data-key='queue/11'] .badge", "30")
+	p.wantText("[data-key=Leases]", "≤ 1", "omitting 2 more")
+	p.screenshot("session-many-queues")
+
+	// The chain is longer than one response.
+	p.visit(sessionPage("deep-120", "h"))
+	p.awaitText(".callout", "The chain continues at deep-20 on h")
+	p.wantCount(".callout button, .graph .root", 0)
+	p.screenshot("session-continues")
+	p.click(".callout a", "deep-20")
+	p.awaitText(".callout", "deep-0 on h has held deep/0")
+
+	p.visit(sessionPage("late-reader", "h"))
+	p.awaitText(".graph", "behind writer")
+	p.wantText(".graph .root", "reader")
+	p.screenshot("session-behind")
+
+	p.visit("#/problems")
+	p.awaitText("main", "A job of user intruder tried to write key k under data with token 1, last held by expired")
+
+	p.visit(sessionPage("odd-names", "h"))
+	p.awaitText("td a.lock", `\u{20} (redacted) \u{3164}`)
+}
