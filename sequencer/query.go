@@ -1,8 +1,10 @@
 package sequencer
 
 import (
+	"cmp"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -27,7 +29,8 @@ const (
 func isQuery(req *pb.Request) bool {
 	switch req.Op.(type) {
 	case *pb.Request_Read, *pb.Request_GetLock, *pb.Request_GetSession, *pb.Request_ListLocks,
-		*pb.Request_ListSessions, *pb.Request_GetWaitChain, *pb.Request_ListEvents:
+		*pb.Request_ListSessions, *pb.Request_GetWaitChain, *pb.Request_ListEvents,
+		*pb.Request_ListProblems, *pb.Request_GetStats:
 		return true
 	}
 	return false
@@ -44,6 +47,9 @@ func (v view) query(req *pb.Request) *pb.Response {
 		return &pb.Response{Result: &pb.Response_Read{Read: resp}}
 	case *pb.Request_GetLock:
 		resp := &pb.GetLockResponse{Lock: v.lock(v.m.peekLock(op.GetLock.Lock), maxPageItems), Revision: v.revision()}
+		if op.GetLock.Timeline {
+			resp.Timeline = v.timeline(op.GetLock.Lock)
+		}
 		return &pb.Response{Result: &pb.Response_GetLock{GetLock: resp}}
 	case *pb.Request_GetSession:
 		return v.getSession(op.GetSession)
@@ -59,6 +65,10 @@ func (v view) query(req *pb.Request) *pb.Response {
 			after = *op.ListEvents.AfterRevision
 		}
 		return v.m.listEvents(newEventFilter(op.ListEvents, v.user), after)
+	case *pb.Request_ListProblems:
+		return v.listProblems(op.ListProblems)
+	case *pb.Request_GetStats:
+		return v.getStats()
 	}
 	panic(fmt.Sprintf("no handler for %T", req.Op))
 }
@@ -67,9 +77,10 @@ func (v view) revision() uint64 { return v.m.live.events.revision }
 
 // A page collects the items of a list response.
 type page[T proto.Message] struct {
-	limit uint32 // zero means maxPageItems
-	items []T
-	bytes int
+	limit    uint32 // zero means maxPageItems
+	maxBytes int    // zero means maxPageBytes
+	items    []T
+	bytes    int
 }
 
 func (p *page[T]) add(item T) {
@@ -79,7 +90,7 @@ func (p *page[T]) add(item T) {
 
 func (p *page[T]) full() bool {
 	n := uint32(len(p.items))
-	return n == maxPageItems || p.limit != 0 && n == p.limit || p.bytes >= maxPageBytes
+	return n == maxPageItems || p.limit != 0 && n == p.limit || p.bytes >= cmp.Or(p.maxBytes, maxPageBytes)
 }
 
 func (v view) getSession(req *pb.GetSessionRequest) *pb.Response {
@@ -88,6 +99,18 @@ func (v view) getSession(req *pb.GetSessionRequest) *pb.Response {
 		return err.Response()
 	}
 	resp := &pb.GetSessionResponse{Session: v.session(c, math.MaxInt), Revision: v.revision()}
+	var queues []queueKey
+	for _, held := range resp.Session.Leases {
+		if n := v.m.peekLock(held.Lock).NumWaiters(); n > 0 {
+			queues = append(queues, queueKey{n, held.Lock})
+		}
+	}
+	slices.SortStableFunc(queues, func(a, b queueKey) int { return b.waiters - a.waiters })
+	p := page[*pb.Lock]{limit: maxSummaryItems}
+	for i := 0; i < len(queues) && !p.full(); i++ {
+		p.add(v.lock(v.m.peekLock(queues[i].lock), maxSummaryItems))
+	}
+	resp.Contended, resp.ContendedCount = p.items, uint32(len(queues))
 	return &pb.Response{Result: &pb.Response_GetSession{GetSession: resp}}
 }
 
@@ -162,11 +185,11 @@ func (v view) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
 		if seen[c] || c.Waiting() == "" {
 			continue
 		}
-		if p.full() {
-			resp.Truncated = true
-			break
-		}
 		seen[c] = true
+		if p.full() {
+			resp.Truncated, resp.ContinuesAt = true, append(resp.ContinuesAt, queue[0])
+			continue
+		}
 		if !v.sees(c.Waiting()) {
 			waiter := &pb.Waiter{Session: clientToProto(c.id)}
 			p.add(&pb.GetWaitChainResponse_Link{Waiter: waiter, Lock: &pb.Lock{Name: access.Redacted}})

@@ -115,7 +115,7 @@ func exerciseAPI(t *testing.T, c *client.Client) (messages []string) {
 	chain, err := c.GetWaitChain(ctx, a.ID())
 	check(t, err)
 	wantEqual(t, "metadata", chain.Links[0].Waiter.Session.Metadata["host"], "h")
-	for lock, err := range c.Locks(ctx, "B") {
+	for lock, err := range c.ContendedLocks(ctx, "") {
 		check(t, err)
 		wantEqual(t, "waiters", lock.WaiterCount, 1)
 	}

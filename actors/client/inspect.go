@@ -39,8 +39,18 @@ func (c *Client) GetWaitChain(ctx context.Context, id string) (*pb.GetWaitChainR
 // minimum hold. It reads a page at a time, so a long list is not a snapshot. An error ends the
 // iteration.
 func (c *Client) Locks(ctx context.Context, prefix string) iter.Seq2[*pb.Lock, error] {
+	return c.locks(ctx, prefix, false)
+}
+
+// ContendedLocks is like [Client.Locks] for the locks that have waiters. The service filters them,
+// so its cost does not depend on the number of other locks.
+func (c *Client) ContendedLocks(ctx context.Context, prefix string) iter.Seq2[*pb.Lock, error] {
+	return c.locks(ctx, prefix, true)
+}
+
+func (c *Client) locks(ctx context.Context, prefix string, contended bool) iter.Seq2[*pb.Lock, error] {
 	return paginate(func(cursor string) ([]*pb.Lock, string, error) {
-		req := &pb.ListLocksRequest{Prefix: prefix, Cursor: cursor}
+		req := &pb.ListLocksRequest{Prefix: prefix, Cursor: cursor, Contended: contended}
 		resp, err := c.do(ctx, "list locks", prefix, &pb.Request{Op: &pb.Request_ListLocks{ListLocks: req}})
 		return resp.GetListLocks().GetLocks(), resp.GetListLocks().GetNextCursor(), err
 	})

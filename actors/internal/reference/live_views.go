@@ -28,6 +28,13 @@ func (m *Live) getSession(req *pb.GetSessionRequest) *pb.Response {
 		return reject(pb.Reason_REASON_SESSION_NOT_FOUND)
 	}
 	resp := &pb.GetSessionResponse{Session: m.describeSession(s)}
+	for _, l := range resp.Session.Leases {
+		if len(onLock(m.queue, l.Lock)) > 0 {
+			resp.Contended = append(resp.Contended, m.describeLock(l.Lock, maxSummary))
+		}
+	}
+	slices.SortStableFunc(resp.Contended, func(a, b *pb.Lock) int { return int(b.WaiterCount) - int(a.WaiterCount) })
+	resp.Contended, resp.ContendedCount = first(resp.Contended, maxSummary), uint32(len(resp.Contended))
 	return &pb.Response{Result: &pb.Response_GetSession{GetSession: resp}}
 }
 
@@ -60,7 +67,7 @@ func (m *Live) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
 		return reject(pb.Reason_REASON_SESSION_NOT_FOUND)
 	}
 	chain := ownedBy(m.queue, s)
-	for i := 0; i < len(chain); i++ {
+	for i := 0; i < min(len(chain), maxLinks); i++ {
 		for _, h := range first(onLock(m.leases, chain[i].lock), maxSummary) {
 			if h.session.waiting() && !slices.Contains(chain, h.session.last) {
 				chain = append(chain, h.session.last)
@@ -73,6 +80,9 @@ func (m *Live) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
 		lock := m.describeLock(c.lock, maxSummary)
 		resp.Links = append(resp.Links, &pb.GetWaitChainResponse_Link{Waiter: m.describeWaiter(c), Lock: lock})
 		resp.Truncated = resp.Truncated || lock.HolderCount > maxSummary
+	}
+	for _, c := range chain[len(resp.Links):] {
+		resp.ContinuesAt = append(resp.ContinuesAt, c.session.info.Id)
 	}
 	return &pb.Response{Result: &pb.Response_GetWaitChain{GetWaitChain: resp}}
 }
@@ -97,6 +107,9 @@ func (m *Live) describeLock(name string, limit int) *pb.Lock {
 	lock := &pb.Lock{
 		Name: name, LastToken: m.record(name).counter,
 		HolderCount: uint32(len(holders)), WaiterCount: uint32(len(waiters)),
+	}
+	if len(holders) > 0 {
+		lock.Limit = holders[0].limit
 	}
 	for _, c := range first(holders, limit) {
 		holder := &pb.Holder{Session: c.session.info, Lease: m.describeLease(c), HeldFor: durationpb.New(m.now - c.since)}

@@ -2,7 +2,6 @@ package command
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,9 +12,6 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/encoding/protojson"
 
-	"github.com/leasekeeper/lkactor/actors/story"
-	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/wording"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/history"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -48,36 +44,10 @@ func forEachCommand(ctx context.Context, r *history.Reader, stderr io.Writer, f 
 	}
 }
 
-// traceHistory emits the events of a history file.
-func traceHistory(cmd *cobra.Command, in *input, chosen *selection, emit func(*story.Event) error) error {
-	r, machine, err := history.NewReader(in, in.name)
-	if err != nil {
-		return historyError{err}
-	}
-	h := story.NewHistory(machine)
-	clock := wording.NewClock(h.Epoch)
-	if err := chosen.read(cmd, clock); err != nil {
-		return err
-	}
-	var emitErr error
-	h.Start(func(e *story.Event) {
-		if emitErr == nil {
-			emitErr = emit(e)
-		}
-	})
-	err = forEachCommand(cmd.Context(), r, cmd.ErrOrStderr(), func(c *pb.Command) error {
-		if wall := c.GetTick().GetWallTime(); wall.IsValid() {
-			clock.Set(lease.Instant(c.Time), wall.AsTime())
-		}
-		h.Apply(c)
-		return emitErr
-	})
-	return cmp.Or(err, emitErr)
-}
-
-// replayHistory writes one JSON object for each command in a history file. It runs on actors in
-// system, or inline if system is nil.
-func replayHistory(cmd *cobra.Command, in *input, system *actor.ActorSystem) error {
+// replayHistory writes one JSON object for each command in a history file. If paired is set, it
+// writes each request next to its response instead. It runs on actors in system, or inline if
+// system is nil.
+func replayHistory(cmd *cobra.Command, in *input, system *actor.ActorSystem, paired bool) error {
 	r, machine, err := history.NewReader(in, in.name)
 	if err != nil {
 		return historyError{err}
@@ -98,9 +68,25 @@ func replayHistory(cmd *cobra.Command, in *input, system *actor.ActorSystem) err
 		if err := run(func(m *sequencer.Machine) { resp, events = m.ApplyWithEvents(c) }); err != nil {
 			return err
 		}
+		if paired {
+			return writeExchange(out, c.GetRequest(), resp)
+		}
 		return writeOutcome(out, r.Line(), resp, events)
 	})
 	return errors.Join(err, out.Flush())
+}
+
+// writeExchange writes a request next to its response. A tick has no request and writes nothing.
+func writeExchange(w io.Writer, req *pb.Request, resp *pb.Response) error {
+	if req == nil {
+		return nil
+	}
+	left, leftErr := protojson.Marshal(req)
+	right, rightErr := protojson.Marshal(resp)
+	if err := errors.Join(leftErr, rightErr); err != nil {
+		return err
+	}
+	return writePair(w, left, right)
 }
 
 // writeOutcome writes the response and events of the command on the given line.

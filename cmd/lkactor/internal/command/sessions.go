@@ -1,26 +1,49 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
-	"strconv"
-	"time"
 
-	"google.golang.org/protobuf/types/known/durationpb"
+	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// processMetadata returns the session metadata that identifies this process.
-func processMetadata() map[string]string {
-	host, _ := os.Hostname()
-	return map[string]string{"host": host, "pid": strconv.Itoa(os.Getpid())}
+func newSessions() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "sessions [PREFIX]",
+		Short: "List the open sessions",
+		Long: `List the open sessions whose names start with PREFIX. A user without a role on
+all locks sees only their own sessions.`,
+		Example: `  lkactor sessions etl-
+  lkactor sessions --json | jq -r 'select(.waitingFor != "") | .info.name'`,
+		Args: cobra.MaximumNArgs(1),
+	}
+	out := newReporter(cmd)
+	return clientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
+		var sessions []*pb.Session
+		for s, err := range c.Sessions(ctx, cmp.Or(args...)) {
+			if err != nil {
+				return err
+			}
+			sessions = append(sessions, s)
+		}
+		return table[*pb.Session]{
+			header: []string{"SESSION", "HOST", "USER", "LEASES", "WAITING FOR", "EXPIRES IN", "ID", "METADATA"},
+			rows: func(s *pb.Session) [][]string {
+				return [][]string{{
+					cell(s.Info.Name), hostCell(s.Info), cell(s.Info.User), fmt.Sprint(s.LeaseCount),
+					cell(s.WaitingFor), rounded(s.Remaining), cell(s.Info.Id), metadataPairs(s.Info),
+				}}
+			},
+			empty: "No sessions found.",
+		}.print(out, sessions)
+	})
 }
 
 // findSessions returns the session with the given ID, or else all sessions with that name. If it
@@ -58,13 +81,11 @@ func findSessionsByLock(ctx context.Context, c *client.Client, name string) (fou
 			ids[s.Id] = true
 		}
 	}
-	for lock, err := range c.Locks(ctx, "") {
-		if err == nil && unlisted(lock) > 0 {
-			lock, err = c.GetLock(ctx, lock.Name)
-		}
-		if err != nil {
-			return nil, err
-		}
+	locks, err := listLocks(ctx, c, "", false)
+	if err != nil {
+		return nil, err
+	}
+	for _, lock := range locks {
 		for _, h := range lock.Holders {
 			consider(h.Session)
 		}
@@ -91,51 +112,3 @@ func matchesSession(s *pb.SessionInfo, name string) bool {
 func isGone(err error) bool {
 	return errors.Is(err, client.ErrSessionNotFound) || errors.Is(err, client.ErrPermissionDenied)
 }
-
-// sessionLabel returns "NAME@HOST", or only the name if the session has no host metadata.
-func sessionLabel(s *pb.SessionInfo) string {
-	if host := s.GetMetadata()["host"]; host != "" {
-		return escape.Terminal(s.Name) + "@" + escape.Terminal(host)
-	}
-	return escape.Terminal(s.GetName())
-}
-
-// sessionDetails returns what sessionLabel leaves out, as KEY=VALUE pairs.
-func sessionDetails(s *pb.SessionInfo) string {
-	details := "session=" + escape.Terminal(s.Id)
-	if s.User != "" {
-		details += " user=" + escape.Terminal(s.User)
-	}
-	for _, key := range slices.Sorted(maps.Keys(s.Metadata)) {
-		if key != "host" {
-			details += " " + escape.Terminal(key) + "=" + escape.Terminal(s.Metadata[key])
-		}
-	}
-	return details
-}
-
-func formatHolder(h *pb.Holder) string {
-	verb := "held"
-	if h.Lease.Mode == pb.Mode_MODE_SHARED {
-		verb = "shared"
-	}
-	text := fmt.Sprintf("%s by %s for %v, token %d", verb, sessionLabel(h.Session), rounded(h.HeldFor), h.Lease.Token)
-	if h.Lease.Slot != nil {
-		text += fmt.Sprintf(", slot %d", *h.Lease.Slot)
-	}
-	if h.Lease.Revoked {
-		text += ", revoked"
-	}
-	return fmt.Sprintf("%s, expires in %v", text, rounded(h.Lease.Remaining))
-}
-
-func formatWaiter(w *pb.Waiter) string {
-	return fmt.Sprintf("awaited by %s for %v, position %d", sessionLabel(w.Session), rounded(w.WaitedFor), w.Position)
-}
-
-func formatMinHold(h *pb.MinHold) string {
-	return fmt.Sprintf("under a minimum hold by %s, token %d, ends in %v",
-		sessionLabel(h.Session), h.Token, rounded(h.Remaining))
-}
-
-func rounded(d *durationpb.Duration) time.Duration { return d.AsDuration().Round(time.Second) }

@@ -22,17 +22,28 @@ const maxChainIndent = 8
 func newWhy() *cobra.Command {
 	var onlySession, onlyLock bool
 	cmd := &cobra.Command{
-		Use:   "why SESSION-OR-LOCK",
-		Short: "Show what a job is waiting for",
+		Use:   "why [SESSION-OR-LOCK]",
+		Short: "Find the job that blocks the others",
 		Long: `Show the lock that a session is waiting for, its holders, what they are waiting
 for, and so on. The argument is a session ID, a session name (--name of
-'lkactor run') or a lock name.`,
-		Args: takes(1, "one name"),
+'lkactor run') or a lock name.
+
+Without an argument, list the root blockers: the sessions that others wait for
+and that are not waiting themselves. BLOCKED counts the sessions that wait for
+the lock, directly or through other sessions.`,
+		Example: `  lkactor why
+  lkactor why nightly-report
+  lkactor why --lock exports/daily --json | jq .blocker`,
+		Args: cobra.MaximumNArgs(1),
 	}
 	cmd.Flags().BoolVar(&onlySession, "session", false, "treat the argument as a session ID or name")
 	cmd.Flags().BoolVar(&onlyLock, "lock", false, "treat the argument as a lock name")
+	out := newReporter(cmd)
 	return clientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
-		tree := &waitTree{client: c, expanded: make(map[string]bool)}
+		if len(args) == 0 {
+			return printRootBlockers(ctx, c, out)
+		}
+		tree := &waitTree{client: c, expanded: make(map[string]bool), locks: make(map[string]apiJSON)}
 		var denied error // the name is outside the user's prefixes, but may be that of a session
 		if onlyLock || !onlySession {
 			if err := tree.addLock(ctx, args[0], 0); errors.Is(err, client.ErrPermissionDenied) {
@@ -49,11 +60,11 @@ for, and so on. The argument is a session ID, a session name (--name of
 		if tree.text.Len() == 0 {
 			return errors.Join(fmt.Errorf("found no open session or lock in use named %q", args[0]), denied)
 		}
-		if tree.blocker != "" {
-			fmt.Fprintf(cmd.OutOrStdout(), "blocked by %s\n\n", tree.blocker)
+		text := strings.TrimSuffix(tree.text.String(), "\n")
+		if tree.blocker != nil {
+			text = fmt.Sprintf("blocked by %s\n\n%s", tree.blocker, text)
 		}
-		_, err := tree.text.WriteTo(cmd.OutOrStdout())
-		return err
+		return out.print(fields{"blocker": tree.blocker, "locks": tree.locks}, "%s", text)
 	})
 }
 
@@ -61,8 +72,9 @@ for, and so on. The argument is a session ID, a session name (--name of
 type waitTree struct {
 	client   *client.Client
 	text     bytes.Buffer
-	expanded map[string]bool // locks whose holders are in the text
-	blocker  string          // the first end of a chain
+	locks    map[string]apiJSON // all locks in the text, by name
+	expanded map[string]bool    // locks whose holders are in the text
+	blocker  *blocker           // the first end of a chain, or nil
 }
 
 func (t *waitTree) line(depth int, format string, args ...any) {
@@ -77,7 +89,7 @@ func (t *waitTree) addSessions(ctx context.Context, idOrName string) error {
 	}
 	for _, s := range sessions {
 		if s.WaitingFor != "" {
-			if err := t.addChain(ctx, s.Info.Id, 0); err != nil {
+			if _, err := t.addChain(ctx, s.Info.Id, 0); err != nil {
 				return err
 			}
 			continue
@@ -98,18 +110,29 @@ func (t *waitTree) addLock(ctx context.Context, name string, depth int) error {
 	if err != nil {
 		return err
 	}
-	name = escape.Terminal(name)
+	candidates := blockersOf(lock)
+	if len(candidates) == 0 {
+		return nil // the lock is not in use
+	}
+	t.locks[name], name = apiJSON{lock}, escape.Terminal(name)
 	if lock.MinHold != nil {
 		t.line(depth, "%s is %s", name, formatMinHold(lock.MinHold))
 	}
 	for _, h := range lock.Holders {
 		t.line(depth, "%s is %s", name, formatHolder(h))
-		if err := t.addChain(ctx, h.Session.Id, depth+1); err != nil {
+		waiting, err := t.addChain(ctx, h.Session.Id, depth+1)
+		if err != nil {
 			return err
+		}
+		if waiting {
+			candidates = slices.DeleteFunc(candidates, func(b *blocker) bool { return b.holder == h })
 		}
 	}
 	for _, w := range lock.Waiters {
 		t.addWaiter(lock, w, depth)
+	}
+	if depth == 0 && lock.WaiterCount > 0 && len(candidates) > 0 {
+		t.blocker = cmp.Or(t.blocker, candidates[0]) // unless a holder's chain led to another
 	}
 	return nil
 }
@@ -119,32 +142,30 @@ func (t *waitTree) addWaiter(lock *pb.Lock, w *pb.Waiter, depth int) {
 		sessionLabel(w.Session), rounded(w.WaitedFor), escape.Terminal(lock.Name), w.Position)
 }
 
-// addChain adds what a session is waiting for, if anything.
-func (t *waitTree) addChain(ctx context.Context, sessionID string, depth int) error {
+// addChain adds what a session is waiting for, and reports whether it is waiting.
+func (t *waitTree) addChain(ctx context.Context, sessionID string, depth int) (waiting bool, err error) {
 	chain, err := t.client.GetWaitChain(ctx, sessionID)
 	if err != nil && !isGone(err) {
-		return err
+		return false, err
 	}
-	if len(chain.GetLinks()) > 0 {
-		t.addLink(chain, chain.Links[0], depth)
+	if len(chain.GetLinks()) == 0 {
+		return false, nil
 	}
-	if chain.GetTruncated() {
-		t.line(depth+1, "(the chain is truncated)")
-	}
-	return nil
+	return true, t.addLink(ctx, chain, chain.Links[0], depth)
 }
 
-func (t *waitTree) addLink(chain *pb.GetWaitChainResponse, link *pb.GetWaitChainResponse_Link, depth int) {
+func (t *waitTree) addLink(ctx context.Context, chain *pb.GetWaitChainResponse, link *pb.GetWaitChainResponse_Link, depth int) error {
 	lock, name := link.Lock, escape.Terminal(link.Lock.Name)
 	if link.Waiter.Position == 0 { // redacted
 		t.line(depth, "%s is waiting for a lock outside your prefixes", sessionLabel(link.Waiter.Session))
-		return
+		return nil
 	}
 	t.addWaiter(lock, link.Waiter, depth)
 	if t.expanded[lock.Name] {
-		return
+		return nil
 	}
 	t.expanded[lock.Name] = true
+	t.locks[lock.Name] = cmp.Or(t.locks[lock.Name], apiJSON{lock})
 	// A shared request that could join the holders is waiting for the exclusive ones ahead (Q1).
 	if link.Waiter.Mode == pb.Mode_MODE_SHARED {
 		for _, w := range lock.Waiters {
@@ -155,17 +176,28 @@ func (t *waitTree) addLink(chain *pb.GetWaitChainResponse, link *pb.GetWaitChain
 	}
 	if lock.MinHold != nil {
 		t.line(depth+1, "%s is %s", name, formatMinHold(lock.MinHold))
-		t.blocker = cmp.Or(t.blocker, "the minimum hold on "+name)
+		t.blocker = cmp.Or(t.blocker, blockersOf(lock)[0])
 	}
 	for _, h := range lock.Holders {
 		t.line(depth+1, "%s is %s", name, formatHolder(h))
 		next := slices.IndexFunc(chain.Links, func(l *pb.GetWaitChainResponse_Link) bool {
 			return l.Waiter.Session.Id == h.Session.Id
 		})
-		if next >= 0 {
-			t.addLink(chain, chain.Links[next], depth+2)
-		} else if t.blocker == "" {
-			t.blocker = fmt.Sprintf("%s, which holds %s (%s)", sessionLabel(h.Session), name, sessionDetails(h.Session))
+		var err error
+		switch {
+		case next >= 0:
+			err = t.addLink(ctx, chain, chain.Links[next], depth+2)
+		case slices.Contains(chain.ContinuesAt, h.Session.Id):
+			_, err = t.addChain(ctx, h.Session.Id, depth+2)
+		default:
+			t.blocker = cmp.Or(t.blocker, &blocker{lock: lock.Name, holder: h})
+		}
+		if err != nil {
+			return err
 		}
 	}
+	if n := int(lock.HolderCount) - len(lock.Holders); n > 0 {
+		t.line(depth+1, "(%d more of its holders not shown)", n)
+	}
+	return nil
 }

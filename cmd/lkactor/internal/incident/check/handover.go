@@ -1,0 +1,262 @@
+package check
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+)
+
+// logDelay is how long after an action a client may log it. The next holder's grant often appears
+// just before the release that allowed it.
+const logDelay = 100 * time.Millisecond
+
+// maxSuspects is the number of clocks that are tested for an offset.
+const maxSuspects = 10
+
+// A handover is a pair of leases of different owners that must not overlap.
+type handover struct {
+	from, to *hold
+	expires  time.Time // the expiry of from when to started
+}
+
+// overlaps reports whether the first owner still acted as the holder after the second started.
+// Between files, equal times say nothing about the order.
+func (h handover) overlaps() bool {
+	return h.from.last.seq > h.to.start.seq || h.gap() == 0 && h.from.last.File != h.to.start.File
+}
+
+// overlap returns how long both leases lasted at once.
+func (h handover) overlap() time.Duration {
+	if h.to.end != nil || !h.to.hasGrant() {
+		// The leases may also have happened in the opposite order.
+		return min(-h.gap(), h.to.last.time.Sub(h.from.start.time))
+	}
+	return -h.gap()
+}
+
+// gap returns the time from the end of the first lease to the start of the second.
+func (h handover) gap() time.Duration { return h.to.start.time.Sub(h.from.last.time) }
+
+func (h handover) expired() bool { return !h.expires.IsZero() && !h.to.start.time.Before(h.expires) }
+
+func (h handover) crossesClocks() bool { return h.from.start.clock != h.to.start.clock }
+
+func (l *hold) length() time.Duration { return l.last.time.Sub(l.start.time) }
+
+// checkHandovers judges each hand-over, and whether there were any to judge.
+func (a *analysis) checkHandovers() {
+	// A finding shows its first occurrence, which should be the one that timing explains least.
+	slices.SortStableFunc(a.handovers, func(x, y handover) int {
+		return cmp.Compare(max(y.overlap(), 0), max(x.overlap(), 0))
+	})
+	skewed := a.findSkew()
+	for _, h := range a.handovers {
+		switch {
+		case h.overlaps() && skewed(h):
+		case h.overlaps():
+			a.checkOverlap(h)
+		case h.to.hasGrant():
+			a.checkEnding(h)
+		}
+	}
+	a.report.contended = slices.ContainsFunc(a.handovers, func(h handover) bool { return h.to.hasGrant() })
+}
+
+// uncertainty returns how far the timestamps of two leases may be off against each other.
+func (a *analysis) uncertainty(h handover) time.Duration {
+	d := a.resolution
+	if last := h.from.last; last.conn == "" && last.kind != releasing { // those are never logged late
+		d += logDelay
+	}
+	if h.crossesClocks() {
+		d += a.skew()
+	}
+	return d
+}
+
+// checkOverlap judges two leases that overlap in the log:
+//
+//	from  |-------------|
+//	to              |----------|
+//	                <---> overlap
+//
+// It is a problem if timing errors cannot explain it. It is accepted if the timestamps are equal or
+// --skew covers it, provided that it is small compared with both leases. Anything else is a doubt.
+func (a *analysis) checkOverlap(h handover) {
+	from, to, lock := h.from, h.to, h.to.start.lock
+	overlap, shorter := h.overlap(), from.length()
+	if to.end != nil || !to.hasGrant() {
+		shorter = min(shorter, to.length())
+	}
+	var accepted time.Duration
+	if a.opts.Skew != nil {
+		if accepted = *a.opts.Skew; !h.crossesClocks() {
+			accepted = min(accepted, logDelay)
+		}
+	}
+	if from.end != nil && overlap <= accepted && 4*overlap < shorter {
+		return
+	}
+	certain := overlap > a.uncertainty(h)
+
+	first, second := escape.Quoted(from.start.owner), escape.Quoted(to.start.owner)
+	f := Finding{Kind: TwoHolders, Lock: lock, Lines: []Line{from.start.Line, to.start.Line, from.last.Line}}
+	f.Message = fmt.Sprintf("%s was granted the lock while %s held it, and %[2]s still acted as the holder%s later.",
+		second, first, a.span(-h.gap()))
+	if !to.hasGrant() {
+		f.Kind, f.Message = NotHolder, fmt.Sprintf("%s acted as the holder while %s held the lock.", second, first)
+	} else if h.expired() {
+		f.Message += " The first lease had expired."
+	}
+	switch {
+	case !certain:
+		f.Message += " Timing errors could explain this; --skew says how much to accept."
+		if h.crossesClocks() && a.opts.Skew == nil {
+			f.Message += " If all logs come from one host, use --skew 0."
+		}
+	case from.last.guessed && from.last.conn != "" && from.end != nil && hostOf(from.end.conn) == hostOf(from.last.conn):
+		f.Message, certain = f.Message+" But with a connection pool, this DEL may be the second owner's.", false
+	case from.start.guessed && a.locks[lock].hasOrphans:
+		f.Message, certain = f.Message+" But some lines fit no grant, so the owners may be misread.", false
+	}
+	a.addConflict(certain, h, f)
+}
+
+// checkEnding judges a hand-over without an overlap by how the first lease ended.
+func (a *analysis) checkEnding(h handover) {
+	from, grant := h.from, h.to.start
+	l, first, second := a.locks[grant.lock], escape.Quoted(from.start.owner), escape.Quoted(grant.owner)
+	f := Finding{Kind: NoRelease, Lock: grant.lock, Lines: []Line{from.last.Line, grant.Line}}
+	early, certain := h.expires.Sub(grant.time), false
+	switch {
+	case from.end != nil:
+		return
+	case !h.expires.IsZero() && early > logDelay+a.resolution:
+		f.Kind, certain = EarlyGrant, early > a.uncertainty(h) && !l.hasOrphans &&
+			(l.inferred || a.report.Events[string(released)]+a.report.Events[string(releasing)] > 0)
+		f.Message = fmt.Sprintf("%s was granted the lock%s before the lease of %s expired, and the log "+
+			"shows no release.", second, a.span(early), first)
+	case h.expired() && from.last.conn != "" && !a.redis.seen[hostOf(from.last.conn)].After(h.expires):
+		a.report.note("A key expired, and its owner's host sent no further commands. It is assumed to have crashed.")
+		return
+	default:
+		f.Message = fmt.Sprintf("%s was granted the lock, but the log shows no release by %s. "+
+			"It may have crashed, or it may have been still running.", second, first)
+	}
+	a.addConflict(certain, h, f)
+}
+
+// sharedPattern matches hints that a lock allows several holders, but not /mnt/shared or "ready".
+var sharedPattern = regexp.MustCompile(`(?i)(^|[^/a-z])share|(\b|_)(read($|[^y])|rlock|semaphore|permit|slot)`)
+
+// addConflict adds a finding about a hand-over. It is not certain if the lines have another reading.
+func (a *analysis) addConflict(certain bool, h handover, f Finding) {
+	first, last, second := h.from.start, h.from.last, h.to.start
+	// A value that stays the same during one lease and differs in the other may be part of the name.
+	splitsLock := func(d field) bool {
+		return slices.Contains(last.details, d) && second.detail(d.path) != "" && !slices.Contains(second.details, d)
+	}
+	switch {
+	case !certain:
+	case first.uncertain || last.uncertain || second.uncertain:
+		f.Message, certain = f.Message+" But these lines may mean something else.", false
+	case sharedPattern.MatchString(first.Text) && sharedPattern.MatchString(second.Text):
+		f.Message, certain = f.Message+" But the lock may allow several holders.", false
+	case !a.opts.Mapping.has("lock") && slices.ContainsFunc(first.details, splitsLock):
+		f.Message, certain = f.Message+" But these may be different locks. See --map lock=SOURCE.", false
+	}
+	a.addFault(certain, f)
+}
+
+// addFault adds a finding, which is never certain if the lock has no name.
+func (a *analysis) addFault(certain bool, f Finding) {
+	if f.Lock == unnamed && f.Kind != NoRelease {
+		certain = false
+		a.report.doubt(MissingFact, "", "The log does not name the lock, so these may be different locks. "+
+			"If there is only one, add --map lock==NAME.")
+	}
+	a.report.add(certain && !a.unordered, f)
+}
+
+// findSkew reports the hosts whose clocks have a constant offset, and returns a function that
+// reports whether an offset explains an overlap.
+func (a *analysis) findSkew() func(handover) bool {
+	byClock := make(map[string][]handover) // the overlaps that involve each clock
+	for _, h := range a.handovers {
+		if h.crossesClocks() && h.from.end != nil && h.to.hasGrant() && -h.gap() > logDelay && !h.expired() {
+			from, to := h.from.start.clock, h.to.start.clock
+			byClock[from], byClock[to] = append(byClock[from], h), append(byClock[to], h)
+		}
+	}
+	clocks := slices.Sorted(maps.Keys(byClock))
+	slices.SortStableFunc(clocks, func(x, y string) int { return len(byClock[y]) - len(byClock[x]) })
+	explained := make(map[handover]bool)
+	for _, clock := range clocks[:min(len(clocks), maxSuspects)] {
+		overlaps := byClock[clock]
+		// Leases that start together look like a real fault.
+		isOpen := func(h handover) bool {
+			return !explained[h] && h.to.start.time.Sub(h.from.start.time) > h.from.length()/10
+		}
+		if len(overlaps) < 2 || !slices.ContainsFunc(overlaps, isOpen) {
+			continue
+		}
+		var ahead, behind time.Duration // the least offsets that separate all of these leases
+		for _, h := range overlaps {
+			own, other := h.from, h.to
+			if own.start.clock != clock {
+				own, other = other, own
+			}
+			ahead = max(ahead, own.last.time.Sub(other.start.time))
+			behind = max(behind, other.last.time.Sub(own.start.time))
+		}
+		offset, direction := ahead, "ahead"
+		if behind < ahead {
+			offset, direction = -behind, "behind"
+		}
+		if a.opts.Skew != nil && offset.Abs() <= *a.opts.Skew || !a.fitsOffset(clock, offset) {
+			continue
+		}
+		a.report.doubt(ClockSkew, "", fmt.Sprintf("The clock of %s is probably %s by at least%s. That explains "+
+			"%d overlapping hand-overs, and fits the others. Fix the clock and check again.",
+			escape.Quoted(clock), direction, a.span(offset.Abs()), len(overlaps)),
+			overlaps[0].to.start.Line, overlaps[0].from.last.Line)
+		for _, h := range overlaps {
+			explained[h] = true
+		}
+	}
+	// One wrong clock makes others likely, so overlaps that recur on both hosts are no proof either.
+	return func(h handover) bool {
+		return explained[h] || len(explained) > 0 && h.crossesClocks() &&
+			min(len(byClock[h.from.start.clock]), len(byClock[h.to.start.clock])) > 1
+	}
+}
+
+// fitsOffset reports whether, with clock corrected by offset, its leases overlap with no other
+// host's, and a lock passes both to and from it.
+func (a *analysis) fitsOffset(clock string, offset time.Duration) bool {
+	corrected := func(l *hold, e *event) time.Time {
+		if l.start.clock == clock {
+			return e.time.Add(-offset)
+		}
+		return e.time
+	}
+	slices.SortStableFunc(a.holds, func(x, y *hold) int {
+		return cmp.Or(cmp.Compare(x.start.lock, y.start.lock), corrected(x, x.start).Compare(corrected(y, y.start)))
+	})
+	directions := make(map[bool]bool)
+	for i := 1; i < len(a.holds); i++ {
+		from, to := a.holds[i-1], a.holds[i]
+		if from.start.lock == to.start.lock && (from.start.clock == clock) != (to.start.clock == clock) {
+			if corrected(from, from.last).Sub(corrected(to, to.start)) > logDelay+a.resolution {
+				return false
+			}
+			directions[to.start.clock == clock] = true
+		}
+	}
+	return len(directions) == 2
+}

@@ -1,0 +1,407 @@
+package check
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+)
+
+const (
+	// minDeadlock is the shortest failed wait that suggests a deadlock instead of a try-lock.
+	minDeadlock = time.Second
+	// maxTokenStep is the largest increase between two tokens that suggests a counter.
+	maxTokenStep = 10
+	// maxPause is the longest pause before a file's first event that does not suggest another zone.
+	maxPause = 20 * time.Minute
+)
+
+// maxSpan is the longest period in which timestamps of each form can be ordered.
+var maxSpan = [...]time.Duration{noDate: 12 * time.Hour, noYear: 180 * 24 * time.Hour, fullDate: math.MaxInt64}
+
+// A hold is a lease as the log shows it: the time in which an owner acted as the holder.
+type hold struct {
+	start   *event    // the grant or, if the log has none, the first other event
+	last    *event    // the latest sign that the owner held the lock
+	end     *event    // the release or loss, if any
+	expires time.Time // zero if unknown
+	ttl     time.Duration
+	depth   int // grants minus releases; a reentrant lock can exceed 1
+}
+
+func (l *hold) hasGrant() bool {
+	return l.start.kind == granted || l.start.kind == tried || l.start.kind == held
+}
+
+func (l *hold) expiredAt(t time.Time) bool { return !l.expires.IsZero() && !t.Before(l.expires) }
+
+// lockState is what is known about one lock.
+type lockState struct {
+	leases map[string]*hold // each owner's latest
+	latest *hold
+
+	topGrant, topWrite *event // those with the highest tokens
+	lastRefusal        *event
+	counts             bool // the tokens have increased like a counter
+	inferred           bool // grants are inferred from attempts
+	hasOrphans         bool // an event belongs to no grant, so owners may be misidentified
+}
+
+// An analysis finds faults in a sequence of events.
+type analysis struct {
+	*parser
+	locks      map[string]*lockState
+	waiting    map[string]*event // by owner
+	lastLock   map[string]string // by owner: the lock that it was granted last
+	holds      []*hold
+	handovers  []handover
+	resolution time.Duration // of the timestamps, if it is as coarse as a second
+	unordered  bool          // the order of the events is a guess, so nothing is proven
+	deadlock   *Finding      // nil unless the log reports a deadlock
+	deadlockAt time.Time     // the time of the latest one
+}
+
+// analyze completes the parser's report.
+func (p *parser) analyze() *Report {
+	a := &analysis{
+		parser:   p,
+		locks:    make(map[string]*lockState),
+		waiting:  make(map[string]*event),
+		lastLock: make(map[string]string),
+	}
+	a.sortEvents()
+	a.checkWording()
+	a.checkNames()
+	for _, e := range p.events {
+		switch e.kind {
+		case deadlocked:
+			a.mentionDeadlock(e)
+		case sequel:
+			a.checkSequel(e)
+		default:
+			a.apply(e)
+		}
+	}
+	a.checkEnd()
+	a.checkHandovers()
+	return p.report
+}
+
+// sortEvents puts the events in time order. If their timestamps are not comparable, it keeps the
+// order of the lines and treats the events as a second apart.
+func (a *analysis) sortEvents() {
+	var first, previous *event
+	seen := make(map[[2]string]bool) // by file and owner
+	ordered := true
+	a.resolution = time.Second
+	for _, e := range a.events {
+		if e.kind == deadlocked || e.kind == queued || e.kind == refused || e.kind == sequel {
+			continue
+		}
+		if first = cmp.Or(first, e); e.form == noTimestamp || e.form != first.form {
+			ordered = false
+			a.report.doubt(NoTimestamps, "", "Timestamps are missing or differ in form, so only the order of "+
+				"the lines was used. That can show a fault, but not rule one out. Add timestamps to the log, or "+
+				"see --time and --map time=SOURCE.", e.Line)
+		}
+		if ordered && e.zone != first.zone {
+			a.report.doubt(AmbiguousTime, "", "These timestamps may be in different zones. See --zone.", first.Line, e.Line)
+		} else if ordered && e.time.Sub(first.time).Abs() > maxSpan[e.form] {
+			a.report.doubt(AmbiguousTime, "", "Without full dates, the order of these lines is unknown.", first.Line, e.Line)
+		}
+		if e.time.Nanosecond() != 0 {
+			a.resolution = 0
+		}
+		// Concatenated logs go back in time too, but to an owner that is new to the file.
+		key := [2]string{e.File, e.owner}
+		if ordered && seen[key] && previous.File == e.File && previous.time.Sub(e.time) > a.skew() {
+			a.report.doubt(ClockSkew, "", "The order of the lines contradicts their timestamps, which were "+
+				"trusted. A clock may be wrong or have jumped.", previous.Line, e.Line)
+		}
+		seen[key], previous = true, e
+	}
+	if ordered {
+		slices.SortStableFunc(a.events, func(x, y *event) int { return x.time.Compare(y.time) })
+	}
+	started := make(map[string]bool) // by source
+	for i, e := range a.events {
+		if e.seq = i; !ordered {
+			e.time, e.ttl, a.resolution = time.Unix(int64(i), 0), 0, time.Second
+		} else if i > 0 && !started[a.sources[e.File]] && e.zone == "" && e.time.Sub(a.events[i-1].time) > maxPause {
+			a.report.doubt(AmbiguousTime, "", "One file starts long after the others, so its time zone may "+
+				"differ. If it does not, confirm the zone with --zone.", a.events[i-1].Line, e.Line)
+		}
+		started[a.sources[e.File]] = true
+	}
+	a.unordered = !ordered && len(a.sources) > 1 || a.report.hasDoubt(AmbiguousTime)
+}
+
+// identify completes the lock, owner and clock of e, and reports whether e is usable.
+func (a *analysis) identify(e *event) bool {
+	if a.severalSources && e.conn == "" {
+		e.clock = cmp.Or(e.clock, a.sources[e.File])
+		if e.guessed {
+			e.owner = strings.TrimSpace(a.sources[e.File] + " " + e.owner)
+		}
+	}
+	if e.lock == "" && !a.opts.Mapping.has("lock") {
+		if e.lock = unnamed; e.kind != granted && e.kind != queued {
+			e.lock = cmp.Or(a.lastLock[e.owner], unnamed)
+		}
+	}
+	missing := ""
+	if e.lock == "" {
+		missing = "lock"
+	} else if l := a.locks[e.lock]; e.owner == "" && e.kind != wrote && e.conn == "" && (l == nil || !l.inferred) {
+		missing = "owner"
+	}
+	if missing != "" && e.kind != refused && e.kind != queued {
+		a.report.doubt(MissingFact, "", fmt.Sprintf("An event has no %s. See --map %[1]s=SOURCE.", missing), e.Line)
+	}
+	return missing == ""
+}
+
+func (a *analysis) apply(e *event) {
+	usable := a.identify(e)
+	if a.report.count(string(e.kind), e.lock, e.owner); !usable {
+		return
+	}
+	l := a.locks[e.lock]
+	if l == nil {
+		l = &lockState{leases: make(map[string]*hold)}
+		a.locks[e.lock] = l
+	}
+	switch e.kind {
+	case queued:
+		if w := a.waiting[e.owner]; w == nil || w.lock != e.lock {
+			a.waiting[e.owner] = e
+		}
+	case refused:
+		w, other := a.waiting[e.owner], a.locks[a.lastLock[e.owner]]
+		if w != nil && e.time.Sub(w.time) >= minDeadlock && other != nil && other.leases[e.owner].depth > 0 {
+			a.report.doubt(Deadlock, e.lock, "A wait failed while its owner held another lock.", w.Line, e.Line)
+		}
+		delete(a.waiting, e.owner)
+		l.lastRefusal = e
+	case tried:
+		a.try(l, e)
+	case granted, held:
+		a.grant(l, e)
+	case wrote:
+		if !a.isStale(l, e) && e.owner != "" && !e.guessed {
+			a.use(l, e)
+		}
+	default:
+		a.use(l, e)
+	}
+}
+
+// try infers the result of an attempt: it succeeds if the lock is free.
+func (a *analysis) try(l *lockState, e *event) {
+	l.inferred = true
+	current := l.latest
+	switch {
+	case e.ttl == 0 && e.conn == "":
+		a.report.doubt(MissingFact, "", "The result of an attempt cannot be inferred without its TTL. "+
+			"See --map ttl=SOURCE and --map granted=SOURCE.", e.Line)
+	case current == nil || current.end != nil || current.expiredAt(e.time),
+		current.start.owner == e.owner && current.start.conn != e.conn: // grant doubts the shared name
+		a.grant(l, e)
+	case current.start.owner == e.owner && current.last == current.start && len(l.leases) == 1:
+		// It is retrying, so the lock was already taken when the log began.
+		current.start, current.last = e, e
+		current.extend(e)
+	default:
+		l.lastRefusal = e
+	}
+}
+
+func (a *analysis) grant(l *lockState, e *event) {
+	if w := a.waiting[e.owner]; w != nil && (w.lock == e.lock || w.lock == unnamed) {
+		delete(a.waiting, e.owner)
+	}
+	a.lastLock[e.owner] = e.lock
+	own := l.leases[e.owner]
+	if own != nil && own.depth > 0 {
+		// Either the lock is reentrant, or two owners have one name. Only a thread can reenter.
+		first := own.start
+		continues := own == l.latest && !own.expiredAt(e.time) && (e.token == 0 || e.token == first.token)
+		isThread := a.opts.Mapping.has("owner") && strings.Contains(strings.ToLower(e.Text), "thread")
+		if !continues || e.writer != first.writer || e.clock != first.clock || !isThread {
+			a.report.doubt(RepeatedGrant, e.lock, escape.Quoted(e.owner)+" was granted a lock that it had not "+
+				"released. Unless the lock is reentrant, these are two owners with one name; see --map owner=SOURCE.", first.Line, e.Line)
+		}
+		if continues {
+			own.depth++
+			own.last = e
+			own.extend(e)
+			return
+		}
+	}
+	if top := l.topGrant; top == nil || e.token > top.token {
+		l.counts = l.counts || top != nil && top.token != 0 && e.token-top.token <= maxTokenStep
+		l.topGrant = e
+	} else if top.token != 0 {
+		a.addFault(a.isFencing(l, e), Finding{Kind: TokenReused, Lock: e.lock, Lines: []Line{top.Line, e.Line},
+			Message: fmt.Sprintf("Token %d was granted after token %d, so a store cannot tell the new "+
+				"holder from an old one.", e.token, top.token)})
+	}
+	if started := a.startLease(l, e); e.kind == held {
+		started.end, started.depth = e, 0
+		a.report.note("PostgreSQL logs only waits longer than deadlock_timeout, and no releases. " +
+			"The check covers deadlocks, and waits that were long or never ended.")
+	}
+}
+
+// startLease starts a lease at e, and records a hand-over from the previous one.
+func (a *analysis) startLease(l *lockState, e *event) *hold {
+	next := &hold{start: e, last: e, depth: 1}
+	next.extend(e)
+	if from := l.latest; from != nil && from.start.owner != e.owner {
+		a.handovers = append(a.handovers, handover{from, next, from.expires})
+	}
+	l.leases[e.owner] = next
+	if next.hasGrant() || l.latest == nil || l.latest.end != nil { // only a grant displaces a holder
+		l.latest, a.holds = next, append(a.holds, next)
+	}
+	return next
+}
+
+// use applies an event that requires a lease.
+func (a *analysis) use(l *lockState, e *event) {
+	isRelease := e.kind == released || e.kind == releasing
+	own := l.leases[e.owner]
+	switch {
+	case e.kind == lost:
+		a.report.doubt(NoRelease, e.lock, escape.Quoted(e.owner)+" lost the lock, and may have kept running.", e.Line)
+		if own != nil && own.end == nil {
+			own.end, own.depth = e, 0
+		}
+		return
+	case e.owner == "": // a server's command that affects whoever holds the lock
+		if own = l.latest; own == nil || own.end != nil || own.expiredAt(e.time) {
+			return
+		}
+		foreign := e.conn != own.last.conn
+		if foreign {
+			a.report.doubt(NotHolder, e.lock, "The lock was deleted, or its TTL changed, on a connection other "+
+				"than the holder's. That is harmless only if it was the holder, using a connection pool.", own.last.Line, e.Line)
+		}
+		if own.extend(e); isRelease {
+			if own.end = e; !foreign {
+				own.depth = 0
+			}
+		}
+		return
+	case own != nil && own.end != nil && own.end.kind == releasing && e.kind == released:
+		if e.time.Sub(own.end.time) > DefaultSkew+a.resolution {
+			own.last, e.uncertain = e, true // too slow to be sure when it took effect
+		}
+		own.end = e
+		return
+	case own != nil && own.depth == 0 && own == l.latest &&
+		(e.kind == used || isRelease && e.time.Sub(own.end.time) <= logDelay):
+		return // a second line about the same release
+	case own == nil || own.depth == 0:
+		if l.latest != nil { // otherwise the log begins during this lease
+			l.hasOrphans = true
+			a.report.doubt(NoGrant, e.lock, fmt.Sprintf("No grant to %s precedes this line. Lines may be "+
+				"missing, or the owner may be misread.", escape.Quoted(e.owner)), e.Line)
+			if e.kind == used {
+				return
+			}
+		}
+		own = a.startLease(l, e)
+	}
+	if e.token != 0 && own.start.token != 0 && e.token != own.start.token || isRelease && e.clock != own.start.clock {
+		a.report.doubt(NoGrant, e.lock, "The token or the host differs from that of the grant, so these "+
+			"may be two owners with one name.", own.start.Line, e.Line)
+	}
+	if own.expiredAt(e.time.Add(-logDelay-a.resolution)) && own == l.latest {
+		a.report.doubt(ExpiredUse, e.lock, fmt.Sprintf("%s still used its lease%s after it expired, unless "+
+			"renewals are missing from the log.", escape.Quoted(e.owner), a.span(e.time.Sub(own.expires))),
+			own.last.Line, e.Line)
+	}
+	own.last = e
+	if e.kind == renewed {
+		own.extend(e)
+	} else if isRelease {
+		if own.depth--; own.depth == 0 {
+			own.end = e
+		}
+	}
+}
+
+// extend moves the expiry for a grant or renewal. A renewal without a TTL reuses the previous one.
+func (l *hold) extend(e *event) {
+	if l.ttl = cmp.Or(e.ttl, l.ttl); l.ttl > 0 && e.kind != released {
+		l.expires = e.time.Add(l.ttl)
+	}
+}
+
+// isFencing reports whether the token of e is known to be ordered. Many locks use random tokens.
+func (a *analysis) isFencing(l *lockState, e *event) bool {
+	return e.token != 0 && (l.counts || a.opts.Mapping.has("token") || strings.Contains(strings.ToLower(e.Text), "fenc"))
+}
+
+// isStale reports whether an accepted write had a lower token than an earlier one (F1).
+func (a *analysis) isStale(l *lockState, e *event) bool {
+	top := l.topWrite
+	if top == nil || e.token >= top.token {
+		if l.topWrite = e; l.topGrant != nil && e.token != 0 && e.token < l.topGrant.token {
+			a.report.doubt(ExpiredUse, e.lock, "A write used the token of an earlier lease.", l.topGrant.Line, e.Line)
+		}
+	} else if e.token != 0 {
+		a.addFault(a.isFencing(l, e), Finding{Kind: StaleWrite, Lock: e.lock, Lines: []Line{top.Line, e.Line},
+			Message: fmt.Sprintf("A late write with token %d was accepted after token %d.", e.token, top.token)})
+		return true
+	}
+	return false
+}
+
+// mentionDeadlock reports a deadlock that the log itself names. Lines within a second of each
+// other describe the same one.
+func (a *analysis) mentionDeadlock(e *event) {
+	if a.deadlock == nil || e.time.Sub(a.deadlockAt) > time.Second {
+		a.report.count(string(e.kind), "", "")
+		a.deadlock = a.report.add(true, Finding{Kind: Deadlock, Message: "The log reports a deadlock."})
+		a.deadlockAt = e.time
+	}
+	if f := a.deadlock; f.Count == 1 && len(f.Lines) < maxPrinted {
+		f.Lines = append(f.Lines, e.Line)
+	}
+}
+
+// checkEnd looks at the owners that are still waiting or being refused when the log ends.
+func (a *analysis) checkEnd() {
+	for _, w := range slices.SortedFunc(maps.Values(a.waiting), func(x, y *event) int { return x.seq - y.seq }) {
+		if a.deadlock == nil {
+			a.report.doubt(StuckLock, w.lock, escape.Quoted(w.owner)+" is still waiting when the log ends.", w.Line)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(a.locks)) {
+		switch holder, refusal := a.locks[name].latest, a.locks[name].lastRefusal; {
+		case refusal == nil:
+		case holder == nil && name != unnamed:
+			a.report.doubt(NoGrant, name, "The lock was refused, but the log shows no holder.", refusal.Line)
+		case holder != nil && holder.end == nil && holder.last.seq < refusal.seq:
+			a.report.doubt(StuckLock, name, escape.Quoted(holder.start.owner)+" never released the lock, and "+
+				"others were refused.", holder.last.Line, refusal.Line)
+		}
+	}
+}
+
+func (a *analysis) skew() time.Duration { return *cmp.Or(a.opts.Skew, new(DefaultSkew)) }
+
+// span formats a duration with a leading space, or returns "" if the log has no real times.
+func (a *analysis) span(d time.Duration) string {
+	if a.report.hasDoubt(NoTimestamps) {
+		return ""
+	}
+	return " " + d.Round(time.Millisecond).String()
+}

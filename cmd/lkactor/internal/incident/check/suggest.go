@@ -1,0 +1,58 @@
+package check
+
+import (
+	"regexp"
+	"slices"
+)
+
+// sampleSize is the number of events that a suggestion is based on.
+const sampleSize = 1000
+
+// grantPhrase matches wording that may report a grant, such as "grabbed the lock".
+var grantPhrase = regexp.MustCompile(`(?i)\b(has|holds|takes|took|[a-z]+ed) (the |a )?(lock|lease|mutex)\b`)
+
+// suggest returns a mapping for what the log seems to lack, or nil if there is no clear choice. It
+// never proposes a way to recognize releases or to split a lock, because either can hide a fault.
+func (p *parser) suggest() *Suggestion {
+	sample := slices.DeleteFunc(slices.Clone(p.events[:min(len(p.events), sampleSize)]),
+		func(e *event) bool { return !lockVerbs[e.kind] })
+	first := slices.IndexFunc(sample, func(e *event) bool { return e.kind == granted })
+	if first < 0 {
+		if f := p.report.groups[group{false, Unrecognized, " "}]; f != nil {
+			for _, line := range slices.Concat(f.Lines, f.Repeats) {
+				if phrase := grantPhrase.FindString(line.Text); phrase != "" {
+					return &Suggestion{line, append(slices.Clone(p.opts.Mapping.specs), "granted=~"+phrase)}
+				}
+			}
+		}
+		return nil
+	}
+
+	// The lock is a field that never changes. The owner changes, and pairs releases with grants.
+	grant := sample[first]
+	var locks, owners []string
+	for _, f := range grant.details {
+		grants, paired := make(map[string]bool), f.path != ""
+		for _, e := range sample[first:] {
+			value := e.detail(f.path)
+			grants[value] = grants[value] || e.kind == granted
+			paired = paired && value != "" && grants[value]
+		}
+		if paired && len(grants) == 1 {
+			locks = append(locks, "lock="+f.path)
+		} else if paired {
+			owners = append(owners, "owner="+f.path)
+		}
+	}
+	var specs []string
+	if len(locks) == 1 && grant.lock == unnamed {
+		specs = locks
+	}
+	if len(owners) == 1 && grant.guessed && !p.report.contended {
+		specs = append(specs, owners...)
+	}
+	if specs == nil {
+		return nil
+	}
+	return &Suggestion{grant.Line, slices.Concat(p.opts.Mapping.specs, specs)}
+}
