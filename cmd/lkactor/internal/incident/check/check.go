@@ -19,7 +19,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"time"
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
@@ -86,7 +85,7 @@ func Run(ctx context.Context, logs []*trace.Log, opts Options) (*Report, error) 
 	return report, nil
 }
 
-var rotationSuffix = regexp.MustCompile(`(\.log)([.-][\d_-]+)?(\.gz)?$`)
+var rotationSuffix = lazy(`(\.log)([.-][\d_-]+)?(\.gz)?$`)
 
 // sourceOf returns a name that the rotated parts of one log have in common.
-func sourceOf(file string) string { return rotationSuffix.ReplaceAllString(file, "$1") }
+func sourceOf(file string) string { return rotationSuffix.get().ReplaceAllString(file, "$1") }

@@ -3,7 +3,6 @@ package check
 import (
 	"cmp"
 	"encoding/csv"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -35,8 +34,8 @@ type field struct {
 }
 
 var (
-	pairPattern = regexp.MustCompile(`([A-Za-z_@][\w.@-]*)=("(?:[^"\\]|\\.)*"|'[^']*'|[^\s,;)\]}]*)`)
-	columnName  = regexp.MustCompile(`^ *[A-Za-z_@][\w.@-]*( [\w()]+){0,2} *$`)
+	pairPattern = lazy(`([A-Za-z_@][\w.@-]*)=("(?:[^"\\]|\\.)*"|'[^']*'|[^\s,;)\]}]*)`)
+	columnName  = lazy(`^ *[A-Za-z_@][\w.@-]*( [\w()]+){0,2} *$`)
 	punctuation = strings.NewReplacer("_", "", "-", "", ".", "", "@", "", " ", "")
 	delimiters  = []rune{',', ';', '\t', '|'}
 )
@@ -89,7 +88,7 @@ func (e *entry) parse() {
 			e.prose += " ; failed"
 		}
 	}
-	e.prose = timestampPattern.ReplaceAllString(e.prose, " ")
+	e.prose = timestampPattern.get().ReplaceAllString(e.prose, " ")
 
 	if r.mapping.has("time") {
 		e.stamp = r.times.find(r.mapping.get(e, "time"))
@@ -107,7 +106,7 @@ func (e *entry) findTime(text string) {
 	const tolerance, day = 2 * time.Second, 24 * time.Hour
 	consider := func(text string) {
 		if e.mentions("until", "expires") {
-			text = expiryPattern.ReplaceAllString(text, "")
+			text = expiryPattern.get().ReplaceAllString(text, "")
 		}
 		s := e.reader.times.find(text)
 		switch offset := (s.time.Sub(s.time.Truncate(day)) - e.time.Sub(e.time.Truncate(day))).Abs(); {
@@ -141,7 +140,7 @@ func (e *entry) addText(text string) {
 		text = text[:i]
 	}
 	if strings.Contains(text, "=") {
-		text = pairPattern.ReplaceAllStringFunc(text, func(pair string) string {
+		text = pairPattern.get().ReplaceAllStringFunc(text, func(pair string) string {
 			path, value, _ := strings.Cut(pair, "=")
 			unquoted, err := strconv.Unquote(value)
 			if err != nil {
@@ -219,7 +218,7 @@ type table struct {
 func parseHeader(line string) *table {
 	for _, delimiter := range delimiters {
 		names := splitColumns(line, delimiter)
-		isData := func(name string) bool { return !columnName.MatchString(name) }
+		isData := func(name string) bool { return !columnName.get().MatchString(name) }
 		if len(names) >= 3 && !slices.ContainsFunc(names, isData) {
 			return &table{delimiter, names}
 		}

@@ -3,7 +3,6 @@ package check
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,9 +13,9 @@ import (
 // method reports whether the entry has its format, even if it contains no event.
 
 var (
-	monitorLine = regexp.MustCompile(`\d\.\d+ \[(\d+) (\S+)\] (".*)`)
-	monitorArg  = regexp.MustCompile(`"((?:[^"\\]|\\.)*)"`)
-	wipes       = regexp.MustCompile(`^(flush|swapdb)`)
+	monitorLine = lazy(`\d\.\d+ \[(\d+) (\S+)\] (".*)`)
+	monitorArg  = lazy(`"((?:[^"\\]|\\.)*)"`)
+	wipes       = lazy(`^(flush|swapdb)`)
 	// constantValues are stored by locks that do not record their owner.
 	constantValues = wordSet("1 true lock locked yes x")
 	// harmlessCommands do not change the keys that they name.
@@ -40,12 +39,12 @@ type redisParser struct {
 }
 
 func (r *redisParser) parse(e *entry) ([]event, bool) {
-	if !e.mentions(monitorMark) || !monitorLine.MatchString(e.Text) {
+	if !e.mentions(monitorMark) || !monitorLine.get().MatchString(e.Text) {
 		return nil, false
 	}
-	match := monitorLine.FindStringSubmatch(e.Text)
+	match := monitorLine.get().FindStringSubmatch(e.Text)
 	var args []string
-	for _, arg := range monitorArg.FindAllStringSubmatch(match[3], -1) {
+	for _, arg := range monitorArg.get().FindAllStringSubmatch(match[3], -1) {
 		args = append(args, arg[1])
 	}
 	db, inScript := match[1], match[2] == "lua"
@@ -92,7 +91,7 @@ func (r *redisParser) command(command, key string, args []string, inScript bool)
 		return []event{{kind: renewed, lock: key, ttl: parseDuration(args[0], ttlUnits[command])}}
 	}
 	touchesLock := slices.ContainsFunc(append(args, key), func(arg string) bool { return r.locks[arg] })
-	if !harmlessCommands[command] && (touchesLock || lockMention.MatchString(key) || wipes.MatchString(command)) {
+	if !harmlessCommands.has(command) && (touchesLock || lockMention.get().MatchString(key) || wipes.get().MatchString(command)) {
 		return []event{{reason: "This command may have taken or removed a lock."}}
 	}
 	return nil
@@ -114,7 +113,7 @@ func isNX(arg string) bool { return strings.EqualFold(arg, "NX") }
 
 func (r *redisParser) try(key string, args []string) []event {
 	e := event{kind: tried, lock: key, owner: args[0]}
-	if constantValues[strings.ToLower(e.owner)] {
+	if constantValues.has(strings.ToLower(e.owner)) {
 		e.owner = r.caller
 	}
 	for i := 1; i+1 < len(args); i++ {
@@ -131,12 +130,12 @@ func (r *redisParser) try(key string, args []string) []event {
 const longWait = 10 * time.Second
 
 var (
-	postgresWait = regexp.MustCompile(
+	postgresWait = lazy(
 		`process (\d+) (still waiting for|acquired) \w+Lock on (.+?) after ([\d.]+) ms`)
-	postgresHolders = regexp.MustCompile(`Process(?:es)? holding the lock: ([\d, ]*)\.`)
-	postgresCycle   = regexp.MustCompile(`Process \d+ waits for \w+Lock on .*; blocked by process`)
-	postgresContext = regexp.MustCompile(`\b(STATEMENT|CONTEXT|HINT|QUERY):  |\bLOG:  (statement:|execute |duration:)`)
-	postgresFatal   = regexp.MustCompile(`\bFATAL:  terminating connection`)
+	postgresHolders = lazy(`Process(?:es)? holding the lock: ([\d, ]*)\.`)
+	postgresCycle   = lazy(`Process \d+ waits for \w+Lock on .*; blocked by process`)
+	postgresContext = lazy(`\b(STATEMENT|CONTEXT|HINT|QUERY):  |\bLOG:  (statement:|execute |duration:)`)
+	postgresFatal   = lazy(`\bFATAL:  terminating connection`)
 )
 
 // A postgresParser parses the messages of PostgreSQL's log_lock_waits.
@@ -148,7 +147,7 @@ func (p *postgresParser) parse(e *entry) (events []event, ok bool) {
 	if !e.mentions("process", ":  ") {
 		return nil, false
 	}
-	if match := postgresWait.FindStringSubmatch(e.Text); match != nil {
+	if match := postgresWait.get().FindStringSubmatch(e.Text); match != nil {
 		p.lock = match[3]
 		kind := queued
 		if match[2] == "acquired" {
@@ -159,17 +158,17 @@ func (p *postgresParser) parse(e *entry) (events []event, ok bool) {
 			events[0].reason = fmt.Sprintf("Process %s waited %.0fs for a lock.", match[1], ms/1000)
 		}
 	}
-	if match := postgresHolders.FindStringSubmatch(e.Text); match != nil {
+	if match := postgresHolders.get().FindStringSubmatch(e.Text); match != nil {
 		for pid := range strings.FieldsSeq(strings.ReplaceAll(match[1], ",", " ")) {
 			events = append(events, event{kind: held, lock: cmp.Or(p.lock, unnamed), owner: pid})
 		}
 	}
 	switch {
-	case postgresCycle.MatchString(e.Text):
+	case postgresCycle.get().MatchString(e.Text):
 		events = append(events, event{kind: deadlocked})
-	case postgresFatal.MatchString(e.Text):
+	case postgresFatal.get().MatchString(e.Text):
 		reason := "A session was terminated. Its client may not have noticed that it lost its locks."
 		events = append(events, event{reason: reason})
 	}
-	return events, events != nil || postgresContext.MatchString(e.Text)
+	return events, events != nil || postgresContext.get().MatchString(e.Text)
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"time"
 
@@ -152,7 +151,7 @@ func (a *analysis) checkEnding(h handover) {
 }
 
 // sharedPattern matches hints that a lock allows several holders, but not /mnt/shared or "ready".
-var sharedPattern = regexp.MustCompile(`(?i)(^|[^/a-z])share|(\b|_)(read($|[^y])|rlock|semaphore|permit|slot)`)
+var sharedPattern = lazy(`(?i)(^|[^/a-z])share|(\b|_)(read($|[^y])|rlock|semaphore|permit|slot)`)
 
 // addConflict adds a finding about a hand-over. It is not certain if the lines have another reading.
 func (a *analysis) addConflict(certain bool, h handover, f Finding) {
@@ -165,7 +164,7 @@ func (a *analysis) addConflict(certain bool, h handover, f Finding) {
 	case !certain:
 	case first.uncertain || last.uncertain || second.uncertain:
 		f.Message, certain = f.Message+" But these lines may mean something else.", false
-	case sharedPattern.MatchString(first.Text) && sharedPattern.MatchString(second.Text):
+	case sharedPattern.get().MatchString(first.Text) && sharedPattern.get().MatchString(second.Text):
 		f.Message, certain = f.Message+" But the lock may allow several holders.", false
 	case !a.opts.Mapping.has("lock") && slices.ContainsFunc(first.details, splitsLock):
 		f.Message, certain = f.Message+" But these may be different locks. See --map lock=SOURCE.", false

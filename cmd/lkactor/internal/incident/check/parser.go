@@ -3,10 +3,10 @@ package check
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -94,9 +94,11 @@ var (
 	ttlKeys     = strings.Fields("ttl ttls ttlsec ttlseconds ttlinseconds leaseduration leasedurationseconds")
 	ttlMSKeys   = strings.Fields("ttlms ttlmillis leasems")
 	expiresKeys = strings.Fields("expires expiresat expiry until validuntil lockuntil lockeduntil")
-	knownKeys   = wordSet("level severity logger caller requestid traceid spanid " + strings.Join(slices.Concat(
-		timeKeys, messageKeys, resultKeys, lockKeys, ownerKeys, writerKeys, tokenKeys, ttlKeys, ttlMSKeys,
-		expiresKeys), " "))
+	knownKeys   = sync.OnceValue(func() []string {
+		return slices.Concat(strings.Fields("level severity logger caller requestid traceid spanid"),
+			timeKeys, messageKeys, resultKeys, lockKeys, ownerKeys, writerKeys, tokenKeys, ttlKeys, ttlMSKeys,
+			expiresKeys)
+	})
 )
 
 var (
@@ -107,27 +109,27 @@ var (
 	monitorMark = `] "`
 
 	// lockMention matches "lock" and "lease" anywhere, except as in "block", "clock" and "release".
-	lockMention = regexp.MustCompile(`(?i)(^|[^bc])lock|(^|[^ep])lease|mutex|semaphore`)
+	lockMention = lazy(`(?i)(^|[^bc])lock|(^|[^ep])lease|mutex|semaphore`)
 
 	// deadlockPattern matches reports of a deadlock, as opposed to metrics, settings and class names.
-	deadlockPattern = regexp.MustCompile(`(?i)deadlock[ ._](detected|found)\b|(was|were|is|are) deadlocked|` +
+	deadlockPattern = lazy(`(?i)deadlock[ ._](detected|found)\b|(was|were|is|are) deadlocked|` +
 		`(detected|found|victim of|due to|aborted by) (a |one |\S+-level )?deadlock\b|` +
 		`deadlock\w*(error|exception|detected):|asleep - deadlock!`)
-	hypotheticalPattern = regexp.MustCompile(`(?i)\b(if|when|on|for|not|never)( \w+){0,2} deadlock|` +
+	hypotheticalPattern = lazy(`(?i)\b(if|when|on|for|not|never)( \w+){0,2} deadlock|` +
 		`deadlock \w+"?[=:] ?(0|false)`)
-	noDeadlockPattern = regexp.MustCompile(`(?i)\bno deadlock| 0 deadlocks|deadlock_timeout|` +
+	noDeadlockPattern = lazy(`(?i)\bno deadlock| 0 deadlocks|deadlock_timeout|` +
 		`(deadlock\w+ |deadlock\w*"?[=:] ?)(0|0\.0|false)($|[\s,}])`)
-	notOwnedPattern = regexp.MustCompile(`(?i)LockNotOwned\w*[:(]|lock that's no longer owned|you don't own a lock`)
-	warningPattern  = regexp.MustCompile(`(warn|error|fatal).*(expire|lost|token|fenc|leader)`)
-	sourceFile      = regexp.MustCompile(`\w+\.[a-z]{1,5}:\d+`)
-	innodbDump      = regexp.MustCompile(`^(RECORD LOCKS|Record lock,|LOCK WAIT|mysql tables)`)
+	notOwnedPattern = lazy(`(?i)LockNotOwned\w*[:(]|lock that's no longer owned|you don't own a lock`)
+	warningPattern  = lazy(`(warn|error|fatal).*(expire|lost|token|fenc|leader)`)
+	sourceFile      = lazy(`\w+\.[a-z]{1,5}:\d+`)
+	innodbDump      = lazy(`^(RECORD LOCKS|Record lock,|LOCK WAIT|mysql tables)`)
 	// alarmingPattern matches words that are never routine in a line that reports success.
-	alarmingPattern = regexp.MustCompile(`\b(stale|stolen?|forc\w+|anyway|without|another|but|not|false|failed)\b`)
-	expiryPattern   = regexp.MustCompile(`\b(?:until|expires at|expires) (\d\S+(?: \d\d:\S+)?)`)
-	ttlPattern      = regexp.MustCompile(`(?i)\b(?:ttl|expires in|valid for|lease of):? ([\d.]+ ?[a-z]*)`)
-	tokenPattern    = regexp.MustCompile(`(?i)\b(?:token|fence):? #?(\d+)(?:$|[\s,.)])`)
+	alarmingPattern = lazy(`\b(stale|stolen?|forc\w+|anyway|without|another|but|not|false|failed)\b`)
+	expiryPattern   = lazy(`\b(?:until|expires at|expires) (\d\S+(?: \d\d:\S+)?)`)
+	ttlPattern      = lazy(`(?i)\b(?:ttl|expires in|valid for|lease of):? ([\d.]+ ?[a-z]*)`)
+	tokenPattern    = lazy(`(?i)\b(?:token|fence):? #?(\d+)(?:$|[\s,.)])`)
 	// hostPattern matches the prefixes of kubectl, docker compose and syslog.
-	hostPattern = regexp.MustCompile(`^(?:\[pod/([^/]+)|(\S+) +\| |` +
+	hostPattern = lazy(`^(?:\[pod/([^/]+)|(\S+) +\| |` +
 		`(?:\w{3} +\d+ [\d:.]+|\d{4}-\S+T\S+) (\S+) \S+\[\d+\]: )`)
 )
 
@@ -220,7 +222,7 @@ func (p *parser) guess(e *entry, phrase string) event {
 	}
 	ev := event{kind: m.kind, lock: e.lookup(lockKeys), owner: e.lookup(ownerKeys), clock: e.lookup(hostKeys)}
 	if ev.kind == "" && e.lookup(resultKeys) == "" {
-		ev.kind = operations[strings.ToLower(e.lookup(messageKeys))]
+		ev.kind = operationKind(strings.ToLower(e.lookup(messageKeys)))
 	}
 	if e.reader.table != nil || e.mentions("token", "fenc") {
 		ev.token, _ = strconv.ParseInt(cmp.Or(e.lookup(tokenKeys), submatch(tokenPattern, e.prose)), 10, 64)
@@ -229,29 +231,29 @@ func (p *parser) guess(e *entry, phrase string) event {
 		e.lookup(weakLockKeys) != "" && ev.owner != "" && ev.kind != ""
 	text := e.Text
 	if e.mentions("deadlock") {
-		text = noDeadlockPattern.ReplaceAllString(text, " ")
+		text = noDeadlockPattern.get().ReplaceAllString(text, " ")
 	}
 	switch mentionsDeadlock := strings.Contains(strings.ToLower(text), "deadlock"); {
-	case mentionsDeadlock && deadlockPattern.MatchString(text) && !hypotheticalPattern.MatchString(text):
+	case mentionsDeadlock && deadlockPattern.get().MatchString(text) && !hypotheticalPattern.get().MatchString(text):
 		ev.kind = deadlocked
-	case e.mentions("own") && notOwnedPattern.MatchString(e.Text), e.mentions("not locked by current thread"):
+	case e.mentions("own") && notOwnedPattern.get().MatchString(e.Text), e.mentions("not locked by current thread"):
 		ev.kind = notOwned
 	case mentionsDeadlock:
 		ev.kind, ev.reason = "", "This line may report a deadlock."
-	case innodbDump.MatchString(e.Text), strings.Contains(e.Text, "InnoDB: ***"):
+	case innodbDump.get().MatchString(e.Text), strings.Contains(e.Text, "InnoDB: ***"):
 		ev.kind = ""
 	case !aboutLocks && !(lockVerbs[ev.kind] && strings.ContainsAny(m.lock(), "/:-_.0123456789")):
 		// The line is irrelevant, unless it mentions a lock or warns of something related.
 		ev.kind = ""
-		if lockVerbs[m.kind] && p.granted[m.lock()] || warningPattern.MatchString(e.lower) ||
-			lockMention.MatchString(sourceFile.ReplaceAllString(text, "")) {
+		if lockVerbs[m.kind] && p.granted[m.lock()] || warningPattern.get().MatchString(e.lower) ||
+			lockMention.get().MatchString(sourceFile.get().ReplaceAllString(text, "")) {
 			ev.kind = unrecognized
 		}
 	case m.kind == unrecognized:
 		ev.kind, ev.reason = "", "This line reports something that failed or has yet to happen."
 	case ev.kind == "" || !aboutLocks && !e.mentions("lock"):
 		ev.kind = unrecognized
-	case lockVerbs[ev.kind] && alarmingPattern.MatchString(m.words):
+	case lockVerbs[ev.kind] && alarmingPattern.get().MatchString(m.words):
 		ev.reason = "This line suggests that a lock was broken, bypassed or lost."
 	}
 	ev.lock = cmp.Or(ev.lock, e.lookup(weakLockKeys[:1]), m.lock(), e.lookup(weakLockKeys))
@@ -273,7 +275,7 @@ func (p *parser) guess(e *entry, phrase string) event {
 	}
 	ev.words = m.extra
 	for _, t := range slices.Concat(m.tokens[:m.start], m.prefix) {
-		if operations[t.word] == "" {
+		if operationKind(t.word) == "" {
 			ev.context = append(ev.context, unknownWords(t.text)...)
 		}
 	}
@@ -281,7 +283,7 @@ func (p *parser) guess(e *entry, phrase string) event {
 		if _, err := strconv.Atoi(f.value); err == nil && slices.Contains(resultKeys, f.key) {
 			ev.context = append(ev.context, f.path+"="+f.value)
 		}
-		if knownKeys[f.key] {
+		if slices.Contains(knownKeys(), f.key) {
 			continue
 		}
 		if ev.details = append(ev.details, f); f.value == "true" || f.value == "1" {
@@ -291,7 +293,7 @@ func (p *parser) guess(e *entry, phrase string) event {
 		}
 	}
 	for _, t := range m.tokens[m.start:] {
-		if t.isName() && !quantity.MatchString(t.text) && !strings.Contains(ev.lock+" "+ev.owner+" "+ev.writer, t.text) {
+		if t.isName() && !quantity.get().MatchString(t.text) && !strings.Contains(ev.lock+" "+ev.owner+" "+ev.writer, t.text) {
 			ev.details = append(ev.details, field{value: t.text})
 		}
 	}
@@ -392,8 +394,8 @@ func (e *entry) timeUntil(timestamp string) time.Duration {
 }
 
 // submatch returns the first non-empty group of the first match, or "".
-func submatch(pattern *regexp.Regexp, text string) string {
-	if match := pattern.FindStringSubmatch(text); match != nil {
+func submatch(pattern *lazyRegexp, text string) string {
+	if match := pattern.get().FindStringSubmatch(text); match != nil {
 		return cmp.Or(match[1:]...)
 	}
 	return ""

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -22,9 +21,9 @@ const (
 )
 
 var (
-	ansiColor = regexp.MustCompile("\x1b\\[[0-9;]*m")
+	ansiColor = lazy("\x1b\\[[0-9;]*m")
 	// julHeader matches the first of the two lines that java.util.logging writes for an entry.
-	julHeader = regexp.MustCompile(`^\w{3} \d+, \d{4} [\d:]+ [AP]M \S+( \S+)?$`)
+	julHeader = lazy(`^\w{3} \d+, \d{4} [\d:]+ [AP]M \S+( \S+)?$`)
 )
 
 // A reader splits one file into entries.
@@ -86,7 +85,7 @@ func (r *reader) scan(ctx context.Context, in io.Reader, emit func(*entry)) erro
 		r.lines++
 		text := strings.TrimPrefix(scanner.Text(), "\ufeff")
 		if strings.Contains(text, "\x1b") {
-			text = ansiColor.ReplaceAllString(text, "")
+			text = ansiColor.get().ReplaceAllString(text, "")
 		}
 		switch {
 		case isBinary(text):
@@ -122,8 +121,8 @@ func (r *reader) scan(ctx context.Context, in io.Reader, emit func(*entry)) erro
 // continues reports whether line belongs to the entry that precedes it.
 func continues(entry, line string) bool {
 	indented := line[0] == ' ' || line[0] == '\t'
-	return (indented || julHeader.MatchString(entry)) && len(entry) < maxJoinedBytes &&
-		timestampPattern.MatchString(entry) && !timestampPattern.MatchString(line[:min(len(line), 24)])
+	return (indented || julHeader.get().MatchString(entry)) && len(entry) < maxJoinedBytes &&
+		timestampPattern.get().MatchString(entry) && !timestampPattern.get().MatchString(line[:min(len(line), 24)])
 }
 
 // isBinary reports whether a line has a NUL byte, or many control characters or invalid bytes.

@@ -1,7 +1,6 @@
 package check
 
 import (
-	"regexp"
 	"slices"
 )
 
@@ -9,7 +8,7 @@ import (
 const sampleSize = 1000
 
 // grantPhrase matches wording that may report a grant, such as "grabbed the lock".
-var grantPhrase = regexp.MustCompile(`(?i)\b(has|holds|takes|took|[a-z]+ed) (the |a )?(lock|lease|mutex)\b`)
+var grantPhrase = lazy(`(?i)\b(has|holds|takes|took|[a-z]+ed) (the |a )?(lock|lease|mutex)\b`)
 
 // suggest returns a mapping for what the log seems to lack, or nil if there is no clear choice. It
 // never proposes a way to recognize releases or to split a lock, because either can hide a fault.
@@ -20,7 +19,7 @@ func (p *parser) suggest() *Suggestion {
 	if first < 0 {
 		if f := p.report.groups[group{false, Unrecognized, " "}]; f != nil {
 			for _, line := range slices.Concat(f.Lines, f.Repeats) {
-				if phrase := grantPhrase.FindString(line.Text); phrase != "" {
+				if phrase := grantPhrase.get().FindString(line.Text); phrase != "" {
 					return &Suggestion{line, append(slices.Clone(p.opts.Mapping.specs), "granted=~"+phrase)}
 				}
 			}

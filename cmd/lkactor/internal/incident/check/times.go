@@ -2,9 +2,9 @@ package check
 
 import (
 	"cmp"
-	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -28,7 +28,7 @@ type stamp struct {
 const month = `(?:Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)`
 
 // timestampPattern matches an epoch time, or a time of day with an optional date and zone.
-var timestampPattern = regexp.MustCompile(`\b(?P<epoch>(?:1[5-9]|2[01])\d{8}(?:\.\d+|(?:\d{3}){1,3})?)\b|` +
+var timestampPattern = lazy(`\b(?P<epoch>(?:1[5-9]|2[01])\d{8}(?:\.\d+|(?:\d{3}){1,3})?)\b|` +
 	`\b(?:(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun),? +)?` +
 	`(?:(?P<date>\d{1,4}[-/.]\d\d?[-/.]\d{1,4}|\d\d?[-/ ]` + month + `[-/ ]\d{4}|` +
 	month + ` +\d\d?(?:,? \d{4})?|^\d{4}|^\d{6})(?:[T_:-]|,? +)|[IWEF](?P<klog>\d{4}) )?` +
@@ -42,11 +42,6 @@ var dateLayouts = []string{
 	"2/Jan/2006", "2-Jan-2006", "2 Jan 2006", "Jan 2, 2006", "Jan 2 2006", "Jan 2", "0102", "060102", "",
 }
 
-var strftime = strings.NewReplacer(
-	"%Y", "2006", "%y", "06", "%m", "01", "%b", "Jan", "%d", "02", "%e", "_2", "%a", "Mon",
-	"%H", "15", "%I", "03", "%M", "04", "%S", "05", "%p", "PM", "%z", "-0700", "%Z", "MST",
-	"%F", "2006-01-02", "%T", "15:04:05", ".%f", "", ",%f", "")
-
 // A timeParser parses the timestamps of one file, in the order of its lines.
 type timeParser struct {
 	layout   string         // chosen by the user; empty to detect it
@@ -55,6 +50,10 @@ type timeParser struct {
 }
 
 func newTimeParser(opts Options) timeParser {
+	strftime := strings.NewReplacer(
+		"%Y", "2006", "%y", "06", "%m", "01", "%b", "Jan", "%d", "02", "%e", "_2", "%a", "Mon",
+		"%H", "15", "%I", "03", "%M", "04", "%S", "05", "%p", "PM", "%z", "-0700", "%Z", "MST",
+		"%F", "2006-01-02", "%T", "15:04:05", ".%f", "", ",%f", "")
 	return timeParser{layout: strftime.Replace(opts.Layout), zone: opts.Zone}
 }
 
@@ -63,11 +62,11 @@ func (p *timeParser) find(text string) stamp {
 	if p.layout != "" {
 		return p.findLayout(text)
 	}
-	match := timestampPattern.FindStringSubmatch(text)
+	match := timestampPattern.get().FindStringSubmatch(text)
 	if match == nil {
 		return stamp{}
 	}
-	part := func(name string) string { return match[timestampPattern.SubexpIndex(name)] }
+	part := func(name string) string { return match[timestampPattern.get().SubexpIndex(name)] }
 	if whole, fraction, _ := strings.Cut(part("epoch"), "."); whole != "" {
 		nanos, _ := strconv.ParseInt((whole + fraction + "000000000")[:19], 10, 64)
 		return stamp{time.Unix(0, nanos), fullDate, "UTC"}
@@ -138,14 +137,16 @@ func (p *timeParser) complete(t time.Time, layout, zone string) stamp {
 	return stamp{t, form, zone}
 }
 
-var durationUnits = strings.NewReplacer(" ", "", "pt", "", "milliseconds", "ms", "millis", "ms",
-	"seconds", "s", "second", "s", "secs", "s", "sec", "s", "minutes", "m", "minute", "m", "min", "m")
+var durationUnits = sync.OnceValue(func() *strings.Replacer {
+	return strings.NewReplacer(" ", "", "pt", "", "milliseconds", "ms", "millis", "ms",
+		"seconds", "s", "second", "s", "secs", "s", "sec", "s", "minutes", "m", "minute", "m", "min", "m")
+})
 
 // parseDuration parses forms such as 30, 30s, "30 seconds" and PT30S. It returns 0 on failure.
 func parseDuration(text string, unit time.Duration) time.Duration {
 	if n, err := strconv.ParseFloat(text, 64); err == nil {
 		return time.Duration(n * float64(unit))
 	}
-	d, _ := time.ParseDuration(durationUnits.Replace(strings.ToLower(text)))
+	d, _ := time.ParseDuration(durationUnits().Replace(strings.ToLower(text)))
 	return d
 }

@@ -18,7 +18,7 @@ var (
 		"is was has been successfully named name key id resource file distributed exclusive shared advisory ok")
 	// harmlessWords lists further words by event. They must not suffice to say that a job proceeds
 	// without the lock, or that a release is yet to happen.
-	harmlessWords = map[eventKind]map[string]bool{
+	harmlessWords = map[eventKind]wordSet{
 		granted:  wordSet(durationWords + "at most will be by to until expires ttl token attempt attempts"),
 		renewed:  wordSet(durationWords + "by to until expires ttl token"),
 		released: wordSet(durationWords + "by token task job finished done completed closed open"),
@@ -35,8 +35,8 @@ const durationWords = "after in with and held took waited second seconds sec ms 
 func unknownWords(text string) (words []string) {
 	for _, t := range strings.Fields(text) {
 		if !strings.ContainsAny(t, "/0123456789") {
-			for _, word := range camelCase.FindAllString(t, -1) {
-				if word = strings.ToLower(word); !neutralWords[word] && !ownerLabels[word] && !levels[word] {
+			for _, word := range camelCase.get().FindAllString(t, -1) {
+				if word = strings.ToLower(word); !neutralWords.has(word) && !ownerLabels.has(word) && !levels.has(word) {
 					words = append(words, word)
 				}
 			}
@@ -57,7 +57,7 @@ func (a *analysis) checkWording() {
 			known[word] = true
 		}
 	}
-	learn(camelCase.FindAllString(strings.ToLower(strings.Join(a.opts.Mapping.specs, " ")), -1))
+	learn(camelCase.get().FindAllString(strings.ToLower(strings.Join(a.opts.Mapping.specs, " ")), -1))
 	firstUser := make(map[string]string)
 	for _, e := range a.events {
 		if e.kind == granted {
@@ -79,7 +79,7 @@ func (a *analysis) checkWording() {
 	}
 	for _, e := range a.events {
 		e.words = slices.DeleteFunc(slices.Concat(e.words, e.context), func(word string) bool {
-			return harmlessWords[e.kind][word] || known[word] || known[string(e.kind)+" "+word]
+			return harmlessWords[e.kind].has(word) || known[word] || known[string(e.kind)+" "+word]
 		})
 		e.uncertain = e.kind == granted && (len(e.words) > 0 || e.reason != "")
 		if len(e.words) > 0 && e.reason == "" && e.kind != sequel && e.kind != deadlocked {

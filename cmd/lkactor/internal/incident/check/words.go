@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"unicode"
 )
 
@@ -52,23 +53,34 @@ var rules = []struct {
 }
 
 // rulePattern has one group for each rule.
-var rulePattern = func() *regexp.Regexp {
+var rulePattern = sync.OnceValue(func() *regexp.Regexp {
 	var groups []string
 	for _, rule := range rules {
 		groups = append(groups, "("+rule.pattern+")")
 	}
 	return regexp.MustCompile(`\b(?:` + strings.Join(groups, "|") + `)\b`)
-}()
+})
 
 // A ruleCache remembers the matches of rulePattern. Without their names, messages repeat a lot.
 type ruleCache map[string][][]int
 
 const maxCachedRules = 10_000
 
-// operations classifies a field such as op=acquire, which has no tense.
-var operations = map[string]eventKind{
-	"acquire": granted, "grant": granted, "lock": granted, "release": released, "unlock": released,
-	"renew": renewed, "extend": renewed, "expire": lost, "write": wrote,
+// operationKind classifies a field such as op=acquire, which has no tense.
+func operationKind(word string) eventKind {
+	switch word {
+	case "acquire", "grant", "lock":
+		return granted
+	case "release", "unlock":
+		return released
+	case "renew", "extend":
+		return renewed
+	case "expire":
+		return lost
+	case "write":
+		return wrote
+	}
+	return ""
 }
 
 var (
@@ -83,23 +95,15 @@ var (
 	levels      = wordSet("trace debug info notice warn warning error fatal critical log fine finer finest " +
 		"dbg inf wrn err d i w e")
 
-	camelCase      = regexp.MustCompile(`\p{Lu}?\p{Ll}+|\p{Lu}+|\p{Lo}+`)
-	quantity       = regexp.MustCompile(`^[+-]?(\d+\.\d+|[\d.]+(ns|[uµm]?s|sec|m|h))$`)
-	sourceLocation = regexp.MustCompile(`^[\w./$-]+\.[a-z]{1,5}:\d+$|` + // job.py:17
+	camelCase      = lazy(`\p{Lu}?\p{Ll}+|\p{Lu}+|\p{Lo}+`)
+	quantity       = lazy(`^[+-]?(\d+\.\d+|[\d.]+(ns|[uµm]?s|sec|m|h))$`)
+	sourceLocation = lazy(`^[\w./$-]+\.[a-z]{1,5}:\d+$|` + // job.py:17
 		`^[a-zA-Z]\w*([.:]+[a-zA-Z_$]+\d?[a-zA-Z]*)+(:\d+)?$`) // com.example.Job
-	objectID     = regexp.MustCompile(`^\d{12,}$`)
-	levelPrefix  = regexp.MustCompile(`^(DEBUG|INFO|WARNING|ERROR)\b`)            // as in Celery's INFO/Worker-1
-	pythonPrefix = regexp.MustCompile(`[ :](DEBUG|INFO|WARNING|ERROR):([\w.]+:)`) // no space before the message
+	objectID     = lazy(`^\d{12,}$`)
+	levelPrefix  = lazy(`^(DEBUG|INFO|WARNING|ERROR)\b`)            // as in Celery's INFO/Worker-1
+	pythonPrefix = lazy(`[ :](DEBUG|INFO|WARNING|ERROR):([\w.]+:)`) // no space before the message
 	brackets     = strings.NewReplacer("[", ":", "]", "")
 )
-
-func wordSet(words string) map[string]bool {
-	set := make(map[string]bool)
-	for word := range strings.FieldsSeq(words) {
-		set[word] = true
-	}
-	return set
-}
 
 // A token is a run of non-space characters in a message.
 type token struct {
@@ -141,14 +145,14 @@ type message struct {
 }
 
 func (c ruleCache) parseMessage(prose string) message {
-	prose = pythonPrefix.ReplaceAllString(prose, " $1 $2 ")
+	prose = pythonPrefix.get().ReplaceAllString(prose, " $1 $2 ")
 	m := c.classify(tokenize(strings.ReplaceAll(prose, "|", " | ")))
 	if m.kind != "" {
 		return m
 	}
 	// Try the words inside identifiers such as lock.acquired and LockReleased.
 	for i, t := range m.tokens {
-		parts := camelCase.FindAllString(t.text, -1)
+		parts := camelCase.get().FindAllString(t.text, -1)
 		if len(parts) < 2 || strings.ContainsAny(t.text, "/0123456789") || t.isQuoted() {
 			continue
 		}
@@ -169,14 +173,14 @@ func (c ruleCache) classify(tokens []token) message {
 	for i, t := range tokens {
 		words = append(words, t.word)
 		isLogger := strings.HasSuffix(t.raw, ":") || strings.HasSuffix(t.raw, "]")
-		if m.hasNoun = m.hasNoun || nouns[t.word]; nouns[t.word] && !isLogger {
+		if m.hasNoun = m.hasNoun || nouns.has(t.word); nouns.has(t.word) && !isLogger {
 			m.start = min(m.start, i)
 		}
 	}
 	m.words = strings.Join(words, " ")
 	matches, cached := c[m.words]
 	if !cached {
-		if matches = rulePattern.FindAllStringSubmatchIndex(m.words, -1); len(c) < maxCachedRules {
+		if matches = rulePattern().FindAllStringSubmatchIndex(m.words, -1); len(c) < maxCachedRules {
 			c[m.words] = matches
 		}
 	}
@@ -203,7 +207,7 @@ func (c ruleCache) classify(tokens []token) message {
 func (m message) lock() string {
 	tokens := m.tokens[m.start:]
 	for i, t := range tokens {
-		if t.isQuoted() && (i == 0 || !terminators[tokens[i-1].word]) {
+		if t.isQuoted() && (i == 0 || !terminators.has(tokens[i-1].word)) {
 			return t.text
 		}
 	}
@@ -211,12 +215,12 @@ func (m message) lock() string {
 	for i, t := range tokens {
 		inRule := m.start+i >= m.verb && m.start+i < m.rest && !t.isName()
 		switch {
-		case nouns[t.word]:
-		case inRule, fillers[t.word], quantity.MatchString(t.text), objectID.MatchString(t.text):
+		case nouns.has(t.word):
+		case inRule, fillers.has(t.word), quantity.get().MatchString(t.text), objectID.get().MatchString(t.text):
 			if name != nil {
 				return strings.Join(name, " ")
 			}
-		case terminators[t.word], strings.HasPrefix(t.raw, "(") && !t.isName():
+		case terminators.has(t.word), strings.HasPrefix(t.raw, "(") && !t.isName():
 			return strings.Join(name, " ")
 		default:
 			name = append(name, t.text)
@@ -233,7 +237,7 @@ func (m message) lock() string {
 func (m message) agent() string {
 	for i := max(m.rest, 1); i+1 < len(m.tokens); i++ {
 		if word := m.tokens[i].word; word == "by" || word == "to" && m.tokens[m.verb].word == "granted" {
-			if ownerLabels[m.tokens[i+1].word] && i+2 < len(m.tokens) {
+			if ownerLabels.has(m.tokens[i+1].word) && i+2 < len(m.tokens) {
 				return m.tokens[i+1].text + " " + m.tokens[i+2].text
 			}
 			return m.tokens[i+1].text
@@ -247,15 +251,15 @@ func (m message) agent() string {
 func (m message) identity() (parts []string) {
 	var trailing []string // words at the end of the header, which may start the sentence
 	for _, t := range m.tokens[:m.start] {
-		text := strings.Trim(brackets.Replace(levelPrefix.ReplaceAllString(t.text, "")), ":/")
+		text := strings.Trim(brackets.Replace(levelPrefix.get().ReplaceAllString(t.text, "")), ":/")
 		isWord := !t.isName() && t.word != ";" && !strings.ContainsAny(t.raw, "[]:")
 		isProcess := strings.HasSuffix(t.raw, "]:") && t.raw[0] != '[' // as in syslog's backup.sh[17]:
-		isLogger := !isProcess && sourceLocation.MatchString(text) || !t.isName() && strings.Contains(t.word, "lock")
+		isLogger := !isProcess && sourceLocation.get().MatchString(text) || !t.isName() && strings.Contains(t.word, "lock")
 		switch {
-		case isWord && !levels[t.word] && !isLogger:
+		case isWord && !levels.has(t.word) && !isLogger:
 			trailing = append(trailing, text)
 			continue
-		case text == "", levels[t.word], nouns[t.word], quantity.MatchString(text), isLogger:
+		case text == "", levels.has(t.word), nouns.has(t.word), quantity.get().MatchString(text), isLogger:
 			parts = append(parts, trailing...)
 		default:
 			parts = append(append(parts, trailing...), text)
@@ -263,13 +267,13 @@ func (m message) identity() (parts []string) {
 		trailing = nil
 	}
 	// A single word before the verb is its subject, as in "alice acquired the lock".
-	trailing = slices.DeleteFunc(trailing, func(word string) bool { return fillers[strings.ToLower(word)] })
+	trailing = slices.DeleteFunc(trailing, func(word string) bool { return fillers.has(strings.ToLower(word)) })
 	if len(trailing) == 1 && !strings.HasSuffix(m.tokens[m.start-1].raw, ",") {
 		parts = append(parts, trailing...)
 	}
 	for i := m.start + 1; i < len(m.tokens); i++ {
 		t, label := m.tokens[i], m.tokens[i-1].word
-		if t.isName() && ownerLabels[label] || label == "lock" && objectID.MatchString(t.text) {
+		if t.isName() && ownerLabels.has(label) || label == "lock" && objectID.get().MatchString(t.text) {
 			parts = append(parts, t.text)
 		}
 	}

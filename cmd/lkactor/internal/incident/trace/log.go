@@ -20,9 +20,10 @@ import (
 // peekSize is how much of a log is examined to detect its format.
 const peekSize = 64 << 10
 
-var (
-	plainStart     = regexp.MustCompile(`^\s*(\[\s*[\["\]]|(\[\s*)?\{\s*("result".*?)?"op"\s*:\s*\[)`)
-	operationStart = regexp.MustCompile(`^\[\s*"\w+"\s*,\s*[-\d]`)
+// Patterns for the start of a log.
+const (
+	plainStart     = `^\s*(\[\s*[\["\]]|(\[\s*)?\{\s*("result".*?)?"op"\s*:\s*\[)`
+	operationStart = `^\[\s*"\w+"\s*,\s*[-\d]`
 )
 
 // A Log is an input whose format is detected from its content.
@@ -53,14 +54,14 @@ func NewLog(r io.Reader, name string) (*Log, error) {
 func (l *Log) IsHistory() bool { return history.Detect(l.start) }
 
 // IsPlain reports whether l starts like a plain log, with or without recorded results.
-func (l *Log) IsPlain() bool { return plainStart.Match(l.start) }
+func (l *Log) IsPlain() bool { return regexp.MustCompile(plainStart).Match(l.start) }
 
 // Decoder returns a decoder for a plain log or a file of results, which may be one JSON array or
 // one value per line.
 func (l *Log) Decoder() *oplog.Decoder {
 	first := jsontext.NewDecoder(bytes.NewReader(l.start), jsontext.AllowInvalidUTF8(true))
 	severalValues := first.SkipValue() == nil && first.InputOffset() < int64(len(l.start))
-	if severalValues || operationStart.Match(l.start) || !bytes.HasPrefix(l.start, []byte("[")) {
+	if severalValues || regexp.MustCompile(operationStart).Match(l.start) || !bytes.HasPrefix(l.start, []byte("[")) {
 		return oplog.NewDecoder(l, l.Name, oplog.Lines)
 	}
 	return oplog.NewDecoder(l, l.Name, oplog.Array)
