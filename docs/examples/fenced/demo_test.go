@@ -1,3 +1,5 @@
+//go:build integration
+
 package main
 
 import (
@@ -7,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/lockactor/fence/storetest/servers"
+	"github.com/leasekeeper/lkactor/docs/internal/servers"
 )
 
 func TestLateWrite(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/leasekeeper/lkactor/docs/internal/servers"
 	"github.com/leasekeeper/lkactor/lockactor/fence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/storetest/servers"
 )
 
 func TestMigrateAppliesEachStepOnce(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 )
 
 // script is a database that does nothing but answer: it says what it was told
-// to, and remembers in which order it was asked. The tests of package storetest
+// to, and remembers in which order it was asked. The tests of package sqlstores
 // have real ones; this one can fail at any step in any way.
 type script struct {
 	token  int64            // of every scope; negative for none yet

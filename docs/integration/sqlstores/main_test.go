@@ -1,4 +1,6 @@
-package storetest
+//go:build integration
+
+package sqlstores
 
 import (
 	"context"
@@ -13,8 +15,8 @@ import (
 
 	_ "modernc.org/sqlite"
 
+	"github.com/leasekeeper/lkactor/docs/internal/servers"
 	"github.com/leasekeeper/lkactor/lockactor/fence/sqlfence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/storetest/servers"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 

@@ -1,4 +1,6 @@
-package browsertest
+//go:build integration
+
+package browser
 
 import (
 	"cmp"

@@ -1,4 +1,6 @@
-package storetest
+//go:build integration
+
+package sqlstores
 
 import (
 	"database/sql"

@@ -1,9 +1,12 @@
-package browsertest
+//go:build integration
+
+package browser
 
 import (
 	"context"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -13,12 +16,22 @@ import (
 	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
-
-	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/command"
 )
 
-// startExplainBrowser starts Chromium for the duration of t.
-func startExplainBrowser(t *testing.T) context.Context {
+const repository = "../../.."
+
+// An explainBrowser is a Chromium and the lkactor binary that renders its pages.
+type explainBrowser struct {
+	ctx    context.Context
+	binary string
+}
+
+// startExplainBrowser builds lkactor and starts Chromium for the duration of t.
+func startExplainBrowser(t *testing.T) explainBrowser {
+	binary := filepath.Join(t.TempDir(), "lkactor")
+	if out, err := exec.Command("go", "build", "-C", repository, "-o", binary, "./cmd/lkactor").CombinedOutput(); err != nil {
+		t.Fatalf("go build: %v\n%s", err, out)
+	}
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.NoSandbox, chromedp.DisableGPU)
 	allocator, stop := chromedp.NewExecAllocator(context.Background(), options...)
 	t.Cleanup(stop)
@@ -27,7 +40,7 @@ func startExplainBrowser(t *testing.T) context.Context {
 	if err := chromedp.Do(ctx); err != nil {
 		t.Fatalf("cannot start Chromium (Debian package chromium): %v", err)
 	}
-	return ctx
+	return explainBrowser{ctx, binary}
 }
 
 // An explainPage is the output of "lkactor explain --format html" in a browser tab.
@@ -38,16 +51,16 @@ type explainPage struct {
 
 // openExplainPage opens the timeline of a log. The test fails if the page throws an exception or
 // requests anything but itself.
-func openExplainPage(t *testing.T, browser context.Context, log string, args ...string) *explainPage {
+func openExplainPage(t *testing.T, browser explainBrowser, log string, args ...string) *explainPage {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "timeline.html")
-	var output strings.Builder
-	args = append([]string{"explain", "-", "-o", file}, args...)
-	if code := command.Run(t.Context(), args, strings.NewReader(log), &output, &output); code != 0 {
-		t.Fatalf("exit code %d: %s", code, &output)
+	cmd := exec.CommandContext(t.Context(), browser.binary, append([]string{"explain", "-", "-o", file}, args...)...)
+	cmd.Stdin = strings.NewReader(log)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("lkactor explain: %v\n%s", err, out)
 	}
 
-	ctx, closeTab := chromedp.NewContext(browser)
+	ctx, closeTab := chromedp.NewContext(browser.ctx)
 	t.Cleanup(closeTab)
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	t.Cleanup(cancel)
@@ -84,7 +97,7 @@ func openExplainPage(t *testing.T, browser context.Context, log string, args ...
 }
 
 func readExplainExample(t *testing.T, name string) string {
-	text, err := os.ReadFile(filepath.Join("../../../..", name))
+	text, err := os.ReadFile(filepath.Join(repository, name))
 	if err != nil {
 		t.Fatal(err)
 	}

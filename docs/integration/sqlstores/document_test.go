@@ -1,4 +1,6 @@
-package storetest
+//go:build integration
+
+package sqlstores
 
 import (
 	"database/sql"
@@ -10,9 +12,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/leasekeeper/lkactor/docs/internal/servers"
 	"github.com/leasekeeper/lkactor/lockactor/fence"
 	"github.com/leasekeeper/lkactor/lockactor/fence/sqlfence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/storetest/servers"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 

@@ -1,16 +1,16 @@
-package browsertest
+//go:build integration
+
+package browser
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
-
-	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 )
 
 func TestExplainPage(t *testing.T) {
@@ -22,7 +22,7 @@ func TestExplainPage(t *testing.T) {
 	t.Run("LargeLog", func(t *testing.T) { testExplainLargeLog(t, browser) })
 }
 
-func testExplainPointer(t *testing.T, browser context.Context) {
+func testExplainPointer(t *testing.T, browser explainBrowser) {
 	p := openExplainPage(t, browser, readExplainExample(t, "docs/examples/inc-5127.json"))
 	p.wantText("#problems", "Problems (1)")
 	p.click("#chart .bar")
@@ -43,7 +43,7 @@ func testExplainPointer(t *testing.T, browser context.Context) {
 	}
 }
 
-func testExplainKeyboard(t *testing.T, browser context.Context) {
+func testExplainKeyboard(t *testing.T, browser explainBrowser) {
 	p := openExplainPage(t, browser, readExplainExample(t, "docs/examples/incidents/ring.ndjson"))
 	p.press(kb.ArrowRight)
 	p.wantText("#details", `granted to "billing"`)
@@ -60,7 +60,7 @@ func testExplainKeyboard(t *testing.T, browser context.Context) {
 	p.wantText("#chart .name", "accounts\nledger")
 }
 
-func testExplainHostileNames(t *testing.T, browser context.Context) {
+func testExplainHostileNames(t *testing.T, browser explainBrowser) {
 	names := []string{
 		`"><img id=pwned src=x>`,
 		`</script></style></title><h1 id="pwned">`,
@@ -80,7 +80,9 @@ func testExplainHostileNames(t *testing.T, browser context.Context) {
 	p.wantText("h1", names[1])
 	for _, name := range names {
 		p.press("n")
-		p.wantText("#details h2", escape.Terminal(name))
+		// The heading escapes the name like a Go string and truncates it if it is long.
+		escaped := strconv.Quote(name[:min(len(name), 40)])
+		p.wantText("#details h2", escaped[1:len(escaped)-1])
 	}
 	if p.eval(`document.querySelectorAll("#pwned, img, [onmouseover]").length`) != "0" {
 		t.Error("a name was interpreted as HTML")
@@ -88,12 +90,12 @@ func testExplainHostileNames(t *testing.T, browser context.Context) {
 }
 
 // The axis of a history file shows wall-clock time, including an outage of 45 minutes.
-func testExplainWallClock(t *testing.T, browser context.Context) {
+func testExplainWallClock(t *testing.T, browser explainBrowser) {
 	p := openExplainPage(t, browser, readExplainExample(t, "cmd/lkactor/examples/outage.ndjson"))
 	p.wantText(".tick", "02:45:00")
 }
 
-func testExplainLargeLog(t *testing.T, browser context.Context) {
+func testExplainLargeLog(t *testing.T, browser explainBrowser) {
 	p := openExplainPage(t, browser, `[["repeat",0,20000,1,["acquire","c{i}","L{i%2000}",500]]]`)
 	if p.eval(`document.querySelectorAll("#chart *").length < 5000`) != "true" {
 		t.Error("the page renders more than what is in view")

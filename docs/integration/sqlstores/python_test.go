@@ -1,6 +1,6 @@
 //go:build integration
 
-package storetest
+package sqlstores
 
 import (
 	"database/sql"

@@ -1,14 +1,16 @@
-package storetest
+//go:build integration
+
+package sqlstores
 
 import (
 	"database/sql"
 	"path/filepath"
 	"testing"
 
+	"github.com/leasekeeper/lkactor/docs/internal/servers"
 	"github.com/leasekeeper/lkactor/lockactor/fence"
 	"github.com/leasekeeper/lkactor/lockactor/fence/fencetest"
 	"github.com/leasekeeper/lkactor/lockactor/fence/sqlfence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/storetest/servers"
 )
 
 // The kit on every SQL database, at every isolation level it has. Where there is

@@ -1,4 +1,6 @@
-package storetest
+//go:build integration
+
+package sqlstores
 
 import (
 	"bytes"
@@ -6,9 +8,9 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/leasekeeper/lkactor/docs/internal/servers"
 	"github.com/leasekeeper/lkactor/lockactor/fence"
 	"github.com/leasekeeper/lkactor/lockactor/fence/sqlfence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/storetest/servers"
 )
 
 // cutWhere gives a wire to the database that is cut at the first request that is

@@ -1,4 +1,6 @@
-package storetest
+//go:build integration
+
+package sqlstores
 
 import (
 	"context"
@@ -9,9 +11,9 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/leasekeeper/lkactor/docs/internal/servers"
 	"github.com/leasekeeper/lkactor/lockactor/fence"
 	"github.com/leasekeeper/lkactor/lockactor/fence/sqlfence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/storetest/servers"
 )
 
 // stage is a fence and a table of the caller's own that it guards.
