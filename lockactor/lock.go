@@ -3,7 +3,7 @@ package lockactor
 import (
 	"container/heap"
 
-	"github.com/leasekeeper/lkactor/lockactor/fence/cell"
+	"github.com/leasekeeper/lkactor/lockactor/internal/cell"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
@@ -24,7 +24,7 @@ type Lock struct {
 
 // New returns an unused lock whose counter and highest accepted token are floor (E4).
 func New(name string, floor lease.Token) Lock {
-	return Lock{name: name, counter: floor, store: cell.NewCell(floor, nil)}
+	return Lock{name: name, counter: floor, store: cell.New(floor, nil)}
 }
 
 // Handle executes c and stores the outcome in r.
@@ -50,7 +50,7 @@ func (l *Lock) Handle(c *Command, r *Reply) {
 		r.OK = l.store.Delete(c.Key, c.Token) == lease.OK
 	case RaiseFloor:
 		accepted, values := l.store.Contents()
-		l.counter, l.store = max(l.counter, c.Token), cell.NewCell(max(accepted, c.Token), values)
+		l.counter, l.store = max(l.counter, c.Token), cell.New(max(accepted, c.Token), values)
 	}
 }
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"iter"
 
-	"github.com/leasekeeper/lkactor/lockactor/fence/cell"
+	"github.com/leasekeeper/lkactor/lockactor/internal/cell"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
@@ -68,7 +68,7 @@ type State struct {
 // Restore returns a lock with state s, of which it takes ownership. It returns an error if the
 // rules cannot produce that state in a live engine.
 func Restore(s State) (Lock, error) {
-	l := Lock{name: s.Name, counter: s.LastToken, minHold: s.MinHold, store: cell.NewCell(s.Accepted, s.Values)}
+	l := Lock{name: s.Name, counter: s.LastToken, minHold: s.MinHold, store: cell.New(s.Accepted, s.Values)}
 	if s.Accepted < 0 || s.Accepted > s.LastToken || s.LastToken > lease.MaxMagnitude {
 		return l, fmt.Errorf("accepted token %d or last token %d is out of range", s.Accepted, s.LastToken)
 	}

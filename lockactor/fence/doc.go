@@ -9,7 +9,6 @@
 //	fence/filefence   files and directories on a local POSIX file system
 //	fence/s3fence     files and directories in an S3-compatible object store
 //	fence/fencetest   conformance tests for Store implementations
-//	fence/cell        the token comparison (F1) as a plain value
 //
 // A store decides by the token alone. It consults neither the lock service (F2) nor a clock, and it
 // compares and writes in one atomic step (P2).

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/leasekeeper/lkactor/lockactor/fence/cell"
+	"github.com/leasekeeper/lkactor/lockactor/internal/cell"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 

@@ -1,3 +1,6 @@
+// Package cell implements the fenced key-value store of one scope as a plain value (F1, F2).
+//
+// The engine's locks and fence.Memory both use it, so they compare tokens in the same way.
 package cell
 
 import (
@@ -7,23 +10,21 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// Cell is the store in memory for one scope: the resource that one lock
-// protects (P3). The zero value is a store that has accepted nothing. It is
-// pure; one goroutine at a time may use it.
+// A Cell holds the values and the highest accepted token of one scope. The zero value is empty and
+// accepts any token. A Cell is not safe for concurrent use.
 type Cell struct {
 	accepted lease.Token
 	values   map[string]string
 	deletes  int // since values was allocated
 }
 
-// NewCell gives a store that goes on from what an earlier one had accepted.
-func NewCell(accepted lease.Token, values map[string]string) Cell {
+// New returns a Cell with the given contents. It takes ownership of values, which may be nil.
+func New(accepted lease.Token, values map[string]string) Cell {
 	return Cell{accepted: accepted, values: values}
 }
 
-// Write stores value under key if token is no lower than any accepted before,
-// and otherwise changes nothing and answers lease.StaleToken (F1). Comparing and
-// storing are one step (P2). Key and value are copied.
+// Write stores value under key and records token. If a higher token has been accepted, it changes
+// nothing and returns lease.StaleToken (F1).
 func (c *Cell) Write(key, value string, token lease.Token) lease.Code {
 	if token < c.accepted {
 		return lease.StaleToken
@@ -32,7 +33,7 @@ func (c *Cell) Write(key, value string, token lease.Token) lease.Code {
 	if c.values == nil {
 		c.values = make(map[string]string)
 	}
-	// Of a key that is known, too: a map takes the string that it is given last.
+	// The strings may point into the caller's buffer. An assignment also replaces an existing key.
 	c.values[strings.Clone(key)] = strings.Clone(value)
 	return lease.OK
 }
@@ -51,15 +52,14 @@ func (c *Cell) Delete(key string, token lease.Token) lease.Code {
 	return lease.OK
 }
 
-// Read gives the last accepted value under key; ok is false if there is none
-// (F2).
+// Read returns the value under key and reports whether there is one (F2).
 func (c *Cell) Read(key string) (value string, ok bool) {
 	value, ok = c.values[key]
 	return value, ok
 }
 
-// Contents gives the highest accepted token, zero if none, and the values. The
-// map stays the store's.
+// Contents returns the highest accepted token, or 0, and the values. The caller must not modify the
+// map.
 func (c *Cell) Contents() (accepted lease.Token, values map[string]string) {
 	return c.accepted, c.values
 }

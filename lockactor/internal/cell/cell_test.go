@@ -1,0 +1,71 @@
+package cell
+
+import (
+	"maps"
+	"testing"
+	"unsafe"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+func TestF1_WriteRejectsLowerTokens(t *testing.T) {
+	var c Cell
+	for _, step := range []struct {
+		key, value string
+		token      lease.Token
+		want       lease.Code
+	}{
+		{"a", "first", 7, lease.OK},
+		{"b", "equal token, new key", 7, lease.OK},
+		{"a", "equal token, same key", 7, lease.OK},
+		{"a", "lower token", 6, lease.StaleToken},
+		{"c", "lower token, new key", 6, lease.StaleToken},
+		{"a", "higher token", 9, lease.OK},
+		{"b", "superseded token", 7, lease.StaleToken},
+	} {
+		if got := c.Write(step.key, step.value, step.token); got != step.want {
+			t.Errorf("%s: Write = %v, want %v", step.value, got, step.want)
+		}
+	}
+	want := map[string]string{"a": "higher token", "b": "equal token, new key"}
+	if accepted, values := c.Contents(); accepted != 9 || !maps.Equal(values, want) {
+		t.Errorf("Contents = %d, %q; want 9, %q", accepted, values, want)
+	}
+}
+
+func TestN12_DeleteIsFenced(t *testing.T) {
+	c := New(5, map[string]string{"a": "x", "b": "y"})
+	if got := c.Delete("a", 4); got != lease.StaleToken {
+		t.Errorf("Delete with a lower token = %v, want StaleToken", got)
+	}
+	if got := c.Delete("b", 6); got != lease.OK {
+		t.Errorf("Delete with a higher token = %v, want OK", got)
+	}
+	want := map[string]string{"a": "x"}
+	if accepted, values := c.Contents(); accepted != 6 || !maps.Equal(values, want) {
+		t.Errorf("Contents = %d, %q; want 6, %q", accepted, values, want)
+	}
+}
+
+func TestF2_EmptyValueIsNotMissing(t *testing.T) {
+	var c Cell
+	if value, ok := c.Read("a"); ok {
+		t.Errorf("Read found %q in an empty cell", value)
+	}
+	c.Write("a", "", 1)
+	if value, ok := c.Read("a"); !ok || value != "" {
+		t.Errorf(`Read = %q, %v; want "", true`, value, ok)
+	}
+}
+
+func TestWriteCopiesItsArguments(t *testing.T) {
+	var c Cell
+	for _, want := range []string{"u", "v"} { // a new key, then an existing one
+		key, value := []byte("k"), []byte(want)
+		c.Write(unsafe.String(&key[0], 1), unsafe.String(&value[0], 1), 1)
+		key[0], value[0] = 'Z', 'Z'
+		if got, ok := c.Read("k"); !ok || got != want {
+			t.Errorf("Read = %q, %v; want %q, true", got, ok, want)
+		}
+	}
+}
