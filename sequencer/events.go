@@ -77,6 +77,9 @@ func (l *eventLog) append(e loggedEvent) {
 		l.oldest = (l.oldest + 1) % retainedEvents
 	}
 	if len(l.ring) < retainedEvents {
+		if len(l.ring) == cap(l.ring) { // append would allocate five times the final size in total
+			l.ring = append(make([]loggedEvent, 0, max(1, 2*len(l.ring))), l.ring...)
+		}
 		l.ring = append(l.ring, loggedEvent{})
 	}
 	l.revision++
