@@ -1,8 +1,11 @@
 package bench_test
 
 import (
+	"context"
+	"flag"
 	"fmt"
 	"io"
+	"log/slog"
 	"math"
 	"net"
 	"net/http"
@@ -12,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/asynkron/protoactor-go/actor"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors"
@@ -37,9 +41,23 @@ func BenchmarkConsolePages(b *testing.B) { consolePages(b, heldLocks) }
 // consoleInterval, with the margin of its 95 % confidence interval.
 func BenchmarkConsoleOverhead(b *testing.B) { consoleOverhead(b, heldLocks) }
 
-func TestConsole(t *testing.T) {
-	once(t, func(b *testing.B) { consolePages(b, 1000) })
-	once(t, func(b *testing.B) { consoleOverhead(b, 1000) })
+// TestConsoleBenchmarks runs one iteration of each benchmark on a small server.
+func TestConsoleBenchmarks(t *testing.T) {
+	benchtime := flag.Lookup("test.benchtime").Value
+	defer benchtime.Set(benchtime.String())
+	if err := benchtime.Set("1x"); err != nil {
+		t.Fatal(err)
+	}
+	for _, benchmark := range []func(*testing.B, int){consolePages, consoleOverhead} {
+		testing.Benchmark(func(b *testing.B) {
+			b.Cleanup(func() {
+				if b.Failed() {
+					t.Error("a benchmark failed; run with -bench Console to see why")
+				}
+			})
+			benchmark(b, 1000)
+		})
+	}
 }
 
 func consolePages(b *testing.B, locks int) {
@@ -69,7 +87,11 @@ func consoleOverhead(b *testing.B, locks int) {
 	var callers sync.WaitGroup
 	defer callers.Wait()
 	defer stop.Store(true)
-	for i, s := range openSessions(b, c, 64) {
+	for i := range 64 {
+		s, err := c.NewSession(b.Context(), "bench", client.SessionTTL(time.Hour))
+		if err != nil {
+			b.Fatal(err)
+		}
 		callers.Go(func() {
 			for ; !stop.Load(); cycles.Add(1) {
 				l, err := s.Acquire(b.Context(), fmt.Sprint("own/", i))
@@ -129,11 +151,26 @@ func (p consolePage) refresh(b *testing.B, address string) {
 	}
 }
 
+func startEngine(b *testing.B) *actors.Engine {
+	discard := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
+	system := actor.NewActorSystem(actor.WithLoggerFactory(discard))
+	b.Cleanup(system.Shutdown)
+	engine, err := actors.Start(system, actors.Config{})
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Cleanup(func() {
+		if err := engine.Stop(context.Background()); err != nil {
+			b.Error(err)
+		}
+	})
+	return engine
+}
+
 // startBusyServer starts an in-memory server on which sessions hold 100 locks each. Every 20th lock
 // has a waiter, and eight sessions form a wait chain. There are also 1,000 expiries.
 func startBusyServer(b *testing.B, locks int) (address string, pages []consolePage) {
-	engine, _, stop := startEngine(b, actors.Config{})
-	b.Cleanup(stop)
+	engine := startEngine(b)
 	send := func(req *pb.Request) *pb.Response {
 		resp, err := engine.RoundTrip(b.Context(), req)
 		if err != nil || resp.GetError() != nil {
