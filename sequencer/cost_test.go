@@ -123,7 +123,7 @@ func edgesOf(t *testing.T, setup []lease.Operation, request lease.Operation) (vi
 	m := NewMachine()
 	var result lease.Result
 	for _, op := range setup {
-		if m.Do(&op, &result); result.Outcome == lease.Failed || len(result.Victims()) > 0 {
+		if m.Do(&op, &result); result.Outcome == lease.Failed || len(result.Victims) > 0 {
 			t.Fatalf("%+v: %+v", op, result)
 		}
 	}
@@ -131,7 +131,7 @@ func edgesOf(t *testing.T, setup []lease.Operation, request lease.Operation) (vi
 	if m.Do(&request, &result); result.Outcome == lease.Failed {
 		t.Fatal(result.Code)
 	}
-	return len(result.Victims()), int(m.Stats().Visits - before)
+	return len(result.Victims), int(m.Stats().Visits - before)
 }
 
 // A writer that repeatedly queues behind many readers must not pay for all of them each time.

@@ -1,6 +1,7 @@
 package sequencer
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/leasekeeper/lkactor/clientactor"
@@ -8,13 +9,11 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// repeatBatch is the number of runs of a repeat that are expanded at a time.
-const repeatBatch = 1024
-
-// Do runs one operation of a plain log and stores its result (O).
+// Do runs one operation of a plain log and stores its result (O). It does not validate op; see
+// [lease.Operation].
 func (m *Machine) Do(op *lease.Operation, result *lease.Result) {
 	now := m.now
-	if !op.Timeless() {
+	if !op.Untimed {
 		now = max(now, op.At) // O4, O11
 	}
 	if m.observer.Begin != nil {
@@ -28,10 +27,9 @@ func (m *Machine) Do(op *lease.Operation, result *lease.Result) {
 }
 
 func (m *Machine) do(op *lease.Operation) lease.Result {
-	if code := op.Check(); code != lease.OK {
-		return lease.Fail(code)
-	}
 	switch op.Kind {
+	case lease.Invalid:
+		return failure(op.Code)
 	case lease.Acquire:
 		return m.doAcquire(op)
 	case lease.Renew:
@@ -39,20 +37,18 @@ func (m *Machine) do(op *lease.Operation) lease.Result {
 	case lease.Release:
 		return m.doChange(op, lockactor.Command{Op: lockactor.Release, Cause: lease.CauseReleased})
 	case lease.Inspect:
-		return lease.Result{Outcome: lease.Inspected, Detail: &lease.Detail{Lock: m.inspect(op.Lock)}}
+		return m.inspect(op.Lock)
 	case lease.Status:
-		return lease.Result{Outcome: lease.Reported, Detail: &lease.Detail{Client: m.status(op.Client)}}
+		return m.status(op.Client)
 	case lease.Write:
 		write := lockactor.Command{Op: lockactor.Write, Key: op.Key, Value: op.Value, Token: op.Token}
 		if !m.askLock(m.ensureLock(op.Lock), write).OK {
-			return lease.Fail(lease.StaleToken)
+			return failure(lease.StaleToken)
 		}
 		return lease.Result{Outcome: lease.Written}
 	case lease.Read:
-		if value, ok := m.storedValue(op.Lock, op.Key); ok {
-			return lease.Result{Outcome: lease.Value, Value: value}
-		}
-		return lease.Result{Outcome: lease.Null}
+		value, _ := m.storedValue(op.Lock, op.Key)
+		return lease.Result{Outcome: lease.Value, Value: value}
 	default:
 		return m.repeat(op.Repeat)
 	}
@@ -65,7 +61,7 @@ func (m *Machine) doAcquire(op *lease.Operation) lease.Result {
 		name := strings.Clone(op.Client)
 		c = m.addClient(name, &lease.Client{Name: name, Age: m.lastAge}, clientactor.Client{})
 	} else if m.askClient(c, clientactor.Command{Op: clientactor.CheckBusy, Lock: op.Lock}) == clientactor.Busy {
-		return lease.Fail(lease.ClientBusy)
+		return failure(lease.ClientBusy)
 	}
 	l := m.ensureLock(op.Lock)
 	victims := m.request(c, l, lease.Options{Mode: op.Mode, TTL: op.TTL})
@@ -77,9 +73,7 @@ func (m *Machine) doAcquire(op *lease.Operation) lease.Result {
 	} else if held := c.Lease(l.Name()); held != nil {
 		result = lease.Result{Outcome: lease.Granted, Token: held.Token, ExpiresAt: held.Deadline}
 	}
-	if victims != nil {
-		result.Detail = &lease.Detail{Victims: victims}
-	}
+	result.Victims = victims
 	return result
 }
 
@@ -87,11 +81,11 @@ func (m *Machine) doAcquire(op *lease.Operation) lease.Result {
 func (m *Machine) doChange(op *lease.Operation, cmd lockactor.Command) lease.Result {
 	c := m.clients.get(op.Client)
 	if c == nil {
-		return lease.Fail(lease.NotHolder)
+		return failure(lease.NotHolder)
 	}
 	reply := m.changeLease(c, op.Lock, cmd)
 	if !reply.OK {
-		return lease.Fail(lease.NotHolder)
+		return failure(lease.NotHolder)
 	}
 	switch e := &reply.Events[0]; e.Type {
 	case lease.EventRenewed:
@@ -103,28 +97,26 @@ func (m *Machine) doChange(op *lease.Operation, cmd lockactor.Command) lease.Res
 	}
 }
 
-func (m *Machine) inspect(lock string) *lease.LockView {
-	l, v := m.peekLock(lock), new(lease.LockView)
-	for h := range l.Holders() {
-		v.Holders = append(v.Holders,
-			lease.HolderView{Client: h.Client.Name, Mode: h.Mode, Token: h.Token, ExpiresAt: h.Deadline})
+func (m *Machine) inspect(lock string) lease.Result {
+	l := m.peekLock(lock)
+	return lease.Result{
+		Outcome: lease.Inspected,
+		Leases:  slices.Collect(l.Holders()),
+		Queue:   slices.AppendSeq(make([]lease.Lease, 0, l.NumWaiters()), l.Waiters()),
 	}
-	for w := range l.Waiters() {
-		v.Queue = append(v.Queue, lease.WaiterView{Client: w.Client.Name, Mode: w.Mode})
-	}
-	return v
 }
 
-func (m *Machine) status(client string) *lease.ClientView {
+func (m *Machine) status(client string) lease.Result {
+	result := lease.Result{Outcome: lease.Reported}
 	c := m.clients.get(client)
 	if c == nil {
-		return new(lease.ClientView) // C3
+		return result // C3
 	}
-	v := &lease.ClientView{Age: c.id.Age, Waiting: c.Waiting()}
-	for _, h := range c.Leases() {
-		v.Holds = append(v.Holds, lease.HoldView{Lock: h.Lock, Mode: h.Mode, Token: h.Token, ExpiresAt: h.Deadline})
+	result.Age, result.Leases = c.id.Age, c.Leases()
+	if lock := c.Waiting(); lock != "" {
+		result.Queue = []lease.Lease{{Lock: lock, Client: c.id}}
 	}
-	return v
+	return result
 }
 
 // storedValue returns the last accepted value for a key and reports whether there is one (F2).
@@ -136,19 +128,17 @@ func (m *Machine) storedValue(lock, key string) (string, bool) {
 
 // repeat runs a template and tallies the results (R).
 func (m *Machine) repeat(r *lease.Repetition) lease.Result {
-	start := m.now
-	if !r.Fits(start) {
-		return lease.Fail(lease.InvalidArguments)
+	if !r.Fits(m.now) {
+		return failure(lease.InvalidArguments)
 	}
-	tally := new(lease.Tally)
-	var ops []lease.Operation
+	total := lease.Result{Outcome: lease.Repeated, Tally: make(map[string]int)}
 	var result lease.Result
-	for first := int64(0); first < r.Count; first += repeatBatch {
-		ops = r.Expand(ops[:0], start, first, min(first+repeatBatch, r.Count))
-		for i := range ops {
-			m.Do(&ops[i], &result)
-			tally.Add(&result)
-		}
+	for op := range r.Runs(m.now) {
+		m.Do(op, &result)
+		total.Tally[result.Label()]++
+		total.Aborted += len(result.Victims)
 	}
-	return lease.Result{Outcome: lease.Repeated, Detail: &lease.Detail{Tally: tally}}
+	return total
 }
+
+func failure(code lease.Code) lease.Result { return lease.Result{Outcome: lease.Failed, Code: code} }

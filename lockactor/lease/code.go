@@ -29,6 +29,3 @@ var failureTexts = [...]string{
 
 // Error returns the text that follows "error: " in a result.
 func (c Code) Error() string { return failureTexts[c][len(failurePrefix):] }
-
-// FailureText returns the result of an operation that failed with code.
-func FailureText(code Code) string { return failureTexts[code] }

@@ -1,5 +1,9 @@
 // Package lease defines the values that the state machines exchange: a [Client], its [Lease], the
 // [Event] that reports a change, and the [Operation] and [Result] of a plain log.
 //
-// It imports no other package of this module. Rule numbers such as T3 refer to docs/RULES.md.
+// Most programs need only [Token]. The other types are for code that replays logs or observes a
+// state machine.
+//
+// The package imports nothing else from this module. Rule numbers such as T3 refer to
+// docs/RULES.md.
 package lease

@@ -3,6 +3,16 @@ package lease
 // A Token is a fencing token. Each grant of a lock gets a higher one (Q2). Zero means no token.
 type Token int64
 
+const (
+	// MaxMagnitude bounds the absolute value of a token, and of a timestamp or step in a plain log
+	// (O9). An expiry may exceed it by one TTL, which still fits in 64 bits.
+	MaxMagnitude = 1 << 62
+
+	// MaxTokenFloor is the highest token floor that an operator can set (E4). It leaves 2^61 valid
+	// tokens, which a counter cannot use up in practice.
+	MaxTokenFloor = MaxMagnitude / 2
+)
+
 // An Age is a client's registration number, starting at 1 (C2). A younger client has a higher one.
 type Age int64
 
@@ -19,6 +29,23 @@ type Client struct {
 	ID       string
 	User     string
 	Metadata map[string]string
+}
+
+// A Mode determines whether a lease can share its lock with others (L1).
+type Mode uint8
+
+// The modes. The default is Exclusive.
+const (
+	Exclusive Mode = iota
+	Shared
+)
+
+// String returns "exclusive" or "shared".
+func (m Mode) String() string {
+	if m == Shared {
+		return "shared"
+	}
+	return "exclusive"
 }
 
 // Options are the arguments of an acquire (N5). A zero field means "not given".

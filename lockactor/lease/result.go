@@ -12,84 +12,53 @@ const (
 	Renewed                   // ["renewed", token, expires_at]
 	Released                  // "released"
 	Withdrawn                 // "withdrawn"
+	Written                   // "ok"
+	Value                     // the value read, or null
 	Inspected                 // {"holders": …, "queue": …}
 	Reported                  // {"age": …, "holds": …, "waiting": …}
-	Written                   // "ok"
-	Value                     // the value read
-	Null                      // null
 	Repeated                  // {"ops": …, "results": …}
 )
 
-var outcomeNames = [...]string{
-	Failed: "failed", Granted: "granted", Queued: "queued", Deadlocked: "deadlock", Renewed: "renewed",
-	Released: "released", Withdrawn: "withdrawn", Inspected: "inspected", Reported: "reported",
-	Written: "written", Value: "value", Null: "null", Repeated: "repeated",
+var labels = [...]string{
+	Granted:    "granted",
+	Queued:     "queued",
+	Deadlocked: "deadlock",
+	Renewed:    "renewed",
+	Released:   "released",
+	Withdrawn:  "withdrawn",
+	Written:    "ok",
+	Value:      "other", // null
+	Inspected:  "other",
+	Reported:   "other",
+	Repeated:   "other",
 }
-
-// String returns the outcome's name in lower case.
-func (o Outcome) String() string { return outcomeNames[o] }
 
 // A Result is the result of a plain operation. Fields that its Outcome does not use are zero.
 type Result struct {
 	Outcome   Outcome
-	Code      Code    // Failed
-	Token     Token   // Granted, Renewed
-	ExpiresAt Instant // Granted, Renewed
-	Position  int     // Queued; 1 is next in line (Q1)
-	Value     string  // Value
-	Detail    *Detail // nil unless one of its fields applies
+	Code      Code     // Failed
+	Token     Token    // Granted, Renewed
+	ExpiresAt Instant  // Granted, Renewed
+	Position  int      // Queued: 1 is next in line (Q1)
+	Victims   []string // Granted, Queued, Deadlocked: the aborted clients, in order (D7)
+	Value     string   // Value: empty if the key has none
+
+	Leases []Lease // Inspected: in token order; Reported: in lock-name order
+	Queue  []Lease // Inspected: oldest first; Reported: the client's request, if any
+	Age    Age     // Reported: zero if the client is not registered (C3)
+
+	Tally   map[string]int // Repeated: the number of runs by [Result.Label]
+	Aborted int            // Repeated: the number of victims in all runs
 }
 
-// Detail holds the rarely used fields of a [Result]. Exactly one is set.
-type Detail struct {
-	Victims []string    // Granted, Queued, Deadlocked; in abort order (D7)
-	Lock    *LockView   // Inspected
-	Client  *ClientView // Reported
-	Tally   *Tally      // Repeated
-}
-
-// Victims returns the clients that the operation aborted, in abort order (D7).
-func (r *Result) Victims() []string {
-	if r.Detail == nil {
-		return nil
+// Label returns the key under which a repeat counts r (R2): the result itself if it is a string,
+// its first element if it is a list, and otherwise "other".
+func (r *Result) Label() string {
+	switch {
+	case r.Outcome == Failed:
+		return failureTexts[r.Code]
+	case r.Value != "":
+		return r.Value
 	}
-	return r.Detail.Victims
-}
-
-// Fail returns the result of an operation that failed with code.
-func Fail(code Code) Result { return Result{Outcome: Failed, Code: code} }
-
-// A LockView is the result of inspect.
-type LockView struct {
-	Holders []HolderView // in token order
-	Queue   []WaiterView // oldest first
-}
-
-// A HolderView is a lease in a [LockView].
-type HolderView struct {
-	Client    string
-	Mode      Mode
-	Token     Token
-	ExpiresAt Instant
-}
-
-// A WaiterView is a queued request in a [LockView].
-type WaiterView struct {
-	Client string
-	Mode   Mode
-}
-
-// A ClientView is the result of status. The zero value describes an unregistered client (C3).
-type ClientView struct {
-	Age     Age
-	Holds   []HoldView // in lock-name order
-	Waiting string     // the lock that the client is queued for, if any
-}
-
-// A HoldView is a lease in a [ClientView].
-type HoldView struct {
-	Lock      string
-	Mode      Mode
-	Token     Token
-	ExpiresAt Instant
+	return labels[r.Outcome]
 }

@@ -1,6 +1,8 @@
 package oplog
 
 import (
+	"bufio"
+	"bytes"
 	"io"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -8,131 +10,208 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// Decoder reads the operations of a plain log one after another, holding no more of
-// the text than one operation and a window. It is for one goroutine at a time.
+const (
+	// maxEntrySize is the maximum length of an entry in bytes, as it appears in the log.
+	maxEntrySize = 16 << 20
+	// maxBatchSize is the amount of text after which Read returns, even if it has room for more.
+	maxBatchSize = 1 << 20
+)
+
+// jsonOptions make the parser accept invalid strings (O10) and duplicate keys. They invalidate one
+// operation, not the whole log.
+var jsonOptions = []jsontext.Options{jsontext.AllowInvalidUTF8(true), jsontext.AllowDuplicateNames(true)}
+
+// A Decoder reads the entries of a plain log. It is not safe for concurrent use.
 //
-// The strings of decoded operations are ordinary Go strings and stay valid for
-// ever, but some thousands of them share one allocation: whoever keeps one for
-// long clones it, or keeps all of its neighbours too.
+// Its methods return io.EOF after the last entry, a [*SyntaxError] if the text is not a log, or the
+// error of the underlying reader. Later calls return the same error.
 type Decoder struct {
-	file   string
+	name   string
 	format Format
-	json   *jsontext.Decoder
-	source *source
-	texts  arena
-	limit  int   // MaxOperationBytes, less in tests
-	begun  bool  // Array: the opening bracket has been read
-	failed error // sticky; io.EOF at the end
+	src    source
+	json   jsontext.Decoder
+	line   bytes.Buffer // the parser's input in Lines format
+	err    error
 
-	looked bool // the first entry has been checked
-
-	// Where the text is read to, in lines. In Array line ends are counted as
-	// they go by; in Lines the source knows.
-	line      int
-	lineStart int64 // offset of the first byte of line
-	counted   int64 // offset up to which this holds
-
-	entry place // where the entry that was read last begins
+	// The most recent entry.
+	text     string
+	start    int64    // its offset
+	spans    []span   // the offsets of its first maxElements elements
+	elements []string // their text
 }
 
-// place is a position in the text.
-type place struct {
-	line              int
-	lineStart, offset int64
+// A span is a range of input offsets.
+type span struct{ start, end int64 }
+
+// NewDecoder returns a decoder that reads a log in the given format from r. The name appears in
+// syntax errors.
+func NewDecoder(r io.Reader, name string, format Format) *Decoder {
+	src := source{in: bufio.NewReaderSize(r, bufferSize), limit: maxEntrySize, line: 1, column: 1}
+	return &Decoder{name: name, format: format, src: src}
 }
 
-// NewDecoder makes a decoder that reads a log laid out as format from input.
-// File is what positions in errors begin with; it is not opened.
-func NewDecoder(input io.Reader, file string, format Format) *Decoder {
-	s := newSource(input, format == Lines)
-	return &Decoder{
-		file:   file,
-		format: format,
-		limit:  MaxOperationBytes,
-		source: s,
-		json: jsontext.NewDecoder(s,
-			jsontext.AllowInvalidUTF8(true),    // such a string is no string, but text all the same (O10)
-			jsontext.AllowDuplicateNames(true), // an object is an invalid argument, not a syntax error
-		),
-		line: 1,
-	}
-}
-
-// Next decodes the next operation into op, whatever op was before. An operation
-// that fails one of the checks O1..O7 is decoded as one of kind Refused, so that
-// every entry of a log gives exactly one operation.
+// Read decodes up to len(ops) operations and returns how many it decoded. It returns an error only
+// if that number is zero.
 //
-// It answers io.EOF after the last operation, a *[SyntaxError] where the text is
-// no log, and what the input itself answered where it cannot be read. Each of
-// these is final.
-func (d *Decoder) Next(op *lease.Operation) error {
-	entry, err := d.NextText()
-	if err != nil {
-		return err
-	}
-	ParseOperation(entry, op)
-	return nil
-}
-
-// NextText gives the text of the next entry, one JSON value as it was written, and
-// leaves open what it is: for files that are laid out as logs and hold something
-// else, such as results. Its errors are those of [Decoder.Next].
-func (d *Decoder) NextText() (string, error) {
-	if d.failed != nil {
-		return "", d.failed
-	}
-	var text []byte
-	if text, d.failed = d.text(); d.failed != nil {
-		return "", d.failed
-	}
-	return d.texts.keep(text), nil
-}
-
-// text gives the text of the next entry, which is good until the next one is
-// asked for.
-func (d *Decoder) text() ([]byte, error) {
-	if d.format == Lines {
-		return d.nextLine()
-	}
-	return d.nextElement()
-}
-
-// Read decodes up to len(ops) operations and answers how many. It waits for
-// one; after that it comes back early when in [Lines] no further whole line is
-// at hand, so that whoever types a log sees each answer at once, or when what it
-// has read so far is large. Err is that of [Decoder.Next], and nil unless n is 0.
+// In [Lines] format, Read returns the operations that are available instead of waiting for more, so
+// that an interactive caller gets each result immediately.
 func (d *Decoder) Read(ops []lease.Operation) (n int, err error) {
-	start := d.source.offset()
-	for n < len(ops) {
-		if n > 0 && (d.source.offset()-start > bulkBytes || d.format == Lines && !d.source.hasLine()) {
+	for size := 0; n < len(ops) && size <= maxBatchSize && d.next(); size += len(d.text) {
+		parseOperation(&ops[n], d.text, d.elements)
+		n++
+		if d.format == Lines && !d.src.hasLine() {
 			break
 		}
-		if err := d.Next(&ops[n]); err != nil {
-			if n > 0 {
-				break // it comes again at the next call
-			}
-			return 0, err
-		}
-		n++
+	}
+	if n == 0 {
+		return 0, d.err
 	}
 	return n, nil
 }
 
-// value reads one whole JSON value, which the parser has checked and not
-// changed: escapes and invalid bytes are as they were.
-func (d *Decoder) value() ([]byte, error) {
-	text, err := d.json.ReadValue()
-	if err != nil {
-		return nil, d.explain(err)
+// Text returns the most recent entry as it appears in the log.
+func (d *Decoder) Text() string { return d.text }
+
+// next reads an entry and reports whether it succeeded. If not, d.err is set.
+func (d *Decoder) next() bool {
+	first := d.text == ""
+	switch {
+	case d.err != nil:
+	case d.format == Lines:
+		d.err = d.nextLine()
+	default:
+		d.err = d.nextElement(first)
 	}
-	if len(text) > d.limit {
-		return nil, d.tooLong()
+	// Otherwise, every line of a history file would be decoded as an invalid operation.
+	if d.err == nil && first && hasKey(d.text, "lkactor") {
+		d.err = d.errorAt(d.start, "an operation of a plain log", "the header of a history file")
 	}
-	return text, nil
+	return d.err == nil
 }
 
-// allow lets the parser read what one operation may need. The window more is for
-// what it has read ahead, and for white space.
-func (d *Decoder) allow() {
-	d.source.quota = d.json.InputOffset() + int64(d.limit) + windowBytes
+func (d *Decoder) nextLine() error {
+	if err := d.src.readLine(); err != nil {
+		return d.explain(err)
+	}
+	d.line = *bytes.NewBuffer(d.src.text)
+	d.json.Reset(&d.line, jsonOptions...)
+	if err := d.readEntry(); err != nil {
+		return err
+	}
+	if at := d.src.skipSpace(d.json.InputOffset()); at < d.src.end() {
+		return d.unexpected(at, "the end of the line after an operation")
+	}
+	return nil
+}
+
+func (d *Decoder) nextElement(first bool) error {
+	if first {
+		d.json.Reset(&d.src, jsonOptions...)
+		at, err := d.peek()
+		if err != nil && err != io.EOF {
+			return err
+		}
+		if d.json.PeekKind() != jsontext.KindBeginArray {
+			return d.unexpected(at, "a JSON array of operations")
+		}
+		_, _ = d.json.ReadToken() // already peeked
+	}
+	d.src.mark = d.json.InputOffset()
+	if d.json.PeekKind() != jsontext.KindEndArray {
+		return d.readEntry()
+	}
+
+	_, _ = d.json.ReadToken() // already peeked
+	at, err := d.peek()
+	if err != nil {
+		return err
+	}
+	trailing := d.unexpected(at, "nothing after the array of operations")
+	trailing.AfterArray = true
+	return trailing
+}
+
+// peek returns the offset of the next byte that is not white space, whether or not it is valid
+// JSON. It returns io.EOF if there is none.
+func (d *Decoder) peek() (int64, error) {
+	d.src.mark = d.json.InputOffset()
+	d.json.PeekKind()
+	at := d.src.skipSpace(d.src.mark)
+	if at == d.src.end() {
+		return at, d.explain(d.src.err)
+	}
+	return at, nil
+}
+
+// readEntry reads one JSON value and records its text and elements.
+func (d *Decoder) readEntry() error {
+	d.spans = d.spans[:0]
+	err := scan(&d.json, func(s span) {
+		if len(d.spans) < maxElements {
+			d.spans = append(d.spans, s)
+		}
+	})
+	if err != nil {
+		return d.explain(err)
+	}
+	d.start = d.entryStart()
+	size := int(d.json.InputOffset() - d.start)
+	if size > d.src.limit {
+		return d.explain(errTooLong)
+	}
+	d.text, d.elements = string(d.src.from(d.start)[:size]), d.elements[:0]
+	for _, s := range d.spans {
+		d.elements = append(d.elements, d.text[s.start-d.start:s.end-d.start])
+	}
+	return nil
+}
+
+// entryStart returns the offset of the current entry, after any comma and white space.
+func (d *Decoder) entryStart() int64 {
+	return d.src.end() - int64(len(bytes.TrimLeft(d.src.from(d.src.mark), ", \t\r\n")))
+}
+
+// scan reads one value from dec. It calls visit for each element of an array, or for each key and
+// each value of an object.
+//
+// Elements stay raw text, because converting them to Go values would round large integers (O9) and
+// repair invalid strings (O10).
+func scan(dec *jsontext.Decoder, visit func(span)) error {
+	end := jsontext.KindEndArray
+	switch dec.PeekKind() {
+	case jsontext.KindBeginArray:
+	case jsontext.KindBeginObject:
+		end = jsontext.KindEndObject
+	default:
+		_, err := dec.ReadValue()
+		return err
+	}
+	if _, err := dec.ReadToken(); err != nil {
+		return err
+	}
+	for dec.PeekKind() != end {
+		value, err := dec.ReadValue()
+		if err != nil {
+			return err
+		}
+		visit(span{dec.InputOffset() - int64(len(value)), dec.InputOffset()})
+	}
+	_, err := dec.ReadToken()
+	return err
+}
+
+// split is like scan for text that is known to be valid JSON. It passes each element to visit.
+func split(text string, visit func(element string)) {
+	dec := jsontext.NewDecoder(bytes.NewBufferString(text), jsonOptions...)
+	_ = scan(dec, func(s span) { visit(text[s.start:s.end]) })
+}
+
+// firstElements returns the first maxElements elements of text, which must be valid JSON.
+func firstElements(text string) (elements []string) {
+	split(text, func(element string) {
+		if len(elements) < maxElements {
+			elements = append(elements, element)
+		}
+	})
+	return elements
 }

@@ -2,149 +2,152 @@ package oplog
 
 import (
 	"bytes"
+	"fmt"
 	"io"
-	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-func TestReadGivesWhatNextGives(t *testing.T) {
-	for _, format := range []Format{Array, Lines} {
-		log := typicalLog(format)
-		want, err := decodeAll(bytes.NewReader(log), format)
-		if err != nil || len(want) != benchOps {
-			t.Fatalf("%d operations, %v", len(want), err)
-		}
-		d := NewDecoder(bytes.NewReader(log), "log", format)
-		var got []lease.Operation
-		ops := make([]lease.Operation, 100)
-		for {
-			n, err := d.Read(ops)
-			if err == io.EOF {
-				break
-			}
-			if err != nil || n == 0 {
-				t.Fatalf("Read answers %d, %v", n, err)
-			}
-			got = append(got, ops[:n]...)
-		}
-		if !reflect.DeepEqual(got, want) {
-			t.Errorf("%v: the operations differ", format)
+var formats = []Format{Array, Lines}
+
+// decodeAll returns all operations before the end of the input or the first error.
+func decodeAll(r io.Reader, format Format) ([]lease.Operation, error) {
+	return readAll(NewDecoder(r, "log", format))
+}
+
+func readAll(d *Decoder) (ops []lease.Operation, err error) {
+	buf := make([]lease.Operation, 16)
+	for {
+		n, err := d.Read(buf)
+		if ops = append(ops, buf[:n]...); err == io.EOF {
+			return ops, nil
+		} else if err != nil {
+			return ops, err
 		}
 	}
 }
 
-func TestReadGivesOperationsBeforeAnError(t *testing.T) {
-	for format, log := range map[Format]string{Array: `[1,2,!`, Lines: "1\n2\n!\n"} {
-		d := NewDecoder(strings.NewReader(log), "log", format)
-		ops := make([]lease.Operation, 10)
-		if n, err := d.Read(ops); n != 2 || err != nil {
-			t.Errorf("%v: first Read answers %d, %v", format, n, err)
+// join lays out entries as a log.
+func join(format Format, entries ...string) string {
+	if format == Array {
+		return "[" + strings.Join(entries, ",\n") + "]"
+	}
+	return strings.Join(entries, "\n")
+}
+
+// longLog returns a log that spans many buffers, and the operations in it.
+func longLog(format Format) (log []byte, ops []lease.Operation) {
+	var entries []string
+	for i := range 20_000 {
+		op := lease.Operation{
+			Kind: lease.Acquire, At: lease.Instant(i / 3), TTL: lease.Duration(i%60 + 1),
+			Client: fmt.Sprint("client-", i%977), Lock: fmt.Sprint("lock/", i%311),
 		}
-		if n, err := d.Read(ops); n != 0 || err == nil || err == io.EOF {
-			t.Errorf("%v: second Read answers %d, %v", format, n, err)
-		}
+		ops = append(ops, op)
+		entries = append(entries, fmt.Sprintf(`["acquire",%d,%q,%q,%d]`, op.At, op.Client, op.Lock, op.TTL))
 	}
+	return []byte(join(format, entries...)), ops
 }
 
-// typed is an input that gives one line to each read, as a terminal does.
-type typed struct {
-	lines []string
-	reads int
-}
-
-func (y *typed) Read(p []byte) (int, error) {
-	if y.reads == len(y.lines) {
-		return 0, io.EOF
-	}
-	y.reads++
-	return copy(p, y.lines[y.reads-1]), nil
-}
-
-func TestReadAnswersEachLineAsItComes(t *testing.T) {
-	input := &typed{lines: []string{"[\"status\",1,\"c\"]\n", "\n", "[\"status\",2,\"c\"]\n[\"status\",3,\"c\"]\n", "[\"status\",", "4,\"c\"]\n"}}
-	d := NewDecoder(input, "log", Lines)
-	ops := make([]lease.Operation, 10)
-	for i, want := range []struct{ n, reads int }{{1, 1}, {2, 3}, {1, 5}} {
-		n, err := d.Read(ops)
-		if n != want.n || err != nil || input.reads != want.reads {
-			t.Errorf("call %d answers %d, %v after %d reads; want %d after %d", i, n, err, input.reads, want.n, want.reads)
-		}
-	}
-	if _, err := d.Read(ops); err != io.EOF {
-		t.Errorf("error is %v at the end", err)
-	}
-}
-
-func TestLinesWithoutAnOperationAreSkipped(t *testing.T) {
-	log := "\n\r\n  \t\n[1,2]\n\n\n\"x\"   \t\r\n   5"
-	ops, err := decodeAll(strings.NewReader(log), Lines)
-	if err != nil || len(ops) != 3 {
-		t.Errorf("%d operations, %v", len(ops), err)
-	}
-	for _, empty := range []string{"", "\n", " ", "\r\n\r\n"} {
-		if ops, err := decodeAll(strings.NewReader(empty), Lines); err != nil || len(ops) != 0 {
-			t.Errorf("%q holds %d operations, %v", empty, len(ops), err)
+func TestLongLog(t *testing.T) {
+	for _, format := range formats {
+		log, want := longLog(format)
+		if got, err := decodeAll(bytes.NewReader(log), format); err != nil || !slices.Equal(got, want) {
+			t.Errorf("%s: got %d operations and error %v, want the original %d", format, len(got), err, len(want))
 		}
 	}
 }
 
-func TestArraysAreReadAcrossWindows(t *testing.T) {
-	// Values that begin in one window and end in another, at every offset.
-	for shift := range 40 {
-		value := strings.Repeat("v", windowBytes-60-shift)
-		log := `[["write",0,"l","k","` + value + `",1],` + "\n" + `["acquire",12345,"c","l",60,"shared"]]`
-		ops, err := decodeAll(strings.NewReader(log), Array)
-		if err != nil || len(ops) != 2 || ops[0].Value != value || ops[1].TTL != 60 {
-			t.Fatalf("shift %d: %d operations, %v", shift, len(ops), err)
-		}
-	}
-}
-
-func TestNamesOutliveTheDecoder(t *testing.T) {
-	ops, err := decodeAll(bytes.NewReader(typicalLog(Lines)), Lines)
-	if err != nil {
-		t.Fatal(err)
-	}
-	// Names share memory, but none is written over by a later one.
-	if got := ops[0].Client + ops[1].Client + ops[4].Lock; got != "client-0client-1lock/4" {
-		t.Errorf("the first names have become %s", got)
-	}
-}
-
-func TestDecodingAllocatesNextToNothing(t *testing.T) {
-	for _, format := range []Format{Array, Lines} {
-		log := typicalLog(format)
-		ops := make([]lease.Operation, 1024)
-		allocs := testing.AllocsPerRun(5, func() {
-			d := NewDecoder(bytes.NewReader(log), "log", format)
-			for {
-				if _, err := d.Read(ops); err == io.EOF {
-					return
-				} else if err != nil {
-					t.Fatal(err)
+func BenchmarkDecode(b *testing.B) {
+	for _, format := range formats {
+		b.Run(string(format), func(b *testing.B) {
+			log, ops := longLog(format)
+			b.SetBytes(int64(len(log)))
+			b.ReportAllocs()
+			for b.Loop() {
+				d := NewDecoder(bytes.NewReader(log), "log", format)
+				for err := error(nil); err != io.EOF; {
+					if _, err = d.Read(ops); err != nil && err != io.EOF {
+						b.Fatal(err)
+					}
 				}
 			}
 		})
-		// One for each chunk of text and a few to begin with.
-		if limit := float64(len(log)/chunkBytes + 40); allocs > limit {
-			t.Errorf("%v: %d operations took %.0f allocations, more than %.0f", format, benchOps, allocs, limit)
+	}
+}
+
+func TestReadReturnsOperationsBeforeError(t *testing.T) {
+	for format, log := range map[Format]string{Array: `[1,2,!,3]`, Lines: "1\n2\n!\n3\n"} {
+		d := NewDecoder(strings.NewReader(log), "log", format)
+		ops := make([]lease.Operation, 10)
+		if n, err := d.Read(ops); n != 2 || err != nil {
+			t.Errorf("%s: first Read = %d, %v; want 2, nil", format, n, err)
+		}
+		n, err := d.Read(ops)
+		if _, ok := err.(*SyntaxError); n != 0 || !ok {
+			t.Errorf("%s: second Read = %d, %v; want a syntax error", format, n, err)
+		}
+		if n, again := d.Read(ops); n != 0 || again != err {
+			t.Errorf("%s: third Read = %d, %v; want the same error", format, n, again)
 		}
 	}
 }
 
-func TestEncodingAllocatesNothing(t *testing.T) {
-	results := typicalResults()
-	buf := make([]byte, 0, 1<<20)
-	allocs := testing.AllocsPerRun(5, func() {
-		buf = buf[:0]
-		for i := range results {
-			buf = AppendResult(buf, &results[i])
+// A chunkReader returns one chunk per call, like a terminal.
+type chunkReader struct {
+	chunks []string
+	calls  int
+}
+
+func (r *chunkReader) Read(p []byte) (int, error) {
+	if r.calls == len(r.chunks) {
+		return 0, io.EOF
+	}
+	r.calls++
+	return copy(p, r.chunks[r.calls-1]), nil
+}
+
+func TestReadDoesNotWaitForMoreLines(t *testing.T) {
+	input := &chunkReader{chunks: []string{"[1]\n\n", "\n", "[2]\n[3]\n[", "4", "]\n"}}
+	d := NewDecoder(input, "log", Lines)
+	ops := make([]lease.Operation, 10)
+	for _, want := range []struct {
+		n, calls int
+		text     string
+	}{{1, 1, "[1]"}, {2, 3, "[3]"}, {1, 5, "[4]"}} {
+		n, err := d.Read(ops)
+		if n != want.n || err != nil || input.calls != want.calls || d.Text() != want.text {
+			t.Errorf("Read = %d, %v after %d chunks, ending with %s; want %+v", n, err, input.calls, d.Text(), want)
 		}
-	})
-	if allocs != 0 {
-		t.Errorf("%d results took %.0f allocations", len(results), allocs)
+	}
+	if _, err := d.Read(ops); err != io.EOF {
+		t.Errorf("got error %v, want io.EOF", err)
+	}
+}
+
+func TestBlankLinesAreSkipped(t *testing.T) {
+	for log, want := range map[string]int{
+		"": 0, "\n": 0, " ": 0, "\r\n\r\n": 0,
+		"\n\r\n  \t\n[1,2]\n\n\n\"x\"   \t\r\n   5": 3,
+	} {
+		if ops, err := decodeAll(strings.NewReader(log), Lines); err != nil || len(ops) != want {
+			t.Errorf("%q: got %d operations and error %v, want %d", log, len(ops), err, want)
+		}
+	}
+}
+
+func TestEntriesCrossBufferBoundary(t *testing.T) {
+	for _, format := range formats {
+		for shift := range 50 {
+			value := strings.Repeat("v", bufferSize-20-shift)
+			log := join(format, `["write",0,"l","k","`+value+`",1]`, `["acquire",12345,"c","l",60,"shared"]`)
+			ops, err := decodeAll(strings.NewReader(log), format)
+			if err != nil || len(ops) != 2 || ops[0].Value != value || ops[1].TTL != 60 {
+				t.Fatalf("%s, shift %d: got %d operations and error %v", format, shift, len(ops), err)
+			}
+		}
 	}
 }

@@ -1,36 +1,22 @@
-// Package oplog reads plain operation logs and writes their results, streaming both ways.
+// Package oplog reads plain operation logs and writes their results.
 //
-// It defines the layout of a log ([Format]) and the limits on its text, performs the checks that
-// concern an operation's form (O1 to O3, O5, O6, O9, O10 and R3), and reports the position of a
-// [SyntaxError]. It never opens a file or looks at the state of a lock. The history files of a
-// live engine have a different format; see package history.
+// A log is a sequence of JSON operations such as ["acquire", 0, "etl-a", "exports/daily", 30], laid
+// out as an [Array] or as [Lines]. A [Decoder] and an [Encoder] stream, so a log may be larger than
+// memory. One operation may be up to 16 MiB long and nested 10,000 levels deep.
 //
-// # Choice of the parser
+// Bad input comes in two kinds. Text that is not JSON ends the log with a [SyntaxError]. A JSON
+// value that is not a valid operation (rules O1 to O7 and R3 in docs/RULES.md) is decoded as a
+// [lease.Invalid] operation, which has a result like any other.
 //
-// JSON is read by jsontext, the token layer of encoding/json/v2, which becomes a
-// part of the standard library with Go 1.27; until then its module is a mirror of
-// it. It is strict, it streams, it says where it is, and it hands out the text
-// of a value unchanged, which O9 (integers of any size) and O10 (strings that
-// are not Unicode) need: what has been through a float64 or had its invalid
-// bytes replaced cannot be judged any more. Nothing here parses JSON itself:
-// list.go, which finds the elements of an operation, only ever sees text that
-// has passed jsontext.
-//
-// Reading a log of 20,000 operations of 43 bytes, in ns per operation: the best
-// of twenty runs on a machine of two cores that was busy with other things,
-// go1.26:
-//
-//	encoding/json tokens                   4900
-//	encoding/json into []any, UseNumber    1350
-//	goccy/go-json into []any                670
-//	bytedance/sonic into []any              650
-//	encoding/json, a RawMessage each        450
-//	bytedance/sonic, stream of messages     360
-//	go-faster/jx, pulled                    280
-//	jsontext tokens                         122
-//	jsontext, a value each                   90
-//	this decoder, all checks included       270
-//	AppendResult                             24
-//
-// The benchmarks of this package give the lines that concern it.
+// The history files of a live engine have a different format; see package history.
 package oplog
+
+// A Format is the layout of a log and of its results.
+type Format string
+
+const (
+	// Array is a single JSON array. Results are written with one element per line.
+	Array Format = "array"
+	// Lines has one JSON value per line. Blank lines are skipped.
+	Lines Format = "lines"
+)

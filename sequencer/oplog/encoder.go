@@ -1,82 +1,187 @@
 package oplog
 
 import (
+	"bufio"
 	"io"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// Encoder writes the results of a log one after another. It collects them and
-// writes when it has a window full or is told to [Encoder.Flush]. It is for one
-// goroutine at a time. [Encoder.Close] or [Encoder.BreakOff] comes last.
+// An Encoder writes the results of a log. It is not safe for concurrent use. Once a write has
+// failed, all methods return that error.
 type Encoder struct {
-	output io.Writer
-	format Format
-	text   []byte
-	begun  bool  // Array: the opening bracket has been written
-	failed error // sticky: what the output answered
+	out     *bufio.Writer
+	format  Format
+	started bool // the opening bracket of an Array has been written
 }
 
-// NewEncoder makes an encoder that writes results laid out as format to output.
-func NewEncoder(output io.Writer, format Format) *Encoder {
-	return &Encoder{output: output, format: format, text: make([]byte, 0, windowBytes+windowBytes/4)}
+// NewEncoder returns an encoder that writes results to w in the given format. The caller must
+// finish with [Encoder.Close] or [Encoder.Abort].
+func NewEncoder(w io.Writer, format Format) *Encoder {
+	return &Encoder{out: bufio.NewWriterSize(w, bufferSize), format: format}
 }
 
-// Write adds results in their order. It answers what the output answered if it
-// could not be written to, and goes on answering that.
+// Write writes results and flushes them to the underlying writer.
 func (e *Encoder) Write(results []lease.Result) error {
 	for i := range results {
-		if e.format == Array {
-			e.text = append(e.text, e.separator()...)
+		buf := e.out.AvailableBuffer()
+		switch {
+		case e.format == Lines:
+			buf = append(AppendResult(buf, &results[i]), '\n')
+		case e.started:
+			buf = AppendResult(append(buf, ",\n"...), &results[i])
+		default:
+			buf, e.started = AppendResult(append(buf, "[\n"...), &results[i]), true
 		}
-		e.text = AppendResult(e.text, &results[i])
-		if e.format == Lines {
-			e.text = append(e.text, '\n')
-		}
-		if len(e.text) >= windowBytes {
-			if err := e.Flush(); err != nil {
-				return err
-			}
+		if _, err := e.out.Write(buf); err != nil {
+			return err
 		}
 	}
-	return e.failed
+	return e.out.Flush()
 }
 
-// separator is what comes before a result in Array: each has its own line.
-func (e *Encoder) separator() string {
-	if e.begun {
-		return ",\n"
-	}
-	e.begun = true
-	return "[\n"
-}
-
-// Flush writes what has been collected.
-func (e *Encoder) Flush() error {
-	if e.failed == nil && len(e.text) > 0 {
-		_, e.failed = e.output.Write(e.text)
-		e.text = e.text[:0]
-	}
-	return e.failed
-}
-
-// Close writes the end of the results, in Array the closing bracket.
+// Close completes the output. It does not close the underlying writer.
 func (e *Encoder) Close() error {
 	switch {
+	case e.started:
+		return e.finish("\n]\n")
 	case e.format == Lines:
-	case e.begun:
-		e.text = append(e.text, "\n]\n"...)
-	default:
-		e.text = append(e.text, "[]\n"...)
+		return e.finish("")
 	}
-	return e.Flush()
+	return e.finish("[]\n")
 }
 
-// BreakOff ends the results of a log that broke off. An array is left without
-// its closing bracket, so that nobody can take it for a whole one.
-func (e *Encoder) BreakOff() error {
-	if e.format == Array && e.begun {
-		e.text = append(e.text, '\n')
+// Abort ends the output of a log that was not read to the end. It omits the closing bracket of an
+// [Array], so that the results cannot be mistaken for complete ones.
+func (e *Encoder) Abort() error {
+	if e.started {
+		return e.finish("\n")
 	}
-	return e.Flush()
+	return e.finish("")
 }
+
+func (e *Encoder) finish(suffix string) error {
+	_, _ = e.out.WriteString(suffix) // Flush returns the error
+	return e.out.Flush()
+}
+
+// AppendResult appends r to buf as compact JSON, in the form that rule O defines. Equal results
+// produce equal bytes.
+func AppendResult(buf []byte, r *lease.Result) []byte {
+	switch r.Outcome {
+	case lease.Granted, lease.Renewed, lease.Queued, lease.Deadlocked:
+		return appendDecision(buf, r)
+	case lease.Value:
+		if r.Value == "" {
+			return append(buf, "null"...)
+		}
+	case lease.Inspected:
+		return appendLock(buf, r)
+	case lease.Reported:
+		return appendClient(buf, r)
+	case lease.Repeated:
+		return appendTally(buf, r)
+	}
+	return appendString(buf, r.Label())
+}
+
+// appendDecision appends the result of an acquire (D7) or a renew.
+func appendDecision(buf []byte, r *lease.Result) []byte {
+	buf = appendString(append(buf, '['), r.Label())
+	switch r.Outcome {
+	case lease.Granted, lease.Renewed:
+		buf = appendInt(append(buf, ','), r.Token)
+		buf = appendInt(append(buf, ','), r.ExpiresAt)
+	case lease.Queued:
+		buf = appendInt(append(buf, ','), r.Position)
+	}
+	if len(r.Victims) > 0 {
+		buf = append(buf, ",["...)
+		for i, name := range r.Victims {
+			buf = appendString(appendComma(buf, i), name)
+		}
+		buf = append(buf, ']')
+	}
+	return append(buf, ']')
+}
+
+// appendLock appends the result of inspect.
+func appendLock(buf []byte, r *lease.Result) []byte {
+	client := func(l *lease.Lease) string { return l.Client.Name }
+	buf = appendLeases(append(buf, `{"holders":`...), r.Leases, client)
+	buf = appendLeases(append(buf, `,"queue":`...), r.Queue, client)
+	return append(buf, '}')
+}
+
+// appendClient appends the result of status.
+func appendClient(buf []byte, r *lease.Result) []byte {
+	if buf = append(buf, `{"age":`...); r.Age == 0 {
+		buf = append(buf, "null"...)
+	} else {
+		buf = appendInt(buf, r.Age)
+	}
+	buf = appendLeases(append(buf, `,"holds":`...), r.Leases, func(l *lease.Lease) string { return l.Lock })
+	if buf = append(buf, `,"waiting":`...); len(r.Queue) == 0 {
+		buf = append(buf, "null"...)
+	} else {
+		buf = appendString(buf, r.Queue[0].Lock)
+	}
+	return append(buf, '}')
+}
+
+// appendLeases appends an array with [name, mode, token, expires_at] for each lease, or
+// [name, mode] for each queued request.
+func appendLeases(buf []byte, leases []lease.Lease, name func(*lease.Lease) string) []byte {
+	buf = append(buf, '[')
+	for i := range leases {
+		l := &leases[i]
+		buf = appendString(append(appendComma(buf, i), '['), name(l))
+		buf = appendString(append(buf, ','), l.Mode.String())
+		if l.Granted() {
+			buf = appendInt(append(buf, ','), l.Token)
+			buf = appendInt(append(buf, ','), l.Deadline)
+		}
+		buf = append(buf, ']')
+	}
+	return append(buf, ']')
+}
+
+// appendTally appends the result of a repeat, with its labels in sorted order (R2).
+func appendTally(buf []byte, r *lease.Result) []byte {
+	ops := 0
+	for _, count := range r.Tally {
+		ops += count
+	}
+	buf = appendInt(append(buf, `{"ops":`...), ops)
+	buf = append(buf, `,"results":{`...)
+	for i, label := range slices.Sorted(maps.Keys(r.Tally)) {
+		buf = appendString(appendComma(buf, i), label)
+		buf = appendInt(append(buf, ':'), r.Tally[label])
+	}
+	buf = append(buf, '}')
+	if r.Aborted > 0 {
+		buf = appendInt(append(buf, `,"aborted":`...), r.Aborted)
+	}
+	return append(buf, '}')
+}
+
+// appendComma appends the separator that precedes element i.
+func appendComma(buf []byte, i int) []byte {
+	if i > 0 {
+		return append(buf, ',')
+	}
+	return buf
+}
+
+// appendString appends s as a JSON string, escaping only what JSON requires.
+func appendString(buf []byte, s string) []byte {
+	buf, _ = jsontext.AppendQuote(buf, s) // invalid UTF-8 becomes U+FFFD
+	return buf
+}
+
+func appendInt[T ~int | ~int64](buf []byte, n T) []byte { return strconv.AppendInt(buf, int64(n), 10) }

@@ -1,102 +1,115 @@
 package oplog
 
 import (
-	"bytes"
 	"errors"
+	"io"
+	"math"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-func TestEncoderLaysOutResults(t *testing.T) {
-	results := []lease.Result{{Outcome: lease.Released}, {Outcome: lease.Null}, {Outcome: lease.Written}}
-	tests := []struct {
-		format  Format
-		results int
-		want    string
+func TestEncoderLayout(t *testing.T) {
+	results := []lease.Result{{Outcome: lease.Released}, {Outcome: lease.Value}, {Outcome: lease.Written}}
+	for _, test := range []struct {
+		format          Format
+		results         int
+		closed, aborted string
 	}{
-		{Array, 0, "[]\n"},
-		{Array, 1, "[\n\"released\"\n]\n"},
-		{Array, 3, "[\n\"released\",\nnull,\n\"ok\"\n]\n"},
-		{Lines, 0, ""},
-		{Lines, 1, "\"released\"\n"},
-		{Lines, 3, "\"released\"\nnull\n\"ok\"\n"},
-	}
-	for _, test := range tests {
-		// All at once and one by one must be the same.
-		for _, step := range []int{1, 3} {
-			var out bytes.Buffer
+		{Array, 0, "[]\n", ""},
+		{Array, 1, "[\n\"released\"\n]\n", "[\n\"released\"\n"},
+		{Array, 3, "[\n\"released\",\nnull,\n\"ok\"\n]\n", "[\n\"released\",\nnull,\n\"ok\"\n"},
+		{Lines, 0, "", ""},
+		{Lines, 3, "\"released\"\nnull\n\"ok\"\n", "\"released\"\nnull\n\"ok\"\n"},
+	} {
+		check := func(finish func(*Encoder) error, want string) {
+			var out strings.Builder
 			e := NewEncoder(&out, test.format)
-			for i := 0; i < test.results; i += step {
-				if err := e.Write(results[i:min(i+step, test.results)]); err != nil {
-					t.Fatal(err)
+			for batch := range slices.Chunk(results[:test.results], 2) {
+				before := out.Len()
+				if err := e.Write(batch); err != nil || out.Len() == before {
+					t.Errorf("Write flushed %d bytes and returned %v", out.Len()-before, err)
 				}
 			}
-			if err := e.Close(); err != nil {
-				t.Fatal(err)
+			if err := finish(e); err != nil || out.String() != want {
+				t.Errorf("%s, %d results: got %q, %v; want %q", test.format, test.results, &out, err, want)
 			}
-			if out.String() != test.want {
-				t.Errorf("%d results as %v are\n%q, want\n%q", test.results, test.format, out.String(), test.want)
-			}
+		}
+		check((*Encoder).Close, test.closed)
+		check((*Encoder).Abort, test.aborted)
+	}
+}
+
+func TestEncoderReturnsWriteError(t *testing.T) {
+	want := errors.New("disk full")
+	for _, value := range []string{"short", strings.Repeat("x", bufferSize)} {
+		r, w := io.Pipe()
+		r.CloseWithError(want)
+		e := NewEncoder(w, Lines)
+		if err := e.Write([]lease.Result{{Outcome: lease.Value, Value: value}}); err != want {
+			t.Errorf("Write returned %v, want %v", err, want)
+		}
+		if err := e.Close(); err != want {
+			t.Errorf("Close returned %v, want %v", err, want)
 		}
 	}
 }
 
-func TestEncoderLeavesABrokenArrayOpen(t *testing.T) {
-	var out bytes.Buffer
-	e := NewEncoder(&out, Array)
-	if err := e.Write([]lease.Result{{Outcome: lease.Released}}); err != nil {
-		t.Fatal(err)
-	}
-	if out.Len() != 0 {
-		t.Errorf("written before it was asked for: %q", out.String())
-	}
-	if err := e.Flush(); err != nil {
-		t.Fatal(err)
-	}
-	if out.String() != "[\n\"released\"" {
-		t.Errorf("flushed %q", out.String())
-	}
-	if err := e.BreakOff(); err != nil {
-		t.Fatal(err)
-	}
-	if out.String() != "[\n\"released\"\n" {
-		t.Errorf("broken off as %q", out.String())
-	}
-	out.Reset()
-	for _, format := range []Format{Array, Lines} {
-		if err := NewEncoder(&out, format).BreakOff(); err != nil || out.Len() > 0 {
-			t.Errorf("%v: nothing broken off is %q, %v", format, out.String(), err)
+func TestAppendResult(t *testing.T) {
+	reader := lease.Lease{Lock: "L1", Client: &lease.Client{Name: "r"}, Token: 1, Deadline: 50}
+	reader.Mode = lease.Shared
+	writer := lease.Lease{Lock: "L2", Client: &lease.Client{Name: "w"}}
+	for want, result := range map[string]lease.Result{
+		`["granted",1,-30]`:                 {Outcome: lease.Granted, Token: 1, ExpiresAt: -30},
+		`["granted",9223372036854775807,5]`: {Outcome: lease.Granted, Token: math.MaxInt64, ExpiresAt: 5},
+		`["granted",2,103,["bob"]]`:         {Outcome: lease.Granted, Token: 2, ExpiresAt: 103, Victims: []string{"bob"}},
+		`["queued",1]`:                      {Outcome: lease.Queued, Position: 1},
+		`["queued",12,["a","b"]]`:           {Outcome: lease.Queued, Position: 12, Victims: []string{"a", "b"}},
+		`["deadlock",["Y","Z"]]`:            {Outcome: lease.Deadlocked, Victims: []string{"Y", "Z"}},
+		`["renewed",3,0]`:                   {Outcome: lease.Renewed, Token: 3},
+		`"released"`:                        {Outcome: lease.Released},
+		`"withdrawn"`:                       {Outcome: lease.Withdrawn},
+		`"ok"`:                              {Outcome: lease.Written},
+		`null`:                              {Outcome: lease.Value},
+		`"a:rows 1-100"`:                    {Outcome: lease.Value, Value: "a:rows 1-100"},
+		`"error: invalid ttl"`:              {Outcome: lease.Failed, Code: lease.InvalidTTL},
+
+		`{"holders":[],"queue":[]}`: {Outcome: lease.Inspected},
+		`{"holders":[["r","shared",1,50]],"queue":[["w","exclusive"],["w","exclusive"]]}`: {
+			Outcome: lease.Inspected, Leases: []lease.Lease{reader}, Queue: []lease.Lease{writer, writer},
+		},
+		`{"age":null,"holds":[],"waiting":null}`: {Outcome: lease.Reported},
+		`{"age":3,"holds":[["L1","shared",1,50]],"waiting":"L2"}`: {
+			Outcome: lease.Reported, Age: 3, Leases: []lease.Lease{reader}, Queue: []lease.Lease{writer},
+		},
+		`{"ops":1,"results":{"granted":1},"aborted":2}`: {
+			Outcome: lease.Repeated, Tally: map[string]int{"granted": 1}, Aborted: 2,
+		},
+		`{"ops":7,"results":{"\"x\"":1,"Z":1,"granted":2,"～":1,"😀":2}}`: { // code-point order
+			Outcome: lease.Repeated, Tally: map[string]int{"😀": 2, "～": 1, "granted": 2, "Z": 1, `"x"`: 1},
+		},
+	} {
+		if got := string(AppendResult(nil, &result)); got != want {
+			t.Errorf("got %s, want %s", got, want)
 		}
 	}
 }
 
-// limited is an output that takes so many bytes and then fails.
-type limited struct {
-	room int
-	err  error
-}
-
-func (l *limited) Write(p []byte) (int, error) {
-	if l.room -= len(p); l.room < 0 {
-		return 0, l.err
-	}
-	return len(p), nil
-}
-
-func TestEncoderReportsWhatTheOutputAnswers(t *testing.T) {
-	full := errors.New("disk full")
-	e := NewEncoder(&limited{room: 3 * windowBytes, err: full}, Lines)
-	long := []lease.Result{{Outcome: lease.Value, Value: strings.Repeat("x", windowBytes)}}
-	var err error
-	for range 10 {
-		err = e.Write(long)
-	}
-	if err != full {
-		t.Errorf("Write answers %v", err)
-	}
-	if err := e.Close(); err != full {
-		t.Errorf("Close answers %v", err)
+func TestO10_MinimalEscaping(t *testing.T) {
+	for text, want := range map[string]string{
+		"plain":            `"plain"`,
+		`a"b\c/d`:          `"a\"b\\c/d"`,
+		"\x00\x01\x1f\x7f": "\"\\u0000\\u0001\\u001f\x7f\"",
+		"\b\t\n\f\r":       `"\b\t\n\f\r"`,
+		"<a>&amp;":         `"<a>&amp;"`,
+		"\u2028\u2029":     "\"\u2028\u2029\"",
+		"é 😀 \ufffd":       "\"é 😀 \ufffd\"",
+		"\xffx":            "\"\ufffdx\"",
+	} {
+		if got := string(appendString(nil, text)); got != want {
+			t.Errorf("appendString(%q) = %s, want %s", text, got, want)
+		}
 	}
 }

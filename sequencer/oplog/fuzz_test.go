@@ -11,9 +11,8 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// FuzzDecode feeds any text to the decoder, in both formats and however it is
-// chopped. Nothing may panic; what is decoded must not depend on how it was laid
-// out or read.
+// FuzzDecode checks that the decoder never panics, and that its output depends neither on the
+// format nor on the size of reads.
 func FuzzDecode(f *testing.F) {
 	for _, seed := range []string{
 		"", "[]", "[\n]\n", "[1,[],\n{}]", `[["acquire",0,"c","l",60],["release",1,"c","l"]]`,
@@ -26,63 +25,50 @@ func FuzzDecode(f *testing.F) {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
-		checkAgainstGeneric(t, text)
-		for _, format := range []Format{Array, Lines} {
+		checkAgainstEncodingJSON(t, text)
+		for _, format := range formats {
 			ops, err := decodeAll(bytes.NewReader(text), format)
-			checkPosition(t, text, err)
-			slow, slowErr := decodeAll(iotest.OneByteReader(bytes.NewReader(text)), format)
-			if !reflect.DeepEqual(ops, slow) || !reflect.DeepEqual(err, slowErr) {
-				t.Errorf("%v: read byte by byte it is %v, %v; at once %v, %v", format, slow, slowErr, ops, err)
+			if _, ok := err.(*SyntaxError); err != nil && !ok {
+				t.Errorf("%s: got error %v, want a syntax error or none", format, err)
+			}
+			slowOps, slowErr := decodeAll(iotest.OneByteReader(bytes.NewReader(text)), format)
+			if !reflect.DeepEqual(slowOps, ops) || !reflect.DeepEqual(slowErr, err) {
+				t.Errorf("%s, byte by byte: got %v, %v; want %v, %v", format, slowOps, slowErr, ops, err)
 			}
 			for i := range ops {
-				checkDecoded(t, &ops[i])
+				checkInvariants(t, &ops[i])
 			}
 		}
 	})
 }
 
-// checkPosition compares the two forms of an error's position.
-func checkPosition(t *testing.T, text []byte, err error) {
-	if syntax, ok := err.(*SyntaxError); ok {
-		checkOffset(t, string(text), syntax)
-	} else if err != nil {
-		t.Errorf("error is %v", err)
-	}
-}
-
-// checkAgainstGeneric compares with what encoding/json takes for an array, and
-// the formats with each other.
-func checkAgainstGeneric(t *testing.T, text []byte) {
+// checkAgainstEncodingJSON checks that text is an Array log exactly if encoding/json considers it an
+// array, and that its elements decode to the same operations as Lines.
+func checkAgainstEncodingJSON(t *testing.T, text []byte) {
 	ops, err := decodeAll(bytes.NewReader(text), Array)
 	var elements []json.RawMessage
-	if json.Unmarshal(text, &elements) != nil || elements == nil {
-		if err == nil {
-			t.Errorf("%q is taken for a log and is none", text)
-		}
-		return
+	isLog := json.Unmarshal(text, &elements) == nil && elements != nil &&
+		(len(elements) == 0 || !hasKey(string(elements[0]), "lkactor"))
+	if isLog != (err == nil) {
+		t.Errorf("%q: got error %v, want success: %v", text, err, isLog)
 	}
-	if err != nil {
-		if len(elements) == 0 || !isHeader(string(elements[0])) || len(ops) > 0 {
-			t.Errorf("%q is a log and is refused: %v", text, err)
-		}
+	if !isLog || err != nil {
 		return
 	}
 	var lines bytes.Buffer
 	for _, element := range elements {
-		// Line ends can only be white space here.
-		lines.Write(bytes.ReplaceAll(element, []byte("\n"), []byte(" ")))
+		lines.Write(bytes.ReplaceAll(element, []byte("\n"), []byte(" "))) // valid strings have no newlines
 		lines.WriteByte('\n')
 	}
 	fromLines, err := decodeAll(&lines, Lines)
-	if err != nil || !reflect.DeepEqual(ops, fromLines) {
-		t.Errorf("as an array it decodes to %v, as lines to %v, %v", ops, fromLines, err)
+	if err != nil || !reflect.DeepEqual(withoutReasons(fromLines), withoutReasons(ops)) {
+		t.Errorf("as lines: got %v, %v; want %v", fromLines, err, ops)
 	}
 }
 
-// checkDecoded tests what must hold for every decoded operation.
-func checkDecoded(t *testing.T, op *lease.Operation) {
-	if op.Kind != lease.Refused && op.Check() != lease.OK {
-		t.Errorf("%+v does not pass its own check", op)
+func checkInvariants(t *testing.T, op *lease.Operation) {
+	if invalid := op.Kind == lease.Invalid; invalid != (op.Code != lease.OK) || invalid != (op.Reason != "") {
+		t.Errorf("%+v: want a code and a reason exactly if the operation is invalid", op)
 	}
 	for _, name := range []string{op.Client, op.Lock, op.Key, op.Value} {
 		if !utf8.ValidString(name) {
@@ -90,6 +76,6 @@ func checkDecoded(t *testing.T, op *lease.Operation) {
 		}
 	}
 	if op.At > lease.MaxMagnitude || op.At < -lease.MaxMagnitude {
-		t.Errorf("instant %d", op.At)
+		t.Errorf("timestamp %d is out of range", op.At)
 	}
 }

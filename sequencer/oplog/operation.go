@@ -1,121 +1,228 @@
 package oplog
 
 import (
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/go-json-experiment/json/jsontext"
+
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// field is what an argument of an operation is, and with it of which type.
-type field uint8
-
 const (
-	client field = iota
-	lock
-	key
-	value
-	ttl
-	token
-	mode
+	maxTTL         = 86_400  // in seconds (O7)
+	maxRepeatCount = 100_000 // R3
+
+	// maxElements is the number of elements that are needed to validate an operation: a name, a
+	// timestamp, four arguments, and one more to detect that there are too many.
+	maxElements = 7
 )
 
-// fieldNames are what people are told of arguments by.
-var fieldNames = [...]string{
-	client: "the client", lock: "the lock", key: "the key", value: "the value", ttl: "the ttl", token: "the token", mode: "the mode",
+// signatures lists the arguments of each operation (O), and how many of them are required.
+// setArgument defines their types.
+var signatures = [...]struct {
+	args     []string
+	required int
+}{
+	lease.Acquire: {[]string{"client", "lock", "ttl", "mode"}, 3},
+	lease.Renew:   {[]string{"client", "lock", "ttl"}, 3},
+	lease.Release: {[]string{"client", "lock"}, 2},
+	lease.Inspect: {[]string{"lock"}, 1},
+	lease.Status:  {[]string{"client"}, 1},
+	lease.Write:   {[]string{"lock", "key", "value", "token"}, 4},
+	lease.Read:    {[]string{"lock", "key"}, 2},
+	lease.Repeat:  {[]string{"count", "step", "template"}, 3},
 }
 
-// shape is the arguments of an operation in their order (O); those from least on
-// may be left out.
-type shape struct {
-	fields []field
-	least  int
-}
-
-var shapes = [...]shape{
-	lease.Acquire: {[]field{client, lock, ttl, mode}, 3},
-	lease.Renew:   {[]field{client, lock, ttl}, 3},
-	lease.Release: {[]field{client, lock}, 2},
-	lease.Inspect: {[]field{lock}, 1},
-	lease.Status:  {[]field{client}, 1},
-	lease.Write:   {[]field{lock, key, value, token}, 4},
-	lease.Read:    {[]field{lock, key}, 2},
-}
-
-// ParseOperation decodes an entry from [Decoder.NextText] into op. It applies the checks O1 to O3
-// and O5 to O7 in order, and records a failure in op. The text must be valid JSON.
-func ParseOperation(text string, op *lease.Operation) {
-	args, ok := openList(text)
-	if !ok {
-		*op = lease.RefuseUntimed(lease.InvalidArguments) // O1
+// parseOperation decodes an entry into op, given its text and first elements. If a check fails, op
+// becomes a [lease.Invalid] operation.
+func parseOperation(op *lease.Operation, text string, elements []string) {
+	*op = lease.Operation{}
+	if text[0] != '[' || len(elements) < 2 {
+		op.Untimed = true
+		reject(op, lease.InvalidArguments, "O1", describe("operation", text, "is not an array with a name and a timestamp"))
 		return
 	}
-	first, _ := args.next()
-	ts, ok := args.next()
-	if !ok {
-		*op = lease.RefuseUntimed(lease.InvalidArguments) // O1
+	parseCall(op, elements[0], elements[2:])
+	if op.Code == lease.UnknownOperation {
 		return
 	}
-	name, _ := content(first) // empty, and so unknown, if it is no string
-	kind, ok := lease.ParseKind(name)
-	if !ok {
-		*op = lease.RefuseUntimed(lease.UnknownOperation) // O2
-		return
-	}
-	at, ok := integer(ts.text)
-	if !ok || at > lease.MaxMagnitude || at < -lease.MaxMagnitude {
-		*op = lease.RefuseUntimed(lease.InvalidArguments) // O3, O9
-		return
-	}
-	*op = lease.Operation{Kind: kind, At: lease.Instant(at)}
-	if kind == lease.Repeat {
-		op.Repeat = repetition(&args)
-	} else if !arguments(op, &args) {
-		*op = lease.Refuse(op.At, lease.InvalidArguments) // O5, O6
-		return
-	}
-	if code := op.Check(); code != lease.OK {
-		*op = lease.Refuse(op.At, code) // O6, O7, R3
+	// An invalid timestamp takes precedence over invalid arguments.
+	if problem := setInteger(&op.At, elements[1], -lease.MaxMagnitude, lease.MaxMagnitude); problem != "" {
+		op.Untimed = true
+		reject(op, lease.InvalidArguments, "O3", describe("timestamp", elements[1], problem))
 	}
 }
 
-// arguments decodes the arguments of op by the shape of its kind. It answers
-// false where their number is wrong (O5) or one is of another type (O6). A name
-// that is no string is left empty, which is for [lease.Operation.Check] to find
-// like everything else that arguments say. No order among these is needed: all
-// give the same answer.
-func arguments(op *lease.Operation, args *list) bool {
-	s := &shapes[op.Kind]
-	for i, f := range s.fields {
-		e, ok := args.next()
-		if !ok {
-			return i >= s.least
-		}
-		switch f {
-		case client:
-			op.Client, _ = content(e)
-		case lock:
-			op.Lock, _ = content(e)
-		case key:
-			op.Key, _ = content(e)
-		case value:
-			op.Value, _ = content(e)
-		case ttl:
-			n, ok := integer(e.text)
-			if !ok {
-				return false
-			}
-			op.TTL = lease.Duration(n)
-		case token:
-			n, ok := integer(e.text)
-			if !ok {
-				return false
-			}
-			op.Token = lease.Token(n)
-		case mode:
-			text, _ := content(e)
-			if op.Mode, ok = lease.ParseMode(text); !ok {
-				return false
-			}
+// parseCall decodes the name (O2) and arguments (O5 to O7) of an operation or template into op.
+func parseCall(op *lease.Operation, name string, args []string) {
+	if op.Kind = parseKind(name); op.Kind == lease.Invalid {
+		op.Untimed = true
+		reject(op, lease.UnknownOperation, "O2", describe("name", name, "is not a known operation"))
+		return
+	}
+	signature, typeRule := &signatures[op.Kind], "O6"
+	if op.Kind == lease.Repeat {
+		op.Repeat, typeRule = new(lease.Repetition), "R3"
+	}
+	var typeError string
+	for i := range min(len(args), len(signature.args)) {
+		if problem := setArgument(op, signature.args[i], args[i]); problem != "" && typeError == "" {
+			typeError = describe(signature.args[i], args[i], problem)
 		}
 	}
-	_, more := args.next()
-	return !more
+	switch ttl := slices.Index(signature.args, "ttl"); {
+	case len(args) < signature.required:
+		reject(op, lease.InvalidArguments, "O5", "the "+signature.args[len(args)]+" is missing")
+	case len(args) > len(signature.args):
+		reject(op, lease.InvalidArguments, "O5",
+			fmt.Sprintf("too many arguments; %v takes %s", op.Kind, strings.Join(signature.args, ", ")))
+	case typeError != "":
+		reject(op, lease.InvalidArguments, typeRule, typeError)
+	case ttl >= 0 && (op.TTL < 1 || op.TTL > maxTTL):
+		reject(op, lease.InvalidTTL, "O7", describe("ttl", args[ttl], outOfRange(1, maxTTL)))
+	}
+}
+
+// parseKind returns the operation that a JSON value names, or [lease.Invalid].
+func parseKind(text string) lease.Kind {
+	name, _ := unquote(text)
+	for kind := lease.Acquire; int(kind) < len(signatures); kind++ {
+		if kind.String() == name {
+			return kind
+		}
+	}
+	return lease.Invalid
+}
+
+// setArgument decodes the named argument into op. Like the other set functions, it returns "" on
+// success, and otherwise a phrase such as "is empty".
+func setArgument(op *lease.Operation, name, text string) (problem string) {
+	switch name {
+	case "client":
+		return setString(&op.Client, text)
+	case "lock":
+		return setString(&op.Lock, text)
+	case "key":
+		return setString(&op.Key, text)
+	case "value":
+		return setString(&op.Value, text)
+	case "mode":
+		return setMode(&op.Mode, text)
+	case "ttl":
+		return setInteger(&op.TTL, text, math.MinInt64, math.MaxInt64) // O7 checks the range later
+	case "token":
+		return setInteger(&op.Token, text, 1, lease.MaxMagnitude)
+	case "count":
+		return setInteger(&op.Repeat.Count, text, 1, maxRepeatCount)
+	case "step":
+		return setInteger(&op.Repeat.Step, text, 0, lease.MaxMagnitude)
+	case "template":
+		return setTemplate(&op.Repeat.Template, text)
+	}
+	panic("oplog: unknown argument " + name)
+}
+
+func setString(dst *string, text string) (problem string) {
+	if *dst, problem = unquote(text); problem == "" && *dst == "" {
+		return "is empty"
+	}
+	return problem
+}
+
+func setMode(dst *lease.Mode, text string) (problem string) {
+	switch mode, _ := unquote(text); mode {
+	case "exclusive":
+		*dst = lease.Exclusive
+	case "shared":
+		*dst = lease.Shared
+	default:
+		return `is neither "exclusive" nor "shared"`
+	}
+	return ""
+}
+
+// setInteger decodes an integer in the range [lo, hi]. Integers of any size are allowed (O9), and
+// are clamped to int64 before the range is checked.
+func setInteger[T ~int64](dst *T, text string, lo, hi int64) (problem string) {
+	n, err := strconv.ParseInt(text, 10, 64)
+	switch {
+	case err != nil && jsontext.Value(text[:1]).Kind() != jsontext.KindNumber:
+		return "is not an integer"
+	case err != nil && strings.ContainsAny(text, ".eE"):
+		return "is not an integer: it has a fraction or an exponent"
+	case n < lo || n > hi:
+		return outOfRange(lo, hi)
+	}
+	*dst = T(n)
+	return ""
+}
+
+// setTemplate decodes the template of a repeat (R3). A template is allowed to be an invalid
+// operation, in which case every run fails.
+func setTemplate(dst *lease.Operation, text string) (problem string) {
+	elements := firstElements(text)
+	if text[0] != '[' || len(elements) == 0 {
+		return "is not an array with a name"
+	}
+	if _, problem := unquote(elements[0]); problem != "" {
+		return "has a name that " + problem
+	}
+	if parseKind(elements[0]) == lease.Repeat {
+		return "is itself a repeat"
+	}
+	// R3 applies to all string arguments, even those that the operation does not accept.
+	isName := true
+	split(text, func(element string) {
+		if s, _ := unquote(element); !isName && !lease.ValidPattern(s) {
+			problem = "has a placeholder with a zero modulus or too many digits"
+		}
+		isName = false
+	})
+	parseCall(dst, elements[0], elements[1:])
+	return problem
+}
+
+// unquote returns the content of a JSON string. If text is not a string or not valid Unicode (O10),
+// it returns "" and the problem.
+func unquote(text string) (s, problem string) {
+	if text[0] != '"' {
+		return "", "is not a string"
+	}
+	if !strings.Contains(text, `\`) && utf8.ValidString(text) {
+		return text[1 : len(text)-1], ""
+	}
+	unquoted, err := jsontext.AppendUnquote(nil, text)
+	if err != nil {
+		return "", "is not valid Unicode"
+	}
+	return string(unquoted), ""
+}
+
+// reject turns op into an invalid operation that fails with code.
+func reject(op *lease.Operation, code lease.Code, rule, reason string) {
+	*op = lease.Operation{
+		Kind: lease.Invalid, Code: code, Reason: reason + " (" + rule + ")",
+		Untimed: op.Untimed, Client: op.Client, Lock: op.Lock,
+	}
+}
+
+// describe returns a sentence such as "the ttl 1.5 is not an integer".
+func describe(name, text, problem string) string {
+	return "the " + name + " " + abbreviate(text) + " " + problem
+}
+
+func outOfRange(lo, hi int64) string { return fmt.Sprintf("is not between %d and %d", lo, hi) }
+
+// abbreviate shortens text for use in a message.
+func abbreviate(text string) string {
+	const maxRunes = 40
+	if utf8.RuneCountInString(text) > maxRunes {
+		return fmt.Sprintf("%.*s...", maxRunes, text)
+	}
+	return text
 }

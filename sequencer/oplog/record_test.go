@@ -8,14 +8,15 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-func TestRecordsAndBareOperations(t *testing.T) {
-	log := `{"op":["acquire",1,"a","L",5], "result": ["granted", 1, 6]}
+func TestReadRecord(t *testing.T) {
+	const log = `{"op":["acquire",1,"a","L",5], "result": ["granted", 1, 6]}
 ["renew",2,"a","L",5]
 {"result":null,"op" : ["read",3,"L","k"]}
-{"ops":["read",4,"L","k"]}
+{"ops":"op"}
 {"op":5,"result":{"a":[1]}}
 `
 	d := NewDecoder(strings.NewReader(log), "log", Lines)
+	var op lease.Operation
 	for i, want := range []struct {
 		kind   lease.Kind
 		record Record
@@ -23,80 +24,57 @@ func TestRecordsAndBareOperations(t *testing.T) {
 		{lease.Acquire, Record{`["acquire",1,"a","L",5]`, `["granted", 1, 6]`}},
 		{lease.Renew, Record{`["renew",2,"a","L",5]`, ""}},
 		{lease.Read, Record{`["read",3,"L","k"]`, "null"}},
-		{lease.Refused, Record{`{"ops":["read",4,"L","k"]}`, ""}}, // no record, and no operation (O1)
-		{lease.Refused, Record{"5", `{"a":[1]}`}},
+		{lease.Invalid, Record{`{"ops":"op"}`, ""}}, // not a record
+		{lease.Invalid, Record{"5", `{"a":[1]}`}},
 	} {
-		var op lease.Operation
-		r, err := d.NextRecord(&op)
-		if err != nil || op.Kind != want.kind || r != want.record {
-			t.Errorf("entry %d is %v %q, %v; want %v %q", i, op.Kind, r, err, want.kind, want.record)
+		if r, err := d.ReadRecord(&op); err != nil || op.Kind != want.kind || r != want.record {
+			t.Errorf("entry %d: got %v %q, %v; want %v %q", i, op.Kind, r, err, want.kind, want.record)
 		}
 	}
-	if _, err := d.NextText(); err != io.EOF {
-		t.Errorf("then %v", err)
+	if _, err := d.ReadRecord(&op); err != io.EOF {
+		t.Errorf("got error %v, want io.EOF", err)
 	}
 }
 
-// What is meant as a record and is none is refused where it goes wrong, in both layouts,
-// as the first entry and later.
-func TestBadRecordsAreRefused(t *testing.T) {
+func TestReadResult(t *testing.T) {
+	log := join(Array, `{"op":[],"result":1}`, `{"ops":1,"results":{}}`, `["granted",1,5]`, `null`)
+	d := NewDecoder(strings.NewReader(log), "results", Array)
+	for _, want := range []Record{{"[]", "1"}, {"", `{"ops":1,"results":{}}`}, {"", `["granted",1,5]`}, {"", `null`}} {
+		if r, err := d.ReadResult(); r != want || err != nil {
+			t.Errorf("got %q, %v; want %q", r, err, want)
+		}
+	}
+	if _, err := d.ReadResult(); err != io.EOF {
+		t.Errorf("got error %v, want io.EOF", err)
+	}
+}
+
+func TestMalformedRecords(t *testing.T) {
+	const unknownKey = `expected only the keys "op" and "result" in a record, found `
 	for text, want := range map[string]string{
-		`{"result":1}`:                    `:12: expected the key "op" in an operation with its answer, found its end`,
-		`{"OP":1,"result":2}`:             `:2: expected "op", "result" and no other key in an operation with its answer, found "OP"`,
-		`{"op":[],"Result":2}`:            `:10: expected "op", "result" and no other key in an operation with its answer, found "Result"`,
-		`{"host":5,"op":[],"result":2}`:   `:2: expected "op", "result" and no other key in an operation with its answer, found "host"`,
-		`{"op":[],"result":2,"result":3}`: `:21: expected "op" and "result" once each in an operation with its answer, found "result" again`,
-		`{"op":[], "\u006fp":[] }`:        `:11: expected "op" and "result" once each in an operation with its answer, found "\u006fp" again`,
+		`{"result":1}`:                      `log:2:12: expected the key "op" in a record, found '}'`,
+		`{"OP":1,"result":2}`:               `log:2:2: ` + unknownKey + `"OP"`,
+		`{"op":[],"Result":2}`:              `log:2:10: ` + unknownKey + `"Result"`,
+		`{"a":1,"b":2,"c":3,"d":4,"op":[]}`: `log:2:2: ` + unknownKey + `"a"`,
+		`{"op":[],"result":2,"result":3}`:   `log:2:21: expected each key only once in a record, found "result" again`,
+		`{"op":[], "\u006fp":[] }`:          `log:2:11: expected each key only once in a record, found "op" again`,
+		"{\"op\":[1,\n2],\n \"x\":1}":       `log:4:2: ` + unknownKey + `"x"`,
 	} {
-		for before, line := range map[string]string{"": "log:1", "[1,2]\n\n": "log:3"} {
-			checkBad(t, NewDecoder(strings.NewReader(before+text+"\n"), "log", Lines), line+want)
+		for _, format := range formats {
+			if format == Lines && strings.Contains(text, "\n") {
+				continue
+			}
+			d := NewDecoder(strings.NewReader(join(format, "[]", text, "[]")), "log", format)
+			if _, err := d.ReadResult(); err != nil {
+				t.Fatal(err)
+			}
+			_, err := d.ReadRecord(new(lease.Operation))
+			if err == nil || err.Error() != want {
+				t.Errorf("%s: got error %v, want %s", format, err, want)
+			}
+			if _, again := d.ReadResult(); again != err {
+				t.Errorf("%s: the next call returned %v, want the same error", format, again)
+			}
 		}
-		for _, first := range []string{"[\n", "[[1,2] ,\n"} {
-			checkBad(t, NewDecoder(strings.NewReader(first+text+"]"), "log", Array), "log:2"+want)
-		}
-	}
-	checkBad(t, NewDecoder(strings.NewReader("[ {\"op\":[1,\n2],\n \"x\":1}]"), "log", Array),
-		`log:3:2: expected "op", "result" and no other key in an operation with its answer, found "x"`)
-}
-
-// checkBad reads to the end with each way to read records.
-func checkBad(t *testing.T, d *Decoder, want string) {
-	t.Helper()
-	var err error
-	for i := 0; err == nil; i++ {
-		var op lease.Operation
-		if i%2 == 0 {
-			_, err = d.NextRecord(&op)
-		} else {
-			_, err = d.NextAnswer()
-		}
-	}
-	if err.Error() != want {
-		t.Errorf("got %q, want %q", err, want)
-	}
-	if _, again := d.NextText(); again != err {
-		t.Errorf("then %v", again)
-	}
-}
-
-func TestNextAnswer(t *testing.T) {
-	d := NewDecoder(strings.NewReader(`[{"op":[],"result":1},{"ops":1,"results":{}},"ok"]`), "answers", Array)
-	for _, want := range []Record{{"[]", "1"}, {"", `{"ops":1,"results":{}}`}, {"", `"ok"`}} {
-		if r, err := d.NextAnswer(); r != want || err != nil {
-			t.Errorf("%q, %v; want %q", r, err, want)
-		}
-	}
-}
-
-// The results of a log are laid out like one.
-func TestTextsOfResults(t *testing.T) {
-	d := NewDecoder(strings.NewReader("[\n[\"granted\",1,5],\n\"ok\",\nnull\n]\n"), "results", Array)
-	for _, want := range []string{`["granted",1,5]`, `"ok"`, `null`} {
-		if text, err := d.NextText(); text != want || err != nil {
-			t.Errorf("%s, %v; want %s", text, err, want)
-		}
-	}
-	if _, err := d.NextText(); err != io.EOF {
-		t.Errorf("then %v", err)
 	}
 }

@@ -1,149 +1,102 @@
 package oplog
 
 import (
+	"bufio"
 	"bytes"
 	"errors"
 	"io"
 )
 
-// errTooLong is what the parser is told when it asks for more text than one
-// operation may have.
-var errTooLong = errors.New("operation too long")
+// bufferSize is the size of the input and output buffers.
+const bufferSize = 64 << 10
 
-// source hands the input to the parser, which reads ahead as far as it is let.
-// It does two things that the parser cannot: it ends at the end of a line, so
-// that in [Lines] no operation runs into the next, and it ends at a quota, so
-// that no operation makes the parser's buffer grow without bound.
+// errTooLong stops the parser when an entry exceeds the source's limit.
+var errTooLong = errors.New("entry too long")
+
+// A source buffers the input of the JSON parser. It retains the text of the current entry, which
+// lets the decoder quote the entry and convert offsets to lines and columns.
+//
+// In [Array] format, the parser pulls its input through Read. In [Lines] format, readLine loads one
+// line at a time, and offsets are relative to that line.
 type source struct {
-	input  io.Reader
-	window []byte // what has been read of the input
-	at     int    // the first byte of window that is not taken yet
-	failed error  // how the input ended
+	in    *bufio.Reader
+	limit int   // the maximum size of an entry
+	err   error // the last error from Read
 
-	handed  int64 // bytes given to the parser
-	skipped int64 // bytes passed over between lines, unseen by the parser
-	quota   int64 // handed stays at or below this
-
-	lines     bool  // whether to end at line ends at all
-	lineEnded bool  // the current line is taken to its end
-	line      int   // number of the current line, from 1
-	lineStart int64 // offset of its first byte in the input
+	text         []byte // the retained input
+	base         int64  // the offset of text[0]
+	line, column int    // the position of text[0]
+	mark         int64  // the offset at which the current entry starts, including any separator
 }
 
-func newSource(input io.Reader, lines bool) *source {
-	return &source{
-		input:  input,
-		window: make([]byte, 0, windowBytes),
-		lines:  lines,
-		line:   1,
+// Read discards the text before the mark and reads more input.
+func (s *source) Read(p []byte) (n int, err error) {
+	if s.mark > s.base {
+		s.line, s.column = s.position(s.mark)
+		s.text = append(s.text[:0], s.from(s.mark)...)
+		s.base = s.mark
 	}
+	if s.err = errTooLong; !s.full() {
+		n, s.err = s.in.Read(p[:min(len(p), bufferSize)])
+		s.text = append(s.text, p[:n]...)
+	}
+	return n, s.err
 }
 
-// offset is the position in the input of the first byte that is not taken.
-func (s *source) offset() int64 { return s.handed + s.skipped }
-
-// Read gives the parser its next bytes; io.EOF at the end of the input and, in
-// Lines, at the end of the line.
-func (s *source) Read(p []byte) (int, error) {
-	if s.lineEnded {
-		return 0, io.EOF
-	}
-	if err := s.fill(); err != nil {
-		s.lineEnded = s.lines
-		return 0, err
-	}
-	text := s.window[s.at:]
-	if s.lines {
-		if end := bytes.IndexByte(text, '\n'); end >= 0 {
-			text = text[:end+1]
-		}
-	}
-	if room := s.quota - s.handed; int64(len(text)) > room {
-		text = text[:room]
-	}
-	if len(text) == 0 {
-		return 0, errTooLong
-	}
-	n := copy(p, text)
-	s.at += n
-	s.handed += int64(n)
-	s.lineEnded = s.lines && text[n-1] == '\n'
-	return n, nil
-}
-
-// fill makes sure that there is a byte to take. It answers the input's error,
-// io.EOF among them, once everything before it has been taken.
-func (s *source) fill() error {
-	const maxEmptyReads = 100 // in a row, before giving up
-	for range maxEmptyReads {
-		if s.at < len(s.window) {
-			return nil
-		}
-		if s.failed != nil {
-			return s.failed
-		}
-		var n int
-		n, s.failed = s.input.Read(s.window[:cap(s.window)])
-		s.window, s.at = s.window[:n], 0
-	}
-	s.failed = io.ErrNoProgress
-	return s.failed
-}
-
-// nextLine goes to the next line that is not blank and, in it, to the first
-// byte that is not white space; io.EOF if there is none. The line before must
-// have been taken to its end.
-func (s *source) nextLine() error {
-	if s.lineEnded {
-		s.startLine()
-	}
+// readLine replaces the text with the next line that is not blank. It returns io.EOF if there is
+// none.
+func (s *source) readLine() error {
 	for {
-		if err := s.fill(); err != nil {
+		if bytes.HasSuffix(s.text, []byte("\n")) {
+			s.line++
+		}
+		s.text = s.text[:0]
+		err := bufio.ErrBufferFull
+		for err == bufio.ErrBufferFull && !s.full() {
+			var chunk []byte
+			chunk, err = s.in.ReadSlice('\n')
+			s.text = append(s.text, chunk...)
+		}
+		blank := len(trimSpace(s.text)) == 0
+		switch {
+		case err == bufio.ErrBufferFull:
+			return errTooLong
+		case !blank && (err == nil || err == io.EOF):
+			return nil
+		case err != nil:
 			return err
 		}
-		c := s.window[s.at]
-		if !isSpace(c) {
-			return nil
-		}
-		s.at++
-		s.skipped++
-		if c == '\n' {
-			s.startLine()
-		}
 	}
 }
 
-func (s *source) startLine() {
-	s.line++
-	s.lineStart = s.offset()
-	s.lineEnded = false
-}
-
-// finishLine takes the rest of the current line. If something else than white
-// space is in it, it stops there and found is true.
-func (s *source) finishLine() (found bool, err error) {
-	for !s.lineEnded {
-		if err := s.fill(); err == io.EOF {
-			s.lineEnded = true
-			return false, nil
-		} else if err != nil {
-			return false, err
-		}
-		c := s.window[s.at]
-		if !isSpace(c) {
-			return true, nil
-		}
-		s.at++
-		s.skipped++
-		s.lineEnded = c == '\n'
-	}
-	return false, nil
-}
-
-// hasLine tells whether a whole line is at hand without waiting for input.
+// hasLine reports whether readLine can return without waiting for input.
 func (s *source) hasLine() bool {
-	return bytes.IndexByte(s.window[s.at:], '\n') >= 0
+	buffered, _ := s.in.Peek(s.in.Buffered())
+	return bytes.IndexByte(trimSpace(buffered), '\n') >= 0
 }
 
-// isSpace tells whether c is what JSON calls white space.
-func isSpace(c byte) bool { return c == ' ' || c == '\n' || c == '\t' || c == '\r' }
+// full reports whether the text exceeds the limit, allowing one buffer for surrounding white space.
+func (s *source) full() bool { return len(s.text) > s.limit+bufferSize }
+
+// from returns the retained text from an offset on.
+func (s *source) from(offset int64) []byte { return s.text[offset-s.base:] }
+
+// end returns the offset just past the retained text.
+func (s *source) end() int64 { return s.base + int64(len(s.text)) }
+
+// skipSpace returns the offset of the first byte at or after offset that is not white space.
+func (s *source) skipSpace(offset int64) int64 {
+	return s.end() - int64(len(trimSpace(s.from(offset))))
+}
+
+// position returns the line and column of an offset in the retained text.
+func (s *source) position(offset int64) (line, column int) {
+	before := s.text[:offset-s.base]
+	if last := bytes.LastIndexByte(before, '\n'); last >= 0 {
+		return s.line + bytes.Count(before, []byte("\n")), len(before) - last
+	}
+	return s.line, s.column + len(before)
+}
+
+// trimSpace removes leading JSON white space.
+func trimSpace(text []byte) []byte { return bytes.TrimLeft(text, " \t\r\n") }

@@ -137,12 +137,13 @@ func compareResults(mode string, got, want []string) error {
 func decode(log []byte) (ops []lease.Operation, err error) {
 	decoder := oplog.NewDecoder(bytes.NewReader(log), "log", oplog.Array)
 	for {
-		var op lease.Operation
-		if err := decoder.Next(&op); errors.Is(err, io.EOF) {
+		var buf [16]lease.Operation
+		n, err := decoder.Read(buf[:])
+		if err == io.EOF {
 			return ops, nil
 		} else if err != nil {
 			return nil, err
 		}
-		ops = append(ops, op)
+		ops = append(ops, buf[:n]...)
 	}
 }

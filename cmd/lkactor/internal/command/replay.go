@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
+	"strings"
 
 	"github.com/asynkron/protoactor-go/actor"
 	"github.com/go-json-experiment/json/jsontext"
@@ -75,8 +77,7 @@ func (r *replayFlags) run(cmd *cobra.Command, file string) error {
 // A resultWriter prints the results of a plain log. oplog.Encoder describes the methods.
 type resultWriter interface {
 	Write([]lease.Result) error
-	Flush() error
-	BreakOff() error
+	Abort() error
 	Close() error
 }
 
@@ -111,24 +112,21 @@ func (r *replayFlags) replayPlain(cmd *cobra.Command, in *input, system *actor.A
 	}
 	write := func(results []lease.Result) error {
 		written += int64(len(results))
-		if err := out.Write(results); err != nil {
-			return err
-		}
-		return out.Flush() // an interactive caller is waiting for these results
+		return out.Write(results)
 	}
 	err := actors.Replay(ctx, system, read, write)
 	if clock.back != "" {
 		defer say(cmd.ErrOrStderr(), fmt.Sprintf(
 			"lkactor: %s goes back in time: %s; the clock does not go back with it (O11, said once)", in.name, clock.back))
 	}
-	if syntax, ok := errors.AsType[*oplog.SyntaxError](err); ok && syntax.Want == oplog.WantEnd && r.format == "" {
+	if syntax, ok := errors.AsType[*oplog.SyntaxError](err); ok && syntax.AfterArray && r.format == "" {
 		err = fmt.Errorf("%w\nlkactor: if the log has one operation per line, use --format lines", err)
 	}
 	switch {
 	case ctx.Err() != nil:
-		return errors.Join(&interruption{"results written", written}, out.BreakOff())
+		return errors.Join(&interruption{"results written", written}, out.Abort())
 	case err != nil:
-		return errors.Join(err, out.BreakOff())
+		return errors.Join(err, out.Abort())
 	case written > 0 && !understood:
 		say(cmd.ErrOrStderr(), fmt.Sprintf("lkactor: %s, read as %v, has no operations; "+
 			"check --format, or use 'lkactor check' for a log with recorded results", in.name, format))
@@ -141,24 +139,18 @@ func (r *replayFlags) replayPlain(cmd *cobra.Command, in *input, system *actor.A
 type pairWriter struct {
 	decoder *oplog.Decoder
 	out     io.Writer
-	latest  string
 }
 
-func (p *pairWriter) read(ops []lease.Operation) (n int, err error) {
-	if p.latest, err = p.decoder.NextText(); err != nil {
-		return 0, err
-	}
-	oplog.ParseOperation(p.latest, &ops[0])
-	return 1, nil
+func (p *pairWriter) read(ops []lease.Operation) (int, error) {
+	return p.decoder.Read(ops[:1])
 }
 
 func (p *pairWriter) Write(results []lease.Result) error {
-	return writePair(p.out, []byte(p.latest), oplog.AppendResult(nil, &results[0]))
+	return writePair(p.out, []byte(p.decoder.Text()), oplog.AppendResult(nil, &results[0]))
 }
 
-func (*pairWriter) Flush() error    { return nil }
-func (*pairWriter) BreakOff() error { return nil }
-func (*pairWriter) Close() error    { return nil }
+func (*pairWriter) Abort() error { return nil }
+func (*pairWriter) Close() error { return nil }
 
 // writePair writes two JSON values on one line.
 func writePair(w io.Writer, operation, result jsontext.Value) error {
@@ -182,7 +174,7 @@ func (f *formatFlag) String() string { return string(*f) }
 func (f *formatFlag) Type() string   { return "array|lines" }
 
 func (f *formatFlag) Set(text string) error {
-	if _, ok := oplog.ParseFormat(text); !ok {
+	if format := oplog.Format(text); format != oplog.Array && format != oplog.Lines {
 		return errors.New("must be array or lines")
 	}
 	*f = formatFlag(text)
@@ -191,8 +183,11 @@ func (f *formatFlag) Set(text string) error {
 
 // of returns the format that the flag names, or else the default for a file name.
 func (f formatFlag) of(file string) oplog.Format {
-	if format, ok := oplog.ParseFormat(string(f)); ok {
-		return format
+	if f != "" {
+		return oplog.Format(f)
 	}
-	return oplog.FormatOf(file)
+	if ext := strings.ToLower(filepath.Ext(file)); ext == ".ndjson" || ext == ".jsonl" {
+		return oplog.Lines
+	}
+	return oplog.Array
 }

@@ -17,7 +17,7 @@ type steps struct {
 // see takes the next operation of a log.
 func (s *steps) see(op *lease.Operation) {
 	s.seen++
-	if op.Timeless() {
+	if op.Untimed {
 		return
 	}
 	if s.set && op.At < s.latest {
@@ -27,7 +27,7 @@ func (s *steps) see(op *lease.Operation) {
 	} else {
 		s.latest, s.set = op.At, true
 	}
-	if r := op.Repeat; op.Kind == lease.Repeat && r.Fits(s.latest) && !r.Template.Op.Timeless() {
+	if r := op.Repeat; op.Kind == lease.Repeat && r.Fits(s.latest) && !r.Template.Untimed {
 		s.latest += lease.Instant(r.Count-1) * lease.Instant(r.Step) // its runs move the clock (R4)
 	}
 }

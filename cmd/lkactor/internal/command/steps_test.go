@@ -12,7 +12,7 @@ func at(ts lease.Instant) lease.Operation {
 
 // repeated is a repeat at ts, twice, five apart.
 func repeated(ts lease.Instant, op lease.Operation) lease.Operation {
-	return lease.Operation{Kind: lease.Repeat, At: ts, Repeat: &lease.Repetition{Count: 2, Step: 5, Template: lease.Template{Op: op}}}
+	return lease.Operation{Kind: lease.Repeat, At: ts, Repeat: &lease.Repetition{Count: 2, Step: 5, Template: op}}
 }
 
 func TestO11_StepsBackAreSeenOnce(t *testing.T) {
@@ -28,12 +28,12 @@ func TestO11_StepsBackAreSeenOnce(t *testing.T) {
 		{"back", []lease.Operation{at(3), at(2)}, "operation 2 is at 2, after the log had reached 3"},
 		{"back twice", []lease.Operation{at(3), at(4), at(2), at(5), at(1)}, "operation 3 is at 2, after the log had reached 4"},
 		{"a first instant below zero", []lease.Operation{at(-5), at(-6)}, "operation 2 is at -6, after the log had reached -5"},
-		{"refused after its ts was read", []lease.Operation{lease.Refuse(9, lease.InvalidTTL), at(8)}, "operation 2 is at 8, after the log had reached 9"},
-		{"refused before", []lease.Operation{at(3), lease.RefuseUntimed(lease.InvalidArguments), at(3)}, ""},
+		{"refused after its ts was read", []lease.Operation{{At: 9, Code: lease.InvalidTTL}, at(8)}, "operation 2 is at 8, after the log had reached 9"},
+		{"refused before", []lease.Operation{at(3), {Untimed: true}, at(3)}, ""},
 		{"behind the runs of a repeat", []lease.Operation{repeated(1, at(0)), at(6), at(5)}, "operation 3 is at 5, after the log had reached 6"},
 		{"between them", []lease.Operation{repeated(1, at(0)), at(5)}, "operation 2 is at 5, after the log had reached 6"},
-		{"runs that fail move the clock", []lease.Operation{repeated(1, lease.Refuse(0, lease.InvalidTTL)), at(5)}, "operation 2 is at 5, after the log had reached 6"},
-		{"runs of no operation do not", []lease.Operation{repeated(1, lease.RefuseUntimed(lease.UnknownOperation)), at(5)}, ""},
+		{"runs that fail move the clock", []lease.Operation{repeated(1, lease.Operation{Code: lease.InvalidTTL}), at(5)}, "operation 2 is at 5, after the log had reached 6"},
+		{"runs of no operation do not", []lease.Operation{repeated(1, lease.Operation{Untimed: true}), at(5)}, ""},
 		{"a repeat that does not fit runs nothing", []lease.Operation{endless, at(1)}, ""},
 		{"a repeat that is late starts at the latest", []lease.Operation{at(10), repeated(1, at(0)), at(14)}, "operation 2 is at 1, after the log had reached 10"},
 	}

@@ -42,7 +42,7 @@ func checkResults(ctx context.Context, log, results *trace.Log) (*Report, error)
 	}
 	for ctx.Err() == nil {
 		var op lease.Operation
-		record, err := operations.NextRecord(&op)
+		record, err := operations.ReadRecord(&op)
 		if err == io.EOF {
 			break
 		} else if err != nil {
@@ -51,7 +51,7 @@ func checkResults(ctx context.Context, log, results *trace.Log) (*Report, error)
 		c.report.Lines++
 		line := Line{File: log.Name, Operation: int64(c.report.Lines), Text: record.Op}
 		if recorded != nil {
-			other, err := recorded.NextAnswer()
+			other, err := recorded.ReadResult()
 			if err != nil && err != io.EOF {
 				return nil, err
 			}
@@ -69,7 +69,7 @@ func checkResults(ctx context.Context, log, results *trace.Log) (*Report, error)
 	case c.report.Lines == 0:
 		return nil, fmt.Errorf("%s:1: the log has no operations", log.Name)
 	case recorded != nil:
-		if _, err := recorded.NextAnswer(); err == nil {
+		if _, err := recorded.ReadResult(); err == nil {
 			c.report.doubt(Truncated, "", "There are more results than operations.")
 		} else if err != io.EOF {
 			return nil, err
@@ -82,7 +82,10 @@ func checkResults(ctx context.Context, log, results *trace.Log) (*Report, error)
 }
 
 func (c *comparison) compare(op *lease.Operation, recorded string, line Line) {
-	result := c.plain.Do(op, line.Text)
+	result := c.plain.Do(op)
+	if op.Kind == lease.Invalid {
+		op.Lock, op.Client = "", "" // it affects neither
+	}
 	c.report.count(op.Kind.String(), op.Lock, op.Client)
 	if op.Kind == lease.Acquire && op.Lock != "" {
 		c.report.contend(op.Lock, op.Client)

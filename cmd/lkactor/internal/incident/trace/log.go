@@ -90,7 +90,7 @@ func (l *Log) runPlain(ctx context.Context, emit func(*Event)) error {
 	decoder, p := l.Decoder(), NewPlain(emit)
 	for ctx.Err() == nil {
 		var op lease.Operation
-		record, err := decoder.NextRecord(&op)
+		_, err := decoder.ReadRecord(&op)
 		switch {
 		case err == io.EOF && p.position.Operation == 0:
 			return fmt.Errorf("%s:1: the log has no operations", l.Name)
@@ -99,12 +99,12 @@ func (l *Log) runPlain(ctx context.Context, emit func(*Event)) error {
 		case err != nil:
 			return err
 		}
-		if now := p.machine.Now(); !op.Timeless() && op.At < now && l.Warnings == nil {
+		if now := p.machine.Now(); !op.Untimed && op.At < now && l.Warnings == nil {
 			l.Warnings = append(l.Warnings, fmt.Sprintf(
 				"%s: operation %d goes back in time, from %d to %d; the clock stays at %[3]d (O11)",
 				l.Name, p.position.Operation+1, now, op.At))
 		}
-		p.Do(&op, record.Op)
+		p.Do(&op)
 	}
 	return nil
 }

@@ -17,7 +17,6 @@ type Plain struct {
 
 	op     *lease.Operation // the current operation, or the current run of a repeat
 	repeat *lease.Operation // the repeat in progress, if any
-	text   string           // the source text of the current operation
 	now    lease.Instant
 }
 
@@ -38,9 +37,9 @@ func NewPlain(emit func(*Event)) *Plain {
 	return p
 }
 
-// Do runs op, which was decoded from text, emits its events and returns its result.
-func (p *Plain) Do(op *lease.Operation, text string) (result lease.Result) {
-	p.position, p.text = Position{Operation: p.position.Operation + 1}, text
+// Do runs op, emits its events and returns its result.
+func (p *Plain) Do(op *lease.Operation) (result lease.Result) {
+	p.position = Position{Operation: p.position.Operation + 1}
 	p.machine.Do(op, &result)
 	return result
 }
@@ -92,18 +91,11 @@ func (p *Plain) end(r *lease.Result) {
 
 // describeFailure explains why the current operation was rejected.
 func (p *Plain) describeFailure(e *Event, code lease.Code) string {
-	if code != lease.NotHolder && code != lease.ClientBusy {
-		op := p.op
-		if p.position.Run > 0 {
-			op = p.repeat
-		}
-		form := oplog.FormOf(op, p.text)
-		if form == nil {
-			return fmt.Sprintf("operation rejected (%v)", code)
-		}
-		e.Lock, e.Client = form.Lock, form.Client
-		problem := Excerpt(form.Part + " " + form.Given + " " + form.Fault)
-		return fmt.Sprintf("operation rejected (%v): %s (%s)", code, problem, form.Rule)
+	if p.op.Kind == lease.Invalid {
+		return fmt.Sprintf("operation rejected (%v): %s", code, Excerpt(p.op.Reason))
+	}
+	if p.op.Kind == lease.Repeat {
+		return fmt.Sprintf("operation rejected (%v): its last run would be later than 2^62 (R3)", code)
 	}
 	var reason string
 	switch l, end := p.lock(e.Lock), p.LastEnd(e.Lock, e.Client); {

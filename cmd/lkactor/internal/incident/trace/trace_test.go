@@ -11,6 +11,7 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/oplog"
 )
 
 // TestScripts runs the logs in testdata. The directive "run" prints text and "json" prints JSON.
@@ -43,13 +44,13 @@ func TestScripts(t *testing.T) {
 func TestEventsMatchTheState(t *testing.T) {
 	kinds := []lease.Kind{lease.Acquire, lease.Acquire, lease.Acquire, lease.Renew, lease.Release}
 	for seed := range uint64(200) {
-		views := map[string]*lease.LockView{"A": {}, "B": {}, "C": {}}
+		views := map[string]*lease.Result{"A": {}, "B": {}, "C": {}}
 		p := NewPlain(func(e *Event) {
 			v := views[e.Lock]
 			switch e.Kind {
 			case Renewed:
-				i := slices.IndexFunc(v.Holders, func(h lease.HolderView) bool { return h.Token == e.Token })
-				v.Holders[i].ExpiresAt = e.Expires.Instant
+				i := slices.IndexFunc(v.Leases, func(l lease.Lease) bool { return l.Token == e.Token })
+				v.Leases[i].Deadline = e.Expires.Instant
 			case Queued, Granted, Withdrawn, Released, Expired:
 				applyEvent(v, e)
 			}
@@ -62,28 +63,29 @@ func TestEventsMatchTheState(t *testing.T) {
 				Lock: string(rune('A' + rng.IntN(3))), TTL: lease.Duration(1 + rng.IntN(20)),
 				Mode: lease.Mode(rng.IntN(2)),
 			}
-			p.Do(&op, "")
-			want := p.Do(&lease.Operation{Kind: lease.Inspect, At: now, Lock: op.Lock}, "").Detail.Lock
-			if got := views[op.Lock]; !slices.Equal(got.Holders, want.Holders) || !slices.Equal(got.Queue, want.Queue) {
-				t.Fatalf("seed %d: the events yield %v, want %v", seed, got, want)
+			p.Do(&op)
+			result := p.Do(&lease.Operation{Kind: lease.Inspect, At: now, Lock: op.Lock})
+			views[op.Lock].Outcome = lease.Inspected
+			got, want := oplog.AppendResult(nil, views[op.Lock]), oplog.AppendResult(nil, &result)
+			if !slices.Equal(got, want) {
+				t.Fatalf("seed %d: the events yield %s, want %s", seed, got, want)
 			}
 		}
 	}
 }
 
-func applyEvent(v *lease.LockView, e *Event) {
-	mode := lease.Exclusive
+func applyEvent(v *lease.Result, e *Event) {
+	own := func(l lease.Lease) bool { return l.Client.Name == e.Client }
+	v.Leases, v.Queue = slices.DeleteFunc(v.Leases, own), slices.DeleteFunc(v.Queue, own)
+	l := lease.Lease{Client: &lease.Client{Name: e.Client}, Token: e.Token}
 	if e.Shared {
-		mode = lease.Shared
+		l.Mode = lease.Shared
 	}
-	v.Holders = slices.DeleteFunc(v.Holders, func(h lease.HolderView) bool { return h.Client == e.Client })
-	v.Queue = slices.DeleteFunc(v.Queue, func(w lease.WaiterView) bool { return w.Client == e.Client })
 	switch e.Kind {
 	case Queued:
-		v.Queue = append(v.Queue, lease.WaiterView{Client: e.Client, Mode: mode})
+		v.Queue = append(v.Queue, l)
 	case Granted:
-		v.Holders = append(v.Holders, lease.HolderView{
-			Client: e.Client, Mode: mode, Token: e.Token, ExpiresAt: e.Expires.Instant,
-		})
+		l.Deadline = e.Expires.Instant
+		v.Leases = append(v.Leases, l)
 	}
 }

@@ -1,0 +1,56 @@
+package oplog_test
+
+import (
+	"fmt"
+	"log"
+	"os"
+	"strings"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/oplog"
+)
+
+func ExampleDecoder() {
+	const text = `["acquire", 0, "etl-a", "exports/daily", 30]
+["acquire", 5, "etl-b", "exports/daily", 0]
+["release", 9 "etl-a", "exports/daily"]`
+	decoder := oplog.NewDecoder(strings.NewReader(text), "audit.ndjson", oplog.Lines)
+	ops := make([]lease.Operation, 100)
+	for {
+		n, err := decoder.Read(ops)
+		if err != nil { // io.EOF at the end of a complete log
+			fmt.Println(err)
+			break
+		}
+		for _, op := range ops[:n] {
+			if op.Kind == lease.Invalid {
+				fmt.Println("invalid:", op.Reason)
+			} else {
+				fmt.Println(op.Kind, op.Client, op.Lock)
+			}
+		}
+	}
+	// Output:
+	// acquire etl-a exports/daily
+	// invalid: the ttl 0 is not between 1 and 86400 (O7)
+	// audit.ndjson:3:15: expected ',' or ']', found '"'
+}
+
+func ExampleEncoder() {
+	encoder := oplog.NewEncoder(os.Stdout, oplog.Array)
+	err := encoder.Write([]lease.Result{
+		{Outcome: lease.Granted, Token: 1, ExpiresAt: 30},
+		{Outcome: lease.Failed, Code: lease.NotHolder},
+	})
+	if err == nil {
+		err = encoder.Close()
+	}
+	if err != nil {
+		log.Fatal(err)
+	}
+	// Output:
+	// [
+	// ["granted",1,30],
+	// "error: not holder"
+	// ]
+}
