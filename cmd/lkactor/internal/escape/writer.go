@@ -5,32 +5,32 @@ import (
 	"unicode/utf8"
 )
 
-// Writer writes JSON text to another writer as [JSON] does, however it is cut into parts. The
-// text is to end with a whole character, as all JSON does.
+// A Writer applies [JSON] to a stream. Writes may split a character, but the stream must not end in
+// the middle of one.
 type Writer struct {
-	to   io.Writer
-	rest []byte // of a character that the last part has begun
-	buf  []byte
+	out     io.Writer
+	pending []byte // an incomplete character from the previous write
+	buf     []byte
 }
 
-// NewWriter gives a writer to another one.
-func NewWriter(to io.Writer) *Writer { return &Writer{to: to} }
+// NewWriter returns a Writer that writes to out.
+func NewWriter(out io.Writer) *Writer { return &Writer{out: out} }
 
-// Write implements [io.Writer]. An error is that of the writer behind it.
+// Write implements [io.Writer].
 func (w *Writer) Write(text []byte) (int, error) {
-	w.rest = append(w.rest, text...)
-	whole := len(w.rest)
-	for back := 1; back < utf8.UTFMax && back <= len(w.rest); back++ {
-		if at := len(w.rest) - back; utf8.RuneStart(w.rest[at]) {
-			if !utf8.FullRune(w.rest[at:]) {
-				whole = at
+	w.pending = append(w.pending, text...)
+	complete := len(w.pending)
+	for back := 1; back < utf8.UTFMax && back <= len(w.pending); back++ {
+		if at := len(w.pending) - back; utf8.RuneStart(w.pending[at]) {
+			if !utf8.FullRune(w.pending[at:]) {
+				complete = at
 			}
 			break
 		}
 	}
-	w.buf = JSON(w.buf[:0], w.rest[:whole])
-	w.rest = append(w.rest[:0], w.rest[whole:]...)
-	if _, err := w.to.Write(w.buf); err != nil {
+	w.buf = JSON(w.buf[:0], w.pending[:complete])
+	w.pending = append(w.pending[:0], w.pending[complete:]...)
+	if _, err := w.out.Write(w.buf); err != nil {
 		return 0, err
 	}
 	return len(text), nil
