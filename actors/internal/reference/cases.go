@@ -12,9 +12,9 @@ import (
 // Case is a plain log with expected results that were derived from the rules by hand.
 type Case struct {
 	Name   string   // the file name without .json
-	Why    string   // which rule it is about and what would go wrong
-	Log    []byte   // the text of the log, a JSON list, as written in the file
-	Expect []string // one result per operation, compact JSON
+	Why    string   // the rule that the case tests, and the bug that it would catch
+	Log    []byte   // a JSON array, exactly as in the file
+	Expect []string // one result per operation, as compact JSON
 }
 
 // Cases reads the cases in dir, in name order. Each file is a JSON object with the fields "why",
@@ -58,7 +58,7 @@ func readCase(path string) (Case, error) {
 	}
 	ops, ok := elements(file.Ops)
 	if !ok || len(ops) != len(file.Expect) {
-		return Case{}, fmt.Errorf("%d operations, %d results", len(ops), len(file.Expect))
+		return Case{}, fmt.Errorf("found %d operations but %d results", len(ops), len(file.Expect))
 	}
 	for _, result := range file.Expect {
 		var compact bytes.Buffer

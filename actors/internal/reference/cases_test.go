@@ -25,7 +25,7 @@ func TestCases(t *testing.T) {
 				t.Fatal(err)
 			}
 			if len(got) != len(c.Expect) {
-				t.Fatalf("%d results, want %d", len(got), len(c.Expect))
+				t.Fatalf("got %d results, want %d", len(got), len(c.Expect))
 			}
 			for i := range got {
 				if got[i] != c.Expect[i] {
@@ -75,7 +75,7 @@ func TestRulesDocument(t *testing.T) {
 	}
 	examples := regexp.MustCompile("`([a-z][0-9]+-[a-z0-9-]+)`").FindAllStringSubmatch(string(text), -1)
 	if len(examples) == 0 {
-		t.Error("no example is named")
+		t.Error("the document cites no cases")
 	}
 	for _, e := range examples {
 		if _, err := os.Stat(filepath.Join(casesDir, e[1]+".json")); err != nil {
@@ -86,20 +86,20 @@ func TestRulesDocument(t *testing.T) {
 
 func TestCasesRejectsBadFiles(t *testing.T) {
 	if _, err := reference.Cases(t.TempDir()); err == nil {
-		t.Error("a folder without cases gave no error")
+		t.Error("an empty directory was accepted")
 	}
 	for name, text := range map[string]string{
-		"no JSON":         `{`,
-		"ops is no list":  `{"ops": 5, "expect": []}`,
-		"uneven":          `{"ops": [["inspect", 0, "L"]], "expect": []}`,
-		"ops are missing": `{"expect": ["ok"]}`,
+		"not JSON":        `{`,
+		"ops is a number": `{"ops": 5, "expect": []}`,
+		"missing result":  `{"ops": [["inspect", 0, "L"]], "expect": []}`,
+		"missing ops":     `{"expect": ["ok"]}`,
 	} {
 		dir := t.TempDir()
 		if err := os.WriteFile(filepath.Join(dir, "x.json"), []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := reference.Cases(dir); err == nil {
-			t.Errorf("%s: no error", name)
+			t.Errorf("%s: the file was accepted", name)
 		}
 	}
 }

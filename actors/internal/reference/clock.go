@@ -8,8 +8,8 @@ import (
 // advance moves the clock forward to ts (O4, O11) and expires the leases that are due, earliest
 // first (T1, T3).
 func (s *Service) advance(ts int64) {
-	if !s.begun || ts > s.now {
-		s.now, s.begun = ts, true
+	if !s.started || ts > s.now {
+		s.now, s.started = ts, true
 	}
 	for len(s.leases) > 0 {
 		first := slices.MinFunc(s.leases, func(a, b lease) int { return cmp.Compare(a.expiresAt, b.expiresAt) })

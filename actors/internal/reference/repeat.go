@@ -3,19 +3,20 @@ package reference
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math/big"
 	"regexp"
-	"sort"
+	"slices"
 	"strings"
 )
 
-// mostRuns is how often a repeat may run at most (R).
-const mostRuns = 100_000
+// maxRuns is the maximum count of a repeat (R).
+const maxRuns = 100_000
 
-// mostDigits is how many digits a number in a placeholder may have (R3).
-const mostDigits = 18
+// maxDigits is the maximum length of a number in a placeholder (R3).
+const maxDigits = 18
 
-// placeholder is what R1 replaces: {i}, {i+A}, {i%K}, {i+A%K}.
+// placeholder matches {i}, {i+A}, {i%K} and {i+A%K} (R1).
 var placeholder = regexp.MustCompile(`\{i(?:\+([0-9]+))?(?:%([0-9]+))?\}`)
 
 // repeat runs a template many times and tallies the results (R).
@@ -25,17 +26,17 @@ func (s *Service) repeat(args []json.RawMessage) string {
 	}
 	count, ok1 := limited(args[0])
 	step, ok2 := limited(args[1])
-	if !ok1 || !ok2 || count < 1 || count > mostRuns || step < 0 {
+	if !ok1 || !ok2 || count < 1 || count > maxRuns || step < 0 {
 		return invalidArguments
 	}
 	template, ok := elements(args[2])
-	if !ok || !isTemplate(template) {
+	if !ok || !validTemplate(template) {
 		return invalidArguments
 	}
 	start := s.now
 	last := new(big.Int).Mul(big.NewInt(count-1), big.NewInt(step))
 	if last.Add(last, big.NewInt(start)).Cmp(limit) > 0 {
-		return invalidArguments // R3: the last run lies beyond the limit of O9
+		return invalidArguments // R3: the last run would exceed the limit of O9
 	}
 	tally, aborted := map[string]int64{}, 0
 	for i := range count {
@@ -47,11 +48,11 @@ func (s *Service) repeat(args []json.RawMessage) string {
 		tally[label]++
 		aborted += victims
 	}
-	return tallyText(count, tally, aborted)
+	return formatTally(count, tally, aborted)
 }
 
-// isTemplate makes the checks of R3 that look at the template alone.
-func isTemplate(template []json.RawMessage) bool {
+// validTemplate reports whether a template passes the checks of R3.
+func validTemplate(template []json.RawMessage) bool {
 	if len(template) == 0 {
 		return false
 	}
@@ -59,10 +60,10 @@ func isTemplate(template []json.RawMessage) bool {
 		return false
 	}
 	for _, arg := range template[1:] {
-		s, _ := text(arg) // what is no string has no placeholders
+		s, _ := text(arg) // empty unless arg is a string
 		for _, found := range placeholder.FindAllStringSubmatch(s, -1) {
 			add, mod := found[1], found[2]
-			if len(add) > mostDigits || len(mod) > mostDigits {
+			if len(add) > maxDigits || len(mod) > maxDigits {
 				return false
 			}
 			if mod != "" && strings.Trim(mod, "0") == "" {
@@ -73,7 +74,7 @@ func isTemplate(template []json.RawMessage) bool {
 	return true
 }
 
-// fill puts the number of the run into one argument (R1).
+// fill replaces the placeholders in an argument for the given run (R1).
 func fill(arg json.RawMessage, run int64) json.RawMessage {
 	s, ok := text(arg)
 	if !ok {
@@ -95,8 +96,7 @@ func fill(arg json.RawMessage, run int64) json.RawMessage {
 	return json.RawMessage(quote(filled))
 }
 
-// classify reads a result back: under which label it counts, and how many
-// clients were aborted by it (R2).
+// classify returns the label under which a result is tallied, and its number of victims (R2).
 func classify(result string) (label string, victims int) {
 	if s, ok := text(json.RawMessage(result)); ok {
 		return s, 0
@@ -107,26 +107,21 @@ func classify(result string) (label string, victims int) {
 	}
 	label, _ = text(list[0])
 	for _, element := range list {
-		aborted, _ := elements(element) // only a victims list is a list
+		aborted, _ := elements(element) // only the victims are a nested array
 		victims += len(aborted)
 	}
 	return label, victims
 }
 
-// tallyText is the result of a repeat, labels ascending.
-func tallyText(count int64, tally map[string]int64, aborted int) string {
-	var labels []string
-	for label := range tally {
-		labels = append(labels, label)
-	}
-	sort.Strings(labels)
+// formatTally returns the result of a repeat, with its labels in sorted order.
+func formatTally(count int64, tally map[string]int64, aborted int) string {
 	var entries []string
-	for _, label := range labels {
+	for _, label := range slices.Sorted(maps.Keys(tally)) {
 		entries = append(entries, fmt.Sprintf("%s:%d", quote(label), tally[label]))
 	}
-	third := ""
+	suffix := ""
 	if aborted > 0 {
-		third = fmt.Sprintf(`,"aborted":%d`, aborted)
+		suffix = fmt.Sprintf(`,"aborted":%d`, aborted)
 	}
-	return fmt.Sprintf(`{"ops":%d,"results":{%s}%s}`, count, strings.Join(entries, ","), third)
+	return fmt.Sprintf(`{"ops":%d,"results":{%s}%s}`, count, strings.Join(entries, ","), suffix)
 }

@@ -7,11 +7,11 @@ import (
 
 // Service models a plain engine (E1). It is not safe for concurrent use.
 type Service struct {
-	now   int64
-	begun bool // whether any operation has set now yet (O4)
+	now     int64
+	started bool // whether any operation has set now yet (O4)
 
-	leases []lease   // of all locks, in the order in which they were granted
-	queue  []request // of all locks, in the order in which they were queued
+	leases []lease   // of all locks, in grant order
+	queue  []request // of all locks, in arrival order
 
 	counters   map[string]int64 // by lock: the last token issued (Q2)
 	ages       map[string]int64 // by client: its registration number (C2)
@@ -19,7 +19,6 @@ type Service struct {
 
 	accepted map[string]int64   // by lock: the highest token accepted (F1)
 	stored   map[lockKey]string // the last accepted values (F2)
-
 }
 
 // New returns an empty Service.
@@ -37,7 +36,7 @@ func New() *Service {
 func Replay(log []byte) (results []string, err error) {
 	ops, ok := elements(log)
 	if !ok {
-		return nil, errors.New("reference: the log is not a JSON list")
+		return nil, errors.New("reference: the log is not a JSON array")
 	}
 	s := New()
 	for _, op := range ops {
@@ -66,7 +65,7 @@ const (
 	staleToken       = `"error: stale token"`
 )
 
-// operation validates its arguments and runs (O5 to O8).
+// An operation validates its arguments, runs and returns its result (O5 to O8).
 type operation func(args []json.RawMessage) string
 
 // operation returns the named operation, or nil if there is none.
@@ -107,5 +106,5 @@ func (s *Service) run(op []json.RawMessage) string {
 		return invalidArguments // O3
 	}
 	s.advance(ts)            // O4
-	return operation(op[2:]) // O5 and on
+	return operation(op[2:]) // O5 to O8
 }

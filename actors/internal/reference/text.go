@@ -98,7 +98,7 @@ func isTTL(n *big.Int) bool {
 	return n.Sign() > 0 && n.Cmp(big.NewInt(maxTTL)) <= 0
 }
 
-// quote writes a string as JSON, escaping only what must be escaped.
+// quote returns s as a JSON string, escaping only what JSON requires.
 func quote(s string) string {
 	short := map[rune]string{
 		'"': `\"`, '\\': `\\`, '\b': `\b`, '\f': `\f`, '\n': `\n`, '\r': `\r`, '\t': `\t`,
@@ -117,7 +117,7 @@ func quote(s string) string {
 	return `"` + out.String() + `"`
 }
 
-// quoteAll writes a list of strings as JSON.
+// quoteAll returns list as a JSON array of strings.
 func quoteAll(list []string) string {
 	var quoted []string
 	for _, s := range list {

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// inspect shows one lock: holders by token, queue oldest first.
+// inspect returns a lock's holders in token order and its queue in arrival order.
 func (s *Service) inspect(args []json.RawMessage) string {
 	if len(args) != 1 {
 		return invalidArguments
@@ -35,7 +35,7 @@ func (s *Service) inspect(args []json.RawMessage) string {
 	return fmt.Sprintf(`{"holders":[%s],"queue":[%s]}`, strings.Join(holders, ","), strings.Join(queue, ","))
 }
 
-// status shows one client (C3): holds sorted by the name of the lock.
+// status returns a client's age, its leases in lock-name order and the lock it is waiting for (C3).
 func (s *Service) status(args []json.RawMessage) string {
 	if len(args) != 1 {
 		return invalidArguments
