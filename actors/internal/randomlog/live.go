@@ -32,7 +32,7 @@ type LiveProfile struct {
 	mutate          int // percentage of requests with one field set to a boundary value
 
 	// setup builds a state that random actions are unlikely to reach.
-	setup func(*generator)
+	setup func(*liveGen)
 }
 
 // LiveProfiles lists the profiles for [Commands].
@@ -43,16 +43,16 @@ var LiveProfiles = []LiveProfile{
 	{Name: "deadlocks", sessions: 12, locks: 5, acquires: 250, advance: 2, shared: 55, minHold: 10},
 	{Name: "idle locks", sessions: 2, locks: 6, acquires: 20, advance: 30, shared: 20, minHold: 20},
 	{Name: "boundary values", sessions: 4, locks: 3, acquires: 50, advance: 8, shared: 40, minHold: 30, mutate: 35},
-	{Name: "many holders", sessions: 36, locks: 2, acquires: 40, advance: 2, shared: 90, setup: (*generator).manyHolders},
-	{Name: "many leases", sessions: 3, locks: 36, acquires: 40, advance: 2, shared: 40, setup: (*generator).manyLeases},
-	{Name: "long cycle", sessions: 20, locks: 20, acquires: 80, advance: 2, shared: 30, setup: (*generator).longCycle},
-	{Name: "many victims", sessions: 70, locks: 3, acquires: 40, advance: 2, shared: 50, setup: (*generator).manyVictims},
+	{Name: "many holders", sessions: 36, locks: 2, acquires: 40, advance: 2, shared: 90, setup: (*liveGen).manyHolders},
+	{Name: "many leases", sessions: 3, locks: 36, acquires: 40, advance: 2, shared: 40, setup: (*liveGen).manyLeases},
+	{Name: "long cycle", sessions: 20, locks: 20, acquires: 80, advance: 2, shared: 30, setup: (*liveGen).longCycle},
+	{Name: "many victims", sessions: 70, locks: 3, acquires: 40, advance: 2, shared: 50, setup: (*liveGen).manyVictims},
 }
 
 // Commands returns a log of a few hundred commands, including reads, with non-decreasing times. A
 // request has at most one malformed field. The result depends only on seed and p.
 func Commands(seed uint64, p LiveProfile) []*pb.Command {
-	g := &generator{rng: rand.New(rand.NewPCG(seed, stream)), p: p, model: reference.NewLive()}
+	g := &liveGen{rng: rand.New(rand.NewPCG(seed, stream)), p: p, model: reference.NewLive()}
 	for range p.sessions {
 		c := &client{}
 		g.clients = append(g.clients, c)
@@ -74,7 +74,8 @@ func Commands(seed uint64, p LiveProfile) []*pb.Command {
 	return g.log
 }
 
-type generator struct {
+// A liveGen builds one command log.
+type liveGen struct {
 	rng     *rand.Rand
 	p       LiveProfile
 	model   *reference.Live // has applied log
@@ -91,7 +92,7 @@ type client struct {
 }
 
 // step advances the clock, possibly by zero, and runs one action.
-func (g *generator) step() {
+func (g *liveGen) step() {
 	if g.percent(g.p.advance) {
 		if next := g.model.NextDeadline(); next-g.now < time.Minute && g.percent(50) {
 			g.now = next + choose[time.Duration](g, -1, 0, 0, 0, 0, 1)
@@ -117,7 +118,7 @@ func (g *generator) step() {
 }
 
 // send logs a request. It occasionally changes the user or a field first.
-func (g *generator) send(user string, op proto.Message) *pb.Response {
+func (g *liveGen) send(user string, op proto.Message) *pb.Response {
 	if g.percent(g.p.mutate) {
 		op = g.mutate(op)
 	}
@@ -128,7 +129,7 @@ func (g *generator) send(user string, op proto.Message) *pb.Response {
 }
 
 // append stamps cmd as a leader would and logs it.
-func (g *generator) append(cmd *pb.Command) *pb.Response {
+func (g *liveGen) append(cmd *pb.Command) *pb.Response {
 	cmd.Time = int64(g.now)
 	if cmd.GetRequest().GetOpenSession() != nil {
 		// The random prefix makes the order of IDs independent of the order of ages.
@@ -153,19 +154,19 @@ func Command(at int64, user string, op proto.Message) *pb.Command {
 }
 
 // session returns the current state of c's session, or nil if it has ended.
-func (g *generator) session(c *client) *pb.Session {
+func (g *liveGen) session(c *client) *pb.Session {
 	resp := g.model.Apply(Command(int64(g.now), "", &pb.GetSessionRequest{SessionId: c.id}))
 	return resp.GetGetSession().GetSession()
 }
 
 // token returns the lock's last token or one close to it.
-func (g *generator) token(lock string) int64 {
+func (g *liveGen) token(lock string) int64 {
 	resp := g.model.Apply(Command(int64(g.now), "", &pb.GetLockRequest{Lock: lock}))
 	return max(1, resp.GetGetLock().GetLock().GetLastToken()+choose[int64](g, -2, -1, 0, 0, 0, 0, 0, 1))
 }
 
 // lease usually returns a lease that c holds or held recently.
-func (g *generator) lease(c *client) (lock string, token int64) {
+func (g *liveGen) lease(c *client) (lock string, token int64) {
 	if leases := g.session(c).GetLeases(); len(leases) > 0 && g.percent(80) {
 		l := choose(g, leases...)
 		return l.Lock, l.Token
@@ -176,11 +177,11 @@ func (g *generator) lease(c *client) (lock string, token int64) {
 
 func lockName(i int) string { return fmt.Sprint("L", i) }
 
-func (g *generator) lock() string       { return lockName(g.rng.IntN(g.p.locks)) }
-func (g *generator) percent(n int) bool { return g.rng.IntN(100) < n }
+func (g *liveGen) lock() string       { return lockName(g.rng.IntN(g.p.locks)) }
+func (g *liveGen) percent(n int) bool { return g.rng.IntN(100) < n }
 
-func (g *generator) duration() *durationpb.Duration {
+func (g *liveGen) duration() *durationpb.Duration {
 	return durationpb.New(quantum * choose[time.Duration](g, 1, 1, 2, 3, 5, 10))
 }
 
-func choose[T any](g *generator, options ...T) T { return options[g.rng.IntN(len(options))] }
+func choose[T any](g *liveGen, options ...T) T { return options[g.rng.IntN(len(options))] }

@@ -14,22 +14,22 @@ import (
 // actions lists everything but new acquires. The weights add up to 100.
 var actions = []struct {
 	weight int
-	run    func(*generator, *client)
+	run    func(*liveGen, *client)
 }{
-	{12, (*generator).retry},
-	{7, (*generator).cancel},
-	{15, (*generator).release},
-	{7, (*generator).renew},
-	{11, (*generator).keepAlive},
-	{2, (*generator).close},
-	{6, (*generator).revoke},
-	{11, (*generator).store},
-	{14, (*generator).inspect},
-	{9, (*generator).duplicate},
-	{6, (*generator).maintain},
+	{12, (*liveGen).retry},
+	{7, (*liveGen).cancel},
+	{15, (*liveGen).release},
+	{7, (*liveGen).renew},
+	{11, (*liveGen).keepAlive},
+	{2, (*liveGen).close},
+	{6, (*liveGen).revoke},
+	{11, (*liveGen).store},
+	{14, (*liveGen).inspect},
+	{9, (*liveGen).duplicate},
+	{6, (*liveGen).maintain},
 }
 
-func (g *generator) open(c *client) {
+func (g *liveGen) open(c *client) {
 	req := &pb.OpenSessionRequest{Name: choose(g, "a", "a/1", "a\x00", "b", "é")}
 	if g.percent(80) {
 		req.Ttl = durationpb.New(quantum * choose[time.Duration](g, 0, 2, 5, 5, 10, 10))
@@ -44,7 +44,7 @@ func (g *generator) open(c *client) {
 	c.last = &pb.AcquireRequest{SessionId: c.id, Seq: 1, Lock: g.lock()}
 }
 
-func (g *generator) acquire(c *client) {
+func (g *liveGen) acquire(c *client) {
 	req := &pb.AcquireRequest{Lock: g.lock(), NoWait: g.percent(8), Mode: choose(g, 0, pb.Mode_MODE_EXCLUSIVE)}
 	if g.percent(g.p.shared) {
 		req.Mode, req.Limit = pb.Mode_MODE_SHARED, choose[uint32](g, 0, 0, 0, 1, 2, 3, 4, 30, 100)
@@ -61,7 +61,7 @@ func (g *generator) acquire(c *client) {
 }
 
 // sendAcquire sends req with a new seq.
-func (g *generator) sendAcquire(c *client, req *pb.AcquireRequest) {
+func (g *liveGen) sendAcquire(c *client, req *pb.AcquireRequest) {
 	c.seq += choose[uint64](g, 1, 1, 1, 3)
 	req.SessionId, req.Seq = c.id, c.seq
 	c.last = req
@@ -69,7 +69,7 @@ func (g *generator) sendAcquire(c *client, req *pb.AcquireRequest) {
 }
 
 // retry repeats the last acquire with identical, equivalent or different arguments.
-func (g *generator) retry(c *client) {
+func (g *liveGen) retry(c *client) {
 	req := proto.CloneOf(c.last)
 	switch g.rng.IntN(24) {
 	case 0:
@@ -95,12 +95,12 @@ func (g *generator) retry(c *client) {
 }
 
 // cancel cancels the last acquire, an earlier one, or one that has not been sent yet.
-func (g *generator) cancel(c *client) {
+func (g *liveGen) cancel(c *client) {
 	seq := choose(g, c.seq, c.seq, c.seq, c.seq, c.seq/2, c.seq+1)
 	g.send(c.user, &pb.CancelAcquireRequest{SessionId: c.id, Seq: max(1, seq)})
 }
 
-func (g *generator) release(c *client) {
+func (g *liveGen) release(c *client) {
 	lock, token := g.lease(c)
 	g.send(c.user, &pb.ReleaseRequest{SessionId: c.id, Lock: lock, Token: token, SkipMinHold: g.percent(30)})
 	if c.last.MinHold != nil && g.percent(40) { // try to clear the minimum hold that may have started
@@ -111,15 +111,15 @@ func (g *generator) release(c *client) {
 	}
 }
 
-func (g *generator) renew(c *client) {
+func (g *liveGen) renew(c *client) {
 	lock, token := g.lease(c)
 	g.send(c.user, &pb.RenewRequest{SessionId: c.id, Lock: lock, Token: token, Ttl: g.duration()})
 }
 
-func (g *generator) keepAlive(c *client) { g.send(c.user, &pb.KeepAliveRequest{SessionId: c.id}) }
-func (g *generator) close(c *client)     { g.send(c.user, &pb.CloseSessionRequest{SessionId: c.id}) }
+func (g *liveGen) keepAlive(c *client) { g.send(c.user, &pb.KeepAliveRequest{SessionId: c.id}) }
+func (g *liveGen) close(c *client)     { g.send(c.user, &pb.CloseSessionRequest{SessionId: c.id}) }
 
-func (g *generator) revoke(c *client) {
+func (g *liveGen) revoke(c *client) {
 	if g.percent(30) {
 		g.send("admin", &pb.RevokeSessionRequest{SessionId: c.id, Force: g.percent(40)})
 		return
@@ -128,7 +128,7 @@ func (g *generator) revoke(c *client) {
 	g.send("admin", &pb.RevokeRequest{Lock: lock, Token: token, Force: g.percent(40)})
 }
 
-func (g *generator) store(c *client) {
+func (g *liveGen) store(c *client) {
 	lock, token := g.lease(c)
 	key := choose(g, "k", "k", "k", "other")
 	g.send(c.user, choose[proto.Message](g,
@@ -137,7 +137,7 @@ func (g *generator) store(c *client) {
 		&pb.ReadRequest{Lock: lock, Key: key}))
 }
 
-func (g *generator) inspect(c *client) {
+func (g *liveGen) inspect(c *client) {
 	pageSize := choose[uint32](g, 0, 1, 3, 5000)
 	g.send(choose(g, c.user, "viewer"), choose[proto.Message](g,
 		&pb.GetLockRequest{Lock: g.lock()},
@@ -148,13 +148,13 @@ func (g *generator) inspect(c *client) {
 }
 
 // duplicate delivers an earlier command again.
-func (g *generator) duplicate(*client) {
+func (g *liveGen) duplicate(*client) {
 	window := min(len(g.log), choose(g, 3, 20, 200))
 	g.append(proto.CloneOf(choose(g, g.log[len(g.log)-window:]...)))
 }
 
 // maintain logs one of the leader's own commands.
-func (g *generator) maintain(*client) {
+func (g *liveGen) maintain(*client) {
 	cmd := &pb.Command{}
 	switch g.rng.IntN(10) {
 	case 0:
@@ -170,7 +170,7 @@ func (g *generator) maintain(*client) {
 }
 
 // manyHolders makes every session share one lock.
-func (g *generator) manyHolders() {
+func (g *liveGen) manyHolders() {
 	for _, i := range g.rng.Perm(len(g.clients)) {
 		g.sendAcquire(g.clients[i], &pb.AcquireRequest{
 			Lock: lockName(0), Mode: pb.Mode_MODE_SHARED,
@@ -180,7 +180,7 @@ func (g *generator) manyHolders() {
 }
 
 // manyLeases makes one session hold every lock.
-func (g *generator) manyLeases() {
+func (g *liveGen) manyLeases() {
 	c := choose(g, g.clients...)
 	for _, i := range g.rng.Perm(g.p.locks) {
 		g.sendAcquire(c, &pb.AcquireRequest{
@@ -190,7 +190,7 @@ func (g *generator) manyLeases() {
 }
 
 // longCycle builds a cycle of about the length at which reports are truncated.
-func (g *generator) longCycle() {
+func (g *liveGen) longCycle() {
 	ring := g.rng.Perm(len(g.clients) - g.rng.IntN(6))
 	for offset := range 2 {
 		for _, i := range g.rng.Perm(len(ring)) {
@@ -200,7 +200,7 @@ func (g *generator) longCycle() {
 }
 
 // manyVictims queues bystanders in the middle of a deadlock between the two oldest sessions (D6).
-func (g *generator) manyVictims() {
+func (g *liveGen) manyVictims() {
 	a, b := g.clients[0], g.clients[1]
 	bystanders := g.clients[2:choose(g, 8, 12, 16, 20, 24, len(g.clients))]
 	g.sendAcquire(a, &pb.AcquireRequest{Lock: lockName(0), Mode: pb.Mode_MODE_SHARED})

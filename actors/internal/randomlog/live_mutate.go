@@ -22,7 +22,7 @@ var boundaryDurations = []*durationpb.Duration{
 
 // mutate returns a copy of op with a random field just inside or outside its valid range. Fields
 // that have no such range are left unchanged.
-func (g *generator) mutate(op proto.Message) proto.Message {
+func (g *liveGen) mutate(op proto.Message) proto.Message {
 	op = proto.Clone(op)
 	fields := op.ProtoReflect().Descriptor().Fields()
 	field := fields.Get(g.rng.IntN(fields.Len()))
@@ -56,7 +56,7 @@ func (g *generator) mutate(op proto.Message) proto.Message {
 	return op
 }
 
-func (g *generator) boundaryText(maxBytes int) string {
+func (g *liveGen) boundaryText(maxBytes int) string {
 	long := strings.Repeat("x", maxBytes+1)
 	return choose(g, "", "\xff", long, long[1:])
 }

@@ -12,8 +12,8 @@ const (
 	maxShortOps = 40 // the limit for half of all logs
 )
 
-// mixTurn is the maximum number of operations before the mix profile switches profiles.
-const mixTurn = 40
+// maxMixRun is the maximum number of operations before the mix profile switches to another profile.
+const maxMixRun = 40
 
 // stream selects this package's PCG sequence.
 const stream = 0x6c6b6163746f72
@@ -26,21 +26,21 @@ func Log(seed uint64, p Profile) [][]byte {
 	if rng.IntN(2) == 0 {
 		size = minOps + rng.IntN(maxShortOps-minOps+1)
 	}
-	m := newMaker(rng, p, size)
-	if p.moves != nil {
-		for !m.full() {
-			m.move()
+	g := newPlainGen(rng, p, size)
+	if p.actions != nil {
+		for !g.full() {
+			g.step()
 		}
-		return m.ops
+		return g.ops
 	}
-	pure := Profiles[:len(Profiles)-1]
-	for !m.full() {
-		m.p = pure[rng.IntN(len(pure))]
-		for turn := len(m.ops) + 1 + rng.IntN(mixTurn); len(m.ops) < turn && !m.full(); {
-			m.move()
+	others := Profiles[:len(Profiles)-1]
+	for !g.full() {
+		g.p = others[rng.IntN(len(others))]
+		for end := len(g.ops) + 1 + rng.IntN(maxMixRun); len(g.ops) < end && !g.full(); {
+			g.step()
 		}
 	}
-	return m.ops
+	return g.ops
 }
 
 // Text formats log as a JSON array with one operation per line.
