@@ -117,11 +117,14 @@ func (h *harness) parse(line string) *pb.Request {
 	return req
 }
 
-// send sends a line as for parse, which may start with "as USER".
+// send sends a line as for parse, which may start with "as USER" or "as USER:PREFIX".
 func (h *harness) send(line string, reply func(*pb.Response)) {
 	user := access.Local()
 	if rest, ok := strings.CutPrefix(line, "as "); ok {
+		var prefix string
 		user.Name, line, _ = strings.Cut(rest, " ")
+		user.Name, prefix, _ = strings.Cut(user.Name, ":")
+		user.Roles = map[string]access.Role{prefix: access.RoleAdmin}
 	}
 	req := h.parse(line)
 	err := h.Send(h.t.Context(), &Call{User: user, Request: req, Reply: func(resp *pb.Response) {

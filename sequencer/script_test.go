@@ -17,7 +17,7 @@ import (
 // An input line is one of:
 //
 //	SESSION REQUEST ARGS  send a request, in protobuf text format; SESSION is a name or "-"
-//	as USER ...           the same, as the named user
+//	as USER[:PREFIX] ...  the same, as a user who sees all locks, or those with the prefix
 //	sleep DURATION
 //	lead, follow [NAME]   change leadership
 //	stall                 block the journal
@@ -117,6 +117,25 @@ func describeResponse(resp *pb.Response) string {
 		out := "holders:"
 		for _, h := range r.GetLock.Lock.Holders {
 			out += fmt.Sprintf(" %s remaining=%v", h.Session.Name, h.Lease.Remaining.AsDuration())
+		}
+		return out
+	case *pb.Response_GetSession:
+		s := r.GetSession.Session
+		out := s.Info.Name + ":"
+		for _, l := range s.Leases {
+			out += " holds=" + l.Lock
+		}
+		if s.WaitingFor != "" {
+			out += " awaits=" + s.WaitingFor
+		}
+		for _, l := range r.GetSession.Contended {
+			out += " contended=" + l.Name
+		}
+		return out
+	case *pb.Response_GetWaitChain:
+		out := "chain:"
+		for _, link := range r.GetWaitChain.Links {
+			out += fmt.Sprintf(" %s->%s", link.Waiter.Session.Name, link.Lock.Name)
 		}
 		return out
 	case *pb.Response_ListEvents:
