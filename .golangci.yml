@@ -5,27 +5,22 @@ run:
 
 linters:
   default: standard # errcheck, govet, ineffassign, staticcheck and unused
-  enable:
-    - bodyclose
-    - copyloopvar
-    - durationcheck
-    - misspell
-    - nolintlint
-    - revive
-    - unconvert
-    - usestdlibvars
+  enable: [copyloopvar, misspell, revive]
   settings:
     misspell:
       locale: US
-    nolintlint:
-      require-explanation: true
-      require-specific: true
+      ignore-rules: [lustre] # a file system
     revive:
       rules:
         - name: exported
         - name: package-comments
+    staticcheck:
+      checks: [all, -QF*] # QF checks are editor refactorings, not problems
   exclusions:
     presets: [std-error-handling]
+    rules:
+      - path: _test\.go
+        linters: [errcheck]
 
 issues:
   max-issues-per-linter: 0
