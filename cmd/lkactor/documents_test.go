@@ -57,7 +57,7 @@ func runBlocks(sh *shell, blocks []string) {
 func TestServiceDocument(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
-	runBlocks(sh, shellBlocks(sh, "docs/SERVICE.md", 3))
+	runBlocks(sh, shellBlocks(sh, "docs/JOBS.md", 3))
 }
 
 func TestOperationsDocument(t *testing.T) {

@@ -1,4 +1,5 @@
 # Prometheus alerts. Scrape /metrics of each member under the job name lkactor.
+# docs/RUNBOOK.md says how to respond to each.
 groups:
   - name: lkactor
     rules:
