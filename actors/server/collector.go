@@ -98,7 +98,7 @@ func (c *collector) admit(resp *pb.Response) *pb.Response {
 	if err == nil {
 		return resp
 	}
-	if c.x.reject(err); logged {
+	if err = c.x.reject(err); logged {
 		err = pb.Errorf(pb.Reason_REASON_OUTCOME_UNKNOWN, "the response was dropped: %v", err)
 	}
 	return err.Response()
