@@ -168,7 +168,11 @@ func (d *Decoder) readEntry() error {
 
 // entryStart returns the offset of the current entry, after any comma and white space.
 func (d *Decoder) entryStart() int64 {
-	return d.src.end() - int64(len(bytes.TrimLeft(d.src.from(d.src.mark), ", \t\r\n")))
+	at := d.src.skipSpace(d.src.mark)
+	if at < d.src.end() && d.src.from(at)[0] == ',' {
+		return d.src.skipSpace(at + 1)
+	}
+	return at
 }
 
 // scan reads one value from dec. It calls visit for each element of an array, or for each key and

@@ -180,6 +180,9 @@ func appendComma(buf []byte, i int) []byte {
 
 // appendString appends s as a JSON string, escaping only what JSON requires.
 func appendString(buf []byte, s string) []byte {
+	if isVerbatim(s) {
+		return append(append(append(buf, '"'), s...), '"')
+	}
 	buf, _ = jsontext.AppendQuote(buf, s) // invalid UTF-8 becomes U+FFFD
 	return buf
 }

@@ -3,7 +3,6 @@ package oplog
 import (
 	"fmt"
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -69,13 +68,16 @@ func parseCall(op *lease.Operation, name string, args []string) {
 	if op.Kind == lease.Repeat {
 		op.Repeat, typeRule = new(lease.Repetition), "R3"
 	}
-	var typeError string
+	var typeError, ttl string
 	for i := range min(len(args), len(signature.args)) {
 		if problem := setArgument(op, signature.args[i], args[i]); problem != "" && typeError == "" {
 			typeError = describe(signature.args[i], args[i], problem)
 		}
+		if signature.args[i] == "ttl" {
+			ttl = args[i]
+		}
 	}
-	switch ttl := slices.Index(signature.args, "ttl"); {
+	switch {
 	case len(args) < signature.required:
 		reject(op, lease.InvalidArguments, "O5", "the "+signature.args[len(args)]+" is missing")
 	case len(args) > len(signature.args):
@@ -83,8 +85,8 @@ func parseCall(op *lease.Operation, name string, args []string) {
 			fmt.Sprintf("too many arguments; %v takes %s", op.Kind, strings.Join(signature.args, ", ")))
 	case typeError != "":
 		reject(op, lease.InvalidArguments, typeRule, typeError)
-	case ttl >= 0 && (op.TTL < 1 || op.TTL > maxTTL):
-		reject(op, lease.InvalidTTL, "O7", describe("ttl", args[ttl], outOfRange(1, maxTTL)))
+	case ttl != "" && (op.TTL < 1 || op.TTL > maxTTL):
+		reject(op, lease.InvalidTTL, "O7", describe("ttl", ttl, outOfRange(1, maxTTL)))
 	}
 }
 
@@ -193,14 +195,25 @@ func unquote(text string) (s, problem string) {
 	if text[0] != '"' {
 		return "", "is not a string"
 	}
-	if !strings.Contains(text, `\`) && utf8.ValidString(text) {
-		return text[1 : len(text)-1], ""
+	if s = text[1 : len(text)-1]; isVerbatim(s) {
+		return s, ""
 	}
 	unquoted, err := jsontext.AppendUnquote(nil, text)
 	if err != nil {
 		return "", "is not valid Unicode"
 	}
 	return string(unquoted), ""
+}
+
+// isVerbatim reports whether s is printable ASCII that needs no escapes in JSON. Most strings are,
+// and handling them directly is much faster than calling jsontext.
+func isVerbatim(s string) bool {
+	for i := range len(s) {
+		if c := s[i]; c < ' ' || c > '~' || c == '"' || c == '\\' {
+			return false
+		}
+	}
+	return true
 }
 
 // reject turns op into an invalid operation that fails with code.

@@ -99,4 +99,9 @@ func (s *source) position(offset int64) (line, column int) {
 }
 
 // trimSpace removes leading JSON white space.
-func trimSpace(text []byte) []byte { return bytes.TrimLeft(text, " \t\r\n") }
+func trimSpace(text []byte) []byte {
+	for len(text) > 0 && (text[0] == ' ' || text[0] == '\n' || text[0] == '\t' || text[0] == '\r') {
+		text = text[1:]
+	}
+	return text
+}
