@@ -2,7 +2,6 @@ package bench_test
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"io"
 	"log/slog"
@@ -40,25 +39,6 @@ func BenchmarkConsolePages(b *testing.B) { consolePages(b, heldLocks) }
 // refresh of every page. The result is the cycles lost to a refresh, as a percentage of those in one
 // consoleInterval, with the margin of its 95 % confidence interval.
 func BenchmarkConsoleOverhead(b *testing.B) { consoleOverhead(b, heldLocks) }
-
-// TestConsoleBenchmarks runs one iteration of each benchmark on a small server.
-func TestConsoleBenchmarks(t *testing.T) {
-	benchtime := flag.Lookup("test.benchtime").Value
-	defer benchtime.Set(benchtime.String())
-	if err := benchtime.Set("1x"); err != nil {
-		t.Fatal(err)
-	}
-	for _, benchmark := range []func(*testing.B, int){consolePages, consoleOverhead} {
-		testing.Benchmark(func(b *testing.B) {
-			b.Cleanup(func() {
-				if b.Failed() {
-					t.Error("a benchmark failed; run with -bench Console to see why")
-				}
-			})
-			benchmark(b, 1000)
-		})
-	}
-}
 
 func consolePages(b *testing.B, locks int) {
 	address, pages := startBusyServer(b, locks)

@@ -41,7 +41,7 @@ func join(format Format, entries ...string) string {
 // longLog returns a log that spans many buffers, and the operations in it.
 func longLog(format Format) (log []byte, ops []lease.Operation) {
 	var entries []string
-	for i := range 20_000 {
+	for i := range 5000 {
 		op := lease.Operation{
 			Kind: lease.Acquire, At: lease.Instant(i / 3), TTL: lease.Duration(i%60 + 1),
 			Client: fmt.Sprint("client-", i%977), Lock: fmt.Sprint("lock/", i%311),

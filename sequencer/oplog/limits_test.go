@@ -31,17 +31,27 @@ func TestNestingLimit(t *testing.T) {
 }
 
 func TestSizeLimit(t *testing.T) {
-	longest := strings.Repeat("x", maxEntrySize-len(`["status",0,""]`))
+	const limit = 3 * bufferSize
+	longest := strings.Repeat("x", limit-len(`["status",0,""]`))
 	for _, format := range formats {
 		log := join(format, "[]", `["status",0,"`+longest+`"]`, `["status",0,"x`+longest+`"]`, "[]")
-		ops, err := decodeAll(strings.NewReader(log), format)
+		d := NewDecoder(strings.NewReader(log), "log", format)
+		d.src.limit = limit
+		ops, err := readAll(d)
 		if len(ops) != 2 || ops[1].Client != longest {
 			t.Errorf("%s: got %d operations, want 2, including the longest", format, len(ops))
 		}
-		const want = "log:3:1: expected an operation of at most 16777216 bytes, found a longer one"
+		want := fmt.Sprintf("log:3:1: expected an operation of at most %d bytes, found a longer one", limit)
 		if err == nil || err.Error() != want {
 			t.Errorf("%s: got error %v, want %s", format, err, want)
 		}
+	}
+}
+
+func TestDefaultSizeLimit(t *testing.T) {
+	_, err := decodeAll(strings.NewReader(strings.Repeat("1", 16<<20+1)), Lines)
+	if err == nil || !strings.Contains(err.Error(), "at most 16777216 bytes") {
+		t.Errorf("got error %v, want one about the limit of 16 MiB", err)
 	}
 }
 

@@ -36,7 +36,7 @@ func TestLiveMatchesModel(t *testing.T) {
 		}
 		return nil
 	})
-	if !testing.Short() {
+	if fullSize && !testing.Short() {
 		checkCoverage(t, reached)
 	}
 }

@@ -111,5 +111,5 @@ func TestR4_LongRepeats(t *testing.T) {
 		`["repeat",0,100000,1,["read","L","k"]]`)
 	// The runs advance the clock past the expiry.
 	checkLast(t, `{"holders":[],"queue":[]}`,
-		`["acquire",0,"a","L",86400]`, `["repeat",0,86401,1,["read","L","k"]]`, `["inspect",5,"L"]`)
+		`["acquire",0,"a","L",86400]`, `["repeat",0,8641,10,["read","L","k"]]`, `["inspect",5,"L"]`)
 }
