@@ -29,7 +29,8 @@ const (
 	maxWork       = 100 * time.Millisecond // the length of a short job
 	maxPause      = time.Second            // between the jobs of one worker
 	maxStorePause = 400 * time.Millisecond
-	// soakSlowdown stretches the pauses after the first minute, so that a long run needs little CPU.
+	// soakSlowdown stretches the pauses after the first minute, so that a long run needs little
+	// CPU.
 	soakSlowdown = 3
 )
 

@@ -42,8 +42,8 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// checkAgainstEncodingJSON checks that text is an Array log exactly if encoding/json considers it an
-// array, and that its elements decode to the same operations as Lines.
+// checkAgainstEncodingJSON checks that text is an Array log exactly if encoding/json considers it
+// an array, and that its elements decode to the same operations as Lines.
 func checkAgainstEncodingJSON(t *testing.T, text []byte) {
 	ops, err := decodeAll(bytes.NewReader(text), Array)
 	var elements []json.RawMessage

@@ -21,8 +21,8 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// seeds returns n consecutive seeds in an integration test, and otherwise a tenth as many. The flags
-// adjust both.
+// seeds returns n consecutive seeds in an integration test, and otherwise a tenth as many. The
+// flags adjust both.
 func seeds(n uint64) (list []uint64) {
 	if !fullSize || testing.Short() {
 		n = max(1, n/10)

@@ -1,8 +1,8 @@
 // Package escape makes untrusted names and values safe to print.
 //
 // Invisible characters, such as terminal escape sequences and bidirectional overrides, are replaced
-// with visible escapes; see [Hidden]. Letters of all scripts are kept. Names use Go's string syntax,
-// so a backslash in a name cannot be mistaken for an escape.
+// with visible escapes; see [Hidden]. Letters of all scripts are kept. Names use Go's string
+// syntax, so a backslash in a name cannot be mistaken for an escape.
 package escape
 
 import (
