@@ -20,22 +20,22 @@ var (
 	// races. Nothing was written, and a retry may succeed.
 	ErrConflict = errors.New("fence: conflict with another writer")
 
-	// ErrAmbiguous means that the write may have been applied or may still be in flight, so a read
+	// ErrOutcomeUnknown means that the write may have been applied or may still be in flight, so a read
 	// alone cannot reveal the outcome. Retry it if it is idempotent (P4); otherwise see
 	// docs/FENCING.md.
-	ErrAmbiguous = errors.New("fence: the outcome of the write is unknown")
+	ErrOutcomeUnknown = errors.New("fence: the outcome of the write is unknown")
 )
 
 // A StaleError reports a write that was rejected for its token. It matches [ErrStale].
 type StaleError struct {
 	Scope    string
-	Refused  lease.Token // the token of the write
+	Token    lease.Token // the token of the write
 	Accepted lease.Token // the highest token accepted in the scope; higher
 }
 
 // Error names the scope and both tokens.
 func (e *StaleError) Error() string {
-	return fmt.Sprintf("fence: %v: scope %q has accepted %d, refused %d", ErrStale, e.Scope, e.Accepted, e.Refused)
+	return fmt.Sprintf("fence: %v: scope %q has accepted %d, refused %d", ErrStale, e.Scope, e.Accepted, e.Token)
 }
 
 // Unwrap makes the error match [ErrStale].
@@ -50,9 +50,9 @@ const (
 	MaxToken lease.Token = lease.MaxMagnitude
 )
 
-// CheckName returns [ErrInvalid] unless name is non-empty, valid UTF-8 (O6, O10) and at most
+// ValidateName returns [ErrInvalid] unless name is non-empty, valid UTF-8 (O6, O10) and at most
 // [MaxNameBytes] long.
-func CheckName(name string) error {
+func ValidateName(name string) error {
 	switch {
 	case name == "":
 		return fmt.Errorf("fence: %w: an empty name", ErrInvalid)
@@ -64,10 +64,10 @@ func CheckName(name string) error {
 	return nil
 }
 
-// CheckOwner returns [ErrInvalid] unless scope is a valid name and token is between 1 and
+// ValidateWrite returns [ErrInvalid] unless scope is a valid name and token is between 1 and
 // [MaxToken].
-func CheckOwner(scope string, token lease.Token) error {
-	if err := CheckName(scope); err != nil {
+func ValidateWrite(scope string, token lease.Token) error {
+	if err := ValidateName(scope); err != nil {
 		return err
 	}
 	if token < 1 || token > MaxToken {

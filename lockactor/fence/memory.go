@@ -21,10 +21,10 @@ var _ Store = (*Memory)(nil)
 
 // Write stores value under key unless the token is stale (F1).
 func (m *Memory) Write(ctx context.Context, scope, key, value string, token lease.Token) error {
-	if err := CheckOwner(scope, token); err != nil {
+	if err := ValidateWrite(scope, token); err != nil {
 		return err
 	}
-	if err := CheckName(key); err != nil {
+	if err := ValidateName(key); err != nil {
 		return err
 	}
 	if err := ctx.Err(); err != nil {
@@ -42,17 +42,17 @@ func (m *Memory) Write(ctx context.Context, scope, key, value string, token leas
 	}
 	if c.Write(key, value, token) != lease.OK {
 		accepted, _ := c.Contents()
-		return &StaleError{Scope: strings.Clone(scope), Refused: token, Accepted: accepted}
+		return &StaleError{Scope: strings.Clone(scope), Token: token, Accepted: accepted}
 	}
 	return nil
 }
 
 // Read gives the last accepted value under key (F2).
 func (m *Memory) Read(ctx context.Context, scope, key string) (value string, ok bool, err error) {
-	if err := CheckName(scope); err != nil {
+	if err := ValidateName(scope); err != nil {
 		return "", false, err
 	}
-	if err := CheckName(key); err != nil {
+	if err := ValidateName(key); err != nil {
 		return "", false, err
 	}
 	if err := ctx.Err(); err != nil {
@@ -68,7 +68,7 @@ func (m *Memory) Read(ctx context.Context, scope, key string) (value string, ok 
 
 // Accepted gives the highest token accepted in scope, zero if none.
 func (m *Memory) Accepted(ctx context.Context, scope string) (lease.Token, error) {
-	if err := CheckName(scope); err != nil {
+	if err := ValidateName(scope); err != nil {
 		return 0, err
 	}
 	if err := ctx.Err(); err != nil {

@@ -14,11 +14,11 @@ import (
 // for as long as it keeps the data (P1).
 //
 // Names are taken as they are, byte for byte (O10): no folding, no trimming. See
-// [CheckName] for what is a name. A value is any string, the empty one too.
+// [ValidateName] for what is a name. A value is any string, the empty one too.
 //
 // All methods may be called from any goroutine, and from many processes that
 // opened a store on the same data. Their errors are those of errors.go, that of
-// ctx, or what the medium had to say. After any error but [ErrAmbiguous] and the
+// ctx, or what the medium had to say. After any error but [ErrOutcomeUnknown] and the
 // error of a ctx that ended on the way no value was written; a store may have
 // recorded the token all the same, which only ever refuses more.
 type Store interface {

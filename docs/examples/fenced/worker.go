@@ -55,7 +55,7 @@ func work(ctx context.Context, s settings) error {
 	// last check of that context, which no job can rule out.
 	err = writeRows(ctx, db, s, l)
 	if stale := (*fence.StaleError)(nil); errors.As(err, &stale) {
-		fmt.Printf("is rejected: token %d is older than token %d\n", stale.Refused, stale.Accepted)
+		fmt.Printf("is rejected: token %d is older than token %d\n", stale.Token, stale.Accepted)
 		return nil
 	}
 	if err == nil {

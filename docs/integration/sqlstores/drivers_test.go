@@ -78,7 +78,7 @@ func TestWaitingInVain(t *testing.T) {
 			go func() { waits <- s.fence.Guard(ctx, s.table, 72, s.put("1", "waiting")) }()
 			s.letOthersCome(t, tx)
 			cancel()
-			if err := <-waits; !errors.Is(err, context.Canceled) || errors.Is(err, fence.ErrAmbiguous) || errors.Is(err, sqlfence.ErrLost) {
+			if err := <-waits; !errors.Is(err, context.Canceled) || errors.Is(err, fence.ErrOutcomeUnknown) || errors.Is(err, sqlfence.ErrConnectionLost) {
 				t.Errorf("waiting: %v", err)
 			}
 			return nil
@@ -97,7 +97,7 @@ func TestWorkThatEndsTheTransactionOtherDrivers(t *testing.T) {
 		s := d.stage(t, dsn, sql.LevelDefault)
 		s.fence = sqlfence.New(s.db, d.dialect, sqlfence.WithTransactionCheck())
 		for _, statements := range [][]string{{"ROLLBACK"}, {"COMMIT", "BEGIN"}} {
-			want(t, statements[0], s.fence.Guard(within(t), s.table, 71, s.said(statements...)), sqlfence.ErrEnded)
+			want(t, statements[0], s.fence.Guard(within(t), s.table, 71, s.said(statements...)), sqlfence.ErrTxEnded)
 		}
 		want(t, "after", s.fence.Guard(within(t), s.table, 71, s.said()), nil)
 	})

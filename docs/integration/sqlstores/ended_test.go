@@ -51,7 +51,7 @@ func TestWorkThatEndsTheTransaction(t *testing.T) {
 		for _, all := range []map[string][]string{ways, own} {
 			for name, statements := range all {
 				err := s.fence.Guard(within(t), s.table, 71, s.said(statements...))
-				if !errors.Is(err, sqlfence.ErrEnded) || !errors.Is(err, fence.ErrAmbiguous) {
+				if !errors.Is(err, sqlfence.ErrTxEnded) || !errors.Is(err, fence.ErrOutcomeUnknown) {
 					t.Errorf("%s: %v", name, err)
 				}
 				want(t, "after "+name, s.fence.Guard(within(t), s.table, 71, s.put("1", "fenced")), nil)
@@ -61,7 +61,7 @@ func TestWorkThatEndsTheTransaction(t *testing.T) {
 			}
 		}
 		for name, end := range map[string]func(*sql.Tx) error{"Commit": (*sql.Tx).Commit, "Rollback": (*sql.Tx).Rollback} {
-			want(t, name, s.fence.Guard(within(t), s.table, 71, end), sqlfence.ErrEnded)
+			want(t, name, s.fence.Guard(within(t), s.table, 71, end), sqlfence.ErrTxEnded)
 		}
 	})
 }
@@ -117,7 +117,7 @@ func TestDeadlockKeptQuiet(t *testing.T) {
 	done.Wait()
 	found := 0
 	for range 2 {
-		if err := <-ends; errors.Is(err, sqlfence.ErrEnded) {
+		if err := <-ends; errors.Is(err, sqlfence.ErrTxEnded) {
 			found++
 		} else if err != nil {
 			t.Error(err)

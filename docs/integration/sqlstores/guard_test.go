@@ -61,7 +61,7 @@ func TestF1_StaleCommitsNothing(t *testing.T) {
 		want(t, "B", s.fence.Guard(ctx, s.table, 72, s.put("1", "b")), nil)
 		err := s.fence.Guard(ctx, s.table, 71, func(*sql.Tx) error { t.Error("begun"); return nil })
 		var stale *fence.StaleError
-		if expect := (fence.StaleError{Scope: s.table, Refused: 71, Accepted: 72}); !errors.As(err, &stale) || *stale != expect {
+		if expect := (fence.StaleError{Scope: s.table, Token: 71, Accepted: 72}); !errors.As(err, &stale) || *stale != expect {
 			t.Errorf("%v", err)
 		}
 		if got := s.row(t, "1"); got != "b" {
@@ -288,8 +288,8 @@ func TestLostConnection(t *testing.T) {
 			}
 			return s.put("2", "lost")(tx)
 		})
-		want(t, "guard", err, sqlfence.ErrLost)
-		if errors.Is(err, fence.ErrAmbiguous) {
+		want(t, "guard", err, sqlfence.ErrConnectionLost)
+		if errors.Is(err, fence.ErrOutcomeUnknown) {
 			t.Error("nothing is ambiguous before the commit")
 		}
 		if accepted, err := s.fence.Accepted(within(t), s.table); accepted != 0 || err != nil || s.row(t, "1") != "" {
@@ -312,7 +312,7 @@ func TestAmbiguousCommit(t *testing.T) {
 			cut := cutWhere(t, d, isCommit, c.moment)
 			s := d.stage(t, dsn, sql.LevelDefault)
 			through := sqlfence.New(open(t, d.driver, d.dsn(cut.Addr, "")), d.dialect)
-			want(t, "guard", through.Guard(within(t), s.table, 72, s.put("1", "written")), fence.ErrAmbiguous)
+			want(t, "guard", through.Guard(within(t), s.table, 72, s.put("1", "written")), fence.ErrOutcomeUnknown)
 			// Whoever comes next waits until the server knows.
 			want(t, "the next", s.fence.Guard(within(t), s.table, 72, func(*sql.Tx) error { return nil }), nil)
 			if got := s.row(t, "1"); got != c.row {

@@ -63,7 +63,7 @@ func TestCommitLandsLate(t *testing.T) {
 	onServers(t, func(t *testing.T, d *database, s *stage) {
 		want(t, "before", s.fence.Guard(within(t), s.table, 70, s.put("1", "before")), nil)
 		cut := cutWhere(t, d, isCommit, servers.Later)
-		want(t, "A", s.through(t, cut).fence.Guard(within(t), s.table, 71, s.put("1", "late")), fence.ErrAmbiguous)
+		want(t, "A", s.through(t, cut).fence.Guard(within(t), s.table, 71, s.put("1", "late")), fence.ErrOutcomeUnknown)
 		if got := s.row(t, "1"); got != "before" {
 			t.Errorf("%q before the COMMIT has come", got)
 		}
@@ -89,7 +89,7 @@ func TestStatementLandsLate(t *testing.T) {
 	onServers(t, func(t *testing.T, d *database, s *stage) {
 		want(t, "before", s.fence.Guard(within(t), s.table, 70, s.put("1", "before")), nil)
 		cut := cutWhere(t, d, carries("late"), servers.Later)
-		want(t, "A", s.through(t, cut).fence.Guard(within(t), s.table, 71, s.put("1", "late")), sqlfence.ErrLost)
+		want(t, "A", s.through(t, cut).fence.Guard(within(t), s.table, 71, s.put("1", "late")), sqlfence.ErrConnectionLost)
 		b := make(chan error, 1)
 		go func() { b <- s.fence.Guard(within(t), s.table, 72, s.put("2", "b")) }()
 		want(t, "land", cut.Land(), nil)
@@ -109,7 +109,7 @@ func TestWriteRowLandsLate(t *testing.T) {
 				t.Fatal(err)
 			}
 			cut := cutWhere(t, d, carries("late"), servers.Later)
-			want(t, "A", s.through(t, cut).write(t, "1", "late", 71), fence.ErrAmbiguous)
+			want(t, "A", s.through(t, cut).write(t, "1", "late", 71), fence.ErrOutcomeUnknown)
 			want(t, "newer", s.write(t, "1", "newer", token), nil)
 			want(t, "land", cut.Land(), nil)
 			if got := s.row(t, "1"); got != row {

@@ -35,7 +35,7 @@ func TestF1_WriteRow(t *testing.T) {
 		want(t, "B", s.write(t, "1", "b", 72), nil)
 		err := s.write(t, "1", "late", 71)
 		var stale *fence.StaleError
-		if expect := (fence.StaleError{Scope: s.table, Refused: 71, Accepted: 72}); !errors.As(err, &stale) || *stale != expect {
+		if expect := (fence.StaleError{Scope: s.table, Token: 71, Accepted: 72}); !errors.As(err, &stale) || *stale != expect {
 			t.Errorf("%v", err)
 		}
 		if got := s.row(t, "1"); got != "b" {

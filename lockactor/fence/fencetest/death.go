@@ -85,7 +85,7 @@ func (tr *trial) left(before fence.Store, scope string, err error) {
 	// A token that has been recorded without its value is lawful (it refuses
 	// more, never less), as long as the store then means it. What is ambiguous may
 	// still be under way, until somebody overtakes it.
-	settled := !errors.Is(err, fence.ErrAmbiguous)
+	settled := !errors.Is(err, fence.ErrOutcomeUnknown)
 	if mark == 72 {
 		tr.refused(before, scope, "k", "late", 71, 72)
 		tr.refused(after, scope, "k", "late", 71, 72)
@@ -106,7 +106,7 @@ func (tr *trial) left(before fence.Store, scope string, err error) {
 // same: only where the store says that it does not know, or that the context has
 // ended.
 func mayBeDone(err error) bool {
-	return errors.Is(err, fence.ErrAmbiguous) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
+	return errors.Is(err, fence.ErrOutcomeUnknown) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
 }
 
 // tripwire is a context that ends when it has been looked at so many times.

@@ -24,7 +24,7 @@ type End uint8
 const (
 	// Done: a write was accepted, or a question answered.
 	Done End = iota
-	// Refused: a write was refused as stale; Event.Accepted says by which token.
+	// Token: a write was refused as stale; Event.Accepted says by which token.
 	Refused
 	// Unknown: a write may have been done, at any time since, or not at all.
 	Unknown

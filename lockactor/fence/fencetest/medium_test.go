@@ -117,7 +117,7 @@ func (h *handle) check(scope, key string, token lease.Token) error {
 			return nil
 		}
 	}
-	return errors.Join(fence.CheckOwner(scope, token), fence.CheckName(key))
+	return errors.Join(fence.ValidateWrite(scope, token), fence.ValidateName(key))
 }
 
 func (h *handle) ended(ctx context.Context) error {
@@ -259,7 +259,7 @@ func (h *handle) compare(name, scope, key, value string, token lease.Token) erro
 			h.values[[2]string{scope, key}] = "late"
 		}
 	}
-	return &fence.StaleError{Scope: name, Refused: token, Accepted: mark}
+	return &fence.StaleError{Scope: name, Token: token, Accepted: mark}
 }
 
 // markOf is where the token is kept: rightly with the scope alone.
@@ -331,7 +331,7 @@ func (h *handle) store(ctx context.Context, scope, key, value string, token leas
 	}
 	err := h.step()
 	if err != nil && h.fault != "says not done of what is" {
-		err = fmt.Errorf("%w: %w", fence.ErrAmbiguous, err)
+		err = fmt.Errorf("%w: %w", fence.ErrOutcomeUnknown, err)
 	}
 	return err
 }

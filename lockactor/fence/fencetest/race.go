@@ -113,7 +113,7 @@ func (r *race) write(s fence.Store, scope, key, value string, token lease.Token)
 		e.End = Done
 	case errors.As(err, &stale):
 		e.End, e.Accepted = Refused, stale.Accepted
-	case errors.Is(err, fence.ErrAmbiguous):
+	case errors.Is(err, fence.ErrOutcomeUnknown):
 		e.End = Unknown
 	default:
 		e.End = Unknown

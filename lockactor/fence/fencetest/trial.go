@@ -117,7 +117,7 @@ func (tr *trial) refused(s fence.Store, scope, key, value string, token, accepte
 		tr.failf("the refusal %q (%T) is no *fence.StaleError", err, err)
 		return
 	}
-	if want := (fence.StaleError{Scope: scope, Refused: token, Accepted: accepted}); *stale != want {
+	if want := (fence.StaleError{Scope: scope, Token: token, Accepted: accepted}); *stale != want {
 		tr.failf("the refusal says %+v, want %+v", *stale, want)
 	}
 }

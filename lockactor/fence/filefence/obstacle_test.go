@@ -105,7 +105,7 @@ func TestObstaclesAreMetBeforeTheRecord(t *testing.T) {
 			}
 			before, beside := tree(t, root), tree(t, outside)
 			err := kind.publish(p, 72, c.name, "new")
-			if err == nil || c.want != nil && !errors.Is(err, c.want) || errors.Is(err, fence.ErrAmbiguous) {
+			if err == nil || c.want != nil && !errors.Is(err, c.want) || errors.Is(err, fence.ErrOutcomeUnknown) {
 				t.Errorf("%s, %s: %v, want %v", kind.name, c.what, err, c.want)
 			}
 			if token, err := p.Accepted(t.Context(), "s"); token != 71 || err != nil {
@@ -350,7 +350,7 @@ func TestRenameFails(t *testing.T) {
 		}
 		p.disk = stubborn{target: filepath.Join(root, "out")}
 		err := kind.publish(p, 72, "out", "new")
-		if !errors.Is(err, errDead) || errors.Is(err, fence.ErrAmbiguous) {
+		if !errors.Is(err, errDead) || errors.Is(err, fence.ErrOutcomeUnknown) {
 			t.Errorf("%s: %v", kind.name, err)
 		}
 		if got := content(t, root, "out"); got != "old" {

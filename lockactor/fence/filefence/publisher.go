@@ -43,7 +43,7 @@ func (p *Publisher) Root() string { return p.root }
 // File returns a *[fence.StaleError] if the scope has accepted a higher token (F1),
 // [fence.ErrWrongScope] if another scope has published name, [fence.ErrUnsafeStore] on a network
 // file system, and [fence.ErrConflict] after waiting 30 seconds for the scope's lock file. After
-// [fence.ErrAmbiguous] the new file is visible but may not survive a power failure. After any other
+// [fence.ErrOutcomeUnknown] the new file is visible but may not survive a power failure. After any other
 // error the old file is unchanged.
 func (p *Publisher) File(
 	ctx context.Context, scope string, token lease.Token, name string, write func(f *os.File) error,
@@ -80,7 +80,7 @@ func (p *Publisher) file(
 // Accepted returns the highest token recorded in scope, or 0 if there is none. It waits for a
 // commit in progress. A token stays recorded even if the final rename then fails.
 func (p *Publisher) Accepted(ctx context.Context, scope string) (lease.Token, error) {
-	if err := errors.Join(fence.CheckName(scope), ctx.Err()); err != nil {
+	if err := errors.Join(fence.ValidateName(scope), ctx.Err()); err != nil {
 		return 0, err
 	}
 	if err := p.checkRoot(); err != nil {
@@ -156,7 +156,7 @@ type swap struct {
 
 // run stages an output and publishes it.
 func (p *Publisher) run(ctx context.Context, scope string, token lease.Token, name string, j job) error {
-	if err := errors.Join(fence.CheckOwner(scope, token), ctx.Err()); err != nil {
+	if err := errors.Join(fence.ValidateWrite(scope, token), ctx.Err()); err != nil {
 		return err
 	}
 	if err := p.checkWritable(); err != nil {
@@ -205,7 +205,7 @@ func (p *Publisher) commit(ctx context.Context, scope string, token lease.Token,
 		return err
 	}
 	if token < accepted {
-		return &fence.StaleError{Scope: scope, Refused: token, Accepted: accepted}
+		return &fence.StaleError{Scope: scope, Token: token, Accepted: accepted}
 	}
 	if err := p.makeDurable(filepath.Dir(filepath.Join(p.root, name))); err != nil {
 		return err
@@ -239,7 +239,7 @@ func (p *Publisher) place(s *swap, target string) error {
 		return err
 	}
 	if err := p.disk.syncPath(filepath.Dir(target)); err != nil {
-		return fmt.Errorf("%w: %w", fence.ErrAmbiguous, err)
+		return fmt.Errorf("%w: %w", fence.ErrOutcomeUnknown, err)
 	}
 	if s.placed != nil {
 		s.placed()

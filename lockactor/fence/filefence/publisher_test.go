@@ -139,7 +139,7 @@ func TestF1_OvertakenWhileWriting(t *testing.T) {
 		return err
 	})
 	var stale *fence.StaleError
-	if want := (fence.StaleError{Scope: "s", Refused: 71, Accepted: 72}); !errors.As(err, &stale) || *stale != want {
+	if want := (fence.StaleError{Scope: "s", Token: 71, Accepted: 72}); !errors.As(err, &stale) || *stale != want {
 		t.Errorf("%v", err)
 	}
 	if got := content(t, root, "out"); got != "b" {

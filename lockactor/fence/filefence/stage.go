@@ -99,7 +99,7 @@ func (p *Publisher) newStage(ctx context.Context, scope string, token lease.Toke
 func (p *Publisher) compare(scope string, token lease.Token) error {
 	accepted, err := readToken(p.scopeDir(scope))
 	if err == nil && token < accepted {
-		err = &fence.StaleError{Scope: scope, Refused: token, Accepted: accepted}
+		err = &fence.StaleError{Scope: scope, Token: token, Accepted: accepted}
 	}
 	return err
 }

@@ -29,7 +29,7 @@ func (s Store) name(scope, key string) string {
 // Write stores value under key unless token is stale (F1). Errors are those of
 // [Publisher.File].
 func (s Store) Write(ctx context.Context, scope, key, value string, token lease.Token) error {
-	if err := fence.CheckName(key); err != nil {
+	if err := fence.ValidateName(key); err != nil {
 		return err
 	}
 	return s.publisher.file(ctx, scope, token, s.name(scope, key), func(f *os.File) error {
@@ -40,7 +40,7 @@ func (s Store) Write(ctx context.Context, scope, key, value string, token lease.
 
 // Read returns the last accepted value of key in scope (F2).
 func (s Store) Read(ctx context.Context, scope, key string) (value string, ok bool, err error) {
-	if err := errors.Join(fence.CheckName(scope), fence.CheckName(key), ctx.Err()); err != nil {
+	if err := errors.Join(fence.ValidateName(scope), fence.ValidateName(key), ctx.Err()); err != nil {
 		return "", false, err
 	}
 	if err := s.publisher.checkRoot(); err != nil {

@@ -47,7 +47,7 @@ type manifest struct {
 }
 
 func (m manifest) valid() bool {
-	return m.Format == manifestFormat && m.Sequence > 0 && fence.CheckOwner(m.Scope, m.Token) == nil &&
+	return m.Format == manifestFormat && m.Sequence > 0 && fence.ValidateWrite(m.Scope, m.Token) == nil &&
 		validPath(m.Path) && versions.Token(versionOf(m.Path)) == m.Token
 }
 
@@ -57,7 +57,7 @@ func (m manifest) admit(scope string, token lease.Token) error {
 		return fmt.Errorf("%w: its scope is %q, not %q", fence.ErrWrongScope, m.Scope, scope)
 	}
 	if token < m.Token {
-		return &fence.StaleError{Scope: scope, Refused: token, Accepted: m.Token}
+		return &fence.StaleError{Scope: scope, Token: token, Accepted: m.Token}
 	}
 	return nil
 }

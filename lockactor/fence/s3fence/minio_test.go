@@ -236,7 +236,7 @@ func testDelayedCommitFindsItsData(h harness) {
 		r = r.Clone(context.Background())
 		delayed <- func() { store.ServeHTTP(httptest.NewRecorder(), r) }
 		w.WriteHeader(http.StatusGatewayTimeout)
-	}).publish("s", 2, "new", fence.ErrAmbiguous)
+	}).publish("s", 2, "new", fence.ErrOutcomeUnknown)
 	h.wantCurrent("old")
 	h.want(h.Prune(h.Context(), "s", 3, fence.Retention{}), nil)
 	(<-delayed)()

@@ -82,13 +82,13 @@ func (p *Publisher) publication(m manifest) fence.Publication {
 //
 // It returns a *[fence.StaleError] if a higher token has published here, [fence.ErrWrongScope] if
 // another scope has, and [fence.ErrUnsafeStore] if the store ignores conditional writes. After
-// [fence.ErrAmbiguous] the version may be current or may yet become so; publishing again is safe.
+// [fence.ErrOutcomeUnknown] the version may be current or may yet become so; publishing again is safe.
 // After any other error readers are unaffected, and Publish tries to remove what it uploaded, for
 // up to 10 seconds even if ctx is done.
 func (p *Publisher) Publish(
 	ctx context.Context, scope string, token lease.Token, src *fence.Source,
 ) (fence.Publication, error) {
-	if err := fence.CheckOwner(scope, token); err != nil {
+	if err := fence.ValidateWrite(scope, token); err != nil {
 		return fence.Publication{}, err
 	}
 	if err := p.precheck(ctx, scope, token); err != nil {
@@ -108,7 +108,7 @@ func (p *Publisher) Publish(
 		err = cause // a successor's Prune may have aborted the upload
 	}
 	if err != nil {
-		if !errors.Is(err, fence.ErrAmbiguous) {
+		if !errors.Is(err, fence.ErrOutcomeUnknown) {
 			p.discard(ctx, version)
 		}
 		return fence.Publication{}, err
@@ -139,7 +139,7 @@ func (p *Publisher) upload(ctx context.Context, version string, src *fence.Sourc
 	})
 }
 
-// commit makes next the manifest. Unless the error matches fence.ErrAmbiguous, a failed commit can
+// commit makes next the manifest. Unless the error matches fence.ErrOutcomeUnknown, a failed commit can
 // never take effect.
 //
 // No error from the PUT proves that it was not applied. The client retries after a lost response,
@@ -159,7 +159,7 @@ func (p *Publisher) commit(ctx context.Context, next manifest) error {
 		}
 		next.Sequence = current.Sequence + 1
 		if current, err = p.replace(ctx, current, next); err != nil {
-			return fmt.Errorf("%w: %w", fence.ErrAmbiguous, err)
+			return fmt.Errorf("%w: %w", fence.ErrOutcomeUnknown, err)
 		}
 		if current.Path == next.Path {
 			return nil
@@ -167,7 +167,7 @@ func (p *Publisher) commit(ctx context.Context, next manifest) error {
 		if current.Sequence > next.Sequence { // next may have been applied and then superseded
 			records, err := p.list(ctx, historyDir)
 			if err != nil {
-				return fmt.Errorf("%w: %w", fence.ErrAmbiguous, err)
+				return fmt.Errorf("%w: %w", fence.ErrOutcomeUnknown, err)
 			}
 			if versions.ParseHistory(records).Index(versionOf(next.Path)) >= 0 {
 				return nil

@@ -23,7 +23,7 @@ func TestWorkEndsTheTransaction(t *testing.T) {
 	} {
 		for _, dialect := range []Dialect{PostgreSQL, SQLite, MySQL} {
 			err := newScript().open(t, dialect).Guard(t.Context(), "s", 6, end)
-			if !errors.Is(err, fence.ErrAmbiguous) || !errors.Is(err, ErrEnded) {
+			if !errors.Is(err, fence.ErrOutcomeUnknown) || !errors.Is(err, ErrTxEnded) {
 				t.Errorf("%v, %s: %v", dialect, name, err)
 			}
 		}
@@ -42,7 +42,7 @@ func TestContextEndsTheTransaction(t *testing.T) {
 			}
 		}
 	})
-	if !errors.Is(err, sql.ErrTxDone) || errors.Is(err, ErrEnded) {
+	if !errors.Is(err, sql.ErrTxDone) || errors.Is(err, ErrTxEnded) {
 		t.Error(err)
 	}
 }
@@ -77,13 +77,13 @@ func TestTransactionCheckFails(t *testing.T) {
 		errs    map[string]error
 		want    error
 	}{
-		{"no savepoint", PostgreSQL, map[string]error{release: stateError("3B001")}, ErrEnded},
-		{"no transaction", PostgreSQL, map[string]error{release: stateError("25P01")}, ErrEnded},
+		{"no savepoint", PostgreSQL, map[string]error{release: stateError("3B001")}, ErrTxEnded},
+		{"no transaction", PostgreSQL, map[string]error{release: stateError("25P01")}, ErrTxEnded},
 		{"an error kept to itself", PostgreSQL, map[string]error{release: stateError("25P02")}, nil},
-		{"lost at the release", PostgreSQL, map[string]error{release: gone, "rollback": gone}, ErrLost},
-		{"lost at the setting", PostgreSQL, map[string]error{set: gone, "rollback": gone}, ErrLost},
-		{"no savepoint", MySQL, map[string]error{release: &numberError{1305, "SAVEPOINT does not exist"}}, ErrEnded},
-		{"shutdown", MySQL, map[string]error{release: &numberError{1053, "shutdown"}, "rollback": gone}, ErrLost},
+		{"lost at the release", PostgreSQL, map[string]error{release: gone, "rollback": gone}, ErrConnectionLost},
+		{"lost at the setting", PostgreSQL, map[string]error{set: gone, "rollback": gone}, ErrConnectionLost},
+		{"no savepoint", MySQL, map[string]error{release: &numberError{1305, "SAVEPOINT does not exist"}}, ErrTxEnded},
+		{"shutdown", MySQL, map[string]error{release: &numberError{1053, "shutdown"}, "rollback": gone}, ErrConnectionLost},
 	} {
 		s := newScript()
 		s.errs = c.errs
@@ -91,19 +91,19 @@ func TestTransactionCheckFails(t *testing.T) {
 		if err == nil || slices.Contains(s.steps(), "commit") {
 			t.Errorf("%v, %s: %v %q", c.dialect, c.name, err, s.steps())
 		}
-		for _, kind := range []error{ErrEnded, ErrLost} {
+		for _, kind := range []error{ErrTxEnded, ErrConnectionLost} {
 			if errors.Is(err, kind) != (kind == c.want) {
 				t.Errorf("%v, %s: %v", c.dialect, c.name, err)
 			}
 		}
-		if errors.Is(err, fence.ErrAmbiguous) != (c.want == ErrEnded) {
+		if errors.Is(err, fence.ErrOutcomeUnknown) != (c.want == ErrTxEnded) {
 			t.Errorf("%v, %s: %v", c.dialect, c.name, err)
 		}
 	}
 	for code, ended := range map[codeError]bool{1: true, 5: false, 517: false, 1034: false} {
 		s := newScript()
 		s.errs["exec 5"] = code // SQLite claims first
-		if err := s.open(t, SQLite).Guard(t.Context(), "s", 6, insert); err == nil || errors.Is(err, ErrEnded) != ended {
+		if err := s.open(t, SQLite).Guard(t.Context(), "s", 6, insert); err == nil || errors.Is(err, ErrTxEnded) != ended {
 			t.Errorf("SQLite, code %d: %v", code, err)
 		}
 	}

@@ -9,15 +9,15 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/fence"
 )
 
-// ErrLost is matched when the connection to the database was lost before the
+// ErrConnectionLost is matched when the connection to the database was lost before the
 // commit was asked for. Nothing is committed.
-var ErrLost = errors.New("connection lost before the commit")
+var ErrConnectionLost = errors.New("connection lost before the commit")
 
-// ErrEnded is matched when the guarded work has ended the transaction, or has let
-// it be ended and gone on. fence.ErrAmbiguous matches too: what the work wrote may
+// ErrTxEnded is matched when the guarded work has ended the transaction, or has let
+// it be ended and gone on. fence.ErrOutcomeUnknown matches too: what the work wrote may
 // be committed, and it was not fenced to the end. The work must be mended; to try
 // it again helps nobody. See [WithTransactionCheck].
-var ErrEnded = errors.New("the guarded work ended its transaction")
+var ErrTxEnded = errors.New("the guarded work ended its transaction")
 
 // failed says what err, met before any commit, means: nothing is committed.
 func (f *Fence) failed(ctx context.Context, what string, err error) error {
@@ -48,7 +48,7 @@ func (f *Fence) abandon(ctx context.Context, tx *sql.Tx, what string, err error)
 		return ended(what, err)
 	case f.dialect == SQLite: // has no connection to lose
 	default:
-		return fmt.Errorf("sqlfence: %s: %w: %w", what, ErrLost, err)
+		return fmt.Errorf("sqlfence: %s: %w: %w", what, ErrConnectionLost, err)
 	}
 	return f.failed(ctx, what, err)
 }
@@ -56,7 +56,7 @@ func (f *Fence) abandon(ctx context.Context, tx *sql.Tx, what string, err error)
 // ended says that the transaction was over before it should be, and that this
 // showed in err.
 func ended(what string, err error) error {
-	return fmt.Errorf("sqlfence: %s: %w: %w: %w", what, ErrEnded, fence.ErrAmbiguous, err)
+	return fmt.Errorf("sqlfence: %s: %w: %w: %w", what, ErrTxEnded, fence.ErrOutcomeUnknown, err)
 }
 
 // committed says what err, the answer to a commit or to a statement that is its
@@ -67,7 +67,7 @@ func (f *Fence) committed(ctx context.Context, what string, err error) error {
 	case err == nil:
 		return nil
 	case f.dialect.judge(err) == unclear:
-		return fmt.Errorf("sqlfence: %s: %w: %w", what, fence.ErrAmbiguous, because(ctx, err))
+		return fmt.Errorf("sqlfence: %s: %w: %w", what, fence.ErrOutcomeUnknown, because(ctx, err))
 	}
 	return f.failed(ctx, what, err)
 }

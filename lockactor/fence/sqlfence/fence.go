@@ -32,7 +32,7 @@ func WithTxOptions(o sql.TxOptions) Option { return func(f *Fence) { f.tx = o } 
 
 // WithTransactionCheck has [Fence.Guard] make sure, before it commits, that the
 // transaction is still the one in which the token was checked, and give
-// [ErrEnded] if it is not. It finds work that says COMMIT or ROLLBACK by itself, a
+// [ErrTxEnded] if it is not. It finds work that says COMMIT or ROLLBACK by itself, a
 // statement that commits on its own, and work that has gone on after an error
 // at which the database had ended the transaction. What such work has committed
 // cannot be taken back; so this is for finding faults, in tests above all.
@@ -106,14 +106,14 @@ func (f *Fence) createOnce(ctx context.Context, schema []string) error {
 //
 //   - fence.ErrConflict: a serialisation failure, a deadlock or a lock that was
 //     not to be had in time. Nothing is committed; call Guard again.
-//   - [ErrLost]: the connection was lost before the commit. Nothing is committed.
-//   - fence.ErrAmbiguous: the answer to the commit was lost. All of it is
+//   - [ErrConnectionLost]: the connection was lost before the commit. Nothing is committed.
+//   - fence.ErrOutcomeUnknown: the answer to the commit was lost. All of it is
 //     committed or nothing; look.
-//   - [ErrEnded]: work has ended the transaction itself.
+//   - [ErrTxEnded]: work has ended the transaction itself.
 //
 // In each case the driver's own error is in the chain.
 func (f *Fence) Guard(ctx context.Context, scope string, token lease.Token, work func(tx *sql.Tx) error) error {
-	if err := fence.CheckOwner(scope, token); err != nil {
+	if err := fence.ValidateWrite(scope, token); err != nil {
 		return err
 	}
 	known, err := f.attempt(ctx, scope, token, work)
@@ -150,7 +150,7 @@ func (f *Fence) attempt(ctx context.Context, scope string, token lease.Token, wo
 	case err != nil:
 		return false, f.abandon(ctx, tx, "lock the scope", err)
 	case token < accepted:
-		return true, &fence.StaleError{Scope: scope, Refused: token, Accepted: accepted}
+		return true, &fence.StaleError{Scope: scope, Token: token, Accepted: accepted}
 	}
 	if token > accepted || touch {
 		if _, err := tx.ExecContext(ctx, f.say.raise, int64(token), []byte(scope)); err != nil {
@@ -212,7 +212,7 @@ func (f *Fence) lock(ctx context.Context, tx *sql.Tx, scope string) (accepted le
 
 // Accepted gives the highest token accepted in scope, zero if none.
 func (f *Fence) Accepted(ctx context.Context, scope string) (accepted lease.Token, err error) {
-	if err := fence.CheckName(scope); err != nil {
+	if err := fence.ValidateName(scope); err != nil {
 		return 0, err
 	}
 	err = f.db.QueryRowContext(ctx, f.say.accepted, []byte(scope)).Scan((*int64)(&accepted))

@@ -83,7 +83,7 @@ func TestF1_StaleErrorTells(t *testing.T) {
 	s := newScript()
 	err := s.open(t, PostgreSQL).Guard(t.Context(), "exports/daily", 4, insert)
 	var stale *fence.StaleError
-	if want := (fence.StaleError{Scope: "exports/daily", Refused: 4, Accepted: 5}); !errors.As(err, &stale) || *stale != want {
+	if want := (fence.StaleError{Scope: "exports/daily", Token: 4, Accepted: 5}); !errors.As(err, &stale) || *stale != want {
 		t.Errorf("%v", err)
 	}
 }
@@ -103,27 +103,27 @@ func TestErrorsAreWhatTheyAre(t *testing.T) {
 		{"lock timeout while raising", PostgreSQL, map[string]error{"exec 1": stateError("55P03")}, fence.ErrConflict},
 		{"constraint in the work", PostgreSQL, map[string]error{"exec 2": stateError("23505")}, nil},
 		{"the end of a file in the work", PostgreSQL, map[string]error{"exec 2": gone}, nil},
-		{"connection lost in the work", PostgreSQL, map[string]error{"exec 2": gone, "rollback": gone}, ErrLost},
-		{"connection lost at the lock", MySQL, map[string]error{"query 1": gone, "rollback": gone}, ErrLost},
+		{"connection lost in the work", PostgreSQL, map[string]error{"exec 2": gone, "rollback": gone}, ErrConnectionLost},
+		{"connection lost at the lock", MySQL, map[string]error{"query 1": gone, "rollback": gone}, ErrConnectionLost},
 		{"serialisation failure at the commit", PostgreSQL, map[string]error{"commit": stateError("40001")}, fence.ErrConflict},
 		{"constraint at the commit", PostgreSQL, map[string]error{"commit": stateError("23503")}, nil},
-		{"shutdown at the commit", PostgreSQL, map[string]error{"commit": stateError("57P01")}, fence.ErrAmbiguous},
-		{"connection exception at the commit", PostgreSQL, map[string]error{"commit": stateError("08006")}, fence.ErrAmbiguous},
-		{"completion unknown", PostgreSQL, map[string]error{"commit": stateError("40003")}, fence.ErrAmbiguous},
-		{"connection lost at the commit", PostgreSQL, map[string]error{"commit": gone}, fence.ErrAmbiguous},
-		{"context ended at the commit", PostgreSQL, map[string]error{"commit": context.DeadlineExceeded}, fence.ErrAmbiguous},
+		{"shutdown at the commit", PostgreSQL, map[string]error{"commit": stateError("57P01")}, fence.ErrOutcomeUnknown},
+		{"connection exception at the commit", PostgreSQL, map[string]error{"commit": stateError("08006")}, fence.ErrOutcomeUnknown},
+		{"completion unknown", PostgreSQL, map[string]error{"commit": stateError("40003")}, fence.ErrOutcomeUnknown},
+		{"connection lost at the commit", PostgreSQL, map[string]error{"commit": gone}, fence.ErrOutcomeUnknown},
+		{"context ended at the commit", PostgreSQL, map[string]error{"commit": context.DeadlineExceeded}, fence.ErrOutcomeUnknown},
 		{"deadlock", MySQL, map[string]error{"exec 2": &numberError{1213, "Deadlock"}}, fence.ErrConflict},
 		{"wrapped deadlock", MySQL, map[string]error{"exec 2": fmt.Errorf("work: %w", errors.Join(gone, &numberError{1213, "Deadlock"}))}, fence.ErrConflict},
 		{"lock wait timeout", MySQL, map[string]error{"query 1": &numberError{1205, "Lock wait timeout"}}, fence.ErrConflict},
 		{"duplicate", MySQL, map[string]error{"exec 2": &numberError{1062, "Duplicate"}}, nil},
 		{"read only at the commit", MySQL, map[string]error{"commit": &numberError{1290, "read only"}}, nil},
-		{"killed at the commit", MySQL, map[string]error{"commit": &numberError{1927, "Connection was killed"}}, fence.ErrAmbiguous},
-		{"lost at the commit", MySQL, map[string]error{"commit": gone}, fence.ErrAmbiguous},
+		{"killed at the commit", MySQL, map[string]error{"commit": &numberError{1927, "Connection was killed"}}, fence.ErrOutcomeUnknown},
+		{"lost at the commit", MySQL, map[string]error{"commit": gone}, fence.ErrOutcomeUnknown},
 		{"busy", SQLite, map[string]error{"exec 1": codeError(5)}, fence.ErrConflict},
 		{"busy snapshot", SQLite, map[string]error{"exec 3": codeError(517)}, fence.ErrConflict},
 		{"busy at the commit", SQLite, map[string]error{"commit": codeError(5)}, fence.ErrConflict},
 		{"full at the commit", SQLite, map[string]error{"commit": codeError(13), "rollback": gone}, nil},
-		{"I/O error at the commit", SQLite, map[string]error{"commit": codeError(1034)}, fence.ErrAmbiguous},
+		{"I/O error at the commit", SQLite, map[string]error{"commit": codeError(1034)}, fence.ErrOutcomeUnknown},
 	} {
 		s := newScript()
 		s.errs = c.errs
@@ -132,7 +132,7 @@ func TestErrorsAreWhatTheyAre(t *testing.T) {
 			t.Errorf("%s: success", c.name)
 			continue
 		}
-		for _, kind := range []error{fence.ErrConflict, fence.ErrAmbiguous, ErrLost, fence.ErrStale} {
+		for _, kind := range []error{fence.ErrConflict, fence.ErrOutcomeUnknown, ErrConnectionLost, fence.ErrStale} {
 			if errors.Is(err, kind) != (kind == c.want) {
 				t.Errorf("%s: %v", c.name, err)
 			}
@@ -176,7 +176,7 @@ func TestContextEndsDuringWork(t *testing.T) {
 	s := newScript()
 	ctx, cancel := context.WithCancel(t.Context())
 	err := s.open(t, PostgreSQL).Guard(ctx, "s", 6, func(*sql.Tx) error { cancel(); return nil })
-	if !errors.Is(err, context.Canceled) || errors.Is(err, fence.ErrAmbiguous) || slices.Contains(s.steps(), "commit") {
+	if !errors.Is(err, context.Canceled) || errors.Is(err, fence.ErrOutcomeUnknown) || slices.Contains(s.steps(), "commit") {
 		t.Errorf("%v %q", err, s.steps())
 	}
 }
@@ -199,7 +199,7 @@ func TestContextEndsDuringAStatement(t *testing.T) {
 		if !errors.Is(err, context.Canceled) || !errors.Is(err, cancelled) {
 			t.Errorf("%s: %v", name, err)
 		}
-		for _, kind := range []error{ErrLost, ErrEnded, fence.ErrAmbiguous, fence.ErrConflict} {
+		for _, kind := range []error{ErrConnectionLost, ErrTxEnded, fence.ErrOutcomeUnknown, fence.ErrConflict} {
 			if errors.Is(err, kind) {
 				t.Errorf("%s: %v", name, err)
 			}
@@ -210,7 +210,7 @@ func TestContextEndsDuringAStatement(t *testing.T) {
 	s.errs["commit"] = errors.New("timeout")
 	s.atCommit = cancel
 	err := s.open(t, PostgreSQL).Guard(ctx, "s", 6, insert)
-	if !errors.Is(err, fence.ErrAmbiguous) || !errors.Is(err, context.Canceled) {
+	if !errors.Is(err, fence.ErrOutcomeUnknown) || !errors.Is(err, context.Canceled) {
 		t.Errorf("commit: %v", err)
 	}
 }

@@ -51,7 +51,7 @@ var errNullFence = errors.New("its fence column is NULL; it must be 0 before the
 // in the DSN of the usual driver), or writing the same again looks like a write
 // refused.
 func (f *Fence) WriteRow(ctx context.Context, w RowWrite) error {
-	if err := fence.CheckOwner(w.Scope, w.Token); err != nil {
+	if err := fence.ValidateWrite(w.Scope, w.Token); err != nil {
 		return err
 	}
 	if err := ctx.Err(); err != nil {
@@ -79,7 +79,7 @@ func (f *Fence) WriteRow(ctx context.Context, w RowWrite) error {
 	case !column.Valid:
 		return fmt.Errorf("sqlfence: the row of scope %q: %w", w.Scope, errNullFence)
 	case accepted > w.Token:
-		return &fence.StaleError{Scope: w.Scope, Refused: w.Token, Accepted: accepted}
+		return &fence.StaleError{Scope: w.Scope, Token: w.Token, Accepted: accepted}
 	}
 	return fmt.Errorf("sqlfence: scope %q: the row was not written, and its fence is %d now: %w",
 		w.Scope, accepted, fence.ErrConflict)

@@ -32,7 +32,7 @@ func (s Store) CreateSchema(ctx context.Context) error {
 // Write stores value under key unless token is stale (F1). Errors are those of
 // [Fence.Guard].
 func (s Store) Write(ctx context.Context, scope, key, value string, token lease.Token) error {
-	if err := fence.CheckName(key); err != nil {
+	if err := fence.ValidateName(key); err != nil {
 		return err
 	}
 	return s.Guard(ctx, scope, token, func(tx *sql.Tx) error {
@@ -43,7 +43,7 @@ func (s Store) Write(ctx context.Context, scope, key, value string, token lease.
 
 // Read gives the last accepted value of key in scope (F2).
 func (s Store) Read(ctx context.Context, scope, key string) (value string, ok bool, err error) {
-	if err := errors.Join(fence.CheckName(scope), fence.CheckName(key)); err != nil {
+	if err := errors.Join(fence.ValidateName(scope), fence.ValidateName(key)); err != nil {
 		return "", false, err
 	}
 	var bytes []byte

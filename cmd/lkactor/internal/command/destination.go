@@ -77,10 +77,10 @@ func destinationError(ctx context.Context, dest string, err error) error {
 	switch {
 	case isStale:
 		return exitf(ExitLost, "%s: stale token %d: a later holder of %q has published with token %d",
-			dest, stale.Refused, stale.Scope, stale.Accepted)
+			dest, stale.Token, stale.Scope, stale.Accepted)
 	case response.StatusCode == http.StatusForbidden: // even if ambiguous, since a retry cannot help
 		return exitf(ExitForbidden, "%w\nCheck the AWS credentials and the bucket's policy.", err)
-	case errors.Is(err, fence.ErrAmbiguous):
+	case errors.Is(err, fence.ErrOutcomeUnknown):
 		return exitf(ExitUnavailable, "%w\nReaders see either the old or the new version. Publish again.", err)
 	case ctx.Err() != nil:
 		return exitf(ExitInterrupted, "%s: interrupted; the current version is unchanged", dest)
