@@ -8,6 +8,7 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
+// Errors of all stores. Test for them with errors.Is.
 var (
 	// ErrStale means that the store has accepted a higher token (F1). The caller must stop and not
 	// retry. The error is a *[StaleError], which has both tokens.
@@ -20,8 +21,8 @@ var (
 	// races. Nothing was written, and a retry may succeed.
 	ErrConflict = errors.New("fence: conflict with another writer")
 
-	// ErrOutcomeUnknown means that the write may have been applied or may still be in flight, so a read
-	// alone cannot reveal the outcome. Retry it if it is idempotent (P4); otherwise see
+	// ErrOutcomeUnknown means that the write may have been applied or may still be in flight, so a
+	// read alone cannot reveal the outcome. Retry it if it is idempotent (P4); otherwise see
 	// docs/FENCING.md.
 	ErrOutcomeUnknown = errors.New("fence: the outcome of the write is unknown")
 )
@@ -29,16 +30,16 @@ var (
 // A StaleError reports a write that was rejected for its token. It matches [ErrStale].
 type StaleError struct {
 	Scope    string
-	Token    lease.Token // the token of the write
-	Accepted lease.Token // the highest token accepted in the scope; higher
+	Token    lease.Token // the token of the rejected write
+	Accepted lease.Token // the highest token accepted in the scope
 }
 
-// Error names the scope and both tokens.
+// Error returns a message with the scope and both tokens.
 func (e *StaleError) Error() string {
-	return fmt.Sprintf("fence: %v: scope %q has accepted %d, refused %d", ErrStale, e.Scope, e.Accepted, e.Token)
+	return fmt.Sprintf("fence: %v %d: scope %q has accepted %d", ErrStale, e.Token, e.Scope, e.Accepted)
 }
 
-// Unwrap makes the error match [ErrStale].
+// Unwrap returns [ErrStale].
 func (e *StaleError) Unwrap() error { return ErrStale }
 
 // Limits of a store's arguments.
@@ -46,32 +47,29 @@ const (
 	// MaxNameBytes is the maximum length of a scope or key. It fits the index of every supported
 	// database.
 	MaxNameBytes = 1024
-	// MaxToken is the highest token, the limit of O9.
+	// MaxToken is the highest valid token, 2^62 (O9).
 	MaxToken lease.Token = lease.MaxMagnitude
 )
 
-// ValidateName returns [ErrInvalid] unless name is non-empty, valid UTF-8 (O6, O10) and at most
-// [MaxNameBytes] long.
+// ValidateName returns an error that matches [ErrInvalid] unless name, a scope or key, is
+// non-empty, valid UTF-8 and at most [MaxNameBytes] long (O6, O10).
 func ValidateName(name string) error {
 	switch {
 	case name == "":
-		return fmt.Errorf("fence: %w: an empty name", ErrInvalid)
+		return fmt.Errorf("fence: %w: empty name", ErrInvalid)
 	case len(name) > MaxNameBytes:
-		return fmt.Errorf("fence: %w: a name of %d bytes, more than %d", ErrInvalid, len(name), MaxNameBytes)
+		return fmt.Errorf("fence: %w: name is longer than %d bytes", ErrInvalid, MaxNameBytes)
 	case !utf8.ValidString(name):
-		return fmt.Errorf("fence: %w: the name %q is not valid Unicode", ErrInvalid, name)
+		return fmt.Errorf("fence: %w: name %q is not valid UTF-8", ErrInvalid, name)
 	}
 	return nil
 }
 
-// ValidateWrite returns [ErrInvalid] unless scope is a valid name and token is between 1 and
-// [MaxToken].
+// ValidateWrite returns an error that matches [ErrInvalid] unless scope is a valid name and token
+// is between 1 and [MaxToken].
 func ValidateWrite(scope string, token lease.Token) error {
-	if err := ValidateName(scope); err != nil {
-		return err
-	}
 	if token < 1 || token > MaxToken {
-		return fmt.Errorf("fence: %w: the token %d", ErrInvalid, token)
+		return fmt.Errorf("fence: %w: token %d is out of range", ErrInvalid, token)
 	}
-	return nil
+	return ValidateName(scope)
 }

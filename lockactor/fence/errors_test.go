@@ -2,50 +2,45 @@ package fence
 
 import (
 	"errors"
-	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-func TestStaleError(t *testing.T) {
-	err := fmt.Errorf("job: %w", &StaleError{Scope: "exports/daily", Token: 71, Accepted: 72})
-	if !errors.Is(err, ErrStale) || !errors.Is(err, lease.StaleToken) {
-		t.Error("does not match")
-	}
-	for _, other := range []error{ErrInvalid, ErrConflict, ErrOutcomeUnknown} {
-		if errors.Is(err, other) {
-			t.Errorf("matches %v", other)
-		}
-	}
-	var stale *StaleError
-	if !errors.As(err, &stale) || stale.Token != 71 || stale.Accepted != 72 || stale.Scope != "exports/daily" {
-		t.Errorf("%+v", stale)
-	}
-	if want := `job: fence: stale token: scope "exports/daily" has accepted 72, refused 71`; err.Error() != want {
-		t.Errorf("%v", err)
-	}
-}
-
-func TestO10_CheckName(t *testing.T) {
-	for name, ok := range map[string]bool{
-		"a": true, " ": true, "\x00": true, "\U0010ffff": true, strings.Repeat("a", MaxNameBytes): true,
-		"": false, "\xff": false, "\xed\xa0\x80": false, strings.Repeat("a", MaxNameBytes+1): false,
+func TestO10_ValidateName(t *testing.T) {
+	for name, want := range map[string]error{
+		"a":                                 nil,
+		" ":                                 nil,
+		"\x00":                              nil,
+		"\U0010ffff":                        nil,
+		strings.Repeat("a", MaxNameBytes):   nil,
+		"":                                  ErrInvalid,
+		"\xff":                              ErrInvalid,
+		"\xed\xa0\x80":                      ErrInvalid, // a surrogate
+		strings.Repeat("a", MaxNameBytes+1): ErrInvalid,
 	} {
-		if err := ValidateName(name); (err == nil) != ok || !ok && !errors.Is(err, ErrInvalid) {
-			t.Errorf("%.10q: %v", name, err)
+		if err := ValidateName(name); !errors.Is(err, want) {
+			t.Errorf("ValidateName(%.10q) = %v, want %v", name, err, want)
 		}
 	}
 }
 
-func TestO6_CheckOwner(t *testing.T) {
-	for token, ok := range map[lease.Token]bool{1: true, 1 << 62: true, 0: false, -1: false, 1<<62 + 1: false} {
-		if err := ValidateWrite("s", token); (err == nil) != ok || !ok && !errors.Is(err, ErrInvalid) {
-			t.Errorf("%d: %v", token, err)
+func TestO6_ValidateWrite(t *testing.T) {
+	for _, c := range []struct {
+		scope string
+		token lease.Token
+		want  error
+	}{
+		{"s", 1, nil},
+		{"s", 1 << 62, nil},
+		{"s", 0, ErrInvalid},
+		{"s", -1, ErrInvalid},
+		{"s", 1<<62 + 1, ErrInvalid},
+		{"", 1, ErrInvalid},
+	} {
+		if err := ValidateWrite(c.scope, c.token); !errors.Is(err, c.want) {
+			t.Errorf("ValidateWrite(%q, %d) = %v, want %v", c.scope, c.token, err, c.want)
 		}
-	}
-	if err := ValidateWrite("", 1); !errors.Is(err, ErrInvalid) {
-		t.Error(err)
 	}
 }

@@ -7,7 +7,9 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/fence/fencetest"
 )
 
-func TestMemory(t *testing.T) {
-	var data fence.Memory
-	fencetest.Run(t, func() fence.Store { return &data })
+func TestMemoryConforms(t *testing.T) {
+	var store fence.Memory
+	if err := fencetest.TestStore(t.Context(), func() fence.Store { return &store }); err != nil {
+		t.Error(err)
+	}
 }

@@ -87,12 +87,15 @@ func (s *Source) FileName() string { return s.name }
 // a retry counts twice, but read never exceeds total.
 func (s *Source) Progress() (read, total int64) { return min(s.read.Load(), s.size), s.size }
 
-// A CopyFunc stores one file of a [Source] under name, a relative, slash-separated path.
-type CopyFunc func(ctx context.Context, name string, perm fs.FileMode, data *io.SectionReader) error
+// A copyFunc stores one file of a Source.
+type copyFunc = func(ctx context.Context, name string, perm fs.FileMode, data *io.SectionReader) error
 
-// Copy calls store for every file, from several goroutines, and returns the first error. It also
-// fails if ctx is done, or if a file's size or modification time has changed since [NewSource].
-func (s *Source) Copy(ctx context.Context, store CopyFunc) error {
+// Copy calls store for every file, from several goroutines, and returns the first error. Names are
+// relative and slash-separated. Copy also fails if ctx is done, or if a file's size or modification
+// time has changed since [NewSource].
+func (s *Source) Copy(
+	ctx context.Context, store func(ctx context.Context, name string, perm fs.FileMode, data *io.SectionReader) error,
+) error {
 	group, groupCtx := errgroup.WithContext(ctx)
 	group.SetLimit(maxParallelCopies)
 	for _, file := range s.files {
@@ -107,7 +110,7 @@ func (s *Source) Copy(ctx context.Context, store CopyFunc) error {
 	return ctx.Err()
 }
 
-func (s *Source) copyFile(ctx context.Context, file sourceFile, store CopyFunc) error {
+func (s *Source) copyFile(ctx context.Context, file sourceFile, store copyFunc) error {
 	path := s.path
 	if s.name == "" {
 		path = filepath.Join(path, filepath.FromSlash(file.name))

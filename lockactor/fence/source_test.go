@@ -51,3 +51,27 @@ func TestCopyStopsWhenCanceled(t *testing.T) {
 		}
 	}
 }
+
+func TestSourceSkipsEmptyDirectories(t *testing.T) {
+	dir := t.TempDir()
+	if err := errors.Join(
+		os.MkdirAll(filepath.Join(dir, "a", "empty"), 0o777),
+		os.WriteFile(filepath.Join(dir, "a", "data"), []byte("rows"), 0o666),
+	); err != nil {
+		t.Fatal(err)
+	}
+	src, err := fence.NewSource(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = src.Copy(t.Context(), func(_ context.Context, name string, _ fs.FileMode, data *io.SectionReader) error {
+		if name != "a/data" {
+			return fmt.Errorf("unexpected file %q", name)
+		}
+		_, err := io.ReadAll(data)
+		return err
+	})
+	if read, total := src.Progress(); read != 4 || total != 4 || err != nil {
+		t.Errorf("Copy read %d of %d bytes and returned %v, want 4 of 4", read, total, err)
+	}
+}

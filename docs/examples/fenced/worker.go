@@ -54,7 +54,7 @@ func work(ctx context.Context, s settings) error {
 	// A real job would pass l.Context(). Ignoring it has the same effect as freezing just after the
 	// last check of that context, which no job can rule out.
 	err = writeRows(ctx, db, s, l)
-	if stale := (*fence.StaleError)(nil); errors.As(err, &stale) {
+	if stale, ok := errors.AsType[*fence.StaleError](err); ok {
 		fmt.Printf("is rejected: token %d is older than token %d\n", stale.Token, stale.Accepted)
 		return nil
 	}

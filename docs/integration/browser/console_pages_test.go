@@ -28,7 +28,8 @@ func axeSource(t *testing.T) string {
 	return string(source)
 }
 
-// audit checks the current page for accessibility in both color schemes, and for its width on a phone.
+// audit checks the current page for accessibility in both color schemes, and for its width on a
+// phone.
 func (p *consoleTab) audit(name string) {
 	p.t.Helper()
 	if p.eval("typeof axe") == "undefined" {

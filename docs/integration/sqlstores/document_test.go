@@ -4,79 +4,99 @@ package sqlstores
 
 import (
 	"database/sql"
-	"errors"
+	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/docs/internal/servers"
 	"github.com/leasekeeper/lkactor/lockactor/fence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/sqlfence"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// The commands for psql in docs/FENCING.md refuse a job that is too late, and agree with Guard about who that is.
-func TestF1_CommandsOfTheDocument(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/FENCING.md")
-	if err != nil {
-		t.Fatal(err)
+// documentBlocks returns the code blocks of docs/FENCING.md that start with prefix.
+func (h *harness) documentBlocks(prefix string, want int) (blocks []string) {
+	text, err := os.ReadFile("../../FENCING.md")
+	h.check(err)
+	for _, match := range regexp.MustCompile("(?s)```\\w+\n("+prefix+".*?)```").FindAllStringSubmatch(string(text), -1) {
+		blocks = append(blocks, match[1])
 	}
-	blocks := regexp.MustCompile("(?s)```sh\n(psql.*?)```").FindAllStringSubmatch(string(text), -1)
-	if len(blocks) != 2 {
-		t.Fatalf("%d blocks of commands for psql, want one that creates the table and one that writes", len(blocks))
+	if len(blocks) != want {
+		h.Fatalf("%d code blocks start with %q, want %d", len(blocks), prefix, want)
 	}
-	create, write := blocks[0][1], blocks[1][1]
+	return blocks
+}
 
-	addr := postgres.addr(t)
-	host, port, _ := net.SplitHostPort(addr)
-	db := open(t, "pgx", servers.PostgresDSN(addr))
-	if _, err := db.Exec(`CREATE TABLE export (day date, total int); INSERT INTO export VALUES ('2026-03-01', 0)`); err != nil {
-		t.Fatal(err)
-	}
-	run := func(commands, token string) (string, error) {
-		cmd := exec.CommandContext(t.Context(), "sh", "-c", commands)
-		cmd.Env = append(os.Environ(), "PGHOST="+host, "PGPORT="+port, "PGUSER=postgres", "LKACTOR_TOKEN="+token)
-		out, err := cmd.CombinedOutput()
-		return string(out), err
-	}
-	total := func(want int) {
+// The psql commands reject a stale token, and share their tokens with Guard.
+func TestDocumentedPsqlCommands(t *testing.T) {
+	const scope = "exports/daily"
+	h := newHarness(t, postgres)
+	blocks := h.documentBlocks("psql", 2)
+	create, write := blocks[0], blocks[1]
+	host, port, _ := net.SplitHostPort(h.location)
+	run := func(script, token, wantError string) {
 		t.Helper()
-		var got int
-		if err := db.QueryRow(`SELECT total FROM export`).Scan(&got); err != nil || got != want {
-			t.Errorf("the total is %d, want %d: %v", got, want, err)
+		cmd := exec.CommandContext(h.ctx, "sh", "-c", script)
+		cmd.Env = append(os.Environ(), "PGHOST="+host, "PGPORT="+port, "PGUSER=postgres",
+			"LKACTOR_SCOPE="+scope, "LKACTOR_TOKEN="+token)
+		if out, err := cmd.CombinedOutput(); (err != nil) != (wantError != "") || !strings.Contains(string(out), wantError) {
+			t.Fatalf("token %s: got %v, want error %q:\n%s", token, err, wantError, out)
 		}
 	}
-	if out, err := run(create, ""); err != nil {
-		t.Fatalf("%v: %s", err, out)
+	wantTotal := func(want string) {
+		t.Helper()
+		if got := h.query("SELECT total FROM export"); got != want {
+			t.Errorf("the total is %s, want %s", got, want)
+		}
 	}
-	if out, err := run(write, "71"); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	total(1042)
+	h.exec(`DROP TABLE IF EXISTS lkactor_fence, export;
+		CREATE TABLE export (day date, total int); INSERT INTO export VALUES ('2026-03-01', 0)`)
 
-	f := sqlfence.New(db, sqlfence.PostgreSQL)
-	guard := func(token lease.Token) error {
-		return f.Guard(t.Context(), "exports/daily", token, func(tx *sql.Tx) error {
-			_, err := tx.Exec(`UPDATE export SET total = 7`)
-			return err
-		})
+	run(create, "", "")
+	run(write, "71", "")
+	wantTotal("1042")
+
+	h.wantError(h.fence.Guard(h.ctx, scope, 70, noop), fence.ErrStale)
+	h.check(h.fence.Guard(h.ctx, scope, 72, func(tx *sql.Tx) error {
+		_, err := tx.Exec("UPDATE export SET total = 7")
+		return err
+	}))
+	run(write, "71", `violates check constraint "lkactor_fence_token_check"`)
+	wantTotal("7")
+	run(write, "72", "")
+	wantTotal("1042")
+
+	if got := h.query(h.documentBlocks("SELECT max", 1)[0]); got != "72" {
+		t.Errorf("the highest token is %s, want 72", got)
 	}
-	if err := guard(70); !errors.Is(err, fence.ErrStale) {
-		t.Errorf("Guard with a token below that of the script: %v", err)
+}
+
+// Of many concurrent writers, the one with the highest token wins.
+func TestDocumentedSingleRowUpdate(t *testing.T) {
+	const writers = 32
+	h := newHarness(t, postgres)
+	statement := h.documentBlocks("UPDATE report", 1)[0]
+	h.exec(`DROP TABLE IF EXISTS report;
+		CREATE TABLE report (id int, body text, token bigint NOT NULL DEFAULT 0); INSERT INTO report VALUES (1)`)
+	update := func(token int) (rows int64) {
+		result, err := h.db.ExecContext(h.ctx, statement, fmt.Sprint("by ", token), token, 1)
+		if err == nil {
+			rows, err = result.RowsAffected()
+		}
+		h.wantError(err, nil)
+		return rows
 	}
-	if err := guard(72); err != nil {
-		t.Fatal(err)
+	var wg sync.WaitGroup
+	for token := writers; token > 0; token-- {
+		wg.Go(func() { update(token) })
 	}
-	out, err := run(write, "71")
-	if err == nil || !strings.Contains(out, `violates check constraint "lkactor_fence_token_check"`) {
-		t.Errorf("the script with a token below that of Guard: %v: %s", err, out)
+	wg.Wait()
+	if got, want := h.query("SELECT body FROM report"), fmt.Sprint("by ", writers); got != want {
+		t.Errorf("the row is %q, want %q", got, want)
 	}
-	total(7)
-	if out, err := run(write, "72"); err != nil {
-		t.Errorf("%v: %s", err, out)
+	if stale, equal := update(writers-1), update(writers); stale != 0 || equal != 1 {
+		t.Errorf("a stale token updated %d rows and an equal one %d, want 0 and 1", stale, equal)
 	}
-	total(1042)
 }

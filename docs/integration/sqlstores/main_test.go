@@ -7,213 +7,262 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"log"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/go-sql-driver/mysql"
+	_ "github.com/lib/pq"
+	_ "github.com/ncruces/go-sqlite3/driver"
 	_ "modernc.org/sqlite"
 
 	"github.com/leasekeeper/lkactor/docs/internal/servers"
+	"github.com/leasekeeper/lkactor/lockactor/fence"
 	"github.com/leasekeeper/lkactor/lockactor/fence/sqlfence"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// The servers are started when the first test asks for them and stopped when all
-// tests are done.
-var (
-	postgres = started{start: servers.Postgres}
-	mariadb  = started{start: servers.MariaDB}
-)
+// testTimeout stops a test that hangs.
+const testTimeout = 2 * time.Minute
+
+// running lists the servers that TestMain must stop.
+var running []*servers.Server
 
 func TestMain(m *testing.M) {
-	if os.Getenv(victimDialect) != "" {
-		os.Exit(victim())
+	if os.Getenv(childEnv) != "" {
+		runChild(os.Args[1:])
+		return
 	}
-	code := m.Run()
-	for _, s := range []*started{&postgres, &mariadb} {
-		if err := s.stop(); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			code = 1
+	_ = mysql.SetLogger(&mysql.NopLogger{}) // it would log every broken connection
+	m.Run()
+	for _, s := range running {
+		if err := s.Stop(); err != nil {
+			log.Fatal(err)
 		}
 	}
-	os.Exit(code)
 }
 
-// started is a server that is started once.
-type started struct {
-	start  func() (*servers.Server, error)
-	once   sync.Once
-	server *servers.Server
-	err    error
+// onDemand returns a function that starts a server on its first call, and returns its address.
+func onDemand(start func() (*servers.Server, error)) func() (string, error) {
+	return sync.OnceValues(func() (string, error) {
+		s, err := start()
+		if err != nil {
+			return "", err
+		}
+		running = append(running, s)
+		return s.Addr, nil
+	})
 }
 
-// addr gives the server's address; a server that cannot be had is a failure.
-func (s *started) addr(t testing.TB) string {
-	t.Helper()
-	s.once.Do(func() { s.server, s.err = s.start() })
-	if s.err != nil {
-		t.Fatal(s.err)
-	}
-	return s.server.Addr
-}
-
-func (s *started) stop() error {
-	if s.server == nil {
-		return nil
-	}
-	return s.server.Stop()
-}
-
-// database is one of the SQL databases under test.
-type database struct {
+// A backend is a database system and a driver for it.
+type backend struct {
+	name    string
 	dialect sqlfence.Dialect
 	driver  string
-	server  *started // nil if it is embedded
-	// dsn gives how to reach the database at addr, or in the directory.
-	dsn func(addr, dir string) string
-	// levels are the isolation levels it has.
-	levels []sql.IsolationLevel
-	// schema of the caller's own table, and how it is used; with bound parameters
-	// in the database's own notation.
-	schema string
-	// upsert writes a row of the caller's table: id, body, fence.
-	upsert string
-	// update writes a row that carries its own fence column: body, fence, id, fence.
-	update string
-	// fenceOf gives the fence column of the row id, body its body.
-	fenceOf, body string
+	server  func() (addr string, err error) // nil for SQLite
+	dsn     func(addrOrFile string) string
+	levels  []sql.IsolationLevel // to test in addition to the default
 }
 
-const sqlitePragmas = "?_pragma=journal_mode(WAL)&_pragma=busy_timeout(30000)&_pragma=synchronous(FULL)"
-
-var databases = []*database{
-	{
-		dialect: sqlfence.PostgreSQL, driver: "pgx", server: &postgres,
-		dsn:    func(addr, _ string) string { return servers.PostgresDSN(addr) },
-		levels: []sql.IsolationLevel{sql.LevelReadCommitted, sql.LevelRepeatableRead, sql.LevelSerializable},
-		schema: `CREATE TABLE %s (id varchar(100) PRIMARY KEY, body text NOT NULL, fence bigint NOT NULL)`,
-		upsert: `INSERT INTO %s (id, body, fence) VALUES ($1, $2, $3)
-			ON CONFLICT (id) DO UPDATE SET body = excluded.body, fence = excluded.fence`,
-		update:  `UPDATE %s SET body = $1, fence = $2 WHERE id = $3 AND fence <= $4`,
-		fenceOf: `SELECT fence FROM %s WHERE id = $1`,
-		body:    `SELECT body FROM %s WHERE id = $1`,
-	},
-	{
-		dialect: sqlfence.MySQL, driver: "mysql", server: &mariadb,
-		dsn: func(addr, _ string) string { return servers.MariaDSN(addr, "test") },
-		levels: []sql.IsolationLevel{sql.LevelReadUncommitted, sql.LevelReadCommitted,
-			sql.LevelRepeatableRead, sql.LevelSerializable},
-		schema: `CREATE TABLE %s (id varchar(100) PRIMARY KEY, body text NOT NULL, fence bigint NOT NULL)`,
-		upsert: `INSERT INTO %s (id, body, fence) VALUES (?, ?, ?)
-			ON DUPLICATE KEY UPDATE body = VALUES(body), fence = VALUES(fence)`,
-		update:  `UPDATE %s SET body = ?, fence = ? WHERE id = ? AND fence <= ?`,
-		fenceOf: `SELECT fence FROM %s WHERE id = ?`,
-		body:    `SELECT body FROM %s WHERE id = ?`,
-	},
-	{
-		dialect: sqlfence.SQLite, driver: "sqlite",
-		dsn:    func(_, dir string) string { return filepath.Join(dir, "data.db") + sqlitePragmas },
-		levels: []sql.IsolationLevel{sql.LevelDefault},
-		schema: `CREATE TABLE %s (id TEXT PRIMARY KEY, body TEXT NOT NULL, fence INTEGER NOT NULL)`,
-		upsert: `INSERT INTO %s (id, body, fence) VALUES (?, ?, ?)
-			ON CONFLICT (id) DO UPDATE SET body = excluded.body, fence = excluded.fence`,
-		update:  `UPDATE %s SET body = ?, fence = ? WHERE id = ? AND fence <= ?`,
-		fenceOf: `SELECT fence FROM %s WHERE id = ?`,
-		body:    `SELECT body FROM %s WHERE id = ?`,
-	},
-}
-
-// where gives how to reach the database; an embedded one is new for each test.
-func (d *database) where(t testing.TB) string {
-	t.Helper()
-	if d.server == nil {
-		return d.dsn("", t.TempDir())
+var (
+	postgres = backend{
+		"PostgreSQL", sqlfence.PostgreSQL, "pgx", onDemand(servers.Postgres), servers.PostgresDSN,
+		[]sql.IsolationLevel{sql.LevelRepeatableRead, sql.LevelSerializable},
 	}
-	addr := d.server.addr(t)
-	if d.dialect == sqlfence.MySQL {
-		db := open(t, d.driver, servers.MariaDSN(addr, ""))
-		if _, err := db.Exec("CREATE DATABASE IF NOT EXISTS test"); err != nil {
-			t.Fatal(err)
+	mariadb = backend{
+		"MariaDB", sqlfence.MySQL, "mysql", onDemand(servers.MariaDB), servers.MariaDSN,
+		[]sql.IsolationLevel{sql.LevelReadUncommitted, sql.LevelReadCommitted, sql.LevelSerializable},
+	}
+	sqlite = backend{"SQLite", sqlfence.SQLite, "sqlite", nil, sqliteDSN("WAL"), nil}
+
+	serverBackends = []backend{postgres, mariadb}
+	mainBackends   = []backend{postgres, mariadb, sqlite}
+	// allBackends adds drivers with other error types, and SQLite with a rollback journal.
+	allBackends = []backend{
+		postgres, mariadb, sqlite,
+		{"PostgreSQL-pq", sqlfence.PostgreSQL, "postgres", postgres.server, servers.PostgresDSN, nil},
+		{"SQLite-ncruces", sqlfence.SQLite, "sqlite3", nil, sqliteDSN("WAL"), nil},
+		{"SQLite-journal", sqlfence.SQLite, "sqlite", nil, sqliteDSN("DELETE"), nil},
+	}
+)
+
+func sqliteDSN(journalMode string) func(file string) string {
+	return func(file string) string {
+		return "file:" + file + "?_pragma=busy_timeout(30000)&_pragma=synchronous(FULL)" +
+			"&_pragma=journal_mode(" + journalMode + ")"
+	}
+}
+
+// A harness is a Fence and a table that it protects. The name of the table is also the scope.
+type harness struct {
+	testing.TB
+	backend
+	ctx      context.Context
+	location string // the server's address or the SQLite file
+	options  []sqlfence.Option
+	db       *sql.DB
+	fence    *sqlfence.Fence
+	table    string
+}
+
+var tableCount atomic.Int64
+
+func newHarness(t testing.TB, b backend, options ...sqlfence.Option) *harness {
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	t.Cleanup(cancel)
+	h := &harness{TB: t, backend: b, ctx: ctx, options: options, table: fmt.Sprint("export_", tableCount.Add(1))}
+	location := filepath.Join(t.TempDir(), "data.db")
+	if b.server != nil {
+		var err error
+		location, err = b.server()
+		h.check(err)
+	}
+	h = h.connect(location)
+	h.check(sqlfence.NewStore(h.db, b.dialect).CreateSchema(ctx))
+	h.exec("CREATE TABLE " + h.table + " (id varchar(100) PRIMARY KEY, body text NOT NULL)")
+	return h
+}
+
+// connect returns a harness for the same table with its own connections to location.
+func (h *harness) connect(location string) *harness {
+	c := *h
+	db, err := sql.Open(h.driver, h.dsn(location))
+	h.check(err)
+	db.SetMaxIdleConns(20)
+	h.Cleanup(func() { db.Close() })
+	c.location, c.db, c.fence = location, db, sqlfence.New(db, h.dialect, h.options...)
+	return &c
+}
+
+func forEach(t *testing.T, backends []backend, test func(*harness), options ...sqlfence.Option) {
+	for _, b := range backends {
+		t.Run(b.name, func(t *testing.T) { test(newHarness(t, b, options...)) })
+	}
+}
+
+// forEachLevel is like forEach, but runs the test at every isolation level.
+func forEachLevel(t *testing.T, backends []backend, test func(*harness)) {
+	for _, b := range backends {
+		for _, level := range append(b.levels, sql.LevelDefault) {
+			t.Run(b.name+"/"+level.String(), func(t *testing.T) { test(newHarness(t, b, sqlfence.WithIsolation(level))) })
 		}
 	}
-	return d.dsn(addr, "")
 }
 
-// open opens a database for the time of the test.
-func open(t testing.TB, driver, dsn string) *sql.DB {
-	t.Helper()
-	db, err := sql.Open(driver, dsn)
+func (h *harness) check(err error) {
+	h.Helper()
 	if err != nil {
-		t.Fatal(err)
-	}
-	db.SetMaxOpenConns(20)
-	db.SetMaxIdleConns(20)
-	t.Cleanup(func() { db.Close() })
-	return db
-}
-
-// each runs the test on every database, with the tables of package sqlfence in
-// it.
-func each(t *testing.T, test func(t *testing.T, d *database, dsn string)) {
-	for _, d := range databases {
-		t.Run(d.dialect.String(), func(t *testing.T) {
-			dsn := d.where(t)
-			if err := sqlfence.NewStore(open(t, d.driver, dsn), d.dialect).CreateSchema(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-			test(t, d, dsn)
-		})
+		h.Fatal(err)
 	}
 }
 
-var tables = struct {
-	sync.Mutex
-	n int
-}{}
-
-// table makes a table of the caller's own and gives its name; scopes are named
-// like it, so that tests do not meet.
-func (d *database) table(t testing.TB, db *sql.DB) string {
-	t.Helper()
-	tables.Lock()
-	tables.n++
-	name := fmt.Sprintf("export_%d_%d", os.Getpid(), tables.n)
-	tables.Unlock()
-	if _, err := db.Exec(fmt.Sprintf(d.schema, name)); err != nil {
-		t.Fatal(err)
-	}
-	return name
-}
-
-// want wants an error, nil for none.
-func want(t testing.TB, what string, got, want error) {
-	t.Helper()
+func (h *harness) wantError(got, want error) {
+	h.Helper()
 	if !errors.Is(got, want) {
-		t.Errorf("%s: %v, want %v", what, got, want)
+		h.Errorf("got error %v, want %v", got, want)
 	}
 }
 
-// text asks for one string.
-func text(t testing.TB, db *sql.DB, query string, args ...any) string {
-	t.Helper()
-	var s string
-	err := db.QueryRow(query, args...).Scan(&s)
-	if errors.Is(err, sql.ErrNoRows) {
-		return ""
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return s
+func (h *harness) exec(statement string) {
+	h.Helper()
+	_, err := h.db.ExecContext(h.ctx, statement)
+	h.check(err)
 }
 
-// within gives a context that keeps a hanging test from hanging for good.
-func within(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	t.Cleanup(cancel)
-	return ctx
+// query returns the single value that a query selects, or "" if there is no row.
+func (h *harness) query(query string) (value string) {
+	h.Helper()
+	if err := h.db.QueryRowContext(h.ctx, query).Scan(&value); !errors.Is(err, sql.ErrNoRows) {
+		h.check(err)
+	}
+	return value
 }
 
-func leaseToken(n int64) lease.Token { return lease.Token(n) }
+// A callback is the function that Guard calls.
+type callback = func(*sql.Tx) error
+
+func noop(*sql.Tx) error { return nil }
+
+func (h *harness) guard(token lease.Token, fn callback) error {
+	return h.fence.Guard(h.ctx, h.table, token, fn)
+}
+
+// guardAsync calls guard in a goroutine and retries conflicts.
+func (h *harness) guardAsync(token lease.Token, fn callback) <-chan error {
+	result := make(chan error, 1)
+	go func() {
+		err := h.guard(token, fn)
+		for errors.Is(err, fence.ErrConflict) {
+			err = h.guard(token, fn)
+		}
+		result <- err
+	}()
+	return result
+}
+
+// put returns a callback that inserts or updates a row.
+func (h *harness) put(id, body string) callback {
+	onConflict := "ON CONFLICT (id) DO UPDATE SET body = excluded.body"
+	if h.dialect == sqlfence.MySQL {
+		onConflict = "ON DUPLICATE KEY UPDATE body = VALUES(body)"
+	}
+	return func(tx *sql.Tx) error {
+		_, err := tx.Exec(h.bind("INSERT INTO "+h.table+" VALUES (?, ?) "+onConflict), id, body)
+		return err
+	}
+}
+
+// get returns a callback that reads the row "1".
+func (h *harness) get(body *string) callback {
+	return func(tx *sql.Tx) error {
+		return tx.QueryRow("SELECT body FROM " + h.table + " WHERE id = '1'").Scan(body)
+	}
+}
+
+// bind converts the two placeholders of a statement to the dialect's syntax.
+func (h *harness) bind(statement string) string {
+	if h.dialect == sqlfence.PostgreSQL {
+		return strings.Replace(strings.Replace(statement, "?", "$1", 1), "?", "$2", 1)
+	}
+	return statement
+}
+
+// wantRow checks the body of a row, where "" stands for a missing row.
+func (h *harness) wantRow(id, want string) {
+	h.Helper()
+	if got := h.query("SELECT body FROM " + h.table + " WHERE id = '" + id + "'"); got != want {
+		h.Errorf("row %s is %q, want %q", id, got, want)
+	}
+}
+
+func (h *harness) wantToken(want lease.Token) {
+	h.Helper()
+	if got, err := h.fence.Accepted(h.ctx, h.table); got != want || err != nil {
+		h.Errorf("Accepted = %d, %v; want %d", got, err, want)
+	}
+}
+
+// awaitWaiter is called from a callback, and waits until another transaction is waiting for a lock.
+// SQLite does not report that, so there it waits only until a second connection is in use.
+func (h *harness) awaitWaiter() {
+	h.Helper()
+	waiting := func() bool {
+		switch h.dialect {
+		case sqlfence.PostgreSQL:
+			return h.query("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'") != "0"
+		case sqlfence.MySQL:
+			return h.query(`SELECT variable_value FROM information_schema.global_status
+				WHERE variable_name = 'INNODB_ROW_LOCK_CURRENT_WAITS'`) != "0"
+		}
+		return h.db.Stats().InUse > 1
+	}
+	for !waiting() {
+		h.check(h.ctx.Err())
+		time.Sleep(time.Millisecond)
+	}
+}

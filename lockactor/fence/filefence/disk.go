@@ -112,8 +112,8 @@ func replace(d disk, path, temp string, data []byte) error {
 
 // Bounds of the polling interval for a lock file. A blocking flock could not be canceled.
 const (
-	minPause = time.Millisecond
-	maxPause = 20 * time.Millisecond
+	minPollInterval = time.Millisecond
+	maxPollInterval = 20 * time.Millisecond
 )
 
 // lockTimeout limits the wait for a lock file. A holder needs it only for a few renames and syncs,
@@ -127,7 +127,7 @@ type lockFile struct{ *os.File }
 // fence.ErrConflict after lockTimeout.
 func lock(ctx context.Context, path string) (lockFile, error) {
 	deadline := time.Now().Add(lockTimeout)
-	for wait := minPause; ; wait = min(2*wait, maxPause) {
+	for wait := minPollInterval; ; wait = min(2*wait, maxPollInterval) {
 		l, ok, err := tryLock(path)
 		if ok || err != nil {
 			return l, err
@@ -136,11 +136,9 @@ func lock(ctx context.Context, path string) (lockFile, error) {
 			return lockFile{}, fmt.Errorf("%w: %s is still locked after %v; resume or kill the process that holds it "+
 				"(see lslocks or lsof), and try again", fence.ErrConflict, path, lockTimeout)
 		}
-		timer := time.NewTimer(wait)
 		select {
-		case <-timer.C:
+		case <-time.After(wait):
 		case <-ctx.Done():
-			timer.Stop()
 			return lockFile{}, ctx.Err()
 		}
 	}

@@ -3,100 +3,67 @@ package filefence
 import (
 	"errors"
 	"os"
-	"path/filepath"
-	"strings"
-	"sync/atomic"
 )
 
-// mortal is a disk that simulates a crash: from a given step on, every operation fails.
-type mortal struct {
-	posix
-	left atomic.Int64 // steps to live
-	die  func()       // called at the step, nil to only fail
-	step string       // the one it died at
+// An unsyncedDisk skips fsync, which is slow and matters only after a power failure. The tests in
+// power_test.go check the calls of sync against a model instead.
+type unsyncedDisk struct{ posix }
+
+func (unsyncedDisk) sync(*os.File) error   { return nil }
+func (unsyncedDisk) syncPath(string) error { return nil }
+
+var errInjected = errors.New("injected failure")
+
+// A faultyDisk calls before ahead of each operation, and fails the operation if before does.
+type faultyDisk struct {
+	unsyncedDisk
+	before func(op, path string) error
 }
 
-var errDead = errors.New("dead")
-
-func newMortal(steps int, die func()) *mortal {
-	m := &mortal{die: die}
-	m.left.Store(int64(steps))
-	return m
-}
-
-func (m *mortal) live(step, path string) error {
-	left := m.left.Add(-1)
-	if left >= 0 {
-		return nil
-	}
-	if left == -1 {
-		m.step = step + " " + short(path)
-		if m.die != nil {
-			m.die()
+// failOn returns a disk that fails one kind of operation on one path.
+func failOn(op, path string) faultyDisk {
+	return faultyDisk{before: func(gotOp, gotPath string) error {
+		if gotOp == op && gotPath == path {
+			return errInjected
 		}
-	}
-	return errDead
+		return nil
+	}}
 }
 
-func (m *mortal) mkdir(path string) error {
-	return first(m.live("mkdir", path), func() error { return m.posix.mkdir(path) })
+// crashAt returns a disk that calls crash instead of running any operation from step on.
+func crashAt(step int, crash func() error) faultyDisk {
+	return faultyDisk{before: func(string, string) error {
+		if step--; step < 0 {
+			return crash()
+		}
+		return nil
+	}}
 }
 
-func (m *mortal) create(path string) (*os.File, error) {
-	if err := m.live("create", path); err != nil {
-		return nil, err
-	}
-	return m.posix.create(path)
-}
-
-func (m *mortal) sync(f *os.File) error {
-	return first(m.live("sync", f.Name()), func() error { return m.posix.sync(f) })
-}
-
-func (m *mortal) syncPath(path string) error {
-	return first(m.live("sync", path), func() error { return m.posix.syncPath(path) })
-}
-
-func (m *mortal) rename(from, to string) error {
-	return first(m.live("rename to", to), func() error { return m.posix.rename(from, to) })
-}
-
-func (m *mortal) symlink(target, link string) error {
-	return first(m.live("link", link), func() error { return m.posix.symlink(target, link) })
-}
-
-func (m *mortal) remove(path string) error {
-	return first(m.live("remove", path), func() error { return m.posix.remove(path) })
-}
-
-func (m *mortal) removeAll(path string) error {
-	return first(m.live("remove", path), func() error { return m.posix.removeAll(path) })
-}
-
-func first(err error, then func() error) error {
-	if err != nil {
+func (d faultyDisk) do(op, path string, run func(path string) error) error {
+	if err := d.before(op, path); err != nil {
 		return err
 	}
-	return then()
+	return run(path)
 }
 
-// short replaces the parts of path that vary between runs.
-func short(path string) string {
-	parts := strings.Split(path, string(filepath.Separator))
-	for i, part := range parts {
-		prefix, id, _ := strings.Cut(part, "-")
-		switch {
-		case len(id) == 32 && strings.Contains(prefix, "_"):
-			parts[i] = "<record>"
-		case len(part) == 64:
-			parts[i] = "<digest>"
-		case len(id) == 32:
-			parts[i] = prefix + "-<id>"
-		}
+func (d faultyDisk) mkdir(path string) error     { return d.do("mkdir", path, d.posix.mkdir) }
+func (d faultyDisk) sync(f *os.File) error       { return d.before("sync", f.Name()) }
+func (d faultyDisk) syncPath(path string) error  { return d.before("sync", path) }
+func (d faultyDisk) remove(path string) error    { return d.do("remove", path, d.posix.remove) }
+func (d faultyDisk) removeAll(path string) error { return d.do("removeAll", path, d.posix.removeAll) }
+
+func (d faultyDisk) create(path string) (*os.File, error) {
+	if err := d.before("create", path); err != nil {
+		return nil, err
 	}
-	path = strings.Join(parts, "/")
-	if _, below, ok := strings.Cut(path, "/root"); ok {
-		return "root" + below
-	}
-	return path
+	return d.posix.create(path)
+}
+
+func (d faultyDisk) rename(from, to string) error {
+	return d.do("rename", to, func(to string) error { return d.posix.rename(from, to) })
+}
+
+func (d faultyDisk) symlink(target, link string) error {
+	return d.do("symlink", link, func(link string) error { return d.posix.symlink(target, link) })
 }

@@ -1,7 +1,7 @@
 // Package filefence publishes files and directories on a local POSIX file system under a fencing
 // token.
 //
-// Its state lives in a hidden directory below the root. SCOPE, NAME and KEY stand for digests:
+// Its state lives in a hidden directory below the root. SCOPE and NAME stand for digests:
 //
 //	report.csv                  a file, replaced by rename
 //	tables -> .fence/…/VERSION  a link to an immutable version, replaced by rename
@@ -10,7 +10,6 @@
 //	.fence/SCOPE/token          the highest accepted token
 //	.fence/SCOPE/stage-ID/      output that is still being written
 //	.fence/SCOPE/trees/NAME/    the versions of a name, and their history
-//	.fence/SCOPE/values/KEY     the values of a [Store]
 //
 // A job writes its output to a staging directory. Then, holding the scope's lock file, it compares
 // the token, records it durably and renames the output into place. Readers see either the old or

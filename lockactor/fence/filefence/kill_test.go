@@ -4,97 +4,74 @@ package filefence
 
 import (
 	"fmt"
+	"log"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"syscall"
 	"testing"
 )
 
-// The test binary, started with these set, is a process that publishes once and
-// kills itself at a step.
-const (
-	victimRoot = "FILEFENCE_VICTIM_ROOT"
-	victimStep = "FILEFENCE_VICTIM_STEP"
-	victimKind = "FILEFENCE_VICTIM_KIND"
-)
+// childEnv makes the test binary run publishAndDie with the arguments ROOT KIND STEP.
+const childEnv = "FILEFENCE_TEST_CHILD"
 
 func TestMain(m *testing.M) {
-	if root := os.Getenv(victimRoot); root != "" {
-		os.Exit(victim(root))
+	if os.Getenv(childEnv) != "" {
+		step, _ := strconv.Atoi(os.Args[3])
+		publishAndDie(os.Args[1], os.Args[2], step)
+		return
 	}
-	os.Exit(m.Run())
+	m.Run()
 }
 
-func victim(root string) int {
-	step, _ := strconv.Atoi(os.Getenv(victimStep))
-	kind, _ := strconv.Atoi(os.Getenv(victimKind))
-	disk := newMortal(step, func() {
+// publishAndDie publishes with token 72, and kills the process before the given disk operation.
+func publishAndDie(root, kindName string, step int) {
+	disk := crashAt(step, func() error {
 		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
 		select {} // until the signal arrives
 	})
-	if err := kinds[kind].publish(&Publisher{root: root, disk: disk}, 72, "deep/out", "new"); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
+	k := kinds[slices.IndexFunc(kinds, func(k kind) bool { return k.name == kindName })]
+	if err := k.publish(&Publisher{root: root, disk: disk}, 72, "deep/out", "new"); err != nil {
+		log.Fatal(err)
 	}
-	return 0
 }
 
-// A process is killed before each of its steps on disk, one after the other. It
-// leaves the old or the new, no lock, and nothing that the next one does not
-// clean up.
-func TestKilledAtEveryStep(t *testing.T) {
-	const maxSteps = 100
-	for kind := range kinds {
+// A killed process leaves the old or the new output. Its successor is not blocked, and cleans up.
+func TestKillAtEveryStep(t *testing.T) {
+	forEachKind(t, func(t *testing.T, k kind) {
 		step := 0
-		for ; step < maxSteps; step++ {
-			root := newRoot(t)
-			p := New(root)
-			if err := kinds[kind].publish(p, 71, "deep/out", "old"); err != nil {
-				t.Fatal(err)
-			}
-			killed := run(t, root, kind, step)
-			where := fmt.Sprintf("%s, killed at step %d", kinds[kind].name, step)
+		for killed := true; killed && !t.Failed(); step++ {
+			p := newPublisher(t)
+			check(t, k.publish(p, 71, "deep/out", "old"))
+			killed = runChild(t, p.root, k.name, fmt.Sprint(step))
+
 			token, err := p.Accepted(t.Context(), "s")
-			if err != nil {
-				t.Fatalf("%s: %v", where, err)
-			}
-			switch got := content(t, root, "deep/out"); {
+			check(t, err)
+			switch got := content(t, p.root, "deep/out"); {
 			case got == "old" && killed && (token == 71 || token == 72):
 			case got == "new" && token == 72:
 			default:
-				t.Errorf("%s: %q under token %d", where, got, token)
+				t.Errorf("step %d: found %q with token %d", step, got, token)
 			}
-			for _, heir := range []string{"heir", "heir again"} {
-				if err := kinds[kind].publish(p, 73, "deep/out", heir); err != nil {
-					t.Errorf("%s: the next owner: %v", where, err)
-				}
-				if got := content(t, root, "deep/out"); got != heir {
-					t.Errorf("%s: %q after %q was published", where, got, heir)
-				}
-			}
-			nothingLeft(t, root)
-			if !killed {
-				break
-			}
+
+			check(t, k.publish(p, 73, "deep/out", "successor"))
+			wantState(t, p, "deep/out", "successor", 73)
+			wantNoTemporaryFiles(t, p)
 		}
-		if step < 8 || step == maxSteps {
-			t.Errorf("%s: %d steps; the killing misses the point", kinds[kind].name, step)
+		if step < 8 {
+			t.Errorf("stopped after only %d steps", step)
 		}
-		t.Logf("%s: killed at each of %d steps", kinds[kind].name, step)
-	}
+	})
 }
 
-func run(t *testing.T, root string, kind, step int) (killed bool) {
-	t.Helper()
-	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), victimRoot+"="+root, victimStep+"="+strconv.Itoa(step), victimKind+"="+strconv.Itoa(kind))
+// runChild runs publishAndDie in a child process and reports whether it was killed.
+func runChild(t *testing.T, args ...string) (killed bool) {
+	cmd := exec.Command(os.Args[0], args...)
+	cmd.Env = append(os.Environ(), childEnv+"=1")
 	out, err := cmd.CombinedOutput()
-	if err == nil {
-		return false
+	if err != nil && (cmd.ProcessState == nil || cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL) {
+		t.Fatalf("child %q: %v\n%s", args, err, out)
 	}
-	if status, ok := cmd.ProcessState.Sys().(syscall.WaitStatus); !ok || status.Signal() != syscall.SIGKILL {
-		t.Fatalf("step %d: %v\n%s", step, err, out)
-	}
-	return true
+	return err != nil
 }

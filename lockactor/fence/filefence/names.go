@@ -13,15 +13,15 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/fence"
 )
 
-// hidden is the directory below the root that holds the package's state.
-const hidden = ".fence"
+// hiddenDir is the directory below the root that holds the package's state.
+const hiddenDir = ".fence"
 
 // Errors for existing entries that conflict with a name.
 var (
-	errNotOurs     = fmt.Errorf("%w and is not a regular file or a published link; move it away first", fs.ErrExist)
-	errLink        = errors.New("cannot publish through a symbolic link")
-	errNoDirectory = errors.New("is not a directory")
-	errHidden      = errors.New("is the publisher's own directory")
+	errNotReplaceable = fmt.Errorf("%w and is not a regular file or a published link; move it away first", fs.ErrExist)
+	errLink           = errors.New("cannot publish through a symbolic link")
+	errNotDirectory   = errors.New("is not a directory")
+	errHidden         = errors.New("is the publisher's own directory")
 )
 
 // absolute is like filepath.Abs, but resolves ".." as the kernel does. Abs removes it lexically,
@@ -41,11 +41,11 @@ func absolute(path string) (string, error) {
 	return filepath.EvalSymlinks(path)
 }
 
-// checkName returns an error unless name is a clean path below the root and is not hidden.
+// checkName returns an error unless name is a clean path below the root and outside hiddenDir.
 func checkName(name string) error {
 	if !filepath.IsLocal(name) || filepath.Clean(name) != name || name == "." ||
 		strings.ContainsRune(name, 0) || isHidden(name) {
-		return fmt.Errorf("filefence: %w: %q must be a clean relative path outside %s", fence.ErrInvalid, name, hidden)
+		return fmt.Errorf("filefence: %w: %q must be a clean relative path outside %s", fence.ErrInvalid, name, hiddenDir)
 	}
 	return nil
 }
@@ -54,11 +54,11 @@ func checkName(name string) error {
 // as some file systems do.
 func isHidden(path string) bool {
 	return slices.ContainsFunc(strings.Split(path, string(filepath.Separator)), func(part string) bool {
-		return strings.EqualFold(part, hidden)
+		return strings.EqualFold(part, hiddenDir)
 	})
 }
 
-// targetPath returns the absolute path of name. It fails if name must not be replaced or if a
+// targetPath returns the absolute path of name. It fails if name cannot be replaced or if a
 // parent is a symbolic link, which could lead outside the root or into an immutable version.
 //
 // The result stays valid as long as only publishers modify the root, because they never replace a
@@ -73,9 +73,9 @@ func (p *Publisher) targetPath(name string) (target string, err error) {
 			return filepath.Join(p.root, name), nil
 		}
 		if err == nil && i < len(parts)-1 {
-			err = p.checkParent(part, info)
+			err = p.checkParent(info)
 		} else if err == nil && !p.replaceable(name, info) {
-			err = errNotOurs
+			err = errNotReplaceable
 		}
 		var pathErr *fs.PathError
 		switch {
@@ -98,22 +98,20 @@ func (p *Publisher) replaceable(name string, info fs.FileInfo) bool {
 	if err != nil {
 		return errors.Is(err, syscall.EINVAL) // another publisher has just replaced it with a file
 	}
-	rest, ok := strings.CutPrefix(filepath.Join(filepath.Dir(name), link), hidden+string(filepath.Separator))
+	rest, ok := strings.CutPrefix(filepath.Join(filepath.Dir(name), link), hiddenDir+string(filepath.Separator))
 	return ok && strings.Contains(rest, digest(name))
 }
 
 // checkParent returns an error if an existing entry cannot serve as a parent of a name.
-func (p *Publisher) checkParent(part string, info fs.FileInfo) error {
+func (p *Publisher) checkParent(info fs.FileInfo) error {
 	switch {
 	case info.Mode().Type() == fs.ModeSymlink:
 		return errLink
 	case !info.IsDir():
-		return errNoDirectory
-	case part == hidden:
-		return nil // a Store value; checkName rejects such names from callers
+		return errNotDirectory
 	}
 	// Some file systems fold more than case, so compare the directories themselves.
-	if own, err := os.Lstat(filepath.Join(p.root, hidden)); err == nil && os.SameFile(own, info) {
+	if state, err := os.Lstat(filepath.Join(p.root, hiddenDir)); err == nil && os.SameFile(state, info) {
 		return errHidden
 	}
 	return nil

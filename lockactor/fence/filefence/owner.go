@@ -6,14 +6,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/leasekeeper/lkactor/lockactor/fence"
 )
 
 // ownerLink returns the path of the link to the directory of the scope that owns name.
 func (p *Publisher) ownerLink(name string) string {
-	return filepath.Join(p.root, hidden, "owners", digest(name))
+	return filepath.Join(p.root, hiddenDir, "owners", digest(name))
 }
 
 // owner returns the scope that owns name, or "" if the name has never been published.
@@ -25,7 +24,7 @@ func (p *Publisher) owner(name string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	r, err := readRecord(filepath.Join(p.root, hidden, filepath.Base(dir)))
+	r, err := readRecord(filepath.Join(p.root, hiddenDir, filepath.Base(dir)))
 	return r.Scope, err
 }
 
@@ -41,9 +40,6 @@ func (p *Publisher) checkOwner(scope, name string) error {
 // claim durably makes scope the owner of name, unless it has an owner. The scope's token file must
 // exist. Scopes share no lock file, so the atomic creation of the link decides a race between them.
 func (p *Publisher) claim(scope, name string) error {
-	if strings.HasPrefix(name, hidden+string(filepath.Separator)) {
-		return nil // the values of a Store are private to their scope
-	}
 	link := p.ownerLink(name)
 	if err := p.makeDurable(filepath.Dir(link)); err != nil {
 		return err

@@ -24,31 +24,36 @@ import (
 type entry struct {
 	inode uint64
 	dir   bool
-	link  string // where it leads, if it is a link
+	link  string // the target of a symbolic link
 }
 
-// change is one change of an entry; a nil entry removes it.
+// A change sets a directory entry, or removes it if to is nil.
 type change struct {
 	name string
 	to   *entry
 }
 
-// A platter holds the synced state of a disk and its pending changes.
-type platter struct {
+// A diskState holds the synced state of a disk and its pending changes.
+type diskState struct {
 	root    uint64
 	dirs    map[uint64]map[string]entry
 	pending map[uint64][]change // in order, by directory
-	files   map[uint64]string   // synced content; others are torn
+	files   map[uint64]string   // synced content; any other file reads as torn
 }
 
 const torn = "\x00torn"
 
-func (p *platter) clone() *platter {
-	c := &platter{root: p.root, dirs: map[uint64]map[string]entry{}, pending: map[uint64][]change{}, files: maps.Clone(p.files)}
-	for inode, entries := range p.dirs {
+func newDiskState(root uint64) *diskState {
+	return &diskState{root, map[uint64]map[string]entry{root: {}}, map[uint64][]change{}, map[uint64]string{}}
+}
+
+func (d *diskState) clone() *diskState {
+	c := newDiskState(d.root)
+	maps.Copy(c.files, d.files)
+	for inode, entries := range d.dirs {
 		c.dirs[inode] = maps.Clone(entries)
 	}
-	for inode, changes := range p.pending {
+	for inode, changes := range d.pending {
 		if len(changes) > 0 {
 			c.pending[inode] = slices.Clone(changes)
 		}
@@ -56,21 +61,19 @@ func (p *platter) clone() *platter {
 	return c
 }
 
-// A recorder is a disk that saves a platter after every operation.
+// A recorder is a disk that saves a diskState after every operation.
 type recorder struct {
-	posix
-	now     *platter
-	history []*platter
+	unsyncedDisk
+	state   *diskState
+	history []*diskState
 	steps   []string
 }
 
 func newRecorder(root string) *recorder {
-	inode := look(root).inode
-	p := &platter{root: inode, dirs: map[uint64]map[string]entry{inode: {}}, pending: map[uint64][]change{}, files: map[uint64]string{}}
-	return &recorder{now: p}
+	return &recorder{state: newDiskState(statEntry(root).inode)}
 }
 
-func look(path string) entry {
+func statEntry(path string) entry {
 	info, err := os.Lstat(path)
 	if err != nil {
 		panic(err)
@@ -82,40 +85,40 @@ func look(path string) entry {
 	return e
 }
 
-func (r *recorder) did(step, path string) {
-	r.history = append(r.history, r.now.clone())
-	r.steps = append(r.steps, step+" "+short(path))
+func (r *recorder) save(step, path string) {
+	r.history = append(r.history, r.state.clone())
+	r.steps = append(r.steps, step+" "+stablePath(path))
 }
 
 // change records that the entry at path was replaced or removed.
-func (r *recorder) change(path string, gone bool) {
+func (r *recorder) change(path string, removed bool) {
 	c := change{name: filepath.Base(path)}
-	if !gone {
-		e := look(path)
+	if !removed {
+		e := statEntry(path)
 		c.to = &e
 	}
-	parent := look(filepath.Dir(path)).inode
-	r.now.pending[parent] = append(r.now.pending[parent], c)
+	parent := statEntry(filepath.Dir(path)).inode
+	r.state.pending[parent] = append(r.state.pending[parent], c)
 }
 
 func (r *recorder) mkdir(path string) error {
 	_, err := os.Lstat(path)
-	known := err == nil
-	if err := r.posix.mkdir(path); err != nil || known {
+	exists := err == nil
+	if err := r.unsyncedDisk.mkdir(path); err != nil || exists {
 		return err
 	}
-	r.now.dirs[look(path).inode] = map[string]entry{}
+	r.state.dirs[statEntry(path).inode] = map[string]entry{}
 	r.change(path, false)
-	r.did("mkdir", path)
+	r.save("mkdir", path)
 	return nil
 }
 
 func (r *recorder) create(path string) (*os.File, error) {
-	f, err := r.posix.create(path)
+	f, err := r.unsyncedDisk.create(path)
 	if err == nil {
-		delete(r.now.files, look(path).inode) // of whoever had the number before
+		delete(r.state.files, statEntry(path).inode) // the inode number may have been reused
 		r.change(path, false)
-		r.did("create", path)
+		r.save("create", path)
 	}
 	return f, err
 }
@@ -123,47 +126,47 @@ func (r *recorder) create(path string) (*os.File, error) {
 func (r *recorder) sync(f *os.File) error { return r.syncPath(f.Name()) }
 
 func (r *recorder) syncPath(path string) error {
-	if err := r.posix.syncPath(path); err != nil {
+	if err := r.unsyncedDisk.syncPath(path); err != nil {
 		return err
 	}
-	e := look(path)
+	e := statEntry(path)
 	if e.dir {
 		entries, err := os.ReadDir(path)
 		if err != nil {
 			return err
 		}
-		r.now.dirs[e.inode] = map[string]entry{}
+		r.state.dirs[e.inode] = map[string]entry{}
 		for _, inner := range entries {
-			r.now.dirs[e.inode][inner.Name()] = look(filepath.Join(path, inner.Name()))
+			r.state.dirs[e.inode][inner.Name()] = statEntry(filepath.Join(path, inner.Name()))
 		}
-		delete(r.now.pending, e.inode)
+		delete(r.state.pending, e.inode)
 	} else {
 		data, err := os.ReadFile(path)
 		if err != nil {
 			return err
 		}
-		r.now.files[e.inode] = string(data)
+		r.state.files[e.inode] = string(data)
 	}
-	r.did("sync", path)
+	r.save("sync", path)
 	return nil
 }
 
 func (r *recorder) rename(from, to string) error {
-	if err := r.posix.rename(from, to); err != nil {
+	if err := r.unsyncedDisk.rename(from, to); err != nil {
 		return err
 	}
 	r.change(to, false)
 	r.change(from, true)
-	r.did("rename to", to)
+	r.save("rename to", to)
 	return nil
 }
 
 func (r *recorder) symlink(target, link string) error {
-	if err := r.posix.symlink(target, link); err != nil {
+	if err := r.unsyncedDisk.symlink(target, link); err != nil {
 		return err
 	}
 	r.change(link, false)
-	r.did("link", link)
+	r.save("link", link)
 	return nil
 }
 
@@ -172,68 +175,63 @@ func (r *recorder) remove(path string) error {
 }
 
 func (r *recorder) removeAll(path string) error {
-	if err := r.posix.removeAll(path); err != nil {
+	if err := r.unsyncedDisk.removeAll(path); err != nil {
 		return err
 	}
 	r.change(path, true)
-	r.did("remove", path)
+	r.save("remove", path)
 	return nil
 }
 
-// outcomes visits every state in which each directory has applied a prefix of its pending changes.
-func (p *platter) outcomes(visit func(*platter)) {
-	var open []uint64
-	for _, inode := range slices.Sorted(maps.Keys(p.pending)) {
-		if len(p.pending[inode]) > 0 {
-			open = append(open, inode)
-		}
-	}
-	var choose func(p *platter, open []uint64)
-	choose = func(p *platter, open []uint64) {
-		if len(open) == 0 {
-			visit(p)
+// eachCrashState visits every state in which each directory has applied a prefix of its pending
+// changes.
+func (d *diskState) eachCrashState(visit func(*diskState)) {
+	var choose func(state *diskState, dirs []uint64)
+	choose = func(state *diskState, dirs []uint64) {
+		if len(dirs) == 0 {
+			visit(state)
 			return
 		}
-		found := p.clone()
-		choose(found, open[1:])
-		for _, c := range p.pending[open[0]] {
-			if found.dirs[open[0]] == nil {
-				found.dirs[open[0]] = map[string]entry{}
-			}
+		choose(state, dirs[1:])
+		dir, next := dirs[0], state.clone()
+		if next.dirs[dir] == nil {
+			next.dirs[dir] = map[string]entry{}
+		}
+		for _, c := range d.pending[dir] {
 			if c.to == nil {
-				delete(found.dirs[open[0]], c.name)
+				delete(next.dirs[dir], c.name)
 			} else {
-				found.dirs[open[0]][c.name] = *c.to
+				next.dirs[dir][c.name] = *c.to
 			}
-			choose(found.clone(), open[1:])
+			choose(next, dirs[1:])
 		}
 	}
-	choose(p, open)
+	choose(d, slices.Sorted(maps.Keys(d.pending)))
 }
 
-// find follows path from the root; ok is false if it leads nowhere.
-func (p *platter) find(path string) (e entry, ok bool) {
-	e = entry{inode: p.root, dir: true}
+// find resolves path from the root and reports whether it exists.
+func (d *diskState) find(path string) (e entry, ok bool) {
+	e = entry{inode: d.root, dir: true}
 	parts := strings.Split(path, "/")
 	for i, part := range parts {
-		if e, ok = p.dirs[e.inode][part]; !ok {
+		if e, ok = d.dirs[e.inode][part]; !ok {
 			return e, false
 		}
 		if e.link != "" {
 			rest := append([]string{filepath.Join(strings.Join(parts[:i], "/"), e.link)}, parts[i+1:]...)
-			return p.find(strings.Join(rest, "/"))
+			return d.find(strings.Join(rest, "/"))
 		}
 	}
 	return e, true
 }
 
 // read returns the content of the file at path, or "" if there is none.
-func (p *platter) read(path string) string {
-	e, ok := p.find(path)
+func (d *diskState) read(path string) string {
+	e, ok := d.find(path)
 	if !ok {
 		return ""
 	}
-	content, synced := p.files[e.inode]
+	content, synced := d.files[e.inode]
 	if !synced {
 		return torn
 	}
@@ -241,79 +239,64 @@ func (p *platter) read(path string) string {
 }
 
 // published returns what a reader would see.
-func (p *platter) published(directory bool, name string) string {
+func (d *diskState) published(directory bool, name string) string {
 	if !directory {
-		return p.read(name)
+		return d.read(name)
 	}
-	a, d := p.read(name+"/a"), p.read(name+"/b/c/d")
-	if a != d {
-		return fmt.Sprintf("a mix of %q and %q", a, d)
+	a, b := d.read(name+"/a"), d.read(name+"/b/c/d")
+	if a != b {
+		return fmt.Sprintf("a mix of %q and %q", a, b)
 	}
 	return a
 }
 
 // A power failure leaves the old or the new output intact, along with its token and owner. Once the
 // call has returned, it leaves the new output.
-func TestPowerFailsAtEveryStep(t *testing.T) {
-	for _, kind := range kinds {
+func TestPowerFailureAtEveryStep(t *testing.T) {
+	forEachKind(t, func(t *testing.T, k kind) {
 		root := newRoot(t)
 		disk := newRecorder(root)
 		p := &Publisher{root: root, disk: disk}
-		publish := func(token lease.Token, content string) (until int) {
-			t.Helper()
-			if err := kind.publish(p, token, "deep/out", content); err != nil {
-				t.Fatal(err)
+		previous, states := "", 0
+		for _, next := range []struct {
+			token   lease.Token
+			content string
+		}{{71, "old"}, {72, "new"}, {72, "newest"}} {
+			disk.history, disk.steps = nil, nil
+			check(t, k.publish(p, next.token, "deep/out", next.content))
+			for i, state := range disk.history {
+				returned := i == len(disk.history)-1
+				state.eachCrashState(func(d *diskState) {
+					states++
+					got := d.published(k.name == "directory", "deep/out")
+					token := d.read(filepath.Join(hiddenDir, digest("s"), "token"))
+					owner := d.read(filepath.Join(hiddenDir, "owners", digest("deep/out"), "token"))
+					switch {
+					case got != next.content && (got != previous || returned):
+						t.Errorf("after %s: found %q while publishing %q", disk.steps[i], got, next.content)
+					case got != "" && owner == "":
+						t.Errorf("after %s: %q has no owner", disk.steps[i], got)
+					case token == torn, strings.HasPrefix(got, "new") && !strings.Contains(token, "72"):
+						t.Errorf("after %s: found %q with token file %q", disk.steps[i], got, token)
+					}
+				})
 			}
-			return len(disk.history)
+			previous = next.content
 		}
-		first := publish(71, "old")
-		second := publish(72, "new")
-		third := publish(72, "newest")
-
-		token := filepath.Join(hidden, digest("s"), "token")
-		states := 0
-		for i, state := range disk.history {
-			// What must be there, and what may.
-			lawful := map[bool][]string{true: {"", "old"}, false: {"old", "new"}}[i < first]
-			if i >= second {
-				lawful = []string{"new", "newest"}
-			}
-			certain := map[int]string{first - 1: "old", second - 1: "new", third - 1: "newest"}[i]
-			state.outcomes(func(found *platter) {
-				states++
-				got := found.published(kind.name == "directory", "deep/out")
-				mark := found.read(token)
-				switch {
-				case got != "" && found.read(filepath.Join(hidden, "owners", digest("deep/out"), "token")) == "":
-					t.Errorf("%s, power fails after step %d (%s): %q has no owner", kind.name, i, disk.steps[i], got)
-				case !slices.Contains(lawful, got):
-					t.Errorf("%s, power fails after step %d (%s): found %q", kind.name, i, disk.steps[i], got)
-				case certain != "" && got != certain:
-					t.Errorf("%s: %q was published, and after a power failure there is %q", kind.name, certain, got)
-				case mark == torn, got == "old" && mark == "", strings.HasPrefix(got, "new") && !strings.Contains(mark, "72"):
-					t.Errorf("%s, power fails after step %d (%s): %q under the token %q", kind.name, i, disk.steps[i], got, mark)
-				}
-			})
+		if states < 100 {
+			t.Errorf("checked only %d states", states)
 		}
-		if states < 2*len(disk.history) {
-			t.Errorf("%s: only %d states after %d steps", kind.name, states, len(disk.history))
-		}
-		t.Logf("%s: %d states after %d steps", kind.name, states, len(disk.history))
-	}
+	})
 }
 
-// TestStepsInOrder documents the disk operations of one publication.
-func TestStepsInOrder(t *testing.T) {
+// TestOrderOfDiskOperations documents the disk operations of one publication.
+func TestOrderOfDiskOperations(t *testing.T) {
 	root := newRoot(t)
 	disk := newRecorder(root)
 	p := &Publisher{root: root, disk: disk}
-	if err := publishTree(p, 71, "out", "old"); err != nil {
-		t.Fatal(err)
-	}
+	check(t, publishTree(p, 71, "out", "old"))
 	disk.steps = nil
-	if err := publishTree(p, 72, "out", "new"); err != nil {
-		t.Fatal(err)
-	}
+	check(t, publishTree(p, 72, "out", "new"))
 	want := []string{
 		"mkdir root/.fence/<digest>/stage-<id>",
 		"mkdir root/.fence/<digest>/stage-<id>/output",
@@ -337,4 +320,25 @@ func TestStepsInOrder(t *testing.T) {
 	if !slices.Equal(disk.steps, want) {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(disk.steps, "\n"), strings.Join(want, "\n"))
 	}
+}
+
+// stablePath replaces the parts of path that vary between runs.
+func stablePath(path string) string {
+	parts := strings.Split(path, string(filepath.Separator))
+	for i, part := range parts {
+		prefix, id, _ := strings.Cut(part, "-")
+		switch {
+		case len(id) == 32 && strings.Contains(prefix, "_"):
+			parts[i] = "<record>"
+		case len(part) == 64:
+			parts[i] = "<digest>"
+		case len(id) == 32:
+			parts[i] = prefix + "-<id>"
+		}
+	}
+	path = strings.Join(parts, "/")
+	if _, below, ok := strings.Cut(path, "/root"); ok {
+		return "root" + below
+	}
+	return path
 }

@@ -43,22 +43,15 @@ func (p *Publisher) Root() string { return p.root }
 // File returns a *[fence.StaleError] if the scope has accepted a higher token (F1),
 // [fence.ErrWrongScope] if another scope has published name, [fence.ErrUnsafeStore] on a network
 // file system, and [fence.ErrConflict] after waiting 30 seconds for the scope's lock file. After
-// [fence.ErrOutcomeUnknown] the new file is visible but may not survive a power failure. After any other
-// error the old file is unchanged.
+// [fence.ErrOutcomeUnknown] the new file is visible but may not survive a power failure. After any
+// other error the old file is unchanged.
 func (p *Publisher) File(
 	ctx context.Context, scope string, token lease.Token, name string, write func(f *os.File) error,
 ) error {
 	if err := checkName(name); err != nil {
 		return err
 	}
-	return p.file(ctx, scope, token, name, write)
-}
-
-// file is like File but also accepts names in the hidden directory.
-func (p *Publisher) file(
-	ctx context.Context, scope string, token lease.Token, name string, write func(f *os.File) error,
-) error {
-	return p.run(ctx, scope, token, name, job{
+	return p.run(ctx, scope, token, name, output{
 		produce: func(s *stage) error {
 			f, err := p.disk.create(s.output())
 			if err != nil {
@@ -71,7 +64,7 @@ func (p *Publisher) file(
 			if err := p.disk.sync(f); err != nil {
 				return err
 			}
-			return errors.Join(s.holdsFile(f), f.Close())
+			return f.Close()
 		},
 		prepare: func(s *stage, _ string) (*swap, error) { return &swap{from: s.output()}, nil },
 	})
@@ -108,9 +101,9 @@ func (p *Publisher) checkRoot() error {
 	if _, err := os.Stat(p.root); err != nil {
 		return err
 	}
-	own := filepath.Join(p.root, hidden)
-	if info, err := os.Lstat(own); err == nil && info.Mode().Type() == fs.ModeSymlink {
-		return &fs.PathError{Op: "publish in", Path: own, Err: errLink}
+	dir := filepath.Join(p.root, hiddenDir)
+	if info, err := os.Lstat(dir); err == nil && info.Mode().Type() == fs.ModeSymlink {
+		return &fs.PathError{Op: "publish in", Path: dir, Err: errLink}
 	}
 	return nil
 }
@@ -136,11 +129,11 @@ func (p *Publisher) checkWritable() error {
 }
 
 func (p *Publisher) scopeDir(scope string) string {
-	return filepath.Join(p.root, hidden, digest(scope))
+	return filepath.Join(p.root, hiddenDir, digest(scope))
 }
 
-// A job holds the steps that differ between a plain file and a version.
-type job struct {
+// An output holds the steps that differ between a plain file and a version.
+type output struct {
 	// produce writes the output to the stage. It runs without the scope's lock.
 	produce func(*stage) error
 	// prepare runs under the scope's lock and must not change what readers see.
@@ -149,13 +142,13 @@ type job struct {
 
 // A swap is a directory entry that is ready to be renamed into place.
 type swap struct {
-	from   string
-	placed func() // optional; called after a durable rename
-	undo   func() // optional; called if the rename does not happen
+	from string
+	done func() // optional; called after a durable rename
+	undo func() // optional; called if the rename does not happen
 }
 
 // run stages an output and publishes it.
-func (p *Publisher) run(ctx context.Context, scope string, token lease.Token, name string, j job) error {
+func (p *Publisher) run(ctx context.Context, scope string, token lease.Token, name string, out output) error {
 	if err := errors.Join(fence.ValidateWrite(scope, token), ctx.Err()); err != nil {
 		return err
 	}
@@ -174,10 +167,10 @@ func (p *Publisher) run(ctx context.Context, scope string, token lease.Token, na
 	if _, err := p.targetPath(name); err != nil {
 		return wrapError(scope, err)
 	}
-	if err := j.produce(s); err != nil {
+	if err := out.produce(s); err != nil {
 		return wrapError(scope, err)
 	}
-	return wrapError(scope, p.commit(ctx, scope, token, name, s, j))
+	return wrapError(scope, p.commit(ctx, scope, token, name, s, out))
 }
 
 // wrapError adds the scope to an error that does not already name it.
@@ -190,7 +183,9 @@ func wrapError(scope string, err error) error {
 
 // commit compares the token, records it and renames the output, all under the scope's lock (P2).
 // Steps that are likely to fail come before the token is recorded.
-func (p *Publisher) commit(ctx context.Context, scope string, token lease.Token, name string, s *stage, j job) error {
+func (p *Publisher) commit(
+	ctx context.Context, scope string, token lease.Token, name string, s *stage, out output,
+) error {
 	dir := p.scopeDir(scope)
 	l, err := lock(ctx, filepath.Join(dir, "lock"))
 	if err != nil {
@@ -200,12 +195,9 @@ func (p *Publisher) commit(ctx context.Context, scope string, token lease.Token,
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	accepted, err := readToken(dir)
+	accepted, err := p.checkToken(scope, token)
 	if err != nil {
 		return err
-	}
-	if token < accepted {
-		return &fence.StaleError{Scope: scope, Token: token, Accepted: accepted}
 	}
 	if err := p.makeDurable(filepath.Dir(filepath.Join(p.root, name))); err != nil {
 		return err
@@ -214,7 +206,7 @@ func (p *Publisher) commit(ctx context.Context, scope string, token lease.Token,
 	if err != nil {
 		return err
 	}
-	swap, err := j.prepare(s, target)
+	swap, err := out.prepare(s, target)
 	if err != nil {
 		return err
 	}
@@ -228,12 +220,12 @@ func (p *Publisher) commit(ctx context.Context, scope string, token lease.Token,
 		swap.cancel()
 		return err
 	}
-	return p.place(swap, target)
+	return p.install(swap, target)
 }
 
-// place renames the entry to target and syncs the directory. The entry is already visible if the
-// sync fails, so that outcome is ambiguous.
-func (p *Publisher) place(s *swap, target string) error {
+// install renames the entry to target and syncs the directory. The entry is already visible if the
+// sync fails, so that outcome is unknown.
+func (p *Publisher) install(s *swap, target string) error {
 	if err := p.disk.rename(s.from, target); err != nil {
 		s.cancel()
 		return err
@@ -241,8 +233,8 @@ func (p *Publisher) place(s *swap, target string) error {
 	if err := p.disk.syncPath(filepath.Dir(target)); err != nil {
 		return fmt.Errorf("%w: %w", fence.ErrOutcomeUnknown, err)
 	}
-	if s.placed != nil {
-		s.placed()
+	if s.done != nil {
+		s.done()
 	}
 	return nil
 }

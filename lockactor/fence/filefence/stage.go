@@ -4,14 +4,10 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 
-	"github.com/leasekeeper/lkactor/lockactor/fence"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
@@ -30,30 +26,6 @@ func (s *stage) discard(d disk) {
 	_ = d.removeAll(s.dir)
 	s.owner.Close()
 }
-
-// holdsFile returns an error if the output is no longer f, the file that was synced.
-func (s *stage) holdsFile(f *os.File) error {
-	opened, err := f.Stat()
-	if err != nil {
-		return err
-	}
-	found, err := os.Lstat(s.output())
-	if err == nil && !os.SameFile(opened, found) {
-		err = &fs.PathError{Op: "publish", Path: s.output(), Err: errReplaced}
-	}
-	return err
-}
-
-// holdsDirectory returns an error if the output is no longer a directory.
-func (s *stage) holdsDirectory() error {
-	found, err := os.Lstat(s.output())
-	if err == nil && !found.IsDir() {
-		err = &fs.PathError{Op: "publish", Path: s.output(), Err: errReplaced}
-	}
-	return err
-}
-
-var errReplaced = errors.New("the callback replaced the staged output")
 
 // Prefixes of temporary entries in a scope's directory.
 const (
@@ -77,7 +49,7 @@ func (p *Publisher) newStage(ctx context.Context, scope string, token lease.Toke
 	names, _ := readNames(dir)
 	defer p.sweep(dir, names) // may be slow, so it runs after the unlock
 	defer l.Close()
-	if err := p.compare(scope, token); err != nil {
+	if _, err := p.checkToken(scope, token); err != nil {
 		return nil, err
 	}
 	s := &stage{dir: filepath.Join(dir, stagePrefix+newID())}
@@ -93,15 +65,6 @@ func (p *Publisher) newStage(ctx context.Context, scope string, token lease.Toke
 	}
 	s.owner = owner
 	return s, nil
-}
-
-// compare returns a *fence.StaleError if scope has accepted a higher token (F1).
-func (p *Publisher) compare(scope string, token lease.Token) error {
-	accepted, err := readToken(p.scopeDir(scope))
-	if err == nil && token < accepted {
-		err = &fence.StaleError{Scope: scope, Token: token, Accepted: accepted}
-	}
-	return err
 }
 
 // sweep removes the stages and temporary files of dead jobs, ignoring errors. The names must have

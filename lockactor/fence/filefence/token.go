@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/leasekeeper/lkactor/lockactor/fence"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
@@ -41,6 +42,16 @@ func readToken(dir string) (lease.Token, error) {
 		return 0, nil
 	}
 	return r.Token, err
+}
+
+// checkToken returns the highest token accepted in scope, and a *fence.StaleError if token is lower
+// (F1). The caller must hold the scope's lock.
+func (p *Publisher) checkToken(scope string, token lease.Token) (accepted lease.Token, err error) {
+	accepted, err = readToken(p.scopeDir(scope))
+	if err == nil && token < accepted {
+		err = &fence.StaleError{Scope: scope, Token: token, Accepted: accepted}
+	}
+	return accepted, err
 }
 
 // writeToken durably records token as the highest accepted.

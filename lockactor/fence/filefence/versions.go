@@ -19,7 +19,8 @@ import (
 
 // Directory calls fill with an empty directory and publishes the result as a new version of name,
 // a path below the root. The name becomes a symbolic link to that version, so a reader of several
-// files should resolve it once. Earlier versions remain until [Publisher.Prune] deletes them.
+// files should resolve it once. Earlier versions remain until [Publisher.Prune] deletes them. The
+// callback must not move or replace dir.
 //
 // Errors are those of [Publisher.File].
 func (p *Publisher) Directory(
@@ -58,15 +59,12 @@ func (p *Publisher) publishVersion(
 		return fence.Publication{}, err
 	}
 	version := filepath.Join(p.versionsDir(scope, name), versions.New(token))
-	err := p.run(ctx, scope, token, name, job{
+	err := p.run(ctx, scope, token, name, output{
 		produce: func(s *stage) error {
 			if err := p.disk.mkdir(s.output()); err != nil {
 				return err
 			}
 			if err := fill(s.output()); err != nil {
-				return err
-			}
-			if err := s.holdsDirectory(); err != nil {
 				return err
 			}
 			return syncTree(p.disk, s.output())
@@ -98,8 +96,8 @@ func (p *Publisher) prepareLink(s *stage, version, file, target string) (*swap, 
 	}
 	link := filepath.Join(filepath.Dir(s.dir), linkPrefix+newID())
 	prepared := &swap{
-		from:   link,
-		placed: func() { p.appendHistory(dir, filepath.Base(version)) },
+		from: link,
+		done: func() { p.appendHistory(dir, filepath.Base(version)) },
 		undo: func() {
 			_ = p.disk.remove(link)
 			_ = p.disk.rename(version, s.output()) // deleted with the stage, after the unlock

@@ -12,27 +12,19 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/fence/internal/versions"
 )
 
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func TestP3_FirstScopeToCommitOwnsName(t *testing.T) {
-	root := newRoot(t)
-	p := New(root)
+	p := newPublisher(t)
 	err := p.Directory(t.Context(), "other", 99, "out", func(string) error { return publishTree(p, 1, "out", "first") })
-	if got := content(t, root, "out"); !errors.Is(err, fence.ErrWrongScope) || got != "first" {
+	if got := content(t, p.root, "out"); !errors.Is(err, fence.ErrWrongScope) || got != "first" {
 		t.Errorf("got %q and %v, want the first version and ErrWrongScope", got, err)
 	}
-	nothingLeft(t, root)
+	wantNoTemporaryFiles(t, p)
 }
 
 func TestP6_GraceStartsWhenSuperseded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := New(newRoot(t))
-		pruneLeaves := func(want int) {
+		p := newPublisher(t)
+		wantAfterPrune := func(want int) {
 			t.Helper()
 			check(t, p.Prune(t.Context(), "s", 3, "out", fence.Retention{Keep: 1, Grace: time.Hour}))
 			if names, _ := readNames(p.versionsDir("s", "out")); len(names) != want {
@@ -40,13 +32,13 @@ func TestP6_GraceStartsWhenSuperseded(t *testing.T) {
 			}
 		}
 		check(t, publishTree(p, 1, "out", "old"))
-		mustMkdir(t, filepath.Join(p.versionsDir("s", "out"), versions.New(2))) // abandoned in a crash
+		check(t, os.Mkdir(filepath.Join(p.versionsDir("s", "out"), versions.New(2)), 0o777)) // left by a crash
 		time.Sleep(24 * time.Hour)
 		check(t, publishTree(p, 3, "out", "new"))
 		time.Sleep(time.Hour - time.Second)
-		pruneLeaves(5) // three versions and two records
+		wantAfterPrune(5) // three versions and two records
 		time.Sleep(time.Second)
-		pruneLeaves(2)
+		wantAfterPrune(2)
 		if got := content(t, p.root, "out"); got != "new" {
 			t.Errorf("got %q, want the current version", got)
 		}

@@ -82,9 +82,9 @@ func (p *Publisher) publication(m manifest) fence.Publication {
 //
 // It returns a *[fence.StaleError] if a higher token has published here, [fence.ErrWrongScope] if
 // another scope has, and [fence.ErrUnsafeStore] if the store ignores conditional writes. After
-// [fence.ErrOutcomeUnknown] the version may be current or may yet become so; publishing again is safe.
-// After any other error readers are unaffected, and Publish tries to remove what it uploaded, for
-// up to 10 seconds even if ctx is done.
+// [fence.ErrOutcomeUnknown] the version may be current or may yet become so; publishing again is
+// safe. After any other error readers are unaffected, and Publish tries to remove what it uploaded,
+// for up to 10 seconds even if ctx is done.
 func (p *Publisher) Publish(
 	ctx context.Context, scope string, token lease.Token, src *fence.Source,
 ) (fence.Publication, error) {
@@ -139,8 +139,8 @@ func (p *Publisher) upload(ctx context.Context, version string, src *fence.Sourc
 	})
 }
 
-// commit makes next the manifest. Unless the error matches fence.ErrOutcomeUnknown, a failed commit can
-// never take effect.
+// commit makes next the manifest. Unless the error matches fence.ErrOutcomeUnknown, a failed commit
+// can never take effect.
 //
 // No error from the PUT proves that it was not applied. The client retries after a lost response,
 // and the retry then fails its condition because of the first attempt. A request may also still be

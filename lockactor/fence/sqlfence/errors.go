@@ -9,65 +9,69 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/fence"
 )
 
-// ErrConnectionLost is matched when the connection to the database was lost before the
-// commit was asked for. Nothing is committed.
-var ErrConnectionLost = errors.New("connection lost before the commit")
+// Errors of [Fence.Guard]. Test for them with errors.Is.
+var (
+	// ErrConnectionLost means that the connection broke before the commit was sent. Nothing was
+	// committed.
+	ErrConnectionLost = errors.New("connection lost before the commit")
 
-// ErrTxEnded is matched when the guarded work has ended the transaction, or has let
-// it be ended and gone on. fence.ErrOutcomeUnknown matches too: what the work wrote may
-// be committed, and it was not fenced to the end. The work must be mended; to try
-// it again helps nobody. See [WithTransactionCheck].
-var ErrTxEnded = errors.New("the guarded work ended its transaction")
+	// ErrTxEnded means that the callback ended the transaction, which is a bug in the callback. Some
+	// of its writes may have been committed without a token check, so the error also matches
+	// [fence.ErrOutcomeUnknown]. See [WithTransactionCheck].
+	ErrTxEnded = errors.New("the callback ended the transaction")
+)
 
-// failed says what err, met before any commit, means: nothing is committed.
-func (f *Fence) failed(ctx context.Context, what string, err error) error {
-	if err = because(ctx, err); f.dialect.judge(err) == gaveWay {
-		return fmt.Errorf("sqlfence: %s: %w: %w", what, fence.ErrConflict, err)
-	}
-	return fmt.Errorf("sqlfence: %s: %w", what, err)
+func txEndedError(err error) error {
+	return fmt.Errorf("sqlfence: %w: %w: %w", ErrTxEnded, fence.ErrOutcomeUnknown, err)
 }
 
-// because adds the error of a ctx that has ended: some drivers say only that
-// somebody cancelled the statement.
-func because(ctx context.Context, err error) error {
-	if cause := ctx.Err(); cause != nil && !errors.Is(err, cause) {
-		return fmt.Errorf("%w: %w", cause, err)
+// wrapError wraps an error after which nothing was committed.
+func (f *Fence) wrapError(ctx context.Context, op string, err error) error {
+	err = withContextError(ctx, err)
+	if f.dialect.classify(err) == classConflict {
+		return fmt.Errorf("sqlfence: %s: %w: %w", op, fence.ErrConflict, err)
+	}
+	return fmt.Errorf("sqlfence: %s: %w", op, err)
+}
+
+// withContextError adds ctx.Err to err. Some drivers report only that a statement was canceled.
+func withContextError(ctx context.Context, err error) error {
+	if ctxErr := ctx.Err(); ctxErr != nil && !errors.Is(err, ctxErr) {
+		return fmt.Errorf("%w: %w", ctxErr, err)
 	}
 	return err
 }
 
-// abandon undoes tx because of err and says what err means. That the connection
-// is gone shows in the undoing: err may be about something else, such as the end
-// of a file that the guarded work read.
-func (f *Fence) abandon(ctx context.Context, tx *sql.Tx, what string, err error) error {
-	undone := tx.Rollback()
+// rollback rolls back tx after op has failed with err, and returns the error for the caller.
+//
+// A lost connection is detected by the failure of the rollback. The original error is no evidence:
+// an io.EOF, for example, could come from a file that the callback was reading.
+func (f *Fence) rollback(ctx context.Context, tx *sql.Tx, op string, err error) error {
+	rollbackErr := tx.Rollback()
 	switch {
-	case undone == nil:
-	case ctx.Err() != nil: // then it has been undone, or the driver has closed the connection
-	case errors.Is(undone, sql.ErrTxDone): // somebody has called Commit or Rollback, and it was not us
-		return ended(what, err)
-	case f.dialect == SQLite: // has no connection to lose
-	default:
-		return fmt.Errorf("sqlfence: %s: %w: %w", what, ErrConnectionLost, err)
+	case rollbackErr == nil, ctx.Err() != nil: // database/sql rolls back when ctx is done
+	case errors.Is(rollbackErr, sql.ErrTxDone):
+		return txEndedError(err)
+	case f.dialect != SQLite: // which has no connection to lose
+		return fmt.Errorf("sqlfence: %s: %w: %w", op, ErrConnectionLost, err)
 	}
-	return f.failed(ctx, what, err)
+	return f.wrapError(ctx, op, err)
 }
 
-// ended says that the transaction was over before it should be, and that this
-// showed in err.
-func ended(what string, err error) error {
-	return fmt.Errorf("sqlfence: %s: %w: %w: %w", what, ErrTxEnded, fence.ErrOutcomeUnknown, err)
-}
-
-// committed says what err, the answer to a commit or to a statement that is its
-// own commit, means; nil if it is nil. Whatever came instead of the server's own
-// no, the commit may have been done.
-func (f *Fence) committed(ctx context.Context, what string, err error) error {
+// commit commits tx. After an error the outcome is unknown, unless the commit was never sent or the
+// server rejected it.
+func (f *Fence) commit(ctx context.Context, tx *sql.Tx) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	err := tx.Commit()
 	switch {
 	case err == nil:
 		return nil
-	case f.dialect.judge(err) == unclear:
-		return fmt.Errorf("sqlfence: %s: %w: %w", what, fence.ErrOutcomeUnknown, because(ctx, err))
+	case errors.Is(err, sql.ErrTxDone) && ctx.Err() == nil:
+		return txEndedError(err)
+	case f.dialect.classify(err) == classUnknown:
+		return fmt.Errorf("sqlfence: commit: %w: %w", fence.ErrOutcomeUnknown, withContextError(ctx, err))
 	}
-	return f.failed(ctx, what, err)
+	return f.wrapError(ctx, "commit", err)
 }

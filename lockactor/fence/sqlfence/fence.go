@@ -4,223 +4,196 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"fmt"
 
 	"github.com/leasekeeper/lkactor/lockactor/fence"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// Fence guards data in one database. All methods may be called from any
-// goroutine, and from many processes on the same database. Make one with [New].
+// maxCreateAttempts limits the retries of processes that create a table at the same time.
+const maxCreateAttempts = 5
+
+// A Fence checks fencing tokens in one database. It is safe for concurrent use, and any number of
+// processes may share the database.
 type Fence struct {
-	db      *sql.DB
-	dialect Dialect
-	say     *statements
-	tx      sql.TxOptions
-	check   bool // that work has not ended the transaction
+	db        *sql.DB
+	dialect   Dialect
+	sql       *statements
+	isolation sql.IsolationLevel
+	checkTx   bool
 }
 
-// Option changes how a [Fence] works.
+// An Option configures a [Fence].
 type Option func(*Fence)
 
-// WithTxOptions chooses the isolation level, the database's default if not given.
-// Every level is as safe; the stricter ones give way more often
-// (fence.ErrConflict). All who write in a scope should choose the same: in
-// PostgreSQL, work under a stricter level may otherwise read what was there before
-// somebody under read committed who was accepted earlier.
-func WithTxOptions(o sql.TxOptions) Option { return func(f *Fence) { f.tx = o } }
-
-// WithTransactionCheck has [Fence.Guard] make sure, before it commits, that the
-// transaction is still the one in which the token was checked, and give
-// [ErrTxEnded] if it is not. It finds work that says COMMIT or ROLLBACK by itself, a
-// statement that commits on its own, and work that has gone on after an error
-// at which the database had ended the transaction. What such work has committed
-// cannot be taken back; so this is for finding faults, in tests above all.
+// WithIsolation sets the isolation level of guarded transactions, instead of the database's
+// default. Tokens are enforced at every level, but stricter levels return [fence.ErrConflict] more
+// often.
 //
-// It costs two requests for each Guard. SQLite, which is asked nothing over a wire,
-// always does it. Work must not touch the savepoint lkactor_guard.
-func WithTransactionCheck() Option { return func(f *Fence) { f.check = true } }
+// All writers of a scope should use the same level. Otherwise, in PostgreSQL, a REPEATABLE READ or
+// SERIALIZABLE transaction may miss the writes of a READ COMMITTED one that preceded it.
+func WithIsolation(level sql.IsolationLevel) Option {
+	return func(f *Fence) { f.isolation = level }
+}
 
-// New gives a fence in db, which must be a database of that dialect and stays
-// the caller's. It panics if the dialect is none of those of this package.
+// WithTransactionCheck makes [Fence.Guard] return [ErrTxEnded] if a statement in the callback ended
+// the transaction. That can be a COMMIT or ROLLBACK, a statement with an implicit commit, or a
+// failed statement whose error the callback ignored. The check cannot undo what was committed, so
+// it is mainly useful in tests.
+//
+// The check uses the savepoint lkactor_guard and costs two round trips. It is always enabled for
+// SQLite.
+func WithTransactionCheck() Option {
+	return func(f *Fence) { f.checkTx = true }
+}
+
+// New returns a Fence for db. It does not access the database, and the caller remains responsible
+// for closing db. New panics if dialect is unknown.
 func New(db *sql.DB, dialect Dialect, options ...Option) *Fence {
-	if dialect < PostgreSQL || dialect > MySQL {
-		panic("sqlfence: " + dialect.String())
+	f := &Fence{db: db, dialect: dialect, sql: dialects[dialect], checkTx: dialect == SQLite}
+	if f.sql == nil {
+		panic("sqlfence: unknown dialect")
 	}
-	f := &Fence{db: db, dialect: dialect, say: &dialects[dialect], check: dialect == SQLite}
-	for _, o := range options {
-		o(f)
+	for _, option := range options {
+		option(f)
 	}
 	return f
 }
 
-// CreateSchema creates the table of tokens unless it is there. It may be called
-// by many at once.
-func (f *Fence) CreateSchema(ctx context.Context) error { return f.create(ctx, f.say.fence) }
+// CreateSchema creates the table lkactor_fence unless it exists. Several processes may call it at
+// the same time.
+func (f *Fence) CreateSchema(ctx context.Context) error {
+	return f.createTable(ctx, f.sql.createFence)
+}
 
-// create runs the statements in one transaction, and again if it gave way to
-// somebody who creates the same: the second time there is nothing left to do.
-func (f *Fence) create(ctx context.Context, schema []string) error {
-	const attempts = 5
-	var err error
-	for range attempts {
-		if err = f.createOnce(ctx, schema); !errors.Is(err, fence.ErrConflict) {
+func (f *Fence) createTable(ctx context.Context, statement string) error {
+	for attempt := 1; ; attempt++ {
+		err := f.tryCreateTable(ctx, statement)
+		if !errors.Is(err, fence.ErrConflict) || attempt == maxCreateAttempts {
 			return err
 		}
 	}
-	return err
 }
 
-func (f *Fence) createOnce(ctx context.Context, schema []string) error {
+func (f *Fence) tryCreateTable(ctx context.Context, statement string) error {
+	const op = "create table"
 	tx, err := f.db.BeginTx(ctx, nil)
 	if err != nil {
-		return f.failed(ctx, "create the schema", err)
+		return f.wrapError(ctx, op, err)
 	}
-	for _, statement := range schema {
-		if _, err := tx.ExecContext(ctx, statement); err != nil {
-			return f.abandon(ctx, tx, "create the schema", err)
-		}
+	if _, err := tx.ExecContext(ctx, statement); err != nil {
+		return f.rollback(ctx, tx, op, err)
 	}
-	return f.committed(ctx, "create the schema", tx.Commit())
+	return f.commit(ctx, tx)
 }
 
-// Guard runs work inside a transaction that has checked token first, and commits
-// both together. If token is lower than one accepted in scope before, work is not
-// run and the error is a *fence.StaleError. If work gives an error or panics,
-// nothing of it is committed, nor is the token.
+// Guard checks token and calls fn in one transaction, and then commits. If scope has accepted a
+// higher token, Guard returns a *[fence.StaleError] without calling fn (F1). If fn returns an error
+// or panics, Guard rolls back both its writes and the token.
 //
-// From the check to the end of the transaction the row of scope is locked, so
-// nobody else can be accepted in the scope meanwhile; they wait. Keep work
-// short: do what takes long before. What work reads in tx is what all those before
-// it in the scope have committed, at any isolation level as long as it is the same
-// for all. What it does elsewhere than in tx is not undone.
+// Other calls for the same scope wait until the transaction ends, so fn should be short. It sees
+// everything that earlier calls committed, provided that they all use the same isolation level.
 //
-// work must give back the error of every statement of tx that fails, must not
-// end tx itself, neither by its methods nor by a statement, must not run statements
-// that end a transaction by themselves, as CREATE TABLE does in MySQL, and must not
-// call Guard for the same scope, which would wait for itself. It may use tx from
-// several goroutines; they must be done when it returns. [WithTransactionCheck]
-// finds out whether work keeps to this.
+// The callback must return the error of any failed statement. It must not end the transaction, run
+// a statement that commits implicitly (such as CREATE TABLE in MySQL), or call Guard for the same
+// scope. [WithTransactionCheck] detects a transaction that has ended. Goroutines may share tx, but
+// must finish before fn returns.
 //
-// Errors of the database match:
+// Errors wrap the error of fn or the driver, and may also match one of these:
 //
-//   - fence.ErrConflict: a serialisation failure, a deadlock or a lock that was
-//     not to be had in time. Nothing is committed; call Guard again.
-//   - [ErrConnectionLost]: the connection was lost before the commit. Nothing is committed.
-//   - fence.ErrOutcomeUnknown: the answer to the commit was lost. All of it is
-//     committed or nothing; look.
-//   - [ErrTxEnded]: work has ended the transaction itself.
-//
-// In each case the driver's own error is in the chain.
-func (f *Fence) Guard(ctx context.Context, scope string, token lease.Token, work func(tx *sql.Tx) error) error {
+//   - [fence.ErrConflict] after a serialization failure, deadlock or lock timeout, and
+//     [ErrConnectionLost]. Nothing was committed, and the caller can retry.
+//   - [fence.ErrOutcomeUnknown] if the response to the commit was lost. To learn the outcome, read
+//     in a new call of Guard, which waits for the old transaction.
+//   - [ErrTxEnded] if fn ended the transaction.
+func (f *Fence) Guard(ctx context.Context, scope string, token lease.Token, fn func(tx *sql.Tx) error) error {
 	if err := fence.ValidateWrite(scope, token); err != nil {
 		return err
 	}
-	known, err := f.attempt(ctx, scope, token, work)
-	if known || err != nil {
+	// The comparison is exact, because an error of fn is always wrapped.
+	if err := f.tryGuard(ctx, scope, token, fn); err != errNoScope {
 		return err
 	}
-	// The first time in this scope. Its row is made outside of the transaction:
-	// a transaction that has looked for a row in vain can no longer make it
-	// without the danger of a deadlock (MySQL) or of a snapshot that is too old
-	// to see the row of somebody who was faster (PostgreSQL).
-	if _, err := f.db.ExecContext(ctx, f.say.introduce, []byte(scope)); err != nil {
-		return f.failed(ctx, "introduce the scope", err)
+	// Create the row in a transaction of its own. Inserting it after a failed lookup could deadlock
+	// in MySQL. In PostgreSQL, the snapshot could be too old to see another writer's new row.
+	if _, err := f.db.ExecContext(ctx, f.sql.insertScope, []byte(scope)); err != nil {
+		return f.wrapError(ctx, "create scope", err)
 	}
-	known, err = f.attempt(ctx, scope, token, work)
-	if !known && err == nil {
-		return fmt.Errorf("sqlfence: the row of scope %q is gone as soon as it is made", scope)
-	}
-	return err
+	return f.tryGuard(ctx, scope, token, fn)
 }
 
-// attempt is one transaction; known is false, and nothing has happened, if the
-// scope has no row yet.
-func (f *Fence) attempt(ctx context.Context, scope string, token lease.Token, work func(tx *sql.Tx) error) (known bool, err error) {
-	options := f.tx
-	tx, err := f.db.BeginTx(ctx, &options)
+var errNoScope = errors.New("sqlfence: the scope has no row in lkactor_fence")
+
+// tryGuard runs one transaction. It returns errNoScope, without calling fn, if scope has no row.
+func (f *Fence) tryGuard(ctx context.Context, scope string, token lease.Token, fn func(*sql.Tx) error) error {
+	tx, err := f.db.BeginTx(ctx, &sql.TxOptions{Isolation: f.isolation})
 	if err != nil {
-		return false, f.failed(ctx, "begin", err)
+		return f.wrapError(ctx, "begin", err)
 	}
-	defer tx.Rollback() // of no effect after the end of tx; for a panic in work
-	accepted, touch, err := f.lock(ctx, tx, scope)
+	defer tx.Rollback()
+	accepted, mustUpdate, err := f.lockScope(ctx, tx, scope)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
-		return false, nil
+		return errNoScope
 	case err != nil:
-		return false, f.abandon(ctx, tx, "lock the scope", err)
+		return f.rollback(ctx, tx, "lock scope", err)
 	case token < accepted:
-		return true, &fence.StaleError{Scope: scope, Token: token, Accepted: accepted}
+		return &fence.StaleError{Scope: scope, Token: token, Accepted: accepted}
 	}
-	if token > accepted || touch {
-		if _, err := tx.ExecContext(ctx, f.say.raise, int64(token), []byte(scope)); err != nil {
-			return true, f.abandon(ctx, tx, "record the token", err)
+	if token > accepted || mustUpdate {
+		if _, err := tx.ExecContext(ctx, f.sql.updateToken, int64(token), []byte(scope)); err != nil {
+			return f.rollback(ctx, tx, "record token", err)
 		}
 	}
-	if err := f.perform(ctx, tx, work); err != nil {
-		return true, err
+	if err := f.runCallback(ctx, tx, fn); err != nil {
+		return err
 	}
-	// A context that has ended by now ends the matter for certain; one that ends
-	// during the commit leaves it open.
-	if err := ctx.Err(); err != nil {
-		return true, err
-	}
-	err = tx.Commit()
-	if errors.Is(err, sql.ErrTxDone) && ctx.Err() == nil {
-		return true, ended("commit", err)
-	}
-	return true, f.committed(ctx, "commit", err)
+	return f.commit(ctx, tx)
 }
 
-// perform runs work and makes sure, if that is to be done, that it has left the
-// transaction as it was.
-func (f *Fence) perform(ctx context.Context, tx *sql.Tx, work func(tx *sql.Tx) error) error {
-	if f.check {
-		if _, err := tx.ExecContext(ctx, setSavepoint); err != nil {
-			return f.abandon(ctx, tx, "set the savepoint", err)
+// lockScope runs the dialect's locking statements. It returns sql.ErrNoRows if scope has no row.
+func (f *Fence) lockScope(
+	ctx context.Context, tx *sql.Tx, scope string,
+) (accepted lease.Token, mustUpdate bool, err error) {
+	if f.sql.lockDatabase != "" {
+		if _, err := tx.ExecContext(ctx, f.sql.lockDatabase); err != nil {
+			return 0, false, err
 		}
 	}
-	if err := work(tx); err != nil {
-		return f.abandon(ctx, tx, "guarded work", err)
+	err = tx.QueryRowContext(ctx, f.sql.lockScope, []byte(scope)).Scan((*int64)(&accepted), &mustUpdate)
+	return accepted, mustUpdate, err
+}
+
+// runCallback calls fn and, if the check is enabled, verifies that the transaction is still open.
+func (f *Fence) runCallback(ctx context.Context, tx *sql.Tx, fn func(*sql.Tx) error) error {
+	if f.checkTx {
+		if _, err := tx.ExecContext(ctx, setSavepoint); err != nil {
+			return f.rollback(ctx, tx, "set savepoint", err)
+		}
 	}
-	if !f.check {
+	if err := fn(tx); err != nil {
+		return f.rollback(ctx, tx, "callback", err)
+	}
+	if !f.checkTx {
 		return nil
 	}
 	_, err := tx.ExecContext(ctx, releaseSavepoint)
 	switch {
 	case err == nil:
 		return nil
-	case f.dialect.noSavepoint(err):
-		_ = tx.Rollback() // of whatever the work has begun instead
-		return ended("guarded work", err)
+	case f.dialect.isMissingSavepoint(err):
+		return txEndedError(err)
 	}
-	return f.abandon(ctx, tx, "release the savepoint", err)
+	return f.rollback(ctx, tx, "release savepoint", err)
 }
 
-// lock locks the row of scope for the rest of the transaction and gives its
-// token, and whether the row must be written in any case; the error is
-// sql.ErrNoRows if there is none.
-func (f *Fence) lock(ctx context.Context, tx *sql.Tx, scope string) (accepted lease.Token, touch bool, err error) {
-	if f.say.claim != "" {
-		if _, err := tx.ExecContext(ctx, f.say.claim); err != nil {
-			return 0, false, err
-		}
-	}
-	err = tx.QueryRowContext(ctx, f.say.lock, []byte(scope)).Scan((*int64)(&accepted), &touch)
-	return accepted, touch, err
-}
-
-// Accepted gives the highest token accepted in scope, zero if none.
+// Accepted returns the highest token accepted in scope, or 0 if there is none.
 func (f *Fence) Accepted(ctx context.Context, scope string) (accepted lease.Token, err error) {
 	if err := fence.ValidateName(scope); err != nil {
 		return 0, err
 	}
-	err = f.db.QueryRowContext(ctx, f.say.accepted, []byte(scope)).Scan((*int64)(&accepted))
-	switch {
-	case errors.Is(err, sql.ErrNoRows):
-		return 0, nil
-	case err != nil:
-		return 0, f.failed(ctx, "read the token", err)
+	err = f.db.QueryRowContext(ctx, f.sql.selectToken, []byte(scope)).Scan((*int64)(&accepted))
+	if err != nil && !errors.Is(err, sql.ErrNoRows) {
+		return 0, f.wrapError(ctx, "read token", err)
 	}
 	return accepted, nil
 }

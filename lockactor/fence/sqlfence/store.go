@@ -9,50 +9,49 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// Store keeps values under keys in a table of its own, for those who have no
-// better one: a fence.Store in a SQL database. Make one with [NewStore].
+// A Store is a [fence.Store] that keeps its values in the table lkactor_value. It shares its tokens
+// with every [Fence] on the same database, and is safe for concurrent use.
 type Store struct{ *Fence }
 
 var _ fence.Store = Store{}
 
-// NewStore gives a store in db; see [New].
+// NewStore returns a Store for db. The arguments are those of [New].
 func NewStore(db *sql.DB, dialect Dialect, options ...Option) Store {
 	return Store{New(db, dialect, options...)}
 }
 
-// CreateSchema creates the tables of tokens and values unless they are there. It
-// may be called by many at once.
+// CreateSchema creates the tables lkactor_fence and lkactor_value unless they exist. Several
+// processes may call it at the same time.
 func (s Store) CreateSchema(ctx context.Context) error {
-	if err := s.create(ctx, s.say.fence); err != nil {
+	if err := s.Fence.CreateSchema(ctx); err != nil {
 		return err
 	}
-	return s.create(ctx, s.say.value)
+	return s.createTable(ctx, s.sql.createValue)
 }
 
-// Write stores value under key unless token is stale (F1). Errors are those of
-// [Fence.Guard].
+// Write implements [fence.Store]. Its errors are those of [Fence.Guard].
 func (s Store) Write(ctx context.Context, scope, key, value string, token lease.Token) error {
 	if err := fence.ValidateName(key); err != nil {
 		return err
 	}
 	return s.Guard(ctx, scope, token, func(tx *sql.Tx) error {
-		_, err := tx.ExecContext(ctx, s.say.put, []byte(scope), []byte(key), []byte(value))
+		_, err := tx.ExecContext(ctx, s.sql.putValue, []byte(scope), []byte(key), []byte(value))
 		return err
 	})
 }
 
-// Read gives the last accepted value of key in scope (F2).
+// Read implements [fence.Store].
 func (s Store) Read(ctx context.Context, scope, key string) (value string, ok bool, err error) {
 	if err := errors.Join(fence.ValidateName(scope), fence.ValidateName(key)); err != nil {
 		return "", false, err
 	}
-	var bytes []byte
-	err = s.db.QueryRowContext(ctx, s.say.get, []byte(scope), []byte(key)).Scan(&bytes)
+	var data []byte
+	err = s.db.QueryRowContext(ctx, s.sql.getValue, []byte(scope), []byte(key)).Scan(&data)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
 		return "", false, nil
 	case err != nil:
-		return "", false, s.failed(ctx, "read", err)
+		return "", false, s.wrapError(ctx, "read value", err)
 	}
-	return string(bytes), true, nil
+	return string(data), true, nil
 }

@@ -1,0 +1,104 @@
+//go:build integration
+
+package sqlstores
+
+import (
+	"database/sql"
+	"errors"
+	"fmt"
+	"testing"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/leasekeeper/lkactor/lockactor/fence/sqlfence"
+)
+
+func TestCallbackErrorRollsBackRowsAndToken(t *testing.T) {
+	errCallback := errors.New("callback failed")
+	forEachLevel(t, mainBackends, func(h *harness) {
+		h.check(h.guard(71, h.put("1", "old")))
+		h.wantError(h.guard(72, func(tx *sql.Tx) error {
+			return errors.Join(h.put("1", "new")(tx), h.put("2", "new")(tx), errCallback)
+		}), errCallback)
+		h.wantToken(71)
+		h.wantRow("1", "old")
+		h.wantRow("2", "")
+	})
+}
+
+func TestGoroutinesShareTransaction(t *testing.T) {
+	const rows = 32
+	forEach(t, mainBackends, func(h *harness) {
+		h.check(h.guard(71, func(tx *sql.Tx) error {
+			var group errgroup.Group
+			for i := range rows {
+				group.Go(func() error { return h.put(fmt.Sprint(i), "x")(tx) })
+			}
+			return group.Wait()
+		}))
+		if got := h.query("SELECT count(*) FROM " + h.table); got != fmt.Sprint(rows) {
+			h.Errorf("got %s rows, want %d", got, rows)
+		}
+	})
+}
+
+// runIgnoringErrors returns a callback that writes row 1, runs statements and writes row 2.
+func (h *harness) runIgnoringErrors(statements ...string) callback {
+	return func(tx *sql.Tx) error {
+		_ = h.put("1", "before")(tx)
+		for _, statement := range statements {
+			_, _ = tx.Exec(statement)
+		}
+		_ = h.put("2", "after")(tx)
+		return nil
+	}
+}
+
+func TestTransactionCheckDetectsEndedTransaction(t *testing.T) {
+	forEach(t, allBackends, func(h *harness) {
+		cases := [][]string{{"COMMIT"}, {"ROLLBACK"}, {"COMMIT", "BEGIN"}, {"ROLLBACK", "BEGIN", "SAVEPOINT other"}}
+		switch h.dialect {
+		case sqlfence.MySQL:
+			cases = append(cases, []string{"CREATE TABLE " + h.table + "_x (id INT)"},
+				[]string{"LOCK TABLES " + h.table + " WRITE", "UNLOCK TABLES"})
+		case sqlfence.SQLite:
+			cases = append(cases, []string{"INSERT OR ROLLBACK INTO " + h.table + " VALUES ('1', 'duplicate')"})
+		}
+		for _, statements := range cases {
+			if err := h.guard(71, h.runIgnoringErrors(statements...)); !errors.Is(err, sqlfence.ErrTxEnded) {
+				h.Errorf("%q: got %v, want ErrTxEnded", statements, err)
+			}
+			h.check(h.guard(71, h.put("1", "next"))) // the connection is still usable
+			h.wantRow("1", "next")
+		}
+	}, sqlfence.WithTransactionCheck())
+}
+
+func TestTransactionCheckAllowsSavepoints(t *testing.T) {
+	forEach(t, allBackends, func(h *harness) {
+		h.check(h.guard(71, h.runIgnoringErrors(
+			"SAVEPOINT own", "DELETE FROM "+h.table, "ROLLBACK TO SAVEPOINT own", "RELEASE SAVEPOINT own")))
+		h.wantRow("1", "before")
+		h.wantRow("2", "after")
+	}, sqlfence.WithTransactionCheck())
+}
+
+// In MySQL a deadlock ends the transaction, so a callback that ignores it continues unfenced.
+func TestTransactionCheckDetectsIgnoredDeadlock(t *testing.T) {
+	h := newHarness(t, mariadb, sqlfence.WithTransactionCheck())
+	h.deadlock(func(fn callback) callback {
+		return func(tx *sql.Tx) error {
+			_ = fn(tx)
+			return nil
+		}
+	}, sqlfence.ErrTxEnded)
+}
+
+// After a failed statement, PostgreSQL turns the COMMIT into a rollback.
+func TestIgnoredErrorFailsCommit(t *testing.T) {
+	h := newHarness(t, postgres)
+	if err := h.guard(71, h.runIgnoringErrors("not SQL")); err == nil {
+		t.Error("Guard succeeded")
+	}
+	h.wantRow("1", "")
+}

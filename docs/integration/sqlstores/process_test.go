@@ -1,0 +1,129 @@
+//go:build integration
+
+package sqlstores
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"log"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/leasekeeper/lkactor/lockactor/fence"
+	"github.com/leasekeeper/lkactor/lockactor/fence/sqlfence"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+// childEnv makes the test binary call runChild instead of running tests.
+const childEnv = "SQLSTORES_TEST_CHILD"
+
+// child returns a command that runs a job of runChild on the harness's table.
+func (h *harness) child(job string) *exec.Cmd {
+	cmd := exec.CommandContext(h.ctx, os.Args[0], job, h.name, h.location, h.table)
+	cmd.Env, cmd.Stderr = append(os.Environ(), childEnv+"=1"), os.Stderr
+	return cmd
+}
+
+func runChild(args []string) {
+	job := map[string]func(*harness) error{"die": dieBeforeCommit, "append": appendRows}[args[0]]
+	b := allBackends[slices.IndexFunc(allBackends, func(b backend) bool { return b.name == args[1] })]
+	db, err := sql.Open(b.driver, b.dsn(args[2]))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer db.Close()
+	h := &harness{backend: b, ctx: context.Background(), fence: sqlfence.New(db, b.dialect), table: args[3]}
+	if err := job(h); err != nil {
+		log.Fatal(err)
+	}
+}
+
+// dieBeforeCommit writes a row with token 72 and kills the process.
+func dieBeforeCommit(h *harness) error {
+	return h.guard(72, func(tx *sql.Tx) error {
+		self, err := os.FindProcess(os.Getpid())
+		if err := errors.Join(err, h.put("1", "uncommitted")(tx)); err != nil {
+			return err
+		}
+		return self.Kill()
+	})
+}
+
+func TestKilledProcessLeavesNoRowTokenOrLock(t *testing.T) {
+	forEach(t, mainBackends, func(h *harness) {
+		h.check(h.guard(71, h.put("1", "old")))
+		if err := h.child("die").Run(); !strings.Contains(fmt.Sprint(err), "killed") {
+			h.Fatalf("the child exited with %v, want it to be killed", err)
+		}
+		h.check(h.guard(71, noop))
+		h.wantToken(71)
+		h.wantRow("1", "old")
+	})
+}
+
+// appendRows writes with random tokens near the highest accepted one, and prints how many writes
+// succeeded. The ID of each row is the number of rows before it, and its body is the token.
+func appendRows(h *harness) error {
+	written := 0
+	for range 60 {
+		accepted, err := h.fence.Accepted(h.ctx, h.table)
+		if err != nil {
+			return err
+		}
+		token := max(1, accepted-3) + rand.N(lease.Token(8))
+		err = <-h.guardAsync(token, func(tx *sql.Tx) error {
+			var count string
+			if err := tx.QueryRow("SELECT count(*) FROM " + h.table).Scan(&count); err != nil {
+				return err
+			}
+			return h.put(count, fmt.Sprint(int64(token)))(tx)
+		})
+		if err == nil {
+			written++
+		} else if !errors.Is(err, fence.ErrStale) {
+			return err
+		}
+	}
+	fmt.Print(written)
+	return nil
+}
+
+// No successful write is lost, and tokens never decrease in commit order.
+func TestP2_ConcurrentProcesses(t *testing.T) {
+	forEach(t, allBackends, func(h *harness) {
+		const processes = 3
+		var written atomic.Int64
+		var wg sync.WaitGroup
+		for range processes {
+			wg.Go(func() {
+				out, err := h.child("append").Output()
+				n, parseErr := strconv.ParseInt(string(out), 10, 64)
+				h.wantError(errors.Join(err, parseErr), nil)
+				written.Add(n)
+			})
+		}
+		wg.Wait()
+
+		var tokens []int
+		for id := range written.Load() {
+			token, err := strconv.Atoi(h.query(fmt.Sprintf("SELECT body FROM %s WHERE id = '%d'", h.table, id)))
+			if err != nil {
+				h.Fatalf("row %d of %d is missing", id, written.Load())
+			}
+			tokens = append(tokens, token)
+		}
+		h.wantRow(fmt.Sprint(written.Load()), "")
+		if len(tokens) < processes || !slices.IsSorted(tokens) {
+			h.Errorf("got tokens %v, want an ascending sequence", tokens)
+		}
+	})
+}

@@ -1,0 +1,156 @@
+// Package servers starts temporary database servers for the examples and the integration tests.
+//
+// Each server listens on the loopback interface and keeps its data in a new temporary directory.
+// The database programs must already be installed.
+package servers
+
+import (
+	"bytes"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"time"
+)
+
+const (
+	// timeout limits how long a server may take to start or stop.
+	timeout      = time.Minute
+	pollInterval = 20 * time.Millisecond
+	// maxStarts limits the attempts to start a server, whose port another process may take first.
+	maxStarts = 3
+	// nobody is the user and group ID of a server started by root, as which databases refuse to run.
+	nobody = 65534
+)
+
+// A Server is a running database server. The caller must call Stop.
+type Server struct {
+	Addr string // host:port
+
+	dir    string
+	cmd    *exec.Cmd
+	exited chan struct{}
+}
+
+// Stop stops the server and deletes its data.
+func (s *Server) Stop() error {
+	_ = s.cmd.Process.Signal(syscall.SIGTERM)
+	select {
+	case <-s.exited:
+	case <-time.After(timeout):
+		s.kill()
+	}
+	return os.RemoveAll(s.dir)
+}
+
+func (s *Server) kill() {
+	_ = s.cmd.Process.Kill()
+	<-s.exited
+}
+
+// A program describes how to run one database system.
+type program struct {
+	packages string // the Debian packages that provide it
+	binDir   string // a glob for where Debian installs its binaries
+	driver   string
+	dsn      func(addr string) string
+
+	initArgs  func(dir string) []string // the command that creates the data directory
+	serveArgs func(dir, port string) []string
+}
+
+// start starts a server and waits until it accepts connections.
+func start(p program) (s *Server, err error) {
+	dir, err := os.MkdirTemp("", "lkactor-db-")
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			os.RemoveAll(dir)
+		}
+	}()
+	if os.Getuid() == 0 {
+		if err := os.Chown(dir, nobody, nobody); err != nil {
+			return nil, err
+		}
+	}
+	cmd := p.command(dir, p.initArgs(dir))
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return nil, fmt.Errorf("%s: %w (on Debian, install %s)\n%s", cmd.Path, err, p.packages, out)
+	}
+	for range maxStarts {
+		if s, err = p.serve(dir); err == nil {
+			break
+		}
+	}
+	return s, err
+}
+
+// serve makes one attempt to start a server on the data in dir.
+func (p program) serve(dir string) (*Server, error) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return nil, err
+	}
+	l.Close() // only the port number is needed
+	_, port, _ := net.SplitHostPort(l.Addr().String())
+
+	s := &Server{Addr: l.Addr().String(), dir: dir, cmd: p.command(dir, p.serveArgs(dir, port)), exited: make(chan struct{})}
+	var output bytes.Buffer
+	s.cmd.Stdout, s.cmd.Stderr = &output, &output
+	if err := s.cmd.Start(); err != nil {
+		return nil, fmt.Errorf("%w (on Debian, install %s)", err, p.packages)
+	}
+	go func() {
+		_ = s.cmd.Wait()
+		close(s.exited)
+	}()
+	if err := s.waitReady(p.driver, p.dsn(s.Addr)); err != nil {
+		s.kill()
+		return nil, fmt.Errorf("%s did not start: %w\n%s", s.cmd.Path, err, &output)
+	}
+	return s, nil
+}
+
+func (s *Server) waitReady(driver, dsn string) error {
+	db, err := sql.Open(driver, dsn)
+	if err != nil {
+		return err
+	}
+	defer db.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	for {
+		if err := db.PingContext(ctx); err == nil || ctx.Err() != nil {
+			return err
+		}
+		select {
+		case <-s.exited:
+			return errors.New("the process exited")
+		case <-time.After(pollInterval):
+		}
+	}
+}
+
+// command returns a command that runs in dir as an unprivileged user.
+func (p program) command(dir string, args []string) *exec.Cmd {
+	binary := args[0]
+	if found, _ := filepath.Glob(filepath.Join(p.binDir, binary)); len(found) > 0 {
+		binary = found[len(found)-1]
+	}
+	cmd := exec.Command(binary, args[1:]...)
+	cmd.Dir = dir
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir, "TMPDIR=" + dir, "LC_ALL=C"}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	killWithParent(cmd.SysProcAttr)
+	if os.Getuid() == 0 {
+		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: nobody, Gid: nobody}
+	}
+	return cmd
+}

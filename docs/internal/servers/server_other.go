@@ -1,0 +1,8 @@
+//go:build !linux
+
+package servers
+
+import "syscall"
+
+// killWithParent is not supported on this platform, so a killed test leaves its servers running.
+func killWithParent(*syscall.SysProcAttr) {}

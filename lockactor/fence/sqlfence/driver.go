@@ -1,0 +1,155 @@
+package sqlfence
+
+import (
+	"errors"
+	"reflect"
+	"strings"
+)
+
+// An errorClass describes what a driver's error means for the transaction.
+type errorClass uint8
+
+const (
+	classUnknown  errorClass = iota // the statement may or may not have taken effect
+	classRejected                   // the database did not execute the statement
+	classConflict                   // rejected because of another transaction
+)
+
+// classify returns the class of a driver's error. The package imports no drivers, so it recognizes
+// their errors by methods and fields. Any other error is classUnknown, which is the safe choice.
+func (d Dialect) classify(err error) errorClass {
+	switch d {
+	case PostgreSQL:
+		if state, ok := sqlState(err); ok {
+			return classifyPostgreSQL(state)
+		}
+	case SQLite:
+		if code, ok := findCode(err, sqliteCode); ok {
+			return classifySQLite(code)
+		}
+	case MySQL:
+		if number, ok := findCode(err, mysqlNumber); ok {
+			return classifyMySQL(number)
+		}
+	}
+	return classUnknown
+}
+
+func classifyPostgreSQL(state string) errorClass {
+	switch state {
+	case "40001", "40P01", "55P03": // serialization failure, deadlock, lock timeout
+		return classConflict
+	case "57P01", "57P02", "57P03", "57P05": // shutdown, crash, startup, idle timeout
+		return classUnknown
+	case "40003": // statement completion unknown
+		return classUnknown
+	}
+	if strings.HasPrefix(state, "08") { // connection exception
+		return classUnknown
+	}
+	return classRejected
+}
+
+func classifySQLite(code int64) errorClass {
+	switch code & 0xff { // the primary code of an extended one
+	case 5, 6: // SQLITE_BUSY, SQLITE_LOCKED
+		return classConflict
+	case 10: // SQLITE_IOERR, which can occur after the commit has reached the disk
+		return classUnknown
+	}
+	return classRejected
+}
+
+func classifyMySQL(number int64) errorClass {
+	switch number {
+	case 1205, 1213, 1020, 3572: // lock wait timeout, deadlock, record changed, NOWAIT
+		return classConflict
+	case 1053, 1152, 1927, 2006, 2013, 3169, 4031: // shutdown; connection aborted, killed, lost or idle
+		return classUnknown
+	}
+	return classRejected
+}
+
+// isMissingSavepoint reports whether RELEASE SAVEPOINT failed because the savepoint does not exist.
+func (d Dialect) isMissingSavepoint(err error) bool {
+	switch d {
+	case PostgreSQL:
+		state, _ := sqlState(err)
+		return state == "3B001" || state == "25P01" // invalid savepoint, no active transaction
+	case SQLite:
+		code, _ := findCode(err, sqliteCode)
+		return code&0xff == 1 // SQLITE_ERROR; the statement's other failures have specific codes
+	}
+	number, _ := findCode(err, mysqlNumber)
+	return number == 1305 // ER_SP_DOES_NOT_EXIST
+}
+
+// sqlState returns the SQLSTATE of an error from pgx or lib/pq.
+func sqlState(err error) (state string, ok bool) {
+	var e interface{ SQLState() string }
+	if errors.As(err, &e) {
+		return e.SQLState(), true
+	}
+	return "", false
+}
+
+// findCode returns the first code that codeOf finds in the tree of err.
+func findCode(err error, codeOf func(error) (int64, bool)) (code int64, ok bool) {
+	if err == nil {
+		return 0, false
+	}
+	if code, ok := codeOf(err); ok {
+		return code, true
+	}
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		for _, err := range joined.Unwrap() {
+			if code, ok := findCode(err, codeOf); ok {
+				return code, true
+			}
+		}
+	}
+	return findCode(errors.Unwrap(err), codeOf)
+}
+
+// mysqlNumber returns the error number of an error from go-sql-driver/mysql.
+func mysqlNumber(err error) (number int64, ok bool) {
+	if v := reflect.Indirect(reflect.ValueOf(err)); v.Kind() == reflect.Struct {
+		return intValue(v.FieldByName("Number"))
+	}
+	return 0, false
+}
+
+// sqliteCode returns the result code of an error from a SQLite driver. Unrelated errors may have a
+// Code too, so the reflective cases also require an ExtendedCode.
+func sqliteCode(err error) (code int64, ok bool) {
+	// modernc.org/sqlite has a method that returns an int.
+	if e, ok := err.(interface{ Code() int }); ok {
+		return int64(e.Code()), true
+	}
+	// ncruces/go-sqlite3 returns bare codes, and errors whose method returns its own type.
+	v := reflect.ValueOf(err)
+	if v.CanUint() && strings.HasSuffix(v.Type().Name(), "ErrorCode") {
+		return intValue(v)
+	}
+	if method := v.MethodByName("Code"); method.IsValid() && v.MethodByName("ExtendedCode").IsValid() {
+		if t := method.Type(); t.NumIn() == 0 && t.NumOut() == 1 {
+			return intValue(method.Call(nil)[0])
+		}
+	}
+	// mattn/go-sqlite3 has a field.
+	if v = reflect.Indirect(v); v.Kind() == reflect.Struct && v.FieldByName("ExtendedCode").IsValid() {
+		return intValue(v.FieldByName("Code"))
+	}
+	return 0, false
+}
+
+// intValue returns the value of v if it has an integer type.
+func intValue(v reflect.Value) (n int64, ok bool) {
+	switch {
+	case v.CanInt():
+		return v.Int(), true
+	case v.CanUint():
+		return int64(v.Uint()), true
+	}
+	return 0, false
+}
