@@ -56,6 +56,8 @@ func testExitStatusAfterFault(t *testing.T, sh *shell, store *miniotest.Server) 
 		switch request := r.Method + " " + r.URL.Path; {
 		case request == "PUT /exports/denied/manifest.json":
 			http.Error(w, "<Error><Code>AccessDenied</Code></Error>", http.StatusForbidden)
+		case strings.HasPrefix(request, "DELETE /exports/unprunable/"):
+			http.Error(w, "<Error><Code>AccessDenied</Code></Error>", http.StatusForbidden)
 		case request == "GET /exports/truncated/manifest.json":
 			w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
 			w.Header().Set("Content-Length", "100")
@@ -71,6 +73,8 @@ func testExitStatusAfterFault(t *testing.T, sh *shell, store *miniotest.Server) 
 	sh.run("lkactor publish small s3://exports/denied", 77, "policy")
 	sh.run("lkactor publish small s3://exports/truncated", 69, "unexpected EOF")
 	sh.run("lkactor publish big s3://exports/lost", 69, "upload does not exist")
+	sh.run("lkactor publish small s3://exports/unprunable", 0, "")
+	sh.run("LKACTOR_TOKEN=2 lkactor publish --keep 1 --grace 0s small s3://exports/unprunable", 0, "pruning failed")
 }
 
 // testBoundedMemory reads the publisher's peak memory while its commit is held up. The rusage of a
