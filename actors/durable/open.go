@@ -29,7 +29,7 @@ const (
 
 var (
 	// ErrCorrupt means that a file is missing or has changed since it was written.
-	ErrCorrupt = disk.ErrDamaged
+	ErrCorrupt = disk.ErrCorrupt
 	// ErrInUse means that another Journal, in any process, has the directory open.
 	ErrInUse = disk.ErrInUse
 )
@@ -106,9 +106,9 @@ func (j *Journal) openStore(newMember bool) (err error) {
 	if j.dirInfo, err = os.Stat(j.dir); err != nil {
 		return err
 	}
-	options := disk.Options{Stored: j.receipts.add, Failed: j.storeFailed, Writing: j.options.beforeWrite}
+	options := disk.Options{Stored: j.receipts.add, Failed: j.storeFailed, BeforeWrite: j.options.beforeWrite}
 	if j.options.Cluster != nil {
-		options.WriteLimit = j.options.Cluster.WriteLimit
+		options.WriteTimeout = j.options.Cluster.WriteLimit
 	}
 	if j.store, err = disk.Open(filepath.Join(j.dir, logFile), options); err != nil {
 		if pid, _ := os.ReadFile(filepath.Join(j.dir, pidFile)); len(pid) > 0 && errors.Is(err, ErrInUse) {

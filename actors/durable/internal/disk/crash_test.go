@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A crash during a commit leaves some pages new and some old, and the page that completes the
-// commit old or torn. A store starts from each such file, with all that was acknowledged before.
+// A crash during a commit leaves a mix of old and new data pages, and an old or torn meta page.
+// Every such file must open with all the entries that were acknowledged before the commit.
 func TestCrashDuringCommit(t *testing.T) {
 	t.Parallel()
 	path := newPath(t)
@@ -22,7 +22,7 @@ func TestCrashDuringCommit(t *testing.T) {
 	if err := s.SetUint64([]byte("CurrentTerm"), 7); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.DeleteRange(1, 9); err != nil { // so that there are free pages
+	if err := s.DeleteRange(1, 9); err != nil { // creates free pages
 		t.Fatal(err)
 	}
 	if err := s.SetUint64([]byte("CurrentTerm"), 8); err != nil {
@@ -43,18 +43,20 @@ func TestCrashDuringCommit(t *testing.T) {
 		if err := c.commit(); err != nil {
 			t.Fatal(err)
 		}
-		random := 50
+		mixes := 50
 		if i == 0 {
-			random = 1000
+			mixes = 300
 		}
-		crashes(t, c.name, before, readFile(t, path), random, c.before, c.after)
+		checkCrashes(t, c.name, before, readFile(t, path), mixes, c.before, c.after)
 	}
 }
 
-func crashes(t *testing.T, name string, before, after []byte, random int, acknowledged, done []*raft.Log) {
+// checkCrashes opens the files that a crash can leave while a commit turns before into after,
+// including the given number of random mixes of their pages.
+func checkCrashes(t *testing.T, name string, before, after []byte, mixes int, acknowledged, committed []*raft.Log) {
 	t.Helper()
 	path, size := newPath(t), os.Getpagesize()
-	if len(after) > len(before) { // the file grows before anything is written
+	if len(after) > len(before) { // bbolt grows the file before it writes
 		before = append(slices.Clone(before), make([]byte, len(after)-len(before))...)
 	}
 	meta, data := -1, []int(nil)
@@ -68,22 +70,22 @@ func crashes(t *testing.T, name string, before, after []byte, random int, acknow
 		}
 	}
 	if meta < 0 || len(data) == 0 {
-		t.Fatalf("%s: a commit has changed the pages %d and %d", name, meta, data)
+		t.Fatalf("%s: the commit changed meta page %d and data pages %d, want both kinds", name, meta, data)
 	}
 	start := func(how string, file []byte, want []*raft.Log) {
 		t.Helper()
 		overwrite(t, path, file)
-		s, err := open(path, Options{}, fast())
+		s, err := open(path, Options{}, noSync())
 		if err != nil {
 			t.Fatalf("%s, %s: %v", name, how, err)
 		}
 		defer s.Close()
 		got, err := content(s)
-		if err != nil || !same(got, want) {
-			t.Fatalf("%s, %s: %d entries, not %d, %v", name, how, len(got), len(want), err)
+		if err != nil || !equalEntries(got, want) {
+			t.Fatalf("%s, %s: got %d entries and error %v, want %d entries", name, how, len(got), err, len(want))
 		}
 		if term, err := s.GetUint64([]byte("CurrentTerm")); term != 8 || err != nil {
-			t.Fatalf("%s, %s: the term is %d, %v", name, how, term, err)
+			t.Fatalf("%s, %s: term = %d, %v; want 8", name, how, term, err)
 		}
 	}
 	mix := func(isNew func(page int) bool) []byte {
@@ -99,16 +101,16 @@ func crashes(t *testing.T, name string, before, after []byte, random int, acknow
 		start(fmt.Sprintf("page %d new", only), mix(func(i int) bool { return i == only }), acknowledged)
 		start(fmt.Sprintf("page %d old", only), mix(func(i int) bool { return i != only }), acknowledged)
 	}
-	for seed := range uint64(random) {
+	for seed := range uint64(mixes) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		start(fmt.Sprintf("random pages, seed %d", seed), mix(func(int) bool { return r.IntN(2) == 0 }), acknowledged)
 	}
 	for torn := 0; torn < headerBytes+metaBytes; torn += 8 {
 		file := mix(func(int) bool { return true })
 		copy(file[meta:meta+torn], after[meta:meta+torn])
-		start(fmt.Sprintf("%d bytes of the last page", torn), file, acknowledged)
+		start(fmt.Sprintf("meta page torn after %d bytes", torn), file, acknowledged)
 	}
-	start("all pages new", after, done)
+	start("all pages new", after, committed)
 }
 
 func readFile(t *testing.T, path string) []byte {

@@ -1,3 +1,5 @@
+//go:build integration
+
 package disk
 
 import (
@@ -7,11 +9,11 @@ import (
 	"testing"
 )
 
-// The disk runs full. Everything that was acknowledged is there when it has room again.
+// All acknowledged entries survive a full disk.
 func TestFullDisk(t *testing.T) {
 	mount := t.TempDir()
 	if err := syscall.Mount("tmpfs", mount, "tmpfs", 0, "size=256k"); err != nil {
-		t.Skipf("this machine lets no test mount a disk: %v", err)
+		t.Fatalf("mounting a small file system, which requires root: %v", err)
 	}
 	defer func() {
 		if err := syscall.Unmount(mount, 0); err != nil {
@@ -31,10 +33,10 @@ func TestFullDisk(t *testing.T) {
 		}
 	}
 	if !errors.Is(err, syscall.ENOSPC) || failure != err || s.Err() != err || stored == 0 {
-		t.Errorf("after %d entries: %v, told of %v", stored, err, failure)
+		t.Errorf("after %d entries got error %v and callback %v, want ENOSPC for both", stored, err, failure)
 	}
 	if err := s.SetUint64([]byte("CurrentTerm"), 2); err != failure {
-		t.Errorf("the next write says %v", err)
+		t.Errorf("the next write returned %v, want %v", err, failure)
 	}
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
@@ -47,6 +49,6 @@ func TestFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	mustHold(t, s, entries(1, stored, 1))
+	wantEntries(t, s, entries(1, stored, 1))
 	store(t, s, entries(stored+1, stored+10, 1))
 }

@@ -9,44 +9,44 @@ import (
 )
 
 const (
-	// deleteEntries is how many old entries go in one transaction: 82,000 at once hold up
-	// writes for 0.4 s.
-	deleteEntries = 1000
-	// sumBytes is the length of a checksum.
+	// maxCompactEntries limits the entries that compaction deletes in one transaction. Deleting 82,000
+	// at once blocks appends for 0.4 s.
+	maxCompactEntries = 1000
+	// sumBytes is the size of a checksum.
 	sumBytes = 4
 )
 
-// castagnoli gives the table, which is made once.
+// castagnoli returns the CRC-32C table, which package crc32 builds on first use.
 func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 
-// IsMonotonic tells Raft to leave no gaps: it deletes the whole log when a snapshot replaces
-// it. So a missing entry is damage.
+// IsMonotonic implements raft.MonotonicLogStore. It makes Raft delete the whole log when it installs
+// a snapshot, so the log has no gaps and a missing entry means corruption.
 func (s *Store) IsMonotonic() bool { return true }
 
 // FirstIndex returns the index of the first entry, or 0.
 func (s *Store) FirstIndex() (uint64, error) {
-	first, _ := s.ends()
+	first, _ := s.bounds()
 	return first, nil
 }
 
 // LastIndex returns the index of the last entry, or 0.
 func (s *Store) LastIndex() (uint64, error) {
-	_, last := s.ends()
+	_, last := s.bounds()
 	return last, nil
 }
 
-func (s *Store) ends() (first, last uint64) {
+func (s *Store) bounds() (first, last uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.first, s.last
 }
 
 func (s *Store) has(index uint64) bool {
-	first, last := s.ends()
+	first, last := s.bounds()
 	return index != 0 && first <= index && index <= last
 }
 
-// GetLog reads an entry. It returns raft.ErrLogNotFound for one before the first or after the last.
+// GetLog reads an entry. It returns raft.ErrLogNotFound if index is outside the log.
 func (s *Store) GetLog(index uint64, log *raft.Log) error {
 	if !s.has(index) {
 		return raft.ErrLogNotFound
@@ -56,9 +56,9 @@ func (s *Store) GetLog(index uint64, log *raft.Log) error {
 		err := s.backend.GetLog(index, &stored)
 		switch {
 		case err == raft.ErrLogNotFound && !s.has(index):
-			return err // deleted a moment ago
+			return err // deleted concurrently
 		case err != nil:
-			return fmt.Errorf("%w: entry %d: %v", ErrDamaged, index, err)
+			return fmt.Errorf("%w: entry %d: %v", ErrCorrupt, index, err)
 		}
 		return unseal(index, &stored)
 	})
@@ -74,40 +74,40 @@ func (s *Store) StoreLog(log *raft.Log) error {
 	return s.StoreLogs([]*raft.Log{log})
 }
 
-// StoreLogs appends entries to the log. They are all on disk when it returns nil.
+// StoreLogs appends entries to the log. If it returns nil, all of them are durable.
 func (s *Store) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
 	}
 	first, last := logs[0].Index, logs[len(logs)-1].Index
-	limit := s.options.WriteLimit
+	timeout := s.options.WriteTimeout
 	for i, l := range logs {
 		if l.Index != first+uint64(i) {
-			return fmt.Errorf("entry %d comes after entry %d", l.Index, first+uint64(i)-1)
+			return fmt.Errorf("entry %d cannot follow entry %d", l.Index, first+uint64(i)-1)
 		}
 		if l.Type == raft.LogConfiguration {
-			limit = 0 // Raft goes by a new list of members even if it couldn't be stored
+			timeout = 0 // Raft uses a new configuration even if storing it fails
 		}
 	}
-	have, end := s.ends()
+	begin, end := s.bounds()
 	if end != 0 && first <= end {
-		return fmt.Errorf("entries from %d on can't be stored: there are entries up to %d", first, end)
+		return fmt.Errorf("cannot append entry %d: the log already ends at %d", first, end)
 	}
 	if end != 0 && first > end+1 {
-		// A crash has come between a snapshot and the deletion of the log that it replaces.
-		if err := s.DeleteRange(have, end); err != nil {
+		// The member crashed after installing a snapshot, but before deleting the old log.
+		if err := s.DeleteRange(begin, end); err != nil {
 			return err
 		}
 	}
 	s.mu.Lock()
 	if s.truncated {
-		limit = 0 // Raft counts the deleted entries until others are stored in their place
+		timeout = 0 // Raft's last index includes the deleted entries until they are replaced
 	}
 	s.mu.Unlock()
 
 	sealed := seal(logs)
 	err := s.write(change{
-		limit: limit,
+		timeout: timeout,
 		do: func() error {
 			if err := s.backend.StoreLogs(sealed); err != nil {
 				return fmt.Errorf("storing entries %d to %d: %w", first, last, err)
@@ -124,7 +124,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 		},
 		undo: func() error {
 			if err := s.backend.DeleteRange(first, last); err != nil {
-				return fmt.Errorf("deleting entries %d to %d, which were stored too late: %w", first, last, err)
+				return fmt.Errorf("deleting entries %d to %d after a write timeout: %w", first, last, err)
 			}
 			return nil
 		},
@@ -135,22 +135,23 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	return err
 }
 
-// DeleteRange deletes old entries, as far as Keep allows, or the end of the log.
+// DeleteRange deletes the entries in [from, to], which must be a prefix or a suffix of the log. It
+// deletes a prefix only as far as [Store.Keep] allows.
 func (s *Store) DeleteRange(from, to uint64) error {
-	first, last := s.ends()
+	first, last := s.bounds()
 	switch {
 	case last == 0 || to < first || from > last:
 		return nil
 	case to >= last:
 		return s.truncate(max(from, first), last)
 	case from <= first:
-		return s.deleteOld(to)
+		return s.compact(to)
 	}
-	return fmt.Errorf("deleting entries %d to %d would leave a gap: there are %d to %d", from, to, first, last)
+	return fmt.Errorf("deleting entries %d to %d would leave a gap in the log (%d to %d)", from, to, first, last)
 }
 
-// truncate deletes the end of the log in one transaction: half of it would be a log that no
-// member ever had.
+// truncate deletes a suffix of the log. It uses one transaction, because a crash between several
+// could leave a log that no member ever had.
 func (s *Store) truncate(from, last uint64) error {
 	return s.write(change{
 		do: func() error {
@@ -170,17 +171,18 @@ func (s *Store) truncate(from, last uint64) error {
 	})
 }
 
-func (s *Store) deleteOld(to uint64) error {
+// compact deletes a prefix of the log in batches, so that appends can run in between.
+func (s *Store) compact(to uint64) error {
 	for more := true; more; {
 		err := s.write(change{do: func() error {
 			s.mu.Lock()
-			from, end := s.first, min(to, s.first+deleteEntries-1)
+			from, end := s.first, min(to, s.first+maxCompactEntries-1)
 			if s.keep <= end {
 				end = s.keep - 1
 			}
 			more = from != 0 && from <= end && end < s.last
 			if more {
-				s.first = end + 1 // first, so that nobody misses an entry that is being deleted
+				s.first = end + 1 // before deleting, so that readers do not mistake it for corruption
 			}
 			s.mu.Unlock()
 			if !more {
@@ -198,8 +200,8 @@ func (s *Store) deleteOld(to uint64) error {
 	return nil
 }
 
-// seal returns copies that carry a checksum at the end of their extensions. Raft shares the
-// entries themselves with other goroutines.
+// seal returns copies of the entries with a checksum appended to Extensions. It cannot modify the
+// originals, which Raft shares with other goroutines.
 func seal(logs []*raft.Log) []*raft.Log {
 	copies, sealed := make([]raft.Log, len(logs)), make([]*raft.Log, len(logs))
 	for i, l := range logs {
@@ -210,23 +212,23 @@ func seal(logs []*raft.Log) []*raft.Log {
 	return sealed
 }
 
-// unseal checks an entry and takes the checksum off.
+// unseal verifies and removes the checksum of an entry.
 func unseal(index uint64, l *raft.Log) error {
 	n := len(l.Extensions) - sumBytes
 	if n < 0 || l.Index != index {
-		return fmt.Errorf("%w: entry %d isn't what was stored", ErrDamaged, index)
+		return fmt.Errorf("%w: entry %d: wrong index or missing checksum", ErrCorrupt, index)
 	}
 	want := binary.BigEndian.Uint32(l.Extensions[n:])
 	if l.Extensions = l.Extensions[:n:n]; n == 0 {
 		l.Extensions = nil
 	}
 	if sum(l) != want {
-		return fmt.Errorf("%w: entry %d: wrong checksum", ErrDamaged, index)
+		return fmt.Errorf("%w: entry %d: wrong checksum", ErrCorrupt, index)
 	}
 	return nil
 }
 
-// sum covers all of an entry.
+// sum returns the checksum of all the fields of an entry.
 func sum(l *raft.Log) uint32 {
 	var head [37]byte
 	binary.BigEndian.PutUint64(head[0:], l.Index)

@@ -14,17 +14,19 @@ import (
 	bbolterrors "go.etcd.io/bbolt/errors"
 )
 
-// lockWait is how long to wait for another process to close the file.
-const lockWait = time.Second
+// lockTimeout is how long to wait for another process to close the file.
+const lockTimeout = time.Second
 
-// boltOptions don't store the list of free pages: after Raft has deleted 40,000 entries it would
-// make each write take five times as long, and a flipped bit in it would overwrite entries.
-// Rebuilding it when the file is opened kills the process if pages are damaged, so checkPages
-// goes first.
+// boltOptions keep the freelist out of the file. After a compaction of 40,000 entries, storing it
+// makes each write five times slower, and a flipped bit in it could make bbolt overwrite entries.
+// bbolt therefore rebuilds it on open, which crashes the process if a page is corrupt, so
+// checkPages must run first.
 var boltOptions = bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType}
 
-// Open opens the file, or makes one (mode 0600). It waits 1 s at most for whoever has it open.
-// It reads how the file is built and the values in it; entries are checked when Raft reads them.
+// Open opens the store at path, creating it with mode 0600 if necessary. It returns [ErrInUse] if
+// the file is still locked after one second.
+//
+// Open verifies the file's structure and the stored values. Entries are verified as they are read.
 func Open(path string, o Options) (*Store, error) {
 	return open(path, o, boltOptions)
 }
@@ -32,30 +34,30 @@ func Open(path string, o Options) (*Store, error) {
 func open(path string, o Options, b bbolt.Options) (*Store, error) {
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		if err := create(path, b); err != nil {
-			return nil, fmt.Errorf("making %s: %w", path, err)
+			return nil, fmt.Errorf("creating %s: %w", path, err)
 		}
 	}
-	until := time.Now().Add(lockWait)
-	if err := checkPages(path, until); err != nil {
+	deadline := time.Now().Add(lockTimeout)
+	if err := checkPages(path, deadline); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	return openStore(path, o, b, until)
+	return openStore(path, o, b, deadline)
 }
 
 // OpenReadOnly is like Open for an existing file, which it does not change.
 func OpenReadOnly(path string) (*Store, error) {
-	until := time.Now().Add(lockWait)
-	if err := checkPages(path, until); err != nil {
+	deadline := time.Now().Add(lockTimeout)
+	if err := checkPages(path, deadline); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	b := boltOptions
 	b.ReadOnly = true
-	return openStore(path, Options{}, b, until)
+	return openStore(path, Options{}, b, deadline)
 }
 
 // Verify reads every entry and returns the first error.
 func (s *Store) Verify() error {
-	first, last := s.ends()
+	first, last := s.bounds()
 	for i := first; i <= last && last != 0; i++ {
 		if err := s.GetLog(i, new(raft.Log)); err != nil {
 			return err
@@ -64,20 +66,20 @@ func (s *Store) Verify() error {
 	return nil
 }
 
-// create makes an empty store under another name first, so that a crash leaves none or a whole one.
+// create creates an empty store atomically, by renaming a temporary file.
 func create(path string, o bbolt.Options) error {
-	unfinished := path + ".new"
-	if err := os.Remove(unfinished); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	temp := path + ".new"
+	if err := os.Remove(temp); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	b, err := openBolt(unfinished, o, time.Now().Add(lockWait))
+	b, err := openBolt(temp, o, time.Now().Add(lockTimeout))
 	if err != nil {
 		return err
 	}
 	if err := b.Close(); err != nil {
 		return err
 	}
-	if err := os.Rename(unfinished, path); err != nil {
+	if err := os.Rename(temp, path); err != nil {
 		return err
 	}
 	dir, err := os.Open(filepath.Dir(path))
@@ -87,21 +89,21 @@ func create(path string, o bbolt.Options) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-func openStore(path string, o Options, b bbolt.Options, until time.Time) (*Store, error) {
-	bolt, err := openBolt(path, b, until)
+func openStore(path string, o Options, b bbolt.Options, deadline time.Time) (*Store, error) {
+	bolt, err := openBolt(path, b, deadline)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	s, err := newStore(path, bolt, o)
 	if err != nil {
-		return nil, errors.Join(err, guard(bolt.Close))
+		return nil, errors.Join(err, protect(bolt.Close))
 	}
 	return s, nil
 }
 
-func openBolt(path string, o bbolt.Options, until time.Time) (b *raftboltdb.BoltStore, err error) {
-	o.Timeout = max(time.Until(until), time.Nanosecond) // zero would wait for ever
-	err = guard(func() error {
+func openBolt(path string, o bbolt.Options, deadline time.Time) (b *raftboltdb.BoltStore, err error) {
+	o.Timeout = max(time.Until(deadline), time.Nanosecond) // zero means no timeout
+	err = protect(func() error {
 		b, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &o, NoSync: o.NoSync})
 		return err
 	})

@@ -15,14 +15,17 @@ import (
 	bbolterrors "go.etcd.io/bbolt/errors"
 )
 
-// The form of a bbolt file, as far as it is needed to check it: pages that begin with a header,
-// then a table of elements, then their keys and values without gaps. Two pages, used in turn, say where
-// the tree begins; only they have checksums.
+// This file validates the structure of a bbolt file, which is a B+tree of pages. A page consists of
+// a header, a table of elements, and then the elements' keys and values, with no padding. Pages 0
+// and 1 are the meta pages, which point to the root. Commits write them alternately, and they are
+// the only pages that have a checksum.
+
+// The sizes of bbolt's structures, and its constants.
 const (
-	headerBytes  = 16 // of a page: id, kind, number of elements, number of further pages
-	elementBytes = 16 // of an entry of the table, in both kinds of pages
-	bucketBytes  = 16 // of a bucket: its first page, or 0 if its only page follows; a sequence
-	metaBytes    = 64
+	headerBytes  = 16 // page header: ID, type, element count, overflow page count
+	elementBytes = 16 // table element, in both branch and leaf pages
+	bucketBytes  = 16 // bucket header: root page (0 if the bucket is inline), sequence number
+	metaBytes    = 64 // content of a meta page, ending with its checksum
 
 	branchPage = 1
 	leafPage   = 2
@@ -37,41 +40,44 @@ const (
 	valueBucket = "conf"
 )
 
-var native = binary.NativeEndian // as bbolt writes
+var native = binary.NativeEndian // bbolt's byte order
 
-// pageReader reads a bbolt file without bbolt, which kills the process at some kinds of damage,
-// and overlooks others.
+// A pageReader walks the tree without using bbolt, which crashes on some kinds of corruption and
+// does not detect others.
 type pageReader struct {
 	file     io.ReaderAt
 	pageSize int
-	pages    uint64 // how many there are
+	pages    uint64 // the number of pages in use
 	seen     map[uint64]bool
-	last     uint64 // index of the last entry met
-	spare    []byte // for the next page
+	last     uint64 // the index of the last log entry visited
+	spare    []byte // a buffer to reuse for the next page
 }
 
-// checkPages checks how the file is built, that no entry is missing, and the stored values.
-// Meanwhile nobody can write the file. One thing can't be noticed: a flipped bit in the number of
-// a page, if an older copy of that page is where it then points. The log then ends too early.
-func checkPages(path string, until time.Time) error {
+// checkPages verifies the structure of the file, that the log has no gaps, and the checksums of the
+// values. It holds a shared lock on the file, for which it waits until deadline.
+//
+// It cannot detect a corrupt page ID that happens to point to an older copy of the same page. In
+// that case the log appears shorter than it was.
+func checkPages(path string, deadline time.Time) error {
 	file, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
 	if info, err := file.Stat(); err == nil && info.Size() == 0 {
-		return fmt.Errorf("%w: the file is empty", ErrDamaged)
+		return fmt.Errorf("%w: the file is empty", ErrCorrupt)
 	}
 	var lock *bbolt.DB
-	err = guard(func() (err error) {
-		lock, err = bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true, Timeout: max(time.Until(until), time.Nanosecond)})
+	err = protect(func() (err error) {
+		lock, err = bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true, Timeout: max(time.Until(deadline), time.Nanosecond)})
 		return err
 	})
 	if errors.Is(err, bbolterrors.ErrTimeout) {
 		return ErrInUse
 	}
-	if errors.Is(err, bbolterrors.ErrInvalid) || errors.Is(err, bbolterrors.ErrChecksum) || errors.Is(err, bbolterrors.ErrVersionMismatch) {
-		return fmt.Errorf("%w: %v", ErrDamaged, err)
+	if errors.Is(err, bbolterrors.ErrInvalid) || errors.Is(err, bbolterrors.ErrChecksum) ||
+		errors.Is(err, bbolterrors.ErrVersionMismatch) {
+		return fmt.Errorf("%w: %v", ErrCorrupt, err)
 	}
 	if err != nil {
 		return err
@@ -88,18 +94,20 @@ func checkPages(path string, until time.Time) error {
 		return r.bucket(isBucket, string(name), value)
 	})
 	if err == nil && buckets != 2 {
-		err = damagedPage(root, "not both buckets are there")
+		err = corruptPage(root, "missing bucket")
 	}
 	return err
 }
 
-func damagedPage(id uint64, what string) error {
-	return fmt.Errorf("%w: page %d: %s", ErrDamaged, id, what)
+func corruptPage(id uint64, what string) error {
+	return fmt.Errorf("%w: page %d: %s", ErrCorrupt, id, what)
 }
 
-// newestRoot finds where the tree begins. Of the two pages that say so, a crash can tear the one that
-// is being written; the other one counts then. A flipped bit looks the same, but then the other
-// one would lose what was acknowledged last.
+// newestRoot returns the root page according to the newest valid meta page.
+//
+// An invalid meta page is normally a write that a crash interrupted, and falling back to the other
+// one is correct. If it is a completed commit with a flipped bit, falling back would lose an
+// acknowledged write. newestRoot detects that case by trying to repair each bit in turn.
 func (r *pageReader) newestRoot() (root uint64, err error) {
 	var newest uint64
 	var torn [][]byte
@@ -108,8 +116,9 @@ func (r *pageReader) newestRoot() (root uint64, err error) {
 		if _, err := r.file.ReadAt(meta, int64(id)*int64(r.pageSize)+headerBytes); err != nil {
 			return 0, err
 		}
-		if native.Uint32(meta) != boltMagic || native.Uint32(meta[4:]) != boltVersion || int(native.Uint32(meta[8:])) != r.pageSize {
-			return 0, damagedPage(id, "it doesn't begin as it should")
+		if native.Uint32(meta) != boltMagic || native.Uint32(meta[4:]) != boltVersion ||
+			int(native.Uint32(meta[8:])) != r.pageSize {
+			return 0, corruptPage(id, "invalid magic number, version or page size")
 		}
 		if !validMeta(meta) {
 			torn = append(torn, meta)
@@ -121,7 +130,7 @@ func (r *pageReader) newestRoot() (root uint64, err error) {
 		for bit := range metaBytes * 8 {
 			meta[bit/8] ^= 1 << (bit % 8)
 			if validMeta(meta) && native.Uint64(meta[48:]) > newest {
-				return 0, damagedPage(native.Uint64(meta[48:])%2, "a flipped bit, by which the last write would be lost")
+				return 0, corruptPage(native.Uint64(meta[48:])%2, "flipped bit in the last commit")
 			}
 			meta[bit/8] ^= 1 << (bit % 8)
 		}
@@ -135,49 +144,49 @@ func validMeta(meta []byte) bool {
 	return sum.Sum64() == native.Uint64(meta[metaBytes-8:])
 }
 
-// visitor is told of each element of a leaf.
+// A visitor is called for each element of a leaf page.
 type visitor func(isBucket bool, key, value []byte) error
 
-// page reads a page and all below it, whose keys must be from low on and below high.
+// page checks the subtree rooted at id, whose keys must be in [low, high). A nil high means no limit.
 func (r *pageReader) page(id uint64, low, high []byte, visit visitor) error {
 	page := slices.Grow(r.spare, r.pageSize)[:r.pageSize]
 	r.spare = nil
 	defer func() { r.spare = page[:0] }()
 	if id < 2 || id >= r.pages {
-		return damagedPage(id, "there is no such page")
+		return corruptPage(id, "out of range")
 	}
 	if _, err := r.file.ReadAt(page, int64(id)*int64(r.pageSize)); err != nil {
-		return damagedPage(id, err.Error())
+		return corruptPage(id, err.Error())
 	}
-	more := uint64(native.Uint32(page[12:]))
-	if native.Uint64(page) != id || id+more >= r.pages {
-		return damagedPage(id, "its header is wrong")
+	overflow := uint64(native.Uint32(page[12:]))
+	if native.Uint64(page) != id || id+overflow >= r.pages {
+		return corruptPage(id, "invalid header")
 	}
-	for i := id; i <= id+more; i++ {
+	for i := id; i <= id+overflow; i++ {
 		if r.seen[i] {
-			return damagedPage(i, "it is used twice")
+			return corruptPage(i, "referenced twice")
 		}
 		r.seen[i] = true
 	}
-	if more > 0 {
-		page = slices.Grow(page, int(more)*r.pageSize)[:int(more+1)*r.pageSize]
+	if overflow > 0 {
+		page = slices.Grow(page, int(overflow)*r.pageSize)[:int(overflow+1)*r.pageSize]
 		if _, err := r.file.ReadAt(page[r.pageSize:], int64(id+1)*int64(r.pageSize)); err != nil {
-			return damagedPage(id, err.Error())
+			return corruptPage(id, err.Error())
 		}
 	}
 	used, err := r.elements(id, page, low, high, visit)
 	if err == nil && used <= len(page)-r.pageSize {
-		err = damagedPage(id, "it is longer than what it holds")
+		err = corruptPage(id, "unused overflow page")
 	}
 	return err
 }
 
-// elements reads what a page holds, and returns how many bytes that takes.
+// elements checks the elements of a page and their subtrees. It returns the page's size in bytes.
 func (r *pageReader) elements(id uint64, page, low, high []byte, visit visitor) (used int, err error) {
 	kind, count := native.Uint16(page[8:]), int(native.Uint16(page[10:]))
 	used = headerBytes + count*elementBytes
 	if kind != leafPage && kind != branchPage || used > len(page) || kind == branchPage && count == 0 {
-		return 0, damagedPage(id, "its header is wrong")
+		return 0, corruptPage(id, "invalid header")
 	}
 	type child struct {
 		id  uint64
@@ -195,13 +204,13 @@ func (r *pageReader) elements(id uint64, page, low, high []byte, visit visitor) 
 			start, keyLength = int(native.Uint32(element)), int(native.Uint32(element[4:]))
 		}
 		if at+start != used || keyLength == 0 || used+keyLength+valueLength > len(page) || flags > 1 {
-			return 0, damagedPage(id, fmt.Sprintf("element %d is wrong", i))
+			return 0, corruptPage(id, fmt.Sprintf("element %d is invalid", i))
 		}
 		key, value := page[used:used+keyLength], page[used+keyLength:used+keyLength+valueLength]
 		used += keyLength + valueLength
 		order := bytes.Compare(key, low)
 		if order < 0 || order == 0 && i > 0 || high != nil && bytes.Compare(key, high) >= 0 {
-			return 0, damagedPage(id, fmt.Sprintf("element %d is out of order", i))
+			return 0, corruptPage(id, fmt.Sprintf("element %d is out of order", i))
 		}
 		low = key
 		if kind == branchPage {
@@ -227,35 +236,35 @@ func (r *pageReader) bucket(isBucket bool, name string, value []byte) error {
 	if name == valueBucket {
 		visit = r.value
 	} else if name != logBucket {
-		return fmt.Errorf("%w: unknown bucket %q", ErrDamaged, name)
+		return fmt.Errorf("%w: unknown bucket %q", ErrCorrupt, name)
 	}
 	if !isBucket || len(value) < bucketBytes {
-		return fmt.Errorf("%w: %q is no bucket", ErrDamaged, name)
+		return fmt.Errorf("%w: %q is not a bucket", ErrCorrupt, name)
 	}
 	root, inline := native.Uint64(value), value[bucketBytes:]
 	if root != 0 && len(inline) == 0 {
 		return r.page(root, nil, nil, visit)
 	}
 	if root != 0 || len(inline) < headerBytes || native.Uint16(inline[8:]) != leafPage {
-		return fmt.Errorf("%w: bucket %q has a wrong header", ErrDamaged, name)
+		return fmt.Errorf("%w: bucket %q has an invalid header", ErrCorrupt, name)
 	}
 	used, err := r.elements(0, inline, nil, nil, visit)
 	if err == nil && used != len(inline) {
-		err = fmt.Errorf("%w: bucket %q is longer than what it holds", ErrDamaged, name)
+		err = fmt.Errorf("%w: bucket %q has trailing data", ErrCorrupt, name)
 	}
 	return err
 }
 
 func (r *pageReader) entry(isBucket bool, key, _ []byte) error {
 	if isBucket || len(key) != 8 {
-		return fmt.Errorf("%w: %x is no index of an entry", ErrDamaged, key)
+		return fmt.Errorf("%w: invalid log key %x", ErrCorrupt, key)
 	}
 	index := binary.BigEndian.Uint64(key)
 	if index == 0 {
-		return fmt.Errorf("%w: an entry has the index 0", ErrDamaged)
+		return fmt.Errorf("%w: invalid log index 0", ErrCorrupt)
 	}
 	if r.last != 0 && index != r.last+1 {
-		return fmt.Errorf("%w: entry %d is missing", ErrDamaged, r.last+1)
+		return fmt.Errorf("%w: entry %d is missing", ErrCorrupt, r.last+1)
 	}
 	r.last = index
 	return nil
@@ -263,8 +272,8 @@ func (r *pageReader) entry(isBucket bool, key, _ []byte) error {
 
 func (r *pageReader) value(isBucket bool, key, record []byte) error {
 	if isBucket {
-		return fmt.Errorf("%w: value %q is a bucket", ErrDamaged, key)
+		return fmt.Errorf("%w: value %q is a bucket", ErrCorrupt, key)
 	}
-	_, err := openValue(key, record)
+	_, err := unsealValue(key, record)
 	return err
 }

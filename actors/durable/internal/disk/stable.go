@@ -9,22 +9,22 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
-// Raft's names for its vote, which it stores as two values, one after the other. A crash in
-// between would leave a new term beside the old candidate: a vote that was never given. So the
-// term waits in memory, and both are one record under the candidate's name.
+// Raft stores a vote with two calls: first the term, then the candidate. A crash between them would
+// pair the new term with the old candidate, a vote that was never cast. The store therefore buffers
+// the term in memory and writes both as one record under voteCandidate.
 const (
 	voteTerm      = "LastVoteTerm"
 	voteCandidate = "LastVoteCand"
 )
 
-// Set stores a value under a name.
+// Set stores a value durably.
 func (s *Store) Set(key, value []byte) error {
 	if string(key) == voteCandidate {
 		s.mu.Lock()
 		term := s.voteTerm
 		s.mu.Unlock()
 		if term == 0 {
-			return fmt.Errorf("%s is stored without %s", voteCandidate, voteTerm)
+			return fmt.Errorf("%s must be set after %s", voteCandidate, voteTerm)
 		}
 		value = append(binary.BigEndian.AppendUint64(nil, term), value...)
 	}
@@ -37,7 +37,7 @@ func (s *Store) Set(key, value []byte) error {
 	}})
 }
 
-// Get returns the value of this name, or nil.
+// Get returns the value of key, or nil if there is none.
 func (s *Store) Get(key []byte) ([]byte, error) {
 	value, err := s.get(key)
 	if string(key) == voteCandidate && len(value) >= 8 {
@@ -46,7 +46,7 @@ func (s *Store) Get(key []byte) ([]byte, error) {
 	return value, err
 }
 
-// SetUint64 stores a number under a name.
+// SetUint64 is like Set for a number.
 func (s *Store) SetUint64(key []byte, value uint64) error {
 	if string(key) == voteTerm {
 		s.mu.Lock()
@@ -57,7 +57,7 @@ func (s *Store) SetUint64(key []byte, value uint64) error {
 	return s.Set(key, binary.BigEndian.AppendUint64(nil, value))
 }
 
-// GetUint64 returns the number of this name, or 0.
+// GetUint64 returns the number stored under key, or 0 if there is none.
 func (s *Store) GetUint64(key []byte) (uint64, error) {
 	vote := string(key) == voteTerm
 	if vote {
@@ -68,7 +68,7 @@ func (s *Store) GetUint64(key []byte) (uint64, error) {
 		return 0, err
 	}
 	if len(value) < 8 || len(value) > 8 && !vote {
-		return 0, fmt.Errorf("%s isn't a number", key)
+		return 0, fmt.Errorf("%s is not a number", key)
 	}
 	return binary.BigEndian.Uint64(value), nil
 }
@@ -82,17 +82,17 @@ func (s *Store) get(key []byte) (value []byte, err error) {
 		if err != nil {
 			return fmt.Errorf("reading %s: %w", key, err)
 		}
-		value, err = openValue(key, record)
+		value, err = unsealValue(key, record)
 		return err
 	})
 	return value, err
 }
 
-// openValue checks a stored value and takes the checksum off.
-func openValue(key, record []byte) ([]byte, error) {
+// unsealValue verifies the checksum of a record and returns its value.
+func unsealValue(key, record []byte) ([]byte, error) {
 	n := len(record) - sumBytes
 	if n < 0 || binary.BigEndian.Uint32(record[n:]) != valueSum(key, record[:n]) {
-		return nil, fmt.Errorf("%w: value %q: wrong checksum", ErrDamaged, key)
+		return nil, fmt.Errorf("%w: value %q: wrong checksum", ErrCorrupt, key)
 	}
 	return record[:n:n], nil
 }

@@ -12,55 +12,56 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// closeLimit is how long Close waits for a store that has failed: a panic in bbolt can leave
-// its locks taken.
-const closeLimit = time.Second
+// closeTimeout is how long Close waits after a failure. A panic in bbolt can leave its mutexes locked,
+// and closing it would then block forever.
+const closeTimeout = time.Second
 
 var (
-	// ErrDamaged says that the file isn't as it was written.
-	ErrDamaged = errors.New("corrupt")
-	// ErrInUse says that somebody else has the file open.
+	// ErrCorrupt means that the file has changed since it was written.
+	ErrCorrupt = errors.New("corrupt")
+	// ErrInUse means that another Store has the file open.
 	ErrInUse = errors.New("in use by another process, or still open in this one")
 
-	errClosed = errors.New("the store is closed")
-	errSlow   = errors.New("the disk takes longer than the write limit")
+	errClosed  = errors.New("the store is closed")
+	errTimeout = errors.New("disk write timed out")
 )
 
-// Options of a Store. The zero value is fine.
+// Options configures a [Store]. All fields are optional.
 type Options struct {
-	// WriteLimit is how long a write of entries may take before Raft is told that it has
-	// failed; zero for no limit (a single member waits for its slow disk).
-	WriteLimit time.Duration
-	// Writing is called before each write, which fails with its error. It is for tests of a disk that hangs or
-	// fails. May be nil.
-	Writing func() error
-	// Stored is told of entries that have just been stored, before StoreLogs returns. May be nil.
+	// WriteTimeout is how long StoreLogs waits for the disk before it returns an error. Zero means no
+	// limit. A timeout does not fail the store: the write is undone when it completes.
+	WriteTimeout time.Duration
+	// BeforeWrite is called before each write, and an error from it fails the write. Tests use it to
+	// simulate a slow or broken disk.
+	BeforeWrite func() error
+	// Stored is called with the range of the new entries before StoreLogs returns successfully.
 	Stored func(first, last uint64)
-	// Failed is told once why nothing is written any more. May be nil. It must not call the
-	// Store, nor wait for Raft to shut down.
+	// Failed is called once, with the first failure. It must not call the Store or wait for Raft to
+	// shut down.
 	Failed func(error)
 }
 
-// Store is a raft.LogStore and a raft.StableStore. After a failure, all reads and writes fail.
+// A Store implements raft.LogStore and raft.StableStore. After its first failure, all reads and
+// writes return that error. It is safe for concurrent use.
 type Store struct {
 	path    string
 	options Options
 	backend backend
 
-	turn    chan struct{} // whoever writes has put something in
-	reading sync.Mutex    // one reader at a time: a panic can leave bbolt's locks taken for the next
-	ended   chan struct{} // closed when the store has failed or is closed
+	writing chan struct{} // a semaphore that is held during a write
+	reading sync.Mutex    // serializes reads, so that none blocks on a mutex that a panic left locked
+	ended   chan struct{} // closed when the store fails or is closed
 
-	mu          sync.Mutex
-	err         error
+	mu          sync.Mutex // guards the following fields
+	err         error      // the first failure
 	closed      bool
-	first, last uint64 // what Raft has stored; zero if nothing
-	keep        uint64 // entries from here on stay
-	truncated   bool   // the end of the log was deleted, and nothing stored since
-	voteTerm    uint64 // the term of a vote whose candidate hasn't come yet
+	first, last uint64 // the range of the log, or zero if it is empty
+	keep        uint64 // the first index that compaction must retain
+	truncated   bool   // a suffix was deleted, and nothing has been appended since
+	voteTerm    uint64 // the term of a vote, buffered until its candidate is set
 }
 
-// backend is what a Store stands on: a raftboltdb.BoltStore, or a fake.
+// A backend is the underlying storage: a raftboltdb.BoltStore, except in tests.
 type backend interface {
 	raft.LogStore
 	Set(key, value []byte) error
@@ -73,39 +74,38 @@ func newStore(path string, b backend, o Options) (*Store, error) {
 		path:    path,
 		options: o,
 		backend: b,
-		turn:    make(chan struct{}, 1),
+		writing: make(chan struct{}, 1),
 		ended:   make(chan struct{}),
 		keep:    1<<64 - 1,
 	}
-	err := guard(func() (err error) {
+	err := protect(func() (err error) {
 		if s.first, err = b.FirstIndex(); err == nil {
 			s.last, err = b.LastIndex()
 		}
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("%s: reading the ends of the log: %w", path, err)
+		return nil, fmt.Errorf("%s: reading the first and last index: %w", path, err)
 	}
 	return s, nil
 }
 
-// Keep makes entries from this index on stay when Raft deletes old ones. Without a call nothing
-// is kept. It doesn't hold back the deletion of the whole log, which follows a snapshot from
-// another member.
+// Keep makes compaction retain the entries from index onward. By default it retains none. Keep does
+// not prevent Raft from deleting the whole log after it installs a snapshot.
 func (s *Store) Keep(index uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.keep = index
 }
 
-// Err returns the failure that has ended the store, or nil.
+// Err returns the store's first failure, or nil.
 func (s *Store) Err() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.err
 }
 
-// Close frees the file. It waits for a write that is still going on. Shut Raft down before.
+// Close waits for any write in progress and closes the file. The caller must shut Raft down first.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	closed, failure := s.closed, s.err
@@ -119,25 +119,25 @@ func (s *Store) Close() error {
 	}
 	done := make(chan error, 1)
 	go func() {
-		s.turn <- struct{}{}
-		defer func() { <-s.turn }()
+		s.writing <- struct{}{}
+		defer func() { <-s.writing }()
 		s.reading.Lock()
 		defer s.reading.Unlock()
-		done <- guard(s.backend.Close)
+		done <- protect(s.backend.Close)
 	}()
-	var limit <-chan time.Time
+	var timeout <-chan time.Time
 	if failure != nil {
-		limit = time.After(closeLimit)
+		timeout = time.After(closeTimeout)
 	}
 	select {
 	case err := <-done:
 		return err
-	case <-limit:
-		return fmt.Errorf("%s stays open until the process ends, after: %w", s.path, failure)
+	case <-timeout:
+		return fmt.Errorf("cannot close %s after a failure: %w", s.path, failure)
 	}
 }
 
-// usable returns why the store does nothing any more, or nil.
+// usable returns an error if the store has failed or is closed.
 func (s *Store) usable() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -147,7 +147,7 @@ func (s *Store) usable() error {
 	return s.err
 }
 
-// fail ends the store, and returns the failure that has ended it: this one or an earlier one.
+// fail records err unless the store has already failed, and returns the first failure.
 func (s *Store) fail(err error) error {
 	s.mu.Lock()
 	if s.err != nil || s.closed {
@@ -163,105 +163,108 @@ func (s *Store) fail(err error) error {
 	if s.options.Failed != nil {
 		s.options.Failed(err)
 	}
-	close(s.ended) // now, so that whoever gets the error comes after Failed
+	close(s.ended) // after Failed, so that blocked writers return only once it has run
 	return err
 }
 
-// read runs f unless the store has ended. An error of f ends it, except raft.ErrLogNotFound.
+// read is like try, but holds the read lock.
 func (s *Store) read(f func() error) error {
 	s.reading.Lock()
 	defer s.reading.Unlock()
 	return s.try(f)
 }
 
+// try calls f unless the store has failed or is closed. A panic in f, or any error other than
+// raft.ErrLogNotFound, fails the store.
 func (s *Store) try(f func() error) error {
 	if err := s.usable(); err != nil {
 		return err
 	}
-	err := guard(f)
+	err := protect(f)
 	if err == nil || err == raft.ErrLogNotFound {
 		return err
 	}
 	return s.fail(err)
 }
 
-// change is one write.
+// A change describes one write.
 type change struct {
-	limit time.Duration // zero for none
-	do    func() error
-	done  func()       // after do, before the next write
-	undo  func() error // instead of done, when do has taken longer than limit
+	timeout time.Duration // the timeout, or zero for none
+	do      func() error  // writes to the backend
+	done    func()        // optional; updates the Store's fields after do succeeds in time
+	undo    func() error  // optional; reverts do if it succeeds after the timeout
 }
 
-// write makes a change. With a limit it does so on a goroutine of its own, so that a disk that hangs holds up
-// nobody for longer. No other change begins before this one is done or undone.
+// write applies a change. If the change has a timeout, it runs on another goroutine, so that the
+// caller can stop waiting for a stalled disk. The next change starts only after this one has been
+// completed or undone.
 func (s *Store) write(c change) error {
-	if writing := s.options.Writing; writing != nil {
+	if hook := s.options.BeforeWrite; hook != nil {
 		do := c.do
 		c.do = func() error {
-			if err := writing(); err != nil {
+			if err := hook(); err != nil {
 				return err
 			}
 			return do()
 		}
 	}
-	var limit <-chan time.Time
-	if c.limit > 0 {
-		timer := time.NewTimer(c.limit)
+	var timeout <-chan time.Time
+	if c.timeout > 0 {
+		timer := time.NewTimer(c.timeout)
 		defer timer.Stop()
-		limit = timer.C
+		timeout = timer.C
 	}
 	select {
-	case s.turn <- struct{}{}:
-	case <-limit:
-		return errSlow
+	case s.writing <- struct{}{}:
+	case <-timeout:
+		return errTimeout
 	case <-s.ended:
 		return s.usable()
 	}
-	if c.limit == 0 {
-		defer func() { <-s.turn }()
+	if c.timeout == 0 {
+		defer func() { <-s.writing }()
 		err := s.try(c.do)
 		if err == nil && c.done != nil {
 			c.done()
 		}
 		return err
 	}
-	result, left := make(chan error), make(chan struct{})
+	result, abandoned := make(chan error), make(chan struct{})
 	go func() {
 		err := s.try(c.do)
 		select {
 		case result <- err:
-			return // write gives the turn back
-		case <-left:
+			return // the caller releases the semaphore
+		case <-abandoned:
 		}
 		if err == nil && c.undo != nil {
-			_ = s.try(c.undo) // a failure ends the store
+			_ = s.try(c.undo) // try records a failure
 		}
-		<-s.turn
+		<-s.writing
 	}()
 	select {
 	case err := <-result:
 		if err == nil && c.done != nil {
 			c.done()
 		}
-		<-s.turn
+		<-s.writing
 		return err
-	case <-limit:
-		close(left)
-		return errSlow
+	case <-timeout:
+		close(abandoned)
+		return errTimeout
 	case <-s.ended:
-		close(left)
+		close(abandoned)
 		return s.usable()
 	}
 }
 
-// guard turns a panic into an error, and so a fault in bbolt's memory map, which a damaged or
-// shortened file can cause.
-func guard(f func() error) (err error) {
+// protect calls f and converts a panic into an error. That includes a fault in bbolt's memory map,
+// which a corrupt or truncated file can cause.
+func protect(f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("%w: bbolt: %v", ErrDamaged, p)
+			err = fmt.Errorf("%w: bbolt: %v", ErrCorrupt, p)
 		}
 	}()
 	return f()

@@ -13,13 +13,13 @@ import (
 
 func TestStoreKeepsEntries(t *testing.T) {
 	path := newPath(t)
-	var told []uint64
-	s := openFast(t, path, Options{Stored: func(first, last uint64) { told = append(told, first, last) }})
-	if first, last := s.ends(); first != 0 || last != 0 {
+	var stored []uint64
+	s := openFast(t, path, Options{Stored: func(first, last uint64) { stored = append(stored, first, last) }})
+	if first, last := s.bounds(); first != 0 || last != 0 {
 		t.Errorf("a new store has entries %d to %d", first, last)
 	}
 	if err := s.GetLog(1, new(raft.Log)); err != raft.ErrLogNotFound {
-		t.Errorf("entry 1 of a new store: %v", err)
+		t.Errorf("GetLog in a new store = %v, want ErrLogNotFound", err)
 	}
 	logs := entries(1, 50, 3)
 	logs[4].Type, logs[5].Extensions, logs[6].Data = raft.LogBarrier, []byte("an extension"), nil
@@ -29,26 +29,26 @@ func TestStoreKeepsEntries(t *testing.T) {
 		t.Fatal(err)
 	}
 	store(t, s, logs[21:])
-	mustHold(t, s, logs)
-	if !same([]*raft.Log{&shared}, logs[5:6]) {
-		t.Error("an entry that was stored has changed")
+	wantEntries(t, s, logs)
+	if !equalEntries([]*raft.Log{&shared}, logs[5:6]) {
+		t.Error("StoreLogs modified its argument")
 	}
-	if !slices.Equal(told, []uint64{1, 20, 21, 21, 22, 50}) {
-		t.Errorf("told of %d", told)
+	if want := []uint64{1, 20, 21, 21, 22, 50}; !slices.Equal(stored, want) {
+		t.Errorf("Stored was called with %d, want %d", stored, want)
 	}
 	for _, wrong := range [][]*raft.Log{entries(50, 51, 3), {logs[0], logs[2]}} {
 		if s.StoreLogs(wrong) == nil {
-			t.Errorf("entry %d was stored again, or with a gap behind it", wrong[0].Index)
+			t.Errorf("StoreLogs accepted an overlap or a gap at entry %d", wrong[0].Index)
 		}
 	}
 
-	// A new leader overwrites the end.
+	// A new leader overwrites a suffix.
 	if err := s.DeleteRange(31, 50); err != nil {
 		t.Fatal(err)
 	}
 	logs = append(logs[:30], entries(31, 40, 4)...)
 	store(t, s, logs[30:])
-	mustHold(t, s, logs)
+	wantEntries(t, s, logs)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -56,25 +56,25 @@ func TestStoreKeepsEntries(t *testing.T) {
 		t.Error(err)
 	}
 	s = openFast(t, path, Options{})
-	mustHold(t, s, logs)
+	wantEntries(t, s, logs)
 	if err := s.DeleteRange(10, 20); err == nil {
-		t.Error("a gap in the middle is allowed")
+		t.Error("DeleteRange left a gap in the log")
 	}
 
-	// A snapshot has come from another member, and then a crash, before the log was deleted.
+	// The member installed a snapshot and crashed before it deleted the old log.
 	store(t, s, entries(100, 110, 5))
-	mustHold(t, s, entries(100, 110, 5))
+	wantEntries(t, s, entries(100, 110, 5))
 	if err := s.DeleteRange(100, 110); err != nil {
 		t.Fatal(err)
 	}
 	store(t, s, entries(7, 9, 6))
-	mustHold(t, s, entries(7, 9, 6))
+	wantEntries(t, s, entries(7, 9, 6))
 	if s.Err() != nil {
 		t.Error(s.Err())
 	}
 }
 
-func TestOldEntriesAreDeletedInParts(t *testing.T) {
+func TestCompactionDeletesInBatches(t *testing.T) {
 	s, f := openFaulty(t, newPath(t), Options{})
 	var logs []*raft.Log
 	for i := range uint64(3500) {
@@ -91,7 +91,7 @@ func TestOldEntriesAreDeletedInParts(t *testing.T) {
 	for _, keep := range []uint64{0, 1} {
 		s.Keep(keep)
 		if err := s.DeleteRange(1, 3400); err != nil || deletions != 0 {
-			t.Errorf("Keep(%d): %d deletions, %v", keep, deletions, err)
+			t.Errorf("Keep(%d): got %d deletions and error %v, want neither", keep, deletions, err)
 		}
 	}
 	s.Keep(3001)
@@ -99,14 +99,14 @@ func TestOldEntriesAreDeletedInParts(t *testing.T) {
 		t.Fatal(err)
 	}
 	if deletions != 3 {
-		t.Errorf("%d transactions for 3,000 entries", deletions)
+		t.Errorf("deleting 3,000 entries took %d transactions, want 3", deletions)
 	}
-	mustHold(t, s, logs[3000:])
+	wantEntries(t, s, logs[3000:])
 	if stored, err := f.FirstIndex(); err != nil || stored != 3001 {
-		t.Errorf("entry %d is the first on disk, %v", stored, err)
+		t.Errorf("first index on disk = %d, %v; want 3001", stored, err)
 	}
 	if err := s.GetLog(3000, new(raft.Log)); err != raft.ErrLogNotFound {
-		t.Errorf("a deleted entry: %v", err)
+		t.Errorf("GetLog of a deleted entry = %v, want ErrLogNotFound", err)
 	}
 }
 
@@ -114,10 +114,10 @@ func TestValues(t *testing.T) {
 	path := newPath(t)
 	s := openFast(t, path, Options{})
 	if v, err := s.Get([]byte("name")); v != nil || err != nil {
-		t.Errorf("a missing value is %q, %v", v, err)
+		t.Errorf("Get of a missing key = %q, %v; want nil", v, err)
 	}
 	if n, err := s.GetUint64([]byte("CurrentTerm")); n != 0 || err != nil {
-		t.Errorf("a missing number is %d, %v", n, err)
+		t.Errorf("GetUint64 of a missing key = %d, %v; want 0", n, err)
 	}
 	if err := errors.Join(s.Set([]byte("name"), []byte("a")), s.SetUint64([]byte("CurrentTerm"), 7)); err != nil {
 		t.Fatal(err)
@@ -125,14 +125,14 @@ func TestValues(t *testing.T) {
 	s.Close()
 	s = openFast(t, path, Options{})
 	if v, err := s.Get([]byte("name")); string(v) != "a" || err != nil {
-		t.Errorf("name is %q, %v", v, err)
+		t.Errorf("Get = %q, %v; want a", v, err)
 	}
 	if n, err := s.GetUint64([]byte("CurrentTerm")); n != 7 || err != nil {
-		t.Errorf("the term is %d, %v", n, err)
+		t.Errorf("GetUint64 = %d, %v; want 7", n, err)
 	}
 }
 
-// A crash between the two values of a vote leaves the vote before it.
+// A crash between the two calls that store a vote leaves the previous vote intact.
 func TestVoteIsOneRecord(t *testing.T) {
 	path := newPath(t)
 	vote := func(s *Store) (uint64, string) {
@@ -156,7 +156,7 @@ func TestVoteIsOneRecord(t *testing.T) {
 	s.Close()
 	s = openFast(t, path, Options{})
 	if term, candidate := vote(s); term != 5 || candidate != "a" {
-		t.Errorf("after the crash it has voted for %q in term %d", candidate, term)
+		t.Errorf("got a vote for %q in term %d, want one for a in term 5", candidate, term)
 	}
 }
 
@@ -168,19 +168,19 @@ func TestOpen(t *testing.T) {
 		t.Fatal(err)
 	}
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("the file is %v, %v", info.Mode(), err)
+		t.Errorf("mode = %v, %v; want 0600", info.Mode(), err)
 	}
 	if files, err := os.ReadDir(filepath.Dir(path)); len(files) != 1 || err != nil {
-		t.Errorf("the directory holds %v, %v", files, err)
+		t.Errorf("ReadDir = %v, %v; want one file", files, err)
 	}
 	if _, err := Open(path, Options{}); !errors.Is(err, ErrInUse) || !strings.Contains(err.Error(), path) {
-		t.Errorf("opened twice: %v", err)
+		t.Errorf("second Open = %v, want ErrInUse with the path", err)
 	}
 	if err := errors.Join(s.Close(), s.Close()); err != nil {
 		t.Error(err)
 	}
 	if err := s.StoreLogs(entries(1, 1, 1)); err == nil || s.Err() != nil {
-		t.Errorf("after Close: stored with %v, and the failure is %v", err, s.Err())
+		t.Errorf("after Close, StoreLogs = %v and Err = %v; want an error from StoreLogs only", err, s.Err())
 	}
 	if err := verifyFile(path); err != nil {
 		t.Error(err)
@@ -188,8 +188,8 @@ func TestOpen(t *testing.T) {
 	if err := os.Truncate(path, 0); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(path, Options{}); !errors.Is(err, ErrDamaged) {
-		t.Errorf("an empty file: %v", err)
+	if _, err := Open(path, Options{}); !errors.Is(err, ErrCorrupt) {
+		t.Errorf("Open of an empty file = %v, want ErrCorrupt", err)
 	}
 }
 
@@ -202,7 +202,7 @@ func TestFirstFailureIsFinal(t *testing.T) {
 		"Get":         func(s *Store) error { _, err := s.Get([]byte("key")); return err },
 	}
 	for name, first := range calls {
-		for _, fail := range []func() error{func() error { return errPlanted }, func() error { panic(errPlanted) }} {
+		for _, fail := range []func() error{func() error { return errInjected }, func() error { panic(errInjected) }} {
 			var reports, backendCalls int
 			s, backend := openFaulty(t, newPath(t), Options{Failed: func(error) { reports++ }})
 			store(t, s, entries(1, 5, 1))

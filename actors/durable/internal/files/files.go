@@ -35,18 +35,18 @@ func MakeDir(dir string) error {
 }
 
 // Replace atomically and durably replaces the content of a small file.
-func Replace(path string, text []byte) error {
+func Replace(path string, data []byte) error {
 	temp := path + ".new"
 	file, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, FileMode)
 	if err != nil {
 		return err
 	}
-	_, err = file.Write(text)
+	_, err = file.Write(data)
 	if err == nil {
 		err = file.Sync()
 	}
-	if closed := file.Close(); err == nil {
-		err = closed
+	if closeErr := file.Close(); err == nil {
+		err = closeErr
 	}
 	if err != nil {
 		return err
@@ -57,7 +57,7 @@ func Replace(path string, text []byte) error {
 	return SyncDir(filepath.Dir(path))
 }
 
-// SyncDir makes the names in a directory durable.
+// SyncDir syncs a directory, which makes the creation and renaming of its files durable.
 func SyncDir(path string) error {
 	dir, err := os.Open(path)
 	if err != nil {

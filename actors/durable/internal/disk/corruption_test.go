@@ -1,7 +1,9 @@
 package disk
 
 import (
+	"bytes"
 	"errors"
+	"iter"
 	"math/rand/v2"
 	"os"
 	"strings"
@@ -11,12 +13,11 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// One bit of a file is wrong, all over the file. Either the damage is named, or nothing is
-// missing and the store goes on.
+// A flipped bit anywhere in the file is either reported as corruption or harmless.
 func TestFlippedBits(t *testing.T) {
 	t.Parallel()
-	path, o := newPath(t), fast()
-	o.FreelistType = bbolt.FreelistArrayType // makes the same file each time
+	path, o := newPath(t), noSync()
+	o.FreelistType = bbolt.FreelistArrayType // makes the file's layout deterministic
 	s, err := open(path, Options{}, o)
 	if err != nil {
 		t.Fatal(err)
@@ -27,31 +28,30 @@ func TestFlippedBits(t *testing.T) {
 	if err := errors.Join(s.SetUint64([]byte("CurrentTerm"), 3), s.SetUint64([]byte(voteTerm), 3), s.Set([]byte(voteCandidate), []byte("a"))); err != nil {
 		t.Fatal(err)
 	}
-	whole := readFile(t, path)
+	intact := readFile(t, path)
 	s.Close()
 
-	named, harmless := 0, 0
-	for bit := range bitsToFlip(whole) {
-		file := append([]byte(nil), whole...)
+	detected, harmless := 0, 0
+	for bit := range bitsToFlip(intact) {
+		file := bytes.Clone(intact)
 		file[bit/8] ^= 1 << (bit % 8)
 		overwrite(t, path, file)
-		switch err := useDamaged(path, logs); {
+		switch err := useCorrupt(path, logs); {
 		case err == nil:
 			harmless++
-		case errors.Is(err, ErrDamaged) && strings.Contains(err.Error(), path):
-			named++
+		case errors.Is(err, ErrCorrupt) && strings.Contains(err.Error(), path):
+			detected++
 		default:
 			t.Errorf("bit %d of byte %d: %v", bit%8, bit/8, err)
 		}
 	}
-	t.Logf("%d flipped bits were named, %d were harmless", named, harmless)
-	if named == 0 || harmless == 0 {
-		t.Error("the test doesn't show both")
+	if detected == 0 || harmless == 0 {
+		t.Errorf("%d flips were detected and %d were harmless, want some of each", detected, harmless)
 	}
 }
 
-// bitsToFlip yields a bit of each byte that says where the tree begins, and random ones.
-func bitsToFlip(file []byte) func(func(int) bool) {
+// bitsToFlip yields one bit of each byte of the two meta pages, and then random bits.
+func bitsToFlip(file []byte) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		for _, page := range []int{0, os.Getpagesize()} {
 			for i := range metaBytes {
@@ -69,9 +69,9 @@ func bitsToFlip(file []byte) func(func(int) bool) {
 	}
 }
 
-// useDamaged opens a store, reads all, writes on and reads again.
-func useDamaged(path string, want []*raft.Log) error {
-	s, err := open(path, Options{}, fast())
+// useCorrupt opens a store and checks its content before and after an append.
+func useCorrupt(path string, want []*raft.Log) error {
+	s, err := open(path, Options{}, noSync())
 	if err != nil {
 		return err
 	}
@@ -81,8 +81,8 @@ func useDamaged(path string, want []*raft.Log) error {
 		if err != nil {
 			return err
 		}
-		if !same(got, want) {
-			return errors.New("entries are missing or wrong, and nobody says so")
+		if !equalEntries(got, want) {
+			return errors.New("undetected corruption of the entries")
 		}
 		term, err := s.GetUint64([]byte("CurrentTerm"))
 		voted, err2 := s.GetUint64([]byte(voteTerm))
@@ -90,7 +90,7 @@ func useDamaged(path string, want []*raft.Log) error {
 			return err
 		}
 		if term != 3 || voted != 3 {
-			return errors.New("the term or the vote is wrong, and nobody says so")
+			return errors.New("undetected corruption of the term or the vote")
 		}
 		next := entries(uint64(len(want)+1), uint64(len(want)+10), 3)
 		if err := s.StoreLogs(next); err != nil {
@@ -101,8 +101,8 @@ func useDamaged(path string, want []*raft.Log) error {
 	return nil
 }
 
-// The file is shortened while it is open, so reading it is a fault in the memory map.
-func TestFileShortenedWhileOpen(t *testing.T) {
+// Reading a file that was truncated while open causes a fault in the memory map.
+func TestFileTruncatedWhileOpen(t *testing.T) {
 	t.Parallel()
 	path := newPath(t)
 	s := openFast(t, path, Options{})
@@ -110,11 +110,11 @@ func TestFileShortenedWhileOpen(t *testing.T) {
 	if err := os.Truncate(path, 0); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := content(s); !errors.Is(err, ErrDamaged) || s.Err() == nil {
-		t.Errorf("reading says %v, and the failure is %v", err, s.Err())
+	if _, err := content(s); !errors.Is(err, ErrCorrupt) || s.Err() == nil {
+		t.Errorf("reading returned %v and Err returned %v, want ErrCorrupt", err, s.Err())
 	}
 	if err := s.StoreLogs(entries(61, 61, 3)); err != s.Err() {
-		t.Errorf("writing says %v", err)
+		t.Errorf("StoreLogs = %v, want %v", err, s.Err())
 	}
-	_ = s.Close() // must return
+	_ = s.Close() // must not hang
 }

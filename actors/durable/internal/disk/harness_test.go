@@ -15,8 +15,8 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// fast options leave out syncs, for tests that pull no plug.
-func fast() bbolt.Options {
+// noSync returns options that disable syncs.
+func noSync() bbolt.Options {
 	o := boltOptions
 	o.NoSync, o.NoGrowSync = true, true
 	return o
@@ -24,7 +24,7 @@ func fast() bbolt.Options {
 
 func openFast(t testing.TB, path string, o Options) *Store {
 	t.Helper()
-	s, err := open(path, o, fast())
+	s, err := open(path, o, noSync())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func openFast(t testing.TB, path string, o Options) *Store {
 
 func newPath(t testing.TB) string { return filepath.Join(t.TempDir(), "raft.db") }
 
-// entries makes entries that differ, in length, too.
+// entries returns entries with distinct contents and varying lengths.
 func entries(from, to, term uint64) []*raft.Log {
 	var logs []*raft.Log
 	for i := from; i <= to; i++ {
@@ -50,10 +50,10 @@ func store(t testing.TB, s *Store, logs []*raft.Log) {
 	}
 }
 
-// content reads all that a store holds.
+// content returns all the entries in s.
 func content(s *Store) ([]*raft.Log, error) {
 	var logs []*raft.Log
-	first, last := s.ends()
+	first, last := s.bounds()
 	for i := first; i <= last && last != 0; i++ {
 		l := new(raft.Log)
 		if err := s.GetLog(i, l); err != nil {
@@ -64,7 +64,7 @@ func content(s *Store) ([]*raft.Log, error) {
 	return logs, nil
 }
 
-func same(a, b []*raft.Log) bool {
+func equalEntries(a, b []*raft.Log) bool {
 	return slices.EqualFunc(a, b, func(a, b *raft.Log) bool {
 		x, y := *a, *b
 		x.AppendedAt, y.AppendedAt = time.Time{}, time.Time{}
@@ -72,7 +72,7 @@ func same(a, b []*raft.Log) bool {
 	})
 }
 
-// overwrite puts content into a file without emptying it first: ext4 would sync it each time.
+// overwrite is like os.WriteFile, but does not truncate the file first, which makes ext4 sync it.
 func overwrite(t testing.TB, path string, content []byte) {
 	t.Helper()
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
@@ -85,18 +85,18 @@ func overwrite(t testing.TB, path string, content []byte) {
 	}
 }
 
-func mustHold(t testing.TB, s *Store, want []*raft.Log) {
+func wantEntries(t testing.TB, s *Store, want []*raft.Log) {
 	t.Helper()
 	got, err := content(s)
-	if err != nil || !same(got, want) {
-		first, last := s.ends()
-		t.Fatalf("holds entries %d to %d (%v), not the %d that were stored", first, last, err, len(want))
+	if err != nil || !equalEntries(got, want) {
+		first, last := s.bounds()
+		t.Fatalf("got entries %d to %d and error %v, want the %d stored entries", first, last, err, len(want))
 	}
 }
 
-var errPlanted = errors.New("planted")
+var errInjected = errors.New("injected failure")
 
-// faulty is a backend whose calls go through a function first, which can fail, panic or wait.
+// A faulty backend calls a hook before each operation. The hook may fail, panic or block.
 type faulty struct {
 	backend
 	mu     sync.Mutex
@@ -152,7 +152,7 @@ func (f *faulty) Get(k []byte) (v []byte, err error) {
 	return v, err
 }
 
-// openFaulty opens a store over a faulty backend.
+// openFaulty opens a store with a faulty backend.
 func openFaulty(t testing.TB, path string, o Options) (*Store, *faulty) {
 	t.Helper()
 	real := openFast(t, path, Options{})
