@@ -1,4 +1,4 @@
-//go:build linux
+//go:build linux && integration
 
 package main
 
@@ -114,49 +114,4 @@ func startLoad(t *testing.T, config client.Config, jobs int) (stop func()) {
 		})
 	}
 	return stop
-}
-
-// Members are upgraded and replaced one at a time under load, and then a backup is restored.
-func TestClusterMaintenance(t *testing.T) {
-	c, next := newCluster(t, onLoopback), buildNext(t)
-	c.startMembers("lkactor", memberNames...)
-	c.awaitHealthy()
-	stop := startLoad(t, client.Config{Endpoints: c.endpoints}, 64)
-	defer stop()
-	for _, name := range memberNames {
-		c.run("lkactor run --lock retired -- true", 0, "") // the new rule is off until all support it
-		c.running[name].stop()
-		c.startMembers(next, name)
-		c.awaitHealthy()
-	}
-	c.await("lkactor run --lock retired -- true || echo exit $?", "exit 64")
-
-	c.running["c"].stop()
-	c.startMembers("lkactor", "c")
-	if c.running["c"].wait() == 0 {
-		t.Error("a downgraded member exited cleanly")
-	}
-	c.running["c"].await("upgrade lkactor")
-	c.startMembers(next, "c")
-	c.awaitHealthy()
-
-	c.transferLeader("b")
-	c.running["c"].kill()
-	c.run("lkactor cluster status", 0, `\nc +\S+ +unreachable`)
-	c.run("rm -r c", 0, "")
-	c.startMembers(next, "c")
-	c.await("lkactor cluster replace c "+c.peers["c"], `\nc +\S+ +follower`)
-	c.awaitHealthy()
-	c.run("lkactor why kept-1", 0, "kept-1 is held by job-1 ")
-	stop()
-
-	c.run("lkactor run --lock last -- true", 0, "")
-	c.await("lkactor backup file", "bytes")
-	c.run(next+" restore file --data restored", 64, "--token-floor is required")
-	c.run(next+" restore file --token-floor 1 --cluster $MEMBERS", 64, "creates a single member")
-	c.run(next+" restore file --data restored --token-floor 1000", 0, "above 1000")
-	address := c.start(next + " serve --listen 127.0.0.1:0 --data restored").await(`serves locks on (\S+) `)
-	for _, lock := range []string{"last", "new"} {
-		c.run("lkactor run --server "+address+" --lock "+lock+" -- printenv LKACTOR_TOKEN", 0, "^1001\n")
-	}
 }

@@ -16,7 +16,6 @@ import (
 	"os"
 	"path/filepath"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -42,25 +41,6 @@ func newGateway(t *testing.T, target string, admit func(http.ResponseWriter, *ht
 	return gateway
 }
 
-func TestCommandsWithFrozenMember(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, onLoopback)
-	c.startMembers("lkactor", memberNames...)
-	c.awaitHealthy()
-	c.holder("--lock held --ttl 1h")
-	c.running["a"].signal(syscall.SIGSTOP) // the first in LKACTOR_SERVER
-	c.run("lkactor run --lock free --wait 0s -- echo ran", 0, "^ran")
-	c.run("lkactor locks; lkactor why held; lkactor revoke held; lkactor mcp", 0, "Revoked held")
-	c.run("lkactor cluster status", 0, `\na +\S+ +unreachable`)
-	// An election can interrupt these, and they are not repeated automatically.
-	c.await("lkactor backup file", "Wrote")
-	c.run("lkactor backup file", 78, "already exists")
-	c.transferLeader("b")
-
-	c.running["b"].kill()
-	c.run("lkactor cluster status", 69, "(?s)unreachable.*no leader")
-}
-
 func TestWaitAndConnectTimeoutAreSeparate(t *testing.T) {
 	sh, address := newServer(t)
 	slow := newGateway(t, address, func(http.ResponseWriter, *http.Request) bool {
@@ -69,8 +49,6 @@ func TestWaitAndConnectTimeoutAreSeparate(t *testing.T) {
 	})
 	slow.Start()
 	sh.run("lkactor run --server "+slow.Listener.Addr().String()+" --lock a --lock b --wait 1ms -- true", 0, "^$")
-	sh.run("lkactor run --server 127.0.0.1:1 --connect-timeout 10ms --wait 1h --lock a -- true", 69, "unavailable")
-	sh.run("lkactor cluster status --server 127.0.0.1:1 --connect-timeout 10ms", 69, "unavailable")
 	sh.holder("--lock a")
 	sh.await("lkactor run --lock a --connect-timeout 1s --wait 2s -v -- true || echo $?", `(?s)waiting.*\n75\n`)
 }

@@ -26,7 +26,7 @@ import (
 
 // fullPipe creates a named pipe on which every write blocks, and returns its only reader.
 func (sh *shell) fullPipe(name string) *os.File {
-	sh.run("mkfifo "+name, 0, "")
+	check(sh.t, unix.Mkfifo(filepath.Join(sh.dir, name), 0o600))
 	pipe, err := os.OpenFile(filepath.Join(sh.dir, name), os.O_RDWR, 0)
 	check(sh.t, err)
 	sh.t.Cleanup(func() { pipe.Close() })
@@ -150,7 +150,9 @@ func TestRecoveryCommands(t *testing.T) {
 	for _, path := range []string{"missing", "other", "other/file"} {
 		sh.run("lkactor verify "+path, 1, "not a data directory")
 	}
-	sh.run("cp -r d bad; sed -i s/exports/imports/g bad/raft.db; lkactor verify bad", 1, "corrupt: entry")
+	log := sh.run("cp -r d bad; cat d/raft.db", 0, "(?s).*")
+	sh.write("bad/raft.db", strings.ReplaceAll(log, "exports", "imports"))
+	sh.run("lkactor verify bad", 1, "corrupt: entry")
 
 	poison(t, filepath.Join(sh.dir, "d"))
 	entry := sh.run("lkactor serve --listen 127.0.0.1:0 --data d", 1, `lkactor: .*entry (\d+ with checksum \w+)`)

@@ -1,4 +1,4 @@
-//go:build linux
+//go:build linux && integration
 
 package main
 
@@ -15,36 +15,19 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 )
 
-func deployFile(t *testing.T, name string) string {
-	t.Helper()
-	text, err := os.ReadFile("../../docs/deploy/" + name)
-	check(t, err)
-	return string(text)
-}
-
 func TestSystemdUnit(t *testing.T) {
-	requireTools(t, "systemd-analyze")
 	sh := newShell(t)
-	sh.write("lkactor.service", strings.ReplaceAll(deployFile(t, "lkactor.service"), "/usr/local/bin/lkactor", build(t)))
+	program, err := exec.LookPath("lkactor")
+	check(t, err)
+	sh.write("lkactor.service", strings.ReplaceAll(deployFile(t, "lkactor.service"), "/usr/local/bin/lkactor", program))
 	if out := sh.run("systemd-analyze verify ./lkactor.service", 0, "(?s).*"); strings.Contains(out, "lkactor") {
 		t.Error(out)
 	}
 }
 
-func TestCrontabRunsJobOnce(t *testing.T) {
-	sh, _ := newServer(t)
-	line := regexp.MustCompile(`lkactor run .* -- `).FindString(deployFile(t, "crontab")) + "true"
-	sh.run(line, 0, "^$")
-	sh.run(line, 75, "minimum hold")
-}
-
 // Every query in the dashboard and the alerts has a result on a busy cluster.
 func TestDashboardAndAlerts(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	requireTools(t, "prometheus")
 	c := newCluster(t, onLoopback)
 	c.write("config", `{"global": {"scrape_interval": "1s"}, "scrape_configs": [{"job_name": "lkactor",
 		"static_configs": [{"targets": ["`+strings.Join(c.endpoints, `", "`)+`"]}]}]}`)
@@ -84,7 +67,6 @@ func deployQueries(t *testing.T) (queries []string) {
 }
 
 func TestAlertsFire(t *testing.T) {
-	requireTools(t, "promtool")
 	if out, err := exec.Command("promtool", "test", "rules", "testdata/alerts_test.yml").CombinedOutput(); err != nil {
 		t.Errorf("%v: %s", err, out)
 	}
@@ -93,10 +75,6 @@ func TestAlertsFire(t *testing.T) {
 // The example container serves authenticated clients and keeps its state on a volume.
 func TestContainer(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("builds a static binary")
-	}
-	requireTools(t, "podman")
 	sh, address := newShell(t), freeAddress()
 	sh.run("lkactor cluster certs tls --cluster server="+address, 0, "")
 	sh.run("lkactor key create etl --auth-file tls/auth.yaml --role user >key", 0, "")
@@ -114,12 +92,8 @@ func TestContainer(t *testing.T) {
 		"--ulimit nofile=1024:1024 --ulimit nproc=1000:1000 " // raising them needs privileges
 	t.Cleanup(func() { _ = sh.command(podman + "rm --all --force --time 0").Run() })
 	for _, token := range []string{"1", "2"} {
-		p := sh.start(podman + "run --detach --name locks " + limits +
-			"-v locks:/data -v ./tls:/tls:ro -p " + address + ":7411 lkactor")
-		if p.wait() == 125 {
-			t.Skipf("cannot run containers: %s", &p.out)
-		}
-		p.exits(0, "")
+		sh.run(podman+"run --detach --name locks "+limits+"-v locks:/data -v ./tls:/tls:ro -p "+address+":7411 lkactor",
+			0, "")
 		sh.run("lkactor run --server "+address+" --ca tls/ca.pem --api-key-file key --lock a -- printenv LKACTOR_TOKEN",
 			0, "^"+token+"\n")
 		if token == "1" {

@@ -1,16 +1,20 @@
-//go:build linux
+//go:build linux && integration
 
 package main
 
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/leasekeeper/lkactor/actors/server/authfile"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 
 // shellBlocks returns the shell code blocks of a document, with the ports 74xx replaced by free
@@ -41,6 +45,7 @@ func shellBlocks(sh *shell, document string, atLeast int) (blocks []string) {
 
 // runBlocks runs each block in a new shell. Servers run until the end of the test.
 func runBlocks(sh *shell, blocks []string) {
+	sh.program = "bash"
 	for _, block := range blocks {
 		if !strings.HasPrefix(block, "lkactor serve") {
 			sh.t.Logf("%s%s", block, sh.run("set -o pipefail\n"+block, 0, "(?s).*"))
@@ -62,7 +67,6 @@ func TestServiceDocument(t *testing.T) {
 
 func TestOperationsDocument(t *testing.T) {
 	t.Parallel()
-	requireTools(t, "curl", "openssl")
 	sh := newShell(t)
 	// The commands are not retried, so a busy machine must not cause an election between them.
 	sh.env = append(sh.env, "LKACTOR_ELECTION_TIMEOUT=3s")
@@ -81,7 +85,6 @@ func TestReadme(t *testing.T) {
 // Each response in docs/CURL.md must contain the JSON that follows its call after "#>".
 func TestCurlDocument(t *testing.T) {
 	t.Parallel()
-	requireTools(t, "curl")
 	sh := newShell(t)
 	blocks := shellBlocks(sh, "docs/CURL.md", 5)
 	runBlocks(sh, blocks[:1])
@@ -117,4 +120,29 @@ func containsJSON(got, want any) bool {
 		return ok && slices.EqualFunc(list, want, containsJSON)
 	}
 	return got == want
+}
+
+func TestAccessDocument(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	runBlocks(sh, shellBlocks(sh, "docs/ACCESS.md", 3))
+
+	text, err := os.ReadFile("../../docs/ACCESS.md")
+	check(t, err)
+	_, example, _ := strings.Cut(string(text), "```yaml\n")
+	example, _, _ = strings.Cut(example, "```")
+	_, err = authfile.Parse([]byte(example))
+	check(t, err)
+
+	a, b := access.TenantQuota(), access.EngineQuota()
+	for name, defaults := range map[string][2]int{
+		"sessions": {a.Sessions, b.Sessions}, "leases": {a.Leases, b.Leases}, "watches": {a.Watches, b.Watches},
+		"leases_per_session": {a.LeasesPerSession, b.LeasesPerSession}, "in_flight": {a.InFlight, b.InFlight},
+		"stored_bytes": {a.StoredBytes, b.StoredBytes},
+	} {
+		row := fmt.Sprintf("| `%s` | %d | %d |", name, defaults[0], defaults[1])
+		if !strings.Contains(strings.ReplaceAll(string(text), ",", ""), row) {
+			t.Errorf("the document has no row %s", row)
+		}
+	}
 }

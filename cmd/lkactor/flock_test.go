@@ -1,13 +1,10 @@
-//go:build linux
+//go:build linux && integration
 
 package main
 
 import (
 	"fmt"
-	"io"
-	"os"
 	"regexp"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -23,7 +20,6 @@ type comparison struct {
 }
 
 func newComparison(t *testing.T, flock string) comparison {
-	requireTools(t, "flock")
 	_, address := newServer(t)
 	return comparison{t, address, flock}
 }
@@ -34,6 +30,7 @@ func (c comparison) same(name, pattern string, observe func(*shell) string) {
 	c.t.Run(name, func(t *testing.T) {
 		under := func(wrapper string) string {
 			sh := newShell(t)
+			sh.program = "bash"
 			sh.env = append(sh.env, "LKACTOR_SERVER="+c.server, "LOCKED="+wrapper)
 			return observe(sh)
 		}
@@ -50,9 +47,6 @@ func (p *process) outcome() string {
 	return p.out.String() + p.cmd.ProcessState.String()
 }
 
-// defaultSignals undoes what the tests inherit when they run under nohup or in the background.
-const defaultSignals = "env --default-signal "
-
 func TestScriptsBehaveAsUnderFlock(t *testing.T) {
 	c := newComparison(t, "flock --close")
 	const script = `echo 'echo "ran $*"' >job; chmod +x job; `
@@ -66,10 +60,10 @@ func TestScriptsBehaveAsUnderFlock(t *testing.T) {
 		{"descriptors", `$LOCKED sh -c 'cat <&3 >&4; ls /proc/$$/fd >&9' 3<<<in 4>&1 9>&1`, "^in\n"},
 		{"pipeline", `echo in | $LOCKED cat | tr a-z A-Z`, "^IN"},
 		{"unread input", `echo in | { $LOCKED true; cat; }`, "^in"},
-		{"closed pipe", defaultSignals + `$LOCKED yes | head -1; echo ${PIPESTATUS[0]}`, "^y\n141"},
+		{"closed pipe", `$LOCKED yes | head -1; echo ${PIPESTATUS[0]}`, "^y\n141"},
 		{"process group", `g='cut -d\  -f5,6 /proc/self/stat'; { sh -c "$g"; $LOCKED sh -c "$g"; } | uniq | wc -l`, "^1"},
 		{"nohup", `trap '' HUP INT; $LOCKED sh -c 'kill -HUP $$; kill -INT $$; echo alive'`, "^alive"},
-		{"signal mask", defaultSignals + `$LOCKED grep -E '^Sig(Blk|Ign)' /proc/self/status`, "^SigBlk"},
+		{"signal mask", `$LOCKED grep -E '^Sig(Blk|Ign)' /proc/self/status`, "^SigBlk"},
 		{"no interpreter line", script + `$LOCKED ./job a`, "^ran a"},
 		{"relative PATH", script + `PATH=.:$PATH $LOCKED job a; PATH=:$PATH $LOCKED job b`, "^ran a\nran b"},
 		{"empty PATH entry", `echo 'echo $0' >job; chmod +x job; PATH=:$PATH $LOCKED job`, "^job"},
@@ -93,7 +87,7 @@ func TestSignalsBehaveAsUnderFlock(t *testing.T) {
 	for name, sign := range map[string]int{"to the wrapper": 1, "to the group": -1} {
 		c.same("caught/"+name, `^ready\n(got \w+\n){8}done\nexit status 0`, func(sh *shell) string {
 			sh.write("job", countingJob)
-			p := sh.start(defaultSignals + "setsid $LOCKED bash job")
+			p := sh.start("setsid $LOCKED bash job")
 			p.await("ready")
 			for _, name := range strings.Fields("SIGHUP SIGINT SIGQUIT SIGTERM SIGUSR1 SIGUSR2 SIGWINCH SIGINT") {
 				check(sh.t, syscall.Kill(sign*p.cmd.Process.Pid, unix.SignalNum(name)))
@@ -104,7 +98,7 @@ func TestSignalsBehaveAsUnderFlock(t *testing.T) {
 		})
 		for _, s := range []syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM} {
 			c.same(s.String()+"/"+name, "signal: "+s.String(), func(sh *shell) string {
-				p := sh.start(defaultSignals + "setsid $LOCKED cat")
+				p := sh.start("setsid $LOCKED cat")
 				fmt.Fprintln(p.stdin, "ready")
 				p.await("ready")
 				check(sh.t, syscall.Kill(sign*p.cmd.Process.Pid, s))
@@ -116,7 +110,7 @@ func TestSignalsBehaveAsUnderFlock(t *testing.T) {
 		s := unix.SignalNum(name)
 		c.same("while waiting/"+name, fmt.Sprintf("^%d$", 128+s), func(sh *shell) string {
 			sh.start("$LOCKED sh -c 'echo ready; exec cat'").await("ready")
-			p := sh.startScript("ulimit -c 0; exec " + defaultSignals + "$LOCKED echo ran")
+			p := sh.startScript("ulimit -c 0; exec $LOCKED echo ran")
 			pid := p.cmd.Process.Pid
 			sh.await(fmt.Sprintf("cat /proc/%d/comm; lkactor locks --json", pid), fmt.Sprintf(`^flock|"waiters".*"pid":"%d"`, pid))
 			p.signal(s)
@@ -125,39 +119,6 @@ func TestSignalsBehaveAsUnderFlock(t *testing.T) {
 			return fmt.Sprint(p.out.String(), status)
 		})
 	}
-}
-
-// converse runs a script on a new terminal. The dialog alternates between a pattern to await and
-// keys to type. converse returns each "got WORD" in the output.
-func (sh *shell) converse(script string, dialog ...string) string {
-	t := sh.t
-	fd, err := unix.Open("/dev/ptmx", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
-	if err != nil {
-		t.Skipf("pseudoterminals are unavailable: %v", err)
-	}
-	pty := os.NewFile(uintptr(fd), "/dev/ptmx")
-	number, err := unix.IoctlGetInt(fd, unix.TIOCGPTN)
-	check(t, err)
-	check(t, unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0))
-	tty, err := os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|syscall.O_NOCTTY, 0)
-	check(t, err)
-
-	sh.write("script", "stty -echo noflsh\n"+script+"\necho finished; read")
-	bash := sh.command("exec " + defaultSignals + "bash script")
-	bash.Stdin, bash.Stdout, bash.Stderr = tty, tty, tty
-	bash.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
-	check(t, bash.Start())
-	tty.Close()
-	defer bash.Wait()
-	defer pty.Close() // hangs up on anything that is still running
-	var out syncBuffer
-	go io.Copy(&out, pty)
-	for step := range slices.Chunk(dialog, 2) {
-		await(t, step[0], out.String)
-		fmt.Fprint(pty, step[1])
-	}
-	await(t, "finished", out.String)
-	return strings.Join(regexp.MustCompile(`got \w+`).FindAllString(out.String(), -1), ", ")
 }
 
 func TestTerminalBehavesAsUnderFlock(t *testing.T) {

@@ -1,4 +1,4 @@
-//go:build linux
+//go:build linux && integration
 
 package main
 
@@ -13,10 +13,10 @@ import (
 	"testing"
 )
 
-var jobsPerFault = flag.Int("jobs", 2, "number of jobs per fault in TestDeadBeforeSuccessor")
+var jobsPerFault = flag.Int("jobs", 3, "number of jobs per fault in TestDeadBeforeSuccessor")
 
 // maxConcurrentFaults keeps the machine responsive enough for short TTLs.
-const maxConcurrentFaults = 16
+const maxConcurrentFaults = 24
 
 // A proxy forwards TCP connections. Once cut, it drops all data silently.
 type proxy struct {
@@ -120,17 +120,10 @@ func TestDeadBeforeSuccessor(t *testing.T) {
 	tests.Wait()
 }
 
-// Each generation of the leftover process lives for less time than a scan of /proc takes.
-func TestForkingLeftoverIsKilled(t *testing.T) {
-	sh, _ := newServer(t)
-	sh.write("hop", `trap "" TERM; sh hop &`)
-	sh.run("lkactor run --ttl 6s --lock a -- sh hop", 0, "^$")
-}
-
 func TestRunRequiresOwnProc(t *testing.T) {
 	sh, _ := newServer(t)
 	if out, err := sh.command("unshare -rpf --mount-proc true").CombinedOutput(); err != nil {
-		t.Skipf("PID namespaces are unavailable: %s", out)
+		t.Fatalf("PID namespaces are unavailable: %s", out)
 	}
 	const run = "lkactor run --lock a -- printenv LKACTOR_TOKEN"
 	sh.run("unshare -rpf "+run, 78, "/proc belongs to another PID namespace")

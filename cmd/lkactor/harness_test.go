@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"io/fs"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -26,47 +25,6 @@ import (
 // testTimeout limits every wait. It is reached only when a test fails.
 const testTimeout = time.Minute
 
-// binDir holds the programs that the tests build. A test that runs in a child process inherits it.
-var binDir = os.Getenv("LKACTOR_TEST_BIN")
-
-func TestMain(m *testing.M) {
-	if binDir == "" {
-		var err error
-		if binDir, err = os.MkdirTemp("", "lkactor-test-"); err != nil {
-			panic(err)
-		}
-		defer os.RemoveAll(binDir)
-	}
-	m.Run()
-}
-
-// build returns the path of the program. buildNext returns that of a future release, whose cluster
-// version 2 rejects the lock "retired".
-var build, buildNext = builder(""), builder("nextrules")
-
-func builder(tag string) func(*testing.T) string {
-	once := sync.OnceValues(func() (string, error) {
-		program := filepath.Join(binDir, tag, "lkactor")
-		if _, err := os.Stat(program); err == nil {
-			return program, nil
-		}
-		if out, err := exec.Command("go", "build", "-tags", tag, "-o", program, ".").CombinedOutput(); err != nil {
-			return "", fmt.Errorf("%w\n%s", err, out)
-		}
-		// Make the cached test result depend on all sources.
-		return program, filepath.WalkDir("../..", func(path string, _ fs.DirEntry, _ error) error {
-			_, _ = os.Stat(path)
-			return nil
-		})
-	})
-	return func(t *testing.T) string {
-		t.Helper()
-		program, err := once()
-		check(t, err)
-		return program
-	}
-}
-
 func check(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
@@ -74,20 +32,11 @@ func check(t *testing.T, err error) {
 	}
 }
 
-func requireTools(t *testing.T, tools ...string) {
-	t.Helper()
-	for _, tool := range tools {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("%s is not installed", tool)
-		}
-	}
-}
-
 // await polls until the result of get matches pattern, and returns the last submatch.
 func await(t *testing.T, pattern string, get func() string) string {
 	t.Helper()
 	re := regexp.MustCompile(pattern)
-	for deadline := time.Now().Add(testTimeout); ; time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); ; time.Sleep(10 * time.Millisecond) {
 		text := get()
 		if match := re.FindStringSubmatch(text); match != nil {
 			return match[len(match)-1]
@@ -99,8 +48,18 @@ func await(t *testing.T, pattern string, get func() string) string {
 }
 
 // httpGet returns the body of a response, or the text of an error.
-func httpGet(address string) string {
-	resp, err := http.Get(address)
+func httpGet(url string) string { return httpGetAs("", url) }
+
+// httpGetAs is like httpGet, but sends an API key unless that is empty.
+func httpGetAs(key, url string) string {
+	req, err := http.NewRequest("GET", url, nil)
+	if err != nil {
+		return err.Error()
+	}
+	if key != "" {
+		req.Header.Set("Authorization", "Bearer "+key)
+	}
+	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return err.Error()
 	}
@@ -129,14 +88,14 @@ func freeAddress() string {
 
 // A shell runs commands in a temporary directory, with lkactor on the PATH.
 type shell struct {
-	t   *testing.T
-	dir string
-	env []string
+	t       *testing.T
+	program string // "sh", unless an integration test needs "bash"
+	dir     string
+	env     []string
 }
 
 func newShell(t *testing.T) *shell {
-	path := "PATH=" + filepath.Dir(build(t)) + ":" + os.Getenv("PATH")
-	return &shell{t, t.TempDir(), append(os.Environ(), path)}
+	return &shell{t, "sh", t.TempDir(), os.Environ()}
 }
 
 // newServer starts a parallel test with a shell that talks to an in-memory server.
@@ -162,12 +121,13 @@ func (sh *shell) write(name, text string) {
 }
 
 func (sh *shell) command(script string) *exec.Cmd {
-	cmd := exec.Command("bash", "-ec", script)
+	cmd := exec.Command(sh.program, "-ec", script)
 	cmd.Dir, cmd.Env, cmd.WaitDelay = sh.dir, sh.env, testTimeout/6
 	return cmd
 }
 
-// start starts a single command. It is killed at the end of the test.
+// start starts a single command. It is killed at the end of the test, which fails if the command
+// has reported a data race.
 func (sh *shell) start(command string) *process { return sh.startScript("exec " + command) }
 
 func (sh *shell) startScript(script string) *process {
@@ -181,7 +141,12 @@ func (sh *shell) startScript(script string) *process {
 		_ = p.cmd.Wait()
 		close(p.done)
 	}()
-	sh.t.Cleanup(p.kill)
+	sh.t.Cleanup(func() {
+		p.kill()
+		if _, report, found := strings.Cut(p.out.String(), "WARNING: DATA RACE"); found {
+			sh.t.Errorf("%s: data race:%.5000s", script, report)
+		}
+	})
 	return p
 }
 

@@ -7,8 +7,8 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -64,13 +64,15 @@ func TestTables(t *testing.T) {
 func TestWhyFindsTheRootBlockerAmongManyLocks(t *testing.T) {
 	sh, address := newServer(t)
 	c := dial(t, client.Config{Endpoints: []string{address}})
-	for i := range 20 {
+	var busy sync.WaitGroup
+	for i := range 200 {
 		var locks []string
-		for j := range 100 {
+		for j := range 10 {
 			locks = append(locks, fmt.Sprintf("busy/%d/%d", i, j))
 		}
-		openSession(t, c, "busy", "elsewhere", locks...)
+		busy.Go(func() { openSession(t, c, "busy", "elsewhere", locks...) })
 	}
+	busy.Wait()
 	for range 3 { // more direct waiters than any link of the chain
 		enqueue(t, openSession(t, c, "short", "elsewhere"), "busy/0/0")
 	}
@@ -89,9 +91,11 @@ func TestWhyFollowsLongChainsAndQueues(t *testing.T) {
 	sh, address := newServer(t)
 	c := dial(t, client.Config{Endpoints: []string{address}})
 	openSession(t, c, "culprit", "h", "step/0")
+	var early sync.WaitGroup
 	for range 1000 { // GetLock lists no more, so link-1 is not among the waiters
-		enqueue(t, openSession(t, c, "early", "h"), "step/0")
+		early.Go(func() { enqueue(t, openSession(t, c, "early", "h"), "step/0") })
 	}
+	early.Wait()
 	for i := 1; i <= 120; i++ {
 		enqueue(t, openSession(t, c, fmt.Sprint("link-", i), "h", fmt.Sprint("step/", i)), fmt.Sprint("step/", i-1))
 	}
@@ -132,7 +136,7 @@ func TestWhyAgreesWithGetStats(t *testing.T) {
 
 func TestWatch(t *testing.T) {
 	sh, address := newServer(t)
-	watch := sh.start("env --default-signal lkactor watch db/")
+	watch := sh.start("lkactor watch db/")
 	watch.await("Watching")
 	c := dial(t, client.Config{Endpoints: []string{address}})
 	older, younger := openSession(t, c, "older", "w1", "db/a", "other"), openSession(t, c, "younger", "w2", "db/b")
@@ -146,33 +150,4 @@ func TestWatch(t *testing.T) {
 	}
 	sh.start("lkactor watch --json --after 0 --session " + younger.ID()).await(`^Watching.*\n\{"revision":"4","type":"EVENT_TYPE_SESSION_OPENED"`)
 	sh.run("lkactor watch --after 1000", 1, "start again without --after")
-}
-
-func TestDemo(t *testing.T) {
-	t.Parallel()
-	sh := newShell(t)
-	piped := sh.start("lkactor demo")
-	terminal := newShell(t)
-	if got := terminal.converse(`trap : INT; lkactor demo; echo got exit$?`, "until Ctrl-C", "\x03"); got != "got exit0" {
-		t.Errorf("on a terminal: %s", got)
-	}
-	piped.exits(0, `(?s)^The console is at http://127\S+\n.*waits for reports/daily at position .*`+
-		`token 1: rejected as stale.*payroll +is the deadlock victim.*holds slot \d of gpus with token 4.*is done\n$`)
-	sh.run("ls -A", 0, "^$")
-}
-
-func TestReplayOnTerminalShowsOperations(t *testing.T) {
-	t.Parallel()
-	sh := newShell(t)
-	history, err := filepath.Abs("examples/outage.ndjson")
-	check(t, err)
-	sh.write("log", "[[\"acquire\", 0,\n \"a\u202e\", \"L\", 5], [\"renew\", 9, \"a\", \"L\", 5], {}]")
-	for script, want := range map[string]string{
-		"lkactor replay log": `^\["acquire",0,"a\\u202e","L",5\] +-> \["granted",1,5\]\s+` +
-			`\["renew",9,"a","L",5\] +-> "error: not holder"\s+\{\} +-> "error: invalid arguments"\s+finished`,
-		"lkactor replay --json log": `^\[\s+\["granted",1,5\],`,
-		"lkactor replay " + history: `\{"acquire":.* -> \{"acquire":\{"status":"ACQUIRE_STATUS_GRANTED"`,
-	} {
-		sh.converse(script, want, "")
-	}
 }

@@ -28,7 +28,7 @@ func TestKubernetes(t *testing.T) {
 		// A private network and resolv.conf let the pods use their real names and ports.
 		child := exec.Command("unshare", "--net", "--pid", "--kill-child", "--mount-proc",
 			os.Args[0], "-test.run=^TestKubernetes$", "-test.v")
-		child.Env = []string{inNamespace + "=1", "LKACTOR_TEST_BIN=" + filepath.Dir(build(t)), "PATH=" + os.Getenv("PATH")}
+		child.Env = []string{inNamespace + "=1", "PATH=" + os.Getenv("PATH")}
 		out, err := child.CombinedOutput()
 		t.Logf("%s", out)
 		check(t, err)

@@ -1,5 +1,5 @@
-// Command lkactor is a lock server, runs jobs under its locks, and shows what a log of
-// operations did. See lkactor --help.
+// Command lkactor runs a lock server, runs jobs under its locks, and investigates lock incidents.
+// Run "lkactor --help" for a list of subcommands.
 package main
 
 import (
@@ -13,10 +13,10 @@ import (
 
 func main() {
 	signals := []os.Signal{syscall.SIGTERM}
-	if !signal.Ignored(os.Interrupt) { // as it is for what a script runs in the background
+	if !signal.Ignored(os.Interrupt) { // shells start background commands with SIGINT ignored
 		signals = append(signals, os.Interrupt)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), signals...)
-	context.AfterFunc(ctx, stop) // the second interrupt ends the program at once
+	context.AfterFunc(ctx, stop) // a second signal terminates the process immediately
 	os.Exit(command.Run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }

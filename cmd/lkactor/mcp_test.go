@@ -97,5 +97,5 @@ func TestPublishRequiresTheFilesOwnLock(t *testing.T) {
 	sh.run("cat alias", 0, "^old")
 	publish("plan.md", "./dir/..//plan.md", "published ./dir")
 	publish("new/file", "new/file", "published new")
-	sh.run("stat -c %a plan.md; cat alias new/file", 0, "^710\nnewnew$")
+	sh.run("ls -l plan.md; cat alias new/file", 0, "^-rwx--x---.*\nnewnew$")
 }

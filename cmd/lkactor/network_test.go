@@ -1,4 +1,4 @@
-//go:build linux
+//go:build linux && integration
 
 package main
 
@@ -23,10 +23,6 @@ const partitionTime = 3 * time.Second
 
 // Each leader in turn is cut off from one peer and then from both, while clients reach all members.
 func TestPartitions(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	requireTools(t, "ip", "nsenter")
 	if os.Getenv(inNamespace) == "" {
 		rerunInNamespace(t)
 		return
@@ -74,9 +70,8 @@ func TestPartitions(t *testing.T) {
 
 func rerunInNamespace(t *testing.T) {
 	t.Parallel()
-	build(t)
 	child := exec.Command("/proc/self/exe", "-test.run=^"+t.Name()+"$", "-test.v")
-	child.Env = append(os.Environ(), inNamespace+"=1", "LKACTOR_TEST_BIN="+binDir)
+	child.Env = append(os.Environ(), inNamespace+"=1")
 	child.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNET,
 		UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}},
@@ -84,7 +79,7 @@ func rerunInNamespace(t *testing.T) {
 	}
 	out, err := child.CombinedOutput()
 	if child.ProcessState == nil {
-		t.Skipf("network namespaces are unavailable: %v", err)
+		t.Fatalf("network namespaces are unavailable: %v", err)
 	}
 	t.Logf("%s", out)
 	check(t, err)

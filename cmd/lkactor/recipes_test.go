@@ -5,6 +5,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -51,4 +52,18 @@ func TestRecipeAssignsGPUs(t *testing.T) {
 	for _, job := range jobs {
 		job.finish(0, "")
 	}
+}
+
+func deployFile(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile("../../docs/deploy/" + name)
+	check(t, err)
+	return string(text)
+}
+
+func TestCrontabRunsJobOnce(t *testing.T) {
+	sh, _ := newServer(t)
+	line := regexp.MustCompile(`lkactor run .* -- `).FindString(deployFile(t, "crontab")) + "true"
+	sh.run(line, 0, "^$")
+	sh.run(line, 75, "minimum hold")
 }

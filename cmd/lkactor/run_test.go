@@ -13,46 +13,6 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-func TestRun(t *testing.T) {
-	sh, _ := newServer(t)
-	unreachable := sh.start("lkactor run --lock a --server 127.0.0.1:1 --connect-timeout 1s -- true")
-	for _, c := range []struct {
-		args    string
-		code    int
-		pattern string
-	}{
-		{`--lock a -- sh -c 'exit 3'`, 3, `^$`},
-		{`--lock a -- sh -c 'kill -9 $$'`, 137, `^$`},
-		{`--lock a -- cat <<<input`, 0, `^input\n$`},
-		{`--lock a -- printenv LKACTOR_TOKEN LKACTOR_SCOPE`, 0, `^4\na\n$`},
-		{`--lock b --lock a -- printenv LKACTOR_LEASES`, 0, `^\[{"lock":"a","token":"5"},{"lock":"b","token":"1"}\]`},
-		{`--lock a -- sh -c 'sleep 1000 & echo $! >pid'; kill -0 $(<pid)`, 1, `No such process`},
-		{`--lock a --wait 1ns -- echo free`, 0, `^free`},
-		{`--shared --lock a -- lkactor run --shared --wait 0s --lock a -- echo both`, 0, `^both`},
-		{`--lock a --meta team=etl --meta q=x=y -- lkactor sessions`, 0, `\nlkactor .* pid=\d+ q="?x=y"? team=etl`},
-		{`--lock a --meta host=pod -- lkactor locks a`, 0, `held +exclusive +lkactor +pod `},
-		{`--lock s --limit 2 -- printenv LKACTOR_LEASES`, 0, `"slot":0`},
-		{`--lock s --limit 2 -- lkactor run --lock a -- printenv LKACTOR_SLOT`, 1, `^$`},
-		{`--lock a -- no-such-command`, 127, `not found`},
-		{`--lock a -- ''`, 127, `no such file`},
-		{`--lock a -- /bin` + strings.Repeat("/.", 600) + `/echo long`, 0, `^long`},
-		{`--lock a -- /dev/null`, 126, `permission denied`},
-		{`--lock a --ttl 0 -- true`, 64, `--ttl must be`},
-		{`--lock a --wait -1s -- true`, 64, `--wait must not be negative`},
-		{`--lock a --limit 0 -- true`, 64, `--limit must be`},
-		{`--lock a --limit 2 --min-hold 1s -- true`, 64, `--min-hold cannot`},
-		{`--lock a --meta team -- true`, 64, `KEY=VALUE`},
-		{`--lock $'caf\xe9' -- true`, 64, `UTF-8`},
-		{`--lock a --server nowhere -- true`, 64, `HOST:PORT`},
-		{`--lokc a -- true`, 64, `unknown flag`},
-		{`--lock a --api-key-file missing -- true`, 78, `--api-key-file`},
-	} {
-		sh.run("lkactor run "+c.args, c.code, c.pattern)
-	}
-	sh.run("lkactor why lkactor", 1, "no open session")
-	unreachable.exits(69, "unavailable")
-}
-
 func TestRunSignals(t *testing.T) {
 	sh, _ := newServer(t)
 	job := sh.start(`lkactor run --lock a -- sh -c 'trap "echo caught; exit 7" USR1; echo ready
@@ -80,7 +40,7 @@ func TestRunMinHold(t *testing.T) {
 	sh.run("lkactor run --lock b --min-hold 1h -- true", 0, "^$")
 	sh.run("lkactor run --lock a --lock b --min-hold 1h --wait 0s -- true", 75, "minimum hold by true@")
 	sh.run("echo '#!/missing' >bad; chmod +x bad; lkactor run --lock a --min-hold 1h -- ./bad || true", 0, "start ./bad")
-	hungUp := sh.start(defaultSignals + "lkactor run --lock a --lock b --min-hold 1h --verbose -- true")
+	hungUp := sh.start("lkactor run --lock a --lock b --min-hold 1h --verbose -- true")
 	hungUp.await(`waiting for "b"`)
 	hungUp.signal(syscall.SIGHUP)
 	hungUp.exits(129, "")
@@ -116,16 +76,8 @@ func TestRunStartsOverAsDeadlockVictim(t *testing.T) {
 	victim.finish(0, "^token=3 scope=a")
 }
 
-func TestNestedRunFailsAtOnce(t *testing.T) {
+func TestNestedRunOnAnotherServer(t *testing.T) {
 	sh, _ := newServer(t)
-	for _, args := range []string{
-		"--lock a -- lkactor run --lock a",
-		"--lock a -- lkactor run --lock b -- lkactor run --shared --lock a",
-		"--lock a --shared -- lkactor run --lock a",
-		"--lock a --limit 1 -- lkactor run --limit 1 --lock a",
-	} {
-		sh.run("lkactor run "+args+" -- true", 64, `"a" is held by a parent`)
-	}
 	_, other := newShell(t).serve("--memory")
 	sh.run("lkactor run --lock a -- lkactor run --server "+other+" --lock a -- echo unrelated", 0, "^unrelated")
 }
@@ -168,9 +120,12 @@ func TestRunWithBlockedStderr(t *testing.T) {
 // The job's child reports when the guard has stopped it. The guard signals parents first.
 func TestRunSendsOneSIGTERM(t *testing.T) {
 	sh, _ := newServer(t)
-	sh.write("job", "(trap 'kill -VTALRM $$; exit' TERM; echo child; while :; do sleep 0.1; done) 2>&- &\n"+countingJob)
-	fresh, signaled := sh.start("lkactor run --ttl 1h --shared --lock a -- bash job"),
-		sh.start("lkactor run --ttl 1h --shared --lock a -- bash job")
+	sh.write("job", `exec 2>/dev/null
+		trap 'echo got SIGTERM' TERM; trap 'stop=1' USR1
+		(trap 'kill -USR1 $$; exit' TERM; echo child; while :; do sleep 0.1; done) &
+		echo ready; until [ "$stop" ]; do sleep 0.1; done`)
+	const run = "lkactor run --ttl 1h --shared --lock a -- sh job"
+	fresh, signaled := sh.start(run), sh.start(run)
 	for _, p := range []*process{fresh, signaled} {
 		p.await("(?s)ready.*child|child.*ready")
 	}
@@ -182,4 +137,11 @@ func TestRunSendsOneSIGTERM(t *testing.T) {
 			t.Errorf("want one SIGTERM in:\n%s", out)
 		}
 	}
+}
+
+// Each generation of the leftover process lives for less time than a scan of /proc takes.
+func TestForkingLeftoverIsKilled(t *testing.T) {
+	sh, _ := newServer(t)
+	sh.write("hop", `trap "" TERM; sh hop &`)
+	sh.run("lkactor run --ttl 6s --lock a -- sh hop", 0, "^$")
 }

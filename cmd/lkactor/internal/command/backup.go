@@ -22,7 +22,7 @@ If the cluster has lost its quorum, stop a surviving member and back up its
 directory with --data. 'lkactor verify' shows which one is the most up to date.`,
 		Example: `  lkactor backup monday.backup
   lkactor backup --data /var/lib/lkactor survivor.backup`,
-		Args: takes(1, "one file name"),
+		Args: exactArgs(1, "one file name"),
 	}
 	out := newReporter(cmd)
 	online := adminCommand(cmd, func(ctx context.Context, admin adminConn, args []string) error {

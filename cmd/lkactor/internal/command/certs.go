@@ -21,8 +21,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// certificateLife is the validity period of generated certificates.
-const certificateLife = 10 * 365 * 24 * time.Hour
+// certificateValidity is the validity period of generated certificates.
+const certificateValidity = 10 * 365 * 24 * time.Hour
 
 func newCerts() *cobra.Command {
 	var hosts map[string]string
@@ -36,7 +36,7 @@ Keep ca.key elsewhere: it is needed only to run this command again.
 Existing member certificates and keys are replaced. A running member loads its
 new files without a restart.`,
 		Example: `  lkactor cluster certs certs --cluster a=locks-1:7421,b=locks-2:7421`,
-		Args:    takes(1, "one directory"),
+		Args:    exactArgs(1, "one directory"),
 	}
 	out := newReporter(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -102,7 +102,8 @@ func makeCertificate(dir, name string, ca *tls.Certificate, c *x509.Certificate)
 	if err != nil {
 		return fail(err)
 	}
-	c.NotBefore, c.NotAfter = time.Now().Add(-time.Hour), time.Now().Add(certificateLife) // allow for clock skew
+	c.NotBefore = time.Now().Add(-time.Hour) // allow for clock skew
+	c.NotAfter = time.Now().Add(certificateValidity)
 	parent, signer := c, crypto.PrivateKey(key)
 	if ca != nil {
 		parent, signer = ca.Leaf, ca.PrivateKey

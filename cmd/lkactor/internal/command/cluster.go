@@ -36,17 +36,17 @@ func newCluster() *cobra.Command {
 		newCerts(),
 		newClusterStatus(),
 		clusterAction("add NAME HOST:PORT", "add d locks-4:7421",
-			"Add a server that was started with --join", takes(2, "NAME and HOST:PORT"),
+			"Add a server that was started with --join", exactArgs(2, "NAME and HOST:PORT"),
 			func(ctx context.Context, admin adminConn, args []string) (clusterResponse, error) {
 				return admin.AddMember(ctx, &pb.AddMemberRequest{Name: args[0], Address: args[1]})
 			}),
 		clusterAction("remove NAME", "remove c",
-			"Remove a follower; its data directory cannot be reused", takes(1, "one name"),
+			"Remove a follower; its data directory cannot be reused", exactArgs(1, "one name"),
 			func(ctx context.Context, admin adminConn, args []string) (clusterResponse, error) {
 				return admin.RemoveMember(ctx, &pb.RemoveMemberRequest{Name: args[0]})
 			}),
 		clusterAction("replace NAME HOST:PORT", "replace c locks-4:7421",
-			"Replace a lost member by a new server", takes(2, "NAME and HOST:PORT"),
+			"Replace a lost member by a new server", exactArgs(2, "NAME and HOST:PORT"),
 			func(ctx context.Context, admin adminConn, args []string) (clusterResponse, error) {
 				return admin.ReplaceMember(ctx, &pb.ReplaceMemberRequest{Name: args[0], Address: args[1]})
 			}),
@@ -68,7 +68,7 @@ func newClusterStatus() *cobra.Command {
 yet to apply. The exit code is 69 if there is no leader.`,
 		Example: `  lkactor cluster status
   lkactor cluster status --json | jq -r .leader`,
-		Args: takes(0, "no argument"),
+		Args: exactArgs(0, "no arguments"),
 	}
 	conn.addFlags(cmd.Flags())
 	out := newReporter(cmd)

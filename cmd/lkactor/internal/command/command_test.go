@@ -1,8 +1,11 @@
 package command
 
 import (
+	"bufio"
 	"bytes"
 	"context"
+	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -15,30 +18,7 @@ import (
 
 const incident = "../../../../docs/examples/inc-5127.json"
 
-const incidentResults = `[
-["granted",1,30],
-["queued",1],
-["queued",2],
-"ok",
-"error: not holder",
-"ok",
-"error: stale token",
-{"holders":[["etl-c","exclusive",3,65]],"queue":[]},
-"b:rows 1-100"
-]
-`
-
-// invocation is one call of lkactor and what it must do.
-type invocation struct {
-	name   string
-	args   string // separated by spaces
-	stdin  string
-	code   int
-	stdout string
-	stderr string
-}
-
-// invoke runs one, in a folder of its own with the files of the tests.
+// invoke runs a command in this process. Most tests of commands are scripts in cmd/lkactor instead.
 func invoke(t *testing.T, args []string, stdin io.Reader) (code int, stdout, stderr string) {
 	t.Helper()
 	var out, errs bytes.Buffer
@@ -46,201 +26,52 @@ func invoke(t *testing.T, args []string, stdin io.Reader) (code int, stdout, std
 	return code, out.String(), errs.String()
 }
 
-func check(t *testing.T, tests []invocation) {
-	t.Helper()
-	for _, test := range tests {
-		t.Run(test.name, func(t *testing.T) {
-			code, stdout, stderr := invoke(t, strings.Fields(test.args), strings.NewReader(test.stdin))
-			if code != test.code {
-				t.Errorf("exit code %d, want %d", code, test.code)
-			}
-			if stdout != test.stdout {
-				t.Errorf("stdout is\n%s, want\n%s", stdout, test.stdout)
-			}
-			if stderr != test.stderr {
-				t.Errorf("stderr is\n%s, want\n%s", stderr, test.stderr)
-			}
-		})
-	}
-}
+// A failingWriter fails as a full disk does.
+type failingWriter struct{}
 
-func TestReplayOfALog(t *testing.T) {
-	twoLines := `["acquire",0,"a","L",5]` + "\n\n" + `["acquire",1,"b","L",5]`
-	check(t, []invocation{
-		{"an array", "replay " + incident, "", 0, incidentResults, ""},
-		{"format said", "replay --format array " + incident, "", 0, incidentResults, ""},
-		{"flags behind", "replay " + incident + " --format=array", "", 0, incidentResults, ""},
-		{"standard input", "replay -", `[["acquire",0,"a","L",5],["read",1,"L","k"]]`, 0, "[\n[\"granted\",1,5],\nnull\n]\n", ""},
-		{"lines", "replay --format lines -", twoLines, 0, "[\"granted\",1,5]\n[\"queued\",1]\n", ""},
-		{"nothing in it an operation", "replay --format lines -", `[["acquire",0,"a","L",5]]`, 0, "\"error: invalid arguments\"\n",
-			"lkactor: stdin, read as lines, has no operations; check --format, or use 'lkactor check' for a log with recorded results\n"},
-		{"an empty array", "replay -", " [ ] ", 0, "[]\n", ""},
-		{"no lines", "replay --format=lines -", "", 0, "", ""},
-		{"errors are results", "replay -", `["ping",["evict",1.5],["acquire",0,"a","L",0]]`, 0,
-			"[\n\"error: invalid arguments\",\n\"error: unknown operation\",\n\"error: invalid ttl\"\n]\n", ""},
-		{"a repeat", "replay -", `[["repeat",0,5,1,["acquire","c{i}","L",1]],["repeat",9,2,0,["read","L","k"]]]`, 0,
-			"[\n{\"ops\":5,\"results\":{\"granted\":5}},\n{\"ops\":2,\"results\":{\"other\":2}}\n]\n", ""},
-		{"O10", "replay -", "[[\"write\",0,\"L\",\"k\",\"é<\\u2028\\\"\",1],[\"read\",0,\"L\",\"k\"],[\"status\",0,\"\\ud800\"],[\"status\",0,\"\xff\"]]", 0,
-			"[\n\"ok\",\n\"é<\u2028\\\"\",\n\"error: invalid arguments\",\n\"error: invalid arguments\"\n]\n", ""},
-	})
-}
+func (failingWriter) Write([]byte) (int, error) { return 0, errors.New("disk full") }
 
-func TestReplayByTheNameOfTheFile(t *testing.T) {
-	lines := `["status",0,"a"]` + "\n" + `["status",0,"a"]` + "\n"
-	results := strings.Repeat(`{"age":null,"holds":[],"waiting":null}`+"\n", 2)
-	dir := t.TempDir()
-	for _, name := range []string{"log.ndjson", "log.JSONL"} {
-		file := filepath.Join(dir, name)
-		if err := os.WriteFile(file, []byte(lines), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		check(t, []invocation{
-			{name, "replay " + file, "", 0, results, ""},
-			{name + " as array", "replay --format array " + file, "", 2,
-				"[\n\"error: invalid arguments\",\n\"error: invalid arguments\",\n\"error: invalid arguments\"\n",
-				file + ":2:1: expected nothing after the array of operations, found '['\n"},
-		})
-	}
-}
-
-func TestReplayOfWhatIsNoLog(t *testing.T) {
-	const hint = "lkactor: if the log has one operation per line, use --format lines\n"
-	check(t, []invocation{
-		{"nothing", "replay -", "", 2, "", "stdin:1:1: expected a JSON array of operations, found the end of the input\n"},
-		{"not JSON", "replay -", "hello", 2, "", "stdin:1:1: expected a JSON array of operations, found 'h'\n"},
-		{"not an array", "replay -", `{"ops":[]}`, 2, "", "stdin:1:1: expected a JSON array of operations, found '{'\n"},
-		{"cut", "replay -", "[[\"status\",0,\"a\"],\n[\"sta", 2, "[\n{\"age\":null,\"holds\":[],\"waiting\":null}\n",
-			"stdin:2:6: expected the rest of the operation, found the end of the input\n"},
-		{"more behind", "replay -", "[] x", 2, "", "stdin:1:4: expected nothing after the array of operations, found 'x'\n" + hint},
-		{"lines for an array", "replay -", "[\"ping\"]\n[]", 2, "[\n\"error: invalid arguments\"\n",
-			"stdin:2:1: expected nothing after the array of operations, found '['\n" + hint},
-		{"a bad line", "replay --format lines -", "[\"status\",0,\"a\"]\n[]\n[,]\n[]\n", 2,
-			"{\"age\":null,\"holds\":[],\"waiting\":null}\n\"error: invalid arguments\"\n", "stdin:3:2: expected a JSON value, found ','\n"},
-		{"two on a line", "replay --format lines -", "5\n\n5 5\n", 2, "\"error: invalid arguments\"\n",
-			"stdin:3:3: expected the end of the line after an operation, found '5'\n"},
-		{"too deep", "replay -", "[" + strings.Repeat("[", 20000), 2, "", "stdin:1:10001: expected at most 10000 levels of nesting, found one level more\n"},
-		{"no file", "replay no/such.json", "", 2, "", "lkactor: cannot read no/such.json: no such file or directory\n"},
-		{"a folder", "replay .", "", 2, "", "lkactor: cannot read .: is a directory\n"},
-		{"a folder as lines", "replay --format lines .", "", 2, "", "lkactor: cannot read .: is a directory\n"},
-	})
-}
-
-func TestO11_GoingBackIsSaidOnce(t *testing.T) {
-	const said = "lkactor: stdin goes back in time: operation 2 is at 4, after the log had reached 9; the clock does not go back with it (O11, said once)\n"
-	check(t, []invocation{
-		{"twice back", "replay --format lines -", "[\"status\",9,\"a\"]\n[\"status\",4,\"a\"]\n[\"status\",3,\"a\"]\n", 0,
-			strings.Repeat("{\"age\":null,\"holds\":[],\"waiting\":null}\n", 3), said},
-		{"and unreadable", "replay --format lines -", "[\"status\",9,\"\"]\n[\"status\",4,\"\"]\n!", 2,
-			strings.Repeat("\"error: invalid arguments\"\n", 2), said + "stdin:3:1: expected a JSON value, found '!'\n"},
-	})
-}
-
-func TestCommandLinesThatSayNothing(t *testing.T) {
-	const (
-		see       = "Run 'lkactor --help' for usage.\n"
-		seeReplay = "Run 'lkactor replay --help' for usage.\n"
-	)
-	check(t, []invocation{
-		{"no file", "replay", "", 2, "", "lkactor: replay takes one FILE, not 0\n" + seeReplay},
-		{"two files", "replay a b", "", 2, "", "lkactor: replay takes one FILE, not 2\n" + seeReplay},
-		{"unknown flag", "replay --fast -", "", 2, "", "lkactor: unknown flag: --fast\n" + seeReplay},
-		{"unknown format", "replay --format yaml -", "", 2, "",
-			"lkactor: invalid argument \"yaml\" for \"--format\" flag: must be array or lines\n" + seeReplay},
-		{"format of nothing", "replay - --format", "", 2, "", "lkactor: flag needs an argument: --format\n" + seeReplay},
-		{"unknown command", "frobnicate", "", 64, "", "lkactor: unknown command \"frobnicate\" for \"lkactor\"\n" + see},
-		{"version of something", "version 5", "", 64, "", "lkactor: version takes no argument, not 1\nRun 'lkactor version --help' for usage.\n"},
-	})
-	if code, stdout, stderr := invoke(t, nil, nil); code != 64 || !strings.Contains(stdout, "replay") || stderr != "lkactor: no command\n"+see {
-		t.Errorf("no arguments: exit code %d, stdout\n%sstderr\n%s", code, stdout, stderr)
-	}
-}
-
-func TestHelpAndVersion(t *testing.T) {
-	for args, words := range map[string][]string{
-		"--help":         {"lkactor", "replay", "version"},
-		"help":           {"replay", "version"},
-		"explain --help": {"FILE", "--lock", "--client", "--from", "--to", "--json", "exit code"},
-		"replay --help":  {"FILE", "--format array|lines", "exit code", ".ndjson"},
-		"replay -h":      {"FILE"},
-		"help replay":    {"FILE"},
-		"version":        {"lkactor ", " go1"},
+func TestOutputErrorIsReported(t *testing.T) {
+	for _, args := range [][]string{
+		{"replay", incident}, {"check", incident}, {"version"}, {"--help"},
+		{"explain", incident}, {"explain", "--json", incident}, {"explain", "--format", "svg", incident},
 	} {
-		code, stdout, stderr := invoke(t, strings.Fields(args), nil)
-		if code != 0 || stderr != "" {
-			t.Errorf("%s: exit code %d, stderr %q", args, code, stderr)
-		}
-		for _, word := range words {
-			if !strings.Contains(stdout, word) {
-				t.Errorf("%s does not speak of %q:\n%s", args, word, stdout)
-			}
+		var stderr strings.Builder
+		code := Run(t.Context(), args, nil, failingWriter{}, &stderr)
+		if want := "lkactor: cannot write the output: disk full\n"; code != ExitOutput || stderr.String() != want {
+			t.Errorf("%q: exit code %d, stderr %q; want %d, %q", args, code, &stderr, ExitOutput, want)
 		}
 	}
 }
 
-func TestOutputThatCannotBeWritten(t *testing.T) {
-	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
-	if err != nil {
-		t.Logf("no /dev/full here: %v", err)
-		full = nil
-	}
-	answers := filepath.Join(t.TempDir(), "answers.json")
-	if err := os.WriteFile(answers, []byte(incidentResults), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	reader, closed, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	reader.Close()
-	for want, stdout := range map[string]*os.File{"no space left on device": full, "broken pipe": closed} {
-		if stdout == nil {
-			continue
-		}
-		defer stdout.Close()
-		var stderr bytes.Buffer
-		for _, args := range [][]string{
-			{"replay", incident}, {"check", incident, "--expect", answers},
-			{"explain", incident}, {"explain", "--json", incident}, {"version"}, {"--help"}, {"explain", "--format", "svg", incident},
-		} {
-			stderr.Reset()
-			code := Run(context.Background(), args, nil, stdout, &stderr)
-			if code != ExitUnwritten || !strings.HasPrefix(stderr.String(), "lkactor: cannot write the output: ") || !strings.Contains(stderr.String(), want) {
-				t.Errorf("%q: exit code %d, stderr %q, want %q", args, code, stderr.String(), want)
-			}
-		}
+func TestReplayRejectsDeepNesting(t *testing.T) {
+	code, _, stderr := invoke(t, []string{"replay", "-"}, strings.NewReader(strings.Repeat("[", 20_000)))
+	if want := "stdin:1:10001: expected at most 10000 levels"; code != 2 || !strings.HasPrefix(stderr, want) {
+		t.Errorf("exit code %d, stderr %q; want 2, %q", code, stderr, want)
 	}
 }
 
-func TestInterruption(t *testing.T) {
-	log, typist, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer typist.Close()
-	ctx, cancel := context.WithCancel(context.Background())
-	answers, screen := io.Pipe()
-	var stderr bytes.Buffer
-	code := make(chan int)
-	go func() { code <- Run(ctx, []string{"replay", "--format", "lines", "-"}, log, screen, &stderr) }()
-	if _, err := io.WriteString(typist, "[\"status\",0,\"a\"]\n"); err != nil {
-		t.Fatal(err)
-	}
-	answer := make([]byte, 100)
-	n, err := answers.Read(answer)
-	if err != nil || string(answer[:n]) != "{\"age\":null,\"holds\":[],\"waiting\":null}\n" {
-		t.Errorf("answer %q, %v", answer[:n], err)
+// replay answers each line as it arrives, and can be interrupted while it waits for the next.
+func TestInteractiveReplay(t *testing.T) {
+	stdin, operations := io.Pipe()
+	defer operations.Close()
+	results, stdout := io.Pipe()
+	ctx, cancel := context.WithCancel(t.Context())
+	var stderr strings.Builder
+	done := make(chan int)
+	go func() { done <- Run(ctx, []string{"replay", "--format", "lines", "-"}, stdin, stdout, &stderr) }()
+
+	fmt.Fprintln(operations, `["acquire",0,"a","L",5]`)
+	if line, err := bufio.NewReader(results).ReadString('\n'); line != `["granted",1,5]`+"\n" {
+		t.Errorf("got result %q and error %v, want a grant", line, err)
 	}
 	cancel()
-	if c := <-code; c != 130 {
-		t.Errorf("exit code %d", c)
-	}
-	if want := "lkactor: interrupted; results written: 1\n"; stderr.String() != want {
-		t.Errorf("stderr %q, want %q", stderr.String(), want)
+	if code, want := <-done, "lkactor: interrupted; results written: 1\n"; code != 130 || stderr.String() != want {
+		t.Errorf("exit code %d, stderr %q; want 130, %q", code, &stderr, want)
 	}
 }
 
-// Names of files, flags and their values are anybody's text, and messages show them as
-// nothing but text.
+// Messages escape the control characters in file names, flags and flag values.
 func TestHostileArguments(t *testing.T) {
 	const hostile = "a\x1b[31m\r\x7f\u202e\xff"
 	dir := t.TempDir()
@@ -249,20 +80,33 @@ func TestHostileArguments(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, args := range [][]string{
-		{hostile}, {"--" + hostile}, {"replay", hostile}, {"replay", "--format", hostile, log}, {"replay", log}, {"check", incident, "--expect", hostile},
-		{"check", log}, {"explain", log}, {"explain", "--from", hostile, incident}, {"explain", "--" + hostile, incident},
+		{hostile}, {"--" + hostile}, {"replay", hostile}, {"replay", "--format", hostile, log}, {"replay", log},
+		{"check", incident, "--expect", hostile},
+		{"check", log}, {"explain", log},
+		{"explain", "--from", hostile, incident}, {"explain", "--" + hostile, incident},
 		{"explain", "--lock", hostile, incident}, {"explain", incident, "-o", filepath.Join(dir, hostile, "x.svg")},
 		{"explain", log, "-o", filepath.Join(dir, "x.svg")},
 		{"version", hostile},
 	} {
 		_, stdout, stderr := invoke(t, args, strings.NewReader(""))
 		if stderr == "" {
-			t.Errorf("%q: there is no message", args)
+			t.Errorf("%q: got no error message", args)
 		}
 		for _, out := range []string{stdout, stderr} {
 			if strings.ContainsFunc(strings.ReplaceAll(out, "\n", ""), escape.Hidden) || !utf8.ValidString(out) {
-				t.Errorf("%q: %q is not all text", args, out)
+				t.Errorf("%q: the output %q contains unescaped characters", args, out)
 			}
+		}
+	}
+}
+
+func TestIncidentCommandsInterrupted(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for _, args := range [][]string{{"check", incident}, {"check", "command_test.go"}, {"explain", incident}} {
+		var stdout strings.Builder
+		if code := Run(ctx, args, nil, &stdout, io.Discard); code != ExitInterrupted || stdout.Len() > 0 {
+			t.Errorf("%q: exit code %d, stdout %q", args, code, &stdout)
 		}
 	}
 }

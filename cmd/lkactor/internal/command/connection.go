@@ -78,7 +78,7 @@ func reach[T any](
 	}
 	if isTerminal(os.Stderr) {
 		notice := fmt.Sprintf("lkactor: trying to reach %s for up to %v", strings.Join(config.Endpoints, ","), c.timeout)
-		defer time.AfterFunc(connectNoticeDelay, func() { say(os.Stderr, notice) }).Stop()
+		defer time.AfterFunc(connectNoticeDelay, func() { printLine(os.Stderr, notice) }).Stop()
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()

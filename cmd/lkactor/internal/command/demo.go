@@ -22,7 +22,7 @@ clients: a queue, a frozen job, a deadlock and a semaphore. This takes about
 15 s and writes no files. On a terminal, the jobs then keep running until
 Ctrl-C, so that you can explore the console.`,
 		Example: `  lkactor demo`,
-		Args:    takes(0, "no argument"),
+		Args:    exactArgs(0, "no arguments"),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return runDemo(cmd) },
 	}
 }

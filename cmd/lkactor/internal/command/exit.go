@@ -17,7 +17,7 @@ const (
 	ExitFailed       = 1
 	ExitInconclusive = 2 // check only
 	ExitUnreadable   = 2 // replay only
-	ExitUnwritten    = 4
+	ExitOutput       = 4
 	ExitUsage        = 64
 	ExitData         = 65
 	ExitUnavailable  = 69
@@ -87,7 +87,7 @@ func exitCode(err error) int {
 	case err == nil:
 		return ExitOK
 	case errors.As(err, new(*outputError)):
-		return ExitUnwritten
+		return ExitOutput
 	case errors.As(err, &coded):
 		return coded.code
 	case errors.As(err, new(*usageError)):
@@ -105,11 +105,11 @@ func hasPosition(err error) bool {
 	return errors.As(err, new(*oplog.SyntaxError)) || errors.As(err, new(historyError))
 }
 
-// say writes a line to standard error, escaping any control characters.
-func say(stderr io.Writer, line string) { fmt.Fprintln(stderr, escape.Message(line)) }
+// printLine writes a line to standard error, escaping any control characters.
+func printLine(stderr io.Writer, line string) { fmt.Fprintln(stderr, escape.Message(line)) }
 
-// message returns the text to print for err. A position stays first, where editors look for it.
-func message(err error) string {
+// errorMessage returns the text to print for err. A position stays first, where editors look for it.
+func errorMessage(err error) string {
 	if hasPosition(err) {
 		return err.Error()
 	}

@@ -53,7 +53,7 @@ func newExplain() *cobra.Command {
 		Short:   "Describe a plain log or history file as text or a timeline",
 		Long:    explainHelp,
 		Example: explainExample,
-		Args:    takes(1, "one FILE"),
+		Args:    exactArgs(1, "one FILE"),
 		RunE:    flags.run,
 	}
 	f := cmd.Flags()
@@ -95,7 +95,7 @@ func (f *explainFlags) run(cmd *cobra.Command, args []string) error {
 	}
 	defer func() {
 		for _, warning := range log.Warnings {
-			say(cmd.ErrOrStderr(), "lkactor: "+warning)
+			printLine(cmd.ErrOrStderr(), "lkactor: "+warning)
 		}
 	}()
 
@@ -147,7 +147,7 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 	switch {
 	case err != nil:
 	case summary.Events == 0:
-		say(cmd.ErrOrStderr(), "lkactor: no event matches")
+		printLine(cmd.ErrOrStderr(), "lkactor: no event matches")
 	case !f.json:
 		_, err = fmt.Fprintf(w, "\n%s\n", &summary)
 	}

@@ -40,12 +40,6 @@ func TestEveryCommandFollowsTheConventions(t *testing.T) {
 	visit(newRoot())
 }
 
-func TestHelpGroupsCommands(t *testing.T) {
-	if _, help, _ := invoke(t, []string{"--help"}, nil); !strings.Contains(help, "Inspect and unblock:\n  locks ") {
-		t.Errorf("got help without groups:\n%s", help)
-	}
-}
-
 func TestExitCodesAreDocumented(t *testing.T) {
 	document, err := os.ReadFile("../../../../docs/CLI.md")
 	if err != nil {

@@ -33,7 +33,7 @@ func forEachCommand(ctx context.Context, r *history.Reader, stderr io.Writer, f 
 		case err == io.EOF:
 			return nil
 		case errors.Is(err, history.ErrTruncated):
-			say(stderr, fmt.Sprintf("lkactor: %v and was ignored", err))
+			printLine(stderr, fmt.Sprintf("lkactor: %v and was ignored", err))
 			return nil
 		case err != nil:
 			return historyError{err}
@@ -61,7 +61,7 @@ func replayHistory(cmd *cobra.Command, in *input, system *actor.ActorSystem, pai
 		defer handle.Stop()
 		run = handle.Run
 	}
-	out := bufio.NewWriter(shown(cmd.OutOrStdout()))
+	out := bufio.NewWriter(jsonOutput(cmd.OutOrStdout()))
 	err = forEachCommand(cmd.Context(), r, cmd.ErrOrStderr(), func(c *pb.Command) error {
 		var resp *pb.Response
 		var events []*pb.Event

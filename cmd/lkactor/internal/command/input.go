@@ -10,14 +10,14 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/history"
 )
 
-// stdinName is the FILE that stands for standard input.
+// stdinName is the file name that means standard input.
 const stdinName = "-"
 
-// input is a log that is being read.
+// An input is an open log file, or standard input.
 type input struct {
-	name string // for messages
-	from *bufio.Reader
-	file *os.File // to be closed; nil for standard input
+	name   string // for messages
+	reader *bufio.Reader
+	file   *os.File // nil for standard input
 }
 
 // An inputError reports a failure to read an input, as opposed to invalid content.
@@ -30,39 +30,39 @@ func (e *inputError) Error() string { return fmt.Sprintf("cannot read %s: %v", e
 
 func (e *inputError) Unwrap() error { return e.err }
 
-// openInput opens the log of a FILE argument. Canceling ctx interrupts a read from stdin.
+// openInput opens the named file. Canceling ctx interrupts a read from stdin.
 func openInput(ctx context.Context, name string, stdin io.Reader) (*input, error) {
 	if name == stdinName {
-		from, to := io.Pipe()
+		pr, pw := io.Pipe()
 		go func() {
-			_, err := io.Copy(to, stdin)
-			to.CloseWithError(err)
+			_, err := io.Copy(pw, stdin)
+			pw.CloseWithError(err)
 		}()
-		context.AfterFunc(ctx, func() { to.CloseWithError(ctx.Err()) })
-		return &input{name: "stdin", from: bufio.NewReader(from)}, nil
+		context.AfterFunc(ctx, func() { pw.CloseWithError(ctx.Err()) })
+		return &input{name: "stdin", reader: bufio.NewReader(pr)}, nil
 	}
 	file, err := os.Open(name)
 	if err != nil {
-		return nil, &inputError{name, cause(err)}
+		return nil, &inputError{name, unwrapPathError(err)}
 	}
-	return &input{name: name, from: bufio.NewReader(file), file: file}, nil
+	return &input{name: name, reader: bufio.NewReader(file), file: file}, nil
 }
 
 // isHistory reports whether the input is a history file. It waits for more than one byte only if
 // that byte could begin a header, so that an interactive replay responds at once.
 func (in *input) isHistory() bool {
-	if first, _ := in.from.Peek(1); string(first) != "{" {
+	if first, _ := in.reader.Peek(1); string(first) != "{" {
 		return false
 	}
-	prefix, _ := in.from.Peek(len(`{ "lkactor" :`))
+	prefix, _ := in.reader.Peek(len(`{ "lkactor" :`))
 	return history.Detect(prefix)
 }
 
-// Read implements io.Reader and marks its errors as those of the input.
+// Read implements io.Reader. It wraps errors other than io.EOF in an inputError.
 func (in *input) Read(p []byte) (int, error) {
-	n, err := in.from.Read(p)
+	n, err := in.reader.Read(p)
 	if err != nil && err != io.EOF {
-		err = &inputError{in.name, cause(err)}
+		err = &inputError{in.name, unwrapPathError(err)}
 	}
 	return n, err
 }
@@ -73,8 +73,8 @@ func (in *input) close() {
 	}
 }
 
-// cause strips the operation and the path from a file error.
-func cause(err error) error {
+// unwrapPathError strips the operation and the path from a file error.
+func unwrapPathError(err error) error {
 	if path, ok := err.(*os.PathError); ok {
 		return path.Err
 	}

@@ -26,7 +26,7 @@ be shown again. The file and the user are created if necessary. The user's other
 keys stay valid until you delete them from the file.`,
 		Example: `  lkactor key create ops --auth-file auth.yaml --role admin > ops.key
   lkactor key create etl --auth-file auth.yaml --role user:exports/ > etl.key`,
-		Args: takes(1, "a user name"),
+		Args: exactArgs(1, "a user name"),
 	}
 	out := newReporter(create)
 	create.RunE = func(cmd *cobra.Command, args []string) error {
@@ -54,7 +54,7 @@ keys stay valid until you delete them from the file.`,
 		Use:     "key",
 		Short:   "Create API keys",
 		Example: create.Example,
-		Args:    takes(0, "the subcommand create"),
+		Args:    exactArgs(0, "the subcommand create"),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(create)

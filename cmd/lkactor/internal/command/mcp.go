@@ -28,7 +28,7 @@ tokens, so that a stale agent cannot overwrite newer work. A file's lock is its
 normalized path in the folder, such as docs/plan.md. The locks are released when
 the agent exits.`,
 		Example: `  lkactor mcp --folder /srv/shared`,
-		Args:    takes(0, "no argument"),
+		Args:    exactArgs(0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if _, err := os.ReadDir(folder); err != nil {
 				return exitf(ExitConfig, "--folder: %w", err)

@@ -37,7 +37,7 @@ The exit code is 79 if a later holder of the lock has published, and 69 if it is
 worth trying again. See 'lkactor help exit-codes' for others.`,
 		Example: `  lkactor run --lock exports/daily -- \
     sh -c './export out && lkactor publish --keep 3 out s3://exports/daily'`,
-		Args: takes(2, "two arguments, SOURCE and DEST"),
+		Args: exactArgs(2, "two arguments, SOURCE and DEST"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch f := cmd.Flags(); {
 			case f.Changed("keep") && p.retention.Keep < 1:
@@ -83,7 +83,7 @@ func (p *publishFlags) run(cmd *cobra.Command, source, target string) error {
 	if p.retention.Keep > 0 {
 		// The job has succeeded, and the next publication prunes again.
 		if err := dest.Prune(ctx, held.scope(), held.Token, p.retention); err != nil {
-			say(stderr, fmt.Sprintf("lkactor: warning: published %s, but pruning failed: %v", target, err))
+			printLine(stderr, fmt.Sprintf("lkactor: warning: published %s, but pruning failed: %v", target, err))
 		}
 	}
 	return printPublication(cmd.OutOrStdout(), published, p.json)

@@ -47,7 +47,7 @@ func newReplay() *cobra.Command {
 		Long:  replayHelp,
 		Example: `  lkactor replay docs/examples/inc-5127.json
   generate | lkactor replay --format lines - > results.ndjson`,
-		Args: takes(1, "one FILE"),
+		Args: exactArgs(1, "one FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error { return r.run(cmd, args[0]) },
 	}
 	f := cmd.Flags()
@@ -84,7 +84,7 @@ type resultWriter interface {
 func (r *replayFlags) replayPlain(cmd *cobra.Command, in *input, system *actor.ActorSystem, paired bool) error {
 	ctx, cancel := context.WithCancel(cmd.Context())
 	defer cancel()
-	format, stdout := r.format.of(in.name), shown(cmd.OutOrStdout())
+	format, stdout := r.format.of(in.name), jsonOutput(cmd.OutOrStdout())
 	decoder := oplog.NewDecoder(in, in.name, format)
 	var (
 		decode readFunc
@@ -98,15 +98,15 @@ func (r *replayFlags) replayPlain(cmd *cobra.Command, in *input, system *actor.A
 	}
 
 	var (
-		clock      steps
-		understood bool // some entry was an operation
-		written    int64
+		clock    clockCheck
+		anyValid bool // at least one entry was an operation
+		written  int64
 	)
 	read := func(ops []lease.Operation) (int, error) {
 		n, err := decode(ops)
 		for i := range ops[:n] {
-			clock.see(&ops[i])
-			understood = understood || !ops[i].Untimed
+			clock.observe(&ops[i])
+			anyValid = anyValid || !ops[i].Untimed
 		}
 		return n, err
 	}
@@ -115,9 +115,9 @@ func (r *replayFlags) replayPlain(cmd *cobra.Command, in *input, system *actor.A
 		return out.Write(results)
 	}
 	err := actors.Replay(ctx, system, read, write)
-	if clock.back != "" {
-		defer say(cmd.ErrOrStderr(), fmt.Sprintf(
-			"lkactor: %s goes back in time: %s; the clock does not go back with it (O11, said once)", in.name, clock.back))
+	if clock.warning != "" {
+		defer printLine(cmd.ErrOrStderr(), fmt.Sprintf(
+			"lkactor: %s goes back in time: %s; the clock never moves backward (O11)", in.name, clock.warning))
 	}
 	if syntax, ok := errors.AsType[*oplog.SyntaxError](err); ok && syntax.AfterArray && r.format == "" {
 		err = fmt.Errorf("%w\nlkactor: if the log has one operation per line, use --format lines", err)
@@ -127,8 +127,8 @@ func (r *replayFlags) replayPlain(cmd *cobra.Command, in *input, system *actor.A
 		return errors.Join(&interruption{"results written", written}, out.Abort())
 	case err != nil:
 		return errors.Join(err, out.Abort())
-	case written > 0 && !understood:
-		say(cmd.ErrOrStderr(), fmt.Sprintf("lkactor: %s, read as %v, has no operations; "+
+	case written > 0 && !anyValid:
+		printLine(cmd.ErrOrStderr(), fmt.Sprintf("lkactor: %s, read as %v, has no operations; "+
 			"check --format, or use 'lkactor check' for a log with recorded results", in.name, format))
 	}
 	return out.Close()

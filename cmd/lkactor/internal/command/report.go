@@ -61,7 +61,7 @@ func (t table[T]) print(r *reporter, items []T) error {
 		return nil
 	}
 	if len(items) == 0 {
-		say(r.cmd.ErrOrStderr(), t.empty)
+		printLine(r.cmd.ErrOrStderr(), t.empty)
 		return nil
 	}
 	rows := [][]string{t.header}

@@ -20,7 +20,7 @@ DEST. The data at that location never changes. No lock or server is needed.
 The exit code is 1 if nothing has been published. See 'lkactor publish --help'
 for the S3 settings.`,
 		Example: `  aws s3 cp --recursive "$(lkactor resolve s3://exports/daily)" daily`,
-		Args:    takes(1, "one argument, DEST"),
+		Args:    exactArgs(1, "one argument, DEST"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
 			dest, err := openDestination(ctx, args[0])
@@ -42,6 +42,6 @@ func printPublication(stdout io.Writer, p fence.Publication, asJSON bool) error 
 	if asJSON {
 		return writeJSON(stdout, p)
 	}
-	_, err := fmt.Fprintln(shown(stdout), p.Location)
+	_, err := fmt.Fprintln(jsonOutput(stdout), p.Location)
 	return err
 }

@@ -22,7 +22,7 @@ The backup does not know about tokens that were issued after it was taken. Set
 --token-floor well above the highest token that any store has accepted (add a
 million, for example), because a job may hold a token that it has not used yet.`,
 		Example: `  lkactor restore monday.backup --data restored.data --token-floor 1041200`,
-		Args:    takes(1, "one backup file"),
+		Args:    exactArgs(1, "one backup file"),
 	}
 	out := newReporter(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -31,7 +31,7 @@ func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		err = &outputError{out.failed}
 	}
 	if silent := (*codeError)(nil); err != nil && (!errors.As(err, &silent) || silent.err != nil) {
-		say(stderr, message(err))
+		printLine(stderr, errorMessage(err))
 	}
 	code := exitCode(err)
 	if (code == ExitUsage || code == ExitData) && cmd.Name() == "replay" {
@@ -76,7 +76,7 @@ func newRoot() *cobra.Command {
 		}
 		root.AddCommand(commands...)
 	}
-	group("Run jobs", append(withUnix(), newPublish(), newResolve(), newMCP())...)
+	group("Run jobs", append(unixCommands(), newPublish(), newResolve(), newMCP())...)
 	group("Inspect and unblock", newLocks(), newSessions(), newWhy(), newWatch(), newRevoke())
 	group("Operate the service", newServe(), newCluster(), newKey(), newBackup(), newRestore(), newVerify())
 	group("Investigate incidents", newCheck(), newExplain(), newReplay())
@@ -85,8 +85,8 @@ func newRoot() *cobra.Command {
 	return root
 }
 
-// takes returns a check for exactly n arguments, which what describes.
-func takes(n int, what string) cobra.PositionalArgs {
+// exactArgs is like cobra.ExactArgs, but its error describes the arguments as what.
+func exactArgs(n int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != n {
 			return fmt.Errorf("%s takes %s, not %d", cmd.Name(), what, len(args))

@@ -41,8 +41,8 @@ type runFlags struct {
 	hasWait, verbose   bool
 }
 
-// withUnix returns the commands that need process groups and signals.
-func withUnix() []*cobra.Command { return []*cobra.Command{newRun(), newGuard()} }
+// unixCommands returns the commands that need process groups and signals.
+func unixCommands() []*cobra.Command { return []*cobra.Command{newRun(), newGuard()} }
 
 func newRun() *cobra.Command {
 	var r runFlags
@@ -176,7 +176,7 @@ func (r *runFlags) runJob(
 		result.Lost, err = true, exitf(ExitLost, "stopped the command: %w", lost)
 	}
 	if err := held.session.Close(); err != nil {
-		say(stderr, fmt.Sprintf("lkactor: cannot release the locks; they expire within %v: %v", r.ttl, err))
+		printLine(stderr, fmt.Sprintf("lkactor: cannot release the locks; they expire within %v: %v", r.ttl, err))
 	}
 	return result, err
 }

@@ -4,5 +4,5 @@ package command
 
 import "github.com/spf13/cobra"
 
-// withUnix returns the commands that need process groups and signals.
-func withUnix() []*cobra.Command { return nil }
+// unixCommands returns the commands that need process groups and signals.
+func unixCommands() []*cobra.Command { return nil }

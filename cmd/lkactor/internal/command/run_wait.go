@@ -72,7 +72,7 @@ func (w *waitClock) option(stderr io.Writer) client.Option {
 	return client.OnQueued(func(lock string, resp *pb.AcquireResponse) {
 		w.enterQueue()
 		if w.flags.verbose {
-			say(stderr, fmt.Sprintf("lkactor: waiting for %q at position %d%s", lock, resp.Position, blockers(resp)))
+			printLine(stderr, fmt.Sprintf("lkactor: waiting for %q at position %d%s", lock, resp.Position, blockers(resp)))
 		}
 	})
 }

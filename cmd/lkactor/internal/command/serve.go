@@ -57,7 +57,7 @@ Every flag has an environment variable, such as LKACTOR_LOG_LEVEL for
 		Example: `  lkactor serve --memory
   lkactor serve --listen :7411 --tls-cert server.pem --tls-key server.key \
     --auth-file auth.yaml`,
-		Args: takes(0, "no argument"),
+		Args: exactArgs(0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := cmp.Or(setFromEnvironment(cmd.Flags()), s.validate(cmd.Flags())); err != nil {
 				return err

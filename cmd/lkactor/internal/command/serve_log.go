@@ -71,7 +71,7 @@ func (l *serverLog) close(err error) {
 	if err != nil && l.json {
 		l.Error("exiting", "error", err)
 	} else if err != nil {
-		say(l, message(err))
+		printLine(l, errorMessage(err))
 	}
 	timeout := time.After(logFlushTimeout)
 	select {

@@ -17,9 +17,9 @@ func isTerminal(w io.Writer) bool {
 	return ok && term.IsTerminal(int(file.Fd()))
 }
 
-// shown returns the writer for JSON output. On a terminal it escapes invisible characters, which
+// jsonOutput wraps stdout for writing JSON. On a terminal it escapes invisible characters, which
 // does not change the JSON values.
-func shown(stdout io.Writer) io.Writer {
+func jsonOutput(stdout io.Writer) io.Writer {
 	if isTerminal(stdout) {
 		return escape.NewWriter(stdout)
 	}

@@ -23,7 +23,7 @@ the highest index, is the most up to date.
 
 To check a backup file, restore it into a temporary directory.`,
 		Example: `  lkactor verify /var/lib/lkactor`,
-		Args:    takes(1, "one data directory"),
+		Args:    exactArgs(1, "one data directory"),
 	}
 	out := newReporter(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -14,7 +14,7 @@ func newVersion() *cobra.Command {
 		Use:     "version",
 		Short:   "Print the version",
 		Example: `  lkactor version --json | jq -r .version`,
-		Args:    takes(0, "no argument"),
+		Args:    exactArgs(0, "no arguments"),
 	}
 	out := newReporter(cmd)
 	cmd.RunE = func(*cobra.Command, []string) error {

@@ -40,7 +40,7 @@ repeated, even if the leader changes. During an outage, watch keeps retrying.`,
 				return serviceError(err)
 			}
 		}
-		say(cmd.ErrOrStderr(), fmt.Sprintf("Watching for events after revision %d.", *after))
+		printLine(cmd.ErrOrStderr(), fmt.Sprintf("Watching for events after revision %d.", *after))
 		for e, err := range c.Watch(ctx, &pb.WatchRequest{AfterRevision: after, Prefix: cmp.Or(args...), SessionId: *session}) {
 			if rejection, _ := errors.AsType[*pb.Error](err); rejection.GetReason() == pb.Reason_REASON_REVISION_OUT_OF_RANGE {
 				return fmt.Errorf("some events are no longer available; start again without --after: %w", err)

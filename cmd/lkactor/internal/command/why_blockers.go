@@ -66,7 +66,7 @@ func printRootBlockers(ctx context.Context, c *client.Client, out *reporter) err
 	for _, b := range rootBlockers(locks) {
 		if b.holder != nil && (verifyAll || len(roots) < maxVerifiedRoots) {
 			if s, _ := c.GetSession(ctx, b.session().Id); s.GetWaitingFor() == access.Redacted {
-				say(out.cmd.ErrOrStderr(), sessionLabel(s.Info)+" is itself waiting, for a lock outside your prefixes.")
+				printLine(out.cmd.ErrOrStderr(), sessionLabel(s.Info)+" is itself waiting, for a lock outside your prefixes.")
 			} else if s.GetWaitingFor() != "" {
 				continue
 			}

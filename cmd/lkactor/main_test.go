@@ -1,0 +1,59 @@
+package main
+
+import (
+	"flag"
+	"os"
+	"os/exec"
+	"os/signal"
+	"regexp"
+	"strconv"
+	"syscall"
+	"testing"
+
+	"github.com/rogpeppe/go-internal/testscript"
+)
+
+// TestMain puts the test binary on the PATH under the name lkactor, so that no test has to build
+// the program.
+func TestMain(m *testing.M) {
+	if len(os.Args) > 1 && os.Args[1] == "guard" { // started by lkactor run, under another name
+		main()
+	}
+	testscript.Main(suite{m}, map[string]func(){"lkactor": main})
+}
+
+// A suite prepares the process that runs the tests, but not the copies of it that act as lkactor.
+type suite struct{ m *testing.M }
+
+func (s suite) Run() int {
+	// The tests mostly wait for child processes, so one per CPU would be too few.
+	_ = flag.Set("test.parallel", "8")
+
+	// Children inherit ignored signals, as under nohup, but they do not inherit handlers.
+	for _, sig := range []os.Signal{syscall.SIGHUP, syscall.SIGINT} {
+		if signal.Ignored(sig) {
+			signal.Notify(make(chan os.Signal, 1), sig)
+		}
+	}
+	return s.m.Run()
+}
+
+// Every command pays for package initialization, so large tables and regular expressions must be
+// built on first use.
+func TestPackageInitIsCheap(t *testing.T) {
+	const maxBytes = 4096
+	cmd := exec.Command("lkactor", "version")
+	cmd.Env = append(os.Environ(), "GODEBUG=inittrace=1")
+	trace, err := cmd.CombinedOutput()
+	line := regexp.MustCompile(`(?m)^init github\.com/leasekeeper/lkactor/(\S+) .* (\d+) bytes`)
+	packages := line.FindAllStringSubmatch(string(trace), -1)
+	if err != nil || len(packages) == 0 {
+		t.Fatalf("got error %v, and no package of this module in the trace:\n%s", err, trace)
+	}
+	for _, p := range packages {
+		// Generated protobuf code has to register its messages.
+		if size, _ := strconv.Atoi(p[2]); size > maxBytes && p[1] != "sequencer/pb" {
+			t.Errorf("initializing %s allocates %d bytes, want at most %d", p[1], size, maxBytes)
+		}
+	}
+}
