@@ -94,7 +94,7 @@ func TestStalledBackupBlocksNothing(t *testing.T) {
 		for i := range 1000 {
 			m.do(&pb.RevokeRequest{Lock: fmt.Sprint("L", i), Token: 1, Force: true})
 		}
-		must(t, m.Snapshot(t.Context()))
+		must(t, m.snapshot(t.Context()))
 
 		in, err := gzip.NewReader(r)
 		must(t, err)
@@ -125,7 +125,7 @@ func TestBackupDirAfterQuorumLoss(t *testing.T) {
 		survivor := c.next(leader)
 		leader.acquire("L")
 		c.converge()
-		must(t, survivor.Snapshot(t.Context()))
+		must(t, survivor.snapshot(t.Context()))
 		leader.acquire("L")
 		c.converge()
 		equal(t, "a running member is refused", errors.Is(verify(survivor.dir), ErrInUse), true)

@@ -66,7 +66,7 @@ func BenchmarkSnapshot(b *testing.B) {
 			m.holdLocks(locks)
 			var slowest time.Duration
 			for b.Loop() {
-				slowest = max(slowest, m.maxLatency(func() { must(b, m.Snapshot(b.Context())) }))
+				slowest = max(slowest, m.maxLatency(func() { must(b, m.snapshot(b.Context())) }))
 			}
 			b.ReportMetric(milliseconds(slowest), "slowest-ms")
 			b.ReportMetric(milliseconds(m.maxLatency(func() { time.Sleep(b.Elapsed()) })), "slowest-ms-without")
@@ -81,7 +81,7 @@ func BenchmarkStart(b *testing.B) {
 		b.Run(fmt.Sprint("locks=", locks), func(b *testing.B) {
 			m := startInline(b, b.TempDir(), Options{})
 			m.holdLocks(locks)
-			must(b, m.Snapshot(b.Context()))
+			must(b, m.snapshot(b.Context()))
 			m.stop()
 			for b.Loop() {
 				m = startInline(b, m.dir, Options{})

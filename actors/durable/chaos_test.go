@@ -156,7 +156,7 @@ func (c *chaos) injectFault() string {
 	case "transfer":
 		_ = m.TransferLeader(c.t.Context(), "") // it may have just lost leadership
 	case "snapshot":
-		_ = m.Snapshot(c.t.Context())
+		_ = m.snapshot(c.t.Context())
 	case "lose disk":
 		c.crash(m)
 		must(c.t, os.RemoveAll(m.dir))

@@ -41,7 +41,7 @@ func TestPanicStopsEngineAndNamesEntry(t *testing.T) {
 				Reply:   func(*pb.Response) { panic("bug") },
 			}))
 			<-m.engine.Done()
-			wantError(t, m.Snapshot(t.Context()))
+			wantError(t, m.snapshot(t.Context()))
 			err := m.awaitFailure()
 			wantError(t, err, "panic: bug")
 
@@ -69,7 +69,7 @@ func TestPoisonedEntryFailsEveryStartUntilSkipped(t *testing.T) {
 
 		m = start(t, m.dir, Options{History: true, Skip: []Skip{entry}})
 		equal(t, "position", m.acquire("L").Position, 1)
-		must(t, m.Snapshot(t.Context()))
+		must(t, m.snapshot(t.Context()))
 		m.stop()
 
 		m = start(t, m.dir, Options{History: true}) // the snapshot remembers the entry
@@ -186,7 +186,7 @@ func TestStalledDisk(t *testing.T) {
 // This is the regression test for MaxRPCsInFlight in raftConfig.
 func TestFollowerCatchesUpAfterRejectingEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, stalled := newStallingCluster(t, 2*DefaultWriteLimit)
+		c, stalled := newStallingCluster(t, 2*writeTimeout)
 		keepAlive := &pb.KeepAliveRequest{SessionId: c.leader().openSession()}
 		rounds := 40
 		if testing.Short() {
@@ -197,7 +197,7 @@ func TestFollowerCatchesUpAfterRejectingEntries(t *testing.T) {
 			for i := range 100 {
 				stalled[c.next(leader)].Store(i < 80)
 				leader.try(keepAlive)
-				time.Sleep(DefaultWriteLimit / 50)
+				time.Sleep(writeTimeout / 50)
 			}
 			c.converge()
 		}
@@ -228,7 +228,7 @@ func TestCorruptSnapshotFallsBackToPrevious(t *testing.T) {
 	m := start(t, tempDir(t), Options{})
 	for range 3 {
 		m.acquire("exports/daily")
-		must(t, m.Snapshot(t.Context()))
+		must(t, m.snapshot(t.Context()))
 	}
 	m.acquire("exports/daily")
 	snapshots, err := m.snapshots.List() // newest first
@@ -296,7 +296,7 @@ func TestMissingEntriesFailStart(t *testing.T) {
 	m := start(t, tempDir(t), Options{})
 	for range 2 {
 		m.acquire("L")
-		must(t, m.Snapshot(t.Context()))
+		must(t, m.snapshot(t.Context()))
 	}
 	equal(t, "reading a compacted entry", m.store.GetLog(1, new(raft.Log)), raft.ErrLogNotFound)
 	m.stop()

@@ -227,6 +227,9 @@ func canonical(records []*pb.SnapshotRecord) string {
 	return strings.Join(lines, "\n")
 }
 
+// writeTimeout is the Cluster.WriteTimeout of all members of a cluster.
+const writeTimeout = time.Second
+
 // A cluster runs members in one process, on a fake network.
 type cluster struct {
 	t         testing.TB
@@ -272,7 +275,8 @@ func (c *cluster) start(name string) *member {
 	c.t.Helper()
 	o := c.options
 	o.Member = name
-	o.Cluster = &Cluster{Members: maps.Clone(c.addresses), Timeout: c.timeout, network: node{c.network, address(name)}}
+	o.Cluster = &Cluster{Members: maps.Clone(c.addresses), Timeout: c.timeout, WriteTimeout: writeTimeout}
+	o.Cluster.network = node{c.network, address(name)}
 	m, err := tryStart(c.t, filepath.Join(c.dir, name), o, actors.Config{Logger: c.logger})
 	must(c.t, err)
 	c.mu.Lock()

@@ -105,7 +105,7 @@ func TestE3_ReplayReproducesResponsesAndEvents(t *testing.T) {
 			m := start(t, tempDir(t), Options{})
 			eventually(t, "leadership", m.isLeader)
 			m.sendRandom(commands[:split], sessions)
-			must(t, m.Snapshot(t.Context()))
+			must(t, m.snapshot(t.Context()))
 			revision := m.records()[0].GetEngine().Revision
 			m.stop()
 
@@ -145,7 +145,7 @@ func TestE3_NewFileOnlyAfterGap(t *testing.T) {
 		m := start(t, dir, Options{History: run.history})
 		m.acquire("L")
 		if run.snapshot {
-			must(t, m.Snapshot(t.Context()))
+			must(t, m.snapshot(t.Context()))
 		}
 		if run.history {
 			m.stopAndCheckHistory(run.files)
@@ -164,7 +164,7 @@ func TestE3_NewFileAfterInstalledSnapshot(t *testing.T) {
 		follower.stop()
 		for range 3 {
 			leader.acquire("L")
-			must(t, leader.Snapshot(t.Context()))
+			must(t, leader.snapshot(t.Context()))
 		}
 		follower = c.start(follower.Member())
 		c.converge()

@@ -89,7 +89,7 @@ func (j *Journal) upgradeCluster(term uint64) {
 		if status, err := j.Status(j.ctx); err == nil {
 			supported := uint32(sequencer.ClusterVersion)
 			for _, m := range status.Members {
-				supported = min(supported, m.Version) // 0 if it is unreachable
+				supported = min(supported, m.MaxVersion) // 0 if it is unreachable
 			}
 			j.replica.EnableVersion(supported)
 		}

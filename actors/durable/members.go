@@ -143,10 +143,9 @@ func (j *Journal) invite(ctx context.Context, name, address string) (raft.Server
 
 // awaitFollowers waits until every reachable member has applied an entry, or ctx ends.
 func (j *Journal) awaitFollowers(ctx context.Context, index uint64) {
-	lagging := func(m MemberStatus) bool { return m.Err == nil && m.Applied < index }
-	for {
-		status, err := j.Status(ctx)
-		if err != nil || !slices.ContainsFunc(status.Members, lagging) || !j.sleep(catchUpInterval) {
+	lagging := func(m *pb.Member) bool { return m.Error == "" && m.Lag > 0 }
+	for ctx.Err() == nil {
+		if !slices.ContainsFunc(j.memberStatuses(ctx, j.servers(), index), lagging) || !j.sleep(catchUpInterval) {
 			return
 		}
 	}
@@ -179,8 +178,8 @@ func (j *Journal) checkQuorumWithout(ctx context.Context, id raft.ServerID) erro
 		return s.ID == id || s.Suffrage != raft.Voter
 	})
 	var down []string
-	for _, m := range j.memberStatuses(ctx, voters) {
-		if m.Err != nil {
+	for _, m := range j.memberStatuses(ctx, voters, 0) {
+		if m.Error != "" {
 			down = append(down, m.Name)
 		}
 	}

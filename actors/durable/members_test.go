@@ -258,7 +258,7 @@ func TestStatusAndTransferWithFrozenMembers(t *testing.T) {
 		must(t, err)
 		equal(t, "time for the status", time.Since(began), 2*c.timeout)
 		for _, m := range status.Members {
-			equal(t, m.Name+" is unreachable", m.Err != nil, slices.Contains(frozen, m.Name))
+			equal(t, m.Name+" is unreachable", m.Error != "", slices.Contains(frozen, m.Name))
 		}
 		wantError(t, leader.TransferLeader(t.Context(), frozen[0]), "reachable")
 		wantError(t, leader.TransferLeader(t.Context(), "typo"), `no member named "typo"`)

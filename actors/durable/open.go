@@ -108,7 +108,7 @@ func (j *Journal) openStore(newMember bool) (err error) {
 	}
 	options := disk.Options{Stored: j.receipts.add, Failed: j.storeFailed, BeforeWrite: j.options.beforeWrite}
 	if j.options.Cluster != nil {
-		options.WriteTimeout = j.options.Cluster.WriteLimit
+		options.WriteTimeout = j.options.Cluster.WriteTimeout
 	}
 	if j.store, err = disk.Open(filepath.Join(j.dir, logFile), options); err != nil {
 		if pid, _ := os.ReadFile(filepath.Join(j.dir, pidFile)); len(pid) > 0 && errors.Is(err, ErrInUse) {

@@ -96,7 +96,7 @@ func TestFilesArePrivate(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a", "b")
 	m := start(t, dir, Options{History: true})
 	m.acquire("L")
-	must(t, m.Snapshot(t.Context()))
+	must(t, m.snapshot(t.Context()))
 	m.stop()
 	for path, mode := range readTree(t, dir) {
 		equal(t, "group and other permissions of "+path, mode[4:10], "------")
@@ -108,7 +108,7 @@ func TestRelativePathSurvivesChdir(t *testing.T) {
 	m := start(t, "locks", Options{History: true})
 	t.Chdir(t.TempDir())
 	m.acquire("L")
-	must(t, m.Snapshot(t.Context()))
+	must(t, m.snapshot(t.Context()))
 	m.stop()
 	equal(t, "files in the new working directory", len(readTree(t, "."))-1, 0)
 }
@@ -138,7 +138,7 @@ func TestMovedDirectory(t *testing.T) {
 	m.acquire("L")
 	must(t, os.Rename(dir, dir+".old"))
 	must(t, os.Mkdir(dir, 0o700))
-	wantError(t, m.Snapshot(t.Context()), "was moved")
+	wantError(t, m.snapshot(t.Context()), "was moved")
 	m.acquire("L")
 	m.stop()
 	equal(t, "files in the new directory", len(readTree(t, dir))-1, 0)
@@ -153,7 +153,7 @@ func TestCloseFailsRunningEngine(t *testing.T) {
 		for range 4 {
 			calls.Go(func() {
 				for range 100 {
-					_ = m.Snapshot(t.Context())
+					_ = m.snapshot(t.Context())
 				}
 			})
 		}

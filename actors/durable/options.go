@@ -15,13 +15,15 @@ import (
 const (
 	DefaultMember           = "a"
 	DefaultTimeout          = 500 * time.Millisecond
-	DefaultWriteLimit       = time.Second
 	DefaultHistoryFileBytes = 64 << 20
 	DefaultHistoryMaxBytes  = 1 << 30
 )
 
 const (
+	// minTimeout is the lowest valid Cluster.Timeout.
 	minTimeout = 20 * time.Millisecond
+	// minWriteTimeout is the lowest default for Cluster.WriteTimeout.
+	minWriteTimeout = time.Second
 	// minSnapshotBytes is how much the log grows between snapshots of a small state. The log holds two
 	// such intervals, and counts towards the resident memory because it is memory-mapped.
 	minSnapshotBytes = 8 << 20
@@ -75,8 +77,9 @@ type Cluster struct {
 	// Timeout is how long followers wait for a silent leader before they start an election. It must
 	// be at least 20 ms.
 	Timeout time.Duration
-	// WriteLimit is how long a disk write may take before a leader steps down.
-	WriteLimit time.Duration
+	// WriteTimeout is how long a disk write may take before a leader steps down. The default is twice
+	// Timeout, but at least one second.
+	WriteTimeout time.Duration
 
 	network network
 }
@@ -95,7 +98,7 @@ func (o Options) withDefaults() (Options, error) {
 	c := *o.Cluster
 	c.Listen = cmp.Or(c.Listen, c.Members[o.Member])
 	c.Timeout = cmp.Or(c.Timeout, DefaultTimeout)
-	c.WriteLimit = cmp.Or(c.WriteLimit, DefaultWriteLimit)
+	c.WriteTimeout = cmp.Or(c.WriteTimeout, max(2*c.Timeout, minWriteTimeout))
 	if c.network == nil {
 		c.network = tcpNetwork{c.TLS}
 	}

@@ -50,14 +50,14 @@ func TestMemberCatchesUpPromptly(t *testing.T) {
 		"restart":                        DefaultTimeout,
 		"restart after compaction":       DefaultTimeout,
 		"partition":                      DefaultTimeout,
-		"stalled disk, appends time out": DefaultWriteLimit * 2 / 5,
-		"stalled disk, appends rejected": DefaultWriteLimit * 3 / 5,
+		"stalled disk, appends time out": writeTimeout * 2 / 5,
+		"stalled disk, appends rejected": writeTimeout * 3 / 5,
 	} {
 		runBubble(t, outage, func(t *testing.T) {
 			c, stalled := newStallingCluster(t, timeout)
 			leader := c.leader()
 			m := c.next(leader)
-			must(t, m.Snapshot(t.Context()))
+			must(t, m.snapshot(t.Context()))
 			restart := strings.HasPrefix(outage, "restart")
 			if restart {
 				m.stop()
@@ -68,7 +68,7 @@ func TestMemberCatchesUpPromptly(t *testing.T) {
 				leader.acquire("L")
 				time.Sleep(time.Second)
 				if outage == "restart after compaction" {
-					must(t, leader.Snapshot(t.Context()))
+					must(t, leader.snapshot(t.Context()))
 				}
 			}
 			c.isolate(m, false)

@@ -53,7 +53,7 @@ func TestP1_WholeStateSurvivesRestart(t *testing.T) {
 			populate(m)
 			for range 3 {
 				if source != "log" {
-					must(t, m.Snapshot(t.Context()))
+					must(t, m.snapshot(t.Context()))
 				}
 				if source != "snapshot" {
 					m.acquire("held")

@@ -26,10 +26,9 @@ const (
 	oldSnapshotPrefix = `{"lkactor_state":`
 )
 
-// Snapshot writes the state to disk and deletes the log entries that precede the previous snapshot.
-// The journal also does this by itself as the log grows. If ctx ends first, the snapshot continues
-// in the background.
-func (j *Journal) Snapshot(ctx context.Context) (err error) {
+// snapshot writes the state to disk and deletes the log entries that precede the previous snapshot.
+// If ctx ends first, it continues in the background.
+func (j *Journal) snapshot(ctx context.Context) (err error) {
 	defer wrap(&err, "snapshot")
 	if err := j.checkJoined(); err != nil {
 		return err
@@ -46,7 +45,7 @@ func (j *Journal) takeSnapshots() {
 	for {
 		select {
 		case <-j.snapshotDue:
-			_ = j.Snapshot(j.ctx) // Raft logs a failure and keeps the entries
+			_ = j.snapshot(j.ctx) // Raft logs a failure and keeps the entries
 		case <-j.ctx.Done():
 			return
 		}

@@ -8,81 +8,66 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// Status is one member's view of its cluster.
-type Status struct {
-	Leader  string         // empty if unknown
-	Since   time.Time      // when the leader took over, by its wall clock; zero if unknown
-	Version uint32         // the cluster version in force
-	Members []MemberStatus // sorted by name
-}
-
-// MemberStatus describes one member.
-type MemberStatus struct {
-	Name, Address string // a single server has no address
-	Voter         bool   // false until a new member has caught up
-	Err           error  // why the member did not respond
-	Applied       uint64 // the index of the last log entry that it has applied
-	Lag           uint64 // the number of committed entries that it has not applied
-	Version       uint32 // the newest cluster version that it supports
-	// ClockSkew is how far its wall clock is ahead of the reporting member's, beyond what network
-	// delay can explain. Skew does not affect leases (E5).
-	ClockSkew time.Duration
-}
-
-// Status queries every member, waiting up to twice Cluster.Timeout. It works on followers too.
-// If this member has not joined a cluster, the error explains what it is waiting for.
-func (j *Journal) Status(ctx context.Context) (s Status, err error) {
+// Status returns this member's view of the cluster. It queries every member, waiting up to twice
+// Cluster.Timeout, and works on followers too. If this member has not joined a cluster, the error
+// explains what it is waiting for.
+func (j *Journal) Status(ctx context.Context) (_ *pb.ClusterStatus, err error) {
 	defer wrap(&err, "status")
 	if err := j.checkJoined(); err != nil {
-		return s, err
+		return nil, err
 	}
 	stats, err := j.replica.Stats()
 	if err != nil {
-		return s, err
+		return nil, err
 	}
-	s.Members = j.memberStatuses(ctx, j.servers()) // first, because an election may finish meanwhile
-	s.Leader, s.Version = j.Leader(), stats.ClusterVersion
+	// Query the members first, because an election may finish meanwhile.
+	members := j.memberStatuses(ctx, j.servers(), j.raft.CommitIndex())
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	slices.SortFunc(members, func(a, b *pb.Member) int { return strings.Compare(a.Name, b.Name) })
+	s := &pb.ClusterStatus{Leader: j.Leader(), Version: stats.ClusterVersion, Members: members}
 	if start := j.fsm.currentTerm(); start != nil && s.Leader != "" {
-		s.Since = start.WallTime.AsTime()
+		s.LeaderSince = proto.CloneOf(start.WallTime)
 	}
-	slices.SortFunc(s.Members, func(a, b MemberStatus) int { return strings.Compare(a.Name, b.Name) })
-	return s, ctx.Err()
+	return s, nil
 }
 
 // memberStatuses queries servers concurrently, so that a frozen one does not delay the others.
-func (j *Journal) memberStatuses(ctx context.Context, servers []raft.Server) []MemberStatus {
-	committed := j.raft.CommitIndex()
-	members := make([]MemberStatus, len(servers))
+// Their lag is measured against the given log index.
+func (j *Journal) memberStatuses(ctx context.Context, servers []raft.Server, index uint64) []*pb.Member {
+	members := make([]*pb.Member, len(servers))
 	var queries sync.WaitGroup
 	for i, s := range servers {
-		queries.Go(func() {
-			members[i] = j.memberStatus(ctx, s)
-			members[i].Lag = committed - min(members[i].Applied, committed)
-		})
+		queries.Go(func() { members[i] = j.memberStatus(ctx, s, index) })
 	}
 	queries.Wait()
 	return members
 }
 
-func (j *Journal) memberStatus(ctx context.Context, s raft.Server) MemberStatus {
+func (j *Journal) memberStatus(ctx context.Context, s raft.Server, index uint64) *pb.Member {
 	_, address := splitAddress(s.Address)
-	m := MemberStatus{Name: memberName(s.ID), Address: address, Voter: s.Suffrage == raft.Voter}
+	m := &pb.Member{Name: memberName(s.ID), Address: address, Voter: s.Suffrage == raft.Voter}
 	if j.options.Cluster == nil {
 		m.Address = ""
 	}
-	if s.ID == j.id {
-		m.Applied, m.Version = j.raft.AppliedIndex(), sequencer.ClusterVersion
-		return m
+	var applied uint64
+	var skew time.Duration // only the part that network delay cannot explain
+	if sent := time.Now(); s.ID == j.id {
+		applied, m.MaxVersion = j.raft.AppliedIndex(), sequencer.ClusterVersion
+	} else if resp, err := j.probe(s.Address, j.timeout(ctx)); err != nil {
+		m.Error = err.Error()
+	} else {
+		applied, m.MaxVersion = resp.Applied, resp.Version
+		skew = max(time.Until(resp.Time), 0) + min(resp.Time.Sub(sent), 0)
 	}
-	sent := time.Now()
-	resp, err := j.probe(s.Address, j.timeout(ctx))
-	if m.Err = err; err == nil {
-		m.Applied, m.Version = resp.Applied, resp.Version
-		m.ClockSkew = max(time.Until(resp.Time), 0) + min(resp.Time.Sub(sent), 0)
-	}
+	m.Lag, m.ClockSkew = index-min(applied, index), durationpb.New(skew)
 	return m
 }

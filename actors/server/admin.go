@@ -12,8 +12,6 @@ import (
 
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/durationpb"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -200,21 +198,7 @@ func (s *Server) clusterStatus(ctx context.Context) (*pb.ClusterStatus, error) {
 	if err != nil {
 		return nil, pb.Errorf(pb.Reason_REASON_OUTCOME_UNKNOWN, "get cluster status: %v", err)
 	}
-	cluster := &pb.ClusterStatus{Leader: status.Leader, Version: status.Version}
-	if !status.Since.IsZero() {
-		cluster.LeaderSince = timestamppb.New(status.Since)
-	}
-	for _, m := range status.Members {
-		member := &pb.Member{
-			Name: m.Name, Address: m.Address, Voter: m.Voter, Lag: m.Lag,
-			ClockSkew: durationpb.New(m.ClockSkew), MaxVersion: m.Version,
-		}
-		if m.Err != nil {
-			member.Error = m.Err.Error()
-		}
-		cluster.Members = append(cluster.Members, member)
-	}
-	return cluster, nil
+	return status, nil
 }
 
 func (s *Server) backup(ctx context.Context, req *pb.BackupRequest, send sendFunc) error {

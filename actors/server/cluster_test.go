@@ -40,7 +40,7 @@ func startCluster(t *testing.T) (a, b, c *harness) {
 	}
 	for name, l := range reserved {
 		l.Close()
-		cluster := &durable.Cluster{Members: addresses, Timeout: 2 * time.Second, WriteLimit: time.Minute} // the machine may be busy
+		cluster := &durable.Cluster{Members: addresses, Timeout: 2 * time.Second, WriteTimeout: time.Minute} // the machine may be busy
 		journal, err := durable.Open(t.TempDir(), durable.Options{Member: name, Cluster: cluster})
 		check(t, err)
 		t.Cleanup(func() { _ = journal.Close() })

@@ -107,7 +107,7 @@ func startCluster(t *testing.T) (members []*consoleServer) {
 	}
 	for i, l := range reserved {
 		l.Close()
-		cluster := &durable.Cluster{Members: addresses, Timeout: 2 * time.Second, WriteLimit: time.Minute}
+		cluster := &durable.Cluster{Members: addresses, Timeout: 2 * time.Second, WriteTimeout: time.Minute}
 		journal, err := durable.Open(t.TempDir(), durable.Options{Member: fmt.Sprint("locks-", i+1), Cluster: cluster})
 		must(t, err)
 		members = append(members, startServer(t, journal, server.Config{Journal: journal}))

@@ -116,7 +116,6 @@ func (s *serveFlags) journalOptions(files *reloader) (durable.Options, error) {
 	o.Skip = s.skip
 	if c := o.Cluster; c != nil {
 		c.Listen, c.Timeout = s.clusterListen, s.electionTimeout
-		c.WriteLimit = max(2*s.electionTimeout, durable.DefaultWriteLimit)
 	}
 	return o, err
 }
