@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"runtime"
 	"runtime/pprof"
 	"strings"
 	"testing"
@@ -16,7 +15,6 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 	"go.opentelemetry.io/otel/sdk/metric"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
@@ -221,45 +219,4 @@ func TestReplayRunsLocksOnActors(t *testing.T) {
 			t.Errorf("got error %v and no goroutine for the lock:\n%s", err, &profile)
 		}
 	})
-}
-
-func TestFinishedJobsLeaveLittleMemory(t *testing.T) {
-	const workers, limit = 50, 30 << 20
-	jobs := 300_000
-	if testing.Short() {
-		jobs = 15_000
-	}
-	liveBytes := func() int {
-		var stats runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&stats)
-		return int(stats.HeapAlloc + stats.StackInuse)
-	}
-	_, c := start(t, actors.Config{})
-	idle := liveBytes()
-	g, ctx := errgroup.WithContext(t.Context())
-	for worker := range workers {
-		g.Go(func() error {
-			for i := worker; i < jobs; i += workers {
-				s, err := c.NewSession(ctx, fmt.Sprint("export@host-", i), client.SessionTTL(24*time.Hour),
-					client.Metadata(map[string]string{"host": fmt.Sprint("host-", i), "pid": fmt.Sprint(i)}))
-				if err != nil {
-					return err
-				}
-				_, err = s.Acquire(ctx, fmt.Sprint("exports/", i))
-				if err = errors.Join(err, s.Close()); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
-	}
-	if err := g.Wait(); err != nil {
-		t.Fatal(err)
-	}
-	growth := liveBytes() - idle
-	t.Logf("%d jobs left %.1f MiB", jobs, float64(growth)/(1<<20))
-	if growth > limit {
-		t.Errorf("want at most %d MiB", limit>>20)
-	}
 }

@@ -178,6 +178,7 @@ func TestDialAuthentication(t *testing.T) {
 }
 
 func TestFailoverKeepsLeasesAndQueue(t *testing.T) {
+	t.Parallel()
 	engine := startEngine(t)
 	first, firstServer := serve(t, engine, server.Config{})
 	second, _ := serve(t, engine, server.Config{})
@@ -229,6 +230,7 @@ func TestBatchesStayWithinServerLimits(t *testing.T) {
 }
 
 func TestStuckBatchDoesNotBlockOtherRequests(t *testing.T) {
+	t.Parallel()
 	address, _ := serve(t, startEngine(t), server.Config{})
 	stuck := make(chan context.Context, 2)
 	var writing atomic.Bool

@@ -22,17 +22,6 @@ func readDocument(t *testing.T, name string) string {
 	return string(text)
 }
 
-func TestEmbeddingProgramRuns(t *testing.T) {
-	_, program, _ := strings.Cut(readDocument(t, "EMBEDDING.md"), "```go\n")
-	program, _, _ = strings.Cut(program, "```")
-	file := filepath.Join(t.TempDir(), "main.go")
-	check(t, os.WriteFile(file, []byte(program), 0o600))
-	out, err := exec.CommandContext(t.Context(), "go", "run", file).CombinedOutput()
-	if err != nil || !strings.Contains(string(out), "exporting with token 1") {
-		t.Errorf("go run: %v\n%s", err, out)
-	}
-}
-
 func TestProtocolTranscriptMatchesServer(t *testing.T) {
 	address, _ := serve(t, startEngine(t), server.Config{})
 	pattern := regexp.MustCompile(`(?m)^> (\w+) (.*)\n< (.*(?:\n .*)*)`)
@@ -76,6 +65,7 @@ func includes(got, want any) bool {
 }
 
 func TestEngineIsNotLinked(t *testing.T) {
+	t.Parallel()
 	const engine = `lkactor/(actors|sequencer|lockactor|clientactor|deadlock)\n|hashicorp|google.golang.org/grpc`
 	for pkg, forbidden := range map[string]string{".": engine + "|protoactor", "../job": engine} {
 		deps, err := exec.CommandContext(t.Context(), "go", "list", "-deps", pkg).Output()

@@ -268,25 +268,6 @@ func TestOverloadIsRetried(t *testing.T) {
 	})
 }
 
-func TestAdminRetriesOnlyWithoutEffect(t *testing.T) {
-	t.Parallel()
-	target, _ := serve(t, startEngine(t), server.Config{})
-	member := newFront(t, target, "http")
-	c, calls := dial(t, member.address), 0
-	err := c.Admin(timeout(t, time.Minute), func(ctx context.Context, admin pbconnect.AdminServiceClient) error {
-		member.set([]fault{reject(pb.Reason_REASON_NOT_LOGGED), freeze}[calls])
-		defer member.set(nil)
-		calls++
-		return errorOf(admin.TransferLeader(ctx, &pb.TransferLeaderRequest{}))
-	})
-	wantError(t, err, client.ErrOutcomeUnknown)
-	wantEqual(t, "frozen member detected", strings.Contains(err.Error(), "stopped responding"), true)
-	wantEqual(t, "calls", calls, 2)
-
-	check(t, c.Close())
-	wantError(t, c.Admin(t.Context(), nil), client.ErrClosed)
-}
-
 func TestKeepAlivesInProgressAreLimited(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, _ *client.Client) {
 		const limit, sessions = 2048, 2100

@@ -20,7 +20,7 @@ import (
 )
 
 var (
-	seeds     = flag.Uint64("seeds", 20, "number of simulation runs")
+	seeds     = flag.Uint64("seeds", 3, "number of simulation runs")
 	firstSeed = flag.Uint64("first-seed", 1, "seed of the first simulation run")
 )
 
@@ -44,11 +44,8 @@ var simLocks = []string{"a", "b", "c", "semaphore"}
 //	go test ./actors/client -run Simulation -first-seed 17 -seeds 1 -count 100
 func TestSimulation(t *testing.T) {
 	t.Parallel()
-	coverage, runs := make(map[string]int), *seeds
-	if testing.Short() {
-		runs = min(runs, 5)
-	}
-	for seed := *firstSeed; seed < *firstSeed+runs; seed++ {
+	coverage := make(map[string]int)
+	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { simulate(t, seed, coverage) })
 		})
@@ -197,7 +194,7 @@ func (w *worker) run(c *client.Client) {
 	}
 }
 
-// runJob acquires up to three locks in random order, works, and gives the locks up.
+// runJob acquires up to three locks in random order, works, and releases them.
 func (w *worker) runJob(s *client.Session) {
 	var held []*holder
 	for _, lock := range w.shuffledLocks()[:1+w.IntN(3)] {

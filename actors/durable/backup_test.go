@@ -19,6 +19,7 @@ import (
 )
 
 func TestE4_RestoreRaisesTokens(t *testing.T) {
+	t.Parallel()
 	const floor = 1000
 	old := start(t, tempDir(t), Options{})
 	holder := old.openSession()
@@ -40,6 +41,7 @@ func TestE4_RestoreRaisesTokens(t *testing.T) {
 }
 
 func TestA4_RestoreInvalidatesEarlierRevisions(t *testing.T) {
+	t.Parallel()
 	m := start(t, tempDir(t), Options{})
 	m.acquire("L")
 	var backup bytes.Buffer
@@ -56,6 +58,7 @@ func TestA4_RestoreInvalidatesEarlierRevisions(t *testing.T) {
 }
 
 func TestRestoreRefusesBadInput(t *testing.T) {
+	t.Parallel()
 	m := start(t, tempDir(t), Options{})
 	m.acquire("L")
 	var buf bytes.Buffer
@@ -82,6 +85,7 @@ func TestRestoreRefusesBadInput(t *testing.T) {
 }
 
 func TestStalledBackupBlocksNothing(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := start(t, tempDir(t), Options{})
 		for i := range 1000 { // several snapshot steps
@@ -119,6 +123,7 @@ func restoreFromDir(t *testing.T, dir string, skip ...Skip) *member {
 }
 
 func TestBackupDirAfterQuorumLoss(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, Options{})
 		leader := c.leader()

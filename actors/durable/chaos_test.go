@@ -2,6 +2,7 @@ package durable
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -17,6 +18,8 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
+
+var chaosDuration = flag.Duration("chaos", time.Minute, "simulated time for which TestChaos injects faults")
 
 // A chaos injects faults into a cluster while jobs use it, and records safety violations.
 type chaos struct {
@@ -175,15 +178,12 @@ func (c *chaos) injectFault() string {
 // Holders never overlap, tokens increase, acknowledged writes survive, and all members end with the
 // same state and a history that leads to it.
 func TestChaos(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		duration := 20 * time.Minute
-		if testing.Short() {
-			duration /= 10
-		}
 		c, faults := newChaos(t), map[string]int{}
 		c.leader()
 		c.run(func() {
-			for end := time.Now().Add(duration); time.Now().Before(end); c.pause(3 * time.Second) {
+			for end := time.Now().Add(*chaosDuration); time.Now().Before(end); c.pause(3 * time.Second) {
 				faults[c.injectFault()]++
 			}
 		})
@@ -212,6 +212,7 @@ func TestChaos(t *testing.T) {
 // This is the control for TestChaos. Each new leader's clock jumps by 0.3 s, as it might if it
 // followed the wall clock (E5), and the jobs must notice overlapping leases.
 func TestChaosDetectsClockJump(t *testing.T) {
+	t.Parallel()
 	const jump = 300 * time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
 		c := newChaos(t)

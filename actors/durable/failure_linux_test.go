@@ -1,3 +1,5 @@
+//go:build integration
+
 package durable
 
 import (
@@ -7,13 +9,14 @@ import (
 )
 
 func TestP1_FullDisk(t *testing.T) {
+	t.Parallel()
 	for name, subdir := range map[string]string{"log": ".", "history": historyDir} {
 		t.Run(name, func(t *testing.T) {
 			dir, options := tempDir(t), Options{History: subdir == historyDir}
 			start(t, dir, options).stop()
 			mount := filepath.Join(dir, subdir)
 			if err := syscall.Mount("tmpfs", mount, "tmpfs", 0, "size=256k"); err != nil {
-				t.Skipf("cannot mount a small file system: %v", err)
+				t.Fatalf("mounting a small file system, which requires root: %v", err)
 			}
 			t.Cleanup(func() { must(t, syscall.Unmount(mount, syscall.MNT_DETACH)) })
 

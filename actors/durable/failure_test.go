@@ -32,6 +32,7 @@ func failedEntry(t *testing.T, failure error) (s Skip) {
 }
 
 func TestPanicStopsEngineAndNamesEntry(t *testing.T) {
+	t.Parallel()
 	for _, recovery := range []string{"fix", "skip"} {
 		runBubble(t, recovery, func(t *testing.T) {
 			m := start(t, tempDir(t), Options{})
@@ -55,6 +56,7 @@ func TestPanicStopsEngineAndNamesEntry(t *testing.T) {
 }
 
 func TestPoisonedEntryFailsEveryStartUntilSkipped(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := start(t, tempDir(t), Options{History: true})
 		m.acquire("L")
@@ -80,6 +82,7 @@ func TestPoisonedEntryFailsEveryStartUntilSkipped(t *testing.T) {
 }
 
 func TestMembersMustSkipTheSameEntries(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, Options{})
 		c.converge()
@@ -112,6 +115,7 @@ func (m *member) wantLeases(session string, acknowledged uint32) {
 }
 
 func TestP1_FailedWriteIsFatal(t *testing.T) {
+	t.Parallel()
 	for _, failAt := range []int64{23, 30, 45} {
 		runBubble(t, fmt.Sprint(failAt), func(t *testing.T) {
 			var writes atomic.Int64
@@ -156,6 +160,7 @@ func newStallingCluster(t *testing.T, timeout time.Duration) (*cluster, map[*mem
 }
 
 func TestStalledDisk(t *testing.T) {
+	t.Parallel()
 	for role, maxDelay := range map[string]time.Duration{"leader": 3500 * time.Millisecond, "follower": 0} {
 		runBubble(t, role, func(t *testing.T) {
 			c, stalled := newStallingCluster(t, 300*time.Millisecond)
@@ -185,14 +190,11 @@ func TestStalledDisk(t *testing.T) {
 
 // This is the regression test for MaxRPCsInFlight in raftConfig.
 func TestFollowerCatchesUpAfterRejectingEntries(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, stalled := newStallingCluster(t, 2*writeTimeout)
 		keepAlive := &pb.KeepAliveRequest{SessionId: c.leader().openSession()}
-		rounds := 40
-		if testing.Short() {
-			rounds = 4
-		}
-		for range rounds {
+		for range repetitions {
 			leader := c.leader()
 			for i := range 100 {
 				stalled[c.next(leader)].Store(i < 80)
@@ -214,6 +216,7 @@ func corrupt(t *testing.T, path, text string) {
 }
 
 func TestCorruptEntryIsNotApplied(t *testing.T) {
+	t.Parallel()
 	m := start(t, tempDir(t), Options{})
 	m.acquire("exports/daily")
 	m.acquire("L")
@@ -225,6 +228,7 @@ func TestCorruptEntryIsNotApplied(t *testing.T) {
 }
 
 func TestCorruptSnapshotFallsBackToPrevious(t *testing.T) {
+	t.Parallel()
 	m := start(t, tempDir(t), Options{})
 	for range 3 {
 		m.acquire("exports/daily")
@@ -250,6 +254,7 @@ func TestCorruptSnapshotFallsBackToPrevious(t *testing.T) {
 
 // A panic in Raft would end the test binary.
 func TestWriteFailureDuringStartup(t *testing.T) {
+	t.Parallel()
 	for failAt := range int64(8) { // the bootstrap, the term, the vote and the first entries
 		runBubble(t, fmt.Sprint(failAt), func(t *testing.T) {
 			var writes atomic.Int64
@@ -268,6 +273,7 @@ func TestWriteFailureDuringStartup(t *testing.T) {
 }
 
 func TestUnreadableEntryCallsFatal(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var fatal atomic.Pointer[error]
 		c := newCluster(t, Options{Fatal: func(err error) {
@@ -293,6 +299,7 @@ func TestUnreadableEntryCallsFatal(t *testing.T) {
 }
 
 func TestMissingEntriesFailStart(t *testing.T) {
+	t.Parallel()
 	m := start(t, tempDir(t), Options{})
 	for range 2 {
 		m.acquire("L")

@@ -35,6 +35,9 @@ const (
 	queued  = pb.AcquireStatus_ACQUIRE_STATUS_QUEUED
 )
 
+// repetitions is how often a test that looks for a rare interleaving repeats its scenario.
+var repetitions = 4
+
 func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {

@@ -98,6 +98,7 @@ func (m *member) sendRandom(commands []*pb.Command, sessions map[string]string) 
 }
 
 func TestE3_ReplayReproducesResponsesAndEvents(t *testing.T) {
+	t.Parallel()
 	for seed, profile := range randomlog.LiveProfiles {
 		runBubble(t, profile.Name, func(t *testing.T) {
 			commands, sessions := randomlog.Commands(uint64(seed), profile), map[string]string{}
@@ -133,6 +134,7 @@ func TestE3_ReplayReproducesResponsesAndEvents(t *testing.T) {
 }
 
 func TestE3_NewFileOnlyAfterGap(t *testing.T) {
+	t.Parallel()
 	dir := tempDir(t)
 	for _, run := range []struct {
 		history, snapshot bool
@@ -155,6 +157,7 @@ func TestE3_NewFileOnlyAfterGap(t *testing.T) {
 }
 
 func TestE3_NewFileAfterInstalledSnapshot(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, Options{History: true})
 		leader := c.leader()

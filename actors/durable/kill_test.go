@@ -30,8 +30,10 @@ func TestKillUnderLoad(t *testing.T) {
 		runChild(t, config)
 		return
 	}
+	t.Parallel()
 	for _, names := range [][]string{{"a"}, {"a", "b", "c"}} {
 		t.Run(fmt.Sprint("members=", len(names)), func(t *testing.T) {
+			t.Parallel()
 			k := newKiller(t, *killSeed, names...)
 			for n := range *kills {
 				before := k.grantCount()
@@ -53,6 +55,7 @@ func TestKillUnderLoad(t *testing.T) {
 }
 
 func TestKillDuringBootstrap(t *testing.T) {
+	t.Parallel()
 	for n := range 1 + *kills/5 {
 		k := newKiller(t, *killSeed+uint64(n), "a", "b", "c")
 		k.round(1 + n%3)

@@ -19,6 +19,7 @@ import (
 )
 
 func TestE2_DeposedLeaderAnswersNoRead(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, Options{})
 		old := c.leader()
@@ -53,6 +54,7 @@ var leaderChanges = map[string]func(*cluster, *member){
 }
 
 func TestWaitersKeepPositionAcrossLeaderChange(t *testing.T) {
+	t.Parallel()
 	for name, depose := range leaderChanges {
 		runBubble(t, name, func(t *testing.T) {
 			c := newCluster(t, Options{})
@@ -79,6 +81,7 @@ func TestWaitersKeepPositionAcrossLeaderChange(t *testing.T) {
 }
 
 func TestE5_ClockContinuesOnNewLeader(t *testing.T) {
+	t.Parallel()
 	for name, depose := range leaderChanges {
 		runBubble(t, name, func(t *testing.T) {
 			c := newCluster(t, Options{})
@@ -100,6 +103,7 @@ func TestE5_ClockContinuesOnNewLeader(t *testing.T) {
 }
 
 func TestA4_EventsAreEqualOnAllMembers(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, Options{})
 		m := c.leader()
@@ -123,6 +127,7 @@ func (m *member) appendCommand(term uint64, cmd *pb.Command) error {
 }
 
 func TestProposalCountsOnlyInItsTerm(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, Options{})
 		m := c.leader()
@@ -138,6 +143,7 @@ func TestProposalCountsOnlyInItsTerm(t *testing.T) {
 }
 
 func TestPartitionMakesOutcomeUnknown(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, Options{})
 		old := c.leader()
@@ -159,6 +165,7 @@ func TestPartitionMakesOutcomeUnknown(t *testing.T) {
 }
 
 func TestTransferToUnreachableMember(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, Options{})
 		m := c.leader()
@@ -176,6 +183,7 @@ func TestTransferToUnreachableMember(t *testing.T) {
 }
 
 func TestBusyLeaderTransfersOnStop(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, slowDisk(time.Millisecond))
 		time.Sleep(5 * time.Second)

@@ -41,6 +41,7 @@ func (m *member) wantWaiting(reason string) {
 }
 
 func TestGrowFromSingleServer(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, c := t.Context(), newStoppedCluster(t, "a")
 		a := start(t, filepath.Join(c.dir, "a"), Options{})
@@ -78,6 +79,7 @@ func TestGrowFromSingleServer(t *testing.T) {
 
 // If it started, the single server and the cluster would grant the same locks.
 func TestSingleServerCannotPoseAsMember(t *testing.T) {
+	t.Parallel()
 	dir := tempDir(t)
 	start(t, dir, Options{}).stop()
 	_, err := tryStart(t, dir, Options{Cluster: &Cluster{Members: freeAddresses(t, "a", "b")}}, actors.Config{})
@@ -85,6 +87,7 @@ func TestSingleServerCannotPoseAsMember(t *testing.T) {
 }
 
 func TestMemberOfAnotherClusterIsRejected(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, Options{})
 		leader := c.leader()
@@ -97,6 +100,7 @@ func TestMemberOfAnotherClusterIsRejected(t *testing.T) {
 }
 
 func TestEmptyDiskDoesNotVote(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, Options{})
 		leader := c.leader()
@@ -136,6 +140,7 @@ func (c *cluster) impersonate(name, line string) {
 const format1Response = `{"lkactor_members":1,"member":{"lkactor_member":1,"name":"b","id":"b/01"},"rules":1}`
 
 func TestBootstrapExplainsMisconfiguration(t *testing.T) {
+	t.Parallel()
 	for name, test := range map[string]struct {
 		startPeer func(*cluster)
 		want      string
@@ -163,6 +168,7 @@ func TestBootstrapExplainsMisconfiguration(t *testing.T) {
 }
 
 func TestOldMemberCannotJoin(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newStoppedCluster(t, "a")
 		m := c.start("a")
@@ -181,6 +187,7 @@ func TestOldMemberCannotJoin(t *testing.T) {
 }
 
 func TestAddMemberAgainAfterDiskLoss(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, Options{})
 		leader := c.leader()
@@ -203,6 +210,7 @@ func TestAddMemberAgainAfterDiskLoss(t *testing.T) {
 }
 
 func TestRemoveMemberKeepsQuorum(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, Options{})
 		c.converge()
@@ -217,6 +225,7 @@ func TestRemoveMemberKeepsQuorum(t *testing.T) {
 }
 
 func TestLeaderChangeDuringMembershipChange(t *testing.T) {
+	t.Parallel()
 	for name, cutAfter := range map[string]time.Duration{"commit": 0, "catch-up": 100 * time.Millisecond} {
 		runBubble(t, name, func(t *testing.T) {
 			c := newCluster(t, Options{})
@@ -244,6 +253,7 @@ func TestLeaderChangeDuringMembershipChange(t *testing.T) {
 }
 
 func TestStatusAndTransferWithFrozenMembers(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newStoppedCluster(t, "a", "b", "c", "d", "e")
 		c.startAll()

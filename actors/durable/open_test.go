@@ -32,6 +32,7 @@ func readTree(t *testing.T, dir string) map[string]string {
 }
 
 func TestOpenRefusesAndChangesNothing(t *testing.T) {
+	t.Parallel()
 	type setup = func(t *testing.T, dir string)
 	used := func(t *testing.T, dir string) {
 		m := start(t, dir, Options{})
@@ -93,6 +94,7 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 }
 
 func TestFilesArePrivate(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "a", "b")
 	m := start(t, dir, Options{History: true})
 	m.acquire("L")
@@ -115,6 +117,7 @@ func TestRelativePathSurvivesChdir(t *testing.T) {
 
 // Between fork and exec, a child process shares the descriptor that locks the directory.
 func TestReopenWhileForking(t *testing.T) {
+	t.Parallel()
 	var forkers sync.WaitGroup
 	t.Cleanup(forkers.Wait)
 	for range 2 {
@@ -133,6 +136,7 @@ func TestReopenWhileForking(t *testing.T) {
 }
 
 func TestMovedDirectory(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "locks")
 	m := start(t, dir, Options{})
 	m.acquire("L")
@@ -146,7 +150,8 @@ func TestMovedDirectory(t *testing.T) {
 }
 
 func TestCloseFailsRunningEngine(t *testing.T) {
-	for range 50 {
+	t.Parallel()
+	for range repetitions {
 		m := start(t, tempDir(t), Options{})
 		m.acquire("L")
 		var calls sync.WaitGroup

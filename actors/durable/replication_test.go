@@ -20,6 +20,7 @@ import (
 func (m *member) isReady() bool { return m.Ready() == nil }
 
 func TestWatchLeaderAndReady(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newStoppedCluster(t, "a", "b", "c")
 		wantError(t, c.start("a").Ready(), "has not joined")
@@ -46,6 +47,7 @@ func TestWatchLeaderAndReady(t *testing.T) {
 
 // Raft's own backoff reaches 10 s after an outage of this length.
 func TestMemberCatchesUpPromptly(t *testing.T) {
+	t.Parallel()
 	for outage, timeout := range map[string]time.Duration{
 		"restart":                        DefaultTimeout,
 		"restart after compaction":       DefaultTimeout,
@@ -99,6 +101,7 @@ func (m *member) writeValues(size int) {
 }
 
 func TestLogSizeIsBounded(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := start(t, tempDir(t), Options{})
 		m.acquire("L")
@@ -112,6 +115,7 @@ func TestLogSizeIsBounded(t *testing.T) {
 }
 
 func TestLargeEntriesAreSentInParts(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, Options{})
 		leader := c.leader()
@@ -134,6 +138,7 @@ func TestLargeEntriesAreSentInParts(t *testing.T) {
 }
 
 func TestSlowFollowerDoesNotQueueLargeEntries(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, Options{})
 		leader := c.leader()
@@ -155,6 +160,7 @@ func TestSlowFollowerDoesNotQueueLargeEntries(t *testing.T) {
 }
 
 func TestLogIsThrottled(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		c := newStoppedCluster(t, "a", "b", "c")
@@ -183,6 +189,7 @@ func TestLogIsThrottled(t *testing.T) {
 }
 
 func TestIdleConnectionsOnMembersPort(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, Options{})
 		c.converge()

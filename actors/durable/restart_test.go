@@ -45,6 +45,7 @@ func populate(m *member) {
 }
 
 func TestP1_WholeStateSurvivesRestart(t *testing.T) {
+	t.Parallel()
 	for _, source := range []string{"log", "snapshot", "snapshot and log"} {
 		runBubble(t, source, func(t *testing.T) {
 			m, err := tryStart(t, tempDir(t), Options{}, actors.Config{TokenFloor: 500})
@@ -79,6 +80,7 @@ func TestP1_WholeStateSurvivesRestart(t *testing.T) {
 }
 
 func TestE4_TokenFloorNeverDecreases(t *testing.T) {
+	t.Parallel()
 	dir := tempDir(t)
 	for _, run := range []struct{ floor, want int64 }{{100, 101}, {100, 102}, {0, 103}, {50, 104}, {200, 201}} {
 		m, err := tryStart(t, dir, Options{}, actors.Config{TokenFloor: lease.Token(run.floor)})
@@ -90,6 +92,7 @@ func TestE4_TokenFloorNeverDecreases(t *testing.T) {
 }
 
 func TestLimitsDoNotAffectLoggedCommands(t *testing.T) {
+	t.Parallel()
 	m := start(t, tempDir(t), Options{})
 	for range 4 {
 		m.acquire("L")
@@ -105,6 +108,7 @@ func TestLimitsDoNotAffectLoggedCommands(t *testing.T) {
 }
 
 func TestAbandonedSessionsExpireTogetherAfterRestart(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := start(t, tempDir(t), Options{})
 		for range 6 {
@@ -121,6 +125,7 @@ func TestAbandonedSessionsExpireTogetherAfterRestart(t *testing.T) {
 }
 
 func TestLogIsCompacted(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := start(t, tempDir(t), Options{snapshotBytes: 10 * entryOverheadBytes})
 		for range 100 {
@@ -140,6 +145,7 @@ func slowDisk(delay time.Duration) Options {
 }
 
 func TestShortDurationsOnSlowDisk(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := start(t, tempDir(t), slowDisk(2*time.Millisecond))
 		req := acquireRequest(m.openSession(), 1, "free")
@@ -156,6 +162,7 @@ func TestShortDurationsOnSlowDisk(t *testing.T) {
 }
 
 func TestOutcomesDuringStopAreTruthful(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := start(t, tempDir(t), slowDisk(100*time.Millisecond))
 		reasons := make([]pb.Reason, 100)

@@ -61,6 +61,7 @@ func (a *authority) config() *tls.Config {
 }
 
 func TestMutualTLS(t *testing.T) {
+	t.Parallel()
 	ca := newAuthority(t)
 	c := newStoppedCluster(t)
 	addresses := freeAddresses(t, "a", "b", "c")
@@ -89,6 +90,7 @@ func TestMutualTLS(t *testing.T) {
 }
 
 func TestTLSNeverTrustsTheSystemRoots(t *testing.T) {
+	t.Parallel()
 	config := func() *tls.Config { return new(tls.Config) }
 	_, err := Open(t.TempDir(), Options{Cluster: &Cluster{Members: map[string]string{"a": "127.0.0.1:1"}, TLS: config}})
 	wantError(t, err, "RootCAs must be set")

@@ -61,6 +61,7 @@ func TestRemoteClients(t *testing.T) {
 
 // Cutting all connections causes no error, no overlap, and no lost or repeated grant.
 func TestCutConnections(t *testing.T) {
+	t.Parallel()
 	h := startOn(t, listenFixed(), Config{})
 	var last atomic.Int64
 	var stopping atomic.Bool

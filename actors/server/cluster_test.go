@@ -40,7 +40,8 @@ func startCluster(t *testing.T) (a, b, c *harness) {
 	}
 	for name, l := range reserved {
 		l.Close()
-		cluster := &durable.Cluster{Members: addresses, Timeout: 2 * time.Second, WriteTimeout: time.Minute} // the machine may be busy
+		// The timeouts allow for a busy machine.
+		cluster := &durable.Cluster{Members: addresses, Timeout: 1500 * time.Millisecond, WriteTimeout: time.Minute}
 		journal, err := durable.Open(t.TempDir(), durable.Options{Member: name, Cluster: cluster})
 		check(t, err)
 		t.Cleanup(func() { _ = journal.Close() })
@@ -174,8 +175,9 @@ func TestNoQuorum(t *testing.T) {
 	c.stop()
 	a.stop()
 	eventually(t, "loss of the leader", func() bool { return b.server.config.Journal.Leader() == "" })
-	b.call("OpenSession", `{"name": "job"}`).fails("unavailable", "NOT_LOGGED")
+	open := async(func() reply { return b.call("OpenSession", `{"name": "job"}`) }) // both wait for an election
 	b.call("AdminService/GetClusterStatus", `{}`).ok("cluster.leader=", "cluster.members.2.name=c")
+	(<-open).fails("unavailable", "NOT_LOGGED")
 	if got := b.getStatus("/readyz"); got != http.StatusServiceUnavailable {
 		t.Errorf("/readyz returned %d", got)
 	}
@@ -204,6 +206,7 @@ func TestForwardedCallEndsWhenLeaderChanges(t *testing.T) {
 
 // A client may retry a Write after NOT_LOGGED, so a follower must report it only if it is certain.
 func TestForwardingFailureReason(t *testing.T) {
+	t.Parallel()
 	leader := httptest.NewUnstartedServer(nil)
 	leader.Config = New(nil, Config{}).httpServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		leader.Config.Close() // crashes after receiving the request

@@ -59,7 +59,7 @@ func runBlocks(sh *shell, blocks []string) {
 	}
 }
 
-func TestServiceDocument(t *testing.T) {
+func TestJobsDocument(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
 	runBlocks(sh, shellBlocks(sh, "docs/JOBS.md", 3))
