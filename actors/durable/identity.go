@@ -43,7 +43,7 @@ type identity struct {
 	ID raft.ServerID `json:"id"`
 	// Cluster is uuid.Nil until the member has discovered its peers or has been added.
 	Cluster uuid.UUID `json:"cluster"`
-	// Initial lists the members that bootstrap the cluster. It is empty if this one was added later.
+	// Initial lists the members that bootstrap the cluster, unless this one was added later.
 	Initial []raft.Server `json:"initial,omitempty"`
 }
 

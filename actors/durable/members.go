@@ -108,8 +108,8 @@ func (j *Journal) addVoter(ctx context.Context, name, address string) error {
 	if err := j.changeMembers(ctx, func() raft.Future { return j.raft.AddVoter(id, to, 0, 0) }); err != nil {
 		return err
 	}
-	// Until a follower knows the new voter, it neither grants it a vote nor asks it for one. Stopping
-	// the leader at that point could leave the cluster unable to elect another.
+	// Until a follower knows the new voter, it neither grants it a vote nor asks it for one.
+	// Stopping the leader at that point could leave the cluster unable to elect another.
 	j.awaitFollowers(ctx, j.raft.CommitIndex())
 	return nil
 }

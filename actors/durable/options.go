@@ -24,8 +24,8 @@ const (
 	minTimeout = 20 * time.Millisecond
 	// minWriteTimeout is the lowest default for Cluster.WriteTimeout.
 	minWriteTimeout = time.Second
-	// minSnapshotBytes is how much the log grows between snapshots of a small state. The log holds two
-	// such intervals, and counts towards the resident memory because it is memory-mapped.
+	// minSnapshotBytes is how much the log grows between snapshots of a small state. The log holds
+	// two such intervals, and counts towards the resident memory because it is memory-mapped.
 	minSnapshotBytes = 8 << 20
 	// maxSnapshotBytes is how much it grows between snapshots of a large state.
 	maxSnapshotBytes = 64 << 20
@@ -48,9 +48,10 @@ type Options struct {
 	// Skip lists log entries that are not applied because they make the engine panic. It must be
 	// the same on all members.
 	Skip []Skip
-	// Fatal ends the process after a storage failure. Such a failure always stops the engine, but Raft
-	// cannot shut down cleanly if it is reading an entry or storing its term at that moment. Fatal may
-	// be called concurrently and must not return. The default prints the error and exits with status 1.
+	// Fatal ends the process after a storage failure. Such a failure always stops the engine, but
+	// Raft cannot shut down cleanly if it is reading an entry or storing its term at that moment.
+	// Fatal may be called concurrently and must not return. The default prints the error and exits
+	// with status 1.
 	Fatal func(error)
 
 	// Tests use these to control the disk.
@@ -72,13 +73,14 @@ type Cluster struct {
 	Join bool
 	// TLS enables mutual TLS between members, each of which needs a certificate for its address.
 	// RootCAs is required, and is the default for ClientCAs. Without TLS, only loopback addresses
-	// are allowed. It is called concurrently, for each new connection, so certificates can be rotated.
+	// are allowed. It is called concurrently, for each new connection, so certificates can be
+	// rotated.
 	TLS func() *tls.Config
 	// Timeout is how long followers wait for a silent leader before they start an election. It must
 	// be at least 20 ms.
 	Timeout time.Duration
-	// WriteTimeout is how long a disk write may take before a leader steps down. The default is twice
-	// Timeout, but at least one second.
+	// WriteTimeout is how long a disk write may take before a leader steps down. The default is
+	// twice Timeout, but at least one second.
 	WriteTimeout time.Duration
 
 	network network

@@ -13,8 +13,8 @@ const (
 	maxAppendEntries = 16
 	// maxAppendBytes limits the data in one message to a follower, unless it has a single entry.
 	maxAppendBytes = 1 << 20
-	// largeAppendBytes is the size from which a message waits for the follower's FSM. Raft queues up
-	// to 128 messages for the FSM, regardless of their size.
+	// largeAppendBytes is the size from which a message waits for the follower's FSM. Raft queues
+	// up to 128 messages for the FSM, regardless of their size.
 	largeAppendBytes = 64 << 10
 	// maxReadyLag is how many entries a follower may fall behind before it is no longer ready.
 	maxReadyLag = 1024
@@ -37,8 +37,8 @@ func (j *Journal) newRaftTransport(c *raft.Config) *raftTransport {
 		MaxPool: maxIdleConns,
 		Timeout: j.timeout(j.ctx),
 		Logger:  c.Logger,
-		// With pipelining, Raft v1.7.2 can stop replicating to a follower that has rejected an entry,
-		// for the rest of the term, and then hangs on shutdown.
+		// With pipelining, Raft v1.7.2 can stop replicating to a follower that has rejected an
+		// entry, for the rest of the term, and then hangs on shutdown.
 		MaxRPCsInFlight: 1,
 	})
 	j.workers.run(t.receive)
@@ -75,8 +75,8 @@ func (t *raftTransport) admit(rpc raft.RPC) {
 		if commit := req.LeaderCommitIndex; !j.readyIndex.CompareAndSwap(0, commit) && commit > maxReadyLag {
 			j.readyIndex.Store(max(j.readyIndex.Load(), commit-maxReadyLag))
 		}
-		// Raft commits up to the end of the follower's log, but only the entries up to the end of this
-		// message are known to match the leader's.
+		// Raft commits up to the end of the follower's log, but only the entries up to the end of
+		// this message are known to match the leader's.
 		req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
 		if countWithin(req.Entries, largeAppendBytes) < len(req.Entries) {
 			for j.hasJoined() && j.fsm.backlog() > maxAppendEntries && j.sleep(time.Millisecond) {

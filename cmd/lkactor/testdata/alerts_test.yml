@@ -1,4 +1,4 @@
-# Each alert of the example fires when it should, and not before. Run by promtool test rules.
+# Tests for docs/deploy/alerts.yml. TestAlertsFire runs them with promtool.
 rule_files: [../../../docs/deploy/alerts.yml]
 evaluation_interval: 1m
 tests:

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// maxCompactEntries limits the entries that compaction deletes in one transaction. Deleting 82,000
-	// at once blocks appends for 0.4 s.
+	// maxCompactEntries limits the entries that compaction deletes in one transaction. Deleting
+	// 82,000 at once blocks appends for 0.4 s.
 	maxCompactEntries = 1000
 	// sumBytes is the size of a checksum.
 	sumBytes = 4
@@ -19,8 +19,8 @@ const (
 // castagnoli returns the CRC-32C table, which package crc32 builds on first use.
 func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 
-// IsMonotonic implements raft.MonotonicLogStore. It makes Raft delete the whole log when it installs
-// a snapshot, so the log has no gaps and a missing entry means corruption.
+// IsMonotonic implements raft.MonotonicLogStore. It makes Raft delete the whole log when it
+// installs a snapshot, so the log has no gaps and a missing entry means corruption.
 func (s *Store) IsMonotonic() bool { return true }
 
 // FirstIndex returns the index of the first entry, or 0.

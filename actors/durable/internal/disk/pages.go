@@ -147,7 +147,7 @@ func validMeta(meta []byte) bool {
 // A visitor is called for each element of a leaf page.
 type visitor func(isBucket bool, key, value []byte) error
 
-// page checks the subtree rooted at id, whose keys must be in [low, high). A nil high means no limit.
+// page checks the subtree rooted at id. Its keys must be in [low, high), where nil is unbounded.
 func (r *pageReader) page(id uint64, low, high []byte, visit visitor) error {
 	page := slices.Grow(r.spare, r.pageSize)[:r.pageSize]
 	r.spare = nil

@@ -12,8 +12,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// closeTimeout is how long Close waits after a failure. A panic in bbolt can leave its mutexes locked,
-// and closing it would then block forever.
+// closeTimeout is how long Close waits after a failure. A panic in bbolt can leave its mutexes
+// locked, and closing it would then block forever.
 const closeTimeout = time.Second
 
 var (
@@ -28,11 +28,11 @@ var (
 
 // Options configures a [Store]. All fields are optional.
 type Options struct {
-	// WriteTimeout is how long StoreLogs waits for the disk before it returns an error. Zero means no
-	// limit. A timeout does not fail the store: the write is undone when it completes.
+	// WriteTimeout is how long StoreLogs waits for the disk before it returns an error. Zero means
+	// no limit. A timeout does not fail the store: the write is undone when it completes.
 	WriteTimeout time.Duration
-	// BeforeWrite is called before each write, and an error from it fails the write. Tests use it to
-	// simulate a slow or broken disk.
+	// BeforeWrite is called before each write, and an error from it fails the write. Tests use it
+	// to simulate a slow or broken disk.
 	BeforeWrite func() error
 	// Stored is called with the range of the new entries before StoreLogs returns successfully.
 	Stored func(first, last uint64)
@@ -189,7 +189,7 @@ func (s *Store) try(f func() error) error {
 
 // A change describes one write.
 type change struct {
-	timeout time.Duration // the timeout, or zero for none
+	timeout time.Duration // zero for none
 	do      func() error  // writes to the backend
 	done    func()        // optional; updates the Store's fields after do succeeds in time
 	undo    func() error  // optional; reverts do if it succeeds after the timeout

@@ -20,7 +20,7 @@ import (
 const (
 	// tmpFile is a new file whose snapshot is still being written.
 	tmpFile = "next.tmp"
-	// checkpointFile holds the last synced position. It only saves Open from reading the whole file.
+	// checkpointFile holds the last synced position, so that Open need not read the whole file.
 	checkpointFile = "synced.json"
 )
 

@@ -10,8 +10,8 @@ import (
 
 // Limits bounds the size of a history.
 type Limits struct {
-	// FileBytes is the size at which a new file begins. A file always grows to twice the size of its
-	// snapshot, so that a large state does not cause constant rotation.
+	// FileBytes is the size at which a new file begins. A file always grows to twice the size of
+	// its snapshot, so that a large state does not cause constant rotation.
 	FileBytes int64
 	// TotalBytes is the size of all files above which the oldest are deleted. The newest never is.
 	TotalBytes int64

@@ -16,7 +16,7 @@ import (
 
 const (
 	defaultConnectTimeout = 30 * time.Second
-	// connectNoticeDelay is how long a command tries to connect before it says so on a terminal.
+	// connectNoticeDelay is how long a command tries to connect before it prints a notice.
 	connectNoticeDelay = 2 * time.Second
 )
 

@@ -52,7 +52,7 @@ func runDemo(cmd *cobra.Command) error {
 
 	fmt.Fprintf(out, "The console is at http://%s\n", address)
 	fleet := demo.New(c, engine, out)
-	if err := fleet.Story(ctx); err != nil || !isTerminal(out) {
+	if err := fleet.Play(ctx); err != nil || !isTerminal(out) {
 		return serviceError(err)
 	}
 	fmt.Fprintf(out, "\nMore jobs keep running until Ctrl-C. Open http://%s, or try:\n"+

@@ -72,8 +72,8 @@ func (t table[T]) print(r *reporter, items []T) error {
 	return err
 }
 
-// align lays out rows in columns. Unlike text/tabwriter, it accounts for wide characters, and a cell
-// beyond maxColumnWidth shifts only its own row.
+// align lays out rows in columns. Unlike text/tabwriter, it accounts for wide characters, and a
+// cell beyond maxColumnWidth shifts only its own row.
 func align(rows [][]string) string {
 	widths := make([]int, len(rows[0]))
 	for _, row := range rows {

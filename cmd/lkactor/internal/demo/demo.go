@@ -38,8 +38,8 @@ func New(c *client.Client, direct client.Transport, out io.Writer) *Fleet {
 	return &Fleet{c, direct, log.New(out, "", 0)}
 }
 
-// Story plays four scenes, which take about 15 s.
-func (f *Fleet) Story(ctx context.Context) error {
+// Play plays four scenes, which take about 15 s.
+func (f *Fleet) Play(ctx context.Context) error {
 	for i, scene := range []struct {
 		title string
 		play  func(context.Context) error
@@ -158,8 +158,8 @@ func (f *Fleet) deadlock(ctx context.Context) error {
 	})
 }
 
-// job opens a session, acquires the locks in order, and holds them until its work is done or a lease
-// is lost.
+// job opens a session, acquires the locks in order, and holds them until its work is done or a
+// lease is lost.
 func (f *Fleet) job(ctx context.Context, name string, work time.Duration, locks []string, opts ...client.Option) error {
 	j, err := f.start(ctx, f.client, name)
 	if err != nil {

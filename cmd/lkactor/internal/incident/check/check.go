@@ -2,11 +2,11 @@
 //
 // A log of another program goes through five steps:
 //
-//	reader.go     lines become entries, with a time and fields
-//	parser.go     entries become events, by a known format, by their words or by a [Mapping]
-//	wording.go    every word of an event must be explained
-//	leases.go     events, sorted by time, become leases
-//	handover.go   consecutive leases of a lock are compared
+//	reader.go        lines become entries, with a time and fields
+//	parser.go        entries become events, by a known format, by their words or by a [Mapping]
+//	unexplained.go   every word of an event must be explained
+//	leases.go        events, sorted by time, become leases
+//	transition.go    consecutive leases of a lock are compared
 //
 // lkactor's own logs are run by the state machine instead (results.go).
 //

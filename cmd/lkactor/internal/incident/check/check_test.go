@@ -291,8 +291,8 @@ func TestRandomLogs(t *testing.T) {
 	}
 }
 
-// Losing or rewording lines must neither raise an alarm nor, if one line of the fault is reworded,
-// give an all-clear.
+// Dropping or rewording lines must not turn a clean log into a problem, and rewording one line of a
+// fault must not make the log pass.
 func TestMisreadLinesFailSafe(t *testing.T) {
 	reword := strings.NewReplacer("acquired", "nabbed", "released", "ceded")
 	for seed := range uint64(100) {

@@ -55,15 +55,15 @@ type lockState struct {
 // An analysis finds faults in a sequence of events.
 type analysis struct {
 	*parser
-	locks      map[string]*lockState
-	waiting    map[string]*event // by owner
-	lastLock   map[string]string // by owner: the lock that it was granted last
-	holds      []*hold
-	handovers  []handover
-	resolution time.Duration // of the timestamps, if it is as coarse as a second
-	unordered  bool          // the order of the events is a guess, so nothing is proven
-	deadlock   *Finding      // nil unless the log reports a deadlock
-	deadlockAt time.Time     // the time of the latest one
+	locks       map[string]*lockState
+	waiting     map[string]*event // by owner
+	lastLock    map[string]string // by owner: the lock that it was granted last
+	holds       []*hold
+	transitions []transition
+	resolution  time.Duration // of the timestamps, if it is as coarse as a second
+	unordered   bool          // the order of the events is a guess, so nothing is proven
+	deadlock    *Finding      // nil unless the log reports a deadlock
+	deadlockAt  time.Time     // the time of the latest one
 }
 
 // analyze completes the parser's report.
@@ -75,20 +75,20 @@ func (p *parser) analyze() *Report {
 		lastLock: make(map[string]string),
 	}
 	a.sortEvents()
-	a.checkWording()
+	a.checkUnexplainedWords()
 	a.checkNames()
 	for _, e := range p.events {
 		switch e.kind {
 		case deadlocked:
 			a.mentionDeadlock(e)
-		case sequel:
-			a.checkSequel(e)
+		case followUp:
+			a.checkFollowUp(e)
 		default:
 			a.apply(e)
 		}
 	}
 	a.checkEnd()
-	a.checkHandovers()
+	a.checkTransitions()
 	return p.report
 }
 
@@ -100,7 +100,7 @@ func (a *analysis) sortEvents() {
 	ordered := true
 	a.resolution = time.Second
 	for _, e := range a.events {
-		if e.kind == deadlocked || e.kind == queued || e.kind == refused || e.kind == sequel {
+		if e.kind == deadlocked || e.kind == queued || e.kind == refused || e.kind == followUp {
 			continue
 		}
 		if first = cmp.Or(first, e); e.form == noTimestamp || e.form != first.form {
@@ -210,7 +210,7 @@ func (a *analysis) try(l *lockState, e *event) {
 		a.report.doubt(MissingFact, "", "The result of an attempt cannot be inferred without its TTL. "+
 			"See --map ttl=SOURCE and --map granted=SOURCE.", e.Line)
 	case current == nil || current.end != nil || current.expiredAt(e.time),
-		current.start.owner == e.owner && current.start.conn != e.conn: // grant doubts the shared name
+		current.start.owner == e.owner && current.start.conn != e.conn: // grant reports the shared name
 		a.grant(l, e)
 	case current.start.owner == e.owner && current.last == current.start && len(l.leases) == 1:
 		// It is retrying, so the lock was already taken when the log began.
@@ -258,12 +258,12 @@ func (a *analysis) grant(l *lockState, e *event) {
 	}
 }
 
-// startLease starts a lease at e, and records a hand-over from the previous one.
+// startLease starts a lease at e, and records a transition from the previous one.
 func (a *analysis) startLease(l *lockState, e *event) *hold {
 	next := &hold{start: e, last: e, depth: 1}
 	next.extend(e)
 	if from := l.latest; from != nil && from.start.owner != e.owner {
-		a.handovers = append(a.handovers, handover{from, next, from.expires})
+		a.transitions = append(a.transitions, transition{from, next, from.expires})
 	}
 	l.leases[e.owner] = next
 	if next.hasGrant() || l.latest == nil || l.latest.end != nil { // only a grant displaces a holder

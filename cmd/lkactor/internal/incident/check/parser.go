@@ -17,8 +17,8 @@ var maxEvents = 1_000_000
 const (
 	// maxEvidenceBytes is how much of an event's line is kept.
 	maxEvidenceBytes = 500
-	// maxSequel is how long after a refusal the next line is taken to be its consequence.
-	maxSequel = 10 * time.Second
+	// maxFollowUpDelay is how long after a refusal the next line is taken to be its consequence.
+	maxFollowUpDelay = 10 * time.Second
 	// unnamed stands for the lock in a log that does not name it.
 	unnamed = "(unnamed)"
 )
@@ -39,7 +39,7 @@ const (
 	used       eventKind = "used"  // the owner acted as if it held the lock
 	held       eventKind = "held"  // the owner held the lock at this instant; no release will follow
 	deadlocked eventKind = "deadlock"
-	sequel     eventKind = "sequel" // any other line right after a refusal
+	followUp   eventKind = "follow_up" // any other line right after a refusal
 
 	// These kinds go straight into the report.
 	notOwned     eventKind = "not_owned" // a release or renewal found the lock gone
@@ -65,7 +65,7 @@ type event struct {
 	details     []field  // values without a known meaning; those in the message have no path
 	words       []string // unexplained words in the message
 	context     []string // unexplained words in the header and the fields
-	refusal     *event   // the event that a sequel follows
+	refusal     *event   // the event that this follow-up belongs to
 	token       int64
 	ttl         time.Duration
 	seq         int  // the position in time order
@@ -111,7 +111,7 @@ var (
 	// lockMention matches "lock" and "lease" anywhere, except as in "block", "clock" and "release".
 	lockMention = lazy(`(?i)(^|[^bc])lock|(^|[^ep])lease|mutex|semaphore`)
 
-	// deadlockPattern matches reports of a deadlock, as opposed to metrics, settings and class names.
+	// deadlockPattern matches reports of a deadlock, but not metrics, settings or class names.
 	deadlockPattern = lazy(`(?i)deadlock[ ._](detected|found)\b|(was|were|is|are) deadlocked|` +
 		`(detected|found|victim of|due to|aborted by) (a |one |\S+-level )?deadlock\b|` +
 		`deadlock\w*(error|exception|detected):|asleep - deadlock!`)
@@ -217,8 +217,8 @@ func (p *parser) recognize(e *entry) []event {
 func (p *parser) guess(e *entry, phrase string) event {
 	m := e.reader.rules.parseMessage(e.prose)
 	verb, _, _ := strings.Cut(phrase, " ")
-	if i := slices.IndexFunc(m.tokens[:m.start], func(t token) bool { return t.word == strings.ToLower(verb) }); i >= 0 {
-		m.start, m.tokens[i].word = i, "lock" // the verb names neither the owner nor the lock
+	if i := slices.IndexFunc(m.lexemes[:m.start], func(t lexeme) bool { return t.word == strings.ToLower(verb) }); i >= 0 {
+		m.start, m.lexemes[i].word = i, "lock" // the verb names neither the owner nor the lock
 	}
 	ev := event{kind: m.kind, lock: e.lookup(lockKeys), owner: e.lookup(ownerKeys), clock: e.lookup(hostKeys)}
 	if ev.kind == "" && e.lookup(resultKeys) == "" {
@@ -274,7 +274,7 @@ func (p *parser) guess(e *entry, phrase string) event {
 		ev.owner, ev.guessed = ev.writer, true
 	}
 	ev.words = m.extra
-	for _, t := range slices.Concat(m.tokens[:m.start], m.prefix) {
+	for _, t := range slices.Concat(m.lexemes[:m.start], m.prefix) {
 		if operationKind(t.word) == "" {
 			ev.context = append(ev.context, unknownWords(t.text)...)
 		}
@@ -292,7 +292,7 @@ func (p *parser) guess(e *entry, phrase string) event {
 			ev.context = append(ev.context, unknownWords(f.value)...)
 		}
 	}
-	for _, t := range m.tokens[m.start:] {
+	for _, t := range m.lexemes[m.start:] {
 		if t.isName() && !quantity.get().MatchString(t.text) && !strings.Contains(ev.lock+" "+ev.owner+" "+ev.writer, t.text) {
 			ev.details = append(ev.details, field{value: t.text})
 		}
@@ -356,8 +356,8 @@ func (p *parser) record(e *entry, ev event) {
 	}
 	switch ev.kind {
 	case "":
-		if r := p.refusal; r != nil && r.File == e.File && (e.form == noTimestamp || e.time.Sub(r.time).Abs() < maxSequel) {
-			ev.kind, ev.lock, ev.stamp, ev.refusal = sequel, r.lock, r.stamp, r
+		if r := p.refusal; r != nil && r.File == e.File && (e.form == noTimestamp || e.time.Sub(r.time).Abs() < maxFollowUpDelay) {
+			ev.kind, ev.lock, ev.stamp, ev.refusal = followUp, r.lock, r.stamp, r
 			p.events = append(p.events, &ev)
 		}
 	case notOwned:

@@ -105,72 +105,72 @@ var (
 	brackets     = strings.NewReplacer("[", ":", "]", "")
 )
 
-// A token is a run of non-space characters in a message.
-type token struct {
+// A lexeme is a run of non-space characters in a message.
+type lexeme struct {
 	raw  string
 	text string // without the surrounding punctuation
-	word string // text in lower case, or "_" if the token is a name and not a word
+	word string // text in lower case, or "_" if the lexeme is a name and not a word
 }
 
-func (t token) isName() bool { return t.word == "_" }
+func (t lexeme) isName() bool { return t.word == "_" }
 
-func (t token) isQuoted() bool {
+func (t lexeme) isQuoted() bool {
 	raw := strings.TrimRight(t.raw, ".,:;")
 	return len(raw) > 2 && strings.ContainsRune("'\"`", rune(raw[0])) && raw[len(raw)-1] == raw[0]
 }
 
-func tokenize(prose string) (tokens []token) {
+func lex(prose string) (lexemes []lexeme) {
 	for raw := range strings.FieldsSeq(prose) {
-		t := token{raw: raw, text: strings.Trim(raw, "'\"`.,:;!?()[]{}<>|*-=")}
+		t := lexeme{raw: raw, text: strings.Trim(raw, "'\"`.,:;!?()[]{}<>|*-=")}
 		t.word = cmp.Or(strings.ToLower(t.text), ";")
 		notLetter := func(r rune) bool { return !unicode.IsLetter(r) && r != '\'' }
 		if t.isQuoted() || strings.ContainsFunc(t.text, notLetter) {
 			t.word = "_"
 		}
-		tokens = append(tokens, t)
+		lexemes = append(lexemes, t)
 	}
-	return tokens
+	return lexemes
 }
 
 // A message is the analyzed prose of an entry.
 type message struct {
-	tokens     []token
-	words      string    // the words of the tokens, separated by spaces
+	lexemes    []lexeme
+	words      string    // the words of the lexemes, separated by spaces
 	kind       eventKind // empty if no rule matches
-	start      int       // the first token after the header
-	verb, rest int       // the tokens that the rule matched are tokens[verb:rest]
+	start      int       // the first lexeme after the header
+	verb, rest int       // the lexemes that the rule matched are lexemes[verb:rest]
 	hasNoun    bool
-	prefix     []token  // the parts of an identifier that precede the event in it
+	prefix     []lexeme // the parts of an identifier that precede the event in it
 	extra      []string // the words after the header that the rule does not explain
 }
 
 func (c ruleCache) parseMessage(prose string) message {
 	prose = pythonPrefix.get().ReplaceAllString(prose, " $1 $2 ")
-	m := c.classify(tokenize(strings.ReplaceAll(prose, "|", " | ")))
+	m := c.classify(lex(strings.ReplaceAll(prose, "|", " | ")))
 	if m.kind != "" {
 		return m
 	}
 	// Try the words inside identifiers such as lock.acquired and LockReleased.
-	for i, t := range m.tokens {
+	for i, t := range m.lexemes {
 		parts := camelCase.get().FindAllString(t.text, -1)
 		if len(parts) < 2 || strings.ContainsAny(t.text, "/0123456789") || t.isQuoted() {
 			continue
 		}
 		after := strings.Join(strings.Fields(m.words)[i+1:], " ")
-		if split := c.classify(tokenize(strings.Join(parts, " ") + " " + after)); split.kind != "" {
+		if split := c.classify(lex(strings.Join(parts, " ") + " " + after)); split.kind != "" {
 			m.kind, m.hasNoun, m.words = split.kind, m.hasNoun || split.hasNoun, split.words
-			m.extra, m.prefix = split.extra, split.tokens[:split.start]
-			m.start, m.verb, m.rest, m.tokens[i].word = min(m.start, i), i, i+1, "lock"
+			m.extra, m.prefix = split.extra, split.lexemes[:split.start]
+			m.start, m.verb, m.rest, m.lexemes[i].word = min(m.start, i), i, i+1, "lock"
 			break
 		}
 	}
 	return m
 }
 
-func (c ruleCache) classify(tokens []token) message {
-	m := message{tokens: tokens, start: len(tokens)}
+func (c ruleCache) classify(lexemes []lexeme) message {
+	m := message{lexemes: lexemes, start: len(lexemes)}
 	var words []string
-	for i, t := range tokens {
+	for i, t := range lexemes {
 		words = append(words, t.word)
 		isLogger := strings.HasSuffix(t.raw, ":") || strings.HasSuffix(t.raw, "]")
 		if m.hasNoun = m.hasNoun || nouns.has(t.word); nouns.has(t.word) && !isLogger {
@@ -194,9 +194,9 @@ func (c ruleCache) classify(tokens []token) message {
 		}
 		clear(words[from:to])
 	}
-	for i := m.start; i < len(tokens); i++ {
+	for i := m.start; i < len(lexemes); i++ {
 		if words[i] != "" {
-			m.extra = append(m.extra, unknownWords(tokens[i].text)...)
+			m.extra = append(m.extra, unknownWords(lexemes[i].text)...)
 		}
 	}
 	return m
@@ -205,14 +205,14 @@ func (c ruleCache) classify(tokens []token) message {
 // lock returns the name of the lock, or "". If in doubt it includes too many words: two names for
 // one lock cause doubts, but one name for two locks causes false alarms.
 func (m message) lock() string {
-	tokens := m.tokens[m.start:]
-	for i, t := range tokens {
-		if t.isQuoted() && (i == 0 || !terminators.has(tokens[i-1].word)) {
+	lexemes := m.lexemes[m.start:]
+	for i, t := range lexemes {
+		if t.isQuoted() && (i == 0 || !terminators.has(lexemes[i-1].word)) {
 			return t.text
 		}
 	}
 	var name []string
-	for i, t := range tokens {
+	for i, t := range lexemes {
 		inRule := m.start+i >= m.verb && m.start+i < m.rest && !t.isName()
 		switch {
 		case nouns.has(t.word):
@@ -235,22 +235,22 @@ func (m message) lock() string {
 
 // agent returns the X of "acquired by X" or "granted to X", or "".
 func (m message) agent() string {
-	for i := max(m.rest, 1); i+1 < len(m.tokens); i++ {
-		if word := m.tokens[i].word; word == "by" || word == "to" && m.tokens[m.verb].word == "granted" {
-			if ownerLabels.has(m.tokens[i+1].word) && i+2 < len(m.tokens) {
-				return m.tokens[i+1].text + " " + m.tokens[i+2].text
+	for i := max(m.rest, 1); i+1 < len(m.lexemes); i++ {
+		if word := m.lexemes[i].word; word == "by" || word == "to" && m.lexemes[m.verb].word == "granted" {
+			if ownerLabels.has(m.lexemes[i+1].word) && i+2 < len(m.lexemes) {
+				return m.lexemes[i+1].text + " " + m.lexemes[i+2].text
 			}
-			return m.tokens[i+1].text
+			return m.lexemes[i+1].text
 		}
 	}
 	return ""
 }
 
-// identity returns the tokens that may identify the writer of the message: those of the header,
+// identity returns the lexemes that may identify the writer of the message: those of the header,
 // labeled values such as "pid 17", and object IDs such as those of Python's filelock.
 func (m message) identity() (parts []string) {
 	var trailing []string // words at the end of the header, which may start the sentence
-	for _, t := range m.tokens[:m.start] {
+	for _, t := range m.lexemes[:m.start] {
 		text := strings.Trim(brackets.Replace(levelPrefix.get().ReplaceAllString(t.text, "")), ":/")
 		isWord := !t.isName() && t.word != ";" && !strings.ContainsAny(t.raw, "[]:")
 		isProcess := strings.HasSuffix(t.raw, "]:") && t.raw[0] != '[' // as in syslog's backup.sh[17]:
@@ -268,11 +268,11 @@ func (m message) identity() (parts []string) {
 	}
 	// A single word before the verb is its subject, as in "alice acquired the lock".
 	trailing = slices.DeleteFunc(trailing, func(word string) bool { return fillers.has(strings.ToLower(word)) })
-	if len(trailing) == 1 && !strings.HasSuffix(m.tokens[m.start-1].raw, ",") {
+	if len(trailing) == 1 && !strings.HasSuffix(m.lexemes[m.start-1].raw, ",") {
 		parts = append(parts, trailing...)
 	}
-	for i := m.start + 1; i < len(m.tokens); i++ {
-		t, label := m.tokens[i], m.tokens[i-1].word
+	for i := m.start + 1; i < len(m.lexemes); i++ {
+		t, label := m.lexemes[i], m.lexemes[i-1].word
 		if t.isName() && ownerLabels.has(label) || label == "lock" && objectID.get().MatchString(t.text) {
 			parts = append(parts, t.text)
 		}

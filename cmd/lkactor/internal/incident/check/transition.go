@@ -17,20 +17,20 @@ const logDelay = 100 * time.Millisecond
 // maxSuspects is the number of clocks that are tested for an offset.
 const maxSuspects = 10
 
-// A handover is a pair of leases of different owners that must not overlap.
-type handover struct {
+// A transition is a pair of consecutive leases with different owners. They must not overlap.
+type transition struct {
 	from, to *hold
 	expires  time.Time // the expiry of from when to started
 }
 
 // overlaps reports whether the first owner still acted as the holder after the second started.
 // Between files, equal times say nothing about the order.
-func (h handover) overlaps() bool {
+func (h transition) overlaps() bool {
 	return h.from.last.seq > h.to.start.seq || h.gap() == 0 && h.from.last.File != h.to.start.File
 }
 
 // overlap returns how long both leases lasted at once.
-func (h handover) overlap() time.Duration {
+func (h transition) overlap() time.Duration {
 	if h.to.end != nil || !h.to.hasGrant() {
 		// The leases may also have happened in the opposite order.
 		return min(-h.gap(), h.to.last.time.Sub(h.from.start.time))
@@ -39,22 +39,23 @@ func (h handover) overlap() time.Duration {
 }
 
 // gap returns the time from the end of the first lease to the start of the second.
-func (h handover) gap() time.Duration { return h.to.start.time.Sub(h.from.last.time) }
+func (h transition) gap() time.Duration { return h.to.start.time.Sub(h.from.last.time) }
 
-func (h handover) expired() bool { return !h.expires.IsZero() && !h.to.start.time.Before(h.expires) }
+func (h transition) expired() bool { return !h.expires.IsZero() && !h.to.start.time.Before(h.expires) }
 
-func (h handover) crossesClocks() bool { return h.from.start.clock != h.to.start.clock }
+func (h transition) crossesClocks() bool { return h.from.start.clock != h.to.start.clock }
 
 func (l *hold) length() time.Duration { return l.last.time.Sub(l.start.time) }
 
-// checkHandovers judges each hand-over, and whether there were any to judge.
-func (a *analysis) checkHandovers() {
-	// A finding shows its first occurrence, which should be the one that timing explains least.
-	slices.SortStableFunc(a.handovers, func(x, y handover) int {
+// checkTransitions checks each transition, and records whether any lock was contended.
+func (a *analysis) checkTransitions() {
+	// A finding shows only its first occurrence, so start with those that timing is least likely
+	// to explain.
+	slices.SortStableFunc(a.transitions, func(x, y transition) int {
 		return cmp.Compare(max(y.overlap(), 0), max(x.overlap(), 0))
 	})
 	skewed := a.findSkew()
-	for _, h := range a.handovers {
+	for _, h := range a.transitions {
 		switch {
 		case h.overlaps() && skewed(h):
 		case h.overlaps():
@@ -63,11 +64,11 @@ func (a *analysis) checkHandovers() {
 			a.checkEnding(h)
 		}
 	}
-	a.report.contended = slices.ContainsFunc(a.handovers, func(h handover) bool { return h.to.hasGrant() })
+	a.report.contended = slices.ContainsFunc(a.transitions, func(h transition) bool { return h.to.hasGrant() })
 }
 
-// uncertainty returns how far the timestamps of two leases may be off against each other.
-func (a *analysis) uncertainty(h handover) time.Duration {
+// uncertainty returns the possible error between the timestamps of two leases.
+func (a *analysis) uncertainty(h transition) time.Duration {
 	d := a.resolution
 	if last := h.from.last; last.conn == "" && last.kind != releasing { // those are never logged late
 		d += logDelay
@@ -78,7 +79,7 @@ func (a *analysis) uncertainty(h handover) time.Duration {
 	return d
 }
 
-// checkOverlap judges two leases that overlap in the log:
+// checkOverlap classifies two leases that overlap in the log:
 //
 //	from  |-------------|
 //	to              |----------|
@@ -86,7 +87,7 @@ func (a *analysis) uncertainty(h handover) time.Duration {
 //
 // It is a problem if timing errors cannot explain it. It is accepted if the timestamps are equal or
 // --skew covers it, provided that it is small compared with both leases. Anything else is a doubt.
-func (a *analysis) checkOverlap(h handover) {
+func (a *analysis) checkOverlap(h transition) {
 	from, to, lock := h.from, h.to, h.to.start.lock
 	overlap, shorter := h.overlap(), from.length()
 	if to.end != nil || !to.hasGrant() {
@@ -126,8 +127,8 @@ func (a *analysis) checkOverlap(h handover) {
 	a.addConflict(certain, h, f)
 }
 
-// checkEnding judges a hand-over without an overlap by how the first lease ended.
-func (a *analysis) checkEnding(h handover) {
+// checkEnding checks how the first lease of a transition ended, if there is no overlap.
+func (a *analysis) checkEnding(h transition) {
 	from, grant := h.from, h.to.start
 	l, first, second := a.locks[grant.lock], escape.Quoted(from.start.owner), escape.Quoted(grant.owner)
 	f := Finding{Kind: NoRelease, Lock: grant.lock, Lines: []Line{from.last.Line, grant.Line}}
@@ -153,10 +154,11 @@ func (a *analysis) checkEnding(h handover) {
 // sharedPattern matches hints that a lock allows several holders, but not /mnt/shared or "ready".
 var sharedPattern = lazy(`(?i)(^|[^/a-z])share|(\b|_)(read($|[^y])|rlock|semaphore|permit|slot)`)
 
-// addConflict adds a finding about a hand-over. It is not certain if the lines have another reading.
-func (a *analysis) addConflict(certain bool, h handover, f Finding) {
+// addConflict adds a finding about a transition. If the lines are ambiguous, it is only a doubt.
+func (a *analysis) addConflict(certain bool, h transition, f Finding) {
 	first, last, second := h.from.start, h.from.last, h.to.start
-	// A value that stays the same during one lease and differs in the other may be part of the name.
+	// A value that stays the same during one lease and differs in the other may be part of the
+	// name.
 	splitsLock := func(d field) bool {
 		return slices.Contains(last.details, d) && second.detail(d.path) != "" && !slices.Contains(second.details, d)
 	}
@@ -172,7 +174,7 @@ func (a *analysis) addConflict(certain bool, h handover, f Finding) {
 	a.addFault(certain, f)
 }
 
-// addFault adds a finding, which is never certain if the lock has no name.
+// addFault adds a finding. If the lock has no name, it is only a doubt.
 func (a *analysis) addFault(certain bool, f Finding) {
 	if f.Lock == unnamed && f.Kind != NoRelease {
 		certain = false
@@ -184,9 +186,9 @@ func (a *analysis) addFault(certain bool, f Finding) {
 
 // findSkew reports the hosts whose clocks have a constant offset, and returns a function that
 // reports whether an offset explains an overlap.
-func (a *analysis) findSkew() func(handover) bool {
-	byClock := make(map[string][]handover) // the overlaps that involve each clock
-	for _, h := range a.handovers {
+func (a *analysis) findSkew() func(transition) bool {
+	byClock := make(map[string][]transition) // the overlaps that involve each clock
+	for _, h := range a.transitions {
 		if h.crossesClocks() && h.from.end != nil && h.to.hasGrant() && -h.gap() > logDelay && !h.expired() {
 			from, to := h.from.start.clock, h.to.start.clock
 			byClock[from], byClock[to] = append(byClock[from], h), append(byClock[to], h)
@@ -194,11 +196,11 @@ func (a *analysis) findSkew() func(handover) bool {
 	}
 	clocks := slices.Sorted(maps.Keys(byClock))
 	slices.SortStableFunc(clocks, func(x, y string) int { return len(byClock[y]) - len(byClock[x]) })
-	explained := make(map[handover]bool)
+	explained := make(map[transition]bool)
 	for _, clock := range clocks[:min(len(clocks), maxSuspects)] {
 		overlaps := byClock[clock]
 		// Leases that start together look like a real fault.
-		isOpen := func(h handover) bool {
+		isOpen := func(h transition) bool {
 			return !explained[h] && h.to.start.time.Sub(h.from.start.time) > h.from.length()/10
 		}
 		if len(overlaps) < 2 || !slices.ContainsFunc(overlaps, isOpen) {
@@ -228,8 +230,9 @@ func (a *analysis) findSkew() func(handover) bool {
 			explained[h] = true
 		}
 	}
-	// One wrong clock makes others likely, so overlaps that recur on both hosts are no proof either.
-	return func(h handover) bool {
+	// One wrong clock makes others likely, so overlaps that recur on both hosts are no proof
+	// either.
+	return func(h transition) bool {
 		return explained[h] || len(explained) > 0 && h.crossesClocks() &&
 			min(len(byClock[h.from.start.clock]), len(byClock[h.to.start.clock])) > 1
 	}

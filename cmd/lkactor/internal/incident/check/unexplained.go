@@ -23,7 +23,7 @@ var (
 		renewed:  wordSet(durationWords + "by to until expires ttl token"),
 		released: wordSet(durationWords + "by token task job finished done completed closed open"),
 		wrote:    wordSet("by to with token"),
-		refused:  waitingWords, queued: waitingWords, sequel: waitingWords,
+		refused:  waitingWords, queued: waitingWords, followUp: waitingWords,
 	}
 	waitingWords = wordSet(durationWords + "it s by another other already still again later will retry " +
 		"retrying attempt attempts sleeping exiting aborting failed timeout conflict collision")
@@ -45,12 +45,13 @@ func unknownWords(text string) (words []string) {
 	return words
 }
 
-// checkWording doubts each event that has an unexplained word. A word is explained if
+// checkUnexplainedWords reports a doubt for each event that has an unexplained word. A word is
+// explained if
 //
 //   - it is part of the mapping, or of the name of a lock or an owner;
 //   - a grant has it outside its message, as with the name of a program; or
 //   - two owners use it in a grant, in a mapped event, or in the header of a release or renewal.
-func (a *analysis) checkWording() {
+func (a *analysis) checkUnexplainedWords() {
 	known := make(map[string]bool)
 	learn := func(words []string) {
 		for _, word := range words {
@@ -82,18 +83,20 @@ func (a *analysis) checkWording() {
 			return harmlessWords[e.kind].has(word) || known[word] || known[string(e.kind)+" "+word]
 		})
 		e.uncertain = e.kind == granted && (len(e.words) > 0 || e.reason != "")
-		if len(e.words) > 0 && e.reason == "" && e.kind != sequel && e.kind != deadlocked {
+		if len(e.words) > 0 && e.reason == "" && e.kind != followUp && e.kind != deadlocked {
 			a.report.doubt(Suspicious, "", fmt.Sprintf("This line was read as %q, but that does not explain %q. If "+
 				"it is right, include those words in --map EVENT=~REGEXP.", e.kind, strings.Join(e.words, " ")), e.Line)
 		}
 	}
 }
 
-// checkSequel doubts an unexplained line right after a refusal, unless it is the holder's.
-func (a *analysis) checkSequel(e *event) {
+// checkFollowUp reports a doubt for an unexplained line right after a refusal, unless the holder
+// wrote it.
+func (a *analysis) checkFollowUp(e *event) {
 	if l := a.locks[e.lock]; l != nil && l.latest != nil {
 		for _, name := range strings.Fields(l.latest.start.owner + " " + l.latest.start.writer) {
-			// The holder's name must be where it is in the grant, give or take the width of a level.
+			// The holder's name must be where it is in the grant, give or take the width of a
+			// level.
 			i := strings.Index(e.Text, name)
 			if shift := i - strings.Index(l.latest.start.Text, name); i >= 0 && max(shift, -shift) <= 3 &&
 				!strings.Contains(e.refusal.Text[:min(len(e.refusal.Text), i+len(name)+3)], name) {
@@ -107,7 +110,8 @@ func (a *analysis) checkSequel(e *event) {
 	}
 }
 
-// checkNames doubts two names that may be one lock, because their leases were not compared.
+// checkNames reports a doubt if two names may refer to one lock, because their leases were not
+// compared with each other.
 func (a *analysis) checkNames() {
 	names := slices.Sorted(maps.Keys(a.granted))
 	byLower := make(map[string]string)
