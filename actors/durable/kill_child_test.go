@@ -41,8 +41,8 @@ type report struct {
 	Granted, Released string // a lock name
 	Token             int64
 
-	// Tokens has the counter of each contended lock and the holder's token of each other lock. It is
-	// nil unless the member is the leader.
+	// Tokens has the counter of each contended lock and the holder's token of each other lock. It
+	// is nil unless the member is the leader.
 	Tokens map[string]int64
 	State  string // a hash
 }

@@ -23,6 +23,9 @@ var (
 	killSeed = flag.Uint64("killseed", 1, "seed for choosing which processes to kill, and when")
 )
 
+// Tests that fork must not run in parallel with those on a fake clock. A child briefly inherits the
+// file locks of all directories, and a fake clock would not wait for it to release them.
+
 // One, two and all members are killed under load. Nothing acknowledged is lost, no token repeats,
 // and all members end with the same state and a history that leads to it.
 func TestKillUnderLoad(t *testing.T) {
@@ -30,7 +33,6 @@ func TestKillUnderLoad(t *testing.T) {
 		runChild(t, config)
 		return
 	}
-	t.Parallel()
 	for _, names := range [][]string{{"a"}, {"a", "b", "c"}} {
 		t.Run(fmt.Sprint("members=", len(names)), func(t *testing.T) {
 			t.Parallel()
@@ -55,7 +57,6 @@ func TestKillUnderLoad(t *testing.T) {
 }
 
 func TestKillDuringBootstrap(t *testing.T) {
-	t.Parallel()
 	for n := range 1 + *kills/5 {
 		k := newKiller(t, *killSeed+uint64(n), "a", "b", "c")
 		k.round(1 + n%3)

@@ -117,7 +117,6 @@ func TestRelativePathSurvivesChdir(t *testing.T) {
 
 // Between fork and exec, a child process shares the descriptor that locks the directory.
 func TestReopenWhileForking(t *testing.T) {
-	t.Parallel()
 	var forkers sync.WaitGroup
 	t.Cleanup(forkers.Wait)
 	for range 2 {

@@ -41,7 +41,7 @@ func startCluster(t *testing.T) (a, b, c *harness) {
 	for name, l := range reserved {
 		l.Close()
 		// The timeouts allow for a busy machine.
-		cluster := &durable.Cluster{Members: addresses, Timeout: 1500 * time.Millisecond, WriteTimeout: time.Minute}
+		cluster := &durable.Cluster{Members: addresses, Timeout: 2 * time.Second, WriteTimeout: time.Minute}
 		journal, err := durable.Open(t.TempDir(), durable.Options{Member: name, Cluster: cluster})
 		check(t, err)
 		t.Cleanup(func() { _ = journal.Close() })

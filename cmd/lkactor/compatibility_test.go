@@ -11,8 +11,8 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 )
 
-// These tests read files that version 0.1 wrote. If one fails, fix the code: the files must never be
-// regenerated. testdata/v0.1/README.md describes them.
+// These tests read files that version 0.1 wrote. If one fails, fix the code: the files must never
+// be regenerated. testdata/v0.1/README.md describes them.
 
 // etlSession is the ID of the session that holds "exports" in those files.
 const etlSession = "24bae09c-fcc7-4a94-8ac2-a7c7a3aaff88"

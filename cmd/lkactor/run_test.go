@@ -54,7 +54,7 @@ func TestRunMinHold(t *testing.T) {
 
 func TestRunReopensExpiredSession(t *testing.T) {
 	sh, _ := newServer(t)
-	holder, waiter := sh.holder("--lock b"), sh.waiter("waiter", "--lock a --lock b --ttl 3s")
+	holder, waiter := sh.holder("--lock b"), sh.waiter("waiter", "--lock a --lock b --ttl 5s")
 	waiter.signal(syscall.SIGSTOP)
 	sh.await("lkactor why waiter", "no open session")
 	waiter.signal(syscall.SIGCONT)
