@@ -193,7 +193,7 @@ func scan(dec *jsontext.Decoder, visit func(span)) error {
 	if _, err := dec.ReadToken(); err != nil {
 		return err
 	}
-	for dec.PeekKind() != end {
+	for atComma(dec) || dec.PeekKind() != end {
 		value, err := dec.ReadValue()
 		if err != nil {
 			return err
@@ -202,6 +202,12 @@ func scan(dec *jsontext.Decoder, visit func(span)) error {
 	}
 	_, err := dec.ReadToken()
 	return err
+}
+
+// atComma reports whether the next buffered byte is a comma. It is much faster than PeekKind.
+func atComma(dec *jsontext.Decoder) bool {
+	unread := dec.UnreadBuffer()
+	return len(unread) > 0 && unread[0] == ','
 }
 
 // split is like scan for text that is known to be valid JSON. It passes each element to visit.

@@ -92,7 +92,7 @@ func AppendResult(buf []byte, r *lease.Result) []byte {
 
 // appendDecision appends the result of an acquire (D7) or a renew.
 func appendDecision(buf []byte, r *lease.Result) []byte {
-	buf = appendString(append(buf, '['), r.Label())
+	buf = append(append(append(buf, `["`...), r.Label()...), '"')
 	switch r.Outcome {
 	case lease.Granted, lease.Renewed:
 		buf = appendInt(append(buf, ','), r.Token)
@@ -141,7 +141,11 @@ func appendLeases(buf []byte, leases []lease.Lease, name func(*lease.Lease) stri
 	for i := range leases {
 		l := &leases[i]
 		buf = appendString(append(appendComma(buf, i), '['), name(l))
-		buf = appendString(append(buf, ','), l.Mode.String())
+		if l.Mode == lease.Shared {
+			buf = append(buf, `,"shared"`...)
+		} else {
+			buf = append(buf, `,"exclusive"`...)
+		}
 		if l.Granted() {
 			buf = appendInt(append(buf, ','), l.Token)
 			buf = appendInt(append(buf, ','), l.Deadline)

@@ -151,7 +151,11 @@ func setMode(dst *lease.Mode, text string) (problem string) {
 // setInteger decodes an integer in the range [lo, hi]. Integers of any size are allowed (O9), and
 // are clamped to int64 before the range is checked.
 func setInteger[T ~int64](dst *T, text string, lo, hi int64) (problem string) {
-	n, err := strconv.ParseInt(text, 10, 64)
+	small, err := strconv.Atoi(text) // faster than ParseInt
+	n := int64(small)
+	if err != nil {
+		n, err = strconv.ParseInt(text, 10, 64)
+	}
 	switch {
 	case err != nil && jsontext.Value(text[:1]).Kind() != jsontext.KindNumber:
 		return "is not an integer"
@@ -209,12 +213,19 @@ func unquote(text string) (s, problem string) {
 // and handling them directly is much faster than calling jsontext.
 func isVerbatim(s string) bool {
 	for i := range len(s) {
-		if c := s[i]; c < ' ' || c > '~' || c == '"' || c == '\\' {
+		if !verbatimBytes[s[i]] {
 			return false
 		}
 	}
 	return true
 }
+
+var verbatimBytes = func() (table [256]bool) {
+	for c := ' '; c <= '~'; c++ {
+		table[c] = c != '"' && c != '\\'
+	}
+	return table
+}()
 
 // reject turns op into an invalid operation that fails with code.
 func reject(op *lease.Operation, code lease.Code, rule, reason string) {
