@@ -137,6 +137,7 @@ func checkJobOutput(k *kubelet, job string, token int) {
 // own network and mount namespaces.
 func startControlPlane(t *testing.T) *kubelet {
 	k := &kubelet{shell: newShell(t), pods: map[string]*pod{}}
+	k.program = "bash"
 	docs, err := filepath.Abs("../../docs")
 	check(t, err)
 	k.env = append(k.env, "HOME="+k.dir, "KUBECONFIG="+k.dir+"/kubeconfig", "DOCS="+docs)

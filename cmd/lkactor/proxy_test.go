@@ -21,6 +21,7 @@ http {
 
 // TestBehindProxy runs the example configurations in front of a cluster.
 func TestBehindProxy(t *testing.T) {
+	t.Parallel()
 	const nginx = `nginx -e stderr -p "$PWD" -c "$PWD/main"`
 	for _, proxy := range []struct{ name, example, omit, command string }{
 		{"nginx", "nginx.conf", "", nginx},
@@ -95,17 +96,22 @@ func testKeepAlivesAvoidFrozenMember(sh *shell) {
 		`-d '{"requests": [{"keepAlive": {}}]}' -H 'Lkactor-Immediate: 1'` + serviceURL + "Batch",
 	}
 	giveUp := time.After(testTimeout / 2) // before proxy_read_timeout marks the member as failed
-	for answered := 0; answered < inARow; {
-		p := sh.start(curlJSON + calls[answered%len(calls)])
+	for sent := []*process{}; ; {
+		p := sh.start(curlJSON + calls[len(sent)%len(calls)])
+		sent = append(sent, p)
 		select {
 		case <-p.done:
-			if answered++; !strings.Contains(p.out.String(), "REASON_INVALID_ARGUMENT") { // no session ID
-				answered = 0
-			}
 		case <-time.After(retryAfter):
-			answered = 0
 		case <-giveUp:
 			sh.t.Fatal("the proxy keeps sending keepalives to the frozen member")
+		}
+		answered := 0 // a late answer counts too, because the frozen member never sends one
+		for _, p := range sent {
+			if !strings.Contains(p.out.String(), "REASON_INVALID_ARGUMENT") { // no session ID
+				answered = 0
+			} else if answered++; answered == inARow {
+				return
+			}
 		}
 	}
 }

@@ -13,9 +13,10 @@ import (
 
 // The members and all commands run under the race detector, while a cluster under load is
 // inspected, reloaded and restarted. The shell fails the test if any process reports a race.
+//
+// The test is not parallel, because instrumented members are too slow to share the CPU.
 func TestClusterUnderRaceDetector(t *testing.T) {
 	program := build(t, "-race")
-	t.Parallel()
 	c := newCluster(t, onLoopback)
 	c.env = append(c.env, "PATH="+filepath.Dir(program)+":"+os.Getenv("PATH"), "GORACE=atexit_sleep_ms=0",
 		"LKACTOR_HISTORY=true", "LKACTOR_HISTORY_FILE_SIZE=64KiB", "LKACTOR_LOG_LEVEL=debug",
