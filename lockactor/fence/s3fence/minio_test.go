@@ -168,6 +168,7 @@ func testRejectionWritesNothing(h harness) {
 	reader.publish("other", 3, "foreign", fence.ErrWrongScope)
 	h.want(reader.Prune(h.Context(), "other", 3, fence.Retention{}), fence.ErrWrongScope)
 	reader.wantCurrent("new")
+	h.nested("other").publish("s", 1, "accepted", nil) // each destination has its own token
 }
 
 func testOvertakenAtCommit(h harness) {
