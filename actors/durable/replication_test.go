@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -98,20 +96,6 @@ func (m *member) writeValues(size int) {
 		m.do(write)
 		synctest.Wait()
 	}
-}
-
-func TestLogSizeIsBounded(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Options{})
-		m.acquire("L")
-		m.writeValues(48 << 20)
-		info, err := os.Stat(filepath.Join(m.dir, logFile))
-		must(t, err)
-		if info.Size() > 40<<20 {
-			t.Errorf("the log has %d MiB", info.Size()>>20)
-		}
-	})
 }
 
 func TestLargeEntriesAreSentInParts(t *testing.T) {

@@ -174,10 +174,12 @@ func TestNoQuorum(t *testing.T) {
 	next().ok("events=[]")
 	c.stop()
 	a.stop()
-	eventually(t, "loss of the leader", func() bool { return b.server.config.Journal.Leader() == "" })
-	open := async(func() reply { return b.call("OpenSession", `{"name": "job"}`) }) // both wait for an election
-	b.call("AdminService/GetClusterStatus", `{}`).ok("cluster.leader=", "cluster.members.2.name=c")
-	(<-open).fails("unavailable", "NOT_LOGGED")
+	// When a stops, it transfers leadership to b, which then steps down for lack of a quorum.
+	eventually(t, "loss of the leader", func() bool {
+		status := b.call("AdminService/GetClusterStatus", `{}`).ok("cluster.members.2.name=c")
+		return status.get("cluster.leader") == ""
+	})
+	b.call("OpenSession", `{"name": "job"}`).fails("unavailable", "NOT_LOGGED")
 	if got := b.getStatus("/readyz"); got != http.StatusServiceUnavailable {
 		t.Errorf("/readyz returned %d", got)
 	}

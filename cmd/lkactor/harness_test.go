@@ -36,7 +36,9 @@ func check(t *testing.T, err error) {
 func await(t *testing.T, pattern string, get func() string) string {
 	t.Helper()
 	re := regexp.MustCompile(pattern)
-	for deadline := time.Now().Add(testTimeout); ; time.Sleep(10 * time.Millisecond) {
+	delay := 5 * time.Millisecond
+	for deadline := time.Now().Add(testTimeout); ; time.Sleep(delay) {
+		delay = min(delay*3/2, 200*time.Millisecond) // get may start a process
 		text := get()
 		if match := re.FindStringSubmatch(text); match != nil {
 			return match[len(match)-1]

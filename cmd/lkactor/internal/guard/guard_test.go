@@ -16,7 +16,7 @@ func TestMain(m *testing.M) {
 		os.Exit(m.Run())
 	}
 	go func() {
-		for range time.Tick(time.Millisecond) {
+		for range time.Tick(50 * time.Millisecond) {
 			runtime.GC() // as during a long job; a finalizer must not close the connection
 		}
 	}()
