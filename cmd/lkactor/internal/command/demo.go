@@ -40,10 +40,10 @@ func runDemo(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	defer engine.Stop(context.Background())
+	defer func() { _ = engine.Stop(context.Background()) }()
 	srv, address := server.New(engine, server.Config{}), listener.Addr().String()
 	defer srv.Close()
-	go srv.Serve(listener)
+	go func() { _ = srv.Serve(listener) }()
 	c, err := client.Dial(ctx, client.Config{Endpoints: []string{address}})
 	if err != nil {
 		return serviceError(err)

@@ -86,7 +86,7 @@ func startCat() *exec.Cmd {
 		all.Val[i] = ^all.Val[i]
 	}
 	_ = unix.PthreadSigmask(unix.SIG_SETMASK, &all, &previous)
-	defer unix.PthreadSigmask(unix.SIG_SETMASK, &previous, nil)
+	defer func() { _ = unix.PthreadSigmask(unix.SIG_SETMASK, &previous, nil) }()
 	for _, name := range []string{"/bin/cat", "cat"} {
 		cat := exec.Command(name)
 		if _, err := cat.StdinPipe(); err == nil && cat.Start() == nil {

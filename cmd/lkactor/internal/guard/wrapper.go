@@ -59,7 +59,7 @@ func (j Job) Run(ctx context.Context, signals *Signals) (Result, error) {
 	if err != nil {
 		return Result{}, fmt.Errorf("start the guard: %w", err)
 	}
-	defer guard.Wait()
+	defer func() { _, _ = guard.Wait() }()
 	defer conn.Close()
 	if _, err := conn.Read(make([]byte, 1)); err != nil {
 		return Result{}, errors.New("the guard exited before starting the command")
