@@ -115,16 +115,14 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, log *serverLog) 
 		defer debug.Close()
 	}
 
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	exporter, err := otelprometheus.New(otelprometheus.WithRegisterer(registry))
+	meters, metricsHandler, err := newMetrics()
 	if err != nil {
 		return err
 	}
-	serverConfig.Metrics = promhttp.HandlerFor(registry, promhttp.HandlerOpts{})
+	serverConfig.Metrics = metricsHandler
 	engineConfig := actors.Config{
 		Logger:     logger,
-		Meter:      metric.NewMeterProvider(metric.WithReader(exporter)).Meter("lkactor"),
+		Meter:      meters.Meter("lkactor"),
 		TokenFloor: lease.Token(s.journal.tokenFloor),
 	}
 	storage := "memory only"
@@ -153,6 +151,20 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, log *serverLog) 
 	}
 	go files.run(ctx, hangups, logger)
 	return s.serve(ctx, engine, server.New(engine, serverConfig), listener)
+}
+
+// newMetrics returns a meter provider and a handler that serves its metrics to Prometheus.
+func newMetrics() (*metric.MeterProvider, http.Handler, error) {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	exporter, err := otelprometheus.New(otelprometheus.WithRegisterer(registry))
+	if err != nil {
+		return nil, nil, err
+	}
+	// The default limit of 2,000 series per metric would hide the quotas of all but 400 users. No
+	// limit is needed, because user names come from the auth file.
+	meters := metric.NewMeterProvider(metric.WithReader(exporter), metric.WithCardinalityLimit(0))
+	return meters, promhttp.HandlerFor(registry, promhttp.HandlerOpts{}), nil
 }
 
 // serve runs srv until ctx is done or something fails, and then stops it and the engine.

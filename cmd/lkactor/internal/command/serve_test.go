@@ -5,6 +5,8 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,6 +15,8 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/metric"
 )
 
 func TestReloadWaitsForCompleteFiles(t *testing.T) {
@@ -80,5 +84,25 @@ func TestSkipIsSuggestedOnlyAfterPanic(t *testing.T) {
 		if strings.Contains(err.Error(), "--skip-entry 812:1f3c09ab") != want {
 			t.Errorf("got %q", err)
 		}
+	}
+}
+
+func TestMetricsKeepEverySeries(t *testing.T) {
+	meters, handler, err := newMetrics()
+	if err != nil {
+		t.Fatal(err)
+	}
+	gauge, err := meters.Meter("test").Int64Gauge("used")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const users = 2500 // above OpenTelemetry's default limit
+	for user := range users {
+		gauge.Record(t.Context(), 1, metric.WithAttributes(attribute.Int("user", user)))
+	}
+	response := httptest.NewRecorder()
+	handler.ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	if got := strings.Count(response.Body.String(), "\nused{"); got != users {
+		t.Errorf("got %d series, want %d", got, users)
 	}
 }
