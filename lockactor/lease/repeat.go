@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"iter"
 	"strconv"
 	"strings"
@@ -102,8 +103,8 @@ func parsePattern(s string) (p pattern, valid bool) {
 			continue // not a placeholder
 		}
 		h := placeholder{prefix: prefix}
-		h.add, _ = strconv.ParseInt(add, 10, 64) // zero if absent
-		h.mod, _ = strconv.ParseInt(mod, 10, 64)
+		h.add, _ = strconv.ParseInt(cmp.Or(add, "0"), 10, 64) // an error for "" would allocate
+		h.mod, _ = strconv.ParseInt(cmp.Or(mod, "0"), 10, 64)
 		if max(len(add), len(mod)) > maxPlaceholderDigits || mod != "" && h.mod == 0 {
 			return pattern{}, false
 		}
