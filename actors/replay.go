@@ -2,6 +2,7 @@ package actors
 
 import (
 	"context"
+	"fmt"
 	"io"
 
 	"github.com/asynkron/protoactor-go/actor"
@@ -21,7 +22,8 @@ const replayBatch = 512
 // again. Neither function may retain its argument.
 //
 // Replay returns nil at the end of the log, and otherwise the first error from read, write, ctx or
-// an actor. The actors stop shortly after it returns.
+// an actor. It also fails at an operation that is not [lease.Operation.WellFormed], which a Decoder
+// never returns. The actors stop shortly after it returns.
 func Replay(ctx context.Context, system *actor.ActorSystem,
 	read func([]lease.Operation) (int, error), write func([]lease.Result) error) error {
 	machine := sequencer.NewMachine()
@@ -37,6 +39,12 @@ func Replay(ctx context.Context, system *actor.ActorSystem,
 	buf, results := make([]lease.Operation, replayBatch), make([]lease.Result, replayBatch)
 	for {
 		n, readErr := read(buf)
+		for i := range n {
+			if !buf[i].WellFormed() { // an acquire without a TTL, for example, would never expire
+				n, readErr = i, fmt.Errorf("actors: malformed operation %#v", buf[i])
+				break
+			}
+		}
 		for ops := buf[:n]; len(ops) > 0; ops = ops[n:] {
 			if err := ctx.Err(); err != nil {
 				return err

@@ -1,5 +1,8 @@
 package lease
 
+// MaxTTLSeconds is the longest TTL in a plain log (O7).
+const MaxTTLSeconds = 86_400
+
 // A Kind identifies a plain operation.
 type Kind uint8
 
@@ -34,7 +37,7 @@ func (k Kind) String() string { return kindNames[k] }
 // An Operation is a decoded entry of a plain log. Fields that its Kind does not use are zero.
 //
 // Package oplog validates operations as it decodes them (O1 to O7), and the state machine does not
-// check them again. An operation that is built by hand must satisfy the same rules.
+// check them again. An operation that is built by hand must be [Operation.WellFormed].
 type Operation struct {
 	Kind Kind
 	Mode Mode // Acquire
@@ -54,4 +57,32 @@ type Operation struct {
 	Value  string // Write
 
 	Repeat *Repetition // Repeat
+}
+
+// WellFormed reports whether the state machine can run op: it has the fields that its Kind needs,
+// and its numbers are in range. Every decoded operation is well formed, even an [Invalid] one.
+func (op *Operation) WellFormed() bool {
+	if op.At < -MaxMagnitude || op.At > MaxMagnitude || op.Untimed && op.Kind != Invalid {
+		return false
+	}
+	switch op.Kind {
+	case Invalid:
+		return op.Code != OK && int(op.Code) < len(failureTexts)
+	case Acquire, Renew:
+		return op.Client != "" && op.Lock != "" && op.Mode <= Shared && op.TTL >= 1 && op.TTL <= MaxTTLSeconds
+	case Release:
+		return op.Client != "" && op.Lock != ""
+	case Inspect:
+		return op.Lock != ""
+	case Status:
+		return op.Client != ""
+	case Write:
+		return op.Lock != "" && op.Key != "" && op.Value != "" && op.Token >= 1 && op.Token <= MaxMagnitude
+	case Read:
+		return op.Lock != "" && op.Key != ""
+	case Repeat:
+		r := op.Repeat
+		return r != nil && r.Count >= 1 && r.Step >= 0 && r.Template.Kind != Repeat && r.Template.WellFormed()
+	}
+	return false
 }

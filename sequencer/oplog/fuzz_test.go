@@ -75,7 +75,7 @@ func checkInvariants(t *testing.T, op *lease.Operation) {
 			t.Errorf("%q is not valid Unicode", name)
 		}
 	}
-	if op.At > lease.MaxMagnitude || op.At < -lease.MaxMagnitude {
-		t.Errorf("timestamp %d is out of range", op.At)
+	if !op.WellFormed() {
+		t.Errorf("%+v is not well formed", op)
 	}
 }

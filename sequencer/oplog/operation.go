@@ -13,7 +13,6 @@ import (
 )
 
 const (
-	maxTTL         = 86_400  // in seconds (O7)
 	maxRepeatCount = 100_000 // R3
 
 	// maxElements is the number of elements that are needed to validate an operation: a name, a
@@ -85,8 +84,8 @@ func parseCall(op *lease.Operation, name string, args []string) {
 			fmt.Sprintf("too many arguments; %v takes %s", op.Kind, strings.Join(signature.args, ", ")))
 	case typeError != "":
 		reject(op, lease.InvalidArguments, typeRule, typeError)
-	case ttl != "" && (op.TTL < 1 || op.TTL > maxTTL):
-		reject(op, lease.InvalidTTL, "O7", describe("ttl", ttl, outOfRange(1, maxTTL)))
+	case ttl != "" && (op.TTL < 1 || op.TTL > lease.MaxTTLSeconds):
+		reject(op, lease.InvalidTTL, "O7", describe("ttl", ttl, outOfRange(1, lease.MaxTTLSeconds)))
 	}
 }
 

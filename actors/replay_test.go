@@ -1,0 +1,34 @@
+package actors_test
+
+import (
+	"io"
+	"testing"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+func TestReplayStopsAtMalformedOperation(t *testing.T) {
+	valid := lease.Operation{Kind: lease.Acquire, Client: "a", Lock: "L", TTL: 1}
+	noTTL := lease.Operation{Kind: lease.Acquire, Client: "b", Lock: "M"}
+	for name, op := range map[string]lease.Operation{
+		"zero value":         {},
+		"unknown kind":       {Kind: 99},
+		"no TTL":             noTTL,
+		"no lock":            {Kind: lease.Acquire, Client: "b", TTL: 1},
+		"no token":           {Kind: lease.Write, Lock: "L", Key: "k", Value: "v"},
+		"huge timestamp":     {Kind: lease.Status, Client: "a", At: lease.MaxMagnitude + 1},
+		"no repetition":      {Kind: lease.Repeat},
+		"malformed template": {Kind: lease.Repeat, Repeat: &lease.Repetition{Count: 1, Template: noTTL}},
+	} {
+		written := 0
+		err := actors.Replay(t.Context(), nil,
+			func(ops []lease.Operation) (int, error) {
+				return copy(ops, []lease.Operation{valid, op, valid}), io.EOF
+			},
+			func(results []lease.Result) error { written += len(results); return nil })
+		if err == nil || written != 1 {
+			t.Errorf("%s: got %d results and error %v, want 1 result and an error", name, written, err)
+		}
+	}
+}
