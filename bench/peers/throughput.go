@@ -144,7 +144,9 @@ func (l load) measure(ctx context.Context, s service, prefix string, length time
 		if err := l.each(func(i int) (err error) { sessions[i], err = conns[i].open(ctx); return err }); err != nil {
 			return err
 		}
-		defer l.each(func(i int) error { return sessions[i].Close() })
+		defer func() {
+			_ = l.each(func(i int) error { return sessions[i].Close() })
+		}()
 	}
 
 	start, latencies := time.Now(), make([][]float64, l.clients)

@@ -94,15 +94,17 @@ func trial(ctx context.Context, binary string, f failure, lost *losses) error {
 	var goJobs, runJobs [n]harness.Job
 	// A shared client would let the jobs with short TTLs detect the failure for the others.
 	var clients [n]*client.Client
-	defer forEach(n, func(i int) error {
-		if runJobs[i] != nil {
-			runJobs[i].Finish()
-		}
-		if clients[i] != nil {
-			_ = clients[i].Close()
-		}
-		return nil
-	})
+	defer func() {
+		_ = forEach(n, func(i int) error {
+			if runJobs[i] != nil {
+				runJobs[i].Finish()
+			}
+			if clients[i] != nil {
+				_ = clients[i].Close()
+			}
+			return nil
+		})
+	}()
 	for i := range clients {
 		if clients[i], err = client.Dial(ctx, client.Config{Endpoints: endpoints(i)}); err != nil {
 			return err

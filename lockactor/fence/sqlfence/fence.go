@@ -129,7 +129,7 @@ func (f *Fence) tryGuard(ctx context.Context, scope string, token lease.Token, f
 	if err != nil {
 		return f.wrapError(ctx, "begin", err)
 	}
-	defer tx.Rollback()
+	defer func() { _ = tx.Rollback() }() // has no effect after Commit
 	accepted, mustUpdate, err := f.lockScope(ctx, tx, scope)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
