@@ -31,8 +31,8 @@ type Config struct {
 	// on existing state makes the built-in store reject the current holders' writes.
 	TokenFloor lease.Token
 
-	// Quota limits the resources of the in-process clients together, and supplies the limits that
-	// a server's users do not set. The default of each is in [access.EngineQuota].
+	// Quota limits the resources of the in-process clients together, and supplies the limits that a
+	// server's users do not set. Zero fields default to [access.EngineQuota].
 	Quota access.Quota
 
 	// Inline runs locks, sessions and the wait-for graph as function calls inside the sequencer

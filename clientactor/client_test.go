@@ -29,7 +29,7 @@ func TestRestore(t *testing.T) {
 		t.Errorf("got revocable leases %v, want only the unrevoked one", got)
 	}
 	if c.Ref("other") != nil {
-		t.Error("got a Ref for a lock that is neither held nor awaited")
+		t.Error("got a Ref for a lock that the client neither holds nor waits for")
 	}
 	if c.Restore(lease.Lease{Lock: "other"}) {
 		t.Error("restored a queued request that is not the session's last")

@@ -22,7 +22,8 @@ type (
 	}
 	// appended reports that Journal.Append has returned.
 	appended struct{ err error }
-	// flush follows the calls that should share the next proposal.
+	// flush triggers a proposal. It queues behind the calls in the mailbox, so they share one
+	// write.
 	flush struct{}
 	// timerFired reports that it may be time for a tick.
 	timerFired struct{}
@@ -200,7 +201,8 @@ func (a *sequencerActor) reply(call *Call, resp *pb.Response) {
 	a.deliver(call, resp)
 }
 
-// A delivery is a response for a call or, if resp is nil, the notice that it is parked.
+// A delivery is a pending response to a call. A nil resp notifies the caller that the call is
+// parked.
 type delivery struct {
 	call *Call
 	resp *pb.Response

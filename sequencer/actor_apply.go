@@ -51,7 +51,7 @@ func (a *sequencerActor) applyCommitted(committed *pb.Proposal) error {
 
 // applyOwn applies one of this member's proposals and answers its calls.
 //
-// No response leaves before the last command is applied. If a command panics, an operator may skip
+// Responses are held until the last command is applied. If a command panics, an operator may skip
 // the whole entry, and a token that had already been reported would then be issued again.
 func (a *sequencerActor) applyOwn(p *proposal) {
 	p.applied, a.holding = true, true
@@ -89,7 +89,8 @@ func (a *sequencerActor) applyOwn(p *proposal) {
 // apply applies a command, answers its call if there is one, and answers the polls that it decides.
 func (a *sequencerActor) apply(cmd *pb.Command, call *Call) *pb.Response {
 	a.command = cmd
-	// Report the grants that expiries cause before the command can replace those requests.
+	// Expiries can grant parked requests. Report those grants before the command replaces the
+	// requests.
 	a.machine.advance(lease.Instant(cmd.Time))
 	a.wakeAcquirePolls()
 

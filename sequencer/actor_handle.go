@@ -36,7 +36,7 @@ type Config struct {
 	Journal Journal
 	// TokenFloor is logged by a leader whose token floor is lower (E4).
 	TokenFloor lease.Token
-	// Quota supplies the limits that a call's user does not set. The default of each is in
+	// Quota supplies the limits that a call's user does not set. Zero fields default to
 	// [access.EngineQuota].
 	Quota access.Quota
 	// Logger may be nil. Its handler must not block.

@@ -43,9 +43,9 @@ type Term struct {
 	ConfirmReads bool
 }
 
-// A Replica is a sequencer as its [Journal] sees it. It is safe for concurrent use. Its methods
-// send a message and wait for the actor, which never waits for the journal. An error means that
-// the sequencer has stopped.
+// A Replica is the interface through which a [Journal] drives a sequencer. It is safe for
+// concurrent use. Its methods send a message and wait for the actor, which never waits for the
+// journal. An error means that the sequencer has stopped.
 type Replica struct{ h *Handle }
 
 // Replica returns the argument for [Journal.Start].

@@ -23,7 +23,7 @@ import (
 // Every member must apply a command once it is logged, so its cost is estimated beforehand from the
 // state. A query can be postponed at any time, so it is charged afterwards, for what it returned.
 const (
-	// A proposal, or a lane's share of it, ends with the call that takes it past its maximum.
+	// A proposal, or a lane's share of it, is full once its cost reaches the maximum.
 	maxProposalCost = 4096
 	maxLaneCost     = 512
 
@@ -31,16 +31,16 @@ const (
 	leasesPerUnit = 2   // in a keepalive response
 	edgesPerUnit  = 256 // in a deadlock search
 
-	// Explaining a deadlock is far slower than searching for one, but rare. Only a user who has caused
-	// one within deadlockMemory pays for it in advance.
+	// Explaining a deadlock is far slower than searching for one, but rare. Its cost is included in
+	// the estimate only for users who have caused a deadlock within deadlockMemory.
 	explainedEdgesPerUnit = 8
 	deadlockMemory        = lease.Duration(time.Minute)
 
 	// maxReadBytes limits the responses to one user's queries between two proposals.
 	maxReadBytes = maxPageBytes
-	// examinedEventBytes is what an event counts against that limit when a filter examines it.
+	// examinedEventBytes is charged against that limit for each event that a filter examines.
 	examinedEventBytes = 4
-	// inFlightBytes is the average size that the calls of a full lane may have.
+	// inFlightBytes is the maximum average size of the calls in a full lane.
 	inFlightBytes = 4 << 10
 )
 
@@ -105,8 +105,8 @@ func (a *sequencerActor) isRetry(req *pb.AcquireRequest) bool {
 	return c != nil && req.Seq <= c.Session().Last.Seq
 }
 
-// isPing reports whether req asks for nothing but the current revision. Clients find a working
-// member that way, and their keepalives wait until they have.
+// isPing reports whether req asks for nothing but the current revision. Clients use such requests
+// to find a working member, and send no keepalives until one succeeds.
 func isPing(req *pb.Request) bool {
 	r := req.GetListEvents()
 	return r != nil && r.AfterRevision == nil && r.PollTimeout == nil
@@ -135,8 +135,8 @@ func (a *sequencerActor) dequeue() (calls []*Call) {
 	return calls
 }
 
-// stateCost estimates the part of a command's cost that depends on the state. It keeps in acquired
-// the locks of the proposal's acquires, which the state does not reflect yet.
+// stateCost estimates the part of a command's cost that depends on the state. The state does not
+// reflect the proposal's earlier acquires yet, so their locks are tracked in acquired.
 func (a *sequencerActor) stateCost(call *Call, acquired map[string]bool) (cost int) {
 	m := a.machine
 	switch op := call.Request.Op.(type) {

@@ -139,7 +139,7 @@ func (a *sequencerActor) mayWatch(t *tenant) bool {
 	return t.watches < t.quota.Watches
 }
 
-// Usage is how much of one limit of its [access.Quota] a user is using.
+// Usage reports a user's consumption of one limit in its [access.Quota].
 type Usage struct {
 	User, Limit string
 	Used, Max   int

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// A live engine keeps maxCycleEdges of a deadlock's cycle, or ends it with the edge that takes
-	// it past maxCycleBytes (A3).
+	// A live engine truncates a deadlock's cycle once it reaches maxCycleEdges edges or exceeds
+	// maxCycleBytes (A3).
 	maxCycleEdges = 16
 	maxCycleBytes = 8 << 10
 	// maxLiveExplained replaces [lease.MaxExplained] in a live engine, where other users wait for the

@@ -34,8 +34,8 @@ type loggedEvent struct {
 	epoch *time.Time // liveState.epoch at the time, so that later ticks do not change the event
 }
 
-// size estimates the bytes that e keeps in memory. A session counts only with its last events,
-// because until then it is part of the state anyway.
+// size estimates the bytes that e keeps in memory. A session's size is charged only to its last
+// events, because an open session is part of the state anyway.
 func (e *loggedEvent) size() int {
 	size := len(e.Lock)
 	if e.Type == lease.EventClientEnded || e.Type == lease.EventMinHoldEnded {

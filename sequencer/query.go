@@ -16,10 +16,11 @@ import (
 )
 
 const (
-	// A page ends after maxPageItems, or with the item that takes it past maxPageBytes.
+	// A page is full once it has maxPageItems items or at least maxPageBytes bytes.
 	maxPageItems = 1000
 	maxPageBytes = 512 << 10
-	// examinedLeaseBytes is what a lease counts when it is sorted, whether or not it is returned.
+	// examinedLeaseBytes is charged to a page for each lease that is sorted, even if it is not
+	// returned.
 	examinedLeaseBytes = 64
 	// maxChainLinks is the maximum length of a wait chain.
 	maxChainLinks = 100
@@ -36,7 +37,8 @@ func isQuery(req *pb.Request) bool {
 	return false
 }
 
-// query answers a valid request for which isQuery is true. Nothing may be due at v.at.
+// query answers a valid request for which isQuery is true. The caller must ensure that no deadline
+// is due at v.at.
 func (v view) query(req *pb.Request) *pb.Response {
 	switch op := req.Op.(type) {
 	case *pb.Request_Read:

@@ -11,15 +11,16 @@ import (
 )
 
 // A busy server overwrites the event log within a second. Each lock's timeline and each kind of
-// problem therefore has a buffer of its own, which no other event can push anything out of (A6).
+// problem therefore has its own buffer, which unrelated events cannot overwrite (A6).
 const (
 	maxTimelineIntervals = 32
 	maxTimelineBytes     = 4 << 10
 	maxProblems          = 1000
 	maxProblemBytes      = 4 << 20
 
-	// No quota counts timelines. Beyond maxAllTimelinesBytes, the least recently extended ones are
-	// dropped. Each interval counts intervalBytes for itself and the session that it may keep alive.
+	// Timelines do not count against any quota. Beyond maxAllTimelinesBytes, the least recently
+	// updated ones are dropped. intervalBytes estimates the size of an interval and of the session
+	// that it may keep in memory.
 	maxAllTimelinesBytes = 16 << 20
 	intervalBytes        = 512
 )
@@ -56,7 +57,7 @@ func (r *recent[T]) add(item T, bytes, maxItems, maxBytes int) {
 	r.len++
 }
 
-// An interval is a lease that has ended, or a wait if its token is zero.
+// An interval is a past lease or, if its token is zero, a past wait.
 type interval struct {
 	client     *lease.Client
 	token      lease.Token
@@ -79,7 +80,7 @@ type timelines struct {
 	bytes int
 }
 
-// record adds the leases and waits that events end to the timeline of their lock.
+// record adds an interval to the lock's timeline for each event that ends a lease or a wait.
 func (ts *timelines) record(l *lockRecord, events []lease.Event) {
 	for i := range events {
 		switch e := &events[i]; {

@@ -15,7 +15,8 @@ import (
 const (
 	samplePeriod = 5 * time.Second
 	numSamples   = 60
-	// maxSurveyed limits the locks and holders that GetStats examines to the cost of one page.
+	// maxSurveyed limits the locks and holders that GetStats examines, so that it costs no more
+	// than listing one page.
 	maxSurveyed = maxPageBytes / examinedLeaseBytes
 )
 
@@ -103,7 +104,7 @@ type survey struct {
 	truncated bool
 }
 
-// A chain is a number of sessions of which each waits for the next, and the last one for root.
+// A chain is a sequence of sessions, each waiting for the next. The last one waits for root.
 type chain struct {
 	length int
 	root   *blocker
@@ -160,7 +161,8 @@ func (s *survey) visit(l *lockRecord) chain {
 	return longest
 }
 
-// credit adds the queue of l, whose head has waited since the given instant, to one of its holders.
+// credit attributes the waiters of l to one of its holders. The first has waited since the given
+// instant.
 func (s *survey) credit(holder *lease.Client, l *lockRecord, since lease.Instant) *blocker {
 	b := s.byClient[holder]
 	if b == nil {

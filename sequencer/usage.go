@@ -2,7 +2,7 @@ package sequencer
 
 import "github.com/leasekeeper/lkactor/lockactor/lease"
 
-// valueOverhead is the number of bytes that each stored value counts in addition to its strings.
+// valueOverhead is the number of bytes charged for each stored value, in addition to its strings.
 const valueOverhead = 256
 
 // usage is the part of the state that counts against one user's quota. It never affects a result.
@@ -37,7 +37,8 @@ func (s *liveState) chargeEvent(e *lease.Event) {
 	}
 }
 
-// chargeStore records that the values of l have grown by delta bytes, and all count for user.
+// chargeStore records that the values of l have grown by delta bytes, and charges all of them to
+// user.
 func (s *liveState) chargeStore(l *lockRecord, user string, delta int) {
 	s.charge(l.storedBy, usage{storedBytes: -l.storedBytes})
 	l.storedBy, l.storedBytes = user, l.storedBytes+delta

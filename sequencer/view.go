@@ -115,7 +115,8 @@ func (v view) minHold(l *lockactor.Lock) *pb.MinHold {
 	return &pb.MinHold{Token: int64(h.Token), Remaining: v.until(h.Deadline), Session: clientToProto(h.Client)}
 }
 
-// lock describes l with at most limit holders and limit waiters, and half a page of each.
+// lock describes l. The lists of holders and waiters each have at most limit items and fill at most
+// half a page.
 func (v view) lock(l *lockactor.Lock, limit int) *pb.Lock {
 	out := &pb.Lock{
 		Name:        l.Name(),

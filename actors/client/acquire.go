@@ -115,8 +115,9 @@ var statusErrors = map[pb.AcquireStatus]error{
 	pb.AcquireStatus_ACQUIRE_STATUS_CANCELED:     ErrRevoked,
 }
 
-// firstPoll returns the request for the first poll. Its timeout is shortened if the holders are
-// needed sooner: at once for OnQueued, or in time for the error at the deadline of ctx.
+// firstPoll returns the request for the first poll. Its timeout is shortened if the caller needs
+// the list of holders sooner: immediately for OnQueued, or before the deadline of ctx so that the
+// error can name them.
 func (s *Session) firstPoll(ctx context.Context, o *acquireOptions) *pb.AcquireRequest {
 	timeout := s.pollTimeout()
 	if o.onQueued != nil {
@@ -135,7 +136,8 @@ func (s *Session) firstPoll(ctx context.Context, o *acquireOptions) *pb.AcquireR
 // pollTimeout returns how long the service parks an acquire by default (A2).
 func (s *Session) pollTimeout() time.Duration { return min(s.ttl/3, maxPoll) }
 
-// sendPoll runs one Acquire call, which a keepalive response can hurry along (step 6).
+// sendPoll runs one Acquire call, which is retried early if a keepalive response shows that its
+// status has changed (step 6).
 func (s *Session) sendPoll(ctx context.Context, req *pb.AcquireRequest) (reply, error) {
 	parked := s.pollTimeout()
 	if req.NoWait {

@@ -51,7 +51,7 @@ func (c *Client) Admin(ctx context.Context, fn func(context.Context, pbconnect.A
 		}
 		c.network.failOver(conn, sent)
 		switch reason := reasonOf(err); {
-		case reason == pb.Reason_REASON_OUTCOME_UNKNOWN, isRefusal(err):
+		case reason == pb.Reason_REASON_OUTCOME_UNKNOWN, isRejection(err):
 			return err
 		case reason != pb.Reason_REASON_NOT_LOGGED:
 			return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
@@ -61,7 +61,8 @@ func (c *Client) Admin(ctx context.Context, fn func(context.Context, pbconnect.A
 	}
 }
 
-// admin calls fn once. An action can take minutes, so probes tell a slow one from a frozen member.
+// admin calls fn once. An action can take minutes, so it probes the member to distinguish a slow
+// action from a frozen process.
 func (c *conn) admin(ctx context.Context, fn func(context.Context, pbconnect.AdminServiceClient) error) error {
 	defer c.finishCall()
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -98,7 +99,7 @@ func ClusterStatus(ctx context.Context, cfg Config) (*pb.ClusterStatus, error) {
 		resp, err := invoke[pb.GetClusterStatusResponse](
 			attempt, c, pbconnect.AdminServiceGetClusterStatusProcedure, &pb.GetClusterStatusRequest{})
 		responded := err == nil || connect.IsWireError(err)
-		if err = rpcError(err); !responded || isRefusal(err) {
+		if err = rpcError(err); !responded || isRejection(err) {
 			return err
 		}
 		mu.Lock()

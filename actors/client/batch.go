@@ -31,7 +31,7 @@ const (
 	maxPendingRequests = 2 * maxBatchRequests
 	// maxBatchDelay limits how long an unanswered batch holds back the next one.
 	maxBatchDelay = 25 * time.Millisecond
-	// abandonGrace is how long a batch stays open, at least, after its last caller has left.
+	// abandonGrace is the minimum time that a batch stays open after its last caller has left.
 	abandonGrace = time.Second
 )
 

@@ -13,18 +13,18 @@ import (
 )
 
 const (
-	// An unanswered attempt is followed by another after TTL/8, clamped to this range.
+	// An attempt without a response is retried after TTL/8, clamped to this range.
 	minRetryAfter = 250 * time.Millisecond
 	maxRetryAfter = 2 * time.Second
-	// A failed attempt is followed by another after a backoff that doubles within this range.
+	// A failed attempt is retried after a backoff that doubles within this range.
 	minBackoff = 5 * time.Millisecond
 	maxBackoff = 250 * time.Millisecond
 	// maxOverlap limits the retries in flight: each is abandoned after this many retry intervals.
 	maxOverlap = 8
 	// writeTimeout limits an attempt to Write or Delete.
 	writeTimeout = 10 * time.Second
-	// refusalGrace is how long a call is retried while the endpoints refuse the client.
-	refusalGrace = 15 * time.Second
+	// rejectionGrace is how long a call is retried while the endpoints reject the client.
+	rejectionGrace = 15 * time.Second
 )
 
 // A reply is a response together with the send time of the attempt that it answers.
@@ -33,7 +33,7 @@ type reply struct {
 	sent time.Time
 }
 
-// A call sends one request until it is answered (step 1).
+// A call retries one request until it gets a response (step 1).
 //
 // A slow attempt is left running when the next one starts, because the service may only be slow,
 // and the first response wins. The first attempt runs on the caller's goroutine and retries run on
@@ -54,7 +54,7 @@ type call struct {
 	attempts int
 	waiting  time.Time // the send time of the latest attempt while it is unanswered, otherwise zero
 	conn     *conn     // of the latest attempt, for a dialed client
-	refused  time.Time // when the endpoints first refused the client, or zero
+	rejected time.Time // when the endpoints first rejected the client, or zero
 	lastErr  error     // why an earlier attempt failed
 	reply    reply
 	err      error
@@ -109,7 +109,7 @@ func (c *call) runReusable(ctx context.Context) (reply, error) {
 	if !c.waiting.IsZero() && !idempotent(c.req) {
 		return reply{}, fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 	}
-	if isRefusal(c.lastErr) || isOverload(c.lastErr) {
+	if isRejection(c.lastErr) || isOverload(c.lastErr) {
 		return reply{}, fmt.Errorf("%w (last attempt: %w)", err, rpcError(c.lastErr))
 	}
 	if c.lastErr != nil {
@@ -254,8 +254,8 @@ func (c *call) finalError(err error) error {
 		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, rejectedError{detail})
 	case reason == pb.Reason_REASON_NOT_LOGGED && (!embedded || detail.Leader == ""), isOverload(err):
 		return nil
-	case isRefusal(err) && !embedded:
-		if c.refused = cmp.Or(c.refused, time.Now()); time.Since(c.refused) < refusalGrace {
+	case isRejection(err) && !embedded:
+		if c.rejected = cmp.Or(c.rejected, time.Now()); time.Since(c.rejected) < rejectionGrace {
 			return nil
 		}
 	}

@@ -27,8 +27,8 @@ type Client struct {
 	network   *network        // nil for any other
 	ctx       context.Context // canceled by Close
 	cancel    context.CancelCauseFunc
-	// keepAlives has a value for each keepalive in progress. When the service falls behind, further
-	// sessions wait here in order, instead of timing out in a queue and retrying.
+	// keepAlives is a semaphore that limits the keepalives in progress. When the service falls
+	// behind, further sessions wait here in order, instead of timing out in a queue and retrying.
 	keepAlives chan struct{}
 
 	mu       sync.Mutex

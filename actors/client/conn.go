@@ -19,7 +19,7 @@ import (
 const (
 	// connectTimeout limits one connection attempt. It allows for a name server that times out.
 	connectTimeout = 20 * time.Second
-	// pingTimeout is the silence after which an HTTP/2 ping is sent, and the time for its reply.
+	// pingTimeout is both the idle time before an HTTP/2 ping and the timeout for its reply.
 	pingTimeout      = 3 * time.Second
 	idleTimeout      = 30 * time.Second
 	maxIdleConns     = 64
@@ -27,8 +27,9 @@ const (
 	maxResponseBytes = 64 << 20 // per message
 )
 
-// immediateHeader marks a call that the server never parks, if its procedure does not show that. A
-// proxy can then avoid a member on which such calls accumulate; see docs/deploy/nginx.conf.
+// immediateHeader marks a call that the server never parks, where the procedure name alone does not
+// imply it. A proxy can then avoid a member on which such calls accumulate; see
+// docs/deploy/nginx.conf.
 const immediateHeader = "Lkactor-Immediate"
 
 type immediateKey struct{}

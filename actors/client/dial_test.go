@@ -121,7 +121,7 @@ func exerciseAPI(t *testing.T, c *client.Client) (messages []string) {
 	}
 	for s, err := range c.Sessions(ctx, "a") {
 		check(t, err)
-		wantEqual(t, "awaited lock", s.WaitingFor, "B")
+		wantEqual(t, "WaitingFor", s.WaitingFor, "B")
 	}
 	fails(errorOf(open(t, c, "c").Acquire(ctx, "B", client.MaxQueue(1))), client.ErrLocked)
 	fails(errorOf(b.Acquire(ctx, "A")), client.ErrDeadlock)

@@ -8,8 +8,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// maxSilence is how recently an endpoint must have responded to be trusted with a request that
-// cannot be repeated.
+// A request that cannot be retried is sent only to an endpoint that has responded within
+// maxSilence.
 const maxSilence = time.Second
 
 // A network selects the conn over which a dialed client sends all its requests. When that conn
@@ -26,7 +26,7 @@ type network struct {
 	selected  time.Time     // when conn won its last race
 	responded time.Time     // when conn last responded
 	ready     chan struct{} // closed when the current race ends; nil if conn is usable
-	refusal   error         // why the last race had no winner
+	rejection error         // why the last race had no winner
 }
 
 // connectNetwork returns a network with a working conn. ctx limits only this call.
@@ -52,7 +52,7 @@ func (n *network) close() {
 }
 
 // await returns the conn to use, after waiting for a race in progress. If verify is set and the
-// conn has been silent, await starts a race itself. It fails if ctx is done or the endpoints refuse
+// conn has been silent, await starts a race itself. It fails if ctx is done or the endpoints reject
 // the client.
 func (n *network) await(ctx context.Context, verify bool) (*conn, error) {
 	n.mu.Lock()
@@ -71,7 +71,7 @@ func (n *network) await(ctx context.Context, verify bool) (*conn, error) {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.conn, n.refusal
+	return n.conn, n.rejection
 }
 
 // failOver starts a race because an attempt that was sent over c at the given time failed or is
@@ -102,7 +102,7 @@ func (n *network) reconnect() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	close(n.ready)
-	if n.refusal = err; err != nil {
+	if n.rejection = err; err != nil {
 		n.ready = make(chan struct{})
 		return false
 	}

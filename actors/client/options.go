@@ -63,7 +63,8 @@ func TTL(ttl time.Duration) Option {
 }
 
 // MinHold keeps an exclusive lock unavailable for d after the grant, at most 24 h, even if the
-// lease ends sooner (N10). With [NoWait], it runs a job once although many machines schedule it.
+// lease ends sooner (N10). With [NoWait], it makes a job run only once even if many machines
+// schedule it.
 func MinHold(d time.Duration) Option {
 	return func(o *acquireOptions) { o.req.MinHold = durationpb.New(d) }
 }

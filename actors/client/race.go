@@ -11,11 +11,11 @@ import (
 const (
 	// headStart is the longest time for which a candidate runs before the next one joins the race.
 	headStart = 100 * time.Millisecond
-	// redialAfter is the longest time before an unanswered connection attempt is joined by another
-	// to the same endpoint. A load balancer may pass that one to a different member. The time
+	// redialAfter is the longest that a connection attempt may be pending before a second one to
+	// the same endpoint starts, which a load balancer may route to a different member. The delay
 	// then doubles, because more attempts would only add to an overload.
 	redialAfter = 1500 * time.Millisecond
-	// minorityGrace is how long a race continues once most endpoints have refused the client.
+	// minorityGrace is how long a race continues once most endpoints have rejected the client.
 	minorityGrace = 2 * time.Second
 )
 
@@ -53,15 +53,15 @@ type race struct {
 	stop     context.CancelFunc
 	workers  sync.WaitGroup
 
-	mu      sync.Mutex
-	winner  *conn
-	errs    []error // the latest failure of a new conn, by endpoint
-	refusal error   // set once most endpoints have refused the client
+	mu        sync.Mutex
+	winner    *conn
+	errs      []error // the latest failure of a new conn, by endpoint
+	rejection error   // set once most endpoints have rejected the client
 }
 
 // race returns the first conn that passes the probe. The candidates start in turn: previous, unless
 // it is nil, and then new conns to each endpoint, beginning after that of previous. Each keeps
-// trying until there is a winner, ctx is done or the endpoints have refused the client.
+// trying until there is a winner, ctx is done or the endpoints have rejected the client.
 //
 // The previous conn goes first because it needs no name lookup or handshake, and the failure may
 // have been the leader's. New conns pick up rotated credentials and changed addresses.
@@ -83,8 +83,8 @@ func (d *dialer) race(ctx context.Context, previous *conn) (*conn, error) {
 	switch {
 	case r.winner != nil:
 		return r.winner, nil
-	case r.refusal != nil:
-		return nil, r.refusal
+	case r.rejection != nil:
+		return nil, r.rejection
 	}
 	failures := make([]string, len(r.errs))
 	for i, err := range r.errs {
@@ -138,24 +138,24 @@ func (r *race) try(ctx context.Context, c *conn) context.Context {
 	return attempt
 }
 
-// recordFailure notes why an endpoint failed, and ends the race if most have refused the client.
+// recordFailure notes why an endpoint failed, and ends the race if most have rejected the client.
 // One member with a bad certificate or an outdated auth file is tolerated. The caller must hold mu.
 func (r *race) recordFailure(ctx context.Context, index int, err error) {
 	r.errs[index] = err
-	refusals := 0
+	rejections := 0
 	for _, err := range r.errs {
-		if isRefusal(err) {
-			refusals++
+		if isRejection(err) {
+			rejections++
 		}
 	}
-	if refusals > len(r.errs)/2 && r.refusal == nil {
-		r.refusal = err
+	if rejections > len(r.errs)/2 && r.rejection == nil {
+		r.rejection = err
 		r.workers.Go(func() {
 			sleep(ctx, minorityGrace)
 			r.stop()
 		})
 	}
-	if refusals == len(r.errs) && r.previous == nil { // the previous conn might still pass
+	if rejections == len(r.errs) && r.previous == nil { // the previous conn might still pass
 		r.stop()
 	}
 }

@@ -139,9 +139,9 @@ func needsFailover(err error) bool {
 	return false
 }
 
-// isRefusal reports whether an endpoint turned the client away without looking at the request. That
+// isRejection reports whether an endpoint rejected the client without examining the request. That
 // is usually a misconfiguration, but also happens while credentials rotate or a proxy reloads.
-func isRefusal(err error) bool {
+func isRejection(err error) bool {
 	return reasonOf(err) == pb.Reason_REASON_UNAUTHENTICATED || errors.Is(err, errIncompatible)
 }
 

@@ -137,7 +137,7 @@ func (sim *simulation) changeLeaders() {
 		// Proposals pile up, and the next leader has either all or none of them.
 		sim.cluster.stall()
 		time.Sleep(sim.upTo(simTTL / 6))
-		sim.cluster.depose(sim.chance(0.5))
+		sim.cluster.depose(sim.withProbability(0.5))
 		time.Sleep(sim.upTo(simTTL / 3))
 		sim.cluster.elect(sim.IntN(clusterSize))
 		sim.count("elections")
@@ -152,8 +152,8 @@ func (sim *simulation) revokeLeases() {
 		if len(lock.GetHolders()) == 0 {
 			continue
 		}
-		holder, force := lock.Holders[sim.IntN(len(lock.Holders))], sim.chance(0.3)
-		if token := lease.Token(holder.Lease.Token); sim.chance(0.7) {
+		holder, force := lock.Holders[sim.IntN(len(lock.Holders))], sim.withProbability(0.3)
+		if token := lease.Token(holder.Lease.Token); sim.withProbability(0.7) {
 			sim.revoking(leaseID(lock.Name, token), force)
 			_, err = sim.admin.Revoke(sim.ctx, lock.Name, token, force)
 		} else {
@@ -184,9 +184,9 @@ func (w *worker) run(c *client.Client) {
 			w.t.Error(err)
 			return
 		}
-		for w.running() && s.Err() == nil && w.chance(0.9) {
+		for w.running() && s.Err() == nil && w.withProbability(0.9) {
 			w.runJob(s)
-			if w.chance(0.15) {
+			if w.withProbability(0.15) {
 				w.audit(s)
 			}
 		}
@@ -204,17 +204,17 @@ func (w *worker) runJob(s *client.Session) {
 		}
 		held = append(held, h)
 		work := w.upTo(simTTL / 4)
-		if w.chance(0.08) {
+		if w.withProbability(0.08) {
 			work = w.upTo(2 * simTTL)
-			w.network.partition(work, w.chance(0.5))
+			w.network.partition(work, w.withProbability(0.5))
 		}
-		if sleep(h.Context(), work) && w.chance(0.3) {
+		if sleep(h.Context(), work) && w.withProbability(0.3) {
 			w.allow(h.Renew(w.ctx, time.Millisecond+w.upTo(simTTL)), client.ErrLeaseLost)
 		}
 	}
 	time.Sleep(w.upTo(simTTL / 6)) // a job takes time to stop, even after a loss
 	for _, h := range held {
-		if h.Context().Err() != nil && w.chance(0.5) {
+		if h.Context().Err() != nil && w.withProbability(0.5) {
 			// Keep working until the deadline, and leave the release to the client.
 			time.Sleep(time.Until(h.Deadline()) + time.Millisecond)
 			w.stopped(h)
@@ -231,7 +231,7 @@ func (w *worker) runJob(s *client.Session) {
 func (w *worker) acquire(s *client.Session, lock string) *holder {
 	var opts []client.Option
 	maybe := func(probability float64, opt client.Option) bool {
-		chosen := w.chance(probability)
+		chosen := w.withProbability(probability)
 		if chosen {
 			opts = append(opts, opt)
 		}
@@ -247,7 +247,7 @@ func (w *worker) acquire(s *client.Session, lock string) *holder {
 	maybe(0.5, client.OnQueued(w.trackPosition()))
 	ctx, cancel := context.WithCancel(w.ctx)
 	defer cancel()
-	if w.chance(0.3) {
+	if w.withProbability(0.3) {
 		defer time.AfterFunc(w.upTo(simTTL/2), cancel).Stop()
 	}
 
@@ -300,10 +300,10 @@ func (n *faultyNetwork) partition(d time.Duration, requests bool) {
 func (n *faultyNetwork) transmit(cut *atomic.Int64) bool {
 	sim, faulty := n.sim, !n.healed.Load()
 	time.Sleep(sim.upTo(20 * time.Millisecond))
-	if faulty && sim.chance(sim.delay) {
+	if faulty && sim.withProbability(sim.delay) {
 		time.Sleep(sim.upTo(maxDelay >> sim.IntN(5)))
 	}
-	return !faulty || !sim.chance(sim.loss) && time.Now().UnixNano() >= cut.Load()
+	return !faulty || !sim.withProbability(sim.loss) && time.Now().UnixNano() >= cut.Load()
 }
 
 func (n *faultyNetwork) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, error) {
@@ -316,12 +316,12 @@ func (n *faultyNetwork) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Res
 		}
 		if resp != nil && n.transmit(&n.responsesCut) {
 			responses <- resp
-		} else if n.sim.chance(0.3) {
+		} else if n.sim.withProbability(0.3) {
 			responses <- nil
 		}
 	}
 	go deliver()
-	if n.sim.chance(n.sim.duplication) {
+	if n.sim.withProbability(n.sim.duplication) {
 		go deliver()
 	}
 	select {
@@ -337,7 +337,7 @@ func (n *faultyNetwork) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Res
 
 type random struct{ *rand.Rand }
 
-func (r random) chance(probability float64) bool { return r.Float64() < probability }
+func (r random) withProbability(probability float64) bool { return r.Float64() < probability }
 
 func (r random) upTo(d time.Duration) time.Duration { return time.Duration(r.Int64N(int64(d))) }
 

@@ -62,9 +62,9 @@ func Restore(dir string, backup io.Reader, floor lease.Token, o Options) (err er
 	if err != nil {
 		return fmt.Errorf("not a backup: %w", err)
 	}
-	// No cluster sustains an event per microsecond, so this revision is above those of the old
-	// cluster and of earlier restores. Their watchers fail with out_of_range instead of missing
-	// events (A4).
+	// No cluster sustains one event per microsecond, so a revision based on the current time is
+	// above those of the old cluster and of earlier restores. Their watchers fail with out_of_range
+	// instead of missing events (A4).
 	_, machine, err := readSnapshot(zip, uint64(time.Now().UnixMicro()))
 	if err != nil {
 		return fmt.Errorf("invalid backup: %w", err)

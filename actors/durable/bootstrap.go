@@ -19,7 +19,7 @@ import (
 // list. It starts Raft once all the others have stored the same list, or one of them has started
 // with a list that includes it.
 
-// errStarting is a reason to wait that needs no attention from the operator.
+// errStarting is the wait reason during a normal startup. It needs no operator action.
 var errStarting = errors.New("it is still starting")
 
 // bootstrap starts Raft, or starts discovery if that depends on other members.

@@ -25,7 +25,7 @@ const (
 	// minWriteTimeout is the lowest default for Cluster.WriteTimeout.
 	minWriteTimeout = time.Second
 	// minSnapshotBytes is how much the log grows between snapshots of a small state. The log holds
-	// two such intervals, and counts towards the resident memory because it is memory-mapped.
+	// two such intervals. It is memory-mapped, so its size adds to the resident memory.
 	minSnapshotBytes = 8 << 20
 	// maxSnapshotBytes is how much it grows between snapshots of a large state.
 	maxSnapshotBytes = 64 << 20

@@ -13,7 +13,7 @@ const (
 	maxAppendEntries = 16
 	// maxAppendBytes limits the data in one message to a follower, unless it has a single entry.
 	maxAppendBytes = 1 << 20
-	// largeAppendBytes is the size from which a message waits for the follower's FSM. Raft queues
+	// A message of largeAppendBytes or more waits for the follower's FSM to catch up. Raft queues
 	// up to 128 messages for the FSM, regardless of their size.
 	largeAppendBytes = 64 << 10
 	// maxReadyLag is how many entries a follower may fall behind before it is no longer ready.

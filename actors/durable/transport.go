@@ -116,7 +116,7 @@ func (t *transport) close() {
 	t.wg.Wait()
 }
 
-// An inboundConn is closed with the transport at the latest. Raft would leave it open.
+// An inboundConn is closed when the transport closes, because Raft would leave it open.
 type inboundConn struct {
 	net.Conn
 	detach func() bool

@@ -12,11 +12,11 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
 
-// The sequencer enforces a user's quota. The limits here are derived from that quota, and protect
-// each member from what happens before a request reaches the sequencer and after it is answered.
+// The sequencer enforces a user's quota. The limits here are derived from that quota, and bound the
+// resources that a member spends on receiving requests and sending responses.
 const (
-	// A user's requests and responses may occupy bufferBytesPerRequest for each request that the
-	// quota allows in flight, and at least minBufferBytes. Reserved calls have as much again.
+	// A user's buffer limit is bufferBytesPerRequest times the in-flight quota, but at least
+	// minBufferBytes. Reserved calls have a second buffer of the same size.
 	bufferBytesPerRequest = 2 << 10
 	minBufferBytes        = 4 << 20
 	// smallBytes is the size up to which a message always gets a buffer, and does not queue behind
@@ -24,9 +24,10 @@ const (
 	smallBytes = 4 << 10
 	// maxReservedBodyBytes is the size up to which the body of a Batch counts as reserved.
 	maxReservedBodyBytes = 64 << 10
-	// maxExcessCalls limits the rejections by the calls limit that are in progress. More are reset.
+	// maxExcessCalls is how many calls over the limit may be waiting for their error response. The
+	// streams of any further calls are reset.
 	maxExcessCalls = 2048
-	// itemBytes is what each request of a Batch counts in addition to its size.
+	// itemBytes is the overhead charged for each request in a Batch.
 	itemBytes = 256
 
 	// Rejecting a request costs CPU too. Beyond rejectionRate calls per second, a user's rejections
@@ -37,8 +38,8 @@ const (
 	itemsPerRejection = 32
 )
 
-// A callClass says whether an RPC keeps or ends a lease; see [access.Reserved]. The calls of each
-// class are counted separately.
+// A callClass indicates whether an RPC keeps or ends a lease; see [access.Reserved]. The calls of
+// each class are counted separately.
 type callClass int
 
 const (
@@ -60,12 +61,12 @@ var callClasses = map[string]callClass{
 // mayBeReserved is like [access.Reserved], but includes every acquire, because it may be a retry.
 func mayBeReserved(req *pb.Request) bool { return access.Reserved(req) || req.GetAcquire() != nil }
 
-// An account is what one user is using on this member.
+// An account tracks one user's resource usage on this member.
 type account struct {
 	conns, watches, excessCalls gauge
 	calls                       [reservedCall + 1]gauge
-	// Reserved calls use reservedBytes once sharedBytes is full. Nothing else is added to it, so
-	// other calls cannot exhaust it, however far they take sharedBytes over the limit.
+	// Reserved calls use reservedBytes once sharedBytes is full. Other calls never use it, so they
+	// cannot exhaust it even if they push sharedBytes over the limit.
 	sharedBytes, reservedBytes gauge
 	// These limit the messages that are being encoded or decoded. A user's other calls wait here,
 	// and not in the scheduler's run queue, where other users' calls would wait behind them.
@@ -135,7 +136,7 @@ func (b *buffer) grow(n int, reserved bool) *pb.Error {
 	return nil
 }
 
-// force adds n bytes that cannot be rejected.
+// force adds n bytes without checking the limit.
 func (b *buffer) force(n int) {
 	b.account.sharedBytes.add(n)
 	b.size += n

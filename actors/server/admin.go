@@ -27,7 +27,7 @@ const (
 
 type adminClient = pbconnect.AdminServiceClient
 
-// registerAdmin registers the RPCs that the journal answers. Unless it has a rule of its own, every
+// registerAdmin registers the RPCs that the journal handles. Unless it has a rule of its own, every
 // RPC of the service requires the admin role on the whole cluster.
 func (s *Server) registerAdmin(parent *http.ServeMux) {
 	mux := http.NewServeMux()
@@ -59,7 +59,7 @@ func errNoJournal() error {
 	return pb.Errorf(pb.Reason_REASON_CLUSTER_STATE, "an in-memory server has no cluster and no backups")
 }
 
-// journalError gives a reason to an error from the journal that has none.
+// journalError adds a pb.Reason to a journal error that lacks one.
 func journalError(err error) error {
 	if _, ok := errors.AsType[*pb.Error](err); ok || err == nil {
 		return err

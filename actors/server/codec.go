@@ -16,12 +16,12 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// errBatchTooLong is detected before a batch is decoded, because empty requests take 30 times as
-// much memory afterwards.
+// errBatchTooLong is returned before a batch is decoded, because decoding makes an empty request 30
+// times larger.
 var errBatchTooLong = access.LimitError("batch_requests", maxBatchRequests)
 
 // An inbound is the encoded request of any RPC. The codecs leave decoding to the handler, which
-// knows the user and can give an error a reason.
+// knows the user and can attach a pb.Reason to an error.
 type inbound struct {
 	data      []byte
 	unmarshal func([]byte, proto.Message) error

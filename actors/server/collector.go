@@ -16,25 +16,25 @@ type collector struct {
 	ready chan struct{} // holds a value when the handler should call take
 	taken bool          // take has been called; used by the handler only
 
-	mu         sync.Mutex
-	slots      []slot
-	items      []*pb.BatchResponse_Item // answered, but not taken yet
-	buffer     buffer                   // of items
-	inFlight   int                      // requests that are neither parked nor answered
-	unanswered int
+	mu       sync.Mutex
+	slots    []slot
+	items    []*pb.BatchResponse_Item // answered, but not taken yet
+	buffer   buffer                   // of items
+	inFlight int                      // requests that are neither parked nor answered
+	pending  int
 }
 
 type slot struct{ parked, answered bool }
 
 func newCollector(x *exchange, n int) *collector {
 	c := &collector{
-		x:          x,
-		ready:      make(chan struct{}, 1),
-		slots:      make([]slot, n),
-		items:      make([]*pb.BatchResponse_Item, 0, n),
-		buffer:     x.newBuffer(),
-		inFlight:   n,
-		unanswered: n,
+		x:        x,
+		ready:    make(chan struct{}, 1),
+		slots:    make([]slot, n),
+		items:    make([]*pb.BatchResponse_Item, 0, n),
+		buffer:   x.newBuffer(),
+		inFlight: n,
+		pending:  n,
 	}
 	c.notify() // an empty batch is complete
 	return c
@@ -61,7 +61,7 @@ func (c *collector) reply(i int, resp *pb.Response) {
 	}
 	s.answered = true
 	c.items = append(c.items, &pb.BatchResponse_Item{Index: uint32(i), Response: c.admit(resp)})
-	c.unanswered--
+	c.pending--
 	if !s.parked {
 		c.inFlight--
 	}
@@ -104,7 +104,7 @@ func (c *collector) admit(resp *pb.Response) *pb.Response {
 	return err.Response()
 }
 
-// fail answers all unanswered requests with err. It does nothing if err is nil.
+// fail answers all pending requests with err. It does nothing if err is nil.
 func (c *collector) fail(err *pb.Error) {
 	if err == nil {
 		return
@@ -133,5 +133,5 @@ func (c *collector) take() (items []*pb.BatchResponse_Item, last bool) {
 	c.taken = true
 	c.buffer.moveTo(&c.x.buffer)
 	items, c.items = c.items, nil
-	return items, c.unanswered == 0
+	return items, c.pending == 0
 }

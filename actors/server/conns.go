@@ -25,8 +25,9 @@ const (
 	maxAnonymousStreams = 1024
 )
 
-// unusedTimeout is how long a user's connection stays open without an authenticated call, whatever
-// else it carries. It exceeds idleTimeout so that net/http closes an idle connection gracefully.
+// unusedTimeout is how long a user's connection stays open without an authenticated call, even if
+// it has other traffic. It exceeds idleTimeout so that net/http closes an idle connection
+// gracefully.
 const unusedTimeout = idleTimeout + 5*time.Second
 
 // conns tracks the connections of the public port.
@@ -155,8 +156,8 @@ func (cs *conns) serveAnonymous(w http.ResponseWriter, r *http.Request, respond 
 	finishStream(w, r)
 }
 
-// finishStream sends the rest of an HTTP/2 response. A client that does not read it would otherwise
-// keep the stream in memory after the handler has returned, when no limit counts it.
+// finishStream sends the rest of an HTTP/2 response. Otherwise, a client that does not read it
+// could keep the stream in memory after the handler returns, where no limit applies.
 func finishStream(w http.ResponseWriter, r *http.Request) {
 	if r.ProtoMajor == 2 {
 		_ = r.Body.Close()

@@ -36,8 +36,8 @@ func statusCode(reason pb.Reason) connect.Code {
 	return connect.CodeInternal
 }
 
-// asError returns the *pb.Error that err wraps or has as its RPC detail. Any other error says
-// nothing about the fate of the request, so its outcome is unknown.
+// asError returns the *pb.Error that err wraps or has as its RPC detail. For any other error, the
+// outcome of the request is unknown.
 func asError(err error) *pb.Error {
 	if e, ok := errors.AsType[*pb.Error](err); ok {
 		return e

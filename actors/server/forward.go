@@ -137,7 +137,7 @@ func (p *peer) callAs(ctx context.Context, user *access.User, grace time.Duratio
 }
 
 // forward sends calls to the leader as one Batch and runs their callbacks as responses arrive. An
-// error applies to the calls that are still unanswered.
+// error applies to the calls that have no response yet.
 func (p *peer) forward(ctx context.Context, user *access.User, calls []*sequencer.Call) *pb.Error {
 	batch := &pb.BatchRequest{Requests: make([]*pb.Request, len(calls))}
 	for i, call := range calls {

@@ -25,8 +25,8 @@ const (
 	watchRetryTime = 8 * time.Second
 )
 
-// registerRequests registers the RPCs that the sequencer answers: one for each field of
-// pb.Request, plus Batch and Watch.
+// registerRequests registers the RPCs that the sequencer handles: one for each field of pb.Request,
+// plus Batch and Watch.
 func (s *Server) registerRequests(mux *http.ServeMux) {
 	procedures := make(map[protoreflect.FullName]string) // by request type
 	for _, file := range []protoreflect.FileDescriptor{pb.File_lkactor_v1_lock_proto, pb.File_lkactor_v1_admin_proto} {

@@ -182,7 +182,7 @@ func (t *testbed) fillDisk(ctx context.Context, m *harness.Member) error {
 	if err != nil {
 		return err
 	}
-	// The log may have enough free pages to go on, so leave no room for a snapshot either.
+	// The log may have enough free pages to continue, so make the next snapshot fail too.
 	filler := filepath.Join(m.Data, "filler")
 	defer os.Remove(filler)
 	err = t.writeUntil(ctx, m, func() bool {

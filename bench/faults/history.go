@@ -31,7 +31,8 @@ var (
 )
 
 const (
-	// maxReported limits the violations of each kind that are described. All are counted.
+	// maxReported is the number of violations of each kind that are logged. The rest are only
+	// counted.
 	maxReported = 5
 	// expiredJobs counts the leases that were held until they expired.
 	expiredJobs = "jobs: left to expire"

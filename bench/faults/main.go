@@ -127,7 +127,8 @@ func (t *testbed) injectAll(ctx context.Context, faults []fault, duration time.D
 			return fmt.Errorf("%s: %w", f.name, err)
 		}
 		if f.outage {
-			// Wait until lost jobs are no longer excused, so that the next fault is judged in full.
+			// Wait until lost jobs are no longer excused, so that any loss during the next fault
+			// counts as a violation.
 			harness.Sleep(ctx, min(harness.DefaultTTL, duration-t.history.now()))
 		}
 	}

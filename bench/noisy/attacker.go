@@ -194,7 +194,7 @@ func (a *attacker) flood(workers int, c call) {
 	a.spawn(workers, func(endpoint string, _, _ int) { a.send(c.request(endpoint)) })
 }
 
-// batchSize gives workers different sizes, so that some batches get past any limit on the size.
+// batchSize returns a different size for each worker, so that some batches fit any size limit.
 func batchSize(largest, worker int) int { return max(1, largest>>(worker%8)) }
 
 // repeatBatches starts workers that send batches of up to largest copies of r.

@@ -67,7 +67,7 @@ var attacks = []attack{
 
 func served(t tally) bool { return t.Served > 0 }
 
-// admitted also accepts a full lane, for batches that can take longer than the attack.
+// admitted also accepts a full lane as the outcome, because a batch may outlast the attack.
 func admitted(t tally) bool { return served(t) || t.Limits["in_flight"] > 0 }
 
 func reachedQuota(t tally) bool {

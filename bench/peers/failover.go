@@ -18,7 +18,8 @@ import (
 
 const (
 	failoverTarget = 1.1 // the highest acceptable ratio of the medians
-	// A kill follows one to two settleTime of work, so it is not in step with the members' timers.
+	// The leader is killed after a random delay of one to two times settleTime, so that the kill is
+	// not synchronized with the members' timers.
 	settleTime = 300 * time.Millisecond
 )
 

@@ -18,8 +18,8 @@ import (
 
 const (
 	samples = 10
-	// The log grows until its second snapshot, so a very short run fails.
-	// After warmUp samples, usage may exceed its earlier maximum by the factor maxGrowth.
+	// The log grows until its second snapshot, so a very short run reports unbounded growth. After
+	// warmUp samples, usage may exceed its earlier maximum by the factor maxGrowth.
 	warmUp    = 5
 	maxGrowth = 1.25
 )

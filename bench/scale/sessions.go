@@ -16,8 +16,8 @@ import (
 const (
 	batchingClients = 4
 	maxMemberMiB    = 1024
-	// observation is how long jobs must survive a failure. It exceeds the default TTL, so a
-	// survivor has had a keepalive answered since.
+	// observation is how long jobs must survive a failure. It exceeds the default TTL, so any
+	// survivor must have completed a keepalive after the failure.
 	observation = harness.DefaultTTL + 2*time.Second
 )
 

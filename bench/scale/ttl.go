@@ -39,8 +39,8 @@ var failures = [...]failure{
 // losses counts the lost jobs for each element of ttlSeconds.
 type losses [len(ttlSeconds)]struct{ goJobs, runJobs int }
 
-// shortestTTL counts the jobs that each failure costs. A round tries all failures at once, on
-// separate clusters.
+// shortestTTL counts the jobs lost in each failure. A round tries all failures at once, on separate
+// clusters.
 func shortestTTL(ctx context.Context, binary string, rounds int) (*report.Result, error) {
 	var lost [len(failures)]losses
 	for round := range rounds {

@@ -10,8 +10,8 @@ type Wait struct {
 	Token   Token // of the blocker's lease, or zero if it is queued
 }
 
-// A Deadlock explains one round of rule D3, just before its victim is aborted. A live engine keeps
-// only the first edges of Through, starting at the victim, and uses them for Cycle as well.
+// A Deadlock explains one round of rule D3, just before its victim is aborted. A live engine
+// truncates Through, starting at the victim, and sets Cycle to the same edges.
 type Deadlock struct {
 	Requester *Client // the client whose acquire closed the cycles
 	Lock      string  // the lock that it asked for
@@ -23,7 +23,7 @@ type Deadlock struct {
 	Through []Wait
 	// Count is the number of clients on cycles through the requester.
 	Count int
-	// Members lists the youngest [MaxMembers] of them by age, ending with the victim.
+	// Members lists the youngest [MaxMembers] of those clients by age, ending with the victim.
 	Members []Member
 	// Unexplained is set after the first [MaxExplained] victims of an acquire. The fields from
 	// Cycle to Members then describe the last victim that was explained.

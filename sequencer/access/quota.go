@@ -17,19 +17,22 @@ const maxStoredBytes = 1 << 30
 //
 // The auth file, errors and metrics spell the names in snake case, such as leases_per_session.
 type Quota struct {
-	// Sessions limits the open sessions, and with them the parked Acquire calls.
+	// Sessions limits the open sessions, and therefore also the parked Acquire calls.
 	Sessions int
 	// Leases limits the sum of leases, queued requests and minimum holds.
 	Leases int
-	// LeasesPerSession limits the leases of one session, all of which every keepalive returns (N2).
+	// LeasesPerSession limits the leases of one session, and thus the size of a keepalive response
+	// (N2).
 	LeasesPerSession int
 	// Watches limits the Watch streams and parked ListEvents calls.
 	Watches int
-	// StoredBytes limits the store, and is at most 1 GiB. A value counts with its key, its lock's
-	// name and 256 bytes of overhead. All values of a lock count for the user who last wrote to it.
+	// StoredBytes limits the store, and is at most 1 GiB. The size of a value includes its key, its
+	// lock's name and 256 bytes of overhead. All values of a lock are charged to the user who last
+	// wrote to it.
 	StoredBytes int
-	// InFlight limits the requests that are neither answered nor parked, which may average 4 KiB.
-	// It applies separately to reads, to the requests that keep or end a lease, and to the rest.
+	// InFlight limits the requests in progress, not counting parked ones. Their total size is
+	// limited to InFlight times 4 KiB. It applies separately to reads, to the requests that keep or
+	// end a lease, and to the rest.
 	InFlight int
 	// MaxTTL limits the TTL of a session and the minimum hold of a lease, and so the time for which
 	// a dead job can block a lock.
@@ -94,9 +97,9 @@ func LimitError(name string, value any) *pb.Error {
 	return err
 }
 
-// Reserved reports whether req keeps or ends what a session already has. Such requests have their
-// own capacity, so they do not wait for the user's other requests. The retry of an acquire also
-// qualifies, but only the sequencer can recognize one.
+// Reserved reports whether req renews or ends an existing session, lease or request. Such requests
+// have their own capacity, so they do not wait for the user's other requests. The retry of an
+// acquire also qualifies, but only the sequencer can recognize one.
 func Reserved(req *pb.Request) bool {
 	switch req.GetOp().(type) {
 	case *pb.Request_KeepAlive, *pb.Request_CancelAcquire, *pb.Request_Renew,

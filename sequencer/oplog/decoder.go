@@ -13,7 +13,7 @@ import (
 const (
 	// maxEntrySize is the maximum length of an entry in bytes, as it appears in the log.
 	maxEntrySize = 16 << 20
-	// maxBatchSize is the amount of text after which Read returns, even if it has room for more.
+	// maxBatchSize is the amount of text after which Read returns, even if ops is not full.
 	maxBatchSize = 1 << 20
 )
 

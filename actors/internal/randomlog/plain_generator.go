@@ -173,7 +173,7 @@ func (g *plainGen) state(client string) clientState {
 	return s
 }
 
-// find usually returns a random client that matches. Otherwise, it returns any client.
+// find returns a random client, usually one that matches.
 func (g *plainGen) find(match func(clientState) bool) (client string, s clientState) {
 	if g.percent(guidedPercent) {
 		for _, i := range g.rng.Perm(len(g.clients))[:min(maxCandidates, len(g.clients))] {

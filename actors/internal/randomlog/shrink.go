@@ -38,7 +38,8 @@ func withoutRuns[T any](log []T, size int, fails func([]T) bool) (rest []T, smal
 	return log, smaller
 }
 
-// withoutPair removes two entries that can only go together, such as an acquire and its release.
+// withoutPair removes two entries that can only be removed together, such as an acquire and its
+// release.
 func withoutPair[T any](log []T, fails func([]T) bool) (rest []T, smaller bool) {
 	for j := range log {
 		for i := range j {

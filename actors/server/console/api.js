@@ -12,7 +12,7 @@ export const redacted = "(redacted)";
 /** Returns the server's wall-clock time in milliseconds, even if the browser's clock is wrong. */
 export const serverNow = () => Date.now() + skewMillis;
 
-/** A failed call. Its code is that of the Connect protocol, or "unreachable" if no lkactor server responded. */
+/** A failed call. Its code is a Connect error code, or "unreachable" if no lkactor server responded. */
 class APIError extends Error {
   constructor(code, message) {
     super(message);
@@ -57,13 +57,13 @@ export const ignore =
     return null;
   };
 
-/** Has the server store an API key in a cookie that scripts cannot read. */
+/** Asks the server to store an API key in a cookie that scripts cannot read. */
 export async function login(key) {
   if (/[^ -~]/.test(key)) throw new APIError("unauthenticated", "invalid API key"); // not valid in a header
   await send("login", { method: "POST", headers: { Authorization: `Bearer ${key}` } });
 }
 
-/** Has the server delete that cookie. */
+/** Asks the server to delete the API key cookie. */
 export const logout = () => send("login", { method: "DELETE" });
 
 /** Reports whether a user is an admin of a lock or, if lock is empty, of the cluster. */

@@ -3,14 +3,14 @@ import { serverNow } from "./api.js";
 // Control, format and blank characters, and the spaces that HTML collapses.
 const invisible = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}\u2800]|(?<!\S)\s|\s$/gu;
 
-/** Escapes the characters that are invisible or reorder text, with which one name could pose as another. */
+/** Escapes invisible and bidirectional control characters, which could make one name look like another. */
 export const printable = (text) =>
   text.replace(invisible, (character) => `\\u{${character.codePointAt(0).toString(16)}}`);
 
-/** Converts a duration of the API, or a number, to seconds. */
+/** Converts an API duration string or a number to seconds. */
 export const seconds = (value) => parseFloat(value ?? 0);
 
-/** Returns the seconds that have passed since a timestamp of the API. */
+/** Returns the seconds elapsed since an API timestamp. */
 export const secondsSince = (time) => Math.max(0, serverNow() - Date.parse(time)) / 1000;
 
 const units = [
@@ -35,13 +35,13 @@ export function duration(value) {
     .join(" ");
 }
 
-/** Formats a number of seconds in the past. */
+/** Formats elapsed seconds as "5s ago". */
 export const ago = (value) => (seconds(value) < 1 ? "just now" : `${duration(value)} ago`);
 
 /** Formats a number with thousands separators and at most one decimal. */
 export const number = (n) => n.toLocaleString("en-US", { maximumFractionDigits: 1 });
 
-/** Formats a number with a noun that has a regular plural. */
+/** Formats a count with its noun: "1 lock", "2 locks". */
 export const count = (n, noun) => `${number(n)} ${noun}${n === 1 ? "" : "s"}`;
 
 /** Converts an enum value such as "CAUSE_SESSION_EXPIRED" to "session expired". */

@@ -24,7 +24,7 @@ import { errorState, isTransient, loadingState, loginState, outageBanner, unknow
 
 const pages = new Map(Object.entries({ "": overview, locks, lock, sessions, session, problems, deadlock, search }));
 
-/** What views may read and call. */
+/** The state and actions that are available to views. */
 const app = {
   /** The parameters in the URL. */
   params: {},
@@ -88,7 +88,7 @@ function onLoad({ value, error }) {
   document.getElementById("key")?.focus();
 }
 
-// The status has a poll of its own: it is slow while a member is frozen, and it works while there is no leader.
+// The cluster status is polled separately, because it is slow if a member is frozen but works without a leader.
 function pollCluster(enabled) {
   if (enabled) {
     stopCluster ??= poll(

@@ -21,7 +21,7 @@ tests:
         eval_time: 6m
         exp_alerts:
           - exp_annotations: {summary: "The cluster has no quorum, so locks cannot be acquired or kept alive."}
-  - name: 30 jobs wait, and then 60, as each of three servers says
+  - name: all three servers report 30 waiting jobs, and then 60
     interval: 1m
     input_series:
       - {series: 'lkactor_waiting{instance="a"}', values: 30x19 60x20}

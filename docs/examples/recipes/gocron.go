@@ -10,7 +10,8 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 )
 
-// lockTimeout keeps a scheduler that was cut off from running a tick after its minimum hold.
+// lockTimeout limits an acquire. Otherwise a disconnected scheduler could get the lock after the
+// minimum hold has ended, and run the same tick again.
 const lockTimeout = 5 * time.Second
 
 // A Locker lets one of several gocron schedulers run each tick. It is safe for concurrent use.

@@ -1,5 +1,5 @@
-// Command scheduler runs jobs that compete for the locks of five exports. Each job is an actor. On
-// their first attempt one job panics and another outlives its lease, and a third never releases its
+// Command scheduler runs jobs that compete for the locks of five exports. Each job is an actor. One
+// job panics on its first attempt, another outlives its first lease, and a third never releases its
 // lock. All of them finish.
 //
 // The same jobs run against any engine:

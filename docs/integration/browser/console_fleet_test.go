@@ -125,14 +125,14 @@ func (j *job) freeze(seconds int) { j.open.Ttl = durationpb.New(time.Duration(se
 func (p *past) addChain() {
 	root := p.job(2500, "schema-migration", "db-ops-02", "warehouse/schema")
 	root.open.Metadata["ticket"] = "OPS-4127"
-	awaited := "warehouse/schema"
+	wanted := "warehouse/schema"
 	for i, step := range [][2]string{
 		{"load-orders", "warehouse/orders"}, {"join-customers", "warehouse/customers"}, {"build-revenue", "marts/revenue"},
 		{"forecast", "marts/forecast"}, {"export-finance", "exports/finance"}, {"render-report", "reports/weekly"},
 		{"publish-report", "reports/site"}, {"send-digest", "mail/digest"},
 	} {
-		p.job(2200-247*float64(i), step[0], fmt.Sprintf("batch-%02d", 1+i*5%12), step[1], awaited)
-		awaited = step[1]
+		p.job(2200-247*float64(i), step[0], fmt.Sprintf("batch-%02d", 1+i*5%12), step[1], wanted)
+		wanted = step[1]
 	}
 }
 

@@ -27,7 +27,7 @@ func TestConsoleFindsRootOfChainWithinThreeClicks(t *testing.T) {
 		history.job(600, fmt.Sprint("waiter-", i), "node", fmt.Sprintf("shards/%04d", i/2))
 	}
 	p := openConsole(t, history.serve(t, server.Config{}).url, "")
-	const answer = "schema-migration on db-ops-02 has held warehouse/schema"
+	const rootBlocker = "schema-migration on db-ops-02 has held warehouse/schema"
 
 	// From the overview, without knowing any name.
 	p.awaitText("[data-key='Longest wait chains']", "schema-migration db-ops-02")
@@ -35,7 +35,7 @@ func TestConsoleFindsRootOfChainWithinThreeClicks(t *testing.T) {
 		t.Errorf("the root is not outranked: %s", top)
 	}
 	p.click("a", "8 deep")
-	p.awaitText(".callout", answer)
+	p.awaitText(".callout", rootBlocker)
 	p.wantCount(".graph .session", 9)
 	p.wantCount(".graph .root", 1)
 	p.wantText(".graph .root", "schema-migration", "db-ops-02")
@@ -47,7 +47,7 @@ func TestConsoleFindsRootOfChainWithinThreeClicks(t *testing.T) {
 		p.press(name + "\r")
 		p.awaitText("h1", name+"”")
 		p.click("td:first-child a", link)
-		p.awaitText(".callout", answer)
+		p.awaitText(".callout", rootBlocker)
 	}
 }
 

@@ -24,7 +24,8 @@ const (
 	pollInterval = 20 * time.Millisecond
 	// maxStarts limits the attempts to start a server, whose port another process may take first.
 	maxStarts = 3
-	// nobody is the user and group ID of a server started by root, as which databases refuse to run.
+	// nobody is the user and group ID that servers use if the caller is root, because databases
+	// refuse to run as root.
 	nobody = 65534
 )
 

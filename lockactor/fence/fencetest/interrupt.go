@@ -79,8 +79,8 @@ func interruptEachStep(h *harness, write func(s scope, step int) (interrupted bo
 	h.errorf("no write succeeded within %d steps", maxSteps)
 }
 
-// checkRecovery checks the state after a write of interruptEachStep returned writeErr. It uses a
-// store that was open during the write, and a new one.
+// checkRecovery checks the state after an interrupted write returned writeErr. It reads through
+// both a store that was open during the write and a newly opened one.
 func checkRecovery(before scope, writeErr error) {
 	h, after := before.harness, before.in(before.open())
 	value, _, readErr := after.store.Read(h.ctx, after.name, "k")
@@ -91,7 +91,7 @@ func checkRecovery(before scope, writeErr error) {
 		h.errorf("the scope is unreadable: %w", err)
 		return
 	case value != "old" && value != "new", token != 71 && token != 72, value == "new" && token == 71:
-		// The opposite, a new token with the old value, is safe: it only rejects more writes.
+		// A new token with the old value is allowed, because it only rejects more writes.
 		h.errorf("found value %q with token %d", value, token)
 	case errors.Is(writeErr, fence.ErrStale):
 		h.errorf("the highest token was reported as stale")

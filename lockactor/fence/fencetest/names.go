@@ -37,7 +37,8 @@ func checkUnusualNames(h *harness) {
 		keys.wantMissing(name)
 		keys.wantAccepted(name, fmt.Sprint(i), 5)
 
-		// The unique prefix displaces the start of a long name.
+		// Replace the start of a long name with the unique prefix, so that it stays within the
+		// limit.
 		name = strings.ToValidUTF8(name[max(0, len(h.prefix)+len(name)-fence.MaxNameBytes):], "")
 		s := scope{h, keys.store, h.prefix + name}
 		s.wantToken(0)

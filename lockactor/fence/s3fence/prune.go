@@ -14,9 +14,9 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// Prune deletes the superseded and abandoned versions that have a lower token than the caller and
-// that keep does not protect, and aborts their multipart uploads (P6). It measures the grace period
-// by the store's clock and leaves all other objects alone.
+// Prune deletes superseded and abandoned versions, except those that keep retains, and aborts their
+// multipart uploads (P6). It deletes only versions with a lower token than the caller's. It
+// measures the grace period by the store's clock and leaves all other objects alone.
 //
 // Prune returns [fence.ErrWrongScope] if the destination belongs to another scope. If it fails
 // midway, a later call completes the work.

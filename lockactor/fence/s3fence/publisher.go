@@ -142,9 +142,9 @@ func (p *Publisher) upload(ctx context.Context, version string, src *fence.Sourc
 // commit makes next the manifest. Unless the error matches fence.ErrOutcomeUnknown, a failed commit
 // can never take effect.
 //
-// No error from the PUT proves that it was not applied. The client retries after a lost response,
-// and the retry then fails its condition because of the first attempt. A request may also still be
-// in flight. The outcome is certain only once the manifest has changed.
+// An error from the PUT never proves that it was not applied. The client retries after a lost
+// response, and the retry then fails its condition because of the first attempt. A request may also
+// still be in flight. The outcome is certain only once the manifest has changed.
 func (p *Publisher) commit(ctx context.Context, next manifest) error {
 	current, err := p.readManifest(ctx)
 	if err != nil {

@@ -32,7 +32,7 @@ type Recorder struct {
 	dir    string
 	limits Limits
 
-	// slow is held while syncing or starting a file, which Append normally does not wait for.
+	// slow is held while syncing or starting a file. Append normally does not need it.
 	slow *semaphore.Weighted
 
 	mu       sync.Mutex // guards the following fields

@@ -13,7 +13,8 @@ type Limits struct {
 	// FileBytes is the size at which a new file begins. A file always grows to twice the size of
 	// its snapshot, so that a large state does not cause constant rotation.
 	FileBytes int64
-	// TotalBytes is the size of all files above which the oldest are deleted. The newest never is.
+	// TotalBytes is the total size above which the oldest files are deleted. The newest file is
+	// always kept.
 	TotalBytes int64
 }
 

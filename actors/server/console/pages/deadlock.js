@@ -21,8 +21,8 @@ export function view(app, event) {
     const text = h("p", {}, "The server keeps only the latest deadlocks. Its log and history files have older ones.");
     return fullPage("cycle", "This deadlock is not available", text);
   }
-  // The cycle normally starts at the victim and leads back to it. The server shortens a long one, and gives the later
-  // victims of one acquire the cycle of an earlier one.
+  // The cycle normally starts at the victim and leads back to it. However, the server truncates long cycles, and if one
+  // acquire has many victims, the later ones reuse an earlier victim's cycle.
   const { session: victim, cycle } = event;
   const closed = cycle.at(-1).blocker.id === cycle[0].waiter.id && cycle[0].waiter.id !== "";
   const remarks = [

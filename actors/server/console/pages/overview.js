@@ -105,7 +105,7 @@ const truncationNote = () =>
 
 function chainsCard({ roots, truncated }) {
   if (!roots.length && !truncated) return false;
-  // A root that waits is only the last session that the user may see.
+  // If a root is itself waiting, the chain continues through locks that the user may not see.
   const who = (root) =>
     root.waitingFor ? [muted("Outside your prefixes, via "), blockerLink(root)] : blockerName(root);
   const unlessHidden = (cell) => (root) => (root.waitingFor ? none() : cell(root));

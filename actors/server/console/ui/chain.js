@@ -9,7 +9,7 @@ import { graph, lockNode, sessionNode, textNode } from "./graph.js";
 import { lockLink, sessionOnHost } from "./names.js";
 import { revokeLeaseButton } from "./revoke.js";
 
-// The callout lists maxRoots, and the graph draws maxBranches of each list of holders, waiters or locks.
+// The callout lists at most maxRoots blockers. The graph draws at most maxBranches holders, waiters or locks per list.
 const maxRoots = 3;
 const maxBranches = 3;
 

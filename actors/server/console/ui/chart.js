@@ -3,7 +3,7 @@ import { ago, duration } from "../format.js";
 
 /**
  * Returns an area chart of values that are period seconds apart, oldest first. Each series is {label, values,
- * className}. Format converts a value to text, and scale to its height before the chart is fitted to the peak.
+ * className}. The function format converts a value to text, and scale converts it to a relative height.
  */
 export function chart(series, { period, format, scale = (value) => value, caption }) {
   const length = series[0].values.length;

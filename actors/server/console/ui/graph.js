@@ -1,5 +1,6 @@
 // Draws a directed acyclic graph in layers, from top to bottom. Nodes are HTML, so their text can be selected and their
-// links focused, and edges are SVG behind them. Vertical positions are pixels and horizontal ones fractions.
+// links focused. Edges are SVG, drawn behind them. Vertical positions are in pixels, and horizontal positions are
+// fractions of the width.
 
 import { h } from "../dom.js";
 import { percent } from "../format.js";
@@ -94,7 +95,8 @@ function nodeElement(id, node, box, isTarget) {
   );
 }
 
-// Puts every node below all that point to it. An edge that skips layers gets a slot in each, so it crosses no node.
+// Places every node below its predecessors. An edge that spans several layers gets a slot in each, so it crosses no
+// node.
 function arrange(nodes, edges) {
   const depths = new Map();
   const depth = (id) => {
@@ -119,7 +121,7 @@ function arrange(nodes, edges) {
   return { layers: layers.filter(Boolean), segments };
 }
 
-// Returns the box of each node and slot. Slack is the space above and below a node that is lower than its layer.
+// Returns the box of each node and slot. Slack is the space above and below a node that is shorter than its layer.
 function place(layers, nodes) {
   const boxes = new Map();
   let top = 0;

@@ -9,7 +9,7 @@ import { awaitedLink, host, lockLink, metadata, name, pastSessionLink, sessionLi
 /** The number of rows on one page of a table. */
 export const pageSize = 50;
 
-// Cursors lead only forward, so the way back is remembered, for the last maxRememberedPages pages.
+// Cursors only lead forward, so paging back relies on remembering the last maxRememberedPages cursors.
 const previousPages = new Map();
 const maxRememberedPages = 200;
 
@@ -44,7 +44,7 @@ export const prefixField = (app, label) =>
     }),
   );
 
-/** Returns how a lock is held, with the usage of a semaphore. */
+/** Returns a lock's mode and, for a semaphore, how many slots are in use. */
 export function lockMode({ holders, holderCount, limit, minHold }) {
   if (minHold) return badge("neutral", "minimum hold");
   if (!holderCount) return badge("good", "free");
@@ -76,7 +76,7 @@ export function lockTable(locks) {
   ]);
 }
 
-/** Returns whether a session is waiting, holding or idle. */
+/** Returns a session's state: waiting, holding or idle. */
 export function sessionState({ waitingFor, leaseCount }) {
   if (waitingFor) return badge("waiting", "waiting");
   return leaseCount ? badge("held", "holding") : badge("neutral", "idle");

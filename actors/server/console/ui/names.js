@@ -12,7 +12,7 @@ const maxInlineMetadata = 3;
 /** Returns untrusted text, isolated so that its writing direction does not affect the text around it. */
 export const fullName = (text) => h("bdi", {}, printable(text));
 
-/** Like fullName, but shortens a very long text. Its tooltip has all of it. */
+/** Like fullName, but truncates long text and shows the full text in a tooltip. */
 export function name(text) {
   const shown = text.length > maxNameLength ? `${text.slice(0, maxNameLength).toWellFormed()}…` : text;
   return h("bdi", { title: printable(text) }, printable(shown));
@@ -21,7 +21,7 @@ export function name(text) {
 /** Returns the link to a lock's page. */
 export const lockLink = (lock) => h("a", { class: "lock", href: href("lock", { name: lock }) }, name(lock));
 
-/** Returns what stands for a lock or session that the user may not see. */
+/** Returns the placeholder for a lock or session that the user may not see. */
 export const hidden = () => muted(redacted);
 
 /** Like lockLink, for the waitingFor of a session. Nothing is redacted for a user who sees the whole cluster. */

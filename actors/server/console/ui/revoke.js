@@ -1,4 +1,4 @@
-// The buttons that revoke, each with a confirmation. They are false unless the user has the required role.
+// Revoke buttons and their confirmation dialog. Each function returns false if the user lacks the required role.
 
 import { call, callAdmin, ignore, isAdmin } from "../api.js";
 import { h } from "../dom.js";
@@ -66,8 +66,9 @@ function button(app, text, action) {
   return h("button", { class: "danger", key: action.key, "aria-label": action.label, onclick }, text);
 }
 
-// The dialog may stay open for long. By then its token may identify the lease's minimum hold or, if an in-memory server
-// has restarted, another session's lease. Send must therefore check its target again. It returns the text of the toast.
+// Opens the confirmation dialog. On submit it calls send, and shows the result in a toast. The dialog may stay open for
+// a long time, so send must check its target again: the token could now identify a minimum hold or, after an in-memory
+// server has restarted, another session's lease.
 function confirm(app, text, { question, subject, effect, alwaysForced, send }) {
   const dialog = document.getElementById("dialog");
   const force = h("input", { type: "checkbox", id: "force" });

@@ -13,7 +13,7 @@ const transientErrors = new Map([
   ["resource_exhausted", "The server is limiting your requests"],
 ]);
 
-/** Reports whether an error may go away by itself, so that the last data is still worth showing. */
+/** Reports whether an error is transient, in which case the page keeps showing its last data. */
 export const isTransient = (error) => transientErrors.has(error.code);
 
 /** Returns the warning above data that could not be refreshed. */
@@ -84,7 +84,7 @@ export function loginState(app) {
   );
 }
 
-/** Returns the message for a server without locks or sessions, with a command that changes that. */
+/** Returns the message for a server without locks or sessions, with a sample command to try. */
 export function firstLock(title, user) {
   const prefix = Object.keys(user.roles).find((prefix) => user.roles[prefix] !== "viewer") ?? "";
   const lock = `${printable(prefix)}my-first-lock`;

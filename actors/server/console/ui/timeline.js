@@ -3,13 +3,13 @@ import { duration, percent, seconds, secondsSince } from "../format.js";
 import { muted } from "./components.js";
 import { host, name } from "./names.js";
 
-// The timeline has a row for each session of the past intervals, and for maxCurrent holders and as many waiters.
+// The timeline has a row for each past session, plus at most maxCurrent holders and maxCurrent waiters.
 const maxCurrent = 10;
 // The distances between the ticks of the axis, in seconds. Longer timelines use whole days.
 const steps = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 21600, 43200];
 const maxTicks = 6;
 
-/** Returns what the colors of the timeline mean. */
+/** Returns the timeline's legend. */
 export const timelineLegend = () => [
   legend("held", "Holding"),
   legend("waiting", "Waiting"),
@@ -19,10 +19,10 @@ export const timelineLegend = () => [
 
 const legend = (tone, text) => h("span", { class: "key" }, h("span", { class: `dot ${tone}` }), text);
 
-/** Reports whether an interval ended against the will of its session. */
+/** Reports whether an interval ended involuntarily. */
 export const endedBadly = ({ cause, revoked }) => revoked || /EXPIRED|REVOKED|VICTIM/.test(cause);
 
-/** Returns a chart of who held and awaited a lock until now. All times in it are seconds before now. */
+/** Returns a chart of a lock's past and current holders and waiters. Times are in seconds before now. */
 export function timeline(lock, intervals, rejectedWrites) {
   const past = intervals.map((interval) => {
     const end = seconds(interval.endedAgo);

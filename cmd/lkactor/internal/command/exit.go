@@ -108,8 +108,8 @@ func hasPosition(err error) bool {
 // printLine writes a line to standard error, escaping any control characters.
 func printLine(stderr io.Writer, line string) { fmt.Fprintln(stderr, escape.Message(line)) }
 
-// errorMessage returns the text to print for err. A position stays first, where editors look for
-// it.
+// errorMessage returns the text to print for err. A file:line prefix stays at the start, where
+// editors expect it.
 func errorMessage(err error) string {
 	if hasPosition(err) {
 		return err.Error()

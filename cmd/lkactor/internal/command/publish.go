@@ -81,7 +81,7 @@ func (p *publishFlags) run(cmd *cobra.Command, source, target string) error {
 		return destinationError(ctx, target, err)
 	}
 	if p.retention.Keep > 0 {
-		// The job has succeeded, and the next publication prunes again.
+		// Only warn: the data is published, and the next publication will prune again.
 		if err := dest.Prune(ctx, held.scope(), held.Token, p.retention); err != nil {
 			printLine(stderr, fmt.Sprintf("lkactor: warning: published %s, but pruning failed: %v", target, err))
 		}

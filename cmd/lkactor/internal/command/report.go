@@ -18,7 +18,7 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 )
 
-// maxColumnWidth is the width up to which a cell widens its column.
+// maxColumnWidth is the maximum width of a column. Wider cells overflow it.
 const maxColumnWidth = 48
 
 // A reporter prints a command's results as text for people or, with --json, for programs.

@@ -181,7 +181,8 @@ func (r *runFlags) runJob(
 	return result, err
 }
 
-// startupSignal returns the signal for which main canceled ctx before run could catch it.
+// startupSignal returns the signal that made main cancel ctx, if it arrived before run began
+// catching signals.
 func startupSignal(ctx context.Context) syscall.Signal {
 	if strings.HasPrefix(context.Cause(ctx).Error(), syscall.SIGTERM.String()) {
 		return syscall.SIGTERM

@@ -11,9 +11,9 @@ import (
 // noticeTimeout is how long run waits for a message to be written.
 const noticeTimeout = 100 * time.Millisecond
 
-// A noticeWriter keeps a blocked stderr, as after Ctrl-S, from stalling a run that has a session.
-// A write that exceeds noticeTimeout continues in the background, and later ones are dropped until
-// it has finished. Errors are ignored.
+// A noticeWriter writes to stderr with a timeout, so that run can keep its session alive while
+// stderr is blocked, for example by Ctrl-S. A write that exceeds noticeTimeout continues in the
+// background, and later ones are dropped until it has finished. Errors are ignored.
 type noticeWriter struct {
 	out     io.Writer
 	writing chan struct{} // full during a write

@@ -19,7 +19,8 @@ func (s *serveFlags) tlsConfig(files *reloader) (*tls.Config, error) {
 	started := false
 	pair, err := watchFiles(files, "--tls-cert and --tls-key", func(contents [][]byte) (*tls.Certificate, error) {
 		pair, err := parseKeyPair(contents[0], contents[1])
-		// At startup there is no better certificate to keep, and clients report the problem.
+		// At startup there is no previous certificate to fall back on, so use this one and let
+		// clients report the problem.
 		if now := time.Now(); err == nil && started && (now.Before(pair.Leaf.NotBefore) || now.After(pair.Leaf.NotAfter)) {
 			err = validityError(pair.Leaf)
 		}

@@ -72,8 +72,8 @@ func findSessions(ctx context.Context, c *client.Client, idOrName string, search
 	return named, nil
 }
 
-// findSessionsByLock searches the holders and waiters of all visible locks. Unlike a list of
-// sessions, they include other users' sessions for a user whose roles cover only some prefixes.
+// findSessionsByLock searches the holders and waiters of all visible locks. This finds other users'
+// sessions, which ListSessions hides from a user whose roles cover only some prefixes.
 func findSessionsByLock(ctx context.Context, c *client.Client, name string) (found []*pb.Session, _ error) {
 	ids := make(map[string]bool)
 	consider := func(s *pb.SessionInfo) {
@@ -108,7 +108,8 @@ func matchesSession(s *pb.SessionInfo, name string) bool {
 	return name == s.GetId() || name == s.GetName() || name == sessionLabel(s)
 }
 
-// isGone reports whether a session that was just listed has since ended or left the user's locks.
+// isGone reports whether a session that was just listed has since ended or is no longer visible to
+// the user.
 func isGone(err error) bool {
 	return errors.Is(err, client.ErrSessionNotFound) || errors.Is(err, client.ErrPermissionDenied)
 }

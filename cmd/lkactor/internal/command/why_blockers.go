@@ -13,8 +13,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// maxVerifiedRoots is the number of root blockers that are checked for a wait which the user's
-// roles hide.
+// An apparent root blocker may be waiting for a lock that the user cannot see. At most
+// maxVerifiedRoots blockers are checked for that.
 const maxVerifiedRoots = 20
 
 // A blocker is a holder or a minimum hold that keeps a lock from its waiters.
@@ -88,8 +88,8 @@ func printRootBlockers(ctx context.Context, c *client.Client, out *reporter) err
 	}.print(out, roots)
 }
 
-// rootBlockers returns the blockers of the given contended locks that wait for none of them, those
-// with the most blocked sessions first.
+// rootBlockers returns the blockers of the given contended locks that are not themselves waiting
+// for one of those locks. They are sorted by the number of sessions blocked, highest first.
 func rootBlockers(locks []*pb.Lock) (roots []*blocker) {
 	held, waiting := make(map[string][]*pb.Lock), make(map[string]bool) // by session ID
 	for _, lock := range locks {

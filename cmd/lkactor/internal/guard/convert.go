@@ -12,7 +12,8 @@ import (
 // send time of a request plus the remaining time of the lease, so it must be converted with the
 // offset that the clocks had before that request was sent. A later offset would extend the lease by
 // the suspension. A fixed one would be safe, but would charge every suspension to all later
-// deadlines. The Converter therefore adopts a newer offset once a deadline proves it old enough.
+// deadlines. The Converter therefore adopts a newer offset only when a deadline proves that its
+// request was sent after that offset was measured.
 type Converter struct {
 	ttl       time.Duration
 	base      reading // taken before the request behind the current deadline was sent

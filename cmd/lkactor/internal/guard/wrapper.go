@@ -14,10 +14,11 @@ import (
 	"time"
 )
 
-// maxUpdateInterval limits how long the guard of a long lease takes to learn of a revocation.
+// maxUpdateInterval bounds the delay before the guard learns of a revocation, even if the TTL is
+// long.
 const maxUpdateInterval = 250 * time.Millisecond
 
-// A Job is a command that runs under a lease. It inherits all descriptors that this process did.
+// A Job is a command that runs under a lease. It inherits the same descriptors as this process.
 type Job struct {
 	Args []string      // the command, which is looked up as by execvp, and its arguments
 	Env  []string      // the complete environment
@@ -147,7 +148,7 @@ func (j Job) supervise(guard *os.Process, conn *os.File, signals <-chan os.Signa
 
 // killOrphans kills the job of a dead guard, and reaps the processes that passed to the wrapper.
 func killOrphans(job int) {
-	// The limit is for zombies, which stay in the group if nothing reaps them.
+	// The loop is bounded because zombies stay in the group if nothing reaps them.
 	for limit := Now() + leftoverGrace; !sharesGroup && job != 0 && Now() < limit; time.Sleep(time.Millisecond) {
 		if syscall.Kill(-job, syscall.SIGKILL) != nil {
 			break

@@ -101,7 +101,8 @@ func (e *entry) parse() {
 }
 
 // findTime sets the time from the text outside the fields, or else from a field. A later candidate
-// can add precision, but if it shows another time of day, one of the two is payload.
+// can add precision. If it has a different time of day, only one of the two is the entry's
+// timestamp.
 func (e *entry) findTime(text string) {
 	const tolerance, day = 2 * time.Second, 24 * time.Hour
 	consider := func(text string) {

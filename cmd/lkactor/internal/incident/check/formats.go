@@ -126,7 +126,7 @@ func (r *redisParser) try(key string, args []string) []event {
 	return []event{e}
 }
 
-// longWait is the duration from which a PostgreSQL lock wait is a doubt.
+// A PostgreSQL lock wait of longWait or more is reported as a doubt.
 const longWait = 10 * time.Second
 
 var (

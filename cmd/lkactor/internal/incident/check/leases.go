@@ -17,7 +17,7 @@ const (
 	minDeadlock = time.Second
 	// maxTokenStep is the largest increase between two tokens that suggests a counter.
 	maxTokenStep = 10
-	// maxPause is the longest pause before a file's first event that does not suggest another zone.
+	// A gap of more than maxPause before a file's first event suggests a different time zone.
 	maxPause = 20 * time.Minute
 )
 
@@ -117,7 +117,8 @@ func (a *analysis) sortEvents() {
 		if e.time.Nanosecond() != 0 {
 			a.resolution = 0
 		}
-		// Concatenated logs go back in time too, but to an owner that is new to the file.
+		// Time also goes backward where two logs were concatenated, but there the owner is new to
+		// the file.
 		key := [2]string{e.File, e.owner}
 		if ordered && seen[key] && previous.File == e.File && previous.time.Sub(e.time) > a.skew() {
 			a.report.doubt(ClockSkew, "", "The order of the lines contradicts their timestamps, which were "+
@@ -228,7 +229,8 @@ func (a *analysis) grant(l *lockState, e *event) {
 	a.lastLock[e.owner] = e.lock
 	own := l.leases[e.owner]
 	if own != nil && own.depth > 0 {
-		// Either the lock is reentrant, or two owners have one name. Only a thread can reenter.
+		// Either the lock is reentrant, or two owners have one name. Assume reentry only if the
+		// owner is a thread.
 		first := own.start
 		continues := own == l.latest && !own.expiredAt(e.time) && (e.token == 0 || e.token == first.token)
 		isThread := a.opts.Mapping.has("owner") && strings.Contains(strings.ToLower(e.Text), "thread")
@@ -283,7 +285,7 @@ func (a *analysis) use(l *lockState, e *event) {
 			own.end, own.depth = e, 0
 		}
 		return
-	case e.owner == "": // a server's command that affects whoever holds the lock
+	case e.owner == "": // a server's command that affects the current holder
 		if own = l.latest; own == nil || own.end != nil || own.expiredAt(e.time) {
 			return
 		}

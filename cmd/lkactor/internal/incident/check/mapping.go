@@ -11,8 +11,8 @@ import (
 // facts are the names of the values that a mapping can extract.
 var facts = strings.Fields("time lock owner clock holder token ttl ttl_ms expires")
 
-// A Mapping tells the parser where to find facts and how to recognize events. Whatever it does not
-// name is detected. The zero value names nothing.
+// A Mapping tells the parser where to find facts and how to recognize events. Anything that it
+// omits is detected automatically. The zero value is an empty mapping.
 type Mapping struct {
 	specs   []string
 	sources map[string][]source // alternatives; the first that yields a value wins

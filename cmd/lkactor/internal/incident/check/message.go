@@ -61,7 +61,8 @@ var rulePattern = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`\b(?:` + strings.Join(groups, "|") + `)\b`)
 })
 
-// A ruleCache remembers the matches of rulePattern. Without their names, messages repeat a lot.
+// A ruleCache remembers the matches of rulePattern. Most messages are identical once names are
+// removed.
 type ruleCache map[string][][]int
 
 const maxCachedRules = 10_000
@@ -202,8 +203,8 @@ func (c ruleCache) classify(lexemes []lexeme) message {
 	return m
 }
 
-// lock returns the name of the lock, or "". If in doubt it includes too many words: two names for
-// one lock cause doubts, but one name for two locks causes false alarms.
+// lock returns the name of the lock, or "". If in doubt it includes too many words: splitting one
+// lock in two only causes doubts, but merging two locks causes false positives.
 func (m message) lock() string {
 	lexemes := m.lexemes[m.start:]
 	for i, t := range lexemes {

@@ -17,13 +17,13 @@ var maxEvents = 1_000_000
 const (
 	// maxEvidenceBytes is how much of an event's line is kept.
 	maxEvidenceBytes = 500
-	// maxFollowUpDelay is how long after a refusal the next line is taken to be its consequence.
+	// A line within maxFollowUpDelay of a refused acquire is treated as a consequence of it.
 	maxFollowUpDelay = 10 * time.Second
 	// unnamed stands for the lock in a log that does not name it.
 	unnamed = "(unnamed)"
 )
 
-// An eventKind is what an entry says about a lock.
+// An eventKind classifies a log entry about a lock.
 type eventKind string
 
 const (

@@ -159,7 +159,7 @@ func (c *comparison) diagnose(op *lease.Operation, want, got result) Finding {
 		return fault(WrongResult, "L2", "A renewal must set the expiry to its own time plus the TTL.")
 	case got.expires > want.expires && op.Kind != lease.Acquire && grant != nil:
 		return fault(WrongResult, "T3", fmt.Sprintf("A lease started late, as if when the lock was next "+
-			"looked at. It starts at the hand-over, which was at %s.", grant.At))
+			"accessed. It must start when the lock became free, at %s.", grant.At))
 	case got.expires != want.expires:
 		return fault(WrongResult, "T2", "A lease must expire at its grant time plus the TTL.")
 	}

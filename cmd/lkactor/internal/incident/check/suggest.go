@@ -7,7 +7,7 @@ import (
 // sampleSize is the number of events that a suggestion is based on.
 const sampleSize = 1000
 
-// grantPhrase matches wording that may report a grant, such as "grabbed the lock".
+// grantPhrase matches phrases that may report a grant, such as "grabbed the lock".
 var grantPhrase = lazy(`(?i)\b(has|holds|takes|took|[a-z]+ed) (the |a )?(lock|lease|mutex)\b`)
 
 // suggest returns a mapping for what the log seems to lack, or nil if there is no clear choice. It

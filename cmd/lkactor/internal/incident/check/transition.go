@@ -223,7 +223,7 @@ func (a *analysis) findSkew() func(transition) bool {
 			continue
 		}
 		a.report.doubt(ClockSkew, "", fmt.Sprintf("The clock of %s is probably %s by at least%s. That explains "+
-			"%d overlapping hand-overs, and fits the others. Fix the clock and check again.",
+			"%d overlapping handoffs, and fits the others. Fix the clock and check again.",
 			escape.Quoted(clock), direction, a.span(offset.Abs()), len(overlaps)),
 			overlaps[0].to.start.Line, overlaps[0].from.last.Line)
 		for _, h := range overlaps {
@@ -238,8 +238,8 @@ func (a *analysis) findSkew() func(transition) bool {
 	}
 }
 
-// fitsOffset reports whether, with clock corrected by offset, its leases overlap with no other
-// host's, and a lock passes both to and from it.
+// fitsOffset reports whether correcting clock by offset removes all overlaps between its leases and
+// those of other hosts. It also requires a lock to pass both to and from that host.
 func (a *analysis) fitsOffset(clock string, offset time.Duration) bool {
 	corrected := func(l *hold, e *event) time.Time {
 		if l.start.clock == clock {

@@ -16,8 +16,8 @@ var (
 	// neutralWords do not change the meaning of any event.
 	neutralWords = wordSet("lock lease mutex semaphore leader leadership flock lockfile a an the for on of " +
 		"is was has been successfully named name key id resource file distributed exclusive shared advisory ok")
-	// harmlessWords lists further words by event. They must not suffice to say that a job proceeds
-	// without the lock, or that a release is yet to happen.
+	// harmlessWords lists further words by event. No combination of them may mean that a job
+	// proceeds without the lock, or that a release has not happened yet.
 	harmlessWords = map[eventKind]wordSet{
 		granted:  wordSet(durationWords + "at most will be by to until expires ttl token attempt attempts"),
 		renewed:  wordSet(durationWords + "by to until expires ttl token"),
@@ -95,8 +95,8 @@ func (a *analysis) checkUnexplainedWords() {
 func (a *analysis) checkFollowUp(e *event) {
 	if l := a.locks[e.lock]; l != nil && l.latest != nil {
 		for _, name := range strings.Fields(l.latest.start.owner + " " + l.latest.start.writer) {
-			// The holder's name must be where it is in the grant, give or take the width of a
-			// level.
+			// The holder's name must be in the same column as in the grant, allowing for log levels
+			// of different widths.
 			i := strings.Index(e.Text, name)
 			if shift := i - strings.Index(l.latest.start.Text, name); i >= 0 && max(shift, -shift) <= 3 &&
 				!strings.Contains(e.refusal.Text[:min(len(e.refusal.Text), i+len(name)+3)], name) {

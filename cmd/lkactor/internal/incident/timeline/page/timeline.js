@@ -63,8 +63,8 @@ function render() {
   }
   for (const { at } of ticks) add(svg, "path", { class: "grid", d: `M${x(at)} 0V${height}` });
   for (const lane of inView) {
-    const room = Math.floor((x.range()[0] - 24) / CHAR_WIDTH);
-    const name = lane.name.length > room ? `${lane.name.slice(0, room - 1)}…` : lane.name;
+    const maxChars = Math.floor((x.range()[0] - 24) / CHAR_WIDTH);
+    const name = lane.name.length > maxChars ? `${lane.name.slice(0, maxChars - 1)}…` : lane.name;
     addText(12, Math.max(rowCenter(lane, 0), Math.min(AXIS_HEIGHT + 12, rowCenter(lane, lane.rows))), "name", name);
     const rowInView = (item) => rowCenter(lane, item.row) > 0 && rowCenter(lane, item.row) < height + ROW_HEIGHT;
     renderBars(lane.bars.filter(rowInView), x);
