@@ -7,6 +7,9 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
+// maxMembers is the maximum length of [lease.Deadlock.Members].
+const maxMembers = 100
+
 // explain describes the cycles through r. The result depends only on the holders and queues, not
 // on the order in which the graph learned about them.
 func (g *Graph) explain(r, victim *clientNode) *lease.Deadlock {
@@ -19,7 +22,7 @@ func (g *Graph) explain(r, victim *clientNode) *lease.Deadlock {
 	members := cycleMembers(r)
 	d.Count = len(members)
 	d.Victim = members[slices.IndexFunc(members, func(m lease.Member) bool { return m.Client == victim.client })]
-	d.Members = slices.Clone(members[max(d.Count-lease.MaxMembers, 0):])
+	d.Members = slices.Clone(members[max(d.Count-maxMembers, 0):])
 	return d
 }
 

@@ -13,8 +13,9 @@ const (
 	// maxCycleBytes (A3).
 	maxCycleEdges = 16
 	maxCycleBytes = 8 << 10
-	// maxLiveExplained replaces [lease.MaxExplained] in a live engine, where other users wait for the
-	// searches.
+	// maxExplained is the number of victims per acquire that get their own explanation. Each costs
+	// a search of the graph, which in a live engine delays other users.
+	maxExplained     = 64
 	maxLiveExplained = 4
 	// manyHolders is the number of holders above which a lock stays in the graph when its queue
 	// empties. Otherwise each new first waiter would pay for sending all the holders again (S).
@@ -58,7 +59,7 @@ func (m *Machine) request(c *clientRecord, l *lockRecord, o lease.Options) (vict
 		for _, id := range m.askGraph(deadlock.Command{Op: deadlock.FindVictims, Requester: c.id}).Victims {
 			victim := m.clients.at(id.Index)
 			if m.observed() {
-				if len(victims) < maxLiveExplained || m.live == nil && len(victims) < lease.MaxExplained {
+				if len(victims) < maxLiveExplained || m.live == nil && len(victims) < maxExplained {
 					explained = m.explain(c.id, id)
 				}
 				m.emitDeadlock(victim, *explained)

@@ -23,20 +23,12 @@ type Deadlock struct {
 	Through []Wait
 	// Count is the number of clients on cycles through the requester.
 	Count int
-	// Members lists the youngest [MaxMembers] of those clients by age, ending with the victim.
+	// Members lists the youngest 100 of those clients by age, ending with the victim.
 	Members []Member
-	// Unexplained is set after the first [MaxExplained] victims of an acquire. The fields from
-	// Cycle to Members then describe the last victim that was explained.
+	// Unexplained is set after the first 64 victims of an acquire, or the first 4 in a live engine.
+	// The fields from Cycle to Members then describe the last victim that was explained.
 	Unexplained bool
 }
-
-const (
-	// MaxExplained is the number of victims per acquire that get an explanation of their own. Each
-	// one costs a search of the graph.
-	MaxExplained = 64
-	// MaxMembers is the maximum length of [Deadlock.Members].
-	MaxMembers = 100
-)
 
 // A Member is a client on a cycle.
 type Member struct {

@@ -35,8 +35,8 @@ const (
 )
 
 var (
-	// ErrOldFormat is returned for a file that was written before sessions existed.
-	ErrOldFormat = errors.New("this history file has an old format, which only the lkactor version that wrote it " +
+	// errOldFormat is returned for a file that was written before sessions existed.
+	errOldFormat = errors.New("this history file has an old format, which only the lkactor version that wrote it " +
 		"can read; to upgrade that server, start a new data directory with 'lkactor serve --token-floor N', " +
 		"where N is well above the highest token in use")
 
@@ -151,7 +151,7 @@ func (r *Reader) readHeader() error {
 	case err != nil || h.Version < 1:
 		return errors.New("not a history file: the header is missing")
 	case h.Version < version:
-		return ErrOldFormat
+		return errOldFormat
 	case h.Version > version:
 		return fmt.Errorf("history format %d is not supported; upgrade lkactor", h.Version)
 	}

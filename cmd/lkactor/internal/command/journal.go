@@ -11,10 +11,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/leasekeeper/lkactor/actors/durable"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
-
-// maxTokenFloor leaves room for tokens below the limit of O9.
-const maxTokenFloor = 1 << 61
 
 // journalFlags holds the flags that serve and restore share.
 type journalFlags struct {
@@ -44,8 +42,8 @@ func (j *journalFlags) options(files *reloader) (o durable.Options, err error) {
 	o.Member = j.id
 	useTLS := cmp.Or(j.ca, j.cert, j.key) != ""
 	switch {
-	case j.tokenFloor < 0 || j.tokenFloor > maxTokenFloor:
-		return o, exitf(ExitUsage, "--token-floor must be between 0 and %d", int64(maxTokenFloor))
+	case j.tokenFloor < 0 || j.tokenFloor > lease.MaxTokenFloor:
+		return o, exitf(ExitUsage, "--token-floor must be between 0 and %d", int64(lease.MaxTokenFloor))
 	case j.join != "" && j.members != nil:
 		return o, exitf(ExitUsage, "use --cluster for an initial member or --join for a later one, not both")
 	case j.join != "":
