@@ -22,7 +22,7 @@ func (sh *shell) converse(script string, dialog ...string) string {
 	t := sh.t
 	fd, err := unix.Open("/dev/ptmx", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
-		t.Skipf("pseudoterminals are unavailable: %v", err)
+		t.Fatal(err)
 	}
 	pty := os.NewFile(uintptr(fd), "/dev/ptmx")
 	number, err := unix.IoctlGetInt(fd, unix.TIOCGPTN)

@@ -1,3 +1,5 @@
+//go:build linux
+
 package command
 
 import (
@@ -12,7 +14,7 @@ import (
 func TestJSONIsEscapedOnlyOnTerminal(t *testing.T) {
 	terminal, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
 	if err != nil {
-		t.Skipf("pseudoterminals are unavailable: %v", err)
+		t.Fatal(err)
 	}
 	defer terminal.Close()
 	if _, escapes := jsonOutput(terminal).(*escape.Writer); !escapes {
