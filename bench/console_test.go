@@ -35,9 +35,9 @@ const (
 func BenchmarkConsolePages(b *testing.B) { consolePages(b, heldLocks) }
 
 // BenchmarkConsoleOverhead measures the throughput that 64 clients lose while all pages of the
-// console are open at once. One op is a pair of periods in alternating order, of which one has a
-// refresh of every page. The result is the cycles lost to a refresh, as a percentage of those in
-// one consoleInterval, with the margin of its 95 % confidence interval.
+// console are open at once. Each iteration measures two periods, in alternating order: one in which
+// every page is refreshed, and one without refreshes. The result is the cycles lost to a refresh,
+// as a percentage of those in one consoleInterval, with the margin of its 95 % confidence interval.
 func BenchmarkConsoleOverhead(b *testing.B) { consoleOverhead(b, heldLocks) }
 
 func consolePages(b *testing.B, locks int) {

@@ -51,7 +51,7 @@ type clientMarks struct {
 // reachable holder or waiter at most twice (S).
 func (g *Graph) victims(r *clientNode) []*lease.Client {
 	if r.holds == 0 {
-		return nil // r is last in its queue and blocks no other, so no edge leads to it
+		return nil // r holds nothing and is last in its queue, so no edge leads to it
 	}
 	g.findPathsTo(r)
 	if r.waitsFor.out == noPath {
@@ -89,7 +89,8 @@ func (g *Graph) victims(r *clientNode) []*lease.Client {
 	return victims
 }
 
-// findPathsTo starts a new search and runs pass 1. It sets out for every lock reachable from r.
+// findPathsTo starts a new search and runs pass 1. It computes lockMarks.out for every lock that is
+// reachable from r.
 func (g *Graph) findPathsTo(r *clientNode) {
 	g.search++
 	g.finished = g.finished[:0]

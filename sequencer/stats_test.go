@@ -217,7 +217,8 @@ func TestS_StatsExamineOnlyContendedLocks(t *testing.T) {
 	}
 }
 
-// Both queries return almost nothing here, so only what they examine can use up the user's share.
+// Both queries return almost nothing here, so the user reaches the read limit only if examined
+// state is charged.
 func TestExaminedStateIsCharged(t *testing.T) {
 	for _, query := range []string{"get_stats", "list_problems lock:'other'"} {
 		synctest.Test(t, func(t *testing.T) {

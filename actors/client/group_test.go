@@ -121,7 +121,7 @@ func TestWithLockStartsOver(t *testing.T) {
 		}()
 		synctest.Wait()
 
-		// The waiter becomes a bystander victim (D6), and then its next session expires.
+		// The waiter is aborted as a bystander (D6), and then its next session expires.
 		enqueue(t, a, "M")
 		wantError(t, <-enqueue(t, b, "L"), client.ErrDeadlock)
 		time.Sleep(time.Second)

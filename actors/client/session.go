@@ -163,8 +163,9 @@ func (s *Session) retryAfter() time.Duration { return min(max(s.ttl/8, minRetryA
 
 func (s *Session) keepAliveInterval() time.Duration { return min(s.ttl/3, maxKeepAliveInterval) }
 
-// untilKeepAlive returns the time until the keepalive that follows one sent at the given time. Over
-// a network it is up to 10% early, which spreads out sessions that started or reconnected together.
+// untilKeepAlive returns the delay until the next keepalive, given when the last one was sent. Over
+// a network it subtracts up to 10% of jitter, which spreads out sessions that started or
+// reconnected together.
 func (s *Session) untilKeepAlive(sent time.Time) time.Duration {
 	interval := s.keepAliveInterval()
 	if s.client.network != nil {

@@ -104,7 +104,7 @@ func freeAddresses(t testing.TB, names ...string) map[string]string {
 	return addresses
 }
 
-// A member is a journal and its engine. It is stopped at the end of the test at the latest.
+// A member is a journal and its engine. It is stopped when the test ends, if it is still running.
 type member struct {
 	*Journal
 	t      testing.TB

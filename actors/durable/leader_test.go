@@ -120,7 +120,7 @@ func TestA4_EventsAreEqualOnAllMembers(t *testing.T) {
 	})
 }
 
-// appendCommand logs a command behind the back of an idle leader's sequencer.
+// appendCommand logs a command on an idle leader, bypassing its sequencer.
 func (m *member) appendCommand(term uint64, cmd *pb.Command) error {
 	synctest.Wait()
 	return m.Append(&pb.Proposal{Term: term, Applied: m.records()[0].GetEngine().Applied, Commands: []*pb.Command{cmd}})

@@ -77,7 +77,7 @@ func TestGrowFromSingleServer(t *testing.T) {
 	})
 }
 
-// If it started, the single server and the cluster would grant the same locks.
+// A single server must not start as a cluster member, or both would grant the same locks.
 func TestSingleServerCannotPoseAsMember(t *testing.T) {
 	t.Parallel()
 	dir := tempDir(t)

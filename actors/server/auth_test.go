@@ -20,7 +20,7 @@ import (
 )
 
 func TestEveryRPCChecksRole(t *testing.T) {
-	// Each rule is the lowest role, and where it is needed: on any prefix, the lock or the cluster.
+	// A rule names the minimum role and what it must cover: any prefix, the lock or the cluster.
 	rules := make(map[protoreflect.Name][]string)
 	for rule, methods := range map[string]string{
 		"none any":       "GetUser Batch", // the requests of a batch are authorized one by one

@@ -166,7 +166,7 @@ func TestSlowUserFillsOnlyOwnBuffers(t *testing.T) {
 	}
 }
 
-// Escaping makes the unread response six times as large as the size for which it was admitted.
+// JSON escaping makes the unread response six times larger than the space reserved for it.
 func TestUnreadJSONLeavesReservedBuffersFree(t *testing.T) {
 	batch := func(request string, n int) string {
 		return `{"requests": [` + strings.Repeat(request+",", n-1) + request + `]}`

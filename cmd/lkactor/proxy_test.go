@@ -88,7 +88,7 @@ func testJobsBehindProxy(c *cluster, avoidsFrozen bool) {
 }
 
 // testKeepAlivesAvoidFrozenMember sends keepalives as clients do, leaving the slow ones running,
-// until many in a row are answered. A proxy that takes the members in turn never gets there.
+// until many in a row are answered. A round-robin proxy would never achieve that.
 func testKeepAlivesAvoidFrozenMember(sh *shell) {
 	const inARow, retryAfter = 12, 250 * time.Millisecond
 	calls := []string{

@@ -139,7 +139,7 @@ func TestRunSendsOneSIGTERM(t *testing.T) {
 	}
 }
 
-// Each generation of the leftover process lives for less time than a scan of /proc takes.
+// The leftover process forks and exits repeatedly, faster than the guard can scan /proc.
 func TestForkingLeftoverIsKilled(t *testing.T) {
 	sh, _ := newServer(t)
 	sh.write("hop", `trap "" TERM; sh hop &`)

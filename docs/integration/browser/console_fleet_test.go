@@ -20,7 +20,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// pastLength is how far back a past reaches.
+// pastLength is the time that the commands of a past may span.
 const pastLength = time.Hour
 
 // A past is a list of commands that lead up to the start of a test, so that no test has to wait
@@ -167,7 +167,8 @@ func (p *past) addProblems() {
 	p.job(1000, "sync-crm", "batch-12", "crm/contacts").freeze(30)
 }
 
-// newFleet returns a busy morning: everything above, semaphores, readers and steady traffic.
+// newFleet returns the state of a busy server: all the scenarios above, plus semaphores, readers
+// and steady traffic.
 func newFleet() *past {
 	p := new(past)
 	p.addChain()

@@ -209,7 +209,7 @@ func testHighestTokenWinsRace(h harness) {
 }
 
 // A commit whose response is lost is reported as a success, is not applied twice, and keeps its
-// data for readers, whether it is followed by no publication, an equal token or a higher one.
+// data. This holds even if another publication with an equal or higher token follows it.
 func testLostResponse(h harness) {
 	for successor := range lease.Token(3) {
 		h := h.nested(fmt.Sprint(successor))

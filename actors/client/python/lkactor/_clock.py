@@ -47,7 +47,7 @@ class Flag:
 
 
 class Inbox(Generic[T]):
-    """A queue with one consumer, which is as safe as a Flag."""
+    """A single-consumer queue that, like Flag, KeyboardInterrupt cannot corrupt."""
 
     def __init__(self) -> None:
         self._items: deque[T] = deque()

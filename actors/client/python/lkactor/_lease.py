@@ -20,7 +20,7 @@ class Lease:
         shared: Whether other sessions can hold the lock at the same time.
         slot: The semaphore slot, counting from 0, or None without a limit (N11).
         scope: The name under which an external store should compare tokens (P3).
-        lost: An event that is set for good once the work must stop, or the block has ended.
+        lost: An event that is set, and never cleared, when the work must stop or the block ends.
     """
 
     def __init__(self, granted: Message, sent: float, margin: float) -> None:
@@ -67,7 +67,7 @@ def _local_deadline(state: Message, sent: float) -> float:
 
 
 class _LostEvent(threading.Event):
-    """An event that is accurate after a stall or a fork, when no thread has been able to set it.
+    """An event that checks the lease itself, so it is accurate even after a stall or a fork.
 
     It avoids the mutex of its base class, which a KeyboardInterrupt can leave locked.
     """

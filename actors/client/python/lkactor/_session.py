@@ -229,7 +229,7 @@ class Session:
 
     def _call_until_ended(self, method: str, body: Message) -> Attempt | None:
         while not self._ended:
-            with suppress(errors.Error, RuntimeError):  # the latter if no thread can be started
+            with suppress(errors.Error, RuntimeError):  # RuntimeError: out of threads
                 return self._call(method, body, math.inf)
             time.sleep(min(self._ttl / 8, MAX_BACKOFF))
         return None

@@ -118,7 +118,7 @@ class Transport:
         poll: float = 0,
         inbox: Inbox[Attempt | None] | None = None,
     ) -> Attempt:
-        """Retry an idempotent call until it succeeds, fails for good, or check raises.
+        """Retry an idempotent call until it succeeds, fails permanently, or check raises.
 
         The server may park the call for poll seconds. A None in inbox resends it at once.
         """

@@ -16,7 +16,7 @@ class Holder(_typing.NamedTuple):
 
 
 class WaitEdge(_typing.NamedTuple):
-    """The session named waiter is queued for lock, which blocker holds or is ahead for (D1)."""
+    """The session named waiter is queued for lock, and blocker holds it or is queued ahead (D1)."""
 
     waiter: str
     lock: str
@@ -31,7 +31,7 @@ class Error(Exception):
 
 
 class LockedError(Error):
-    """The lock was not granted in time. holders has up to 10 holders, or the minimum hold."""
+    """The lock was not granted in time. holders lists up to 10 holders, or the minimum hold."""
 
     def __init__(self, message: str, lock: str = "", holders: tuple[Holder, ...] = ()) -> None:
         super().__init__(message)

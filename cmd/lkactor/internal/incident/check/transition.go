@@ -199,7 +199,7 @@ func (a *analysis) findSkew() func(transition) bool {
 	explained := make(map[transition]bool)
 	for _, clock := range clocks[:min(len(clocks), maxSuspects)] {
 		overlaps := byClock[clock]
-		// Leases that start together look like a real fault.
+		// Leases that start almost together suggest a real fault, not a clock offset.
 		isOpen := func(h transition) bool {
 			return !explained[h] && h.to.start.time.Sub(h.from.start.time) > h.from.length()/10
 		}
@@ -230,8 +230,8 @@ func (a *analysis) findSkew() func(transition) bool {
 			explained[h] = true
 		}
 	}
-	// One wrong clock makes others likely, so overlaps that recur on both hosts are no proof
-	// either.
+	// If one clock is wrong, others may be too, so overlaps that recur on both hosts are also
+	// inconclusive.
 	return func(h transition) bool {
 		return explained[h] || len(explained) > 0 && h.crossesClocks() &&
 			min(len(byClock[h.from.start.clock]), len(byClock[h.to.start.clock])) > 1
