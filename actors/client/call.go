@@ -52,7 +52,7 @@ type call struct {
 	mu       sync.Mutex
 	timer    *time.Timer // starts the next attempt
 	attempts int
-	waiting  time.Time // the send time of the latest attempt while it is unanswered, otherwise zero
+	waiting  time.Time // when the latest attempt was sent, or zero once it has a response
 	conn     *conn     // of the latest attempt, for a dialed client
 	rejected time.Time // when the endpoints first rejected the client, or zero
 	lastErr  error     // why an earlier attempt failed

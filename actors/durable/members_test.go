@@ -77,7 +77,8 @@ func TestGrowFromSingleServer(t *testing.T) {
 	})
 }
 
-// A single server must not start as a cluster member, or both would grant the same locks.
+// A single server's directory must not start as one of several members. It would elect itself and
+// grant the same locks as the cluster.
 func TestSingleServerCannotPoseAsMember(t *testing.T) {
 	t.Parallel()
 	dir := tempDir(t)

@@ -84,7 +84,7 @@ func (c *collector) admit(resp *pb.Response) *pb.Response {
 		*pb.Response_ListLocks, *pb.Response_ListSessions, *pb.Response_ListEvents,
 		*pb.Response_ListProblems, *pb.Response_GetStats:
 	default:
-		return resp // it is about as large as its request, which has been counted
+		return resp // similar in size to its request, which is already counted
 	}
 	size := proto.Size(resp)
 	var err *pb.Error

@@ -44,7 +44,7 @@ func TestRunMinHold(t *testing.T) {
 	hungUp.await(`waiting for "b"`)
 	hungUp.signal(syscall.SIGHUP)
 	hungUp.exits(129, "")
-	sh.run("lkactor locks", 0, `^LOCK.*\nb +min-hold .*\n$`) // the jobs that never ran left none on a
+	sh.run("lkactor locks", 0, `^LOCK.*\nb +min-hold .*\n$`) // jobs that never ran left no minimum hold on lock a
 	waiter := sh.waiter("next", "--lock b")
 	sh.run("lkactor why next", 0, "^blocked by the minimum hold on b")
 	sh.run("lkactor revoke b", 1, "use --force")

@@ -95,7 +95,7 @@ The exit code is that of the command. It is 75 if a lock is still held after
 	f.StringArrayVar(&r.meta, "meta", nil, "session metadata as `KEY=VALUE` (repeatable)")
 	f.BoolVarP(&r.verbose, "verbose", "v", false,
 		"while waiting, print the holders and the queue\nposition (default: only on a terminal)")
-	f.SetInterspersed(false) // flags after the command are the command's
+	f.SetInterspersed(false) // leave flags after the job's command to that command
 	r.conn.addFlags(f)
 	return cmd
 }

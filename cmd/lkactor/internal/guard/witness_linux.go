@@ -29,7 +29,7 @@ const (
 type witness struct {
 	cat       *exec.Cmd // or nil
 	seen      map[syscall.Signal]time.Time
-	unclaimed uint64 // the signals seen whose copy to the wrapper has not been handled yet
+	unclaimed uint64 // group signals that the wrapper has yet to handle
 }
 
 func newWitness() *witness {

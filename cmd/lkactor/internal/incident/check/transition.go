@@ -20,7 +20,7 @@ const maxSuspects = 10
 // A transition is a pair of consecutive leases with different owners. They must not overlap.
 type transition struct {
 	from, to *hold
-	expires  time.Time // the expiry of from when to started
+	expires  time.Time // the first lease's expiry at the time the second started
 }
 
 // overlaps reports whether the first owner still acted as the holder after the second started.
