@@ -32,8 +32,8 @@ const (
 	RaiseFloor
 )
 
-// A Command asks a lock for one decision. An operation on a lease or request fails unless Ref,
-// Client and, if it is set, Token all match one.
+// A Command asks a lock for one decision. Ref and Client identify the lease or request to operate
+// on. If Token is set, it must match too. Otherwise the command fails.
 type Command struct {
 	Op    Op
 	Cause lease.Cause // for Revoke, Release and End

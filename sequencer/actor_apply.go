@@ -86,7 +86,8 @@ func (a *sequencerActor) applyOwn(p *proposal) {
 	}
 }
 
-// apply applies a command, answers its call if there is one, and answers the polls that it decides.
+// apply applies a command and responds to its call, if any. It also responds to the parked acquires
+// whose status the command changed.
 func (a *sequencerActor) apply(cmd *pb.Command, call *Call) *pb.Response {
 	a.command = cmd
 	// Expiries can grant parked requests. Report those grants before the command replaces the

@@ -29,8 +29,8 @@ const (
 type fault struct {
 	name        string
 	apply       func(*testbed, context.Context, *harness.Member) error
-	firstLength time.Duration // how long it lasts in the first round, at least
-	outage      bool          // it costs the quorum, so jobs may be lost
+	firstLength time.Duration // its minimum duration in the first round
+	outage      bool          // the cluster loses its quorum, so jobs may be lost
 }
 
 var faults = []fault{

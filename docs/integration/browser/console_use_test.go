@@ -17,7 +17,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// Every session of the chain has one direct waiter, so hundreds of others outrank its root.
+// The chain's root has only one direct waiter, so hundreds of sessions rank above it in "Top
+// blockers".
 func TestConsoleFindsRootOfChainWithinThreeClicks(t *testing.T) {
 	t.Parallel()
 	history := new(past)

@@ -33,7 +33,8 @@ func (c *Cell) Write(key, value string, token lease.Token) lease.Code {
 	if c.values == nil {
 		c.values = make(map[string]string)
 	}
-	// The strings may point into the caller's buffer. An assignment also replaces an existing key.
+	// Copy the strings, which may point into a large buffer. The key needs a copy even if it
+	// exists, because a map assignment replaces the stored key.
 	c.values[strings.Clone(key)] = strings.Clone(value)
 	return lease.OK
 }

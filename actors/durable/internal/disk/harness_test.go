@@ -72,7 +72,8 @@ func equalEntries(a, b []*raft.Log) bool {
 	})
 }
 
-// overwrite is like os.WriteFile, but does not truncate the file first, which makes ext4 sync it.
+// overwrite is like os.WriteFile, but avoids truncating the file first, because ext4 would then
+// sync it.
 func overwrite(t testing.TB, path string, content []byte) {
 	t.Helper()
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)

@@ -35,7 +35,8 @@ func Check() error {
 	if err != nil {
 		return fmt.Errorf("%w; mount a proc file system on /proc", err)
 	}
-	// NSpid has one PID for each namespace from that of /proc to ours. Some kernels lack it.
+	// NSpid lists one PID per nested namespace, starting with the one that mounted /proc. Some
+	// kernels lack it.
 	own := []string{strconv.Itoa(os.Getpid())}
 	for line := range strings.Lines(string(status)) {
 		name, pids, _ := strings.Cut(line, ":")
