@@ -46,8 +46,8 @@ type (
 		Minutes int `json:"minutes,omitempty" jsonschema:"how many minutes you need the lock (default 10)"`
 	}
 	leaseOutput struct {
-		Token string `json:"token" jsonschema:"the fencing token, which publish uses automatically"`
-		Until string `json:"until" jsonschema:"renew the lock before this time to keep it"`
+		Token     string `json:"token" jsonschema:"the fencing token, which publish uses automatically"`
+		ExpiresAt string `json:"expires_at" jsonschema:"renew the lock before this time to keep it"`
 	}
 	publishInput struct {
 		lockInput
@@ -68,7 +68,7 @@ func (in leaseInput) ttl() time.Duration {
 }
 
 func (in leaseInput) output(l *client.Lease) leaseOutput {
-	return leaseOutput{Token: fmt.Sprint(l.Token()), Until: time.Now().Add(in.ttl()).Format(time.DateTime)}
+	return leaseOutput{Token: fmt.Sprint(l.Token()), ExpiresAt: time.Now().Add(in.ttl()).Format(time.DateTime)}
 }
 
 func (a *agent) server() *mcp.Server {
