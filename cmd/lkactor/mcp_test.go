@@ -10,7 +10,8 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 )
 
-// startAgent starts lkactor mcp. The function calls a tool on "plan.md" and checks the result.
+// startAgent starts lkactor mcp. The returned function calls a tool on "plan.md" and checks the
+// result.
 func startAgent(sh *shell, name string) (call func(tool, content, want string), session *mcp.ClientSession) {
 	t := sh.t
 	transport := &mcp.CommandTransport{Command: sh.command("exec lkactor mcp --name " + name)}
