@@ -51,7 +51,7 @@ func (c *Client) Admin(ctx context.Context, fn func(context.Context, pbconnect.A
 		}
 		c.network.failOver(conn, sent)
 		switch reason := reasonOf(err); {
-		case reason == pb.Reason_REASON_OUTCOME_UNKNOWN, isRejection(err):
+		case reason == pb.Reason_REASON_OUTCOME_UNKNOWN, isClientRejected(err):
 			return err
 		case reason != pb.Reason_REASON_NOT_LOGGED:
 			return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
@@ -99,7 +99,7 @@ func ClusterStatus(ctx context.Context, cfg Config) (*pb.ClusterStatus, error) {
 		resp, err := invoke[pb.GetClusterStatusResponse](
 			attempt, c, pbconnect.AdminServiceGetClusterStatusProcedure, &pb.GetClusterStatusRequest{})
 		responded := err == nil || connect.IsWireError(err)
-		if err = rpcError(err); !responded || isRejection(err) {
+		if err = rpcError(err); !responded || isClientRejected(err) {
 			return err
 		}
 		mu.Lock()

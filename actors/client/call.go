@@ -109,7 +109,7 @@ func (c *call) runReusable(ctx context.Context) (reply, error) {
 	if !c.waiting.IsZero() && !idempotent(c.req) {
 		return reply{}, fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 	}
-	if isRejection(c.lastErr) || isOverload(c.lastErr) {
+	if isClientRejected(c.lastErr) || isOverload(c.lastErr) {
 		return reply{}, fmt.Errorf("%w (last attempt: %w)", err, rpcError(c.lastErr))
 	}
 	if c.lastErr != nil {
@@ -254,7 +254,7 @@ func (c *call) finalError(err error) error {
 		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, rejectedError{detail})
 	case reason == pb.Reason_REASON_NOT_LOGGED && (!embedded || detail.Leader == ""), isOverload(err):
 		return nil
-	case isRejection(err) && !embedded:
+	case isClientRejected(err) && !embedded:
 		if c.rejected = cmp.Or(c.rejected, time.Now()); time.Since(c.rejected) < rejectionGrace {
 			return nil
 		}

@@ -144,7 +144,7 @@ func (r *race) recordFailure(ctx context.Context, index int, err error) {
 	r.errs[index] = err
 	rejections := 0
 	for _, err := range r.errs {
-		if isRejection(err) {
+		if isClientRejected(err) {
 			rejections++
 		}
 	}

@@ -139,9 +139,9 @@ func needsFailover(err error) bool {
 	return false
 }
 
-// isRejection reports whether an endpoint rejected the client without examining the request. That
-// is usually a misconfiguration, but also happens while credentials rotate or a proxy reloads.
-func isRejection(err error) bool {
+// isClientRejected reports whether an endpoint rejected the client without examining the request.
+// That is usually a misconfiguration, but also happens while credentials rotate or a proxy reloads.
+func isClientRejected(err error) bool {
 	return reasonOf(err) == pb.Reason_REASON_UNAUTHENTICATED || errors.Is(err, errIncompatible)
 }
 
