@@ -135,6 +135,7 @@ func (a *sequencerActor) start(ctx actor.Context) {
 	a.setMachine(cmp.Or(a.config.Replay, NewMachine()))
 	if a.config.Journal == nil && a.config.Replay == nil {
 		a.lead(Term{Since: time.Now()})
+		a.term.version = ClusterVersion // there are no other members to wait for
 	}
 }
 

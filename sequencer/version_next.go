@@ -8,7 +8,7 @@ import "github.com/leasekeeper/lkactor/sequencer/pb"
 const ClusterVersion = 2
 
 func (m *Machine) checkNewerRules(req *pb.Request) *pb.Error {
-	if m.live.version >= 2 && req.GetAcquire().GetLock() == "retired" {
+	if m.live.version == ClusterVersion && req.GetAcquire().GetLock() == "retired" {
 		return invalid("lock", "is retired")
 	}
 	return nil

@@ -14,6 +14,14 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 )
 
+func TestInMemoryServerUsesNewestRules(t *testing.T) {
+	next := build(t, "-tags", "nextrules") // its cluster version 2 rejects the lock "retired"
+	t.Parallel()
+	sh := newShell(t)
+	address := sh.start(next + " serve --memory --listen 127.0.0.1:0").await(`serves locks on (\S+) `)
+	sh.run("lkactor run --server "+address+" --lock retired -- true", 64, "is retired")
+}
+
 // Members are upgraded and replaced one at a time under load, and then a backup is restored.
 func TestClusterMaintenance(t *testing.T) {
 	next := build(t, "-tags", "nextrules") // its cluster version 2 rejects the lock "retired"
