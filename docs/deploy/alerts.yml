@@ -9,7 +9,7 @@ groups:
         annotations:
           summary: "The lock server {{ $labels.instance }} is down. A cluster of three tolerates one failure."
       - alert: LockServiceHasNoLeader
-        expr: max(lkactor_leader) == 0
+        expr: (max(lkactor_leader) or vector(0)) == 0 # there is no series if all members are down
         for: 1m
         annotations:
           summary: "The cluster has no quorum, so locks cannot be acquired or kept alive."

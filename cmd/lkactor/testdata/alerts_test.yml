@@ -21,6 +21,16 @@ tests:
         eval_time: 6m
         exp_alerts:
           - exp_annotations: {summary: "The cluster has no quorum, so locks cannot be acquired or kept alive."}
+  - name: the only server is down
+    interval: 1m
+    input_series:
+      - {series: 'lkactor_leader{instance="a"}', values: 1x4 stale}
+    alert_rule_test:
+      - {alertname: LockServiceHasNoLeader, eval_time: 4m}
+      - alertname: LockServiceHasNoLeader
+        eval_time: 6m
+        exp_alerts:
+          - exp_annotations: {summary: "The cluster has no quorum, so locks cannot be acquired or kept alive."}
   - name: all three servers report 30 waiting jobs, and then 60
     interval: 1m
     input_series:
