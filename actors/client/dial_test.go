@@ -243,7 +243,7 @@ func TestStuckBatchDoesNotBlockOtherRequests(t *testing.T) {
 	})
 	proxy.Start()
 	c := dial(t, proxy.Listener.Addr().String())
-	l := acquire(t, open(t, c, "a", client.SessionTTL(6*time.Second)), "L")
+	l := acquire(t, open(t, c, "a", client.SessionTTL(time.Hour)), "L")
 
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -253,10 +253,8 @@ func TestStuckBatchDoesNotBlockOtherRequests(t *testing.T) {
 		go c.Write(ctx, "L", "k", "v", l.Token())
 		batch = <-stuck
 	}
-	select {
-	case <-l.Extended():
-	case <-l.Context().Done():
-	}
+	extended := l.Extended()
+	eventually(t, "a keepalive", func() bool { return isClosed(extended) })
 	check(t, l.Release(t.Context()))
 	check(t, batch.Err())
 	cancel()
