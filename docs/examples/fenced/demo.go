@@ -22,7 +22,7 @@ func demo(ctx context.Context, s settings) (err error) {
 		if err != nil {
 			return err
 		}
-		defer server.Stop()
+		defer func() { _ = server.Stop() }()
 		s.dsn = servers.PostgresDSN(server.Addr)
 	}
 	db, err := sql.Open("pgx", s.dsn)
