@@ -1,7 +1,10 @@
+//go:build integration
+
 package bench_test
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"io"
 	"log/slog"
@@ -203,5 +206,24 @@ func startBusyServer(b *testing.B, locks int) (address string, pages []consolePa
 		}},
 		{"session", []string{"GetSession " + session, "GetWaitChain " + session, "ListProblems " + session}},
 		{"problems", []string{`ListProblems {"pageSize": 50}`}},
+	}
+}
+
+// TestConsoleBenchmarks runs one iteration of each benchmark on a small server.
+func TestConsoleBenchmarks(t *testing.T) {
+	benchtime := flag.Lookup("test.benchtime").Value
+	defer benchtime.Set(benchtime.String())
+	if err := benchtime.Set("1x"); err != nil {
+		t.Fatal(err)
+	}
+	for _, benchmark := range []func(*testing.B, int){consolePages, consoleOverhead} {
+		testing.Benchmark(func(b *testing.B) {
+			b.Cleanup(func() {
+				if b.Failed() {
+					t.Error("a benchmark failed; run with -bench Console to see why")
+				}
+			})
+			benchmark(b, 1000)
+		})
 	}
 }

@@ -1,6 +1,6 @@
 // Package bench measures what an open console costs a busy server:
 //
-//	go test ./bench -run '^$' -bench Console -benchtime 200x
+//	go test -tags integration ./bench -run '^$' -bench Console -benchtime 200x
 //
 // The commands in its subdirectories produce the figures in docs/PERFORMANCE.md, which explains how
 // to run them:

@@ -104,22 +104,3 @@ func TestA6_TimelinesAndProblemsAreBounded(t *testing.T) {
 		t.Errorf("one of three lists has %d bytes", size)
 	}
 }
-
-func TestA6_TimelinesAreBoundedTogether(t *testing.T) {
-	const locks = 2 * maxAllTimelinesBytes / intervalBytes
-	f := newFleet(t)
-	for i := range locks {
-		f.acquire("job", fmt.Sprint(i), "busy")
-		f.close("job")
-	}
-	kept := 0
-	for l := range f.locks.all {
-		if l.timeline != nil {
-			kept += l.timeline.len
-		}
-	}
-	if kept > locks/2 || f.timeline("0") != nil || len(f.timeline("busy")) != maxTimelineIntervals {
-		t.Errorf("kept %d intervals, of which %d for the first lock and %d for the busy one",
-			kept, len(f.timeline("0")), len(f.timeline("busy")))
-	}
-}

@@ -2,7 +2,6 @@ package client_test
 
 import (
 	"bytes"
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -227,36 +226,4 @@ func TestBatchesStayWithinServerLimits(t *testing.T) {
 			t.Errorf("%d concurrent writes took %d HTTP requests", count, n)
 		}
 	}
-}
-
-func TestStuckBatchDoesNotBlockOtherRequests(t *testing.T) {
-	t.Parallel()
-	address, _ := serve(t, startEngine(t), server.Config{})
-	stuck := make(chan context.Context, 2)
-	var writing atomic.Bool
-	proxy := newProxy(t, address, func(r *http.Request) bool {
-		if r.URL.Path == pbconnect.LockServiceKeepAliveProcedure || isProbe(r) || !writing.Swap(false) {
-			return false
-		}
-		stuck <- r.Context()
-		return true
-	})
-	proxy.Start()
-	c := dial(t, proxy.Listener.Addr().String())
-	l := acquire(t, open(t, c, "a", client.SessionTTL(time.Hour)), "L")
-
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	var batch context.Context
-	for range 2 { // a unary call, and then a batch
-		writing.Store(true)
-		go c.Write(ctx, "L", "k", "v", l.Token())
-		batch = <-stuck
-	}
-	extended := l.Extended()
-	eventually(t, "a keepalive", func() bool { return isClosed(extended) })
-	check(t, l.Release(t.Context()))
-	check(t, batch.Err())
-	cancel()
-	eventually(t, "the abandoned batch to be canceled", func() bool { return batch.Err() != nil })
 }

@@ -91,43 +91,6 @@ func dialConfig(t *testing.T, cfg client.Config) *client.Client {
 	return c
 }
 
-func TestOneFaultyMember(t *testing.T) {
-	t.Parallel()
-	target, _ := serve(t, startEngine(t), server.Config{})
-	test := func(t *testing.T, protocol string, f fault) {
-		bad, good := newFront(t, target, protocol), newFront(t, target, protocol)
-		cfg := client.Config{Endpoints: []string{bad.address, good.address}, TLS: good.tls}
-		good.set(freeze) // so that the first two clients select the other member
-		holder, idle := dialConfig(t, cfg), dialConfig(t, cfg)
-		l := acquire(t, open(t, holder, "a", client.SessionTTL(time.Hour)), t.Name())
-		good.set(nil)
-		bad.set(f)
-
-		ctx := timeout(t, time.Minute)
-		cfg.Endpoints = append([]string{"127.0.0.1:1", listen(t).Addr().String()}, cfg.Endpoints...)
-		check(t, dialConfig(t, cfg).Write(ctx, l.Lock(), "k", "as the first call", l.Token()))
-		extended := l.Extended()
-		eventually(t, "a keepalive", func() bool { return isClosed(extended) })
-		check(t, idle.Write(ctx, l.Lock(), "k", "after a long silence", l.Token()))
-		check(t, l.Release(ctx))
-	}
-	var tests sync.WaitGroup // they mostly wait, so all run at once
-	for name, f := range map[string]fault{
-		"frozen":             freeze,
-		"crashing":           func(http.ResponseWriter, *http.Request) bool { panic(http.ErrAbortHandler) },
-		"partitioned":        reject(pb.Reason_REASON_NOT_LOGGED),
-		"outdated auth file": reject(pb.Reason_REASON_UNAUTHENTICATED),
-		"maintenance page":   errorPage(http.StatusOK),
-		"404":                errorPage(http.StatusNotFound),
-		"502":                errorPage(http.StatusBadGateway),
-	} {
-		for _, protocol := range []string{"http", "https", "h2"} {
-			tests.Go(func() { t.Run(name+"/"+protocol, func(t *testing.T) { test(t, protocol, f) }) })
-		}
-	}
-	tests.Wait()
-}
-
 func isClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:

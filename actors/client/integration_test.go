@@ -4,10 +4,13 @@ package client_test
 
 import (
 	"context"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,8 +20,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
 
-// With the integration tag, the simulation runs often enough to check its own coverage.
-func init() { *seeds = 20 }
+func init() { integration = true }
 
 func TestEmbeddingProgramRuns(t *testing.T) {
 	t.Parallel()
@@ -49,4 +51,73 @@ func TestAdminRetriesOnlyWithoutEffect(t *testing.T) {
 
 	check(t, c.Close())
 	wantError(t, c.Admin(t.Context(), nil), client.ErrClosed)
+}
+
+func TestOneFaultyMember(t *testing.T) {
+	t.Parallel()
+	target, _ := serve(t, startEngine(t), server.Config{})
+	test := func(t *testing.T, protocol string, f fault) {
+		bad, good := newFront(t, target, protocol), newFront(t, target, protocol)
+		cfg := client.Config{Endpoints: []string{bad.address, good.address}, TLS: good.tls}
+		good.set(freeze) // so that the first two clients select the other member
+		holder, idle := dialConfig(t, cfg), dialConfig(t, cfg)
+		l := acquire(t, open(t, holder, "a", client.SessionTTL(time.Hour)), t.Name())
+		good.set(nil)
+		bad.set(f)
+
+		ctx := timeout(t, time.Minute)
+		cfg.Endpoints = append([]string{"127.0.0.1:1", listen(t).Addr().String()}, cfg.Endpoints...)
+		check(t, dialConfig(t, cfg).Write(ctx, l.Lock(), "k", "as the first call", l.Token()))
+		extended := l.Extended()
+		eventually(t, "a keepalive", func() bool { return isClosed(extended) })
+		check(t, idle.Write(ctx, l.Lock(), "k", "after a long silence", l.Token()))
+		check(t, l.Release(ctx))
+	}
+	var tests sync.WaitGroup // they mostly wait, so all run at once
+	for name, f := range map[string]fault{
+		"frozen":             freeze,
+		"crashing":           func(http.ResponseWriter, *http.Request) bool { panic(http.ErrAbortHandler) },
+		"partitioned":        reject(pb.Reason_REASON_NOT_LOGGED),
+		"outdated auth file": reject(pb.Reason_REASON_UNAUTHENTICATED),
+		"maintenance page":   errorPage(http.StatusOK),
+		"404":                errorPage(http.StatusNotFound),
+		"502":                errorPage(http.StatusBadGateway),
+	} {
+		for _, protocol := range []string{"http", "https", "h2"} {
+			tests.Go(func() { t.Run(name+"/"+protocol, func(t *testing.T) { test(t, protocol, f) }) })
+		}
+	}
+	tests.Wait()
+}
+
+func TestStuckBatchDoesNotBlockOtherRequests(t *testing.T) {
+	t.Parallel()
+	address, _ := serve(t, startEngine(t), server.Config{})
+	stuck := make(chan context.Context, 2)
+	var writing atomic.Bool
+	proxy := newProxy(t, address, func(r *http.Request) bool {
+		if r.URL.Path == pbconnect.LockServiceKeepAliveProcedure || isProbe(r) || !writing.Swap(false) {
+			return false
+		}
+		stuck <- r.Context()
+		return true
+	})
+	proxy.Start()
+	c := dial(t, proxy.Listener.Addr().String())
+	l := acquire(t, open(t, c, "a", client.SessionTTL(time.Hour)), "L")
+
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var batch context.Context
+	for range 2 { // a unary call, and then a batch
+		writing.Store(true)
+		go c.Write(ctx, "L", "k", "v", l.Token())
+		batch = <-stuck
+	}
+	extended := l.Extended()
+	eventually(t, "a keepalive", func() bool { return isClosed(extended) })
+	check(t, l.Release(t.Context()))
+	check(t, batch.Err())
+	cancel()
+	eventually(t, "the abandoned batch to be canceled", func() bool { return batch.Err() != nil })
 }

@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -20,8 +21,10 @@ import (
 )
 
 var (
-	seeds     = flag.Uint64("seeds", 3, "number of simulation runs")
+	seeds     = flag.Uint64("seeds", 0, "number of simulation runs (default 1, or 20 with the integration tag)")
 	firstSeed = flag.Uint64("first-seed", 1, "seed of the first simulation run")
+
+	integration bool // set by the build tag
 )
 
 const (
@@ -43,9 +46,13 @@ var simLocks = []string{"a", "b", "c", "semaphore"}
 //
 //	go test ./actors/client -run Simulation -first-seed 17 -seeds 1 -count 100
 func TestSimulation(t *testing.T) {
-	t.Parallel()
+	// Not parallel: it would keep the tests that use real connections from answering pings in time.
+	runs := uint64(1)
+	if integration && !testing.Short() {
+		runs = 20 // enough to check coverage
+	}
 	coverage := make(map[string]int)
-	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+	for seed := *firstSeed; seed < *firstSeed+cmp.Or(*seeds, runs); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { simulate(t, seed, coverage) })
 		})

@@ -2,10 +2,7 @@ package durable
 
 import (
 	"bytes"
-	"compress/gzip"
 	"errors"
-	"fmt"
-	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -82,30 +79,6 @@ func TestRestoreRefusesBadInput(t *testing.T) {
 		wantError(t, restore(corrupt, 0), "invalid backup")
 	}
 	equal(t, "files created", len(readTree(t, dir))-1, 0)
-}
-
-func TestStalledBackupBlocksNothing(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Options{})
-		for i := range 1000 { // several snapshot steps
-			m.acquire(fmt.Sprint("L", i))
-		}
-		want := canonical(m.records())
-		r, w := io.Pipe()
-		go func() { w.CloseWithError(m.Backup(t.Context(), w)) }()
-		synctest.Wait()
-		for i := range 1000 {
-			m.do(&pb.RevokeRequest{Lock: fmt.Sprint("L", i), Token: 1, Force: true})
-		}
-		must(t, m.snapshot(t.Context()))
-
-		in, err := gzip.NewReader(r)
-		must(t, err)
-		_, machine, err := readSnapshot(in, 0)
-		must(t, err)
-		equal(t, "backup has the state at its start", canonical(readRecords(t, machine.Snapshot())) == want, true)
-	})
 }
 
 func verify(dir string, skip ...Skip) error {

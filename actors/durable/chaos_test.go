@@ -1,6 +1,9 @@
+//go:build integration
+
 package durable
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -19,7 +22,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-var chaosDuration = flag.Duration("chaos", time.Minute, "simulated time for which TestChaos injects faults")
+var chaosDuration = flag.Duration("chaos", 0, "simulated time for which TestChaos injects faults (default 20m)")
 
 // A chaos injects faults into a cluster while jobs use it, and records safety violations.
 type chaos struct {
@@ -183,7 +186,8 @@ func TestChaos(t *testing.T) {
 		c, faults := newChaos(t), map[string]int{}
 		c.leader()
 		c.run(func() {
-			for end := time.Now().Add(*chaosDuration); time.Now().Before(end); c.pause(3 * time.Second) {
+			end := time.Now().Add(cmp.Or(*chaosDuration, sized(time.Minute, 20*time.Minute)))
+			for ; time.Now().Before(end); c.pause(3 * time.Second) {
 				faults[c.injectFault()]++
 			}
 		})

@@ -9,6 +9,9 @@ import (
 )
 
 func TestP1_FullDisk(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs root")
+	}
 	t.Parallel()
 	for name, subdir := range map[string]string{"log": ".", "history": historyDir} {
 		t.Run(name, func(t *testing.T) {

@@ -159,42 +159,13 @@ func newStallingCluster(t *testing.T, timeout time.Duration) (*cluster, map[*mem
 	return c, switches
 }
 
-func TestStalledDisk(t *testing.T) {
-	t.Parallel()
-	for role, maxDelay := range map[string]time.Duration{"leader": 3500 * time.Millisecond, "follower": 0} {
-		runBubble(t, role, func(t *testing.T) {
-			c, stalled := newStallingCluster(t, 300*time.Millisecond)
-			leader := c.leader()
-			leader.acquire("L")
-			req := request(acquireRequest(leader.openSession(), 1, "L"))
-			victim := leader
-			if role == "follower" {
-				victim = c.next(leader)
-			}
-			stalled[victim].Store(true)
-			began := time.Now()
-			eventually(t, "the request to queue", func() bool {
-				resp, _ := c.RoundTrip(t.Context(), req)
-				return resp.GetAcquire().GetPosition() == 1
-			})
-			if delay := time.Since(began); delay > maxDelay {
-				t.Errorf("the request took %v, want at most %v", delay, maxDelay)
-			}
-			equal(t, "the leader changed", c.leader() != leader, victim == leader)
-			time.Sleep(time.Minute)
-			stalled[victim].Store(false)
-			c.converge()
-		})
-	}
-}
-
 // This is the regression test for MaxRPCsInFlight in raftConfig.
 func TestFollowerCatchesUpAfterRejectingEntries(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, stalled := newStallingCluster(t, 2*writeTimeout)
 		keepAlive := &pb.KeepAliveRequest{SessionId: c.leader().openSession()}
-		for range repetitions {
+		for range sized(4, 40) {
 			leader := c.leader()
 			for i := range 100 {
 				stalled[c.next(leader)].Store(i < 80)

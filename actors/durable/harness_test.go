@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -35,8 +36,21 @@ const (
 	queued  = pb.AcquireStatus_ACQUIRE_STATUS_QUEUED
 )
 
-// repetitions is how often a test that looks for a rare interleaving repeats its scenario.
-var repetitions = 4
+// integration reports whether the tests were built with the integration tag.
+var integration bool
+
+// sized returns full with the integration tag, and sample without it or with -short.
+func sized[T any](sample, full T) T {
+	if integration && !testing.Short() {
+		return full
+	}
+	return sample
+}
+
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // the tests allocate heavily but retain little
+	m.Run()
+}
 
 func must(t testing.TB, err error) {
 	t.Helper()
@@ -356,4 +370,20 @@ func (c *cluster) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response,
 		}
 	}
 	return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "no leader").Response(), nil
+}
+
+// retry repeats a request until it succeeds. It exits the goroutine if the engine stops.
+func (m *member) retry(op proto.Message) *pb.Response {
+	for {
+		switch resp := m.try(op); resp.GetError().GetReason() {
+		case pb.Reason_REASON_UNSPECIFIED:
+			return resp
+		case pb.Reason_REASON_STOPPED:
+			runtime.Goexit()
+		case pb.Reason_REASON_NOT_LOGGED, pb.Reason_REASON_OUTCOME_UNKNOWN:
+			time.Sleep(10 * time.Millisecond)
+		default:
+			panic(fmt.Sprint(op, resp))
+		}
+	}
 }

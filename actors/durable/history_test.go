@@ -99,7 +99,7 @@ func (m *member) sendRandom(commands []*pb.Command, sessions map[string]string) 
 
 func TestE3_ReplayReproducesResponsesAndEvents(t *testing.T) {
 	t.Parallel()
-	for seed, profile := range randomlog.LiveProfiles {
+	for seed, profile := range sized(randomlog.LiveProfiles[:2], randomlog.LiveProfiles) {
 		runBubble(t, profile.Name, func(t *testing.T) {
 			commands, sessions := randomlog.Commands(uint64(seed), profile), map[string]string{}
 			split := len(commands) / 3

@@ -3,21 +3,29 @@
 package durable
 
 import (
+	"compress/gzip"
+	"context"
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
+	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// With the integration tag, the randomized tests run for much longer.
-func init() {
-	*chaosDuration = 20 * time.Minute
-	*kills = 30
-	repetitions = 40
-}
+func init() { integration = true }
 
 func TestLogSizeIsBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes 48 MiB")
+	}
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := start(t, tempDir(t), Options{})
@@ -29,4 +37,130 @@ func TestLogSizeIsBounded(t *testing.T) {
 			t.Errorf("the log has %d MiB", info.Size()>>20)
 		}
 	})
+}
+
+func TestWaitersKeepPositionAcrossLeaderChange(t *testing.T) {
+	t.Parallel()
+	for name, depose := range leaderChanges {
+		runBubble(t, name, func(t *testing.T) {
+			c := newCluster(t, Options{})
+			old := c.leader()
+			old.acquire("L")
+			var waiters sync.WaitGroup
+			for i := range 12 {
+				waiters.Go(func() {
+					err := c.client().WithLock(t.Context(), "L", func(_ context.Context, l *client.Lease) error {
+						equal(t, "token", l.Token(), lease.Token(i+2))
+						return nil
+					})
+					equal(t, "error", err, nil)
+				})
+				eventually(t, "the waiter to queue", func() bool { return int(old.lock("L").WaiterCount) == i+1 })
+			}
+			depose(c, old)
+			time.Sleep(30 * time.Second)
+			equal(t, "position of a newcomer", c.leader().acquire("L").Position, 13)
+			c.leader().do(&pb.RevokeRequest{Lock: "L", Token: 1, Force: true})
+			waiters.Wait()
+		})
+	}
+}
+
+// Raft's own backoff reaches 10 s after an outage of this length.
+func TestMemberCatchesUpPromptly(t *testing.T) {
+	t.Parallel()
+	for outage, timeout := range map[string]time.Duration{
+		"restart":                        DefaultTimeout,
+		"restart after compaction":       DefaultTimeout,
+		"partition":                      DefaultTimeout,
+		"stalled disk, appends time out": writeTimeout * 2 / 5,
+		"stalled disk, appends rejected": writeTimeout * 3 / 5,
+	} {
+		runBubble(t, outage, func(t *testing.T) {
+			c, stalled := newStallingCluster(t, timeout)
+			leader := c.leader()
+			m := c.next(leader)
+			must(t, m.snapshot(t.Context()))
+			restart := strings.HasPrefix(outage, "restart")
+			if restart {
+				m.stop()
+			}
+			c.isolate(m, outage == "partition")
+			stalled[m].Store(strings.HasPrefix(outage, "stalled disk"))
+			for range 35 {
+				leader.acquire("L")
+				time.Sleep(time.Second)
+				if outage == "restart after compaction" {
+					must(t, leader.snapshot(t.Context()))
+				}
+			}
+			c.isolate(m, false)
+			stalled[m].Store(false)
+			began, committed := time.Now(), leader.raft.CommitIndex()
+			caughtUp := func() bool { return m.raft.AppliedIndex() >= committed }
+			if restart {
+				c.options = slowDisk(20 * time.Millisecond)
+				m = c.start(m.Member())
+				eventually(t, "readiness", m.isReady)
+				equal(t, "a ready member has caught up", caughtUp(), true)
+			}
+			eventually(t, "the member to catch up", caughtUp)
+			if elapsed := time.Since(began); elapsed > 2*time.Second {
+				t.Errorf("catching up took %v", elapsed)
+			}
+		})
+	}
+}
+
+func TestStalledBackupBlocksNothing(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := start(t, tempDir(t), Options{})
+		for i := range 1000 { // several snapshot steps
+			m.acquire(fmt.Sprint("L", i))
+		}
+		want := canonical(m.records())
+		r, w := io.Pipe()
+		go func() { w.CloseWithError(m.Backup(t.Context(), w)) }()
+		synctest.Wait()
+		for i := range 1000 {
+			m.do(&pb.RevokeRequest{Lock: fmt.Sprint("L", i), Token: 1, Force: true})
+		}
+		must(t, m.snapshot(t.Context()))
+
+		in, err := gzip.NewReader(r)
+		must(t, err)
+		_, machine, err := readSnapshot(in, 0)
+		must(t, err)
+		equal(t, "backup has the state at its start", canonical(readRecords(t, machine.Snapshot())) == want, true)
+	})
+}
+
+func TestStalledDisk(t *testing.T) {
+	t.Parallel()
+	for role, maxDelay := range map[string]time.Duration{"leader": 3500 * time.Millisecond, "follower": 0} {
+		runBubble(t, role, func(t *testing.T) {
+			c, stalled := newStallingCluster(t, 300*time.Millisecond)
+			leader := c.leader()
+			leader.acquire("L")
+			req := request(acquireRequest(leader.openSession(), 1, "L"))
+			victim := leader
+			if role == "follower" {
+				victim = c.next(leader)
+			}
+			stalled[victim].Store(true)
+			began := time.Now()
+			eventually(t, "the request to queue", func() bool {
+				resp, _ := c.RoundTrip(t.Context(), req)
+				return resp.GetAcquire().GetPosition() == 1
+			})
+			if delay := time.Since(began); delay > maxDelay {
+				t.Errorf("the request took %v, want at most %v", delay, maxDelay)
+			}
+			equal(t, "the leader changed", c.leader() != leader, victim == leader)
+			time.Sleep(time.Minute)
+			stalled[victim].Store(false)
+			c.converge()
+		})
+	}
 }

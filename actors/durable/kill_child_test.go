@@ -1,3 +1,5 @@
+//go:build integration
+
 package durable
 
 import (
@@ -6,13 +8,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/google/uuid"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -99,22 +99,6 @@ func (m *member) answer(query string) (r report) {
 		}
 	}
 	return r
-}
-
-// retry repeats a request until it succeeds. It exits the goroutine if the engine stops.
-func (m *member) retry(op proto.Message) *pb.Response {
-	for {
-		switch resp := m.try(op); resp.GetError().GetReason() {
-		case pb.Reason_REASON_UNSPECIFIED:
-			return resp
-		case pb.Reason_REASON_STOPPED:
-			runtime.Goexit()
-		case pb.Reason_REASON_NOT_LOGGED, pb.Reason_REASON_OUTCOME_UNKNOWN:
-			time.Sleep(10 * time.Millisecond)
-		default:
-			panic(fmt.Sprint(op, resp))
-		}
-	}
 }
 
 // runJob acquires and releases locks whenever this member is the leader.

@@ -1,7 +1,10 @@
+//go:build integration
+
 package durable
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -19,12 +22,14 @@ import (
 )
 
 var (
-	kills    = flag.Int("kills", 3, "number of rounds in the tests that kill processes")
+	kills    = flag.Int("kills", 0, "number of rounds in the tests that kill processes (default 30)")
 	killSeed = flag.Uint64("killseed", 1, "seed for choosing which processes to kill, and when")
 )
 
 // Tests that fork must not run in parallel with those on a fake clock. A child briefly inherits the
 // file locks of all directories, and a fake clock would not wait for it to release them.
+
+func killRounds() int { return cmp.Or(*kills, sized(3, 30)) }
 
 // One, two and all members are killed under load. Nothing acknowledged is lost, no token repeats,
 // and all members end with the same state and a history that leads to it.
@@ -37,7 +42,7 @@ func TestKillUnderLoad(t *testing.T) {
 		t.Run(fmt.Sprint("members=", len(names)), func(t *testing.T) {
 			t.Parallel()
 			k := newKiller(t, *killSeed, names...)
-			for n := range *kills {
+			for n := range killRounds() {
 				before := k.grantCount()
 				eventually(t, "a grant", func() bool { return k.grantCount() > before })
 				k.round(1 + n%len(names))
@@ -57,7 +62,7 @@ func TestKillUnderLoad(t *testing.T) {
 }
 
 func TestKillDuringBootstrap(t *testing.T) {
-	for n := range 1 + *kills/5 {
+	for n := range 1 + killRounds()/5 {
 		k := newKiller(t, *killSeed+uint64(n), "a", "b", "c")
 		k.round(1 + n%3)
 		k.stop()

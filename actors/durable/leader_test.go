@@ -1,7 +1,6 @@
 package durable
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -12,8 +11,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -51,33 +48,6 @@ var leaderChanges = map[string]func(*cluster, *member){
 	"partition": func(c *cluster, m *member) { c.isolate(m, true) },
 	"crash":     (*cluster).crash,
 	"stop":      func(_ *cluster, m *member) { m.stop() },
-}
-
-func TestWaitersKeepPositionAcrossLeaderChange(t *testing.T) {
-	t.Parallel()
-	for name, depose := range leaderChanges {
-		runBubble(t, name, func(t *testing.T) {
-			c := newCluster(t, Options{})
-			old := c.leader()
-			old.acquire("L")
-			var waiters sync.WaitGroup
-			for i := range 12 {
-				waiters.Go(func() {
-					err := c.client().WithLock(t.Context(), "L", func(_ context.Context, l *client.Lease) error {
-						equal(t, "token", l.Token(), lease.Token(i+2))
-						return nil
-					})
-					equal(t, "error", err, nil)
-				})
-				eventually(t, "the waiter to queue", func() bool { return int(old.lock("L").WaiterCount) == i+1 })
-			}
-			depose(c, old)
-			time.Sleep(30 * time.Second)
-			equal(t, "position of a newcomer", c.leader().acquire("L").Position, 13)
-			c.leader().do(&pb.RevokeRequest{Lock: "L", Token: 1, Force: true})
-			waiters.Wait()
-		})
-	}
 }
 
 func TestE5_ClockContinuesOnNewLeader(t *testing.T) {

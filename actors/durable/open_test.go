@@ -150,7 +150,7 @@ func TestMovedDirectory(t *testing.T) {
 
 func TestCloseFailsRunningEngine(t *testing.T) {
 	t.Parallel()
-	for range repetitions {
+	for range sized(4, 40) {
 		m := start(t, tempDir(t), Options{})
 		m.acquire("L")
 		var calls sync.WaitGroup

@@ -43,52 +43,6 @@ func TestWatchLeaderAndReady(t *testing.T) {
 	})
 }
 
-// Raft's own backoff reaches 10 s after an outage of this length.
-func TestMemberCatchesUpPromptly(t *testing.T) {
-	t.Parallel()
-	for outage, timeout := range map[string]time.Duration{
-		"restart":                        DefaultTimeout,
-		"restart after compaction":       DefaultTimeout,
-		"partition":                      DefaultTimeout,
-		"stalled disk, appends time out": writeTimeout * 2 / 5,
-		"stalled disk, appends rejected": writeTimeout * 3 / 5,
-	} {
-		runBubble(t, outage, func(t *testing.T) {
-			c, stalled := newStallingCluster(t, timeout)
-			leader := c.leader()
-			m := c.next(leader)
-			must(t, m.snapshot(t.Context()))
-			restart := strings.HasPrefix(outage, "restart")
-			if restart {
-				m.stop()
-			}
-			c.isolate(m, outage == "partition")
-			stalled[m].Store(strings.HasPrefix(outage, "stalled disk"))
-			for range 35 {
-				leader.acquire("L")
-				time.Sleep(time.Second)
-				if outage == "restart after compaction" {
-					must(t, leader.snapshot(t.Context()))
-				}
-			}
-			c.isolate(m, false)
-			stalled[m].Store(false)
-			began, committed := time.Now(), leader.raft.CommitIndex()
-			caughtUp := func() bool { return m.raft.AppliedIndex() >= committed }
-			if restart {
-				c.options = slowDisk(20 * time.Millisecond)
-				m = c.start(m.Member())
-				eventually(t, "readiness", m.isReady)
-				equal(t, "a ready member has caught up", caughtUp(), true)
-			}
-			eventually(t, "the member to catch up", caughtUp)
-			if elapsed := time.Since(began); elapsed > 2*time.Second {
-				t.Errorf("catching up took %v", elapsed)
-			}
-		})
-	}
-}
-
 // writeValues logs about the given number of bytes without growing the state.
 func (m *member) writeValues(size int) {
 	write := &pb.WriteRequest{Lock: "L", Key: "k", Value: strings.Repeat("x", 64<<10), Token: 1}

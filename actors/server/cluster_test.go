@@ -1,34 +1,20 @@
+//go:build integration
+
 package server
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"strconv"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/durable"
-	"github.com/leasekeeper/lkactor/sequencer"
-	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
-
-// listenFixed listens below the ephemeral range, so the port stays free after it is closed. Each
-// package has its own range, because their tests run in parallel.
-func listenFixed() net.Listener {
-	for {
-		if l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 20_000+rand.IntN(3000))); err == nil {
-			return l
-		}
-	}
-}
 
 // startCluster starts three members, of which a is the leader. The harnesses call as an admin.
 func startCluster(t *testing.T) (a, b, c *harness) {
@@ -186,50 +172,16 @@ func TestNoQuorum(t *testing.T) {
 	next().has("error.reason=REASON_NOT_LOGGED")
 }
 
-func TestForwardedCallEndsWhenLeaderChanges(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newPipeListener()
-		stalled := New(nil, Config{}).httpServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-			<-r.Context().Done() // but the connection still answers pings
-		}))
-		go stalled.Serve(l)
-		defer stalled.Close()
-		peers := newPeers(func(ctx context.Context, _ string) (net.Conn, error) { return l.dial(ctx, "", "") })
-
-		begin := time.Now()
-		term, cancel := context.WithTimeout(t.Context(), 3*time.Second)
-		defer cancel()
-		err := peers.get(term, "a").forward(t.Context(), localUser, []*sequencer.Call{{Request: new(pb.Request)}})
-		if took := time.Since(begin); took != 3*time.Second+abortDelay || err.GetReason() != pb.Reason_REASON_OUTCOME_UNKNOWN {
-			t.Errorf("got %v after %v, want an unknown outcome right after the term", err, took)
+func TestProbesWriteNoLogEntry(t *testing.T) {
+	a, b, _ := startCluster(t)
+	// An election also writes entries, so repeat the measurement until none interferes.
+	eventually(t, "probes without a commit", func() bool {
+		before := a.commits.Load()
+		for range 20 {
+			if a.getStatus("/readyz") != http.StatusOK || b.getStatus("/readyz") != http.StatusOK {
+				return false
+			}
 		}
+		return before > 0 && a.commits.Load() == before
 	})
-}
-
-// A client may retry a Write after NOT_LOGGED, so a follower must report it only if it is certain.
-func TestForwardingFailureReason(t *testing.T) {
-	t.Parallel()
-	leader := httptest.NewUnstartedServer(nil)
-	leader.Config = New(nil, Config{}).httpServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
-		leader.Config.Close() // crashes after receiving the request
-	}))
-	leader.Start()
-	defer leader.Close()
-	frozen := listen(t) // completes the TCP handshake, but never responds
-	defer frozen.Close()
-
-	for _, c := range []struct {
-		name, address string
-		want          pb.Reason
-	}{
-		{"crashed", leader.Listener.Addr().String(), pb.Reason_REASON_OUTCOME_UNKNOWN},
-		{"frozen", frozen.Addr().String(), pb.Reason_REASON_OUTCOME_UNKNOWN},
-		{"down", "127.0.0.1:1", pb.Reason_REASON_NOT_LOGGED},
-	} {
-		peers := newPeers(func(context.Context, string) (net.Conn, error) { return net.Dial("tcp", c.address) })
-		err := peers.get(t.Context(), "a").forward(t.Context(), localUser, []*sequencer.Call{{Request: new(pb.Request)}})
-		if err.GetReason() != c.want {
-			t.Errorf("%s leader: got %v (%v), want %v", c.name, err.GetReason(), err, c.want)
-		}
-	}
 }

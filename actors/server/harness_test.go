@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"strconv"
@@ -310,3 +311,13 @@ func (l *pipeListener) Close() error {
 }
 
 func (*pipeListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
+
+// listenFixed listens below the ephemeral range, so the port stays free after it is closed. Each
+// package has its own range, because their tests run in parallel.
+func listenFixed() net.Listener {
+	for {
+		if l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 20_000+rand.IntN(3000))); err == nil {
+			return l
+		}
+	}
+}

@@ -274,20 +274,6 @@ func TestRejectionsSlowDown(t *testing.T) {
 	})
 }
 
-func TestProbesWriteNoLogEntry(t *testing.T) {
-	a, b, _ := startCluster(t)
-	// An election also writes entries, so repeat the measurement until none interferes.
-	eventually(t, "probes without a commit", func() bool {
-		before := a.commits.Load()
-		for range 20 {
-			if a.getStatus("/readyz") != http.StatusOK || b.getStatus("/readyz") != http.StatusOK {
-				return false
-			}
-		}
-		return before > 0 && a.commits.Load() == before
-	})
-}
-
 // FuzzRequests sends a batch, in JSON or binary, as a user who has no role on the lock "secret".
 func FuzzRequests(f *testing.F) {
 	const placeholder = "SSSSSSSS-SSSS-SSSS-SSSS-SSSSSSSSSSSS" // for the ID of the user's session
