@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
+	"github.com/rogpeppe/go-internal/txtar"
 
 	"github.com/leasekeeper/lkactor/lockactor/fence"
 	"github.com/leasekeeper/lkactor/lockactor/fence/internal/versions"
@@ -40,6 +41,7 @@ func TestMinIO(t *testing.T) {
 		"InvalidManifestIsRefused":    testInvalidManifestIsRefused,
 		"PruneDeletesOnlyOldVersions": testPruneDeletesOnlyOldVersions,
 		"GraceUsesStoreClock":         testGraceUsesStoreClock,
+		"V01Layout":                   testV01Layout,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -339,4 +341,26 @@ func testGraceUsesStoreClock(h harness) {
 	h.want(at(day, day+time.Hour+time.Second).Prune(h.Context(), "s", 2, keep), nil)
 	h.wantObjects(versionsDir, 1)
 	h.wantCurrent("new")
+}
+
+func testV01Layout(h harness) {
+	const scope = "exports/daily"
+	archive, err := txtar.ParseFile("testdata/v0.1.txtar")
+	if err != nil {
+		h.Fatal(err)
+	}
+	for _, f := range archive.Files {
+		h.put(f.Name, string(f.Data))
+	}
+	h.publish(scope, 101, "stale", fence.ErrStale)
+	h.publish("other", 103, "foreign", fence.ErrWrongScope)
+	h.wantCurrent("written with token 102\n")
+	h.publish(scope, 103, "new", nil)
+	h.wantCurrent("new")
+
+	// Prune keeps the old versions only if it can read their history.
+	for _, keep := range []int{3, 2} {
+		h.want(h.Prune(h.Context(), scope, 103, fence.Retention{Keep: keep}), nil)
+		h.wantObjects("versions/", keep)
+	}
 }
