@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
-	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
 
 func clientOptions() connect.ClientOption {
@@ -41,65 +40,34 @@ func invoke[Resp, Req any](ctx context.Context, c *conn, procedure string, req *
 	return resp.Msg, nil
 }
 
+// An anyMessage lets one type of Connect client carry every request and response.
+type anyMessage struct{ proto.Message }
+
 // unary sends req as the RPC of the same name.
 func (c *conn) unary(ctx context.Context, req *pb.Request) (*pb.Response, error) {
-	switch op := req.Op.(type) {
-	case *pb.Request_OpenSession:
-		resp, err := invoke[pb.OpenSessionResponse](ctx, c, pbconnect.LockServiceOpenSessionProcedure, op.OpenSession)
-		return &pb.Response{Result: &pb.Response_OpenSession{OpenSession: resp}}, err
-	case *pb.Request_KeepAlive:
-		resp, err := invoke[pb.KeepAliveResponse](ctx, c, pbconnect.LockServiceKeepAliveProcedure, op.KeepAlive)
-		return &pb.Response{Result: &pb.Response_KeepAlive{KeepAlive: resp}}, err
-	case *pb.Request_CloseSession:
-		resp, err := invoke[pb.CloseSessionResponse](ctx, c, pbconnect.LockServiceCloseSessionProcedure, op.CloseSession)
-		return &pb.Response{Result: &pb.Response_CloseSession{CloseSession: resp}}, err
-	case *pb.Request_Acquire:
-		resp, err := invoke[pb.AcquireResponse](ctx, c, pbconnect.LockServiceAcquireProcedure, op.Acquire)
-		return &pb.Response{Result: &pb.Response_Acquire{Acquire: resp}}, err
-	case *pb.Request_CancelAcquire:
-		resp, err := invoke[pb.CancelAcquireResponse](ctx, c, pbconnect.LockServiceCancelAcquireProcedure, op.CancelAcquire)
-		return &pb.Response{Result: &pb.Response_CancelAcquire{CancelAcquire: resp}}, err
-	case *pb.Request_Renew:
-		resp, err := invoke[pb.RenewResponse](ctx, c, pbconnect.LockServiceRenewProcedure, op.Renew)
-		return &pb.Response{Result: &pb.Response_Renew{Renew: resp}}, err
-	case *pb.Request_Release:
-		resp, err := invoke[pb.ReleaseResponse](ctx, c, pbconnect.LockServiceReleaseProcedure, op.Release)
-		return &pb.Response{Result: &pb.Response_Release{Release: resp}}, err
-	case *pb.Request_Write:
-		resp, err := invoke[pb.WriteResponse](ctx, c, pbconnect.LockServiceWriteProcedure, op.Write)
-		return &pb.Response{Result: &pb.Response_Write{Write: resp}}, err
-	case *pb.Request_Delete:
-		resp, err := invoke[pb.DeleteResponse](ctx, c, pbconnect.LockServiceDeleteProcedure, op.Delete)
-		return &pb.Response{Result: &pb.Response_Delete{Delete: resp}}, err
-	case *pb.Request_Read:
-		resp, err := invoke[pb.ReadResponse](ctx, c, pbconnect.LockServiceReadProcedure, op.Read)
-		return &pb.Response{Result: &pb.Response_Read{Read: resp}}, err
-	case *pb.Request_GetLock:
-		resp, err := invoke[pb.GetLockResponse](ctx, c, pbconnect.LockServiceGetLockProcedure, op.GetLock)
-		return &pb.Response{Result: &pb.Response_GetLock{GetLock: resp}}, err
-	case *pb.Request_GetSession:
-		resp, err := invoke[pb.GetSessionResponse](ctx, c, pbconnect.LockServiceGetSessionProcedure, op.GetSession)
-		return &pb.Response{Result: &pb.Response_GetSession{GetSession: resp}}, err
-	case *pb.Request_ListLocks:
-		resp, err := invoke[pb.ListLocksResponse](ctx, c, pbconnect.LockServiceListLocksProcedure, op.ListLocks)
-		return &pb.Response{Result: &pb.Response_ListLocks{ListLocks: resp}}, err
-	case *pb.Request_ListSessions:
-		resp, err := invoke[pb.ListSessionsResponse](ctx, c, pbconnect.LockServiceListSessionsProcedure, op.ListSessions)
-		return &pb.Response{Result: &pb.Response_ListSessions{ListSessions: resp}}, err
-	case *pb.Request_GetWaitChain:
-		resp, err := invoke[pb.GetWaitChainResponse](ctx, c, pbconnect.LockServiceGetWaitChainProcedure, op.GetWaitChain)
-		return &pb.Response{Result: &pb.Response_GetWaitChain{GetWaitChain: resp}}, err
-	case *pb.Request_ListEvents:
-		resp, err := invoke[pb.ListEventsResponse](ctx, c, pbconnect.LockServiceListEventsProcedure, op.ListEvents)
-		return &pb.Response{Result: &pb.Response_ListEvents{ListEvents: resp}}, err
-	case *pb.Request_Revoke:
-		resp, err := invoke[pb.RevokeResponse](ctx, c, pbconnect.AdminServiceRevokeProcedure, op.Revoke)
-		return &pb.Response{Result: &pb.Response_Revoke{Revoke: resp}}, err
-	case *pb.Request_RevokeSession:
-		resp, err := invoke[pb.RevokeSessionResponse](ctx, c, pbconnect.AdminServiceRevokeSessionProcedure, op.RevokeSession)
-		return &pb.Response{Result: &pb.Response_RevokeSession{RevokeSession: resp}}, err
+	in, out := req.ProtoReflect(), new(pb.Response)
+	op := in.WhichOneof(in.Descriptor().Oneofs().ByName("op"))
+	if op == nil {
+		return nil, pb.Errorf(pb.Reason_REASON_INVALID_ARGUMENT, "the request is empty")
 	}
-	return nil, pb.Errorf(pb.Reason_REASON_INVALID_ARGUMENT, "no RPC for %T", req.Op)
+	result := out.ProtoReflect().Descriptor().Fields().ByNumber(op.Number())
+	rpc, ok := c.rpcs.Load(op)
+	if !ok {
+		rpc = connect.NewClient[anyMessage, anyMessage](c, c.url+pb.Procedure(op), clientOptions(),
+			connect.WithResponseInitializer(func(_ connect.Spec, resp any) error {
+				resp.(*anyMessage).Message = new(pb.Response).ProtoReflect().NewField(result).Message().Interface()
+				return nil
+			}))
+		c.rpcs.Store(op, rpc)
+	}
+	defer c.finishCall()
+	resp, err := rpc.(*connect.Client[anyMessage, anyMessage]).CallUnary(ctx,
+		connect.NewRequest(&anyMessage{in.Get(op).Message().Interface()}))
+	if err != nil {
+		return nil, err
+	}
+	out.ProtoReflect().Set(result, protoreflect.ValueOfMessage(resp.Msg.ProtoReflect()))
+	return out, nil
 }
 
 // rejectionOf converts an RPC error to a rejection. It returns nil if the outcome is unknown.

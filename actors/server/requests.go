@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"net/http"
 	"slices"
@@ -28,17 +27,9 @@ const (
 // registerRequests registers the RPCs that the sequencer handles: one for each field of pb.Request,
 // plus Batch and Watch.
 func (s *Server) registerRequests(mux *http.ServeMux) {
-	procedures := make(map[protoreflect.FullName]string) // by request type
-	for _, file := range []protoreflect.FileDescriptor{pb.File_lkactor_v1_lock_proto, pb.File_lkactor_v1_admin_proto} {
-		service := file.Services().Get(0)
-		for i := range service.Methods().Len() {
-			method := service.Methods().Get(i)
-			procedures[method.Input().FullName()] = fmt.Sprintf("/%s/%s", service.FullName(), method.Name())
-		}
-	}
 	ops := new(pb.Request).ProtoReflect().Descriptor().Fields()
 	for i := range ops.Len() {
-		s.registerOp(mux, procedures[ops.Get(i).Message().FullName()], ops.Get(i))
+		s.registerOp(mux, ops.Get(i))
 	}
 	handleStream(mux, pbconnect.LockServiceBatchProcedure, new(pb.BatchRequest), s.batch)
 	handleStream(mux, pbconnect.LockServiceWatchProcedure, new(pb.WatchRequest), s.watch)
@@ -46,10 +37,10 @@ func (s *Server) registerRequests(mux *http.ServeMux) {
 
 // registerOp registers an RPC that wraps its request in the field op of a pb.Request, and unwraps
 // the field with the same number from the pb.Response.
-func (s *Server) registerOp(mux *http.ServeMux, procedure string, op protoreflect.FieldDescriptor) {
+func (s *Server) registerOp(mux *http.ServeMux, op protoreflect.FieldDescriptor) {
 	prototype := new(pb.Request).ProtoReflect().NewField(op).Message().Interface()
 	result := new(pb.Response).ProtoReflect().Descriptor().Fields().ByNumber(op.Number())
-	handleUnary(mux, procedure, prototype, func(ctx context.Context, in proto.Message) (proto.Message, error) {
+	handleUnary(mux, pb.Procedure(op), prototype, func(ctx context.Context, in proto.Message) (proto.Message, error) {
 		req := new(pb.Request)
 		req.ProtoReflect().Set(op, protoreflect.ValueOfMessage(in.ProtoReflect()))
 		id := exchangeOf(ctx).identity
