@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -19,21 +21,19 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// The table in docs/ACCESS.md lists every RPC, and the server enforces it.
 func TestEveryRPCChecksRole(t *testing.T) {
-	// A rule names the minimum role and what it must cover: any prefix, the lock or the cluster.
-	rules := make(map[protoreflect.Name][]string)
-	for rule, methods := range map[string]string{
-		"none any":       "GetUser Batch", // the requests of a batch are authorized one by one
-		"viewer any":     "GetSession GetWaitChain ListLocks ListSessions ListEvents Watch ListProblems GetStats",
-		"viewer lock":    "GetLock",
-		"viewer cluster": "GetClusterStatus",
-		"user any":       "OpenSession KeepAlive CloseSession CancelAcquire Release",
-		"user lock":      "Acquire Renew Read Write Delete",
-		"admin lock":     "Revoke",
-		"admin cluster":  "RevokeSession Backup AddMember RemoveMember ReplaceMember TransferLeader",
-	} {
-		for method := range strings.FieldsSeq(methods) {
-			rules[protoreflect.Name(method)] = strings.Fields(rule)
+	// A rule is the minimum role and the prefix that it must cover.
+	rules := map[protoreflect.Name][]string{
+		"GetUser": {"none", "any prefix"},
+		"Batch":   {"none", "any prefix"}, // its requests are authorized one by one
+	}
+	text, err := os.ReadFile("../../docs/ACCESS.md")
+	check(t, err)
+	rows := regexp.MustCompile(`(?m)^\| (\w+) \| (the lock|any prefix|the empty prefix) \|(.*)`)
+	for _, row := range rows.FindAllStringSubmatch(string(text), -1) {
+		for _, method := range regexp.MustCompile("`(\\w+)`").FindAllStringSubmatch(row[3], -1) {
+			rules[protoreflect.Name(method[1])] = row[1:3]
 		}
 	}
 	h := start(t, Config{Authenticate: byRole})
@@ -42,7 +42,7 @@ func TestEveryRPCChecksRole(t *testing.T) {
 		for i := range methods.Len() {
 			rule := rules[methods.Get(i).Name()]
 			if rule == nil {
-				t.Fatalf("%s has no rule", methods.Get(i).Name())
+				t.Fatalf("%s is missing from the roles in docs/ACCESS.md", methods.Get(i).Name())
 			}
 			required, _ := access.ParseRole(rule[0])
 			testRule(t, h, methods.Get(i), required, rule[1])
@@ -58,8 +58,9 @@ func testRule(t *testing.T, h *harness, method protoreflect.MethodDescriptor, re
 		body = `{"lock": "team/L"}`
 	}
 	h.call(path, "%s", body).fails("unauthenticated", "UNAUTHENTICATED")
+	coverage := map[string]bool{"": true, "team/": where != "the empty prefix", "other/": where == "any prefix"}
 	for role := range access.RoleAdmin + 1 {
-		for prefix, covers := range map[string]bool{"": true, "team/": where != "cluster", "other/": where == "any"} {
+		for prefix, covers := range coverage {
 			user := h.as(role.String() + ":" + prefix)
 			replies := []reply{user.stream(path, "%s", body)()}
 			if new(pb.Request).ProtoReflect().Descriptor().Fields().ByJSONName(field) != nil {
