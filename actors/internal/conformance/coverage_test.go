@@ -53,14 +53,15 @@ var specialCases = []string{
 	"T2 command just before a deadline",
 }
 
-// Results and invalid fields that the state machine itself can report.
+// Errors and invalid fields that the state machine itself can report.
 const (
-	results = `open_session keep_alive close_session acquire cancel_acquire renew release write delete read
-		revoke revoke_session get_lock get_session list_locks list_sessions get_wait_chain
-		REASON_INVALID_ARGUMENT REASON_SESSION_NOT_FOUND REASON_STALE_REQUEST REASON_STALE_TOKEN
+	reasons = `REASON_INVALID_ARGUMENT REASON_SESSION_NOT_FOUND REASON_STALE_REQUEST REASON_STALE_TOKEN
 		REASON_LEASE_NOT_FOUND REASON_PERMISSION_DENIED`
 	invalidFields = "name ttl metadata session_id seq lock mode min_hold limit poll_timeout token key value"
 )
+
+// unmodeled lists the requests whose responses the rules leave to the implementation.
+var unmodeled = []string{"list_events", "list_problems", "get_stats"}
 
 func countOutcome(reached map[string]int, o outcome) {
 	for field := range o.response.ProtoReflect().Range {
@@ -76,10 +77,21 @@ func countOutcome(reached map[string]int, o outcome) {
 	}
 }
 
-// checkCoverage fails if the random logs missed a special case, result, status, event or cause.
+// checkRequests fails unless every kind of request succeeded at least once.
+func checkRequests(t *testing.T, reached map[string]int) {
+	t.Helper()
+	ops := new(pb.Request).ProtoReflect().Descriptor().Fields()
+	for i := range ops.Len() {
+		if name := string(ops.Get(i).Name()); reached[name] == 0 && !slices.Contains(unmodeled, name) {
+			t.Errorf("no random log has a successful %s; add it to the actions of package randomlog", name)
+		}
+	}
+}
+
+// checkCoverage fails if the random logs missed a special case, error, status, event or cause.
 func checkCoverage(t *testing.T, reached map[string]int) {
 	t.Helper()
-	labels := slices.Concat(specialCases, strings.Fields(results), names(pb.EventType_name), names(pb.Cause_name))
+	labels := slices.Concat(specialCases, strings.Fields(reasons), names(pb.EventType_name), names(pb.Cause_name))
 	for field := range strings.FieldsSeq(invalidFields) {
 		labels = append(labels, "invalid "+field)
 	}

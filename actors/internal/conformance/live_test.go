@@ -19,6 +19,9 @@ import (
 // event stream with the model's state.
 func TestLiveMatchesModel(t *testing.T) {
 	t.Parallel()
+	if reference.ClusterVersion != sequencer.ClusterVersion {
+		t.Fatalf("the model has cluster version %d, the engine %d", reference.ClusterVersion, sequencer.ClusterVersion)
+	}
 	reached := map[string]int{}
 	checkLiveLogs(t, 50, func(log []*pb.Command) error {
 		machine, model, state := &recorder{machine: sequencer.NewMachine()}, reference.NewLive(), newEventState()
@@ -36,6 +39,7 @@ func TestLiveMatchesModel(t *testing.T) {
 		}
 		return nil
 	})
+	checkRequests(t, reached)
 	if fullSize && !testing.Short() {
 		checkCoverage(t, reached)
 	}

@@ -61,7 +61,11 @@ func Commands(seed uint64, p LiveProfile) []*pb.Command {
 	if p.setup != nil {
 		p.setup(g)
 	}
-	for range liveSteps {
+	upgradeAt := g.rng.IntN(liveSteps / 4) // until then, the rules of version 1 apply
+	for i := range liveSteps {
+		if i == upgradeAt {
+			g.append(&pb.Command{Kind: &pb.Command_ClusterVersion{ClusterVersion: reference.ClusterVersion}})
+		}
 		g.step()
 	}
 	g.send("", &pb.ListLocksRequest{})
@@ -107,7 +111,11 @@ func (g *liveGen) step() {
 	if g.session(c) == nil && g.percent(80) {
 		g.open(c)
 	}
-	n := g.rng.IntN(100 + g.p.acquires)
+	total := g.p.acquires
+	for _, a := range actions {
+		total += a.weight
+	}
+	n := g.rng.IntN(total)
 	for _, a := range actions {
 		if n -= a.weight; n < 0 {
 			a.run(g, c)

@@ -11,7 +11,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// actions lists everything but new acquires. The weights add up to 100.
+// actions lists everything but new acquires. The weights are relative, and add up to about 100.
 var actions = []struct {
 	weight int
 	run    func(*liveGen, *client)

@@ -51,7 +51,11 @@ func (g *liveGen) mutate(op proto.Message) proto.Message {
 			many[fmt.Sprint(i)] = ""
 		}
 		large := map[string]string{"k": g.boundaryText(4095)}
-		op.(*pb.OpenSessionRequest).Metadata = choose(g, many, large, map[string]string{"": "v"})
+		op.ProtoReflect().Clear(field)
+		entries := op.ProtoReflect().Mutable(field).Map()
+		for key, value := range choose(g, many, large, map[string]string{"": "v"}) {
+			entries.Set(protoreflect.ValueOfString(key).MapKey(), protoreflect.ValueOfString(value))
+		}
 	}
 	return op
 }

@@ -22,6 +22,7 @@ type Live struct {
 	// Granted names the lock of each grant that the last command caused, in order.
 	Granted []string
 
+	version  uint32        // the cluster version in force
 	now      time.Duration // all times are offsets from engine time 0
 	sessions []*session    // oldest first
 	leases   []*claim      // of all locks, in grant order
@@ -67,7 +68,7 @@ func (c *claim) minHoldEnd() time.Duration { return c.since + c.minHold }
 
 // NewLive returns an empty Live at time 0.
 func NewLive() *Live {
-	return &Live{Reached: map[string]int{}, records: map[string]record{}, values: map[lockKey]string{}}
+	return &Live{version: 1, Reached: map[string]int{}, records: map[string]record{}, values: map[lockKey]string{}}
 }
 
 // Apply advances the clock and runs cmd. It returns nil if cmd is not a request, and panics for
@@ -85,49 +86,10 @@ func (m *Live) Apply(cmd *pb.Command) *pb.Response {
 		m.dropLocks(kind.DropLocks.Locks)
 	case *pb.Command_TokenFloor:
 		m.raiseFloor(kind.TokenFloor)
+	case *pb.Command_ClusterVersion:
+		m.version = max(m.version, kind.ClusterVersion)
 	}
 	return nil
-}
-
-// dispatch runs a request whose fields are valid.
-func (m *Live) dispatch(cmd *pb.Command) *pb.Response {
-	switch op := cmd.GetRequest().Op.(type) {
-	case *pb.Request_OpenSession:
-		return m.openSession(cmd.NewSessionId, cmd.User, op.OpenSession)
-	case *pb.Request_KeepAlive:
-		return asOwner(m, cmd.User, op.KeepAlive, m.keepAlive)
-	case *pb.Request_CloseSession:
-		return m.closeSession(cmd.User, op.CloseSession)
-	case *pb.Request_Acquire:
-		return asOwner(m, cmd.User, op.Acquire, m.acquire)
-	case *pb.Request_CancelAcquire:
-		return asOwner(m, cmd.User, op.CancelAcquire, m.cancelAcquire)
-	case *pb.Request_Renew:
-		return asOwner(m, cmd.User, op.Renew, m.renew)
-	case *pb.Request_Release:
-		return asOwner(m, cmd.User, op.Release, m.release)
-	case *pb.Request_Revoke:
-		return m.revoke(op.Revoke)
-	case *pb.Request_RevokeSession:
-		return m.revokeSession(op.RevokeSession)
-	case *pb.Request_Write:
-		return m.write(op.Write)
-	case *pb.Request_Delete:
-		return m.delete(op.Delete)
-	case *pb.Request_Read:
-		return m.read(op.Read)
-	case *pb.Request_GetLock:
-		return m.getLock(op.GetLock)
-	case *pb.Request_GetSession:
-		return m.getSession(op.GetSession)
-	case *pb.Request_ListLocks:
-		return m.listLocks(op.ListLocks)
-	case *pb.Request_ListSessions:
-		return m.listSessions(op.ListSessions)
-	case *pb.Request_GetWaitChain:
-		return m.getWaitChain(op.GetWaitChain)
-	}
-	panic("reference: unsupported request " + cmd.String())
 }
 
 type sessionRequest interface{ GetSessionId() string }

@@ -10,7 +10,52 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// ClusterVersion is the newest version of the rules that [Live] models. Behavior that a version
+// introduced applies only once a command has enabled that version.
+const ClusterVersion = 1
+
 const day = 24 * time.Hour
+
+// dispatch runs a request whose fields are valid.
+func (m *Live) dispatch(cmd *pb.Command) *pb.Response {
+	switch op := cmd.GetRequest().Op.(type) {
+	case *pb.Request_OpenSession:
+		return m.openSession(cmd.NewSessionId, cmd.User, op.OpenSession)
+	case *pb.Request_KeepAlive:
+		return asOwner(m, cmd.User, op.KeepAlive, m.keepAlive)
+	case *pb.Request_CloseSession:
+		return m.closeSession(cmd.User, op.CloseSession)
+	case *pb.Request_Acquire:
+		return asOwner(m, cmd.User, op.Acquire, m.acquire)
+	case *pb.Request_CancelAcquire:
+		return asOwner(m, cmd.User, op.CancelAcquire, m.cancelAcquire)
+	case *pb.Request_Renew:
+		return asOwner(m, cmd.User, op.Renew, m.renew)
+	case *pb.Request_Release:
+		return asOwner(m, cmd.User, op.Release, m.release)
+	case *pb.Request_Revoke:
+		return m.revoke(op.Revoke)
+	case *pb.Request_RevokeSession:
+		return m.revokeSession(op.RevokeSession)
+	case *pb.Request_Write:
+		return m.write(op.Write)
+	case *pb.Request_Delete:
+		return m.delete(op.Delete)
+	case *pb.Request_Read:
+		return m.read(op.Read)
+	case *pb.Request_GetLock:
+		return m.getLock(op.GetLock)
+	case *pb.Request_GetSession:
+		return m.getSession(op.GetSession)
+	case *pb.Request_ListLocks:
+		return m.listLocks(op.ListLocks)
+	case *pb.Request_ListSessions:
+		return m.listSessions(op.ListSessions)
+	case *pb.Request_GetWaitChain:
+		return m.getWaitChain(op.GetWaitChain)
+	}
+	panic("reference: unsupported request " + cmd.String())
+}
 
 // invalidField returns the name of an invalid field of req, or "". The check functions below follow
 // the same convention.
