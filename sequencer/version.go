@@ -1,5 +1,3 @@
-//go:build !nextrules
-
 package sequencer
 
 import "github.com/leasekeeper/lkactor/sequencer/pb"
@@ -9,5 +7,8 @@ import "github.com/leasekeeper/lkactor/sequencer/pb"
 // lower version is in force. Members are upgraded one at a time and must always agree.
 const ClusterVersion = 1
 
-// checkNewerRules applies the checks added after version 1. There are none yet.
-func (m *Machine) checkNewerRules(*pb.Request) *pb.Error { return nil }
+// checkNewerRules applies the checks that depend on the version in force, m.live.version. It must
+// reject a request that a later version introduced. There are no such checks yet.
+func (m *Machine) checkNewerRules(req *pb.Request) *pb.Error {
+	return nil
+}

@@ -15,7 +15,7 @@ import (
 )
 
 func TestInMemoryServerUsesNewestRules(t *testing.T) {
-	next := build(t, "-tags", "nextrules") // its cluster version 2 rejects the lock "retired"
+	next := buildNextRelease(t)
 	t.Parallel()
 	sh := newShell(t)
 	address := sh.start(next + " serve --memory --listen 127.0.0.1:0").await(`serves locks on (\S+) `)
@@ -24,7 +24,7 @@ func TestInMemoryServerUsesNewestRules(t *testing.T) {
 
 // Members are upgraded and replaced one at a time under load, and then a backup is restored.
 func TestClusterMaintenance(t *testing.T) {
-	next := build(t, "-tags", "nextrules") // its cluster version 2 rejects the lock "retired"
+	next := buildNextRelease(t)
 	t.Parallel()
 	c := newCluster(t, onLoopback)
 	c.startMembers("lkactor", memberNames...)
