@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"runtime"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"google.golang.org/protobuf/encoding/prototext"
 
@@ -74,4 +76,37 @@ func TestMemoryFollowsLiveState(t *testing.T) {
 		t.Errorf("each lock with one holder and one value keeps %d bytes", perLock)
 	}
 	runtime.KeepAlive(m)
+}
+
+func TestE4_LeastRecentlyUsedIdleLocksAreDropped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t, Config{Inline: true}, false)
+		h.call("a open_session")
+		seq := 0
+		use := func(lock string) int64 {
+			seq++
+			token := h.call("a acquire seq:%d lock:%q", seq, lock).GetAcquire().GetLease().GetToken()
+			h.call("a release lock:%q token:%d", lock, token)
+			return token
+		}
+		h.call("- write lock:'stored' key:'k' value:'v' token:%d", use("stored"))
+		use("recent")
+		for range 5 {
+			use("old")
+		}
+		for i := range keptIdleLocks + minDrop - 2 {
+			if use(fmt.Sprint(i)); i == minDrop {
+				use("recent")
+			}
+		}
+		time.Sleep(time.Millisecond)
+		if stats, _ := h.Stats(); stats.Locks != keptIdleLocks+1 {
+			t.Errorf("got %d records, want %d idle ones and one with a value", stats.Locks, keptIdleLocks)
+		}
+		for lock, want := range map[string]int64{"stored": 2, "recent": 3, "old": 6, "0": 6, "new": 6} {
+			if got := use(lock); got != want {
+				t.Errorf("lock %q: got token %d, want %d", lock, got, want)
+			}
+		}
+	})
 }

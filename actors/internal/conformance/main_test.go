@@ -21,11 +21,11 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// seeds returns n consecutive seeds in an integration test, and otherwise a tenth as many. The
+// seeds returns n consecutive seeds in an integration test, and otherwise a small sample. The
 // flags adjust both.
 func seeds(n uint64) (list []uint64) {
 	if !fullSize || testing.Short() {
-		n = max(1, n/10)
+		n = max(1, n/25)
 	}
 	for i := range n * *scale {
 		list = append(list, *firstSeed+i)

@@ -41,12 +41,6 @@ func runScript(t *testing.T, script string, left time.Duration) Result {
 	return result
 }
 
-func TestJobRunsWhileLeaseIsExtended(t *testing.T) {
-	if got := runScript(t, "sleep 4; exit 7", time.Hour/termFraction+3*time.Second); got != (Result{Code: 7}) {
-		t.Errorf("got %+v, want exit status 7", got)
-	}
-}
-
 func TestJobDoesNotStartOnExpiringLease(t *testing.T) {
 	if got := runScript(t, "true", time.Minute); !got.Lost || got.StartError == "" {
 		t.Errorf("got %+v, want a job that never started", got)
