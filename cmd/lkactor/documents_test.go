@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/actors/server/authfile"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/authfile"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 

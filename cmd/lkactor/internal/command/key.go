@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leasekeeper/lkactor/actors/server/authfile"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/authfile"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 
