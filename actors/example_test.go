@@ -4,12 +4,12 @@ import (
 	"context"
 	"fmt"
 	"log"
-	"os"
 	"strings"
 
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
 )
 
@@ -27,11 +27,11 @@ func ExampleStart() {
 	}
 	defer session.Close()
 
-	lease, err := session.Acquire(ctx, "exports/daily")
+	l, err := session.Acquire(ctx, "exports/daily")
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println("exporting with token", lease.Token())
+	fmt.Println("exporting with token", l.Token())
 	// Output: exporting with token 1
 }
 
@@ -40,10 +40,14 @@ func ExampleReplay() {
 		["acquire", 0, "etl-a", "exports/daily", 30]
 		["acquire", 5, "etl-b", "exports/daily", 20]
 		["renew", 30, "etl-a", "exports/daily", 30]`), "example", oplog.Lines)
-	out := oplog.NewEncoder(os.Stdout, oplog.Lines)
-	defer out.Close()
+	write := func(results []lease.Result) error {
+		for _, result := range results {
+			fmt.Printf("%s\n", oplog.AppendResult(nil, &result))
+		}
+		return nil
+	}
 
-	if err := actors.Replay(context.Background(), actor.NewActorSystem(), in.Read, out.Write); err != nil {
+	if err := actors.Replay(context.Background(), actor.NewActorSystem(), in.Read, write); err != nil {
 		log.Fatal(err)
 	}
 	// Output:

@@ -1,8 +1,8 @@
-// Package oplog reads plain operation logs and writes their results.
+// Package oplog reads plain operation logs and encodes their results.
 //
 // A log is a sequence of JSON operations such as ["acquire", 0, "etl-a", "exports/daily", 30], laid
-// out as an [Array] or as [Lines]. A [Decoder] and an [Encoder] stream, so a log may be larger than
-// memory. One operation may be up to 16 MiB long and nested 10,000 levels deep.
+// out as an [Array] or as [Lines]. A [Decoder] streams, so a log may be larger than memory. One
+// operation may be up to 16 MiB long and nested 10,000 levels deep. [AppendResult] encodes a result.
 //
 // Bad input comes in two kinds. Text that is not JSON ends the log with a [SyntaxError]. A JSON
 // value that is not a valid operation (rules O1 to O7 and R3 in docs/RULES.md) is decoded as a

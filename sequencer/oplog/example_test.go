@@ -2,8 +2,6 @@ package oplog_test
 
 import (
 	"fmt"
-	"log"
-	"os"
 	"strings"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
@@ -36,21 +34,14 @@ func ExampleDecoder() {
 	// audit.ndjson:3:15: expected ',' or ']', found '"'
 }
 
-func ExampleEncoder() {
-	encoder := oplog.NewEncoder(os.Stdout, oplog.Array)
-	err := encoder.Write([]lease.Result{
+func ExampleAppendResult() {
+	for _, result := range []lease.Result{
 		{Outcome: lease.Granted, Token: 1, ExpiresAt: 30},
 		{Outcome: lease.Failed, Code: lease.NotHolder},
-	})
-	if err == nil {
-		err = encoder.Close()
-	}
-	if err != nil {
-		log.Fatal(err)
+	} {
+		fmt.Printf("%s\n", oplog.AppendResult(nil, &result))
 	}
 	// Output:
-	// [
-	// ["granted",1,30],
+	// ["granted",1,30]
 	// "error: not holder"
-	// ]
 }

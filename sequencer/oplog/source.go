@@ -7,7 +7,7 @@ import (
 	"io"
 )
 
-// bufferSize is the size of the input and output buffers.
+// bufferSize is the size of the input buffer.
 const bufferSize = 64 << 10
 
 // errTooLong stops the parser when an entry exceeds the source's limit.

@@ -74,7 +74,7 @@ func (r *replayFlags) run(cmd *cobra.Command, file string) error {
 	return r.replayPlain(cmd, in, system, paired)
 }
 
-// A resultWriter prints the results of a plain log. oplog.Encoder describes the methods.
+// A resultWriter prints the results of a plain log. resultEncoder describes the methods.
 type resultWriter interface {
 	Write([]lease.Result) error
 	Abort() error
@@ -94,7 +94,7 @@ func (r *replayFlags) replayPlain(cmd *cobra.Command, in *input, system *actor.A
 		pairs := &pairWriter{decoder: decoder, out: stdout}
 		decode, out = pairs.read, pairs
 	} else {
-		decode, out = readAhead(ctx, decoder.Read), oplog.NewEncoder(stdout, format)
+		decode, out = readAhead(ctx, decoder.Read), newResultEncoder(stdout, format)
 	}
 
 	var (

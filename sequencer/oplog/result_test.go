@@ -1,61 +1,11 @@
 package oplog
 
 import (
-	"errors"
-	"io"
 	"math"
-	"slices"
-	"strings"
 	"testing"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
-
-func TestEncoderLayout(t *testing.T) {
-	results := []lease.Result{{Outcome: lease.Released}, {Outcome: lease.Value}, {Outcome: lease.Written}}
-	for _, test := range []struct {
-		format          Format
-		results         int
-		closed, aborted string
-	}{
-		{Array, 0, "[]\n", ""},
-		{Array, 1, "[\n\"released\"\n]\n", "[\n\"released\"\n"},
-		{Array, 3, "[\n\"released\",\nnull,\n\"ok\"\n]\n", "[\n\"released\",\nnull,\n\"ok\"\n"},
-		{Lines, 0, "", ""},
-		{Lines, 3, "\"released\"\nnull\n\"ok\"\n", "\"released\"\nnull\n\"ok\"\n"},
-	} {
-		check := func(finish func(*Encoder) error, want string) {
-			var out strings.Builder
-			e := NewEncoder(&out, test.format)
-			for batch := range slices.Chunk(results[:test.results], 2) {
-				before := out.Len()
-				if err := e.Write(batch); err != nil || out.Len() == before {
-					t.Errorf("Write flushed %d bytes and returned %v", out.Len()-before, err)
-				}
-			}
-			if err := finish(e); err != nil || out.String() != want {
-				t.Errorf("%s, %d results: got %q, %v; want %q", test.format, test.results, &out, err, want)
-			}
-		}
-		check((*Encoder).Close, test.closed)
-		check((*Encoder).Abort, test.aborted)
-	}
-}
-
-func TestEncoderReturnsWriteError(t *testing.T) {
-	want := errors.New("disk full")
-	for _, value := range []string{"short", strings.Repeat("x", bufferSize)} {
-		r, w := io.Pipe()
-		r.CloseWithError(want)
-		e := NewEncoder(w, Lines)
-		if err := e.Write([]lease.Result{{Outcome: lease.Value, Value: value}}); err != want {
-			t.Errorf("Write returned %v, want %v", err, want)
-		}
-		if err := e.Close(); err != want {
-			t.Errorf("Close returned %v, want %v", err, want)
-		}
-	}
-}
 
 func TestAppendResult(t *testing.T) {
 	reader := lease.Lease{Lock: "L1", Client: &lease.Client{Name: "r"}, Token: 1, Deadline: 50}

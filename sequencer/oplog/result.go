@@ -1,8 +1,6 @@
 package oplog
 
 import (
-	"bufio"
-	"io"
 	"maps"
 	"slices"
 	"strconv"
@@ -11,64 +9,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
-
-// An Encoder writes the results of a log. It is not safe for concurrent use. Once a write has
-// failed, all methods return that error.
-type Encoder struct {
-	out     *bufio.Writer
-	format  Format
-	started bool // the opening bracket of an Array has been written
-}
-
-// NewEncoder returns an encoder that writes results to w in the given format. The caller must
-// finish with [Encoder.Close] or [Encoder.Abort].
-func NewEncoder(w io.Writer, format Format) *Encoder {
-	return &Encoder{out: bufio.NewWriterSize(w, bufferSize), format: format}
-}
-
-// Write writes results and flushes them to the underlying writer.
-func (e *Encoder) Write(results []lease.Result) error {
-	for i := range results {
-		buf := e.out.AvailableBuffer()
-		switch {
-		case e.format == Lines:
-			buf = append(AppendResult(buf, &results[i]), '\n')
-		case e.started:
-			buf = AppendResult(append(buf, ",\n"...), &results[i])
-		default:
-			buf, e.started = AppendResult(append(buf, "[\n"...), &results[i]), true
-		}
-		if _, err := e.out.Write(buf); err != nil {
-			return err
-		}
-	}
-	return e.out.Flush()
-}
-
-// Close completes the output. It does not close the underlying writer.
-func (e *Encoder) Close() error {
-	switch {
-	case e.started:
-		return e.finish("\n]\n")
-	case e.format == Lines:
-		return e.finish("")
-	}
-	return e.finish("[]\n")
-}
-
-// Abort ends the output of a log that was not read to the end. It omits the closing bracket of an
-// [Array], so that the results cannot be mistaken for complete ones.
-func (e *Encoder) Abort() error {
-	if e.started {
-		return e.finish("\n")
-	}
-	return e.finish("")
-}
-
-func (e *Encoder) finish(suffix string) error {
-	_, _ = e.out.WriteString(suffix) // Flush returns the error
-	return e.out.Flush()
-}
 
 // AppendResult appends r to buf as compact JSON, in the form that rule O defines. Equal results
 // produce equal bytes.
