@@ -86,6 +86,7 @@ func TestImportsPointDown(t *testing.T) {
 func TestStateMachinesAreDeterministic(t *testing.T) {
 	machines := []string{
 		"lockactor", "lockactor/lease", "lockactor/slicemap", "lockactor/internal/cell", "clientactor", "deadlock", "sequencer",
+		"sequencer/internal/repeat",
 	}
 	impure := regexp.MustCompile(`^(math/rand|crypto/rand|os|net|sync|log|context|runtime|github.com/google/uuid)\b`)
 	clock := regexp.MustCompile(`\b(time|timestamppb)\.(Now|Since|Until|Sleep|After|Tick|NewTi)\w*`)

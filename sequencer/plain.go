@@ -7,6 +7,7 @@ import (
 	"github.com/leasekeeper/lkactor/clientactor"
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/internal/repeat"
 )
 
 // Do runs one operation of a plain log and stores its result (O). It does not validate op; see
@@ -133,7 +134,7 @@ func (m *Machine) repeat(r *lease.Repetition) lease.Result {
 	}
 	total := lease.Result{Outcome: lease.Repeated, Tally: make(map[string]int)}
 	var result lease.Result
-	for op := range r.Runs(m.now) {
+	for op := range repeat.Runs(r, m.now) {
 		m.Do(op, &result)
 		total.Tally[result.Label()]++
 		total.Aborted += len(result.Victims)

@@ -59,6 +59,25 @@ type Operation struct {
 	Repeat *Repetition // Repeat
 }
 
+// A Repetition holds the arguments of a repeat, which runs Template Count times, Step seconds apart
+// (R).
+type Repetition struct {
+	Count int64
+	Step  Duration
+	// Template has no timestamp, and its strings may contain placeholders (R1). Filling them in
+	// never changes whether an operation is valid, so either all runs are [Invalid] or none is.
+	Template Operation
+}
+
+// Fits reports whether the last run of a repeat that starts at now is within [MaxMagnitude] (R3).
+func (r *Repetition) Fits(now Instant) bool {
+	if r.Count < 2 {
+		return true
+	}
+	remaining := uint64(MaxMagnitude - int64(now)) // up to 2^63, which overflows an int64
+	return uint64(r.Step) <= remaining/uint64(r.Count-1)
+}
+
 // WellFormed reports whether the state machine can run op: it has the fields that its Kind needs,
 // and its numbers are in range. Every decoded operation is well formed, even an [Invalid] one.
 func (op *Operation) WellFormed() bool {

@@ -10,6 +10,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/internal/repeat"
 )
 
 const (
@@ -183,7 +184,7 @@ func setTemplate(dst *lease.Operation, text string) (problem string) {
 	// R3 applies to all string arguments, even those that the operation does not accept.
 	isName := true
 	split(text, func(element string) {
-		if s, _ := unquote(element); !isName && !lease.ValidPattern(s) {
+		if s, _ := unquote(element); !isName && !repeat.ValidPattern(s) {
 			problem = "has a placeholder with a zero modulus or too many digits"
 		}
 		isName = false

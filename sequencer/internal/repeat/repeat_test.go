@@ -1,9 +1,11 @@
-package lease
+package repeat
 
 import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 func TestR1_Placeholders(t *testing.T) {
@@ -76,44 +78,17 @@ func TestR3_InvalidPlaceholders(t *testing.T) {
 	}
 }
 
-func TestR3_Fits(t *testing.T) {
-	const limit = MaxMagnitude
-	for _, test := range []struct {
-		count int64
-		step  Duration
-		now   Instant
-		want  bool
-	}{
-		{1, limit, limit, true}, // a single run takes no step
-		{2, 0, limit, true},
-		{2, 1, limit, false},
-		{2, 1, limit - 1, true},
-		{2, limit, 0, true},
-		{2, limit, 1, false},
-		{3, limit, -limit, true}, // spans the whole range
-		{3, limit, -limit + 1, false},
-		{4, limit, -limit, false},
-		{100_000, limit, -limit, false},
-		{100_000, limit / 100_000, 0, true},
-	} {
-		r := Repetition{Count: test.count, Step: test.step}
-		if got := r.Fits(test.now); got != test.want {
-			t.Errorf("count %d, step %d: Fits(%d) = %v, want %v", test.count, test.step, test.now, got, test.want)
-		}
-	}
-}
-
 func TestR4_RunsSpanTheWholeRange(t *testing.T) {
-	template := Operation{Kind: Write, Lock: "L{i%2}", Key: "key", Value: "v{i+1}", Token: 4}
-	r := Repetition{Count: 3, Step: MaxMagnitude, Template: template}
-	var got []Operation
-	for op := range r.Runs(-MaxMagnitude) {
+	template := lease.Operation{Kind: lease.Write, Lock: "L{i%2}", Key: "key", Value: "v{i+1}", Token: 4}
+	r := lease.Repetition{Count: 3, Step: lease.MaxMagnitude, Template: template}
+	var got []lease.Operation
+	for op := range Runs(&r, -lease.MaxMagnitude) {
 		got = append(got, *op)
 	}
-	want := []Operation{
-		{Kind: Write, At: -MaxMagnitude, Lock: "L0", Key: "key", Value: "v1", Token: 4},
-		{Kind: Write, At: 0, Lock: "L1", Key: "key", Value: "v2", Token: 4},
-		{Kind: Write, At: MaxMagnitude, Lock: "L0", Key: "key", Value: "v3", Token: 4},
+	want := []lease.Operation{
+		{Kind: lease.Write, At: -lease.MaxMagnitude, Lock: "L0", Key: "key", Value: "v1", Token: 4},
+		{Kind: lease.Write, At: 0, Lock: "L1", Key: "key", Value: "v2", Token: 4},
+		{Kind: lease.Write, At: lease.MaxMagnitude, Lock: "L0", Key: "key", Value: "v3", Token: 4},
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)

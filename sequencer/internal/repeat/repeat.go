@@ -1,39 +1,23 @@
-package lease
+// Package repeat expands the template of a repeat operation (R).
+package repeat
 
 import (
 	"cmp"
 	"iter"
 	"strconv"
 	"strings"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 // maxPlaceholderDigits is the maximum length of a number in a placeholder, including leading zeros
 // (R3).
 const maxPlaceholderDigits = 18
 
-// A Repetition holds the arguments of a repeat, which runs Template Count times, Step seconds apart
-// (R).
-type Repetition struct {
-	Count int64
-	Step  Duration
-	// Template has no timestamp, and its strings may contain placeholders (R1). Filling them in
-	// never changes whether an operation is valid, so either all runs are [Invalid] or none is.
-	Template Operation
-}
-
-// Fits reports whether the last run of a repeat that starts at now is within [MaxMagnitude] (R3).
-func (r *Repetition) Fits(now Instant) bool {
-	if r.Count < 2 {
-		return true
-	}
-	remaining := uint64(MaxMagnitude - int64(now)) // up to 2^63, which overflows an int64
-	return uint64(r.Step) <= remaining/uint64(r.Count-1)
-}
-
 // Runs returns an iterator over the operations of a repeat that starts at now (R4). Each operation
 // is overwritten by the next one.
-func (r *Repetition) Runs(now Instant) iter.Seq[*Operation] {
-	return func(yield func(*Operation) bool) {
+func Runs(r *lease.Repetition, now lease.Instant) iter.Seq[*lease.Operation] {
+	return func(yield func(*lease.Operation) bool) {
 		op := r.Template
 		fields := [...]*string{&op.Client, &op.Lock, &op.Key, &op.Value}
 		var patterns [len(fields)]pattern
@@ -42,7 +26,7 @@ func (r *Repetition) Runs(now Instant) iter.Seq[*Operation] {
 		}
 		var buf []byte
 		for i := range r.Count {
-			op.At = now.Add(Duration(i) * r.Step)
+			op.At = now.Add(lease.Duration(i) * r.Step)
 			for k, p := range patterns {
 				if len(p.placeholders) > 0 {
 					buf = p.append(buf[:0], i)
