@@ -45,9 +45,9 @@ func (l *Lock) Handle(c *Command, r *Reply) {
 	case Advance:
 		l.advance(c.Now, r)
 	case Write:
-		r.OK = l.store.Write(c.Key, c.Value, c.Token) == lease.OK
+		r.OK = l.store.Write(c.Key, c.Value, c.Token)
 	case Delete:
-		r.OK = l.store.Delete(c.Key, c.Token) == lease.OK
+		r.OK = l.store.Delete(c.Key, c.Token)
 	case RaiseFloor:
 		accepted, values := l.store.Contents()
 		l.counter, l.store = max(l.counter, c.Token), cell.New(max(accepted, c.Token), values)

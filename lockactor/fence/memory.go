@@ -34,7 +34,7 @@ func (m *Memory) Write(ctx context.Context, scope, key, value string, token leas
 		c = new(cell.Cell)
 		m.scopes[strings.Clone(scope)] = c
 	}
-	if c.Write(key, value, token) != lease.OK {
+	if !c.Write(key, value, token) {
 		accepted, _ := c.Contents()
 		return &StaleError{Scope: scope, Token: token, Accepted: accepted}
 	}

@@ -1,24 +1,24 @@
 package lease
 
+import "strings"
+
 // A Code is the reason why a plain operation failed (O). It implements error, so callers can match
-// it with errors.Is.
+// it with errors.Is. Zero means no failure.
 type Code uint8
 
 // The codes, with the rules that produce them.
 const (
-	OK               Code = iota // no failure
-	InvalidArguments             // O1, O3, O5, O6, O9, R3
-	UnknownOperation             // O2
-	InvalidTTL                   // O7
-	ClientBusy                   // C1
-	NotHolder                    // L3, L5
-	StaleToken                   // F1
+	InvalidArguments Code = iota + 1 // O1, O3, O5, O6, O9, R3
+	UnknownOperation                 // O2
+	InvalidTTL                       // O7
+	ClientBusy                       // C1
+	NotHolder                        // L3, L5
+	StaleToken                       // F1
 )
 
 const failurePrefix = "error: "
 
 var failureTexts = [...]string{
-	OK:               failurePrefix + "ok",
 	InvalidArguments: failurePrefix + "invalid arguments",
 	UnknownOperation: failurePrefix + "unknown operation",
 	InvalidTTL:       failurePrefix + "invalid ttl",
@@ -28,4 +28,4 @@ var failureTexts = [...]string{
 }
 
 // Error returns the text that follows "error: " in a result.
-func (c Code) Error() string { return failureTexts[c][len(failurePrefix):] }
+func (c Code) Error() string { return strings.TrimPrefix(failureTexts[c], failurePrefix) }

@@ -40,14 +40,6 @@ const (
 	Shared
 )
 
-// String returns "exclusive" or "shared".
-func (m Mode) String() string {
-	if m == Shared {
-		return "shared"
-	}
-	return "exclusive"
-}
-
 // Options are the arguments of an acquire (N5). A zero field means "not given".
 type Options struct {
 	Mode     Mode

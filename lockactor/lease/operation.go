@@ -86,7 +86,7 @@ func (op *Operation) WellFormed() bool {
 	}
 	switch op.Kind {
 	case Invalid:
-		return op.Code != OK && int(op.Code) < len(failureTexts)
+		return op.Code != 0 && int(op.Code) < len(failureTexts)
 	case Acquire, Renew:
 		return op.Client != "" && op.Lock != "" && op.Mode <= Shared && op.TTL >= 1 && op.TTL <= MaxTTLSeconds
 	case Release:

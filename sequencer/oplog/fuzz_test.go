@@ -67,7 +67,7 @@ func checkAgainstEncodingJSON(t *testing.T, text []byte) {
 }
 
 func checkInvariants(t *testing.T, op *lease.Operation) {
-	if invalid := op.Kind == lease.Invalid; invalid != (op.Code != lease.OK) || invalid != (op.Reason != "") {
+	if invalid := op.Kind == lease.Invalid; invalid != (op.Code != 0) || invalid != (op.Reason != "") {
 		t.Errorf("%+v: want a code and a reason exactly if the operation is invalid", op)
 	}
 	for _, name := range []string{op.Client, op.Lock, op.Key, op.Value} {

@@ -24,10 +24,10 @@ func New(accepted lease.Token, values map[string]string) Cell {
 }
 
 // Write stores value under key and records token. If a higher token has been accepted, it changes
-// nothing and returns lease.StaleToken (F1).
-func (c *Cell) Write(key, value string, token lease.Token) lease.Code {
+// nothing and returns false (F1).
+func (c *Cell) Write(key, value string, token lease.Token) bool {
 	if token < c.accepted {
-		return lease.StaleToken
+		return false
 	}
 	c.accepted = token
 	if c.values == nil {
@@ -36,13 +36,13 @@ func (c *Cell) Write(key, value string, token lease.Token) lease.Code {
 	// Copy the strings, which may point into a large buffer. The key needs a copy even if it
 	// exists, because a map assignment replaces the stored key.
 	c.values[strings.Clone(key)] = strings.Clone(value)
-	return lease.OK
+	return true
 }
 
 // Delete removes the value under key, if any. It is fenced like Write (N12).
-func (c *Cell) Delete(key string, token lease.Token) lease.Code {
+func (c *Cell) Delete(key string, token lease.Token) bool {
 	if token < c.accepted {
-		return lease.StaleToken
+		return false
 	}
 	c.accepted = token
 	delete(c.values, key)
@@ -50,7 +50,7 @@ func (c *Cell) Delete(key string, token lease.Token) lease.Code {
 	if c.deletes++; c.deletes > len(c.values) {
 		c.values, c.deletes = maps.Collect(maps.All(c.values)), 0
 	}
-	return lease.OK
+	return true
 }
 
 // Read returns the value under key and reports whether there is one (F2).

@@ -13,15 +13,15 @@ func TestF1_WriteRejectsLowerTokens(t *testing.T) {
 	for _, step := range []struct {
 		key, value string
 		token      lease.Token
-		want       lease.Code
+		want       bool
 	}{
-		{"a", "first", 7, lease.OK},
-		{"b", "equal token, new key", 7, lease.OK},
-		{"a", "equal token, same key", 7, lease.OK},
-		{"a", "lower token", 6, lease.StaleToken},
-		{"c", "lower token, new key", 6, lease.StaleToken},
-		{"a", "higher token", 9, lease.OK},
-		{"b", "superseded token", 7, lease.StaleToken},
+		{"a", "first", 7, true},
+		{"b", "equal token, new key", 7, true},
+		{"a", "equal token, same key", 7, true},
+		{"a", "lower token", 6, false},
+		{"c", "lower token, new key", 6, false},
+		{"a", "higher token", 9, true},
+		{"b", "superseded token", 7, false},
 	} {
 		if got := c.Write(step.key, step.value, step.token); got != step.want {
 			t.Errorf("%s: Write = %v, want %v", step.value, got, step.want)
@@ -35,11 +35,11 @@ func TestF1_WriteRejectsLowerTokens(t *testing.T) {
 
 func TestN12_DeleteIsFenced(t *testing.T) {
 	c := New(5, map[string]string{"a": "x", "b": "y"})
-	if got := c.Delete("a", 4); got != lease.StaleToken {
-		t.Errorf("Delete with a lower token = %v, want StaleToken", got)
+	if c.Delete("a", 4) {
+		t.Error("Delete accepted a lower token")
 	}
-	if got := c.Delete("b", 6); got != lease.OK {
-		t.Errorf("Delete with a higher token = %v, want OK", got)
+	if !c.Delete("b", 6) {
+		t.Error("Delete rejected a higher token")
 	}
 	want := map[string]string{"a": "x"}
 	if accepted, values := c.Contents(); accepted != 6 || !maps.Equal(values, want) {
