@@ -42,14 +42,9 @@ func (e *StaleError) Error() string {
 // Unwrap returns [ErrStale].
 func (e *StaleError) Unwrap() error { return ErrStale }
 
-// Limits of a store's arguments.
-const (
-	// MaxNameBytes is the maximum length of a scope or key. It fits the index of every supported
-	// database.
-	MaxNameBytes = 1024
-	// MaxToken is the highest valid token, 2^62 (O9).
-	MaxToken lease.Token = lease.MaxMagnitude
-)
+// MaxNameBytes is the maximum length of a scope or key. It fits the index of every supported
+// database.
+const MaxNameBytes = 1024
 
 // ValidateName returns an error that matches [ErrInvalid] unless name, a scope or key, is
 // non-empty, valid UTF-8 and at most [MaxNameBytes] long (O6, O10).
@@ -66,9 +61,9 @@ func ValidateName(name string) error {
 }
 
 // ValidateWrite returns an error that matches [ErrInvalid] unless scope is a valid name and token
-// is between 1 and [MaxToken].
+// is between 1 and [lease.MaxMagnitude] (O9).
 func ValidateWrite(scope string, token lease.Token) error {
-	if token < 1 || token > MaxToken {
+	if token < 1 || token > lease.MaxMagnitude {
 		return fmt.Errorf("fence: %w: token %d is out of range", ErrInvalid, token)
 	}
 	return ValidateName(scope)

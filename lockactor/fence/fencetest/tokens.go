@@ -35,12 +35,12 @@ func checkStaleTokens(h *harness) {
 func checkTokenRange(h *harness) {
 	for _, pair := range [][2]lease.Token{
 		{1, 2},
-		{9, 10},              // fails if compared as text
-		{1<<31 - 1, 1 << 31}, // as int32
-		{1<<32 - 1, 1 << 32}, // as uint32
-		{1 << 53, 1<<53 + 1}, // as float64
-		{1, fence.MaxToken},  // within a window
-		{fence.MaxToken - 1, fence.MaxToken},
+		{9, 10},                 // fails if compared as text
+		{1<<31 - 1, 1 << 31},    // as int32
+		{1<<32 - 1, 1 << 32},    // as uint32
+		{1 << 53, 1<<53 + 1},    // as float64
+		{1, lease.MaxMagnitude}, // within a window
+		{lease.MaxMagnitude - 1, lease.MaxMagnitude},
 	} {
 		low, high := pair[0], pair[1]
 		s := h.newScope(h.open())

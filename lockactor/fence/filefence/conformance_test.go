@@ -34,6 +34,22 @@ func (s fileStore) Read(ctx context.Context, scope, key string) (string, bool, e
 	return string(data), err == nil, err
 }
 
+func (s fileStore) Accepted(ctx context.Context, scope string) (lease.Token, error) {
+	if err := errors.Join(fence.ValidateName(scope), ctx.Err()); err != nil {
+		return 0, err
+	}
+	dir := s.scopeDir(scope)
+	l, err := lock(ctx, filepath.Join(dir, "lock")) // waits for a commit in progress
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	defer l.Close()
+	return readToken(dir)
+}
+
 func TestConformance(t *testing.T) {
 	root := newRoot(t)
 	open := func() fence.Store { return fileStore{openPublisher(root)} }

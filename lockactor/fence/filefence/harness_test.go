@@ -106,7 +106,7 @@ func wantState(t *testing.T, p *Publisher, name, want string, token lease.Token)
 	if got := content(t, p.root, name); got != want {
 		t.Errorf("%s contains %q, want %q", name, got, want)
 	}
-	if got, err := p.Accepted(t.Context(), "s"); got != token || err != nil {
+	if got, err := (fileStore{p}).Accepted(t.Context(), "s"); got != token || err != nil {
 		t.Errorf("Accepted = %d, %v; want %d", got, err, token)
 	}
 }

@@ -46,7 +46,7 @@ func TestKillAtEveryStep(t *testing.T) {
 			check(t, k.publish(p, 71, "deep/out", "old"))
 			killed = runChild(t, p.root, k.name, fmt.Sprint(step))
 
-			token, err := p.Accepted(t.Context(), "s")
+			token, err := fileStore{p}.Accepted(t.Context(), "s")
 			check(t, err)
 			switch got := content(t, p.root, "deep/out"); {
 			case got == "old" && killed && (token == 71 || token == 72):

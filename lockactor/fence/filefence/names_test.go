@@ -123,8 +123,6 @@ func TestHiddenDirectoryMustNotBeLink(t *testing.T) {
 	p, other := newPublisher(t), newPublisher(t)
 	check(t, publishFile(other, 71, "out", "old"))
 	check(t, os.Symlink(filepath.Join(other.root, hiddenDir), filepath.Join(p.root, hiddenDir)))
-	_, err := p.Accepted(t.Context(), "s")
-	wantError(t, err, errLink)
 	wantError(t, publishFile(p, 72, "out", "new"), errLink)
 	wantState(t, other, "out", "old", 71)
 }

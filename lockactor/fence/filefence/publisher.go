@@ -70,28 +70,6 @@ func (p *Publisher) File(
 	})
 }
 
-// Accepted returns the highest token recorded in scope, or 0 if there is none. It waits for a
-// commit in progress. A token stays recorded even if the final rename then fails.
-func (p *Publisher) Accepted(ctx context.Context, scope string) (lease.Token, error) {
-	if err := errors.Join(fence.ValidateName(scope), ctx.Err()); err != nil {
-		return 0, err
-	}
-	if err := p.checkRoot(); err != nil {
-		return 0, wrapError(scope, err)
-	}
-	dir := p.scopeDir(scope)
-	l, err := lock(ctx, filepath.Join(dir, "lock"))
-	if errors.Is(err, fs.ErrNotExist) { // the scope has never been used
-		return 0, nil
-	}
-	if err != nil {
-		return 0, wrapError(scope, err)
-	}
-	defer l.Close()
-	token, err := readToken(dir)
-	return token, wrapError(scope, err)
-}
-
 // checkRoot returns an error if the root is missing or its hidden directory is a link. A missing
 // root may be an unmounted disk, so it must not be mistaken for one without tokens.
 func (p *Publisher) checkRoot() error {

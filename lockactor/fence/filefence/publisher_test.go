@@ -165,8 +165,7 @@ func TestCorruptTokenFileIsAnError(t *testing.T) {
 	check(t, publishFile(p, 71, "out", "old"))
 	for _, text := range []string{"", "{}", "7", `{"scope":"t","token":1}`, `{"scope":"s","token":0}`, `{"scope":"s"`} {
 		check(t, os.WriteFile(filepath.Join(p.scopeDir("s"), "token"), []byte(text), 0o666))
-		_, acceptedErr := p.Accepted(t.Context(), "s")
-		for _, err := range []error{acceptedErr, publishFile(p, 99, "out", "new"), publishFile(p, 99, "other", "new")} {
+		for _, err := range []error{publishFile(p, 99, "out", "new"), publishFile(p, 99, "other", "new")} {
 			if !strings.Contains(fmt.Sprint(err), "corrupt") {
 				t.Errorf("token file %q: got %v, want an error about corruption", text, err)
 			}
@@ -191,7 +190,5 @@ func TestRelativeRootIsResolvedOnce(t *testing.T) {
 // A missing root may be an unmounted disk, so it must not look like one without tokens.
 func TestMissingRootIsAnError(t *testing.T) {
 	p := openPublisher(filepath.Join(t.TempDir(), "missing"))
-	_, err := p.Accepted(t.Context(), "s")
-	wantError(t, err, fs.ErrNotExist)
 	wantError(t, publishFile(p, 71, "out", "new"), fs.ErrNotExist)
 }
