@@ -100,17 +100,6 @@ func (l *eventLog) at(revision uint64) *loggedEvent {
 	return &l.ring[(l.oldest+int(revision-l.compacted()-1))%retainedEvents]
 }
 
-// Events returns the events of a live machine after the given revision. It omits those that are no
-// longer retained; an [Observer] sees every event.
-func (m *Machine) Events(after uint64) []*pb.Event {
-	m.makeLive()
-	var events []*pb.Event
-	for after = max(after, m.live.events.compacted()); after < m.live.events.revision; after++ {
-		events = append(events, m.live.events.at(after+1).toProto(after+1))
-	}
-	return events
-}
-
 // ApplyWithEvents is like [Machine.Apply], but also returns all the events that the command causes.
 // It does not call the observer.
 func (m *Machine) ApplyWithEvents(cmd *pb.Command) (resp *pb.Response, events []*pb.Event) {

@@ -24,7 +24,9 @@ import (
 // replayHistory replays each history file by itself and checks that none overlaps or merely
 // continues the previous one. It returns the final state and the number of files. The visit
 // function may be nil.
-func replayHistory(t testing.TB, dir string, visit func(*pb.Command, *pb.Response)) (*sequencer.Machine, int) {
+func replayHistory(
+	t testing.TB, dir string, visit func(*pb.Command, *pb.Response, []*pb.Event),
+) (*sequencer.Machine, int) {
 	t.Helper()
 	paths, _ := filepath.Glob(filepath.Join(dir, historyDir, "*.ndjson"))
 	var last *sequencer.Machine
@@ -38,8 +40,8 @@ func replayHistory(t testing.TB, dir string, visit func(*pb.Command, *pb.Respons
 		}
 		for cmd, err := r.Next(); err != io.EOF; cmd, err = r.Next() {
 			must(t, err)
-			if resp := machine.Apply(cmd); visit != nil && resp != nil {
-				visit(cmd, resp)
+			if resp, events := machine.ApplyWithEvents(cmd); visit != nil {
+				visit(cmd, resp, events)
 			}
 		}
 		last = machine
@@ -124,11 +126,15 @@ func TestE3_ReplayReproducesResponsesAndEvents(t *testing.T) {
 			}
 
 			var got []string
-			machine, _ := replayHistory(t, m.dir, func(cmd *pb.Command, resp *pb.Response) {
-				got = append(got, fmt.Sprintln(cmd.User, cmd.GetRequest(), resp))
+			var gotEvents []*pb.Event
+			replayHistory(t, m.dir, func(cmd *pb.Command, resp *pb.Response, events []*pb.Event) {
+				if resp != nil {
+					got = append(got, fmt.Sprintln(cmd.User, cmd.GetRequest(), resp))
+				}
+				gotEvents = append(gotEvents, events...)
 			})
 			equal(t, "responses", fmt.Sprint(got), fmt.Sprint(want))
-			equal(t, "events", fmt.Sprint(machine.Events(revision)), fmt.Sprint(events))
+			equal(t, "events", fmt.Sprint(gotEvents), fmt.Sprint(events))
 		})
 	}
 }

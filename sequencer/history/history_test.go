@@ -76,16 +76,17 @@ func TestE3_FileCanStartAtAnyCommand(t *testing.T) {
 		for _, cmd := range all[:split] {
 			original.Apply(cmd)
 		}
-		revision := uint64(len(original.Events(0)))
 		replayed, rest, err := read(write(t, original, all[split:]))
 		must(t, err)
 		for i, cmd := range all[split:] {
-			if got, want := replayed.Apply(rest[i]), original.Apply(cmd); !proto.Equal(got, want) {
+			got, gotEvents := replayed.ApplyWithEvents(rest[i])
+			want, wantEvents := original.ApplyWithEvents(cmd)
+			if !proto.Equal(got, want) {
 				t.Errorf("split %d: response to %v = %v, want %v", split, cmd, got, want)
 			}
-		}
-		if got, want := fmt.Sprint(replayed.Events(revision)), fmt.Sprint(original.Events(revision)); got != want {
-			t.Errorf("split %d: events = %s, want %s", split, got, want)
+			if fmt.Sprint(gotEvents) != fmt.Sprint(wantEvents) {
+				t.Errorf("split %d: events of %v = %v, want %v", split, cmd, gotEvents, wantEvents)
+			}
 		}
 	}
 }

@@ -115,6 +115,7 @@ type journal struct {
 
 	mu       sync.Mutex
 	follower *sequencer.Machine
+	emitted  []*pb.Event // by the follower
 	applied  uint64
 	lastTime time.Duration
 }
@@ -128,7 +129,8 @@ func (j *journal) Start(replica *sequencer.Replica) error {
 func (j *journal) Append(p *pb.Proposal) error {
 	j.mu.Lock()
 	for _, cmd := range p.Commands {
-		j.follower.Apply(cmd)
+		_, events := j.follower.ApplyWithEvents(cmd)
+		j.emitted = append(j.emitted, events...)
 		j.applied, j.lastTime = j.applied+1, time.Duration(cmd.Time)
 	}
 	j.mu.Unlock()
@@ -174,5 +176,5 @@ func (j *journal) restart() error {
 func (j *journal) events(after uint64) []*pb.Event {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.follower.Events(after)
+	return j.emitted[after:]
 }

@@ -75,8 +75,12 @@ type recorder struct {
 }
 
 func (r *recorder) apply(cmd *pb.Command) outcome {
-	response := allPages(cmd, r.machine.Apply)
-	events := r.machine.Events(r.revision)
+	var events []*pb.Event
+	response := allPages(cmd, func(cmd *pb.Command) *pb.Response {
+		resp, caused := r.machine.ApplyWithEvents(cmd)
+		events = append(events, caused...)
+		return resp
+	})
 	r.revision += uint64(len(events))
 	return outcome{response, events, r.revision}
 }
