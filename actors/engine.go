@@ -128,7 +128,9 @@ func (e *Engine) shutDown() {
 	e.sequencer.Stop()
 	<-e.sequencer.Done()
 	e.metrics.close()
-	e.log.stopped(e.Err())
+	if e.Err() == nil {
+		e.log.Info("engine stopped")
+	}
 	e.log.close()
 	close(e.finished)
 }
