@@ -2,7 +2,6 @@ package sequencer
 
 import (
 	"errors"
-	"fmt"
 	"log/slog"
 	"time"
 
@@ -16,9 +15,9 @@ var ErrNotLogged = errors.New("the proposal was not logged")
 // implements it on Raft.
 type Journal interface {
 	// Start begins to deliver the stored state, committed proposals and leadership changes to the
-	// replica. It does not wait for an election. If it fails, Stop is not called.
-	Start(*Replica) error
-	// Append logs a proposal, and returns nil once [Replica.Apply] has returned for it. A proposal
+	// sequencer. It does not wait for an election. If it fails, Stop is not called.
+	Start(*Handle) error
+	// Append logs a proposal, and returns nil once [Handle.Apply] has returned for it. A proposal
 	// must never be applied if it is logged in a term other than its own.
 	//
 	// After an error that matches [ErrNotLogged], the proposal is never applied. After any other
@@ -26,7 +25,7 @@ type Journal interface {
 	//
 	// The sequencer makes one call at a time. Append must not modify the proposal.
 	Append(*pb.Proposal) error
-	// Stop makes current and future calls to Append return, and stops calling the replica.
+	// Stop makes current and future calls to Append return, and stops calling the sequencer.
 	Stop()
 }
 
@@ -43,18 +42,13 @@ type Term struct {
 	ConfirmReads bool
 }
 
-// A Replica is the interface through which a [Journal] drives a sequencer. It is safe for
-// concurrent use. Its methods send a message and wait for the actor, which never waits for the
-// journal. An error means that the sequencer has stopped.
-type Replica struct{ h *Handle }
-
-// Replica returns the argument for [Journal.Start].
-func (h *Handle) Replica() *Replica { return &Replica{h} }
+// A Journal drives its sequencer with the following methods. They send a message and wait for the
+// actor, which never waits for the journal. An error means that the sequencer has stopped.
 
 // Apply applies a committed proposal. If that fails or panics, the sequencer stops, and its error
 // includes entry as the name of the log entry.
-func (r *Replica) Apply(entry string, p *pb.Proposal) error {
-	return r.h.do(func(a *sequencerActor) {
+func (h *Handle) Apply(entry string, p *pb.Proposal) error {
+	return h.do(func(a *sequencerActor) {
 		a.entry = entry
 		if err := a.applyCommitted(p); err != nil {
 			a.fail(err)
@@ -64,35 +58,35 @@ func (r *Replica) Apply(entry string, p *pb.Proposal) error {
 }
 
 // Restore replaces the state with m, which the caller must no longer use. It ends the term, if any.
-func (r *Replica) Restore(m *Machine) error {
-	return r.h.do(func(a *sequencerActor) {
+func (h *Handle) Restore(m *Machine) error {
+	return h.do(func(a *sequencerActor) {
 		a.follow(a.leader)
 		a.setMachine(m)
 	})
 }
 
 // Snapshot starts a snapshot of the current state. Its steps run between other messages.
-func (r *Replica) Snapshot() (*Snapshot, error) {
+func (h *Handle) Snapshot() (*Snapshot, error) {
 	var s *Snapshot
-	if err := r.h.do(func(a *sequencerActor) { s = a.machine.Snapshot() }); err != nil {
+	if err := h.do(func(a *sequencerActor) { s = a.machine.Snapshot() }); err != nil {
 		return nil, err
 	}
-	s.run = func(f func()) error { return r.h.do(func(*sequencerActor) { f() }) }
+	s.run = func(f func()) error { return h.do(func(*sequencerActor) { f() }) }
 	return s, nil
 }
 
 // Lead makes the sequencer accept requests. Every proposal that was committed in an earlier term
 // must have been applied.
-func (r *Replica) Lead(t Term) {
-	_ = r.h.do(func(a *sequencerActor) {
+func (h *Handle) Lead(t Term) {
+	_ = h.do(func(a *sequencerActor) {
 		a.config.Logger.Info("became the leader", "term", t.Number)
 		a.lead(t)
 	})
 }
 
 // Follow makes the sequencer reject requests. The leader's name is empty if it is unknown.
-func (r *Replica) Follow(leader string) {
-	_ = r.h.do(func(a *sequencerActor) {
+func (h *Handle) Follow(leader string) {
+	_ = h.do(func(a *sequencerActor) {
 		if a.term != nil {
 			a.config.Logger.Info("lost leadership", "term", a.term.Number)
 		}
@@ -102,19 +96,13 @@ func (r *Replica) Follow(leader string) {
 
 // EnableVersion makes a leader log a higher cluster version, which every member must support. It
 // does not wait for the command to commit, and has no effect beyond the current term.
-func (r *Replica) EnableVersion(version uint32) {
-	_ = r.h.do(func(a *sequencerActor) {
+func (h *Handle) EnableVersion(version uint32) {
+	_ = h.do(func(a *sequencerActor) {
 		if a.term != nil {
 			a.term.version = min(version, ClusterVersion)
 		}
 	})
 }
 
-// Stats returns the current statistics.
-func (r *Replica) Stats() (Stats, error) { return r.h.Stats() }
-
-// Fail stops the sequencer because the journal cannot continue. It does not wait.
-func (r *Replica) Fail(err error) { r.h.post(stop{fmt.Errorf("the journal has failed: %w", err)}) }
-
 // Logger returns the engine's logger, which never blocks.
-func (r *Replica) Logger() *slog.Logger { return r.h.config.Logger }
+func (h *Handle) Logger() *slog.Logger { return h.config.Logger }

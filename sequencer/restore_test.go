@@ -12,7 +12,7 @@ import (
 )
 
 func (h *harness) snapshot() (all []*pb.SnapshotRecord) {
-	s, err := h.Replica().Snapshot()
+	s, err := h.Snapshot()
 	if err != nil {
 		h.t.Fatal(err)
 	}
