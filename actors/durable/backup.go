@@ -25,7 +25,7 @@ func (j *Journal) Backup(ctx context.Context, out io.Writer) (err error) {
 	if err := j.checkJoined(); err != nil {
 		return err
 	}
-	if j.Leader() == "" || j.fsm.currentTerm() == nil {
+	if j.leaderName() == "" || j.fsm.currentTerm() == nil {
 		return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "member %q has no leader or is still catching up", j.Member())
 	}
 	if err := j.backingUp.Acquire(ctx, 1); err != nil {

@@ -358,7 +358,7 @@ func (c *cluster) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response,
 	members := slices.Collect(maps.Values(c.members))
 	c.mu.Unlock()
 	for _, m := range members {
-		if m.Leader() != m.Member() {
+		if m.leaderName() != m.Member() {
 			continue
 		}
 		switch resp, err := m.engine.RoundTrip(ctx, req); resp.GetError().GetReason() {

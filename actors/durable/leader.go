@@ -22,7 +22,7 @@ const upgradeInterval = time.Second
 // each notification, so notifications may be coalesced.
 func (j *Journal) watchLeadership(changed <-chan raft.Observation) {
 	for {
-		j.publishLeader(j.Leader())
+		j.publishLeader(j.leaderName())
 		j.updateRole()
 		select {
 		case <-changed:
@@ -109,9 +109,8 @@ func (j *Journal) publishAddress() {
 	}
 }
 
-// Leader returns the leader's name, or "" if this member knows of none. It does not block, and the
-// result may be out of date.
-func (j *Journal) Leader() string {
+// leaderName returns the name of Raft's current leader, or "" if this member knows of none.
+func (j *Journal) leaderName() string {
 	if !j.hasJoined() {
 		return ""
 	}
@@ -138,8 +137,8 @@ func (j *Journal) publishLeader(name string) {
 	}
 }
 
-// WatchLeader is like [Journal.Leader], and also returns a context that is canceled once the result
-// changes. It neither blocks nor allocates.
+// WatchLeader returns the leader's name, or "" if this member knows of none, and a context that is
+// canceled once that changes. The name may be out of date. It neither blocks nor allocates.
 func (j *Journal) WatchLeader() (name string, changed context.Context) {
 	view := j.leader.Load()
 	return view.name, view.changed
@@ -149,7 +148,7 @@ func (j *Journal) WatchLeader() (name string, changed context.Context) {
 // reason. It does no I/O, so it notices a partition only after a few times Cluster.Timeout.
 func (j *Journal) Ready() error {
 	var problem string
-	switch leader, index := j.Leader(), j.readyIndex.Load(); {
+	switch leader, index := j.leaderName(), j.readyIndex.Load(); {
 	case j.ctx.Err() != nil:
 		problem = "has stopped"
 	case !j.hasJoined():
@@ -166,7 +165,7 @@ func (j *Journal) Ready() error {
 
 // remoteLeader is like Leader, but never returns this member's name.
 func (j *Journal) remoteLeader() string {
-	if leader := j.Leader(); leader != j.Member() {
+	if leader := j.leaderName(); leader != j.Member() {
 		return leader
 	}
 	return ""

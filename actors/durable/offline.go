@@ -21,25 +21,27 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer"
 )
 
-// A Position is the end of a member's log. Of two members, the one with the higher Term is more up
-// to date; Index breaks a tie.
-type Position struct{ Term, Index uint64 }
+// A logPosition identifies a log entry.
+type logPosition struct{ Term, Index uint64 }
 
 // Verify checks a stopped member's data directory without changing it. It reads every snapshot and
 // log entry, and applies the log, except for the entries in skip. The error matches [ErrCorrupt]
 // or [ErrInUse], or names the entry that cannot be applied.
-func Verify(dir string, skip []Skip) (end Position, err error) {
+//
+// Verify returns where the log ends. Of two members, the one with the higher term is more up to
+// date; the index breaks a tie.
+func Verify(dir string, skip []Skip) (term, index uint64, err error) {
 	defer wrap(&err, "verify %s", dir)
 	m, err := openStopped(dir)
 	if err != nil {
-		return end, err
+		return 0, 0, err
 	}
 	defer m.log.Close()
 	if err := cmp.Or(m.log.Verify(), m.verifySnapshots()); err != nil {
-		return end, withRecoveryHint(err)
+		return 0, 0, withRecoveryHint(err)
 	}
-	_, end, err = m.replay(skip)
-	return end, withRecoveryHint(err)
+	_, end, err := m.replay(skip)
+	return end.Term, end.Index, withRecoveryHint(err)
 }
 
 // BackupDir is like [Journal.Backup] for a stopped member's data directory, which it does not
@@ -71,7 +73,7 @@ type stoppedMember struct {
 
 // A storedSnapshot is the content of a metaFile.
 type storedSnapshot struct {
-	Position
+	logPosition
 	CRC []byte // of the stateFile
 
 	dir string
@@ -132,11 +134,11 @@ func (s storedSnapshot) load() (machine *sequencer.Machine, err error) {
 }
 
 // replay applies the log to the newest intact snapshot.
-func (m *stoppedMember) replay(skip []Skip) (machine *sequencer.Machine, end Position, err error) {
+func (m *stoppedMember) replay(skip []Skip) (machine *sequencer.Machine, end logPosition, err error) {
 	machine = sequencer.NewMachine()
 	for _, s := range m.snapshots {
 		if machine, err = s.load(); err == nil {
-			end = s.Position
+			end = s.logPosition
 			break
 		}
 	}
@@ -155,7 +157,7 @@ func (m *stoppedMember) replay(skip []Skip) (machine *sequencer.Machine, end Pos
 				return nil, end, fmt.Errorf("%v: %w", id, err)
 			}
 		}
-		end = Position{l.Term, l.Index}
+		end = logPosition{l.Term, l.Index}
 	}
 	return machine, end, nil
 }

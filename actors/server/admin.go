@@ -189,7 +189,7 @@ func (s *Server) getClusterStatus(ctx context.Context, _ *pb.GetClusterStatusReq
 // clusterStatus returns this member's view of the cluster, after giving an election time to finish.
 func (s *Server) clusterStatus(ctx context.Context) (*pb.ClusterStatus, error) {
 	_ = s.retryNotLogged(ctx, func() error {
-		if s.config.Journal.Leader() == "" {
+		if leader, _ := s.config.Journal.WatchLeader(); leader == "" {
 			return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "no leader")
 		}
 		return nil
