@@ -65,7 +65,7 @@ func parseRoles(grants []string) (map[string]access.Role, error) {
 	roles := make(map[string]access.Role)
 	for _, grant := range grants {
 		name, prefix, scoped := strings.Cut(grant, ":")
-		role, err := access.ParseRole(name)
+		role, err := authfile.ParseRole(name)
 		if err != nil {
 			return nil, err
 		}
