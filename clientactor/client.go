@@ -77,21 +77,21 @@ func (s *Session) keepAlive(now lease.Instant) { s.Deadline = now.Add(s.TTL) }
 
 func (c *Client) acquire(cmd *Command) Verdict {
 	last := &c.session.Last
-	retry := cmd.Seq == last.Seq
+	repeated := cmd.Seq == last.Seq
 	if cmd.Seq < last.Seq {
 		return Stale
 	}
-	if retry && last.Status != Canceled && (cmd.Lock != last.Lock || cmd.Options != last.Options) {
+	if repeated && last.Status != canceled && (cmd.Lock != last.Lock || cmd.Options != last.Options) {
 		return Mismatch
 	}
 	c.session.keepAlive(cmd.Now)
-	if retry {
-		return Retry
+	if repeated {
+		return retry
 	}
 	// The status stays Locked unless the lock reports that it granted or queued the request.
 	*last = Request{Seq: cmd.Seq, Lock: cmd.Lock, Options: cmd.Options, Status: Locked}
 	if c.Lease(cmd.Lock) != nil {
-		last.Status = AlreadyHeld
+		last.Status = alreadyHeld
 		return Busy
 	}
 	return Accepted
@@ -102,9 +102,9 @@ func (r *Request) cancel(seq uint64) Verdict {
 	case seq < r.Seq:
 		return Stale
 	case seq > r.Seq:
-		*r = Request{Seq: seq, Status: Canceled}
+		*r = Request{Seq: seq, Status: canceled}
 	case r.Status == Queued || r.Status == Granted:
-		r.Status = Canceled
+		r.Status = canceled
 	}
 	return Accepted
 }
@@ -154,9 +154,9 @@ func (r *Request) update(e *lease.Event) {
 	case e.Type == lease.EventDeadlock:
 		r.Status, r.Cycle = Deadlock, e.Detail.Deadlock.Through
 	case e.Type == lease.EventWithdrawn && r.Status == Queued:
-		r.Status = Canceled
+		r.Status = canceled
 	case e.Type == lease.EventLeaseEnded && r.Status == Granted && e.Lock == r.Lock:
-		r.Status = Ended
+		r.Status = ended
 	}
 }
 

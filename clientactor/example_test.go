@@ -12,11 +12,11 @@ func Example() {
 	acquire := func(seq uint64) clientactor.Verdict {
 		return c.Handle(&clientactor.Command{Op: clientactor.Acquire, Seq: seq, Lock: "exports/daily"})
 	}
-	fmt.Println("new:", acquire(2) == clientactor.Accepted)
-	fmt.Println("retry:", acquire(2) == clientactor.Retry)
+	fmt.Println("accepted:", acquire(2) == clientactor.Accepted)
+	fmt.Println("accepted again:", acquire(2) == clientactor.Accepted)
 	fmt.Println("stale:", acquire(1) == clientactor.Stale)
 	// Output:
-	// new: true
-	// retry: true
+	// accepted: true
+	// accepted again: false
 	// stale: true
 }
