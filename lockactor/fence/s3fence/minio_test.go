@@ -232,7 +232,7 @@ func testLostResponse(h harness) {
 }
 
 func testDelayedCommitFindsItsData(h harness) {
-	const attempts = miniotest.MaxAttempts
+	const attempts = 100 // more than the client makes
 	h.publish("s", 1, "old", nil)
 	delayed := make(chan func(), attempts)
 	h.interceptCommit(attempts, func(w http.ResponseWriter, r *http.Request, store http.Handler) {

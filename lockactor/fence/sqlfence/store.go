@@ -10,15 +10,11 @@ import (
 )
 
 // A Store is a [fence.Store] that keeps its values in the table lkactor_value. It shares its tokens
-// with every [Fence] on the same database, and is safe for concurrent use.
+// with every [Fence] on the same database, and is safe for concurrent use. To create one,
+// set Fence to the result of [New].
 type Store struct{ *Fence }
 
 var _ fence.Store = Store{}
-
-// NewStore returns a Store for db. The arguments are those of [New].
-func NewStore(db *sql.DB, dialect Dialect, options ...Option) Store {
-	return Store{New(db, dialect, options...)}
-}
 
 // CreateSchema creates the tables lkactor_fence and lkactor_value unless they exist. Several
 // processes may call it at the same time.

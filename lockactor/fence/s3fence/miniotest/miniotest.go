@@ -27,13 +27,11 @@ import (
 // Bucket is the bucket that Start creates.
 const Bucket = "exports"
 
-// MaxAttempts is the number of times that a Server's client sends a failing request.
-const MaxAttempts = 4
-
 const (
 	user, region = "tester", "us-east-1"
 	startTimeout = 2 * time.Minute
 	maxStarts    = 5
+	maxAttempts  = 4 // of a request that keeps failing
 )
 
 // A Server is an S3 endpoint on the loopback interface.
@@ -45,7 +43,7 @@ type Server struct {
 
 func connect(t testing.TB, address, secret string) *Server {
 	client, err := minio.New(address, &minio.Options{
-		Creds: credentials.NewStaticV4(user, secret, ""), Region: region, MaxRetries: MaxAttempts,
+		Creds: credentials.NewStaticV4(user, secret, ""), Region: region, MaxRetries: maxAttempts,
 	})
 	if err != nil {
 		t.Fatal(err)
