@@ -2,6 +2,7 @@ package sequencer
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strings"
 
@@ -77,12 +78,12 @@ type Observer struct {
 }
 
 // NewMachine returns an empty machine that runs inline, on the caller's goroutine.
-func NewMachine() *Machine { return &Machine{now: lease.MinInstant} }
+func NewMachine() *Machine { return &Machine{now: math.MinInt64} }
 
 // Observe sets the machine's observer.
 func (m *Machine) Observe(o Observer) { m.observer = o }
 
-// Now returns the latest instant reached, or [lease.MinInstant] before the first operation.
+// Now returns the latest instant reached, or math.MinInt64 before the first operation (O4).
 func (m *Machine) Now() lease.Instant { return m.now }
 
 // Stats describes the size of a machine and the work that it has done.

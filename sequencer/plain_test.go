@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/internal/repeat"
 )
 
 // The lease of a expires, b takes over, and the late write of a is rejected.
@@ -12,8 +13,8 @@ func TestPlainLogFencesStaleWriter(t *testing.T) {
 	do := func(op lease.Operation, want string) (result lease.Result) {
 		t.Helper()
 		op.Lock, op.Key = "L", "k"
-		if m.Do(&op, &result); result.Label() != want {
-			t.Fatalf("%+v: got %q, want %q", op, result.Label(), want)
+		if m.Do(&op, &result); repeat.Label(&result) != want {
+			t.Fatalf("%+v: got %q, want %q", op, repeat.Label(&result), want)
 		}
 		return result
 	}

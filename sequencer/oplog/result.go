@@ -8,6 +8,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/internal/repeat"
 )
 
 // AppendResult appends r to buf as compact JSON, in the form that rule O defines. Equal results
@@ -27,12 +28,12 @@ func AppendResult(buf []byte, r *lease.Result) []byte {
 	case lease.Repeated:
 		return appendTally(buf, r)
 	}
-	return appendString(buf, r.Label())
+	return appendString(buf, repeat.Label(r))
 }
 
 // appendDecision appends the result of an acquire (D7) or a renew.
 func appendDecision(buf []byte, r *lease.Result) []byte {
-	buf = append(append(append(buf, `["`...), r.Label()...), '"')
+	buf = append(append(append(buf, `["`...), repeat.Label(r)...), '"')
 	switch r.Outcome {
 	case lease.Granted, lease.Renewed:
 		buf = appendInt(append(buf, ','), r.Token)
