@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -163,4 +164,50 @@ func TestStalledDisk(t *testing.T) {
 			c.converge()
 		})
 	}
+}
+
+func TestE5_ClockContinuesOnNewLeader(t *testing.T) {
+	t.Parallel()
+	for name, depose := range leaderChanges {
+		runBubble(t, name, func(t *testing.T) {
+			c := newCluster(t, Options{})
+			time.Sleep(time.Minute)
+			old := c.leader()
+			old.acquire("L")
+			expiry := time.Now().Add(time.Hour)
+			// The fake network has no delay, so the clocks agree exactly.
+			check := func(m *member) {
+				equal(t, "remaining", m.lock("L").Holders[0].Lease.Remaining.AsDuration(), time.Until(expiry))
+			}
+			time.Sleep(5 * time.Second)
+			check(old) // logs an empty proposal, which must not restart the clock
+			depose(c, old)
+			time.Sleep(5 * time.Second)
+			check(c.leader())
+		})
+	}
+}
+
+func TestIdleConnectionsOnMembersPort(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		c.converge()
+		var open atomic.Int64
+		for range maxPendingHandshakes + 50 {
+			conn, err := node{c.network, "stranger"}.Dial(address("a"), time.Second)
+			must(t, err)
+			open.Add(1)
+			go func() {
+				_, _ = io.Copy(io.Discard, conn)
+				open.Add(-1)
+			}()
+		}
+		time.Sleep(time.Millisecond)
+		equal(t, "within the limit", open.Load() <= maxPendingHandshakes, true)
+		_, err := c.members["b"].probe(c.members["a"].localAddress(), time.Second)
+		must(t, err)
+		time.Sleep(handshakeTimeout)
+		equal(t, "open connections", open.Load(), 0)
+	})
 }

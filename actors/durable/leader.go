@@ -163,7 +163,7 @@ func (j *Journal) Ready() error {
 	return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "this member %s", problem)
 }
 
-// remoteLeader is like Leader, but never returns this member's name.
+// remoteLeader is like leaderName, but never returns this member's name.
 func (j *Journal) remoteLeader() string {
 	if leader := j.leaderName(); leader != j.Member() {
 		return leader

@@ -50,28 +50,6 @@ var leaderChanges = map[string]func(*cluster, *member){
 	"stop":      func(_ *cluster, m *member) { m.stop() },
 }
 
-func TestE5_ClockContinuesOnNewLeader(t *testing.T) {
-	t.Parallel()
-	for name, depose := range leaderChanges {
-		runBubble(t, name, func(t *testing.T) {
-			c := newCluster(t, Options{})
-			time.Sleep(time.Minute)
-			old := c.leader()
-			old.acquire("L")
-			expiry := time.Now().Add(time.Hour)
-			// The fake network has no delay, so the clocks agree exactly.
-			check := func(m *member) {
-				equal(t, "remaining", m.lock("L").Holders[0].Lease.Remaining.AsDuration(), time.Until(expiry))
-			}
-			time.Sleep(5 * time.Second)
-			check(old) // logs an empty proposal, which must not restart the clock
-			depose(c, old)
-			time.Sleep(5 * time.Second)
-			check(c.leader())
-		})
-	}
-}
-
 func TestA4_EventsAreEqualOnAllMembers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -3,10 +3,8 @@ package durable
 import (
 	"bytes"
 	"fmt"
-	"io"
 	"log/slog"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -123,29 +121,5 @@ func TestLogIsThrottled(t *testing.T) {
 				t.Errorf("%q was logged %d times", message, n)
 			}
 		}
-	})
-}
-
-func TestIdleConnectionsOnMembersPort(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
-		c.converge()
-		var open atomic.Int64
-		for range maxPendingHandshakes + 50 {
-			conn, err := node{c.network, "stranger"}.Dial(address("a"), time.Second)
-			must(t, err)
-			open.Add(1)
-			go func() {
-				_, _ = io.Copy(io.Discard, conn)
-				open.Add(-1)
-			}()
-		}
-		time.Sleep(time.Millisecond)
-		equal(t, "within the limit", open.Load() <= maxPendingHandshakes, true)
-		_, err := c.members["b"].probe(c.members["a"].localAddress(), time.Second)
-		must(t, err)
-		time.Sleep(handshakeTimeout)
-		equal(t, "open connections", open.Load(), 0)
 	})
 }

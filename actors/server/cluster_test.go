@@ -4,16 +4,20 @@ package server
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/durable"
+	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 // startCluster starts three members, of which a is the leader. The harnesses call as an admin.
@@ -184,4 +188,32 @@ func TestProbesWriteNoLogEntry(t *testing.T) {
 		}
 		return before > 0 && a.commits.Load() == before
 	})
+}
+
+// A client may retry a Write after NOT_LOGGED, so a follower must report it only if it is certain.
+func TestForwardingFailureReason(t *testing.T) {
+	t.Parallel()
+	leader := httptest.NewUnstartedServer(nil)
+	leader.Config = New(nil, Config{}).httpServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		leader.Config.Close() // crashes after receiving the request
+	}))
+	leader.Start()
+	defer leader.Close()
+	frozen := listen(t) // completes the TCP handshake, but never responds
+	defer frozen.Close()
+
+	for _, c := range []struct {
+		name, address string
+		want          pb.Reason
+	}{
+		{"crashed", leader.Listener.Addr().String(), pb.Reason_REASON_OUTCOME_UNKNOWN},
+		{"frozen", frozen.Addr().String(), pb.Reason_REASON_OUTCOME_UNKNOWN},
+		{"down", "127.0.0.1:1", pb.Reason_REASON_NOT_LOGGED},
+	} {
+		peers := newPeers(func(context.Context, string) (net.Conn, error) { return net.Dial("tcp", c.address) })
+		err := peers.get(t.Context(), "a").forward(t.Context(), localUser, []*sequencer.Call{{Request: new(pb.Request)}})
+		if err.GetReason() != c.want {
+			t.Errorf("%s leader: got %v (%v), want %v", c.name, err.GetReason(), err, c.want)
+		}
+	}
 }

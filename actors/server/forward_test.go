@@ -4,7 +4,6 @@ import (
 	"context"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -31,32 +30,4 @@ func TestForwardedCallEndsWhenLeaderChanges(t *testing.T) {
 			t.Errorf("got %v after %v, want an unknown outcome right after the term", err, took)
 		}
 	})
-}
-
-// A client may retry a Write after NOT_LOGGED, so a follower must report it only if it is certain.
-func TestForwardingFailureReason(t *testing.T) {
-	t.Parallel()
-	leader := httptest.NewUnstartedServer(nil)
-	leader.Config = New(nil, Config{}).httpServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
-		leader.Config.Close() // crashes after receiving the request
-	}))
-	leader.Start()
-	defer leader.Close()
-	frozen := listen(t) // completes the TCP handshake, but never responds
-	defer frozen.Close()
-
-	for _, c := range []struct {
-		name, address string
-		want          pb.Reason
-	}{
-		{"crashed", leader.Listener.Addr().String(), pb.Reason_REASON_OUTCOME_UNKNOWN},
-		{"frozen", frozen.Addr().String(), pb.Reason_REASON_OUTCOME_UNKNOWN},
-		{"down", "127.0.0.1:1", pb.Reason_REASON_NOT_LOGGED},
-	} {
-		peers := newPeers(func(context.Context, string) (net.Conn, error) { return net.Dial("tcp", c.address) })
-		err := peers.get(t.Context(), "a").forward(t.Context(), localUser, []*sequencer.Call{{Request: new(pb.Request)}})
-		if err.GetReason() != c.want {
-			t.Errorf("%s leader: got %v (%v), want %v", c.name, err.GetReason(), err, c.want)
-		}
-	}
 }

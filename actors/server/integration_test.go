@@ -5,12 +5,17 @@ package server
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
+	"net/http"
+	"runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 
 func TestRemoteClients(t *testing.T) {
@@ -60,5 +65,32 @@ func TestServerLosesState(t *testing.T) {
 	<-held.Context().Done()
 	if err := context.Cause(held.Context()); !errors.Is(err, client.ErrSessionNotFound) {
 		t.Errorf("lease ended with %v, want ErrSessionNotFound", err)
+	}
+}
+
+func TestUnreadHTTP2ResponsesAreBounded(t *testing.T) {
+	const conns = 60
+	for _, c := range []struct {
+		key, path string
+		limit     int
+	}{{"", "/", maxAnonymousStreams}, {"viewer", "/unknown", 2 + maxExcessCalls}} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newPipeListener()
+			h := startOn(t, l, Config{Authenticate: func(r *http.Request) (*access.User, error) {
+				user, err := byRole(r)
+				user.Quota = access.Quota{Watches: 1, InFlight: 1}
+				return user, err
+			}})
+			before := runtime.NumGoroutine()
+			for range conns {
+				go io.Copy(io.Discard, l.send(stalledStreams(c.key, c.path)))
+			}
+			time.Sleep(2 * maxRejectionDelay)
+			synctest.Wait()
+			if got := runtime.NumGoroutine() - before; got < c.limit/2 || got > c.limit+10*conns {
+				t.Errorf("%q: %d streams left %d goroutines, want about %d", c.key, conns*maxStreams, got, c.limit)
+			}
+			h.as("user").hold("L")
+		})
 	}
 }

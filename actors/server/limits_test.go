@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -111,33 +110,6 @@ func stalledStreams(key, path string) string {
 		frames = append(append(frames, 0, 0, byte(len(block)), headers, endStreamAndHeaders, 0, 0, 0, 2*i+1), block...)
 	}
 	return string(frames)
-}
-
-func TestUnreadHTTP2ResponsesAreBounded(t *testing.T) {
-	const conns = 60
-	for _, c := range []struct {
-		key, path string
-		limit     int
-	}{{"", "/", maxAnonymousStreams}, {"viewer", "/unknown", 2 + maxExcessCalls}} {
-		synctest.Test(t, func(t *testing.T) {
-			l := newPipeListener()
-			h := startOn(t, l, Config{Authenticate: func(r *http.Request) (*access.User, error) {
-				user, err := byRole(r)
-				user.Quota = access.Quota{Watches: 1, InFlight: 1}
-				return user, err
-			}})
-			before := runtime.NumGoroutine()
-			for range conns {
-				go io.Copy(io.Discard, l.send(stalledStreams(c.key, c.path)))
-			}
-			time.Sleep(2 * maxRejectionDelay)
-			synctest.Wait()
-			if got := runtime.NumGoroutine() - before; got < c.limit/2 || got > c.limit+10*conns {
-				t.Errorf("%q: %d streams left %d goroutines, want about %d", c.key, conns*maxStreams, got, c.limit)
-			}
-			h.as("user").hold("L")
-		})
-	}
 }
 
 func TestSlowUserFillsOnlyOwnBuffers(t *testing.T) {
