@@ -178,8 +178,8 @@ func (a *agent) publish(ctx context.Context, in publishInput) (doneOutput, error
 	if err != nil {
 		return doneOutput{}, err
 	}
-	// The shortest renewal changes nothing, but reveals a revocation before the next keepalive
-	// does.
+	// Renewing with the minimum TTL does not extend the lease, but detects a revocation without
+	// waiting for the next keepalive.
 	if err = l.Renew(ctx, time.Millisecond); err == nil {
 		name := filepath.FromSlash(lock)
 		err = a.folder.File(ctx, lock, l.Token(), name, func(f *os.File) error {

@@ -74,7 +74,7 @@ func (r *replayFlags) run(cmd *cobra.Command, file string) error {
 	return r.replayPlain(cmd, in, system, paired)
 }
 
-// A resultWriter prints the results of a plain log. resultEncoder describes the methods.
+// A resultWriter prints the results of a plain log. See resultEncoder for its methods.
 type resultWriter interface {
 	Write([]lease.Result) error
 	Abort() error

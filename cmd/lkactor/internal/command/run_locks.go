@@ -82,7 +82,7 @@ type heldLocks struct {
 	group   *client.Group
 	ttl     time.Duration
 	clock   *guard.Converter
-	lostAt  time.Duration // by guard.Now, or 0
+	lostAt  time.Duration // on the clock of guard.Now, or 0
 }
 
 // awaitMargin waits until half the TTL is left on every lease, or one is lost. A delayed grant may
@@ -110,8 +110,8 @@ func (h *heldLocks) abandon() {
 	_ = h.group.Abandon(ctx)
 }
 
-// guardDeadline returns the time, by guard.Now, before which the job must be dead. A lost or
-// revoked lease makes it earlier, so that the guard sends SIGTERM at once.
+// guardDeadline returns the time before which the job must be dead, on the clock of guard.Now. If a
+// lease is lost or revoked, the deadline moves up so that the guard sends SIGTERM at once.
 func (h *heldLocks) guardDeadline() time.Duration {
 	var deadlines []time.Time
 	for _, l := range h.group.Leases() {

@@ -19,9 +19,10 @@ var (
 	errConnectTimeout = fmt.Errorf("no response within --connect-timeout: %w", context.DeadlineExceeded)
 )
 
-// A waitClock implements --wait and --connect-timeout for acquiring. --wait is a budget for the
-// time in queues, so a free lock is granted however short it is and however slow the service. Each
-// period outside a queue is limited by --connect-timeout.
+// A waitClock enforces --wait and --connect-timeout while run acquires its locks.
+//
+// Only the time spent in queues counts toward --wait, so a slow service cannot make run give up on
+// a free lock. --connect-timeout limits each period outside a queue.
 type waitClock struct {
 	flags  *runFlags
 	cancel context.CancelCauseFunc
@@ -64,7 +65,8 @@ func (w *waitClock) leaveQueue() {
 	w.cancelAfter(w.flags.conn.timeout, errConnectTimeout)
 }
 
-// option returns the acquire option that drives the clock and reports the wait, if required.
+// option returns the acquire option that starts the --wait timer when the request is queued and,
+// with --verbose, prints its position. For --wait 0 it returns NoWait.
 func (w *waitClock) option(stderr io.Writer) client.Option {
 	if w.flags.hasWait && w.flags.wait == 0 {
 		return client.NoWait()
@@ -89,7 +91,8 @@ func blockers(resp *pb.AcquireResponse) string {
 	return strings.Join(lines, "\n  ")
 }
 
-// acquireExit adds an exit code to an error from acquire that no signal caused.
+// acquireExit adds an exit code to an error from acquire. The caller handles interruption by a
+// signal.
 func acquireExit(err error) error {
 	failure, ok := errors.AsType[*client.AcquireError](err)
 	switch {

@@ -117,8 +117,8 @@ func rootBlockers(locks []*pb.Lock) (roots []*blocker) {
 	return roots
 }
 
-// countBlocked counts the sessions that wait for lock, or for a lock that one of those holds, and
-// so on. A session waits for only one lock, so visiting each lock once counts each session once.
+// countBlocked counts the sessions that wait for lock, directly or through other sessions. A
+// session waits for only one lock, so visiting each lock once counts each session once.
 func countBlocked(lock *pb.Lock, held map[string][]*pb.Lock, seen map[*pb.Lock]bool) int {
 	if seen[lock] {
 		return 0

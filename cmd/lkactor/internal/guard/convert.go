@@ -22,11 +22,12 @@ type Converter struct {
 
 // A reading is one instant on both clocks.
 type reading struct {
-	shared time.Duration // by Now
+	shared time.Duration // the result of Now
 	local  time.Time
 }
 
-// read reads Now first, so that a pause between the two calls can only shorten a deadline.
+// read samples both clocks. It calls Now first, so that a pause between the two calls can only
+// shorten a deadline.
 func read() reading { return reading{Now(), time.Now()} }
 
 func (r reading) convert(t time.Time) time.Duration { return r.shared + t.Sub(r.local) }
@@ -34,8 +35,8 @@ func (r reading) convert(t time.Time) time.Duration { return r.shared + t.Sub(r.
 // NewConverter returns a Converter for a session with the given TTL. Call it before acquiring.
 func NewConverter(ttl time.Duration) *Converter { return &Converter{ttl: ttl, base: read()} }
 
-// Convert returns deadline by [Now], or an earlier time shortly after a suspension. Deadlines must
-// not decrease from call to call. Convert is not safe for concurrent use.
+// Convert returns deadline on the clock of [Now]. Shortly after a suspension, the result may be too
+// early. Deadlines must not decrease from call to call. Convert is not safe for concurrent use.
 func (c *Converter) Convert(deadline time.Time) time.Duration { return c.convertAt(read(), deadline) }
 
 func (c *Converter) convertAt(now reading, deadline time.Time) time.Duration {

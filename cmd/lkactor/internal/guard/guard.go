@@ -79,7 +79,7 @@ func readUpdates(conn *os.File) <-chan update {
 	return updates
 }
 
-// A guard is the state of the guard process. All times are by Now.
+// A guard is the state of the guard process. All times are on the clock of Now.
 type guard struct {
 	ttl      time.Duration
 	deadline time.Duration
@@ -89,8 +89,8 @@ type guard struct {
 	result   Result
 	exitedAt time.Duration // when the job's main process ended, or zero
 
-	// These record which processes have had SIGTERM. Many programs take a second one as an order to
-	// skip their cleanup.
+	// These record which processes have been sent SIGTERM. Many programs skip their cleanup if they
+	// receive it twice.
 	termedMain, termedGroup, termedAll bool
 }
 

@@ -44,7 +44,7 @@ func (*witness) justSaw(syscall.Signal) bool { return false }
 func (*witness) saw(syscall.Signal) bool     { return false }
 
 // A processTree is the job's process group. Only the foreground group can read a terminal, so the
-// job borrows that position from the caller's group.
+// job's group temporarily replaces the caller's in the foreground.
 type processTree struct {
 	pid           int // of the main process, and of its group
 	callerGroup   int

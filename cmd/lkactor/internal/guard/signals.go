@@ -14,16 +14,16 @@ import (
 // maxPendingSignals limits the signals that are waiting to be forwarded. Further ones are dropped.
 const maxPendingSignals = 64
 
-// Signals holds the signals that the wrapper receives. Until the job starts, the first one that
-// would terminate an ordinary process cancels a context, so that the wrapper can leave the queue.
+// Signals queues the signals that the wrapper receives. Before the job starts, a terminating signal
+// cancels the context from [CatchSignals], so that the wrapper stops waiting for its locks.
 type Signals struct {
 	caught        chan os.Signal
-	stopCanceling func() // idempotent; fatal is final once it returns
+	stopCanceling func() // idempotent; after it returns, the fatal field no longer changes
 	fatal         syscall.Signal
 }
 
 // CatchSignals starts catching the signals that are meant for the job. The returned context is
-// canceled if one of them, or parent, interrupts the wait for the job to start.
+// canceled when parent is done, or when a terminating signal arrives before the job starts.
 func CatchSignals(parent context.Context) (context.Context, *Signals) {
 	ctx, cancel := context.WithCancel(parent)
 	stop, stopped := make(chan struct{}), make(chan struct{})
@@ -56,7 +56,8 @@ func CatchSignals(parent context.Context) (context.Context, *Signals) {
 	return ctx, s
 }
 
-// Interruption returns the signal that canceled the context, or zero. Later signals cancel nothing.
+// Interruption returns the signal that canceled the context, or zero. After this call, signals no
+// longer cancel the context.
 func (s *Signals) Interruption() syscall.Signal {
 	s.stopCanceling()
 	return s.fatal
@@ -66,8 +67,8 @@ func (s *Signals) Interruption() syscall.Signal {
 // released its locks.
 func (*Signals) Restore() { signal.Reset(syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM) }
 
-// catchForwarded catches the signals that are meant for the job. An ignored signal, as under nohup,
-// stays ignored, and the job inherits that.
+// catchForwarded catches the signals that are meant for the job. It skips those that are already
+// ignored, as SIGHUP is under nohup, so that the job ignores them too.
 func catchForwarded() chan os.Signal {
 	caught := make(chan os.Signal, maxPendingSignals)
 	for s := syscall.Signal(1); s <= maxSignal; s++ {
@@ -85,7 +86,8 @@ func catchForwarded() chan os.Signal {
 	return caught
 }
 
-// discard makes signals have no effect. Unlike with signal.Ignore, children do not inherit that.
+// discard catches signals and drops them. It avoids signal.Ignore, because child processes would
+// then ignore the signals too.
 func discard(signals ...os.Signal) {
 	for _, s := range signals {
 		if !signal.Ignored(s) {
@@ -94,9 +96,10 @@ func discard(signals ...os.Signal) {
 	}
 }
 
-// Raise terminates the process by s, which is how a shell learns that it should abort its script.
-// Go supports that only for SIGHUP, SIGINT and SIGTERM, and init cannot be terminated by a signal.
-// If Raise returns, the caller should exit with status 128+s.
+// Raise kills this process with signal s, so that a calling shell aborts its script.
+//
+// Raise returns if that is impossible: Go supports it only for SIGHUP, SIGINT and SIGTERM, and PID
+// 1 is immune to them. The caller should then exit with status 128+s.
 func Raise(s syscall.Signal) {
 	if (s == syscall.SIGHUP || s == syscall.SIGINT || s == syscall.SIGTERM) && os.Getpid() != 1 {
 		signal.Reset(s)

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// broadcastDelay lets a sender that signals processes one by one, as systemd and timeout(1) do,
-	// reach the witness too.
+	// broadcastDelay is how long to wait for a signal to reach the witness too. Some senders, such
+	// as systemd and timeout(1), signal processes one by one.
 	broadcastDelay = 20 * time.Millisecond
 	// mergeWindow is how long after a signal to the group a second copy to the wrapper is dropped.
 	mergeWindow = 500 * time.Millisecond

@@ -23,7 +23,7 @@ type Job struct {
 	Args []string      // the command, which is looked up as by execvp, and its arguments
 	Env  []string      // the complete environment
 	TTL  time.Duration // of the session
-	// Deadline returns the time, by [Now], at which the lease expires. Run polls it.
+	// Deadline returns when the lease expires, on the clock of [Now]. Run polls it.
 	Deadline func() time.Duration
 }
 

@@ -25,7 +25,7 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
 )
 
-// DefaultSkew is the difference between two hosts' clocks that is assumed to be possible.
+// DefaultSkew is how far apart two hosts' clocks are assumed to be, at most.
 const DefaultSkew = time.Second
 
 // ErrSeveralLogs is returned if a plain log or a history file is combined with other logs.

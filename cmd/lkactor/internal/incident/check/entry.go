@@ -100,9 +100,8 @@ func (e *entry) parse() {
 	}
 }
 
-// findTime sets the time from the text outside the fields, or else from a field. A later candidate
-// can add precision. If it has a different time of day, only one of the two is the entry's
-// timestamp.
+// findTime sets the entry's time from the text outside the fields, or else from a field. A second
+// timestamp can add precision. If it disagrees with the first, the entry is marked as ambiguous.
 func (e *entry) findTime(text string) {
 	const tolerance, day = 2 * time.Second, 24 * time.Hour
 	consider := func(text string) {

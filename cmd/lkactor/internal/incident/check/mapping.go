@@ -70,7 +70,7 @@ func parseSource(text string) (s source, err error) {
 func (m Mapping) has(name string) bool { return m.sources[name] != nil }
 
 // get returns the value of a mapped name in e, or "". outer lists the names that are being
-// resolved: within its own source, a name refers to the field.
+// resolved. A name that appears in its own source refers to the log field of that name.
 func (m Mapping) get(e *entry, name string, outer ...string) string {
 	for _, s := range m.sources[name] {
 		if value := m.evaluate(e, s, append(outer, name)); value != "" {

@@ -10,8 +10,9 @@ const sampleSize = 1000
 // grantPhrase matches phrases that may report a grant, such as "grabbed the lock".
 var grantPhrase = lazy(`(?i)\b(has|holds|takes|took|[a-z]+ed) (the |a )?(lock|lease|mutex)\b`)
 
-// suggest returns a mapping for what the log seems to lack, or nil if there is no clear choice. It
-// never proposes a way to recognize releases or to split a lock, because either can hide a fault.
+// suggest proposes a mapping for the grants, lock names or owners that the parser did not detect.
+// It returns nil if there is no clear choice. It never proposes a mapping that recognizes releases
+// or splits a lock, because either can hide a fault.
 func (p *parser) suggest() *Suggestion {
 	sample := slices.DeleteFunc(slices.Clone(p.events[:min(len(p.events), sampleSize)]),
 		func(e *event) bool { return !lockVerbs[e.kind] })
@@ -27,7 +28,8 @@ func (p *parser) suggest() *Suggestion {
 		return nil
 	}
 
-	// The lock is a field that never changes. The owner changes, and pairs releases with grants.
+	// A field with a single value may name the lock. A field that varies may name the owner,
+	// provided that each of its values first appears in a grant.
 	grant := sample[first]
 	var locks, owners []string
 	for _, f := range grant.details {

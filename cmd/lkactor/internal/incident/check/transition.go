@@ -157,8 +157,8 @@ var sharedPattern = lazy(`(?i)(^|[^/a-z])share|(\b|_)(read($|[^y])|rlock|semapho
 // addConflict adds a finding about a transition. If the lines are ambiguous, it is only a doubt.
 func (a *analysis) addConflict(certain bool, h transition, f Finding) {
 	first, last, second := h.from.start, h.from.last, h.to.start
-	// A value that stays the same during one lease and differs in the other may be part of the
-	// name.
+	// A value that is constant during the first lease but differs in the second may be part of the
+	// lock's name.
 	splitsLock := func(d field) bool {
 		return slices.Contains(last.details, d) && second.detail(d.path) != "" && !slices.Contains(second.details, d)
 	}
