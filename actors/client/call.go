@@ -60,8 +60,8 @@ type call struct {
 	err      error
 }
 
-// newCall returns a call that is aborted with the cause of owner, the context of its session or
-// client. The caller must run it.
+// newCall returns a call that the caller must run. owner is the context of its session or client.
+// Canceling owner aborts the call with the same cause.
 func (c *Client) newCall(owner context.Context, req *pb.Request, retryAfter time.Duration) *call {
 	ctx, cancel := context.WithCancel(owner)
 	if !idempotent(req) {

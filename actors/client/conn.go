@@ -45,7 +45,7 @@ type conn struct {
 	url    string
 	apiKey string
 	http   *http.Transport
-	rpcs   sync.Map // Connect clients by procedure or field of pb.Request, created on first use
+	rpcs   sync.Map // lazily created Connect clients, keyed by procedure or pb.Request field
 	closed atomic.Bool
 
 	// Each kind of request has its own queue, so that a backlog cannot expire a session.

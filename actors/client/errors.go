@@ -21,8 +21,9 @@ var (
 	// ErrDeadlock means that the session is a deadlock victim and its leases are revoked (N8).
 	// Release them and start over. An [AcquireError] names the cycle.
 	ErrDeadlock = errors.New("deadlock victim")
-	// ErrLeaseLost means that a lease ended, or is about to, without having been released. Unless
-	// the lease expired, the error also matches the cause, such as ErrRevoked or ErrDeadlock.
+	// ErrLeaseLost means that a lease has ended or is about to end, although it was not released.
+	// Unless the lease expired, the error also matches the cause, such as ErrRevoked or
+	// ErrDeadlock.
 	ErrLeaseLost = errors.New("lease lost")
 	// ErrRevoked means that an operator revoked a lease or a queued request (N9).
 	ErrRevoked = errors.New("revoked")
@@ -36,11 +37,12 @@ var (
 	ErrOutcomeUnknown = errors.New("outcome unknown")
 	// ErrInvalidArgument means that a request or Config is malformed. Nothing has changed.
 	ErrInvalidArgument = errors.New("invalid argument")
-	// ErrLimitExceeded means that a request would exceed a limit of the service. Limits on
-	// concurrent work are retried until the caller's context is done.
+	// ErrLimitExceeded means that a request would exceed a limit of the service. If the limit is on
+	// concurrent work, the client first retries until the caller's context is done.
 	ErrLimitExceeded = errors.New("limit exceeded")
-	// ErrPermissionDenied means that the client or server failed authentication, or that the user
-	// is not allowed to make the request. After Dial, a call retries failed authentication for 15 s.
+	// ErrPermissionDenied means that authentication of the client or server failed, or that the
+	// user is not allowed to make the request. Once Dial has succeeded, a call that fails
+	// authentication is retried for 15 s.
 	ErrPermissionDenied = errors.New("permission denied")
 	// ErrNotLeader means that the embedded engine is a follower. Only servers forward requests.
 	ErrNotLeader = errors.New("not the leader")
@@ -79,7 +81,8 @@ func reasonOf(err error) pb.Reason {
 	return detail.GetReason()
 }
 
-// contextError returns an error that matches both ctx.Err() and the cause of ctx, which is done.
+// contextError returns an error that matches both ctx.Err() and context.Cause(ctx). ctx must be
+// done.
 func contextError(ctx context.Context) error {
 	cause := context.Cause(ctx)
 	if errors.Is(cause, ctx.Err()) {

@@ -93,8 +93,9 @@ func (l *Lease) Scope() string {
 // [context.Cause] matches [ErrLeaseLost].
 func (l *Lease) Context() context.Context { return l.ctx }
 
-// Deadline returns the time before which the lock does not pass on, unless the lease is released or
-// revoked by force. Keepalives move the deadline later until the lease's context is canceled.
+// Deadline returns the earliest time at which the lease can expire. A release or a forced
+// revocation can end it sooner. Keepalives extend the deadline until the lease's context is
+// canceled.
 //
 // The client uses Go's monotonic clock, which on some systems stops while the machine is suspended.
 func (l *Lease) Deadline() time.Time {

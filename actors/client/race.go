@@ -59,9 +59,10 @@ type race struct {
 	rejection error   // set once most endpoints have rejected the client
 }
 
-// race returns the first conn that passes the probe. The candidates start in turn: previous, unless
-// it is nil, and then new conns to each endpoint, beginning after that of previous. Each keeps
-// trying until there is a winner, ctx is done or the endpoints have rejected the client.
+// race returns the first conn that passes the probe. The candidates start one after another: first
+// previous, if it is not nil, and then a new conn to each endpoint, beginning with the next
+// endpoint in the list. Each keeps trying until there is a winner, ctx is done or the endpoints
+// have rejected the client.
 //
 // The previous conn goes first because it needs no name lookup or handshake, and the failure may
 // have been the leader's. New conns pick up rotated credentials and changed addresses.

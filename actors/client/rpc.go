@@ -40,7 +40,8 @@ func invoke[Resp, Req any](ctx context.Context, c *conn, procedure string, req *
 	return resp.Msg, nil
 }
 
-// An anyMessage lets one type of Connect client carry every request and response.
+// An anyMessage wraps any request or response, so that unary needs only one instantiation of the
+// generic connect.Client.
 type anyMessage struct{ proto.Message }
 
 // unary sends req as the RPC of the same name.

@@ -46,7 +46,8 @@ var simLocks = []string{"a", "b", "c", "semaphore"}
 //
 //	go test ./actors/client -run Simulation -first-seed 17 -seeds 1 -count 100
 func TestSimulation(t *testing.T) {
-	// Not parallel: it would keep the tests that use real connections from answering pings in time.
+	// This test is not parallel. Its CPU load would make HTTP/2 pings time out in the tests that
+	// use real connections.
 	runs := uint64(1)
 	if integration && !testing.Short() {
 		runs = 20 // enough to check coverage

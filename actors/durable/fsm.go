@@ -25,7 +25,7 @@ const entryOverheadBytes = 128
 // and regained it before logging the entry, so its timestamps come from an outdated clock.
 var errStaleTerm = notLogged(errors.New("it was stamped in an earlier term"))
 
-// An fsm applies committed entries to the replica. Raft calls it from one goroutine.
+// An fsm applies committed entries to the sequencer. Raft calls it from one goroutine.
 type fsm struct {
 	journal *Journal
 
@@ -97,15 +97,15 @@ func (f *fsm) apply(l *raft.Log, id Skip) error {
 	if p == nil {
 		return f.applyTermStart(entry.GetTermStart())
 	}
-	// An empty proposal has no timestamp from which the clock could continue.
+	// A new leader resumes the clock from the last timestamp, and an empty proposal has none.
 	if len(p.Commands) > 0 && received.After(f.received) {
 		f.received = received
 	}
 	return f.applyProposal(p, id)
 }
 
-// decodeEntry returns the content of a log entry, or errStaleTerm if it must be ignored. It reuses
-// known, which may be nil, if that has the same encoding.
+// decodeEntry returns the content of a log entry, or errStaleTerm if the entry must be ignored. If
+// known is not nil and has the same bytes, decodeEntry returns its content without decoding.
 func decodeEntry(l *raft.Log, known *encodedEntry) (*pb.LogEntry, error) {
 	entry := new(pb.LogEntry)
 	if known != nil && bytes.Equal(known.data, l.Data) {
@@ -142,7 +142,8 @@ func (f *fsm) applyProposal(p *pb.Proposal, id Skip) error {
 func (f *fsm) applyTermStart(start *pb.TermStart) error {
 	j := f.journal
 	<-j.joined
-	// Leaders of earlier terms may predate the decision to skip an entry.
+	// Compare only with the current leader: an earlier one may have run before Options.Skip was
+	// set.
 	ours, theirs := f.skips(), skipsFromProto(start.Skipped)
 	if start.Term == j.raft.CurrentTerm() && !slices.Equal(ours, theirs) {
 		return fmt.Errorf("the leader skips %v, but this member skips %v; set the same Options.Skip on all members",

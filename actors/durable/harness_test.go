@@ -39,7 +39,7 @@ const (
 // integration reports whether the tests were built with the integration tag.
 var integration bool
 
-// sized returns full with the integration tag, and sample without it or with -short.
+// sized returns full if the integration tag is set and -short is not. Otherwise it returns sample.
 func sized[T any](sample, full T) T {
 	if integration && !testing.Short() {
 		return full

@@ -29,8 +29,8 @@ var errStopped = errors.New("the journal has stopped")
 // A Journal is one member's open data directory and its Raft node. It serves one engine, once. It
 // is safe for concurrent use.
 //
-// Methods that need the leader, or a member that has joined its cluster, otherwise return an error
-// that wraps a *pb.Error with REASON_NOT_LOGGED.
+// Some methods must be called on the leader, or on a member that has joined its cluster. On any
+// other member, they return an error that wraps a *pb.Error with REASON_NOT_LOGGED.
 type Journal struct {
 	dir     string
 	dirInfo fs.FileInfo // of dir when it was opened
@@ -48,7 +48,7 @@ type Journal struct {
 	transport *transport // nil without Options.Cluster
 
 	raft     *raft.Raft
-	shutdown func() raft.Future // only the first future from raft.Shutdown waits, so this repeats it
+	shutdown func() raft.Future // returns the first future from raft.Shutdown; later ones do not wait
 	joined   chan struct{}      // closed when raft is set
 
 	leader       atomic.Pointer[leaderView]
@@ -195,7 +195,7 @@ func (j *Journal) Stop() {
 		j.workers.wait()
 		j.publishLeader("")
 		j.stopRaft()        // a worker may have been starting it
-		_ = j.syncHistory() // a new file needs the replica; Close reports the error
+		_ = j.syncHistory() // a new file needs the sequencer; Close reports the error
 	})
 }
 

@@ -18,8 +18,8 @@ import (
 // upgradeInterval is how often a leader checks whether all members support a newer cluster version.
 const upgradeInterval = time.Second
 
-// watchLeadership keeps the replica's role in step with Raft's. It reads Raft's current state after
-// each notification, so notifications may be coalesced.
+// watchLeadership keeps the sequencer's role in step with Raft's. It reads Raft's current state
+// after each notification, so notifications may be coalesced.
 func (j *Journal) watchLeadership(changed <-chan raft.Observation) {
 	for {
 		j.publishLeader(j.leaderName())
@@ -63,7 +63,7 @@ func (j *Journal) proposeTermStart(term uint64) {
 	}
 }
 
-// lead makes the replica accept requests if this member is the leader in term.
+// lead makes the sequencer accept requests if this member is the leader in term.
 func (j *Journal) lead(term uint64, since time.Time) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -137,8 +137,9 @@ func (j *Journal) publishLeader(name string) {
 	}
 }
 
-// WatchLeader returns the leader's name, or "" if this member knows of none, and a context that is
-// canceled once that changes. The name may be out of date. It neither blocks nor allocates.
+// WatchLeader returns the leader's name and a context that is canceled when the leader changes. The
+// name is empty if no leader is known, and may be out of date. WatchLeader neither blocks nor
+// allocates.
 func (j *Journal) WatchLeader() (name string, changed context.Context) {
 	view := j.leader.Load()
 	return view.name, view.changed

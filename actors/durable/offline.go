@@ -28,8 +28,8 @@ type logPosition struct{ Term, Index uint64 }
 // log entry, and applies the log, except for the entries in skip. The error matches [ErrCorrupt]
 // or [ErrInUse], or names the entry that cannot be applied.
 //
-// Verify returns where the log ends. Of two members, the one with the higher term is more up to
-// date; the index breaks a tie.
+// Verify returns the term and index of the last log entry. Of two members, the one with the higher
+// term is more up to date; the index breaks a tie.
 func Verify(dir string, skip []Skip) (term, index uint64, err error) {
 	defer wrap(&err, "verify %s", dir)
 	m, err := openStopped(dir)

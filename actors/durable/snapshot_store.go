@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// retainedSnapshots allows a member whose newest snapshot is corrupt to start from the previous
-	// one and the entries that follow it.
+	// retainedSnapshots is the number of snapshots on disk. If the newest is corrupt, a member
+	// starts from the previous one and the entries that follow it.
 	retainedSnapshots = 2
 	// tmpSuffix is what Raft appends to a snapshot's name while writing it.
 	tmpSuffix = ".tmp"

@@ -19,8 +19,8 @@ const (
 	// minBufferBytes. Reserved calls have a second buffer of the same size.
 	bufferBytesPerRequest = 2 << 10
 	minBufferBytes        = 4 << 20
-	// smallBytes is the size up to which a message always gets a buffer, and does not queue behind
-	// large messages.
+	// A message of at most smallBytes always gets a buffer, and does not queue behind large
+	// messages.
 	smallBytes = 4 << 10
 	// maxReservedBodyBytes is the size up to which the body of a Batch counts as reserved.
 	maxReservedBodyBytes = 64 << 10

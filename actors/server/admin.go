@@ -186,7 +186,8 @@ func (s *Server) getClusterStatus(ctx context.Context, _ *pb.GetClusterStatusReq
 	return &pb.GetClusterStatusResponse{Cluster: status}, err
 }
 
-// clusterStatus returns this member's view of the cluster, after giving an election time to finish.
+// clusterStatus returns this member's view of the cluster. If an election is in progress, it first
+// waits up to leaderWait for the result.
 func (s *Server) clusterStatus(ctx context.Context) (*pb.ClusterStatus, error) {
 	_ = s.retryNotLogged(ctx, func() error {
 		if leader, _ := s.config.Journal.WatchLeader(); leader == "" {

@@ -15,10 +15,10 @@ import (
 const (
 	// anonymousTimeout is how long a connection may stay anonymous.
 	anonymousTimeout = 10 * time.Second
-	// maxAnonymousConns limits their number. A new one replaces the oldest, so idle connections
-	// cannot lock users out.
+	// maxAnonymousConns limits the anonymous connections. A new one replaces the oldest, so idle
+	// connections cannot lock users out.
 	maxAnonymousConns = 1024
-	// They also get at most 1/anonymousFileFraction of the process's file descriptors.
+	// Anonymous connections use at most 1/anonymousFileFraction of the file descriptor limit.
 	anonymousFileFraction = 4
 	// maxAnonymousStreams limits the unauthenticated HTTP/2 requests in progress, not counting one
 	// per connection.

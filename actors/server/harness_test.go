@@ -30,7 +30,7 @@ import (
 
 func TestMain(m *testing.M) {
 	_ = flag.Set("test.parallel", "16") // the parallel tests mostly wait for elections and timeouts
-	debug.SetGCPercent(400)             // they allocate heavily but retain little
+	debug.SetGCPercent(400)             // the tests allocate heavily but retain little
 	m.Run()
 }
 
@@ -116,7 +116,7 @@ var roleNamed = map[string]access.Role{
 	"none": access.RoleNone, "viewer": access.RoleViewer, "user": access.RoleUser, "admin": access.RoleAdmin,
 }
 
-// userQuota has the limits that the server enforces itself, as in an auth file.
+// userQuota sets the limits that the server itself enforces to the defaults of an auth file.
 var userQuota = access.Quota{Sessions: 2000, Watches: 64, InFlight: 2048}
 
 // byRole authenticates the API key "ROLE[:PREFIX] [anything]" as a user of that name and role.

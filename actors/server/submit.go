@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// leaderWait is how long a single call waits for an election to finish. Batch does not wait.
+	// leaderWait is how long a unary call waits for an election to finish. Batch does not wait.
 	leaderWait = 3 * time.Second
 	// retryInterval is the pause between attempts during that time.
 	retryInterval = 20 * time.Millisecond
@@ -26,7 +26,8 @@ func (s *Server) submit(ctx context.Context, id identity, requests []*pb.Request
 	x := exchangeOf(ctx)
 	c := newCollector(x, len(requests))
 	calls := make([]*sequencer.Call, 0, len(requests))
-	full := x.buffer.grow(0, false) // a batch may have been admitted for its reserved requests only
+	// If the user's buffers are full, only the reserved requests of a batch may proceed.
+	full := x.buffer.grow(0, false)
 	for i, req := range requests {
 		err := id.Authorize(req)
 		if err == nil && full != nil && len(requests) > 1 && !mayBeReserved(req) {
@@ -59,8 +60,8 @@ func (s *Server) submit(ctx context.Context, id identity, requests []*pb.Request
 	return c
 }
 
-// auditRevocation logs req if it is a revocation by a cluster admin. A prefix admin could flood the
-// log, so their revocations appear only in the engine's rate-limited records.
+// auditRevocation logs req if it is a revocation by a cluster admin. Revocations by prefix admins
+// could flood the log, so they appear only in the engine's rate-limited records.
 func (s *Server) auditRevocation(id identity, req *pb.Request) {
 	if r := req.GetRevoke(); r != nil && id.Has(access.RoleAdmin, "") {
 		s.audit(id, r)
@@ -69,9 +70,9 @@ func (s *Server) auditRevocation(id identity, req *pb.Request) {
 	}
 }
 
-// await returns the next responses, and reports whether they are the last. The first call returns
-// once every request is answered or parked, and later calls once there is a new response. If the
-// call, the engine or the server ends first, the remaining responses are errors.
+// await returns the next responses from c, and reports whether they are the last. It first waits
+// until every request is answered or parked. When called again, it waits for any new response. If
+// ctx is done or the engine or server stops, the remaining requests fail.
 func (s *Server) await(ctx context.Context, c *collector) (items []*pb.BatchResponse_Item, last bool) {
 	var stopping <-chan struct{}
 	if c.taken { // only parked requests are left, and Shutdown does not wait for those
@@ -95,7 +96,7 @@ func (s *Server) attempt(ctx context.Context, id identity, req *pb.Request) (*pb
 	var items []*pb.BatchResponse_Item
 	for len(items) == 0 {
 		if items, _ = s.await(ctx, c); len(items) == 0 {
-			c.x.buffer.release() // a parked call counts as a session or a watch
+			c.x.buffer.release() // the session and watch quotas already limit parked calls
 		}
 	}
 	if err := items[0].Response.GetError(); err != nil {
@@ -113,8 +114,8 @@ func (s *Server) roundTrip(ctx context.Context, id identity, req *pb.Request) (r
 	return resp, err
 }
 
-// retryNotLogged repeats try for up to leaderWait while it fails with REASON_NOT_LOGGED, which
-// guarantees that it had no effect. It returns the last error.
+// retryNotLogged calls try again as long as it fails with REASON_NOT_LOGGED, which guarantees that
+// the attempt had no effect. It gives up after leaderWait and returns the last error.
 func (s *Server) retryNotLogged(ctx context.Context, try func() error) error {
 	deadline := time.Now().Add(leaderWait)
 	for {
