@@ -173,8 +173,8 @@ func (h *Handle) Stats() (stats Stats, err error) {
 	return stats, err
 }
 
-// Stop asks the actor to fail its pending calls and stop. It does not wait. The cause is the
-// failure that [Handle.Err] reports, or nil for a deliberate stop.
+// Stop asks the actor to fail its pending calls and stop. It does not wait. [Handle.Err] then
+// returns cause, or [ErrStopped] if cause is nil.
 func (h *Handle) Stop(cause error) { h.post(stop{cmp.Or(cause, ErrStopped)}) }
 
 // Done returns a channel that is closed when the actor and its children have stopped.

@@ -42,8 +42,9 @@ type Term struct {
 	ConfirmReads bool
 }
 
-// A Journal drives its sequencer with the following methods. They send a message and wait for the
-// actor, which never waits for the journal. An error means that the sequencer has stopped.
+// A Journal drives its sequencer with the following methods. Except for Logger, they send a message
+// and wait for the actor, which never waits for the journal. An error means that the sequencer has
+// stopped.
 
 // Apply applies a committed proposal. If that fails or panics, the sequencer stops, and its error
 // includes entry as the name of the log entry.

@@ -7,7 +7,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/internal/repeat"
 )
 
-// The lease of a expires, b takes over, and the late write of a is rejected.
+// Client a's lease expires, client b takes over, and a's late write is rejected.
 func TestPlainLogFencesStaleWriter(t *testing.T) {
 	m := NewMachine()
 	do := func(op lease.Operation, want string) (result lease.Result) {

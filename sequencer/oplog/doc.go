@@ -2,8 +2,8 @@
 //
 // A log is a sequence of JSON operations such as ["acquire", 0, "etl-a", "exports/daily", 30], laid
 // out as an [Array] or as [Lines]. A [Decoder] streams, so a log may be larger than memory. One
-// operation may be up to 16 MiB long and nested 10,000 levels deep.
-// [AppendResult] encodes a result.
+// operation may be up to 16 MiB long and nested 10,000 levels deep. [AppendResult] encodes a
+// result.
 //
 // Bad input comes in two kinds. Text that is not JSON ends the log with a [SyntaxError]. A JSON
 // value that is not a valid operation (rules O1 to O7 and R3 in docs/RULES.md) is decoded as a
