@@ -10,8 +10,8 @@ import (
 )
 
 // A Store is a [fence.Store] that keeps its values in the table lkactor_value. It shares its tokens
-// with every [Fence] on the same database, and is safe for concurrent use. To create one,
-// set Fence to the result of [New].
+// with every [Fence] on the same database, and is safe for concurrent use. Create one with
+// Store{Fence: New(db, dialect)}.
 type Store struct{ *Fence }
 
 var _ fence.Store = Store{}
