@@ -33,7 +33,7 @@ func TestConsoleFindsRootOfChainWithinThreeClicks(t *testing.T) {
 	// From the overview, without knowing any name.
 	p.awaitText("[data-key='Longest wait chains']", "schema-migration db-ops-02")
 	if top := p.text("[data-key='Top blockers']"); strings.Contains(top, "schema-migration") {
-		t.Errorf("the root is not outranked: %s", top)
+		t.Errorf("the root blocker is in Top blockers, want it ranked too low to appear: %s", top)
 	}
 	p.click("a", "8 deep")
 	p.awaitText(".callout", rootBlocker)
@@ -248,11 +248,11 @@ func TestConsoleHiddenTabStopsPolling(t *testing.T) {
 	p.awaitText("main", "In memory")
 	p.eval(`(() => {
 		const send = fetch;
-		Object.assign(window, { calls: 0, looks: 0, isHidden: true });
+		Object.assign(window, { calls: 0, checks: 0, isHidden: true });
 		window.fetch = (...args) => (calls++, send(...args));
-		Object.defineProperty(document, "hidden", { get: () => (looks++, isHidden) });
+		Object.defineProperty(document, "hidden", { get: () => (checks++, isHidden) });
 	})()`)
-	p.await("looks >= 2") // the page and the cluster's status
+	p.await("checks >= 2") // once before polling the page, and once for the cluster status
 	if calls := p.eval("calls"); calls != "0" {
 		t.Errorf("a hidden tab made %s calls", calls)
 	}
