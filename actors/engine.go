@@ -55,7 +55,6 @@ type Config struct {
 type Engine struct {
 	sequencer *sequencer.Handle
 	journal   sequencer.Journal
-	quota     access.Quota
 	log       *engineLog
 	metrics   *metrics
 
@@ -79,19 +78,13 @@ func start(system *actor.ActorSystem, config Config) (*Engine, error) {
 		return nil, err
 	}
 	log := newEngineLog(config.Logger)
-	e := &Engine{
-		journal:  config.Journal,
-		quota:    config.Quota.Or(access.EngineQuota()),
-		log:      log,
-		metrics:  metrics,
-		finished: make(chan struct{}),
-	}
+	e := &Engine{journal: config.Journal, log: log, metrics: metrics, finished: make(chan struct{})}
 	handle, err := sequencer.Spawn(system, sequencer.Config{
 		Name:       config.Name,
 		Inline:     config.Inline,
 		Journal:    config.Journal,
 		TokenFloor: config.TokenFloor,
-		Quota:      e.quota,
+		Quota:      config.Quota,
 		Logger:     log.Logger,
 		OnCommit:   metrics.recordCommit,
 		OnEvent: func(e *lease.Event) {
@@ -107,7 +100,7 @@ func start(system *actor.ActorSystem, config Config) (*Engine, error) {
 	e.sequencer = handle
 	err = metrics.observe(handle)
 	if err == nil && e.journal != nil {
-		err = e.journal.Start(handle)
+		err = e.journal.Start(handle.Replica())
 	}
 	if err != nil {
 		e.journal = nil // it is not running, or it belongs to another engine
@@ -130,9 +123,9 @@ func start(system *actor.ActorSystem, config Config) (*Engine, error) {
 
 func (e *Engine) shutDown() {
 	if e.journal != nil {
-		e.journal.Stop() // first, because a leader needs its sequencer to transfer leadership
+		e.journal.Stop() // first, because a leader needs its replica to transfer leadership
 	}
-	e.sequencer.Stop(nil)
+	e.sequencer.Stop()
 	<-e.sequencer.Done()
 	e.metrics.close()
 	if e.Err() == nil {
@@ -152,7 +145,7 @@ func (e *Engine) Client() *client.Client { return client.New(e) }
 func (e *Engine) PID() *actor.PID { return e.sequencer.PID() }
 
 // Quota returns [Config.Quota] with its defaults.
-func (e *Engine) Quota() access.Quota { return e.quota }
+func (e *Engine) Quota() access.Quota { return e.sequencer.Quota() }
 
 // RecordRejection reports in the engine's log and metrics that a limit has rejected a request of
 // the named user. A server calls it for the limits that it enforces itself.

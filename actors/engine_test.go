@@ -52,13 +52,13 @@ func start(t *testing.T, config actors.Config) (*actors.Engine, *client.Client) 
 // A brokenJournal never elects a leader.
 type brokenJournal struct {
 	startErr error
-	replica  *sequencer.Handle
+	replica  *sequencer.Replica
 	stopped  bool
 }
 
-func (j *brokenJournal) Start(r *sequencer.Handle) error { j.replica = r; return j.startErr }
-func (j *brokenJournal) Append(*pb.Proposal) error       { return sequencer.ErrNotLogged }
-func (j *brokenJournal) Stop()                           { j.stopped = true }
+func (j *brokenJournal) Start(r *sequencer.Replica) error { j.replica = r; return j.startErr }
+func (j *brokenJournal) Append(*pb.Proposal) error        { return sequencer.ErrNotLogged }
+func (j *brokenJournal) Stop()                            { j.stopped = true }
 
 func TestStartErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -81,7 +81,7 @@ func TestJournalFailureStopsTheEngine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		journal := new(brokenJournal)
 		engine, c := start(t, actors.Config{Journal: journal})
-		time.AfterFunc(time.Second, func() { journal.replica.Stop(io.ErrShortWrite) })
+		time.AfterFunc(time.Second, func() { journal.replica.Fail(io.ErrShortWrite) })
 		if _, err := c.NewSession(t.Context(), "a"); !errors.Is(err, client.ErrStopped) {
 			t.Errorf("NewSession: got %v, want ErrStopped", err)
 		}

@@ -33,7 +33,7 @@ func Replay(ctx context.Context, system *actor.ActorSystem,
 		if err != nil {
 			return err
 		}
-		defer handle.Stop(nil)
+		defer handle.Stop()
 		run = handle.Run
 	}
 	buf, results := make([]lease.Operation, replayBatch), make([]lease.Result, replayBatch)

@@ -77,21 +77,21 @@ func (s *Session) keepAlive(now lease.Instant) { s.Deadline = now.Add(s.TTL) }
 
 func (c *Client) acquire(cmd *Command) Verdict {
 	last := &c.session.Last
-	repeated := cmd.Seq == last.Seq
+	retry := cmd.Seq == last.Seq
 	if cmd.Seq < last.Seq {
 		return Stale
 	}
-	if repeated && last.Status != canceled && (cmd.Lock != last.Lock || cmd.Options != last.Options) {
+	if retry && last.Status != Canceled && (cmd.Lock != last.Lock || cmd.Options != last.Options) {
 		return Mismatch
 	}
 	c.session.keepAlive(cmd.Now)
-	if repeated {
-		return retry
+	if retry {
+		return Retry
 	}
 	// The status stays Locked unless the lock reports that it granted or queued the request.
 	*last = Request{Seq: cmd.Seq, Lock: cmd.Lock, Options: cmd.Options, Status: Locked}
 	if c.Lease(cmd.Lock) != nil {
-		last.Status = alreadyHeld
+		last.Status = AlreadyHeld
 		return Busy
 	}
 	return Accepted
@@ -102,9 +102,9 @@ func (r *Request) cancel(seq uint64) Verdict {
 	case seq < r.Seq:
 		return Stale
 	case seq > r.Seq:
-		*r = Request{Seq: seq, Status: canceled}
+		*r = Request{Seq: seq, Status: Canceled}
 	case r.Status == Queued || r.Status == Granted:
-		r.Status = canceled
+		r.Status = Canceled
 	}
 	return Accepted
 }
@@ -154,9 +154,9 @@ func (r *Request) update(e *lease.Event) {
 	case e.Type == lease.EventDeadlock:
 		r.Status, r.Cycle = Deadlock, e.Detail.Deadlock.Through
 	case e.Type == lease.EventWithdrawn && r.Status == Queued:
-		r.Status = canceled
+		r.Status = Canceled
 	case e.Type == lease.EventLeaseEnded && r.Status == Granted && e.Lock == r.Lock:
-		r.Status = ended
+		r.Status = Ended
 	}
 }
 

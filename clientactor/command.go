@@ -39,7 +39,7 @@ type Verdict uint8
 const (
 	Accepted Verdict = iota // the command succeeded
 	Busy                    // the client holds the lock, or is a plain client that is waiting (C1)
-	retry                   // the acquire repeats the last one, so the caller has nothing to do
+	Retry                   // the acquire repeats the last one
 	Stale                   // the seq is lower than the last one
 	Mismatch                // the acquire has the last seq but different arguments
 )
@@ -48,14 +48,13 @@ const (
 // enum.
 type Status uint8
 
-// The statuses. A session that has not sent an acquire has the zero Status. The sequencer
-// passes the unexported ones on to the client without examining them.
+// The statuses. A session that has not sent an acquire has the zero Status.
 const (
 	Granted Status = iota + 1
 	Queued
 	Locked
-	alreadyHeld
+	AlreadyHeld
 	Deadlock
-	canceled
-	ended
+	Canceled
+	Ended
 )

@@ -12,11 +12,11 @@ func Example() {
 	acquire := func(seq uint64) clientactor.Verdict {
 		return c.Handle(&clientactor.Command{Op: clientactor.Acquire, Seq: seq, Lock: "exports/daily"})
 	}
-	fmt.Println("accepted:", acquire(2) == clientactor.Accepted)
-	fmt.Println("accepted again:", acquire(2) == clientactor.Accepted)
+	fmt.Println("new:", acquire(2) == clientactor.Accepted)
+	fmt.Println("retry:", acquire(2) == clientactor.Retry)
 	fmt.Println("stale:", acquire(1) == clientactor.Stale)
 	// Output:
-	// accepted: true
-	// accepted again: false
+	// new: true
+	// retry: true
 	// stale: true
 }

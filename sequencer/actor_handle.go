@@ -32,7 +32,7 @@ type Config struct {
 	Replay *Machine
 	// Inline runs the locks, clients and graph as function calls instead of child actors.
 	Inline bool
-	// Journal logs the commands. The caller must start and stop it.
+	// Journal logs the commands. The caller must start it with [Handle.Replica], and stop it.
 	Journal Journal
 	// TokenFloor is logged by a leader whose token floor is lower (E4).
 	TokenFloor lease.Token
@@ -121,6 +121,9 @@ func Spawn(system *actor.ActorSystem, config Config) (*Handle, error) {
 // *pb.Response to its sender. Such a request has no user.
 func (h *Handle) PID() *actor.PID { return h.pid }
 
+// Quota returns [Config.Quota] with its defaults.
+func (h *Handle) Quota() access.Quota { return h.config.Quota }
+
 // Send delivers calls to the sequencer, without waiting for their responses. It blocks while the
 // mailbox is full, until ctx ends. An error is a *pb.Error and means that none of the calls was sent.
 func (h *Handle) Send(ctx context.Context, calls ...*Call) error {
@@ -173,9 +176,8 @@ func (h *Handle) Stats() (stats Stats, err error) {
 	return stats, err
 }
 
-// Stop asks the actor to fail its pending calls and stop. It does not wait. [Handle.Err] then
-// returns cause, or [ErrStopped] if cause is nil.
-func (h *Handle) Stop(cause error) { h.post(stop{cmp.Or(cause, ErrStopped)}) }
+// Stop asks the actor to fail its pending calls and stop. It does not wait.
+func (h *Handle) Stop() { h.post(stop{ErrStopped}) }
 
 // Done returns a channel that is closed when the actor and its children have stopped.
 func (h *Handle) Done() <-chan struct{} { return h.stopped.Done() }

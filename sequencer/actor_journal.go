@@ -2,6 +2,7 @@ package sequencer
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"time"
 
@@ -15,9 +16,9 @@ var ErrNotLogged = errors.New("the proposal was not logged")
 // implements it on Raft.
 type Journal interface {
 	// Start begins to deliver the stored state, committed proposals and leadership changes to the
-	// sequencer. It does not wait for an election. If it fails, Stop is not called.
-	Start(*Handle) error
-	// Append logs a proposal, and returns nil once [Handle.Apply] has returned for it. A proposal
+	// replica. It does not wait for an election. If it fails, Stop is not called.
+	Start(*Replica) error
+	// Append logs a proposal, and returns nil once [Replica.Apply] has returned for it. A proposal
 	// must never be applied if it is logged in a term other than its own.
 	//
 	// After an error that matches [ErrNotLogged], the proposal is never applied. After any other
@@ -25,7 +26,7 @@ type Journal interface {
 	//
 	// The sequencer makes one call at a time. Append must not modify the proposal.
 	Append(*pb.Proposal) error
-	// Stop makes current and future calls to Append return, and stops calling the sequencer.
+	// Stop makes current and future calls to Append return, and stops calling the replica.
 	Stop()
 }
 
@@ -42,14 +43,18 @@ type Term struct {
 	ConfirmReads bool
 }
 
-// A Journal drives its sequencer with the following methods. Except for Logger, they send a message
-// and wait for the actor, which never waits for the journal. An error means that the sequencer has
-// stopped.
+// A Replica is the interface through which a [Journal] drives a sequencer. It is safe for
+// concurrent use. Its methods send a message and wait for the actor, which never waits for the
+// journal. An error means that the sequencer has stopped.
+type Replica struct{ h *Handle }
+
+// Replica returns the argument for [Journal.Start].
+func (h *Handle) Replica() *Replica { return &Replica{h} }
 
 // Apply applies a committed proposal. If that fails or panics, the sequencer stops, and its error
 // includes entry as the name of the log entry.
-func (h *Handle) Apply(entry string, p *pb.Proposal) error {
-	return h.do(func(a *sequencerActor) {
+func (r *Replica) Apply(entry string, p *pb.Proposal) error {
+	return r.h.do(func(a *sequencerActor) {
 		a.entry = entry
 		if err := a.applyCommitted(p); err != nil {
 			a.fail(err)
@@ -59,35 +64,35 @@ func (h *Handle) Apply(entry string, p *pb.Proposal) error {
 }
 
 // Restore replaces the state with m, which the caller must no longer use. It ends the term, if any.
-func (h *Handle) Restore(m *Machine) error {
-	return h.do(func(a *sequencerActor) {
+func (r *Replica) Restore(m *Machine) error {
+	return r.h.do(func(a *sequencerActor) {
 		a.follow(a.leader)
 		a.setMachine(m)
 	})
 }
 
 // Snapshot starts a snapshot of the current state. Its steps run between other messages.
-func (h *Handle) Snapshot() (*Snapshot, error) {
+func (r *Replica) Snapshot() (*Snapshot, error) {
 	var s *Snapshot
-	if err := h.do(func(a *sequencerActor) { s = a.machine.Snapshot() }); err != nil {
+	if err := r.h.do(func(a *sequencerActor) { s = a.machine.Snapshot() }); err != nil {
 		return nil, err
 	}
-	s.run = func(f func()) error { return h.do(func(*sequencerActor) { f() }) }
+	s.run = func(f func()) error { return r.h.do(func(*sequencerActor) { f() }) }
 	return s, nil
 }
 
 // Lead makes the sequencer accept requests. Every proposal that was committed in an earlier term
 // must have been applied.
-func (h *Handle) Lead(t Term) {
-	_ = h.do(func(a *sequencerActor) {
+func (r *Replica) Lead(t Term) {
+	_ = r.h.do(func(a *sequencerActor) {
 		a.config.Logger.Info("became the leader", "term", t.Number)
 		a.lead(t)
 	})
 }
 
 // Follow makes the sequencer reject requests. The leader's name is empty if it is unknown.
-func (h *Handle) Follow(leader string) {
-	_ = h.do(func(a *sequencerActor) {
+func (r *Replica) Follow(leader string) {
+	_ = r.h.do(func(a *sequencerActor) {
 		if a.term != nil {
 			a.config.Logger.Info("lost leadership", "term", a.term.Number)
 		}
@@ -97,13 +102,19 @@ func (h *Handle) Follow(leader string) {
 
 // EnableVersion makes a leader log a higher cluster version, which every member must support. It
 // does not wait for the command to commit, and has no effect beyond the current term.
-func (h *Handle) EnableVersion(version uint32) {
-	_ = h.do(func(a *sequencerActor) {
+func (r *Replica) EnableVersion(version uint32) {
+	_ = r.h.do(func(a *sequencerActor) {
 		if a.term != nil {
 			a.term.version = min(version, ClusterVersion)
 		}
 	})
 }
 
+// Stats returns the current statistics.
+func (r *Replica) Stats() (Stats, error) { return r.h.Stats() }
+
+// Fail stops the sequencer because the journal cannot continue. It does not wait.
+func (r *Replica) Fail(err error) { r.h.post(stop{fmt.Errorf("the journal has failed: %w", err)}) }
+
 // Logger returns the engine's logger, which never blocks.
-func (h *Handle) Logger() *slog.Logger { return h.config.Logger }
+func (r *Replica) Logger() *slog.Logger { return r.h.config.Logger }

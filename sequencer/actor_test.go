@@ -54,7 +54,7 @@ func TestEachLockInUseHasAGoroutine(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := h.Restore(m); err != nil {
+		if err := h.Replica().Restore(m); err != nil {
 			t.Fatal(err)
 		}
 		check("after a restore", 0, 1, 3)
@@ -155,8 +155,8 @@ func TestFollowerStopsAtAnEntryThatItCannotApply(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			h := newHarness(t, Config{}, true)
-			h.Follow("b")
-			if err := h.Apply("entry 9", p); err == nil || !strings.Contains(err.Error(), want) || h.Err() == nil {
+			h.Replica().Follow("b")
+			if err := h.Replica().Apply("entry 9", p); err == nil || !strings.Contains(err.Error(), want) || h.Err() == nil {
 				t.Errorf("got %v, want a failure with %q", err, want)
 			}
 		})

@@ -59,7 +59,7 @@ type eventFilter struct {
 }
 
 func newEventFilter(req *pb.ListEventsRequest, user *access.User) *eventFilter {
-	return &eventFilter{req, user, visiblePrefixes(user, req.Prefix)}
+	return &eventFilter{req, user, user.Visible(req.Prefix)}
 }
 
 func (f *eventFilter) matches(e *loggedEvent) bool {

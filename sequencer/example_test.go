@@ -18,9 +18,9 @@ func ExampleMachine_Do() {
 	} {
 		var result lease.Result
 		m.Do(&op, &result)
-		fmt.Println(op.Client, "has token", result.Token)
+		fmt.Println(op.Client, result.Label(), result.Token)
 	}
 	// Output:
-	// etl-a has token 1
-	// etl-b has token 2
+	// etl-a granted 1
+	// etl-b granted 2
 }

@@ -23,13 +23,13 @@ var errLost = errors.New("connection lost")
 // A testJournal commits each proposal at once, unless it is stalled.
 type testJournal struct {
 	mu        sync.Mutex
-	replica   *Handle
+	replica   *Replica
 	proposals []*pb.Proposal
 	outcome   chan error // not nil while stalled
 }
 
-func (j *testJournal) Start(r *Handle) error { j.replica = r; return nil }
-func (j *testJournal) Stop()                 {}
+func (j *testJournal) Start(r *Replica) error { j.replica = r; return nil }
+func (j *testJournal) Stop()                  {}
 
 func (j *testJournal) Append(p *pb.Proposal) error {
 	j.mu.Lock()
@@ -86,18 +86,18 @@ func newHarness(t *testing.T, config Config, cluster bool) *harness {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		h.Stop(nil)
+		h.Stop()
 		<-h.Done()
 		time.Sleep(time.Minute) // for the timer that throttles dead letters
 	})
-	_ = h.journal.Start(h.Handle)
+	_ = h.journal.Start(h.Replica())
 	h.lead()
 	return h
 }
 
 func (h *harness) lead() {
 	h.term.Number, h.term.Since = h.term.Number+1, time.Now()
-	h.Lead(h.term)
+	h.Replica().Lead(h.term)
 	synctest.Wait()
 }
 

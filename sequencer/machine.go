@@ -2,7 +2,6 @@ package sequencer
 
 import (
 	"cmp"
-	"math"
 	"slices"
 	"strings"
 
@@ -78,12 +77,12 @@ type Observer struct {
 }
 
 // NewMachine returns an empty machine that runs inline, on the caller's goroutine.
-func NewMachine() *Machine { return &Machine{now: math.MinInt64} }
+func NewMachine() *Machine { return &Machine{now: lease.MinInstant} }
 
 // Observe sets the machine's observer.
 func (m *Machine) Observe(o Observer) { m.observer = o }
 
-// Now returns the latest instant reached, or math.MinInt64 before the first operation (O4).
+// Now returns the latest instant reached, or [lease.MinInstant] before the first operation.
 func (m *Machine) Now() lease.Instant { return m.now }
 
 // Stats describes the size of a machine and the work that it has done.

@@ -136,7 +136,7 @@ func (m *Machine) repeat(r *lease.Repetition) lease.Result {
 	var result lease.Result
 	for op := range repeat.Runs(r, m.now) {
 		m.Do(op, &result)
-		total.Tally[repeat.Label(&result)]++
+		total.Tally[result.Label()]++
 		total.Aborted += len(result.Victims)
 	}
 	return total

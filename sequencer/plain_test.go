@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
-	"github.com/leasekeeper/lkactor/sequencer/internal/repeat"
 )
 
 // Client a's lease expires, client b takes over, and a's late write is rejected.
@@ -13,8 +12,8 @@ func TestPlainLogFencesStaleWriter(t *testing.T) {
 	do := func(op lease.Operation, want string) (result lease.Result) {
 		t.Helper()
 		op.Lock, op.Key = "L", "k"
-		if m.Do(&op, &result); repeat.Label(&result) != want {
-			t.Fatalf("%+v: got %q, want %q", op, repeat.Label(&result), want)
+		if m.Do(&op, &result); result.Label() != want {
+			t.Fatalf("%+v: got %q, want %q", op, result.Label(), want)
 		}
 		return result
 	}

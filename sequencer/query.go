@@ -124,7 +124,7 @@ func (v view) listLocks(req *pb.ListLocksRequest) *pb.Response {
 	}
 	resp := &pb.ListLocksResponse{Revision: v.revision()}
 	p := page[*pb.Lock]{limit: req.GetPageSize()}
-	for _, prefix := range visiblePrefixes(v.user, req.GetPrefix()) {
+	for _, prefix := range v.user.Visible(req.GetPrefix()) {
 		names.AscendGreaterOrEqual(max(prefix, req.GetCursor()), func(name string) bool {
 			if !strings.HasPrefix(name, prefix) || resp.NextCursor != "" {
 				return false

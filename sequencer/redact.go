@@ -2,7 +2,6 @@ package sequencer
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/access"
@@ -14,22 +13,6 @@ var localUser = access.Local()
 
 // sees reports whether the view's user may see a lock or, if lock is empty, everything.
 func (v view) sees(lock string) bool { return v.user.Has(access.RoleViewer, lock) }
-
-// visiblePrefixes returns sorted, disjoint prefixes that cover the locks under prefix that u may
-// see.
-func visiblePrefixes(u *access.User, prefix string) []string {
-	if u.Has(access.RoleViewer, prefix) {
-		return []string{prefix}
-	}
-	var visible []string
-	for p, role := range u.Roles {
-		if role >= access.RoleViewer && strings.HasPrefix(p, prefix) && !u.Has(access.RoleViewer, p[:len(p)-1]) {
-			visible = append(visible, p)
-		}
-	}
-	slices.Sort(visible)
-	return visible
-}
 
 // visibleSession returns a session that belongs to the view's user, or that holds or awaits a lock
 // that the user may see.

@@ -12,7 +12,7 @@ import (
 )
 
 func (h *harness) snapshot() (all []*pb.SnapshotRecord) {
-	s, err := h.Snapshot()
+	s, err := h.Replica().Snapshot()
 	if err != nil {
 		h.t.Fatal(err)
 	}

@@ -67,7 +67,7 @@ func (s *script) run(number int, line string) {
 	case "lead":
 		s.lead()
 	case "follow":
-		s.Follow(rest)
+		s.Replica().Follow(rest)
 	case "stall":
 		s.journal.stall()
 	case "commit", "drop", "lose":

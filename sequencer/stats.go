@@ -80,7 +80,7 @@ func (v view) getStats() *pb.Response {
 		live.locks.queues.Ascend(func(q queueKey) bool { return visit(q.lock) })
 		resp.Totals.LongestWait = durationpb.New(s.longestWait())
 	} else {
-		for _, prefix := range visiblePrefixes(v.user, "") {
+		for _, prefix := range v.user.Visible("") {
 			live.locks.contended.AscendGreaterOrEqual(prefix, func(lock string) bool {
 				return strings.HasPrefix(lock, prefix) && visit(lock)
 			})

@@ -41,7 +41,7 @@ type member struct {
 	cluster *cluster
 	system  *actor.ActorSystem
 	engine  *actors.Engine
-	replica *sequencer.Handle
+	replica *sequencer.Replica
 }
 
 func startCluster(t *testing.T) *cluster {
@@ -118,7 +118,7 @@ func (c *cluster) commit() {
 	c.pending = nil
 }
 
-func (m *member) Start(r *sequencer.Handle) error {
+func (m *member) Start(r *sequencer.Replica) error {
 	m.replica = r
 	return nil
 }

@@ -82,7 +82,7 @@ func TestRestoreRefusesBadInput(t *testing.T) {
 }
 
 func verify(dir string, skip ...Skip) error {
-	_, _, err := Verify(dir, skip)
+	_, err := Verify(dir, skip)
 	return err
 }
 
@@ -111,9 +111,9 @@ func TestBackupDirAfterQuorumLoss(t *testing.T) {
 			c.crash(m)
 		}
 		before := readTree(t, survivor.dir)
-		_, index, err := Verify(survivor.dir, nil)
+		end, err := Verify(survivor.dir, nil)
 		must(t, err)
-		equal(t, "last index", index, survivor.raft.LastIndex())
+		equal(t, "last index", end.Index, survivor.raft.LastIndex())
 		m := restoreFromDir(t, survivor.dir)
 		equal(t, "waiters", m.lock("L").WaiterCount, 1)
 		equal(t, "token", m.acquire("new").Lease.Token, 1001)

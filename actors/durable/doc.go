@@ -4,7 +4,7 @@
 //
 // A single server is a Raft cluster of one, so there is only one path through the package:
 //
-//	sequencer ─▶ Journal.Append ─▶ hashicorp/raft ─▶ FSM ─▶ sequencer.Handle.Apply
+//	sequencer ─▶ Journal.Append ─▶ hashicorp/raft ─▶ FSM ─▶ sequencer.Replica.Apply
 //	                                 │        │       └───▶ history files
 //	                               disk   other members
 package durable

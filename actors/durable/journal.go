@@ -40,7 +40,7 @@ type Journal struct {
 	history *recorder.Recorder // nil without Options.History
 
 	// Start sets these.
-	replica   *sequencer.Handle
+	replica   *sequencer.Replica
 	logger    *slog.Logger
 	throttled throttledLogger
 	fsm       *fsm
@@ -61,7 +61,7 @@ type Journal struct {
 	backingUp   *semaphore.Weighted // held during a backup
 	removing    *semaphore.Weighted // held from the quorum check to the removal of a member
 
-	// mu guards the following fields, and orders the calls to replica.Lead and replica.Follow.
+	// mu guards the following fields, and orders the calls to Replica.Lead and Replica.Follow.
 	mu         sync.Mutex
 	self       identity
 	joining    bool   // Raft is running or about to start
@@ -80,7 +80,7 @@ type Journal struct {
 var _ sequencer.Journal = (*Journal)(nil)
 
 // Start implements [sequencer.Journal]. Only the engine calls it.
-func (j *Journal) Start(replica *sequencer.Handle) (err error) {
+func (j *Journal) Start(replica *sequencer.Replica) (err error) {
 	if j.replica != nil {
 		return errors.New("durable: another engine has used this journal; close it and open the directory again")
 	}
@@ -171,7 +171,7 @@ func (j *Journal) sleep(d time.Duration) bool {
 // fail stops the engine, which in turn stops the journal. It does not wait.
 func (j *Journal) fail(err error) {
 	if j.replica != nil { // otherwise Start reports the error
-		j.replica.Stop(fmt.Errorf("the journal has failed: %w", withRecoveryHint(err)))
+		j.replica.Fail(withRecoveryHint(err))
 	}
 }
 

@@ -21,27 +21,25 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer"
 )
 
-// A logPosition identifies a log entry.
-type logPosition struct{ Term, Index uint64 }
+// A Position is the end of a member's log. Of two members, the one with the higher Term is more up
+// to date; Index breaks a tie.
+type Position struct{ Term, Index uint64 }
 
 // Verify checks a stopped member's data directory without changing it. It reads every snapshot and
 // log entry, and applies the log, except for the entries in skip. The error matches [ErrCorrupt]
 // or [ErrInUse], or names the entry that cannot be applied.
-//
-// Verify returns the term and index of the last log entry. Of two members, the one with the higher
-// term is more up to date; the index breaks a tie.
-func Verify(dir string, skip []Skip) (term, index uint64, err error) {
+func Verify(dir string, skip []Skip) (end Position, err error) {
 	defer wrap(&err, "verify %s", dir)
 	m, err := openStopped(dir)
 	if err != nil {
-		return 0, 0, err
+		return end, err
 	}
 	defer m.log.Close()
 	if err := cmp.Or(m.log.Verify(), m.verifySnapshots()); err != nil {
-		return 0, 0, withRecoveryHint(err)
+		return end, withRecoveryHint(err)
 	}
-	_, end, err := m.replay(skip)
-	return end.Term, end.Index, withRecoveryHint(err)
+	_, end, err = m.replay(skip)
+	return end, withRecoveryHint(err)
 }
 
 // BackupDir is like [Journal.Backup] for a stopped member's data directory, which it does not
@@ -73,7 +71,7 @@ type stoppedMember struct {
 
 // A storedSnapshot is the content of a metaFile.
 type storedSnapshot struct {
-	logPosition
+	Position
 	CRC []byte // of the stateFile
 
 	dir string
@@ -134,11 +132,11 @@ func (s storedSnapshot) load() (machine *sequencer.Machine, err error) {
 }
 
 // replay applies the log to the newest intact snapshot.
-func (m *stoppedMember) replay(skip []Skip) (machine *sequencer.Machine, end logPosition, err error) {
+func (m *stoppedMember) replay(skip []Skip) (machine *sequencer.Machine, end Position, err error) {
 	machine = sequencer.NewMachine()
 	for _, s := range m.snapshots {
 		if machine, err = s.load(); err == nil {
-			end = s.logPosition
+			end = s.Position
 			break
 		}
 	}
@@ -157,7 +155,7 @@ func (m *stoppedMember) replay(skip []Skip) (machine *sequencer.Machine, end log
 				return nil, end, fmt.Errorf("%v: %w", id, err)
 			}
 		}
-		end = logPosition{l.Term, l.Index}
+		end = Position{l.Term, l.Index}
 	}
 	return machine, end, nil
 }

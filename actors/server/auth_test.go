@@ -44,7 +44,8 @@ func TestEveryRPCChecksRole(t *testing.T) {
 			if rule == nil {
 				t.Fatalf("%s is missing from the roles in docs/ACCESS.md", methods.Get(i).Name())
 			}
-			testRule(t, h, methods.Get(i), roleNamed[rule[0]], rule[1])
+			required, _ := access.ParseRole(rule[0])
+			testRule(t, h, methods.Get(i), required, rule[1])
 		}
 	}
 	h.as("user").call("AdminService/NotYetInvented", `{}`).fails("permission_denied", "PERMISSION_DENIED")

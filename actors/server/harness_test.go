@@ -112,23 +112,16 @@ func (h *harness) stop() {
 	_ = h.engine.Stop(context.Background())
 }
 
-var roleNamed = map[string]access.Role{
-	"none": access.RoleNone, "viewer": access.RoleViewer, "user": access.RoleUser, "admin": access.RoleAdmin,
-}
-
-// userQuota sets the limits that the server itself enforces to the defaults of an auth file.
-var userQuota = access.Quota{Sessions: 2000, Watches: 64, InFlight: 2048}
-
 // byRole authenticates the API key "ROLE[:PREFIX] [anything]" as a user of that name and role.
 func byRole(r *http.Request) (*access.User, error) {
 	key := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
 	grant, _, _ := strings.Cut(key, " ")
 	name, prefix, _ := strings.Cut(grant, ":")
-	role, ok := roleNamed[name]
-	if !ok {
+	role, err := access.ParseRole(name)
+	if err != nil && name != "none" {
 		return nil, errors.New("invalid API key")
 	}
-	return &access.User{Name: key, Roles: map[string]access.Role{prefix: role}, Quota: userQuota}, nil
+	return &access.User{Name: key, Roles: map[string]access.Role{prefix: role}, Quota: access.TenantQuota()}, nil
 }
 
 // with returns a copy of h that sends another header.

@@ -61,8 +61,8 @@ const (
 type Config struct {
 	// Authenticate identifies the user of a request. The text of its error is sent to the client.
 	// It is called concurrently, and repeatedly during Watch, Backup and reflection. If it is nil,
-	// requests from loopback come from [access.Local] and others are denied. The server keeps a
-	// small record for every user name that it has seen.
+	// requests from loopback come from [access.Local] and others are denied. Package authfile has an
+	// implementation. The server keeps a small record for every user name that it has seen.
 	Authenticate func(*http.Request) (*access.User, error)
 	// Journal is the engine's journal, if it has one. It enables backups, cluster actions and
 	// forwarding to the leader.

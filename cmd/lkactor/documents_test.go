@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/authfile"
+	"github.com/leasekeeper/lkactor/actors/server/authfile"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 
@@ -134,7 +134,7 @@ func TestAccessDocument(t *testing.T) {
 	_, err = authfile.Parse([]byte(example))
 	check(t, err)
 
-	a, b := authfile.DefaultQuota(), access.EngineQuota()
+	a, b := access.TenantQuota(), access.EngineQuota()
 	for name, defaults := range map[string][2]int{
 		"sessions": {a.Sessions, b.Sessions}, "leases": {a.Leases, b.Leases}, "watches": {a.Watches, b.Watches},
 		"leases_per_session": {a.LeasesPerSession, b.LeasesPerSession}, "in_flight": {a.InFlight, b.InFlight},

@@ -1,5 +1,7 @@
 package lease
 
+import "strings"
+
 // A Code is the reason why a plain operation failed (O). It implements error, so callers can match
 // it with errors.Is. Zero means no failure.
 type Code uint8
@@ -14,14 +16,16 @@ const (
 	StaleToken                       // F1
 )
 
+const failurePrefix = "error: "
+
 var failureTexts = [...]string{
-	InvalidArguments: "invalid arguments",
-	UnknownOperation: "unknown operation",
-	InvalidTTL:       "invalid ttl",
-	ClientBusy:       "client busy",
-	NotHolder:        "not holder",
-	StaleToken:       "stale token",
+	InvalidArguments: failurePrefix + "invalid arguments",
+	UnknownOperation: failurePrefix + "unknown operation",
+	InvalidTTL:       failurePrefix + "invalid ttl",
+	ClientBusy:       failurePrefix + "client busy",
+	NotHolder:        failurePrefix + "not holder",
+	StaleToken:       failurePrefix + "stale token",
 }
 
 // Error returns the text that follows "error: " in a result.
-func (c Code) Error() string { return failureTexts[c] }
+func (c Code) Error() string { return strings.TrimPrefix(failureTexts[c], failurePrefix) }

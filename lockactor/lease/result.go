@@ -19,6 +19,20 @@ const (
 	Repeated                  // {"ops": …, "results": …}
 )
 
+var labels = [...]string{
+	Granted:    "granted",
+	Queued:     "queued",
+	Deadlocked: "deadlock",
+	Renewed:    "renewed",
+	Released:   "released",
+	Withdrawn:  "withdrawn",
+	Written:    "ok",
+	Value:      "other", // null
+	Inspected:  "other",
+	Reported:   "other",
+	Repeated:   "other",
+}
+
 // A Result is the result of a plain operation. Fields that its Outcome does not use are zero.
 type Result struct {
 	Outcome   Outcome
@@ -33,6 +47,18 @@ type Result struct {
 	Queue  []Lease // Inspected: oldest first; Reported: the client's request, if any
 	Age    Age     // Reported: zero if the client is not registered (C3)
 
-	Tally   map[string]int // Repeated: the number of runs by label (R2)
+	Tally   map[string]int // Repeated: the number of runs by [Result.Label]
 	Aborted int            // Repeated: the number of victims in all runs
+}
+
+// Label returns the key under which a repeat counts r (R2): the result itself if it is a string,
+// its first element if it is a list, and otherwise "other".
+func (r *Result) Label() string {
+	switch {
+	case r.Outcome == Failed:
+		return failureTexts[r.Code]
+	case r.Value != "":
+		return r.Value
+	}
+	return labels[r.Outcome]
 }

@@ -6,6 +6,7 @@ package access
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -47,6 +48,14 @@ var roleNames = []string{"none", "viewer", "user", "admin"}
 
 // String returns "none", "viewer", "user" or "admin".
 func (r Role) String() string { return roleNames[r] }
+
+// ParseRole returns the role named "viewer", "user" or "admin".
+func ParseRole(name string) (Role, error) {
+	if i := slices.Index(roleNames, name); i > 0 {
+		return Role(i), nil
+	}
+	return RoleNone, fmt.Errorf("unknown role %q: use viewer, user or admin", name)
+}
 
 // Has reports whether u has at least the given role on a lock or, if lock is empty, on the cluster.
 func (u *User) Has(role Role, lock string) bool {
@@ -124,4 +133,19 @@ func (u *User) Authorize(req *pb.Request) *pb.Error {
 		return u.Require(RoleAdmin, "") // a session can hold locks under any prefix
 	}
 	return pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED, "permission denied: there is no rule for %T", req.Op)
+}
+
+// Visible returns sorted, disjoint prefixes that cover the locks under prefix that u may see.
+func (u *User) Visible(prefix string) []string {
+	if u.Has(RoleViewer, prefix) {
+		return []string{prefix}
+	}
+	var visible []string
+	for p, role := range u.Roles {
+		if role >= RoleViewer && strings.HasPrefix(p, prefix) && !u.Has(RoleViewer, p[:len(p)-1]) {
+			visible = append(visible, p)
+		}
+	}
+	slices.Sort(visible)
+	return visible
 }

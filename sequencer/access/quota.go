@@ -39,6 +39,14 @@ type Quota struct {
 	MaxTTL time.Duration
 }
 
+// TenantQuota returns the defaults for one of many users, such as those in an auth file.
+func TenantQuota() Quota {
+	return Quota{
+		Sessions: 2000, Leases: 10_000, LeasesPerSession: 1000, Watches: 64,
+		StoredBytes: 16 << 20, InFlight: 2048, MaxTTL: 24 * time.Hour,
+	}
+}
+
 // EngineQuota returns the defaults of an engine, which suit a single user.
 func EngineQuota() Quota {
 	return Quota{

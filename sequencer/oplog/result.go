@@ -8,7 +8,6 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
-	"github.com/leasekeeper/lkactor/sequencer/internal/repeat"
 )
 
 // AppendResult appends r to buf as compact JSON, in the form that rule O defines. Equal results
@@ -28,12 +27,12 @@ func AppendResult(buf []byte, r *lease.Result) []byte {
 	case lease.Repeated:
 		return appendTally(buf, r)
 	}
-	return appendString(buf, repeat.Label(r))
+	return appendString(buf, r.Label())
 }
 
 // appendDecision appends the result of an acquire (D7) or a renew.
 func appendDecision(buf []byte, r *lease.Result) []byte {
-	buf = append(append(append(buf, `["`...), repeat.Label(r)...), '"')
+	buf = append(append(append(buf, `["`...), r.Label()...), '"')
 	switch r.Outcome {
 	case lease.Granted, lease.Renewed:
 		buf = appendInt(append(buf, ','), r.Token)

@@ -109,7 +109,7 @@ func roundTrip(t *testing.T, engine *actors.Engine, cmd *pb.Command) *pb.Respons
 
 // journal commits every proposal immediately, and also applies it to an inline follower.
 type journal struct {
-	replica *sequencer.Handle
+	replica *sequencer.Replica
 	start   time.Time // engine time 0
 	term    uint64
 
@@ -120,7 +120,7 @@ type journal struct {
 	lastTime time.Duration
 }
 
-func (j *journal) Start(replica *sequencer.Handle) error {
+func (j *journal) Start(replica *sequencer.Replica) error {
 	j.replica = replica
 	j.lead()
 	return nil

@@ -29,10 +29,10 @@ const pastLength = time.Hour
 type past struct {
 	commands []*pb.Command
 	machine  *sequencer.Machine
-	replica  *sequencer.Handle
+	replica  *sequencer.Replica
 }
 
-func (p *past) Start(r *sequencer.Handle) error {
+func (p *past) Start(r *sequencer.Replica) error {
 	p.replica = r
 	err := r.Restore(p.machine)
 	r.Lead(sequencer.Term{Number: 1, Since: time.Now()})

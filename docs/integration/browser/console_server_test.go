@@ -88,12 +88,11 @@ func (s *consoleServer) holder(lock string) *pb.Holder { return s.lock(lock).Hol
 // byRole accepts the API key "ROLE" or "ROLE:PREFIX".
 func byRole(r *http.Request) (*access.User, error) {
 	name, prefix, _ := strings.Cut(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "), ":")
-	roles := map[string]access.Role{"viewer": access.RoleViewer, "user": access.RoleUser, "admin": access.RoleAdmin}
-	role, ok := roles[name]
-	if !ok {
+	role, err := access.ParseRole(name)
+	if err != nil {
 		return nil, errors.New("invalid API key")
 	}
-	return &access.User{Name: "ops", Roles: map[string]access.Role{prefix: role}}, nil
+	return &access.User{Name: "ops", Roles: map[string]access.Role{prefix: role}, Quota: access.TenantQuota()}, nil
 }
 
 // startCluster starts three members, and returns them with the leader first.

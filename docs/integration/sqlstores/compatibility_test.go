@@ -24,7 +24,7 @@ func TestV01Tables(t *testing.T) {
 		run(drop + string(script))
 		defer run(drop) // the other tests use the current schema
 
-		store := sqlfence.Store{Fence: sqlfence.New(h.db, h.dialect)}
+		store := sqlfence.NewStore(h.db, h.dialect)
 		h.check(store.CreateSchema(h.ctx))
 		h.wantError(h.fence.Guard(h.ctx, scope, 101, noop), fence.ErrStale)
 		if got, _, err := store.Read(h.ctx, scope, "total"); got != "1042" || err != nil {

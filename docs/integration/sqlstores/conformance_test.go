@@ -17,7 +17,7 @@ func (h *harness) openStore() fence.Store {
 	return struct {
 		sqlfence.Store
 		io.Closer
-	}{sqlfence.Store{Fence: sqlfence.New(db, h.dialect, h.options...)}, db}
+	}{sqlfence.NewStore(db, h.dialect, h.options...), db}
 }
 
 func TestConformance(t *testing.T) {

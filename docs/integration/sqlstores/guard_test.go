@@ -170,7 +170,7 @@ func TestConcurrentCreateSchema(t *testing.T) {
 		h.exec("DROP TABLE lkactor_value")
 		var wg sync.WaitGroup
 		for i := range 8 {
-			store := sqlfence.Store{Fence: sqlfence.New(h.connect(h.location).db, h.dialect)}
+			store := sqlfence.NewStore(h.connect(h.location).db, h.dialect)
 			wg.Go(func() {
 				h.wantError(store.CreateSchema(h.ctx), nil)
 				h.wantError(store.Write(h.ctx, h.table, fmt.Sprint(i), "v", 1), nil)
@@ -187,7 +187,7 @@ func TestCreateSchemaUsesExistingTables(t *testing.T) {
 		h.db.SetMaxOpenConns(1)
 		h.check(h.guard(2, noop))
 		h.exec(setup)
-		h.check(sqlfence.Store{Fence: sqlfence.New(h.db, h.dialect)}.CreateSchema(h.ctx))
+		h.check(sqlfence.NewStore(h.db, h.dialect).CreateSchema(h.ctx))
 		h.exec("RESET ROLE")
 		h.wantError(h.guard(1, noop), fence.ErrStale)
 	}

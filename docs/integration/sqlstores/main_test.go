@@ -123,7 +123,7 @@ func newHarness(t testing.TB, b backend, options ...sqlfence.Option) *harness {
 		h.check(err)
 	}
 	h = h.connect(location)
-	h.check(sqlfence.Store{Fence: sqlfence.New(h.db, b.dialect)}.CreateSchema(ctx))
+	h.check(sqlfence.NewStore(h.db, b.dialect).CreateSchema(ctx))
 	h.exec("CREATE TABLE " + h.table + " (id varchar(100) PRIMARY KEY, body text NOT NULL)")
 	return h
 }

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/lockactor/fence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/internal/source"
 	"github.com/leasekeeper/lkactor/lockactor/fence/internal/versions"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
@@ -36,9 +35,8 @@ func (p *Publisher) Directory(
 func (p *Publisher) Publish(
 	ctx context.Context, scope string, token lease.Token, name string, src *fence.Source,
 ) (fence.Publication, error) {
-	files := (*source.Source)(src)
-	return p.publishVersion(ctx, scope, token, name, files.FileName(), func(dir string) error {
-		return files.Copy(ctx, func(_ context.Context, file string, perm fs.FileMode, data *io.SectionReader) error {
+	return p.publishVersion(ctx, scope, token, name, src.FileName(), func(dir string) error {
+		return src.Copy(ctx, func(_ context.Context, file string, perm fs.FileMode, data *io.SectionReader) error {
 			path := filepath.Join(dir, filepath.FromSlash(file))
 			if err := os.MkdirAll(filepath.Dir(path), 0o777); err != nil {
 				return err

@@ -19,7 +19,6 @@ import (
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"github.com/leasekeeper/lkactor/lockactor/fence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/internal/source"
 	"github.com/leasekeeper/lkactor/lockactor/fence/internal/versions"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
@@ -98,11 +97,11 @@ func (p *Publisher) Publish(
 	if err := p.probe(ctx); err != nil {
 		return fence.Publication{}, err
 	}
-	files, version := (*source.Source)(src), versions.New(token)
+	version := versions.New(token)
 	next := manifest{
-		Format: manifestFormat, Scope: scope, Token: token, Path: path.Join(versionsDir, version, files.FileName()),
+		Format: manifestFormat, Scope: scope, Token: token, Path: path.Join(versionsDir, version, src.FileName()),
 	}
-	err := p.upload(ctx, version, files)
+	err := p.upload(ctx, version, src)
 	if err == nil {
 		err = p.commit(ctx, next)
 	} else if cause := p.precheck(ctx, scope, token); errors.Is(cause, fence.ErrStale) {
@@ -128,8 +127,8 @@ func (p *Publisher) precheck(ctx context.Context, scope string, token lease.Toke
 	return m.admit(scope, token)
 }
 
-func (p *Publisher) upload(ctx context.Context, version string, files *source.Source) error {
-	return files.Copy(ctx, func(ctx context.Context, name string, _ fs.FileMode, data *io.SectionReader) error {
+func (p *Publisher) upload(ctx context.Context, version string, src *fence.Source) error {
+	return src.Copy(ctx, func(ctx context.Context, name string, _ fs.FileMode, data *io.SectionReader) error {
 		// Because data is an io.ReaderAt, the client streams parts in parallel without buffering.
 		key := p.prefix + versionsDir + version + "/" + name
 		opts := minio.PutObjectOptions{ContentType: mime.TypeByExtension(path.Ext(name))}

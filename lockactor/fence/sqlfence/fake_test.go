@@ -38,7 +38,7 @@ func (db *fakeDB) open(t *testing.T, d Dialect, options ...Option) Store {
 	pool := sql.OpenDB(db)
 	pool.SetMaxOpenConns(1) // Guard must never need a second connection
 	t.Cleanup(func() { pool.Close() })
-	return Store{New(pool, d, options...)}
+	return NewStore(pool, d, options...)
 }
 
 // step records a statement under a short name and returns its injected error.

@@ -10,11 +10,15 @@ import (
 )
 
 // A Store is a [fence.Store] that keeps its values in the table lkactor_value. It shares its tokens
-// with every [Fence] on the same database, and is safe for concurrent use. Create one with
-// Store{Fence: New(db, dialect)}.
+// with every [Fence] on the same database, and is safe for concurrent use.
 type Store struct{ *Fence }
 
 var _ fence.Store = Store{}
+
+// NewStore returns a Store for db. The arguments are those of [New].
+func NewStore(db *sql.DB, dialect Dialect, options ...Option) Store {
+	return Store{New(db, dialect, options...)}
+}
 
 // CreateSchema creates the tables lkactor_fence and lkactor_value unless they exist. Several
 // processes may call it at the same time.

@@ -1,4 +1,4 @@
-// Package repeat expands the template of a repeat operation and labels its results (R).
+// Package repeat expands the template of a repeat operation (R).
 package repeat
 
 import (

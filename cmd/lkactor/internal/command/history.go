@@ -58,7 +58,7 @@ func replayHistory(cmd *cobra.Command, in *input, system *actor.ActorSystem, pai
 		if err != nil {
 			return err
 		}
-		defer handle.Stop(nil)
+		defer handle.Stop()
 		run = handle.Run
 	}
 	out := bufio.NewWriter(jsonOutput(cmd.OutOrStdout()))

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/authfile"
+	"github.com/leasekeeper/lkactor/actors/server/authfile"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 
@@ -65,7 +65,7 @@ func parseRoles(grants []string) (map[string]access.Role, error) {
 	roles := make(map[string]access.Role)
 	for _, grant := range grants {
 		name, prefix, scoped := strings.Cut(grant, ":")
-		role, err := authfile.ParseRole(name)
+		role, err := access.ParseRole(name)
 		if err != nil {
 			return nil, err
 		}

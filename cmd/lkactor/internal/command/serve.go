@@ -26,7 +26,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/actors/server"
-	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/authfile"
+	"github.com/leasekeeper/lkactor/actors/server/authfile"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 )

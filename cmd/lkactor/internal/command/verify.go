@@ -27,12 +27,12 @@ To check a backup file, restore it into a temporary directory.`,
 	}
 	out := newReporter(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		term, index, err := durable.Verify(args[0], skip)
+		end, err := durable.Verify(args[0], skip)
 		if err != nil {
 			return offlineError(err)
 		}
-		return out.print(fields{"dir": args[0], "term": term, "index": index},
-			"%s is intact. Its log ends at term %d, index %d.", args[0], term, index)
+		return out.print(fields{"dir": args[0], "term": end.Term, "index": end.Index},
+			"%s is intact. Its log ends at term %d, index %d.", args[0], end.Term, end.Index)
 	}
 	skip.addFlag(cmd.Flags())
 	return cmd

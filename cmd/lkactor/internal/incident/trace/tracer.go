@@ -50,7 +50,7 @@ func (t *tracer) lock(name string) *lockState {
 
 func (t *tracer) time(at lease.Instant) Time {
 	switch {
-	case at < -lease.MaxMagnitude || at == lease.Never: // the clock has not started, or there is no deadline
+	case at == lease.MinInstant || at == lease.Never:
 		return Time{}
 	case t.clock != nil:
 		return Time{Instant: at, Wall: t.clock.time(at), Valid: true}

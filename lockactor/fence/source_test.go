@@ -1,4 +1,4 @@
-package source_test
+package fence_test
 
 import (
 	"context"
@@ -11,15 +11,15 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/lockactor/fence/internal/source"
+	"github.com/leasekeeper/lkactor/lockactor/fence"
 )
 
-func newSource(t *testing.T) (*source.Source, string) {
+func newSource(t *testing.T) (*fence.Source, string) {
 	path := filepath.Join(t.TempDir(), "data")
 	if err := os.WriteFile(path, []byte("rows"), 0o666); err != nil {
 		t.Fatal(err)
 	}
-	src, err := source.New(path)
+	src, err := fence.NewSource(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +60,7 @@ func TestSourceSkipsEmptyDirectories(t *testing.T) {
 	); err != nil {
 		t.Fatal(err)
 	}
-	src, err := source.New(dir)
+	src, err := fence.NewSource(dir)
 	if err != nil {
 		t.Fatal(err)
 	}

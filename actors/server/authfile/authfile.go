@@ -16,7 +16,6 @@ import (
 	"io"
 	"net/http"
 	"strings"
-	"time"
 	"unicode"
 
 	"go.yaml.in/yaml/v3"
@@ -47,25 +46,7 @@ type File struct {
 	byCertificate map[string]*access.User
 }
 
-// DefaultQuota returns the limits of a user for whom the file sets none.
-func DefaultQuota() access.Quota {
-	return access.Quota{
-		Sessions: 2000, Leases: 10_000, LeasesPerSession: 1000, Watches: 64,
-		StoredBytes: 16 << 20, InFlight: 2048, MaxTTL: 24 * time.Hour,
-	}
-}
-
-// ParseRole returns the role named "viewer", "user" or "admin".
-func ParseRole(name string) (access.Role, error) {
-	for role := access.RoleViewer; role <= access.RoleAdmin; role++ {
-		if name == role.String() {
-			return role, nil
-		}
-	}
-	return access.RoleNone, fmt.Errorf("unknown role %q: use viewer, user or admin", name)
-}
-
-// Parse parses an auth file. A limit that it omits has the default of [DefaultQuota]. Unknown
+// Parse parses an auth file. A limit that it omits has the default of [access.TenantQuota]. Unknown
 // fields, credentials that two users share and a file without users are errors.
 func Parse(data []byte) (*File, error) {
 	doc, err := parseYAML(data)
@@ -138,7 +119,7 @@ func (f *File) addUser(name string, fields *yaml.Node) error {
 	if !validName(name) {
 		return fmt.Errorf("user name %q must be 1 to 128 bytes of letters, digits or characters of _.@:/+-", name)
 	}
-	user := &access.User{Name: name, Roles: make(map[string]access.Role), Quota: DefaultQuota()}
+	user := &access.User{Name: name, Roles: make(map[string]access.Role), Quota: access.TenantQuota()}
 	return eachField(fields, func(field string, value *yaml.Node) error {
 		switch field {
 		case "keys":
@@ -193,7 +174,7 @@ func setRole(user *access.User, prefix string, value *yaml.Node) (err error) {
 	case strings.HasSuffix(prefix, "*"):
 		return fmt.Errorf("prefixes have no wildcards: write %q", strings.TrimRight(prefix, "*"))
 	}
-	user.Roles[prefix], err = ParseRole(name)
+	user.Roles[prefix], err = access.ParseRole(name)
 	return err
 }
 

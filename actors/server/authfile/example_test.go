@@ -5,7 +5,7 @@ import (
 	"log"
 	"net/http/httptest"
 
-	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/authfile"
+	"github.com/leasekeeper/lkactor/actors/server/authfile"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 
