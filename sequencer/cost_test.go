@@ -108,7 +108,7 @@ func TestS_CostOfARequest(t *testing.T) {
 		},
 	} {
 		t.Run(c.text, func(t *testing.T) {
-			for _, n := range []int{100, 2000} {
+			for _, n := range []int{100, largeSize} {
 				victims, edges := edgesOf(t, c.setup(n), c.request)
 				if victims != c.victims(n) || edges > c.maxEdges(n) {
 					t.Errorf("size %d: %d victims, want %d; %d edges examined, want at most %d", n, victims, c.victims(n), edges, c.maxEdges(n))

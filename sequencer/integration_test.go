@@ -14,6 +14,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+func init() { largeSize = 10_000 }
+
 func TestA6_TimelinesAreBoundedTogether(t *testing.T) {
 	const locks = 2 * maxAllTimelinesBytes / intervalBytes
 	f := newFleet(t)

@@ -198,7 +198,7 @@ func TestS_StatsExamineOnlyContendedLocks(t *testing.T) {
 	f.queue("team/L", 1)
 	f.queue("z", 2)
 	_, before := work(localUser)
-	for i := range 2000 {
+	for i := range 2 * largeSize {
 		f.acquire(fmt.Sprint("holder", i%100), fmt.Sprint("team/held", i))
 	}
 	if examined, allocs := work(localUser); examined != 4 || allocs > before+2 {

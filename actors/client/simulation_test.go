@@ -49,7 +49,10 @@ func TestSimulation(t *testing.T) {
 	// This test is not parallel. Its CPU load would make HTTP/2 pings time out in the tests that
 	// use real connections.
 	runs := uint64(1)
-	if integration && !testing.Short() {
+	switch {
+	case integration && testing.Short():
+		runs = 3
+	case integration:
 		runs = 20 // enough to check coverage
 	}
 	coverage := make(map[string]int)
