@@ -128,9 +128,7 @@ func (e *Engine) shutDown() {
 	e.sequencer.Stop()
 	<-e.sequencer.Done()
 	e.metrics.close()
-	if e.Err() == nil {
-		e.log.Info("engine stopped")
-	}
+	e.log.stopped(e.Err())
 	e.log.close()
 	close(e.finished)
 }

@@ -2,6 +2,7 @@ package actors
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer"
 )
 
 const (
@@ -104,6 +106,16 @@ func isExpiry(e *lease.Event) bool {
 
 func (l *engineLog) limit(user string, err error) {
 	l.limitWarnings.Do(func() { l.Warn("rejecting requests", "user", user, "error", err.Error()) })
+}
+
+func (l *engineLog) stopped(err error) {
+	if p, ok := errors.AsType[*sequencer.PanicError](err); ok {
+		l.Error("engine failed", "error", err, "stack", string(p.Stack))
+	} else if err != nil {
+		l.Error("engine failed", "error", err)
+	} else {
+		l.Info("engine stopped")
+	}
 }
 
 // An asyncHandler passes records to its Handler through the queue of an engineLog.

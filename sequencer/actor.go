@@ -243,11 +243,6 @@ func (a *sequencerActor) fail(err error) {
 
 // shutDown fails the queued and parked calls and stops the actor. Other callers notice Done.
 func (a *sequencerActor) shutDown(err error) {
-	if p, ok := errors.AsType[*actorPanic](err); ok {
-		a.config.Logger.Error("engine failed", "error", err, "stack", string(p.stack))
-	} else if !errors.Is(err, ErrStopped) {
-		a.config.Logger.Error("engine failed", "error", err)
-	}
 	a.err, a.holding = err, false
 	a.ctx.Stop(a.ctx.Self())
 	a.stepDown(stoppedError(err), stoppedError(err))
@@ -255,21 +250,21 @@ func (a *sequencerActor) shutDown(err error) {
 
 func stoppedError(cause error) *pb.Error { return pb.Errorf(pb.Reason_REASON_STOPPED, "%v", cause) }
 
-// An actorPanic is a panic in one of the engine's actors.
-type actorPanic struct {
-	value any    // the argument of panic
-	stack []byte // the stack of the goroutine that panicked
+// A PanicError is a panic in one of the engine's actors.
+type PanicError struct {
+	Value any    // the argument of panic
+	Stack []byte // the stack of the goroutine that panicked
 }
 
-func (e *actorPanic) Error() string { return fmt.Sprint("panic: ", e.value) }
+func (e *PanicError) Error() string { return fmt.Sprint("panic: ", e.Value) }
 
 // panicError converts the result of recover to an error, or nil if there was no panic.
 func panicError(value any) error {
 	if value == nil {
 		return nil
 	}
-	if err, ok := value.(error); ok && errors.As(err, new(*actorPanic)) {
+	if err, ok := value.(error); ok && errors.As(err, new(*PanicError)) {
 		return err // a child's panic, which already has the useful stack
 	}
-	return &actorPanic{value: value, stack: debug.Stack()}
+	return &PanicError{Value: value, Stack: debug.Stack()}
 }
