@@ -19,6 +19,8 @@ func TestReplayStopsAtMalformedOperation(t *testing.T) {
 		"no token":           {Kind: lease.Write, Lock: "L", Key: "k", Value: "v"},
 		"huge timestamp":     {Kind: lease.Status, Client: "a", At: lease.MaxMagnitude + 1},
 		"no repetition":      {Kind: lease.Repeat},
+		"huge count":         {Kind: lease.Repeat, Repeat: &lease.Repetition{Count: lease.MaxRepeatCount + 1, Template: valid}},
+		"huge step":          {Kind: lease.Repeat, Repeat: &lease.Repetition{Count: 1, Step: lease.MaxMagnitude + 1, Template: valid}},
 		"malformed template": {Kind: lease.Repeat, Repeat: &lease.Repetition{Count: 1, Template: noTTL}},
 	} {
 		written := 0

@@ -3,6 +3,9 @@ package lease
 // MaxTTLSeconds is the longest TTL in a plain log (O7).
 const MaxTTLSeconds = 86_400
 
+// MaxRepeatCount is the most times that a repeat can run its template (R3).
+const MaxRepeatCount = 100_000
+
 // A Kind identifies a plain operation.
 type Kind uint8
 
@@ -79,7 +82,8 @@ func (r *Repetition) Fits(now Instant) bool {
 }
 
 // WellFormed reports whether the state machine can run op: it has the fields that its Kind needs,
-// and its numbers are in range. Every decoded operation is well formed, even an [Invalid] one.
+// and its numbers are in range. It does not examine the content of strings. Every decoded operation
+// is well formed, even an [Invalid] one.
 func (op *Operation) WellFormed() bool {
 	if op.At < -MaxMagnitude || op.At > MaxMagnitude || op.Untimed && op.Kind != Invalid {
 		return false
@@ -101,7 +105,8 @@ func (op *Operation) WellFormed() bool {
 		return op.Lock != "" && op.Key != ""
 	case Repeat:
 		r := op.Repeat
-		return r != nil && r.Count >= 1 && r.Step >= 0 && r.Template.Kind != Repeat && r.Template.WellFormed()
+		return r != nil && r.Count >= 1 && r.Count <= MaxRepeatCount && r.Step >= 0 && r.Step <= MaxMagnitude &&
+			r.Template.Kind != Repeat && r.Template.WellFormed()
 	}
 	return false
 }

@@ -14,7 +14,6 @@ import (
 )
 
 const (
-	maxRepeatCount = 100_000 // R3
 
 	// maxElements is the number of elements that are needed to validate an operation: a name, a
 	// timestamp, four arguments, and one more to detect that there are too many.
@@ -120,7 +119,7 @@ func setArgument(op *lease.Operation, name, text string) (problem string) {
 	case "token":
 		return setInteger(&op.Token, text, 1, lease.MaxMagnitude)
 	case "count":
-		return setInteger(&op.Repeat.Count, text, 1, maxRepeatCount)
+		return setInteger(&op.Repeat.Count, text, 1, lease.MaxRepeatCount)
 	case "step":
 		return setInteger(&op.Repeat.Step, text, 0, lease.MaxMagnitude)
 	case "template":

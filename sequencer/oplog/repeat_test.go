@@ -75,6 +75,6 @@ func TestR3_TemplateMayBeInvalidOperation(t *testing.T) {
 
 func TestR3_MaxCount(t *testing.T) {
 	op := repeatOf(lease.Operation{Kind: lease.Status, Client: "c"})
-	op.Repeat.Count = maxRepeatCount
-	checkEntries(t, []entry{{fmt.Sprintf(`["repeat",5,%d,2,["status","c"]]`, maxRepeatCount), op}})
+	op.Repeat.Count = lease.MaxRepeatCount
+	checkEntries(t, []entry{{fmt.Sprintf(`["repeat",5,%d,2,["status","c"]]`, lease.MaxRepeatCount), op}})
 }
