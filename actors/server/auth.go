@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/http"
 	"net/netip"
@@ -33,6 +34,9 @@ func (s *Server) authenticate(r *http.Request) (identity, *pb.Error) {
 	}
 	applyLoginCookie(r)
 	user, err := s.config.Authenticate(r)
+	if user == nil && err == nil {
+		err = errors.New("unknown user")
+	}
 	if err != nil {
 		s.failedLogins.warn("login failed", "address", r.RemoteAddr, "error", err.Error())
 		return identity{}, pb.Errorf(pb.Reason_REASON_UNAUTHENTICATED, "%v", err)

@@ -268,3 +268,8 @@ func TestHostAndOriginChecks(t *testing.T) {
 		h.with("Content-Type", simple).call("ListLocks", `{}`).fails("invalid_argument", "INVALID_ARGUMENT")
 	}
 }
+
+func TestNilUserIsUnauthenticated(t *testing.T) {
+	h := start(t, Config{Authenticate: func(*http.Request) (*access.User, error) { return nil, nil }})
+	h.call("ListLocks", `{}`).fails("unauthenticated", "UNAUTHENTICATED")
+}

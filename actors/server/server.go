@@ -59,7 +59,10 @@ const (
 // Config configures a Server. The zero value serves an in-memory engine without authentication,
 // to loopback clients only.
 type Config struct {
-	// Authenticate identifies the user of a request. The text of its error is sent to the client.
+	// Authenticate identifies the user of a request. Clients send their API key in the header
+	// "Authorization: Bearer KEY". An error, whose text is sent to the client, or a nil user rejects
+	// the request.
+	//
 	// It is called concurrently, and repeatedly during Watch, Backup and reflection. If it is nil,
 	// requests from loopback come from [access.Local] and others are denied. Package authfile has an
 	// implementation. The server keeps a small record for every user name that it has seen.
