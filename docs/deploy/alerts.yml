@@ -1,4 +1,6 @@
 # Prometheus alerts. Scrape /metrics of each member under the job name lkactor.
+# List the members as static targets. With service discovery, a deleted pod is no longer a target,
+# so LockServerDown does not fire for it.
 # docs/RUNBOOK.md says how to respond to each.
 groups:
   - name: lkactor
