@@ -13,17 +13,18 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// The sequencer's messages, besides []*Call, *pb.Request and *poll (a poll's timeout).
+// These are the sequencer's internal messages. It also receives []*Call, *pb.Request and, when a
+// poll times out, the *poll.
 type (
-	// A task runs a function on the actor's goroutine for a caller that waits.
+	// A task runs a function on the actor's goroutine while the sender waits.
 	task struct {
 		run  func(*sequencerActor)
-		done chan struct{} // closed if the actor is still running afterwards
+		done chan struct{} // closed after run returns, unless the actor is stopping
 	}
 	// appended reports that Journal.Append has returned.
 	appended struct{ err error }
-	// flush triggers a proposal. It queues behind the calls in the mailbox, so they share one
-	// write.
+	// flush triggers a proposal. The message queues behind the calls that are already in the
+	// mailbox, so those calls share one journal write.
 	flush struct{}
 	// timerFired reports that it may be time for a tick.
 	timerFired struct{}
@@ -40,7 +41,7 @@ type sequencerActor struct {
 	machine    *Machine
 
 	term   *term  // nil unless this member is the leader
-	leader string // otherwise, the leader's name if it is known
+	leader string // on a follower, the leader's name if it is known
 
 	tenants  map[string]*tenant // by user
 	backlog  []*lane            // the lanes with queued calls, in the order in which they are served
@@ -48,7 +49,7 @@ type sequencerActor struct {
 	round    uint64             // the number of this member's proposals applied so far
 
 	flushing bool      // a flush message is in the mailbox
-	proposed *proposal // in Journal.Append; nil if there is none
+	proposed *proposal // the proposal that Journal.Append is logging, or nil
 
 	// While a proposal is being applied, its responses wait in the outbox; see applyOwn.
 	holding bool
@@ -62,7 +63,7 @@ type sequencerActor struct {
 	timer   *time.Timer
 	timerAt lease.Instant // when the timer fires, or Never
 
-	// What is being applied, for the error message if it fails.
+	// The log entry and the command that are being applied. fail names them in its error.
 	entry   string
 	command *pb.Command
 
@@ -187,7 +188,8 @@ func (a *sequencerActor) accept(call *Call) {
 	a.enqueue(call)
 }
 
-// canAnswerLocally reports whether a query needs neither a tick nor proof of leadership (E2).
+// canAnswerLocally reports whether a query can be answered without waiting for a proposal. A query
+// must wait if a deadline is due, or if this member must confirm that it is still the leader (E2).
 func (a *sequencerActor) canAnswerLocally(req *pb.Request, now lease.Instant) bool {
 	// Committed events never change, so a watcher that resumes cannot see stale data.
 	if r := req.GetListEvents(); r != nil && r.AfterRevision != nil && *r.AfterRevision <= a.machine.live.events.revision {
@@ -241,7 +243,8 @@ func (a *sequencerActor) fail(err error) {
 	a.shutDown(fmt.Errorf("the engine has failed: %w", err))
 }
 
-// shutDown fails the queued and parked calls and stops the actor. Other callers notice Done.
+// shutDown fails the queued and parked calls and stops the actor. Any other pending call gets no
+// reply, and its sender must wait for Handle.Done instead.
 func (a *sequencerActor) shutDown(err error) {
 	a.err, a.holding = err, false
 	a.ctx.Stop(a.ctx.Self())

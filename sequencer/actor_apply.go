@@ -16,10 +16,10 @@ const (
 	maxEventPoll = 10 * time.Second
 )
 
-// A poll is a parked call. Polls exist only on the leader and are not replicated: a client that
-// loses one repeats its call.
+// A poll is a parked call. Polls exist only on the leader and are not replicated. After a leader
+// change, the client repeats its call.
 type poll struct {
-	call  *Call // nil once it is answered
+	call  *Call // nil once the call is answered
 	timer *time.Timer
 
 	session *clientRecord // for Acquire
@@ -90,8 +90,8 @@ func (a *sequencerActor) applyOwn(p *proposal) {
 // whose status the command changed.
 func (a *sequencerActor) apply(cmd *pb.Command, call *Call) *pb.Response {
 	a.command = cmd
-	// Expiries can grant parked requests. Report those grants before the command replaces the
-	// requests.
+	// Advancing the clock can expire leases and grant their locks to parked acquires. Report those
+	// grants now, because the command may replace a session's last acquire.
 	a.machine.advance(lease.Instant(cmd.Time))
 	a.wakeAcquirePolls()
 
@@ -108,7 +108,7 @@ func (a *sequencerActor) apply(cmd *pb.Command, call *Call) *pb.Response {
 	return resp
 }
 
-// onEvent observes the machine.
+// onEvent is called for each event that the machine emits.
 func (a *sequencerActor) onEvent(e *lease.Event) {
 	if e.FromQueue || e.Type == lease.EventWithdrawn {
 		if p := a.acquirePolls[e.Client]; p != nil {

@@ -12,9 +12,9 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor"
 )
 
-// The number of idle lock actors, and of idle client actors, that are kept for reuse. Spawning an
-// actor costs several times as much as an acquire. A replay keeps more, because it does not need
-// to release memory after a burst.
+// These limit the idle actors that are kept for reuse. Lock actors and client actors are counted
+// separately. Reuse matters because spawning an actor costs several times as much as an acquire. A
+// replay keeps more, because it does not need to release memory after a burst.
 const (
 	maxIdleActors         = 1 << 10
 	maxIdleActorsInReplay = 1 << 17
@@ -31,7 +31,8 @@ type children struct {
 	idleClients []*child
 }
 
-// spawnChildren moves the graph of m, and every lock and client in use, to an actor.
+// spawnChildren starts one actor for the wait-for graph of m, and one for each lock and client that
+// is in use.
 func spawnChildren(ctx actor.Context, m *Machine, maxIdle int) {
 	c := &children{ctx: ctx, maxIdle: maxIdle}
 	c.graph = c.spawn(&deadlock.Actor{Graph: &m.graph}, nil)
@@ -93,7 +94,7 @@ func (c *children) ask(to *child, msg any) error {
 	return err
 }
 
-// spawn starts a child on the given dispatcher. If that is nil, the child uses Proto.Actor's
+// spawn starts a child on the given dispatcher. If own is nil, the child uses Proto.Actor's
 // synchronized dispatcher, which runs it on the sender's goroutine.
 func (c *children) spawn(a actor.Actor, own *dispatcher) *child {
 	ch := &child{actor: a, dispatcher: own, replies: make(chan error, 1)}
@@ -130,7 +131,7 @@ type child struct {
 	actor      actor.Actor
 	pid        *actor.PID
 	dispatcher *dispatcher // nil if the child has no goroutine
-	replies    chan error  // nil or the failure, once per message; closed when the child stops
+	replies    chan error  // one value per message, nil on success; closed when the child stops
 }
 
 func (ch *child) Receive(ctx actor.Context) {

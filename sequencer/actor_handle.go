@@ -16,8 +16,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// maxMailbox limits the groups of calls in the sequencer's mailbox. The actor only sorts them into
-// lanes, so the mailbox empties between any two proposals.
+// maxMailbox limits the groups of calls in the sequencer's mailbox. Receiving a call only adds it
+// to a lane, so the actor drains the mailbox between any two proposals.
 const maxMailbox = 1 << 14
 
 // ErrStopped is the error of a sequencer that was stopped deliberately.
@@ -34,7 +34,8 @@ type Config struct {
 	Inline bool
 	// Journal logs the commands. The caller must start it with [Handle.Replica], and stop it.
 	Journal Journal
-	// TokenFloor is logged by a leader whose token floor is lower (E4).
+	// TokenFloor is the minimum token floor (E4). If the current floor is lower, the leader logs a
+	// command that raises it.
 	TokenFloor lease.Token
 	// Quota supplies the limits that a call's user does not set. Zero fields default to
 	// [access.EngineQuota].
@@ -61,7 +62,8 @@ type Call struct {
 	// Reply receives the response, at most once. It runs on the sequencer's goroutine and must not
 	// block. If the sequencer stops, Reply may never be called, so also wait for [Handle.Done].
 	Reply func(*pb.Response)
-	// Parked, if not nil, is called in the same way before Reply if the call becomes a long poll.
+	// Parked, if not nil, is called before Reply if the call becomes a long poll. Like Reply, it
+	// runs on the sequencer's goroutine and must not block.
 	Parked func()
 	// Abandoned, if not nil, is closed when the sender no longer wants the response. A parked
 	// ListEvents call then stops counting against the quota.
@@ -124,8 +126,9 @@ func (h *Handle) PID() *actor.PID { return h.pid }
 // Quota returns [Config.Quota] with its defaults.
 func (h *Handle) Quota() access.Quota { return h.config.Quota }
 
-// Send delivers calls to the sequencer, without waiting for their responses. It blocks while the
-// mailbox is full, until ctx ends. An error is a *pb.Error and means that none of the calls was sent.
+// Send delivers calls to the sequencer, without waiting for their responses. If the mailbox is
+// full, Send blocks until there is space or ctx is done. Any error is a *pb.Error and means that
+// none of the calls was sent.
 func (h *Handle) Send(ctx context.Context, calls ...*Call) error {
 	select {
 	case h.mailbox <- struct{}{}:
@@ -140,8 +143,9 @@ func (h *Handle) Send(ctx context.Context, calls ...*Call) error {
 	return nil
 }
 
-// post sends a message to the actor, unless it has stopped. It bypasses the lookup by name, which
-// after a stop would log a dead letter or find a new sequencer.
+// post sends a message to the actor, unless it has stopped. It sends directly to the process
+// instead of looking up the PID. After a stop, a lookup would log a dead letter or find a new
+// sequencer with the same name.
 func (h *Handle) post(msg any) {
 	if h.stopped.Err() == nil {
 		h.process.SendUserMessage(h.pid, msg)
@@ -161,8 +165,9 @@ func (h *Handle) do(f func(*sequencerActor)) error {
 	}
 }
 
-// Run calls f inside the actor with the machine of [Config.Replay], which forwards each operation
-// to the child actors. It returns an error if the sequencer has stopped or f panics.
+// Run calls f inside the actor and passes it the machine of [Config.Replay]. That machine forwards
+// each operation to the child actors. Run returns an error if the sequencer has stopped or f
+// panics.
 func (h *Handle) Run(f func(*Machine)) error {
 	return h.do(func(a *sequencerActor) { f(a.machine) })
 }

@@ -19,10 +19,10 @@ type Journal interface {
 	// replica. It does not wait for an election. If it fails, Stop is not called.
 	Start(*Replica) error
 	// Append logs a proposal, and returns nil once [Replica.Apply] has returned for it. A proposal
-	// must never be applied if it is logged in a term other than its own.
+	// must never be applied if it is logged in a term other than the one in its Term field.
 	//
 	// After an error that matches [ErrNotLogged], the proposal is never applied. After any other
-	// error it may still be, and no further proposal of the same term may be logged.
+	// error it may still be applied, and no further proposal of the same term may be logged.
 	//
 	// The sequencer makes one call at a time. Append must not modify the proposal.
 	Append(*pb.Proposal) error
@@ -34,8 +34,8 @@ type Journal interface {
 type Term struct {
 	// Number is copied to each proposal. No two terms have the same number.
 	Number uint64
-	// Since is when this machine received the last command, installed the snapshot or started,
-	// whichever was latest. The engine's clock continues from that moment (E5). It must have a
+	// Since is when this member received the last command, installed the snapshot or started,
+	// whichever was latest. The engine's clock continues from that moment (E5). Since must have a
 	// monotonic clock reading.
 	Since time.Time
 	// ConfirmReads must be set if another member could become the leader. Reads then wait for a
@@ -51,8 +51,8 @@ type Replica struct{ h *Handle }
 // Replica returns the argument for [Journal.Start].
 func (h *Handle) Replica() *Replica { return &Replica{h} }
 
-// Apply applies a committed proposal. If that fails or panics, the sequencer stops, and its error
-// includes entry as the name of the log entry.
+// Apply applies a committed proposal. If that fails or panics, the sequencer stops. The argument
+// entry names the log entry in the resulting error.
 func (r *Replica) Apply(entry string, p *pb.Proposal) error {
 	return r.h.do(func(a *sequencerActor) {
 		a.entry = entry
@@ -71,7 +71,8 @@ func (r *Replica) Restore(m *Machine) error {
 	})
 }
 
-// Snapshot starts a snapshot of the current state. Its steps run between other messages.
+// Snapshot starts a snapshot of the current state. The actor copies the state in steps, and handles
+// other messages between them.
 func (r *Replica) Snapshot() (*Snapshot, error) {
 	var s *Snapshot
 	if err := r.h.do(func(a *sequencerActor) { s = a.machine.Snapshot() }); err != nil {

@@ -21,7 +21,8 @@ import (
 //
 // Shares are measured in units of cost. One unit is roughly the work of an uncontended acquire.
 // Every member must apply a command once it is logged, so its cost is estimated beforehand from the
-// state. A query can be postponed at any time, so it is charged afterwards, for what it returned.
+// state. A query can be postponed at any time, so it needs no estimate and is charged afterwards
+// for what it returned.
 const (
 	// A proposal, or a lane's share of it, is full once its cost reaches the maximum.
 	maxProposalCost = 4096
@@ -31,23 +32,25 @@ const (
 	leasesPerUnit = 2   // in a keepalive response
 	edgesPerUnit  = 256 // in a deadlock search
 
-	// Explaining a deadlock is far slower than searching for one, but rare. Its cost is included in
-	// the estimate only for users who have caused a deadlock within deadlockMemory.
+	// Explaining a deadlock is far slower than searching for one, but rare. The estimate includes
+	// the cost of an explanation only if the user has caused a deadlock within the last
+	// deadlockMemory.
 	explainedEdgesPerUnit = 8
 	deadlockMemory        = lease.Duration(time.Minute)
 
 	// maxReadBytes limits the responses to one user's queries between two proposals.
 	maxReadBytes = maxPageBytes
-	// examinedEventBytes is charged against that limit for each event that a filter examines.
+	// examinedEventBytes is charged against maxReadBytes for each event that a filter examines.
 	examinedEventBytes = 4
-	// inFlightBytes is the maximum average size of the calls in a full lane.
+	// inFlightBytes limits the total size of a lane's calls, to Quota.InFlight times this many
+	// bytes.
 	inFlightBytes = 4 << 10
 )
 
 // A lane is a queue of one user's calls.
 type lane struct {
 	queue []*Call
-	// The calls that are queued or proposed, and their size.
+	// The number and total size of the calls that are queued or proposed.
 	inFlight, bytes int
 }
 
@@ -113,7 +116,7 @@ func isPing(req *pb.Request) bool {
 }
 
 // dequeue removes the calls for the next proposal from their lanes. If the proposal fills up, the
-// lanes that it did not reach come first in the next one.
+// lanes that were not served come first in the next proposal.
 func (a *sequencerActor) dequeue() (calls []*Call) {
 	lanes := len(a.backlog)
 	acquired := make(map[string]bool)
@@ -136,7 +139,8 @@ func (a *sequencerActor) dequeue() (calls []*Call) {
 }
 
 // stateCost estimates the part of a command's cost that depends on the state. The state does not
-// reflect the proposal's earlier acquires yet, so their locks are tracked in acquired.
+// reflect the proposal's earlier acquires yet, so stateCost records the locks that they request in
+// acquired.
 func (a *sequencerActor) stateCost(call *Call, acquired map[string]bool) (cost int) {
 	m := a.machine
 	switch op := call.Request.Op.(type) {

@@ -12,8 +12,9 @@ import (
 )
 
 const (
-	// maxTickInterval is the longest gap between commands while a deadline is pending. It bounds
-	// the time that a restart can lose (E2, E5).
+	// maxTickInterval is the longest gap between commands while a deadline is pending. After a
+	// restart the clock resumes from the last command, so this bounds how far the clock can fall
+	// back (E2, E5).
 	maxTickInterval = lease.Duration(10 * time.Second)
 	// wallTimeInterval is how often the leader logs its wall clock (E2).
 	wallTimeInterval = lease.Duration(time.Hour)
@@ -147,8 +148,8 @@ func (a *sequencerActor) propose() {
 	}()
 }
 
-// addMaintenance adds the leader's own commands. They are derived from the state, so any that a
-// failed proposal loses are added again.
+// addMaintenance adds the leader's own commands. They are derived from the state, so if the
+// proposal fails, the next one includes them again.
 func (a *sequencerActor) addMaintenance(p *proposal) {
 	m := a.machine
 	if p.at >= a.term.nextWallTime {

@@ -115,7 +115,7 @@ func (a *sequencerActor) reserveWrite(r *reservation, t *tenant, req *pb.WriteRe
 	growth := max(0, a.machine.storeGrowth(req.Lock, req.Key, req.Value))
 	l := a.machine.locks.get(req.Lock)
 	if l != nil && l.storedBy != t.name && r.stores[l] != t {
-		growth += l.storedBytes // the writer takes over the lock's other values
+		growth += l.storedBytes // all of a lock's values are charged to its last writer
 	}
 	if err := a.reserveUsage(r, t, usage{storedBytes: growth}); err != nil {
 		return err
@@ -124,8 +124,8 @@ func (a *sequencerActor) reserveWrite(r *reservation, t *tenant, req *pb.WriteRe
 	return nil
 }
 
-// mayWatch reports whether t may park another ListEvents call. At the limit, it first ends the
-// polls whose callers are gone.
+// mayWatch reports whether t may park another ListEvents call. If t is at its limit, mayWatch first
+// ends the polls that their callers have abandoned.
 func (a *sequencerActor) mayWatch(t *tenant) bool {
 	if t.watches >= t.quota.Watches {
 		for p := range a.eventPolls {

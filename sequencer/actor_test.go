@@ -127,7 +127,8 @@ func TestFailureStopsTheEngine(t *testing.T) {
 	}
 }
 
-// An operator may skip an entry that panics, so none of its tokens may have been reported.
+// An operator may skip an entry that panics, which would issue its tokens again. The sequencer must
+// therefore not report any token from such an entry.
 func TestFailedProposalSendsNoResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t, Config{OnEvent: func(e *lease.Event) {

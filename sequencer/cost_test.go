@@ -134,7 +134,7 @@ func edgesOf(t *testing.T, setup []lease.Operation, request lease.Operation) (vi
 	return len(result.Victims), int(m.Stats().Visits - before)
 }
 
-// A writer that repeatedly queues behind many readers must not pay for all of them each time.
+// If a writer repeatedly queues behind many readers, the readers are added to the graph only once.
 func TestS_HoldersEnterTheGraphOnce(t *testing.T) {
 	m := NewMachine()
 	do := func(op lease.Operation) { m.Do(&op, new(lease.Result)) }

@@ -13,17 +13,20 @@ const (
 	// maxCycleBytes (A3).
 	maxCycleEdges = 16
 	maxCycleBytes = 8 << 10
-	// maxExplained is the number of victims per acquire that get their own explanation. Each costs
-	// a search of the graph, which in a live engine delays other users.
+	// maxExplained is the number of victims per acquire that get their own explanation. Each
+	// explanation costs a search of the graph. In a live engine that search delays other users, so
+	// the lower limit maxLiveExplained applies.
 	maxExplained     = 64
 	maxLiveExplained = 4
 	// manyHolders is the number of holders above which a lock stays in the graph when its queue
-	// empties. Otherwise each new first waiter would pay for sending all the holders again (S).
+	// empties. Otherwise all the holders would have to be sent to the graph again whenever the lock
+	// gets its next waiter (S).
 	manyHolders = 8
 )
 
 // updateGraph forwards a lock's events to the wait-for graph. Only contended locks contribute
-// edges, so a lock enters the graph with its first waiter and usually leaves with its last.
+// edges, so a lock enters the graph with its first waiter and usually leaves when its queue
+// empties.
 func (m *Machine) updateGraph(l *lockRecord, events []lease.Event) {
 	switch contended := l.NumWaiters() > 0; {
 	case !l.inGraph && contended:
@@ -91,7 +94,8 @@ func (m *Machine) explain(requester, victim *lease.Client) *lease.Deadlock {
 	return d
 }
 
-// emitDeadlock announces a victim. The explanation d may be that of an earlier victim.
+// emitDeadlock emits the deadlock event for victim. If d explains an earlier victim, the event is
+// marked as Unexplained.
 func (m *Machine) emitDeadlock(victim *clientRecord, d lease.Deadlock) {
 	if d.Victim.Client != victim.id {
 		d.Victim, d.Unexplained = lease.Member{Client: victim.id}, true
@@ -106,7 +110,8 @@ func (m *Machine) emitDeadlock(victim *clientRecord, d lease.Deadlock) {
 
 // abort withdraws a victim's request. A plain client then loses its leases and its registration
 // (D5). A session may still be using its locks, so its leases are only revoked (N8). abort reports
-// whether a waiter joined existing holders, which invalidates the remaining victims.
+// whether a waiter joined a lock's existing holders as a result. If so, the caller must search for
+// the remaining victims again.
 func (m *Machine) abort(victim *clientRecord) (joined bool) {
 	const cause = lease.CauseDeadlockVictim
 	joined = m.withdraw(victim, cause)

@@ -5,8 +5,9 @@ import "github.com/leasekeeper/lkactor/lockactor/lease"
 // deadlines is a priority queue with one deadline for each index of a table. The zero value is
 // empty.
 //
-// Most deadlines are postponed or canceled before they arrive. That leaves the heap untouched: a
-// heap entry may be earlier than its real deadline, and is corrected when it reaches the top.
+// Most deadlines are postponed or canceled before they arrive. Neither change touches the heap. A
+// heap entry may therefore be earlier than the real deadline, and is corrected when it reaches the
+// top.
 type deadlines struct {
 	heap    []heapEntry
 	byIndex []deadline

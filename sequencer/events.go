@@ -12,9 +12,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// A watcher can resume after any of the last retainedEvents events, or after fewer if their names
-// and metadata exceed retainedEventBytes (A4). An event younger than minEventAge is not dropped for
-// its size, so that a burst of large events cannot overtake the watchers of other users.
+// The event log keeps the last retainedEvents events, from which a watcher can resume (A4). It
+// keeps fewer if their names and metadata exceed retainedEventBytes. That size limit never drops an
+// event younger than minEventAge, so that one user's burst of large events cannot evict events
+// before other users' watchers have read them.
 const (
 	retainedEvents     = 1 << 16
 	retainedEventBytes = 32 << 20
@@ -34,8 +35,9 @@ type loggedEvent struct {
 	epoch *time.Time // liveState.epoch at the time, so that later ticks do not change the event
 }
 
-// size estimates the bytes that e keeps in memory. A session's size is charged only to its last
-// events, because an open session is part of the state anyway.
+// size estimates the bytes that e keeps in memory. The session's size counts only for the events
+// that end the session or its minimum hold. While a session is open, the state keeps it in memory
+// anyway.
 func (e *loggedEvent) size() int {
 	size := len(e.Lock)
 	if e.Type == lease.EventClientEnded || e.Type == lease.EventMinHoldEnded {

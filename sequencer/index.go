@@ -11,8 +11,8 @@ import (
 const (
 	// keptIdleLocks is the number of recently used idle records that are never dropped (E4).
 	keptIdleLocks = 10_000
-	// One command drops between minDrop and maxDrop records. The maximum keeps up with proposals in
-	// which every call leaves a lock idle.
+	// One command drops between minDrop and maxDrop records. maxDrop is large enough to keep up
+	// even if every call in a proposal leaves a lock idle.
 	minDrop = 256
 	maxDrop = maxProposalCost
 

@@ -35,7 +35,7 @@ func TestA6_TimelinesAreBoundedTogether(t *testing.T) {
 	}
 }
 
-// Quotas count live state, so a lock or session must not keep the memory of its largest size.
+// Quotas count only the current state, so a lock or session must release memory when it shrinks.
 func TestMemoryFollowsLiveState(t *testing.T) {
 	const peak, rounds = 500, 40
 	m, seq := NewMachine(), 0
@@ -64,7 +64,7 @@ func TestMemoryFollowsLiveState(t *testing.T) {
 				apply("request:{delete:{lock:'%d' key:'%d' token:1}}", seq, i)
 			}
 		}
-		m.live.events = eventLog{} // this and the timelines have their own limits
+		m.live.events = eventLog{} // the event log and the timelines have their own limits
 		for l := range m.locks.all {
 			m.live.timelines.drop(l)
 		}

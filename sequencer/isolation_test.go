@@ -91,7 +91,8 @@ func TestDeadlockSearchesFillOnlyTheirShare(t *testing.T) {
 		}
 		h.call("a open_session")
 		h.call("b open_session")
-		// Session a holds nothing yet, so its searches become expensive within the proposal.
+		// Session a holds nothing yet. Its acquires need a deadlock search only once an earlier
+		// acquire in the same proposal has been granted.
 		lines := []string{"a acquire seq:1 lock:'A'", "b acquire seq:1 lock:'A'"}
 		for seq := 2; seq < 500; seq++ {
 			lines = append(lines, fmt.Sprintf("a acquire seq:%d lock:'L%d'", seq, chain-1))
@@ -231,7 +232,7 @@ func TestAbandonedWatchDoesNotCount(t *testing.T) {
 	})
 }
 
-// A restore counts usage from scratch, which checks the incremental count.
+// A restore counts usage from scratch, and the result must match the incrementally updated count.
 func TestUsageMatchesRestoredState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, random := newHarness(t, Config{Inline: true}, false), rand.New(rand.NewPCG(1, 2))

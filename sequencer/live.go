@@ -25,7 +25,7 @@ type liveState struct {
 	problems  problems
 	timelines timelines
 	activity  activity
-	examined  int // the locks, holders and problems examined by a query that is yet to be charged
+	examined  int // locks, holders and problems that queries examined since the last chargeRead
 }
 
 // makeLive turns a new machine into a live one. It does nothing if m is already live.
@@ -95,7 +95,8 @@ func (m *Machine) changeStore(name string, cmd lockactor.Command) *pb.Error {
 		return invalid("token", "%d was never issued for lock %q, whose last token is %d", cmd.Token, name, last)
 	}
 	growth := m.storeGrowth(name, cmd.Key, cmd.Value)
-	// A lock without a record accepts only the token floor, and a rejection must not create one.
+	// If the lock has no record, only a token equal to the floor is accepted. Check that first,
+	// because a rejected write must not create a record.
 	if (m.locks.get(name) != nil || cmd.Token == m.floor) && m.askLock(m.ensureLock(name), cmd).OK {
 		if l := m.locks.get(name); cmd.Op == lockactor.Write {
 			m.live.chargeStore(l, m.live.user, growth)

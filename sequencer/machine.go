@@ -50,7 +50,7 @@ type lockRecord struct {
 	inGraph    bool
 	graphEdges int // its part of Machine.graphEdges
 	lockIndexState
-	timeline *timeline // nil until a lease or wait of a live machine ends
+	timeline *timeline // nil until a lease or wait ends; always nil in a plain machine
 
 	storedBy    string // the user against whose quota the values count
 	storedBytes int
@@ -164,7 +164,8 @@ func (m *Machine) askLock(l *lockRecord, cmd lockactor.Command) *lockactor.Reply
 	return &msg.Reply
 }
 
-// changeLease sends a lock a command about the lease or request that c has there, if any.
+// changeLease sends cmd to the named lock, addressed to the lease or request that c has on that
+// lock, if any.
 func (m *Machine) changeLease(c *clientRecord, lock string, cmd lockactor.Command) *lockactor.Reply {
 	l := m.locks.get(lock)
 	if l == nil {
@@ -264,9 +265,9 @@ func (m *Machine) advance(now lease.Instant) {
 	m.now = now
 }
 
-// end ends the given sessions, and whatever is due on the given locks, at one instant. Requests
-// leave their queues, then leases end, and then the queues advance, so a lock never passes to a
-// session that is ending (N3).
+// end ends the given sessions and expires the leases and minimum holds that are due on the given
+// locks, all at one instant. First requests leave their queues, then leases end, and then the
+// queues advance. This order ensures that a lock never passes to a session that is ending (N3).
 func (m *Machine) end(sessions []*clientRecord, cause lease.Cause, due []*lockRecord) {
 	changed := make([]*lockRecord, 0, 8) // the locks whose queues may advance
 	ask := func(l *lockRecord, cmd lockactor.Command) {

@@ -19,8 +19,8 @@ const (
 	// A page is full once it has maxPageItems items or at least maxPageBytes bytes.
 	maxPageItems = 1000
 	maxPageBytes = 512 << 10
-	// examinedLeaseBytes is charged to a page for each lease that is sorted, even if it is not
-	// returned.
+	// examinedLeaseBytes counts toward the size of a page for each lease that the query has to
+	// sort, even if the response omits that lease.
 	examinedLeaseBytes = 64
 	// maxChainLinks is the maximum length of a wait chain.
 	maxChainLinks = 100

@@ -19,8 +19,8 @@ const (
 	maxProblemBytes      = 4 << 20
 
 	// Timelines do not count against any quota. Beyond maxAllTimelinesBytes, the least recently
-	// updated ones are dropped. intervalBytes estimates the size of an interval and of the session
-	// that it may keep in memory.
+	// updated ones are dropped. intervalBytes estimates the size of one interval, including the
+	// ended session that the interval may keep in memory.
 	maxAllTimelinesBytes = 16 << 20
 	intervalBytes        = 512
 )
@@ -86,7 +86,7 @@ func (ts *timelines) record(l *lockRecord, events []lease.Event) {
 		switch e := &events[i]; {
 		case e.Type == lease.EventLeaseEnded, e.Type == lease.EventWithdrawn:
 			ts.add(l, interval{e.Client, e.Token, e.Since, e.At, e.Cause, e.Revoked}, sessionSize(e.Client))
-		case e.FromQueue: // the session counts when its lease ends
+		case e.FromQueue: // the session's size is counted later, when its lease ends
 			ts.add(l, interval{client: e.Client, start: e.At.Add(-e.Waited), end: e.At}, 0)
 		}
 	}

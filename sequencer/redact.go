@@ -14,8 +14,8 @@ var localUser = access.Local()
 // sees reports whether the view's user may see a lock or, if lock is empty, everything.
 func (v view) sees(lock string) bool { return v.user.Has(access.RoleViewer, lock) }
 
-// visibleSession returns a session that belongs to the view's user, or that holds or awaits a lock
-// that the user may see.
+// visibleSession returns the session with the given ID if the view's user may see it. Users may see
+// their own sessions, and those that hold or await a lock that is visible to them.
 func (v view) visibleSession(id string) (*clientRecord, *pb.Error) {
 	c := v.m.clients.get(id)
 	switch {
@@ -35,7 +35,8 @@ func (v view) visibleLeases(c *clientRecord) []lease.Lease {
 	return slices.DeleteFunc(c.Leases(), func(l lease.Lease) bool { return !v.sees(l.Lock) })
 }
 
-// waitingFor returns the lock that c is waiting for, if any, as the view's user may see it.
+// waitingFor returns the name of the lock that c is waiting for, if any. The name is redacted if
+// the view's user may not see the lock.
 func (v view) waitingFor(c *clientRecord) string {
 	if c.Waiting() != "" && !v.sees(c.Waiting()) {
 		return access.Redacted

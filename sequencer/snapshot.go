@@ -22,7 +22,8 @@ type Snapshot struct {
 	// run calls a function with exclusive access to m.
 	run func(func()) error
 
-	// The records that remain to be copied, at their table indexes. The others are nil.
+	// The records that remain to be copied, at their table indexes. A record is set to nil once it
+	// has been copied.
 	sessions []*clientRecord
 	locks    []*lockRecord
 

@@ -97,7 +97,7 @@ func (v view) getStats() *pb.Response {
 // locks, once each.
 type survey struct {
 	view
-	chains    map[*lockRecord]chain // the longest that starts at each visited lock
+	chains    map[*lockRecord]chain // the longest chain that starts at each visited lock
 	blockers  []*blocker
 	byClient  map[*lease.Client]*blocker
 	examined  int
@@ -114,16 +114,17 @@ type chain struct {
 type blocker struct {
 	client      *clientRecord
 	age         lease.Age
-	lock        *lockRecord // the one with the longest queue
+	lock        *lockRecord // of the blocker's locks, the one with the longest queue
 	waiters     int
-	since       lease.Instant // when the earliest of them was queued
+	since       lease.Instant // when the earliest waiter was queued
 	chainLength int
 	chainStart  *lease.Client
 }
 
 // visit credits the holders of a contended lock with its waiters, and returns the longest chain
-// that starts with one of those waiters. It ignores the chains that maxSurveyed cuts off, and
-// returns the zero chain if none is left. The wait-for graph has no cycle between commands (D3).
+// that starts with one of those waiters. It ignores chains that it cannot follow to their end
+// within maxSurveyed, and returns the zero chain if no other chain remains. The recursion
+// terminates because the wait-for graph has no cycle between commands (D3).
 func (s *survey) visit(l *lockRecord) chain {
 	longest, visited := s.chains[l]
 	if visited {
@@ -137,7 +138,8 @@ func (s *survey) visit(l *lockRecord) chain {
 	s.examined += 1 + holders
 	head := first(l.Waiters())
 	if hold := l.MinHold(); hold != nil {
-		// The hold ends at its deadline, whatever its session is waiting for by now.
+		// A minimum hold ends the chain. It expires at its deadline, even if its session is now
+		// waiting for another lock.
 		b := &blocker{age: hold.Client.Age, lock: l, waiters: l.NumWaiters(), since: head.Since}
 		s.blockers, longest = append(s.blockers, b), chain{1, b}
 	}
@@ -161,8 +163,8 @@ func (s *survey) visit(l *lockRecord) chain {
 	return longest
 }
 
-// credit attributes the waiters of l to one of its holders. The first has waited since the given
-// instant.
+// credit attributes the waiters of l to one of its holders. The argument since is when the first
+// waiter was queued.
 func (s *survey) credit(holder *lease.Client, l *lockRecord, since lease.Instant) *blocker {
 	b := s.byClient[holder]
 	if b == nil {

@@ -60,7 +60,7 @@ func (f *fleet) close(session string) {
 	f.send(&pb.Request{Op: &pb.Request_CloseSession{CloseSession: &pb.CloseSessionRequest{SessionId: session}}}, "")
 }
 
-// queue gives a lock a holder, who is named after it, and n waiters.
+// queue creates a lock with one holder and n waiters. The holder has the same name as the lock.
 func (f *fleet) queue(lock string, n int) {
 	f.acquire(lock, lock)
 	for i := range n {
@@ -156,7 +156,7 @@ func TestA6_MinimumHoldIsARoot(t *testing.T) {
 
 func TestA6_TruncatedChainHasNoRoot(t *testing.T) {
 	f := newFleet(t)
-	for i := range maxSurveyed/2 - 2 { // leaves enough for two of the chain's three locks
+	for i := range maxSurveyed/2 - 2 { // the remaining budget covers two of the chain's three locks
 		f.queue(fmt.Sprint("busy", i), 1)
 	}
 	f.acquire("root", "z3")
@@ -175,7 +175,7 @@ func TestA6_SamplesCoverCompletePeriods(t *testing.T) {
 		return fmt.Sprint(s.Grants, s.MeanWait.AsDuration(), s.MaxWait.AsDuration())
 	}
 	f := newFleet(t)
-	for range 2 { // the second round reuses the same places in the ring
+	for range 2 { // the second round reuses the same ring entries
 		f.queue("L", 1)
 		f.sleep(samplePeriod + time.Second)
 		f.close("L")
@@ -217,8 +217,8 @@ func TestS_StatsExamineOnlyContendedLocks(t *testing.T) {
 	}
 }
 
-// Both queries return almost nothing here, so the user reaches the read limit only if examined
-// state is charged.
+// Both queries return almost nothing here, so the user reaches the read limit only if queries are
+// also charged for the state that they examine.
 func TestExaminedStateIsCharged(t *testing.T) {
 	for _, query := range []string{"get_stats", "list_problems lock:'other'"} {
 		synctest.Test(t, func(t *testing.T) {

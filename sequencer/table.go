@@ -1,8 +1,8 @@
 package sequencer
 
-// A table stores records by key and gives each a small index. Indexes are reused, so other data
-// structures can be slices instead of maps. They differ between replicas and must never affect a
-// result. The zero value is an empty table.
+// A table stores records by key and gives each a small index. Indexes are reused and stay small, so
+// other data structures can be slices instead of maps. Indexes differ between replicas and must
+// never affect a result. The zero value is an empty table.
 type table[T any] struct {
 	byKey   map[string]*T
 	records []*T // nil at free indexes

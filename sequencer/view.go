@@ -21,7 +21,8 @@ const maxSummaryItems = 10
 type view struct {
 	m *Machine
 	// at is the timestamp of the request being answered, from which remaining times are measured
-	// (N4). It is before the machine's clock for a parked call, and after it for an unlogged read.
+	// (N4). For a parked call it may be earlier than the machine's clock, and for an unlogged read
+	// it may be later.
 	at lease.Instant
 	// user determines what the responses to queries omit.
 	user *access.User

@@ -78,8 +78,8 @@ func (u *User) Require(role Role, lock string) *pb.Error {
 	return u.deny(role, fmt.Sprintf("lock %.200q", lock))
 }
 
-// requireLock is Require for the lock in a request. It leaves a missing name to the sequencer,
-// which rejects the request as invalid.
+// requireLock is Require for the lock in a request. If the lock name is missing, the role on any
+// prefix is enough, and the sequencer then rejects the request as invalid.
 func (u *User) requireLock(role Role, lock string) *pb.Error {
 	if lock == "" {
 		return u.requireAny(role)
@@ -102,7 +102,8 @@ func (u *User) deny(role Role, where string) *pb.Error {
 		"permission denied: %q does not have the %v role on %s", u.Name, role, where)
 }
 
-// Authorize returns an error unless u may send req. A request without a rule is denied.
+// Authorize returns an error unless u may send req. A request type that has no authorization rule
+// is denied.
 func (u *User) Authorize(req *pb.Request) *pb.Error {
 	switch op := req.GetOp().(type) {
 	case nil:
@@ -112,8 +113,8 @@ func (u *User) Authorize(req *pb.Request) *pb.Error {
 		return u.requireAny(RoleViewer) // the sequencer redacts the response
 	case *pb.Request_OpenSession, *pb.Request_KeepAlive, *pb.Request_CloseSession,
 		*pb.Request_CancelAcquire, *pb.Request_Release:
-		// These affect only the user's own sessions (N1). A user who loses a prefix can therefore
-		// still release its locks.
+		// These affect only the user's own sessions (N1). They need no role on the lock, so a user
+		// who loses the role on one prefix can still release the locks under it.
 		return u.requireAny(RoleUser)
 	case *pb.Request_GetLock:
 		return u.requireLock(RoleViewer, op.GetLock.GetLock())
@@ -135,7 +136,8 @@ func (u *User) Authorize(req *pb.Request) *pb.Error {
 	return pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED, "permission denied: there is no rule for %T", req.Op)
 }
 
-// Visible returns sorted, disjoint prefixes that cover the locks under prefix that u may see.
+// Visible narrows prefix to the locks that u may see. The result is a sorted list of disjoint
+// prefixes.
 func (u *User) Visible(prefix string) []string {
 	if u.Has(RoleViewer, prefix) {
 		return []string{prefix}

@@ -31,8 +31,8 @@ type Quota struct {
 	// wrote to it.
 	StoredBytes int
 	// InFlight limits the requests in progress, not counting parked ones. Their total size is
-	// limited to InFlight times 4 KiB. It applies separately to reads, to the requests that keep or
-	// end a lease, and to the rest.
+	// limited to InFlight times 4 KiB. Both limits apply separately to reads, to [Reserved]
+	// requests, and to all other requests.
 	InFlight int
 	// MaxTTL limits the TTL of a session and the minimum hold of a lease, and so the time for which
 	// a dead job can block a lock.

@@ -17,8 +17,8 @@ const (
 	maxBatchSize = 1 << 20
 )
 
-// jsonOptions make the parser accept invalid strings (O10) and duplicate keys. They invalidate one
-// operation, not the whole log.
+// jsonOptions make the parser accept invalid strings (O10) and duplicate keys. Such input
+// invalidates only one operation, not the whole log.
 var jsonOptions = []jsontext.Options{jsontext.AllowInvalidUTF8(true), jsontext.AllowDuplicateNames(true)}
 
 // A Decoder reads the entries of a plain log. It is not safe for concurrent use.
@@ -51,7 +51,7 @@ func NewDecoder(r io.Reader, name string, format Format) *Decoder {
 }
 
 // Read decodes up to len(ops) operations and returns how many it decoded. It returns an error only
-// if that number is zero.
+// if it decoded none.
 //
 // In [Lines] format, Read returns the operations that are available instead of waiting for more, so
 // that an interactive caller gets each result immediately.
@@ -82,7 +82,8 @@ func (d *Decoder) next() bool {
 	default:
 		d.err = d.nextElement(first)
 	}
-	// Otherwise, every line of a history file would be decoded as an invalid operation.
+	// Reject a history file at its header. Without this check, each of its lines would be decoded
+	// as an invalid operation.
 	if d.err == nil && first && hasKey(d.text, "lkactor") {
 		d.err = d.errorAt(d.start, "an operation of a plain log", "the header of a history file")
 	}

@@ -42,8 +42,9 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// checkAgainstEncodingJSON checks that text is an Array log exactly if encoding/json considers it
-// an array, and that its elements decode to the same operations as Lines.
+// checkAgainstEncodingJSON checks that text is a valid Array log if and only if encoding/json
+// parses it as an array. It also checks that the elements decode to the same operations in Lines
+// format.
 func checkAgainstEncodingJSON(t *testing.T, text []byte) {
 	ops, err := decodeAll(bytes.NewReader(text), Array)
 	var elements []json.RawMessage

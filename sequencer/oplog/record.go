@@ -11,7 +11,7 @@ import (
 // A Record is an operation together with the result that a service returned for it. In a log, it is
 // written as {"op": [...], "result": ...}, and the result is optional.
 //
-// Any object that has one of these keys, in any case, is taken to be a record. If it lacks "op" or
+// Any object that has one of these keys, ignoring case, is treated as a record. If it lacks "op" or
 // has other keys, reading it returns a [*SyntaxError].
 type Record struct {
 	Op     string // JSON text, or empty if unknown
