@@ -11,8 +11,9 @@ import (
 // A Client is the state of one client. The zero value is a plain client that holds nothing. A
 // Client is not safe for concurrent use.
 type Client struct {
-	// Leases are stored by lock name. The revoked ones are kept apart, so that a session that
-	// becomes a deadlock victim again does not pay for them again (S).
+	// Leases are stored by lock name. Revoked leases have their own map, so that revoking all of a
+	// session's leases does not revisit them. That matters if the session is a deadlock victim
+	// repeatedly (S).
 	leases, revoked slicemap.Map[string, lease.Lease]
 
 	waiting    string // the lock that the client is queued for, if any
@@ -180,8 +181,8 @@ func (c *Client) Ref(lock string) lease.Ref {
 	return nil
 }
 
-// Lease returns the client's lease on a lock, or nil. It is valid until the next command, and the
-// caller must not modify it.
+// Lease returns the client's lease on a lock, or nil. The pointer is valid until the next command,
+// and the caller must not modify the lease.
 func (c *Client) Lease(lock string) *lease.Lease {
 	if l := c.leases.Get(lock); l != nil {
 		return l

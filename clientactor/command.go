@@ -14,8 +14,8 @@ const (
 	// KeepAlive moves the session's deadline to Now plus its TTL (N2).
 	KeepAlive
 	// Acquire records request Seq for Lock with Options (N5). If the verdict is Accepted or Busy,
-	// the caller must withdraw the request that the session still has queued, if any. If it is
-	// Accepted, the caller must then forward the new request to the lock.
+	// the caller must withdraw the request that the session still has queued, if any. If the
+	// verdict is Accepted, the caller must then also forward the new request to the lock.
 	Acquire
 	// Cancel records that request Seq is canceled (N6). If the verdict is Accepted, the caller must
 	// withdraw the session's queued request and release the lease of its last acquire, if any.

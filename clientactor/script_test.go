@@ -22,9 +22,10 @@ var (
 	statuses = []string{"none", "GRANTED", "QUEUED", "LOCKED", "ALREADY_HELD", "DEADLOCK", "CANCELED", "ENDED"}
 )
 
-// TestScripts runs each block in testdata on a new client: a "plain" one, or a "session" with a TTL
-// of 100. An input line is a command or event, followed by a seq, a lock or "shared". Line n runs
-// at time n, and produces the verdict and the state afterwards.
+// TestScripts runs each block in testdata on a new client. A "plain" block uses a plain client, and
+// a "session" block uses a session with a TTL of 100. An input line is a command or event, followed
+// by a seq, a lock or "shared". Line n runs at time n, and its output is the verdict and the
+// resulting state.
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {

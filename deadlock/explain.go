@@ -46,8 +46,9 @@ func shortestPath(from, to *clientNode) []lease.Wait {
 	return path
 }
 
-// walk returns edges that lie on cycles, breadth first from start. It stops after the first edge
-// to target, which may be nil. It follows the edges to a lock's holders only once.
+// walk searches breadth first from start and returns the edges it follows, all of which lie on
+// cycles. If target is not nil, walk stops after the first edge to target. It follows the edges to
+// a lock's holders only once.
 func walk(start, target *clientNode) []edge {
 	type item struct {
 		client *clientNode

@@ -13,15 +13,17 @@ type Op uint8
 // The operations.
 const (
 	// Update applies the Events of Lock. A lock without waiters contributes no edges, so the caller
-	// may omit it. It must then report the holders as grants before it reports the first waiter.
+	// need not report its events. When such a lock gets a waiter, the caller must first report each
+	// current holder as a grant.
 	Update Op = iota + 1
 	// Remove removes Lock, with its holders and waiters.
 	Remove
-	// FindVictims finds the clients to abort after Requester has joined a queue (D3 to D6). If one
-	// of the aborts lets a waiter join existing holders, that may break other cycles too: the
-	// caller must discard the remaining victims and ask again.
+	// FindVictims finds the clients to abort after Requester has joined a queue (D3 to D6). An
+	// abort may let a waiter join a lock's existing holders, which can break other cycles too. If
+	// that happens, the caller must discard the remaining victims and ask again.
 	FindVictims
-	// Explain describes the cycles through Requester of which Victim is the youngest member.
+	// Explain describes the cycles through Requester that caused Victim to be chosen. Victim must
+	// be the youngest client on those cycles.
 	Explain
 )
 
@@ -50,8 +52,8 @@ type Graph struct {
 	clients []*clientNode // by lease.Client.Index
 	locks   []*lockNode   // by Command.Lock
 
-	// search numbers the searches. A node's marks are valid only if they carry the current number,
-	// so it must never wrap.
+	// search is the number of the current search. A node's marks are valid only if they carry this
+	// number, so the counter must never wrap.
 	search   uint64
 	stack    []*lockNode
 	finished []*lockNode // the locks that the current search reached, in postorder
@@ -133,7 +135,8 @@ func (g *Graph) update(l *lockNode, e *lease.Event) {
 	}
 }
 
-// addClient returns the node for client, reusing that of an earlier client with the same index.
+// addClient returns the node for client. If an earlier client had the same index, its node is
+// reused.
 func (g *Graph) addClient(client *lease.Client) *clientNode {
 	c := node(&g.clients, client.Index)
 	c.client, c.age = client, client.Age
@@ -168,8 +171,8 @@ func (l *lockNode) dequeue(c *clientNode) {
 	c.waitsFor, c.ahead, c.behind = nil, nil, nil
 }
 
-// HasCycle reports whether the graph contains a cycle. Between operations it never does (D3), so a
-// cycle in a restored graph means that the snapshot is corrupt.
+// HasCycle reports whether the graph contains a cycle. The graph is acyclic between operations
+// (D3), so a cycle in a restored graph means that the snapshot is corrupt.
 func (g *Graph) HasCycle() bool {
 	onPath := make(map[*lockNode]bool) // false once the lock is finished
 	var visit func(*lockNode) bool

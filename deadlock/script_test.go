@@ -22,7 +22,8 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// A 32-bit search counter wrapped to 0, and then every new lock looked as if it had been visited.
+// If the search counter had 32 bits, it would wrap to 0, and every new lock would then look as if
+// it had already been visited.
 func TestSearchCounterPasses32Bits(t *testing.T) {
 	const script = "1 holds A\n2 holds B\n3 holds C\n2 awaits C\n3 awaits A\n1 awaits B\nsearch 1"
 	old := harness{graph: Graph{search: math.MaxUint32}}

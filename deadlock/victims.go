@@ -11,19 +11,20 @@ import (
 // noPath is the cost of a path that does not exist.
 const noPath lease.Age = math.MaxInt64
 
-// lockMarks are the results of one search for a lock.
+// lockMarks holds what one search has computed about a lock. See victims for the two passes and the
+// definition of cost.
 type lockMarks struct {
 	search     uint64
 	nextHolder int         // the holder that pass 1 examines next
-	out        lease.Age   // the cheapest path from the lock to the requester
-	in         lease.Age   // the cheapest path from the requester to the lock
+	out        lease.Age   // the cost of the cheapest path from the lock to the requester
+	in         lease.Age   // the cost of the cheapest path from the requester to the lock
 	rear       *clientNode // the rearmost waiter at which a path enters the queue
 }
 
-// clientMarks are the results of one search for a waiter.
+// clientMarks holds what one search has computed about a waiter.
 type clientMarks struct {
 	search  uint64
-	in      lease.Age // the cheapest path from the requester that enters the queue here
+	in      lease.Age // the lowest cost of a path from the requester that enters the queue here
 	reached bool      // a path enters the queue here or farther back
 	victim  bool
 }
@@ -31,7 +32,7 @@ type clientMarks struct {
 // victims returns the clients to abort after r has joined a queue, youngest first.
 //
 // Rules D3 to D6 abort the youngest client on any cycle and then search again, which is quadratic
-// if there are many victims. One search is enough, because a client is aborted exactly if it is
+// if there are many victims. One search is enough, because a client is aborted if and only if it is
 // the youngest member of some cycle: aborting younger clients leaves that cycle intact.
 //
 // Let the cost of a path be the highest age on it. A client is then a victim if its age exceeds
@@ -42,9 +43,9 @@ type clientMarks struct {
 //	r ─▶ A ──────┤                ├─▶ C ─▶ r       client ─▶ lock: waits for
 //	  (shared)   └─▶ 4 ───────────┘                lock ─▶ client: is held by
 //
-// Suppose that 4 is ahead of 3 in C's queue. Client 5 is reached at cost 2 and returns at cost 3,
-// so it is a victim. So is 4, with costs 2 and 0. Client 3 is reached only at cost 5 and survives,
-// and so does r, whose cheapest cycle costs 4.
+// Suppose that 4 is ahead of 3 in C's queue. The path to client 5 costs 2 and the path back costs
+// 3, so 5 is a victim. Client 4 is also a victim, with costs 2 and 0. Client 3 survives, because
+// the only path to it costs 5. The requester survives too, because its cheapest cycle costs 4.
 //
 // Every cycle passes through r, so the rest of the graph is acyclic. Pass 1 computes the costs back
 // to r depth first. Pass 2 computes the costs from r in topological order. Each pass examines a
@@ -58,7 +59,8 @@ func (g *Graph) victims(r *clientNode) []*lease.Client {
 		return nil
 	}
 	var victims []*lease.Client
-	// consider selects c if it is younger than the rest of a cycle, whose cost is others.
+	// consider makes c a victim if c is the youngest client on a cycle. others is the highest age
+	// among the other clients on that cycle.
 	consider := func(c *clientNode, others lease.Age) {
 		if marks := g.marks(c); c.age > others && !marks.victim {
 			marks.victim = true
@@ -122,7 +124,8 @@ func (g *Graph) push(l *lockNode) {
 	g.stack = append(g.stack, l)
 }
 
-// onCycle reports whether c, which must be reachable from the requester, has a path back to it.
+// onCycle reports whether there is a path from c back to the requester. c must be reachable from
+// the requester.
 func (c *clientNode) onCycle() bool { return c.waitsFor != nil && c.waitsFor.out != noPath }
 
 // enterQueue records that a path with the given cost enters a queue at waiter c.
@@ -138,7 +141,7 @@ func (g *Graph) enterQueue(c *clientNode, cost lease.Age) {
 	}
 }
 
-// marks returns the marks of c, resetting those of an earlier search.
+// marks returns the marks of c. It first resets them if they belong to an earlier search.
 func (g *Graph) marks(c *clientNode) *clientMarks {
 	if c.search != g.search {
 		c.clientMarks = clientMarks{search: g.search, in: noPath}
