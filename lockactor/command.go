@@ -33,12 +33,12 @@ const (
 )
 
 // A Command asks a lock for one decision. Ref and Client identify the lease or request to operate
-// on. If Token is set, it must match too. Otherwise the command fails.
+// on. The command fails if they match none, or if Token is set and differs from the lease's token.
 type Command struct {
 	Op    Op
 	Cause lease.Cause // for Revoke, Release and End
-	// SkipMinHold makes Release and End leave no minimum hold. If the lease with Token has already
-	// ended, they clear the one it left (N10).
+	// SkipMinHold prevents Release and End from starting a minimum hold. If the lease with Token
+	// has already ended, they clear the minimum hold that the lease started (N10).
 	SkipMinHold bool
 
 	Ref        lease.Ref

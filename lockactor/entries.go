@@ -16,7 +16,7 @@ type entry struct {
 	heapIndex  int32 // in Lock.deadlines
 }
 
-// newEntry returns an entry that is in no list, and of which only Ref is set.
+// newEntry returns an entry that is not in any list. Only its Ref is set.
 func (l *Lock) newEntry() *entry {
 	e := l.spare
 	if e == nil {
@@ -66,7 +66,7 @@ func (l *Lock) find(c *Command) *entry {
 type list struct {
 	first, last *entry
 	len         int32
-	hasGaps     bool // an entry has left the middle since the entries were numbered
+	hasGaps     bool // an entry was removed from the middle since the last renumbering
 }
 
 func (l *list) push(e *entry) {
@@ -95,8 +95,9 @@ func (l *list) remove(e *entry) {
 	l.len--
 }
 
-// position returns the position of e, starting at 1. Every poll of every waiter needs it, so the
-// entries are numbered consecutively, and the list is walked only to close gaps in the numbers.
+// position returns the position of e, starting at 1. Every poll of every waiter calls it, so it
+// must be fast. The entries are numbered consecutively, which makes the position a subtraction. The
+// list is walked only to renumber it after a removal from the middle.
 func (l *list) position(e *entry) int {
 	if e == l.last {
 		return int(l.len)

@@ -15,7 +15,7 @@ type Lock struct {
 	holders   list         // in token order
 	queue     list         // oldest first
 	spare     *entry       // an unused entry that saves the next allocation, or nil
-	deadlines deadlineHeap // the holders again
+	deadlines deadlineHeap // the same entries as holders, ordered by deadline
 	minHold   *lease.Lease // the ended lease that blocks the lock until its Deadline (N10)
 	slots     slotSet      // the semaphore slots in use (N11)
 

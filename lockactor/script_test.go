@@ -153,7 +153,8 @@ func TestN11_SlotsBeyondOneWord(t *testing.T) {
 	}
 }
 
-// A queue that never empties numbers more than 2^31 requests.
+// If a queue never empties, its entry numbers eventually overflow an int32. Positions must stay
+// correct.
 func TestQueueNumbersWrap(t *testing.T) {
 	var queue list
 	entries := make([]entry, 4)

@@ -65,8 +65,8 @@ type State struct {
 	MinHold   *lease.Lease
 }
 
-// Restore returns a lock with state s, of which it takes ownership. It returns an error if the
-// rules cannot produce that state in a live engine.
+// Restore returns a lock with state s, and takes ownership of s. It returns an error if a live
+// engine could not have reached that state.
 func Restore(s State) (Lock, error) {
 	l := Lock{name: s.Name, counter: s.LastToken, minHold: s.MinHold, store: cell.New(s.Accepted, s.Values)}
 	if s.Accepted < 0 || s.Accepted > s.LastToken || s.LastToken > lease.MaxMagnitude {

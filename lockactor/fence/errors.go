@@ -42,8 +42,8 @@ func (e *StaleError) Error() string {
 // Unwrap returns [ErrStale].
 func (e *StaleError) Unwrap() error { return ErrStale }
 
-// MaxNameBytes is the maximum length of a scope or key. It fits the index of every supported
-// database.
+// MaxNameBytes is the maximum length of a scope or key. Names of this length fit in an index in
+// every supported database.
 const MaxNameBytes = 1024
 
 // ValidateName returns an error that matches [ErrInvalid] unless name, a scope or key, is

@@ -126,7 +126,8 @@ func (s *Source) copyFile(ctx context.Context, file sourceFile, store copyFunc) 
 	}
 	data := io.NewSectionReader(countingReader{ctx, f, &s.read}, 0, file.size)
 	err = store(ctx, file.name, info.Mode().Perm(), data)
-	// A truncated file also makes store fail, but with a less helpful error.
+	// Check for changes before returning err. A truncated file also makes store fail, but with a
+	// less helpful error.
 	info, statErr := f.Stat()
 	if statErr != nil {
 		return statErr

@@ -23,7 +23,7 @@ type Store interface {
 	// accepted (P4).
 	//
 	// After [ErrOutcomeUnknown] or a context error, the value may or may not have been written.
-	// After any other error it has not, but the token may have been recorded.
+	// After any other error the value was not written, but the token may have been recorded.
 	Write(ctx context.Context, scope, key, value string, token lease.Token) error
 
 	// Read returns the last accepted value of key and reports whether there is one (F2).

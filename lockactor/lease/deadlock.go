@@ -10,8 +10,8 @@ type Wait struct {
 	Token   Token // of the blocker's lease, or zero if it is queued
 }
 
-// A Deadlock explains one round of rule D3, just before its victim is aborted. A live engine
-// truncates Through, starting at the victim, and sets Cycle to the same edges.
+// A Deadlock explains one round of rule D3, just before its victim is aborted. In a live engine,
+// Through starts at the victim and may be truncated, and Cycle has the same edges as Through.
 type Deadlock struct {
 	Requester *Client // the client whose acquire closed the cycles
 	Lock      string  // the lock that it asked for

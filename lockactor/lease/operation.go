@@ -67,8 +67,9 @@ type Operation struct {
 type Repetition struct {
 	Count int64
 	Step  Duration
-	// Template has no timestamp, and its strings may contain placeholders (R1). Filling them in
-	// never changes whether an operation is valid, so either all runs are [Invalid] or none is.
+	// Template has no timestamp, and its strings may contain placeholders (R1). Expanding the
+	// placeholders never changes whether an operation is valid, so either all runs are [Invalid] or
+	// none is.
 	Template Operation
 }
 

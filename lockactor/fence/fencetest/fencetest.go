@@ -31,7 +31,7 @@ func TestStore(ctx context.Context, open func() fence.Store) error {
 }
 
 // TestCrashes checks that a crash during a write leaves either the old value, or the new value with
-// its token. The parameter open is as for [TestStore].
+// its token. The function open has the same requirements as in [TestStore].
 //
 // openCrashing must return a store on the same data whose I/O fails from the given step on, as if
 // the process had been killed. What counts as a step is up to the caller. TestCrashes tries steps

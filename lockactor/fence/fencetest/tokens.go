@@ -36,10 +36,10 @@ func checkTokenRange(h *harness) {
 	for _, pair := range [][2]lease.Token{
 		{1, 2},
 		{9, 10},                 // fails if compared as text
-		{1<<31 - 1, 1 << 31},    // as int32
-		{1<<32 - 1, 1 << 32},    // as uint32
-		{1 << 53, 1<<53 + 1},    // as float64
-		{1, lease.MaxMagnitude}, // within a window
+		{1<<31 - 1, 1 << 31},    // fails if stored as an int32
+		{1<<32 - 1, 1 << 32},    // fails if stored as a uint32
+		{1 << 53, 1<<53 + 1},    // fails if stored as a float64
+		{1, lease.MaxMagnitude}, // the largest possible gap
 		{lease.MaxMagnitude - 1, lease.MaxMagnitude},
 	} {
 		low, high := pair[0], pair[1]

@@ -13,7 +13,8 @@ import (
 
 // disk abstracts the file system, so that tests can simulate a crash at every step.
 type disk interface {
-	// mkdir creates a directory. An existing directory is not an error, but a link to one is.
+	// mkdir creates a directory. It succeeds if the directory exists, but fails if path is a
+	// symbolic link.
 	mkdir(path string) error
 	// create opens a new file for writing.
 	create(path string) (*os.File, error)
@@ -110,14 +111,16 @@ func replace(d disk, path, temp string, data []byte) error {
 	return d.syncPath(filepath.Dir(path))
 }
 
-// Bounds of the polling interval for a lock file. A blocking flock could not be canceled.
+// Bounds of the polling interval for a lock file. The lock is polled because a blocking flock
+// cannot be canceled.
 const (
 	minPollInterval = time.Millisecond
 	maxPollInterval = 20 * time.Millisecond
 )
 
-// lockTimeout limits the wait for a lock file. A holder needs it only for a few renames and syncs,
-// but one that is frozen keeps it, and taking it away would break P2.
+// lockTimeout limits the wait for a lock file. A process normally holds the lock only for a few
+// renames and syncs, but a frozen process holds it indefinitely. The waiter must then give up: if
+// it broke the lock, the token check and the write would no longer be atomic (P2).
 const lockTimeout = 30 * time.Second
 
 // A lockFile is locked until it is closed or the process exits.

@@ -14,7 +14,8 @@ func (unsyncedDisk) syncPath(string) error { return nil }
 
 var errInjected = errors.New("injected failure")
 
-// A faultyDisk calls before ahead of each operation, and fails the operation if before does.
+// A faultyDisk calls its before hook ahead of each operation. If the hook returns an error, the
+// operation fails.
 type faultyDisk struct {
 	unsyncedDisk
 	before func(op, path string) error
@@ -30,7 +31,8 @@ func failOn(op, path string) faultyDisk {
 	}}
 }
 
-// crashAt returns a disk that calls crash instead of running any operation from step on.
+// crashAt returns a disk that runs the first step operations normally, and calls crash in place of
+// every later one.
 func crashAt(step int, crash func() error) faultyDisk {
 	return faultyDisk{before: func(string, string) error {
 		if step--; step < 0 {

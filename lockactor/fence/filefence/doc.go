@@ -16,8 +16,8 @@
 // the new output, even after a power failure. Directories are published as symbolic links because
 // rename cannot replace a non-empty directory.
 //
-// A crash between the last two steps leaves the old output with the new token. That is safe: older
-// tokens are rejected, and the holder or its successor can publish again.
+// A crash between recording the token and the rename leaves the old output with the new token. That
+// is safe: older tokens are rejected, and the holder or its successor can publish again.
 //
 // Network and FUSE file systems do not guarantee the necessary behavior of flock, rename and fsync.
 // They are detected and refused on Linux, macOS and FreeBSD. Everything below the root must be on

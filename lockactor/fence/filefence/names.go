@@ -24,8 +24,8 @@ var (
 	errHidden         = errors.New("is the publisher's own directory")
 )
 
-// absolute is like filepath.Abs, but resolves ".." as the kernel does. Abs removes it lexically,
-// which names a different directory if the path or $PWD passes through a symbolic link.
+// absolute is like filepath.Abs, but resolves ".." as the kernel does. Abs removes ".." lexically,
+// and its result is a different directory if the path or $PWD passes through a symbolic link.
 func absolute(path string) (string, error) {
 	const separator = string(filepath.Separator)
 	if !slices.Contains(strings.Split(path, separator), "..") {
@@ -88,8 +88,9 @@ func (p *Publisher) targetPath(name string) (target string, err error) {
 	return target, nil
 }
 
-// replaceable reports whether name, which info describes, is a regular file or a link to one of its
-// own versions. The scope does not matter here; claim checks it.
+// replaceable reports whether name is a regular file or a link to a version that was published
+// under that name. info is the result of Lstat for name. The scope does not matter here; claim
+// checks it.
 func (p *Publisher) replaceable(name string, info fs.FileInfo) bool {
 	if info.Mode().Type() != fs.ModeSymlink {
 		return info.Mode().IsRegular()
@@ -110,7 +111,8 @@ func (p *Publisher) checkParent(info fs.FileInfo) error {
 	case !info.IsDir():
 		return errNotDirectory
 	}
-	// Some file systems fold more than case, so compare the directories themselves.
+	// On some file systems, names that differ by more than case can refer to hiddenDir. Compare the
+	// directories themselves instead of their names.
 	if state, err := os.Lstat(filepath.Join(p.root, hiddenDir)); err == nil && os.SameFile(state, info) {
 		return errHidden
 	}

@@ -110,7 +110,8 @@ func TestParentBecomesLinkDuringCallback(t *testing.T) {
 	wantState(t, p, "a/b/out", "", 71)
 }
 
-// Some file systems ignore certain characters, so that other names reach the hidden directory.
+// Some file systems ignore certain characters in names, so a different name can refer to the hidden
+// directory.
 func TestAliasOfHiddenDirectoryIsRejected(t *testing.T) {
 	p := newPublisher(t)
 	check(t, publishFile(p, 71, "out", "x"))

@@ -10,7 +10,8 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/fence"
 )
 
-// ownerLink returns the path of the link to the directory of the scope that owns name.
+// ownerLink returns the path of the symbolic link that records the owner of name. The link points
+// to the owning scope's directory.
 func (p *Publisher) ownerLink(name string) string {
 	return filepath.Join(p.root, hiddenDir, "owners", digest(name))
 }
@@ -37,8 +38,9 @@ func (p *Publisher) checkOwner(scope, name string) error {
 	return err
 }
 
-// claim durably makes scope the owner of name, unless it has an owner. The scope's token file must
-// exist. Scopes share no lock file, so the atomic creation of the link decides a race between them.
+// claim durably makes scope the owner of name, unless name already has an owner. The scope's token
+// file must exist. Scopes share no lock file, so the atomic creation of the link decides a race
+// between them.
 func (p *Publisher) claim(scope, name string) error {
 	link := p.ownerLink(name)
 	if err := p.makeDurable(filepath.Dir(link)); err != nil {

@@ -250,8 +250,8 @@ func (d *diskState) published(directory bool, name string) string {
 	return a
 }
 
-// A power failure leaves the old or the new output intact, along with its token and owner. Once the
-// call has returned, it leaves the new output.
+// A power failure leaves the old or the new output intact, along with its token and owner. A
+// failure after the call has returned always leaves the new output.
 func TestPowerFailureAtEveryStep(t *testing.T) {
 	forEachKind(t, func(t *testing.T, k kind) {
 		root := newRoot(t)

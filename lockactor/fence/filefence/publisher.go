@@ -71,7 +71,8 @@ func (p *Publisher) File(
 }
 
 // checkRoot returns an error if the root is missing or its hidden directory is a link. A missing
-// root may be an unmounted disk, so it must not be mistaken for one without tokens.
+// root may be an unmounted disk, so it must not be mistaken for a root that has not accepted any
+// token.
 func (p *Publisher) checkRoot() error {
 	if p.err != nil {
 		return p.err
@@ -201,8 +202,8 @@ func (p *Publisher) commit(
 	return p.install(swap, target)
 }
 
-// install renames the entry to target and syncs the directory. The entry is already visible if the
-// sync fails, so that outcome is unknown.
+// install renames the entry to target and syncs the directory. If the sync fails, the entry is
+// visible but may not be durable, so install returns fence.ErrOutcomeUnknown.
 func (p *Publisher) install(s *swap, target string) error {
 	if err := p.disk.rename(s.from, target); err != nil {
 		s.cancel()

@@ -187,7 +187,8 @@ func TestRelativeRootIsResolvedOnce(t *testing.T) {
 	}
 }
 
-// A missing root may be an unmounted disk, so it must not look like one without tokens.
+// A missing root may be an unmounted disk, so it must not be mistaken for a root that has not
+// accepted any token.
 func TestMissingRootIsAnError(t *testing.T) {
 	p := openPublisher(filepath.Join(t.TempDir(), "missing"))
 	wantError(t, publishFile(p, 71, "out", "new"), fs.ErrNotExist)

@@ -11,8 +11,8 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// A stage is the directory in which a job writes its output. The job holds a lock file in it, which
-// distinguishes a slow job from a dead one.
+// A stage is the directory in which a job writes its output. The job keeps a file in that directory
+// locked, so that other publishers can distinguish a slow job from a dead one.
 type stage struct {
 	dir   string
 	owner lockFile

@@ -155,8 +155,9 @@ func (p *Publisher) Resolve(name string) (fence.Publication, error) {
 	return fence.Publication{Location: location, Scope: scope, Token: versions.Token(version)}, nil
 }
 
-// Prune deletes the superseded and abandoned versions of name, except those that keep retains (P6).
-// It deletes only versions with a lower token than the caller's. It does not block publishers.
+// Prune deletes the superseded and abandoned versions of name, subject to the retention policy keep
+// (P6). It deletes only versions with a lower token than the caller's. It does not block
+// publishers.
 //
 // Prune returns [fence.ErrWrongScope] if name belongs to another scope. If it fails midway, a later
 // call completes the work.

@@ -88,8 +88,9 @@ func (c progressConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// findCredentials does not use credentials.Chain, which hides errors, falls back to anonymous
-// access, and then repeats the slow role lookup for every request.
+// findCredentials returns the first available credentials, in the order that NewClient documents.
+// It avoids credentials.Chain, which hides errors, falls back to anonymous access, and then repeats
+// the slow role lookup for every request.
 func findCredentials(ctx context.Context) (*credentials.Credentials, error) {
 	client := &http.Client{Timeout: roleTimeout}
 	load := func(origin string, provider credentials.Provider) (*credentials.Credentials, error) {
@@ -103,7 +104,7 @@ func findCredentials(ctx context.Context) (*credentials.Credentials, error) {
 		}
 		return creds, nil
 	}
-	// An explicit choice that fails must not fall through to a different identity.
+	// If explicitly configured credentials fail to load, do not fall back to a different identity.
 	if os.Getenv("AWS_ACCESS_KEY_ID") != "" {
 		return load("environment", &credentials.EnvAWS{})
 	}

@@ -14,9 +14,9 @@
 // whenever its successor had written identical data. Every manifest contains a new nonce, so its
 // ETag never recurs.
 //
-// Before a manifest is replaced, its version is recorded in the history. The history tells a
-// publisher that lost a response whether its PUT was applied, and tells [Publisher.Prune] when each
-// version was superseded.
+// Before a manifest is replaced, its version is recorded in the history. If the response to a PUT
+// is lost, the publisher checks the history to learn whether the PUT was applied. [Publisher.Prune]
+// uses the history to determine when each version was superseded.
 //
 // The store must offer strongly consistent reads and listings, and atomic If-Match and
 // If-None-Match on PUT. The package is tested on MinIO. It has not been tested on Amazon S3.

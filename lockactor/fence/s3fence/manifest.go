@@ -62,7 +62,8 @@ func (m manifest) admit(scope string, token lease.Token) error {
 	return nil
 }
 
-// record returns the history record of m. Rounding the time up never shortens a grace period.
+// record returns the history record of m. The store truncates times to seconds, so record rounds up
+// to avoid shortening a grace period.
 func (m manifest) record() versions.Record {
 	return versions.Record{Sequence: m.Sequence, Published: m.modified.Add(time.Second), Version: versionOf(m.Path)}
 }
@@ -82,8 +83,8 @@ func validPath(path string) bool {
 	return fs.ValidPath(path) && path != "." && !strings.ContainsFunc(path, unicode.IsControl)
 }
 
-// readManifest returns the current manifest. An invalid one is an error: treating it as missing
-// would admit every token.
+// readManifest returns the current manifest. An invalid manifest is an error: treating it as
+// missing would admit every token.
 func (p *Publisher) readManifest(ctx context.Context) (manifest, error) {
 	core := minio.Core{Client: p.client}
 	body, info, header, err := core.GetObject(ctx, p.bucket, p.prefix+manifestKey, minio.GetObjectOptions{})

@@ -14,8 +14,8 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// Prune deletes superseded and abandoned versions, except those that keep retains, and aborts their
-// multipart uploads (P6). It deletes only versions with a lower token than the caller's. It
+// Prune deletes superseded and abandoned versions, subject to the retention policy keep, and aborts
+// their multipart uploads (P6). It deletes only versions with a lower token than the caller's. It
 // measures the grace period by the store's clock and leaves all other objects alone.
 //
 // Prune returns [fence.ErrWrongScope] if the destination belongs to another scope. If it fails

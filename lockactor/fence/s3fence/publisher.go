@@ -80,11 +80,11 @@ func (p *Publisher) publication(m manifest) fence.Publication {
 // Publish uploads src as a new version and atomically makes it current (P5). Among publications
 // with equal tokens, the last one wins.
 //
-// It returns a *[fence.StaleError] if a higher token has published here, [fence.ErrWrongScope] if
-// another scope has, and [fence.ErrUnsafeStore] if the store ignores conditional writes. After
-// [fence.ErrOutcomeUnknown] the version may be current or may yet become so; publishing again is
-// safe. After any other error readers are unaffected, and Publish tries to remove what it uploaded,
-// for up to 10 seconds even if ctx is done.
+// It returns a *[fence.StaleError] if the current version has a higher token, [fence.ErrWrongScope]
+// if the destination belongs to another scope, and [fence.ErrUnsafeStore] if the store ignores
+// conditional writes. After [fence.ErrOutcomeUnknown] the version may be current or may yet become
+// so; publishing again is safe. After any other error readers are unaffected, and Publish tries to
+// remove what it uploaded, for up to 10 seconds even if ctx is done.
 func (p *Publisher) Publish(
 	ctx context.Context, scope string, token lease.Token, src *fence.Source,
 ) (fence.Publication, error) {
@@ -189,8 +189,8 @@ func (p *Publisher) archive(ctx context.Context, m manifest) error {
 	return nil
 }
 
-// replace tries to replace old with next, and returns a manifest that is newer than old: next or
-// that of another publisher. After an error the outcome is unknown.
+// replace tries to replace old with next. It returns the manifest that is now current, which is
+// either next or a newer manifest from another publisher. After an error the outcome is unknown.
 func (p *Publisher) replace(ctx context.Context, old, next manifest) (manifest, error) {
 	data, _ := json.Marshal(next) // cannot fail for this type
 	for attempt := 1; ; attempt++ {

@@ -27,7 +27,7 @@ type statements struct {
 	//
 	// That update is needed under PostgreSQL's snapshot isolation. A transaction that has waited for
 	// the row would otherwise continue with a snapshot from before its predecessor's commit. If the
-	// row was updated, it gets a serialization failure instead.
+	// predecessor updated the row, the waiting transaction gets a serialization failure instead.
 	lockScope   string
 	updateToken string // parameters: token, scope
 	insertScope string // creates a scope's row with token 0, unless it exists
@@ -44,8 +44,9 @@ const (
 )
 
 // createOnPostgreSQL returns a statement that creates a table unless one of that name is on the
-// search path. IF NOT EXISTS alone is racy, needs the CREATE privilege even if the table exists,
-// and checks only the first schema, where a new table would hide the tokens of the old one.
+// search path. IF NOT EXISTS alone is not enough. It is racy, and it needs the CREATE privilege
+// even if the table exists. It also checks only the first schema on the path, so it could create an
+// empty table that hides the tokens in a later schema.
 func createOnPostgreSQL(table, columns string) string {
 	return `DO $$ BEGIN IF to_regclass('` + table + `') IS NULL THEN
 		PERFORM pg_advisory_xact_lock(7811887370228231493);

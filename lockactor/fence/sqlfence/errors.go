@@ -44,15 +44,15 @@ func withContextError(ctx context.Context, err error) error {
 
 // rollback rolls back tx after op has failed with err, and returns the error for the caller.
 //
-// A lost connection is detected by the failure of the rollback. The original error is no evidence:
-// an io.EOF, for example, could come from a file that the callback was reading.
+// A lost connection is detected by the failure of the rollback. The original error is not a
+// reliable sign: an io.EOF, for example, could come from a file that the callback was reading.
 func (f *Fence) rollback(ctx context.Context, tx *sql.Tx, op string, err error) error {
 	rollbackErr := tx.Rollback()
 	switch {
 	case rollbackErr == nil, ctx.Err() != nil: // database/sql rolls back when ctx is done
 	case errors.Is(rollbackErr, sql.ErrTxDone):
 		return txEndedError(err)
-	case f.dialect != SQLite: // which has no connection to lose
+	case f.dialect != SQLite: // SQLite has no connection to lose
 		return fmt.Errorf("sqlfence: %s: %w: %w", op, ErrConnectionLost, err)
 	}
 	return f.wrapError(ctx, op, err)

@@ -90,8 +90,9 @@ func (f *Fence) tryCreateTable(ctx context.Context, statement string) error {
 // higher token, Guard returns a *[fence.StaleError] without calling fn (F1). If fn returns an error
 // or panics, Guard rolls back both its writes and the token.
 //
-// Other calls for the same scope wait until the transaction ends, so fn should be short. It sees
-// everything that earlier calls committed, provided that they all use the same isolation level.
+// Other calls for the same scope wait until the transaction ends, so fn should be short. The
+// callback sees everything that earlier calls committed, provided that all calls use the same
+// isolation level.
 //
 // The callback must return the error of any failed statement. It must not end the transaction, run
 // a statement that commits implicitly (such as CREATE TABLE in MySQL), or call Guard for the same
@@ -109,7 +110,8 @@ func (f *Fence) Guard(ctx context.Context, scope string, token lease.Token, fn f
 	if err := fence.ValidateWrite(scope, token); err != nil {
 		return err
 	}
-	// The comparison is exact, because an error of fn is always wrapped.
+	// Compare with != instead of errors.Is. Errors from fn are always wrapped, so they cannot be
+	// mistaken for errNoScope.
 	if err := f.tryGuard(ctx, scope, token, fn); err != errNoScope {
 		return err
 	}

@@ -57,7 +57,8 @@ func connect(t testing.TB, address, secret string) *Server {
 // Start starts a server that runs until the end of the test.
 func Start(t testing.TB) *Server {
 	var output strings.Builder
-	// If the port is in use, MinIO exits, and the random secret keeps us out of the other server.
+	// If the port is in use, MinIO exits and the loop tries another. The random secret ensures that
+	// the client cannot use the server that already has the port.
 	for range maxStarts {
 		address := fmt.Sprint("127.0.0.1:", 25000+mathrand.IntN(1000))
 		s := connect(t, address, rand.Text())
