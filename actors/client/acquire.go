@@ -17,8 +17,9 @@ const maxPoll = 20 * time.Second
 // Acquire waits for a lock and returns a lease, which the caller must release (N5). Waiters are
 // served in order (Q1). Concurrent calls on one session take turns.
 //
-// ctx limits only the wait. Once it is done, Acquire returns and withdraws the request in the
-// background. The error matches ctx.Err(), and also [ErrLocked] if the request was seen queued.
+// ctx limits only the wait. Once ctx is done, Acquire returns and withdraws the request in the
+// background. The error matches ctx.Err(), and also [ErrLocked] if the service had reported the
+// request as queued.
 //
 // Errors are of type [*AcquireError]. They include [ErrDeadlock], [ErrAlreadyHeld], [ErrRevoked],
 // [ErrSessionNotFound], and [ErrLeaseLost] if the lease was lost before the grant arrived.
@@ -45,7 +46,7 @@ func (s *Session) Acquire(ctx context.Context, lock string, opts ...Option) (*Le
 }
 
 // takeTurn waits until no acquire is in progress and all cleanups are acknowledged (step 3). If it
-// returns nil, the caller must drain s.turn.
+// returns nil, the caller must end its turn by receiving from s.turn.
 func (s *Session) takeTurn(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return contextError(ctx)
@@ -57,7 +58,8 @@ func (s *Session) takeTurn(ctx context.Context) error {
 	case <-s.Done():
 		return s.Err()
 	}
-	// Sending the cleanups again, instead of waiting for them, reports errors such as ErrNotLeader.
+	// Send the pending cleanups again instead of waiting for their background retries, so that the
+	// caller sees errors such as ErrNotLeader.
 	for _, req := range s.pendingCleanups() {
 		if err := s.cleanUp(ctx, req); err != nil {
 			<-s.turn
@@ -67,8 +69,8 @@ func (s *Session) takeTurn(ctx context.Context) error {
 	return nil
 }
 
-// awaitGrant polls until the request has a final status (steps 3 and 4), and cancels the request if
-// it gives up earlier (step 9). It also returns the last response, if any.
+// awaitGrant polls until the request has a final status (steps 3 and 4). If it stops polling before
+// that, it cancels the request (step 9). It also returns the last response, if any.
 func (s *Session) awaitGrant(ctx context.Context, o *acquireOptions) (l *Lease, last *pb.AcquireResponse, err error) {
 	final := false
 	defer func() {
@@ -97,7 +99,8 @@ func (s *Session) awaitGrant(ctx context.Context, o *acquireOptions) (l *Lease, 
 				return l, last, err
 			}
 		case pb.AcquireStatus_ACQUIRE_STATUS_ENDED:
-			// The cancel clears the minimum hold of a lease that was never used (N10).
+			// final is still false, so the deferred function cancels the request. That clears the
+			// minimum hold of this lease, which was never used (N10).
 			return nil, last, fmt.Errorf("%w: it ended before the grant arrived", ErrLeaseLost)
 		default:
 			if err, final = statusErrors[last.GetStatus()]; !final {
@@ -115,9 +118,9 @@ var statusErrors = map[pb.AcquireStatus]error{
 	pb.AcquireStatus_ACQUIRE_STATUS_CANCELED:     ErrRevoked,
 }
 
-// firstPoll returns the request for the first poll. Its timeout is shortened if the caller needs
-// the list of holders sooner: immediately for OnQueued, or before the deadline of ctx so that the
-// error can name them.
+// firstPoll returns the request for the first poll. The client learns who holds the lock only when
+// a poll returns, so the poll's timeout is shortened in two cases. With OnQueued it is zero. If ctx
+// has a deadline, it is at most half of the remaining time, so that the error can name the holders.
 func (s *Session) firstPoll(ctx context.Context, o *acquireOptions) *pb.AcquireRequest {
 	timeout := s.pollTimeout()
 	if o.onQueued != nil {
@@ -136,8 +139,8 @@ func (s *Session) firstPoll(ctx context.Context, o *acquireOptions) *pb.AcquireR
 // pollTimeout returns how long the service parks an acquire by default (A2).
 func (s *Session) pollTimeout() time.Duration { return min(s.ttl/3, maxPoll) }
 
-// sendPoll runs one Acquire call, which is retried early if a keepalive response shows that its
-// status has changed (step 6).
+// sendPoll runs one Acquire call. The call is retried early if a keepalive response shows that the
+// request's status has changed (step 6).
 func (s *Session) sendPoll(ctx context.Context, req *pb.AcquireRequest) (reply, error) {
 	parked := s.pollTimeout()
 	if req.NoWait {

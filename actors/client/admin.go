@@ -17,8 +17,8 @@ import (
 const (
 	// adminSilence is how long a member may fail to answer a probe during a call to Admin.
 	adminSilence = 10 * time.Second
-	// leaderlessGrace is how long ClusterStatus waits for a member that knows a leader, after
-	// hearing from one that does not.
+	// leaderlessGrace is how long ClusterStatus keeps looking for a member that knows a leader,
+	// after the first response from a member that knows none.
 	leaderlessGrace = 3 * time.Second
 )
 
@@ -61,8 +61,8 @@ func (c *Client) Admin(ctx context.Context, fn func(context.Context, pbconnect.A
 	}
 }
 
-// admin calls fn once. An action can take minutes, so it probes the member to distinguish a slow
-// action from a frozen process.
+// admin calls fn once. An admin action can take minutes, so admin probes the member in the meantime
+// to distinguish a slow action from a frozen process.
 func (c *conn) admin(ctx context.Context, fn func(context.Context, pbconnect.AdminServiceClient) error) error {
 	defer c.finishCall()
 	ctx, cancel := context.WithCancelCause(ctx)

@@ -25,8 +25,9 @@ const (
 	maxBulkBatchBytes    = 256 << 10
 	// itemOverhead is the most that framing adds to a request in a batch, in bytes.
 	itemOverhead = 4
-	// maxPendingBytes and maxPendingRequests limit what a batcher has queued, or has sent recently
-	// without a response. Further callers block.
+	// maxPendingBytes and maxPendingRequests limit the requests that a batcher has queued, plus
+	// those that it has sent recently and that have no response yet. At either limit, further
+	// callers block.
 	maxPendingBytes    = 2 << 20
 	maxPendingRequests = 2 * maxBatchRequests
 	// maxBatchDelay limits how long an unanswered batch holds back the next one.
@@ -40,14 +41,14 @@ var (
 	errNotSent    = pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "the client switched connections before sending")
 )
 
-// A batcher coalesces concurrent requests into Batch RPCs. It never waits to fill a batch: the
-// requests that arrive before one batch's first response form the next.
+// A batcher coalesces concurrent requests into Batch RPCs. It never waits to fill a batch. Requests
+// that arrive while one batch awaits its first response are sent together as the next batch.
 type batcher struct {
 	ctx      context.Context
 	conn     *conn
 	maxBytes int                 // of a batch
 	pending  *semaphore.Weighted // see batchItem.weight
-	callers  atomic.Int64        // in roundTrip
+	callers  atomic.Int64        // the number of goroutines in roundTrip
 
 	mu      sync.Mutex
 	queue   []*batchItem
@@ -63,7 +64,8 @@ type batchItem struct {
 	err  error
 }
 
-// weight returns the item's share of maxPendingBytes. The minimum enforces maxPendingRequests.
+// weight returns how much of maxPendingBytes the item uses. Every item has a minimum weight, so
+// that the same semaphore also enforces maxPendingRequests.
 func (item *batchItem) weight() int64 {
 	return int64(max(item.size, maxPendingBytes/maxPendingRequests))
 }
@@ -72,7 +74,8 @@ func newBatcher(ctx context.Context, c *conn, maxBytes int) *batcher {
 	return &batcher{ctx: ctx, conn: c, maxBytes: maxBytes, pending: semaphore.NewWeighted(maxPendingBytes)}
 }
 
-// roundTrip sends a request of size bytes in the next batch, or as a unary call if it is alone.
+// roundTrip sends a request of size bytes in the next batch. If no other request is in progress, it
+// makes a unary call instead.
 func (b *batcher) roundTrip(ctx context.Context, req *pb.Request, size int) (*pb.Response, error) {
 	defer b.callers.Add(-1)
 	if b.callers.Add(1) == 1 {
@@ -117,9 +120,9 @@ func (b *batcher) drain() {
 	}
 }
 
-// collect removes the next batch from the queue. It drops the items whose callers have left, and
-// all items once the conn has been replaced, so that a backlog is not sent over both conns. If it
-// returns no items, the caller must stop draining.
+// collect removes the next batch from the queue. It drops the items whose callers have stopped
+// waiting. Once the conn has been replaced it drops all items, so that a backlog is not sent over
+// both the old and the new conn. If collect returns no items, the caller must stop draining.
 func (b *batcher) collect() (items []*batchItem, weight int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -142,8 +145,9 @@ func (b *batcher) collect() (items []*batchItem, weight int64) {
 	return items, weight
 }
 
-// send runs one Batch RPC and completes every item. It calls answered after each response message,
-// when it returns, and after maxRetryAfter, so that a stuck batch cannot block its own retries.
+// send runs one Batch RPC and completes every item. It calls answered after each response message
+// and before it returns. It also calls answered once maxRetryAfter has elapsed, so that a stuck
+// batch cannot block the retries of its own requests.
 func (b *batcher) send(items []*batchItem, answered func()) {
 	defer answered()
 	defer b.conn.finishCall()

@@ -19,7 +19,8 @@ const (
 	// A failed attempt is retried after a backoff that doubles within this range.
 	minBackoff = 5 * time.Millisecond
 	maxBackoff = 250 * time.Millisecond
-	// maxOverlap limits the retries in flight: each is abandoned after this many retry intervals.
+	// Each retry is abandoned after maxOverlap retry intervals, which limits how many are in
+	// flight.
 	maxOverlap = 8
 	// writeTimeout limits an attempt to Write or Delete.
 	writeTimeout = 10 * time.Second
@@ -123,7 +124,8 @@ func (c *call) reset(req *pb.Request, retryAfter time.Duration) {
 	c.req, c.retryAfter, c.attempts, c.reply = req, retryAfter, 0, reply{}
 }
 
-// retryNow starts another attempt without counting the latest one against its endpoint.
+// retryNow starts another attempt immediately. Unlike a retry after a timeout, it does not cause a
+// failover to another endpoint.
 func (c *call) retryNow() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -133,8 +135,8 @@ func (c *call) retryNow() {
 	}
 }
 
-// attempt sends the request once. It either ends the call or leaves the timer running, and reports
-// whether it ended the call in a reusable state.
+// attempt sends the request once. It either ends the call or leaves the timer running for the next
+// attempt. It reports whether the call has ended and can be reused.
 func (c *call) attempt() (reusable bool) {
 	n := c.begin()
 	if n == 0 {
@@ -156,8 +158,10 @@ func (c *call) attempt() (reusable bool) {
 	}
 	latest := n == c.attempts
 	if err == nil {
-		// A retry makes the parked attempt return QUEUED (A2). Polling again because of that would
-		// displace the retry in turn. The exception is a shortened first poll, which is never repeated.
+		// When a retry arrives, the service answers the earlier, parked attempt with QUEUED (A2).
+		// Ignore that response: the caller would poll again, and the new poll would displace the
+		// parked retry in the same way. The exception is a first poll with a shortened timeout,
+		// which the caller sends only once.
 		queued := resp.GetAcquire().GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_QUEUED
 		if latest || !queued || c.req.GetAcquire().GetPollTimeout() != nil {
 			c.reply = reply{resp, sent}

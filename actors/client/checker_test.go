@@ -37,9 +37,9 @@ type checker struct {
 	forced   map[string]bool     // by lease or session ID
 	revoked  map[string]bool     // by lease ID, according to the events
 	reported []string            // IDs of the leases that the client reported as revoked
-	cancels  map[string]int      // by session and lock: canceled acquires minus withdrawals
+	cancels  map[string]int      // canceled acquires minus withdrawals, by session and lock
 	queues   map[string][]string // session IDs by lock
-	tokens   map[string]int64    // the latest by lock
+	tokens   map[string]int64    // the latest token of each lock
 	revision uint64
 
 	sessions, peakSessions int
@@ -89,8 +89,9 @@ func (c *checker) revoking(id string, force bool) {
 	c.forced[id] = c.forced[id] || force
 }
 
-// protected reports whether h may rely on its lease. That includes the time for cleaning up between
-// the cancellation of its context and its deadline. The caller must hold mu.
+// protected reports whether h may rely on its lease. A holder may do so until the lease's deadline,
+// even after the lease's context is canceled, because it needs time to clean up. The caller must
+// hold mu.
 func (c *checker) protected(h *holder) bool {
 	return !c.forced[h.id()] && !c.forced[h.session] && (h.Context().Err() == nil || time.Now().Before(h.Deadline()))
 }
@@ -212,7 +213,7 @@ func (c *checker) lastRevision() uint64 {
 	return c.revision
 }
 
-// finish runs the checks that need all events, the last of which has the given revision.
+// finish runs the checks that need the complete event stream. revision is that of the last event.
 func (c *checker) finish(revision uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

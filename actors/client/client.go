@@ -24,7 +24,7 @@ type Transport interface {
 // sessions of a process, so that their requests can be batched.
 type Client struct {
 	transport Transport       // nil for a dialed client
-	network   *network        // nil for any other
+	network   *network        // nil unless the client was dialed
 	ctx       context.Context // canceled by Close
 	cancel    context.CancelCauseFunc
 	// keepAlives is a semaphore that limits the keepalives in progress. When the service falls
@@ -63,7 +63,8 @@ func (c *Client) Close() error {
 	return errors.Join(errs...)
 }
 
-// do sends a request that belongs to no session. Errors start with op and the quoted subject.
+// do sends a request that belongs to no session. Error messages start with op and the quoted
+// subject.
 func (c *Client) do(ctx context.Context, op, subject string, req *pb.Request) (*pb.Response, error) {
 	retryAfter := maxRetryAfter + req.GetListEvents().GetPollTimeout().AsDuration()
 	r, err := c.newCall(c.ctx, req, retryAfter).run(ctx)

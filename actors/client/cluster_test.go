@@ -29,7 +29,7 @@ type cluster struct {
 	members []*member
 
 	mu        sync.Mutex
-	leader    *member // the latest one; it rejects requests once it is deposed
+	leader    *member // the latest leader, which rejects requests once it is deposed
 	term      uint64
 	lastEntry time.Time
 	stalled   chan struct{} // if set, Append waits until it is closed
@@ -92,7 +92,7 @@ func (c *cluster) depose(commitPending bool) {
 	c.pending, c.stalled = nil, nil
 }
 
-// elect makes member i the leader. There must be none.
+// elect makes member i the leader. Any previous leader must have been deposed.
 func (c *cluster) elect(i int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

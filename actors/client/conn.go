@@ -17,7 +17,8 @@ import (
 )
 
 const (
-	// connectTimeout limits one connection attempt. It allows for a name server that times out.
+	// connectTimeout limits one connection attempt. It is long enough for a DNS lookup in which one
+	// name server times out.
 	connectTimeout = 20 * time.Second
 	// pingTimeout is both the idle time before an HTTP/2 ping and the timeout for its reply.
 	pingTimeout      = 3 * time.Second
@@ -27,9 +28,9 @@ const (
 	maxResponseBytes = 64 << 20 // per message
 )
 
-// immediateHeader marks a call that the server never parks, where the procedure name alone does not
-// imply it. A proxy can then avoid a member on which such calls accumulate; see
-// docs/deploy/nginx.conf.
+// immediateHeader marks a call that the server never parks. It is needed only if a proxy cannot
+// tell that from the procedure name. A proxy can then avoid a member on which such calls
+// accumulate; see docs/deploy/nginx.conf.
 const immediateHeader = "Lkactor-Immediate"
 
 type immediateKey struct{}
@@ -48,7 +49,8 @@ type conn struct {
 	rpcs   sync.Map // lazily created Connect clients, keyed by procedure or pb.Request field
 	closed atomic.Bool
 
-	// Each kind of request has its own queue, so that a backlog cannot expire a session.
+	// Each kind of request has its own queue, so that a backlog of other requests cannot delay
+	// keepalives until a session expires.
 	keepAlives, sessions, bulk *batcher
 }
 
@@ -115,8 +117,8 @@ func (c *conn) roundTrip(ctx context.Context, req *pb.Request) (resp *pb.Respons
 }
 
 // probe returns nil if the endpoint accepts the credentials and reaches a leader with a quorum. A
-// handshake alone proves neither, so probe performs the cheapest read (E2). During an election the
-// server holds that read until there is a leader.
+// successful connection proves neither, so probe performs the cheapest read (E2). During an
+// election the server delays its response until there is a leader.
 func (c *conn) probe(ctx context.Context) error {
 	_, err := c.unary(immediate(ctx), &pb.Request{Op: &pb.Request_ListEvents{ListEvents: &pb.ListEventsRequest{}}})
 	if err = rpcError(err); needsFailover(err) {

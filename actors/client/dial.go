@@ -19,9 +19,10 @@ type Config struct {
 	TLS *tls.Config
 	// APIKey authenticates the user. It requires TLS unless all endpoints are loopback addresses.
 	APIKey string
-	// Reload, if set, returns new values for TLS and APIKey. The client calls it when it reconnects,
-	// which it does whenever its credentials are rejected, so they can rotate while leases are held.
-	// Invalid values are ignored. Calls are never concurrent and must not block.
+	// Reload, if set, returns new values for TLS and APIKey. The client calls Reload when it
+	// reconnects, and it reconnects whenever its credentials are rejected. Credentials can
+	// therefore rotate while leases are held. Invalid values are ignored. Reload is never called
+	// concurrently and must not block.
 	Reload func() (tlsConfig *tls.Config, apiKey string)
 }
 
@@ -44,10 +45,10 @@ func (cfg Config) validate() error {
 	return nil
 }
 
-// Dial returns a Client for a server or cluster. It races connection attempts until a member that
-// reaches the leader responds or ctx is done. It fails early with [ErrPermissionDenied] if
-// credentials or certificates are rejected at most endpoints and accepted at none. ctx limits only
-// this call; the caller must close the client.
+// Dial returns a Client for a server or cluster. It races connection attempts until ctx is done or
+// it gets a response from a member that can reach the leader. It fails early with
+// [ErrPermissionDenied] if credentials or certificates are rejected at a majority of the endpoints
+// and accepted at none. ctx limits only this call; the caller must close the client.
 //
 // The client honors HTTPS_PROXY and the related variables; see [net/http.ProxyFromEnvironment].
 func Dial(ctx context.Context, cfg Config) (*Client, error) {

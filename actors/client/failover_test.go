@@ -122,7 +122,8 @@ func TestProxyErrors(t *testing.T) {
 	}
 }
 
-// A TCP load balancer ties each connection to a member, so only a new one escapes a broken member.
+// A TCP load balancer ties each connection to one member, so the client must open a new connection
+// to get away from a broken member.
 func TestReconnectThroughLoadBalancer(t *testing.T) {
 	target, _ := serve(t, startEngine(t), server.Config{})
 	balancer := newFront(t, target, "h2")
@@ -151,7 +152,8 @@ func TestProbesAndKeepAliveBatchesAreMarkedImmediate(t *testing.T) {
 			t.Errorf("%s %v: marked is %v", r.URL.Path, &batch, marked)
 		}
 		batched.CompareAndSwap(false, keepAlives)
-		// The retry of a stuck keepalive is not alone, so it is batched.
+		// Freeze unary keepalives. Each retry then overlaps a stuck attempt, so it is sent in a
+		// batch.
 		return r.URL.Path == pbconnect.LockServiceKeepAliveProcedure && freeze(w, r)
 	})
 	open(t, dial(t, proxy.address), "a", client.SessionTTL(time.Second))

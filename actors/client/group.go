@@ -23,8 +23,8 @@ func (s *Session) newGroup(parent context.Context) *Group {
 	return &Group{session: s, ctx: ctx, cancel: cancel}
 }
 
-// Context returns a context that is canceled along with that of any lease in the group, and with
-// the same cause.
+// Context returns a context that is canceled when the context of any lease in the group is
+// canceled, and with the same cause.
 func (g *Group) Context() context.Context { return g.ctx }
 
 // Leases returns the group's leases in the order in which they were acquired.
@@ -55,7 +55,7 @@ func (g *Group) Acquire(ctx context.Context, lock string, opts ...Option) (*Leas
 	return l, nil
 }
 
-// add adds l to the group, unless either of them has been canceled.
+// add adds l to the group, unless the lease or the group has been canceled.
 func (g *Group) add(l *Lease) error {
 	g.session.mu.Lock()
 	defer g.session.mu.Unlock()
@@ -77,7 +77,8 @@ func (g *Group) Release(ctx context.Context) error { return g.release(ctx, false
 func (g *Group) Abandon(ctx context.Context) error { return g.release(ctx, true) }
 
 func (g *Group) release(ctx context.Context, skipMinHold bool) error {
-	// Stop all leases first, so that none counts as lost because another took long to release.
+	// Stop all leases before releasing any. Otherwise a slow release could let another lease
+	// expire, and that lease would be reported as lost.
 	g.session.mu.Lock()
 	for _, l := range g.leases {
 		l.checkExpiry()
@@ -120,10 +121,10 @@ func (s *Session) AcquireAll(ctx context.Context, locks []string, opts ...Option
 // Transact calls fn with an empty group, to which fn adds locks in any order, and releases the
 // group when fn returns or panics. The context passed to fn is the group's, derived from ctx.
 //
-// If fn fails after the session became a deadlock victim, Transact calls it again until ctx is
-// done. The session keeps its age, so newer sessions cannot starve it (N8). Nothing is rolled back:
-// fn must be safe to repeat. Otherwise Transact returns the error of fn, joined with [ErrLeaseLost]
-// if a lease was lost.
+// If fn fails after the session became a deadlock victim, Transact calls fn again, until ctx is
+// done. The session keeps its age, so newer sessions cannot starve it (N8). Nothing is rolled back,
+// so fn must be safe to repeat. In all other cases Transact returns the error of fn, joined with
+// [ErrLeaseLost] if a lease was lost.
 func (s *Session) Transact(ctx context.Context, fn func(context.Context, *Group) error) error {
 	for attempt := 1; ; attempt++ {
 		retry, err := s.transactOnce(ctx, fn)
@@ -149,8 +150,9 @@ func (g *Group) deadlocked(ctx context.Context) bool {
 	if !errors.Is(cause, ErrRevoked) {
 		return errors.Is(cause, ErrDeadlock)
 	}
-	// A Renew can report the revocation, and so interrupt the acquire, before DEADLOCK arrives. The
-	// response to CancelAcquire then has the status, and takeTurn waits for it.
+	// The revocation may have been caused by a deadlock. A Renew response can report it before the
+	// pending acquire receives DEADLOCK, and the acquire is then canceled. In that case the
+	// response to CancelAcquire carries the DEADLOCK status, and takeTurn waits for that response.
 	ctx, cancel := context.WithTimeout(ctx, s.closeTimeout())
 	defer cancel()
 	if s.takeTurn(ctx) == nil {
@@ -164,9 +166,10 @@ func (g *Group) deadlocked(ctx context.Context) bool {
 // WithLock opens a session named after the program, acquires the lock, calls fn and closes the
 // session. The context passed to fn is canceled when ctx is done or the lease is lost.
 //
-// WithLock starts over if it becomes a deadlock victim or its session expires while it waits, but
-// not after a revocation. It calls fn at most once. It returns the error of [Session.Acquire], or
-// that of fn joined with [ErrLeaseLost] if the lease was lost.
+// WithLock starts over if the session becomes a deadlock victim or expires while waiting for the
+// lock, but not after a revocation. It calls fn at most once. If the acquire fails, WithLock
+// returns the error of [Session.Acquire]. Otherwise it returns the error of fn, joined with
+// [ErrLeaseLost] if the lease was lost.
 func (c *Client) WithLock(
 	ctx context.Context, lock string, fn func(context.Context, *Lease) error, opts ...Option,
 ) error {
@@ -210,7 +213,7 @@ func joinLoss(err, lost error) error {
 	return errors.Join(err, lost)
 }
 
-// withCancelOf returns a child of parent that is also canceled with the cause of other.
+// withCancelOf returns a child of parent that is also canceled when other is, with the same cause.
 func withCancelOf(parent, other context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(parent)
 	if other.Err() != nil {

@@ -65,7 +65,8 @@ func countActors(system *actor.ActorSystem) (n int) {
 
 func startEngine(t testing.TB) *actors.Engine { return startEngineOn(t, newSystem(), actors.Config{}) }
 
-// startEngineOn starts an engine. When the test ends, it stops it and checks that no actor is left.
+// startEngineOn starts an engine. When the test ends, a cleanup stops the engine and checks that no
+// actor is left.
 func startEngineOn(t testing.TB, system *actor.ActorSystem, cfg actors.Config) *actors.Engine {
 	before := countActors(system)
 	engine, err := actors.Start(system, cfg)

@@ -42,8 +42,8 @@ func (c *Client) Locks(ctx context.Context, prefix string) iter.Seq2[*pb.Lock, e
 	return c.locks(ctx, prefix, false)
 }
 
-// ContendedLocks is like [Client.Locks] for the locks that have waiters. The service filters them,
-// so its cost does not depend on the number of other locks.
+// ContendedLocks is like [Client.Locks] for the locks that have waiters. The service does the
+// filtering, so the cost does not depend on the number of other locks.
 func (c *Client) ContendedLocks(ctx context.Context, prefix string) iter.Seq2[*pb.Lock, error] {
 	return c.locks(ctx, prefix, true)
 }
@@ -93,9 +93,9 @@ func (c *Client) Revision(ctx context.Context) (uint64, error) {
 	return page.GetRevision(), err
 }
 
-// Watch iterates over the events that match filter, which may be nil. Without an AfterRevision it
-// starts when the iteration does. There are no gaps or duplicates, even across leader changes (A4).
-// The caller must not modify the events.
+// Watch iterates over the events that match filter, which may be nil. If filter has no
+// AfterRevision, Watch yields the events that happen after the iteration starts. There are no gaps
+// or duplicates, even across leader changes (A4). The caller must not modify the events.
 //
 // The iteration ends with an error when ctx is done, or with REASON_REVISION_OUT_OF_RANGE if the
 // service no longer retains the next event.
@@ -107,7 +107,8 @@ func (c *Client) Watch(ctx context.Context, filter *pb.WatchRequest) iter.Seq2[*
 		}
 		for {
 			req := &pb.ListEventsRequest{AfterRevision: after, Prefix: filter.GetPrefix(), SessionId: filter.GetSessionId()}
-			// A poll without a revision must not be parked: its retry would skip events.
+			// A poll without a revision must not be parked. If its response were lost, the retry
+			// would start from a later revision and skip the events in between.
 			if after != nil {
 				req.PollTimeout = durationpb.New(watchPoll)
 			}

@@ -13,8 +13,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// maxMargin limits how long before its deadline a lease's context is canceled. Short leases use a
-// twentieth of their duration.
+// A lease's context is canceled a margin before its deadline. The margin is a twentieth of the
+// lease's duration, but at most maxMargin.
 const maxMargin = 250 * time.Millisecond
 
 // A Lease is a session's hold on a lock. It is safe for concurrent use.
@@ -34,8 +34,8 @@ type Lease struct {
 	lost     error
 }
 
-// localDeadline returns a time at which the service has not yet expired l, even if its clock runs
-// 0.1% faster than the local one (step 4).
+// localDeadline returns the deadline of l on the local clock. The service does not expire l before
+// that time, even if the service's clock runs 0.1% faster (step 4).
 func localDeadline(l *pb.Lease, sent time.Time) time.Time {
 	remaining := l.GetRemaining().AsDuration()
 	return sent.Add(remaining - remaining/1000)
@@ -115,9 +115,10 @@ func (l *Lease) Extended() <-chan struct{} {
 	return l.extended
 }
 
-// Renew extends a lease that was acquired with [TTL] to ttl from now, from 1 ms to 24 h. It never
-// shortens a lease, and has no effect on one without a TTL (N7). It does not wait for a pending
-// Acquire. If the lease is lost first, Renew returns [ErrLeaseLost].
+// Renew extends a lease that was acquired with [TTL], so that it expires ttl from now. ttl must be
+// between 1 ms and 24 h. Renew never shortens a lease, and has no effect on a lease without a TTL
+// (N7). It does not wait for a pending Acquire. If the lease is lost first, Renew returns
+// [ErrLeaseLost].
 func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 	s := l.session
 	req := &pb.RenewRequest{SessionId: s.id, Lock: l.Lock(), Token: l.granted.Token, Ttl: durationpb.New(ttl)}
@@ -142,8 +143,8 @@ func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 // revoked lease blocks the lock until it is released or expires.
 //
 // Release returns [ErrLeaseLost] if the lease is known to have been lost first, in which case the
-// work may have been unprotected. After any other error, including that of ctx, the release
-// continues in the background. Calling Release again is harmless.
+// work may have been unprotected. After any other error, including the cancellation of ctx, the
+// release continues in the background. Calling Release again is harmless.
 func (l *Lease) Release(ctx context.Context) error { return l.release(ctx, false) }
 
 // Abandon is like Release, but leaves no minimum hold. Use it if the work never started (N10).
@@ -191,7 +192,7 @@ func (l *Lease) onTimer() {
 	}
 }
 
-// The caller of the following methods must hold session.mu.
+// Callers of the following methods must hold session.mu.
 
 // update applies a response that lists the lease (steps 5 and 8).
 func (l *Lease) update(state *pb.Lease, sent time.Time) {
@@ -207,7 +208,8 @@ func (l *Lease) update(state *pb.Lease, sent time.Time) {
 	}
 }
 
-// checkExpiry marks the lease lost if its time is up. The timer may be late after a stall.
+// checkExpiry marks the lease lost if its time is up. Callers cannot rely on the timer for that,
+// because it may fire late after the process has stalled.
 func (l *Lease) checkExpiry() {
 	if time.Until(l.deadline) <= l.margin {
 		l.lose(errExpired)

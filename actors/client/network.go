@@ -13,8 +13,8 @@ import (
 const maxSilence = time.Second
 
 // A network selects the conn over which a dialed client sends all its requests. When that conn
-// fails or is slow, requests wait for one race to select the next. The traffic during an outage
-// therefore does not depend on the number of sessions.
+// fails or is slow, all requests wait while a single race (see dialer) selects the next conn. The
+// traffic during an outage therefore does not depend on the number of sessions.
 type network struct {
 	ctx    context.Context // canceled by close
 	cancel context.CancelFunc
@@ -51,9 +51,9 @@ func (n *network) close() {
 	n.conn.close()
 }
 
-// await returns the conn to use, after waiting for a race in progress. If verify is set and the
-// conn has been silent, await starts a race itself. It fails if ctx is done or the endpoints reject
-// the client.
+// await returns the conn to use, after waiting for any race in progress. If verify is set and the
+// conn has not responded within maxSilence, await starts a race itself. It fails if ctx is done or
+// the endpoints reject the client.
 func (n *network) await(ctx context.Context, verify bool) (*conn, error) {
 	n.mu.Lock()
 	if verify && time.Since(n.responded) > maxSilence {
@@ -74,8 +74,8 @@ func (n *network) await(ctx context.Context, verify bool) (*conn, error) {
 	return n.conn, n.rejection
 }
 
-// failOver starts a race because an attempt that was sent over c at the given time failed or is
-// slow. Attempts that predate the last race do not count.
+// failOver reports that an attempt, sent over c at the given time, has failed or is slow. It starts
+// a race, unless the attempt was sent before the last race ended.
 func (n *network) failOver(c *conn, sent time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -119,7 +119,8 @@ func (n *network) roundTrip(ctx context.Context, c *conn, req *pb.Request) (*pb.
 	resp, err := c.roundTrip(ctx, req)
 	switch {
 	case err != nil && ctx.Err() != nil:
-		// A caller that times out before its first retry must also get past a frozen member.
+		// The caller gave up. Fail over if the attempt was slow, or callers whose timeouts are
+		// shorter than the retry interval would never leave a frozen member.
 		if !mayPark(req) && time.Since(sent) >= minRetryAfter {
 			n.failOver(c, sent)
 		}

@@ -11,9 +11,9 @@ import (
 const (
 	// headStart is the longest time for which a candidate runs before the next one joins the race.
 	headStart = 100 * time.Millisecond
-	// redialAfter is the longest that a connection attempt may be pending before a second one to
-	// the same endpoint starts, which a load balancer may route to a different member. The delay
-	// then doubles, because more attempts would only add to an overload.
+	// If a connection attempt is still pending after at most redialAfter, a second attempt to the
+	// same endpoint starts, because a load balancer may route it to a different member. The delay
+	// doubles for further attempts, which would only add to an overload.
 	redialAfter = 1500 * time.Millisecond
 	// minorityGrace is how long a race continues once most endpoints have rejected the client.
 	minorityGrace = 2 * time.Second

@@ -44,7 +44,7 @@ func invoke[Resp, Req any](ctx context.Context, c *conn, procedure string, req *
 // generic connect.Client.
 type anyMessage struct{ proto.Message }
 
-// unary sends req as the RPC of the same name.
+// unary sends req as a unary call to the RPC that is named after its operation.
 func (c *conn) unary(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 	in, out := req.ProtoReflect(), new(pb.Response)
 	op := in.WhichOneof(in.Descriptor().Oneofs().ByName("op"))
@@ -114,7 +114,8 @@ func isClientRejected(err error) bool {
 	return reasonOf(err) == pb.Reason_REASON_UNAUTHENTICATED || errors.Is(err, errIncompatible)
 }
 
-// isOverload reports whether err is a limit on concurrent work, as opposed to a quota on state.
+// isOverload reports whether err comes from a limit on concurrent work. A retry can succeed after
+// such an error, unlike after exceeding a quota on stored state.
 func isOverload(err error) bool {
 	detail, _ := errors.AsType[*pb.Error](err)
 	return detail.GetReason() == pb.Reason_REASON_LIMIT_EXCEEDED &&

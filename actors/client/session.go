@@ -48,7 +48,7 @@ type Session struct {
 	poll      *call             // the latest acquire's call, while it is running
 	leases    map[string]*Lease // by lock, until they end or their release is sent
 	// cleanups lists the unacknowledged Release and CancelAcquire requests. No acquire is sent
-	// until it is empty, so its length is bounded by the number of leases.
+	// until the list is empty, so its length is bounded by the number of leases.
 	cleanups []*pb.Request
 }
 
@@ -122,8 +122,9 @@ func (s *Session) sendClose() error {
 	ctx, cancel := context.WithTimeout(s.client.ctx, s.closeTimeout())
 	defer cancel()
 
-	// Cleanups go first, including that of an acquire which Close has just interrupted. Otherwise a
-	// lease that the application never used could leave a minimum hold (N10).
+	// Send the cleanups before CloseSession. Otherwise a lease that the application never used
+	// could leave a minimum hold (N10). Take the turn first, so that an acquire that Close has just
+	// interrupted has added its own cleanup.
 	select {
 	case s.turn <- struct{}{}: // never drained, because the session has ended
 	case <-ctx.Done():
@@ -163,9 +164,9 @@ func (s *Session) retryAfter() time.Duration { return min(max(s.ttl/8, minRetryA
 
 func (s *Session) keepAliveInterval() time.Duration { return min(s.ttl/3, maxKeepAliveInterval) }
 
-// untilKeepAlive returns the delay until the next keepalive, given when the last one was sent. Over
-// a network it subtracts up to 10% of jitter, which spreads out sessions that started or
-// reconnected together.
+// untilKeepAlive returns the delay until the next keepalive, given when the last one was sent. For
+// a dialed client, it shortens the interval by a random amount of up to 10%. That spreads out the
+// keepalives of sessions that started or reconnected together.
 func (s *Session) untilKeepAlive(sent time.Time) time.Duration {
 	interval := s.keepAliveInterval()
 	if s.client.network != nil {
@@ -200,7 +201,8 @@ func (s *Session) run(ctx context.Context, c *call) (reply, error) {
 		return r, nil
 	}
 	c.cancel()
-	// Unlike err, c.err never includes the cause of ctx, which may describe another session.
+	// Check c.err and not err. err can wrap the cause of ctx, and that cause may be the end of a
+	// different session.
 	if (errors.Is(c.err, ErrSessionNotFound) || errors.Is(c.err, ErrStopped)) && s.end(c.err) {
 		s.unregister()
 	}
@@ -278,7 +280,8 @@ func (s *Session) pendingCleanups() []*pb.Request {
 // goroutines may send the same request.
 func (s *Session) cleanUp(ctx context.Context, req *pb.Request) error {
 	r, err := s.do(ctx, req)
-	// A cancel is stale if a duplicate was acknowledged and the next acquire has arrived.
+	// STALE_REQUEST counts as success. The service returns it for a CancelAcquire if another copy
+	// of the request was acknowledged and the session's next acquire has already arrived.
 	if err != nil && reasonOf(err) != pb.Reason_REASON_STALE_REQUEST {
 		return err
 	}

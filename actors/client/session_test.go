@@ -85,7 +85,7 @@ func TestEngineStopEndsSession(t *testing.T) {
 
 func TestWriteIsRetriedOnlyIfNotLogged(t *testing.T) {
 	for name, test := range map[string]struct {
-		failure error // of the first attempt, which hangs if this is nil
+		failure error // the first attempt's error; if nil, that attempt hangs
 		timeout time.Duration
 		want    error
 	}{

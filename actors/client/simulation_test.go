@@ -134,7 +134,7 @@ func simulate(t *testing.T, seed uint64, coverage map[string]int) {
 	watcher.Wait()
 	time.Sleep(time.Minute) // for parked polls to return
 	sim.finish(revision)
-	// Idle actors are reused, so there are never more than were needed at one time.
+	// Idle actors are reused, so their number never exceeds the peak demand.
 	if n := countActors(system) - baseActors; n > sim.peakSessions+len(simLocks) {
 		t.Errorf("leak: %d actors for at most %d sessions and %d locks", n, sim.peakSessions, len(simLocks))
 	}
@@ -145,7 +145,8 @@ func (sim *simulation) running() bool { return time.Now().Before(sim.end) }
 func (sim *simulation) changeLeaders() {
 	for sim.running() {
 		time.Sleep(sim.upTo(12 * simTTL))
-		// Proposals pile up, and the next leader has either all or none of them.
+		// Proposals accumulate during the stall, and the next leader has either all or none of
+		// them.
 		sim.cluster.stall()
 		time.Sleep(sim.upTo(simTTL / 6))
 		sim.cluster.depose(sim.withProbability(0.5))

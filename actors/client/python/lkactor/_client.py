@@ -124,6 +124,6 @@ class Client:
 
 
 def _path(file: _File, variable: str) -> str:
-    """Return an absolute path, which can be reloaded after a chdir, or "" if none is configured."""
+    """Return the configured path, or "". It is absolute, so that reloading works after a chdir."""
     file = file or os.getenv(variable)
     return os.path.abspath(file) if file else ""

@@ -9,7 +9,8 @@ from typing import Generic, TypeVar
 
 T = TypeVar("T")
 
-# Timed waits may stop during a suspend, so loops read the clock at least this often.
+# A wait's timeout may not advance while the machine is suspended, so loops that wait read the clock
+# at least this often, in seconds.
 MAX_WAIT = 1.0
 
 
@@ -41,7 +42,7 @@ class Flag:
             self._unset.release()
 
     def wait(self, deadline: float) -> None:
-        """Wait at most until(deadline). The caller must then check its own condition."""
+        """Wait for at most until(deadline) seconds. The caller must then recheck its condition."""
         if self._unset.acquire(timeout=until(deadline)):
             self.set()  # wake the next waiter
 

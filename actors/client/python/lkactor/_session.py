@@ -1,8 +1,8 @@
 """Sessions: acquiring, keeping and releasing leases.
 
-KeyboardInterrupt can stop the application's thread anywhere. That thread therefore registers each
-request before sending it, and only marks it done afterwards. Background threads, which are never
-interrupted, cancel or release it.
+KeyboardInterrupt can stop the application's thread anywhere. That thread therefore releases nothing
+itself: it registers each request before sending it, and later merely marks the request as done.
+Background threads, which are never interrupted, then cancel the request or release its lease.
 """
 
 import math
@@ -33,9 +33,9 @@ class _Request:
     seq: int = 0
     lease: Lease | None = None
     started: bool = False  # the application has received the lease
-    done: bool = False  # it must be canceled or released
-    cleaning: bool = False  # a thread is doing that
-    inbox: Inbox[Attempt | None] = field(default_factory=Inbox)  # of the current poll
+    done: bool = False  # the request must be canceled, or its lease released
+    cleaning: bool = False  # a thread is canceling or releasing it
+    inbox: Inbox[Attempt | None] = field(default_factory=Inbox)  # the current poll's results
 
 
 class Session:

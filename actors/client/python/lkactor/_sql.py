@@ -10,7 +10,8 @@ from ._block import block
 from ._lease import Lease
 from .errors import Error, StaleTokenError
 
-# IF NOT EXISTS alone is racy, needs the CREATE privilege, and checks only the first schema.
+# CREATE TABLE IF NOT EXISTS is not enough: it is racy, needs the CREATE privilege even if the table
+# exists, and checks only the first schema in search_path.
 _POSTGRESQL_SCHEMA = """DO $$ BEGIN IF to_regclass('lkactor_fence') IS NULL THEN
     PERFORM pg_advisory_xact_lock(7811887370228231493);
     CREATE TABLE IF NOT EXISTS lkactor_fence (scope bytea PRIMARY KEY, token bigint NOT NULL CHECK (token >= 0));
@@ -81,7 +82,8 @@ def _begin(connection: Any) -> str:
 
 @contextmanager
 def _transaction(connection: Any) -> Iterator[Any]:
-    # Unless autocommit is off, the driver may not begin a transaction, and may ignore commit().
+    # Unless autocommit is off, the driver might not begin a transaction and might ignore commit().
+    # In that case, send BEGIN and COMMIT as explicit statements.
     explicit = getattr(connection, "autocommit", None) is not False
     if _is_sqlite(connection):
         busy = explicit and connection.in_transaction  # with autocommit off, one is always open

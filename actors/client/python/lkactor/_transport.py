@@ -40,12 +40,15 @@ def duration(seconds: float) -> str:
 
 
 def spawn(target: Callable[..., object], *args: object) -> None:
-    """Start a daemon thread. Thread.start can turn a KeyboardInterrupt into a RuntimeError."""
+    """Start a daemon thread.
+
+    This avoids Thread.start, which can turn a KeyboardInterrupt into a RuntimeError.
+    """
     _thread.start_new_thread(target, args)
 
 
 def backoff() -> Iterator[float]:
-    # The global generator belongs to the application, which may have seeded it.
+    # Avoid the global random generator, which the application may have seeded.
     jitter, delay = random.SystemRandom(), MIN_BACKOFF
     while True:
         yield jitter.uniform(delay / 2, delay)
@@ -120,7 +123,8 @@ class Transport:
     ) -> Attempt:
         """Retry an idempotent call until it succeeds, fails permanently, or check raises.
 
-        The server may park the call for poll seconds. A None in inbox resends it at once.
+        The server may park the call for poll seconds. Another thread can put None in inbox to have
+        the call resent immediately.
         """
         results, data, delays = inbox or Inbox(), json.dumps(body).encode(), backoff()
         rejections: Counter[int] = Counter()
@@ -143,7 +147,8 @@ class Transport:
                 raise FINAL_ERRORS[result.reason](result.error)
             elif result.reason:
                 error = result.error
-                # The first rejection reloads the credentials, and one member may be misconfigured.
+                # Give up only once most members have rejected the client twice. The first rejection
+                # reloads the credentials, and a single member may be misconfigured.
                 rejections[result.endpoint] += result.reason == "UNAUTHENTICATED"
                 if sum(count > 1 for count in rejections.values()) > len(self._endpoints) / 2:
                     raise errors.PermissionDeniedError(error)
@@ -205,7 +210,8 @@ class Transport:
         return attempt
 
     def _reload(self) -> None:
-        # A pipe can be read only once, and a file may be half written.
+        # Reload only regular files, because a pipe can be read only once. Ignore errors, because a
+        # file may be half written.
         with suppress(OSError, ValueError):
             if os.path.isfile(self._api_key_file):
                 self._load_api_key()

@@ -31,7 +31,10 @@ class Error(Exception):
 
 
 class LockedError(Error):
-    """The lock was not granted in time. holders lists up to 10 holders, or the minimum hold."""
+    """The lock was not granted in time.
+
+    holders lists up to 10 holders. If a minimum hold blocks the lock, it lists the former holder.
+    """
 
     def __init__(self, message: str, lock: str = "", holders: tuple[Holder, ...] = ()) -> None:
         super().__init__(message)

@@ -116,10 +116,10 @@ class Job(Process):
 
 
 class Proxy(ThreadingHTTPServer):
-    """Forwards calls. If faults has a function for the method, that handles the call instead.
+    """Forwards calls, unless faults has a handler for the method.
 
-    The function's argument forwards the call. Both return (status, reason, body), and the function
-    may return None to drop the connection.
+    A handler receives a function that forwards the call and returns (status, reason, body). The
+    handler returns such a tuple too, or None to drop the connection.
     """
 
     request_queue_size = 128
