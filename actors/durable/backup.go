@@ -53,18 +53,18 @@ func writeBackup(ctx context.Context, out io.Writer, state *sequencer.Snapshot) 
 // be empty or not exist, and is not touched if the backup is invalid. Afterwards, open it with the
 // same options and add the other members.
 //
-// A backup does not know the tokens that were issued after it was taken. Set floor well above the
-// highest token that any store has accepted, because a job may hold a newer one that it has not
-// used yet. All new tokens of all locks will be above floor (E4).
+// A backup has no record of the tokens that were issued after it was taken. All new tokens of all
+// locks will be above floor (E4). Set floor well above the highest token that any store has
+// accepted, because a job may hold a newer token that it has not used yet.
 func Restore(dir string, backup io.Reader, floor lease.Token, o Options) (err error) {
 	defer wrap(&err, "restore")
 	zip, err := gzip.NewReader(backup)
 	if err != nil {
 		return fmt.Errorf("not a backup: %w", err)
 	}
-	// No cluster sustains one event per microsecond, so a revision based on the current time is
-	// above those of the old cluster and of earlier restores. Their watchers fail with out_of_range
-	// instead of missing events (A4).
+	// Raise the event revision to the current time in microseconds. No cluster sustains one event
+	// per microsecond, so this exceeds every revision of the old cluster and of earlier restores.
+	// Their watchers then fail with out_of_range instead of missing events (A4).
 	_, machine, err := readSnapshot(zip, uint64(time.Now().UnixMicro()))
 	if err != nil {
 		return fmt.Errorf("invalid backup: %w", err)

@@ -22,7 +22,8 @@ import (
 // errStarting is the wait reason during a normal startup. It needs no operator action.
 var errStarting = errors.New("it is still starting")
 
-// bootstrap starts Raft, or starts discovery if that depends on other members.
+// bootstrap starts Raft. If this member must hear from the others first, it starts discovery
+// instead.
 func (j *Journal) bootstrap() error {
 	hasState, err := j.hasRaftState()
 	switch self, c := j.identity(), j.options.Cluster; {
@@ -43,7 +44,8 @@ func (j *Journal) bootstrap() error {
 	return withRecoveryHint(j.join())
 }
 
-// claimJoin reports whether the caller is the first to decide to start Raft, and so must call join.
+// claimJoin reports whether the caller is the first to decide to start Raft. If so, the caller must
+// call join.
 func (j *Journal) claimJoin() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -118,7 +120,8 @@ func (j *Journal) discover() {
 	}
 }
 
-// reportWaiting publishes why the member is waiting. It returns false if it has been added since.
+// reportWaiting publishes why the member is waiting. It returns false if the member has been added
+// to a cluster in the meantime.
 func (j *Journal) reportWaiting(leader string, reason error) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -133,8 +136,9 @@ func (j *Journal) reportWaiting(leader string, reason error) bool {
 	return true
 }
 
-// pollPeers queries each other member once. It returns nil if this member may start Raft.
-// Otherwise it returns the reason, and the leader's name if a cluster is running without it.
+// pollPeers queries every other member once. It returns a nil reason if this member may start Raft.
+// If a cluster is already running without this member, it also returns the name of that cluster's
+// leader.
 func (j *Journal) pollPeers() (leader string, reason error) {
 	self, c := j.identity(), j.options.Cluster
 	notAdded := fmt.Errorf("its directory is empty; add it with 'lkactor cluster add %s %s' (AddMember), or with "+

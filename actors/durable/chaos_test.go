@@ -178,8 +178,8 @@ func (c *chaos) injectFault() string {
 	return fault
 }
 
-// Holders never overlap, tokens increase, acknowledged writes survive, and all members end with the
-// same state and a history that leads to it.
+// Holders never overlap, tokens increase, and acknowledged writes survive. All members end with the
+// same state, and replaying their histories reproduces it.
 func TestChaos(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

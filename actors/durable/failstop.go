@@ -18,8 +18,8 @@ func (j *Journal) storeFailed(err error) {
 	}
 }
 
-// A failStopStore calls [Options.Fatal] for the two failures that a running Raft node cannot
-// handle: reading an entry and storing the term. Raft would panic on one of its own goroutines.
+// A failStopStore calls [Options.Fatal] if reading an entry or storing the term fails. A running
+// Raft node cannot handle those two failures, and would panic on one of its own goroutines.
 type failStopStore struct {
 	*disk.Store
 	fatal   func(error)

@@ -36,7 +36,7 @@ func TestPanicStopsEngineAndNamesEntry(t *testing.T) {
 	for _, recovery := range []string{"fix", "skip"} {
 		runBubble(t, recovery, func(t *testing.T) {
 			m := start(t, tempDir(t), Options{})
-			// Reply runs while the entry is being applied.
+			// Reply runs while the entry is being applied, so a panic in it makes the entry fail.
 			must(t, m.engine.Send(t.Context(), &sequencer.Call{
 				Request: request(acquireRequest(m.openSession(), 1, "L")),
 				Reply:   func(*pb.Response) { panic("bug") },

@@ -21,8 +21,9 @@ import (
 // entryOverheadBytes approximates what the log store adds to each entry.
 const entryOverheadBytes = 128
 
-// errStaleTerm is the result of an entry that every member ignores. Its proposer lost leadership
-// and regained it before logging the entry, so its timestamps come from an outdated clock.
+// errStaleTerm is the result of an entry that was stamped in one term and logged in a later one,
+// because its proposer lost and regained leadership in between. Every member ignores such an entry,
+// since its timestamps come from an outdated clock.
 var errStaleTerm = notLogged(errors.New("it was stamped in an earlier term"))
 
 // An fsm applies committed entries to the sequencer. Raft calls it from one goroutine.

@@ -49,11 +49,11 @@ type handshakeResponse struct {
 	Error   string            `json:"error,omitempty"`
 	Member  identity          `json:"member"`
 	Joined  bool              `json:"joined"`  // Raft is running or about to start
-	Members map[string]string `json:"members"` // its Cluster.Members
+	Members map[string]string `json:"members"` // the responder's Cluster.Members
 	Applied uint64            `json:"applied"` // a log index
 	Leader  raft.ServerID     `json:"leader,omitempty"`
-	Version uint32            `json:"version"` // the newest cluster version that it supports
-	Time    time.Time         `json:"time"`    // its wall clock
+	Version uint32            `json:"version"` // the newest cluster version that the responder supports
+	Time    time.Time         `json:"time"`    // the responder's wall clock
 }
 
 // timeout returns how long to wait for another member.

@@ -21,9 +21,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// replayHistory replays each history file by itself and checks that none overlaps or merely
-// continues the previous one. It returns the final state and the number of files. The visit
-// function may be nil.
+// replayHistory replays each history file by itself. It checks that there is a gap between each
+// file and the next, since these tests have no other reason to start a new file. It returns the
+// final state and the number of files. The visit function may be nil.
 func replayHistory(
 	t testing.TB, dir string, visit func(*pb.Command, *pb.Response, []*pb.Event),
 ) (*sequencer.Machine, int) {
@@ -52,8 +52,8 @@ func replayHistory(
 	return last, len(paths)
 }
 
-// stopAndCheckHistory checks that the history leads to the member's final state. That state counts
-// the commands, so a lost or duplicated one shows.
+// stopAndCheckHistory checks that replaying the history reproduces the member's final state. The
+// state includes the number of commands, so the check detects a lost or duplicated command.
 func (m *member) stopAndCheckHistory(wantFiles int) {
 	m.t.Helper()
 	m.Journal.Stop()

@@ -38,12 +38,14 @@ func checkFormat(version uint32) error {
 type identity struct {
 	Format uint32 `json:"lkactor_member"`
 	Name   string `json:"name"`
-	// ID is the name plus a suffix that is random for each directory, so Raft never mistakes a
-	// member that has lost its disk for the one that voted and acknowledged entries.
+	// ID is the name plus a random suffix that is chosen when the directory is created. A member
+	// that loses its disk gets a new ID, so Raft never credits it with the votes and entries that
+	// it has forgotten.
 	ID raft.ServerID `json:"id"`
 	// Cluster is uuid.Nil until the member has discovered its peers or has been added.
 	Cluster uuid.UUID `json:"cluster"`
-	// Initial lists the members that bootstrap the cluster, unless this one was added later.
+	// Initial lists the members that bootstrap the cluster. It is empty if this member was added
+	// later.
 	Initial []raft.Server `json:"initial,omitempty"`
 }
 
@@ -89,7 +91,8 @@ func readIdentity(dir string) (*identity, error) {
 	return self, nil
 }
 
-// checkUnused returns an error if dir holds more than an interrupted first start can leave behind.
+// checkUnused returns an error if dir contains anything other than the leftovers of an interrupted
+// first start.
 func checkUnused(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -26,8 +26,8 @@ const retryInterval = 10 * time.Millisecond
 
 var errStopped = errors.New("the journal has stopped")
 
-// A Journal is one member's open data directory and its Raft node. It serves one engine, once. It
-// is safe for concurrent use.
+// A Journal is one member's open data directory and its Raft node. It can be used by only one
+// engine, and cannot be reused after that engine stops. It is safe for concurrent use.
 //
 // Some methods must be called on the leader, or on a member that has joined its cluster. On any
 // other member, they return an error that wraps a *pb.Error with REASON_NOT_LOGGED.
@@ -114,8 +114,9 @@ func (j *Journal) Append(p *pb.Proposal) error {
 
 // propose logs an entry and waits until the FSM has applied it.
 //
-// The outcome is unknown only if Raft has stepped down, which it also does after a failed write, or
-// if the journal or the engine has stopped. Either way no later proposal is logged in this term.
+// An error leaves the outcome unknown in only two cases: Raft has stepped down (as it also does
+// after a failed write), or the journal or the engine has stopped. In both cases, no later proposal
+// is logged in this term.
 func (j *Journal) propose(entry *pb.LogEntry) error {
 	data, err := proto.Marshal(entry)
 	if err != nil {
@@ -186,7 +187,9 @@ func (j *Journal) Stop() {
 		}
 		j.cancel()
 		if j.store.Err() == nil {
-			j.raftCalls.wait() // a future that is pending at shutdown may never complete
+			// Wait before shutting Raft down, because a future that is still pending then may never
+			// complete.
+			j.raftCalls.wait()
 		}
 		j.stopRaft()
 		if j.transport != nil {
@@ -194,8 +197,11 @@ func (j *Journal) Stop() {
 		}
 		j.workers.wait()
 		j.publishLeader("")
-		j.stopRaft()        // a worker may have been starting it
-		_ = j.syncHistory() // a new file needs the sequencer; Close reports the error
+		// Stop Raft again, in case a worker was starting it during the first call.
+		j.stopRaft()
+		// Sync now, because finishing a new history file needs the sequencer, which stops next.
+		// Close reports any error.
+		_ = j.syncHistory()
 	})
 }
 

@@ -26,13 +26,14 @@ var (
 	killSeed = flag.Uint64("killseed", 1, "seed for choosing which processes to kill, and when")
 )
 
-// Tests that fork must not run in parallel with those on a fake clock. A child briefly inherits the
-// file locks of all directories, and a fake clock would not wait for it to release them.
+// Tests that fork must not run in parallel with tests that use a fake clock. A child process
+// briefly inherits the file locks of all open directories, and a timeout on a fake clock would
+// expire before the child has released them.
 
 func killRounds() int { return cmp.Or(*kills, sized(3, 30)) }
 
-// One, two and all members are killed under load. Nothing acknowledged is lost, no token repeats,
-// and all members end with the same state and a history that leads to it.
+// One, two and all members are killed under load. Nothing acknowledged is lost and no token
+// repeats. All members end with the same state, and replaying their histories reproduces it.
 func TestKillUnderLoad(t *testing.T) {
 	if config := os.Getenv(childEnv); config != "" {
 		runChild(t, config)

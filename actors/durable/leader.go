@@ -52,7 +52,7 @@ func (j *Journal) isLeaderIn(term uint64) bool {
 	return j.leaderTerm == term
 }
 
-// proposeTermStart logs a new leader's first entry. The FSM calls lead when it applies it.
+// proposeTermStart logs a new leader's first entry. When the FSM applies that entry, it calls lead.
 func (j *Journal) proposeTermStart(term uint64) {
 	start := &pb.TermStart{Term: term, WallTime: timestamppb.Now(), Skipped: skipsToProto(j.fsm.skips())}
 	for j.isLeaderIn(term) {
@@ -70,8 +70,8 @@ func (j *Journal) lead(term uint64, since time.Time) {
 	if j.leaderTerm != term || j.raft.State() != raft.Leader {
 		return
 	}
-	// Reads are confirmed with a log entry, because Raft's VerifyLeader also counts responses to
-	// heartbeats that were sent before the read arrived.
+	// Reads are confirmed with a log entry. Raft's VerifyLeader is not sufficient, because it also
+	// counts responses to heartbeats that were sent before the read arrived.
 	j.replica.Lead(sequencer.Term{Number: term, Since: since, ConfirmReads: j.transport != nil})
 	j.workers.run(func() { j.upgradeCluster(term) })
 	if j.transport != nil {
@@ -89,7 +89,7 @@ func (j *Journal) upgradeCluster(term uint64) {
 		if status, err := j.Status(j.ctx); err == nil {
 			supported := uint32(sequencer.ClusterVersion)
 			for _, m := range status.Members {
-				supported = min(supported, m.MaxVersion) // 0 if it is unreachable
+				supported = min(supported, m.MaxVersion) // 0 for an unreachable member
 			}
 			j.replica.EnableVersion(supported)
 		}
@@ -99,8 +99,9 @@ func (j *Journal) upgradeCluster(term uint64) {
 	}
 }
 
-// publishAddress updates the leader's own address in the Raft configuration. A member that began
-// without Options.Cluster has none there. After a failure, its next term tries again.
+// publishAddress updates the leader's own address in the Raft configuration. A member that first
+// ran without Options.Cluster has only a placeholder there. If the update fails, the member tries
+// again the next time it becomes the leader.
 func (j *Journal) publishAddress() {
 	for _, s := range j.servers() {
 		if s.ID == j.id && s.Address != j.localAddress() {
@@ -146,7 +147,7 @@ func (j *Journal) WatchLeader() (name string, changed context.Context) {
 }
 
 // Ready returns nil if this member knows a leader and has caught up with it, and otherwise the
-// reason. It does no I/O, so it notices a partition only after a few times Cluster.Timeout.
+// reason. It does no I/O, so it notices a partition only after a small multiple of Cluster.Timeout.
 func (j *Journal) Ready() error {
 	var problem string
 	switch leader, index := j.leaderName(), j.readyIndex.Load(); {

@@ -22,7 +22,8 @@ var errIsLeader = errors.New("it is the leader; use TransferLeader first")
 // It returns when the member has caught up and become a voter. It must be called on the leader.
 //
 // AddMember is idempotent. Call it again if ctx ends first, or if the error wraps a *pb.Error with
-// REASON_OUTCOME_UNKNOWN, which any membership change returns when the leader changes.
+// REASON_OUTCOME_UNKNOWN. Any membership change returns that error if the leader changes while it
+// is in progress.
 func (j *Journal) AddMember(ctx context.Context, name, address string) (err error) {
 	defer wrap(&err, "add member %q", name)
 	if err := j.checkLeader(); err != nil {
@@ -101,15 +102,16 @@ func (j *Journal) addVoter(ctx context.Context, name, address string) error {
 			return fmt.Errorf("it has not caught up yet: %w", ctx.Err())
 		}
 	}
-	// Remove first, or the lost member would count towards a larger quorum.
+	// Remove the old member before promoting the new one. Otherwise both would be voters for a
+	// time, and the lost member would increase the size of the quorum.
 	if err := j.removeServers(ctx, name, id); err != nil {
 		return err
 	}
 	if err := j.changeMembers(ctx, func() raft.Future { return j.raft.AddVoter(id, to, 0, 0) }); err != nil {
 		return err
 	}
-	// Until a follower knows the new voter, it neither grants it a vote nor asks it for one.
-	// Stopping the leader at that point could leave the cluster unable to elect another.
+	// Wait for the followers to learn of the new voter. Until then, they neither vote for it nor
+	// ask for its vote, so stopping the leader could leave the cluster unable to elect a new one.
 	j.awaitFollowers(ctx, j.raft.CommitIndex())
 	return nil
 }

@@ -162,8 +162,10 @@ func wrap(err *error, format string, args ...any) {
 	}
 }
 
-// absolute is like filepath.Abs, but ignores the symbolic links in $PWD. Otherwise "../data" would
-// depend on how the shell reached its directory, and a restart could begin again at token 1.
+// absolute is like filepath.Abs, but resolves a leading ".." against the real working directory,
+// not against the symbolic links in $PWD. Otherwise the meaning of "../data" would depend on how
+// the shell reached its directory. A restart could then open an empty directory and issue token 1
+// again.
 func absolute(dir string) (string, error) {
 	if !strings.HasPrefix(filepath.Clean(dir), "..") {
 		return filepath.Abs(dir)

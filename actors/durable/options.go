@@ -27,7 +27,7 @@ const (
 	// minSnapshotBytes is how much the log grows between snapshots of a small state. The log holds
 	// two such intervals. It is memory-mapped, so its size adds to the resident memory.
 	minSnapshotBytes = 8 << 20
-	// maxSnapshotBytes is how much it grows between snapshots of a large state.
+	// maxSnapshotBytes is how much the log grows between snapshots of a large state.
 	maxSnapshotBytes = 64 << 20
 )
 
@@ -48,10 +48,10 @@ type Options struct {
 	// Skip lists log entries that are not applied because they make the engine panic. It must be
 	// the same on all members.
 	Skip []Skip
-	// Fatal ends the process after a storage failure. Such a failure always stops the engine, but
-	// Raft cannot shut down cleanly if it is reading an entry or storing its term at that moment.
-	// Fatal may be called concurrently and must not return. The default prints the error and exits
-	// with status 1.
+	// Fatal ends the process after a storage failure from which Raft cannot shut down cleanly: one
+	// that occurs while Raft is reading an entry or storing its term. Other storage failures only
+	// stop the engine. Fatal may be called concurrently and must not return. The default prints the
+	// error and exits with status 1.
 	Fatal func(error)
 
 	// Tests use these to control the disk.
@@ -72,9 +72,9 @@ type Cluster struct {
 	// a new cluster. Members then needs only this member's address.
 	Join bool
 	// TLS enables mutual TLS between members, each of which needs a certificate for its address.
-	// RootCAs is required, and is the default for ClientCAs. Without TLS, only loopback addresses
-	// are allowed. It is called concurrently, for each new connection, so certificates can be
-	// rotated.
+	// RootCAs is required, and is the default for ClientCAs. The function is called for each new
+	// connection, possibly concurrently, so certificates can be rotated. If TLS is nil, only
+	// loopback addresses are allowed.
 	TLS func() *tls.Config
 	// Timeout is how long followers wait for a silent leader before they start an election. It must
 	// be at least 20 ms.

@@ -111,7 +111,7 @@ func (j *Journal) raftConfig() (*raft.Config, raft.Transport) {
 	c.ShutdownOnRemove = false
 	c.MaxAppendEntries = maxAppendEntries
 	c.TrailingLogs = 1 // snapshotStore.Create decides what to retain
-	// The FSM triggers snapshots by size.
+	// Disable Raft's periodic snapshots. The FSM requests a snapshot when the log has grown enough.
 	c.SnapshotThreshold, c.SnapshotInterval = math.MaxUint64, 24*time.Hour
 	if j.transport == nil {
 		c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = singleTimeout, singleTimeout, singleTimeout

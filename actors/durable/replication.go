@@ -13,8 +13,9 @@ const (
 	maxAppendEntries = 16
 	// maxAppendBytes limits the data in one message to a follower, unless it has a single entry.
 	maxAppendBytes = 1 << 20
-	// A message of largeAppendBytes or more waits for the follower's FSM to catch up. Raft queues
-	// up to 128 messages for the FSM, regardless of their size.
+	// A follower delays a message of largeAppendBytes or more until its FSM has caught up. That
+	// bounds the memory in use, because Raft queues up to 128 messages for the FSM regardless of
+	// their size.
 	largeAppendBytes = 64 << 10
 	// maxReadyLag is how many entries a follower may fall behind before it is no longer ready.
 	maxReadyLag = 1024
@@ -75,8 +76,8 @@ func (t *raftTransport) admit(rpc raft.RPC) {
 		if commit := req.LeaderCommitIndex; !j.readyIndex.CompareAndSwap(0, commit) && commit > maxReadyLag {
 			j.readyIndex.Store(max(j.readyIndex.Load(), commit-maxReadyLag))
 		}
-		// Raft commits up to the end of the follower's log, but only the entries up to the end of
-		// this message are known to match the leader's.
+		// Raft would commit up to the end of the follower's log, but only the entries up to the end
+		// of this message are known to match the leader's. Limit the commit index to those.
 		req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
 		if countWithin(req.Entries, largeAppendBytes) < len(req.Entries) {
 			for j.hasJoined() && j.fsm.backlog() > maxAppendEntries && j.sleep(time.Millisecond) {
@@ -103,8 +104,9 @@ func (t *raftTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress,
 	if req.PrevLogEntry == 0 && len(req.Entries) == 0 {
 		return err // a heartbeat, whose backoff is short
 	}
-	// Retry here, because a follower with a stalled disk answers pings while its appends time out,
-	// and Raft would double its backoff each time.
+	// Retry here instead of returning the error to Raft, which doubles its backoff after each
+	// failure. A follower with a stalled disk would cause many failures in a row, because it
+	// answers pings while its appends time out.
 	for err != nil {
 		retry := *req
 		retry.LeaderCommitIndex = 0 // a stale index would make the follower ready too early
@@ -148,8 +150,8 @@ func (t *raftTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress,
 	return err
 }
 
-// awaitPeer repeats ping for as long as Raft replicates to the follower, and reports whether the
-// follower responded.
+// awaitPeer sends ping repeatedly until the follower responds or Raft no longer replicates to it.
+// It reports whether the follower responded.
 func (t *raftTransport) awaitPeer(id raft.ServerID, to raft.ServerAddress, ping *raft.AppendEntriesRequest) bool {
 	j := t.journal
 	j.unresponsive.Store(id, ping)

@@ -60,7 +60,8 @@ type fsmSnapshot struct {
 }
 
 func (s *fsmSnapshot) Persist(sink raft.SnapshotSink) error {
-	// A restart can repair the history only from the entries that follow the snapshot.
+	// Sync the history first. A snapshot lets Raft delete log entries, and after a restart only the
+	// entries that follow the snapshot are replayed into the history.
 	if err := s.journal.syncHistory(); err != nil {
 		return err
 	}

@@ -59,7 +59,7 @@ func (j *Journal) memberStatus(ctx context.Context, s raft.Server, index uint64)
 		m.Address = ""
 	}
 	var applied uint64
-	var skew time.Duration // only the part that network delay cannot explain
+	var skew time.Duration // excludes any difference that network delay could explain
 	if sent := time.Now(); s.ID == j.id {
 		applied, m.MaxVersion = j.raft.AppliedIndex(), sequencer.ClusterVersion
 	} else if resp, err := j.probe(s.Address, j.timeout(ctx)); err != nil {

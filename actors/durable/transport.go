@@ -68,8 +68,9 @@ func (t *transport) serve() {
 	}
 }
 
-// addPending starts the handshake timeout of a new connection. At the limit it expires the oldest
-// pending one, so that idle connections cannot lock the members out.
+// addPending starts the handshake timeout of a new connection. If maxPendingHandshakes connections
+// are already pending, the oldest times out immediately, so that idle connections cannot lock the
+// members out.
 func (t *transport) addPending(conn net.Conn) {
 	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	t.mu.Lock()

@@ -51,8 +51,9 @@ func TestCrashDuringCommit(t *testing.T) {
 	}
 }
 
-// checkCrashes opens the files that a crash can leave while a commit turns before into after,
-// including the given number of random mixes of their pages.
+// checkCrashes opens the files that a crash during a commit can leave behind. before and after are
+// the file's content on either side of the commit, and mixes is the number of random combinations
+// of their pages to try.
 func checkCrashes(t *testing.T, name string, before, after []byte, mixes int, acknowledged, committed []*raft.Log) {
 	t.Helper()
 	path, size := newPath(t), os.Getpagesize()

@@ -86,7 +86,8 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 			return fmt.Errorf("entry %d cannot follow entry %d", l.Index, first+uint64(i)-1)
 		}
 		if l.Type == raft.LogConfiguration {
-			timeout = 0 // Raft uses a new configuration even if storing it fails
+			// Never time out: Raft uses a new configuration even if storing it fails.
+			timeout = 0
 		}
 	}
 	begin, end := s.bounds()
@@ -101,7 +102,9 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	}
 	s.mu.Lock()
 	if s.truncated {
-		timeout = 0 // Raft's last index includes the deleted entries until they are replaced
+		// Never time out after a truncation: Raft's last index still counts the deleted entries
+		// until an append replaces them.
+		timeout = 0
 	}
 	s.mu.Unlock()
 
@@ -150,8 +153,8 @@ func (s *Store) DeleteRange(from, to uint64) error {
 	return fmt.Errorf("deleting entries %d to %d would leave a gap in the log (%d to %d)", from, to, first, last)
 }
 
-// truncate deletes a suffix of the log. It uses one transaction, because a crash between several
-// could leave a log that no member ever had.
+// truncate deletes a suffix of the log. It uses a single transaction, because a crash between
+// several transactions could leave a log that no member ever had.
 func (s *Store) truncate(from, last uint64) error {
 	return s.write(change{
 		do: func() error {
@@ -182,7 +185,9 @@ func (s *Store) compact(to uint64) error {
 			}
 			more = from != 0 && from <= end && end < s.last
 			if more {
-				s.first = end + 1 // before deleting, so that readers do not mistake it for corruption
+				// Update s.first before deleting, so that readers do not mistake the missing entries
+				// for corruption.
+				s.first = end + 1
 			}
 			s.mu.Unlock()
 			if !more {

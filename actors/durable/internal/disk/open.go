@@ -17,10 +17,12 @@ import (
 // lockTimeout is how long to wait for another process to close the file.
 const lockTimeout = time.Second
 
-// boltOptions keep the freelist out of the file. After a compaction of 40,000 entries, storing it
-// makes each write five times slower, and a flipped bit in it could make bbolt overwrite entries.
-// bbolt therefore rebuilds it on open, which crashes the process if a page is corrupt, so
-// checkPages must run first.
+// boltOptions keep the freelist out of the file, for two reasons. After a compaction of 40,000
+// entries, storing the freelist makes each write five times slower. And a flipped bit in a stored
+// freelist could make bbolt overwrite entries.
+//
+// Instead, bbolt rebuilds the freelist when it opens the file. The rebuild crashes the process if a
+// page is corrupt, so checkPages must run first.
 var boltOptions = bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType}
 
 // Open opens the store at path, creating it with mode 0600 if necessary. It returns [ErrInUse] if

@@ -105,9 +105,10 @@ func corruptPage(id uint64, what string) error {
 
 // newestRoot returns the root page according to the newest valid meta page.
 //
-// An invalid meta page is normally a write that a crash interrupted, and falling back to the other
-// one is correct. If it is a completed commit with a flipped bit, falling back would lose an
-// acknowledged write. newestRoot detects that case by trying to repair each bit in turn.
+// An invalid meta page normally comes from a write that a crash interrupted, and then it is correct
+// to fall back to the other meta page. But if the commit completed and a bit flipped later, falling
+// back would lose an acknowledged write. newestRoot detects that case by flipping each bit in turn
+// and checking whether the page becomes valid.
 func (r *pageReader) newestRoot() (root uint64, err error) {
 	var newest uint64
 	var torn [][]byte

@@ -49,7 +49,9 @@ type Store struct {
 	backend backend
 
 	writing chan struct{} // a semaphore that is held during a write
-	reading sync.Mutex    // serializes reads, so that none blocks on a mutex that a panic left locked
+	// reading serializes reads. A panic can leave a mutex in bbolt locked, and a concurrent read
+	// would then block forever.
+	reading sync.Mutex
 	ended   chan struct{} // closed when the store fails or is closed
 
 	mu          sync.Mutex // guards the following fields

@@ -4,6 +4,7 @@
 // its first command. A new file begins when the newest is full or has been deleted, and after a
 // gap: the history was switched off, or the member caught up from a snapshot.
 //
-// Commands must be durable only before a Raft snapshot. After a crash, Open repairs the newest
-// file, the journal replays its log, and Append ignores the commands that are already recorded.
+// The history needs to be synced only before a Raft snapshot, because until then the Raft log has
+// the same commands. After a crash, Open repairs the newest file, the journal replays its log, and
+// Append ignores the commands that are already recorded.
 package recorder

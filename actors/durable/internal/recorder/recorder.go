@@ -26,8 +26,8 @@ const maxPendingBytes = 16 << 20
 // A Recorder appends commands to the newest history file. Its methods must be called by one
 // goroutine at a time, except that Sync may be called concurrently.
 //
-// Errors are permanent. In particular Sync keeps failing, so the journal retains the log entries
-// from which a restart completes the history.
+// Errors are permanent. In particular, Sync keeps failing, which stops the journal from deleting
+// log entries. After a restart, those entries fill in what the history is missing.
 type Recorder struct {
 	dir    string
 	limits Limits
@@ -71,9 +71,10 @@ func (r *Recorder) NeedsFile(p *pb.Proposal) bool {
 	return err != nil || info.Size() < r.end.Offset // deleted or truncated
 }
 
-// StartFile begins a file with the state after the given number of commands, and deletes old files.
-// It calls writeStart in the background, and the file appears once that is durable. It calls done
-// when it no longer needs writeStart. Later calls report any error.
+// StartFile begins a new file and deletes old ones. In the background, it calls writeStart to write
+// the state after the given number of commands. The file appears once that state is durable.
+// StartFile calls done when it no longer needs writeStart. If it fails, later calls to the Recorder
+// return the error.
 func (r *Recorder) StartFile(applied uint64, writeStart func(io.Writer) error, done func()) {
 	_ = r.slow.Acquire(context.Background(), 1)
 	r.mu.Lock()
@@ -168,8 +169,9 @@ func (r *Recorder) flush() {
 	r.pending.Reset()
 }
 
-// syncInBackground keeps the unsynced data small. It leaves a full file to StartFile, which would
-// otherwise never get its turn. The caller must hold r.mu.
+// syncInBackground starts a sync once enough data is unsynced. It skips a file that is full,
+// because rotation needs r.slow too and back-to-back syncs would postpone it forever. The caller
+// must hold r.mu.
 func (r *Recorder) syncInBackground() {
 	if r.unsynced < files.SyncBytes || r.file == nil || r.end.Offset >= r.fullSize || !r.slow.TryAcquire(1) {
 		return

@@ -28,10 +28,11 @@ const (
 type position struct {
 	File    string `json:"file"`
 	Offset  int64  `json:"offset"`
-	Applied uint64 `json:"applied"` // the number of the last command before it
+	Applied uint64 `json:"applied"` // the number of the last command before this position
 }
 
-// fileName pads the number of the first command, so that names sort chronologically.
+// fileName returns the name of the file that starts with command first. The number is padded, so
+// that names sort chronologically.
 func fileName(first uint64) string { return fmt.Sprintf("history-%020d.ndjson", first) }
 
 var fileNamePattern = "history-" + strings.Repeat("[0-9]", 20) + ".ndjson"
@@ -51,7 +52,7 @@ func (r *Recorder) resume() error {
 	}
 	for _, name := range r.list() {
 		path := filepath.Join(r.dir, name)
-		if info, err := os.Stat(path); err == nil && info.Size() == 0 { // truncated to free space
+		if info, err := os.Stat(path); err == nil && info.Size() == 0 { // an operator truncated it to free space
 			if err := os.Remove(path); err != nil {
 				return err
 			}
@@ -62,7 +63,8 @@ func (r *Recorder) resume() error {
 	}
 	names := r.list()
 	if len(names) == 0 {
-		return r.writeCheckpoint(position{}) // a new file may get the name of a deleted one
+		// Clear the checkpoint, because a new file may get the same name as a deleted one.
+		return r.writeCheckpoint(position{})
 	}
 	file, err := os.OpenFile(filepath.Join(r.dir, slices.Max(names)), os.O_RDWR, 0)
 	if err != nil {

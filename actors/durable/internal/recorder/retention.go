@@ -24,7 +24,8 @@ func (r *Recorder) list() []string {
 	return names
 }
 
-// prune deletes old files until the newest one has space to grow to its full size.
+// prune deletes the oldest files until the newest can grow to fullSize without exceeding
+// Limits.TotalBytes.
 func (r *Recorder) prune(fullSize int64) error {
 	names, total := r.list(), fullSize
 	for _, name := range slices.Backward(names[:max(len(names)-1, 0)]) {
