@@ -16,13 +16,14 @@ import (
 // resources that a member spends on receiving requests and sending responses.
 const (
 	// A user's buffer limit is bufferBytesPerRequest times the in-flight quota, but at least
-	// minBufferBytes. Reserved calls have a second buffer of the same size.
+	// minBufferBytes. Reserved calls (see [access.Reserved]) have a second buffer of the same size.
 	bufferBytesPerRequest = 2 << 10
 	minBufferBytes        = 4 << 20
 	// A message of at most smallBytes always gets a buffer, and does not queue behind large
 	// messages.
 	smallBytes = 4 << 10
-	// maxReservedBodyBytes is the size up to which the body of a Batch counts as reserved.
+	// maxReservedBodyBytes is the size of the largest request body that may use the reserved
+	// buffer.
 	maxReservedBodyBytes = 64 << 10
 	// maxExcessCalls is how many calls over the limit may be waiting for their error response. The
 	// streams of any further calls are reset.
@@ -58,18 +59,20 @@ var callClasses = map[string]callClass{
 	pbconnect.LockServiceCloseSessionProcedure:  reservedCall,
 }
 
-// mayBeReserved is like [access.Reserved], but includes every acquire, because it may be a retry.
+// mayBeReserved is like [access.Reserved], but also reports true for every acquire, because an
+// acquire may be a retry.
 func mayBeReserved(req *pb.Request) bool { return access.Reserved(req) || req.GetAcquire() != nil }
 
 // An account tracks one user's resource usage on this member.
 type account struct {
 	conns, watches, excessCalls gauge
 	calls                       [reservedCall + 1]gauge
-	// Reserved calls use reservedBytes once sharedBytes is full. Other calls never use it, so they
-	// cannot exhaust it even if they push sharedBytes over the limit.
+	// Reserved calls use reservedBytes once sharedBytes is full. Other calls never use
+	// reservedBytes, so it stays available even if they push sharedBytes over the limit.
 	sharedBytes, reservedBytes gauge
-	// These limit the messages that are being encoded or decoded. A user's other calls wait here,
-	// and not in the scheduler's run queue, where other users' calls would wait behind them.
+	// smallTurns and largeTurns are semaphores that limit how many of the user's messages are
+	// encoded or decoded at once. The user's excess calls wait here. Otherwise they would fill the
+	// Go scheduler's run queue and delay other users' calls.
 	smallTurns, largeTurns chan struct{}
 	rejections             *rate.Limiter
 }
@@ -87,7 +90,8 @@ func (s *Server) accountOf(user string) *account {
 	return a.(*account)
 }
 
-// inTurn calls f, which encodes or decodes a message of the given size.
+// inTurn waits for a slot in smallTurns or largeTurns and then calls f, which encodes or decodes a
+// message of the given size.
 func (a *account) inTurn(size int, f func()) {
 	turns := a.smallTurns
 	if size > smallBytes {
@@ -121,7 +125,8 @@ type buffer struct {
 	reserved int // the part of size that counts in account.reservedBytes
 }
 
-// grow adds n bytes, or returns an error if b is not small and the user's buffers are full.
+// grow adds n bytes to b. It returns an error if b would exceed smallBytes and the user's buffers
+// are full. If reserved is set, b may also use the account's reservedBytes.
 func (b *buffer) grow(n int, reserved bool) *pb.Error {
 	switch {
 	case b.size+n <= smallBytes:

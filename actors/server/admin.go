@@ -27,8 +27,8 @@ const (
 
 type adminClient = pbconnect.AdminServiceClient
 
-// registerAdmin registers the RPCs that the journal handles. Unless it has a rule of its own, every
-// RPC of the service requires the admin role on the whole cluster.
+// registerAdmin registers the RPCs that the journal handles. GetClusterStatus requires the viewer
+// role on the whole cluster, and every other RPC requires the admin role on the whole cluster.
 func (s *Server) registerAdmin(parent *http.ServeMux) {
 	mux := http.NewServeMux()
 	parent.Handle("/"+pbconnect.AdminServiceName+"/", requireRole(access.RoleAdmin, mux))
@@ -206,7 +206,8 @@ func (s *Server) backup(ctx context.Context, req *pb.BackupRequest, send sendFun
 	out := bufio.NewWriterSize(&backupWriter{exchangeOf(ctx), send}, backupChunkBytes)
 	err := s.onLeader(ctx, req, func() error {
 		if err := s.config.Journal.Backup(ctx, out); err != nil {
-			return fmt.Errorf("backup: %v", err) // drops the reason: a retry would repeat data
+			// Use %v to drop the error's reason. A retry would send the same data twice.
+			return fmt.Errorf("backup: %v", err)
 		}
 		return nil
 	}, func(ctx context.Context, leader adminClient) error {

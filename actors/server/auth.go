@@ -14,7 +14,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// localUser sends all requests to a server without authentication.
+// localUser is the user of every request to a server without authentication.
 var localUser = access.Local()
 
 // An identity is a user together with the route by which the request arrived.
@@ -87,8 +87,9 @@ func (s *Server) sameOrigin(next http.Handler) http.Handler {
 	})
 }
 
-// rejectAnonymous fails an unauthenticated request. It closes an HTTP/1.1 connection, so that the
-// response does not wait for the body. With HTTP/2, curl would then discard the response.
+// rejectAnonymous fails an unauthenticated request. It closes an HTTP/1.1 connection, so that
+// net/http sends the response without waiting for the request body. It leaves an HTTP/2 connection
+// open, because closing it would make curl discard the response.
 func (s *Server) rejectAnonymous(w http.ResponseWriter, r *http.Request, err *pb.Error) {
 	if r.ProtoMajor == 1 {
 		w.Header().Set("Connection", "close")
@@ -96,8 +97,8 @@ func (s *Server) rejectAnonymous(w http.ResponseWriter, r *http.Request, err *pb
 	s.conns.serveAnonymous(w, r, func() { writeError(w, r, err) })
 }
 
-// routes returns the handler of the public port. The requests that match a pattern of open need no
-// authentication, and all others do.
+// routes returns the handler of the public port. Requests that match a pattern in open need no
+// authentication. All others are authenticated and passed to protected.
 func (s *Server) routes(open, protected *http.ServeMux) http.Handler {
 	authenticated := s.authenticated(s.authenticate, protected)
 	return s.sameOrigin(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

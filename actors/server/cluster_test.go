@@ -20,7 +20,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// startCluster starts three members, of which a is the leader. The harnesses call as an admin.
+// startCluster starts three members, of which a is the leader. The harnesses send their requests as
+// an admin.
 func startCluster(t *testing.T) (a, b, c *harness) {
 	t.Parallel()
 	addresses, reserved, members := map[string]string{}, map[string]net.Listener{}, map[string]*harness{}
@@ -190,7 +191,8 @@ func TestProbesWriteNoLogEntry(t *testing.T) {
 	})
 }
 
-// A client may retry a Write after NOT_LOGGED, so a follower must report it only if it is certain.
+// A client may retry a Write after NOT_LOGGED, so a follower must return that reason only if the
+// leader certainly did not log the request.
 func TestForwardingFailureReason(t *testing.T) {
 	t.Parallel()
 	leader := httptest.NewUnstartedServer(nil)

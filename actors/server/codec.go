@@ -16,8 +16,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// errBatchTooLong is returned before a batch is decoded, because decoding makes an empty request 30
-// times larger.
+// errBatchTooLong rejects a batch with too many requests. The check precedes decoding, because a
+// decoded empty request takes 30 times as much memory as its encoding.
 var errBatchTooLong = access.LimitError("batch_requests", maxBatchRequests)
 
 // An inbound is the encoded request of any RPC. The codecs leave decoding to the handler, which
@@ -52,7 +52,8 @@ type outbound struct {
 	x       *exchange
 }
 
-// encode appends m to buf. It is an *outbound, or a message that Connect has built for an error.
+// encode appends the encoding of m to buf. m is an *outbound, or a message that Connect has built
+// for an error.
 func encode(buf []byte, m any, marshal func([]byte, proto.Message) ([]byte, error)) (data []byte, err error) {
 	out, ok := m.(*outbound)
 	if !ok {

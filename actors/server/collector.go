@@ -9,8 +9,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// A collector passes the responses to a batch from the sequencer, which must not block, to the
-// handler. It holds at most one response per request.
+// A collector passes the responses to a batch from the sequencer to the handler. It buffers them,
+// because the sequencer must not block. It holds at most one response per request.
 type collector struct {
 	x     *exchange
 	ready chan struct{} // holds a value when the handler should call take
@@ -123,7 +123,7 @@ func (c *collector) notify() {
 }
 
 // take returns the responses recorded since the last call, and reports whether they are the last.
-// From then on they count towards the exchange's buffer.
+// It moves their memory from the collector's buffer to the exchange's.
 func (c *collector) take() (items []*pb.BatchResponse_Item, last bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

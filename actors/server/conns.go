@@ -136,8 +136,9 @@ func (cs *conns) adopt(c *conn, owner *account, limit int) bool {
 	return true
 }
 
-// serveAnonymous calls respond for an unauthenticated request. Beyond maxAnonymousStreams it resets
-// the stream instead, and closes the connection unless users share it, as they do behind a proxy.
+// serveAnonymous calls respond for an unauthenticated request. Beyond maxAnonymousStreams, it
+// resets the stream instead. It then also closes the connection, unless authenticated requests have
+// used that connection too, as happens behind a proxy.
 func (cs *conns) serveAnonymous(w http.ResponseWriter, r *http.Request, respond func()) {
 	c, _ := r.Context().Value(connKey{}).(*conn)
 	switch {

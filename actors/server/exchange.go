@@ -56,7 +56,9 @@ func (s *Server) authenticated(authenticate authenticator, next http.Handler) ht
 			c.startCall()
 			defer c.endCall()
 			if !s.conns.adopt(c, x.account, q.Sessions+q.Watches+q.InFlight) {
-				w.Header().Set("Connection", "close") // serve the call, which may be a keepalive
+				// The user has too many connections. Close this one, but serve the call first,
+				// because it may be a keepalive.
+				w.Header().Set("Connection", "close")
 			}
 		}
 		calls, limit := &x.account.calls[x.class], q.InFlight+q.Watches
@@ -75,7 +77,7 @@ func (s *Server) authenticated(authenticate authenticator, next http.Handler) ht
 		} else {
 			writeError(w, r, x.reject(access.LimitError("calls", limit)))
 		}
-		if !id.forwarded { // otherwise the follower delays the response and ends the stream
+		if !id.forwarded { // for a forwarded call, the follower does both
 			x.slowDown()
 			finishStream(w, r)
 		}
@@ -110,7 +112,8 @@ func (x *exchange) reject(err *pb.Error) *pb.Error {
 // slowDown delays the end of a call if its user's requests are being rejected at a high rate.
 func (x *exchange) slowDown() {
 	n := int(x.rejected.Load())
-	// An unread HTTP/2 body blocks the other calls on its connection until the stream ends.
+	// Never delay an HTTP/2 call whose body is unread, because the body blocks the other calls on
+	// its connection until the stream ends.
 	if n == 0 || x.request.ProtoMajor == 2 && !x.bodyRead {
 		return
 	}
@@ -160,8 +163,9 @@ func (x *exchange) extend() *pb.Error {
 	return err
 }
 
-// extendInBackground lifts the read timeout of a stream that waits for its client, and calls extend
-// periodically until stop returns. It aborts the stream once the credentials are no longer valid.
+// extendInBackground removes the read timeout of a stream that waits for its client, and calls
+// extend periodically until the caller calls stop. It aborts the stream once the credentials are no
+// longer valid.
 func (x *exchange) extendInBackground() (stop func()) {
 	_ = x.response.SetReadDeadline(time.Time{})
 	ctx, cancel := context.WithCancel(x.request.Context())

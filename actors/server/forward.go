@@ -28,10 +28,11 @@ const (
 	// memberTimeout limits a dial or a ping between members. It is short because clients wait
 	// until the follower notices that the leader is gone.
 	memberTimeout = time.Second
-	// abortDelay is how long a forwarded call outlives its leader's term. After an orderly transfer,
-	// the old leader uses that time to report a definite outcome.
+	// abortDelay is how long a forwarded call may continue after the leader has changed. After an
+	// orderly transfer, the old leader uses that time to report a definite outcome.
 	abortDelay = 100 * time.Millisecond
-	// adminAbortDelay is the same for admin calls. A transfer reports the cluster's status afterwards.
+	// adminAbortDelay is like abortDelay for admin calls. It is longer because TransferLeader
+	// collects the cluster's status after the transfer.
 	adminAbortDelay = 5 * time.Second
 )
 

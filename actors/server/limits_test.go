@@ -46,7 +46,7 @@ func (r reply) exceeds(limit string) {
 	r.fails("resource_exhausted", "LIMIT_EXCEEDED").has("details.0.debug.field=" + limit)
 }
 
-// checkIdle checks that a user without calls in progress has returned everything to the account.
+// checkIdle checks that the account of a user without calls in progress shows no resources in use.
 func (h *harness) checkIdle(user string) {
 	h.t.Helper()
 	a := h.server.accountOf(user)

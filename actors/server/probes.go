@@ -33,8 +33,8 @@ func (s *Server) registerProbes(mux *http.ServeMux) {
 		connect.WithCompression("gzip", nil, nil)))
 }
 
-// ready returns nil if this member knows a leader and has caught up with it. Any client can ask, so
-// it must not use the disk, the network or the sequencer.
+// ready returns nil if this member knows a leader and has caught up with it. Unauthenticated
+// clients can trigger this check, so it must not use the disk, the network or the sequencer.
 func (s *Server) ready() error {
 	select {
 	case <-s.engine.Done():
@@ -75,7 +75,9 @@ func registerReflection(mux *http.ServeMux) {
 			defer end()
 			stop := x.extendInBackground()
 			defer stop()
-			handler.ServeHTTP(w, r.Clone(r.Context())) // Connect writes to the header, which extend reads
+			// Clone the request, because Connect modifies its header while extend may be reading
+			// it.
+			handler.ServeHTTP(w, r.Clone(r.Context()))
 		})
 	}
 	register(grpcreflect.NewHandlerV1(reflector, connect.WithReadMaxBytes(maxProbeBytes)))

@@ -68,10 +68,11 @@ func (s *Server) batch(ctx context.Context, req *pb.BatchRequest, send sendFunc)
 	req.Requests = nil // a parked request must not keep the others in memory
 	for {
 		items, last := s.await(ctx, pending)
-		// After a rejection the end of the stream may be delayed, which must not hold up the items.
+		// After a rejection, slowDown may delay the end of the stream. In that case, flush the last
+		// items now instead of together with the end of the stream.
 		if err := send(&pb.BatchResponse{Items: items}, last && x.rejected.Load() == 0); err != nil {
 			pending.fail(asError(err))
-			pending.take() // so that the exchange releases their buffer
+			pending.take() // so that the exchange releases the remaining responses' memory
 			return err
 		}
 		if last {
@@ -84,7 +85,8 @@ func (s *Server) batch(ctx context.Context, req *pb.BatchRequest, send sendFunc)
 // on all members, so the stream continues across a leader change (A4).
 func (s *Server) watch(ctx context.Context, req *pb.WatchRequest, send sendFunc) error {
 	x := exchangeOf(ctx)
-	end, err := x.startWatch() // the sequencer counts a watch only while its poll is parked
+	// Count the watch here, because the sequencer counts it only while its poll is parked.
+	end, err := x.startWatch()
 	if err != nil {
 		return err
 	}

@@ -84,7 +84,8 @@ func handleStream[Req proto.Message](mux *http.ServeMux, procedure string, proto
 				out.fail(r, err)
 			}
 		case isGRPC(contentType):
-			handler.ServeHTTP(w, r) // without a flush, net/http would add a Content-Length
+			// gRPC needs Connect's flushes. Without them, net/http would add a Content-Length.
+			handler.ServeHTTP(w, r)
 		default:
 			handler.ServeHTTP(manualFlush{w}, r)
 		}

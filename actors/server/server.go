@@ -34,8 +34,8 @@ const (
 	maxFrameBytes  = 16 << 10
 	// maxBatchRequests limits the requests in one Batch.
 	maxBatchRequests = 1024
-	// maxBatchLargeReads limits the List and Get requests in one Batch, because they delay its
-	// other responses.
+	// maxBatchLargeReads limits the List and Get requests in one Batch, because they delay the
+	// responses to the batch's other requests.
 	maxBatchLargeReads = 16
 	// maxStreams limits the concurrent calls on a client's HTTP/2 connection, and maxUnreadBytes
 	// their unread bodies. net/http allocates both before any handler can check a limit.

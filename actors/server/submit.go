@@ -70,9 +70,9 @@ func (s *Server) auditRevocation(id identity, req *pb.Request) {
 	}
 }
 
-// await returns the next responses from c, and reports whether they are the last. It first waits
-// until every request is answered or parked. When called again, it waits for any new response. If
-// ctx is done or the engine or server stops, the remaining requests fail.
+// await returns the next responses from c, and reports whether they are the last. The first call
+// waits until every request is answered or parked. Later calls wait for any new response. If ctx is
+// done or the engine or server stops, the remaining requests fail.
 func (s *Server) await(ctx context.Context, c *collector) (items []*pb.BatchResponse_Item, last bool) {
 	var stopping <-chan struct{}
 	if c.taken { // only parked requests are left, and Shutdown does not wait for those
@@ -96,7 +96,9 @@ func (s *Server) attempt(ctx context.Context, id identity, req *pb.Request) (*pb
 	var items []*pb.BatchResponse_Item
 	for len(items) == 0 {
 		if items, _ = s.await(ctx, c); len(items) == 0 {
-			c.x.buffer.release() // the session and watch quotas already limit parked calls
+			// The request is parked. It need not count against the user's buffers, because the
+			// session and watch quotas already limit parked calls.
+			c.x.buffer.release()
 		}
 	}
 	if err := items[0].Response.GetError(); err != nil {

@@ -46,8 +46,9 @@ type File struct {
 	byCertificate map[string]*access.User
 }
 
-// Parse parses an auth file. A limit that it omits has the default of [access.TenantQuota]. Unknown
-// fields, credentials that two users share and a file without users are errors.
+// Parse parses an auth file. Limits that the file omits default to [access.TenantQuota]. Parse
+// returns an error if the file has an unknown field, has no users, or assigns the same credential
+// to two users.
 func Parse(data []byte) (*File, error) {
 	doc, err := parseYAML(data)
 	if err != nil {
@@ -101,7 +102,8 @@ func eachField(mapping *yaml.Node, visit func(key string, value *yaml.Node) erro
 	seen := make(map[string]bool)
 	for i := 0; i+1 < len(mapping.Content); i += 2 {
 		key := mapping.Content[i]
-		// Anything but a scalar has the value "", which as a prefix would cover every lock.
+		// Require a scalar key. Any other node has the value "", which as a prefix would cover
+		// every lock.
 		if key.Kind != yaml.ScalarNode || key.Tag == "!!null" || seen[key.Value] {
 			return lineError{key.Line, fmt.Errorf("%q is repeated or is not a string", key.Value)}
 		}
@@ -139,7 +141,8 @@ func (f *File) addUser(name string, fields *yaml.Node) error {
 	})
 }
 
-// addKeys adds a list of hashes. Its errors do not quote them, in case one is the key itself.
+// addKeys adds a list of API key hashes. Its errors never quote an entry, in case the entry is an
+// API key that was pasted in place of its hash.
 func (f *File) addKeys(user *access.User, list *yaml.Node) error {
 	var hashes []string
 	if list.Decode(&hashes) != nil {

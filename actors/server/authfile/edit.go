@@ -16,9 +16,10 @@ import (
 // keyPrefix lets people and secret scanners recognize an API key.
 const keyPrefix = "lka_"
 
-// AddKey creates an API key for a user, and returns it with the updated text of the auth file,
-// which may be empty. It adds the user if necessary, sets the given roles, and keeps all other
-// entries and comments. It returns an error if the result is invalid or the user would have no role.
+// AddKey creates an API key for a user. data is the text of the auth file, and may be empty. AddKey
+// returns the key and the updated text. It adds the user if necessary, sets the given roles, and
+// keeps all other entries and comments. It returns an error if the result is invalid or the user
+// would have no role.
 func AddKey(data []byte, name string, roles map[string]access.Role) (key string, updated []byte, err error) {
 	doc, err := parseYAML(data)
 	if err != nil {

@@ -81,14 +81,15 @@ function onLoad({ value, error }) {
   else if (!isTransient(error)) loaded = undefined;
   if (needsLogin()) {
     app.user = undefined;
-    stopPage(); // the server logs every failed attempt
+    stopPage(); // stop polling, because the server logs every failed login
   }
   pollCluster(app.user !== undefined && seesCluster(app.user));
   draw();
   document.getElementById("key")?.focus();
 }
 
-// The cluster status is polled separately, because it is slow if a member is frozen but works without a leader.
+// The cluster status has its own poll, for two reasons: it is slow if a member is frozen, and it is
+// available even without a leader.
 function pollCluster(enabled) {
   if (enabled) {
     stopCluster ??= poll(

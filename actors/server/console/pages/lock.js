@@ -21,7 +21,8 @@ export async function load({ name }) {
     call("GetLock", { lock: name, timeline: true }),
     call("ListProblems", { lock: name, pageSize: problemsPerKind }),
   ]);
-  // The first waiter may have moved on since GetLock.
+  // The first waiter may have left the queue since GetLock, so its chain may be missing or start at
+  // another lock.
   const sessionId = lock.waiters[0]?.session.id;
   const chain =
     sessionId && (await call("GetWaitChain", { sessionId }).catch(ignore("not_found", "permission_denied")));

@@ -99,7 +99,8 @@ function metadataCard({ metadata }) {
   return entries.length > 0 && card("Metadata", null, facts(entries));
 }
 
-// GetSession returns all leases, so the cursor is an index. Leases with waiters come first.
+// GetSession returns all leases at once, so this card pages through them itself and its cursor is
+// an index. Leases with waiters come first.
 function leasesCard(app, { info, leases }, contended, contendedCount) {
   const queues = new Map(contended.map((lock) => [lock.name, lock.waiterCount]));
   const waiters = (lease) => queues.get(lease.lock) ?? 0;

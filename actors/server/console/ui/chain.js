@@ -13,7 +13,8 @@ import { revokeLeaseButton } from "./revoke.js";
 const maxRoots = 3;
 const maxBranches = 3;
 
-// A redacted lock has no fields. Its name alone proves nothing, because a job can choose any name.
+// Reports whether the server has redacted a lock in a chain, which leaves its waiter count empty.
+// Checking for the name "(redacted)" would not do, because a job can give a real lock that name.
 const isRedacted = (lock) => !lock.waiterCount;
 
 const waitersOf = (links) => new Map(links.map(({ waiter }) => [waiter.session.id, waiter]));

@@ -49,7 +49,7 @@ export const card = (title, aside, ...content) =>
 /** Returns a line that replaces or follows the content of a card. */
 export const note = (...text) => h("p", { class: "note" }, text);
 
-/** Returns a note if a list of the given length shows only some of its items. */
+/** Returns a note such as "Showing 10 of 25." if a list omits some of its items. */
 export const omitted = (shown, total) => total > shown && note(`Showing ${number(shown)} of ${number(total)}.`);
 
 /** Returns a main column and a narrower one, which small screens show one above the other. */

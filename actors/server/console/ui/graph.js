@@ -95,8 +95,8 @@ function nodeElement(id, node, box, isTarget) {
   );
 }
 
-// Places every node below its predecessors. An edge that spans several layers gets a slot in each, so it crosses no
-// node.
+// Places every node below its predecessors. An edge that spans several layers gets an empty slot in
+// each layer on the way, so that it crosses no node.
 function arrange(nodes, edges) {
   const depths = new Map();
   const depth = (id) => {

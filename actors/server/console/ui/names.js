@@ -24,14 +24,20 @@ export const lockLink = (lock) => h("a", { class: "lock", href: href("lock", { n
 /** Returns the placeholder for a lock or session that the user may not see. */
 export const hidden = () => muted(redacted);
 
-/** Like lockLink, for the waitingFor of a session. Nothing is redacted for a user who sees the whole cluster. */
+/**
+ * Like lockLink, for the lock that a session is waiting for, which may be redacted. For a user who
+ * sees the whole cluster nothing is redacted, so "(redacted)" is then the name of a real lock.
+ */
 export const awaitedLink = (user, lock) => (lock === redacted && !seesCluster(user) ? hidden() : lockLink(lock));
 
 /** Returns the link to a session's page. A redacted session has no ID. */
 export const sessionLink = (session) =>
   session.id ? h("a", { href: href("session", { id: session.id }) }, name(session.name)) : hidden();
 
-/** Like sessionLink, for a session that may have ended. Its page then finds it in the timeline of the given lock. */
+/**
+ * Like sessionLink, for a session that may have ended. The link also names a lock, so that the
+ * session page can look up an ended session in that lock's timeline.
+ */
 export const pastSessionLink = (session, lock) =>
   h("a", { href: href("session", { id: session.id, lock }) }, name(session.name));
 

@@ -41,7 +41,8 @@ function describe(event, expiries) {
     const text = [sessionOnHost(session), " lost ", lockLink(lock), ` (token\u00a0${token}) when ${reason}.`];
     return { tone: "waiting", iconName: "clock", title: "Lease expired", text };
   }
-  // A write has no session, and any job can send any token. The token's holder need not be the writer.
+  // A write has no session, and any job can send any token. The session that held the token is
+  // therefore not necessarily the one that wrote.
   const holder = expiries.find((expiry) => expiry.lock === lock && expiry.token === token)?.session;
   const text = [
     ["A job", event.user && [" of user ", name(event.user)]],
