@@ -23,16 +23,19 @@ type Config struct {
 	Name string
 
 	// Journal makes the state survive restarts (P1); see durable.Open. The engine starts and stops
-	// the journal but does not close it. Without one, each new engine issues the same tokens again.
+	// the journal but does not close it. Without a journal, each new engine issues the same tokens
+	// again.
 	Journal sequencer.Journal
 
-	// TokenFloor makes all new tokens higher than this one (E4). Set it, on every member, when a
-	// new engine replaces one whose tokens have reached a store. It is at most 2^61. Raising it
-	// on existing state makes the built-in store reject the current holders' writes.
+	// TokenFloor makes all new tokens higher than this value (E4), which is at most 2^61. Set it,
+	// on every member, when a new engine replaces an old one whose tokens a store has already
+	// accepted. Raising it on existing state makes the built-in store reject the current holders'
+	// writes.
 	TokenFloor lease.Token
 
-	// Quota limits the resources of the in-process clients together, and supplies the limits that a
-	// server's users do not set. Zero fields default to [access.EngineQuota].
+	// Quota limits the combined resources of all in-process clients. It also supplies the default
+	// for any limit that the quota of a server's user leaves unset. Zero fields default to
+	// [access.EngineQuota].
 	Quota access.Quota
 
 	// Inline runs locks, sessions and the wait-for graph as function calls inside the sequencer
@@ -103,7 +106,8 @@ func start(system *actor.ActorSystem, config Config) (*Engine, error) {
 		err = e.journal.Start(handle.Replica())
 	}
 	if err != nil {
-		e.journal = nil // it is not running, or it belongs to another engine
+		// Do not stop the journal. It is either not running or belongs to another engine.
+		e.journal = nil
 		e.shutDown()
 		return nil, err
 	}
@@ -123,7 +127,8 @@ func start(system *actor.ActorSystem, config Config) (*Engine, error) {
 
 func (e *Engine) shutDown() {
 	if e.journal != nil {
-		e.journal.Stop() // first, because a leader needs its replica to transfer leadership
+		// Stop the journal first, because a leader needs its sequencer to transfer leadership.
+		e.journal.Stop()
 	}
 	e.sequencer.Stop()
 	<-e.sequencer.Done()

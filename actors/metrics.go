@@ -25,8 +25,8 @@ var (
 	granted    = []metric.RecordOption{metric.WithAttributes(attribute.Bool("granted", true))}
 )
 
-// metrics holds an engine's instruments. Only the leader records events, so sums over a cluster
-// count each one once. No attribute contains the name of a lock or session.
+// metrics holds an engine's instruments. Only the leader records events, so a sum over all members
+// counts each event once. No attribute contains the name of a lock or session.
 type metrics struct {
 	meter        metric.Meter
 	registration metric.Registration

@@ -71,8 +71,9 @@ func Replay(ctx context.Context, system *actor.ActorSystem,
 	}
 }
 
-// nextBatch returns how many of ops to run together. A repeat can take long, so it runs alone:
-// earlier results are written first, and cancellation is noticed after it.
+// nextBatch returns how many of ops to run together. A repeat can take a long time, so it gets a
+// batch of its own. That way the earlier results are written before it starts, and a cancellation
+// is noticed as soon as it ends.
 func nextBatch(ops []lease.Operation) int {
 	for i := range ops {
 		if ops[i].Kind == lease.Repeat {

@@ -68,9 +68,9 @@ type Lease struct {
 // is more current than [Lost], which may still be in the job's mailbox.
 func (l *Lease) Context() context.Context { return l.ctx }
 
-// Producer returns a producer of job actors. It calls newJob at every start and restart with the
-// PID of a new session actor. That actor opens a session with the given name and options for the
-// first [Acquire], and opens another for a later one if the session has expired.
+// Producer returns a producer of job actors. At every start and restart, it calls newJob with the
+// PID of a new session actor. The session actor opens a session, with the given name and options,
+// when it receives the first [Acquire]. If that session expires, the next Acquire opens a new one.
 //
 // When a job stops or restarts:
 //
@@ -89,9 +89,10 @@ func Producer(
 	return func() actor.Actor { return &jobActor{newJob: newJob, sessionProps: sessionProps} }
 }
 
-// jobActor wraps one incarnation of a job. Proto.Actor notifies a stopping parent before its
-// children and keeps its mailbox across restarts, so the session actor alone could neither cancel
-// the leases in time nor keep a stale grant from the next incarnation.
+// jobActor wraps one incarnation of a job. It does two things that the session actor cannot do
+// alone. It cancels the leases before the job handles Stopping or Restarting, which Proto.Actor
+// delivers to a parent before its children. And it drops responses from an earlier incarnation's
+// session, which remain in the mailbox across a restart.
 type jobActor struct {
 	newJob       func(session *actor.PID) actor.Actor
 	sessionProps *actor.Props

@@ -41,7 +41,7 @@ type sessionActor struct {
 
 	// The goroutine of the running acquire, if any, owns these.
 	session *client.Session // or nil
-	granted *client.Lease   // its result, until that moves to leases
+	granted *client.Lease   // the acquire's result, until it is added to leases
 }
 
 func newSessionActor(open func(context.Context) (*client.Session, error)) *sessionActor {
@@ -105,8 +105,8 @@ func (a *sessionActor) abandonUndelivered() {
 	}
 }
 
-// notify returns a function with which other goroutines send a message from this actor to pid.
-// It drops messages once the job is stopping.
+// notify returns a function that other goroutines can call to send a message from this actor to
+// pid. The function drops messages once the job is stopping.
 func (a *sessionActor) notify(ctx actor.Context, pid *actor.PID) func(msg any) {
 	root, self := ctx.ActorSystem().Root, ctx.Self()
 	return func(msg any) {

@@ -26,7 +26,8 @@ type transport struct {
 }
 
 func (t *transport) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, error) {
-	// The remote package does not report encoding errors, so the client would retry forever.
+	// Check that req can be encoded. The remote package does not report encoding errors, so the
+	// client would otherwise retry forever.
 	if _, err := proto.Marshal(req); err != nil {
 		return pb.Errorf(pb.Reason_REASON_INVALID_ARGUMENT, "encode request: %v", err).Response(), nil
 	}
@@ -38,7 +39,8 @@ func (t *transport) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Respons
 	t.system.Root.RequestWithCustomSender(t.engine, req, sender)
 	select {
 	case msg := <-replies:
-		// Unlike an embedded engine, one that has stopped may return under the same PID.
+		// Treat REASON_STOPPED as a transport error, which the client retries. Unlike an embedded
+		// engine, a remote engine may be restarted under the same PID.
 		if resp, ok := msg.(*pb.Response); ok && resp.GetError().GetReason() != pb.Reason_REASON_STOPPED {
 			return resp, nil
 		}

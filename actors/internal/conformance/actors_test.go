@@ -21,9 +21,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// TestActorsMatchModel sends each log to an engine on actors, which uses its own clock, timers and
-// session IDs and is periodically restored from a snapshot. Its responses must match the model's,
-// and its events those of an inline machine that follows the journal.
+// TestActorsMatchModel sends each log to an engine that runs on actors. The engine uses its own
+// clock, timers and session IDs, and is periodically restored from a snapshot. Its responses must
+// match the model's. Its events must match those of an inline machine that applies the same
+// journal.
 func TestActorsMatchModel(t *testing.T) {
 	t.Parallel()
 	checkLiveLogs(t, 10, func(log []*pb.Command) (err error) {
@@ -139,7 +140,8 @@ func (j *journal) Append(p *pb.Proposal) error {
 
 func (j *journal) Stop() {}
 
-// lead starts a new term without any loss of engine time. Every other term confirms reads.
+// lead starts a new term without any loss of engine time. ConfirmReads is set in even-numbered
+// terms.
 func (j *journal) lead() {
 	j.term++
 	j.mu.Lock()

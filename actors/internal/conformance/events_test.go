@@ -34,7 +34,7 @@ func newEventState() *eventState {
 	return &eventState{sessions: map[string]bool{}, locks: map[string]lockState{}}
 }
 
-// apply folds in the events of the command that the model applied last.
+// apply updates s with the events of the command that the model applied last.
 func (s *eventState) apply(model *reference.Live, events []*pb.Event) error {
 	var granted []string
 	for _, e := range events {

@@ -101,8 +101,8 @@ func allPages(cmd *pb.Command, apply func(*pb.Command) *pb.Response) *pb.Respons
 	return resp
 }
 
-// checkResponse applies cmd to the model and compares the responses. Fields that the model omits
-// are checked separately and then copied.
+// checkResponse applies cmd to the model and compares the responses. The model omits error
+// messages, cycles and revisions, so those are taken from got. Cycles are validated separately.
 func checkResponse(model *reference.Live, cmd *pb.Command, got outcome) error {
 	want := proto.CloneOf(model.Apply(cmd))
 	if e := want.GetError(); e != nil {

@@ -46,9 +46,10 @@ func TestSnapshotInSteps(t *testing.T) {
 	}
 }
 
-// checkRestores compares an uninterrupted run of log with one that is repeatedly restored, starting
-// at index from. Commands continue during each snapshot, and the restored machine runs them again.
-// It returns the largest number of steps that a snapshot took.
+// checkRestores runs log twice and compares the outcomes. The first run is uninterrupted. In the
+// second, starting at index from, the machine is repeatedly replaced by one restored from its
+// snapshot. Commands continue while each snapshot is read, and the restored machine runs those
+// commands again. checkRestores returns the largest number of steps that a snapshot took.
 func checkRestores(log []*pb.Command, from int) (maxSteps int, err error) {
 	var want []outcome
 	original := &recorder{machine: sequencer.NewMachine()}

@@ -13,7 +13,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// quantum divides most durations and clock steps, so that deadlines often coincide.
+// Most durations and clock steps are multiples of quantum, so that deadlines often coincide.
 const quantum = 100 * time.Millisecond
 
 // liveSteps is the number of random actions in a log, not counting the profile's setup.
@@ -70,7 +70,7 @@ func Commands(seed uint64, p LiveProfile) []*pb.Command {
 	}
 	g.send("", &pb.ListLocksRequest{})
 	g.send("", &pb.ListSessionsRequest{})
-	// Let everything expire. The counters then show how many grants happened on the way.
+	// Let everything expire. The token counters then show how many grants happened in the meantime.
 	g.now += 49 * time.Hour
 	for i := range p.locks {
 		g.send("", &pb.GetLockRequest{Lock: lockName(i)})
@@ -82,7 +82,7 @@ func Commands(seed uint64, p LiveProfile) []*pb.Command {
 type liveGen struct {
 	rng     *rand.Rand
 	p       LiveProfile
-	model   *reference.Live // has applied log
+	model   *reference.Live // the state after log
 	log     []*pb.Command
 	now     time.Duration
 	clients []*client

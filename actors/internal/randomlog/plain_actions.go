@@ -140,7 +140,8 @@ func (g *plainGen) skipAhead() {
 	g.emit("inspect", g.lock())
 }
 
-// expireAll advances the clock to, just before or well past the time when all queues have drained.
+// expireAll advances the clock to the time when all queues will have drained, or to just before or
+// well after that time.
 func (g *plainGen) expireAll() {
 	end := g.now
 	for _, lock := range g.locks {

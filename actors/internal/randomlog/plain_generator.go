@@ -24,7 +24,7 @@ const (
 type plainGen struct {
 	rng   *rand.Rand
 	p     Profile
-	model *reference.Service // has run ops
+	model *reference.Service // the state after ops
 	ops   [][]byte
 	size  int // the final length of ops
 	now   int64

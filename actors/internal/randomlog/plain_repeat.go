@@ -17,7 +17,8 @@ func (g *plainGen) repeat() {
 	}
 }
 
-// template returns a valid template. Occasionally, it is one whose runs fail.
+// template returns a valid template. Occasionally it picks a template that is accepted but fails in
+// every run.
 func (g *plainGen) template() raw {
 	client, lock, ttl := g.pattern("c", len(g.clients)), g.pattern("L", len(g.locks)), g.between(g.p.ttl)
 	var list []string

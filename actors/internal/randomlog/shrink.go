@@ -25,7 +25,8 @@ func Shrink[T any](log []T, fails func(log []T) bool) []T {
 	return log
 }
 
-// withoutRuns removes every unneeded run of size entries and reports whether it found one.
+// withoutRuns removes every sequence of size consecutive entries that the failure does not need. It
+// reports whether it removed any.
 func withoutRuns[T any](log []T, size int, fails func([]T) bool) (rest []T, smaller bool) {
 	for from := 0; from < len(log); {
 		rest := slices.Concat(log[:from], log[min(from+size, len(log)):])

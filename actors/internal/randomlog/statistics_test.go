@@ -132,7 +132,8 @@ func textLabels(op []byte) (found []string) {
 	return found
 }
 
-// countChain counts an inspect if the lock's token has grown by three or more since the last one.
+// countChain counts an inspect that shows a chain of grants: the lock's token has grown by three or
+// more since the previous inspect.
 func countChain(counts tally, lastToken map[string]float64, op []any, result string) {
 	var view struct{ Holders [][]any }
 	if op[0] != "inspect" || json.Unmarshal([]byte(result), &view) != nil || len(view.Holders) == 0 {

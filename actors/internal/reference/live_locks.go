@@ -130,7 +130,7 @@ func (m *Live) inUse(lock string) bool {
 	return len(onLock(m.leases, lock))+len(onLock(m.queue, lock))+len(onLock(m.minHolds, lock)) > 0
 }
 
-// dropLocks deletes the records of those locks that are idle (E4).
+// dropLocks deletes the record of each listed lock that is idle (E4).
 func (m *Live) dropLocks(locks []string) {
 	hasValues := map[string]bool{}
 	for key := range m.values {
