@@ -68,8 +68,9 @@ func (c *cluster) transferLeader(name string) {
 	c.await("lkactor cluster transfer-leader "+name, `\n`+name+` +\S+ +leader`)
 }
 
-// startLoad runs jobs until stop is called. Each holds one lock throughout and competes with three
-// others for a second. No job may see an error, lose a lease or share a lock.
+// startLoad runs jobs until stop is called. Each job holds a lock of its own throughout, and
+// competes with three other jobs for another lock. The test fails if a job sees an error, loses a
+// lease or holds a lock at the same time as another job.
 func startLoad(t *testing.T, config client.Config, jobs int) (stop func()) {
 	c := dial(t, config)
 	ctx, cancel := context.WithCancel(context.Background())

@@ -25,8 +25,8 @@ func newShellWithV01Files(t *testing.T) *shell {
 	return sh
 }
 
-// checkV01State checks the state of a server that has loaded the files. The lock "exports" must
-// pass on with nextToken.
+// checkV01State checks the state of a server that has loaded the files. The next holder of the lock
+// "exports" must get nextToken.
 func checkV01State(sh *shell, address string, nextToken int) {
 	t := sh.t
 	sh.run("lkactor locks", 0, `^LOCK .*

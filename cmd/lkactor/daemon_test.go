@@ -119,7 +119,7 @@ func TestServeExitsAfterWriteFailure(t *testing.T) {
 	sh.run("lkactor verify d", 0, "intact")
 }
 
-// poison appends an entry that cannot be applied to the log of a stopped server.
+// poison appends an invalid entry to the log of a stopped server. Applying the entry fails.
 func poison(t *testing.T, dir string) {
 	journal, err := durable.Open(dir, durable.Options{})
 	check(t, err)
@@ -133,7 +133,7 @@ func poison(t *testing.T, dir string) {
 	await(t, "^ready$", func() string { return errors.Join(errors.New("ready"), journal.Ready()).Error() })
 	p := &pb.Proposal{Commands: []*pb.Command{{}}}
 	for errors.Is(journal.Append(p), sequencer.ErrNotLogged) {
-		p.Term++ // until it is the current one
+		p.Term++ // try each term until Append accepts the current one
 	}
 	<-engine.Done()
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // shellBlocks returns the shell code blocks of a document, with the ports 74xx replaced by free
-// ones. It also makes the replacement for the default port the default of sh.
+// ports. It also sets LKACTOR_SERVER in sh to the port that replaces 7411.
 func shellBlocks(sh *shell, document string, atLeast int) (blocks []string) {
 	text, err := os.ReadFile("../../" + document)
 	check(sh.t, err)

@@ -115,7 +115,9 @@ func TestSignalsBehaveAsUnderFlock(t *testing.T) {
 			sh.await(fmt.Sprintf("cat /proc/%d/comm; lkactor locks --json", pid), fmt.Sprintf(`^flock|"waiters".*"pid":"%d"`, pid))
 			p.signal(s)
 			status := p.wait()
-			sh.run("lkactor why echo", 1, "no open session") // so it cannot be granted a minimum hold
+			// The session must be closed, or its request could still be granted and leave a minimum
+			// hold.
+			sh.run("lkactor why echo", 1, "no open session")
 			return fmt.Sprint(p.out.String(), status)
 		})
 	}

@@ -61,8 +61,9 @@ func newProxy(t *testing.T, target string) *proxy {
 	return p
 }
 
-// A job ignores SIGTERM, as does a child that it has moved to another session. Whatever happens to
-// the wrapper and the guard, both are dead before the next job starts.
+// The job ignores SIGTERM, and so does a child that the job has moved to another Unix session.
+// Whatever happens to the wrapper and the guard, the job and its child must be dead before the next
+// job starts.
 func TestDeadBeforeSuccessor(t *testing.T) {
 	const stubborn = `trap "" TERM
 		setsid sh -c 'echo "child $$."; while :; do sleep 1; done' &

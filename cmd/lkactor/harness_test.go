@@ -79,7 +79,8 @@ func freeAddress() string {
 		if _, used := usedPorts.LoadOrStore(address, true); used {
 			continue
 		}
-		// Probing with a listener would leak the port to any child that is being forked.
+		// Probe by dialing. A listener would be inherited by any child that is being forked, and
+		// the port would stay in use.
 		conn, err := net.Dial("tcp", address)
 		if err != nil {
 			return address

@@ -92,7 +92,7 @@ func TestWhyFollowsLongChainsAndQueues(t *testing.T) {
 	c := dial(t, client.Config{Endpoints: []string{address}})
 	openSession(t, c, "culprit", "h", "step/0")
 	var early sync.WaitGroup
-	for range 1000 { // GetLock lists no more, so link-1 is not among the waiters
+	for range 1000 { // GetLock lists at most 1,000 waiters, so it omits link-1
 		early.Go(func() { enqueue(t, openSession(t, c, "early", "h"), "step/0") })
 	}
 	early.Wait()
@@ -104,7 +104,8 @@ func TestWhyFollowsLongChainsAndQueues(t *testing.T) {
 	sh.run("lkactor why", 0, `^BLOCKED.*\n\d+ +culprit .*\n$`)
 }
 
-// The command and the console's overview find the roots independently.
+// "lkactor why" and GetStats, which serves the console's overview, have separate code for finding
+// root blockers. Their results must agree.
 func TestWhyAgreesWithGetStats(t *testing.T) {
 	sh, address := newServer(t)
 	c := dial(t, client.Config{Endpoints: []string{address}})

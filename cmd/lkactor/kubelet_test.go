@@ -94,7 +94,7 @@ type kubelet struct {
 	pods    map[string]*pod // by name
 	started int
 	records atomic.Pointer[map[string]netip.Addr]
-	// dnsReady is false while no name resolves.
+	// dnsReady enables DNS. While it is false, no name resolves.
 	dnsReady atomic.Bool
 }
 
@@ -187,7 +187,8 @@ func (k *kubelet) syncPod(p *pod) {
 		phase, p.ip, ready))
 }
 
-// report updates a pod's status. The UID makes that fail if the pod has been replaced.
+// report updates a pod's status. The request includes the pod's UID, so it fails if the pod has
+// been replaced.
 func (k *kubelet) report(p *pod, status string) {
 	if status == p.status {
 		return

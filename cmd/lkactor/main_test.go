@@ -22,14 +22,17 @@ func TestMain(m *testing.M) {
 	testscript.Main(suite{m}, map[string]func(){"lkactor": main})
 }
 
-// A suite prepares the process that runs the tests, but not the copies of it that act as lkactor.
+// A suite sets up the test process and runs the tests. The setup does not run in the copies of the
+// test binary that act as lkactor.
 type suite struct{ m *testing.M }
 
 func (s suite) Run() int {
-	// The tests mostly wait for child processes, so one per CPU would be too few.
+	// The tests mostly wait for child processes, so the default of one parallel test per CPU is too
+	// low.
 	_ = flag.Set("test.parallel", "8")
 
-	// Children inherit ignored signals, as under nohup, but they do not inherit handlers.
+	// If the tests run with a signal ignored, as under nohup, their children would ignore it too.
+	// Installing a handler prevents that, because handlers are not inherited.
 	for _, sig := range []os.Signal{syscall.SIGHUP, syscall.SIGINT} {
 		if signal.Ignored(sig) {
 			signal.Notify(make(chan os.Signal, 1), sig)

@@ -32,7 +32,7 @@ func TestClusterMaintenance(t *testing.T) {
 	stop := startLoad(t, client.Config{Endpoints: c.endpoints}, 64)
 	defer stop()
 	for _, name := range memberNames {
-		c.run("lkactor run --lock retired -- true", 0, "") // the new rule is off until all support it
+		c.run("lkactor run --lock retired -- true", 0, "") // off until all members support the new rule
 		c.running[name].stop()
 		c.startMembers(next, name)
 		c.awaitHealthy()
@@ -136,7 +136,7 @@ func TestCommandsWithFrozenMember(t *testing.T) {
 	c.run("lkactor run --lock free --wait 0s -- echo ran", 0, "^ran")
 	c.run("lkactor locks; lkactor why held; lkactor revoke held; lkactor mcp", 0, "Revoked held")
 	c.run("lkactor cluster status", 0, `\na +\S+ +unreachable`)
-	// An election can interrupt these, and they are not repeated automatically.
+	// An election can interrupt admin commands, which do not retry by themselves.
 	c.await("lkactor backup file", "Wrote")
 	c.run("lkactor backup file", 78, "already exists")
 	c.transferLeader("b")

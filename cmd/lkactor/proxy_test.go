@@ -87,8 +87,9 @@ func testJobsBehindProxy(c *cluster, avoidsFrozen bool) {
 	waiter.finish(0, "")
 }
 
-// testKeepAlivesAvoidFrozenMember sends keepalives as clients do, leaving the slow ones running,
-// until many in a row are answered. A round-robin proxy would never achieve that.
+// testKeepAlivesAvoidFrozenMember sends keepalives until many in a row are answered, which would
+// never happen behind a round-robin proxy. Like a client, it sends the next keepalive without
+// canceling a slow one.
 func testKeepAlivesAvoidFrozenMember(sh *shell) {
 	const inARow, retryAfter = 12, 250 * time.Millisecond
 	calls := []string{
@@ -107,7 +108,7 @@ func testKeepAlivesAvoidFrozenMember(sh *shell) {
 		}
 		answered := 0 // a late answer counts too, because the frozen member never sends one
 		for _, p := range sent {
-			if !strings.Contains(p.out.String(), "REASON_INVALID_ARGUMENT") { // no session ID
+			if !strings.Contains(p.out.String(), "REASON_INVALID_ARGUMENT") { // a live member rejects the missing session ID
 				answered = 0
 			} else if answered++; answered == inARow {
 				return

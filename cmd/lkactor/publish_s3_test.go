@@ -77,8 +77,8 @@ func testExitStatusAfterFault(t *testing.T, sh *shell, store *miniotest.Server) 
 	sh.run("LKACTOR_TOKEN=2 lkactor publish --keep 1 --grace 0s small s3://exports/unprunable", 0, "pruning failed")
 }
 
-// testBoundedMemory reads the publisher's peak memory while its commit is held up. The rusage of a
-// child process would include the memory of the test.
+// testBoundedMemory reads the publisher's peak memory while a proxy blocks its commit. It cannot
+// use the rusage of the child process, which would include the memory of the test process.
 func testBoundedMemory(t *testing.T, sh *shell, store *miniotest.Server) {
 	const fileMiB, limitMiB = 256, 100
 	var uploaded atomic.Bool

@@ -117,7 +117,8 @@ func TestRunWithBlockedStderr(t *testing.T) {
 	patient.finish(0, "^token=2")
 }
 
-// The job's child reports when the guard has stopped it. The guard signals parents first.
+// The job's child signals the job when the child gets SIGTERM from the guard. The guard signals
+// parents first, so any SIGTERM for the job has been sent by then.
 func TestRunSendsOneSIGTERM(t *testing.T) {
 	sh, _ := newServer(t)
 	sh.write("job", `exec 2>/dev/null

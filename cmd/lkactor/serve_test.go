@@ -18,8 +18,8 @@ import (
 
 func TestJobsSurviveRestart(t *testing.T) { testRestart(t, "1h", "0s") }
 
-// testRestart checks that a job with the given TTL keeps its lock for the given time after a crash
-// of the server, and that it survives a clean restart too.
+// testRestart checks that a job with the given TTL still holds its lock when wait has passed after
+// a server crash. It also checks that the job survives a clean restart.
 func testRestart(t *testing.T, ttl, wait string) {
 	t.Parallel()
 	sh, flags := newShell(t), "--listen "+freeAddress()

@@ -12,10 +12,11 @@ import (
 // adminTimeout limits a backup or a cluster action.
 const adminTimeout = 10 * time.Minute
 
-// An adminConn is the AdminService of a member that reaches the leader.
+// An adminConn is an AdminService client for a member that can reach the leader.
 type adminConn = pbconnect.AdminServiceClient
 
-// adminCommand adds the connection flags to cmd and makes it call run, as client.Admin does.
+// adminCommand adds the connection flags to cmd, and makes cmd connect and call run through
+// client.Client.Admin.
 func adminCommand(cmd *cobra.Command, run func(context.Context, adminConn, []string) error) *cobra.Command {
 	var conn connection
 	conn.addFlags(cmd.Flags())

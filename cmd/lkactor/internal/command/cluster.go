@@ -16,7 +16,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// maxClockSkew is the largest clock skew that the status does not mention.
+// maxClockSkew is the threshold above which the status reports clock skew.
 const maxClockSkew = time.Second
 
 // A clusterResponse is the response to any cluster action.
@@ -100,8 +100,8 @@ func clusterAction(use, example, short string, args cobra.PositionalArgs,
 	})
 }
 
-// hasLeader reports whether the cluster has a reachable leader. Followers keep naming a dead one
-// until their election timeout.
+// hasLeader reports whether the cluster has a reachable leader. Checking the leader's name is not
+// enough, because followers keep reporting a dead leader until their election timeout.
 func hasLeader(cluster *pb.ClusterStatus) bool {
 	return slices.ContainsFunc(cluster.Members, func(m *pb.Member) bool {
 		return m.Name == cluster.Leader && m.Error == ""

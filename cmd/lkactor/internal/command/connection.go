@@ -94,7 +94,8 @@ type credentialFiles struct {
 	apiKey string
 }
 
-// load reads the selected files and returns the first error. An unusable file changes nothing.
+// load reads the files for which selected returns true, and returns the first error. If a file is
+// unusable, its previous contents stay in use.
 func (f *credentialFiles) load(selected func(name string) bool) (firstErr error) {
 	ok := func(err error) bool {
 		firstErr = cmp.Or(firstErr, err)

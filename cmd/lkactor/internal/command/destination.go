@@ -78,7 +78,8 @@ func destinationError(ctx context.Context, dest string, err error) error {
 	case isStale:
 		return exitf(ExitLost, "%s: stale token %d: a later holder of %q has published with token %d",
 			dest, stale.Token, stale.Scope, stale.Accepted)
-	case response.StatusCode == http.StatusForbidden: // even if ambiguous, since a retry cannot help
+	// This takes precedence over an unknown outcome, because a retry cannot help.
+	case response.StatusCode == http.StatusForbidden:
 		return exitf(ExitForbidden, "%w\nCheck the AWS credentials and the bucket's policy.", err)
 	case errors.Is(err, fence.ErrOutcomeUnknown):
 		return exitf(ExitUnavailable, "%w\nReaders see either the old or the new version. Publish again.", err)

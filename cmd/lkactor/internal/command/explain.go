@@ -113,8 +113,8 @@ func (f *explainFlags) run(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// each calls emit for the events that match the filters, up to --to. Those before --from are
-// passed with inRange = false.
+// each calls emit for each event up to --to that matches the filters. inRange is false for the
+// events before --from.
 func (f *explainFlags) each(cmd *cobra.Command, log *trace.Log, emit func(e *trace.Event, inRange bool) error) error {
 	var emitErr error
 	err := log.Run(cmd.Context(), func(e *trace.Event) error {
@@ -187,7 +187,8 @@ func (f *timeFlag) Set(text string) error {
 	return nil
 }
 
-// compare returns -1, 0 or +1 as t is before, at or after the flag's time, and 0 if it is unset.
+// compare returns -1 if t is before the flag's time and +1 if t is after it. It returns 0 if the
+// times are equal or the flag is unset.
 func (f *timeFlag) compare(t trace.Time) int {
 	switch {
 	case !f.Valid:

@@ -48,8 +48,8 @@ func openInput(ctx context.Context, name string, stdin io.Reader) (*input, error
 	return &input{name: name, reader: bufio.NewReader(file), file: file}, nil
 }
 
-// isHistory reports whether the input is a history file. It waits for more than one byte only if
-// that byte could begin a header, so that an interactive replay responds at once.
+// isHistory reports whether the input is a history file. It reads further only if the first byte
+// could begin a history header, so that it does not block an interactive replay.
 func (in *input) isHistory() bool {
 	if first, _ := in.reader.Peek(1); string(first) != "{" {
 		return false

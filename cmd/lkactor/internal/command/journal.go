@@ -37,7 +37,8 @@ func (j *journalFlags) addFlags(f *pflag.FlagSet) {
 
 func (j *journalFlags) clustered() bool { return j.members != nil || j.join != "" }
 
-// options validates the flags and adds the files that they name to files.
+// options validates the flags and returns the journal's options. It registers the TLS files with
+// the reloader.
 func (j *journalFlags) options(files *reloader) (o durable.Options, err error) {
 	o.Member = j.id
 	useTLS := cmp.Or(j.ca, j.cert, j.key) != ""

@@ -50,8 +50,8 @@ the agent exits.`,
 	return cmd
 }
 
-// jsonLines drops the lines of in that are not JSON-RPC messages. The MCP library would exit
-// at the first one, and the agent would lose its locks.
+// jsonLines returns a reader that drops the input lines that are not JSON-RPC messages. The MCP
+// library would exit at the first such line, and the agent would lose its locks.
 func jsonLines(in io.Reader, stderr io.Writer) io.ReadCloser {
 	r, w := io.Pipe()
 	go func() {

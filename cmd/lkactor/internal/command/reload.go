@@ -29,8 +29,8 @@ type setting struct {
 	lastError       string // to log each problem once
 }
 
-// watchFiles parses a group of files, and returns a function that returns their latest valid value.
-// That function is safe for concurrent use. watchFiles must not be called after r.run.
+// watchFiles parses a group of files and registers them with r. The returned function reports their
+// latest valid value, and is safe for concurrent use. watchFiles must not be called after r.run.
 func watchFiles[T any](r *reloader, flags string, parse func([][]byte) (*T, error), paths ...string) (func() *T, error) {
 	var current atomic.Pointer[T]
 	s := &setting{name: fmt.Sprintf("%s (%s)", flags, strings.Join(paths, ", ")), paths: paths}
@@ -48,7 +48,8 @@ func watchFiles[T any](r *reloader, flags string, parse func([][]byte) (*T, erro
 	return current.Load, nil
 }
 
-// run reloads the settings that change, and all of them after a signal, until ctx ends.
+// run reloads each setting when its files change, until ctx ends. A signal forces a reload of all
+// settings.
 func (r *reloader) run(ctx context.Context, signals <-chan os.Signal, logger *slog.Logger) {
 	for {
 		force := false
@@ -71,8 +72,8 @@ func (r *reloader) run(ctx context.Context, signals <-chan os.Signal, logger *sl
 	}
 }
 
-// reload reads the files and reports whether it applied them. Without force it waits until two
-// calls have read the same new content, because a half-written file can be valid.
+// reload reads the files and reports whether it applied them. Unless force is set, it applies new
+// content only after two consecutive calls have read it, because a half-written file can be valid.
 func (s *setting) reload(force bool) (applied bool, err error) {
 	contents := make([][]byte, len(s.paths))
 	for i, path := range s.paths {

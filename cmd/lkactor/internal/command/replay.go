@@ -135,7 +135,7 @@ func (r *replayFlags) replayPlain(cmd *cobra.Command, in *input, system *actor.A
 }
 
 // A pairWriter prints each operation next to its result. It reads one operation at a time, so each
-// result belongs to the latest one.
+// result belongs to the operation that was read last.
 type pairWriter struct {
 	decoder *oplog.Decoder
 	out     io.Writer
@@ -181,7 +181,8 @@ func (f *formatFlag) Set(text string) error {
 	return nil
 }
 
-// of returns the format that the flag names, or else the default for a file name.
+// of returns the format that the flag names. If the flag is unset, the file name determines the
+// format.
 func (f formatFlag) of(file string) oplog.Format {
 	if f != "" {
 		return oplog.Format(f)

@@ -6,12 +6,12 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// A clockCheck finds the first operation of a log whose timestamp is in the past (O11).
+// A clockCheck finds the first operation in a log that has a timestamp in the past (O11).
 type clockCheck struct {
 	count   int64 // operations observed
 	started bool  // latest is valid
 	latest  lease.Instant
-	warning string // describes that operation, or is empty
+	warning string // describes the first such operation, if any
 }
 
 // observe records the next operation of the log.

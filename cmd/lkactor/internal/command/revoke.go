@@ -48,7 +48,8 @@ its leases. With --force, also end the session.`,
 	})
 }
 
-// revokeLock revokes a lock's leases. If session is not empty, it selects them by ID or name.
+// revokeLock revokes a lock's leases. If session is not empty, it revokes only the leases of the
+// sessions with that ID or name.
 func revokeLock(ctx context.Context, c *client.Client, out *reporter, name, session string, force bool) error {
 	lock, err := c.GetLock(ctx, name)
 	if err != nil {
@@ -102,7 +103,8 @@ func revokeSession(ctx context.Context, c *client.Client, out *reporter, idOrNam
 	}
 	info := sessions[0].Info
 	leases, err := c.RevokeSession(ctx, info.Id, force)
-	if err != nil && !errors.Is(err, client.ErrSessionNotFound) { // a retry finds it ended
+	// If a forced revocation was retried, the first attempt may already have ended the session.
+	if err != nil && !errors.Is(err, client.ErrSessionNotFound) {
 		return err
 	}
 	text := fmt.Sprintf("Revoked session %s.", sessionLabel(info))

@@ -85,8 +85,8 @@ func newRoot() *cobra.Command {
 	return root
 }
 
-// exactArgs is like cobra.ExactArgs, but its error message uses what to describe the expected
-// arguments.
+// exactArgs is like cobra.ExactArgs, but its error message describes the expected arguments. The
+// parameter what is that description.
 func exactArgs(n int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != n {

@@ -22,7 +22,8 @@ import (
 )
 
 const (
-	// minRunTTL leaves the guard enough time to stop a job: it has a third of the TTL.
+	// minRunTTL is the shortest TTL that run accepts. The guard has only a third of the TTL to stop
+	// a job.
 	minRunTTL = time.Second
 	// maxRunDuration is the service's limit for a TTL (N1) and a minimum hold (N10).
 	maxRunDuration = 24 * time.Hour
@@ -181,8 +182,8 @@ func (r *runFlags) runJob(
 	return result, err
 }
 
-// startupSignal returns the signal that made main cancel ctx, if it arrived before run began
-// catching signals.
+// startupSignal returns the signal that made main cancel ctx. It is for a signal that arrived
+// before run began catching signals itself.
 func startupSignal(ctx context.Context) syscall.Signal {
 	if strings.HasPrefix(context.Cause(ctx).Error(), syscall.SIGTERM.String()) {
 		return syscall.SIGTERM

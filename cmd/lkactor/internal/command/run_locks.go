@@ -15,8 +15,8 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/guard"
 )
 
-// acquire waits for the locks. Since the job has not started, it starts over if it becomes a
-// deadlock victim or loses a lease or its session. Closing c closes the session.
+// acquire waits for the locks. If it becomes a deadlock victim or loses a lease or its session, it
+// starts over, which is safe because the job has not started. Closing c closes the session.
 func (r *runFlags) acquire(ctx context.Context, c *client.Client, stderr io.Writer) (*heldLocks, error) {
 	ctx, clock := r.startWaitClock(ctx)
 	defer clock.stop()
@@ -85,8 +85,8 @@ type heldLocks struct {
 	lostAt  time.Duration // on the clock of guard.Now, or 0
 }
 
-// awaitMargin waits until half the TTL is left on every lease, or one is lost. A delayed grant may
-// have so little time left that the guard would stop the job right after starting it.
+// awaitMargin waits until every lease has at least half the TTL left, or a lease is lost. A delayed
+// grant may have so little time left that the guard would stop the job right after starting it.
 func (h *heldLocks) awaitMargin(ctx context.Context) error {
 	held := h.group.Context()
 	for _, l := range h.group.Leases() {

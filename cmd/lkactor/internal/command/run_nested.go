@@ -16,9 +16,11 @@ import (
 // sessionsVariable lists the session IDs of all enclosing runs, separated by spaces.
 const sessionsVariable = "LKACTOR_SESSIONS"
 
-// enclosingLocks returns the requested locks that an enclosing run holds in a compatible mode, or
-// an error if one is held in a conflicting mode. The caller must not queue for the returned locks.
-// The enclosing run is waiting for this process, and the service cannot see that deadlock.
+// enclosingLocks returns the requested locks that an enclosing run holds in a compatible mode. It
+// returns an error if an enclosing run holds a requested lock in a conflicting mode.
+//
+// The caller must not queue for the returned locks. The enclosing run is waiting for this process,
+// so queuing could cause a deadlock that the service cannot detect.
 func (r *runFlags) enclosingLocks(ctx context.Context, c *client.Client) (locks []string, err error) {
 	for id := range strings.FieldsSeq(os.Getenv(sessionsVariable)) {
 		session, err := c.GetSession(ctx, id)

@@ -22,7 +22,8 @@ func serveDebug(address string, logger *slog.Logger) (*http.Server, error) {
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		// Profiles contain lock names, which a web page must not read through DNS rebinding.
+		// Check the Host header, so that a web page cannot use DNS rebinding to read the lock names
+		// in the profiles.
 		if loopback, _ := isLoopback("Host", r.Host); !loopback {
 			http.Error(w, "use localhost or a loopback address", http.StatusForbidden)
 			return

@@ -17,8 +17,8 @@ const (
 )
 
 // A serverLog is a logger that never blocks or fails, so that a full or closed pipe cannot affect
-// the server. It drops lines instead, and logs their number once the reader is back. It is safe for
-// concurrent use.
+// the server. It drops lines instead, and logs how many it dropped once the reader resumes. It is
+// safe for concurrent use.
 type serverLog struct {
 	*slog.Logger
 	json bool

@@ -19,8 +19,8 @@ func (s *serveFlags) tlsConfig(files *reloader) (*tls.Config, error) {
 	started := false
 	pair, err := watchFiles(files, "--tls-cert and --tls-key", func(contents [][]byte) (*tls.Certificate, error) {
 		pair, err := parseKeyPair(contents[0], contents[1])
-		// At startup there is no previous certificate to fall back on, so use this one and let
-		// clients report the problem.
+		// Reject a certificate outside its validity period only on a reload. At startup there is no
+		// previous certificate to fall back on, so serve it and let clients report the problem.
 		if now := time.Now(); err == nil && started && (now.Before(pair.Leaf.NotBefore) || now.After(pair.Leaf.NotAfter)) {
 			err = validityError(pair.Leaf)
 		}
@@ -45,8 +45,8 @@ func (s *serveFlags) tlsConfig(files *reloader) (*tls.Config, error) {
 	}}, nil
 }
 
-// parseClusterTLS returns the configuration of the member at address. It rejects a certificate that
-// other members with the same CA bundle would reject.
+// parseClusterTLS returns the TLS configuration for the member at address. It rejects the
+// certificate if other members with the same CA bundle would reject it.
 func parseClusterTLS(ca, cert, key []byte, address string) (*tls.Config, error) {
 	roots, err := parseCertificates(ca)
 	if err != nil {
@@ -63,7 +63,9 @@ func parseClusterTLS(ca, cert, key []byte, address string) (*tls.Config, error) 
 			DNSName: host, Roots: roots, Intermediates: chain, KeyUsages: []x509.ExtKeyUsage{usage},
 		})
 		if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
-			err = validityError(invalid.Cert) // the original contains the time, so it would be logged every second
+			// The original error contains the current time. The reloader would take it for a new
+			// error and log it every second.
+			err = validityError(invalid.Cert)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("other members would reject the certificate: %w", err)

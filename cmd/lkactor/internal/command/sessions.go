@@ -108,8 +108,8 @@ func matchesSession(s *pb.SessionInfo, name string) bool {
 	return name == s.GetId() || name == s.GetName() || name == sessionLabel(s)
 }
 
-// isGone reports whether a session that was just listed has since ended or is no longer visible to
-// the user.
+// isGone reports whether err means that a session that was just listed has since ended or is no
+// longer visible to the user.
 func isGone(err error) bool {
 	return errors.Is(err, client.ErrSessionNotFound) || errors.Is(err, client.ErrPermissionDenied)
 }

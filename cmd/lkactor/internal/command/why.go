@@ -44,7 +44,7 @@ the lock, directly or through other sessions.`,
 			return printRootBlockers(ctx, c, out)
 		}
 		tree := &waitTree{client: c, expanded: make(map[string]bool), locks: make(map[string]apiJSON)}
-		var denied error // the name is outside the user's prefixes, but may be that of a session
+		var denied error // set if the user may not see a lock of this name; it may still name a session
 		if onlyLock || !onlySession {
 			if err := tree.addLock(ctx, args[0], 0); errors.Is(err, client.ErrPermissionDenied) {
 				denied = err
@@ -74,7 +74,7 @@ type waitTree struct {
 	text     bytes.Buffer
 	locks    map[string]apiJSON // all locks in the text, by name
 	expanded map[string]bool    // locks whose holders are in the text
-	blocker  *blocker           // the first end of a chain, or nil
+	blocker  *blocker           // the first root blocker found, or nil
 }
 
 func (t *waitTree) line(depth int, format string, args ...any) {
@@ -132,7 +132,8 @@ func (t *waitTree) addLock(ctx context.Context, name string, depth int) error {
 		t.addWaiter(lock, w, depth)
 	}
 	if depth == 0 && lock.WaiterCount > 0 && len(candidates) > 0 {
-		t.blocker = cmp.Or(t.blocker, candidates[0]) // unless a holder's chain led to another
+		// If a holder's wait chain has already led to a root blocker, keep that one.
+		t.blocker = cmp.Or(t.blocker, candidates[0])
 	}
 	return nil
 }
@@ -166,7 +167,8 @@ func (t *waitTree) addLink(ctx context.Context, chain *pb.GetWaitChainResponse, 
 	}
 	t.expanded[lock.Name] = true
 	t.locks[lock.Name] = cmp.Or(t.locks[lock.Name], apiJSON{lock})
-	// A shared request that could join the holders is waiting for the exclusive ones ahead (Q1).
+	// A shared request that is compatible with the holders is blocked by the exclusive requests
+	// ahead of it in the queue (Q1).
 	if link.Waiter.Mode == pb.Mode_MODE_SHARED {
 		for _, w := range lock.Waiters {
 			if w.Position < link.Waiter.Position && w.Mode != pb.Mode_MODE_SHARED {

@@ -13,8 +13,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// An apparent root blocker may be waiting for a lock that the user cannot see. At most
-// maxVerifiedRoots blockers are checked for that.
+// maxVerifiedRoots limits how many root blockers are verified with an extra call. A session that
+// appears to be a root blocker may be waiting for a lock that the user cannot see.
 const maxVerifiedRoots = 20
 
 // A blocker is a holder or a minimum hold that keeps a lock from its waiters.
@@ -60,7 +60,8 @@ func printRootBlockers(ctx context.Context, c *client.Client, out *reporter) err
 	if err != nil {
 		return err
 	}
-	// A holder may be waiting in the part of a long queue that the service left out.
+	// If the service truncated a queue, any holder may be among the omitted waiters, so all of them
+	// must be verified.
 	verifyAll := slices.ContainsFunc(locks, func(l *pb.Lock) bool { return int(l.WaiterCount) > len(l.Waiters) })
 	var roots []*blocker
 	for _, b := range rootBlockers(locks) {

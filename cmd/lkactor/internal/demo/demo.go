@@ -57,8 +57,8 @@ func (f *Fleet) Play(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// Idle keeps some jobs busy, without narration, until ctx is done. They stay away from the lock of
-// the frozen job, so that it remains on that lock's timeline.
+// Idle keeps some jobs busy, without narration, until ctx is done. These jobs do not use
+// frozenLock, so they do not push the frozen job off that lock's timeline.
 func (f *Fleet) Idle(ctx context.Context) {
 	quiet := New(f.client, f.direct, io.Discard)
 	var jobs sync.WaitGroup
@@ -230,7 +230,8 @@ func sleep(ctx context.Context, d time.Duration) error {
 	return ctx.Err()
 }
 
-// A freezer is a transport that can lose all requests. To the server, that is a stopped process.
+// A freezer is a transport that can drop all requests. To the server, its client then looks like a
+// stopped process.
 type freezer struct {
 	client.Transport
 	frozen atomic.Bool

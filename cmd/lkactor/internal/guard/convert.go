@@ -8,12 +8,16 @@ import (
 
 // A Converter converts the deadlines of a lease from Go's monotonic clock to [Now].
 //
-// Go's clock stops while the machine is suspended, but the server's does not. A deadline is the
-// send time of a request plus the remaining time of the lease, so it must be converted with the
-// offset that the clocks had before that request was sent. A later offset would extend the lease by
-// the suspension. A fixed one would be safe, but would charge every suspension to all later
-// deadlines. The Converter therefore adopts a newer offset only when a deadline proves that its
-// request was sent after that offset was measured.
+// Go's clock stops while the machine is suspended, but the server's clock does not. Each suspension
+// therefore changes the offset between Go's clock and Now.
+//
+// A deadline is the send time of a request plus the remaining time of the lease, so it must be
+// converted with an offset that was measured before the request was sent. An offset that was
+// measured later could extend the lease by the length of a suspension. Always using the first
+// offset would be safe, but every suspension would shorten all later deadlines.
+//
+// The Converter therefore adopts a newer offset only when a deadline proves that its request was
+// sent after that offset was measured.
 type Converter struct {
 	ttl       time.Duration
 	base      reading // taken before the request behind the current deadline was sent
@@ -43,7 +47,8 @@ func (c *Converter) convertAt(now reading, deadline time.Time) time.Duration {
 	if c.candidate.local.IsZero() {
 		c.candidate = now
 	}
-	// No request sent before the candidate was read can have extended the lease this far.
+	// A request that was sent before the candidate was read cannot have extended the lease this
+	// far. The deadline therefore comes from a later request, and the candidate is safe to use.
 	if c.base.convert(deadline) > c.candidate.shared+c.ttl {
 		c.base, c.candidate = c.candidate, now
 	}

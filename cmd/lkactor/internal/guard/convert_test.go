@@ -11,8 +11,8 @@ func TestConverterAcrossSuspension(t *testing.T) {
 	const ttl, interval = 15 * time.Second, 5 * time.Second
 	now := reading{time.Hour, time.Now()}
 	c := &Converter{ttl: ttl, base: now}
-	// keepAlive returns how far the converted deadline exceeds the true one if the machine sleeps
-	// before the response.
+	// keepAlive simulates a keepalive during which the machine is suspended for the given time. It
+	// returns the converted deadline minus the true deadline.
 	keepAlive := func(suspension time.Duration) time.Duration {
 		now = reading{now.shared + interval, now.local.Add(interval)}
 		sent := now

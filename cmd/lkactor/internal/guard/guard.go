@@ -16,11 +16,12 @@ import (
 )
 
 const (
-	// The job gets SIGTERM when TTL/termFraction is left, and SIGKILL when TTL/killFraction is. The
-	// rest is a margin for a busy machine.
+	// The job gets SIGTERM when its lease has TTL/termFraction left, and SIGKILL when it has
+	// TTL/killFraction left. The time after SIGKILL is a safety margin for a busy machine.
 	termFraction = 3
 	killFraction = 6
-	// pollInterval is how often the guard reads the clock. A timer would stop during a suspension.
+	// pollInterval is how often the guard reads the clock. The guard polls because a timer would
+	// stop while the machine is suspended.
 	pollInterval = 20 * time.Millisecond
 	// Processes that outlive the job's main process get SIGTERM after leftoverDelay, which lets a
 	// logger flush its input, and SIGKILL at most leftoverGrace later.
@@ -50,7 +51,8 @@ func Main(args []string) error {
 	syscall.CloseOnExec(fd)
 	conn := os.NewFile(uintptr(fd), "wrapper")
 
-	// Writes fail only if the wrapper is gone, and then updates is closed.
+	// Write errors can be ignored. A write fails only if the wrapper is gone, and in that case
+	// updates is closed.
 	_, _ = conn.Write([]byte{0})
 	updates := readUpdates(conn)
 	if first, ok := <-updates; ok {
@@ -173,7 +175,8 @@ func (g *guard) reap() (hasChildren bool) {
 	return true
 }
 
-// enforce stops the job if the lease is expiring, and its leftovers if the main process has ended.
+// enforce stops the job if the lease is about to expire. If the job's main process has ended, it
+// stops the processes that are left.
 func (g *guard) enforce() {
 	now, termAt, killAt := Now(), g.deadline-StopTime(g.ttl), g.deadline-g.ttl/killFraction
 	if g.exitedAt != 0 {

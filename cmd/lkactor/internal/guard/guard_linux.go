@@ -48,7 +48,8 @@ func Check() error {
 	return nil
 }
 
-// executable returns a path to this program that survives an upgrade during the wait for a lock.
+// executable returns a path to this program. The path stays valid even if an upgrade replaces the
+// binary while the wrapper waits for a lock.
 func executable() (string, error) { return "/proc/self/exe", nil }
 
 // becomeSubreaper makes this process the parent of its orphaned descendants.
@@ -60,8 +61,9 @@ type processTree struct{ pid int }
 // startTree starts the job in the caller's process group. The guard then leaves that group, so that
 // it survives when the group is killed or stopped.
 //
-// It must leave the session too. With a parent in another group of the same session, the job's exit
-// could orphan the caller's group, and the kernel would hang up on it if any member were stopped.
+// The guard must leave the Unix session too. If the job's parent were in another group of the same
+// session, the job's exit could turn the caller's group into an orphaned process group. The kernel
+// sends SIGHUP to such a group if any of its members is stopped.
 func startTree(args []string, _ int) (*processTree, error) {
 	pid, err := spawn(args, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL})
 	_, _ = unix.Setsid() // cannot fail, because the guard is not a group leader
@@ -81,8 +83,9 @@ func (*processTree) kill() { killDescendants() }
 
 // killDescendants sends SIGKILL to all descendants. The caller must repeat it until none is left.
 func killDescendants() {
-	// A process that keeps forking and exiting outruns a scan of /proc. Its successors are orphans,
-	// which the main thread adopts, and most kernels can list those quickly.
+	// A process that keeps forking and exiting can outrun a scan of /proc. Each new process becomes
+	// an orphan and is adopted by this process's main thread. Kill that thread's children first,
+	// because most kernels can list them quickly.
 	children, _ := os.ReadFile(fmt.Sprintf("/proc/self/task/%d/children", os.Getpid()))
 	for _, field := range slices.Backward(strings.Fields(string(children))) {
 		if pid, err := strconv.Atoi(field); err == nil {
@@ -95,7 +98,7 @@ func killDescendants() {
 }
 
 // descendants returns the descendants of this process, parents first. It includes zombies, because
-// a process looks like one as soon as its main thread has exited.
+// a process whose main thread has exited looks like a zombie even if other threads still run.
 func descendants() []int {
 	children := make(map[int][]int)
 	entries, _ := os.ReadDir("/proc")

@@ -75,8 +75,8 @@ func (t *processTree) setForeground(group int) {
 	_ = unix.IoctlSetPointerInt(t.tty, unix.TIOCSPGRP, group)
 }
 
-// poll reports whether any process of the job is left. It passes the terminal to the job after the
-// shell's "fg", and returns it at the end.
+// poll reports whether any process of the job is left. It hands the terminal to the job after the
+// shell's "fg", and back to the caller's group when the job has ended.
 func (t *processTree) poll(hasChildren bool) bool {
 	alive := hasChildren || syscall.Kill(-t.pid, 0) == nil
 	if alive && t.needsTerminal && t.isForeground(t.callerGroup) {
@@ -89,7 +89,8 @@ func (t *processTree) poll(hasChildren bool) bool {
 	return alive
 }
 
-// stopped handles a stop of the main process. It undoes Ctrl-Z, which the shell would not notice.
+// stopped is called when signal s has stopped the main process. It resumes the job after Ctrl-Z,
+// because the shell would not notice that the job has stopped.
 func (t *processTree) stopped(s syscall.Signal) {
 	if s == syscall.SIGTSTP {
 		_ = syscall.Kill(-t.pid, syscall.SIGCONT)

@@ -16,16 +16,18 @@ const (
 	// broadcastDelay is how long to wait for a signal to reach the witness too. Some senders, such
 	// as systemd and timeout(1), signal processes one by one.
 	broadcastDelay = 20 * time.Millisecond
-	// mergeWindow is how long after a signal to the group a second copy to the wrapper is dropped.
+	// For mergeWindow after a signal has gone to the whole group, the same signal to the wrapper
+	// counts as a duplicate and is not forwarded.
 	mergeWindow = 500 * time.Millisecond
 )
 
 // A witness distinguishes signals to the process group from signals to the wrapper alone. The job
 // receives the former directly, so forwarding them would deliver Ctrl-C twice.
 //
-// The kernel does not tell a process how a signal was addressed. The witness is therefore another
-// member of the group: an idle cat(1) with all signals blocked, whose pending signals show in
-// /proc. A Go program cannot keep signals blocked. Without cat, every signal is forwarded.
+// The kernel does not tell a process how a signal was addressed. The witness is therefore a
+// separate process in the same group. It blocks all signals, so any signal to the group stays
+// pending and shows in /proc. That process is an idle cat(1), because a Go program cannot keep
+// signals blocked. If cat is not installed, every signal is forwarded.
 type witness struct {
 	cat       *exec.Cmd // or nil
 	seen      map[syscall.Signal]time.Time
@@ -59,8 +61,8 @@ func (w *witness) saw(s syscall.Signal) bool {
 	return !w.seen[s].IsZero()
 }
 
-// collect records the pending signals, and clears them by replacing the process. The two processes
-// overlap, so no signal is missed.
+// collect records the signals that are pending on the cat process, and clears them by replacing
+// that process. The new process starts before the old one stops, so no signal is missed.
 func (w *witness) collect() {
 	old := w.cat
 	if pendingSignals(old) == 0 {

@@ -32,7 +32,8 @@ type Result struct {
 	// Code is the exit status as a shell reports it: 128+n after signal n, and 126 or 127 if the
 	// command could not be executed or was not found.
 	Code int
-	// Signal, if not zero, is a signal to the wrapper that ended the job. See [Raise].
+	// Signal, if not zero, is a signal that the wrapper received and that ended the job. See
+	// [Raise].
 	Signal syscall.Signal
 	// Lost reports whether the guard stopped or skipped the job because the lease was expiring.
 	Lost bool
@@ -73,8 +74,9 @@ func (j Job) Run(ctx context.Context, signals *Signals) (Result, error) {
 	return j.supervise(guard, conn, signals.caught, witness), nil
 }
 
-// startGuard starts the guard and returns a connection to it. The guard inherits its end under the
-// same number, because exec.Cmd.ExtraFiles would replace the caller's descriptor 3.
+// startGuard starts the guard and returns a connection to it. The guard inherits its end of the
+// socket pair under the descriptor number that it has here. Passing it in exec.Cmd.ExtraFiles would
+// replace the caller's descriptor 3.
 func (j Job) startGuard() (*os.Process, *os.File, error) {
 	self, err := executable()
 	if err != nil {
@@ -120,7 +122,7 @@ func (j Job) supervise(guard *os.Process, conn *os.File, signals <-chan os.Signa
 		expiring := Now() >= deadline-StopTime(j.TTL)
 		if deadline != next.Deadline || next.Signal != 0 || expiring {
 			next.Deadline = deadline
-			_ = json.NewEncoder(conn).Encode(next) // done reports a dead guard
+			_ = json.NewEncoder(conn).Encode(next) // if the guard has died, done reports it
 			_ = guard.Signal(syscall.SIGCONT)      // a stopped guard could not enforce the deadline
 			next = update{Deadline: deadline}
 		}
@@ -146,7 +148,8 @@ func (j Job) supervise(guard *os.Process, conn *os.File, signals <-chan os.Signa
 	}
 }
 
-// killOrphans kills the job of a dead guard, and reaps the processes that passed to the wrapper.
+// killOrphans kills the job after its guard has died, and reaps the processes that the wrapper has
+// adopted.
 func killOrphans(job int) {
 	// The loop is bounded because zombies stay in the group if nothing reaps them.
 	for limit := Now() + leftoverGrace; !sharesGroup && job != 0 && Now() < limit; time.Sleep(time.Millisecond) {

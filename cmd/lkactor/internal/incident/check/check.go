@@ -25,19 +25,19 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
 )
 
-// DefaultSkew is how far apart two hosts' clocks are assumed to be, at most.
+// DefaultSkew is the largest difference that is assumed between the clocks of two hosts.
 const DefaultSkew = time.Second
 
 // ErrSeveralLogs is returned if a plain log or a history file is combined with other logs.
 var ErrSeveralLogs = errors.New("plain logs and history files are checked one at a time")
 
-// Options configures [Run]. The zero value detects everything.
+// Options configures [Run]. With the zero value, everything is detected automatically.
 type Options struct {
 	Mapping Mapping
 	// Layout is the format of timestamps, as in [time.Parse] or strftime.
 	Layout string
-	// Zone applies to timestamps that have none. If it is nil, they are read as UTC, and mixing
-	// them with other timestamps is a doubt.
+	// Zone is the time zone of timestamps that do not specify one. If Zone is nil, such timestamps
+	// are read as UTC, and mixing them with other timestamps is reported as a doubt.
 	Zone *time.Location
 	// Skew, if not nil, is the difference between clocks that the caller accepts. By default, an
 	// overlap within DefaultSkew is a doubt.
@@ -46,8 +46,8 @@ type Options struct {
 	Results *trace.Log
 }
 
-// Run checks the logs as one. If a log is unreadable, it returns an error with the file name and
-// the line, and no report.
+// Run merges the logs and checks them together. If a log is unreadable, Run returns no report, and
+// the error names the file and the line.
 func Run(ctx context.Context, logs []*trace.Log, opts Options) (*Report, error) {
 	for _, log := range logs {
 		switch {

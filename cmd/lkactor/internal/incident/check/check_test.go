@@ -20,7 +20,7 @@ import (
 
 type file struct{ name, text string }
 
-// run checks the files. One that is named "expect" holds recorded results.
+// run checks the files. A file named "expect" holds recorded results.
 func run(t testing.TB, opts Options, files ...file) (*Report, error) {
 	var logs []*trace.Log
 	for _, f := range files {
@@ -252,7 +252,7 @@ var formats = []string{
 }
 
 // randomLog returns the lines of a log in which jobs take turns on a few locks. If faulty is set,
-// one release comes after the next grant, and the returned indexes are of the lines that show it.
+// one release comes after the next grant, and proof holds the indexes of the lines that show this.
 func randomLog(rng *rand.Rand, faulty bool) (lines []string, proof []int) {
 	format, now := formats[rng.IntN(len(formats))], time.Date(2027, 3, 4, 1, 0, 0, 0, time.UTC)
 	log := func(owner int, verb string, lock int) int {

@@ -21,7 +21,7 @@ type entry struct {
 	// The remaining fields are set by parse.
 	parsed bool
 	stamp
-	ambiguous bool // the entry has several times that could be its own
+	ambiguous bool // the entry has conflicting timestamps
 	fields    []field
 	prose     string // the free text and the message fields, without timestamps and other fields
 }
@@ -177,7 +177,7 @@ func (e *entry) addField(path, value string) {
 	}
 }
 
-// lookup returns the value for the first of keys that the entry has, or "".
+// lookup tries the keys in order and returns the value of the first matching field, or "".
 func (e *entry) lookup(keys []string) string {
 	for _, key := range keys {
 		if i := slices.IndexFunc(e.fields, func(f field) bool { return f.key == key }); i >= 0 {
@@ -187,7 +187,8 @@ func (e *entry) lookup(keys []string) string {
 	return ""
 }
 
-// field returns the field that a mapping names: a path, a column number from 1, or "file".
+// field returns the value of the field that a mapping refers to. path is a field's path, a column
+// number starting at 1, or "file".
 func (e *entry) field(path string) string {
 	if i := slices.IndexFunc(e.fields, func(f field) bool { return f.path == path }); i >= 0 {
 		return e.fields[i].value

@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// This file parses the logs of servers, in which the words alone would be misleading. Each parse
-// method reports whether the entry has its format, even if it contains no event.
+// This file parses the logs of Redis and PostgreSQL, for which guessing from the words would be
+// misleading. Each parse method reports whether the entry is in that parser's format, even if the
+// entry contains no event.
 
 var (
 	monitorLine = lazy(`\d\.\d+ \[(\d+) (\S+)\] (".*)`)

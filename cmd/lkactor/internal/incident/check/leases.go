@@ -117,8 +117,8 @@ func (a *analysis) sortEvents() {
 		if e.time.Nanosecond() != 0 {
 			a.resolution = 0
 		}
-		// Time also goes backward where two logs were concatenated, but there the owner is new to
-		// the file.
+		// Time also goes backward where two logs were concatenated. To allow for that, report a
+		// jump only if the owner has already appeared in this file.
 		key := [2]string{e.File, e.owner}
 		if ordered && seen[key] && previous.File == e.File && previous.time.Sub(e.time) > a.skew() {
 			a.report.doubt(ClockSkew, "", "The order of the lines contradicts their timestamps, which were "+
@@ -211,10 +211,12 @@ func (a *analysis) try(l *lockState, e *event) {
 		a.report.doubt(MissingFact, "", "The result of an attempt cannot be inferred without its TTL. "+
 			"See --map ttl=SOURCE and --map granted=SOURCE.", e.Line)
 	case current == nil || current.end != nil || current.expiredAt(e.time),
-		current.start.owner == e.owner && current.start.conn != e.conn: // grant reports the shared name
+		// In the last case, two connections use one owner name, which grant reports as a doubt.
+		current.start.owner == e.owner && current.start.conn != e.conn:
 		a.grant(l, e)
 	case current.start.owner == e.owner && current.last == current.start && len(l.leases) == 1:
-		// It is retrying, so the lock was already taken when the log began.
+		// The owner is retrying, so its first attempt failed: the lock was already held when the
+		// log began.
 		current.start, current.last = e, e
 		current.extend(e)
 	default:
@@ -302,7 +304,7 @@ func (a *analysis) use(l *lockState, e *event) {
 		return
 	case own != nil && own.end != nil && own.end.kind == releasing && e.kind == released:
 		if e.time.Sub(own.end.time) > DefaultSkew+a.resolution {
-			own.last, e.uncertain = e, true // too slow to be sure when it took effect
+			own.last, e.uncertain = e, true // the release was slow, so its exact time is unknown
 		}
 		own.end = e
 		return
@@ -379,7 +381,7 @@ func (a *analysis) mentionDeadlock(e *event) {
 	}
 }
 
-// checkEnd looks at the owners that are still waiting or being refused when the log ends.
+// checkEnd checks the owners that are still waiting or being refused when the log ends.
 func (a *analysis) checkEnd() {
 	for _, w := range slices.SortedFunc(maps.Values(a.waiting), func(x, y *event) int { return x.seq - y.seq }) {
 		if a.deadlock == nil {

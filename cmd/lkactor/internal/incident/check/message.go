@@ -203,8 +203,9 @@ func (c ruleCache) classify(lexemes []lexeme) message {
 	return m
 }
 
-// lock returns the name of the lock, or "". If in doubt it includes too many words: splitting one
-// lock in two only causes doubts, but merging two locks causes false positives.
+// lock returns the name of the lock, or "". It errs on the side of including too many words. That
+// may split one lock in two, which only causes doubts, whereas merging two locks would cause false
+// positives.
 func (m message) lock() string {
 	lexemes := m.lexemes[m.start:]
 	for i, t := range lexemes {

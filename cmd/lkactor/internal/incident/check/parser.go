@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// maxEvents bounds memory. Events must be sorted, so all of them are kept; other lines are not.
-// It is a variable for tests.
+// maxEvents bounds memory use. All events are kept in memory because they must be sorted, while
+// other lines are discarded. It is a variable so that tests can change it.
 var maxEvents = 1_000_000
 
 const (
@@ -83,8 +83,9 @@ func (e *event) detail(path string) string {
 
 // Field keys, in order of preference.
 var (
-	lockKeys     = strings.Fields("lockname lockkey lock resource resourcename mutex leasename lease lockfile")
-	weakLockKeys = strings.Fields("key name path lockid") // only the first outranks the message
+	lockKeys = strings.Fields("lockname lockkey lock resource resourcename mutex leasename lease lockfile")
+	// Of these keys, only "key" takes precedence over a lock name in the message.
+	weakLockKeys = strings.Fields("key name path lockid")
 	ownerKeys    = strings.Fields("owner ownerid client clientid holder holderid holderidentity identity " +
 		"session sessionid")
 	hostKeys   = strings.Fields("host hostname pod podname node instance")
@@ -102,7 +103,8 @@ var (
 )
 
 var (
-	// keywords are substrings of every line that can contain an event, unless it is mapped.
+	// keywords is a cheap filter for lines that may contain an event. See parser.add for the lines
+	// that are parsed even without a keyword.
 	keywords = strings.Fields(`lock lease mutex semaphore lead acquir obtain grant renew extend ` +
 		`refresh expire lost token fenc fatal`)
 	// monitorMark is in every line of Redis MONITOR.
@@ -199,7 +201,8 @@ func (p *parser) recognize(e *entry) []event {
 		}
 		events[0].kind = kind
 	case !known && mapping.has(string(events[0].kind)):
-		events[0].kind = unrecognized // it looks like an event that the user defined differently
+		// The line looks like an event of a mapped kind, but does not match the user's mapping.
+		events[0].kind = unrecognized
 	}
 	for i := range events {
 		if events[i].kind != "" {

@@ -151,7 +151,7 @@ func (r *Report) add(problem bool, f Finding) *Finding {
 		r.groups[g] = new(f)
 		*list = append(*list, r.groups[g])
 	} else if len(first.Repeats) < maxRepeats && len(f.Lines) > 0 {
-		first.Repeats = append(first.Repeats, f.Lines[min(1, len(f.Lines)-1)]) // the first is context
+		first.Repeats = append(first.Repeats, f.Lines[min(1, len(f.Lines)-1)]) // Lines[0] is only context
 	}
 	r.groups[g].Count++
 	return r.groups[g]

@@ -84,7 +84,7 @@ func checkResults(ctx context.Context, log, results *trace.Log) (*Report, error)
 func (c *comparison) compare(op *lease.Operation, recorded string, line Line) {
 	result := c.plain.Do(op)
 	if op.Kind == lease.Invalid {
-		op.Lock, op.Client = "", "" // it affects neither
+		op.Lock, op.Client = "", "" // an invalid operation affects no lock or client
 	}
 	c.report.count(op.Kind.String(), op.Lock, op.Client)
 	if op.Kind == lease.Acquire && op.Lock != "" {
@@ -209,8 +209,8 @@ func decode(text string) (value any) {
 	return value
 }
 
-// checkHistory reports the deadlocks and stale writes in a history file. It records no responses,
-// so there is nothing to compare.
+// checkHistory reports the deadlocks and stale writes in a history file. A history file records no
+// responses, so there are no results to compare.
 func checkHistory(ctx context.Context, log *trace.Log) (*Report, error) {
 	report := newReport()
 	err := log.Run(ctx, func(e *trace.Event) error {

@@ -23,8 +23,8 @@ type transition struct {
 	expires  time.Time // the first lease's expiry at the time the second started
 }
 
-// overlaps reports whether the first owner still acted as the holder after the second started.
-// Between files, equal times say nothing about the order.
+// overlaps reports whether the first owner still acted as the holder after the second lease
+// started. Equal timestamps in different files count as an overlap, because their order is unknown.
 func (h transition) overlaps() bool {
 	return h.from.last.seq > h.to.start.seq || h.gap() == 0 && h.from.last.File != h.to.start.File
 }
@@ -32,7 +32,7 @@ func (h transition) overlaps() bool {
 // overlap returns how long both leases lasted at once.
 func (h transition) overlap() time.Duration {
 	if h.to.end != nil || !h.to.hasGrant() {
-		// The leases may also have happened in the opposite order.
+		// If the leases happened in the opposite order, the overlap may be smaller.
 		return min(-h.gap(), h.to.last.time.Sub(h.from.start.time))
 	}
 	return -h.gap()
@@ -49,8 +49,8 @@ func (l *hold) length() time.Duration { return l.last.time.Sub(l.start.time) }
 
 // checkTransitions checks each transition, and records whether any lock was contended.
 func (a *analysis) checkTransitions() {
-	// A finding shows only its first occurrence, so start with those that timing is least likely
-	// to explain.
+	// A finding shows only its first occurrence, so start with the longest overlaps. They are the
+	// least likely to be timing errors.
 	slices.SortStableFunc(a.transitions, func(x, y transition) int {
 		return cmp.Compare(max(y.overlap(), 0), max(x.overlap(), 0))
 	})
@@ -70,7 +70,8 @@ func (a *analysis) checkTransitions() {
 // uncertainty returns the possible error between the timestamps of two leases.
 func (a *analysis) uncertainty(h transition) time.Duration {
 	d := a.resolution
-	if last := h.from.last; last.conn == "" && last.kind != releasing { // those are never logged late
+	// A line from a server's log, or one that is written before the release, cannot be late.
+	if last := h.from.last; last.conn == "" && last.kind != releasing {
 		d += logDelay
 	}
 	if h.crossesClocks() {
@@ -85,8 +86,9 @@ func (a *analysis) uncertainty(h transition) time.Duration {
 //	to              |----------|
 //	                <---> overlap
 //
-// It is a problem if timing errors cannot explain it. It is accepted if the timestamps are equal or
-// --skew covers it, provided that it is small compared with both leases. Anything else is a doubt.
+// The overlap is a problem if timing errors cannot explain it. It is accepted if it is small
+// compared with both leases, and either the timestamps are equal or --skew covers it. Any other
+// overlap is a doubt.
 func (a *analysis) checkOverlap(h transition) {
 	from, to, lock := h.from, h.to, h.to.start.lock
 	overlap, shorter := h.overlap(), from.length()
@@ -206,7 +208,7 @@ func (a *analysis) findSkew() func(transition) bool {
 		if len(overlaps) < 2 || !slices.ContainsFunc(overlaps, isOpen) {
 			continue
 		}
-		var ahead, behind time.Duration // the least offsets that separate all of these leases
+		var ahead, behind time.Duration // the smallest offsets that would remove all these overlaps
 		for _, h := range overlaps {
 			own, other := h.from, h.to
 			if own.start.clock != clock {
@@ -230,8 +232,8 @@ func (a *analysis) findSkew() func(transition) bool {
 			explained[h] = true
 		}
 	}
-	// If one clock is wrong, others may be too, so overlaps that recur on both hosts are also
-	// inconclusive.
+	// If one clock is wrong, others may be too. An overlap between two hosts is then also treated
+	// as explained if each of them is involved in more than one overlap.
 	return func(h transition) bool {
 		return explained[h] || len(explained) > 0 && h.crossesClocks() &&
 			min(len(byClock[h.from.start.clock]), len(byClock[h.to.start.clock])) > 1

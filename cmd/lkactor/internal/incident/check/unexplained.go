@@ -10,7 +10,8 @@ import (
 )
 
 // A rule matches only part of a line, and the rest can change its meaning, as in "lock is held,
-// taking over". This file requires an explanation for every other word.
+// taking over". The checks in this file therefore report a doubt unless all the remaining words are
+// explained.
 
 var (
 	// neutralWords do not change the meaning of any event.

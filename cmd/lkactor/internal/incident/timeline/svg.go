@@ -173,7 +173,8 @@ func tickStep(atLeast float64, wall bool) float64 {
 	}
 }
 
-// drawLegend explains the symbols in use, starting on the line at y. It returns the last line.
+// drawLegend draws the legend for the symbols in use, starting at y. It returns the y coordinate of
+// its last line.
 func (c *canvas) drawLegend(y float64) float64 {
 	x := margin
 	for _, s := range c.Symbols {
@@ -187,7 +188,8 @@ func (c *canvas) drawLegend(y float64) float64 {
 	return y
 }
 
-// drawCycles lists the waits of the first deadlocks below y. It returns the last line.
+// drawCycles lists the waits of the first deadlocks below y. It returns the y coordinate of its
+// last line.
 func (c *canvas) drawCycles(y float64) float64 {
 	listed := 0
 	for _, l := range c.Lanes {

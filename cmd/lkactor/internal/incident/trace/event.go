@@ -66,7 +66,7 @@ type Event struct {
 	Clients []string `json:"-"`
 }
 
-// IsProblem reports whether e is one of the events that an incident review looks for first.
+// IsProblem reports whether e is a stale write or a deadlock.
 func (e *Event) IsProblem() bool { return e.Kind == StaleWrite || e.Kind == Deadlock }
 
 // Involves reports whether e concerns both the lock and the client. An empty name matches any.

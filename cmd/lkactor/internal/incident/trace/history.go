@@ -15,7 +15,9 @@ import (
 // A wallClock converts engine time to wall-clock time. The offset between them changes, because
 // the engine's clock stands still during an outage (E5).
 type wallClock struct {
-	epoch, previous time.Time     // the wall-clock time of instant 0, after and before the tick at since
+	// epoch is the wall-clock time of instant 0 for instants from since on. previous is the same
+	// for earlier instants.
+	epoch, previous time.Time
 	since           lease.Instant // the latest tick that recorded the wall-clock time (E2)
 }
 

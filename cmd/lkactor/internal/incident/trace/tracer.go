@@ -222,7 +222,7 @@ func (t *tracer) wrote(e *Event, key, value string) {
 }
 
 // staleWrite describes a write that was rejected because the store had accepted a higher token.
-// If accepted is zero, that token is the one of the latest write.
+// accepted is that higher token. If it is zero, the token of the latest write is used.
 func (t *tracer) staleWrite(e *Event, key string, accepted lease.Token) {
 	l := t.lock(e.Lock)
 	reason := fmt.Sprintf("the store requires token %d or higher", accepted)
