@@ -30,7 +30,8 @@ const (
 	heldLocks = 100_000
 	// consoleInterval is the time between two refreshes of a page, as in the console's poll.js.
 	consoleInterval = 2 * time.Second
-	// pairPeriod is shorter, which yields more pairs and less noise in each.
+	// pairPeriod is the length of each period in a pair of measurements. It is shorter than
+	// consoleInterval, which yields more pairs and less noise in each.
 	pairPeriod = 200 * time.Millisecond
 )
 
@@ -39,8 +40,10 @@ func BenchmarkConsolePages(b *testing.B) { consolePages(b, heldLocks) }
 
 // BenchmarkConsoleOverhead measures the throughput that 64 clients lose while all pages of the
 // console are open at once. Each iteration measures two periods, in alternating order: one in which
-// every page is refreshed, and one without refreshes. The result is the cycles lost to a refresh,
-// as a percentage of those in one consoleInterval, with the margin of its 95 % confidence interval.
+// every page is refreshed, and one without refreshes.
+//
+// It reports the cycles lost to one refresh, as a percentage of the cycles that the clients
+// complete in one consoleInterval. It also reports the margin of the 95 % confidence interval.
 func BenchmarkConsoleOverhead(b *testing.B) { consoleOverhead(b, heldLocks) }
 
 func consolePages(b *testing.B, locks int) {

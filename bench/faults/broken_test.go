@@ -17,8 +17,8 @@ import (
 	"github.com/leasekeeper/lkactor/bench/internal/harness"
 )
 
-// Each bug is a statement at the start of a function. All are compiled into one binary, whose file
-// name selects the active one.
+// Each bug is a statement that is inserted at the start of a function. All bugs are compiled into
+// one binary. The file name of the binary selects the bug that is active.
 var bugs = []struct {
 	name, file, function, statement string
 	fault                           string

@@ -209,7 +209,7 @@ func (t *testbed) missSnapshot(ctx context.Context, m *harness.Member) error {
 	seen := make(map[string]bool)
 	countSnapshots := func() int {
 		for _, m := range t.Members {
-			names, _ := filepath.Glob(filepath.Join(m.Data, "snapshots", "*[0-9]")) // not the unfinished ones
+			names, _ := filepath.Glob(filepath.Join(m.Data, "snapshots", "*[0-9]")) // skips unfinished snapshots
 			for _, name := range names {
 				seen[name] = true
 			}
@@ -225,7 +225,7 @@ func (t *testbed) missSnapshot(ctx context.Context, m *harness.Member) error {
 
 var ballast = strings.Repeat("x", 64<<10)
 
-// writeUntil grows the log until done returns true. It avoids the failing member.
+// writeUntil grows the log until done returns true. It sends no requests to the failing member.
 func (t *testbed) writeUntil(ctx context.Context, failing *harness.Member, done func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*harness.Timeout)
 	defer cancel()

@@ -53,7 +53,7 @@ type history struct {
 	mu           sync.Mutex
 	operations   map[string][]porcupine.Operation // by lock
 	holds        map[string][]hold                // by lock
-	progress     map[string]time.Duration         // by client: when its newest completed job began
+	progress     map[string]time.Duration         // by client: the start of its latest completed job
 	counts       map[string]int
 	excusedUntil time.Duration
 	violations   []error
@@ -189,7 +189,8 @@ func (h *history) check() error {
 		slices.SortFunc(operations, func(a, b porcupine.Operation) int { return cmp.Compare(a.Call, b.Call) })
 		operations = prune(operations)
 		assignRows(operations)
-		// A timeout is a failure too: only a history without a linearization takes long to search.
+		// A timeout counts as a failure too, because the search is slow only if the history is not
+		// linearizable.
 		if result, info := porcupine.CheckOperationsVerbose(model, operations, harness.Timeout); result != porcupine.Ok {
 			path := filepath.Join(os.TempDir(), url.PathEscape(lock)+".html")
 			h.violate(errNotLinearizable, "lock %s: the result is %s; see %s", lock, result, path)

@@ -150,8 +150,8 @@ func (c *jsonClient) start(ctx context.Context, lock string, ttl time.Duration) 
 	}
 }
 
-// A jsonJob sends keepalives from Check. It always uses the interval for the default TTL, so a
-// much shorter lease expires.
+// A jsonJob sends keepalives from Check. It always sends them at the interval for the default TTL,
+// so a lease with a much shorter TTL expires.
 type jsonJob struct {
 	ctx               context.Context
 	client            *jsonClient
@@ -186,7 +186,7 @@ func (j *jsonJob) Check() error {
 
 func (j *jsonJob) Finish() bool {
 	if time.Now().After(j.deadline) {
-		return false // leave it to the server's timer
+		return false // let the server expire the session
 	}
 	_, err := j.client.call(j.ctx, "CloseSession", j.session)
 	return err == nil

@@ -87,10 +87,10 @@ func (op operation) step(s state) (ok bool, next state) {
 	return ok, s
 }
 
-// prune removes redundant writes with an unknown outcome, each of which could double the search. If
-// no read returned such a write's value, its only visible effect is to fence lower tokens. The
-// earliest write with the same token has that effect too. The operations must be sorted by call
-// time.
+// prune removes redundant writes with an unknown outcome, because each of them could double the
+// cost of the search. If no read returned the value of such a write, its only visible effect is
+// that the store rejects lower tokens. The earliest write with the same token already has that
+// effect. The operations must be sorted by call time.
 func prune(operations []porcupine.Operation) (kept []porcupine.Operation) {
 	read, fencing := make(map[string]bool), make(map[int64]bool)
 	for _, o := range operations {

@@ -18,8 +18,8 @@ import (
 
 const (
 	key = "k"
-	// Jobs compete for a few locks. The names change with each epoch, because the cost of checking
-	// a lock's history grows faster than its length.
+	// Jobs compete for a few locks. The lock names change with each epoch to keep their histories
+	// short, because the cost of checking a history grows faster than its length.
 	contendedLocks = 3
 	epoch          = 2 * time.Minute
 
@@ -48,7 +48,8 @@ type jobClient struct {
 	start harness.Starter
 }
 
-// startWorkload starts a set of clients for each member, which they list as their first endpoint.
+// startWorkload starts one set of clients per member. Each set lists its member as the first
+// endpoint.
 func startWorkload(ctx context.Context, binary string, cluster *harness.Cluster, h *history) (stop func(), err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	w := &workload{history: h}

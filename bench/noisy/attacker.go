@@ -34,7 +34,8 @@ const (
 	streamType = "application/connect+proto"
 	// setupBatch is the number of requests per Batch while an attack builds up its state.
 	setupBatch = 100
-	// redialDelay keeps thousands of rejected connections from turning into a test of the kernel.
+	// redialDelay is the pause before redialing. Without it, thousands of rejected connections
+	// would load the kernel instead of the server.
 	redialDelay = time.Second
 )
 
@@ -90,7 +91,7 @@ func check(err error) {
 
 var errDropped = &pb.Error{Reason: pb.Reason_REASON_OUTCOME_UNKNOWN}
 
-// count records the outcome of one request, which is nil for success.
+// count records the outcome of one request. err is nil if the request succeeded.
 func (a *attacker) count(err *pb.Error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -108,7 +109,8 @@ func (a *attacker) count(err *pb.Error) {
 }
 
 // setup sends n requests in order and returns the responses of those that succeeded. Quotas may
-// reject some, but not all. It must be called before any flood.
+// reject some of the requests, but at least one must succeed. setup must be called before any flood
+// starts.
 func (a *attacker) setup(n int, request func(i int) *pb.Request) (accepted []*pb.Response) {
 	locks := pbconnect.NewLockServiceClient(a.http, "http://"+a.Endpoints[0])
 	for requests := range slices.Chunk(generate(n, request), setupBatch) {
@@ -206,7 +208,8 @@ func (a *attacker) repeatBatches(largest int, r *pb.Request) {
 	a.spawn(len(calls), func(endpoint string, worker, _ int) { a.send(calls[worker].request(endpoint)) })
 }
 
-// floodBatches is like repeatBatches for distinct requests, which each worker numbers from 0.
+// floodBatches is like repeatBatches, but calls request to build each request. Each worker counts n
+// from 0.
 func (a *attacker) floodBatches(workers, largest int, request func(worker, n int) *pb.Request) {
 	a.spawn(workers, func(endpoint string, worker, round int) {
 		size := batchSize(largest, worker)
@@ -295,7 +298,8 @@ func (a *attacker) countItems(message []byte) {
 	}
 }
 
-// field returns the first nested message with the given number, or nil, and the bytes after it.
+// field returns the first nested message with the field number want, and the bytes that follow it.
+// It returns nil if there is no such field.
 func field(message []byte, want protowire.Number) (value, rest []byte) {
 	for len(message) > 0 {
 		number, _, size := protowire.ConsumeField(message)

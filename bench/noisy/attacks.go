@@ -67,7 +67,8 @@ var attacks = []attack{
 
 func served(t tally) bool { return t.Served > 0 }
 
-// admitted also accepts a full lane as the outcome, because a batch may outlast the attack.
+// admitted is like served, but also accepts rejections by the in-flight limit. They show that the
+// attack filled its lane, even if no batch finished before the attack ended.
 func admitted(t tally) bool { return served(t) || t.Limits["in_flight"] > 0 }
 
 func reachedQuota(t tally) bool {
@@ -193,8 +194,9 @@ func deadlockSearch(a *attacker) {
 	})
 }
 
-// deadlockVictims makes sessions with many leases deadlock victims over and over (N8). An older
-// session holds one lock and waits for another that they share.
+// deadlockVictims repeatedly makes sessions with many leases the victims of a deadlock (N8). An
+// older session holds one lock and waits for a second lock, which the victims share. The victims
+// keep requesting the first lock.
 func deadlockVictims(a *attacker) {
 	ids := a.openSessions(leaseQuota / leasesPerSession)
 	older, victims, held := ids[0], ids[1:], leasesPerSession/2
@@ -209,7 +211,8 @@ func deadlockVictims(a *attacker) {
 	})
 }
 
-// keepAliveBatches asks for up to 1 GiB of lease lists in each small Batch.
+// keepAliveBatches sends small batches of keepalives. The lease lists in the responses to one batch
+// add up to as much as 1 GiB.
 func keepAliveBatches(a *attacker) {
 	r := &pb.KeepAliveRequest{SessionId: a.prepareLeases()}
 	a.repeatBatches(maxBatch, &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: r}})

@@ -20,7 +20,8 @@ const (
 	acquireInterval = 10 * time.Millisecond
 	newJobInterval  = 250 * time.Millisecond
 	victimSessions  = 100
-	// holderTTL is far below the default, which would outlast the attack without any keepalive.
+	// holderTTL is far below the default TTL. With the default, a lease would outlast the attack
+	// even if no keepalive succeeded.
 	holderTTL = 3 * time.Second
 )
 
@@ -80,8 +81,9 @@ func startVictim(ctx context.Context, binary string, endpoints []string) (_ *vic
 	return v, nil
 }
 
-// every calls f on a fixed schedule, without waiting for earlier calls. A latency measured from due
-// therefore counts a stall once for every request that it delays (no coordinated omission).
+// every calls f on a fixed schedule, without waiting for earlier calls, and passes the time at
+// which each call was due. Measuring latency from that time avoids coordinated omission: a stall
+// counts once for every request that it delays.
 func (v *victim) every(interval time.Duration, f func(i int, due time.Time) error) {
 	start := time.Now()
 	v.wg.Go(func() {

@@ -21,13 +21,14 @@ import (
 
 // A load is a number of clients that use the leader as fast as they can, without contention.
 //
-// By default they share one conn, and each acquires and releases its own lock. With wholeJobs, each
-// has its own conn, on which it opens a session, acquires a new lock and closes the session.
+// By default the clients share one conn, and each client acquires and releases its own lock. With
+// wholeJobs, each client has its own conn, and a cycle opens a session, acquires a new lock and
+// closes the session.
 type load struct {
 	name             string
 	servers, clients int
 	wholeJobs        bool
-	target           float64 // for the ratio to etcd
+	target           float64 // the target ratio of lkactor's throughput to etcd's
 }
 
 var loads = []load{

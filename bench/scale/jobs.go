@@ -18,8 +18,9 @@ import (
 
 const (
 	samples = 10
-	// The log grows until its second snapshot, so a very short run reports unbounded growth. After
-	// warmUp samples, usage may exceed its earlier maximum by the factor maxGrowth.
+	// Memory and disk usage after the first warmUp samples may be at most maxGrowth times the peak
+	// during those samples. The log grows until its second snapshot, so a very short run fails this
+	// check.
 	warmUp    = 5
 	maxGrowth = 1.25
 )

@@ -17,7 +17,8 @@ import (
 	"github.com/leasekeeper/lkactor/bench/internal/report"
 )
 
-// jobsPerTTL is the number of jobs of each kind in a trial. One lists the failing member first.
+// jobsPerTTL is the number of jobs of each kind and TTL in a trial. One of them has the failing
+// member as its first endpoint.
 const jobsPerTTL = 2
 
 var ttlSeconds = [...]int{1, 2, 3, 4, 6, 8, 10, 15}
@@ -53,7 +54,7 @@ func shortestTTL(ctx context.Context, binary string, rounds int) (*report.Result
 	for _, f := range failures {
 		r.Columns = append(r.Columns, f.name)
 	}
-	var safeGo, safeRun int // the indexes in ttlSeconds from which no job was lost
+	var safeGo, safeRun int // the index in ttlSeconds of the shortest safe TTL
 	for i, ttl := range ttlSeconds {
 		row := []any{fmt.Sprint(ttl, " s")}
 		for _, l := range lost {
@@ -92,7 +93,8 @@ func trial(ctx context.Context, binary string, f failure, lost *losses) error {
 	endpoints := func(job int) []string { return cluster.Endpoints(leader + f.offset + job%jobsPerTTL) }
 	const n = len(ttlSeconds) * jobsPerTTL
 	var goJobs, runJobs [n]harness.Job
-	// A shared client would let the jobs with short TTLs detect the failure for the others.
+	// Each Go job has its own client. With a shared client, the jobs with short TTLs would detect
+	// the failure early on behalf of the others.
 	var clients [n]*client.Client
 	defer func() {
 		_ = forEach(n, func(i int) error {

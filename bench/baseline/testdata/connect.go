@@ -11,7 +11,8 @@ import (
 	"github.com/leasekeeper/lkactor/actors/remote"
 )
 
-// connect uses the API of commit 8f47bcb. Its leases are kept alive, like those of a session.
+// connect uses the API of commit 8f47bcb, which has no sessions. It keeps its leases alive, as a
+// session would.
 func connect(ctx context.Context, system *actor.ActorSystem, server string) opener {
 	var service client.Service
 	if server == "" {

@@ -83,7 +83,8 @@ func (c *Cluster) Close() {
 	}
 }
 
-// Endpoints returns the addresses for clients, starting at index first modulo the cluster's size.
+// Endpoints returns the client addresses of all members. The list starts at index first and wraps
+// around.
 func (c *Cluster) Endpoints(first int) (endpoints []string) {
 	for i := range c.Members {
 		endpoints = append(endpoints, c.Members[(first+i)%len(c.Members)].Endpoint)

@@ -14,7 +14,7 @@ import (
 )
 
 // Loopback returns a random address in 127.0.0.0/8. A server with an address of its own can use
-// fixed ports, which no other program takes while it restarts.
+// fixed ports, because no other program will take them while the server restarts.
 func Loopback() string {
 	return fmt.Sprintf("127.%d.%d.%d", 1+rand.N(254), rand.N(256), 1+rand.N(254))
 }

@@ -23,9 +23,10 @@ const (
 	rowGap      = 8
 )
 
-var colors = [...]string{"#0072b2", "#e69f00", "#009e73"} // distinct with color blindness too
+var colors = [...]string{"#0072b2", "#e69f00", "#009e73"} // distinguishable with color blindness
 
-// svg renders the chart of a result that was decoded from JSON, so that all numbers are float64.
+// svg renders the chart. r must have been decoded from JSON, because svg expects all numbers to be
+// float64.
 func (r *Result) svg() string {
 	var b strings.Builder
 	text := func(x, y int, attributes, s string) {

@@ -27,7 +27,7 @@ var section = regexp.MustCompile(`(?s)<!-- result: (\S+) -->\n.*?<!-- end -->`)
 
 // A Result is the table that one benchmark produces.
 type Result struct {
-	Name        string // of its file, its chart and its section of the document
+	Name        string // names the result's file, chart and document section
 	Environment string
 	Setup       string // a sentence about the parameters of the run
 	Columns     []string
