@@ -51,8 +51,8 @@ func work(ctx context.Context, s settings) error {
 		return err
 	}
 
-	// A real job would pass l.Context(). Ignoring it has the same effect as freezing just after the
-	// last check of that context, which no job can rule out.
+	// A real job would pass l.Context(). This worker ignores that context to simulate a job that
+	// freezes just after checking it. Any job can freeze at that point.
 	err = writeRows(ctx, db, s, l)
 	if stale, ok := errors.AsType[*fence.StaleError](err); ok {
 		fmt.Printf("is rejected: token %d is older than token %d\n", stale.Token, stale.Accepted)

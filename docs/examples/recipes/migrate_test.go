@@ -44,7 +44,8 @@ func TestMigrateAppliesEachStepOnce(t *testing.T) {
 	}
 	wantRows(1)
 
-	// A new engine grants token 1, so its client looks like a replica that has been overtaken.
+	// A new engine starts again at token 1, so the database sees its client as a replica with a
+	// stale token.
 	err = Migrate(t.Context(), newClient(t), lock, db, append(steps, insert))
 	if _, ok := errors.AsType[*fence.StaleError](err); !ok {
 		t.Errorf("a stale replica got %v", err)

@@ -94,7 +94,8 @@ func testFrozenWorker(ctx context.Context, t *testing.T, c *client.Client, engin
 	defer worker.Wait()
 	defer worker.Process.Kill()
 
-	// Freeze the worker right after a keepalive. That is the worst case, and none is in flight.
+	// Freeze the worker right after a keepalive. That is the worst case, and no other keepalive is
+	// in flight then.
 	for range time.Tick(10 * time.Millisecond) {
 		state, err := c.GetLock(ctx, lock)
 		check(t, err)

@@ -120,7 +120,7 @@ func TestConsoleBlamesTheRightJob(t *testing.T) {
 	p.wantText("main", "Host h", "Age #1 in opening order")
 	p.screenshot("session-closed")
 
-	// The longest queue is the last by name.
+	// The lock with the longest queue sorts last by name.
 	p.visit(sessionPage("many", "h"))
 	p.awaitText("[data-key='queue/11'] .badge", "30")
 	p.wantText("[data-key=Leases]", "≤ 1", "omitting 2 more")

@@ -20,12 +20,12 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// pastLength is the time that the commands of a past may span.
+// pastLength is how far back the commands of a past may go.
 const pastLength = time.Hour
 
-// A past is a list of commands that lead up to the start of a test, so that no test has to wait
-// for a lease to expire. Its times are in seconds before that start. It is also the journal that
-// hands the resulting state to an engine.
+// A past is a list of commands that ran before the start of a test, so that no test has to wait for
+// a lease to expire. Times are given in seconds before the start of the test. A past also acts as
+// the engine's journal, which is how the engine gets the resulting state.
 type past struct {
 	commands []*pb.Command
 	machine  *sequencer.Machine
@@ -118,7 +118,7 @@ func (j *job) close(ago float64) {
 	j.past.add(ago, &pb.Request{Op: &pb.Request_CloseSession{CloseSession: &pb.CloseSessionRequest{SessionId: j.id}}})
 }
 
-// freeze makes the session expire that many seconds after its last acquire.
+// freeze makes the session expire the given number of seconds after its last acquire.
 func (j *job) freeze(seconds int) { j.open.Ttl = durationpb.New(time.Duration(seconds) * time.Second) }
 
 // addChain adds eight sessions, from send-digest to load-orders, that wait for schema-migration.

@@ -169,7 +169,7 @@ func TestConsoleStates(t *testing.T) {
 	p.awaitText("h1", "Cannot reach the server")
 	p.audit("disconnected")
 	front.status.Store(0)
-	p.awaitText("tbody", "first") // by its own retry
+	p.awaitText("tbody", "first") // the page retries by itself
 	p.wantCount("[role=alert] *", 0)
 
 	for fragment, want := range map[string]string{

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// The example of package sqlfence needs a driver, which the main module does not have. This test
-// turns it into a program.
+// The example of package sqlfence cannot run in the main module, which has no database driver. This
+// test turns the example into a program.
 func TestGuardExample(t *testing.T) {
 	h := newHarness(t, postgres)
 	source, err := os.ReadFile("../../../lockactor/fence/sqlfence/example_test.go")

@@ -180,7 +180,8 @@ func TestConcurrentCreateSchema(t *testing.T) {
 	})
 }
 
-// CreateSchema needs no privilege for existing tables, and does not hide them behind new ones.
+// If the tables exist, CreateSchema needs no privilege to create tables, and does not create new
+// ones that would shadow them.
 func TestCreateSchemaUsesExistingTables(t *testing.T) {
 	for _, setup := range []string{"SET ROLE pg_write_all_data", "SET search_path = pg_temp, public"} {
 		h := newHarness(t, postgres)

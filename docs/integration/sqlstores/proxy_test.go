@@ -91,7 +91,7 @@ func (p *proxy) forward(client net.Conn) {
 		return
 	}
 
-	var discard atomic.Bool // the next response
+	var discard atomic.Bool // whether to drop the next response
 	responded := make(chan struct{})
 	go func() {
 		defer close(responded)

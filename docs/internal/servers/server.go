@@ -22,7 +22,8 @@ const (
 	// timeout limits how long a server may take to start or stop.
 	timeout      = time.Minute
 	pollInterval = 20 * time.Millisecond
-	// maxStarts limits the attempts to start a server, whose port another process may take first.
+	// maxStarts limits the attempts to start a server. An attempt fails if another process takes
+	// the chosen port first.
 	maxStarts = 3
 	// nobody is the user and group ID that servers use if the caller is root, because databases
 	// refuse to run as root.
