@@ -32,7 +32,8 @@ type Config struct {
 	Replay *Machine
 	// Inline runs the locks, clients and graph as function calls instead of child actors.
 	Inline bool
-	// Journal logs the commands. The caller must start it with [Handle.Replica], and stop it.
+	// Journal logs the commands. The caller must pass the result of [Handle.Replica] to its Start
+	// method, and is responsible for stopping it.
 	Journal Journal
 	// TokenFloor is the minimum token floor (E4). If the current floor is lower, the leader logs a
 	// command that raises it.

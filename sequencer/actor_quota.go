@@ -45,7 +45,7 @@ func (a *sequencerActor) reject(call *Call, err *pb.Error) {
 type reservation struct {
 	usage    map[*tenant]usage
 	acquires map[*clientRecord]reservedAcquires
-	stores   map[*lockRecord]*tenant // the last writer
+	stores   map[*lockRecord]*tenant // each lock's last writer in the proposal
 }
 
 // reservedAcquires describes the new acquires of one session in a proposal.
@@ -99,7 +99,7 @@ func (a *sequencerActor) reserveAcquire(r *reservation, t *tenant, req *pb.Acqui
 	}
 	leases := c.NumLeases() + reserved.count
 	if c.Waiting() != "" {
-		leases++ // that request may be granted first
+		leases++ // the session's queued request may be granted first
 	}
 	if leases >= t.quota.LeasesPerSession {
 		return access.LimitError("leases_per_session", t.quota.LeasesPerSession)

@@ -117,7 +117,7 @@ func (h *harness) parse(line string) *pb.Request {
 	return req
 }
 
-// send sends a line as for parse, which may start with "as USER" or "as USER:PREFIX".
+// send parses a line and sends the request. The line may start with "as USER" or "as USER:PREFIX".
 func (h *harness) send(line string, reply func(*pb.Response)) {
 	user := access.Local()
 	if rest, ok := strings.CutPrefix(line, "as "); ok {

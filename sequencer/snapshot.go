@@ -28,7 +28,7 @@ type Snapshot struct {
 	locks    []*lockRecord
 
 	copied []*pb.SnapshotRecord // not yet returned by Next
-	size   int                  // of copied, in the units of snapshotStep
+	size   int                  // sessions, locks, leases and values in copied
 }
 
 // Snapshot starts a snapshot of a live machine. The caller must close it, and must not use it
