@@ -39,9 +39,9 @@ type sourceFile struct {
 
 // NewSource lists the file or directory at path, which may be a symbolic link.
 //
-// It returns an error if a directory contains no files or more than a million, or contains a
-// symbolic link or special file, or if a name has control characters or invalid UTF-8. Empty
-// subdirectories are skipped, because object stores cannot represent them.
+// A directory must contain between one and a million files, and no symbolic links or special files.
+// Names must be valid UTF-8 without control characters. Empty subdirectories are skipped, because
+// object stores cannot represent them. Publishing fails if a file changes after it was listed.
 func NewSource(path string) (*Source, error) {
 	root, err := filepath.EvalSymlinks(path)
 	if err != nil {
@@ -83,8 +83,8 @@ func NewSource(path string) (*Source, error) {
 // FileName returns the base name of the source if it is a single file, and "" for a directory.
 func (s *Source) FileName() string { return s.name }
 
-// Progress returns the number of bytes read so far and the total size. Data that is read again for
-// a retry counts twice, but read never exceeds total.
+// Progress returns the number of bytes read so far and the total size. Bytes that a retry reads
+// again count twice, but the count is capped at the total.
 func (s *Source) Progress() (read, total int64) { return min(s.read.Load(), s.size), s.size }
 
 // A copyFunc stores one file of a Source.

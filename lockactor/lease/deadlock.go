@@ -10,8 +10,10 @@ type Wait struct {
 	Token   Token // of the blocker's lease, or zero if it is queued
 }
 
-// A Deadlock explains one round of rule D3, just before its victim is aborted. In a live engine,
-// Through starts at the victim and may be truncated, and Cycle has the same edges as Through.
+// A Deadlock explains one round of rule D3, just before its victim is aborted.
+//
+// A live engine keeps only one cycle, and stores it in both the Cycle and Through fields. That
+// cycle starts at the victim and may be truncated.
 type Deadlock struct {
 	Requester *Client // the client whose acquire closed the cycles
 	Lock      string  // the lock that it asked for
@@ -23,7 +25,8 @@ type Deadlock struct {
 	Through []Wait
 	// Count is the number of clients on cycles through the requester.
 	Count int
-	// Members lists the youngest 100 of those clients by age, ending with the victim.
+	// Members lists those clients from oldest to youngest, so the victim is last. If there are more
+	// than 100, the oldest are omitted.
 	Members []Member
 	// Unexplained is set after the first 64 victims of an acquire, or the first 4 in a live engine.
 	// The fields from Cycle to Members then describe the last victim that was explained.
