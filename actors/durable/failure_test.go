@@ -145,7 +145,8 @@ func stallingDisk(t *testing.T, stalled *atomic.Bool) Options {
 	}}
 }
 
-// newStallingCluster returns a cluster, and switches that stall each member's disk.
+// newStallingCluster returns a cluster and a flag for each member. Setting a flag stalls that
+// member's disk.
 func newStallingCluster(t *testing.T, timeout time.Duration) (*cluster, map[*member]*atomic.Bool) {
 	c := newStoppedCluster(t, "a", "b", "c")
 	c.timeout = timeout
@@ -159,7 +160,7 @@ func newStallingCluster(t *testing.T, timeout time.Duration) (*cluster, map[*mem
 	return c, switches
 }
 
-// This is the regression test for MaxRPCsInFlight in raftConfig.
+// This is the regression test for MaxRPCsInFlight in newRaftTransport.
 func TestFollowerCatchesUpAfterRejectingEntries(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -223,7 +224,7 @@ func TestCorruptSnapshotFallsBackToPrevious(t *testing.T) {
 	wantError(t, err, "snapshot")
 }
 
-// A panic in Raft would end the test binary.
+// A failed write during startup must be reported as an error, not as a panic in Raft.
 func TestWriteFailureDuringStartup(t *testing.T) {
 	t.Parallel()
 	for failAt := range int64(8) { // the bootstrap, the term, the vote and the first entries

@@ -187,8 +187,8 @@ func (j *Journal) Stop() {
 		}
 		j.cancel()
 		if j.store.Err() == nil {
-			// Wait before shutting Raft down, because a future that is still pending then may never
-			// complete.
+			// Wait before shutting Raft down, because a future that is pending at shutdown may
+			// never complete.
 			j.raftCalls.wait()
 		}
 		j.stopRaft()

@@ -41,7 +41,8 @@ type Options struct {
 	// (E3). The files may be deleted at any time, but a failure to write them stops the engine.
 	History bool
 	// HistoryFileBytes is the size at which a new history file begins. It is capped at half of
-	// HistoryMaxBytes. A file always grows to twice the size of the snapshot with which it starts.
+	// HistoryMaxBytes. Each file starts with a snapshot. If twice the size of that snapshot exceeds
+	// HistoryFileBytes, the file grows to that size instead.
 	HistoryFileBytes int64
 	// HistoryMaxBytes is the total size above which the oldest history files are deleted.
 	HistoryMaxBytes int64

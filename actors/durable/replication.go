@@ -38,8 +38,8 @@ func (j *Journal) newRaftTransport(c *raft.Config) *raftTransport {
 		MaxPool: maxIdleConns,
 		Timeout: j.timeout(j.ctx),
 		Logger:  c.Logger,
-		// With pipelining, Raft v1.7.2 can stop replicating to a follower that has rejected an
-		// entry, for the rest of the term, and then hangs on shutdown.
+		// Disable pipelining. With it, once a follower rejects an entry, Raft v1.7.2 can stop
+		// replicating to that follower for the rest of the term, and then hang on shutdown.
 		MaxRPCsInFlight: 1,
 	})
 	j.workers.run(t.receive)

@@ -16,8 +16,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// errBatchTooLong rejects a batch with too many requests. The check precedes decoding, because a
-// decoded empty request takes 30 times as much memory as its encoding.
+// errBatchTooLong rejects a batch with too many requests. The check precedes decoding, because an
+// empty request takes 30 times as much memory once it is decoded.
 var errBatchTooLong = access.LimitError("batch_requests", maxBatchRequests)
 
 // An inbound is the encoded request of any RPC. The codecs leave decoding to the handler, which

@@ -20,8 +20,8 @@ const (
 	maxAnonymousConns = 1024
 	// Anonymous connections use at most 1/anonymousFileFraction of the file descriptor limit.
 	anonymousFileFraction = 4
-	// maxAnonymousStreams limits the unauthenticated HTTP/2 requests in progress, not counting one
-	// per connection.
+	// Each connection may always have one unauthenticated request in progress. maxAnonymousStreams
+	// limits the additional ones, across all HTTP/2 connections.
 	maxAnonymousStreams = 1024
 )
 

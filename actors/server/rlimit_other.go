@@ -4,5 +4,5 @@ package server
 
 import "math"
 
-// openFileLimit returns how many file descriptors the process may have open.
+// openFileLimit returns the maximum value, because no limit is known on this system.
 func openFileLimit() uint64 { return math.MaxUint64 }

@@ -60,12 +60,13 @@ const (
 // to loopback clients only.
 type Config struct {
 	// Authenticate identifies the user of a request. Clients send their API key in the header
-	// "Authorization: Bearer KEY". An error, whose text is sent to the client, or a nil user rejects
-	// the request.
+	// "Authorization: Bearer KEY". If Authenticate returns an error or a nil user, the request is
+	// rejected. The error's text is sent to the client.
 	//
-	// It is called concurrently, and repeatedly during Watch, Backup and reflection. If it is nil,
-	// requests from loopback come from [access.Local] and others are denied. Package authfile has an
-	// implementation. The server keeps a small record for every user name that it has seen.
+	// Authenticate is called concurrently, and repeatedly during Watch, Backup and reflection. If
+	// it is nil, requests from loopback come from [access.Local] and others are denied. Package
+	// authfile has an implementation. The server keeps a small record for every user name that it
+	// has seen.
 	Authenticate func(*http.Request) (*access.User, error)
 	// Journal is the engine's journal, if it has one. It enables backups, cluster actions and
 	// forwarding to the leader.

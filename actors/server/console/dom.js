@@ -23,7 +23,10 @@ export function h(tag, attributes, ...children) {
   return element;
 }
 
-/** Makes content the children of parent. It reuses nodes, which preserves focus, selection and scroll positions. */
+/**
+ * Replaces the children of parent with content. It reuses existing nodes, which preserves focus,
+ * selection and scroll positions.
+ */
 export function render(parent, content) {
   patchChildren(parent, h("div", {}, content));
 }

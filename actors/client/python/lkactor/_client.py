@@ -64,7 +64,7 @@ class Client:
     ) -> Iterator[Lease]:
         """Hold a lock for the duration of a with block, in a session of its own.
 
-        Leaving the block raises LeaseLostError if the lease was lost, unless the block raised.
+        If the lease was lost and the block ends normally, LeaseLostError is raised.
 
         Args:
             timeout: Seconds in the queue before LockedError. 0 tries once, and None waits forever.

@@ -48,7 +48,7 @@ class Flag:
 
 
 class Inbox(Generic[T]):
-    """A single-consumer queue that, like Flag, KeyboardInterrupt cannot corrupt."""
+    """A single-consumer queue. Like Flag, it cannot be corrupted by KeyboardInterrupt."""
 
     def __init__(self) -> None:
         self._items: deque[T] = deque()

@@ -54,7 +54,7 @@ def fenced(connection: Any, lease: Lease | tuple[str, int], *more: Lease | tuple
             yield work
         try:
             if os.getpid() == pid:
-                cursor.execute("RELEASE SAVEPOINT lkactor_guard")  # fails in any other transaction
+                cursor.execute("RELEASE SAVEPOINT lkactor_guard")  # fails if the block ended the transaction
         except Exception as e:
             raise Error(f"the fenced transaction ended or failed inside the block: {e}") from e
 
@@ -82,8 +82,8 @@ def _begin(connection: Any) -> str:
 
 @contextmanager
 def _transaction(connection: Any) -> Iterator[Any]:
-    # Unless autocommit is off, the driver might not begin a transaction and might ignore commit().
-    # In that case, send BEGIN and COMMIT as explicit statements.
+    # Rely on the driver only if autocommit is False. In any other mode it might not begin a
+    # transaction and might ignore commit(), so send BEGIN and COMMIT explicitly.
     explicit = getattr(connection, "autocommit", None) is not False
     if _is_sqlite(connection):
         busy = explicit and connection.in_transaction  # with autocommit off, one is always open

@@ -21,7 +21,9 @@ from ._clock import Inbox, now
 Message = dict[str, Any]
 
 QUEUED = "ACQUIRE_STATUS_QUEUED"
-ATTEMPT_TIMEOUT = 10.0  # in addition to the poll time; also limits how many slow attempts pile up
+# An attempt's socket timeout is ATTEMPT_TIMEOUT plus the poll time. A retry does not cancel earlier
+# attempts, so this timeout also limits how many of them pile up.
+ATTEMPT_TIMEOUT = 10.0
 MIN_BACKOFF, MAX_BACKOFF = 0.02, 1.0
 MAX_IDLE_CONNECTIONS = 8  # per endpoint
 TRANSIENT_LIMITS = {"in_flight", "in_flight_bytes", "buffered_bytes", "calls"}
@@ -121,7 +123,7 @@ class Transport:
         poll: float = 0,
         inbox: Inbox[Attempt | None] | None = None,
     ) -> Attempt:
-        """Retry an idempotent call until it succeeds, fails permanently, or check raises.
+        """Retry an idempotent call until it succeeds or fails permanently. Stop if check raises.
 
         The server may park the call for poll seconds. Another thread can put None in inbox to have
         the call resent immediately.

@@ -12,7 +12,7 @@ export const when = ({ time }) =>
 export const allProblems = ({ deadlocks, expiries, rejectedWrites }) =>
   [...deadlocks, ...expiries, ...rejectedWrites].sort((a, b) => b.revision - a.revision);
 
-/** Returns a list of problems. The expiries are searched for the holders of rejected tokens. */
+/** Returns a list of problems. It uses expiries to find out who held a rejected token. */
 export function problemList(events, expiries, emptyText = "No recent deadlocks, expiries or rejected writes.") {
   if (!events.length) return note(emptyText);
   const items = events.map((event) => {
