@@ -15,8 +15,8 @@ const adminTimeout = 10 * time.Minute
 // An adminConn is an AdminService client for a member that can reach the leader.
 type adminConn = pbconnect.AdminServiceClient
 
-// adminCommand adds the connection flags to cmd, and makes cmd connect and call run through
-// client.Client.Admin.
+// adminCommand adds the connection flags to cmd and sets its RunE. The command connects, and then
+// calls run inside client.Client.Admin.
 func adminCommand(cmd *cobra.Command, run func(context.Context, adminConn, []string) error) *cobra.Command {
 	var conn connection
 	conn.addFlags(cmd.Flags())

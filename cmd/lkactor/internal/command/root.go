@@ -40,8 +40,8 @@ func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	return code
 }
 
-// An output wraps standard output and records the first failed write, even if the command ignores
-// it.
+// An output wraps standard output and records the first write error, so that it is not lost if the
+// command ignores it.
 type output struct {
 	io.Writer
 	failed error
@@ -85,8 +85,8 @@ func newRoot() *cobra.Command {
 	return root
 }
 
-// exactArgs is like cobra.ExactArgs, but its error message describes the expected arguments. The
-// parameter what is that description.
+// exactArgs is like cobra.ExactArgs, but its error message includes a description of the expected
+// arguments, such as "one backup file".
 func exactArgs(n int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != n {

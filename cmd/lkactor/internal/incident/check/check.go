@@ -39,8 +39,8 @@ type Options struct {
 	// Zone is the time zone of timestamps that do not specify one. If Zone is nil, such timestamps
 	// are read as UTC, and mixing them with other timestamps is reported as a doubt.
 	Zone *time.Location
-	// Skew, if not nil, is the difference between clocks that the caller accepts. By default, an
-	// overlap within DefaultSkew is a doubt.
+	// Skew is the clock difference between hosts that the caller accepts. If it is nil, leases on
+	// different hosts that overlap by up to DefaultSkew are reported as a doubt.
 	Skew *time.Duration
 	// Results holds the recorded results of a plain log, if the log does not include them.
 	Results *trace.Log

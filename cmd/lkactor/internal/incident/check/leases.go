@@ -211,7 +211,7 @@ func (a *analysis) try(l *lockState, e *event) {
 		a.report.doubt(MissingFact, "", "The result of an attempt cannot be inferred without its TTL. "+
 			"See --map ttl=SOURCE and --map granted=SOURCE.", e.Line)
 	case current == nil || current.end != nil || current.expiredAt(e.time),
-		// In the last case, two connections use one owner name, which grant reports as a doubt.
+		// Two connections use the same owner name. a.grant reports that as a doubt.
 		current.start.owner == e.owner && current.start.conn != e.conn:
 		a.grant(l, e)
 	case current.start.owner == e.owner && current.last == current.start && len(l.leases) == 1:

@@ -61,8 +61,8 @@ type event struct {
 	clock       string   // the host whose clock stamped the line, if known
 	conn        string   // the client's connection, in a server's log
 	writer      string   // whatever in the line identifies the process or thread
-	reason      string   // why the line is a doubt, if it is
-	details     []field  // values without a known meaning; those in the message have no path
+	reason      string   // if set, the line is reported as a doubt with this message
+	details     []field  // unrecognized values; path is empty for those from the message text
 	words       []string // unexplained words in the message
 	context     []string // unexplained words in the header and the fields
 	refusal     *event   // the event that this follow-up belongs to
@@ -70,7 +70,7 @@ type event struct {
 	ttl         time.Duration
 	seq         int  // the position in time order
 	uncertain   bool // the line may mean something else, so it proves nothing
-	guessed     bool // the owner is the writer of the line, not a value in it
+	guessed     bool // the line names no owner, so owner was copied from writer
 }
 
 // detail returns the value of the first detail with the given path, or "".
@@ -215,13 +215,13 @@ func (p *parser) recognize(e *entry) []event {
 	return events
 }
 
-// guess interprets an entry in an unknown format. It fills in the facts even if it finds no event.
-// phrase is the text that a mapped event matched, if any.
+// guess interprets an entry in an unknown format. It fills in the lock, owner and other facts even
+// if it finds no event. If the user's mapping matched the entry, phrase is the matching text.
 func (p *parser) guess(e *entry, phrase string) event {
 	m := e.reader.rules.parseMessage(e.prose)
 	verb, _, _ := strings.Cut(phrase, " ")
 	if i := slices.IndexFunc(m.lexemes[:m.start], func(t lexeme) bool { return t.word == strings.ToLower(verb) }); i >= 0 {
-		m.start, m.lexemes[i].word = i, "lock" // the verb names neither the owner nor the lock
+		m.start, m.lexemes[i].word = i, "lock" // don't mistake the verb for an owner or lock name
 	}
 	ev := event{kind: m.kind, lock: e.lookup(lockKeys), owner: e.lookup(ownerKeys), clock: e.lookup(hostKeys)}
 	if ev.kind == "" && e.lookup(resultKeys) == "" {

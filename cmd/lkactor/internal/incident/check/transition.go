@@ -70,7 +70,8 @@ func (a *analysis) checkTransitions() {
 // uncertainty returns the possible error between the timestamps of two leases.
 func (a *analysis) uncertainty(h transition) time.Duration {
 	d := a.resolution
-	// A line from a server's log, or one that is written before the release, cannot be late.
+	// A client may log an action late. That does not apply to a server's log, or to a line that is
+	// written before the release.
 	if last := h.from.last; last.conn == "" && last.kind != releasing {
 		d += logDelay
 	}
