@@ -134,7 +134,6 @@ func (e *Engine) shutDown() {
 	<-e.sequencer.Done()
 	e.metrics.close()
 	e.log.stopped(e.Err())
-	e.log.close()
 	close(e.finished)
 }
 
@@ -195,7 +194,8 @@ func (e *Engine) Stop(ctx context.Context) error {
 	}
 }
 
-// Done returns a channel that is closed when the engine has stopped or failed.
+// Done returns a channel that is closed when the engine has stopped or failed. Call
+// [Engine.Stop] afterwards to wait for the journal and the final log record.
 func (e *Engine) Done() <-chan struct{} { return e.sequencer.Done() }
 
 // Err returns why the engine failed. It returns nil while the engine is running and after a

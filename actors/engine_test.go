@@ -200,8 +200,12 @@ func TestBlockedLoggerDoesNotBlockTheEngine(t *testing.T) {
 		}
 
 		go func() { w.CloseWithError(engine.Stop(ctx)) }()
-		if log := string(must(io.ReadAll(r))); !strings.Contains(log, "dropped log records") {
-			t.Errorf("the log does not report the dropped records:\n%.500s", log)
+		synctest.Wait() // the engine stops while the queue is still full
+		log := string(must(io.ReadAll(r)))
+		for _, want := range []string{"dropped log records", "engine stopped"} {
+			if !strings.Contains(log, want) {
+				t.Errorf("the log lacks %q:\n%.500s", want, log)
+			}
 		}
 	})
 }

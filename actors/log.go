@@ -27,7 +27,8 @@ const (
 // stall the sequencer and make sessions expire.
 type engineLog struct {
 	*slog.Logger
-	pending chan func() // nil ends the goroutine
+	out     *slog.Logger // writes directly, bypassing the queue
+	pending chan func()  // nil ends the goroutine
 	dropped atomic.Int64
 	done    chan struct{}
 
@@ -40,6 +41,7 @@ func newEngineLog(out *slog.Logger) *engineLog {
 		out = slog.New(slog.DiscardHandler)
 	}
 	l := &engineLog{
+		out:           out,
 		pending:       make(chan func(), maxPendingRecords),
 		done:          make(chan struct{}),
 		limitWarnings: rate.Sometimes{Interval: time.Second},
@@ -108,13 +110,16 @@ func (l *engineLog) limit(user string, err error) {
 	l.limitWarnings.Do(func() { l.Warn("rejecting requests", "user", user, "error", err.Error()) })
 }
 
+// stopped closes the log and writes its final record. The record bypasses the queue so that it is
+// never dropped.
 func (l *engineLog) stopped(err error) {
+	l.close()
 	if p, ok := errors.AsType[*sequencer.PanicError](err); ok {
-		l.Error("engine failed", "error", err, "stack", string(p.Stack))
+		l.out.Error("engine failed", "error", err, "stack", string(p.Stack))
 	} else if err != nil {
-		l.Error("engine failed", "error", err)
+		l.out.Error("engine failed", "error", err)
 	} else {
-		l.Info("engine stopped")
+		l.out.Info("engine stopped")
 	}
 }
 
