@@ -14,7 +14,6 @@ import (
 )
 
 const (
-
 	// maxElements is the number of elements that are needed to validate an operation: a name, a
 	// timestamp, four arguments, and one more to detect that there are too many.
 	maxElements = 7
