@@ -85,7 +85,7 @@ func TestImportsPointDown(t *testing.T) {
 
 func TestStateMachinesAreDeterministic(t *testing.T) {
 	machines := []string{
-		"lockactor", "lockactor/lease", "lockactor/slicemap", "lockactor/internal/cell", "clientactor", "deadlock", "sequencer",
+		"lockactor", "lockactor/lease", "lockactor/slicemap", "lockactor/cell", "clientactor", "deadlock", "sequencer",
 		"sequencer/internal/repeat",
 	}
 	impure := regexp.MustCompile(`^(math/rand|crypto/rand|os|net|sync|log|context|runtime|github.com/google/uuid)\b`)

@@ -3,7 +3,7 @@ package lockactor
 import (
 	"container/heap"
 
-	"github.com/leasekeeper/lkactor/lockactor/internal/cell"
+	"github.com/leasekeeper/lkactor/lockactor/cell"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 

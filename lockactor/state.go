@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"iter"
 
-	"github.com/leasekeeper/lkactor/lockactor/internal/cell"
+	"github.com/leasekeeper/lkactor/lockactor/cell"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 

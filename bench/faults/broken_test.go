@@ -25,7 +25,7 @@ var bugs = []struct {
 	want                            error
 }{
 	{"grants-held-locks", "lockactor/lock.go", "compatible", "return true", "rolling", errOverlap},
-	{"accepts-stale-tokens", "lockactor/internal/cell/cell.go", "Write", "c.accepted = 0", "rolling", errNotLinearizable},
+	{"accepts-stale-tokens", "lockactor/cell/cell.go", "Write", "c.accepted = 0", "rolling", errNotLinearizable},
 	{"drops-sessions", "sequencer/sessions.go", "keepAlive",
 		"m.closeSession(&pb.CloseSessionRequest{SessionId: req.SessionId})", "rolling", errLost},
 	{"forgets-on-restart", "actors/durable/open.go", "Open", "bugOS.RemoveAll(dir)", "kill all", errNotLinearizable},

@@ -11,8 +11,8 @@ import (
 	"os/exec"
 	"syscall"
 
+	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
 	"github.com/leasekeeper/lkactor/docs/internal/servers"
-	"github.com/leasekeeper/lkactor/lockactor/fence/sqlfence"
 )
 
 // demo runs both workers and prints their progress.

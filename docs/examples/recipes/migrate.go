@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/lockactor/fence/sqlfence"
+	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
 )
 
 // Migrate applies the steps that a PostgreSQL database has not applied yet, each in its own

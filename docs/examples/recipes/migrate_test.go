@@ -9,8 +9,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/docs/internal/servers"
-	"github.com/leasekeeper/lkactor/lockactor/fence"
 )
 
 func TestMigrateAppliesEachStepOnce(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/leasekeeper/lkactor/lockactor/fence/filefence"
+	"github.com/leasekeeper/lkactor/actors/fence/filefence"
 )
 
 // batchSize is the number of writes that each writer makes per iteration.

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/leasekeeper/lkactor/lockactor/fence/sqlfence"
+	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
 )
 
 func TestCallbackErrorRollsBackRowsAndToken(t *testing.T) {

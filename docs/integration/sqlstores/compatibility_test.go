@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/lockactor/fence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/sqlfence"
+	"github.com/leasekeeper/lkactor/actors/fence"
+	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
 )
 
 func TestV01Tables(t *testing.T) {

@@ -6,9 +6,9 @@ import (
 	"io"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/lockactor/fence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/fencetest"
-	"github.com/leasekeeper/lkactor/lockactor/fence/sqlfence"
+	"github.com/leasekeeper/lkactor/actors/fence"
+	"github.com/leasekeeper/lkactor/actors/fence/fencetest"
+	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
 )
 
 // openStore returns a store with its own connections, as another process would have.

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/lockactor/fence"
+	"github.com/leasekeeper/lkactor/actors/fence"
 )
 
 // documentBlocks returns the code blocks of docs/FENCING.md that start with prefix.

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/lockactor/fence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/sqlfence"
+	"github.com/leasekeeper/lkactor/actors/fence"
+	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 

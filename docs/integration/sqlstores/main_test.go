@@ -21,9 +21,9 @@ import (
 	_ "github.com/ncruces/go-sqlite3/driver"
 	_ "modernc.org/sqlite"
 
+	"github.com/leasekeeper/lkactor/actors/fence"
+	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
 	"github.com/leasekeeper/lkactor/docs/internal/servers"
-	"github.com/leasekeeper/lkactor/lockactor/fence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/sqlfence"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 

@@ -9,8 +9,8 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/lockactor/fence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/sqlfence"
+	"github.com/leasekeeper/lkactor/actors/fence"
+	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
 )
 
 // isCommit reports whether a request is a COMMIT in the PostgreSQL or MySQL protocol.

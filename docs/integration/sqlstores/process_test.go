@@ -18,8 +18,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/lockactor/fence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/sqlfence"
+	"github.com/leasekeeper/lkactor/actors/fence"
+	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 

@@ -16,9 +16,9 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"github.com/leasekeeper/lkactor/lockactor/fence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/filefence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/s3fence"
+	"github.com/leasekeeper/lkactor/actors/fence"
+	"github.com/leasekeeper/lkactor/actors/fence/filefence"
+	"github.com/leasekeeper/lkactor/actors/fence/s3fence"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/lockactor/fence/filefence"
+	"github.com/leasekeeper/lkactor/actors/fence/filefence"
 )
 
 func newMCP() *cobra.Command {

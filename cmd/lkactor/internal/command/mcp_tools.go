@@ -13,8 +13,8 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/lockactor/fence"
-	"github.com/leasekeeper/lkactor/lockactor/fence/filefence"
+	"github.com/leasekeeper/lkactor/actors/fence"
+	"github.com/leasekeeper/lkactor/actors/fence/filefence"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leasekeeper/lkactor/lockactor/fence"
+	"github.com/leasekeeper/lkactor/actors/fence"
 )
 
 func newResolve() *cobra.Command {

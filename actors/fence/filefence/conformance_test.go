@@ -1,0 +1,60 @@
+package filefence
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/leasekeeper/lkactor/actors/fence"
+	"github.com/leasekeeper/lkactor/actors/fence/fencetest"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+// A fileStore adapts a Publisher to fence.Store, with one file per key.
+type fileStore struct{ *Publisher }
+
+func (s fileStore) Write(ctx context.Context, scope, key, value string, token lease.Token) error {
+	if err := fence.ValidateName(key); err != nil {
+		return err
+	}
+	return s.File(ctx, scope, token, digest(scope)+digest(key), writeString(value))
+}
+
+func (s fileStore) Read(ctx context.Context, scope, key string) (string, bool, error) {
+	if err := errors.Join(fence.ValidateName(scope), fence.ValidateName(key), ctx.Err()); err != nil {
+		return "", false, err
+	}
+	data, err := os.ReadFile(filepath.Join(s.root, digest(scope)+digest(key)))
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", false, nil
+	}
+	return string(data), err == nil, err
+}
+
+func (s fileStore) Accepted(ctx context.Context, scope string) (lease.Token, error) {
+	if err := errors.Join(fence.ValidateName(scope), ctx.Err()); err != nil {
+		return 0, err
+	}
+	dir := s.scopeDir(scope)
+	l, err := lock(ctx, filepath.Join(dir, "lock")) // waits for a commit in progress
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	defer l.Close()
+	return readToken(dir)
+}
+
+func TestConformance(t *testing.T) {
+	root := newRoot(t)
+	open := func() fence.Store { return fileStore{openPublisher(root)} }
+	check(t, fencetest.TestStore(t.Context(), open))
+	check(t, fencetest.TestCrashes(t.Context(), open, func(step int) fence.Store {
+		return fileStore{&Publisher{root: root, disk: crashAt(step, func() error { return errInjected })}}
+	}))
+}

@@ -1,0 +1,64 @@
+package filefence
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/leasekeeper/lkactor/actors/fence"
+)
+
+// ownerLink returns the path of the symbolic link that records the owner of name. The link points
+// to the owning scope's directory.
+func (p *Publisher) ownerLink(name string) string {
+	return filepath.Join(p.root, hiddenDir, "owners", digest(name))
+}
+
+// owner returns the scope that owns name, or "" if the name has never been published.
+func (p *Publisher) owner(name string) (string, error) {
+	dir, err := os.Readlink(p.ownerLink(name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	r, err := readRecord(filepath.Join(p.root, hiddenDir, filepath.Base(dir)))
+	return r.Scope, err
+}
+
+// checkOwner returns an error if name belongs to a different scope (P3).
+func (p *Publisher) checkOwner(scope, name string) error {
+	owner, err := p.owner(name)
+	if err == nil && owner != "" && owner != scope {
+		return fmt.Errorf("%w: its scope is %q, not %q", fence.ErrWrongScope, owner, scope)
+	}
+	return err
+}
+
+// claim durably makes scope the owner of name, unless name already has an owner. The scope's token
+// file must exist. Scopes share no lock file, so the atomic creation of the link decides a race
+// between them.
+func (p *Publisher) claim(scope, name string) error {
+	link := p.ownerLink(name)
+	if err := p.makeDurable(filepath.Dir(link)); err != nil {
+		return err
+	}
+	err := p.disk.symlink(filepath.Join("..", digest(scope)), link)
+	if errors.Is(err, fs.ErrExist) {
+		err = p.checkOwner(scope, name)
+		if _, synced := p.durable.Load(link); synced {
+			return err
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if err := p.disk.syncPath(filepath.Dir(link)); err != nil {
+		return err
+	}
+	p.durable.Store(link, struct{}{})
+	return nil
+}

@@ -1,0 +1,205 @@
+package filefence
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors/fence"
+	"github.com/leasekeeper/lkactor/actors/fence/internal/versions"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+// Directory calls fill with an empty directory and publishes the result as a new version of name,
+// a path below the root. The name becomes a symbolic link to that version, so a reader of several
+// files should resolve it once. Earlier versions remain until [Publisher.Prune] deletes them. The
+// callback must not move or replace dir.
+//
+// Errors are those of [Publisher.File].
+func (p *Publisher) Directory(
+	ctx context.Context, scope string, token lease.Token, name string, fill func(dir string) error,
+) error {
+	_, err := p.publishVersion(ctx, scope, token, name, "", fill)
+	return err
+}
+
+// Publish is like [Publisher.Directory], but copies an existing file or directory (P5). Files keep
+// their permission bits, subject to the umask. For a single file, name links directly to the copy.
+func (p *Publisher) Publish(
+	ctx context.Context, scope string, token lease.Token, name string, src *fence.Source,
+) (fence.Publication, error) {
+	return p.publishVersion(ctx, scope, token, name, src.FileName(), func(dir string) error {
+		return src.Copy(ctx, func(_ context.Context, file string, perm fs.FileMode, data *io.SectionReader) error {
+			path := filepath.Join(dir, filepath.FromSlash(file))
+			if err := os.MkdirAll(filepath.Dir(path), 0o777); err != nil {
+				return err
+			}
+			f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, perm)
+			if err != nil {
+				return err
+			}
+			_, err = io.Copy(f, data)
+			return errors.Join(err, f.Close())
+		})
+	})
+}
+
+// publishVersion links name to a new version or, if file is not empty, to that file within it.
+func (p *Publisher) publishVersion(
+	ctx context.Context, scope string, token lease.Token, name, file string, fill func(dir string) error,
+) (fence.Publication, error) {
+	if err := checkName(name); err != nil {
+		return fence.Publication{}, err
+	}
+	version := filepath.Join(p.versionsDir(scope, name), versions.New(token))
+	err := p.run(ctx, scope, token, name, output{
+		produce: func(s *stage) error {
+			if err := p.disk.mkdir(s.output()); err != nil {
+				return err
+			}
+			if err := fill(s.output()); err != nil {
+				return err
+			}
+			return syncTree(p.disk, s.output())
+		},
+		prepare: func(s *stage, target string) (*swap, error) { return p.prepareLink(s, version, file, target) },
+	})
+	if err != nil {
+		return fence.Publication{}, err
+	}
+	return fence.Publication{Location: filepath.Join(version, file), Scope: scope, Token: token}, nil
+}
+
+func (p *Publisher) versionsDir(scope, name string) string {
+	return filepath.Join(p.scopeDir(scope), "trees", digest(name))
+}
+
+// prepareLink moves the staged output to version and creates the link that will replace target.
+func (p *Publisher) prepareLink(s *stage, version, file, target string) (*swap, error) {
+	dir := filepath.Dir(version)
+	if err := p.makeDurable(dir); err != nil {
+		return nil, err
+	}
+	to, err := filepath.Rel(filepath.Dir(target), filepath.Join(version, file))
+	if err != nil {
+		return nil, err
+	}
+	if err := p.disk.rename(s.output(), version); err != nil {
+		return nil, err
+	}
+	link := filepath.Join(filepath.Dir(s.dir), linkPrefix+newID())
+	prepared := &swap{
+		from: link,
+		done: func() { p.appendHistory(dir, filepath.Base(version)) },
+		undo: func() {
+			_ = p.disk.remove(link)
+			_ = p.disk.rename(version, s.output()) // deleted with the stage, after the unlock
+		},
+	}
+	if err := errors.Join(p.disk.syncPath(dir), p.disk.symlink(to, link)); err != nil {
+		prepared.cancel()
+		return nil, err
+	}
+	return prepared, nil
+}
+
+// appendHistory records that version has become current. The caller must hold the scope's lock.
+// Errors are ignored: a version without a record does not count toward Retention.Keep, but it is
+// never deleted while it is current or within its grace period.
+func (p *Publisher) appendHistory(dir, version string) {
+	names, err := readNames(dir)
+	if err != nil {
+		return
+	}
+	r := versions.Record{Sequence: 1, Published: time.Now(), Version: version}
+	if history := versions.ParseHistory(names); len(history) > 0 {
+		r.Sequence = history[len(history)-1].Sequence + 1
+	}
+	if f, err := p.disk.create(filepath.Join(dir, r.Name())); err == nil {
+		f.Close()
+	}
+}
+
+// Resolve returns the current version of a name that [Publisher.Publish] or [Publisher.Directory]
+// published, and [fence.ErrNotPublished] for any other name. It needs only read access and never
+// waits for a publisher.
+func (p *Publisher) Resolve(name string) (fence.Publication, error) {
+	if err := errors.Join(checkName(name), p.checkRoot()); err != nil {
+		return fence.Publication{}, err
+	}
+	target := filepath.Join(p.root, name)
+	link, err := os.Readlink(target)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EINVAL) { // EINVAL: not a link
+		err = fence.ErrNotPublished
+	}
+	if err != nil {
+		return fence.Publication{}, err
+	}
+	scope, err := p.owner(name)
+	if err != nil {
+		return fence.Publication{}, err
+	}
+	location := filepath.Join(filepath.Dir(target), link)
+	rest, ok := strings.CutPrefix(location, p.versionsDir(scope, name)+string(filepath.Separator))
+	version, _, _ := strings.Cut(rest, string(filepath.Separator))
+	if !ok || versions.Token(version) == 0 {
+		return fence.Publication{}, fmt.Errorf("%w: the link does not point to a version", fence.ErrNotPublished)
+	}
+	return fence.Publication{Location: location, Scope: scope, Token: versions.Token(version)}, nil
+}
+
+// Prune deletes the superseded and abandoned versions of name, subject to the retention policy keep
+// (P6). It deletes only versions with a lower token than the caller's. It does not block
+// publishers.
+//
+// Prune returns [fence.ErrWrongScope] if name belongs to another scope. If it fails midway, a later
+// call completes the work.
+func (p *Publisher) Prune(
+	ctx context.Context, scope string, token lease.Token, name string, keep fence.Retention,
+) error {
+	if err := errors.Join(checkName(name), p.checkRoot(), p.checkOwner(scope, name)); err != nil {
+		return err
+	}
+	dir := p.versionsDir(scope, name)
+	names, err := readNames(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	history, now := versions.ParseHistory(names), time.Now()
+	var expired []string
+	for _, version := range names {
+		if history.Expired(version, token, keep, now) {
+			expired = append(expired, version)
+		}
+	}
+	for _, r := range history {
+		if history.Expired(r.Version, token, keep, now) {
+			expired = append(expired, r.Name())
+		}
+	}
+	for _, entry := range expired {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if err := p.disk.removeAll(filepath.Join(dir, entry)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func readNames(dir string) ([]string, error) {
+	f, err := os.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return f.Readdirnames(0)
+}

@@ -1,0 +1,43 @@
+package versions
+
+import (
+	"testing"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors/fence"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+func TestP6_Expired(t *testing.T) {
+	// Tokens 1, 2, 4 and 4 were published at hours 8, 9, 10 and 11. It is now hour 12.
+	hour := func(n int64) time.Time { return time.Unix(3600*n, 0) }
+	first, second, third, current := New(1), New(2), New(4), New(4)
+	history := ParseHistory([]string{
+		Record{10, hour(10), third}.Name(), Record{11, hour(11), current}.Name(),
+		Record{8, hour(8), first}.Name(), Record{9, hour(9), second}.Name(), "12_0_foreign", first,
+	})
+	for _, c := range []struct {
+		name, version string
+		token         lease.Token
+		keep          int
+		grace         time.Duration
+		want          bool
+	}{
+		{"beyond keep", first, 4, 3, 0, true},
+		{"within keep", second, 4, 3, 0, false},
+		{"grace has passed", first, 4, 1, 3 * time.Hour, true},
+		{"grace counts from the successor", first, 4, 1, 3*time.Hour + 1, false},
+		{"equal token", third, 4, 1, 0, false},
+		{"stale pruner", second, 2, 1, 0, false},
+		{"current version", current, 9, 0, 0, false},
+		{"abandoned", New(3), 4, 9, 2 * time.Hour, true},
+		{"abandoned within grace", New(3), 4, 1, 2*time.Hour + 1, false},
+		{"upload that can still commit", New(4), 9, 1, 0, false},
+		{"foreign name", "1-backup", 4, 1, 0, false},
+	} {
+		keep := fence.Retention{Keep: c.keep, Grace: c.grace}
+		if got := history.Expired(c.version, c.token, keep, hour(12)); got != c.want {
+			t.Errorf("%s: Expired = %v, want %v", c.name, got, c.want)
+		}
+	}
+}

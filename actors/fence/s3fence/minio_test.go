@@ -1,0 +1,366 @@
+//go:build integration && linux
+
+package s3fence
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/rogpeppe/go-internal/txtar"
+
+	"github.com/leasekeeper/lkactor/actors/fence"
+	"github.com/leasekeeper/lkactor/actors/fence/internal/versions"
+	"github.com/leasekeeper/lkactor/actors/fence/s3fence/miniotest"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+func TestMinIO(t *testing.T) {
+	server := miniotest.Start(t)
+	for name, test := range map[string]func(harness){
+		"FilesKeepTheirNames":         testFilesKeepTheirNames,
+		"RejectionWritesNothing":      testRejectionWritesNothing,
+		"OvertakenAtCommit":           testOvertakenAtCommit,
+		"ScopesRaceForOwnership":      testScopesRaceForOwnership,
+		"HighestTokenWinsRace":        testHighestTokenWinsRace,
+		"LostResponse":                testLostResponse,
+		"DelayedCommitFindsItsData":   testDelayedCommitFindsItsData,
+		"ConflictIsRetried":           testConflictIsRetried,
+		"IgnoredConditionsAreRefused": testIgnoredConditionsAreRefused,
+		"InvalidManifestIsRefused":    testInvalidManifestIsRefused,
+		"PruneDeletesOnlyOldVersions": testPruneDeletesOnlyOldVersions,
+		"GraceUsesStoreClock":         testGraceUsesStoreClock,
+		"V01Layout":                   testV01Layout,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(newHarness(t, server, name))
+		})
+	}
+}
+
+// A harness is a publisher with test helpers.
+type harness struct {
+	*testing.T
+	*Publisher
+	server *miniotest.Server
+}
+
+func newHarness(t *testing.T, server *miniotest.Server, prefix string) harness {
+	p, err := New(server.Client, "s3://"+miniotest.Bucket+"/"+prefix)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return harness{t, p, server}
+}
+
+func (h harness) nested(name string) harness { return newHarness(h.T, h.server, h.prefix+name) }
+
+// want checks an error. It may be called from any goroutine.
+func (h harness) want(err, want error) {
+	h.Helper()
+	if !errors.Is(err, want) {
+		h.Errorf("%s: got error %v, want %v", h.prefix, err, want)
+	}
+}
+
+func (h harness) source(files map[string]string) *fence.Source {
+	dir := h.TempDir()
+	for name, content := range files {
+		path := filepath.Join(dir, name)
+		h.want(errors.Join(os.MkdirAll(filepath.Dir(path), 0o777), os.WriteFile(path, []byte(content), 0o666)), nil)
+	}
+	src, err := fence.NewSource(dir)
+	h.want(err, nil)
+	return src
+}
+
+func (h harness) publish(scope string, token lease.Token, content string, want error) {
+	h.Helper()
+	_, err := h.Publish(h.Context(), scope, token, h.source(map[string]string{"data": content}))
+	h.want(err, want)
+}
+
+func (h harness) put(key, content string) {
+	_, err := h.client.PutObject(h.Context(), h.bucket, h.prefix+key, strings.NewReader(content),
+		int64(len(content)), minio.PutObjectOptions{})
+	h.want(err, nil)
+}
+
+func (h harness) wantCurrent(content string) {
+	h.Helper()
+	current, err := h.Resolve(h.Context())
+	h.want(err, nil)
+	if got := h.server.Objects(h, current.Location)["/data"]; got != content {
+		h.Errorf("%s: readers see %q, want %q", h.prefix, got, content)
+	}
+}
+
+func (h harness) wantObjects(dir string, n int) {
+	h.Helper()
+	if got := h.server.Objects(h, h.prefix+dir); len(got) != n {
+		h.Errorf("%s%s contains %q, want %d objects", h.prefix, dir, got, n)
+	}
+}
+
+type interceptor = func(w http.ResponseWriter, r *http.Request, store http.Handler)
+
+func (h harness) intercept(handle interceptor) harness {
+	return newHarness(h.T, h.server.Proxy(h, handle), h.prefix)
+}
+
+// interceptCommit returns a harness whose first n PUTs of the manifest go to handle.
+func (h harness) interceptCommit(n int32, handle interceptor) harness {
+	var count atomic.Int32
+	return h.intercept(func(w http.ResponseWriter, r *http.Request, store http.Handler) {
+		if r.Method == http.MethodPut && strings.HasSuffix(r.URL.Path, manifestKey) && count.Add(1) <= n {
+			handle(w, r, store)
+		} else {
+			store.ServeHTTP(w, r)
+		}
+	})
+}
+
+// beforeCommit returns a harness that runs f between its token check and its first PUT.
+func (h harness) beforeCommit(f func()) harness {
+	return h.interceptCommit(1, func(w http.ResponseWriter, r *http.Request, store http.Handler) {
+		f()
+		store.ServeHTTP(w, r)
+	})
+}
+
+func testFilesKeepTheirNames(h harness) {
+	files := map[string]string{"empty": ""}
+	for _, name := range []string{"a b+c", "50%2F?#&<x>", "é/日本", manifestKey, "day=1/.hidden", `a\b`, "..."} {
+		files[name] = name
+	}
+	for i := range 100 {
+		files[fmt.Sprint("parts/", i)] = fmt.Sprint(i)
+	}
+	p, err := h.Publish(h.Context(), "s", 1, h.source(files))
+	h.want(err, nil)
+	if got := h.server.Objects(h, p.Location+"/"); !maps.Equal(got, files) {
+		h.Errorf("got %q, want %q", got, files)
+	}
+	h.publish("s", 2, "new", nil)
+	h.want(h.Prune(h.Context(), "s", 2, fence.Retention{}), nil)
+	h.wantObjects(versionsDir, 1)
+}
+
+func testRejectionWritesNothing(h harness) {
+	h.publish("s", 2, "new", nil)
+	reader := h.intercept(func(w http.ResponseWriter, r *http.Request, store http.Handler) {
+		if r.Method != http.MethodGet {
+			h.Errorf("unexpected %s %s", r.Method, r.URL)
+		}
+		store.ServeHTTP(w, r)
+	})
+	reader.publish("s", 1, "stale", fence.ErrStale)
+	reader.publish("other", 3, "foreign", fence.ErrWrongScope)
+	h.want(reader.Prune(h.Context(), "other", 3, fence.Retention{}), fence.ErrWrongScope)
+	reader.wantCurrent("new")
+	h.nested("other").publish("s", 1, "accepted", nil) // each destination has its own token
+}
+
+func testOvertakenAtCommit(h harness) {
+	h.beforeCommit(func() { h.publish("s", 2, "same", nil) }).publish("s", 1, "stale", fence.ErrStale)
+	// Identical data must not make the old ETag valid again.
+	h.beforeCommit(func() { h.publish("s", 3, "same", nil) }).publish("s", 2, "stale", fence.ErrStale)
+	h.wantCurrent("same")
+	h.wantObjects(versionsDir, 2)
+
+	// With equal tokens the slower publisher wins, and pruning spares its upload.
+	h.beforeCommit(func() {
+		h.publish("s", 3, "fast", nil)
+		h.want(h.Prune(h.Context(), "s", 3, fence.Retention{}), nil)
+	}).publish("s", 3, "slow", nil)
+	h.wantCurrent("slow")
+}
+
+func testScopesRaceForOwnership(h harness) {
+	h.beforeCommit(func() { h.publish("a", 1, "a", nil) }).publish("b", 9, "b", fence.ErrWrongScope)
+	h.wantCurrent("a")
+}
+
+func testHighestTokenWinsRace(h harness) {
+	const publishers = 8
+	var wg sync.WaitGroup
+	for token := lease.Token(1); token <= publishers; token++ {
+		src := h.source(map[string]string{"data": fmt.Sprint(token)})
+		wg.Go(func() {
+			if _, err := h.Publish(h.Context(), "s", token, src); err != nil {
+				h.want(err, fence.ErrStale)
+			} else {
+				h.want(h.Prune(h.Context(), "s", token, fence.Retention{}), nil)
+			}
+		})
+	}
+	wg.Wait()
+	h.wantCurrent(fmt.Sprint(publishers))
+}
+
+// A commit whose response is lost is reported as a success, is not applied twice, and keeps its
+// data. This holds even if another publication with an equal or higher token follows it.
+func testLostResponse(h harness) {
+	for successor := range lease.Token(3) {
+		h := h.nested(fmt.Sprint(successor))
+		h.interceptCommit(1, func(_ http.ResponseWriter, r *http.Request, store http.Handler) {
+			store.ServeHTTP(httptest.NewRecorder(), r)
+			if successor > 0 {
+				h.publish("s", successor, "second", nil)
+			}
+			panic(http.ErrAbortHandler)
+		}).publish("s", 1, "first", nil)
+		if successor == 0 {
+			h.wantCurrent("first")
+		} else {
+			h.wantCurrent("second")
+			h.wantObjects(versionsDir, 2)
+		}
+	}
+}
+
+func testDelayedCommitFindsItsData(h harness) {
+	const attempts = 100 // more than the client makes
+	h.publish("s", 1, "old", nil)
+	delayed := make(chan func(), attempts)
+	h.interceptCommit(attempts, func(w http.ResponseWriter, r *http.Request, store http.Handler) {
+		r = r.Clone(context.Background())
+		delayed <- func() { store.ServeHTTP(httptest.NewRecorder(), r) }
+		w.WriteHeader(http.StatusGatewayTimeout)
+	}).publish("s", 2, "new", fence.ErrOutcomeUnknown)
+	h.wantCurrent("old")
+	h.want(h.Prune(h.Context(), "s", 3, fence.Retention{}), nil)
+	(<-delayed)()
+	h.wantCurrent("new")
+}
+
+func testConflictIsRetried(h harness) {
+	h.interceptCommit(3, func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+		http.Error(w, "<Error><Code>ConditionalRequestConflict</Code></Error>", http.StatusConflict)
+	}).publish("s", 1, "new", nil)
+	h.wantCurrent("new")
+}
+
+func testIgnoredConditionsAreRefused(h harness) {
+	for _, header := range []string{"If-Match", "If-None-Match"} {
+		for _, status := range []int{http.StatusOK, http.StatusNotImplemented} {
+			h.intercept(func(w http.ResponseWriter, r *http.Request, store http.Handler) {
+				if r.Header.Get(header) != "" {
+					w.WriteHeader(status)
+				} else {
+					store.ServeHTTP(w, r)
+				}
+			}).publish("s", 1, "new", fence.ErrUnsafeStore)
+		}
+	}
+	h.wantObjects(versionsDir, 0)
+}
+
+func testInvalidManifestIsRefused(h harness) {
+	valid := `{"format":1,"scope":"s","token":"1","sequence":1,"path":"versions/` + versions.New(1) + `/file"}`
+	edit := func(old, new string) string { return strings.Replace(valid, old, new, 1) }
+	for _, text := range []string{
+		"", "null", `{"name":"a web app"}`, valid + strings.Repeat(" ", maxManifestBytes),
+		edit(`"format":1`, `"format":2`), edit(`"1"`, `"2"`), edit(`"sequence":1`, `"sequence":0`),
+		edit("versions/", "/etc/"), edit("file", "../../../secret"), edit("file", `a\nb`),
+	} {
+		h.put(manifestKey, text)
+		_, resolveErr := h.Resolve(h.Context())
+		_, publishErr := h.Publish(h.Context(), "s", 9, h.source(map[string]string{"data": ""}))
+		for _, err := range []error{resolveErr, publishErr, h.Prune(h.Context(), "s", 9, fence.Retention{})} {
+			if !strings.Contains(fmt.Sprint(err), "corrupt") {
+				h.Errorf("manifest %.150q: got error %v", text, err)
+			}
+		}
+	}
+	h.put(manifestKey, valid)
+	h.publish("s", 9, "new", nil)
+}
+
+func testPruneDeletesOnlyOldVersions(h harness) {
+	for _, key := range []string{"notes", "versions/1-draft/data", versionsDir + versions.New(1), historyDir + "1_1_x"} {
+		h.put(key, "keep")
+	}
+	h.nested("versions").publish("other", 1, "keep", nil)
+	h.publish("s", 1, "prune", nil)
+	h.publish("s", 2, "keep", nil)
+	h.publish("s", 4, "keep", nil)
+	for dir, content := range map[string]string{
+		versionsDir + versions.New(3):             "prune",
+		versionsDir + versions.New(4):             "keep",
+		versionsDir + versions.New(5):             "keep",
+		"nested/" + versionsDir + versions.New(1): "keep",
+	} {
+		h.put(dir+"/data", content)
+		core := minio.Core{Client: h.client}
+		_, err := core.NewMultipartUpload(h.Context(), h.bucket, h.prefix+dir+"/big", minio.PutObjectOptions{})
+		h.want(err, nil)
+	}
+	want := h.server.Objects(h, h.prefix)
+	maps.DeleteFunc(want, func(key, content string) bool {
+		return content == "prune" || content == "" && strings.HasPrefix(key, historyDir+"1_")
+	})
+	h.want(h.Prune(h.Context(), "s", 4, fence.Retention{Keep: 2}), nil)
+	if got := h.server.Objects(h, h.prefix); !maps.Equal(got, want) {
+		h.Errorf("got %q, want %q", got, want)
+	}
+	if all, old := h.server.Uploads(h, h.prefix), h.server.Uploads(h, h.prefix+"versions/3-"); all != 3 || old != 0 {
+		h.Errorf("%d multipart uploads remain, %d of them abandoned; want 3 and 0", all, old)
+	}
+}
+
+func testGraceUsesStoreClock(h harness) {
+	// at simulates a store whose clock shows now, and whose manifest was written at modified.
+	at := func(modified, now time.Duration) harness {
+		epoch := time.Date(2001, 1, 1, 0, 0, 0, 0, time.UTC)
+		return h.intercept(func(w http.ResponseWriter, r *http.Request, store http.Handler) {
+			// The client uses the first value of each header.
+			w.Header().Set("Last-Modified", epoch.Add(modified).Format(http.TimeFormat))
+			w.Header().Set("Date", epoch.Add(now).Format(http.TimeFormat))
+			store.ServeHTTP(w, r)
+		})
+	}
+	const day = 24 * time.Hour
+	keep := fence.Retention{Keep: 1, Grace: time.Hour}
+	h.publish("s", 1, "old", nil)
+	at(0, day).publish("s", 2, "new", nil)
+	h.want(at(day, day+time.Hour).Prune(h.Context(), "s", 2, keep), nil)
+	h.wantObjects(versionsDir, 2)
+	h.want(at(day, day+time.Hour+time.Second).Prune(h.Context(), "s", 2, keep), nil)
+	h.wantObjects(versionsDir, 1)
+	h.wantCurrent("new")
+}
+
+func testV01Layout(h harness) {
+	const scope = "exports/daily"
+	archive, err := txtar.ParseFile("testdata/v0.1.txtar")
+	if err != nil {
+		h.Fatal(err)
+	}
+	for _, f := range archive.Files {
+		h.put(f.Name, string(f.Data))
+	}
+	h.publish(scope, 101, "stale", fence.ErrStale)
+	h.publish("other", 103, "foreign", fence.ErrWrongScope)
+	h.wantCurrent("written with token 102\n")
+	h.publish(scope, 103, "new", nil)
+	h.wantCurrent("new")
+
+	// Prune keeps the old versions only if it can read their history.
+	for _, keep := range []int{3, 2} {
+		h.want(h.Prune(h.Context(), scope, 103, fence.Retention{Keep: keep}), nil)
+		h.wantObjects("versions/", keep)
+	}
+}

@@ -1,0 +1,124 @@
+package s3fence
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+
+	"github.com/leasekeeper/lkactor/actors/fence"
+	"github.com/leasekeeper/lkactor/actors/fence/internal/versions"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+// Prune deletes superseded and abandoned versions, subject to the retention policy keep, and aborts
+// their multipart uploads (P6). It deletes only versions with a lower token than the caller's. It
+// measures the grace period by the store's clock and leaves all other objects alone.
+//
+// Prune returns [fence.ErrWrongScope] if the destination belongs to another scope. If it fails
+// midway, a later call completes the work.
+func (p *Publisher) Prune(ctx context.Context, scope string, token lease.Token, keep fence.Retention) error {
+	// Read the manifest first: all its predecessors are then certain to be in the history.
+	current, err := p.readManifest(ctx)
+	if err != nil || current.Sequence == 0 {
+		return err
+	}
+	if err := current.admit(scope, current.Token); err != nil {
+		return err
+	}
+	records, err := p.list(ctx, historyDir)
+	if err != nil {
+		return err
+	}
+	history := slices.DeleteFunc(versions.ParseHistory(records), func(r versions.Record) bool {
+		return r.Sequence >= current.Sequence
+	})
+	history = append(history, current.record())
+	expired := func(version string) bool {
+		return history.Expired(version, min(token, current.Token), keep, current.fetched)
+	}
+
+	names, err := p.list(ctx, versionsDir)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if version, isDir := strings.CutSuffix(name, "/"); isDir && expired(version) {
+			if err := p.removeVersion(ctx, version); err != nil {
+				return err
+			}
+		}
+	}
+	for _, r := range history {
+		if expired(r.Version) {
+			key := p.prefix + historyDir + r.Name()
+			if err := p.client.RemoveObject(ctx, p.bucket, key, minio.RemoveObjectOptions{}); err != nil {
+				return fmt.Errorf("delete %s: %w", key, err)
+			}
+		}
+	}
+	return p.abortUploads(ctx, expired)
+}
+
+// discard removes a version that can never become current. It ignores errors, because Prune
+// removes whatever remains.
+func (p *Publisher) discard(ctx context.Context, version string) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), discardTimeout)
+	defer cancel()
+	_ = p.abortUploads(ctx, func(v string) bool { return v == version })
+	_ = p.removeVersion(ctx, version)
+}
+
+// list returns the names directly below dir. Names of subdirectories end in a slash.
+func (p *Publisher) list(ctx context.Context, dir string) ([]string, error) {
+	var names []string
+	for object := range p.client.ListObjectsIter(ctx, p.bucket, minio.ListObjectsOptions{Prefix: p.prefix + dir}) {
+		if object.Err != nil {
+			return nil, fmt.Errorf("list %s: %w", dir, object.Err)
+		}
+		names = append(names, strings.TrimPrefix(object.Key, p.prefix+dir))
+	}
+	return names, ctx.Err() // a canceled listing ends without an error
+}
+
+func (p *Publisher) removeVersion(ctx context.Context, version string) error {
+	var listErr error
+	objects := func(yield func(minio.ObjectInfo) bool) {
+		opts := minio.ListObjectsOptions{Prefix: p.prefix + versionsDir + version + "/", Recursive: true}
+		for object := range p.client.ListObjectsIter(ctx, p.bucket, opts) {
+			if listErr = object.Err; listErr != nil || !yield(object) {
+				return
+			}
+		}
+	}
+	results, err := p.client.RemoveObjectsWithIter(ctx, p.bucket, objects, minio.RemoveObjectsOptions{})
+	if err != nil {
+		return err
+	}
+	for result := range results {
+		err = cmp.Or(err, result.Err)
+	}
+	if err := cmp.Or(err, listErr, ctx.Err()); err != nil {
+		return fmt.Errorf("delete version %s: %w", version, err)
+	}
+	return nil
+}
+
+// abortUploads aborts the multipart uploads of the matching versions. It lists the uploads of the
+// whole bucket, because MinIO treats a non-empty prefix as an exact key.
+func (p *Publisher) abortUploads(ctx context.Context, match func(version string) bool) error {
+	var first error
+	for upload := range p.client.ListIncompleteUploads(ctx, p.bucket, "", true) { // must be drained
+		err := upload.Err
+		if key, ok := strings.CutPrefix(upload.Key, p.prefix); ok && match(versionOf(key)) {
+			err = minio.Core{Client: p.client}.AbortMultipartUpload(ctx, p.bucket, upload.Key, upload.UploadID)
+		}
+		if first == nil && err != nil && minio.ToErrorResponse(err).Code != minio.NoSuchUpload {
+			first = fmt.Errorf("abort multipart uploads: %w", err)
+		}
+	}
+	return first
+}

@@ -1,0 +1,77 @@
+package fence_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/leasekeeper/lkactor/actors/fence"
+)
+
+func newSource(t *testing.T) (*fence.Source, string) {
+	path := filepath.Join(t.TempDir(), "data")
+	if err := os.WriteFile(path, []byte("rows"), 0o666); err != nil {
+		t.Fatal(err)
+	}
+	src, err := fence.NewSource(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return src, path
+}
+
+func TestCopyDetectsModifiedFile(t *testing.T) {
+	src, path := newSource(t)
+	err := src.Copy(t.Context(), func(context.Context, string, fs.FileMode, *io.SectionReader) error {
+		return os.Truncate(path, 1)
+	})
+	if !strings.Contains(fmt.Sprint(err), "changed while") {
+		t.Errorf("got %v, want an error about the change", err)
+	}
+}
+
+func TestCopyStopsWhenCanceled(t *testing.T) {
+	src, _ := newSource(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	for _, when := range []string{"during", "before"} {
+		err := src.Copy(ctx, func(_ context.Context, _ string, _ fs.FileMode, data *io.SectionReader) error {
+			cancel()
+			_, err := io.ReadAll(data)
+			return err
+		})
+		if read, _ := src.Progress(); !errors.Is(err, context.Canceled) || read != 0 {
+			t.Errorf("canceled %s the copy: got %v after %d bytes", when, err, read)
+		}
+	}
+}
+
+func TestSourceSkipsEmptyDirectories(t *testing.T) {
+	dir := t.TempDir()
+	if err := errors.Join(
+		os.MkdirAll(filepath.Join(dir, "a", "empty"), 0o777),
+		os.WriteFile(filepath.Join(dir, "a", "data"), []byte("rows"), 0o666),
+	); err != nil {
+		t.Fatal(err)
+	}
+	src, err := fence.NewSource(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = src.Copy(t.Context(), func(_ context.Context, name string, _ fs.FileMode, data *io.SectionReader) error {
+		if name != "a/data" {
+			return fmt.Errorf("unexpected file %q", name)
+		}
+		_, err := io.ReadAll(data)
+		return err
+	})
+	if read, total := src.Progress(); read != 4 || total != 4 || err != nil {
+		t.Errorf("Copy read %d of %d bytes and returned %v, want 4 of 4", read, total, err)
+	}
+}

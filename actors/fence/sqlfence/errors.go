@@ -1,0 +1,77 @@
+package sqlfence
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+
+	"github.com/leasekeeper/lkactor/actors/fence"
+)
+
+// Errors of [Fence.Guard]. Test for them with errors.Is.
+var (
+	// ErrConnectionLost means that the connection broke before the commit was sent. Nothing was
+	// committed.
+	ErrConnectionLost = errors.New("connection lost before the commit")
+
+	// ErrTxEnded means that the callback ended the transaction, which is a bug in the callback. Some
+	// of its writes may have been committed without a token check, so the error also matches
+	// [fence.ErrOutcomeUnknown]. See [WithTransactionCheck].
+	ErrTxEnded = errors.New("the callback ended the transaction")
+)
+
+func txEndedError(err error) error {
+	return fmt.Errorf("sqlfence: %w: %w: %w", ErrTxEnded, fence.ErrOutcomeUnknown, err)
+}
+
+// wrapError wraps an error after which nothing was committed.
+func (f *Fence) wrapError(ctx context.Context, op string, err error) error {
+	err = withContextError(ctx, err)
+	if f.dialect.classify(err) == classConflict {
+		return fmt.Errorf("sqlfence: %s: %w: %w", op, fence.ErrConflict, err)
+	}
+	return fmt.Errorf("sqlfence: %s: %w", op, err)
+}
+
+// withContextError adds ctx.Err to err. Some drivers report only that a statement was canceled.
+func withContextError(ctx context.Context, err error) error {
+	if ctxErr := ctx.Err(); ctxErr != nil && !errors.Is(err, ctxErr) {
+		return fmt.Errorf("%w: %w", ctxErr, err)
+	}
+	return err
+}
+
+// rollback rolls back tx after op has failed with err, and returns the error for the caller.
+//
+// A lost connection is detected by the failure of the rollback. The original error is not a
+// reliable sign: an io.EOF, for example, could come from a file that the callback was reading.
+func (f *Fence) rollback(ctx context.Context, tx *sql.Tx, op string, err error) error {
+	rollbackErr := tx.Rollback()
+	switch {
+	case rollbackErr == nil, ctx.Err() != nil: // database/sql rolls back when ctx is done
+	case errors.Is(rollbackErr, sql.ErrTxDone):
+		return txEndedError(err)
+	case f.dialect != SQLite: // SQLite has no connection to lose
+		return fmt.Errorf("sqlfence: %s: %w: %w", op, ErrConnectionLost, err)
+	}
+	return f.wrapError(ctx, op, err)
+}
+
+// commit commits tx. After an error the outcome is unknown, unless the commit was never sent or the
+// server rejected it.
+func (f *Fence) commit(ctx context.Context, tx *sql.Tx) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	err := tx.Commit()
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, sql.ErrTxDone) && ctx.Err() == nil:
+		return txEndedError(err)
+	case f.dialect.classify(err) == classUnknown:
+		return fmt.Errorf("sqlfence: commit: %w: %w", fence.ErrOutcomeUnknown, withContextError(ctx, err))
+	}
+	return f.wrapError(ctx, "commit", err)
+}

@@ -1,0 +1,183 @@
+package sqlfence
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/leasekeeper/lkactor/actors/fence"
+)
+
+// errEOF is what a driver returns for a broken connection, and what a callback might get from a
+// file.
+var errEOF = errors.New("unexpected EOF")
+
+// checkSentinel checks that err matches want, which may be nil, and no other sentinel error.
+func checkSentinel(t *testing.T, err, want error) {
+	t.Helper()
+	for _, sentinel := range []error{
+		fence.ErrStale, fence.ErrConflict, fence.ErrOutcomeUnknown, ErrConnectionLost, ErrTxEnded,
+	} {
+		match := sentinel == want || sentinel == fence.ErrOutcomeUnknown && want == ErrTxEnded
+		if errors.Is(err, sentinel) != match {
+			t.Errorf("errors.Is(%q, %q) = %v, want %v", err, sentinel, !match, match)
+		}
+	}
+}
+
+func TestGuardClassifiesErrors(t *testing.T) {
+	for _, c := range []struct {
+		name          string
+		dialect       Dialect
+		step          string
+		err           error
+		rollbackFails bool
+		want          error
+	}{
+		{"cannot begin", PostgreSQL, "begin", errEOF, false, nil},
+		{"serialization failure", PostgreSQL, "lockScope", pgError("40001"), false, fence.ErrConflict},
+		{"serialization failure", PostgreSQL, "commit", pgError("40001"), false, fence.ErrConflict},
+		{"lock timeout", PostgreSQL, "updateToken", pgError("55P03"), false, fence.ErrConflict},
+		{"deadlock", PostgreSQL, "work", pgError("40P01"), false, fence.ErrConflict},
+		{"constraint violation", PostgreSQL, "work", pgError("23505"), false, nil},
+		{"constraint violation", PostgreSQL, "commit", pgError("23503"), false, nil},
+		{"unrelated EOF", PostgreSQL, "work", errEOF, false, nil},
+		{"connection lost", PostgreSQL, "savepoint", errEOF, true, ErrConnectionLost},
+		{"connection lost", PostgreSQL, "work", errEOF, true, ErrConnectionLost},
+		{"connection lost", PostgreSQL, "release", errEOF, true, ErrConnectionLost},
+		{"connection lost", PostgreSQL, "commit", errEOF, false, fence.ErrOutcomeUnknown},
+		{"shutdown", PostgreSQL, "commit", pgError("57P01"), false, fence.ErrOutcomeUnknown},
+		{"connection exception", PostgreSQL, "commit", pgError("08006"), false, fence.ErrOutcomeUnknown},
+		{"completion unknown", PostgreSQL, "commit", pgError("40003"), false, fence.ErrOutcomeUnknown},
+		{"timeout", PostgreSQL, "commit", context.DeadlineExceeded, false, fence.ErrOutcomeUnknown},
+		{"no savepoint", PostgreSQL, "release", pgError("3B001"), false, ErrTxEnded},
+		{"no transaction", PostgreSQL, "release", pgError("25P01"), false, ErrTxEnded},
+		{"aborted transaction", PostgreSQL, "release", pgError("25P02"), false, nil},
+
+		{"lock wait timeout", MySQL, "lockScope", &mysqlError{1205}, false, fence.ErrConflict},
+		{"deadlock", MySQL, "work", &mysqlError{1213}, false, fence.ErrConflict},
+		{"joined deadlock", MySQL, "work", errors.Join(errEOF, &mysqlError{1213}), false, fence.ErrConflict},
+		{"duplicate key", MySQL, "work", &mysqlError{1062}, false, nil},
+		{"read-only server", MySQL, "commit", &mysqlError{1290}, false, nil},
+		{"connection lost", MySQL, "lockScope", errEOF, true, ErrConnectionLost},
+		{"connection lost", MySQL, "commit", errEOF, false, fence.ErrOutcomeUnknown},
+		{"connection killed", MySQL, "commit", &mysqlError{1927}, false, fence.ErrOutcomeUnknown},
+		{"shutdown", MySQL, "release", &mysqlError{1053}, true, ErrConnectionLost},
+		{"no savepoint", MySQL, "release", &mysqlError{1305}, false, ErrTxEnded},
+
+		{"busy", SQLite, "lockDatabase", sqliteError(5), false, fence.ErrConflict},
+		{"busy", SQLite, "commit", sqliteError(5), false, fence.ErrConflict},
+		{"busy snapshot", SQLite, "release", sqliteError(517), false, fence.ErrConflict},
+		{"disk full", SQLite, "work", sqliteError(13), true, nil},
+		{"disk full", SQLite, "commit", sqliteError(13), false, nil},
+		{"I/O error", SQLite, "release", sqliteError(1034), false, nil},
+		{"I/O error", SQLite, "commit", sqliteError(1034), false, fence.ErrOutcomeUnknown},
+		{"no savepoint", SQLite, "release", sqliteError(1), false, ErrTxEnded},
+	} {
+		t.Run(c.name+" at "+c.step, func(t *testing.T) {
+			db := &fakeDB{errs: stepErrors{c.step: c.err}}
+			if c.rollbackFails {
+				db.errs["rollback"] = errEOF
+			}
+			err := db.open(t, c.dialect, WithTransactionCheck()).Guard(t.Context(), "s", 1, work)
+			if !errors.Is(err, c.err) {
+				t.Errorf("Guard = %v, want it to wrap %v", err, c.err)
+			}
+			checkSentinel(t, err, c.want)
+			if db.committed() && c.step != "commit" {
+				t.Errorf("Guard committed after the error: %s", db.trace())
+			}
+		})
+	}
+}
+
+func TestCallbackEndsTransaction(t *testing.T) {
+	for name, fn := range map[string]func(*sql.Tx) error{
+		"commit":            (*sql.Tx).Commit,
+		"rollback":          (*sql.Tx).Rollback,
+		"commit, then fail": func(tx *sql.Tx) error { return errors.Join(tx.Commit(), errEOF) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			for dialect := range dialects {
+				checkSentinel(t, new(fakeDB).open(t, dialect).Guard(t.Context(), "s", 1, fn), ErrTxEnded)
+			}
+		})
+	}
+}
+
+// The driver may report a cancellation with an error of its own, and may close the connection.
+func TestCancellationIsReported(t *testing.T) {
+	for _, c := range []struct {
+		step      string
+		err, want error
+	}{
+		{"lockScope", pgError("57014"), nil},
+		{"work", pgError("57014"), nil},
+		{"work", nil, nil},
+		{"commit", errEOF, fence.ErrOutcomeUnknown},
+	} {
+		t.Run(fmt.Sprint(c.step, " returns ", c.err), func(t *testing.T) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			db := &fakeDB{errs: stepErrors{c.step: c.err, "rollback": errEOF}, onStep: func(name string) {
+				if name == c.step {
+					cancel()
+				}
+			}}
+			err := db.open(t, PostgreSQL).Guard(ctx, "s", 1, work)
+			if !errors.Is(err, context.Canceled) {
+				t.Errorf("Guard = %v, want context.Canceled", err)
+			}
+			checkSentinel(t, err, c.want)
+			if db.committed() && c.step != "commit" {
+				t.Errorf("Guard committed after the cancellation: %s", db.trace())
+			}
+		})
+	}
+}
+
+// These types imitate the errors of other SQLite drivers, and unrelated errors that resemble them.
+type (
+	mattnError       struct{ Code, ExtendedCode int }
+	ncrucesError     struct{ code uint16 }
+	ncrucesErrorCode uint16
+	unrelatedField   struct{ Code int }
+	unrelatedMethod  struct{}
+	unrelatedNumber  uint16
+)
+
+func (mattnError) Error() string             { return "mattn" }
+func (*ncrucesError) Error() string          { return "ncruces" }
+func (e *ncrucesError) Code() uint8          { return uint8(e.code) }
+func (e *ncrucesError) ExtendedCode() uint16 { return e.code }
+func (ncrucesErrorCode) Error() string       { return "ncruces" }
+func (unrelatedField) Error() string         { return "unrelated" }
+func (unrelatedMethod) Error() string        { return "unrelated" }
+func (unrelatedMethod) Code() uint32         { return 5 }
+func (unrelatedNumber) Error() string        { return "unrelated" }
+
+func TestClassifySQLiteDrivers(t *testing.T) {
+	for _, c := range []struct {
+		err  error
+		want errorClass
+	}{
+		{mattnError{Code: 5, ExtendedCode: 517}, classConflict},
+		{&mattnError{Code: 6}, classConflict},
+		{fmt.Errorf("wrapped: %w", mattnError{Code: 19}), classRejected},
+		{mattnError{Code: 10}, classUnknown},
+		{errors.Join(errEOF, &ncrucesError{6}), classConflict},
+		{&ncrucesError{1}, classRejected},
+		{ncrucesErrorCode(517), classConflict},
+		{ncrucesErrorCode(19), classRejected},
+		{unrelatedField{5}, classUnknown},
+		{unrelatedMethod{}, classUnknown},
+		{unrelatedNumber(5), classUnknown},
+		{errors.New("database is locked"), classUnknown},
+	} {
+		if got := SQLite.classify(c.err); got != c.want {
+			t.Errorf("classify(%#v) = %d, want %d", c.err, got, c.want)
+		}
+	}
+}

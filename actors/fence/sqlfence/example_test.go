@@ -1,0 +1,38 @@
+package sqlfence_test
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"log"
+
+	"github.com/leasekeeper/lkactor/actors/fence"
+	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
+)
+
+// This example needs a PostgreSQL server and a driver such as github.com/jackc/pgx/v5/stdlib. The
+// program in docs/examples/fenced provides both.
+func ExampleFence_Guard() {
+	ctx := context.Background()
+	db, err := sql.Open("pgx", "postgres://localhost/shop")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer db.Close()
+
+	f := sqlfence.New(db, sqlfence.PostgreSQL)
+	if err := f.CreateSchema(ctx); err != nil {
+		log.Fatal(err)
+	}
+
+	// A job passes the Scope and Token of its lease.
+	err = f.Guard(ctx, "exports/daily", 7, func(tx *sql.Tx) error {
+		_, err := tx.ExecContext(ctx, `UPDATE export SET total = $1 WHERE day = $2`, 1042, "2026-03-01")
+		return err
+	})
+	if errors.Is(err, fence.ErrStale) {
+		log.Print("another job has taken over")
+	} else if err != nil {
+		log.Fatal(err)
+	}
+}

@@ -1,0 +1,201 @@
+package sqlfence
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+
+	"github.com/leasekeeper/lkactor/actors/fence"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+// maxCreateAttempts limits the retries of processes that create a table at the same time.
+const maxCreateAttempts = 5
+
+// A Fence checks fencing tokens in one database. It is safe for concurrent use, and any number of
+// processes may share the database.
+type Fence struct {
+	db        *sql.DB
+	dialect   Dialect
+	sql       *statements
+	isolation sql.IsolationLevel
+	checkTx   bool
+}
+
+// An Option configures a [Fence].
+type Option func(*Fence)
+
+// WithIsolation sets the isolation level of guarded transactions, instead of the database's
+// default. Tokens are enforced at every level, but stricter levels return [fence.ErrConflict] more
+// often.
+//
+// All writers of a scope should use the same level. Otherwise, in PostgreSQL, a REPEATABLE READ or
+// SERIALIZABLE transaction may miss the writes of a READ COMMITTED one that preceded it.
+func WithIsolation(level sql.IsolationLevel) Option {
+	return func(f *Fence) { f.isolation = level }
+}
+
+// WithTransactionCheck makes [Fence.Guard] return [ErrTxEnded] if a statement in the callback ended
+// the transaction. That can be a COMMIT or ROLLBACK, a statement with an implicit commit, or a
+// failed statement whose error the callback ignored. The check cannot undo what was committed, so
+// it is mainly useful in tests.
+//
+// The check uses the savepoint lkactor_guard and costs two round trips. It is always enabled for
+// SQLite.
+func WithTransactionCheck() Option {
+	return func(f *Fence) { f.checkTx = true }
+}
+
+// New returns a Fence for db. It does not access the database, and the caller remains responsible
+// for closing db. New panics if dialect is unknown.
+func New(db *sql.DB, dialect Dialect, options ...Option) *Fence {
+	f := &Fence{db: db, dialect: dialect, sql: dialects[dialect], checkTx: dialect == SQLite}
+	if f.sql == nil {
+		panic("sqlfence: unknown dialect")
+	}
+	for _, option := range options {
+		option(f)
+	}
+	return f
+}
+
+// CreateSchema creates the table lkactor_fence unless it exists. Several processes may call it at
+// the same time.
+func (f *Fence) CreateSchema(ctx context.Context) error {
+	return f.createTable(ctx, f.sql.createFence)
+}
+
+func (f *Fence) createTable(ctx context.Context, statement string) error {
+	for attempt := 1; ; attempt++ {
+		err := f.tryCreateTable(ctx, statement)
+		if !errors.Is(err, fence.ErrConflict) || attempt == maxCreateAttempts {
+			return err
+		}
+	}
+}
+
+func (f *Fence) tryCreateTable(ctx context.Context, statement string) error {
+	const op = "create table"
+	tx, err := f.db.BeginTx(ctx, nil)
+	if err != nil {
+		return f.wrapError(ctx, op, err)
+	}
+	if _, err := tx.ExecContext(ctx, statement); err != nil {
+		return f.rollback(ctx, tx, op, err)
+	}
+	return f.commit(ctx, tx)
+}
+
+// Guard checks token and calls fn in one transaction, and then commits. If scope has accepted a
+// higher token, Guard returns a *[fence.StaleError] without calling fn (F1). If fn returns an error
+// or panics, Guard rolls back both its writes and the token.
+//
+// Other calls for the same scope wait until the transaction ends, so fn should be short. The
+// callback sees everything that earlier calls committed, provided that all calls use the same
+// isolation level.
+//
+// The callback must return the error of any failed statement. It must not end the transaction, run
+// a statement that commits implicitly (such as CREATE TABLE in MySQL), or call Guard for the same
+// scope. [WithTransactionCheck] detects a transaction that has ended. Goroutines may share tx, but
+// must finish before fn returns.
+//
+// Errors wrap the error of fn or the driver, and may also match one of these:
+//
+//   - [fence.ErrConflict] after a serialization failure, deadlock or lock timeout, and
+//     [ErrConnectionLost]. Nothing was committed, and the caller can retry.
+//   - [fence.ErrOutcomeUnknown] if the response to the commit was lost. To learn the outcome, read
+//     in a new call of Guard, which waits for the old transaction.
+//   - [ErrTxEnded] if fn ended the transaction.
+func (f *Fence) Guard(ctx context.Context, scope string, token lease.Token, fn func(tx *sql.Tx) error) error {
+	if err := fence.ValidateWrite(scope, token); err != nil {
+		return err
+	}
+	// Compare with != instead of errors.Is. Errors from fn are always wrapped, so they cannot be
+	// mistaken for errNoScope.
+	if err := f.tryGuard(ctx, scope, token, fn); err != errNoScope {
+		return err
+	}
+	// Create the row in a transaction of its own. Inserting it after a failed lookup could deadlock
+	// in MySQL. In PostgreSQL, the snapshot could be too old to see another writer's new row.
+	if _, err := f.db.ExecContext(ctx, f.sql.insertScope, []byte(scope)); err != nil {
+		return f.wrapError(ctx, "create scope", err)
+	}
+	return f.tryGuard(ctx, scope, token, fn)
+}
+
+var errNoScope = errors.New("sqlfence: the scope has no row in lkactor_fence")
+
+// tryGuard runs one transaction. It returns errNoScope, without calling fn, if scope has no row.
+func (f *Fence) tryGuard(ctx context.Context, scope string, token lease.Token, fn func(*sql.Tx) error) error {
+	tx, err := f.db.BeginTx(ctx, &sql.TxOptions{Isolation: f.isolation})
+	if err != nil {
+		return f.wrapError(ctx, "begin", err)
+	}
+	defer func() { _ = tx.Rollback() }() // has no effect after Commit
+	accepted, mustUpdate, err := f.lockScope(ctx, tx, scope)
+	switch {
+	case errors.Is(err, sql.ErrNoRows):
+		return errNoScope
+	case err != nil:
+		return f.rollback(ctx, tx, "lock scope", err)
+	case token < accepted:
+		return &fence.StaleError{Scope: scope, Token: token, Accepted: accepted}
+	}
+	if token > accepted || mustUpdate {
+		if _, err := tx.ExecContext(ctx, f.sql.updateToken, int64(token), []byte(scope)); err != nil {
+			return f.rollback(ctx, tx, "record token", err)
+		}
+	}
+	if err := f.runCallback(ctx, tx, fn); err != nil {
+		return err
+	}
+	return f.commit(ctx, tx)
+}
+
+// lockScope runs the dialect's locking statements. It returns sql.ErrNoRows if scope has no row.
+func (f *Fence) lockScope(
+	ctx context.Context, tx *sql.Tx, scope string,
+) (accepted lease.Token, mustUpdate bool, err error) {
+	if f.sql.lockDatabase != "" {
+		if _, err := tx.ExecContext(ctx, f.sql.lockDatabase); err != nil {
+			return 0, false, err
+		}
+	}
+	err = tx.QueryRowContext(ctx, f.sql.lockScope, []byte(scope)).Scan((*int64)(&accepted), &mustUpdate)
+	return accepted, mustUpdate, err
+}
+
+// runCallback calls fn and, if the check is enabled, verifies that the transaction is still open.
+func (f *Fence) runCallback(ctx context.Context, tx *sql.Tx, fn func(*sql.Tx) error) error {
+	if f.checkTx {
+		if _, err := tx.ExecContext(ctx, setSavepoint); err != nil {
+			return f.rollback(ctx, tx, "set savepoint", err)
+		}
+	}
+	if err := fn(tx); err != nil {
+		return f.rollback(ctx, tx, "callback", err)
+	}
+	if !f.checkTx {
+		return nil
+	}
+	_, err := tx.ExecContext(ctx, releaseSavepoint)
+	switch {
+	case err == nil:
+		return nil
+	case f.dialect.isMissingSavepoint(err):
+		return txEndedError(err)
+	}
+	return f.rollback(ctx, tx, "release savepoint", err)
+}
+
+// Accepted returns the highest token accepted in scope, or 0 if there is none.
+func (f *Fence) Accepted(ctx context.Context, scope string) (accepted lease.Token, err error) {
+	if err := fence.ValidateName(scope); err != nil {
+		return 0, err
+	}
+	err = f.db.QueryRowContext(ctx, f.sql.selectToken, []byte(scope)).Scan((*int64)(&accepted))
+	if err != nil && !errors.Is(err, sql.ErrNoRows) {
+		return 0, f.wrapError(ctx, "read token", err)
+	}
+	return accepted, nil
+}

@@ -1,0 +1,57 @@
+package sqlfence
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+
+	"github.com/leasekeeper/lkactor/actors/fence"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+// A Store is a [fence.Store] that keeps its values in the table lkactor_value. It shares its tokens
+// with every [Fence] on the same database, and is safe for concurrent use.
+type Store struct{ *Fence }
+
+var _ fence.Store = Store{}
+
+// NewStore returns a Store for db. The arguments are those of [New].
+func NewStore(db *sql.DB, dialect Dialect, options ...Option) Store {
+	return Store{New(db, dialect, options...)}
+}
+
+// CreateSchema creates the tables lkactor_fence and lkactor_value unless they exist. Several
+// processes may call it at the same time.
+func (s Store) CreateSchema(ctx context.Context) error {
+	if err := s.Fence.CreateSchema(ctx); err != nil {
+		return err
+	}
+	return s.createTable(ctx, s.sql.createValue)
+}
+
+// Write implements [fence.Store]. Its errors are those of [Fence.Guard].
+func (s Store) Write(ctx context.Context, scope, key, value string, token lease.Token) error {
+	if err := fence.ValidateName(key); err != nil {
+		return err
+	}
+	return s.Guard(ctx, scope, token, func(tx *sql.Tx) error {
+		_, err := tx.ExecContext(ctx, s.sql.putValue, []byte(scope), []byte(key), []byte(value))
+		return err
+	})
+}
+
+// Read implements [fence.Store].
+func (s Store) Read(ctx context.Context, scope, key string) (value string, ok bool, err error) {
+	if err := errors.Join(fence.ValidateName(scope), fence.ValidateName(key)); err != nil {
+		return "", false, err
+	}
+	var data []byte
+	err = s.db.QueryRowContext(ctx, s.sql.getValue, []byte(scope), []byte(key)).Scan(&data)
+	switch {
+	case errors.Is(err, sql.ErrNoRows):
+		return "", false, nil
+	case err != nil:
+		return "", false, s.wrapError(ctx, "read value", err)
+	}
+	return string(data), true, nil
+}
