@@ -11,6 +11,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 // These are the sequencer's internal messages. It also receives []*Call, *pb.Request and, when a
@@ -169,7 +170,7 @@ func (a *sequencerActor) acceptMessage(req *pb.Request, sender *actor.PID) {
 // accept answers a call at once, or queues it for the next proposal.
 func (a *sequencerActor) accept(call *Call) {
 	call.User = cmp.Or(call.User, localUser)
-	if err := validate(call.Request); err != nil {
+	if err := request.Validate(call.Request); err != nil {
 		a.reply(call, err.Response())
 		return
 	}
@@ -179,7 +180,7 @@ func (a *sequencerActor) accept(call *Call) {
 	}
 	t := a.tenantOf(call.User)
 	call.tenant = t
-	if isQuery(call.Request) && len(t.reads.queue) == 0 && a.mayRead(t) {
+	if request.Is(call.Request, request.Query) && len(t.reads.queue) == 0 && a.mayRead(t) {
 		if now := a.term.now(); a.canAnswerLocally(call.Request, now) {
 			a.answerQuery(call, now)
 			return

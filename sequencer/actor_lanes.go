@@ -10,6 +10,7 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 // Calls wait for a proposal in lanes, three per user. Every lane with calls gets an equal share of
@@ -58,9 +59,9 @@ type lane struct {
 func (a *sequencerActor) enqueue(call *Call) {
 	t := call.tenant
 	l := &t.regular
-	if req := call.Request; access.Reserved(req) || a.isRetry(req.GetAcquire()) || isPing(req) {
+	if req := call.Request; request.Is(req, request.Reserved) || a.isRetry(req.GetAcquire()) || isPing(req) {
 		l = &t.reserved
-	} else if isQuery(req) {
+	} else if request.Is(req, request.Query) {
 		l = &t.reads
 	}
 	switch limit := t.quota.InFlight; {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 const (
@@ -175,7 +176,7 @@ func (a *sequencerActor) addCalls(p *proposal) {
 		stores:   make(map[*lockRecord]*tenant),
 	}
 	for _, call := range a.dequeue() {
-		if isQuery(call.Request) {
+		if request.Is(call.Request, request.Query) {
 			p.queries = append(p.queries, call)
 			continue
 		}

@@ -6,6 +6,7 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 // A tenant is the leader's bookkeeping for one user. It is not replicated.
@@ -59,7 +60,7 @@ func (a *sequencerActor) reserve(r *reservation, call *Call) *pb.Error {
 	t := call.tenant
 	switch op := call.Request.Op.(type) {
 	case *pb.Request_OpenSession:
-		if cmp.Or(op.OpenSession.Ttl.AsDuration(), defaultSessionTTL) > t.quota.MaxTTL {
+		if cmp.Or(op.OpenSession.Ttl.AsDuration(), request.DefaultSessionTTL) > t.quota.MaxTTL {
 			return access.LimitError("max_ttl", t.quota.MaxTTL)
 		}
 		return a.reserveUsage(r, t, usage{sessions: 1})

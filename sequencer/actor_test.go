@@ -14,6 +14,7 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 // children returns the sequencer's child actors.
@@ -78,7 +79,7 @@ func TestIdleActorsAreBounded(t *testing.T) {
 			h.call("a open_session")
 			h.call("a acquire seq:1 lock:'L%d'", i)
 		}
-		time.Sleep(defaultSessionTTL)
+		time.Sleep(request.DefaultSessionTTL)
 		if got, want := len(h.children()), 2*maxIdleActors+1; got != want {
 			t.Errorf("got %d children after all sessions expired, want %d", got, want)
 		}

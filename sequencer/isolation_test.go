@@ -15,11 +15,12 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 var (
-	bigWrite    = "- write lock:'L' key:'k' token:1 value:'" + strings.Repeat("v", maxValueBytes) + "'"
-	bigMetadata = "metadata:{key:'k' value:'" + strings.Repeat("v", maxMetadataBytes-1) + "'}"
+	bigWrite    = "- write lock:'L' key:'k' token:1 value:'" + strings.Repeat("v", request.MaxValueBytes) + "'"
+	bigMetadata = "metadata:{key:'k' value:'" + strings.Repeat("v", request.MaxMetadataBytes-1) + "'}"
 )
 
 // backlog sends lines while the journal is stalled, and returns the proposals that result.
@@ -58,7 +59,7 @@ func TestUsersTakeTurnsInFullProposals(t *testing.T) {
 		}
 		logged := make(map[string]int)
 		for _, p := range newHarness(t, Config{}, false).backlog(lines) {
-			if size := proto.Size(p); size > 512<<10+maxValueBytes {
+			if size := proto.Size(p); size > 512<<10+request.MaxValueBytes {
 				t.Errorf("got a proposal of %d bytes", size)
 			}
 			for _, cmd := range p.Commands {
@@ -264,7 +265,7 @@ func TestUsageMatchesRestoredState(t *testing.T) {
 
 func TestRetainedEventsAreBoundedInBytes(t *testing.T) {
 	var log eventLog
-	name := strings.Repeat("L", maxNameBytes)
+	name := strings.Repeat("L", request.MaxNameBytes)
 	for token := range lease.Token(2 * retainedEvents) {
 		log.append(loggedEvent{Event: lease.Event{Lease: lease.Lease{Lock: name, Token: token + 1}}})
 	}
@@ -273,7 +274,7 @@ func TestRetainedEventsAreBoundedInBytes(t *testing.T) {
 	}
 	log.append(loggedEvent{Event: lease.Event{At: lease.Instant(minEventAge), Lease: lease.Lease{Lock: name}}})
 	oldest := log.compacted() + 1
-	if log.len != retainedEventBytes/maxNameBytes || uint64(log.at(oldest).Token) != oldest {
+	if log.len != retainedEventBytes/request.MaxNameBytes || uint64(log.at(oldest).Token) != oldest {
 		t.Errorf("got %d events, of which revision %d has token %d", log.len, oldest, log.at(oldest).Token)
 	}
 }

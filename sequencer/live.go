@@ -6,6 +6,7 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 // liveState is the part of a Machine that plain logs do not need.
@@ -44,7 +45,7 @@ func (m *Machine) Apply(cmd *pb.Command) *pb.Response {
 	m.live.applied++
 	m.live.user = cmd.GetUser()
 	if cmd.GetTime() > lease.MaxMagnitude {
-		return invalid("time", "must be at most 2^62").Response()
+		return request.Invalid("time", "must be at most 2^62").Response()
 	}
 	m.advance(lease.Instant(cmd.GetTime()))
 	switch kind := cmd.GetKind().(type) {
@@ -67,7 +68,7 @@ func (m *Machine) Apply(cmd *pb.Command) *pb.Response {
 		}
 		m.live.version = max(m.live.version, kind.ClusterVersion)
 	default:
-		return invalid("kind", "must be set").Response()
+		return request.Invalid("kind", "must be set").Response()
 	}
 	return nil
 }
@@ -92,7 +93,7 @@ func (m *Machine) delete(req *pb.DeleteRequest) *pb.Response {
 func (m *Machine) changeStore(name string, cmd lockactor.Command) *pb.Error {
 	state := m.peekLock(name)
 	if last := state.LastToken(); cmd.Token > last {
-		return invalid("token", "%d was never issued for lock %q, whose last token is %d", cmd.Token, name, last)
+		return request.Invalid("token", "%d was never issued for lock %q, whose last token is %d", cmd.Token, name, last)
 	}
 	growth := m.storeGrowth(name, cmd.Key, cmd.Value)
 	// If the lock has no record, only a token equal to the floor is accepted. Check that first,

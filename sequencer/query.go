@@ -13,6 +13,7 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 const (
@@ -25,17 +26,6 @@ const (
 	// maxChainLinks is the maximum length of a wait chain.
 	maxChainLinks = 100
 )
-
-// isQuery reports whether req only reads the state, and so needs no log entry (E2).
-func isQuery(req *pb.Request) bool {
-	switch req.Op.(type) {
-	case *pb.Request_Read, *pb.Request_GetLock, *pb.Request_GetSession, *pb.Request_ListLocks,
-		*pb.Request_ListSessions, *pb.Request_GetWaitChain, *pb.Request_ListEvents,
-		*pb.Request_ListProblems, *pb.Request_GetStats:
-		return true
-	}
-	return false
-}
 
 // query answers a valid request for which isQuery is true. The caller must ensure that no deadline
 // is due at v.at.
@@ -148,7 +138,7 @@ func (v view) listSessions(req *pb.ListSessionsRequest) *pb.Response {
 		number, name, _ := strings.Cut(req.Cursor, "/")
 		age, err := strconv.ParseInt(number, 10, 64)
 		if err != nil || !strings.HasPrefix(name, req.Prefix) {
-			return invalid("cursor", "must be the next_cursor of an earlier page with the same prefix").Response()
+			return request.Invalid("cursor", "must be the next_cursor of an earlier page with the same prefix").Response()
 		}
 		start.Name, start.Age = name, lease.Age(age)
 	}

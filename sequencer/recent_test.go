@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 func (f *fleet) write(lock string, token int64) {
@@ -94,8 +95,8 @@ func TestA6_TimelinesAndProblemsAreBounded(t *testing.T) {
 		t.Errorf("got %d intervals, want the last %d", len(got), maxTimelineIntervals)
 	}
 
-	f.metadata = map[string]string{"k": strings.Repeat("v", maxMetadataBytes-1)}
-	expire(maxProblemBytes / maxMetadataBytes)
+	f.metadata = map[string]string{"k": strings.Repeat("v", request.MaxMetadataBytes-1)}
+	expire(maxProblemBytes / request.MaxMetadataBytes)
 	if timeline, expiries := len(f.timeline("L")), f.live.problems.expiries; timeline != 1 ||
 		expiries.bytes > maxProblemBytes || expiries.bytes < maxProblemBytes/2 {
 		t.Errorf("large sessions left %d intervals and %d bytes of expiries", timeline, expiries.bytes)

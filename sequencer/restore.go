@@ -12,6 +12,7 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 // Restore returns a live machine with the state of a snapshot. It calls next once per record and
@@ -88,7 +89,7 @@ func (m *Machine) restoreSession(s *pb.SessionState) error {
 	if id.ID == "" || m.clients.get(id.ID) != nil {
 		return errors.New("the ID is empty or not unique")
 	}
-	if s.Ttl < int64(minSessionTTL) || s.Ttl > int64(maxTTL) || s.Deadline > int64(m.now)+s.Ttl {
+	if s.Ttl < int64(request.MinSessionTTL) || s.Ttl > int64(request.MaxTTL) || s.Deadline > int64(m.now)+s.Ttl {
 		return errors.New("the TTL or deadline is out of range")
 	}
 	last := clientactor.Request{
@@ -167,7 +168,7 @@ func (m *Machine) decodeLease(lock string, s *pb.LockState_Claim) (lease.Lease, 
 		Revoked:  s.Revoked,
 	}
 	switch {
-	case min(x.TTL, x.MinHold) < 0 || max(x.TTL, x.MinHold) > lease.Duration(maxTTL),
+	case min(x.TTL, x.MinHold) < 0 || max(x.TTL, x.MinHold) > lease.Duration(request.MaxTTL),
 		x.MinHold != 0 && x.Mode == lease.Shared,
 		x.Since < 0 || x.Since > m.now,
 		!x.Granted() && x.Deadline != lease.Never:

@@ -8,16 +8,17 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 // This file implements the requests of section N. They have already passed validate.
 
 func (m *Machine) openSession(req *pb.OpenSessionRequest, id string) *pb.Response {
 	if id == "" || m.clients.get(id) != nil {
-		return invalid("new_session_id", "must be set and unique").Response()
+		return request.Invalid("new_session_id", "must be set and unique").Response()
 	}
 	m.lastAge++
-	ttl := lease.Duration(cmp.Or(req.Ttl.AsDuration(), defaultSessionTTL))
+	ttl := lease.Duration(cmp.Or(req.Ttl.AsDuration(), request.DefaultSessionTTL))
 	c := m.addSession(
 		&lease.Client{ID: id, Name: req.Name, Age: m.lastAge, User: m.live.user, Metadata: maps.Clone(req.Metadata)},
 		clientactor.Session{TTL: ttl, Deadline: m.now.Add(ttl)})
@@ -107,7 +108,7 @@ func (m *Machine) acquire(req *pb.AcquireRequest) *pb.Response {
 	case clientactor.Stale:
 		return staleRequest(c, req.Seq).Response()
 	case clientactor.Mismatch:
-		return invalid("seq", "%d was already used with different arguments; use a higher seq", req.Seq).Response()
+		return request.Invalid("seq", "%d was already used with different arguments; use a higher seq", req.Seq).Response()
 	case clientactor.Busy:
 		m.withdraw(c, lease.CauseCanceled)
 	case clientactor.Accepted:

@@ -1,6 +1,10 @@
 package sequencer
 
-import "github.com/leasekeeper/lkactor/sequencer/pb"
+import (
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
+)
 
 // ClusterVersion is the newest version of the live rules that this program supports. A change to
 // the response or effect of any command must increase it, and must keep the old behavior while a
@@ -10,5 +14,20 @@ const ClusterVersion = 1
 // checkNewerRules applies the checks that depend on the version in force, m.live.version. It must
 // reject a request that a later version introduced. There are no such checks yet.
 func (m *Machine) checkNewerRules(req *pb.Request) *pb.Error {
+	return nil
+}
+
+func checkTokenFloor(floor lease.Token) *pb.Error {
+	if floor < 0 || floor > lease.MaxTokenFloor {
+		return request.Invalid("token_floor", "must be between 0 and 2^61, got %d", floor)
+	}
+	return nil
+}
+
+func checkVersion(version uint32) *pb.Error {
+	if version > ClusterVersion {
+		return request.Invalid("cluster_version", "is %d, but this program supports only up to %d; upgrade lkactor",
+			version, ClusterVersion)
+	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 const (
@@ -268,7 +269,7 @@ func (c *call) finalError(err error) error {
 
 // idempotent reports whether req may be repeated after an unknown outcome (N12).
 func idempotent(req *pb.Request) bool {
-	return req.GetWrite() == nil && req.GetDelete() == nil
+	return !request.Is(req, request.Store)
 }
 
 // backoff returns a jittered delay to follow the nth failure, counting from 1.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 const (
@@ -99,13 +100,12 @@ func (c *conn) roundTrip(ctx context.Context, req *pb.Request) (resp *pb.Respons
 	if invalid != nil {
 		return invalid.Response(), nil
 	}
-	switch req.Op.(type) {
-	case *pb.Request_KeepAlive:
+	switch {
+	case req.GetKeepAlive() != nil:
 		resp, err = c.keepAlives.roundTrip(ctx, req, size)
-	case *pb.Request_OpenSession, *pb.Request_CloseSession, *pb.Request_Acquire, *pb.Request_CancelAcquire,
-		*pb.Request_Renew, *pb.Request_Release:
+	case request.Is(req, request.Session):
 		resp, err = c.sessions.roundTrip(ctx, req, size)
-	case *pb.Request_Write, *pb.Request_Delete:
+	case request.Is(req, request.Store):
 		resp, err = c.bulk.roundTrip(ctx, req, size)
 	default: // not batched, because the response can be large
 		resp, err = c.unary(ctx, req)

@@ -10,13 +10,14 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
+	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 // The sequencer enforces a user's quota. The limits here are derived from that quota, and bound the
 // resources that a member spends on receiving requests and sending responses.
 const (
 	// A user's buffer limit is bufferBytesPerRequest times the in-flight quota, but at least
-	// minBufferBytes. Reserved calls (see [access.Reserved]) have a second buffer of the same size.
+	// minBufferBytes. Reserved calls (see [request.Reserved]) have a second buffer of the same size.
 	bufferBytesPerRequest = 2 << 10
 	minBufferBytes        = 4 << 20
 	// A message of at most smallBytes always gets a buffer, and does not queue behind large
@@ -39,7 +40,7 @@ const (
 	itemsPerRejection = 32
 )
 
-// A callClass indicates whether an RPC keeps or ends a lease; see [access.Reserved]. The calls of
+// A callClass indicates whether an RPC keeps or ends a lease; see [request.Reserved]. The calls of
 // each class are counted separately.
 type callClass int
 
@@ -49,19 +50,29 @@ const (
 	reservedCall
 )
 
-var callClasses = map[string]callClass{
-	pbconnect.LockServiceAcquireProcedure:       mixedCall,
-	pbconnect.LockServiceBatchProcedure:         mixedCall,
-	pbconnect.LockServiceKeepAliveProcedure:     reservedCall,
-	pbconnect.LockServiceCancelAcquireProcedure: reservedCall,
-	pbconnect.LockServiceRenewProcedure:         reservedCall,
-	pbconnect.LockServiceReleaseProcedure:       reservedCall,
-	pbconnect.LockServiceCloseSessionProcedure:  reservedCall,
+// callClasses has the class of each RPC that may be reserved, by path.
+var callClasses = classifyCalls()
+
+func classifyCalls() map[string]callClass {
+	classes := map[string]callClass{pbconnect.LockServiceBatchProcedure: mixedCall}
+	ops := new(pb.Request).ProtoReflect().Descriptor().Fields()
+	for i := range ops.Len() {
+		op := ops.Get(i)
+		req := new(pb.Request)
+		req.ProtoReflect().Mutable(op)
+		if request.Is(req, request.Reserved) {
+			classes[pb.Procedure(op)] = reservedCall
+		} else if mayBeReserved(req) {
+			classes[pb.Procedure(op)] = mixedCall
+		}
+	}
+	return classes
 }
 
-// mayBeReserved is like [access.Reserved], but also reports true for every acquire, because an
-// acquire may be a retry.
-func mayBeReserved(req *pb.Request) bool { return access.Reserved(req) || req.GetAcquire() != nil }
+// mayBeReserved reports whether req is [request.Reserved] or an acquire, which may be a retry.
+func mayBeReserved(req *pb.Request) bool {
+	return request.Is(req, request.Reserved) || req.GetAcquire() != nil
+}
 
 // An account tracks one user's resource usage on this member.
 type account struct {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 // A collector passes the responses to a batch from the sequencer to the handler. It buffers them,
@@ -51,8 +52,9 @@ func (c *collector) park(i int) {
 	}
 }
 
-// reply records the response to request i, unless it has been answered.
-func (c *collector) reply(i int, resp *pb.Response) {
+// reply records the response to request i, unless it has been answered. If resp is an error, req
+// may be nil.
+func (c *collector) reply(i int, req *pb.Request, resp *pb.Response) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := &c.slots[i]
@@ -60,7 +62,7 @@ func (c *collector) reply(i int, resp *pb.Response) {
 		return
 	}
 	s.answered = true
-	c.items = append(c.items, &pb.BatchResponse_Item{Index: uint32(i), Response: c.admit(resp)})
+	c.items = append(c.items, &pb.BatchResponse_Item{Index: uint32(i), Response: c.admit(req, resp)})
 	c.pending--
 	if !s.parked {
 		c.inFlight--
@@ -69,21 +71,16 @@ func (c *collector) reply(i int, resp *pb.Response) {
 }
 
 // admit returns resp if there is space for it, and otherwise an error. The caller must hold mu.
-func (c *collector) admit(resp *pb.Response) *pb.Response {
+func (c *collector) admit(req *pb.Request, resp *pb.Response) *pb.Response {
 	if resp.GetError().GetReason() == pb.Reason_REASON_LIMIT_EXCEEDED {
 		c.x.rejected.Add(1)
 	}
 	if resp.GetAcquire().GetLease() != nil {
 		return resp // a grant is small
 	}
-	var logged bool
-	switch resp.Result.(type) {
-	case *pb.Response_KeepAlive, *pb.Response_Acquire, *pb.Response_RevokeSession:
-		logged = true
-	case *pb.Response_Read, *pb.Response_GetLock, *pb.Response_GetSession, *pb.Response_GetWaitChain,
-		*pb.Response_ListLocks, *pb.Response_ListSessions, *pb.Response_ListEvents,
-		*pb.Response_ListProblems, *pb.Response_GetStats:
-	default:
+	logged := request.Is(req, request.DescribesState)
+	mayBeLarge := logged || request.Is(req, request.Query)
+	if !mayBeLarge || resp.GetError() != nil {
 		return resp // similar in size to its request, which is already counted
 	}
 	size := proto.Size(resp)
@@ -111,7 +108,7 @@ func (c *collector) fail(err *pb.Error) {
 	}
 	resp := err.Response()
 	for i := range c.slots {
-		c.reply(i, resp)
+		c.reply(i, nil, resp)
 	}
 }
 

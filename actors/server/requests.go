@@ -15,6 +15,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
+	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 const (
@@ -143,9 +144,7 @@ func (s *Server) pollEvents(ctx context.Context, req *pb.WatchRequest, timeout t
 // countLargeReads returns the number of requests whose response can be a full page.
 func countLargeReads(requests []*pb.Request) (n int) {
 	for _, req := range requests {
-		switch req.GetOp().(type) {
-		case *pb.Request_ListLocks, *pb.Request_ListSessions, *pb.Request_ListEvents, *pb.Request_ListProblems,
-			*pb.Request_GetLock, *pb.Request_GetSession, *pb.Request_GetWaitChain, *pb.Request_GetStats:
+		if request.Is(req, request.Large) {
 			n++
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 const (
@@ -29,18 +30,18 @@ func (s *Server) submit(ctx context.Context, id identity, requests []*pb.Request
 	// If the user's buffers are full, only the reserved requests of a batch may proceed.
 	full := x.buffer.grow(0, false)
 	for i, req := range requests {
-		err := id.Authorize(req)
+		err := request.Authorize(id.User, req)
 		if err == nil && full != nil && len(requests) > 1 && !mayBeReserved(req) {
 			err = x.reject(full)
 		}
 		if err != nil {
-			c.reply(i, err.Response())
+			c.reply(i, req, err.Response())
 			continue
 		}
 		calls = append(calls, &sequencer.Call{
 			User:      id.User,
 			Request:   req,
-			Reply:     func(resp *pb.Response) { c.reply(i, resp) },
+			Reply:     func(resp *pb.Response) { c.reply(i, req, resp) },
 			Parked:    func() { c.park(i) },
 			Abandoned: ctx.Done(),
 		})
@@ -63,10 +64,8 @@ func (s *Server) submit(ctx context.Context, id identity, requests []*pb.Request
 // auditRevocation logs req if it is a revocation by a cluster admin. Revocations by prefix admins
 // could flood the log, so they appear only in the engine's rate-limited records.
 func (s *Server) auditRevocation(id identity, req *pb.Request) {
-	if r := req.GetRevoke(); r != nil && id.Has(access.RoleAdmin, "") {
-		s.audit(id, r)
-	} else if r := req.GetRevokeSession(); r != nil && id.Has(access.RoleAdmin, "") {
-		s.audit(id, r)
+	if request.Is(req, request.Audited) && id.Has(access.RoleAdmin, "") {
+		s.audit(id, request.Message(req))
 	}
 }
 

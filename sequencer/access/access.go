@@ -78,17 +78,9 @@ func (u *User) Require(role Role, lock string) *pb.Error {
 	return u.deny(role, fmt.Sprintf("lock %.200q", lock))
 }
 
-// requireLock is Require for the lock in a request. If the lock name is missing, the role on any
-// prefix is enough, and the sequencer then rejects the request as invalid.
-func (u *User) requireLock(role Role, lock string) *pb.Error {
-	if lock == "" {
-		return u.requireAny(role)
-	}
-	return u.Require(role, lock)
-}
-
-// requireAny returns an error unless u has at least the given role on some prefix.
-func (u *User) requireAny(role Role) *pb.Error {
+// RequireAny returns a REASON_PERMISSION_DENIED error unless u has at least the given role on some
+// prefix.
+func (u *User) RequireAny(role Role) *pb.Error {
 	for _, r := range u.Roles {
 		if r >= role {
 			return nil
@@ -100,40 +92,6 @@ func (u *User) requireAny(role Role) *pb.Error {
 func (u *User) deny(role Role, where string) *pb.Error {
 	return pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED,
 		"permission denied: %q does not have the %v role on %s", u.Name, role, where)
-}
-
-// Authorize returns an error unless u may send req. A request type that has no authorization rule
-// is denied.
-func (u *User) Authorize(req *pb.Request) *pb.Error {
-	switch op := req.GetOp().(type) {
-	case nil:
-		return nil // the sequencer rejects it as invalid
-	case *pb.Request_GetSession, *pb.Request_GetWaitChain, *pb.Request_GetStats, *pb.Request_ListProblems,
-		*pb.Request_ListLocks, *pb.Request_ListSessions, *pb.Request_ListEvents:
-		return u.requireAny(RoleViewer) // the sequencer redacts the response
-	case *pb.Request_OpenSession, *pb.Request_KeepAlive, *pb.Request_CloseSession,
-		*pb.Request_CancelAcquire, *pb.Request_Release:
-		// These affect only the user's own sessions (N1). They need no role on the lock, so a user
-		// who loses the role on one prefix can still release the locks under it.
-		return u.requireAny(RoleUser)
-	case *pb.Request_GetLock:
-		return u.requireLock(RoleViewer, op.GetLock.GetLock())
-	case *pb.Request_Acquire:
-		return u.requireLock(RoleUser, op.Acquire.GetLock())
-	case *pb.Request_Renew:
-		return u.requireLock(RoleUser, op.Renew.GetLock())
-	case *pb.Request_Read:
-		return u.requireLock(RoleUser, op.Read.GetLock())
-	case *pb.Request_Write:
-		return u.requireLock(RoleUser, op.Write.GetLock())
-	case *pb.Request_Delete:
-		return u.requireLock(RoleUser, op.Delete.GetLock())
-	case *pb.Request_Revoke:
-		return u.requireLock(RoleAdmin, op.Revoke.GetLock())
-	case *pb.Request_RevokeSession:
-		return u.Require(RoleAdmin, "") // a session can hold locks under any prefix
-	}
-	return pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED, "permission denied: there is no rule for %T", req.Op)
 }
 
 // Visible narrows prefix to the locks that u may see. The result is a sorted list of disjoint

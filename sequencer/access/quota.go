@@ -31,8 +31,8 @@ type Quota struct {
 	// wrote to it.
 	StoredBytes int
 	// InFlight limits the requests in progress, not counting parked ones. Their total size is
-	// limited to InFlight times 4 KiB. Both limits apply separately to reads, to [Reserved]
-	// requests, and to all other requests.
+	// limited to InFlight times 4 KiB. Both limits apply separately to reads, to the
+	// requests that renew or end something, and to all other requests.
 	InFlight int
 	// MaxTTL limits the TTL of a session and the minimum hold of a lease, and so the time for which
 	// a dead job can block a lock.
@@ -95,16 +95,4 @@ func LimitError(name string, value any) *pb.Error {
 	err := pb.Errorf(pb.Reason_REASON_LIMIT_EXCEEDED, "the request exceeds the %s limit of %v", name, value)
 	err.Field = name
 	return err
-}
-
-// Reserved reports whether req renews or ends an existing session, lease or request. Such requests
-// have their own capacity, so they do not wait for the user's other requests. The retry of an
-// acquire also qualifies, but only the sequencer can recognize one.
-func Reserved(req *pb.Request) bool {
-	switch req.GetOp().(type) {
-	case *pb.Request_KeepAlive, *pb.Request_CancelAcquire, *pb.Request_Renew,
-		*pb.Request_Release, *pb.Request_CloseSession:
-		return true
-	}
-	return false
 }

@@ -1,0 +1,208 @@
+package request
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// These bounds are part of the rules, so changing one needs a new cluster version.
+const (
+	DefaultSessionTTL = 15 * time.Second       // N1
+	MinSessionTTL     = 100 * time.Millisecond // N1
+	minLeaseTTL       = time.Millisecond       // N4
+	MaxTTL            = 24 * time.Hour         // of a session, a lease or a minimum hold
+
+	MaxNameBytes       = 1 << 10
+	MaxValueBytes      = 64 << 10
+	maxMetadataEntries = 32
+	MaxMetadataBytes   = 4 << 10
+)
+
+// Invalid returns a REASON_INVALID_ARGUMENT error whose message starts with the name of the field.
+func Invalid(field, format string, args ...any) *pb.Error {
+	message := field + " " + fmt.Sprintf(format, args...)
+	return &pb.Error{Reason: pb.Reason_REASON_INVALID_ARGUMENT, Field: field, Message: message}
+}
+
+type (
+	withLock      interface{ GetLock() string }
+	withSessionID interface{ GetSessionId() string }
+)
+
+func validateOpenSession(r *pb.OpenSessionRequest) *pb.Error {
+	return cmp.Or(
+		checkName("name", r.GetName()),
+		checkOptionalTTL("ttl", r.GetTtl(), MinSessionTTL),
+		checkMetadata(r.GetMetadata()))
+}
+
+func validateAcquire(r *pb.AcquireRequest) *pb.Error {
+	return cmp.Or(
+		checkSessionID(r),
+		checkSeq(r.GetSeq()),
+		checkLock(r),
+		checkMode(r),
+		checkOptionalTTL("ttl", r.GetTtl(), minLeaseTTL),
+		checkOptionalTTL("min_hold", r.GetMinHold(), 0),
+		checkPollTimeout(r.GetPollTimeout()))
+}
+
+func validateCancelAcquire(r *pb.CancelAcquireRequest) *pb.Error {
+	return cmp.Or(checkSessionID(r), checkSeq(r.GetSeq()))
+}
+
+func validateRenew(r *pb.RenewRequest) *pb.Error {
+	return cmp.Or(checkSessionID(r), checkLock(r), checkToken(r), checkTTL("ttl", r.GetTtl(), minLeaseTTL))
+}
+
+func validateRelease(r *pb.ReleaseRequest) *pb.Error {
+	return cmp.Or(checkSessionID(r), checkLock(r), checkToken(r))
+}
+
+func validateWrite(r *pb.WriteRequest) *pb.Error {
+	return cmp.Or(
+		checkLock(r),
+		checkName("key", r.GetKey()),
+		checkString("value", r.GetValue(), MaxValueBytes),
+		checkToken(r))
+}
+
+func validateDelete(r *pb.DeleteRequest) *pb.Error {
+	return cmp.Or(checkLock(r), checkName("key", r.GetKey()), checkToken(r))
+}
+
+func validateRead(r *pb.ReadRequest) *pb.Error {
+	return cmp.Or(checkLock(r), checkName("key", r.GetKey()))
+}
+
+func validateRevoke(r *pb.RevokeRequest) *pb.Error {
+	return cmp.Or(checkLock(r), checkToken(r))
+}
+
+func validateGetStats(*pb.GetStatsRequest) *pb.Error { return nil }
+
+func validateListLocks(r *pb.ListLocksRequest) *pb.Error {
+	return cmp.Or(checkFilter("prefix", r.GetPrefix()), checkFilter("cursor", r.GetCursor()))
+}
+
+func validateListSessions(r *pb.ListSessionsRequest) *pb.Error {
+	const maxCursorBytes = 2 * MaxNameBytes // an age and a name
+	if len(r.GetCursor()) > maxCursorBytes {
+		return checkString("cursor", r.GetCursor(), maxCursorBytes)
+	}
+	return checkFilter("prefix", r.GetPrefix())
+}
+
+func validateListEvents(r *pb.ListEventsRequest) *pb.Error {
+	if r == nil {
+		return Invalid("op", "must be set")
+	}
+	return cmp.Or(
+		checkFilter("prefix", r.Prefix),
+		checkFilter("session_id", r.SessionId),
+		checkPollTimeout(r.PollTimeout))
+}
+
+func validateListProblems(r *pb.ListProblemsRequest) *pb.Error {
+	return cmp.Or(checkFilter("lock", r.GetLock()), checkFilter("session_id", r.GetSessionId()))
+}
+
+func checkString(field, s string, maxBytes int) *pb.Error {
+	switch {
+	case s == "":
+		return Invalid(field, "must not be empty")
+	case len(s) > maxBytes:
+		return Invalid(field, "must be at most %d bytes long, got %d", maxBytes, len(s))
+	case !utf8.ValidString(s):
+		return Invalid(field, "must be valid UTF-8")
+	}
+	return nil
+}
+
+func checkName(field, s string) *pb.Error { return checkString(field, s, MaxNameBytes) }
+
+func checkFilter(field, s string) *pb.Error {
+	if s == "" {
+		return nil
+	}
+	return checkName(field, s)
+}
+
+func checkLock[M withLock](r M) *pb.Error { return checkName("lock", r.GetLock()) }
+
+func checkSessionID[M withSessionID](r M) *pb.Error {
+	return checkName("session_id", r.GetSessionId())
+}
+
+func checkToken(r interface{ GetToken() int64 }) *pb.Error {
+	if token := r.GetToken(); token < 1 || token > lease.MaxMagnitude {
+		return Invalid("token", "must be between 1 and 2^62, got %d", token)
+	}
+	return nil
+}
+
+func checkSeq(seq uint64) *pb.Error {
+	if seq == 0 {
+		return Invalid("seq", "must be at least 1")
+	}
+	return nil
+}
+
+func checkMode(r *pb.AcquireRequest) *pb.Error {
+	switch r.GetMode() {
+	case pb.Mode_MODE_UNSPECIFIED, pb.Mode_MODE_EXCLUSIVE:
+		if r.GetLimit() != 0 {
+			return Invalid("limit", "requires shared mode")
+		}
+	case pb.Mode_MODE_SHARED:
+		if r.GetMinHold().AsDuration() != 0 {
+			return Invalid("min_hold", "requires exclusive mode")
+		}
+	default:
+		return Invalid("mode", "must be MODE_EXCLUSIVE or MODE_SHARED, got %d", r.GetMode())
+	}
+	return nil
+}
+
+func checkTTL(field string, d *durationpb.Duration, minimum time.Duration) *pb.Error {
+	if ttl := d.AsDuration(); !d.IsValid() || ttl < minimum || ttl > MaxTTL {
+		return Invalid(field, "must be between %v and %v, got %v", minimum, MaxTTL, ttl)
+	}
+	return nil
+}
+
+func checkOptionalTTL(field string, d *durationpb.Duration, minimum time.Duration) *pb.Error {
+	if d.GetSeconds() == 0 && d.GetNanos() == 0 {
+		return nil
+	}
+	return checkTTL(field, d, minimum)
+}
+
+func checkPollTimeout(d *durationpb.Duration) *pb.Error {
+	if d != nil && (!d.IsValid() || d.AsDuration() < 0) {
+		return Invalid("poll_timeout", "must be a valid, non-negative duration")
+	}
+	return nil
+}
+
+func checkMetadata(metadata map[string]string) *pb.Error {
+	size := 0
+	for key, value := range metadata {
+		if key == "" || !utf8.ValidString(key) || !utf8.ValidString(value) {
+			return Invalid("metadata", "must be valid UTF-8 and have non-empty keys")
+		}
+		size += len(key) + len(value)
+	}
+	if len(metadata) > maxMetadataEntries || size > MaxMetadataBytes {
+		return Invalid("metadata", "must have at most %d entries and %d bytes, got %d and %d",
+			maxMetadataEntries, MaxMetadataBytes, len(metadata), size)
+	}
+	return nil
+}
