@@ -65,7 +65,15 @@ func read(t *testing.T, name string) string {
 
 func topLevel(name string) string { return strings.Split(name, "/")[0] }
 
-func (s source) isActor() bool { return strings.HasPrefix(path.Base(s.path), "actor") }
+// isActor reports whether s is in the sequencer's own package, or wraps one of the other three state
+// machines in an actor.
+func (s source) isActor() bool {
+	switch s.path {
+	case "lockactor/actor.go", "clientactor/actor.go", "deadlock/actor.go":
+		return true
+	}
+	return path.Dir(s.path) == "sequencer"
+}
 
 func TestImportsPointDown(t *testing.T) {
 	for _, s := range sources(t) {
@@ -85,8 +93,8 @@ func TestImportsPointDown(t *testing.T) {
 
 func TestStateMachinesAreDeterministic(t *testing.T) {
 	machines := []string{
-		"lockactor", "lockactor/lease", "lockactor/slicemap", "lockactor/cell", "clientactor", "deadlock", "sequencer",
-		"sequencer/internal/repeat",
+		"lockactor", "lockactor/lease", "lockactor/slicemap", "lockactor/cell", "clientactor", "deadlock",
+		"sequencer/machine", "sequencer/feed", "sequencer/request", "sequencer/internal/repeat", "sequencer/internal/wire",
 	}
 	impure := regexp.MustCompile(`^(math/rand|crypto/rand|os|net|sync|log|context|runtime|github.com/google/uuid)\b`)
 	clock := regexp.MustCompile(`\b(time|timestamppb)\.(Now|Since|Until|Sleep|After|Tick|NewTi)\w*`)
@@ -105,6 +113,15 @@ func TestStateMachinesAreDeterministic(t *testing.T) {
 			case *ast.GoStmt, *ast.SelectStmt, *ast.SendStmt, *ast.ChanType:
 				t.Errorf("%s must not use goroutines or channels", s.path)
 			}
+		}
+	}
+}
+
+// What only watchers and the console need must not be able to affect a result.
+func TestRulesDoNotDependOnTheFeed(t *testing.T) {
+	for _, s := range sources(t) {
+		if path.Dir(s.path) == "sequencer/machine" && slices.Contains(s.imports, module+"sequencer/feed") {
+			t.Errorf("%s must not import package feed", s.path)
 		}
 	}
 }

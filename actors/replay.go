@@ -9,6 +9,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 )
 
 // replayBatch is the maximum number of operations in one message to the sequencer.
@@ -26,22 +27,29 @@ const replayBatch = 512
 // never returns. The actors stop shortly after it returns.
 func Replay(ctx context.Context, system *actor.ActorSystem,
 	read func([]lease.Operation) (int, error), write func([]lease.Result) error) error {
-	machine := sequencer.NewMachine()
-	run := func(f func(*sequencer.Machine)) error { f(machine); return nil }
+	m := machine.NewPlain()
+	run := func(ops []lease.Operation, results []lease.Result) error {
+		for i := range ops {
+			m.Do(&ops[i], &results[i])
+		}
+		return nil
+	}
 	if system != nil {
-		handle, err := sequencer.Spawn(system, sequencer.Config{Replay: machine})
+		handle, err := sequencer.Spawn(system, sequencer.Config{Replay: m})
 		if err != nil {
 			return err
 		}
 		defer handle.Stop()
-		run = handle.Run
+		run = handle.ReplayOperations
 	}
-	buf, results := make([]lease.Operation, replayBatch), make([]lease.Result, replayBatch)
+	buf := make([]lease.Operation, replayBatch)
+	results := make([]lease.Result, replayBatch)
 	for {
 		n, readErr := read(buf)
 		for i := range n {
 			if !buf[i].WellFormed() { // an acquire without a TTL, for example, would never expire
-				n, readErr = i, fmt.Errorf("actors: malformed operation %#v", buf[i])
+				readErr = fmt.Errorf("actors: malformed operation %#v", buf[i])
+				n = i
 				break
 			}
 		}
@@ -50,12 +58,7 @@ func Replay(ctx context.Context, system *actor.ActorSystem,
 				return err
 			}
 			n = nextBatch(ops)
-			err := run(func(m *sequencer.Machine) {
-				for i := range n {
-					m.Do(&ops[i], &results[i])
-				}
-			})
-			if err != nil {
+			if err := run(ops[:n], results); err != nil {
 				return err
 			}
 			if err := write(results[:n]); err != nil {

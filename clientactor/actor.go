@@ -2,32 +2,23 @@ package clientactor
 
 import "github.com/asynkron/protoactor-go/actor"
 
-// A Message asks an [Actor] to handle a command. The sender must not use the message or the client
-// until the actor has finished with it.
-type Message struct {
-	// Client is the recipient. It changes only when an idle actor is reused.
-	Client  *Client
-	Command Command
-	Verdict Verdict // the reply
-}
-
-// An Actor runs one client for as long as that client is in use, and can then be reused for
-// another.
+// An Actor owns one [Client], and responds to the sender of each request. The zero value is ready
+// to be spawned. Once its client is idle, an actor is as good as new and can serve another.
 type Actor struct {
-	client *Client // nil while the actor is idle
+	client Client
 }
 
-// Receive handles a [*Message].
+// Receive implements actor.Actor.
 func (a *Actor) Receive(ctx actor.Context) {
-	m, ok := ctx.Message().(*Message)
-	if !ok {
+	switch ctx.Message().(type) {
+	case actor.SystemMessage, actor.AutoReceiveMessage:
 		return
 	}
-	if a.client == nil {
-		a.client = m.Client
+	response, err := a.client.Handle(ctx.Message(), new(Response))
+	if err != nil {
+		response = err
 	}
-	m.Verdict = a.client.Handle(&m.Command)
-	if !a.client.InUse() {
-		a.client = nil
+	if ctx.Sender() != nil {
+		ctx.Respond(response)
 	}
 }

@@ -1,6 +1,8 @@
 package clientactor
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -8,119 +10,177 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/slicemap"
 )
 
-// A Client is the state of one client. The zero value is a plain client that holds nothing. A
-// Client is not safe for concurrent use.
+// A Client is the state machine of one client. The zero value is a plain client that holds nothing.
+// A Client is not safe for concurrent use.
 type Client struct {
-	// Leases are stored by lock name. Revoked leases have their own map, so that revoking all of a
-	// session's leases does not revisit them. That matters if the session is a deadlock victim
-	// repeatedly (S).
-	leases, revoked slicemap.Map[string, lease.Lease]
+	// Leases are stored by lock name. Revoked ones have their own map; see ListLeases.SkipRevoked.
+	leases  slicemap.Map[string, lease.Lease]
+	revoked slicemap.Map[string, lease.Lease]
 
-	waiting    string // the lock that the client is queued for, if any
-	waitingRef lease.Ref
-	session    *Session // nil for a plain client and after the session ends
+	waiting string   // the lock that the client is queued for, if any
+	session *Session // nil for a plain client and after the session ends
 }
 
-// Session is the state that distinguishes a session from a plain client.
-type Session struct {
-	TTL      lease.Duration
-	Deadline lease.Instant
-	Last     Request
-}
+var errNoSession = errors.New("clientactor: no session is open; send a *clientactor.Load with a Session first")
 
-// A Request is a session's last acquire. Remembering it makes retries idempotent (N5).
-type Request struct {
-	Seq     uint64
-	Lock    string
-	Options lease.Options
-	Status  Status
-	Token   lease.Token  // set once the request is granted
-	Cycle   []lease.Wait // set if the status is Deadlock
-}
-
-// NewSession returns a client with session state s that neither holds nor awaits a lock.
-func NewSession(s Session) Client { return Client{session: &s} }
-
-// Restore adds a lease or queued request from a snapshot. It reports whether l is consistent with
-// the rest of the session's state.
-func (c *Client) Restore(l lease.Lease) bool {
-	if c.Lease(l.Lock) != nil || c.waiting == l.Lock {
-		return false
-	}
-	if l.Granted() {
-		c.putLease(&l)
-		return true
-	}
-	c.waiting, c.waitingRef = l.Lock, l.Ref
-	return c.session.Last.Status == Queued && c.session.Last.Lock == l.Lock
-}
-
-// Handle executes cmd.
-func (c *Client) Handle(cmd *Command) Verdict {
-	switch cmd.Op {
-	case Notify:
-		c.notify(cmd.Event)
-	case CheckBusy:
-		if c.waiting != "" || c.Lease(cmd.Lock) != nil {
-			return Busy
+// Handle executes a request and returns its response, as the package comment describes.
+//
+// The response to a command is r, which Handle overwrites. A caller that passes the same r every
+// time avoids allocating it.
+func (c *Client) Handle(request any, r *Response) (response any, err error) {
+	verdict := Accepted
+	switch req := request.(type) {
+	case *GetLease:
+		return c.copyLease(req.Lock), nil
+	case *ListLeases:
+		return c.listLeases(req)
+	case *Load:
+		err = c.load(req)
+	case *Notify:
+		err = c.notify(&req.Event)
+	case *CheckBusy:
+		if c.waiting != "" || c.lease(req.Lock) != nil {
+			verdict = Busy
 		}
-	case KeepAlive:
-		c.session.keepAlive(cmd.Now)
-	case Acquire:
-		return c.acquire(cmd)
-	case Cancel:
-		return c.session.Last.cancel(cmd.Seq)
+	case *KeepAlive:
+		err = c.keepAlive(req.Now)
+	case *Acquire:
+		verdict, err = c.acquire(req)
+	case *Cancel:
+		verdict, err = c.cancel(req.Seq)
+	default:
+		err = fmt.Errorf("clientactor: unknown request %T; send a pointer to one of the package's requests", request)
 	}
-	return Accepted
+	if err != nil {
+		return nil, err
+	}
+	r.Verdict = verdict
+	r.Summary = c.summary()
+	return r, nil
+}
+
+func (c *Client) summary() Summary {
+	s := Summary{Leases: c.leases.Len() + c.revoked.Len(), Waiting: c.waiting}
+	if c.session != nil {
+		s.Session = new(*c.session)
+	}
+	return s
+}
+
+func (c *Client) load(req *Load) error {
+	if current := c.summary(); current.InUse() {
+		return errors.New("clientactor: the client is in use and cannot be replaced")
+	}
+	loaded := Client{waiting: req.Waiting}
+	for _, l := range req.Leases {
+		if !l.Granted() || l.Lock == req.Waiting || loaded.lease(l.Lock) != nil {
+			return fmt.Errorf("clientactor: the lease on lock %q contradicts the session's state", l.Lock)
+		}
+		loaded.addLease(&l)
+	}
+	if req.Session != nil {
+		loaded.session = new(*req.Session)
+		if err := loaded.checkSession(); err != nil {
+			return fmt.Errorf("clientactor: %w", err)
+		}
+	}
+	*c = loaded
+	return nil
+}
+
+// checkSession returns an error unless the session agrees with what the client holds and awaits.
+func (c *Client) checkSession() error {
+	if c.session.TTL <= 0 {
+		return errors.New("the session's TTL must be positive")
+	}
+	last := &c.session.Last
+	waitsForLast := last.Status == Queued && last.Lock == c.waiting
+	if c.waiting != "" && !waitsForLast {
+		return fmt.Errorf("the request for lock %q contradicts the session's state", c.waiting)
+	}
+	lacksRequest := last.Status == Queued && c.waiting == ""
+	lacksLease := last.Status == Granted && c.lease(last.Lock) == nil
+	if lacksRequest || lacksLease {
+		return fmt.Errorf("lock %q has no record of its last acquire", last.Lock)
+	}
+	return nil
+}
+
+func (c *Client) keepAlive(now lease.Instant) error {
+	if c.session == nil {
+		return errNoSession
+	}
+	c.session.keepAlive(now)
+	return nil
 }
 
 func (s *Session) keepAlive(now lease.Instant) { s.Deadline = now.Add(s.TTL) }
 
-func (c *Client) acquire(cmd *Command) Verdict {
+func (c *Client) acquire(req *Acquire) (Verdict, error) {
+	if c.session == nil {
+		return 0, errNoSession
+	}
+	if req.Seq == 0 || req.Lock == "" {
+		return 0, errors.New("clientactor: Acquire.Seq and Acquire.Lock must be set")
+	}
 	last := &c.session.Last
-	retry := cmd.Seq == last.Seq
-	if cmd.Seq < last.Seq {
-		return Stale
+	if req.Seq < last.Seq {
+		return Stale, nil
 	}
-	if retry && last.Status != Canceled && (cmd.Lock != last.Lock || cmd.Options != last.Options) {
-		return Mismatch
+	if req.Seq == last.Seq {
+		// A cancel that overtook its acquire has recorded no arguments.
+		sameArguments := req.Lock == last.Lock && req.Options == last.Options
+		if !sameArguments && last.Status != Canceled {
+			return Mismatch, nil
+		}
+		c.session.keepAlive(req.Now)
+		return Retry, nil
 	}
-	c.session.keepAlive(cmd.Now)
-	if retry {
-		return Retry
-	}
+
+	c.session.keepAlive(req.Now)
 	// The status stays Locked unless the lock reports that it granted or queued the request.
-	*last = Request{Seq: cmd.Seq, Lock: cmd.Lock, Options: cmd.Options, Status: Locked}
-	if c.Lease(cmd.Lock) != nil {
+	*last = Request{Seq: req.Seq, Lock: req.Lock, Options: req.Options, Status: Locked}
+	if c.lease(req.Lock) != nil {
 		last.Status = AlreadyHeld
-		return Busy
+		return Busy, nil
 	}
-	return Accepted
+	return Accepted, nil
 }
 
-func (r *Request) cancel(seq uint64) Verdict {
+func (c *Client) cancel(seq uint64) (Verdict, error) {
+	if c.session == nil {
+		return 0, errNoSession
+	}
+	if seq == 0 {
+		return 0, errors.New("clientactor: Cancel.Seq must be set")
+	}
+	last := &c.session.Last
 	switch {
-	case seq < r.Seq:
-		return Stale
-	case seq > r.Seq:
-		*r = Request{Seq: seq, Status: Canceled}
-	case r.Status == Queued || r.Status == Granted:
-		r.Status = Canceled
+	case seq < last.Seq:
+		return Stale, nil
+	case seq > last.Seq:
+		*last = Request{Seq: seq, Status: Canceled}
+	case last.Status == Queued || last.Status == Granted:
+		last.Status = Canceled
 	}
-	return Accepted
+	return Accepted, nil
 }
 
-func (c *Client) notify(e *lease.Event) {
+func (c *Client) notify(e *lease.Event) error {
+	if !c.expects(e) {
+		return fmt.Errorf("clientactor: event type %d on lock %q contradicts the client's state", e.Type, e.Lock)
+	}
 	switch e.Type {
 	case lease.EventQueued:
-		c.waiting, c.waitingRef = e.Lock, e.Ref
+		c.waiting = e.Lock
 	case lease.EventWithdrawn:
 		c.waiting = ""
 	case lease.EventGranted:
 		c.waiting = ""
-		c.leases.Add(e.Lock, e.Lease)
+		c.addLease(&e.Lease)
 	case lease.EventRenewed, lease.EventRevoked:
-		c.putLease(&e.Lease)
+		c.leases.Delete(e.Lock)
+		c.addLease(&e.Lease)
 	case lease.EventLeaseEnded:
 		c.leases.Delete(e.Lock)
 		c.revoked.Delete(e.Lock)
@@ -130,19 +190,31 @@ func (c *Client) notify(e *lease.Event) {
 	if c.session != nil {
 		c.session.Last.update(e)
 	}
+	return nil
 }
 
-// putLease adds or replaces a lease. A revoked lease never changes again.
-func (c *Client) putLease(l *lease.Lease) {
-	switch old := c.leases.Get(l.Lock); {
-	case l.Revoked:
-		c.leases.Delete(l.Lock)
-		c.revoked.Add(l.Lock, *l)
-	case old != nil:
-		*old = *l
-	default:
-		c.leases.Add(l.Lock, *l)
+// expects reports whether e can happen to the client in its current state.
+func (c *Client) expects(e *lease.Event) bool {
+	waitsForLock := c.waiting != "" && c.waiting == e.Lock
+	switch e.Type {
+	case lease.EventQueued:
+		return c.waiting == "" && c.lease(e.Lock) == nil
+	case lease.EventGranted:
+		return waitsForLock || (c.waiting == "" && c.lease(e.Lock) == nil)
+	case lease.EventWithdrawn:
+		return waitsForLock
+	case lease.EventDeadlock:
+		return waitsForLock && e.Detail != nil && e.Detail.Deadlock != nil
+	case lease.EventRenewed, lease.EventRevoked:
+		return c.leases.Get(e.Lock) != nil // a revoked lease never changes again
+	case lease.EventLeaseEnded:
+		return c.lease(e.Lock) != nil
+	case lease.EventSessionOpened:
+		return c.session != nil
+	case lease.EventClientEnded:
+		return c.waiting == "" && c.leases.Len()+c.revoked.Len() == 0
 	}
+	return false
 }
 
 // update applies the status transition that e causes, if any.
@@ -151,9 +223,11 @@ func (r *Request) update(e *lease.Event) {
 	case e.Type == lease.EventQueued:
 		r.Status = Queued
 	case e.Type == lease.EventGranted:
-		r.Status, r.Token = Granted, e.Token
+		r.Status = Granted
+		r.Token = e.Token
 	case e.Type == lease.EventDeadlock:
-		r.Status, r.Cycle = Deadlock, e.Detail.Deadlock.Through
+		r.Status = Deadlock
+		r.Cycle = e.Detail.Deadlock.Through
 	case e.Type == lease.EventWithdrawn && r.Status == Queued:
 		r.Status = Canceled
 	case e.Type == lease.EventLeaseEnded && r.Status == Granted && e.Lock == r.Lock:
@@ -161,51 +235,45 @@ func (r *Request) update(e *lease.Event) {
 	}
 }
 
-// InUse reports whether the client is an open session, or holds or awaits a lock.
-func (c *Client) InUse() bool { return c.session != nil || c.waiting != "" || c.NumLeases() > 0 }
-
-// Session returns the session state, or nil if there is none. The caller must not modify it.
-func (c *Client) Session() *Session { return c.session }
-
-// Waiting returns the lock that the client is queued for, or "".
-func (c *Client) Waiting() string { return c.waiting }
-
-// Ref returns the Ref of the client's lease or request on a lock, or nil if it has neither.
-func (c *Client) Ref(lock string) lease.Ref {
-	if l := c.Lease(lock); l != nil {
-		return l.Ref
+func (c *Client) addLease(l *lease.Lease) {
+	if l.Revoked {
+		c.revoked.Add(l.Lock, *l)
+	} else {
+		c.leases.Add(l.Lock, *l)
 	}
-	if lock == c.waiting {
-		return c.waitingRef
-	}
-	return nil
 }
 
-// Lease returns the client's lease on a lock, or nil. The pointer is valid until the next command,
-// and the caller must not modify the lease.
-func (c *Client) Lease(lock string) *lease.Lease {
+// lease returns the client's lease on a lock, or nil. The pointer is valid until the leases change.
+func (c *Client) lease(lock string) *lease.Lease {
 	if l := c.leases.Get(lock); l != nil {
 		return l
 	}
 	return c.revoked.Get(lock)
 }
 
-// NumLeases returns the number of leases.
-func (c *Client) NumLeases() int { return c.leases.Len() + c.revoked.Len() }
+func (c *Client) copyLease(lock string) *lease.Lease {
+	if l := c.lease(lock); l != nil {
+		return new(*l)
+	}
+	return nil
+}
 
-// Leases returns a copy of the client's leases in lock-name order.
-func (c *Client) Leases() []lease.Lease { return sorted(&c.leases, &c.revoked) }
-
-// Revocable is like [Client.Leases], but omits the leases that are already revoked.
-func (c *Client) Revocable() []lease.Lease { return sorted(&c.leases) }
-
-func sorted(sets ...*slicemap.Map[string, lease.Lease]) (leases []lease.Lease) {
-	for _, set := range sets {
-		leases = slices.Grow(leases, set.Len())
-		for i := range set.Len() {
-			leases = append(leases, *set.At(i))
-		}
+func (c *Client) listLeases(req *ListLeases) ([]lease.Lease, error) {
+	if req.Limit < 1 {
+		return nil, fmt.Errorf("clientactor: ListLeases.Limit must be positive, got %d", req.Limit)
+	}
+	leases := appendLeases(nil, &c.leases)
+	if !req.SkipRevoked {
+		leases = appendLeases(leases, &c.revoked)
 	}
 	slices.SortFunc(leases, func(a, b lease.Lease) int { return strings.Compare(a.Lock, b.Lock) })
+	return leases[:min(len(leases), req.Limit)], nil
+}
+
+func appendLeases(leases []lease.Lease, set *slicemap.Map[string, lease.Lease]) []lease.Lease {
+	leases = slices.Grow(leases, set.Len())
+	for i := range set.Len() {
+		leases = append(leases, *set.At(i))
+	}
 	return leases
 }

@@ -1,59 +1,130 @@
 package clientactor
 
 import (
+	"strings"
 	"testing"
-
-	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-func TestRestore(t *testing.T) {
-	c := NewSession(Session{Last: Request{Seq: 3, Lock: "queued", Status: Queued}})
-	for _, l := range []lease.Lease{
-		{Lock: "held", Token: 1, Ref: new(int)},
-		{Lock: "revoked", Token: 1, Ref: new(int), Revoked: true},
-		{Lock: "queued", Ref: new(int)},
+// handle returns the response to a request that must be valid.
+func handle[T any](t *testing.T, c *Client, request any) T {
+	t.Helper()
+	response, err := c.Handle(request, new(Response))
+	if err != nil {
+		t.Fatalf("%T: %v", request, err)
+	}
+	return response.(T)
+}
+
+// restored returns a session that holds two locks, of which one is revoked, and awaits a third.
+func restored() *Load {
+	return &Load{
+		Session: &Session{TTL: 100, Last: Request{Seq: 3, Lock: "queued", Status: Queued}},
+		Leases:  []lease.Lease{{Lock: "revoked", Token: 1, Revoked: true}, {Lock: "held", Token: 1}},
+		Waiting: "queued",
+	}
+}
+
+const restoredState = " seq=3 QUEUED deadline=0 holds=held holds=revoked(revoked) awaits=queued"
+
+func event(t lease.EventType, lock string) *Notify {
+	return &Notify{Event: lease.Event{Type: t, Lease: lease.Lease{Lock: lock, Token: 1}}}
+}
+
+func TestLoadRestoresASession(t *testing.T) {
+	var c Client
+	handle[*Response](t, &c, restored())
+	if got := describe(t, &c); got != restoredState {
+		t.Errorf("got%s, want%s", got, restoredState)
+	}
+	for _, query := range []*ListLeases{{Limit: 9, SkipRevoked: true}, {Limit: 1}} {
+		if got := handle[[]lease.Lease](t, &c, query); len(got) != 1 || got[0].Lock != "held" {
+			t.Errorf("%+v: got %v, want only the lease on held", query, got)
+		}
+	}
+	if got := handle[*lease.Lease](t, &c, &GetLease{Lock: "queued"}); got != nil {
+		t.Errorf("got lease %v on a lock that the client only awaits", got)
+	}
+}
+
+func TestLoadRejectsContradictions(t *testing.T) {
+	for name, corrupt := range map[string]func(*Load){
+		"two leases on one lock":        func(l *Load) { l.Leases[0].Lock = "held" },
+		"a lease on the awaited lock":   func(l *Load) { l.Leases[0].Lock = "queued" },
+		"a lease without a token":       func(l *Load) { l.Leases[0].Token = 0 },
+		"a request that is not last":    func(l *Load) { l.Waiting = "other" },
+		"a queued acquire without wait": func(l *Load) { l.Waiting = "" },
+		"no TTL":                        func(l *Load) { l.Session.TTL = 0 },
 	} {
-		if !c.Restore(l) || c.Ref(l.Lock) != l.Ref {
-			t.Errorf("%s was not restored", l.Lock)
+		var c Client
+		load := restored()
+		corrupt(load)
+		_, err := c.Handle(load, new(Response))
+		if got := describe(t, &c); err == nil || got != " idle" {
+			t.Errorf("%s: got error %v and state%s", name, err, got)
 		}
-		if c.Restore(l) {
-			t.Errorf("%s was restored twice", l.Lock)
-		}
-	}
-	if got, want := describe(&c), " seq=3 QUEUED deadline=0 holds=held holds=revoked(revoked) awaits=queued"; got != want {
-		t.Errorf("got%s, want%s", got, want)
-	}
-	if got := c.Revocable(); len(got) != 1 || got[0].Lock != "held" {
-		t.Errorf("got revocable leases %v, want only the unrevoked one", got)
-	}
-	if c.Ref("other") != nil {
-		t.Error("got a Ref for a lock that the client neither holds nor waits for")
-	}
-	if c.Restore(lease.Lease{Lock: "other"}) {
-		t.Error("restored a queued request that is not the session's last")
 	}
 }
 
-// A delivery is an actor.Context that supports only Message.
-type delivery struct {
-	actor.Context
-	message any
+func TestInvalidRequestChangesNothing(t *testing.T) {
+	for _, request := range []any{
+		"unknown",
+		KeepAlive{},
+		restored(),
+		&Acquire{Lock: "L"},
+		&Acquire{Seq: 4},
+		&Cancel{},
+		&ListLeases{},
+		&Notify{},
+		event(lease.EventQueued, "other"),
+		event(lease.EventGranted, "other"),
+		event(lease.EventWithdrawn, "held"),
+		event(lease.EventRenewed, "revoked"),
+		event(lease.EventLeaseEnded, "queued"),
+		event(lease.EventDeadlock, "queued"),
+		event(lease.EventClientEnded, ""),
+	} {
+		var c Client
+		handle[*Response](t, &c, restored())
+		_, err := c.Handle(request, new(Response))
+		if got := describe(t, &c); err == nil || got != restoredState {
+			t.Errorf("%#v: got error %v and state%s", request, err, got)
+		}
+	}
 }
 
-func (d delivery) Message() any { return d.message }
+func TestPlainClientRejectsSessionCommands(t *testing.T) {
+	for _, request := range []any{&KeepAlive{}, &Acquire{Seq: 1, Lock: "L"}, &Cancel{Seq: 1}} {
+		_, err := new(Client).Handle(request, new(Response))
+		if err == nil || !strings.Contains(err.Error(), "no session") {
+			t.Errorf("%T: got error %v", request, err)
+		}
+	}
+}
 
-func TestActorIsReusedOnceIdle(t *testing.T) {
-	var a Actor
-	a.Receive(delivery{message: &actor.Started{}})
+func TestMessagesShareNothingWithTheClient(t *testing.T) {
+	var c Client
+	load := restored()
+	response := handle[*Response](t, &c, load)
+	*load.Session = Session{}
+	clear(load.Leases)
+	*response.Summary.Session = Session{}
+	*handle[*lease.Lease](t, &c, &GetLease{Lock: "held"}) = lease.Lease{}
+	clear(handle[[]lease.Lease](t, &c, &ListLeases{Limit: 9}))
+	if got := describe(t, &c); got != restoredState {
+		t.Errorf("got%s, want%s", got, restoredState)
+	}
+}
+
+func TestClientIsReusedOnceIdle(t *testing.T) {
+	var c Client
 	for i := range 2 {
-		c := NewSession(Session{TTL: 100})
-		a.Receive(delivery{message: &Message{Client: &c, Command: Command{Op: KeepAlive, Now: 5}}})
-		if got := c.Session().Deadline; got != 105 {
-			t.Fatalf("session %d has deadline %d after a keepalive, want 105", i, got)
+		handle[*Response](t, &c, &Load{Session: &Session{TTL: 100}})
+		session := handle[*Response](t, &c, &Acquire{Now: 5, Seq: 1, Lock: "L"}).Summary.Session
+		if session.Deadline != 105 || session.Last.Status != Locked {
+			t.Fatalf("session %d is %+v after its first acquire", i, session)
 		}
-		ended := Command{Op: Notify, Event: &lease.Event{Type: lease.EventClientEnded}}
-		a.Receive(delivery{message: &Message{Client: &c, Command: ended}})
+		handle[*Response](t, &c, event(lease.EventClientEnded, ""))
 	}
 }

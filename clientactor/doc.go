@@ -3,5 +3,15 @@
 //
 // [Client] is a deterministic state machine. It decides whether an acquire is new, a retry or
 // stale before the lock sees it, and it learns about its leases from the locks' events. [Actor]
-// runs a Client as a Proto.Actor actor.
+// owns a Client and runs it as a Proto.Actor actor.
+//
+// # Messages
+//
+// Requests are sent as pointers. A new actor is a plain client, and [Load] makes it a session. A
+// command, such as [Acquire], gets a [*Response] with a verdict and a summary of the new state. A
+// query, such as [ListLeases], changes nothing and gets a copy of what it asks for. A request that
+// is malformed or invalid in the current state gets an error and changes nothing.
+//
+// The client neither modifies nor retains a request, and a response never points into the client.
+// The only values that they share are a lease.Client and a deadlock's cycle, which are immutable.
 package clientactor

@@ -2,21 +2,45 @@ package clientactor_test
 
 import (
 	"fmt"
+	"log"
+	"log/slog"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/clientactor"
 )
 
-// Sequence numbers let a session recognize retried and delayed acquires.
+// A client actor runs on its own. Sequence numbers let its session recognize retried and delayed
+// acquires.
 func Example() {
-	c := clientactor.NewSession(clientactor.Session{})
-	acquire := func(seq uint64) clientactor.Verdict {
-		return c.Handle(&clientactor.Command{Op: clientactor.Acquire, Seq: seq, Lock: "exports/daily"})
+	quiet := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
+	system := actor.NewActorSystem(actor.WithLoggerFactory(quiet))
+	client := system.Root.Spawn(actor.PropsFromProducer(func() actor.Actor { return new(clientactor.Actor) }))
+	defer system.Root.Stop(client)
+
+	for _, request := range []any{
+		&clientactor.KeepAlive{Now: 0},
+		&clientactor.Load{Session: &clientactor.Session{TTL: 15, Deadline: 15}},
+		&clientactor.Acquire{Now: 1, Seq: 2, Lock: "exports/daily"},
+		&clientactor.Acquire{Now: 2, Seq: 2, Lock: "exports/daily"},
+		&clientactor.Acquire{Now: 3, Seq: 1, Lock: "catalog"},
+	} {
+		response, err := system.Root.RequestFuture(client, request, time.Minute).Result()
+		if err != nil {
+			log.Fatal(err)
+		}
+		switch r := response.(type) {
+		case *clientactor.Response:
+			fmt.Println(r.Verdict, "deadline:", r.Summary.Session.Deadline)
+		case error:
+			fmt.Println(r)
+		}
 	}
-	fmt.Println("new:", acquire(2) == clientactor.Accepted)
-	fmt.Println("retry:", acquire(2) == clientactor.Retry)
-	fmt.Println("stale:", acquire(1) == clientactor.Stale)
 	// Output:
-	// new: true
-	// retry: true
-	// stale: true
+	// clientactor: no session is open; send a *clientactor.Load with a Session first
+	// accepted deadline: 15
+	// accepted deadline: 16
+	// retry deadline: 17
+	// stale deadline: 17
 }

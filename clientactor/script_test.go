@@ -2,6 +2,7 @@ package clientactor
 
 import (
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"testing"
@@ -12,13 +13,11 @@ import (
 )
 
 var (
-	ops    = map[string]Op{"check": CheckBusy, "keepalive": KeepAlive, "acquire": Acquire, "cancel": Cancel}
 	events = map[string]lease.EventType{
 		"queued": lease.EventQueued, "granted": lease.EventGranted, "revoked": lease.EventRevoked,
 		"ended": lease.EventLeaseEnded, "withdrawn": lease.EventWithdrawn, "deadlock": lease.EventDeadlock,
 		"closed": lease.EventClientEnded,
 	}
-	verdicts = []string{"accepted", "busy", "retry", "stale", "mismatch"}
 	statuses = []string{"none", "GRANTED", "QUEUED", "LOCKED", "ALREADY_HELD", "DEADLOCK", "CANCELED", "ENDED"}
 )
 
@@ -31,57 +30,66 @@ func TestScripts(t *testing.T) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			var c Client
 			if d.Cmd == "session" {
-				c = NewSession(Session{TTL: 100, Deadline: 100})
+				handle[*Response](t, &c, &Load{Session: &Session{TTL: 100, Deadline: 100}})
 			}
 			var out []string
 			for line := range strings.Lines(d.Input) {
-				cmd := parse(t, strings.Fields(line))
-				cmd.Now = lease.Instant(len(out) + 1)
-				out = append(out, verdicts[c.Handle(cmd)]+":"+describe(&c))
+				command := parse(t, strings.Fields(line), lease.Instant(len(out)+1))
+				verdict := handle[*Response](t, &c, command).Verdict
+				out = append(out, verdict.String()+":"+describe(t, &c))
 			}
 			return strings.Join(out, "\n")
 		})
 	})
 }
 
-func parse(t *testing.T, fields []string) *Command {
-	cmd := &Command{Op: ops[fields[0]]}
+func parse(t *testing.T, fields []string, now lease.Instant) any {
+	args := Acquire{Now: now}
 	for _, arg := range fields[1:] {
 		if seq, err := strconv.ParseUint(arg, 10, 64); err == nil {
-			cmd.Seq = seq
+			args.Seq = seq
 		} else if arg == "shared" {
-			cmd.Options.Mode = lease.Shared
+			args.Options.Mode = lease.Shared
 		} else {
-			cmd.Lock = arg
+			args.Lock = arg
 		}
 	}
-	if e := events[fields[0]]; e != 0 {
-		cmd.Op, cmd.Event = Notify, &lease.Event{
-			Type:   e,
-			Lease:  lease.Lease{Lock: cmd.Lock, Token: 1, Revoked: e == lease.EventRevoked},
-			Detail: &lease.EventDetail{Deadlock: new(lease.Deadlock)},
-		}
+	switch fields[0] {
+	case "check":
+		return &CheckBusy{Lock: args.Lock}
+	case "keepalive":
+		return &KeepAlive{Now: now}
+	case "acquire":
+		return &args
+	case "cancel":
+		return &Cancel{Seq: args.Seq}
 	}
-	if cmd.Op == 0 {
+	eventType, ok := events[fields[0]]
+	if !ok {
 		t.Fatalf("invalid line %q", fields)
 	}
-	return cmd
+	notify := event(eventType, args.Lock)
+	notify.Event.Revoked = eventType == lease.EventRevoked
+	notify.Event.Detail = &lease.EventDetail{Deadlock: new(lease.Deadlock)}
+	return notify
 }
 
-func describe(c *Client) (out string) {
-	if !c.InUse() {
+func describe(t *testing.T, c *Client) (out string) {
+	summary := handle[*Response](t, c, &CheckBusy{}).Summary
+	if !summary.InUse() {
 		return " idle"
 	}
-	if s := c.Session(); s != nil {
+	if s := summary.Session; s != nil {
 		out = fmt.Sprintf(" seq=%d %s deadline=%d", s.Last.Seq, statuses[s.Last.Status], s.Deadline)
 	}
-	for _, l := range c.Leases() {
-		if out += " holds=" + l.Lock; l.Revoked {
+	for _, l := range handle[[]lease.Lease](t, c, &ListLeases{Limit: math.MaxInt}) {
+		out += " holds=" + l.Lock
+		if l.Revoked {
 			out += "(revoked)"
 		}
 	}
-	if c.Waiting() != "" {
-		out += " awaits=" + c.Waiting()
+	if summary.Waiting != "" {
+		out += " awaits=" + summary.Waiting
 	}
 	return out
 }

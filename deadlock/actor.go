@@ -2,21 +2,23 @@ package deadlock
 
 import "github.com/asynkron/protoactor-go/actor"
 
-// A Message asks an [Actor] to handle a command. The sender must not use the message until the
-// actor has finished with it.
-type Message struct {
-	Command Command
-	Reply   Reply
-}
-
-// An Actor owns the wait-for graph of one engine.
+// An Actor owns the [Graph] of one engine, and responds to the sender of each request. The zero
+// value is ready to be spawned.
 type Actor struct {
-	Graph *Graph
+	graph Graph
 }
 
-// Receive handles a [*Message].
+// Receive implements actor.Actor.
 func (a *Actor) Receive(ctx actor.Context) {
-	if m, ok := ctx.Message().(*Message); ok {
-		a.Graph.Handle(&m.Command, &m.Reply)
+	switch ctx.Message().(type) {
+	case actor.SystemMessage, actor.AutoReceiveMessage:
+		return
+	}
+	response, err := a.graph.Handle(ctx.Message(), new(Response))
+	if err != nil {
+		response = err
+	}
+	if ctx.Sender() != nil {
+		ctx.Respond(response)
 	}
 }

@@ -1,5 +1,15 @@
 // Package deadlock maintains the wait-for graph and chooses deadlock victims (rules D1 to D6).
 //
-// [Graph] is a deterministic state machine that is built incrementally from the locks' events. It
-// shares no mutable state with the locks. [Actor] runs a Graph as a Proto.Actor actor.
+// [Graph] is a deterministic state machine that is built incrementally from the locks' events.
+// [Actor] owns a Graph and runs it as a Proto.Actor actor.
+//
+// # Messages
+//
+// Requests are sent as pointers. A command, such as [Update], gets a [*Response] with a summary of
+// the graph. A query, such as [Explain], gets a new value. A request that is malformed or invalid
+// in the current state gets an error.
+//
+// The graph neither modifies nor retains a request, and a response never points into the graph. The
+// only values that they share are clients, which are immutable. Each client in the graph needs its
+// own lease.Client.Index.
 package deadlock

@@ -2,29 +2,52 @@ package deadlock_test
 
 import (
 	"fmt"
+	"log"
+	"log/slog"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/deadlock"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// Two clients each wait for the other's lock. The younger one is the victim, even though the older
-// one closed the cycle.
+// The deadlock actor runs on its own. Two clients each wait for the other's lock. The younger one
+// is the victim, even though the older one closed the cycle.
 func Example() {
+	quiet := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
+	system := actor.NewActorSystem(actor.WithLoggerFactory(quiet))
+	graph := system.Root.Spawn(actor.PropsFromProducer(func() actor.Actor { return new(deadlock.Actor) }))
+	defer system.Root.Stop(graph)
+
 	older := &lease.Client{Name: "older", Age: 1, Index: 0}
 	younger := &lease.Client{Name: "younger", Age: 2, Index: 1}
-
-	var graph deadlock.Graph
-	var reply deadlock.Reply
-	contend := func(lock int, holder, waiter *lease.Client) {
-		graph.Handle(&deadlock.Command{Op: deadlock.Update, Lock: lock, Events: []lease.Event{
-			{Type: lease.EventGranted, Lease: lease.Lease{Client: holder, Token: 1}},
-			{Type: lease.EventQueued, Lease: lease.Lease{Client: waiter}},
-		}}, &reply)
+	contend := func(lock string, holder, waiter *lease.Client) []lease.Event {
+		return []lease.Event{
+			{Type: lease.EventGranted, Lease: lease.Lease{Lock: lock, Client: holder, Token: 1}},
+			{Type: lease.EventQueued, Lease: lease.Lease{Lock: lock, Client: waiter}},
+		}
 	}
-	contend(0, older, younger)
-	contend(1, younger, older)
-
-	graph.Handle(&deadlock.Command{Op: deadlock.FindVictims, Requester: older}, &reply)
-	fmt.Println("victim:", reply.Victims[0].Name)
-	// Output: victim: younger
+	for _, request := range []any{
+		&deadlock.Update{Lock: 0, Events: contend("warehouse", older, younger)},
+		&deadlock.FindVictims{Requester: older},
+		&deadlock.Update{Lock: 1, Events: contend("catalog", younger, older)},
+		&deadlock.FindVictims{Requester: older},
+	} {
+		response, err := system.Root.RequestFuture(graph, request, time.Minute).Result()
+		if err != nil {
+			log.Fatal(err)
+		}
+		switch r := response.(type) {
+		case *deadlock.Response:
+			for _, victim := range r.Victims {
+				fmt.Println("victim:", victim.Name)
+			}
+		case error:
+			fmt.Println(r)
+		}
+	}
+	// Output:
+	// deadlock: client "older" is not queued for any lock
+	// victim: younger
 }

@@ -2,6 +2,7 @@ package deadlock
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
@@ -10,20 +11,37 @@ import (
 // maxMembers is the maximum length of [lease.Deadlock.Members].
 const maxMembers = 100
 
-// explain describes the cycles through r. The result depends only on the holders and queues, not
-// on the order in which the graph learned about them.
-func (g *Graph) explain(r, victim *clientNode) *lease.Deadlock {
+// explain describes the cycles through the requester. The result depends only on the holders and
+// queues, not on the order in which the graph learned about them.
+func (g *Graph) explain(req *Explain) (*lease.Deadlock, error) {
+	r, err := g.waiter(req.Requester)
+	if err != nil {
+		return nil, err
+	}
+	victim, err := g.waiter(req.Victim)
+	if err != nil {
+		return nil, err
+	}
 	g.findPathsTo(r)
-	d := &lease.Deadlock{Requester: r.client, Lock: r.waitsFor.name, Cycle: shortestPath(r, r)}
+	members := cycleMembers(r)
+	i := slices.IndexFunc(members, func(m lease.Member) bool { return m.Client == req.Victim })
+	if i < 0 {
+		return nil, fmt.Errorf("deadlock: client %q is not on a cycle through %q", req.Victim.Name, req.Requester.Name)
+	}
+
+	d := &lease.Deadlock{
+		Requester: r.client,
+		Lock:      r.waitsFor.name,
+		Victim:    members[i],
+		Cycle:     shortestPath(r, r),
+		Count:     len(members),
+		Members:   slices.Clone(members[max(len(members)-maxMembers, 0):]),
+	}
 	d.Through = d.Cycle
-	if !slices.ContainsFunc(d.Cycle, func(w lease.Wait) bool { return w.Waiter == victim.client }) {
+	if !slices.ContainsFunc(d.Cycle, func(w lease.Wait) bool { return w.Waiter == req.Victim }) {
 		d.Through = append(shortestPath(r, victim), shortestPath(victim, r)...)
 	}
-	members := cycleMembers(r)
-	d.Count = len(members)
-	d.Victim = members[slices.IndexFunc(members, func(m lease.Member) bool { return m.Client == victim.client })]
-	d.Members = slices.Clone(members[max(d.Count-maxMembers, 0):])
-	return d
+	return d, nil
 }
 
 // An edge is one step of a breadth-first search.

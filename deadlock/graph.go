@@ -1,47 +1,13 @@
 package deadlock
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/lockactor/slicemap"
 )
-
-// An Op is the type of a [Command].
-type Op uint8
-
-// The operations.
-const (
-	// Update applies the Events of Lock. A lock without waiters contributes no edges, so the caller
-	// need not report its events. When such a lock gets a waiter, the caller must first report each
-	// current holder as a grant.
-	Update Op = iota + 1
-	// Remove removes Lock, with its holders and waiters.
-	Remove
-	// FindVictims finds the clients to abort after Requester has joined a queue (D3 to D6). An
-	// abort may let a waiter join a lock's existing holders, which can break other cycles too. If
-	// that happens, the caller must discard the remaining victims and ask again.
-	FindVictims
-	// Explain describes the cycles through Requester that caused Victim to be chosen. Victim must
-	// be the youngest client on those cycles.
-	Explain
-)
-
-// A Command updates or queries the graph.
-type Command struct {
-	Op Op
-	// Lock is a small number that identifies a lock until it is removed.
-	Lock              int
-	Events            []lease.Event
-	Requester, Victim *lease.Client
-}
-
-// A Reply is the outcome of a [Command].
-type Reply struct {
-	Victims  []*lease.Client // for FindVictims, in abort order
-	Deadlock *lease.Deadlock // for Explain
-	Visits   uint64          // the number of edges that all searches so far have examined
-}
 
 // A Graph is a wait-for graph. The zero value is empty and ready to use. A Graph is not safe for
 // concurrent use.
@@ -50,7 +16,8 @@ type Reply struct {
 // lock and to the waiter directly ahead of it, and each lock points to its holders.
 type Graph struct {
 	clients []*clientNode // by lease.Client.Index
-	locks   []*lockNode   // by Command.Lock
+	locks   []*lockNode   // by Update.Lock
+	edges   int           // see Summary
 
 	// search is the number of the current search. A node's marks are valid only if they carry this
 	// number, so the counter must never wrap.
@@ -87,60 +54,144 @@ type blocker struct {
 	token lease.Token
 }
 
-// Handle executes c and stores the outcome in r.
-func (g *Graph) Handle(c *Command, r *Reply) {
-	switch c.Op {
-	case Update:
-		l := node(&g.locks, c.Lock)
-		for i := range c.Events {
-			g.update(l, &c.Events[i])
-		}
-	case Remove:
-		l := g.locks[c.Lock]
-		for l.last != nil {
-			l.dequeue(l.last)
-		}
-		for l.holders.Len() > 0 {
-			l.removeHolder(l.holders.At(0).clientNode)
-		}
-	case FindVictims:
-		r.Victims = g.victims(g.clients[c.Requester.Index])
-	case Explain:
-		r.Deadlock = g.explain(g.clients[c.Requester.Index], g.clients[c.Victim.Index])
+// Handle executes a request and returns its response, as the package comment describes.
+//
+// The response to a command is r, which Handle overwrites. A caller that passes the same r every
+// time avoids allocating it.
+func (g *Graph) Handle(request any, r *Response) (response any, err error) {
+	var victims []*lease.Client
+	switch req := request.(type) {
+	case *Explain:
+		return g.explain(req)
+	case *HasCycle:
+		return g.hasCycle(), nil
+	case *Update:
+		err = g.update(req)
+	case *Remove:
+		err = g.remove(req.Lock)
+	case *FindVictims:
+		victims, err = g.findVictims(req.Requester)
+	default:
+		err = fmt.Errorf("deadlock: unknown request %T; send a pointer to one of the package's requests", request)
 	}
-	r.Visits = g.visits
+	if err != nil {
+		return nil, err
+	}
+	r.Victims = victims
+	r.Summary = Summary{Edges: g.edges, Visits: g.visits}
+	return r, nil
 }
 
-func (g *Graph) update(l *lockNode, e *lease.Event) {
+func (g *Graph) update(req *Update) error {
+	if req.Lock < 0 {
+		return fmt.Errorf("deadlock: Update.Lock must not be negative, got %d", req.Lock)
+	}
+	l := node(&g.locks, req.Lock)
+	for i := range req.Events {
+		e := &req.Events[i]
+		if err := g.apply(l, e); err != nil {
+			return fmt.Errorf("deadlock: event %d on lock %q: %w", i, e.Lock, err)
+		}
+	}
+	return nil
+}
+
+func (g *Graph) apply(l *lockNode, e *lease.Event) error {
+	switch e.Type {
+	case lease.EventQueued, lease.EventWithdrawn, lease.EventGranted, lease.EventLeaseEnded:
+	default:
+		return nil // the other events change no edge
+	}
+	if l.last == nil && l.holders.Len() == 0 {
+		l.name = e.Lock
+	}
+	if l.name != e.Lock {
+		return fmt.Errorf("Update.Lock is the number of lock %q", l.name)
+	}
+	c, err := g.addClient(e.Client)
+	if err != nil {
+		return err
+	}
+
+	leavesQueue := e.Type == lease.EventWithdrawn || e.FromQueue
+	if leavesQueue {
+		if c.waitsFor != l {
+			return fmt.Errorf("client %q is not queued", e.Client.Name)
+		}
+		g.dequeue(c)
+	}
+	isHolder := l.holders.Get(c) != nil
 	switch e.Type {
 	case lease.EventQueued:
-		c := g.addClient(e.Client)
-		l.name = e.Lock
-		c.waitsFor, c.mode, c.ahead = l, e.Mode, l.last
-		if l.last != nil {
-			l.last.behind = c
+		if isHolder || c.waitsFor != nil {
+			return fmt.Errorf("client %q already holds the lock or is waiting", e.Client.Name)
 		}
-		l.last = c
-	case lease.EventWithdrawn:
-		l.dequeue(g.clients[e.Client.Index])
+		g.enqueue(l, c, e.Mode)
 	case lease.EventGranted:
-		c := g.addClient(e.Client)
-		if e.FromQueue {
-			l.dequeue(c)
+		if isHolder || c.waitsFor == l {
+			return fmt.Errorf("client %q already holds or awaits the lock", e.Client.Name)
 		}
-		l.holders.Add(c, blocker{c, e.Mode, e.Token})
-		c.holds++
+		g.addHolder(l, blocker{c, e.Mode, e.Token})
 	case lease.EventLeaseEnded:
-		l.removeHolder(g.clients[e.Client.Index])
+		if !isHolder {
+			return fmt.Errorf("client %q is not a holder", e.Client.Name)
+		}
+		g.removeHolder(l, c)
 	}
+	return nil
 }
 
-// addClient returns the node for client. If an earlier client had the same index, its node is
-// reused.
-func (g *Graph) addClient(client *lease.Client) *clientNode {
+func (g *Graph) remove(lock int) error {
+	if lock < 0 || lock >= len(g.locks) || g.locks[lock] == nil {
+		return fmt.Errorf("deadlock: lock %d is not in the graph", lock)
+	}
+	l := g.locks[lock]
+	for l.last != nil {
+		g.dequeue(l.last)
+	}
+	for l.holders.Len() > 0 {
+		g.removeHolder(l, l.holders.At(0).clientNode)
+	}
+	return nil
+}
+
+func (g *Graph) findVictims(requester *lease.Client) ([]*lease.Client, error) {
+	r, err := g.waiter(requester)
+	if err != nil {
+		return nil, err
+	}
+	return g.victims(r), nil
+}
+
+// waiter returns the node of a client, or an error if the client is not queued.
+func (g *Graph) waiter(client *lease.Client) (*clientNode, error) {
+	if client == nil {
+		return nil, errors.New("deadlock: the request's clients must be set")
+	}
+	var c *clientNode
+	if client.Index >= 0 && client.Index < len(g.clients) {
+		c = g.clients[client.Index]
+	}
+	if c == nil || c.client != client || c.waitsFor == nil {
+		return nil, fmt.Errorf("deadlock: client %q is not queued for any lock", client.Name)
+	}
+	return c, nil
+}
+
+// addClient returns the node for client. It reuses the node of an earlier client with the same
+// index, which must have left the graph.
+func (g *Graph) addClient(client *lease.Client) (*clientNode, error) {
+	if client == nil || client.Index < 0 {
+		return nil, errors.New("the event must have a client, whose Index must not be negative")
+	}
 	c := node(&g.clients, client.Index)
-	c.client, c.age = client, client.Age
-	return c
+	inGraph := c.holds > 0 || c.waitsFor != nil
+	if inGraph && c.client != client {
+		return nil, fmt.Errorf("clients %q and %q both have Index %d", c.client.Name, client.Name, client.Index)
+	}
+	c.client = client
+	c.age = client.Age
+	return c, nil
 }
 
 // node returns (*nodes)[i], allocating it if necessary.
@@ -154,26 +205,45 @@ func node[T any](nodes *[]*T, i int) *T {
 	return (*nodes)[i]
 }
 
-func (l *lockNode) removeHolder(c *clientNode) {
-	l.holders.Delete(c)
-	c.holds--
+func (g *Graph) addHolder(l *lockNode, holder blocker) {
+	l.holders.Add(holder.clientNode, holder)
+	holder.holds++
+	g.edges++
 }
 
-func (l *lockNode) dequeue(c *clientNode) {
+func (g *Graph) removeHolder(l *lockNode, c *clientNode) {
+	l.holders.Delete(c)
+	c.holds--
+	g.edges--
+}
+
+func (g *Graph) enqueue(l *lockNode, c *clientNode, mode lease.Mode) {
+	c.waitsFor = l
+	c.mode = mode
+	c.ahead = l.last
+	if l.last != nil {
+		l.last.behind = c
+	}
+	l.last = c
+	g.edges++
+}
+
+func (g *Graph) dequeue(c *clientNode) {
 	if c.ahead != nil {
 		c.ahead.behind = c.behind
 	}
 	if c.behind != nil {
 		c.behind.ahead = c.ahead
 	} else {
-		l.last = c.ahead
+		c.waitsFor.last = c.ahead
 	}
-	c.waitsFor, c.ahead, c.behind = nil, nil, nil
+	c.waitsFor = nil
+	c.ahead = nil
+	c.behind = nil
+	g.edges--
 }
 
-// HasCycle reports whether the graph contains a cycle. The graph is acyclic between operations
-// (D3), so a cycle in a restored graph means that the snapshot is corrupt.
-func (g *Graph) HasCycle() bool {
+func (g *Graph) hasCycle() bool {
 	onPath := make(map[*lockNode]bool) // false once the lock is finished
 	var visit func(*lockNode) bool
 	visit = func(l *lockNode) bool {

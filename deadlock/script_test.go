@@ -32,6 +32,45 @@ func TestSearchCounterPasses32Bits(t *testing.T) {
 	}
 }
 
+func TestInvalidRequestChangesNothing(t *testing.T) {
+	h := new(harness)
+	h.run(t, "1 holds A\n2 holds B\n2 awaits A\n3 awaits A")
+	sameIndex := h.update(t, "4 holds C")
+	sameIndex.Events[0].Client = &lease.Client{Name: "other", Index: 1}
+	sameNumber := h.update(t, "4 holds C")
+	sameNumber.Lock = lockNumber("A")
+	for _, request := range []any{
+		"unknown",
+		HasCycle{},
+		&Update{Lock: -1},
+		&Update{Lock: lockNumber("C"), Events: []lease.Event{{Type: lease.EventGranted}}},
+		sameIndex,
+		sameNumber,
+		h.update(t, "1 holds A"),
+		h.update(t, "2 holds A"),
+		h.update(t, "1 awaits A"),
+		h.update(t, "2 awaits C"),
+		h.update(t, "2 gets B"),
+		h.update(t, "1 leaves A"),
+		h.update(t, "2 releases A"),
+		&Remove{Lock: lockNumber("Z")},
+		&FindVictims{},
+		&FindVictims{Requester: h.client("1")},
+		&FindVictims{Requester: h.client("9")},
+		&Explain{Requester: h.client("3"), Victim: h.client("2")},
+	} {
+		if _, err := h.graph.Handle(request, new(Response)); err == nil {
+			t.Errorf("%+v was accepted", request)
+		}
+	}
+	if got, want := h.run(t, "1 awaits B\nsearch 1"), "victim 2: 1 -B-> 2 -A-> 1\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	if edges := handle[*Response](t, h, &Remove{Lock: lockNumber("B")}).Summary.Edges; edges != 3 {
+		t.Errorf("got %d edges, want the holder and the two waiters of A", edges)
+	}
+}
+
 var verbs = map[string]lease.Event{
 	"holds":    {Type: lease.EventGranted},
 	"gets":     {Type: lease.EventGranted, FromQueue: true},
@@ -46,9 +85,28 @@ type harness struct {
 	token   lease.Token
 }
 
-func (h *harness) handle(c Command) (r Reply) {
-	h.graph.Handle(&c, &r)
-	return r
+// handle returns the response to a request that must be valid.
+func handle[T any](t *testing.T, h *harness, request any) T {
+	t.Helper()
+	response, err := h.graph.Handle(request, new(Response))
+	if err != nil {
+		t.Fatalf("%T: %v", request, err)
+	}
+	return response.(T)
+}
+
+func lockNumber(name string) int { return int(name[0] - 'A') }
+
+// update converts a line "CLIENT VERB LOCK" to a request.
+func (h *harness) update(t *testing.T, line string) *Update {
+	f := strings.Fields(line)
+	e, ok := verbs[f[1]]
+	if !ok {
+		t.Fatalf("invalid line %q", line)
+	}
+	h.token++
+	e.Lease = lease.Lease{Client: h.client(f[0]), Lock: f[2], Token: h.token}
+	return &Update{Lock: lockNumber(f[2]), Events: []lease.Event{e}}
 }
 
 func (h *harness) client(name string) *lease.Client {
@@ -64,30 +122,24 @@ func (h *harness) run(t *testing.T, script string) (out string) {
 		case "search":
 			out += h.search(t, h.client(f[1]))
 		case "remove":
-			h.handle(Command{Op: Remove, Lock: int(f[1][0] - 'A')})
+			handle[*Response](t, h, &Remove{Lock: lockNumber(f[1])})
 		default:
-			e, ok := verbs[f[1]]
-			if !ok {
-				t.Fatalf("invalid line %q", line)
-			}
-			h.token++
-			e.Client, e.Lock, e.Token = h.client(f[0]), f[2], h.token
-			h.handle(Command{Op: Update, Lock: int(f[2][0] - 'A'), Events: []lease.Event{e}})
+			handle[*Response](t, h, h.update(t, line))
 		}
 	}
 	return out
 }
 
 func (h *harness) search(t *testing.T, requester *lease.Client) (out string) {
-	victims := h.handle(Command{Op: FindVictims, Requester: requester}).Victims
-	if cycle := h.graph.HasCycle(); cycle != (len(victims) > 0) {
-		t.Errorf("HasCycle() = %v, but there are %d victims", cycle, len(victims))
+	victims := handle[*Response](t, h, &FindVictims{Requester: requester}).Victims
+	if cycle := handle[bool](t, h, &HasCycle{}); cycle != (len(victims) > 0) {
+		t.Errorf("HasCycle = %v, but there are %d victims", cycle, len(victims))
 	}
 	if len(victims) == 0 {
 		return "no deadlock\n"
 	}
 	for _, victim := range victims {
-		d := h.handle(Command{Op: Explain, Requester: requester, Victim: victim}).Deadlock
+		d := handle[*lease.Deadlock](t, h, &Explain{Requester: requester, Victim: victim})
 		out += fmt.Sprintf("victim %s: %s", victim.Name, requester.Name)
 		for _, w := range d.Through {
 			out += fmt.Sprintf(" -%s-> %s", w.Lock, w.Blocker.Name)

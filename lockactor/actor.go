@@ -7,34 +7,40 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 )
 
-// A Message asks an [Actor] to handle a command. The sender must not use the message or the lock
-// until the actor has finished with it.
-type Message struct {
-	// Lock is the recipient. It changes only when an idle actor is reused.
-	Lock    *Lock
-	Command Command
-	Reply   Reply
-}
-
-// An Actor runs one lock for as long as that lock is in use, and can then be reused for another.
-// It needs a dispatcher with a dedicated goroutine, which it labels lock=NAME for the profiler.
+// An Actor owns one [Lock] at a time, and responds to the sender of each request. The zero value is
+// ready to be spawned, and waits for a [Load].
+//
+// While its lock is in use, the actor labels its goroutine lock=NAME for the profiler. The label
+// lasts between messages only if the actor's dispatcher has a dedicated goroutine.
 type Actor struct {
-	lock *Lock // nil while the actor is idle
+	lock    Lock
+	labeled bool
 }
 
-// Receive handles a [*Message].
+// Receive implements actor.Actor.
 func (a *Actor) Receive(ctx actor.Context) {
-	m, ok := ctx.Message().(*Message)
-	if !ok {
+	switch ctx.Message().(type) {
+	case actor.SystemMessage, actor.AutoReceiveMessage:
 		return
 	}
-	if a.lock == nil {
-		a.lock = m.Lock
-		pprof.SetGoroutineLabels(pprof.WithLabels(context.Background(), pprof.Labels("lock", a.lock.name)))
+	response, err := a.lock.Handle(ctx.Message(), new(Response))
+	if err != nil {
+		response = err
 	}
-	a.lock.Handle(&m.Command, &m.Reply)
-	if !a.lock.InUse() {
-		a.lock = nil
-		pprof.SetGoroutineLabels(context.Background())
+	a.updateLabel()
+	if ctx.Sender() != nil {
+		ctx.Respond(response)
 	}
+}
+
+func (a *Actor) updateLabel() {
+	if a.labeled == a.lock.inUse() {
+		return
+	}
+	a.labeled = a.lock.inUse()
+	labels := context.Background()
+	if a.labeled {
+		labels = pprof.WithLabels(labels, pprof.Labels("lock", a.lock.name))
+	}
+	pprof.SetGoroutineLabels(labels)
 }

@@ -1,7 +1,17 @@
 // Package lockactor implements one lock: its holders, queue, token counter, minimum hold and
 // stored values (rules L, Q, F, N7 and N9 to N12).
 //
-// [Lock] is a deterministic state machine. It handles one [Command] at a time and reports the
-// changes as events. It knows nothing about other locks or about session deadlines. [Actor] runs
-// a Lock as a Proto.Actor actor.
+// [Lock] is a deterministic state machine. It knows nothing about other locks or about session
+// deadlines, and it reads no clock: each command carries the current instant. [Actor] owns a Lock
+// and runs it as a Proto.Actor actor.
+//
+// # Messages
+//
+// Requests are sent as pointers, and the first one must be [Load]. A command, such as [Acquire],
+// gets a [*Response] with the changes and a summary of the new state. A query, such as [Describe],
+// changes nothing and gets a copy of what it asks for. A request that is malformed or invalid in
+// the current state gets an error and changes nothing.
+//
+// The lock neither modifies nor retains a request, and a response never points into the lock. The
+// only values that they share are clients, which are immutable and are compared by pointer.
 package lockactor

@@ -4,11 +4,12 @@ import (
 	"container/heap"
 	"math"
 	"math/bits"
+	"slices"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// An entry is a lease or request in one of a lock's lists. Its Ref is the entry's own address.
+// An entry is a lease or request in one of a lock's lists.
 type entry struct {
 	lease.Lease
 	prev, next *entry
@@ -16,22 +17,20 @@ type entry struct {
 	heapIndex  int32 // in Lock.deadlines
 }
 
-// newEntry returns an entry that is not in any list. Only its Ref is set.
-func (l *Lock) newEntry() *entry {
+// newEntry returns the entry for a client's new lease or request. The caller must add it to the
+// queue or the holders.
+func (l *Lock) newEntry(x lease.Lease) *entry {
 	e := l.spare
 	if e == nil {
 		e = new(entry)
 	}
-	l.spare, e.Ref = nil, e
+	l.spare = nil
+	e.Lease = x
+	l.byClient.Add(x.Client, e)
 	return e
 }
 
-// add appends e to the holders or the queue.
-func (l *Lock) add(e *entry) {
-	if !e.Granted() {
-		l.queue.push(e)
-		return
-	}
+func (l *Lock) addHolder(e *entry) {
 	l.holders.push(e)
 	heap.Push(&l.deadlines, e)
 	if e.Limit != 0 {
@@ -39,7 +38,7 @@ func (l *Lock) add(e *entry) {
 	}
 }
 
-// remove undoes add and clears e for reuse.
+// remove deletes a lease or request, and keeps its entry for reuse.
 func (l *Lock) remove(e *entry) {
 	if e.Granted() {
 		l.holders.remove(e)
@@ -50,13 +49,19 @@ func (l *Lock) remove(e *entry) {
 	} else {
 		l.queue.remove(e)
 	}
-	*e, l.spare = entry{}, e
+	l.byClient.Delete(e.Client)
+	*e = entry{}
+	l.spare = e
 }
 
-// find returns the entry that c refers to, or nil.
-func (l *Lock) find(c *Command) *entry {
-	e, ok := c.Ref.(*entry)
-	if !ok || e.Lock != l.name || e.Client != c.Client || c.Token != 0 && c.Token != e.Token {
+// find returns the entry of a client, or nil. If token is not zero, the entry must have that token.
+func (l *Lock) find(client *lease.Client, token lease.Token) *entry {
+	found := l.byClient.Get(client)
+	if found == nil {
+		return nil
+	}
+	e := *found
+	if token != 0 && token != e.Token {
 		return nil
 	}
 	return e
@@ -70,10 +75,13 @@ type list struct {
 }
 
 func (l *list) push(e *entry) {
-	e.prev, e.next, e.number = l.last, nil, 0
+	e.prev = l.last
+	e.next = nil
 	if l.last != nil {
-		l.last.next, e.number = e, l.last.number+1
+		e.number = l.last.number + 1
+		l.last.next = e
 	} else {
+		e.number = 0
 		l.first = e
 	}
 	l.last = e
@@ -81,7 +89,9 @@ func (l *list) push(e *entry) {
 }
 
 func (l *list) remove(e *entry) {
-	l.hasGaps = l.hasGaps || e.prev != nil && e.next != nil
+	if e.prev != nil && e.next != nil {
+		l.hasGaps = true
+	}
 	if e.prev != nil {
 		e.prev.next = e.next
 	} else {
@@ -111,12 +121,16 @@ func (l *list) position(e *entry) int {
 	return int(e.number-l.first.number) + 1
 }
 
-func (l *list) all(yield func(lease.Lease) bool) {
-	for e := l.first; e != nil; e = e.next {
-		if !yield(e.Lease) {
-			return
-		}
+// appendTo appends copies of the first limit entries to leases, and returns the result.
+func (l *list) appendTo(leases []lease.Lease, limit int) []lease.Lease {
+	n := min(max(limit, 0), int(l.len))
+	leases = slices.Grow(leases, n)
+	e := l.first
+	for range n {
+		leases = append(leases, e.Lease)
+		e = e.next
 	}
+	return leases
 }
 
 // A deadlineHeap orders leases by deadline and then by token. It implements heap.Interface.
@@ -125,13 +139,16 @@ type deadlineHeap []*entry
 func (h deadlineHeap) Len() int { return len(h) }
 
 func (h deadlineHeap) Less(i, j int) bool {
-	a, b := h[i], h[j]
-	return a.Deadline < b.Deadline || a.Deadline == b.Deadline && a.Token < b.Token
+	if h[i].Deadline != h[j].Deadline {
+		return h[i].Deadline < h[j].Deadline
+	}
+	return h[i].Token < h[j].Token
 }
 
 func (h deadlineHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].heapIndex, h[j].heapIndex = int32(i), int32(j)
+	h[i].heapIndex = int32(i)
+	h[j].heapIndex = int32(j)
 }
 
 func (h *deadlineHeap) Push(x any) {
@@ -144,7 +161,8 @@ func (h *deadlineHeap) Pop() any {
 	last := len(*h) - 1
 	e := (*h)[last]
 	(*h)[last] = nil
-	if *h = (*h)[:last]; cap(*h) > 4*(last+1) {
+	*h = (*h)[:last]
+	if cap(*h) > 4*(last+1) {
 		*h = append(deadlineHeap(nil), *h...) // release the memory of earlier holders
 	}
 	return e

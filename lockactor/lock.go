@@ -2,73 +2,120 @@ package lockactor
 
 import (
 	"container/heap"
+	"errors"
+	"fmt"
 
 	"github.com/leasekeeper/lkactor/lockactor/cell"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/lockactor/slicemap"
 )
 
-// A Lock is the state of one lock. It is not safe for concurrent use.
+// A Lock is the state machine of one lock. The zero value waits for a [Load]. A Lock is not safe
+// for concurrent use.
 type Lock struct {
-	name    string
+	name    string      // empty unless a lock is loaded
 	counter lease.Token // the last token issued (Q2)
 
-	holders   list         // in token order
-	queue     list         // oldest first
-	spare     *entry       // an unused entry that saves the next allocation, or nil
-	deadlines deadlineHeap // the same entries as holders, ordered by deadline
-	minHold   *lease.Lease // the ended lease that blocks the lock until its Deadline (N10)
-	slots     slotSet      // the semaphore slots in use (N11)
+	holders   list                                // in token order
+	queue     list                                // oldest first
+	byClient  slicemap.Map[*lease.Client, *entry] // the entries of both lists
+	spare     *entry                              // an unused entry that saves an allocation, or nil
+	deadlines deadlineHeap                        // the holders, ordered by deadline
+	minHold   *lease.Lease                        // the ended lease that blocks the lock (N10)
+	slots     slotSet                             // the semaphore slots in use (N11)
 
 	store cell.Cell
 }
 
-// New returns an unused lock whose counter and highest accepted token are floor (E4).
-func New(name string, floor lease.Token) Lock {
-	return Lock{name: name, counter: floor, store: cell.New(floor, nil)}
+// Handle executes a request and returns its response, as the package comment describes.
+//
+// The response to a command is r, which Handle overwrites. A caller that passes the same r every
+// time avoids all allocations for it.
+func (l *Lock) Handle(request any, r *Response) (response any, err error) {
+	if _, isLoad := request.(*Load); l.name == "" && !isLoad {
+		return nil, fmt.Errorf("lockactor: got %T, but no lock is loaded; send a *lockactor.Load first", request)
+	}
+	switch q := request.(type) {
+	case *Describe:
+		return l.describe(q)
+	case *FindHolder:
+		return l.findHolder(q.Token), nil
+	case *Read:
+		value, _ := l.store.Read(q.Key)
+		return value, nil
+	case *GetState:
+		return l.state(), nil
+	case *Unload:
+		return l.unload()
+	}
+
+	*r = Response{OK: true, Events: r.Events[:0]}
+	if err := l.execute(request, r); err != nil {
+		return nil, err
+	}
+	r.Summary = l.summary()
+	return r, nil
 }
 
-// Handle executes c and stores the outcome in r.
-func (l *Lock) Handle(c *Command, r *Reply) {
-	r.OK, r.Joined, r.Events = true, false, r.Events[:0]
-	switch c.Op {
-	case Acquire:
-		r.OK = l.acquire(c, r)
-	case Renew, Extend, Revoke:
-		r.OK = l.moveDeadline(c, r)
-	case Release:
-		r.OK = l.end(c, r)
-		l.advance(c.Now, r)
-	case End:
-		r.OK = l.end(c, r)
-	case Expire:
+func (l *Lock) execute(command any, r *Response) error {
+	switch c := command.(type) {
+	case *Load:
+		return l.load(&c.State)
+	case *Acquire:
+		return l.acquire(c, r)
+	case *Renew:
+		r.OK = l.renew(c, r)
+	case *Revoke:
+		r.OK = l.revoke(c, r)
+	case *Release:
+		r.OK = l.release(c, r)
+		if !c.DeferAdvance {
+			l.advance(c.Now, r)
+		}
+	case *Expire:
 		l.expire(c.Now, r)
-	case Advance:
+	case *Advance:
 		l.advance(c.Now, r)
-	case Write:
+	case *Write:
 		r.OK = l.store.Write(c.Key, c.Value, c.Token)
-	case Delete:
+	case *Delete:
 		r.OK = l.store.Delete(c.Key, c.Token)
-	case RaiseFloor:
-		accepted, values := l.store.Contents()
-		l.counter, l.store = max(l.counter, c.Token), cell.New(max(accepted, c.Token), values)
+	case *RaiseFloor:
+		l.counter = max(l.counter, c.Floor)
+		l.store.Raise(c.Floor)
+	default:
+		return fmt.Errorf("lockactor: unknown request %T; send a pointer to one of the package's requests", command)
 	}
+	return nil
 }
 
-func (l *Lock) acquire(c *Command, r *Reply) bool {
+func (l *Lock) acquire(c *Acquire, r *Response) error {
+	if c.Client == nil {
+		return errors.New("lockactor: Acquire.Client must be set")
+	}
+	if l.find(c.Client, 0) != nil {
+		return fmt.Errorf("lockactor: client %q already holds or awaits lock %q", c.Client.Name, l.name)
+	}
 	o := &c.Options
-	free := l.queue.len == 0 && l.compatible(o)
-	if !free && (o.NoWait || o.MaxQueue != 0 && uint32(l.queue.len) >= o.MaxQueue) {
-		return false
+	if o.TTL < 0 || o.MinHold < 0 {
+		return errors.New("lockactor: Options.TTL and Options.MinHold must not be negative")
 	}
-	e := l.newEntry()
-	e.Lock, e.Client, e.Options, e.Since, e.Deadline = l.name, c.Client, *o, c.Now, lease.Never
-	if free {
+
+	mustWait := l.queue.len > 0 || !l.compatible(o)
+	queueFull := o.MaxQueue != 0 && uint32(l.queue.len) >= o.MaxQueue
+	if mustWait && (o.NoWait || queueFull) {
+		r.OK = false
+		return nil
+	}
+	e := l.newEntry(lease.Lease{Lock: l.name, Client: c.Client, Options: *o, Since: c.Now, Deadline: lease.Never})
+	if !mustWait {
 		l.grant(e, c.Now, r)
-	} else {
-		l.add(e)
-		r.emit(lease.EventQueued, 0, c.Now, &e.Lease).Position = l.queue.len
+		return nil
 	}
-	return true
+	l.queue.push(e)
+	queued := r.emit(lease.EventQueued, 0, c.Now, &e.Lease)
+	queued.Position = l.queue.len
+	return nil
 }
 
 // compatible reports whether a request with options o can hold the lock now (L1, N10, N11).
@@ -84,69 +131,92 @@ func (l *Lock) compatible(o *lease.Options) bool {
 	return o.Limit == 0 || uint32(l.holders.len) < o.Limit
 }
 
-func (l *Lock) advance(now lease.Instant, r *Reply) {
-	held := l.holders.len > 0
-	for e := l.queue.first; e != nil && l.compatible(&e.Options); e = l.queue.first {
+func (l *Lock) advance(now lease.Instant, r *Response) {
+	wasHeld := l.holders.len > 0
+	for l.queue.len > 0 && l.compatible(&l.queue.first.Options) {
+		e := l.queue.first
 		l.queue.remove(e)
 		waited := now.Sub(e.Since)
 		granted := l.grant(e, now, r)
-		granted.FromQueue, granted.Waited = true, waited
-		r.Joined = held
+		granted.FromQueue = true
+		granted.Waited = waited
+		r.Joined = wasHeld
 	}
 }
 
 // grant turns e into a lease that starts now and has the next token (T2, Q2).
-func (l *Lock) grant(e *entry, now lease.Instant, r *Reply) *lease.Event {
+func (l *Lock) grant(e *entry, now lease.Instant, r *Response) *lease.Event {
 	l.counter++
-	e.Token, e.Since = l.counter, now
+	e.Token = l.counter
+	e.Since = now
 	if e.TTL != 0 {
 		e.Deadline = now.Add(e.TTL)
 	}
 	if e.Limit != 0 {
 		e.Slot = l.slots.lowestFree()
 	}
-	l.add(e)
+	l.addHolder(e)
 	return r.emit(lease.EventGranted, 0, now, &e.Lease)
 }
 
-// moveDeadline handles Renew, Extend and Revoke.
-func (l *Lock) moveDeadline(c *Command, r *Reply) bool {
-	e := l.find(c)
-	switch {
-	case e == nil || !e.Granted():
+func (l *Lock) renew(c *Renew, r *Response) bool {
+	e := l.find(c.Client, c.Token)
+	if e == nil || !e.Granted() {
 		return false
-	case e.Revoked, c.Op == Extend && c.Deadline <= e.Deadline:
-		return true
-	case c.Op == Revoke:
-		e.Deadline, e.Revoked = min(e.Deadline, c.Deadline), true
-		r.emit(lease.EventRevoked, c.Cause, c.Now, &e.Lease)
-	default:
-		e.Deadline = c.Deadline
-		r.emit(lease.EventRenewed, 0, c.Now, &e.Lease)
 	}
+	notExtended := c.ExtendOnly && c.Deadline <= e.Deadline
+	if e.Revoked || notExtended {
+		return true
+	}
+	e.Deadline = c.Deadline
 	heap.Fix(&l.deadlines, int(e.heapIndex))
+	r.emit(lease.EventRenewed, 0, c.Now, &e.Lease)
 	return true
 }
 
-func (l *Lock) end(c *Command, r *Reply) bool {
-	e := l.find(c)
-	switch {
-	case e == nil:
-		// Compare ages, not pointers: a snapshot stores its own copy of a minimum hold's session.
-		if h := l.minHold; c.SkipMinHold && h != nil && h.Token == c.Token && h.Client.Age == c.Client.Age {
+func (l *Lock) revoke(c *Revoke, r *Response) bool {
+	e := l.find(c.Client, 0)
+	if e == nil || !e.Granted() {
+		return false
+	}
+	if e.Revoked {
+		return true
+	}
+	e.Revoked = true
+	e.Deadline = min(e.Deadline, c.Deadline)
+	heap.Fix(&l.deadlines, int(e.heapIndex))
+	r.emit(lease.EventRevoked, c.Cause, c.Now, &e.Lease)
+	return true
+}
+
+func (l *Lock) release(c *Release, r *Response) bool {
+	e := l.find(c.Client, c.Token)
+	if e == nil {
+		if c.SkipMinHold && l.hasMinHoldOf(c.Client, c.Token) {
 			l.endMinHold(c.Cause, c.Now, r)
 		}
 		return false
-	case e.Granted():
-		l.endLease(e, c.Cause, c.SkipMinHold, c.Now, r)
-	default:
-		r.emit(lease.EventWithdrawn, c.Cause, c.Now, &e.Lease).Waited = c.Now.Sub(e.Since)
-		l.remove(e)
 	}
+	if e.Granted() {
+		l.endLease(e, c.Cause, c.SkipMinHold, c.Now, r)
+		return true
+	}
+	withdrawn := r.emit(lease.EventWithdrawn, c.Cause, c.Now, &e.Lease)
+	withdrawn.Waited = c.Now.Sub(e.Since)
+	l.remove(e)
 	return true
 }
 
-func (l *Lock) expire(now lease.Instant, r *Reply) {
+// hasMinHoldOf reports whether the client's lease with the given token has left a minimum hold.
+func (l *Lock) hasMinHoldOf(client *lease.Client, token lease.Token) bool {
+	if l.minHold == nil || client == nil {
+		return false
+	}
+	// Compare ages, not pointers: a snapshot stores its own copy of a minimum hold's session.
+	return l.minHold.Token == token && l.minHold.Client.Age == client.Age
+}
+
+func (l *Lock) expire(now lease.Instant, r *Response) {
 	for len(l.deadlines) > 0 && l.deadlines[0].Deadline <= now {
 		l.endLease(l.deadlines[0], lease.CauseExpired, false, now, r)
 	}
@@ -156,16 +226,17 @@ func (l *Lock) expire(now lease.Instant, r *Reply) {
 }
 
 // endLease removes a holder, and starts a minimum hold if the lease ended too soon (N10).
-func (l *Lock) endLease(e *entry, cause lease.Cause, skipMinHold bool, now lease.Instant, r *Reply) {
+func (l *Lock) endLease(e *entry, cause lease.Cause, skipMinHold bool, now lease.Instant, r *Response) {
 	r.emit(lease.EventLeaseEnded, cause, now, &e.Lease)
-	if until := e.Since.Add(e.MinHold); now < until && !e.Revoked && !skipMinHold {
+	until := e.Since.Add(e.MinHold)
+	if now < until && !e.Revoked && !skipMinHold {
 		l.minHold = &lease.Lease{Lock: l.name, Client: e.Client, Token: e.Token, Deadline: until}
 		r.emit(lease.EventMinHoldStarted, 0, now, l.minHold)
 	}
 	l.remove(e)
 }
 
-func (l *Lock) endMinHold(cause lease.Cause, now lease.Instant, r *Reply) {
+func (l *Lock) endMinHold(cause lease.Cause, now lease.Instant, r *Response) {
 	r.emit(lease.EventMinHoldEnded, cause, now, l.minHold)
 	l.minHold = nil
 }

@@ -2,6 +2,7 @@ package lockactor
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,10 +14,6 @@ import (
 )
 
 var (
-	ops = map[string]Op{
-		"acquire": Acquire, "renew": Renew, "extend": Extend, "revoke": Revoke, "release": Release, "end": End,
-		"expire": Expire, "advance": Advance, "write": Write, "delete": Delete, "raise-floor": RaiseFloor,
-	}
 	eventNames = map[lease.EventType]string{
 		lease.EventQueued: "queued", lease.EventGranted: "granted", lease.EventRenewed: "renewed",
 		lease.EventRevoked: "revoked", lease.EventLeaseEnded: "ended", lease.EventWithdrawn: "withdrawn",
@@ -29,10 +26,10 @@ var (
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-			h := harness{lock: New("L", 0), clients: map[string]*lease.Client{}, refs: map[*lease.Client]lease.Ref{}}
+			h := newHarness(t, State{Name: "L"})
 			var out []string
 			for line := range strings.Lines(d.Input) {
-				out = append(out, h.run(t, strings.Fields(line)))
+				out = append(out, h.run(strings.Fields(line)))
 			}
 			return strings.Join(out, "\n")
 		})
@@ -40,83 +37,127 @@ func TestScripts(t *testing.T) {
 }
 
 type harness struct {
+	t       *testing.T
 	lock    Lock
+	summary Summary // from the latest response
 	clients map[string]*lease.Client
-	refs    map[*lease.Client]lease.Ref // kept after a lease ends, to exercise stale refs
 }
 
-func (h *harness) run(t *testing.T, fields []string) string {
+func newHarness(t *testing.T, state State) *harness {
+	h := &harness{t: t, clients: make(map[string]*lease.Client)}
+	h.summary = handle[*Response](h, &Load{State: state}).Summary
+	return h
+}
+
+// handle returns the response to a request that must be valid.
+func handle[T any](h *harness, request any) T {
+	h.t.Helper()
+	response, err := h.lock.Handle(request, new(Response))
+	if err != nil {
+		h.t.Fatalf("%T: %v", request, err)
+	}
+	return response.(T)
+}
+
+func (h *harness) run(fields []string) string {
 	if fields[1] == "show" {
 		return h.show()
 	}
-	var reply Reply
-	h.lock.Handle(h.parse(t, fields), &reply)
-	out := map[bool]string{true: "ok", false: "failed"}[reply.OK]
-	for _, e := range reply.Events {
-		h.refs[e.Client] = e.Ref
+	response := handle[*Response](h, h.parse(fields))
+	h.summary = response.Summary
+	out := "failed"
+	if response.OK {
+		out = "ok"
+	}
+	for _, e := range response.Events {
 		out += fmt.Sprintf(", %s %s", eventNames[e.Type], format(e.Lease))
 	}
-	if reply.Joined {
+	if response.Joined {
 		out += ", joined"
 	}
 	return out
 }
 
-func (h *harness) parse(t *testing.T, fields []string) *Command {
-	now, err := strconv.Atoi(fields[0])
-	c := &Command{Op: ops[fields[1]], Now: lease.Instant(now), Key: "k"}
-	if err != nil || c.Op == 0 {
-		t.Fatalf("invalid line %q", fields)
-	}
+func (h *harness) parse(fields []string) any {
+	var (
+		client      *lease.Client
+		options     lease.Options
+		skipMinHold bool
+		token       lease.Token
+		deadline    lease.Instant
+		stored      string
+	)
 	for _, arg := range fields[2:] {
 		name, value, _ := strings.Cut(arg, "=")
 		n, _ := strconv.Atoi(value)
 		switch name {
 		case "shared":
-			c.Options.Mode = lease.Shared
+			options.Mode = lease.Shared
 		case "no-wait":
-			c.Options.NoWait = true
+			options.NoWait = true
 		case "max-queue":
-			c.Options.MaxQueue = uint32(n)
+			options.MaxQueue = uint32(n)
 		case "limit":
-			c.Options.Mode, c.Options.Limit = lease.Shared, uint32(n)
+			options.Mode = lease.Shared
+			options.Limit = uint32(n)
 		case "ttl":
-			c.Options.TTL = lease.Duration(n)
+			options.TTL = lease.Duration(n)
 		case "min-hold":
-			c.Options.MinHold = lease.Duration(n)
+			options.MinHold = lease.Duration(n)
 		case "skip-min-hold":
-			c.SkipMinHold = true
+			skipMinHold = true
 		case "token":
-			c.Token = lease.Token(n)
+			token = lease.Token(n)
 		case "deadline":
-			c.Deadline = lease.Instant(n)
+			deadline = lease.Instant(n)
 		case "value":
-			c.Value = value
+			stored = value
 		default:
 			if h.clients[name] == nil {
 				h.clients[name] = &lease.Client{Name: name, Age: lease.Age(len(h.clients) + 1)}
 			}
-			c.Client, c.Ref = h.clients[name], h.refs[h.clients[name]]
+			client = h.clients[name]
 		}
 	}
-	return c
+
+	seconds, err := strconv.Atoi(fields[0])
+	now := lease.Instant(seconds)
+	command := map[string]any{
+		"acquire":     &Acquire{Now: now, Client: client, Options: options},
+		"renew":       &Renew{Now: now, Client: client, Token: token, Deadline: deadline},
+		"extend":      &Renew{Now: now, Client: client, Token: token, Deadline: deadline, ExtendOnly: true},
+		"revoke":      &Revoke{Now: now, Client: client, Deadline: deadline},
+		"release":     &Release{Now: now, Client: client, Token: token, SkipMinHold: skipMinHold},
+		"end":         &Release{Now: now, Client: client, Token: token, DeferAdvance: true},
+		"expire":      &Expire{Now: now},
+		"advance":     &Advance{Now: now},
+		"write":       &Write{Key: "k", Value: stored, Token: token},
+		"delete":      &Delete{Key: "k", Token: token},
+		"raise-floor": &RaiseFloor{Floor: token},
+	}[fields[1]]
+	if err != nil || command == nil {
+		h.t.Fatalf("invalid line %q", fields)
+	}
+	return command
 }
 
 func (h *harness) show() string {
 	var holders, queue []string
-	for l := range h.lock.Holders() {
+	d := handle[*Description](h, &Describe{MaxHolders: math.MaxInt, MaxWaiters: math.MaxInt})
+	for _, l := range d.Holders {
 		holders = append(holders, format(l))
 	}
-	for l := range h.lock.Waiters() {
-		_, position := h.lock.Waiter(l.Ref)
+	for _, l := range d.Waiters {
+		position := handle[*Description](h, &Describe{Waiter: l.Client}).Position
 		queue = append(queue, fmt.Sprintf("%d:%s", position, format(l)))
 	}
-	out := fmt.Sprintf("holders=%v queue=%v in-use=%v", holders, queue, h.lock.InUse())
-	if next := h.lock.Deadline(); next != lease.Never {
-		out += fmt.Sprintf(" next=%d", next)
+	s := h.lock.summary()
+	out := fmt.Sprintf("holders=%v queue=%v in-use=%v", holders, queue, s.InUse())
+	if s.Deadline != lease.Never {
+		out += fmt.Sprintf(" next=%d", s.Deadline)
 	}
-	if accepted, values := h.lock.Store(); accepted != 0 {
-		out += fmt.Sprintf(" accepted=%d value=%q", accepted, values["k"])
+	if s.Accepted != 0 {
+		out += fmt.Sprintf(" accepted=%d value=%q", s.Accepted, handle[string](h, &Read{Key: "k"}))
 	}
 	return out
 }

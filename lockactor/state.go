@@ -3,92 +3,145 @@ package lockactor
 import (
 	"errors"
 	"fmt"
-	"iter"
+	"math"
 
 	"github.com/leasekeeper/lkactor/lockactor/cell"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// Name returns the lock's name.
-func (l *Lock) Name() string { return l.name }
+func (l *Lock) inUse() bool { return l.holders.len > 0 || l.queue.len > 0 || l.minHold != nil }
 
-// LastToken returns the value of the token counter (Q2).
-func (l *Lock) LastToken() lease.Token { return l.counter }
-
-// InUse reports whether the lock has a holder, a waiter or a minimum hold.
-func (l *Lock) InUse() bool { return l.holders.len > 0 || l.queue.len > 0 || l.minHold != nil }
-
-// Holders returns the leases in token order.
-func (l *Lock) Holders() iter.Seq[lease.Lease] { return l.holders.all }
-
-// NumHolders returns the number of leases.
-func (l *Lock) NumHolders() int { return int(l.holders.len) }
-
-// Waiters returns the queued requests, oldest first.
-func (l *Lock) Waiters() iter.Seq[lease.Lease] { return l.queue.all }
-
-// NumWaiters returns the length of the queue.
-func (l *Lock) NumWaiters() int { return int(l.queue.len) }
-
-// Waiter returns a queued request and its position. 1 is next in line.
-func (l *Lock) Waiter(ref lease.Ref) (request lease.Lease, position int) {
-	e := ref.(*entry)
-	return e.Lease, l.queue.position(e)
-}
-
-// MinHold returns the ended lease that blocks the lock until its Deadline, or nil (N10). The
-// caller must not modify it.
-func (l *Lock) MinHold() *lease.Lease { return l.minHold }
-
-// Store returns the highest accepted token and the stored values. The caller must not modify the
-// map.
-func (l *Lock) Store() (accepted lease.Token, values map[string]string) { return l.store.Contents() }
-
-// Deadline returns when the lock next needs an [Expire] command, or [lease.Never].
-func (l *Lock) Deadline() lease.Instant {
-	switch {
-	case l.minHold != nil:
-		return l.minHold.Deadline
-	case len(l.deadlines) > 0:
-		return l.deadlines[0].Deadline
+func (l *Lock) summary() Summary {
+	s := Summary{
+		LastToken:  l.counter,
+		Accepted:   l.store.Accepted(),
+		Deadline:   lease.Never,
+		Holders:    int(l.holders.len),
+		Waiters:    int(l.queue.len),
+		Values:     l.store.Len(),
+		ValueBytes: l.store.Bytes(),
+		MinHold:    l.minHold != nil,
 	}
-	return lease.Never
+	if l.minHold != nil {
+		s.Deadline = l.minHold.Deadline
+	} else if len(l.deadlines) > 0 {
+		s.Deadline = l.deadlines[0].Deadline
+	}
+	return s
 }
 
-// State is the content of a lock in a snapshot (P1).
-type State struct {
-	Name      string
-	LastToken lease.Token
-	Accepted  lease.Token
-	Values    map[string]string
-	Leases    []lease.Lease // the holders in token order, then the queue; Refs are ignored
-	MinHold   *lease.Lease
+func (l *Lock) describe(q *Describe) (*Description, error) {
+	d := &Description{
+		Holders: l.holders.appendTo(nil, q.MaxHolders),
+		Waiters: l.queue.appendTo(nil, q.MaxWaiters),
+		MinHold: clone(l.minHold),
+	}
+	if q.Waiter == nil {
+		return d, nil
+	}
+	e := l.find(q.Waiter, 0)
+	if e == nil || e.Granted() {
+		return nil, fmt.Errorf("lockactor: client %q is not queued for lock %q", q.Waiter.Name, l.name)
+	}
+	d.Request = clone(&e.Lease)
+	d.Position = l.queue.position(e)
+	return d, nil
 }
 
-// Restore returns a lock with state s, and takes ownership of s. It returns an error if a live
-// engine could not have reached that state.
-func Restore(s State) (Lock, error) {
-	l := Lock{name: s.Name, counter: s.LastToken, minHold: s.MinHold, store: cell.New(s.Accepted, s.Values)}
-	if s.Accepted < 0 || s.Accepted > s.LastToken || s.LastToken > lease.MaxMagnitude {
-		return l, fmt.Errorf("accepted token %d or last token %d is out of range", s.Accepted, s.LastToken)
+func (l *Lock) findHolder(token lease.Token) *lease.Lease {
+	for e := l.holders.first; e != nil; e = e.next {
+		if e.Token == token {
+			return clone(&e.Lease)
+		}
+	}
+	return nil
+}
+
+// clone returns a copy of l, or nil if l is nil.
+func clone(l *lease.Lease) *lease.Lease {
+	if l == nil {
+		return nil
+	}
+	return new(*l)
+}
+
+func (l *Lock) state() *State {
+	leases := l.holders.appendTo(nil, math.MaxInt)
+	leases = l.queue.appendTo(leases, math.MaxInt)
+	return &State{
+		Name:      l.name,
+		LastToken: l.counter,
+		Store:     l.store.Clone(),
+		Leases:    leases,
+		MinHold:   clone(l.minHold),
+	}
+}
+
+func (l *Lock) unload() (*State, error) {
+	if l.inUse() {
+		return nil, fmt.Errorf("lockactor: lock %q is in use and cannot be unloaded", l.name)
+	}
+	s := &State{Name: l.name, LastToken: l.counter, Store: l.store}
+	l.name = ""
+	l.store = cell.Cell{}
+	return s, nil
+}
+
+func (l *Lock) load(s *State) error {
+	if l.inUse() {
+		return fmt.Errorf("lockactor: lock %q is in use and cannot be replaced", l.name)
+	}
+	if s.Name == "" {
+		return errors.New("lockactor: State.Name must be set")
+	}
+	accepted := s.Store.Accepted()
+	if accepted < 0 || s.LastToken < 0 {
+		return fmt.Errorf("lockactor: accepted token %d or last token %d is negative", accepted, s.LastToken)
+	}
+
+	// An idle lock has no entries, so loading one needs no new lists. That is the usual case, and
+	// it allocates nothing.
+	if len(s.Leases) > 0 || s.MinHold != nil {
+		var loaded Lock
+		if err := loaded.loadLeases(s); err != nil {
+			return fmt.Errorf("lockactor: %w", err)
+		}
+		*l = loaded
+	}
+	l.name = s.Name
+	l.counter = s.LastToken
+	l.store = s.Store
+	return nil
+}
+
+// loadLeases adds the holders, waiters and minimum hold of s to an empty lock.
+func (l *Lock) loadLeases(s *State) error {
+	l.minHold = clone(s.MinHold)
+	if l.minHold != nil && l.minHold.Client == nil {
+		return errors.New("the minimum hold has no client")
 	}
 	var previous lease.Token
 	for _, x := range s.Leases {
-		if x.Granted() {
-			if x.Token <= previous || x.Token > s.LastToken {
-				return l, fmt.Errorf("token %d is out of order or was never issued", x.Token)
-			}
-			if !l.compatible(&x.Options) || x.Limit != 0 && (x.Slot >= x.Limit || l.slots.has(x.Slot)) {
-				return l, fmt.Errorf("the lease with token %d conflicts with another", x.Token)
-			}
-			previous = x.Token
+		if x.Client == nil || l.find(x.Client, 0) != nil {
+			return errors.New("each lease or request must have a client of its own")
 		}
-		e := l.newEntry()
-		e.Lease, e.Ref = x, e
-		l.add(e)
+		x.Lock = s.Name
+		if !x.Granted() {
+			l.queue.push(l.newEntry(x))
+			continue
+		}
+		if x.Token <= previous || x.Token > s.LastToken {
+			return fmt.Errorf("token %d is out of order or was never issued", x.Token)
+		}
+		badSlot := x.Limit != 0 && (x.Slot >= x.Limit || l.slots.has(x.Slot))
+		if badSlot || !l.compatible(&x.Options) {
+			return fmt.Errorf("the lease with token %d conflicts with another", x.Token)
+		}
+		previous = x.Token
+		l.addHolder(l.newEntry(x))
 	}
-	if head := l.queue.first; head != nil && l.compatible(&head.Options) {
-		return l, errors.New("the first waiter should have been granted the lock")
+	if l.queue.len > 0 && l.compatible(&l.queue.first.Options) {
+		return errors.New("the first waiter should have been granted the lock")
 	}
-	return l, nil
+	return nil
 }

@@ -1,12 +1,11 @@
 package lockactor
 
 import (
-	"slices"
+	"reflect"
 	"strings"
 	"testing"
 
-	"github.com/asynkron/protoactor-go/actor"
-
+	"github.com/leasekeeper/lkactor/lockactor/cell"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
@@ -15,80 +14,129 @@ func testLease(client string, token lease.Token, opts lease.Options) lease.Lease
 	return lease.Lease{Client: &lease.Client{Name: client}, Lock: "L", Token: token, Options: opts, Deadline: lease.Never}
 }
 
-func TestRestoreContinuesQueueAndTokens(t *testing.T) {
-	l, err := Restore(State{
-		Name: "L", LastToken: 7, Accepted: 5, Values: map[string]string{"k": "v"},
-		Leases: []lease.Lease{testLease("a", 7, lease.Options{}), testLease("b", 0, lease.Options{})},
+// newBusyHarness returns a lock that a holds with token 7 and b awaits, and that stores a value.
+func newBusyHarness(t *testing.T) *harness {
+	holder := testLease("a", 7, lease.Options{})
+	waiter := testLease("b", 0, lease.Options{})
+	h := newHarness(t, State{
+		Name:      "L",
+		LastToken: 7,
+		Store:     cell.New(5, map[string]string{"k": "v"}),
+		Leases:    []lease.Lease{holder, waiter},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if l.Name() != "L" || l.NumHolders() != 1 || l.NumWaiters() != 1 || l.MinHold() != nil {
-		t.Fatalf("got lock %q with %d holders and %d waiters", l.Name(), l.NumHolders(), l.NumWaiters())
-	}
-	holder := slices.Collect(l.Holders())[0]
-	h := harness{
-		lock:    l,
-		clients: map[string]*lease.Client{"a": holder.Client},
-		refs:    map[*lease.Client]lease.Ref{holder.Client: holder.Ref},
-	}
+	h.clients["a"] = holder.Client
+	h.clients["b"] = waiter.Client
+	return h
+}
+
+const busyState = `holders=[a#7] queue=[1:b] in-use=true accepted=5 value="v"`
+
+func TestLoadContinuesQueueAndTokens(t *testing.T) {
+	h := newBusyHarness(t)
 	for _, step := range [][2]string{
+		{"0 show", busyState},
 		{"1 write token=4 value=late", "failed"},
 		{"2 release a", "ok, ended a#7, granted b#8"},
 		{"3 show", `holders=[b#8] queue=[] in-use=true accepted=5 value="v"`},
 	} {
-		if got := h.run(t, strings.Fields(step[0])); got != step[1] {
+		if got := h.run(strings.Fields(step[0])); got != step[1] {
 			t.Errorf("%s: got %s, want %s", step[0], got, step[1])
 		}
 	}
-	if got := h.lock.LastToken(); got != 8 {
-		t.Errorf("got last token %d, want 8", got)
+	want := Summary{LastToken: 8, Accepted: 5, Deadline: lease.Never, Holders: 1, Values: 1, ValueBytes: 2}
+	if h.summary != want {
+		t.Errorf("got summary %+v, want %+v", h.summary, want)
 	}
 }
 
-func TestRestoreRejectsImpossibleState(t *testing.T) {
-	exclusive, shared := lease.Options{}, lease.Options{Mode: lease.Shared}
+func TestLoadRejectsImpossibleState(t *testing.T) {
+	exclusive := lease.Options{}
+	shared := lease.Options{Mode: lease.Shared}
 	semaphore := lease.Options{Mode: lease.Shared, Limit: 2}
+	holder := testLease("a", 1, exclusive)
 	for _, tt := range []struct {
 		name     string
 		accepted lease.Token
 		leases   []lease.Lease
 		want     string
 	}{
-		{"accepted token not issued", 3, nil, "out of range"},
+		{"negative accepted token", -1, nil, "negative"},
 		{"lease token not issued", 0, []lease.Lease{testLease("a", 3, exclusive)}, "never issued"},
 		{"repeated token", 0, []lease.Lease{testLease("a", 1, shared), testLease("b", 1, shared)}, "out of order"},
-		{"two writers", 0, []lease.Lease{testLease("a", 1, exclusive), testLease("b", 2, exclusive)}, "conflicts"},
+		{"two writers", 0, []lease.Lease{holder, testLease("b", 2, exclusive)}, "conflicts"},
 		{"repeated slot", 0, []lease.Lease{testLease("a", 1, semaphore), testLease("b", 2, semaphore)}, "conflicts"},
 		{"waiter on a free lock", 0, []lease.Lease{testLease("a", 0, exclusive)}, "should have been granted"},
+		{"holder that also waits", 0, []lease.Lease{holder, {Client: holder.Client}}, "a client of its own"},
 	} {
-		_, err := Restore(State{Name: "L", LastToken: 2, Accepted: tt.accepted, Leases: tt.leases})
+		var l Lock
+		state := State{Name: "L", LastToken: 2, Store: cell.New(tt.accepted, nil), Leases: tt.leases}
+		_, err := l.Handle(&Load{State: state}, new(Response))
 		if err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: got error %v, want %q", tt.name, err, tt.want)
+		}
+		if !reflect.DeepEqual(l, Lock{}) {
+			t.Errorf("%s: the rejected state changed the lock", tt.name)
 		}
 	}
 }
 
-// A delivery is an actor.Context that supports only Message.
-type delivery struct {
-	actor.Context
-	message any
+func TestInvalidRequestChangesNothing(t *testing.T) {
+	h := newBusyHarness(t)
+	for _, request := range []any{
+		"unknown",
+		Advance{},
+		&Load{State: State{Name: "M"}},
+		&Unload{},
+		&Acquire{},
+		&Acquire{Client: h.clients["a"]},
+		&Acquire{Client: h.clients["b"]},
+		&Acquire{Client: &lease.Client{}, Options: lease.Options{TTL: -1}},
+		&Describe{Waiter: h.clients["a"]},
+	} {
+		_, err := h.lock.Handle(request, new(Response))
+		if got := h.show(); err == nil || got != busyState {
+			t.Errorf("%#v: got error %v and state %s", request, err, got)
+		}
+	}
 }
 
-func (d delivery) Message() any { return d.message }
+func TestResponsesShareNothingWithTheLock(t *testing.T) {
+	h := newBusyHarness(t)
+	state := handle[*State](h, &GetState{})
+	state.Store.Write("k", "changed", 9)
+	clear(state.Leases)
+	d := handle[*Description](h, &Describe{MaxHolders: 1, MaxWaiters: 1, Waiter: h.clients["b"]})
+	clear(d.Holders)
+	clear(d.Waiters)
+	*d.Request = lease.Lease{}
+	*handle[*lease.Lease](h, &FindHolder{Token: 7}) = lease.Lease{}
+	if got := h.show(); got != busyState {
+		t.Errorf("got %s, want %s", got, busyState)
+	}
+}
 
-func TestActorIsReusedOnceIdle(t *testing.T) {
-	var a Actor
-	a.Receive(delivery{message: &actor.Started{}})
-	client := &lease.Client{Name: "a"}
-	for _, name := range []string{"L", "M"} {
-		l := New(name, 0)
-		acquire := &Message{Lock: &l, Command: Command{Op: Acquire, Client: client}}
-		a.Receive(delivery{message: acquire})
-		if l.NumHolders() != 1 {
-			t.Fatalf("lock %s has %d holders after an acquire, want 1", name, l.NumHolders())
+func TestUnloadHandsBackAnIdleLock(t *testing.T) {
+	h := newHarness(t, State{Name: "L"})
+	for _, line := range []string{"0 acquire a", "0 write token=1 value=v", "0 release a"} {
+		h.run(strings.Fields(line))
+	}
+	state := handle[*State](h, &Unload{})
+	if _, err := h.lock.Handle(&Read{Key: "k"}, new(Response)); err == nil {
+		t.Error("the lock answered a query after Unload")
+	}
+
+	for _, step := range []struct {
+		state State
+		want  string
+	}{
+		{State{Name: "M"}, "holders=[b#1] queue=[] in-use=true"},
+		{*state, `holders=[b#2] queue=[] in-use=true accepted=1 value="v"`},
+	} {
+		handle[*Response](h, &Load{State: step.state})
+		h.run(strings.Fields("1 acquire b"))
+		if got := h.show(); got != step.want {
+			t.Errorf("lock %s: got %s, want %s", step.state.Name, got, step.want)
 		}
-		release := Command{Op: Release, Client: client, Ref: acquire.Reply.Events[0].Ref}
-		a.Receive(delivery{message: &Message{Lock: &l, Command: release}})
+		h.run(strings.Fields("1 release b"))
 	}
 }

@@ -10,36 +10,27 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/feed"
+	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
-// These are the sequencer's internal messages. It also receives []*Call, *pb.Request and, when a
-// poll times out, the *poll.
-type (
-	// A task runs a function on the actor's goroutine while the sender waits.
-	task struct {
-		run  func(*sequencerActor)
-		done chan struct{} // closed after run returns, unless the actor is stopping
-	}
-	// appended reports that Journal.Append has returned.
-	appended struct{ err error }
-	// flush triggers a proposal. The message queues behind the calls that are already in the
-	// mailbox, so those calls share one journal write.
-	flush struct{}
-	// timerFired reports that it may be time for a tick.
-	timerFired struct{}
-	stop       struct{ err error }
-)
+// localUser is the sender of calls without a user.
+var localUser = access.Local()
 
 // sequencerActor owns the state machine. Everything that changes the state is a message to it, so
-// there is no mutex. A request passes through four steps: stamp and log (actor_leader.go), and then
-// apply and respond (actor_apply.go).
+// there is no mutex. A request passes through four steps: stamp and log (leader.go), and then
+// apply and respond (apply.go).
 type sequencerActor struct {
 	*Handle
 	ctx        actor.Context
 	dispatcher *dispatcher
-	machine    *Machine
+	children   *children // nil if the machine's actors run inline
+	machine    *machine.Machine
+	feed       *feed.Feed // nil in a replay
 
 	term   *term  // nil unless this member is the leader
 	leader string // on a follower, the leader's name if it is known
@@ -49,6 +40,9 @@ type sequencerActor struct {
 	arrivals uint64             // the number of calls queued so far
 	round    uint64             // the number of this member's proposals applied so far
 
+	// pendingAcquires counts the new acquires in the lanes and the proposal, by session ID.
+	pendingAcquires map[string]int
+
 	flushing bool      // a flush message is in the mailbox
 	proposed *proposal // the proposal that Journal.Append is logging, or nil
 
@@ -56,8 +50,8 @@ type sequencerActor struct {
 	holding bool
 	outbox  []delivery
 
-	acquirePolls map[*lease.Client]*poll
-	decided      []*poll // acquire polls whose requests have just left their queues
+	acquirePolls map[string]*poll // by session ID
+	decided      []*poll          // acquire polls whose requests have just left their queues
 	eventPolls   map[*poll]struct{}
 	pollsBehind  bool // some event polls have new events, but must wait for the next round
 
@@ -73,12 +67,13 @@ type sequencerActor struct {
 
 func newActor(h *Handle) *sequencerActor {
 	a := &sequencerActor{
-		Handle:       h,
-		dispatcher:   newDispatcher(),
-		tenants:      make(map[string]*tenant),
-		acquirePolls: make(map[*lease.Client]*poll),
-		eventPolls:   make(map[*poll]struct{}),
-		timer:        time.AfterFunc(time.Hour, func() { h.post(timerFired{}) }),
+		Handle:          h,
+		dispatcher:      newDispatcher(),
+		tenants:         make(map[string]*tenant),
+		pendingAcquires: make(map[string]int),
+		acquirePolls:    make(map[string]*poll),
+		eventPolls:      make(map[*poll]struct{}),
+		timer:           time.AfterFunc(time.Hour, func() { h.post(timerFired{}) }),
 	}
 	a.stopTimer()
 	return a
@@ -87,6 +82,9 @@ func newActor(h *Handle) *sequencerActor {
 // Receive implements actor.Actor.
 func (a *sequencerActor) Receive(ctx actor.Context) {
 	if _, ok := ctx.Message().(*actor.Stopped); ok {
+		if a.children != nil {
+			a.children.close()
+		}
 		a.dispatcher.stop()
 		a.markStopped(a.err)
 	}
@@ -120,9 +118,10 @@ func (a *sequencerActor) Receive(ctx actor.Context) {
 		a.propose()
 	case *poll:
 		a.finishPoll(msg)
-	case *task:
-		if msg.run(a); a.err == nil {
-			close(msg.done)
+	case awaited:
+		response := a.handle(msg.message)
+		if a.err == nil {
+			msg.response <- response
 		}
 	case stop:
 		a.shutDown(msg.err)
@@ -134,27 +133,29 @@ func (a *sequencerActor) Receive(ctx actor.Context) {
 
 func (a *sequencerActor) start(ctx actor.Context) {
 	a.ctx = ctx
-	a.setMachine(cmp.Or(a.config.Replay, NewMachine()))
-	if a.config.Journal == nil && a.config.Replay == nil {
+	if !a.config.Inline {
+		a.children = newChildren(ctx, func(err error) { a.post(stop{engineFailure(err)}) })
+	}
+	if a.config.Replay != nil {
+		a.setMachine(a.config.Replay)
+		return
+	}
+	a.setMachine(machine.NewLive())
+	if a.config.Journal == nil {
 		a.lead(Term{Since: time.Now()})
-		a.term.version = ClusterVersion // there are no other members to wait for
+		a.term.version = machine.ClusterVersion // there are no other members to wait for
 	}
 }
 
-// setMachine replaces the state and the child actors.
-func (a *sequencerActor) setMachine(m *Machine) {
-	for _, pid := range a.ctx.Children() {
-		a.ctx.Stop(pid)
-	}
+// setMachine makes m the state, and moves its actors to children of the sequencer.
+func (a *sequencerActor) setMachine(m *machine.Machine) {
 	a.machine = m
-	maxIdle := maxIdleActorsInReplay
 	if a.config.Replay == nil {
-		maxIdle = maxIdleActors
-		m.makeLive()
-		m.Observe(Observer{Event: a.onEvent})
+		a.feed = feed.New(m.Stats().Revision)
+		m.Observe(machine.Observer{Event: a.onEvent, Dropped: a.feed.DropLock})
 	}
-	if !a.config.Inline {
-		spawnChildren(a.ctx, m, maxIdle)
+	if a.children != nil {
+		m.MoveTo(a.children)
 	}
 }
 
@@ -193,15 +194,16 @@ func (a *sequencerActor) accept(call *Call) {
 // must wait if a deadline is due, or if this member must confirm that it is still the leader (E2).
 func (a *sequencerActor) canAnswerLocally(req *pb.Request, now lease.Instant) bool {
 	// Committed events never change, so a watcher that resumes cannot see stale data.
-	if r := req.GetListEvents(); r != nil && r.AfterRevision != nil && *r.AfterRevision <= a.machine.live.events.revision {
+	r := req.GetListEvents()
+	if r != nil && r.AfterRevision != nil && *r.AfterRevision <= a.feed.Revision() {
 		return true
 	}
-	return !a.term.ConfirmReads && a.machine.nextDeadline() > now
+	return !a.term.ConfirmReads && a.machine.NextDeadline() > now
 }
 
 // reply answers a call that is in flight.
 func (a *sequencerActor) reply(call *Call, resp *pb.Response) {
-	call.leaveLane()
+	a.leaveLane(call)
 	a.deliver(call, resp)
 }
 
@@ -217,7 +219,7 @@ func (a *sequencerActor) deliver(call *Call, resp *pb.Response) {
 	case a.holding:
 		a.outbox = append(a.outbox, delivery{call, resp})
 	case resp != nil:
-		redactCycle(resp.GetAcquire().GetCycle(), call.User)
+		wire.RedactCycle(resp.GetAcquire().GetCycle(), call.User)
 		call.Reply(resp)
 	case call.Parked != nil:
 		call.Parked()
@@ -241,13 +243,16 @@ func (a *sequencerActor) fail(err error) {
 	if a.entry != "" {
 		err = fmt.Errorf("%s: %w", a.entry, err)
 	}
-	a.shutDown(fmt.Errorf("the engine has failed: %w", err))
+	a.shutDown(engineFailure(err))
 }
+
+func engineFailure(cause error) error { return fmt.Errorf("the engine has failed: %w", cause) }
 
 // shutDown fails the queued and parked calls and stops the actor. Any other pending call gets no
 // reply, and its sender must wait for Handle.Done instead.
 func (a *sequencerActor) shutDown(err error) {
-	a.err, a.holding = err, false
+	a.err = err
+	a.holding = false
 	a.ctx.Stop(a.ctx.Self())
 	a.stepDown(stoppedError(err), stoppedError(err))
 }

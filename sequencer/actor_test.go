@@ -1,9 +1,11 @@
 package sequencer
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"runtime/pprof"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -13,15 +15,16 @@ import (
 
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/internal/machinetest"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 // children returns the sequencer's child actors.
-func (h *harness) children() (pids []*actor.PID) {
+func (h *harness) children() []*actor.PID {
 	synctest.Wait()
-	_ = h.do(func(a *sequencerActor) { pids = append(pids, a.ctx.Children()...) })
-	return pids
+	return slices.Clone(h.actor.ctx.Children())
 }
 
 // lockGoroutines returns the number of goroutine groups with the label lock=name.
@@ -51,13 +54,7 @@ func TestEachLockInUseHasAGoroutine(t *testing.T) {
 		h.call("a acquire seq:2 lock:'M'")
 		check("after the actor is reused", 0, 1, 3)
 
-		m, err := restoreFrom(h.snapshot())
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := h.Replica().Restore(m); err != nil {
-			t.Fatal(err)
-		}
+		h.restore(h.copyOfState())
 		check("after a restore", 0, 1, 3)
 	})
 }
@@ -75,6 +72,7 @@ func TestInlineSpawnsNoChildren(t *testing.T) {
 func TestIdleActorsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t, Config{}, false)
+		const maxIdleActors = 1024 // of each kind
 		for i := range maxIdleActors + 100 {
 			h.call("a open_session")
 			h.call("a acquire seq:1 lock:'L%d'", i)
@@ -86,29 +84,60 @@ func TestIdleActorsAreBounded(t *testing.T) {
 	})
 }
 
+// A saboteur hosts the machine's actors as children of the sequencer, and lets a test break them.
+type saboteur struct {
+	*children
+	lock, client, graph *child // the first of each kind
+}
+
+func remember(first **child, a machine.Actor) machine.Actor {
+	*first = cmp.Or(*first, a.(*child))
+	return a
+}
+
+func (s *saboteur) SpawnLock() machine.Actor   { return remember(&s.lock, s.children.SpawnLock()) }
+func (s *saboteur) SpawnClient() machine.Actor { return remember(&s.client, s.children.SpawnClient()) }
+func (s *saboteur) SpawnGraph() machine.Actor  { return remember(&s.graph, s.children.SpawnGraph()) }
+
+// newContendedHarness returns an engine in which a holds L and b waits for it. The response to b's
+// acquire is stored in parked.
+func newContendedHarness(t *testing.T, parked **pb.Response) (*harness, *saboteur) {
+	h := newHarness(t, Config{}, false)
+	s := &saboteur{children: h.actor.children}
+	h.actor.machine.MoveTo(s)
+	h.call("a open_session")
+	h.call("b open_session")
+	h.call("a acquire seq:1 lock:'L'")
+	h.send("b acquire seq:1 lock:'L'", func(resp *pb.Response) { *parked = resp })
+	synctest.Wait()
+	return h, s
+}
+
 // A failure must stop the engine. A restart would issue token 1 again, and a child that never
-// replies would hang the sequencer.
+// responds would hang the sequencer.
 func TestFailureStopsTheEngine(t *testing.T) {
-	for want, sabotage := range map[string]func(*sequencerActor){
-		"panic: callback": func(a *sequencerActor) {
-			a.config.OnEvent = func(*lease.Event) { panic("callback") }
+	panics := actor.ReceiveFunc(func(actor.Context) { panic("sabotage") })
+	for want, sabotage := range map[string]func(*harness, *saboteur){
+		"panic: callback": func(h *harness, _ *saboteur) {
+			h.config.OnEvent = func(*lease.Event) { panic("callback") }
 		},
-		`actor of lock "L": panic`: func(a *sequencerActor) {
-			a.machine.locks.get("L").actor.actor = (*lockactor.Actor)(nil)
+		`actor of lock "L": panic`:   func(_ *harness, s *saboteur) { s.lock.actor = panics },
+		`actor of client "a": panic`: func(_ *harness, s *saboteur) { s.client.actor = panics },
+		"deadlock actor: panic":      func(_ *harness, s *saboteur) { s.graph.actor = panics },
+		"no lock is loaded":          func(_ *harness, s *saboteur) { s.lock.actor = new(lockactor.Actor) },
+		// The request becomes a dead letter.
+		`lock "L": stopped from outside`: func(h *harness, s *saboteur) {
+			s.lock.pid = h.system.NewLocalPID("gone")
 		},
-		`actor of client "a": panic`: func(a *sequencerActor) { a.machine.clients.at(0).actor.actor = nil },
-		"deadlock actor: panic":      func(a *sequencerActor) { a.machine.children.graph.actor = nil },
-		"stopped from outside":       func(a *sequencerActor) { a.root.Stop(a.machine.locks.get("L").actor.pid) },
+		// The actor stops while the sequencer is waiting for it.
+		"was stopped from outside": func(_ *harness, s *saboteur) {
+			s.lock.actor = actor.ReceiveFunc(func(ctx actor.Context) { ctx.Stop(ctx.Self()) })
+		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			h := newHarness(t, Config{}, false)
-			h.call("a open_session")
-			h.call("b open_session")
-			h.call("a acquire seq:1 lock:'L'")
 			var parked *pb.Response
-			h.send("b acquire seq:1 lock:'L'", func(resp *pb.Response) { parked = resp })
-			synctest.Wait()
-			_ = h.do(sabotage)
+			h, s := newContendedHarness(t, &parked)
+			sabotage(h, s)
 
 			if resp := h.call("a release lock:'L' token:1"); resp != nil {
 				t.Fatalf("%s: got response %v", want, resp)
@@ -126,6 +155,77 @@ func TestFailureStopsTheEngine(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The lock's state is lost, so the engine must not go on extending its leases.
+func TestStoppingAChildStopsAnIdleEngine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, s := newContendedHarness(t, new(*pb.Response))
+		h.system.Root.Stop(s.lock.pid)
+		synctest.Wait()
+		if !errors.Is(h.Err(), errStoppedFromOutside) {
+			t.Errorf("got %v, want a failure", h.Err())
+		}
+		if _, ok := h.system.ProcessRegistry.Get(s.pid); ok {
+			t.Error("the process for responses is still registered")
+		}
+	})
+}
+
+func TestChildIgnoresOtherSenders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var parked *pb.Response
+		h, s := newContendedHarness(t, &parked)
+		h.system.Root.Send(s.lock.pid, &lockactor.RaiseFloor{Floor: 100})
+		h.call("a release lock:'L' token:1")
+		synctest.Wait()
+		if token := parked.GetAcquire().GetLease().GetToken(); token != 2 {
+			t.Errorf("got token %d, want 2", token)
+		}
+	})
+}
+
+// A follower may install the leader's snapshot while it is writing its own, or a history file.
+func TestOpenSnapshotSurvivesARestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const locks = 600 // more than one step
+		h := newHarness(t, Config{}, false)
+		h.call("a open_session")
+		for i := range locks {
+			h.call("a acquire seq:%d lock:'%d'", i+1, i)
+		}
+		open := h.snapshot()
+		first, err := open.Next()
+		if err != nil || len(first) > locks {
+			t.Fatalf("the first step has %d records and error %v", len(first), err)
+		}
+		h.restore(machine.NewLive())
+
+		m, err := machinetest.Restore(append(first, machinetest.ReadSnapshot(t, open)...))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := m.Usage("").Leases; got != locks || h.Err() != nil {
+			t.Errorf("got %d leases and engine error %v, want %d and none", got, h.Err(), locks)
+		}
+	})
+}
+
+func TestA4_FeedContinuesAtTheSnapshotsRevision(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t, Config{}, false)
+		h.call("a open_session")
+		h.restore(h.copyOfState())
+		h.lead()
+		h.call("b open_session")
+		if resp := h.call("- list_events after_revision:0"); resp.GetError() == nil {
+			t.Errorf("got %v from before the snapshot, want out of range", resp)
+		}
+		events := h.call("- list_events after_revision:1").GetListEvents().GetEvents()
+		if len(events) != 1 || events[0].Revision != 2 {
+			t.Errorf("got %v, want the event with revision 2", events)
+		}
+	})
 }
 
 // An operator may skip an entry that panics, which would issue its tokens again. The sequencer must
@@ -150,7 +250,7 @@ func TestFailedProposalSendsNoResponse(t *testing.T) {
 }
 
 func TestFollowerStopsAtAnEntryThatItCannotApply(t *testing.T) {
-	newer := &pb.Command{Kind: &pb.Command_ClusterVersion{ClusterVersion: ClusterVersion + 1}}
+	newer := &pb.Command{Kind: &pb.Command_ClusterVersion{ClusterVersion: machine.ClusterVersion + 1}}
 	for want, p := range map[string]*pb.Proposal{
 		"the log is corrupt": {Applied: 7},
 		"upgrade lkactor":    {Applied: 1, Commands: []*pb.Command{newer}},
@@ -173,29 +273,4 @@ func TestStoppingThePID(t *testing.T) {
 			t.Errorf("got %v, want ErrStopped", h.Err())
 		}
 	})
-}
-
-func TestA4_OldEventsAreOutOfRange(t *testing.T) {
-	m := NewMachine()
-	m.makeLive()
-	for revision := range lease.Token(retainedEvents + 10) {
-		m.live.events.append(loggedEvent{Event: lease.Event{Lease: lease.Lease{Token: revision + 1}}})
-	}
-	if resp := m.listEvents(newEventFilter(&pb.ListEventsRequest{}, localUser), 9); resp.GetError().GetReason() != pb.Reason_REASON_REVISION_OUT_OF_RANGE {
-		t.Errorf("after revision 9: got %v, want out of range", resp.GetError())
-	}
-	next := uint64(11)
-	for after := uint64(0); after < m.live.events.revision; {
-		page := m.listEvents(newEventFilter(&pb.ListEventsRequest{AllowGap: after == 0}, localUser), after).GetListEvents()
-		for _, e := range page.Events {
-			if e.Revision != next || uint64(e.Token) != next || len(page.Events) > maxPageItems {
-				t.Fatalf("got %v in a page of %d, want revision %d", e, len(page.Events), next)
-			}
-			next++
-		}
-		after = page.Revision
-	}
-	if next != retainedEvents+11 {
-		t.Errorf("the events end before revision %d", next)
-	}
 }

@@ -1,13 +1,11 @@
-// Package sequencer puts all operations in one global order and routes them to the locks, the
-// clients and the wait-for graph.
+// Package sequencer implements the sequencer actor, which puts all operations in one global order.
 //
-// It has two layers. [Machine] is the deterministic state machine: it reads no clock and does no
-// I/O, so the same log produces the same results everywhere. It runs either plain operations
-// ([Machine.Do]) or the commands of a live engine ([Machine.Apply]).
+// The actor ([Spawn]) queues each request in a lane, stamps it, logs it through a [Journal], applies
+// it and responds. It also tracks leadership and parks long polls. It owns two deterministic parts:
 //
-// The files named actor*.go implement the sequencer actor around it ([Spawn]). The actor stamps
-// each request, logs it through a [Journal], applies it and responds. It gives each lock, each
-// client and the graph a child actor, and waits for a child's reply before it continues.
+//   - Package machine has the rules. It forwards each operation to the lock actors, the client
+//     actors and the deadlock actor, which are the sequencer's children.
+//   - Package feed has what watchers and the console derive from the machine's events.
 //
 // Most programs use package actors instead.
 package sequencer

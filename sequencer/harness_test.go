@@ -15,6 +15,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/internal/machinetest"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -68,6 +70,7 @@ func (j *testJournal) drain() (proposals []*pb.Proposal) {
 // A harness is a leading sequencer in a synctest bubble, which also detects leaked goroutines.
 type harness struct {
 	*Handle
+	actor    *sequencerActor // may be used only after synctest.Wait
 	t        *testing.T
 	system   *actor.ActorSystem
 	journal  *testJournal
@@ -81,10 +84,12 @@ func newHarness(t *testing.T, config Config, cluster bool) *harness {
 		return slog.New(slog.DiscardHandler)
 	}))
 	config.Journal = h.journal
-	var err error
-	if h.Handle, err = Spawn(h.system, config); err != nil {
+	a, err := spawn(h.system, config)
+	if err != nil {
 		t.Fatal(err)
 	}
+	h.actor = a
+	h.Handle = a.Handle
 	t.Cleanup(func() {
 		h.Stop()
 		<-h.Done()
@@ -99,6 +104,31 @@ func (h *harness) lead() {
 	h.term.Number, h.term.Since = h.term.Number+1, time.Now()
 	h.Replica().Lead(h.term)
 	synctest.Wait()
+}
+
+// snapshot starts a snapshot, which the caller must close.
+func (h *harness) snapshot() machine.Snapshot {
+	s, err := h.Replica().Snapshot()
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	return s
+}
+
+// copyOfState returns a machine that is restored from a new snapshot.
+func (h *harness) copyOfState() *machine.Machine {
+	m, err := machinetest.Restore(machinetest.ReadSnapshot(h.t, h.snapshot()))
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	return m
+}
+
+// restore replaces the state, as a follower does when it installs a snapshot.
+func (h *harness) restore(m *machine.Machine) {
+	if err := h.Replica().Restore(m); err != nil {
+		h.t.Fatal(err)
+	}
 }
 
 // parse converts "SESSION REQUEST ARGS" to a request.

@@ -12,8 +12,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
@@ -147,35 +147,6 @@ func TestKeepAlivesPayForLeasesFromTheSameProposal(t *testing.T) {
 	})
 }
 
-func TestRepeatedVictimPaysOnlyForNewLeases(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := newHarness(t, Config{Inline: true}, false)
-		h.call("old open_session")
-		h.call("young open_session")
-		h.call("old acquire seq:1 lock:'O'")
-		for seq := range 100 {
-			h.call("young acquire seq:%d lock:'%d'", seq+1, seq)
-		}
-		h.call("old acquire seq:2 lock:'0' poll_timeout:{}")
-		h.call("young acquire seq:101 lock:'O'")
-		h.call("young acquire seq:102 lock:'new'")
-		time.Sleep(time.Second)
-		resp := h.call("young acquire seq:103 lock:'O'").GetAcquire()
-
-		var used []string // every command to a lock updates lastUsed
-		_ = h.Run(func(m *Machine) {
-			for l := range m.locks.all {
-				if l.lastUsed == m.now {
-					used = append(used, l.Name())
-				}
-			}
-		})
-		if resp.Status != pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK || !slices.Equal(used, []string{"O", "new"}) {
-			t.Errorf("got %v and commands to the locks %v, want a deadlock that involves O and new", resp.Status, used)
-		}
-	})
-}
-
 func TestLargeReadsDelayNoOtherUser(t *testing.T) {
 	for _, query := range []string{"list_sessions", "list_events after_revision:0", "get_lock lock:'L'"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -189,7 +160,7 @@ func TestLargeReadsDelayNoOtherUser(t *testing.T) {
 			record := func(*pb.Response) { ahead = answered }
 			for range 20 {
 				calls = append(calls, &Call{Request: h.parse("- " + query), Reply: func(resp *pb.Response) {
-					if answered++; resp.GetError() != nil || proto.Size(resp) > maxPageBytes+10<<10 {
+					if answered++; resp.GetError() != nil || proto.Size(resp) > wire.MaxPageBytes+10<<10 {
 						t.Errorf("%s: got %d bytes, error %v", query, proto.Size(resp), resp.GetError())
 					}
 				}})
@@ -207,11 +178,9 @@ func TestLargeReadsDelayNoOtherUser(t *testing.T) {
 func TestWatchersOverTheReadLimitAreWokenInLaterRounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t, Config{}, false)
-		var a *sequencerActor
-		_ = h.do(func(actor *sequencerActor) { a = actor })
 		var rounds []uint64
 		for range 1000 {
-			h.send("- list_events poll_timeout:{seconds:10}", func(*pb.Response) { rounds = append(rounds, a.round) })
+			h.send("- list_events poll_timeout:{seconds:10}", func(*pb.Response) { rounds = append(rounds, h.actor.round) })
 		}
 		h.call("a open_session %s", bigMetadata)
 		if synctest.Wait(); len(rounds) != 1000 || rounds[999]-rounds[0] < 3 {
@@ -250,33 +219,15 @@ func TestUsageMatchesRestoredState(t *testing.T) {
 			time.Sleep(200 * time.Millisecond)
 			synctest.Wait()
 
-			restored, err := restoreFrom(h.snapshot())
-			if err != nil {
-				t.Fatal(err)
-			}
-			var got map[string]usage
-			_ = h.Run(func(m *Machine) { got = maps.Clone(m.live.usage) })
-			if !maps.Equal(got, restored.live.usage) {
-				t.Fatalf("step %d: got usage %v, want %v", seq, got, restored.live.usage)
+			restored := h.copyOfState()
+			synctest.Wait()
+			for _, user := range []string{"", "0", "1"} {
+				if got, want := h.actor.machine.Usage(user), restored.Usage(user); got != want {
+					t.Fatalf("step %d: user %q has usage %v, want %v", seq, user, got, want)
+				}
 			}
 		}
 	})
-}
-
-func TestRetainedEventsAreBoundedInBytes(t *testing.T) {
-	var log eventLog
-	name := strings.Repeat("L", request.MaxNameBytes)
-	for token := range lease.Token(2 * retainedEvents) {
-		log.append(loggedEvent{Event: lease.Event{Lease: lease.Lease{Lock: name, Token: token + 1}}})
-	}
-	if log.len != retainedEvents {
-		t.Errorf("got %d events right after a burst, want %d", log.len, retainedEvents)
-	}
-	log.append(loggedEvent{Event: lease.Event{At: lease.Instant(minEventAge), Lease: lease.Lease{Lock: name}}})
-	oldest := log.compacted() + 1
-	if log.len != retainedEventBytes/request.MaxNameBytes || uint64(log.at(oldest).Token) != oldest {
-		t.Errorf("got %d events, of which revision %d has token %d", log.len, oldest, log.at(oldest).Token)
-	}
 }
 
 func TestRetainedCycleIsBoundedInBytes(t *testing.T) {
@@ -307,14 +258,64 @@ func TestListPagesThroughSeveralPrefixes(t *testing.T) {
 			"b/": access.RoleViewer, "b/x/": access.RoleAdmin, "d/": access.RoleUser, "e/": access.RoleUser, "f": access.RoleNone,
 		}}
 		var got []string
-		_ = h.Run(func(m *Machine) {
-			for req := (&pb.ListLocksRequest{PageSize: 1}); got == nil || req.Cursor != ""; {
-				page := view{m, m.now, user}.listLocks(req).GetListLocks()
-				got, req.Cursor = append(got, page.Locks[0].Name), page.NextCursor
-			}
-		})
+		var page *pb.ListLocksResponse
+		for page == nil || page.NextCursor != "" {
+			req := h.parse(fmt.Sprintf("- list_locks page_size:1 cursor:%q", page.GetNextCursor()))
+			_ = h.Send(t.Context(), &Call{User: user, Request: req, Reply: func(r *pb.Response) { page = r.GetListLocks() }})
+			synctest.Wait()
+			got = append(got, page.Locks[0].Name)
+		}
 		if want := strings.Fields("b/1 b/x/2 d/3 e/4"); !slices.Equal(got, want) {
 			t.Errorf("got %v, want %v", got, want)
+		}
+	})
+}
+
+// Both queries return almost nothing here, so the user reaches the read limit only if queries are
+// also charged for the state that they examine.
+func TestExaminedStateIsCharged(t *testing.T) {
+	for _, query := range []string{"get_stats", "list_problems lock:'other'"} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHarness(t, Config{Inline: true}, true)
+			const problems = 1000
+			h.call("expired open_session")
+			for i := range problems {
+				h.call("expired acquire seq:%d lock:'%d'", i+1, i)
+			}
+			time.Sleep(time.Minute)
+			for i := range problems {
+				h.call("s%d open_session", i)
+				h.call("s%d acquire seq:1 lock:'%d' poll_timeout:{}", i, i/2)
+			}
+			teamViewer := &access.User{Name: "team", Roles: map[string]access.Role{"team/": access.RoleViewer}}
+			var calls []*Call
+			answered, ahead := 0, -1
+			for range 20 {
+				calls = append(calls, &Call{Request: h.parse("- " + query), Reply: func(*pb.Response) { answered++ }})
+			}
+			other := &Call{User: teamViewer, Request: h.parse("- list_locks"), Reply: func(*pb.Response) { ahead = answered }}
+			h.journal.drain()
+			_ = h.Send(t.Context(), append(calls, other)...)
+			if synctest.Wait(); ahead < 0 || ahead > 9 || answered != 20 {
+				t.Errorf("%s: another user waited for %d of %d responses", query, ahead, answered)
+			}
+			for _, p := range h.journal.drain() {
+				if len(p.Commands) > 0 {
+					t.Errorf("%s logged %s", query, describeProposal(p))
+				}
+			}
+		})
+	}
+}
+
+func TestA6_OnlyAViewerOfAllLocksGetsSamples(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t, Config{}, false)
+		for sender, want := range map[string]bool{"as ops": true, "as team:team/": false} {
+			stats := h.call("%s - get_stats", sender).GetGetStats()
+			if got := len(stats.Samples) > 0; got != want || stats.SamplePeriod == nil {
+				t.Errorf("%s: got %d samples with period %v", sender, len(stats.Samples), stats.SamplePeriod)
+			}
 		}
 	})
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
-	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -40,7 +40,7 @@ func (j *Journal) Backup(ctx context.Context, out io.Writer) (err error) {
 }
 
 // writeBackup writes a compressed snapshot and closes state.
-func writeBackup(ctx context.Context, out io.Writer, state *sequencer.Snapshot) error {
+func writeBackup(ctx context.Context, out io.Writer, state machine.Snapshot) error {
 	defer state.Close()
 	zip := gzip.NewWriter(out)
 	if err := writeSnapshot(ctx, zip, &pb.SnapshotHeader{Format: formatVersion}, state); err != nil {
@@ -65,11 +65,11 @@ func Restore(dir string, backup io.Reader, floor lease.Token, o Options) (err er
 	// Raise the event revision to the current time in microseconds. No cluster sustains one event
 	// per microsecond, so this exceeds every revision of the old cluster and of earlier restores.
 	// Their watchers then fail with out_of_range instead of missing events (A4).
-	_, machine, err := readSnapshot(zip, uint64(time.Now().UnixMicro()))
+	_, restored, err := readSnapshot(zip, uint64(time.Now().UnixMicro()))
 	if err != nil {
 		return fmt.Errorf("invalid backup: %w", err)
 	}
-	if resp := machine.Apply(&pb.Command{Kind: &pb.Command_TokenFloor{TokenFloor: int64(floor)}}); resp != nil {
+	if resp := restored.Apply(&pb.Command{Kind: &pb.Command_TokenFloor{TokenFloor: int64(floor)}}); resp != nil {
 		return resp.GetError()
 	}
 	j, err := newJournal(dir, o)
@@ -87,13 +87,13 @@ func Restore(dir string, backup io.Reader, floor lease.Token, o Options) (err er
 	j.id = self.ID
 	self.Cluster = uuid.New() // members of the old cluster may still be running
 	self.Initial = []raft.Server{{ID: j.id, Address: j.localAddress()}}
-	if err := j.writeFirstSnapshot(self.Initial, machine); err != nil {
+	if err := j.writeFirstSnapshot(self.Initial, restored); err != nil {
 		return err
 	}
 	return self.write(j.dir) // last, so that Open refuses an incomplete directory
 }
 
-func (j *Journal) writeFirstSnapshot(servers []raft.Server, machine *sequencer.Machine) error {
+func (j *Journal) writeFirstSnapshot(servers []raft.Server, restored *machine.Machine) error {
 	store, err := newSnapshotStore(j, hclog.NewNullLogger())
 	if err != nil {
 		return err
@@ -105,7 +105,7 @@ func (j *Journal) writeFirstSnapshot(servers []raft.Server, machine *sequencer.M
 	if err != nil {
 		return err
 	}
-	state := machine.Snapshot()
+	state := restored.Snapshot()
 	defer state.Close()
 	if err := writeSnapshot(j.ctx, sink, &pb.SnapshotHeader{Format: formatVersion}, state); err != nil {
 		return errors.Join(err, sink.Cancel())

@@ -11,7 +11,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
-	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -123,27 +123,27 @@ func TestBackupDirAfterQuorumLoss(t *testing.T) {
 
 // A snapshot, which is also the content of a backup, is either rejected or yields a usable state.
 func FuzzSnapshot(f *testing.F) {
-	encode := func(t testing.TB, state *sequencer.Snapshot) []byte {
+	encode := func(t testing.TB, state machine.Snapshot) []byte {
 		defer state.Close()
 		var buf bytes.Buffer
 		must(t, writeSnapshot(t.Context(), &buf, &pb.SnapshotHeader{Format: formatVersion}, state))
 		return buf.Bytes()
 	}
 	for seed, profile := range randomlog.LiveProfiles {
-		machine, commands := sequencer.NewMachine(), randomlog.Commands(uint64(seed), profile)
+		state, commands := machine.NewLive(), randomlog.Commands(uint64(seed), profile)
 		for _, cmd := range commands[:min(len(commands), 60)] {
-			machine.Apply(cmd)
+			state.Apply(cmd)
 		}
-		f.Add(encode(f, machine.Snapshot()))
+		f.Add(encode(f, state.Snapshot()))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		_, machine, err := readSnapshot(bytes.NewReader(data), 0)
+		_, state, err := readSnapshot(bytes.NewReader(data), 0)
 		if err != nil {
 			return
 		}
-		_, again, err := readSnapshot(bytes.NewReader(encode(t, machine.Snapshot())), 0)
+		_, again, err := readSnapshot(bytes.NewReader(encode(t, state.Snapshot())), 0)
 		must(t, err)
-		equal(t, "state", canonical(readRecords(t, again.Snapshot())), canonical(readRecords(t, machine.Snapshot())))
-		machine.Apply(&pb.Command{Time: lease.MaxMagnitude, Kind: &pb.Command_Tick_{}}) // expires everything
+		equal(t, "state", canonical(readRecords(t, again.Snapshot())), canonical(readRecords(t, state.Snapshot())))
+		state.Apply(&pb.Command{Time: lease.MaxMagnitude, Kind: &pb.Command_Tick_{}}) // expires everything
 	})
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 )
 
 // Every connection between members starts with a handshake: one line of JSON in each direction. It
@@ -128,7 +128,7 @@ func (j *Journal) answerHandshake(req *handshakeRequest) *handshakeResponse {
 		Member:  j.self,
 		Joined:  j.joining,
 		Members: j.options.Cluster.Members,
-		Version: sequencer.ClusterVersion,
+		Version: machine.ClusterVersion,
 		Time:    time.Now(),
 	}
 	if j.hasJoined() {

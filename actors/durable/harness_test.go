@@ -27,7 +27,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
-	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -222,7 +222,7 @@ func (m *member) records() []*pb.SnapshotRecord {
 	return readRecords(m.t, s)
 }
 
-func readRecords(t testing.TB, s *sequencer.Snapshot) (all []*pb.SnapshotRecord) {
+func readRecords(t testing.TB, s machine.Snapshot) (all []*pb.SnapshotRecord) {
 	defer s.Close()
 	for {
 		records, err := s.Next()

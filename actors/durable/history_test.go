@@ -18,6 +18,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/history"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -26,25 +27,25 @@ import (
 // final state and the number of files. The visit function may be nil.
 func replayHistory(
 	t testing.TB, dir string, visit func(*pb.Command, *pb.Response, []*pb.Event),
-) (*sequencer.Machine, int) {
+) (*machine.Machine, int) {
 	t.Helper()
 	paths, _ := filepath.Glob(filepath.Join(dir, historyDir, "*.ndjson"))
-	var last *sequencer.Machine
+	var last *machine.Machine
 	for _, path := range paths {
 		data, err := os.ReadFile(path)
 		must(t, err)
-		r, machine, err := history.NewReader(bytes.NewReader(data), path)
+		r, state, err := history.NewReader(bytes.NewReader(data), path)
 		must(t, err)
-		if first := machine.Stats().Applied + 1; last != nil && first <= last.Stats().Applied+1 {
+		if first := state.Stats().Applied + 1; last != nil && first <= last.Stats().Applied+1 {
 			t.Errorf("%s starts at command %d, but the previous file ends at %d", path, first, last.Stats().Applied)
 		}
 		for cmd, err := r.Next(); err != io.EOF; cmd, err = r.Next() {
 			must(t, err)
-			if resp, events := machine.ApplyWithEvents(cmd); visit != nil {
+			if resp, events := state.ApplyWithEvents(cmd); visit != nil {
 				visit(cmd, resp, events)
 			}
 		}
-		last = machine
+		last = state
 	}
 	if last == nil {
 		t.Fatalf("%s has no history", dir)
@@ -59,9 +60,9 @@ func (m *member) stopAndCheckHistory(wantFiles int) {
 	m.Journal.Stop()
 	want := canonical(m.records())
 	m.stop()
-	machine, n := replayHistory(m.t, m.dir, nil)
+	state, n := replayHistory(m.t, m.dir, nil)
 	equal(m.t, "history files", n, wantFiles)
-	equal(m.t, "history matches the state", canonical(readRecords(m.t, machine.Snapshot())) == want, true)
+	equal(m.t, "history matches the state", canonical(readRecords(m.t, state.Snapshot())) == want, true)
 }
 
 // sendRandom sends the requests among commands and returns a transcript of the logged ones. The

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -83,11 +84,11 @@ func (j *Journal) lead(term uint64, since time.Time) {
 // when this program's version is in force or the term ends.
 func (j *Journal) upgradeCluster(term uint64) {
 	for j.isLeaderIn(term) {
-		if stats, err := j.replica.Stats(); err != nil || stats.ClusterVersion == sequencer.ClusterVersion {
+		if stats, err := j.replica.Stats(); err != nil || stats.ClusterVersion == machine.ClusterVersion {
 			return
 		}
 		if status, err := j.Status(j.ctx); err == nil {
-			supported := uint32(sequencer.ClusterVersion)
+			supported := uint32(machine.ClusterVersion)
 			for _, m := range status.Members {
 				supported = min(supported, m.MaxVersion) // 0 for an unreachable member
 			}

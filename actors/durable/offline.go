@@ -18,7 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/leasekeeper/lkactor/actors/durable/internal/disk"
-	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 )
 
 // A Position is the end of a member's log. Of two members, the one with the higher Term is more up
@@ -52,14 +52,14 @@ func BackupDir(ctx context.Context, dir string, skip []Skip, out io.Writer) (err
 		return err
 	}
 	defer m.log.Close()
-	machine, end, err := m.replay(skip)
+	state, end, err := m.replay(skip)
 	if err != nil {
 		return err
 	}
 	if end.Index == 0 {
 		return errors.New("this member has never joined a cluster; back up another one")
 	}
-	return writeBackup(ctx, out, machine.Snapshot())
+	return writeBackup(ctx, out, state.Snapshot())
 }
 
 // A stoppedMember is a data directory that is open for reading. It does not use Raft's snapshot
@@ -116,26 +116,26 @@ func (m *stoppedMember) verifySnapshots() error {
 	return nil
 }
 
-func (s storedSnapshot) load() (machine *sequencer.Machine, err error) {
+func (s storedSnapshot) load() (state *machine.Machine, err error) {
 	file, err := os.Open(filepath.Join(s.dir, stateFile))
 	if err == nil {
 		defer file.Close()
 		hash := crc64.New(crc64.MakeTable(crc64.ECMA))
-		if _, machine, err = readSnapshot(io.TeeReader(file, hash), 0); err == nil && !bytes.Equal(hash.Sum(nil), s.CRC) {
+		if _, state, err = readSnapshot(io.TeeReader(file, hash), 0); err == nil && !bytes.Equal(hash.Sum(nil), s.CRC) {
 			err = errors.New("wrong checksum")
 		}
 	}
 	if err = cmp.Or(s.err, err); err != nil {
 		return nil, fmt.Errorf("%s: %w: %w", s.dir, ErrCorrupt, err)
 	}
-	return machine, nil
+	return state, nil
 }
 
 // replay applies the log to the newest intact snapshot.
-func (m *stoppedMember) replay(skip []Skip) (machine *sequencer.Machine, end Position, err error) {
-	machine = sequencer.NewMachine()
+func (m *stoppedMember) replay(skip []Skip) (state *machine.Machine, end Position, err error) {
+	state = machine.NewLive()
 	for _, s := range m.snapshots {
-		if machine, err = s.load(); err == nil {
+		if state, err = s.load(); err == nil {
 			end = s.Position
 			break
 		}
@@ -151,17 +151,17 @@ func (m *stoppedMember) replay(skip []Skip) (machine *sequencer.Machine, end Pos
 			return nil, end, err
 		}
 		if id := skipFor(&l); l.Type == raft.LogCommand && !slices.Contains(skip, id) {
-			if err := replayEntry(machine, &l); err != nil && err != errStaleTerm {
+			if err := replayEntry(state, &l); err != nil && err != errStaleTerm {
 				return nil, end, fmt.Errorf("%v: %w", id, err)
 			}
 		}
 		end = Position{l.Term, l.Index}
 	}
-	return machine, end, nil
+	return state, end, nil
 }
 
 // replayEntry applies an entry as a follower would.
-func replayEntry(machine *sequencer.Machine, l *raft.Log) (err error) {
+func replayEntry(state *machine.Machine, l *raft.Log) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v", p)
@@ -172,11 +172,11 @@ func replayEntry(machine *sequencer.Machine, l *raft.Log) (err error) {
 	if p == nil {
 		return err
 	}
-	if applied := machine.Stats().Applied; p.Applied != applied {
+	if applied := state.Stats().Applied; p.Applied != applied {
 		return fmt.Errorf("%w: it follows command %d, but the state is at command %d", ErrCorrupt, p.Applied, applied)
 	}
 	for _, cmd := range p.Commands {
-		if resp := machine.Apply(cmd); resp != nil && cmd.GetRequest() == nil {
+		if resp := state.Apply(cmd); resp != nil && cmd.GetRequest() == nil {
 			return resp.GetError()
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/encoding/protodelim"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -56,7 +56,7 @@ func (j *Journal) takeSnapshots() {
 type fsmSnapshot struct {
 	journal *Journal
 	header  *pb.SnapshotHeader
-	state   *sequencer.Snapshot
+	state   machine.Snapshot
 }
 
 func (s *fsmSnapshot) Persist(sink raft.SnapshotSink) error {
@@ -71,7 +71,7 @@ func (s *fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 func (s *fsmSnapshot) Release() { s.state.Close() }
 
 // writeSnapshot encodes a snapshot as [pb.SnapshotHeader] describes. It does not close state.
-func writeSnapshot(ctx context.Context, out io.Writer, header *pb.SnapshotHeader, state *sequencer.Snapshot) error {
+func writeSnapshot(ctx context.Context, out io.Writer, header *pb.SnapshotHeader, state machine.Snapshot) error {
 	w := bufio.NewWriter(out)
 	if _, err := protodelim.MarshalTo(w, header); err != nil {
 		return err
@@ -99,7 +99,7 @@ func writeSnapshot(ctx context.Context, out io.Writer, header *pb.SnapshotHeader
 
 // readSnapshot decodes a snapshot. It reads to the end of in, where gzip verifies its checksum.
 // It raises the event revision to at least minRevision.
-func readSnapshot(in io.Reader, minRevision uint64) (*pb.SnapshotHeader, *sequencer.Machine, error) {
+func readSnapshot(in io.Reader, minRevision uint64) (*pb.SnapshotHeader, *machine.Machine, error) {
 	r := bufio.NewReader(in)
 	if prefix, _ := r.Peek(len(oldSnapshotPrefix)); string(prefix) == oldSnapshotPrefix {
 		return nil, nil, checkFormat(1)
@@ -112,7 +112,7 @@ func readSnapshot(in io.Reader, minRevision uint64) (*pb.SnapshotHeader, *sequen
 		return nil, nil, err
 	}
 	var buf bytes.Buffer
-	machine, err := sequencer.Restore(func() (*pb.SnapshotRecord, error) {
+	state, err := machine.Restore(func() (*pb.SnapshotRecord, error) {
 		record := new(pb.SnapshotRecord)
 		err := readRecord(r, &buf, record)
 		if engine := record.GetEngine(); engine != nil {
@@ -126,7 +126,7 @@ func readSnapshot(in io.Reader, minRevision uint64) (*pb.SnapshotHeader, *sequen
 	if _, err := r.ReadByte(); err != io.EOF {
 		return nil, nil, fmt.Errorf("reading snapshot: %w", cmp.Or(err, errors.New("data follows the last record")))
 	}
-	return header, machine, nil
+	return header, state, nil
 }
 
 // readRecord is like protodelim.UnmarshalFrom, but allocates only as data arrives, so a corrupt

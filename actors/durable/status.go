@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -61,7 +61,7 @@ func (j *Journal) memberStatus(ctx context.Context, s raft.Server, index uint64)
 	var applied uint64
 	var skew time.Duration // excludes any difference that network delay could explain
 	if sent := time.Now(); s.ID == j.id {
-		applied, m.MaxVersion = j.raft.AppliedIndex(), sequencer.ClusterVersion
+		applied, m.MaxVersion = j.raft.AppliedIndex(), machine.ClusterVersion
 	} else if resp, err := j.probe(s.Address, j.timeout(ctx)); err != nil {
 		m.Error = err.Error()
 	} else {

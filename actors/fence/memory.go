@@ -35,8 +35,7 @@ func (m *Memory) Write(ctx context.Context, scope, key, value string, token leas
 		m.scopes[strings.Clone(scope)] = c
 	}
 	if !c.Write(key, value, token) {
-		accepted, _ := c.Contents()
-		return &StaleError{Scope: scope, Token: token, Accepted: accepted}
+		return &StaleError{Scope: scope, Token: token, Accepted: c.Accepted()}
 	}
 	return nil
 }
@@ -62,7 +61,7 @@ func (m *Memory) Accepted(ctx context.Context, scope string) (accepted lease.Tok
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if c := m.scopes[scope]; c != nil {
-		accepted, _ = c.Contents()
+		accepted = c.Accepted()
 	}
 	return accepted, nil
 }

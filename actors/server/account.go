@@ -2,6 +2,7 @@ package server
 
 import (
 	"runtime"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -50,8 +51,8 @@ const (
 	reservedCall
 )
 
-// callClasses has the class of each RPC that may be reserved, by path.
-var callClasses = classifyCalls()
+// callClasses returns the class of each RPC that may be reserved, by path.
+var callClasses = sync.OnceValue(classifyCalls)
 
 func classifyCalls() map[string]callClass {
 	classes := map[string]callClass{pbconnect.LockServiceBatchProcedure: mixedCall}

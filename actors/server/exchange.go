@@ -49,7 +49,7 @@ func (s *Server) authenticated(authenticate authenticator, next http.Handler) ht
 		x := &exchange{
 			identity: id, server: s, request: r, response: http.NewResponseController(w), authenticate: authenticate,
 			userName: id.Name, account: s.accountOf(id.Name), quota: id.Quota.Or(s.engine.Quota()),
-			class: callClasses[r.URL.Path],
+			class: callClasses()[r.URL.Path],
 		}
 		q := &x.quota
 		if c, public := r.Context().Value(connKey{}).(*conn); public {

@@ -11,16 +11,27 @@ import (
 )
 
 // A Cell holds the values and the highest accepted token of one scope. The zero value is empty and
-// accepts any token. A Cell is not safe for concurrent use.
+// accepts any token. Assigning a Cell moves it: only one of the two may be used afterwards. A Cell
+// is not safe for concurrent use.
 type Cell struct {
 	accepted lease.Token
 	values   map[string]string
+	bytes    int // of the keys and values
 	deletes  int // since values was allocated
 }
 
-// New returns a Cell with the given contents. It takes ownership of values, which may be nil.
+// New returns a Cell with the given highest accepted token and a copy of values, which may be nil.
 func New(accepted lease.Token, values map[string]string) Cell {
-	return Cell{accepted: accepted, values: values}
+	c := Cell{accepted: accepted, values: maps.Clone(values)}
+	for key, value := range values {
+		c.bytes += len(key) + len(value)
+	}
+	return c
+}
+
+// Clone returns an independent copy of c.
+func (c *Cell) Clone() Cell {
+	return Cell{accepted: c.accepted, values: c.Values(), bytes: c.bytes}
 }
 
 // Write stores value under key and records token. If a higher token has been accepted, it changes
@@ -33,6 +44,7 @@ func (c *Cell) Write(key, value string, token lease.Token) bool {
 	if c.values == nil {
 		c.values = make(map[string]string)
 	}
+	c.bytes += len(key) + len(value) - c.size(key)
 	// Copy the strings, which may point into a large buffer. The key needs a copy even if it
 	// exists, because a map assignment replaces the stored key.
 	c.values[strings.Clone(key)] = strings.Clone(value)
@@ -45,13 +57,28 @@ func (c *Cell) Delete(key string, token lease.Token) bool {
 		return false
 	}
 	c.accepted = token
+	c.bytes -= c.size(key)
 	delete(c.values, key)
+
 	// A Go map never shrinks, so replace it once it may be mostly empty.
-	if c.deletes++; c.deletes > len(c.values) {
-		c.values, c.deletes = maps.Collect(maps.All(c.values)), 0
+	c.deletes++
+	if c.deletes > len(c.values) {
+		c.values = maps.Collect(maps.All(c.values))
+		c.deletes = 0
 	}
 	return true
 }
+
+// size returns what key contributes to c.bytes.
+func (c *Cell) size(key string) int {
+	if value, ok := c.values[key]; ok {
+		return len(key) + len(value)
+	}
+	return 0
+}
+
+// Raise makes c reject all tokens below floor (E4).
+func (c *Cell) Raise(floor lease.Token) { c.accepted = max(c.accepted, floor) }
 
 // Read returns the value under key and reports whether there is one (F2).
 func (c *Cell) Read(key string) (value string, ok bool) {
@@ -59,8 +86,14 @@ func (c *Cell) Read(key string) (value string, ok bool) {
 	return value, ok
 }
 
-// Contents returns the highest accepted token, or 0, and the values. The caller must not modify the
-// map.
-func (c *Cell) Contents() (accepted lease.Token, values map[string]string) {
-	return c.accepted, c.values
-}
+// Accepted returns the highest accepted token, or 0.
+func (c *Cell) Accepted() lease.Token { return c.accepted }
+
+// Values returns a copy of the values.
+func (c *Cell) Values() map[string]string { return maps.Clone(c.values) }
+
+// Len returns the number of values.
+func (c *Cell) Len() int { return len(c.values) }
+
+// Bytes returns the total length of the keys and values.
+func (c *Cell) Bytes() int { return c.bytes }

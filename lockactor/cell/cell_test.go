@@ -8,6 +8,20 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
+func checkContents(t *testing.T, c *Cell, accepted lease.Token, values map[string]string) {
+	t.Helper()
+	if c.Accepted() != accepted || !maps.Equal(c.Values(), values) {
+		t.Errorf("got token %d and %q, want %d and %q", c.Accepted(), c.Values(), accepted, values)
+	}
+	bytes := 0
+	for key, value := range values {
+		bytes += len(key) + len(value)
+	}
+	if c.Len() != len(values) || c.Bytes() != bytes {
+		t.Errorf("got %d values of %d bytes, want %d of %d", c.Len(), c.Bytes(), len(values), bytes)
+	}
+}
+
 func TestF1_WriteRejectsLowerTokens(t *testing.T) {
 	var c Cell
 	for _, step := range []struct {
@@ -28,9 +42,7 @@ func TestF1_WriteRejectsLowerTokens(t *testing.T) {
 		}
 	}
 	want := map[string]string{"a": "higher token", "b": "equal token, new key"}
-	if accepted, values := c.Contents(); accepted != 9 || !maps.Equal(values, want) {
-		t.Errorf("Contents = %d, %q; want 9, %q", accepted, values, want)
-	}
+	checkContents(t, &c, 9, want)
 }
 
 func TestN12_DeleteIsFenced(t *testing.T) {
@@ -42,9 +54,7 @@ func TestN12_DeleteIsFenced(t *testing.T) {
 		t.Error("Delete rejected a higher token")
 	}
 	want := map[string]string{"a": "x"}
-	if accepted, values := c.Contents(); accepted != 6 || !maps.Equal(values, want) {
-		t.Errorf("Contents = %d, %q; want 6, %q", accepted, values, want)
-	}
+	checkContents(t, &c, 6, want)
 }
 
 func TestF2_EmptyValueIsNotMissing(t *testing.T) {

@@ -61,12 +61,7 @@ type Lease struct {
 	Deadline Instant // the lease's own deadline, or Never if only its session has one (N4)
 	Slot     uint32  // meaningful if Limit is set (N11)
 	Revoked  bool    // the deadline can no longer be extended (N9)
-	Ref      Ref
 }
-
-// A Ref is an opaque handle with which a lock finds a lease or request without a search. Refs are
-// reused. They differ between replicas and must never affect a result.
-type Ref any
 
 // Granted reports whether the request has been granted.
 func (l *Lease) Granted() bool { return l.Token != 0 }

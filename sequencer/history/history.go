@@ -23,7 +23,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -56,7 +56,7 @@ var headerPrefix = sync.OnceValue(func() *regexp.Regexp { return regexp.MustComp
 func Detect(prefix []byte) bool { return headerPrefix().Match(prefix) }
 
 // WriteStart writes the header and the snapshot with which a file begins. It does not close s.
-func WriteStart(w io.Writer, cluster string, s *sequencer.Snapshot) error {
+func WriteStart(w io.Writer, cluster string, s machine.Snapshot) error {
 	if err := json.NewEncoder(w).Encode(header{version, cluster}); err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ type Reader struct {
 
 // NewReader reads the header and the snapshot. It returns a reader that is positioned at the first
 // command, and the state to which that command applies. The name is used only in errors.
-func NewReader(in io.Reader, name string) (*Reader, *sequencer.Machine, error) {
+func NewReader(in io.Reader, name string) (*Reader, *machine.Machine, error) {
 	r := &Reader{name: name, scanner: bufio.NewScanner(in)}
 	r.scanner.Buffer(nil, maxLineBytes)
 	r.scanner.Split(func(data []byte, atEOF bool) (int, []byte, error) {
@@ -113,7 +113,7 @@ func NewReader(in io.Reader, name string) (*Reader, *sequencer.Machine, error) {
 	if err := r.readHeader(); err != nil {
 		return nil, nil, r.wrap(err)
 	}
-	m, err := sequencer.Restore(func() (*pb.SnapshotRecord, error) {
+	m, err := machine.Restore(func() (*pb.SnapshotRecord, error) {
 		record := new(pb.SnapshotRecord)
 		return record, r.read(record)
 	})
@@ -132,7 +132,7 @@ func (r *Reader) Next() (*pb.Command, error) {
 		return nil, err
 	case err != nil:
 		return nil, r.wrap(err)
-	case cmd.GetClusterVersion() > sequencer.ClusterVersion:
+	case cmd.GetClusterVersion() > machine.ClusterVersion:
 		return nil, r.wrap(fmt.Errorf("cluster version %d is not supported; upgrade lkactor", cmd.GetClusterVersion()))
 	}
 	return cmd, nil

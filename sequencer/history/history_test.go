@@ -10,8 +10,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/history"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -35,7 +35,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func read(text string) (*sequencer.Machine, []*pb.Command, error) {
+func read(text string) (*machine.Machine, []*pb.Command, error) {
 	r, m, err := history.NewReader(strings.NewReader(text), "file")
 	if err != nil {
 		return nil, nil, err
@@ -50,7 +50,7 @@ func read(text string) (*sequencer.Machine, []*pb.Command, error) {
 	return m, all, nil
 }
 
-func write(t *testing.T, m *sequencer.Machine, commands []*pb.Command) string {
+func write(t *testing.T, m *machine.Machine, commands []*pb.Command) string {
 	var out strings.Builder
 	s := m.Snapshot()
 	defer s.Close()

@@ -18,6 +18,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/internal/reference"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -34,7 +35,7 @@ func TestActorsMatchModel(t *testing.T) {
 }
 
 func checkOnActors(t *testing.T, log []*pb.Command) error {
-	j := &journal{start: time.Now(), follower: sequencer.NewMachine()}
+	j := &journal{start: time.Now(), follower: machine.NewLive()}
 	engine, err := actors.Start(newSystem(t), actors.Config{Journal: j, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return err
@@ -115,7 +116,7 @@ type journal struct {
 	term    uint64
 
 	mu       sync.Mutex
-	follower *sequencer.Machine
+	follower *machine.Machine
 	emitted  []*pb.Event // by the follower
 	applied  uint64
 	lastTime time.Duration
@@ -164,11 +165,11 @@ func (j *journal) restart() error {
 	if err != nil {
 		return err
 	}
-	machine, err := restore(snapshot, func() {})
+	restored, err := restore(snapshot, func() {})
 	if err != nil {
 		return err
 	}
-	if err := j.replica.Restore(machine); err != nil {
+	if err := j.replica.Restore(restored); err != nil {
 		return err
 	}
 	j.lead()

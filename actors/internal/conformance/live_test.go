@@ -11,7 +11,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
 	"github.com/leasekeeper/lkactor/actors/internal/reference"
-	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -19,15 +19,15 @@ import (
 // event stream with the model's state.
 func TestLiveMatchesModel(t *testing.T) {
 	t.Parallel()
-	if reference.ClusterVersion != sequencer.ClusterVersion {
-		t.Fatalf("the model has cluster version %d, the engine %d", reference.ClusterVersion, sequencer.ClusterVersion)
+	if reference.ClusterVersion != machine.ClusterVersion {
+		t.Fatalf("the model has cluster version %d, the engine %d", reference.ClusterVersion, machine.ClusterVersion)
 	}
 	reached := map[string]int{}
 	checkLiveLogs(t, 50, func(log []*pb.Command) error {
-		machine, model, state := &recorder{machine: sequencer.NewMachine()}, reference.NewLive(), newEventState()
+		engine, model, state := &recorder{machine: machine.NewLive()}, reference.NewLive(), newEventState()
 		model.Reached = reached
 		for i, cmd := range log {
-			got := machine.apply(cmd)
+			got := engine.apply(cmd)
 			countOutcome(reached, got)
 			err := cmp.Or(checkResponse(model, cmd, got), state.apply(model, got.events))
 			if err == nil && (i%10 == 0 || i == len(log)-1) {
@@ -70,7 +70,7 @@ type outcome struct {
 
 // recorder pairs a machine's responses with its events.
 type recorder struct {
-	machine  *sequencer.Machine
+	machine  *machine.Machine
 	revision uint64
 }
 

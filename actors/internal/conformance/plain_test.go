@@ -14,7 +14,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
 	"github.com/leasekeeper/lkactor/actors/internal/reference"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
-	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
 )
 
@@ -96,10 +96,10 @@ func checkPlain(ctx context.Context, system *actor.ActorSystem, log []byte, want
 		return err
 	}
 	var inline, onActors []string
-	machine := sequencer.NewMachine()
+	m := machine.NewPlain()
 	for _, op := range ops {
 		var result lease.Result
-		machine.Do(&op, &result)
+		m.Do(&op, &result)
 		inline = append(inline, string(oplog.AppendResult(nil, &result)))
 	}
 	read := func(buf []lease.Operation) (int, error) {

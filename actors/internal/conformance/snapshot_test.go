@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
-	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -52,12 +52,12 @@ func TestSnapshotInSteps(t *testing.T) {
 // commands again. checkRestores returns the largest number of steps that a snapshot took.
 func checkRestores(log []*pb.Command, from int) (maxSteps int, err error) {
 	var want []outcome
-	original := &recorder{machine: sequencer.NewMachine()}
+	original := &recorder{machine: machine.NewLive()}
 	for _, cmd := range log {
 		want = append(want, original.apply(cmd))
 	}
 
-	current, next := &recorder{machine: sequencer.NewMachine()}, 0
+	current, next := &recorder{machine: machine.NewLive()}, 0
 	run := func(n int) {
 		for end := min(next+n, len(log)); next < end && err == nil; next++ {
 			if diff := compareOutcomes(current.apply(log[next]), want[next]); diff != nil {
@@ -68,14 +68,14 @@ func checkRestores(log []*pb.Command, from int) (maxSteps int, err error) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	for run(from); next < len(log) && err == nil; run(1 + rng.IntN(30)) {
 		start, revision, calls := next, current.revision, 0
-		machine, restoreErr := restore(current.machine.Snapshot(), func() {
+		restored, restoreErr := restore(current.machine.Snapshot(), func() {
 			run(rng.IntN(10))
 			calls++
 		})
 		if restoreErr != nil {
 			return 0, fmt.Errorf("snapshot before command %d: %w", start, restoreErr)
 		}
-		current, next = &recorder{machine, revision}, start
+		current, next = &recorder{restored, revision}, start
 		maxSteps = max(maxSteps, calls-1) // the last call only reports io.EOF
 	}
 	return maxSteps, err
@@ -83,7 +83,7 @@ func checkRestores(log []*pb.Command, from int) (maxSteps int, err error) {
 
 // restore reads and closes snapshot, and builds a machine from it. It calls beforeStep before each
 // call to Next.
-func restore(snapshot *sequencer.Snapshot, beforeStep func()) (*sequencer.Machine, error) {
+func restore(snapshot machine.Snapshot, beforeStep func()) (*machine.Machine, error) {
 	defer snapshot.Close()
 	var records []*pb.SnapshotRecord
 	for {
@@ -100,7 +100,7 @@ func restore(snapshot *sequencer.Snapshot, beforeStep func()) (*sequencer.Machin
 	rest := records[1:]
 	rand.New(rand.NewPCG(1, 1)).Shuffle(len(rest), func(i, j int) { rest[i], rest[j] = rest[j], rest[i] })
 
-	return sequencer.Restore(func() (*pb.SnapshotRecord, error) {
+	return machine.Restore(func() (*pb.SnapshotRecord, error) {
 		if len(records) == 0 {
 			return nil, io.EOF
 		}

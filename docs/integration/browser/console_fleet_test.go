@@ -17,6 +17,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/server"
 	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -28,7 +29,7 @@ const pastLength = time.Hour
 // the engine's journal, which is how the engine gets the resulting state.
 type past struct {
 	commands []*pb.Command
-	machine  *sequencer.Machine
+	machine  *machine.Machine
 	replica  *sequencer.Replica
 }
 
@@ -44,7 +45,7 @@ func (p *past) Stop()                              {}
 
 func (p *past) serve(t *testing.T, config server.Config) *consoleServer {
 	slices.SortStableFunc(p.commands, func(a, b *pb.Command) int { return cmp.Compare(a.Time, b.Time) })
-	p.machine = sequencer.NewMachine()
+	p.machine = machine.NewLive()
 	wall := timestamppb.New(time.Now().Add(-pastLength))
 	p.machine.Apply(&pb.Command{Kind: &pb.Command_Tick_{Tick: &pb.Command_Tick{WallTime: wall}}})
 	for _, cmd := range p.commands {

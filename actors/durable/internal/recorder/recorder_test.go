@@ -13,8 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/history"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -54,7 +54,7 @@ func proposal(first, last uint64) *pb.Proposal {
 }
 
 func writeStart(w io.Writer, applied uint64) error {
-	m := sequencer.NewMachine()
+	m := machine.NewLive()
 	for _, cmd := range proposal(1, applied).Commands {
 		m.Apply(cmd)
 	}

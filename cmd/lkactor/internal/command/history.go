@@ -48,24 +48,26 @@ func forEachCommand(ctx context.Context, r *history.Reader, stderr io.Writer, f 
 // writes each request next to its response instead. It runs on actors in system, or inline if
 // system is nil.
 func replayHistory(cmd *cobra.Command, in *input, system *actor.ActorSystem, paired bool) error {
-	r, machine, err := history.NewReader(in, in.name)
+	r, m, err := history.NewReader(in, in.name)
 	if err != nil {
 		return historyError{err}
 	}
-	run := func(f func(*sequencer.Machine)) error { f(machine); return nil }
+	apply := func(c *pb.Command) (*pb.Response, []*pb.Event, error) {
+		resp, events := m.ApplyWithEvents(c)
+		return resp, events, nil
+	}
 	if system != nil {
-		handle, err := sequencer.Spawn(system, sequencer.Config{Replay: machine})
+		handle, err := sequencer.Spawn(system, sequencer.Config{Replay: m})
 		if err != nil {
 			return err
 		}
 		defer handle.Stop()
-		run = handle.Run
+		apply = handle.ReplayCommand
 	}
 	out := bufio.NewWriter(jsonOutput(cmd.OutOrStdout()))
 	err = forEachCommand(cmd.Context(), r, cmd.ErrOrStderr(), func(c *pb.Command) error {
-		var resp *pb.Response
-		var events []*pb.Event
-		if err := run(func(m *sequencer.Machine) { resp, events = m.ApplyWithEvents(c) }); err != nil {
+		resp, events, err := apply(c)
+		if err != nil {
 			return err
 		}
 		if paired {

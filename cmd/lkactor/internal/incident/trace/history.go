@@ -8,7 +8,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
-	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -39,14 +39,14 @@ func (c *wallClock) time(at lease.Instant) time.Time {
 // name, or as NAME#AGE if another open session has that name.
 type historyTracer struct {
 	tracer
-	machine  *sequencer.Machine
+	machine  *machine.Machine
 	sessions map[string]*lease.Client // the open sessions by ID, with unique names
 	names    map[string]bool
 }
 
 // newHistoryTracer returns a tracer that continues from the state m. It emits the leases and
 // requests of that state as operation 0.
-func newHistoryTracer(m *sequencer.Machine, emit func(*Event)) *historyTracer {
+func newHistoryTracer(m *machine.Machine, emit func(*Event)) *historyTracer {
 	h := &historyTracer{
 		tracer:   tracer{emit: emit, clock: new(wallClock), locks: make(map[string]*lockState)},
 		machine:  m,
@@ -74,7 +74,7 @@ func newHistoryTracer(m *sequencer.Machine, emit func(*Event)) *historyTracer {
 		h.addSession(lease.Client{ID: s.Id, Name: s.Name, Age: lease.Age(s.Age)})
 	}
 	h.observeLocks(locks)
-	m.Observe(sequencer.Observer{Event: h.observeRenamed})
+	m.Observe(machine.Observer{Event: h.observeRenamed})
 	return h
 }
 

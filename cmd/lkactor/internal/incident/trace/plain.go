@@ -5,14 +5,14 @@ import (
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
-	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
 )
 
 // A Plain runs the operations of a plain log. It is not safe for concurrent use.
 type Plain struct {
 	tracer
-	machine *sequencer.Machine
+	machine *machine.Machine
 	ends    map[holder]*Event // how each client's latest lease or request on a lock ended
 
 	op     *lease.Operation // the current operation, or the current run of a repeat
@@ -25,7 +25,7 @@ type holder struct{ lock, client string }
 // NewPlain returns a Plain that calls emit for each event, in order. Events are immutable, so emit
 // may retain them.
 func NewPlain(emit func(*Event)) *Plain {
-	p := &Plain{machine: sequencer.NewMachine(), ends: make(map[holder]*Event)}
+	p := &Plain{machine: machine.NewPlain(), ends: make(map[holder]*Event)}
 	p.locks = make(map[string]*lockState)
 	p.emit = func(e *Event) {
 		if e.Kind == Released || e.Kind == Expired || e.Kind == Withdrawn {
@@ -33,7 +33,7 @@ func NewPlain(emit func(*Event)) *Plain {
 		}
 		emit(e)
 	}
-	p.machine.Observe(sequencer.Observer{Begin: p.begin, Event: p.observe, End: p.end})
+	p.machine.Observe(machine.Observer{Begin: p.begin, Event: p.observe, End: p.end})
 	return p
 }
 

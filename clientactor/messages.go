@@ -1,0 +1,133 @@
+package clientactor
+
+import "github.com/leasekeeper/lkactor/lockactor/lease"
+
+// Load is the command that opens a session, or restores a client from a snapshot. It is invalid if
+// the client is in use, or if its fields contradict each other.
+type Load struct {
+	Session *Session // nil for a plain client; a new session needs only TTL and Deadline
+	Leases  []lease.Lease
+	Waiting string // the lock that the client is queued for, if any
+}
+
+// Notify is the command that delivers an event about the client, one of its leases or its request.
+// It is invalid if the event contradicts the earlier ones, such as the end of a lease that the
+// client does not have. An event of type [lease.EventClientEnded] ends the session.
+type Notify struct {
+	Event lease.Event
+}
+
+// CheckBusy is the command that decides whether a plain client may acquire Lock (C1). The verdict
+// is Accepted or Busy.
+type CheckBusy struct {
+	Lock string
+}
+
+// KeepAlive is the command that moves the session's deadline to Now plus its TTL (N2). It is
+// invalid without a session.
+type KeepAlive struct {
+	Now lease.Instant
+}
+
+// Acquire is the command that records request Seq (N5). It is invalid without a session, a Seq or a
+// Lock.
+//
+// If the verdict is Accepted or Busy, the sender must withdraw the request that the session still
+// has queued, if any. If it is Accepted, the sender must then forward the new request to the lock.
+type Acquire struct {
+	Now     lease.Instant
+	Seq     uint64
+	Lock    string
+	Options lease.Options
+}
+
+// Cancel is the command that records that request Seq is canceled (N6). It is invalid without a
+// session or a Seq.
+//
+// If the verdict is Accepted, the sender must withdraw the session's queued request and release the
+// lease of its last acquire, if any.
+type Cancel struct {
+	Seq uint64
+}
+
+// GetLease is the query for the client's lease on Lock. The response is a *lease.Lease, which is
+// nil if there is none.
+type GetLease struct {
+	Lock string
+}
+
+// ListLeases is the query for the client's first Limit leases in lock-name order. The response is a
+// []lease.Lease. Limit must be positive.
+type ListLeases struct {
+	Limit int
+	// SkipRevoked omits the revoked leases, which then cost nothing. That matters if a session is a
+	// deadlock victim repeatedly (S).
+	SkipRevoked bool
+}
+
+// A Response is the outcome of a command.
+type Response struct {
+	Verdict Verdict
+	// Summary describes the client after the command.
+	Summary Summary
+}
+
+// A Summary describes a client in a fixed size, however many leases it has (S).
+type Summary struct {
+	Leases  int
+	Waiting string   // the lock that the client is queued for, or ""
+	Session *Session // a copy; nil for a plain client and after the session has ended
+}
+
+// InUse reports whether the client is an open session, or holds or awaits a lock. Otherwise it is
+// idle.
+func (s *Summary) InUse() bool { return s.Session != nil || s.Waiting != "" || s.Leases > 0 }
+
+// Session is the state that distinguishes a session from a plain client.
+type Session struct {
+	TTL      lease.Duration
+	Deadline lease.Instant
+	Last     Request
+}
+
+// A Request is a session's last acquire. Remembering it makes retries idempotent (N5).
+type Request struct {
+	Seq     uint64
+	Lock    string
+	Options lease.Options
+	Status  Status
+	Token   lease.Token  // set once the request is granted
+	Cycle   []lease.Wait // set if the status is Deadlock; must not be modified
+}
+
+// A Verdict is a client's decision about a command.
+type Verdict uint8
+
+// The verdicts. Stale and Mismatch leave the client unchanged.
+const (
+	Accepted Verdict = iota // the command succeeded
+	Busy                    // the client holds the lock, or is a plain client that is waiting (C1)
+	Retry                   // the acquire repeats the last one
+	Stale                   // the seq is lower than the last one
+	Mismatch                // the acquire has the last seq but different arguments
+)
+
+var verdictNames = [...]string{Accepted: "accepted", Busy: "busy", Retry: "retry", Stale: "stale", Mismatch: "mismatch"}
+
+// String returns the name of the verdict in lower case.
+func (v Verdict) String() string { return verdictNames[v] }
+
+// A Status is the state of a session's last acquire (N5). Its values match those of the protobuf
+// enum.
+type Status uint8
+
+// The statuses. A session that has not sent an acquire has the zero Status.
+const (
+	Granted Status = iota + 1
+	Queued
+	Locked
+	AlreadyHeld
+	Deadlock
+	Canceled
+	Ended
+)

@@ -1,0 +1,170 @@
+package lockactor
+
+import (
+	"github.com/leasekeeper/lkactor/lockactor/cell"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+// Load is the command that gives an actor a lock to run. For a new lock, State needs only a name.
+// The actor takes ownership of State.Store.
+//
+// Load is invalid if the actor's current lock is in use, or if State breaks the rules, such as two
+// exclusive holders. An idle lock is replaced; see [Unload].
+type Load struct {
+	State State
+}
+
+// Unload takes an idle lock back from its actor, which then needs another [Load]. The response is a
+// [*State]. Unload is invalid while the lock is in use.
+type Unload struct{}
+
+// Acquire is the command that grants or queues a request (Q1). It fails if Options.NoWait or
+// Options.MaxQueue prevents queueing. It is invalid if Client already holds or awaits the lock.
+type Acquire struct {
+	Now     lease.Instant
+	Client  *lease.Client
+	Options lease.Options
+}
+
+// Renew is the command that sets the deadline of Client's lease (L2, N7). A revoked lease does not
+// change. Renew fails if Client has no lease, or if Token is set and differs from the lease's.
+type Renew struct {
+	Now      lease.Instant
+	Client   *lease.Client
+	Token    lease.Token
+	Deadline lease.Instant
+	// ExtendOnly leaves the lease unchanged if Deadline would shorten it (N7).
+	ExtendOnly bool
+}
+
+// Revoke is the command that marks Client's lease as revoked, and makes it expire by Deadline (N9).
+// It fails if Client has no lease.
+type Revoke struct {
+	Now      lease.Instant
+	Client   *lease.Client
+	Deadline lease.Instant
+	Cause    lease.Cause
+}
+
+// Release is the command that ends Client's lease or withdraws its request, and then advances the
+// queue (L4, L5). It fails if Client has neither, or if Token is set and differs from the lease's.
+type Release struct {
+	Now    lease.Instant
+	Client *lease.Client
+	Token  lease.Token
+	Cause  lease.Cause
+	// SkipMinHold prevents a minimum hold. If the lease with Token has already ended, it clears
+	// the minimum hold that the lease left (N10).
+	SkipMinHold bool
+	// DeferAdvance leaves the queue as it is until an [Advance], so that other leases and requests
+	// can end at the same instant (N3).
+	DeferAdvance bool
+}
+
+// Expire is the command that ends the leases and the minimum hold that are due at Now (T2). The
+// lock has no timer, so its owner sends Expire at [Summary.Deadline], followed by [Advance].
+type Expire struct {
+	Now lease.Instant
+}
+
+// Advance is the command that grants requests from the head of the queue while they are compatible
+// (Q3).
+type Advance struct {
+	Now lease.Instant
+}
+
+// Write is the command that stores Value under Key. It fails if Token is stale (F1).
+type Write struct {
+	Key   string
+	Value string
+	Token lease.Token
+}
+
+// Delete is the command that removes the value under Key. It fails if Token is stale (N12).
+type Delete struct {
+	Key   string
+	Token lease.Token
+}
+
+// RaiseFloor is the command that raises the counter and the highest accepted token to at least
+// Floor (E4).
+type RaiseFloor struct {
+	Floor lease.Token
+}
+
+// A Response is the outcome of a command.
+type Response struct {
+	// OK is false if the command failed. A failure is an ordinary outcome of the rules, such as the
+	// release of a lease that has expired.
+	OK bool
+	// Joined is set if a queued request was granted while the lock had other holders.
+	Joined bool
+	// Events lists the changes in order.
+	Events []lease.Event
+	// Summary describes the lock after the command.
+	Summary Summary
+}
+
+// emit appends an event about l and returns it.
+func (r *Response) emit(t lease.EventType, cause lease.Cause, at lease.Instant, l *lease.Lease) *lease.Event {
+	r.Events = append(r.Events, lease.Event{Type: t, Cause: cause, At: at, Lease: *l})
+	return &r.Events[len(r.Events)-1]
+}
+
+// A Summary describes a lock in a fixed size, however many holders and waiters it has (S).
+type Summary struct {
+	LastToken  lease.Token   // the token counter (Q2)
+	Accepted   lease.Token   // the highest token that the store has accepted (F1)
+	Deadline   lease.Instant // when the lock next needs an Expire, or lease.Never
+	Holders    int
+	Waiters    int
+	Values     int
+	ValueBytes int  // the total length of the keys and values
+	MinHold    bool // an ended lease blocks the lock (N10)
+}
+
+// InUse reports whether the lock has a holder, a waiter or a minimum hold. Otherwise it is idle.
+func (s *Summary) InUse() bool { return s.Holders > 0 || s.Waiters > 0 || s.MinHold }
+
+// Describe is the query for the first holders and waiters of a lock. The response is a
+// [*Description]. Its cost depends on the limits, not on the length of the queue.
+type Describe struct {
+	MaxHolders int
+	MaxWaiters int
+	// Waiter, if not nil, also asks for that client's request. The client must be queued.
+	Waiter *lease.Client
+}
+
+// A Description is the response to [Describe].
+type Description struct {
+	Holders []lease.Lease // in token order
+	Waiters []lease.Lease // oldest first
+	MinHold *lease.Lease  // the ended lease that blocks the lock until its Deadline, or nil (N10)
+
+	Request  *lease.Lease // of Describe.Waiter
+	Position int          // of Describe.Waiter; 1 is next in line
+}
+
+// FindHolder is the query for the lease with Token. The response is a *lease.Lease, which is nil if
+// no holder has that token.
+type FindHolder struct {
+	Token lease.Token
+}
+
+// Read is the query for the value under Key (F2). The response is a string, which is empty if the
+// key has no value.
+type Read struct {
+	Key string
+}
+
+// GetState is the query for a copy of the whole lock (P1). The response is a [*State].
+type GetState struct{}
+
+// State is a lock as plain data.
+type State struct {
+	Name      string
+	LastToken lease.Token
+	Store     cell.Cell
+	Leases    []lease.Lease // the holders in token order, then the queue
+	MinHold   *lease.Lease
+}

@@ -1,0 +1,155 @@
+package sequencer
+
+import (
+	"fmt"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/feed"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// applyEntry applies a proposal from the journal, and stops the sequencer if that fails.
+func (a *sequencerActor) applyEntry(entry string, committed *pb.Proposal) {
+	a.entry = entry
+	if err := a.applyCommitted(committed); err != nil {
+		a.fail(err)
+	}
+	a.entry = ""
+}
+
+func (a *sequencerActor) applyCommitted(committed *pb.Proposal) error {
+	if applied := a.machine.Stats().Applied; committed.Applied != applied {
+		return fmt.Errorf("the log is corrupt: this entry follows command %d, but the state is at command %d",
+			committed.Applied, applied)
+	}
+	if p := a.proposed; p != nil && p.Term == committed.Term && p.Id == committed.Id {
+		a.applyOwn(p)
+		return nil
+	}
+	for _, cmd := range committed.Commands {
+		// If this member rejects one of the leader's own commands, such as a newer cluster
+		// version, its state no longer matches the leader's.
+		resp := a.apply(cmd, nil)
+		if resp != nil && cmd.GetRequest() == nil {
+			return resp.GetError()
+		}
+	}
+	a.wakeEventPolls()
+	return nil
+}
+
+// applyOwn applies one of this member's proposals and answers its calls.
+//
+// Responses are held until the last command is applied. If a command panics, an operator may skip
+// the whole entry, and a token that had already been reported would then be issued again.
+func (a *sequencerActor) applyOwn(p *proposal) {
+	p.applied = true
+	a.holding = true
+	for i, cmd := range p.Commands {
+		a.apply(cmd, p.calls[i])
+		if cmd.GetTick().GetWallTime() != nil && a.term != nil {
+			a.term.nextWallTime = p.at.Add(wallTimeInterval)
+		}
+	}
+	a.holding = false
+	for _, d := range a.outbox {
+		a.deliver(d.call, d.resp)
+	}
+	clear(a.outbox)
+	a.outbox = a.outbox[:0]
+
+	a.round++
+	a.wakeEventPolls()
+	postponed := make(map[*lane][]*Call)
+	for _, call := range p.queries {
+		switch {
+		case a.mayRead(call.tenant), isPing(call.Request):
+			a.answerQuery(call, p.at)
+		case a.term != nil:
+			postponed[call.lane] = append(postponed[call.lane], call)
+		default:
+			a.reply(call, a.notLeader().Response())
+		}
+	}
+	for l, calls := range postponed {
+		a.insert(l, 0, calls...)
+	}
+}
+
+// apply applies a command and responds to its call, if any. It also responds to the parked acquires
+// whose status the command changed.
+func (a *sequencerActor) apply(cmd *pb.Command, call *Call) *pb.Response {
+	a.command = cmd
+	// Advancing the clock can expire leases and grant their locks to parked acquires. Report those
+	// grants now, because the command may replace a session's last acquire.
+	a.machine.Advance(lease.Instant(cmd.Time))
+	a.wakeAcquirePolls()
+
+	resp := a.machine.Apply(cmd)
+	a.wakeAcquirePolls()
+	if call != nil {
+		a.answerCommand(call, resp)
+	}
+	a.command = nil
+	return resp
+}
+
+// onEvent is called for each event that the machine emits.
+func (a *sequencerActor) onEvent(e *lease.Event) {
+	a.feed.Add(e, a.machine.Epoch())
+	if e.FromQueue || e.Type == lease.EventWithdrawn {
+		if p := a.acquirePolls[e.Client.ID]; p != nil {
+			a.decided = append(a.decided, p)
+		}
+	}
+	if e.Type == lease.EventDeadlock {
+		if t := a.tenants[e.Detail.Deadlock.Requester.User]; t != nil {
+			t.deadlockProneUntil = e.At.Add(deadlockMemory)
+		}
+	}
+	if a.term != nil && a.config.OnEvent != nil {
+		a.config.OnEvent(e)
+	}
+}
+
+func (a *sequencerActor) answerCommand(call *Call, resp *pb.Response) {
+	queued := resp.GetAcquire().GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_QUEUED
+	if queued {
+		a.answerQueuedAcquire(call, resp)
+	} else {
+		a.reply(call, resp)
+	}
+}
+
+// answerQuery responds to a query as of now.
+func (a *sequencerActor) answerQuery(call *Call, now lease.Instant) {
+	if call.Request.GetListEvents() != nil {
+		a.answerListEvents(call)
+		return
+	}
+	resp, cost := a.query(call.Request, now, call.User)
+	call.tenant.chargeRead(resp, cost)
+	a.reply(call, resp)
+}
+
+// query combines the current state from the machine with the recent past from the feed.
+func (a *sequencerActor) query(req *pb.Request, now lease.Instant, user *access.User) (resp *pb.Response, cost int) {
+	if op, ok := req.Op.(*pb.Request_ListProblems); ok {
+		return a.feed.ListProblems(op.ListProblems, user)
+	}
+	resp, cost = a.machine.Query(req, now, user)
+	if r := req.GetGetLock(); r.GetTimeline() {
+		resp.GetGetLock().Timeline = a.feed.Timeline(r.Lock, max(now, a.machine.Now()))
+	}
+	if stats := resp.GetGetStats(); stats != nil {
+		stats.SamplePeriod = durationpb.New(feed.SamplePeriod)
+		// Samples cover all locks, so only a user who may see the totals gets them.
+		if stats.Totals != nil {
+			stats.Samples = a.feed.Samples(now)
+		}
+	}
+	return resp, cost
+}

@@ -1,0 +1,44 @@
+// Package feed keeps what watchers and the console derive from events: the log of recent events
+// (A4), and the recent problems, timelines and samples of activity (A6).
+//
+// Every member runs a feed, so that a watcher can resume on a new leader. A feed never affects a
+// result and is not part of a snapshot. It reads no clock, and all its buffers are bounded.
+package feed
+
+import (
+	"time"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+// A Feed is built from the events of one live machine. It is not safe for concurrent use.
+type Feed struct {
+	log       eventLog
+	problems  problems
+	timelines timelines
+	activity  activity
+}
+
+// New returns a feed that continues after the given revision, such as that of a snapshot.
+func New(revision uint64) *Feed {
+	return &Feed{
+		log:       eventLog{revision: revision},
+		timelines: timelines{byLock: make(map[string]*timeline)},
+	}
+}
+
+// Add records the next event, and does not retain e. The epoch is the wall-clock time at instant 0,
+// or nil if it is unknown (E2). The caller must not modify it afterwards.
+func (f *Feed) Add(e *lease.Event, epoch *time.Time) {
+	logged := loggedEvent{Event: *e, epoch: epoch}
+	f.log.append(&logged)
+	f.problems.record(&logged, f.log.revision)
+	f.timelines.record(e)
+	f.activity.record(e)
+}
+
+// DropLock forgets the timeline of a lock whose record has been dropped (E4).
+func (f *Feed) DropLock(name string) { f.timelines.drop(name) }
+
+// Revision returns the revision of the newest event (A4).
+func (f *Feed) Revision() uint64 { return f.log.revision }

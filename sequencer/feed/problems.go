@@ -1,0 +1,72 @@
+package feed
+
+import (
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// These limits apply to each kind of problem.
+const (
+	maxProblems     = 1000
+	maxProblemBytes = 4 << 20
+)
+
+type problems struct{ deadlocks, expiries, rejectedWrites recent[problem] }
+
+type problem struct {
+	loggedEvent
+	revision uint64
+}
+
+// record retains e if it is a problem.
+func (p *problems) record(e *loggedEvent, revision uint64) {
+	var buffer *recent[problem]
+	bytes := len(e.Lock)
+	expired := e.Cause == lease.CauseExpired || e.Cause == lease.CauseSessionExpired
+	switch {
+	case e.Type == lease.EventDeadlock:
+		buffer = &p.deadlocks
+		bytes += wire.SessionSize(e.Client)
+		for _, edge := range e.Detail.Deadlock.Through {
+			bytes += len(edge.Lock) + wire.SessionSize(edge.Blocker)
+		}
+	case e.Type == lease.EventLeaseEnded && expired:
+		buffer = &p.expiries
+		bytes += wire.SessionSize(e.Client)
+	case e.Type == lease.EventWriteRejected:
+		buffer = &p.rejectedWrites
+		bytes += len(e.Detail.Key)
+	default:
+		return
+	}
+	buffer.add(problem{*e, revision}, bytes, maxProblems, maxProblemBytes)
+}
+
+// ListProblems returns the recent deadlocks, expiries and rejected writes that match req and that
+// the user may see, newest first (A6). The cost is the work beyond building the response, in
+// equivalent response bytes.
+func (f *Feed) ListProblems(req *pb.ListProblemsRequest, user *access.User) (resp *pb.Response, cost int) {
+	filter := newFilter(user, req.GetLock(), req.GetSessionId())
+	newest := func(buffer *recent[problem]) []*pb.Event {
+		// The three lists share one page.
+		page := wire.Page[*pb.Event]{MaxItems: req.GetPageSize(), MaxBytes: wire.MaxPageBytes / 3}
+		for i := buffer.len - 1; i >= 0 && !page.Full(); i-- {
+			cost += wire.ExaminedItemBytes
+			p := &buffer.at(i).item
+			otherLock := req.GetLock() != "" && p.Lock != req.Lock
+			tooNew := req.GetMaxRevision() != 0 && p.revision > req.MaxRevision
+			if !otherLock && !tooNew && filter.matches(&p.loggedEvent) {
+				page.Add(p.redacted(p.revision, user))
+			}
+		}
+		return page.Items
+	}
+	list := &pb.ListProblemsResponse{
+		Deadlocks:      newest(&f.problems.deadlocks),
+		Expiries:       newest(&f.problems.expiries),
+		RejectedWrites: newest(&f.problems.rejectedWrites),
+	}
+	return &pb.Response{Result: &pb.Response_ListProblems{ListProblems: list}}, cost
+}

@@ -1,0 +1,62 @@
+package feed
+
+import (
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// SamplePeriod is the time that one sample covers.
+const SamplePeriod = 5 * time.Second
+
+const numSamples = 60
+
+// activity is a ring of the current sample and the numSamples before it.
+type activity [numSamples + 1]sample
+
+type sample struct {
+	period    int64 // counted from instant 0
+	grants    uint32
+	totalWait float64 // in nanoseconds; an int64 could overflow
+	maxWait   lease.Duration
+}
+
+func periodOf(t lease.Instant) int64 { return int64(t) / int64(SamplePeriod) }
+
+func (a *activity) slot(period int64) *sample { return &a[period%int64(len(a))] }
+
+// record counts e if it is a grant.
+func (a *activity) record(e *lease.Event) {
+	if e.Type != lease.EventGranted {
+		return
+	}
+	period := periodOf(e.At)
+	s := a.slot(period)
+	if s.period != period {
+		*s = sample{period: period}
+	}
+	s.grants++
+	s.totalWait += float64(e.Waited)
+	s.maxWait = max(s.maxWait, e.Waited)
+}
+
+// Samples returns the grants and waits of the last 60 periods that are complete at now, oldest
+// first (A6).
+func (f *Feed) Samples(now lease.Instant) []*pb.GetStatsResponse_Sample {
+	var out []*pb.GetStatsResponse_Sample
+	for period := periodOf(now) - numSamples; period < periodOf(now); period++ {
+		var s sample
+		if period >= 0 && f.activity.slot(period).period == period {
+			s = *f.activity.slot(period)
+		}
+		out = append(out, &pb.GetStatsResponse_Sample{
+			Grants:   s.grants,
+			MeanWait: durationpb.New(time.Duration(s.totalWait / float64(max(s.grants, 1)))),
+			MaxWait:  durationpb.New(time.Duration(s.maxWait)),
+		})
+	}
+	return out
+}

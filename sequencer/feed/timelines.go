@@ -1,0 +1,105 @@
+package feed
+
+import (
+	"container/list"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+const (
+	maxTimelineIntervals = 32
+	maxTimelineBytes     = 4 << 10
+
+	// Timelines do not count against any quota. Beyond maxAllTimelinesBytes, the least recently
+	// updated ones are dropped. intervalBytes estimates the size of one interval, including the
+	// ended session that the interval may keep in memory.
+	maxAllTimelinesBytes = 16 << 20
+	intervalBytes        = 512
+)
+
+// An interval is a past lease or, if its token is zero, a past wait.
+type interval struct {
+	client     *lease.Client
+	token      lease.Token
+	start, end lease.Instant
+	cause      lease.Cause
+	revoked    bool
+}
+
+// A timeline is the recent history of one lock.
+type timeline struct {
+	recent[interval]
+	element *list.Element // in timelines.order
+}
+
+func (t *timeline) size() int { return t.bytes + t.len*intervalBytes }
+
+// timelines holds the timelines of all locks, and bounds their total memory.
+type timelines struct {
+	byLock map[string]*timeline
+	order  list.List // of lock names, least recently extended first
+	bytes  int
+}
+
+// record adds an interval to the lock's timeline if e ends a lease or a wait.
+func (ts *timelines) record(e *lease.Event) {
+	switch {
+	case e.Type == lease.EventLeaseEnded, e.Type == lease.EventWithdrawn:
+		ended := interval{client: e.Client, token: e.Token, start: e.Since, end: e.At, cause: e.Cause, revoked: e.Revoked}
+		ts.add(e.Lock, ended, wire.SessionSize(e.Client))
+	case e.FromQueue:
+		// The session's size is counted later, when its lease ends.
+		ts.add(e.Lock, interval{client: e.Client, start: e.At.Add(-e.Waited), end: e.At}, 0)
+	}
+}
+
+func (ts *timelines) add(lock string, x interval, bytes int) {
+	t := ts.byLock[lock]
+	if t == nil {
+		t = &timeline{element: ts.order.PushBack(lock)}
+		ts.byLock[lock] = t
+	}
+	ts.order.MoveToBack(t.element)
+	ts.bytes -= t.size()
+	t.add(x, bytes, maxTimelineIntervals, maxTimelineBytes)
+	ts.bytes += t.size()
+	for ts.bytes > maxAllTimelinesBytes {
+		ts.drop(ts.order.Front().Value.(string))
+	}
+}
+
+// drop deletes the timeline of a lock, if it has one.
+func (ts *timelines) drop(lock string) {
+	if t := ts.byLock[lock]; t != nil {
+		ts.order.Remove(t.element)
+		ts.bytes -= t.size()
+		delete(ts.byLock, lock)
+	}
+}
+
+// Timeline returns the recent leases and waits of a lock, in the order in which they ended (A6).
+// The instant now must not precede the newest event.
+func (f *Feed) Timeline(lock string, now lease.Instant) []*pb.Interval {
+	t := f.timelines.byLock[lock]
+	if t == nil {
+		return nil
+	}
+	var out []*pb.Interval
+	for i := range t.len {
+		x := t.at(i).item
+		out = append(out, &pb.Interval{
+			Session:  wire.Session(x.client),
+			Token:    int64(x.token),
+			Duration: durationpb.New(time.Duration(x.end.Sub(x.start))),
+			EndedAgo: durationpb.New(time.Duration(now.Sub(x.end))),
+			Cause:    pb.Cause(x.cause),
+			Revoked:  x.revoked,
+		})
+	}
+	return out
+}

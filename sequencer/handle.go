@@ -1,0 +1,222 @@
+package sequencer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+	"github.com/google/uuid"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// maxMailbox limits the groups of calls in the sequencer's mailbox. Receiving a call only adds it
+// to a lane, so the actor drains the mailbox between any two proposals.
+const maxMailbox = 1 << 14
+
+// ErrStopped is the error of a sequencer that was stopped deliberately.
+var ErrStopped = errors.New("the engine has stopped")
+
+// Config configures a sequencer actor. The zero value is a live sequencer without a journal.
+type Config struct {
+	// Name is the actor's ID. The default is unique.
+	Name string
+	// Replay, if not nil, is a machine on which to replay a log, with [Handle.ReplayOperations]
+	// or [Handle.ReplayCommand]. The sequencer takes ownership of it, and then has no clock and
+	// accepts no calls.
+	Replay *machine.Machine
+	// Inline runs the locks, clients and graph as function calls instead of child actors.
+	Inline bool
+	// Journal logs the commands. The caller must pass the result of [Handle.Replica] to its Start
+	// method, and is responsible for stopping it.
+	Journal Journal
+	// TokenFloor is the minimum token floor (E4). If the current floor is lower, the leader logs a
+	// command that raises it.
+	TokenFloor lease.Token
+	// Quota supplies the limits that a call's user does not set. Zero fields default to
+	// [access.EngineQuota].
+	Quota access.Quota
+	// Logger may be nil. Its handler must not block.
+	Logger *slog.Logger
+
+	// The callbacks may be nil, and must not block.
+
+	// OnEvent is called for each event while this member is the leader.
+	OnEvent func(*lease.Event)
+	// OnCommit is called when the journal has committed one of this member's proposals.
+	OnCommit func(commands int, latency time.Duration)
+	// OnLimit is called when a limit rejects a request.
+	OnLimit func(user string, err *pb.Error)
+}
+
+// A Call is a request to the sequencer. It must not be modified or sent again after it is sent.
+type Call struct {
+	// User is the sender; nil means [access.Local]. The sequencer applies the user's quota and
+	// redacts the response, but the caller must have authorized the request.
+	User    *access.User
+	Request *pb.Request
+	// Reply receives the response, at most once. It runs on the sequencer's goroutine and must not
+	// block. If the sequencer stops, Reply may never be called, so also wait for [Handle.Done].
+	Reply func(*pb.Response)
+	// Parked, if not nil, is called before Reply if the call becomes a long poll. Like Reply, it
+	// runs on the sequencer's goroutine and must not block.
+	Parked func()
+	// Abandoned, if not nil, is closed when the sender no longer wants the response. A parked
+	// ListEvents call then stops counting against the quota.
+	Abandoned <-chan struct{}
+
+	tenant  *tenant
+	lane    *lane // nil unless the call is in flight
+	size    int   // of the request, in bytes
+	arrival uint64
+	pending bool // the call counts in sequencerActor.pendingAcquires
+}
+
+// A Handle refers to a running sequencer actor. It is safe for concurrent use.
+type Handle struct {
+	config  Config
+	root    *actor.RootContext
+	pid     *actor.PID
+	process actor.Process
+	mailbox chan struct{} // holds one value for each group of calls in the mailbox
+
+	// stopped is canceled, with the reason, when the actor and all its children have stopped.
+	stopped     context.Context
+	markStopped context.CancelCauseFunc
+}
+
+// Spawn starts a sequencer actor. It returns an error if the configuration is invalid or the name
+// is taken.
+func Spawn(system *actor.ActorSystem, config Config) (*Handle, error) {
+	a, err := spawn(system, config)
+	if err != nil {
+		return nil, err
+	}
+	return a.Handle, nil
+}
+
+func spawn(system *actor.ActorSystem, config Config) (*sequencerActor, error) {
+	if err := machine.CheckTokenFloor(config.TokenFloor); err != nil {
+		return nil, err
+	}
+	config.Quota = config.Quota.Or(access.EngineQuota())
+	if err := config.Quota.Validate(); err != nil {
+		return nil, err
+	}
+	config.Name = cmp.Or(config.Name, "lkactor-"+uuid.NewString())
+	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
+	h := &Handle{
+		config:  config,
+		root:    system.Root,
+		pid:     system.NewLocalPID(config.Name),
+		mailbox: make(chan struct{}, maxMailbox),
+	}
+	h.stopped, h.markStopped = context.WithCancelCause(context.Background())
+
+	a := newActor(h)
+	props := actor.PropsFromProducer(func() actor.Actor { return a }, actor.WithDispatcher(a.dispatcher),
+		actor.WithOnInit(func(ctx actor.Context) { h.process, _ = system.ProcessRegistry.Get(ctx.Self()) }))
+	if _, err := system.Root.SpawnNamed(props, config.Name); err != nil {
+		a.dispatcher.Schedule(a.dispatcher.stop)
+		return nil, fmt.Errorf("spawning actor %q: %w", config.Name, err)
+	}
+	return a, nil
+}
+
+// PID returns the actor's address. The actor answers a *pb.Request message by sending a
+// *pb.Response to its sender. Such a request has no user.
+func (h *Handle) PID() *actor.PID { return h.pid }
+
+// Quota returns [Config.Quota] with its defaults.
+func (h *Handle) Quota() access.Quota { return h.config.Quota }
+
+// Send delivers calls to the sequencer, without waiting for their responses. If the mailbox is
+// full, Send blocks until there is space or ctx is done. Any error is a *pb.Error and means that
+// none of the calls was sent.
+func (h *Handle) Send(ctx context.Context, calls ...*Call) error {
+	select {
+	case h.mailbox <- struct{}{}:
+	case <-h.Done():
+	case <-ctx.Done():
+		return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "the request was not sent: %v", ctx.Err())
+	}
+	if h.stopped.Err() != nil {
+		return stoppedError(h.Err())
+	}
+	h.post(calls)
+	return nil
+}
+
+// post sends a message to the actor, unless it has stopped. It sends directly to the process
+// instead of looking up the PID. After a stop, a lookup would log a dead letter or find a new
+// sequencer with the same name.
+func (h *Handle) post(msg any) {
+	if h.stopped.Err() == nil {
+		h.process.SendUserMessage(h.pid, msg)
+	}
+}
+
+// ask sends a message and waits for its response, which is nil for most messages. It returns an
+// error if the actor has stopped, or stops because of the message.
+func (h *Handle) ask(message any) (any, error) {
+	msg := awaited{message: message, response: make(chan any, 1)}
+	h.post(msg)
+	select {
+	case response := <-msg.response:
+		return response, nil
+	case <-h.Done():
+		return nil, h.Err()
+	}
+}
+
+// ReplayOperations runs operations on the plain machine of [Config.Replay], and waits for them. It
+// stores the result of each operation at the same index of results. It returns an error if the
+// sequencer has stopped or one of its actors fails.
+func (h *Handle) ReplayOperations(operations []lease.Operation, results []lease.Result) error {
+	_, err := h.ask(replayOperations{operations, results})
+	return err
+}
+
+// ReplayCommand applies a command to the live machine of [Config.Replay], as
+// [machine.Machine.ApplyWithEvents] does. It returns an error if the sequencer has stopped or one
+// of its actors fails.
+func (h *Handle) ReplayCommand(cmd *pb.Command) (*pb.Response, []*pb.Event, error) {
+	response, err := h.ask(replayCommand{cmd})
+	if err != nil {
+		return nil, nil, err
+	}
+	outcome := response.(commandOutcome)
+	return outcome.response, outcome.events, nil
+}
+
+// Stats describes a sequencer and its state.
+type Stats struct {
+	machine.Stats
+	// Leader is set if this member accepts requests.
+	Leader bool
+}
+
+// Stats returns the current statistics, or an error if the sequencer has stopped.
+func (h *Handle) Stats() (Stats, error) {
+	response, err := h.ask(getStats{})
+	if err != nil {
+		return Stats{}, err
+	}
+	return response.(Stats), nil
+}
+
+// Stop asks the actor to fail its pending calls and stop. It does not wait.
+func (h *Handle) Stop() { h.post(stop{ErrStopped}) }
+
+// Done returns a channel that is closed when the actor and its children have stopped.
+func (h *Handle) Done() <-chan struct{} { return h.stopped.Done() }
+
+// Err returns nil until Done is closed, and then [ErrStopped] or the failure.
+func (h *Handle) Err() error { return context.Cause(h.stopped) }

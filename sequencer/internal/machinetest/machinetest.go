@@ -1,0 +1,118 @@
+// Package machinetest drives a live machine in the tests of the sequencer's packages.
+package machinetest
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// A Fleet applies the requests of many sessions to a machine. The ID of each session is its name.
+type Fleet struct {
+	*machine.Machine
+	// Metadata is given to new sessions.
+	Metadata map[string]string
+
+	t   *testing.T
+	seq uint64
+}
+
+// NewFleet returns a fleet with an empty live machine.
+func NewFleet(t *testing.T) *Fleet { return &Fleet{Machine: machine.NewLive(), t: t} }
+
+// Send applies a request at the current instant.
+func (f *Fleet) Send(req *pb.Request) *pb.Response {
+	cmd := &pb.Command{NewSessionId: req.GetOpenSession().GetName(), Kind: &pb.Command_Request{Request: req}}
+	return f.Apply(cmd)
+}
+
+// Sleep advances the clock.
+func (f *Fleet) Sleep(d time.Duration) { f.Advance(f.Now().Add(lease.Duration(d))) }
+
+// Acquire requests locks for a session, which it opens if necessary.
+func (f *Fleet) Acquire(session string, locks ...string) {
+	for _, lock := range locks {
+		f.Request(&pb.AcquireRequest{SessionId: session, Lock: lock})
+	}
+}
+
+// Request sends an acquire with the next seq, and opens its session first if necessary.
+func (f *Fleet) Request(req *pb.AcquireRequest) *pb.AcquireResponse {
+	if _, ok := f.Session(req.SessionId); !ok {
+		open := &pb.OpenSessionRequest{Name: req.SessionId, Metadata: f.Metadata}
+		f.Send(&pb.Request{Op: &pb.Request_OpenSession{OpenSession: open}})
+	}
+	f.seq++
+	req.Seq = f.seq
+	resp := f.Send(&pb.Request{Op: &pb.Request_Acquire{Acquire: req}})
+	if err := resp.GetError(); err != nil {
+		f.t.Fatal(err)
+	}
+	return resp.GetAcquire()
+}
+
+// Write writes a value with the given token.
+func (f *Fleet) Write(lock string, token int64) {
+	f.Send(&pb.Request{Op: &pb.Request_Write{Write: &pb.WriteRequest{Lock: lock, Key: "k", Value: "v", Token: token}}})
+}
+
+// Close closes a session.
+func (f *Fleet) Close(session string) {
+	f.Send(&pb.Request{Op: &pb.Request_CloseSession{CloseSession: &pb.CloseSessionRequest{SessionId: session}}})
+}
+
+// Queue creates a lock with one holder and n waiters. The holder has the same name as the lock.
+func (f *Fleet) Queue(lock string, n int) {
+	f.Acquire(lock, lock)
+	for i := range n {
+		f.Acquire(fmt.Sprint(lock, "-waiter", i), lock)
+	}
+}
+
+// ReadSnapshot returns the remaining records of a snapshot, and closes it.
+func ReadSnapshot(t *testing.T, s machine.Snapshot) []*pb.SnapshotRecord {
+	t.Helper()
+	defer s.Close()
+	var all []*pb.SnapshotRecord
+	for {
+		records, err := s.Next()
+		if err == io.EOF {
+			return all
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, records...)
+	}
+}
+
+// Restore calls [machine.Restore] with the given records.
+func Restore(records []*pb.SnapshotRecord) (*machine.Machine, error) {
+	return machine.Restore(func() (*pb.SnapshotRecord, error) {
+		if len(records) == 0 {
+			return nil, io.EOF
+		}
+		next := records[0]
+		records = records[1:]
+		return next, nil
+	})
+}
+
+// WantLines fails the test unless the descriptions of the items are want.
+func WantLines[T any](t *testing.T, items []T, describe func(T) string, want ...string) {
+	t.Helper()
+	var got []string
+	for _, item := range items {
+		got = append(got, describe(item))
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+	}
+}

@@ -1,0 +1,102 @@
+// Package wire converts the values of the state machines to protobuf messages, and collects those
+// messages in pages. A converted message shares no memory with its source.
+package wire
+
+import (
+	"maps"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// Session converts the identity of a session. It returns nil if c is nil.
+func Session(c *lease.Client) *pb.SessionInfo {
+	if c == nil {
+		return nil
+	}
+	return &pb.SessionInfo{Id: c.ID, Name: c.Name, User: c.User, Metadata: maps.Clone(c.Metadata), Age: int64(c.Age)}
+}
+
+// SessionSize estimates the bytes that the name and metadata of a session take, in memory or in a
+// response.
+func SessionSize(c *lease.Client) int {
+	const entryOverhead = 48
+	size := len(c.Name)
+	for key, value := range c.Metadata {
+		size += len(key) + len(value) + entryOverhead
+	}
+	return size
+}
+
+// Mode converts a mode.
+func Mode(mode lease.Mode) pb.Mode {
+	if mode == lease.Shared {
+		return pb.Mode_MODE_SHARED
+	}
+	return pb.Mode_MODE_EXCLUSIVE
+}
+
+// Slot returns the semaphore slot of a lease, or nil if it has none (N11).
+func Slot(l *lease.Lease) *uint32 {
+	if l.Limit == 0 || !l.Granted() {
+		return nil
+	}
+	return new(l.Slot)
+}
+
+// Cycle converts the cycle of a deadlock.
+func Cycle(cycle []lease.Wait) []*pb.WaitEdge {
+	var out []*pb.WaitEdge
+	for _, w := range cycle {
+		out = append(out, &pb.WaitEdge{
+			Waiter:  Session(w.Waiter),
+			Lock:    w.Lock,
+			Blocker: Session(w.Blocker),
+			Token:   int64(w.Token),
+		})
+	}
+	return out
+}
+
+// RedactCycle hides the edges of a cycle whose locks the user may not see.
+func RedactCycle(cycle []*pb.WaitEdge, user *access.User) {
+	for i, edge := range cycle {
+		if !user.Has(access.RoleViewer, edge.Lock) {
+			hidden := &pb.SessionInfo{Name: access.Redacted}
+			cycle[i] = &pb.WaitEdge{Waiter: hidden, Lock: access.Redacted, Blocker: hidden}
+		}
+	}
+}
+
+// Event converts an event. The epoch is the wall-clock time at instant 0, or nil if it is unknown
+// (E2).
+func Event(e *lease.Event, revision uint64, epoch *time.Time) *pb.Event {
+	out := &pb.Event{
+		Revision: revision,
+		Type:     pb.EventType(e.Type),
+		Cause:    pb.Cause(e.Cause),
+		Lock:     e.Lock,
+		Session:  Session(e.Client),
+		Token:    int64(e.Token),
+		Slot:     Slot(&e.Lease),
+	}
+	if epoch != nil {
+		out.Time = timestamppb.New(epoch.Add(time.Duration(e.At)))
+	}
+	if e.Type <= lease.EventWithdrawn { // the events about a lease or request
+		out.Mode = Mode(e.Mode)
+	}
+	if d := e.Detail; d != nil {
+		out.User = d.User
+		out.Key = d.Key
+		out.AcceptedToken = int64(d.Accepted)
+		if d.Deadlock != nil {
+			out.Cycle = Cycle(d.Deadlock.Through)
+		}
+	}
+	return out
+}

@@ -1,0 +1,220 @@
+package sequencer
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
+)
+
+// Calls wait for a proposal in lanes, three per user. Every lane with calls gets an equal share of
+// the next proposal, so a call never waits for the backlog of another lane:
+//
+//	etl  reserved  k                 ─┐
+//	     regular   W W W W W W W W … ─┼─▶ proposal: W W k a     (in order of arrival)
+//	web  regular   a                 ─┘
+//
+// Shares are measured in units of cost. One unit is roughly the work of an uncontended acquire.
+// Every member must apply a command once it is logged, so its cost is estimated beforehand from the
+// state. A query can be postponed at any time, so it needs no estimate and is charged afterwards
+// for what it returned.
+const (
+	// A proposal, or a lane's share of it, is full once its cost reaches the maximum.
+	maxProposalCost = 4096
+	maxLaneCost     = 512
+
+	bytesPerUnit  = 128 // so a proposal has about 512 KiB at most
+	leasesPerUnit = 2   // in a keepalive response
+	edgesPerUnit  = 256 // in a deadlock search
+
+	// Explaining a deadlock is far slower than searching for one, but rare. The estimate includes
+	// the cost of an explanation only if the user has caused a deadlock within the last
+	// deadlockMemory.
+	explainedEdgesPerUnit = 8
+	deadlockMemory        = lease.Duration(time.Minute)
+
+	// maxReadBytes limits the responses to one user's queries between two proposals.
+	maxReadBytes = wire.MaxPageBytes
+	// inFlightBytes limits the total size of a lane's calls, to Quota.InFlight times this many
+	// bytes.
+	inFlightBytes = 4 << 10
+)
+
+// A lane is a queue of one user's calls.
+type lane struct {
+	queue []*Call
+	// The number and total size of the calls that are queued or proposed.
+	inFlight, bytes int
+}
+
+// enqueue adds a call to its lane, or rejects it if the lane is full.
+func (a *sequencerActor) enqueue(call *Call) {
+	t := call.tenant
+	l := &t.regular
+	if req := call.Request; request.Is(req, request.Reserved) || a.isRetry(req.GetAcquire()) || isPing(req) {
+		l = &t.reserved
+	} else if request.Is(req, request.Query) {
+		l = &t.reads
+	}
+	switch limit := t.quota.InFlight; {
+	case l.inFlight >= limit:
+		a.reject(call, access.LimitError("in_flight", limit))
+		return
+	case l.bytes/inFlightBytes >= limit:
+		a.reject(call, access.LimitError("in_flight_bytes", limit*inFlightBytes))
+		return
+	}
+	a.arrivals++
+	call.lane = l
+	call.size = proto.Size(call.Request)
+	call.arrival = a.arrivals
+	l.inFlight++
+	l.bytes += call.size
+	if r := call.Request.GetAcquire(); r != nil && l == &t.regular {
+		if session, ok := a.machine.Session(r.SessionId); ok && session.User == t.name {
+			call.pending = true
+			a.pendingAcquires[r.SessionId]++
+		}
+	}
+	a.insert(l, len(l.queue), call)
+}
+
+// insert puts calls at index i of their lane.
+func (a *sequencerActor) insert(l *lane, i int, calls ...*Call) {
+	if len(l.queue) == 0 {
+		a.backlog = append(a.backlog, l)
+	}
+	l.queue = slices.Insert(l.queue, i, calls...)
+}
+
+// leaveLane stops counting a call as in flight.
+func (a *sequencerActor) leaveLane(call *Call) {
+	if l := call.lane; l != nil {
+		call.lane = nil
+		l.inFlight--
+		l.bytes -= call.size
+	}
+	if call.pending {
+		call.pending = false
+		id := call.Request.GetAcquire().SessionId
+		a.pendingAcquires[id]--
+		if a.pendingAcquires[id] == 0 {
+			delete(a.pendingAcquires, id)
+		}
+	}
+}
+
+// isRetry reports whether req, which may be nil, repeats an acquire that has been applied.
+func (a *sequencerActor) isRetry(req *pb.AcquireRequest) bool {
+	if req == nil {
+		return false
+	}
+	session, ok := a.machine.Session(req.SessionId)
+	return ok && req.Seq <= session.LastSeq
+}
+
+// isPing reports whether req asks for nothing but the current revision. Clients use such requests
+// to find a working member, and send no keepalives until one succeeds.
+func isPing(req *pb.Request) bool {
+	r := req.GetListEvents()
+	return r != nil && r.AfterRevision == nil && r.PollTimeout == nil
+}
+
+// dequeue removes the calls for the next proposal from their lanes. If the proposal fills up, the
+// lanes that were not served come first in the next proposal.
+func (a *sequencerActor) dequeue() (calls []*Call) {
+	lanes := len(a.backlog)
+	acquired := make(map[string]bool)
+	served := 0
+	for total := 0; served < lanes && total < maxProposalCost; served++ {
+		l := a.backlog[served]
+		share := min(maxLaneCost, 1+maxProposalCost/lanes)
+		var n, cost int
+		for ; n < len(l.queue) && cost < share; n++ {
+			cost += 1 + l.queue[n].size/bytesPerUnit + a.stateCost(l.queue[n], acquired)
+		}
+		total += cost
+		calls = append(calls, l.queue[:n]...)
+		l.queue = slices.Delete(l.queue, 0, n)
+		if len(l.queue) > 0 {
+			a.backlog = append(a.backlog, l)
+		}
+	}
+	a.backlog = slices.Delete(a.backlog, 0, served)
+	slices.SortFunc(calls, func(a, b *Call) int { return cmp.Compare(a.arrival, b.arrival) })
+	return calls
+}
+
+// stateCost estimates the part of a command's cost that depends on the state. The state does not
+// reflect the proposal's earlier acquires yet, so stateCost records the locks that they request in
+// acquired.
+func (a *sequencerActor) stateCost(call *Call, acquired map[string]bool) int {
+	req := call.Request
+	switch {
+	case req.GetAcquire() != nil:
+		return a.acquireCost(req.GetAcquire(), call.tenant, acquired)
+	case request.Is(req, request.ListsLeases):
+		return a.numLeases(request.SessionID(req)) / leasesPerUnit
+	case request.Is(req, request.ChangesLeases):
+		return a.numLeases(request.SessionID(req))
+	}
+	return 0
+}
+
+func (a *sequencerActor) acquireCost(req *pb.AcquireRequest, t *tenant, acquired map[string]bool) int {
+	lock := a.machine.Lock(req.Lock)
+	cost := min(lock.Holders, machine.MaxSummaryItems) // the response may list them
+	edges := a.machine.Stats().GraphEdges
+	if edges < edgesPerUnit {
+		return cost
+	}
+	session, ok := a.machine.Session(req.SessionId)
+	if !ok || a.isRetry(req) {
+		return cost
+	}
+
+	// A search runs only if a session that holds a lock has to wait. It may visit every edge.
+	mayHold := session.Leases > 0 || session.Waiting || a.pendingAcquires[req.SessionId] > 1
+	mayWait := !req.NoWait && (lock.InUse || acquired[req.Lock])
+	acquired[req.Lock] = true
+	if !mayHold || !mayWait {
+		return cost
+	}
+	if a.machine.Now() < t.deadlockProneUntil {
+		return cost + edges/explainedEdgesPerUnit
+	}
+	return cost + edges/edgesPerUnit
+}
+
+// numLeases returns the number of leases that a session may have once its pending acquires are
+// applied, or 0 if there is no such session.
+func (a *sequencerActor) numLeases(sessionID string) int {
+	session, ok := a.machine.Session(sessionID)
+	if !ok {
+		return 0
+	}
+	return session.Leases + a.pendingAcquires[sessionID]
+}
+
+// mayRead reports whether another of t's queries may be answered before the next proposal.
+func (a *sequencerActor) mayRead(t *tenant) bool {
+	if t.readRound != a.round {
+		t.readRound = a.round
+		t.readBytes = 0
+	}
+	return t.readBytes < maxReadBytes
+}
+
+// chargeRead charges t for the response to a query, and for the cost that the machine or the feed
+// has reported.
+func (t *tenant) chargeRead(resp *pb.Response, cost int) {
+	t.readBytes += bytesPerUnit + proto.Size(resp) + cost
+}

@@ -1,0 +1,153 @@
+package machine
+
+import (
+	"slices"
+
+	"github.com/leasekeeper/lkactor/lockactor"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
+)
+
+const (
+	// A live engine truncates a deadlock's cycle once it reaches maxCycleEdges edges or exceeds
+	// maxCycleBytes (A3).
+	maxCycleEdges = 16
+	maxCycleBytes = 8 << 10
+	// maxExplained is the number of victims per acquire that get their own explanation. Each
+	// explanation costs a search of the graph. In a live engine that search delays other users, so
+	// the lower limit maxLiveExplained applies.
+	maxExplained     = 64
+	maxLiveExplained = 4
+	// manyHolders is the number of holders above which a lock stays in the graph when its queue
+	// empties. Otherwise all the holders would have to be sent to the graph again whenever the lock
+	// gets its next waiter (S).
+	manyHolders = 8
+)
+
+// updateGraph forwards a lock's events to the wait-for graph. Only contended locks contribute
+// edges, so a lock enters the graph with its first waiter and usually leaves when its queue
+// empties.
+func (m *Machine) updateGraph(l *lockRecord, events []lease.Event) {
+	contended := l.Waiters > 0
+	switch {
+	case !l.inGraph && contended:
+		l.inGraph = true
+		m.addToGraph(l)
+	case l.inGraph && !contended && l.Holders <= manyHolders:
+		l.inGraph = false
+		m.removeFromGraph(l)
+	case l.inGraph && len(events) > 0:
+		m.sendToGraph(l, events)
+	}
+}
+
+// addToGraph reports the current holders and waiters of a lock to the graph, as if they had just
+// arrived.
+func (m *Machine) addToGraph(l *lockRecord) {
+	d := m.describeLock(l, lockactor.Describe{MaxHolders: l.Holders, MaxWaiters: l.Waiters})
+	m.graphEvents = m.graphEvents[:0]
+	for _, holder := range d.Holders {
+		m.graphEvents = append(m.graphEvents, lease.Event{Type: lease.EventGranted, Lease: holder})
+	}
+	for _, waiter := range d.Waiters {
+		m.graphEvents = append(m.graphEvents, lease.Event{Type: lease.EventQueued, Lease: waiter})
+	}
+	m.sendToGraph(l, m.graphEvents)
+}
+
+// breakCycles aborts clients until the request that c has just made, if it is queued, is on no
+// cycle. It returns their names in abort order (D2 to D6).
+func (m *Machine) breakCycles(c *clientRecord) (aborted []string) {
+	if c.Waiting == "" {
+		return nil
+	}
+	explanations := maxExplained
+	if m.live != nil {
+		explanations = maxLiveExplained
+	}
+	var explained *lease.Deadlock
+	victims := m.findVictims(c)
+	for len(victims) > 0 {
+		victim := m.clients.at(victims[0].Index)
+		victims = victims[1:]
+		if m.observed() {
+			if len(aborted) < explanations {
+				explained = m.explain(c.id, victim.id)
+			}
+			m.emitDeadlock(victim, *explained)
+		}
+		aborted = append(aborted, victim.id.Name)
+		joined := m.abort(victim)
+		if c.Waiting == "" {
+			break
+		}
+		if joined {
+			victims = m.findVictims(c)
+		}
+	}
+	return aborted
+}
+
+// explain asks the graph why victim was chosen.
+func (m *Machine) explain(requester, victim *lease.Client) *lease.Deadlock {
+	d := m.explainVictim(requester, victim)
+	if m.live == nil {
+		return d
+	}
+	// The session and the event log retain the explanation, so its size must be bounded.
+	start := slices.IndexFunc(d.Through, func(w lease.Wait) bool { return w.Waiter == victim })
+	var cycle []lease.Wait
+	size := 0
+	for len(cycle) < min(len(d.Through), maxCycleEdges) && size < maxCycleBytes {
+		edge := d.Through[(start+len(cycle))%len(d.Through)]
+		cycle = append(cycle, edge)
+		size += len(edge.Lock) + wire.SessionSize(edge.Blocker)
+	}
+	d.Cycle = cycle
+	d.Through = cycle
+	return d
+}
+
+// emitDeadlock emits the deadlock event for victim. If d explains an earlier victim, the event is
+// marked as Unexplained.
+func (m *Machine) emitDeadlock(victim *clientRecord, d lease.Deadlock) {
+	if d.Victim.Client != victim.id {
+		d.Victim = lease.Member{Client: victim.id}
+		d.Unexplained = true
+	}
+	m.emit(&lease.Event{
+		Type:   lease.EventDeadlock,
+		At:     m.now,
+		Lease:  lease.Lease{Lock: victim.Waiting, Client: victim.id},
+		Detail: &lease.EventDetail{Deadlock: &d},
+	})
+}
+
+// abort withdraws a victim's request. A plain client then loses its leases and its registration
+// (D5). A session may still be using its locks, so its leases are only revoked (N8). abort reports
+// whether a waiter joined a lock's existing holders as a result. If so, the caller must search for
+// the remaining victims again.
+func (m *Machine) abort(victim *clientRecord) (joined bool) {
+	const cause = lease.CauseDeadlockVictim
+	joined = m.withdraw(victim, cause)
+	if m.live != nil {
+		m.revokeAll(victim, cause)
+		return joined
+	}
+	for _, held := range m.leases(victim) {
+		response := m.releaseLease(held.Lock, lockactor.Release{Client: victim.id, Cause: cause})
+		joined = joined || response.Joined
+	}
+	m.emitClientEvent(lease.EventClientEnded, cause, victim)
+	m.clients.remove(victim.id.Name, victim.id.Index)
+	return joined
+}
+
+// withdraw removes the queued request of c, if any, and advances that queue. It reports whether a
+// waiter joined existing holders as a result.
+func (m *Machine) withdraw(c *clientRecord, cause lease.Cause) (joined bool) {
+	if c.Waiting == "" {
+		return false
+	}
+	return m.releaseLease(c.Waiting, lockactor.Release{Client: c.id, Cause: cause}).Joined
+}

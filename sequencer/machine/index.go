@@ -1,0 +1,129 @@
+package machine
+
+import (
+	"container/list"
+
+	"github.com/google/btree"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+const (
+	// keptIdleLocks is the number of recently used idle records that are never dropped (E4).
+	keptIdleLocks = 10_000
+	// One command drops between minDrop and maxDrop records. maxDrop is large enough to keep up
+	// even if every call in a proposal leaves a lock idle.
+	minDrop = 256
+	maxDrop = 4096
+
+	btreeDegree = 16
+)
+
+// A lockIndex classifies the locks of a live machine, so that listing and dropping them does not
+// require a scan.
+type lockIndex struct {
+	inUse     *btree.BTreeG[string]
+	contended *btree.BTreeG[string]
+	queues    *btree.BTreeG[queueKey] // the contended locks again, longest queue first
+	droppable *list.List              // of *lockRecord, least recently used first
+}
+
+type queueKey struct {
+	waiters int
+	lock    string
+}
+
+func longerQueue(a, b queueKey) bool {
+	if a.waiters != b.waiters {
+		return a.waiters > b.waiters
+	}
+	return a.lock < b.lock
+}
+
+// lockIndexState records where a lock is in the lockIndex.
+type lockIndexState struct {
+	listedInUse     bool
+	listedContended bool
+	listedWaiters   int
+	droppable       *list.Element // nil if the lock is in use or stores a value
+	lastUsed        lease.Instant
+}
+
+func newLockIndex() lockIndex {
+	return lockIndex{
+		inUse:     btree.NewOrderedG[string](btreeDegree),
+		contended: btree.NewOrderedG[string](btreeDegree),
+		queues:    btree.NewG(btreeDegree, longerQueue),
+		droppable: list.New(),
+	}
+}
+
+// A sessionIndex orders the open sessions for listing.
+type sessionIndex struct {
+	byName *btree.BTreeG[*lease.Client] // by name and age
+	byUser *btree.BTreeG[*lease.Client] // by user, name and age
+}
+
+func newSessionIndex() sessionIndex {
+	byName := func(a, b *lease.Client) bool {
+		if a.Name != b.Name {
+			return a.Name < b.Name
+		}
+		return a.Age < b.Age
+	}
+	byUser := func(a, b *lease.Client) bool {
+		if a.User != b.User {
+			return a.User < b.User
+		}
+		return byName(a, b)
+	}
+	return sessionIndex{btree.NewG(btreeDegree, byName), btree.NewG(btreeDegree, byUser)}
+}
+
+// update reclassifies a lock that was used at the given instant.
+func (x *lockIndex) update(l *lockRecord, usedAt lease.Instant) {
+	l.lastUsed = usedAt
+	setListed(x.inUse, l.name, &l.listedInUse, l.InUse())
+	setListed(x.contended, l.name, &l.listedContended, l.Waiters > 0)
+	if l.Waiters != l.listedWaiters {
+		x.queues.Delete(queueKey{l.listedWaiters, l.name})
+		l.listedWaiters = l.Waiters
+		if l.Waiters > 0 {
+			x.queues.ReplaceOrInsert(queueKey{l.Waiters, l.name})
+		}
+	}
+	if l.droppable != nil {
+		x.droppable.Remove(l.droppable)
+		l.droppable = nil
+	}
+	if !l.InUse() && l.Values == 0 {
+		l.droppable = x.droppable.PushBack(l)
+	}
+}
+
+func setListed(tree *btree.BTreeG[string], name string, listed *bool, want bool) {
+	if want && !*listed {
+		tree.ReplaceOrInsert(name)
+	} else if !want && *listed {
+		tree.Delete(name)
+	}
+	*listed = want
+}
+
+// HasSurplusLocks reports whether a live machine has enough idle records to drop some (E4).
+func (m *Machine) HasSurplusLocks() bool {
+	return m.live.locks.droppable.Len() >= keptIdleLocks+minDrop
+}
+
+// SurplusLocks returns the names of the records that the leader should drop next, least recently
+// used first. [Machine.HasSurplusLocks] must be true.
+func (m *Machine) SurplusLocks() []string {
+	droppable := m.live.locks.droppable
+	names := make([]string, min(droppable.Len()-keptIdleLocks, maxDrop))
+	e := droppable.Front()
+	for i := range names {
+		names[i] = e.Value.(*lockRecord).name
+		e = e.Next()
+	}
+	return names
+}

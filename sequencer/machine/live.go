@@ -1,0 +1,208 @@
+package machine
+
+import (
+	"time"
+
+	"github.com/leasekeeper/lkactor/lockactor"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
+)
+
+// liveState is the part of a Machine that plain logs do not need.
+type liveState struct {
+	version  uint32     // the cluster version in force
+	applied  uint64     // the number of commands applied
+	revision uint64     // of the newest event (A4)
+	epoch    *time.Time // see Machine.Epoch
+	user     string     // the sender of the current command
+
+	locks     lockIndex
+	sessions  sessionIndex
+	usage     map[string]Usage // by user
+	snapshots []*snapshot      // in progress
+}
+
+// NewLive returns an empty machine for the commands of a live engine (E1). Its instants are
+// nanoseconds. Its actors run inline, on the caller's goroutine.
+func NewLive() *Machine {
+	m := newMachine(0, maxIdleActors)
+	m.live = &liveState{
+		version:  1,
+		locks:    newLockIndex(),
+		sessions: newSessionIndex(),
+		usage:    make(map[string]Usage),
+	}
+	return m
+}
+
+// Epoch returns the wall-clock time at instant 0 of a live machine, or nil if it is unknown. It is
+// for display only (E2). The time never changes: a later tick replaces the pointer.
+func (m *Machine) Epoch() *time.Time { return m.live.epoch }
+
+// Apply advances the clock of a live machine to the command's time and executes the command (E, N).
+// It returns the response to a request, and nil for other commands. An invalid command returns an
+// error response and has no other effect. Apply never waits, so it ignores poll timeouts.
+func (m *Machine) Apply(cmd *pb.Command) *pb.Response {
+	m.live.applied++
+	m.live.user = cmd.GetUser()
+	if cmd.GetTime() > lease.MaxMagnitude {
+		return request.Invalid("time", "must be at most 2^62").Response()
+	}
+	m.Advance(lease.Instant(cmd.GetTime()))
+	switch kind := cmd.GetKind().(type) {
+	case *pb.Command_Request:
+		return m.applyRequest(kind.Request, cmd.NewSessionId)
+	case *pb.Command_Tick_:
+		if wall := kind.Tick.GetWallTime(); wall.IsValid() {
+			m.live.epoch = new(wall.AsTime().Add(-time.Duration(m.now)))
+		}
+	case *pb.Command_DropLocks_:
+		m.dropLocks(kind.DropLocks.GetLocks())
+	case *pb.Command_TokenFloor:
+		if err := CheckTokenFloor(lease.Token(kind.TokenFloor)); err != nil {
+			return err.Response()
+		}
+		m.raiseFloor(lease.Token(kind.TokenFloor))
+	case *pb.Command_ClusterVersion:
+		if err := checkVersion(kind.ClusterVersion); err != nil {
+			return err.Response()
+		}
+		m.live.version = max(m.live.version, kind.ClusterVersion)
+	default:
+		return request.Invalid("kind", "must be set").Response()
+	}
+	return nil
+}
+
+// ApplyWithEvents is like [Machine.Apply], but also returns all the events that the command causes.
+// It does not call the observer.
+func (m *Machine) ApplyWithEvents(cmd *pb.Command) (resp *pb.Response, events []*pb.Event) {
+	defer m.Observe(m.observer)
+	m.Observe(Observer{Event: func(e *lease.Event) {
+		events = append(events, wire.Event(e, m.live.revision, m.live.epoch))
+	}})
+	resp = m.Apply(cmd)
+	return resp, events
+}
+
+// applyRequest checks a request and passes it to its handler.
+func (m *Machine) applyRequest(req *pb.Request, newSessionID string) *pb.Response {
+	if err := request.Validate(req); err != nil {
+		return err.Response()
+	}
+	if err := m.checkNewerRules(req); err != nil {
+		return err.Response()
+	}
+	switch op := req.Op.(type) {
+	case *pb.Request_OpenSession:
+		return m.openSession(op.OpenSession, newSessionID)
+	case *pb.Request_KeepAlive:
+		return m.keepAlive(op.KeepAlive)
+	case *pb.Request_CloseSession:
+		return m.closeSession(op.CloseSession)
+	case *pb.Request_Acquire:
+		return m.acquire(op.Acquire)
+	case *pb.Request_CancelAcquire:
+		return m.cancelAcquire(op.CancelAcquire)
+	case *pb.Request_Renew:
+		return m.renew(op.Renew)
+	case *pb.Request_Release:
+		return m.release(op.Release)
+	case *pb.Request_Write:
+		return m.write(op.Write)
+	case *pb.Request_Delete:
+		return m.delete(op.Delete)
+	case *pb.Request_Revoke:
+		return m.revoke(op.Revoke)
+	case *pb.Request_RevokeSession:
+		return m.revokeSession(op.RevokeSession)
+	default:
+		return m.viewAt(m.now).query(req)
+	}
+}
+
+func (m *Machine) write(req *pb.WriteRequest) *pb.Response {
+	token := lease.Token(req.Token)
+	command := &lockactor.Write{Key: req.Key, Value: req.Value, Token: token}
+	l, err := m.changeStore(req.Lock, req.Key, token, command)
+	if err != nil {
+		return err.Response()
+	}
+	m.live.chargeStore(l, m.live.user)
+	return &pb.Response{Result: &pb.Response_Write{Write: &pb.WriteResponse{}}}
+}
+
+func (m *Machine) delete(req *pb.DeleteRequest) *pb.Response {
+	token := lease.Token(req.Token)
+	l, err := m.changeStore(req.Lock, req.Key, token, &lockactor.Delete{Key: req.Key, Token: token})
+	if err != nil {
+		return err.Response()
+	}
+	m.live.chargeStore(l, l.storedBy)
+	return &pb.Response{Result: &pb.Response_Delete{Delete: &pb.DeleteResponse{}}}
+}
+
+// changeStore forwards a write or delete to the named lock, and returns the lock if the store
+// accepts it (N12).
+func (m *Machine) changeStore(lock, key string, token lease.Token, command any) (*lockRecord, *pb.Error) {
+	l := m.peekLock(lock)
+	if token > l.LastToken {
+		return nil, request.Invalid("token", "%d was never issued for lock %q, whose last token is %d",
+			token, lock, l.LastToken)
+	}
+	// A rejected write must not create a record. Without one, only the floor itself is accepted.
+	if m.locks.get(lock) == nil && token < m.floor {
+		return nil, m.rejectWrite(l, key, token)
+	}
+	l = m.ensureLock(lock)
+	response := m.commandLock(l, command)
+	if !response.OK {
+		return nil, m.rejectWrite(l, key, token)
+	}
+	return l, nil
+}
+
+// rejectWrite emits the event for a stale token and returns the error (F1).
+func (m *Machine) rejectWrite(l *lockRecord, key string, token lease.Token) *pb.Error {
+	m.emit(&lease.Event{
+		Type:   lease.EventWriteRejected,
+		At:     m.now,
+		Lease:  lease.Lease{Lock: l.name, Token: token},
+		Detail: &lease.EventDetail{User: m.live.user, Key: key, Accepted: l.Accepted},
+	})
+	return pb.Errorf(pb.Reason_REASON_STALE_TOKEN,
+		"stale token %d: the store has accepted token %d for lock %q", token, l.Accepted, l.name)
+}
+
+// dropLocks deletes the records of the named locks if they are idle and store nothing (E4).
+func (m *Machine) dropLocks(names []string) {
+	for _, name := range names {
+		l := m.locks.get(name)
+		if l == nil || l.droppable == nil {
+			continue
+		}
+		m.floor = max(m.floor, l.LastToken)
+		m.live.locks.droppable.Remove(l.droppable)
+		m.locks.remove(name, l.index)
+		if m.observer.Dropped != nil {
+			m.observer.Dropped(name)
+		}
+	}
+}
+
+// CheckTokenFloor returns a REASON_INVALID_ARGUMENT error unless an operator may set floor (E4).
+func CheckTokenFloor(floor lease.Token) *pb.Error {
+	if floor < 0 || floor > lease.MaxTokenFloor {
+		return request.Invalid("token_floor", "must be between 0 and 2^61, got %d", floor)
+	}
+	return nil
+}
+
+func (m *Machine) raiseFloor(floor lease.Token) {
+	m.floor = max(m.floor, floor)
+	for l := range m.locks.all {
+		m.commandLock(l, &lockactor.RaiseFloor{Floor: floor})
+	}
+}

@@ -1,0 +1,294 @@
+package machine
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/leasekeeper/lkactor/clientactor"
+	"github.com/leasekeeper/lkactor/deadlock"
+	"github.com/leasekeeper/lkactor/lockactor"
+	"github.com/leasekeeper/lkactor/lockactor/cell"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+// A Machine is the state machine of a lock service. It runs either plain operations or live
+// commands, never both (E1). It is not safe for concurrent use.
+type Machine struct {
+	now     lease.Instant
+	lastAge lease.Age   // C2
+	floor   lease.Token // E4
+	live    *liveState  // nil in a plain machine
+
+	locks   table[lockRecord]   // by name
+	clients table[clientRecord] // by name, or by ID for sessions
+	graph   graphRecord
+	waiters int // the total length of all queues
+
+	lockDeadlines    deadlines
+	sessionDeadlines deadlines
+
+	host             Host
+	idleLockActors   pool
+	idleClientActors pool
+
+	observer  Observer
+	queryCost int // see Query
+
+	// These are reused to avoid allocations.
+	outbox      outbox
+	dueLocks    []*lockRecord
+	graphEvents []lease.Event
+}
+
+// A lockRecord is what the machine knows about a lock.
+type lockRecord struct {
+	name  string
+	index int // in Machine.locks
+
+	lockactor.Summary           // from the latest response
+	actor             Actor     // nil while the lock is idle
+	store             cell.Cell // empty unless the lock is idle
+
+	inGraph bool
+	lockIndexState
+
+	// The user against whose quota the values count, and the bytes charged to that user.
+	storedBy    string
+	storedBytes int
+}
+
+// idleState returns the state of a lock that has no actor.
+func (l *lockRecord) idleState() lockactor.State {
+	return lockactor.State{Name: l.name, LastToken: l.LastToken, Store: l.store}
+}
+
+// A clientRecord is what the machine knows about a client.
+type clientRecord struct {
+	id                  *lease.Client
+	clientactor.Summary       // from the latest response
+	actor               Actor // nil while the client is idle
+}
+
+// A graphRecord is what the machine knows about the wait-for graph.
+type graphRecord struct {
+	deadlock.Summary // from the latest response
+	actor            Actor
+}
+
+// An Observer receives callbacks from a [Machine]. Any of them may be nil. They must not retain
+// their pointer arguments, and may call no method of the machine except Now and Epoch.
+type Observer struct {
+	// Event is called for each change of state, in order.
+	Event func(*lease.Event)
+	// Dropped is called when a live machine drops the record of an idle lock (E4).
+	Dropped func(lock string)
+	// Begin and End enclose each plain operation, including the expiries that it triggers. The runs
+	// of a repeat are nested inside the repeat.
+	Begin func(now lease.Instant, op *lease.Operation)
+	End   func(*lease.Result)
+}
+
+// newMachine returns an empty machine whose actors run inline.
+func newMachine(now lease.Instant, maxIdle int) *Machine {
+	host := new(inlineHost)
+	return &Machine{
+		now:              now,
+		host:             host,
+		graph:            graphRecord{actor: host.SpawnGraph()},
+		idleLockActors:   pool{limit: maxIdle},
+		idleClientActors: pool{limit: maxIdle},
+	}
+}
+
+// Observe sets the machine's observer.
+func (m *Machine) Observe(o Observer) { m.observer = o }
+
+// Now returns the latest instant reached. A plain machine starts at [lease.MinInstant], and a live
+// one at 0.
+func (m *Machine) Now() lease.Instant { return m.now }
+
+// NextDeadline returns when the next lease, minimum hold or session expires, or [lease.Never].
+func (m *Machine) NextDeadline() lease.Instant {
+	return min(m.lockDeadlines.next(), m.sessionDeadlines.next())
+}
+
+// Stats describes the size of a machine and the work that it has done.
+type Stats struct {
+	Locks      int    // lock records, including idle ones
+	Clients    int    // open sessions or registered clients
+	Waiters    int    // queued requests
+	GraphEdges int    // holders and waiters of the locks in the wait-for graph
+	Visits     uint64 // edges examined by deadlock searches
+
+	// The remaining fields are zero in a plain machine.
+
+	Applied        uint64      // commands applied since the log began
+	Revision       uint64      // of the newest event (A4)
+	TokenFloor     lease.Token // E4
+	ClusterVersion uint32      // the version of the rules in force
+}
+
+// Stats returns the current statistics, in constant time.
+func (m *Machine) Stats() Stats {
+	s := Stats{
+		Locks:      m.locks.len(),
+		Clients:    m.clients.len(),
+		Waiters:    m.waiters,
+		GraphEdges: m.graph.Edges,
+		Visits:     m.graph.Visits,
+		TokenFloor: m.floor,
+	}
+	if m.live != nil {
+		s.Applied = m.live.applied
+		s.Revision = m.live.revision
+		s.ClusterVersion = m.live.version
+	}
+	return s
+}
+
+// peekLock returns the record of a lock. If there is none, it returns an idle record at the token
+// floor, which it does not keep (E4).
+func (m *Machine) peekLock(name string) *lockRecord {
+	if l := m.locks.get(name); l != nil {
+		return l
+	}
+	return m.newLock(name)
+}
+
+// ensureLock is like peekLock, but keeps a new record.
+func (m *Machine) ensureLock(name string) *lockRecord {
+	if l := m.locks.get(name); l != nil {
+		return l
+	}
+	l := m.newLock(strings.Clone(name))
+	l.index = m.locks.add(l.name, l)
+	return l
+}
+
+func (m *Machine) newLock(name string) *lockRecord {
+	return &lockRecord{
+		name:    name,
+		Summary: lockactor.Summary{LastToken: m.floor, Accepted: m.floor, Deadline: lease.Never},
+		store:   cell.New(m.floor, nil),
+	}
+}
+
+func (m *Machine) addClient(key string, id *lease.Client) *clientRecord {
+	c := &clientRecord{id: id}
+	id.Index = m.clients.add(key, c)
+	return c
+}
+
+// setSummary records the latest summary of a lock.
+func (m *Machine) setSummary(l *lockRecord, s lockactor.Summary) {
+	m.waiters += s.Waiters - l.Waiters
+	l.Summary = s
+	m.lockDeadlines.set(l.index, s.Deadline)
+}
+
+// lockChanged forwards the events of one command to the graph, the clients and the observer.
+func (m *Machine) lockChanged(l *lockRecord, events []lease.Event) {
+	m.updateGraph(l, events)
+	for i := range events {
+		m.emit(&events[i])
+	}
+	if m.live != nil {
+		m.live.locks.update(l, m.now)
+	}
+}
+
+// emit delivers an event to its client and the observer.
+func (m *Machine) emit(e *lease.Event) {
+	switch e.Type {
+	case lease.EventWriteRejected, lease.EventMinHoldStarted, lease.EventMinHoldEnded:
+		// A write has no client, and a minimum hold may outlive its session.
+	default:
+		m.notifyClient(e)
+	}
+	if m.live != nil {
+		if e.Cause == lease.CauseRevoked {
+			e.Detail = &lease.EventDetail{User: m.live.user}
+		}
+		m.live.revision++
+		m.live.chargeEvent(e)
+	}
+	if m.observer.Event != nil {
+		m.observer.Event(e)
+	}
+}
+
+// emitClientEvent emits an event that concerns no particular lock.
+func (m *Machine) emitClientEvent(t lease.EventType, cause lease.Cause, c *clientRecord) {
+	m.emit(&lease.Event{Type: t, Cause: cause, At: m.now, Lease: lease.Lease{Client: c.id}})
+}
+
+// observed reports whether events are visible outside the machine. If not, their order within an
+// instant does not matter and deadlocks need no explanation.
+func (m *Machine) observed() bool { return m.live != nil || m.observer.Event != nil }
+
+// Advance moves the clock forward to now. It stops at every deadline on the way, so that a lock
+// passes to the next waiter at the instant its lease expired (T1, T3). An earlier instant has no
+// effect (O11).
+//
+// [Machine.Do] and [Machine.Apply] begin with Advance. To keep replicas identical, call it only with
+// the time of the next command.
+func (m *Machine) Advance(now lease.Instant) {
+	if now <= m.now {
+		return
+	}
+	for m.lockDeadlines.due(now) || m.sessionDeadlines.due(now) {
+		m.now = m.NextDeadline()
+		var sessions []*clientRecord
+		for m.sessionDeadlines.due(m.now) {
+			sessions = append(sessions, m.clients.at(m.sessionDeadlines.pop()))
+		}
+		slices.SortFunc(sessions, func(a, b *clientRecord) int { return cmp.Compare(a.id.Age, b.id.Age) })
+		m.dueLocks = m.dueLocks[:0]
+		for m.lockDeadlines.due(m.now) {
+			m.dueLocks = append(m.dueLocks, m.locks.at(m.lockDeadlines.pop()))
+		}
+		m.sortLocks(m.dueLocks)
+		m.end(sessions, lease.CauseSessionExpired, m.dueLocks)
+	}
+	m.now = now
+}
+
+// end ends the given sessions and expires the leases and minimum holds that are due on the given
+// locks, all at one instant. First requests leave their queues, then leases end, and then the
+// queues advance. This order ensures that a lock never passes to a session that is ending (N3).
+func (m *Machine) end(sessions []*clientRecord, cause lease.Cause, due []*lockRecord) {
+	changed := make([]*lockRecord, 0, 8) // the locks whose queues may advance
+	release := func(c *clientRecord, lock string) {
+		m.releaseLease(lock, lockactor.Release{Client: c.id, Cause: cause, DeferAdvance: true})
+		changed = append(changed, m.locks.get(lock))
+	}
+	for _, c := range sessions {
+		if c.Waiting != "" {
+			release(c, c.Waiting)
+		}
+	}
+	for _, l := range due {
+		m.expireLeases(l)
+		changed = append(changed, l)
+	}
+	for _, c := range sessions {
+		for _, held := range m.leases(c) {
+			release(c, held.Lock)
+		}
+		m.removeSession(c, cause)
+	}
+
+	changed = slices.DeleteFunc(changed, func(l *lockRecord) bool { return l.Waiters == 0 })
+	m.sortLocks(changed)
+	for _, l := range slices.Compact(changed) {
+		m.advanceQueue(l)
+	}
+}
+
+// sortLocks sorts locks by name, unless the order of their events cannot be observed.
+func (m *Machine) sortLocks(locks []*lockRecord) {
+	if m.observed() {
+		slices.SortFunc(locks, func(a, b *lockRecord) int { return strings.Compare(a.name, b.name) })
+	}
+}

@@ -1,0 +1,289 @@
+package machine
+
+import (
+	"fmt"
+
+	"github.com/leasekeeper/lkactor/clientactor"
+	"github.com/leasekeeper/lkactor/deadlock"
+	"github.com/leasekeeper/lkactor/lockactor"
+	"github.com/leasekeeper/lkactor/lockactor/cell"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
+)
+
+// This file has all the code that talks to the actors. The rules call its typed methods.
+//
+// A command gives its lock or client an actor if it has none, and takes the actor away once the
+// lock or client is idle. A query never does: it answers for an idle one from the machine's data.
+
+// outbox holds one message of each frequent type. An actor does not retain a request, so reusing
+// the message after its response saves an allocation.
+type outbox struct {
+	load    lockactor.Load
+	acquire lockactor.Acquire
+	renew   lockactor.Renew
+	release lockactor.Release
+	expire  lockactor.Expire
+	advance lockactor.Advance
+	write   lockactor.Write
+
+	notify    clientactor.Notify
+	checkBusy clientactor.CheckBusy
+
+	update      deadlock.Update
+	remove      deadlock.Remove
+	findVictims deadlock.FindVictims
+}
+
+// must panics if an actor has failed or rejected a request. The machine sends only valid requests,
+// so either means that its state can no longer be trusted.
+func must(actor fmt.Stringer, err error) {
+	if err != nil {
+		panic(fmt.Errorf("%v: %w", actor, err))
+	}
+}
+
+// ask sends a request to an actor, which name describes, and returns the response.
+func ask[Response any](name fmt.Stringer, to Actor, request any) Response {
+	response, err := to.Ask(request)
+	must(name, err)
+	return response.(Response)
+}
+
+func (l *lockRecord) String() string   { return fmt.Sprintf("actor of lock %q", l.name) }
+func (c *clientRecord) String() string { return fmt.Sprintf("actor of client %q", c.id.Name) }
+func (*graphRecord) String() string    { return "deadlock actor" }
+
+// commandLock sends a command to a lock, and passes the changes on; see lockChanged. The response
+// is valid until the next command to any lock.
+func (m *Machine) commandLock(l *lockRecord, command any) *lockactor.Response {
+	m.preserveLock(l)
+	if l.actor == nil {
+		must(l, m.loadLock(l, l.idleState()))
+	}
+	response := ask[*lockactor.Response](l, l.actor, command)
+	m.setSummary(l, response.Summary)
+	if !l.InUse() {
+		m.unloadLock(l)
+	}
+	m.lockChanged(l, response.Events)
+	return response
+}
+
+// loadLock gives a lock an actor, which takes ownership of state.
+func (m *Machine) loadLock(l *lockRecord, state lockactor.State) error {
+	l.actor = m.idleLockActors.get(m.host.SpawnLock)
+	l.store = cell.Cell{}
+	m.outbox.load = lockactor.Load{State: state}
+	response, err := l.actor.Ask(&m.outbox.load)
+	m.outbox.load = lockactor.Load{} // the store now belongs to the actor
+	if err != nil {
+		return err
+	}
+	m.setSummary(l, response.(*lockactor.Response).Summary)
+	return nil
+}
+
+// unloadLock turns an idle lock back into plain data, and frees its actor.
+func (m *Machine) unloadLock(l *lockRecord) {
+	if l.Values > 0 {
+		l.store = ask[*lockactor.State](l, l.actor, &lockactor.Unload{}).Store
+	} else {
+		// The summary already has both tokens, so the actor has nothing else to hand back.
+		l.store = cell.New(l.Accepted, nil)
+	}
+	m.idleLockActors.put(l.actor)
+	l.actor = nil
+}
+
+func (m *Machine) acquireLock(l *lockRecord, c *clientRecord, o lease.Options) *lockactor.Response {
+	m.outbox.acquire = lockactor.Acquire{Now: m.now, Client: c.id, Options: o}
+	return m.commandLock(l, &m.outbox.acquire)
+}
+
+// renewLease sends cmd to the named lock, at the current instant.
+func (m *Machine) renewLease(lock string, cmd lockactor.Renew) *lockactor.Response {
+	cmd.Now = m.now
+	m.outbox.renew = cmd
+	return m.changeLease(lock, &m.outbox.renew)
+}
+
+// releaseLease sends cmd to the named lock, at the current instant.
+func (m *Machine) releaseLease(lock string, cmd lockactor.Release) *lockactor.Response {
+	cmd.Now = m.now
+	m.outbox.release = cmd
+	return m.changeLease(lock, &m.outbox.release)
+}
+
+// revokeLease freezes a lease at its current expiry, so that keepalives no longer extend it (N9).
+func (m *Machine) revokeLease(c *clientRecord, lock string, cause lease.Cause) {
+	m.changeLease(lock, &lockactor.Revoke{Now: m.now, Client: c.id, Deadline: c.Session.Deadline, Cause: cause})
+}
+
+// changeLease sends a command about a lease or request to the named lock. If the lock has no
+// record, the command fails without creating one.
+func (m *Machine) changeLease(lock string, command any) *lockactor.Response {
+	l := m.locks.get(lock)
+	if l == nil {
+		return new(lockactor.Response)
+	}
+	return m.commandLock(l, command)
+}
+
+func (m *Machine) expireLeases(l *lockRecord) {
+	m.outbox.expire = lockactor.Expire{Now: m.now}
+	m.commandLock(l, &m.outbox.expire)
+}
+
+func (m *Machine) advanceQueue(l *lockRecord) {
+	m.outbox.advance = lockactor.Advance{Now: m.now}
+	m.commandLock(l, &m.outbox.advance)
+}
+
+// writeValue reports whether the lock's store accepted the write.
+func (m *Machine) writeValue(l *lockRecord, key, value string, token lease.Token) bool {
+	m.outbox.write = lockactor.Write{Key: key, Value: value, Token: token}
+	return m.commandLock(l, &m.outbox.write).OK
+}
+
+// describeLock returns the first holders and waiters of a lock, and its minimum hold.
+func (m *Machine) describeLock(l *lockRecord, query lockactor.Describe) *lockactor.Description {
+	if l.actor == nil {
+		return new(lockactor.Description)
+	}
+	m.queryCost += lockQueryBytes
+	return ask[*lockactor.Description](l, l.actor, &query)
+}
+
+// findHolder returns the lease that has the given token, or nil.
+func (m *Machine) findHolder(l *lockRecord, token lease.Token) *lease.Lease {
+	if l.actor == nil {
+		return nil
+	}
+	return ask[*lease.Lease](l, l.actor, &lockactor.FindHolder{Token: token})
+}
+
+// storedValue returns the last accepted value for a key, or "" if there is none (F2).
+func (m *Machine) storedValue(lock, key string) string {
+	l := m.locks.get(lock)
+	if l == nil || l.Values == 0 {
+		return ""
+	}
+	if l.actor == nil {
+		value, _ := l.store.Read(key)
+		return value
+	}
+	m.queryCost += lockQueryBytes
+	return ask[string](l, l.actor, &lockactor.Read{Key: key})
+}
+
+// lockState returns the whole state of a lock. If the lock is idle, the state shares its store with
+// the record, and is valid only until the next command.
+func (m *Machine) lockState(l *lockRecord) lockactor.State {
+	if l.actor == nil {
+		return l.idleState()
+	}
+	return *ask[*lockactor.State](l, l.actor, &lockactor.GetState{})
+}
+
+// commandClient sends a command to a client and returns its verdict.
+func (m *Machine) commandClient(c *clientRecord, command any) clientactor.Verdict {
+	verdict, err := m.tryCommandClient(c, command)
+	must(c, err)
+	return verdict
+}
+
+// loadClient gives an idle client the given state.
+func (m *Machine) loadClient(c *clientRecord, state *clientactor.Load) error {
+	_, err := m.tryCommandClient(c, state)
+	return err
+}
+
+func (m *Machine) tryCommandClient(c *clientRecord, command any) (clientactor.Verdict, error) {
+	m.preserveSession(c)
+	if c.actor == nil {
+		// An idle client has no state, so any idle actor can stand in for it.
+		c.actor = m.idleClientActors.get(m.host.SpawnClient)
+	}
+	result, err := c.actor.Ask(command)
+	if err != nil {
+		return 0, err
+	}
+	response := result.(*clientactor.Response)
+	c.Summary = response.Summary
+	if c.Session != nil {
+		m.sessionDeadlines.set(c.id.Index, c.Session.Deadline)
+	}
+	if !c.InUse() {
+		m.idleClientActors.put(c.actor)
+		c.actor = nil
+	}
+	return response.Verdict, nil
+}
+
+func (m *Machine) notifyClient(e *lease.Event) {
+	m.outbox.notify.Event = *e
+	m.commandClient(m.clients.at(e.Client.Index), &m.outbox.notify)
+}
+
+// isBusy reports whether a plain client may not acquire a lock (C1).
+func (m *Machine) isBusy(c *clientRecord, lock string) bool {
+	if c.actor == nil {
+		return false
+	}
+	m.outbox.checkBusy = clientactor.CheckBusy{Lock: lock}
+	return m.commandClient(c, &m.outbox.checkBusy) == clientactor.Busy
+}
+
+// leaseOf returns the client's lease on a lock, or nil.
+func (m *Machine) leaseOf(c *clientRecord, lock string) *lease.Lease {
+	if c.Leases == 0 {
+		return nil
+	}
+	return ask[*lease.Lease](c, c.actor, &clientactor.GetLease{Lock: lock})
+}
+
+// leases returns the client's leases in lock-name order.
+func (m *Machine) leases(c *clientRecord) []lease.Lease {
+	if c.Leases == 0 {
+		return nil
+	}
+	m.queryCost += c.Leases * wire.ExaminedItemBytes
+	return ask[[]lease.Lease](c, c.actor, &clientactor.ListLeases{Limit: c.Leases})
+}
+
+// revocableLeases returns the client's leases that are not revoked yet, in lock-name order.
+func (m *Machine) revocableLeases(c *clientRecord) []lease.Lease {
+	if c.Leases == 0 {
+		return nil
+	}
+	return ask[[]lease.Lease](c, c.actor, &clientactor.ListLeases{Limit: c.Leases, SkipRevoked: true})
+}
+
+func (m *Machine) commandGraph(command any) *deadlock.Response {
+	response := ask[*deadlock.Response](&m.graph, m.graph.actor, command)
+	m.graph.Summary = response.Summary
+	return response
+}
+
+func (m *Machine) sendToGraph(l *lockRecord, events []lease.Event) {
+	m.outbox.update = deadlock.Update{Lock: l.index, Events: events}
+	m.commandGraph(&m.outbox.update)
+}
+
+func (m *Machine) removeFromGraph(l *lockRecord) {
+	m.outbox.remove = deadlock.Remove{Lock: l.index}
+	m.commandGraph(&m.outbox.remove)
+}
+
+// findVictims returns the clients to abort because c has joined a queue, in abort order.
+func (m *Machine) findVictims(c *clientRecord) []*lease.Client {
+	m.outbox.findVictims = deadlock.FindVictims{Requester: c.id}
+	return m.commandGraph(&m.outbox.findVictims).Victims
+}
+
+func (m *Machine) explainVictim(requester, victim *lease.Client) *lease.Deadlock {
+	return ask[*lease.Deadlock](&m.graph, m.graph.actor, &deadlock.Explain{Requester: requester, Victim: victim})
+}
+
+func (m *Machine) hasCycle() bool { return ask[bool](&m.graph, m.graph.actor, &deadlock.HasCycle{}) }

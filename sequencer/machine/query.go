@@ -1,0 +1,191 @@
+package machine
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/leasekeeper/lkactor/lockactor"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
+)
+
+const (
+	// lockQueryBytes is the cost of asking a lock actor, which takes two goroutine switches.
+	lockQueryBytes = 256
+	// maxChainLinks is the maximum length of a wait chain.
+	maxChainLinks = 100
+)
+
+// Query answers a valid query about the state of a live machine, as the user may see it. Remaining
+// times are measured from the instant at, by which no deadline may be due; see
+// [Machine.NextDeadline]. The cost is the work beyond building the response, in equivalent response
+// bytes.
+//
+// The machine keeps no past events. It rejects ListEvents and ListProblems, and leaves out
+// timelines and samples. Package feed has those.
+func (m *Machine) Query(req *pb.Request, at lease.Instant, user *access.User) (resp *pb.Response, cost int) {
+	m.queryCost = 0
+	resp = view{m, at, user}.query(req)
+	return resp, m.queryCost
+}
+
+func (v view) query(req *pb.Request) *pb.Response {
+	switch op := req.Op.(type) {
+	case *pb.Request_Read:
+		return v.read(op.Read)
+	case *pb.Request_GetLock:
+		return v.getLock(op.GetLock)
+	case *pb.Request_GetSession:
+		return v.getSession(op.GetSession)
+	case *pb.Request_ListLocks:
+		return v.listLocks(op.ListLocks)
+	case *pb.Request_ListSessions:
+		return v.listSessions(op.ListSessions)
+	case *pb.Request_GetWaitChain:
+		return v.getWaitChain(op.GetWaitChain)
+	case *pb.Request_GetStats:
+		return v.getStats()
+	}
+	return request.Invalid("op", "asks for past events, which only a running engine keeps").Response()
+}
+
+func (v view) revision() uint64 { return v.m.live.revision }
+
+func (v view) read(req *pb.ReadRequest) *pb.Response {
+	resp := new(pb.ReadResponse)
+	if value := v.m.storedValue(req.Lock, req.Key); value != "" {
+		resp.Value = &value
+	}
+	return &pb.Response{Result: &pb.Response_Read{Read: resp}}
+}
+
+func (v view) getLock(req *pb.GetLockRequest) *pb.Response {
+	resp := &pb.GetLockResponse{Lock: v.lock(req.Lock, wire.MaxPageItems), Revision: v.revision()}
+	return &pb.Response{Result: &pb.Response_GetLock{GetLock: resp}}
+}
+
+func (v view) getSession(req *pb.GetSessionRequest) *pb.Response {
+	c, err := v.visibleSession(req.SessionId)
+	if err != nil {
+		return err.Response()
+	}
+	resp := &pb.GetSessionResponse{Session: v.session(c, math.MaxInt), Revision: v.revision()}
+	var queues []queueKey
+	for _, held := range resp.Session.Leases {
+		if n := v.m.peekLock(held.Lock).Waiters; n > 0 {
+			queues = append(queues, queueKey{n, held.Lock})
+		}
+	}
+	slices.SortStableFunc(queues, func(a, b queueKey) int { return b.waiters - a.waiters })
+	p := wire.Page[*pb.Lock]{MaxItems: MaxSummaryItems}
+	for i := 0; i < len(queues) && !p.Full(); i++ {
+		p.Add(v.lock(queues[i].lock, MaxSummaryItems))
+	}
+	resp.Contended = p.Items
+	resp.ContendedCount = uint32(len(queues))
+	return &pb.Response{Result: &pb.Response_GetSession{GetSession: resp}}
+}
+
+// listLocks returns a page of locks. The cursor is the name of the page's first lock.
+func (v view) listLocks(req *pb.ListLocksRequest) *pb.Response {
+	names := v.m.live.locks.inUse
+	if req.GetContended() {
+		names = v.m.live.locks.contended
+	}
+	resp := &pb.ListLocksResponse{Revision: v.revision()}
+	p := wire.Page[*pb.Lock]{MaxItems: req.GetPageSize()}
+	for _, prefix := range v.user.Visible(req.GetPrefix()) {
+		names.AscendGreaterOrEqual(max(prefix, req.GetCursor()), func(name string) bool {
+			if !strings.HasPrefix(name, prefix) || resp.NextCursor != "" {
+				return false
+			}
+			if p.Full() {
+				resp.NextCursor = name
+				return false
+			}
+			p.Add(v.lock(name, MaxSummaryItems))
+			return true
+		})
+	}
+	resp.Locks = p.Items
+	return &pb.Response{Result: &pb.Response_ListLocks{ListLocks: resp}}
+}
+
+// listSessions returns a page of sessions. The cursor is "AGE/NAME" of the page's first session.
+func (v view) listSessions(req *pb.ListSessionsRequest) *pb.Response {
+	start := &lease.Client{User: v.user.Name, Name: req.GetPrefix()}
+	if req.GetCursor() != "" {
+		number, name, _ := strings.Cut(req.Cursor, "/")
+		age, err := strconv.ParseInt(number, 10, 64)
+		if err != nil || !strings.HasPrefix(name, req.Prefix) {
+			return request.Invalid("cursor", "must be the next_cursor of an earlier page with the same prefix").Response()
+		}
+		start.Name = name
+		start.Age = lease.Age(age)
+	}
+	sessions := v.m.live.sessions.byUser
+	seesAll := v.sees("")
+	if seesAll {
+		sessions = v.m.live.sessions.byName
+	}
+	resp := &pb.ListSessionsResponse{Revision: v.revision()}
+	p := wire.Page[*pb.Session]{MaxItems: req.GetPageSize()}
+	sessions.AscendGreaterOrEqual(start, func(id *lease.Client) bool {
+		visible := seesAll || id.User == v.user.Name
+		if !visible || !strings.HasPrefix(id.Name, req.GetPrefix()) {
+			return false
+		}
+		if p.Full() {
+			resp.NextCursor = fmt.Sprintf("%d/%s", id.Age, id.Name)
+			return false
+		}
+		c := v.m.clients.at(id.Index)
+		p.Add(v.session(c, MaxSummaryItems))
+		p.Bytes += c.Leases * wire.ExaminedItemBytes
+		return true
+	})
+	resp.Sessions = p.Items
+	return &pb.Response{Result: &pb.Response_ListSessions{ListSessions: resp}}
+}
+
+func (v view) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
+	if _, err := v.visibleSession(req.SessionId); err != nil {
+		return err.Response()
+	}
+	resp := &pb.GetWaitChainResponse{Revision: v.revision()}
+	p := wire.Page[*pb.GetWaitChainResponse_Link]{MaxItems: maxChainLinks}
+	seen := make(map[*clientRecord]bool)
+	for queue := []string{req.SessionId}; len(queue) > 0; queue = queue[1:] {
+		c := v.m.clients.get(queue[0])
+		if seen[c] || c.Waiting == "" {
+			continue
+		}
+		seen[c] = true
+		if p.Full() {
+			resp.Truncated = true
+			resp.ContinuesAt = append(resp.ContinuesAt, queue[0])
+			continue
+		}
+		if !v.sees(c.Waiting) {
+			waiter := &pb.Waiter{Session: wire.Session(c.id)}
+			p.Add(&pb.GetWaitChainResponse_Link{Waiter: waiter, Lock: &pb.Lock{Name: access.Redacted}})
+			continue
+		}
+		l := v.m.peekLock(c.Waiting)
+		d := v.m.describeLock(l, lockactor.Describe{MaxHolders: MaxSummaryItems, MaxWaiters: MaxSummaryItems, Waiter: c.id})
+		link := &pb.GetWaitChainResponse_Link{Waiter: v.waiter(d.Request, d.Position), Lock: v.describedLock(l, d)}
+		p.Add(link)
+		resp.Truncated = resp.Truncated || l.Holders > MaxSummaryItems
+		for _, h := range link.Lock.Holders {
+			queue = append(queue, h.Session.Id)
+		}
+	}
+	resp.Links = p.Items
+	return &pb.Response{Result: &pb.Response_GetWaitChain{GetWaitChain: resp}}
+}

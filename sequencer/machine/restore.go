@@ -1,0 +1,243 @@
+package machine
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+
+	"github.com/leasekeeper/lkactor/clientactor"
+	"github.com/leasekeeper/lkactor/lockactor"
+	"github.com/leasekeeper/lkactor/lockactor/cell"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
+)
+
+// Restore returns a live machine with the state of a snapshot. It calls next once per record and
+// does not read past the last one. It returns an error if the snapshot is truncated, inconsistent
+// or from a newer cluster version.
+func Restore(next func() (*pb.SnapshotRecord, error)) (*Machine, error) {
+	r := restorer{Machine: NewLive(), sessions: make(map[*clientRecord]*clientactor.Load)}
+	if err := r.restore(next); err != nil {
+		if err == io.EOF {
+			err = io.ErrUnexpectedEOF
+		}
+		return nil, fmt.Errorf("reading snapshot: %w", err)
+	}
+	return r.Machine, nil
+}
+
+// A restorer builds a machine from a snapshot.
+type restorer struct {
+	*Machine
+	// A snapshot stores leases and requests with their locks. The state of a session is therefore
+	// complete only after the last lock, and is collected here until then.
+	sessions map[*clientRecord]*clientactor.Load
+}
+
+func (r *restorer) restore(next func() (*pb.SnapshotRecord, error)) error {
+	first, err := next()
+	if err != nil {
+		return err
+	}
+	engine := first.GetEngine()
+	if err := r.restoreEngine(engine); err != nil {
+		return err
+	}
+	var locks []*pb.LockState // restored after the sessions, to which they refer
+	for {
+		needsSession := uint64(r.clients.len()) < engine.SessionCount
+		needsLock := uint64(len(locks)) < engine.LockCount
+		if !needsSession && !needsLock {
+			break
+		}
+		record, err := next()
+		if err != nil {
+			return err
+		}
+		switch {
+		case needsSession && record.GetSession() != nil:
+			if err := r.restoreSession(record.GetSession()); err != nil {
+				return fmt.Errorf("session %q: %w", record.GetSession().Info.GetId(), err)
+			}
+		case needsLock && record.GetLock() != nil:
+			locks = append(locks, record.GetLock())
+		default:
+			return errors.New("the records do not match the session and lock counts")
+		}
+	}
+	slices.SortFunc(locks, func(a, b *pb.LockState) int { return cmp.Compare(a.LastUsed, b.LastUsed) })
+	for _, l := range locks {
+		if err := r.restoreLock(l); err != nil {
+			return fmt.Errorf("lock %q: %w", l.Name, err)
+		}
+	}
+	for c := range r.clients.all {
+		if err := r.loadClient(c, r.sessions[c]); err != nil {
+			return fmt.Errorf("session %q: %w", c.id.ID, err)
+		}
+	}
+	return r.checkRestored()
+}
+
+func (r *restorer) restoreEngine(s *pb.EngineState) error {
+	if s.GetClusterVersion() == 0 {
+		return errors.New("the first record is not the engine state")
+	}
+	if err := checkVersion(s.ClusterVersion); err != nil {
+		return err
+	}
+	if min(s.Time, s.LastAge, s.TokenFloor) < 0 || max(s.Time, s.LastAge, s.TokenFloor) > lease.MaxMagnitude ||
+		s.Revision > lease.MaxMagnitude {
+		return errors.New("the clock or a counter is out of range")
+	}
+	r.now = lease.Instant(s.Time)
+	r.lastAge = lease.Age(s.LastAge)
+	r.floor = lease.Token(s.TokenFloor)
+	r.live.version = s.ClusterVersion
+	r.live.applied = s.Applied
+	r.live.revision = s.Revision
+	if s.Epoch.IsValid() {
+		r.live.epoch = new(s.Epoch.AsTime())
+	}
+	return nil
+}
+
+func (r *restorer) restoreSession(s *pb.SessionState) error {
+	id := clientFromProto(s.Info)
+	if id.ID == "" || r.clients.get(id.ID) != nil {
+		return errors.New("the ID is empty or not unique")
+	}
+	if s.Ttl < int64(request.MinSessionTTL) || s.Ttl > int64(request.MaxTTL) || s.Deadline > int64(r.now)+s.Ttl {
+		return errors.New("the TTL or deadline is out of range")
+	}
+	last := clientactor.Request{
+		Seq:     s.LastSeq,
+		Lock:    s.LastLock,
+		Options: optionsFromProto(s.LastOptions),
+		Status:  clientactor.Status(s.LastStatus),
+		Token:   lease.Token(s.LastToken),
+	}
+	for _, e := range s.LastCycle {
+		last.Cycle = append(last.Cycle, lease.Wait{
+			Waiter: clientFromProto(e.Waiter), Lock: e.Lock, Blocker: clientFromProto(e.Blocker), Token: lease.Token(e.Token),
+		})
+	}
+	session := &clientactor.Session{TTL: lease.Duration(s.Ttl), Deadline: lease.Instant(s.Deadline), Last: last}
+	c := r.addSession(id)
+	r.sessions[c] = &clientactor.Load{Session: session}
+	return nil
+}
+
+func (r *restorer) restoreLock(s *pb.LockState) error {
+	if s.Name == "" || r.locks.get(s.Name) != nil {
+		return errors.New("the name is empty or not unique")
+	}
+	if s.AcceptedToken > s.LastToken || s.LastToken > lease.MaxMagnitude {
+		return fmt.Errorf("accepted token %d or last token %d is out of range", s.AcceptedToken, s.LastToken)
+	}
+	state := lockactor.State{
+		Name:      s.Name,
+		LastToken: lease.Token(s.LastToken),
+		Store:     cell.New(lease.Token(s.AcceptedToken), s.Values),
+	}
+	for _, claim := range s.Claims {
+		x, err := r.restoreLease(s.Name, claim)
+		if err != nil {
+			return fmt.Errorf("session %q: %w", claim.SessionId, err)
+		}
+		state.Leases = append(state.Leases, x)
+		r.live.charge(x.Client.User, Usage{Leases: 1})
+	}
+	if h := s.MinHold; h != nil {
+		state.MinHold = &lease.Lease{
+			Lock:     s.Name,
+			Client:   clientFromProto(h.Session),
+			Token:    lease.Token(h.Token),
+			Deadline: lease.Instant(h.Deadline),
+		}
+		r.live.charge(h.Session.GetUser(), Usage{Leases: 1})
+	}
+
+	l := r.ensureLock(s.Name)
+	if err := r.loadLock(l, state); err != nil {
+		return err
+	}
+	if !l.InUse() {
+		r.unloadLock(l)
+	}
+	r.updateGraph(l, nil)
+	r.live.chargeStore(l, s.StoredBy)
+	r.live.locks.update(l, lease.Instant(s.LastUsed))
+	return nil
+}
+
+// restoreLease converts and validates a lease or queued request, and adds it to its session.
+func (r *restorer) restoreLease(lock string, s *pb.LockState_Claim) (lease.Lease, error) {
+	c := r.clients.get(s.SessionId)
+	if c == nil {
+		return lease.Lease{}, errors.New("not found")
+	}
+	x := lease.Lease{
+		Lock:     lock,
+		Client:   c.id,
+		Options:  optionsFromProto(s.Options),
+		Token:    lease.Token(s.Token),
+		Since:    lease.Instant(s.Since),
+		Deadline: lease.Instant(s.Deadline),
+		Slot:     s.Slot,
+		Revoked:  s.Revoked,
+	}
+	switch {
+	case min(x.TTL, x.MinHold) < 0 || max(x.TTL, x.MinHold) > lease.Duration(request.MaxTTL),
+		x.MinHold != 0 && x.Mode == lease.Shared,
+		x.Since < 0 || x.Since > r.now,
+		!x.Granted() && x.Deadline != lease.Never:
+		return x, errors.New("an option or time is out of range")
+	}
+
+	session := r.sessions[c]
+	switch {
+	case x.Granted():
+		session.Leases = append(session.Leases, x)
+	case session.Waiting == "":
+		session.Waiting = lock
+	default:
+		return x, errors.New("it is queued more than once")
+	}
+	return x, nil
+}
+
+// checkRestored checks the invariants that span several records.
+func (r *restorer) checkRestored() error {
+	ages := make(map[lease.Age]bool, r.clients.len())
+	for c := range r.clients.all {
+		if age := c.id.Age; age < 1 || age > r.lastAge || ages[age] {
+			return fmt.Errorf("session %q: age %d is out of range or not unique", c.id.ID, age)
+		}
+		ages[c.id.Age] = true
+	}
+	if r.NextDeadline() <= r.now {
+		return errors.New("a lease, minimum hold or session should have expired")
+	}
+	if r.hasCycle() {
+		return errors.New("the wait-for graph has a cycle")
+	}
+	return nil
+}
+
+func clientFromProto(s *pb.SessionInfo) *lease.Client {
+	return &lease.Client{
+		ID: s.GetId(), Name: s.GetName(), User: s.GetUser(), Metadata: maps.Clone(s.GetMetadata()), Age: lease.Age(s.GetAge()),
+	}
+}
+
+func optionsFromProto(o *pb.AcquireOptions) lease.Options {
+	return lease.Options{
+		Mode: modeFromProto(o.GetMode()), NoWait: o.GetNoWait(), MaxQueue: o.GetMaxQueue(), Limit: o.GetLimit(),
+		TTL: lease.Duration(o.GetTtl()), MinHold: lease.Duration(o.GetMinHold()),
+	}
+}

@@ -1,0 +1,58 @@
+package machine_test
+
+import (
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/leasekeeper/lkactor/sequencer/internal/machinetest"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+func TestRestoreRejectsInconsistentSnapshots(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	f.Acquire("a", "L")
+	f.Acquire("b", "M", "L")
+
+	var engine *pb.EngineState
+	var a, b *pb.SessionState
+	var l, m *pb.LockState
+	for want, corrupt := range map[string]func(){
+		"unexpected EOF":                  func() { engine.LockCount++ },
+		"do not match":                    func() { engine.SessionCount++; engine.LockCount-- },
+		"upgrade lkactor":                 func() { engine.ClusterVersion = machine.ClusterVersion + 1 },
+		"a counter is out of range":       func() { engine.TokenFloor = -1 },
+		"should have expired":             func() { engine.Time = a.Deadline },
+		"the ID is empty or not unique":   func() { a.Info.Id = b.Info.Id },
+		"age 2 is out of range":           func() { a.Info.Age = 2 },
+		"the TTL or deadline":             func() { a.Ttl = 0 },
+		"no record of its last acquire":   func() { a.LastLock = "M" },
+		"contradicts the session":         func() { b.LastLock = "M" },
+		"the name is empty or not unique": func() { l.Name = "M" },
+		"never issued":                    func() { l.LastToken = 0 },
+		"accepted token 2":                func() { l.AcceptedToken = 2 },
+		`"x": not found`:                  func() { l.Claims[0].SessionId = "x" },
+		"an option or time":               func() { l.Claims[1].Options.Ttl = -1 },
+		"time is out of range":            func() { l.Claims[0].Since = -1 },
+		"conflicts with another":          func() { l.LastToken, l.Claims[1].Token = 2, 2 },
+		"should have been granted":        func() { l.Claims = l.Claims[1:] },
+		"queued more than once": func() {
+			m.Claims[0].SessionId = a.Info.Id
+			m.Claims = append(m.Claims, l.Claims[1])
+		},
+		"has a cycle": func() {
+			request := proto.CloneOf(l.Claims[1])
+			request.SessionId, a.LastLock, a.LastStatus = a.Info.Id, "M", b.LastStatus
+			m.Claims = append(m.Claims, request)
+		},
+	} {
+		r := machinetest.ReadSnapshot(t, f.Snapshot())
+		engine, b, a, m, l = r[0].GetEngine(), r[1].GetSession(), r[2].GetSession(), r[3].GetLock(), r[4].GetLock()
+		corrupt()
+		if _, err := machinetest.Restore(r); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got error %v, want one with %q", err, want)
+		}
+	}
+}

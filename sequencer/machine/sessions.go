@@ -1,0 +1,230 @@
+package machine
+
+import (
+	"cmp"
+	"maps"
+
+	"github.com/leasekeeper/lkactor/clientactor"
+	"github.com/leasekeeper/lkactor/lockactor"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
+)
+
+// This file implements the requests of section N. They have already passed request.Validate.
+
+func (m *Machine) openSession(req *pb.OpenSessionRequest, id string) *pb.Response {
+	if id == "" || m.clients.get(id) != nil {
+		return request.Invalid("new_session_id", "must be set and unique").Response()
+	}
+	m.lastAge++
+	ttl := lease.Duration(cmp.Or(req.Ttl.AsDuration(), request.DefaultSessionTTL))
+	c := m.addSession(&lease.Client{
+		ID:       id,
+		Name:     req.Name,
+		Age:      m.lastAge,
+		User:     m.live.user,
+		Metadata: maps.Clone(req.Metadata),
+	})
+	m.commandClient(c, &clientactor.Load{Session: &clientactor.Session{TTL: ttl, Deadline: m.now.Add(ttl)}})
+	m.emitClientEvent(lease.EventSessionOpened, 0, c)
+	return &pb.Response{Result: &pb.Response_OpenSession{OpenSession: &pb.OpenSessionResponse{SessionId: id}}}
+}
+
+// addSession adds the record of a session. The caller must then load the session's state.
+func (m *Machine) addSession(id *lease.Client) *clientRecord {
+	c := m.addClient(id.ID, id)
+	m.live.sessions.byName.ReplaceOrInsert(id)
+	m.live.sessions.byUser.ReplaceOrInsert(id)
+	m.live.charge(id.User, Usage{Sessions: 1})
+	return c
+}
+
+// removeSession deletes a session that no longer holds or awaits a lock.
+func (m *Machine) removeSession(c *clientRecord, cause lease.Cause) {
+	m.emitClientEvent(lease.EventClientEnded, cause, c)
+	m.sessionDeadlines.set(c.id.Index, lease.Never)
+	m.live.sessions.byName.Delete(c.id)
+	m.live.sessions.byUser.Delete(c.id)
+	m.live.charge(c.id.User, Usage{Sessions: -1})
+	m.clients.remove(c.id.ID, c.id.Index)
+}
+
+// ownSession returns a session that the sender of the current command may use (N1).
+func (m *Machine) ownSession(id string) (*clientRecord, *pb.Error) {
+	c := m.clients.get(id)
+	if c == nil {
+		return nil, sessionNotFound(id)
+	}
+	if c.id.User != m.live.user {
+		return nil, notOwner(id)
+	}
+	return c, nil
+}
+
+func notOwner(id string) *pb.Error {
+	return pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED, "session %q belongs to another user", id)
+}
+
+func sessionNotFound(id string) *pb.Error {
+	return pb.Errorf(pb.Reason_REASON_SESSION_NOT_FOUND, "session %q not found: it has ended or never existed", id)
+}
+
+func staleRequest(c *clientRecord, seq uint64) *pb.Error {
+	return pb.Errorf(pb.Reason_REASON_STALE_REQUEST,
+		"stale request: seq %d is lower than the session's last seq, %d", seq, c.Session.Last.Seq)
+}
+
+func (m *Machine) keepAlive(req *pb.KeepAliveRequest) *pb.Response {
+	c, err := m.ownSession(req.SessionId)
+	if err != nil {
+		return err.Response()
+	}
+	m.commandClient(c, &clientactor.KeepAlive{Now: m.now})
+	return &pb.Response{Result: &pb.Response_KeepAlive{KeepAlive: &pb.KeepAliveResponse{
+		Leases:     m.viewAt(m.now).leases(m.leases(c)),
+		LastSeq:    c.Session.Last.Seq,
+		LastStatus: pb.AcquireStatus(c.Session.Last.Status),
+	}}}
+}
+
+func (m *Machine) closeSession(req *pb.CloseSessionRequest) *pb.Response {
+	if c, err := m.ownSession(req.SessionId); err == nil {
+		m.end([]*clientRecord{c}, lease.CauseSessionClosed, nil)
+	} else if err.Reason != pb.Reason_REASON_SESSION_NOT_FOUND {
+		return err.Response()
+	}
+	return &pb.Response{Result: &pb.Response_CloseSession{CloseSession: &pb.CloseSessionResponse{}}}
+}
+
+func (m *Machine) acquire(req *pb.AcquireRequest) *pb.Response {
+	c, err := m.ownSession(req.SessionId)
+	if err != nil {
+		return err.Response()
+	}
+	options := lease.Options{
+		Mode:     modeFromProto(req.Mode),
+		NoWait:   req.NoWait,
+		MaxQueue: req.MaxQueue,
+		Limit:    req.Limit,
+		TTL:      lease.Duration(req.Ttl.AsDuration()),
+		MinHold:  lease.Duration(req.MinHold.AsDuration()),
+	}
+	verdict := m.commandClient(c, &clientactor.Acquire{Now: m.now, Seq: req.Seq, Lock: req.Lock, Options: options})
+	switch verdict {
+	case clientactor.Stale:
+		return staleRequest(c, req.Seq).Response()
+	case clientactor.Mismatch:
+		return request.Invalid("seq", "%d was already used with different arguments; use a higher seq", req.Seq).Response()
+	case clientactor.Busy:
+		m.withdraw(c, lease.CauseCanceled)
+	case clientactor.Accepted:
+		m.withdraw(c, lease.CauseCanceled)
+		m.acquireLock(m.ensureLock(req.Lock), c, options)
+		m.breakCycles(c)
+	}
+	return m.AcquireStatus(req, m.now)
+}
+
+func (m *Machine) cancelAcquire(req *pb.CancelAcquireRequest) *pb.Response {
+	c, err := m.ownSession(req.SessionId)
+	if err != nil {
+		return err.Response()
+	}
+	verdict := m.commandClient(c, &clientactor.Cancel{Seq: req.Seq})
+	if verdict == clientactor.Stale {
+		return staleRequest(c, req.Seq).Response()
+	}
+	m.withdraw(c, lease.CauseCanceled)
+	if last := c.Session.Last; last.Token != 0 {
+		m.releaseLease(last.Lock, lockactor.Release{
+			Client: c.id, Token: last.Token, Cause: lease.CauseCanceled, SkipMinHold: true,
+		})
+	}
+	resp := &pb.CancelAcquireResponse{Status: pb.AcquireStatus(c.Session.Last.Status)}
+	return &pb.Response{Result: &pb.Response_CancelAcquire{CancelAcquire: resp}}
+}
+
+func (m *Machine) renew(req *pb.RenewRequest) *pb.Response {
+	c, err := m.ownSession(req.SessionId)
+	if err != nil {
+		return err.Response()
+	}
+	deadline := m.now.Add(lease.Duration(req.Ttl.AsDuration()))
+	response := m.renewLease(req.Lock, lockactor.Renew{
+		Client: c.id, Token: lease.Token(req.Token), Deadline: deadline, ExtendOnly: true,
+	})
+	if !response.OK {
+		return pb.Errorf(pb.Reason_REASON_LEASE_NOT_FOUND,
+			"lease not found: the session does not hold lock %q with token %d", req.Lock, req.Token).Response()
+	}
+	resp := &pb.RenewResponse{Lease: m.viewAt(m.now).lease(m.leaseOf(c, req.Lock))}
+	return &pb.Response{Result: &pb.Response_Renew{Renew: resp}}
+}
+
+func (m *Machine) release(req *pb.ReleaseRequest) *pb.Response {
+	c, err := m.ownSession(req.SessionId)
+	if err != nil {
+		return err.Response()
+	}
+	response := m.releaseLease(req.Lock, lockactor.Release{
+		Client: c.id, Token: lease.Token(req.Token), Cause: lease.CauseReleased, SkipMinHold: req.SkipMinHold,
+	})
+	return &pb.Response{Result: &pb.Response_Release{Release: &pb.ReleaseResponse{Released: response.OK}}}
+}
+
+func (m *Machine) revoke(req *pb.RevokeRequest) *pb.Response {
+	l := m.peekLock(req.Lock)
+	token := lease.Token(req.Token)
+	resp := new(pb.RevokeResponse)
+	if req.Force {
+		m.forceRevoke(l, token)
+	} else if held := m.findHolder(l, token); held != nil {
+		c := m.clients.at(held.Client.Index)
+		m.revokeLease(c, l.name, lease.CauseRevoked)
+		resp.Lease = m.viewAt(m.now).lease(m.leaseOf(c, l.name))
+	}
+	return &pb.Response{Result: &pb.Response_Revoke{Revoke: resp}}
+}
+
+// forceRevoke ends the lease with the given token now. If that lease has already ended, it clears
+// the minimum hold that the lease left, if any (N9).
+func (m *Machine) forceRevoke(l *lockRecord, token lease.Token) {
+	target := m.findHolder(l, token)
+	if target == nil {
+		target = m.describeLock(l, lockactor.Describe{}).MinHold
+	}
+	if target == nil || target.Token != token {
+		return
+	}
+	m.releaseLease(l.name, lockactor.Release{
+		Client: target.Client, Token: token, Cause: lease.CauseRevoked, SkipMinHold: true,
+	})
+}
+
+func (m *Machine) revokeSession(req *pb.RevokeSessionRequest) *pb.Response {
+	c := m.clients.get(req.SessionId)
+	if c == nil {
+		return sessionNotFound(req.SessionId).Response()
+	}
+	m.withdraw(c, lease.CauseRevoked)
+	m.revokeAll(c, lease.CauseRevoked)
+	if req.Force {
+		m.end([]*clientRecord{c}, lease.CauseRevoked, nil)
+	}
+	resp := &pb.RevokeSessionResponse{Leases: m.viewAt(m.now).leases(m.leases(c))}
+	return &pb.Response{Result: &pb.Response_RevokeSession{RevokeSession: resp}}
+}
+
+func (m *Machine) revokeAll(c *clientRecord, cause lease.Cause) {
+	for _, held := range m.revocableLeases(c) {
+		m.revokeLease(c, held.Lock, cause)
+	}
+}
+
+func modeFromProto(mode pb.Mode) lease.Mode {
+	if mode == pb.Mode_MODE_SHARED {
+		return lease.Shared
+	}
+	return lease.Exclusive
+}

@@ -1,0 +1,199 @@
+package machine
+
+import (
+	"io"
+	"math"
+	"slices"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// snapshotStep is the approximate number of sessions, locks, leases and values copied per step. It
+// is small, because each lock in use costs a message to its actor.
+const snapshotStep = 256
+
+// A Snapshot is the state of a live machine at one moment (P1). It is copied in steps, between
+// which the machine keeps running: a record that is about to change is copied first. Several
+// snapshots may be open at once, but each must be used by one goroutine at a time.
+type Snapshot interface {
+	// Next returns the next records, or io.EOF after the last. The first record is the EngineState.
+	// Any other error means that the engine has stopped.
+	Next() ([]*pb.SnapshotRecord, error)
+	// Close ends the snapshot. It may be called more than once, but Next must not be called
+	// afterwards.
+	Close()
+}
+
+type snapshot struct {
+	m *Machine
+
+	// The records that remain to be copied, at their table indexes. A record is set to nil once it
+	// has been copied.
+	sessions []*clientRecord
+	locks    []*lockRecord
+
+	copied []*pb.SnapshotRecord // not yet returned by Next
+	size   int                  // sessions, locks, leases and values in copied
+}
+
+// Snapshot starts a snapshot of a live machine. The caller must close it, and must not use it
+// concurrently with the machine.
+func (m *Machine) Snapshot() Snapshot {
+	engine := &pb.EngineState{
+		ClusterVersion: m.live.version,
+		Time:           int64(m.now),
+		Applied:        m.live.applied,
+		Revision:       m.live.revision,
+		LastAge:        int64(m.lastAge),
+		TokenFloor:     int64(m.floor),
+		SessionCount:   uint64(m.clients.len()),
+		LockCount:      uint64(m.locks.len()),
+	}
+	if m.live.epoch != nil {
+		engine.Epoch = timestamppb.New(*m.live.epoch)
+	}
+	s := &snapshot{
+		m:        m,
+		sessions: slices.Clone(m.clients.records),
+		locks:    slices.Clone(m.locks.records),
+		copied:   []*pb.SnapshotRecord{{Kind: &pb.SnapshotRecord_Engine{Engine: engine}}},
+	}
+	m.live.snapshots = append(m.live.snapshots, s)
+	return s
+}
+
+func (s *snapshot) Next() ([]*pb.SnapshotRecord, error) {
+	s.copyRecords(snapshotStep)
+	if len(s.copied) == 0 {
+		return nil, io.EOF
+	}
+	records := s.copied
+	s.copied = nil
+	s.size = 0
+	return records, nil
+}
+
+// copyRecords copies records until s.size reaches limit or none remain.
+func (s *snapshot) copyRecords(limit int) {
+	for len(s.sessions) > 0 && s.size < limit {
+		last := len(s.sessions) - 1
+		s.copySession(last)
+		s.sessions = s.sessions[:last]
+	}
+	for len(s.locks) > 0 && s.size < limit {
+		last := len(s.locks) - 1
+		s.copyLock(last)
+		s.locks = s.locks[:last]
+	}
+}
+
+func (s *snapshot) Close() {
+	live := s.m.live
+	live.snapshots = slices.DeleteFunc(live.snapshots, func(other *snapshot) bool { return other == s })
+}
+
+// openSnapshots returns the snapshots in progress. A plain machine has none.
+func (m *Machine) openSnapshots() []*snapshot {
+	if m.live == nil {
+		return nil
+	}
+	return m.live.snapshots
+}
+
+// completeSnapshots copies all that the open snapshots still need, so that they no longer depend on
+// the actors.
+func (m *Machine) completeSnapshots() {
+	for _, s := range m.openSnapshots() {
+		s.copyRecords(math.MaxInt)
+	}
+}
+
+// preserveSession must be called before a session changes.
+func (m *Machine) preserveSession(c *clientRecord) {
+	for _, s := range m.openSnapshots() {
+		s.copySession(c.id.Index)
+	}
+}
+
+// preserveLock must be called before a lock changes.
+func (m *Machine) preserveLock(l *lockRecord) {
+	for _, s := range m.openSnapshots() {
+		s.copyLock(l.index)
+	}
+}
+
+// take removes and returns records[i]. It returns nil if there is no such record.
+func take[T any](records []*T, i int) *T {
+	if i >= len(records) {
+		return nil
+	}
+	record := records[i]
+	records[i] = nil
+	return record
+}
+
+func (s *snapshot) copySession(index int) {
+	c := take(s.sessions, index)
+	if c == nil {
+		return
+	}
+	session := c.Session
+	last := &session.Last
+	s.copied = append(s.copied, &pb.SnapshotRecord{Kind: &pb.SnapshotRecord_Session{Session: &pb.SessionState{
+		Info:        wire.Session(c.id),
+		Ttl:         int64(session.TTL),
+		Deadline:    int64(session.Deadline),
+		LastSeq:     last.Seq,
+		LastStatus:  pb.AcquireStatus(last.Status),
+		LastLock:    last.Lock,
+		LastOptions: optionsToProto(last.Options),
+		LastToken:   int64(last.Token),
+		LastCycle:   wire.Cycle(last.Cycle),
+	}}})
+	s.size++
+}
+
+func (s *snapshot) copyLock(index int) {
+	l := take(s.locks, index)
+	if l == nil {
+		return
+	}
+	lock := s.m.lockState(l)
+	state := &pb.LockState{
+		Name:          l.name,
+		LastToken:     int64(lock.LastToken),
+		AcceptedToken: int64(lock.Store.Accepted()),
+		Values:        lock.Store.Values(),
+		LastUsed:      int64(l.lastUsed),
+		StoredBy:      l.storedBy,
+	}
+	for _, x := range lock.Leases {
+		state.Claims = append(state.Claims, &pb.LockState_Claim{
+			SessionId: x.Client.ID,
+			Options:   optionsToProto(x.Options),
+			Token:     int64(x.Token),
+			Since:     int64(x.Since),
+			Deadline:  int64(x.Deadline),
+			Revoked:   x.Revoked,
+			Slot:      x.Slot,
+		})
+	}
+	if h := lock.MinHold; h != nil {
+		state.MinHold = &pb.LockState_MinHold{
+			Session: wire.Session(h.Client), Token: int64(h.Token), Deadline: int64(h.Deadline),
+		}
+	}
+	s.copied = append(s.copied, &pb.SnapshotRecord{Kind: &pb.SnapshotRecord_Lock{Lock: state}})
+	s.size += 1 + len(state.Claims) + len(state.Values)
+}
+
+func optionsToProto(o lease.Options) *pb.AcquireOptions {
+	return &pb.AcquireOptions{
+		Mode: wire.Mode(o.Mode), NoWait: o.NoWait, MaxQueue: o.MaxQueue, Limit: o.Limit,
+		Ttl: int64(o.TTL), MinHold: int64(o.MinHold),
+	}
+}

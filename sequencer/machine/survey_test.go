@@ -1,0 +1,142 @@
+package machine_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/internal/machinetest"
+	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+var getStats = &pb.Request{Op: &pb.Request_GetStats{}}
+
+var teamViewer = &access.User{Name: "team", Roles: map[string]access.Role{"team/": access.RoleViewer}}
+
+func statsOf(f *machinetest.Fleet, user *access.User) *pb.GetStatsResponse {
+	resp, _ := f.Query(getStats, f.Now(), user)
+	return resp.GetGetStats()
+}
+
+func describeBlocker(b *pb.GetStatsResponse_Blocker) string {
+	name := b.Holder.GetSession().GetName()
+	if b.MinHold != nil {
+		name += "min-hold:" + b.MinHold.Session.Name
+	}
+	return fmt.Sprintf("%s holds=%s waiters=%d wait=%v awaits=%s chain=%d,%s", name, b.Lock,
+		b.DirectWaiters, b.LongestWait.AsDuration(), b.WaitingFor, b.ChainLength, b.ChainStart.GetName())
+}
+
+func TestA6_BlockersAreRankedByDirectWaiters(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	f.Queue("early", 1)
+	f.Sleep(time.Second)
+	f.Queue("a", 1)
+	f.Queue("b", 2)
+	f.Acquire("both", "team/x", "team/y", "idle")
+	f.Acquire("1", "team/x")
+	f.Acquire("2", "team/y")
+	f.Acquire("3", "team/y")
+	f.Acquire("both", "a")
+	f.Queue("gone", 5)
+	for i := range 5 {
+		f.Close(fmt.Sprint("gone-waiter", i))
+	}
+	stats := statsOf(f, access.Local())
+	machinetest.WantLines(t, stats.Blockers, describeBlocker,
+		"both holds=team/y waiters=3 wait=0s awaits=a chain=0,",
+		"a holds=a waiters=2 wait=0s awaits= chain=2,2",
+		"b holds=b waiters=2 wait=0s awaits= chain=1,b-waiter0",
+		"early holds=early waiters=1 wait=1s awaits= chain=1,early-waiter0")
+	if s := stats.Totals; s.Sessions != 12 || s.HeldLocks != 7 || s.ContendedLocks != 5 || s.Waiters != 8 ||
+		s.LongestWait.AsDuration() != time.Second {
+		t.Errorf("got totals %v", s)
+	}
+
+	stats = statsOf(f, teamViewer)
+	machinetest.WantLines(t, stats.Blockers, describeBlocker, "both holds=team/y waiters=3 wait=0s awaits=(redacted) chain=1,1")
+	if stats.Totals != nil || stats.Samples != nil || stats.Roots != nil {
+		t.Errorf("a user with one prefix got %v", stats)
+	}
+}
+
+func TestA6_RootOfAnOutrankedChainIsReported(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	for i := range 1000 {
+		f.Queue(fmt.Sprint("busy", i), 2)
+	}
+	for _, reader := range []string{"idle reader", "job0"} {
+		f.Request(&pb.AcquireRequest{SessionId: reader, Lock: "L0", Mode: pb.Mode_MODE_SHARED})
+	}
+	f.Acquire("root", "R")
+	f.Acquire("job0", "R")
+	for i := 1; i < 8; i++ {
+		f.Acquire(fmt.Sprint("job", i), fmt.Sprint("L", i), fmt.Sprint("L", i-1))
+	}
+	machinetest.WantLines(t, statsOf(f, access.Local()).Roots, describeBlocker, "root holds=R waiters=1 wait=0s awaits= chain=8,job7")
+}
+
+func TestA6_MinimumHoldIsARoot(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	f.Request(&pb.AcquireRequest{SessionId: "cron", Lock: "M", MinHold: durationpb.New(time.Hour)})
+	f.Send(&pb.Request{Op: &pb.Request_Release{Release: &pb.ReleaseRequest{SessionId: "cron", Lock: "M", Token: 1}}})
+	f.Acquire("a", "A", "M")
+	machinetest.WantLines(t, statsOf(f, access.Local()).Blockers, describeBlocker, "min-hold:cron holds=M waiters=1 wait=0s awaits= chain=1,a")
+
+	f.Acquire("b", "A")
+	f.Acquire("bystander", "B")
+	f.Acquire("cron", "B") // does not prolong the hold
+	machinetest.WantLines(t, statsOf(f, access.Local()).Roots, describeBlocker, "min-hold:cron holds=M waiters=1 wait=0s awaits= chain=2,b")
+}
+
+func TestA6_TruncatedChainHasNoRoot(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	for i := range machine.MaxSurveyed/2 - 2 { // the remaining budget covers two of the chain's three locks
+		f.Queue(fmt.Sprint("busy", i), 1)
+	}
+	f.Acquire("root", "z3")
+	f.Acquire("a", "z2", "z3")
+	f.Acquire("b", "z1", "z2")
+	f.Acquire("c", "z1")
+	if stats := statsOf(f, access.Local()); !stats.Truncated || stats.Roots != nil {
+		t.Errorf("got truncated=%v and roots %v, want true and none", stats.Truncated, stats.Roots)
+	}
+	f.Close("busy0-waiter0")
+	machinetest.WantLines(t, statsOf(f, access.Local()).Roots, describeBlocker, "root holds=z3 waiters=1 wait=0s awaits= chain=3,c")
+}
+
+func TestS_StatsExamineOnlyContendedLocks(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	// Each examined lock has one holder, and costs a message to its actor.
+	const lockCost = machine.LockQueryBytes + 2*wire.ExaminedItemBytes
+	work := func(user *access.User) (examined int, allocs float64) {
+		var cost int
+		allocs = testing.AllocsPerRun(1, func() { _, cost = f.Query(getStats, f.Now(), user) })
+		return 2 * cost / lockCost, allocs
+	}
+	f.Queue("team/L", 1)
+	f.Queue("z", 2)
+	_, before := work(access.Local())
+	for i := range 2 * machine.LargeSize {
+		f.Acquire(fmt.Sprint("holder", i%100), fmt.Sprint("team/held", i))
+	}
+	if examined, allocs := work(access.Local()); examined != 4 || allocs > before+2 {
+		t.Errorf("examined %d locks and holders, want 4; made %v allocations, want %v", examined, allocs, before)
+	}
+
+	for i := range machine.MaxSurveyed {
+		f.Queue(fmt.Sprint("contended", i), 1)
+	}
+	if examined, _ := work(teamViewer); examined != 2 {
+		t.Errorf("a user with one contended lock examined %d locks and holders, want 2", examined)
+	}
+	examined, _ := work(access.Local())
+	if stats := statsOf(f, access.Local()); examined != machine.MaxSurveyed || !stats.Truncated || stats.Blockers[0].Holder.Lease.Lock != "z" {
+		t.Errorf("examined %d locks and holders, want %d and the longest queue; got %v", examined, machine.MaxSurveyed, stats.Blockers[0])
+	}
+}

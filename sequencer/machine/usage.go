@@ -1,0 +1,114 @@
+package machine
+
+import (
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+// This file has what the leader needs to check a request against a quota, and to estimate its cost,
+// before it logs the request. None of it affects a result.
+
+// valueOverhead is the number of bytes charged for each stored value, in addition to its strings.
+const valueOverhead = 256
+
+// Usage is the part of the state that counts against one user's quota.
+type Usage struct {
+	Sessions    int
+	Leases      int // including queued requests and minimum holds
+	StoredBytes int
+}
+
+// Plus returns the sum of u and d.
+func (u Usage) Plus(d Usage) Usage {
+	return Usage{
+		Sessions:    u.Sessions + d.Sessions,
+		Leases:      u.Leases + d.Leases,
+		StoredBytes: u.StoredBytes + d.StoredBytes,
+	}
+}
+
+// Usage returns the usage of the named user in a live machine.
+func (m *Machine) Usage(user string) Usage { return m.live.usage[user] }
+
+// A SessionSummary describes an open session.
+type SessionSummary struct {
+	User    string
+	TTL     lease.Duration
+	LastSeq uint64 // of its last acquire (N5)
+	Leases  int
+	Waiting bool
+}
+
+// Session returns the summary of a session in a live machine, and reports whether the session is
+// open. It sends no message.
+func (m *Machine) Session(id string) (SessionSummary, bool) {
+	c := m.clients.get(id)
+	if c == nil {
+		return SessionSummary{}, false
+	}
+	return SessionSummary{
+		User:    c.id.User,
+		TTL:     c.Session.TTL,
+		LastSeq: c.Session.Last.Seq,
+		Leases:  c.Leases,
+		Waiting: c.Waiting != "",
+	}, true
+}
+
+// A LockSummary describes a lock.
+type LockSummary struct {
+	InUse       bool
+	Holders     int
+	StoredBy    string // the user who last wrote, and whose quota all the values count against
+	StoredBytes int
+}
+
+// Lock returns the summary of a lock, which is zero if the lock has no record. It sends no message.
+func (m *Machine) Lock(name string) LockSummary {
+	l := m.locks.get(name)
+	if l == nil {
+		return LockSummary{}
+	}
+	return LockSummary{InUse: l.InUse(), Holders: l.Holders, StoredBy: l.storedBy, StoredBytes: l.storedBytes}
+}
+
+// StoreGrowth returns the number of bytes by which a write would increase the StoredBytes of its
+// lock. It is negative if the write replaces a longer value.
+func (m *Machine) StoreGrowth(lock, key, value string) int {
+	if old := m.storedValue(lock, key); old != "" {
+		return len(value) - len(old)
+	}
+	return storedSize(lock, 1, len(key)+len(value))
+}
+
+// storedSize returns what a number of values, whose keys and contents have the given total length,
+// count against a quota.
+func storedSize(lock string, values, bytes int) int { return bytes + values*(len(lock)+valueOverhead) }
+
+// charge adds delta to a user's usage.
+func (s *liveState) charge(user string, delta Usage) {
+	if u := s.usage[user].Plus(delta); u != (Usage{}) {
+		s.usage[user] = u
+	} else {
+		delete(s.usage, user)
+	}
+}
+
+// chargeEvent updates the count of leases.
+func (s *liveState) chargeEvent(e *lease.Event) {
+	switch e.Type {
+	case lease.EventQueued, lease.EventGranted, lease.EventMinHoldStarted:
+		if !e.FromQueue {
+			s.charge(e.Client.User, Usage{Leases: 1})
+		}
+	case lease.EventWithdrawn, lease.EventLeaseEnded, lease.EventMinHoldEnded:
+		s.charge(e.Client.User, Usage{Leases: -1})
+	}
+}
+
+// chargeStore charges all the current values of l to user.
+func (s *liveState) chargeStore(l *lockRecord, user string) {
+	s.charge(l.storedBy, Usage{StoredBytes: -l.storedBytes})
+	l.storedBy = user
+	l.storedBytes = storedSize(l.name, l.Values, l.ValueBytes)
+	s.charge(l.storedBy, Usage{StoredBytes: l.storedBytes})
+}

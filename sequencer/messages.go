@@ -1,0 +1,114 @@
+package sequencer
+
+import (
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// These messages get no response. The sequencer also receives []*Call, *pb.Request and, when a poll
+// times out, the *poll.
+type (
+	// appended reports that Journal.Append has returned.
+	appended struct{ err error }
+	// flush triggers a proposal. The message queues behind the calls that are already in the
+	// mailbox, so those calls share one journal write.
+	flush struct{}
+	// timerFired reports that it may be time for a tick.
+	timerFired struct{}
+	// stop stops the sequencer.
+	stop struct{ err error }
+)
+
+// An awaited wraps one of the following messages, whose sender waits until it has been handled. It
+// takes the place of a future, which would not notice that the sequencer has stopped.
+type awaited struct {
+	message  any
+	response chan any // receives one value, unless the sequencer is stopping
+}
+
+// The journal sends these messages; see the methods of Replica.
+type (
+	applyEntry struct {
+		entry    string
+		proposal *pb.Proposal
+	}
+	restoreState  struct{ state *machine.Machine }
+	becomeLeader  struct{ term Term }
+	followLeader  struct{ leader string }
+	enableVersion struct{ version uint32 }
+
+	startSnapshot struct{}                            // the response is a machine.Snapshot
+	readSnapshot  struct{ snapshot machine.Snapshot } // the response is a snapshotStep
+	closeSnapshot struct{ snapshot machine.Snapshot }
+)
+
+// A snapshotStep holds the results of machine.Snapshot.Next.
+type snapshotStep struct {
+	records []*pb.SnapshotRecord
+	err     error
+}
+
+// The methods of Handle send these messages.
+type (
+	getStats struct{} // the response is a Stats
+	getUsage struct{} // the response is a []Usage
+
+	replayOperations struct {
+		operations []lease.Operation
+		results    []lease.Result // filled by the sequencer
+	}
+	replayCommand struct{ command *pb.Command } // the response is a commandOutcome
+)
+
+// A commandOutcome holds the results of machine.Machine.ApplyWithEvents.
+type commandOutcome struct {
+	response *pb.Response
+	events   []*pb.Event
+}
+
+// handle handles a message whose sender is waiting, and returns the response, if any.
+func (a *sequencerActor) handle(message any) any {
+	switch msg := message.(type) {
+	case applyEntry:
+		a.applyEntry(msg.entry, msg.proposal)
+	case restoreState:
+		a.follow(a.leader)
+		a.machine.Stop()
+		a.setMachine(msg.state)
+	case becomeLeader:
+		a.config.Logger.Info("became the leader", "term", msg.term.Number)
+		a.lead(msg.term)
+	case followLeader:
+		if a.term != nil {
+			a.config.Logger.Info("lost leadership", "term", a.term.Number)
+		}
+		a.follow(msg.leader)
+	case enableVersion:
+		if a.term != nil {
+			a.term.version = min(msg.version, machine.ClusterVersion)
+		}
+
+	case startSnapshot:
+		return a.machine.Snapshot()
+	case readSnapshot:
+		records, err := msg.snapshot.Next()
+		return snapshotStep{records, err}
+	case closeSnapshot:
+		msg.snapshot.Close()
+
+	case getStats:
+		return Stats{Stats: a.machine.Stats(), Leader: a.term != nil}
+	case getUsage:
+		return a.usage()
+
+	case replayOperations:
+		for i := range msg.operations {
+			a.machine.Do(&msg.operations[i], &msg.results[i])
+		}
+	case replayCommand:
+		response, events := a.machine.ApplyWithEvents(msg.command)
+		return commandOutcome{response, events}
+	}
+	return nil
+}
