@@ -13,10 +13,11 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 )
 
-const incident = "../../../../docs/examples/inc-5127.json"
+const exampleLog = "../../../../docs/examples/inc-5127.json"
 
 // invoke runs a command in this process. Most tests of commands are scripts in cmd/lkactor instead.
 func invoke(t *testing.T, args []string, stdin io.Reader) (code int, stdout, stderr string) {
@@ -33,13 +34,13 @@ func (failingWriter) Write([]byte) (int, error) { return 0, errors.New("disk ful
 
 func TestOutputErrorIsReported(t *testing.T) {
 	for _, args := range [][]string{
-		{"replay", incident}, {"check", incident}, {"version"}, {"--help"},
-		{"explain", incident}, {"explain", "--json", incident}, {"explain", "--format", "svg", incident},
+		{"replay", exampleLog}, {"check", exampleLog}, {"version"}, {"--help"},
+		{"explain", exampleLog}, {"explain", "--json", exampleLog}, {"explain", "--format", "svg", exampleLog},
 	} {
 		var stderr strings.Builder
 		code := Run(t.Context(), args, nil, failingWriter{}, &stderr)
-		if want := "lkactor: cannot write the output: disk full\n"; code != ExitOutput || stderr.String() != want {
-			t.Errorf("%q: exit code %d, stderr %q; want %d, %q", args, code, &stderr, ExitOutput, want)
+		if want := "lkactor: cannot write the output: disk full\n"; code != cli.ExitOutput || stderr.String() != want {
+			t.Errorf("%q: exit code %d, stderr %q; want %d, %q", args, code, &stderr, cli.ExitOutput, want)
 		}
 	}
 }
@@ -81,10 +82,10 @@ func TestHostileArguments(t *testing.T) {
 	}
 	for _, args := range [][]string{
 		{hostile}, {"--" + hostile}, {"replay", hostile}, {"replay", "--format", hostile, log}, {"replay", log},
-		{"check", incident, "--expect", hostile},
+		{"check", exampleLog, "--expect", hostile},
 		{"check", log}, {"explain", log},
-		{"explain", "--from", hostile, incident}, {"explain", "--" + hostile, incident},
-		{"explain", "--lock", hostile, incident}, {"explain", incident, "-o", filepath.Join(dir, hostile, "x.svg")},
+		{"explain", "--from", hostile, exampleLog}, {"explain", "--" + hostile, exampleLog},
+		{"explain", "--lock", hostile, exampleLog}, {"explain", exampleLog, "-o", filepath.Join(dir, hostile, "x.svg")},
 		{"explain", log, "-o", filepath.Join(dir, "x.svg")},
 		{"version", hostile},
 	} {
@@ -103,9 +104,9 @@ func TestHostileArguments(t *testing.T) {
 func TestIncidentCommandsInterrupted(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	for _, args := range [][]string{{"check", incident}, {"check", "command_test.go"}, {"explain", incident}} {
+	for _, args := range [][]string{{"check", exampleLog}, {"check", "command_test.go"}, {"explain", exampleLog}} {
 		var stdout strings.Builder
-		if code := Run(ctx, args, nil, &stdout, io.Discard); code != ExitInterrupted || stdout.Len() > 0 {
+		if code := Run(ctx, args, nil, &stdout, io.Discard); code != cli.ExitInterrupted || stdout.Len() > 0 {
 			t.Errorf("%q: exit code %d, stdout %q", args, code, &stdout)
 		}
 	}

@@ -1,3 +1,4 @@
-// Package command implements the lkactor command line, with one file for each subcommand. It parses
-// flags, opens files and formats results; other packages do the work.
+// Package command assembles the lkactor command line from the packages next to it, each of which
+// implements the subcommands for one subject. It runs the chosen subcommand and turns its error
+// into a message and an exit code.
 package command

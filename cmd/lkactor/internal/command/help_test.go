@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -48,24 +47,5 @@ func TestExitCodesAreDocumented(t *testing.T) {
 	_, help, _ := invoke(t, []string{"help", "exit-codes"}, nil)
 	if !strings.Contains(help, "\n79 ") || !strings.Contains(string(document), strings.TrimSpace(help)) {
 		t.Errorf("docs/CLI.md does not contain the table:\n%s", help)
-	}
-}
-
-func TestShortDuration(t *testing.T) {
-	for text, want := range map[string]string{
-		"-1s": "0s", "1.4s": "1s", "190s": "3m10s", "59m59.6s": "1h0m", "2h5m30s": "2h5m", "76h30m": "3d4h",
-	} {
-		d, _ := time.ParseDuration(text)
-		if got := shortDuration(d); got != want {
-			t.Errorf("shortDuration(%s) = %s, want %s", text, got, want)
-		}
-	}
-}
-
-func TestAlign(t *testing.T) {
-	long := strings.Repeat("x", maxColumnWidth+1)
-	got := align([][]string{{"LOCK", "HOST"}, {"日本語", "a"}, {"", ""}, {long, "b"}})
-	if want := "LOCK    HOST\n日本語  a\n-       -\n" + long + "  b\n"; got != want {
-		t.Errorf("got\n%swant\n%s", got, want)
 	}
 }

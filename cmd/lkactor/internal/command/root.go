@@ -3,10 +3,20 @@ package command
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/admin"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/demo"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/inspect"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/mcp"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/publish"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/replay"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/serve"
 )
 
 // Run runs lkactor with the given arguments, which exclude the program's name, and returns its exit
@@ -17,7 +27,7 @@ func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	root.PersistentPreRun = func(*cobra.Command, []string) { started = true }
 	root.SetArgs(args)
 	root.SetIn(stdin)
-	out := &output{Writer: stdout}
+	out := &cli.Output{Writer: stdout}
 	root.SetOut(out)
 	root.SetErr(stderr)
 	cmd, err := root.ExecuteContextC(ctx)
@@ -25,34 +35,19 @@ func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		err = errors.New("no command")
 	}
 	if err != nil && !started {
-		err = &usageError{err, cmd.CommandPath()}
+		err = &cli.UsageError{Err: err, Path: cmd.CommandPath()}
 	}
-	if out.failed != nil {
-		err = &outputError{out.failed}
+	if out.Failed != nil {
+		err = &cli.OutputError{Err: out.Failed}
 	}
-	if silent := (*codeError)(nil); err != nil && (!errors.As(err, &silent) || silent.err != nil) {
-		printLine(stderr, errorMessage(err))
+	if silent := (*cli.CodeError)(nil); err != nil && (!errors.As(err, &silent) || silent.Err != nil) {
+		cli.PrintLine(stderr, cli.ErrorMessage(err))
 	}
-	code := exitCode(err)
-	if (code == ExitUsage || code == ExitData) && cmd.Name() == "replay" {
-		code = ExitUnreadable
+	code := cli.ExitCode(err)
+	if (code == cli.ExitUsage || code == cli.ExitData) && cmd.Name() == "replay" {
+		code = cli.ExitUnreadable
 	}
 	return code
-}
-
-// An output wraps standard output and records the first write error, so that it is not lost if the
-// command ignores it.
-type output struct {
-	io.Writer
-	failed error
-}
-
-func (o *output) Write(text []byte) (int, error) {
-	n, err := o.Writer.Write(text)
-	if o.failed == nil {
-		o.failed = err
-	}
-	return n, err
 }
 
 func init() { cobra.EnableCommandSorting = false } // the help lists the most useful commands first
@@ -76,22 +71,13 @@ func newRoot() *cobra.Command {
 		}
 		root.AddCommand(commands...)
 	}
-	group("Run jobs", append(unixCommands(), newPublish(), newResolve(), newMCP())...)
-	group("Inspect and unblock", newLocks(), newSessions(), newWhy(), newWatch(), newRevoke())
-	group("Operate the service", newServe(), newCluster(), newKey(), newBackup(), newRestore(), newVerify())
-	group("Investigate incidents", newCheck(), newExplain(), newReplay())
-	root.AddCommand(newDemo(), newVersion())
-	root.AddCommand(&cobra.Command{Use: "exit-codes", Short: "The exit codes of all commands", Long: exitCodesHelp})
+	group("Run jobs", append(run.Commands(), publish.NewPublish(), publish.NewResolve(), mcp.NewCommand())...)
+	group("Inspect and unblock",
+		inspect.NewLocks(), inspect.NewSessions(), inspect.NewWhy(), inspect.NewWatch(), inspect.NewRevoke())
+	group("Operate the service",
+		serve.NewServe(), admin.NewCluster(), admin.NewKey(), serve.NewBackup(), serve.NewRestore(), serve.NewVerify())
+	group("Investigate incidents", incident.NewCheck(), incident.NewExplain(), replay.NewCommand())
+	root.AddCommand(demo.NewCommand(), newVersion())
+	root.AddCommand(&cobra.Command{Use: "exit-codes", Short: "The exit codes of all commands", Long: cli.ExitCodesHelp})
 	return root
-}
-
-// exactArgs is like cobra.ExactArgs, but its error message includes a description of the expected
-// arguments, such as "one backup file".
-func exactArgs(n int, what string) cobra.PositionalArgs {
-	return func(cmd *cobra.Command, args []string) error {
-		if len(args) != n {
-			return fmt.Errorf("%s takes %s, not %d", cmd.Name(), what, len(args))
-		}
-		return nil
-	}
 }

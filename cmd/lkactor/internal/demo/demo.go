@@ -1,4 +1,5 @@
-// Package demo runs a small fleet of jobs against a lock server and narrates what happens.
+// Package demo implements "lkactor demo", which runs a small fleet of jobs against a lock server
+// and narrates what happens.
 package demo
 
 import (

@@ -1,0 +1,154 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// maxClockSkew is the threshold above which the status reports clock skew.
+const maxClockSkew = time.Second
+
+// A clusterResponse is the response to any cluster action.
+type clusterResponse interface{ GetCluster() *pb.ClusterStatus }
+
+// NewCluster returns the command "lkactor cluster".
+func NewCluster() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "cluster",
+		Short: "Show and change the members of a cluster",
+		Example: `  lkactor cluster status
+  lkactor cluster transfer-leader b`,
+		RunE: func(*cobra.Command, []string) error {
+			return cli.Exitf(cli.ExitUsage,
+				"cluster requires an action: status, add, remove, replace, transfer-leader or certs")
+		},
+	}
+	cmd.AddCommand(
+		newCerts(),
+		newClusterStatus(),
+		clusterAction("add NAME HOST:PORT", "add d locks-4:7421",
+			"Add a server that was started with --join", cli.ExactArgs(2, "NAME and HOST:PORT"),
+			func(ctx context.Context, admin cli.AdminConn, args []string) (clusterResponse, error) {
+				return admin.AddMember(ctx, &pb.AddMemberRequest{Name: args[0], Address: args[1]})
+			}),
+		clusterAction("remove NAME", "remove c",
+			"Remove a follower; its data directory cannot be reused", cli.ExactArgs(1, "one name"),
+			func(ctx context.Context, admin cli.AdminConn, args []string) (clusterResponse, error) {
+				return admin.RemoveMember(ctx, &pb.RemoveMemberRequest{Name: args[0]})
+			}),
+		clusterAction("replace NAME HOST:PORT", "replace c locks-4:7421",
+			"Replace a lost member by a new server", cli.ExactArgs(2, "NAME and HOST:PORT"),
+			func(ctx context.Context, admin cli.AdminConn, args []string) (clusterResponse, error) {
+				return admin.ReplaceMember(ctx, &pb.ReplaceMemberRequest{Name: args[0], Address: args[1]})
+			}),
+		clusterAction("transfer-leader [NAME]", "transfer-leader b",
+			"Make another member the leader", cobra.MaximumNArgs(1),
+			func(ctx context.Context, admin cli.AdminConn, args []string) (clusterResponse, error) {
+				return admin.TransferLeader(ctx, &pb.TransferLeaderRequest{Name: cmp.Or(args...)})
+			}),
+	)
+	return cmd
+}
+
+func newClusterStatus() *cobra.Command {
+	var conn cli.Connection
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show the leader and the state of each member",
+		Long: `Show the state of each member. LAG counts the committed log entries that it has
+yet to apply. The exit code is 69 if there is no leader.`,
+		Example: `  lkactor cluster status
+  lkactor cluster status --json | jq -r .leader`,
+		Args: cli.ExactArgs(0, "no arguments"),
+	}
+	conn.AddFlags(cmd.Flags())
+	out := cli.NewReporter(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		status, err := cli.Reach(cmd.Context(), &conn, client.ClusterStatus)
+		if err != nil {
+			return err
+		}
+		if err := printCluster(out, status); err != nil || hasLeader(status) {
+			return err
+		}
+		return cli.Exitf(cli.ExitUnavailable, "no leader: a majority of the members must be running and connected")
+	}
+	return cmd
+}
+
+// clusterAction returns a command that makes one call and prints the resulting status.
+func clusterAction(use, example, short string, args cobra.PositionalArgs,
+	call func(context.Context, cli.AdminConn, []string) (clusterResponse, error),
+) *cobra.Command {
+	cmd := &cobra.Command{Use: use, Short: short, Example: "  lkactor cluster " + example, Args: args}
+	out := cli.NewReporter(cmd)
+	return cli.AdminCommand(cmd, func(ctx context.Context, admin cli.AdminConn, args []string) error {
+		resp, err := call(ctx, admin, args)
+		if err != nil {
+			return err
+		}
+		return printCluster(out, resp.GetCluster())
+	})
+}
+
+// hasLeader reports whether the cluster has a reachable leader. Checking the leader's name is not
+// enough, because followers keep reporting a dead leader until their election timeout.
+func hasLeader(cluster *pb.ClusterStatus) bool {
+	return slices.ContainsFunc(cluster.Members, func(m *pb.Member) bool {
+		return m.Name == cluster.Leader && m.Error == ""
+	})
+}
+
+func printCluster(out *cli.Reporter, cluster *pb.ClusterStatus) error {
+	if out.JSON {
+		return cli.WriteJSON(out.Cmd.OutOrStdout(), cluster)
+	}
+	return cli.Table[*pb.Member]{
+		Header: []string{"NAME", "ADDRESS", "STATE", "LAG", "NOTES"},
+		Rows: func(m *pb.Member) [][]string {
+			state, notes := memberState(cluster, m)
+			lag := fmt.Sprint(m.Lag)
+			if m.Error != "" {
+				lag = ""
+			}
+			return [][]string{{cli.Cell(m.Name), escape.Message(m.Address), state, lag, strings.Join(notes, "; ")}}
+		},
+		Empty: "This server has not joined a cluster yet.",
+	}.Print(out, cluster.Members)
+}
+
+func memberState(cluster *pb.ClusterStatus, m *pb.Member) (state string, notes []string) {
+	state = "follower"
+	switch {
+	case m.Address == "":
+		return "standalone", []string{"restart it with --cluster NAME=HOST:PORT to add members"}
+	case m.Error != "":
+		return "unreachable", []string{escape.Message(cli.WithFlagNames(errors.New(m.Error)).Error())}
+	case m.Name == cluster.Leader:
+		state = "leader"
+		if cluster.LeaderSince != nil {
+			notes = append(notes, "elected "+cli.ShortDuration(time.Since(cluster.LeaderSince.AsTime()))+" ago")
+		}
+	case !m.Voter:
+		state = "catching-up"
+	}
+	if m.MaxVersion > cluster.Version {
+		notes = append(notes, fmt.Sprintf("supports cluster version %d (%d in use)", m.MaxVersion, cluster.Version))
+	}
+	if skew := m.ClockSkew.AsDuration(); skew.Abs() > maxClockSkew {
+		notes = append(notes, fmt.Sprintf("clock skew %v", skew.Round(time.Second)))
+	}
+	return state, notes
+}

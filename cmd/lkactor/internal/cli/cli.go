@@ -1,0 +1,43 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"runtime/debug"
+
+	"github.com/asynkron/protoactor-go/actor"
+	"github.com/spf13/cobra"
+)
+
+// ExactArgs is like cobra.ExactArgs, but its error message includes a description of the expected
+// arguments, such as "one backup file".
+func ExactArgs(n int, what string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) != n {
+			return fmt.Errorf("%s takes %s, not %d", cmd.Name(), what, len(args))
+		}
+		return nil
+	}
+}
+
+// NewActorSystem returns an actor system that writes no log of its own.
+func NewActorSystem() *actor.ActorSystem {
+	return actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
+		return slog.New(slog.DiscardHandler)
+	}))
+}
+
+// Version returns the version of the module, and the commit if the build recorded one.
+func Version() (module, commit string) {
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		return "(unknown)", ""
+	}
+	for _, setting := range info.Settings {
+		if setting.Key == "vcs.revision" {
+			commit = setting.Value
+		}
+	}
+	return cmp.Or(info.Main.Version, "(devel)"), commit
+}

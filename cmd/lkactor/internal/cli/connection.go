@@ -1,0 +1,143 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+)
+
+const (
+	defaultConnectTimeout = 30 * time.Second
+	// connectNoticeDelay is how long a command tries to connect before it prints a notice.
+	connectNoticeDelay = 2 * time.Second
+)
+
+// Connection holds the flags for reaching the service.
+type Connection struct {
+	server, ca, cert, key, apiKeyFile string
+	Timeout                           time.Duration
+}
+
+// AddFlags adds --server and the other connection flags to f.
+func (c *Connection) AddFlags(f *pflag.FlagSet) {
+	f.StringVar(&c.server, "server", "",
+		"comma-separated `HOST:PORT` list\n(LKACTOR_SERVER, default "+DefaultServer+")")
+	f.DurationVar(&c.Timeout, "connect-timeout", defaultConnectTimeout, "`TIME` for reaching the service")
+	f.StringVar(&c.ca, "ca", "", "CA bundle `FILE` for verifying the server\n(LKACTOR_CA, default: system roots)")
+	f.StringVar(&c.cert, "cert", "", "client certificate `FILE` (LKACTOR_CERT)")
+	f.StringVar(&c.key, "key", "", "private key `FILE` for --cert (LKACTOR_KEY)")
+	f.StringVar(&c.apiKeyFile, "api-key-file", "", "`FILE` with your API key (LKACTOR_API_KEY_FILE)")
+}
+
+// config combines the flags with the environment and reads the files that they name. TLS is used
+// if a certificate flag is set or an endpoint is not on loopback.
+func (c *Connection) config() (config client.Config, err error) {
+	if c.Timeout <= 0 {
+		return config, Exitf(ExitUsage, "--connect-timeout must be positive")
+	}
+	files := &credentialFiles{
+		ca:         cmp.Or(c.ca, os.Getenv("LKACTOR_CA")),
+		cert:       cmp.Or(c.cert, os.Getenv("LKACTOR_CERT")),
+		key:        cmp.Or(c.key, os.Getenv("LKACTOR_KEY")),
+		apiKeyFile: cmp.Or(c.apiKeyFile, os.Getenv("LKACTOR_API_KEY_FILE")),
+	}
+	config.Endpoints = strings.Split(cmp.Or(c.server, os.Getenv("LKACTOR_SERVER"), DefaultServer), ",")
+	for _, endpoint := range config.Endpoints {
+		loopback, err := IsLoopback("--server", endpoint)
+		if err != nil {
+			return config, err
+		}
+		if !loopback || files.ca != "" || files.cert != "" {
+			files.tls = new(tls.Config)
+		}
+	}
+	err = files.load(func(name string) bool { return name != "" })
+	config.TLS, config.APIKey, config.Reload = files.tls.Clone(), files.apiKey, files.reload
+	return config, err
+}
+
+// Dial returns a client, which the caller must close.
+func (c *Connection) Dial(ctx context.Context) (*client.Client, error) {
+	return Reach(ctx, c, client.Dial)
+}
+
+// Reach calls connect with the configuration in c, limited by --connect-timeout.
+func Reach[T any](
+	ctx context.Context, c *Connection, connect func(context.Context, client.Config) (*T, error),
+) (*T, error) {
+	config, err := c.config()
+	if err != nil {
+		return nil, err
+	}
+	if IsTerminal(os.Stderr) {
+		notice := fmt.Sprintf("lkactor: trying to reach %s for up to %v", strings.Join(config.Endpoints, ","), c.Timeout)
+		defer time.AfterFunc(connectNoticeDelay, func() { PrintLine(os.Stderr, notice) }).Stop()
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	result, err := connect(ctx, config)
+	return result, ServiceError(err)
+}
+
+// credentialFiles holds the names of a client's credential files and their last valid contents.
+type credentialFiles struct {
+	ca, cert, key, apiKeyFile string
+
+	tls    *tls.Config // nil for plaintext
+	apiKey string
+}
+
+// load reads the files for which selected returns true, and returns the first error. If a file is
+// unusable, its previous contents stay in use.
+func (f *credentialFiles) load(selected func(name string) bool) (firstErr error) {
+	ok := func(err error) bool {
+		firstErr = cmp.Or(firstErr, err)
+		return err == nil
+	}
+	if selected(f.ca) {
+		if pool, err := loadCA("--ca", f.ca); ok(err) {
+			f.tls.RootCAs = pool
+		}
+	}
+	if selected(f.cert) && (f.key == "" || selected(f.key)) {
+		if pair, err := loadKeyPair("--cert and --key", f.cert, f.key); ok(err) {
+			f.tls.Certificates = pair
+		}
+	}
+	if selected(f.apiKeyFile) {
+		if key, err := loadAPIKey(f.apiKeyFile); ok(err) {
+			f.apiKey = key
+		}
+	}
+	return firstErr
+}
+
+// reload implements client.Config.Reload. It skips pipes, which can be read only once, and ignores
+// errors, because a file may be half written.
+func (f *credentialFiles) reload() (*tls.Config, string) {
+	_ = f.load(func(name string) bool {
+		info, err := os.Stat(name)
+		return err == nil && info.Mode().IsRegular()
+	})
+	return f.tls.Clone(), f.apiKey
+}
+
+func loadAPIKey(file string) (string, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return "", Exitf(ExitConfig, "--api-key-file: %w", err)
+	}
+	fields := strings.Fields(string(text))
+	if len(fields) != 1 {
+		return "", Exitf(ExitConfig, "--api-key-file: %s must contain only an API key", file)
+	}
+	return fields[0], nil
+}

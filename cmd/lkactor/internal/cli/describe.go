@@ -1,0 +1,92 @@
+package cli
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// ProcessMetadata returns the session metadata that identifies this process.
+func ProcessMetadata() map[string]string {
+	host, _ := os.Hostname()
+	return map[string]string{"host": host, "pid": strconv.Itoa(os.Getpid())}
+}
+
+// SessionLabel returns "NAME@HOST", or only the name if the session has no host metadata.
+func SessionLabel(s *pb.SessionInfo) string {
+	if host := s.GetMetadata()["host"]; host != "" {
+		return escape.Terminal(s.Name) + "@" + escape.Terminal(host)
+	}
+	return escape.Terminal(s.GetName())
+}
+
+// SessionDetails returns what SessionLabel leaves out, as KEY=VALUE pairs.
+func SessionDetails(s *pb.SessionInfo) string {
+	details := "session=" + escape.Terminal(s.Id)
+	if s.User != "" {
+		details += " user=" + escape.Terminal(s.User)
+	}
+	return strings.TrimSpace(details + " " + MetadataPairs(s))
+}
+
+// MetadataPairs returns a session's metadata, except for the host, as KEY=VALUE pairs.
+func MetadataPairs(s *pb.SessionInfo) string {
+	var pairs []string
+	for _, key := range slices.Sorted(maps.Keys(s.Metadata)) {
+		if key != "host" {
+			pairs = append(pairs, escape.Terminal(key)+"="+escape.Terminal(s.Metadata[key]))
+		}
+	}
+	return strings.Join(pairs, " ")
+}
+
+// Cell escapes a name for a table. An empty name stays empty.
+func Cell(name string) string {
+	if name == "" {
+		return ""
+	}
+	return escape.Terminal(name)
+}
+
+// HostCell returns the host of a session as a table cell.
+func HostCell(s *pb.SessionInfo) string { return Cell(s.GetMetadata()["host"]) }
+
+var enumPrefixes = strings.NewReplacer("MODE_", "", "CAUSE_", "", "EVENT_TYPE_", "", "_", "-")
+
+// EnumName converts a value such as EVENT_TYPE_LEASE_ENDED to "lease-ended".
+func EnumName(value fmt.Stringer) string {
+	return strings.ToLower(enumPrefixes.Replace(value.String()))
+}
+
+// FormatHolder describes a lease, as in "held by etl@host for 5s, token 3, expires in 10s".
+func FormatHolder(h *pb.Holder) string {
+	verb := "held"
+	if h.Lease.Mode == pb.Mode_MODE_SHARED {
+		verb = "shared"
+	}
+	text := fmt.Sprintf("%s by %s for %v, token %d", verb, SessionLabel(h.Session), Rounded(h.HeldFor), h.Lease.Token)
+	if h.Lease.Slot != nil {
+		text += fmt.Sprintf(", slot %d", *h.Lease.Slot)
+	}
+	if h.Lease.Revoked {
+		text += ", revoked"
+	}
+	return fmt.Sprintf("%s, expires in %v", text, Rounded(h.Lease.Remaining))
+}
+
+// FormatMinHold describes a minimum hold in the style of FormatHolder.
+func FormatMinHold(h *pb.MinHold) string {
+	return fmt.Sprintf("under a minimum hold by %s, token %d, ends in %v",
+		SessionLabel(h.Session), h.Token, Rounded(h.Remaining))
+}
+
+// Rounded is ShortDuration for a protobuf duration.
+func Rounded(d *durationpb.Duration) string { return ShortDuration(d.AsDuration()) }

@@ -1,0 +1,143 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"net"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+const (
+	// DefaultServer is the address on which serve listens and clients connect by default.
+	DefaultServer = "127.0.0.1:7411"
+	// commandTimeout limits an interactive command after it has connected.
+	commandTimeout = time.Minute
+)
+
+// ClientCommand adds the connection flags to cmd and makes it call run with a connected client.
+func ClientCommand(cmd *cobra.Command, run func(context.Context, *client.Client, []string) error) *cobra.Command {
+	var conn Connection
+	conn.AddFlags(cmd.Flags())
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		c, err := conn.Dial(cmd.Context())
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		ctx, cancel := context.WithTimeout(cmd.Context(), commandTimeout)
+		defer cancel()
+		return ServiceError(run(ctx, c, args))
+	}
+	return cmd
+}
+
+// ServiceError adds an exit code and advice to an error from the client. It returns any other
+// error, including nil, unchanged.
+func ServiceError(err error) error {
+	rejection, rejected := errors.AsType[*pb.Error](err)
+	switch {
+	case rejection.GetReason() == pb.Reason_REASON_UNAUTHENTICATED:
+		return authenticationError(err)
+	case errors.Is(err, client.ErrPermissionDenied):
+		return &CodeError{Code: ExitForbidden, Err: err}
+	case errors.Is(err, client.ErrInvalidArgument):
+		return &CodeError{Code: ExitUsage, Err: err}
+	case errors.Is(err, client.ErrLimitExceeded):
+		return &CodeError{Code: ExitUnavailable, Err: err}
+	case rejection.GetReason() == pb.Reason_REASON_CLUSTER_STATE:
+		return WithFlagNames(err)
+	case errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded):
+		return &CodeError{Code: ExitInterrupted}
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, client.ErrOutcomeUnknown),
+		rejected && rejection.Reason == pb.Reason_REASON_UNSPECIFIED:
+		return unavailableError(WithFlagNames(err))
+	}
+	return err
+}
+
+func authenticationError(err error) error {
+	return Exitf(ExitForbidden, "authentication failed: %w\nCheck --api-key-file, --ca and --cert.", err)
+}
+
+func unavailableError(err error) error {
+	return Exitf(ExitUnavailable, "the lock service is unavailable: %w\n"+
+		"Check --server and --ca, and that 'lkactor serve' is running on a majority of the members.", err)
+}
+
+// IsLoopback reports whether address, the value of the given flag, is on the loopback interface.
+func IsLoopback(flag, address string) (bool, error) {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil {
+		return false, Exitf(ExitUsage, "%s: %q must have the form HOST:PORT", flag, address)
+	}
+	return host == "localhost" || net.ParseIP(host).IsLoopback(), nil
+}
+
+func loadKeyPair(flags, certFile, keyFile string) ([]tls.Certificate, error) {
+	if certFile == "" || keyFile == "" {
+		return nil, Exitf(ExitUsage, "%s are both required", flags)
+	}
+	pair, err := tls.LoadX509KeyPair(certFile, keyFile)
+	if err != nil {
+		return nil, Exitf(ExitConfig, "%s: %w", flags, err)
+	}
+	return []tls.Certificate{pair}, nil
+}
+
+func loadCA(flag, file string) (*x509.CertPool, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, Exitf(ExitConfig, "%s: %w", flag, err)
+	}
+	pool, err := ParseCertificates(text)
+	if err != nil {
+		return nil, Exitf(ExitConfig, "%s: %s: %w", flag, file, err)
+	}
+	return pool, nil
+}
+
+// WithFlagNames rewrites an error from package durable to name flags instead of Go identifiers.
+func WithFlagNames(err error) error {
+	return errors.New(strings.NewReplacer(
+		"durable: ", "",
+		"Options.Member", "--id",
+		"Options.Cluster", "--cluster",
+		"Options.Skip", "--skip-entry",
+		"Cluster.Listen", "--cluster-listen",
+		"Cluster.Timeout", "--election-timeout",
+		"Cluster.Members", "--cluster",
+		"Cluster.TLS", "--cluster-ca, --cluster-cert and --cluster-key",
+		" (AddMember)", "",
+		" (ReplaceMember)", "",
+		"AddMember", "'lkactor cluster add'",
+		"ReplaceMember", "'lkactor cluster replace'",
+		"TransferLeader", "'lkactor cluster transfer-leader'",
+	).Replace(err.Error()))
+}
+
+// ParseCertificates is like CertPool.AppendCertsFromPEM, but rejects a truncated bundle.
+func ParseCertificates(data []byte) (*x509.CertPool, error) {
+	begun := bytes.Count(data, []byte("-----BEGIN"))
+	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
+		begun--
+	}
+	if begun > 0 {
+		return nil, errors.New("a PEM block is truncated or corrupt")
+	}
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(data) {
+		return nil, errors.New("no PEM certificate found")
+	}
+	return pool, nil
+}

@@ -1,0 +1,36 @@
+package incident
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
+)
+
+// openIncidentLog opens a LOG argument of check or explain. The caller must call closeLog.
+func openIncidentLog(cmd *cobra.Command, file string) (log *trace.Log, closeLog func(), err error) {
+	in, err := cli.OpenInput(cmd.Context(), file, cmd.InOrStdin())
+	if err != nil {
+		return nil, nil, logError(cmd, err)
+	}
+	if log, err = trace.NewLog(in, in.Name); err != nil {
+		in.Close()
+		return nil, nil, logError(cmd, err)
+	}
+	return log, in.Close, nil
+}
+
+// logError adds an exit code to an error from reading a log.
+func logError(cmd *cobra.Command, err error) error {
+	if cmd.Context().Err() != nil {
+		return cli.Exitf(cli.ExitInterrupted, "interrupted")
+	}
+	return &cli.CodeError{Code: cli.ExitData, Err: err}
+}
+
+// flagError reports an invalid flag value.
+func flagError(cmd *cobra.Command, flag string, err error) error {
+	return &cli.UsageError{Err: fmt.Errorf("--%s: %w", flag, err), Path: cmd.CommandPath()}
+}

@@ -1,0 +1,97 @@
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// NewLocks returns the command "lkactor locks".
+func NewLocks() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "locks [PREFIX]",
+		Short: "List the holders and waiters of each lock",
+		Long: `List the locks that are in use and start with PREFIX. Each holder, waiter and
+minimum hold has a row. Waiters are in queue order. FOR is the time held or
+waited.`,
+		Example: `  lkactor locks exports/
+  lkactor locks --contended --json | jq -r .name`,
+		Args: cobra.MaximumNArgs(1),
+	}
+	contended := cmd.Flags().Bool("contended", false, "list only the locks that have waiters")
+	out := cli.NewReporter(cmd)
+	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
+		locks, err := listLocks(ctx, c, cmp.Or(args...), *contended)
+		if err != nil {
+			return err
+		}
+		return cli.Table[*pb.Lock]{
+			Header: []string{"LOCK", "STATE", "MODE", "SESSION", "HOST", "TOKEN", "FOR", "EXPIRES IN"},
+			Rows:   lockRows,
+			Empty:  "No locks found.",
+		}.Print(out, locks)
+	})
+}
+
+// listLocks returns the locks in use that start with prefix, each with as many holders and waiters
+// as the service reports for a single lock.
+func listLocks(ctx context.Context, c *client.Client, prefix string, onlyContended bool) ([]*pb.Lock, error) {
+	list := c.Locks
+	if onlyContended {
+		list = c.ContendedLocks
+	}
+	var locks []*pb.Lock
+	for lock, err := range list(ctx, prefix) {
+		if err == nil && unlisted(lock) > 0 {
+			lock, err = c.GetLock(ctx, lock.Name)
+		}
+		if err != nil {
+			return nil, err
+		}
+		locks = append(locks, lock)
+	}
+	return locks, nil
+}
+
+// unlisted returns the number of holders and waiters that the service left out of lock.
+func unlisted(lock *pb.Lock) int {
+	return int(lock.HolderCount+lock.WaiterCount) - len(lock.Holders) - len(lock.Waiters)
+}
+
+func lockRows(lock *pb.Lock) (rows [][]string) {
+	add := func(state, mode string, s *pb.SessionInfo, token, since, expires string) {
+		rows = append(rows,
+			[]string{escape.Terminal(lock.Name), state, mode, cli.Cell(s.GetName()), cli.HostCell(s), token, since, expires})
+	}
+	if h := lock.MinHold; h != nil {
+		add("min-hold", "", h.Session, fmt.Sprint(h.Token), "", cli.Rounded(h.Remaining))
+	}
+	for _, h := range lock.Holders {
+		state, mode := "held", cli.EnumName(h.Lease.Mode)
+		if h.Lease.Revoked {
+			state = "revoked"
+		}
+		if h.Lease.Slot != nil {
+			mode = fmt.Sprintf("slot-%d", *h.Lease.Slot)
+		}
+		add(state, mode, h.Session, fmt.Sprint(h.Lease.Token), cli.Rounded(h.HeldFor), cli.Rounded(h.Lease.Remaining))
+	}
+	for _, w := range lock.Waiters {
+		mode := cli.EnumName(w.Mode)
+		if w.Limit > 0 {
+			mode = fmt.Sprintf("limit-%d", w.Limit)
+		}
+		add("waiting", mode, w.Session, "", cli.Rounded(w.WaitedFor), "")
+	}
+	if n := unlisted(lock); n > 0 {
+		add(fmt.Sprintf("(%d more)", n), "", nil, "", "", "")
+	}
+	return rows
+}

@@ -1,0 +1,117 @@
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// NewSessions returns the command "lkactor sessions".
+func NewSessions() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "sessions [PREFIX]",
+		Short: "List the open sessions",
+		Long: `List the open sessions whose names start with PREFIX. A user without a role on
+all locks sees only their own sessions.`,
+		Example: `  lkactor sessions etl-
+  lkactor sessions --json | jq -r 'select(.waitingFor != "") | .info.name'`,
+		Args: cobra.MaximumNArgs(1),
+	}
+	out := cli.NewReporter(cmd)
+	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
+		var sessions []*pb.Session
+		for s, err := range c.Sessions(ctx, cmp.Or(args...)) {
+			if err != nil {
+				return err
+			}
+			sessions = append(sessions, s)
+		}
+		return cli.Table[*pb.Session]{
+			Header: []string{"SESSION", "HOST", "USER", "LEASES", "WAITING FOR", "EXPIRES IN", "ID", "METADATA"},
+			Rows: func(s *pb.Session) [][]string {
+				return [][]string{{
+					cli.Cell(s.Info.Name), cli.HostCell(s.Info), cli.Cell(s.Info.User), fmt.Sprint(s.LeaseCount),
+					cli.Cell(s.WaitingFor), cli.Rounded(s.Remaining), cli.Cell(s.Info.Id), cli.MetadataPairs(s.Info),
+				}}
+			},
+			Empty: "No sessions found.",
+		}.Print(out, sessions)
+	})
+}
+
+// findSessions returns the session with the given ID, or else all sessions with that name. If it
+// finds none and searchLocks is set, it continues with findSessionsByLock.
+func findSessions(ctx context.Context, c *client.Client, idOrName string, searchLocks bool) ([]*pb.Session, error) {
+	session, err := c.GetSession(ctx, idOrName)
+	if err == nil {
+		return []*pb.Session{session}, nil
+	}
+	if !errors.Is(err, client.ErrSessionNotFound) && !errors.Is(err, client.ErrInvalidArgument) {
+		return nil, err
+	}
+	var named []*pb.Session
+	for session, err := range c.Sessions(ctx, idOrName) {
+		if err != nil {
+			return nil, err
+		}
+		if session.Info.Name != idOrName { // exact matches sort first
+			break
+		}
+		named = append(named, session)
+	}
+	if len(named) == 0 && searchLocks {
+		return findSessionsByLock(ctx, c, idOrName)
+	}
+	return named, nil
+}
+
+// findSessionsByLock searches the holders and waiters of all visible locks. This finds other users'
+// sessions, which ListSessions hides from a user whose roles cover only some prefixes.
+func findSessionsByLock(ctx context.Context, c *client.Client, name string) (found []*pb.Session, _ error) {
+	ids := make(map[string]bool)
+	consider := func(s *pb.SessionInfo) {
+		if matchesSession(s, name) {
+			ids[s.Id] = true
+		}
+	}
+	locks, err := listLocks(ctx, c, "", false)
+	if err != nil {
+		return nil, err
+	}
+	for _, lock := range locks {
+		for _, h := range lock.Holders {
+			consider(h.Session)
+		}
+		for _, w := range lock.Waiters {
+			consider(w.Session)
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(ids)) {
+		if session, err := c.GetSession(ctx, id); err == nil {
+			found = append(found, session)
+		} else if !isGone(err) {
+			return nil, err
+		}
+	}
+	return found, nil
+}
+
+// matchesSession reports whether name is the ID, name or label of s.
+func matchesSession(s *pb.SessionInfo, name string) bool {
+	return name == s.GetId() || name == s.GetName() || name == cli.SessionLabel(s)
+}
+
+// isGone reports whether err means that a session that was just listed has since ended or is no
+// longer visible to the user.
+func isGone(err error) bool {
+	return errors.Is(err, client.ErrSessionNotFound) || errors.Is(err, client.ErrPermissionDenied)
+}

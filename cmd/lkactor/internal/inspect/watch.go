@@ -1,0 +1,84 @@
+package inspect
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// NewWatch returns the command "lkactor watch".
+func NewWatch() *cobra.Command {
+	var conn cli.Connection
+	cmd := &cobra.Command{
+		Use:   "watch [PREFIX]",
+		Short: "Print events as they happen",
+		Long: `Print the events of the locks that start with PREFIX until Ctrl-C: grants,
+releases, expiries, deadlocks, rejected writes and so on. No event is skipped or
+repeated, even if the leader changes. During an outage, watch keeps retrying.`,
+		Example: `  lkactor watch exports/
+  lkactor watch --json | jq 'select(.type == "EVENT_TYPE_DEADLOCK")'`,
+		Args: cobra.MaximumNArgs(1),
+	}
+	conn.AddFlags(cmd.Flags())
+	session := cmd.Flags().String("session", "", "print only the events of the session with this `ID`")
+	after := cmd.Flags().Uint64("after", 0, "resume after this `REVISION` (default: the latest)")
+	out := cli.NewReporter(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		ctx := cmd.Context()
+		c, err := conn.Dial(ctx)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		if !cmd.Flags().Changed("after") {
+			if *after, err = c.Revision(ctx); err != nil {
+				return cli.ServiceError(err)
+			}
+		}
+		cli.PrintLine(cmd.ErrOrStderr(), fmt.Sprintf("Watching for events after revision %d.", *after))
+		for e, err := range c.Watch(ctx, &pb.WatchRequest{AfterRevision: after, Prefix: cmp.Or(args...), SessionId: *session}) {
+			if rejection, _ := errors.AsType[*pb.Error](err); rejection.GetReason() == pb.Reason_REASON_REVISION_OUT_OF_RANGE {
+				return fmt.Errorf("some events are no longer available; start again without --after: %w", err)
+			} else if err != nil {
+				return cli.ServiceError(err)
+			}
+			if err := out.Print(e, "%s", formatEvent(e)); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	return cmd
+}
+
+// formatEvent returns the local time and the type of an event, followed by KEY=VALUE pairs.
+func formatEvent(e *pb.Event) string {
+	var text strings.Builder
+	fmt.Fprintf(&text, "%s  %-16s", e.Time.AsTime().Local().Format("15:04:05.000"), cli.EnumName(e.Type))
+	add := func(present bool, key string, value any) {
+		if present {
+			fmt.Fprintf(&text, " %s=%v", key, value)
+		}
+	}
+	add(e.Lock != "", "lock", escape.Terminal(e.Lock))
+	add(e.Session != nil, "session", cli.SessionLabel(e.Session))
+	add(e.Mode == pb.Mode_MODE_SHARED, "mode", cli.EnumName(e.Mode))
+	add(e.Slot != nil, "slot", e.GetSlot())
+	add(e.Token != 0, "token", e.Token)
+	add(e.Key != "", "key", escape.Terminal(e.Key))
+	add(e.AcceptedToken != 0, "accepted-token", e.AcceptedToken)
+	add(e.Cause != pb.Cause_CAUSE_UNSPECIFIED, "cause", cli.EnumName(e.Cause))
+	add(e.User != "", "user", escape.Terminal(e.User))
+	for _, edge := range e.Cycle {
+		fmt.Fprintf(&text, "\n    %s waits for %s on %s",
+			cli.SessionLabel(edge.Waiter), cli.SessionLabel(edge.Blocker), escape.Terminal(edge.Lock))
+	}
+	return text.String()
+}

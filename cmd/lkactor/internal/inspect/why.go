@@ -1,0 +1,207 @@
+package inspect
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// maxChainIndent limits the indentation of a long wait chain, in levels.
+const maxChainIndent = 8
+
+// NewWhy returns the command "lkactor why".
+func NewWhy() *cobra.Command {
+	var onlySession, onlyLock bool
+	cmd := &cobra.Command{
+		Use:   "why [SESSION-OR-LOCK]",
+		Short: "Find the job that blocks the others",
+		Long: `Show the lock that a session is waiting for, its holders, what they are waiting
+for, and so on. The argument is a session ID, a session name (--name of
+'lkactor run') or a lock name.
+
+Without an argument, list the root blockers: the sessions that others wait for
+and that are not waiting themselves. BLOCKED counts the sessions that wait for
+the lock, directly or through other sessions.`,
+		Example: `  lkactor why
+  lkactor why nightly-report
+  lkactor why --lock exports/daily --json | jq .blocker`,
+		Args: cobra.MaximumNArgs(1),
+	}
+	cmd.Flags().BoolVar(&onlySession, "session", false, "treat the argument as a session ID or name")
+	cmd.Flags().BoolVar(&onlyLock, "lock", false, "treat the argument as a lock name")
+	out := cli.NewReporter(cmd)
+	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
+		if len(args) == 0 {
+			return printRootBlockers(ctx, c, out)
+		}
+		tree := &waitTree{client: c, expanded: make(map[string]bool), locks: make(map[string]cli.APIJSON)}
+		var denied error // set if the user may not see a lock of this name; it may still name a session
+		if onlyLock || !onlySession {
+			if err := tree.addLock(ctx, args[0], 0); errors.Is(err, client.ErrPermissionDenied) {
+				denied = err
+			} else if err != nil {
+				return err
+			}
+		}
+		if onlySession || !onlyLock {
+			if err := tree.addSessions(ctx, args[0]); err != nil {
+				return err
+			}
+		}
+		if tree.text.Len() == 0 {
+			return errors.Join(fmt.Errorf("found no open session or lock in use named %q", args[0]), denied)
+		}
+		text := strings.TrimSuffix(tree.text.String(), "\n")
+		if tree.blocker != nil {
+			text = fmt.Sprintf("blocked by %s\n\n%s", tree.blocker, text)
+		}
+		return out.Print(cli.Fields{"blocker": tree.blocker, "locks": tree.locks}, "%s", text)
+	})
+}
+
+// A waitTree renders part of the wait-for graph as indented text.
+type waitTree struct {
+	client   *client.Client
+	text     bytes.Buffer
+	locks    map[string]cli.APIJSON // all locks in the text, by name
+	expanded map[string]bool        // locks whose holders are in the text
+	blocker  *blocker               // the first root blocker found, or nil
+}
+
+func (t *waitTree) line(depth int, format string, args ...any) {
+	fmt.Fprintf(&t.text, strings.Repeat("  ", min(depth, maxChainIndent))+format+"\n", args...)
+}
+
+// addSessions adds the wait chain of each matching session, or its locks if it is not waiting.
+func (t *waitTree) addSessions(ctx context.Context, idOrName string) error {
+	sessions, err := findSessions(ctx, t.client, idOrName, t.text.Len() == 0)
+	if err != nil {
+		return err
+	}
+	for _, s := range sessions {
+		if s.WaitingFor != "" {
+			if _, err := t.addChain(ctx, s.Info.Id, 0); err != nil {
+				return err
+			}
+			continue
+		}
+		t.line(0, "%s is not waiting (%s)", cli.SessionLabel(s.Info), cli.SessionDetails(s.Info))
+		for _, l := range s.Leases {
+			if err := t.addLock(ctx, l.Lock, 1); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// addLock adds a lock's holders, their wait chains and its queue.
+func (t *waitTree) addLock(ctx context.Context, name string, depth int) error {
+	lock, err := t.client.GetLock(ctx, name)
+	if err != nil {
+		return err
+	}
+	candidates := blockersOf(lock)
+	if len(candidates) == 0 {
+		return nil // the lock is not in use
+	}
+	t.locks[name], name = cli.APIJSON{Message: lock}, escape.Terminal(name)
+	if lock.MinHold != nil {
+		t.line(depth, "%s is %s", name, cli.FormatMinHold(lock.MinHold))
+	}
+	for _, h := range lock.Holders {
+		t.line(depth, "%s is %s", name, cli.FormatHolder(h))
+		waiting, err := t.addChain(ctx, h.Session.Id, depth+1)
+		if err != nil {
+			return err
+		}
+		if waiting {
+			candidates = slices.DeleteFunc(candidates, func(b *blocker) bool { return b.holder == h })
+		}
+	}
+	for _, w := range lock.Waiters {
+		t.addWaiter(lock, w, depth)
+	}
+	if depth == 0 && lock.WaiterCount > 0 && len(candidates) > 0 {
+		// If a holder's wait chain has already led to a root blocker, keep that one.
+		t.blocker = cmp.Or(t.blocker, candidates[0])
+	}
+	return nil
+}
+
+func (t *waitTree) addWaiter(lock *pb.Lock, w *pb.Waiter, depth int) {
+	t.line(depth, "%s has waited %v for %s, position %d",
+		cli.SessionLabel(w.Session), cli.Rounded(w.WaitedFor), escape.Terminal(lock.Name), w.Position)
+}
+
+// addChain adds what a session is waiting for, and reports whether it is waiting.
+func (t *waitTree) addChain(ctx context.Context, sessionID string, depth int) (waiting bool, err error) {
+	chain, err := t.client.GetWaitChain(ctx, sessionID)
+	if err != nil && !isGone(err) {
+		return false, err
+	}
+	if len(chain.GetLinks()) == 0 {
+		return false, nil
+	}
+	return true, t.addLink(ctx, chain, chain.Links[0], depth)
+}
+
+func (t *waitTree) addLink(ctx context.Context, chain *pb.GetWaitChainResponse, link *pb.GetWaitChainResponse_Link, depth int) error {
+	lock, name := link.Lock, escape.Terminal(link.Lock.Name)
+	if link.Waiter.Position == 0 { // redacted
+		t.line(depth, "%s is waiting for a lock outside your prefixes", cli.SessionLabel(link.Waiter.Session))
+		return nil
+	}
+	t.addWaiter(lock, link.Waiter, depth)
+	if t.expanded[lock.Name] {
+		return nil
+	}
+	t.expanded[lock.Name] = true
+	t.locks[lock.Name] = cmp.Or(t.locks[lock.Name], cli.APIJSON{Message: lock})
+	// A shared request that is compatible with the holders is blocked by the exclusive requests
+	// ahead of it in the queue (Q1).
+	if link.Waiter.Mode == pb.Mode_MODE_SHARED {
+		for _, w := range lock.Waiters {
+			if w.Position < link.Waiter.Position && w.Mode != pb.Mode_MODE_SHARED {
+				t.addWaiter(lock, w, depth+1)
+			}
+		}
+	}
+	if lock.MinHold != nil {
+		t.line(depth+1, "%s is %s", name, cli.FormatMinHold(lock.MinHold))
+		t.blocker = cmp.Or(t.blocker, blockersOf(lock)[0])
+	}
+	for _, h := range lock.Holders {
+		t.line(depth+1, "%s is %s", name, cli.FormatHolder(h))
+		next := slices.IndexFunc(chain.Links, func(l *pb.GetWaitChainResponse_Link) bool {
+			return l.Waiter.Session.Id == h.Session.Id
+		})
+		var err error
+		switch {
+		case next >= 0:
+			err = t.addLink(ctx, chain, chain.Links[next], depth+2)
+		case slices.Contains(chain.ContinuesAt, h.Session.Id):
+			_, err = t.addChain(ctx, h.Session.Id, depth+2)
+		default:
+			t.blocker = cmp.Or(t.blocker, &blocker{lock: lock.Name, holder: h})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if n := int(lock.HolderCount) - len(lock.Holders); n > 0 {
+		t.line(depth+1, "(%d more of its holders not shown)", n)
+	}
+	return nil
+}

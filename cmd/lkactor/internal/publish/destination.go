@@ -1,0 +1,108 @@
+package publish
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+
+	"github.com/leasekeeper/lkactor/actors/fence"
+	"github.com/leasekeeper/lkactor/actors/fence/filefence"
+	"github.com/leasekeeper/lkactor/actors/fence/s3fence"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+// A destination is the DEST argument of publish and resolve.
+type destination interface {
+	Publish(ctx context.Context, scope string, token lease.Token, src *fence.Source) (fence.Publication, error)
+	Prune(ctx context.Context, scope string, token lease.Token, keep fence.Retention) error
+	Resolve(ctx context.Context) (fence.Publication, error)
+}
+
+func openDestination(ctx context.Context, dest string) (destination, error) {
+	if strings.HasPrefix(dest, "s3://") {
+		client, err := s3fence.NewClient(ctx)
+		if err != nil {
+			return nil, &cli.CodeError{Code: cli.ExitConfig, Err: err}
+		}
+		return s3fence.New(client, dest)
+	}
+	if dest == "" || strings.Contains(dest, "://") {
+		return nil, cli.Exitf(cli.ExitUsage, "DEST must be a local path or s3://BUCKET/PREFIX")
+	}
+	// Don't clean the path: "link/.." need not be the directory that contains the link.
+	root, name := filepath.Split(strings.TrimRight(dest, string(filepath.Separator)))
+	root = cmp.Or(root, ".")
+	if _, err := os.Stat(root); errors.Is(err, fs.ErrNotExist) {
+		return nil, cli.Exitf(cli.ExitConfig, "the directory %s does not exist; create or mount it", root)
+	}
+	return localDestination{filefence.New(root), name}, nil
+}
+
+// A localDestination binds a filefence.Publisher to one name.
+type localDestination struct {
+	root *filefence.Publisher
+	name string
+}
+
+func (d localDestination) Publish(
+	ctx context.Context, scope string, token lease.Token, src *fence.Source,
+) (fence.Publication, error) {
+	return d.root.Publish(ctx, scope, token, d.name, src)
+}
+
+func (d localDestination) Prune(ctx context.Context, scope string, token lease.Token, keep fence.Retention) error {
+	return d.root.Prune(ctx, scope, token, d.name, keep)
+}
+
+func (d localDestination) Resolve(context.Context) (fence.Publication, error) {
+	return d.root.Resolve(d.name)
+}
+
+// destinationError adds the destination, an exit code and advice to a non-nil error.
+func destinationError(ctx context.Context, dest string, err error) error {
+	err = fmt.Errorf("%s: %w", dest, err)
+	stale, isStale := errors.AsType[*fence.StaleError](err)
+	response, _ := errors.AsType[minio.ErrorResponse](err)
+	switch {
+	case isStale:
+		return cli.Exitf(cli.ExitLost, "%s: stale token %d: a later holder of %q has published with token %d",
+			dest, stale.Token, stale.Scope, stale.Accepted)
+	// This takes precedence over an unknown outcome, because a retry cannot help.
+	case response.StatusCode == http.StatusForbidden:
+		return cli.Exitf(cli.ExitForbidden, "%w\nCheck the AWS credentials and the bucket's policy.", err)
+	case errors.Is(err, fence.ErrOutcomeUnknown):
+		return cli.Exitf(cli.ExitUnavailable, "%w\nReaders see either the old or the new version. Publish again.", err)
+	case ctx.Err() != nil:
+		return cli.Exitf(cli.ExitInterrupted, "%s: interrupted; the current version is unchanged", dest)
+	case errors.As(err, new(*cli.CodeError)):
+		return err
+	case errors.Is(err, fence.ErrInvalid):
+		return &cli.CodeError{Code: cli.ExitUsage, Err: err}
+	case errors.Is(err, fence.ErrWrongScope):
+		return cli.Exitf(cli.ExitConfig, "%w\nPublish under that lock, or choose another destination.", err)
+	case errors.Is(err, fence.ErrUnsafeStore), errors.Is(err, fs.ErrExist), response.Code == minio.NoSuchBucket:
+		return &cli.CodeError{Code: cli.ExitConfig, Err: err}
+	case errors.Is(err, fs.ErrPermission):
+		return &cli.CodeError{Code: cli.ExitForbidden, Err: err}
+	case errors.As(err, new(*url.Error)), errors.As(err, new(*net.OpError)), errors.Is(err, context.DeadlineExceeded):
+		return cli.Exitf(cli.ExitUnavailable, "%w\nCheck AWS_ENDPOINT_URL, and that the store is running.", err)
+	case errors.Is(err, io.ErrUnexpectedEOF), response.Code == minio.NoSuchUpload:
+		// If the response that completes an upload is lost, the retry no longer finds the upload.
+		return cli.Exitf(cli.ExitUnavailable, "%w\nA response from the store was lost. Try again.", err)
+	case response.StatusCode >= http.StatusInternalServerError, errors.Is(err, fence.ErrConflict):
+		return &cli.CodeError{Code: cli.ExitUnavailable, Err: err}
+	}
+	return err
+}

@@ -1,0 +1,127 @@
+package publish
+
+import (
+	"fmt"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+
+	"github.com/leasekeeper/lkactor/actors/fence"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+)
+
+const progressInterval = 200 * time.Millisecond
+
+// publishFlags holds the flags of lkactor publish.
+type publishFlags struct {
+	lock      string
+	retention fence.Retention
+	json      bool
+}
+
+// NewPublish returns the command "lkactor publish".
+func NewPublish() *cobra.Command {
+	var p publishFlags
+	cmd := &cobra.Command{
+		Use:   "publish [flags] SOURCE DEST",
+		Short: "Publish a file or directory under the job's fencing token",
+		Long: `Inside 'lkactor run', copy SOURCE to a new version of DEST, make that version
+current in one atomic step, and print its location. DEST is a local path or
+s3://BUCKET/PREFIX. Readers find the current version with 'lkactor resolve'.
+
+S3 is configured by AWS_ENDPOINT_URL, AWS_REGION and AWS_CA_BUNDLE. Credentials
+come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, AWS_PROFILE or a role.
+
+The exit code is 79 if a later holder of the lock has published, and 69 if it is
+worth trying again. See 'lkactor help exit-codes' for others.`,
+		Example: `  lkactor run --lock exports/daily -- \
+    sh -c './export out && lkactor publish --keep 3 out s3://exports/daily'`,
+		Args: cli.ExactArgs(2, "two arguments, SOURCE and DEST"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch f := cmd.Flags(); {
+			case f.Changed("keep") && p.retention.Keep < 1:
+				return cli.Exitf(cli.ExitUsage, "--keep must be at least 1")
+			case f.Changed("grace") && !f.Changed("keep"):
+				return cli.Exitf(cli.ExitUsage, "--grace requires --keep")
+			case p.retention.Grace < 0:
+				return cli.Exitf(cli.ExitUsage, "--grace must not be negative")
+			}
+			return p.run(cmd, args[0], args[1])
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&p.lock, "lock", "", "`NAME` of the lock to use if the job holds several")
+	f.IntVar(&p.retention.Keep, "keep", 0, "keep the latest `N` versions and prune others that\n"+
+		"have lower tokens (default: keep all)")
+	f.DurationVar(&p.retention.Grace, "grace", time.Hour, "how long --keep spares a version after it has been\n"+
+		"superseded")
+	f.BoolVar(&p.json, "json", false, "print the location, scope and token as JSON")
+	return cmd
+}
+
+func (p *publishFlags) run(cmd *cobra.Command, source, target string) error {
+	ctx, stderr := cmd.Context(), cmd.ErrOrStderr()
+	held, err := publishingLease(p.lock)
+	if err != nil {
+		return err
+	}
+	src, err := fence.NewSource(source)
+	if err != nil {
+		return cli.Exitf(cli.ExitData, "invalid source: %w", err)
+	}
+	dest, err := openDestination(ctx, target)
+	if err != nil {
+		return destinationError(ctx, target, err)
+	}
+	stop := showProgress(stderr, src)
+	published, err := dest.Publish(ctx, held.Scope(), held.Token, src)
+	stop()
+	if err != nil {
+		return destinationError(ctx, target, err)
+	}
+	if p.retention.Keep > 0 {
+		// Only warn: the data is published, and the next publication will prune again.
+		if err := dest.Prune(ctx, held.Scope(), held.Token, p.retention); err != nil {
+			cli.PrintLine(stderr, fmt.Sprintf("lkactor: warning: published %s, but pruning failed: %v", target, err))
+		}
+	}
+	return printPublication(cmd.OutOrStdout(), published, p.json)
+}
+
+// showProgress updates a progress line until stop is called. It does nothing unless w is a
+// terminal.
+func showProgress(w io.Writer, src *fence.Source) (stop func()) {
+	if !cli.IsTerminal(w) {
+		return func() {}
+	}
+	draw := func() {
+		read, total := src.Progress()
+		percent := int64(100)
+		if total > 0 {
+			percent = 100 * read / total
+		}
+		fmt.Fprintf(w, "\rcopied %s of %s (%d%%)\x1b[K",
+			humanize.IBytes(uint64(read)), humanize.IBytes(uint64(total)), percent)
+	}
+	done := make(chan struct{})
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for {
+			draw()
+			select {
+			case <-done:
+				return
+			case <-time.After(progressInterval):
+			}
+		}
+	})
+	return func() {
+		close(done)
+		wg.Wait()
+		draw()
+		fmt.Fprintln(w)
+	}
+}

@@ -1,0 +1,188 @@
+package replay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+
+	"github.com/asynkron/protoactor-go/actor"
+	"github.com/go-json-experiment/json/jsontext"
+	"github.com/spf13/cobra"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/oplog"
+)
+
+const replayHelp = `Run the operation log FILE ("-" for standard input) against a fresh lock
+service, and print the result of every operation in order. On a terminal, each
+operation is shown next to its result.
+
+A log is a JSON array of operations, and so are its results. With --format
+lines, there is one operation and one result per line, and the log may be larger
+than memory. An operation may be up to 16 MiB long and 10,000 levels deep.
+
+FILE may also be a history file from 'lkactor serve --history'. Each command
+then yields one JSON object with its line number, response and events.
+
+The exit code is 2 if the command line is invalid or the log is unreadable. The
+results before the error have then been printed.`
+
+// operationWidth is the width of the column of operations on a terminal.
+const operationWidth = 56
+
+type replayFlags struct {
+	format       formatFlag
+	inline, json bool
+}
+
+// NewCommand returns the command "lkactor replay".
+func NewCommand() *cobra.Command {
+	var r replayFlags
+	cmd := &cobra.Command{
+		Use:   "replay FILE",
+		Short: "Run an operation log and print its results",
+		Long:  replayHelp,
+		Example: `  lkactor replay docs/examples/inc-5127.json
+  generate | lkactor replay --format lines - > results.ndjson`,
+		Args: cli.ExactArgs(1, "one FILE"),
+		RunE: func(cmd *cobra.Command, args []string) error { return r.run(cmd, args[0]) },
+	}
+	f := cmd.Flags()
+	f.Var(&r.format, "format", "layout of the log (default: lines for .ndjson\nand .jsonl files, otherwise array)")
+	f.BoolVar(&r.inline, "inline", false, "run without actors; faster, with the same results")
+	f.BoolVar(&r.json, "json", false, "print only JSON results, even on a terminal")
+	return cmd
+}
+
+func (r *replayFlags) run(cmd *cobra.Command, file string) error {
+	in, err := cli.OpenInput(cmd.Context(), file, cmd.InOrStdin())
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	var system *actor.ActorSystem
+	if !r.inline {
+		system = cli.NewActorSystem()
+	}
+	paired := !r.json && cli.IsTerminal(cmd.OutOrStdout())
+	if in.IsHistory() {
+		return replayHistory(cmd, in, system, paired)
+	}
+	return r.replayPlain(cmd, in, system, paired)
+}
+
+// A resultWriter prints the results of a plain log. See resultEncoder for its methods.
+type resultWriter interface {
+	Write([]lease.Result) error
+	Abort() error
+	Close() error
+}
+
+func (r *replayFlags) replayPlain(cmd *cobra.Command, in *cli.Input, system *actor.ActorSystem, paired bool) error {
+	ctx, cancel := context.WithCancel(cmd.Context())
+	defer cancel()
+	format, stdout := r.format.of(in.Name), cli.JSONOutput(cmd.OutOrStdout())
+	decoder := oplog.NewDecoder(in, in.Name, format)
+	var (
+		decode readFunc
+		out    resultWriter
+	)
+	if paired {
+		pairs := &pairWriter{decoder: decoder, out: stdout}
+		decode, out = pairs.read, pairs
+	} else {
+		decode, out = readAhead(ctx, decoder.Read), newResultEncoder(stdout, format)
+	}
+
+	var (
+		clock    clockCheck
+		anyValid bool // at least one entry was an operation
+		written  int64
+	)
+	read := func(ops []lease.Operation) (int, error) {
+		n, err := decode(ops)
+		for i := range ops[:n] {
+			clock.observe(&ops[i])
+			anyValid = anyValid || !ops[i].Untimed
+		}
+		return n, err
+	}
+	write := func(results []lease.Result) error {
+		written += int64(len(results))
+		return out.Write(results)
+	}
+	err := actors.Replay(ctx, system, read, write)
+	if clock.warning != "" {
+		defer cli.PrintLine(cmd.ErrOrStderr(), fmt.Sprintf(
+			"lkactor: %s goes back in time: %s; the clock never moves backward (O11)", in.Name, clock.warning))
+	}
+	if syntax, ok := errors.AsType[*oplog.SyntaxError](err); ok && syntax.AfterArray && r.format == "" {
+		err = fmt.Errorf("%w\nlkactor: if the log has one operation per line, use --format lines", err)
+	}
+	switch {
+	case ctx.Err() != nil:
+		return errors.Join(&cli.Interruption{What: "results written", Done: written}, out.Abort())
+	case err != nil:
+		return errors.Join(err, out.Abort())
+	case written > 0 && !anyValid:
+		cli.PrintLine(cmd.ErrOrStderr(), fmt.Sprintf("lkactor: %s, read as %v, has no operations; "+
+			"check --format, or use 'lkactor check' for a log with recorded results", in.Name, format))
+	}
+	return out.Close()
+}
+
+// A pairWriter prints each operation next to its result. It reads one operation at a time, so each
+// result belongs to the operation that was read last.
+type pairWriter struct {
+	decoder *oplog.Decoder
+	out     io.Writer
+}
+
+func (p *pairWriter) read(ops []lease.Operation) (int, error) {
+	return p.decoder.Read(ops[:1])
+}
+
+func (p *pairWriter) Write(results []lease.Result) error {
+	return writePair(p.out, []byte(p.decoder.Text()), oplog.AppendResult(nil, &results[0]))
+}
+
+func (*pairWriter) Abort() error { return nil }
+func (*pairWriter) Close() error { return nil }
+
+// writePair writes two JSON values on one line.
+func writePair(w io.Writer, operation, result jsontext.Value) error {
+	_, _ = operation.Compact(), result.Compact() // both are valid
+	_, err := fmt.Fprintf(w, "%-*s -> %s\n", operationWidth, []byte(operation), []byte(result))
+	return err
+}
+
+// A formatFlag is the value of --format. It implements pflag.Value.
+type formatFlag string
+
+func (f *formatFlag) String() string { return string(*f) }
+func (f *formatFlag) Type() string   { return "array|lines" }
+
+func (f *formatFlag) Set(text string) error {
+	if format := oplog.Format(text); format != oplog.Array && format != oplog.Lines {
+		return errors.New("must be array or lines")
+	}
+	*f = formatFlag(text)
+	return nil
+}
+
+// of returns the format that the flag names. If the flag is unset, the file name determines the
+// format.
+func (f formatFlag) of(file string) oplog.Format {
+	if f != "" {
+		return oplog.Format(f)
+	}
+	if ext := strings.ToLower(filepath.Ext(file)); ext == ".ndjson" || ext == ".jsonl" {
+		return oplog.Lines
+	}
+	return oplog.Array
+}

@@ -1,0 +1,109 @@
+//go:build unix
+
+package run
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+var (
+	errWaitOver       = errors.New("--wait has elapsed")
+	errConnectTimeout = fmt.Errorf("no response within --connect-timeout: %w", context.DeadlineExceeded)
+)
+
+// A waitClock enforces --wait and --connect-timeout while run acquires its locks.
+//
+// Only the time spent in queues counts toward --wait, so a slow service cannot make run give up on
+// a free lock. --connect-timeout limits each period outside a queue.
+type waitClock struct {
+	flags  *runFlags
+	cancel context.CancelCauseFunc
+	timer  *time.Timer
+	waited time.Duration // in earlier queues
+	queued time.Time     // when the request joined its queue, or zero
+}
+
+// startWaitClock returns a context that is canceled with errWaitOver or errConnectTimeout. The
+// caller must stop the clock.
+func (r *runFlags) startWaitClock(ctx context.Context) (context.Context, *waitClock) {
+	w := &waitClock{flags: r}
+	ctx, w.cancel = context.WithCancelCause(ctx)
+	w.cancelAfter(r.conn.Timeout, errConnectTimeout)
+	return ctx, w
+}
+
+func (w *waitClock) cancelAfter(d time.Duration, cause error) {
+	w.timer = time.AfterFunc(d, func() { w.cancel(cause) })
+}
+
+func (w *waitClock) stop() { w.timer.Stop() }
+
+func (w *waitClock) enterQueue() {
+	if !w.queued.IsZero() {
+		return
+	}
+	w.stop()
+	if w.queued = time.Now(); w.flags.hasWait {
+		w.cancelAfter(w.flags.wait-w.waited, errWaitOver)
+	}
+}
+
+func (w *waitClock) leaveQueue() {
+	if w.queued.IsZero() {
+		return
+	}
+	w.stop()
+	w.waited, w.queued = w.waited+time.Since(w.queued), time.Time{}
+	w.cancelAfter(w.flags.conn.Timeout, errConnectTimeout)
+}
+
+// option returns the acquire option that starts the --wait timer when the request is queued and,
+// with --verbose, prints its position. For --wait 0 it returns NoWait.
+func (w *waitClock) option(stderr io.Writer) client.Option {
+	if w.flags.hasWait && w.flags.wait == 0 {
+		return client.NoWait()
+	}
+	return client.OnQueued(func(lock string, resp *pb.AcquireResponse) {
+		w.enterQueue()
+		if w.flags.verbose {
+			cli.PrintLine(stderr,
+				fmt.Sprintf("lkactor: waiting for %q at position %d%s", lock, resp.Position, blockers(resp)))
+		}
+	})
+}
+
+// blockers describes the holders and the minimum hold in resp, each on a new line.
+func blockers(resp *pb.AcquireResponse) string {
+	lines := []string{""}
+	for _, h := range resp.GetHolders() {
+		lines = append(lines, fmt.Sprintf("%s (%s)", cli.FormatHolder(h), cli.SessionDetails(h.Session)))
+	}
+	if hold := resp.GetMinHold(); hold != nil {
+		lines = append(lines, cli.FormatMinHold(hold))
+	}
+	return strings.Join(lines, "\n  ")
+}
+
+// acquireExit adds an exit code to an error from acquire. The caller handles interruption by a
+// signal.
+func acquireExit(err error) error {
+	failure, ok := errors.AsType[*client.AcquireError](err)
+	switch {
+	case errors.Is(err, client.ErrRevoked):
+		return &cli.CodeError{Code: cli.ExitLost, Err: err}
+	case ok && errors.Is(err, client.ErrLocked):
+		return cli.Exitf(cli.ExitLocked, "%q is locked%s", failure.Lock, blockers(failure.Response))
+	case errors.Is(err, errWaitOver):
+		return cli.Exitf(cli.ExitLocked, "the locks were not granted within --wait")
+	}
+	return cli.ServiceError(err)
+}

@@ -1,0 +1,149 @@
+package serve
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/leasekeeper/lkactor/actors/durable"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+)
+
+// serveFlags holds the flags of lkactor serve.
+type serveFlags struct {
+	listen, debugListen string
+	tlsCert, tlsKey     string
+	clientCA, authFile  string
+	behindProxy         bool
+
+	memory          bool
+	journal         journalFlags
+	clusterListen   string
+	electionTimeout time.Duration
+	skip            skipList
+
+	history                         bool
+	historyFileSize, historyMaxSize byteSize
+
+	logFormat string
+	logLevel  slog.Level
+}
+
+func (s *serveFlags) addFlags(f *pflag.FlagSet) {
+	f.SortFlags = false
+	f.StringVar(&s.listen, "listen", cli.DefaultServer, "`ADDR` for clients")
+	f.StringVar(&s.authFile, "auth-file", "", "`FILE` of users, API keys, roles and quotas")
+	f.StringVar(&s.tlsCert, "tls-cert", "", "server certificate `FILE`")
+	f.StringVar(&s.tlsKey, "tls-key", "", "private key `FILE` for --tls-cert")
+	f.StringVar(&s.clientCA, "client-ca", "", "CA bundle `FILE` for client certificates")
+	f.BoolVar(&s.behindProxy, "behind-proxy", false, "allow plaintext beyond loopback, because a\nproxy terminates TLS")
+	f.BoolVar(&s.memory, "memory", false, "store nothing; a restart frees all locks and\nreuses tokens (for testing only)")
+	s.journal.addFlags(f)
+	f.StringVar(&s.clusterListen, "cluster-listen", "",
+		"`ADDR` to bind for members (default: the one\nadvertised in --cluster or --join)")
+	f.DurationVar(&s.electionTimeout, "election-timeout", durable.DefaultTimeout,
+		"`TIME` without a heartbeat after which members\nelect a new leader")
+	s.skip.addFlag(f)
+	f.BoolVar(&s.history, "history", false, "record every request in DIR/history")
+	s.historyFileSize, s.historyMaxSize = durable.DefaultHistoryFileBytes, durable.DefaultHistoryMaxBytes
+	f.Var(&s.historyFileSize, "history-file-size", "`SIZE` of one history file")
+	f.Var(&s.historyMaxSize, "history-max-size", "`SIZE` of all history files")
+	f.StringVar(&s.logFormat, "log-format", "text", "`FORMAT`: text or json")
+	f.TextVar(&s.logLevel, "log-level", slog.LevelInfo, "`LEVEL`: debug, info, warn, error")
+	f.StringVar(&s.debugListen, "debug-listen", "", "serve pprof on this loopback `ADDR`")
+}
+
+// setFromEnvironment sets each flag that is not on the command line from its environment variable,
+// unless that is empty.
+func setFromEnvironment(flags *pflag.FlagSet) (err error) {
+	flags.VisitAll(func(f *pflag.Flag) {
+		name := "LKACTOR_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
+		if value := os.Getenv(name); value != "" && !f.Changed && err == nil {
+			if err = flags.Set(f.Name, value); err != nil {
+				err = cli.Exitf(cli.ExitUsage, "%s: %w", name, err)
+			}
+		}
+	})
+	return err
+}
+
+// validate rejects contradictory flags, and flags that would expose the server.
+func (s *serveFlags) validate(f *pflag.FlagSet) error {
+	loopback, err := cli.IsLoopback("--listen", s.listen)
+	switch {
+	case err != nil:
+		return err
+	case s.behindProxy && s.authFile == "":
+		return cli.Exitf(cli.ExitUsage,
+			"--behind-proxy requires --auth-file; otherwise every client of the proxy is an admin")
+	case s.clientCA != "" && s.authFile == "":
+		return cli.Exitf(cli.ExitUsage, "--client-ca requires --auth-file, which assigns roles to certificate names")
+	case !loopback && (s.authFile == "" || s.tlsCert == "" && !s.behindProxy):
+		return cli.Exitf(cli.ExitUsage, "--listen %s is reachable from other machines and requires --auth-file, "+
+			"and either --tls-cert and --tls-key or --behind-proxy", s.listen)
+	case cmp.Or(s.tlsCert, s.tlsKey, s.clientCA) != "" && (s.tlsCert == "" || s.tlsKey == ""):
+		return cli.Exitf(cli.ExitUsage, "TLS requires both --tls-cert and --tls-key")
+	case s.memory && (s.history || s.journal.clustered() || f.Changed("data")):
+		return cli.Exitf(cli.ExitUsage, "--memory cannot be combined with --data, --history, --cluster or --join")
+	case s.authFile != "" && s.journal.clustered() && s.journal.cert == "":
+		return cli.Exitf(cli.ExitUsage, "a cluster with authentication requires --cluster-ca, --cluster-cert and "+
+			"--cluster-key; otherwise any local program could act as a member")
+	case s.clusterListen != "" && !s.journal.clustered():
+		return cli.Exitf(cli.ExitUsage, "--cluster-listen requires --cluster or --join")
+	case s.electionTimeout <= 0:
+		return cli.Exitf(cli.ExitUsage, "--election-timeout must be positive")
+	case s.logFormat != "text" && s.logFormat != "json":
+		return cli.Exitf(cli.ExitUsage, "--log-format must be text or json, not %q", s.logFormat)
+	case s.debugListen == "":
+		return nil
+	}
+	if loopback, err = cli.IsLoopback("--debug-listen", s.debugListen); err == nil && !loopback {
+		return cli.Exitf(cli.ExitUsage, "--debug-listen must be a loopback address, such as 127.0.0.1:6060")
+	}
+	return err
+}
+
+// journalOptions is like journalFlags.options, but includes the flags that only serve has.
+func (s *serveFlags) journalOptions(files *reloader) (durable.Options, error) {
+	o, err := s.journal.options(files)
+	o.History, o.HistoryFileBytes, o.HistoryMaxBytes = s.history, int64(s.historyFileSize), int64(s.historyMaxSize)
+	o.Skip = s.skip
+	if c := o.Cluster; c != nil {
+		c.Listen, c.Timeout = s.clusterListen, s.electionTimeout
+	}
+	return o, err
+}
+
+// A byteSize is a flag value such as 64MiB.
+type byteSize int64
+
+var sizeUnits = []string{"", "KiB", "MiB", "GiB", "TiB"}
+
+func (*byteSize) Type() string { return "size" }
+
+func (b *byteSize) String() string {
+	n, unit := int64(*b), 0
+	for n%1024 == 0 && unit < len(sizeUnits)-1 {
+		n, unit = n/1024, unit+1
+	}
+	return fmt.Sprint(n, sizeUnits[unit])
+}
+
+func (b *byteSize) Set(text string) error {
+	for i, unit := range sizeUnits {
+		digits, ok := strings.CutSuffix(text, unit)
+		if n, err := strconv.ParseInt(digits, 10, 64); ok && err == nil && n > 0 && n <= math.MaxInt64>>(10*i) {
+			*b = byteSize(n << (10 * i))
+			return nil
+		}
+	}
+	return errors.New("want a positive size such as 512KiB, 64MiB or 1GiB")
+}

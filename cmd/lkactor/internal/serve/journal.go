@@ -1,0 +1,112 @@
+package serve
+
+import (
+	"cmp"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/leasekeeper/lkactor/actors/durable"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+// journalFlags holds the flags that serve and restore share.
+type journalFlags struct {
+	dir           string
+	tokenFloor    int64
+	id            string
+	members       map[string]string // addresses by name
+	join          string
+	ca, cert, key string
+}
+
+func (j *journalFlags) addFlags(f *pflag.FlagSet) {
+	f.StringVar(&j.dir, "data", "lkactor.data", "data `DIR`")
+	f.Int64Var(&j.tokenFloor, "token-floor", 0, "issue only tokens above `N`")
+	f.StringVar(&j.id, "id", durable.DefaultMember, "`NAME` of this member")
+	f.StringToStringVar(&j.members, "cluster", nil, "`LIST` of initial members, including this one:\na=HOST:PORT,b=...")
+	f.StringVar(&j.join, "join", "", "advertise `HOST:PORT` to members and wait for\n'lkactor cluster add'")
+	f.StringVar(&j.ca, "cluster-ca", "", "CA `FILE` that signs only member certificates")
+	f.StringVar(&j.cert, "cluster-cert", "", "certificate `FILE` of this member")
+	f.StringVar(&j.key, "cluster-key", "", "private key `FILE` for --cluster-cert")
+}
+
+func (j *journalFlags) clustered() bool { return j.members != nil || j.join != "" }
+
+// options validates the flags and returns the journal's options. It registers the TLS files with
+// the reloader.
+func (j *journalFlags) options(files *reloader) (o durable.Options, err error) {
+	o.Member = j.id
+	useTLS := cmp.Or(j.ca, j.cert, j.key) != ""
+	switch {
+	case j.tokenFloor < 0 || j.tokenFloor > lease.MaxTokenFloor:
+		return o, cli.Exitf(cli.ExitUsage, "--token-floor must be between 0 and %d", int64(lease.MaxTokenFloor))
+	case j.join != "" && j.members != nil:
+		return o, cli.Exitf(cli.ExitUsage, "use --cluster for an initial member or --join for a later one, not both")
+	case j.join != "":
+		o.Cluster = &durable.Cluster{Members: map[string]string{j.id: j.join}, Join: true}
+	case j.members != nil:
+		o.Cluster = &durable.Cluster{Members: j.members}
+	case useTLS:
+		return o, cli.Exitf(cli.ExitUsage, "--cluster-ca, --cluster-cert and --cluster-key require --cluster or --join")
+	}
+	if !useTLS {
+		return o, nil
+	}
+	const flags = "--cluster-ca, --cluster-cert and --cluster-key"
+	if j.ca == "" || j.cert == "" || j.key == "" {
+		return o, cli.Exitf(cli.ExitUsage, "%s must be used together", flags)
+	}
+	address := o.Cluster.Members[j.id]
+	o.Cluster.TLS, err = watchFiles(files, flags, func(contents [][]byte) (*tls.Config, error) {
+		return parseClusterTLS(contents[0], contents[1], contents[2], address)
+	}, j.ca, j.cert, j.key)
+	return o, err
+}
+
+// A skipList is the value of --skip-entry.
+type skipList []durable.Skip
+
+func (l *skipList) addFlag(f *pflag.FlagSet) {
+	f.Var(l, "skip-entry", "`LIST` of log entries that cannot be applied:\nINDEX:CHECKSUM,...")
+}
+
+func (*skipList) Type() string { return "list" }
+
+func (l *skipList) String() string {
+	var items []string
+	for _, s := range *l {
+		items = append(items, fmt.Sprintf("%d:%08x", s.Index, s.Checksum))
+	}
+	return strings.Join(items, ",")
+}
+
+func (l *skipList) Set(text string) error {
+	for item := range strings.SplitSeq(text, ",") {
+		var s durable.Skip
+		if _, err := fmt.Sscanf(item, "%d:%x\n", &s.Index, &s.Checksum); err != nil {
+			return errors.New("want INDEX:CHECKSUM from the server's error, such as 812:1f3c09ab")
+		}
+		*l = append(*l, s)
+	}
+	return nil
+}
+
+// journalError is like cli.WithFlagNames, but also says how to skip a log entry that panicked. It
+// returns nil if err is nil.
+func journalError(err error) error {
+	if err == nil {
+		return nil
+	}
+	entry := regexp.MustCompile(`entry (\d+) with checksum (\w{8}):.*panic`).FindStringSubmatch(err.Error())
+	if entry != nil {
+		err = fmt.Errorf("%w\nIf this entry fails on every member, restart all of them with --skip-entry %s:%s",
+			err, entry[1], entry[2])
+	}
+	return cli.WithFlagNames(err)
+}

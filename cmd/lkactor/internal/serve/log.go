@@ -1,0 +1,88 @@
+package serve
+
+import (
+	"bytes"
+	"io"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+)
+
+const (
+	// maxQueuedLines and maxQueuedLogBytes limit the output that waits for a slow reader.
+	maxQueuedLines    = 4096
+	maxQueuedLogBytes = 1 << 20
+	// logFlushTimeout is how long an exiting server waits for that reader.
+	logFlushTimeout = 2 * time.Second
+)
+
+// A serverLog is a logger that never blocks or fails, so that a full or closed pipe cannot affect
+// the server. It drops lines instead, and logs how many it dropped once the reader resumes. It is
+// safe for concurrent use.
+type serverLog struct {
+	*slog.Logger
+	json bool
+
+	lines       chan []byte // nil ends the writer
+	queuedBytes atomic.Int64
+	dropped     atomic.Int64
+	done        chan struct{}
+}
+
+func newServerLog(out io.Writer, json bool, level slog.Level) *serverLog {
+	l := &serverLog{json: json, lines: make(chan []byte, maxQueuedLines), done: make(chan struct{})}
+	newLogger := func(w io.Writer) *slog.Logger {
+		if json {
+			return slog.New(slog.NewJSONHandler(w, &slog.HandlerOptions{Level: level}))
+		}
+		return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: level}))
+	}
+	l.Logger = newLogger(l)
+	go func() {
+		defer close(l.done)
+		for line := <-l.lines; line != nil; line = <-l.lines {
+			if _, err := out.Write(line); err != nil {
+				l.dropped.Add(1)
+			} else if n := l.dropped.Swap(0); n > 0 {
+				newLogger(out).Warn("dropped log records", "count", n)
+			}
+			l.queuedBytes.Add(-int64(len(line)))
+		}
+	}()
+	return l
+}
+
+// Write queues or drops one line.
+func (l *serverLog) Write(line []byte) (int, error) {
+	if l.queuedBytes.Load() < maxQueuedLogBytes {
+		select {
+		case l.lines <- bytes.Clone(line):
+			l.queuedBytes.Add(int64(len(line)))
+			return len(line), nil
+		default:
+		}
+	}
+	l.dropped.Add(1)
+	return len(line), nil
+}
+
+// close logs the error with which the server exits, if any, and flushes the queue.
+func (l *serverLog) close(err error) {
+	if err != nil && l.json {
+		l.Error("exiting", "error", err)
+	} else if err != nil {
+		cli.PrintLine(l, cli.ErrorMessage(err))
+	}
+	timeout := time.After(logFlushTimeout)
+	select {
+	case l.lines <- nil:
+	case <-timeout:
+		return
+	}
+	select {
+	case <-l.done:
+	case <-timeout:
+	}
+}

@@ -1,0 +1,88 @@
+package serve
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+)
+
+// tlsConfig returns the configuration of the clients' port, or nil for plaintext.
+func (s *serveFlags) tlsConfig(files *reloader) (*tls.Config, error) {
+	if s.tlsCert == "" {
+		return nil, nil
+	}
+	started := false
+	pair, err := watchFiles(files, "--tls-cert and --tls-key", func(contents [][]byte) (*tls.Certificate, error) {
+		pair, err := parseKeyPair(contents[0], contents[1])
+		// Reject a certificate outside its validity period only on a reload. At startup there is no
+		// previous certificate to fall back on, so serve it and let clients report the problem.
+		if now := time.Now(); err == nil && started && (now.Before(pair.Leaf.NotBefore) || now.After(pair.Leaf.NotAfter)) {
+			err = validityError(pair.Leaf)
+		}
+		started = true
+		return &pair, err
+	}, s.tlsCert, s.tlsKey)
+	var clientCAs func() *x509.CertPool
+	if err == nil && s.clientCA != "" {
+		clientCAs, err = watchFiles(files, "--client-ca", func(contents [][]byte) (*x509.CertPool, error) {
+			return cli.ParseCertificates(contents[0])
+		}, s.clientCA)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		config := &tls.Config{NextProtos: []string{"h2", "http/1.1"}, Certificates: []tls.Certificate{*pair()}}
+		if clientCAs != nil {
+			config.ClientAuth, config.ClientCAs = tls.VerifyClientCertIfGiven, clientCAs()
+		}
+		return config, nil
+	}}, nil
+}
+
+// parseClusterTLS returns the TLS configuration for the member at address. It rejects the
+// certificate if other members with the same CA bundle would reject it.
+func parseClusterTLS(ca, cert, key []byte, address string) (*tls.Config, error) {
+	roots, err := cli.ParseCertificates(ca)
+	if err != nil {
+		return nil, fmt.Errorf("CA bundle: %w", err)
+	}
+	pair, err := parseKeyPair(cert, key)
+	if err != nil {
+		return nil, err
+	}
+	chain, _ := cli.ParseCertificates(cert)  // checked by parseKeyPair
+	host, _, _ := net.SplitHostPort(address) // checked by durable.Open
+	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
+		_, err := pair.Leaf.Verify(x509.VerifyOptions{
+			DNSName: host, Roots: roots, Intermediates: chain, KeyUsages: []x509.ExtKeyUsage{usage},
+		})
+		if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
+			// The original error contains the current time. The reloader would take it for a new
+			// error and log it every second.
+			err = validityError(invalid.Cert)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("other members would reject the certificate: %w", err)
+		}
+	}
+	return &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots, Certificates: []tls.Certificate{pair}}, nil
+}
+
+func validityError(c *x509.Certificate) error {
+	return fmt.Errorf("certificate %q has expired or is not yet valid (%s to %s)",
+		c.Subject.CommonName, c.NotBefore.Format(time.RFC3339), c.NotAfter.Format(time.RFC3339))
+}
+
+// parseKeyPair is like tls.X509KeyPair, but rejects a truncated chain.
+func parseKeyPair(cert, key []byte) (tls.Certificate, error) {
+	if _, err := cli.ParseCertificates(cert); err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
+}
