@@ -91,7 +91,7 @@ func testExplainHostileNames(t *testing.T, browser explainBrowser) {
 
 // The axis of a history file shows wall-clock time, including an outage of 45 minutes.
 func testExplainWallClock(t *testing.T, browser explainBrowser) {
-	p := openExplainPage(t, browser, readExplainExample(t, "cmd/lkactor/examples/outage.ndjson"))
+	p := openExplainPage(t, browser, readExplainExample(t, "docs/examples/incidents/outage.ndjson"))
 	p.wantText(".tick", "02:45:00")
 }
 

@@ -19,7 +19,7 @@ import (
 
 const exampleLog = "../../../../docs/examples/inc-5127.json"
 
-// invoke runs a command in this process. Most tests of commands are scripts in cmd/lkactor instead.
+// invoke runs a command in this process. Most tests of commands are in cmd/lkactor/e2e instead.
 func invoke(t *testing.T, args []string, stdin io.Reader) (code int, stdout, stderr string) {
 	t.Helper()
 	var out, errs bytes.Buffer

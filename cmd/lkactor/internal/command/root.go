@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"io"
+	"os"
+	"os/signal"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -18,6 +21,17 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/serve"
 )
+
+// Main runs lkactor with the arguments, streams and signals of this process, and exits.
+func Main() {
+	signals := []os.Signal{syscall.SIGTERM}
+	if !signal.Ignored(os.Interrupt) { // shells start background commands with SIGINT ignored
+		signals = append(signals, os.Interrupt)
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), signals...)
+	context.AfterFunc(ctx, stop) // a second signal terminates the process immediately
+	os.Exit(Run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
+}
 
 // Run runs lkactor with the given arguments, which exclude the program's name, and returns its exit
 // code.

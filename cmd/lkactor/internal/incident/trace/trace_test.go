@@ -15,7 +15,7 @@ import (
 )
 
 // TestScripts runs the logs in testdata. The directive "run" prints text and "json" prints JSON.
-// History files are tested through the command line, in cmd/lkactor/testdata/script/history.txtar.
+// History files are tested end to end, in cmd/lkactor/e2e/testdata/script/history.txtar.
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {

@@ -1,0 +1,118 @@
+//go:build linux && integration
+
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+)
+
+var memberNames = []string{"a", "b", "c"}
+
+// A cluster is three server processes and a shell that talks to them.
+type cluster struct {
+	*shell
+	peers     map[string]string // addresses for members, by name
+	endpoints []string          // addresses for clients, in name order
+	flags     map[string]string
+	running   map[string]*process
+}
+
+// newCluster prepares a cluster. addresses returns the two addresses of the ith member.
+func newCluster(t *testing.T, addresses func(i int) (peer, endpoint string)) *cluster {
+	c := &cluster{newShell(t), map[string]string{}, make([]string, 3), map[string]string{}, map[string]*process{}}
+	var list []string
+	for i, name := range memberNames {
+		c.peers[name], c.endpoints[i] = addresses(i)
+		list = append(list, name+"="+c.peers[name])
+		c.flags[name] = fmt.Sprintf("--listen %s --id %s --data %[2]s --cluster $MEMBERS "+
+			"--cluster-ca ca.pem --cluster-cert %[2]s.pem --cluster-key %[2]s.key", c.endpoints[i], name)
+	}
+	c.env = append(c.env, "LKACTOR_SERVER="+strings.Join(c.endpoints, ","), "MEMBERS="+strings.Join(list, ","))
+	c.env = append(c.env, "LKACTOR_ELECTION_TIMEOUT=1s") // the machine may be busy
+	c.run("lkactor cluster certs . --cluster $MEMBERS", 0, "Wrote certificates")
+	t.Cleanup(func() {
+		for name, p := range c.running {
+			if t.Failed() {
+				t.Logf("log of %s:\n%s", name, &p.out)
+			}
+		}
+	})
+	return c
+}
+
+func onLoopback(int) (peer, endpoint string) { return freeAddress(), freeAddress() }
+
+func (c *cluster) startMembers(program string, names ...string) {
+	for _, name := range names {
+		c.running[name] = c.start(program + " serve " + c.flags[name])
+	}
+}
+
+// awaitHealthy waits for a leader and two voting followers.
+func (c *cluster) awaitHealthy() {
+	c.t.Helper()
+	c.await("lkactor cluster status", `^NAME.*\n(\S+ +\S+ +(leader|follower).*\n){3}$`)
+}
+
+func (c *cluster) transferLeader(name string) {
+	c.t.Helper()
+	c.await("lkactor cluster transfer-leader "+name, `\n`+name+` +\S+ +leader`)
+}
+
+// startLoad runs jobs until stop is called. Each job holds a lock of its own throughout, and
+// competes with three other jobs for another lock. The test fails if a job sees an error, loses a
+// lease or holds a lock at the same time as another job.
+func startLoad(t *testing.T, config client.Config, jobs int) (stop func()) {
+	c := dial(t, config)
+	ctx, cancel := context.WithCancel(context.Background())
+	var workers sync.WaitGroup
+	var stopping atomic.Bool
+	var cycles atomic.Int64
+	stop = sync.OnceFunc(func() {
+		stopping.Store(true)
+		defer time.AfterFunc(testTimeout, cancel).Stop()
+		workers.Wait()
+		t.Logf("%d jobs completed %d cycles", jobs, cycles.Load())
+	})
+	t.Cleanup(stop)
+	tokens := make([]atomic.Int64, jobs/4)
+	for i := range jobs {
+		s, err := c.NewSession(ctx, fmt.Sprint("job-", i))
+		check(t, err)
+		kept, err := s.Acquire(ctx, fmt.Sprint("kept-", i))
+		check(t, err)
+		cycle := func() error {
+			l, err := s.Acquire(ctx, fmt.Sprint("busy-", i/4))
+			if err != nil {
+				return err
+			}
+			token := int64(l.Token())
+			before := tokens[i/4].Swap(token)
+			time.Sleep(time.Millisecond) // the work
+			if after := tokens[i/4].Load(); before >= token || after != token {
+				return fmt.Errorf("saw tokens %d and %d while holding %d", before, after, token)
+			}
+			cycles.Add(1)
+			return l.Release(ctx)
+		}
+		workers.Go(func() {
+			err := cycle()
+			for err == nil && !stopping.Load() {
+				err = cycle()
+			}
+			if err := errors.Join(err, kept.Release(ctx), s.Close()); err != nil {
+				t.Errorf("job %d: %v", i, err)
+			}
+		})
+	}
+	return stop
+}

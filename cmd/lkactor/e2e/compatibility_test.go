@@ -1,0 +1,74 @@
+//go:build linux
+
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+)
+
+// These tests read files that version 0.1 wrote. If one fails, fix the code: the files must never
+// be regenerated. testdata/v0.1/README.md describes them.
+
+// etlSession is the ID of the session that holds "exports" in those files.
+const etlSession = "24bae09c-fcc7-4a94-8ac2-a7c7a3aaff88"
+
+// newShellWithV01Files starts a parallel test in a directory with a copy of the files.
+func newShellWithV01Files(t *testing.T) *shell {
+	t.Parallel()
+	sh := newShell(t)
+	check(t, os.CopyFS(sh.dir, os.DirFS("testdata/v0.1")))
+	return sh
+}
+
+// checkV01State checks the state of a server that has loaded the files. The next holder of the lock
+// "exports" must get nextToken.
+func checkV01State(sh *shell, address string, nextToken int) {
+	t := sh.t
+	sh.run("lkactor locks", 0, `^LOCK .*
+exports +held +exclusive +etl +worker-1 +102 .*
+exports +waiting +exclusive +report .*
+exports +waiting +exclusive +mail .*
+gpus +held +slot-0 +etl +worker-1 +101 .* (1d0h|23h59m)
+gpus +held +slot-1 +mail +worker-1 +102 .* (12h0m|11h59m)
+nightly +min-hold .* 101 .* (1d0h|23h59m)
+$`)
+	c := dial(t, client.Config{Endpoints: []string{address}})
+	for key, want := range map[string]string{"before": "in the snapshot", "after": "in the log"} {
+		if got, _, err := c.Read(t.Context(), "exports", key); got != want {
+			t.Errorf("Read(%q) = %q, %v; want %q", key, got, err, want)
+		}
+	}
+	if err := c.Write(t.Context(), "exports", "after", "stale", 101); !errors.Is(err, client.ErrStaleToken) {
+		t.Errorf("Write with an old token = %v, want ErrStaleToken", err)
+	}
+	sh.run("lkactor revoke --force --session "+etlSession, 0, "Ended session etl@")
+	sh.run("lkactor locks exports", 0, fmt.Sprintf(`\nexports +held +exclusive +report +worker-1 +%d `, nextToken))
+}
+
+func TestV01DataDirectory(t *testing.T) {
+	sh := newShellWithV01Files(t)
+	sh.run("lkactor verify data", 0, "intact")
+	_, address := sh.serve("--data data --history")
+	checkV01State(sh, address, 103)
+	sh.run("lkactor run --lock idle -- printenv LKACTOR_TOKEN", 0, "^103\n")
+	sh.run("lkactor run --lock new -- printenv LKACTOR_TOKEN", 0, "^101\n")
+}
+
+func TestV01Backup(t *testing.T) {
+	sh := newShellWithV01Files(t)
+	sh.run("lkactor restore state.backup --data restored --token-floor 1000", 0, "")
+	_, address := sh.serve("--data restored")
+	checkV01State(sh, address, 1001)
+}
+
+func TestV01History(t *testing.T) {
+	sh := newShellWithV01Files(t)
+	sh.run("lkactor explain data/history/*.ndjson", 0, `(?s)exports: granted to "etl" with token 102.*`+
+		`exports: "mail" queued at position 2.*\n7 grants, 0 expiries, 0 rejected requests, 1 stale write, 0 deadlocks\n`)
+	sh.run("lkactor replay data/history/*.ndjson", 0, `"reason":"REASON_STALE_TOKEN"`)
+}

@@ -1,0 +1,145 @@
+//go:build linux && integration
+
+package e2e
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
+)
+
+// newGateway returns an unstarted reverse proxy that forwards the requests which admit accepts.
+func newGateway(t *testing.T, target string, admit func(http.ResponseWriter, *http.Request) bool) *httptest.Server {
+	forward := &httputil.ReverseProxy{
+		Rewrite:  func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: target}) },
+		ErrorLog: log.New(io.Discard, "", 0),
+	}
+	gateway := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if admit(w, r) {
+			forward.ServeHTTP(w, r)
+		}
+	}))
+	gateway.Config.ErrorLog = forward.ErrorLog
+	t.Cleanup(gateway.Close)
+	return gateway
+}
+
+func TestWaitAndConnectTimeoutAreSeparate(t *testing.T) {
+	sh, address := newServer(t)
+	slow := newGateway(t, address, func(http.ResponseWriter, *http.Request) bool {
+		time.Sleep(50 * time.Millisecond) // network delay
+		return true
+	})
+	slow.Start()
+	sh.run("lkactor run --server "+slow.Listener.Addr().String()+" --lock a --lock b --wait 1ms -- true", 0, "^$")
+	sh.holder("--lock a")
+	sh.await("lkactor run --lock a --connect-timeout 1s --wait 2s -v -- true || echo $?", `(?s)waiting.*\n75\n`)
+}
+
+func TestRunExitsWith69WhenOverloaded(t *testing.T) {
+	sh, address := newServer(t)
+	for _, limit := range []string{"leases", "in_flight"} {
+		gateway := newGateway(t, address, func(w http.ResponseWriter, r *http.Request) bool {
+			if r.URL.Path != pbconnect.LockServiceAcquireProcedure {
+				return true
+			}
+			rejection := &pb.Error{Reason: pb.Reason_REASON_LIMIT_EXCEEDED, Field: limit, Message: limit}
+			detail, _ := connect.NewErrorDetail(rejection)
+			err := connect.NewError(connect.CodeResourceExhausted, rejection)
+			err.AddDetail(detail)
+			w.Header().Set("Lkactor-Reason", rejection.Reason.String())
+			_ = connect.NewErrorWriter().Write(w, r, err)
+			return false
+		})
+		gateway.Start()
+		flags := "--connect-timeout 1s --server " + gateway.Listener.Addr().String()
+		sh.await("lkactor run --lock a "+flags+" -- true || echo $?", "(?s)"+limit+`.*\n69\n`)
+	}
+}
+
+func TestHTTPSProxy(t *testing.T) {
+	sh, address := newServer(t)
+	gateway := newGateway(t, address, func(http.ResponseWriter, *http.Request) bool { return true })
+	gateway.StartTLS() // its certificate is for example.com
+	sh.write("ca.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: gateway.Certificate().Raw})))
+	tunnel := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		out, err := net.Dial("tcp", gateway.Listener.Addr().String())
+		if err != nil {
+			return
+		}
+		defer out.Close()
+		in, _, _ := http.NewResponseController(w).Hijack()
+		defer in.Close()
+		_, _ = io.WriteString(in, "HTTP/1.1 200 OK\r\n\r\n")
+		go io.Copy(in, out)
+		_, _ = io.Copy(out, in)
+	}))
+	defer tunnel.Close()
+	sh.env = append(sh.env, "HTTPS_PROXY="+tunnel.URL, "NO_PROXY=", "no_proxy=", "LKACTOR_SERVER=example.com:7411")
+	sh.run("lkactor run --ca ca.pem --lock a -- echo ran", 0, "^ran")
+	sh.run("lkactor cluster status --ca ca.pem", 1, "in-memory")
+}
+
+// The gateway replaces its CA and the API key before the jobs' files are replaced.
+func TestJobsReloadCredentials(t *testing.T) {
+	sh, address := newServer(t)
+	configs := make(map[any]*tls.Config)
+	for _, name := range []string{"old", "new"} {
+		sh.run("lkactor cluster certs "+name+" --cluster a=127.0.0.1:1; echo "+name+" >"+name+"/api.key", 0, "")
+		dir := filepath.Join(sh.dir, name)
+		pair, err := tls.LoadX509KeyPair(dir+"/a.pem", dir+"/a.key")
+		check(t, err)
+		ca, err := os.ReadFile(dir + "/ca.pem")
+		check(t, err)
+		configs[name] = &tls.Config{
+			Certificates: []tls.Certificate{pair},
+			ClientAuth:   tls.RequireAndVerifyClientCert,
+			ClientCAs:    x509.NewCertPool(),
+		}
+		configs[name].ClientCAs.AppendCertsFromPEM(ca)
+	}
+	var current atomic.Value
+	var handshakes syncBuffer
+	current.Store("old")
+	gateway := newGateway(t, address, func(w http.ResponseWriter, r *http.Request) bool {
+		valid := r.Header.Get("Authorization") == "Bearer "+current.Load().(string)
+		if !valid {
+			w.WriteHeader(http.StatusUnauthorized)
+		}
+		return valid
+	})
+	gateway.TLS = &tls.Config{
+		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+			name := current.Load().(string)
+			_, _ = io.WriteString(&handshakes, name)
+			return configs[name], nil
+		},
+	}
+	gateway.StartTLS()
+	flags := "--lock a --ttl 1h --ca old/ca.pem --cert old/a.pem --key old/a.key --api-key-file old/api.key --server " +
+		gateway.Listener.Addr().String()
+	holder, waiter := sh.holder(flags), sh.waiter("waiter", flags)
+
+	current.Store("new")
+	await(t, "(new){4}", handshakes.String) // these handshakes fail, because the jobs have the old files
+	sh.run("cp new/* old", 0, "")
+	holder.finish(0, "token=1.*\n$")
+	waiter.finish(0, "token=2.*\n$")
+}

@@ -1,0 +1,105 @@
+//go:build linux && integration
+
+package e2e
+
+import (
+	"encoding/json"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+)
+
+func TestSystemdUnit(t *testing.T) {
+	sh := newShell(t)
+	program, err := exec.LookPath("lkactor")
+	check(t, err)
+	sh.write("lkactor.service", strings.ReplaceAll(deployFile(t, "lkactor.service"), "/usr/local/bin/lkactor", program))
+	if out := sh.run("systemd-analyze verify ./lkactor.service", 0, "(?s).*"); strings.Contains(out, "lkactor") {
+		t.Error(out)
+	}
+}
+
+// Every query in the dashboard and the alerts has a result on a busy cluster.
+func TestDashboardAndAlerts(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, onLoopback)
+	c.write("config", `{"global": {"scrape_interval": "1s"}, "scrape_configs": [{"job_name": "lkactor",
+		"static_configs": [{"targets": ["`+strings.Join(c.endpoints, `", "`)+`"]}]}]}`)
+	address := freeAddress()
+	c.start("prometheus --config.file=config --storage.tsdb.path=data --web.listen-address=" + address)
+	c.startMembers("lkactor", memberNames...)
+	c.awaitHealthy()
+	c.holder("--lock abandoned --ttl 3s").kill()
+	startLoad(t, client.Config{Endpoints: c.endpoints}, 8)
+	for _, query := range append(deployQueries(t), "count(lkactor_leader == 0) == 2") {
+		await(t, `"value":\[[^,]+,"\d`, func() string { // not NaN
+			return query + ": " + httpGet("http://"+address+"/api/v1/query?query="+url.QueryEscape(query))
+		})
+	}
+}
+
+// deployQueries returns the dashboard's queries, and those that alerts compare with a threshold.
+func deployQueries(t *testing.T) (queries []string) {
+	var dashboard struct {
+		Panels []struct{ Targets []struct{ Expr string } }
+	}
+	check(t, json.Unmarshal([]byte(deployFile(t, "dashboard.json")), &dashboard))
+	for _, panel := range dashboard.Panels {
+		for _, target := range panel.Targets {
+			queries = append(queries, target.Expr)
+		}
+	}
+	rules := deployFile(t, "alerts.yml")
+	alerts := regexp.MustCompile(`expr: (.*) (?:==|>) \d+`).FindAllStringSubmatch(rules, -1)
+	if len(queries) == 0 || len(alerts) == 0 || len(alerts) != strings.Count(rules, "alert:") {
+		t.Fatalf("found %d dashboard queries and %d alert queries", len(queries), len(alerts))
+	}
+	for _, alert := range alerts {
+		queries = append(queries, alert[1])
+	}
+	return queries
+}
+
+func TestAlertsFire(t *testing.T) {
+	if out, err := exec.Command("promtool", "test", "rules", "testdata/alerts_test.yml").CombinedOutput(); err != nil {
+		t.Errorf("%v: %s", err, out)
+	}
+}
+
+// The example container serves authenticated clients and keeps its state on a volume.
+func TestContainer(t *testing.T) {
+	t.Parallel()
+	sh, address := newShell(t), freeAddress()
+	sh.run("lkactor cluster certs tls --cluster server="+address, 0, "")
+	sh.run("lkactor key create etl --auth-file tls/auth.yaml --role user >key", 0, "")
+	sh.write("Containerfile", deployFile(t, "Containerfile"))
+	static := exec.Command("go", "build", "-o", filepath.Join(sh.dir, "lkactor"), "..")
+	static.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := static.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	const podman = "podman --root $PWD/images --runroot $PWD/running --storage-driver vfs --cgroup-manager cgroupfs "
+	sh.run(podman+"build -t lkactor .", 0, "")
+	sh.write("Containerfile.job", deployFile(t, "Containerfile.job"))
+	sh.run(podman+"build -f Containerfile.job --build-arg BASE=scratch -t job .", 0, "")
+	const limits = "--read-only --read-only-tmpfs=false --cap-drop all " + // as on Kubernetes
+		"--ulimit nofile=1024:1024 --ulimit nproc=1000:1000 " // raising them needs privileges
+	t.Cleanup(func() { _ = sh.command(podman + "rm --all --force --time 0").Run() })
+	for _, token := range []string{"1", "2"} {
+		sh.run(podman+"run --detach --name locks "+limits+"-v locks:/data -v ./tls:/tls:ro -p "+address+":7411 lkactor",
+			0, "")
+		sh.run("lkactor run --server "+address+" --ca tls/ca.pem --api-key-file key --lock a -- printenv LKACTOR_TOKEN",
+			0, "^"+token+"\n")
+		if token == "1" {
+			sh.run(podman+"run --network host -v .:/files:ro "+limits+"job lkactor run --server "+address+
+				" --ca /files/tls/ca.pem --api-key-file /files/key --lock b -- lkactor --help", 0, "Usage:")
+		}
+		sh.run(podman+"stop locks; "+podman+"rm locks", 0, "")
+	}
+}

@@ -1,0 +1,154 @@
+//go:build linux && integration
+
+package e2e
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
+)
+
+// openSession opens a session on the given host that holds the given locks.
+func openSession(t *testing.T, c *client.Client, name, host string, locks ...string) *client.Session {
+	s, err := c.NewSession(t.Context(), name, client.SessionTTL(time.Hour), client.Metadata(map[string]string{"host": host}))
+	check(t, err)
+	_, err = s.AcquireAll(t.Context(), locks)
+	check(t, err)
+	return s
+}
+
+// enqueue returns once s is queued for lock.
+func enqueue(t *testing.T, s *client.Session, lock string, opts ...client.Option) {
+	queued, signal := context.WithCancel(t.Context())
+	go func() {
+		defer signal()
+		_, _ = s.Acquire(t.Context(), lock, append(opts, client.OnQueued(func(string, *pb.AcquireResponse) { signal() }))...)
+	}()
+	<-queued.Done()
+}
+
+func TestTables(t *testing.T) {
+	sh, address := newServer(t)
+	sh.run("lkactor locks; lkactor sessions; lkactor why", 0, "^No locks found.\nNo sessions found.\nNo session is waiting.\n$")
+	sh.run("lkactor locks --json; lkactor sessions --json; lkactor why --json", 0, "^$")
+
+	c := dial(t, client.Config{Endpoints: []string{address}})
+	_, err := openSession(t, c, "etl", "w1", "exports/daily").Acquire(t.Context(), "gpus", client.Limit(1))
+	check(t, err)
+	enqueue(t, openSession(t, c, "a\tb\x1b[2J\n", ""), "gpus", client.Limit(1))
+	sh.run("lkactor locks", 0, `^`+
+		`LOCK           STATE    MODE       SESSION          HOST  TOKEN  FOR +EXPIRES IN\n`+
+		`exports/daily  held     exclusive  etl              w1    1      \w+s +(1h0m|59m\d+s)\n`+
+		`gpus           held     slot-0     etl              w1    1      \w+s +\w+\n`+
+		`gpus           waiting  limit-1    "a\\tb\\x1b\[2J\\n"  -     -      \w+s +-\n$`)
+	sh.run("lkactor locks --contended", 0, `^LOCK.*\n(gpus.*\n){2}$`)
+	sh.run("lkactor locks exp --json", 0, `^\{"name":"exports/daily","holders":\[\{.*"waiterCount":0.*\}\n$`)
+	sh.run("lkactor sessions", 0, `^SESSION +HOST +USER +LEASES +WAITING FOR +EXPIRES IN +ID +METADATA\n`+
+		`"a\S+ +- +- +0 +gpus .*\netl +w1 +- +2 +- .*\n$`)
+	sh.run("lkactor sessions e --json", 0, `^\{"info":\{.*"name":"etl".*"leaseCount":2,"waitingFor":""\}\n$`)
+	sh.run("lkactor revoke gpus --json", 0, `^\{"lease":\{.*"revoked":true.*"lock":"gpus".*"token":"1"\}\n$`)
+	sh.run("lkactor locks gpus", 0, `\ngpus +revoked `)
+	sh.run("lkactor revoke --session etl --json", 0, `^\{"leases":\[\{"lock":"exports/daily".*\}\n$`)
+}
+
+func TestWhyFindsTheRootBlockerAmongManyLocks(t *testing.T) {
+	sh, address := newServer(t)
+	c := dial(t, client.Config{Endpoints: []string{address}})
+	var busy sync.WaitGroup
+	for i := range 200 {
+		var locks []string
+		for j := range 10 {
+			locks = append(locks, fmt.Sprintf("busy/%d/%d", i, j))
+		}
+		busy.Go(func() { openSession(t, c, "busy", "elsewhere", locks...) })
+	}
+	busy.Wait()
+	for range 3 { // more direct waiters than any link of the chain
+		enqueue(t, openSession(t, c, "short", "elsewhere"), "busy/0/0")
+	}
+	openSession(t, c, "culprit", "host-17", "step/0")
+	for i := 1; i <= 8; i++ {
+		enqueue(t, openSession(t, c, fmt.Sprint("link-", i), "elsewhere", fmt.Sprint("step/", i)), fmt.Sprint("step/", i-1))
+	}
+	sh.run("lkactor why", 0, `^BLOCKED +SESSION +HOST +LOCK .*\n8 +culprit +host-17 +step/0 .*\n3 +busy .*\n$`)
+	sh.run("lkactor why --json", 0, `^\{"blocked":8,"lock":"step/0".*"host":"host-17".*\n.*\n$`)
+	sh.run("lkactor why link-8", 0, `^blocked by culprit@host-17, which holds step/0 `)
+	sh.run("lkactor why step/0", 0, `^blocked by culprit@host-17, which holds step/0 `)
+	sh.run("lkactor why link-8 --json", 0, `^\{"blocker":\{"lock":"step/0".*"locks":\{"step/0":.*"step/7":.*\n$`)
+}
+
+func TestWhyFollowsLongChainsAndQueues(t *testing.T) {
+	sh, address := newServer(t)
+	c := dial(t, client.Config{Endpoints: []string{address}})
+	openSession(t, c, "culprit", "h", "step/0")
+	var early sync.WaitGroup
+	for range 1000 { // GetLock lists at most 1,000 waiters, so it omits link-1
+		early.Go(func() { enqueue(t, openSession(t, c, "early", "h"), "step/0") })
+	}
+	early.Wait()
+	for i := 1; i <= 120; i++ {
+		enqueue(t, openSession(t, c, fmt.Sprint("link-", i), "h", fmt.Sprint("step/", i)), fmt.Sprint("step/", i-1))
+	}
+	sh.run("lkactor why link-120", 0, `^blocked by culprit@h, which holds step/0 `)
+	sh.run("lkactor why step/119", 0, `^blocked by culprit@h, which holds step/0 `)
+	sh.run("lkactor why", 0, `^BLOCKED.*\n\d+ +culprit .*\n$`)
+}
+
+// "lkactor why" and GetStats, which serves the console's overview, have separate code for finding
+// root blockers. Their results must agree.
+func TestWhyAgreesWithGetStats(t *testing.T) {
+	sh, address := newServer(t)
+	c := dial(t, client.Config{Endpoints: []string{address}})
+	openSession(t, c, "culprit", "h", "chain/0")
+	cron := openSession(t, c, "cron", "h")
+	hold, err := cron.Acquire(t.Context(), "hold/0", client.MinHold(time.Hour))
+	check(t, err)
+	check(t, hold.Release(t.Context()))
+	for prefix, length := range map[string]int{"chain/": 3, "hold/": 2} {
+		for i := range length {
+			enqueue(t, openSession(t, c, "link", "h", fmt.Sprint(prefix, i+1)), fmt.Sprint(prefix, i))
+		}
+	}
+	enqueue(t, cron, "chain/3") // does not join the two chains
+
+	stats, err := pbconnect.NewLockServiceClient(http.DefaultClient, "http://"+address).GetStats(t.Context(), new(pb.GetStatsRequest))
+	check(t, err)
+	if len(stats.Roots) != 2 {
+		t.Fatalf("got roots %v, want 2", stats.Roots)
+	}
+	var want string
+	for _, root := range stats.Roots {
+		session := cmp.Or(root.Holder.GetSession(), root.MinHold.GetSession())
+		want += fmt.Sprintf(`\{"blocked":%d,"lock":%q,"minHold":%t,"session":\{"id":%q.*\n`,
+			root.ChainLength, root.Lock, root.MinHold != nil, session.Id)
+	}
+	sh.run("lkactor why --json", 0, "^"+want+"$")
+}
+
+func TestWatch(t *testing.T) {
+	sh, address := newServer(t)
+	watch := sh.start("lkactor watch db/")
+	watch.await("Watching")
+	c := dial(t, client.Config{Endpoints: []string{address}})
+	older, younger := openSession(t, c, "older", "w1", "db/a", "other"), openSession(t, c, "younger", "w2", "db/b")
+	enqueue(t, older, "db/b")
+	enqueue(t, younger, "db/a")
+	watch.await(`\n\d\d:\d\d:\d\d\.\d{3}  granted +lock=db/a session=older@w1 token=1\n`)
+	watch.await(`deadlock +lock=db/a session=younger@w2\n    younger@w2 waits for older@w1 on db/a\n`)
+	watch.signal(syscall.SIGINT)
+	if watch.exits(130, ""); strings.Contains(watch.out.String(), "other") {
+		t.Errorf("got an event outside the prefix:\n%s", &watch.out)
+	}
+	sh.start("lkactor watch --json --after 0 --session " + younger.ID()).await(`^Watching.*\n\{"revision":"4","type":"EVENT_TYPE_SESSION_OPENED"`)
+	sh.run("lkactor watch --after 1000", 1, "start again without --after")
+}

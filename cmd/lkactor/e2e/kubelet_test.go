@@ -1,0 +1,329 @@
+//go:build linux && integration
+
+package e2e
+
+import (
+	"cmp"
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/net/dns/dnsmessage"
+)
+
+const (
+	apiServer = "https://127.0.0.1:6443"
+	coreAPI   = "/api/v1/namespaces/lkactor/"
+)
+
+// insecureClient skips certificate verification, as the kubelet's probes do.
+var insecureClient = &http.Client{
+	Timeout:   testTimeout,
+	Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}},
+}
+
+type objectMeta struct {
+	Name, Namespace, UID, ResourceVersion, DeletionTimestamp string
+	Labels                                                   map[string]string
+}
+
+// A pod has the fields of a Kubernetes Pod that the kubelet below implements, and its local state.
+type pod struct {
+	Metadata objectMeta
+	Spec     struct {
+		RestartPolicy   string
+		SecurityContext struct{ RunAsUser, RunAsGroup, FSGroup int }
+		Containers      [1]container
+		Volumes         []struct {
+			Name                  string
+			PersistentVolumeClaim *struct{ ClaimName string }
+			Secret                *struct {
+				SecretName  string
+				DefaultMode os.FileMode
+			}
+		}
+	}
+
+	*process
+	ip, status string
+}
+
+type container struct {
+	Command, Args []string
+	Env           []struct {
+		Name, Value string
+		ValueFrom   struct{ FieldRef struct{ FieldPath string } }
+	}
+	Ports []struct {
+		Name          string
+		ContainerPort int
+	}
+	VolumeMounts                                []struct{ Name, MountPath string }
+	StartupProbe, LivenessProbe, ReadinessProbe probe
+}
+
+type probe struct {
+	HTTPGet struct{ Scheme, Port, Path string }
+}
+
+// passes reports whether one attempt of a probe succeeds.
+func (p *pod) passes(probe probe) bool {
+	for _, port := range p.Spec.Containers[0].Ports {
+		if get := probe.HTTPGet; port.Name == get.Port {
+			resp, err := insecureClient.Get(fmt.Sprintf("%s://%s:%d%s", get.Scheme, p.ip, port.ContainerPort, get.Path))
+			return err == nil && resp.Body.Close() == nil && resp.StatusCode == http.StatusOK
+		}
+	}
+	return false
+}
+
+// A kubelet runs the API server's pods as processes, each on a new IP address, and serves their DNS
+// records. It acts only while the test calls its methods.
+type kubelet struct {
+	*shell
+	pods    map[string]*pod // by name
+	started int
+	records atomic.Pointer[map[string]netip.Addr]
+	// dnsReady enables DNS. While it is false, no name resolves.
+	dnsReady atomic.Bool
+}
+
+// call makes an API request and returns the status code and body.
+func (k *kubelet) call(method, path, body string) (int, []byte) {
+	req, err := http.NewRequest(method, apiServer+path, strings.NewReader(body))
+	check(k.t, err)
+	req.Header.Set("Authorization", "Bearer admin")
+	if method == "PATCH" {
+		req.Header.Set("Content-Type", "application/merge-patch+json")
+	}
+	resp, err := insecureClient.Do(req)
+	if err != nil {
+		return 0, []byte(err.Error())
+	}
+	defer resp.Body.Close()
+	data, err := io.ReadAll(resp.Body)
+	check(k.t, err)
+	return resp.StatusCode, data
+}
+
+// get reads an object and reports whether it succeeded.
+func (k *kubelet) get(path string, object any) bool {
+	code, data := k.call("GET", path, "")
+	if code == http.StatusOK {
+		check(k.t, json.Unmarshal(data, object))
+	}
+	return code == http.StatusOK
+}
+
+// syncUntil runs pods until done returns true.
+func (k *kubelet) syncUntil(what string, done func() bool) {
+	k.t.Helper()
+	for start := time.Now(); time.Since(start) < 2*testTimeout; time.Sleep(100 * time.Millisecond) {
+		var list struct{ Items []*pod }
+		k.get(coreAPI+"pods", &list)
+		for _, p := range list.Items {
+			k.syncPod(p)
+		}
+		k.syncRecords()
+		if done() {
+			k.t.Logf("waited %.1f s for %.60q", time.Since(start).Seconds(), what)
+			return
+		}
+	}
+	k.t.Fatal("timed out waiting for", what)
+}
+
+// complete runs pods until p exits, and checks that it succeeded.
+func (k *kubelet) complete(p *process) {
+	k.t.Helper()
+	k.syncUntil(p.script, func() bool { return exited(p) })
+	p.exits(0, "")
+}
+
+func exited(p *process) bool {
+	select {
+	case <-p.done:
+		return true
+	default:
+		return false
+	}
+}
+
+func (k *kubelet) syncPod(p *pod) {
+	if old := k.pods[p.Metadata.Name]; old != nil && old.Metadata.UID == p.Metadata.UID {
+		p = old
+	} else if old != nil {
+		old.stop()
+	}
+	volumes, ok := k.mount(p)
+	if p.process == nil {
+		if !ok { // each update makes the StatefulSet controller look for missing claims
+			k.report(p, fmt.Sprintf(`"message": "waiting for volumes at %v"`, time.Now()))
+			return
+		}
+		k.startPod(p, volumes)
+	}
+	phase, ready, c := "Running", "False", p.Spec.Containers[0]
+	if exited(p.process) {
+		if p.wait() != 0 || p.Spec.RestartPolicy == "Always" {
+			k.t.Fatalf("pod %s exited with %d", p.Metadata.Name, p.wait())
+		}
+		phase = "Succeeded"
+	}
+	if p.passes(c.StartupProbe) && p.passes(c.ReadinessProbe) {
+		ready = "True"
+	}
+	k.report(p, fmt.Sprintf(`"phase": %q, "podIP": %q, "conditions": [{"type": "Ready", "status": %q}]`,
+		phase, p.ip, ready))
+}
+
+// report updates a pod's status. The request includes the pod's UID, so it fails if the pod has
+// been replaced.
+func (k *kubelet) report(p *pod, status string) {
+	if status == p.status {
+		return
+	}
+	patch := fmt.Sprintf(`{"metadata": {"uid": %q}, "status": {%s}}`, p.Metadata.UID, status)
+	if code, _ := k.call("PATCH", coreAPI+"pods/"+p.Metadata.Name+"/status", patch); code == http.StatusOK {
+		p.status = status
+	}
+}
+
+// mount creates or updates a pod's volumes, which belong to root and the pod's fsGroup. It returns
+// their directories by name, or false if a claim or Secret is missing.
+func (k *kubelet) mount(p *pod) (dirs map[string]string, ok bool) {
+	dirs = map[string]string{}
+	for _, v := range p.Spec.Volumes {
+		var source struct {
+			Metadata objectMeta
+			Data     map[string][]byte
+		}
+		if v.Secret != nil {
+			ok = k.get(coreAPI+"secrets/"+v.Secret.SecretName, &source)
+		} else {
+			ok = k.get(coreAPI+"persistentvolumeclaims/"+v.PersistentVolumeClaim.ClaimName, &source)
+		}
+		if !ok || source.Metadata.DeletionTimestamp != "" {
+			return nil, false
+		}
+		dir := filepath.Join(k.dir, source.Metadata.UID)
+		dirs[v.Name] = dir
+		if os.Mkdir(dir, 0o700) == nil {
+			check(k.t, os.Chown(dir, 0, p.Spec.SecurityContext.FSGroup))
+			check(k.t, os.Chmod(dir, 0o770|os.ModeSetgid))
+		}
+		if v.Secret == nil {
+			check(k.t, os.MkdirAll(dir+"/lost+found", 0o700))
+		} else if version := dir + "/.." + source.Metadata.ResourceVersion; os.Mkdir(version, 0o750) == nil {
+			// Kubernetes updates a Secret volume by switching the link ..data.
+			for name, data := range source.Data {
+				check(k.t, os.WriteFile(version+"/"+name, data, v.Secret.DefaultMode))
+				_ = os.Symlink("..data/"+name, dir+"/"+name) // exists after the first version
+			}
+			check(k.t, os.Symlink(version, dir+"/..next"))
+			check(k.t, os.Rename(dir+"/..next", dir+"/..data"))
+		}
+	}
+	return dirs, true
+}
+
+func (k *kubelet) startPod(p *pod, volumes map[string]string) {
+	k.started++
+	p.ip = fmt.Sprint("10.0.0.", 1+k.started)
+	c, user := p.Spec.Containers[0], p.Spec.SecurityContext
+	pairs := []string{"listen=:", "listen=" + p.ip + ":"}
+	for _, m := range c.VolumeMounts {
+		pairs = append(pairs, m.MountPath+"/", volumes[m.Name]+"/")
+	}
+	expand := func(s string) string { return strings.NewReplacer(pairs...).Replace(s) }
+	fields := map[string]string{"metadata.name": p.Metadata.Name, "metadata.namespace": p.Metadata.Namespace}
+	command := fmt.Sprintf("setpriv --reuid=%d --regid=%d --groups=%d --no-new-privs env -i PATH=%s:/bin",
+		user.RunAsUser, user.RunAsGroup, cmp.Or(user.FSGroup, user.RunAsGroup), k.dir)
+	for _, e := range c.Env {
+		value := expand(e.Value) + fields[e.ValueFrom.FieldRef.FieldPath]
+		pairs = append(pairs, "$("+e.Name+")", value)
+		command += " '" + e.Name + "=" + value + "'"
+	}
+	if c.Command == nil {
+		c.Command = []string{"lkactor"} // the image's entry point
+	}
+	for _, arg := range slices.Concat(c.Command, c.Args) {
+		command += " '" + expand(arg) + "'"
+	}
+	p.process = k.startLogged(command)
+	k.pods[p.Metadata.Name] = p
+}
+
+// startLogged starts a command, and logs the end of its output if the test fails.
+func (k *kubelet) startLogged(command string) *process {
+	p := k.start(command)
+	k.t.Cleanup(func() {
+		if out := p.out.String(); k.t.Failed() {
+			k.t.Logf("%s\n%s", command, out[max(0, len(out)-3000):])
+		}
+	})
+	return p
+}
+
+// syncRecords derives DNS records from the ready endpoints of headless Services, as CoreDNS does.
+func (k *kubelet) syncRecords() {
+	var list struct {
+		Items []struct {
+			Metadata  objectMeta
+			Endpoints []struct {
+				Hostname   string
+				Addresses  []netip.Addr
+				Conditions struct{ Ready bool }
+			}
+		}
+	}
+	if !k.get("/apis/discovery.k8s.io/v1/endpointslices?labelSelector=service.kubernetes.io/headless", &list) {
+		return
+	}
+	records := map[string]netip.Addr{}
+	for _, slice := range list.Items {
+		service := slice.Metadata.Labels["kubernetes.io/service-name"] + "." + slice.Metadata.Namespace
+		for _, e := range slice.Endpoints {
+			if e.Conditions.Ready {
+				records[e.Hostname+"."+service+".svc.cluster.local."] = e.Addresses[0]
+			}
+		}
+	}
+	k.records.Store(&records)
+}
+
+// serveDNS answers queries until conn is closed.
+func (k *kubelet) serveDNS(conn net.PacketConn) {
+	for buf := make([]byte, 1500); ; {
+		n, from, err := conn.ReadFrom(buf)
+		var m dnsmessage.Message
+		if err != nil || m.Unpack(buf[:n]) != nil {
+			return
+		}
+		q := m.Questions[0]
+		var ip netip.Addr
+		if k.dnsReady.Load() {
+			ip = (*k.records.Load())[q.Name.String()]
+		}
+		m.Response, m.Authoritative = true, true
+		if !ip.IsValid() {
+			m.RCode = dnsmessage.RCodeNameError
+		} else if q.Type == dnsmessage.TypeA {
+			header := dnsmessage.ResourceHeader{Name: q.Name, Class: q.Class}
+			m.Answers = []dnsmessage.Resource{{Header: header, Body: &dnsmessage.AResource{A: ip.As4()}}}
+		}
+		if response, err := m.Pack(); err == nil {
+			_, _ = conn.WriteTo(response, from)
+		}
+	}
+}

@@ -1,0 +1,176 @@
+//go:build linux && integration
+
+package e2e
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+)
+
+var memberPods = []string{"lkactor-0", "lkactor-1", "lkactor-2"}
+
+func podEndpoint(name string) string { return name + ".lkactor.lkactor.svc:7411" }
+
+// TestKubernetes follows docs/deploy/README.md on a real control plane. It needs root.
+func TestKubernetes(t *testing.T) {
+	if os.Getenv(inNamespace) == "" {
+		t.Parallel()
+		// A private network and resolv.conf let the pods use their real names and ports.
+		child := exec.Command("unshare", "--net", "--pid", "--kill-child", "--mount-proc",
+			os.Args[0], "-test.run=^TestKubernetes$", "-test.v")
+		child.Env = []string{inNamespace + "=1", "PATH=" + os.Getenv("PATH")}
+		out, err := child.CombinedOutput()
+		t.Logf("%s", out)
+		check(t, err)
+		return
+	}
+	k := startControlPlane(t)
+	blocks := codeBlocks(t, "docs/deploy/README.md", "sh")
+	if len(blocks) != 9 {
+		t.Fatalf("the document has %d command blocks, want 9", len(blocks))
+	}
+	createSecrets, apply, runJob, addUser := blocks[1], blocks[2], blocks[3], blocks[5]
+	asAdmin := strings.Replace(blocks[4], "localhost:7411", podEndpoint("lkactor-0"), 1)
+	restart, deleteVolume, replace := blocks[6], blocks[7], blocks[8]
+
+	k.run(createSecrets, 0, "")
+	checkValidation(k)
+	checkAntiAffinity(k)
+
+	applying := k.startScript(apply)
+	for _, name := range memberPods {
+		awaitUnready(k, name, "no such host")
+	}
+	k.dnsReady.Store(true)
+	k.complete(applying)
+
+	config := client.Config{TLS: &tls.Config{RootCAs: x509.NewCertPool()}}
+	config.TLS.RootCAs.AppendCertsFromPEM([]byte(k.run("cat lkactor-secrets/ca.pem", 0, "(?s).*")))
+	config.APIKey = k.run("cat lkactor-secrets/ops.key", 0, `\S+`)
+	for _, name := range memberPods {
+		config.Endpoints = append(config.Endpoints, podEndpoint(name))
+	}
+	defer startLoad(t, config, 4)()
+	k.complete(k.startScript(runJob))
+	checkJobOutput(k, "export-now", 1)
+
+	k.complete(k.startScript(asAdmin + addUser +
+		"until lkactor run --api-key-file lkactor-secrets/reports.key --lock reports/a -- true; do sleep 0.5; done"))
+
+	before := k.started
+	k.complete(k.startScript(restart))
+	if n := k.started - before; n != len(memberPods) {
+		t.Fatalf("the rollout restarted %d pods", n)
+	}
+	awaitEviction(k, http.StatusCreated)
+
+	k.complete(k.startScript(deleteVolume))
+	awaitUnready(k, "lkactor-2", "lkactor cluster replace")
+	awaitEviction(k, http.StatusTooManyRequests)
+	k.complete(k.startScript(asAdmin + replace))
+	k.await(asAdmin, `^NAME.*\n(\S+ +\S+ +(leader|follower).*\n){3}$`)
+	k.complete(k.startScript(strings.ReplaceAll(runJob, "export-now", "export-again")))
+	checkJobOutput(k, "export-again", 2)
+}
+
+// checkValidation checks that the API server accepts the manifests and rejects broken copies.
+func checkValidation(k *kubelet) {
+	const create = " all.yaml | kubectl create --dry-run=server --validate=strict --warnings-as-errors -f -"
+	k.run("kubectl kustomize docs/deploy >all.yaml; cat"+create, 0, `^(.* created .*\n){4}$`)
+	k.run("sed s/readinessProbe/readynessProbe/"+create, 1, "unknown field .*readynessProbe")
+	k.await("sed 's/runAsUser: .*/runAsUser: 0/'"+create, `violate PodSecurity "restricted.*runAsUser=0`)
+}
+
+// checkAntiAffinity offers the scheduler two nodes for three pods with the members' labels and
+// affinity. The pods are in the default namespace, so they never run.
+func checkAntiAffinity(k *kubelet) {
+	defer k.startLogged("kube-scheduler --kubeconfig=kubeconfig --leader-elect=false --secure-port=0").kill()
+	k.await("kubectl get serviceaccount default -o name", "^serviceaccount/")
+	k.run(`jq -n '("a", "b") | {apiVersion: "v1", kind: "Node", status: {allocatable: {pods: "10"}},
+			metadata: {name: ., labels: {"kubernetes.io/hostname": .}}}' | kubectl create -f -
+		kubectl create --dry-run=client -o json -f all.yaml |
+		jq 'select(.kind == "StatefulSet").spec | .template as $pod | range(.replicas) |
+			{apiVersion: "v1", kind: "Pod", metadata: {name: "member-\(.)", labels: $pod.metadata.labels}, spec: {
+				affinity: $pod.spec.affinity, tolerations: [{operator: "Exists"}], containers: [{name: "c", image: "c"}]
+			}}' | kubectl create -f -`, 0, "")
+	k.await(`kubectl get pods -o json |
+		jq -c '[.items[] | .spec.nodeName // .status.conditions[0].message] | sort'`,
+		`^\["0/2 nodes .* anti-affinity rules.*","a","b"\]`)
+}
+
+// awaitUnready waits until a member logs why it cannot join. It must be live but not ready.
+func awaitUnready(k *kubelet, name, reason string) {
+	k.syncUntil(name+" to log "+reason, func() bool {
+		return k.pods[name] != nil && strings.Contains(k.pods[name].out.String(), reason)
+	})
+	p := k.pods[name]
+	if c := p.Spec.Containers[0]; !p.passes(c.StartupProbe) || !p.passes(c.LivenessProbe) || p.passes(c.ReadinessProbe) {
+		k.t.Fatalf("%s must fail only its readiness probe", name)
+	}
+}
+
+// awaitEviction waits until a dry run of evicting lkactor-0 returns the given status code.
+func awaitEviction(k *kubelet, want int) {
+	k.syncUntil(fmt.Sprint("an eviction to return ", want), func() bool {
+		code, _ := k.call("POST", coreAPI+"pods/lkactor-0/eviction?dryRun=All",
+			`{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "lkactor-0"}}`)
+		return code == want
+	})
+}
+
+func checkJobOutput(k *kubelet, job string, token int) {
+	name := k.run("kubectl -n lkactor get pods -o name -l job-name="+job, 0, `pod/(\S+)`)
+	k.pods[name].exits(0, fmt.Sprintf("exporting with token %d\n", token))
+}
+
+// startControlPlane starts etcd, the API server, the controllers and DNS. The caller must have its
+// own network and mount namespaces.
+func startControlPlane(t *testing.T) *kubelet {
+	k := &kubelet{shell: newShell(t), pods: map[string]*pod{}}
+	k.program = "bash"
+	docs, err := filepath.Abs("../../../docs")
+	check(t, err)
+	k.env = append(k.env, "HOME="+k.dir, "KUBECONFIG="+k.dir+"/kubeconfig", "DOCS="+docs)
+	k.write("resolv.conf", "nameserver 127.0.0.1\noptions ndots:5\n"+
+		"search lkactor.svc.cluster.local svc.cluster.local cluster.local\n")
+	k.write("users.csv", "admin,admin,1,system:masters\n")
+	k.write("kubeconfig", `{current-context: test,
+		contexts: [{name: test, context: {cluster: test, user: admin}}],
+		clusters: [{name: test, cluster: {server: "`+apiServer+`", insecure-skip-tls-verify: true}}],
+		users: [{name: admin, user: {token: admin}}]}`)
+	k.run(`type etcd kube-apiserver kube-controller-manager kube-scheduler kubectl jq
+		ip link set lo up
+		ip address add 10.0.0.1/24 dev lo
+		mount --bind resolv.conf /etc/resolv.conf
+		ln -s "$DOCS" docs
+		cp "$(command -v lkactor)" .
+		chmod a+rx . .. lkactor resolv.conf
+		openssl ecparam -name prime256v1 -genkey -noout -out accounts.key`, 0, "")
+	dns, err := net.ListenPacket("udp", "127.0.0.1:53")
+	check(t, err)
+	t.Cleanup(func() { _ = dns.Close() })
+	go k.serveDNS(dns)
+
+	k.startLogged("etcd --unsafe-no-fsync")
+	await(t, `"health":"true"`, func() string { return httpGet("http://127.0.0.1:2379/health") })
+	k.startLogged(`kube-apiserver --etcd-servers=http://127.0.0.1:2379 --advertise-address=10.0.0.1 \
+		--service-cluster-ip-range=10.1.0.0/24 --cert-dir=. --token-auth-file=users.csv \
+		--service-account-issuer=test --service-account-{key,signing-key}-file=accounts.key`)
+	k.syncUntil("the API server", func() bool {
+		code, _ := k.call("GET", "/readyz", "")
+		return code == http.StatusOK
+	})
+	k.startLogged(`kube-controller-manager --kubeconfig=kubeconfig --leader-elect=false --secure-port=0 \
+		--controllers=statefulset,job,disruption,endpointslice,serviceaccount,pvc-protection`)
+	return k
+}

@@ -1,0 +1,64 @@
+package e2e
+
+import (
+	"flag"
+	"os"
+	"os/exec"
+	"os/signal"
+	"regexp"
+	"strconv"
+	"syscall"
+	"testing"
+
+	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/command"
+)
+
+// TestMain puts the test binary on the PATH under the name lkactor, so that no test has to build
+// the program.
+func TestMain(m *testing.M) {
+	if len(os.Args) > 1 && os.Args[1] == "guard" { // started by lkactor run, under another name
+		command.Main()
+	}
+	testscript.Main(suite{m}, map[string]func(){"lkactor": command.Main})
+}
+
+// A suite sets up the test process and runs the tests. The setup does not run in the copies of the
+// test binary that act as lkactor.
+type suite struct{ m *testing.M }
+
+func (s suite) Run() int {
+	// The tests mostly wait for child processes, so the default of one parallel test per CPU is too
+	// low.
+	_ = flag.Set("test.parallel", "8")
+
+	// If the tests run with a signal ignored, as under nohup, their children would ignore it too.
+	// Installing a handler prevents that, because handlers are not inherited.
+	for _, sig := range []os.Signal{syscall.SIGHUP, syscall.SIGINT} {
+		if signal.Ignored(sig) {
+			signal.Notify(make(chan os.Signal, 1), sig)
+		}
+	}
+	return s.m.Run()
+}
+
+// Every command pays for package initialization, so large tables and regular expressions must be
+// built on first use.
+func TestPackageInitIsCheap(t *testing.T) {
+	const maxBytes = 4096
+	cmd := exec.Command("lkactor", "version")
+	cmd.Env = append(os.Environ(), "GODEBUG=inittrace=1")
+	trace, err := cmd.CombinedOutput()
+	line := regexp.MustCompile(`(?m)^init github\.com/leasekeeper/lkactor/(\S+) .* (\d+) bytes`)
+	packages := line.FindAllStringSubmatch(string(trace), -1)
+	if err != nil || len(packages) == 0 {
+		t.Fatalf("got error %v, and no package of this module in the trace:\n%s", err, trace)
+	}
+	for _, p := range packages {
+		// Generated protobuf code has to register its messages.
+		if size, _ := strconv.Atoi(p[2]); size > maxBytes && p[1] != "sequencer/pb" {
+			t.Errorf("initializing %s allocates %d bytes, want at most %d", p[1], size, maxBytes)
+		}
+	}
+}

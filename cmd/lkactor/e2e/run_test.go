@@ -1,0 +1,148 @@
+//go:build linux && integration
+
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+func TestRunSignals(t *testing.T) {
+	sh, _ := newServer(t)
+	job := sh.start(`lkactor run --lock a -- sh -c 'trap "echo caught; exit 7" USR1; echo ready
+		while :; do sleep 0.1; done'`)
+	job.await("ready")
+	waiter := sh.waiter("waiter", "--lock a")
+	waiter.signal(syscall.SIGTERM)
+	waiter.exits(143, "^$")
+	sh.run("lkactor why waiter", 1, "no open session")
+	job.signal(syscall.SIGUSR1)
+	job.exits(7, "caught")
+}
+
+func TestRunLimit(t *testing.T) {
+	sh, _ := newServer(t)
+	const flags = "--lock pool --limit 2"
+	first, second, third := sh.holder(flags), sh.holder(flags), sh.waiter("third", flags)
+	first.finish(0, "token=1 scope=pool#0 slot=0")
+	third.finish(0, "token=3 scope=pool#0 slot=0")
+	second.finish(0, "token=2 scope=pool#1 slot=1")
+}
+
+func TestRunMinHold(t *testing.T) {
+	sh, _ := newServer(t)
+	sh.run("lkactor run --lock b --min-hold 1h -- true", 0, "^$")
+	sh.run("lkactor run --lock a --lock b --min-hold 1h --wait 0s -- true", 75, "minimum hold by true@")
+	sh.run("echo '#!/missing' >bad; chmod +x bad; lkactor run --lock a --min-hold 1h -- ./bad || true", 0, "start ./bad")
+	hungUp := sh.start("lkactor run --lock a --lock b --min-hold 1h --verbose -- true")
+	hungUp.await(`waiting for "b"`)
+	hungUp.signal(syscall.SIGHUP)
+	hungUp.exits(129, "")
+	sh.run("lkactor locks", 0, `^LOCK.*\nb +min-hold .*\n$`) // jobs that never ran left no minimum hold on lock a
+	waiter := sh.waiter("next", "--lock b")
+	sh.run("lkactor why next", 0, "^blocked by the minimum hold on b")
+	sh.run("lkactor revoke b", 1, "use --force")
+	sh.run("lkactor revoke --force b", 0, "Cleared")
+	waiter.finish(0, "token=2")
+}
+
+func TestRunReopensExpiredSession(t *testing.T) {
+	sh, _ := newServer(t)
+	holder, waiter := sh.holder("--lock b"), sh.waiter("waiter", "--lock a --lock b --ttl 5s")
+	waiter.signal(syscall.SIGSTOP)
+	sh.await("lkactor why waiter", "no open session")
+	waiter.signal(syscall.SIGCONT)
+	sh.await("lkactor locks", "waiting +exclusive +waiter ")
+	holder.finish(0, "")
+	waiter.finish(0, "^token=2 scope=a")
+}
+
+func TestRunStartsOverAsDeadlockVictim(t *testing.T) {
+	sh, address := newServer(t)
+	older, err := dial(t, client.Config{Endpoints: []string{address}}).NewSession(t.Context(), "older")
+	check(t, err)
+	_, err = older.Acquire(t.Context(), "b")
+	check(t, err)
+	victim := sh.waiter("victim", "--lock a --lock b")
+	_, err = older.Acquire(t.Context(), "a")
+	check(t, err)
+	check(t, older.Close())
+	victim.finish(0, "^token=3 scope=a")
+}
+
+func TestNestedRunOnAnotherServer(t *testing.T) {
+	sh, _ := newServer(t)
+	_, other := newShell(t).serve("--memory")
+	sh.run("lkactor run --lock a -- lkactor run --server "+other+" --lock a -- echo unrelated", 0, "^unrelated")
+}
+
+func TestRunReportsWait(t *testing.T) {
+	sh, _ := newServer(t)
+	sh.holder("--lock a --name first")
+	sh.run("lkactor run --lock a --wait 0s -- true", 75, `^lkactor: "a" is locked\n  held by first@.* expires in`)
+	sh.run("lkactor run --lock a --wait 1ns -- true", 75, `^lkactor: "a" is locked\n  held by first@`)
+	sh.converse("lkactor run --lock a --wait 1ns -- true", `waiting for "a" at position 1\s+held by first@`, "")
+	sh.waiter("second", "--lock a")
+	sh.job("--lock a --verbose").await(`waiting for "a" at position 2\s+held by first@`)
+}
+
+func TestRunWithBlockedStderr(t *testing.T) {
+	sh, address := newServer(t)
+	sh.fullPipe("pipe")
+	const flags = "--lock a --verbose 2>pipe"
+	holder, signaled := sh.holder("--lock a"), sh.waiter("signaled", flags)
+	signaled.signal(syscall.SIGTERM)
+	signaled.exits(143, "")
+
+	// After --wait, run closes its session and blocks on the error message until a signal ends it.
+	impatient := sh.job("--name impatient --wait 1ns " + flags)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	defer cancel()
+	c := dial(t, client.Config{Endpoints: []string{address}})
+	for e, err := range c.Watch(ctx, &pb.WatchRequest{AfterRevision: new(uint64(0))}) {
+		if check(t, err); e.Type == pb.EventType_EVENT_TYPE_SESSION_ENDED && e.Session.Name == "impatient" {
+			break
+		}
+	}
+	await(t, "already finished", func() string { return fmt.Sprint(impatient.cmd.Process.Signal(syscall.SIGTERM)) })
+
+	patient := sh.waiter("patient", flags)
+	holder.finish(0, "")
+	patient.finish(0, "^token=2")
+}
+
+// The job's child signals the job when the child gets SIGTERM from the guard. The guard signals
+// parents first, so any SIGTERM for the job has been sent by then.
+func TestRunSendsOneSIGTERM(t *testing.T) {
+	sh, _ := newServer(t)
+	sh.write("job", `exec 2>/dev/null
+		trap 'echo got SIGTERM' TERM; trap 'stop=1' USR1
+		(trap 'kill -USR1 $$; exit' TERM; echo child; while :; do sleep 0.1; done) &
+		echo ready; until [ "$stop" ]; do sleep 0.1; done`)
+	const run = "lkactor run --ttl 1h --shared --lock a -- sh job"
+	fresh, signaled := sh.start(run), sh.start(run)
+	for _, p := range []*process{fresh, signaled} {
+		p.await("(?s)ready.*child|child.*ready")
+	}
+	signaled.signal(syscall.SIGTERM)
+	signaled.await("got SIGTERM")
+	sh.run("lkactor revoke a", 0, "Revoked")
+	for _, p := range []*process{fresh, signaled} {
+		if out := p.exits(79, "(?s).*"); strings.Count(out, "got SIGTERM") != 1 {
+			t.Errorf("want one SIGTERM in:\n%s", out)
+		}
+	}
+}
+
+// The leftover process forks and exits repeatedly, faster than the guard can scan /proc.
+func TestForkingLeftoverIsKilled(t *testing.T) {
+	sh, _ := newServer(t)
+	sh.write("hop", `trap "" TERM; sh hop &`)
+	sh.run("lkactor run --ttl 6s --lock a -- sh hop", 0, "^$")
+}

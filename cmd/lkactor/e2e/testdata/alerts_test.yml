@@ -1,0 +1,68 @@
+# Tests for docs/deploy/alerts.yml. TestAlertsFire runs them with promtool.
+rule_files: [../../../../docs/deploy/alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: one server of three is down, and then all but one
+    interval: 1m
+    input_series:
+      - {series: 'up{job="lkactor", instance="a"}', values: 1x10}
+      - {series: 'up{job="lkactor", instance="b"}', values: 1x1 0x8}
+      - {series: 'lkactor_leader{instance="a"}', values: 1x4 0x5}
+      - {series: 'lkactor_leader{instance="c"}', values: 0x10}
+    alert_rule_test:
+      - {alertname: LockServerDown, eval_time: 1m}
+      - alertname: LockServerDown
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {job: lkactor, instance: b}
+            exp_annotations: {summary: "The lock server b is down. A cluster of three tolerates one failure."}
+      - {alertname: LockServiceHasNoLeader, eval_time: 4m}
+      - alertname: LockServiceHasNoLeader
+        eval_time: 6m
+        exp_alerts:
+          - exp_annotations: {summary: "The cluster has no quorum, so locks cannot be acquired or kept alive."}
+  - name: the only server is down
+    interval: 1m
+    input_series:
+      - {series: 'lkactor_leader{instance="a"}', values: 1x4 stale}
+    alert_rule_test:
+      - {alertname: LockServiceHasNoLeader, eval_time: 4m}
+      - alertname: LockServiceHasNoLeader
+        eval_time: 6m
+        exp_alerts:
+          - exp_annotations: {summary: "The cluster has no quorum, so locks cannot be acquired or kept alive."}
+  - name: all three servers report 30 waiting jobs, and then 60
+    interval: 1m
+    input_series:
+      - {series: 'lkactor_waiting{instance="a"}', values: 30x19 60x20}
+      - {series: 'lkactor_waiting{instance="b"}', values: 30x19 60x20}
+      - {series: 'lkactor_waiting{instance="c"}', values: 30x19 60x20}
+    alert_rule_test:
+      - {alertname: JobsWaitForLocks, eval_time: 19m}
+      - alertname: JobsWaitForLocks
+        eval_time: 35m
+        exp_alerts:
+          - exp_annotations: {summary: "60 jobs have been waiting for locks. The console shows what blocks them."}
+  - name: leases are released, and then they expire
+    interval: 1m
+    input_series:
+      - {series: 'lkactor_hold_duration_seconds_count{cause="released"}', values: 0+9x40}
+      - {series: 'lkactor_expiries_total{instance="a"}', values: 0x20 0+1x19}
+      - {series: 'lkactor_expiries_total{instance="b"}', values: 0x20 0+1x19}
+    alert_rule_test:
+      - {alertname: LeasesExpiring, eval_time: 20m}
+      - alertname: LeasesExpiring
+        eval_time: 40m
+        exp_alerts:
+          - exp_annotations: {summary: "30 leases expired: jobs are dying or cannot reach the service."}
+  - name: the server rejects a request
+    interval: 1m
+    input_series:
+      - {series: 'lkactor_requests_rejected_total{user="etl", limit="leases"}', values: _x10 1x5}
+    alert_rule_test:
+      - {alertname: LockServerOverloaded, eval_time: 9m}
+      - alertname: LockServerOverloaded
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {user: etl, limit: leases}
+            exp_annotations: {summary: "Requests of user 'etl' exceed the leases limit."}
