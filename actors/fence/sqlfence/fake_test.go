@@ -15,7 +15,7 @@ import (
 const noRow = -1
 
 // A fakeDB is a database/sql driver that records statements and fails them on demand. Package
-// docs/integration/sqlstores has the tests on real databases.
+// actors/internal/integration/sqlstores has the tests on real databases.
 type fakeDB struct {
 	token      int64  // of every scope
 	mustUpdate bool   // returned by the lockScope statement

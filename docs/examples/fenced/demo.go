@@ -12,18 +12,18 @@ import (
 	"syscall"
 
 	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
-	"github.com/leasekeeper/lkactor/docs/internal/servers"
+	"github.com/leasekeeper/lkactor/actors/fence/sqlfence/sqltest"
 )
 
 // demo runs both workers and prints their progress.
 func demo(ctx context.Context, s settings) (err error) {
 	if s.dsn == "" {
-		server, err := servers.Postgres()
+		server, err := sqltest.Postgres()
 		if err != nil {
 			return err
 		}
 		defer func() { _ = server.Stop() }()
-		s.dsn = servers.PostgresDSN(server.Addr)
+		s.dsn = sqltest.PostgresDSN(server.Addr)
 	}
 	db, err := sql.Open("pgx", s.dsn)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/docs/internal/servers"
+	"github.com/leasekeeper/lkactor/actors/fence/sqlfence/sqltest"
 )
 
 func TestLateWrite(t *testing.T) {
@@ -17,7 +17,7 @@ func TestLateWrite(t *testing.T) {
 	if out, err := exec.Command("go", "build", "-o", binary, ".").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	server, err := servers.Postgres()
+	server, err := sqltest.Postgres()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +54,7 @@ func TestLateWrite(t *testing.T) {
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			cmd := exec.Command(binary, append(c.args, "-dsn", servers.PostgresDSN(server.Addr))...)
+			cmd := exec.Command(binary, append(c.args, "-dsn", sqltest.PostgresDSN(server.Addr))...)
 			cmd.Stderr = os.Stderr
 			out, err := cmd.Output()
 			if err != nil {

@@ -9,15 +9,17 @@ import (
 	"sync"
 	"testing"
 
+	_ "github.com/jackc/pgx/v5/stdlib"
+
 	"github.com/leasekeeper/lkactor/actors/fence"
-	"github.com/leasekeeper/lkactor/docs/internal/servers"
+	"github.com/leasekeeper/lkactor/actors/fence/sqlfence/sqltest"
 )
 
 func TestMigrateAppliesEachStepOnce(t *testing.T) {
-	server, err := servers.Postgres()
+	server, err := sqltest.Postgres()
 	check(t, err)
 	defer func() { check(t, server.Stop()) }()
-	db, err := sql.Open("pgx", servers.PostgresDSN(server.Addr))
+	db, err := sql.Open("pgx", sqltest.PostgresDSN(server.Addr))
 	check(t, err)
 	defer db.Close()
 	wantRows := func(want int) {

@@ -3,6 +3,6 @@
 // The tests need the Debian packages postgresql, mariadb-server-core and mariadb-client-core, and a
 // python3 with psycopg. They fail if a program is missing.
 //
-//	go test -C docs -tags integration ./integration/sqlstores
-//	go test -C docs -tags integration ./integration/sqlstores -run '^$' -bench .
+//	go test -C actors/internal/integration -tags integration ./sqlstores
+//	go test -C actors/internal/integration -tags integration ./sqlstores -run '^$' -bench .
 package sqlstores

@@ -18,7 +18,7 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-const repository = "../../.."
+const repository = "../../../.."
 
 // An explainBrowser is a Chromium and the lkactor binary that renders its pages.
 type explainBrowser struct {

@@ -14,7 +14,7 @@ import (
 // test turns the example into a program.
 func TestGuardExample(t *testing.T) {
 	h := newHarness(t, postgres)
-	source, err := os.ReadFile("../../../actors/fence/sqlfence/example_test.go")
+	source, err := os.ReadFile("../../../fence/sqlfence/example_test.go")
 	h.check(err)
 	program := filepath.Join(t.TempDir(), "main.go")
 	h.check(os.WriteFile(program, []byte(strings.NewReplacer(

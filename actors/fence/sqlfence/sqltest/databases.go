@@ -1,11 +1,8 @@
-package servers
+//go:build unix
 
-import (
-	_ "github.com/go-sql-driver/mysql"
-	_ "github.com/jackc/pgx/v5/stdlib"
-)
+package sqltest
 
-// Postgres starts a PostgreSQL server.
+// Postgres starts a PostgreSQL server. The caller must import a driver named "pgx".
 func Postgres() (*Server, error) {
 	return start(program{
 		packages: "postgresql",
@@ -30,7 +27,7 @@ func PostgresDSN(addr string) string {
 	return "postgres://postgres@" + addr + "/postgres?sslmode=disable"
 }
 
-// MariaDB starts a MariaDB server.
+// MariaDB starts a MariaDB server. The caller must import a driver named "mysql".
 func MariaDB() (*Server, error) {
 	return start(program{
 		packages: "mariadb-server-core mariadb-client-core",

@@ -1,6 +1,6 @@
-//go:build !linux
+//go:build unix && !linux
 
-package servers
+package sqltest
 
 import "syscall"
 

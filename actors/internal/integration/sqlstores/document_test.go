@@ -18,7 +18,7 @@ import (
 
 // documentBlocks returns the code blocks of docs/FENCING.md that start with prefix.
 func (h *harness) documentBlocks(prefix string, want int) (blocks []string) {
-	text, err := os.ReadFile("../../FENCING.md")
+	text, err := os.ReadFile("../../../../docs/FENCING.md")
 	h.check(err)
 	for _, match := range regexp.MustCompile("(?s)```\\w+\n("+prefix+".*?)```").FindAllStringSubmatch(string(text), -1) {
 		blocks = append(blocks, match[1])

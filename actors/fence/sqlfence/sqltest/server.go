@@ -1,8 +1,11 @@
-// Package servers starts temporary database servers for the examples and the integration tests.
+//go:build unix
+
+// Package sqltest starts temporary database servers for examples and integration tests.
 //
 // Each server listens on the loopback interface and keeps its data in a new temporary directory.
-// The database programs must already be installed.
-package servers
+// The database programs must already be installed. The package links no database driver, and
+// requires Unix.
+package sqltest
 
 import (
 	"bytes"

@@ -28,7 +28,7 @@ func TestPythonAndGoFenceEachOther(t *testing.T) {
 		}
 		python := func(token string) (string, error) {
 			cmd := exec.CommandContext(h.ctx, "python3", "-c", pythonWriter, driver, dsn, scope, token)
-			cmd.Dir = "../../../actors/client/python"
+			cmd.Dir = "../../../client/python"
 			out, err := cmd.CombinedOutput()
 			return string(out), err
 		}

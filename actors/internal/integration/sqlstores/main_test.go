@@ -17,13 +17,14 @@ import (
 	"time"
 
 	"github.com/go-sql-driver/mysql"
+	_ "github.com/jackc/pgx/v5/stdlib"
 	_ "github.com/lib/pq"
 	_ "github.com/ncruces/go-sqlite3/driver"
 	_ "modernc.org/sqlite"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
-	"github.com/leasekeeper/lkactor/docs/internal/servers"
+	"github.com/leasekeeper/lkactor/actors/fence/sqlfence/sqltest"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
@@ -31,7 +32,7 @@ import (
 const testTimeout = 2 * time.Minute
 
 // running lists the servers that TestMain must stop.
-var running []*servers.Server
+var running []*sqltest.Server
 
 func TestMain(m *testing.M) {
 	if os.Getenv(childEnv) != "" {
@@ -48,7 +49,7 @@ func TestMain(m *testing.M) {
 }
 
 // onDemand returns a function that starts a server on its first call, and returns its address.
-func onDemand(start func() (*servers.Server, error)) func() (string, error) {
+func onDemand(start func() (*sqltest.Server, error)) func() (string, error) {
 	return sync.OnceValues(func() (string, error) {
 		s, err := start()
 		if err != nil {
@@ -71,11 +72,11 @@ type backend struct {
 
 var (
 	postgres = backend{
-		"PostgreSQL", sqlfence.PostgreSQL, "pgx", onDemand(servers.Postgres), servers.PostgresDSN,
+		"PostgreSQL", sqlfence.PostgreSQL, "pgx", onDemand(sqltest.Postgres), sqltest.PostgresDSN,
 		[]sql.IsolationLevel{sql.LevelRepeatableRead, sql.LevelSerializable},
 	}
 	mariadb = backend{
-		"MariaDB", sqlfence.MySQL, "mysql", onDemand(servers.MariaDB), servers.MariaDSN,
+		"MariaDB", sqlfence.MySQL, "mysql", onDemand(sqltest.MariaDB), sqltest.MariaDSN,
 		[]sql.IsolationLevel{sql.LevelReadUncommitted, sql.LevelReadCommitted, sql.LevelSerializable},
 	}
 	sqlite = backend{"SQLite", sqlfence.SQLite, "sqlite", nil, sqliteDSN("WAL"), nil}
@@ -85,7 +86,7 @@ var (
 	// allBackends adds drivers with other error types, and SQLite with a rollback journal.
 	allBackends = []backend{
 		postgres, mariadb, sqlite,
-		{"PostgreSQL-pq", sqlfence.PostgreSQL, "postgres", postgres.server, servers.PostgresDSN, nil},
+		{"PostgreSQL-pq", sqlfence.PostgreSQL, "postgres", postgres.server, sqltest.PostgresDSN, nil},
 		{"SQLite-ncruces", sqlfence.SQLite, "sqlite3", nil, sqliteDSN("WAL"), nil},
 		{"SQLite-journal", sqlfence.SQLite, "sqlite", nil, sqliteDSN("DELETE"), nil},
 	}
