@@ -121,6 +121,45 @@ func TestEngineLinksNoJournalOrGRPC(t *testing.T) {
 	}
 }
 
+// filesIn returns the paths of all files below dir that have the given extension.
+func filesIn(t *testing.T, dir, extension string) []string {
+	var names []string
+	err := fs.WalkDir(repository, dir, func(name string, _ fs.DirEntry, err error) error {
+		if path.Ext(name) == extension {
+			names = append(names, name)
+		}
+		return err
+	})
+	if err != nil || len(names) == 0 {
+		t.Fatalf("found %d %s files in %s: %v", len(names), extension, dir, err)
+	}
+	return names
+}
+
+func TestDocsContainNoGoExceptExamples(t *testing.T) {
+	for _, name := range filesIn(t, "docs", ".go") {
+		if !strings.HasPrefix(name, "docs/examples/") {
+			t.Errorf("%s is not an example, so it belongs outside docs", name)
+		}
+	}
+}
+
+// The tests of an example are exempt, because they may inspect the protocol's messages.
+func TestExamplesAndGuidesImportOnlyActors(t *testing.T) {
+	names := slices.Concat([]string{"README.md"}, filesIn(t, "docs", ".md"), filesIn(t, "docs", ".go"))
+	ownImport := regexp.MustCompile(regexp.QuoteMeta(module) + `([\w/]+)`)
+	for _, name := range names {
+		if strings.HasSuffix(name, "_test.go") {
+			continue
+		}
+		for _, match := range ownImport.FindAllStringSubmatch(read(t, name), -1) {
+			if topLevel(match[1]) != "actors" {
+				t.Errorf("%s imports %s, which is not under actors", name, match[1])
+			}
+		}
+	}
+}
+
 func TestContributingListsThePackages(t *testing.T) {
 	text := read(t, contributing)
 	for _, s := range sources(t) {
