@@ -30,8 +30,8 @@ var (
 // A StaleError reports a write that was rejected for its token. It matches [ErrStale].
 type StaleError struct {
 	Scope    string
-	Token    lease.Token // the token of the rejected write
-	Accepted lease.Token // the highest token accepted in the scope
+	Token    Token // the token of the rejected write
+	Accepted Token // the highest token accepted in the scope
 }
 
 // Error returns a message with the scope and both tokens.
@@ -61,8 +61,8 @@ func ValidateName(name string) error {
 }
 
 // ValidateWrite returns an error that matches [ErrInvalid] unless scope is a valid name and token
-// is between 1 and [lease.MaxMagnitude] (O9).
-func ValidateWrite(scope string, token lease.Token) error {
+// is between 1 and 2^62 (O9).
+func ValidateWrite(scope string, token Token) error {
 	if token < 1 || token > lease.MaxMagnitude {
 		return fmt.Errorf("fence: %w: token %d is out of range", ErrInvalid, token)
 	}

@@ -4,8 +4,6 @@ import (
 	"errors"
 	"strings"
 	"testing"
-
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 func TestO10_ValidateName(t *testing.T) {
@@ -29,7 +27,7 @@ func TestO10_ValidateName(t *testing.T) {
 func TestO6_ValidateWrite(t *testing.T) {
 	for _, c := range []struct {
 		scope string
-		token lease.Token
+		token Token
 		want  error
 	}{
 		{"s", 1, nil},

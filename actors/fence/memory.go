@@ -7,7 +7,6 @@ import (
 	"sync"
 
 	"github.com/leasekeeper/lkactor/lockactor/cell"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 // Memory is an in-memory [Store], mainly for tests. The zero value is an empty store. A Memory is
@@ -20,7 +19,7 @@ type Memory struct {
 var _ Store = (*Memory)(nil)
 
 // Write implements [Store].
-func (m *Memory) Write(ctx context.Context, scope, key, value string, token lease.Token) error {
+func (m *Memory) Write(ctx context.Context, scope, key, value string, token Token) error {
 	if err := errors.Join(ValidateWrite(scope, token), ValidateName(key), ctx.Err()); err != nil {
 		return err
 	}
@@ -55,7 +54,7 @@ func (m *Memory) Read(ctx context.Context, scope, key string) (value string, ok 
 }
 
 // Accepted implements [Store].
-func (m *Memory) Accepted(ctx context.Context, scope string) (accepted lease.Token, err error) {
+func (m *Memory) Accepted(ctx context.Context, scope string) (accepted Token, err error) {
 	if err := errors.Join(ValidateName(scope), ctx.Err()); err != nil {
 		return 0, err
 	}

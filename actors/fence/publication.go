@@ -3,8 +3,6 @@ package fence
 import (
 	"errors"
 	"time"
-
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 // Errors of the filefence and s3fence publishers. Test for them with errors.Is.
@@ -24,9 +22,9 @@ var (
 type Publication struct {
 	// Location is the absolute path or s3:// URL of the data. It is not percent-encoded and has no
 	// trailing slash.
-	Location string      `json:"location"`
-	Scope    string      `json:"scope"`
-	Token    lease.Token `json:"token,string"`
+	Location string `json:"location"`
+	Scope    string `json:"scope"`
+	Token    Token  `json:"token,string"`
 }
 
 // Retention specifies which versions survive pruning (P6).

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 // A fakeDB holds the data of a store that has at most one deliberate bug.
@@ -19,12 +18,12 @@ type fakeDB struct {
 	bug string
 
 	mu     sync.Mutex
-	tokens map[string]lease.Token
+	tokens map[string]fence.Token
 	values map[[2]string]string
 }
 
 func newFakeDB(bug string) *fakeDB {
-	return &fakeDB{bug: bug, tokens: map[string]lease.Token{}, values: map[[2]string]string{}}
+	return &fakeDB{bug: bug, tokens: map[string]fence.Token{}, values: map[[2]string]string{}}
 }
 
 // A fakeStore is one process's connection to a fakeDB.
@@ -42,7 +41,7 @@ func (db *fakeDB) open() fence.Store {
 		clear(db.values)
 	case "persists as float64":
 		for scope, token := range db.tokens {
-			db.tokens[scope] = lease.Token(float64(token))
+			db.tokens[scope] = fence.Token(float64(token))
 		}
 	}
 	return &fakeStore{fakeDB: db}
@@ -72,7 +71,7 @@ func (s *fakeStore) step(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func (s *fakeStore) begin(ctx context.Context, scope, key string, token lease.Token) error {
+func (s *fakeStore) begin(ctx context.Context, scope, key string, token fence.Token) error {
 	if s.bug == "skips validation" {
 		return s.step(ctx)
 	}
@@ -111,7 +110,7 @@ func (s *fakeStore) locate(scope, key string) (string, [2]string) {
 	return scope, [2]string{scope, key}
 }
 
-func (s *fakeStore) isStale(token, accepted lease.Token, exists bool, value string) bool {
+func (s *fakeStore) isStale(token, accepted fence.Token, exists bool, value string) bool {
 	switch s.bug {
 	case "ignores tokens":
 		return false
@@ -135,7 +134,7 @@ func (s *fakeStore) isStale(token, accepted lease.Token, exists bool, value stri
 	return token < accepted
 }
 
-func (s *fakeStore) Write(ctx context.Context, scope, key, value string, token lease.Token) error {
+func (s *fakeStore) Write(ctx context.Context, scope, key, value string, token fence.Token) error {
 	if err := s.begin(ctx, scope, key, token); err != nil {
 		return err
 	}
@@ -215,7 +214,7 @@ func (s *fakeStore) Read(ctx context.Context, scope, key string) (string, bool, 
 	return value, ok || s.bug == "finds missing keys", nil
 }
 
-func (s *fakeStore) Accepted(ctx context.Context, scope string) (lease.Token, error) {
+func (s *fakeStore) Accepted(ctx context.Context, scope string) (fence.Token, error) {
 	if err := s.begin(ctx, scope, "k", 1); err != nil {
 		return 0, err
 	}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 // bugsByCheck lists the bugs of fakeStore that each check must find on its own.
@@ -74,7 +73,7 @@ func TestCrashesFindsBugs(t *testing.T) {
 // A hangingStore blocks every write until its context is done.
 type hangingStore struct{ fence.Store }
 
-func (hangingStore) Write(ctx context.Context, _, _, _ string, _ lease.Token) error {
+func (hangingStore) Write(ctx context.Context, _, _, _ string, _ fence.Token) error {
 	<-ctx.Done()
 	return ctx.Err()
 }
@@ -92,7 +91,7 @@ func TestDeadlineStopsHangingStore(t *testing.T) {
 // An unreliableStore drops or applies some writes without reporting which.
 type unreliableStore struct{ fence.Store }
 
-func (s unreliableStore) Write(ctx context.Context, scope, key, value string, token lease.Token) error {
+func (s unreliableStore) Write(ctx context.Context, scope, key, value string, token fence.Token) error {
 	switch value {
 	case "0.3":
 		return fence.ErrOutcomeUnknown

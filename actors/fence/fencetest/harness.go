@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 const (
@@ -75,7 +74,7 @@ type scope struct {
 func (s scope) in(store fence.Store) scope { return scope{s.harness, store, s.name} }
 
 // write calls Write and retries conflicts.
-func (s scope) write(key, value string, token lease.Token) error {
+func (s scope) write(key, value string, token fence.Token) error {
 	for attempt := 1; ; attempt++ {
 		err := s.store.Write(s.ctx, s.name, key, value, token)
 		if !errors.Is(err, fence.ErrConflict) || attempt == maxAttempts {
@@ -85,13 +84,13 @@ func (s scope) write(key, value string, token lease.Token) error {
 	}
 }
 
-func (s scope) wantAccepted(key, value string, token lease.Token) {
+func (s scope) wantAccepted(key, value string, token fence.Token) {
 	if err := s.write(key, value, token); err != nil {
 		s.errorf("Write(%.80q, %.20q, %.20q, %d) = %v, want nil", s.name, key, value, token, err)
 	}
 }
 
-func (s scope) wantRejected(key, value string, token, accepted lease.Token) {
+func (s scope) wantRejected(key, value string, token, accepted fence.Token) {
 	err := s.write(key, value, token)
 	want := &fence.StaleError{Scope: s.name, Token: token, Accepted: accepted}
 	if got, ok := errors.AsType[*fence.StaleError](err); !ok || *got != *want {
@@ -112,7 +111,7 @@ func (s scope) wantMissing(key string) {
 	}
 }
 
-func (s scope) wantToken(want lease.Token) {
+func (s scope) wantToken(want fence.Token) {
 	if got, err := s.store.Accepted(s.ctx, s.name); got != want || err != nil {
 		s.errorf("Accepted(%.80q) = %d, %v; want %d", s.name, got, err, want)
 	}

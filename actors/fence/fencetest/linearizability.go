@@ -14,7 +14,6 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 // The size of the concurrent workload. The cost of checking a history grows exponentially with the
@@ -41,8 +40,8 @@ type operation struct {
 	method   method
 	key      int
 	value    string      // written or read; "" if the key is missing
-	token    lease.Token // of a write
-	accepted lease.Token // returned by Accepted or in a StaleError
+	token    fence.Token // of a write
+	accepted fence.Token // returned by Accepted or in a StaleError
 	err      error
 }
 
@@ -58,7 +57,7 @@ func (op operation) String() string {
 
 // scopeState is the state of the model.
 type scopeState struct {
-	accepted lease.Token
+	accepted fence.Token
 	values   [keyCount]string
 }
 
@@ -117,7 +116,7 @@ func runWorkload(s scope, stores []fence.Store) ([]porcupine.Operation, error) {
 					op.method = methodRead
 				default:
 					// Tokens rise over time, so that some writes always succeed.
-					op.token = lease.Token(1 + r.clock.Load()/8 + rand.Int64N(tokenSpread))
+					op.token = fence.Token(1 + r.clock.Load()/8 + rand.Int64N(tokenSpread))
 					op.value = fmt.Sprint(worker, ".", n)
 				}
 				r.call(s.in(stores[worker%len(stores)]), op)

@@ -97,7 +97,7 @@ func checkInvalidArguments(h *harness) {
 			h.errorf("%s: got %v, want fence.ErrInvalid", fmt.Sprintf(format, arg), err)
 		}
 	}
-	for _, token := range []lease.Token{0, -1, math.MinInt64, lease.MaxMagnitude + 1, math.MaxInt64} {
+	for _, token := range []fence.Token{0, -1, math.MinInt64, lease.MaxMagnitude + 1, math.MaxInt64} {
 		wantInvalid(s.write("k", "v", token), "Write with token %d", token)
 	}
 	for _, name := range []string{"", "\xff", "\xed\xa0\x80", longKey + "k"} {

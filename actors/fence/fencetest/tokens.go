@@ -33,7 +33,7 @@ func checkStaleTokens(h *harness) {
 
 // checkTokenRange checks that tokens are compared and persisted as 64-bit integers.
 func checkTokenRange(h *harness) {
-	for _, pair := range [][2]lease.Token{
+	for _, pair := range [][2]fence.Token{
 		{1, 2},
 		{9, 10},                 // fails if compared as text
 		{1<<31 - 1, 1 << 31},    // fails if stored as an int32
@@ -74,7 +74,7 @@ func checkEqualTokens(h *harness) {
 // change the value.
 func checkRecordedTokens(h *harness) {
 	s := h.newScope(h.open())
-	token := lease.Token(1)
+	token := fence.Token(1)
 	s.wantAccepted("k", "same", token)
 	for _, value := range []string{"same", "", largeValue} {
 		for _, key := range []string{"k", "new", longKey, s.name} {

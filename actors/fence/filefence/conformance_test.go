@@ -10,13 +10,12 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/fence/fencetest"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 // A fileStore adapts a Publisher to fence.Store, with one file per key.
 type fileStore struct{ *Publisher }
 
-func (s fileStore) Write(ctx context.Context, scope, key, value string, token lease.Token) error {
+func (s fileStore) Write(ctx context.Context, scope, key, value string, token fence.Token) error {
 	if err := fence.ValidateName(key); err != nil {
 		return err
 	}
@@ -34,7 +33,7 @@ func (s fileStore) Read(ctx context.Context, scope, key string) (string, bool, e
 	return string(data), err == nil, err
 }
 
-func (s fileStore) Accepted(ctx context.Context, scope string) (lease.Token, error) {
+func (s fileStore) Accepted(ctx context.Context, scope string) (fence.Token, error) {
 	if err := errors.Join(fence.ValidateName(scope), ctx.Err()); err != nil {
 		return 0, err
 	}

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/actors/fence"
 )
 
 func check(t *testing.T, err error) {
@@ -44,7 +44,7 @@ func openPublisher(root string) *Publisher {
 // A kind is a way of publishing content in the scope "s".
 type kind struct {
 	name    string
-	publish func(p *Publisher, token lease.Token, name, content string) error
+	publish func(p *Publisher, token fence.Token, name, content string) error
 }
 
 var kinds = []kind{{"file", publishFile}, {"directory", publishTree}}
@@ -55,7 +55,7 @@ func forEachKind(t *testing.T, test func(*testing.T, kind)) {
 	}
 }
 
-func publishFile(p *Publisher, token lease.Token, name, content string) error {
+func publishFile(p *Publisher, token fence.Token, name, content string) error {
 	return p.File(context.Background(), "s", token, name, writeString(content))
 }
 
@@ -67,7 +67,7 @@ func writeString(content string) func(*os.File) error {
 }
 
 // publishTree publishes a directory with the same content in the files a and b/c/d.
-func publishTree(p *Publisher, token lease.Token, name, content string) error {
+func publishTree(p *Publisher, token fence.Token, name, content string) error {
 	return p.Directory(context.Background(), "s", token, name, func(dir string) error {
 		return errors.Join(
 			os.MkdirAll(filepath.Join(dir, "b", "c"), 0o777),
@@ -101,7 +101,7 @@ func content(t *testing.T, root, name string) string {
 }
 
 // wantState checks the content of name and the highest accepted token.
-func wantState(t *testing.T, p *Publisher, name, want string, token lease.Token) {
+func wantState(t *testing.T, p *Publisher, name, want string, token fence.Token) {
 	t.Helper()
 	if got := content(t, p.root, name); got != want {
 		t.Errorf("%s contains %q, want %q", name, got, want)

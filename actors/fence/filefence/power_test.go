@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/actors/fence"
 )
 
 // After a power failure, an unsynced directory entry may be missing and an unsynced file may
@@ -259,7 +259,7 @@ func TestPowerFailureAtEveryStep(t *testing.T) {
 		p := &Publisher{root: root, disk: disk}
 		previous, states := "", 0
 		for _, next := range []struct {
-			token   lease.Token
+			token   fence.Token
 			content string
 		}{{71, "old"}, {72, "new"}, {72, "newest"}} {
 			disk.history, disk.steps = nil, nil

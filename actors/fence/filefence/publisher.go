@@ -10,7 +10,6 @@ import (
 	"sync"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 // A Publisher publishes files and directories below one root. It is safe for concurrent use, and
@@ -46,7 +45,7 @@ func (p *Publisher) Root() string { return p.root }
 // [fence.ErrOutcomeUnknown] the new file is visible but may not survive a power failure. After any
 // other error the old file is unchanged.
 func (p *Publisher) File(
-	ctx context.Context, scope string, token lease.Token, name string, write func(f *os.File) error,
+	ctx context.Context, scope string, token fence.Token, name string, write func(f *os.File) error,
 ) error {
 	if err := checkName(name); err != nil {
 		return err
@@ -127,7 +126,7 @@ type swap struct {
 }
 
 // run stages an output and publishes it.
-func (p *Publisher) run(ctx context.Context, scope string, token lease.Token, name string, out output) error {
+func (p *Publisher) run(ctx context.Context, scope string, token fence.Token, name string, out output) error {
 	if err := errors.Join(fence.ValidateWrite(scope, token), ctx.Err()); err != nil {
 		return err
 	}
@@ -163,7 +162,7 @@ func wrapError(scope string, err error) error {
 // commit compares the token, records it and renames the output, all under the scope's lock (P2).
 // Steps that are likely to fail come before the token is recorded.
 func (p *Publisher) commit(
-	ctx context.Context, scope string, token lease.Token, name string, s *stage, out output,
+	ctx context.Context, scope string, token fence.Token, name string, s *stage, out output,
 ) error {
 	dir := p.scopeDir(scope)
 	l, err := lock(ctx, filepath.Join(dir, "lock"))

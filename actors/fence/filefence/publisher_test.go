@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 func TestF1_StaleTokenIsRejected(t *testing.T) {
@@ -22,7 +21,7 @@ func TestF1_StaleTokenIsRejected(t *testing.T) {
 		b := openPublisher(a.root)
 		for _, step := range []struct {
 			p       *Publisher
-			token   lease.Token
+			token   fence.Token
 			content string
 			err     error
 			want    string

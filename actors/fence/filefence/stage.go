@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/actors/fence"
 )
 
 // A stage is the directory in which a job writes its output. The job keeps a file in that directory
@@ -36,7 +36,7 @@ const (
 
 // newStage creates a stage in the scope's directory and removes what dead jobs have left there. It
 // rejects a stale token early to save work; safety depends only on the check in commit.
-func (p *Publisher) newStage(ctx context.Context, scope string, token lease.Token) (*stage, error) {
+func (p *Publisher) newStage(ctx context.Context, scope string, token fence.Token) (*stage, error) {
 	dir := p.scopeDir(scope)
 	if err := p.makeDurable(dir); err != nil {
 		return nil, err

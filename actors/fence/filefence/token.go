@@ -11,13 +11,12 @@ import (
 	"path/filepath"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 // A record is the content of a scope's token file.
 type record struct {
 	Scope string      `json:"scope"`
-	Token lease.Token `json:"token"`
+	Token fence.Token `json:"token"`
 }
 
 // readRecord reads the token file in a scope's directory.
@@ -36,7 +35,7 @@ func readRecord(dir string) (record, error) {
 
 // readToken returns the highest token accepted in a scope's directory, or 0 if there is none. A
 // corrupt file is an error: treating it as missing would admit every token.
-func readToken(dir string) (lease.Token, error) {
+func readToken(dir string) (fence.Token, error) {
 	r, err := readRecord(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
@@ -46,7 +45,7 @@ func readToken(dir string) (lease.Token, error) {
 
 // checkToken returns the highest token accepted in scope, and a *fence.StaleError if token is lower
 // (F1). The caller must hold the scope's lock.
-func (p *Publisher) checkToken(scope string, token lease.Token) (accepted lease.Token, err error) {
+func (p *Publisher) checkToken(scope string, token fence.Token) (accepted fence.Token, err error) {
 	accepted, err = readToken(p.scopeDir(scope))
 	if err == nil && token < accepted {
 		err = &fence.StaleError{Scope: scope, Token: token, Accepted: accepted}
@@ -55,7 +54,7 @@ func (p *Publisher) checkToken(scope string, token lease.Token) (accepted lease.
 }
 
 // writeToken durably records token as the highest accepted.
-func writeToken(d disk, dir, scope string, token lease.Token) error {
+func writeToken(d disk, dir, scope string, token fence.Token) error {
 	data, err := json.Marshal(record{Scope: scope, Token: token})
 	if err != nil {
 		return err

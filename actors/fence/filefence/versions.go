@@ -14,7 +14,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/fence/internal/versions"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 // Directory calls fill with an empty directory and publishes the result as a new version of name,
@@ -24,7 +23,7 @@ import (
 //
 // Errors are those of [Publisher.File].
 func (p *Publisher) Directory(
-	ctx context.Context, scope string, token lease.Token, name string, fill func(dir string) error,
+	ctx context.Context, scope string, token fence.Token, name string, fill func(dir string) error,
 ) error {
 	_, err := p.publishVersion(ctx, scope, token, name, "", fill)
 	return err
@@ -33,7 +32,7 @@ func (p *Publisher) Directory(
 // Publish is like [Publisher.Directory], but copies an existing file or directory (P5). Files keep
 // their permission bits, subject to the umask. For a single file, name links directly to the copy.
 func (p *Publisher) Publish(
-	ctx context.Context, scope string, token lease.Token, name string, src *fence.Source,
+	ctx context.Context, scope string, token fence.Token, name string, src *fence.Source,
 ) (fence.Publication, error) {
 	return p.publishVersion(ctx, scope, token, name, src.FileName(), func(dir string) error {
 		return src.Copy(ctx, func(_ context.Context, file string, perm fs.FileMode, data *io.SectionReader) error {
@@ -53,7 +52,7 @@ func (p *Publisher) Publish(
 
 // publishVersion links name to a new version or, if file is not empty, to that file within it.
 func (p *Publisher) publishVersion(
-	ctx context.Context, scope string, token lease.Token, name, file string, fill func(dir string) error,
+	ctx context.Context, scope string, token fence.Token, name, file string, fill func(dir string) error,
 ) (fence.Publication, error) {
 	if err := checkName(name); err != nil {
 		return fence.Publication{}, err
@@ -162,7 +161,7 @@ func (p *Publisher) Resolve(name string) (fence.Publication, error) {
 // Prune returns [fence.ErrWrongScope] if name belongs to another scope. If it fails midway, a later
 // call completes the work.
 func (p *Publisher) Prune(
-	ctx context.Context, scope string, token lease.Token, name string, keep fence.Retention,
+	ctx context.Context, scope string, token fence.Token, name string, keep fence.Retention,
 ) error {
 	if err := errors.Join(checkName(name), p.checkRoot(), p.checkOwner(scope, name)); err != nil {
 		return err

@@ -17,7 +17,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/fence/internal/versions"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 // Keys relative to the destination's prefix.
@@ -38,7 +37,7 @@ const (
 type manifest struct {
 	Format   int         `json:"format"`
 	Scope    string      `json:"scope"`
-	Token    lease.Token `json:"token,string"`
+	Token    fence.Token `json:"token,string"`
 	Sequence int64       `json:"sequence"` // counts publications from 1
 	Path     string      `json:"path"`     // versions/VERSION or versions/VERSION/FILE
 
@@ -52,7 +51,7 @@ func (m manifest) valid() bool {
 }
 
 // admit returns an error unless the holder of token in scope may replace m (F1, P3).
-func (m manifest) admit(scope string, token lease.Token) error {
+func (m manifest) admit(scope string, token fence.Token) error {
 	if m.Sequence > 0 && m.Scope != scope {
 		return fmt.Errorf("%w: its scope is %q, not %q", fence.ErrWrongScope, m.Scope, scope)
 	}

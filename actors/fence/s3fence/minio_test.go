@@ -23,7 +23,6 @@ import (
 	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/fence/internal/versions"
 	"github.com/leasekeeper/lkactor/actors/fence/s3fence/miniotest"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 func TestMinIO(t *testing.T) {
@@ -86,7 +85,7 @@ func (h harness) source(files map[string]string) *fence.Source {
 	return src
 }
 
-func (h harness) publish(scope string, token lease.Token, content string, want error) {
+func (h harness) publish(scope string, token fence.Token, content string, want error) {
 	h.Helper()
 	_, err := h.Publish(h.Context(), scope, token, h.source(map[string]string{"data": content}))
 	h.want(err, want)
@@ -196,7 +195,7 @@ func testScopesRaceForOwnership(h harness) {
 func testHighestTokenWinsRace(h harness) {
 	const publishers = 8
 	var wg sync.WaitGroup
-	for token := lease.Token(1); token <= publishers; token++ {
+	for token := fence.Token(1); token <= publishers; token++ {
 		src := h.source(map[string]string{"data": fmt.Sprint(token)})
 		wg.Go(func() {
 			if _, err := h.Publish(h.Context(), "s", token, src); err != nil {
@@ -213,7 +212,7 @@ func testHighestTokenWinsRace(h harness) {
 // A commit whose response is lost is reported as a success, is not applied twice, and keeps its
 // data. This holds even if another publication with an equal or higher token follows it.
 func testLostResponse(h harness) {
-	for successor := range lease.Token(3) {
+	for successor := range fence.Token(3) {
 		h := h.nested(fmt.Sprint(successor))
 		h.interceptCommit(1, func(_ http.ResponseWriter, r *http.Request, store http.Handler) {
 			store.ServeHTTP(httptest.NewRecorder(), r)

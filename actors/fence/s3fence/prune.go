@@ -11,7 +11,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/fence/internal/versions"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 // Prune deletes superseded and abandoned versions, subject to the retention policy keep, and aborts
@@ -20,7 +19,7 @@ import (
 //
 // Prune returns [fence.ErrWrongScope] if the destination belongs to another scope. If it fails
 // midway, a later call completes the work.
-func (p *Publisher) Prune(ctx context.Context, scope string, token lease.Token, keep fence.Retention) error {
+func (p *Publisher) Prune(ctx context.Context, scope string, token fence.Token, keep fence.Retention) error {
 	// Read the manifest first: all its predecessors are then certain to be in the history.
 	current, err := p.readManifest(ctx)
 	if err != nil || current.Sequence == 0 {

@@ -20,7 +20,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/fence/internal/versions"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 const (
@@ -86,7 +85,7 @@ func (p *Publisher) publication(m manifest) fence.Publication {
 // so; publishing again is safe. After any other error readers are unaffected, and Publish tries to
 // remove what it uploaded, for up to 10 seconds even if ctx is done.
 func (p *Publisher) Publish(
-	ctx context.Context, scope string, token lease.Token, src *fence.Source,
+	ctx context.Context, scope string, token fence.Token, src *fence.Source,
 ) (fence.Publication, error) {
 	if err := fence.ValidateWrite(scope, token); err != nil {
 		return fence.Publication{}, err
@@ -117,7 +116,7 @@ func (p *Publisher) Publish(
 }
 
 // precheck detects a publication that cannot succeed. Safety depends only on the check in commit.
-func (p *Publisher) precheck(ctx context.Context, scope string, token lease.Token) error {
+func (p *Publisher) precheck(ctx context.Context, scope string, token fence.Token) error {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	m, err := p.readManifest(ctx)

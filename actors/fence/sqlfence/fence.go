@@ -6,7 +6,6 @@ import (
 	"errors"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 // maxCreateAttempts limits the retries of processes that create a table at the same time.
@@ -106,7 +105,7 @@ func (f *Fence) tryCreateTable(ctx context.Context, statement string) error {
 //   - [fence.ErrOutcomeUnknown] if the response to the commit was lost. To learn the outcome, read
 //     in a new call of Guard, which waits for the old transaction.
 //   - [ErrTxEnded] if fn ended the transaction.
-func (f *Fence) Guard(ctx context.Context, scope string, token lease.Token, fn func(tx *sql.Tx) error) error {
+func (f *Fence) Guard(ctx context.Context, scope string, token fence.Token, fn func(tx *sql.Tx) error) error {
 	if err := fence.ValidateWrite(scope, token); err != nil {
 		return err
 	}
@@ -126,7 +125,7 @@ func (f *Fence) Guard(ctx context.Context, scope string, token lease.Token, fn f
 var errNoScope = errors.New("sqlfence: the scope has no row in lkactor_fence")
 
 // tryGuard runs one transaction. It returns errNoScope, without calling fn, if scope has no row.
-func (f *Fence) tryGuard(ctx context.Context, scope string, token lease.Token, fn func(*sql.Tx) error) error {
+func (f *Fence) tryGuard(ctx context.Context, scope string, token fence.Token, fn func(*sql.Tx) error) error {
 	tx, err := f.db.BeginTx(ctx, &sql.TxOptions{Isolation: f.isolation})
 	if err != nil {
 		return f.wrapError(ctx, "begin", err)
@@ -155,7 +154,7 @@ func (f *Fence) tryGuard(ctx context.Context, scope string, token lease.Token, f
 // lockScope runs the dialect's locking statements. It returns sql.ErrNoRows if scope has no row.
 func (f *Fence) lockScope(
 	ctx context.Context, tx *sql.Tx, scope string,
-) (accepted lease.Token, mustUpdate bool, err error) {
+) (accepted fence.Token, mustUpdate bool, err error) {
 	if f.sql.lockDatabase != "" {
 		if _, err := tx.ExecContext(ctx, f.sql.lockDatabase); err != nil {
 			return 0, false, err
@@ -189,7 +188,7 @@ func (f *Fence) runCallback(ctx context.Context, tx *sql.Tx, fn func(*sql.Tx) er
 }
 
 // Accepted returns the highest token accepted in scope, or 0 if there is none.
-func (f *Fence) Accepted(ctx context.Context, scope string) (accepted lease.Token, err error) {
+func (f *Fence) Accepted(ctx context.Context, scope string) (accepted fence.Token, err error) {
 	if err := fence.ValidateName(scope); err != nil {
 		return 0, err
 	}

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 // work is a callback that runs one statement, named "work".
@@ -120,7 +119,7 @@ func TestReadAndAccepted(t *testing.T) {
 	for _, c := range []struct {
 		db    *fakeDB
 		value string
-		token lease.Token
+		token fence.Token
 		err   error
 	}{
 		{&fakeDB{token: 5, value: []byte("v")}, "v", 5, nil},

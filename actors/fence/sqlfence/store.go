@@ -6,7 +6,6 @@ import (
 	"errors"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 // A Store is a [fence.Store] that keeps its values in the table lkactor_value. It shares its tokens
@@ -30,7 +29,7 @@ func (s Store) CreateSchema(ctx context.Context) error {
 }
 
 // Write implements [fence.Store]. Its errors are those of [Fence.Guard].
-func (s Store) Write(ctx context.Context, scope, key, value string, token lease.Token) error {
+func (s Store) Write(ctx context.Context, scope, key, value string, token fence.Token) error {
 	if err := fence.ValidateName(key); err != nil {
 		return err
 	}

@@ -12,26 +12,25 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 const nonceBytes = 16
 
 // New returns a unique version name of the form TOKEN-NONCE.
-func New(token lease.Token) string {
+func New(token fence.Token) string {
 	var nonce [nonceBytes]byte
 	rand.Read(nonce[:]) // never fails
 	return fmt.Sprintf("%d-%x", token, nonce)
 }
 
 // Token returns the token in a version name, or 0 if name does not have the form that New returns.
-func Token(name string) lease.Token {
+func Token(name string) fence.Token {
 	digits, nonce, _ := strings.Cut(name, "-")
 	token, err := strconv.ParseUint(digits, 10, 63)
 	if err != nil || len(nonce) != 2*nonceBytes || strings.Trim(nonce, "0123456789abcdef") != "" {
 		return 0
 	}
-	return lease.Token(token)
+	return fence.Token(token)
 }
 
 // A Record states that a version was published. It is stored as the name of an empty file or
@@ -76,7 +75,7 @@ func (h History) Index(version string) int {
 // A published version is superseded by the next publication. A version without a record may still
 // be uploading, and is superseded only by a publication with a higher token, after which it cannot
 // become current. Gaps in h can therefore only extend a grace period.
-func (h History) Expired(version string, token lease.Token, keep fence.Retention, now time.Time) bool {
+func (h History) Expired(version string, token fence.Token, keep fence.Retention, now time.Time) bool {
 	own := Token(version)
 	successor := slices.IndexFunc(h, func(r Record) bool { return Token(r.Version) > own })
 	if own == 0 || own >= token || successor < 0 {

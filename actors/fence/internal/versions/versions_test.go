@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 func TestP6_Expired(t *testing.T) {
@@ -18,7 +17,7 @@ func TestP6_Expired(t *testing.T) {
 	})
 	for _, c := range []struct {
 		name, version string
-		token         lease.Token
+		token         fence.Token
 		keep          int
 		grace         time.Duration
 		want          bool

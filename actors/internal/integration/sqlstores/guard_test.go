@@ -12,7 +12,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 // A higher token that arrives during a callback waits for the commit.
@@ -34,7 +33,7 @@ func TestP2_SuccessorWaitsForCommit(t *testing.T) {
 // A callback that had to wait does not read from a snapshot taken before the wait.
 func TestP2_CallbackSeesPredecessorsWrites(t *testing.T) {
 	forEachLevel(t, mainBackends, func(h *harness) {
-		for _, token := range []lease.Token{71, 72} {
+		for _, token := range []fence.Token{71, 72} {
 			h.check(h.guard(71, h.put("1", "old")))
 			var got string
 			var waiter <-chan error

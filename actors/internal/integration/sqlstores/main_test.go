@@ -25,7 +25,6 @@ import (
 	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
 	"github.com/leasekeeper/lkactor/actors/fence/sqlfence/sqltest"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 // testTimeout stops a test that hangs.
@@ -189,12 +188,12 @@ type callback = func(*sql.Tx) error
 
 func noop(*sql.Tx) error { return nil }
 
-func (h *harness) guard(token lease.Token, fn callback) error {
+func (h *harness) guard(token fence.Token, fn callback) error {
 	return h.fence.Guard(h.ctx, h.table, token, fn)
 }
 
 // guardAsync calls guard in a goroutine and retries conflicts.
-func (h *harness) guardAsync(token lease.Token, fn callback) <-chan error {
+func (h *harness) guardAsync(token fence.Token, fn callback) <-chan error {
 	result := make(chan error, 1)
 	go func() {
 		err := h.guard(token, fn)
@@ -241,7 +240,7 @@ func (h *harness) wantRow(id, want string) {
 	}
 }
 
-func (h *harness) wantToken(want lease.Token) {
+func (h *harness) wantToken(want fence.Token) {
 	h.Helper()
 	if got, err := h.fence.Accepted(h.ctx, h.table); got != want || err != nil {
 		h.Errorf("Accepted = %d, %v; want %d", got, err, want)

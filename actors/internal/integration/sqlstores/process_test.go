@@ -20,7 +20,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 // childEnv makes the test binary call runChild instead of running tests.
@@ -79,7 +78,7 @@ func appendRows(h *harness) error {
 		if err != nil {
 			return err
 		}
-		token := max(1, accepted-3) + rand.N(lease.Token(8))
+		token := max(1, accepted-3) + rand.N(fence.Token(8))
 		err = <-h.guardAsync(token, func(tx *sql.Tx) error {
 			var count string
 			if err := tx.QueryRow("SELECT count(*) FROM " + h.table).Scan(&count); err != nil {
