@@ -6,6 +6,6 @@
 // actors provide ownership and observability, not parallelism.
 //
 // Jobs use the engine through [Engine.Client], or through package job if they are actors. Package
-// durable adds persistence and replication, and package server adds the network API. [Replay] runs
-// a plain operation log on the same actors.
+// durable adds persistence and replication, and package server adds the network API. [Run] runs a
+// plain operation log on the same actors, and [Replay] streams one.
 package actors

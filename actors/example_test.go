@@ -35,6 +35,19 @@ func ExampleStart() {
 	// Output: exporting with token 1
 }
 
+func ExampleRun() {
+	results, err := actors.Run(context.Background(), actor.NewActorSystem(), []byte(`[
+		["acquire", 0, "etl-a", "exports/daily", 30],
+		["acquire", 5, "etl-b", "exports/daily", 20],
+		["renew", 30, "etl-a", "exports/daily", 30]
+	]`))
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Printf("%s\n", results)
+	// Output: [["granted",1,30],["queued",1],"error: not holder"]
+}
+
 func ExampleReplay() {
 	in := oplog.NewDecoder(strings.NewReader(`
 		["acquire", 0, "etl-a", "exports/daily", 30]
