@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -52,7 +51,7 @@ type holder struct {
 	shared  bool
 }
 
-func leaseID(lock string, token lease.Token) string { return fmt.Sprint(lock, "/", token) }
+func leaseID(lock string, token client.Token) string { return fmt.Sprint(lock, "/", token) }
 
 func (h *holder) id() string { return leaseID(h.Lock(), h.Token()) }
 
@@ -174,7 +173,7 @@ func (c *checker) observe(event *pb.Event) {
 	}
 	c.revision = event.Revision
 
-	session, queue, id := event.Session.GetId(), c.queues[event.Lock], leaseID(event.Lock, lease.Token(event.Token))
+	session, queue, id := event.Session.GetId(), c.queues[event.Lock], leaseID(event.Lock, client.Token(event.Token))
 	dequeue := func() { c.queues[event.Lock] = slices.DeleteFunc(queue, func(s string) bool { return s == session }) }
 	switch event.Type {
 	case pb.EventType_EVENT_TYPE_SESSION_OPENED:

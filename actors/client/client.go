@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -79,14 +78,14 @@ func (c *Client) do(ctx context.Context, op, subject string, req *pb.Request) (*
 //
 // Write is retried only if it certainly had no effect. If the response is lost or takes more than
 // 10 s, Write returns [ErrOutcomeUnknown].
-func (c *Client) Write(ctx context.Context, lock, key, value string, token lease.Token) error {
+func (c *Client) Write(ctx context.Context, lock, key, value string, token Token) error {
 	req := &pb.WriteRequest{Lock: lock, Key: key, Value: value, Token: int64(token)}
 	_, err := c.do(ctx, "write to", lock, &pb.Request{Op: &pb.Request_Write{Write: req}})
 	return err
 }
 
 // Delete removes a key, which need not exist. It is fenced and retried like [Client.Write].
-func (c *Client) Delete(ctx context.Context, lock, key string, token lease.Token) error {
+func (c *Client) Delete(ctx context.Context, lock, key string, token Token) error {
 	req := &pb.DeleteRequest{Lock: lock, Key: key, Token: int64(token)}
 	_, err := c.do(ctx, "delete from", lock, &pb.Request{Op: &pb.Request_Delete{Delete: req}})
 	return err
@@ -103,7 +102,7 @@ func (c *Client) Read(ctx context.Context, lock, key string) (value string, ok b
 // Revoke prevents a lease from being extended, so that its holder stops before the next one starts
 // (N9). With force the lease ends now, and only fencing protects the data. Revoke returns the
 // lease, or nil if it has ended.
-func (c *Client) Revoke(ctx context.Context, lock string, token lease.Token, force bool) (*pb.Lease, error) {
+func (c *Client) Revoke(ctx context.Context, lock string, token Token, force bool) (*pb.Lease, error) {
 	req := &pb.RevokeRequest{Lock: lock, Token: int64(token), Force: force}
 	resp, err := c.do(ctx, "revoke", lock, &pb.Request{Op: &pb.Request_Revoke{Revoke: req}})
 	return resp.GetRevoke().GetLease(), err

@@ -17,6 +17,10 @@ import (
 // lease's duration, but at most maxMargin.
 const maxMargin = 250 * time.Millisecond
 
+// A Token is a fencing token: a positive 64-bit integer that increases with every grant of a lock
+// (Q2). The stores of package fence take the same type.
+type Token = lease.Token
+
 // A Lease is a session's hold on a lock. It is safe for concurrent use.
 type Lease struct {
 	session *Session
@@ -74,7 +78,7 @@ func (s *Session) addLease(req *pb.AcquireRequest, granted *pb.Lease, sent time.
 func (l *Lease) Lock() string { return l.granted.Lock }
 
 // Token returns the fencing token, which increases with every grant of the lock (Q2).
-func (l *Lease) Token() lease.Token { return lease.Token(l.granted.Token) }
+func (l *Lease) Token() Token { return Token(l.granted.Token) }
 
 // Slot returns the lease's semaphore slot, counting from 0, if it was acquired with [Limit] (N11).
 func (l *Lease) Slot() (slot int, ok bool) { return int(l.granted.GetSlot()), l.granted.Slot != nil }

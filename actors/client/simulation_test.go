@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -165,7 +164,7 @@ func (sim *simulation) revokeLeases() {
 			continue
 		}
 		holder, force := lock.Holders[sim.IntN(len(lock.Holders))], sim.withProbability(0.3)
-		if token := lease.Token(holder.Lease.Token); sim.withProbability(0.7) {
+		if token := client.Token(holder.Lease.Token); sim.withProbability(0.7) {
 			sim.revoking(leaseID(lock.Name, token), force)
 			_, err = sim.admin.Revoke(sim.ctx, lock.Name, token, force)
 		} else {
