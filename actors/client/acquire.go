@@ -21,6 +21,11 @@ const maxPoll = 20 * time.Second
 // background. The error matches ctx.Err(), and also [ErrLocked] if the service had reported the
 // request as queued.
 //
+// A deadlock can abort a waiter that holds nothing (D6). If the session held no lease when the wait
+// began, Acquire joins the end of the queue again instead of returning [ErrDeadlock]. [MaxQueue]
+// then applies again, and the position can grow. Deadlocks among older sessions can send a waiter
+// back any number of times, so give ctx a deadline if those sessions never end.
+//
 // Errors are of type [*AcquireError]. They include [ErrDeadlock], [ErrAlreadyHeld], [ErrRevoked],
 // [ErrSessionNotFound], and [ErrLeaseLost] if the lease was lost before the grant arrived.
 func (s *Session) Acquire(ctx context.Context, lock string, opts ...Option) (*Lease, error) {
@@ -33,16 +38,37 @@ func (s *Session) Acquire(ctx context.Context, lock string, opts ...Option) (*Le
 	}
 	defer func() { <-s.turn }()
 
-	s.mu.Lock()
-	s.seq++
-	o.req.Seq = s.seq
-	s.mu.Unlock()
-
-	l, last, err := s.awaitGrant(ctx, o)
-	if err != nil {
-		return nil, &AcquireError{Lock: lock, Response: last, Err: err}
+	// Decide this before the wait. Afterwards, a real victim may have released its leases already.
+	bystander := s.holdsNothing()
+	for {
+		l, last, err := s.awaitGrant(ctx, s.nextRequest(&o.req), o.onQueued)
+		if err == nil {
+			return l, nil
+		}
+		victim := last.GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK
+		if !victim || !bystander {
+			return nil, &AcquireError{Lock: lock, Response: last, Err: err}
+		}
 	}
-	return l, nil
+}
+
+func (s *Session) holdsNothing() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.leases) == 0
+}
+
+// nextRequest returns req with the session's next seq. If req has been sent before, the result is a
+// copy, because a slow attempt may still be reading req.
+func (s *Session) nextRequest(req *pb.AcquireRequest) *pb.AcquireRequest {
+	if req.Seq != 0 {
+		req = proto.CloneOf(req)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.seq++
+	req.Seq = s.seq
+	return req
 }
 
 // takeTurn waits until no acquire is in progress and all cleanups are acknowledged (step 3). If it
@@ -71,15 +97,17 @@ func (s *Session) takeTurn(ctx context.Context) error {
 
 // awaitGrant polls until the request has a final status (steps 3 and 4). If it stops polling before
 // that, it cancels the request (step 9). It also returns the last response, if any.
-func (s *Session) awaitGrant(ctx context.Context, o *acquireOptions) (l *Lease, last *pb.AcquireResponse, err error) {
+func (s *Session) awaitGrant(
+	ctx context.Context, req *pb.AcquireRequest, onQueued func(string, *pb.AcquireResponse),
+) (l *Lease, last *pb.AcquireResponse, err error) {
 	final := false
 	defer func() {
 		if !final {
-			s.cancelAcquire(o.req.Seq)
+			s.cancelAcquire(req.Seq)
 		}
 	}()
-	for req := s.firstPoll(ctx, o); ; req = &o.req {
-		r, err := s.sendPoll(ctx, req)
+	for poll := s.firstPoll(ctx, req, onQueued != nil); ; poll = req {
+		r, err := s.sendPoll(ctx, poll)
 		if err != nil {
 			if ctx.Err() != nil && last.GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_QUEUED {
 				err = fmt.Errorf("%w: %w", err, ErrLocked)
@@ -90,8 +118,8 @@ func (s *Session) awaitGrant(ctx context.Context, o *acquireOptions) (l *Lease, 
 		last = r.GetAcquire()
 		switch last.GetStatus() {
 		case pb.AcquireStatus_ACQUIRE_STATUS_QUEUED:
-			if o.onQueued != nil && last.Position != position {
-				o.onQueued(req.Lock, last)
+			if onQueued != nil && last.Position != position {
+				onQueued(req.Lock, last)
 			}
 		case pb.AcquireStatus_ACQUIRE_STATUS_GRANTED:
 			if l, err = s.addLease(req, last.Lease, r.sent); l != nil || err != nil {
@@ -121,17 +149,17 @@ var statusErrors = map[pb.AcquireStatus]error{
 // firstPoll returns the request for the first poll. The client learns who holds the lock only when
 // a poll returns, so the poll's timeout is shortened in two cases. With OnQueued it is zero. If ctx
 // has a deadline, it is at most half of the remaining time, so that the error can name the holders.
-func (s *Session) firstPoll(ctx context.Context, o *acquireOptions) *pb.AcquireRequest {
+func (s *Session) firstPoll(ctx context.Context, req *pb.AcquireRequest, onQueued bool) *pb.AcquireRequest {
 	timeout := s.pollTimeout()
-	if o.onQueued != nil {
+	if onQueued {
 		timeout = 0
 	} else if deadline, ok := ctx.Deadline(); ok {
 		timeout = max(0, time.Until(deadline)/2)
 	}
 	if timeout >= s.pollTimeout() {
-		return &o.req
+		return req
 	}
-	req := proto.CloneOf(&o.req)
+	req = proto.CloneOf(req)
 	req.PollTimeout = durationpb.New(timeout)
 	return req
 }

@@ -148,3 +148,77 @@ func TestDeadlockVictimKeepsLocksUntilRelease(t *testing.T) {
 		check(t, <-granted)
 	})
 }
+
+// abortBystanders closes a cycle between two sessions, of which holder has L and other has M. That
+// aborts the younger sessions that are queued for L (D6), and then other.
+func abortBystanders(t *testing.T, holder, other *client.Session) {
+	t.Helper()
+	enqueue(t, holder, "M")
+	wantError(t, <-enqueue(t, other, "L"), client.ErrDeadlock)
+	synctest.Wait()
+}
+
+func TestBystanderQueuesAgain(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		oldest := open(t, c, "oldest")
+		holder := open(t, c, "holder")
+		other := open(t, c, "other")
+		bystander := open(t, c, "bystander")
+		picky := open(t, c, "picky")
+		l := acquire(t, holder, "L")
+		acquire(t, other, "M")
+
+		var positions []uint32
+		record := client.OnQueued(func(_ string, r *pb.AcquireResponse) { positions = append(positions, r.Position) })
+		pickyResult := make(chan error, 1)
+		go func() { pickyResult <- errorOf(picky.Acquire(t.Context(), "L", client.MaxQueue(1))) }()
+		synctest.Wait()
+		result := make(chan error, 1)
+		go func() { result <- errorOf(bystander.Acquire(timeout(t, time.Hour), "L", record)) }()
+		synctest.Wait()
+		// This waiter is too old to be aborted while the others are on the cycle.
+		enqueue(t, oldest, "L")
+
+		abortBystanders(t, holder, other)
+		wantError(t, <-pickyResult, client.ErrLocked)
+		wantLock(t, c, "L", "holder <oldest <bystander")
+		check(t, l.Release(t.Context()))
+		check(t, oldest.Close())
+		check(t, <-result)
+		wantEqual(t, "positions", fmt.Sprint(positions), "[2 2]")
+	})
+}
+
+func TestBystanderHonorsItsContext(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		holder := open(t, c, "holder")
+		other := open(t, c, "other")
+		acquire(t, holder, "L")
+		acquire(t, other, "M")
+		start := time.Now()
+		time.AfterFunc(time.Second, func() { abortBystanders(t, holder, other) })
+		_, err := open(t, c, "bystander").Acquire(timeout(t, time.Minute), "L")
+		wantError(t, err, context.DeadlineExceeded, client.ErrLocked)
+		wantEqual(t, "wait", time.Since(start), time.Minute)
+		wantLock(t, c, "L", "holder")
+	})
+}
+
+func TestVictimThatReleasesEarlyIsNoBystander(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+		older := open(t, c, "older")
+		acquire(t, older, "A")
+		var held *client.Lease
+		slow := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+			resp, err := engine.RoundTrip(ctx, req)
+			if resp.GetAcquire().GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK {
+				_ = held.Release(ctx)
+			}
+			return resp, err
+		})
+		victim := open(t, slow, "victim")
+		held = acquire(t, victim, "B")
+		enqueue(t, older, "B")
+		wantError(t, <-enqueue(t, victim, "A"), client.ErrDeadlock)
+	})
+}

@@ -21,7 +21,8 @@ import (
 //   - early end: the engine ended a lease, other than by force, while its holder relied on it.
 //   - false loss: the client reported a revocation that never happened.
 //   - orphan: a live session has a lease or request that its worker does not know about.
-//   - position: a waiter moved back, was overtaken, or was withdrawn although it did not give up.
+//   - position: a waiter was overtaken, moved back without a deadlock, or was withdrawn although
+//     it did not give up.
 //   - token: a lock's tokens did not increase.
 //   - watch: an event was missed or repeated.
 //   - hang, leak: a worker never finished, or a session, lock or actor remained at the end.
@@ -37,6 +38,7 @@ type checker struct {
 	revoked  map[string]bool     // by lease ID, according to the events
 	reported []string            // IDs of the leases that the client reported as revoked
 	cancels  map[string]int      // canceled acquires minus withdrawals, by session and lock
+	setbacks map[string]int      // moves to a later position minus aborts, by session and lock
 	queues   map[string][]string // session IDs by lock
 	tokens   map[string]int64    // the latest token of each lock
 	revision uint64
@@ -62,6 +64,7 @@ func newChecker(t *testing.T, coverage map[string]int) *checker {
 		forced:   make(map[string]bool),
 		revoked:  make(map[string]bool),
 		cancels:  make(map[string]int),
+		setbacks: make(map[string]int),
 		queues:   make(map[string][]string),
 		tokens:   make(map[string]int64),
 	}
@@ -139,11 +142,13 @@ func (c *checker) acquireFailed(s *client.Session, lock string, err error) {
 }
 
 // trackPosition returns the OnQueued callback for one acquire.
-func (c *checker) trackPosition() func(string, *pb.AcquireResponse) {
+func (c *checker) trackPosition(s *client.Session) func(string, *pb.AcquireResponse) {
 	var last uint32
 	return func(lock string, resp *pb.AcquireResponse) {
 		if last != 0 && resp.Position > last {
-			c.t.Errorf("position: a waiter for %s moved from %d to %d", lock, last, resp.Position)
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.setbacks[s.ID()+" "+lock]++
 		}
 		last = resp.Position
 	}
@@ -187,6 +192,9 @@ func (c *checker) observe(event *pb.Event) {
 		if event.Cause == pb.Cause_CAUSE_CANCELED {
 			c.cancels[session+" "+event.Lock]--
 		}
+		if event.Cause == pb.Cause_CAUSE_DEADLOCK_VICTIM {
+			c.setbacks[session+" "+event.Lock]--
+		}
 		dequeue()
 	case pb.EventType_EVENT_TYPE_GRANTED:
 		if len(queue) > 0 && queue[0] != session {
@@ -222,6 +230,11 @@ func (c *checker) finish(revision uint64) {
 	for _, id := range c.reported {
 		if !c.revoked[id] {
 			c.t.Errorf("false loss: %s was never revoked", id)
+		}
+	}
+	for waiter, balance := range c.setbacks {
+		if balance > 0 {
+			c.t.Errorf("position: %s moved back without being a deadlock victim", waiter)
 		}
 	}
 	for waiter, balance := range c.cancels {

@@ -34,6 +34,18 @@ func (g *Group) Leases() []*Lease {
 	return slices.Clone(g.leases)
 }
 
+// Lease returns the group's lease on lock, or nil if it has none.
+func (g *Group) Lease(lock string) *Lease {
+	g.session.mu.Lock()
+	defer g.session.mu.Unlock()
+	for _, l := range g.leases {
+		if l.Lock() == lock {
+			return l
+		}
+	}
+	return nil
+}
+
 // Acquire is like [Session.Acquire] and adds the lease to the group. It also stops waiting when the
 // group's context is canceled.
 func (g *Group) Acquire(ctx context.Context, lock string, opts ...Option) (*Lease, error) {
@@ -107,9 +119,24 @@ func (g *Group) finish(ctx context.Context, skipMinHold bool) error {
 // AcquireAll acquires each lock with the same options, ignoring duplicates. It proceeds in name
 // order, so sessions that use only AcquireAll cannot deadlock. If it fails, it releases the leases
 // acquired so far without leaving a minimum hold (N10). Errors are as for [Session.Acquire].
+//
+// Sessions that use another order can still make this one a deadlock victim. If it held no lease
+// before the call, AcquireAll starts over, until ctx is done.
 func (s *Session) AcquireAll(ctx context.Context, locks []string, opts ...Option) (*Group, error) {
+	locks = slices.Compact(slices.Sorted(slices.Values(locks)))
+	heldNothing := s.holdsNothing()
+	for {
+		g, err := s.acquireInOrder(ctx, locks, opts)
+		startOver := heldNothing && errors.Is(err, ErrDeadlock) && ctx.Err() == nil
+		if !startOver {
+			return g, err
+		}
+	}
+}
+
+func (s *Session) acquireInOrder(ctx context.Context, locks []string, opts []Option) (*Group, error) {
 	g := s.newGroup(context.Background())
-	for _, lock := range slices.Compact(slices.Sorted(slices.Values(locks))) {
+	for _, lock := range locks {
 		if _, err := g.Acquire(ctx, lock, opts...); err != nil {
 			_ = g.finish(ctx, true) // a loss does not matter, because no work has started
 			return nil, err
@@ -141,35 +168,17 @@ func (s *Session) transactOnce(ctx context.Context, fn func(context.Context, *Gr
 	g := s.newGroup(ctx)
 	defer func() { err = joinLoss(err, g.finish(ctx, false)) }()
 	err = fn(g.ctx, g)
-	return err != nil && g.deadlocked(ctx), err
-}
-
-// deadlocked reports whether the group was canceled because its session became a deadlock victim.
-func (g *Group) deadlocked(ctx context.Context) bool {
-	s, cause := g.session, context.Cause(g.ctx)
-	if !errors.Is(cause, ErrRevoked) {
-		return errors.Is(cause, ErrDeadlock)
-	}
-	// The revocation may have been caused by a deadlock. A Renew response can report it before the
-	// pending acquire receives DEADLOCK, and the acquire is then canceled. In that case the
-	// response to CancelAcquire carries the DEADLOCK status, and takeTurn waits for that response.
-	ctx, cancel := context.WithTimeout(ctx, s.closeTimeout())
-	defer cancel()
-	if s.takeTurn(ctx) == nil {
-		<-s.turn
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(g.leases) > 0 && g.leases[0].seq < s.victimSeq
+	victim := errors.Is(context.Cause(g.ctx), ErrDeadlock)
+	return err != nil && victim, err
 }
 
 // WithLock opens a session named after the program, acquires the lock, calls fn and closes the
 // session. The context passed to fn is canceled when ctx is done or the lease is lost.
 //
-// WithLock starts over if the session becomes a deadlock victim or expires while waiting for the
-// lock, but not after a revocation. It calls fn at most once. If the acquire fails, WithLock
-// returns the error of [Session.Acquire]. Otherwise it returns the error of fn, joined with
-// [ErrLeaseLost] if the lease was lost.
+// WithLock starts over if the session expires while waiting for the lock, but not after a
+// revocation. It calls fn at most once. If the acquire fails, WithLock returns the error of
+// [Session.Acquire]. Otherwise it returns the error of fn, joined with [ErrLeaseLost] if the lease
+// was lost.
 func (c *Client) WithLock(
 	ctx context.Context, lock string, fn func(context.Context, *Lease) error, opts ...Option,
 ) error {
@@ -183,7 +192,7 @@ func (c *Client) WithLock(
 			return l.runAndClose(ctx, fn)
 		}
 		_ = s.Close() // the session expires if this fails
-		lost := errors.Is(err, ErrDeadlock) || errors.Is(err, ErrLeaseLost) || errors.Is(err, ErrSessionNotFound)
+		lost := errors.Is(err, ErrLeaseLost) || errors.Is(err, ErrSessionNotFound)
 		if !lost || errors.Is(err, ErrRevoked) {
 			return err
 		}

@@ -157,7 +157,7 @@ func TestTransactRetriesWhenRenewSeesDeadlockFirst(t *testing.T) {
 		victim := open(t, newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 			resp, err := engine.RoundTrip(ctx, req)
 			if resp.GetAcquire().GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK {
-				wantError(t, held.Renew(t.Context(), time.Second), client.ErrRevoked)
+				wantError(t, held.Renew(t.Context(), time.Second), client.ErrDeadlock)
 				<-ctx.Done()
 			}
 			return resp, err
@@ -173,5 +173,42 @@ func TestTransactRetriesWhenRenewSeesDeadlockFirst(t *testing.T) {
 			return errorOf(g.Acquire(ctx, "B"))
 		}))
 		wantEqual(t, "calls", calls, 2)
+	})
+}
+
+func TestAcquireAllStartsOverAfterDeadlock(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		older := open(t, c, "older")
+		acquire(t, older, "B")
+		time.AfterFunc(time.Second, func() {
+			wantError(t, errorOf(older.Acquire(t.Context(), "A")), nil)
+			wantError(t, older.Close(), nil)
+		})
+		g, err := open(t, c, "victim").AcquireAll(t.Context(), []string{"A", "B"})
+		check(t, err)
+		wantEqual(t, "token of A", g.Lease("A").Token(), 3)
+		wantEqual(t, "token of B", g.Lease("B").Token(), 2)
+		wantEqual(t, "lease on C", g.Lease("C"), nil)
+	})
+}
+
+func TestAcquireAllReportsDeadlockOfEarlierLease(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		older := open(t, c, "older")
+		victim := open(t, c, "victim")
+		acquire(t, older, "B")
+		acquire(t, victim, "C")
+		enqueue(t, older, "C")
+		_, err := victim.AcquireAll(timeout(t, time.Minute), []string{"A", "B"})
+		wantError(t, err, client.ErrDeadlock)
+		wantLock(t, c, "A", "")
+	})
+}
+
+func TestAcquireAllStopsWithContextOfOtherVictim(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		ctx, cancel := context.WithCancelCause(t.Context())
+		cancel(client.ErrDeadlock)
+		wantError(t, errorOf(open(t, c, "a").AcquireAll(ctx, []string{"A"})), context.Canceled)
 	})
 }

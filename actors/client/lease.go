@@ -129,10 +129,18 @@ func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 	ctx, stop := withCancelOf(ctx, l.ctx)
 	defer stop()
 	r, err := s.do(ctx, &pb.Request{Op: &pb.Request_Renew{Renew: req}})
+	revoked := r.GetRenew().GetLease().GetRevoked()
+	if revoked {
+		// The response does not say whether an operator or a deadlock revoked the lease, and only a
+		// deadlock allows the job to start over. A keepalive response does say (step 8).
+		r, err = s.doKeepAlive(ctx)
+	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err == nil {
+	if err == nil && revoked {
+		s.reconcile(r.GetKeepAlive(), r.sent)
+	} else if err == nil {
 		l.update(r.GetRenew().GetLease(), r.sent)
 	} else if reasonOf(err) == pb.Reason_REASON_LEASE_NOT_FOUND {
 		l.ended()

@@ -44,7 +44,6 @@ type Session struct {
 	mu        sync.Mutex // also guards the session's leases and groups
 	keepAlive *time.Timer
 	seq       uint64            // of the latest acquire
-	victimSeq uint64            // of the latest acquire known to have ended in DEADLOCK
 	poll      *call             // the latest acquire's call, while it is running
 	leases    map[string]*Lease // by lock, until they end or their release is sent
 	// cleanups lists the unacknowledged Release and CancelAcquire requests. No acquire is sent
@@ -217,8 +216,7 @@ func (s *Session) sendKeepAlive() {
 	case <-s.Done():
 		return
 	}
-	req := &pb.KeepAliveRequest{SessionId: s.id}
-	r, err := s.do(context.Background(), &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: req}})
+	r, err := s.doKeepAlive(context.Background())
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -231,6 +229,11 @@ func (s *Session) sendKeepAlive() {
 	}
 	s.reconcile(r.GetKeepAlive(), r.sent)
 	s.keepAlive.Reset(s.untilKeepAlive(r.sent))
+}
+
+func (s *Session) doKeepAlive(ctx context.Context) (reply, error) {
+	req := &pb.KeepAliveRequest{SessionId: s.id}
+	return s.do(ctx, &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: req}})
 }
 
 // reconcile applies a keepalive response, which may be older than the latest grant (steps 5, 6 and
@@ -262,7 +265,6 @@ func (s *Session) checkDeadlock(seq uint64, status pb.AcquireStatus) {
 	if status != pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK {
 		return
 	}
-	s.victimSeq = max(s.victimSeq, seq)
 	for _, l := range s.leases {
 		if l.seq < seq {
 			l.lose(ErrDeadlock)

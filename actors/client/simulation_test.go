@@ -255,7 +255,7 @@ func (w *worker) acquire(s *client.Session, lock string) *holder {
 	maybe(0.25, client.TTL(time.Millisecond+w.upTo(simTTL)))
 	maybe(0.1, client.NoWait())
 	maybe(0.1, client.MaxQueue(1))
-	maybe(0.5, client.OnQueued(w.trackPosition()))
+	maybe(0.5, client.OnQueued(w.trackPosition(s)))
 	ctx, cancel := context.WithCancel(w.ctx)
 	defer cancel()
 	if w.withProbability(0.3) {
