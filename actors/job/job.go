@@ -1,16 +1,6 @@
-// Package job lets Proto.Actor actors hold locks by exchanging messages.
-//
-// A job is an actor created by [Producer]. It has a child actor that owns its session. The job
-// sends that child [Acquire], [Renew] and [Release], and receives [Granted], [Failed] and [Lost].
-// All messages are pointers. The job needs no goroutine or timer of its own.
-//
-// The session actor runs in the job's process, so a process that freezes stops sending keepalives
-// and loses its locks. The engine may be embedded, behind a server, or reached through
-// Proto.Actor's remote package with [NewTransport]: only the [client.Client] differs.
 package job
 
 import (
-	"context"
 	"sync/atomic"
 	"time"
 
@@ -18,55 +8,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/client"
 )
-
-// Acquire requests a lock. The response is [Granted] or [Failed]. Requests are handled one at a
-// time, in order; if 1,024 are pending, another fails with [client.ErrLimitExceeded].
-type Acquire struct {
-	Lock    string
-	Options []client.Option
-	// Timeout limits the wait, counted from when the previous request is done. Zero means no limit.
-	Timeout time.Duration
-}
-
-// Renew extends a lease as [client.Lease.Renew] does. There is no response on success. If the
-// request is rejected while the lease is still held, the job receives [Failed].
-type Renew struct {
-	Lease *Lease
-	TTL   time.Duration
-}
-
-// Release ends a lease. There is no response. It does not wait for pending acquires, and it takes
-// effect before later ones.
-type Release struct{ Lease *Lease }
-
-// Granted reports that the job holds a lock.
-type Granted struct{ Lease *Lease }
-
-// Failed reports that an [Acquire] or [Renew] failed with one of the errors of package client.
-type Failed struct {
-	Lock string
-	Err  error
-}
-
-// Lost reports that a granted lease expired or was revoked. Err matches [client.ErrLeaseLost]. The
-// job must stop using the lock and then send [Release].
-type Lost struct {
-	Lease *Lease
-	Err   error
-}
-
-// A Lease is a [client.Lease] that belongs to a job. Its Renew and Release methods block, so they
-// are for worker goroutines; in Receive, send the messages instead.
-type Lease struct {
-	*client.Lease
-	ctx       context.Context
-	cancel    context.CancelCauseFunc
-	delivered atomic.Bool // the job has received Granted
-}
-
-// Context is like [client.Lease.Context], and is also canceled when the job stops or restarts. It
-// is more current than [Lost], which may still be in the job's mailbox.
-func (l *Lease) Context() context.Context { return l.ctx }
 
 // Producer returns a producer of job actors. At every start and restart, it calls newJob with the
 // PID of a new session actor. The session actor opens a session, with the given name and options,
@@ -79,52 +20,164 @@ func (l *Lease) Context() context.Context { return l.ctx }
 //  3. The session is closed, which passes the locks on. A lease that the job never received leaves
 //     no minimum hold.
 //
-// A restarted job never receives messages from its previous session. To supervise the job's own
-// children, use [actor.WithSupervisor]; the strategy must not stop or restart their siblings.
+// After step 1 the job receives nothing from that session, and its pending ReenterAfter
+// continuations are dropped. To supervise the job's own children, use [actor.WithSupervisor].
 func Producer(
 	c *client.Client, name string, newJob func(session *actor.PID) actor.Actor, opts ...client.SessionOption,
 ) actor.Producer {
-	open := func(ctx context.Context) (*client.Session, error) { return c.NewSession(ctx, name, opts...) }
-	sessionProps := actor.PropsFromProducer(func() actor.Actor { return newSessionActor(open) })
-	return func() actor.Actor { return &jobActor{newJob: newJob, sessionProps: sessionProps} }
+	open := newOpener(c, name, opts)
+	return func() actor.Actor { return &jobActor{newJob: newJob, open: open} }
 }
 
-// jobActor wraps one incarnation of a job. It does two things that the session actor cannot do
-// alone. It cancels the leases before the job handles Stopping or Restarting, which Proto.Actor
-// delivers to a parent before its children. And it drops responses from an earlier incarnation's
-// session, which remain in the mailbox across a restart.
+// jobActor wraps one incarnation of a job. It ties the session actor to the job's lifecycle, and
+// drops the messages that became obsolete while they were in the job's mailbox.
+//
+// The session actor is not a child of the job. Proto.Actor keeps delivering ordinary messages to a
+// stopping actor until its children have stopped, so a job could start new work after Stopping.
 type jobActor struct {
-	newJob       func(session *actor.PID) actor.Actor
-	sessionProps *actor.Props
-	session      *actor.PID
-	job          actor.Actor // nil if newJob panicked
-	stopping     bool
+	newJob  func(session *actor.PID) actor.Actor
+	open    opener
+	owner   *owner
+	session *actor.PID    // nil unless the session actor is running
+	job     actor.Actor   // nil if newJob panicked, or if the actor was revived
+	future  *actor.Future // of the job's latest RequestFuture to the session
 }
 
 func (a *jobActor) Receive(ctx actor.Context) {
-	switch msg := ctx.Message().(type) {
+	switch ctx.Message().(type) {
 	case *actor.Started:
-		a.session = ctx.SpawnPrefix(a.sessionProps, "session")
-		a.job = a.newJob(a.session)
+		// If a restart crosses a stop, Proto.Actor revives the actor after it has stopped.
+		if memoryOf(ctx).stopped {
+			return
+		}
+		a.start(ctx)
 	case *actor.Stopping, *actor.Restarting:
-		if !a.stopping {
-			a.stopping = true
-			// This fails only if the session actor has stopped, which also cancels the leases.
-			_ = ctx.RequestFuture(a.session, interrupt{}, interruptTimeout).Wait()
-		}
-	case *actor.Terminated:
-		if a.session.Equal(msg.Who) {
+		if memoryOf(ctx).stopped {
 			return
 		}
-	case *Granted, *Failed, *Lost:
-		if a.stopping || !a.session.Equal(ctx.Sender()) {
-			return
+		if a.session != nil {
+			session := a.session
+			a.session = nil
+			// These futures fail only if the session actor has stopped already.
+			_ = ctx.RequestFuture(session, interrupt{}, stopTimeout).Wait()
+			defer func() { _ = ctx.PoisonFuture(session).Wait() }()
 		}
-		if granted, ok := msg.(*Granted); ok {
-			granted.Lease.delivered.Store(true)
-		}
+	case *actor.Stopped:
+		memoryOf(ctx).stopped = true
 	}
-	if a.job != nil {
-		a.job.Receive(ctx)
+	if a.job != nil && a.owner.accept(ctx.Message()) {
+		a.job.Receive(jobContext{Context: ctx, actor: a})
 	}
 }
+
+func (a *jobActor) start(ctx actor.Context) {
+	a.owner = &owner{job: ctx.Self()}
+	props := actor.PropsFromProducer(
+		func() actor.Actor { return newSessionActor(a.owner, a.open) },
+		actor.WithMailbox(actor.Unbounded(a.owner)),
+	)
+	a.session = ctx.ActorSystem().Root.SpawnPrefix(props, ctx.Self().Id+"/session")
+	a.job = a.newJob(a.session)
+}
+
+// jobContext is the context that a job sees. Continuations bypass Receive, so it filters them.
+type jobContext struct {
+	actor.Context
+	actor *jobActor
+}
+
+func (c jobContext) RequestFuture(pid *actor.PID, msg any, timeout time.Duration) *actor.Future {
+	future := c.Context.RequestFuture(pid, msg, timeout)
+	if _, ok := msg.(*Acquire); ok {
+		c.actor.future = future
+	}
+	return future
+}
+
+func (c jobContext) ReenterAfter(future *actor.Future, continuation func(any, error)) {
+	a := c.actor
+	isAcquire := future == a.future
+	requested := origin{owner: a.owner, generation: a.owner.generation.Load()}
+	c.Context.ReenterAfter(future, func(response any, err error) {
+		// Proto.Actor runs a continuation even after the incarnation that registered it has ended.
+		ended := a.session == nil
+		// A timeout does not say which request it belongs to, so accept cannot filter it.
+		silenced := isAcquire && requested.obsolete()
+		if ended || silenced {
+			return
+		}
+		if err != nil || a.owner.accept(response) {
+			continuation(response, err)
+		}
+	})
+}
+
+// An owner is the state that one incarnation of a job shares with its session actor. It is also
+// the middleware of that actor's mailbox, so it sees a release during Send, before the job can
+// take the next message from its own mailbox.
+type owner struct {
+	job *actor.PID
+	// generation counts the ReleaseAll and interrupt messages that have been sent.
+	generation atomic.Uint64
+}
+
+func (o *owner) MessagePosted(envelope any) {
+	switch msg := actor.UnwrapEnvelopeMessage(envelope).(type) {
+	case *Release:
+		if msg.Lease != nil {
+			msg.Lease.released.Store(true)
+		}
+	case *ReleaseAll, interrupt:
+		o.generation.Add(1)
+	}
+}
+
+func (*owner) MailboxStarted()     {}
+func (*owner) MessageReceived(any) {}
+func (*owner) MailboxEmpty()       {}
+
+// accept reports whether the job should receive msg, and records that it does.
+func (o *owner) accept(msg any) bool {
+	switch msg := msg.(type) {
+	case *Granted:
+		if msg.Lease == nil || !o.isMine(msg.Lease.origin) {
+			return true
+		}
+		if !msg.Lease.wanted() {
+			return false
+		}
+		msg.Lease.delivered.Store(true)
+	case *Failed:
+		if msg.renewed != nil && o.isMine(msg.renewed.origin) {
+			return msg.renewed.wanted()
+		}
+		return !o.isMine(msg.origin) || !msg.origin.obsolete()
+	case *Lost:
+		if msg.Lease == nil || !o.isMine(msg.Lease.origin) {
+			return true
+		}
+		for _, l := range msg.leases {
+			if l.delivered.Load() && l.wanted() {
+				msg.Lease = l
+				return true
+			}
+		}
+		return false
+	}
+	return true
+}
+
+// isMine reports whether a request came from any incarnation of this job. A job may also receive
+// messages that another job has forwarded.
+func (o *owner) isMine(request origin) bool {
+	return request.owner != nil && request.owner.job.Equal(o.job)
+}
+
+// An origin says which incarnation of a job a request belongs to, and when it was sent.
+type origin struct {
+	owner      *owner
+	generation uint64
+}
+
+// obsolete reports whether the job has sent ReleaseAll, stopped or restarted since the request.
+func (o origin) obsolete() bool { return o.owner.generation.Load() != o.generation }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,38 +17,78 @@ import (
 const (
 	// maxPendingAcquires limits the queue of one session actor.
 	maxPendingAcquires = 1024
-	// interruptTimeout limits how long a stopping job waits for its leases to be canceled.
-	interruptTimeout = 5 * time.Second
+	// stopTimeout limits how long a stopping job waits for its leases to be canceled.
+	stopTimeout = 5 * time.Second
 )
+
+// An opener opens a session for a job.
+type opener func(context.Context) (*client.Session, error)
+
+func newOpener(c *client.Client, name string, opts []client.SessionOption) opener {
+	return func(ctx context.Context) (*client.Session, error) { return c.NewSession(ctx, name, opts...) }
+}
+
+func closeSession(log *slog.Logger, s *client.Session) {
+	err := s.Close()
+	if err != nil {
+		log.Warn("session will expire because it could not be closed", "error", err)
+	}
+}
+
+// withTimeout is like context.WithTimeout, but zero means no limit.
+func withTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	if timeout == 0 {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, timeout)
+}
 
 // Internal messages to the session actor.
 type (
 	// interrupt cancels all leases and calls but keeps the session open.
 	interrupt struct{}
-	// acquired reports that the oldest pending Acquire has ended.
+	// acquired reports that the running acquire has ended.
 	acquired struct{ err error }
 	// leaseDone reports that a lease's context was canceled.
 	leaseDone struct{ lease *Lease }
+	// unheard reports that the future of a request completed without its response.
+	unheard struct{ request *request }
 )
+
+// A request is an Acquire that the session actor has accepted.
+type request struct {
+	*Acquire
+	origin    origin
+	sender    *actor.PID
+	toFuture  bool
+	cancel    context.CancelFunc // nil until the acquire runs
+	withdrawn bool               // the sender expects no further response
+
+	// These say what the response reported, in case a future misses it.
+	granted *Lease
+	victims []*Lease
+}
 
 // sessionActor owns a job's session. Calls to the service run on goroutines that report back with
 // a message, so Receive blocks only while the actor stops.
 type sessionActor struct {
-	open    func(context.Context) (*client.Session, error)
-	ctx     context.Context // canceled by interrupt
-	cancel  context.CancelFunc
-	calls   sync.WaitGroup
-	pending []*Acquire // the first is running
-	leases  map[*Lease]struct{}
+	owner      *owner
+	open       opener
+	ctx        context.Context // canceled by interrupt
+	cancel     context.CancelFunc
+	calls      sync.WaitGroup
+	generation uint64     // the number of ReleaseAll messages handled
+	pending    []*request // the first is running
+	leases     []*Lease   // may include some that have been released
 
 	// The goroutine of the running acquire, if any, owns these.
 	session *client.Session // or nil
-	granted *client.Lease   // the acquire's result, until it is added to leases
+	granted *client.Lease   // the acquire's result, until finishAcquire takes it
 }
 
-func newSessionActor(open func(context.Context) (*client.Session, error)) *sessionActor {
+func newSessionActor(o *owner, open opener) *sessionActor {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &sessionActor{open: open, ctx: ctx, cancel: cancel, leases: make(map[*Lease]struct{})}
+	return &sessionActor{owner: o, open: open, ctx: ctx, cancel: cancel}
 }
 
 func (a *sessionActor) Receive(ctx actor.Context) {
@@ -54,61 +96,68 @@ func (a *sessionActor) Receive(ctx actor.Context) {
 	case *Acquire:
 		a.enqueue(ctx, msg)
 	case acquired:
-		a.finishAcquire(ctx, msg)
+		a.finishAcquire(ctx, msg.err)
+	case unheard:
+		a.retract(ctx, msg.request)
 	case *Renew:
 		a.renew(ctx, msg)
 	case *Release:
-		if msg.Lease == nil {
-			return
+		if msg.Lease != nil {
+			msg.Lease.end()
 		}
-		// With a canceled context, Release continues in the background instead of blocking.
-		msg.Lease.cancel(nil)
-		_ = msg.Lease.Release(msg.Lease.ctx)
+	case *ReleaseAll:
+		a.releaseAll(ctx)
 	case leaseDone:
-		delete(a.leases, msg.lease)
-		if err := context.Cause(msg.lease.ctx); errors.Is(err, client.ErrLeaseLost) {
-			ctx.Request(ctx.Parent(), &Lost{Lease: msg.lease, Err: err})
-		}
+		a.checkLease(ctx, msg.lease)
 	case interrupt:
-		a.interrupt()
+		a.interrupt(ctx)
 		ctx.Respond(msg)
-	case *actor.Stopping, *actor.Restarting:
-		a.interrupt()
-		a.calls.Wait()
-		if a.session == nil {
-			return
-		}
-		a.abandonUndelivered()
-		if err := a.session.Close(); err != nil {
-			ctx.Logger().Warn("session will expire because it could not be closed", "error", err)
-		}
+	case *actor.Stopping:
+		a.interrupt(ctx)
+		a.close(ctx)
 	}
 }
 
-func (a *sessionActor) interrupt() {
+func (a *sessionActor) interrupt(ctx actor.Context) {
 	a.cancel()
-	for l := range a.leases {
+	for _, l := range a.leases {
 		l.cancel(client.ErrClosed)
 	}
+	a.withdrawAll(ctx, client.ErrClosed)
 }
 
-// abandonUndelivered releases the leases that never reached the job (N10). It does not block,
-// because a.ctx is canceled; closing the session finishes the releases.
-func (a *sessionActor) abandonUndelivered() {
-	if a.granted != nil {
-		_ = a.granted.Abandon(a.ctx)
+func (a *sessionActor) close(ctx actor.Context) {
+	a.calls.Wait()
+	if a.session == nil {
+		return
 	}
-	for l := range a.leases {
+	if a.granted != nil {
+		a.takeGranted(origin{}).end()
+	}
+	for _, l := range a.leases {
 		if !l.delivered.Load() {
-			_ = l.Abandon(a.ctx)
+			l.end()
 		}
 	}
+	closeSession(ctx.Logger(), a.session)
 }
 
-// notify returns a function that other goroutines can call to send a message from this actor to
+func (a *sessionActor) releaseAll(ctx actor.Context) {
+	a.generation++
+	a.withdrawAll(ctx, context.Canceled)
+	for _, l := range a.leases {
+		if !l.released.Load() {
+			l.end()
+		}
+	}
+	a.leases = nil
+}
+
+// notifier returns a function that other goroutines can call to send a message from this actor to
 // pid. The function drops messages once the job is stopping.
-func (a *sessionActor) notify(ctx actor.Context, pid *actor.PID) func(msg any) {
-	root, self := ctx.ActorSystem().Root, ctx.Self()
+func (a *sessionActor) notifier(ctx actor.Context, pid *actor.PID) func(msg any) {
+	root := ctx.ActorSystem().Root
+	self := ctx.Self()
 	return func(msg any) {
 		if a.ctx.Err() == nil {
 			root.RequestWithCustomSender(pid, msg, self)
@@ -116,11 +165,40 @@ func (a *sessionActor) notify(ctx actor.Context, pid *actor.PID) func(msg any) {
 	}
 }
 
-func (a *sessionActor) enqueue(ctx actor.Context, req *Acquire) {
-	if len(a.pending) == maxPendingAcquires {
-		err := fmt.Errorf("acquire %q: %w: %d acquires are pending", req.Lock, client.ErrLimitExceeded, len(a.pending))
-		ctx.Request(ctx.Parent(), &Failed{Lock: req.Lock, Err: err})
+// recipient returns where the response to the current message goes.
+func (a *sessionActor) recipient(ctx actor.Context) *actor.PID {
+	if ctx.Sender() != nil {
+		return ctx.Sender()
+	}
+	return a.owner.job
+}
+
+func (a *sessionActor) enqueue(ctx actor.Context, msg *Acquire) {
+	req := &request{Acquire: msg, origin: origin{a.owner, a.generation}, sender: a.recipient(ctx)}
+	process, alive := ctx.ActorSystem().ProcessRegistry.Get(req.sender)
+	if !alive {
+		// The sender is a future that has timed out already, or an actor that has stopped.
 		return
+	}
+	if a.ctx.Err() != nil {
+		req.reject(ctx, client.ErrClosed)
+		return
+	}
+	if len(a.pending) == maxPendingAcquires {
+		req.reject(ctx, fmt.Errorf("%w: %d acquires are pending", client.ErrLimitExceeded, len(a.pending)))
+		return
+	}
+	if f, ok := process.(future); ok {
+		req.toFuture = true
+		notify := a.notifier(ctx, ctx.Self())
+		onCompletion(ctx.ActorSystem(), f, func(outcome any) {
+			switch outcome := outcome.(type) {
+			case *Granted:
+				outcome.Lease.delivered.Store(true)
+			case error:
+				notify(unheard{req})
+			}
+		})
 	}
 	a.pending = append(a.pending, req)
 	if len(a.pending) == 1 {
@@ -128,56 +206,174 @@ func (a *sessionActor) enqueue(ctx actor.Context, req *Acquire) {
 	}
 }
 
+func (r *request) fail(ctx actor.Context, err error) {
+	ctx.Request(r.sender, &Failed{Lock: r.Lock, Err: err, origin: r.origin})
+}
+
+// reject fails a request for a reason that does not come from the client.
+func (r *request) reject(ctx actor.Context, err error) {
+	r.fail(ctx, &client.AcquireError{Lock: r.Lock, Err: err})
+}
+
 func (a *sessionActor) startAcquire(ctx actor.Context) {
-	req, notify := a.pending[0], a.notify(ctx, ctx.Self())
+	req := a.pending[0]
+	notify := a.notifier(ctx, ctx.Self())
+	waitCtx, cancel := withTimeout(a.ctx, req.Timeout)
+	req.cancel = cancel
 	a.calls.Go(func() {
-		var err error
-		a.granted, err = a.acquire(req)
-		notify(acquired{err})
+		defer cancel()
+		notify(acquired{a.acquire(waitCtx, req.Acquire)})
 	})
 }
 
-func (a *sessionActor) acquire(req *Acquire) (l *client.Lease, err error) {
-	ctx := a.ctx
-	if req.Timeout != 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, req.Timeout)
-		defer cancel()
-	}
+func (a *sessionActor) acquire(ctx context.Context, req *Acquire) (err error) {
 	if a.session == nil || a.session.Err() != nil {
-		if a.session, err = a.open(ctx); err != nil {
-			return nil, err
+		a.session, err = a.open(ctx)
+		if err != nil {
+			return err
 		}
 	}
-	return a.session.Acquire(ctx, req.Lock, req.Options...)
+	a.granted, err = a.session.Acquire(ctx, req.Lock, req.Options...)
+	return err
 }
 
-func (a *sessionActor) finishAcquire(ctx actor.Context, result acquired) {
-	if result.err != nil {
-		ctx.Request(ctx.Parent(), &Failed{Lock: a.pending[0].Lock, Err: result.err})
-	} else {
-		l, notify := &Lease{Lease: a.granted}, a.notify(ctx, ctx.Self())
-		l.ctx, l.cancel = context.WithCancelCause(a.granted.Context())
-		a.granted = nil
-		context.AfterFunc(l.ctx, func() { notify(leaseDone{l}) })
-		a.leases[l] = struct{}{}
-		ctx.Request(ctx.Parent(), &Granted{Lease: l})
-	}
+func (a *sessionActor) finishAcquire(ctx actor.Context, err error) {
+	req := a.pending[0]
 	a.pending = a.pending[1:]
+	victims := a.takeVictims()
+	if len(victims) > 0 && !errors.Is(err, client.ErrDeadlock) {
+		err = &client.AcquireError{Lock: req.Lock, Err: context.Cause(victims[0].ctx)}
+	}
+	if a.granted != nil && (err != nil || req.withdrawn) {
+		a.takeGranted(req.origin).end()
+	}
+	switch {
+	case req.withdrawn:
+		a.reportLost(ctx, victims)
+	case err != nil:
+		req.victims = victims
+		req.fail(ctx, err)
+	default:
+		a.grant(ctx, req)
+	}
 	if len(a.pending) > 0 {
 		a.startAcquire(ctx)
 	}
 }
 
+func (a *sessionActor) takeGranted(from origin) *Lease {
+	l := &Lease{Lease: a.granted, origin: from}
+	l.ctx, l.cancel = context.WithCancelCause(a.granted.Context())
+	a.granted = nil
+	return l
+}
+
+func (a *sessionActor) grant(ctx actor.Context, req *request) {
+	l := a.takeGranted(req.origin)
+	req.granted = l
+	a.leases = slices.DeleteFunc(a.leases, func(l *Lease) bool { return l.released.Load() })
+	a.leases = append(a.leases, l)
+	notify := a.notifier(ctx, ctx.Self())
+	context.AfterFunc(l.ctx, func() { notify(leaseDone{l}) })
+	// The job and futures confirm the delivery themselves, but other actors cannot.
+	if !req.toFuture && !req.sender.Equal(a.owner.job) {
+		l.delivered.Store(true)
+	}
+	ctx.Request(req.sender, &Granted{Lease: l})
+}
+
+// withdraw cancels req if it is pending. The running acquire stays in the queue until it returns.
+func (a *sessionActor) withdraw(req *request) {
+	req.withdrawn = true
+	i := slices.Index(a.pending, req)
+	if i == 0 {
+		req.cancel()
+	} else if i > 0 {
+		a.pending = slices.Delete(a.pending, i, i+1)
+	}
+}
+
+func (a *sessionActor) withdrawAll(ctx actor.Context, cause error) {
+	for _, req := range slices.Clone(a.pending) {
+		if !req.withdrawn {
+			a.withdraw(req)
+			req.reject(ctx, cause)
+		}
+	}
+}
+
+// retract undoes a request whose future has timed out, possibly just as the response was sent.
+func (a *sessionActor) retract(ctx actor.Context, req *request) {
+	a.withdraw(req)
+	if req.granted != nil {
+		req.granted.end()
+	}
+	a.reportLost(ctx, req.victims)
+}
+
+// checkLease reports the loss, if any, of a lease whose context is done.
+func (a *sessionActor) checkLease(ctx actor.Context, l *Lease) {
+	err := context.Cause(l.ctx)
+	if l.reported || !errors.Is(err, client.ErrLeaseLost) {
+		return
+	}
+	if !l.wanted() {
+		// The job has released the lease, or has asked for that. Any other victim gets its own check.
+		return
+	}
+	running := len(a.pending) > 0 && !a.pending[0].withdrawn
+	switch {
+	case !errors.Is(err, client.ErrDeadlock):
+		l.reported = true
+		a.reportLost(ctx, []*Lease{l})
+	case running:
+		// finishAcquire reports the deadlock. The acquire does not end by itself if the aborted
+		// request was its predecessor, which timed out.
+		a.pending[0].cancel()
+	default:
+		a.reportLost(ctx, a.takeVictims())
+	}
+}
+
+// takeVictims returns the leases lost to a deadlock that has not been reported yet. The caller must
+// report it.
+func (a *sessionActor) takeVictims() []*Lease {
+	first := slices.IndexFunc(a.leases, func(l *Lease) bool {
+		return !l.reported && l.wanted() && errors.Is(context.Cause(l.ctx), client.ErrDeadlock)
+	})
+	if first < 0 {
+		return nil
+	}
+	// A deadlock revokes every lease, even if the client has not canceled all their contexts yet.
+	victims := []*Lease{a.leases[first]}
+	a.leases[first].reported = true
+	for _, l := range a.leases {
+		if !l.reported {
+			l.reported = true
+			victims = append(victims, l)
+		}
+	}
+	return victims
+}
+
+// reportLost sends one Lost for all of leases, unless there are none.
+func (a *sessionActor) reportLost(ctx actor.Context, leases []*Lease) {
+	if len(leases) > 0 {
+		ctx.Request(a.owner.job, &Lost{Lease: leases[0], Err: context.Cause(leases[0].ctx), leases: leases})
+	}
+}
+
 func (a *sessionActor) renew(ctx actor.Context, req *Renew) {
-	l, notify := req.Lease, a.notify(ctx, ctx.Parent())
+	l := req.Lease
+	respond := a.notifier(ctx, a.recipient(ctx))
 	if l == nil {
-		notify(&Failed{Err: fmt.Errorf("renew: %w: Lease is nil", client.ErrInvalidArgument)})
+		respond(&Failed{Err: fmt.Errorf("renew: %w: Lease is nil", client.ErrInvalidArgument)})
 		return
 	}
 	a.calls.Go(func() {
-		if err := l.Renew(a.ctx, req.TTL); err != nil && l.ctx.Err() == nil {
-			notify(&Failed{Lock: l.Lock(), Err: err})
+		err := l.Renew(a.ctx, req.TTL)
+		if err != nil && l.ctx.Err() == nil {
+			respond(&Failed{Lock: l.Lock(), Err: err, renewed: l})
 		}
 	})
 }
