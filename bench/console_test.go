@@ -3,11 +3,9 @@
 package bench_test
 
 import (
-	"context"
 	"flag"
 	"fmt"
 	"io"
-	"log/slog"
 	"math"
 	"net"
 	"net/http"
@@ -17,7 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/asynkron/protoactor-go/actor"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors"
@@ -137,26 +134,10 @@ func (p consolePage) refresh(b *testing.B, address string) {
 	}
 }
 
-func startEngine(b *testing.B) *actors.Engine {
-	discard := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
-	system := actor.NewActorSystem(actor.WithLoggerFactory(discard))
-	b.Cleanup(system.Shutdown)
-	engine, err := actors.Start(system, actors.Config{})
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() {
-		if err := engine.Stop(context.Background()); err != nil {
-			b.Error(err)
-		}
-	})
-	return engine
-}
-
 // startBusyServer starts an in-memory server on which sessions hold 100 locks each. Every 20th lock
 // has a waiter, and eight sessions form a wait chain. There are also 1,000 expiries.
 func startBusyServer(b *testing.B, locks int) (address string, pages []consolePage) {
-	engine := startEngine(b)
+	engine := startEngine(b, newSystem(b), actors.Config{})
 	send := func(req *pb.Request) *pb.Response {
 		resp, err := engine.RoundTrip(b.Context(), req)
 		if err != nil || resp.GetError() != nil {

@@ -1,4 +1,9 @@
-// Package bench measures what an open console costs a busy server:
+// Package bench has load benchmarks for plain logs, the embedded engine and job actors, and a
+// baseline of bare Proto.Actor actors. They need only Go:
+//
+//	go test -bench . ./bench
+//
+// With the integration tag, it also measures what an open console costs a busy server:
 //
 //	go test -tags integration ./bench -run '^$' -bench Console -benchtime 200x
 //

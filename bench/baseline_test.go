@@ -1,0 +1,102 @@
+package bench_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+)
+
+const (
+	// requestTimeout is the timeout of the baseline's futures.
+	requestTimeout = time.Minute
+	// opsPerTurn is how many cycles BenchmarkOverhead runs on one side before it switches.
+	opsPerTurn = 2000
+)
+
+// BenchmarkBaseline measures Proto.Actor without lkactor. One actor forwards each request to another
+// with RequestFuture and waits for the response, as the sequencer does with a lock. An op is a cycle
+// of two requests, which stand for an acquire and a release.
+func BenchmarkBaseline(b *testing.B) {
+	for _, callers := range []int{1, 64} {
+		b.Run(fmt.Sprint("callers=", callers), func(b *testing.B) { measure(b, baselineLoad(b, callers)) })
+	}
+}
+
+// BenchmarkOverhead reports the time of an uncontended cycle in memory as a multiple of the time of
+// a baseline cycle, with as many callers as sessions. The two take turns, so that a change in the
+// speed of the machine affects both.
+func BenchmarkOverhead(b *testing.B) {
+	for _, sessions := range []int{1, 64} {
+		b.Run(fmt.Sprint("sessions=", sessions), func(b *testing.B) {
+			embedded := embeddedLoad(b, setup{sessions: sessions, locks: sessions})
+			baseline := baselineLoad(b, sessions)
+			var embeddedTime, baselineTime time.Duration
+			for b.Loop() {
+				embeddedTime += timeTurn(b, embedded)
+				baselineTime += timeTurn(b, baseline)
+			}
+			b.ReportMetric(0, "ns/op") // hides the time of a pair of turns
+			b.ReportMetric(float64(embeddedTime)/float64(baselineTime), "x-baseline")
+		})
+	}
+}
+
+func timeTurn(b *testing.B, run load) time.Duration {
+	start := time.Now()
+	if err := run(opsPerTurn); err != nil {
+		b.Fatal(err)
+	}
+	return time.Since(start)
+}
+
+func TestBaselineLoad(t *testing.T) {
+	if err := baselineLoad(t, 64)(1000); err != nil {
+		t.Error(err)
+	}
+}
+
+// The second actor of the baseline answers a ping with a pong for the same caller.
+type (
+	ping struct{ caller int }
+	pong struct{ caller int }
+)
+
+func baselineLoad(tb testing.TB, callers int) load {
+	root := newSystem(tb).Root
+	responder := root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
+		if msg, ok := ctx.Message().(*ping); ok {
+			ctx.Respond(&pong{msg.caller})
+		}
+	}))
+	forwarder := root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
+		msg, ok := ctx.Message().(*ping)
+		if !ok {
+			return
+		}
+		response, err := ctx.RequestFuture(responder, msg, requestTimeout).Result()
+		if err != nil {
+			response = err
+		}
+		ctx.Respond(response)
+	}))
+	tb.Cleanup(func() {
+		root.Stop(forwarder)
+		root.Stop(responder)
+	})
+
+	cycle := func(caller int) error {
+		for range 2 {
+			response, err := root.RequestFuture(forwarder, &ping{caller}, requestTimeout).Result()
+			if err != nil {
+				return err
+			}
+			if msg, ok := response.(*pong); !ok || msg.caller != caller {
+				return fmt.Errorf("caller %d got the response %v", caller, response)
+			}
+		}
+		return nil
+	}
+	return func(n int) error { return share(n, callers, cycle) }
+}

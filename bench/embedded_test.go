@@ -1,0 +1,150 @@
+package bench_test
+
+import (
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"testing"
+
+	"github.com/asynkron/protoactor-go/actor"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/durable"
+)
+
+// A setup describes an engine and its users. Session i uses lock i modulo the number of locks.
+type setup struct {
+	journal         bool
+	sessions, locks int
+}
+
+var setups = []setup{
+	{journal: false, sessions: 1, locks: 1},
+	{journal: false, sessions: 64, locks: 64},
+	{journal: false, sessions: 64, locks: 8},
+	{journal: true, sessions: 1, locks: 1},
+	{journal: true, sessions: 64, locks: 64},
+	{journal: true, sessions: 64, locks: 8},
+}
+
+func (s setup) String() string {
+	store := "memory"
+	if s.journal {
+		store = "journal"
+	}
+	return fmt.Sprintf("store=%s/sessions=%d/locks=%d", store, s.sessions, s.locks)
+}
+
+func (s setup) contended() bool { return s.sessions > s.locks }
+
+// start starts the engine and returns its client. It is ready for requests.
+func (s setup) start(tb testing.TB, system *actor.ActorSystem) *client.Client {
+	var config actors.Config
+	if s.journal {
+		journal, err := durable.Open(tb.TempDir(), durable.Options{})
+		if err != nil {
+			tb.Fatal(err)
+		}
+		tb.Cleanup(func() {
+			if err := journal.Close(); err != nil {
+				tb.Error(err)
+			}
+		})
+		config.Journal = journal
+	}
+	c := startEngine(tb, system, config).Client()
+	tb.Cleanup(func() {
+		if err := c.Close(); err != nil {
+			tb.Error(err)
+		}
+	})
+	// A journal first has to elect itself, which must not be part of a measurement.
+	if _, err := c.Revision(tb.Context()); err != nil {
+		tb.Fatal(err)
+	}
+	return c
+}
+
+// A load performs n ops, and returns an error if they did not have the expected effect.
+type load func(n int) error
+
+// measure runs a load as a benchmark.
+func measure(b *testing.B, run load) {
+	b.ReportAllocs()
+	b.ResetTimer()
+	if err := run(b.N); err != nil {
+		b.Fatal(err)
+	}
+	b.StopTimer()
+	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "ops/s")
+}
+
+// BenchmarkEmbedded measures an embedded engine through its client. An op is a cycle: one acquire
+// and one release, in a session that is already open.
+func BenchmarkEmbedded(b *testing.B) {
+	for _, s := range setups {
+		b.Run(s.String(), func(b *testing.B) { measure(b, embeddedLoad(b, s)) })
+	}
+}
+
+func TestEmbeddedLoads(t *testing.T) {
+	for _, s := range setups {
+		t.Run(s.String(), func(t *testing.T) {
+			t.Parallel()
+			if err := embeddedLoad(t, s)(minOpsPerSession * s.sessions); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+func embeddedLoad(tb testing.TB, s setup) load {
+	ctx := tb.Context()
+	c := s.start(tb, newSystem(tb))
+	sessions := make([]*client.Session, s.sessions)
+	for i := range sessions {
+		session, err := c.NewSession(ctx, fmt.Sprint("session-", i))
+		if err != nil {
+			tb.Fatal(err)
+		}
+		sessions[i] = session
+	}
+	audit := newAudit(s)
+	cycle := func(i int) error {
+		l, err := sessions[i].Acquire(ctx, audit.lockName(i))
+		if err != nil {
+			return err
+		}
+		if err := audit.hold(i, l.Token()); err != nil {
+			return errors.Join(err, l.Release(ctx))
+		}
+		return l.Release(ctx)
+	}
+	return func(n int) error {
+		if err := share(n, s.sessions, cycle); err != nil {
+			return err
+		}
+		return audit.check(n)
+	}
+}
+
+// share calls op n times in total, from the given number of goroutines. It passes the index of the
+// goroutine, and returns the first error.
+func share(n, goroutines int, op func(i int) error) error {
+	var started atomic.Int64
+	var group errgroup.Group
+	for i := range goroutines {
+		group.Go(func() error {
+			for started.Add(1) <= int64(n) {
+				if err := op(i); err != nil {
+					started.Store(int64(n)) // ends the other goroutines
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	return group.Wait()
+}
