@@ -10,7 +10,6 @@
 // The commands in its subdirectories produce the figures in docs/PERFORMANCE.md, which explains how
 // to run them:
 //
-//	baseline  compares the embedded engine and replay with an earlier commit
 //	faults    checks a cluster for safety while members, links and disks fail
 //	noisy     measures one user's latency while another attacks the server
 //	peers     compares throughput and failover with etcd

@@ -10,14 +10,11 @@ import (
 	"github.com/leasekeeper/lkactor/actors/server"
 )
 
-// BenchmarkCycle measures acquire and release through one Client.
+// BenchmarkCycle measures acquire and release through one Client and an in-memory server.
 func BenchmarkCycle(b *testing.B) {
 	for _, load := range []struct{ sessions, locks int }{{1, 1}, {64, 64}, {256, 256}, {64, 8}} {
 		name := fmt.Sprintf("sessions=%d,locks=%d", load.sessions, load.locks)
-		b.Run("embedded/"+name, func(b *testing.B) {
-			runCycles(b, newClient(b, startEngine(b).RoundTrip), load.sessions, load.locks)
-		})
-		b.Run("dialed/"+name, func(b *testing.B) { runCycles(b, dialNewServer(b), load.sessions, load.locks) })
+		b.Run(name, func(b *testing.B) { runCycles(b, dialNewServer(b), load.sessions, load.locks) })
 	}
 }
 
