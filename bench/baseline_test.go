@@ -15,9 +15,9 @@ const (
 	opsPerTurn = 2000
 )
 
-// BenchmarkBaseline measures Proto.Actor without lkactor. One actor forwards each request to another
-// with RequestFuture and waits for the response, as the sequencer does with a lock. An op is a cycle
-// of two requests, which stand for an acquire and a release.
+// BenchmarkBaseline measures Proto.Actor without lkactor. One actor forwards each request to
+// another with RequestFuture and waits for the response, as the sequencer does with a lock. An op
+// is a cycle of two requests, which stand for an acquire and a release.
 func BenchmarkBaseline(b *testing.B) {
 	for _, callers := range []int{1, 64} {
 		b.Run(fmt.Sprint("callers=", callers), func(b *testing.B) { measure(b, baselineLoad(b, callers)) })

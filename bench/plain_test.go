@@ -192,9 +192,9 @@ func waitChain(log *plainLog, n int) {
 	}
 }
 
-// waitCycles builds a wait chain, whose first client then asks for the lock of the last. That closes
-// a cycle through the whole chain, and the last client is the victim because it is the youngest
-// (D4). This repeats until only the first client is left.
+// waitCycles builds a wait chain, whose first client then asks for the lock of the last. That
+// closes a cycle through the whole chain, and the last client is the victim because it is the
+// youngest (D4). This repeats until only the first client is left.
 func waitCycles(log *plainLog, n int) {
 	waitChain(log, n)
 	for last := n - 1; last > 0; last-- {
