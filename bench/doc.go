@@ -1,11 +1,15 @@
-// Package bench measures what an open console costs a busy server:
+// Package bench has load benchmarks for plain logs, the embedded engine and job actors, and a
+// baseline of bare Proto.Actor actors. They need only Go:
+//
+//	go test -bench . ./bench
+//
+// With the integration tag, it also measures what an open console costs a busy server:
 //
 //	go test -tags integration ./bench -run '^$' -bench Console -benchtime 200x
 //
 // The commands in its subdirectories produce the figures in docs/PERFORMANCE.md, which explains how
 // to run them:
 //
-//	baseline  compares the embedded engine and replay with an earlier commit
 //	faults    checks a cluster for safety while members, links and disks fail
 //	noisy     measures one user's latency while another attacks the server
 //	peers     compares throughput and failover with etcd

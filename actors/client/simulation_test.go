@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -165,7 +164,7 @@ func (sim *simulation) revokeLeases() {
 			continue
 		}
 		holder, force := lock.Holders[sim.IntN(len(lock.Holders))], sim.withProbability(0.3)
-		if token := lease.Token(holder.Lease.Token); sim.withProbability(0.7) {
+		if token := client.Token(holder.Lease.Token); sim.withProbability(0.7) {
 			sim.revoking(leaseID(lock.Name, token), force)
 			_, err = sim.admin.Revoke(sim.ctx, lock.Name, token, force)
 		} else {
@@ -256,7 +255,7 @@ func (w *worker) acquire(s *client.Session, lock string) *holder {
 	maybe(0.25, client.TTL(time.Millisecond+w.upTo(simTTL)))
 	maybe(0.1, client.NoWait())
 	maybe(0.1, client.MaxQueue(1))
-	maybe(0.5, client.OnQueued(w.trackPosition()))
+	maybe(0.5, client.OnQueued(w.trackPosition(s)))
 	ctx, cancel := context.WithCancel(w.ctx)
 	defer cancel()
 	if w.withProbability(0.3) {
