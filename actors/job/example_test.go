@@ -9,28 +9,11 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
 )
 
-type exporter struct {
-	session *actor.PID
-	done    chan<- error
-}
-
-func (e *exporter) Receive(ctx actor.Context) {
-	switch msg := ctx.Message().(type) {
-	case *actor.Started:
-		ctx.Send(e.session, &job.Acquire{Lock: "exports/daily"})
-	case *job.Granted:
-		fmt.Println("exporting with token", msg.Lease.Token())
-		ctx.Send(e.session, &job.Release{Lease: msg.Lease})
-		e.done <- nil
-	case *job.Failed:
-		e.done <- msg.Err
-	}
-}
-
-func Example() {
+func ExampleRun() {
 	system := actor.NewActorSystem()
 	engine, err := actors.Start(system, actors.Config{})
 	if err != nil {
@@ -38,11 +21,91 @@ func Example() {
 	}
 	defer engine.Stop(context.Background())
 
-	done := make(chan error, 1)
-	newJob := func(session *actor.PID) actor.Actor { return &exporter{session: session, done: done} }
-	pid := system.Root.Spawn(actor.PropsFromProducer(job.Producer(engine.Client(), "etl-a", newJob)))
-	if err := errors.Join(<-done, system.Root.StopFuture(pid).Wait()); err != nil {
+	task := job.Task{
+		Name:  "etl-a",
+		Locks: []string{"exports/daily"},
+		Func: func(ctx context.Context, g *client.Group) error {
+			fmt.Println("exporting with token", g.Lease("exports/daily").Token())
+			return nil
+		},
+	}
+	results := make(chan *job.Done, 1)
+	scheduler := system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
+		switch msg := ctx.Message().(type) {
+		case *actor.Started:
+			ctx.Spawn(actor.PropsFromProducer(job.Run(engine.Client(), task)))
+		case *job.Done:
+			results <- msg
+		}
+	}))
+	defer system.Root.Stop(scheduler)
+
+	done := <-results
+	fmt.Println(done.Name, "ended with error", done.Err)
+	// Output:
+	// exporting with token 1
+	// etl-a ended with error <nil>
+}
+
+type mover struct {
+	session *actor.PID
+	locks   []string
+	held    []*job.Lease
+	result  chan<- error
+}
+
+func (m *mover) Receive(ctx actor.Context) {
+	switch msg := ctx.Message().(type) {
+	case *actor.Started:
+		m.proceed(ctx)
+	case *job.Granted:
+		m.held = append(m.held, msg.Lease)
+		m.proceed(ctx)
+	case *job.Failed:
+		m.handleError(ctx, msg.Err)
+	case *job.Lost:
+		m.handleError(ctx, msg.Err)
+	}
+}
+
+func (m *mover) proceed(ctx actor.Context) {
+	if len(m.held) < len(m.locks) {
+		ctx.Send(m.session, &job.Acquire{Lock: m.locks[len(m.held)]})
+		return
+	}
+	// Work that takes long belongs on a goroutine, under the contexts of the leases.
+	fmt.Println("moving with tokens", m.held[0].Token(), m.held[1].Token())
+	m.result <- nil
+	ctx.Stop(ctx.Self()) // closes the session, which releases the leases
+}
+
+func (m *mover) handleError(ctx actor.Context, err error) {
+	if !errors.Is(err, client.ErrDeadlock) {
+		m.result <- err
+		ctx.Stop(ctx.Self())
+		return
+	}
+	ctx.Send(m.session, &job.ReleaseAll{})
+	m.held = nil
+	m.proceed(ctx)
+}
+
+func ExampleProducer() {
+	system := actor.NewActorSystem()
+	engine, err := actors.Start(system, actors.Config{})
+	if err != nil {
 		log.Fatal(err)
 	}
-	// Output: exporting with token 1
+	defer engine.Stop(context.Background())
+
+	result := make(chan error, 1)
+	newJob := func(session *actor.PID) actor.Actor {
+		return &mover{session: session, locks: []string{"source", "target"}, result: result}
+	}
+	pid := system.Root.Spawn(actor.PropsFromProducer(job.Producer(engine.Client(), "move", newJob)))
+	err = errors.Join(<-result, system.Root.StopFuture(pid).Wait())
+	if err != nil {
+		log.Fatal(err)
+	}
+	// Output: moving with tokens 1 1
 }

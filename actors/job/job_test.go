@@ -2,125 +2,16 @@ package job_test
 
 import (
 	"context"
-	"errors"
-	"log/slog"
-	"strings"
-	"sync"
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
 
-	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
-	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-func wantError(t *testing.T, err, want error) {
-	t.Helper()
-	if !errors.Is(err, want) {
-		t.Errorf("got error %v, want %v", err, want)
-	}
-}
-
-type harness struct {
-	t      *testing.T
-	system *actor.ActorSystem
-	client *client.Client // reaches the engine by its PID
-}
-
-func inBubble(t *testing.T, test func(*testing.T, *harness)) {
-	synctest.Test(t, func(t *testing.T) {
-		system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
-			return slog.New(slog.DiscardHandler)
-		}))
-		engine, err := actors.Start(system, actors.Config{})
-		check(t, err)
-		h := &harness{t, system, client.New(job.NewTransport(system, engine.PID()))}
-		t.Cleanup(func() {
-			for s, err := range h.client.Sessions(context.Background(), "") {
-				t.Errorf("a stopped job left session %v (error %v)", s, err)
-			}
-			check(t, engine.Stop(context.Background()))
-			time.Sleep(time.Minute) // for the goroutine that throttles Proto.Actor's dead letter log
-		})
-		test(t, h)
-	})
-}
-
-func (h *harness) lock(name string) *pb.Lock {
-	synctest.Wait()
-	lock, err := h.client.GetLock(h.t.Context(), name)
-	check(h.t, err)
-	return lock
-}
-
-// A probe is a job that the test controls. It forwards requests to its session, runs functions, and
-// records the responses.
-type probe struct {
-	*harness
-	pid      *actor.PID
-	received chan any
-	workers  sync.WaitGroup
-}
-
-func (h *harness) spawn(name string) *probe {
-	p := &probe{harness: h, received: make(chan any, 16)}
-	newJob := func(session *actor.PID) actor.Actor {
-		return actor.ReceiveFunc(func(ctx actor.Context) {
-			switch msg := ctx.Message().(type) {
-			case *job.Acquire, *job.Renew, *job.Release:
-				ctx.Send(session, msg)
-			case func():
-				msg()
-			case *job.Granted, *job.Failed, *job.Lost, *actor.Terminated:
-				p.received <- msg
-			case *actor.Stopping, *actor.Restarting:
-				p.workers.Wait()
-			}
-		})
-	}
-	p.pid = h.system.Root.Spawn(actor.PropsFromProducer(job.Producer(h.client, name, newJob)))
-	h.t.Cleanup(func() {
-		synctest.Wait()
-		check(h.t, h.system.Root.StopFuture(p.pid).Wait())
-		if len(p.received) > 0 {
-			h.t.Errorf("%s received an unexpected %T", name, <-p.received)
-		}
-	})
-	return p
-}
-
-func (p *probe) send(msg any) { p.system.Root.Send(p.pid, msg) }
-
-func (p *probe) acquire(lock string, opts ...client.Option) *job.Lease {
-	p.t.Helper()
-	p.send(&job.Acquire{Lock: lock, Options: opts})
-	return expect[*job.Granted](p).Lease
-}
-
-func expect[T any](p *probe) T {
-	p.t.Helper()
-	var msg any
-	select {
-	case msg = <-p.received:
-	case <-time.After(time.Hour):
-	}
-	typed, ok := msg.(T)
-	if !ok {
-		p.t.Fatalf("received %T %v, want %T", msg, msg, typed)
-	}
-	return typed
-}
 
 func TestReleaseDoesNotWaitForPendingAcquires(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
@@ -149,7 +40,7 @@ func TestFailedAcquire(t *testing.T) {
 		for want, req := range map[error]*job.Acquire{
 			client.ErrLocked:          {Lock: "L", Options: []client.Option{client.NoWait()}},
 			context.DeadlineExceeded:  {Lock: "L", Timeout: time.Second},
-			client.ErrInvalidArgument: {Lock: "\xff"},
+			client.ErrInvalidArgument: {Lock: ""},
 		} {
 			b.send(req)
 			wantError(t, expect[*job.Failed](b).Err, want)
@@ -180,7 +71,7 @@ func TestEndedSessionIsReplaced(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		a := h.spawn("a")
 		a.acquire("L")
-		_, err := h.client.RevokeSession(t.Context(), h.lock("L").Holders[0].Session.Id, true)
+		_, err := h.Client.RevokeSession(t.Context(), h.lock("L").Holders[0].Session.Id, true)
 		check(t, err)
 		wantError(t, expect[*job.Lost](a).Err, client.ErrSessionNotFound)
 		a.acquire("L")
@@ -228,17 +119,6 @@ func TestRestartedJobDoesNotReceiveOldGrant(t *testing.T) {
 	})
 }
 
-func TestTransportNamesMissingEngine(t *testing.T) {
-	inBubble(t, func(t *testing.T, h *harness) {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		_, err := client.New(job.NewTransport(h.system, h.system.NewLocalPID("typo"))).NewSession(ctx, "a")
-		if err == nil || !strings.Contains(err.Error(), `no engine "typo"`) {
-			t.Errorf("got error %v, want one that names the engine", err)
-		}
-	})
-}
-
 func TestNilLeaseKeepsTheSession(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.spawn("a")
@@ -250,16 +130,188 @@ func TestNilLeaseKeepsTheSession(t *testing.T) {
 	})
 }
 
-func TestTransportRetriesAnEngineThatRestarts(t *testing.T) {
+var minHold = []client.Option{client.MinHold(time.Hour)}
+
+func TestReleaseSilencesMailbox(t *testing.T) {
+	releases := map[string]func(actor.Context, *actor.PID, *job.Lease){
+		"Release":    func(ctx actor.Context, s *actor.PID, l *job.Lease) { ctx.Send(s, &job.Release{Lease: l}) },
+		"ReleaseAll": func(ctx actor.Context, s *actor.PID, _ *job.Lease) { ctx.Send(s, &job.ReleaseAll{}) },
+		"method":     func(_ actor.Context, _ *actor.PID, l *job.Lease) { l.Release(context.Background()) },
+	}
+	for name, release := range releases {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, h *harness) {
+				a := h.spawn("a")
+				l := a.acquire("L", client.TTL(time.Second))
+				a.do(func(ctx actor.Context, session *actor.PID) {
+					ctx.Send(session, &job.Renew{Lease: l, TTL: -1})
+					time.Sleep(2 * time.Second) // Failed and Lost arrive in the mailbox
+					release(ctx, session, l)
+				})
+				wantEqual(t, "token", a.acquire("L").Token(), 2)
+			})
+		})
+	}
+}
+
+func TestReleaseAllStartsOver(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
-		resp := pb.Errorf(pb.Reason_REASON_STOPPED, "stopped").Response()
-		engine := h.system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
-			if _, ok := ctx.Message().(*pb.Request); ok {
-				ctx.Respond(resp)
-				resp = &pb.Response{Result: &pb.Response_GetLock{GetLock: &pb.GetLockResponse{}}}
-			}
-		}))
-		_, err := client.New(job.NewTransport(h.system, engine)).GetLock(t.Context(), "L")
-		check(t, err)
+		h.spawn("other").acquire("busy")
+		a := h.spawn("a")
+		a.acquire("used", minHold...)
+		session := h.lock("used").Holders[0].Session.Id
+		a.do(func(ctx actor.Context, session *actor.PID) {
+			ctx.Send(session, &job.Acquire{Lock: "unseen", Options: minHold})
+			ctx.Send(session, &job.Acquire{Lock: ""})
+			ctx.Send(session, &job.Acquire{Lock: "busy"})
+			ctx.Send(session, &job.Acquire{Lock: "pending"})
+			time.Sleep(time.Second) // Granted and Failed arrive in the mailbox
+			ctx.Send(session, &job.ReleaseAll{})
+		})
+		wantEqual(t, "lock", a.acquire("next").Lock(), "next")
+		wantEqual(t, "session", h.lock("next").Holders[0].Session.Id, session)
+		h.wantLock("used", "(min hold)")
+		h.wantLock("unseen", "")
+		h.wantLock("busy", "other")
+		h.wantLock("pending", "")
+	})
+}
+
+// startDeadlock returns an older job that holds A, and a victim that holds B and C.
+func startDeadlock(h *harness) (older, victim *probe, held *job.Lease) {
+	older = h.spawn("older")
+	older.acquire("A")
+	victim = h.spawn("victim")
+	held = victim.acquire("B")
+	victim.acquire("C")
+	return older, victim, held
+}
+
+// abortUnnoticed makes req end in a deadlock while the victim is disconnected.
+func abortUnnoticed(older, victim *probe, req *job.Acquire) {
+	victim.send(req)
+	synctest.Wait()
+	victim.Disconnect("victim")
+	older.send(&job.Acquire{Lock: "B"})
+	synctest.Wait()
+}
+
+// endDeadlock checks that the victim receives nothing more, and that ReleaseAll frees its locks.
+func endDeadlock(older, victim *probe) {
+	victim.t.Helper()
+	time.Sleep(defaultTTL / 2)
+	victim.wantNothing()
+	victim.wantLock("B", "victim <older")
+	victim.send(&job.ReleaseAll{})
+	victim.wantLock("B", "older")
+	victim.wantLock("C", "")
+	expect[*job.Granted](older)
+}
+
+func TestDeadlockFailsOnlyTheAcquire(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		older, victim, held := startDeadlock(h)
+		older.send(&job.Acquire{Lock: "B"})
+		victim.send(&job.Acquire{Lock: "A"})
+		wantError(t, expect[*job.Failed](victim).Err, client.ErrDeadlock)
+		wantError(t, context.Cause(held.Context()), client.ErrDeadlock)
+		endDeadlock(older, victim)
+	})
+}
+
+func TestDeadlockSeenFirstByRenew(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		older, victim, held := startDeadlock(h)
+		abortUnnoticed(older, victim, &job.Acquire{Lock: "A"})
+		h.Reconnect("victim")
+		victim.send(&job.Renew{Lease: held, TTL: time.Minute})
+		wantError(t, expect[*job.Failed](victim).Err, client.ErrDeadlock)
+		endDeadlock(older, victim)
+	})
+}
+
+func TestDeadlockAfterTimeoutSendsOneLost(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		older, victim, _ := startDeadlock(h)
+		abortUnnoticed(older, victim, &job.Acquire{Lock: "A", Timeout: time.Second})
+		wantError(t, expect[*job.Failed](victim).Err, context.DeadlineExceeded)
+		h.Reconnect("victim")
+		wantError(t, expect[*job.Lost](victim).Err, client.ErrDeadlock)
+		endDeadlock(older, victim)
+	})
+}
+
+func TestDeadlockAfterTimeoutFailsNextAcquire(t *testing.T) {
+	for _, next := range []string{"free", "busy"} {
+		t.Run(next, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, h *harness) {
+				h.spawn("other").acquire("busy")
+				older, victim, _ := startDeadlock(h)
+				abortUnnoticed(older, victim, &job.Acquire{Lock: "A", Timeout: time.Second})
+				expect[*job.Failed](victim)
+				victim.send(&job.Acquire{Lock: next})
+				synctest.Wait()
+				h.Reconnect("victim")
+				wantError(t, expect[*job.Failed](victim).Err, client.ErrDeadlock)
+				h.wantLock("free", "")
+				h.wantLock("busy", "other")
+				endDeadlock(older, victim)
+			})
+		})
+	}
+}
+
+func TestDeadlockIsReportedForRemainingLease(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		older, victim, held := startDeadlock(h)
+		abortUnnoticed(older, victim, &job.Acquire{Lock: "A", Timeout: time.Second})
+		expect[*job.Failed](victim)
+		victim.do(func(ctx actor.Context, session *actor.PID) {
+			h.Reconnect("victim")
+			time.Sleep(time.Second) // Lost arrives in the mailbox
+			ctx.Send(session, &job.Release{Lease: held})
+		})
+		wantEqual(t, "lost lock", expect[*job.Lost](victim).Lease.Lock(), "C")
+		expect[*job.Granted](older)
+	})
+}
+
+func TestResponseGoesToSender(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		a := h.spawn("a")
+		helper := h.spawn("helper")
+		session := a.session()
+		helper.do(func(ctx actor.Context, _ *actor.PID) {
+			ctx.Request(session, &job.Acquire{Lock: "L", Options: []client.Option{client.TTL(time.Second)}})
+		})
+		l := expect[*job.Granted](helper).Lease
+		helper.do(func(ctx actor.Context, _ *actor.PID) { ctx.Request(session, &job.Renew{Lease: l, TTL: -1}) })
+		wantError(t, expect[*job.Failed](helper).Err, client.ErrInvalidArgument)
+		wantEqual(t, "lost lease", expect[*job.Lost](a).Lease, l)
+	})
+}
+
+func TestNoMessageFollowsStopping(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		a := h.spawn("a")
+		a.acquire("L")
+		h.Disconnect("a") // so that closing the session takes seconds
+		h.System.Root.Stop(a.pid)
+		time.Sleep(time.Second)
+		a.send(func() { t.Error("the job received a message after Stopping") })
+	})
+}
+
+func TestStoppedJobIsNotRevived(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		var lifecycle []string
+		newJob := func(*actor.PID) actor.Actor {
+			return actor.ReceiveFunc(func(ctx actor.Context) {
+				lifecycle = append(lifecycle, fmt.Sprintf("%T", ctx.Message()))
+			})
+		}
+		h.crossStopAndRestart(h.System.Root.Spawn(actor.PropsFromProducer(job.Producer(h.Client, "a", newJob))))
+		synctest.Wait()
+		wantEqual(t, "messages", fmt.Sprint(lifecycle), "[*actor.Started *actor.Stopping *actor.Stopped]")
 	})
 }

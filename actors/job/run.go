@@ -24,7 +24,7 @@ const (
 
 // A Task is a function and the locks that it needs.
 type Task struct {
-	// Name labels the job's session and its [Done]. It need not be unique.
+	// Name labels the job's session and its [Done]. It is required, but need not be unique.
 	Name string
 
 	// Locks are acquired in name order before Func is called. Duplicates are ignored.
@@ -52,13 +52,13 @@ type Task struct {
 type Done struct {
 	Name string
 
-	// Err is nil if Func returned nil and no lease is known to have been lost. Otherwise it has the
-	// error of Func or of the wait for Locks, and matches:
+	// Err is nil if Func returned nil and no lease is known to have been lost. If Func panicked and
+	// no restart succeeded, Err wraps only a [*PanicError]. Otherwise it has the error of Func or of
+	// the wait for Locks, and matches:
 	//
 	//   - [client.ErrLeaseLost] if a lease was lost, so the work may have been unprotected;
 	//   - [context.DeadlineExceeded] if the Timeout passed;
-	//   - [context.Canceled] if the job was stopped while it was waiting;
-	//   - a [*PanicError] if Func panicked and no restart succeeded.
+	//   - [context.Canceled] if the job was stopped while it was waiting.
 	Err error
 }
 
@@ -198,8 +198,9 @@ func (a *runActor) report(ctx actor.Context) {
 	if a.worker.panicked != nil {
 		err = a.worker.panicked
 	} else if err != nil && m.panicked != nil {
-		// The panic may be the cause: a restarted task can meet its own minimum hold.
-		err = fmt.Errorf("%w; after a restart: %w", m.panicked, err)
+		// A restarted task can meet its own minimum hold. The result must not match ErrLocked then,
+		// because callers take that to mean that another job has done the work.
+		err = fmt.Errorf("%w; after a restart: %v", m.panicked, err)
 	}
 	if hasParent(ctx) {
 		ctx.Send(ctx.Parent(), &Done{Name: a.task.Name, Err: err})

@@ -1,0 +1,5 @@
+//go:build integration
+
+package job_test
+
+func init() { defaultSeeds = 300 }

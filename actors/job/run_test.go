@@ -1,0 +1,355 @@
+package job_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/job"
+)
+
+// A parent spawns jobs, runs functions, and records Done and Terminated.
+type parent struct{ inbox }
+
+func (h *harness) newParent(opts ...actor.PropsOption) *parent {
+	p := new(parent)
+	receive := func(ctx actor.Context) {
+		switch msg := ctx.Message().(type) {
+		case job.Task:
+			ctx.Respond(ctx.Spawn(actor.PropsFromProducer(job.Run(h.Client, msg))))
+		case func(actor.Context):
+			msg(ctx)
+		case *job.Done, *actor.Terminated:
+			p.received <- msg
+		}
+	}
+	p.start(h, actor.PropsFromFunc(receive, opts...))
+	return p
+}
+
+func (p *parent) run(task job.Task) *actor.PID {
+	pid, err := p.System.Root.RequestFuture(p.pid, task, time.Second).Result()
+	check(p.t, err)
+	synctest.Wait()
+	return pid.(*actor.PID)
+}
+
+// result waits for a job to end, and returns its error.
+func (p *parent) result() error {
+	p.t.Helper()
+	done := expect[*job.Done](p)
+	expect[*actor.Terminated](p)
+	return done.Err
+}
+
+func succeed(context.Context, *client.Group) error { return nil }
+
+func TestRunHoldsLocksDuringFunc(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		p.run(job.Task{Name: "a", Locks: []string{"B", "A", "B"}, Func: func(ctx context.Context, g *client.Group) error {
+			wantEqual(t, "leases", len(g.Leases()), 2)
+			wantEqual(t, "first lock", g.Leases()[0].Lock(), "A")
+			_, err := g.Acquire(ctx, "C")
+			return errors.Join(err, sleep(ctx, time.Minute), io.EOF)
+		}})
+		for _, lock := range []string{"A", "B", "C"} {
+			h.wantLock(lock, "a")
+		}
+		done := expect[*job.Done](p)
+		wantEqual(t, "name", done.Name, "a")
+		wantEqual(t, "error", done.Err.Error(), "EOF")
+		expect[*actor.Terminated](p)
+	})
+}
+
+func TestDoneFollowsRelease(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: func(context.Context, *client.Group) error {
+			h.Disconnect("a")
+			time.AfterFunc(time.Second, func() { h.Reconnect("a") })
+			return nil
+		}})
+		check(t, p.result())
+		h.wantLock("L", "")
+	})
+}
+
+func TestRunRepeatsVictim(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		var calls [2]int
+		for i, locks := range [][]string{{"A", "B"}, {"B", "A"}} {
+			work := func(ctx context.Context, g *client.Group) error {
+				calls[i]++
+				// The second wait begins long after the Timeout of the first has passed.
+				time.Sleep(time.Minute)
+				_, err := g.Acquire(ctx, locks[1])
+				return err
+			}
+			p.run(job.Task{Name: "a", Locks: locks[:1], Options: minHold[:i], Timeout: time.Second, Func: work})
+		}
+		check(t, p.result())
+		check(t, p.result())
+		wantEqual(t, "calls", calls, [2]int{1, 2})
+	})
+}
+
+func TestRunTimeout(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		h.spawn("other").acquire("B")
+		h.Disconnect("unreachable")
+		p := h.newParent()
+		for _, name := range []string{"queued", "unreachable"} {
+			start := time.Now()
+			p.run(job.Task{Name: name, Locks: []string{"A", "B"}, Options: minHold, Timeout: time.Minute, Func: succeed})
+			wantError(t, p.result(), context.DeadlineExceeded)
+			wantEqual(t, "wait", time.Since(start), time.Minute)
+			h.wantLock("A", "")
+			h.wantLock("B", "other")
+		}
+	})
+}
+
+func TestRunReplacesSessionThatExpiresWhileWaiting(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		other := h.spawn("other")
+		other.acquire("B")
+		p := h.newParent()
+		p.run(job.Task{Name: "a", Locks: []string{"A", "B"}, Func: succeed})
+		h.Disconnect("a")
+		time.Sleep(4 * defaultTTL)
+		h.wantLock("B", "other")
+		h.Reconnect("a")
+		other.send(&job.ReleaseAll{})
+		check(t, p.result())
+	})
+}
+
+func TestRunEndsAfterRevocationWhileWaiting(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		h.spawn("other").acquire("B")
+		p := h.newParent()
+		p.run(job.Task{Name: "a", Locks: []string{"A", "B"}, Func: succeed})
+		_, err := h.Client.Revoke(t.Context(), "A", 1, false)
+		check(t, err)
+		wantError(t, p.result(), client.ErrRevoked)
+	})
+}
+
+// A disconnection cancels the job's context in time, so this job must ignore it to write late.
+func TestRunReportsLossAndFencesLateWrite(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		write := func(delay time.Duration) func(context.Context, *client.Group) error {
+			return func(_ context.Context, g *client.Group) error {
+				time.Sleep(delay)
+				return h.Client.Write(context.Background(), "L", "key", "value", g.Lease("L").Token())
+			}
+		}
+		p := h.newParent()
+		p.run(job.Task{Name: "stalled", Locks: []string{"L"}, Func: write(time.Minute)})
+		h.Disconnect("stalled")
+		p.run(job.Task{Name: "next", Locks: []string{"L"}, Func: write(0)})
+		check(t, p.result())
+		h.Reconnect("stalled")
+		err := p.result()
+		wantError(t, err, client.ErrStaleToken)
+		wantError(t, err, client.ErrLeaseLost)
+	})
+}
+
+func TestStopWaitsForFunc(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		working := p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: func(ctx context.Context, _ *client.Group) error {
+			<-ctx.Done()
+			time.Sleep(time.Minute) // several TTLs
+			return io.EOF
+		}})
+		waiting := p.run(job.Task{Name: "b", Locks: []string{"L"}, Func: succeed})
+		h.System.Root.Stop(waiting)
+		wantError(t, p.result(), context.Canceled)
+
+		h.System.Root.Stop(working)
+		time.Sleep(59 * time.Second)
+		h.wantLock("L", "a")
+		wantError(t, p.result(), io.EOF)
+		h.wantLock("L", "")
+	})
+}
+
+func TestDonePrecedesTerminatedAtBusyParent(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		p.run(job.Task{Name: "a", Func: func(ctx context.Context, _ *client.Group) error { return sleep(ctx, time.Second) }})
+		p.send(func(actor.Context) { time.Sleep(time.Minute) })
+		check(t, p.result())
+	})
+}
+
+func TestStoppingParentReceivesDone(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		p.run(job.Task{Name: "a", Func: func(ctx context.Context, _ *client.Group) error { return sleep(ctx, time.Hour) }})
+		h.System.Root.Stop(p.pid)
+		p.send(func(actor.Context) { time.Sleep(time.Second / 2) })
+		wantError(t, p.result(), context.Canceled)
+	})
+}
+
+func TestParentCanWaitForStop(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		pid := p.run(job.Task{Name: "a", Func: func(ctx context.Context, _ *client.Group) error { return sleep(ctx, time.Hour) }})
+		p.send(func(ctx actor.Context) { wantError(t, ctx.StopFuture(pid).Wait(), nil) })
+		// Either message can come first.
+		_, first := p.next().(*job.Done)
+		_, second := p.next().(*job.Done)
+		wantEqual(t, "exactly one Done", first != second, true)
+	})
+}
+
+func wantPanic(t *testing.T, err error) {
+	t.Helper()
+	panicked, ok := errors.AsType[*job.PanicError](err)
+	if !ok || panicked.Value != "bug" || !strings.Contains(string(panicked.Stack), "run_test.go") {
+		t.Errorf("got error %v, want the panic and its stack", err)
+	}
+}
+
+func TestPanicReachesSupervisor(t *testing.T) {
+	wantCalls := map[actor.Directive]int{actor.RestartDirective: 4, actor.StopDirective: 1, actor.ResumeDirective: 1}
+	for directive, want := range wantCalls {
+		t.Run(directive.String(), func(t *testing.T) {
+			inBubble(t, func(t *testing.T, h *harness) {
+				failures := 0
+				decide := func(reason any) actor.Directive {
+					failures++
+					wantEqual(t, "reason", reason, "bug")
+					return directive
+				}
+				p := h.newParent(actor.WithSupervisor(actor.NewOneForOneStrategy(3, time.Hour, decide)))
+				calls := 0
+				p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: func(context.Context, *client.Group) error {
+					calls++
+					time.Sleep(time.Second)
+					panic("bug")
+				}})
+				wantPanic(t, p.result())
+				wantEqual(t, "calls", calls, want)
+				wantEqual(t, "failures", failures, want)
+				h.wantLock("L", "")
+			})
+		})
+	}
+}
+
+func TestDefaultStrategyRestartsTask(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		calls := 0
+		p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: func(context.Context, *client.Group) error {
+			calls++
+			panic("bug")
+		}})
+		wantPanic(t, p.result())
+		wantEqual(t, "calls", calls, 11)
+	})
+}
+
+func TestRestartCanSucceed(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: func(ctx context.Context, g *client.Group) error {
+			if g.Lease("L").Token() == 1 {
+				panic("bug")
+			}
+			return sleep(ctx, time.Second)
+		}})
+		check(t, p.result())
+	})
+}
+
+func TestOwnMinHoldDoesNotHidePanic(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		runOnce := []client.Option{client.MinHold(time.Hour), client.NoWait()}
+		p.run(job.Task{Name: "a", Locks: []string{"L"}, Options: runOnce, Func: func(context.Context, *client.Group) error {
+			panic("bug")
+		}})
+		err := p.result()
+		wantPanic(t, err)
+		if errors.Is(err, client.ErrLocked) {
+			t.Errorf("error %q matches ErrLocked, which means that another job has done the work", err)
+		}
+	})
+}
+
+func TestSiblingRestartDoesNotRepeatFinishedTask(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		calls := 0
+		pid := p.run(job.Task{Name: "a", Func: func(context.Context, *client.Group) error {
+			calls++
+			time.Sleep(time.Minute)
+			return nil
+		}})
+		process, _ := h.System.ProcessRegistry.Get(pid)
+		process.SendSystemMessage(pid, &actor.Restart{})
+		check(t, p.result())
+		wantEqual(t, "calls", calls, 1)
+	})
+}
+
+func TestStoppedRunIsNotRevived(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		var calls atomic.Int32
+		h.crossStopAndRestart(p.run(job.Task{Name: "a", Func: func(ctx context.Context, _ *client.Group) error {
+			calls.Add(1)
+			return sleep(ctx, time.Hour)
+		}}))
+		wantError(t, p.result(), context.Canceled)
+		wantEqual(t, "calls", calls.Load(), 1)
+	})
+}
+
+func TestGoexitEndsJob(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: func(context.Context, *client.Group) error {
+			runtime.Goexit()
+			return nil
+		}})
+		if p.result() == nil {
+			t.Error("a function that never returned counts as a success")
+		}
+	})
+}
+
+func TestRunWithoutParent(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		// The actors share a producer, but not their state.
+		producer := job.Run(h.Client, job.Task{Name: "a", Locks: []string{"L"}, Func: succeed})
+		for _, props := range []*actor.Props{
+			actor.PropsFromProducer(producer),
+			actor.PropsFromProducer(producer, actor.WithGuardian(actor.DefaultSupervisorStrategy())),
+		} {
+			pid := h.System.Root.Spawn(props)
+			synctest.Wait()
+			_, alive := h.System.ProcessRegistry.Get(pid)
+			wantEqual(t, "alive", alive, false)
+		}
+		wantEqual(t, "token", h.spawn("next").acquire("L").Token(), 3)
+	})
+}
