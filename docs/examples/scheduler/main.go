@@ -1,6 +1,7 @@
-// Command scheduler runs jobs that compete for the locks of five exports. Each job is an actor. One
-// job panics on its first attempt, another outlives its first lease, and a third never releases its
-// lock. All of them finish.
+// Command scheduler runs jobs as actors, and prints what happens to them. Its exports each take two
+// locks and a slot of a semaphore. Two transfers deadlock, and the victim starts over. A cleanup
+// panics and is restarted. A report stalls past its lease, and the store rejects its late write; it
+// is the only job that fails.
 //
 // The same jobs run against any engine:
 //
@@ -28,6 +29,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/job"
 )
 
@@ -41,8 +43,8 @@ var (
 	hostPort   = flag.Int("host", 0, "host an engine for -remote on this `port`")
 	remotePort = flag.Int("remote", 0, "use the engine hosted on this `port`")
 	serverAddr = flag.String("server", "", "use the lkactor server at this `address`")
-	jobs       = flag.Int("jobs", 30, "number of jobs")
-	work       = flag.Duration("work", 20*time.Millisecond, "how long each job holds its lock")
+	exports    = flag.Int("exports", 8, "number of exports")
+	work       = flag.Duration("work", 20*time.Millisecond, "how long each export takes")
 	ttl        = flag.Duration("ttl", 15*time.Second, "how long a frozen process keeps its locks")
 )
 
@@ -64,7 +66,8 @@ func run() (err error) {
 	case *serverAddr != "":
 		dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
 		defer cancel()
-		if c, err = client.Dial(dialCtx, client.Config{Endpoints: []string{*serverAddr}}); err != nil {
+		c, err = client.Dial(dialCtx, client.Config{Endpoints: []string{*serverAddr}})
+		if err != nil {
 			return err
 		}
 	case *remotePort != 0:
@@ -76,7 +79,8 @@ func run() (err error) {
 			defer startRemote(system, *hostPort).Shutdown(false)
 		}
 		var engine *actors.Engine
-		if engine, err = actors.Start(system, actors.Config{Name: engineName}); err != nil {
+		engine, err = actors.Start(system, actors.Config{Name: engineName})
+		if err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, engine.Stop(context.Background())) }()
@@ -87,29 +91,8 @@ func run() (err error) {
 		}
 		c = engine.Client()
 	}
-	return errors.Join(schedule(ctx, system, c), c.Close())
-}
-
-// schedule runs the jobs until all have finished, one has failed or ctx is done.
-func schedule(ctx context.Context, system *actor.ActorSystem, c *client.Client) error {
-	results := make(chan error, max(*jobs, 0))
-	for i := range *jobs {
-		t := newTask(i, results)
-		newJob := func(session *actor.PID) actor.Actor { return &exportJob{task: t, session: session} }
-		pid := system.Root.Spawn(actor.PropsFromProducer(job.Producer(c, t.name, newJob, client.SessionTTL(*ttl))))
-		defer func() { _ = system.Root.StopFuture(pid).Wait() }()
-	}
-	for range *jobs {
-		select {
-		case err := <-results:
-			if err != nil {
-				return err
-			}
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-	return nil
+	w := &workload{store: new(fence.Memory), work: *work}
+	return errors.Join(schedule(ctx, system, c, *ttl, w.tasks(*exports)), c.Close())
 }
 
 func newSystem() *actor.ActorSystem {

@@ -38,7 +38,7 @@ func check(t *testing.T, err error) {
 	}
 }
 
-func scheduler(ctx context.Context, args ...string) *exec.Cmd {
+func command(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, os.Args[0], args...)
 	cmd.Env, cmd.Stderr = append(os.Environ(), runMainEnv+"=1"), os.Stderr
 	return cmd
@@ -66,19 +66,23 @@ func TestScheduler(t *testing.T) {
 	check(t, err)
 	defer c.Close()
 
-	t.Run("embedded/AllJobsFinish", func(t *testing.T) { testAllJobsFinish(t, scheduler(ctx)) })
+	t.Run("embedded/Output", func(t *testing.T) { testOutput(t, command(ctx)) })
 	for mode, address := range map[string]string{"remote": port, "server": listener.Addr().String()} {
-		t.Run(mode+"/AllJobsFinish", func(t *testing.T) { testAllJobsFinish(t, scheduler(ctx, "-"+mode, address)) })
+		t.Run(mode+"/Output", func(t *testing.T) { testOutput(t, command(ctx, "-"+mode, address)) })
 		t.Run(mode+"/FrozenWorkerLosesLock", func(t *testing.T) { testFrozenWorker(ctx, t, c, "-"+mode+"="+address) })
 	}
 }
 
-func testAllJobsFinish(t *testing.T, cmd *exec.Cmd) {
+func testOutput(t *testing.T, cmd *exec.Cmd) {
 	out, err := cmd.Output()
 	check(t, err)
-	lines := []string{"job-5 panics", "job-7 starts over"}
-	for i := range *jobs {
-		lines = append(lines, fmt.Sprintf("job-%d finished", i))
+	lines := []string{
+		"starts over", "transfer-ab finished", "transfer-ba finished",
+		"cleanup panics", "cleanup finished",
+		"report finished", "failed", "report-stalled failed: fence: stale token",
+	}
+	for i := range *exports {
+		lines = append(lines, fmt.Sprintf("export-%d uses warehouse#", i), fmt.Sprintf("export-%d finished", i))
 	}
 	for _, line := range lines {
 		if strings.Count(string(out), line) != 1 {
@@ -89,7 +93,7 @@ func testAllJobsFinish(t *testing.T, cmd *exec.Cmd) {
 
 func testFrozenWorker(ctx context.Context, t *testing.T, c *client.Client, engineFlag string) {
 	const lock, ttl = "exports/0", 3 * time.Second
-	worker := scheduler(ctx, engineFlag, "-jobs=1", "-work=1h", "-ttl="+ttl.String())
+	worker := command(ctx, engineFlag, "-exports=1", "-work=1h", "-ttl="+ttl.String())
 	check(t, worker.Start())
 	defer worker.Wait()
 	defer worker.Process.Kill()
@@ -99,7 +103,12 @@ func testFrozenWorker(ctx context.Context, t *testing.T, c *client.Client, engin
 	for range time.Tick(10 * time.Millisecond) {
 		state, err := c.GetLock(ctx, lock)
 		check(t, err)
-		if h := state.Holders; len(h) == 1 && h[0].HeldFor.AsDuration()+h[0].Lease.Remaining.AsDuration() > ttl {
+		if len(state.Holders) == 0 {
+			continue
+		}
+		// The job's other acquires extend the lease too, but only by a moment.
+		holder := state.Holders[0]
+		if holder.HeldFor.AsDuration()+holder.Lease.Remaining.AsDuration() > ttl+ttl/4 {
 			break
 		}
 	}
@@ -115,9 +124,9 @@ func testFrozenWorker(ctx context.Context, t *testing.T, c *client.Client, engin
 		check(t, err)
 		if event.Type == pb.EventType_EVENT_TYPE_SESSION_OPENED {
 			frozen = event.Time.AsTime()
-		} else if event.Type == pb.EventType_EVENT_TYPE_LEASE_ENDED {
+		} else if event.Lock == lock && event.Type == pb.EventType_EVENT_TYPE_LEASE_ENDED {
 			ended = event
-		} else if event.Type == pb.EventType_EVENT_TYPE_GRANTED {
+		} else if event.Lock == lock && event.Type == pb.EventType_EVENT_TYPE_GRANTED {
 			break
 		}
 	}
