@@ -1,0 +1,98 @@
+// Command embedding runs 30 jobs that each need up to three of six tables.
+package main
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"math/rand/v2"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/job"
+)
+
+// A scheduler runs all of its tasks at once, and stops when they have ended.
+type scheduler struct {
+	client  *client.Client
+	tasks   []job.Task
+	results []*job.Done
+	stopped chan struct{}
+}
+
+func (s *scheduler) Receive(ctx actor.Context) {
+	switch msg := ctx.Message().(type) {
+	case *actor.Started:
+		for _, task := range s.tasks {
+			ctx.Spawn(actor.PropsFromProducer(job.Run(s.client, task)))
+		}
+	case *job.Done:
+		s.results = append(s.results, msg)
+	case *actor.Stopped:
+		close(s.stopped)
+		return
+	}
+	if len(s.results) == len(s.tasks) {
+		ctx.Stop(ctx.Self())
+	}
+}
+
+// runAll returns the results in the order in which the tasks ended. Canceling ctx stops the tasks.
+func runAll(ctx context.Context, system *actor.ActorSystem, c *client.Client, tasks []job.Task) []*job.Done {
+	s := &scheduler{client: c, tasks: tasks, stopped: make(chan struct{})}
+	noRestarts := actor.WithSupervisor(actor.NewOneForOneStrategy(0, 0, actor.DefaultDecider))
+	pid := system.Root.Spawn(actor.PropsFromProducer(func() actor.Actor { return s }, noRestarts))
+	select {
+	case <-s.stopped:
+	case <-ctx.Done():
+		system.Root.Stop(pid)
+		<-s.stopped
+	}
+	return s.results
+}
+
+// newTasks returns tasks that lock their tables in random order, so some of them will deadlock.
+func newTasks(work func(context.Context, []*client.Lease) error) []job.Task {
+	var tasks []job.Task
+	for i := range 30 {
+		tables := rand.Perm(6)[:1+rand.N(3)]
+		run := func(ctx context.Context, g *client.Group) error {
+			for _, table := range tables {
+				_, err := g.Acquire(ctx, fmt.Sprint("tables/", table))
+				if err != nil {
+					return err // after a deadlock, job.Run calls this function again
+				}
+			}
+			return work(ctx, g.Leases())
+		}
+		tasks = append(tasks, job.Task{Name: fmt.Sprint("job-", i), Func: run})
+	}
+	return tasks
+}
+
+// export stands in for real work, which sends each lease's token with its writes.
+func export(ctx context.Context, _ []*client.Lease) error {
+	select {
+	case <-time.After(10 * time.Millisecond):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func main() {
+	ctx := context.Background()
+	system := actor.NewActorSystem()
+	engine, err := actors.Start(system, actors.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer engine.Stop(ctx)
+
+	for _, done := range runAll(ctx, system, engine.Client(), newTasks(export)) {
+		fmt.Println(done.Name, "ended with error", done.Err)
+	}
+}
