@@ -37,8 +37,8 @@ type Task struct {
 	// does not limit Func. Zero means no limit.
 	Timeout time.Duration
 
-	// Func does the work, on its own goroutine. g has the leases on Locks, and Func may acquire more
-	// through it, in any order. ctx is canceled when a lease is lost or the job is stopped.
+	// Func does the work, on its own goroutine. g has the leases on Locks, and Func may acquire
+	// more through it, in any order. ctx is canceled when a lease is lost or the job is stopped.
 	//
 	// If Func returns an error after the job became a deadlock victim, all leases are released and
 	// Func is called again. Nothing is rolled back, so a Func that acquires locks must be safe to
@@ -48,13 +48,14 @@ type Task struct {
 
 // Done is the result of a job created by [Run]. The job's parent receives exactly one, after the
 // locks have been released, even if the job is stopped. It arrives before the job's Terminated
-// message, unless the job is stopped and the parent takes no messages for a second.
+// message, unless the job is stopped and the parent takes no messages for a second. To keep that
+// order, the job follows it with an [actor.Touch], which the parent can ignore.
 type Done struct {
 	Name string
 
 	// Err is nil if Func returned nil and no lease is known to have been lost. If Func panicked and
-	// no restart succeeded, Err wraps only a [*PanicError]. Otherwise it has the error of Func or of
-	// the wait for Locks, and matches:
+	// no restart succeeded, Err wraps only a [*PanicError]. Otherwise it has the error of Func or
+	// of the wait for Locks, and matches:
 	//
 	//   - [client.ErrLeaseLost] if a lease was lost, so the work may have been unprotected;
 	//   - [context.DeadlineExceeded] if the Timeout passed;

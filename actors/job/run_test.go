@@ -53,6 +53,10 @@ func (p *parent) result() error {
 
 func succeed(context.Context, *client.Group) error { return nil }
 
+func workFor(d time.Duration) func(context.Context, *client.Group) error {
+	return func(ctx context.Context, _ *client.Group) error { return sleep(ctx, d) }
+}
+
 func TestRunHoldsLocksDuringFunc(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
@@ -191,7 +195,7 @@ func TestStopWaitsForFunc(t *testing.T) {
 func TestDonePrecedesTerminatedAtBusyParent(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
-		p.run(job.Task{Name: "a", Func: func(ctx context.Context, _ *client.Group) error { return sleep(ctx, time.Second) }})
+		p.run(job.Task{Name: "a", Func: workFor(time.Second)})
 		p.send(func(actor.Context) { time.Sleep(time.Minute) })
 		check(t, p.result())
 	})
@@ -200,7 +204,7 @@ func TestDonePrecedesTerminatedAtBusyParent(t *testing.T) {
 func TestStoppingParentReceivesDone(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
-		p.run(job.Task{Name: "a", Func: func(ctx context.Context, _ *client.Group) error { return sleep(ctx, time.Hour) }})
+		p.run(job.Task{Name: "a", Func: workFor(time.Hour)})
 		h.System.Root.Stop(p.pid)
 		p.send(func(actor.Context) { time.Sleep(time.Second / 2) })
 		wantError(t, p.result(), context.Canceled)
@@ -210,7 +214,7 @@ func TestStoppingParentReceivesDone(t *testing.T) {
 func TestParentCanWaitForStop(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
-		pid := p.run(job.Task{Name: "a", Func: func(ctx context.Context, _ *client.Group) error { return sleep(ctx, time.Hour) }})
+		pid := p.run(job.Task{Name: "a", Func: workFor(time.Hour)})
 		p.send(func(ctx actor.Context) { wantError(t, ctx.StopFuture(pid).Wait(), nil) })
 		// Either message can come first.
 		_, first := p.next().(*job.Done)

@@ -318,7 +318,7 @@ func (a *sessionActor) checkLease(ctx actor.Context, l *Lease) {
 		return
 	}
 	if !l.wanted() {
-		// The job has released the lease, or has asked for that. Any other victim gets its own check.
+		// The job has released the lease. If a deadlock took others too, each gets its own check.
 		return
 	}
 	running := len(a.pending) > 0 && !a.pending[0].withdrawn
