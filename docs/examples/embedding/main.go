@@ -90,9 +90,11 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer engine.Stop(ctx)
-
 	for _, done := range runAll(ctx, system, engine.Client(), newTasks(export)) {
 		fmt.Println(done.Name, "ended with error", done.Err)
+	}
+	err = engine.Stop(ctx)
+	if err != nil {
+		log.Fatal(err)
 	}
 }
