@@ -26,7 +26,7 @@ var bugs = []struct {
 }{
 	{"grants-held-locks", "lockactor/lock.go", "compatible", "return true", "rolling", errOverlap},
 	{"accepts-stale-tokens", "lockactor/cell/cell.go", "Write", "c.accepted = 0", "rolling", errNotLinearizable},
-	{"drops-sessions", "sequencer/sessions.go", "keepAlive",
+	{"drops-sessions", "sequencer/machine/sessions.go", "keepAlive",
 		"m.closeSession(&pb.CloseSessionRequest{SessionId: req.SessionId})", "rolling", errLost},
 	{"forgets-on-restart", "actors/durable/open.go", "Open", "bugOS.RemoveAll(dir)", "kill all", errNotLinearizable},
 }
