@@ -60,7 +60,12 @@ func (l *Lock) Handle(request any, r *Response) (response any, err error) {
 func (l *Lock) execute(command any, r *Response) error {
 	switch c := command.(type) {
 	case *Load:
-		return l.load(&c.State)
+		if err := l.load(&c.State); err != nil {
+			return err
+		}
+		if c.Then != nil {
+			return l.execute(c.Then, r)
+		}
 	case *Acquire:
 		return l.acquire(c, r)
 	case *Renew:

@@ -12,6 +12,9 @@ import (
 // exclusive holders. An idle lock is replaced; see [Unload].
 type Load struct {
 	State State
+	// Then, if not nil, is a command to execute next, which saves a second message. The response is
+	// that of Then. If Then is invalid, the lock stays loaded.
+	Then any
 }
 
 // Unload takes an idle lock back from its actor, which then needs another [Load]. The response is a

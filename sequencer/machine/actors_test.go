@@ -34,6 +34,23 @@ func TestS_RepeatedVictimPaysOnlyForNewLeases(t *testing.T) {
 	}
 }
 
+// Every message to a lock costs two goroutine switches.
+func TestUncontendedCycleSendsTwoMessagesToTheLock(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	f.Acquire("job", "other")
+	var got []string
+	machine.Record(f.Machine).OnRequest = func(request any) { got = append(got, fmt.Sprintf("%T", request)) }
+	f.Acquire("job", "L")
+	f.Send(&pb.Request{Op: &pb.Request_Release{Release: &pb.ReleaseRequest{SessionId: "job", Lock: "L", Token: 1}}})
+	want := []string{
+		"*clientactor.Acquire", "*lockactor.Load", "*clientactor.Notify",
+		"*lockactor.Release", "*clientactor.Notify",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got messages %v, want %v", got, want)
+	}
+}
+
 func TestReadsWakeNoIdleLock(t *testing.T) {
 	f := machinetest.NewFleet(t)
 	host := machine.Record(f.Machine)

@@ -180,13 +180,6 @@ func (m *Machine) addClient(key string, id *lease.Client) *clientRecord {
 	return c
 }
 
-// setSummary records the latest summary of a lock.
-func (m *Machine) setSummary(l *lockRecord, s lockactor.Summary) {
-	m.waiters += s.Waiters - l.Waiters
-	l.Summary = s
-	m.lockDeadlines.set(l.index, s.Deadline)
-}
-
 // lockChanged forwards the events of one command to the graph, the clients and the observer.
 func (m *Machine) lockChanged(l *lockRecord, events []lease.Event) {
 	m.updateGraph(l, events)

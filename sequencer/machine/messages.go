@@ -59,29 +59,43 @@ func (*graphRecord) String() string    { return "deadlock actor" }
 func (m *Machine) commandLock(l *lockRecord, command any) *lockactor.Response {
 	m.preserveLock(l)
 	if l.actor == nil {
-		must(l, m.loadLock(l, l.idleState()))
+		// The state leaves the record with the message, and belongs to the actor from then on.
+		m.outbox.load = lockactor.Load{State: l.idleState(), Then: command}
+		l.store = cell.Cell{}
+		command = &m.outbox.load
 	}
-	response := ask[*lockactor.Response](l, l.actor, command)
-	m.setSummary(l, response.Summary)
-	if !l.InUse() {
-		m.unloadLock(l)
-	}
+	response, err := m.sendToLock(l, command)
+	m.outbox.load = lockactor.Load{}
+	must(l, err)
 	m.lockChanged(l, response.Events)
 	return response
 }
 
-// loadLock gives a lock an actor, which takes ownership of state.
+// loadLock gives a lock that has no actor the given state.
 func (m *Machine) loadLock(l *lockRecord, state lockactor.State) error {
-	l.actor = m.idleLockActors.get(m.host.SpawnLock)
 	l.store = cell.Cell{}
-	m.outbox.load = lockactor.Load{State: state}
-	response, err := l.actor.Ask(&m.outbox.load)
-	m.outbox.load = lockactor.Load{} // the store now belongs to the actor
-	if err != nil {
-		return err
+	_, err := m.sendToLock(l, &lockactor.Load{State: state})
+	return err
+}
+
+// sendToLock sends a command and records the new summary. If the lock has no actor, the command
+// must be a Load.
+func (m *Machine) sendToLock(l *lockRecord, command any) (*lockactor.Response, error) {
+	if l.actor == nil {
+		l.actor = m.idleLockActors.get(m.host.SpawnLock)
 	}
-	m.setSummary(l, response.(*lockactor.Response).Summary)
-	return nil
+	result, err := l.actor.Ask(command)
+	if err != nil {
+		return nil, err
+	}
+	response := result.(*lockactor.Response)
+	m.waiters += response.Summary.Waiters - l.Waiters
+	l.Summary = response.Summary
+	m.lockDeadlines.set(l.index, l.Deadline)
+	if !l.InUse() {
+		m.unloadLock(l)
+	}
+	return response, nil
 }
 
 // unloadLock turns an idle lock back into plain data, and frees its actor.
@@ -188,18 +202,19 @@ func (m *Machine) lockState(l *lockRecord) lockactor.State {
 
 // commandClient sends a command to a client and returns its verdict.
 func (m *Machine) commandClient(c *clientRecord, command any) clientactor.Verdict {
-	verdict, err := m.tryCommandClient(c, command)
+	verdict, err := m.sendToClient(c, command)
 	must(c, err)
 	return verdict
 }
 
 // loadClient gives an idle client the given state.
 func (m *Machine) loadClient(c *clientRecord, state *clientactor.Load) error {
-	_, err := m.tryCommandClient(c, state)
+	_, err := m.sendToClient(c, state)
 	return err
 }
 
-func (m *Machine) tryCommandClient(c *clientRecord, command any) (clientactor.Verdict, error) {
+// sendToClient sends a command and records the new summary.
+func (m *Machine) sendToClient(c *clientRecord, command any) (clientactor.Verdict, error) {
 	m.preserveSession(c)
 	if c.actor == nil {
 		// An idle client has no state, so any idle actor can stand in for it.

@@ -166,9 +166,6 @@ func (r *restorer) restoreLock(s *pb.LockState) error {
 	if err := r.loadLock(l, state); err != nil {
 		return err
 	}
-	if !l.InUse() {
-		r.unloadLock(l)
-	}
 	r.updateGraph(l, nil)
 	r.live.chargeStore(l, s.StoredBy)
 	r.live.locks.update(l, lease.Instant(s.LastUsed))

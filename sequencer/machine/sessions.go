@@ -120,7 +120,11 @@ func (m *Machine) acquire(req *pb.AcquireRequest) *pb.Response {
 		m.withdraw(c, lease.CauseCanceled)
 	case clientactor.Accepted:
 		m.withdraw(c, lease.CauseCanceled)
-		m.acquireLock(m.ensureLock(req.Lock), c, options)
+		response := m.acquireLock(m.ensureLock(req.Lock), c, options)
+		if c.Session.Last.Status == clientactor.Granted {
+			// The event has the lease, so the most common response needs no further message.
+			return m.viewAt(m.now).granted(&response.Events[0].Lease)
+		}
 		m.breakCycles(c)
 	}
 	return m.AcquireStatus(req, m.now)

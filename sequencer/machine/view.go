@@ -53,7 +53,7 @@ func (m *Machine) AcquireStatus(req *pb.AcquireRequest, at lease.Instant) *pb.Re
 	case req.Seq != last.Seq:
 		resp.Status = pb.AcquireStatus_ACQUIRE_STATUS_CANCELED // replaced while it was parked (A2)
 	case last.Status == clientactor.Granted:
-		resp.Lease = v.lease(m.leaseOf(c, last.Lock))
+		return v.granted(m.leaseOf(c, last.Lock))
 	case last.Status == clientactor.Deadlock:
 		resp.Cycle = wire.Cycle(last.Cycle)
 	case last.Status == clientactor.Queued || last.Status == clientactor.Locked:
@@ -69,6 +69,12 @@ func (m *Machine) AcquireStatus(req *pb.AcquireRequest, at lease.Instant) *pb.Re
 		resp.HolderCount = uint32(l.Holders)
 		resp.WaiterCount = uint32(l.Waiters)
 	}
+	return &pb.Response{Result: &pb.Response_Acquire{Acquire: resp}}
+}
+
+// granted returns the response to an acquire that holds l.
+func (v view) granted(l *lease.Lease) *pb.Response {
+	resp := &pb.AcquireResponse{Status: pb.AcquireStatus_ACQUIRE_STATUS_GRANTED, Lease: v.lease(l)}
 	return &pb.Response{Result: &pb.Response_Acquire{Acquire: resp}}
 }
 
