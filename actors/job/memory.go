@@ -11,6 +11,7 @@ type memory struct {
 	stopped  bool  // a job of Producer has stopped
 	reported bool  // a job of Run has sent Done
 	panicked error // the latest panic of a job of Run, or nil
+	restarts int   // of a job of Run, after a panic
 }
 
 var (

@@ -20,6 +20,9 @@ const (
 	// parentTimeout limits how long a stopped job waits for its parent to receive Done. A parent
 	// that has failed, or that is waiting for the job, receives nothing until the job is gone.
 	parentTimeout = time.Second
+	// maxRestarts limits the restarts of a task that panics. Proto.Actor's default strategy has the
+	// same limit, but only for failures within 10 s, so it would restart a slower task forever.
+	maxRestarts = 10
 )
 
 // A Task is a function and the locks that it needs.
@@ -83,8 +86,8 @@ var errGoexit = errors.New("the job's function called runtime.Goexit")
 //
 // If t.Func panics, the locks are released and the actor fails with the same value, so its
 // supervisor decides what happens. A restart runs the task again, in a new session; any other
-// directive ends the job. Proto.Actor's default strategy restarts an actor until it has failed 11
-// times within 10 s.
+// directive ends the job. Proto.Actor's default strategy restarts. After 10 restarts, another panic
+// ends the job without asking the supervisor, so the parent always gets a result.
 func Run(c *client.Client, t Task, opts ...client.SessionOption) actor.Producer {
 	t.Locks = slices.Compact(slices.Sorted(slices.Values(t.Locks)))
 	open := newOpener(c, t.Name, opts)
@@ -119,7 +122,7 @@ func (a *runActor) Receive(ctx actor.Context) {
 		if msg.worker != a.worker {
 			return
 		}
-		if a.worker.panicked != nil {
+		if a.worker.panicked != nil && memoryOf(ctx).restarts < maxRestarts {
 			ctx.Send(ctx.Self(), resumed(msg))
 			panic(a.worker.panicked.Value)
 		}
@@ -172,7 +175,9 @@ func (a *runActor) restart(ctx actor.Context) {
 	}
 	a.worker.stop()
 	if a.worker.panicked != nil {
-		memoryOf(ctx).panicked = a.worker.panicked
+		m := memoryOf(ctx)
+		m.panicked = a.worker.panicked
+		m.restarts++
 	} else if a.worker.err == nil {
 		// The restart is for a sibling's failure, and this task has succeeded.
 		a.finish(ctx)

@@ -258,17 +258,25 @@ func TestPanicReachesSupervisor(t *testing.T) {
 	}
 }
 
-func TestDefaultStrategyRestartsTask(t *testing.T) {
-	inBubble(t, func(t *testing.T, h *harness) {
-		p := h.newParent()
-		calls := 0
-		p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: func(context.Context, *client.Group) error {
-			calls++
-			panic("bug")
-		}})
-		wantPanic(t, p.result())
-		wantEqual(t, "calls", calls, 11)
-	})
+// The default strategy counts only the failures of the last 10 s, so it never gives up on a slow
+// task.
+func TestDefaultStrategyRestartsTaskTenTimes(t *testing.T) {
+	for _, duration := range []time.Duration{0, time.Minute} {
+		inBubble(t, func(t *testing.T, h *harness) {
+			p := h.newParent()
+			calls := 0
+			p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: func(context.Context, *client.Group) error {
+				calls++
+				if calls > 20 {
+					return nil
+				}
+				time.Sleep(duration)
+				panic("bug")
+			}})
+			wantPanic(t, p.result())
+			wantEqual(t, "calls", calls, 11)
+		})
+	}
 }
 
 func TestRestartCanSucceed(t *testing.T) {
