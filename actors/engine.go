@@ -13,8 +13,15 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
+
+// AutoTokenFloor is a value for [Config.TokenFloor]. With it, the tokens of new state start above
+// the Unix time in microseconds, so an engine that restarts without its state repeats no token of
+// its predecessor (E4). It has no effect once a session has been opened. [Start] refuses it if the
+// clock is before 2026, as it is in a testing/synctest bubble.
+const AutoTokenFloor = machine.AutoTokenFloor
 
 // Config configures an [Engine]. The zero value is a working in-memory engine.
 type Config struct {
@@ -24,13 +31,13 @@ type Config struct {
 
 	// Journal makes the state survive restarts (P1); see durable.Open. The engine starts and stops
 	// the journal but does not close it. Without a journal, each new engine issues the same tokens
-	// again.
+	// again, unless TokenFloor prevents that.
 	Journal sequencer.Journal
 
-	// TokenFloor makes all new tokens higher than this value (E4), which is at most 2^61. Set it,
-	// on every member, when a new engine replaces an old one whose tokens a store has already
-	// accepted. Raising it on existing state makes the built-in store reject the current holders'
-	// writes.
+	// TokenFloor makes all new tokens higher than this value, which is at most 2^61, or
+	// [AutoTokenFloor] (E4). Use AutoTokenFloor if a fenced store can outlive the engine's state.
+	// All members of a cluster need the same setting. Raising a number on existing state makes the
+	// built-in store reject the current holders' writes.
 	TokenFloor lease.Token
 
 	// Quota limits the combined resources of all in-process clients. It also supplies the default

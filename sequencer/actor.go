@@ -143,7 +143,6 @@ func (a *sequencerActor) start(ctx actor.Context) {
 	a.setMachine(machine.NewLive())
 	if a.config.Journal == nil {
 		a.lead(Term{Since: time.Now()})
-		a.term.version = machine.ClusterVersion // there are no other members to wait for
 	}
 }
 

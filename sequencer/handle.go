@@ -37,8 +37,8 @@ type Config struct {
 	// Journal logs the commands. The caller must pass the result of [Handle.Replica] to its Start
 	// method, and is responsible for stopping it.
 	Journal Journal
-	// TokenFloor is the minimum token floor (E4). If the current floor is lower, the leader logs a
-	// command that raises it.
+	// TokenFloor is the configured token floor, or [machine.AutoTokenFloor] (E4). A leader logs it
+	// before any request, unless the state already has one that is at least as high.
 	TokenFloor lease.Token
 	// Quota supplies the limits that a call's user does not set. Zero fields default to
 	// [access.EngineQuota].
@@ -103,7 +103,7 @@ func Spawn(system *actor.ActorSystem, config Config) (*Handle, error) {
 }
 
 func spawn(system *actor.ActorSystem, config Config) (*sequencerActor, error) {
-	if err := machine.CheckTokenFloor(config.TokenFloor); err != nil {
+	if err := checkTokenFloor(config.TokenFloor); err != nil {
 		return nil, err
 	}
 	config.Quota = config.Quota.Or(access.EngineQuota())

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -45,7 +46,7 @@ type Term struct {
 }
 
 // A Replica is the interface through which a [Journal] drives a sequencer. It is safe for
-// concurrent use. Except for Fail and Logger, its methods send a message and wait for the actor.
+// concurrent use. Except for Fail, TokenFloor and Logger, its methods send a message and wait for the actor.
 // The actor never waits for the journal. An error means that the sequencer has stopped.
 type Replica struct{ h *Handle }
 
@@ -111,6 +112,9 @@ func (r *Replica) Stats() (Stats, error) { return r.h.Stats() }
 
 // Fail stops the sequencer because the journal cannot continue. It does not wait.
 func (r *Replica) Fail(err error) { r.h.post(stop{fmt.Errorf("the journal has failed: %w", err)}) }
+
+// TokenFloor returns [Config.TokenFloor]. The members of a new cluster must agree on it (E4).
+func (r *Replica) TokenFloor() lease.Token { return r.h.config.TokenFloor }
 
 // Logger returns the engine's logger, which never blocks.
 func (r *Replica) Logger() *slog.Logger { return r.h.config.Logger }

@@ -30,6 +30,7 @@ type term struct {
 	base         lease.Instant // the engine's clock at Term.Since
 	lastProposal uint64
 	version      uint32        // the cluster version to enable
+	tokenFloor   lease.Token   // the configured floor to establish
 	nextWallTime lease.Instant // when to log the wall clock
 	backoffUntil lease.Instant
 }
@@ -54,7 +55,15 @@ func (p *proposal) add(cmd *pb.Command, call *Call) {
 
 func (a *sequencerActor) lead(t Term) {
 	a.follow("") // end an earlier term
-	a.term = &term{Term: t, base: a.machine.Now()}
+	floor, err := a.chooseTokenFloor()
+	if err != nil {
+		a.fail(err)
+		return
+	}
+	a.term = &term{Term: t, base: a.machine.Now(), tokenFloor: floor}
+	if a.config.Journal == nil {
+		a.term.version = machine.ClusterVersion // there are no other members to wait for
+	}
 	a.propose()
 }
 
@@ -165,8 +174,8 @@ func (a *sequencerActor) addMaintenance(p *proposal) {
 	if p.at >= a.term.nextWallTime {
 		p.add(&pb.Command{Kind: &pb.Command_Tick_{Tick: &pb.Command_Tick{WallTime: timestamppb.Now()}}}, nil)
 	}
-	if stats.TokenFloor < a.config.TokenFloor {
-		p.add(&pb.Command{Kind: &pb.Command_TokenFloor{TokenFloor: int64(a.config.TokenFloor)}}, nil)
+	if stats.ConfiguredFloor < a.term.tokenFloor {
+		p.add(&pb.Command{Kind: &pb.Command_TokenFloor{TokenFloor: int64(a.term.tokenFloor)}}, nil)
 	}
 	if stats.ClusterVersion < a.term.version {
 		p.add(&pb.Command{Kind: &pb.Command_ClusterVersion{ClusterVersion: a.term.version}}, nil)

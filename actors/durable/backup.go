@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
@@ -43,35 +44,92 @@ func (j *Journal) Backup(ctx context.Context, out io.Writer) (err error) {
 func writeBackup(ctx context.Context, out io.Writer, state machine.Snapshot) error {
 	defer state.Close()
 	zip := gzip.NewWriter(out)
-	if err := writeSnapshot(ctx, zip, &pb.SnapshotHeader{Format: formatVersion}, state); err != nil {
+	header := &pb.SnapshotHeader{Format: formatVersion, BackupTime: timestamppb.Now()}
+	if err := writeSnapshot(ctx, zip, header, state); err != nil {
 		return err
 	}
 	return zip.Close()
 }
 
-// Restore creates the data directory of a new one-member cluster from a backup. The directory must
-// be empty or not exist, and is not touched if the backup is invalid. Afterwards, open it with the
-// same options and add the other members.
+// Restore creates the data directory of a new one-member cluster from a backup, and returns its
+// token floor. The directory must be empty or not exist, and is not touched if Restore refuses its
+// arguments. Afterwards, open it with the same Options.Member and add the other members.
 //
-// A backup has no record of the tokens that were issued after it was taken. All new tokens of all
-// locks will be above floor (E4). Set floor well above the highest token that any store has
-// accepted, because a job may hold a newer token that it has not used yet.
-func Restore(dir string, backup io.Reader, floor lease.Token, o Options) (err error) {
+// A backup has no record of later grants, so stop all jobs first. The restored leases are revoked,
+// and the restored requests are canceled (E4).
+//
+// All new tokens will be above the floor. With actors.AutoTokenFloor, it comes from the clock, which
+// must not be behind the time of the backup. Otherwise it is the given number, which must be above
+// every token that the old service has issued. Restore refuses a floor below a token in the backup.
+func Restore(dir string, backup io.Reader, setting lease.Token, o Options) (floor lease.Token, err error) {
 	defer wrap(&err, "restore")
 	zip, err := gzip.NewReader(backup)
 	if err != nil {
-		return fmt.Errorf("not a backup: %w", err)
+		return 0, fmt.Errorf("not a backup: %w", err)
 	}
 	// Raise the event revision to the current time in microseconds. No cluster sustains one event
 	// per microsecond, so this exceeds every revision of the old cluster and of earlier restores.
 	// Their watchers then fail with out_of_range instead of missing events (A4).
-	_, restored, err := readSnapshot(zip, uint64(time.Now().UnixMicro()))
+	header, restored, err := readSnapshot(zip, uint64(time.Now().UnixMicro()))
 	if err != nil {
-		return fmt.Errorf("invalid backup: %w", err)
+		return 0, fmt.Errorf("invalid backup: %w", err)
 	}
-	if resp := restored.Apply(&pb.Command{Kind: &pb.Command_TokenFloor{TokenFloor: int64(floor)}}); resp != nil {
-		return resp.GetError()
+	floor, err = restoredFloor(setting, header, restored)
+	if err != nil {
+		return 0, err
 	}
+	restored.Recover(floor)
+	if err := createFrom(dir, restored, o); err != nil {
+		return 0, err
+	}
+	return floor, nil
+}
+
+// restoredFloor returns the token floor for the state from a backup, or an error if the setting is
+// evidently unsafe.
+func restoredFloor(setting lease.Token, header *pb.SnapshotHeader, state *machine.Machine) (lease.Token, error) {
+	highest := state.HighestToken()
+	if setting != machine.AutoTokenFloor {
+		if err := machine.CheckTokenFloor(setting); err != nil {
+			return 0, err
+		}
+		if setting < highest {
+			return 0, fmt.Errorf("the token floor %d is below token %d in the backup, and later tokens are higher "+
+				"still; use the floor auto, or a number well above every token in use", setting, highest)
+		}
+		return setting, nil
+	}
+
+	now := time.Now()
+	floor, err := machine.ClockTokenFloor(now)
+	if err != nil {
+		return 0, err
+	}
+	if taken := backupTime(header, state); now.Before(taken) {
+		return 0, fmt.Errorf("the clock says %s, but the backup was taken at %s; set the clock, because the token "+
+			"floor auto comes from it", now.UTC().Format(time.RFC3339Nano), taken.UTC().Format(time.RFC3339Nano))
+	}
+	if floor < highest {
+		return 0, fmt.Errorf("the token floor auto is %d, which is below token %d in the backup; "+
+			"set the floor to a number well above every token in use", floor, highest)
+	}
+	return floor, nil
+}
+
+// backupTime returns when a backup was taken. If its header does not say, it returns the time of
+// the last command, or the zero time.
+func backupTime(header *pb.SnapshotHeader, state *machine.Machine) time.Time {
+	if header.BackupTime != nil {
+		return header.BackupTime.AsTime()
+	}
+	if epoch := state.Epoch(); epoch != nil {
+		return epoch.Add(time.Duration(state.Now()))
+	}
+	return time.Time{}
+}
+
+// createFrom creates the data directory of a one-member cluster with the given state.
+func createFrom(dir string, restored *machine.Machine, o Options) (err error) {
 	j, err := newJournal(dir, o)
 	if err != nil {
 		return err

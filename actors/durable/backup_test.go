@@ -8,12 +8,26 @@ import (
 	"path/filepath"
 	"testing"
 	"testing/synctest"
+	"time"
 
+	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
+
+// backUp returns a backup of the member.
+func (m *member) backUp() []byte {
+	var backup bytes.Buffer
+	must(m.t, m.Backup(m.t.Context(), &backup))
+	return backup.Bytes()
+}
+
+func restore(dir string, backup []byte, floor lease.Token) error {
+	_, err := Restore(dir, bytes.NewReader(backup), floor, Options{})
+	return err
+}
 
 func TestE4_RestoreRaisesTokens(t *testing.T) {
 	t.Parallel()
@@ -21,20 +35,87 @@ func TestE4_RestoreRaisesTokens(t *testing.T) {
 	old := start(t, tempDir(t), Options{})
 	holder := old.openSession()
 	old.do(acquireRequest(holder, 1, "L"))
-	old.acquire("L")
-	var backup bytes.Buffer
-	must(t, old.Backup(t.Context(), &backup))
+	backup := old.backUp()
 
 	dir := filepath.Join(tempDir(t), "restored")
-	must(t, Restore(dir, bytes.NewReader(backup.Bytes()), floor, Options{}))
-	wantError(t, Restore(dir, &backup, floor, Options{}), "not empty")
+	must(t, restore(dir, backup, floor))
+	wantError(t, restore(dir, backup, floor), "not empty")
 	m := start(t, dir, Options{})
 	equal(t, "same cluster ID", m.identity().Cluster == old.identity().Cluster, false)
 	equal(t, "token of a new lock", m.acquire("new").Lease.Token, floor+1)
 	write := m.try(&pb.WriteRequest{Lock: "L", Key: "k", Value: "v", Token: 1})
 	equal(t, "write with a restored token", write.GetError().GetReason(), pb.Reason_REASON_STALE_TOKEN)
 	m.do(&pb.ReleaseRequest{SessionId: holder, Lock: "L", Token: 1})
-	equal(t, "token of the restored waiter", m.lock("L").Holders[0].Lease.Token, floor+1)
+	equal(t, "token of a restored lock", m.acquire("L").Lease.Token, floor+1)
+}
+
+// The holder of a restored lease may have released it after the backup, and may still be sending
+// keepalives for other reasons.
+func TestE4_RestoreEndsLeasesAndRequests(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		old := start(t, tempDir(t), Options{})
+		var sessions []string
+		// Withdrawing only the writer would let the second reader join the first.
+		for _, mode := range []pb.Mode{pb.Mode_MODE_SHARED, pb.Mode_MODE_EXCLUSIVE, pb.Mode_MODE_SHARED} {
+			sessions = append(sessions, old.openSession())
+			req := acquireRequest(sessions[len(sessions)-1], 1, "L")
+			req.Mode = mode
+			old.do(req)
+		}
+		dir := tempDir(t)
+		must(t, restore(dir, old.backUp(), 1000))
+
+		m := start(t, dir, Options{})
+		for _, waiter := range sessions[1:] {
+			status := m.do(&pb.KeepAliveRequest{SessionId: waiter}).GetKeepAlive().LastStatus
+			equal(t, "status of a restored request", status, pb.AcquireStatus_ACQUIRE_STATUS_CANCELED)
+		}
+		keepAlive := &pb.KeepAliveRequest{SessionId: sessions[0]}
+		held := m.do(keepAlive).GetKeepAlive().Leases[0]
+		equal(t, "revoked", held.Revoked, true)
+		for range 2 {
+			time.Sleep(held.Remaining.AsDuration()/2 + time.Millisecond)
+			m.do(keepAlive)
+		}
+		equal(t, "holders after one TTL", m.lock("L").HolderCount, 0)
+	})
+}
+
+func TestE4_RestoreTakesTheFloorFromTheClock(t *testing.T) {
+	t.Parallel()
+	taken := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+	backUpAbove := func(floor lease.Token) (backup []byte) {
+		synctest.Test(t, func(t *testing.T) {
+			time.Sleep(time.Until(taken))
+			m, err := tryStart(t, tempDir(t), Options{}, actors.Config{TokenFloor: floor})
+			must(t, err)
+			m.acquire("L")
+			time.Sleep(time.Minute)
+			backup = m.backUp()
+		})
+		return backup
+	}
+	backup := backUpAbove(actors.AutoTokenFloor)
+	aheadOfTheClock := backUpAbove(1 << 60)
+
+	synctest.Test(t, func(t *testing.T) {
+		dir := tempDir(t)
+		wantError(t, restore(dir, backup, actors.AutoTokenFloor), "the clock says 2000")
+		time.Sleep(time.Until(taken.Add(59 * time.Second)))
+		wantError(t, restore(dir, backup, actors.AutoTokenFloor), "the backup was taken at 2030")
+		time.Sleep(time.Hour)
+		wantError(t, restore(dir, aheadOfTheClock, actors.AutoTokenFloor), "below token")
+		wantError(t, restore(dir, backup, 1_000_000), "below token")
+		equal(t, "files created", len(readTree(t, dir))-1, 0)
+
+		now := time.Now().UnixMicro()
+		must(t, restore(dir, backup, actors.AutoTokenFloor))
+		time.Sleep(time.Hour)
+		m, err := tryStart(t, dir, Options{}, actors.Config{TokenFloor: actors.AutoTokenFloor})
+		must(t, err)
+		equal(t, "token", m.acquire("new").Lease.Token, now+1)
+	})
 }
 
 func TestA4_RestoreInvalidatesEarlierRevisions(t *testing.T) {
@@ -46,7 +127,7 @@ func TestA4_RestoreInvalidatesEarlierRevisions(t *testing.T) {
 	for range 2 {
 		revision := m.do(&pb.ListEventsRequest{}).GetListEvents().Revision
 		dir := filepath.Join(tempDir(t), "restored")
-		must(t, Restore(dir, bytes.NewReader(backup.Bytes()), 1000, Options{}))
+		must(t, restore(dir, backup.Bytes(), 1000))
 		m = start(t, dir, Options{})
 		m.acquire("M")
 		resp := m.try(&pb.ListEventsRequest{AfterRevision: &revision})
@@ -61,22 +142,18 @@ func TestRestoreRefusesBadInput(t *testing.T) {
 	var buf bytes.Buffer
 	must(t, m.Backup(t.Context(), &buf))
 	backup, dir := buf.Bytes(), tempDir(t)
-	restore := func(data []byte, floor lease.Token) error {
-		return Restore(dir, bytes.NewReader(data), floor, Options{})
-	}
-
 	old, err := os.ReadFile("testdata/format1.backup") // written by the last version without sessions
 	must(t, err)
-	wantError(t, restore(old, 0), upgradeHint)
-	wantError(t, restore(backup, -1), "floor")
-	wantError(t, restore(backup, 1<<62), "floor")
+	wantError(t, restore(dir, old, 0), upgradeHint)
+	wantError(t, restore(dir, backup, -1), "floor")
+	wantError(t, restore(dir, backup, 1<<62), "floor")
 	for size := range backup {
-		wantError(t, restore(backup[:size], 0), "backup")
+		wantError(t, restore(dir, backup[:size], 0), "backup")
 	}
 	for _, offset := range []int{len(backup) / 2, len(backup) - 8} { // the data and its checksum
 		corrupt := bytes.Clone(backup)
 		corrupt[offset] ^= 1
-		wantError(t, restore(corrupt, 0), "invalid backup")
+		wantError(t, restore(dir, corrupt, 0), "invalid backup")
 	}
 	equal(t, "files created", len(readTree(t, dir))-1, 0)
 }
@@ -91,7 +168,7 @@ func restoreFromDir(t *testing.T, dir string, skip ...Skip) *member {
 	var backup bytes.Buffer
 	must(t, BackupDir(t.Context(), dir, skip, &backup))
 	restored := tempDir(t)
-	must(t, Restore(restored, &backup, 1000, Options{}))
+	must(t, restore(restored, backup.Bytes(), 1000))
 	return start(t, restored, Options{})
 }
 
@@ -115,7 +192,7 @@ func TestBackupDirAfterQuorumLoss(t *testing.T) {
 		must(t, err)
 		equal(t, "last index", end.Index, survivor.raft.LastIndex())
 		m := restoreFromDir(t, survivor.dir)
-		equal(t, "waiters", m.lock("L").WaiterCount, 1)
+		equal(t, "sessions", len(m.do(&pb.ListSessionsRequest{}).GetListSessions().Sessions), 2)
 		equal(t, "token", m.acquire("new").Lease.Token, 1001)
 		equal(t, "the directory is unchanged", maps.Equal(readTree(t, survivor.dir), before), true)
 	})

@@ -214,7 +214,8 @@ func TestCorruptSnapshotFallsBackToPrevious(t *testing.T) {
 
 	corrupt(t, filepath.Join(m.dir, snapshotDir, snapshots[0].ID, "state.bin"), "exports/daily")
 	wantError(t, verify(m.dir), ErrCorrupt.Error(), snapshots[0].ID)
-	equal(t, "waiters in a backup", restoreFromDir(t, m.dir).lock("exports/daily").WaiterCount, 3)
+	restored := restoreFromDir(t, m.dir).do(&pb.ListSessionsRequest{}).GetListSessions()
+	equal(t, "sessions in a backup", len(restored.Sessions), 4)
 	m = start(t, m.dir, Options{})
 	equal(t, "waiters", m.lock("exports/daily").WaiterCount, 3)
 	m.stop()

@@ -18,6 +18,10 @@ type liveState struct {
 	epoch    *time.Time // see Machine.Epoch
 	user     string     // the sender of the current command
 
+	// configuredFloor is the highest floor from a setting or a restore. Machine.floor cannot tell
+	// whether a setting has been applied, because drops raise it too (E4).
+	configuredFloor lease.Token
+
 	locks     lockIndex
 	sessions  sessionIndex
 	usage     map[string]Usage // by user
@@ -189,20 +193,5 @@ func (m *Machine) dropLocks(names []string) {
 		if m.observer.Dropped != nil {
 			m.observer.Dropped(name)
 		}
-	}
-}
-
-// CheckTokenFloor returns a REASON_INVALID_ARGUMENT error unless an operator may set floor (E4).
-func CheckTokenFloor(floor lease.Token) *pb.Error {
-	if floor < 0 || floor > lease.MaxTokenFloor {
-		return request.Invalid("token_floor", "must be between 0 and 2^61, got %d", floor)
-	}
-	return nil
-}
-
-func (m *Machine) raiseFloor(floor lease.Token) {
-	m.floor = max(m.floor, floor)
-	for l := range m.locks.all {
-		m.commandLock(l, &lockactor.RaiseFloor{Floor: floor})
 	}
 }

@@ -123,10 +123,12 @@ type Stats struct {
 
 	// The remaining fields are zero in a plain machine.
 
-	Applied        uint64      // commands applied since the log began
-	Revision       uint64      // of the newest event (A4)
-	TokenFloor     lease.Token // E4
-	ClusterVersion uint32      // the version of the rules in force
+	Applied         uint64      // commands applied since the log began
+	Revision        uint64      // of the newest event (A4)
+	SessionsOpened  uint64      // since the log began
+	TokenFloor      lease.Token // E4
+	ConfiguredFloor lease.Token // the highest floor from a setting or a restore (E4)
+	ClusterVersion  uint32      // the version of the rules in force
 }
 
 // Stats returns the current statistics, in constant time.
@@ -142,6 +144,8 @@ func (m *Machine) Stats() Stats {
 	if m.live != nil {
 		s.Applied = m.live.applied
 		s.Revision = m.live.revision
+		s.SessionsOpened = uint64(m.lastAge)
+		s.ConfiguredFloor = m.live.configuredFloor
 		s.ClusterVersion = m.live.version
 	}
 	return s

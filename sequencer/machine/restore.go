@@ -90,13 +90,15 @@ func (r *restorer) restoreEngine(s *pb.EngineState) error {
 	if err := checkVersion(s.ClusterVersion); err != nil {
 		return err
 	}
-	if min(s.Time, s.LastAge, s.TokenFloor) < 0 || max(s.Time, s.LastAge, s.TokenFloor) > lease.MaxMagnitude ||
-		s.Revision > lease.MaxMagnitude {
-		return errors.New("the clock or a counter is out of range")
+	for _, n := range []int64{s.Time, s.LastAge, s.TokenFloor, s.ConfiguredTokenFloor, int64(s.Revision)} {
+		if n < 0 || n > lease.MaxMagnitude {
+			return errors.New("the clock or a counter is out of range")
+		}
 	}
 	r.now = lease.Instant(s.Time)
 	r.lastAge = lease.Age(s.LastAge)
 	r.floor = lease.Token(s.TokenFloor)
+	r.live.configuredFloor = lease.Token(s.ConfiguredTokenFloor)
 	r.live.version = s.ClusterVersion
 	r.live.applied = s.Applied
 	r.live.revision = s.Revision

@@ -44,14 +44,15 @@ type snapshot struct {
 // concurrently with the machine.
 func (m *Machine) Snapshot() Snapshot {
 	engine := &pb.EngineState{
-		ClusterVersion: m.live.version,
-		Time:           int64(m.now),
-		Applied:        m.live.applied,
-		Revision:       m.live.revision,
-		LastAge:        int64(m.lastAge),
-		TokenFloor:     int64(m.floor),
-		SessionCount:   uint64(m.clients.len()),
-		LockCount:      uint64(m.locks.len()),
+		ClusterVersion:       m.live.version,
+		Time:                 int64(m.now),
+		Applied:              m.live.applied,
+		Revision:             m.live.revision,
+		LastAge:              int64(m.lastAge),
+		TokenFloor:           int64(m.floor),
+		ConfiguredTokenFloor: int64(m.live.configuredFloor),
+		SessionCount:         uint64(m.clients.len()),
+		LockCount:            uint64(m.locks.len()),
 	}
 	if m.live.epoch != nil {
 		engine.Epoch = timestamppb.New(*m.live.epoch)

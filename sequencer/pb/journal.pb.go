@@ -7,12 +7,13 @@
 package pb
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
-	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 )
 
 const (
@@ -233,7 +234,9 @@ type SnapshotHeader struct {
 	// The last TermStart that was applied, if any.
 	TermStart *TermStart `protobuf:"bytes,2,opt,name=term_start,json=termStart,proto3" json:"term_start,omitempty"`
 	// The entries that were skipped.
-	Skipped       []*SkippedEntry `protobuf:"bytes,3,rep,name=skipped,proto3" json:"skipped,omitempty"`
+	Skipped []*SkippedEntry `protobuf:"bytes,3,rep,name=skipped,proto3" json:"skipped,omitempty"`
+	// When a backup was taken. Other snapshots and older backups do not have it.
+	BackupTime    *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=backup_time,json=backupTime,proto3" json:"backup_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -289,6 +292,13 @@ func (x *SnapshotHeader) GetSkipped() []*SkippedEntry {
 	return nil
 }
 
+func (x *SnapshotHeader) GetBackupTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.BackupTime
+	}
+	return nil
+}
+
 var File_lkactor_v1_journal_proto protoreflect.FileDescriptor
 
 const file_lkactor_v1_journal_proto_rawDesc = "" +
@@ -306,12 +316,14 @@ const file_lkactor_v1_journal_proto_rawDesc = "" +
 	"\askipped\x18\x03 \x03(\v2\x18.lkactor.v1.SkippedEntryR\askipped\"@\n" +
 	"\fSkippedEntry\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1a\n" +
-	"\bchecksum\x18\x02 \x01(\aR\bchecksum\"\x92\x01\n" +
+	"\bchecksum\x18\x02 \x01(\aR\bchecksum\"\xcf\x01\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x124\n" +
 	"\n" +
 	"term_start\x18\x02 \x01(\v2\x15.lkactor.v1.TermStartR\ttermStart\x122\n" +
-	"\askipped\x18\x03 \x03(\v2\x18.lkactor.v1.SkippedEntryR\askippedB-Z+github.com/leasekeeper/lkactor/sequencer/pbb\x06proto3"
+	"\askipped\x18\x03 \x03(\v2\x18.lkactor.v1.SkippedEntryR\askipped\x12;\n" +
+	"\vbackup_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"backupTimeB-Z+github.com/leasekeeper/lkactor/sequencer/pbb\x06proto3"
 
 var (
 	file_lkactor_v1_journal_proto_rawDescOnce sync.Once
@@ -341,11 +353,12 @@ var file_lkactor_v1_journal_proto_depIdxs = []int32{
 	2, // 3: lkactor.v1.TermStart.skipped:type_name -> lkactor.v1.SkippedEntry
 	1, // 4: lkactor.v1.SnapshotHeader.term_start:type_name -> lkactor.v1.TermStart
 	2, // 5: lkactor.v1.SnapshotHeader.skipped:type_name -> lkactor.v1.SkippedEntry
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	5, // 6: lkactor.v1.SnapshotHeader.backup_time:type_name -> google.protobuf.Timestamp
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_journal_proto_init() }

@@ -7,12 +7,13 @@
 package pb
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
-	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 )
 
 const (
@@ -362,14 +363,16 @@ type EngineState struct {
 	// The wall-clock time at engine time 0, according to the last tick that carried one.
 	Epoch *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// The number of commands applied.
-	Applied       uint64 `protobuf:"varint,4,opt,name=applied,proto3" json:"applied,omitempty"`
-	Revision      uint64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
-	LastAge       int64  `protobuf:"varint,6,opt,name=last_age,json=lastAge,proto3" json:"last_age,omitempty"`
-	TokenFloor    int64  `protobuf:"varint,7,opt,name=token_floor,json=tokenFloor,proto3" json:"token_floor,omitempty"`
-	SessionCount  uint64 `protobuf:"varint,8,opt,name=session_count,json=sessionCount,proto3" json:"session_count,omitempty"`
-	LockCount     uint64 `protobuf:"varint,9,opt,name=lock_count,json=lockCount,proto3" json:"lock_count,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Applied      uint64 `protobuf:"varint,4,opt,name=applied,proto3" json:"applied,omitempty"`
+	Revision     uint64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
+	LastAge      int64  `protobuf:"varint,6,opt,name=last_age,json=lastAge,proto3" json:"last_age,omitempty"`
+	TokenFloor   int64  `protobuf:"varint,7,opt,name=token_floor,json=tokenFloor,proto3" json:"token_floor,omitempty"`
+	SessionCount uint64 `protobuf:"varint,8,opt,name=session_count,json=sessionCount,proto3" json:"session_count,omitempty"`
+	LockCount    uint64 `protobuf:"varint,9,opt,name=lock_count,json=lockCount,proto3" json:"lock_count,omitempty"`
+	// The highest floor that a Command or a restore has set. Drops can raise token_floor above it.
+	ConfiguredTokenFloor int64 `protobuf:"varint,10,opt,name=configured_token_floor,json=configuredTokenFloor,proto3" json:"configured_token_floor,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *EngineState) Reset() {
@@ -461,6 +464,13 @@ func (x *EngineState) GetSessionCount() uint64 {
 func (x *EngineState) GetLockCount() uint64 {
 	if x != nil {
 		return x.LockCount
+	}
+	return 0
+}
+
+func (x *EngineState) GetConfiguredTokenFloor() int64 {
+	if x != nil {
+		return x.ConfiguredTokenFloor
 	}
 	return 0
 }
@@ -1040,7 +1050,7 @@ const file_lkactor_v1_log_proto_rawDesc = "" +
 	"\x06engine\x18\x01 \x01(\v2\x17.lkactor.v1.EngineStateH\x00R\x06engine\x124\n" +
 	"\asession\x18\x02 \x01(\v2\x18.lkactor.v1.SessionStateH\x00R\asession\x12+\n" +
 	"\x04lock\x18\x03 \x01(\v2\x15.lkactor.v1.LockStateH\x00R\x04lockB\x06\n" +
-	"\x04kind\"\xb2\x02\n" +
+	"\x04kind\"\xe8\x02\n" +
 	"\vEngineState\x12'\n" +
 	"\x0fcluster_version\x18\x01 \x01(\rR\x0eclusterVersion\x12\x12\n" +
 	"\x04time\x18\x02 \x01(\x03R\x04time\x120\n" +
@@ -1052,7 +1062,9 @@ const file_lkactor_v1_log_proto_rawDesc = "" +
 	"tokenFloor\x12#\n" +
 	"\rsession_count\x18\b \x01(\x04R\fsessionCount\x12\x1d\n" +
 	"\n" +
-	"lock_count\x18\t \x01(\x04R\tlockCount\"\xf0\x02\n" +
+	"lock_count\x18\t \x01(\x04R\tlockCount\x124\n" +
+	"\x16configured_token_floor\x18\n" +
+	" \x01(\x03R\x14configuredTokenFloor\"\xf0\x02\n" +
 	"\fSessionState\x12+\n" +
 	"\x04info\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\x04info\x12\x10\n" +
 	"\x03ttl\x18\x02 \x01(\x03R\x03ttl\x12\x1a\n" +

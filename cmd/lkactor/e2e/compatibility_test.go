@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"testing"
 
@@ -25,18 +24,9 @@ func newShellWithV01Files(t *testing.T) *shell {
 	return sh
 }
 
-// checkV01State checks the state of a server that has loaded the files. The next holder of the lock
-// "exports" must get nextToken.
-func checkV01State(sh *shell, address string, nextToken int) {
+// checkV01Values checks the built-in store of a server that has loaded the files.
+func checkV01Values(sh *shell, address string) {
 	t := sh.t
-	sh.run("lkactor locks", 0, `^LOCK .*
-exports +held +exclusive +etl +worker-1 +102 .*
-exports +waiting +exclusive +report .*
-exports +waiting +exclusive +mail .*
-gpus +held +slot-0 +etl +worker-1 +101 .* (1d0h|23h59m)
-gpus +held +slot-1 +mail +worker-1 +102 .* (12h0m|11h59m)
-nightly +min-hold .* 101 .* (1d0h|23h59m)
-$`)
 	c := dial(t, client.Config{Endpoints: []string{address}})
 	for key, want := range map[string]string{"before": "in the snapshot", "after": "in the log"} {
 		if got, _, err := c.Read(t.Context(), "exports", key); got != want {
@@ -46,15 +36,23 @@ $`)
 	if err := c.Write(t.Context(), "exports", "after", "stale", 101); !errors.Is(err, client.ErrStaleToken) {
 		t.Errorf("Write with an old token = %v, want ErrStaleToken", err)
 	}
-	sh.run("lkactor revoke --force --session "+etlSession, 0, "Ended session etl@")
-	sh.run("lkactor locks exports", 0, fmt.Sprintf(`\nexports +held +exclusive +report +worker-1 +%d `, nextToken))
 }
 
 func TestV01DataDirectory(t *testing.T) {
 	sh := newShellWithV01Files(t)
 	sh.run("lkactor verify data", 0, "intact")
 	_, address := sh.serve("--data data --history")
-	checkV01State(sh, address, 103)
+	sh.run("lkactor locks", 0, `^LOCK .*
+exports +held +exclusive +etl +worker-1 +102 .*
+exports +waiting +exclusive +report .*
+exports +waiting +exclusive +mail .*
+gpus +held +slot-0 +etl +worker-1 +101 .* (1d0h|23h59m)
+gpus +held +slot-1 +mail +worker-1 +102 .* (12h0m|11h59m)
+nightly +min-hold .* 101 .* (1d0h|23h59m)
+$`)
+	checkV01Values(sh, address)
+	sh.run("lkactor revoke --force --session "+etlSession, 0, "Ended session etl@")
+	sh.run("lkactor locks exports", 0, `\nexports +held +exclusive +report +worker-1 +103 `)
 	sh.run("lkactor run --lock idle -- printenv LKACTOR_TOKEN", 0, "^103\n")
 	sh.run("lkactor run --lock new -- printenv LKACTOR_TOKEN", 0, "^101\n")
 }
@@ -63,7 +61,15 @@ func TestV01Backup(t *testing.T) {
 	sh := newShellWithV01Files(t)
 	sh.run("lkactor restore state.backup --data restored --token-floor 1000", 0, "")
 	_, address := sh.serve("--data restored")
-	checkV01State(sh, address, 1001)
+	sh.run("lkactor locks", 0, `^LOCK .*
+exports +revoked +exclusive +etl +worker-1 +102 .*
+gpus +revoked +slot-0 +etl +worker-1 +101 .* (1d0h|23h59m)
+gpus +revoked +slot-1 +mail +worker-1 +102 .* (12h0m|11h59m)
+nightly +min-hold .* 101 .* (1d0h|23h59m)
+$`)
+	checkV01Values(sh, address)
+	sh.run("lkactor revoke --force --session "+etlSession, 0, "Ended session etl@")
+	sh.run("lkactor run --lock exports -- printenv LKACTOR_TOKEN", 0, "^1001\n")
 }
 
 func TestV01History(t *testing.T) {

@@ -160,7 +160,6 @@ func TestRecoveryCommands(t *testing.T) {
 	skip := " --skip-entry " + strings.Replace(entry, " with checksum ", ":", 1)
 	sh.run("lkactor verify d"+skip, 0, "intact")
 	sh.run("lkactor backup --data d file"+skip, 0, "Wrote")
-	sh.run("lkactor restore file --data restored", 64, "--token-floor is required")
 	sh.run("lkactor restore file --data restored --token-floor 1000", 0, "")
 	for _, flags := range []string{"--data d" + skip, "--data restored"} {
 		sh.serve(flags)

@@ -60,12 +60,11 @@ func TestClusterMaintenance(t *testing.T) {
 
 	c.run("lkactor run --lock last -- true", 0, "")
 	c.await("lkactor backup file", "bytes")
-	c.run(next+" restore file --data restored", 64, "--token-floor is required")
-	c.run(next+" restore file --token-floor 1 --cluster $MEMBERS", 64, "creates a single member")
-	c.run(next+" restore file --data restored --token-floor 1000", 0, "above 1000")
+	c.run(next+" restore file --data restored --token-floor 0", 78, "is below token")
+	c.run(next+" restore file --data restored --token-floor 1000000", 0, "above 1000000")
 	address := c.start(next + " serve --listen 127.0.0.1:0 --data restored").await(`serves locks on (\S+) `)
 	for _, lock := range []string{"last", "new"} {
-		c.run("lkactor run --server "+address+" --lock "+lock+" -- printenv LKACTOR_TOKEN", 0, "^1001\n")
+		c.run("lkactor run --server "+address+" --lock "+lock+" -- printenv LKACTOR_TOKEN", 0, "^1000001\n")
 	}
 }
 

@@ -45,7 +45,7 @@ func (s *serveFlags) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&s.tlsKey, "tls-key", "", "private key `FILE` for --tls-cert")
 	f.StringVar(&s.clientCA, "client-ca", "", "CA bundle `FILE` for client certificates")
 	f.BoolVar(&s.behindProxy, "behind-proxy", false, "allow plaintext beyond loopback, because a\nproxy terminates TLS")
-	f.BoolVar(&s.memory, "memory", false, "store nothing; a restart frees all locks and\nreuses tokens (for testing only)")
+	f.BoolVar(&s.memory, "memory", false, "store nothing; a restart frees all locks and\nreuses tokens, unless --token-floor is auto")
 	s.journal.addFlags(f)
 	f.StringVar(&s.clusterListen, "cluster-listen", "",
 		"`ADDR` to bind for members (default: the one\nadvertised in --cluster or --join)")

@@ -12,23 +12,31 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// journalFlags holds the flags that serve and restore share.
+// memberFlags holds the flags that serve and restore share.
+type memberFlags struct {
+	dir string
+	id  string
+}
+
+func (m *memberFlags) addFlags(f *pflag.FlagSet) {
+	f.StringVar(&m.dir, "data", "lkactor.data", "data `DIR`")
+	f.StringVar(&m.id, "id", durable.DefaultMember, "`NAME` of this member")
+}
+
+// journalFlags holds the flags of serve that configure the journal.
 type journalFlags struct {
-	dir           string
-	tokenFloor    int64
-	id            string
+	memberFlags
+	tokenFloor    tokenFloor
 	members       map[string]string // addresses by name
 	join          string
 	ca, cert, key string
 }
 
 func (j *journalFlags) addFlags(f *pflag.FlagSet) {
-	f.StringVar(&j.dir, "data", "lkactor.data", "data `DIR`")
-	f.Int64Var(&j.tokenFloor, "token-floor", 0, "issue only tokens above `N`")
-	f.StringVar(&j.id, "id", durable.DefaultMember, "`NAME` of this member")
+	j.memberFlags.addFlags(f)
+	f.Var(&j.tokenFloor, "token-floor", "issue only tokens above `N`; with auto, new\nstate starts above the time in microseconds")
 	f.StringToStringVar(&j.members, "cluster", nil, "`LIST` of initial members, including this one:\na=HOST:PORT,b=...")
 	f.StringVar(&j.join, "join", "", "advertise `HOST:PORT` to members and wait for\n'lkactor cluster add'")
 	f.StringVar(&j.ca, "cluster-ca", "", "CA `FILE` that signs only member certificates")
@@ -44,8 +52,6 @@ func (j *journalFlags) options(files *reloader) (o durable.Options, err error) {
 	o.Member = j.id
 	useTLS := cmp.Or(j.ca, j.cert, j.key) != ""
 	switch {
-	case j.tokenFloor < 0 || j.tokenFloor > lease.MaxTokenFloor:
-		return o, cli.Exitf(cli.ExitUsage, "--token-floor must be between 0 and %d", int64(lease.MaxTokenFloor))
 	case j.join != "" && j.members != nil:
 		return o, cli.Exitf(cli.ExitUsage, "use --cluster for an initial member or --join for a later one, not both")
 	case j.join != "":

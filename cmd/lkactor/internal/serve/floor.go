@@ -1,0 +1,38 @@
+package serve
+
+import (
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
+)
+
+// A tokenFloor is the value of --token-floor: a number or "auto".
+type tokenFloor lease.Token
+
+func (*tokenFloor) Type() string { return "floor" }
+
+func (f *tokenFloor) String() string {
+	if lease.Token(*f) == actors.AutoTokenFloor {
+		return "auto"
+	}
+	return strconv.FormatInt(int64(*f), 10)
+}
+
+func (f *tokenFloor) Set(text string) error {
+	if text == "auto" {
+		*f = tokenFloor(actors.AutoTokenFloor)
+		// The engine checks the clock too, but only after the data directory has been created.
+		_, err := machine.ClockTokenFloor(time.Now())
+		return err
+	}
+	n, err := strconv.ParseInt(text, 10, 64)
+	if err != nil || machine.CheckTokenFloor(lease.Token(n)) != nil {
+		return fmt.Errorf("want auto, or a number between 0 and %d", int64(lease.MaxTokenFloor))
+	}
+	*f = tokenFloor(n)
+	return nil
+}

@@ -1,0 +1,46 @@
+package sequencer
+
+import (
+	"time"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
+)
+
+// checkTokenFloor returns an error unless setting is valid for [Config.TokenFloor].
+func checkTokenFloor(setting lease.Token) error {
+	if setting == machine.AutoTokenFloor {
+		_, err := machine.ClockTokenFloor(time.Now())
+		return err
+	}
+	if err := machine.CheckTokenFloor(setting); err != nil {
+		return err
+	}
+	return nil
+}
+
+// chooseTokenFloor returns the floor that a new leader must establish before it logs a request
+// (E4). It logs what that means for the next tokens.
+func (a *sequencerActor) chooseTokenFloor() (lease.Token, error) {
+	stats := a.machine.Stats()
+	isNew := stats.SessionsOpened == 0
+	floor := a.config.TokenFloor
+	if floor == machine.AutoTokenFloor {
+		if !isNew {
+			return 0, nil
+		}
+		var err error
+		floor, err = machine.ClockTokenFloor(time.Now())
+		if err != nil {
+			return 0, err
+		}
+	}
+
+	if stats.Applied == 0 {
+		a.config.Logger.Warn("starting with new state; if this replaces a service that lost its state, "+
+			"the first token must be higher than all of that service's", "first_token", max(floor, stats.TokenFloor)+1)
+	} else if floor > stats.ConfiguredFloor {
+		a.config.Logger.Info("raising the token floor", "token_floor", floor)
+	}
+	return floor, nil
+}

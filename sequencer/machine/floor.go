@@ -1,0 +1,81 @@
+package machine
+
+import (
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/leasekeeper/lkactor/lockactor"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
+)
+
+// AutoTokenFloor is the setting that derives the token floor of new state from the clock (E4). It
+// is never logged itself; see [ClockTokenFloor].
+const AutoTokenFloor lease.Token = math.MinInt64
+
+const (
+	// minClockYear is the first year in which a clock is plausible.
+	minClockYear = 2026
+	// maxClockFloor keeps tokens exact in programs that read JSON numbers as float64.
+	maxClockFloor = 1 << 53
+)
+
+// ClockTokenFloor returns the floor that [AutoTokenFloor] stands for at the given time: the Unix
+// time in microseconds. No lock is granted a million times a second, so it exceeds every earlier
+// token of a service that started at 1 or at such a floor. It returns an error if the clock is
+// evidently wrong.
+func ClockTokenFloor(now time.Time) (lease.Token, error) {
+	if now.UTC().Year() < minClockYear || now.UnixMicro() >= maxClockFloor {
+		return 0, fmt.Errorf("the token floor auto needs the correct time, but the clock says %s; set the clock",
+			now.UTC().Format(time.RFC3339))
+	}
+	return lease.Token(now.UnixMicro()), nil
+}
+
+// CheckTokenFloor returns a REASON_INVALID_ARGUMENT error unless floor is a valid number for a
+// configured floor (E4).
+func CheckTokenFloor(floor lease.Token) *pb.Error {
+	if floor < 0 || floor > lease.MaxTokenFloor {
+		return request.Invalid("token_floor", "must be between 0 and 2^61, got %d", floor)
+	}
+	return nil
+}
+
+// raiseFloor applies a configured floor, which unlike a drop also raises the existing records.
+func (m *Machine) raiseFloor(floor lease.Token) {
+	m.floor = max(m.floor, floor)
+	m.live.configuredFloor = max(m.live.configuredFloor, floor)
+	for l := range m.locks.all {
+		m.commandLock(l, &lockactor.RaiseFloor{Floor: floor})
+	}
+}
+
+// HighestToken returns a number that no token of this machine exceeds, and that is either a token
+// or a floor. It examines every lock record.
+func (m *Machine) HighestToken() lease.Token {
+	highest := m.floor
+	for l := range m.locks.all {
+		highest = max(highest, l.LastToken)
+	}
+	return highest
+}
+
+// Recover turns the state from a backup into the first state of a new service (E4). It raises the
+// token floor, cancels every queued request and revokes every lease, so that a client that was left
+// running loses its locks within one TTL. The floor must pass [CheckTokenFloor].
+//
+// Recover is not a logged command, so no replica of the machine may exist yet.
+func (m *Machine) Recover(floor lease.Token) {
+	m.raiseFloor(floor)
+	// No queue advances before it is empty, so no request from the backup is granted.
+	for c := range m.clients.all {
+		if c.Waiting != "" {
+			m.releaseLease(c.Waiting, lockactor.Release{Client: c.id, Cause: lease.CauseRevoked, DeferAdvance: true})
+		}
+	}
+	for c := range m.clients.all {
+		m.revokeAll(c, lease.CauseRevoked)
+	}
+}
