@@ -7,11 +7,12 @@
 //
 // # Messages
 //
-// Requests are sent as pointers. A new actor is a plain client, and [Load] makes it a session. A
-// command, such as [Acquire], gets a [*Response] with a verdict and a summary of the new state. A
-// query, such as [ListLeases], changes nothing and gets a copy of what it asks for. A request that
-// is malformed or invalid in the current state gets an error and changes nothing.
+// Requests are sent as non-nil pointers. A new actor is a plain client, and [Load] makes it a
+// session. A command, such as [Acquire], gets a [*Response] with a verdict and a summary of the new
+// state. A query, such as [ListLeases], changes nothing and gets a copy of what it asks for. A
+// request that is malformed or invalid in the current state changes nothing. Its response is an
+// error, so a future has that error as its result.
 //
 // The client neither modifies nor retains a request, and a response never points into the client.
-// The only values that they share are a lease.Client and a deadlock's cycle, which are immutable.
+// The only values that they share are a [lease.Client] and a deadlock's cycle, which are immutable.
 package clientactor

@@ -57,7 +57,8 @@ type GetLease struct {
 }
 
 // ListLeases is the query for the client's first Limit leases in lock-name order. The response is a
-// []lease.Lease. Limit must be positive.
+// []lease.Lease. Limit must be positive. It bounds the response, but the client sorts all its
+// leases.
 type ListLeases struct {
 	Limit int
 	// SkipRevoked omits the revoked leases, which then cost nothing. That matters if a session is a

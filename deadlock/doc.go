@@ -5,11 +5,12 @@
 //
 // # Messages
 //
-// Requests are sent as pointers. A command, such as [Update], gets a [*Response] with a summary of
-// the graph. A query, such as [Explain], gets a new value. A request that is malformed or invalid
-// in the current state gets an error.
+// Requests are sent as non-nil pointers. A command, such as [Update], gets a [*Response] with a
+// summary of the graph. A query, such as [Explain], gets a new value. A request that is malformed
+// or invalid in the current state gets an error as its response, so a future has that error as its
+// result.
 //
 // The graph neither modifies nor retains a request, and a response never points into the graph. The
-// only values that they share are clients, which are immutable. Each client in the graph needs its
-// own lease.Client.Index.
+// only values that they share are clients ([lease.Client]), which are immutable. Each client in the
+// graph needs its own Index and its own Age.
 package deadlock

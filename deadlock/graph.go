@@ -113,7 +113,7 @@ func (g *Graph) apply(l *lockNode, e *lease.Event) error {
 		return err
 	}
 
-	leavesQueue := e.Type == lease.EventWithdrawn || e.FromQueue
+	leavesQueue := e.Type == lease.EventWithdrawn || (e.Type == lease.EventGranted && e.FromQueue)
 	if leavesQueue {
 		if c.waitsFor != l {
 			return fmt.Errorf("client %q is not queued", e.Client.Name)
@@ -160,7 +160,13 @@ func (g *Graph) findVictims(requester *lease.Client) ([]*lease.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return g.victims(r), nil
+	victims := g.victims(r)
+	// The marks are current only if the search ran, which it does for a client that holds a lock.
+	if len(victims) == 0 && r.holds > 0 && r.onCycle() {
+		return nil, fmt.Errorf("deadlock: client %q is on a cycle without a youngest member; "+
+			"each client needs its own Age", requester.Name)
+	}
+	return victims, nil
 }
 
 // waiter returns the node of a client, or an error if the client is not queued.
@@ -181,8 +187,8 @@ func (g *Graph) waiter(client *lease.Client) (*clientNode, error) {
 // addClient returns the node for client. It reuses the node of an earlier client with the same
 // index, which must have left the graph.
 func (g *Graph) addClient(client *lease.Client) (*clientNode, error) {
-	if client == nil || client.Index < 0 {
-		return nil, errors.New("the event must have a client, whose Index must not be negative")
+	if client == nil || client.Index < 0 || client.Age < 1 {
+		return nil, errors.New("the event must have a client with an Index from 0 and an Age from 1")
 	}
 	c := node(&g.clients, client.Index)
 	inGraph := c.holds > 0 || c.waitsFor != nil

@@ -36,7 +36,8 @@ func TestInvalidRequestChangesNothing(t *testing.T) {
 	h := new(harness)
 	h.run(t, "1 holds A\n2 holds B\n2 awaits A\n3 awaits A")
 	sameIndex := h.update(t, "4 holds C")
-	sameIndex.Events[0].Client = &lease.Client{Name: "other", Index: 1}
+	sameIndex.Events[0].Client = &lease.Client{Name: "other", Age: 4, Index: 1}
+	noAge := h.update(t, "0 holds C")
 	sameNumber := h.update(t, "4 holds C")
 	sameNumber.Lock = lockNumber("A")
 	for _, request := range []any{
@@ -45,6 +46,7 @@ func TestInvalidRequestChangesNothing(t *testing.T) {
 		&Update{Lock: -1},
 		&Update{Lock: lockNumber("C"), Events: []lease.Event{{Type: lease.EventGranted}}},
 		sameIndex,
+		noAge,
 		sameNumber,
 		h.update(t, "1 holds A"),
 		h.update(t, "2 holds A"),
@@ -68,6 +70,18 @@ func TestInvalidRequestChangesNothing(t *testing.T) {
 	}
 	if edges := handle[*Response](t, h, &Remove{Lock: lockNumber("B")}).Summary.Edges; edges != 3 {
 		t.Errorf("got %d edges, want the holder and the two waiters of A", edges)
+	}
+}
+
+func TestEqualAgesDoNotHideACycle(t *testing.T) {
+	h := new(harness)
+	h.run(t, "1 holds A\n2 holds B\n1 awaits B")
+	update := h.update(t, "2 awaits A")
+	younger := update.Events[0].Client
+	younger.Age = 1
+	handle[*Response](t, h, update)
+	if _, err := h.graph.Handle(&FindVictims{Requester: younger}, new(Response)); err == nil {
+		t.Error("FindVictims reported neither a victim nor an error")
 	}
 }
 

@@ -130,8 +130,10 @@ func (c *clientNode) onCycle() bool { return c.waitsFor != nil && c.waitsFor.out
 
 // enterQueue records that a path with the given cost enters a queue at waiter c.
 func (g *Graph) enterQueue(c *clientNode, cost lease.Age) {
-	l, marks := c.waitsFor, g.marks(c)
-	l.in, marks.in = min(l.in, cost), min(marks.in, cost)
+	l := c.waitsFor
+	marks := g.marks(c)
+	l.in = min(l.in, cost)
+	marks.in = min(marks.in, cost)
 	if !marks.reached {
 		l.rear = c
 	}

@@ -7,11 +7,13 @@
 //
 // # Messages
 //
-// Requests are sent as pointers, and the first one must be [Load]. A command, such as [Acquire],
-// gets a [*Response] with the changes and a summary of the new state. A query, such as [Describe],
-// changes nothing and gets a copy of what it asks for. A request that is malformed or invalid in
-// the current state gets an error and changes nothing.
+// Requests are sent as non-nil pointers, and the first one must be [Load]. A command, such as
+// [Acquire], gets a [*Response] with the changes and a summary of the new state. A query, such as
+// [Describe], changes nothing and gets a copy of what it asks for. A request that is malformed or
+// invalid in the current state changes nothing. Its response is an error, so a future has that
+// error as its result.
 //
-// The lock neither modifies nor retains a request, and a response never points into the lock. The
-// only values that they share are clients, which are immutable and are compared by pointer.
+// The lock neither modifies nor retains a request, except that it takes over the store of a Load. A
+// response never points into the lock. The only values that they share are clients
+// ([lease.Client]), which are immutable and are compared by pointer.
 package lockactor

@@ -60,15 +60,13 @@ func (l *Lock) Handle(request any, r *Response) (response any, err error) {
 func (l *Lock) execute(command any, r *Response) error {
 	switch c := command.(type) {
 	case *Load:
-		if err := l.load(&c.State); err != nil {
-			return err
-		}
-		if c.Then != nil {
-			return l.execute(c.Then, r)
-		}
+		return l.loadAndExecute(c, r)
 	case *Acquire:
 		return l.acquire(c, r)
 	case *Renew:
+		if c.Deadline <= c.Now {
+			return fmt.Errorf("lockactor: Renew.Deadline is %d, but must be after Now, %d", c.Deadline, c.Now)
+		}
 		r.OK = l.renew(c, r)
 	case *Revoke:
 		r.OK = l.revoke(c, r)
@@ -86,12 +84,32 @@ func (l *Lock) execute(command any, r *Response) error {
 	case *Delete:
 		r.OK = l.store.Delete(c.Key, c.Token)
 	case *RaiseFloor:
+		if c.Floor > lease.MaxTokenFloor {
+			return fmt.Errorf("lockactor: RaiseFloor.Floor must be at most 2^61, got %d", c.Floor)
+		}
 		l.counter = max(l.counter, c.Floor)
 		l.store.Raise(c.Floor)
 	default:
-		return fmt.Errorf("lockactor: unknown request %T; send a pointer to one of the package's requests", command)
+		return fmt.Errorf("lockactor: %T is not a command; send a pointer to one of the package's requests", command)
 	}
 	return nil
+}
+
+func (l *Lock) loadAndExecute(c *Load, r *Response) error {
+	if _, nested := c.Then.(*Load); nested {
+		return errors.New("lockactor: Load.Then must not be another Load")
+	}
+	// Only an idle lock is ever replaced, so these fields are all of its state.
+	previous := State{Name: l.name, LastToken: l.counter, Store: l.store}
+	err := l.load(&c.State)
+	if err != nil || c.Then == nil {
+		return err
+	}
+	err = l.execute(c.Then, r)
+	if err != nil {
+		*l = Lock{name: previous.Name, counter: previous.LastToken, store: previous.Store}
+	}
+	return err
 }
 
 func (l *Lock) acquire(c *Acquire, r *Response) error {
@@ -104,6 +122,9 @@ func (l *Lock) acquire(c *Acquire, r *Response) error {
 	o := &c.Options
 	if o.TTL < 0 || o.MinHold < 0 {
 		return errors.New("lockactor: Options.TTL and Options.MinHold must not be negative")
+	}
+	if o.MinHold != 0 && o.Mode == lease.Shared {
+		return errors.New("lockactor: Options.MinHold requires exclusive mode")
 	}
 
 	mustWait := l.queue.len > 0 || !l.compatible(o)

@@ -12,8 +12,8 @@ import (
 // exclusive holders. An idle lock is replaced; see [Unload].
 type Load struct {
 	State State
-	// Then, if not nil, is a command to execute next, which saves a second message. The response is
-	// that of Then. If Then is invalid, the lock stays loaded.
+	// Then, if not nil, is another kind of command to execute next, which saves a second message.
+	// The response is that of Then. If Then is invalid, so is the Load.
 	Then any
 }
 
@@ -31,6 +31,7 @@ type Acquire struct {
 
 // Renew is the command that sets the deadline of Client's lease (L2, N7). A revoked lease does not
 // change. Renew fails if Client has no lease, or if Token is set and differs from the lease's.
+// It is invalid unless Deadline is after Now.
 type Renew struct {
 	Now      lease.Instant
 	Client   *lease.Client
@@ -90,7 +91,7 @@ type Delete struct {
 }
 
 // RaiseFloor is the command that raises the counter and the highest accepted token to at least
-// Floor (E4).
+// Floor (E4). It is invalid if Floor exceeds [lease.MaxTokenFloor].
 type RaiseFloor struct {
 	Floor lease.Token
 }

@@ -92,10 +92,24 @@ func TestInvalidRequestChangesNothing(t *testing.T) {
 		&Acquire{Client: h.clients["b"]},
 		&Acquire{Client: &lease.Client{}, Options: lease.Options{TTL: -1}},
 		&Describe{Waiter: h.clients["a"]},
+		&Acquire{Client: &lease.Client{}, Options: lease.Options{Mode: lease.Shared, MinHold: 1}},
+		&RaiseFloor{Floor: lease.MaxTokenFloor + 1},
+		&Renew{Now: 31, Client: h.clients["a"]},
 	} {
 		_, err := h.lock.Handle(request, new(Response))
 		if got := h.show(); err == nil || got != busyState {
 			t.Errorf("%#v: got error %v and state %s", request, err, got)
+		}
+	}
+}
+
+func TestLoadWithInvalidCommandChangesNothing(t *testing.T) {
+	h := newHarness(t, State{Name: "L", LastToken: 7})
+	other := State{Name: "M", LastToken: 1, Leases: []lease.Lease{testLease("a", 1, lease.Options{})}}
+	for _, then := range []any{&Acquire{}, &Load{State: other}, &GetState{}} {
+		_, err := h.lock.Handle(&Load{State: other, Then: then}, new(Response))
+		if s := handle[*State](h, &GetState{}); err == nil || s.Name != "L" || s.LastToken != 7 || s.Leases != nil {
+			t.Errorf("%T: got error %v and state %+v", then, err, s)
 		}
 	}
 }

@@ -118,7 +118,7 @@ func (a *sequencerActor) Receive(ctx actor.Context) {
 		a.propose()
 	case *poll:
 		a.finishPoll(msg)
-	case awaited:
+	case syncRequest:
 		response := a.handle(msg.message)
 		if a.err == nil {
 			msg.response <- response

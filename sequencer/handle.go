@@ -166,7 +166,7 @@ func (h *Handle) post(msg any) {
 // ask sends a message and waits for its response, which is nil for most messages. It returns an
 // error if the actor has stopped, or stops because of the message.
 func (h *Handle) ask(message any) (any, error) {
-	msg := awaited{message: message, response: make(chan any, 1)}
+	msg := syncRequest{message: message, response: make(chan any, 1)}
 	h.post(msg)
 	select {
 	case response := <-msg.response:

@@ -63,7 +63,8 @@ func (j *testJournal) resume(outcome error) {
 func (j *testJournal) drain() (proposals []*pb.Proposal) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	proposals, j.proposals = j.proposals, nil
+	proposals = j.proposals
+	j.proposals = nil
 	return proposals
 }
 
@@ -101,7 +102,8 @@ func newHarness(t *testing.T, config Config, cluster bool) *harness {
 }
 
 func (h *harness) lead() {
-	h.term.Number, h.term.Since = h.term.Number+1, time.Now()
+	h.term.Number++
+	h.term.Since = time.Now()
 	h.Replica().Lead(h.term)
 	synctest.Wait()
 }

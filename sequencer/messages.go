@@ -20,9 +20,9 @@ type (
 	stop struct{ err error }
 )
 
-// An awaited wraps one of the following messages, whose sender waits until it has been handled. It
+// A syncRequest wraps one of the following messages, whose sender waits for the response. It
 // takes the place of a future, which would not notice that the sequencer has stopped.
-type awaited struct {
+type syncRequest struct {
 	message  any
 	response chan any // receives one value, unless the sequencer is stopping
 }

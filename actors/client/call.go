@@ -269,7 +269,7 @@ func (c *call) finalError(err error) error {
 
 // idempotent reports whether req may be repeated after an unknown outcome (N12).
 func idempotent(req *pb.Request) bool {
-	return !request.Is(req, request.Store)
+	return !request.Is(req, request.NotIdempotent)
 }
 
 // backoff returns a jittered delay to follow the nth failure, counting from 1.

@@ -1,13 +1,13 @@
 package locktest
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"sync"
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 var errDisconnected = errors.New("disconnected by locktest")
@@ -61,15 +61,10 @@ func (n *network) sessionName(req *pb.Request) (string, bool) {
 		n.used[open.Name] = true
 		return open.Name, true
 	}
-	id := cmp.Or(
-		req.GetKeepAlive().GetSessionId(),
-		req.GetAcquire().GetSessionId(),
-		req.GetCancelAcquire().GetSessionId(),
-		req.GetRenew().GetSessionId(),
-		req.GetRelease().GetSessionId(),
-		req.GetCloseSession().GetSessionId(),
-	)
-	name, ok := n.names[id]
+	if !request.Is(req, request.Session) {
+		return "", false
+	}
+	name, ok := n.names[request.SessionID(req)]
 	return name, ok
 }
 

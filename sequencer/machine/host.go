@@ -124,7 +124,7 @@ func (p *pool) stop() {
 }
 
 // inlineHost runs the same handlers as the Proto.Actor actors, but as function calls. All actors of
-// one kind share a response, so a command allocates nothing.
+// one kind share a response, so an acquire, renew or release of a plain log allocates nothing.
 type inlineHost struct {
 	lockResponse   lockactor.Response
 	clientResponse clientactor.Response

@@ -125,8 +125,7 @@ func (m *Machine) applyRequest(req *pb.Request, newSessionID string) *pb.Respons
 
 func (m *Machine) write(req *pb.WriteRequest) *pb.Response {
 	token := lease.Token(req.Token)
-	command := &lockactor.Write{Key: req.Key, Value: req.Value, Token: token}
-	l, err := m.changeStore(req.Lock, req.Key, token, command)
+	l, err := m.changeStore(req.Lock, req.Key, token, &lockactor.Write{Key: req.Key, Value: req.Value, Token: token})
 	if err != nil {
 		return err.Response()
 	}

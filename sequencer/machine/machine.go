@@ -224,8 +224,8 @@ func (m *Machine) observed() bool { return m.live != nil || m.observer.Event != 
 // passes to the next waiter at the instant its lease expired (T1, T3). An earlier instant has no
 // effect (O11).
 //
-// [Machine.Do] and [Machine.Apply] begin with Advance. To keep replicas identical, call it only with
-// the time of the next command.
+// [Machine.Do] and [Machine.Apply] begin with Advance. To keep replicas identical, call it only
+// with the time of the next command.
 func (m *Machine) Advance(now lease.Instant) {
 	if now <= m.now {
 		return

@@ -16,8 +16,8 @@ import (
 // A command gives its lock or client an actor if it has none, and takes the actor away once the
 // lock or client is idle. A query never does: it answers for an idle one from the machine's data.
 
-// outbox holds one message of each frequent type. An actor does not retain a request, so reusing
-// the message after its response saves an allocation.
+// outbox holds one message of each frequent type. An actor keeps no pointer to a request, so
+// reusing the message after its response saves an allocation.
 type outbox struct {
 	load    lockactor.Load
 	acquire lockactor.Acquire
@@ -25,7 +25,6 @@ type outbox struct {
 	release lockactor.Release
 	expire  lockactor.Expire
 	advance lockactor.Advance
-	write   lockactor.Write
 
 	notify    clientactor.Notify
 	checkBusy clientactor.CheckBusy
@@ -65,8 +64,8 @@ func (m *Machine) commandLock(l *lockRecord, command any) *lockactor.Response {
 		command = &m.outbox.load
 	}
 	response, err := m.sendToLock(l, command)
-	m.outbox.load = lockactor.Load{}
 	must(l, err)
+	m.outbox.load = lockactor.Load{}
 	m.lockChanged(l, response.Events)
 	return response
 }
@@ -152,12 +151,6 @@ func (m *Machine) expireLeases(l *lockRecord) {
 func (m *Machine) advanceQueue(l *lockRecord) {
 	m.outbox.advance = lockactor.Advance{Now: m.now}
 	m.commandLock(l, &m.outbox.advance)
-}
-
-// writeValue reports whether the lock's store accepted the write.
-func (m *Machine) writeValue(l *lockRecord, key, value string, token lease.Token) bool {
-	m.outbox.write = lockactor.Write{Key: key, Value: value, Token: token}
-	return m.commandLock(l, &m.outbox.write).OK
 }
 
 // describeLock returns the first holders and waiters of a lock, and its minimum hold.

@@ -111,8 +111,9 @@ func (m *Machine) doRelease(op *lease.Operation) lease.Result {
 
 // doWrite implements F1.
 func (m *Machine) doWrite(op *lease.Operation) lease.Result {
-	accepted := m.writeValue(m.ensureLock(op.Lock), op.Key, op.Value, op.Token)
-	if !accepted {
+	l := m.ensureLock(op.Lock)
+	response := m.commandLock(l, &lockactor.Write{Key: op.Key, Value: op.Value, Token: op.Token})
+	if !response.OK {
 		return failure(lease.StaleToken)
 	}
 	return lease.Result{Outcome: lease.Written}

@@ -8,7 +8,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// localUser is the sender of calls without a user. It sees everything.
+// localUser sees everything. The responses to commands are built for it.
 var localUser = access.Local()
 
 // sees reports whether the view's user may see a lock or, if lock is empty, everything.

@@ -89,10 +89,13 @@ func (m *Machine) keepAlive(req *pb.KeepAliveRequest) *pb.Response {
 }
 
 func (m *Machine) closeSession(req *pb.CloseSessionRequest) *pb.Response {
-	if c, err := m.ownSession(req.SessionId); err == nil {
-		m.end([]*clientRecord{c}, lease.CauseSessionClosed, nil)
-	} else if err.Reason != pb.Reason_REASON_SESSION_NOT_FOUND {
+	c, err := m.ownSession(req.SessionId)
+	alreadyEnded := err.GetReason() == pb.Reason_REASON_SESSION_NOT_FOUND
+	if err != nil && !alreadyEnded {
 		return err.Response()
+	}
+	if !alreadyEnded {
+		m.end([]*clientRecord{c}, lease.CauseSessionClosed, nil)
 	}
 	return &pb.Response{Result: &pb.Response_CloseSession{CloseSession: &pb.CloseSessionResponse{}}}
 }

@@ -104,8 +104,8 @@ func (m *Machine) openSnapshots() []*snapshot {
 	return m.live.snapshots
 }
 
-// completeSnapshots copies all that the open snapshots still need, so that they no longer depend on
-// the actors.
+// completeSnapshots copies the remaining records of each open snapshot, so that it no longer
+// depends on the actors.
 func (m *Machine) completeSnapshots() {
 	for _, s := range m.openSnapshots() {
 		s.copyRecords(math.MaxInt)

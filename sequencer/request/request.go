@@ -27,9 +27,10 @@ const (
 	// their own capacity, so they do not wait for the user's other requests. The retry of an
 	// acquire also qualifies, but only the sequencer can recognize one.
 	Reserved
-	// Store marks a request that changes the store. It must not be retried after an unknown
-	// outcome (N12).
+	// Store marks a request that changes the store, and may be large.
 	Store
+	// NotIdempotent marks a request that must not be retried after an unknown outcome (N12).
+	NotIdempotent
 	// Audited marks a request that takes a lease away from another session (N9).
 	Audited
 	// DescribesState marks a command whose response can be much larger than the request.
@@ -70,8 +71,8 @@ var kinds = index(
 	row[*pb.RenewRequest](user, itsLock, Session|Reserved, validateRenew),
 	row[*pb.ReleaseRequest](user, anyPrefix, Session|Reserved, validateRelease),
 
-	row[*pb.WriteRequest](user, itsLock, Store, validateWrite),
-	row[*pb.DeleteRequest](user, itsLock, Store, validateDelete),
+	row[*pb.WriteRequest](user, itsLock, Store|NotIdempotent, validateWrite),
+	row[*pb.DeleteRequest](user, itsLock, Store|NotIdempotent, validateDelete),
 	row[*pb.ReadRequest](user, itsLock, Query, validateRead),
 
 	row[*pb.RevokeRequest](admin, itsLock, Audited, validateRevoke),
