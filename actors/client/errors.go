@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -31,8 +32,9 @@ var (
 	ErrSessionNotFound = errors.New("session not found")
 	// ErrClosed means that the session or client was closed.
 	ErrClosed = errors.New("session or client closed")
-	// ErrStaleToken means that the store has accepted a higher token for the lock (F1).
-	ErrStaleToken = errors.New("stale token")
+	// ErrStaleToken means that the store has accepted a higher token for the lock (F1). It is the
+	// same error as fence.ErrStale, so one check covers the built-in store and your own.
+	ErrStaleToken error = lease.StaleToken
 	// ErrOutcomeUnknown means that a Write or Delete may have taken effect, or may still do so.
 	ErrOutcomeUnknown = errors.New("outcome unknown")
 	// ErrInvalidArgument means that a request or Config is malformed. Nothing has changed.

@@ -176,6 +176,24 @@ func TestTransactRetriesWhenRenewSeesDeadlockFirst(t *testing.T) {
 	})
 }
 
+func TestRenewReportsRevocationWithoutKeepAlives(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+		holder := open(t, newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+			if req.GetKeepAlive() != nil {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			return engine.RoundTrip(ctx, req)
+		}), "holder", client.SessionTTL(time.Hour))
+		l := acquire(t, holder, "L", client.TTL(time.Hour))
+		revoke := &pb.RevokeRequest{Lock: "L", Token: int64(l.Token())}
+		check(t, errorOf(engine.RoundTrip(t.Context(), &pb.Request{Op: &pb.Request_Revoke{Revoke: revoke}})))
+
+		wantError(t, l.Renew(timeout(t, time.Second), time.Hour), client.ErrRevoked)
+		wantError(t, context.Cause(l.Context()), client.ErrRevoked)
+	})
+}
+
 func TestAcquireAllStartsOverAfterDeadlock(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		older := open(t, c, "older")

@@ -129,18 +129,13 @@ func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 	ctx, stop := withCancelOf(ctx, l.ctx)
 	defer stop()
 	r, err := s.do(ctx, &pb.Request{Op: &pb.Request_Renew{Renew: req}})
-	revoked := r.GetRenew().GetLease().GetRevoked()
-	if revoked {
-		// The response does not say whether an operator or a deadlock revoked the lease, and only a
-		// deadlock allows the job to start over. A keepalive response does say (step 8).
-		r, err = s.doKeepAlive(ctx)
+	if r.GetRenew().GetLease().GetRevoked() {
+		s.learnRevocationCause(ctx)
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err == nil && revoked {
-		s.reconcile(r.GetKeepAlive(), r.sent)
-	} else if err == nil {
+	if err == nil {
 		l.update(r.GetRenew().GetLease(), r.sent)
 	} else if reasonOf(err) == pb.Reason_REASON_LEASE_NOT_FOUND {
 		l.ended()
@@ -149,6 +144,21 @@ func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 		return fmt.Errorf("renew %q: %w", l.Lock(), err)
 	}
 	return l.lost
+}
+
+// learnRevocationCause sends a keepalive, whose response says whether an operator or a deadlock has
+// revoked a lease (step 8). Only a deadlock allows the job to start over. The wait is short,
+// because the job must stop in either case.
+func (s *Session) learnRevocationCause(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, s.retryAfter())
+	defer cancel()
+	r, err := s.doKeepAlive(ctx)
+	if err != nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.reconcile(r.GetKeepAlive(), r.sent)
 }
 
 // Release cancels the lease's context and passes the lock on (N7). Call it for a lost lease too: a

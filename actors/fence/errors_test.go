@@ -4,6 +4,8 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"github.com/leasekeeper/lkactor/actors/client"
 )
 
 func TestO10_ValidateName(t *testing.T) {
@@ -40,5 +42,11 @@ func TestO6_ValidateWrite(t *testing.T) {
 		if err := ValidateWrite(c.scope, c.token); !errors.Is(err, c.want) {
 			t.Errorf("ValidateWrite(%q, %d) = %v, want %v", c.scope, c.token, err, c.want)
 		}
+	}
+}
+
+func TestStaleErrorMatchesTheClientsError(t *testing.T) {
+	if !errors.Is(&StaleError{}, client.ErrStaleToken) {
+		t.Error("a StaleError does not match client.ErrStaleToken")
 	}
 }

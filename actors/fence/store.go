@@ -22,9 +22,9 @@ type Token = lease.Token
 // Implementations must be safe for concurrent use, also by several processes that share the data.
 // Package fencetest tests an implementation.
 type Store interface {
-	// Write stores value under key and records token, in one atomic step (P2). If scope has accepted
-	// a higher token, Write changes nothing and returns a *[StaleError] (F1). An equal token is
-	// accepted (P4).
+	// Write stores value under key and records token, in one atomic step (P2). If scope has
+	// accepted a higher token, Write changes nothing and returns a *[StaleError] (F1). An equal
+	// token is accepted (P4).
 	//
 	// After [ErrOutcomeUnknown] or a context error, the value may or may not have been written.
 	// After any other error the value was not written, but the token may have been recorded.

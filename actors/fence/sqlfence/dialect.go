@@ -25,9 +25,10 @@ type statements struct {
 	// lockScope locks a scope's row. It returns the token, and whether the row must be updated even
 	// if the token does not change.
 	//
-	// That update is needed under PostgreSQL's snapshot isolation. A transaction that has waited for
-	// the row would otherwise continue with a snapshot from before its predecessor's commit. If the
-	// predecessor updated the row, the waiting transaction gets a serialization failure instead.
+	// That update is needed under PostgreSQL's snapshot isolation. A transaction that has waited
+	// for the row would otherwise continue with a snapshot from before its predecessor's commit. If
+	// the predecessor updated the row, the waiting transaction gets a serialization failure
+	// instead.
 	lockScope   string
 	updateToken string // parameters: token, scope
 	insertScope string // creates a scope's row with token 0, unless it exists

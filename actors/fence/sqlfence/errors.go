@@ -15,8 +15,8 @@ var (
 	// committed.
 	ErrConnectionLost = errors.New("connection lost before the commit")
 
-	// ErrTxEnded means that the callback ended the transaction, which is a bug in the callback. Some
-	// of its writes may have been committed without a token check, so the error also matches
+	// ErrTxEnded means that the callback ended the transaction, which is a bug in the callback.
+	// Some of its writes may have been committed without a token check, so the error also matches
 	// [fence.ErrOutcomeUnknown]. See [WithTransactionCheck].
 	ErrTxEnded = errors.New("the callback ended the transaction")
 )
