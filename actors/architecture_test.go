@@ -65,8 +65,8 @@ func read(t *testing.T, name string) string {
 
 func topLevel(name string) string { return strings.Split(name, "/")[0] }
 
-// isActor reports whether s is in the sequencer's own package, or wraps one of the other three state
-// machines in an actor.
+// isActor reports whether s is in the sequencer's own package, or wraps one of the other three
+// state machines in an actor.
 func (s source) isActor() bool {
 	switch s.path {
 	case "lockactor/actor.go", "clientactor/actor.go", "deadlock/actor.go":

@@ -181,7 +181,7 @@ func waitChain(log *plainLog, n int) {
 		log.do(`["acquire",0,"c%d","L%d",60]`, i, i)
 		log.want(`["granted",1,60]`)
 	}
-	// A client that nobody waits for cannot be on a cycle, so the engine need not search from it.
+	// A client with no waiters cannot be on a cycle, so the engine need not search from it.
 	// The odd clients therefore queue first. Each even one then has a waiter, and reaches the whole
 	// chain so far.
 	for _, first := range []int{1, 2} {

@@ -113,8 +113,8 @@ func (j *Journal) publishAddress() {
 
 // leaderName returns the name of Raft's current leader, or "" if this member knows of none.
 func (j *Journal) leaderName() string {
-	// Raft handles heartbeats concurrently with its main loop, so one can record a leader just after
-	// this member became a candidate. Raft then keeps that leader until an election succeeds.
+	// Raft handles heartbeats concurrently with its main loop, so one can record a leader just
+	// after this member became a candidate. Raft then keeps that leader until an election succeeds.
 	if !j.hasJoined() || j.raft.State() == raft.Candidate {
 		return ""
 	}

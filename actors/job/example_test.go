@@ -41,10 +41,13 @@ func ExampleRun() {
 	defer system.Root.Stop(scheduler)
 
 	done := <-results
-	fmt.Println(done.Name, "ended with error", done.Err)
+	if done.Err != nil {
+		log.Fatal(done.Err)
+	}
+	fmt.Println(done.Name, "finished")
 	// Output:
 	// exporting with token 1
-	// etl-a ended with error <nil>
+	// etl-a finished
 }
 
 type mover struct {
@@ -74,7 +77,9 @@ func (m *mover) proceed(ctx actor.Context) {
 		return
 	}
 	// Work that takes long belongs on a goroutine, under the contexts of the leases.
-	fmt.Println("moving with tokens", m.held[0].Token(), m.held[1].Token())
+	for _, l := range m.held {
+		fmt.Println("moving", l.Lock(), "with token", l.Token())
+	}
 	m.result <- nil
 	ctx.Stop(ctx.Self()) // closes the session, which releases the leases
 }
@@ -107,5 +112,7 @@ func ExampleProducer() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	// Output: moving with tokens 1 1
+	// Output:
+	// moving source with token 1
+	// moving target with token 1
 }

@@ -142,3 +142,55 @@ func TestObsoleteContinuationIsDropped(t *testing.T) {
 		})
 	}
 }
+
+func TestReleaseAllSilencesEveryFuture(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		h.spawn("holder").acquire("L")
+		p := h.spawn("waiter")
+		p.do(func(ctx actor.Context, session *actor.PID) {
+			first := ctx.RequestFuture(session, &job.Acquire{Lock: "L"}, time.Second)
+			second := ctx.RequestFuture(session, &job.Acquire{Lock: "M"}, time.Second)
+			// Both futures time out before the job's next message.
+			time.Sleep(2 * time.Second)
+			ctx.Send(session, &job.ReleaseAll{})
+			for _, future := range []*actor.Future{first, second} {
+				ctx.ReenterAfter(future, func(_ any, err error) { t.Errorf("a continuation ran with %v", err) })
+			}
+		})
+		time.Sleep(3 * time.Second)
+	})
+}
+
+func TestMessageByValueFails(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		future := h.System.Root.RequestFuture(h.spawn("a").session(), job.Acquire{Lock: "L"}, time.Second)
+		response, err := future.Result()
+		check(t, err)
+		wantError(t, response.(*job.Failed).Err, client.ErrInvalidArgument)
+	})
+}
+
+func TestDroppedGrantLeavesNoMinHold(t *testing.T) {
+	for name, drop := range map[string]step{
+		"ReleaseAll": func(ctx actor.Context, session *actor.PID) { ctx.Send(session, &job.ReleaseAll{}) },
+		"stop":       func(actor.Context, *actor.PID) {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, h *harness) {
+				h.spawn("a").do(func(ctx actor.Context, session *actor.PID) {
+					acquire := &job.Acquire{Lock: "L", Options: []client.Option{client.MinHold(time.Hour)}}
+					future := ctx.RequestFuture(session, acquire, time.Minute)
+					if name == "stop" {
+						// The stop is then ahead of the continuation in the mailbox.
+						ctx.Stop(ctx.Self())
+					}
+					ctx.ReenterAfter(future, func(any, error) { t.Error("the continuation ran") })
+					time.Sleep(time.Second)
+					drop(ctx, session)
+				})
+				time.Sleep(2 * time.Second)
+				h.spawn("b").acquire("L", client.NoWait())
+			})
+		})
+	}
+}

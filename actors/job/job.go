@@ -26,7 +26,9 @@ func Producer(
 	c *client.Client, name string, newJob func(session *actor.PID) actor.Actor, opts ...client.SessionOption,
 ) actor.Producer {
 	open := newOpener(c, name, opts)
-	return func() actor.Actor { return &jobActor{newJob: newJob, open: open} }
+	return func() actor.Actor {
+		return &jobActor{newJob: newJob, open: open, futures: make(map[*actor.Future]origin)}
+	}
 }
 
 // jobActor wraps one incarnation of a job. It ties the session actor to the job's lifecycle, and
@@ -38,21 +40,23 @@ type jobActor struct {
 	newJob  func(session *actor.PID) actor.Actor
 	open    opener
 	owner   *owner
-	session *actor.PID    // nil unless the session actor is running
-	job     actor.Actor   // nil if newJob panicked, or if the actor was revived
-	future  *actor.Future // of the job's latest RequestFuture to the session
+	session *actor.PID  // nil unless the session actor is running
+	job     actor.Actor // nil if newJob panicked, or if the actor was revived
+	// futures has the origin of each acquire that the job has requested with a future since its
+	// latest message, until the job passes that future to ReenterAfter.
+	futures map[*actor.Future]origin
 }
 
 func (a *jobActor) Receive(ctx actor.Context) {
 	switch ctx.Message().(type) {
 	case *actor.Started:
 		// If a restart crosses a stop, Proto.Actor revives the actor after it has stopped.
-		if memoryOf(ctx).stopped {
+		if restartStateOf(ctx).stopped {
 			return
 		}
 		a.start(ctx)
 	case *actor.Stopping, *actor.Restarting:
-		if memoryOf(ctx).stopped {
+		if restartStateOf(ctx).stopped {
 			return
 		}
 		if a.session != nil {
@@ -63,9 +67,14 @@ func (a *jobActor) Receive(ctx actor.Context) {
 			defer func() { _ = ctx.PoisonFuture(session).Wait() }()
 		}
 	case *actor.Stopped:
-		memoryOf(ctx).stopped = true
+		restartStateOf(ctx).stopped = true
 	}
-	if a.job != nil && a.owner.accept(ctx.Message()) {
+	if a.job == nil {
+		return
+	}
+	wanted := a.owner.claim(ctx.Message())
+	if wanted {
+		clear(a.futures)
 		a.job.Receive(jobContext{Context: ctx, actor: a})
 	}
 }
@@ -89,24 +98,33 @@ type jobContext struct {
 func (c jobContext) RequestFuture(pid *actor.PID, msg any, timeout time.Duration) *actor.Future {
 	future := c.Context.RequestFuture(pid, msg, timeout)
 	if _, ok := msg.(*Acquire); ok {
-		c.actor.future = future
+		owner := c.actor.owner
+		c.actor.futures[future] = origin{owner: owner, generation: owner.generation.Load()}
 	}
 	return future
 }
 
 func (c jobContext) ReenterAfter(future *actor.Future, continuation func(any, error)) {
 	a := c.actor
-	isAcquire := future == a.future
-	requested := origin{owner: a.owner, generation: a.owner.generation.Load()}
+	requested, isAcquire := a.futures[future]
+	delete(a.futures, future)
+	if isAcquire {
+		onCompletion(c.ActorSystem(), future, func(outcome any) {
+			if granted, ok := outcome.(*Granted); ok {
+				granted.Lease.inContinuation.Store(true)
+			}
+		})
+	}
 	c.Context.ReenterAfter(future, func(response any, err error) {
 		// Proto.Actor runs a continuation even after the incarnation that registered it has ended.
 		ended := a.session == nil
-		// A timeout does not say which request it belongs to, so accept cannot filter it.
+		// A timeout does not say which request it belongs to, so claim cannot filter it.
 		silenced := isAcquire && requested.obsolete()
 		if ended || silenced {
 			return
 		}
-		if err != nil || a.owner.accept(response) {
+		wanted := a.owner.claim(response)
+		if wanted {
 			continuation(response, err)
 		}
 	})
@@ -136,8 +154,8 @@ func (*owner) MailboxStarted()     {}
 func (*owner) MessageReceived(any) {}
 func (*owner) MailboxEmpty()       {}
 
-// accept reports whether the job should receive msg, and records that it does.
-func (o *owner) accept(msg any) bool {
+// claim reports whether the job should receive msg, and records that it does.
+func (o *owner) claim(msg any) bool {
 	switch msg := msg.(type) {
 	case *Granted:
 		if msg.Lease == nil || !o.isMine(msg.Lease.origin) {
@@ -147,6 +165,7 @@ func (o *owner) accept(msg any) bool {
 			return false
 		}
 		msg.Lease.delivered.Store(true)
+		msg.Lease.inContinuation.Store(false)
 	case *Failed:
 		if msg.renewed != nil && o.isMine(msg.renewed.origin) {
 			return msg.renewed.wanted()

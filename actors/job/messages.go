@@ -59,13 +59,14 @@ type Failed struct {
 // Lost reports that a granted lease expired or was revoked. It always goes to the job. Err matches
 // [client.ErrLeaseLost]. The job must stop using the lock and then send [Release] or [ReleaseAll].
 //
-// A deadlock that finds no acquire to fail, because the acquire has just timed out, is reported by
-// a single Lost. Err then also matches [client.ErrDeadlock], and all of the job's leases are lost.
+// If no acquire is running when the job learns of a deadlock, because it has just timed out, the
+// job receives a single Lost instead of [Failed]. Err then also matches [client.ErrDeadlock], and
+// all of the job's leases are lost.
 type Lost struct {
 	Lease *Lease
 	Err   error
 
-	leases []*Lease // all that the message stands for
+	leases []*Lease // every lease that was lost; owner.claim picks Lease from these
 }
 
 // A Lease is a [client.Lease] that belongs to a job. Its Renew, Release and Abandon methods block,
@@ -76,8 +77,10 @@ type Lease struct {
 	cancel    context.CancelCauseFunc
 	origin    origin
 	delivered atomic.Bool // Granted has reached the job or another sender
-	released  atomic.Bool
-	reported  bool // the loss has been reported; only the session actor uses this
+	// inContinuation is set while Granted waits in a continuation, which may yet be dropped.
+	inContinuation atomic.Bool
+	released       atomic.Bool
+	reported       bool // the loss has been reported; only the session actor uses this
 }
 
 // Context is like [client.Lease.Context], and is also canceled when the job stops or restarts. It
@@ -96,6 +99,9 @@ func (l *Lease) Abandon(ctx context.Context) error {
 	return l.Lease.Abandon(ctx)
 }
 
+// received reports whether the work under the lease may have started.
+func (l *Lease) received() bool { return l.delivered.Load() && !l.inContinuation.Load() }
+
 // wanted reports whether the job still wants to hear about the lease.
 func (l *Lease) wanted() bool { return !l.released.Load() && !l.origin.obsolete() }
 
@@ -104,7 +110,7 @@ func (l *Lease) wanted() bool { return !l.released.Load() && !l.origin.obsolete(
 func (l *Lease) end() {
 	// With a canceled context, the release continues in the background.
 	l.cancel(nil)
-	if l.delivered.Load() {
+	if l.received() {
 		_ = l.Release(l.ctx)
 	} else {
 		_ = l.Abandon(l.ctx)

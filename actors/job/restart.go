@@ -5,33 +5,33 @@ import (
 	"github.com/asynkron/protoactor-go/ctxext"
 )
 
-// A memory is what an actor remembers across restarts. It lives in the actor's context, because
-// one producer can serve several actors.
-type memory struct {
+// A restartState is the part of an actor's state that survives restarts. It lives in the actor's
+// context, because one producer can serve several actors.
+type restartState struct {
 	stopped  bool  // a job of Producer has stopped
 	reported bool  // a job of Run has sent Done
-	panicked error // the latest panic of a job of Run, or nil
+	earlier  error // why a restart repeated the function of a job of Run, or nil
 	restarts int   // of a job of Run, after a panic
 }
 
 var (
-	memoryID  = ctxext.NextContextExtensionID()
-	paddingID = ctxext.NextContextExtensionID()
+	restartStateID = ctxext.NextContextExtensionID()
+	paddingID      = ctxext.NextContextExtensionID()
 )
 
-func (*memory) ExtensionID() ctxext.ContextExtensionID { return memoryID }
+func (*restartState) ExtensionID() ctxext.ContextExtensionID { return restartStateID }
 
-// padding makes room for a memory. Context.Get panics for an ID beyond the end of the context's
-// table, and only Context.Set grows the table.
+// padding makes room for a restartState. Context.Get panics for an ID beyond the end of the
+// context's table, and only Context.Set grows the table.
 type padding struct{}
 
 func (padding) ExtensionID() ctxext.ContextExtensionID { return paddingID }
 
-func memoryOf(ctx actor.Context) *memory {
+func restartStateOf(ctx actor.Context) *restartState {
 	ctx.Set(padding{})
-	m, ok := ctx.Get(memoryID).(*memory)
+	m, ok := ctx.Get(restartStateID).(*restartState)
 	if !ok {
-		m = new(memory)
+		m = new(restartState)
 		ctx.Set(m)
 	}
 	return m

@@ -21,7 +21,7 @@ const (
 	// that has failed, or that is waiting for the job, receives nothing until the job is gone.
 	parentTimeout = time.Second
 	// maxRestarts limits the restarts of a task that panics. Proto.Actor's default strategy has the
-	// same limit, but only for failures within 10 s, so it would restart a slower task forever.
+	// same limit, but only for failures within 10 s, so it never gives up on a slower task.
 	maxRestarts = 10
 )
 
@@ -51,8 +51,10 @@ type Task struct {
 
 // Done is the result of a job created by [Run]. The job's parent receives exactly one, after the
 // locks have been released, even if the job is stopped. It arrives before the job's Terminated
-// message, unless the job is stopped and the parent takes no messages for a second. To keep that
-// order, the job follows it with an [actor.Touch], which the parent can ignore.
+// message, unless the job is stopped while its parent is blocked for over a second. To keep that
+// order, the job sends an [actor.Touch] after Done, which the parent can ignore.
+//
+// A parent that is stopping still receives Done. A job that it spawns then is stopped at once.
 type Done struct {
 	Name string
 
@@ -61,6 +63,7 @@ type Done struct {
 	// of the wait for Locks, and matches:
 	//
 	//   - [client.ErrLeaseLost] if a lease was lost, so the work may have been unprotected;
+	//   - [client.ErrSessionNotFound] if the session expired while Func was waiting for a lock;
 	//   - [context.DeadlineExceeded] if the Timeout passed;
 	//   - [context.Canceled] if the job was stopped while it was waiting.
 	Err error
@@ -87,7 +90,8 @@ var errGoexit = errors.New("the job's function called runtime.Goexit")
 // If t.Func panics, the locks are released and the actor fails with the same value, so its
 // supervisor decides what happens. A restart runs the task again, in a new session; any other
 // directive ends the job. Proto.Actor's default strategy restarts. After 10 restarts, another panic
-// ends the job without asking the supervisor, so the parent always gets a result.
+// ends the job without asking the supervisor, so the parent gets a result. If the supervisor
+// escalates, its own supervisor must restart or stop it: resuming it leaves the job suspended.
 func Run(c *client.Client, t Task, opts ...client.SessionOption) actor.Producer {
 	t.Locks = slices.Compact(slices.Sorted(slices.Values(t.Locks)))
 	open := newOpener(c, t.Name, opts)
@@ -115,14 +119,14 @@ func (a *runActor) Receive(ctx actor.Context) {
 	switch msg := ctx.Message().(type) {
 	case *actor.Started:
 		// If a restart crosses a stop, Proto.Actor revives the actor after it has stopped.
-		if !memoryOf(ctx).reported {
+		if !restartStateOf(ctx).reported {
 			a.start(ctx)
 		}
 	case returned:
 		if msg.worker != a.worker {
 			return
 		}
-		if a.worker.panicked != nil && memoryOf(ctx).restarts < maxRestarts {
+		if a.worker.panicked != nil && restartStateOf(ctx).restarts < maxRestarts {
 			ctx.Send(ctx.Self(), resumed(msg))
 			panic(a.worker.panicked.Value)
 		}
@@ -134,6 +138,8 @@ func (a *runActor) Receive(ctx actor.Context) {
 	case *actor.Touched:
 		a.acknowledged = true
 		ctx.Stop(ctx.Self())
+	case *actor.Terminated: // only the parent is watched
+		ctx.Stop(ctx.Self())
 	case *actor.Restarting:
 		a.restart(ctx)
 	case *actor.Stopping:
@@ -142,6 +148,13 @@ func (a *runActor) Receive(ctx actor.Context) {
 }
 
 func (a *runActor) start(ctx actor.Context) {
+	// Proto.Actor stops only the children that exist when the parent begins to stop, but a parent
+	// may spawn its next job on a later Done. A stopping actor answers Watch with Terminated.
+	if hasParent(ctx) {
+		ctx.Watch(ctx.Parent())
+		ctx.Unwatch(ctx.Parent())
+	}
+
 	workCtx, cancel := context.WithCancel(context.Background())
 	w := &worker{task: a.task, open: a.open, log: ctx.Logger(), cancel: cancel, done: make(chan struct{})}
 	a.worker = w
@@ -149,10 +162,12 @@ func (a *runActor) start(ctx actor.Context) {
 	self := ctx.Self()
 	go func() {
 		defer func() {
-			if workCtx.Err() == nil {
+			// Close first, because a synchronized dispatcher runs Receive on this goroutine.
+			interrupted := workCtx.Err() != nil
+			close(w.done)
+			if !interrupted {
 				root.Send(self, returned{w})
 			}
-			close(w.done)
 		}()
 		w.run(workCtx)
 	}()
@@ -174,13 +189,20 @@ func (a *runActor) restart(ctx actor.Context) {
 		return
 	}
 	a.worker.stop()
+	state := restartStateOf(ctx)
 	if a.worker.panicked != nil {
-		m := memoryOf(ctx)
-		m.panicked = a.worker.panicked
-		m.restarts++
-	} else if a.worker.err == nil {
-		// The restart is for a sibling's failure, and this task has succeeded.
+		state.earlier = a.worker.panicked
+		state.restarts++
+		return
+	}
+
+	// The restart is for a sibling's failure. It repeats only a task that it has interrupted.
+	err := a.worker.err
+	lostLease := errors.Is(err, client.ErrLeaseLost) && !errors.Is(err, client.ErrDeadlock)
+	if err == nil || (a.worker.called && lostLease) {
 		a.finish(ctx)
+	} else if a.worker.called && state.earlier == nil {
+		state.earlier = err
 	}
 }
 
@@ -194,7 +216,7 @@ func (a *runActor) stop(ctx actor.Context) {
 
 // report ends the work and sends Done, unless that has been done before.
 func (a *runActor) report(ctx actor.Context) {
-	m := memoryOf(ctx)
+	m := restartStateOf(ctx)
 	if m.reported {
 		return
 	}
@@ -203,10 +225,10 @@ func (a *runActor) report(ctx actor.Context) {
 	err := a.worker.err
 	if a.worker.panicked != nil {
 		err = a.worker.panicked
-	} else if err != nil && m.panicked != nil {
-		// A restarted task can meet its own minimum hold. The result must not match ErrLocked then,
-		// because callers take that to mean that another job has done the work.
-		err = fmt.Errorf("%w; after a restart: %v", m.panicked, err)
+	} else if err != nil && m.earlier != nil {
+		// A restarted task can be blocked by its own minimum hold. The result must not match
+		// ErrLocked then, because callers take that to mean that another job has done the work.
+		err = fmt.Errorf("%w; after a restart: %v", m.earlier, err)
 	}
 	if hasParent(ctx) {
 		ctx.Send(ctx.Parent(), &Done{Name: a.task.Name, Err: err})
@@ -230,8 +252,9 @@ type worker struct {
 	cancel context.CancelFunc
 	done   chan struct{}
 
-	// The goroutine owns these until it sends returned or closes done.
+	// The goroutine owns these until it closes done.
 	waitingSince time.Time // when the current wait for the task's locks began
+	called       bool      // the last attempt got as far as calling the task's function
 	err          error
 	panicked     *PanicError
 }
@@ -254,9 +277,9 @@ func (w *worker) run(ctx context.Context) {
 	w.err = errGoexit
 	w.waitingSince = time.Now()
 	for {
-		called, err := w.runSession(ctx)
-		expired := errors.Is(err, client.ErrLeaseLost) || errors.Is(err, client.ErrSessionNotFound)
-		if called || !expired || errors.Is(err, client.ErrRevoked) {
+		err := w.runSession(ctx)
+		lostSession := errors.Is(err, client.ErrLeaseLost) || errors.Is(err, client.ErrSessionNotFound)
+		if w.called || !lostSession || errors.Is(err, client.ErrRevoked) {
 			w.err = err
 			return
 		}
@@ -267,31 +290,29 @@ func (w *worker) run(ctx context.Context) {
 	}
 }
 
-// runSession runs the task in a new session. called reports whether the last attempt got as far as
-// calling the task's function.
-func (w *worker) runSession(ctx context.Context) (called bool, err error) {
+// runSession runs the task in a new session.
+func (w *worker) runSession(ctx context.Context) error {
 	waitCtx, cancel := w.waitContext(ctx)
 	defer cancel()
 	session, err := w.open(waitCtx)
 	if err != nil {
-		return false, err
+		return err
 	}
 	defer closeSession(w.log, session)
 
-	err = session.Transact(ctx, func(ctx context.Context, g *client.Group) error {
-		called = false
+	return session.Transact(ctx, func(ctx context.Context, g *client.Group) error {
+		w.called = false
 		err := w.acquireLocks(ctx, g)
 		if err != nil {
 			// This cancels ctx, so the releases continue in the background.
 			_ = g.Abandon(ctx)
 			return err
 		}
-		called = true
+		w.called = true
 		err = w.task.Func(ctx, g)
 		w.waitingSince = time.Now()
 		return err
 	})
-	return called, err
 }
 
 func (w *worker) acquireLocks(ctx context.Context, g *client.Group) error {

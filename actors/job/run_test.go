@@ -316,8 +316,7 @@ func TestSiblingRestartDoesNotRepeatFinishedTask(t *testing.T) {
 			time.Sleep(time.Minute)
 			return nil
 		}})
-		process, _ := h.System.ProcessRegistry.Get(pid)
-		process.SendSystemMessage(pid, &actor.Restart{})
+		h.restart(pid)
 		check(t, p.result())
 		wantEqual(t, "calls", calls, 1)
 	})
@@ -363,5 +362,72 @@ func TestRunWithoutParent(t *testing.T) {
 			wantEqual(t, "alive", alive, false)
 		}
 		wantEqual(t, "token", h.spawn("next").acquire("L").Token(), 3)
+	})
+}
+
+func TestStoppingParentStartsNoMoreWork(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		task := job.Task{Name: "a", Locks: []string{"L"}, Func: func(ctx context.Context, _ *client.Group) error {
+			return sleep(ctx, time.Minute)
+		}}
+		remaining := 5
+		parent := h.System.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
+			switch ctx.Message().(type) {
+			case *actor.Started, *job.Done:
+				if remaining > 0 {
+					remaining--
+					ctx.Spawn(actor.PropsFromProducer(job.Run(h.Client, task)))
+				}
+			}
+		}))
+		time.Sleep(time.Second)
+		start := time.Now()
+		check(t, h.System.Root.StopFuture(parent).Wait())
+		wantEqual(t, "time to stop", time.Since(start), 0)
+	})
+}
+
+// restart restarts a job as an all-for-one strategy does after a sibling has failed.
+func (h *harness) restart(pid *actor.PID) {
+	process, _ := h.System.ProcessRegistry.Get(pid)
+	process.SendSystemMessage(pid, &actor.Restart{})
+}
+
+func TestOwnMinHoldDoesNotHideInterruption(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		runOnce := []client.Option{client.MinHold(time.Hour), client.NoWait()}
+		h.restart(p.run(job.Task{Name: "a", Locks: []string{"L"}, Options: runOnce, Func: workFor(time.Minute)}))
+		err := p.result()
+		wantError(t, err, context.Canceled)
+		wantEqual(t, "matches ErrLocked", errors.Is(err, client.ErrLocked), false)
+	})
+}
+
+func TestSiblingRestartDoesNotHideLostLease(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		calls := 0
+		short := []client.Option{client.TTL(time.Second)}
+		pid := p.run(job.Task{Name: "a", Locks: []string{"L"}, Options: short, Func: func(context.Context, *client.Group) error {
+			calls++
+			time.Sleep(time.Minute)
+			return nil
+		}})
+		time.Sleep(2 * time.Second)
+		h.restart(pid)
+		wantError(t, p.result(), client.ErrLeaseLost)
+		wantEqual(t, "calls", calls, 1)
+	})
+}
+
+func TestRunOnSynchronizedDispatcher(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		p.send(func(ctx actor.Context) {
+			producer := job.Run(h.Client, job.Task{Name: "a", Locks: []string{"L"}, Func: workFor(time.Second)})
+			ctx.Spawn(actor.PropsFromProducer(producer, actor.WithDispatcher(actor.NewSynchronizedDispatcher(1))))
+		})
+		check(t, p.result())
 	})
 }

@@ -51,8 +51,8 @@ type (
 	acquired struct{ err error }
 	// leaseDone reports that a lease's context was canceled.
 	leaseDone struct{ lease *Lease }
-	// unheard reports that the future of a request completed without its response.
-	unheard struct{ request *request }
+	// futureTimedOut reports that the future of a request completed without its response.
+	futureTimedOut struct{ request *request }
 )
 
 // A request is an Acquire that the session actor has accepted.
@@ -65,8 +65,8 @@ type request struct {
 	withdrawn bool               // the sender expects no further response
 
 	// These say what the response reported, in case a future misses it.
-	granted *Lease
-	victims []*Lease
+	granted    *Lease
+	deadlocked []*Lease
 }
 
 // sessionActor owns a job's session. Calls to the service run on goroutines that report back with
@@ -97,7 +97,7 @@ func (a *sessionActor) Receive(ctx actor.Context) {
 		a.enqueue(ctx, msg)
 	case acquired:
 		a.finishAcquire(ctx, msg.err)
-	case unheard:
+	case futureTimedOut:
 		a.retract(ctx, msg.request)
 	case *Renew:
 		a.renew(ctx, msg)
@@ -107,6 +107,9 @@ func (a *sessionActor) Receive(ctx actor.Context) {
 		}
 	case *ReleaseAll:
 		a.releaseAll(ctx)
+	case Acquire, Renew, Release, ReleaseAll:
+		err := fmt.Errorf("%w: got a %T, but messages must be pointers", client.ErrInvalidArgument, msg)
+		ctx.Request(a.recipient(ctx), &Failed{Err: err})
 	case leaseDone:
 		a.checkLease(ctx, msg.lease)
 	case interrupt:
@@ -132,10 +135,11 @@ func (a *sessionActor) close(ctx actor.Context) {
 		return
 	}
 	if a.granted != nil {
-		a.takeGranted(origin{}).end()
+		unwanted := a.takeGranted(origin{})
+		unwanted.end()
 	}
 	for _, l := range a.leases {
-		if !l.delivered.Load() {
+		if !l.received() {
 			l.end()
 		}
 	}
@@ -196,7 +200,7 @@ func (a *sessionActor) enqueue(ctx actor.Context, msg *Acquire) {
 			case *Granted:
 				outcome.Lease.delivered.Store(true)
 			case error:
-				notify(unheard{req})
+				notify(futureTimedOut{req})
 			}
 		})
 	}
@@ -222,7 +226,8 @@ func (a *sessionActor) startAcquire(ctx actor.Context) {
 	req.cancel = cancel
 	a.calls.Go(func() {
 		defer cancel()
-		notify(acquired{a.acquire(waitCtx, req.Acquire)})
+		err := a.acquire(waitCtx, req.Acquire)
+		notify(acquired{err})
 	})
 }
 
@@ -240,18 +245,19 @@ func (a *sessionActor) acquire(ctx context.Context, req *Acquire) (err error) {
 func (a *sessionActor) finishAcquire(ctx actor.Context, err error) {
 	req := a.pending[0]
 	a.pending = a.pending[1:]
-	victims := a.takeVictims()
-	if len(victims) > 0 && !errors.Is(err, client.ErrDeadlock) {
-		err = &client.AcquireError{Lock: req.Lock, Err: context.Cause(victims[0].ctx)}
+	deadlocked := a.takeDeadlockedLeases()
+	if len(deadlocked) > 0 && !errors.Is(err, client.ErrDeadlock) {
+		err = &client.AcquireError{Lock: req.Lock, Err: context.Cause(deadlocked[0].ctx)}
 	}
 	if a.granted != nil && (err != nil || req.withdrawn) {
-		a.takeGranted(req.origin).end()
+		unwanted := a.takeGranted(req.origin)
+		unwanted.end()
 	}
 	switch {
 	case req.withdrawn:
-		a.reportLost(ctx, victims)
+		a.reportLost(ctx, deadlocked)
 	case err != nil:
-		req.victims = victims
+		req.deadlocked = deadlocked
 		req.fail(ctx, err)
 	default:
 		a.grant(ctx, req)
@@ -308,7 +314,7 @@ func (a *sessionActor) retract(ctx actor.Context, req *request) {
 	if req.granted != nil {
 		req.granted.end()
 	}
-	a.reportLost(ctx, req.victims)
+	a.reportLost(ctx, req.deadlocked)
 }
 
 // checkLease reports the loss, if any, of a lease whose context is done.
@@ -331,13 +337,13 @@ func (a *sessionActor) checkLease(ctx actor.Context, l *Lease) {
 		// request was its predecessor, which timed out.
 		a.pending[0].cancel()
 	default:
-		a.reportLost(ctx, a.takeVictims())
+		a.reportLost(ctx, a.takeDeadlockedLeases())
 	}
 }
 
-// takeVictims returns the leases lost to a deadlock that has not been reported yet. The caller must
-// report it.
-func (a *sessionActor) takeVictims() []*Lease {
+// takeDeadlockedLeases returns the leases lost to a deadlock that has not been reported yet. The
+// caller must report it.
+func (a *sessionActor) takeDeadlockedLeases() []*Lease {
 	first := slices.IndexFunc(a.leases, func(l *Lease) bool {
 		return !l.reported && l.wanted() && errors.Is(context.Cause(l.ctx), client.ErrDeadlock)
 	})
@@ -345,15 +351,15 @@ func (a *sessionActor) takeVictims() []*Lease {
 		return nil
 	}
 	// A deadlock revokes every lease, even if the client has not canceled all their contexts yet.
-	victims := []*Lease{a.leases[first]}
+	deadlocked := []*Lease{a.leases[first]}
 	a.leases[first].reported = true
 	for _, l := range a.leases {
 		if !l.reported {
 			l.reported = true
-			victims = append(victims, l)
+			deadlocked = append(deadlocked, l)
 		}
 	}
-	return victims
+	return deadlocked
 }
 
 // reportLost sends one Lost for all of leases, unless there are none.

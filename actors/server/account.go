@@ -18,7 +18,8 @@ import (
 // resources that a member spends on receiving requests and sending responses.
 const (
 	// A user's buffer limit is bufferBytesPerRequest times the in-flight quota, but at least
-	// minBufferBytes. Reserved calls (see [request.Reserved]) have a second buffer of the same size.
+	// minBufferBytes. Reserved calls (see [request.Reserved]) have a second buffer of the same
+	// size.
 	bufferBytesPerRequest = 2 << 10
 	minBufferBytes        = 4 << 20
 	// A message of at most smallBytes always gets a buffer, and does not queue behind large
@@ -34,8 +35,8 @@ const (
 	itemBytes = 256
 
 	// Rejecting a request costs CPU too. Beyond rejectionRate calls per second, a user's rejections
-	// are delayed by up to maxRejectionDelay, which slows down clients that retry without a backoff.
-	// In a Batch, itemsPerRejection rejected requests count as one call.
+	// are delayed by up to maxRejectionDelay, which slows down clients that retry without a
+	// backoff. In a Batch, itemsPerRejection rejected requests count as one call.
 	rejectionRate     = 100
 	maxRejectionDelay = time.Second
 	itemsPerRejection = 32

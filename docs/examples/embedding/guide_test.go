@@ -42,7 +42,7 @@ func TestProgramRuns(t *testing.T) {
 	os.Stdout = out
 	main()
 	os.Stdout = stdout
-	if text := read(t, out.Name()); strings.Count(text, "ended with error <nil>\n") != 30 {
+	if text := read(t, out.Name()); strings.Count(text, " finished\n") != 30 {
 		t.Errorf("want 30 successes in:\n%s", text)
 	}
 }

@@ -91,7 +91,11 @@ func main() {
 		log.Fatal(err)
 	}
 	for _, done := range runAll(ctx, system, engine.Client(), newTasks(export)) {
-		fmt.Println(done.Name, "ended with error", done.Err)
+		if done.Err != nil {
+			fmt.Println(done.Name, "failed:", done.Err)
+		} else {
+			fmt.Println(done.Name, "finished")
+		}
 	}
 	err = engine.Stop(ctx)
 	if err != nil {

@@ -19,8 +19,8 @@ func TestAllJobsFinishWithoutOverlap(t *testing.T) {
 		var inUse sync.Map
 		tasks := newTasks(func(ctx context.Context, leases []*client.Lease) error {
 			for _, l := range leases {
-				_, taken := inUse.LoadOrStore(l.Lock(), true)
-				if taken {
+				_, locked := inUse.LoadOrStore(l.Lock(), true)
+				if locked {
 					t.Errorf("two jobs use %s", l.Lock())
 				}
 				defer inUse.Delete(l.Lock())

@@ -3,7 +3,7 @@
 // panics and is restarted. A report stalls past its lease, and the store rejects its late write; it
 // is the only job that fails.
 //
-// The same jobs run against any engine:
+// Run it with "go run -C docs/examples ./scheduler". The same jobs run against any engine:
 //
 //	scheduler                    # embedded
 //	scheduler -server HOST:PORT  # behind "lkactor serve"
@@ -74,6 +74,12 @@ func run() (err error) {
 		defer startRemote(system, 0).Shutdown(false)
 		engine := actor.NewPID(net.JoinHostPort(loopback, strconv.Itoa(*remotePort)), engineName)
 		c = client.New(job.NewTransport(system, engine))
+		// The jobs would wait for an engine that is not running, so check it first.
+		checkCtx, cancel := context.WithTimeout(ctx, dialTimeout)
+		defer cancel()
+		if _, err := c.Revision(checkCtx); err != nil {
+			return fmt.Errorf("no engine at %s; start one with -host: %w", engine.Address, err)
+		}
 	default:
 		if *hostPort != 0 {
 			defer startRemote(system, *hostPort).Shutdown(false)

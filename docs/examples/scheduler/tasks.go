@@ -138,7 +138,8 @@ func (w *workload) cleanup() job.Task {
 // maxCueWait keeps two schedulers on one engine from waiting for each other's tasks forever.
 const maxCueWait = 30 * time.Second
 
-// A cue makes the accidents of this example happen on every run. Real tasks need none.
+// A cue orders the tasks so that the deadlock and the stall happen on every run. Real tasks need
+// none.
 type cue struct {
 	once   sync.Once
 	raised chan struct{}
