@@ -1,0 +1,38 @@
+package job
+
+import (
+	"github.com/asynkron/protoactor-go/actor"
+	"github.com/asynkron/protoactor-go/ctxext"
+)
+
+// A restartState is the part of an actor's state that survives restarts. It lives in the actor's
+// context, because one producer can serve several actors.
+type restartState struct {
+	stopped  bool  // a job of Producer has stopped
+	reported bool  // a job of Run has sent Done
+	earlier  error // why a restart repeated the function of a job of Run, or nil
+	restarts int   // of a job of Run, after a panic
+}
+
+var (
+	restartStateID = ctxext.NextContextExtensionID()
+	paddingID      = ctxext.NextContextExtensionID()
+)
+
+func (*restartState) ExtensionID() ctxext.ContextExtensionID { return restartStateID }
+
+// padding makes room for a restartState. Context.Get panics for an ID beyond the end of the
+// context's table, and only Context.Set grows the table.
+type padding struct{}
+
+func (padding) ExtensionID() ctxext.ContextExtensionID { return paddingID }
+
+func restartStateOf(ctx actor.Context) *restartState {
+	ctx.Set(padding{})
+	m, ok := ctx.Get(restartStateID).(*restartState)
+	if !ok {
+		m = new(restartState)
+		ctx.Set(m)
+	}
+	return m
+}
