@@ -40,6 +40,11 @@ type sequencerActor struct {
 	arrivals uint64             // the number of calls queued so far
 	round    uint64             // the number of this member's proposals applied so far
 
+	// backlogDue is when the backlog must be proposed. It is in the future only while all of its
+	// calls are held keepalives, whose total cost is heldCost.
+	backlogDue lease.Instant
+	heldCost   int
+
 	// pendingAcquires counts the new acquires in the lanes and the proposal, by session ID.
 	pendingAcquires map[string]int
 

@@ -75,7 +75,7 @@ func (a *sequencerActor) applyOwn(p *proposal) {
 		}
 	}
 	for l, calls := range postponed {
-		a.insert(l, 0, calls...)
+		a.insert(l, 0, lease.MinInstant, calls...)
 	}
 }
 

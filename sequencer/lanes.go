@@ -84,11 +84,15 @@ func (a *sequencerActor) enqueue(call *Call) {
 			a.pendingAcquires[r.SessionId]++
 		}
 	}
-	a.insert(l, len(l.queue), call)
+	due := a.dueAt(call, l)
+	a.insert(l, len(l.queue), due, call)
 }
 
-// insert puts calls at index i of their lane.
-func (a *sequencerActor) insert(l *lane, i int, calls ...*Call) {
+// insert puts calls at index i of their lane. They must be proposed by the instant due.
+func (a *sequencerActor) insert(l *lane, i int, due lease.Instant, calls ...*Call) {
+	if len(a.backlog) == 0 || due < a.backlogDue {
+		a.backlogDue = due
+	}
 	if len(l.queue) == 0 {
 		a.backlog = append(a.backlog, l)
 	}

@@ -100,13 +100,17 @@ func (a *sequencerActor) schedule() {
 	if a.term == nil || a.proposed != nil || a.flushing {
 		return
 	}
-	if len(a.backlog) > 0 || a.pollsBehind {
+	backlogDue := lease.Never
+	if len(a.backlog) > 0 {
+		backlogDue = a.backlogDue
+	}
+	if backlogDue == lease.MinInstant || a.pollsBehind {
 		// Propose after the calls that are already in the mailbox, so that they share one write.
 		a.flushing = true
 		a.post(flush{})
 		return
 	}
-	at := min(a.nextTick(), a.term.nextWallTime)
+	at := min(backlogDue, a.nextTick(), a.term.nextWallTime)
 	if a.machine.HasSurplusLocks() || a.machine.Stats().ClusterVersion < a.term.version {
 		at = a.machine.Now()
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -69,6 +70,26 @@ func TestFollowerForwards(t *testing.T) {
 		t.Errorf("Backup returned %s", r.body)
 	}
 	eventually(t, "readiness", func() bool { return b.getStatus("/readyz") == http.StatusOK })
+}
+
+func TestSharedKeepAliveReachesTheLeader(t *testing.T) {
+	_, b, _ := startCluster(t)
+	id := b.hold("L")
+	b.retry("KeepAlive", `{"sessionId": %q}`, id).ok("leases.0.lock=L")
+
+	batcher := b.server.keepAlives
+	forward := batcher.forward
+	shared := make(chan int, 1)
+	batcher.mu.Lock()
+	batcher.forward = func(user *access.User, calls []*sequencer.Call) {
+		shared <- len(calls)
+		forward(user, calls)
+	}
+	batcher.mu.Unlock()
+	b.retry("KeepAlive", `{"sessionId": %q}`, id).ok("leases.0.lock=L")
+	if len(shared) != 1 {
+		t.Error("the second keepalive was not forwarded in a shared batch")
+	}
 }
 
 func TestRenewConcurrentWithAcquire(t *testing.T) {

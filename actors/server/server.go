@@ -80,11 +80,12 @@ type Config struct {
 
 // A Server serves one engine. Its methods are safe for concurrent use.
 type Server struct {
-	engine  *actors.Engine
-	config  Config
-	public  *http.Server
-	members *http.Server // serves the calls that other members forward
-	peers   *peers
+	engine     *actors.Engine
+	config     Config
+	public     *http.Server
+	members    *http.Server // serves the calls that other members forward
+	peers      *peers
+	keepAlives *keepAliveBatcher
 
 	conns        *conns
 	accounts     sync.Map // of *account, by user name
@@ -98,6 +99,7 @@ type Server struct {
 func New(engine *actors.Engine, config Config) *Server {
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	s := &Server{engine: engine, config: config, peers: newPeers(config.Journal.Dial)}
+	s.keepAlives = newKeepAliveBatcher(s.forwardShared)
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.conns, s.failedLogins = newConns(), newLimitedLog(config.Logger)
 

@@ -50,7 +50,10 @@ func (s *Server) submit(ctx context.Context, id identity, requests []*pb.Request
 		return c
 	}
 	if leader := s.remoteLeader(id); leader != nil {
-		go func() { c.fail(leader.forward(ctx, id.User, calls)) }()
+		held := s.keepAlives.hold(calls)
+		if !held {
+			go func() { c.fail(leader.forward(ctx, id.User, calls)) }()
+		}
 	} else if err := s.engine.Send(ctx, calls...); err != nil {
 		e := asError(err)
 		if e.Reason == pb.Reason_REASON_STOPPED { // nothing was sent, so even a Write may be retried

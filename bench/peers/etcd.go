@@ -109,6 +109,8 @@ func (s etcdService) dial(ctx context.Context, members ...int) (conn, error) {
 
 func (s etcdService) kill(member int) { s.members[member].Kill() }
 
+func (s etcdService) processes() []*harness.Member { return s.members }
+
 func (s etcdService) Close() {
 	for _, m := range s.members {
 		m.Kill()
@@ -146,3 +148,12 @@ func (s *etcdSession) acquireRetrying(ctx context.Context, lock string) error {
 }
 
 func (s *etcdSession) release(ctx context.Context) error { return s.mutex.Unlock(ctx) }
+
+func (s *etcdSession) ended() bool {
+	select {
+	case <-s.Done():
+		return true
+	default:
+		return false
+	}
+}

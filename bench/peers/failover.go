@@ -92,3 +92,10 @@ func killLeader(ctx context.Context, s service, lock string) (float64, error) {
 	_, err = s.start(ctx)
 	return took, err
 }
+
+func verdict(target float64, met bool) string {
+	if met {
+		return fmt.Sprint(target)
+	}
+	return fmt.Sprintf("%v, **missed**", target)
+}

@@ -13,6 +13,7 @@ type lkactorService struct{ *harness.Cluster }
 
 func (s lkactorService) start(ctx context.Context) (int, error) { return s.Start(ctx) }
 func (s lkactorService) kill(member int)                        { s.Members[member].Kill() }
+func (s lkactorService) processes() []*harness.Member           { return s.Members }
 
 func (s lkactorService) term(ctx context.Context) (int64, error) {
 	status, err := s.Status(ctx, s.Members[0])
@@ -50,3 +51,4 @@ func (s *lkactorSession) acquireRetrying(ctx context.Context, lock string) error
 }
 
 func (s *lkactorSession) release(ctx context.Context) error { return s.lease.Release(ctx) }
+func (s *lkactorSession) ended() bool                       { return s.Err() != nil }

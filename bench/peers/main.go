@@ -8,15 +8,17 @@
 //
 // Usage:
 //
-//	go run -C bench/peers . [flags] throughput|failover
+//	go run -C bench/peers . [flags] throughput|failover|idle
 package main
 
 import (
 	"context"
 	"errors"
 	"flag"
+	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 
@@ -27,8 +29,11 @@ import (
 var (
 	rounds   = flag.Uint("rounds", 0, "number of rounds (default 5 for throughput, 15 for failover)")
 	duration = flag.Duration("duration", 1500*time.Millisecond, "length of one throughput measurement")
-	pattern  = flag.String("row", "", "measure only the throughput rows that match this `regexp`")
+	pattern  = flag.String("row", "", "measure only the throughput or idle rows that match this `regexp`")
 )
+
+// selected is the compiled pattern.
+var selected *regexp.Regexp
 
 // A service is a cluster of lkactor or etcd.
 type service interface {
@@ -39,6 +44,7 @@ type service interface {
 	// dial connects to the given members.
 	dial(ctx context.Context, members ...int) (conn, error)
 	kill(member int)
+	processes() []*harness.Member
 	Close()
 }
 
@@ -55,6 +61,8 @@ type session interface {
 	// acquireRetrying is like acquire, but survives the loss of the leader.
 	acquireRetrying(ctx context.Context, lock string) error
 	release(ctx context.Context) error
+	// ended reports whether the client knows that the session has ended.
+	ended() bool
 	Close() error
 }
 
@@ -72,11 +80,17 @@ func turns(round int) []int { return []int{round % 2, 1 - round%2} }
 
 func main() {
 	harness.Main(func(ctx context.Context, binary string) (*report.Result, error) {
-		measure := throughput
-		if name := strings.Join(flag.Args(), " "); name == "failover" {
-			measure = failover
-		} else if name != "throughput" {
-			return nil, errors.New("usage: peers [flags] throughput|failover")
+		benchmarks := map[string]func(context.Context, pair[string]) (*report.Result, error){
+			"throughput": throughput, "failover": failover, "idle": idle,
+		}
+		measure := benchmarks[strings.Join(flag.Args(), " ")]
+		if measure == nil {
+			return nil, errors.New("usage: peers [flags] throughput|failover|idle")
+		}
+		var err error
+		selected, err = regexp.Compile(*pattern)
+		if err != nil {
+			return nil, fmt.Errorf("-row: %w", err)
 		}
 		binaries := pair[string]{binary, filepath.Join(os.TempDir(), "etcd")}
 		if err := harness.Build(".", "-o", binaries[etcd], "go.etcd.io/etcd/server/v3"); err != nil {

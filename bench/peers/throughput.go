@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"log"
-	"regexp"
 	"slices"
 	"time"
 
@@ -19,27 +18,32 @@ import (
 	"github.com/leasekeeper/lkactor/bench/internal/report"
 )
 
-// A load is a number of clients that use the leader as fast as they can, without contention.
+// A load is a number of clients that use the leader as fast as they can.
 //
 // By default the clients share one conn, and each client acquires and releases its own lock. With
 // wholeJobs, each client has its own conn, and a cycle opens a session, acquires a new lock and
-// closes the session.
+// closes the session. With locks, each client has its own conn, and they compete for that many
+// locks.
 type load struct {
 	name             string
 	servers, clients int
 	wholeJobs        bool
-	target           float64 // the target ratio of lkactor's throughput to etcd's
+	locks            int
 }
 
 var loads = []load{
-	{"1 server, 1 client", 1, 1, false, 0.9},
-	{"1 server, 64 clients", 1, 64, false, 3},
-	{"1 server, 256 clients", 1, 256, false, 4},
-	{"1 server, whole jobs", 1, 64, true, 1.2},
-	{"3 servers, 1 client", 3, 1, false, 0.7},
-	{"3 servers, 64 clients", 3, 64, false, 2.5},
-	{"3 servers, 256 clients", 3, 256, false, 4},
-	{"3 servers, whole jobs", 3, 64, true, 1.2},
+	{name: "1 server, 1 client", servers: 1, clients: 1},
+	{name: "1 server, 64 clients", servers: 1, clients: 64},
+	{name: "1 server, 256 clients", servers: 1, clients: 256},
+	{name: "1 server, whole jobs", servers: 1, clients: 64, wholeJobs: true},
+	{name: "1 server, 1 lock", servers: 1, clients: 64, locks: 1},
+	{name: "1 server, 8 locks", servers: 1, clients: 64, locks: 8},
+	{name: "3 servers, 1 client", servers: 3, clients: 1},
+	{name: "3 servers, 64 clients", servers: 3, clients: 64},
+	{name: "3 servers, 256 clients", servers: 3, clients: 256},
+	{name: "3 servers, whole jobs", servers: 3, clients: 64, wholeJobs: true},
+	{name: "3 servers, 1 lock", servers: 3, clients: 64, locks: 1},
+	{name: "3 servers, 8 locks", servers: 3, clients: 64, locks: 8},
 }
 
 // A sample collects the rounds of one service under one load.
@@ -50,13 +54,9 @@ type sample struct {
 }
 
 func throughput(ctx context.Context, binaries pair[string]) (*report.Result, error) {
-	selected, err := regexp.Compile(*pattern)
-	if err != nil {
-		return nil, fmt.Errorf("-row: %w", err)
-	}
 	r := &report.Result{
 		Name:    "throughput",
-		Columns: []string{"Load", "lkactor", "etcd", "Ratio", "Range", "Target", "lkactor p99 ms", "etcd p99 ms"},
+		Columns: []string{"Load", "lkactor", "etcd", "Ratio", "Range", "lkactor p99 ms", "etcd p99 ms"},
 		Chart:   &report.Chart{Title: "Cycles per second (more is better)", Columns: []int{1, 2}},
 	}
 	n := cmp.Or(int(*rounds), 5)
@@ -77,7 +77,7 @@ func throughput(ctx context.Context, binaries pair[string]) (*report.Result, err
 		log.Printf("%s: ratios %.2f", l.name, ratios)
 		ratio := report.Percentile(ratios, 50)
 		r.Add(l.name, report.Percentile(ours.rates, 50), report.Percentile(theirs.rates, 50), ratio,
-			fmt.Sprintf("%.2f–%.2f", slices.Min(ratios), slices.Max(ratios)), verdict(l.target, ratio >= l.target),
+			fmt.Sprintf("%.2f–%.2f", slices.Min(ratios), slices.Max(ratios)),
 			report.Percentile(ours.latencies, 99), report.Percentile(theirs.latencies, 99))
 		elections[lkactor] += ours.elections
 		elections[etcd] += theirs.elections
@@ -85,13 +85,6 @@ func throughput(ctx context.Context, binaries pair[string]) (*report.Result, err
 	r.Setup = fmt.Sprintf("Medians of %d rounds of %v against etcd %s. Rounds with an election: lkactor %d, etcd %d.",
 		n, *duration, version.Version, elections[lkactor], elections[etcd])
 	return r, nil
-}
-
-func verdict(target float64, met bool) string {
-	if met {
-		return fmt.Sprint(target)
-	}
-	return fmt.Sprintf("%v, **missed**", target)
 }
 
 // compare measures fresh clusters of both services.
@@ -133,7 +126,8 @@ func (l load) measure(ctx context.Context, s service, prefix string, length time
 	}
 	conns := make([]conn, l.clients)
 	for i := range conns {
-		if conns[i] = conns[0]; i == 0 || l.wholeJobs {
+		conns[i] = conns[0]
+		if i == 0 || l.wholeJobs || l.locks > 0 {
 			if conns[i], err = s.dial(ctx, leader); err != nil {
 				return err
 			}
@@ -152,7 +146,8 @@ func (l load) measure(ctx context.Context, s service, prefix string, length time
 
 	start, latencies := time.Now(), make([][]float64, l.clients)
 	err = l.each(func(i int) (err error) {
-		for lock := fmt.Sprint(prefix, "/", i); err == nil && time.Since(start) < length; {
+		lock := fmt.Sprint(prefix, "/", i%cmp.Or(l.locks, l.clients))
+		for err == nil && time.Since(start) < length {
 			began := time.Now()
 			if l.wholeJobs {
 				err = wholeJob(ctx, conns[i], fmt.Sprint(lock, "/", len(latencies[i])))

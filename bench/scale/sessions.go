@@ -21,8 +21,9 @@ const (
 	observation = harness.DefaultTTL + 2*time.Second
 )
 
-// manySessions kills the leader while n sessions hold a lock each.
-func manySessions(ctx context.Context, binary string, n int) (*report.Result, error) {
+// manySessions kills the leader while n sessions hold a lock each. They share the given number of
+// clients, each of which has its own connection.
+func manySessions(ctx context.Context, binary, name string, n, connections int) (*report.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*harness.Timeout)
 	defer cancel()
 	cluster, err := harness.NewCluster(binary, 3)
@@ -33,12 +34,14 @@ func manySessions(ctx context.Context, binary string, n int) (*report.Result, er
 	if _, err := cluster.Start(ctx); err != nil {
 		return nil, err
 	}
-	var clients [batchingClients]*client.Client
-	for i := range clients {
-		if clients[i], err = client.Dial(ctx, client.Config{Endpoints: cluster.Endpoints(i)}); err != nil {
-			return nil, err
-		}
-		defer clients[i].Close()
+	clients := make([]*client.Client, connections)
+	// The clients are not closed, because the program ends with the benchmark.
+	err = forEach(connections, func(i int) (err error) {
+		clients[i], err = client.Dial(ctx, client.Config{Endpoints: cluster.Endpoints(i)})
+		return err
+	})
+	if err != nil {
+		return nil, err
 	}
 	start, jobs := time.Now(), make([]harness.Job, n)
 	err = forEach(n, func(i int) (err error) {
@@ -82,7 +85,7 @@ func manySessions(ctx context.Context, binary string, n int) (*report.Result, er
 	}
 	lost, peak := max(countLost(jobs), n-held), max(peak, after)
 	r := &report.Result{
-		Name:    "sessions",
+		Name:    name,
 		Setup:   fmt.Sprintf("Three members and %d clients. The leader is down for %v.", len(clients), observation),
 		Columns: []string{"Sessions", "Seconds to start all", "Lost", "Peak MiB per member"},
 	}

@@ -31,11 +31,12 @@ func (m *Machine) Usage(user string) Usage { return m.live.usage[user] }
 
 // A SessionSummary describes an open session.
 type SessionSummary struct {
-	User    string
-	TTL     lease.Duration
-	LastSeq uint64 // of its last acquire (N5)
-	Leases  int
-	Waiting bool
+	User     string
+	TTL      lease.Duration
+	Deadline lease.Instant
+	LastSeq  uint64 // of its last acquire (N5)
+	Leases   int
+	Waiting  bool
 }
 
 // Session returns the summary of a session in a live machine, and reports whether the session is
@@ -46,11 +47,12 @@ func (m *Machine) Session(id string) (SessionSummary, bool) {
 		return SessionSummary{}, false
 	}
 	return SessionSummary{
-		User:    c.id.User,
-		TTL:     c.Session.TTL,
-		LastSeq: c.Session.Last.Seq,
-		Leases:  c.Leases,
-		Waiting: c.Waiting != "",
+		User:     c.id.User,
+		TTL:      c.Session.TTL,
+		Deadline: c.Session.Deadline,
+		LastSeq:  c.Session.Last.Seq,
+		Leases:   c.Leases,
+		Waiting:  c.Waiting != "",
 	}, true
 }
 

@@ -98,7 +98,13 @@ func roundTrip(t *testing.T, engine *actors.Engine, cmd *pb.Command) *pb.Respons
 	user := access.Local()
 	user.Name = cmd.User
 	call := &sequencer.Call{User: user, Request: cmd.GetRequest(), Reply: func(r *pb.Response) { replies <- r }}
-	if err := engine.Send(t.Context(), call); err != nil {
+	calls := []*sequencer.Call{call}
+	if cmd.GetRequest().GetKeepAlive() != nil {
+		// A keepalive on its own would be held back, and so get a later timestamp than in the model.
+		noEffect := randomlog.Command(0, "", &pb.CloseSessionRequest{SessionId: "unknown"}).GetRequest()
+		calls = append(calls, &sequencer.Call{Request: noEffect, Reply: func(*pb.Response) {}})
+	}
+	if err := engine.Send(t.Context(), calls...); err != nil {
 		return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "%v", err).Response()
 	}
 	select {

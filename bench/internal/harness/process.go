@@ -3,6 +3,8 @@
 package harness
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -110,4 +112,37 @@ func (p *Process) Memory() (m Memory, err error) {
 		*field /= 1024
 	}
 	return m, nil
+}
+
+// Usage is what a process has used since it started.
+type Usage struct {
+	CPU          time.Duration // in user and kernel mode
+	WrittenBytes int64         // to storage
+}
+
+// Usage returns the usage of a started process, or an error if it has exited.
+func (p *Process) Usage() (u Usage, err error) {
+	dir := fmt.Sprint("/proc/", p.cmd.Process.Pid)
+	stat, statErr := os.ReadFile(dir + "/stat")
+	counters, ioErr := os.ReadFile(dir + "/io")
+	if err := cmp.Or(statErr, ioErr); err != nil {
+		return u, fmt.Errorf("the server has exited; see %s: %w", p.Log, err)
+	}
+
+	// The times are the 12th and 13th fields after the program's name, in ticks of 10 ms.
+	const tick = 10 * time.Millisecond
+	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+	var user, kernel time.Duration
+	_, err = fmt.Sscan(fields[11]+" "+fields[12], &user, &kernel)
+	if err != nil {
+		return u, fmt.Errorf("reading %s/stat: %w", dir, err)
+	}
+	u.CPU = (user + kernel) * tick
+
+	_, written, _ := strings.Cut(string(counters), "\nwrite_bytes:")
+	_, err = fmt.Sscan(written, &u.WrittenBytes)
+	if err != nil {
+		return u, fmt.Errorf("reading %s/io: %w", dir, err)
+	}
+	return u, nil
 }

@@ -1,0 +1,157 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/version"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/leasekeeper/lkactor/bench/internal/harness"
+	"github.com/leasekeeper/lkactor/bench/internal/report"
+)
+
+const (
+	// idleWarmUp lets every job send its first keepalive before the measurement.
+	idleWarmUp = harness.DefaultTTL / 2
+	// idleWindow covers three rounds of keepalives.
+	idleWindow = harness.DefaultTTL
+	// concurrentStarts is the number of jobs that connect at the same time.
+	concurrentStarts = 64
+)
+
+// A fleet is a number of jobs that only hold a lock. Each has its own connection, and they are
+// spread evenly over the servers.
+type fleet struct{ servers, jobs int }
+
+var fleets = []fleet{{1, 1000}, {3, 1000}, {1, 5000}, {3, 5000}}
+
+// A cost is what the servers use while a fleet is idle.
+type cost struct {
+	cpuPercent float64 // of one core, for all servers together
+	diskMBps   float64 // per server
+}
+
+func idle(ctx context.Context, binaries pair[string]) (*report.Result, error) {
+	r := &report.Result{
+		Name:    "idle",
+		Setup:   fmt.Sprintf("One period of %v for each service, against etcd %s.", idleWindow, version.Version),
+		Columns: []string{"Load", "lkactor CPU %", "etcd CPU %", "Ratio", "lkactor MB/s", "etcd MB/s"},
+	}
+	for _, f := range fleets {
+		name := fmt.Sprintf("%d servers, %d jobs", f.servers, f.jobs)
+		if f.servers == 1 {
+			name = fmt.Sprintf("1 server, %d jobs", f.jobs)
+		}
+		if !selected.MatchString(name) {
+			continue
+		}
+		costs, err := f.compare(ctx, binaries)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", name, err)
+		}
+		ours := costs[lkactor]
+		theirs := costs[etcd]
+		log.Printf("%s: %+v", name, costs)
+		r.Add(name, ours.cpuPercent, theirs.cpuPercent, ours.cpuPercent/theirs.cpuPercent, ours.diskMBps, theirs.diskMBps)
+	}
+	return r, nil
+}
+
+// compare measures fresh clusters of both services, one after the other.
+func (f fleet) compare(ctx context.Context, binaries pair[string]) (costs pair[cost], err error) {
+	services, err := newServices(binaries, f.servers)
+	if err != nil {
+		return costs, err
+	}
+	for i, s := range services {
+		costs[i], err = f.measure(ctx, s)
+		s.Close()
+		if err != nil {
+			return costs, err
+		}
+	}
+	return costs, nil
+}
+
+func (f fleet) measure(ctx context.Context, s service) (cost, error) {
+	ctx, cancel := context.WithTimeout(ctx, 5*harness.Timeout)
+	defer cancel()
+	if _, err := s.start(ctx); err != nil {
+		return cost{}, err
+	}
+	conns := make([]conn, f.jobs)
+	sessions := make([]session, f.jobs)
+	defer func() {
+		_ = f.each(func(i int) error {
+			if conns[i] == nil {
+				return nil
+			}
+			return conns[i].Close()
+		})
+	}()
+	err := f.each(func(i int) error {
+		c, err := s.dial(ctx, i%f.servers)
+		if err != nil {
+			return err
+		}
+		conns[i] = c
+		sessions[i], err = c.open(ctx)
+		if err != nil {
+			return err
+		}
+		return sessions[i].acquire(ctx, fmt.Sprint("job/", i))
+	})
+	if err != nil {
+		return cost{}, err
+	}
+
+	harness.Sleep(ctx, idleWarmUp)
+	before, err := totalUsage(s)
+	if err != nil {
+		return cost{}, err
+	}
+	start := time.Now()
+	harness.Sleep(ctx, idleWindow)
+	after, err := totalUsage(s)
+	if err != nil {
+		return cost{}, err
+	}
+	seconds := time.Since(start).Seconds()
+	for _, session := range sessions {
+		if session.ended() {
+			return cost{}, errors.New("a job lost its session")
+		}
+	}
+	return cost{
+		cpuPercent: 100 * (after.CPU - before.CPU).Seconds() / seconds,
+		diskMBps:   float64(after.WrittenBytes-before.WrittenBytes) / 1e6 / seconds / float64(f.servers),
+	}, nil
+}
+
+// each calls fn for every job, and returns the first error.
+func (f fleet) each(fn func(job int) error) error {
+	var g errgroup.Group
+	g.SetLimit(concurrentStarts)
+	for i := range f.jobs {
+		g.Go(func() error { return fn(i) })
+	}
+	return g.Wait()
+}
+
+func totalUsage(s service) (total harness.Usage, err error) {
+	for _, m := range s.processes() {
+		u, err := m.Usage()
+		if err != nil {
+			return total, err
+		}
+		total.CPU += u.CPU
+		total.WrittenBytes += u.WrittenBytes
+	}
+	return total, nil
+}

@@ -1,0 +1,49 @@
+package sequencer
+
+import (
+	"time"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+// Most of a fleet's requests are keepalives. Each log entry costs a disk sync on every member, so a
+// keepalive that is not urgent waits for other requests to share its entry (N2).
+const (
+	// KeepAliveHold is how long the leader may hold a keepalive back. A follower may hold it as
+	// long before forwarding it, which adds up to the 200 ms that N2 allows.
+	KeepAliveHold = 100 * time.Millisecond
+	// MinRemainingForHold is the time that a session must have left for its keepalive to be held.
+	// Both holds together are then at most 1/32 of its TTL (N2), and it can still outlast a leader
+	// change. A session with a short TTL, or one that is late after an outage, is never delayed.
+	MinRemainingForHold = 32 * 2 * KeepAliveHold
+
+	// maxHeldCost limits the held keepalives, so that they always fit in one proposal together with
+	// the request that ends their wait.
+	maxHeldCost = maxLaneCost / 2
+)
+
+// dueAt returns the instant by which a call that is joining a lane must be proposed, and counts the
+// call if it is held until then.
+func (a *sequencerActor) dueAt(call *Call, l *lane) lease.Instant {
+	req := call.Request.GetKeepAlive()
+	if req == nil || a.config.Journal == nil {
+		return lease.MinInstant
+	}
+	now := a.term.now()
+	session, ok := a.machine.Session(req.SessionId)
+	ownSession := ok && session.User == call.User.Name
+	if !ownSession || session.Deadline.Sub(now) < lease.Duration(MinRemainingForHold) {
+		return lease.MinInstant
+	}
+
+	if len(a.backlog) == 0 {
+		a.heldCost = 0
+	}
+	a.heldCost += 1 + session.Leases/leasesPerUnit
+	// Held calls count as in flight, and must not make the user's other calls exceed that limit.
+	fillsLane := l.inFlight > call.tenant.quota.InFlight/2
+	if a.heldCost > maxHeldCost || fillsLane {
+		return lease.MinInstant
+	}
+	return now.Add(lease.Duration(KeepAliveHold))
+}

@@ -1,0 +1,33 @@
+package sequencer
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+func TestN2_HeldKeepAlivesDelayNoOtherRequest(t *testing.T) {
+	for _, inFlight := range []int{8, 10_000} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHarness(t, Config{Inline: true, Quota: access.Quota{InFlight: inFlight}}, false)
+			h.call("a open_session")
+			for range 3*maxLaneCost - 1 {
+				h.send("a keep_alive", func(resp *pb.Response) {
+					if err := resp.GetError(); err != nil {
+						t.Errorf("in_flight %d: %v", inFlight, err)
+					}
+				})
+				synctest.Wait()
+			}
+			h.journal.drain()
+			start := time.Now()
+			h.call("a close_session")
+			if n := len(h.journal.drain()); n != 1 || time.Since(start) != 0 {
+				t.Errorf("in_flight %d: the close took %d entries and %v", inFlight, n, time.Since(start))
+			}
+		})
+	}
+}
