@@ -161,6 +161,23 @@ func TestReleaseAllSilencesEveryFuture(t *testing.T) {
 	})
 }
 
+func TestReleaseAllSilencesFutureOfEarlierMessage(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		h.spawn("holder").acquire("L")
+		p := h.spawn("waiter")
+		var future *actor.Future
+		p.do(func(ctx actor.Context, session *actor.PID) {
+			future = ctx.RequestFuture(session, &job.Acquire{Lock: "L"}, time.Second)
+		})
+		time.Sleep(2 * time.Second)
+		p.do(func(ctx actor.Context, session *actor.PID) {
+			ctx.ReenterAfter(future, func(_ any, err error) { t.Errorf("the continuation ran with %v", err) })
+			ctx.Send(session, &job.ReleaseAll{})
+		})
+		time.Sleep(time.Second)
+	})
+}
+
 func TestMessageByValueFails(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		future := h.System.Root.RequestFuture(h.spawn("a").session(), job.Acquire{Lock: "L"}, time.Second)

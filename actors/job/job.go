@@ -1,6 +1,7 @@
 package job
 
 import (
+	"maps"
 	"sync/atomic"
 	"time"
 
@@ -42,9 +43,11 @@ type jobActor struct {
 	owner   *owner
 	session *actor.PID  // nil unless the session actor is running
 	job     actor.Actor // nil if newJob panicked, or if the actor was revived
-	// futures has the origin of each acquire that the job has requested with a future since its
-	// latest message, until the job passes that future to ReenterAfter.
+	// futures has the origin of each acquire that the job has requested with a future, until the
+	// job passes that future to ReenterAfter. A job may never do that, so only the latest future
+	// stays here beyond the current message.
 	futures map[*actor.Future]origin
+	latest  *actor.Future
 }
 
 func (a *jobActor) Receive(ctx actor.Context) {
@@ -74,7 +77,7 @@ func (a *jobActor) Receive(ctx actor.Context) {
 	}
 	wanted := a.owner.claim(ctx.Message())
 	if wanted {
-		clear(a.futures)
+		maps.DeleteFunc(a.futures, func(f *actor.Future, _ origin) bool { return f != a.latest })
 		a.job.Receive(jobContext{Context: ctx, actor: a})
 	}
 }
@@ -99,6 +102,7 @@ func (c jobContext) RequestFuture(pid *actor.PID, msg any, timeout time.Duration
 	future := c.Context.RequestFuture(pid, msg, timeout)
 	if _, ok := msg.(*Acquire); ok {
 		owner := c.actor.owner
+		c.actor.latest = future
 		c.actor.futures[future] = origin{owner: owner, generation: owner.generation.Load()}
 	}
 	return future

@@ -54,7 +54,9 @@ type Task struct {
 // message, unless the job is stopped while its parent is blocked for over a second. To keep that
 // order, the job sends an [actor.Touch] after Done, which the parent can ignore.
 //
-// A parent that is stopping still receives Done. A job that it spawns then is stopped at once.
+// A parent that is stopping or restarting still receives Done, and must not spawn jobs then,
+// because it has to wait for them. A job that a stopping parent spawns is canceled, but its Func
+// may have been called by then.
 type Done struct {
 	Name string
 
@@ -223,11 +225,13 @@ func (a *runActor) report(ctx actor.Context) {
 	m.reported = true
 	a.worker.stop()
 	err := a.worker.err
+	failedAfterPanic := err != nil && m.restarts > 0
+	// A restarted task can be blocked by its own minimum hold. The result must not match ErrLocked
+	// then, because callers take that to mean that another job has done the work.
+	blockedByItself := m.earlier != nil && errors.Is(err, client.ErrLocked)
 	if a.worker.panicked != nil {
 		err = a.worker.panicked
-	} else if err != nil && m.earlier != nil {
-		// A restarted task can be blocked by its own minimum hold. The result must not match
-		// ErrLocked then, because callers take that to mean that another job has done the work.
+	} else if failedAfterPanic || blockedByItself {
 		err = fmt.Errorf("%w; after a restart: %v", m.earlier, err)
 	}
 	if hasParent(ctx) {

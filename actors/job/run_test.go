@@ -365,7 +365,7 @@ func TestRunWithoutParent(t *testing.T) {
 	})
 }
 
-func TestStoppingParentStartsNoMoreWork(t *testing.T) {
+func TestStoppingParentCancelsNewJobs(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		task := job.Task{Name: "a", Locks: []string{"L"}, Func: func(ctx context.Context, _ *client.Group) error {
 			return sleep(ctx, time.Minute)
@@ -418,6 +418,15 @@ func TestSiblingRestartDoesNotHideLostLease(t *testing.T) {
 		h.restart(pid)
 		wantError(t, p.result(), client.ErrLeaseLost)
 		wantEqual(t, "calls", calls, 1)
+	})
+}
+
+func TestSiblingRestartDoesNotHideLaterError(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		short := []client.Option{client.TTL(time.Second)}
+		h.restart(p.run(job.Task{Name: "a", Locks: []string{"L"}, Options: short, Func: workFor(time.Minute)}))
+		wantError(t, p.result(), client.ErrLeaseLost)
 	})
 }
 
