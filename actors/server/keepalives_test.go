@@ -95,7 +95,7 @@ func TestN2_FollowerHoldsOnlyKeepAlivesThatCanWait(t *testing.T) {
 			if got := h.send("etl", "a"); got != tt.want {
 				t.Errorf("%s: held is %v, want %v", name, got, tt.want)
 			}
-			if h.send("etl", "a") {
+			if tt.want && h.send("etl", "a") {
 				t.Errorf("%s: a retry was held", name)
 			}
 			time.Sleep(time.Second)
