@@ -18,8 +18,9 @@ func Example() {
 	if err := store.Write(ctx, "exports/daily", "total", "from B", 2); err != nil {
 		log.Fatal(err)
 	}
-	if err := store.Write(ctx, "exports/daily", "total", "from A", 1); errors.Is(err, fence.ErrStale) {
-		fmt.Println(err)
+	err := store.Write(ctx, "exports/daily", "total", "from A", 1)
+	if stale, ok := errors.AsType[*fence.StaleError](err); ok {
+		fmt.Println("rejected token", stale.Token, "after token", stale.Accepted)
 	}
 
 	value, _, err := store.Read(ctx, "exports/daily", "total")
@@ -28,6 +29,6 @@ func Example() {
 	}
 	fmt.Println(value)
 	// Output:
-	// fence: stale token 1: scope "exports/daily" has accepted 2
+	// rejected token 1 after token 2
 	// from B
 }

@@ -2,11 +2,13 @@ package filefence_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"os"
 	"path/filepath"
 
+	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/fence/filefence"
 )
 
@@ -33,7 +35,9 @@ func ExamplePublisher_File() {
 		_, err := f.WriteString("from A")
 		return err
 	})
-	fmt.Println(err)
+	if stale, ok := errors.AsType[*fence.StaleError](err); ok {
+		fmt.Println("rejected token", stale.Token, "after token", stale.Accepted)
+	}
 
 	data, err := os.ReadFile(filepath.Join(root, "daily.csv"))
 	if err != nil {
@@ -41,6 +45,6 @@ func ExamplePublisher_File() {
 	}
 	fmt.Println(string(data))
 	// Output:
-	// fence: stale token 1: scope "exports/daily" has accepted 2
+	// rejected token 1 after token 2
 	// from B
 }

@@ -10,6 +10,11 @@ from ._block import block
 from ._lease import Lease
 from .errors import Error, StaleTokenError
 
+_STALE_HINT = (
+    "a newer holder has written, or the lock service has lost its state; if new holders are rejected too, "
+    "stop all jobs, then back up the service and restore it with 'lkactor restore'"
+)
+
 # CREATE TABLE IF NOT EXISTS is not enough: it is racy, needs the CREATE privilege even if the table
 # exists, and checks only the first schema in search_path.
 _POSTGRESQL_SCHEMA = """DO $$ BEGIN IF to_regclass('lkactor_fence') IS NULL THEN
@@ -48,7 +53,9 @@ def fenced(connection: Any, lease: Lease | tuple[str, int], *more: Lease | tuple
             row = cursor.fetchone()
             accepted = row["token"] if isinstance(row, Mapping) else row[0]
             if token < accepted:
-                raise StaleTokenError(f"{scope!r}: token {token} is stale; the database has accepted {accepted}")
+                raise StaleTokenError(
+                    f"{scope!r}: token {token} is stale; the database has accepted {accepted} ({_STALE_HINT})"
+                )
         cursor.execute("SAVEPOINT lkactor_guard")
         with closing(connection.cursor()) as work:
             yield work

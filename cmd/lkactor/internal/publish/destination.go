@@ -77,8 +77,8 @@ func destinationError(ctx context.Context, dest string, err error) error {
 	response, _ := errors.AsType[minio.ErrorResponse](err)
 	switch {
 	case isStale:
-		return cli.Exitf(cli.ExitLost, "%s: stale token %d: a later holder of %q has published with token %d",
-			dest, stale.Token, stale.Scope, stale.Accepted)
+		return cli.Exitf(cli.ExitLost, "%s: stale token %d: %q has been published with token %d (%s)",
+			dest, stale.Token, stale.Scope, stale.Accepted, fence.StaleHint)
 	// This takes precedence over an unknown outcome, because a retry cannot help.
 	case response.StatusCode == http.StatusForbidden:
 		return cli.Exitf(cli.ExitForbidden, "%w\nCheck the AWS credentials and the bucket's policy.", err)
