@@ -183,6 +183,12 @@ func (a *sequencerActor) accept(call *Call) {
 		a.reply(call, a.notLeader().Response())
 		return
 	}
+	if req := call.Request.GetAcquire(); req != nil {
+		if err := request.CheckNotSlotScope(req.Lock); err != nil && !a.isRetry(req) {
+			a.reply(call, err.Response())
+			return
+		}
+	}
 	t := a.tenantOf(call.User)
 	call.tenant = t
 	if request.Is(call.Request, request.Query) && len(t.reads.queue) == 0 && a.mayRead(t) {

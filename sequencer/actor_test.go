@@ -274,3 +274,60 @@ func TestStoppingThePID(t *testing.T) {
 		}
 	})
 }
+
+func TestN11_LeaderRefusesTheNameOfASlot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		old := machinetest.NewFleet(t)
+		old.Acquire("old", "gpu#0")
+		h := newHarness(t, Config{}, false)
+		h.restore(old.Machine)
+		h.lead()
+		if resp := h.call("- acquire session_id:'old' seq:1 lock:'gpu#0'"); resp.GetAcquire().GetLease() == nil {
+			t.Errorf("the retry of an acquire from an older log got %v", resp)
+		}
+
+		for lock, want := range map[string]bool{
+			"gpu#0": true, "#17": true, "a#b#007": true, "gpu#": false, "gpu0": false, "gpu#1a": false, "7": false,
+		} {
+			h.call("a open_session")
+			err := h.call("a acquire seq:1 lock:%q no_wait:true", lock).GetError()
+			if refused := err.GetField() == "lock"; refused != want {
+				t.Errorf("lock %q: got error %v", lock, err)
+			}
+		}
+	})
+}
+
+func TestA3_VictimGetsItsOwnCycleOrNone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const victims = 6
+		h := newHarness(t, Config{}, false)
+		h.call("holder open_session")
+		h.call("requester open_session")
+		h.call("holder acquire seq:1 lock:'L'")
+		h.call("requester acquire seq:1 lock:'M'")
+		for i := range victims - 1 {
+			h.call("s%d open_session", i)
+			h.call("s%d acquire seq:1 lock:'L' poll_timeout:{}", i)
+		}
+		h.call("holder acquire seq:2 lock:'M' poll_timeout:{}")
+		if cycle := h.call("requester acquire seq:2 lock:'L'").GetAcquire().Cycle; cycle != nil {
+			t.Errorf("the last victim got the cycle %v", cycle)
+		}
+
+		deadlocks := h.call("- list_problems").GetListProblems().Deadlocks
+		explained := 0
+		for _, e := range deadlocks {
+			if len(e.Cycle) == 0 {
+				continue
+			}
+			explained++
+			if waiter := e.Cycle[0].Waiter.Name; waiter != e.Session.Name {
+				t.Errorf("%s got the cycle of %s", e.Session.Name, waiter)
+			}
+		}
+		if len(deadlocks) != victims || explained != 4 {
+			t.Errorf("got %d victims and %d cycles, want %d and 4", len(deadlocks), explained, victims)
+		}
+	})
+}

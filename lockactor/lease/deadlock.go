@@ -29,7 +29,7 @@ type Deadlock struct {
 	// than 100, the oldest are omitted.
 	Members []Member
 	// Unexplained is set after the first 64 victims of an acquire, or the first 4 in a live engine.
-	// The fields from Cycle to Members then describe the last victim that was explained.
+	// The fields from Cycle to Members are then empty.
 	Unexplained bool
 }
 

@@ -65,16 +65,12 @@ func (m *Machine) breakCycles(c *clientRecord) (aborted []string) {
 	if m.live != nil {
 		explanations = maxLiveExplained
 	}
-	var explained *lease.Deadlock
 	victims := m.findVictims(c)
 	for len(victims) > 0 {
 		victim := m.clients.at(victims[0].Index)
 		victims = victims[1:]
 		if m.observed() {
-			if len(aborted) < explanations {
-				explained = m.explain(c.id, victim.id)
-			}
-			m.emitDeadlock(victim, *explained)
+			m.emitDeadlock(c, victim, len(aborted) < explanations)
 		}
 		aborted = append(aborted, victim.id.Name)
 		joined := m.abort(victim)
@@ -108,18 +104,22 @@ func (m *Machine) explain(requester, victim *lease.Client) *lease.Deadlock {
 	return d
 }
 
-// emitDeadlock emits the deadlock event for victim. If d explains an earlier victim, the event is
-// marked as Unexplained.
-func (m *Machine) emitDeadlock(victim *clientRecord, d lease.Deadlock) {
-	if d.Victim.Client != victim.id {
-		d.Victim = lease.Member{Client: victim.id}
-		d.Unexplained = true
+// emitDeadlock emits the deadlock event for victim, with or without its cycle (A3).
+func (m *Machine) emitDeadlock(requester, victim *clientRecord, withCycle bool) {
+	d := &lease.Deadlock{
+		Requester:   requester.id,
+		Lock:        requester.Waiting,
+		Victim:      lease.Member{Client: victim.id},
+		Unexplained: true,
+	}
+	if withCycle {
+		d = m.explain(requester.id, victim.id)
 	}
 	m.emit(&lease.Event{
 		Type:   lease.EventDeadlock,
 		At:     m.now,
 		Lease:  lease.Lease{Lock: victim.Waiting, Client: victim.id},
-		Detail: &lease.EventDetail{Deadlock: &d},
+		Detail: &lease.EventDetail{Deadlock: d},
 	})
 }
 

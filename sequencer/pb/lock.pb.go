@@ -7,12 +7,13 @@
 package pb
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
-	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	durationpb "google.golang.org/protobuf/types/known/durationpb"
 )
 
 const (
@@ -458,7 +459,7 @@ type AcquireResponse struct {
 	// For QUEUED and LOCKED.
 	MinHold *MinHold `protobuf:"bytes,7,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
 	// For DEADLOCK: the first 16 edges of a cycle, or fewer if they are large, starting at the
-	// victim. If one acquire causes more than four victims, the others get the cycle of the fourth.
+	// victim. If one acquire causes more than four victims, the others get no cycle.
 	Cycle         []*WaitEdge `protobuf:"bytes,8,rep,name=cycle,proto3" json:"cycle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -3,6 +3,7 @@ package request
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -52,6 +53,20 @@ func validateAcquire(r *pb.AcquireRequest) *pb.Error {
 		checkOptionalTTL("ttl", r.GetTtl(), minLeaseTTL),
 		checkOptionalTTL("min_hold", r.GetMinHold(), 0),
 		checkPollTimeout(r.GetPollTimeout()))
+}
+
+// CheckNotSlotScope returns a REASON_INVALID_ARGUMENT error if a lock's name looks like the fencing
+// scope of a semaphore's slot, NAME#SLOT (N11). The two would share a scope with unrelated tokens.
+//
+// It is not part of [Validate], because only the leader checks it, before logging a new acquire. A
+// log that has such a lock stays valid, and its holder can still renew and release it.
+func CheckNotSlotScope(lock string) *pb.Error {
+	withoutDigits := strings.TrimRight(lock, "0123456789")
+	if withoutDigits == lock || !strings.HasSuffix(withoutDigits, "#") {
+		return nil
+	}
+	return Invalid("lock", "%q must not end in # and digits, because that names a slot of a semaphore; "+
+		"use another separator, such as -", lock)
 }
 
 func validateCancelAcquire(r *pb.CancelAcquireRequest) *pb.Error {

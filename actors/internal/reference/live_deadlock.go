@@ -16,8 +16,9 @@ const (
 
 // deadlock is the wait-for graph at the moment a victim was chosen.
 type deadlock struct {
-	victim string
-	edges  []edge
+	victim   string
+	edges    []edge
+	hasCycle bool // the victim is one of the first maxCycles of its acquire
 }
 
 type edge struct {
@@ -54,7 +55,6 @@ func onCycle(edges []edge, id string) map[string]bool {
 
 // resolveDeadlocks aborts victims until no cycle passes through requester (D3, D4, D6, N8).
 func (m *Live) resolveDeadlocks(requester *session) {
-	var reported *deadlock
 	for n := 1; ; n++ {
 		edges := m.waitFor()
 		members := onCycle(edges, requester.info.Id)
@@ -69,10 +69,7 @@ func (m *Live) resolveDeadlocks(requester *session) {
 		m.note("N8 victim waits for a semaphore", victim.last.limit > 0)
 		m.note("N8 several victims", n == 2)
 		m.note("N8 more than 4 victims", n > maxCycles)
-		if n <= maxCycles {
-			reported = &deadlock{victim.info.Id, edges}
-		}
-		victim.last.deadlock = reported
+		victim.last.deadlock = &deadlock{victim: victim.info.Id, edges: edges, hasCycle: n <= maxCycles}
 		m.abort(victim, pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK)
 	}
 }
@@ -83,6 +80,12 @@ func (m *Live) CheckCycle(sessionID string, cycle []*pb.WaitEdge) error {
 	s := m.session(sessionID)
 	if s == nil || s.last.deadlock == nil {
 		return fmt.Errorf("session %s is not a deadlock victim", sessionID)
+	}
+	if !s.last.deadlock.hasCycle {
+		if len(cycle) > 0 {
+			return fmt.Errorf("a victim after the first %d has a cycle: %v", maxCycles, cycle)
+		}
+		return nil
 	}
 	if len(cycle) == 0 || len(cycle) > maxCycleEdges {
 		return fmt.Errorf("cycle has %d edges, want 1 to %d", len(cycle), maxCycleEdges)

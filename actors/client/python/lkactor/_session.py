@@ -283,7 +283,9 @@ def _acquire_error(lock: str, response: Message) -> errors.Error:
                 errors.WaitEdge(edge["waiter"].get("name", ""), edge["lock"], edge["blocker"].get("name", ""))
                 for edge in response.get("cycle", [])
             )
-            return errors.DeadlockError(f"deadlock: {'; '.join(map(str, cycle))}", cycle)
+            # If one acquire has many victims, the later ones get no cycle (A3).
+            detail = "; ".join(map(str, cycle)) or "this session is one of many victims"
+            return errors.DeadlockError(f"deadlock: {detail}", cycle)
         case "ENDED":
             return errors.LeaseLostError(f"lock {lock!r}: the lease ended before the grant arrived")
         case "ALREADY_HELD":

@@ -37,6 +37,22 @@ func TestConsoleTruncatedOverview(t *testing.T) {
 	p.screenshot("overview-truncated")
 }
 
+func TestConsoleDeadlockWithoutCycle(t *testing.T) {
+	t.Parallel()
+	history := new(past)
+	holder := history.job(90, "holder", "h", "L")
+	requester := history.job(80, "requester", "h", "M")
+	for i := range 5 {
+		history.job(70, fmt.Sprint("bystander-", i), "h", "L")
+	}
+	holder.acquire(60, "M")
+	requester.acquire(50, "L")
+	p := openConsole(t, history.serve(t, server.Config{}).url, "#/problems")
+	p.click("a", "Show the cycle")
+	p.awaitText("main", "only the first ones have their cycle")
+	p.wantText("main", "requester on h was the youngest")
+}
+
 func TestConsoleRevokeRechecksItsTarget(t *testing.T) {
 	t.Parallel()
 	serve := func(job string) *consoleServer {

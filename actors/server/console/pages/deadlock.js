@@ -21,18 +21,20 @@ export function view(app, event) {
     const text = h("p", {}, "The server keeps only the latest deadlocks. Its log and history files have older ones.");
     return fullPage("cycle", "This deadlock is not available", text);
   }
-  // The cycle normally starts at the victim and leads back to it. However, the server truncates long cycles, and if one
-  // acquire has many victims, the later ones reuse an earlier victim's cycle.
-  const { session: victim, cycle } = event;
-  const closed = cycle.at(-1).blocker.id === cycle[0].waiter.id && cycle[0].waiter.id !== "";
-  const remarks = [
-    !closed && note("This is only a part of the cycle."),
-    cycle[0].waiter.id !== victim.id && note("One acquire caused many victims. This is the cycle of an earlier one."),
-  ];
   return [
     heading("Deadlock", { parent: { text: "Problems", href: href("problems") }, status: muted(when(event)) }),
-    columns(card("Cycle", null, cycleGraph(victim, cycle, closed), remarks), explanation(event)),
+    columns(cycleCard(event), explanation(event)),
   ];
+}
+
+// The cycle normally starts at the victim and leads back to it. However, the server truncates long cycles, and if one
+// acquire has many victims, the later ones have none.
+function cycleCard({ session: victim, cycle }) {
+  if (cycle.length === 0) {
+    return card("Cycle", null, note("One acquire caused many victims, and only the first ones have their cycle."));
+  }
+  const closed = cycle.at(-1).blocker.id === cycle[0].waiter.id && cycle[0].waiter.id !== "";
+  return card("Cycle", null, cycleGraph(victim, cycle, closed), !closed && note("This is only a part of the cycle."));
 }
 
 // A redacted edge hides its waiter, but the edge before it may name that session.

@@ -182,7 +182,7 @@ func describeDeadlock(e *Event, d *lease.Deadlock) {
 	e.Kind, e.Lock, e.Clients = Deadlock, d.Lock, []string{d.Requester.Name}
 	e.Text = fmt.Sprintf("deadlock: the acquire by %s closed a cycle; the victim is %s (age %d)",
 		escape.Quoted(d.Requester.Name), escape.Quoted(e.Client), d.Victim.Age)
-	if d.Unexplained { // the other fields describe an earlier victim
+	if d.Unexplained {
 		return
 	}
 	e.Text += fmt.Sprintf(", the youngest of %d", d.Count)
