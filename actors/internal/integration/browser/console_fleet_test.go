@@ -29,13 +29,13 @@ const pastLength = time.Hour
 // the engine's journal, which is how the engine gets the resulting state.
 type past struct {
 	commands []*pb.Command
-	machine  *machine.Machine
 	replica  *sequencer.Replica
 }
 
 func (p *past) Start(r *sequencer.Replica) error {
 	p.replica = r
-	err := r.Restore(p.machine)
+	// A snapshot would not do, because problems and timelines come from the events.
+	err := r.Apply("the past", &pb.Proposal{Commands: p.commands})
 	r.Lead(sequencer.Term{Number: 1, Since: time.Now()})
 	return err
 }
@@ -45,15 +45,19 @@ func (p *past) Stop()                              {}
 
 func (p *past) serve(t *testing.T, config server.Config) *consoleServer {
 	slices.SortStableFunc(p.commands, func(a, b *pb.Command) int { return cmp.Compare(a.Time, b.Time) })
-	p.machine = machine.NewLive()
 	wall := timestamppb.New(time.Now().Add(-pastLength))
-	p.machine.Apply(&pb.Command{Kind: &pb.Command_Tick_{Tick: &pb.Command_Tick{WallTime: wall}}})
+	start := &pb.Command{Kind: &pb.Command_Tick_{Tick: &pb.Command_Tick{WallTime: wall}}}
+	end := &pb.Command{Time: int64(pastLength), Kind: &pb.Command_Tick_{Tick: new(pb.Command_Tick)}}
+	p.commands = slices.Concat([]*pb.Command{start}, p.commands, []*pb.Command{end})
+
+	// The engine does not report the responses to a journal's commands, so check them separately.
+	check := machine.NewLive()
 	for _, cmd := range p.commands {
-		if err := p.machine.Apply(cmd).GetError(); err != nil && err.Reason != pb.Reason_REASON_STALE_TOKEN {
+		err := check.Apply(cmd).GetError()
+		if err != nil && err.Reason != pb.Reason_REASON_STALE_TOKEN {
 			t.Fatalf("%v: %v", cmd, err)
 		}
 	}
-	p.machine.Apply(&pb.Command{Time: int64(pastLength), Kind: &pb.Command_Tick_{Tick: new(pb.Command_Tick)}})
 	return startServer(t, p, config)
 }
 
