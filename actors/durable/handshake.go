@@ -85,6 +85,9 @@ func (j *Journal) connect(
 	}
 	_ = conn.SetDeadline(time.Now().Add(timeout))
 	resp, err := handshake(conn, &handshakeRequest{Format: formatVersion, From: j.identity(), To: id, Purpose: p})
+	if err == nil {
+		err = checkCertificate(conn, resp.Member, id)
+	}
 	if err != nil {
 		_ = conn.Close()
 		return nil, nil, fmt.Errorf("handshake with %s: %w", address, err)

@@ -7,11 +7,14 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/json"
 	"math/big"
 	"net"
-	"sync"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/leasekeeper/lkactor/actors/client"
 )
@@ -50,8 +53,9 @@ func (a *authority) sign(c *x509.Certificate) (*x509.Certificate, *ecdsa.Private
 }
 
 // config returns the TLS configuration for a new member.
-func (a *authority) config() *tls.Config {
+func (a *authority) config(name string) *tls.Config {
 	cert, key := a.sign(&x509.Certificate{
+		Subject:     pkix.Name{CommonName: name},
 		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	})
@@ -66,27 +70,63 @@ func TestMutualTLS(t *testing.T) {
 	c := newStoppedCluster(t)
 	addresses := freeAddresses(t, "a", "b", "c")
 	for name := range addresses {
-		config := &Cluster{Members: addresses, TLS: sync.OnceValue(ca.config), Timeout: c.timeout}
+		own := ca.config(name)
+		config := &Cluster{Members: addresses, TLS: func() *tls.Config { return own }, Timeout: c.timeout}
 		c.members[name] = start(t, tempDir(t), Options{Member: name, Cluster: config})
 	}
 	must(t, c.client().WithLock(t.Context(), "L", func(context.Context, *client.Lease) error { return nil }))
 
-	probe := func(certificates []tls.Certificate) error {
-		conn, err := tls.Dial("tcp", addresses["a"], &tls.Config{RootCAs: ca.config().RootCAs, Certificates: certificates})
+	b := c.members["b"].identity()
+	probe := func(from identity, certificates []tls.Certificate) error {
+		conn, err := tls.Dial("tcp", addresses["a"], &tls.Config{RootCAs: ca.config("").RootCAs, Certificates: certificates})
 		if err != nil {
 			return err
 		}
 		defer conn.Close()
-		_, err = handshake(conn, &handshakeRequest{Format: formatVersion, Purpose: purposeStatus})
+		_, err = handshake(conn, &handshakeRequest{Format: formatVersion, From: from, Purpose: purposeStatus})
 		return err
 	}
-	must(t, probe(ca.config().Certificates))
-	if probe(newAuthority(t).config().Certificates) == nil {
+	must(t, probe(b, ca.config("b").Certificates))
+	wantError(t, probe(b, ca.config("c").Certificates), `member "b" presented a certificate with the common name "c"`)
+	wantError(t, probe(identity{Name: "c", ID: b.ID}, ca.config("c").Certificates), `member "b" presented`)
+	wantError(t, probe(identity{}, ca.config("").Certificates), `member "" presented`)
+	if probe(b, newAuthority(t).config("b").Certificates) == nil {
 		t.Error("a certificate from another CA was accepted")
 	}
-	if probe(nil) == nil {
+	if probe(b, nil) == nil {
 		t.Error("a connection without a certificate was accepted")
 	}
+}
+
+func TestDialedMemberMustMatchItsCertificate(t *testing.T) {
+	t.Parallel()
+	ca := newAuthority(t)
+	own := ca.config("a")
+	config := &Cluster{Members: freeAddresses(t, "a"), Join: true, TLS: func() *tls.Config { return own }}
+	a := start(t, tempDir(t), Options{Member: "a", Cluster: config})
+
+	// The impostor has the certificate of c, and answers with any identity.
+	impostor, err := tls.Listen("tcp", "127.0.0.1:0", ca.config("c"))
+	must(t, err)
+	defer impostor.Close()
+	probe := func(dialed raft.ServerID, claimed identity) error {
+		go func() {
+			conn, err := impostor.Accept()
+			if err != nil {
+				return
+			}
+			defer conn.Close()
+			_ = readJSONLine(conn, new(handshakeRequest))
+			_ = json.NewEncoder(conn).Encode(handshakeResponse{Format: formatVersion, Member: claimed})
+		}()
+		_, err := a.probe(raftAddress(dialed, impostor.Addr().String()), time.Minute)
+		return err
+	}
+	b := *newIdentity("b")
+	c := *newIdentity("c")
+	must(t, probe(c.ID, c))
+	wantError(t, probe("", b), `member "b" presented`)
+	wantError(t, probe(b.ID, c), `member "b" presented`)
 }
 
 func TestTLSNeverTrustsTheSystemRoots(t *testing.T) {

@@ -95,7 +95,7 @@ func (t *transport) route(conn net.Conn) {
 	err := readJSONLine(conn, &req)
 	t.removePending(conn)
 	if err == nil {
-		resp = t.journal.answerHandshake(&req)
+		resp = t.answer(conn, &req)
 	} else if err != io.EOF && t.ctx.Err() == nil { // TCP health checks send nothing
 		t.journal.throttled.log(slog.LevelWarn, "handshake failed on the members' port",
 			"from", conn.RemoteAddr().String(), "error", err)
@@ -109,6 +109,19 @@ func (t *transport) route(conn net.Conn) {
 		}
 	}
 	_ = conn.Close()
+}
+
+// answer returns the response to a request that arrived on conn.
+func (t *transport) answer(conn net.Conn, req *handshakeRequest) *handshakeResponse {
+	// The sender of another format may name itself differently. answerHandshake rejects it.
+	if req.Format == formatVersion {
+		if err := checkCertificate(conn, req.From, ""); err != nil {
+			t.journal.throttled.log(slog.LevelWarn, "rejected a member's certificate",
+				"from", conn.RemoteAddr().String(), "error", err)
+			return &handshakeResponse{Format: formatVersion, Error: err.Error()}
+		}
+	}
+	return t.journal.answerHandshake(req)
 }
 
 func (t *transport) close() {
