@@ -47,8 +47,8 @@ type File struct {
 }
 
 // Parse parses an auth file. Limits that the file omits default to [access.TenantQuota]. Parse
-// returns an error if the file has an unknown field, has no users, or assigns the same credential
-// to two users.
+// returns an error if the file has an unknown field or assigns the same credential to two users. A
+// file without any credential rejects every request. It is valid unless it looks half written.
 func Parse(data []byte) (*File, error) {
 	doc, err := parseYAML(data)
 	if err != nil {
@@ -64,10 +64,34 @@ func Parse(data []byte) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(f.byHash)+len(f.byCertificate) == 0 {
-		return nil, errors.New("no user has an API key or a certificate; add one with lkactor key create")
+	hasCredentials := len(f.byHash)+len(f.byCertificate) > 0
+	if !hasCredentials && !looksComplete(doc) {
+		return nil, errors.New("no user has an API key or a certificate, and the file looks incomplete; " +
+			"add a key with lkactor key create, or write 'users: {}' to reject everyone")
 	}
 	return f, nil
+}
+
+// looksComplete tells a file whose last credential was deleted from one that was cut off before its
+// first. It reports whether the users are an explicit mapping, such as {}, in which each has a role
+// or the list of keys [].
+func looksComplete(doc *yaml.Node) bool {
+	var file struct {
+		Users map[string]struct {
+			Keys  yaml.Node
+			Roles map[string]string
+		}
+	}
+	if doc.Decode(&file) != nil || file.Users == nil {
+		return false
+	}
+	for _, user := range file.Users {
+		emptyList := user.Keys.Kind == yaml.SequenceNode && len(user.Keys.Content) == 0
+		if !emptyList && len(user.Roles) == 0 {
+			return false
+		}
+	}
+	return true
 }
 
 // parseYAML returns the only document in data. If there is none, it returns an empty mapping.

@@ -41,13 +41,11 @@ func AddKey(data []byte, name string, roles map[string]access.Role) (key string,
 		role.SetString(roles[prefix].String())
 	}
 
-	var out bytes.Buffer
-	encoder := yaml.NewEncoder(&out)
-	encoder.SetIndent(2)
-	if err := encoder.Encode(doc); err != nil {
+	updated, err = encodeYAML(doc)
+	if err != nil {
 		return "", nil, err
 	}
-	f, err := Parse(out.Bytes())
+	f, err := Parse(updated)
 	if err != nil {
 		return "", nil, err
 	}
@@ -56,7 +54,15 @@ func AddKey(data []byte, name string, roles map[string]access.Role) (key string,
 	} else if len(added.Roles) == 0 {
 		return "", nil, fmt.Errorf("user %q needs a role, such as --role user:PREFIX", name)
 	}
-	return key, out.Bytes(), nil
+	return key, updated, nil
+}
+
+func encodeYAML(doc *yaml.Node) ([]byte, error) {
+	var out bytes.Buffer
+	encoder := yaml.NewEncoder(&out)
+	encoder.SetIndent(2)
+	err := encoder.Encode(doc)
+	return out.Bytes(), err
 }
 
 func scalar(s string) *yaml.Node {

@@ -1,0 +1,65 @@
+package authfile
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/leasekeeper/lkactor/sequencer/access"
+)
+
+func TestDeleteKey(t *testing.T) {
+	keys, err := ListKeys([]byte(example))
+	if err != nil || len(keys) != 2 {
+		t.Fatalf("got %v, %v, want two keys", keys, err)
+	}
+	for _, c := range []struct{ user, id string }{{"etl", ""}, {"etl", "0"}, {"web", ""}, {"web", keys[0].ID}} {
+		if _, _, err := DeleteKey([]byte(example), c.user, c.id); err == nil {
+			t.Errorf("%+v: a key was deleted", c)
+		}
+	}
+	_, text, err := DeleteKey([]byte(example), "etl", keys[0].ID)
+	if err != nil || !strings.Contains(string(text), "# the front end") {
+		t.Fatalf("got error %v and file:\n%s", err, text)
+	}
+	f, err := Parse(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for key, want := range map[string]bool{"old": false, "new": true} {
+		if _, err := f.Authenticate(request("Bearer "+key, "")); (err == nil) != want {
+			t.Errorf("key %q: got %v", key, err)
+		}
+	}
+}
+
+func TestFileWithoutKeys(t *testing.T) {
+	key, full, err := AddKey(nil, "ops", map[string]access.Role{"": access.RoleAdmin})
+	if err != nil {
+		t.Fatal(err)
+	}
+	deleted, byCommand, err := DeleteKey(full, "ops", "")
+	if err != nil || deleted.Created.IsZero() {
+		t.Fatalf("got %+v, %v", deleted, err)
+	}
+	for _, text := range []string{
+		string(byCommand),
+		"users: {}",
+		"users: {ops: {keys: []}}",
+		"users:\n  ops:\n    keys:\n    roles: {a: user}",
+	} {
+		f, err := Parse([]byte(text))
+		if err != nil {
+			t.Fatalf("%q: %v", text, err)
+		}
+		if _, err := f.Authenticate(request("Bearer "+key, "")); err == nil {
+			t.Errorf("%q: the deleted key works", text)
+		}
+	}
+
+	hashEnd := strings.Index(string(full), " # created")
+	for length := range hashEnd {
+		if _, err := Parse(full[:length]); err == nil {
+			t.Errorf("the half-written file %q is valid", full[:length])
+		}
+	}
+}
