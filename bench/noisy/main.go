@@ -19,6 +19,7 @@ import (
 	"flag"
 	"fmt"
 	"log"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -148,16 +149,24 @@ func measure(ctx context.Context, binary string, index int, r *report.Result) er
 
 // addCertificates enables TLS between the members, which a cluster with an auth file requires.
 func addCertificates(ctx context.Context, binary string, cluster *harness.Cluster) error {
-	dir := filepath.Join(os.TempDir(), "certs")
-	cmd := harness.Command(ctx, binary, "cluster", "certs", dir)
+	dir, err := os.MkdirTemp("", "certs")
+	if err != nil {
+		return err
+	}
+	cmd := harness.Command(ctx, binary, "cluster", "init", dir)
 	for _, m := range cluster.Members {
-		cmd.Args = append(cmd.Args, "--cluster", m.Name+"="+m.Peer)
-		base := filepath.Join(dir, m.Name)
+		host, _, err := net.SplitHostPort(m.Peer)
+		if err != nil {
+			return err
+		}
+		cmd.Args = append(cmd.Args, "--members", m.Name+"="+host)
 		m.Args = append(m.Args,
-			"--cluster-ca", filepath.Join(dir, "ca.pem"), "--cluster-cert", base+".pem", "--cluster-key", base+".key")
+			"--cluster-ca", filepath.Join(dir, m.Name, "cluster-ca.pem"),
+			"--cluster-cert", filepath.Join(dir, m.Name, "member.pem"),
+			"--cluster-key", filepath.Join(dir, m.Name, "member.key"))
 	}
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("lkactor cluster certs: %w: %s", err, out)
+		return fmt.Errorf("lkactor cluster init: %w: %s", err, out)
 	}
 	return nil
 }

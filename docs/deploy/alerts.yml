@@ -29,3 +29,12 @@ groups:
         expr: sum by (user, limit) ((lkactor_requests_rejected_total unless lkactor_requests_rejected_total offset 5m) or increase(lkactor_requests_rejected_total[5m])) > 0
         annotations:
           summary: "Requests of user '{{ $labels.user }}' exceed the {{ $labels.limit }} limit."
+      - alert: LockServerReloadFailed
+        expr: lkactor_reload_failed > 0
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} cannot reload {{ $labels.files }} and uses the previous contents."
+      - alert: LockServerCertificateExpiring
+        expr: (lkactor_certificate_expiry_timestamp_seconds - time()) / 86400 < 30
+        annotations:
+          summary: "A certificate in {{ $labels.file }} on {{ $labels.instance }} expires within 30 days."

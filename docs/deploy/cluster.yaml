@@ -75,17 +75,17 @@ spec:
             # A subdirectory, because the volume's root may contain lost+found and the like.
             - --data=/data/locks
             - --listen=:7411
-            - --tls-cert=/etc/lkactor/tls/tls.crt
-            - --tls-key=/etc/lkactor/tls/tls.key
+            - --tls-cert=/etc/lkactor/members/$(POD_NAME)-server.pem
+            - --tls-key=/etc/lkactor/members/$(POD_NAME)-server.key
             - --auth-file=/etc/lkactor/auth/auth.yaml
             - --cluster=lkactor-0=lkactor-0.$(DOMAIN):7421
             - --cluster=lkactor-1=lkactor-1.$(DOMAIN):7421
             - --cluster=lkactor-2=lkactor-2.$(DOMAIN):7421
             # The pod's own name may not resolve yet, or may resolve to its previous address.
             - --cluster-listen=:7421
-            - --cluster-ca=/etc/lkactor/members/ca.pem
-            - --cluster-cert=/etc/lkactor/members/$(POD_NAME).pem
-            - --cluster-key=/etc/lkactor/members/$(POD_NAME).key
+            - --cluster-ca=/etc/lkactor/members/cluster-ca.pem
+            - --cluster-cert=/etc/lkactor/members/$(POD_NAME)-member.pem
+            - --cluster-key=/etc/lkactor/members/$(POD_NAME)-member.key
             # Twice the default, to allow for network volumes and shared CPUs.
             - --election-timeout=1s
             - --log-format=json
@@ -130,12 +130,9 @@ spec:
           # Don't use subPath, which stops Secret updates from reaching the pod.
           volumeMounts:
             - {name: data, mountPath: /data}
-            - {name: tls, mountPath: /etc/lkactor/tls, readOnly: true}
             - {name: auth, mountPath: /etc/lkactor/auth, readOnly: true}
             - {name: members, mountPath: /etc/lkactor/members, readOnly: true}
       volumes:
-        - name: tls
-          secret: {secretName: lkactor-tls, defaultMode: 0440}
         - name: auth
           secret: {secretName: lkactor-auth, defaultMode: 0440}
         - name: members

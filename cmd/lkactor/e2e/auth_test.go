@@ -31,7 +31,7 @@ func TestAuthFileReload(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
 	sh.env = append(sh.env, "LKACTOR_AUTH_FILE=auth.yaml")
-	sh.run("lkactor key create ops --role admin; cp auth.yaml without-etl", 0, "")
+	sh.run("lkactor key create ops --role admin >ops; cp auth.yaml without-etl", 0, "")
 	srv, _ := sh.serve("--memory --behind-proxy")
 	sh.run("lkactor key create etl --role user >key", 0, "")
 	srv.await("reloaded") // without a signal
@@ -45,4 +45,7 @@ func TestAuthFileReload(t *testing.T) {
 	srv.signal(syscall.SIGHUP)
 	job.exits(79, "")
 	sh.run("lkactor locks --api-key-file key", 77, "invalid API key")
+
+	sh.run("lkactor locks --api-key-file ops; lkactor key delete ops", 0, "Deleted") // the last key
+	sh.await("lkactor locks --api-key-file ops", "invalid API key")
 }

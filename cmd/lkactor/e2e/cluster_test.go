@@ -29,16 +29,18 @@ type cluster struct {
 // newCluster prepares a cluster. addresses returns the two addresses of the ith member.
 func newCluster(t *testing.T, addresses func(i int) (peer, endpoint string)) *cluster {
 	c := &cluster{newShell(t), map[string]string{}, make([]string, 3), map[string]string{}, map[string]*process{}}
-	var list []string
+	var list, hosts []string
 	for i, name := range memberNames {
 		c.peers[name], c.endpoints[i] = addresses(i)
 		list = append(list, name+"="+c.peers[name])
+		host, _, _ := strings.Cut(c.peers[name], ":")
+		hosts = append(hosts, name+"="+host)
 		c.flags[name] = fmt.Sprintf("--listen %s --id %s --data %[2]s --cluster $MEMBERS "+
 			"--cluster-ca ca.pem --cluster-cert %[2]s.pem --cluster-key %[2]s.key", c.endpoints[i], name)
 	}
 	c.env = append(c.env, "LKACTOR_SERVER="+strings.Join(c.endpoints, ","), "MEMBERS="+strings.Join(list, ","))
 	c.env = append(c.env, "LKACTOR_ELECTION_TIMEOUT=1s") // the machine may be busy
-	c.run("lkactor cluster certs . --cluster $MEMBERS", 0, "Wrote certificates")
+	c.writeCertificates(".", strings.Join(hosts, ","))
 	t.Cleanup(func() {
 		for name, p := range c.running {
 			if t.Failed() {
@@ -48,6 +50,19 @@ func newCluster(t *testing.T, addresses func(i int) (peer, endpoint string)) *cl
 	})
 	return c
 }
+
+// writeCertificates gives dir the ca.pem of a new CA, and NAME.pem and NAME.key for each NAME=HOST
+// in a list. They serve for both ends of a connection. dir/init has the output of cluster init.
+func (sh *shell) writeCertificates(dir, members string) {
+	sh.t.Helper()
+	sh.run("lkactor cluster init "+dir+"/init --members "+members+"; cd "+dir+"\n"+copyCertificates, 0, "")
+}
+
+const copyCertificates = `cp init/admin/cluster-ca.pem ca.pem
+	for name in $(ls init | grep -vx admin); do
+		cp init/$name/member.pem $name.pem
+		cp init/$name/member.key $name.key
+	done`
 
 func onLoopback(int) (peer, endpoint string) { return freeAddress(), freeAddress() }
 

@@ -102,7 +102,8 @@ func TestJobsReloadCredentials(t *testing.T) {
 	sh, address := newServer(t)
 	configs := make(map[any]*tls.Config)
 	for _, name := range []string{"old", "new"} {
-		sh.run("lkactor cluster certs "+name+" --cluster a=127.0.0.1:1; echo "+name+" >"+name+"/api.key", 0, "")
+		sh.writeCertificates(name, "a=127.0.0.1")
+		sh.run("echo "+name+" >"+name+"/api.key", 0, "")
 		dir := filepath.Join(sh.dir, name)
 		pair, err := tls.LoadX509KeyPair(dir+"/a.pem", dir+"/a.key")
 		check(t, err)
@@ -139,7 +140,7 @@ func TestJobsReloadCredentials(t *testing.T) {
 
 	current.Store("new")
 	await(t, "(new){4}", handshakes.String) // these handshakes fail, because the jobs have the old files
-	sh.run("cp new/* old", 0, "")
+	sh.run("cp new/*.* old", 0, "")
 	holder.finish(0, "token=1.*\n$")
 	waiter.finish(0, "token=2.*\n$")
 }

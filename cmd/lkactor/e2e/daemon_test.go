@@ -86,7 +86,7 @@ func TestClusterListen(t *testing.T) {
 	const serve = "lkactor serve --listen 127.0.0.1:0 --cluster a=127.0.0.1:1 "
 	sh.run(serve+"--cluster-listen :0", 78, "--cluster-listen: .*beyond loopback")
 	sh.run(serve+"--election-timeout 1ms", 78, "--election-timeout is 1ms")
-	sh.run("lkactor cluster certs . --cluster a=locks.invalid:7421", 0, "")
+	sh.writeCertificates(".", "a=locks.invalid")
 	const certs = "--cluster-ca ca.pem --cluster-cert a.pem --cluster-key a.key"
 	sh.run(serve+certs, 78, "other members would reject the certificate")
 	sh.serve("--cluster a=locks.invalid:7421 --election-timeout 50ms --cluster-listen " + bind + " " + certs)

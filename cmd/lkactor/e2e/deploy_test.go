@@ -23,6 +23,20 @@ func TestSystemdUnit(t *testing.T) {
 	if out := sh.run("systemd-analyze verify ./lkactor.service", 0, "(?s).*"); strings.Contains(out, "lkactor") {
 		t.Error(out)
 	}
+
+	// Start the server as systemd would, in its directory and with its environment.
+	sh.run("lkactor cluster init . --members a=127.0.0.1; echo LKACTOR_LISTEN=127.0.0.1:0 >>a/lkactor.env", 0, "")
+	paths := strings.NewReplacer("/usr/local/bin/", "", "/etc/lkactor", sh.dir+"/a", "/var/lib", sh.dir)
+	unit := paths.Replace(deployFile(t, "lkactor.service"))
+	value := func(key string) string {
+		_, rest, _ := strings.Cut(unit, "\n"+key+"=")
+		line, _, _ := strings.Cut(rest, "\n")
+		return line
+	}
+	server := sh.start("env -C " + value("WorkingDirectory") + " $(cat " + value("EnvironmentFile") + ") " +
+		value("ExecStart"))
+	address := server.await(`serves locks on (\S+) `)
+	sh.run(". admin/client.env; lkactor run --server "+address+" --lock a -- printenv LKACTOR_TOKEN", 0, `^\d{16}\n`)
 }
 
 // Every query in the dashboard and the alerts has a result on a busy cluster.
@@ -56,7 +70,7 @@ func deployQueries(t *testing.T) (queries []string) {
 		}
 	}
 	rules := deployFile(t, "alerts.yml")
-	alerts := regexp.MustCompile(`expr: (.*) (?:==|>) \d+`).FindAllStringSubmatch(rules, -1)
+	alerts := regexp.MustCompile(`expr: (.*) (?:==|>|<) \d+`).FindAllStringSubmatch(rules, -1)
 	if len(queries) == 0 || len(alerts) == 0 || len(alerts) != strings.Count(rules, "alert:") {
 		t.Fatalf("found %d dashboard queries and %d alert queries", len(queries), len(alerts))
 	}
@@ -76,7 +90,7 @@ func TestAlertsFire(t *testing.T) {
 func TestContainer(t *testing.T) {
 	t.Parallel()
 	sh, address := newShell(t), freeAddress()
-	sh.run("lkactor cluster certs tls --cluster server="+address, 0, "")
+	sh.run("lkactor cluster init . --members tls=127.0.0.1", 0, "")
 	sh.run("lkactor key create etl --auth-file tls/auth.yaml --role user >key", 0, "")
 	sh.write("Containerfile", deployFile(t, "Containerfile"))
 	static := exec.Command("go", "build", "-o", filepath.Join(sh.dir, "lkactor"), "..")
@@ -94,11 +108,11 @@ func TestContainer(t *testing.T) {
 	for _, token := range []string{"1", "2"} {
 		sh.run(podman+"run --detach --name locks "+limits+"-v locks:/data -v ./tls:/tls:ro -p "+address+":7411 lkactor",
 			0, "")
-		sh.run("lkactor run --server "+address+" --ca tls/ca.pem --api-key-file key --lock a -- printenv LKACTOR_TOKEN",
+		sh.run("lkactor run --server "+address+" --ca admin/ca.pem --api-key-file key --lock a -- printenv LKACTOR_TOKEN",
 			0, "^"+token+"\n")
 		if token == "1" {
 			sh.run(podman+"run --network host -v .:/files:ro "+limits+"job lkactor run --server "+address+
-				" --ca /files/tls/ca.pem --api-key-file /files/key --lock b -- lkactor --help", 0, "Usage:")
+				" --ca /files/admin/ca.pem --api-key-file /files/key --lock b -- lkactor --help", 0, "Usage:")
 		}
 		sh.run(podman+"stop locks; "+podman+"rm locks", 0, "")
 	}

@@ -70,7 +70,39 @@ func TestOperationsDocument(t *testing.T) {
 	sh := newShell(t)
 	// The commands are not retried, so a busy machine must not cause an election between them.
 	sh.env = append(sh.env, "LKACTOR_ELECTION_TIMEOUT=3s")
-	runBlocks(sh, shellBlocks(sh, "docs/OPERATIONS.md", 12))
+	blocks := shellBlocks(sh, "docs/OPERATIONS.md", 12)
+	runBlocks(sh, slices.DeleteFunc(blocks, regexp.MustCompile(`trial|scp|systemctl`).MatchString))
+}
+
+// The cluster in docs/OPERATIONS.md uses the default ports, so it needs a network of its own.
+func TestOperationsDocumentCluster(t *testing.T) {
+	if os.Getenv(inNamespace) == "" {
+		rerunInNamespace(t)
+		return
+	}
+	sh := newShell(t)
+	sh.program = "bash"
+	sh.env = append(sh.env, "LKACTOR_ELECTION_TIMEOUT=2s")
+	sh.run("ip link set lo up", 0, "")
+	var last *process
+	for _, block := range codeBlocks(t, "docs/OPERATIONS.md", "sh") {
+		if !strings.Contains(block, "trial") {
+			continue
+		}
+		if !strings.HasPrefix(block, "(cd ") {
+			t.Logf("%s%s", block, sh.run(block, 0, "(?s).*"))
+			continue
+		}
+		for line := range strings.Lines(block) {
+			// Without a subshell, the process is the server and ends with the test.
+			last = sh.startScript(strings.Replace(strings.Trim(line, "()\n"), "&& env", "&& exec env", 1))
+			last.await("serves locks")
+		}
+	}
+	last.await(`reloaded files="--cluster-ca`)
+	const asAdmin = ". trial/admin/client.env; "
+	sh.await(asAdmin+"lkactor cluster status", `^NAME.*\n([abd] +\S+ +(leader|follower).*\n){3}$`)
+	sh.await(asAdmin+"lkactor run --api-key-file etl.key --lock exports/a -- printenv LKACTOR_TOKEN", `^\d{16}\n`)
 }
 
 func TestReadme(t *testing.T) {

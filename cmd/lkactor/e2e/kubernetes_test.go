@@ -55,8 +55,8 @@ func TestKubernetes(t *testing.T) {
 	k.complete(applying)
 
 	config := client.Config{TLS: &tls.Config{RootCAs: x509.NewCertPool()}}
-	config.TLS.RootCAs.AppendCertsFromPEM([]byte(k.run("cat lkactor-secrets/ca.pem", 0, "(?s).*")))
-	config.APIKey = k.run("cat lkactor-secrets/ops.key", 0, `\S+`)
+	config.TLS.RootCAs.AppendCertsFromPEM([]byte(k.run("cat lkactor-secrets/admin/ca.pem", 0, "(?s).*")))
+	config.APIKey = k.run("cat lkactor-secrets/admin/api.key", 0, `\S+`)
 	for _, name := range memberPods {
 		config.Endpoints = append(config.Endpoints, podEndpoint(name))
 	}

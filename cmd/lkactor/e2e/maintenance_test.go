@@ -74,10 +74,14 @@ func TestCertificateRotationAndRollingRestart(t *testing.T) {
 	c := newCluster(t, onLoopback)
 	c.write("auth.yaml", `users: {ops: {certificate: ops, roles: {"": admin}}}`)
 	key := c.run("lkactor key create etl --auth-file auth.yaml --role user | tee key", 0, `\S+`)
-	c.run("lkactor cluster certs new --cluster $MEMBERS,ops=ops:1; cat ca.pem new/ca.pem >both.pem", 0, "")
+	c.writeCertificates("new", "a=127.0.0.1,b=127.0.0.1,c=127.0.0.1")
+	c.writeCertificates("users", "ops=ops")
+	c.writeCertificates("new-users", "ops=ops")
+	c.run("cat ca.pem new/ca.pem >both.pem", 0, "")
 	c.env = append(c.env, "LKACTOR_CA=both.pem")
 	for _, name := range memberNames {
-		c.flags[name] += fmt.Sprintf(" --tls-cert %s.pem --tls-key %[1]s.key --client-ca ca.pem --auth-file auth.yaml", name)
+		c.flags[name] += fmt.Sprintf(" --tls-cert %s.pem --tls-key %[1]s.key", name) +
+			" --client-ca users/ca.pem --auth-file auth.yaml"
 	}
 	c.startMembers("lkactor", memberNames...)
 	config := &tls.Config{RootCAs: x509.NewCertPool()}
@@ -97,7 +101,7 @@ func TestCertificateRotationAndRollingRestart(t *testing.T) {
 	}
 	const reloaded = `(?s)reloaded files="--cluster-ca.*reloaded files="--auth-file.*reloaded files="--client-ca`
 	before := c.run("cat a.pem", 0, "(?s).*")
-	rotate("lkactor cluster certs . --cluster $MEMBERS", reloaded)
+	rotate("lkactor cluster update init\n"+copyCertificates, reloaded)
 	if strings.Contains(c.run("cat a.pem", 0, "(?s).*"), before) {
 		t.Error("the certificate was not renewed")
 	}
@@ -106,7 +110,9 @@ func TestCertificateRotationAndRollingRestart(t *testing.T) {
 	rotate("head -c -100 both.pem >ca.pem", "keeping the previous.*truncated")
 	rotate("cp both.pem ca.pem", reloaded)
 	rotate("cp new/ca.pem ca.pem", reloaded)
-	c.env = append(c.env, "LKACTOR_CA=new/ca.pem", "LKACTOR_CERT=new/ops.pem", "LKACTOR_KEY=new/ops.key")
+	rotate("cp new/ca.pem users/ca.pem", "keeping the previous.*overlaps")
+	rotate("cp new-users/ca.pem users/ca.pem", reloaded)
+	c.env = append(c.env, "LKACTOR_CA=new/ca.pem", "LKACTOR_CERT=new-users/ops.pem", "LKACTOR_KEY=new-users/ops.key")
 	c.awaitHealthy()
 
 	probe := &http.Client{Transport: &http.Transport{TLSClientConfig: config.Clone()}, Timeout: testTimeout}

@@ -66,3 +66,25 @@ tests:
         exp_alerts:
           - exp_labels: {user: etl, limit: leases}
             exp_annotations: {summary: "Requests of user 'etl' exceed the leases limit."}
+  - name: a reload fails briefly, and then for good
+    interval: 1m
+    input_series:
+      - {series: 'lkactor_reload_failed{instance="a", files="auth.yaml"}', values: 1x2 0x6 1x10}
+    alert_rule_test:
+      - {alertname: LockServerReloadFailed, eval_time: 2m}
+      - alertname: LockServerReloadFailed
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {instance: a, files: auth.yaml}
+            exp_annotations: {summary: "a cannot reload auth.yaml and uses the previous contents."}
+  - name: a certificate expires in 30 days and 5 minutes
+    interval: 1m
+    input_series:
+      - {series: 'lkactor_certificate_expiry_timestamp_seconds{instance="a", file="a.pem"}', values: 2592300x10}
+    alert_rule_test:
+      - {alertname: LockServerCertificateExpiring, eval_time: 4m}
+      - alertname: LockServerCertificateExpiring
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {instance: a, file: a.pem}
+            exp_annotations: {summary: "A certificate in a.pem on a expires within 30 days."}

@@ -27,19 +27,20 @@ type clusterResponse interface{ GetCluster() *pb.ClusterStatus }
 func NewCluster() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster",
-		Short: "Show and change the members of a cluster",
+		Short: "Set up a cluster, and show or change its members",
 		Example: `  lkactor cluster status
   lkactor cluster transfer-leader b`,
 		RunE: func(*cobra.Command, []string) error {
 			return cli.Exitf(cli.ExitUsage,
-				"cluster requires an action: status, add, remove, replace, transfer-leader or certs")
+				"cluster requires an action: init, update, status, add, remove, replace or transfer-leader")
 		},
 	}
 	cmd.AddCommand(
-		newCerts(),
+		newInit(),
+		newUpdate(),
 		newClusterStatus(),
 		clusterAction("add NAME HOST:PORT", "add d locks-4:7421",
-			"Add a server that was started with --join", cli.ExactArgs(2, "NAME and HOST:PORT"),
+			"Add a server that is waiting to join", cli.ExactArgs(2, "NAME and HOST:PORT"),
 			func(ctx context.Context, admin cli.AdminConn, args []string) (clusterResponse, error) {
 				return admin.AddMember(ctx, &pb.AddMemberRequest{Name: args[0], Address: args[1]})
 			}),

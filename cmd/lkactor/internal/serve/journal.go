@@ -70,7 +70,11 @@ func (j *journalFlags) options(files *reloader) (o durable.Options, err error) {
 	}
 	address := o.Cluster.Members[j.id]
 	o.Cluster.TLS, err = watchFiles(files, flags, func(contents [][]byte) (*tls.Config, error) {
-		return parseClusterTLS(contents[0], contents[1], contents[2], address)
+		config, err := parseClusterTLS(contents[0], contents[1], contents[2], j.id, address)
+		if err != nil {
+			return nil, err
+		}
+		return config, files.authorities.setCluster(contents[0])
 	}, j.ca, j.cert, j.key)
 	return o, err
 }

@@ -19,7 +19,10 @@ import (
 const reloadInterval = time.Second
 
 // A reloader keeps settings up to date with the files that define them.
-type reloader struct{ settings []*setting }
+type reloader struct {
+	settings    []*setting
+	authorities authorities
+}
 
 // A setting is a group of files that take effect together, such as a certificate and its key.
 type setting struct {
@@ -29,6 +32,10 @@ type setting struct {
 
 	inUse, lastRead [][]byte
 	lastError       string // to log each problem once
+
+	// The metrics read these concurrently.
+	failed   atomic.Bool
+	expiries atomic.Pointer[map[string]time.Time] // by path
 }
 
 // watchFiles parses a group of files and registers them with r. The returned function reports their
@@ -70,6 +77,7 @@ func (r *reloader) run(ctx context.Context, signals <-chan os.Signal, logger *sl
 				logger.Error("reload failed; keeping the previous configuration", "files", s.name, "error", err)
 			}
 			s.lastError = fmt.Sprint(err)
+			s.failed.Store(err != nil)
 		}
 	}
 }
@@ -95,5 +103,6 @@ func (s *setting) reload(force bool) (applied bool, err error) {
 		return false, err
 	}
 	s.inUse = contents
+	s.recordExpiries()
 	return true, nil
 }

@@ -48,9 +48,9 @@ func NewServe() *cobra.Command {
 		Long: `Run a lock server until SIGTERM or Ctrl-C. Sessions and leases are stored in the
 data directory and survive a restart.
 
-Listening beyond loopback requires TLS and authentication. 'lkactor key create'
-adds users to the auth file. The server reloads that file and all certificates
-when they change, and on SIGHUP.
+Listening beyond loopback requires TLS and authentication. 'lkactor cluster
+init' creates the files for both. The server reloads the auth file and all
+certificates when they change, and on SIGHUP.
 
 Every flag has an environment variable, such as LKACTOR_LOG_LEVEL for
 --log-level. The command line takes precedence.`,
@@ -117,6 +117,9 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, log *serverLog) 
 
 	meters, metricsHandler, err := newMetrics()
 	if err != nil {
+		return err
+	}
+	if err := files.exportMetrics(meters.Meter("lkactor")); err != nil {
 		return err
 	}
 	serverConfig.Metrics = metricsHandler

@@ -30,7 +30,11 @@ func (s *serveFlags) tlsConfig(files *reloader) (*tls.Config, error) {
 	var clientCAs func() *x509.CertPool
 	if err == nil && s.clientCA != "" {
 		clientCAs, err = watchFiles(files, "--client-ca", func(contents [][]byte) (*x509.CertPool, error) {
-			return cli.ParseCertificates(contents[0])
+			pool, err := cli.ParseCertificates(contents[0])
+			if err != nil {
+				return nil, err
+			}
+			return pool, files.authorities.setClient(contents[0])
 		}, s.clientCA)
 	}
 	if err != nil {
@@ -45,9 +49,9 @@ func (s *serveFlags) tlsConfig(files *reloader) (*tls.Config, error) {
 	}}, nil
 }
 
-// parseClusterTLS returns the TLS configuration for the member at address. It rejects the
+// parseClusterTLS returns the TLS configuration for the named member at address. It rejects the
 // certificate if other members with the same CA bundle would reject it.
-func parseClusterTLS(ca, cert, key []byte, address string) (*tls.Config, error) {
+func parseClusterTLS(ca, cert, key []byte, name, address string) (*tls.Config, error) {
 	roots, err := cli.ParseCertificates(ca)
 	if err != nil {
 		return nil, fmt.Errorf("CA bundle: %w", err)
@@ -70,6 +74,10 @@ func parseClusterTLS(ca, cert, key []byte, address string) (*tls.Config, error) 
 		if err != nil {
 			return nil, fmt.Errorf("other members would reject the certificate: %w", err)
 		}
+	}
+	if commonName := pair.Leaf.Subject.CommonName; commonName != name {
+		return nil, fmt.Errorf("other members would reject the certificate: its common name is %q, but --id is %q; "+
+			"use this member's own certificate, or issue one with its name as the common name", commonName, name)
 	}
 	return &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots, Certificates: []tls.Certificate{pair}}, nil
 }

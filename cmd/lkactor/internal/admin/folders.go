@@ -1,0 +1,273 @@
+package admin
+
+import (
+	"bytes"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/leasekeeper/lkactor/actors/server/authfile"
+	"github.com/leasekeeper/lkactor/sequencer/access"
+)
+
+const (
+	adminFolder = "admin"
+	adminUser   = "admin"
+
+	authFile      = "auth.yaml"
+	apiKeyFile    = "api.key"
+	membersFile   = "members"
+	clientEnvFile = "client.env"
+	memberEnvFile = "lkactor.env"
+)
+
+// listVariable matches the lines of a member's environment file that follow from the member list.
+var listVariable = regexp.MustCompile(`^LKACTOR_(ID|LISTEN|CLUSTER|CLUSTER_(LISTEN|CA|CERT|KEY))=`)
+
+// A folder maps file names to contents.
+type folder map[string][]byte
+
+// write creates the folder if necessary, and replaces each of its files atomically. Only the owner
+// can read what it creates.
+func (f folder) write(path string) error {
+	if err := os.MkdirAll(path, 0o700); err != nil {
+		return err
+	}
+	for _, name := range slices.Sorted(maps.Keys(f)) {
+		err := updateFile(filepath.Join(path, name), func([]byte) ([]byte, error) { return f[name], nil })
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// A setup is the content of the admin's folder, from which the members' folders are derived.
+type setup struct {
+	dir     string
+	members []member
+	auth    []byte
+	// Clients trust serverCA, and members trust clusterCA. They are separate because a certificate
+	// from clusterCA controls every lock.
+	serverCA, clusterCA *authority
+}
+
+// createSetup creates the admin's folder and those of the members. None of them may exist.
+func createSetup(dir string, members []member) (s *setup, err error) {
+	s = &setup{dir: dir, members: members}
+	s.serverCA, err = newAuthority("lkactor server CA")
+	if err != nil {
+		return nil, err
+	}
+	s.clusterCA, err = newAuthority("lkactor cluster CA")
+	if err != nil {
+		return nil, err
+	}
+	key, auth, err := authfile.AddKey(nil, adminUser, map[string]access.Role{"": access.RoleAdmin})
+	if err != nil {
+		return nil, err
+	}
+	s.auth = auth
+
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+	names := []string{adminFolder}
+	for _, m := range members {
+		names = append(names, m.name)
+	}
+	var created []string
+	defer func() {
+		if err != nil {
+			for _, path := range created {
+				_ = os.RemoveAll(path)
+			}
+		}
+	}()
+	for _, name := range names {
+		path := filepath.Join(dir, name)
+		err := os.Mkdir(path, 0o700)
+		if errors.Is(err, fs.ErrExist) {
+			return nil, fmt.Errorf("%s already exists; choose another directory, or use 'lkactor cluster update' "+
+				"to renew certificates or change the members", path)
+		}
+		if err != nil {
+			return nil, err
+		}
+		created = append(created, path)
+	}
+	secrets := folder{
+		"ca.pem":         s.serverCA.cert,
+		"ca.key":         s.serverCA.key,
+		"cluster-ca.pem": s.clusterCA.cert,
+		"cluster-ca.key": s.clusterCA.key,
+		authFile:         s.auth,
+		apiKeyFile:       []byte(key + "\n"),
+	}
+	if err := secrets.write(s.adminPath("")); err != nil {
+		return nil, err
+	}
+	return s, s.write()
+}
+
+// readSetup reads the admin's folder in dir.
+func readSetup(dir string) (*setup, error) {
+	s := &setup{dir: dir}
+	list, err := os.ReadFile(s.adminPath(membersFile))
+	if err != nil {
+		return nil, fmt.Errorf("%w; name a directory that 'lkactor cluster init' has created", err)
+	}
+	s.members, err = parseMembers(string(list), nil)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", s.adminPath(membersFile), err)
+	}
+	s.auth, err = os.ReadFile(s.adminPath(authFile))
+	if err != nil {
+		return nil, err
+	}
+	if _, err := authfile.Parse(s.auth); err != nil {
+		return nil, fmt.Errorf("%s: %w", s.adminPath(authFile), err)
+	}
+	s.serverCA, err = readAuthority(s.adminPath("ca"))
+	if err != nil {
+		return nil, err
+	}
+	s.clusterCA, err = readAuthority(s.adminPath("cluster-ca"))
+	return s, err
+}
+
+func (s *setup) adminPath(name string) string { return filepath.Join(s.dir, adminFolder, name) }
+
+// write gives every member new certificates, and updates the files that depend on the member list.
+// It checks all folders before it changes any.
+func (s *setup) write() error {
+	clientEnv, err := s.clientEnvironment()
+	if err != nil {
+		return err
+	}
+	folders := map[string]folder{adminFolder: {
+		membersFile:   []byte(formatMembers(s.members) + "\n"),
+		clientEnvFile: clientEnv,
+	}}
+	for _, m := range s.members {
+		folders[m.name], err = s.memberFolder(m)
+		if err != nil {
+			return err
+		}
+	}
+	for name, f := range folders {
+		if err := f.write(filepath.Join(s.dir, name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *setup) memberFolder(m member) (folder, error) {
+	// Choosing the wrong one of two auth files would bring deleted API keys back.
+	authPath := filepath.Join(s.dir, m.name, authFile)
+	auth, err := readIfExists(authPath)
+	if err != nil {
+		return nil, err
+	}
+	if auth != nil && !bytes.Equal(auth, s.auth) {
+		return nil, fmt.Errorf("%s differs from %s; copy the current one over the other and try again",
+			authPath, s.adminPath(authFile))
+	}
+	oldEnv, err := readIfExists(filepath.Join(s.dir, m.name, memberEnvFile))
+	if err != nil {
+		return nil, err
+	}
+	// The loopback names are for local probes and for port forwarding.
+	server, err := s.serverCA.issue(m.name, []string{m.host, "localhost", "127.0.0.1"}, x509.ExtKeyUsageServerAuth)
+	if err != nil {
+		return nil, err
+	}
+	peer, err := s.clusterCA.issue(m.name, []string{m.host}, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth)
+	if err != nil {
+		return nil, err
+	}
+	return folder{
+		"server.pem":     server.cert,
+		"server.key":     server.key,
+		"member.pem":     peer.cert,
+		"member.key":     peer.key,
+		"cluster-ca.pem": s.clusterCA.cert,
+		authFile:         s.auth,
+		memberEnvFile:    s.memberEnvironment(m, string(oldEnv)),
+	}, nil
+}
+
+// memberEnvironment returns a member's environment file, and keeps the other settings in old. The
+// file has no quotes or comments, so that shells, env, systemd and container engines all read it
+// alike. Its paths are relative, so that the folder can be copied anywhere.
+func (s *setup) memberEnvironment(m member, old string) []byte {
+	// A machine behind NAT cannot bind the address under which others know it.
+	listen := m
+	if !m.isLoopback() {
+		listen.host = ""
+	}
+	lines := []string{"LKACTOR_ID=" + m.name, "LKACTOR_LISTEN=" + listen.clientAddress()}
+	if len(s.members) > 1 {
+		lines = append(lines,
+			"LKACTOR_CLUSTER="+formatMembers(s.members),
+			"LKACTOR_CLUSTER_LISTEN="+listen.address(),
+			"LKACTOR_CLUSTER_CA=cluster-ca.pem",
+			"LKACTOR_CLUSTER_CERT=member.pem",
+			"LKACTOR_CLUSTER_KEY=member.key")
+	}
+	if old == "" {
+		lines = append(lines,
+			"LKACTOR_TLS_CERT=server.pem",
+			"LKACTOR_TLS_KEY=server.key",
+			"LKACTOR_AUTH_FILE="+authFile,
+			"LKACTOR_TOKEN_FLOOR=auto")
+	}
+	for line := range strings.Lines(old) {
+		if !listVariable.MatchString(line) {
+			lines = append(lines, strings.TrimSuffix(line, "\n"))
+		}
+	}
+	return []byte(strings.Join(lines, "\n") + "\n")
+}
+
+// clientEnvironment returns a shell script that connects lkactor to the cluster as the admin.
+func (s *setup) clientEnvironment() ([]byte, error) {
+	dir, err := filepath.Abs(s.adminPath(""))
+	if err != nil {
+		return nil, err
+	}
+	var servers []string
+	for _, m := range s.members {
+		servers = append(servers, m.clientAddress())
+	}
+	return fmt.Appendf(nil, "export LKACTOR_SERVER=%s\nexport LKACTOR_CA=%s\nexport LKACTOR_API_KEY_FILE=%s\n",
+		shellQuote(strings.Join(servers, ",")),
+		shellQuote(filepath.Join(dir, "ca.pem")),
+		shellQuote(filepath.Join(dir, apiKeyFile))), nil
+}
+
+var shellWord = regexp.MustCompile(`^[\w./:,-]+$`)
+
+func shellQuote(text string) string {
+	if shellWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
+
+// readIfExists is like os.ReadFile, but returns nil for a missing file.
+func readIfExists(path string) ([]byte, error) {
+	data, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return data, err
+}

@@ -1,0 +1,130 @@
+package admin
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+const (
+	defaultMemberPort = 7421
+	// clientPortOffset is how far a member's port for clients lies below its port for members.
+	clientPortOffset = 10
+)
+
+// Names and hosts become folder names and unquoted values in environment files.
+var (
+	namePattern = regexp.MustCompile(`^[A-Za-z0-9][\w.-]{0,63}$`)
+	hostPattern = regexp.MustCompile(`^[A-Za-z0-9][\w.-]{0,252}$`)
+)
+
+// A member is an entry of --members.
+type member struct {
+	name, host string
+	port       int // for other members; 0 until it is chosen
+}
+
+func (m member) clientPort() int       { return m.port - clientPortOffset }
+func (m member) address() string       { return net.JoinHostPort(m.host, strconv.Itoa(m.port)) }
+func (m member) clientAddress() string { return net.JoinHostPort(m.host, strconv.Itoa(m.clientPort())) }
+func (m member) isLoopback() bool      { return m.host == "localhost" || net.ParseIP(m.host).IsLoopback() }
+
+// collidesWith reports whether two members need the same port on the same machine.
+func (m member) collidesWith(other member) bool {
+	bothLoopback := m.isLoopback() && other.isLoopback()
+	sameMachine := bothLoopback || strings.EqualFold(m.host, other.host)
+	samePort := m.port == other.port || m.port == other.clientPort() || m.clientPort() == other.port
+	return sameMachine && samePort
+}
+
+// formatMembers returns the list in the form that --members and --cluster accept.
+func formatMembers(members []member) string {
+	var entries []string
+	for _, m := range members {
+		entries = append(entries, m.name+"="+m.address())
+	}
+	return strings.Join(entries, ",")
+}
+
+// parseMembers parses a list of NAME=HOST[:PORT]. A member without a port keeps the one that it has
+// in previous, or else gets the first one that no other member uses on its machine.
+func parseMembers(list string, previous []member) ([]member, error) {
+	var members []member
+	for entry := range strings.SplitSeq(list, ",") {
+		m, err := parseMember(strings.TrimSpace(entry))
+		if err != nil {
+			return nil, err
+		}
+		for _, old := range previous {
+			unmoved := old.name == m.name && old.host == m.host
+			if unmoved && m.port == 0 {
+				m.port = old.port
+			}
+		}
+		members = append(members, m)
+	}
+	for i, m := range members {
+		if m.port != 0 {
+			continue
+		}
+		// A member that is being replaced still uses its ports.
+		taken := slices.Concat(members, previous)
+		m.port = defaultMemberPort
+		for slices.ContainsFunc(taken, m.collidesWith) {
+			m.port++
+		}
+		members[i] = m
+	}
+	return members, checkMembers(members)
+}
+
+func parseMember(entry string) (member, error) {
+	name, address, found := strings.Cut(entry, "=")
+	if !found {
+		return member{}, fmt.Errorf("%q must have the form NAME=HOST", entry)
+	}
+	if !namePattern.MatchString(name) {
+		return member{}, fmt.Errorf("the name %q must be 1 to 64 letters, digits or characters of _.-, "+
+			"and begin with a letter or digit", name)
+	}
+	if strings.EqualFold(name, adminFolder) {
+		return member{}, errors.New("the name admin is reserved for the admin's folder; choose another")
+	}
+	m := member{name: name, host: strings.Trim(address, "[]")}
+	if host, port, err := net.SplitHostPort(address); err == nil {
+		number, err := strconv.ParseUint(port, 10, 16)
+		if err != nil || number <= clientPortOffset {
+			return member{}, fmt.Errorf("the port in %q must be between %d and 65535", entry, clientPortOffset+1)
+		}
+		m.host = host
+		m.port = int(number)
+	}
+	ip := net.ParseIP(m.host)
+	wellFormed := ip != nil || hostPattern.MatchString(m.host)
+	if !wellFormed || ip.IsUnspecified() {
+		return member{}, fmt.Errorf("%q needs a host name or IP address that members and clients can reach", entry)
+	}
+	return m, nil
+}
+
+func checkMembers(members []member) error {
+	for i, m := range members {
+		for _, other := range members[:i] {
+			switch {
+			case strings.EqualFold(m.name, other.name): // Some file systems ignore case.
+				return fmt.Errorf("the name %q is repeated", m.name)
+			case m.isLoopback() != other.isLoopback():
+				return fmt.Errorf("only one of %s and %s is on loopback, where other machines cannot reach it",
+					other.name, m.name)
+			case m.collidesWith(other):
+				return fmt.Errorf("%s and %s need the same port; each uses PORT and PORT-%d",
+					other.name, m.name, clientPortOffset)
+			}
+		}
+	}
+	return nil
+}
