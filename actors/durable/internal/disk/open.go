@@ -12,6 +12,8 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 	bbolterrors "go.etcd.io/bbolt/errors"
+
+	"github.com/leasekeeper/lkactor/actors/durable/internal/files"
 )
 
 // lockTimeout is how long to wait for another process to close the file.
@@ -84,11 +86,7 @@ func create(path string, o bbolt.Options) error {
 	if err := os.Rename(temp, path); err != nil {
 		return err
 	}
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return files.SyncDir(filepath.Dir(path))
 }
 
 func openStore(path string, o Options, b bbolt.Options, deadline time.Time) (*Store, error) {

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 )
 
@@ -57,8 +58,14 @@ func Replace(path string, data []byte) error {
 	return SyncDir(filepath.Dir(path))
 }
 
-// SyncDir syncs a directory, which makes the creation and renaming of its files durable.
-func SyncDir(path string) error {
+// SyncDir syncs a directory, which makes the creation and renaming of its files durable. It does
+// nothing on Windows, where syncing a directory fails.
+func SyncDir(path string) error { return syncDir(runtime.GOOS, path) }
+
+func syncDir(goos, path string) error {
+	if goos == "windows" {
+		return nil
+	}
 	dir, err := os.Open(path)
 	if err != nil {
 		return err
