@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
@@ -60,6 +61,11 @@ func (posix) syncPath(path string) error {
 		return err
 	}
 	defer f.Close()
+	if runtime.GOOS == "windows" {
+		if info, err := f.Stat(); err == nil && info.IsDir() {
+			return nil // syncing a directory fails there
+		}
+	}
 	return f.Sync()
 }
 
