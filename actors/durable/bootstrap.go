@@ -9,6 +9,9 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 )
 
 // A member that has lost its disk has forgotten its votes and the entries that it acknowledged. A
@@ -25,17 +28,19 @@ var errStarting = errors.New("it is still starting")
 // bootstrap starts Raft. If this member must hear from the others first, it starts discovery
 // instead.
 func (j *Journal) bootstrap() error {
-	hasState, err := j.hasRaftState()
-	switch self, c := j.identity(), j.options.Cluster; {
-	case err != nil:
-		return withRecoveryHint(err)
-	case hasState || self.Cluster != uuid.Nil && len(self.Initial) <= 1: // a restart
-	case c == nil || len(c.Members) == 1 && !c.Join:
+	switch c := j.options.Cluster; {
+	case j.stored.hasCluster && j.mustConfirmAlone():
+		j.workers.run(func() { j.discover(j.confirmAlone) })
+		return nil
+	case j.stored.hasCluster: // a restart
+	case c == nil:
 		if err := j.storeInitial([]raft.Server{{ID: j.id, Address: j.localAddress()}}); err != nil {
 			return err
 		}
+	case c.listsOnlyItself():
+		return fmt.Errorf("%s: %w", j.dir, errEmptyAndAlone)
 	default:
-		j.workers.run(j.discover)
+		j.workers.run(func() { j.discover(j.pollPeers) })
 		return nil
 	}
 	if !j.claimJoin() {
@@ -76,13 +81,9 @@ func (j *Journal) setCluster(cluster uuid.UUID, initial []raft.Server) error {
 	if cluster == j.self.Cluster {
 		return nil
 	}
-	hasState, err := j.hasRaftState()
-	if err != nil {
-		return err
-	}
-	if j.joining || hasState {
-		return fmt.Errorf("member %q belongs to cluster %v; empty its directory to join another one",
-			j.Member(), j.self.Cluster)
+	if j.joining || j.stored.hasCluster {
+		return fmt.Errorf("member %q belongs to cluster %v; to join another one, restart it on a new directory, "+
+			"and keep the old one", j.Member(), j.self.Cluster)
 	}
 	next := j.self
 	next.Cluster, next.Initial = cluster, initial
@@ -99,15 +100,18 @@ func (j *Journal) acceptInvitation(cluster uuid.UUID) error {
 	if err := j.setCluster(cluster, nil); err != nil || j.joining {
 		return err
 	}
+	if j.stored.hasCluster { // only bootstrap may start Raft on existing state
+		return fmt.Errorf("member %q cannot be added: %w", j.Member(), j.waitReason)
+	}
 	j.joining = true
 	j.workers.run(j.joinOrFail)
 	return nil
 }
 
-// discover polls the other members until this one can start Raft or has been added.
-func (j *Journal) discover() {
+// discover calls poll until this member can start Raft or has been added.
+func (j *Journal) discover(poll func() (leader string, reason error)) {
 	for {
-		leader, err := j.pollPeers()
+		leader, err := poll()
 		if err == nil {
 			break
 		}
@@ -163,7 +167,11 @@ func (j *Journal) pollPeers() (leader string, reason error) {
 		case peer.Joined:
 			return memberName(peer.Leader), notAdded
 		case !maps.Equal(peer.Members, c.Members):
-			reason = fmt.Errorf("member %q has a different member list, %v; all need the same one", name, peer.Members)
+			reason = differentListError(name, peer)
+		case peer.TokenFloor != j.replica.TokenFloor():
+			// Only the first leader's setting would apply to the first tokens (E4).
+			reason = fmt.Errorf("member %q has the token floor %s, but this member has %s; give all members the same "+
+				"one (--token-floor)", name, formatFloor(peer.TokenFloor), formatFloor(j.replica.TokenFloor()))
 		default:
 			initial = append(initial, raft.Server{ID: peer.Member.ID, Address: raftAddress(peer.Member.ID, address)})
 			agreed = agreed && peer.Member.Cluster == self.Cluster
@@ -180,4 +188,30 @@ func (j *Journal) pollPeers() (leader string, reason error) {
 		return "", errStarting
 	}
 	return "", nil
+}
+
+func differentListError(name string, peer *handshakeResponse) error {
+	return fmt.Errorf("member %q has a different member list, %v; all need the same one", name, peer.Members)
+}
+
+func formatFloor(setting lease.Token) string {
+	if setting == machine.AutoTokenFloor {
+		return "auto"
+	}
+	return fmt.Sprint(int64(setting))
+}
+
+// logJoined logs when the member first learns of a leader.
+func (j *Journal) logJoined() {
+	for j.ctx.Err() == nil {
+		leader, changed := j.WatchLeader()
+		if leader != "" {
+			j.logger.Info("joined the cluster", "member", j.Member(), "cluster_id", j.ClusterID(), "leader", leader)
+			return
+		}
+		select {
+		case <-changed.Done():
+		case <-j.ctx.Done():
+		}
+	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 )
 
@@ -48,12 +49,15 @@ type handshakeResponse struct {
 	Format  uint32            `json:"lkactor_members"`
 	Error   string            `json:"error,omitempty"`
 	Member  identity          `json:"member"`
-	Joined  bool              `json:"joined"`  // Raft is running or about to start
+	Joined  bool              `json:"joined"`  // the responder belongs to Member.Cluster for good
 	Members map[string]string `json:"members"` // the responder's Cluster.Members
 	Applied uint64            `json:"applied"` // a log index
 	Leader  raft.ServerID     `json:"leader,omitempty"`
 	Version uint32            `json:"version"` // the newest cluster version that the responder supports
 	Time    time.Time         `json:"time"`    // the responder's wall clock
+
+	Stored     Position    `json:"stored"`      // where the responder's log ended when it started
+	TokenFloor lease.Token `json:"token_floor"` // the responder's setting
 }
 
 // timeout returns how long to wait for another member.
@@ -126,10 +130,13 @@ func (j *Journal) answerHandshake(req *handshakeRequest) *handshakeResponse {
 	resp := &handshakeResponse{
 		Format:  formatVersion,
 		Member:  j.self,
-		Joined:  j.joining,
+		Joined:  j.joining || j.stored.hasCluster,
 		Members: j.options.Cluster.Members,
 		Version: machine.ClusterVersion,
 		Time:    time.Now(),
+
+		Stored:     j.stored.end,
+		TokenFloor: j.replica.TokenFloor(),
 	}
 	if j.hasJoined() {
 		_, resp.Leader = j.raft.LeaderWithID()

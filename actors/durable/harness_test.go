@@ -27,6 +27,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -256,6 +257,7 @@ type cluster struct {
 	options   Options // for members that start from now on
 	timeout   time.Duration
 	logger    *slog.Logger
+	floor     lease.Token
 
 	mu      sync.Mutex // guards members, which only the test's goroutine modifies
 	members map[string]*member
@@ -294,12 +296,18 @@ func (c *cluster) start(name string) *member {
 	o.Member = name
 	o.Cluster = &Cluster{Members: maps.Clone(c.addresses), Timeout: c.timeout, WriteTimeout: writeTimeout}
 	o.Cluster.network = node{c.network, address(name)}
-	m, err := tryStart(c.t, filepath.Join(c.dir, name), o, actors.Config{Logger: c.logger})
+	m, err := tryStart(c.t, filepath.Join(c.dir, name), o, actors.Config{Logger: c.logger, TokenFloor: c.floor})
 	must(c.t, err)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.members[name] = m
 	return m
+}
+
+// startAlone creates a single server's directory, and restarts it as a member.
+func (c *cluster) startAlone(name string) *member {
+	start(c.t, filepath.Join(c.dir, name), Options{Member: name}).stop()
+	return c.start(name)
 }
 
 // crash stops a member without a leadership transfer.

@@ -27,7 +27,7 @@ func checkFormat(version uint32) error {
 		return errors.New("the format version is missing")
 	case version < formatVersion:
 		return fmt.Errorf("format %d is from an older lkactor and is no longer supported; start a new data "+
-			"directory with 'lkactor serve --token-floor N', where N is well above the highest token in use", version)
+			"directory with 'lkactor serve --token-floor auto', after stopping all jobs", version)
 	case version > formatVersion:
 		return fmt.Errorf("format %d is from a newer lkactor; upgrade this one", version)
 	}
@@ -47,7 +47,12 @@ type identity struct {
 	// Initial lists the members that bootstrap the cluster. It is empty if this member was added
 	// later.
 	Initial []raft.Server `json:"initial,omitempty"`
+	// Restored means that the state began with a snapshot, without which the directory is not new
+	// but corrupt.
+	Restored bool `json:"restored,omitempty"`
 }
+
+func (id *identity) hasCluster() bool { return id.Cluster != uuid.Nil }
 
 func newIdentity(name string) *identity {
 	suffix := make([]byte, 8)
@@ -61,6 +66,15 @@ func memberName(id raft.ServerID) string {
 
 // Member returns this member's name.
 func (j *Journal) Member() string { return j.options.Member }
+
+// ClusterID returns the ID that the members of one cluster share, or "" if this member has not
+// joined a cluster. A single server has one too, and a restore creates a new one.
+func (j *Journal) ClusterID() string {
+	if !j.hasJoined() {
+		return ""
+	}
+	return j.self.Cluster.String() // final once Raft has started, so it needs no lock
+}
 
 func (j *Journal) identity() identity {
 	j.mu.Lock()
@@ -79,7 +93,10 @@ func readIdentity(dir string) (*identity, error) {
 		return nil, err
 	}
 	self := new(identity)
-	if err := json.Unmarshal(data, self); err != nil {
+	err = decodeChecked(data, self)
+	// Another format may have fields that this one does not know.
+	isOtherFormat := self.Format != 0 && self.Format != formatVersion
+	if err != nil && !isOtherFormat {
 		return nil, fmt.Errorf("%s: %w: %w", path, ErrCorrupt, err)
 	}
 	if err := checkFormat(self.Format); err != nil {
@@ -113,5 +130,5 @@ func (id *identity) write(dir string) error {
 	if err != nil {
 		return err
 	}
-	return files.Replace(filepath.Join(dir, identityFile), append(data, '\n'))
+	return files.Replace(filepath.Join(dir, identityFile), addChecksum(data))
 }

@@ -45,9 +45,11 @@ type Journal struct {
 	throttled throttledLogger
 	fsm       *fsm
 	snapshots *snapshotStore
+	stored    storedState
 	transport *transport // nil without Options.Cluster
 
 	raft     *raft.Raft
+	log      raft.LogStore      // store, behind a cache of recent entries
 	shutdown func() raft.Future // returns the first future from raft.Shutdown; later ones do not wait
 	joined   chan struct{}      // closed when raft is set
 
@@ -98,6 +100,10 @@ func (j *Journal) Start(replica *sequencer.Replica) (err error) {
 	}
 	if j.snapshots, err = newSnapshotStore(j, j.raftLogger()); err != nil {
 		return err
+	}
+	j.stored, err = j.readStoredState()
+	if err != nil {
+		return withRecoveryHint(err)
 	}
 	if j.options.Cluster != nil {
 		if err := j.listen(); err != nil {
@@ -199,6 +205,7 @@ func (j *Journal) Stop() {
 		j.publishLeader("")
 		// Stop Raft again, in case a worker was starting it during the first call.
 		j.stopRaft()
+		j.storeApplied()
 		// Sync now, because finishing a new history file needs the sequencer, which stops next.
 		// Close reports any error.
 		_ = j.syncHistory()

@@ -182,8 +182,8 @@ func (j *Journal) checkLeader() error {
 		return err
 	}
 	if j.transport == nil {
-		return errors.New("this is a single server; restart it with Options.Cluster listing only itself, " +
-			"then add the other members")
+		return errors.New("this is a single server; restart it with Options.Cluster listing all members, " +
+			"start the others with the same list, and then add them")
 	}
 	if j.raft.State() != raft.Leader {
 		err := pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "member %q is not the leader", j.Member())

@@ -18,8 +18,8 @@ const catchUpInterval = 20 * time.Millisecond
 
 var errIsLeader = errors.New("it is the leader; use TransferLeader first")
 
-// AddMember adds a member that is running at address with an empty directory and [Cluster.Join].
-// It returns when the member has caught up and become a voter. It must be called on the leader.
+// AddMember adds a member that is running at address with an empty directory. It returns when the
+// member has caught up and become a voter. It must be called on the leader.
 //
 // AddMember is idempotent. Call it again if ctx ends first, or if the error wraps a *pb.Error with
 // REASON_OUTCOME_UNKNOWN. Any membership change returns that error if the leader changes while it
@@ -57,8 +57,8 @@ func (j *Journal) ReplaceMember(ctx context.Context, name, address string) (err 
 	return j.addVoter(ctx, name, address)
 }
 
-// RemoveMember removes a follower, which should then be stopped and its directory deleted. It must
-// be called on the leader. It fails unless a quorum of the remaining voters is reachable.
+// RemoveMember removes a follower, which should then be stopped. It must be called on the leader.
+// It fails unless a quorum of the remaining voters is reachable.
 func (j *Journal) RemoveMember(ctx context.Context, name string) (err error) {
 	defer wrap(&err, "remove member %q", name)
 	switch err := j.checkLeader(); {

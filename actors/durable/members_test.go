@@ -77,23 +77,13 @@ func TestGrowFromSingleServer(t *testing.T) {
 	})
 }
 
-// A single server's directory must not start as one of several members. It would elect itself and
-// grant the same locks as the cluster.
-func TestSingleServerCannotPoseAsMember(t *testing.T) {
-	t.Parallel()
-	dir := tempDir(t)
-	start(t, dir, Options{}).stop()
-	_, err := tryStart(t, dir, Options{Cluster: &Cluster{Members: freeAddresses(t, "a", "b")}}, actors.Config{})
-	wantError(t, err, "one-member cluster", "AddMember")
-}
-
 func TestMemberOfAnotherClusterIsRejected(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, Options{})
 		leader := c.leader()
 		c.addresses = map[string]string{"d": address("d")}
-		d := c.start("d")
+		d := c.startAlone("d")
 		wantError(t, leader.AddMember(t.Context(), "d", address("d")), "belongs to cluster")
 		_, _, err := d.connect(leader.localAddress(), purposeRaft, time.Second)
 		wantError(t, err, "belongs to cluster")
@@ -148,8 +138,12 @@ func TestBootstrapExplainsMisconfiguration(t *testing.T) {
 	}{
 		"peer down":      {func(*cluster) {}, "all members must be running"},
 		"different list": {func(c *cluster) { c.addresses["d"] = address("d"); c.start("b") }, "different member list"},
-		"not a member":   {func(c *cluster) { c.impersonate("b", "HTTP/1.1 400 Bad Request") }, "a member's port"},
-		"older format":   {func(c *cluster) { c.impersonate("b", format1Response) }, upgradeHint},
+		"different floor": {func(c *cluster) {
+			c.floor = 1000
+			c.start("b").wantWaiting(`member "a" has the token floor 0, but this member has 1000`)
+		}, `member "b" has the token floor 1000, but this member has 0`},
+		"not a member": {func(c *cluster) { c.impersonate("b", "HTTP/1.1 400 Bad Request") }, "a member's port"},
+		"older format": {func(c *cluster) { c.impersonate("b", format1Response) }, upgradeHint},
 		"wrong address": {func(c *cluster) {
 			c.addresses = map[string]string{"b": address("d"), "c": address("b")}
 			c.start("c")
@@ -172,7 +166,7 @@ func TestOldMemberCannotJoin(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newStoppedCluster(t, "a")
-		m := c.start("a")
+		m := c.startAlone("a")
 		c.impersonate("b", format1Response)
 		wantError(t, c.leader().AddMember(t.Context(), "b", address("b")), upgradeHint)
 		equal(t, "members", m.memberList(), "a")

@@ -1,19 +1,14 @@
 package durable
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc64"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/hashicorp/raft"
 
@@ -24,6 +19,11 @@ import (
 // A Position is the end of a member's log. Of two members, the one with the higher Term is more up
 // to date; Index breaks a tie.
 type Position struct{ Term, Index uint64 }
+
+// compare returns a positive number if p is more up to date than other, and 0 if they are equal.
+func (p Position) compare(other Position) int {
+	return cmp.Or(cmp.Compare(p.Term, other.Term), cmp.Compare(p.Index, other.Index))
+}
 
 // Verify checks a stopped member's data directory without changing it. It reads every snapshot and
 // log entry, and applies the log, except for the entries in skip. The error matches [ErrCorrupt]
@@ -62,20 +62,12 @@ func BackupDir(ctx context.Context, dir string, skip []Skip, out io.Writer) (err
 	return writeBackup(ctx, out, state.Snapshot())
 }
 
-// A stoppedMember is a data directory that is open for reading. It does not use Raft's snapshot
-// store, which needs a writable disk and hides snapshots with corrupt metadata.
+// A stoppedMember is a data directory that is open for reading.
 type stoppedMember struct {
+	dir       string
+	self      identity
 	log       *disk.Store
 	snapshots []storedSnapshot // newest first
-}
-
-// A storedSnapshot is the content of a metaFile.
-type storedSnapshot struct {
-	Position
-	CRC []byte // of the stateFile
-
-	dir string
-	err error // from reading the metaFile
 }
 
 // openStopped opens a directory. No member can start on it until the caller closes the log.
@@ -83,28 +75,19 @@ func openStopped(dir string) (*stoppedMember, error) {
 	if _, err := os.Stat(filepath.Join(dir, identityFile)); err != nil {
 		return nil, fmt.Errorf("not a data directory: %w", err)
 	}
-	if _, err := readIdentity(dir); err != nil {
-		return nil, err
+	self, err := readIdentity(dir)
+	if err != nil {
+		return nil, withRecoveryHint(err)
 	}
 	log, err := disk.OpenReadOnly(filepath.Join(dir, logFile))
 	if err != nil {
 		return nil, withRecoveryHint(err)
 	}
-	entries, err := os.ReadDir(filepath.Join(dir, snapshotDir))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	snapshots, err := listSnapshots(dir)
+	if err != nil {
 		return nil, errors.Join(err, log.Close())
 	}
-	m := &stoppedMember{log: log}
-	for _, e := range entries {
-		if e.IsDir() && !strings.HasSuffix(e.Name(), tmpSuffix) {
-			s := storedSnapshot{dir: filepath.Join(dir, snapshotDir, e.Name())}
-			meta, err := os.ReadFile(filepath.Join(s.dir, metaFile))
-			s.err = cmp.Or(err, json.Unmarshal(meta, &s))
-			m.snapshots = append(m.snapshots, s)
-		}
-	}
-	slices.SortFunc(m.snapshots, func(a, b storedSnapshot) int { return cmp.Compare(b.Index, a.Index) })
-	return m, nil
+	return &stoppedMember{dir: dir, self: *self, log: log, snapshots: snapshots}, nil
 }
 
 func (m *stoppedMember) verifySnapshots() error {
@@ -113,22 +96,7 @@ func (m *stoppedMember) verifySnapshots() error {
 			return err
 		}
 	}
-	return nil
-}
-
-func (s storedSnapshot) load() (state *machine.Machine, err error) {
-	file, err := os.Open(filepath.Join(s.dir, stateFile))
-	if err == nil {
-		defer file.Close()
-		hash := crc64.New(crc64.MakeTable(crc64.ECMA))
-		if _, state, err = readSnapshot(io.TeeReader(file, hash), 0); err == nil && !bytes.Equal(hash.Sum(nil), s.CRC) {
-			err = errors.New("wrong checksum")
-		}
-	}
-	if err = cmp.Or(s.err, err); err != nil {
-		return nil, fmt.Errorf("%s: %w: %w", s.dir, ErrCorrupt, err)
-	}
-	return state, nil
+	return checkNewestSnapshot(m.dir, m.self, m.snapshots, m.log)
 }
 
 // replay applies the log to the newest intact snapshot.

@@ -38,7 +38,8 @@ var (
 // the engine has stopped.
 //
 // Open refuses a directory that is in use ([ErrInUse]), is corrupt ([ErrCorrupt]), belongs to
-// another member or has an unsupported format, and leaves it unchanged.
+// another member or has an unsupported format, and leaves it unchanged. It also refuses an empty
+// directory if [Cluster.Members] lists only this member, unless [Cluster.Join] is set.
 func Open(dir string, o Options) (j *Journal, err error) {
 	defer wrap(&err, "open")
 	if j, err = newJournal(dir, o); err != nil {
@@ -82,6 +83,10 @@ func (j *Journal) open() error {
 	if self != nil && self.Name != j.Member() {
 		return fmt.Errorf("%s belongs to member %q, not %q; set Options.Member or choose another directory",
 			j.dir, self.Name, j.Member())
+	}
+	isEmpty := self == nil || !self.hasCluster()
+	if isEmpty && j.options.Cluster.listsOnlyItself() {
+		return fmt.Errorf("%s: %w", j.dir, errEmptyAndAlone)
 	}
 	if err := j.openStore(self == nil); err != nil {
 		return err

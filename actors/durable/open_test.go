@@ -14,7 +14,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-const upgradeHint = "lkactor serve --token-floor N"
+const upgradeHint = "lkactor serve --token-floor auto"
 
 // readTree returns the mode and content of everything in a directory, by path.
 func readTree(t *testing.T, dir string) map[string]string {
@@ -78,6 +78,7 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		"beyond loopback":  {nil, members("10.0.0.1:1", "localhost:2"), "beyond loopback; set Cluster.TLS"},
 		"no address":       {nil, members("", "localhost:2"), `no address for "a"`},
 		"same address":     {nil, members("localhost:1", "localhost:1"), `"a" and "b" have the same address`},
+		"empty and alone":  {nil, Options{Cluster: &Cluster{Members: map[string]string{"a": "localhost:1"}}}, "list all"},
 		"no port":          {nil, members("localhost", "localhost:2"), "host:port"},
 	} {
 		runBubble(t, name, func(t *testing.T) {

@@ -62,9 +62,10 @@ type Options struct {
 
 // Cluster configures how members find and authenticate each other.
 type Cluster struct {
-	// Members maps names to addresses (host:port). It must be the same on all members when the
-	// cluster first starts. After that the log defines the membership, and a member uses only its
-	// own address.
+	// Members maps names to addresses (host:port). Give every member the full list. It must be the
+	// same on all of them when the cluster first starts; after that the log defines the membership.
+	// If the directory holds a one-member cluster, as it does after [Restore], the member serves
+	// once the other listed members have confirmed that they hold no other cluster.
 	Members map[string]string
 	// Listen is the address (host:port) to bind. The default is this member's address in Members,
 	// which is the one that the others dial.

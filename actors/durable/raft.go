@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -26,14 +27,9 @@ func (j *Journal) join() error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", j.dir, err)
 	}
-	switch c, n := j.options.Cluster, len(r.GetConfiguration().Configuration().Servers); {
-	case c == nil && n > 1:
-		err = fmt.Errorf("%s belongs to a member of a cluster; set Options.Cluster", j.dir)
-	case c != nil && len(c.Members) > 1 && n == 1:
-		err = fmt.Errorf("%s holds a one-member cluster, but Cluster.Members lists others; list only this "+
-			"member and use AddMember, or empty the directory to join their cluster", j.dir)
-	}
-	if err != nil {
+	isOther := func(s raft.Server) bool { return s.ID != j.id }
+	if j.options.Cluster == nil && slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, isOther) {
+		err := fmt.Errorf("%s belongs to a member of a cluster; set Options.Cluster", j.dir)
 		return errors.Join(err, r.Shutdown().Error())
 	}
 	changed := make(chan raft.Observation, 1)
@@ -48,6 +44,9 @@ func (j *Journal) join() error {
 	close(j.joined)
 	j.workers.run(func() { j.watchLeadership(changed) })
 	j.workers.run(j.takeSnapshots)
+	if j.options.Cluster != nil {
+		j.workers.run(j.logJoined)
+	}
 	return nil
 }
 
@@ -101,6 +100,7 @@ func (j *Journal) newRaft() (r *raft.Raft, err error) {
 	if err != nil {
 		return nil, err
 	}
+	j.log = log
 	return raft.NewRaft(config, j.fsm, log, store, j.snapshots, transport)
 }
 

@@ -52,9 +52,17 @@ func (t *raftTransport) Consumer() <-chan raft.RPC { return t.incoming }
 // receive passes incoming RPCs to Raft until the members' port is closed.
 func (t *raftTransport) receive() {
 	closed := t.journal.transport.ctx.Done()
+	var refusal error // once set, nothing reaches Raft any more
 	for {
 		select {
 		case rpc := <-t.NetworkTransport.Consumer():
+			if refusal == nil {
+				refusal = t.journal.checkRollback(rpc)
+			}
+			if refusal != nil {
+				t.refuse(rpc, refusal)
+				continue
+			}
 			t.admit(rpc)
 			select {
 			case t.incoming <- rpc:
@@ -64,6 +72,14 @@ func (t *raftTransport) receive() {
 			return
 		}
 	}
+}
+
+// refuse fails an RPC, and stops the engine unless it is already stopping.
+func (t *raftTransport) refuse(rpc raft.RPC, reason error) {
+	if reason != errStopped {
+		t.journal.fail(reason)
+	}
+	rpc.Respond(nil, reason)
 }
 
 // admit records the leader's progress, and delays large entries while the FSM has a backlog.

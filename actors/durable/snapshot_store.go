@@ -22,11 +22,13 @@ const (
 	tmpSuffix = ".tmp"
 )
 
-// A snapshotStore adds private file modes, incremental syncs and log retention to Raft's store.
+// A snapshotStore adds checksums, private file modes, incremental syncs and log retention to Raft's
+// store.
 type snapshotStore struct {
 	*raft.FileSnapshotStore
 	journal  *Journal
-	lastSize atomic.Int64 // bytes in the last snapshot that this process wrote
+	lastSize atomic.Int64             // bytes in the last snapshot that this process wrote
+	newest   atomic.Pointer[Position] // of the newest intact snapshot, or zero; never nil
 }
 
 func newSnapshotStore(j *Journal, logger hclog.Logger) (*snapshotStore, error) {
@@ -41,7 +43,43 @@ func newSnapshotStore(j *Journal, logger hclog.Logger) (*snapshotStore, error) {
 		}
 	}
 	store, err := raft.NewFileSnapshotStoreWithLogger(j.dir, retainedSnapshots, logger)
-	return &snapshotStore{FileSnapshotStore: store, journal: j}, err
+	s := &snapshotStore{FileSnapshotStore: store, journal: j}
+	s.newest.Store(new(Position))
+	return s, err
+}
+
+// setNewest records a snapshot's position, unless a later one is known.
+func (s *snapshotStore) setNewest(p Position) {
+	for {
+		known := s.newest.Load()
+		if known.Index >= p.Index || s.newest.CompareAndSwap(known, &p) {
+			return
+		}
+	}
+}
+
+// List implements raft.SnapshotStore. It omits snapshots whose metadata is corrupt.
+func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
+	snapshots, err := listSnapshots(s.journal.dir)
+	var intact []*raft.SnapshotMeta
+	for _, stored := range snapshots {
+		if stored.err == nil {
+			intact = append(intact, &stored.meta.SnapshotMeta)
+		}
+	}
+	return intact, err
+}
+
+// removeCorrupt deletes the snapshots whose metadata is corrupt. Raft would never delete them, or
+// would retain them instead of intact ones.
+func (s *snapshotStore) removeCorrupt() error {
+	snapshots, err := listSnapshots(s.journal.dir)
+	for _, stored := range snapshots {
+		if stored.err != nil {
+			err = errors.Join(err, os.RemoveAll(stored.dir))
+		}
+	}
+	return err
 }
 
 // interval returns how many bytes the log may grow before the next snapshot. It scales with the
@@ -81,21 +119,30 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	if err != nil {
 		return nil, errors.Join(err, sink.Cancel())
 	}
-	return &syncingSink{sink, s, files.SyncWriter{W: sink, File: file}}, nil
+	return &syncingSink{sink, s, Position{term, index}, files.SyncWriter{W: sink, File: file}}, nil
 }
 
 // A syncingSink syncs a snapshot as it is written.
 type syncingSink struct {
 	raft.SnapshotSink
-	store *snapshotStore
-	out   files.SyncWriter
+	store    *snapshotStore
+	position Position
+	out      files.SyncWriter
 }
 
 func (s *syncingSink) Write(b []byte) (int, error) { return s.out.Write(b) }
 
 func (s *syncingSink) Close() error {
 	s.store.lastSize.Store(s.out.Written)
-	return errors.Join(s.SnapshotSink.Close(), s.out.File.Close())
+	if err := s.store.removeCorrupt(); err != nil {
+		return errors.Join(err, s.Cancel())
+	}
+	// Close our descriptor first, because Windows cannot rename a directory with an open file.
+	if err := errors.Join(s.out.File.Close(), s.SnapshotSink.Close()); err != nil {
+		return err
+	}
+	s.store.setNewest(s.position)
+	return addMetaChecksum(filepath.Join(s.store.journal.dir, snapshotDir, s.ID()))
 }
 
 func (s *syncingSink) Cancel() error { return errors.Join(s.SnapshotSink.Cancel(), s.out.File.Close()) }

@@ -34,6 +34,7 @@ func (j *Journal) Status(ctx context.Context) (_ *pb.ClusterStatus, err error) {
 	}
 	slices.SortFunc(members, func(a, b *pb.Member) int { return strings.Compare(a.Name, b.Name) })
 	s := &pb.ClusterStatus{Leader: j.leaderName(), Version: stats.ClusterVersion, Members: members}
+	s.ClusterId = j.ClusterID()
 	if start := j.fsm.currentTerm(); start != nil && s.Leader != "" {
 		s.LeaderSince = proto.CloneOf(start.WallTime)
 	}

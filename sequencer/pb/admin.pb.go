@@ -317,7 +317,9 @@ type ClusterStatus struct {
 	// In name order.
 	Members []*Member `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
 	// The cluster version in use. It rises once every member supports a higher one.
-	Version       uint32 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
+	Version uint32 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
+	// The same on all members of one cluster. A restore creates a new one.
+	ClusterId     string `protobuf:"bytes,5,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -378,6 +380,13 @@ func (x *ClusterStatus) GetVersion() uint32 {
 		return x.Version
 	}
 	return 0
+}
+
+func (x *ClusterStatus) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
 }
 
 // Member describes one server of a cluster.
@@ -950,12 +959,14 @@ const file_lkactor_v1_admin_proto_rawDesc = "" +
 	"\x06leases\x18\x01 \x03(\v2\x11.lkactor.v1.LeaseR\x06leases\"\x0f\n" +
 	"\rBackupRequest\"$\n" +
 	"\x0eBackupResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\xae\x01\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\xcd\x01\n" +
 	"\rClusterStatus\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\x12=\n" +
 	"\fleader_since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\vleaderSince\x12,\n" +
 	"\amembers\x18\x03 \x03(\v2\x12.lkactor.v1.MemberR\amembers\x12\x18\n" +
-	"\aversion\x18\x04 \x01(\rR\aversion\"\xcf\x01\n" +
+	"\aversion\x18\x04 \x01(\rR\aversion\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x05 \x01(\tR\tclusterId\"\xcf\x01\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +

@@ -89,6 +89,9 @@ func TestClusterListen(t *testing.T) {
 	sh.run("lkactor cluster certs . --cluster a=locks.invalid:7421", 0, "")
 	const certs = "--cluster-ca ca.pem --cluster-cert a.pem --cluster-key a.key"
 	sh.run(serve+certs, 78, "other members would reject the certificate")
+	sh.run(serve, 78, "lkactor.data: .*--cluster lists only this member; list all members")
+	single, _ := sh.serve("")
+	single.stop()
 	sh.serve("--cluster a=locks.invalid:7421 --election-timeout 50ms --cluster-listen " + bind + " " + certs)
 	sh.await("lkactor cluster status", `a +locks.invalid:7421 +leader`)
 	await(t, "x509", func() string { return httpGet("https://" + bind) })

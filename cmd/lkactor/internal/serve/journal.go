@@ -37,7 +37,7 @@ type journalFlags struct {
 func (j *journalFlags) addFlags(f *pflag.FlagSet) {
 	j.memberFlags.addFlags(f)
 	f.Var(&j.tokenFloor, "token-floor", "issue only tokens above `N`; with auto, new\nstate starts above the time in microseconds")
-	f.StringToStringVar(&j.members, "cluster", nil, "`LIST` of initial members, including this one:\na=HOST:PORT,b=...")
+	f.StringToStringVar(&j.members, "cluster", nil, "`LIST` of all members, including this one:\na=HOST:PORT,b=...")
 	f.StringVar(&j.join, "join", "", "advertise `HOST:PORT` to members and wait for\n'lkactor cluster add'")
 	f.StringVar(&j.ca, "cluster-ca", "", "CA `FILE` that signs only member certificates")
 	f.StringVar(&j.cert, "cluster-cert", "", "certificate `FILE` of this member")

@@ -1,0 +1,152 @@
+package durable
+
+import (
+	"bytes"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/leasekeeper/lkactor/actors"
+)
+
+// copyDir copies a stopped member's directory, and returns a function that puts the copy back.
+func copyDir(t *testing.T, dir string) (rollBack func()) {
+	must(t, os.CopyFS(dir+".old", os.DirFS(dir)))
+	return func() {
+		must(t, os.RemoveAll(dir))
+		must(t, os.Rename(dir+".old", dir))
+	}
+}
+
+// restoreInto creates the directory of member a from a backup in which the lock L is held.
+func restoreInto(t *testing.T, dir string) {
+	m := start(t, tempDir(t), Options{})
+	m.acquire("L")
+	var backup bytes.Buffer
+	must(t, m.Backup(t.Context(), &backup))
+	m.stop()
+	_, err := Restore(dir, &backup, 1000, Options{})
+	must(t, err)
+}
+
+func (c *cluster) stopAll() {
+	for _, m := range c.members {
+		m.stop()
+	}
+}
+
+// lead makes the named member the leader.
+func (c *cluster) lead(name string) *member {
+	c.converge()
+	if leader := c.leader(); leader.Member() != name {
+		must(c.t, leader.TransferLeader(c.t.Context(), name))
+	}
+	eventually(c.t, "the new leader", c.members[name].isLeader)
+	return c.members[name]
+}
+
+func TestOneMemberClusterGrowsWithFullList(t *testing.T) {
+	t.Parallel()
+	for name, prepare := range map[string]func(*testing.T, *cluster){
+		"single server": func(t *testing.T, c *cluster) {
+			m := start(t, filepath.Join(c.dir, "a"), Options{})
+			m.acquire("L")
+			m.stop()
+		},
+		"restored": func(t *testing.T, c *cluster) { restoreInto(t, filepath.Join(c.dir, "a")) },
+		"shrunken": func(t *testing.T, c *cluster) {
+			c.startAll()
+			a := c.lead("a")
+			a.acquire("L")
+			must(t, a.RemoveMember(t.Context(), "c"))
+			must(t, a.RemoveMember(t.Context(), "b"))
+			c.stopAll()
+		},
+	} {
+		runBubble(t, name, func(t *testing.T) {
+			c := newStoppedCluster(t, "a", "b", "c")
+			prepare(t, c)
+			a := c.start("a")
+			a.wantWaiting("waits for b, c to confirm")
+			c.start("b")
+			a.wantWaiting("waits for c to confirm")
+			a.wantWaiting("without a list (--cluster) to serve at once")
+			c.start("c")
+
+			equal(t, "holders", a.lock("L").HolderCount, 1)
+			equal(t, "members", a.memberList(), "a")
+			for _, name := range []string{"b", "c"} {
+				must(t, a.AddMember(t.Context(), name, address(name)))
+				equal(t, "cluster ID", c.members[name].ClusterID(), a.ClusterID())
+			}
+			c.converge()
+			a.stop()
+			equal(t, "holders", c.leader().lock("L").HolderCount, 1)
+		})
+	}
+}
+
+func TestOneMemberClusterWaitsBesideAnother(t *testing.T) {
+	t.Parallel()
+	runBubble(t, "the old cluster is running", func(t *testing.T) {
+		c := newCluster(t, Options{})
+		c.converge()
+		c.members["a"].stop()
+		must(t, os.RemoveAll(c.members["a"].dir))
+		restoreInto(t, c.members["a"].dir)
+		c.start("a").wantWaiting(`member "b" holds another one`)
+		wantError(t, c.leader().ReplaceMember(t.Context(), "a", address("a")), "keep the old one")
+	})
+	runBubble(t, "two single servers", func(t *testing.T) {
+		c := newStoppedCluster(t, "a", "b")
+		a := c.startAlone("a")
+		c.startAlone("b").wantWaiting(`member "a" holds another one`)
+		a.wantWaiting(`member "b" holds another one`)
+	})
+	runBubble(t, "a copy from before it grew", func(t *testing.T) {
+		c := newStoppedCluster(t, "a", "b", "c")
+		c.startAlone("a").stop()
+		rollBack := copyDir(t, c.members["a"].dir)
+		c.startAll()
+		for _, name := range []string{"b", "c"} {
+			must(t, c.leader().AddMember(t.Context(), name, address(name)))
+		}
+		c.stopAll()
+		rollBack()
+		c.startAll()
+		c.members["a"].wantWaiting("this is an old copy")
+		wantError(t, c.leader().ReplaceMember(t.Context(), "a", address("a")), "this is an old copy")
+	})
+}
+
+func TestWaitingDirectoryCannotFoundCluster(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newStoppedCluster(t, "a", "b")
+		a := c.start("a")
+		a.stop()
+		alone := &Cluster{Members: map[string]string{"a": address("a")}, network: node{c.network, address("a")}}
+		_, err := tryStart(t, a.dir, Options{Cluster: alone}, actors.Config{})
+		wantError(t, err, a.dir, "lists only this member")
+	})
+}
+
+func TestMembersLogWhenTheyHaveJoined(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var log bytes.Buffer // the handler serializes its writes
+		c := newStoppedCluster(t, "a", "b", "c")
+		c.logger = slog.New(slog.NewTextHandler(&log, nil))
+		c.startAll()
+		id := c.lead("b").ClusterID()
+		c.converge()
+		c.stopAll()
+		for name := range c.members {
+			line := `"joined the cluster" member=` + name + " cluster_id=" + id
+			equal(t, "lines with "+line, strings.Count(log.String(), line), 1)
+		}
+	})
+}
