@@ -108,7 +108,7 @@ func start(system *actor.ActorSystem, config Config) (*Engine, error) {
 		return nil, err
 	}
 	e.sequencer = handle
-	err = metrics.observe(handle)
+	err = metrics.observe(handle, e.journal)
 	if err == nil && e.journal != nil {
 		err = e.journal.Start(handle.Replica())
 	}

@@ -86,7 +86,7 @@ func newMetrics(meter metric.Meter) (*metrics, error) {
 }
 
 // observe registers the metrics that are read from the sequencer when they are collected.
-func (m *metrics) observe(handle *sequencer.Handle) error {
+func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) error {
 	var errs []error
 	counter := func(name, unit, description string) metric.Int64Observable {
 		c, err := m.meter.Int64ObservableCounter(name, metric.WithUnit(unit), metric.WithDescription(description))
@@ -103,6 +103,7 @@ func (m *metrics) observe(handle *sequencer.Handle) error {
 	sessions := gauge("lkactor.sessions", "{session}", "Open sessions in the cluster.")
 	waiting := gauge("lkactor.waiting", "{request}", "Queued requests in the cluster.")
 	leader := gauge("lkactor.leader", "", "1 if this member is the leader, otherwise 0.")
+	cluster := gauge("lkactor.cluster.info", "", "Always 1, with the ID of the cluster that this member has joined.")
 	used := gauge("lkactor.quota.used", "", "Usage of a quota, by user and limit. Only the leader reports it.")
 	quota := gauge("lkactor.quota.max", "", "Size of a quota, by user and limit. Only the leader reports it.")
 	if err := errors.Join(errs...); err != nil {
@@ -123,13 +124,24 @@ func (m *metrics) observe(handle *sequencer.Handle) error {
 		} else {
 			o.ObserveInt64(leader, 0)
 		}
+		if id := clusterID(journal); id != "" {
+			o.ObserveInt64(cluster, 1, metric.WithAttributes(attribute.String("cluster_id", id)))
+		}
 		for _, u := range handle.Usage() {
 			o.ObserveInt64(used, int64(u.Used), limitAttributes(u.User, u.Limit))
 			o.ObserveInt64(quota, int64(u.Max), limitAttributes(u.User, u.Limit))
 		}
 		return nil
-	}, operations, visits, sessions, waiting, leader, used, quota)
+	}, operations, visits, sessions, waiting, leader, cluster, used, quota)
 	return err
+}
+
+// clusterID returns the ID of the journal's cluster, or "" if it has none.
+func clusterID(journal sequencer.Journal) string {
+	if member, ok := journal.(interface{ ClusterID() string }); ok {
+		return member.ClusterID()
+	}
+	return ""
 }
 
 func (m *metrics) close() {

@@ -20,6 +20,8 @@ const (
 	// leaderlessGrace is how long ClusterStatus keeps looking for a member that knows a leader,
 	// after the first response from a member that knows none.
 	leaderlessGrace = 3 * time.Second
+	// clusterIDTimeout is how long ClusterStatus waits for the other endpoints to name their cluster.
+	clusterIDTimeout = 3 * time.Second
 )
 
 // Admin calls fn with the AdminService of a member that reaches the leader. It requires a dialed
@@ -84,10 +86,22 @@ func (c *conn) admin(ctx context.Context, fn func(context.Context, pbconnect.Adm
 
 // ClusterStatus returns one member's view of the cluster, preferring a member that knows a leader.
 // Unlike [Dial], it succeeds without a quorum. It retries until a member responds or ctx is done.
+// It returns an error if the endpoints that respond belong to different clusters.
 func ClusterStatus(ctx context.Context, cfg Config) (*pb.ClusterStatus, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInvalidArgument, err)
 	}
+	status, err := bestClusterStatus(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkOneCluster(ctx, cfg); err != nil {
+		return nil, err
+	}
+	return status, nil
+}
+
+func bestClusterStatus(ctx context.Context, cfg Config) (*pb.ClusterStatus, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var (

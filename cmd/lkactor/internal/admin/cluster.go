@@ -39,12 +39,12 @@ func NewCluster() *cobra.Command {
 		newCerts(),
 		newClusterStatus(),
 		clusterAction("add NAME HOST:PORT", "add d locks-4:7421",
-			"Add a server that was started with --join", cli.ExactArgs(2, "NAME and HOST:PORT"),
+			"Add a server that is waiting to join", cli.ExactArgs(2, "NAME and HOST:PORT"),
 			func(ctx context.Context, admin cli.AdminConn, args []string) (clusterResponse, error) {
 				return admin.AddMember(ctx, &pb.AddMemberRequest{Name: args[0], Address: args[1]})
 			}),
 		clusterAction("remove NAME", "remove c",
-			"Remove a follower; its data directory cannot be reused", cli.ExactArgs(1, "one name"),
+			"Remove a follower", cli.ExactArgs(1, "one name"),
 			func(ctx context.Context, admin cli.AdminConn, args []string) (clusterResponse, error) {
 				return admin.RemoveMember(ctx, &pb.RemoveMemberRequest{Name: args[0]})
 			}),
@@ -68,7 +68,8 @@ func newClusterStatus() *cobra.Command {
 		Use:   "status",
 		Short: "Show the leader and the state of each member",
 		Long: `Show the state of each member. LAG counts the committed log entries that it has
-yet to apply. The exit code is 69 if there is no leader.`,
+yet to apply. The exit code is 69 if there is no leader, and 1 if the addresses
+in --server belong to different clusters.`,
 		Example: `  lkactor cluster status
   lkactor cluster status --json | jq -r .leader`,
 		Args: cli.ExactArgs(0, "no arguments"),
@@ -133,7 +134,7 @@ func memberState(cluster *pb.ClusterStatus, m *pb.Member) (state string, notes [
 	state = "follower"
 	switch {
 	case m.Address == "":
-		return "standalone", []string{"restart it with --cluster NAME=HOST:PORT to add members"}
+		return "standalone", []string{"to add members, restart it with all of them in --cluster"}
 	case m.Error != "":
 		return "unreachable", []string{escape.Message(cli.WithFlagNames(errors.New(m.Error)).Error())}
 	case m.Name == cluster.Leader:
