@@ -15,6 +15,11 @@ groups:
         for: 1m
         annotations:
           summary: "The cluster has no quorum, so locks cannot be acquired or kept alive."
+      - alert: LockServiceHasTwoLeaders
+        expr: sum(lkactor_leader) > 1
+        for: 1m # members are scraped at different times, so a failover can briefly show two
+        annotations:
+          summary: "{{ $value }} servers act as the leader, so two jobs can hold the same lock."
       - alert: JobsWaitForLocks
         expr: max(lkactor_waiting) > 50 # all members report the same count
         for: 15m

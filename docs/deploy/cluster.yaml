@@ -74,6 +74,8 @@ spec:
             - --id=$(POD_NAME)
             # A subdirectory, because the volume's root may contain lost+found and the like.
             - --data=/data/locks
+            # If all volumes are lost, the new cluster's tokens still exceed the old ones.
+            - --token-floor=auto
             - --listen=:7411
             - --tls-cert=/etc/lkactor/tls/tls.crt
             - --tls-key=/etc/lkactor/tls/tls.key

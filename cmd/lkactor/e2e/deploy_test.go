@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -91,15 +92,21 @@ func TestContainer(t *testing.T) {
 	const limits = "--read-only --read-only-tmpfs=false --cap-drop all " + // as on Kubernetes
 		"--ulimit nofile=1024:1024 --ulimit nproc=1000:1000 " // raising them needs privileges
 	t.Cleanup(func() { _ = sh.command(podman + "rm --all --force --time 0").Run() })
-	for _, token := range []string{"1", "2"} {
+	var tokens []int64
+	for round := range 2 {
 		sh.run(podman+"run --detach --name locks "+limits+"-v locks:/data -v ./tls:/tls:ro -p "+address+":7411 lkactor",
 			0, "")
-		sh.run("lkactor run --server "+address+" --ca tls/ca.pem --api-key-file key --lock a -- printenv LKACTOR_TOKEN",
-			0, "^"+token+"\n")
-		if token == "1" {
+		token, err := strconv.ParseInt(sh.run("lkactor run --server "+address+
+			" --ca tls/ca.pem --api-key-file key --lock a -- printenv LKACTOR_TOKEN", 0, `^(\d+)\n`), 10, 64)
+		check(t, err)
+		tokens = append(tokens, token)
+		if round == 0 {
 			sh.run(podman+"run --network host -v .:/files:ro "+limits+"job lkactor run --server "+address+
 				" --ca /files/tls/ca.pem --api-key-file /files/key --lock b -- lkactor --help", 0, "Usage:")
 		}
 		sh.run(podman+"stop locks; "+podman+"rm locks", 0, "")
+	}
+	if tokens[0] == 1 || tokens[1] != tokens[0]+1 {
+		t.Errorf("the tokens are %v, want consecutive ones above a floor", tokens)
 	}
 }

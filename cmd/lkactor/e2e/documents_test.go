@@ -70,6 +70,9 @@ func TestOperationsDocument(t *testing.T) {
 	sh := newShell(t)
 	// The commands are not retried, so a busy machine must not cause an election between them.
 	sh.env = append(sh.env, "LKACTOR_ELECTION_TIMEOUT=3s")
+	survivor, _ := sh.serve("--data survivor.data")
+	sh.run("lkactor run --lock a -- true", 0, "")
+	survivor.stop()
 	runBlocks(sh, shellBlocks(sh, "docs/OPERATIONS.md", 12))
 }
 

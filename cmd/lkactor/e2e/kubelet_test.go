@@ -130,7 +130,9 @@ func (k *kubelet) syncUntil(what string, done func() bool) {
 	k.t.Helper()
 	for start := time.Now(); time.Since(start) < 2*testTimeout; time.Sleep(100 * time.Millisecond) {
 		var list struct{ Items []*pod }
-		k.get(coreAPI+"pods", &list)
+		if k.get(coreAPI+"pods", &list) {
+			k.stopDeleted(list.Items)
+		}
 		for _, p := range list.Items {
 			k.syncPod(p)
 		}
@@ -141,6 +143,19 @@ func (k *kubelet) syncUntil(what string, done func() bool) {
 		}
 	}
 	k.t.Fatal("timed out waiting for", what)
+}
+
+// stopDeleted stops the processes of the pods that are not in the list.
+func (k *kubelet) stopDeleted(list []*pod) {
+	for name, p := range k.pods {
+		if slices.ContainsFunc(list, func(listed *pod) bool { return listed.Metadata.Name == name }) {
+			continue
+		}
+		if !exited(p.process) {
+			p.stop()
+		}
+		delete(k.pods, name)
+	}
 }
 
 // complete runs pods until p exits, and checks that it succeeded.

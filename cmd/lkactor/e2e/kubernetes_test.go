@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -36,8 +37,8 @@ func TestKubernetes(t *testing.T) {
 	}
 	k := startControlPlane(t)
 	blocks := codeBlocks(t, "docs/deploy/README.md", "sh")
-	if len(blocks) != 9 {
-		t.Fatalf("the document has %d command blocks, want 9", len(blocks))
+	if len(blocks) != 13 {
+		t.Fatalf("the document has %d command blocks, want 13", len(blocks))
 	}
 	createSecrets, apply, runJob, addUser := blocks[1], blocks[2], blocks[3], blocks[5]
 	asAdmin := strings.Replace(blocks[4], "localhost:7411", podEndpoint("lkactor-0"), 1)
@@ -60,9 +61,10 @@ func TestKubernetes(t *testing.T) {
 	for _, name := range memberPods {
 		config.Endpoints = append(config.Endpoints, podEndpoint(name))
 	}
-	defer startLoad(t, config, 4)()
+	stopLoad := startLoad(t, config, 4)
+	defer stopLoad()
 	k.complete(k.startScript(runJob))
-	checkJobOutput(k, "export-now", 1)
+	token := checkJobOutput(k, "export-now", 1)
 
 	k.complete(k.startScript(asAdmin + addUser +
 		"until lkactor run --api-key-file lkactor-secrets/reports.key --lock reports/a -- true; do sleep 0.5; done"))
@@ -80,7 +82,12 @@ func TestKubernetes(t *testing.T) {
 	k.complete(k.startScript(asAdmin + replace))
 	k.await(asAdmin, `^NAME.*\n(\S+ +\S+ +(leader|follower).*\n){3}$`)
 	k.complete(k.startScript(strings.ReplaceAll(runJob, "export-now", "export-again")))
-	checkJobOutput(k, "export-again", 2)
+	if next := checkJobOutput(k, "export-again", token); next != token+1 {
+		t.Errorf("token %d follows token %d", next, token)
+	}
+
+	stopLoad()
+	checkRestoreAndSingleServer(k, blocks[9:], asAdmin, runJob, token+1)
 }
 
 // checkValidation checks that the API server accepts the manifests and rejects broken copies.
@@ -128,9 +135,16 @@ func awaitEviction(k *kubelet, want int) {
 	})
 }
 
-func checkJobOutput(k *kubelet, job string, token int) {
+// checkJobOutput returns the token of a job that has succeeded, which must be above previous.
+func checkJobOutput(k *kubelet, job string, previous int64) int64 {
 	name := k.run("kubectl -n lkactor get pods -o name -l job-name="+job, 0, `pod/(\S+)`)
-	k.pods[name].exits(0, fmt.Sprintf("exporting with token %d\n", token))
+	k.pods[name].exits(0, "")
+	token, err := strconv.ParseInt(k.pods[name].await(`exporting with token (\d+)\n`), 10, 64)
+	check(k.t, err)
+	if token <= previous {
+		k.t.Errorf("%s has token %d, want one above %d", job, token, previous)
+	}
+	return token
 }
 
 // startControlPlane starts etcd, the API server, the controllers and DNS. The caller must have its

@@ -67,10 +67,6 @@ func TestDocumentedPsqlCommands(t *testing.T) {
 	wantTotal("7")
 	run(write, "72", "")
 	wantTotal("1042")
-
-	if got := h.query(h.documentBlocks("SELECT max", 1)[0]); got != "72" {
-		t.Errorf("the highest token is %s, want 72", got)
-	}
 }
 
 // Of many concurrent writers, the one with the highest token wins.

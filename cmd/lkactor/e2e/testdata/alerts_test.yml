@@ -21,6 +21,18 @@ tests:
         eval_time: 6m
         exp_alerts:
           - exp_annotations: {summary: "The cluster has no quorum, so locks cannot be acquired or kept alive."}
+  - name: a failover overlaps for one scrape, and then a second cluster appears
+    interval: 1m
+    input_series:
+      - {series: 'lkactor_leader{instance="a"}', values: 1x2 0x2 1x4}
+      - {series: 'lkactor_leader{instance="b"}', values: 0x1 1x8}
+    alert_rule_test:
+      - {alertname: LockServiceHasTwoLeaders, eval_time: 2m}
+      - {alertname: LockServiceHasTwoLeaders, eval_time: 5m}
+      - alertname: LockServiceHasTwoLeaders
+        eval_time: 8m
+        exp_alerts:
+          - exp_annotations: {summary: "2 servers act as the leader, so two jobs can hold the same lock."}
   - name: the only server is down
     interval: 1m
     input_series:

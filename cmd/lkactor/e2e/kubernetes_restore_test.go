@@ -1,0 +1,30 @@
+//go:build linux && integration
+
+package e2e
+
+import "strings"
+
+// checkRestoreAndSingleServer continues TestKubernetes with the last blocks of the document. The
+// last job had the given token.
+func checkRestoreAndSingleServer(k *kubelet, blocks []string, asAdmin, runJob string, token int64) {
+	stopMembers, restore, addMembers, singleServer := blocks[0], blocks[1], blocks[2], blocks[3]
+	nextJob := func(name string) {
+		k.complete(k.startScript(strings.ReplaceAll(runJob, "export-now", name)))
+		token = checkJobOutput(k, name, token)
+	}
+
+	k.complete(k.startScript(asAdmin + "lkactor run --lock kept --min-hold 1h -- true; lkactor backup monday.backup"))
+	nextJob("after-backup")
+	k.complete(k.startScript(stopMembers))
+	k.complete(k.startScript(restore))
+	awaitUnready(k, "lkactor-1", "lkactor cluster add")
+	k.complete(k.startScript(asAdmin + addMembers))
+	k.await(asAdmin, `^NAME.*\n(\S+ +\S+ +(leader|follower).*\n){3}$`)
+	k.run(asAdmin+"lkactor locks kept", 0, `\nkept +min-hold`)
+	nextJob("after-restore")
+
+	k.complete(k.startScript(stopMembers))
+	k.complete(k.startScript(singleServer))
+	k.await(asAdmin, "standalone")
+	nextJob("single-server")
+}
