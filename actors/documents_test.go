@@ -60,7 +60,7 @@ func TestRunbookCoversEveryAlert(t *testing.T) {
 }
 
 func TestDeploymentsUseTheTokenFloorAuto(t *testing.T) {
-	flag := regexp.MustCompile(`--token-floor\W+auto`)
+	flag := regexp.MustCompile(`(--token-floor|LKACTOR_TOKEN_FLOOR)\W+auto`)
 	for _, name := range []string{"Containerfile", "cluster.yaml", "lkactor.service", "restore.yaml"} {
 		if !flag.MatchString(read(t, "docs/deploy/"+name)) {
 			t.Errorf("%s does not set --token-floor auto", name)
