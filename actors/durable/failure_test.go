@@ -160,8 +160,7 @@ func newStallingCluster(t *testing.T, timeout time.Duration) (*cluster, map[*mem
 	return c, switches
 }
 
-// This is the regression test for MaxRPCsInFlight in newRaftTransport.
-func TestFollowerCatchesUpAfterRejectingEntries(t *testing.T) {
+func TestFollowerCatchesUpAfterStalls(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, stalled := newStallingCluster(t, 2*writeTimeout)

@@ -58,6 +58,8 @@ func (f *fsm) Apply(l *raft.Log) any {
 	j := f.journal
 	f.applying.Store(l.Index)
 	defer f.applying.Store(0)
+	end := j.tasks.begin(taskApply)
+	defer end()
 	id := skipFor(l)
 	err := f.apply(l, id)
 	if err != nil && err != errStaleTerm {
@@ -125,19 +127,36 @@ func decodeEntry(l *raft.Log, known *encodedEntry) (*pb.LogEntry, error) {
 
 func (f *fsm) applyProposal(p *pb.Proposal, id Skip) error {
 	j := f.journal
-	if j.history != nil && j.history.NeedsFile(p) {
-		state, err := j.replica.Snapshot()
-		if err != nil {
-			return err
-		}
-		cluster := j.identity().Cluster.String()
-		write := func(w io.Writer) error { return history.WriteStart(w, cluster, state) }
-		j.history.StartFile(p.Applied, write, state.Close)
+	if j.history == nil {
+		return j.replica.Apply(id.String(), p)
 	}
-	if err := j.replica.Apply(id.String(), p); err != nil || j.history == nil {
+	if err := f.prepareHistory(p); err != nil {
 		return err
 	}
+	if err := j.replica.Apply(id.String(), p); err != nil {
+		return err
+	}
+	end := j.tasks.begin(taskHistory)
+	defer end()
 	return j.history.Append(p)
+}
+
+// prepareHistory starts a new history file if p needs one.
+func (f *fsm) prepareHistory(p *pb.Proposal) error {
+	j := f.journal
+	end := j.tasks.begin(taskHistory)
+	defer end()
+	if !j.history.NeedsFile(p) {
+		return nil
+	}
+	state, err := j.replica.Snapshot()
+	if err != nil {
+		return err
+	}
+	cluster := j.identity().Cluster.String()
+	write := func(w io.Writer) error { return history.WriteStart(w, cluster, state) }
+	j.history.StartFile(p.Applied, write, state.Close)
+	return nil
 }
 
 func (f *fsm) applyTermStart(start *pb.TermStart) error {

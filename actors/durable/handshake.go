@@ -35,6 +35,7 @@ const (
 	purposeCalls  purpose = "calls"  // forwarded calls follow; see Journal.Calls
 	purposeStatus purpose = "status" // nothing follows
 	purposeJoin   purpose = "join"   // the receiver joins the sender's cluster; nothing follows
+	purposeDepose purpose = "depose" // a majority wants an election; nothing follows
 )
 
 type handshakeRequest struct {
@@ -54,6 +55,10 @@ type handshakeResponse struct {
 	Leader  raft.ServerID     `json:"leader,omitempty"`
 	Version uint32            `json:"version"` // the newest cluster version that the responder supports
 	Time    time.Time         `json:"time"`    // the responder's wall clock
+
+	Problem string     `json:"problem,omitempty"` // see Journal.problem
+	Stall   stall      `json:"stall,omitzero"`
+	Opposes leadership `json:"opposes,omitzero"` // set if the responder wants an election
 }
 
 // timeout returns how long to wait for another member.
@@ -123,6 +128,9 @@ func (j *Journal) answerHandshake(req *handshakeRequest) *handshakeResponse {
 		j.throttled.log(slog.LevelWarn, "rejected a connection from a member", "from", req.From.ID, "error", err)
 		return &handshakeResponse{Format: formatVersion, Error: err.Error()}
 	}
+	if req.Purpose == purposeDepose {
+		j.depose()
+	}
 	resp := &handshakeResponse{
 		Format:  formatVersion,
 		Member:  j.self,
@@ -134,6 +142,11 @@ func (j *Journal) answerHandshake(req *handshakeRequest) *handshakeResponse {
 	if j.hasJoined() {
 		_, resp.Leader = j.raft.LeaderWithID()
 		resp.Applied = j.raft.AppliedIndex()
+		resp.Problem = j.problem()
+		resp.Stall = j.tasks.stall()
+		if c := j.currentComplaint(); c != nil && c.wantsElection {
+			resp.Opposes = c.leadership
+		}
 	}
 	return resp
 }

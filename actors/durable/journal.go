@@ -55,18 +55,25 @@ type Journal struct {
 	readyIndex   atomic.Uint64 // the entry that a follower must reach to be ready, or 0 if unknown
 	unresponsive sync.Map      // has the IDs of the followers to which replication is failing
 
+	tasks     taskMonitor
+	complaint atomic.Pointer[complaint] // the result of the last check on the leader
+	deposal   atomic.Pointer[deposal]   // the last one, which may have expired
+
 	receipts    receipts
 	snapshotDue chan struct{}
 	proposing   *semaphore.Weighted // held during a proposal or a leadership transfer
 	backingUp   *semaphore.Weighted // held during a backup
 	removing    *semaphore.Weighted // held from the quorum check to the removal of a member
 
-	// mu guards the following fields, and orders the calls to Replica.Lead and Replica.Follow.
-	mu         sync.Mutex
+	mu         sync.Mutex // guards the following fields
 	self       identity
-	joining    bool   // Raft is running or about to start
-	waitReason error  // why the member has not joined
-	leaderTerm uint64 // the term in which this member is the Raft leader, or 0
+	joining    bool  // Raft is running or about to start
+	waitReason error // why the member has not joined
+
+	// roleMu orders the calls to Replica.Lead and Replica.Follow once Raft runs. It is separate from
+	// mu, so that a member whose sequencer has stalled still answers handshakes.
+	roleMu     sync.Mutex
+	leaderTerm atomic.Pointer[leaderTerm] // nil unless this member is the Raft leader
 
 	ctx       context.Context // canceled by Stop
 	cancel    context.CancelFunc
@@ -116,7 +123,8 @@ func (j *Journal) Append(p *pb.Proposal) error {
 //
 // An error leaves the outcome unknown in only two cases: Raft has stepped down (as it also does
 // after a failed write), or the journal or the engine has stopped. In both cases, no later proposal
-// is logged in this term.
+// is logged in this term. An entry that is merely slow is never abandoned: the followers first end
+// the term (see depose.go).
 func (j *Journal) propose(entry *pb.LogEntry) error {
 	data, err := proto.Marshal(entry)
 	if err != nil {
@@ -126,8 +134,14 @@ func (j *Journal) propose(entry *pb.LogEntry) error {
 		return notLogged(errStopped)
 	}
 	defer j.proposing.Release(1)
+	term := j.leaderTerm.Load()
+	if term == nil {
+		return notLogged(raft.ErrNotLeader)
+	}
+	end := j.tasks.begin(taskPropose)
+	defer end()
 	j.fsm.proposed.Store(&encodedEntry{entry, data})
-	return j.await(context.Background(), func() error {
+	err = j.await(term.ctx, func() error {
 		future := j.raft.Apply(data, 0)
 		err := future.Error()
 		switch {
@@ -138,6 +152,10 @@ func (j *Journal) propose(entry *pb.LogEntry) error {
 		}
 		return err
 	})
+	if errors.Is(err, context.Canceled) {
+		return raft.ErrLeadershipLost
+	}
+	return err
 }
 
 func notLogged(cause error) error { return fmt.Errorf("%w: %w", sequencer.ErrNotLogged, cause) }

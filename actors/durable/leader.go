@@ -33,24 +33,41 @@ func (j *Journal) watchLeadership(changed <-chan raft.Observation) {
 	}
 }
 
+// A leaderTerm is a term in which this member is the Raft leader.
+type leaderTerm struct {
+	number uint64
+	// ctx is canceled when Raft has left the term. Raft's futures are no substitute, because they
+	// still wait for a stalled disk or FSM.
+	ctx    context.Context
+	cancel context.CancelFunc
+}
+
 func (j *Journal) updateRole() {
-	j.mu.Lock()
-	defer j.mu.Unlock()
+	j.roleMu.Lock()
+	defer j.roleMu.Unlock()
 	switch term := j.raft.CurrentTerm(); {
 	case j.raft.State() != raft.Leader:
-		j.leaderTerm = 0
+		j.setLeaderTerm(nil)
 		j.replica.Follow(j.remoteLeader())
-	case term != j.leaderTerm:
-		j.leaderTerm = term
+	case !j.isLeaderIn(term):
+		ctx, cancel := context.WithCancel(context.Background())
+		j.setLeaderTerm(&leaderTerm{term, ctx, cancel})
 		j.replica.Follow("") // until the log has been applied
 		j.workers.run(func() { j.proposeTermStart(term) })
 	}
 }
 
-func (j *Journal) isLeaderIn(term uint64) bool {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.leaderTerm == term
+// setLeaderTerm ends the previous term, if any. The caller must hold j.roleMu.
+func (j *Journal) setLeaderTerm(term *leaderTerm) {
+	previous := j.leaderTerm.Swap(term)
+	if previous != nil {
+		previous.cancel()
+	}
+}
+
+func (j *Journal) isLeaderIn(number uint64) bool {
+	term := j.leaderTerm.Load()
+	return term != nil && term.number == number
 }
 
 // proposeTermStart logs a new leader's first entry. When the FSM applies that entry, it calls lead.
@@ -66,9 +83,9 @@ func (j *Journal) proposeTermStart(term uint64) {
 
 // lead makes the sequencer accept requests if this member is the leader in term.
 func (j *Journal) lead(term uint64, since time.Time) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.leaderTerm != term || j.raft.State() != raft.Leader {
+	j.roleMu.Lock()
+	defer j.roleMu.Unlock()
+	if !j.isLeaderIn(term) || j.raft.State() != raft.Leader {
 		return
 	}
 	// Reads are confirmed with a log entry. Raft's VerifyLeader is not sufficient, because it also
@@ -149,8 +166,9 @@ func (j *Journal) WatchLeader() (name string, changed context.Context) {
 	return view.name, view.changed
 }
 
-// Ready returns nil if this member knows a leader and has caught up with it, and otherwise the
-// reason. It does no I/O, so it notices a partition only after a small multiple of Cluster.Timeout.
+// Ready returns nil if this member can get a request served, and otherwise the reason. A ready
+// member has caught up with a leader and can connect to it, and neither of them has stalled. Ready
+// does no I/O, so it notices a failure only after a small multiple of Cluster.Timeout.
 func (j *Journal) Ready() error {
 	var problem string
 	switch leader, index := j.leaderName(), j.readyIndex.Load(); {
@@ -159,10 +177,13 @@ func (j *Journal) Ready() error {
 	case !j.hasJoined():
 		problem = "has not joined a cluster"
 	case leader == "":
-		problem = "has no leader"
+		problem = cmp.Or(j.problem(), "has no leader")
 	case j.fsm.currentTerm() == nil, leader != j.Member() && (index == 0 || j.raft.AppliedIndex() < index):
-		problem = "is catching up"
+		problem = cmp.Or(j.problem(), "is catching up")
 	default:
+		problem = j.problem()
+	}
+	if problem == "" {
 		return nil
 	}
 	return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "this member %s", problem)
@@ -244,7 +265,9 @@ func (j *Journal) successor(name string) (best raft.Server, ok bool) {
 		probe := func() {
 			p := progress{server: s}
 			resp, err := j.probe(s.Address, j.timeout(j.ctx))
-			if _, failing := j.unresponsive.Load(s.ID); err == nil && resp.Leader == j.id && !failing {
+			_, failing := j.unresponsive.Load(s.ID)
+			healthy := err == nil && !failing && resp.Stall.Task == ""
+			if healthy && resp.Leader == j.id {
 				p.applied = resp.Applied
 			}
 			results <- p

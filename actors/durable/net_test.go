@@ -17,6 +17,7 @@ type fakeNetwork struct {
 	listeners map[string]*listener
 	cut       map[[2]string]bool // from one address to another
 	conns     map[*conn]bool
+	drops     func(from, to string) bool // see dropDials
 }
 
 func newNetwork() *fakeNetwork {
@@ -42,6 +43,12 @@ func (n *fakeNetwork) isolate(address string, cut bool, others ...string) {
 			}
 		}
 	})
+}
+
+// dropDials makes the dials that drops selects time out, as a firewall does. Established connections
+// keep working. Nil selects none.
+func (n *fakeNetwork) dropDials(drops func(from, to string) bool) {
+	n.change(func() { n.drops = drops })
 }
 
 // crash closes all connections of an address.
@@ -73,7 +80,7 @@ func (n node) Dial(address string, timeout time.Duration) (net.Conn, error) {
 	defer time.AfterFunc(timeout, func() { n.change(func() {}) }).Stop()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for n.cut[[2]string{n.address, address}] {
+	for n.cut[[2]string{n.address, address}] || n.drops != nil && n.drops(n.address, address) {
 		if !time.Now().Before(end) {
 			return nil, os.ErrDeadlineExceeded
 		}

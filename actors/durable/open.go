@@ -62,6 +62,7 @@ func newJournal(dir string, o Options) (*Journal, error) {
 	j := &Journal{
 		dir:         dir,
 		options:     o,
+		tasks:       taskMonitor{timeout: o.writeTimeout(), onBegin: o.beforeTask},
 		joined:      make(chan struct{}),
 		snapshotDue: make(chan struct{}, 1),
 		proposing:   semaphore.NewWeighted(1),
@@ -107,9 +108,7 @@ func (j *Journal) openStore(newMember bool) (err error) {
 		return err
 	}
 	options := disk.Options{Stored: j.receipts.add, Failed: j.storeFailed, BeforeWrite: j.options.beforeWrite}
-	if j.options.Cluster != nil {
-		options.WriteTimeout = j.options.Cluster.WriteTimeout
-	}
+	options.Writing = func() func() { return j.tasks.begin(taskWrite) }
 	if j.store, err = disk.Open(filepath.Join(j.dir, logFile), options); err != nil {
 		if pid, _ := os.ReadFile(filepath.Join(j.dir, pidFile)); len(pid) > 0 && errors.Is(err, ErrInUse) {
 			return fmt.Errorf("%w (process %s)", err, pid)

@@ -57,6 +57,7 @@ type Options struct {
 
 	// Tests use these to control the disk.
 	beforeWrite   func() error
+	beforeTask    func(task)
 	snapshotBytes int
 }
 
@@ -80,7 +81,8 @@ type Cluster struct {
 	// Timeout is how long followers wait for a silent leader before they start an election. It must
 	// be at least 20 ms.
 	Timeout time.Duration
-	// WriteTimeout is how long a disk write may take before a leader steps down. The default is
+	// WriteTimeout is how long a leader may take to write, replicate and apply an entry. After that
+	// it is not ready, and must step down if a majority of the members is faster. The default is
 	// twice Timeout, but at least one second.
 	WriteTimeout time.Duration
 
@@ -107,6 +109,14 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	o.Cluster = &c
 	return o, c.validate(o.Member)
+}
+
+// writeTimeout returns how long a task may take before this member counts as stalled.
+func (o Options) writeTimeout() time.Duration {
+	if o.Cluster == nil {
+		return minWriteTimeout
+	}
+	return o.Cluster.WriteTimeout
 }
 
 func (c *Cluster) validate(self string) error {

@@ -48,6 +48,9 @@ func (j *Journal) join() error {
 	close(j.joined)
 	j.workers.run(func() { j.watchLeadership(changed) })
 	j.workers.run(j.takeSnapshots)
+	if j.transport != nil {
+		j.workers.run(j.monitorLeader)
+	}
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package durable
 
 import (
+	"errors"
 	"io"
 	"slices"
 	"time"
@@ -49,15 +50,34 @@ func (j *Journal) newRaftTransport(c *raft.Config) *raftTransport {
 // Consumer implements raft.Transport. Heartbeats bypass it.
 func (t *raftTransport) Consumer() <-chan raft.RPC { return t.incoming }
 
+// SetHeartbeatHandler implements raft.Transport.
+func (t *raftTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
+	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
+		if err := t.journal.checkNotDeposed(rpc.Command); err != nil {
+			rpc.Respond(nil, err)
+			return
+		}
+		handle(rpc)
+	})
+}
+
 // receive passes incoming RPCs to Raft until the members' port is closed.
 func (t *raftTransport) receive() {
 	closed := t.journal.transport.ctx.Done()
 	for {
 		select {
 		case rpc := <-t.NetworkTransport.Consumer():
+			if err := t.journal.checkNotDeposed(rpc.Command); err != nil {
+				rpc.Respond(nil, err)
+				continue
+			}
 			t.admit(rpc)
 			select {
 			case t.incoming <- rpc:
+			case <-time.After(t.journal.timeout(t.journal.ctx)):
+				// The sender has given up. Without a response, its connection would stay open for
+				// as long as Raft is stalled, and each retry would add another.
+				rpc.Respond(nil, errors.New("this member is not processing messages"))
 			case <-closed:
 			}
 		case <-closed:
@@ -105,8 +125,8 @@ func (t *raftTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress,
 		return err // a heartbeat, whose backoff is short
 	}
 	// Retry here instead of returning the error to Raft, which doubles its backoff after each
-	// failure. A follower with a stalled disk would cause many failures in a row, because it
-	// answers pings while its appends time out.
+	// failure. A follower with a slow disk would cause many failures in a row, because it answers
+	// pings while its appends time out.
 	for err != nil {
 		retry := *req
 		retry.LeaderCommitIndex = 0 // a stale index would make the follower ready too early
@@ -119,7 +139,7 @@ func (t *raftTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress,
 			return err
 		}
 	}
-	if !resp.Success && !resp.NoRetryBackoff && resp.Term == req.Term { // the follower's disk is slow
+	if !resp.Success && !resp.NoRetryBackoff && resp.Term == req.Term { // the follower could not store the entries
 		resp.NoRetryBackoff = t.pause()
 	}
 	return nil

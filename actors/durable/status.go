@@ -62,10 +62,12 @@ func (j *Journal) memberStatus(ctx context.Context, s raft.Server, index uint64)
 	var skew time.Duration // excludes any difference that network delay could explain
 	if sent := time.Now(); s.ID == j.id {
 		applied, m.MaxVersion = j.raft.AppliedIndex(), machine.ClusterVersion
+		m.Problem = j.problem()
 	} else if resp, err := j.probe(s.Address, j.timeout(ctx)); err != nil {
 		m.Error = err.Error()
 	} else {
 		applied, m.MaxVersion = resp.Applied, resp.Version
+		m.Problem = resp.Problem
 		skew = max(time.Until(resp.Time), 0) + min(resp.Time.Sub(sent), 0)
 	}
 	m.Lag, m.ClockSkew = index-min(applied, index), durationpb.New(skew)

@@ -102,6 +102,10 @@ func (t *transport) route(conn net.Conn) {
 	}
 	if err := json.NewEncoder(conn).Encode(resp); err == nil && resp.Error == "" && t.routes[req.Purpose] != nil {
 		_ = conn.SetDeadline(time.Time{})
+		if req.Purpose == purposeCalls {
+			end := t.journal.tasks.begin(taskAccept)
+			defer end()
+		}
 		select {
 		case t.routes[req.Purpose] <- conn:
 			return

@@ -33,8 +33,8 @@ func (s *Server) registerProbes(mux *http.ServeMux) {
 		connect.WithCompression("gzip", nil, nil)))
 }
 
-// ready returns nil if this member knows a leader and has caught up with it. Unauthenticated
-// clients can trigger this check, so it must not use the disk, the network or the sequencer.
+// ready returns nil if this member can get a request served. Unauthenticated clients can trigger
+// this check, so it must not use the disk, the network or the sequencer.
 func (s *Server) ready() error {
 	select {
 	case <-s.engine.Done():

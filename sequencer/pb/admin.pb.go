@@ -395,7 +395,9 @@ type Member struct {
 	// The member's wall clock minus that of the reporting member. Skew affects no lease (E5).
 	ClockSkew *durationpb.Duration `protobuf:"bytes,6,opt,name=clock_skew,json=clockSkew,proto3" json:"clock_skew,omitempty"`
 	// The highest cluster version that the member supports.
-	MaxVersion    uint32 `protobuf:"varint,7,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"`
+	MaxVersion uint32 `protobuf:"varint,7,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"`
+	// Set if the member is reachable, but has stalled or cannot get requests served by the leader.
+	Problem       string `protobuf:"bytes,8,opt,name=problem,proto3" json:"problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -477,6 +479,13 @@ func (x *Member) GetMaxVersion() uint32 {
 		return x.MaxVersion
 	}
 	return 0
+}
+
+func (x *Member) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
 }
 
 type GetClusterStatusRequest struct {
@@ -955,7 +964,7 @@ const file_lkactor_v1_admin_proto_rawDesc = "" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\x12=\n" +
 	"\fleader_since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\vleaderSince\x12,\n" +
 	"\amembers\x18\x03 \x03(\v2\x12.lkactor.v1.MemberR\amembers\x12\x18\n" +
-	"\aversion\x18\x04 \x01(\rR\aversion\"\xcf\x01\n" +
+	"\aversion\x18\x04 \x01(\rR\aversion\"\xe9\x01\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
@@ -965,7 +974,8 @@ const file_lkactor_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"clock_skew\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\tclockSkew\x12\x1f\n" +
 	"\vmax_version\x18\a \x01(\rR\n" +
-	"maxVersion\"\x19\n" +
+	"maxVersion\x12\x18\n" +
+	"\aproblem\x18\b \x01(\tR\aproblem\"\x19\n" +
 	"\x17GetClusterStatusRequest\"O\n" +
 	"\x18GetClusterStatusResponse\x123\n" +
 	"\acluster\x18\x01 \x01(\v2\x19.lkactor.v1.ClusterStatusR\acluster\"@\n" +

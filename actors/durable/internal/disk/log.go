@@ -80,14 +80,9 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 		return nil
 	}
 	first, last := logs[0].Index, logs[len(logs)-1].Index
-	timeout := s.options.WriteTimeout
 	for i, l := range logs {
 		if l.Index != first+uint64(i) {
 			return fmt.Errorf("entry %d cannot follow entry %d", l.Index, first+uint64(i)-1)
-		}
-		if l.Type == raft.LogConfiguration {
-			// Never time out: Raft uses a new configuration even if storing it fails.
-			timeout = 0
 		}
 	}
 	begin, end := s.bounds()
@@ -100,17 +95,8 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 			return err
 		}
 	}
-	s.mu.Lock()
-	if s.truncated {
-		// Never time out after a truncation: Raft's last index still counts the deleted entries
-		// until an append replaces them.
-		timeout = 0
-	}
-	s.mu.Unlock()
-
 	sealed := seal(logs)
 	err := s.write(change{
-		timeout: timeout,
 		do: func() error {
 			if err := s.backend.StoreLogs(sealed); err != nil {
 				return fmt.Errorf("storing entries %d to %d: %w", first, last, err)
@@ -123,13 +109,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 			if s.last == 0 {
 				s.first = first
 			}
-			s.last, s.truncated = last, false
-		},
-		undo: func() error {
-			if err := s.backend.DeleteRange(first, last); err != nil {
-				return fmt.Errorf("deleting entries %d to %d after a write timeout: %w", first, last, err)
-			}
-			return nil
+			s.last = last
 		},
 	})
 	if err == nil && s.options.Stored != nil {
@@ -166,7 +146,7 @@ func (s *Store) truncate(from, last uint64) error {
 		done: func() {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			s.last, s.truncated = from-1, true
+			s.last = from - 1
 			if from == s.first {
 				s.first, s.last = 0, 0
 			}

@@ -17,6 +17,12 @@ const (
 	voteCandidate = "LastVoteCand"
 )
 
+// probeKey is the key that Probe writes. Nothing reads it.
+const probeKey = "Probe"
+
+// Probe performs a durable write that has no effect, so that the caller can time the disk.
+func (s *Store) Probe() error { return s.Set([]byte(probeKey), nil) }
+
 // Set stores a value durably.
 func (s *Store) Set(key, value []byte) error {
 	if string(key) == voteCandidate {

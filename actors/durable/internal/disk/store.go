@@ -1,5 +1,5 @@
-// Package disk stores Raft's log, term and vote in one file. It adds checksums and a write timeout
-// to raft-boltdb, reports corruption as an error, and stops writing after the first failure.
+// Package disk stores Raft's log, term and vote in one file. It adds checksums to raft-boltdb,
+// reports corruption as an error, and stops writing after the first failure.
 package disk
 
 import (
@@ -22,15 +22,13 @@ var (
 	// ErrInUse means that another Store has the file open.
 	ErrInUse = errors.New("in use by another process, or still open in this one")
 
-	errClosed  = errors.New("the store is closed")
-	errTimeout = errors.New("disk write timed out")
+	errClosed = errors.New("the store is closed")
 )
 
 // Options configures a [Store]. All fields are optional.
 type Options struct {
-	// WriteTimeout is how long StoreLogs waits for the disk before it returns an error. Zero means
-	// no limit. A timeout does not fail the store: the write is undone when it completes.
-	WriteTimeout time.Duration
+	// Writing is called when a write begins, and the function that it returns when the write ends.
+	Writing func() (end func())
 	// BeforeWrite is called before each write, and an error from it fails the write. Tests use it
 	// to simulate a slow or broken disk.
 	BeforeWrite func() error
@@ -59,7 +57,6 @@ type Store struct {
 	closed      bool
 	first, last uint64 // the range of the log, or zero if it is empty
 	keep        uint64 // the first index that compaction must retain
-	truncated   bool   // a suffix was deleted, and nothing has been appended since
 	voteTerm    uint64 // the term of a vote, buffered until its candidate is set
 }
 
@@ -191,73 +188,34 @@ func (s *Store) try(f func() error) error {
 
 // A change describes one write.
 type change struct {
-	timeout time.Duration // zero for none
-	do      func() error  // writes to the backend
-	done    func()        // optional; updates the Store's fields after do succeeds in time
-	undo    func() error  // optional; reverts do if it succeeds after the timeout
+	do   func() error // writes to the backend
+	done func()       // optional; updates the Store's fields after do succeeds
 }
 
-// write applies a change. If the change has a timeout, it runs on another goroutine, so that the
-// caller can stop waiting for a stalled disk. The next change starts only after this one has been
-// completed or undone.
+// write applies a change once the previous one is complete. It waits as long as the disk takes.
 func (s *Store) write(c change) error {
-	if hook := s.options.BeforeWrite; hook != nil {
-		do := c.do
-		c.do = func() error {
-			if err := hook(); err != nil {
-				return err
-			}
-			return do()
-		}
-	}
-	var timeout <-chan time.Time
-	if c.timeout > 0 {
-		timer := time.NewTimer(c.timeout)
-		defer timer.Stop()
-		timeout = timer.C
-	}
 	select {
 	case s.writing <- struct{}{}:
-	case <-timeout:
-		return errTimeout
 	case <-s.ended:
 		return s.usable()
 	}
-	if c.timeout == 0 {
-		defer func() { <-s.writing }()
-		err := s.try(c.do)
-		if err == nil && c.done != nil {
-			c.done()
-		}
-		return err
+	defer func() { <-s.writing }()
+	if s.options.Writing != nil {
+		end := s.options.Writing()
+		defer end()
 	}
-	result, abandoned := make(chan error), make(chan struct{})
-	go func() {
-		err := s.try(c.do)
-		select {
-		case result <- err:
-			return // the caller releases the semaphore
-		case <-abandoned:
+	err := s.try(func() error {
+		if s.options.BeforeWrite != nil {
+			if err := s.options.BeforeWrite(); err != nil {
+				return err
+			}
 		}
-		if err == nil && c.undo != nil {
-			_ = s.try(c.undo) // try records a failure
-		}
-		<-s.writing
-	}()
-	select {
-	case err := <-result:
-		if err == nil && c.done != nil {
-			c.done()
-		}
-		<-s.writing
-		return err
-	case <-timeout:
-		close(abandoned)
-		return errTimeout
-	case <-s.ended:
-		close(abandoned)
-		return s.usable()
+		return c.do()
+	})
+	if err == nil && c.done != nil {
+		c.done()
 	}
+	return err
 }
 
 // protect calls f and converts a panic into an error. That includes a fault in bbolt's memory map,

@@ -9,7 +9,7 @@ const maxHealthyLag = 1000;
 /** Summarizes a ClusterStatus as {tone, text}. */
 export function clusterHealth({ leader, members }) {
   if (!leader) return { tone: "bad", text: "No leader" };
-  const degraded = members.some((member) => member.error || member.lag > maxHealthyLag);
+  const degraded = members.some((member) => member.error || member.problem || member.lag > maxHealthyLag);
   return degraded ? { tone: "waiting", text: "Degraded" } : { tone: "good", text: "Healthy" };
 }
 
@@ -28,7 +28,7 @@ export function clusterCard(cluster) {
     const role = memberRole(member, cluster);
     return h(
       "li",
-      { key: member.name, title: member.error || undefined },
+      { key: member.name, title: member.error || member.problem || undefined },
       h("span", { class: `dot ${role.tone}` }),
       h("strong", {}, name(member.name)),
       muted(member.address),
@@ -40,6 +40,7 @@ export function clusterCard(cluster) {
 
 function memberRole(member, { leader, leaderSince }) {
   if (member.error) return { tone: "bad", text: "Unreachable" };
+  if (member.problem) return { tone: "bad", text: "Not serving" };
   if (member.name === leader) {
     return {
       tone: "good",

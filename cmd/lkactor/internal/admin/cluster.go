@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -68,7 +67,7 @@ func newClusterStatus() *cobra.Command {
 		Use:   "status",
 		Short: "Show the leader and the state of each member",
 		Long: `Show the state of each member. LAG counts the committed log entries that it has
-yet to apply. The exit code is 69 if there is no leader.`,
+yet to apply. The exit code is 69 if there is no leader that can serve requests.`,
 		Example: `  lkactor cluster status
   lkactor cluster status --json | jq -r .leader`,
 		Args: cli.ExactArgs(0, "no arguments"),
@@ -80,10 +79,10 @@ yet to apply. The exit code is 69 if there is no leader.`,
 		if err != nil {
 			return err
 		}
-		if err := printCluster(out, status); err != nil || hasLeader(status) {
+		if err := printCluster(out, status); err != nil {
 			return err
 		}
-		return cli.Exitf(cli.ExitUnavailable, "no leader: a majority of the members must be running and connected")
+		return checkLeader(status)
 	}
 	return cmd
 }
@@ -103,12 +102,26 @@ func clusterAction(use, example, short string, args cobra.PositionalArgs,
 	})
 }
 
-// hasLeader reports whether the cluster has a reachable leader. Checking the leader's name is not
-// enough, because followers keep reporting a dead leader until their election timeout.
-func hasLeader(cluster *pb.ClusterStatus) bool {
-	return slices.ContainsFunc(cluster.Members, func(m *pb.Member) bool {
-		return m.Name == cluster.Leader && m.Error == ""
-	})
+// checkLeader returns an error unless the cluster has a leader that can serve requests. Checking the
+// leader's name is not enough, because followers report a failed leader until they replace it.
+func checkLeader(cluster *pb.ClusterStatus) error {
+	for _, m := range cluster.Members {
+		if m.Name != cluster.Leader {
+			continue
+		}
+		if m.Problem != "" {
+			return cli.Exitf(cli.ExitUnavailable, "the leader %q %s", m.Name, escape.Message(m.Problem))
+		}
+		if m.Error == "" {
+			return nil
+		}
+	}
+	for _, m := range cluster.Members {
+		if m.Problem != "" {
+			return cli.Exitf(cli.ExitUnavailable, "member %q %s", m.Name, escape.Message(m.Problem))
+		}
+	}
+	return cli.Exitf(cli.ExitUnavailable, "no leader: a majority of the members must be running and connected")
 }
 
 func printCluster(out *cli.Reporter, cluster *pb.ClusterStatus) error {
@@ -131,9 +144,12 @@ func printCluster(out *cli.Reporter, cluster *pb.ClusterStatus) error {
 
 func memberState(cluster *pb.ClusterStatus, m *pb.Member) (state string, notes []string) {
 	state = "follower"
+	if m.Problem != "" {
+		notes = append(notes, escape.Message(m.Problem))
+	}
 	switch {
 	case m.Address == "":
-		return "standalone", []string{"restart it with --cluster NAME=HOST:PORT to add members"}
+		return "standalone", append(notes, "restart it with --cluster NAME=HOST:PORT to add members")
 	case m.Error != "":
 		return "unreachable", []string{escape.Message(cli.WithFlagNames(errors.New(m.Error)).Error())}
 	case m.Name == cluster.Leader:
