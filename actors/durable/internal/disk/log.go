@@ -53,10 +53,13 @@ func (s *Store) GetLog(index uint64, log *raft.Log) error {
 	}
 	var stored raft.Log
 	err := s.read(func() error {
+		if !s.has(index) {
+			return raft.ErrLogNotFound // truncated while waiting for the read lock
+		}
 		err := s.backend.GetLog(index, &stored)
 		switch {
 		case err == raft.ErrLogNotFound && !s.has(index):
-			return err // deleted concurrently
+			return err // compacted concurrently
 		case err != nil:
 			return fmt.Errorf("%w: entry %d: %v", ErrCorrupt, index, err)
 		}
@@ -121,6 +124,9 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 // DeleteRange deletes the entries in [from, to], which must be a prefix or a suffix of the log. It
 // deletes a prefix only as far as [Store.Keep] allows.
 func (s *Store) DeleteRange(from, to uint64) error {
+	if err := s.usable(); err != nil {
+		return err
+	}
 	first, last := s.bounds()
 	switch {
 	case last == 0 || to < first || from > last:
@@ -136,22 +142,27 @@ func (s *Store) DeleteRange(from, to uint64) error {
 // truncate deletes a suffix of the log. It uses a single transaction, because a crash between
 // several transactions could leave a log that no member ever had.
 func (s *Store) truncate(from, last uint64) error {
-	return s.write(change{
-		do: func() error {
-			if err := s.backend.DeleteRange(from, last); err != nil {
-				return fmt.Errorf("deleting entries %d to %d: %w", from, last, err)
-			}
-			return nil
-		},
-		done: func() {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			s.last = from - 1
-			if from == s.first {
-				s.first, s.last = 0, 0
-			}
-		},
-	})
+	return s.write(change{do: func() error {
+		s.forgetFrom(from)
+		if err := s.backend.DeleteRange(from, last); err != nil {
+			return fmt.Errorf("deleting entries %d to %d: %w", from, last, err)
+		}
+		return nil
+	}})
+}
+
+// forgetFrom hides a suffix of the log before it is deleted, so that readers do not mistake the
+// missing entries for corruption. A former leader can still be reading them for its followers.
+func (s *Store) forgetFrom(from uint64) {
+	s.reading.Lock()
+	defer s.reading.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.last = from - 1
+	if from == s.first {
+		s.first = 0
+		s.last = 0
+	}
 }
 
 // compact deletes a prefix of the log in batches, so that appends can run in between.
