@@ -23,6 +23,7 @@ import (
 const (
 	maxFaultLength = 20 * time.Second
 	diskSize       = "size=1g"
+	historySize    = "128MiB"
 )
 
 // A fault is applied to one member and lasts until [testbed.heal].
@@ -38,6 +39,8 @@ var faults = []fault{
 	{name: "freeze", apply: (*testbed).freeze, firstLength: harness.DefaultTTL + time.Second},
 	{name: "isolate a member", apply: (*testbed).isolate, firstLength: 4 * time.Second},
 	{name: "cut one link", apply: (*testbed).cutLink, firstLength: 2 * time.Second},
+	{name: "block ingress", apply: (*testbed).blockIngress},
+	{name: "stall the history", apply: (*testbed).stallHistory},
 	{name: "full disk", apply: (*testbed).fillDisk},
 	{name: "miss a snapshot", apply: (*testbed).missSnapshot},
 	{name: "rolling restart", apply: (*testbed).rollingRestart},
@@ -52,10 +55,11 @@ type testbed struct {
 	network *network
 	history *history
 	down    []*harness.Member // stopped by the current fault; any other exit is a crash
+	leased  *os.File          // set by stallHistory
 }
 
 func newTestbed(ctx context.Context, binary string) (_ *testbed, err error) {
-	cluster, err := harness.NewCluster(binary, 3)
+	cluster, err := harness.NewCluster(binary, 3, "--history", "--history-max-size", historySize)
 	if err != nil {
 		return nil, err
 	}
@@ -77,6 +81,7 @@ func newTestbed(ctx context.Context, binary string) (_ *testbed, err error) {
 }
 
 func (t *testbed) close() {
+	t.resumeHistory()
 	for _, m := range t.Members {
 		m.Kill()
 		_ = unmountDisk(m)
@@ -103,7 +108,8 @@ func (t *testbed) other(m *harness.Member) *harness.Member {
 
 // heal undoes any fault and waits until the cluster is healthy.
 func (t *testbed) heal(ctx context.Context) error {
-	t.network.partition(nil)
+	t.network.block(nil)
+	t.resumeHistory()
 	for _, m := range t.Members {
 		if !m.Running() && !slices.Contains(t.down, m) {
 			return fmt.Errorf("member %s has crashed; see %s", m.Name, m.Log)
@@ -185,7 +191,7 @@ func (t *testbed) fillDisk(ctx context.Context, m *harness.Member) error {
 	// The log may have enough free pages to continue, so make the next snapshot fail too.
 	filler := filepath.Join(m.Data, "filler")
 	defer os.Remove(filler)
-	err = t.writeUntil(ctx, m, func() bool {
+	err = t.writeUntil(ctx, m, ballast, func() bool {
 		if f, err := os.OpenFile(filler, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600); err == nil {
 			_, _ = f.WriteString(ballast) // fails once the disk is full
 			_ = f.Close()
@@ -220,13 +226,14 @@ func (t *testbed) missSnapshot(ctx context.Context, m *harness.Member) error {
 		return err
 	}
 	want := countSnapshots() + 2*(len(t.Members)-1)
-	return t.writeUntil(ctx, m, func() bool { return countSnapshots() >= want })
+	return t.writeUntil(ctx, m, ballast, func() bool { return countSnapshots() >= want })
 }
 
 var ballast = strings.Repeat("x", 64<<10)
 
-// writeUntil grows the log until done returns true. It sends no requests to the failing member.
-func (t *testbed) writeUntil(ctx context.Context, failing *harness.Member, done func() bool) error {
+// writeUntil stores value repeatedly, which grows the log, until done returns true. It sends no
+// requests to the failing member.
+func (t *testbed) writeUntil(ctx context.Context, failing *harness.Member, value string, done func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*harness.Timeout)
 	defer cancel()
 	c, err := client.Dial(ctx, client.Config{Endpoints: []string{t.other(failing).Endpoint}})
@@ -236,7 +243,7 @@ func (t *testbed) writeUntil(ctx context.Context, failing *harness.Member, done 
 	defer c.Close()
 	return c.WithLock(ctx, "ballast", func(ctx context.Context, l *client.Lease) error {
 		for !done() {
-			if err := c.Write(ctx, l.Lock(), key, ballast, l.Token()); err != nil && !errors.Is(err, client.ErrOutcomeUnknown) {
+			if err := c.Write(ctx, l.Lock(), key, value, l.Token()); err != nil && !errors.Is(err, client.ErrOutcomeUnknown) {
 				return fmt.Errorf("growing the log: %w", err)
 			}
 		}

@@ -26,6 +26,7 @@ import (
 var (
 	errNotLinearizable = errors.New("history not linearizable")
 	errOverlap         = errors.New("holders overlap")
+	errTokenOrder      = errors.New("tokens out of order")
 	errLost            = errors.New("default-TTL job lost despite a quorum")
 	errUnexpected      = errors.New("unexpected error")
 )
@@ -43,6 +44,7 @@ type hold struct {
 	client     string
 	token      int64
 	start, end time.Duration
+	shared     bool
 }
 
 // A history is everything that the clients observed, with times from one monotonic clock. It is
@@ -67,7 +69,7 @@ func newHistory() *history {
 		progress:   make(map[string]time.Duration),
 		counts:     make(map[string]int),
 	}
-	for _, kind := range []error{errNotLinearizable, errOverlap, errLost, errUnexpected} {
+	for _, kind := range []error{errNotLinearizable, errOverlap, errTokenOrder, errLost, errUnexpected} {
 		h.counts["violations: "+kind.Error()] = 0
 	}
 	return h
@@ -160,7 +162,7 @@ func (h *history) awaitProgress(ctx context.Context) error {
 
 // awaitCoverage waits until the history has everything that the checks need to be meaningful.
 func (h *history) awaitCoverage(ctx context.Context) error {
-	required := []string{expiredJobs}
+	required := []string{expiredJobs, sharedJobs, lastSlotJobs, deadlocksDone}
 	for _, kind := range []opKind{opGrant, opInspect, opRead, opWrite, opStaleWrite} {
 		required = append(required, "operations: "+string(kind))
 	}
@@ -177,13 +179,7 @@ func (h *history) awaitCoverage(ctx context.Context) error {
 // check examines the complete history and returns all violations.
 func (h *history) check() error {
 	for lock, holds := range h.holds {
-		slices.SortFunc(holds, func(a, b hold) int { return cmp.Compare(a.start, b.start) })
-		for i, b := range holds[1:] {
-			if a := holds[i]; b.start < a.end {
-				h.violate(errOverlap, "lock %s: token %d (%s) was held until %v, and token %d (%s) from %v",
-					lock, a.token, a.client, a.end, b.token, b.client, b.start)
-			}
-		}
+		h.checkHolds(lock, holds)
 	}
 	for lock, operations := range h.operations {
 		slices.SortFunc(operations, func(a, b porcupine.Operation) int { return cmp.Compare(a.Call, b.Call) })
@@ -198,6 +194,34 @@ func (h *history) check() error {
 		}
 	}
 	return errors.Join(h.violations...)
+}
+
+// checkHolds checks that an exclusive hold overlaps no other, and that its token is between those of
+// the holds before and after it (L1, Q2).
+func (h *history) checkHolds(lock string, holds []hold) {
+	slices.SortFunc(holds, func(a, b hold) int { return cmp.Compare(a.start, b.start) })
+	var exclusive []hold // the last exclusive hold, if any
+	var shared []hold    // the shared holds since then
+	for _, b := range holds {
+		conflicting := exclusive
+		if b.shared {
+			shared = append(shared, b)
+		} else {
+			conflicting = slices.Concat(exclusive, shared)
+			exclusive = []hold{b}
+			shared = nil
+		}
+		for _, a := range conflicting {
+			if b.start < a.end {
+				h.violate(errOverlap, "lock %s: token %d (%s) was held until %v, and token %d (%s) from %v",
+					lock, a.token, a.client, a.end, b.token, b.client, b.start)
+			}
+			if b.token <= a.token {
+				h.violate(errTokenOrder, "lock %s: token %d (%s) was held after token %d (%s)",
+					lock, b.token, b.client, a.token, a.client)
+			}
+		}
+	}
 }
 
 // assignRows puts concurrent operations in different rows of the visualization.

@@ -61,6 +61,29 @@ func TestLinearizability(t *testing.T) {
 	}
 }
 
+func TestHolds(t *testing.T) {
+	exclusive := func(token int64, start, end time.Duration) hold { return hold{token: token, start: start, end: end} }
+	shared := func(token int64, start, end time.Duration) hold {
+		return hold{token: token, start: start, end: end, shared: true}
+	}
+	for _, test := range []struct {
+		name  string
+		holds []hold
+		want  error
+	}{
+		{"readers between writers", []hold{exclusive(1, 0, 1), shared(3, 2, 5), shared(2, 3, 4), exclusive(4, 6, 7)}, nil},
+		{"writer during an earlier reader", []hold{shared(1, 0, 9), shared(2, 1, 2), exclusive(3, 3, 4)}, errOverlap},
+		{"reader during a writer", []hold{exclusive(1, 0, 2), shared(2, 1, 3)}, errOverlap},
+		{"repeated token", []hold{shared(1, 0, 1), exclusive(1, 2, 3)}, errTokenOrder},
+	} {
+		h := newHistory()
+		h.holds["lock"] = test.holds
+		if err := h.check(); !errors.Is(err, test.want) {
+			t.Errorf("%s: got %v, want %v", test.name, err, test.want)
+		}
+	}
+}
+
 func TestLossIsExcusedOnlyDuringOutage(t *testing.T) {
 	for until, want := range map[time.Duration]error{forever: nil, 0: errLost} {
 		h := newHistory()

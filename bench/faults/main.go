@@ -5,8 +5,9 @@
 // It injects every kind of fault at least once, and continues for the given duration. Meanwhile Go,
 // Python, JSON and "lkactor run" clients compete for locks. The test fails unless
 //
-//   - the history of every lock is linearizable,
-//   - no two jobs held a lock at the same time,
+//   - the history of every contended exclusive lock is linearizable,
+//   - no two jobs held a lock or a semaphore's slot at the same time, unless both shared it,
+//   - every deadlock had exactly one victim,
 //   - no job with the default TTL was lost while at most one member had failed, and
 //   - every kind of client completed a job during each such failure.
 //

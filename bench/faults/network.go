@@ -16,23 +16,29 @@ type network struct {
 	listeners []net.Listener
 
 	changed *sync.Cond
-	cut     func(a, b string) bool // guarded by changed.L; nil if all links work
+	blocked func(from, to string) bool // guarded by changed.L; nil if all links work
 }
 
 func newNetwork() *network { return &network{changed: sync.NewCond(new(sync.Mutex))} }
 
 // partition cuts both directions between the pairs of members that cut selects, and heals the rest.
 func (n *network) partition(cut func(a, b string) bool) {
+	n.block(func(from, to string) bool { return cut(from, to) || cut(to, from) })
+}
+
+// block cuts the connections that blocked selects by the member that opened them and the member that
+// accepted them, and heals the rest. Nil selects none.
+func (n *network) block(blocked func(from, to string) bool) {
 	n.changed.L.Lock()
 	defer n.changed.L.Unlock()
-	n.cut = cut
+	n.blocked = blocked
 	n.changed.Broadcast()
 }
 
-func (n *network) awaitLink(a, b string) {
+func (n *network) awaitLink(from, to string) {
 	n.changed.L.Lock()
 	defer n.changed.L.Unlock()
-	for n.cut != nil && (n.cut(a, b) || n.cut(b, a)) {
+	for n.blocked != nil && n.blocked(from, to) {
 		n.changed.Wait()
 	}
 }
@@ -84,7 +90,7 @@ func (n *network) forward(in net.Conn, member, address string) {
 }
 
 func (n *network) close() {
-	n.partition(nil)
+	n.block(nil)
 	for _, l := range n.listeners {
 		_ = l.Close()
 	}

@@ -94,6 +94,7 @@ func startWorkload(ctx context.Context, binary string, cluster *harness.Cluster,
 		}
 		w.repeat(ctx, 5*maxPause, func() { w.job(ctx, jobClient{"JSON", viaJSON.start}, w.pickLock(), expiringTTL, forever) })
 		w.repeat(ctx, maxStorePause, func() { w.useStore(ctx, goClient) })
+		w.startModes(ctx, goClient, m.Name)
 		// This client never fails over, so it keeps asking a deposed leader.
 		pinned := &jsonClient{endpoints: endpoints[:1]}
 		w.repeat(ctx, maxStorePause, func() { w.useStore(ctx, pinned) })
@@ -163,7 +164,7 @@ func (w *workload) hold(
 	}
 	w.record(lock, operation{kind: opEnd, token: token}, valid, ended)
 	if valid >= granted {
-		w.recordHold(lock, hold{client, token, granted, valid})
+		w.recordHold(lock, hold{client: client, token: token, start: granted, end: valid})
 	}
 	return err
 }
