@@ -25,9 +25,9 @@ import (
 //
 // To Raft this is only a loss of messages, so it cannot affect safety.
 
-// deposedTimeouts is how long a deposed leader is ignored, as a multiple of Cluster.Timeout. That is
-// enough for several rounds of an election. It must end, because after another failure the deposed
-// leader may be the only member whose log is complete.
+// deposedTimeouts is how long a deposed leader is ignored, as a multiple of Cluster.Timeout. That
+// is enough for several rounds of an election. It must end, because after another failure the
+// deposed leader may be the only member whose log is complete.
 const deposedTimeouts = 10
 
 // A leadership is one member's term as the leader.

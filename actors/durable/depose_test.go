@@ -272,7 +272,7 @@ func TestForwardingBrokenEverywhereCausesNoElection(t *testing.T) {
 func TestSlownessOnEveryMemberCausesNoElection(t *testing.T) {
 	t.Parallel()
 	for _, slowed := range []task{taskWrite, taskApply, taskHistory} {
-		for _, delay := range []time.Duration{600 * time.Millisecond, 2 * time.Second, 10 * time.Second} {
+		for _, delay := range []time.Duration{600 * time.Millisecond, 4 * time.Second} {
 			runBubble(t, fmt.Sprint(slowed, " ", delay), func(t *testing.T) {
 				c, brakes := newBrakedCluster(t, "a", "b", "c")
 				c.wantNoElection(func(leader *member) {

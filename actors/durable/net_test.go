@@ -45,8 +45,8 @@ func (n *fakeNetwork) isolate(address string, cut bool, others ...string) {
 	})
 }
 
-// dropDials makes the dials that drops selects time out, as a firewall does. Established connections
-// keep working. Nil selects none.
+// dropDials makes the dials that drops selects time out, as a firewall does. Established
+// connections keep working. Nil selects none.
 func (n *fakeNetwork) dropDials(drops func(from, to string) bool) {
 	n.change(func() { n.drops = drops })
 }

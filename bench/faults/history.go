@@ -196,8 +196,8 @@ func (h *history) check() error {
 	return errors.Join(h.violations...)
 }
 
-// checkHolds checks that an exclusive hold overlaps no other, and that its token is between those of
-// the holds before and after it (L1, Q2).
+// checkHolds checks that an exclusive hold overlaps no other, and that its token is between those
+// of the holds before and after it (L1, Q2).
 func (h *history) checkHolds(lock string, holds []hold) {
 	slices.SortFunc(holds, func(a, b hold) int { return cmp.Compare(a.start, b.start) })
 	var exclusive []hold // the last exclusive hold, if any

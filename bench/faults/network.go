@@ -26,8 +26,8 @@ func (n *network) partition(cut func(a, b string) bool) {
 	n.block(func(from, to string) bool { return cut(from, to) || cut(to, from) })
 }
 
-// block cuts the connections that blocked selects by the member that opened them and the member that
-// accepted them, and heals the rest. Nil selects none.
+// block cuts the connections that blocked selects by the member that opened them and the member
+// that accepted them, and heals the rest. Nil selects none.
 func (n *network) block(blocked func(from, to string) bool) {
 	n.changed.L.Lock()
 	defer n.changed.L.Unlock()

@@ -102,8 +102,8 @@ func clusterAction(use, example, short string, args cobra.PositionalArgs,
 	})
 }
 
-// checkLeader returns an error unless the cluster has a leader that can serve requests. Checking the
-// leader's name is not enough, because followers report a failed leader until they replace it.
+// checkLeader returns an error unless the cluster has a leader that can serve requests. Checking
+// the leader's name is not enough, because followers report a failed leader until they replace it.
 func checkLeader(cluster *pb.ClusterStatus) error {
 	for _, m := range cluster.Members {
 		if m.Name != cluster.Leader {
