@@ -36,6 +36,7 @@ const (
 	purposeCalls  purpose = "calls"  // forwarded calls follow; see Journal.Calls
 	purposeStatus purpose = "status" // nothing follows
 	purposeJoin   purpose = "join"   // the receiver joins the sender's cluster; nothing follows
+	purposeDepose purpose = "depose" // a majority wants an election; nothing follows
 )
 
 type handshakeRequest struct {
@@ -58,6 +59,10 @@ type handshakeResponse struct {
 
 	Stored     Position    `json:"stored"`      // where the responder's log ended when it started
 	TokenFloor lease.Token `json:"token_floor"` // the responder's setting
+
+	Problem string     `json:"problem,omitempty"` // see Journal.problem
+	Stall   stall      `json:"stall,omitzero"`
+	Opposes leadership `json:"opposes,omitzero"` // set if the responder wants an election
 }
 
 // timeout returns how long to wait for another member.
@@ -130,6 +135,9 @@ func (j *Journal) answerHandshake(req *handshakeRequest) *handshakeResponse {
 		j.throttled.log(slog.LevelWarn, "rejected a connection from a member", "from", req.From.ID, "error", err)
 		return &handshakeResponse{Format: formatVersion, Error: err.Error()}
 	}
+	if req.Purpose == purposeDepose {
+		j.depose()
+	}
 	resp := &handshakeResponse{
 		Format:  formatVersion,
 		Member:  j.self,
@@ -144,6 +152,11 @@ func (j *Journal) answerHandshake(req *handshakeRequest) *handshakeResponse {
 	if j.hasJoined() {
 		_, resp.Leader = j.raft.LeaderWithID()
 		resp.Applied = j.raft.AppliedIndex()
+		resp.Problem = j.problem()
+		resp.Stall = j.tasks.stall()
+		if c := j.currentComplaint(); c != nil && c.wantsElection {
+			resp.Opposes = c.leadership
+		}
 	}
 	return resp
 }

@@ -46,6 +46,7 @@ func (j *Journal) join() error {
 	j.workers.run(j.takeSnapshots)
 	if j.options.Cluster != nil {
 		j.workers.run(j.logJoined)
+		j.workers.run(j.monitorLeader)
 	}
 	return nil
 }
