@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -90,7 +91,7 @@ func TestDeadBeforeSuccessor(t *testing.T) {
 	_, address := newShell(t).serve("--memory")
 	test := func(t *testing.T, fault string) {
 		v := victim{sh: newShell(t), network: newProxy(t, address)}
-		v.sh.env = append(v.sh.env, "LKACTOR_SERVER="+address, "LOCK="+t.Name())
+		v.sh.env = append(v.sh.env, "LKACTOR_SERVER="+address, "LOCK="+strings.ReplaceAll(t.Name(), "#", "-"))
 		v.sh.write("job", stubborn)
 		v.wrapper = v.sh.start("setsid lkactor run --server " + v.network.address + " --ttl 9s --lock $LOCK -- sh job")
 		pids := v.wrapper.await(`job (\d+),`) + " " + v.wrapper.await(`child (\d+)\.`)
