@@ -9,7 +9,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -29,7 +28,7 @@ const (
 )
 
 // listVariable matches the lines of a member's environment file that follow from the member list.
-var listVariable = regexp.MustCompile(`^LKACTOR_(ID|LISTEN|CLUSTER|CLUSTER_(LISTEN|CA|CERT|KEY))=`)
+var listVariable = lazyRegexp(`^LKACTOR_(ID|LISTEN|CLUSTER|CLUSTER_(LISTEN|CA|CERT|KEY))=`)
 
 // A folder maps file names to contents.
 type folder map[string][]byte
@@ -114,7 +113,10 @@ func createSetup(dir string, members []member) (s *setup, err error) {
 	if err := secrets.write(s.adminPath("")); err != nil {
 		return nil, err
 	}
-	return s, s.write()
+	if err := s.write(); err != nil {
+		return nil, err
+	}
+	return s, nil
 }
 
 // readSetup reads the admin's folder in dir.
@@ -231,7 +233,7 @@ func (s *setup) memberEnvironment(m member, old string) []byte {
 			"LKACTOR_TOKEN_FLOOR=auto")
 	}
 	for line := range strings.Lines(old) {
-		if !listVariable.MatchString(line) {
+		if !listVariable().MatchString(line) {
 			lines = append(lines, strings.TrimSuffix(line, "\n"))
 		}
 	}
@@ -254,10 +256,10 @@ func (s *setup) clientEnvironment() ([]byte, error) {
 		shellQuote(filepath.Join(dir, apiKeyFile))), nil
 }
 
-var shellWord = regexp.MustCompile(`^[\w./:,-]+$`)
+var shellWord = lazyRegexp(`^[\w./:,-]+$`)
 
 func shellQuote(text string) string {
-	if shellWord.MatchString(text) {
+	if shellWord().MatchString(text) {
 		return text
 	}
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"

@@ -78,6 +78,13 @@ only files: 'lkactor cluster add' and 'remove' change the running cluster.`,
 			if err != nil {
 				return cli.Exitf(cli.ExitUsage, "--members: %w", err)
 			}
+			// New members start on empty directories, and wait only if a listed member has a
+			// cluster.
+			isKept := func(m member) bool { return slices.Contains(previous, m) }
+			if !slices.ContainsFunc(s.members, isKept) {
+				return cli.Exitf(cli.ExitUsage, "--members keeps none of %s, so the new members would form a second "+
+					"cluster; add them first, and remove the old ones in a later update", formatMembers(previous))
+			}
 		}
 		if err := s.write(); err != nil {
 			return &cli.CodeError{Code: cli.ExitConfig, Err: err}
@@ -128,9 +135,9 @@ func (s *setup) stepsAfterInit() string {
 }
 
 func (s *setup) stepsAfterUpdate(previous []member) string {
-	lines := []string{"Wrote new certificates to " + s.dir + ". Copy the files of each member to its machine."}
-	if len(previous) == 1 && len(s.members) > 1 {
-		lines = append(lines, "Restart "+previous[0].name+", so that it accepts other members.")
+	lines := []string{"Wrote new certificates to " + s.dir + ". Copy each member's *.pem and *.key to its machine."}
+	if !slices.Equal(previous, s.members) {
+		lines = append(lines, "The list has changed, so copy "+memberEnvFile+" too, and a new member's whole folder.")
 	}
 	hasName := func(members []member, name string) bool {
 		return slices.ContainsFunc(members, func(m member) bool { return m.name == name })
@@ -147,14 +154,24 @@ func (s *setup) stepsAfterUpdate(previous []member) string {
 		lines = append(lines, "Start "+m.name+" on an empty data directory:", "  "+s.startCommand(m))
 		changes = append(changes, fmt.Sprintf("  lkactor cluster %s %s %s", action, m.name, shellQuote(m.address())))
 	}
+	if len(previous) == 1 && len(s.members) > 1 {
+		// With the full list, it serves nothing until the others have answered.
+		lines = append(lines, "Restart "+previous[0].name+" only once they are running, so that it accepts them.")
+	}
+	var removed []string
 	for _, m := range previous {
 		if !hasName(s.members, m.name) {
 			changes = append(changes, "  lkactor cluster remove "+m.name)
+			removed = append(removed, m.name)
 		}
 	}
 	if len(changes) > 0 {
 		lines = append(lines, "Then change the running cluster:", "  . "+shellQuote(s.adminPath(clientEnvFile)))
 		lines = append(lines, changes...)
+	}
+	for _, name := range removed {
+		lines = append(lines, "Finally, destroy every copy of "+filepath.Join(name, "member.key")+
+			", because it can still act as a member.")
 	}
 	return strings.Join(lines, "\n")
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 const (
@@ -18,8 +19,8 @@ const (
 
 // Names and hosts become folder names and unquoted values in environment files.
 var (
-	namePattern = regexp.MustCompile(`^[A-Za-z0-9][\w.-]{0,63}$`)
-	hostPattern = regexp.MustCompile(`^[A-Za-z0-9][\w.-]{0,252}$`)
+	namePattern = lazyRegexp(`^[A-Za-z0-9][\w.-]{0,63}$`)
+	hostPattern = lazyRegexp(`^[A-Za-z0-9][\w.-]{0,252}$`)
 )
 
 // A member is an entry of --members.
@@ -87,7 +88,7 @@ func parseMember(entry string) (member, error) {
 	if !found {
 		return member{}, fmt.Errorf("%q must have the form NAME=HOST", entry)
 	}
-	if !namePattern.MatchString(name) {
+	if !namePattern().MatchString(name) {
 		return member{}, fmt.Errorf("the name %q must be 1 to 64 letters, digits or characters of _.-, "+
 			"and begin with a letter or digit", name)
 	}
@@ -104,7 +105,7 @@ func parseMember(entry string) (member, error) {
 		m.port = int(number)
 	}
 	ip := net.ParseIP(m.host)
-	wellFormed := ip != nil || hostPattern.MatchString(m.host)
+	wellFormed := ip != nil || hostPattern().MatchString(m.host)
 	if !wellFormed || ip.IsUnspecified() {
 		return member{}, fmt.Errorf("%q needs a host name or IP address that members and clients can reach", entry)
 	}
@@ -127,4 +128,10 @@ func checkMembers(members []member) error {
 		}
 	}
 	return nil
+}
+
+// lazyRegexp compiles a pattern on first use, because every command pays for package
+// initialization.
+func lazyRegexp(pattern string) func() *regexp.Regexp {
+	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(pattern) })
 }

@@ -74,7 +74,8 @@ func (j *journalFlags) options(files *reloader) (o durable.Options, err error) {
 		if err != nil {
 			return nil, err
 		}
-		return config, files.authorities.setCluster(contents[0])
+		err = files.authorities.setCluster(contents[0])
+		return config, err
 	}, j.ca, j.cert, j.key)
 	return o, err
 }

@@ -34,7 +34,8 @@ func (s *serveFlags) tlsConfig(files *reloader) (*tls.Config, error) {
 			if err != nil {
 				return nil, err
 			}
-			return pool, files.authorities.setClient(contents[0])
+			err = files.authorities.setClient(contents[0])
+			return pool, err
 		}, s.clientCA)
 	}
 	if err != nil {
