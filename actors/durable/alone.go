@@ -44,7 +44,8 @@ func (j *Journal) confirmAlone() (leader string, reason error) {
 		return "", nil
 	}
 	return "", fmt.Errorf("%s holds a one-member cluster, and waits for %s to confirm that they hold no other; "+
-		"start them, or if they are gone for good, start this member without a list (--cluster) to serve at once: %s",
+		"start them, or if they are gone for good, start this member without a list (no --cluster flags or "+
+		"LKACTOR_CLUSTER variables) to serve at once: %s",
 		j.dir, strings.Join(silent, ", "), strings.Join(causes, "; "))
 }
 

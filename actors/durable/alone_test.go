@@ -73,7 +73,7 @@ func TestOneMemberClusterGrowsWithFullList(t *testing.T) {
 			a.wantWaiting("waits for b, c to confirm")
 			c.start("b")
 			a.wantWaiting("waits for c to confirm")
-			a.wantWaiting("without a list (--cluster) to serve at once")
+			a.wantWaiting("to serve at once")
 			c.start("c")
 
 			equal(t, "holders", a.lock("L").HolderCount, 1)

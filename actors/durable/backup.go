@@ -58,9 +58,10 @@ func writeBackup(ctx context.Context, out io.Writer, state machine.Snapshot) err
 // A backup has no record of later grants, so stop all jobs first. The restored leases are revoked,
 // and the restored requests are canceled (E4).
 //
-// All new tokens will be above the floor. With actors.AutoTokenFloor, it comes from the clock, which
-// must not be behind the time of the backup. Otherwise it is the given number, which must be above
-// every token that the old service has issued. Restore refuses a floor below a token in the backup.
+// All new tokens will be above the floor. With actors.AutoTokenFloor, it comes from the clock,
+// which must not be behind the time of the backup. Otherwise it is the given number, which must be
+// above every token that the old service has issued. Restore refuses a floor below a token in the
+// backup.
 func Restore(dir string, backup io.Reader, setting lease.Token, o Options) (floor lease.Token, err error) {
 	defer wrap(&err, "restore")
 	zip, err := gzip.NewReader(backup)
@@ -116,16 +117,16 @@ func restoredFloor(setting lease.Token, header *pb.SnapshotHeader, state *machin
 	return floor, nil
 }
 
-// backupTime returns when a backup was taken. If its header does not say, it returns the time of
-// the last command, or the zero time.
+// backupTime returns the later of the times of a backup and of its last command. Older backups have
+// only the second, and the two may come from different machines.
 func backupTime(header *pb.SnapshotHeader, state *machine.Machine) time.Time {
-	if header.BackupTime != nil {
-		return header.BackupTime.AsTime()
-	}
+	taken := header.BackupTime.AsTime()
 	if epoch := state.Epoch(); epoch != nil {
-		return epoch.Add(time.Duration(state.Now()))
+		if last := epoch.Add(time.Duration(state.Now())); last.After(taken) {
+			return last
+		}
 	}
-	return time.Time{}
+	return taken
 }
 
 // createFrom creates the data directory of a one-member cluster with the given state.

@@ -28,6 +28,10 @@ var errStarting = errors.New("it is still starting")
 // bootstrap starts Raft. If this member must hear from the others first, it starts discovery
 // instead.
 func (j *Journal) bootstrap() error {
+	if err := j.earlierRollback(); err != nil {
+		j.fail(err) // in the same way as when it was first noticed
+		return nil
+	}
 	switch c := j.options.Cluster; {
 	case j.stored.hasCluster && j.mustConfirmAlone():
 		j.workers.run(func() { j.discover(j.confirmAlone) })

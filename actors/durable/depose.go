@@ -15,7 +15,7 @@ import (
 // followers depose it:
 //
 //  1. Each follower probes the leader on a new connection to the port that it forwards calls to. It
-//     has a complaint if the probe fails or the leader reports a stall (see taskMonitor).
+//     has a complaint if two probes fail or the leader reports a stall (see taskMonitor).
 //  2. A follower with a complaint tests itself. It wants an election only if it is doing clearly
 //     better than the leader. Load or an entry that slows every member therefore causes none.
 //  3. It then probes the other voters. Those that answer accept connections. If a majority of the
@@ -39,6 +39,7 @@ type leadership struct {
 // A complaint says why a follower cannot get requests served by its leader.
 type complaint struct {
 	leadership
+	since         time.Time // of the first of the consecutive complaints about this leadership
 	reason        string
 	wantsElection bool
 }
@@ -93,14 +94,21 @@ func (j *Journal) checkOnLeader() *complaint {
 	if i < 0 || current.Leader == j.id {
 		return nil
 	}
-	c := complaint{leadership: current}
-	failingFor := j.tasks.timeout
+	c := complaint{leadership: current, since: time.Now()}
+	if previous := j.currentComplaint(); previous != nil {
+		c.since = previous.since
+	}
 	resp, err := j.probe(servers[i].Address, j.timeout(j.ctx))
-	switch {
-	case err != nil:
+	if err != nil {
 		if !j.receivesHeartbeats() {
 			return nil // Raft will hold an election by itself
 		}
+		// A single connection can fail on a healthy leader, such as during a burst of others.
+		resp, err = j.probe(servers[i].Address, j.timeout(j.ctx))
+	}
+	failingFor := max(j.tasks.timeout, time.Since(c.since))
+	switch {
+	case err != nil:
 		c.reason = fmt.Sprintf("cannot forward to the leader %q: %v", memberName(c.Leader), err)
 	case resp.Stall.Task != "":
 		c.reason = fmt.Sprintf("is waiting for the leader %q, which has %v", memberName(c.Leader), resp.Stall)
@@ -109,7 +117,9 @@ func (j *Journal) checkOnLeader() *complaint {
 		return nil
 	}
 	j.throttled.log(slog.LevelWarn, "the leader cannot serve requests", "problem", "this member "+c.reason)
-	j.complaint.Store(new(c)) // the test below can take long
+	// The test below can take long, so publish a copy of the complaint first.
+	provisional := c
+	j.complaint.Store(&provisional)
 	c.wantsElection = j.outperformsLeader(failingFor)
 	return &c
 }
@@ -121,7 +131,8 @@ func (j *Journal) receivesHeartbeats() bool {
 }
 
 // outperformsLeader reports whether this member is at least twice as fast as a leader that has been
-// failing for the given time. That is so if it had no slow task in the second half of that time.
+// failing for the given time. A proposal has four steps, so no task in the second half of that time
+// may have taken an eighth of it. The longer the leader fails, the slower a successor may be.
 func (j *Journal) outperformsLeader(failingFor time.Duration) bool {
 	// A leader writes an entry before it sends it. If all disks are slow, only a write of its own
 	// shows that to a follower.
@@ -130,7 +141,7 @@ func (j *Journal) outperformsLeader(failingFor time.Duration) bool {
 	}
 	applying := j.fsm.applying.Load()
 	catchingUp := applying != 0 && applying+maxAppendEntries < j.raft.CommitIndex()
-	return !catchingUp && j.tasks.promptFor(failingFor/2)
+	return !catchingUp && j.tasks.longestSlowTask(failingFor/2) < failingFor/8
 }
 
 // seekMajority deposes a leader if a majority of the voters wants an election.
@@ -146,7 +157,8 @@ func (j *Journal) seekMajority(l leadership) {
 	}
 	j.depose()
 	for _, s := range supporters {
-		// After a failure, the remaining supporters may still suffice. Otherwise the deposal expires.
+		// After a failure, the remaining supporters may still suffice. Otherwise the deposal
+		// expires.
 		if conn, _, err := j.connect(s.Address, purposeDepose, j.timeout(j.ctx)); err == nil {
 			_ = conn.Close()
 		}

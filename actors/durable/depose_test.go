@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -136,6 +137,37 @@ func TestStalledLeaderStepsDown(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSlowFollowersReplaceAStalledLeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, brakes := newBrakedCluster(t, "a", "b", "c")
+		old := c.leader()
+		brakes[c.next(old)].slow(taskWrite, 300*time.Millisecond)
+		brakes[old].stall(taskWrite)
+		go old.try(openRequest())
+		time.Sleep(2 * time.Second)
+		c.awaitSuccessor(old)
+	})
+}
+
+func TestOneFailedProbeCausesNoElection(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newBrakedCluster(t, "a", "b", "c")
+		c.wantNoElection(func(leader *member) {
+			var failed sync.Map
+			c.network.dropDials(func(from, to string) bool {
+				if to != address(leader.Member()) {
+					return false
+				}
+				_, again := failed.LoadOrStore(from, true)
+				return !again
+			})
+			time.Sleep(time.Minute)
+		})
+	})
 }
 
 func TestLeaderWithStalledSequencerIsReplaced(t *testing.T) {

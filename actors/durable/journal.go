@@ -72,8 +72,8 @@ type Journal struct {
 	joining    bool  // Raft is running or about to start
 	waitReason error // why the member has not joined
 
-	// roleMu orders the calls to Replica.Lead and Replica.Follow once Raft runs. It is separate from
-	// mu, so that a member whose sequencer has stalled still answers handshakes.
+	// roleMu orders the calls to Replica.Lead and Replica.Follow once Raft runs. It is separate
+	// from mu, so that a member whose sequencer has stalled still answers handshakes.
 	roleMu     sync.Mutex
 	leaderTerm atomic.Pointer[leaderTerm] // nil unless this member is the Raft leader
 

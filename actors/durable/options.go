@@ -74,10 +74,11 @@ type Cluster struct {
 	// Join makes a member with an empty directory wait for [Journal.AddMember] instead of starting
 	// a new cluster. Members then needs only this member's address.
 	Join bool
-	// TLS enables mutual TLS between members. Each needs a certificate that is valid for its address
-	// and has its name as the common name. RootCAs is required, must sign only members, and is the
-	// default for ClientCAs. The function is called for each new connection, possibly concurrently,
-	// so certificates can be rotated. If TLS is nil, only loopback addresses are allowed.
+	// TLS enables mutual TLS between members. Each needs a certificate that is valid for its
+	// address and has its name as the common name. RootCAs is required, must sign only members, and
+	// is the default for ClientCAs. The function is called for each new connection, possibly
+	// concurrently, so certificates can be rotated. If TLS is nil, only loopback addresses are
+	// allowed.
 	TLS func() *tls.Config
 	// Timeout is how long followers wait for a silent leader before they start an election. It must
 	// be at least 20 ms.

@@ -2,6 +2,7 @@ package durable
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 
 	"github.com/hashicorp/raft"
@@ -13,6 +14,9 @@ import (
 
 // appliedKey is where the log store keeps the index of the last applied entry across a restart.
 const appliedKey = "LastApplied"
+
+// rollbackKey is where the log store keeps the index at which this member has noticed a rollback.
+const rollbackKey = "RollbackAt"
 
 // committedIndex returns the index of the last entry that this member knows to be committed.
 func (j *Journal) committedIndex() uint64 { return max(j.raft.AppliedIndex(), j.stored.committed) }
@@ -43,18 +47,18 @@ func (j *Journal) checkRollback(rpc raft.RPC) error {
 	switch req := rpc.Command.(type) {
 	case *raft.InstallSnapshotRequest:
 		if req.Term >= term && j.contradicts(Position{req.LastLogTerm, req.LastLogIndex}, nil, committed) {
-			return j.rollbackError(req.LastLogIndex)
+			return j.recordRollback(req.LastLogIndex)
 		}
 	case *raft.AppendEntriesRequest:
 		if req.Term < term {
 			return nil
 		}
 		if j.contradicts(Position{req.PrevLogTerm, req.PrevLogEntry}, nil, committed) {
-			return j.rollbackError(req.PrevLogEntry)
+			return j.recordRollback(req.PrevLogEntry)
 		}
 		for _, l := range req.Entries {
 			if j.contradicts(Position{l.Term, l.Index}, l, committed) {
-				return j.rollbackError(l.Index)
+				return j.recordRollback(l.Index)
 			}
 		}
 	}
@@ -81,6 +85,23 @@ func (j *Journal) contradicts(at Position, entry *raft.Log, committed uint64) bo
 	// Members that have forgotten a term can use its number again, so compare the content too.
 	differs := entry != nil && (entry.Type != ours.Type || !bytes.Equal(entry.Data, ours.Data))
 	return differs || at.Term != ours.Term
+}
+
+// recordRollback keeps this member from joining its cluster again, and returns the reason. A
+// supervisor restarts the member, and the leader would eventually send it a snapshot that is too
+// new to compare, which would erase the evidence.
+func (j *Journal) recordRollback(index uint64) error {
+	err := j.store.SetUint64([]byte(rollbackKey), index)
+	return errors.Join(j.rollbackError(index), err)
+}
+
+// earlierRollback returns an error if this member has noticed a rollback before its last restart.
+func (j *Journal) earlierRollback() error {
+	index, err := j.store.GetUint64([]byte(rollbackKey))
+	if err != nil || index == 0 {
+		return err
+	}
+	return j.rollbackError(index)
 }
 
 func (j *Journal) rollbackError(index uint64) error {

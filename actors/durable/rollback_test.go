@@ -51,6 +51,9 @@ func TestMemberStopsIfOthersWereRolledBack(t *testing.T) {
 
 			resume()
 			wantError(t, c.members["a"].awaitFailure(), "other members were rolled back", "tokens may have repeated")
+			// The member remembers, even if no leader contradicts it any more.
+			c.crash(c.members["b"])
+			c.crash(c.members["c"])
 			wantError(t, c.start("a").awaitFailure(), "other members were rolled back")
 			equal(t, "holders in its backup", restoreFromDir(t, a.dir).lock("last").HolderCount, 1)
 		})

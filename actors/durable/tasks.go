@@ -24,14 +24,23 @@ type taskMonitor struct {
 	timeout time.Duration // a member is stalled while a task has run for this long
 	onBegin func(task)    // nil except in tests
 
-	mu       sync.Mutex
-	running  []*runningTask // oldest first, and at most one for each goroutine
-	lastSlow time.Time      // when the last slow task ended
+	mu      sync.Mutex
+	running []*runningTask // oldest first, and at most one for each goroutine
+	slow    []slowTask     // oldest first, and each shorter than the ones before it
 }
 
 type runningTask struct {
 	task  task
 	began time.Time
+}
+
+// maxSlowTasks limits the slow tasks that a taskMonitor remembers.
+const maxSlowTasks = 64
+
+// A slowTask is a task that has ended after more than its share of the timeout.
+type slowTask struct {
+	ended    time.Time
+	duration time.Duration
 }
 
 // A stall is the state of a member with an overdue task. The zero value means that there is none.
@@ -61,9 +70,16 @@ func (m *taskMonitor) end(r *runningTask) {
 	defer m.mu.Unlock()
 	i := slices.Index(m.running, r)
 	m.running = slices.Delete(m.running, i, i+1)
-	if m.isSlow(r) {
-		m.lastSlow = time.Now()
+	if !m.isSlow(r) {
+		return
 	}
+	// An earlier task that was no longer than this one cannot matter any more.
+	duration := time.Since(r.began)
+	m.slow = slices.DeleteFunc(m.slow, func(s slowTask) bool { return s.duration <= duration })
+	if len(m.slow) == maxSlowTasks {
+		m.slow = slices.Delete(m.slow, 0, 1)
+	}
+	m.slow = append(m.slow, slowTask{ended: time.Now(), duration: duration})
 }
 
 // isSlow reports whether r has used more than its share of the timeout. A proposal has four steps:
@@ -90,9 +106,19 @@ func (m *taskMonitor) stall() stall {
 	return s
 }
 
-// promptFor reports whether no task has been slow during the last d.
-func (m *taskMonitor) promptFor(d time.Duration) bool {
+// longestSlowTask returns the duration of the longest slow task that is running or has ended during
+// the last d, or 0 if there is none.
+func (m *taskMonitor) longestSlowTask(d time.Duration) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return time.Since(m.lastSlow) >= d && !slices.ContainsFunc(m.running, m.isSlow)
+	var longest time.Duration
+	if len(m.running) > 0 && m.isSlow(m.running[0]) {
+		longest = time.Since(m.running[0].began)
+	}
+	for _, s := range m.slow {
+		if time.Since(s.ended) < d {
+			longest = max(longest, s.duration)
+		}
+	}
+	return longest
 }

@@ -176,8 +176,8 @@ func (s *Store) compact(to uint64) error {
 			}
 			more = from != 0 && from <= end && end < s.last
 			if more {
-				// Update s.first before deleting, so that readers do not mistake the missing entries
-				// for corruption.
+				// Update s.first before deleting, so that readers do not mistake the missing
+				// entries for corruption.
 				s.first = end + 1
 			}
 			s.mu.Unlock()
