@@ -46,8 +46,8 @@ type Term struct {
 }
 
 // A Replica is the interface through which a [Journal] drives a sequencer. It is safe for
-// concurrent use. Except for Fail, TokenFloor and Logger, its methods send a message and wait for the actor.
-// The actor never waits for the journal. An error means that the sequencer has stopped.
+// concurrent use. Except for Fail, TokenFloor and Logger, its methods send a message and wait for
+// the actor. The actor never waits for the journal. An error means that the sequencer has stopped.
 type Replica struct{ h *Handle }
 
 // Replica returns the argument for [Journal.Start].

@@ -22,9 +22,9 @@ const (
 	maxHeldCost = maxLaneCost / 2
 )
 
-// dueAt returns the instant by which a call that is joining a lane must be proposed, and counts the
-// call if it is held until then.
-func (a *sequencerActor) dueAt(call *Call, l *lane) lease.Instant {
+// tryToHold holds back a call that is joining a lane, if it is a keepalive that can wait. It
+// returns the instant by which the call must be proposed.
+func (a *sequencerActor) tryToHold(call *Call, l *lane) lease.Instant {
 	req := call.Request.GetKeepAlive()
 	if req == nil || a.config.Journal == nil {
 		return lease.MinInstant

@@ -84,7 +84,7 @@ func (a *sequencerActor) enqueue(call *Call) {
 			a.pendingAcquires[r.SessionId]++
 		}
 	}
-	due := a.dueAt(call, l)
+	due := a.tryToHold(call, l)
 	a.insert(l, len(l.queue), due, call)
 }
 

@@ -20,7 +20,8 @@ const (
 	// leaderlessGrace is how long ClusterStatus keeps looking for a member that knows a leader,
 	// after the first response from a member that knows none.
 	leaderlessGrace = 3 * time.Second
-	// clusterIDTimeout is how long ClusterStatus waits for the other endpoints to name their cluster.
+	// clusterIDTimeout is how long ClusterStatus waits for the other endpoints to name their
+	// cluster.
 	clusterIDTimeout = 3 * time.Second
 )
 

@@ -55,8 +55,9 @@ func newKeepAliveBatcher(forward func(*access.User, []*sequencer.Call)) *keepAli
 }
 
 // hold adds calls to a shared batch if they are a single keepalive that can wait, and reports
-// whether it did. Otherwise the caller must forward them.
-func (b *keepAliveBatcher) hold(calls []*sequencer.Call) bool {
+// whether it did. Otherwise the caller must forward them. A batch reaches the leader all at once,
+// so it stays well below inFlight, the user's limit.
+func (b *keepAliveBatcher) hold(calls []*sequencer.Call, inFlight int) bool {
 	call := calls[0]
 	req := call.Request.GetKeepAlive()
 	if len(calls) > 1 || req == nil {
@@ -78,7 +79,7 @@ func (b *keepAliveBatcher) hold(calls []*sequencer.Call) bool {
 		return false
 	}
 	batch := b.batches[call.User.Name]
-	if batch == nil || len(batch.calls) == maxSharedKeepAlives {
+	if batch == nil || len(batch.calls) >= min(maxSharedKeepAlives, inFlight/4) {
 		batch = new(sharedBatch)
 		b.batches[call.User.Name] = batch
 		time.AfterFunc(sequencer.KeepAliveHold, func() { b.flush(batch) })

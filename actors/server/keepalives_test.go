@@ -48,7 +48,7 @@ func (h *batcherHarness) send(user, session string) bool {
 		Request: &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: &pb.KeepAliveRequest{SessionId: session}}},
 		Reply:   func(*pb.Response) {},
 	}
-	held := h.hold([]*sequencer.Call{call})
+	held := h.hold([]*sequencer.Call{call}, map[string]int{"etl": 2048, "web": 8}[user])
 	if !held {
 		h.answer(call)
 	}
@@ -63,12 +63,14 @@ func TestN2_FollowerSharesBatchesPerUser(t *testing.T) {
 			for i := range maxSharedKeepAlives + 2 {
 				h.send("etl", fmt.Sprint(i))
 			}
-			h.send("web", "web")
+			for _, session := range []string{"x", "y", "z"} {
+				h.send("web", session)
+			}
 		}
 		time.Sleep(sequencer.KeepAliveHold)
 		synctest.Wait()
 		slices.Sort(h.shared)
-		if want := []string{"etl×2", "etl×256", "web×1"}; !slices.Equal(h.shared, want) {
+		if want := []string{"etl×2", "etl×256", "web×1", "web×2"}; !slices.Equal(h.shared, want) {
 			t.Errorf("got batches %v, want %v", h.shared, want)
 		}
 	})

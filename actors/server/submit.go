@@ -50,7 +50,7 @@ func (s *Server) submit(ctx context.Context, id identity, requests []*pb.Request
 		return c
 	}
 	if leader := s.remoteLeader(id); leader != nil {
-		held := s.keepAlives.hold(calls)
+		held := s.keepAlives.hold(calls, x.quota.InFlight)
 		if !held {
 			go func() { c.fail(leader.forward(ctx, id.User, calls)) }()
 		}

@@ -100,7 +100,8 @@ func roundTrip(t *testing.T, engine *actors.Engine, cmd *pb.Command) *pb.Respons
 	call := &sequencer.Call{User: user, Request: cmd.GetRequest(), Reply: func(r *pb.Response) { replies <- r }}
 	calls := []*sequencer.Call{call}
 	if cmd.GetRequest().GetKeepAlive() != nil {
-		// A keepalive on its own would be held back, and so get a later timestamp than in the model.
+		// A keepalive on its own would be held back, and so get a later timestamp than in the
+		// model.
 		noEffect := randomlog.Command(0, "", &pb.CloseSessionRequest{SessionId: "unknown"}).GetRequest()
 		calls = append(calls, &sequencer.Call{Request: noEffect, Reply: func(*pb.Response) {}})
 	}

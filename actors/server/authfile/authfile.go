@@ -73,13 +73,13 @@ func Parse(data []byte) (*File, error) {
 }
 
 // looksComplete tells a file whose last credential was deleted from one that was cut off before its
-// first. It reports whether the users are an explicit mapping, such as {}, in which each has a role
-// or the list of keys [].
+// first. It reports whether the users are an explicit mapping, such as {}, in which each has the
+// list of keys [], or no keys followed by roles.
 func looksComplete(doc *yaml.Node) bool {
 	var file struct {
 		Users map[string]struct {
 			Keys  yaml.Node
-			Roles map[string]string
+			Roles yaml.Node
 		}
 	}
 	if doc.Decode(&file) != nil || file.Users == nil {
@@ -87,7 +87,8 @@ func looksComplete(doc *yaml.Node) bool {
 	}
 	for _, user := range file.Users {
 		emptyList := user.Keys.Kind == yaml.SequenceNode && len(user.Keys.Content) == 0
-		if !emptyList && len(user.Roles) == 0 {
+		continuesAfterKeys := !user.Keys.IsZero() && len(user.Roles.Content) > 0 && user.Roles.Line > user.Keys.Line
+		if !emptyList && !continuesAfterKeys {
 			return false
 		}
 	}

@@ -56,6 +56,12 @@ func TestFileWithoutKeys(t *testing.T) {
 		}
 	}
 
+	for _, text := range []string{"users:\n  ops:\n    roles: {a: user}\n", "users:\n  ops:\n    roles: {a: user}\n    keys:\n"} {
+		if _, err := Parse([]byte(text)); err == nil {
+			t.Errorf("the half-written file %q is valid", text)
+		}
+	}
+
 	hashEnd := strings.Index(string(full), " # created")
 	for length := range hashEnd {
 		if _, err := Parse(full[:length]); err == nil {
