@@ -104,7 +104,9 @@ func (s *saboteur) SpawnGraph() machine.Actor  { return remember(&s.graph, s.chi
 func newContendedHarness(t *testing.T, parked **pb.Response) (*harness, *saboteur) {
 	h := newHarness(t, Config{}, false)
 	s := &saboteur{children: h.actor.children}
-	h.actor.machine.MoveTo(s)
+	// Only the sequencer's goroutine may spawn its children, and that is where replies run.
+	h.send("- list_locks", func(*pb.Response) { h.actor.machine.MoveTo(s) })
+	synctest.Wait()
 	h.call("a open_session")
 	h.call("b open_session")
 	h.call("a acquire seq:1 lock:'L'")
