@@ -50,7 +50,9 @@ func newKeyCreate() *cobra.Command {
 		Short: "Create an API key and add it to an auth file",
 		Long: `Create an API key, add its hash to the auth file, and print the key. It cannot
 be shown again. The file and the user are created if necessary. The user's other
-keys stay valid until you delete them with 'lkactor key delete'.`,
+keys stay valid until you delete them with 'lkactor key delete'.
+
+If the output goes to a file that everyone can read, the file is made private.`,
 		Example: `  lkactor key create ops --auth-file auth.yaml --role admin > ops.key
   lkactor key create etl --auth-file auth.yaml --role user:exports/ > etl.key`,
 		Args: cli.ExactArgs(1, "a user name"),
@@ -62,6 +64,9 @@ keys stay valid until you delete them with 'lkactor key delete'.`,
 		roles, err := parseRoles(*grants)
 		if err != nil {
 			return cli.Exitf(cli.ExitUsage, "--role: %w", err)
+		}
+		if err := makePrivate(os.Stdout); err != nil {
+			return cli.Exitf(cli.ExitConfig, "everyone can read the output file; choose another: %w", err)
 		}
 		var key string
 		err = updateFile(path, func(old []byte) (updated []byte, err error) {

@@ -9,3 +9,6 @@ import (
 
 // copyOwner does nothing on systems where a new file inherits access from its directory.
 func copyOwner(*os.File, fs.FileInfo) error { return nil }
+
+// makePrivate does nothing, for the same reason.
+func makePrivate(*os.File) error { return nil }

@@ -14,3 +14,17 @@ func copyOwner(f *os.File, from fs.FileInfo) error {
 	stat := from.Sys().(*syscall.Stat_t)
 	return f.Chown(int(stat.Uid), int(stat.Gid))
 }
+
+// makePrivate restricts f to its owner if it is a regular file that everyone can read. That is how
+// the shell creates the target of a redirection under the usual umask.
+func makePrivate(f *os.File) error {
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	worldReadable := info.Mode().Perm()&0o004 != 0
+	if !info.Mode().IsRegular() || !worldReadable {
+		return nil
+	}
+	return f.Chmod(0o600)
+}
