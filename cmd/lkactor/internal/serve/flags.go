@@ -96,6 +96,8 @@ func (s *serveFlags) validate(f *pflag.FlagSet) error {
 	case s.authFile != "" && s.journal.clustered() && s.journal.cert == "":
 		return cli.Exitf(cli.ExitUsage, "a cluster with authentication requires --cluster-ca, --cluster-cert and "+
 			"--cluster-key; otherwise any local program could act as a member")
+	case f.Changed("join") && s.journal.join == "": // probably an unset shell variable
+		return cli.Exitf(cli.ExitUsage, "--join is empty; give it this member's HOST:PORT")
 	case s.clusterListen != "" && !s.journal.clustered():
 		return cli.Exitf(cli.ExitUsage, "--cluster-listen requires --cluster or --join")
 	case s.electionTimeout <= 0:

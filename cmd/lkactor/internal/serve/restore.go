@@ -3,6 +3,7 @@ package serve
 import (
 	"fmt"
 	"os"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -27,12 +28,24 @@ requests leave their queues.
 
 New tokens start above the token floor. The default, auto, takes it from this
 machine's clock, and is above all earlier tokens unless the old service was
-given a higher number as its floor.`,
+given a higher number as its floor.
+
+Like serve, restore reads LKACTOR_DATA and LKACTOR_ID.`,
 		Example: `  lkactor restore monday.backup --data restored.data`,
 		Args:    cli.ExactArgs(1, "one backup file"),
 	}
 	out := cli.NewReporter(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		floorOnCommandLine := cmd.Flags().Changed("token-floor")
+		if err := setFromEnvironment(cmd.Flags()); err != nil {
+			return err
+		}
+		// The old service may have issued tokens above its own floor since the backup.
+		if !floorOnCommandLine && lease.Token(setting) != actors.AutoTokenFloor {
+			return cli.Exitf(cli.ExitUsage, "LKACTOR_TOKEN_FLOOR is %d, but a restore needs a floor above every token "+
+				"issued so far; pass --token-floor with a number well above them, or with auto if they are below %d",
+				int64(setting), time.Now().UnixMicro())
+		}
 		file, err := os.Open(args[0])
 		if err != nil {
 			return &cli.CodeError{Code: cli.ExitConfig, Err: err}
@@ -43,7 +56,9 @@ given a higher number as its floor.`,
 			return &cli.CodeError{Code: cli.ExitConfig, Err: fmt.Errorf("%s: %w", args[0], cli.WithFlagNames(err))}
 		}
 		return out.Print(cli.Fields{"dir": member.dir, "tokenFloor": fmt.Sprint(floor)},
-			"Restored %s. All new tokens will be above %d.", member.dir, floor)
+			"Restored member %s into %s. All new tokens will be above %d.\n"+
+				"In a cluster, start the others on empty directories, and add them with 'lkactor cluster add'.",
+			member.id, member.dir, floor)
 	}
 	member.addFlags(cmd.Flags())
 	cmd.Flags().Var(&setting, "token-floor", "issue only tokens above `N`, or auto")
