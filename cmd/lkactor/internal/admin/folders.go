@@ -180,7 +180,8 @@ func (s *setup) memberFolder(m member) (folder, error) {
 		return nil, err
 	}
 	if auth != nil && !bytes.Equal(auth, s.auth) {
-		return nil, fmt.Errorf("%s differs from %s; copy the current one over the other and try again",
+		return nil, fmt.Errorf("%s differs from %s, and the older one may hold deleted keys; compare them with "+
+			"'lkactor key list', copy the current one over the other and try again",
 			authPath, s.adminPath(authFile))
 	}
 	oldEnv, err := readIfExists(filepath.Join(s.dir, m.name, memberEnvFile))

@@ -78,12 +78,8 @@ only files: 'lkactor cluster add' and 'remove' change the running cluster.`,
 			if err != nil {
 				return cli.Exitf(cli.ExitUsage, "--members: %w", err)
 			}
-			// New members start on empty directories, and wait only if a listed member has a
-			// cluster.
-			isKept := func(m member) bool { return slices.Contains(previous, m) }
-			if !slices.ContainsFunc(s.members, isKept) {
-				return cli.Exitf(cli.ExitUsage, "--members keeps none of %s, so the new members would form a second "+
-					"cluster; add them first, and remove the old ones in a later update", formatMembers(previous))
+			if err := checkOverlap(previous, s.members); err != nil {
+				return cli.Exitf(cli.ExitUsage, "--members: %w", err)
 			}
 		}
 		if err := s.write(); err != nil {
@@ -119,6 +115,7 @@ func (s *setup) stepsAfterInit() string {
 	}
 	lines := []string{
 		fmt.Sprintf("Wrote %s. Keep %s private: it controls every lock.", s.dir, s.adminPath("")),
+		"The members reach each other at " + formatMembers(s.members) + ".",
 		"",
 		"1. " + start,
 	}
@@ -169,8 +166,11 @@ func (s *setup) stepsAfterUpdate(previous []member) string {
 		lines = append(lines, "Then change the running cluster:", "  . "+shellQuote(s.adminPath(clientEnvFile)))
 		lines = append(lines, changes...)
 	}
+	if len(removed) > 0 {
+		lines = append(lines, "The leader cannot be removed; use 'lkactor cluster transfer-leader' first.")
+	}
 	for _, name := range removed {
-		lines = append(lines, "Finally, destroy every copy of "+filepath.Join(name, "member.key")+
+		lines = append(lines, "Finally, stop "+name+" and destroy every copy of "+filepath.Join(name, "member.key")+
 			", because it can still act as a member.")
 	}
 	return strings.Join(lines, "\n")

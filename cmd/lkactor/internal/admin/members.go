@@ -122,10 +122,30 @@ func checkMembers(members []member) error {
 				return fmt.Errorf("only one of %s and %s is on loopback, where other machines cannot reach it",
 					other.name, m.name)
 			case m.collidesWith(other):
-				return fmt.Errorf("%s and %s need the same port; each uses PORT and PORT-%d",
+				return fmt.Errorf("the ports of %s and %s collide; each uses PORT and PORT-%d, "+
+					"and all loopback addresses count as one host",
 					other.name, m.name, clientPortOffset)
 			}
 		}
+	}
+	return nil
+}
+
+// checkOverlap returns an error if the new members of a list could form a second cluster. They
+// start on empty directories, and wait only if a listed member has a cluster. The kept members may
+// have lost their disks, so the dropped ones must not have a quorum of their own.
+func checkOverlap(previous, next []member) error {
+	kept := 0
+	for _, m := range next {
+		if slices.Contains(previous, m) {
+			kept++
+		}
+	}
+	addsMembers := kept < len(next)
+	dropped := len(previous) - kept
+	if addsMembers && dropped > len(previous)/2 {
+		return fmt.Errorf("the list drops most of %s, so the new members could form a second cluster; "+
+			"add them first, and remove the old ones in a later update", formatMembers(previous))
 	}
 	return nil
 }

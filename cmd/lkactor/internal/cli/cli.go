@@ -15,7 +15,7 @@ import (
 func ExactArgs(n int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != n {
-			return fmt.Errorf("%s takes %s, not %d", cmd.Name(), what, len(args))
+			return fmt.Errorf("%s takes %s (arguments given: %d)", cmd.Name(), what, len(args))
 		}
 		return nil
 	}
