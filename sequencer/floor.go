@@ -27,6 +27,10 @@ func (a *sequencerActor) chooseTokenFloor() (lease.Token, error) {
 	floor := a.config.TokenFloor
 	if floor == machine.AutoTokenFloor {
 		if !isNew {
+			if stats.ConfiguredFloor == 0 {
+				a.config.Logger.Info("the token floor auto does not apply to existing state; " +
+					"to raise its tokens, set the floor to a number")
+			}
 			return 0, nil
 		}
 		var err error

@@ -71,7 +71,7 @@ func (j *Journal) checkPeerOfLoneMember(name string, peer *handshakeResponse) er
 	isAhead := peer.Applied > j.stored.end.Index || peer.Stored.compare(j.stored.end) > 0
 	if hasOtherLeader || isAhead {
 		return fmt.Errorf("member %q has a later state of it, so this is an old copy; restart this member on a new "+
-			"directory and use 'lkactor cluster replace' (ReplaceMember)", name)
+			"directory, keep the old one, and use 'lkactor cluster replace' (ReplaceMember)", name)
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
 )
@@ -131,6 +132,24 @@ func TestWaitingDirectoryCannotFoundCluster(t *testing.T) {
 		alone := &Cluster{Members: map[string]string{"a": address("a")}, network: node{c.network, address("a")}}
 		_, err := tryStart(t, a.dir, Options{Cluster: alone}, actors.Config{})
 		wantError(t, err, a.dir, "lists only this member")
+	})
+}
+
+func TestE4_FollowersWarnThatTheirFloorDoesNotApply(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newStoppedCluster(t, "a", "b", "c")
+		c.startAll()
+		c.lead("a")
+		c.members["b"].stop()
+
+		var log bytes.Buffer // the handler serializes its writes
+		c.logger = slog.New(slog.NewTextHandler(&log, nil))
+		c.floor = 5000
+		c.start("b")
+		time.Sleep(10 * time.Second)
+		c.stopAll()
+		equal(t, "warnings", strings.Count(log.String(), "only the leader's token floor applies"), 1)
 	})
 }
 

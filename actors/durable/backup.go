@@ -145,7 +145,6 @@ func createFrom(dir string, restored *machine.Machine, o Options) (err error) {
 	self := newIdentity(j.Member())
 	j.id = self.ID
 	self.Cluster = uuid.New() // members of the old cluster may still be running
-	self.Restored = true
 	self.Initial = []raft.Server{{ID: j.id, Address: j.localAddress()}}
 	if err := j.writeFirstSnapshot(self.Initial, restored); err != nil {
 		return err

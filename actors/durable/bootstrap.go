@@ -149,8 +149,9 @@ func (j *Journal) reportWaiting(leader string, reason error) bool {
 // leader.
 func (j *Journal) pollPeers() (leader string, reason error) {
 	self, c := j.identity(), j.options.Cluster
-	notAdded := fmt.Errorf("its directory is empty; add it with 'lkactor cluster add %s %s' (AddMember), or with "+
-		"'lkactor cluster replace' (ReplaceMember) if it has lost its disk", self.Name, c.Members[self.Name])
+	notAdded := fmt.Errorf("its directory is empty; add it with 'lkactor cluster add %[1]s %[2]s' (AddMember), "+
+		"or with 'lkactor cluster replace %[1]s %[2]s' (ReplaceMember) if it has lost its disk",
+		self.Name, c.Members[self.Name])
 	if c.Join {
 		return "", notAdded
 	}
@@ -211,6 +212,10 @@ func (j *Journal) logJoined() {
 		leader, changed := j.WatchLeader()
 		if leader != "" {
 			j.logger.Info("joined the cluster", "member", j.Member(), "cluster_id", j.ClusterID(), "leader", leader)
+			if floor := j.replica.TokenFloor(); floor > 0 && leader != j.Member() {
+				j.logger.Warn("only the leader's token floor applies; give all members the same one, or "+
+					"transfer leadership to this member", "token_floor", floor)
+			}
 			return
 		}
 		select {

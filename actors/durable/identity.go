@@ -47,12 +47,16 @@ type identity struct {
 	// Initial lists the members that bootstrap the cluster. It is empty if this member was added
 	// later.
 	Initial []raft.Server `json:"initial,omitempty"`
-	// Restored means that the state began with a snapshot, without which the directory is not new
-	// but corrupt.
-	Restored bool `json:"restored,omitempty"`
 }
 
 func (id *identity) hasCluster() bool { return id.Cluster != uuid.Nil }
+
+// beganWithSnapshot reports whether the directory was restored, so that without a snapshot it is
+// not new but corrupt. Only a restore gives an initial member a random cluster ID.
+func (id *identity) beganWithSnapshot() bool {
+	const randomUUID = 4
+	return len(id.Initial) == 1 && id.Cluster.Version() == randomUUID
+}
 
 func newIdentity(name string) *identity {
 	suffix := make([]byte, 8)

@@ -108,7 +108,7 @@ func (s *storedSnapshot) load() (*machine.Machine, error) {
 // cannot make up for it. Raft would start from an older state, or none, and tokens would repeat.
 func checkNewestSnapshot(dataDir string, self identity, snapshots []storedSnapshot, log *disk.Store) error {
 	if len(snapshots) == 0 {
-		if self.Restored {
+		if self.beganWithSnapshot() {
 			return fmt.Errorf("%s: %w: the snapshots are missing", filepath.Join(dataDir, snapshotDir), ErrCorrupt)
 		}
 		return nil
