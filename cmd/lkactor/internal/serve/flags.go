@@ -75,6 +75,12 @@ func setFromEnvironment(flags *pflag.FlagSet) (err error) {
 	return err
 }
 
+// isSet reports whether an environment variable exists, even if it is empty.
+func isSet(name string) bool {
+	_, found := os.LookupEnv(name)
+	return found
+}
+
 // validate rejects contradictory flags, and flags that would expose the server.
 func (s *serveFlags) validate(f *pflag.FlagSet) error {
 	loopback, err := cli.IsLoopback("--listen", s.listen)
@@ -96,8 +102,13 @@ func (s *serveFlags) validate(f *pflag.FlagSet) error {
 	case s.authFile != "" && s.journal.clustered() && s.journal.cert == "":
 		return cli.Exitf(cli.ExitUsage, "a cluster with authentication requires --cluster-ca, --cluster-cert and "+
 			"--cluster-key; otherwise any local program could act as a member")
-	case f.Changed("join") && s.journal.join == "": // probably an unset shell variable
+	// The next three are probably unset shell variables, and would start a second service.
+	case f.Changed("join") && s.journal.join == "":
 		return cli.Exitf(cli.ExitUsage, "--join is empty; give it this member's HOST:PORT")
+	case isSet("LKACTOR_JOIN") && !s.journal.clustered():
+		return cli.Exitf(cli.ExitUsage, "LKACTOR_JOIN is empty; give it this member's HOST:PORT, or unset it")
+	case isSet("LKACTOR_CLUSTER") && !s.journal.clustered():
+		return cli.Exitf(cli.ExitUsage, "LKACTOR_CLUSTER is empty; list the members, or unset it for a single server")
 	case s.clusterListen != "" && !s.journal.clustered():
 		return cli.Exitf(cli.ExitUsage, "--cluster-listen requires --cluster or --join")
 	case s.electionTimeout <= 0:

@@ -3,9 +3,11 @@ package serve
 import (
 	"fmt"
 	"os"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable"
@@ -16,6 +18,8 @@ import (
 // NewRestore returns the command "lkactor restore".
 func NewRestore() *cobra.Command {
 	var member memberFlags
+	shared := pflag.NewFlagSet("member", pflag.ContinueOnError)
+	member.addFlags(shared)
 	setting := tokenFloor(actors.AutoTokenFloor)
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
@@ -30,21 +34,18 @@ New tokens start above the token floor. The default, auto, takes it from this
 machine's clock, and is above all earlier tokens unless the old service was
 given a higher number as its floor.
 
-Like serve, restore reads LKACTOR_DATA and LKACTOR_ID.`,
+Like serve, restore reads LKACTOR_DATA and LKACTOR_ID. If LKACTOR_TOKEN_FLOOR
+is a number, the new floor must be higher.`,
 		Example: `  lkactor restore monday.backup --data restored.data`,
 		Args:    cli.ExactArgs(1, "one backup file"),
 	}
 	out := cli.NewReporter(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		floorOnCommandLine := cmd.Flags().Changed("token-floor")
-		if err := setFromEnvironment(cmd.Flags()); err != nil {
+		if err := setFromEnvironment(shared); err != nil {
 			return err
 		}
-		// The old service may have issued tokens above its own floor since the backup.
-		if !floorOnCommandLine && lease.Token(setting) != actors.AutoTokenFloor {
-			return cli.Exitf(cli.ExitUsage, "LKACTOR_TOKEN_FLOOR is %d, but a restore needs a floor above every token "+
-				"issued so far; pass --token-floor with a number well above them, or with auto if they are below %d",
-				int64(setting), time.Now().UnixMicro())
+		if err := checkAboveOldFloor(lease.Token(setting)); err != nil {
+			return err
 		}
 		file, err := os.Open(args[0])
 		if err != nil {
@@ -60,7 +61,23 @@ Like serve, restore reads LKACTOR_DATA and LKACTOR_ID.`,
 				"In a cluster, start the others on empty directories, and add them with 'lkactor cluster add'.",
 			member.id, member.dir, floor)
 	}
-	member.addFlags(cmd.Flags())
+	cmd.Flags().AddFlagSet(shared)
 	cmd.Flags().Var(&setting, "token-floor", "issue only tokens above `N`, or auto")
 	return cmd
+}
+
+// checkAboveOldFloor returns an error unless a restore's floor exceeds a number in
+// LKACTOR_TOKEN_FLOOR. That is the floor of the old service, which may have been raised after the
+// backup, so the tokens just above it may be in use.
+func checkAboveOldFloor(setting lease.Token) error {
+	floor := int64(setting)
+	if setting == actors.AutoTokenFloor {
+		floor = time.Now().UnixMicro()
+	}
+	old, err := strconv.ParseInt(os.Getenv("LKACTOR_TOKEN_FLOOR"), 10, 64)
+	if err != nil || floor > old {
+		return nil
+	}
+	return cli.Exitf(cli.ExitUsage, "LKACTOR_TOKEN_FLOOR is %d, so the old service may have issued tokens above "+
+		"the new floor, %d; set --token-floor well above every token in use", old, floor)
 }
