@@ -133,7 +133,11 @@ func (s *setup) stepsAfterInit() string {
 
 func (s *setup) stepsAfterUpdate(previous []member) string {
 	lines := []string{"Wrote new certificates to " + s.dir + ". Copy each member's *.pem and *.key to its machine."}
-	if !slices.Equal(previous, s.members) {
+	switch {
+	case len(previous) > 1 && len(s.members) == 1:
+		// Without a list, a member that has lost its disk would not notice the others.
+		lines = append(lines, "Copy "+memberEnvFile+" too, but only after the other members have been removed.")
+	case !slices.Equal(previous, s.members):
 		lines = append(lines, "The list has changed, so copy "+memberEnvFile+" too, and a new member's whole folder.")
 	}
 	hasName := func(members []member, name string) bool {
