@@ -135,7 +135,7 @@ func TestWaitingDirectoryCannotFoundCluster(t *testing.T) {
 	})
 }
 
-func TestE4_FollowersWarnThatTheirFloorDoesNotApply(t *testing.T) {
+func TestE4_FollowersSayThatTheirFloorDoesNotApply(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newStoppedCluster(t, "a", "b", "c")
@@ -149,7 +149,7 @@ func TestE4_FollowersWarnThatTheirFloorDoesNotApply(t *testing.T) {
 		c.start("b")
 		time.Sleep(10 * time.Second)
 		c.stopAll()
-		equal(t, "warnings", strings.Count(log.String(), "only the leader's token floor applies"), 1)
+		equal(t, "lines", strings.Count(log.String(), "only the leader's token floor applies"), 1)
 	})
 }
 

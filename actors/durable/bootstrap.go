@@ -213,8 +213,8 @@ func (j *Journal) logJoined() {
 		if leader != "" {
 			j.logger.Info("joined the cluster", "member", j.Member(), "cluster_id", j.ClusterID(), "leader", leader)
 			if floor := j.replica.TokenFloor(); floor > 0 && leader != j.Member() {
-				j.logger.Warn("only the leader's token floor applies; give all members the same one, or "+
-					"transfer leadership to this member", "token_floor", floor)
+				j.logger.Info("only the leader's token floor applies; unless the leader has the same one, "+
+					"this one takes effect when this member leads", "token_floor", floor)
 			}
 			return
 		}
