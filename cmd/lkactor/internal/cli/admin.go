@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
 
@@ -18,17 +19,7 @@ type AdminConn = pbconnect.AdminServiceClient
 // AdminCommand adds the connection flags to cmd and sets its RunE. The command connects, and then
 // calls run inside client.Client.Admin.
 func AdminCommand(cmd *cobra.Command, run func(context.Context, AdminConn, []string) error) *cobra.Command {
-	var conn Connection
-	conn.AddFlags(cmd.Flags())
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		c, err := conn.Dial(cmd.Context())
-		if err != nil {
-			return err
-		}
-		defer c.Close()
-		ctx, cancel := context.WithTimeout(cmd.Context(), adminTimeout)
-		defer cancel()
-		return ServiceError(c.Admin(ctx, func(ctx context.Context, admin AdminConn) error { return run(ctx, admin, args) }))
-	}
-	return cmd
+	return connectedCommand(cmd, adminTimeout, func(ctx context.Context, c *client.Client, args []string) error {
+		return c.Admin(ctx, func(ctx context.Context, admin AdminConn) error { return run(ctx, admin, args) })
+	})
 }

@@ -27,6 +27,13 @@ const (
 
 // ClientCommand adds the connection flags to cmd and makes it call run with a connected client.
 func ClientCommand(cmd *cobra.Command, run func(context.Context, *client.Client, []string) error) *cobra.Command {
+	return connectedCommand(cmd, commandTimeout, run)
+}
+
+// connectedCommand is like ClientCommand, but gives run the specified time.
+func connectedCommand(
+	cmd *cobra.Command, timeout time.Duration, run func(context.Context, *client.Client, []string) error,
+) *cobra.Command {
 	var conn Connection
 	conn.AddFlags(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -35,7 +42,7 @@ func ClientCommand(cmd *cobra.Command, run func(context.Context, *client.Client,
 			return err
 		}
 		defer c.Close()
-		ctx, cancel := context.WithTimeout(cmd.Context(), commandTimeout)
+		ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 		defer cancel()
 		return ServiceError(run(ctx, c, args))
 	}
