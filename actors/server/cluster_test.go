@@ -240,3 +240,13 @@ func TestForwardingFailureReason(t *testing.T) {
 		}
 	}
 }
+
+func TestChangeOfLeaderEndsThePause(t *testing.T) {
+	a, b, _ := startCluster(t)
+	retries := b.server.newBackoff()
+	retries.delay = time.Hour
+	a.transferLeader("b")
+	if !retries.wait(t.Context(), time.Now().Add(time.Hour)) || retries.delay != minRetryDelay {
+		t.Errorf("the next pause is %v, want %v", retries.delay, minRetryDelay)
+	}
+}

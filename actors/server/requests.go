@@ -109,7 +109,9 @@ func (s *Server) watch(ctx context.Context, req *pb.WatchRequest, send sendFunc)
 func (s *Server) pollEvents(ctx context.Context, req *pb.WatchRequest, timeout time.Duration,
 ) (*pb.ListEventsResponse, error) {
 	x := exchangeOf(ctx)
-	for giveUp := (time.Time{}); ; timeout = 0 {
+	retries := s.newBackoff()
+	var giveUp time.Time
+	for ; ; timeout = 0 {
 		id := x.identity
 		resp, err := s.attempt(ctx, id, &pb.Request{Op: &pb.Request_ListEvents{ListEvents: &pb.ListEventsRequest{
 			AfterRevision: req.AfterRevision,
@@ -135,7 +137,7 @@ func (s *Server) pollEvents(ctx context.Context, req *pb.WatchRequest, timeout t
 		if giveUp.IsZero() {
 			giveUp = time.Now().Add(watchRetryTime)
 		}
-		if time.Now().After(giveUp) || !s.pause(ctx) {
+		if !retries.wait(ctx, giveUp) {
 			return nil, err
 		}
 	}

@@ -2,19 +2,11 @@ package server
 
 import (
 	"context"
-	"time"
 
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/request"
-)
-
-const (
-	// leaderWait is how long a unary call waits for an election to finish. Batch does not wait.
-	leaderWait = 3 * time.Second
-	// retryInterval is the pause between attempts during that time.
-	retryInterval = 20 * time.Millisecond
 )
 
 func errStopping() *pb.Error {
@@ -116,28 +108,4 @@ func (s *Server) roundTrip(ctx context.Context, id identity, req *pb.Request) (r
 		return err
 	})
 	return resp, err
-}
-
-// retryNotLogged calls try again as long as it fails with REASON_NOT_LOGGED, which guarantees that
-// the attempt had no effect. It gives up after leaderWait and returns the last error.
-func (s *Server) retryNotLogged(ctx context.Context, try func() error) error {
-	deadline := time.Now().Add(leaderWait)
-	for {
-		err := try()
-		if err == nil || asError(err).Reason != pb.Reason_REASON_NOT_LOGGED || time.Now().After(deadline) || !s.pause(ctx) {
-			return err
-		}
-	}
-}
-
-// pause waits for retryInterval. It returns false if the call, the server or the engine ends first.
-func (s *Server) pause(ctx context.Context) bool {
-	select {
-	case <-time.After(retryInterval):
-		return true
-	case <-ctx.Done():
-	case <-s.stopping.Done():
-	case <-s.engine.Done():
-	}
-	return false
 }
