@@ -179,7 +179,7 @@ func TestNoRetriesDuringOutage(t *testing.T) {
 	for range callers {
 		wg.Go(func() { wantError(t, errorOf(c.GetLock(ctx, "L")), nil) })
 	}
-	eventually(t, "several probes", func() bool { return probes.Load() > 12 })
+	eventually(t, "several probes", func() bool { return probes.Load() > 8 })
 	if n := requests.Load(); n > callers {
 		t.Errorf("%d callers sent %d requests during the outage", callers, n)
 	}

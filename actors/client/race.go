@@ -15,6 +15,10 @@ const (
 	// same endpoint starts, because a load balancer may route it to a different member. The delay
 	// doubles for further attempts, which would only add to an overload.
 	redialAfter = 1500 * time.Millisecond
+	// After a failure, a candidate's attempts start at an interval that doubles within this range.
+	// Every client of a fleet dials a dead member at the same time, so the interval must be long.
+	minDialInterval = 50 * time.Millisecond
+	maxDialInterval = time.Second
 	// minorityGrace is how long a race continues once most endpoints have rejected the client.
 	minorityGrace = 2 * time.Second
 )
@@ -102,16 +106,21 @@ func (d *dialer) race(ctx context.Context, previous *conn) (*conn, error) {
 func (r *race) enter(ctx context.Context, connFor func(attempt int) *conn) {
 	first := r.try(ctx, connFor(1))
 	r.workers.Go(func() {
-		delay := redialAfter
-		for n, attempt := 1, first; ; n++ {
-			sleep(attempt, jitter(delay))
+		attempt := first
+		patience := redialAfter
+		interval := minDialInterval
+		for n := 2; ; n++ {
+			next := time.Now().Add(jitter(interval))
+			interval = min(2*interval, maxDialInterval)
+			sleep(attempt, jitter(patience))
 			if attempt.Err() == nil {
-				delay = min(2*delay, connectTimeout/4)
+				patience = min(2*patience, connectTimeout/4)
 			}
-			if !sleep(ctx, backoff(n)) {
+			sleep(ctx, time.Until(next))
+			if ctx.Err() != nil {
 				return
 			}
-			attempt = r.try(ctx, connFor(n+1))
+			attempt = r.try(ctx, connFor(n))
 		}
 	})
 	sleep(first, jitter(headStart))
