@@ -156,6 +156,7 @@ func (j *Journal) pollPeers() (leader string, reason error) {
 		return "", notAdded
 	}
 	initial := []raft.Server{{ID: j.id, Address: j.localAddress()}}
+	floor := j.replica.TokenFloor()
 	agreed := true
 	for _, name := range slices.Sorted(maps.Keys(c.Members)) {
 		if name == self.Name {
@@ -173,10 +174,12 @@ func (j *Journal) pollPeers() (leader string, reason error) {
 			return memberName(peer.Leader), notAdded
 		case !maps.Equal(peer.Members, c.Members):
 			reason = differentListError(name, peer)
-		case peer.TokenFloor != j.replica.TokenFloor():
+		case peer.TokenFloor == nil && floor != 0:
+			reason = fmt.Errorf("member %q runs an older lkactor, which does not report its token floor; upgrade it", name)
+		case peer.TokenFloor != nil && *peer.TokenFloor != floor:
 			// Only the first leader's setting would apply to the first tokens (E4).
 			reason = fmt.Errorf("member %q has the token floor %s, but this member has %s; give all members the same "+
-				"one (--token-floor)", name, formatFloor(peer.TokenFloor), formatFloor(j.replica.TokenFloor()))
+				"one (--token-floor)", name, formatFloor(*peer.TokenFloor), formatFloor(floor))
 		default:
 			initial = append(initial, raft.Server{ID: peer.Member.ID, Address: raftAddress(peer.Member.ID, address)})
 			agreed = agreed && peer.Member.Cluster == self.Cluster

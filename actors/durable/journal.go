@@ -108,10 +108,15 @@ func (j *Journal) Start(replica *sequencer.Replica) (err error) {
 	if j.snapshots, err = newSnapshotStore(j, j.raftLogger()); err != nil {
 		return err
 	}
-	j.stored, err = j.readStoredState()
+	// Open has read this before, but it did not hold the lock on the directory yet.
+	j.stored, err = readStoredState(j.dir, j.self, j.store)
 	if err != nil {
 		return withRecoveryHint(err)
 	}
+	for _, err := range j.stored.ignored {
+		j.logger.Warn("ignoring a corrupt snapshot", "error", err)
+	}
+	j.snapshots.setNewest(j.stored.snapshot)
 	if j.options.Cluster != nil {
 		if err := j.listen(); err != nil {
 			return err

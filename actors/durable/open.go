@@ -6,11 +6,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 
 	"golang.org/x/sync/semaphore"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/leasekeeper/lkactor/actors/durable/internal/disk"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/files"
@@ -38,14 +41,19 @@ var (
 // the engine has stopped.
 //
 // Open refuses a directory that is in use ([ErrInUse]), is corrupt ([ErrCorrupt]), belongs to
-// another member or has an unsupported format, and leaves it unchanged. It also refuses an empty
-// directory if [Cluster.Members] lists only this member, unless [Cluster.Join] is set.
+// another member or has an unsupported format, and leaves it unchanged. It also refuses a cluster
+// member's directory without [Options.Cluster], and an empty directory if [Cluster.Members] lists
+// only this member, unless [Cluster.Join] is set.
 func Open(dir string, o Options) (j *Journal, err error) {
 	defer wrap(&err, "open")
 	if j, err = newJournal(dir, o); err != nil {
 		return nil, err
 	}
-	if err := j.open(); err != nil {
+	err = j.open()
+	if errors.Is(err, ErrInUse) {
+		return nil, withProcessID(err, j.dir)
+	}
+	if err != nil {
 		return nil, withRecoveryHint(err)
 	}
 	return j, nil
@@ -89,6 +97,11 @@ func (j *Journal) open() error {
 	if isEmpty && j.options.Cluster.listsOnlyItself() {
 		return fmt.Errorf("%s: %w", j.dir, errEmptyAndAlone)
 	}
+	if self != nil {
+		if err := j.checkContents(*self); err != nil {
+			return err
+		}
+	}
 	if err := j.openStore(self == nil); err != nil {
 		return err
 	}
@@ -104,6 +117,25 @@ func (j *Journal) open() error {
 	return nil
 }
 
+// checkContents returns an error if the member cannot start from its snapshots and its log. It runs
+// before openStore, because opening the log for writing changes the file.
+func (j *Journal) checkContents(self identity) error {
+	log, err := disk.OpenReadOnly(filepath.Join(j.dir, logFile))
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	stored, err := readStoredState(j.dir, self, log)
+	if err != nil {
+		return err
+	}
+	isOther := func(s raft.Server) bool { return s.ID != self.ID }
+	if j.options.Cluster == nil && stored.hasCluster && slices.ContainsFunc(stored.servers, isOther) {
+		return fmt.Errorf("%s belongs to a member of a cluster; set Options.Cluster", j.dir)
+	}
+	return nil
+}
+
 // openStore opens the log, which locks the directory. The log of a new member must be empty.
 func (j *Journal) openStore(newMember bool) (err error) {
 	if err := files.MakeDir(j.dir); err != nil {
@@ -115,9 +147,6 @@ func (j *Journal) openStore(newMember bool) (err error) {
 	options := disk.Options{Stored: j.receipts.add, Failed: j.storeFailed, BeforeWrite: j.options.beforeWrite}
 	options.Writing = func() func() { return j.tasks.begin(taskWrite) }
 	if j.store, err = disk.Open(filepath.Join(j.dir, logFile), options); err != nil {
-		if pid, _ := os.ReadFile(filepath.Join(j.dir, pidFile)); len(pid) > 0 && errors.Is(err, ErrInUse) {
-			return fmt.Errorf("%w (process %s)", err, pid)
-		}
 		return err
 	}
 	if last, _ := j.store.LastIndex(); newMember && last > 0 {
@@ -147,6 +176,15 @@ func (j *Journal) Close() error {
 		j.closeErr = errors.Join(j.closeErr, j.store.Close())
 	})
 	return j.closeErr
+}
+
+// withProcessID names the process that opened dir last, if it is known.
+func withProcessID(err error, dir string) error {
+	pid, _ := os.ReadFile(filepath.Join(dir, pidFile))
+	if len(pid) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w (process %s)", err, pid)
 }
 
 func withRecoveryHint(err error) error {

@@ -4,12 +4,14 @@ import (
 	"archive/zip"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -60,6 +62,16 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		must(t, os.CopyFS(dir, archive))
 		wantError(t, verify(dir), upgradeHint)
 	}
+	clusterMember := func(t *testing.T, dir string) {
+		c := newCluster(t, Options{})
+		c.lead("a").acquire("L")
+		c.stopAll()
+		must(t, os.CopyFS(dir, os.DirFS(c.members["a"].dir)))
+	}
+	lostSnapshot := func(t *testing.T, dir string) {
+		restoreInto(t, dir)
+		must(t, os.RemoveAll(filepath.Join(dir, snapshotDir)))
+	}
 	members := func(a, b string) Options {
 		return Options{Cluster: &Cluster{Members: map[string]string{"a": a, "b": b}}}
 	}
@@ -74,6 +86,8 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		"foreign file":     {with("notes.txt", "x"), Options{}, "contains notes.txt"},
 		"missing log":      {without(logFile), Options{}, "replace this member or restore a backup"},
 		"missing identity": {without(identityFile), Options{}, "no member.json; choose an empty directory"},
+		"missing snapshot": {lostSnapshot, Options{History: true}, "the snapshots are missing"},
+		"missing list":     {clusterMember, Options{History: true}, "set Options.Cluster"},
 		"in use":           {inUse, Options{}, fmt.Sprint("process ", os.Getpid())},
 		"beyond loopback":  {nil, members("10.0.0.1:1", "localhost:2"), "beyond loopback; set Cluster.TLS"},
 		"no address":       {nil, members("", "localhost:2"), `no address for "a"`},
@@ -180,4 +194,26 @@ func TestOpenFromSymlinkedWorkingDirectory(t *testing.T) {
 	must(t, j.Close())
 	_, err = os.Stat(filepath.Join(root, "releases", "data", identityFile))
 	must(t, err)
+}
+
+func TestSingleServerLeadsAtOnce(t *testing.T) {
+	runBubble(t, "new and restarted", func(t *testing.T) {
+		dir := tempDir(t)
+		for range 2 {
+			began := time.Now()
+			m := start(t, dir, Options{})
+			m.openSession()
+			equal(t, "served before the election timeout", time.Since(began) < singleTimeout/10, true)
+			m.stop()
+		}
+	})
+}
+
+func TestIdleSingleServerRarelyWakes(t *testing.T) {
+	j, err := newJournal(tempDir(t), Options{})
+	must(t, err)
+	j.logger = slog.New(slog.DiscardHandler)
+	config, _ := j.raftConfig()
+	// A leader's main loop wakes once per lease timeout.
+	equal(t, "the lease timeout is at least a second", config.LeaderLeaseTimeout >= time.Second, true)
 }

@@ -2,10 +2,8 @@ package durable
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"sync"
 	"time"
 
@@ -15,8 +13,9 @@ import (
 )
 
 const (
-	// singleTimeout is how long a single server waits before it elects itself.
-	singleTimeout = 10 * time.Millisecond
+	// singleTimeout is a single server's election timeout. Raft also checks its leadership that
+	// often, so a short one would keep an idle server busy. See campaign.
+	singleTimeout = 5 * time.Second
 	// cachedEntries is how many recent entries stay in memory for replication.
 	cachedEntries = 8
 )
@@ -26,11 +25,6 @@ func (j *Journal) join() error {
 	r, err := j.newRaft()
 	if err != nil {
 		return fmt.Errorf("%s: %w", j.dir, err)
-	}
-	isOther := func(s raft.Server) bool { return s.ID != j.id }
-	if j.options.Cluster == nil && slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, isOther) {
-		err := fmt.Errorf("%s belongs to a member of a cluster; set Options.Cluster", j.dir)
-		return errors.Join(err, r.Shutdown().Error())
 	}
 	changed := make(chan raft.Observation, 1)
 	r.RegisterObserver(raft.NewObserver(changed, false, func(o *raft.Observation) bool {
@@ -71,12 +65,8 @@ func (j *Journal) checkJoined() error {
 	return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "member %q has not joined a cluster: %v", j.Member(), j.waitReason)
 }
 
-func (j *Journal) hasRaftState() (bool, error) {
-	return raft.HasExistingState(j.store, j.store, j.snapshots)
-}
-
 func (j *Journal) newRaft() (r *raft.Raft, err error) {
-	hasState, err := j.hasRaftState()
+	hasState, err := raft.HasExistingState(j.store, j.store, j.snapshots)
 	if err != nil {
 		return nil, err
 	}
@@ -96,13 +86,30 @@ func (j *Journal) newRaft() (r *raft.Raft, err error) {
 		}
 	}
 	store := &failStopStore{Store: j.store, fatal: j.options.Fatal}
-	defer store.running.Store(true)
 	log, err := raft.NewLogCache(cachedEntries, store)
 	if err != nil {
 		return nil, err
 	}
 	j.log = log
-	return raft.NewRaft(config, j.fsm, log, store, j.snapshots, transport)
+	r, err = raft.NewRaft(config, j.fsm, log, store, j.snapshots, transport)
+	if err != nil {
+		return nil, err
+	}
+	store.running.Store(true)
+	if local, ok := transport.(*raft.InmemTransport); ok {
+		j.campaign(local)
+	}
+	return r, nil
+}
+
+// campaign makes a single server elect itself without waiting for its election timeout. Raft has no
+// method for that, so the server sends itself the message that ends a leadership transfer.
+func (j *Journal) campaign(transport *raft.InmemTransport) {
+	self := transport.LocalAddr()
+	transport.Connect(self, transport)
+	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
+	// If this fails, the election is only delayed.
+	_ = transport.TimeoutNow(j.id, self, req, new(raft.TimeoutNowResponse))
 }
 
 func (j *Journal) raftConfig() (*raft.Config, raft.Transport) {

@@ -22,7 +22,7 @@ const rollbackKey = "RollbackAt"
 func (j *Journal) committedIndex() uint64 { return max(j.raft.AppliedIndex(), j.stored.committed) }
 
 // storeApplied records the last applied entry, which Raft forgets. Raft must have stopped. After a
-// crash or a failure to write, readStoredLog infers all but the last of the applied commands.
+// crash or a failure to write, storedState.readLog infers all but the last of the applied commands.
 func (j *Journal) storeApplied() {
 	if j.options.Cluster == nil || !j.hasJoined() || j.store.Err() != nil {
 		return

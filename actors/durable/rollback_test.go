@@ -1,6 +1,11 @@
 package durable
 
-import "testing"
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/leasekeeper/lkactor/actors/durable/internal/disk"
+)
 
 func TestMemberStopsIfOthersWereRolledBack(t *testing.T) {
 	t.Parallel()
@@ -21,10 +26,10 @@ func TestMemberStopsIfOthersWereRolledBack(t *testing.T) {
 		},
 		"killed": func(t *testing.T, c *cluster, a *member) func() {
 			c.crash(a)
-			j, err := Open(a.dir, Options{})
+			log, err := disk.Open(filepath.Join(a.dir, logFile), disk.Options{})
 			must(t, err)
-			must(t, j.store.SetUint64([]byte(appliedKey), 0))
-			must(t, j.Close())
+			must(t, log.SetUint64([]byte(appliedKey), 0))
+			must(t, log.Close())
 			return func() { c.start("a") }
 		},
 	} {

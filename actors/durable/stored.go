@@ -4,7 +4,12 @@ import (
 	"errors"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/leasekeeper/lkactor/actors/durable/internal/disk"
 )
+
+// termKey is where Raft keeps its current term in the log store.
+const termKey = "CurrentTerm"
 
 // A storedState describes a data directory as it was before Raft started.
 type storedState struct {
@@ -14,55 +19,59 @@ type storedState struct {
 	servers []raft.Server
 	// end is the position of the last entry.
 	end Position
+	// snapshot is the position of the newest intact snapshot, and ignored says what is wrong with
+	// each newer one.
+	snapshot Position
+	ignored  []error
 	// committed is an index up to which the log is known to be committed.
 	committed uint64
 }
 
-// readStoredState checks the snapshots, and reads what a member must know before it starts Raft.
-func (j *Journal) readStoredState() (storedState, error) {
-	snapshots, err := listSnapshots(j.dir)
+// readStoredState checks the snapshots, and reads what a member must know before it starts Raft. It
+// changes nothing.
+func readStoredState(dir string, self identity, log *disk.Store) (storedState, error) {
+	snapshots, err := listSnapshots(dir)
 	if err != nil {
 		return storedState{}, err
 	}
-	if err := checkNewestSnapshot(j.dir, j.self, snapshots, j.store); err != nil {
+	if err := checkNewestSnapshot(dir, self, snapshots, log); err != nil {
 		return storedState{}, err
 	}
-	state := storedState{servers: j.self.Initial}
+	state := storedState{servers: self.Initial}
 	for _, s := range snapshots {
 		if s.err == nil {
 			state.servers = s.meta.Configuration.Servers
-			state.end = s.Position
+			state.snapshot = s.Position
 			break
 		}
-		j.logger.Warn("ignoring a corrupt snapshot", "error", s.err)
+		state.ignored = append(state.ignored, s.err)
 	}
-	j.snapshots.setNewest(state.end)
-	if j.options.Cluster != nil {
-		if err := j.readStoredLog(&state); err != nil {
-			return storedState{}, err
-		}
+	state.end = state.snapshot
+	if err := state.readLog(log); err != nil {
+		return storedState{}, err
 	}
 
-	hasState, err := j.hasRaftState()
+	term, err := log.GetUint64([]byte(termKey))
+	hasStarted := term > 0 || state.end.Index > 0
 	// A list of several initial members is tentative until Raft has started with it.
-	state.hasCluster = hasState || j.self.hasCluster() && len(j.self.Initial) <= 1
+	state.hasCluster = hasStarted || (self.hasCluster() && len(self.Initial) <= 1)
 	return state, err
 }
 
-// readStoredLog updates the state from a snapshot with the entries that follow it.
-func (j *Journal) readStoredLog(state *storedState) error {
-	applied, err := j.store.GetUint64([]byte(appliedKey))
+// readLog updates the state from a snapshot with the entries that follow it.
+func (state *storedState) readLog(log *disk.Store) error {
+	applied, err := log.GetUint64([]byte(appliedKey))
 	if err != nil {
 		return err
 	}
 	state.committed = max(applied, state.end.Index)
 
-	first, _ := j.store.FirstIndex() // the store keeps its bounds in memory
-	last, _ := j.store.LastIndex()
+	first, _ := log.FirstIndex() // the store keeps its bounds in memory
+	last, _ := log.LastIndex()
 	var previous Position // of the last command that counts
 	for index := max(first, state.end.Index+1); index <= last; index++ {
 		var l raft.Log
-		if err := j.store.GetLog(index, &l); err != nil {
+		if err := log.GetLog(index, &l); err != nil {
 			return err
 		}
 		state.end = Position{l.Term, l.Index}
