@@ -17,8 +17,11 @@ import (
 )
 
 const (
+	// idleRampUp spreads the jobs evenly over one keepalive interval. If they started at once, their
+	// keepalives would come in waves, which are cheaper to batch than those of a real fleet.
+	idleRampUp = harness.DefaultTTL / 3
 	// idleWarmUp lets every job send its first keepalive before the measurement.
-	idleWarmUp = harness.DefaultTTL / 2
+	idleWarmUp = harness.DefaultTTL / 3
 	// idleWindow covers three rounds of keepalives.
 	idleWindow = harness.DefaultTTL
 	// concurrentStarts is the number of jobs that connect at the same time.
@@ -95,7 +98,9 @@ func (f fleet) measure(ctx context.Context, s service) (cost, error) {
 			return conns[i].Close()
 		})
 	}()
+	began := time.Now()
 	err := f.each(func(i int) error {
+		harness.Sleep(ctx, time.Until(began.Add(idleRampUp*time.Duration(i)/time.Duration(f.jobs))))
 		c, err := s.dial(ctx, i%f.servers)
 		if err != nil {
 			return err

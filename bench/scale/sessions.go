@@ -16,6 +16,9 @@ import (
 const (
 	batchingClients = 4
 	maxMemberMiB    = 1024
+	// minRampUp spreads the jobs evenly over two keepalive intervals. If they started at once, their
+	// keepalives would come in waves, and a failure between two waves would be too easy to survive.
+	minRampUp = 2 * harness.DefaultTTL / 3
 	// observation is how long jobs must survive a failure. It exceeds the default TTL, so any
 	// survivor must have completed a keepalive after the failure.
 	observation = harness.DefaultTTL + 2*time.Second
@@ -43,8 +46,10 @@ func manySessions(ctx context.Context, binary, name string, n, connections int) 
 	if err != nil {
 		return nil, err
 	}
-	start, jobs := time.Now(), make([]harness.Job, n)
+	start := time.Now()
+	jobs := make([]harness.Job, n)
 	err = forEach(n, func(i int) (err error) {
+		harness.Sleep(ctx, time.Until(start.Add(minRampUp*time.Duration(i)/time.Duration(n))))
 		jobs[i], err = harness.GoJobs(clients[i%len(clients)])(ctx, fmt.Sprint("job/", i), harness.DefaultTTL)
 		return err
 	})
