@@ -3,8 +3,8 @@
 // Noisy measures how much one user can disturb another at the default quotas.
 //
 // Each attack runs in a separate process against fresh servers. The benchmark fails if the victim
-// loses a job, its p99 acquire latency reaches 250 ms, a server reaches 512 MiB, or the attack did
-// not have its intended effect.
+// loses a job, its p99 acquire latency reaches 250 ms, a server reaches 512 MiB, the cluster holds
+// an election, or the attack did not have its intended effect.
 //
 // Usage:
 //
@@ -119,6 +119,10 @@ func measure(ctx context.Context, binary string, index int, r *report.Result) er
 	if err != nil {
 		return err
 	}
+	before, err := cluster.Status(ctx, cluster.Members[leader])
+	if err != nil {
+		return err
+	}
 	// The victim prefers a follower, so that it shares the forwarding path with the attacker.
 	v, err := startVictim(ctx, binary, cluster.Endpoints(leader+1))
 	if err != nil {
@@ -127,7 +131,8 @@ func measure(ctx context.Context, binary string, index int, r *report.Result) er
 	t, attackErr := runAttacker(ctx, plan{index, cluster.Endpoints(leader), *duration})
 	v.stop()
 	peak, err := cluster.PeakMemory()
-	if err := errors.Join(attackErr, err); err != nil {
+	after, statusErr := cluster.Status(ctx, cluster.Members[leader])
+	if err := errors.Join(attackErr, err, statusErr); err != nil {
 		return err
 	}
 	a, p99 := attacks[index], report.Percentile(v.latencies, 99)
@@ -137,6 +142,8 @@ func measure(ctx context.Context, binary string, index int, r *report.Result) er
 	switch {
 	case len(v.lost) > 0:
 		return fmt.Errorf("the victim lost %d jobs, the first with: %w", len(v.lost), v.lost[0])
+	case !after.LeaderSince.AsTime().Equal(before.LeaderSince.AsTime()):
+		return errors.New("the attack caused an election")
 	case p99 >= maxP99Millis:
 		return fmt.Errorf("the victim's p99 is %.0f ms; the limit is %d", p99, maxP99Millis)
 	case peak >= maxMemoryMiB:
