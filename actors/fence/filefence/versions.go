@@ -155,8 +155,8 @@ func (p *Publisher) Resolve(name string) (fence.Publication, error) {
 }
 
 // Prune deletes the superseded and abandoned versions of name, subject to the retention policy keep
-// (P6). It deletes only versions with a lower token than the caller's. It does not block
-// publishers.
+// (P6). Of the versions with the caller's own token, it deletes only those that were once current,
+// and it never deletes one with a higher token. It does not block publishers.
 //
 // Prune returns [fence.ErrWrongScope] if name belongs to another scope. If it fails midway, a later
 // call completes the work.
@@ -171,15 +171,16 @@ func (p *Publisher) Prune(
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	history, now := versions.ParseHistory(names), time.Now()
+	history := versions.ParseHistory(names)
+	isExpired := history.Expired(token, keep, time.Now())
 	var expired []string
 	for _, version := range names {
-		if history.Expired(version, token, keep, now) {
+		if isExpired(version) {
 			expired = append(expired, version)
 		}
 	}
 	for _, r := range history {
-		if history.Expired(r.Version, token, keep, now) {
+		if isExpired(r.Version) {
 			expired = append(expired, r.Name())
 		}
 	}

@@ -34,6 +34,8 @@ func TestMinIO(t *testing.T) {
 		"ScopesRaceForOwnership":      testScopesRaceForOwnership,
 		"HighestTokenWinsRace":        testHighestTokenWinsRace,
 		"LostResponse":                testLostResponse,
+		"LostResponseOfPrunedVersion": testLostResponseOfPrunedVersion,
+		"HolderPrunesOwnVersions":     testHolderPrunesOwnVersions,
 		"DelayedCommitFindsItsData":   testDelayedCommitFindsItsData,
 		"ConflictIsRetried":           testConflictIsRetried,
 		"IgnoredConditionsAreRefused": testIgnoredConditionsAreRefused,
@@ -228,6 +230,31 @@ func testLostResponse(h harness) {
 			h.wantObjects(versionsDir, 2)
 		}
 	}
+}
+
+// If the holder prunes a version before its publisher has learned the outcome, a second switch would
+// point readers at deleted data.
+func testLostResponseOfPrunedVersion(h harness) {
+	for successor, want := range map[fence.Token]error{1: fence.ErrOutcomeUnknown, 2: fence.ErrStale} {
+		h := h.nested(fmt.Sprint(successor))
+		h.interceptCommit(1, func(_ http.ResponseWriter, r *http.Request, store http.Handler) {
+			store.ServeHTTP(httptest.NewRecorder(), r)
+			h.publish("s", successor, "second", nil)
+			h.want(h.Prune(h.Context(), "s", successor, fence.Retention{}), nil)
+			panic(http.ErrAbortHandler)
+		}).publish("s", 1, "first", want)
+		h.wantCurrent("second")
+	}
+}
+
+func testHolderPrunesOwnVersions(h harness) {
+	for i := range 5 {
+		h.publish("s", 1, fmt.Sprint(i), nil)
+		h.want(h.Prune(h.Context(), "s", 1, fence.Retention{Keep: 2}), nil)
+	}
+	h.wantObjects(versionsDir, 2)
+	h.wantObjects(historyDir, 1)
+	h.wantCurrent("4")
 }
 
 func testDelayedCommitFindsItsData(h harness) {

@@ -14,8 +14,9 @@ import (
 )
 
 // Prune deletes superseded and abandoned versions, subject to the retention policy keep, and aborts
-// their multipart uploads (P6). It deletes only versions with a lower token than the caller's. It
-// measures the grace period by the store's clock and leaves all other objects alone.
+// their multipart uploads (P6). Of the versions with the caller's own token, it deletes only those
+// that were once current, and it never deletes one with a higher token. It measures the grace period
+// by the store's clock and leaves all other objects alone.
 //
 // Prune returns [fence.ErrWrongScope] if the destination belongs to another scope. If it fails
 // midway, a later call completes the work.
@@ -36,9 +37,7 @@ func (p *Publisher) Prune(ctx context.Context, scope string, token fence.Token, 
 		return r.Sequence >= current.Sequence
 	})
 	history = append(history, current.record())
-	expired := func(version string) bool {
-		return history.Expired(version, min(token, current.Token), keep, current.fetched)
-	}
+	expired := history.Expired(min(token, current.Token), keep, current.fetched)
 
 	names, err := p.list(ctx, versionsDir)
 	if err != nil {

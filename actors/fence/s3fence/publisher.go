@@ -163,17 +163,32 @@ func (p *Publisher) commit(ctx context.Context, next manifest) error {
 		if current.Path == next.Path {
 			return nil
 		}
-		if current.Sequence > next.Sequence { // next may have been applied and then superseded
-			records, err := p.list(ctx, historyDir)
-			if err != nil {
-				return fmt.Errorf("%w: %w", fence.ErrOutcomeUnknown, err)
-			}
-			if versions.ParseHistory(records).Index(versionOf(next.Path)) >= 0 {
-				return nil
+		if current.Sequence > next.Sequence {
+			applied, err := p.wasApplied(ctx, next, current)
+			if applied || err != nil {
+				return err
 			}
 		}
 	}
 	return fence.ErrConflict
+}
+
+// wasApplied reports whether next was the manifest before later publications led to current.
+func (p *Publisher) wasApplied(ctx context.Context, next, current manifest) (bool, error) {
+	records, err := p.list(ctx, historyDir)
+	if err != nil {
+		return false, fmt.Errorf("%w: %w", fence.ErrOutcomeUnknown, err)
+	}
+	if version, ok := versions.ParseHistory(records).At(next.Sequence); ok {
+		return version == versionOf(next.Path), nil
+	}
+	// The record has been pruned. If it was that of next, so has the data, and another attempt would
+	// point readers at nothing.
+	if err := current.admit(next.Scope, next.Token); err != nil {
+		return false, err
+	}
+	return false, fmt.Errorf("%w: other publications with the same token may have superseded and pruned this version",
+		fence.ErrOutcomeUnknown)
 }
 
 // archive adds m to the history. It is idempotent.

@@ -65,27 +65,40 @@ func ParseHistory(names []string) History {
 	return h
 }
 
-// Index returns the position of version in h, or -1.
-func (h History) Index(version string) int {
-	return slices.IndexFunc(h, func(r Record) bool { return r.Version == version })
+// At returns the version that was published at a position in the order of publication, and reports
+// whether h has a record of it.
+func (h History) At(sequence int64) (version string, ok bool) {
+	i := slices.IndexFunc(h, func(r Record) bool { return r.Sequence == sequence })
+	if i < 0 {
+		return "", false
+	}
+	return h[i].Version, true
 }
 
-// Expired reports whether the holder of token may delete version at time now.
+// Expired returns a function that reports whether the holder of token may delete a version at time
+// now. It never allows deleting a version with a higher token.
 //
-// A published version is superseded by the next publication. A version without a record may still
-// be uploading, and is superseded only by a publication with a higher token, after which it cannot
-// become current. Gaps in h can therefore only extend a grace period.
-func (h History) Expired(version string, token fence.Token, keep fence.Retention, now time.Time) bool {
-	own := Token(version)
-	successor := slices.IndexFunc(h, func(r Record) bool { return Token(r.Version) > own })
-	if own == 0 || own >= token || successor < 0 {
-		return false
+// A published version is superseded by the next publication, even one with the same token. A version
+// without a record may still be uploading. It is superseded only by a publication with a higher
+// token, after which it cannot become current. Gaps in h can therefore only extend a grace period.
+func (h History) Expired(token fence.Token, keep fence.Retention, now time.Time) func(version string) bool {
+	positions := make(map[string]int, len(h))
+	for i, r := range h {
+		positions[r.Version] = i
 	}
-	if i := h.Index(version); i >= 0 {
-		if i >= len(h)-max(keep.Keep, 1) {
+	graceHasPassed := func(successor Record) bool {
+		return keep.Grace <= 0 || now.Sub(successor.Published) >= keep.Grace
+	}
+	return func(version string) bool {
+		own := Token(version)
+		if own == 0 || own > token {
 			return false
 		}
-		successor = i + 1
+		if i, published := positions[version]; published {
+			kept := i >= len(h)-max(keep.Keep, 1)
+			return !kept && graceHasPassed(h[i+1])
+		}
+		successor := slices.IndexFunc(h, func(r Record) bool { return Token(r.Version) > own })
+		return own < token && successor >= 0 && graceHasPassed(h[successor])
 	}
-	return keep.Grace <= 0 || now.Sub(h[successor].Published) >= keep.Grace
 }

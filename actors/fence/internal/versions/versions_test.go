@@ -26,8 +26,12 @@ func TestP6_Expired(t *testing.T) {
 		{"within keep", second, 4, 3, 0, false},
 		{"grace has passed", first, 4, 1, 3 * time.Hour, true},
 		{"grace counts from the successor", first, 4, 1, 3*time.Hour + 1, false},
-		{"equal token", third, 4, 1, 0, false},
-		{"stale pruner", second, 2, 1, 0, false},
+		{"own superseded version", third, 4, 1, time.Hour, true},
+		{"own version within grace", third, 4, 1, time.Hour + 1, false},
+		{"own version within keep", third, 4, 2, 0, false},
+		{"own current version", current, 4, 0, 0, false},
+		{"own upload", New(4), 4, 1, 0, false},
+		{"stale pruner", third, 2, 1, 0, false},
 		{"current version", current, 9, 0, 0, false},
 		{"abandoned", New(3), 4, 9, 2 * time.Hour, true},
 		{"abandoned within grace", New(3), 4, 1, 2*time.Hour + 1, false},
@@ -35,7 +39,7 @@ func TestP6_Expired(t *testing.T) {
 		{"foreign name", "1-backup", 4, 1, 0, false},
 	} {
 		keep := fence.Retention{Keep: c.keep, Grace: c.grace}
-		if got := history.Expired(c.version, c.token, keep, hour(12)); got != c.want {
+		if got := history.Expired(c.token, keep, hour(12))(c.version); got != c.want {
 			t.Errorf("%s: Expired = %v, want %v", c.name, got, c.want)
 		}
 	}

@@ -54,8 +54,7 @@ worth trying again. See 'lkactor help exit-codes' for others.`,
 	}
 	f := cmd.Flags()
 	f.StringVar(&p.lock, "lock", "", "`NAME` of the lock to use if the job holds several")
-	f.IntVar(&p.retention.Keep, "keep", 0, "keep the latest `N` versions and prune others that\n"+
-		"have lower tokens (default: keep all)")
+	f.IntVar(&p.retention.Keep, "keep", 0, "keep the latest `N` versions and prune older ones\n(default: keep all)")
 	f.DurationVar(&p.retention.Grace, "grace", time.Hour, "how long --keep spares a version after it has been\n"+
 		"superseded")
 	f.BoolVar(&p.json, "json", false, "print the location, scope and token as JSON")
