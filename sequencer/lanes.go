@@ -66,10 +66,10 @@ func (a *sequencerActor) enqueue(call *Call) {
 	}
 	switch limit := t.quota.InFlight; {
 	case l.inFlight >= limit:
-		a.reject(call, access.LimitError("in_flight", limit))
+		a.reject(call, access.OverloadError("in_flight", limit))
 		return
 	case l.bytes/inFlightBytes >= limit:
-		a.reject(call, access.LimitError("in_flight_bytes", limit*inFlightBytes))
+		a.reject(call, access.OverloadError("in_flight_bytes", limit*inFlightBytes))
 		return
 	}
 	a.arrivals++

@@ -26,6 +26,10 @@ const maxPoll = 20 * time.Second
 // then applies again, and the position can grow. Deadlocks among older sessions can send a waiter
 // back any number of times, so give ctx a deadline if those sessions never end.
 //
+// Acquire returns [ErrAlreadyHeld] instead of waiting for a session that encloses the call. That is
+// the session of a lease or group from whose context ctx is derived, as inside [Client.WithLock], or
+// one in [SessionsVariable].
+//
 // Errors are of type [*AcquireError]. They include [ErrDeadlock], [ErrAlreadyHeld], [ErrRevoked],
 // [ErrSessionNotFound], and [ErrLeaseLost] if the lease was lost before the grant arrived.
 func (s *Session) Acquire(ctx context.Context, lock string, opts ...Option) (*Lease, error) {
@@ -106,7 +110,8 @@ func (s *Session) awaitGrant(
 			s.cancelAcquire(req.Seq)
 		}
 	}()
-	for poll := s.firstPoll(ctx, req, onQueued != nil); ; poll = req {
+	enclosing := s.enclosingSessions(ctx)
+	for poll := s.firstPoll(ctx, req, onQueued != nil || len(enclosing) > 0); ; poll = req {
 		r, err := s.sendPoll(ctx, poll)
 		if err != nil {
 			if ctx.Err() != nil && last.GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_QUEUED {
@@ -118,9 +123,19 @@ func (s *Session) awaitGrant(
 		last = r.GetAcquire()
 		switch last.GetStatus() {
 		case pb.AcquireStatus_ACQUIRE_STATUS_QUEUED:
+			if err := s.client.checkNotNested(ctx, enclosing, req.Lock, last); err != nil {
+				return nil, last, err
+			}
+			enclosing = nil // one check is enough
 			if onQueued != nil && last.Position != position {
 				onQueued(req.Lock, last)
 			}
+		case pb.AcquireStatus_ACQUIRE_STATUS_LOCKED:
+			final = true
+			if err := s.client.checkNotNested(ctx, enclosing, req.Lock, last); err != nil {
+				return nil, last, fmt.Errorf("%w: %w", ErrLocked, err)
+			}
+			return nil, last, ErrLocked
 		case pb.AcquireStatus_ACQUIRE_STATUS_GRANTED:
 			if l, err = s.addLease(req, last.Lease, r.sent); l != nil || err != nil {
 				final = err == nil
@@ -140,18 +155,18 @@ func (s *Session) awaitGrant(
 }
 
 var statusErrors = map[pb.AcquireStatus]error{
-	pb.AcquireStatus_ACQUIRE_STATUS_LOCKED:       ErrLocked,
-	pb.AcquireStatus_ACQUIRE_STATUS_ALREADY_HELD: ErrAlreadyHeld,
+	pb.AcquireStatus_ACQUIRE_STATUS_ALREADY_HELD: fmt.Errorf("%w by this session", ErrAlreadyHeld),
 	pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK:     ErrDeadlock,
 	pb.AcquireStatus_ACQUIRE_STATUS_CANCELED:     ErrRevoked,
 }
 
 // firstPoll returns the request for the first poll. The client learns who holds the lock only when
-// a poll returns, so the poll's timeout is shortened in two cases. With OnQueued it is zero. If ctx
-// has a deadline, it is at most half of the remaining time, so that the error can name the holders.
-func (s *Session) firstPoll(ctx context.Context, req *pb.AcquireRequest, onQueued bool) *pb.AcquireRequest {
+// a poll returns, so the poll's timeout is shortened in two cases. It is zero if the caller needs
+// to know at once. If ctx has a deadline, it is at most half of the remaining time, so that the
+// error can name the holders.
+func (s *Session) firstPoll(ctx context.Context, req *pb.AcquireRequest, atOnce bool) *pb.AcquireRequest {
 	timeout := s.pollTimeout()
-	if onQueued {
+	if atOnce {
 		timeout = 0
 	} else if deadline, ok := ctx.Deadline(); ok {
 		timeout = max(0, time.Until(deadline)/2)

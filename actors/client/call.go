@@ -52,7 +52,9 @@ type call struct {
 	cancel     context.CancelFunc
 
 	mu       sync.Mutex
-	timer    *time.Timer // starts the next attempt
+	timer    *time.Timer   // starts the next attempt
+	due      time.Time     // when the timer should fire, or zero if it is not running
+	late     time.Duration // the longest delay of the timer so far
 	attempts int
 	waiting  time.Time // when the latest attempt was sent, or zero once it has a response
 	conn     *conn     // of the latest attempt, for a dialed client
@@ -114,15 +116,50 @@ func (c *call) runReusable(ctx context.Context) (reply, error) {
 	if isClientRejected(c.lastErr) || isOverload(c.lastErr) {
 		return reply{}, fmt.Errorf("%w (last attempt: %w)", err, rpcError(c.lastErr))
 	}
-	if c.lastErr != nil {
-		return reply{}, fmt.Errorf("%w (last attempt: %s)", err, c.lastErr.Error())
+	if failure := c.client.describeFailure(c.lastErr); failure != "" && c.attempts > 0 {
+		return reply{}, fmt.Errorf("%w (last attempt: %s)", err, failure)
 	}
 	return reply{}, err
 }
 
+// describeFailure says why a call has no response yet, given the error of its last attempt. The
+// result is empty if nothing is known.
+func (c *Client) describeFailure(lastErr error) string {
+	if c.network != nil {
+		if outage := c.network.outage(); outage != "" {
+			return outage
+		}
+	}
+	if lastErr != nil {
+		return lastErr.Error()
+	}
+	return ""
+}
+
 // reset prepares a reusable call for another idempotent request.
 func (c *call) reset(req *pb.Request, retryAfter time.Duration) {
-	c.req, c.retryAfter, c.attempts, c.reply = req, retryAfter, 0, reply{}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.req = req
+	c.retryAfter = retryAfter
+	c.attempts = 0
+	c.reply = reply{}
+	c.due = time.Time{}
+}
+
+// trouble returns how late the call's timer has been at most, and why its last attempt failed.
+func (c *call) trouble() (late time.Duration, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return max(c.late, overdue(c.due)), c.lastErr
+}
+
+// overdue returns how long ago a timer should have fired, or 0 if due is zero or in the future.
+func overdue(due time.Time) time.Duration {
+	if due.IsZero() {
+		return 0
+	}
+	return max(0, time.Since(due))
 }
 
 // retryNow starts another attempt immediately. Unlike a retry after a timeout, it does not cause a
@@ -132,7 +169,7 @@ func (c *call) retryNow() {
 	defer c.mu.Unlock()
 	if !c.waiting.IsZero() && c.ctx.Err() == nil {
 		c.waiting = time.Time{}
-		c.timer.Reset(0)
+		c.schedule(0)
 	}
 }
 
@@ -186,6 +223,8 @@ func (c *call) begin() int {
 	if c.ctx.Err() != nil {
 		return 0
 	}
+	c.late = max(c.late, overdue(c.due))
+	c.due = time.Time{}
 	if !c.waiting.IsZero() {
 		if c.conn != nil {
 			c.client.network.failOver(c.conn, c.waiting)
@@ -237,6 +276,7 @@ func (c *call) send(n int) (resp *pb.Response, sent time.Time, err error) {
 
 // schedule starts the next attempt after d. The caller must hold mu.
 func (c *call) schedule(d time.Duration) {
+	c.due = time.Now().Add(d)
 	if c.timer == nil {
 		c.timer = time.AfterFunc(d, func() { c.attempt() })
 	} else {

@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
+	"os"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -26,6 +29,8 @@ type Client struct {
 	network   *network        // nil unless the client was dialed
 	ctx       context.Context // canceled by Close
 	cancel    context.CancelCauseFunc
+	log       *slog.Logger
+	parents   []string // the IDs in SessionsVariable
 	// keepAlives is a semaphore that limits the keepalives in progress. When the service falls
 	// behind, further sessions wait here in order, instead of timing out in a queue and retrying.
 	keepAlives chan struct{}
@@ -34,15 +39,24 @@ type Client struct {
 	sessions map[*Session]struct{} // nil after Close
 }
 
+var discardLogger = slog.New(slog.DiscardHandler)
+
 // New returns a Client that reaches a single engine through t.
 func New(t Transport) *Client {
-	c := &Client{transport: t, sessions: make(map[*Session]struct{}), keepAlives: make(chan struct{}, maxKeepAlives)}
+	c := &Client{
+		transport:  t,
+		log:        discardLogger,
+		parents:    strings.Fields(os.Getenv(SessionsVariable)),
+		keepAlives: make(chan struct{}, maxKeepAlives),
+		sessions:   make(map[*Session]struct{}),
+	}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	return c
 }
 
-// Close closes the client's sessions, as by [Session.Close], and then its connections. Pending and
-// later calls fail with [ErrClosed].
+// Close closes the client's sessions, as by [Session.Close], and then its connections. It first
+// cancels the running functions of WithLock and Transact, and waits for them. Pending and later
+// calls fail with [ErrClosed].
 func (c *Client) Close() error {
 	c.mu.Lock()
 	sessions := slices.Collect(maps.Keys(c.sessions))
@@ -71,6 +85,23 @@ func (c *Client) do(ctx context.Context, op, subject string, req *pb.Request) (*
 		return nil, fmt.Errorf("%s %q: %w", op, subject, err)
 	}
 	return r.Response, nil
+}
+
+// KeepAlive extends a session that was left open by [Session.Detach], possibly in another process,
+// by its TTL (N2). It returns the session's leases, or [ErrSessionNotFound].
+func (c *Client) KeepAlive(ctx context.Context, id string) ([]*pb.Lease, error) {
+	req := &pb.KeepAliveRequest{SessionId: id}
+	resp, err := c.do(ctx, "extend session", id, &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: req}})
+	return resp.GetKeepAlive().GetLeases(), err
+}
+
+// CloseSession ends a session that was left open by [Session.Detach] (N3). It succeeds if the
+// session has already ended. The response cannot tell that from a retry of this call, so only a
+// response with Closed says which leases were still held.
+func (c *Client) CloseSession(ctx context.Context, id string) (*pb.CloseSessionResponse, error) {
+	req := &pb.CloseSessionRequest{SessionId: id}
+	resp, err := c.do(ctx, "close session", id, &pb.Request{Op: &pb.Request_CloseSession{CloseSession: req}})
+	return resp.GetCloseSession(), err
 }
 
 // Write stores a non-empty value of at most 64 KiB in the service's own fenced store (N12). It

@@ -8,7 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptrace"
-	"strings"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -171,12 +171,31 @@ func statusError(resp *http.Response) error {
 
 var errIncompatible = &pb.Error{Message: "the endpoint is not a compatible lkactor server: HTTP status 404"}
 
+// certificateAlerts are the TLS alerts that reject a certificate (RFC 8446, section 6.2).
+var certificateAlerts = []tls.AlertError{
+	42,  // bad_certificate
+	43,  // unsupported_certificate
+	44,  // certificate_revoked
+	45,  // certificate_expired
+	46,  // certificate_unknown
+	48,  // unknown_ca
+	116, // certificate_required
+}
+
 // isTLSRejection reports whether either side of a TLS handshake rejected the other.
 func isTLSRejection(err error) bool {
-	_, badCertificate := errors.AsType[*tls.CertificateVerificationError](err)
-	header, badHeader := errors.AsType[tls.RecordHeaderError](err)
-	netErr, isNet := errors.AsType[*net.OpError](err)
-	// crypto/tls has no exported type for the alerts that it receives.
-	alert := isNet && netErr.Op == "remote error" && strings.Contains(netErr.Error(), "certificate")
-	return badCertificate || alert || badHeader && header.Conn != nil
+	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return true
+	}
+	if header, ok := errors.AsType[tls.RecordHeaderError](err); ok {
+		return header.Conn != nil // the server does not speak TLS
+	}
+	netErr, ok := errors.AsType[*net.OpError](err)
+	if !ok || netErr.Op != "remote error" {
+		return false
+	}
+	// A received alert has an unexported type, which prints like the AlertError of the same number.
+	return slices.ContainsFunc(certificateAlerts, func(alert tls.AlertError) bool {
+		return alert.Error() == netErr.Err.Error()
+	})
 }

@@ -1,10 +1,12 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"slices"
 	"strings"
@@ -24,6 +26,9 @@ type Config struct {
 	// therefore rotate while leases are held. Invalid values are ignored. Reload is never called
 	// concurrently and must not block.
 	Reload func() (tlsConfig *tls.Config, apiKey string)
+	// Logger, if set, receives reconnections, failing keepalives and lost leases. Its handler must
+	// not block or call the client.
+	Logger *slog.Logger
 }
 
 func (cfg Config) validate() error {
@@ -56,11 +61,13 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 		return nil, fmt.Errorf("dial: %w: %w", ErrInvalidArgument, err)
 	}
 	cfg.Endpoints = slices.Clone(cfg.Endpoints)
+	cfg.Logger = cmp.Or(cfg.Logger, discardLogger)
 	n, err := connectNetwork(ctx, cfg)
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", strings.Join(cfg.Endpoints, ","), err)
 	}
 	c := New(nil)
 	c.network = n
+	c.log = cfg.Logger
 	return c, nil
 }

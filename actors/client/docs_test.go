@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 func readDocument(t *testing.T, name string) string {
@@ -24,26 +25,29 @@ func readDocument(t *testing.T, name string) string {
 
 func TestProtocolTranscriptMatchesServer(t *testing.T) {
 	address, _ := serve(t, startEngine(t), server.Config{})
-	pattern := regexp.MustCompile(`(?m)^> (\w+) (.*)\n< (.*(?:\n .*)*)`)
+	pattern := regexp.MustCompile(`(?m)^> ([\w/]+) (.*)\n< (.*(?:\n .*)*)`)
 	exchanges := pattern.FindAllStringSubmatch(readDocument(t, "PROTOCOL.md"), -1)
-	wantEqual(t, "exchanges", len(exchanges), 11)
+	wantEqual(t, "exchanges", len(exchanges), 18)
 	var id, reason string
 	for _, exchange := range exchanges {
 		method, body := exchange[1], strings.NewReader(strings.Replace(exchange[2], "ID", id, 1))
-		resp, err := http.Post("http://"+address+"/lkactor.v1.LockService/"+method, "application/json", body)
+		if !strings.Contains(method, "/") {
+			method = "LockService/" + method
+		}
+		resp, err := http.Post("http://"+address+"/lkactor.v1."+method, "application/json", body)
 		check(t, err)
 		var got, want map[string]any
 		check(t, errors.Join(json.NewDecoder(resp.Body).Decode(&got), resp.Body.Close()))
-		if method == "OpenSession" {
+		if method == "LockService/OpenSession" {
 			id = fmt.Sprint(got["sessionId"])
 		}
 		check(t, json.Unmarshal([]byte(strings.Replace(exchange[3], "ID", id, 1)), &want))
 		if got["code"] != want["code"] || !includes(got, want) {
 			t.Errorf("%s returned %v, want %v", method, got, want)
 		}
-		reason = resp.Header.Get("Lkactor-Reason")
+		reason += resp.Header.Get("Lkactor-Reason")
 	}
-	wantEqual(t, "last reason header", reason, "REASON_SESSION_NOT_FOUND")
+	wantEqual(t, "reason headers", reason, "REASON_SESSION_NOT_FOUND")
 }
 
 // includes reports whether the JSON value got has every field of want. Remaining times may differ.
@@ -72,6 +76,17 @@ func TestEngineIsNotLinked(t *testing.T) {
 		check(t, err)
 		if dep := regexp.MustCompile(forbidden).Find(deps); dep != nil {
 			t.Errorf("package %s depends on %s", pkg, dep)
+		}
+	}
+}
+
+func TestProtocolDocumentsEveryEvent(t *testing.T) {
+	document := readDocument(t, "PROTOCOL.md")
+	for prefix, names := range map[string]map[string]int32{"EVENT_TYPE_": pb.EventType_value, "CAUSE_": pb.Cause_value} {
+		for name, value := range names {
+			if value != 0 && !strings.Contains(document, "`"+strings.TrimPrefix(name, prefix)+"`") {
+				t.Errorf("%s is not documented", name)
+			}
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -17,14 +18,15 @@ var (
 	// ErrLocked means that a lock was unavailable, and NoWait, MaxQueue or the caller's context
 	// ended the wait. An [AcquireError] names the holders.
 	ErrLocked = errors.New("locked")
-	// ErrAlreadyHeld means that the session holds the lock already. Locks are not reentrant (C1).
-	ErrAlreadyHeld = errors.New("already held by this session")
+	// ErrAlreadyHeld means that the caller would wait for itself: the session holds the lock (C1),
+	// or a session that encloses the call does. Locks are not reentrant. See [Session.Acquire].
+	ErrAlreadyHeld = errors.New("already held")
 	// ErrDeadlock means that the session is a deadlock victim and its leases are revoked (N8).
 	// Release them and start over. An [AcquireError] names the cycle.
 	ErrDeadlock = errors.New("deadlock victim")
 	// ErrLeaseLost means that a lease has ended or is about to end, although it was not released.
-	// Unless the lease expired, the error also matches the cause, such as ErrRevoked or
-	// ErrDeadlock.
+	// If the lease expired, the message says why it was not extended. Otherwise the error also
+	// matches the cause, such as ErrRevoked or ErrDeadlock.
 	ErrLeaseLost = errors.New("lease lost")
 	// ErrRevoked means that an operator revoked a lease or a queued request (N9).
 	ErrRevoked = errors.New("revoked")
@@ -53,8 +55,8 @@ var (
 )
 
 var (
-	errExpired  = errors.New("expired")
-	errReleased = fmt.Errorf("lease released: %w", context.Canceled)
+	errRevokedByForce = fmt.Errorf("%w by force", ErrRevoked)
+	errReleased       = fmt.Errorf("lease released: %w", context.Canceled)
 )
 
 var sentinels = map[pb.Reason]error{
@@ -109,15 +111,15 @@ func (e *AcquireError) Unwrap() error { return e.Err }
 func (e *AcquireError) Error() string {
 	var details []string
 	for _, holder := range e.Response.GetHolders() {
-		details = append(details, fmt.Sprintf("held by %q with token %d",
-			holder.GetSession().GetName(), holder.GetLease().GetToken()))
+		details = append(details, fmt.Sprintf("held by %s with token %d",
+			describeSession(holder.GetSession()), holder.GetLease().GetToken()))
 	}
 	if more := int(e.Response.GetHolderCount()) - len(details); more > 0 {
 		details = append(details, fmt.Sprintf("and by %d more", more))
 	}
 	if hold := e.Response.GetMinHold(); hold != nil {
-		details = append(details, fmt.Sprintf("minimum hold of %q ends in %v",
-			hold.GetSession().GetName(), hold.Remaining.AsDuration().Round(time.Millisecond)))
+		details = append(details, fmt.Sprintf("minimum hold of %s ends in %v",
+			describeSession(hold.GetSession()), hold.Remaining.AsDuration().Round(time.Millisecond)))
 	}
 	for _, edge := range e.Response.GetCycle() {
 		details = append(details, fmt.Sprintf("%q waits for %q on %q",
@@ -128,4 +130,12 @@ func (e *AcquireError) Error() string {
 		message += ": " + strings.Join(details, ", ")
 	}
 	return message
+}
+
+// describeSession returns a session's quoted name, and its purpose if it states one.
+func describeSession(s *pb.SessionInfo) string {
+	if purpose := s.Purpose(); purpose != "" {
+		return fmt.Sprintf("%q (%s)", s.GetName(), purpose)
+	}
+	return strconv.Quote(s.GetName())
 }

@@ -5,8 +5,10 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"strings"
 	"sync"
@@ -20,6 +22,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
@@ -210,10 +213,10 @@ func TestSessionBatchesStaySmall(t *testing.T) {
 func TestOverloadIsRetried(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, direct *client.Client) {
 		var rejections atomic.Int32
-		limit := "in_flight"
+		limit := access.OverloadError("in_flight", 1)
 		c := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 			if rejections.Add(-1) >= 0 {
-				return (&pb.Error{Reason: pb.Reason_REASON_LIMIT_EXCEEDED, Field: limit}).Response(), nil
+				return limit.Response(), nil
 			}
 			return engine.RoundTrip(ctx, req)
 		})
@@ -224,10 +227,10 @@ func TestOverloadIsRetried(t *testing.T) {
 		check(t, s.Close())
 		wantLock(t, direct, "L", "")
 
-		limit = "sessions" // a quota, which retrying would not help
+		limit = access.LimitError("sessions", 1) // a quota, which retrying would not help
 		rejections.Store(1)
 		wantError(t, errorOf(c.NewSession(t.Context(), "b")), client.ErrLimitExceeded)
-		limit = "calls"
+		limit = access.OverloadError("a limit of a later version", 1)
 		rejections.Store(1000)
 		wantError(t, errorOf(c.NewSession(timeout(t, time.Second), "b")), client.ErrLimitExceeded, context.DeadlineExceeded)
 	})
@@ -252,4 +255,21 @@ func TestKeepAlivesInProgressAreLimited(t *testing.T) {
 		time.Sleep(time.Second)
 		wantEqual(t, "keepalives after it", sent.Load(), sessions)
 	})
+}
+
+func TestLostLeaseIsLoggedWithEveryEndpointsFailure(t *testing.T) {
+	t.Parallel()
+	address, srv := serve(t, startEngine(t), server.Config{})
+	var log bytes.Buffer
+	c := dialConfig(t, client.Config{Endpoints: []string{address}, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	s := open(t, c, "a", client.SessionTTL(2*time.Second))
+	l := acquire(t, s, "L")
+	check(t, srv.Close())
+	<-l.Context().Done()
+	s.Detach()
+	check(t, c.Close())
+	// A busy machine can stall the test itself.
+	const cause = "expired: the last keepalive succeeded at .*(connection refused|stalled)"
+	wantMessage(t, context.Cause(l.Context()), cause)
+	wantMessage(t, errors.New(log.String()), `msg="lease lost" session=a lock=L token=1 cause="`+cause)
 }

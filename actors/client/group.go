@@ -3,9 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 )
 
@@ -19,7 +16,7 @@ type Group struct {
 }
 
 func (s *Session) newGroup(parent context.Context) *Group {
-	ctx, cancel := context.WithCancelCause(parent)
+	ctx, cancel := context.WithCancelCause(withEnclosingSession(parent, s.id))
 	return &Group{session: s, ctx: ctx, cancel: cancel}
 }
 
@@ -91,19 +88,30 @@ func (g *Group) Abandon(ctx context.Context) error { return g.release(ctx, true)
 func (g *Group) release(ctx context.Context, skipMinHold bool) error {
 	// Stop all leases before releasing any. Otherwise a slow release could let another lease
 	// expire, and that lease would be reported as lost.
-	g.session.mu.Lock()
-	for _, l := range g.leases {
-		l.checkExpiry()
-		l.stop(errReleased)
-	}
-	g.cancel(errReleased)
-	g.session.mu.Unlock()
+	_ = g.stop() // each release reports its own loss
 
 	var errs []error
 	for _, l := range slices.Backward(g.Leases()) {
 		errs = append(errs, l.release(ctx, skipMinHold))
 	}
 	return errors.Join(errs...)
+}
+
+// stop cancels the contexts of the group and its leases, and returns the losses so far.
+func (g *Group) stop() error {
+	g.session.mu.Lock()
+	defer g.session.mu.Unlock()
+	var losses []error
+	// Check all leases first, because stopping one cancels the group with its cause.
+	for _, l := range g.leases {
+		l.checkExpiry()
+		losses = append(losses, l.lost)
+	}
+	for _, l := range g.leases {
+		l.stop(errReleased)
+	}
+	g.cancel(errReleased)
+	return errors.Join(losses...)
 }
 
 // finish releases the group, waiting a bounded time. It returns an error only if a lease was lost.
@@ -143,83 +151,6 @@ func (s *Session) acquireInOrder(ctx context.Context, locks []string, opts []Opt
 		}
 	}
 	return g, nil
-}
-
-// Transact calls fn with an empty group, to which fn adds locks in any order, and releases the
-// group when fn returns or panics. The context passed to fn is the group's, derived from ctx.
-//
-// If fn fails after the session became a deadlock victim, Transact calls fn again, until ctx is
-// done. The session keeps its age, so newer sessions cannot starve it (N8). Nothing is rolled back,
-// so fn must be safe to repeat. In all other cases Transact returns the error of fn, joined with
-// [ErrLeaseLost] if a lease was lost.
-func (s *Session) Transact(ctx context.Context, fn func(context.Context, *Group) error) error {
-	for attempt := 1; ; attempt++ {
-		retry, err := s.transactOnce(ctx, fn)
-		if !retry {
-			return err
-		}
-		if !sleep(ctx, backoff(attempt)) {
-			return fmt.Errorf("%w (last attempt: %w)", contextError(ctx), err)
-		}
-	}
-}
-
-func (s *Session) transactOnce(ctx context.Context, fn func(context.Context, *Group) error) (retry bool, err error) {
-	g := s.newGroup(ctx)
-	defer func() { err = joinLoss(err, g.finish(ctx, false)) }()
-	err = fn(g.ctx, g)
-	victim := errors.Is(context.Cause(g.ctx), ErrDeadlock)
-	return err != nil && victim, err
-}
-
-// WithLock opens a session named after the program, acquires the lock, calls fn and closes the
-// session. The context passed to fn is canceled when ctx is done or the lease is lost.
-//
-// WithLock starts over if the session expires while waiting for the lock, but not after a
-// revocation. It calls fn at most once. If the acquire fails, WithLock returns the error of
-// [Session.Acquire]. Otherwise it returns the error of fn, joined with [ErrLeaseLost] if the lease
-// was lost.
-func (c *Client) WithLock(
-	ctx context.Context, lock string, fn func(context.Context, *Lease) error, opts ...Option,
-) error {
-	for attempt := 1; ; attempt++ {
-		s, err := c.NewSession(ctx, filepath.Base(os.Args[0]))
-		if err != nil {
-			return err
-		}
-		l, err := s.Acquire(ctx, lock, opts...)
-		if err == nil {
-			return l.runAndClose(ctx, fn)
-		}
-		_ = s.Close() // the session expires if this fails
-		lost := errors.Is(err, ErrLeaseLost) || errors.Is(err, ErrSessionNotFound)
-		if !lost || errors.Is(err, ErrRevoked) {
-			return err
-		}
-		sleep(ctx, backoff(attempt))
-	}
-}
-
-// runAndClose calls fn under the lease and then closes its session.
-func (l *Lease) runAndClose(ctx context.Context, fn func(context.Context, *Lease) error) error {
-	s := l.session
-	defer func() { _ = s.Close() }() // the session expires if this fails
-	ctx, stop := withCancelOf(ctx, l.ctx)
-	defer stop()
-	err := fn(ctx, l)
-
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	l.checkExpiry()
-	return joinLoss(err, l.lost)
-}
-
-// joinLoss adds the loss of a lease, if any, to the error of the work done under it.
-func joinLoss(err, lost error) error {
-	if lost == nil || errors.Is(err, ErrLeaseLost) {
-		return err
-	}
-	return errors.Join(err, lost)
 }
 
 // withCancelOf returns a child of parent that is also canceled when other is, with the same cause.

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"flag"
 	"log/slog"
+	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -194,3 +196,24 @@ func wantLock(t *testing.T, c *client.Client, name, want string) {
 
 // errorOf returns the error of a call with two results.
 func errorOf[T any](_ T, err error) error { return err }
+
+func wantMessage(t testing.TB, err error, pattern string) {
+	t.Helper()
+	if err == nil || !regexp.MustCompile(pattern).MatchString(err.Error()) {
+		t.Errorf("got error %v, want one that matches %s", err, pattern)
+	}
+}
+
+// wantEndings checks the lock and the cause of every lease that has ended so far.
+func wantEndings(t *testing.T, c *client.Client, want ...string) {
+	t.Helper()
+	var got []string
+	for e, err := range c.Watch(timeout(t, time.Millisecond), &pb.WatchRequest{AfterRevision: new(uint64(0))}) {
+		if err == nil && e.Type == pb.EventType_EVENT_TYPE_LEASE_ENDED {
+			got = append(got, e.Lock+" "+e.Cause.String())
+		}
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("leases ended as %q, want %q", got, want)
+	}
+}

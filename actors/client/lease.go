@@ -3,7 +3,9 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -26,6 +28,7 @@ type Lease struct {
 	session *Session
 	seq     uint64
 	granted *pb.Lease
+	ownTTL  bool // it was acquired with TTL
 	margin  time.Duration
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
@@ -36,6 +39,8 @@ type Lease struct {
 	extended chan struct{} // created on demand
 	group    *Group        // or nil
 	lost     error
+	timedOut bool // it is lost because it was not extended in time (N7)
+	released bool // Release or Abandon has been called
 }
 
 // localDeadline returns the deadline of l on the local clock. The service does not expire l before
@@ -56,11 +61,15 @@ func (s *Session) addLease(req *pb.AcquireRequest, granted *pb.Lease, sent time.
 		session:  s,
 		seq:      req.Seq,
 		granted:  granted,
+		ownTTL:   req.Ttl.AsDuration() > 0,
 		margin:   min(duration/20, maxMargin),
 		deadline: localDeadline(granted, sent),
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.closing {
+		return nil, ErrClosed
+	}
 	usable := time.Until(l.deadline) - l.margin
 	if s.ctx.Err() != nil || usable <= 0 {
 		return nil, s.Err()
@@ -68,7 +77,7 @@ func (s *Session) addLease(req *pb.AcquireRequest, granted *pb.Lease, sent time.
 	if previous := s.leases[req.Lock]; previous != nil {
 		previous.ended()
 	}
-	l.ctx, l.cancel = context.WithCancelCause(context.Background())
+	l.ctx, l.cancel = context.WithCancelCause(s.base)
 	l.timer = time.AfterFunc(usable, l.onTimer)
 	s.leases[req.Lock] = l
 	return l, nil
@@ -152,7 +161,7 @@ func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 func (s *Session) learnRevocationCause(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, s.retryAfter())
 	defer cancel()
-	r, err := s.doKeepAlive(ctx)
+	r, err := s.do(ctx, s.keepAliveRequest())
 	if err != nil {
 		return
 	}
@@ -166,7 +175,10 @@ func (s *Session) learnRevocationCause(ctx context.Context) {
 //
 // Release returns [ErrLeaseLost] if the lease is known to have been lost first, in which case the
 // work may have been unprotected. After any other error, including the cancellation of ctx, the
-// release continues in the background. Calling Release again is harmless.
+// release continues in the background. A forced revocation since the last keepalive goes unnoticed;
+// see [Session.Close].
+//
+// Only the first call of Release or Abandon has an effect, so either can be deferred.
 func (l *Lease) Release(ctx context.Context) error { return l.release(ctx, false) }
 
 // Abandon is like Release, but leaves no minimum hold. Use it if the work never started (N10).
@@ -178,8 +190,11 @@ func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
 	l.checkExpiry()
 	l.stop(errReleased)
 	lost := l.lost
+	first := !l.released
+	l.released = true
+	tracked := l.remove()
 	// Even a lease that has ended may have a minimum hold to clear (N10).
-	if !l.remove() && !skipMinHold {
+	if !first || (!tracked && !skipMinHold) {
 		s.mu.Unlock()
 		return lost
 	}
@@ -191,6 +206,16 @@ func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
 		return cmp.Or(lost, fmt.Errorf("release %q: %w", l.Lock(), err))
 	}
 	return lost
+}
+
+// Expire treats the lease as if its time were up, unless it is already lost or released. It is for
+// a holder that needs longer to stop than [Lease.Context] allows, and watches [Lease.Deadline]
+// itself. The context's cause then says why the lease was not extended, and the service records the
+// end of the lease as an expiry (N7). The lock stays held until its release or its deadline.
+func (l *Lease) Expire() {
+	l.session.mu.Lock()
+	defer l.session.mu.Unlock()
+	l.expire()
 }
 
 // onTimer cancels the lease's context shortly before the deadline and releases the lease at the
@@ -234,24 +259,63 @@ func (l *Lease) update(state *pb.Lease, sent time.Time) {
 // because it may fire late after the process has stalled.
 func (l *Lease) checkExpiry() {
 	if time.Until(l.deadline) <= l.margin {
-		l.lose(errExpired)
+		l.expire()
 	}
+}
+
+func (l *Lease) expire() {
+	if l.ctx.Err() != nil {
+		return
+	}
+	s := l.session
+	// Keepalives may have resumed between the timeout and its discovery.
+	cause := cmp.Or(s.describeGap(), s.keepAlive.previousGap, "it was not extended in time")
+	sessionHasTime := s.keepAlive.succeeded.Add(s.ttl).Sub(l.deadline) > s.ttl/stallFraction
+	if l.ownTTL && sessionHasTime {
+		cause = "its own TTL passed without a successful Renew"
+	}
+	l.timedOut = true
+	l.lose(errors.New("expired: " + cause))
+}
+
+// findIn returns the state of the lease in a list that is in lock-name order, or nil.
+func (l *Lease) findIn(states []*pb.Lease) *pb.Lease {
+	i, found := slices.BinarySearchFunc(states, l.Lock(), func(state *pb.Lease, lock string) int {
+		return cmp.Compare(state.Lock, lock)
+	})
+	if !found || states[i].Token != l.granted.Token {
+		return nil
+	}
+	return states[i]
 }
 
 // ended records that the service no longer has the lease. Before the deadline, that can only be
 // the result of a forced revocation (N4).
 func (l *Lease) ended() {
 	l.checkExpiry()
-	l.lose(ErrRevoked)
+	l.lose(errRevokedByForce)
 	l.remove()
 }
 
 // lose marks the lease lost, unless it is already lost or released.
 func (l *Lease) lose(cause error) {
-	if l.ctx.Err() == nil {
-		l.lost = fmt.Errorf("lock %q, token %d: %w: %w", l.Lock(), l.Token(), ErrLeaseLost, cause)
-		l.stop(l.lost)
+	if l.ctx.Err() != nil {
+		return
 	}
+	l.lost = l.lossError(cause)
+	l.stop(l.lost)
+	if cause != ErrClosed {
+		l.logLoss(cause)
+	}
+}
+
+func (l *Lease) lossError(cause error) error {
+	return fmt.Errorf("lock %q, token %d: %w: %w", l.Lock(), l.Token(), ErrLeaseLost, cause)
+}
+
+func (l *Lease) logLoss(cause error) {
+	s := l.session
+	s.client.log.Warn("lease lost", "session", s.name, "lock", l.Lock(), "token", l.Token(), "cause", cause)
 }
 
 // stop cancels the contexts of the lease and its group.
@@ -275,7 +339,13 @@ func (l *Lease) remove() bool {
 // queueRelease adds a Release request to the session's cleanups. The caller must send it.
 func (l *Lease) queueRelease(skipMinHold bool) *pb.Request {
 	s := l.session
-	release := &pb.ReleaseRequest{SessionId: s.id, Lock: l.Lock(), Token: l.granted.Token, SkipMinHold: skipMinHold}
+	release := &pb.ReleaseRequest{
+		SessionId:   s.id,
+		Lock:        l.Lock(),
+		Token:       l.granted.Token,
+		SkipMinHold: skipMinHold,
+		Expired:     l.timedOut,
+	}
 	req := &pb.Request{Op: &pb.Request_Release{Release: release}}
 	s.cleanups = append(s.cleanups, req)
 	return req

@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -64,10 +65,12 @@ func TestExpiredLeaseIsReleasedIfSessionSurvives(t *testing.T) {
 		link.dropResponses.Store(true)
 		<-l.Context().Done()
 		wantEqual(t, "margin", time.Until(l.Deadline()), 250*time.Millisecond)
-		wantEqual(t, "cause", context.Cause(l.Context()).Error(), `lock "L", token 1: lease lost: expired`)
+		wantMessage(t, context.Cause(l.Context()), `^lock "L", token 1: lease lost: expired: the last keepalive `+
+			`succeeded at \S+ \S+, 14.735s earlier; the later ones failed: no response$`)
 		wantLock(t, c, "L", "a")
 		time.Sleep(time.Until(l.Deadline()))
 		wantLock(t, c, "L", "")
+		wantEndings(t, c, "L CAUSE_EXPIRED")
 		link.dropResponses.Store(false)
 		acquire(t, s, "L")
 	})
@@ -101,4 +104,77 @@ func TestRevokeCancelsContext(t *testing.T) {
 			wantLock(t, c, "L", "")
 		})
 	}
+}
+
+func TestOnlyFirstReleaseOrAbandonCounts(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		s := open(t, c, "a")
+		l := acquire(t, s, "done", client.MinHold(time.Hour))
+		check(t, l.Release(t.Context()))
+		check(t, l.Abandon(t.Context()))
+		wantLock(t, c, "done", "(min hold)")
+
+		g, err := s.AcquireAll(t.Context(), []string{"group"}, client.MinHold(time.Hour))
+		check(t, err)
+		check(t, g.Release(t.Context()))
+		check(t, g.Abandon(t.Context()))
+		wantLock(t, c, "group", "(min hold)")
+
+		l = acquire(t, s, "unused", client.MinHold(time.Hour))
+		check(t, l.Abandon(t.Context()))
+		check(t, l.Release(t.Context()))
+		wantLock(t, c, "unused", "")
+	})
+}
+
+func TestExpiryNamesItsCause(t *testing.T) {
+	for want, failure := range map[string]error{
+		"the later ones failed: connection refused$": errors.New("connection refused"),
+		"the later ones failed: no such role$":       pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED, "no such role"),
+	} {
+		inBubble(t, func(t *testing.T, engine *actors.Engine, _ *client.Client) {
+			c := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+				if req.GetKeepAlive() != nil {
+					return nil, failure
+				}
+				return engine.RoundTrip(ctx, req)
+			})
+			l := acquire(t, open(t, c, "a"), "L")
+			<-l.Context().Done()
+			wantMessage(t, context.Cause(l.Context()), want)
+		})
+	}
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		l := acquire(t, open(t, c, "a"), "L", client.TTL(time.Minute))
+		<-l.Context().Done()
+		wantMessage(t, context.Cause(l.Context()), "expired: its own TTL passed")
+	})
+}
+
+func TestExpireExplainsAGapThatHasEnded(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+		link, remote := newLink(t, engine)
+		s := open(t, remote, "a")
+		l := acquire(t, s, "L")
+		link.dropRequests.Store(true)
+		time.Sleep(10 * time.Second)
+		link.dropRequests.Store(false)
+		<-l.Extended()
+		l.Expire()
+		wantMessage(t, context.Cause(l.Context()), "expired: .* the later ones failed: no response")
+		wantLock(t, c, "L", "a")
+		check(t, s.Close())
+		wantEndings(t, c, "L CAUSE_SESSION_EXPIRED")
+	})
+}
+
+func TestCloseRecordsOnlyTimedOutLeasesAsExpired(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		s := open(t, c, "a")
+		acquire(t, s, "intact")
+		l := acquire(t, s, "short", client.TTL(time.Second))
+		<-l.Context().Done()
+		check(t, s.Close())
+		wantEndings(t, c, "short CAUSE_EXPIRED", "intact CAUSE_SESSION_CLOSED")
+	})
 }

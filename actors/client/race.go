@@ -30,8 +30,9 @@ type dialer struct {
 	endpoints []string
 	probe     func(*conn, context.Context) error
 
-	mu  sync.Mutex
-	cfg Config // with the latest valid credentials
+	mu       sync.Mutex
+	cfg      Config  // with the latest valid credentials
+	failures []error // the latest failure of a new conn in the latest race, by endpoint
 }
 
 func newDialer(ctx context.Context, cfg Config, probe func(*conn, context.Context) error) *dialer {
@@ -59,8 +60,7 @@ type race struct {
 
 	mu        sync.Mutex
 	winner    *conn
-	errs      []error // the latest failure of a new conn, by endpoint
-	rejection error   // set once most endpoints have rejected the client
+	rejection error // set once most endpoints have rejected the client
 }
 
 // race returns the first conn that passes the probe. The candidates start one after another: first
@@ -73,7 +73,8 @@ type race struct {
 func (d *dialer) race(ctx context.Context, previous *conn) (*conn, error) {
 	running, stop := context.WithCancel(ctx)
 	defer stop()
-	r := &race{dialer: d, previous: previous, stop: stop, errs: make([]error, len(d.endpoints))}
+	d.resetFailures()
+	r := &race{dialer: d, previous: previous, stop: stop}
 	first := 0
 	if previous != nil {
 		first = previous.index + 1
@@ -91,14 +92,40 @@ func (d *dialer) race(ctx context.Context, previous *conn) (*conn, error) {
 	case r.rejection != nil:
 		return nil, r.rejection
 	}
-	failures := make([]string, len(r.errs))
-	for i, err := range r.errs {
-		failures[i] = d.endpoints[i] + ": no response, or no leader"
-		if err != nil {
-			failures[i] = d.endpoints[i] + ": " + err.Error()
+	return nil, fmt.Errorf("%w (%s)", contextError(ctx), d.describeFailures())
+}
+
+func (d *dialer) resetFailures() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.failures = make([]error, len(d.endpoints))
+}
+
+// setFailure records why an endpoint failed, and returns how many have rejected the client.
+func (d *dialer) setFailure(index int, err error) (rejections int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.failures[index] = err
+	for _, err := range d.failures {
+		if isClientRejected(err) {
+			rejections++
 		}
 	}
-	return nil, fmt.Errorf("%w (%s)", contextError(ctx), strings.Join(failures, "; "))
+	return rejections
+}
+
+// describeFailures says for each endpoint why it has not won the latest race.
+func (d *dialer) describeFailures() string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	texts := make([]string, len(d.failures))
+	for i, err := range d.failures {
+		texts[i] = d.endpoints[i] + ": no response, or no leader"
+		if err != nil {
+			texts[i] = d.endpoints[i] + ": " + err.Error()
+		}
+	}
+	return strings.Join(texts, "; ")
 }
 
 // enter starts a candidate, which makes attempts until ctx is done. It returns when the first
@@ -151,21 +178,16 @@ func (r *race) try(ctx context.Context, c *conn) context.Context {
 // recordFailure notes why an endpoint failed, and ends the race if most have rejected the client.
 // One member with a bad certificate or an outdated auth file is tolerated. The caller must hold mu.
 func (r *race) recordFailure(ctx context.Context, index int, err error) {
-	r.errs[index] = err
-	rejections := 0
-	for _, err := range r.errs {
-		if isClientRejected(err) {
-			rejections++
-		}
-	}
-	if rejections > len(r.errs)/2 && r.rejection == nil {
+	rejections := r.dialer.setFailure(index, err)
+	endpoints := len(r.dialer.endpoints)
+	if rejections > endpoints/2 && r.rejection == nil {
 		r.rejection = err
 		r.workers.Go(func() {
 			sleep(ctx, minorityGrace)
 			r.stop()
 		})
 	}
-	if rejections == len(r.errs) && r.previous == nil { // the previous conn might still pass
+	if rejections == endpoints && r.previous == nil { // the previous conn might still pass
 		r.stop()
 	}
 }

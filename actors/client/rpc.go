@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
@@ -118,8 +117,7 @@ func isClientRejected(err error) bool {
 // such an error, unlike after exceeding a quota on stored state.
 func isOverload(err error) bool {
 	detail, _ := errors.AsType[*pb.Error](err)
-	return detail.GetReason() == pb.Reason_REASON_LIMIT_EXCEEDED &&
-		slices.Contains([]string{"in_flight", "in_flight_bytes", "buffered_bytes", "calls"}, detail.Field)
+	return detail.GetTransient()
 }
 
 // encodedSize returns the size of req in bytes. It rejects a request that cannot be sent, which

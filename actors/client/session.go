@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,14 +13,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-const (
-	defaultSessionTTL    = 15 * time.Second // N1
-	maxKeepAliveInterval = 5 * time.Second
-	maxKeepAlives        = 2048 // in progress, per client
-	// Close waits for one TTL, clamped to this range.
-	minCloseTimeout = time.Second
-	maxCloseTimeout = 5 * time.Second
-)
+const defaultSessionTTL = 15 * time.Second // N1
 
 // A Session holds leases and keeps them alive until it is closed (N1). It survives lost connections
 // and leader changes. If the process dies or stalls, the session expires after its TTL.
@@ -35,6 +27,7 @@ type Session struct {
 	ttl    time.Duration
 	ctx    context.Context // canceled when the session ends
 	cancel context.CancelCauseFunc
+	base   context.Context      // the parent of the contexts of its leases
 	turn   chan struct{}        // full while an acquire is in progress (step 3)
 	spare  atomic.Pointer[call] // a reusable call, or nil
 
@@ -42,10 +35,13 @@ type Session struct {
 	closeErr  error
 
 	mu        sync.Mutex // also guards the session's leases and groups
-	keepAlive *time.Timer
-	seq       uint64            // of the latest acquire
-	poll      *call             // the latest acquire's call, while it is running
-	leases    map[string]*Lease // by lock, until they end or their release is sent
+	keepAlive keepAliveState
+	closing   bool                // Close or Detach has been called
+	running   map[*Group]struct{} // the groups of the functions that are running; see Transact
+	idle      chan struct{}       // closed when running becomes empty; set by Close
+	seq       uint64              // of the latest acquire
+	poll      *call               // the latest acquire's call, while it is running
+	leases    map[string]*Lease   // by lock, until they end or their release is sent
 	// cleanups lists the unacknowledged Release and CancelAcquire requests. No acquire is sent
 	// until the list is empty, so its length is bounded by the number of leases.
 	cleanups []*pb.Request
@@ -87,7 +83,9 @@ func (s *Session) start(opened reply) error {
 	s.client.sessions[s] = struct{}{}
 	s.id = opened.GetOpenSession().GetSessionId()
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
-	s.keepAlive = time.AfterFunc(s.untilKeepAlive(opened.sent), s.sendKeepAlive)
+	s.base = withEnclosingSession(context.Background(), s.id)
+	s.keepAlive.succeeded = opened.sent
+	s.scheduleKeepAlive(s.untilKeepAlive(opened.sent))
 	return nil
 }
 
@@ -101,42 +99,6 @@ func (s *Session) Done() <-chan struct{} { return s.ctx.Done() }
 // Err returns nil until Done is closed, and then [ErrClosed], [ErrSessionNotFound] or [ErrStopped].
 func (s *Session) Err() error { return context.Cause(s.ctx) }
 
-// Close cancels the contexts of the session's leases and then ends the session, which passes its
-// locks on (N3). Finish all work under them first. Close waits at most 5 s; if it returns an error,
-// the session expires after its TTL. Later calls return the same result.
-func (s *Session) Close() error {
-	s.closeOnce.Do(func() {
-		if !s.end(ErrClosed) {
-			return
-		}
-		defer s.unregister()
-		if err := s.sendClose(); err != nil && !errors.Is(err, ErrSessionNotFound) {
-			s.closeErr = fmt.Errorf("close session %q: %w", s.name, err)
-		}
-	})
-	return s.closeErr
-}
-
-func (s *Session) sendClose() error {
-	ctx, cancel := context.WithTimeout(s.client.ctx, s.closeTimeout())
-	defer cancel()
-
-	// Send the cleanups before CloseSession. Otherwise a lease that the application never used
-	// could leave a minimum hold (N10). Take the turn first, so that an acquire that Close has just
-	// interrupted has added its own cleanup.
-	select {
-	case s.turn <- struct{}{}: // never drained, because the session has ended
-	case <-ctx.Done():
-	}
-	closing := &pb.Request{Op: &pb.Request_CloseSession{CloseSession: &pb.CloseSessionRequest{SessionId: s.id}}}
-	for _, req := range append(s.pendingCleanups(), closing) {
-		if _, err := s.client.newCall(ctx, req, s.retryAfter()).run(context.Background()); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // end cancels the session's leases and calls. It reports whether the session was still open.
 func (s *Session) end(cause error) bool {
 	s.mu.Lock()
@@ -145,10 +107,11 @@ func (s *Session) end(cause error) bool {
 		return false
 	}
 	for _, l := range s.leases {
+		l.checkExpiry()
 		l.lose(cause)
 		l.remove()
 	}
-	s.keepAlive.Stop()
+	s.keepAlive.timer.Stop()
 	s.cancel(cause)
 	return true
 }
@@ -160,23 +123,6 @@ func (s *Session) unregister() {
 }
 
 func (s *Session) retryAfter() time.Duration { return min(max(s.ttl/8, minRetryAfter), maxRetryAfter) }
-
-func (s *Session) keepAliveInterval() time.Duration { return min(s.ttl/3, maxKeepAliveInterval) }
-
-// untilKeepAlive returns the delay until the next keepalive, given when the last one was sent. For
-// a dialed client, it shortens the interval by a random amount of up to 10%. That spreads out the
-// keepalives of sessions that started or reconnected together.
-func (s *Session) untilKeepAlive(sent time.Time) time.Duration {
-	interval := s.keepAliveInterval()
-	if s.client.network != nil {
-		interval -= rand.N(interval / 10)
-	}
-	return interval - time.Since(sent)
-}
-
-func (s *Session) closeTimeout() time.Duration {
-	return min(max(s.ttl, minCloseTimeout), maxCloseTimeout)
-}
 
 // do sends a request that the service answers without parking it.
 func (s *Session) do(ctx context.Context, req *pb.Request) (reply, error) {
@@ -202,38 +148,16 @@ func (s *Session) run(ctx context.Context, c *call) (reply, error) {
 	c.cancel()
 	// Check c.err and not err. err can wrap the cause of ctx, and that cause may be the end of a
 	// different session.
-	if (errors.Is(c.err, ErrSessionNotFound) || errors.Is(c.err, ErrStopped)) && s.end(c.err) {
-		s.unregister()
-	}
+	s.endIfGone(c.err)
 	return r, err
 }
 
-// sendKeepAlive sends one keepalive and schedules the next (step 2).
-func (s *Session) sendKeepAlive() {
-	select {
-	case s.client.keepAlives <- struct{}{}:
-		defer func() { <-s.client.keepAlives }()
-	case <-s.Done():
-		return
+// endIfGone ends the session if a rejection shows that the service no longer has it.
+func (s *Session) endIfGone(rejection error) {
+	gone := errors.Is(rejection, ErrSessionNotFound) || errors.Is(rejection, ErrStopped)
+	if gone && s.end(rejection) {
+		s.unregister()
 	}
-	r, err := s.doKeepAlive(context.Background())
-
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.ctx.Err() != nil {
-		return
-	}
-	if err != nil {
-		s.keepAlive.Reset(min(s.retryAfter(), s.keepAliveInterval()))
-		return
-	}
-	s.reconcile(r.GetKeepAlive(), r.sent)
-	s.keepAlive.Reset(s.untilKeepAlive(r.sent))
-}
-
-func (s *Session) doKeepAlive(ctx context.Context) (reply, error) {
-	req := &pb.KeepAliveRequest{SessionId: s.id}
-	return s.do(ctx, &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: req}})
 }
 
 // reconcile applies a keepalive response, which may be older than the latest grant (steps 5, 6 and
@@ -244,12 +168,9 @@ func (s *Session) reconcile(resp *pb.KeepAliveResponse, sent time.Time) {
 		return seq < lastSeq || seq == lastSeq && lastStatus != pb.AcquireStatus_ACQUIRE_STATUS_QUEUED
 	}
 	s.checkDeadlock(lastSeq, lastStatus)
-	for lock, l := range s.leases {
-		i, listed := slices.BinarySearchFunc(resp.GetLeases(), lock, func(l *pb.Lease, lock string) int {
-			return cmp.Compare(l.Lock, lock)
-		})
-		if listed && resp.Leases[i].Token == l.granted.Token {
-			l.update(resp.Leases[i], sent)
+	for _, l := range s.leases {
+		if state := l.findIn(resp.GetLeases()); state != nil {
+			l.update(state, sent)
 		} else if decided(l.seq) {
 			l.ended()
 		}

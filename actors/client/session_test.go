@@ -83,7 +83,7 @@ func TestEngineStopEndsSession(t *testing.T) {
 	})
 }
 
-func TestWriteIsRetriedOnlyIfNotLogged(t *testing.T) {
+func TestWriteAndDeleteAreRetriedOnlyIfNotLogged(t *testing.T) {
 	for name, test := range map[string]struct {
 		failure error // the first attempt's error; if nil, that attempt hangs
 		timeout time.Duration
@@ -109,7 +109,9 @@ func TestWriteIsRetriedOnlyIfNotLogged(t *testing.T) {
 					return nil, cmp.Or(test.failure, ctx.Err())
 				})
 				wantError(t, c.Write(timeout(t, test.timeout), "L", "k", "v", 1), test.want)
-				wantEqual(t, "retried", attempts.Load() > 1, test.want == nil)
+				wantEqual(t, "Write was retried", attempts.Swap(0) > 1, test.want == nil)
+				wantError(t, c.Delete(timeout(t, test.timeout), "L", "k", 1), test.want)
+				wantEqual(t, "Delete was retried", attempts.Swap(0) > 1, test.want == nil)
 			})
 		})
 	}

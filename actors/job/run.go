@@ -87,7 +87,7 @@ var errGoexit = errors.New("the job's function called runtime.Goexit")
 // while the job is waiting for t.Locks, the job starts over.
 //
 // Stopping the actor cancels the context of t.Func and waits for it to return. Only then do the
-// locks pass on.
+// locks pass on. Closing c does the same, but waits only for a limited time.
 //
 // If t.Func panics, the locks are released and the actor fails with the same value, so its
 // supervisor decides what happens. A restart runs the task again, in a new session; any other
@@ -304,7 +304,7 @@ func (w *worker) runSession(ctx context.Context) error {
 	}
 	defer closeSession(w.log, session)
 
-	return session.Transact(ctx, func(ctx context.Context, g *client.Group) error {
+	return session.TransactAndClose(ctx, func(ctx context.Context, g *client.Group) error {
 		w.called = false
 		err := w.acquireLocks(ctx, g)
 		if err != nil {

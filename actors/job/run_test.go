@@ -440,3 +440,14 @@ func TestRunOnSynchronizedDispatcher(t *testing.T) {
 		check(t, p.result())
 	})
 }
+
+func TestRunReportsForcedRevocationBetweenKeepAlives(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: func(ctx context.Context, g *client.Group) error {
+			_, err := h.Client.Revoke(ctx, "L", g.Lease("L").Token(), true)
+			return err
+		}})
+		wantError(t, p.result(), client.ErrLeaseLost)
+	})
+}

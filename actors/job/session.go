@@ -30,7 +30,9 @@ func newOpener(c *client.Client, name string, opts []client.SessionOption) opene
 
 func closeSession(log *slog.Logger, s *client.Session) {
 	err := s.Close()
-	if err != nil {
+	if errors.Is(err, client.ErrLeaseLost) {
+		log.Warn("a lease was lost before its session was closed", "error", err)
+	} else if err != nil {
 		log.Warn("session will expire because it could not be closed", "error", err)
 	}
 }

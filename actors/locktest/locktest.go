@@ -99,7 +99,7 @@ func (e *Env) checkLeaks(t *testing.T, c *client.Client) {
 }
 
 func (e *Env) stop(t *testing.T, engine *actors.Engine) {
-	// This cancels the leases of leaked sessions, so that their jobs end.
+	// This cancels the functions and leases of leaked sessions, so that their jobs end.
 	_ = e.Client.Close()
 	err := engine.Stop(context.Background())
 	if err != nil {

@@ -148,7 +148,7 @@ func (b *buffer) grow(n int, reserved bool) *pb.Error {
 	case reserved && b.account.reservedBytes.tryAdd(n, b.limit):
 		b.reserved += n
 	default:
-		return access.LimitError("buffered_bytes", b.limit)
+		return access.OverloadError("buffered_bytes", b.limit)
 	}
 	b.size += n
 	return nil

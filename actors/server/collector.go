@@ -88,7 +88,7 @@ func (c *collector) admit(req *pb.Request, resp *pb.Response) *pb.Response {
 	switch {
 	case size <= itemBytes:
 	case c.buffer.size >= maxResponseBytes:
-		err = access.LimitError("buffered_bytes", maxResponseBytes)
+		err = access.OverloadError("buffered_bytes", maxResponseBytes)
 	default:
 		err = c.buffer.grow(size, logged)
 	}

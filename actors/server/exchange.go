@@ -75,7 +75,7 @@ func (s *Server) authenticated(authenticate authenticator, next http.Handler) ht
 		if admitted {
 			x.serve(w, next)
 		} else {
-			writeError(w, r, x.reject(access.LimitError("calls", limit)))
+			writeError(w, r, x.reject(access.OverloadError("calls", limit)))
 		}
 		if !id.forwarded { // for a forwarded call, the follower does both
 			x.slowDown()

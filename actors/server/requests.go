@@ -131,7 +131,7 @@ func (s *Server) pollEvents(ctx context.Context, req *pb.WatchRequest, timeout t
 		switch e := asError(err); {
 		case statusCode(e.Reason) == connect.CodeUnavailable && s.stopping.Err() == nil:
 			err = pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "cannot reach a leader: %v", e)
-		case e.Reason != pb.Reason_REASON_LIMIT_EXCEEDED || e.Field == "watches":
+		case !e.Transient:
 			return nil, e
 		}
 		if giveUp.IsZero() {

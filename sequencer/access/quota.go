@@ -96,3 +96,10 @@ func LimitError(name string, value any) *pb.Error {
 	err.Field = name
 	return err
 }
+
+// OverloadError is like [LimitError] for a limit on concurrent work. It tells the client to retry.
+func OverloadError(name string, value any) *pb.Error {
+	err := LimitError(name, value)
+	err.Transient = true
+	return err
+}

@@ -90,14 +90,19 @@ func (m *Machine) keepAlive(req *pb.KeepAliveRequest) *pb.Response {
 
 func (m *Machine) closeSession(req *pb.CloseSessionRequest) *pb.Response {
 	c, err := m.ownSession(req.SessionId)
-	alreadyEnded := err.GetReason() == pb.Reason_REASON_SESSION_NOT_FOUND
-	if err != nil && !alreadyEnded {
+	if err.GetReason() == pb.Reason_REASON_SESSION_NOT_FOUND {
+		return &pb.Response{Result: &pb.Response_CloseSession{CloseSession: &pb.CloseSessionResponse{}}}
+	}
+	if err != nil {
 		return err.Response()
 	}
-	if !alreadyEnded {
-		m.end([]*clientRecord{c}, lease.CauseSessionClosed, nil)
+	resp := &pb.CloseSessionResponse{Closed: true, Leases: m.viewAt(m.now).leases(m.leases(c))}
+	cause := lease.CauseSessionClosed
+	if req.Expired {
+		cause = lease.CauseSessionExpired
 	}
-	return &pb.Response{Result: &pb.Response_CloseSession{CloseSession: &pb.CloseSessionResponse{}}}
+	m.end([]*clientRecord{c}, cause, nil)
+	return &pb.Response{Result: &pb.Response_CloseSession{CloseSession: resp}}
 }
 
 func (m *Machine) acquire(req *pb.AcquireRequest) *pb.Response {
@@ -174,8 +179,12 @@ func (m *Machine) release(req *pb.ReleaseRequest) *pb.Response {
 	if err != nil {
 		return err.Response()
 	}
+	cause := lease.CauseReleased
+	if req.Expired {
+		cause = lease.CauseExpired
+	}
 	response := m.releaseLease(req.Lock, lockactor.Release{
-		Client: c.id, Token: lease.Token(req.Token), Cause: lease.CauseReleased, SkipMinHold: req.SkipMinHold,
+		Client: c.id, Token: lease.Token(req.Token), Cause: cause, SkipMinHold: req.SkipMinHold,
 	})
 	return &pb.Response{Result: &pb.Response_Release{Release: &pb.ReleaseResponse{Released: response.OK}}}
 }

@@ -235,8 +235,11 @@ func (x *KeepAliveResponse) GetLastStatus() AcquireStatus {
 }
 
 type CloseSessionRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	SessionId     string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	SessionId string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	// The client has given up its leases because it could not extend them in time. The events get
+	// CAUSE_SESSION_EXPIRED, and nothing else differs (N7).
+	Expired       bool `protobuf:"varint,2,opt,name=expired,proto3" json:"expired,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -278,8 +281,20 @@ func (x *CloseSessionRequest) GetSessionId() string {
 	return ""
 }
 
+func (x *CloseSessionRequest) GetExpired() bool {
+	if x != nil {
+		return x.Expired
+	}
+	return false
+}
+
 type CloseSessionResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// False if the session had already ended, possibly through a duplicate of this request.
+	Closed bool `protobuf:"varint,1,opt,name=closed,proto3" json:"closed,omitempty"`
+	// The leases that this request ended, in lock-name order. If closed is true, a lease that is
+	// missing had ended before (N3).
+	Leases        []*Lease `protobuf:"bytes,2,rep,name=leases,proto3" json:"leases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -312,6 +327,20 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
 	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *CloseSessionResponse) GetClosed() bool {
+	if x != nil {
+		return x.Closed
+	}
+	return false
+}
+
+func (x *CloseSessionResponse) GetLeases() []*Lease {
+	if x != nil {
+		return x.Leases
+	}
+	return nil
 }
 
 // A zero option means "not given".
@@ -765,7 +794,10 @@ type ReleaseRequest struct {
 	Lock      string                 `protobuf:"bytes,2,opt,name=lock,proto3" json:"lock,omitempty"`
 	Token     int64                  `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
 	// Leave no minimum hold, for example because the work never started (N10).
-	SkipMinHold   bool `protobuf:"varint,4,opt,name=skip_min_hold,json=skipMinHold,proto3" json:"skip_min_hold,omitempty"`
+	SkipMinHold bool `protobuf:"varint,4,opt,name=skip_min_hold,json=skipMinHold,proto3" json:"skip_min_hold,omitempty"`
+	// The client has given up the lease because it could not extend it in time. The event gets
+	// CAUSE_EXPIRED, and nothing else differs (N7).
+	Expired       bool `protobuf:"varint,5,opt,name=expired,proto3" json:"expired,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -828,9 +860,16 @@ func (x *ReleaseRequest) GetSkipMinHold() bool {
 	return false
 }
 
+func (x *ReleaseRequest) GetExpired() bool {
+	if x != nil {
+		return x.Expired
+	}
+	return false
+}
+
 type ReleaseResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// False if the session did not hold the lease.
+	// False if the session did not hold the lease, possibly because of a duplicate of this request.
 	Released      bool `protobuf:"varint,1,opt,name=released,proto3" json:"released,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3602,11 +3641,14 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\x06leases\x18\x01 \x03(\v2\x11.lkactor.v1.LeaseR\x06leases\x12\x19\n" +
 	"\blast_seq\x18\x02 \x01(\x04R\alastSeq\x12:\n" +
 	"\vlast_status\x18\x03 \x01(\x0e2\x19.lkactor.v1.AcquireStatusR\n" +
-	"lastStatus\"4\n" +
+	"lastStatus\"N\n" +
 	"\x13CloseSessionRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"\x16\n" +
-	"\x14CloseSessionResponse\"\xe8\x02\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x18\n" +
+	"\aexpired\x18\x02 \x01(\bR\aexpired\"Y\n" +
+	"\x14CloseSessionResponse\x12\x16\n" +
+	"\x06closed\x18\x01 \x01(\bR\x06closed\x12)\n" +
+	"\x06leases\x18\x02 \x03(\v2\x11.lkactor.v1.LeaseR\x06leases\"\xe8\x02\n" +
 	"\x0eAcquireRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x10\n" +
@@ -3642,13 +3684,14 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\x05token\x18\x03 \x01(\x03R\x05token\x12+\n" +
 	"\x03ttl\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\"8\n" +
 	"\rRenewResponse\x12'\n" +
-	"\x05lease\x18\x01 \x01(\v2\x11.lkactor.v1.LeaseR\x05lease\"}\n" +
+	"\x05lease\x18\x01 \x01(\v2\x11.lkactor.v1.LeaseR\x05lease\"\x97\x01\n" +
 	"\x0eReleaseRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x12\n" +
 	"\x04lock\x18\x02 \x01(\tR\x04lock\x12\x14\n" +
 	"\x05token\x18\x03 \x01(\x03R\x05token\x12\"\n" +
-	"\rskip_min_hold\x18\x04 \x01(\bR\vskipMinHold\"-\n" +
+	"\rskip_min_hold\x18\x04 \x01(\bR\vskipMinHold\x12\x18\n" +
+	"\aexpired\x18\x05 \x01(\bR\aexpired\"-\n" +
 	"\x0fReleaseResponse\x12\x1a\n" +
 	"\breleased\x18\x01 \x01(\bR\breleased\"`\n" +
 	"\fWriteRequest\x12\x12\n" +
@@ -3958,137 +4001,138 @@ var file_lkactor_v1_lock_proto_depIdxs = []int32{
 	44,  // 1: lkactor.v1.OpenSessionRequest.metadata:type_name -> lkactor.v1.OpenSessionRequest.MetadataEntry
 	52,  // 2: lkactor.v1.KeepAliveResponse.leases:type_name -> lkactor.v1.Lease
 	53,  // 3: lkactor.v1.KeepAliveResponse.last_status:type_name -> lkactor.v1.AcquireStatus
-	54,  // 4: lkactor.v1.AcquireRequest.mode:type_name -> lkactor.v1.Mode
-	51,  // 5: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
-	51,  // 6: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
-	51,  // 7: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
-	53,  // 8: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	52,  // 9: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
-	55,  // 10: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
-	56,  // 11: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
-	57,  // 12: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
-	53,  // 13: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	51,  // 14: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
-	52,  // 15: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
-	58,  // 16: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
-	59,  // 17: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
-	60,  // 18: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
-	58,  // 19: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
-	58,  // 20: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
-	60,  // 21: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
-	45,  // 22: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
-	51,  // 23: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
-	61,  // 24: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
-	61,  // 25: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
-	61,  // 26: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
-	61,  // 27: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
-	46,  // 28: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
-	47,  // 29: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
-	51,  // 30: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
-	48,  // 31: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	48,  // 32: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	49,  // 33: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
-	61,  // 34: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
-	42,  // 35: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
-	50,  // 36: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
-	0,   // 37: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
-	2,   // 38: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
-	4,   // 39: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
-	6,   // 40: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
-	8,   // 41: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
-	10,  // 42: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
-	12,  // 43: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
-	14,  // 44: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
-	16,  // 45: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
-	62,  // 46: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
-	63,  // 47: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
-	18,  // 48: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
-	20,  // 49: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
-	22,  // 50: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
-	24,  // 51: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
-	26,  // 52: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
-	28,  // 53: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
-	30,  // 54: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
-	32,  // 55: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
-	34,  // 56: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
-	64,  // 57: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
-	1,   // 58: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
-	3,   // 59: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
-	5,   // 60: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
-	7,   // 61: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
-	9,   // 62: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
-	11,  // 63: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
-	13,  // 64: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
-	15,  // 65: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
-	17,  // 66: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
-	65,  // 67: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
-	66,  // 68: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
-	19,  // 69: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
-	21,  // 70: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
-	23,  // 71: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
-	25,  // 72: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
-	27,  // 73: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
-	29,  // 74: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
-	31,  // 75: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
-	33,  // 76: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
-	35,  // 77: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
-	67,  // 78: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
-	58,  // 79: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
-	51,  // 80: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
-	51,  // 81: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
-	51,  // 82: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
-	55,  // 83: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
-	51,  // 84: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
-	68,  // 85: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
-	56,  // 86: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
-	43,  // 87: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
-	0,   // 88: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
-	2,   // 89: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
-	4,   // 90: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
-	6,   // 91: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
-	8,   // 92: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
-	10,  // 93: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
-	12,  // 94: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
-	14,  // 95: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
-	16,  // 96: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
-	18,  // 97: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
-	20,  // 98: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
-	22,  // 99: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
-	24,  // 100: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
-	26,  // 101: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
-	28,  // 102: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
-	30,  // 103: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
-	32,  // 104: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
-	34,  // 105: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
-	36,  // 106: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
-	38,  // 107: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
-	40,  // 108: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
-	1,   // 109: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
-	3,   // 110: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
-	5,   // 111: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
-	7,   // 112: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
-	9,   // 113: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
-	11,  // 114: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
-	13,  // 115: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
-	15,  // 116: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
-	17,  // 117: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
-	19,  // 118: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
-	21,  // 119: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
-	23,  // 120: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
-	25,  // 121: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
-	27,  // 122: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
-	29,  // 123: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
-	31,  // 124: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
-	33,  // 125: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
-	35,  // 126: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
-	37,  // 127: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
-	39,  // 128: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
-	41,  // 129: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
-	109, // [109:130] is the sub-list for method output_type
-	88,  // [88:109] is the sub-list for method input_type
-	88,  // [88:88] is the sub-list for extension type_name
-	88,  // [88:88] is the sub-list for extension extendee
-	0,   // [0:88] is the sub-list for field type_name
+	52,  // 4: lkactor.v1.CloseSessionResponse.leases:type_name -> lkactor.v1.Lease
+	54,  // 5: lkactor.v1.AcquireRequest.mode:type_name -> lkactor.v1.Mode
+	51,  // 6: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
+	51,  // 7: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
+	51,  // 8: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
+	53,  // 9: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	52,  // 10: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
+	55,  // 11: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
+	56,  // 12: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
+	57,  // 13: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
+	53,  // 14: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	51,  // 15: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
+	52,  // 16: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
+	58,  // 17: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
+	59,  // 18: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
+	60,  // 19: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
+	58,  // 20: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
+	58,  // 21: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
+	60,  // 22: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
+	45,  // 23: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
+	51,  // 24: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
+	61,  // 25: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
+	61,  // 26: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
+	61,  // 27: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
+	61,  // 28: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
+	46,  // 29: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
+	47,  // 30: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
+	51,  // 31: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
+	48,  // 32: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	48,  // 33: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	49,  // 34: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
+	61,  // 35: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
+	42,  // 36: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
+	50,  // 37: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
+	0,   // 38: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
+	2,   // 39: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
+	4,   // 40: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
+	6,   // 41: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
+	8,   // 42: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
+	10,  // 43: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
+	12,  // 44: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
+	14,  // 45: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
+	16,  // 46: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
+	62,  // 47: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
+	63,  // 48: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
+	18,  // 49: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
+	20,  // 50: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
+	22,  // 51: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
+	24,  // 52: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
+	26,  // 53: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
+	28,  // 54: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
+	30,  // 55: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
+	32,  // 56: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
+	34,  // 57: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
+	64,  // 58: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
+	1,   // 59: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
+	3,   // 60: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
+	5,   // 61: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
+	7,   // 62: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
+	9,   // 63: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
+	11,  // 64: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
+	13,  // 65: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
+	15,  // 66: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
+	17,  // 67: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
+	65,  // 68: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
+	66,  // 69: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
+	19,  // 70: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
+	21,  // 71: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
+	23,  // 72: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
+	25,  // 73: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
+	27,  // 74: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
+	29,  // 75: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
+	31,  // 76: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
+	33,  // 77: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
+	35,  // 78: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
+	67,  // 79: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
+	58,  // 80: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
+	51,  // 81: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
+	51,  // 82: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
+	51,  // 83: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
+	55,  // 84: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
+	51,  // 85: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
+	68,  // 86: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
+	56,  // 87: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
+	43,  // 88: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
+	0,   // 89: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
+	2,   // 90: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
+	4,   // 91: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
+	6,   // 92: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
+	8,   // 93: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
+	10,  // 94: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
+	12,  // 95: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
+	14,  // 96: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
+	16,  // 97: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
+	18,  // 98: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
+	20,  // 99: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
+	22,  // 100: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
+	24,  // 101: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
+	26,  // 102: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
+	28,  // 103: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
+	30,  // 104: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
+	32,  // 105: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
+	34,  // 106: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
+	36,  // 107: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
+	38,  // 108: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
+	40,  // 109: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
+	1,   // 110: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
+	3,   // 111: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
+	5,   // 112: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
+	7,   // 113: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
+	9,   // 114: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
+	11,  // 115: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
+	13,  // 116: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
+	15,  // 117: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
+	17,  // 118: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
+	19,  // 119: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
+	21,  // 120: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
+	23,  // 121: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
+	25,  // 122: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
+	27,  // 123: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
+	29,  // 124: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
+	31,  // 125: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
+	33,  // 126: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
+	35,  // 127: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
+	37,  // 128: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
+	39,  // 129: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
+	41,  // 130: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
+	110, // [110:131] is the sub-list for method output_type
+	89,  // [89:110] is the sub-list for method input_type
+	89,  // [89:89] is the sub-list for extension type_name
+	89,  // [89:89] is the sub-list for extension extendee
+	0,   // [0:89] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_lock_proto_init() }

@@ -238,7 +238,7 @@ type Cause int32
 
 const (
 	Cause_CAUSE_UNSPECIFIED Cause = 0
-	// The lease or minimum hold reached its own deadline.
+	// The lease or minimum hold reached its own deadline, or the client gave the lease up (N7).
 	Cause_CAUSE_EXPIRED  Cause = 1
 	Cause_CAUSE_RELEASED Cause = 2
 	// CancelAcquire, or an acquire with a higher seq.
@@ -1274,7 +1274,10 @@ type Error struct {
 	// The invalid field, for REASON_INVALID_ARGUMENT, or the limit, for REASON_LIMIT_EXCEEDED.
 	Field string `protobuf:"bytes,3,opt,name=field,proto3" json:"field,omitempty"`
 	// The name of the leader, if a follower rejected the request with REASON_NOT_LOGGED and knows it.
-	Leader        string `protobuf:"bytes,4,opt,name=leader,proto3" json:"leader,omitempty"`
+	Leader string `protobuf:"bytes,4,opt,name=leader,proto3" json:"leader,omitempty"`
+	// For REASON_LIMIT_EXCEEDED: the limit is on concurrent work, so the same request can succeed
+	// after a short pause.
+	Transient     bool `protobuf:"varint,5,opt,name=transient,proto3" json:"transient,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1335,6 +1338,13 @@ func (x *Error) GetLeader() string {
 		return x.Leader
 	}
 	return ""
+}
+
+func (x *Error) GetTransient() bool {
+	if x != nil {
+		return x.Transient
+	}
+	return false
 }
 
 var File_lkactor_v1_types_proto protoreflect.FileDescriptor
@@ -1421,12 +1431,13 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x05cycle\x18\v \x03(\v2\x14.lkactor.v1.WaitEdgeR\x05cycle\x12\x10\n" +
 	"\x03key\x18\f \x01(\tR\x03key\x12%\n" +
 	"\x0eaccepted_token\x18\r \x01(\x03R\racceptedTokenB\a\n" +
-	"\x05_slot\"{\n" +
+	"\x05_slot\"\x99\x01\n" +
 	"\x05Error\x12*\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x12.lkactor.v1.ReasonR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x14\n" +
 	"\x05field\x18\x03 \x01(\tR\x05field\x12\x16\n" +
-	"\x06leader\x18\x04 \x01(\tR\x06leader*A\n" +
+	"\x06leader\x18\x04 \x01(\tR\x06leader\x12\x1c\n" +
+	"\ttransient\x18\x05 \x01(\bR\ttransient*A\n" +
 	"\x04Mode\x12\x14\n" +
 	"\x10MODE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eMODE_EXCLUSIVE\x10\x01\x12\x0f\n" +

@@ -27,13 +27,16 @@ func (m *Live) keepAlive(s *session, _ *pb.KeepAliveRequest) *pb.Response {
 
 // closeSession implements N3.
 func (m *Live) closeSession(user string, req *pb.CloseSessionRequest) *pb.Response {
+	resp := new(pb.CloseSessionResponse)
 	if s := m.session(req.SessionId); s != nil {
 		if s.info.User != user {
 			return reject(pb.Reason_REASON_PERMISSION_DENIED)
 		}
+		resp.Closed = true
+		resp.Leases = m.describeLeases(s)
 		m.endSession(s)
 	}
-	return &pb.Response{Result: &pb.Response_CloseSession{CloseSession: &pb.CloseSessionResponse{}}}
+	return &pb.Response{Result: &pb.Response_CloseSession{CloseSession: resp}}
 }
 
 func (m *Live) endSession(s *session) {

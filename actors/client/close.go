@@ -1,0 +1,162 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+const (
+	// stopTimeout is how long Close waits for the session's functions to return.
+	stopTimeout = 5 * time.Second
+	// Close then waits for the service for one TTL, clamped to this range.
+	minCloseTimeout = time.Second
+	maxCloseTimeout = 5 * time.Second
+)
+
+func (s *Session) closeTimeout() time.Duration {
+	return min(max(s.ttl, minCloseTimeout), maxCloseTimeout)
+}
+
+// Close cancels the contexts of the session's leases and then ends the session, which passes its
+// locks on (N3). Finish all work under them first.
+//
+// If a function of [Session.Transact] or [Client.WithLock] is still running, Close cancels it and
+// waits up to 5 s for it to return, while the keepalives continue. Close never passes a lock on
+// before that, so such a function must not call Close.
+//
+// Close returns [ErrLeaseLost] if it discovers that a lease which seemed intact was revoked by
+// force. Unlike a release, it can tell, so close the session without releasing its last leases.
+// After any other error, the session expires within its TTL. Close waits at most 5 s for the
+// service. Later calls return the same result.
+func (s *Session) Close() error {
+	s.closeOnce.Do(func() {
+		if err := s.close(); err != nil {
+			s.closeErr = fmt.Errorf("close session %q: %w", s.name, err)
+		}
+	})
+	return s.closeErr
+}
+
+// Detach stops the keepalives and cancels the contexts of the session's leases, but leaves the
+// session open in the service. Its locks stay held until its TTL has passed. Any process of the same
+// user can continue with [Client.KeepAlive] and [Client.CloseSession]. Close has no effect
+// afterwards.
+func (s *Session) Detach() {
+	if s.end(ErrClosed) {
+		s.unregister()
+	}
+}
+
+func (s *Session) close() error {
+	intact, expired, idle := s.beginClose()
+	if idle != nil {
+		select {
+		case <-idle:
+		case <-time.After(stopTimeout):
+			s.Detach()
+			return fmt.Errorf("a function is still running %v after it was canceled; its locks pass on "+
+				"when the session expires, within %v", stopTimeout, s.ttl)
+		}
+	}
+	if !s.end(ErrClosed) {
+		return nil
+	}
+	defer s.unregister()
+	resp, err := s.sendClose(expired)
+	if errors.Is(err, ErrSessionNotFound) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return s.findLosses(intact, resp)
+}
+
+// beginClose cancels the session's leases and functions. It returns the leases that were not known
+// to be lost, and reports whether all leases had timed out (N7). If functions are running, it also
+// returns a channel that is closed once they have returned.
+func (s *Session) beginClose() (intact []*Lease, expired bool, idle <-chan struct{}) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.closing = true
+	var timedOut []*Lease
+	for _, l := range s.leases {
+		l.checkExpiry()
+		if l.lost == nil {
+			intact = append(intact, l)
+		} else if l.timedOut {
+			timedOut = append(timedOut, l)
+		}
+	}
+	expired = len(timedOut) > 0 && len(timedOut) == len(s.leases)
+	if !expired {
+		for _, l := range timedOut {
+			l.queueRelease(false)
+		}
+	}
+	for _, l := range s.leases {
+		l.lose(ErrClosed)
+		l.remove()
+	}
+
+	if len(s.running) == 0 {
+		return intact, expired, nil
+	}
+	for g := range s.running {
+		g.cancel(ErrClosed)
+	}
+	s.idle = make(chan struct{})
+	return intact, expired, s.idle
+}
+
+func (s *Session) sendClose(expired bool) (*pb.CloseSessionResponse, error) {
+	ctx, cancel := context.WithTimeout(s.client.ctx, s.closeTimeout())
+	defer cancel()
+	send := func(req *pb.Request) (reply, error) {
+		return s.client.newCall(ctx, req, s.retryAfter()).run(context.Background())
+	}
+
+	// Send the cleanups before CloseSession. Otherwise a lease that the application never used
+	// could leave a minimum hold (N10). Take the turn first, so that an acquire that Close has just
+	// interrupted has added its own cleanup.
+	select {
+	case s.turn <- struct{}{}: // never drained, because the session has ended
+	case <-ctx.Done():
+	}
+	for _, req := range s.pendingCleanups() {
+		if _, err := send(req); err != nil {
+			return nil, err
+		}
+	}
+	req := &pb.CloseSessionRequest{SessionId: s.id, Expired: expired}
+	r, err := send(&pb.Request{Op: &pb.Request_CloseSession{CloseSession: req}})
+	return r.GetCloseSession(), err
+}
+
+// findLosses returns an error for each of the leases that the response proves to have ended early
+// (step 11).
+func (s *Session) findLosses(leases []*Lease, resp *pb.CloseSessionResponse) error {
+	// A duplicate of the request may have closed the session, and then the response says nothing.
+	if !resp.GetClosed() {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	slices.SortFunc(leases, func(a, b *Lease) int { return strings.Compare(a.Lock(), b.Lock()) })
+	var losses []error
+	for _, l := range leases {
+		// Past its deadline, the lease may have expired after the work was done.
+		mayHaveExpired := !time.Now().Before(l.deadline)
+		if l.findIn(resp.Leases) == nil && !l.released && !mayHaveExpired {
+			l.logLoss(errRevokedByForce)
+			losses = append(losses, l.lossError(errRevokedByForce))
+		}
+	}
+	return errors.Join(losses...)
+}

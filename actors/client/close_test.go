@@ -1,0 +1,140 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+func TestN3_CloseReportsForcedRevocation(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		err := c.WithLock(t.Context(), "L", func(ctx context.Context, l *client.Lease) error {
+			return errorOf(c.Revoke(ctx, "L", l.Token(), true))
+		})
+		wantError(t, err, client.ErrLeaseLost, client.ErrRevoked)
+
+		s := open(t, c, "a")
+		acquire(t, s, "A")
+		check(t, errorOf(c.Revoke(t.Context(), "B", acquire(t, s, "B").Token(), true)))
+		wantMessage(t, s.Close(), `^close session "a": lock "B", token 1: lease lost: revoked by force$`)
+	})
+}
+
+func TestN3_CloseReportsNoLossWithoutProof(t *testing.T) {
+	for name, sendClose := range map[string]func(send func() *pb.Response) *pb.Response{
+		"duplicate": func(send func() *pb.Response) *pb.Response {
+			send()
+			return send()
+		},
+		"expiry after the work": func(send func() *pb.Response) *pb.Response {
+			time.Sleep(1500 * time.Millisecond)
+			return send()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, engine *actors.Engine, _ *client.Client) {
+				c := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+					if req.GetCloseSession() == nil {
+						return engine.RoundTrip(ctx, req)
+					}
+					return sendClose(func() *pb.Response {
+						resp, _ := engine.RoundTrip(ctx, req)
+						return resp
+					}), nil
+				})
+				work := func(context.Context, *client.Lease) error { return nil }
+				check(t, c.WithLock(t.Context(), "L", work, client.TTL(time.Second)))
+			})
+		})
+	}
+}
+
+// A revoked lease protects its holder until it ends.
+func TestN3_WorkThatEndsBeforeAGentleRevocationSucceeds(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		check(t, c.WithLock(t.Context(), "L", func(ctx context.Context, l *client.Lease) error {
+			return errorOf(c.Revoke(ctx, "L", l.Token(), false))
+		}))
+	})
+}
+
+// startSlowJob starts a job that holds L and needs the given time to stop.
+func startSlowJob(t *testing.T, s *client.Session, stopTime time.Duration) <-chan error {
+	result := make(chan error, 1)
+	go func() {
+		result <- s.Transact(t.Context(), func(ctx context.Context, g *client.Group) error {
+			_, err := g.Acquire(ctx, "L")
+			<-ctx.Done()
+			time.Sleep(stopTime)
+			return err
+		})
+	}()
+	synctest.Wait()
+	return result
+}
+
+func TestCloseWaitsForRunningFunction(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+		const stopTime = 4 * time.Second
+		closing := newClient(t, engine.RoundTrip)
+		// The TTL is shorter than the wait, so the keepalives have to continue.
+		result := startSlowJob(t, open(t, closing, "a", client.SessionTTL(time.Second)), stopTime)
+		next := enqueue(t, open(t, c, "b"), "L")
+		began := time.Now()
+		go func() { wantError(t, closing.Close(), nil) }()
+		check(t, <-next)
+		wantEqual(t, "time until the next grant", time.Since(began), stopTime)
+		wantError(t, <-result, client.ErrClosed)
+	})
+}
+
+func TestCloseLeavesSessionOfStuckFunctionToExpire(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+		closing := newClient(t, engine.RoundTrip)
+		result := startSlowJob(t, open(t, closing, "a"), time.Hour)
+		wantMessage(t, closing.Close(), "still running")
+		wantLock(t, c, "L", "a")
+		time.Sleep(defaultTTL)
+		wantEndings(t, c, "L CAUSE_SESSION_EXPIRED")
+		wantError(t, <-result, client.ErrClosed)
+	})
+}
+
+func TestCloseCancelsFunctionWithoutLeases(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		s := open(t, c, "a")
+		wait := func(ctx context.Context, _ *client.Group) error {
+			<-ctx.Done()
+			return context.Cause(ctx)
+		}
+		go func() { wantError(t, s.Transact(t.Context(), wait), client.ErrClosed) }()
+		synctest.Wait()
+		check(t, s.Close())
+		wantError(t, s.Transact(t.Context(), wait), client.ErrClosed)
+	})
+}
+
+func TestDetachedSessionLivesOnInAnotherClient(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+		first := newClient(t, engine.RoundTrip)
+		s := open(t, first, "a")
+		l := acquire(t, s, "L")
+		s.Detach()
+		check(t, errors.Join(s.Close(), first.Close()))
+		wantError(t, context.Cause(l.Context()), client.ErrClosed)
+		for range 3 {
+			time.Sleep(defaultTTL - time.Second)
+			check(t, errorOf(c.KeepAlive(t.Context(), s.ID())))
+		}
+		resp, err := c.CloseSession(t.Context(), s.ID())
+		check(t, err)
+		wantEqual(t, "leases that were closed", len(resp.Leases), 1)
+		wantError(t, errorOf(c.KeepAlive(t.Context(), s.ID())), client.ErrSessionNotFound)
+	})
+}

@@ -1,0 +1,146 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+const (
+	maxKeepAliveInterval = 5 * time.Second
+	maxKeepAlives        = 2048 // in progress, per client
+	// A timer that fires more than TTL/stallFraction late shows that the process was stalled.
+	stallFraction = 10
+)
+
+// keepAliveState is the schedule of a session's keepalives, and what is needed to explain why they
+// did not extend a lease in time.
+type keepAliveState struct {
+	timer     *time.Timer
+	due       time.Time // when the timer should fire, or zero while a keepalive is in progress
+	succeeded time.Time // when the last successful keepalive, or OpenSession, was sent
+
+	// These describe the time since then.
+	call *call         // in progress, or nil
+	late time.Duration // the longest delay of a timer
+	err  error         // of the latest call that has failed
+
+	// previousGap explains why the last successful keepalive was late. It is empty if that
+	// keepalive was on time.
+	previousGap string
+}
+
+func (s *Session) keepAliveInterval() time.Duration { return min(s.ttl/3, maxKeepAliveInterval) }
+
+// untilKeepAlive returns the delay until the next keepalive, given when the last one was sent. For
+// a dialed client, it shortens the interval by a random amount of up to 10%. That spreads out the
+// keepalives of sessions that started or reconnected together.
+func (s *Session) untilKeepAlive(sent time.Time) time.Duration {
+	interval := s.keepAliveInterval()
+	if s.client.network != nil {
+		interval -= rand.N(interval / 10)
+	}
+	return interval - time.Since(sent)
+}
+
+// scheduleKeepAlive sends the next keepalive after d. The caller must hold mu.
+func (s *Session) scheduleKeepAlive(d time.Duration) {
+	s.keepAlive.due = time.Now().Add(max(d, 0))
+	if s.keepAlive.timer == nil {
+		s.keepAlive.timer = time.AfterFunc(d, s.sendKeepAlive)
+	} else {
+		s.keepAlive.timer.Reset(d)
+	}
+}
+
+func (s *Session) keepAliveRequest() *pb.Request {
+	return &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: &pb.KeepAliveRequest{SessionId: s.id}}}
+}
+
+// sendKeepAlive sends one keepalive and schedules the next (step 2).
+func (s *Session) sendKeepAlive() {
+	s.mu.Lock()
+	s.keepAlive.late = max(s.keepAlive.late, overdue(s.keepAlive.due))
+	s.keepAlive.due = time.Time{}
+	s.mu.Unlock()
+
+	select {
+	case s.client.keepAlives <- struct{}{}:
+		defer func() { <-s.client.keepAlives }()
+	case <-s.Done():
+		return
+	}
+	retryAfter := min(s.retryAfter(), s.keepAliveInterval())
+	c := s.client.newCall(s.ctx, s.keepAliveRequest(), retryAfter)
+	s.mu.Lock()
+	s.keepAlive.call = c
+	s.mu.Unlock()
+
+	r, err := c.run(context.Background())
+	s.endIfGone(c.err)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ctx.Err() != nil {
+		return
+	}
+	if err != nil {
+		s.keepAliveFailed(err)
+		s.scheduleKeepAlive(retryAfter)
+		return
+	}
+	s.keepAliveSucceeded(r.sent)
+	s.reconcile(r.GetKeepAlive(), r.sent)
+	s.scheduleKeepAlive(s.untilKeepAlive(r.sent))
+}
+
+// Callers of the following methods must hold mu.
+
+func (s *Session) keepAliveFailed(err error) {
+	k := &s.keepAlive
+	if k.err == nil {
+		s.client.log.Warn("the service rejects keepalives", "session", s.name, "error", err)
+	}
+	k.err = err
+	k.call = nil
+}
+
+func (s *Session) keepAliveSucceeded(sent time.Time) {
+	k := &s.keepAlive
+	k.previousGap = s.describeGap()
+	if k.previousGap != "" {
+		s.client.log.Warn("keepalives have resumed after a gap", "session", s.name, "gap", k.previousGap)
+	}
+	k.succeeded = sent
+	k.call = nil
+	k.late = 0
+	k.err = nil
+}
+
+// describeGap says when the last keepalive succeeded and why none has since. It returns "" if the
+// next one is not late.
+func (s *Session) describeGap() string {
+	k := &s.keepAlive
+	silence := time.Since(k.succeeded)
+	if silence <= s.keepAliveInterval()+min(s.retryAfter(), s.ttl/stallFraction) {
+		return ""
+	}
+	late := max(k.late, overdue(k.due))
+	err := k.err
+	if k.call != nil {
+		callLate, callErr := k.call.trouble()
+		late = max(late, callLate)
+		err = cmp.Or(callErr, err)
+	}
+
+	text := fmt.Sprintf("the last keepalive succeeded at %s, %v earlier",
+		k.succeeded.Format("15:04:05.000 MST"), silence.Round(time.Millisecond))
+	if late > s.ttl/stallFraction {
+		return fmt.Sprintf("%s; then this process was stalled for at least %v", text, late.Round(time.Millisecond))
+	}
+	return fmt.Sprintf("%s; the later ones failed: %s", text, cmp.Or(s.client.describeFailure(err), "no response"))
+}

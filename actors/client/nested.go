@@ -1,0 +1,73 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// A job that waits for a lock which its own caller holds waits forever. The service sees two
+// sessions and no deadlock, so the client has to notice.
+
+// SessionsVariable is the environment variable in which "lkactor run" and "lkactor acquire" list
+// their session IDs for child processes, separated by spaces. A Client reads it once, when it is
+// created.
+const SessionsVariable = "LKACTOR_SESSIONS"
+
+// enclosingKey is the context key of the IDs of the sessions under whose leases the caller works.
+type enclosingKey struct{}
+
+func withEnclosingSession(ctx context.Context, id string) context.Context {
+	ids, _ := ctx.Value(enclosingKey{}).([]string)
+	return context.WithValue(ctx, enclosingKey{}, append(slices.Clip(ids), id))
+}
+
+// enclosingSessions returns the IDs of the other sessions that wait for the caller.
+func (s *Session) enclosingSessions(ctx context.Context) []string {
+	ids := slices.Clip(s.client.parents)
+	inContext, _ := ctx.Value(enclosingKey{}).([]string)
+	for _, id := range inContext {
+		if id != s.id {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// checkNotNested returns an error that matches ErrAlreadyHeld if one of the enclosing sessions
+// holds the lock, given a response that did not grant it.
+func (c *Client) checkNotNested(ctx context.Context, enclosing []string, lock string, resp *pb.AcquireResponse) error {
+	for _, id := range enclosing {
+		holds, err := c.holds(ctx, id, lock, resp)
+		if err != nil {
+			return err
+		}
+		if !holds {
+			continue
+		}
+		holder := "an enclosing call"
+		if slices.Contains(c.parents, id) {
+			holder = "a parent 'lkactor run' or 'lkactor acquire'"
+		}
+		return fmt.Errorf("%w by %s, which waits for this one; locks are not reentrant", ErrAlreadyHeld, holder)
+	}
+	return nil
+}
+
+// holds reports whether a session holds the lock that resp describes.
+func (c *Client) holds(ctx context.Context, id, lock string, resp *pb.AcquireResponse) (bool, error) {
+	listed := slices.ContainsFunc(resp.Holders, func(h *pb.Holder) bool { return h.Session.GetId() == id })
+	listsAll := len(resp.Holders) == int(resp.HolderCount)
+	if listed || listsAll {
+		return listed, nil
+	}
+	session, err := c.GetSession(ctx, id)
+	// The session may have ended, or belong to another cluster or user.
+	if errors.Is(err, ErrSessionNotFound) || errors.Is(err, ErrPermissionDenied) {
+		return false, nil
+	}
+	return slices.ContainsFunc(session.GetLeases(), func(l *pb.Lease) bool { return l.Lock == lock }), err
+}

@@ -1,0 +1,53 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
+)
+
+func doNothing(context.Context, *client.Lease) error { return nil }
+
+func TestNestedWithLockFailsAtOnce(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+		began := time.Now()
+		check(t, c.WithLock(timeout(t, time.Hour), "A", func(ctx context.Context, a *client.Lease) error {
+			wantError(t, c.WithLock(a.Context(), "A", doNothing), client.ErrAlreadyHeld)
+			wantError(t, c.WithLock(ctx, "A", doNothing, client.NoWait()), client.ErrAlreadyHeld, client.ErrLocked)
+			return c.WithLock(ctx, "B", func(ctx context.Context, _ *client.Lease) error {
+				err := newClient(t, engine.RoundTrip).WithLock(ctx, "A", doNothing)
+				wantMessage(t, err, "already held by an enclosing call.* not reentrant")
+				wantEqual(t, "matches ErrLocked", errors.Is(err, client.ErrLocked), false)
+				return nil
+			})
+		}))
+		wantEqual(t, "time", time.Since(began), 0)
+		wantLock(t, c, "A", "")
+	})
+}
+
+func TestNestedCallWaitsForOtherHolders(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		acquire(t, open(t, c, "other"), "B", client.TTL(time.Minute))
+		check(t, c.WithLock(t.Context(), "A", func(ctx context.Context, _ *client.Lease) error {
+			return errors.Join(c.WithLock(ctx, "A", doNothing, client.Shared()), c.WithLock(ctx, "B", doNothing))
+		}, client.Shared()))
+	})
+}
+
+func TestParentProcessIsFoundAmongManyHolders(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+		var parent *client.Session
+		for range 20 { // more than a response lists
+			parent = open(t, c, "reader")
+			acquire(t, parent, "L", client.Shared())
+		}
+		t.Setenv(client.SessionsVariable, "ended "+parent.ID())
+		err := newClient(t, engine.RoundTrip).WithLock(timeout(t, time.Hour), "L", doNothing)
+		wantMessage(t, err, "already held by a parent 'lkactor run'")
+	})
+}

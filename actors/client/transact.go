@@ -1,0 +1,135 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+)
+
+// Transact calls fn with an empty group, to which fn adds locks in any order, and releases the
+// group when fn returns or panics. The context passed to fn is the group's, derived from ctx.
+// Closing the session or the client cancels it too.
+//
+// If fn fails after the session became a deadlock victim, Transact calls fn again, until ctx is
+// done. The session keeps its age, so newer sessions cannot starve it (N8). Nothing is rolled back,
+// so fn must be safe to repeat. In all other cases Transact returns the error of fn, joined with
+// [ErrLeaseLost] if a lease is known to have been lost.
+func (s *Session) Transact(ctx context.Context, fn func(context.Context, *Group) error) error {
+	return s.transact(ctx, fn, func(g *Group) error { return g.finish(ctx, false) })
+}
+
+// TransactAndClose is like [Session.Transact], but passes the locks on by closing the session.
+// Prefer it for a session's last work, because it also reports a forced revocation that no keepalive
+// has revealed yet. A failure to close is not reported, except by another call of [Session.Close].
+func (s *Session) TransactAndClose(ctx context.Context, fn func(context.Context, *Group) error) error {
+	defer func() { _ = s.Close() }() // in case ctx ends the retries
+	return s.transact(ctx, fn, func(*Group) error {
+		if err := s.Close(); errors.Is(err, ErrLeaseLost) {
+			return err
+		}
+		return nil
+	})
+}
+
+// transact implements Transact. After the last call of fn, it calls finish, which must pass the
+// locks on and return the losses that it discovers.
+func (s *Session) transact(ctx context.Context, fn func(context.Context, *Group) error, finish func(*Group) error) error {
+	for attempt := 1; ; attempt++ {
+		retry, err := s.transactOnce(ctx, fn, finish)
+		if !retry {
+			return err
+		}
+		if !sleep(ctx, backoff(attempt)) {
+			return fmt.Errorf("%w (last attempt: %w)", contextError(ctx), err)
+		}
+	}
+}
+
+func (s *Session) transactOnce(
+	ctx context.Context, fn func(context.Context, *Group) error, finish func(*Group) error,
+) (retry bool, err error) {
+	g := s.newGroup(ctx)
+	if err := s.beginFunction(g); err != nil {
+		g.cancel(err)
+		return false, err
+	}
+	defer func() {
+		err = joinLoss(err, g.stop())
+		s.endFunction(g)
+		if retry {
+			_ = g.finish(ctx, false) // the loss is known
+			return
+		}
+		err = joinLoss(err, finish(g))
+	}()
+	err = fn(g.ctx, g)
+	victim := errors.Is(context.Cause(g.ctx), ErrDeadlock)
+	return err != nil && victim, err
+}
+
+// beginFunction makes Close wait until endFunction is called with the same group.
+func (s *Session) beginFunction(g *Group) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closing {
+		return ErrClosed
+	}
+	if s.running == nil {
+		s.running = make(map[*Group]struct{})
+	}
+	s.running[g] = struct{}{}
+	return nil
+}
+
+func (s *Session) endFunction(g *Group) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.running, g)
+	if len(s.running) == 0 && s.idle != nil {
+		close(s.idle)
+	}
+}
+
+// WithLock opens a session named after the program, acquires the lock, calls fn and closes the
+// session. The context passed to fn is canceled when ctx is done, the lease is lost or the client
+// is closed. If fn passes that context to a nested WithLock for the same lock, the nested call
+// returns [ErrAlreadyHeld] instead of waiting forever.
+//
+// WithLock starts over if the session expires while waiting for the lock, but not after a
+// revocation. It calls fn at most once. If the acquire fails, WithLock returns the error of
+// [Session.Acquire]. Otherwise it returns the error of fn, joined with [ErrLeaseLost] if the lease
+// was lost.
+func (c *Client) WithLock(
+	ctx context.Context, lock string, fn func(context.Context, *Lease) error, opts ...Option,
+) error {
+	for attempt := 1; ; attempt++ {
+		s, err := c.NewSession(ctx, filepath.Base(os.Args[0]))
+		if err != nil {
+			return err
+		}
+		called := false
+		err = s.TransactAndClose(ctx, func(ctx context.Context, g *Group) error {
+			l, err := g.Acquire(ctx, lock, opts...)
+			if err != nil {
+				return err
+			}
+			called = true
+			return fn(ctx, l)
+		})
+		lost := errors.Is(err, ErrLeaseLost) || errors.Is(err, ErrSessionNotFound)
+		if called || !lost || errors.Is(err, ErrRevoked) {
+			return err
+		}
+		sleep(ctx, backoff(attempt))
+	}
+}
+
+// joinLoss adds the loss of a lease, if any, to the error of the work done under it.
+func joinLoss(err, lost error) error {
+	if lost == nil || errors.Is(err, ErrLeaseLost) {
+		return err
+	}
+	return errors.Join(err, lost)
+}

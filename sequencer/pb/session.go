@@ -1,0 +1,36 @@
+package pb
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+)
+
+// These keys of a session's metadata are shown wherever the session is named as a holder.
+const (
+	// MetadataReason says why the session holds its locks.
+	MetadataReason = "reason"
+	// MetadataLogin is the operating system's name for the person who opened the session. Unlike
+	// SessionInfo.User, it is not authenticated.
+	MetadataLogin = "login"
+)
+
+// Purpose returns who opened the session and why, as in `user "ops", reason "schema change"`. The
+// values are quoted, so the result is safe to print. It is empty for a session that has neither a
+// reason nor a login.
+func (s *SessionInfo) Purpose() string {
+	metadata := s.GetMetadata()
+	if cmp.Or(metadata[MetadataReason], metadata[MetadataLogin]) == "" {
+		return ""
+	}
+	var parts []string
+	add := func(name, value string) {
+		if value != "" {
+			parts = append(parts, fmt.Sprintf("%s %q", name, value))
+		}
+	}
+	add("user", s.User)
+	add(MetadataLogin, metadata[MetadataLogin])
+	add(MetadataReason, metadata[MetadataReason])
+	return strings.Join(parts, ", ")
+}
