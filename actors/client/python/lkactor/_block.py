@@ -1,21 +1,55 @@
 """Context managers that cannot be used as decorators."""
 
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, contextmanager
 from functools import wraps
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, Generic, ParamSpec, TypeVar
+
+from ._clock import Waiter, run, wait_blocking, wait_in_asyncio
 
 P = ParamSpec("P")
 T = TypeVar("T")
+
+NO_DECORATORS = "lkactor has no decorators; use a with statement inside the function"
+
+
+class Block(Generic[T]):
+    """A context manager for one with statement, or one async with statement under asyncio."""
+
+    def __init__(self, create: Callable[[Waiter], AbstractAsyncContextManager[T]]) -> None:
+        self._create = create
+        self._manager: AbstractAsyncContextManager[T] | None = None
+
+    def __enter__(self) -> T:
+        return run(self._enter(wait_blocking))
+
+    def __exit__(self, *error: Any) -> None:
+        run(self.__aexit__(*error))
+
+    async def __aenter__(self) -> T:
+        return await self._enter(wait_in_asyncio)
+
+    async def __aexit__(self, *error: Any) -> None:
+        if self._manager:
+            await self._manager.__aexit__(*error)
+
+    def __call__(self, function: object) -> None:
+        raise TypeError(NO_DECORATORS)
+
+    async def _enter(self, wait: Waiter) -> T:
+        if self._manager:
+            raise RuntimeError("this object has been used; call lock or session again for each with statement")
+        self._manager = self._create(wait)
+        return await self._manager.__aenter__()
 
 
 def block(function: Callable[P, Iterator[T]]) -> Callable[P, AbstractContextManager[T]]:
     """Like contextmanager, but the result cannot be used as a decorator."""
     create = contextmanager(function)
-    return wraps(function)(lambda *args, **kwargs: _Block(create(*args, **kwargs)))
+    return wraps(function)(lambda *args, **kwargs: _SyncBlock(create(*args, **kwargs)))
 
 
-class _Block(AbstractContextManager[T]):
+class _SyncBlock(AbstractContextManager[T]):
     def __init__(self, manager: AbstractContextManager[T]) -> None:
         self._manager = manager
 
@@ -26,4 +60,4 @@ class _Block(AbstractContextManager[T]):
         return self._manager.__exit__(*error)
 
     def __call__(self, function: object) -> None:
-        raise TypeError("lkactor has no decorators; use a with statement inside the function")
+        raise TypeError(NO_DECORATORS)

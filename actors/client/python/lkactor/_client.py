@@ -3,13 +3,14 @@
 import os
 import socket
 import sys
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Iterable, Mapping
+from contextlib import asynccontextmanager
 
-from ._block import block
-from ._clock import now
+from ._block import Block
+from ._clock import Waiter, now, run, wait_blocking
 from ._lease import Lease
-from ._session import Session
-from ._transport import Transport, duration, spawn
+from ._session import Options, Session, only_lease
+from ._transport import Message, Transport, duration
 
 _File = str | os.PathLike[str] | None
 
@@ -17,8 +18,9 @@ _File = str | os.PathLike[str] | None
 class Client:
     """A client of one server or cluster. It connects on demand and needs no closing.
 
-    Threads and forked children can share a client. It uses TLS if ca or cert is set, or if an
-    address is not on loopback. Unusable addresses and files raise ValueError or OSError.
+    Threads, tasks, greenlets and forked children can share a client. It uses TLS if ca or cert is
+    set, or if an address is not on loopback. Unusable addresses and files raise ValueError or
+    OSError.
 
     Args:
         server: Comma-separated host:port list (LKACTOR_SERVER, default 127.0.0.1:7411).
@@ -58,13 +60,14 @@ class Client:
             ttl=ttl,
         )
 
-    @block
     def lock(
         self, name: str, *, timeout: float | None = None, shared: bool = False, limit: int = 0, min_hold: float = 0
-    ) -> Iterator[Lease]:
-        """Hold a lock for the duration of a with block, in a session of its own.
+    ) -> Block[Lease]:
+        """Hold a lock for the duration of a with or async with block, in a session of its own.
 
-        If the lease was lost and the block ends normally, LeaseLostError is raised.
+        If the lease was lost and the block ends normally, LeaseLostError is raised. In an async with
+        block, a loss also cancels the task. Waiting for a lock that the same thread or task holds, or
+        that a parent "lkactor run" holds, raises AlreadyHeldError.
 
         Args:
             timeout: Seconds in the queue before LockedError. 0 tries once, and None waits forever.
@@ -72,10 +75,9 @@ class Client:
             limit: Use the lock as a semaphore with this many slots. Implies shared (N11).
             min_hold: Keep an exclusive lock unavailable for this many seconds from the grant (N10).
         """
-        with self.lock_all([name], timeout=timeout, shared=shared, limit=limit, min_hold=min_hold) as leases:
-            yield leases[name]
+        options = Options([name], timeout, shared, limit, min_hold)
+        return Block(lambda wait: only_lease(self._hold(wait, options)))
 
-    @block
     def lock_all(
         self,
         names: Iterable[str],
@@ -84,43 +86,52 @@ class Client:
         shared: bool = False,
         limit: int = 0,
         min_hold: float = 0,
-    ) -> Iterator[dict[str, Lease]]:
+    ) -> Block[dict[str, Lease]]:
         """Like lock, but hold all of the locks or none, and yield their leases by name."""
-        with (
-            self.session() as session,
-            session.lock_all(names, timeout=timeout, shared=shared, limit=limit, min_hold=min_hold) as leases,
-        ):
-            yield leases
+        options = Options(names, timeout, shared, limit, min_hold)
+        return Block(lambda wait: self._hold(wait, options))
 
-    @block
-    def session(self) -> Iterator[Session]:
-        """Keep a session open for the duration of a with block. Its leases end with it (N3)."""
-        metadata = {"host": socket.gethostname(), "pid": str(os.getpid())} | self._metadata
-        body = {"name": self._name, "ttl": duration(self._ttl), "metadata": metadata}
-        opened = self._transport.call("OpenSession", body, now() + self._connect_timeout)
-        session = Session(self._transport, opened.response["sessionId"], self._ttl, self._connect_timeout)
-        try:
-            spawn(session._keep_alive)
-            spawn(session._monitor)
-            yield session
-        finally:
-            session._ended = True  # stops the keepalives even if the next call is interrupted
-            session._close()
+    def session(self) -> Block[Session]:
+        """Keep a session open for the duration of a with or async with block. Its leases end with it (N3)."""
+        return Block(self._open)
 
     def read(self, lock: str, key: str) -> str | None:
         """Return a value from the built-in store, or None if the key has none (N12)."""
-        result = self._transport.call("Read", {"lock": lock, "key": key}, now() + self._connect_timeout)
-        return result.response.get("value")
+        call = self._transport.call(wait_blocking, "Read", {"lock": lock, "key": key}, now() + self._connect_timeout)
+        return run(call).response.get("value")
 
     def write(self, lock: str, key: str, value: str, token: int) -> None:
         """Store a value of 1 byte to 64 KiB. May raise StaleTokenError or OutcomeUnknownError."""
-        body = {"lock": lock, "key": key, "value": value, "token": token}
-        self._transport.call_once("Write", body, now() + self._connect_timeout)
+        self._call_once("Write", {"lock": lock, "key": key, "value": value, "token": token})
 
     def delete(self, lock: str, key: str, token: int) -> None:
         """Delete a key, if it exists. It is fenced like write and raises the same errors."""
-        body = {"lock": lock, "key": key, "token": token}
-        self._transport.call_once("Delete", body, now() + self._connect_timeout)
+        self._call_once("Delete", {"lock": lock, "key": key, "token": token})
+
+    def _call_once(self, method: str, body: Message) -> None:
+        run(self._transport.call_once(wait_blocking, method, body, now() + self._connect_timeout))
+
+    @asynccontextmanager
+    async def _hold(self, wait: Waiter, options: Options) -> AsyncIterator[dict[str, Lease]]:
+        async with self._open(wait) as session, session._hold(wait, options, close=True) as leases:
+            yield leases
+
+    @asynccontextmanager
+    async def _open(self, wait: Waiter) -> AsyncIterator[Session]:
+        metadata = {"host": socket.gethostname(), "pid": str(os.getpid())} | self._metadata
+        body = {"name": self._name, "ttl": duration(self._ttl), "metadata": metadata}
+        deadline = now() + self._connect_timeout
+        opened = await self._transport.call(wait, "OpenSession", body, deadline)
+        # Keepalives have not started yet, so a blocked event loop may have cost the session its TTL.
+        while now() - opened.sent > 0.9 * self._ttl and now() < deadline:
+            opened = await self._transport.call(wait, "OpenSession", body, deadline)
+        session = Session(self._transport, opened, self._ttl, self._connect_timeout)
+        try:
+            session._start()
+            yield session
+        finally:
+            session._ended = True  # stops the keepalives even if the next call is interrupted
+            await session._close(wait)
 
 
 def _path(file: _File, variable: str) -> str:

@@ -1,14 +1,38 @@
 """A lease and its local deadline (steps 4, 5 and 8)."""
 
+import enum
+import logging
 import math
 import os
 import threading
+from typing import NamedTuple
 
-from ._clock import Flag, now
+from ._clock import Flag, Waiter, now, run, wait_blocking
+from ._keepalive import KeepAliveRecord
+from ._log import log
 from ._transport import Message
 from .errors import LeaseLostError
 
-REVOKED = "the lease was revoked"
+
+class Cause(enum.Enum):
+    EXPIRED = enum.auto()
+    REVOKED = enum.auto()
+    DEADLOCK = enum.auto()
+    SESSION_ENDED = enum.auto()
+    FINISHED = enum.auto()  # the application is done with the lease, or never owned it
+
+
+class Loss(NamedTuple):
+    """Why a lease is unusable. error is the exception behind it, if any."""
+
+    cause: Cause
+    text: str
+    error: Exception | None = None
+
+
+REVOKED = Loss(Cause.REVOKED, "the lease was revoked")
+REVOKED_BY_FORCE = Loss(Cause.REVOKED, "the lease was revoked by force")
+RELEASED = Loss(Cause.FINISHED, "the lease was released")
 
 
 class Lease:
@@ -23,7 +47,7 @@ class Lease:
         lost: An event that is set, and never cleared, when the work must stop or the block ends.
     """
 
-    def __init__(self, granted: Message, sent: float, margin: float) -> None:
+    def __init__(self, granted: Message, sent: float, margin: float, keepalives: KeepAliveRecord) -> None:
         self.lock: str = granted["lock"]
         self.token = int(granted["token"])
         self.shared: bool = granted.get("mode") == "MODE_SHARED"
@@ -31,7 +55,10 @@ class Lease:
         self.scope = self.lock if self.slot is None else f"{self.lock}#{self.slot}"
         self.lost: threading.Event = _LostEvent(self)
         self._stopped = Flag()
-        self._pid, self._margin, self._cause = os.getpid(), margin, REVOKED if granted.get("revoked") else ""
+        self._pid = os.getpid()
+        self._margin = margin
+        self._keepalives = keepalives
+        self._known_loss = REVOKED if granted.get("revoked") else None
         self._deadline = _local_deadline(granted, sent)
 
     def __repr__(self) -> str:
@@ -39,27 +66,48 @@ class Lease:
 
     def check(self) -> None:
         """Raise LeaseLostError if the work must stop. This makes no network call."""
-        if cause := self._loss():
-            raise LeaseLostError(f"lock {self.lock!r}, token {self.token}: {cause}")
+        if loss := self._loss():
+            raise self._error(loss) from loss.error
 
-    def _loss(self) -> str:
+    def _error(self, loss: Loss) -> LeaseLostError:
+        return LeaseLostError(f"lock {self.lock!r}, token {self.token}: {loss.text}")
+
+    def _loss(self) -> Loss | None:
         """Return why the lease is unusable, if it is. Signal handlers may call this."""
         if self._pid != os.getpid():
-            return "the lease belongs to the parent process"
-        if now() >= self._deadline - self._margin:
-            self._cause = self._cause or "the lease expired: the process stalled or could not reach the service"
-        return self._cause
+            return Loss(Cause.FINISHED, "the lease belongs to the parent process")
+        if self._is_late():
+            text = f"the lease expired: {self._keepalives.describe_gap()}"
+            self._lose(Loss(Cause.EXPIRED, text, self._keepalives.unexpected))
+        return self._known_loss
 
-    def _stop(self, cause: str) -> None:
+    def _is_late(self) -> bool:
+        """Report whether the lease's time is up, although no loss has been recorded."""
+        return self._known_loss is None and now() >= self._deadline - self._margin
+
+    def _lost_to(self, cause: Cause) -> bool:
+        loss = self._loss()
+        return loss is not None and loss.cause is cause
+
+    def _stop(self, loss: Loss) -> None:
         if not self._loss():
-            self._cause = cause
-            self._stopped.set()
+            self._lose(loss)
+
+    def _lose(self, loss: Loss) -> None:
+        self._known_loss = loss
+        self._stopped.set()
+        if loss.cause is not Cause.FINISHED:
+            log(logging.WARNING, "%s", self._error(loss))
 
     def _update(self, state: Message, sent: float) -> None:
         if not self._loss():
             self._deadline = max(self._deadline, _local_deadline(state, sent))
         if state.get("revoked"):
             self._stop(REVOKED)
+
+    async def _wait_for_loss(self, wait: Waiter, deadline: float = math.inf) -> None:
+        while not self._loss() and now() < deadline:
+            await wait(self._stopped, min(deadline, self._deadline - self._margin))
 
 
 def _local_deadline(state: Message, sent: float) -> float:
@@ -80,10 +128,9 @@ class _LostEvent(threading.Event):
         return bool(self._lease._loss())
 
     def set(self) -> None:
-        self._lease._stop("the application stopped the lease")
+        self._lease._stop(Loss(Cause.FINISHED, "the application stopped the lease"))
 
     def wait(self, timeout: float | None = None) -> bool:
-        lease, deadline = self._lease, math.inf if timeout is None else now() + timeout
-        while not self.is_set() and now() < deadline:
-            lease._stopped.wait(min(deadline, lease._deadline - lease._margin))
+        deadline = math.inf if timeout is None else now() + timeout
+        run(self._lease._wait_for_loss(wait_blocking, deadline))
         return self.is_set()

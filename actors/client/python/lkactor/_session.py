@@ -5,24 +5,49 @@ itself: it registers each request before sending it, and later merely marks the 
 Background threads, which are never interrupted, then cancel the request or release its lease.
 """
 
+import logging
 import math
 import os
 import sys
-import threading
-import time
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
+from typing import Any
 
 from . import errors
-from ._block import block
-from ._clock import Flag, Inbox, now
-from ._lease import REVOKED, Lease
-from ._transport import MAX_BACKOFF, QUEUED, Attempt, Message, Transport, duration, spawn
+from ._block import Block
+from ._clock import Flag, Inbox, Waiter, now, run, sleep, wait_in_asyncio, wait_in_background
+from ._keepalive import KeepAliveRecord
+from ._lease import RELEASED, REVOKED_BY_FORCE, Cause, Lease, Loss
+from ._log import log
+from ._native import new_mutex, spawn
+from ._tasks import Caller, cancel_on_loss, current_caller
+from ._transport import MAX_BACKOFF, QUEUED, Attempt, Message, Transport, duration
 
 CLEANUP_TIMEOUT = 3.0  # how long the application waits for a release, or for a session to close
 MAX_KEEPALIVE_INTERVAL = 5.0
 MAX_POLL = 20.0
+
+
+@dataclass(frozen=True)
+class Options:
+    """The arguments of lock and lock_all."""
+
+    names: Iterable[str]
+    timeout: float | None
+    shared: bool
+    limit: int
+    min_hold: float
+
+    def __post_init__(self) -> None:
+        if isinstance(self.names, str):
+            raise TypeError("lock_all takes a list of names; use lock for a single name")
+        if min(self.timeout or 0, self.limit, self.min_hold) < 0:
+            raise ValueError("timeout, limit and min_hold must not be negative")
+
+    def message(self) -> Message:
+        mode = "MODE_SHARED" if self.shared or self.limit else "MODE_EXCLUSIVE"
+        return {"mode": mode, "limit": self.limit, "minHold": duration(self.min_hold)}
 
 
 @dataclass(eq=False)
@@ -30,6 +55,8 @@ class _Request:
     """An acquire, tracked until its cancellation or release is acknowledged."""
 
     lock: str
+    session_id: str
+    caller: Caller
     seq: int = 0
     lease: Lease | None = None
     started: bool = False  # the application has received the lease
@@ -38,28 +65,36 @@ class _Request:
     inbox: Inbox[Attempt | None] = field(default_factory=Inbox)  # the current poll's results
 
 
-class Session:
-    """An owner of leases, created by Client.session. Threads that share it acquire in turn."""
+# The requests of all clients whose blocks have started. It is a plain set, because copying one needs
+# no mutex, which a fork could leave locked.
+_started: set[_Request] = set()
 
-    def __init__(self, transport: Transport, session_id: str, ttl: float, connect_timeout: float) -> None:
-        self.id = session_id
-        self._transport, self._ttl, self._connect_timeout = transport, ttl, connect_timeout
+
+class Session:
+    """An owner of leases, created by Client.session. Threads and tasks that share it acquire in turn."""
+
+    def __init__(self, transport: Transport, opened: Attempt, ttl: float, connect_timeout: float) -> None:
+        self.id: str = opened.response["sessionId"]
+        self._transport = transport
+        self._ttl = ttl
+        self._connect_timeout = connect_timeout
         self._pid = os.getpid()
-        self._mutex = threading.RLock()  # guards the following
+        self._opened = opened.sent
+        self._keepalives = KeepAliveRecord(ttl, opened.sent)
+        self._mutex = new_mutex()  # guards the following
         self._changed = Flag()  # see _notify
         self._requests: list[_Request] = []
         self._seq = 0
         self._ended = False
+        self._closed = False  # CloseSession has been sent
 
-    @block
     def lock(
         self, name: str, *, timeout: float | None = None, shared: bool = False, limit: int = 0, min_hold: float = 0
-    ) -> Iterator[Lease]:
+    ) -> Block[Lease]:
         """Like Client.lock, but in this session. A nested call can raise DeadlockError."""
-        with self.lock_all([name], timeout=timeout, shared=shared, limit=limit, min_hold=min_hold) as leases:
-            yield leases[name]
+        options = Options([name], timeout, shared, limit, min_hold)
+        return Block(lambda wait: only_lease(self._hold(wait, options)))
 
-    @block
     def lock_all(
         self,
         names: Iterable[str],
@@ -68,116 +103,190 @@ class Session:
         shared: bool = False,
         limit: int = 0,
         min_hold: float = 0,
-    ) -> Iterator[dict[str, Lease]]:
+    ) -> Block[dict[str, Lease]]:
         """Like Client.lock_all, but in this session. A nested call can raise DeadlockError."""
-        if isinstance(names, str):
-            raise TypeError("lock_all takes a list of names; use lock for a single name")
-        if min(timeout or 0, limit, min_hold) < 0:
-            raise ValueError("timeout, limit and min_hold must not be negative")
-        names = sorted(set(names))  # step 10
-        deadline = math.inf if timeout is None else now() + timeout
-        mode = "MODE_SHARED" if shared or limit else "MODE_EXCLUSIVE"
-        options = {"mode": mode, "limit": limit, "minHold": duration(min_hold)}
+        options = Options(names, timeout, shared, limit, min_hold)
+        return Block(lambda wait: self._hold(wait, options))
+
+    def _start(self) -> None:
+        spawn(lambda: run(self._keep_alive()))
+        spawn(self._monitor)
+
+    @asynccontextmanager
+    async def _hold(self, wait: Waiter, options: Options, close: bool = False) -> AsyncIterator[dict[str, Lease]]:
+        """Hold locks during a block. With close, a block that ends normally closes the session."""
+        names = sorted(set(options.names))  # step 10
+        deadline = math.inf if options.timeout is None else now() + options.timeout
         while True:
-            requests = [_Request(name) for name in names]
+            requests = [_Request(name, self.id, current_caller()) for name in names]
             try:
                 try:
-                    leases = [self._acquire(request, options, deadline) for request in requests]
+                    leases = [await self._acquire(wait, request, options.message(), deadline) for request in requests]
                     for lease in leases:
                         lease.check()
                 except (errors.DeadlockError, errors.LeaseLostError) as e:
-                    revoked = any(r.lease and r.lease._loss().startswith(REVOKED) for r in requests)
-                    if now() >= deadline or (revoked and not isinstance(e, errors.DeadlockError)):
-                        raise
-                    with self._mutex:
-                        if any(request.started for request in self._requests):
-                            raise
-                    continue  # no work has started, so start over
+                    if now() < deadline and self._may_start_over(requests, e):
+                        continue
+                    raise
                 for request in requests:
                     request.started = True
-                yield dict(zip(names, leases))
+                _started.update(requests)
+                with cancel_on_loss(leases) if wait is wait_in_asyncio else nullcontext():
+                    yield dict(zip(names, leases))
                 if self._has_threads():
                     for lease in leases:
                         lease.check()
+                    if close:
+                        _check_closed(leases, await self._close(wait))
                 return
             finally:
                 for request in requests:
                     request.done = True
+                _started.difference_update(requests)
                 if self._has_threads():
                     with self._mutex:
-                        _stop_leases(requests, "the lease was released")
+                        _stop_leases(requests, RELEASED)
                         self._notify()
-                    self._wait(lambda: set(requests).isdisjoint(self._requests), now() + CLEANUP_TIMEOUT)
+                    await self._wait(wait, lambda: set(requests).isdisjoint(self._requests), now() + CLEANUP_TIMEOUT)
 
-    def _acquire(self, request: _Request, options: Message, deadline: float) -> Lease:
+    def _may_start_over(self, requests: list[_Request], error: errors.Error) -> bool:
+        """Report whether no work has started, and no operator wants the job stopped (step 10)."""
+        revoked = any(r.lease and r.lease._lost_to(Cause.REVOKED) for r in requests)
+        if revoked and not isinstance(error, errors.DeadlockError):
+            return False
+        with self._mutex:
+            return not any(request.started for request in self._requests)
+
+    async def _acquire(self, wait: Waiter, request: _Request, options: Message, deadline: float) -> Lease:
         self._check()
         # However short the timeout is, allow enough time to learn whether the lock is free.
         respond_by = max(deadline, now() + self._connect_timeout)
-        if not self._wait(lambda: self._register(request), respond_by):
+        if not await self._wait(wait, lambda: self._register(request), respond_by):
             raise errors.UnavailableError(f"lock {request.lock!r}: an earlier request is still pending")
         body = options | {"seq": request.seq, "lock": request.lock, "noWait": now() >= deadline}
         queued = None
         while True:
             poll = min(self._ttl / 3, MAX_POLL) if queued else 0
-            body["pollTimeout"], request.inbox = duration(poll), Inbox()
+            body["pollTimeout"] = duration(poll)
+            request.inbox = Inbox()
+            limit = deadline if queued else respond_by
             try:
-                result = self._call("Acquire", body, deadline if queued else respond_by, poll, request.inbox)
+                result = await self._call(wait, "Acquire", body, limit, poll=poll, inbox=request.inbox)
             except errors.UnavailableError:
                 if queued:
                     raise _acquire_error(request.lock, queued) from None
                 raise
-            with self._mutex:
-                self._check()
-                if result.response["status"] == QUEUED:
-                    queued = result.response
-                elif result.response["status"] == "ACQUIRE_STATUS_GRANTED":
-                    lease = Lease(result.response["lease"], result.sent, margin=self._ttl / 10)
-                    if lease._loss() in ("", REVOKED):  # otherwise the response is too old (step 4)
-                        request.lease = lease
-                        self._notify()
-                        lease.check()
-                        return lease
-                else:
-                    error = _acquire_error(request.lock, result.response)
-                    if isinstance(error, errors.DeadlockError):
-                        _stop_leases(self._requests, str(error))  # step 8
-                    raise error
+            if result.response["status"] == QUEUED:
+                if not queued:
+                    await self._check_not_nested(wait, request, result.response, respond_by)
+                queued = result.response
+            elif lease := self._accept(request, result):
+                return lease
+
+    def _accept(self, request: _Request, result: Attempt) -> Lease | None:
+        """Apply a final status. Return None if it is a grant that is too old to use (step 4)."""
+        with self._mutex:
+            self._check()
+            if result.response["status"] != "ACQUIRE_STATUS_GRANTED":
+                error = _acquire_error(request.lock, result.response)
+                if isinstance(error, errors.DeadlockError):
+                    _stop_leases(self._requests, Loss(Cause.DEADLOCK, str(error), error))  # step 8
+                raise error
+            lease = Lease(result.response["lease"], result.sent, self._ttl / 10, self._keepalives)
+            if lease._is_late():
+                return None
+            request.lease = lease
+            self._notify()
+            lease.check()
+            return lease
+
+    async def _check_not_nested(self, wait: Waiter, request: _Request, queued: Message, deadline: float) -> None:
+        """Raise AlreadyHeldError if a holder of the lock is waiting for the caller."""
+        enclosing = {
+            held.session_id: "an enclosing block of this thread or task"
+            for held in _started.copy()
+            if held.lock == request.lock and request.caller.stops(held.caller, wait)
+        }
+        for parent in os.getenv("LKACTOR_SESSIONS", "").split():
+            enclosing[parent] = "a parent 'lkactor run' or 'lkactor acquire'"
+        for session_id, holder in enclosing.items():
+            if await self._holds(wait, session_id, request.lock, queued, deadline):
+                raise errors.AlreadyHeldError(
+                    f"lock {request.lock!r} is already held by {holder}, so waiting for it would never end; "
+                    "locks are not reentrant"
+                )
+
+    async def _holds(self, wait: Waiter, session_id: str, lock: str, queued: Message, deadline: float) -> bool:
+        """Report whether a session holds the lock that a QUEUED response describes."""
+        listed = [holder["session"].get("id") for holder in queued.get("holders", [])]
+        if session_id in listed or len(listed) == queued.get("holderCount", 0):
+            return session_id in listed
+        try:
+            result = await self._transport.call(wait, "GetSession", {"sessionId": session_id}, deadline)
+        except (errors.SessionEndedError, errors.PermissionDeniedError):
+            return False  # it has ended, or belongs to another cluster or user
+        return any(lease["lock"] == lock for lease in result.response["session"].get("leases", []))
 
     def _register(self, request: _Request) -> bool:
         """Add request unless an earlier one is pending (step 3). The caller must hold the mutex."""
-        if idle := all(r.lease and not r.done for r in self._requests):
-            request.seq = self._seq = self._seq + 1
-            self._requests.append(request)
-        return idle
+        if not all(r.lease and not r.done for r in self._requests):
+            return False
+        self._seq += 1
+        request.seq = self._seq
+        self._requests.append(request)
+        return True
 
-    def _keep_alive(self) -> None:
+    async def _keep_alive(self) -> None:
         """Send keepalives until the session ends (step 2)."""
-        sent = now()
-        while not self._wait(lambda: self._ended, sent + min(self._ttl / 3, MAX_KEEPALIVE_INTERVAL)):
-            if result := self._call_until_ended("KeepAlive", {}):
-                sent = result.sent
+        record = self._keepalives
+
+        async def wait(flag: Flag, deadline: float) -> None:
+            await wait_in_background(flag, deadline)
+            record.awake()
+
+        due = self._opened + min(self._ttl / 3, MAX_KEEPALIVE_INTERVAL)
+        while not await self._wait(wait, lambda: False, due):
+            try:
+                result = await self._call(wait, "KeepAlive", {}, math.inf, failed=record.failed)
                 with self._mutex:
-                    self._reconcile(result.response, sent)
+                    self._reconcile(result.response, result.sent)
+                record.succeeded(result.sent)
+                due = result.sent + min(self._ttl / 3, MAX_KEEPALIVE_INTERVAL)
+                continue
+            except errors.SessionEndedError:
+                return
+            except errors.Error as e:
+                record.failed(str(e))
+            except Exception as e:
+                record.failed_unexpectedly(e)
+            due = now() + min(self._ttl / 8, MAX_BACKOFF)
 
     def _reconcile(self, response: Message, sent: float) -> None:
-        """Apply a keepalive response (steps 5 and 6). The caller must hold the mutex."""
-        listed = {(state["lock"], int(state["token"])): state for state in response.get("leases", [])}
+        """Apply a keepalive response (steps 5, 6 and 8). The caller must hold the mutex."""
+        listed = _by_token(response)
         last = int(response.get("lastSeq", 0))
+        status = response.get("lastStatus")
         for request in self._requests:
-            decided = request.seq < last or (request.seq == last and response.get("lastStatus") != QUEUED)
-            if request.lease is None:
+            decided = request.seq < last or (request.seq == last and status != QUEUED)
+            lease = request.lease
+            if lease is None:
                 if not request.done and (decided or request.seq > last):
                     request.inbox.put(None)
-            elif state := listed.get((request.lock, request.lease.token)):
-                request.lease._update(state, sent)
+                continue
+            if status == "ACQUIRE_STATUS_DEADLOCK" and request.seq < last:
+                error = errors.DeadlockError("deadlock: this session is the victim")
+                lease._stop(Loss(Cause.DEADLOCK, str(error), error))
+            if state := listed.get((lease.lock, lease.token)):
+                lease._update(state, sent)
             elif decided:
-                request.lease._stop(f"{REVOKED} by force")
+                lease._stop(REVOKED_BY_FORCE)
 
     def _monitor(self) -> None:
         """Clean up expired leases and finished requests until the session ends (steps 7 and 9)."""
         while not self._ended:
             with self._mutex:
-                changed, wake_at = self._changed, math.inf
+                changed = self._changed
+                wake_at = math.inf
                 for request in self._requests:
                     if request.lease and now() >= request.lease._deadline:
                         request.done = True
@@ -185,56 +294,68 @@ class Session:
                         wake_at = min(wake_at, request.lease._deadline)
                     if request.done and not request.cleaning:
                         with suppress(RuntimeError):  # out of threads; try again in the next round
-                            spawn(self._clean_up, request)
+                            spawn(lambda request: run(self._clean_up(request)), request)
                             request.cleaning = True
-            changed.wait(wake_at)
+            changed.block(wake_at)
 
-    def _clean_up(self, request: _Request) -> None:
-        if request.lease:
-            request.lease._stop("the lease was released")
-            body = {"lock": request.lock, "token": request.lease.token, "skipMinHold": not request.started}
-            self._call_until_ended("Release", body)
-        else:
-            self._call_until_ended("CancelAcquire", {"seq": request.seq})
+    async def _clean_up(self, request: _Request) -> None:
+        """Release a request's lease or cancel it, until that succeeds or the session ends."""
+        method = "CancelAcquire"
+        body: Message = {"seq": request.seq}
+        if lease := request.lease:
+            lease._stop(RELEASED)
+            method = "Release"
+            body = {"lock": lease.lock, "token": lease.token, "skipMinHold": not request.started}
+            if lease._lost_to(Cause.EXPIRED):
+                body["expired"] = True  # N7
+        logged = False
+        while not self._ended:
+            try:
+                await self._call(wait_in_background, method, body, math.inf)
+                break
+            except Exception as e:
+                if not logged and not self._ended:
+                    log(logging.WARNING, "%s of lock %r failed, and is retried", method, request.lock, exception=e)
+                    logged = True
+                await sleep(wait_in_background, min(self._ttl / 8, MAX_BACKOFF))
         with self._mutex:
             self._requests.remove(request)
             self._notify()
 
-    def _close(self) -> None:
-        if self._has_threads():
-            self._end("the session was closed")
-            with suppress(errors.Error):  # the session expires instead
-                self._transport.call("CloseSession", {"sessionId": self.id}, now() + CLEANUP_TIMEOUT)
+    async def _close(self, wait: Waiter) -> Message:
+        """End the session. Return the service's response, or {} if there is none."""
+        if self._closed or not self._has_threads():
+            return {}
+        body: Message = {"sessionId": self.id}
+        with self._mutex:
+            self._end(Loss(Cause.FINISHED, "the session was closed"))
+            leases = [request.lease for request in self._requests if request.lease]
+            if leases and all(lease._lost_to(Cause.EXPIRED) for lease in leases):
+                body["expired"] = True  # N7
+        try:
+            result = await self._transport.call(wait, "CloseSession", body, now() + CLEANUP_TIMEOUT)
+        except errors.Error as e:
+            log(logging.WARNING, "session %s could not be closed, and will expire: %s", self.id, e)
+            result = None
+        self._closed = True
+        return result.response if result else {}
 
-    def _end(self, cause: str) -> None:
+    def _end(self, loss: Loss) -> None:
         with self._mutex:
             self._ended = True
-            _stop_leases(self._requests, cause)
+            _stop_leases(self._requests, loss)
             self._notify()
 
-    def _call(
-        self,
-        method: str,
-        body: Message,
-        deadline: float,
-        poll: float = 0,
-        inbox: Inbox[Attempt | None] | None = None,
-    ) -> Attempt:
+    async def _call(self, wait: Waiter, method: str, body: Message, deadline: float, **options: Any) -> Attempt:
+        """Like Transport.call, but for this session, and until it ends."""
         body = body | {"sessionId": self.id}
         try:
-            return self._transport.call(method, body, deadline, check=self._check, poll=poll, inbox=inbox)
+            return await self._transport.call(wait, method, body, deadline, check=self._check, **options)
         except errors.SessionEndedError:
-            self._end("the session has ended")
+            self._end(Loss(Cause.SESSION_ENDED, "the session has ended"))
             raise
 
-    def _call_until_ended(self, method: str, body: Message) -> Attempt | None:
-        while not self._ended:
-            with suppress(errors.Error, RuntimeError):  # RuntimeError: out of threads
-                return self._call(method, body, math.inf)
-            time.sleep(min(self._ttl / 8, MAX_BACKOFF))
-        return None
-
-    def _wait(self, condition: Callable[[], bool], deadline: float) -> bool:
+    async def _wait(self, wait: Waiter, condition: Callable[[], bool], deadline: float) -> bool:
         """Wait until the session ends or condition holds under the mutex. False means timeout."""
         while True:
             with self._mutex:
@@ -243,11 +364,12 @@ class Session:
                 changed = self._changed
             if now() >= deadline:
                 return False
-            changed.wait(deadline)
+            await wait(changed, deadline)
 
     def _notify(self) -> None:
-        """Wake all waiting threads. The caller must hold the mutex."""
-        changed, self._changed = self._changed, Flag()
+        """Wake all waiting threads and tasks. The caller must hold the mutex."""
+        changed = self._changed
+        self._changed = Flag()
         changed.set()
 
     def _check(self) -> None:
@@ -261,15 +383,42 @@ class Session:
         return not sys.is_finalizing() and self._pid == os.getpid()
 
 
-def _stop_leases(requests: list[_Request], cause: str) -> None:
+@asynccontextmanager
+async def only_lease(hold: AbstractAsyncContextManager[dict[str, Lease]]) -> AsyncIterator[Lease]:
+    async with hold as leases:
+        (lease,) = leases.values()
+        yield lease
+
+
+def _by_token(response: Message) -> dict[tuple[str, int], Message]:
+    return {(state["lock"], int(state["token"])): state for state in response.get("leases", [])}
+
+
+def _check_closed(leases: list[Lease], response: Message) -> None:
+    """Raise LeaseLostError if the response to CloseSession proves that a lease ended early (step 11)."""
+    # A duplicate of the request may have closed the session, and then the response says nothing.
+    if not response.get("closed"):
+        return
+    listed = _by_token(response)
+    for lease in leases:
+        # Past its deadline, the lease may have expired after the work was done.
+        if (lease.lock, lease.token) not in listed and now() < lease._deadline:
+            error = lease._error(REVOKED_BY_FORCE)
+            log(logging.WARNING, "%s", error)
+            raise error
+
+
+def _stop_leases(requests: list[_Request], loss: Loss) -> None:
     for request in requests:
         if request.lease:
-            request.lease._stop(cause)
+            request.lease._stop(loss)
 
 
 def _acquire_error(lock: str, response: Message) -> errors.Error:
     def holder(session: Message, lease: Message) -> errors.Holder:
-        return errors.Holder(session.get("name", ""), int(lease["token"]), session.get("metadata", {}))
+        return errors.Holder(
+            session.get("name", ""), int(lease["token"]), session.get("metadata", {}), session.get("user", "")
+        )
 
     match response["status"].removeprefix("ACQUIRE_STATUS_"):
         case "QUEUED" | "LOCKED":
@@ -289,5 +438,5 @@ def _acquire_error(lock: str, response: Message) -> errors.Error:
         case "ENDED":
             return errors.LeaseLostError(f"lock {lock!r}: the lease ended before the grant arrived")
         case "ALREADY_HELD":
-            return errors.Error(f"this session already holds {lock!r}; locks are not reentrant")
+            return errors.AlreadyHeldError(f"this session already holds {lock!r}; locks are not reentrant")
     return errors.Error(f"lock {lock!r}: an operator canceled the request")

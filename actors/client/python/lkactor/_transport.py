@@ -1,22 +1,24 @@
 """JSON over HTTP, with retries and failover (step 1)."""
 
-import _thread
 import ipaddress
 import json
+import logging
+import math
 import os
 import random
 import re
 import ssl
-import time
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from http.client import HTTPConnection, HTTPException, HTTPResponse
 from typing import Any
 
 from . import errors
-from ._clock import Inbox, now
+from ._clock import Inbox, Waiter, now, sleep
+from ._log import log
+from ._native import Connection, spawn
 
 Message = dict[str, Any]
 
@@ -26,7 +28,16 @@ QUEUED = "ACQUIRE_STATUS_QUEUED"
 ATTEMPT_TIMEOUT = 10.0
 MIN_BACKOFF, MAX_BACKOFF = 0.02, 1.0
 MAX_IDLE_CONNECTIONS = 8  # per endpoint
-TRANSIENT_LIMITS = {"in_flight", "in_flight_bytes", "buffered_bytes", "calls"}
+# OpenSSL's names for the TLS alerts that reject a certificate.
+CERTIFICATE_ALERTS = {
+    "SSLV3_ALERT_BAD_CERTIFICATE",
+    "SSLV3_ALERT_CERTIFICATE_EXPIRED",
+    "SSLV3_ALERT_CERTIFICATE_REVOKED",
+    "SSLV3_ALERT_CERTIFICATE_UNKNOWN",
+    "SSLV3_ALERT_UNSUPPORTED_CERTIFICATE",
+    "TLSV1_ALERT_UNKNOWN_CA",
+    "TLSV13_ALERT_CERTIFICATE_REQUIRED",
+}
 FINAL_ERRORS = {
     "SESSION_NOT_FOUND": errors.SessionEndedError,
     "STALE_TOKEN": errors.StaleTokenError,
@@ -41,14 +52,6 @@ def duration(seconds: float) -> str:
     return f"{seconds:.6f}s"
 
 
-def spawn(target: Callable[..., object], *args: object) -> None:
-    """Start a daemon thread.
-
-    This avoids Thread.start, which can turn a KeyboardInterrupt into a RuntimeError.
-    """
-    _thread.start_new_thread(target, args)
-
-
 def backoff() -> Iterator[float]:
     # Avoid the global random generator, which the application may have seeded.
     jitter, delay = random.SystemRandom(), MIN_BACKOFF
@@ -61,28 +64,31 @@ class Endpoint:
     """The address of a member, and the idle connections to it."""
 
     def __init__(self, address: str) -> None:
-        self.address, self.pid = address, os.getpid()
-        self.idle: deque[HTTPConnection] = deque()
+        self.address = address
+        self.pid = os.getpid()
+        self.idle: deque[Connection] = deque()
         match = re.fullmatch(r"(\[[^]\s]+\]|[^:/\s]+):(\d+)", address)
         if not match or int(match[2]) > 65535:
             raise ValueError(f"server address {address!r} must have the form host:port")
+        self.host = match[1].strip("[]")
+        self.port = int(match[2])
         try:
-            self.loopback = ipaddress.ip_address(match[1].strip("[]")).is_loopback
+            self.loopback = ipaddress.ip_address(self.host).is_loopback
         except ValueError:
-            self.loopback = match[1] == "localhost"
+            self.loopback = self.host == "localhost"
 
-    def connection(self, tls: ssl.SSLContext | None) -> HTTPConnection:
+    def connection(self, tls: ssl.SSLContext | None) -> Connection:
         if self.pid != os.getpid():  # after a fork, the parent still uses these sockets
             self.close_idle()
             self.pid = os.getpid()
         with suppress(IndexError):
             return self.idle.pop()
-        return HTTPSConnection(self.address, context=tls) if tls else HTTPConnection(self.address)
+        return Connection(self.host, self.port, tls, ATTEMPT_TIMEOUT)
 
     def close_idle(self, keep: int = 0) -> None:
         with suppress(IndexError):
             while len(self.idle) > keep:
-                self.idle.popleft().close()
+                self.idle.popleft().disconnect()
 
     __del__ = close_idle
 
@@ -96,6 +102,7 @@ class Attempt:
     response: Message = field(default_factory=dict)
     reason: str = "NOT_LOGGED"  # empty on success
     error: str = ""
+    unexpected: Exception | None = None  # a failure that is not the network's, so a retry is futile
 
 
 class Transport:
@@ -113,22 +120,26 @@ class Transport:
         if api_key_file:
             self._load_api_key()
 
-    def call(
+    async def call(
         self,
+        wait: Waiter,
         method: str,
         body: Message,
         deadline: float,
         *,
         check: Callable[[], None] = lambda: None,
+        failed: Callable[[str], None] = lambda error: None,
         poll: float = 0,
         inbox: Inbox[Attempt | None] | None = None,
     ) -> Attempt:
         """Retry an idempotent call until it succeeds or fails permanently. Stop if check raises.
 
         The server may park the call for poll seconds. Another thread can put None in inbox to have
-        the call resent immediately.
+        the call resent immediately. failed receives the error of each attempt that is retried.
         """
-        results, data, delays = inbox or Inbox(), json.dumps(body).encode(), backoff()
+        results = inbox or Inbox()
+        data = json.dumps(body).encode()
+        delays = backoff()
         rejections: Counter[int] = Counter()
         latest, resend_at, error = None, now(), "no response"
         while now() < deadline:
@@ -138,17 +149,20 @@ class Transport:
                     self._current = (latest.endpoint + 1) % len(self._endpoints)
                 latest = Attempt(self._current, now())
                 resend_at = latest.sent + self._retry_after + poll
-                spawn(lambda attempt: results.put(self._send(attempt, method, data, poll)), latest)
+                spawn(self._attempt, latest, method, data, poll, results.put)
             try:
-                result = results.get(min(resend_at, deadline))
+                result = await results.get(wait, min(resend_at, deadline))
             except IndexError:
                 continue
             if result is None:
                 latest, resend_at = None, now()
+            elif result.unexpected:
+                raise result.unexpected
             elif result.reason in FINAL_ERRORS:
                 raise FINAL_ERRORS[result.reason](result.error)
             elif result.reason:
                 error = result.error
+                failed(error)
                 # Give up only once most members have rejected the client twice. The first rejection
                 # reloads the credentials, and a single member may be misconfigured.
                 rejections[result.endpoint] += result.reason == "UNAUTHENTICATED"
@@ -161,55 +175,68 @@ class Transport:
         server = ",".join(endpoint.address for endpoint in self._endpoints)
         raise errors.UnavailableError(f"cannot reach the lock service at {server}: {error}")
 
-    def call_once(self, method: str, body: Message, deadline: float) -> None:
+    async def call_once(self, wait: Waiter, method: str, body: Message, deadline: float) -> None:
         """Make a call that must not take effect twice."""
+        data = json.dumps(body).encode()
         for delay in backoff():
             # A frozen member or a dead connection would leave the outcome unknown, so probe first.
-            probe = self.call("ListEvents", {}, deadline)
-            result = self._send(Attempt(probe.endpoint, now()), method, json.dumps(body).encode(), 0)
+            probe = await self.call(wait, "ListEvents", {}, deadline)
+            results: Inbox[Attempt] = Inbox()
+            spawn(self._attempt, Attempt(probe.endpoint, now()), method, data, 0, results.put)
+            result = None
+            while result is None:  # the attempt has a timeout of its own
+                with suppress(IndexError):
+                    result = await results.get(wait, math.inf)
+            if result.unexpected:
+                raise errors.OutcomeUnknownError(f"{method}: {result.unexpected!r}") from result.unexpected
             if not result.reason:
                 return
             if result.reason not in ("NOT_LOGGED", "UNAUTHENTICATED"):
                 raise FINAL_ERRORS.get(result.reason, errors.OutcomeUnknownError)(result.error)
-            time.sleep(delay)
+            await sleep(wait, delay)
 
-    def _send(self, attempt: Attempt, method: str, data: bytes, poll: float) -> Attempt:
+    def _attempt(
+        self, attempt: Attempt, method: str, data: bytes, poll: float, done: Callable[[Attempt], None]
+    ) -> None:
+        """Send a request once, and pass the result to done. This is the main function of a thread."""
         endpoint = self._endpoints[attempt.endpoint]
-        conn = endpoint.connection(self._tls)
         try:
-            if conn.sock is None:
-                conn.timeout = ATTEMPT_TIMEOUT
-                conn.connect()
-            conn.sock.settimeout(ATTEMPT_TIMEOUT + poll)
+            self._send(attempt, method, data, poll)
+        except (OSError, HTTPException, json.JSONDecodeError) as e:
+            attempt.error = str(e)
+            if _is_certificate_error(e):
+                attempt.reason = "UNAUTHENTICATED"
+        except Exception as e:
+            attempt.unexpected = e
+            attempt.error = repr(e)
+        if attempt.reason:
+            attempt.error = f"{method} at {endpoint.address}: {attempt.error}"
+            log(logging.DEBUG, "%s", attempt.error)
+            if attempt.reason == "UNAUTHENTICATED":
+                self._reload()
+            endpoint.close_idle()
+        done(attempt)
+
+    def _send(self, attempt: Attempt, method: str, data: bytes, poll: float) -> None:
+        endpoint = self._endpoints[attempt.endpoint]
+        connection = endpoint.connection(self._tls)
+        reusable = False
+        try:
+            connection.settimeout(ATTEMPT_TIMEOUT + poll)
+            http = HTTPConnection(endpoint.address)
+            http.sock = connection
             attempt.reason = "OUTCOME_UNKNOWN"
             with suppress(ConnectionError, ssl.SSLError):  # a TLS alert may say why the server hung up
-                conn.request("POST", f"/lkactor.v1.LockService/{method}", data, self._headers)
-            response = conn.getresponse()
-            text = response.read().decode(errors="replace")
-            if response.status == 200:
-                attempt.response, attempt.reason = json.loads(text), ""
-                endpoint.idle.append(conn)
+                http.request("POST", f"/lkactor.v1.LockService/{method}", data, self._headers)
+            response = http.getresponse()
+            _read_response(attempt, response)
+            reusable = not attempt.reason and not response.will_close
+        finally:
+            if reusable:
+                endpoint.idle.append(connection)
                 endpoint.close_idle(keep=MAX_IDLE_CONNECTIONS)
-                return attempt
-            if reason := response.getheader("Lkactor-Reason"):
-                failure = json.loads(text)
-                attempt.reason, message = reason.removeprefix("REASON_"), failure.get("message")
-                if any(d.get("debug", {}).get("field") in TRANSIENT_LIMITS for d in failure.get("details", [])):
-                    attempt.reason = "NOT_LOGGED"
             else:
-                message = f"HTTP {response.status}: {text.strip():.200}"
-                if response.status in (400, 413):
-                    attempt.reason = "INVALID_ARGUMENT"
-        except (OSError, HTTPException, ValueError) as e:
-            message = str(e)
-            if isinstance(e, ssl.SSLError) and re.search("CERTIFICATE|UNKNOWN_CA", message):
-                attempt.reason = "UNAUTHENTICATED"
-        attempt.error = f"{method} at {endpoint.address}: {message}"
-        if attempt.reason == "UNAUTHENTICATED":
-            self._reload()
-        conn.close()
-        endpoint.close_idle()
-        return attempt
+                connection.disconnect()
 
     def _reload(self) -> None:
         # Reload only regular files, because a pipe can be read only once. Ignore errors, because a
@@ -240,3 +267,24 @@ class Transport:
         except OSError as e:
             raise OSError(f"loading ca={self._ca!r}, cert={self._cert!r}, key={self._key!r}: {e}") from e
         self._tls = tls
+
+
+def _read_response(attempt: Attempt, response: HTTPResponse) -> None:
+    text = response.read().decode(errors="replace")
+    if response.status == 200:
+        attempt.response = json.loads(text)
+        attempt.reason = ""
+    elif reason := response.getheader("Lkactor-Reason"):
+        failure = json.loads(text)
+        transient = any(detail.get("debug", {}).get("transient") for detail in failure.get("details", []))
+        attempt.reason = "NOT_LOGGED" if transient else reason.removeprefix("REASON_")
+        attempt.error = failure.get("message", "")
+    else:
+        attempt.error = f"HTTP {response.status}: {text.strip():.200}"
+        if response.status in (400, 413):
+            attempt.reason = "INVALID_ARGUMENT"
+
+
+def _is_certificate_error(error: Exception) -> bool:
+    """Report whether either side of a TLS handshake rejected the other."""
+    return isinstance(error, ssl.SSLCertVerificationError) or getattr(error, "reason", None) in CERTIFICATE_ALERTS

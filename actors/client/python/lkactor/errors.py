@@ -4,15 +4,20 @@ import typing as _typing
 
 
 class Holder(_typing.NamedTuple):
-    """The name and metadata of a session that holds a lock, and its token."""
+    """The name, metadata and user of a session that holds a lock, and its token."""
 
     name: str
     token: int
     metadata: dict[str, str]
+    user: str = ""
 
     def __str__(self) -> str:
-        origin = "".join(f", {key} {self.metadata[key]}" for key in ("host", "pid") if key in self.metadata)
-        return f"{self.name!r} (token {self.token}{origin})"
+        details = [f"token {self.token}"]
+        details += [f"{key} {self.metadata[key]}" for key in ("host", "pid") if key in self.metadata]
+        if self.user:
+            details.append(f"user {self.user!r}")
+        details += [f"{key} {self.metadata[key]!r}" for key in ("login", "reason") if key in self.metadata]
+        return f"{self.name!r} ({', '.join(details)})"
 
 
 class WaitEdge(_typing.NamedTuple):
@@ -39,6 +44,10 @@ class LockedError(Error):
     def __init__(self, message: str, lock: str = "", holders: tuple[Holder, ...] = ()) -> None:
         super().__init__(message)
         self.lock, self.holders = lock, holders
+
+
+class AlreadyHeldError(Error):
+    """The caller would wait for a lock that it holds itself. Locks are not reentrant (C1)."""
 
 
 class DeadlockError(Error):

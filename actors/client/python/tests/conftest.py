@@ -1,5 +1,6 @@
 import os
 import socket
+import subprocess
 import time
 from contextlib import ExitStack, suppress
 
@@ -70,3 +71,23 @@ def suspend(monkeypatch):
     real, pauses = time.clock_gettime, []
     monkeypatch.setattr(time, "clock_gettime", lambda clock: real(clock) + sum(pauses) * (clock == time.CLOCK_BOOTTIME))
     return pauses.append
+
+
+@pytest.fixture
+def secure(ports, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    script = """
+        for name in server job stranger; do
+            openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=$name \
+                -addext subjectAltName=IP:127.0.0.1 -keyout $name.key -out $name.pem
+        done
+        printf 'users:\n  job:\n    certificate: job\n    roles: {a: user}\n' >auth.yaml
+        lkactor key create etl --auth-file auth.yaml --role user:a >api.key
+    """
+    subprocess.run(["sh", "-ec", script], check=True)
+    flags = "--memory --tls-cert server.pem --tls-key server.key --client-ca job.pem --auth-file auth.yaml"
+    with Server(next(ports), *flags.split()) as server:
+        eventually(server.listening)
+        monkeypatch.setenv("LKACTOR_SERVER", server.address)
+        monkeypatch.setenv("LKACTOR_CA", "server.pem")
+        yield server

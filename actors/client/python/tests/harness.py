@@ -54,6 +54,12 @@ def post(address, path, body):
         return response.status, response.getheader("Lkactor-Reason"), json.load(response)
 
 
+def listening(address):
+    host, port = address.split(":")
+    with socket.socket() as probe:
+        return probe.connect_ex((host, int(port))) == 0
+
+
 class Process(subprocess.Popen):
     def __exit__(self, *error):
         self.kill()
@@ -67,8 +73,7 @@ class Server(Process):
 
     def listening(self):
         assert self.poll() is None, "the server exited"
-        with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", self.port)) == 0
+        return listening(self.address)
 
     def call(self, method, service="Lock", **body):
         def attempt():

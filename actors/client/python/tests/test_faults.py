@@ -1,5 +1,6 @@
 """Lost, duplicated and delayed messages, and failing members."""
 
+import logging
 import os
 import random
 import signal
@@ -34,6 +35,12 @@ def proxy_error(forward):
     return 404, None, "no such route"
 
 
+def endings(server):
+    """Return the cause of every lease that has ended."""
+    events = server.call("ListEvents", afterRevision=0)["events"]
+    return [event["cause"] for event in events if event["type"] == "EVENT_TYPE_LEASE_ENDED"]
+
+
 def await_extension(lease):
     deadline = lease._deadline
     eventually(lambda: lease.check() or lease._deadline > deadline)
@@ -48,7 +55,7 @@ def test_every_session_call_survives(server, proxy, proxied, fast_keepalives, fa
         with session.lock("a") as lease:
             assert lease.token == 1
             await_extension(lease)
-            pytest.raises(lkactor.LockedError, token, waiter, "a", timeout=0.1)
+            assert isinstance(background(token, waiter, "a", timeout=0.1).exception(TIMEOUT), lkactor.LockedError)
         assert server.counts("a") == (0, 0)
     assert waiter.id not in str(server.call("ListSessions"))
     assert random.getstate() == state
@@ -59,7 +66,7 @@ def test_write_is_repeated_only_if_it_had_no_effect(proxy, proxied):
     proxy.once("Write", lose_response)
     pytest.raises(lkactor.OutcomeUnknownError, proxied.write, "a", "k", "v", current)
     assert proxy.calls.count("Write") == 1
-    overloaded = 429, "REASON_LIMIT_EXCEEDED", {"details": [{"debug": {"field": "in_flight"}}]}
+    overloaded = 429, "REASON_LIMIT_EXCEEDED", {"details": [{"debug": {"transient": True}}]}
     for rejection in (503, "REASON_NOT_LOGGED", {}), overloaded:
         proxy.once("Write", lambda forward: rejection)
         proxied.write("a", "k", rejection[1], current)
@@ -107,11 +114,12 @@ def test_keepalive_restarts_stuck_poll(proxy, proxied, fast_keepalives, monkeypa
 
 def test_lease_expires_during_suspend_and_is_released(server, client, suspend):
     with client.session() as session:
-        with pytest.raises(lkactor.LeaseLostError, match="expired"), session.lock("a") as lease:
+        with pytest.raises(lkactor.LeaseLostError, match="expired: .* was stalled"), session.lock("a") as lease:
             suspend(LONG_TTL)
             assert lease.lost.is_set()
             server.await_counts("a", 0, 0)
         assert token(session, "a") == 2
+    assert endings(server) == ["CAUSE_EXPIRED", "CAUSE_RELEASED"]
 
 
 def test_next_acquire_waits_for_release(proxy, proxied, monkeypatch):
@@ -182,3 +190,45 @@ def test_revoked_grant_does_not_start_over(server, proxy, proxied):
         pass
     proxy.faults.clear()
     assert (token(proxied, "a"), token(proxied, "b")) == (2, 1)
+
+
+def test_delete_is_not_repeated(proxy, proxied):
+    proxy.once("Delete", lose_response)
+    pytest.raises(lkactor.OutcomeUnknownError, proxied.delete, "a", "k", token(proxied, "a"))
+    assert proxy.calls.count("Delete") == 1
+
+
+def test_duplicate_close_is_no_loss(proxy, proxied):
+    proxy.once("CloseSession", duplicate)
+    assert token(proxied, "a") == 1
+
+
+def test_expiry_after_the_work_is_no_loss(proxy, proxied, suspend, monkeypatch):
+    def close_late(forward):
+        forward()
+        suspend(LONG_TTL)
+        return 200, None, {"closed": True}
+
+    monkeypatch.setattr("lkactor._session.CLEANUP_TIMEOUT", 2 * LONG_TTL)
+    proxy.faults["CloseSession"] = close_late
+    assert token(proxied, "a") == 1
+
+
+def test_expiry_names_the_failure_and_is_logged(proxy, proxied, fast_keepalives, caplog):
+    proxy.faults["KeepAlive"] = proxy_error
+    with pytest.raises(lkactor.LeaseLostError) as e, proxied.lock("a") as lease:
+        eventually(lambda: "a keepalive failed" in caplog.text)
+        lease._deadline = 0
+    e.match("expired: the last keepalive succeeded .* s earlier; the later ones failed: KeepAlive at .* HTTP 404")
+    eventually(lambda: ("lkactor", logging.WARNING, str(e.value)) in caplog.record_tuples)
+
+
+def test_unexpected_exception_surfaces(client, fast_keepalives, monkeypatch, caplog):
+    with pytest.raises(lkactor.LeaseLostError, match="ZeroDivisionError") as e, client.lock("a") as lease:
+        with monkeypatch.context() as patch:
+            patch.setattr("lkactor._transport._read_response", lambda *_: 1 / 0)
+            pytest.raises(ZeroDivisionError, token, client, "b")
+            eventually(lambda: "failed unexpectedly" in caplog.text)
+            lease._deadline = 0
+            assert lease.lost.is_set()
+    assert isinstance(e.value.__cause__, ZeroDivisionError)

@@ -10,7 +10,7 @@ import lkactor
 
 
 def test_readme_examples(client):
-    exec("\n".join(code for code in EXAMPLES if "psycopg" not in code), {})
+    exec("\n".join(code for code in EXAMPLES if "psycopg" not in code), {"__name__": "__main__"})
     assert client.read("imports", "next") == "3"
 
 
@@ -30,7 +30,7 @@ def test_pip_installs_offline(tmp_path, sdist):
 def test_timeout_names_holder_and_leaves_queue(server, client, timeout):
     with client.lock("a"), client.session() as session:
         with pytest.raises(lkactor.LockedError, match=f"'a' is held by 'etl' .token 1, .*pid {os.getpid()}") as e:
-            token(session, "a", timeout=timeout)
+            background(token, session, "a", timeout=timeout).result(TIMEOUT)
         assert server.counts("a") == (1, 0)
         assert token(session, "free", timeout=timeout) == 1
     assert pickle.loads(pickle.dumps(e.value)).holders[0].name == "etl"
@@ -160,3 +160,31 @@ def test_invalid_requests_leave_session_usable(client):
         pytest.raises(lkactor.Error, token, session, "b", limit=1.5).match("limit")
         assert token(session, "b") == 1
     pytest.raises(lkactor.LeaseLostError, lease.check).match("released")
+
+
+def test_forced_revocation_between_keepalives_is_reported(server, client):
+    with pytest.raises(lkactor.LeaseLostError, match="'b', token 1: .* revoked by force"):
+        with client.lock_all(["a", "b"]) as leases:
+            server.revoke(leases["b"], force=True)
+    assert server.counts("a") == (0, 0)
+
+
+def test_waiting_for_own_lock_fails_at_once(server, client):
+    with client.lock("a"), client.lock("b", shared=True):
+        pytest.raises(lkactor.AlreadyHeldError, token, lkactor.Client(), "a", timeout=None).match("this thread")
+        pytest.raises(lkactor.AlreadyHeldError, token, client, "b")
+        assert server.counts("a") == server.counts("b") == (1, 0)
+        assert token(client, "b", shared=True) == 2
+
+
+def test_waiting_for_parent_fails_at_once(server, monkeypatch):
+    for _ in range(12):  # more than a response lists
+        parent = server.call("OpenSession", name="reader", ttl="3600s")["sessionId"]
+        server.call("Acquire", sessionId=parent, seq=1, lock="a", mode="MODE_SHARED")
+    monkeypatch.setenv("LKACTOR_SESSIONS", f"ended {parent}")
+    pytest.raises(lkactor.AlreadyHeldError, token, lkactor.Client(), "a").match("parent 'lkactor run'")
+
+
+def test_holder_from_the_shell_is_explained(client):
+    subprocess.run(["lkactor", "acquire", "--lock", "a", "--ttl", "1h", "--reason", "upgrade"], check=True)
+    pytest.raises(lkactor.LockedError, token, client, "a", timeout=0).match("login '.+', reason 'upgrade'")

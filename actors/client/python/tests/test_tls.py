@@ -1,32 +1,11 @@
 import select
-import subprocess
-from http.client import HTTPSConnection
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
-from harness import TIMEOUT, Server, eventually, token
+from harness import TIMEOUT, token
 
 import lkactor
-
-
-@pytest.fixture
-def secure(ports, tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    script = """
-        for name in server job stranger; do
-            openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=$name \
-                -addext subjectAltName=IP:127.0.0.1 -keyout $name.key -out $name.pem
-        done
-        printf 'users:\n  job:\n    certificate: job\n    roles: {a: user}\n' >auth.yaml
-        lkactor key create etl --auth-file auth.yaml --role user:a >api.key
-    """
-    subprocess.run(["sh", "-ec", script], check=True)
-    flags = "--memory --tls-cert server.pem --tls-key server.key --client-ca job.pem --auth-file auth.yaml"
-    with Server(next(ports), *flags.split()) as server:
-        eventually(server.listening)
-        monkeypatch.setenv("LKACTOR_SERVER", server.address)
-        monkeypatch.setenv("LKACTOR_CA", "server.pem")
-        yield server
 
 
 @pytest.mark.parametrize("variables", [{"API_KEY_FILE": "api.key"}, {"CERT": "job.pem", "KEY": "job.key"}])
@@ -60,13 +39,13 @@ def test_rejected_certificate_is_reloaded(secure):
 
 
 def test_alert_is_read_after_failed_send(secure, monkeypatch):
-    def send_late(conn, data, send=HTTPSConnection.send):
+    def send_late(conn, data, send=HTTPConnection.send):
         closed = select.poll()
         closed.register(conn.sock, select.POLLRDHUP)
         closed.poll(TIMEOUT * 1000)
         send(conn, data)
 
-    monkeypatch.setattr(HTTPSConnection, "send", send_late)
+    monkeypatch.setattr(HTTPConnection, "send", send_late)
     pytest.raises(lkactor.PermissionDeniedError, token, lkactor.Client(cert="stranger.pem", key="stranger.key"), "a")
 
 

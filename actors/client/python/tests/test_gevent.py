@@ -1,0 +1,84 @@
+"""These tests run Debian's Python, with its packages python3-gevent and gunicorn."""
+
+import os
+import signal
+import subprocess
+import textwrap
+from pathlib import Path
+from urllib.request import urlopen
+
+import pytest
+from harness import ROOT, TIMEOUT, Process, background, eventually, listening
+
+PYTHON = "/usr/bin/python3"
+PATCH = "from gevent import monkey; monkey.patch_all()"
+CLIENT = 'import lkactor; client = lkactor.Client(ttl=3, api_key_file="api.key"); client.read("a", "k")'
+# ctypes releases the GIL, as a database driver does, but no other greenlet runs meanwhile.
+LONG_CALL = "ctypes.CDLL(None).sleep(4)"
+
+
+@pytest.fixture(autouse=True)
+def importable(monkeypatch):
+    monkeypatch.setenv("PYTHONPATH", str(ROOT))
+
+
+def run_script(setup, code):
+    script = "\n".join([*setup, "import ctypes, gevent", textwrap.dedent(code)])
+    command = [PYTHON, "-Wignore", "-c", script]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT)
+    assert result.stderr == ""
+    return result.stdout
+
+
+@pytest.mark.parametrize("setup", [(PATCH, CLIENT), (CLIENT, PATCH)], ids=["patched first", "patched last"])
+def test_long_c_call_keeps_the_lease(secure, setup):
+    code = f"""
+        with client.lock("a") as lease:
+            {LONG_CALL}
+            client.write("a", "k", "v", lease.token)
+        print("done")
+    """
+    assert run_script(setup, code) == "done\n"
+
+
+@pytest.mark.parametrize("patch", [PATCH, "from gevent import monkey; monkey.patch_all(thread=False)"])
+def test_greenlets_take_turns(secure, patch):
+    code = """
+        def job():
+            with client.lock("a") as lease:
+                assert not lease.lost.wait(0.01)
+                return lease.token
+
+        print(sorted(job.get() for job in [gevent.spawn(job) for _ in range(5)]))
+        with client.lock("a"):
+            try:
+                job()
+            except lkactor.AlreadyHeldError:
+                print("nested")
+    """
+    assert run_script([patch, CLIENT], code) == "[1, 2, 3, 4, 5]\nnested\n"
+
+
+def test_gunicorn_with_a_client_from_before_the_fork(secure, ports):
+    Path("app.py").write_text(
+        textwrap.dedent(f"""
+            import ctypes
+            {CLIENT}
+
+            def app(environ, start_response):
+                with client.lock("a") as lease:
+                    if lease.token == 1:
+                        {LONG_CALL}
+                start_response("200 OK", [])
+                return [str(lease.token).encode()]
+        """)
+    )
+    address = f"127.0.0.1:{next(ports)}"
+    flags = f"--preload --worker-class gevent --workers 2 --bind {address} app:app"
+    with Process([PYTHON, "-m", "gunicorn", *flags.split()], start_new_session=True) as gunicorn:
+        try:
+            eventually(lambda: listening(address))
+            requests = [background(lambda: urlopen(f"http://{address}", timeout=TIMEOUT).read()) for _ in range(4)]
+            assert sorted(request.result(TIMEOUT) for request in requests) == [b"1", b"2", b"3", b"4"]
+        finally:
+            os.killpg(gunicorn.pid, signal.SIGKILL)
