@@ -1,11 +1,14 @@
-//go:build linux && integration
+//go:build linux
 
 package e2e
 
 import (
 	"fmt"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -21,25 +24,88 @@ func codeBlocks(t *testing.T, document, language string) (blocks []string) {
 	return blocks
 }
 
-func TestRecipeRunsCronJobOnce(t *testing.T) {
-	sh, _ := newServer(t)
-	sh.run("echo 'echo ran >>runs' >report; chmod +x report", 0, "")
-	command := strings.SplitN(codeBlocks(t, "docs/RECIPES.md", "crontab")[0], " ", 6)[5]
-	for _, machine := range []*process{sh.startScript(command), sh.startScript(command), sh.startScript(command)} {
-		machine.exits(0, "")
-	}
-	sh.run(command, 0, "minimum hold") // a machine whose clock is late
-	sh.run("cat runs", 0, "^ran\n$")
+// A crontab runs the job of a documented crontab as Debian's cron does. A temporary directory
+// stands in for /usr/local/bin, and the test's server for the documented one.
+type crontab struct {
+	*shell
+	command string
+}
 
-	sh.run("lkactor revoke --force reports/nightly; echo 'exit 3' >report", 0, "")
-	sh.run(command, 1, "^$") // a failure is not mistaken for a skip
-	sh.run(command, 0, "minimum hold")
+func newCrontab(sh *shell, text string) crontab {
+	program, err := exec.LookPath("lkactor")
+	check(sh.t, err)
+	check(sh.t, os.Symlink(program, filepath.Join(sh.dir, "lkactor")))
+	server := sh.env[len(sh.env)-1]
+	c := crontab{shell: &shell{sh.t, "/bin/sh", sh.dir, []string{"HOME=" + sh.dir, "SHELL=/bin/sh", "PATH=/usr/bin:/bin"}}}
+	for line := range strings.Lines(strings.ReplaceAll(text, "/usr/local/bin", sh.dir)) {
+		line = strings.TrimSpace(line)
+		switch {
+		case regexp.MustCompile(`^(#|$|LKACTOR_)`).MatchString(line):
+		case regexp.MustCompile(`^\w+=`).MatchString(line):
+			c.env = append(c.env, line)
+		default:
+			const timeFields = 5
+			// cron ends the command at a percent sign.
+			c.command, _, _ = strings.Cut(strings.SplitN(line, " ", timeFields+1)[timeFields], "%")
+		}
+	}
+	c.env = append(c.env, server)
+	return c
+}
+
+func TestCrontabsRunJobOnceAndStaySilent(t *testing.T) {
+	t.Parallel()
+	for lock, text := range map[string]string{
+		"reports/nightly": codeBlocks(t, "docs/RECIPES.md", "crontab")[0],
+		"exports/daily":   deployFile(t, "crontab"),
+	} {
+		t.Run(lock, func(t *testing.T) {
+			sh, _ := newServer(t)
+			cron := newCrontab(sh, text)
+			sh.run("echo 'echo ran >>runs' >job; chmod +x job; ln -s job report; ln -s job export", 0, "")
+			machines := []*process{cron.startScript(cron.command), cron.startScript(cron.command)}
+			for _, machine := range machines {
+				machine.exits(0, "^$")
+			}
+			cron.run(cron.command, 0, "^$") // a machine whose clock is late
+			sh.run("cat runs", 0, "^ran\n$")
+
+			sh.run("lkactor revoke --force "+lock+"; echo 'exit 3' >job", 0, "")
+			cron.run(cron.command, 3, "^$")
+		})
+	}
+}
+
+// recipe returns the shell block of docs/RECIPES.md that contains text.
+func recipe(t *testing.T, text string) string {
+	blocks := codeBlocks(t, "docs/RECIPES.md", "sh")
+	return blocks[slices.IndexFunc(blocks, func(block string) bool { return strings.Contains(block, text) })]
+}
+
+func TestRecipePausesCronJob(t *testing.T) {
+	sh, _ := newServer(t)
+	cron := newCrontab(sh, codeBlocks(t, "docs/RECIPES.md", "crontab")[0])
+	sh.run("echo 'echo ran' >report; chmod +x report", 0, "")
+	sh.run(recipe(t, ">pause.env"), 0, "^$")
+	cron.run(cron.command, 0, "^$")
+	sh.run(recipe(t, ". ./pause.env"), 0, "^$")
+	cron.run(cron.command, 0, "^ran\n$")
+}
+
+func TestRecipeLocksPipeline(t *testing.T) {
+	sh, _ := newServer(t)
+	sh.run(`mkdir out; echo hello >out/index.html; echo 'echo "token $LKACTOR_TOKEN"' >migrate; chmod +x migrate`, 0, "")
+	// Each step of a pipeline has a shell of its own.
+	for _, step := range strings.Split(recipe(t, "deploy/prod"), "\n\n") {
+		sh.run(strings.ReplaceAll(step, "/srv/site", "site"), 0, "")
+	}
+	sh.run("cat site/index.html; lkactor locks", 0, "^hello\nNo locks")
 }
 
 func TestRecipeAssignsGPUs(t *testing.T) {
 	sh, _ := newServer(t)
 	sh.run(`echo 'echo "GPU $CUDA_VISIBLE_DEVICES"; cat' >train; chmod +x train`, 0, "")
-	command := codeBlocks(t, "docs/RECIPES.md", "sh")[0]
+	command := strings.TrimSpace(recipe(t, "gpus/"))
 	var jobs [4]*process
 	for gpu := range jobs {
 		jobs[gpu] = sh.start(command)
@@ -59,11 +125,4 @@ func deployFile(t *testing.T, name string) string {
 	text, err := os.ReadFile("../../../docs/deploy/" + name)
 	check(t, err)
 	return string(text)
-}
-
-func TestCrontabRunsJobOnce(t *testing.T) {
-	sh, _ := newServer(t)
-	line := regexp.MustCompile(`lkactor run .* -- `).FindString(deployFile(t, "crontab")) + "true"
-	sh.run(line, 0, "^$")
-	sh.run(line, 75, "minimum hold")
 }

@@ -30,16 +30,26 @@ export const hidden = () => muted(redacted);
  */
 export const awaitedLink = (user, lock) => (lock === redacted && !seesCluster(user) ? hidden() : lockLink(lock));
 
+/** Returns who opened a session and why, if it says so, as those of "lkactor acquire" do. */
+function purpose({ user, metadata: { login, reason } }) {
+  if (!login && !reason) return false;
+  const who = [user, login !== user && login].filter(Boolean).join(", ");
+  return muted(" (", name([who, reason].filter(Boolean).join(": ")), ")");
+}
+
+const linkWithPurpose = (session, params) => [
+  h("a", { href: href("session", params) }, name(session.name)),
+  purpose(session),
+];
+
 /** Returns the link to a session's page. A redacted session has no ID. */
-export const sessionLink = (session) =>
-  session.id ? h("a", { href: href("session", { id: session.id }) }, name(session.name)) : hidden();
+export const sessionLink = (session) => (session.id ? linkWithPurpose(session, { id: session.id }) : hidden());
 
 /**
  * Like sessionLink, for a session that may have ended. The link also names a lock, so that the
  * session page can look up an ended session in that lock's timeline.
  */
-export const pastSessionLink = (session, lock) =>
-  h("a", { href: href("session", { id: session.id, lock }) }, name(session.name));
+export const pastSessionLink = (session, lock) => linkWithPurpose(session, { id: session.id, lock });
 
 /** Returns the host from a session's metadata, or a placeholder. */
 export const host = (session) => (session.metadata.host ? name(session.metadata.host) : none());

@@ -28,13 +28,25 @@ func SessionLabel(s *pb.SessionInfo) string {
 	return escape.Terminal(s.GetName())
 }
 
+// HolderLabel is like SessionLabel, and adds the session's purpose if it states one.
+func HolderLabel(s *pb.SessionInfo) string {
+	if purpose := s.Purpose(); purpose != "" {
+		return fmt.Sprintf("%s (%s)", SessionLabel(s), escape.Message(purpose))
+	}
+	return SessionLabel(s)
+}
+
 // SessionDetails returns what SessionLabel leaves out, as KEY=VALUE pairs.
 func SessionDetails(s *pb.SessionInfo) string {
-	details := "session=" + escape.Terminal(s.Id)
-	if s.User != "" {
-		details += " user=" + escape.Terminal(s.User)
+	return strings.TrimSpace("session=" + escape.Terminal(s.Id) + " " + UserAndMetadata(s))
+}
+
+// UserAndMetadata is like MetadataPairs, but begins with the session's user if it has one.
+func UserAndMetadata(s *pb.SessionInfo) string {
+	if s.User == "" {
+		return MetadataPairs(s)
 	}
-	return strings.TrimSpace(details + " " + MetadataPairs(s))
+	return strings.TrimSpace("user=" + escape.Terminal(s.User) + " " + MetadataPairs(s))
 }
 
 // MetadataPairs returns a session's metadata, except for the host, as KEY=VALUE pairs.
@@ -67,12 +79,19 @@ func EnumName(value fmt.Stringer) string {
 }
 
 // FormatHolder describes a lease, as in "held by etl@host for 5s, token 3, expires in 10s".
-func FormatHolder(h *pb.Holder) string {
+func FormatHolder(h *pb.Holder) string { return formatHolder(h, HolderLabel(h.Session)) }
+
+// FormatHolderInDetail is like FormatHolder, and adds all that is known about the session.
+func FormatHolderInDetail(h *pb.Holder) string {
+	return fmt.Sprintf("%s (%s)", formatHolder(h, SessionLabel(h.Session)), SessionDetails(h.Session))
+}
+
+func formatHolder(h *pb.Holder, label string) string {
 	verb := "held"
 	if h.Lease.Mode == pb.Mode_MODE_SHARED {
 		verb = "shared"
 	}
-	text := fmt.Sprintf("%s by %s for %v, token %d", verb, SessionLabel(h.Session), Rounded(h.HeldFor), h.Lease.Token)
+	text := fmt.Sprintf("%s by %s for %v, token %d", verb, label, Rounded(h.HeldFor), h.Lease.Token)
 	if h.Lease.Slot != nil {
 		text += fmt.Sprintf(", slot %d", *h.Lease.Slot)
 	}
@@ -85,7 +104,7 @@ func FormatHolder(h *pb.Holder) string {
 // FormatMinHold describes a minimum hold in the style of FormatHolder.
 func FormatMinHold(h *pb.MinHold) string {
 	return fmt.Sprintf("under a minimum hold by %s, token %d, ends in %v",
-		SessionLabel(h.Session), h.Token, Rounded(h.Remaining))
+		HolderLabel(h.Session), h.Token, Rounded(h.Remaining))
 }
 
 // Rounded is ShortDuration for a protobuf duration.

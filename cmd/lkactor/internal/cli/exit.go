@@ -1,9 +1,11 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
@@ -35,16 +37,18 @@ const ExitCodesHelp = `0    Success. check: no problems found.
 2    check: inconclusive.
      replay: invalid command line or unreadable log, instead of 64 and 65.
 4    The output could not be written.
-64   Invalid command line. run: a parent run holds the lock.
+64   Invalid command line. run, acquire: a parent holds the lock.
+     renew, release: LKACTOR_SESSION is not a session of acquire.
      publish: the job has no suitable lease.
 65   The log, or the SOURCE of publish, is missing or unusable.
 69   The service or store is unavailable or overloaded, a quota is used up, or
      the outcome is unknown. cluster status: there is no leader.
-75   run: a lock is still held after --wait.
+75   run, acquire: a lock is still held after --wait.
 77   Authentication or authorization failed.
 78   A file, directory, bucket or setting is unusable.
      publish: DEST belongs to another lock or cannot be fenced.
-79   run: a lease was lost or revoked. publish: the token is stale.
+79   run, acquire, renew, release: a lease was lost or revoked.
+     publish: the token is stale.
 130  SIGINT or SIGTERM interrupted the command.
 141  The reader of the output exited first (SIGPIPE).
 
@@ -130,3 +134,11 @@ type Interruption struct {
 }
 
 func (i *Interruption) Error() string { return fmt.Sprintf("interrupted; %s: %d", i.What, i.Done) }
+
+// A SignalError is the cause of a command's context after a signal has canceled it.
+type SignalError struct{ Signal os.Signal }
+
+func (e SignalError) Error() string { return e.Signal.String() + " signal received" }
+
+// Is makes a SignalError match [context.Canceled].
+func (SignalError) Is(target error) bool { return target == context.Canceled }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -48,6 +49,8 @@ type Table[T any] struct {
 	Header []string
 	Rows   func(T) [][]string // an empty cell is shown as "-"
 	Empty  string             // goes to standard error if there are no items
+
+	OmitEmptyLastColumn bool
 }
 
 // Print prints items in aligned columns, or as one line of JSON each.
@@ -67,6 +70,13 @@ func (t Table[T]) Print(r *Reporter, items []T) error {
 	rows := [][]string{t.Header}
 	for _, item := range items {
 		rows = append(rows, t.Rows(item)...)
+	}
+	last := len(t.Header) - 1
+	hasLastCell := func(row []string) bool { return row[last] != "" }
+	if t.OmitEmptyLastColumn && !slices.ContainsFunc(rows[1:], hasLastCell) {
+		for i := range rows {
+			rows[i] = rows[i][:last]
+		}
 	}
 	_, err := io.WriteString(r.Cmd.OutOrStdout(), align(rows))
 	return err

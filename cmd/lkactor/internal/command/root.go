@@ -28,8 +28,13 @@ func Main() {
 	if !signal.Ignored(os.Interrupt) { // shells start background commands with SIGINT ignored
 		signals = append(signals, os.Interrupt)
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), signals...)
-	context.AfterFunc(ctx, stop) // a second signal terminates the process immediately
+	ctx, cancel := context.WithCancelCause(context.Background())
+	caught := make(chan os.Signal, 1)
+	signal.Notify(caught, signals...)
+	go func() {
+		cancel(cli.SignalError{Signal: <-caught})
+		signal.Stop(caught) // a second signal terminates the process immediately
+	}()
 	os.Exit(Run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 

@@ -20,7 +20,7 @@ func NewLocks() *cobra.Command {
 		Short: "List the holders and waiters of each lock",
 		Long: `List the locks that are in use and start with PREFIX. Each holder, waiter and
 minimum hold has a row. Waiters are in queue order. FOR is the time held or
-waited.`,
+waited. PURPOSE appears if a session comes from 'lkactor acquire'.`,
 		Example: `  lkactor locks exports/
   lkactor locks --contended --json | jq -r .name`,
 		Args: cobra.MaximumNArgs(1),
@@ -33,9 +33,10 @@ waited.`,
 			return err
 		}
 		return cli.Table[*pb.Lock]{
-			Header: []string{"LOCK", "STATE", "MODE", "SESSION", "HOST", "TOKEN", "FOR", "EXPIRES IN"},
-			Rows:   lockRows,
-			Empty:  "No locks found.",
+			Header:              []string{"LOCK", "STATE", "MODE", "SESSION", "HOST", "TOKEN", "FOR", "EXPIRES IN", "PURPOSE"},
+			Rows:                lockRows,
+			Empty:               "No locks found.",
+			OmitEmptyLastColumn: true,
 		}.Print(out, locks)
 	})
 }
@@ -67,8 +68,10 @@ func unlisted(lock *pb.Lock) int {
 
 func lockRows(lock *pb.Lock) (rows [][]string) {
 	add := func(state, mode string, s *pb.SessionInfo, token, since, expires string) {
-		rows = append(rows,
-			[]string{escape.Terminal(lock.Name), state, mode, cli.Cell(s.GetName()), cli.HostCell(s), token, since, expires})
+		rows = append(rows, []string{
+			escape.Terminal(lock.Name), state, mode, cli.Cell(s.GetName()), cli.HostCell(s), token, since, expires,
+			escape.Message(s.Purpose()),
+		})
 	}
 	if h := lock.MinHold; h != nil {
 		add("min-hold", "", h.Session, fmt.Sprint(h.Token), "", cli.Rounded(h.Remaining))

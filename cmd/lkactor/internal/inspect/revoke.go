@@ -80,7 +80,7 @@ func revokeLock(ctx context.Context, c *client.Client, out *cli.Reporter, name, 
 			note = fmt.Sprintf("The lease ends within %v.", cli.Rounded(revoked.GetRemaining()))
 		}
 		_ = out.Print(revocation(h.Session, name, h.Lease.Token, revoked), // Run reports a failed write
-			"Revoked %s from %s. %s", escape.Terminal(name), cli.SessionLabel(h.Session), note)
+			"Revoked %s from %s. %s", escape.Terminal(name), cli.HolderLabel(h.Session), note)
 	}
 	switch {
 	case skipped > 0:
@@ -109,9 +109,9 @@ func revokeSession(ctx context.Context, c *client.Client, out *cli.Reporter, idO
 	if err != nil && !errors.Is(err, client.ErrSessionNotFound) {
 		return err
 	}
-	text := fmt.Sprintf("Revoked session %s.", cli.SessionLabel(info))
+	text := fmt.Sprintf("Revoked session %s.", cli.HolderLabel(info))
 	if force {
-		text = fmt.Sprintf("Ended session %s. %s", cli.SessionLabel(info), forceWarning)
+		text = fmt.Sprintf("Ended session %s. %s", cli.HolderLabel(info), forceWarning)
 	}
 	remaining := make([]cli.APIJSON, len(leases))
 	for i, l := range leases {

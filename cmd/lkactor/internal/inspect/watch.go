@@ -68,7 +68,7 @@ func formatEvent(e *pb.Event) string {
 		}
 	}
 	add(e.Lock != "", "lock", escape.Terminal(e.Lock))
-	add(e.Session != nil, "session", cli.SessionLabel(e.Session))
+	add(e.Session != nil, "session", cli.HolderLabel(e.Session))
 	add(e.Mode == pb.Mode_MODE_SHARED, "mode", cli.EnumName(e.Mode))
 	add(e.Slot != nil, "slot", e.GetSlot())
 	add(e.Token != 0, "token", e.Token)

@@ -86,7 +86,7 @@ func printRootBlockers(ctx context.Context, c *client.Client, out *cli.Reporter)
 			return [][]string{
 				{
 					fmt.Sprint(b.blocked), cli.Cell(s.Name), cli.HostCell(s), cli.Cell(b.lock), held,
-					cli.Cell(s.Id), cli.MetadataPairs(s),
+					cli.Cell(s.Id), cli.UserAndMetadata(s),
 				},
 			}
 		},

@@ -20,7 +20,7 @@ func jobLeases() ([]run.Lease, error) {
 		n, err := strconv.ParseInt(token, 10, 64)
 		if err != nil || scope == "" {
 			return nil, cli.Exitf(cli.ExitUsage, "publish needs a lease: run it inside 'lkactor run --lock NAME', "+
-				"or set LKACTOR_SCOPE and LKACTOR_TOKEN")
+				"source the output of 'lkactor acquire', or set LKACTOR_SCOPE and LKACTOR_TOKEN")
 		}
 		return []run.Lease{{Lock: scope, Token: lease.Token(n)}}, nil
 	}

@@ -1,3 +1,5 @@
-// Package run implements "lkactor run", which acquires locks, runs a job under them and releases
-// them. Package guard stops the job before its leases expire. The command exists only on Unix.
+// Package run implements the commands that hold locks for a shell. "lkactor run" acquires locks,
+// runs a job under them and releases them, and package guard stops that job before its leases
+// expire. "lkactor acquire", "renew" and "release" hold locks across several commands. The commands
+// exist only on Unix.
 package run

@@ -8,69 +8,48 @@ import (
 	"errors"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
 )
 
 // acquire waits for the locks. If it becomes a deadlock victim or loses a lease or its session, it
 // starts over, which is safe because the job has not started. Closing c closes the session.
-func (r *runFlags) acquire(ctx context.Context, c *client.Client, stderr io.Writer) (*heldLocks, error) {
-	ctx, clock := r.startWaitClock(ctx)
+func (f *lockFlags) acquire(ctx context.Context, c *client.Client, stderr io.Writer) (*heldLocks, error) {
+	ctx, clock := f.startWaitClock(ctx)
 	defer clock.stop()
-	options := []client.Option{client.Limit(r.limit), client.MinHold(r.minHold), clock.option(stderr)}
-	if r.shared {
+	options := []client.Option{client.Limit(f.limit), client.MinHold(f.minHold), clock.option(stderr)}
+	if f.shared {
 		options = append(options, client.Shared())
 	}
-	metadata := cli.ProcessMetadata()
-	for _, pair := range r.meta {
-		key, value, _ := strings.Cut(pair, "=")
-		metadata[key] = value
-	}
-
-	enclosing, err := r.enclosingLocks(ctx, c)
-	if err != nil {
-		return nil, err
-	}
-	acquireOne := func(group *client.Group, lock string) error {
-		defer clock.leaveQueue()
-		if !slices.Contains(enclosing, lock) {
-			_, err := group.Acquire(ctx, lock, options...)
-			return err
-		}
-		_, err := group.Acquire(ctx, lock, append(options, client.NoWait())...)
-		if errors.Is(err, client.ErrLocked) {
-			return nestedError(lock)
-		}
-		return err
-	}
-
 	var session *client.Session
 	for {
+		var err error
 		if session == nil || session.Err() != nil {
-			session, err = c.NewSession(ctx, r.name, client.SessionTTL(r.ttl), client.Metadata(metadata))
+			session, err = c.NewSession(ctx, f.name, client.SessionTTL(f.ttl), client.Metadata(f.metadata))
 			if err != nil {
 				return nil, err
 			}
 		}
-		held := &heldLocks{session: session, ttl: r.ttl, clock: guard.NewConverter(r.ttl)}
+		held := &heldLocks{session: session, ttl: f.ttl, shared: f.shared || f.limit > 0, clock: guard.NewConverter(f.ttl)}
 		held.group, _ = session.AcquireAll(ctx, nil) // an empty group, which cannot fail
-		for _, lock := range slices.Compact(slices.Sorted(slices.Values(r.locks))) {
-			if err = acquireOne(held.group, lock); err != nil {
+		for _, lock := range f.locks {
+			_, err = held.group.Acquire(ctx, lock, options...)
+			clock.leaveQueue()
+			if err != nil {
 				break
 			}
 		}
 		if err == nil {
-			if err = held.awaitMargin(ctx); err == nil {
-				return held, nil
-			}
+			err = held.awaitMargin(ctx)
+		}
+		if err == nil {
+			return held, nil
 		}
 		held.abandon()
-		startOver := errors.Is(err, client.ErrDeadlock) || errors.Is(err, client.ErrSessionNotFound) ||
-			errors.Is(err, client.ErrLeaseLost) && !errors.Is(err, client.ErrRevoked)
+		expired := errors.Is(err, client.ErrLeaseLost) && !errors.Is(err, client.ErrRevoked)
+		startOver := expired || errors.Is(err, client.ErrDeadlock) || errors.Is(err, client.ErrSessionNotFound)
 		if !startOver {
 			return nil, err
 		}
@@ -82,8 +61,11 @@ type heldLocks struct {
 	session *client.Session
 	group   *client.Group
 	ttl     time.Duration
+	shared  bool
 	clock   *guard.Converter
 	lostAt  time.Duration // on the clock of guard.Now, or 0
+	// timedOut is set if guardDeadline found a lease so close to its end that the guard must act.
+	timedOut bool
 }
 
 // awaitMargin waits until every lease has at least half the TTL left, or a lease is lost. A delayed
@@ -120,8 +102,30 @@ func (h *heldLocks) guardDeadline() time.Duration {
 	}
 	deadline := h.clock.Convert(slices.MinFunc(deadlines, time.Time.Compare))
 	if h.group.Context().Err() == nil {
+		if guard.Now() >= deadline-guard.StopTime(h.ttl) {
+			// Do this now, while the client still knows why its keepalives are failing.
+			h.timedOut = true
+			h.expire()
+		}
 		return deadline
 	}
 	h.lostAt = cmp.Or(h.lostAt, guard.Now())
 	return min(deadline, h.lostAt+guard.StopTime(h.ttl))
+}
+
+// expire gives the leases up because they could not be extended in time (N7).
+func (h *heldLocks) expire() {
+	for _, l := range h.group.Leases() {
+		l.Expire()
+	}
+}
+
+// loss returns why the job's leases were lost while it ran, or nil.
+func (h *heldLocks) loss(result guard.Result) error {
+	if result.Lost {
+		h.expire()
+	} else if h.timedOut {
+		return nil // the job ended before the guard had to stop it
+	}
+	return context.Cause(h.group.Context())
 }

@@ -5,46 +5,36 @@ package run
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
+	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
 )
 
 const (
-	// minRunTTL is the shortest TTL that run accepts. The guard has only a third of the TTL to stop
-	// a job.
-	minRunTTL = time.Second
-	// maxRunDuration is the service's limit for a TTL (N1) and a minimum hold (N10).
-	maxRunDuration = 24 * time.Hour
 	// maxSessionNameBytes is the service's limit for a name.
 	maxSessionNameBytes = 1 << 10
+	maxExitCode         = 255
 )
 
 // runFlags holds the flags of lkactor run.
 type runFlags struct {
-	conn               cli.Connection
-	locks, meta        []string
-	name               string
-	shared             bool
-	limit              uint32
-	ttl, wait, minHold time.Duration
-	hasWait, verbose   bool
+	lockFlags
+	conflictCode int
 }
 
 // Commands returns the commands that need process groups and signals.
-func Commands() []*cobra.Command { return []*cobra.Command{newRun(), newGuard()} }
+func Commands() []*cobra.Command {
+	return []*cobra.Command{newRun(), newAcquire(), newRenew(), newRelease(), newGuard()}
+}
 
 func newRun() *cobra.Command {
 	var r runFlags
@@ -64,7 +54,7 @@ The command's environment describes the first lock in name order:
 The exit code is that of the command. It is 75 if a lock is still held after
 --wait, and 79 if a lease was lost; see 'lkactor help exit-codes' for others.`,
 		Example: `  lkactor run --lock exports/daily -- ./export.sh
-  lkactor run --lock nightly --wait 0s --min-hold 5m -- ./nightly.sh
+  lkactor run --lock nightly --wait 0s --conflict-exit-code 0 -- ./nightly.sh
   lkactor run --lock gpus --limit 4 -- sh -c './train --gpu $LKACTOR_SLOT'`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
@@ -73,12 +63,15 @@ The exit code is that of the command. It is 75 if a lock is still held after
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			r.hasWait, r.name = cmd.Flags().Changed("wait"), cmp.Or(r.name, defaultSessionName(args[0]))
-			if !cmd.Flags().Changed("verbose") {
-				r.verbose = cli.IsTerminal(cmd.ErrOrStderr())
-			}
-			if err := r.validate(cmd.Flags()); err != nil {
+			if err := r.complete(cmd, defaultSessionName(args[0]), cli.ProcessMetadata()); err != nil {
 				return err
+			}
+			if r.conflictCode < 0 || r.conflictCode > maxExitCode {
+				return cli.Exitf(cli.ExitUsage, "--conflict-exit-code must be between 0 and 255")
+			}
+			if cmd.Flags().Changed("conflict-exit-code") && !r.hasWait {
+				return cli.Exitf(cli.ExitUsage, "--conflict-exit-code requires --wait; to skip the command "+
+					"if a lock is held, add --wait 0s")
 			}
 			if err := guard.Check(); err != nil {
 				return cli.Exitf(cli.ExitConfig, "cannot track the command's processes: %w", err)
@@ -87,18 +80,12 @@ The exit code is that of the command. It is 75 if a lock is still held after
 		},
 	}
 	f := cmd.Flags()
-	f.StringArrayVar(&r.locks, "lock", nil, "`NAME` of a lock (repeatable)")
-	f.BoolVar(&r.shared, "shared", false, "acquire the locks in shared mode")
-	f.Uint32Var(&r.limit, "limit", 0, "share each lock among at most `N` jobs")
+	r.add(f)
 	f.DurationVar(&r.ttl, "ttl", 15*time.Second, "how long the locks stay held if this\nmachine dies")
-	f.DurationVar(&r.wait, "wait", 0, "how long to wait in the queue; 0s fails at once\n(default: no limit)")
-	f.DurationVar(&r.minHold, "min-hold", 0, "keep the locks for at least this long, even if\nthe command ends sooner")
 	f.StringVar(&r.name, "name", "", "session `NAME` (default: the command)")
-	f.StringArrayVar(&r.meta, "meta", nil, "session metadata as `KEY=VALUE` (repeatable)")
-	f.BoolVarP(&r.verbose, "verbose", "v", false,
-		"while waiting, print the holders and the queue\nposition (default: only on a terminal)")
+	f.IntVar(&r.conflictCode, "conflict-exit-code", cli.ExitLocked,
+		"exit with `N` if a lock is still held after\n--wait; with 0, print nothing")
 	f.SetInterspersed(false) // leave flags after the job's command to that command
-	r.conn.AddFlags(f)
 	return cmd
 }
 
@@ -108,29 +95,6 @@ func defaultSessionName(command string) string {
 	return cmp.Or(strings.ToValidUTF8(command, "?"), "?")
 }
 
-func (r *runFlags) validate(f *pflag.FlagSet) error {
-	switch {
-	case len(r.locks) == 0 || slices.Contains(r.locks, ""):
-		return cli.Exitf(cli.ExitUsage, "--lock is required and must not be empty")
-	case r.wait < 0:
-		return cli.Exitf(cli.ExitUsage, "--wait must not be negative")
-	case r.ttl < minRunTTL || r.ttl > maxRunDuration:
-		return cli.Exitf(cli.ExitUsage, "--ttl must be between 1s and 24h")
-	case r.minHold < 0 || r.minHold > maxRunDuration:
-		return cli.Exitf(cli.ExitUsage, "--min-hold must be between 0s and 24h")
-	case r.limit == 0 && f.Changed("limit"):
-		return cli.Exitf(cli.ExitUsage, "--limit must be at least 1")
-	case r.minHold > 0 && (r.shared || r.limit > 0):
-		return cli.Exitf(cli.ExitUsage, "--min-hold cannot be combined with --shared or --limit")
-	}
-	for _, pair := range r.meta {
-		if strings.Index(pair, "=") < 1 {
-			return cli.Exitf(cli.ExitUsage, "--meta %q must have the form KEY=VALUE", pair)
-		}
-	}
-	return nil
-}
-
 // run runs the job. If a signal ends the wait or the job, run terminates the process by the same
 // signal once the locks are released.
 func (r *runFlags) run(ctx context.Context, command []string, stderr io.Writer) error {
@@ -138,18 +102,15 @@ func (r *runFlags) run(ctx context.Context, command []string, stderr io.Writer) 
 	defer signals.Restore() // the caller may block while it prints the error
 	result, err := r.runJob(ctx, signals, command, newNoticeWriter(stderr))
 	if err != nil && !result.Lost && ctx.Err() != nil {
-		result.Signal, err = cmp.Or(signals.Interruption(), startupSignal(ctx)), nil
+		return exitBySignal(interruption(ctx, signals))
 	}
 	switch {
 	case err != nil:
 		return err
 	case result.StartError != "":
 		return cli.Exitf(cmp.Or(result.Code, cli.ExitLost), "start %s: %s", command[0], result.StartError)
-	case result.Lost:
-		return cli.Exitf(cli.ExitLost, "stopped the command: its lease could not be extended in time")
 	case result.Signal != 0:
-		guard.Raise(result.Signal)
-		return &cli.CodeError{Code: 128 + int(result.Signal)}
+		return exitBySignal(result.Signal)
 	case result.Code != 0:
 		return &cli.CodeError{Code: result.Code}
 	}
@@ -168,53 +129,58 @@ func (r *runFlags) runJob(
 	defer c.Close()
 	held, err := r.acquire(ctx, c, stderr)
 	if err != nil {
-		return guard.Result{}, acquireExit(err)
+		return guard.Result{}, r.conflictExit(acquireExit(err))
 	}
-	job := guard.Job{Args: command, Env: r.jobEnvironment(held), TTL: r.ttl, Deadline: held.guardDeadline}
+	job := guard.Job{Args: command, Env: jobEnvironment(held), TTL: r.ttl, Deadline: held.guardDeadline}
 	result, err := job.Run(ctx, signals)
 	if err != nil || result.StartError != "" {
 		held.abandon()
-	} else if lost := context.Cause(held.group.Context()); lost != nil {
-		result.Lost, err = true, cli.Exitf(cli.ExitLost, "stopped the command: %w", lost)
+	} else if lost := held.loss(result); lost != nil {
+		result.Lost = true
+		err = cli.Exitf(cli.ExitLost, "stopped the command: %w", lost)
 	}
-	if err := held.session.Close(); err != nil {
-		cli.PrintLine(stderr, fmt.Sprintf("lkactor: cannot release the locks; they expire within %v: %v", r.ttl, err))
+
+	// Close without releasing first, because only then does the service report a forced revocation.
+	closeErr := held.session.Close()
+	lost := errors.Is(closeErr, client.ErrLeaseLost)
+	if closeErr != nil && !lost {
+		cli.PrintLine(stderr, fmt.Sprintf("lkactor: cannot release the locks; they expire within %v: %v", r.ttl, closeErr))
+	}
+	if lost && err == nil {
+		result.Lost = true
+		err = cli.Exitf(cli.ExitLost, "the command exited with %d, but may have overlapped with the next holder: %w",
+			result.Code, errors.Unwrap(closeErr))
 	}
 	return result, err
 }
 
-// startupSignal returns the signal that made main cancel ctx. It is for a signal that arrived
-// before run began catching signals itself.
-func startupSignal(ctx context.Context) syscall.Signal {
-	if strings.HasPrefix(context.Cause(ctx).Error(), syscall.SIGTERM.String()) {
+// conflictExit applies --conflict-exit-code to an error from acquireExit.
+func (r *runFlags) conflictExit(err error) error {
+	if cli.ExitCode(err) != cli.ExitLocked {
+		return err
+	}
+	if r.conflictCode == cli.ExitOK {
+		return nil
+	}
+	return &cli.CodeError{Code: r.conflictCode, Err: err}
+}
+
+// interruption returns the signal that canceled a context from guard.CatchSignals.
+func interruption(ctx context.Context, signals *guard.Signals) syscall.Signal {
+	if signal := signals.Interruption(); signal != 0 {
+		return signal
+	}
+	// The signal arrived before the command began catching signals itself.
+	if cause, ok := errors.AsType[cli.SignalError](context.Cause(ctx)); ok && cause.Signal == syscall.SIGTERM {
 		return syscall.SIGTERM
 	}
 	return syscall.SIGINT
 }
 
-// jobEnvironment returns the environment of this process plus the variables that describe leases.
-func (r *runFlags) jobEnvironment(held *heldLocks) []string {
-	leases := held.group.Leases()
-	entries := make([]Lease, len(leases))
-	for i, l := range leases {
-		entries[i] = Lease{Lock: l.Lock(), Token: l.Token(), Shared: r.shared || r.limit > 0}
-		if slot, ok := l.Slot(); ok {
-			entries[i].Slot = &slot
-		}
-	}
-	all, _ := json.Marshal(entries) // cannot fail for these types
-	sessions := strings.TrimSpace(os.Getenv(sessionsVariable) + " " + held.session.ID())
-	// A nested run replaces its parent's variables.
-	own := []string{"LKACTOR_TOKEN", "LKACTOR_SCOPE", "LKACTOR_SLOT", "LKACTOR_LEASES", sessionsVariable}
-	env := slices.DeleteFunc(os.Environ(), func(variable string) bool {
-		name, _, _ := strings.Cut(variable, "=")
-		return slices.Contains(own, name)
-	})
-	if slot, ok := leases[0].Slot(); ok {
-		env = append(env, fmt.Sprint("LKACTOR_SLOT=", slot))
-	}
-	return append(env, fmt.Sprint("LKACTOR_TOKEN=", entries[0].Token), "LKACTOR_SCOPE="+leases[0].Scope(),
-		"LKACTOR_LEASES="+string(all), sessionsVariable+"="+sessions)
+// exitBySignal terminates the process by a signal, or returns the equivalent exit code.
+func exitBySignal(signal syscall.Signal) error {
+	guard.Raise(signal)
+	return &cli.CodeError{Code: 128 + int(signal)}
 }
 
 // newGuard returns the hidden command that supervises the job of lkactor run.

@@ -25,7 +25,7 @@ var (
 // Only the time spent in queues counts toward --wait, so a slow service cannot make run give up on
 // a free lock. --connect-timeout limits each period outside a queue.
 type waitClock struct {
-	flags  *runFlags
+	flags  *lockFlags
 	cancel context.CancelCauseFunc
 	timer  *time.Timer
 	waited time.Duration // in earlier queues
@@ -34,10 +34,10 @@ type waitClock struct {
 
 // startWaitClock returns a context that is canceled with errWaitOver or errConnectTimeout. The
 // caller must stop the clock.
-func (r *runFlags) startWaitClock(ctx context.Context) (context.Context, *waitClock) {
-	w := &waitClock{flags: r}
+func (f *lockFlags) startWaitClock(ctx context.Context) (context.Context, *waitClock) {
+	w := &waitClock{flags: f}
 	ctx, w.cancel = context.WithCancelCause(ctx)
-	w.cancelAfter(r.conn.Timeout, errConnectTimeout)
+	w.cancelAfter(f.conn.Timeout, errConnectTimeout)
 	return ctx, w
 }
 
@@ -85,7 +85,7 @@ func (w *waitClock) option(stderr io.Writer) client.Option {
 func blockers(resp *pb.AcquireResponse) string {
 	lines := []string{""}
 	for _, h := range resp.GetHolders() {
-		lines = append(lines, fmt.Sprintf("%s (%s)", cli.FormatHolder(h), cli.SessionDetails(h.Session)))
+		lines = append(lines, cli.FormatHolderInDetail(h))
 	}
 	if hold := resp.GetMinHold(); hold != nil {
 		lines = append(lines, cli.FormatMinHold(hold))
@@ -100,6 +100,10 @@ func acquireExit(err error) error {
 	switch {
 	case errors.Is(err, client.ErrRevoked):
 		return &cli.CodeError{Code: cli.ExitLost, Err: err}
+	case ok && errors.Is(err, client.ErrAlreadyHeld):
+		return cli.Exitf(cli.ExitUsage, "%q is held by a parent 'lkactor run' or 'lkactor acquire', so waiting for it "+
+			"could deadlock\nLocks are not reentrant. Run the nested command directly: it is already under the lock.",
+			failure.Lock)
 	case ok && errors.Is(err, client.ErrLocked):
 		return cli.Exitf(cli.ExitLocked, "%q is locked%s", failure.Lock, blockers(failure.Response))
 	case errors.Is(err, errWaitOver):

@@ -1,0 +1,76 @@
+//go:build linux
+
+package e2e
+
+import (
+	"bytes"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
+)
+
+func TestInterruptedAcquireLeavesTheQueue(t *testing.T) {
+	sh, _ := newServer(t)
+	sh.run("lkactor acquire --lock L --ttl 1h", 0, "")
+	for _, signal := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP} {
+		p := sh.start("lkactor acquire --lock L --ttl 1h --verbose")
+		p.await("waiting")
+		p.signal(signal)
+		p.exits(128+int(signal), "")
+		sh.run("lkactor locks | grep -c '^L '", 0, "^1\n$")
+	}
+}
+
+func TestRetriedCloseIsNoLoss(t *testing.T) {
+	sh, address := newServer(t)
+	forward := &httputil.ReverseProxy{
+		Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: address}) },
+	}
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		if r.URL.Path == pbconnect.LockServiceCloseSessionProcedure {
+			r.Body = io.NopCloser(bytes.NewReader(body))
+			forward.ServeHTTP(httptest.NewRecorder(), r)
+		}
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		forward.ServeHTTP(w, r)
+	}))
+	defer proxy.Close()
+	sh.env = append(sh.env, "LKACTOR_SERVER="+strings.TrimPrefix(proxy.URL, "http://"))
+	sh.run("lkactor acquire --lock L --ttl 1h >lease.env; . ./lease.env; lkactor release", 0, "^$")
+	sh.run("lkactor run --lock L --wait 0s -- true", 0, "^$")
+}
+
+func TestStalledRunStopsItsJobAndSaysWhy(t *testing.T) {
+	sh, _ := newServer(t)
+	p := sh.start(`lkactor run --lock L --ttl 3s -- sh -c 'trap "echo terminated; exit" TERM; echo running; sleep 60 & wait'`)
+	p.await("running")
+	p.signal(syscall.SIGSTOP)
+	p.await("terminated")
+	p.signal(syscall.SIGCONT)
+	p.exits(79, "lease lost: expired: the last keepalive succeeded at .* this process was stalled")
+	sh.start("lkactor watch --after 0").await("lease-ended .* cause=(session-)?expired")
+}
+
+func TestJobEndsWithItsWrapper(t *testing.T) {
+	sh, _ := newServer(t)
+	// With this TTL, only the death of the wrapper can stop the job in time.
+	p := sh.start(`lkactor run --lock L --ttl 1h -- sh -c 'trap "echo terminated; exit" TERM; echo running; sleep 90 & wait'`)
+	p.await("running")
+	p.signal(syscall.SIGKILL)
+	p.await("terminated")
+}
+
+func TestRevocationStopsJob(t *testing.T) {
+	sh, _ := newServer(t)
+	p := sh.holder("--lock L --ttl 3s")
+	sh.run("lkactor revoke L", 0, "")
+	p.exits(79, "lease lost: revoked")
+}

@@ -1,0 +1,184 @@
+//go:build unix
+
+package run
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/user"
+	"slices"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// acquireFlags holds the flags of lkactor acquire.
+type acquireFlags struct {
+	lockFlags
+	reason string
+	json   bool
+}
+
+func newAcquire() *cobra.Command {
+	var a acquireFlags
+	cmd := &cobra.Command{
+		Use:   "acquire --lock NAME --ttl TIME [flags]",
+		Short: "Acquire locks and keep them after this command ends",
+		Long: `Acquire the locks and print shell commands that export LKACTOR_SESSION and the
+variables of 'lkactor run'. The locks stay held until 'lkactor release', or for
+--ttl after this command or the last 'lkactor renew'.
+
+Nothing stops your commands when the locks expire; only fencing protects the
+data then. If one process can do all the work, prefer 'lkactor run'.
+
+The exit code is 75 if a lock is still held after --wait; see 'lkactor help
+exit-codes' for others.`,
+		Example: `  set -e
+  lkactor acquire --lock deploy/prod --ttl 2h --reason "upgrade" >lease.env
+  . ./lease.env
+  lkactor renew
+  lkactor release`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if !cmd.Flags().Changed("ttl") {
+				return cli.Exitf(cli.ExitUsage, "--ttl is required, because nothing extends the locks in the "+
+					"background; allow enough time until the next 'lkactor renew' or 'lkactor release'")
+			}
+			if err := a.complete(cmd, "acquire", a.defaultMetadata()); err != nil {
+				return err
+			}
+			a.metadata[lockCountKey] = strconv.Itoa(len(a.locks))
+			return a.run(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr())
+		},
+	}
+	f := cmd.Flags()
+	a.add(f)
+	f.DurationVar(&a.ttl, "ttl", 0, "how long the locks stay held without a\nrenewal (required)")
+	f.StringVar(&a.reason, "reason", "", "`TEXT` to show to others who want the locks")
+	f.StringVar(&a.name, "name", "", "session `NAME` (default: acquire)")
+	f.BoolVar(&a.json, "json", false, "print the session and its leases as JSON")
+	return cmd
+}
+
+// defaultMetadata says who wants the locks and why. It has no PID, because this process will exit.
+func (a *acquireFlags) defaultMetadata() map[string]string {
+	host, _ := os.Hostname()
+	metadata := map[string]string{"host": host, pb.MetadataLogin: loginName()}
+	if a.reason != "" {
+		metadata[pb.MetadataReason] = a.reason
+	}
+	return metadata
+}
+
+// loginName returns the name of the person who runs this command, even under sudo.
+func loginName() string {
+	name := strconv.Itoa(os.Getuid())
+	if u, err := user.Current(); err == nil {
+		name = u.Username
+	}
+	return cmp.Or(os.Getenv("SUDO_USER"), name)
+}
+
+// run acquires the locks and hands them over. If a signal interrupts it, run terminates the process
+// by the same signal once it has left the queue.
+func (a *acquireFlags) run(ctx context.Context, stdout, stderr io.Writer) error {
+	ctx, signals := guard.CatchSignals(ctx)
+	defer signals.Restore()
+	err := a.acquireAndDetach(ctx, stdout, newNoticeWriter(stderr))
+	if err != nil && ctx.Err() != nil {
+		return exitBySignal(interruption(ctx, signals))
+	}
+	return err
+}
+
+// acquireAndDetach leaves the session open only if it returns nil.
+func (a *acquireFlags) acquireAndDetach(ctx context.Context, stdout, stderr io.Writer) error {
+	c, err := a.conn.Dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if err := c.Close(); err != nil && !errors.Is(err, client.ErrLeaseLost) {
+			cli.PrintLine(stderr, fmt.Sprintf("lkactor: the request may hold or await its locks for %v: %v", a.ttl, err))
+		}
+	}()
+	held, err := a.acquire(ctx, c, stderr)
+	if err != nil {
+		return acquireExit(err)
+	}
+	if err := a.handOver(ctx, c, held, stdout); err != nil {
+		held.abandon()
+		return err
+	}
+	held.session.Detach()
+	return nil
+}
+
+// handOver restarts the TTL and tells the caller about the session.
+func (a *acquireFlags) handOver(ctx context.Context, c *client.Client, held *heldLocks, stdout io.Writer) error {
+	calls, cancel := context.WithTimeout(ctx, a.conn.Timeout)
+	defer cancel()
+	session := detachedSession{id: held.session.ID(), lockCount: len(a.locks)}
+	if _, err := session.renew(calls, c); err != nil {
+		return cli.ServiceError(err)
+	}
+
+	var output bytes.Buffer
+	if a.json {
+		leases := held.leases()
+		fields := cli.Fields{
+			"session": session.id,
+			"token":   fmt.Sprint(leases[0].Token),
+			"scope":   leases[0].Scope(),
+			"leases":  leases,
+		}
+		if leases[0].Slot != nil {
+			fields["slot"] = leases[0].Slot
+		}
+		if err := cli.WriteJSON(&output, fields); err != nil {
+			return err
+		}
+	} else {
+		variables := []variable{{sessionVariable, session.id}}
+		output.WriteString(shellScript(append(variables, held.variables(openParents(calls, c))...)))
+	}
+	return writeUntilDone(ctx, stdout, output.Bytes())
+}
+
+// openParents returns the enclosing sessions, without that of the shell's previous acquire if it
+// has ended. Otherwise the list would grow with each round of a loop.
+func openParents(ctx context.Context, c *client.Client) []string {
+	previous := os.Getenv(sessionVariable)
+	return slices.DeleteFunc(parentSessions(), func(id string) bool {
+		if id != previous {
+			return false
+		}
+		_, err := c.GetSession(ctx, id)
+		return errors.Is(err, client.ErrSessionNotFound)
+	})
+}
+
+// writeUntilDone writes data, but stops waiting for a blocked reader when ctx is done.
+func writeUntilDone(ctx context.Context, w io.Writer, data []byte) error {
+	result := make(chan error, 1)
+	go func() {
+		_, err := w.Write(data)
+		result <- err
+	}()
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

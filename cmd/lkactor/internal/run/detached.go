@@ -1,0 +1,104 @@
+//go:build unix
+
+package run
+
+import (
+	"context"
+	"errors"
+	"os"
+	"strconv"
+
+	"github.com/google/uuid"
+	"github.com/spf13/cobra"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// lockCountKey is the metadata key that marks a session of lkactor acquire. Its value is the number
+// of locks, so that renew and release notice a missing lease with only the session's ID.
+const lockCountKey = "acquired-locks"
+
+// A detachedSession is a session that lkactor acquire has left open.
+type detachedSession struct {
+	id        string
+	lockCount int
+}
+
+// A sessionAction acts on a session that holds the given leases. It returns their later state.
+type sessionAction func(context.Context, *client.Client, detachedSession, []*pb.Lease) ([]*pb.Lease, error)
+
+// sessionCommand makes cmd act on the session in the environment. It refuses any session that
+// lkactor acquire did not open, because a running job may depend on it.
+func sessionCommand(cmd *cobra.Command, act sessionAction) *cobra.Command {
+	asJSON := cmd.Flags().Bool("json", false, "print each lease as a line of JSON")
+	cmd.Args = cobra.NoArgs
+	cmd.PreRunE = func(*cobra.Command, []string) error { return checkSessionID(os.Getenv(sessionVariable)) }
+	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, _ []string) error {
+		id := os.Getenv(sessionVariable)
+		state, err := c.GetSession(ctx, id)
+		if err != nil {
+			return sessionError(id, err)
+		}
+		count, err := strconv.Atoi(state.Info.Metadata[lockCountKey])
+		if err != nil {
+			return cli.Exitf(cli.ExitUsage, "%s names the session %s, which 'lkactor acquire' did not open\n"+
+				"To stop another job, use 'lkactor revoke'.", sessionVariable, cli.SessionLabel(state.Info))
+		}
+		leases, err := act(ctx, c, detachedSession{id: id, lockCount: count}, state.Leases)
+		if err != nil || !*asJSON {
+			return err
+		}
+		for _, l := range leases {
+			if err := cli.WriteJSON(cmd.OutOrStdout(), l); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func checkSessionID(id string) error {
+	if id == "" {
+		return cli.Exitf(cli.ExitUsage, "%s is not set\nSource the output of 'lkactor acquire' first, as in "+
+			"'. ./lease.env'. A job of 'lkactor run' needs no renew or release.", sessionVariable)
+	}
+	if parsed, err := uuid.Parse(id); err != nil || parsed.String() != id {
+		return cli.Exitf(cli.ExitUsage, "%s is %.100q, which is not a session ID\n"+
+			"Set it as 'lkactor acquire' printed it.", sessionVariable, id)
+	}
+	return nil
+}
+
+// sessionError adds an exit code and advice to the failure of a call for a session.
+func sessionError(id string, err error) error {
+	if errors.Is(err, client.ErrSessionNotFound) {
+		return cli.Exitf(cli.ExitLost, "the locks are not held: session %s has expired, was released or was ended by "+
+			"an operator\nIf you acquired them from another service, check --server.", id)
+	}
+	return err
+}
+
+// check returns an error unless the session has all its leases and none is revoked.
+func (s detachedSession) check(leases []*pb.Lease) error {
+	if missing := s.lockCount - len(leases); missing > 0 {
+		return cli.Exitf(cli.ExitLost, "lease lost: an operator revoked %d of the session's %d locks by force",
+			missing, s.lockCount)
+	}
+	for _, l := range leases {
+		if l.Revoked {
+			return cli.Exitf(cli.ExitLost, "lease lost: an operator revoked %q, token %d", l.Lock, l.Token)
+		}
+	}
+	return nil
+}
+
+// renew extends the session by its TTL, and checks its leases.
+func (s detachedSession) renew(ctx context.Context, c *client.Client) ([]*pb.Lease, error) {
+	leases, err := c.KeepAlive(ctx, s.id)
+	if err != nil {
+		return nil, sessionError(s.id, err)
+	}
+	return leases, s.check(leases)
+}

@@ -1,0 +1,90 @@
+//go:build unix
+
+package run
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+)
+
+const (
+	// minTTL is the shortest TTL that the commands accept. The guard has only a third of the TTL to
+	// stop a job.
+	minTTL = time.Second
+	// maxDuration is the service's limit for a TTL (N1) and a minimum hold (N10).
+	maxDuration = 24 * time.Hour
+)
+
+// lockFlags holds the flags with which run and acquire ask for their locks.
+type lockFlags struct {
+	conn     cli.Connection
+	locks    []string
+	shared   bool
+	limit    uint32
+	ttl      time.Duration
+	wait     time.Duration
+	hasWait  bool
+	minHold  time.Duration
+	name     string
+	meta     []string          // as KEY=VALUE
+	metadata map[string]string // set by complete
+	verbose  bool
+}
+
+// add adds all flags except --ttl and --name, whose defaults depend on the command.
+func (f *lockFlags) add(flags *pflag.FlagSet) {
+	flags.StringArrayVar(&f.locks, "lock", nil, "`NAME` of a lock (repeatable)")
+	flags.BoolVar(&f.shared, "shared", false, "acquire the locks in shared mode")
+	flags.Uint32Var(&f.limit, "limit", 0, "share each lock among at most `N` jobs")
+	flags.DurationVar(&f.wait, "wait", 0, "how long to wait in the queue; 0s fails at\nonce (default: no limit)")
+	flags.DurationVar(&f.minHold, "min-hold", 0, "keep the locks for at least this long, even\nif the job ends sooner")
+	flags.StringArrayVar(&f.meta, "meta", nil, "session metadata as `KEY=VALUE` (repeatable)")
+	flags.BoolVarP(&f.verbose, "verbose", "v", false,
+		"while waiting, print the holders and the\nqueue position (default: only on a terminal)")
+	f.conn.AddFlags(flags)
+}
+
+// complete checks the parsed flags and fills in the defaults. The pairs of --meta are added to
+// metadata.
+func (f *lockFlags) complete(cmd *cobra.Command, defaultName string, metadata map[string]string) error {
+	flags := cmd.Flags()
+	f.hasWait = flags.Changed("wait")
+	f.name = cmp.Or(f.name, defaultName)
+	if !flags.Changed("verbose") {
+		f.verbose = cli.IsTerminal(cmd.ErrOrStderr())
+	}
+	switch {
+	case len(f.locks) == 0 || slices.Contains(f.locks, ""):
+		return cli.Exitf(cli.ExitUsage, "--lock is required and must not be empty")
+	case f.wait < 0:
+		return cli.Exitf(cli.ExitUsage, "--wait must not be negative")
+	case f.ttl < minTTL || f.ttl > maxDuration:
+		return cli.Exitf(cli.ExitUsage, "--ttl must be between 1s and 24h")
+	case f.minHold < 0 || f.minHold > maxDuration:
+		return cli.Exitf(cli.ExitUsage, "--min-hold must be between 0s and 24h")
+	case f.limit == 0 && flags.Changed("limit"):
+		return cli.Exitf(cli.ExitUsage, "--limit must be at least 1")
+	case f.minHold > 0 && (f.shared || f.limit > 0):
+		return cli.Exitf(cli.ExitUsage, "--min-hold cannot be combined with --shared or --limit")
+	}
+	f.locks = slices.Compact(slices.Sorted(slices.Values(f.locks)))
+	f.metadata = metadata
+	for _, pair := range f.meta {
+		key, value, found := strings.Cut(pair, "=")
+		if !found || key == "" {
+			return cli.Exitf(cli.ExitUsage, "--meta %q must have the form KEY=VALUE", pair)
+		}
+		if key == lockCountKey {
+			return cli.Exitf(cli.ExitUsage, "--meta %q: that key is reserved", pair)
+		}
+		f.metadata[key] = value
+	}
+	return nil
+}

@@ -1,0 +1,37 @@
+//go:build unix
+
+package run
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+func newRelease() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "release",
+		Short: "Release the locks of 'lkactor acquire'",
+		Long: `End the session in LKACTOR_SESSION, which passes its locks on. The exit code is
+79 if a lease had ended or was revoked, so the work may have been unprotected.
+That includes a session that an earlier 'lkactor release' has ended.`,
+		Example: `  . ./lease.env && lkactor release`,
+	}
+	return sessionCommand(cmd, release)
+}
+
+func release(ctx context.Context, c *client.Client, s detachedSession, leases []*pb.Lease) ([]*pb.Lease, error) {
+	resp, err := c.CloseSession(ctx, s.id)
+	if err != nil {
+		return nil, err
+	}
+	// If a duplicate of the request has closed the session, the response lists nothing. The leases
+	// from just before the request still show whether they were held until the work was done.
+	if resp.Closed {
+		leases = resp.Leases
+	}
+	return leases, s.check(leases)
+}
