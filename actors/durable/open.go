@@ -125,6 +125,13 @@ func (j *Journal) checkContents(self identity) error {
 		return err
 	}
 	defer log.Close()
+	snapshots, err := listSnapshots(j.dir)
+	if err != nil {
+		return err
+	}
+	if err := checkNewestSnapshot(j.dir, self, snapshots, log); err != nil {
+		return err
+	}
 	stored, err := readStoredState(j.dir, self, log)
 	if err != nil {
 		return err

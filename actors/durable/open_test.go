@@ -72,6 +72,14 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		restoreInto(t, dir)
 		must(t, os.RemoveAll(filepath.Join(dir, snapshotDir)))
 	}
+	corruptSnapshot := func(t *testing.T, dir string) {
+		m := start(t, dir, Options{})
+		m.acquire("L")
+		must(t, m.snapshot(t.Context()))
+		m.stop()
+		states, _ := filepath.Glob(filepath.Join(dir, snapshotDir, "*", stateFile))
+		must(t, os.Truncate(states[0], 1))
+	}
 	members := func(a, b string) Options {
 		return Options{Cluster: &Cluster{Members: map[string]string{"a": a, "b": b}}}
 	}
@@ -87,6 +95,7 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		"missing log":      {without(logFile), Options{}, "replace this member or restore a backup"},
 		"missing identity": {without(identityFile), Options{}, "no member.json; choose an empty directory"},
 		"missing snapshot": {lostSnapshot, Options{History: true}, "the snapshots are missing"},
+		"corrupt snapshot": {corruptSnapshot, Options{}, "replace this member or restore a backup"},
 		"missing list":     {clusterMember, Options{History: true}, "set Options.Cluster"},
 		"in use":           {inUse, Options{}, fmt.Sprint("process ", os.Getpid())},
 		"beyond loopback":  {nil, members("10.0.0.1:1", "localhost:2"), "beyond loopback; set Cluster.TLS"},

@@ -120,11 +120,17 @@ func checkNewestSnapshot(dataDir string, self identity, snapshots []storedSnapsh
 	first, _ := log.FirstIndex() // the store keeps its bounds in memory
 	last, _ := log.LastIndex()
 	logCoversIt := first != 0 && first <= previous+1 && last >= snapshots[0].Index
-	if logCoversIt {
-		return nil
-	}
 	_, err := snapshots[0].load()
-	return err
+	switch {
+	case err == nil || !logCoversIt:
+		return err
+	case previous > 0:
+		_, err = snapshots[1].load()
+		return err
+	case snapshots[0].err != nil:
+		return nil // Raft never sees this snapshot, and starts from the log
+	}
+	return err // Raft refuses to start if it has snapshots but can load none
 }
 
 // addMetaChecksum adds a checksum to the metaFile that Raft has written in dir. After a crash

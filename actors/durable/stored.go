@@ -27,14 +27,11 @@ type storedState struct {
 	committed uint64
 }
 
-// readStoredState checks the snapshots, and reads what a member must know before it starts Raft. It
+// readStoredState reads what a member must know before it starts Raft. It
 // changes nothing.
 func readStoredState(dir string, self identity, log *disk.Store) (storedState, error) {
 	snapshots, err := listSnapshots(dir)
 	if err != nil {
-		return storedState{}, err
-	}
-	if err := checkNewestSnapshot(dir, self, snapshots, log); err != nil {
 		return storedState{}, err
 	}
 	state := storedState{servers: self.Initial}
