@@ -1,7 +1,8 @@
 """Context managers that cannot be used as decorators."""
 
-from collections.abc import Callable, Iterator
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, contextmanager
+import sys
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, contextmanager
 from functools import wraps
 from typing import Any, Generic, ParamSpec, TypeVar
 
@@ -41,6 +42,36 @@ class Block(Generic[T]):
             raise RuntimeError("this object has been used; call lock or session again for each with statement")
         self._manager = self._create(wait)
         return await self._manager.__aenter__()
+
+
+def scope(function: Callable[P, AsyncIterator[T]]) -> Callable[P, AbstractAsyncContextManager[T]]:
+    """Like asynccontextmanager, but the generator does not belong to the running event loop.
+
+    A loop closes its generators when it ends, in any order. That would release the lock of a plain
+    with statement that outlives the loop.
+    """
+
+    def create(*args: P.args, **kwargs: P.kwargs) -> AsyncIterator[T]:
+        return _HiddenGenerator(function(*args, **kwargs))
+
+    return asynccontextmanager(create)  # type: ignore[arg-type, unused-ignore]
+
+
+class _HiddenGenerator(AsyncIterator[T]):
+    def __init__(self, generator: AsyncIterator[T]) -> None:
+        self._generator = generator
+
+    def __anext__(self) -> Awaitable[T]:
+        # The first call passes the generator to the loop's hooks, without running it.
+        hooks = sys.get_asyncgen_hooks()
+        try:
+            sys.set_asyncgen_hooks(firstiter=None, finalizer=None)
+            return self._generator.__anext__()
+        finally:
+            sys.set_asyncgen_hooks(*hooks)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._generator, name)
 
 
 def block(function: Callable[P, Iterator[T]]) -> Callable[P, AbstractContextManager[T]]:

@@ -4,13 +4,13 @@ import os
 import socket
 import sys
 from collections.abc import AsyncIterator, Iterable, Mapping
-from contextlib import asynccontextmanager
 
-from ._block import Block
+from ._block import Block, scope
 from ._clock import Waiter, now, run, wait_blocking
 from ._lease import Lease
 from ._session import Options, Session, only_lease
 from ._transport import Message, Transport, duration
+from .errors import Error
 
 _File = str | os.PathLike[str] | None
 
@@ -65,9 +65,9 @@ class Client:
     ) -> Block[Lease]:
         """Hold a lock for the duration of a with or async with block, in a session of its own.
 
-        If the lease was lost and the block ends normally, LeaseLostError is raised. In an async with
-        block, a loss also cancels the task. Waiting for a lock that the same thread or task holds, or
-        that a parent "lkactor run" holds, raises AlreadyHeldError.
+        If the lease was lost and the block ends normally, LeaseLostError is raised. In an async
+        with block, a loss also cancels the task. Waiting for a lock that the same thread or task
+        holds, or that a parent "lkactor run" holds, raises AlreadyHeldError.
 
         Args:
             timeout: Seconds in the queue before LockedError. 0 tries once, and None waits forever.
@@ -92,8 +92,13 @@ class Client:
         return Block(lambda wait: self._hold(wait, options))
 
     def session(self) -> Block[Session]:
-        """Keep a session open for the duration of a with or async with block. Its leases end with it (N3)."""
-        return Block(self._open)
+        """Keep a session open for the duration of a with or async with block (N3).
+
+        If other threads or tasks still hold its locks at the end, their leases are lost, and the
+        session waits up to 5 s for their blocks to end. After that it raises Error, and is left to
+        expire.
+        """
+        return Block(self._open_shared)
 
     def read(self, lock: str, key: str) -> str | None:
         """Return a value from the built-in store, or None if the key has none (N12)."""
@@ -111,18 +116,28 @@ class Client:
     def _call_once(self, method: str, body: Message) -> None:
         run(self._transport.call_once(wait_blocking, method, body, now() + self._connect_timeout))
 
-    @asynccontextmanager
+    @scope
     async def _hold(self, wait: Waiter, options: Options) -> AsyncIterator[dict[str, Lease]]:
         async with self._open(wait) as session, session._hold(wait, options, close=True) as leases:
             yield leases
 
-    @asynccontextmanager
+    @scope
+    async def _open_shared(self, wait: Waiter) -> AsyncIterator[Session]:
+        async with self._open(wait) as session:
+            try:
+                yield session
+            finally:
+                stopped = await session._stop_blocks(wait)
+            if not stopped:
+                raise Error(f"session {session.id} is left to expire, because a block is still using its locks")
+
+    @scope
     async def _open(self, wait: Waiter) -> AsyncIterator[Session]:
         metadata = {"host": socket.gethostname(), "pid": str(os.getpid())} | self._metadata
         body = {"name": self._name, "ttl": duration(self._ttl), "metadata": metadata}
         deadline = now() + self._connect_timeout
         opened = await self._transport.call(wait, "OpenSession", body, deadline)
-        # Keepalives have not started yet, so a blocked event loop may have cost the session its TTL.
+        # Keepalives have not started yet, so the session expires if the event loop is blocked.
         while now() - opened.sent > 0.9 * self._ttl and now() < deadline:
             opened = await self._transport.call(wait, "OpenSession", body, deadline)
         session = Session(self._transport, opened, self._ttl, self._connect_timeout)

@@ -13,6 +13,7 @@ from contextlib import contextmanager, suppress
 from typing import Any, Generic, TypeVar
 
 from . import _native
+from ._log import use_gevent_loop
 
 T = TypeVar("T")
 
@@ -91,6 +92,7 @@ async def wait_blocking(flag: Flag, deadline: float) -> None:
         return
     woken = gevent.event.Event()
     loop = gevent.get_hub().loop
+    use_gevent_loop(loop)
     with flag.calling(lambda: loop.run_callback_threadsafe(woken.set)):
         woken.wait(until(deadline))
 

@@ -51,5 +51,7 @@ class KeepAliveRecord:
         text = f"the last keepalive succeeded {now() - self._succeeded:.1f} s earlier"
         sleep = max(self._longest_sleep, now() - self._awake)
         if sleep > self._stall:
-            return f"{text}; then this process was stalled for {sleep:.1f} s, or a call held the GIL"
+            text += f"; this process was stalled for {sleep:.1f} s, or a call held the GIL"
+            if not self._error:
+                return text
         return f"{text}; the later ones failed: {self._error or 'no response'}"

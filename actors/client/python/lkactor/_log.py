@@ -1,16 +1,75 @@
-"""The logger "lkactor"."""
+"""The logger "lkactor".
 
+Its handlers run on a thread of their own, so they delay no keepalive. Under gevent they run in a
+greenlet of the application instead, because their locks must not be shared with real threads.
+"""
+
+import atexit
 import logging
+import os
+from collections import deque
 from contextlib import suppress
+from typing import Any
 
-from ._native import spawn
+from ._native import gevent, new_lock, spawn
+
+MAX_PENDING_RECORDS = 100  # beyond that, the oldest are dropped
+EXIT_TIMEOUT = 1.0  # how long the process waits at exit for a blocked handler, in seconds
 
 logger = logging.getLogger("lkactor")
 logger.addHandler(logging.NullHandler())
 
+_pending: deque[tuple[int, str, BaseException | None]] = deque(maxlen=MAX_PENDING_RECORDS)
+_writing = new_lock()  # held by the thread that empties _pending
+_gevent_loop: Any = None
+
+
+def use_gevent_loop(loop: Any) -> None:
+    """Write records on the given loop of the application from now on."""
+    global _gevent_loop
+    _gevent_loop = loop
+
 
 def log(level: int, message: str, *args: object, exception: BaseException | None = None) -> None:
-    """Log on another thread, so that a blocked handler cannot delay a keepalive."""
-    if logger.isEnabledFor(level):
-        with suppress(RuntimeError):  # out of threads, or the interpreter is exiting
-            spawn(lambda: logger.log(level, message, *args, exc_info=exception))
+    if level < logger.getEffectiveLevel():  # unlike isEnabledFor, this takes no lock
+        return
+    _pending.append((level, message % args, exception))
+    if _writing.locked():
+        return
+    if module := gevent():
+        if _gevent_loop:
+            _gevent_loop.run_callback_threadsafe(module.spawn, _write_in_background)
+        return
+    with suppress(RuntimeError):  # out of threads, or the interpreter is exiting
+        spawn(_write_in_background)
+
+
+def _write_in_background() -> None:
+    # A record can arrive just before the lock is released, so check again afterwards.
+    while _pending and _writing.acquire(blocking=False):
+        _write_and_unlock()
+
+
+@atexit.register
+def _write_at_exit() -> None:
+    if _writing.acquire(timeout=EXIT_TIMEOUT):
+        _write_and_unlock()
+
+
+def _write_and_unlock() -> None:
+    try:
+        while _pending:
+            level, message, exception = _pending.popleft()
+            logger.log(level, "%s", message, exc_info=exception)
+    finally:
+        _writing.release()
+
+
+def _reset_after_fork() -> None:
+    global _writing
+    _writing = new_lock()
+    _pending.clear()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_reset_after_fork)

@@ -10,12 +10,12 @@ import math
 import os
 import sys
 from collections.abc import AsyncIterator, Callable, Iterable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import dataclass, field
 from typing import Any
 
 from . import errors
-from ._block import Block
+from ._block import Block, scope
 from ._clock import Flag, Inbox, Waiter, now, run, sleep, wait_in_asyncio, wait_in_background
 from ._keepalive import KeepAliveRecord
 from ._lease import RELEASED, REVOKED_BY_FORCE, Cause, Lease, Loss
@@ -25,6 +25,7 @@ from ._tasks import Caller, cancel_on_loss, current_caller
 from ._transport import MAX_BACKOFF, QUEUED, Attempt, Message, Transport, duration
 
 CLEANUP_TIMEOUT = 3.0  # how long the application waits for a release, or for a session to close
+STOP_TIMEOUT = 5.0  # how long a session waits for the blocks of other threads and tasks
 MAX_KEEPALIVE_INTERVAL = 5.0
 MAX_POLL = 20.0
 
@@ -64,14 +65,24 @@ class _Request:
     cleaning: bool = False  # a thread is canceling or releasing it
     inbox: Inbox[Attempt | None] = field(default_factory=Inbox)  # the current poll's results
 
+    def clean_up_call(self) -> tuple[str, Message]:
+        """Return the method and the body of the call that ends the request (steps 7 and 9)."""
+        body: Message = {"sessionId": self.session_id}
+        if self.lease is None:
+            return "CancelAcquire", body | {"seq": self.seq}
+        body |= {"lock": self.lock, "token": self.lease.token, "skipMinHold": not self.started}
+        if self.lease._lost_to(Cause.EXPIRED):
+            body["expired"] = True  # N7
+        return "Release", body
 
-# The requests of all clients whose blocks have started. It is a plain set, because copying one needs
-# no mutex, which a fork could leave locked.
+
+# The requests of all clients whose blocks have started. It is a plain set, because copying one
+# needs no mutex, which a fork could leave locked.
 _started: set[_Request] = set()
 
 
 class Session:
-    """An owner of leases, created by Client.session. Threads and tasks that share it acquire in turn."""
+    """An owner of leases, created by Client.session. Those who share it acquire in turn."""
 
     def __init__(self, transport: Transport, opened: Attempt, ttl: float, connect_timeout: float) -> None:
         self.id: str = opened.response["sessionId"]
@@ -87,6 +98,7 @@ class Session:
         self._seq = 0
         self._ended = False
         self._closed = False  # CloseSession has been sent
+        self._stopping = False  # it is waiting for blocks to end, or has given up
 
     def lock(
         self, name: str, *, timeout: float | None = None, shared: bool = False, limit: int = 0, min_hold: float = 0
@@ -112,7 +124,7 @@ class Session:
         spawn(lambda: run(self._keep_alive()))
         spawn(self._monitor)
 
-    @asynccontextmanager
+    @scope
     async def _hold(self, wait: Waiter, options: Options, close: bool = False) -> AsyncIterator[dict[str, Lease]]:
         """Hold locks during a block. With close, a block that ends normally closes the session."""
         names = sorted(set(options.names))  # step 10
@@ -174,12 +186,17 @@ class Session:
                 result = await self._call(wait, "Acquire", body, limit, poll=poll, inbox=request.inbox)
             except errors.UnavailableError:
                 if queued:
-                    raise _acquire_error(request.lock, queued) from None
+                    raise _locked_error(request.lock, queued) from None
                 raise
             if result.response["status"] == QUEUED:
-                if not queued:
-                    await self._check_not_nested(wait, request, result.response, respond_by)
+                if not queued and (nesting := await self._find_nesting(wait, request, result.response, respond_by)):
+                    raise errors.AlreadyHeldError(nesting)
                 queued = result.response
+            elif result.response["status"] == "ACQUIRE_STATUS_LOCKED":
+                error = _locked_error(request.lock, result.response)
+                if nesting := await self._find_nesting(wait, request, result.response, respond_by):
+                    error.args = (f"{error}; {nesting}",)
+                raise error
             elif lease := self._accept(request, result):
                 return lease
 
@@ -187,6 +204,8 @@ class Session:
         """Apply a final status. Return None if it is a grant that is too old to use (step 4)."""
         with self._mutex:
             self._check()
+            if self._stopping:
+                raise errors.SessionEndedError(f"session {self.id} is closing")
             if result.response["status"] != "ACQUIRE_STATUS_GRANTED":
                 error = _acquire_error(request.lock, result.response)
                 if isinstance(error, errors.DeadlockError):
@@ -200,26 +219,24 @@ class Session:
             lease.check()
             return lease
 
-    async def _check_not_nested(self, wait: Waiter, request: _Request, queued: Message, deadline: float) -> None:
-        """Raise AlreadyHeldError if a holder of the lock is waiting for the caller."""
+    async def _find_nesting(self, wait: Waiter, request: _Request, response: Message, deadline: float) -> str:
+        """Return an explanation if a holder of the lock is waiting for the caller."""
         enclosing = {
             held.session_id: "an enclosing block of this thread or task"
             for held in _started.copy()
-            if held.lock == request.lock and request.caller.stops(held.caller, wait)
+            if held.lock == request.lock and request.caller.blocks(held.caller, wait)
         }
         for parent in os.getenv("LKACTOR_SESSIONS", "").split():
             enclosing[parent] = "a parent 'lkactor run' or 'lkactor acquire'"
         for session_id, holder in enclosing.items():
-            if await self._holds(wait, session_id, request.lock, queued, deadline):
-                raise errors.AlreadyHeldError(
-                    f"lock {request.lock!r} is already held by {holder}, so waiting for it would never end; "
-                    "locks are not reentrant"
-                )
+            if await self._holds(wait, session_id, request.lock, response, deadline):
+                return f"lock {request.lock!r} is already held by {holder}, and locks are not reentrant"
+        return ""
 
-    async def _holds(self, wait: Waiter, session_id: str, lock: str, queued: Message, deadline: float) -> bool:
-        """Report whether a session holds the lock that a QUEUED response describes."""
-        listed = [holder["session"].get("id") for holder in queued.get("holders", [])]
-        if session_id in listed or len(listed) == queued.get("holderCount", 0):
+    async def _holds(self, wait: Waiter, session_id: str, lock: str, response: Message, deadline: float) -> bool:
+        """Report whether a session holds the lock that a QUEUED or LOCKED response describes."""
+        listed = [holder["session"].get("id") for holder in response.get("holders", [])]
+        if session_id in listed or len(listed) == response.get("holderCount", 0):
             return session_id in listed
         try:
             result = await self._transport.call(wait, "GetSession", {"sessionId": session_id}, deadline)
@@ -288,10 +305,12 @@ class Session:
                 changed = self._changed
                 wake_at = math.inf
                 for request in self._requests:
-                    if request.lease and now() >= request.lease._deadline:
-                        request.done = True
-                    elif request.lease:
-                        wake_at = min(wake_at, request.lease._deadline)
+                    # While the session waits for a block, keepalives hold the lock of its lease.
+                    if request.lease and not self._stopping:
+                        if now() >= request.lease._deadline:
+                            request.done = True
+                        else:
+                            wake_at = min(wake_at, request.lease._deadline)
                     if request.done and not request.cleaning:
                         with suppress(RuntimeError):  # out of threads; try again in the next round
                             spawn(lambda request: run(self._clean_up(request)), request)
@@ -300,14 +319,9 @@ class Session:
 
     async def _clean_up(self, request: _Request) -> None:
         """Release a request's lease or cancel it, until that succeeds or the session ends."""
-        method = "CancelAcquire"
-        body: Message = {"seq": request.seq}
-        if lease := request.lease:
-            lease._stop(RELEASED)
-            method = "Release"
-            body = {"lock": lease.lock, "token": lease.token, "skipMinHold": not request.started}
-            if lease._lost_to(Cause.EXPIRED):
-                body["expired"] = True  # N7
+        if request.lease:
+            request.lease._stop(RELEASED)
+        method, body = request.clean_up_call()
         logged = False
         while not self._ended:
             try:
@@ -322,9 +336,26 @@ class Session:
             self._requests.remove(request)
             self._notify()
 
+    async def _stop_blocks(self, wait: Waiter) -> bool:
+        """Stop the leases of other threads and tasks. Report whether their blocks have ended."""
+        caller = current_caller()
+
+        def running() -> bool:
+            return any(r.session_id == self.id and r.caller != caller for r in _started.copy())
+
+        if not self._has_threads() or not running():
+            return True
+        with self._mutex:
+            self._stopping = True
+            _stop_leases(self._requests, Loss(Cause.SESSION_ENDED, "the session was closed"))
+        if not await self._wait(wait, lambda: not running(), now() + STOP_TIMEOUT):
+            return False
+        self._stopping = False
+        return True
+
     async def _close(self, wait: Waiter) -> Message:
         """End the session. Return the service's response, or {} if there is none."""
-        if self._closed or not self._has_threads():
+        if self._closed or self._stopping or not self._has_threads():
             return {}
         body: Message = {"sessionId": self.id}
         with self._mutex:
@@ -332,13 +363,27 @@ class Session:
             leases = [request.lease for request in self._requests if request.lease]
             if leases and all(lease._lost_to(Cause.EXPIRED) for lease in leases):
                 body["expired"] = True  # N7
-        try:
-            result = await self._transport.call(wait, "CloseSession", body, now() + CLEANUP_TIMEOUT)
-        except errors.Error as e:
-            log(logging.WARNING, "session %s could not be closed, and will expire: %s", self.id, e)
-            result = None
+            unused = [request for request in self._requests if not request.started]
+        deadline = now() + CLEANUP_TIMEOUT
+        results: Inbox[Message] = Inbox()
+        spawn(lambda: results.put(run(self._send_close(unused, body, deadline))))
         self._closed = True
-        return result.response if result else {}
+        while now() < deadline:
+            with suppress(IndexError):
+                return await results.get(wait, deadline)
+        return {}
+
+    async def _send_close(self, unused: list[_Request], body: Message, deadline: float) -> Message:
+        try:
+            # Otherwise a lease that the application never used could leave a minimum hold (N10).
+            for request in unused:
+                with suppress(errors.Error):
+                    await self._transport.call(wait_in_background, *request.clean_up_call(), deadline)
+            result = await self._transport.call(wait_in_background, "CloseSession", body, deadline)
+            return result.response
+        except Exception as e:
+            log(logging.WARNING, "session %s could not be closed, and will expire: %r", self.id, e)
+            return {}
 
     def _end(self, loss: Loss) -> None:
         with self._mutex:
@@ -383,7 +428,7 @@ class Session:
         return not sys.is_finalizing() and self._pid == os.getpid()
 
 
-@asynccontextmanager
+@scope
 async def only_lease(hold: AbstractAsyncContextManager[dict[str, Lease]]) -> AsyncIterator[Lease]:
     async with hold as leases:
         (lease,) = leases.values()
@@ -395,7 +440,7 @@ def _by_token(response: Message) -> dict[tuple[str, int], Message]:
 
 
 def _check_closed(leases: list[Lease], response: Message) -> None:
-    """Raise LeaseLostError if the response to CloseSession proves that a lease ended early (step 11)."""
+    """Raise LeaseLostError if CloseSession has proven that a lease ended early (step 11)."""
     # A duplicate of the request may have closed the session, and then the response says nothing.
     if not response.get("closed"):
         return
@@ -414,19 +459,21 @@ def _stop_leases(requests: list[_Request], loss: Loss) -> None:
             request.lease._stop(loss)
 
 
-def _acquire_error(lock: str, response: Message) -> errors.Error:
+def _locked_error(lock: str, response: Message) -> errors.LockedError:
     def holder(session: Message, lease: Message) -> errors.Holder:
-        return errors.Holder(
-            session.get("name", ""), int(lease["token"]), session.get("metadata", {}), session.get("user", "")
-        )
+        name = session.get("name", "")
+        return errors.Holder(name, int(lease["token"]), session.get("metadata", {}), session.get("user", ""))
 
+    holders = tuple(holder(h["session"], h["lease"]) for h in response.get("holders", []))
+    state = "held by"
+    if not holders and (hold := response.get("minHold")):
+        holders = (holder(hold["session"], hold),)
+        state = "in the minimum hold of"
+    return errors.LockedError(f"lock {lock!r} is {state} {', '.join(map(str, holders))}", lock, holders)
+
+
+def _acquire_error(lock: str, response: Message) -> errors.Error:
     match response["status"].removeprefix("ACQUIRE_STATUS_"):
-        case "QUEUED" | "LOCKED":
-            holders = tuple(holder(h["session"], h["lease"]) for h in response.get("holders", []))
-            state = "held by"
-            if not holders and (hold := response.get("minHold")):
-                holders, state = (holder(hold["session"], hold),), "in the minimum hold of"
-            return errors.LockedError(f"lock {lock!r} is {state} {', '.join(map(str, holders))}", lock, holders)
         case "DEADLOCK":
             cycle = tuple(
                 errors.WaitEdge(edge["waiter"].get("name", ""), edge["lock"], edge["blocker"].get("name", ""))

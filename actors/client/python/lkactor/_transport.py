@@ -198,7 +198,7 @@ class Transport:
     def _attempt(
         self, attempt: Attempt, method: str, data: bytes, poll: float, done: Callable[[Attempt], None]
     ) -> None:
-        """Send a request once, and pass the result to done. This is the main function of a thread."""
+        """Send a request once, and pass the result to done. This runs on a thread of its own."""
         endpoint = self._endpoints[attempt.endpoint]
         try:
             self._send(attempt, method, data, poll)

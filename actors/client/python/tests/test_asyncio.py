@@ -1,15 +1,22 @@
 import asyncio
 import sys
+import threading
 import time
+from contextlib import ExitStack, suppress
 
 import pytest
-from harness import TIMEOUT, token
+from harness import TIMEOUT, eventually, token
 
 import lkactor
 
 
 def run(coroutine):
     return asyncio.run(asyncio.wait_for(coroutine, TIMEOUT), debug=True)
+
+
+async def until_canceled():
+    await asyncio.sleep(TIMEOUT / 2)
+    pytest.fail("the task was not canceled")
 
 
 async def hold(owner, lock, seconds=0, **options):
@@ -39,9 +46,15 @@ def test_canceled_task_leaves_queue(server, client):
 
 
 def test_canceled_holder_releases(server, client):
+    async def work(started):
+        async with client.lock("a"):
+            started.set()
+            await until_canceled()
+
     async def main():
-        holder = asyncio.create_task(hold(client, "a", 3600))
-        await asyncio.to_thread(server.await_counts, "a", 1, 0)
+        started = asyncio.Event()
+        holder = asyncio.create_task(work(started))
+        await started.wait()
         holder.cancel()
         with pytest.raises(asyncio.CancelledError):
             await holder
@@ -55,12 +68,15 @@ def test_loss_cancels_task_and_raises_from_block(server, client, fast_keepalives
     async def main():
         with pytest.raises(lkactor.LeaseLostError, match=loss):
             async with client.lock("a") as lease:
-                server.revoke(lease) if loss == "revoked" else suspend(3600)
-                await asyncio.Event().wait()
+                if loss == "revoked":
+                    server.revoke(lease)
+                else:
+                    suspend(3600)
+                await until_canceled()
         assert await hold(client, "a", 0.01) == 2  # the task goes on, and is no longer canceled
         assert sys.version_info < (3, 11) or asyncio.current_task().cancelling() == 0
 
-    asyncio.run(asyncio.wait_for(main(), TIMEOUT))
+    run(main())
 
 
 def test_swallowed_cancellation_still_raises(server, client, fast_keepalives):
@@ -68,7 +84,7 @@ def test_swallowed_cancellation_still_raises(server, client, fast_keepalives):
         async with client.lock("a") as lease:
             server.revoke(lease)
             with pytest.raises(asyncio.CancelledError):
-                await asyncio.Event().wait()
+                await until_canceled()
 
     pytest.raises(lkactor.LeaseLostError, run, main())
 
@@ -113,3 +129,64 @@ def test_loop_that_blocks_while_a_session_opens(server):
         return await job
 
     assert run(main()) == 1
+
+
+def test_plain_block_outlives_the_loop(client):
+    async def start(stack):
+        return stack.enter_context(client.lock("a"))
+
+    with ExitStack() as stack:
+        run(start(stack)).check()
+
+
+def test_loss_during_the_cleanup_of_a_canceled_task(server, client, fast_keepalives):
+    async def main():
+        asyncio.current_task().cancel()
+        try:
+            await until_canceled()
+        finally:
+            async with client.lock("a") as lease:
+                server.revoke(lease)
+                await until_canceled()
+
+    pytest.raises(lkactor.LeaseLostError, run, main())
+
+
+def test_outer_block_stops_even_if_the_inner_loss_is_caught(server, client, fast_keepalives):
+    async def main():
+        async with client.lock("a") as outer:
+            with suppress(lkactor.LeaseLostError):
+                async with client.lock("b") as inner:
+                    for lease in inner, outer:
+                        server.revoke(lease)
+                        assert lease.lost.wait(TIMEOUT)
+                    await until_canceled()
+            await until_canceled()
+
+    pytest.raises(lkactor.LeaseLostError, run, main())
+
+
+def test_repeated_cancellation_leaves_no_minimum_hold(server, proxy):
+    granted, closed = threading.Event(), threading.Event()
+
+    def lose_grant(forward):
+        forward()
+        granted.set()
+
+    def lose_first_cancel(forward):
+        closed.wait(TIMEOUT)
+
+    proxy.faults["Acquire"] = lose_grant
+    proxy.once("CancelAcquire", lose_first_cancel)
+
+    async def main():
+        job = asyncio.create_task(hold(lkactor.Client(proxy.address, ttl=3600), "a", min_hold=3600))
+        await asyncio.to_thread(granted.wait, TIMEOUT)
+        job.cancel()
+        await asyncio.to_thread(eventually, lambda: "CancelAcquire" in proxy.calls)
+        job.cancel()
+        await asyncio.wait([job])
+
+    run(main())
+    closed.set()
+    assert token(lkactor.Client(), "a", timeout=TIMEOUT / 9) == 2

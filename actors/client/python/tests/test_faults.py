@@ -232,3 +232,17 @@ def test_unexpected_exception_surfaces(client, fast_keepalives, monkeypatch, cap
             lease._deadline = 0
             assert lease.lost.is_set()
     assert isinstance(e.value.__cause__, ZeroDivisionError)
+
+
+def test_lease_is_lost_before_its_deadline(proxy, proxied, suspend):
+    proxy.faults["KeepAlive"] = lose_request
+    with pytest.raises(lkactor.LeaseLostError, match="expired"), proxied.lock("a"):
+        suspend(0.95 * LONG_TTL)
+
+
+def test_session_records_expiry_if_the_release_fails(server, proxy, proxied, monkeypatch):
+    monkeypatch.setattr("lkactor._session.CLEANUP_TIMEOUT", 2)
+    proxy.faults["Release"] = lose_request
+    with pytest.raises(lkactor.LeaseLostError), proxied.lock("a") as lease:
+        lease._deadline = 0
+    assert eventually(lambda: endings(server)) == ["CAUSE_SESSION_EXPIRED"]

@@ -82,3 +82,20 @@ def test_gunicorn_with_a_client_from_before_the_fork(secure, ports):
             assert sorted(request.result(TIMEOUT) for request in requests) == [b"1", b"2", b"3", b"4"]
         finally:
             os.killpg(gunicorn.pid, signal.SIGKILL)
+
+
+def test_records_are_written_on_the_applications_thread(secure):
+    code = """
+        import logging
+        thread = monkey.get_original("_thread", "get_ident")
+        threads = []
+        logging.getLogger("lkactor").addFilter(lambda record: threads.append(thread()))
+        try:
+            with client.lock("a") as lease:
+                lease._deadline = 0
+                while not threads:
+                    gevent.sleep(0.01)
+        except lkactor.LeaseLostError:
+            print(set(threads) == {thread()})
+    """
+    assert run_script([PATCH, CLIENT], code) == "True\n"

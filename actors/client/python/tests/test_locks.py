@@ -2,6 +2,8 @@ import os
 import pickle
 import subprocess
 import sys
+import threading
+from contextlib import nullcontext
 
 import pytest
 from harness import EXAMPLES, LONG_TTL, ROOT, TIMEOUT, background, token
@@ -173,6 +175,7 @@ def test_waiting_for_own_lock_fails_at_once(server, client):
     with client.lock("a"), client.lock("b", shared=True):
         pytest.raises(lkactor.AlreadyHeldError, token, lkactor.Client(), "a", timeout=None).match("this thread")
         pytest.raises(lkactor.AlreadyHeldError, token, client, "b")
+        pytest.raises(lkactor.LockedError, token, client, "a", timeout=0).match("not reentrant")
         assert server.counts("a") == server.counts("b") == (1, 0)
         assert token(client, "b", shared=True) == 2
 
@@ -188,3 +191,24 @@ def test_waiting_for_parent_fails_at_once(server, monkeypatch):
 def test_holder_from_the_shell_is_explained(client):
     subprocess.run(["lkactor", "acquire", "--lock", "a", "--ttl", "1h", "--reason", "upgrade"], check=True)
     pytest.raises(lkactor.LockedError, token, client, "a", timeout=0).match("login '.+', reason 'upgrade'")
+
+
+@pytest.mark.parametrize("stuck", [False, True])
+def test_session_passes_no_lock_on_under_another_thread(server, client, monkeypatch, stuck):
+    monkeypatch.setattr("lkactor._session.STOP_TIMEOUT", 0.1 if stuck else TIMEOUT)
+    started, finish = threading.Event(), threading.Event()
+
+    def work(session):
+        with session.lock("a") as lease:
+            started.set()
+            lease.lost.wait()
+            finish.wait(TIMEOUT if stuck else 0.2)
+            assert server.counts("a") == (1, 0)
+
+    with pytest.raises(lkactor.Error, match="left to expire") if stuck else nullcontext():
+        with client.session() as session:
+            worker = background(work, session)
+            assert started.wait(TIMEOUT)
+    assert server.counts("a") == (1 if stuck else 0, 0)
+    finish.set()
+    assert isinstance(worker.exception(TIMEOUT), lkactor.LeaseLostError)

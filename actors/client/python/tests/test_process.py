@@ -147,3 +147,17 @@ def test_wait_ends_when_a_signal_handler_outlasts_it(server):
     """
     with Job(code) as job:
         assert "lost: False" in job.finish()
+
+
+def test_loss_is_logged_before_the_process_exits(server):
+    code = f"""{PRELUDE}
+        import logging
+        logging.basicConfig()
+        with client.lock("a") as lease:
+            lease._deadline = 0
+            sys.setswitchinterval(60)  # the logging thread gets no chance
+            lease.lost.is_set()
+            lkactor._session.Session._has_threads = lambda _: False
+    """
+    with Job(code) as job:
+        assert "WARNING:lkactor:lock 'a', token 1: the lease expired" in job.finish()
