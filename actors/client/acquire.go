@@ -27,8 +27,8 @@ const maxPoll = 20 * time.Second
 // back any number of times, so give ctx a deadline if those sessions never end.
 //
 // Acquire returns [ErrAlreadyHeld] instead of waiting for a session that encloses the call. That is
-// the session of a lease or group from whose context ctx is derived, as inside [Client.WithLock], or
-// one in [SessionsVariable].
+// the session of a lease or group from whose context ctx is derived, as inside [Client.WithLock],
+// or one in [SessionsVariable].
 //
 // Errors are of type [*AcquireError]. They include [ErrDeadlock], [ErrAlreadyHeld], [ErrRevoked],
 // [ErrSessionNotFound], and [ErrLeaseLost] if the lease was lost before the grant arrived.
@@ -137,7 +137,7 @@ func (s *Session) awaitGrant(
 			}
 			return nil, last, ErrLocked
 		case pb.AcquireStatus_ACQUIRE_STATUS_GRANTED:
-			if l, err = s.addLease(req, last.Lease, r.sent); l != nil || err != nil {
+			if l, err = s.addLease(s.leaseParent(ctx), req, last.Lease, r.sent); l != nil || err != nil {
 				final = err == nil
 				return l, last, err
 			}

@@ -147,8 +147,8 @@ func (c *call) reset(req *pb.Request, retryAfter time.Duration) {
 	c.due = time.Time{}
 }
 
-// trouble returns how late the call's timer has been at most, and why its last attempt failed.
-func (c *call) trouble() (late time.Duration, err error) {
+// status returns how late the call's timer has been at most, and why its last attempt failed.
+func (c *call) status() (late time.Duration, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return max(c.late, overdue(c.due)), c.lastErr

@@ -35,6 +35,8 @@ type Client struct {
 	// behind, further sessions wait here in order, instead of timing out in a queue and retrying.
 	keepAlives chan struct{}
 
+	closeOnce *closeOnce
+
 	mu       sync.Mutex
 	sessions map[*Session]struct{} // nil after Close
 }
@@ -48,6 +50,7 @@ func New(t Transport) *Client {
 		log:        discardLogger,
 		parents:    strings.Fields(os.Getenv(SessionsVariable)),
 		keepAlives: make(chan struct{}, maxKeepAlives),
+		closeOnce:  newCloseOnce(),
 		sessions:   make(map[*Session]struct{}),
 	}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
@@ -56,8 +59,10 @@ func New(t Transport) *Client {
 
 // Close closes the client's sessions, as by [Session.Close], and then its connections. It first
 // cancels the running functions of WithLock and Transact, and waits for them. Pending and later
-// calls fail with [ErrClosed].
-func (c *Client) Close() error {
+// calls fail with [ErrClosed], except that another Close returns the same result.
+func (c *Client) Close() error { return c.closeOnce.do(c.close) }
+
+func (c *Client) close() error {
 	c.mu.Lock()
 	sessions := slices.Collect(maps.Keys(c.sessions))
 	c.sessions = nil

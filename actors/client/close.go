@@ -1,11 +1,13 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -35,26 +37,29 @@ func (s *Session) closeTimeout() time.Duration {
 // After any other error, the session expires within its TTL. Close waits at most 5 s for the
 // service. Later calls return the same result.
 func (s *Session) Close() error {
-	s.closeOnce.Do(func() {
+	return s.closeOnce.do(func() error {
 		if err := s.close(); err != nil {
-			s.closeErr = fmt.Errorf("close session %q: %w", s.name, err)
+			return fmt.Errorf("close session %q: %w", s.name, err)
 		}
+		return nil
 	})
-	return s.closeErr
 }
 
 // Detach stops the keepalives and cancels the contexts of the session's leases, but leaves the
-// session open in the service. Its locks stay held until its TTL has passed. Any process of the same
-// user can continue with [Client.KeepAlive] and [Client.CloseSession]. Close has no effect
+// session open in the service. Its locks stay held until its TTL has passed. Any process of the
+// same user can continue with [Client.KeepAlive] and [Client.CloseSession]. Close has no effect
 // afterwards.
 func (s *Session) Detach() {
+	s.mu.Lock()
+	s.closing = true
+	s.mu.Unlock()
 	if s.end(ErrClosed) {
 		s.unregister()
 	}
 }
 
 func (s *Session) close() error {
-	intact, expired, idle := s.beginClose()
+	unverified, expired, idle := s.beginClose()
 	if idle != nil {
 		select {
 		case <-idle:
@@ -70,33 +75,32 @@ func (s *Session) close() error {
 	defer s.unregister()
 	resp, err := s.sendClose(expired)
 	if errors.Is(err, ErrSessionNotFound) {
-		return nil
+		err = nil
 	}
-	if err != nil {
-		return err
-	}
-	return s.findLosses(intact, resp)
+	return cmp.Or(s.findLosses(unverified, resp), err)
 }
 
-// beginClose cancels the session's leases and functions. It returns the leases that were not known
-// to be lost, and reports whether all leases had timed out (N7). If functions are running, it also
-// returns a channel that is closed once they have returned.
-func (s *Session) beginClose() (intact []*Lease, expired bool, idle <-chan struct{}) {
+// beginClose cancels the session's leases and functions. It returns the leases whose holder has not
+// been told of a revocation, and reports whether all leases had timed out (N7). If functions are
+// running, it also returns a channel that is closed once they have returned.
+func (s *Session) beginClose() (unverified []*Lease, expired bool, idle <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closing = true
 	var timedOut []*Lease
 	for _, l := range s.leases {
 		l.checkExpiry()
-		if l.lost == nil {
-			intact = append(intact, l)
-		} else if l.timedOut {
+		if l.lost == nil || l.timedOut {
+			unverified = append(unverified, l)
+		}
+		if l.timedOut {
 			timedOut = append(timedOut, l)
 		}
 	}
 	expired = len(timedOut) > 0 && len(timedOut) == len(s.leases)
 	if !expired {
 		for _, l := range timedOut {
+			l.released = true
 			l.queueRelease(false)
 		}
 	}
@@ -106,13 +110,13 @@ func (s *Session) beginClose() (intact []*Lease, expired bool, idle <-chan struc
 	}
 
 	if len(s.running) == 0 {
-		return intact, expired, nil
+		return unverified, expired, nil
 	}
 	for g := range s.running {
 		g.cancel(ErrClosed)
 	}
 	s.idle = make(chan struct{})
-	return intact, expired, s.idle
+	return unverified, expired, s.idle
 }
 
 func (s *Session) sendClose(expired bool) (*pb.CloseSessionResponse, error) {
@@ -139,24 +143,51 @@ func (s *Session) sendClose(expired bool) (*pb.CloseSessionResponse, error) {
 	return r.GetCloseSession(), err
 }
 
-// findLosses returns an error for each of the leases that the response proves to have ended early
-// (step 11).
+// findLosses returns an error for each of the leases that is proven to have ended early (step 11).
+// resp is nil if the service has not responded.
 func (s *Session) findLosses(leases []*Lease, resp *pb.CloseSessionResponse) error {
-	// A duplicate of the request may have closed the session, and then the response says nothing.
-	if !resp.GetClosed() {
-		return nil
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	slices.SortFunc(leases, func(a, b *Lease) int { return strings.Compare(a.Lock(), b.Lock()) })
+	var missing []*Lease
+	if s.unreported != nil {
+		missing = append(missing, s.unreported)
+	}
+	// A duplicate of the request may have closed the session, and then the response says nothing.
+	if resp.GetClosed() {
+		for _, l := range leases {
+			// Past its deadline, the lease may have expired after the work was done.
+			if l.findIn(resp.Leases) == nil && time.Now().Before(l.deadline) {
+				missing = append(missing, l)
+			}
+		}
+	}
+
+	slices.SortFunc(missing, func(a, b *Lease) int { return strings.Compare(a.Lock(), b.Lock()) })
 	var losses []error
-	for _, l := range leases {
-		// Past its deadline, the lease may have expired after the work was done.
-		mayHaveExpired := !time.Now().Before(l.deadline)
-		if l.findIn(resp.Leases) == nil && !l.released && !mayHaveExpired {
+	for _, l := range missing {
+		if !l.released {
 			l.logLoss(errRevokedByForce)
 			losses = append(losses, l.lossError(errRevokedByForce))
 		}
 	}
 	return errors.Join(losses...)
+}
+
+// A closeOnce runs a function once, and makes later callers wait for its result. Unlike with
+// sync.Once they wait on a channel, because a mutex would stop the clock of testing/synctest.
+type closeOnce struct {
+	started atomic.Bool
+	done    chan struct{}
+	err     error
+}
+
+func newCloseOnce() *closeOnce { return &closeOnce{done: make(chan struct{})} }
+
+func (o *closeOnce) do(f func() error) error {
+	if o.started.CompareAndSwap(false, true) {
+		o.err = f()
+		close(o.done)
+	}
+	<-o.done
+	return o.err
 }

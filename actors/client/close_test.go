@@ -138,3 +138,31 @@ func TestDetachedSessionLivesOnInAnotherClient(t *testing.T) {
 		wantError(t, errorOf(c.KeepAlive(t.Context(), s.ID())), client.ErrSessionNotFound)
 	})
 }
+
+func TestCloseReportsRevocationThatCameAfterTheContextEnded(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		s := open(t, c, "a")
+		l := acquire(t, s, "L")
+		l.Expire()
+		check(t, errorOf(c.Revoke(t.Context(), "L", l.Token(), true)))
+		time.Sleep(defaultTTL / 2) // a keepalive finds the lease gone
+		wantError(t, s.Close(), client.ErrLeaseLost, client.ErrRevoked)
+	})
+}
+
+func TestConcurrentClosesWaitForWithLock(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+		closing := newClient(t, engine.RoundTrip)
+		go closing.WithLock(t.Context(), "L", func(ctx context.Context, _ *client.Lease) error {
+			<-ctx.Done()
+			time.Sleep(time.Second)
+			return nil
+		})
+		synctest.Wait()
+		go closing.Close()
+		synctest.Wait()
+		wantEndings(t, c)
+		check(t, closing.Close())
+		wantEndings(t, c, "L CAUSE_SESSION_CLOSED")
+	})
+}

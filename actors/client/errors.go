@@ -132,10 +132,14 @@ func (e *AcquireError) Error() string {
 	return message
 }
 
-// describeSession returns a session's quoted name, and its purpose if it states one.
+// describeSession returns a session's quoted name, and its host and purpose if it states them.
 func describeSession(s *pb.SessionInfo) string {
-	if purpose := s.Purpose(); purpose != "" {
-		return fmt.Sprintf("%q (%s)", s.GetName(), purpose)
+	text := strconv.Quote(s.GetName())
+	if host := s.GetMetadata()["host"]; host != "" {
+		text += fmt.Sprintf(" on %q", host)
 	}
-	return strconv.Quote(s.GetName())
+	if purpose := s.Purpose(); purpose != "" {
+		text += fmt.Sprintf(" (%s)", purpose)
+	}
+	return text
 }

@@ -257,10 +257,10 @@ func TestKeepAlivesInProgressAreLimited(t *testing.T) {
 	})
 }
 
-func TestLostLeaseIsLoggedWithEveryEndpointsFailure(t *testing.T) {
+func TestOutageAndLostLeaseAreLogged(t *testing.T) {
 	t.Parallel()
 	address, srv := serve(t, startEngine(t), server.Config{})
-	var log bytes.Buffer
+	var log syncBuffer
 	c := dialConfig(t, client.Config{Endpoints: []string{address}, Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	s := open(t, c, "a", client.SessionTTL(2*time.Second))
 	l := acquire(t, s, "L")
@@ -271,5 +271,6 @@ func TestLostLeaseIsLoggedWithEveryEndpointsFailure(t *testing.T) {
 	// A busy machine can stall the test itself.
 	const cause = "expired: the last keepalive succeeded at .*(connection refused|stalled)"
 	wantMessage(t, context.Cause(l.Context()), cause)
+	wantMessage(t, errors.New(log.String()), "keepalive is overdue|stalled")
 	wantMessage(t, errors.New(log.String()), `msg="lease lost" session=a lock=L token=1 cause="`+cause)
 }

@@ -80,6 +80,9 @@ func (s *Session) sendKeepAlive() {
 	s.keepAlive.call = c
 	s.mu.Unlock()
 
+	if s.client.log != discardLogger {
+		defer time.AfterFunc(retryAfter, func() { s.logSlowKeepAlive(c) }).Stop()
+	}
 	r, err := c.run(context.Background())
 	s.endIfGone(c.err)
 
@@ -96,6 +99,12 @@ func (s *Session) sendKeepAlive() {
 	s.keepAliveSucceeded(r.sent)
 	s.reconcile(r.GetKeepAlive(), r.sent)
 	s.scheduleKeepAlive(s.untilKeepAlive(r.sent))
+}
+
+func (s *Session) logSlowKeepAlive(c *call) {
+	_, err := c.status()
+	failure := cmp.Or(s.client.describeFailure(err), "no response")
+	s.client.log.Warn("a keepalive is overdue", "session", s.name, "error", failure)
 }
 
 // Callers of the following methods must hold mu.
@@ -132,15 +141,19 @@ func (s *Session) describeGap() string {
 	late := max(k.late, overdue(k.due))
 	err := k.err
 	if k.call != nil {
-		callLate, callErr := k.call.trouble()
+		callLate, callErr := k.call.status()
 		late = max(late, callLate)
 		err = cmp.Or(callErr, err)
 	}
 
 	text := fmt.Sprintf("the last keepalive succeeded at %s, %v earlier",
 		k.succeeded.Format("15:04:05.000 MST"), silence.Round(time.Millisecond))
+	failure := s.client.describeFailure(err)
 	if late > s.ttl/stallFraction {
-		return fmt.Sprintf("%s; then this process was stalled for at least %v", text, late.Round(time.Millisecond))
+		text += fmt.Sprintf("; this process was stalled for at least %v", late.Round(time.Millisecond))
+		if failure == "" {
+			return text
+		}
 	}
-	return fmt.Sprintf("%s; the later ones failed: %s", text, cmp.Or(s.client.describeFailure(err), "no response"))
+	return fmt.Sprintf("%s; the later ones failed: %s", text, cmp.Or(failure, "no response"))
 }

@@ -52,7 +52,9 @@ func localDeadline(l *pb.Lease, sent time.Time) time.Time {
 
 // addLease starts tracking a granted lease. It returns nil and no error if the response is too old
 // to prove that the lease is still held.
-func (s *Session) addLease(req *pb.AcquireRequest, granted *pb.Lease, sent time.Time) (*Lease, error) {
+func (s *Session) addLease(
+	parent context.Context, req *pb.AcquireRequest, granted *pb.Lease, sent time.Time,
+) (*Lease, error) {
 	if granted.GetRevoked() {
 		return nil, fmt.Errorf("%w: %w", ErrLeaseLost, ErrRevoked)
 	}
@@ -77,7 +79,7 @@ func (s *Session) addLease(req *pb.AcquireRequest, granted *pb.Lease, sent time.
 	if previous := s.leases[req.Lock]; previous != nil {
 		previous.ended()
 	}
-	l.ctx, l.cancel = context.WithCancelCause(s.base)
+	l.ctx, l.cancel = context.WithCancelCause(parent)
 	l.timer = time.AfterFunc(usable, l.onTimer)
 	s.leases[req.Lock] = l
 	return l, nil
@@ -178,7 +180,8 @@ func (s *Session) learnRevocationCause(ctx context.Context) {
 // release continues in the background. A forced revocation since the last keepalive goes unnoticed;
 // see [Session.Close].
 //
-// Only the first call of Release or Abandon has an effect, so either can be deferred.
+// Only the first call of Release or Abandon has an effect. A deferred Abandon therefore applies
+// unless the function has called Release, even inside [Client.WithLock].
 func (l *Lease) Release(ctx context.Context) error { return l.release(ctx, false) }
 
 // Abandon is like Release, but leaves no minimum hold. Use it if the work never started (N10).
@@ -201,7 +204,14 @@ func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
 	req := l.queueRelease(skipMinHold)
 	s.mu.Unlock()
 
-	if err := s.cleanUp(ctx, req); err != nil && s.ctx.Err() == nil {
+	err := s.cleanUp(ctx, req)
+	if err != nil && context.Cause(ctx) == errReleased {
+		// The caller has passed the context of its work, which the release itself has canceled.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.closeTimeout())
+		defer cancel()
+		err = s.cleanUp(ctx, req)
+	}
+	if err != nil && s.ctx.Err() == nil {
 		s.cleanUpInBackground(req)
 		return cmp.Or(lost, fmt.Errorf("release %q: %w", l.Lock(), err))
 	}
@@ -293,6 +303,9 @@ func (l *Lease) findIn(states []*pb.Lease) *pb.Lease {
 // the result of a forced revocation (N4).
 func (l *Lease) ended() {
 	l.checkExpiry()
+	if l.ctx.Err() != nil && !errors.Is(l.lost, ErrRevoked) && time.Now().Before(l.deadline) {
+		l.session.unreported = l
+	}
 	l.lose(errRevokedByForce)
 	l.remove()
 }

@@ -178,3 +178,28 @@ func TestCloseRecordsOnlyTimedOutLeasesAsExpired(t *testing.T) {
 		wantEndings(t, c, "short CAUSE_EXPIRED", "intact CAUSE_SESSION_CLOSED")
 	})
 }
+
+func TestStallIsNoticedBeforeTimersFire(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		const want = "expired: .* this process was stalled for at least 55s"
+		s := open(t, c, "a")
+		l := acquire(t, s, "A")
+		s.Stall(time.Minute)
+		wantMessage(t, l.Release(t.Context()), want)
+
+		s = open(t, c, "b")
+		wantMessage(t, s.TransactAndClose(t.Context(), func(ctx context.Context, g *client.Group) error {
+			_, err := g.Acquire(ctx, "B")
+			s.Stall(time.Minute)
+			return err
+		}), want)
+		wantEndings(t, c, "A CAUSE_EXPIRED", "B CAUSE_SESSION_EXPIRED")
+	})
+}
+
+func TestReleaseWithTheContextOfTheWork(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		check(t, c.WithLock(t.Context(), "L", func(ctx context.Context, l *client.Lease) error { return l.Release(ctx) }))
+		wantEndings(t, c, "L CAUSE_RELEASED")
+	})
+}

@@ -22,6 +22,9 @@ type enclosingKey struct{}
 
 func withEnclosingSession(ctx context.Context, id string) context.Context {
 	ids, _ := ctx.Value(enclosingKey{}).([]string)
+	if slices.Contains(ids, id) {
+		return ctx
+	}
 	return context.WithValue(ctx, enclosingKey{}, append(slices.Clip(ids), id))
 }
 
@@ -52,7 +55,7 @@ func (c *Client) checkNotNested(ctx context.Context, enclosing []string, lock st
 		if slices.Contains(c.parents, id) {
 			holder = "a parent 'lkactor run' or 'lkactor acquire'"
 		}
-		return fmt.Errorf("%w by %s, which waits for this one; locks are not reentrant", ErrAlreadyHeld, holder)
+		return fmt.Errorf("%w by %s, and locks are not reentrant", ErrAlreadyHeld, holder)
 	}
 	return nil
 }
@@ -70,4 +73,14 @@ func (c *Client) holds(ctx context.Context, id, lock string, resp *pb.AcquireRes
 		return false, nil
 	}
 	return slices.ContainsFunc(session.GetLeases(), func(l *pb.Lease) bool { return l.Lock == lock }), err
+}
+
+// leaseParent returns the parent of the context of a lease that is acquired with ctx. It has only
+// the enclosing sessions of ctx, and this one.
+func (s *Session) leaseParent(ctx context.Context) context.Context {
+	ids, ok := ctx.Value(enclosingKey{}).([]string)
+	if !ok {
+		return s.base
+	}
+	return withEnclosingSession(context.WithValue(context.Background(), enclosingKey{}, ids), s.id)
 }

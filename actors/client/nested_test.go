@@ -18,7 +18,8 @@ func TestNestedWithLockFailsAtOnce(t *testing.T) {
 		check(t, c.WithLock(timeout(t, time.Hour), "A", func(ctx context.Context, a *client.Lease) error {
 			wantError(t, c.WithLock(a.Context(), "A", doNothing), client.ErrAlreadyHeld)
 			wantError(t, c.WithLock(ctx, "A", doNothing, client.NoWait()), client.ErrAlreadyHeld, client.ErrLocked)
-			return c.WithLock(ctx, "B", func(ctx context.Context, _ *client.Lease) error {
+			return c.WithLock(ctx, "B", func(ctx context.Context, b *client.Lease) error {
+				wantError(t, c.WithLock(b.Context(), "A", doNothing), client.ErrAlreadyHeld)
 				err := newClient(t, engine.RoundTrip).WithLock(ctx, "A", doNothing)
 				wantMessage(t, err, "already held by an enclosing call.* not reentrant")
 				wantEqual(t, "matches ErrLocked", errors.Is(err, client.ErrLocked), false)

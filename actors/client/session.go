@@ -27,12 +27,11 @@ type Session struct {
 	ttl    time.Duration
 	ctx    context.Context // canceled when the session ends
 	cancel context.CancelCauseFunc
-	base   context.Context      // the parent of the contexts of its leases
+	base   context.Context      // see leaseParent
 	turn   chan struct{}        // full while an acquire is in progress (step 3)
 	spare  atomic.Pointer[call] // a reusable call, or nil
 
-	closeOnce sync.Once
-	closeErr  error
+	closeOnce *closeOnce
 
 	mu        sync.Mutex // also guards the session's leases and groups
 	keepAlive keepAliveState
@@ -42,6 +41,9 @@ type Session struct {
 	seq       uint64              // of the latest acquire
 	poll      *call               // the latest acquire's call, while it is running
 	leases    map[string]*Lease   // by lock, until they end or their release is sent
+	// unreported is the last lease that was found to be revoked by force after its context had been
+	// canceled. Close reports it.
+	unreported *Lease
 	// cleanups lists the unacknowledged Release and CancelAcquire requests. No acquire is sent
 	// until the list is empty, so its length is bounded by the number of leases.
 	cleanups []*pb.Request
@@ -55,11 +57,12 @@ func (c *Client) NewSession(ctx context.Context, name string, opts ...SessionOpt
 		opt(req)
 	}
 	s := &Session{
-		client: c,
-		name:   name,
-		ttl:    cmp.Or(req.Ttl.AsDuration(), defaultSessionTTL),
-		turn:   make(chan struct{}, 1),
-		leases: make(map[string]*Lease),
+		client:    c,
+		name:      name,
+		ttl:       cmp.Or(req.Ttl.AsDuration(), defaultSessionTTL),
+		turn:      make(chan struct{}, 1),
+		closeOnce: newCloseOnce(),
+		leases:    make(map[string]*Lease),
 	}
 	r, err := c.newCall(c.ctx, &pb.Request{Op: &pb.Request_OpenSession{OpenSession: req}}, s.retryAfter()).run(ctx)
 	if err == nil {

@@ -21,8 +21,9 @@ func (s *Session) Transact(ctx context.Context, fn func(context.Context, *Group)
 }
 
 // TransactAndClose is like [Session.Transact], but passes the locks on by closing the session.
-// Prefer it for a session's last work, because it also reports a forced revocation that no keepalive
-// has revealed yet. A failure to close is not reported, except by another call of [Session.Close].
+// Prefer it for a session's last work, because it also reports a forced revocation that no
+// keepalive has revealed yet. A failure to close is not reported, except by another call of
+// [Session.Close].
 func (s *Session) TransactAndClose(ctx context.Context, fn func(context.Context, *Group) error) error {
 	defer func() { _ = s.Close() }() // in case ctx ends the retries
 	return s.transact(ctx, fn, func(*Group) error {

@@ -308,8 +308,10 @@ func (w *worker) runSession(ctx context.Context) error {
 		w.called = false
 		err := w.acquireLocks(ctx, g)
 		if err != nil {
-			// This cancels ctx, so the releases continue in the background.
-			_ = g.Abandon(ctx)
+			// With a canceled context, the releases continue in the background.
+			canceled, cancel := context.WithCancel(context.Background())
+			cancel()
+			_ = g.Abandon(canceled)
 			return err
 		}
 		w.called = true

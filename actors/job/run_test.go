@@ -451,3 +451,19 @@ func TestRunReportsForcedRevocationBetweenKeepAlives(t *testing.T) {
 		wantError(t, p.result(), client.ErrLeaseLost)
 	})
 }
+
+func TestClosingTheClientWaitsForFunc(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		var returned atomic.Bool
+		p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: func(ctx context.Context, _ *client.Group) error {
+			<-ctx.Done()
+			time.Sleep(time.Second)
+			returned.Store(true)
+			return nil
+		}})
+		check(t, h.Client.Close())
+		wantEqual(t, "Func has returned", returned.Load(), true)
+		wantError(t, p.result(), client.ErrClosed)
+	})
+}

@@ -102,7 +102,9 @@ func (g *liveGen) cancel(c *client) {
 
 func (g *liveGen) release(c *client) {
 	lock, token := g.lease(c)
-	g.send(c.user, &pb.ReleaseRequest{SessionId: c.id, Lock: lock, Token: token, SkipMinHold: g.percent(30)})
+	g.send(c.user, &pb.ReleaseRequest{
+		SessionId: c.id, Lock: lock, Token: token, SkipMinHold: g.percent(30), Expired: token%4 == 0,
+	})
 	if c.last.MinHold != nil && g.percent(40) { // try to clear the minimum hold that may have started
 		g.send(c.user, choose[proto.Message](g,
 			&pb.CancelAcquireRequest{SessionId: c.id, Seq: c.seq},
@@ -117,7 +119,10 @@ func (g *liveGen) renew(c *client) {
 }
 
 func (g *liveGen) keepAlive(c *client) { g.send(c.user, &pb.KeepAliveRequest{SessionId: c.id}) }
-func (g *liveGen) close(c *client)     { g.send(c.user, &pb.CloseSessionRequest{SessionId: c.id}) }
+
+func (g *liveGen) close(c *client) {
+	g.send(c.user, &pb.CloseSessionRequest{SessionId: c.id, Expired: c.seq%2 == 1})
+}
 
 func (g *liveGen) revoke(c *client) {
 	if g.percent(30) {

@@ -1,0 +1,14 @@
+package client
+
+import "time"
+
+// Stall makes it look as if the process had been stopped for d, and no timer had fired yet.
+func (s *Session) Stall(d time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.keepAlive.succeeded = s.keepAlive.succeeded.Add(-d)
+	s.keepAlive.due = s.keepAlive.due.Add(-d)
+	for _, l := range s.leases {
+		l.deadline = l.deadline.Add(-d)
+	}
+}
