@@ -50,8 +50,8 @@ func (s *Server) newBackoff() backoff {
 	return b
 }
 
-// wait waits until the next attempt is due, which is at the deadline at the latest. It returns false
-// if the deadline has passed already, or if the call, the server or the engine ends first.
+// wait waits until the next attempt is due, which is at the deadline at the latest. It returns
+// false if the deadline has passed already, or if the call, the server or the engine ends first.
 func (b *backoff) wait(ctx context.Context, deadline time.Time) bool {
 	remaining := time.Until(deadline)
 	if remaining <= 0 {

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// idleRampUp spreads the jobs evenly over one keepalive interval. If they started at once, their
-	// keepalives would come in waves, which are cheaper to batch than those of a real fleet.
+	// idleRampUp spreads the jobs evenly over one keepalive interval. If they started at once,
+	// their keepalives would come in waves, which are cheaper to batch than those of a real fleet.
 	idleRampUp = harness.DefaultTTL / 3
 	// idleWarmUp lets every job send its first keepalive before the measurement.
 	idleWarmUp = harness.DefaultTTL / 3

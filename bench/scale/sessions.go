@@ -16,8 +16,9 @@ import (
 const (
 	batchingClients = 4
 	maxMemberMiB    = 1024
-	// minRampUp spreads the jobs evenly over two keepalive intervals. If they started at once, their
-	// keepalives would come in waves, and a failure between two waves would be too easy to survive.
+	// minRampUp spreads the jobs evenly over two keepalive intervals. If they started at once,
+	// their keepalives would come in waves, and a failure between two waves would be too easy to
+	// survive.
 	minRampUp = 2 * harness.DefaultTTL / 3
 	// observation is how long jobs must survive a failure. It exceeds the default TTL, so any
 	// survivor must have completed a keepalive after the failure.

@@ -232,8 +232,8 @@ func testLostResponse(h harness) {
 	}
 }
 
-// If the holder prunes a version before its publisher has learned the outcome, a second switch would
-// point readers at deleted data.
+// If the holder prunes a version before its publisher has learned the outcome, a second switch
+// would point readers at deleted data.
 func testLostResponseOfPrunedVersion(h harness) {
 	for successor, want := range map[fence.Token]error{1: fence.ErrOutcomeUnknown, 2: fence.ErrStale} {
 		h := h.nested(fmt.Sprint(successor))

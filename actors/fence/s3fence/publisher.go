@@ -182,8 +182,8 @@ func (p *Publisher) wasApplied(ctx context.Context, next, current manifest) (boo
 	if version, ok := versions.ParseHistory(records).At(next.Sequence); ok {
 		return version == versionOf(next.Path), nil
 	}
-	// The record has been pruned. If it was that of next, so has the data, and another attempt would
-	// point readers at nothing.
+	// The record has been pruned. If it was that of next, so has the data, and another attempt
+	// would point readers at nothing.
 	if err := current.admit(next.Scope, next.Token); err != nil {
 		return false, err
 	}

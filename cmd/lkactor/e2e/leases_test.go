@@ -74,3 +74,53 @@ func TestRevocationStopsJob(t *testing.T) {
 	sh.run("lkactor revoke L", 0, "")
 	p.exits(79, "lease lost: revoked")
 }
+
+func TestRevocationOfOneLockIsNoExpiryOfAnother(t *testing.T) {
+	sh, _ := newServer(t)
+	p := sh.holder("--lock a --lock b --ttl 3s")
+	sh.run("lkactor revoke a", 0, "")
+	p.exits(79, "lease lost: revoked")
+	sh.start("lkactor watch --after 0").await("lease-ended +lock=b .* cause=session-closed")
+}
+
+func TestInterruptedRunIsNotSkipped(t *testing.T) {
+	sh, _ := newServer(t)
+	sh.run("lkactor acquire --lock L --ttl 1h", 0, "")
+	p := sh.start("lkactor run --lock L --wait 1h --conflict-exit-code 0 --verbose -- true")
+	p.await("waiting")
+	p.signal(syscall.SIGTERM)
+	p.exits(128+int(syscall.SIGTERM), "")
+}
+
+func TestSessionOfAnotherUserIsRefused(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	sh.env = append(sh.env, "LKACTOR_AUTH_FILE=auth.yaml", "LKACTOR_API_KEY_FILE=ops")
+	sh.run("lkactor key create ops --role admin >ops; lkactor key create etl --role user >etl", 0, "")
+	sh.serve("--memory")
+	sh.run("lkactor acquire --api-key-file etl --lock L --ttl 1h --reason upgrade >lease.env", 0, "")
+	sh.run(". ./lease.env; lkactor renew", 77, "belongs to another user")
+	sh.run(". ./lease.env; lkactor release", 77, "belongs to another user")
+	sh.run("lkactor locks", 0, `held .* user "etl", .*reason "upgrade"`)
+	sh.run(". ./lease.env; lkactor release --api-key-file etl --json", 0, `^{"lock":"L",`)
+}
+
+func TestReleaseWithdrawsAKilledAcquire(t *testing.T) {
+	sh, _ := newServer(t)
+	sh.run("lkactor acquire --lock L --ttl 1h", 0, "")
+	p := sh.start("lkactor acquire --lock L --ttl 1h --name dead --verbose")
+	p.await("waiting")
+	p.kill()
+	sh.env = append(sh.env, "LKACTOR_SESSION="+sh.run("lkactor sessions dead", 0, `[0-9a-f-]{36}`))
+	sh.run("lkactor renew", 79, "still waiting")
+	sh.run("lkactor release; lkactor sessions dead", 0, "^No sessions")
+}
+
+func TestExplainNamesTheReasonOfAHolder(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	server, _ := sh.serve("--history")
+	sh.run("lkactor acquire --lock L --ttl 1h --reason upgrade", 0, "")
+	server.stop()
+	sh.run("lkactor explain lkactor.data/history/*.ndjson --lock L", 0, `granted to "acquire" \(login .*, reason "upgrade"\)`)
+}

@@ -31,11 +31,10 @@ type crontab struct {
 	command string
 }
 
-func newCrontab(sh *shell, text string) crontab {
+func newCrontab(sh *shell, server, text string) crontab {
 	program, err := exec.LookPath("lkactor")
 	check(sh.t, err)
 	check(sh.t, os.Symlink(program, filepath.Join(sh.dir, "lkactor")))
-	server := sh.env[len(sh.env)-1]
 	c := crontab{shell: &shell{sh.t, "/bin/sh", sh.dir, []string{"HOME=" + sh.dir, "SHELL=/bin/sh", "PATH=/usr/bin:/bin"}}}
 	for line := range strings.Lines(strings.ReplaceAll(text, "/usr/local/bin", sh.dir)) {
 		line = strings.TrimSpace(line)
@@ -49,7 +48,7 @@ func newCrontab(sh *shell, text string) crontab {
 			c.command, _, _ = strings.Cut(strings.SplitN(line, " ", timeFields+1)[timeFields], "%")
 		}
 	}
-	c.env = append(c.env, server)
+	c.env = append(c.env, "LKACTOR_SERVER="+server)
 	return c
 }
 
@@ -60,8 +59,8 @@ func TestCrontabsRunJobOnceAndStaySilent(t *testing.T) {
 		"exports/daily":   deployFile(t, "crontab"),
 	} {
 		t.Run(lock, func(t *testing.T) {
-			sh, _ := newServer(t)
-			cron := newCrontab(sh, text)
+			sh, server := newServer(t)
+			cron := newCrontab(sh, server, text)
 			sh.run("echo 'echo ran >>runs' >job; chmod +x job; ln -s job report; ln -s job export", 0, "")
 			machines := []*process{cron.startScript(cron.command), cron.startScript(cron.command)}
 			for _, machine := range machines {
@@ -83,10 +82,10 @@ func recipe(t *testing.T, text string) string {
 }
 
 func TestRecipePausesCronJob(t *testing.T) {
-	sh, _ := newServer(t)
-	cron := newCrontab(sh, codeBlocks(t, "docs/RECIPES.md", "crontab")[0])
+	sh, server := newServer(t)
+	cron := newCrontab(sh, server, codeBlocks(t, "docs/RECIPES.md", "crontab")[0])
 	sh.run("echo 'echo ran' >report; chmod +x report", 0, "")
-	sh.run(recipe(t, ">pause.env"), 0, "^$")
+	sh.run(recipe(t, ">pause.new"), 0, "^$")
 	cron.run(cron.command, 0, "^$")
 	sh.run(recipe(t, ". ./pause.env"), 0, "^$")
 	cron.run(cron.command, 0, "^ran\n$")

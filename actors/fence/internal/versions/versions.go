@@ -78,9 +78,10 @@ func (h History) At(sequence int64) (version string, ok bool) {
 // Expired returns a function that reports whether the holder of token may delete a version at time
 // now. It never allows deleting a version with a higher token.
 //
-// A published version is superseded by the next publication, even one with the same token. A version
-// without a record may still be uploading. It is superseded only by a publication with a higher
-// token, after which it cannot become current. Gaps in h can therefore only extend a grace period.
+// A published version is superseded by the next publication, even one with the same token. A
+// version without a record may still be uploading. It is superseded only by a publication with a
+// higher token, after which it cannot become current. Gaps in h can therefore only extend a grace
+// period.
 func (h History) Expired(token fence.Token, keep fence.Retention, now time.Time) func(version string) bool {
 	positions := make(map[string]int, len(h))
 	for i, r := range h {

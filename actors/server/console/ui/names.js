@@ -8,6 +8,7 @@ import { muted, none } from "./components.js";
 
 const maxNameLength = 120;
 const maxInlineMetadata = 3;
+const omittedMetadata = new Set(["host", "login", "reason", "acquired-locks"]);
 
 /** Returns untrusted text, isolated so that its writing direction does not affect the text around it. */
 export const fullName = (text) => h("bdi", {}, printable(text));
@@ -60,9 +61,9 @@ export const sessionOnHost = (session, link = sessionLink(session)) => [
   session.metadata.host && [" on ", host(session)],
 ];
 
-/** Returns the first entries of a session's metadata, other than its host. */
+/** Returns the first entries of a session's metadata, other than those that are shown elsewhere. */
 export function metadata(session) {
-  const entries = Object.entries(session.metadata).filter(([key]) => key !== "host");
+  const entries = Object.entries(session.metadata).filter(([key]) => !omittedMetadata.has(key));
   const more = entries.length - maxInlineMetadata;
   const tags = entries.slice(0, maxInlineMetadata).map(([key, value]) => name(`${key}=${value}`));
   return tags.length ? h("span", { class: "tags" }, tags, more > 0 && muted(`+${more}`)) : none();

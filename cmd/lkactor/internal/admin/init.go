@@ -24,8 +24,8 @@ and a client environment. Nothing is overwritten.
 
 HOST is the name or IP address at which members and clients reach a member. It
 listens on port 7421 for members and on 7411 for clients, and further members on
-the same host get the next ports. With HOST:PORT, it listens on PORT for members
-and on PORT-10 for clients.`,
+the same host get the next ports. All loopback addresses count as one host. With
+HOST:PORT, it listens on PORT for members and on PORT-10 for clients.`,
 		Example: `  lkactor cluster init locks --members a=locks-1,b=locks-2,c=locks-3
   lkactor cluster init trial --members a=localhost,b=localhost,c=localhost
   lkactor cluster init single --members a=locks.example.com`,

@@ -14,6 +14,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// LockCountKey is the metadata key that marks a session of lkactor acquire. Its value is the number
+// of locks, so that renew and release notice a missing lease with only the session's ID.
+const LockCountKey = "acquired-locks"
+
 // ProcessMetadata returns the session metadata that identifies this process.
 func ProcessMetadata() map[string]string {
 	host, _ := os.Hostname()
@@ -49,13 +53,20 @@ func UserAndMetadata(s *pb.SessionInfo) string {
 	return strings.TrimSpace("user=" + escape.Terminal(s.User) + " " + MetadataPairs(s))
 }
 
-// MetadataPairs returns a session's metadata, except for the host, as KEY=VALUE pairs.
+// MetadataPairs returns a session's metadata, except for the host and LockCountKey, as KEY=VALUE
+// pairs.
 func MetadataPairs(s *pb.SessionInfo) string {
 	var pairs []string
 	for _, key := range slices.Sorted(maps.Keys(s.Metadata)) {
-		if key != "host" {
-			pairs = append(pairs, escape.Terminal(key)+"="+escape.Terminal(s.Metadata[key]))
+		if key == "host" || key == LockCountKey {
+			continue
 		}
+		value := escape.Terminal(s.Metadata[key])
+		if key == pb.MetadataReason {
+			// A reason often ends in a URL, which is useless if it is shortened.
+			value = escape.Message(strconv.Quote(s.Metadata[key]))
+		}
+		pairs = append(pairs, escape.Terminal(key)+"="+value)
 	}
 	return strings.Join(pairs, " ")
 }

@@ -32,7 +32,8 @@ func Main() {
 	caught := make(chan os.Signal, 1)
 	signal.Notify(caught, signals...)
 	go func() {
-		cancel(cli.SignalError{Signal: <-caught})
+		first := <-caught
+		cancel(cli.SignalError{Signal: first})
 		signal.Stop(caught) // a second signal terminates the process immediately
 	}()
 	os.Exit(Run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))

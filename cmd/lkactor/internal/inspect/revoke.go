@@ -79,6 +79,9 @@ func revokeLock(ctx context.Context, c *client.Client, out *cli.Reporter, name, 
 		if !force {
 			note = fmt.Sprintf("The lease ends within %v.", cli.Rounded(revoked.GetRemaining()))
 		}
+		if !force && h.Session.Metadata[cli.LockCountKey] != "" {
+			note += " Nothing stops the work of 'lkactor acquire'; once it has stopped, --force passes the lock on."
+		}
 		_ = out.Print(revocation(h.Session, name, h.Lease.Token, revoked), // Run reports a failed write
 			"Revoked %s from %s. %s", escape.Terminal(name), cli.HolderLabel(h.Session), note)
 	}

@@ -25,8 +25,7 @@ import (
 // acquireFlags holds the flags of lkactor acquire.
 type acquireFlags struct {
 	lockFlags
-	reason string
-	json   bool
+	json bool
 }
 
 func newAcquire() *cobra.Command {
@@ -54,30 +53,25 @@ exit-codes' for others.`,
 				return cli.Exitf(cli.ExitUsage, "--ttl is required, because nothing extends the locks in the "+
 					"background; allow enough time until the next 'lkactor renew' or 'lkactor release'")
 			}
-			if err := a.complete(cmd, "acquire", a.defaultMetadata()); err != nil {
+			if err := a.complete(cmd, "acquire", personMetadata()); err != nil {
 				return err
 			}
-			a.metadata[lockCountKey] = strconv.Itoa(len(a.locks))
+			a.metadata[cli.LockCountKey] = strconv.Itoa(len(a.locks))
 			return a.run(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
 	f := cmd.Flags()
 	a.add(f)
 	f.DurationVar(&a.ttl, "ttl", 0, "how long the locks stay held without a\nrenewal (required)")
-	f.StringVar(&a.reason, "reason", "", "`TEXT` to show to others who want the locks")
 	f.StringVar(&a.name, "name", "", "session `NAME` (default: acquire)")
 	f.BoolVar(&a.json, "json", false, "print the session and its leases as JSON")
 	return cmd
 }
 
-// defaultMetadata says who wants the locks and why. It has no PID, because this process will exit.
-func (a *acquireFlags) defaultMetadata() map[string]string {
+// personMetadata says who wants the locks. It has no PID, because this process will exit.
+func personMetadata() map[string]string {
 	host, _ := os.Hostname()
-	metadata := map[string]string{"host": host, pb.MetadataLogin: loginName()}
-	if a.reason != "" {
-		metadata[pb.MetadataReason] = a.reason
-	}
-	return metadata
+	return map[string]string{"host": host, pb.MetadataLogin: loginName()}
 }
 
 // loginName returns the name of the person who runs this command, even under sudo.
@@ -109,7 +103,7 @@ func (a *acquireFlags) acquireAndDetach(ctx context.Context, stdout, stderr io.W
 	}
 	defer func() {
 		if err := c.Close(); err != nil && !errors.Is(err, client.ErrLeaseLost) {
-			cli.PrintLine(stderr, fmt.Sprintf("lkactor: the request may hold or await its locks for %v: %v", a.ttl, err))
+			cli.PrintLine(stderr, fmt.Sprintf("lkactor: cannot close the session; it expires within %v: %v", a.ttl, err))
 		}
 	}()
 	held, err := a.acquire(ctx, c, stderr)

@@ -16,14 +16,11 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// lockCountKey is the metadata key that marks a session of lkactor acquire. Its value is the number
-// of locks, so that renew and release notice a missing lease with only the session's ID.
-const lockCountKey = "acquired-locks"
-
 // A detachedSession is a session that lkactor acquire has left open.
 type detachedSession struct {
 	id        string
 	lockCount int
+	waiting   bool // its acquire has not finished, or was killed while it was queued
 }
 
 // A sessionAction acts on a session that holds the given leases. It returns their later state.
@@ -41,12 +38,13 @@ func sessionCommand(cmd *cobra.Command, act sessionAction) *cobra.Command {
 		if err != nil {
 			return sessionError(id, err)
 		}
-		count, err := strconv.Atoi(state.Info.Metadata[lockCountKey])
+		count, err := strconv.Atoi(state.Info.Metadata[cli.LockCountKey])
 		if err != nil {
 			return cli.Exitf(cli.ExitUsage, "%s names the session %s, which 'lkactor acquire' did not open\n"+
 				"To stop another job, use 'lkactor revoke'.", sessionVariable, cli.SessionLabel(state.Info))
 		}
-		leases, err := act(ctx, c, detachedSession{id: id, lockCount: count}, state.Leases)
+		session := detachedSession{id: id, lockCount: count, waiting: state.WaitingFor != ""}
+		leases, err := act(ctx, c, session, state.Leases)
 		if err != nil || !*asJSON {
 			return err
 		}
@@ -82,13 +80,16 @@ func sessionError(id string, err error) error {
 
 // check returns an error unless the session has all its leases and none is revoked.
 func (s detachedSession) check(leases []*pb.Lease) error {
+	if s.waiting {
+		return cli.Exitf(cli.ExitLost, "the locks are not held: session %s is still waiting for them", s.id)
+	}
 	if missing := s.lockCount - len(leases); missing > 0 {
-		return cli.Exitf(cli.ExitLost, "lease lost: an operator revoked %d of the session's %d locks by force",
-			missing, s.lockCount)
+		return cli.Exitf(cli.ExitLost, "lease lost: the session no longer holds %d of its %d locks, "+
+			"as after 'lkactor revoke --force'", missing, s.lockCount)
 	}
 	for _, l := range leases {
 		if l.Revoked {
-			return cli.Exitf(cli.ExitLost, "lease lost: an operator revoked %q, token %d", l.Lock, l.Token)
+			return cli.Exitf(cli.ExitLost, "lease lost: an operator or a restore has revoked %q, token %d", l.Lock, l.Token)
 		}
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 const (
@@ -33,10 +34,13 @@ type lockFlags struct {
 	hasWait  bool
 	minHold  time.Duration
 	name     string
+	reason   string
 	meta     []string          // as KEY=VALUE
 	metadata map[string]string // set by complete
 	verbose  bool
 }
+
+func (f *lockFlags) isShared() bool { return f.shared || f.limit > 0 }
 
 // add adds all flags except --ttl and --name, whose defaults depend on the command.
 func (f *lockFlags) add(flags *pflag.FlagSet) {
@@ -45,6 +49,7 @@ func (f *lockFlags) add(flags *pflag.FlagSet) {
 	flags.Uint32Var(&f.limit, "limit", 0, "share each lock among at most `N` jobs")
 	flags.DurationVar(&f.wait, "wait", 0, "how long to wait in the queue; 0s fails at\nonce (default: no limit)")
 	flags.DurationVar(&f.minHold, "min-hold", 0, "keep the locks for at least this long, even\nif the job ends sooner")
+	flags.StringVar(&f.reason, "reason", "", "`TEXT` to show to others who want the locks")
 	flags.StringArrayVar(&f.meta, "meta", nil, "session metadata as `KEY=VALUE` (repeatable)")
 	flags.BoolVarP(&f.verbose, "verbose", "v", false,
 		"while waiting, print the holders and the\nqueue position (default: only on a terminal)")
@@ -71,17 +76,20 @@ func (f *lockFlags) complete(cmd *cobra.Command, defaultName string, metadata ma
 		return cli.Exitf(cli.ExitUsage, "--min-hold must be between 0s and 24h")
 	case f.limit == 0 && flags.Changed("limit"):
 		return cli.Exitf(cli.ExitUsage, "--limit must be at least 1")
-	case f.minHold > 0 && (f.shared || f.limit > 0):
+	case f.minHold > 0 && f.isShared():
 		return cli.Exitf(cli.ExitUsage, "--min-hold cannot be combined with --shared or --limit")
 	}
 	f.locks = slices.Compact(slices.Sorted(slices.Values(f.locks)))
 	f.metadata = metadata
+	if reason := strings.TrimSpace(f.reason); reason != "" {
+		f.metadata[pb.MetadataReason] = reason
+	}
 	for _, pair := range f.meta {
 		key, value, found := strings.Cut(pair, "=")
 		if !found || key == "" {
 			return cli.Exitf(cli.ExitUsage, "--meta %q must have the form KEY=VALUE", pair)
 		}
-		if key == lockCountKey {
+		if key == cli.LockCountKey {
 			return cli.Exitf(cli.ExitUsage, "--meta %q: that key is reserved", pair)
 		}
 		f.metadata[key] = value

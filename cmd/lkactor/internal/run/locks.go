@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
 )
 
@@ -23,6 +24,9 @@ func (f *lockFlags) acquire(ctx context.Context, c *client.Client, stderr io.Wri
 	if f.shared {
 		options = append(options, client.Shared())
 	}
+	if err := f.checkParents(ctx, c); err != nil {
+		return nil, err
+	}
 	var session *client.Session
 	for {
 		var err error
@@ -32,7 +36,7 @@ func (f *lockFlags) acquire(ctx context.Context, c *client.Client, stderr io.Wri
 				return nil, err
 			}
 		}
-		held := &heldLocks{session: session, ttl: f.ttl, shared: f.shared || f.limit > 0, clock: guard.NewConverter(f.ttl)}
+		held := &heldLocks{session: session, ttl: f.ttl, shared: f.isShared(), clock: guard.NewConverter(f.ttl)}
 		held.group, _ = session.AcquireAll(ctx, nil) // an empty group, which cannot fail
 		for _, lock := range f.locks {
 			_, err = held.group.Acquire(ctx, lock, options...)
@@ -64,8 +68,8 @@ type heldLocks struct {
 	shared  bool
 	clock   *guard.Converter
 	lostAt  time.Duration // on the clock of guard.Now, or 0
-	// timedOut is set if guardDeadline found a lease so close to its end that the guard must act.
-	timedOut bool
+	// gaveUp is set if guardDeadline found a lease so close to its end that the guard must act.
+	gaveUp bool
 }
 
 // awaitMargin waits until every lease has at least half the TTL left, or a lease is lost. A delayed
@@ -104,7 +108,7 @@ func (h *heldLocks) guardDeadline() time.Duration {
 	if h.group.Context().Err() == nil {
 		if guard.Now() >= deadline-guard.StopTime(h.ttl) {
 			// Do this now, while the client still knows why its keepalives are failing.
-			h.timedOut = true
+			h.gaveUp = true
 			h.expire()
 		}
 		return deadline
@@ -113,19 +117,30 @@ func (h *heldLocks) guardDeadline() time.Duration {
 	return min(deadline, h.lostAt+guard.StopTime(h.ttl))
 }
 
-// expire gives the leases up because they could not be extended in time (N7).
+// expire gives the leases up because they could not be extended in time (N7). It does nothing if
+// the job is being stopped for another reason.
 func (h *heldLocks) expire() {
+	if h.group.Context().Err() != nil {
+		return
+	}
 	for _, l := range h.group.Leases() {
 		l.Expire()
 	}
 }
 
-// loss returns why the job's leases were lost while it ran, or nil.
-func (h *heldLocks) loss(result guard.Result) error {
+// lossExit returns an error if a lease was lost while the job ran. The session must have been
+// closed, with the result closeErr.
+func (h *heldLocks) lossExit(result guard.Result, closeErr error) error {
+	lost := context.Cause(h.group.Context())
 	if result.Lost {
-		h.expire()
-	} else if h.timedOut {
-		return nil // the job ended before the guard had to stop it
+		return cli.Exitf(cli.ExitLost, "stopped the command: %w", lost)
 	}
-	return context.Cause(h.group.Context())
+	if errors.Is(closeErr, client.ErrLeaseLost) {
+		lost = errors.Unwrap(closeErr)
+	} else if errors.Is(lost, client.ErrClosed) || h.gaveUp {
+		// The job ended before the guard had to stop it, so it was protected to the end.
+		return nil
+	}
+	return cli.Exitf(cli.ExitLost, "the command exited with %d, but may have overlapped with the next holder: %w",
+		result.Code, lost)
 }

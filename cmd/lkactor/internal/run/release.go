@@ -28,6 +28,9 @@ func release(ctx context.Context, c *client.Client, s detachedSession, leases []
 	if err != nil {
 		return nil, err
 	}
+	if s.waiting {
+		return resp.Leases, nil // no work has started, so nothing was lost
+	}
 	// If a duplicate of the request has closed the session, the response lists nothing. The leases
 	// from just before the request still show whether they were held until the work was done.
 	if resp.Closed {

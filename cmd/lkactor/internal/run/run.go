@@ -129,34 +129,36 @@ func (r *runFlags) runJob(
 	defer c.Close()
 	held, err := r.acquire(ctx, c, stderr)
 	if err != nil {
-		return guard.Result{}, r.conflictExit(acquireExit(err))
+		return guard.Result{}, r.conflictExit(ctx, acquireExit(err))
 	}
 	job := guard.Job{Args: command, Env: jobEnvironment(held), TTL: r.ttl, Deadline: held.guardDeadline}
 	result, err := job.Run(ctx, signals)
-	if err != nil || result.StartError != "" {
+	started := err == nil && result.StartError == ""
+	if !started {
 		held.abandon()
-	} else if lost := held.loss(result); lost != nil {
-		result.Lost = true
-		err = cli.Exitf(cli.ExitLost, "stopped the command: %w", lost)
+	} else if result.Lost {
+		held.expire()
 	}
 
 	// Close without releasing first, because only then does the service report a forced revocation.
 	closeErr := held.session.Close()
-	lost := errors.Is(closeErr, client.ErrLeaseLost)
-	if closeErr != nil && !lost {
+	// After a loss, the error names the cause, and there is little left to release.
+	if closeErr != nil && !result.Lost && !errors.Is(closeErr, client.ErrLeaseLost) {
 		cli.PrintLine(stderr, fmt.Sprintf("lkactor: cannot release the locks; they expire within %v: %v", r.ttl, closeErr))
 	}
-	if lost && err == nil {
-		result.Lost = true
-		err = cli.Exitf(cli.ExitLost, "the command exited with %d, but may have overlapped with the next holder: %w",
-			result.Code, errors.Unwrap(closeErr))
+	if !started {
+		return result, err
 	}
+	err = held.lossExit(result, closeErr)
+	result.Lost = err != nil
 	return result, err
 }
 
 // conflictExit applies --conflict-exit-code to an error from acquireExit.
-func (r *runFlags) conflictExit(err error) error {
-	if cli.ExitCode(err) != cli.ExitLocked {
+func (r *runFlags) conflictExit(ctx context.Context, err error) error {
+	// An interrupted wait also fails because the lock is held, but must not look like a skipped
+	// run.
+	if cli.ExitCode(err) != cli.ExitLocked || ctx.Err() != nil {
 		return err
 	}
 	if r.conflictCode == cli.ExitOK {

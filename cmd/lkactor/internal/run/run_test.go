@@ -93,3 +93,33 @@ func jobSurvives(ctx context.Context, c *client.Client, lock string, ttl time.Du
 	}
 	return true, nil
 }
+
+func TestRevocationMovesTheGuardsDeadlineUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		system := cli.NewActorSystem()
+		defer system.Shutdown()
+		engine, err := actors.Start(system, actors.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = engine.Stop(t.Context()) }()
+		c := engine.Client()
+		defer c.Close()
+		f := lockFlags{locks: []string{"L"}, name: "job", ttl: time.Hour, conn: cli.Connection{Timeout: time.Minute}}
+		held, err := f.acquire(t.Context(), c, io.Discard)
+		if err != nil {
+			t.Fatal(err)
+		}
+		mustStop := func() bool { return held.guardDeadline()-guard.StopTime(f.ttl) <= guard.Now() }
+		if mustStop() {
+			t.Error("the guard would stop a job with a new lease")
+		}
+		if _, err := c.Revoke(t.Context(), "L", 1, false); err != nil {
+			t.Fatal(err)
+		}
+		<-held.group.Context().Done()
+		if !mustStop() {
+			t.Error("the guard would not stop the job after a revocation")
+		}
+	})
+}

@@ -101,9 +101,7 @@ func acquireExit(err error) error {
 	case errors.Is(err, client.ErrRevoked):
 		return &cli.CodeError{Code: cli.ExitLost, Err: err}
 	case ok && errors.Is(err, client.ErrAlreadyHeld):
-		return cli.Exitf(cli.ExitUsage, "%q is held by a parent 'lkactor run' or 'lkactor acquire', so waiting for it "+
-			"could deadlock\nLocks are not reentrant. Run the nested command directly: it is already under the lock.",
-			failure.Lock)
+		return nestedError(failure.Lock)
 	case ok && errors.Is(err, client.ErrLocked):
 		return cli.Exitf(cli.ExitLocked, "%q is locked%s", failure.Lock, blockers(failure.Response))
 	case errors.Is(err, errWaitOver):

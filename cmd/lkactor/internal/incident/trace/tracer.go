@@ -10,6 +10,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 const (
@@ -75,7 +76,7 @@ func (t *tracer) observe(change *lease.Event) {
 		t.queued(e)
 	case lease.EventGranted:
 		e.Expires = t.time(change.Deadline)
-		t.granted(e)
+		t.granted(e, change.Client)
 	case lease.EventRenewed:
 		e.Kind, e.Expires = Renewed, t.time(change.Deadline)
 		e.Text = fmt.Sprintf("%s renewed token %d until %s", client, e.Token, e.format(e.Expires))
@@ -123,10 +124,14 @@ func (t *tracer) queued(e *Event) {
 		escape.Quoted(e.Client), len(l.waiters), e.mode(), blocker)
 }
 
-func (t *tracer) granted(e *Event) {
+func (t *tracer) granted(e *Event, c *lease.Client) {
 	l := t.lock(e.Lock)
 	e.Kind = Granted
-	e.Text = fmt.Sprintf("granted to %s%s with token %d", escape.Quoted(e.Client), e.mode(), e.Token)
+	holder := escape.Quoted(e.Client)
+	if purpose := (&pb.SessionInfo{User: c.User, Metadata: c.Metadata}).Purpose(); purpose != "" {
+		holder += " (" + escape.Message(purpose) + ")"
+	}
+	e.Text = fmt.Sprintf("granted to %s%s with token %d", holder, e.mode(), e.Token)
 	if e.Expires.Valid {
 		e.Text += " until " + e.format(e.Expires)
 	}
