@@ -50,6 +50,7 @@ func TestIdleClientStopsDialing(t *testing.T) {
 		time.Sleep(time.Minute)
 		dials.Store(0)
 		time.Sleep(time.Hour)
+		synctest.Wait()
 		if dials.Load() > 0 || !strings.Contains(log.String(), "localhost:1: connection refused") {
 			t.Errorf("an idle client dialed %d times and logged %q", dials.Load(), &log)
 		}
