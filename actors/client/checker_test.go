@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -90,6 +92,25 @@ func (c *checker) revoking(id string, force bool) {
 	defer c.mu.Unlock()
 	c.forced[id] = c.forced[id] || force
 }
+
+// closed checks the result of closing a session. It may report a lease as lost only if the
+// operator has revoked that lease by force.
+func (c *checker) closed(session string, err error) {
+	c.allow(err, context.DeadlineExceeded, client.ErrRevoked)
+	if !errors.Is(err, client.ErrRevoked) {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, match := range lostLease.FindAllStringSubmatch(err.Error(), -1) {
+		token, _ := strconv.ParseInt(match[2], 10, 64)
+		if !c.forced[leaseID(match[1], client.Token(token))] && !c.forced[session] {
+			c.t.Errorf("false loss: %v", err)
+		}
+	}
+}
+
+var lostLease = regexp.MustCompile(`lock "(\w+)", token (\d+)`)
 
 // protected reports whether h may rely on its lease. A holder may do so until the lease's deadline,
 // even after the lease's context is canceled, because it needs time to clean up. The caller must

@@ -201,7 +201,7 @@ func (w *worker) run(c *client.Client) {
 				w.audit(s)
 			}
 		}
-		w.allow(s.Close(), context.DeadlineExceeded)
+		w.closed(s.ID(), s.Close())
 	}
 }
 
