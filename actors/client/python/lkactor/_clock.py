@@ -92,7 +92,8 @@ async def wait_blocking(flag: Flag, deadline: float) -> None:
         return
     woken = gevent.event.Event()
     loop = gevent.get_hub().loop
-    use_gevent_loop(loop)
+    if gevent.get_hub().main_hub:  # the hub of a pool's worker is destroyed with its thread
+        use_gevent_loop(loop)
     with flag.calling(lambda: loop.run_callback_threadsafe(woken.set)):
         woken.wait(until(deadline))
 

@@ -38,7 +38,8 @@ def log(level: int, message: str, *args: object, exception: BaseException | None
         return
     if module := gevent():
         if _gevent_loop:
-            _gevent_loop.run_callback_threadsafe(module.spawn, _write_in_background)
+            with suppress(ValueError):  # the application has destroyed its hub
+                _gevent_loop.run_callback_threadsafe(module.spawn, _write_in_background)
         return
     with suppress(RuntimeError):  # out of threads, or the interpreter is exiting
         spawn(_write_in_background)

@@ -134,15 +134,16 @@ class Session:
             try:
                 try:
                     leases = [await self._acquire(wait, request, options.message(), deadline) for request in requests]
-                    for lease in leases:
-                        lease.check()
+                    with self._mutex:  # a close either sees this block or has stopped its leases
+                        for lease in leases:
+                            lease.check()
+                        _started.update(requests)
                 except (errors.DeadlockError, errors.LeaseLostError) as e:
                     if now() < deadline and self._may_start_over(requests, e):
                         continue
                     raise
                 for request in requests:
                     request.started = True
-                _started.update(requests)
                 with cancel_on_loss(leases) if wait is wait_in_asyncio else nullcontext():
                     yield dict(zip(names, leases))
                 if self._has_threads():
@@ -343,9 +344,12 @@ class Session:
         def running() -> bool:
             return any(r.session_id == self.id and r.caller != caller for r in _started.copy())
 
-        if not self._has_threads() or not running():
+        if not self._has_threads():
             return True
         with self._mutex:
+            if not running():
+                self._end(Loss(Cause.FINISHED, "the session was closed"))
+                return True
             self._stopping = True
             _stop_leases(self._requests, Loss(Cause.SESSION_ENDED, "the session was closed"))
         if not await self._wait(wait, lambda: not running(), now() + STOP_TIMEOUT):

@@ -99,3 +99,22 @@ def test_records_are_written_on_the_applications_thread(secure):
             print(set(threads) == {thread()})
     """
     assert run_script([PATCH, CLIENT], code) == "True\n"
+
+
+def test_records_outlive_a_thread_that_used_the_client(secure):
+    code = """
+        import gevent.threadpool, logging
+        records = []
+        logging.getLogger("lkactor").addFilter(records.append)
+        try:
+            with client.lock("a") as lease:
+                pool = gevent.threadpool.ThreadPool(1)
+                pool.apply(client.read, ("a", "k"))
+                pool.kill()
+                lease._deadline = 0
+                while not records:
+                    gevent.sleep(0.01)
+        except lkactor.LeaseLostError:
+            print("logged")
+    """
+    assert run_script([PATCH, CLIENT], code) == "logged\n"
