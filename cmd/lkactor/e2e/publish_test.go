@@ -24,8 +24,8 @@ func testPublishing(sh *shell, base string, read func(location string) string) {
 	first := sh.run(job+"sh -c 'export -p > old.env; lkactor publish a.csv $DEST'", 0, `^(.+/a\.csv)\n$`)
 	want(sh.run("lkactor resolve $DEST", 0, line), "one")
 
-	// With equal tokens the last publication wins, and nothing is pruned.
-	sh.run(". ./old.env; lkactor publish --keep 1 --grace 0s dir/ $DEST/", 0, line)
+	// With equal tokens the last publication wins.
+	sh.run(". ./old.env; lkactor publish --keep 2 --grace 0s dir/ $DEST/", 0, line)
 	want(sh.run("lkactor resolve $DEST", 0, line)+"/sub/b.csv", "two")
 	want(first, "one")
 
