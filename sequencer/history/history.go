@@ -13,6 +13,7 @@ package history
 import (
 	"bufio"
 	"bytes"
+	"compress/gzip"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -101,17 +102,12 @@ type Reader struct {
 }
 
 // NewReader reads the header and the snapshot. It returns a reader that is positioned at the first
-// command, and the state to which that command applies. The name is used only in errors.
+// command, and the state to which that command applies. The input may be compressed with gzip. The
+// name is used only in errors.
 func NewReader(in io.Reader, name string) (*Reader, *machine.Machine, error) {
-	r := &Reader{name: name, scanner: bufio.NewScanner(in)}
-	r.scanner.Buffer(nil, maxLineBytes)
-	r.scanner.Split(func(data []byte, atEOF bool) (int, []byte, error) {
-		n, line, err := bufio.ScanLines(data, atEOF)
-		r.incomplete = n > 0 && data[n-1] != '\n'
-		return n, line, err
-	})
-	if err := r.readHeader(); err != nil {
-		return nil, nil, r.wrap(err)
+	r, err := readStart(in, name)
+	if err != nil {
+		return nil, nil, err
 	}
 	m, err := machine.Restore(func() (*pb.SnapshotRecord, error) {
 		record := new(pb.SnapshotRecord)
@@ -121,6 +117,52 @@ func NewReader(in io.Reader, name string) (*Reader, *machine.Machine, error) {
 		return nil, nil, r.wrap(err)
 	}
 	return r, m, nil
+}
+
+// ReadEngineState returns the first record of a file's snapshot, which says where in the log the
+// file begins. It reads little more than the first two lines.
+func ReadEngineState(in io.Reader, name string) (*pb.EngineState, error) {
+	r, err := readStart(in, name)
+	if err != nil {
+		return nil, err
+	}
+	record := new(pb.SnapshotRecord)
+	if err := r.read(record); err != nil && err != io.EOF {
+		return nil, r.wrap(err)
+	}
+	if record.GetEngine() == nil {
+		return nil, r.wrap(errors.New("the snapshot is missing"))
+	}
+	return record.GetEngine(), nil
+}
+
+// Decompress returns a reader for the content of in, which may be compressed with gzip. It waits
+// for only one byte of a text, so that it does not block interactive input.
+func Decompress(in *bufio.Reader) (io.Reader, error) {
+	const gzipFirstByte = "\x1f" // a control character, with which no text begins
+	if first, _ := in.Peek(1); string(first) != gzipFirstByte {
+		return in, nil
+	}
+	return gzip.NewReader(in)
+}
+
+// readStart returns a reader that is positioned after the header.
+func readStart(in io.Reader, name string) (*Reader, error) {
+	in, err := Decompress(bufio.NewReader(in))
+	if err != nil {
+		return nil, fmt.Errorf("%s:1: %w", name, err)
+	}
+	r := &Reader{name: name, scanner: bufio.NewScanner(in)}
+	r.scanner.Buffer(nil, maxLineBytes)
+	r.scanner.Split(func(data []byte, atEOF bool) (int, []byte, error) {
+		n, line, err := bufio.ScanLines(data, atEOF)
+		r.incomplete = n > 0 && data[n-1] != '\n'
+		return n, line, err
+	})
+	if err := r.readHeader(); err != nil {
+		return nil, r.wrap(err)
+	}
+	return r, nil
 }
 
 // Next returns the next command, or io.EOF after the last one.

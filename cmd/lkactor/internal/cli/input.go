@@ -30,7 +30,8 @@ func (e *inputError) Error() string { return fmt.Sprintf("cannot read %s: %v", e
 
 func (e *inputError) Unwrap() error { return e.err }
 
-// OpenInput opens the named file. Canceling ctx interrupts a read from stdin.
+// OpenInput opens the named file, which may be compressed with gzip. Canceling ctx interrupts a
+// read from stdin.
 func OpenInput(ctx context.Context, name string, stdin io.Reader) (*Input, error) {
 	if name == stdinName {
 		pr, pw := io.Pipe()
@@ -39,13 +40,24 @@ func OpenInput(ctx context.Context, name string, stdin io.Reader) (*Input, error
 			pw.CloseWithError(err)
 		}()
 		context.AfterFunc(ctx, func() { pw.CloseWithError(ctx.Err()) })
-		return &Input{Name: "stdin", reader: bufio.NewReader(pr)}, nil
+		return newInput("stdin", pr, nil)
 	}
 	file, err := os.Open(name)
 	if err != nil {
 		return nil, &inputError{name, unwrapPathError(err)}
 	}
-	return &Input{Name: name, reader: bufio.NewReader(file), file: file}, nil
+	return newInput(name, file, file)
+}
+
+func newInput(name string, r io.Reader, file *os.File) (*Input, error) {
+	in := &Input{Name: name, file: file}
+	content, err := history.Decompress(bufio.NewReader(r))
+	if err != nil {
+		in.Close()
+		return nil, &inputError{name, err}
+	}
+	in.reader = bufio.NewReader(content)
+	return in, nil
 }
 
 // IsHistory reports whether the input is a history file. It reads further only if the first byte
