@@ -91,7 +91,7 @@ func BenchmarkStart(b *testing.B) {
 				b.StartTimer()
 			}
 			m = startInline(b, m.dir, Options{History: true})
-			b.ReportMetric(milliseconds(m.maxLatency(func() { must(b, m.syncHistory()) })), "history-slowest-ms")
+			b.ReportMetric(milliseconds(m.maxLatency(func() { m.history.Sync() })), "history-slowest-ms")
 		})
 	}
 }

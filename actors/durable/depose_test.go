@@ -110,7 +110,7 @@ func (m *member) problemOf(other *member) error {
 
 func TestStalledLeaderStepsDown(t *testing.T) {
 	t.Parallel()
-	for _, stalled := range []task{taskWrite, taskApply, taskHistory} {
+	for _, stalled := range []task{taskWrite, taskApply} {
 		runBubble(t, string(stalled), func(t *testing.T) {
 			c, brakes := newBrakedCluster(t, "a", "b", "c")
 			// Each member stalls as soon as the previous one has recovered.
@@ -303,7 +303,7 @@ func TestForwardingBrokenEverywhereCausesNoElection(t *testing.T) {
 
 func TestSlownessOnEveryMemberCausesNoElection(t *testing.T) {
 	t.Parallel()
-	for _, slowed := range []task{taskWrite, taskApply, taskHistory} {
+	for _, slowed := range []task{taskWrite, taskApply} {
 		for _, delay := range []time.Duration{600 * time.Millisecond, 4 * time.Second} {
 			runBubble(t, fmt.Sprint(slowed, " ", delay), func(t *testing.T) {
 				c, brakes := newBrakedCluster(t, "a", "b", "c")
@@ -350,10 +350,10 @@ func TestFollowerOfStalledLeaderIsNotReady(t *testing.T) {
 		c.wantNoElection(func(leader *member) {
 			follower := c.next(leader)
 			c.next(follower).stop() // one follower cannot elect a successor
-			brakes[leader].stall(taskHistory)
+			brakes[leader].stall(taskApply)
 			go leader.try(openRequest())
 			time.Sleep(time.Minute)
-			wantError(t, follower.Ready(), "waiting for the leader", string(taskHistory))
+			wantError(t, follower.Ready(), "waiting for the leader", string(taskApply))
 			brakes[leader].release()
 			eventually(t, "readiness", follower.isReady)
 		})
@@ -395,7 +395,7 @@ func TestSingleServerNeverStepsDown(t *testing.T) {
 		},
 	}
 	for name, startServer := range starts {
-		for _, stalled := range []task{taskWrite, taskHistory} {
+		for _, stalled := range []task{taskWrite, taskApply} {
 			runBubble(t, fmt.Sprint(name, " ", stalled), func(t *testing.T) {
 				m, b := startServer(t)
 				m.openSession()

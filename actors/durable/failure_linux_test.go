@@ -3,37 +3,52 @@
 package durable
 
 import (
+	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
 )
 
-func TestP1_FullDisk(t *testing.T) {
+// mountSmallDisk mounts a file system of 256 KiB on dir, and returns a function that enlarges it.
+func mountSmallDisk(t *testing.T, dir string) (enlarge func()) {
 	if testing.Short() {
 		t.Skip("needs root")
 	}
-	t.Parallel()
-	for name, subdir := range map[string]string{"log": ".", "history": historyDir} {
-		t.Run(name, func(t *testing.T) {
-			dir, options := tempDir(t), Options{History: subdir == historyDir}
-			start(t, dir, options).stop()
-			mount := filepath.Join(dir, subdir)
-			if err := syscall.Mount("tmpfs", mount, "tmpfs", 0, "size=256k"); err != nil {
-				t.Fatalf("mounting a small file system, which requires root: %v", err)
-			}
-			t.Cleanup(func() { must(t, syscall.Unmount(mount, syscall.MNT_DETACH)) })
-
-			m := start(t, dir, options)
-			session := m.openSession()
-			acknowledged := m.acquireUntilFailure(session)
-			wantError(t, m.awaitFailure(), syscall.ENOSPC.Error())
-
-			must(t, syscall.Mount("", mount, "", syscall.MS_REMOUNT, "size=20m"))
-			m = start(t, dir, options)
-			m.wantLeases(session, acknowledged)
-			if options.History {
-				m.stopAndCheckHistory(1)
-			}
-		})
+	must(t, os.MkdirAll(dir, 0o700))
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=256k"); err != nil {
+		t.Fatalf("mounting a small file system, which requires root: %v", err)
 	}
+	t.Cleanup(func() { must(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
+	return func() { must(t, syscall.Mount("", dir, "", syscall.MS_REMOUNT, "size=20m")) }
+}
+
+func TestP1_FullDisk(t *testing.T) {
+	t.Parallel()
+	dir := tempDir(t)
+	enlarge := mountSmallDisk(t, dir)
+	m := start(t, dir, Options{})
+	session := m.openSession()
+	acknowledged := m.acquireUntilFailure(session)
+	wantError(t, m.awaitFailure(), syscall.ENOSPC.Error())
+
+	enlarge()
+	start(t, dir, Options{}).wantLeases(session, acknowledged)
+}
+
+func TestFullHistoryDiskDoesNotStopTheEngine(t *testing.T) {
+	t.Parallel()
+	dir := tempDir(t)
+	start(t, dir, Options{}).stop()
+	enlarge := mountSmallDisk(t, filepath.Join(dir, historyDir))
+	m := start(t, dir, Options{History: true})
+	for m.DroppedHistory() < 10 {
+		m.openSession()
+	}
+	m.stop()
+
+	// The Raft log still has the dropped commands, so a restart fills the gap.
+	enlarge()
+	m = start(t, dir, Options{History: true})
+	m.openSession()
+	m.stopAndCheckHistory(1)
 }

@@ -136,16 +136,13 @@ func (f *fsm) applyProposal(p *pb.Proposal, id Skip) error {
 	if err := j.replica.Apply(id.String(), p); err != nil {
 		return err
 	}
-	end := j.tasks.begin(taskHistory)
-	defer end()
-	return j.history.Append(p)
+	j.history.Append(p)
+	return nil
 }
 
 // prepareHistory starts a new history file if p needs one.
 func (f *fsm) prepareHistory(p *pb.Proposal) error {
 	j := f.journal
-	end := j.tasks.begin(taskHistory)
-	defer end()
 	if !j.history.NeedsFile(p) {
 		return nil
 	}

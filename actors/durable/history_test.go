@@ -2,11 +2,15 @@ package durable
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -29,10 +33,18 @@ func replayHistory(
 	t testing.TB, dir string, visit func(*pb.Command, *pb.Response, []*pb.Event),
 ) (*machine.Machine, int) {
 	t.Helper()
-	paths, _ := filepath.Glob(filepath.Join(dir, historyDir, "*.ndjson"))
+	paths, err := history.List(filepath.Join(dir, historyDir))
+	must(t, err)
+	for i, name := range paths {
+		paths[i] = filepath.Join(dir, historyDir, strings.TrimSuffix(name, history.CompressedSuffix))
+	}
+	paths = slices.Compact(paths)
 	var last *machine.Machine
 	for _, path := range paths {
 		data, err := os.ReadFile(path)
+		if errors.Is(err, fs.ErrNotExist) {
+			data, err = os.ReadFile(path + history.CompressedSuffix)
+		}
 		must(t, err)
 		r, state, err := history.NewReader(bytes.NewReader(data), path)
 		must(t, err)

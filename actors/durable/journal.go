@@ -100,10 +100,11 @@ func (j *Journal) Start(replica *sequencer.Replica) (err error) {
 		return err
 	}
 	if j.options.History {
-		limits := recorder.Limits{FileBytes: j.options.HistoryFileBytes, TotalBytes: j.options.HistoryMaxBytes}
-		if j.history, err = recorder.Open(filepath.Join(j.dir, historyDir), limits); err != nil {
-			return err
-		}
+		j.history = recorder.Open(filepath.Join(j.dir, historyDir), recorder.Config{
+			FileBytes:  j.options.HistoryFileBytes,
+			TotalBytes: j.options.HistoryMaxBytes,
+			Warn:       func(message string, args ...any) { j.throttled.log(slog.LevelWarn, message, args...) },
+		})
 	}
 	if j.snapshots, err = newSnapshotStore(j, j.raftLogger()); err != nil {
 		return err
@@ -229,9 +230,11 @@ func (j *Journal) Stop() {
 		// Stop Raft again, in case a worker was starting it during the first call.
 		j.stopRaft()
 		j.storeApplied()
-		// Sync now, because finishing a new history file needs the sequencer, which stops next.
-		// Close reports any error.
-		_ = j.syncHistory()
+		// Close the history now, because finishing a new file needs the sequencer, which stops
+		// next.
+		if j.history != nil {
+			j.history.Close()
+		}
 	})
 }
 
@@ -241,11 +244,13 @@ func (j *Journal) stopRaft() {
 	}
 }
 
-func (j *Journal) syncHistory() error {
+// DroppedHistory returns the number of commands that this process could not write to the history,
+// because its disk was full, stalled or failing. It may be called once the engine has started.
+func (j *Journal) DroppedHistory() uint64 {
 	if j.history == nil {
-		return nil
+		return 0
 	}
-	return j.history.Sync()
+	return j.history.Dropped()
 }
 
 // A group is a sync.WaitGroup that starts no more goroutines once wait has been called.

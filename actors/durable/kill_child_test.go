@@ -71,7 +71,6 @@ func runChild(t *testing.T, configJSON string) {
 	}
 	if config.Jobs == 0 {
 		m.Journal.Stop()
-		must(t, m.syncHistory())
 		machine, n := replayHistory(t, m.dir, nil)
 		equal(t, "history matches the state", canonical(readRecords(t, machine.Snapshot())) == canonical(m.records()), true)
 		equal(t, "a single server's history has a gap", o.Cluster == nil && n > 1, false)

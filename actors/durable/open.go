@@ -177,10 +177,7 @@ func (j *Journal) Close() error {
 	j.closeOnce.Do(func() {
 		j.fail(errors.New("it was closed before the engine stopped"))
 		j.Stop()
-		if j.history != nil {
-			j.closeErr = j.history.Close()
-		}
-		j.closeErr = errors.Join(j.closeErr, j.store.Close())
+		j.closeErr = j.store.Close()
 	})
 	return j.closeErr
 }

@@ -38,13 +38,16 @@ type Options struct {
 	// Cluster configures replication. It is nil for a single server.
 	Cluster *Cluster
 	// History records every command in the subdirectory "history", for lkactor replay and explain
-	// (E3). The files may be deleted at any time, but a failure to write them stops the engine.
+	// (E3). The files may be deleted at any time. If they cannot be written, the engine continues,
+	// and the history has a gap.
 	History bool
 	// HistoryFileBytes is the size at which a new history file begins. It is capped at half of
 	// HistoryMaxBytes. Each file starts with a snapshot. If twice the size of that snapshot exceeds
 	// HistoryFileBytes, the file grows to that size instead.
 	HistoryFileBytes int64
-	// HistoryMaxBytes is the total size above which the oldest history files are deleted.
+	// HistoryMaxBytes is the total size above which the oldest history files are deleted. Finished
+	// files count with their compressed size. Files are also deleted if the disk has less than
+	// 512 MiB or a quarter of its size free, whichever is less.
 	HistoryMaxBytes int64
 	// Skip lists log entries that are not applied because they make the engine panic. It must be
 	// the same on all members.

@@ -62,8 +62,8 @@ type fsmSnapshot struct {
 func (s *fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 	// Sync the history first. A snapshot lets Raft delete log entries, and after a restart only the
 	// entries that follow the snapshot are replayed into the history.
-	if err := s.journal.syncHistory(); err != nil {
-		return err
+	if history := s.journal.history; history != nil {
+		history.Sync() // if its disk has stalled, a gap is better than a log that grows forever
 	}
 	return writeSnapshot(s.journal.ctx, sink, s.header, s.state)
 }

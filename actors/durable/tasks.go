@@ -14,7 +14,6 @@ const (
 	taskPropose task = "committing a log entry"
 	taskWrite   task = "writing to " + logFile
 	taskApply   task = "applying a log entry"
-	taskHistory task = "writing the history"
 	taskAccept  task = "accepting forwarded calls"
 )
 

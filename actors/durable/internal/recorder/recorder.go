@@ -1,232 +1,286 @@
 package recorder
 
 import (
-	"bufio"
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"os"
-	"path/filepath"
+	"slices"
 	"sync"
+	"time"
 
-	"golang.org/x/sync/semaphore"
-
-	"github.com/leasekeeper/lkactor/actors/durable/internal/files"
 	"github.com/leasekeeper/lkactor/sequencer/history"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// maxPendingBytes limits the commands that are buffered while a new file's snapshot is written.
-// Beyond it, Append waits.
-const maxPendingBytes = 16 << 20
+const (
+	// maxPendingBytes limits the commands that wait for the disk. Beyond it, they are dropped.
+	maxPendingBytes = 16 << 20
+	// maxSegments limits the files that wait for the disk. Each keeps a snapshot open.
+	maxSegments = 4
+	// retryDelay is the least time between a failure and the next file.
+	retryDelay = 10 * time.Second
+	// stallTimeout is how long the disk may take before the recorder warns and stops waiting.
+	stallTimeout = 5 * time.Second
+)
 
-// A Recorder appends commands to the newest history file. Its methods must be called by one
-// goroutine at a time, except that Sync may be called concurrently.
+var errBufferFull = errors.New("the disk is stalled or too slow")
+
+// Config configures a [Recorder].
+type Config struct {
+	// FileBytes is the size at which a new file begins. A file always grows to twice the size of
+	// its snapshot, so that a large state does not cause constant rotation.
+	FileBytes int64
+	// TotalBytes is the total size above which the oldest files are deleted. The newest file is
+	// always kept.
+	TotalBytes int64
+	// Warn reports a problem, with arguments as for slog. It must not block.
+	Warn func(message string, args ...any)
+
+	diskSpace func(dir string) (free, total int64) // replaced by tests
+}
+
+// A Recorder appends commands to the newest history file. NeedsFile, StartFile and Append must be
+// called by one goroutine at a time, and never touch the disk. The other methods are safe for
+// concurrent use.
 //
-// Errors are permanent. In particular, Sync keeps failing, which stops the journal from deleting
-// log entries. After a restart, those entries fill in what the history is missing.
+// No method returns an error. A failure causes a warning and a gap in the history.
 type Recorder struct {
 	dir    string
-	limits Limits
+	config Config
 
-	// slow is held while syncing or starting a file. Append normally does not need it.
-	slow *semaphore.Weighted
+	ctx      context.Context // canceled by Close
+	cancel   context.CancelFunc
+	workers  sync.WaitGroup
+	work     chan struct{} // wakes the writer
+	finished chan struct{} // wakes the archiver
 
-	mu       sync.Mutex // guards the following fields
-	file     *os.File   // nil if there is none, or while it is being started
-	end      position   // Applied includes the pending commands, but Offset does not
-	fullSize int64      // the size at which file is rotated
-	unsynced int        // bytes written since the last background sync began
+	mu           sync.Mutex    // guards the following fields, and those of the segments
+	opened       bool          // the writer has examined the directory
+	segments     []*segment    // oldest first; Append adds to the last
+	applied      uint64        // the number of the last command that was recorded or dropped
+	pendingBytes int           // in all segments, and in the write that is in progress
+	busySince    time.Time     // when the writer's current step began, or zero
+	syncRequest  chan struct{} // closed after the next sync; nil if there is no request
+	retryAt      time.Time
+	dropped      uint64
+	newest       string // the name of the file that was started last
+	newestLimit  int64  // the size to which that file may grow
+}
+
+// A segment is a run of consecutive commands that share a file.
+type segment struct {
+	start *fileStart // nil once the writer has taken it, and for a file from an earlier run
+
 	pending  bytes.Buffer
-	err      error
+	commands int  // in pending
+	full     bool // the next command should begin a new file
+	closed   bool // the next command must begin a new file
+}
+
+// A fileStart holds the arguments of StartFile.
+type fileStart struct {
+	applied uint64
+	write   func(io.Writer) error
+	done    func()
 }
 
 // Open opens or creates a history directory, and repairs the end of its newest file. The caller
 // must ensure that no other Recorder uses it.
-func Open(dir string, limits Limits) (*Recorder, error) {
-	r := &Recorder{dir: dir, limits: limits, fullSize: limits.FileBytes, slow: semaphore.NewWeighted(1)}
-	if err := r.resume(); err != nil {
-		return nil, fmt.Errorf("opening the history: %w", err)
+func Open(dir string, config Config) *Recorder {
+	if config.diskSpace == nil {
+		config.diskSpace = diskSpace
 	}
-	return r, nil
+	r := &Recorder{
+		dir:      dir,
+		config:   config,
+		work:     make(chan struct{}, 1),
+		finished: make(chan struct{}, 1),
+	}
+	r.ctx, r.cancel = context.WithCancel(context.Background())
+	opened := make(chan struct{})
+	r.workers.Go(func() {
+		w := &writer{Recorder: r}
+		w.open()
+		close(opened)
+		w.run()
+	})
+	r.workers.Go(r.archive)
+	select {
+	case <-opened:
+	case <-time.After(stallTimeout):
+		config.Warn("opening the history has stalled; continuing without it for now")
+	}
+	return r
 }
 
-// NeedsFile reports whether StartFile must be called before p is appended.
+// NeedsFile reports whether StartFile should be called before p is appended.
 func (r *Recorder) NeedsFile(p *pb.Proposal) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	switch {
-	case r.end.File == "" || p.Applied > r.end.Applied:
-		return true
-	case r.file == nil || p.Applied < r.end.Applied: // a file is being started, or p is a replay
+	if !r.opened || len(r.segments) == maxSegments {
 		return false
-	case r.end.Offset >= r.fullSize && r.slow.TryAcquire(1): // rotation can wait until a sync is over
-		r.slow.Release(1)
-		return true
 	}
-	info, err := os.Stat(filepath.Join(r.dir, r.end.File))
-	return err != nil || info.Size() < r.end.Offset // deleted or truncated
+	followsGap := p.Applied > r.applied
+	isReplay := p.Applied < r.applied
+	s := r.openSegment()
+	if s == nil {
+		return !isReplay && r.pendingBytes == 0 && !time.Now().Before(r.retryAt)
+	}
+	return followsGap || (s.full && !isReplay)
 }
 
-// StartFile begins a new file and deletes old ones. In the background, it calls writeStart to write
-// the state after the given number of commands. The file appears once that state is durable.
-// StartFile calls done when it no longer needs writeStart. If it fails, later calls to the Recorder
-// return the error.
+// openSegment returns the segment that accepts commands, or nil. The caller must hold r.mu.
+func (r *Recorder) openSegment() *segment {
+	if n := len(r.segments); n > 0 && !r.segments[n-1].closed {
+		return r.segments[n-1]
+	}
+	return nil
+}
+
+// StartFile begins a new file. In the background, it calls writeStart to write the state after the
+// given number of commands. The file appears once that state is durable. StartFile calls done when
+// it no longer needs writeStart.
 func (r *Recorder) StartFile(applied uint64, writeStart func(io.Writer) error, done func()) {
-	_ = r.slow.Acquire(context.Background(), 1)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.err != nil {
-		r.slow.Release(1)
-		done()
-		return
-	}
-	previous, name := r.file, fileName(applied+1)
-	r.file, r.end = nil, position{File: name, Applied: applied}
-	r.pending.Reset() // left over if the last file was deleted while it was being started
-	go func() {
-		defer r.slow.Release(1)
-		file, size, err := r.create(previous, name, writeStart)
-		done()
-		fullSize := max(r.limits.FileBytes, 2*size)
-		if err == nil {
-			err = r.prune(fullSize)
-		}
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.file, r.end.Offset, r.fullSize = file, size, fullSize
-		if r.setErr(ignoreDeleted(err)); r.err == nil && file == nil {
-			r.end.File = "" // try again with the next command
-		}
-		r.flush()
-		r.pending = bytes.Buffer{} // it may have grown large
-	}()
+	r.segments = append(r.segments, &segment{start: &fileStart{applied, writeStart, done}})
+	r.applied = applied
+	wake(r.work)
 }
 
-// create closes the previous file, if any. It then atomically creates the next one, and returns it
-// with its size.
-func (r *Recorder) create(previous *os.File, name string, writeStart func(io.Writer) error) (*os.File, int64, error) {
-	if previous != nil {
-		if err := cmp.Or(previous.Sync(), previous.Close()); err != nil {
-			return nil, 0, err
-		}
-	}
-	if err := files.MakeDir(r.dir); err != nil { // it may have been deleted
-		return nil, 0, err
-	}
-	tmp, path := filepath.Join(r.dir, tmpFile), filepath.Join(r.dir, name)
-	file, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, files.FileMode)
-	if err != nil {
-		return nil, 0, err
-	}
-	w := bufio.NewWriter(&files.SyncWriter{W: file, File: file})
-	err = cmp.Or(writeStart(w), w.Flush(), file.Sync())
-	size, seekErr := file.Seek(0, io.SeekCurrent)
-	if err := cmp.Or(err, seekErr, file.Close()); err != nil {
-		return nil, 0, errors.Join(err, os.Remove(tmp))
-	}
-	if err := cmp.Or(os.Rename(tmp, path), files.SyncDir(r.dir)); err != nil {
-		return nil, 0, err
-	}
-	file, err = os.OpenFile(path, os.O_WRONLY, 0)
-	return file, size, err
-}
-
-// Append records the commands of p that are not in the history yet. It does not wait for a sync.
-func (r *Recorder) Append(p *pb.Proposal) error {
+// Append records the commands of p that are not in the history yet, or drops them.
+func (r *Recorder) Append(p *pb.Proposal) {
 	r.mu.Lock()
+	defer r.mu.Unlock()
+	if s := r.openSegment(); s != nil && p.Applied > r.applied {
+		s.closed = true // there were too many segments to begin another
+	}
 	for i, cmd := range p.Commands {
-		if r.err == nil && p.Applied+uint64(i) == r.end.Applied {
-			r.setErr(history.WriteLine(&r.pending, cmd))
-			r.end.Applied++
+		if number := p.Applied + uint64(i) + 1; number > r.applied {
+			r.applied = number
+			r.add(cmd)
 		}
 	}
-	r.flush()
-	r.syncInBackground()
-	full, err := r.pending.Len() > maxPendingBytes, r.err
-	r.mu.Unlock()
-	if full {
-		return r.Sync()
+	if !r.busySince.IsZero() && time.Since(r.busySince) > stallTimeout {
+		r.config.Warn("writing the history has stalled", "for", time.Since(r.busySince).Round(time.Second))
 	}
-	return err
+	wake(r.work)
 }
 
-// flush writes the pending commands if the file is ready. The caller must hold r.mu.
-func (r *Recorder) flush() {
-	if r.file == nil || r.err != nil {
+// add buffers or drops one command. The caller must hold r.mu.
+func (r *Recorder) add(cmd *pb.Command) {
+	s := r.openSegment()
+	if s == nil {
+		r.dropped++
 		return
 	}
-	if _, err := r.file.WriteAt(r.pending.Bytes(), r.end.Offset); err != nil {
-		_ = r.file.Truncate(r.end.Offset) // if this fails too, Open removes the partial line
-		r.setErr(err)
+	size := s.pending.Len()
+	err := errBufferFull
+	if r.pendingBytes < maxPendingBytes {
+		err = history.WriteLine(&s.pending, cmd)
+	}
+	if err != nil {
+		r.beginGap(s, 1, err)
 		return
 	}
-	r.end.Offset += int64(r.pending.Len())
-	r.unsynced += r.pending.Len()
-	r.pending.Reset()
+	s.commands++
+	r.pendingBytes += s.pending.Len() - size
 }
 
-// syncInBackground starts a sync once enough data is unsynced. It skips a file that is full,
-// because rotation needs r.slow too and back-to-back syncs would postpone it forever. The caller
-// must hold r.mu.
-func (r *Recorder) syncInBackground() {
-	if r.unsynced < files.SyncBytes || r.file == nil || r.end.Offset >= r.fullSize || !r.slow.TryAcquire(1) {
-		return
-	}
-	r.unsynced = 0
-	go func(file *os.File) {
-		defer r.slow.Release(1)
-		err := file.Sync()
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.setErr(err)
-	}(r.file)
+// beginGap closes s because some commands could not be recorded. The caller must hold r.mu.
+func (r *Recorder) beginGap(s *segment, commands int, cause error) {
+	s.closed = true
+	r.dropped += uint64(commands)
+	r.retryAt = time.Now().Add(retryDelay)
+	r.config.Warn("the history has a gap; locks are not affected", "error", cause)
 }
 
-// Sync returns when every command appended before the call is durable.
-func (r *Recorder) Sync() error {
-	_ = r.slow.Acquire(context.Background(), 1)
-	defer r.slow.Release(1)
-	return r.sync()
-}
-
-// sync implements Sync. The caller must hold r.slow.
-func (r *Recorder) sync() error {
-	r.mu.Lock()
-	file, end, err := r.file, r.end, r.err
-	r.mu.Unlock()
-	if file == nil || err != nil {
-		return err
-	}
-	if err = file.Sync(); err == nil {
-		err = ignoreDeleted(r.writeCheckpoint(end))
-	}
+// Dropped returns the number of commands that could not be recorded since Open.
+func (r *Recorder) Dropped() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.setErr(err)
-	return r.err
+	return r.dropped
 }
 
-// Close syncs and closes the history. The Recorder must not be used afterwards.
-func (r *Recorder) Close() error {
-	_ = r.slow.Acquire(context.Background(), 1)
-	defer r.slow.Release(1)
-	_ = r.sync() // sets r.err
+// Sync waits until every command appended before the call is durable or dropped, and reports
+// whether that happened in time.
+func (r *Recorder) Sync() bool {
+	r.mu.Lock()
+	if r.syncRequest == nil {
+		r.syncRequest = make(chan struct{})
+	}
+	synced := r.syncRequest
+	r.mu.Unlock()
+	wake(r.work)
+	select {
+	case <-synced:
+		return true
+	case <-r.ctx.Done():
+	case <-time.After(stallTimeout):
+		r.config.Warn("writing the history has stalled", "for", stallTimeout)
+	}
+	return false
+}
+
+// Close syncs and closes the history. If the disk has stalled, Close does not wait for the write
+// that is in progress. No command may be appended afterwards.
+func (r *Recorder) Close() {
+	synced := r.Sync()
+	r.cancel()
+	if !synced {
+		return
+	}
+	stopped := make(chan struct{})
+	go func() {
+		r.workers.Wait()
+		close(stopped)
+	}()
+	select {
+	case <-stopped:
+	case <-time.After(stallTimeout):
+	}
+}
+
+// A step is the writer's next piece of work.
+type step struct {
+	segment  *segment
+	start    *fileStart
+	lines    []byte
+	commands int
+	synced   chan struct{} // to close once the lines are durable, or nil
+}
+
+// nextStep takes the oldest work, and reports whether there is any.
+func (r *Recorder) nextStep() (step, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.file != nil {
-		r.setErr(r.file.Close())
-		r.file = nil
+	for len(r.segments) > 1 && r.segments[0].start == nil && r.segments[0].commands == 0 {
+		r.segments = slices.Delete(r.segments, 0, 1)
 	}
-	return r.err
+	var next step
+	if len(r.segments) > 0 {
+		s := r.segments[0]
+		next = step{segment: s, start: s.start, lines: s.pending.Bytes(), commands: s.commands}
+		s.start = nil
+		s.pending = bytes.Buffer{}
+		s.commands = 0
+	}
+	if len(r.segments) <= 1 {
+		next.synced = r.syncRequest
+		r.syncRequest = nil
+	}
+	if next.start == nil && next.commands == 0 && next.synced == nil {
+		return step{}, false
+	}
+	r.busySince = time.Now()
+	return next, true
 }
 
-// setErr records the first error. The caller must hold r.mu.
-func (r *Recorder) setErr(err error) {
-	if r.err == nil && err != nil {
-		r.err = fmt.Errorf("writing the history: %w; a restart adds the missing commands", err)
+// wake signals a goroutine without waiting for it.
+func wake(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
 	}
 }

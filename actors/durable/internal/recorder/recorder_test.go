@@ -2,7 +2,6 @@ package recorder
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -10,8 +9,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/leasekeeper/lkactor/sequencer/history"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
@@ -35,13 +36,36 @@ func tempDir(t *testing.T) string {
 	return dir
 }
 
-var noLimits = Limits{FileBytes: 1 << 40, TotalBytes: 1 << 50}
-
+// open returns a recorder without size limits. Any warning fails the test.
 func open(t testing.TB, dir string) *Recorder {
+	warn := func(message string, args ...any) { t.Error("warning:", message, args) }
+	return Open(dir, Config{FileBytes: 1 << 40, TotalBytes: 1 << 50, Warn: warn})
+}
+
+// warnings collects the warnings of a recorder.
+type warnings struct {
+	mu   sync.Mutex
+	text string
+}
+
+func (w *warnings) add(message string, args ...any) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.text += fmt.Sprintln(message, args)
+}
+
+func (w *warnings) want(t *testing.T, part string) {
 	t.Helper()
-	r, err := Open(dir, noLimits)
-	must(t, err)
-	return r
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !strings.Contains(w.text, part) {
+		t.Errorf("the warnings are %q, want one about %q", w.text, part)
+	}
+}
+
+func openWithWarnings(dir string) (*Recorder, *warnings) {
+	w := new(warnings)
+	return Open(dir, Config{FileBytes: 1 << 40, TotalBytes: 1 << 50, Warn: w.add}), w
 }
 
 // proposal returns the commands first to last. Each is a tick whose time is its number.
@@ -67,7 +91,7 @@ func record(t testing.TB, r *Recorder, first, last uint64) {
 	if r.NeedsFile(p) {
 		r.StartFile(p.Applied, func(w io.Writer) error { return writeStart(w, p.Applied) }, func() {})
 	}
-	must(t, r.Append(p))
+	r.Append(p)
 }
 
 // run opens dir, records the commands first to last, and closes it.
@@ -75,15 +99,16 @@ func run(t *testing.T, dir string, first, last uint64) {
 	t.Helper()
 	r := open(t, dir)
 	record(t, r, first, last)
-	must(t, r.Close())
+	r.Close()
 }
 
 // wantFiles checks that the files, in name order, hold exactly the given ranges of commands.
 func wantFiles(t *testing.T, dir string, want ...string) {
 	t.Helper()
 	var got []string
-	paths, _ := filepath.Glob(filepath.Join(dir, "*.ndjson"))
-	for _, path := range paths {
+	names, _ := history.List(dir)
+	for _, name := range names {
+		path := filepath.Join(dir, name)
 		data, err := os.ReadFile(path)
 		must(t, err)
 		r, m, err := history.NewReader(bytes.NewReader(data), path)
@@ -111,17 +136,18 @@ func TestGapsAndReplays(t *testing.T) {
 	r := open(t, dir)
 	record(t, r, 2, 11) // as after falling back to an older snapshot
 	record(t, r, 100, 101)
-	must(t, r.Close())
+	r.Close()
 	wantFiles(t, dir, "1-7", "9-11", "100-101")
 }
 
 func TestPowerFailureAtEveryByte(t *testing.T) {
 	r := open(t, tempDir(t))
 	record(t, r, 1, 2)
-	must(t, r.Sync())
-	synced := r.end
+	r.Sync()
+	synced := position{File: history.FileName(1), Applied: 2}
+	synced.Offset = fileSize(filepath.Join(r.dir, synced.File))
 	record(t, r, 3, 5)
-	must(t, r.Close())
+	r.Close()
 	path := filepath.Join(r.dir, synced.File)
 	data, err := os.ReadFile(path)
 	must(t, err)
@@ -133,7 +159,7 @@ func TestPowerFailureAtEveryByte(t *testing.T) {
 			for _, checkpoint := range []position{synced, {}} {
 				must(t, os.WriteFile(path, torn, 0o600))
 				must(t, r.writeCheckpoint(checkpoint))
-				must(t, open(t, r.dir).Close())
+				open(t, r.dir).Close()
 				wantFiles(t, r.dir, fmt.Sprint("1-", 2+bytes.Count(data[synced.Offset:i], []byte("\n"))))
 				run(t, r.dir, 3, 6)
 				wantFiles(t, r.dir, "1-6")
@@ -142,17 +168,26 @@ func TestPowerFailureAtEveryByte(t *testing.T) {
 	}
 }
 
+// stall starts a file whose snapshot cannot be written until the returned function is called.
+func stall(r *Recorder, applied uint64) (proceed func()) {
+	stalled := make(chan struct{})
+	r.StartFile(applied, func(w io.Writer) error {
+		<-stalled
+		return writeStart(w, applied)
+	}, func() {})
+	return func() { close(stalled) }
+}
+
 func TestOnlySyncWaitsForNewFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, proceed := open(t, tempDir(t)), make(chan struct{})
-		r.StartFile(4, func(w io.Writer) error {
-			<-proceed
-			return writeStart(w, 4)
-		}, func() {})
+		r := open(t, tempDir(t))
+		defer r.Close()
+		proceed := stall(r, 4)
 		record(t, r, 5, 6)
-		synced := make(chan error, 1)
+		synced := make(chan bool, 1)
 		go func() { synced <- r.Sync() }()
-		if synctest.Wait(); len(synced) > 0 {
+		synctest.Wait()
+		if len(synced) > 0 {
 			t.Error("Sync returned before the file existed")
 		}
 
@@ -162,22 +197,108 @@ func TestOnlySyncWaitsForNewFile(t *testing.T) {
 		run(t, crashed, 5, 7)
 		wantFiles(t, crashed, "5-7")
 
-		close(proceed)
-		must(t, <-synced)
+		proceed()
+		<-synced
 		wantFiles(t, r.dir, "5-6")
-		must(t, r.Close())
 	})
 }
 
-func TestErrorsArePermanent(t *testing.T) {
-	r := open(t, tempDir(t))
-	r.StartFile(0, func(io.Writer) error { return io.ErrShortWrite }, func() {})
-	for i, err := range []error{r.Sync(), r.Append(proposal(1, 1)), r.Sync(), r.Close()} {
-		if !errors.Is(err, io.ErrShortWrite) {
-			t.Errorf("call %d returned %v", i, err)
+func TestStallLeavesAGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, warnings := openWithWarnings(tempDir(t))
+		defer r.Close()
+		proceed := stall(r, 0)
+		record(t, r, 1, 1)
+		if r.Sync() {
+			t.Error("Sync succeeded during a stall")
 		}
-	}
-	wantFiles(t, r.dir)
+		warnings.want(t, "stalled")
+
+		p := proposal(2, 30)
+		for _, cmd := range p.Commands {
+			cmd.User = strings.Repeat("x", maxPendingBytes/16)
+		}
+		r.Append(p)
+		time.Sleep(retryDelay)
+		record(t, r, 31, 31)
+		warnings.want(t, "gap")
+
+		proceed()
+		synctest.Wait()
+		record(t, r, 32, 33)
+		synctest.Wait()
+		wantFiles(t, r.dir, "1-17", "32-33")
+		if r.Dropped() != 14 {
+			t.Errorf("dropped %d commands, want 14", r.Dropped())
+		}
+	})
+}
+
+func TestCloseDoesNotWaitForAStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, _ := openWithWarnings(tempDir(t))
+		defer stall(r, 0)()
+		r.Close()
+	})
+}
+
+func TestErrorLeavesAGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, warnings := openWithWarnings(tempDir(t))
+		defer r.Close()
+		r.StartFile(0, func(io.Writer) error { return io.ErrShortWrite }, func() {})
+		record(t, r, 1, 2)
+		synctest.Wait()
+		warnings.want(t, io.ErrShortWrite.Error())
+		record(t, r, 3, 3)
+		time.Sleep(retryDelay)
+		record(t, r, 4, 5)
+		synctest.Wait()
+		wantFiles(t, r.dir, "4-5")
+		if r.Dropped() != 3 {
+			t.Errorf("dropped %d commands, want 3", r.Dropped())
+		}
+	})
+}
+
+func TestHistoryLeavesRoomForTheLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const total = 40_000
+		var used atomic.Int64 // by others
+		free := func(dir string) int64 {
+			n := total - used.Load()
+			names, _ := history.List(dir)
+			for _, name := range names {
+				n -= fileSize(filepath.Join(dir, name))
+			}
+			return n
+		}
+		var warnings warnings
+		r := Open(tempDir(t), Config{
+			FileBytes:  2000,
+			TotalBytes: 1 << 30,
+			Warn:       warnings.add,
+			diskSpace:  func(dir string) (int64, int64) { return free(dir), total },
+		})
+		defer r.Close()
+		used.Store(25_000)
+		for n := uint64(50); n <= 2000; n += 50 {
+			record(t, r, n-49, n)
+			synctest.Wait()
+			if free(r.dir) < total/4 {
+				t.Fatalf("only %d bytes are free", free(r.dir))
+			}
+		}
+		warnings.want(t, "deleted old history files")
+		if r.Dropped() > 0 {
+			t.Errorf("dropped %d commands although there were old files", r.Dropped())
+		}
+
+		used.Store(35_000)
+		record(t, r, 2001, 2010)
+		synctest.Wait()
+		warnings.want(t, "is almost full]")
+	})
 }
 
 func TestDeletedFiles(t *testing.T) {
@@ -186,7 +307,7 @@ func TestDeletedFiles(t *testing.T) {
 	must(t, os.Remove(filepath.Join(dir, checkpointFile)))
 	run(t, dir, 2, 4)
 	wantFiles(t, dir, "1-4")
-	must(t, os.Remove(filepath.Join(dir, fileName(1))))
+	must(t, os.Remove(filepath.Join(dir, history.FileName(1))))
 	run(t, dir, 3, 5)
 	wantFiles(t, dir, "3-5")
 }
@@ -199,12 +320,13 @@ func TestFilesDeletedWhileRecording(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := open(t, tempDir(t))
-			record(t, r, 1, 3)
-			must(t, r.Sync())
-			must(t, remove(filepath.Join(r.dir, fileName(1))))
-			must(t, r.Sync())
+			record(t, r, 1, 2)
+			r.Sync()
+			must(t, remove(filepath.Join(r.dir, history.FileName(1))))
+			record(t, r, 3, 3) // finds the file deleted
+			r.Sync()
 			record(t, r, 4, 5)
-			must(t, r.Close())
+			r.Close()
 			run(t, r.dir, 1, 6)
 			wantFiles(t, r.dir, "4-6")
 		})
@@ -214,47 +336,85 @@ func TestFilesDeletedWhileRecording(t *testing.T) {
 func TestDirectoryDeletedWhileStartingFile(t *testing.T) {
 	r := open(t, tempDir(t))
 	r.StartFile(0, func(io.Writer) error { return os.RemoveAll(r.dir) }, func() {})
-	must(t, r.Append(proposal(1, 2)))
-	must(t, r.Sync())
+	r.Append(proposal(1, 2))
+	r.Sync()
 	record(t, r, 3, 4)
-	must(t, r.Close())
+	r.Close()
 	wantFiles(t, r.dir, "3-4")
 }
 
 func TestRotationAndRetention(t *testing.T) {
-	dir := tempDir(t)
-	for _, last := range []uint64{500, 1000} { // the second run starts with a replay
-		r, err := Open(dir, Limits{FileBytes: 2000, TotalBytes: 8000})
-		must(t, err)
-		for n := uint64(50); n <= last; n += 50 {
-			record(t, r, n-49, n) // about 1,250 bytes
-			must(t, r.Sync())
+	synctest.Test(t, func(t *testing.T) {
+		dir := tempDir(t)
+		for _, last := range []uint64{500, 1000} { // the second run starts with a replay
+			r := Open(dir, Config{FileBytes: 2000, TotalBytes: 3200})
+			for n := uint64(50); n <= last; n += 50 {
+				record(t, r, n-49, n) // about 1,250 bytes, or 170 once they are compressed
+				synctest.Wait()
+			}
+			r.Close()
 		}
-		must(t, r.Close())
-	}
-	wantFiles(t, dir, "701-800", "801-900", "901-1000")
+		wantFiles(t, dir, "601-700", "701-800", "801-900", "901-1000")
+		if plain, _ := filepath.Glob(filepath.Join(dir, "*.ndjson")); len(plain) != 1 {
+			t.Errorf("the uncompressed files are %v, want only the newest", plain)
+		}
+	})
 }
 
-func TestUnreadableFileIsRefused(t *testing.T) {
+func TestReplayBeginsNoFileBeforeTheNewest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := tempDir(t)
+		replay := func(fileBytes int64) {
+			r := Open(dir, Config{FileBytes: fileBytes, TotalBytes: 1 << 30})
+			defer r.Close()
+			for n := uint64(50); n <= 300; n += 50 {
+				record(t, r, n-49, n)
+				synctest.Wait()
+			}
+		}
+		replay(2000)
+		must(t, os.Remove(filepath.Join(dir, history.FileName(201))))
+		replay(1 << 20)
+		wantFiles(t, dir, "1-100", "101-300")
+	})
+}
+
+func TestLargeFileEndsAfterAnHour(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := open(t, tempDir(t))
+		record(t, r, 1, 1)
+		time.Sleep(maxFileAge)
+		for _, span := range [][2]uint64{{2, 2}, {3, 3}, {4, 50_000}, {50_001, 50_001}} {
+			record(t, r, span[0], span[1])
+			synctest.Wait()
+		}
+		r.Close()
+		wantFiles(t, r.dir, "1-50000", "50001-50001")
+	})
+}
+
+func TestUnreadableFileIsLeftBehind(t *testing.T) {
 	dir := tempDir(t)
 	run(t, dir, 1, 3)
-	must(t, os.Truncate(filepath.Join(dir, fileName(1)), 40))
-	if _, err := Open(dir, noLimits); err == nil || !strings.Contains(err.Error(), fileName(1)) {
-		t.Errorf("Open returned %v, want an error that names the file", err)
-	}
+	must(t, os.Truncate(filepath.Join(dir, history.FileName(1)), 40))
+	r, warnings := openWithWarnings(dir)
+	warnings.want(t, history.FileName(1))
+	record(t, r, 1, 4)
+	r.Close()
+	wantFiles(t, dir, "1-4")
 }
 
 func TestSyncDuringAppend(t *testing.T) {
 	r := open(t, tempDir(t))
 	var syncs sync.WaitGroup
 	for n := range uint64(200) {
-		syncs.Go(func() { _ = r.Sync() }) // Close repeats any error
+		syncs.Go(func() { r.Sync() })
 		if n%100 != 0 {
 			record(t, r, n, n)
 		}
 	}
 	syncs.Wait()
-	must(t, r.Close())
+	r.Close()
 	wantFiles(t, r.dir, "1-99", "101-199")
 }
 
@@ -263,5 +423,5 @@ func BenchmarkAppend(b *testing.B) {
 	for n := uint64(1); b.Loop(); n++ {
 		record(b, r, n, n)
 	}
-	must(b, r.Close())
+	r.Close()
 }

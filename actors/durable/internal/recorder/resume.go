@@ -2,7 +2,6 @@ package recorder
 
 import (
 	"bufio"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,7 +9,6 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/leasekeeper/lkactor/actors/durable/internal/files"
@@ -20,6 +18,8 @@ import (
 const (
 	// tmpFile is a new file whose snapshot is still being written.
 	tmpFile = "next.tmp"
+	// tmpArchive is a file that is being compressed.
+	tmpArchive = "compress.tmp"
 	// checkpointFile holds the last synced position, so that Open need not read the whole file.
 	checkpointFile = "synced.json"
 )
@@ -31,12 +31,6 @@ type position struct {
 	Applied uint64 `json:"applied"` // the number of the last command before this position
 }
 
-// fileName returns the name of the file that starts with command first. The number is padded, so
-// that names sort chronologically.
-func fileName(first uint64) string { return fmt.Sprintf("history-%020d.ndjson", first) }
-
-var fileNamePattern = "history-" + strings.Repeat("[0-9]", 20) + ".ndjson"
-
 func (r *Recorder) writeCheckpoint(p position) error {
 	data, err := json.Marshal(p)
 	if err != nil {
@@ -45,39 +39,50 @@ func (r *Recorder) writeCheckpoint(p position) error {
 	return files.Replace(filepath.Join(r.dir, checkpointFile), append(data, '\n'))
 }
 
-// resume opens the newest file, if any, and truncates it after its last intact command.
-func (r *Recorder) resume() error {
-	if err := files.MakeDir(r.dir); err != nil {
+// resume opens the newest file, unless it is finished, and truncates it after its last intact
+// command.
+func (w *writer) resume() error {
+	if err := files.MakeDir(w.dir); err != nil {
 		return err
 	}
-	for _, name := range r.list() {
-		path := filepath.Join(r.dir, name)
-		if info, err := os.Stat(path); err == nil && info.Size() == 0 { // an operator truncated it to free space
-			if err := os.Remove(path); err != nil {
-				return err
-			}
+	var newest string
+	for _, name := range w.list() {
+		path := filepath.Join(w.dir, name)
+		if fileSize(path) > 0 {
+			newest = name
+		} else if err := os.Remove(path); err != nil { // an operator has truncated it to free space
+			return err
 		}
 	}
-	if err := r.prune(r.fullSize); err != nil {
-		return err
-	}
-	names := r.list()
-	if len(names) == 0 {
+	// Even if that file cannot be continued, no new one may begin before it. Readers and the
+	// archiver rely on the last name being the newest file.
+	start := position{Applied: max(history.FirstCommand(newest), 1) - 1}
+	w.end = start
+	if newest == "" || strings.HasSuffix(newest, history.CompressedSuffix) {
 		// Clear the checkpoint, because a new file may get the same name as a deleted one.
-		return r.writeCheckpoint(position{})
+		return w.writeCheckpoint(position{})
 	}
-	file, err := os.OpenFile(filepath.Join(r.dir, slices.Max(names)), os.O_RDWR, 0)
+	file, err := os.OpenFile(filepath.Join(w.dir, newest), os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
-	if r.end, err = r.findEnd(file); err == nil {
-		r.file = file
-		err = cmp.Or(file.Truncate(r.end.Offset), r.Sync())
-	}
-	if err != nil {
-		return errors.Join(err, file.Close())
+	w.file = file
+	if err := w.repair(); err != nil {
+		w.closeFile()
+		w.end = start
+		return errors.Join(err, w.writeCheckpoint(position{}))
 	}
 	return nil
+}
+
+func (w *writer) repair() (err error) {
+	if w.end, err = w.findEnd(w.file); err != nil {
+		return err
+	}
+	if err := w.file.Truncate(w.end.Offset); err != nil {
+		return err
+	}
+	return w.checkpoint()
 }
 
 // findEnd returns the position after the last intact command.
@@ -90,7 +95,7 @@ func (r *Recorder) findEnd(file *os.File) (position, error) {
 	data, _ := os.ReadFile(filepath.Join(r.dir, checkpointFile))
 	if json.Unmarshal(data, &end) != nil || end.File != info.Name() || end.Offset > info.Size() {
 		if end, err = findFirstCommand(file); err != nil {
-			return end, fmt.Errorf("%w; move this file away to start a new one", err)
+			return end, err
 		}
 	}
 	lines := bufio.NewReader(io.NewSectionReader(file, end.Offset, info.Size()-end.Offset))

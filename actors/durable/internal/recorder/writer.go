@@ -1,0 +1,246 @@
+package recorder
+
+import (
+	"bufio"
+	"cmp"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors/durable/internal/files"
+	"github.com/leasekeeper/lkactor/sequencer/history"
+)
+
+// A file of at least minAgedBytes ends after maxFileAge, so that a query about a short period
+// reads little.
+const (
+	maxFileAge   = time.Hour
+	minAgedBytes = 1 << 20
+)
+
+// A writer is the goroutine that owns the newest file.
+type writer struct {
+	*Recorder
+
+	file      *os.File // nil before the first file, and during a gap
+	end       position
+	startSize int64 // of the header and the snapshot, or 0 if it is unknown
+	began     time.Time
+	unsynced  int
+}
+
+// open continues the newest file if that is possible.
+func (w *writer) open() {
+	if err := w.resume(); err != nil {
+		w.config.Warn("cannot continue the newest history file; a new one begins", "error", err)
+	}
+	if w.file != nil {
+		w.announce()
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.opened = true
+	if w.file != nil {
+		// If Open has stopped waiting, commands may have been dropped since the end of the file.
+		w.segments = []*segment{{full: w.isFull(), closed: w.applied > w.end.Applied}}
+	}
+	w.applied = max(w.applied, w.end.Applied)
+}
+
+func (w *writer) run() {
+	defer w.shutDown()
+	for w.ctx.Err() == nil {
+		if next, ok := w.nextStep(); ok {
+			w.finishStep(next, w.do(next))
+			continue
+		}
+		select {
+		case <-w.work:
+		case <-w.ctx.Done():
+		}
+	}
+}
+
+// shutDown closes the file and the snapshots that were not written.
+func (w *writer) shutDown() {
+	w.closeFile()
+	for next, ok := w.nextStep(); ok; next, ok = w.nextStep() {
+		if next.start != nil {
+			next.start.done()
+		}
+	}
+}
+
+func (w *writer) do(next step) error {
+	if next.start != nil {
+		err := w.create(next.start)
+		next.start.done()
+		if err != nil {
+			return err
+		}
+	}
+	if w.file == nil {
+		return nil
+	}
+	if next.commands > 0 {
+		if err := w.write(next.lines, next.commands); err != nil {
+			return err
+		}
+	}
+	if next.synced != nil {
+		return w.checkpoint()
+	}
+	return nil
+}
+
+// finishStep publishes the result of a step.
+func (w *writer) finishStep(done step, err error) {
+	if err != nil {
+		w.closeFile()
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.busySince = time.Time{}
+	w.pendingBytes -= len(done.lines)
+	if done.synced != nil {
+		close(done.synced)
+	}
+	s := done.segment
+	if err == nil {
+		if w.file != nil {
+			s.full = w.isFull()
+		}
+		return
+	}
+
+	lost := done.commands + s.commands
+	w.pendingBytes -= s.pending.Len()
+	s.pending.Reset()
+	s.commands = 0
+	if errors.Is(err, fs.ErrNotExist) {
+		s.closed = true // an operator has deleted the file, and these commands with it
+		return
+	}
+	w.beginGap(s, lost, err)
+}
+
+func (w *writer) isFull() bool {
+	if w.end.Offset >= w.sizeLimit() {
+		return true
+	}
+	return time.Since(w.began) >= maxFileAge && w.end.Offset >= max(minAgedBytes, 2*w.startSize)
+}
+
+func (w *writer) sizeLimit() int64 { return max(w.config.FileBytes, 2*w.startSize) }
+
+// create finishes the current file, if any, and atomically creates the next one.
+func (w *writer) create(start *fileStart) error {
+	if w.file != nil {
+		if err := w.file.Sync(); err != nil {
+			return err
+		}
+		w.closeFile()
+	}
+	if err := files.MakeDir(w.dir); err != nil { // it may have been deleted
+		// The cause is not wrapped, so that it does not pass for the deletion of a file.
+		return errors.New(err.Error())
+	}
+	if err := w.makeRoom(0, ""); err != nil {
+		return err
+	}
+	name := history.FileName(start.applied + 1)
+	path := filepath.Join(w.dir, name)
+	if err := replace(path, tmpFile, start.write); err != nil {
+		return err
+	}
+	_ = os.Remove(path + history.CompressedSuffix) // normally absent; a replay records it again
+	file, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	w.file = file
+	if w.startSize, err = file.Seek(0, io.SeekEnd); err != nil {
+		return err
+	}
+	w.end = position{File: name, Offset: w.startSize, Applied: start.applied}
+	w.announce()
+	return nil
+}
+
+// announce tells the archiver that all files but the current one are finished.
+func (w *writer) announce() {
+	w.began = time.Now()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.newest = w.end.File
+	w.newestLimit = w.sizeLimit()
+	wake(w.finished)
+}
+
+func (w *writer) write(lines []byte, commands int) error {
+	path := filepath.Join(w.dir, w.end.File)
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	if info.Size() < w.end.Offset { // an operator has truncated it to free space
+		return cmp.Or(os.Remove(path), fs.ErrNotExist)
+	}
+	if err := w.makeRoom(int64(len(lines)), w.end.File); err != nil {
+		return err
+	}
+	if _, err := w.file.WriteAt(lines, w.end.Offset); err != nil {
+		_ = w.file.Truncate(w.end.Offset) // if this fails too, readers report the partial line
+		return err
+	}
+	w.end.Offset += int64(len(lines))
+	w.end.Applied += uint64(commands)
+	w.unsynced += len(lines)
+	if w.unsynced < files.SyncBytes {
+		return nil
+	}
+	w.unsynced = 0
+	return w.file.Sync()
+}
+
+// checkpoint makes the file durable and records its size.
+func (w *writer) checkpoint() error {
+	if err := w.file.Sync(); err != nil {
+		return err
+	}
+	return w.writeCheckpoint(w.end)
+}
+
+func (w *writer) closeFile() {
+	if w.file != nil {
+		_ = w.file.Close() // it has been synced, or has failed already
+		w.file = nil
+	}
+}
+
+// replace atomically and durably creates the file at path, by way of a temporary file with the
+// given name in the same directory.
+func replace(path, tmpName string, write func(io.Writer) error) error {
+	dir := filepath.Dir(path)
+	tmp := filepath.Join(dir, tmpName)
+	file, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, files.FileMode)
+	if err != nil {
+		return err
+	}
+	buffered := bufio.NewWriter(&files.SyncWriter{W: file, File: file})
+	err = write(buffered)
+	if err == nil {
+		err = cmp.Or(buffered.Flush(), file.Sync())
+	}
+	if err := cmp.Or(err, file.Close()); err != nil {
+		_ = os.Remove(tmp) // the next attempt overwrites it anyway
+		return err
+	}
+	if err := os.Rename(tmp, path); err != nil {
+		return err
+	}
+	return files.SyncDir(dir)
+}
