@@ -135,12 +135,41 @@ func TestLoggerAndMeter(t *testing.T) {
 		}
 		for _, want := range []string{
 			"sessions limit of 2", `cycle="b waits for a on L, a waits for b on M" session=b`,
-			`"revoked a lease" lock=L token=1 force=true`, `"lease expired" lock=N`, "engine stopped",
+			`"revoked a lease" lock=L token=1 force=true`, "engine stopped",
+			`WARN msg="lease expired" lock=N token=1 cause=expired host="" ttl=15s last_keepalive_ago=`,
 		} {
 			if !strings.Contains(log.String(), want) {
 				t.Errorf("the log does not contain %s:\n%s", want, &log)
 			}
 		}
+	})
+}
+
+func TestOldestWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reader := metric.NewManualReader()
+		meter := metric.NewMeterProvider(metric.WithReader(reader)).Meter("test")
+		_, c := start(t, actors.Config{Meter: meter})
+		wantAfter := func(d time.Duration, want float64) {
+			t.Helper()
+			time.Sleep(d)
+			if got := collect(t, reader)["lkactor.oldest_wait"]; got != want {
+				t.Errorf("the oldest wait is %v s, want %v s", got, want)
+			}
+		}
+		holder := must(c.NewSession(t.Context(), "holder"))
+		held := must(holder.Acquire(t.Context(), "L"))
+		wantAfter(time.Minute, 0)
+
+		impatient, cancel := context.WithCancel(t.Context())
+		go must(c.NewSession(t.Context(), "first")).Acquire(impatient, "L")
+		wantAfter(time.Hour, 3600)
+		go must(c.NewSession(t.Context(), "second")).Acquire(t.Context(), "L")
+		wantAfter(time.Minute, 3660)
+		cancel()
+		wantAfter(time.Minute, 120)
+		held.Release(t.Context())
+		wantAfter(time.Minute, 0)
 	})
 }
 
@@ -175,6 +204,10 @@ func collect(t *testing.T, reader metric.Reader) map[string]float64 {
 		case metricdata.Gauge[int64]:
 			for _, p := range data.DataPoints {
 				sums[m.Name] += float64(p.Value)
+			}
+		case metricdata.Gauge[float64]:
+			for _, p := range data.DataPoints {
+				sums[m.Name] += p.Value
 			}
 		case metricdata.Histogram[float64]:
 			for _, p := range data.DataPoints {

@@ -96,14 +96,16 @@ func (l *engineLog) event(e *lease.Event) {
 	case e.Cause == lease.CauseRevoked && e.Granted():
 		log(slog.LevelInfo, "revoked a lease",
 			"lock", e.Lock, "token", e.Token, "force", e.Type != lease.EventRevoked, "by", e.Detail.User)
-	case isExpiry(e):
-		log(slog.LevelDebug, "lease expired", "lock", e.Lock, "token", e.Token)
+	case e.IsExpiry():
+		ttl := e.Detail.SessionTTL
+		if e.Cause == lease.CauseExpired && e.Deadline <= e.At {
+			ttl = e.Deadline.Sub(e.Since) // including renewals
+		}
+		silence := time.Duration(e.At.Sub(e.Detail.LastKeepAlive)).Round(time.Millisecond)
+		log(slog.LevelWarn, "lease expired", "lock", e.Lock, "token", e.Token, "cause", e.Cause.String(),
+			"host", e.Client.Metadata["host"], "ttl", time.Duration(ttl),
+			"last_keepalive_ago", silence)
 	}
-}
-
-// isExpiry reports whether e ends a lease that reached its own or its session's deadline.
-func isExpiry(e *lease.Event) bool {
-	return e.Type == lease.EventLeaseEnded && (e.Cause == lease.CauseExpired || e.Cause == lease.CauseSessionExpired)
 }
 
 func (l *engineLog) limit(user string, err error) {

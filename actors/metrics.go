@@ -102,6 +102,11 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) e
 	visits := counter("lkactor.graph.visits", "{edge}", "Edges examined by deadlock searches.")
 	sessions := gauge("lkactor.sessions", "{session}", "Open sessions in the cluster.")
 	waiting := gauge("lkactor.waiting", "{request}", "Queued requests in the cluster.")
+	oldestWait, err := m.meter.Float64ObservableGauge("lkactor.oldest_wait", metric.WithUnit("s"),
+		metric.WithDescription("How long the oldest queued request has waited, or 0. Only the leader reports it."))
+	errs = append(errs, err)
+	dropped := counter("lkactor.history.dropped", "{operation}",
+		"Operations that are missing from this member's history, because its disk was full, stalled or failing.")
 	leader := gauge("lkactor.leader", "", "1 if this member is the leader, otherwise 0.")
 	cluster := gauge("lkactor.cluster.info", "", "Always 1, with the ID of the cluster that this member has joined.")
 	used := gauge("lkactor.quota.used", "", "Usage of a quota, by user and limit. Only the leader reports it.")
@@ -109,7 +114,6 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) e
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	var err error
 	m.registration, err = m.meter.RegisterCallback(func(_ context.Context, o metric.Observer) error {
 		stats, err := handle.Stats()
 		if err != nil {
@@ -121,8 +125,12 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) e
 		o.ObserveInt64(waiting, int64(stats.Waiters))
 		if stats.Leader {
 			o.ObserveInt64(leader, 1)
+			o.ObserveFloat64(oldestWait, stats.OldestWait.Seconds())
 		} else {
 			o.ObserveInt64(leader, 0)
+		}
+		if member, ok := journal.(interface{ DroppedHistory() uint64 }); ok {
+			o.ObserveInt64(dropped, int64(member.DroppedHistory()))
 		}
 		if id := clusterID(journal); id != "" {
 			o.ObserveInt64(cluster, 1, metric.WithAttributes(attribute.String("cluster_id", id)))
@@ -132,7 +140,7 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) e
 			o.ObserveInt64(quota, int64(u.Max), limitAttributes(u.User, u.Limit))
 		}
 		return nil
-	}, operations, visits, sessions, waiting, leader, cluster, used, quota)
+	}, operations, visits, sessions, waiting, oldestWait, dropped, leader, cluster, used, quota)
 	return err
 }
 
@@ -170,7 +178,7 @@ func (m *metrics) recordEvent(e *lease.Event) {
 			m.byCause[e.Cause] = []metric.RecordOption{metric.WithAttributes(attribute.Stringer("cause", e.Cause))}
 		}
 		m.holdTime.Record(ctx, time.Duration(e.At.Sub(e.Since)).Seconds(), m.byCause[e.Cause]...)
-		if isExpiry(e) {
+		if e.IsExpiry() {
 			m.expiries.Add(ctx, 1)
 		}
 	case lease.EventDeadlock:

@@ -201,6 +201,9 @@ type Stats struct {
 	machine.Stats
 	// Leader is set if this member accepts requests.
 	Leader bool
+	// OldestWait is how long the oldest queued request has waited. It is 0 on a follower, which has
+	// no clock.
+	OldestWait time.Duration
 }
 
 // Stats returns the current statistics, or an error if the sequencer has stopped.

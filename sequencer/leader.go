@@ -176,7 +176,8 @@ func (a *sequencerActor) propose() {
 func (a *sequencerActor) addMaintenance(p *proposal) {
 	stats := a.machine.Stats()
 	if p.at >= a.term.nextWallTime {
-		p.add(&pb.Command{Kind: &pb.Command_Tick_{Tick: &pb.Command_Tick{WallTime: timestamppb.Now()}}}, nil)
+		tick := &pb.Command_Tick{WallTime: timestamppb.Now(), NewLeader: a.term.nextWallTime == 0}
+		p.add(&pb.Command{Kind: &pb.Command_Tick_{Tick: tick}}, nil)
 	}
 	if stats.ConfiguredFloor < a.term.tokenFloor {
 		p.add(&pb.Command{Kind: &pb.Command_TokenFloor{TokenFloor: int64(a.term.tokenFloor)}}, nil)

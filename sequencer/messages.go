@@ -1,6 +1,8 @@
 package sequencer
 
 import (
+	"time"
+
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -98,7 +100,7 @@ func (a *sequencerActor) handle(message any) any {
 		msg.snapshot.Close()
 
 	case getStats:
-		return Stats{Stats: a.machine.Stats(), Leader: a.term != nil}
+		return a.stats()
 	case getUsage:
 		return a.usage()
 
@@ -111,4 +113,12 @@ func (a *sequencerActor) handle(message any) any {
 		return commandOutcome{response, events}
 	}
 	return nil
+}
+
+func (a *sequencerActor) stats() Stats {
+	stats := Stats{Stats: a.machine.Stats(), Leader: a.term != nil}
+	if since := a.machine.OldestRequest(); stats.Leader && since != lease.Never {
+		stats.OldestWait = time.Duration(a.term.now().Sub(since))
+	}
+	return stats
 }

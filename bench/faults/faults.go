@@ -59,7 +59,7 @@ type testbed struct {
 }
 
 func newTestbed(ctx context.Context, binary string) (_ *testbed, err error) {
-	cluster, err := harness.NewCluster(binary, 3, "--history", "--history-max-size", historySize)
+	cluster, err := harness.NewCluster(binary, 3, "--history-max-size", historySize)
 	if err != nil {
 		return nil, err
 	}

@@ -6,17 +6,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
+	"regexp"
 	"strings"
 	"syscall"
 
 	"github.com/leasekeeper/lkactor/bench/internal/harness"
-	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// These faults leave a member running and sending heartbeats, although it cannot serve requests.
+// These faults leave a member running and sending heartbeats, although a part of it has failed.
 
 // blockIngress holds back the connections that other members open to m. Those that m opens work.
 func (t *testbed) blockIngress(ctx context.Context, m *harness.Member) error {
@@ -24,8 +25,9 @@ func (t *testbed) blockIngress(ctx context.Context, m *harness.Member) error {
 	return t.awaitOtherLeader(ctx, m)
 }
 
-// stallHistory blocks m's history writer. A tmpfs cannot be frozen, so stallHistory takes a file
-// lease on the next history file instead, which makes m wait when it opens that file.
+// stallHistory blocks m's history writer, which must not affect the service. A tmpfs cannot be
+// frozen, so stallHistory takes a file lease on the next history file instead, which makes m wait
+// when it opens that file.
 func (t *testbed) stallHistory(ctx context.Context, m *harness.Member) error {
 	dir := filepath.Join(m.Data, "history")
 	// A lease is refused while m is writing the file.
@@ -50,16 +52,35 @@ func (t *testbed) stallHistory(ctx context.Context, m *harness.Member) error {
 	// It then buffers commands up to a limit. Control characters reach that limit soonest, because
 	// each takes six bytes in JSON.
 	value := strings.Repeat("\x01", len(ballast))
-	err = t.writeUntil(ctx, m, value, func() bool {
-		status, _ := t.Status(ctx, t.other(m))
-		return slices.ContainsFunc(status.GetMembers(), func(s *pb.Member) bool {
-			return s.Name == m.Name && strings.Contains(s.Problem, "history")
-		})
-	})
+	before, err := t.Status(ctx, m)
 	if err != nil {
 		return err
 	}
-	return t.awaitOtherLeader(ctx, m)
+	if err := t.writeUntil(ctx, m, value, func() bool { return hasDroppedHistory(ctx, m) }); err != nil {
+		return err
+	}
+	after, err := t.Status(ctx, m)
+	if err == nil && after.Leader != before.Leader {
+		return fmt.Errorf("a stalled history moved the leadership from %s to %s", before.Leader, after.Leader)
+	}
+	return err
+}
+
+var droppedHistory = regexp.MustCompile(`(?m)^lkactor_history_dropped_total\S* [1-9]`)
+
+// hasDroppedHistory reports whether m's metrics show a gap in its history.
+func hasDroppedHistory(ctx context.Context, m *harness.Member) bool {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+m.Endpoint+"/metrics", nil)
+	if err != nil {
+		return false
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return false
+	}
+	defer resp.Body.Close()
+	metrics, _ := io.ReadAll(resp.Body)
+	return droppedHistory.Match(metrics)
 }
 
 // leaseFile creates a file that other processes cannot open for writing until it is closed. The

@@ -25,6 +25,10 @@ groups:
         for: 15m
         annotations:
           summary: "{{ $value }} jobs have been waiting for locks. The console shows what blocks them."
+      - alert: JobIsStuck
+        expr: max(lkactor_oldest_wait_seconds) > 1800 # raise it if healthy jobs wait longer
+        annotations:
+          summary: "A job has waited {{ $value | humanizeDuration }} for a lock. Run 'lkactor why' to see what blocks it."
       - alert: LeasesExpiring
         expr: sum(increase(lkactor_expiries_total[15m])) > 5
         annotations:
@@ -34,6 +38,10 @@ groups:
         expr: sum by (user, limit) ((lkactor_requests_rejected_total unless lkactor_requests_rejected_total offset 5m) or increase(lkactor_requests_rejected_total[5m])) > 0
         annotations:
           summary: "Requests of user '{{ $labels.user }}' exceed the {{ $labels.limit }} limit."
+      - alert: LockHistoryHasGap
+        expr: increase(lkactor_history_dropped_total[15m]) > 0
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its history. Check its disk."
       - alert: LockServerReloadFailed
         expr: lkactor_reload_failed > 0
         for: 5m

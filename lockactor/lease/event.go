@@ -62,10 +62,20 @@ type Event struct {
 	Detail *EventDetail // nil unless one of its fields applies
 }
 
+// IsExpiry reports whether e ends a lease that reached its own or its session's deadline.
+func (e *Event) IsExpiry() bool {
+	return e.Type == EventLeaseEnded && (e.Cause == CauseExpired || e.Cause == CauseSessionExpired)
+}
+
 // EventDetail holds the rarely used fields of an [Event].
 type EventDetail struct {
 	Deadlock *Deadlock // for EventDeadlock
 	User     string    // for CauseRevoked and EventWriteRejected: who sent the request
 	Key      string    // for EventWriteRejected
 	Accepted Token     // for EventWriteRejected: the highest token that the store has accepted
+
+	// These are set if a session's lease has expired. Any request that extends the session counts
+	// as a keepalive.
+	SessionTTL    Duration
+	LastKeepAlive Instant
 }

@@ -27,6 +27,7 @@ type Machine struct {
 
 	lockDeadlines    deadlines
 	sessionDeadlines deadlines
+	queuedSince      deadlines // when each session's request was queued; empty in a plain machine
 
 	host             Host
 	idleLockActors   pool
@@ -197,6 +198,10 @@ func (m *Machine) lockChanged(l *lockRecord, events []lease.Event) {
 
 // emit delivers an event to its client and the observer.
 func (m *Machine) emit(e *lease.Event) {
+	if m.live != nil {
+		m.trackWait(e)
+		m.describeExpiry(e)
+	}
 	switch e.Type {
 	case lease.EventWriteRejected, lease.EventMinHoldStarted, lease.EventMinHoldEnded:
 		// A write has no client, and a minimum hold may outlive its session.
@@ -213,6 +218,29 @@ func (m *Machine) emit(e *lease.Event) {
 	if m.observer.Event != nil {
 		m.observer.Event(e)
 	}
+}
+
+// trackWait keeps m.queuedSince up to date.
+func (m *Machine) trackWait(e *lease.Event) {
+	switch {
+	case e.Type == lease.EventQueued:
+		m.queuedSince.set(e.Client.Index, e.At)
+	case e.Type == lease.EventWithdrawn, e.FromQueue:
+		m.queuedSince.set(e.Client.Index, lease.Never)
+	}
+}
+
+// OldestRequest returns the time at which the oldest queued request of a session joined its queue,
+// or [lease.Never]. It takes amortized logarithmic time.
+func (m *Machine) OldestRequest() lease.Instant { return m.queuedSince.next() }
+
+// describeExpiry adds the state of the session to the event for an expired lease.
+func (m *Machine) describeExpiry(e *lease.Event) {
+	if !e.IsExpiry() {
+		return
+	}
+	session := m.clients.at(e.Client.Index).Session
+	e.Detail = &lease.EventDetail{SessionTTL: session.TTL, LastKeepAlive: session.Deadline.Add(-session.TTL)}
 }
 
 // emitClientEvent emits an event that concerns no particular lock.

@@ -204,6 +204,7 @@ func (r *restorer) restoreLease(lock string, s *pb.LockState_Claim) (lease.Lease
 		session.Leases = append(session.Leases, x)
 	case session.Waiting == "":
 		session.Waiting = lock
+		r.queuedSince.set(c.id.Index, x.Since)
 	default:
 		return x, errors.New("it is queued more than once")
 	}

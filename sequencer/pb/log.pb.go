@@ -776,7 +776,9 @@ func (x *LockState) GetStoredBy() string {
 type Command_Tick struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The leader's wall clock, logged when it takes over and every hour.
-	WallTime      *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
+	WallTime *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
+	// Set on the first tick after an election or a restart. It has no effect on the state.
+	NewLeader     bool `protobuf:"varint,2,opt,name=new_leader,json=newLeader,proto3" json:"new_leader,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -816,6 +818,13 @@ func (x *Command_Tick) GetWallTime() *timestamppb.Timestamp {
 		return x.WallTime
 	}
 	return nil
+}
+
+func (x *Command_Tick) GetNewLeader() bool {
+	if x != nil {
+		return x.NewLeader
+	}
+	return false
 }
 
 // DropLocks deletes the records of the named locks if they are idle (E4).
@@ -1023,7 +1032,7 @@ var File_lkactor_v1_log_proto protoreflect.FileDescriptor
 const file_lkactor_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x14lkactor/v1/log.proto\x12\n" +
-	"lkactor.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15lkactor/v1/lock.proto\x1a\x16lkactor/v1/types.proto\"\xb2\x03\n" +
+	"lkactor.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15lkactor/v1/lock.proto\x1a\x16lkactor/v1/types.proto\"\xd1\x03\n" +
 	"\aCommand\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12$\n" +
@@ -1034,9 +1043,11 @@ const file_lkactor_v1_log_proto_rawDesc = "" +
 	"drop_locks\x18\x06 \x01(\v2\x1d.lkactor.v1.Command.DropLocksH\x00R\tdropLocks\x12!\n" +
 	"\vtoken_floor\x18\a \x01(\x03H\x00R\n" +
 	"tokenFloor\x12)\n" +
-	"\x0fcluster_version\x18\b \x01(\rH\x00R\x0eclusterVersion\x1a?\n" +
+	"\x0fcluster_version\x18\b \x01(\rH\x00R\x0eclusterVersion\x1a^\n" +
 	"\x04Tick\x127\n" +
-	"\twall_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\bwallTime\x1a!\n" +
+	"\twall_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\bwallTime\x12\x1d\n" +
+	"\n" +
+	"new_leader\x18\x02 \x01(\bR\tnewLeader\x1a!\n" +
 	"\tDropLocks\x12\x14\n" +
 	"\x05locks\x18\x01 \x03(\tR\x05locksB\x06\n" +
 	"\x04kind\"y\n" +

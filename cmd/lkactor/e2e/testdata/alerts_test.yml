@@ -100,3 +100,26 @@ tests:
         exp_alerts:
           - exp_labels: {instance: a, file: a.pem}
             exp_annotations: {summary: "A certificate in a.pem on a expires within 30 days."}
+  - name: one job waits for more than 30 minutes, through a failover
+    interval: 1m
+    input_series:
+      - {series: 'lkactor_oldest_wait_seconds{instance="a"}', values: 0+60x20 stale}
+      - {series: 'lkactor_oldest_wait_seconds{instance="b"}', values: _x21 1260+60x40}
+    alert_rule_test:
+      - {alertname: JobIsStuck, eval_time: 29m}
+      - alertname: JobIsStuck
+        eval_time: 32m
+        exp_alerts:
+          - exp_annotations: {summary: "A job has waited 32m 0s for a lock. Run 'lkactor why' to see what blocks it."}
+  - name: a member drops operations from its history
+    interval: 1m
+    input_series:
+      - {series: 'lkactor_history_dropped_total{instance="a"}', values: 0x10 40x30}
+    alert_rule_test:
+      - {alertname: LockHistoryHasGap, eval_time: 9m}
+      - alertname: LockHistoryHasGap
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {instance: a}
+            exp_annotations: {summary: "a cannot write its history. Check its disk."}
+      - {alertname: LockHistoryHasGap, eval_time: 30m}
