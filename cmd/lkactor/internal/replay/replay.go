@@ -26,7 +26,7 @@ A log is a JSON array of operations, and so are its results. With --format
 lines, there is one operation and one result per line, and the log may be larger
 than memory. An operation may be up to 16 MiB long and 10,000 levels deep.
 
-FILE may also be a history file from 'lkactor serve --history'. Each command
+FILE may also be a history file from 'lkactor serve'. Each command
 then yields one JSON object with its line number, response and events.
 
 The exit code is 2 if the command line is invalid or the log is unreadable. The

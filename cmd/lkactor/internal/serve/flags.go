@@ -52,7 +52,7 @@ func (s *serveFlags) addFlags(f *pflag.FlagSet) {
 	f.DurationVar(&s.electionTimeout, "election-timeout", durable.DefaultTimeout,
 		"`TIME` without a heartbeat after which members\nelect a new leader")
 	s.skip.addFlag(f)
-	f.BoolVar(&s.history, "history", false, "record every request in DIR/history")
+	f.BoolVar(&s.history, "history", true, "record requests in DIR/history")
 	s.historyFileSize, s.historyMaxSize = durable.DefaultHistoryFileBytes, durable.DefaultHistoryMaxBytes
 	f.Var(&s.historyFileSize, "history-file-size", "`SIZE` of one history file")
 	f.Var(&s.historyMaxSize, "history-max-size", "`SIZE` of all history files")
@@ -97,7 +97,7 @@ func (s *serveFlags) validate(f *pflag.FlagSet) error {
 			"and either --tls-cert and --tls-key or --behind-proxy", s.listen)
 	case cmp.Or(s.tlsCert, s.tlsKey, s.clientCA) != "" && (s.tlsCert == "" || s.tlsKey == ""):
 		return cli.Exitf(cli.ExitUsage, "TLS requires both --tls-cert and --tls-key")
-	case s.memory && (s.history || s.journal.clustered() || f.Changed("data")):
+	case s.memory && ((s.history && f.Changed("history")) || s.journal.clustered() || f.Changed("data")):
 		return cli.Exitf(cli.ExitUsage, "--memory cannot be combined with --data, --history, --cluster or --join")
 	case s.authFile != "" && s.journal.clustered() && s.journal.cert == "":
 		return cli.Exitf(cli.ExitUsage, "a cluster with authentication requires --cluster-ca, --cluster-cert and "+
