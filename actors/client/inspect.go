@@ -20,6 +20,14 @@ func (c *Client) GetLock(ctx context.Context, lock string) (*pb.Lock, error) {
 	return resp.GetGetLock().GetLock(), err
 }
 
+// GetLockHistory is like GetLock, and also returns the last 32 leases and waits that have ended
+// (A6). A member keeps them in memory, so they may be incomplete after a restart.
+func (c *Client) GetLockHistory(ctx context.Context, lock string) (*pb.GetLockResponse, error) {
+	req := &pb.GetLockRequest{Lock: lock, Timeline: true}
+	resp, err := c.do(ctx, "get lock", lock, &pb.Request{Op: &pb.Request_GetLock{GetLock: req}})
+	return resp.GetGetLock(), err
+}
+
 // GetSession returns the session with the given ID, or [ErrSessionNotFound].
 func (c *Client) GetSession(ctx context.Context, id string) (*pb.Session, error) {
 	req := &pb.GetSessionRequest{SessionId: id}
