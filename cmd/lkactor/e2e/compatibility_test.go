@@ -41,7 +41,7 @@ func checkV01Values(sh *shell, address string) {
 func TestV01DataDirectory(t *testing.T) {
 	sh := newShellWithV01Files(t)
 	sh.run("lkactor verify data", 0, "intact")
-	_, address := sh.serve("--data data --history")
+	_, address := sh.serve("--data data")
 	sh.run("lkactor locks", 0, `^LOCK .*
 exports +held +exclusive +etl +worker-1 +102 .*
 exports +waiting +exclusive +report .*

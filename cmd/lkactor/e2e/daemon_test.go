@@ -100,12 +100,12 @@ func TestClusterListen(t *testing.T) {
 func TestHistoryRotatesAndSurvivesDeletion(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
-	const flags = "--data d --history --history-file-size 1KiB --history-max-size 4KiB"
+	const flags = "--data d --history-file-size 1KiB --history-max-size 4KiB"
 	srv, _ := sh.serve(flags)
 	first := sh.await("ls d/history", `history-\d+.ndjson`)
-	sh.await("lkactor run --lock a -- true; test -e d/history/"+first+" || echo pruned", "pruned")
+	sh.await("lkactor run --lock a -- true; ls d/history/"+first+"* || echo pruned", "pruned")
 	sh.await("rm -r d/history && echo deleted", "deleted")
-	sh.await("lkactor run --lock later -- true; ls d/history/*.ndjson | xargs -n1 lkactor explain", `later.*granted`)
+	sh.await("lkactor run --lock later -- true; lkactor explain d/history", `later.*granted`)
 	srv.stop()
 	sh.serve(flags)
 }

@@ -119,8 +119,24 @@ func TestReleaseWithdrawsAKilledAcquire(t *testing.T) {
 func TestExplainNamesTheReasonOfAHolder(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
-	server, _ := sh.serve("--history")
+	server, _ := sh.serve("")
 	sh.run("lkactor acquire --lock L --ttl 1h --reason upgrade", 0, "")
 	server.stop()
-	sh.run("lkactor explain lkactor.data/history/*.ndjson --lock L", 0, `granted to "acquire" \(login .*, reason "upgrade"\)`)
+	sh.run("lkactor explain lkactor.data/history --lock L", 0, `granted to "acquire" \(login .*, reason "upgrade"\)`)
+}
+
+func TestDefaultServerExplainsAFrozenJob(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	server, _ := sh.serve("")
+	sh.holder("--lock X --name frozen --ttl 3s").kill()
+	sh.run("lkactor run --lock X --name next -- true", 0, "")
+	server.await(`"lease expired" lock=X token=1 cause="session expired" host=\S+ ttl=3s last_keepalive_ago=3s session=frozen`)
+	sh.run("lkactor history X", 0, `(?s)frozen +\S+ +held +1 .* ago +session.expired\n.*next +\S+ +held +2 `)
+
+	server.stop()
+	sh.serve("")
+	sh.await("lkactor explain lkactor.data --from 1h", "the server restarted")
+	sh.run("lkactor explain lkactor.data --client frozen@$(uname -n)", 0,
+		`(?s)session TTL: +3s\n.*none for 3s\n.*next holder: +"next" .*token 2`)
 }

@@ -2,7 +2,6 @@ package incident
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"time"
 
@@ -18,18 +17,28 @@ late writes and deadlocks. It reads text, JSON lines, key=value and CSV from any
 program, gzipped or not, and merges several files by time. "-" is stdin.
 
 For a plain lkactor log, it compares the recorded results with the rules.
+For a history, or the output of "lkactor watch --json", it reports lost leases
+and deadlocks. These need no flags.
 
-Start without flags. If the report shows the wrong events, locks or owners,
-describe the log with --map NAME=SOURCE.
+Any other log needs fields with the standard names below, as in
+"event=granted lock=payout owner=job-1", or a description with
+--map NAME=SOURCE. Other lines are counted, but not interpreted.
 
-NAME is an event, a fact, or a helper to use in another SOURCE:
+NAME is an event, a fact, or a helper to use in another SOURCE. The events are:
   granted renewed released lost refused queued deadlock
   tried                an attempt whose result is not logged
+  used                 the owner acted as the holder
   write                an accepted write, with its token
   ignore               a line that is irrelevant
-  lock owner token time
+
+The facts are:
+  event                one of the events above
+  lock owner time
+  token                the fencing token
   ttl ttl_ms expires   how long the lease lasts, or when it ends
   clock                the host that wrote the line
+  thread               the owner's thread, if the lock is reentrant
+  mode                 "exclusive", or anything else for a shared lock
   holder               the current holder, as named by a refusal
 
 SOURCE is one of:
@@ -43,8 +52,9 @@ The exit code is 0 if no problems were found, 1 if some were, and 2 if the log
 is inconclusive. See 'lkactor help exit-codes' for others.`
 
 const checkExample = `  lkactor check worker-1.log worker-2.log
-  kubectl logs -l app=invoice --prefix --tail=-1 | lkactor check -
-  lkactor check app.log --map 'owner=~TID-(\w+)' --map ttl==10s
+  lkactor check events.log --map event=action --map owner=host+pid
+  lkactor check app.log --map 'granted=~Got lock' --map 'released=~Unlocked' \
+    --map 'owner=~TID-(\w+)' --map lock==export --map ttl==10s
   lkactor check audit.json --expect recorded.json`
 
 type checkFlags struct {
@@ -80,10 +90,10 @@ func (f *checkFlags) options(cmd *cobra.Command) (opts logcheck.Options, err err
 	if opts.Mapping, err = logcheck.ParseMapping(f.maps); err != nil {
 		return opts, flagError(cmd, "map", err)
 	}
-	if opts.Zone, err = time.LoadLocation(f.zone); err != nil {
-		return opts, flagError(cmd, "zone", fmt.Errorf("%w; use a name such as Europe/Berlin", err))
-	} else if f.zone == "" {
-		opts.Zone = nil
+	if f.zone != "" {
+		if opts.Zone, err = loadZone(cmd, f.zone); err != nil {
+			return opts, err
+		}
 	}
 	if f.skew < 0 {
 		return opts, flagError(cmd, "skew", errors.New("must not be negative"))
@@ -115,7 +125,12 @@ func (f *checkFlags) run(cmd *cobra.Command, files []string) error {
 		logs, opts.Results = logs[:len(logs)-1], logs[len(logs)-1]
 	}
 
+	status := &progress{terminal: cmd.ErrOrStderr()}
+	if cli.IsTerminal(status.terminal) {
+		logs[0].Progress = status.show
+	}
 	report, err := logcheck.Run(cmd.Context(), logs, opts)
+	status.clear()
 	if errors.Is(err, logcheck.ErrSeveralLogs) {
 		return cli.Exitf(cli.ExitUsage, "%w; pass a file of recorded results with --expect", err)
 	} else if err != nil {

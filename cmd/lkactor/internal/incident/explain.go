@@ -9,53 +9,61 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/timeline"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-const explainHelp = `Explain runs a plain log or a history file ("-" for stdin) and describes what
-happens under the rules. To compare recorded results with the rules, or to read
-another program's log, use "lkactor check".
+const explainHelp = `Explain describes what happened in a server's history, or what happens in a
+plain log under the rules. LOG is a history directory, a data directory, a file
+or "-" for stdin. To compare recorded results with the rules, or to read another
+program's log, use "lkactor check".
 
 Formats:
-  text   one event per line, then a summary; #7 is the seventh operation
+  text   one event per line, why each lost lease was lost, and a summary;
+         #7 is the seventh operation
   html   an interactive timeline in one self-contained file
   svg    a static timeline
 
---from and --to are inclusive. They take timestamps as written in a plain log,
-or times such as 2026-03-01T02:00:00Z for a history file.
+A TIME in a history is 03:12 (the most recent), "2026-03-01 03:12", an RFC 3339
+time, or an age such as 2h or 3d. In a plain log, it is a timestamp. --from and
+--to are inclusive, and the output begins with the state at --from.
 
-The exit code is 1 if there is nothing to draw, or too much. See
-'lkactor help exit-codes' for others.`
+The exit code is 1 if the history does not cover the time, or if there is
+nothing to draw, or too much. See 'lkactor help exit-codes' for others.`
 
-const explainExample = `  lkactor explain docs/examples/inc-5127.json
-  lkactor explain audit.ndjson --lock exports/daily --from 30 --to 60
-  lkactor explain audit.ndjson --format html -o audit.html`
+const explainExample = `  lkactor explain lkactor.data/history --lock exports/daily --at 03:12
+  lkactor explain lkactor.data/history --client etl-a@worker-3 --from 2h
+  lkactor explain lkactor.data/history --problems --from 22:00 --to 06:00
+  lkactor explain docs/examples/inc-5127.json --format html -o incident.html`
+
+// maxIdleTime is the longest time for which a running server records nothing (E2).
+const maxIdleTime = time.Hour
 
 type explainFlags struct {
-	format, output, title string
-	lock, client          string
-	from, to              timeFlag
-	problems, json        bool
+	format, output, title          string
+	lock, client                   string
+	atText, fromText, toText, zone string
+	problems, json                 bool
+
+	from, to trace.Time // both are the time of --at, if it is set
 }
 
 // NewExplain returns the command "lkactor explain".
 func NewExplain() *cobra.Command {
 	var flags explainFlags
 	cmd := &cobra.Command{
-		Use:     "explain FILE",
-		Short:   "Describe a plain log or history file as text or a timeline",
+		Use:     "explain LOG",
+		Short:   "Say who held a lock and why a job lost it, from a history or log",
 		Long:    explainHelp,
 		Example: explainExample,
-		Args:    cli.ExactArgs(1, "one FILE"),
+		Args:    cli.ExactArgs(1, "one file or directory"),
 		RunE:    flags.run,
 	}
 	f := cmd.Flags()
@@ -63,26 +71,69 @@ func NewExplain() *cobra.Command {
 	f.StringVarP(&flags.output, "output", "o", "", "write to `FILE` instead of stdout")
 	f.StringVar(&flags.title, "title", "", "`TITLE` of a timeline (default: the log's name)")
 	f.StringVar(&flags.lock, "lock", "", "only events that involve this lock `NAME`")
-	f.StringVar(&flags.client, "client", "", "only events that involve this client `NAME`")
-	f.Var(&flags.from, "from", "only events at or after this time")
-	f.Var(&flags.to, "to", "only events at or before this time")
-	f.BoolVar(&flags.problems, "problems", false, "list only deadlocks and stale writes")
+	f.StringVar(&flags.client, "client", "", "only events of this `SESSION`: name, name@host or ID")
+	f.StringVar(&flags.atText, "at", "", "show only the holders and queues at this `TIME`")
+	f.StringVar(&flags.fromText, "from", "", "only events at or after this `TIME`")
+	f.StringVar(&flags.toText, "to", "", "only events at or before this `TIME`")
+	f.StringVar(&flags.zone, "zone", "Local", "time `ZONE` of the flags and the output")
+	f.BoolVar(&flags.problems, "problems", false, "list only lost leases, deadlocks and stale writes")
 	f.BoolVar(&flags.json, "json", false, "print one JSON object per event")
 	return cmd
 }
 
-func (f *explainFlags) run(cmd *cobra.Command, args []string) error {
+// chooseFormat returns the function that writes the output.
+func (f *explainFlags) chooseFormat(cmd *cobra.Command) (func(*cobra.Command, *trace.Log, io.Writer) error, error) {
 	if ext := strings.ToLower(filepath.Ext(f.output)); f.format == "" && (ext == ".html" || ext == ".svg") {
 		f.format = ext[1:]
 	}
-	write := f.writeTimeline
+	isText := f.format == "" || f.format == "text"
 	switch {
-	case f.format == "" || f.format == "text":
-		write = f.writeEvents
-	case f.format != "html" && f.format != "svg":
-		return flagError(cmd, "format", errors.New("must be text, html or svg; the log's layout is detected"))
+	case !isText && f.format != "html" && f.format != "svg":
+		return nil, flagError(cmd, "format", errors.New("must be text, html or svg; the log's layout is detected"))
+	case f.atText != "" && (f.fromText != "" || f.toText != "" || f.problems || !isText):
+		return nil, flagError(cmd, "at", errors.New("cannot be combined with --from, --to, --problems or a timeline"))
+	case f.atText != "":
+		return f.writeState, nil
+	case isText:
+		return f.writeEvents, nil
 	case f.json || f.problems:
-		return flagError(cmd, "format", errors.New("a timeline cannot be combined with --json or --problems"))
+		return nil, flagError(cmd, "format", errors.New("a timeline cannot be combined with --json or --problems"))
+	}
+	return f.writeTimeline, nil
+}
+
+// parseTimes sets f.from and f.to.
+func (f *explainFlags) parseTimes(cmd *cobra.Command, now time.Time) (err error) {
+	if f.atText != "" {
+		if f.from, err = parseTime(f.atText, now, trace.Time{}); err != nil {
+			return flagError(cmd, "at", err)
+		}
+		f.to = f.from
+		return nil
+	}
+	if f.from, err = parseTime(f.fromText, now, trace.Time{}); err != nil {
+		return flagError(cmd, "from", err)
+	}
+	if f.to, err = parseTime(f.toText, now, f.from); err != nil {
+		return flagError(cmd, "to", err)
+	}
+	if f.from.IsWall() && f.to.IsWall() && isBefore(f.to, f.from) {
+		return flagError(cmd, "to", fmt.Errorf("%s is before --from, which is %s", f.to, f.from))
+	}
+	return nil
+}
+
+func (f *explainFlags) run(cmd *cobra.Command, args []string) error {
+	write, err := f.chooseFormat(cmd)
+	if err != nil {
+		return err
+	}
+	zone, err := loadZone(cmd, f.zone)
+	if err != nil {
+		return err
+	}
+	if err := f.parseTimes(cmd, time.Now().In(zone)); err != nil {
+		return err
 	}
 	log, closeLog, err := openIncidentLog(cmd, args[0])
 	if err != nil {
@@ -94,67 +145,81 @@ func (f *explainFlags) run(cmd *cobra.Command, args []string) error {
 			"%s:1: not a plain log or a history file; for other logs, use 'lkactor check'", log.Name)
 	}
 	if !log.IsHistory() && (f.from.IsWall() || f.to.IsWall()) {
-		return cli.Exitf(cli.ExitUsage, "--from and --to must be integers, because %s is a plain log", log.Name)
+		return cli.Exitf(cli.ExitUsage, "--at, --from and --to must be integers, because %s is a plain log", log.Name)
+	}
+	isInteger := func(t trace.Time) bool { return t.Valid && !t.IsWall() }
+	if log.IsHistory() && (isInteger(f.from) || isInteger(f.to)) {
+		return cli.Exitf(cli.ExitUsage, "%s is a history, so a time must look like 03:12, 2h or 2026-03-01T03:12:00Z", log.Name)
+	}
+	log.From = f.from.Wall
+	log.To = f.to.Wall
+	log.Zone = zone
+
+	status := &progress{terminal: cmd.ErrOrStderr()}
+	out := bufio.NewWriter(clearingWriter{cmd.OutOrStdout(), status})
+	if cli.IsTerminal(status.terminal) {
+		log.Progress = func(file, files int) {
+			_ = out.Flush() // so that the terminal is at the start of a line; the error recurs below
+			status.show(file, files)
+		}
 	}
 	defer func() {
+		status.clear()
 		for _, warning := range log.Warnings {
 			cli.PrintLine(cmd.ErrOrStderr(), "lkactor: "+warning)
 		}
 	}()
 
 	if f.output == "" {
-		out := bufio.NewWriter(cmd.OutOrStdout())
 		return cmp.Or(write(cmd, log, out), out.Flush())
 	}
-	var out bytes.Buffer // a failure must leave an existing file untouched
-	if err := write(cmd, log, &out); err != nil {
+	var file bytes.Buffer // a failure must leave an existing file untouched
+	if err := write(cmd, log, &file); err != nil {
 		return err
 	}
-	if err := os.WriteFile(f.output, out.Bytes(), 0o666); err != nil {
+	if err := os.WriteFile(f.output, file.Bytes(), 0o666); err != nil {
 		return &cli.OutputError{Err: err}
 	}
 	return nil
 }
 
-// each calls emit for each event up to --to that matches the filters. inRange is false for the
-// events before --from.
-func (f *explainFlags) each(cmd *cobra.Command, log *trace.Log, emit func(e *trace.Event, inRange bool) error) error {
+// each calls emit for each event, without filtering. It fails if the log does not cover any of the
+// requested time.
+func (f *explainFlags) each(cmd *cobra.Command, log *trace.Log, emit func(*trace.Event) error) error {
+	beginsLater := func() bool { return log.First.Valid && f.to.IsWall() && isAfter(log.First, f.to) }
 	var emitErr error
+	sawLock := f.lock == ""
 	err := log.Run(cmd.Context(), func(e *trace.Event) error {
-		if e.Involves(f.lock, f.client) && f.to.compare(e.At) <= 0 {
-			emitErr = emit(e, f.from.compare(e.At) >= 0)
+		sawLock = sawLock || e.Lock == f.lock
+		if !beginsLater() {
+			emitErr = emit(e)
 		}
 		return emitErr
 	})
-	if err != nil && emitErr == nil {
+	if emitErr != nil {
+		return emitErr
+	}
+	if err != nil {
 		return logError(cmd, err)
 	}
-	return err
-}
-
-func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writer) error {
-	var summary trace.Summary
-	err := f.each(cmd, log, func(e *trace.Event, inRange bool) (err error) {
-		if !inRange {
-			return nil
-		}
-		switch summary.Add(e); {
-		case f.problems && !e.IsProblem():
-		case f.json:
-			err = cli.WriteJSON(w, e)
-		default:
-			_, err = fmt.Fprintln(w, e)
-		}
-		return err
-	})
+	endsEarlier := isBefore(log.Last, f.from)
 	switch {
-	case err != nil:
-	case summary.Events == 0:
-		cli.PrintLine(cmd.ErrOrStderr(), "lkactor: no event matches")
-	case !f.json:
-		_, err = fmt.Fprintf(w, "\n%s\n", &summary)
+	case endsEarlier && !log.IsHistory():
+		return cli.Exitf(cli.ExitFailed, "%s ends at %s", log.Name, log.Last)
+	case endsEarlier && f.from.Wall.Sub(log.Last.Wall) <= maxIdleTime:
+		log.Warnings = append(log.Warnings, fmt.Sprintf(
+			"the history covers %s to %s; since then, the server has been idle, down or not recording", log.First, log.Last))
+	case endsEarlier:
+		return cli.Exitf(cli.ExitFailed, "%s is after the history, which covers %s to %s", f.from, log.First, log.Last)
+	case beginsLater():
+		return cli.Exitf(cli.ExitFailed, "%s is before the history, which covers %s to %s", f.to, log.First, log.Last)
+	case f.from.IsWall() && isAfter(log.First, f.from):
+		log.Warnings = append(log.Warnings, "the history begins at "+log.First.String())
 	}
-	return err
+	if !sawLock && f.atText != "" {
+		log.Warnings = append(log.Warnings, fmt.Sprintf("no lock named %s was used around that time", escape.Quoted(f.lock)))
+	}
+	return nil
 }
 
 func (f *explainFlags) writeTimeline(cmd *cobra.Command, log *trace.Log, w io.Writer) error {
@@ -163,7 +228,17 @@ func (f *explainFlags) writeTimeline(cmd *cobra.Command, log *trace.Log, w io.Wr
 	if f.format == "svg" {
 		write = chart.WriteSVG
 	}
-	err := f.each(cmd, log, chart.Add)
+	log.Zone = time.UTC // as on the chart's axis
+	err := f.each(cmd, log, func(e *trace.Event) error {
+		if isAfter(e.At, f.to) || !e.Involves(f.lock, f.client) {
+			return nil
+		}
+		visible := !f.precedesWindow(e)
+		if e.Kind == trace.Gap && visible {
+			log.Warnings = append(log.Warnings, fmt.Sprintf("from %s, %s", e.At, e.Text))
+		}
+		return chart.Add(e, visible)
+	})
 	if err == nil {
 		err = write(w)
 	}
@@ -171,33 +246,4 @@ func (f *explainFlags) writeTimeline(cmd *cobra.Command, log *trace.Log, w io.Wr
 		return fmt.Errorf("%w\nSelect a part with --lock, --client, --from and --to", err)
 	}
 	return err
-}
-
-// A timeFlag is the value of --from or --to. It implements pflag.Value.
-type timeFlag struct{ trace.Time }
-
-func (f *timeFlag) Type() string   { return "TIME" }
-func (f *timeFlag) String() string { return "" }
-
-func (f *timeFlag) Set(text string) error {
-	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
-		f.Time = trace.Time{Instant: lease.Instant(n), Valid: true}
-	} else if wall, err := time.Parse(time.RFC3339, text); err == nil {
-		f.Time = trace.Time{Wall: wall, Valid: true}
-	} else {
-		return errors.New("must be an integer or a time such as 2026-03-01T02:00:00Z")
-	}
-	return nil
-}
-
-// compare returns -1 if t is before the flag's time and +1 if t is after it. It returns 0 if the
-// times are equal or the flag is unset.
-func (f *timeFlag) compare(t trace.Time) int {
-	switch {
-	case !f.Valid:
-		return 0
-	case f.IsWall():
-		return t.Wall.Compare(f.Wall)
-	}
-	return cmp.Compare(t.Instant, f.Instant)
 }

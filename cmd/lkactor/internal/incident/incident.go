@@ -2,6 +2,8 @@ package incident
 
 import (
 	"fmt"
+	"os"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -11,6 +13,12 @@ import (
 
 // openIncidentLog opens a LOG argument of check or explain. The caller must call closeLog.
 func openIncidentLog(cmd *cobra.Command, file string) (log *trace.Log, closeLog func(), err error) {
+	if info, err := os.Stat(file); err == nil && info.IsDir() {
+		if log, err = trace.NewDirectory(file); err != nil {
+			return nil, nil, logError(cmd, err)
+		}
+		return log, func() {}, nil
+	}
 	in, err := cli.OpenInput(cmd.Context(), file, cmd.InOrStdin())
 	if err != nil {
 		return nil, nil, logError(cmd, err)
@@ -28,6 +36,15 @@ func logError(cmd *cobra.Command, err error) error {
 		return cli.Exitf(cli.ExitInterrupted, "interrupted")
 	}
 	return &cli.CodeError{Code: cli.ExitData, Err: err}
+}
+
+// loadZone returns the value of --zone.
+func loadZone(cmd *cobra.Command, name string) (*time.Location, error) {
+	zone, err := time.LoadLocation(name)
+	if err != nil {
+		return nil, flagError(cmd, "zone", fmt.Errorf("%w; use a name such as Europe/Berlin", err))
+	}
+	return zone, nil
 }
 
 // flagError reports an invalid flag value.

@@ -1,21 +1,23 @@
 // Package check finds lock faults in logs.
 //
-// A log of another program goes through five steps:
+// A log of another program goes through four steps:
 //
-//	reader.go        lines become entries, with a time and fields
-//	parser.go        entries become events, by a known format, by their words or by a [Mapping]
-//	unexplained.go   every word of an event must be explained
-//	leases.go        events, sorted by time, become leases
-//	transition.go    consecutive leases of a lock are compared
+//	reader.go      lines become entries, with a time and fields
+//	parser.go      entries become events, by a [Mapping] or by fields with the standard names
+//	leases.go      events, sorted by time, become leases
+//	transition.go  consecutive leases of a lock are compared
 //
-// lkactor's own logs are run by the state machine instead (results.go).
+// lkactor's own logs are run by the state machine instead (results.go), and its events are checked
+// as they are (watch.go).
 //
-// Recognition is guesswork, so it is designed to fail safe. Anything that does not add up, such as
-// a release without a grant or a line about locks that fits no rule, becomes a doubt, and a single
-// doubt prevents the verdict [NoneFound].
+// The package never interprets the words of a message. Entries that are not events are only
+// counted. Anything that does not add up, such as a release without a grant, becomes a doubt, and a
+// single doubt prevents the verdict [NoneFound].
 package check
 
 import (
+	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,10 +30,10 @@ import (
 // DefaultSkew is the largest difference that is assumed between the clocks of two hosts.
 const DefaultSkew = time.Second
 
-// ErrSeveralLogs is returned if a plain log or a history file is combined with other logs.
-var ErrSeveralLogs = errors.New("plain logs and history files are checked one at a time")
+// ErrSeveralLogs is returned if one of lkactor's own logs is combined with other logs.
+var ErrSeveralLogs = errors.New("plain logs, histories and watch output are checked one at a time")
 
-// Options configures [Run]. With the zero value, everything is detected automatically.
+// Options configures [Run]. With the zero value, Run reads fields with the standard names.
 type Options struct {
 	Mapping Mapping
 	// Layout is the format of timestamps, as in [time.Parse] or strftime.
@@ -49,13 +51,19 @@ type Options struct {
 // Run merges the logs and checks them together. If a log is unreadable, Run returns no report, and
 // the error names the file and the line.
 func Run(ctx context.Context, logs []*trace.Log, opts Options) (*Report, error) {
+	if opts.Results != nil && opts.Results.IsHistory() {
+		return nil, ErrSeveralLogs
+	}
 	for _, log := range logs {
 		switch {
 		case opts.Results == nil && !log.IsPlain() && !log.IsHistory():
 			continue
 		case len(logs) > 1:
 			return nil, ErrSeveralLogs
-		case log.IsHistory() && opts.Results == nil:
+		case log.IsHistory() && opts.Results != nil:
+			return nil, ErrSeveralLogs
+		case log.IsHistory():
+			log.Zone = cmp.Or(opts.Zone, time.Local)
 			return checkHistory(ctx, log)
 		}
 		return checkResults(ctx, log, opts.Results)
@@ -63,11 +71,18 @@ func Run(ctx context.Context, logs []*trace.Log, opts Options) (*Report, error) 
 
 	p := newParser(opts)
 	for _, log := range logs {
-		r := &reader{name: log.Name, times: newTimeParser(opts), mapping: opts.Mapping, rules: make(ruleCache)}
+		in := bufio.NewReader(log)
+		if isWatch(in) {
+			if len(logs) > 1 {
+				return nil, ErrSeveralLogs
+			}
+			return checkWatch(ctx, log.Name, in)
+		}
+		r := &reader{name: log.Name, times: newTimeParser(opts), mapping: opts.Mapping}
 		p.sources[log.Name] = sourceOf(log.Name)
 		p.severalSources = p.severalSources || p.sources[log.Name] != p.sources[logs[0].Name]
 		before := len(p.events)
-		if err := r.read(ctx, log, p.add); err != nil {
+		if err := r.read(ctx, in, p.add); err != nil {
 			return nil, err
 		}
 		p.report.Lines += r.lines
@@ -75,14 +90,14 @@ func Run(ctx context.Context, logs []*trace.Log, opts Options) (*Report, error) 
 			p.report.doubt(Truncated, "", fmt.Sprintf(
 				"Only the first %d events were checked. Split the log by time or by lock.", maxEvents))
 		} else if len(p.events) == before && len(logs) > 1 {
-			p.report.doubt(MissingFact, "", escape.Quoted(log.Name)+" has no recognized events.")
+			p.report.doubt(MissingFact, "", escape.Quoted(log.Name)+" has no events.")
 		}
 	}
-	report := p.analyze().finish()
-	if len(report.Problems) == 0 && report.hasDoubt(NoContention, MissingFact) {
-		report.Suggestion = p.suggest()
+	if len(p.events) == 0 {
+		p.report.doubt(NoEvents, "", "No line matches a --map event or has an \"event\" field with a standard value.",
+			p.sample...)
 	}
-	return report, nil
+	return p.analyze().finish(), nil
 }
 
 var rotationSuffix = lazy(`(\.log)([.-][\d_-]+)?(\.gz)?$`)

@@ -1,12 +1,11 @@
 package check
 
 import (
-	"bytes"
-	"compress/gzip"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -75,7 +74,7 @@ func outline(r *Report) string {
 }
 
 // TestScripts runs testdata/scripts. The input is a log, optionally preceded by flags, or several
-// logs that each follow a line "-- NAME". If there is a suggestion, it is applied too.
+// logs that each follow a line "-- NAME".
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
@@ -102,74 +101,95 @@ func TestScripts(t *testing.T) {
 			if err != nil {
 				return "error: " + err.Error()
 			}
-			s := report.Suggestion
-			if s == nil {
-				return outline(report)
-			}
-			opts.Mapping = mustMap(t, s.Maps)
-			second, err := run(t, opts, files...)
-			if err != nil {
-				t.Fatal(err)
-			}
-			return fmt.Sprintf("%ssuggestion from line %d: %s\n%s",
-				outline(report), s.Line.Number, strings.Join(s.Maps, "  "), outline(second))
+			return outline(report)
 		})
 	})
 }
 
-// The captured logs come from real programs; see capture.sh next to them.
-func TestCapturedLogs(t *testing.T) {
-	want := map[string]Kind{
-		"filelock-clean.log": "", "filelock-deleted.log": TwoHolders,
-		"flock-clean.log": "", "flock-deleted.log": TwoHolders,
-		"redis-clean.log": "", "redis-overrun.log": TwoHolders,
-		"postgresql-clean.log": "", "postgresql-deadlock.log": Deadlock,
-		"mariadb-deadlock.log": Deadlock,
+// documentedOptions returns the flags of the command that checks log in docs/INCIDENTS.md.
+func documentedOptions(t *testing.T, log string) Options {
+	t.Helper()
+	document, err := os.ReadFile("../../../../../docs/INCIDENTS.md")
+	if err != nil {
+		t.Fatal(err)
 	}
-	for name, kind := range want {
-		text, err := os.ReadFile(filepath.Join("testdata/captured", name))
+	_, command, found := strings.Cut(string(document), "```sh\nlkactor check "+log)
+	if !found {
+		t.Fatalf("the document has no command for %s", log)
+	}
+	command, _, _ = strings.Cut(command, "```")
+	var specs []string
+	for _, match := range regexp.MustCompile(`--map '([^']+)'`).FindAllStringSubmatch(command, -1) {
+		specs = append(specs, match[1])
+	}
+	opts := Options{Mapping: mustMap(t, specs)}
+	if strings.Contains(command, "--skew 0") {
+		opts.Skew = new(time.Duration(0))
+	}
+	return opts
+}
+
+// The captured logs come from real programs; see capture.sh next to them.
+func TestDocumentedMappings(t *testing.T) {
+	for name, kind := range map[string]Kind{
+		"captured/filelock-clean.log":   "",
+		"captured/filelock-deleted.log": TwoHolders,
+		"captured/redis-clean.log":      "",
+		"captured/redis-overrun.log":    TwoHolders,
+		"shedlock-clean.log":            "",
+		"shedlock-overlap.log":          TwoHolders,
+	} {
+		text, err := os.ReadFile(filepath.Join("testdata", name))
 		if err != nil {
 			t.Fatal(err)
 		}
+		program, _, _ := strings.Cut(filepath.Base(name), "-")
+		opts := documentedOptions(t, program+".log")
 		lines := slices.Collect(strings.Lines(string(text)))
 		slices.Reverse(lines)
-		logs := map[string]string{"as captured": string(text), "gzipped": gzipped(string(text))}
-		if kind != Deadlock { // reversing lines would tear its multi-line entries apart
-			logs["newest first"] = strings.Join(lines, "")
-		}
-		for variant, log := range logs {
-			r := mustRun(t, log)
+		for variant, log := range map[string]string{"oldest first": string(text), "newest first": strings.Join(lines, "")} {
+			r, err := run(t, opts, file{"log", log})
+			if err != nil {
+				t.Fatal(err)
+			}
 			clean := kind == "" && r.Verdict == NoneFound && len(r.Locks) == 1
 			faulty := len(r.Problems) == 1 && r.Problems[0].Kind == kind && r.Problems[0].Count == 1
 			if !clean && !faulty || len(r.Doubts) > 0 {
 				t.Errorf("%s, %s: want %q, got\n%s", name, variant, kind, r)
 			}
 		}
+		if r := mustRun(t, string(text)); r.Verdict != Inconclusive || r.Unmapped != len(lines) {
+			t.Errorf("%s without a mapping: got\n%s", name, r)
+		}
 	}
 }
 
-func gzipped(text string) string {
-	var b bytes.Buffer
-	w := gzip.NewWriter(&b)
-	w.Write([]byte(text))
-	w.Close()
-	return b.String()
+func TestExampleMappingFitsItsLines(t *testing.T) {
+	var specs []string
+	for _, match := range regexp.MustCompile(`--map '([^']+)'`).FindAllStringSubmatch(exampleMapping, -1) {
+		specs = append(specs, match[1])
+	}
+	lines := regexp.MustCompile(`12:00.*`).FindAllString(exampleMapping, -1)
+	r, err := run(t, Options{Mapping: mustMap(t, specs)}, file{"log", strings.Join(lines, "\n")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want := "Events: 1 granted, 1 released\nLocks:  payout\nOwners: worker-1\n"; !strings.HasPrefix(r.String(), want) {
+		t.Errorf("got\n%s", r)
+	}
 }
 
 func TestBadInput(t *testing.T) {
 	const line = "01:00:00 w1 acquired lock db/1\n"
-	zipped := gzipped(line + line)
 	for text, want := range map[string]string{
 		"":                                       "log:1: the log is empty",
 		" \n\n":                                  "log:1: the log is empty",
-		gzipped(""):                              "log:1: the log has no entries",
 		"time,lock,owner\n":                      "log:1: the log has no entries",
 		"[]":                                     "log:1: the log has no operations",
 		line + "a\x00b\n":                        "log:2: binary data",
 		line + line + "\x01\x02\x03\x04\n":       "log:3: binary data",
 		line + "\x94E\xa1\xe7\xff{\n":            "log:2: binary data",
 		"\xff\xfe0\x001\x00":                     "log:1: binary data",
-		zipped[:len(zipped)-4]:                   "log:3: unexpected EOF",
 		line + strings.Repeat("x", maxLineBytes): "log:2: the line is longer than 16 MiB",
 		`[["acquire",0,"a","L",5],` + "\n[":      "log:2:2: expected",
 	} {
@@ -244,11 +264,9 @@ func TestTimestamps(t *testing.T) {
 
 // formats are ways to log (time, owner, verb, lock).
 var formats = []string{
-	`{"ts":%q,"owner":%q,"msg":"lock %s","lock":%q}`,
-	`time=%s client=%s event=lock_%s resource=%s`,
-	`%s INFO [%s] c.e.Jobs - Successfully %s lock '%s'`,
-	`%s %s %s the lock on %s`,
-	`%[2]s  | %[1]s Lock %[4]s %[3]s`,
+	`{"ts":%q,"owner":%q,"event":%q,"lock":%q}`,
+	`time=%s owner=%s event=%s lock=%s`,
+	`%s INFO c.e.Jobs - owner=%s event=%s lock='%s'`,
 }
 
 // randomLog returns the lines of a log in which jobs take turns on a few locks. If faulty is set,
@@ -265,12 +283,12 @@ func randomLog(rng *rand.Rand, faulty bool) (lines []string, proof []int) {
 	fault := rng.IntN(turns)
 	for turn := range turns {
 		owner, lock := turn%5, rng.IntN(3)
-		grant := log(owner, "acquired", lock)
+		grant := log(owner, "granted", lock)
 		if rng.IntN(3) == 0 {
 			log(owner, "renewed", lock)
 		}
 		if faulty && turn == fault {
-			proof = []int{grant, log(owner+1, "acquired", lock), log(owner, "released", lock)}
+			proof = []int{grant, log(owner+1, "granted", lock), log(owner, "released", lock)}
 			owner++
 		}
 		log(owner, "released", lock)
@@ -294,7 +312,7 @@ func TestRandomLogs(t *testing.T) {
 // Dropping or rewording lines must not turn a clean log into a problem, and rewording one line of a
 // fault must not make the log pass.
 func TestMisreadLinesFailSafe(t *testing.T) {
-	reword := strings.NewReplacer("acquired", "nabbed", "released", "ceded")
+	reword := strings.NewReplacer("granted", "nabbed", "released", "ceded")
 	for seed := range uint64(100) {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		lines, proof := randomLog(rng, true)
@@ -312,67 +330,14 @@ func TestMisreadLinesFailSafe(t *testing.T) {
 	}
 }
 
-// Each case adds lines to a clean log in which "a" holds the lock and "b" has held it.
-func TestAddedLines(t *testing.T) {
-	const (
-		text = "01:00:00.1 [b] acquired lock db/1\n01:00:01.1 [b] released lock db/1\n" +
-			"01:00:02.1 [a] acquired lock db/1\n01:00:03.1 %s\n01:00:09.1 [a] released lock db/1\n"
-		redis = `1804122000.0 [0 h2:1] "SET" "L" "b" "NX" "EX" "9"` + "\n" + `1804122001.0 [0 h2:1] "DEL" "L"` + "\n" +
-			`1804122002.0 [0 h1:1] "SET" "L" "a" "NX" "EX" "9"` + "\n1804122003.0 [0 h3:1] %s\n"
-	)
-	for _, test := range []struct {
-		log   string
-		want  Verdict
-		lines []string
-	}{
-		{text, NoneFound, []string{
-			"[b] could not acquire lock db/1, will retry in 5s",
-			"[b] lock db/1 is held by another process, skipping this run",
-			"[b] lock db/1 is busy\n01:00:03.2 [a] exporting",
-			"[b] acquired lock db/2, waited 3ms",
-			"jvm_threads_deadlocked 0.0",
-		}},
-		{text, Inconclusive, []string{
-			"[b] lock db/1 is held by a, taking over",
-			"[b] lock db/1 is busy, not waiting",
-			"[b] lock db/1 is busy, skipping the lock",
-			"[b] lock db/1 is busy fallback=true",
-			"[b] lock db/1 is busy, продолжаем",
-			"[b] lock db/1 is busy\n01:00:03.2 [b] exporting",
-			"[a] lock db/1 will be released",
-			"[a] releasing lock db/1 later",
-			"[a] lost lock db/1",
-			"[b] LockBypassed",
-			"WARN session expired",
-			"retry policy registered for DeadlockLoserDataAccessException",
-			"will retry if deadlock detected",
-		}},
-		{text, ProblemsFound, []string{
-			"Deadlock found when trying to get lock deadlock_retries=0",
-			"fatal error: all goroutines are asleep - deadlock!",
-		}},
-		{redis, NoneFound, []string{`"GET" "L"`, `"SETEX" "cache" "9" "c"`}},
-		{redis, Inconclusive, []string{
-			`"DEL" "L"`, `"SETEX" "L" "9" "c"`, `"SET" "L" "c"`, `"PEXPIRE" "L" "1"`, `"RENAME" "x" "L"`,
-			`"FLUSHALL"`, `"SET" "L" "a" "NX" "EX" "9"`,
-		}},
-	} {
-		for _, line := range test.lines {
-			if r := mustRun(t, fmt.Sprintf(test.log, line)); r.Verdict != test.want {
-				t.Errorf("%s: want %s, got\n%s", line, test.want, r)
-			}
-		}
-	}
-}
-
 func TestOtherLinesAreNotKept(t *testing.T) {
-	p, r := newParser(Options{}), &reader{times: newTimeParser(Options{}), rules: make(ruleCache)}
-	log := strings.Repeat("01:00:00 GET /index.html 200\n", 5*orderSample) + "01:00:01 w1 acquired lock db/1\n"
+	p, r := newParser(Options{}), &reader{times: newTimeParser(Options{})}
+	log := strings.Repeat("01:00:00 GET /index.html 200\n", 5*orderSample) + "01:00:01 event=granted\n"
 	if err := r.read(t.Context(), strings.NewReader(log), p.add); err != nil {
 		t.Fatal(err)
 	}
-	if len(p.events) != 1 {
-		t.Errorf("kept %d events", len(p.events))
+	if len(p.events) != 1 || len(p.sample) != maxSampleLines {
+		t.Errorf("kept %d events and %d other lines", len(p.events), len(p.sample))
 	}
 }
 
@@ -388,9 +353,9 @@ func TestTooManyEventsIsInconclusive(t *testing.T) {
 func TestDeadlockAfterTooManyProblems(t *testing.T) {
 	var log strings.Builder
 	for i := range 2 * maxFindings {
-		fmt.Fprintf(&log, "01:00:00 lock acquired lock=L%d owner=a%d fence=1\n", i/2, i%2)
+		fmt.Fprintf(&log, "01:00:00 event=granted lock=L%d owner=a%d token=1\n", i/2, i%2)
 	}
-	if r := mustRun(t, log.String()+"01:00:01 deadlock detected"); r.Problems[maxFindings].Kind != Deadlock {
+	if r := mustRun(t, log.String()+"01:00:01 event=deadlock"); r.Problems[maxFindings].Kind != Deadlock {
 		t.Errorf("got\n%s", r)
 	}
 }
@@ -402,10 +367,11 @@ func FuzzRun(f *testing.F) {
 		text, _ := os.ReadFile(name)
 		f.Add(string(text[:min(len(text), 700)]))
 	}
-	f.Add("01:00:00 w\x1b]0;x\a acquired lock \u202ea\n01:00:05 w2 acquired lock \u202ea\n")
+	f.Add("01:00:00 event=granted owner=w\x1b]0;x\a lock=\u202ea\n01:00:05 event=granted owner=w2 lock=\u202ea\n")
+	f.Add(`{"revision":"1","type":"EVENT_TYPE_DEADLOCK","lock":"\u001b"}`)
 	f.Add(`{"op":["inspect",0,"L"],"result":{"holders":[["a"],[]]}}`)
-	f.Add("t,op,lock,owner\n1804122000,acquire,L,a\n")
-	f.Add(`{"msg":"lock.acquired","a":[1,{"owner":"\u001b"}],"ok":false}`)
+	f.Add("time,event,lock,owner\n1804122000,granted,L,a\n")
+	f.Add(`{"event":"granted","a":[1,{"owner":"\u001b"}],"ok":false}`)
 	f.Fuzz(func(t *testing.T, text string) {
 		r, err := run(t, Options{}, file{"log", text})
 		if err == nil && strings.ContainsFunc(strings.ReplaceAll(r.String(), "\n", ""), escape.Hidden) {

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
@@ -15,8 +14,6 @@ import (
 const (
 	// minDeadlock is the shortest failed wait that suggests a deadlock instead of a try-lock.
 	minDeadlock = time.Second
-	// maxTokenStep is the largest increase between two tokens that suggests a counter.
-	maxTokenStep = 10
 	// A gap of more than maxPause before a file's first event suggests a different time zone.
 	maxPause = 20 * time.Minute
 )
@@ -35,7 +32,7 @@ type hold struct {
 }
 
 func (l *hold) hasGrant() bool {
-	return l.start.kind == granted || l.start.kind == tried || l.start.kind == held
+	return l.start.kind == granted || l.start.kind == tried
 }
 
 func (l *hold) expiredAt(t time.Time) bool { return !l.expires.IsZero() && !t.Before(l.expires) }
@@ -47,9 +44,14 @@ type lockState struct {
 
 	topGrant, topWrite *event // those with the highest tokens
 	lastRefusal        *event
-	counts             bool // the tokens have increased like a counter
 	inferred           bool // grants are inferred from attempts
 	hasOrphans         bool // an event belongs to no grant, so owners may be misidentified
+}
+
+// allowsNoOwner reports whether e may omit its owner. In a server's log of attempts, a release or a
+// renewal affects the current holder. l may be nil.
+func (l *lockState) allowsNoOwner(e *event) bool {
+	return l != nil && l.inferred && (e.kind == released || e.kind == renewed)
 }
 
 // An analysis finds faults in a sequence of events.
@@ -75,15 +77,10 @@ func (p *parser) analyze() *Report {
 		lastLock: make(map[string]string),
 	}
 	a.sortEvents()
-	a.checkUnexplainedWords()
-	a.checkNames()
 	for _, e := range p.events {
-		switch e.kind {
-		case deadlocked:
+		if e.kind == deadlocked {
 			a.mentionDeadlock(e)
-		case followUp:
-			a.checkFollowUp(e)
-		default:
+		} else {
 			a.apply(e)
 		}
 	}
@@ -100,7 +97,7 @@ func (a *analysis) sortEvents() {
 	ordered := true
 	a.resolution = time.Second
 	for _, e := range a.events {
-		if e.kind == deadlocked || e.kind == queued || e.kind == refused || e.kind == followUp {
+		if e.kind == deadlocked || e.kind == queued || e.kind == refused {
 			continue
 		}
 		if first = cmp.Or(first, e); e.form == noTimestamp || e.form != first.form {
@@ -142,23 +139,15 @@ func (a *analysis) sortEvents() {
 	a.unordered = !ordered && len(a.sources) > 1 || a.report.hasDoubt(AmbiguousTime)
 }
 
-// identify completes the lock, owner and clock of e, and reports whether e is usable.
+// identify completes the clock of e, and reports whether e has the facts that it needs.
 func (a *analysis) identify(e *event) bool {
-	if a.severalSources && e.conn == "" {
+	if a.severalSources {
 		e.clock = cmp.Or(e.clock, a.sources[e.File])
-		if e.guessed {
-			e.owner = strings.TrimSpace(a.sources[e.File] + " " + e.owner)
-		}
-	}
-	if e.lock == "" && !a.opts.Mapping.has("lock") {
-		if e.lock = unnamed; e.kind != granted && e.kind != queued {
-			e.lock = cmp.Or(a.lastLock[e.owner], unnamed)
-		}
 	}
 	missing := ""
 	if e.lock == "" {
 		missing = "lock"
-	} else if l := a.locks[e.lock]; e.owner == "" && e.kind != wrote && e.conn == "" && (l == nil || !l.inferred) {
+	} else if l := a.locks[e.lock]; e.owner == "" && e.kind != wrote && !l.allowsNoOwner(e) {
 		missing = "owner"
 	}
 	if missing != "" && e.kind != refused && e.kind != queued {
@@ -191,10 +180,10 @@ func (a *analysis) apply(e *event) {
 		l.lastRefusal = e
 	case tried:
 		a.try(l, e)
-	case granted, held:
+	case granted:
 		a.grant(l, e)
 	case wrote:
-		if !a.isStale(l, e) && e.owner != "" && !e.guessed {
+		if !a.isStale(l, e) && e.owner != "" {
 			a.use(l, e)
 		}
 	default:
@@ -207,12 +196,10 @@ func (a *analysis) try(l *lockState, e *event) {
 	l.inferred = true
 	current := l.latest
 	switch {
-	case e.ttl == 0 && e.conn == "":
+	case e.ttl == 0:
 		a.report.doubt(MissingFact, "", "The result of an attempt cannot be inferred without its TTL. "+
 			"See --map ttl=SOURCE and --map granted=SOURCE.", e.Line)
-	case current == nil || current.end != nil || current.expiredAt(e.time),
-		// Two connections use the same owner name. a.grant reports that as a doubt.
-		current.start.owner == e.owner && current.start.conn != e.conn:
+	case current == nil || current.end != nil || current.expiredAt(e.time):
 		a.grant(l, e)
 	case current.start.owner == e.owner && current.last == current.start && len(l.leases) == 1:
 		// The owner is retrying, so its first attempt failed: the lock was already held when the
@@ -225,7 +212,7 @@ func (a *analysis) try(l *lockState, e *event) {
 }
 
 func (a *analysis) grant(l *lockState, e *event) {
-	if w := a.waiting[e.owner]; w != nil && (w.lock == e.lock || w.lock == unnamed) {
+	if w := a.waiting[e.owner]; w != nil && w.lock == e.lock {
 		delete(a.waiting, e.owner)
 	}
 	a.lastLock[e.owner] = e.lock
@@ -235,10 +222,11 @@ func (a *analysis) grant(l *lockState, e *event) {
 		// owner is a thread.
 		first := own.start
 		continues := own == l.latest && !own.expiredAt(e.time) && (e.token == 0 || e.token == first.token)
-		isThread := a.opts.Mapping.has("owner") && strings.Contains(strings.ToLower(e.Text), "thread")
-		if !continues || e.writer != first.writer || e.clock != first.clock || !isThread {
+		isSameThread := e.thread != "" && e.thread == first.thread && e.clock == first.clock
+		if !continues || !isSameThread {
 			a.report.doubt(RepeatedGrant, e.lock, escape.Quoted(e.owner)+" was granted a lock that it had not "+
-				"released. Unless the lock is reentrant, these are two owners with one name; see --map owner=SOURCE.", first.Line, e.Line)
+				"released. If the lock is reentrant, see --map thread=SOURCE. Otherwise these are two owners "+
+				"with one name; see --map owner=SOURCE.", first.Line, e.Line)
 		}
 		if continues {
 			own.depth++
@@ -248,18 +236,17 @@ func (a *analysis) grant(l *lockState, e *event) {
 		}
 	}
 	if top := l.topGrant; top == nil || e.token > top.token {
-		l.counts = l.counts || top != nil && top.token != 0 && e.token-top.token <= maxTokenStep
 		l.topGrant = e
 	} else if top.token != 0 {
-		a.addFault(a.isFencing(l, e), Finding{Kind: TokenReused, Lock: e.lock, Lines: []Line{top.Line, e.Line},
-			Message: fmt.Sprintf("Token %d was granted after token %d, so a store cannot tell the new "+
-				"holder from an old one.", e.token, top.token)})
+		a.addFault(e.token != 0, Finding{Kind: TokenReused, Lock: e.lock, Lines: []Line{top.Line, e.Line},
+			Message: reusedTokenMessage(e.token, top.token)})
 	}
-	if started := a.startLease(l, e); e.kind == held {
-		started.end, started.depth = e, 0
-		a.report.note("PostgreSQL logs only waits longer than deadlock_timeout, and no releases. " +
-			"The check covers deadlocks, and waits that were long or never ended.")
-	}
+	a.startLease(l, e)
+}
+
+func reusedTokenMessage(token, previous int64) string {
+	return fmt.Sprintf("Token %d was granted after token %d, so a store cannot tell the new holder from an old one.",
+		token, previous)
 }
 
 // startLease starts a lease at e, and records a transition from the previous one.
@@ -278,7 +265,7 @@ func (a *analysis) startLease(l *lockState, e *event) *hold {
 
 // use applies an event that requires a lease.
 func (a *analysis) use(l *lockState, e *event) {
-	isRelease := e.kind == released || e.kind == releasing
+	isRelease := e.kind == released
 	own := l.leases[e.owner]
 	switch {
 	case e.kind == lost:
@@ -288,25 +275,20 @@ func (a *analysis) use(l *lockState, e *event) {
 		}
 		return
 	case e.owner == "": // a server's command that affects the current holder
-		if own = l.latest; own == nil || own.end != nil || own.expiredAt(e.time) {
+		own = l.latest
+		if own == nil {
 			return
 		}
-		foreign := e.conn != own.last.conn
-		if foreign {
-			a.report.doubt(NotHolder, e.lock, "The lock was deleted, or its TTL changed, on a connection other "+
-				"than the holder's. That is harmless only if it was the holder, using a connection pool.", own.last.Line, e.Line)
+		if own.end != nil || own.expiredAt(e.time) {
+			a.report.doubt(NotHolder, e.lock, "The lock was released or renewed while it had no holder.",
+				own.last.Line, e.Line)
+			return
 		}
-		if own.extend(e); isRelease {
-			if own.end = e; !foreign {
-				own.depth = 0
-			}
+		own.extend(e)
+		if isRelease {
+			own.end = e
+			own.depth = 0
 		}
-		return
-	case own != nil && own.end != nil && own.end.kind == releasing && e.kind == released:
-		if e.time.Sub(own.end.time) > DefaultSkew+a.resolution {
-			own.last, e.uncertain = e, true // the release was slow, so its exact time is unknown
-		}
-		own.end = e
 		return
 	case own != nil && own.depth == 0 && own == l.latest &&
 		(e.kind == used || isRelease && e.time.Sub(own.end.time) <= logDelay):
@@ -348,11 +330,6 @@ func (l *hold) extend(e *event) {
 	}
 }
 
-// isFencing reports whether the token of e is known to be ordered. Many locks use random tokens.
-func (a *analysis) isFencing(l *lockState, e *event) bool {
-	return e.token != 0 && (l.counts || a.opts.Mapping.has("token") || strings.Contains(strings.ToLower(e.Text), "fenc"))
-}
-
 // isStale reports whether an accepted write had a lower token than an earlier one (F1).
 func (a *analysis) isStale(l *lockState, e *event) bool {
 	top := l.topWrite
@@ -361,7 +338,7 @@ func (a *analysis) isStale(l *lockState, e *event) bool {
 			a.report.doubt(ExpiredUse, e.lock, "A write used the token of an earlier lease.", l.topGrant.Line, e.Line)
 		}
 	} else if e.token != 0 {
-		a.addFault(a.isFencing(l, e), Finding{Kind: StaleWrite, Lock: e.lock, Lines: []Line{top.Line, e.Line},
+		a.addFault(true, Finding{Kind: StaleWrite, Lock: e.lock, Lines: []Line{top.Line, e.Line},
 			Message: fmt.Sprintf("A late write with token %d was accepted after token %d.", e.token, top.token)})
 		return true
 	}
@@ -391,7 +368,7 @@ func (a *analysis) checkEnd() {
 	for _, name := range slices.Sorted(maps.Keys(a.locks)) {
 		switch holder, refusal := a.locks[name].latest, a.locks[name].lastRefusal; {
 		case refusal == nil:
-		case holder == nil && name != unnamed:
+		case holder == nil:
 			a.report.doubt(NoGrant, name, "The lock was refused, but the log shows no holder.", refusal.Line)
 		case holder != nil && holder.end == nil && holder.last.seq < refusal.seq:
 			a.report.doubt(StuckLock, name, escape.Quoted(holder.start.owner)+" never released the lock, and "+

@@ -9,12 +9,11 @@ import (
 )
 
 // facts are the names of the values that a mapping can extract.
-var facts = strings.Fields("time lock owner clock holder token ttl ttl_ms expires")
+var facts = strings.Fields("event time lock owner clock thread mode holder token ttl ttl_ms expires")
 
-// A Mapping tells the parser where to find facts and how to recognize events. Anything that it
-// omits is detected automatically. The zero value is an empty mapping.
+// A Mapping tells the parser where to find facts and how to recognize events. A fact that it
+// omits is read from the field of the same name. The zero value is an empty mapping.
 type Mapping struct {
-	specs   []string
 	sources map[string][]source // alternatives; the first that yields a value wins
 }
 
@@ -28,9 +27,9 @@ type source struct {
 // ParseMapping parses specs of the form NAME=SOURCE. NAME is a fact, an event, or a helper that
 // another source uses. SOURCE is FIELD, A+B, ~REGEXP, FIELD~REGEXP or =TEXT.
 func ParseMapping(specs []string) (Mapping, error) {
-	m := Mapping{specs: specs, sources: make(map[string][]source)}
+	m := Mapping{sources: make(map[string][]source)}
 	used := slices.Clone(facts)
-	for _, kind := range mappableKinds {
+	for _, kind := range eventKinds {
 		used = append(used, string(kind))
 	}
 	known := strings.Join(used, ", ")
@@ -69,6 +68,21 @@ func parseSource(text string) (s source, err error) {
 
 func (m Mapping) has(name string) bool { return m.sources[name] != nil }
 
+func (m Mapping) isEmpty() bool { return len(m.sources) == 0 }
+
+// definesEvents reports whether m has a source for any event other than "ignore".
+func (m Mapping) definesEvents() bool {
+	return slices.ContainsFunc(eventKinds, func(kind eventKind) bool { return kind != ignored && m.has(string(kind)) })
+}
+
+// fact returns the value of a fact in e, or "".
+func (m Mapping) fact(e *entry, name string) string {
+	if m.has(name) {
+		return m.get(e, name)
+	}
+	return e.field(name)
+}
+
 // get returns the value of a mapped name in e, or "". outer lists the names that are being
 // resolved. A name that appears in its own source refers to the log field of that name.
 func (m Mapping) get(e *entry, name string, outer ...string) string {
@@ -103,12 +117,17 @@ func (m Mapping) evaluate(e *entry, s source, outer []string) string {
 	return cmp.Or(cmp.Or(match[1:]...), match[0])
 }
 
-// kind returns the first mapped event that e matches, or "".
+// kind returns the first mapped event that e matches, or else the event that its "event" fact
+// names, or "". The fact cannot name an event that has its own source.
 func (m Mapping) kind(e *entry) eventKind {
-	for _, kind := range mappableKinds {
+	for _, kind := range eventKinds {
 		if value := m.get(e, string(kind)); value != "" && value != "false" {
 			return kind
 		}
+	}
+	name := m.fact(e, "event")
+	if slices.Contains(eventKinds, eventKind(name)) && !m.has(name) {
+		return eventKind(name)
 	}
 	return ""
 }

@@ -3,7 +3,6 @@ package check
 import (
 	"bufio"
 	"cmp"
-	"compress/gzip"
 	"context"
 	"errors"
 	"fmt"
@@ -31,7 +30,6 @@ type reader struct {
 	name    string
 	mapping Mapping
 	times   timeParser
-	rules   ruleCache
 	table   *table // nil unless the first line is a CSV header
 
 	lines     int
@@ -70,14 +68,6 @@ func (r *reader) read(ctx context.Context, in io.Reader, emit func(*entry)) erro
 
 // scan calls emit for each entry, in file order.
 func (r *reader) scan(ctx context.Context, in io.Reader, emit func(*entry)) error {
-	buffered := bufio.NewReader(in)
-	in = buffered
-	if magic, _ := buffered.Peek(2); string(magic) == "\x1f\x8b" {
-		var err error
-		if in, err = gzip.NewReader(buffered); err != nil {
-			return fmt.Errorf("%s:1: %w", r.name, err)
-		}
-	}
 	scanner := bufio.NewScanner(in)
 	scanner.Buffer(nil, maxLineBytes)
 	var pending *entry
@@ -97,12 +87,12 @@ func (r *reader) scan(ctx context.Context, in io.Reader, emit func(*entry)) erro
 				continue
 			}
 		case pending != nil && continues(pending.Text, text):
-			pending.Text, pending.lower = pending.Text+"\n"+text, pending.lower+"\n"+strings.ToLower(text)
+			pending.Text += "\n" + text
 			continue
 		case pending != nil:
 			emit(pending)
 		}
-		pending = &entry{Line: Line{File: r.name, Number: r.lines, Text: text}, lower: strings.ToLower(text), reader: r}
+		pending = &entry{Line: Line{File: r.name, Number: r.lines, Text: text}, reader: r}
 	}
 	switch err := scanner.Err(); {
 	case ctx.Err() != nil:

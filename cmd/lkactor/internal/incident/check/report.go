@@ -28,14 +28,16 @@ type Kind string
 
 // Faults. Each is a problem if the log proves it, and otherwise a doubt.
 const (
-	TwoHolders  Kind = "two_holders"
-	ExpiredUse  Kind = "expired_lease_used"
-	EarlyGrant  Kind = "early_grant"
-	NotHolder   Kind = "not_holder"
-	TokenReused Kind = "token_reused"
-	StaleWrite  Kind = "stale_write"
-	Deadlock    Kind = "deadlock"
-	WrongResult Kind = "wrong_result" // any other difference from the rules in a plain log
+	TwoHolders       Kind = "two_holders"
+	ExpiredUse       Kind = "expired_lease_used"
+	EarlyGrant       Kind = "early_grant"
+	NotHolder        Kind = "not_holder"
+	TokenReused      Kind = "token_reused"
+	StaleWrite       Kind = "stale_write"
+	Deadlock         Kind = "deadlock"
+	LeaseExpired     Kind = "expired_lease"     // in a history
+	ForcedRevocation Kind = "forced_revocation" // in a history
+	WrongResult      Kind = "wrong_result"      // any other difference from the rules in a plain log
 )
 
 // Kinds that are always doubts.
@@ -44,8 +46,8 @@ const (
 	MissingFact   Kind = "missing_fact"
 	NoTimestamps  Kind = "no_timestamps"
 	AmbiguousTime Kind = "ambiguous_time"
-	Unrecognized  Kind = "unrecognized_line"
-	Suspicious    Kind = "suspicious_line"
+	NoEvents      Kind = "no_events"
+	UnknownEvent  Kind = "unknown_event"
 	NoGrant       Kind = "no_grant"
 	NoRelease     Kind = "no_release"
 	RepeatedGrant Kind = "repeated_grant"
@@ -64,16 +66,17 @@ const (
 type Report struct {
 	Verdict Verdict `json:"verdict"`
 	// Lines is the number of lines read, or of operations for lkactor's own logs.
-	Lines  int            `json:"lines"`
-	Events map[string]int `json:"events"` // the recognized events by type
-	Locks  []string       `json:"locks"`
-	Owners []string       `json:"owners"`
+	Lines int `json:"lines"`
+	// Unmapped is the number of lines that are neither events nor ignored.
+	Unmapped int            `json:"unmapped,omitzero"`
+	Events   map[string]int `json:"events"` // the recognized events by type
+	Locks    []string       `json:"locks"`
+	Owners   []string       `json:"owners"`
 
 	Problems []*Finding `json:"problems"`
 	Doubts   []*Finding `json:"doubts"`
 	// Notes qualify the verdict without changing it.
-	Notes      []string    `json:"notes"`
-	Suggestion *Suggestion `json:"suggestion,omitzero"`
+	Notes []string `json:"notes"`
 
 	locks, owners map[string]bool
 	groups        map[group]*Finding
@@ -99,12 +102,6 @@ type Line struct {
 	Number    int    `json:"line,omitzero"`
 	Operation int64  `json:"operation,omitzero"`
 	Text      string `json:"text"`
-}
-
-// A Suggestion is a mapping that may fit the log better.
-type Suggestion struct {
-	Line Line     `json:"line"` // the line that it was derived from
-	Maps []string `json:"maps"` // values for --map
 }
 
 type group struct {
@@ -180,7 +177,7 @@ func (r *Report) finish() *Report {
 	delete(r.locks, "")
 	delete(r.owners, "")
 	r.Locks, r.Owners = slices.Sorted(maps.Keys(r.locks)), slices.Sorted(maps.Keys(r.owners))
-	if !r.contended && len(r.Problems) == 0 {
+	if !r.contended && len(r.Problems) == 0 && !r.hasDoubt(NoEvents) {
 		r.doubt(NoContention, "", "No lock was granted to two different owners, so a conflict could not "+
 			"have been seen. Include every client's log. If the locks or owners above are wrong, see --map.")
 	}
@@ -195,6 +192,17 @@ func (r *Report) finish() *Report {
 	return r
 }
 
+// exampleMapping is shown for a log without events. It is the same for every log.
+const exampleMapping = `
+Describe the log with --map. For example, for lines such as
+    12:00:00 [worker-1] acquired lock payout
+    12:00:09 [worker-1] released lock payout
+use
+    --map 'granted=~acquired lock' --map 'released=~released lock'
+    --map 'lock=~lock (\S+)' --map 'owner=~\[(\S+)\]'
+See 'lkactor check --help' for all names and sources.
+`
+
 // String formats the report for a terminal. The last line is the verdict.
 func (r *Report) String() string {
 	var b strings.Builder
@@ -204,17 +212,16 @@ func (r *Report) String() string {
 	}
 	fmt.Fprintf(&b, "Events: %s\nLocks:  %s\nOwners: %s\n",
 		cmp.Or(strings.Join(events, ", "), "none"), listNames(r.Locks), listNames(r.Owners))
+	if r.Unmapped > 0 {
+		fmt.Fprintf(&b, "Unmapped: %d of %s, not checked\n", r.Unmapped, english.Plural(r.Lines, "line", ""))
+	}
 	writeFindings(&b, "PROBLEM", r.Problems)
 	writeFindings(&b, "DOUBT", r.Doubts)
 	for _, note := range r.Notes {
 		fmt.Fprintf(&b, "\nNote: %s\n", note)
 	}
-	if s := r.Suggestion; s != nil {
-		fmt.Fprintf(&b, "\nFor lines such as\n    %s\nthese flags may fit, if that line reports a grant:\n   ", s.Line)
-		for _, m := range s.Maps {
-			fmt.Fprintf(&b, " --map '%s'", strings.ReplaceAll(m, "'", `'\''`))
-		}
-		b.WriteString("\n")
+	if r.hasDoubt(NoEvents) {
+		b.WriteString(exampleMapping)
 	}
 	switch r.Verdict {
 	case ProblemsFound:

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
@@ -209,12 +210,12 @@ func decode(text string) (value any) {
 	return value
 }
 
-// checkHistory reports the deadlocks and stale writes in a history file. A history file records no
-// responses, so there are no results to compare.
+// checkHistory reports the lost leases, deadlocks and stale writes in a history. A history records
+// no responses, so there are no results to compare.
 func checkHistory(ctx context.Context, log *trace.Log) (*Report, error) {
 	report := newReport()
 	err := log.Run(ctx, func(e *trace.Event) error {
-		report.Lines = int(e.Operation)
+		report.Lines = max(report.Lines, int(e.Operation))
 		report.count(string(e.Kind), e.Lock, e.Client)
 		line := Line{File: log.Name, Operation: e.Operation, Text: e.At.String() + " " + e.Text}
 		switch e.Kind {
@@ -223,8 +224,14 @@ func checkHistory(ctx context.Context, log *trace.Log) (*Report, error) {
 		case trace.StaleWrite:
 			report.doubt(ExpiredUse, e.Lock, "A client kept writing after its lease had ended. "+
 				"Fencing rejected this write, but its other work was unprotected.", line)
-		case trace.Granted:
-			report.contend(e.Lock, e.Client)
+		case trace.Expired:
+			report.problem(LeaseExpired, e.Lock, lossMessage(e), line)
+		case trace.Released:
+			if e.Loss != nil {
+				report.problem(ForcedRevocation, e.Lock, lossMessage(e), line)
+			}
+		case trace.Gap:
+			report.doubt(Truncated, "", "A part of the history is missing. Another member may have it.", line)
 		}
 		return nil
 	})
@@ -232,5 +239,13 @@ func checkHistory(ctx context.Context, log *trace.Log) (*Report, error) {
 		return nil, err
 	}
 	report.Notes = log.Warnings
+	if log.Damaged {
+		report.doubt(Truncated, "", "A part of the history is unreadable. The notes say where.")
+	}
+	report.contended = true // unlike a client's log, a history shows every owner
 	return report.finish(), nil
+}
+
+func lossMessage(e *trace.Event) string {
+	return fmt.Sprintf("%s lost the lock: %s. See 'lkactor explain --problems'.", escape.Quoted(e.Client), e.Loss.Cause)
 }

@@ -45,6 +45,10 @@ func (h transition) expired() bool { return !h.expires.IsZero() && !h.to.start.t
 
 func (h transition) crossesClocks() bool { return h.from.start.clock != h.to.start.clock }
 
+// mayCrossClocks is like crossesClocks, but also reports true if the clocks are unknown. One file
+// may combine the logs of several hosts.
+func (h transition) mayCrossClocks() bool { return h.crossesClocks() || h.from.start.clock == "" }
+
 func (l *hold) length() time.Duration { return l.last.time.Sub(l.start.time) }
 
 // checkTransitions checks each transition, and records whether any lock was contended.
@@ -69,13 +73,8 @@ func (a *analysis) checkTransitions() {
 
 // uncertainty returns the possible error between the timestamps of two leases.
 func (a *analysis) uncertainty(h transition) time.Duration {
-	d := a.resolution
-	// A client may log an action late. That does not apply to a server's log, or to a line that is
-	// written before the release.
-	if last := h.from.last; last.conn == "" && last.kind != releasing {
-		d += logDelay
-	}
-	if h.crossesClocks() {
+	d := a.resolution + logDelay
+	if h.mayCrossClocks() {
 		d += a.skew()
 	}
 	return d
@@ -98,7 +97,8 @@ func (a *analysis) checkOverlap(h transition) {
 	}
 	var accepted time.Duration
 	if a.opts.Skew != nil {
-		if accepted = *a.opts.Skew; !h.crossesClocks() {
+		accepted = *a.opts.Skew
+		if !h.mayCrossClocks() {
 			accepted = min(accepted, logDelay)
 		}
 	}
@@ -116,16 +116,11 @@ func (a *analysis) checkOverlap(h transition) {
 	} else if h.expired() {
 		f.Message += " The first lease had expired."
 	}
-	switch {
-	case !certain:
+	if !certain {
 		f.Message += " Timing errors could explain this; --skew says how much to accept."
-		if h.crossesClocks() && a.opts.Skew == nil {
+		if h.mayCrossClocks() && a.opts.Skew == nil {
 			f.Message += " If all logs come from one host, use --skew 0."
 		}
-	case from.last.guessed && from.last.conn != "" && from.end != nil && hostOf(from.end.conn) == hostOf(from.last.conn):
-		f.Message, certain = f.Message+" But with a connection pool, this DEL may be the second owner's.", false
-	case from.start.guessed && a.locks[lock].hasOrphans:
-		f.Message, certain = f.Message+" But some lines fit no grant, so the owners may be misread.", false
 	}
 	a.addConflict(certain, h, f)
 }
@@ -140,12 +135,15 @@ func (a *analysis) checkEnding(h transition) {
 	case from.end != nil:
 		return
 	case !h.expires.IsZero() && early > logDelay+a.resolution:
-		f.Kind, certain = EarlyGrant, early > a.uncertainty(h) && !l.hasOrphans &&
-			(l.inferred || a.report.Events[string(released)]+a.report.Events[string(releasing)] > 0)
+		// The finding rests on the absence of a release, so all releases must have been understood.
+		seesReleases := l.inferred || a.report.Events[string(released)] > 0
+		complete := seesReleases && !l.hasOrphans && !a.report.hasDoubt(MissingFact, UnknownEvent)
+		f.Kind = EarlyGrant
+		certain = complete && early > a.uncertainty(h)
 		f.Message = fmt.Sprintf("%s was granted the lock%s before the lease of %s expired, and the log "+
 			"shows no release.", second, a.span(early), first)
-	case h.expired() && from.last.conn != "" && !a.redis.seen[hostOf(from.last.conn)].After(h.expires):
-		a.report.note("A key expired, and its owner's host sent no further commands. It is assumed to have crashed.")
+	case h.expired() && a.vanished(h):
+		a.report.note("A lease expired, and no later line names its owner. The log cannot show whether it kept running.")
 		return
 	default:
 		f.Message = fmt.Sprintf("%s was granted the lock, but the log shows no release by %s. "+
@@ -154,36 +152,25 @@ func (a *analysis) checkEnding(h transition) {
 	a.addConflict(certain, h, f)
 }
 
-// sharedPattern matches hints that a lock allows several holders, but not /mnt/shared or "ready".
-var sharedPattern = lazy(`(?i)(^|[^/a-z])share|(\b|_)(read($|[^y])|rlock|semaphore|permit|slot)`)
+// vanished reports whether the first lease was inferred from an attempt, and no line names its
+// owner after it expired. In a server's log of attempts, that is how a crash appears.
+func (a *analysis) vanished(h transition) bool {
+	last := a.lastNamed[h.from.start.owner]
+	// The files may have been read in any order, so lastNamed is complete only for a single file.
+	return h.from.start.kind == tried && len(a.sources) == 1 && !last.IsZero() && !last.After(h.expires)
+}
 
-// addConflict adds a finding about a transition. If the lines are ambiguous, it is only a doubt.
+// addConflict adds a finding about a transition. If both leases are shared, it is only a doubt.
 func (a *analysis) addConflict(certain bool, h transition, f Finding) {
-	first, last, second := h.from.start, h.from.last, h.to.start
-	// A value that is constant during the first lease but differs in the second may be part of the
-	// lock's name.
-	splitsLock := func(d field) bool {
-		return slices.Contains(last.details, d) && second.detail(d.path) != "" && !slices.Contains(second.details, d)
-	}
-	switch {
-	case !certain:
-	case first.uncertain || last.uncertain || second.uncertain:
-		f.Message, certain = f.Message+" But these lines may mean something else.", false
-	case sharedPattern.get().MatchString(first.Text) && sharedPattern.get().MatchString(second.Text):
-		f.Message, certain = f.Message+" But the lock may allow several holders.", false
-	case !a.opts.Mapping.has("lock") && slices.ContainsFunc(first.details, splitsLock):
-		f.Message, certain = f.Message+" But these may be different locks. See --map lock=SOURCE.", false
+	if certain && h.from.start.shared && h.to.start.shared {
+		f.Message += " But the lock may allow several holders."
+		certain = false
 	}
 	a.addFault(certain, f)
 }
 
-// addFault adds a finding. If the lock has no name, it is only a doubt.
+// addFault adds a finding. If the order of the events is unknown, it is only a doubt.
 func (a *analysis) addFault(certain bool, f Finding) {
-	if f.Lock == unnamed && f.Kind != NoRelease {
-		certain = false
-		a.report.doubt(MissingFact, "", "The log does not name the lock, so these may be different locks. "+
-			"If there is only one, add --map lock==NAME.")
-	}
 	a.report.add(certain && !a.unordered, f)
 }
 

@@ -112,6 +112,9 @@ func symbolFor(kind trace.Kind) (symbol, bool) {
 // Add adds the next event. Pass visible = false for events before the time range to draw: they
 // only contribute bars that reach into the range.
 func (c *Chart) Add(e *trace.Event, visible bool) error {
+	if e.Kind == trace.Gap {
+		c.endBars(e, visible)
+	}
 	if _, drawn := symbolFor(e.Kind); !drawn || e.Lock == "" || !e.At.Valid {
 		return nil
 	}
@@ -134,6 +137,15 @@ func (c *Chart) Add(e *trace.Event, visible bool) error {
 		})
 	}
 	return nil
+}
+
+// endBars ends all bars at a gap in the history. The snapshot after the gap starts new ones.
+func (c *Chart) endBars(gap *trace.Event, visible bool) {
+	byName := func(a, b holder) int { return cmp.Or(cmp.Compare(a.lock, b.lock), cmp.Compare(a.client, b.client)) }
+	for _, key := range slices.SortedFunc(maps.Keys(c.open), byName) {
+		end := &trace.Event{Kind: trace.Released, At: gap.At, Lock: key.lock, Client: key.client}
+		c.updateBar(end, fmt.Sprintf("From %s, %s", gap.At, gap.Text), visible)
+	}
 }
 
 func (c *Chart) lane(lock string) *lane {

@@ -39,44 +39,95 @@ const (
 	Result  Kind = "result"  // a read, inspect, status or repeat returned
 )
 
-// Events of history files only.
+// Events of histories only.
 const (
 	SessionOpened  Kind = "session_opened"
 	SessionEnded   Kind = "session_ended"
 	Revoked        Kind = "revoked" // the lease is still held, but can no longer be extended (N9)
 	MinHoldStarted Kind = "min_hold_started"
 	MinHoldEnded   Kind = "min_hold_ended"
+	LeaderChanged  Kind = "leader_changed" // or a single server restarted
+	Gap            Kind = "gap"            // commands are missing until Expires
 )
 
 // An Event is a change of state or the result of an operation.
 type Event struct {
 	Kind Kind `json:"event"`
 	Position
-	At      Time        `json:"at"` // when it took effect, which may be before its operation (T3)
-	Lock    string      `json:"lock,omitzero"`
-	Client  string      `json:"client,omitzero"` // for a write, the client that was granted its token
-	Token   lease.Token `json:"token,omitzero"`
-	Shared  bool        `json:"shared,omitzero"`
-	Expires Time        `json:"expires_at,omitzero"` // unset if only the session limits the lease
-	Text    string      `json:"text"`                // a sentence, safe to print on a terminal
-	Cycle   []string    `json:"cycle,omitzero"`      // for a deadlock, one sentence per wait
+	At        Time        `json:"at"` // when it took effect, which may be before its operation (T3)
+	Lock      string      `json:"lock,omitzero"`
+	Client    string      `json:"client,omitzero"` // for a write, the client that was granted its token
+	SessionID string      `json:"session_id,omitzero"`
+	Host      string      `json:"host,omitzero"`
+	Token     lease.Token `json:"token,omitzero"`
+	Shared    bool        `json:"shared,omitzero"`
+	Expires   Time        `json:"expires_at,omitzero"` // unset if only the session limits the lease
+	Text      string      `json:"text"`                // a sentence, safe to print on a terminal
+	Cycle     []string    `json:"cycle,omitzero"`      // for a deadlock, one sentence per wait
 
-	// Locks and Clients list the others involved in a deadlock or a stale write.
-	Locks   []string `json:"-"`
-	Clients []string `json:"-"`
+	Loss *Loss `json:"loss,omitzero"` // in a history, for an expiry or a forced revocation
+
+	// Locks lists the other locks that are involved in a deadlock.
+	Locks []string `json:"-"`
+
+	session *lease.Client   // the client, if it is known
+	others  []*lease.Client // the other clients in a deadlock or a stale write
 }
 
-// IsProblem reports whether e is a stale write or a deadlock.
-func (e *Event) IsProblem() bool { return e.Kind == StaleWrite || e.Kind == Deadlock }
-
-// Involves reports whether e concerns both the lock and the client. An empty name matches any.
-// In a history file, a client name also matches the sessions NAME#AGE.
-func (e *Event) Involves(lock, client string) bool {
-	isClient := func(name string) bool {
-		return name == client || e.At.IsWall() && strings.HasPrefix(name, client+"#")
+// setClient makes c, which may be nil, the client of e.
+func (e *Event) setClient(c *lease.Client) {
+	if c != nil {
+		e.session = c
+		e.Client = c.Name
+		e.SessionID = c.ID
+		e.Host = c.Metadata["host"]
 	}
-	return (lock == "" || e.Lock == lock || slices.Contains(e.Locks, lock)) &&
-		(client == "" || isClient(e.Client) || slices.ContainsFunc(e.Clients, isClient))
+}
+
+// IsProblem reports whether e is a stale write, a deadlock or the loss of a session's lease.
+func (e *Event) IsProblem() bool { return e.problem() != "" }
+
+// problem returns the name of the problem, or "" if e is none.
+func (e *Event) problem() string {
+	switch {
+	case e.Kind == StaleWrite:
+		return "stale write"
+	case e.Kind == Deadlock:
+		return "deadlock"
+	case e.Loss == nil:
+		return ""
+	case e.Loss.forced:
+		return "forced revocation"
+	}
+	return "expiry"
+}
+
+// Involves reports whether e concerns both the lock and the client. An empty name matches any. In a
+// history, the client may be a session's name, NAME#AGE, either one with @HOST, or its ID. A gap
+// concerns everything.
+func (e *Event) Involves(lock, client string) bool {
+	if e.Kind == Gap {
+		return true
+	}
+	if lock != "" && e.Lock != lock && !slices.Contains(e.Locks, lock) {
+		return false
+	}
+	isClient := func(c *lease.Client) bool { return isCalled(c, client) }
+	return client == "" || e.Client == client || isClient(e.session) || slices.ContainsFunc(e.others, isClient)
+}
+
+// isCalled reports whether label is one of the ways in which commands print c, which may be nil.
+func isCalled(c *lease.Client, label string) bool {
+	if c == nil {
+		return false
+	}
+	if c.ID == "" {
+		return label == c.Name
+	}
+	age := "#" + strconv.FormatInt(int64(c.Age), 10)
+	name := strings.TrimSuffix(c.Name, age)
+	withoutHost := strings.TrimSuffix(label, "@"+c.Metadata["host"])
+	return label == c.ID || label == name || withoutHost == name || withoutHost == name+age
 }
 
 // String formats e as one line, or as several for a deadlock, without a final newline.
@@ -91,7 +142,9 @@ func (e *Event) String() string {
 
 // A Position identifies the operation that caused an event.
 type Position struct {
-	Operation int64 `json:"operation"`    // from 1; 0 is the snapshot of a history file
+	// Operation counts from 1 within a file, and from the server's first command in a directory. It
+	// is 0 for the snapshot at which a history begins.
+	Operation int64 `json:"operation"`
 	Run       int64 `json:"run,omitzero"` // the run of a repeat, from 1
 }
 
@@ -107,9 +160,11 @@ func (p Position) String() string {
 // is unset, like the clock before the first valid operation (O4).
 type Time struct {
 	Instant lease.Instant
-	Wall    time.Time // in UTC; zero in a plain log
+	Wall    time.Time // zero in a plain log
 	Valid   bool
 }
+
+func wallTime(t time.Time) Time { return Time{Wall: t, Valid: true} }
 
 // IsWall reports whether t comes from a history file.
 func (t Time) IsWall() bool { return !t.Wall.IsZero() }
@@ -128,7 +183,7 @@ func (t Time) String() string {
 	case !t.Valid:
 		return "-"
 	case t.IsWall():
-		return t.Wall.Format("2006-01-02T15:04:05.000Z")
+		return t.Wall.Format("2006-01-02T15:04:05.000Z07:00")
 	}
 	return strconv.FormatInt(int64(t.Instant), 10)
 }

@@ -15,24 +15,32 @@ import (
 // A wallClock converts engine time to wall-clock time. The offset between them changes, because
 // the engine's clock stands still during an outage (E5).
 type wallClock struct {
-	// epoch is the wall-clock time of instant 0 for instants from since on. previous is the same
-	// for earlier instants.
-	epoch, previous time.Time
-	since           lease.Instant // the latest tick that recorded the wall-clock time (E2)
+	epochs []epoch // oldest first; empty at the start of a cluster's first file
+	zone   *time.Location
 }
 
+// An epoch is the wall-clock time of instant 0, for the instants from since on (E2).
+type epoch struct {
+	since lease.Instant
+	zero  time.Time
+}
+
+// isSet reports whether the wall-clock time is known.
+func (c *wallClock) isSet() bool { return len(c.epochs) > 0 }
+
 func (c *wallClock) set(at lease.Instant, wall time.Time) {
-	c.previous, c.epoch, c.since = c.epoch, wall.Add(-time.Duration(at)), at
-	if c.previous.Unix() == 0 { // the first file of a cluster has no epoch
-		c.previous = c.epoch
-	}
+	c.epochs = append(c.epochs, epoch{since: at, zero: wall.Add(-time.Duration(at))})
 }
 
 func (c *wallClock) time(at lease.Instant) time.Time {
-	if at < c.since {
-		return c.previous.Add(time.Duration(at))
+	zero := time.Unix(0, 0)
+	for _, e := range slices.Backward(c.epochs) {
+		zero = e.zero
+		if e.since <= at {
+			break
+		}
 	}
-	return c.epoch.Add(time.Duration(at))
+	return zero.Add(time.Duration(at)).In(c.zone)
 }
 
 // A historyTracer applies the commands of a history file (E3). Its events identify a session by
@@ -42,46 +50,61 @@ type historyTracer struct {
 	machine  *machine.Machine
 	sessions map[string]*lease.Client // the open sessions by ID, with unique names
 	names    map[string]bool
+	start    []*pb.LockState // the locks of the snapshot, until begin is called
+
+	losses        map[string][]*Loss // by session ID
+	lossOrder     []string           // the keys of losses, oldest first
+	leaderChanges []*Event
 }
 
-// newHistoryTracer returns a tracer that continues from the state m. It emits the leases and
-// requests of that state as operation 0.
-func newHistoryTracer(m *machine.Machine, emit func(*Event)) *historyTracer {
+// newHistoryTracer returns a tracer that continues from the state m.
+func newHistoryTracer(m *machine.Machine, zone *time.Location, emit func(*Event)) *historyTracer {
 	h := &historyTracer{
-		tracer:   tracer{emit: emit, clock: new(wallClock), locks: make(map[string]*lockState)},
+		tracer:   tracer{emit: emit, clock: &wallClock{zone: zone}, locks: make(map[string]*lockState)},
 		machine:  m,
 		sessions: make(map[string]*lease.Client),
 		names:    make(map[string]bool),
+		losses:   make(map[string][]*Loss),
 	}
 	var sessions []*pb.SessionInfo
-	var locks []*pb.LockState
 	snapshot := m.Snapshot()
 	defer snapshot.Close()
 	for records, err := snapshot.Next(); err == nil; records, err = snapshot.Next() {
 		for _, record := range records {
 			switch r := record.Kind.(type) {
 			case *pb.SnapshotRecord_Engine:
-				h.clock.epoch = r.Engine.Epoch.AsTime()
+				if r.Engine.Epoch.IsValid() {
+					h.clock.epochs = []epoch{{since: m.Now(), zero: r.Engine.Epoch.AsTime()}}
+				}
 			case *pb.SnapshotRecord_Session:
 				sessions = append(sessions, r.Session.Info)
 			case *pb.SnapshotRecord_Lock:
-				locks = append(locks, r.Lock)
+				h.start = append(h.start, r.Lock)
 			}
 		}
 	}
 	slices.SortFunc(sessions, func(a, b *pb.SessionInfo) int { return cmp.Compare(a.Age, b.Age) })
 	for _, s := range sessions {
-		h.addSession(lease.Client{ID: s.Id, Name: s.Name, Age: lease.Age(s.Age)})
+		h.addSession(lease.Client{ID: s.Id, Name: s.Name, Age: lease.Age(s.Age), User: s.User, Metadata: s.Metadata})
 	}
-	h.observeLocks(locks)
 	m.Observe(machine.Observer{Event: h.observeRenamed})
 	return h
 }
 
-// observeLocks emits the leases and requests of a snapshot, oldest first.
-func (h *historyTracer) observeLocks(locks []*pb.LockState) {
+// now returns the time of the latest command.
+func (h *historyTracer) now() Time { return h.time(h.machine.Now()) }
+
+// begin emits the leases, requests and minimum holds of the snapshot as operation 0, oldest first.
+func (h *historyTracer) begin() {
 	var events []lease.Event
-	for _, l := range locks {
+	for _, l := range h.start {
+		if hold := l.MinHold; hold != nil {
+			events = append(events, lease.Event{
+				Type:  lease.EventMinHoldStarted,
+				At:    h.machine.Now(),
+				Lease: lease.Lease{Lock: l.Name, Token: lease.Token(hold.Token), Deadline: lease.Instant(hold.Deadline)},
+			})
+		}
 		for _, c := range l.Claims {
 			e := lease.Event{Type: lease.EventQueued, At: lease.Instant(c.Since)}
 			e.Lock, e.Client = l.Name, h.sessions[c.SessionId]
@@ -99,17 +122,23 @@ func (h *historyTracer) observeLocks(locks []*pb.LockState) {
 		return cmp.Or(cmp.Compare(a.At, b.At), cmp.Compare(a.Lock, b.Lock))
 	})
 	for i := range events {
-		h.observe(&events[i])
+		e := h.describe(&events[i])
+		e.Text += " (from a snapshot)"
+		h.emit(e)
 	}
+	h.start = nil
 }
 
 // apply applies the next command. Ticks, keepalives and retries usually emit no event.
 func (h *historyTracer) apply(cmd *pb.Command) {
 	h.position.Operation++
-	if wall := cmd.GetTick().GetWallTime(); wall.IsValid() {
-		h.clock.set(lease.Instant(cmd.Time), wall.AsTime())
+	leaderChange := h.setClock(cmd)
+	req := cmd.GetRequest()
+	resp := h.machine.Apply(cmd)
+	if leaderChange != nil {
+		h.emit(leaderChange)
 	}
-	req, resp := cmd.GetRequest(), h.machine.Apply(cmd)
+	h.noteLateRequest(req, resp)
 	e := h.newEvent(Failed, h.machine.Now())
 	switch status := resp.GetAcquire().GetStatus(); {
 	case resp.GetWrite() != nil:
@@ -132,19 +161,70 @@ func (h *historyTracer) apply(cmd *pb.Command) {
 	h.emit(e)
 }
 
+// setClock reads the wall-clock time from a tick. It returns an event if the tick is the first
+// command of a new leader.
+func (h *historyTracer) setClock(cmd *pb.Command) *Event {
+	tick := cmd.GetTick()
+	if !tick.GetWallTime().IsValid() {
+		return nil
+	}
+	at := lease.Instant(cmd.Time)
+	isFirstStart := !h.clock.isSet()
+	outage := tick.WallTime.AsTime().Sub(h.clock.time(at)).Round(time.Second)
+	h.clock.set(at, tick.WallTime.AsTime())
+	if !tick.NewLeader || isFirstStart {
+		return nil
+	}
+	e := h.newEvent(LeaderChanged, at)
+	e.Text = "a new leader took over, or the server restarted"
+	if outage > 0 {
+		e.Text += fmt.Sprintf("; its clock had stood still for %v", outage)
+	}
+	if len(h.leaderChanges) == maxLeaderChanges {
+		h.leaderChanges = h.leaderChanges[1:]
+	}
+	h.leaderChanges = append(h.leaderChanges, e)
+	return e
+}
+
+// A requestSummary holds the fields that many requests have in common.
+type requestSummary struct {
+	name, session, lock string
+	token               lease.Token
+}
+
+// summarize accepts nil for a command that is not a request.
+func summarize(req *pb.Request) requestSummary {
+	m := req.ProtoReflect()
+	field := m.WhichOneof(m.Descriptor().Oneofs().ByName("op"))
+	if field == nil {
+		return requestSummary{name: "command"}
+	}
+	summary := requestSummary{name: string(field.Name())}
+	args := m.Get(field).Message().Interface()
+	if r, ok := args.(interface{ GetSessionId() string }); ok {
+		summary.session = r.GetSessionId()
+	}
+	if r, ok := args.(interface{ GetLock() string }); ok {
+		summary.lock = r.GetLock()
+	}
+	if r, ok := args.(interface{ GetToken() int64 }); ok {
+		summary.token = lease.Token(r.GetToken())
+	}
+	return summary
+}
+
 // describeFailure fills in the event for a failed command. req is nil if it is not a request.
 func (h *historyTracer) describeFailure(e *Event, req *pb.Request, message string) {
-	subject, m := "command", req.ProtoReflect()
-	if field := m.WhichOneof(m.Descriptor().Oneofs().ByName("op")); field != nil {
-		subject = string(field.Name())
-		args := m.Get(field).Message().Interface()
-		if r, ok := args.(interface{ GetLock() string }); ok {
-			e.Lock = r.GetLock()
-		}
-		if r, ok := args.(interface{ GetSessionId() string }); ok && h.sessions[r.GetSessionId()] != nil {
-			e.Client = h.sessions[r.GetSessionId()].Name
-			subject += " by " + escape.Quoted(e.Client)
-		}
+	r := summarize(req)
+	e.Lock = r.lock
+	e.setClient(h.sessions[r.session])
+	if losses := h.losses[r.session]; e.session == nil && losses != nil {
+		e.setClient(losses[0].event.session)
+	}
+	subject := r.name
+	if e.session != nil {
+		subject += " by " + escape.Quoted(e.Client)
 	}
 	e.Text = subject + " rejected: " + Excerpt(message)
 }
@@ -168,7 +248,9 @@ func (h *historyTracer) observeRenamed(original *lease.Event) {
 	if e.Type == lease.EventDeadlock {
 		e.Detail = &lease.EventDetail{Deadlock: h.rename(*e.Detail.Deadlock)}
 	}
-	h.observe(&e)
+	described := h.describe(&e)
+	h.describeLoss(described, &e)
+	h.emit(described)
 	if e.Type == lease.EventClientEnded {
 		delete(h.sessions, e.Client.ID)
 		delete(h.names, e.Client.Name)

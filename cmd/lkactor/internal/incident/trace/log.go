@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
 
@@ -26,15 +27,32 @@ const (
 	operationStart = `^\[\s*"\w+"\s*,\s*[-\d]`
 )
 
-// A Log is an input whose format is detected from its content.
+// A Log is a history directory, or an input whose format is detected from its content.
 type Log struct {
-	io.Reader
-	Name string // for messages
-	// Warnings lists the irregularities that [Log.Run] tolerated.
+	io.Reader        // nil for a directory
+	Name      string // for messages
+
+	// From and To are the period of interest. Either may be zero. [Log.Run] skips the files of a
+	// directory that are far outside it, but does not filter events.
+	From, To time.Time
+	// Zone is the zone of the times in a history. The default is UTC.
+	Zone *time.Location
+	// Progress, if not nil, is called before each file of a directory, counting from 1.
+	Progress func(file, files int)
+
+	// First is the time at which the log begins. It is set before the first event. Last is the time
+	// up to which [Log.Run] has read it, which is its end unless that is after To.
+	First, Last Time
+	// Warnings lists the irregularities that were tolerated.
 	Warnings []string
+	// Damaged is set if a file of a directory was skipped, in whole or in part.
+	Damaged bool
 
 	start []byte
+	files []historyFile
 }
+
+func (l *Log) zone() *time.Location { return cmp.Or(l.Zone, time.UTC) }
 
 // NewLog reads the start of r. It returns an error if that fails or r is empty.
 func NewLog(r io.Reader, name string) (*Log, error) {
@@ -42,7 +60,7 @@ func NewLog(r io.Reader, name string) (*Log, error) {
 	start, err := buffered.Peek(peekSize)
 	start = bytes.Clone(bytes.TrimSpace(start))
 	switch {
-	case err != nil && err != io.EOF:
+	case err != nil && err != io.EOF && len(start) == 0: // otherwise it recurs at a known line
 		return nil, err
 	case err == io.EOF && len(start) == 0:
 		return nil, fmt.Errorf("%s:1: the log is empty", name)
@@ -50,8 +68,8 @@ func NewLog(r io.Reader, name string) (*Log, error) {
 	return &Log{Reader: buffered, Name: name, start: start}, nil
 }
 
-// IsHistory reports whether l is a history file.
-func (l *Log) IsHistory() bool { return history.Detect(l.start) }
+// IsHistory reports whether l is a history file or directory.
+func (l *Log) IsHistory() bool { return l.files != nil || history.Detect(l.start) }
 
 // IsPlain reports whether l starts like a plain log, with or without recorded results.
 func (l *Log) IsPlain() bool { return regexp.MustCompile(plainStart).Match(l.start) }
@@ -67,7 +85,7 @@ func (l *Log) Decoder() *oplog.Decoder {
 	return oplog.NewDecoder(l, l.Name, oplog.Array)
 }
 
-// Run runs a plain log or a history file and calls emit for each event. It stops at the first
+// Run runs a plain log or a history and calls emit for each event. It stops at the first
 // error from emit and returns it. Errors in the log start with its name and a line number.
 func (l *Log) Run(ctx context.Context, emit func(*Event) error) error {
 	ctx, stop := context.WithCancelCause(ctx)
@@ -105,28 +123,48 @@ func (l *Log) runPlain(ctx context.Context, emit func(*Event)) error {
 				l.Name, p.position.Operation+1, now, op.At))
 		}
 		p.Do(&op)
+		l.Last = p.time(p.machine.Now())
 	}
 	return nil
 }
 
 func (l *Log) runHistory(ctx context.Context, emit func(*Event)) error {
+	if l.files != nil {
+		l.runDirectory(ctx, emit)
+		return nil
+	}
 	reader, machine, err := history.NewReader(l, l.Name)
 	if err != nil {
 		return err
 	}
-	h := newHistoryTracer(machine, emit)
+	h := newHistoryTracer(machine, l.zone(), emit)
+	if h.clock.isSet() {
+		l.First = h.now()
+	}
+	h.begin()
+	err = l.runCommands(ctx, h, reader)
+	if errors.Is(err, history.ErrTruncated) { // the server may still be writing
+		l.Warnings = append(l.Warnings, fmt.Sprintf("%v and was ignored", err))
+		return nil
+	}
+	return err
+}
+
+// runCommands applies the remaining commands of a history file.
+func (l *Log) runCommands(ctx context.Context, h *historyTracer, reader *history.Reader) error {
+	defer func() { l.Last = h.now() }()
 	for ctx.Err() == nil {
 		cmd, err := reader.Next()
-		switch {
-		case err == io.EOF:
+		if err == io.EOF {
 			return nil
-		case errors.Is(err, history.ErrTruncated): // the server may still be writing
-			l.Warnings = append(l.Warnings, fmt.Sprintf("%v and was ignored", err))
-			return nil
-		case err != nil:
+		}
+		if err != nil {
 			return err
 		}
 		h.apply(cmd)
+		if !l.First.Valid {
+			l.First = h.now()
+		}
 	}
 	return nil
 }

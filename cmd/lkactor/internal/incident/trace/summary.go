@@ -2,6 +2,7 @@ package trace
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/dustin/go-humanize/english"
@@ -32,12 +33,18 @@ func (s *Summary) Add(e *Event) {
 	if e.Client != "" {
 		s.clients[e.Client] = true
 	}
-	if e.IsProblem() && s.counts[e.Kind] == 0 {
+	isSameProblem := func(other *Event) bool { return other.problem() == e.problem() }
+	if e.IsProblem() && !slices.ContainsFunc(s.problems, isSameProblem) {
 		s.problems = append(s.problems, e)
 	}
 	s.Events++
-	s.counts[e.Kind]++
+	if e.Operation > 0 { // a snapshot repeats earlier grants
+		s.counts[e.Kind]++
+	}
 }
+
+// HasProblems reports whether any event was a problem.
+func (s *Summary) HasProblems() bool { return len(s.problems) > 0 }
 
 // Scope returns a line such as "13 events, 3 clients, 1 lock, from 0 to 56".
 func (s *Summary) Scope() string {
@@ -55,8 +62,7 @@ func (s *Summary) String() string {
 		english.Plural(s.counts[Deadlock], "deadlock", ""),
 	}, ", ")}
 	for _, e := range s.problems {
-		name := strings.ReplaceAll(string(e.Kind), "_", " ")
-		lines = append(lines, fmt.Sprintf("First %s: %s at %s", name, e.Position, e.At))
+		lines = append(lines, fmt.Sprintf("First %s: %s at %s", e.problem(), e.Position, e.At))
 	}
 	return strings.Join(lines, "\n")
 }

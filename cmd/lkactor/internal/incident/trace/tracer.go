@@ -31,9 +31,11 @@ type tracer struct {
 // lockState is what a tracer remembers about one lock.
 type lockState struct {
 	holders, waiters map[string]*Event // by client: the Granted or Queued event
-	owners           map[lease.Token]string
-	lastEnd          string // how the latest lease or request ended
-	lastWrite        *Event // the latest accepted write
+	owners           map[lease.Token]*lease.Client
+	losses           map[lease.Token]*Loss
+	unreplaced       []*Loss // the losses since the latest grant
+	lastEnd          string  // how the latest lease or request ended
+	lastWrite        *Event  // the latest accepted write
 }
 
 func (t *tracer) lock(name string) *lockState {
@@ -42,7 +44,8 @@ func (t *tracer) lock(name string) *lockState {
 		l = &lockState{
 			holders: make(map[string]*Event),
 			waiters: make(map[string]*Event),
-			owners:  make(map[lease.Token]string),
+			owners:  make(map[lease.Token]*lease.Client),
+			losses:  make(map[lease.Token]*Loss),
 		}
 		t.locks[strings.Clone(name)] = l
 	}
@@ -64,12 +67,13 @@ func (t *tracer) newEvent(kind Kind, at lease.Instant) *Event {
 }
 
 // observe emits the Event for a change of state.
-func (t *tracer) observe(change *lease.Event) {
+func (t *tracer) observe(change *lease.Event) { t.emit(t.describe(change)) }
+
+// describe returns the Event for a change of state, and remembers the change.
+func (t *tracer) describe(change *lease.Event) *Event {
 	e := t.newEvent("", change.At)
 	e.Lock, e.Token, e.Shared = change.Lock, change.Token, change.Mode == lease.Shared
-	if change.Client != nil {
-		e.Client = change.Client.Name
-	}
+	e.setClient(change.Client)
 	client := escape.Quoted(e.Client)
 	switch change.Type {
 	case lease.EventQueued:
@@ -106,7 +110,7 @@ func (t *tracer) observe(change *lease.Event) {
 			e.Kind, e.Text = SessionEnded, fmt.Sprintf("session %s %s", client, how)
 		}
 	}
-	t.emit(e)
+	return e
 }
 
 func (t *tracer) queued(e *Event) {
@@ -140,7 +144,13 @@ func (t *tracer) granted(e *Event, c *lease.Client) {
 	}
 	delete(l.waiters, e.Client)
 	delete(l.owners, e.Token-maxOwners)
-	l.holders[e.Client], l.owners[e.Token] = e, e.Client
+	delete(l.losses, e.Token-maxOwners)
+	l.holders[e.Client] = e
+	l.owners[e.Token] = c
+	for _, loss := range l.unreplaced {
+		loss.next = e
+	}
+	l.unreplaced = nil
 }
 
 func (t *tracer) ended(e *Event, change *lease.Event) {
@@ -184,7 +194,9 @@ func outcome(change *lease.Event) string {
 }
 
 func describeDeadlock(e *Event, d *lease.Deadlock) {
-	e.Kind, e.Lock, e.Clients = Deadlock, d.Lock, []string{d.Requester.Name}
+	e.Kind = Deadlock
+	e.Lock = d.Lock
+	e.others = []*lease.Client{d.Requester}
 	e.Text = fmt.Sprintf("deadlock: the acquire by %s closed a cycle; the victim is %s (age %d)",
 		escape.Quoted(d.Requester.Name), escape.Quoted(e.Client), d.Victim.Age)
 	if d.Unexplained {
@@ -192,7 +204,7 @@ func describeDeadlock(e *Event, d *lease.Deadlock) {
 	}
 	e.Text += fmt.Sprintf(", the youngest of %d", d.Count)
 	for _, member := range d.Members {
-		e.Clients = append(e.Clients, member.Name)
+		e.others = append(e.others, member.Client)
 	}
 	for _, w := range d.Through {
 		blocker := "held by " + escape.Quoted(w.Blocker.Name)
@@ -219,7 +231,9 @@ func describeSession(c *lease.Client) string {
 // wrote describes an accepted write, or a delete if value is empty.
 func (t *tracer) wrote(e *Event, key, value string) {
 	l := t.lock(e.Lock)
-	e.Kind, e.Client, l.lastWrite = Wrote, l.owners[e.Token], e
+	e.Kind = Wrote
+	e.setClient(l.owners[e.Token])
+	l.lastWrite = e
 	e.Text = fmt.Sprintf("%s set %s to %s", e.writer(), escape.Quoted(key), escape.Quoted(value))
 	if value == "" {
 		e.Text = fmt.Sprintf("%s deleted %s", e.writer(), escape.Quoted(key))
@@ -233,9 +247,10 @@ func (t *tracer) staleWrite(e *Event, key string, accepted lease.Token) {
 	reason := fmt.Sprintf("the store requires token %d or higher", accepted)
 	if w := l.lastWrite; w != nil && w.Token == cmp.Or(accepted, w.Token) {
 		reason = fmt.Sprintf("%s wrote at %s (%s)", w.writer(), e.format(w.At), w.Position)
-		e.Clients = []string{w.Client}
+		e.others = []*lease.Client{w.session}
 	}
-	e.Kind, e.Client = StaleWrite, l.owners[e.Token]
+	e.Kind = StaleWrite
+	e.setClient(l.owners[e.Token])
 	e.Text = fmt.Sprintf("stale write to %s with %s rejected: %s", escape.Quoted(key), e.writer(), reason)
 }
 

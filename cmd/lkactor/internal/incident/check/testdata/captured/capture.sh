@@ -1,18 +1,16 @@
 #!/usr/bin/env bash
 # Regenerates the logs in this directory by running real programs, with and without a fault.
 #
-#   apt-get install python3-filelock python3-redis redis-server postgresql mariadb-server-core
+#   apt-get install python3-filelock python3-redis redis-server
 #   ./capture.sh
 #
-# The servers use a temporary directory. Redis also listens on 127.0.0.1:$REDIS_PORT.
+# Redis uses a temporary directory, and listens on 127.0.0.1:$REDIS_PORT.
 set -euo pipefail
 out=$(cd "$(dirname "$0")" && pwd)
 python=/usr/bin/python3 # the one that sees Debian's packages
 export REDIS_PORT=${REDIS_PORT:-25379} TZ=UTC
-PATH=$PATH:/usr/sbin:$(echo /usr/lib/postgresql/*/bin | tr ' ' :)
 work=$(mktemp -d)
 trap 'kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$work"' EXIT
-chmod 777 "$work"
 cd "$work"
 
 retry() { for _ in {1..100}; do "$@" >/dev/null 2>&1 && return; sleep 0.2; done; return 1; }
@@ -37,20 +35,6 @@ END
 run_all "$python worker.py "{0,0.3,0.5} 2>&1 | cat >"$out/filelock-clean.log"
 run_all "$python worker.py "{0,0.3} "sleep 0.6; rm cache.lock" 2>&1 | cat >"$out/filelock-deleted.log"
 
-# flock(1) in a wrapper script, with the same fault.
-cat >nightly.sh <<'END'
-log() { echo "$(date '+%F %T.%3N') nightly[$$]: $*"; }
-sleep "$1"
-exec 9>nightly.lock
-log "waiting for lock on nightly.lock"
-flock 9
-log "got lock on nightly.lock"
-sleep 1
-log "releasing lock on nightly.lock"
-END
-run_all "bash nightly.sh "{0,0.3} | cat >"$out/flock-clean.log"
-run_all "bash nightly.sh "{0,0.4} "sleep 0.2; rm nightly.lock" | cat >"$out/flock-deleted.log"
-
 # redis-py's Lock, as MONITOR shows it. The fault: a job outlives its TTL instead of extending it.
 cat >job.py <<'END'
 import os, sys, time, redis
@@ -74,32 +58,3 @@ monitor() {
 }
 monitor redis-clean.log "$python job.py "{0,0.3}" 1.8 extend"
 monitor redis-overrun.log "$python job.py 0 1.8 no" "$python job.py 0.3 0.8 no"
-
-# Two transactions that update two rows, in the same order or in opposite orders.
-transfer() { # SLEEP_FUNCTION FROM TO
-	echo "BEGIN; UPDATE accounts SET n = n - 1 WHERE id = $2; SELECT $1(1);" \
-		"UPDATE accounts SET n = n + 1 WHERE id = $3; COMMIT;"
-}
-schema='CREATE TABLE accounts (id int PRIMARY KEY, n int); INSERT INTO accounts VALUES (1, 0), (2, 0);'
-
-as_postgres=()
-[ "$(id -u)" != 0 ] || as_postgres=(setpriv --reuid postgres --regid postgres --init-groups)
-"${as_postgres[@]}" initdb -A trust -U app -D pg >/dev/null
-"${as_postgres[@]}" postgres -D pg -k "$work" -h '' -c log_lock_waits=on -c deadlock_timeout=200ms 2>>pg.log &
-pg() { psql -qh "$work" -U app -d postgres -c "$1" >/dev/null 2>&1; }
-retry pg "$schema"
-: >pg.log
-run_all "pg '$(transfer pg_sleep 1 2)'" "sleep 0.3; pg '$(transfer pg_sleep 1 2)'"
-cp pg.log "$out/postgresql-clean.log"
-: >pg.log
-run_all "pg '$(transfer pg_sleep 1 2)'" "sleep 0.4; pg '$(transfer pg_sleep 2 1)'"
-cp pg.log "$out/postgresql-deadlock.log"
-
-mariadb-install-db --no-defaults --datadir="$work/my" >/dev/null
-mariadbd --no-defaults --datadir="$work/my" --socket="$work/my.sock" --skip-networking --user="$(id -un)" \
-	--innodb-print-all-deadlocks 2>>my.log &
-my() { mariadb --no-defaults -S "$work/my.sock" test -e "$1" >/dev/null 2>&1; }
-retry my "$schema"
-: >my.log
-run_all "my '$(transfer sleep 1 2)'" "sleep 0.4; my '$(transfer sleep 2 1)'"
-cp my.log "$out/mariadb-deadlock.log"

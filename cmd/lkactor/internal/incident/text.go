@@ -1,0 +1,174 @@
+package incident
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
+)
+
+// maxLosses is the number of lost leases that are explained after the events.
+const maxLosses = 20
+
+// writeState prints the holders and queues at the time of --at.
+func (f *explainFlags) writeState(cmd *cobra.Command, log *trace.Log, w io.Writer) error {
+	var state trace.State
+	var gap *trace.Event
+	passed := false
+	err := f.each(cmd, log, func(e *trace.Event) error {
+		// The snapshot after a gap has leases that were granted before it, so stop for good.
+		passed = passed || isAfter(e.At, f.to)
+		if passed {
+			return nil
+		}
+		if e.Kind == trace.Gap && isAfter(e.Expires, f.to) {
+			gap = e
+			passed = true
+		}
+		state.Add(e)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if gap != nil {
+		return cli.Exitf(cli.ExitFailed, "the state at %s is unknown: from %s, %s; try another member's history",
+			f.to, gap.At, gap.Text)
+	}
+	return f.printState(w, &state)
+}
+
+func (f *explainFlags) printState(w io.Writer, state *trace.State) error {
+	locks := state.Locks(f.from, f.lock, f.client)
+	if len(locks) == 0 && f.lock != "" && f.client == "" && f.json {
+		locks = append(locks, &trace.LockState{Event: "state", At: f.from, Lock: f.lock})
+	}
+	if f.json {
+		for _, l := range locks {
+			if err := cli.WriteJSON(w, l); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	text := fmt.Sprintf("State at %s\n", f.from)
+	for _, l := range locks {
+		text += l.String() + "\n"
+	}
+	if len(locks) == 0 {
+		text += f.nothingHeld() + "\n"
+	}
+	_, err := io.WriteString(w, text)
+	return err
+}
+
+func (f *explainFlags) nothingHeld() string {
+	switch {
+	case f.client != "":
+		return "No matching lock was held or awaited by " + escape.Quoted(f.client) + "."
+	case f.lock != "":
+		return escape.Terminal(f.lock) + " was free."
+	}
+	return "All locks were free."
+}
+
+// writeEvents prints the state at --from, the matching events, the lost leases and a summary.
+func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writer) error {
+	var (
+		state   trace.State
+		summary trace.Summary
+		losses  []*trace.Loss
+		lost    int
+	)
+	needsState := f.from.Valid && !f.problems
+	printedState := false
+	printStart := func() error {
+		needsState = false
+		printedState = len(state.Locks(f.from, f.lock, f.client)) > 0
+		if !printedState {
+			return nil
+		}
+		if err := f.printState(w, &state); err != nil || f.json {
+			return err
+		}
+		_, err := fmt.Fprintln(w)
+		return err
+	}
+	err := f.each(cmd, log, func(e *trace.Event) error {
+		if f.precedesWindow(e) {
+			if needsState {
+				state.Add(e)
+			}
+			return nil
+		}
+		if needsState {
+			if e.Kind == trace.Gap && isBefore(e.At, f.from) {
+				state.Add(e) // the window begins in the gap
+			}
+			if err := printStart(); err != nil {
+				return err
+			}
+		}
+		if isAfter(e.At, f.to) || !e.Involves(f.lock, f.client) {
+			return nil
+		}
+		summary.Add(e)
+		if e.Loss != nil {
+			lost++
+			if len(losses) < maxLosses {
+				losses = append(losses, e.Loss)
+			}
+		}
+		return f.printEvent(w, e)
+	})
+	if err == nil && needsState {
+		err = printStart()
+	}
+	switch {
+	case err != nil:
+		return err
+	case summary.Events == 0 && printedState && !f.json:
+		_, err = fmt.Fprintln(w, "Nothing changed in this period.")
+		return err
+	case summary.Events == 0 && !printedState:
+		cli.PrintLine(cmd.ErrOrStderr(), "lkactor: no event matches")
+		return nil
+	case f.json:
+		return nil
+	}
+	text := ""
+	if f.problems && !summary.HasProblems() {
+		text = "No problems found.\n"
+	}
+	for _, loss := range losses {
+		text += "\n" + loss.String() + "\n"
+	}
+	if lost > len(losses) {
+		text += fmt.Sprintf("\n%d more leases were lost. Select one with --client or --lock.\n", lost-len(losses))
+	}
+	_, err = fmt.Fprintf(w, "%s\n%s\n", text, &summary)
+	return err
+}
+
+// precedesWindow reports whether e is over before --from.
+func (f *explainFlags) precedesWindow(e *trace.Event) bool {
+	if e.Kind == trace.Gap {
+		return isBefore(e.Expires, f.from)
+	}
+	return isBefore(e.At, f.from)
+}
+
+func (f *explainFlags) printEvent(w io.Writer, e *trace.Event) error {
+	if f.problems && !e.IsProblem() && e.Kind != trace.Gap {
+		return nil
+	}
+	if f.json {
+		return cli.WriteJSON(w, e)
+	}
+	_, err := fmt.Fprintln(w, e)
+	return err
+}

@@ -1,0 +1,39 @@
+package trace
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/leasekeeper/lkactor/sequencer/history"
+)
+
+func TestHourOfTwoDaysReadsFewFiles(t *testing.T) {
+	const hours = 48
+	dir := t.TempDir()
+	for hour := range hours {
+		text := fmt.Sprintf(`{"lkactor":2}
+{"engine":{"clusterVersion":1,"epoch":"2026-03-01T00:00:00Z","applied":%d,"time":%d}}
+{"time":%d,"tick":{}}
+`, hour, time.Duration(hour)*time.Hour, time.Duration(hour+1)*time.Hour)
+		if err := os.WriteFile(filepath.Join(dir, history.FileName(uint64(hour+1))), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for minute := 0; minute <= (hours-1)*60; minute += 97 {
+		log, err := NewDirectory(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		log.From = time.Date(2026, 3, 1, 0, minute, 0, 0, time.UTC)
+		log.To = log.From.Add(time.Hour)
+		var read int
+		log.Progress = func(int, int) { read++ }
+		err = log.Run(t.Context(), func(e *Event) error { return fmt.Errorf("unexpected event: %s", e) })
+		if err != nil || read > 3 || log.Last.Wall.Before(log.To) {
+			t.Errorf("from %v: read %d files up to %s, error %v", log.From, read, log.Last, err)
+		}
+	}
+}

@@ -1,0 +1,118 @@
+package trace
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+)
+
+// A State holds the holders and queues that result from a sequence of events. The zero value is
+// empty.
+type State struct {
+	claims map[holder]*Claim
+	added  int
+}
+
+// A LockState is the state of one lock at one time.
+type LockState struct {
+	Event   string   `json:"event"` // always "state", to tell it from an [Event] in JSON output
+	At      Time     `json:"at"`
+	Lock    string   `json:"lock"`
+	Holders []*Claim `json:"holders"`
+	Waiters []*Claim `json:"waiters"` // in queue order
+	MinHold *Claim   `json:"min_hold,omitzero"`
+}
+
+// A Claim is a lease, a queued request or a minimum hold, in the form of the event that began it.
+type Claim struct {
+	Event
+	Revoked bool `json:"revoked,omitzero"`
+
+	order int
+}
+
+// Add applies the next event.
+func (s *State) Add(e *Event) {
+	if s.claims == nil || e.Kind == Gap {
+		s.claims = make(map[holder]*Claim)
+	}
+	key := holder{e.Lock, e.Client}
+	if e.Kind == MinHoldStarted || e.Kind == MinHoldEnded {
+		key.client = "" // the same client may queue again meanwhile
+	}
+	switch e.Kind {
+	case Queued, Granted, MinHoldStarted:
+		s.added++
+		s.claims[key] = &Claim{Event: *e, order: s.added}
+	case Released, Expired, Withdrawn, MinHoldEnded:
+		delete(s.claims, key)
+	case Renewed, Revoked:
+		if c := s.claims[key]; c != nil {
+			c.Expires = e.Expires
+			c.Revoked = c.Revoked || e.Kind == Revoked
+		}
+	}
+}
+
+// Locks returns the locks in use that involve the given lock and client, as for [Event.Involves],
+// in name order. The time only labels the result.
+func (s *State) Locks(at Time, lock, client string) []*LockState {
+	claims := slices.SortedFunc(maps.Values(s.claims), func(a, b *Claim) int {
+		return cmp.Or(strings.Compare(a.Lock, b.Lock), cmp.Compare(a.order, b.order))
+	})
+	involved := make(map[string]bool)
+	for _, c := range claims {
+		if c.Involves(lock, client) {
+			involved[c.Lock] = true
+		}
+	}
+	var locks []*LockState
+	for _, c := range claims {
+		if !involved[c.Lock] {
+			continue
+		}
+		if len(locks) == 0 || locks[len(locks)-1].Lock != c.Lock {
+			locks = append(locks, &LockState{Event: "state", At: at, Lock: c.Lock})
+		}
+		l := locks[len(locks)-1]
+		switch c.Kind {
+		case Granted:
+			l.Holders = append(l.Holders, c)
+		case Queued:
+			l.Waiters = append(l.Waiters, c)
+		default:
+			l.MinHold = c
+		}
+	}
+	return locks
+}
+
+// String describes the lock on several lines, without a final newline.
+func (l *LockState) String() string {
+	reference := &Event{At: l.At}
+	lines := []string{escape.Terminal(l.Lock) + ":"}
+	for _, c := range l.Holders {
+		line := fmt.Sprintf("  held by %s%s with token %d since %s",
+			describeClient(c.session), c.mode(), c.Token, reference.format(c.At))
+		if c.Revoked {
+			line += ", revoked"
+		}
+		if c.Expires.Valid {
+			line += ", until " + reference.format(c.Expires)
+		}
+		lines = append(lines, line)
+	}
+	if c := l.MinHold; c != nil {
+		lines = append(lines, fmt.Sprintf("  blocked by the minimum hold of token %d until %s",
+			c.Token, reference.format(c.Expires)))
+	}
+	for i, c := range l.Waiters {
+		lines = append(lines, fmt.Sprintf("  %d. %s%s has waited since %s",
+			i+1, describeClient(c.session), c.mode(), reference.format(c.At)))
+	}
+	return strings.Join(lines, "\n")
+}
