@@ -66,6 +66,21 @@ func (d *deadlines) next() lease.Instant {
 	return d.heap[0].at
 }
 
+// earliest returns the indexes with the n earliest deadlines, in order.
+func (d *deadlines) earliest(n int) []int {
+	var popped []heapEntry
+	for len(popped) < n && d.next() != lease.Never {
+		popped = append(popped, d.heap[0])
+		d.pop()
+	}
+	indexes := make([]int, len(popped))
+	for i, e := range popped {
+		d.set(e.index, e.at)
+		indexes[i] = e.index
+	}
+	return indexes
+}
+
 // pop cancels the deadline that due has just found, and returns its index.
 func (d *deadlines) pop() int {
 	index := d.heap[0].index

@@ -4,9 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"strings"
-	"time"
-
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
@@ -18,10 +15,14 @@ import (
 // delays other requests.
 const maxSurveyed = wire.MaxPageBytes / wire.ExaminedItemBytes
 
+// maxOldestRequests is the number of oldest requests with which a survey starts.
+const maxOldestRequests = 256
+
 func (v view) getStats() *pb.Response {
 	live := v.m.live
 	resp := new(pb.GetStatsResponse)
-	s := survey{view: v, chains: make(map[*lockRecord]chain), byClient: make(map[*lease.Client]*blocker)}
+	s := survey{view: v, queues: make(map[*lockRecord]*queue), byClient: make(map[*lease.Client]*blocker)}
+	s.visitOldest()
 	visit := func(lock string) bool {
 		s.visit(v.m.locks.get(lock))
 		return !s.truncated
@@ -32,9 +33,9 @@ func (v view) getStats() *pb.Response {
 			HeldLocks:      uint32(live.locks.inUse.Len()),
 			ContendedLocks: uint32(live.locks.contended.Len()),
 			Waiters:        uint32(v.m.waiters),
+			LongestWait:    v.since(min(v.m.OldestRequest(), max(v.at, v.m.now))),
 		}
 		live.locks.queues.Ascend(func(q queueKey) bool { return visit(q.lock) })
-		resp.Totals.LongestWait = durationpb.New(s.longestWait())
 	} else {
 		for _, prefix := range v.user.Visible("") {
 			live.locks.contended.AscendGreaterOrEqual(prefix, func(lock string) bool {
@@ -43,8 +44,9 @@ func (v view) getStats() *pb.Response {
 		}
 	}
 	v.m.queryCost += s.examined * wire.ExaminedItemBytes
-	resp.Blockers = s.rank(1, func(b *blocker) int { return b.waiters })
-	resp.Roots = s.rank(2, func(b *blocker) int { return b.chainLength })
+	s.propagate()
+	resp.Blockers = s.rankByWaiters()
+	resp.Roots = s.rankRoots()
 	resp.Truncated = s.truncated
 	return &pb.Response{Result: &pb.Response_GetStats{GetStats: resp}}
 }
@@ -53,119 +55,223 @@ func (v view) getStats() *pb.Response {
 // locks, once each.
 type survey struct {
 	view
-	chains    map[*lockRecord]chain // the longest chain that starts at each visited lock
+	queues    map[*lockRecord]*queue
+	order     []*queue // each queue comes after those in which its holders wait
 	blockers  []*blocker
 	byClient  map[*lease.Client]*blocker
 	examined  int
 	truncated bool
 }
 
-// A chain is a sequence of sessions, each waiting for the next. The last one waits for root.
-type chain struct {
-	length int
-	root   *blocker
+// A backlog describes the sessions that wait behind a lock or a blocker, directly or through other
+// sessions.
+type backlog struct {
+	since       lease.Instant // when the earliest of them was queued
+	chainLength int           // the number of sessions in the longest wait chain
+	chainStart  *lease.Client // the session at the far end of that chain
 }
+
+// merge adds the sessions of other to b. Ties go to the older session, so that the result does not
+// depend on the order of the visits.
+func (b *backlog) merge(other backlog) {
+	b.since = min(b.since, other.since)
+	tied := other.chainLength == b.chainLength
+	if other.chainLength > b.chainLength || tied && other.chainStart.Age < b.chainStart.Age {
+		b.chainLength = other.chainLength
+		b.chainStart = other.chainStart
+	}
+}
+
+// A queue is a contended lock that the survey has visited.
+type queue struct {
+	lock   *lockRecord
+	behind backlog
+	holds  []hold
+}
+
+// A hold is a lease or minimum hold on a contended lock.
+type hold struct {
+	blocker *blocker
+	lock    *lockRecord
+	token   lease.Token
+	next    *queue // where the holder waits, or nil if it is a root or the survey stopped there
+}
+
+func (h hold) queueKey() queueKey { return queueKey{h.lock.Waiters, h.lock.name} }
 
 // A blocker is a session or a minimum hold.
 type blocker struct {
-	client      *clientRecord // nil for a minimum hold
-	minHold     *lease.Lease  // nil for a session
-	age         lease.Age
-	lock        *lockRecord // of the blocker's locks, the one with the longest queue
-	waiters     int
-	since       lease.Instant // when the earliest waiter was queued
-	chainLength int
-	chainStart  *lease.Client
+	client  *clientRecord // nil for a minimum hold
+	minHold *lease.Lease  // nil for a session
+	root    bool          // it is not waiting for a lock that the user may see
+	waiters int           // direct waiters only
+	since   lease.Instant // when the earliest direct waiter was queued
+	behind  backlog
+	busiest hold // the hold with the longest queue
+	oldest  hold // the hold with the longest wait behind it
 }
 
-// visit credits the holders of a contended lock with its waiters, and returns the longest chain
-// that starts with one of those waiters. It ignores chains that it cannot follow to their end
-// within maxSurveyed, and returns the zero chain if no other chain remains. The recursion
+// visitOldest visits the locks of the oldest requests, so that a stuck job is found however many
+// busy locks there are. It leaves half of maxSurveyed for the longest queues, unless a chain needs
+// more.
+func (s *survey) visitOldest() {
+	for _, index := range s.m.queuedSince.earliest(maxOldestRequests) {
+		if s.examined >= maxSurveyed/2 {
+			return
+		}
+		if lock := s.m.clients.at(index).Waiting; s.sees(lock) {
+			s.visit(s.m.locks.get(lock))
+		}
+	}
+}
+
+// visit credits the holders of a contended lock with its waiters, and visits the locks for which
+// those holders wait. It returns nil if the survey has reached maxSurveyed. The recursion
 // terminates because the wait-for graph has no cycle between commands (D3).
-func (s *survey) visit(l *lockRecord) chain {
-	longest, visited := s.chains[l]
-	if visited {
-		return longest
+func (s *survey) visit(l *lockRecord) *queue {
+	if q := s.queues[l]; q != nil {
+		return q
 	}
 	if s.examined >= maxSurveyed {
 		s.truncated = true
-		return chain{}
+		return nil
 	}
 	d := s.m.describeLock(l, lockactor.Describe{MaxHolders: MaxSummaryItems, MaxWaiters: 1})
 	s.examined += 1 + len(d.Holders)
 	head := &d.Waiters[0]
+	q := &queue{lock: l, behind: backlog{since: head.Since, chainLength: 1, chainStart: head.Client}}
 	if d.MinHold != nil {
 		// A minimum hold ends the chain. It expires at its deadline, even if its session is now
 		// waiting for another lock.
-		b := &blocker{minHold: d.MinHold, age: d.MinHold.Client.Age, lock: l, waiters: l.Waiters, since: head.Since}
-		s.blockers = append(s.blockers, b)
-		longest = chain{1, b}
+		b := s.newBlocker()
+		b.minHold = d.MinHold
+		b.root = true
+		q.holds = append(q.holds, b.credit(q, d.MinHold.Token))
 	}
-	for _, h := range d.Holders {
-		b := s.credit(h.Client, l, head.Since)
-		rest := chain{root: b}
-		if next := b.client.Waiting; next != "" && s.sees(next) {
-			rest = s.visit(s.m.locks.get(next))
+	for _, holder := range d.Holders {
+		b := s.blockerOf(holder.Client)
+		h := b.credit(q, holder.Token)
+		if !b.root {
+			h.next = s.visit(s.m.locks.get(b.client.Waiting))
 		}
-		if rest.root != nil && rest.length >= longest.length {
-			longest = chain{rest.length + 1, rest.root}
-		}
+		q.holds = append(q.holds, h)
 	}
-	if root := longest.root; root != nil && longest.length > root.chainLength {
-		root.chainLength = longest.length
-		root.chainStart = head.Client
-	}
-	s.chains[l] = longest
-	return longest
+	s.queues[l] = q
+	s.order = append(s.order, q)
+	return q
 }
 
-// credit attributes the waiters of l to one of its holders. The argument since is when the first
-// waiter was queued.
-func (s *survey) credit(holder *lease.Client, l *lockRecord, since lease.Instant) *blocker {
-	b := s.byClient[holder]
-	if b == nil {
-		b = &blocker{client: s.m.clients.at(holder.Index), age: holder.Age, lock: l, since: since}
-		s.byClient[holder] = b
-		s.blockers = append(s.blockers, b)
-	}
-	if l.Waiters > b.lock.Waiters {
-		b.lock = l
-	}
-	b.waiters += l.Waiters
-	b.since = min(b.since, since)
+func (s *survey) newBlocker() *blocker {
+	b := &blocker{since: lease.Never, behind: backlog{since: lease.Never}}
+	s.blockers = append(s.blockers, b)
 	return b
 }
 
-// longestWait returns the longest time that a request for a visited lock has been queued.
-func (s *survey) longestWait() time.Duration {
-	now := max(s.at, s.m.now)
-	earliest := now
-	for _, b := range s.blockers {
-		earliest = min(earliest, b.since)
+// blockerOf returns the blocker for a session, and creates it if necessary.
+func (s *survey) blockerOf(holder *lease.Client) *blocker {
+	b := s.byClient[holder]
+	if b == nil {
+		b = s.newBlocker()
+		b.client = s.m.clients.at(holder.Index)
+		b.root = b.client.Waiting == "" || !s.sees(b.client.Waiting)
+		s.byClient[holder] = b
 	}
-	return time.Duration(now.Sub(earliest))
+	return b
 }
 
-// rank returns the blockers with the highest scores, omitting those below minScore.
-func (s *survey) rank(minScore int, score func(*blocker) int) (out []*pb.GetStatsResponse_Blocker) {
-	ranked := slices.DeleteFunc(slices.Clone(s.blockers), func(b *blocker) bool { return score(b) < minScore })
-	slices.SortFunc(ranked, func(a, b *blocker) int {
-		return cmp.Or(score(b)-score(a), cmp.Compare(a.since, b.since), cmp.Compare(a.age, b.age))
+// credit attributes the direct waiters of q to b, which holds its lock with the given token.
+func (b *blocker) credit(q *queue, token lease.Token) hold {
+	h := hold{blocker: b, lock: q.lock, token: token}
+	if b.waiters == 0 || longerQueue(h.queueKey(), b.busiest.queueKey()) {
+		b.busiest = h
+	}
+	b.waiters += q.lock.Waiters
+	b.since = min(b.since, q.behind.since)
+	return h
+}
+
+// propagate passes the backlog of each queue along the wait chains to the root blockers.
+func (s *survey) propagate() {
+	for _, q := range slices.Backward(s.order) {
+		for _, h := range q.holds {
+			b := h.blocker
+			tied := q.behind.since == b.behind.since
+			if q.behind.since < b.behind.since || tied && h.lock.name < b.oldest.lock.name {
+				b.oldest = h
+			}
+			b.behind.merge(q.behind)
+			if h.next != nil {
+				extended := q.behind
+				extended.chainLength++
+				h.next.behind.merge(extended)
+			}
+		}
+	}
+}
+
+// rankByWaiters returns the blockers with the most direct waiters.
+func (s *survey) rankByWaiters() []*pb.GetStatsResponse_Blocker {
+	holds := make([]hold, len(s.blockers))
+	for i, b := range s.blockers {
+		holds[i] = b.busiest
+	}
+	return s.rank(holds, func(a, b *blocker) int {
+		return cmp.Or(cmp.Compare(b.waiters, a.waiters), cmp.Compare(a.since, b.since))
 	})
-	for _, b := range ranked[:min(len(ranked), MaxSummaryItems)] {
-		entry := &pb.GetStatsResponse_Blocker{
-			Lock:          b.lock.name,
-			MinHold:       s.minHold(b.minHold),
-			DirectWaiters: uint32(b.waiters),
-			LongestWait:   s.since(b.since),
-			ChainLength:   uint32(b.chainLength),
-			ChainStart:    wire.Session(b.chainStart),
+}
+
+// rankRoots returns the root blockers with the longest waits behind them.
+func (s *survey) rankRoots() []*pb.GetStatsResponse_Blocker {
+	var holds []hold
+	for _, b := range s.blockers {
+		if b.root {
+			holds = append(holds, b.oldest)
 		}
-		if b.client != nil {
-			entry.Holder = s.holder(s.m.leaseOf(b.client, entry.Lock))
-			entry.WaitingFor = s.waitingFor(b.client)
+	}
+	return s.rank(holds, func(a, b *blocker) int {
+		return cmp.Or(cmp.Compare(a.behind.since, b.behind.since), cmp.Compare(b.behind.chainLength, a.behind.chainLength))
+	})
+}
+
+// rank sorts holds by their blockers and describes the first ones. It lists each lock once. Of
+// holders that compare equal, it lists the one that has held the lock the longest.
+func (s *survey) rank(holds []hold, compare func(a, b *blocker) int) (out []*pb.GetStatsResponse_Blocker) {
+	slices.SortFunc(holds, func(a, b hold) int {
+		if order := compare(a.blocker, b.blocker); order != 0 {
+			return order
 		}
-		out = append(out, entry)
+		return cmp.Or(strings.Compare(a.lock.name, b.lock.name), cmp.Compare(a.token, b.token))
+	})
+	listed := make(map[*lockRecord]bool)
+	for _, h := range holds {
+		if len(out) == MaxSummaryItems {
+			break
+		}
+		if !listed[h.lock] {
+			listed[h.lock] = true
+			out = append(out, s.describe(h))
+		}
 	}
 	return out
+}
+
+func (s *survey) describe(h hold) *pb.GetStatsResponse_Blocker {
+	b := h.blocker
+	entry := &pb.GetStatsResponse_Blocker{
+		Lock:              h.lock.name,
+		HolderCount:       uint32(h.lock.Holders),
+		MinHold:           s.minHold(b.minHold),
+		DirectWaiters:     uint32(b.waiters),
+		LongestWait:       s.since(b.since),
+		LongestWaitBehind: s.since(b.behind.since),
+	}
+	if b.root {
+		entry.ChainLength = uint32(b.behind.chainLength)
+		entry.ChainStart = wire.Session(b.behind.chainStart)
+	}
+	if b.client != nil {
+		entry.Holder = s.holder(s.m.leaseOf(b.client, entry.Lock))
+		entry.WaitingFor = s.waitingFor(b.client)
+	}
+	return entry
 }

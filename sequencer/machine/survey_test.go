@@ -50,7 +50,7 @@ func TestA6_BlockersAreRankedByDirectWaiters(t *testing.T) {
 	stats := statsOf(f, access.Local())
 	machinetest.WantLines(t, stats.Blockers, describeBlocker,
 		"both holds=team/y waiters=3 wait=0s awaits=a chain=0,",
-		"a holds=a waiters=2 wait=0s awaits= chain=2,2",
+		"a holds=a waiters=2 wait=0s awaits= chain=2,1",
 		"b holds=b waiters=2 wait=0s awaits= chain=1,b-waiter0",
 		"early holds=early waiters=1 wait=1s awaits= chain=1,early-waiter0")
 	if s := stats.Totals; s.Sessions != 12 || s.HeldLocks != 7 || s.ContendedLocks != 5 || s.Waiters != 8 ||
@@ -60,7 +60,7 @@ func TestA6_BlockersAreRankedByDirectWaiters(t *testing.T) {
 
 	stats = statsOf(f, teamViewer)
 	machinetest.WantLines(t, stats.Blockers, describeBlocker, "both holds=team/y waiters=3 wait=0s awaits=(redacted) chain=1,1")
-	if stats.Totals != nil || stats.Samples != nil || stats.Roots != nil {
+	if stats.Totals != nil || stats.Samples != nil || len(stats.Roots) != 1 {
 		t.Errorf("a user with one prefix got %v", stats)
 	}
 }
@@ -78,7 +78,7 @@ func TestA6_RootOfAnOutrankedChainIsReported(t *testing.T) {
 	for i := 1; i < 8; i++ {
 		f.Acquire(fmt.Sprint("job", i), fmt.Sprint("L", i), fmt.Sprint("L", i-1))
 	}
-	machinetest.WantLines(t, statsOf(f, access.Local()).Roots, describeBlocker, "root holds=R waiters=1 wait=0s awaits= chain=8,job7")
+	machinetest.WantLines(t, statsOf(f, access.Local()).Roots[:1], describeBlocker, "root holds=R waiters=1 wait=0s awaits= chain=8,job7")
 }
 
 func TestA6_MinimumHoldIsARoot(t *testing.T) {
@@ -91,23 +91,66 @@ func TestA6_MinimumHoldIsARoot(t *testing.T) {
 	f.Acquire("b", "A")
 	f.Acquire("bystander", "B")
 	f.Acquire("cron", "B") // does not prolong the hold
-	machinetest.WantLines(t, statsOf(f, access.Local()).Roots, describeBlocker, "min-hold:cron holds=M waiters=1 wait=0s awaits= chain=2,b")
+	machinetest.WantLines(t, statsOf(f, access.Local()).Roots[:1], describeBlocker, "min-hold:cron holds=M waiters=1 wait=0s awaits= chain=2,b")
 }
 
 func TestA6_TruncatedChainHasNoRoot(t *testing.T) {
 	f := machinetest.NewFleet(t)
-	for i := range machine.MaxSurveyed/2 - 2 { // the remaining budget covers two of the chain's three locks
-		f.Queue(fmt.Sprint("busy", i), 1)
+	// The budget covers all but the last lock of the chain.
+	const last = machine.MaxSurveyed / 2
+	for i := range last + 1 {
+		f.Acquire(fmt.Sprint("job", i), fmt.Sprint("L", i))
 	}
-	f.Acquire("root", "z3")
-	f.Acquire("a", "z2", "z3")
-	f.Acquire("b", "z1", "z2")
-	f.Acquire("c", "z1")
+	f.Acquire("first", "L0")
+	f.Sleep(time.Second)
+	for i := range last {
+		f.Acquire(fmt.Sprint("job", i), fmt.Sprint("L", i+1))
+	}
 	if stats := statsOf(f, access.Local()); !stats.Truncated || stats.Roots != nil {
 		t.Errorf("got truncated=%v and roots %v, want true and none", stats.Truncated, stats.Roots)
 	}
-	f.Close("busy0-waiter0")
-	machinetest.WantLines(t, statsOf(f, access.Local()).Roots, describeBlocker, "root holds=z3 waiters=1 wait=0s awaits= chain=3,c")
+	f.Close("first")
+	machinetest.WantLines(t, statsOf(f, access.Local()).Roots, describeBlocker,
+		"job4096 holds=L4096 waiters=1 wait=0s awaits= chain=4096,job0")
+}
+
+func TestA6_RootsAreRankedByTheLongestWaitBehindThem(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	f.Acquire("hung", "R", "other")
+	f.Acquire("middle", "M")
+	f.Acquire("last", "M")
+	f.Sleep(time.Second)
+	for i := range 6 {
+		f.Request(&pb.AcquireRequest{SessionId: fmt.Sprint("gpu", i), Lock: "gpus", Mode: pb.Mode_MODE_SHARED, Limit: 3})
+	}
+	f.Sleep(time.Second)
+	f.Acquire("middle", "R")
+	f.Acquire("1", "other")
+	f.Acquire("2", "other")
+	describe := func(b *pb.GetStatsResponse_Blocker) string {
+		return fmt.Sprint(b.Holder.Session.Name, " ", b.Lock, " ", b.HolderCount, " ", b.LongestWaitBehind.AsDuration())
+	}
+	stats := statsOf(f, access.Local())
+	machinetest.WantLines(t, stats.Roots, describe, "hung R 1 2s", "gpu0 gpus 3 1s")
+	machinetest.WantLines(t, stats.Blockers, describe, "gpu0 gpus 3 1s", "hung other 1 2s", "middle M 1 2s")
+}
+
+func TestA6_TruncatedSurveyFindsTheOldestWaits(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	for _, lock := range []string{"secret", "team/z1", "team/z2"} {
+		f.Queue(lock, 1)
+		f.Sleep(time.Second)
+	}
+	for i := range machine.MaxSurveyed / 2 {
+		f.Queue(fmt.Sprint("team/busy", i), 2)
+	}
+	lockOf := (*pb.GetStatsResponse_Blocker).GetLock
+	stats := statsOf(f, access.Local())
+	if !stats.Truncated || stats.Totals.LongestWait.AsDuration() != 3*time.Second {
+		t.Errorf("got truncated=%v and totals %v", stats.Truncated, stats.Totals)
+	}
+	machinetest.WantLines(t, stats.Roots[:3], lockOf, "secret", "team/z1", "team/z2")
+	machinetest.WantLines(t, statsOf(f, teamViewer).Roots[:2], lockOf, "team/z1", "team/z2")
 }
 
 func TestS_StatsExamineOnlyContendedLocks(t *testing.T) {

@@ -2126,12 +2126,13 @@ type GetStatsResponse struct {
 	SamplePeriod *durationpb.Duration       `protobuf:"bytes,3,opt,name=sample_period,json=samplePeriod,proto3" json:"sample_period,omitempty"`
 	// The 10 blockers with the most direct waiters, then with the longest wait.
 	Blockers []*GetStatsResponse_Blocker `protobuf:"bytes,4,rep,name=blockers,proto3" json:"blockers,omitempty"`
-	// The 10 blockers with the highest chain_length, if that is at least 2. None of them is waiting,
-	// except for a lock that the user may not see.
+	// The 10 root blockers with the highest longest_wait_behind. None of them is waiting, except for
+	// a lock that the user may not see.
 	Roots []*GetStatsResponse_Blocker `protobuf:"bytes,5,rep,name=roots,proto3" json:"roots,omitempty"`
-	// Set if the search for blockers stopped after 8,192 locks and holders. It takes the longest
-	// queues first if the user has a role on the empty prefix, and otherwise goes by name. A chain
-	// that it could not follow to its end has no entry in roots.
+	// Set if the search for blockers stopped after 8,192 locks and holders. It starts with the
+	// service's 256 oldest requests. It then takes the longest queues first if the user has a role on
+	// the empty prefix, and otherwise goes by name. A chain that it could not follow to its end has no
+	// entry in roots.
 	Truncated     bool `protobuf:"varint,6,opt,name=truncated,proto3" json:"truncated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3323,7 +3324,7 @@ type GetStatsResponse_Totals struct {
 	// The locks that have waiters.
 	ContendedLocks uint32 `protobuf:"varint,3,opt,name=contended_locks,json=contendedLocks,proto3" json:"contended_locks,omitempty"`
 	Waiters        uint32 `protobuf:"varint,4,opt,name=waiters,proto3" json:"waiters,omitempty"`
-	// The longest time that a request has been queued so far. A lower bound if truncated is set.
+	// The longest time that a request has been queued so far.
 	LongestWait   *durationpb.Duration `protobuf:"bytes,5,opt,name=longest_wait,json=longestWait,proto3" json:"longest_wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3471,10 +3472,16 @@ type GetStatsResponse_Blocker struct {
 	ChainLength uint32 `protobuf:"varint,5,opt,name=chain_length,json=chainLength,proto3" json:"chain_length,omitempty"`
 	// The session at the other end of that chain.
 	ChainStart *SessionInfo `protobuf:"bytes,6,opt,name=chain_start,json=chainStart,proto3" json:"chain_start,omitempty"`
-	// Of the locks that it blocks, the one with the longest queue.
+	// One of the locks that it blocks: in blockers the one with the longest queue, and in roots the
+	// one with the longest wait behind it.
 	Lock string `protobuf:"bytes,7,opt,name=lock,proto3" json:"lock,omitempty"`
 	// Set instead of holder for a minimum hold.
-	MinHold       *MinHold `protobuf:"bytes,8,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
+	MinHold *MinHold `protobuf:"bytes,8,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
+	// The longest time that a request has been queued behind it, directly or through other
+	// sessions.
+	LongestWaitBehind *durationpb.Duration `protobuf:"bytes,9,opt,name=longest_wait_behind,json=longestWaitBehind,proto3" json:"longest_wait_behind,omitempty"`
+	// The number of holders of lock. A list has one entry for all of them.
+	HolderCount   uint32 `protobuf:"varint,10,opt,name=holder_count,json=holderCount,proto3" json:"holder_count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3563,6 +3570,20 @@ func (x *GetStatsResponse_Blocker) GetMinHold() *MinHold {
 		return x.MinHold
 	}
 	return nil
+}
+
+func (x *GetStatsResponse_Blocker) GetLongestWaitBehind() *durationpb.Duration {
+	if x != nil {
+		return x.LongestWaitBehind
+	}
+	return nil
+}
+
+func (x *GetStatsResponse_Blocker) GetHolderCount() uint32 {
+	if x != nil {
+		return x.HolderCount
+	}
+	return 0
 }
 
 type BatchResponse_Item struct {
@@ -3777,7 +3798,7 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\tdeadlocks\x18\x01 \x03(\v2\x11.lkactor.v1.EventR\tdeadlocks\x12-\n" +
 	"\bexpiries\x18\x02 \x03(\v2\x11.lkactor.v1.EventR\bexpiries\x12:\n" +
 	"\x0frejected_writes\x18\x03 \x03(\v2\x11.lkactor.v1.EventR\x0erejectedWrites\"\x11\n" +
-	"\x0fGetStatsRequest\"\xa1\b\n" +
+	"\x0fGetStatsRequest\"\x8f\t\n" +
 	"\x10GetStatsResponse\x12;\n" +
 	"\x06totals\x18\x01 \x01(\v2#.lkactor.v1.GetStatsResponse.TotalsR\x06totals\x12=\n" +
 	"\asamples\x18\x02 \x03(\v2#.lkactor.v1.GetStatsResponse.SampleR\asamples\x12>\n" +
@@ -3795,7 +3816,7 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\x06Sample\x12\x16\n" +
 	"\x06grants\x18\x01 \x01(\rR\x06grants\x126\n" +
 	"\tmean_wait\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\bmeanWait\x124\n" +
-	"\bmax_wait\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\amaxWait\x1a\xdc\x02\n" +
+	"\bmax_wait\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\amaxWait\x1a\xca\x03\n" +
 	"\aBlocker\x12*\n" +
 	"\x06holder\x18\x01 \x01(\v2\x12.lkactor.v1.HolderR\x06holder\x12%\n" +
 	"\x0edirect_waiters\x18\x02 \x01(\rR\rdirectWaiters\x12<\n" +
@@ -3806,7 +3827,10 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\vchain_start\x18\x06 \x01(\v2\x17.lkactor.v1.SessionInfoR\n" +
 	"chainStart\x12\x12\n" +
 	"\x04lock\x18\a \x01(\tR\x04lock\x12.\n" +
-	"\bmin_hold\x18\b \x01(\v2\x13.lkactor.v1.MinHoldR\aminHold\"\x10\n" +
+	"\bmin_hold\x18\b \x01(\v2\x13.lkactor.v1.MinHoldR\aminHold\x12I\n" +
+	"\x13longest_wait_behind\x18\t \x01(\v2\x19.google.protobuf.DurationR\x11longestWaitBehind\x12!\n" +
+	"\fholder_count\x18\n" +
+	" \x01(\rR\vholderCount\"\x10\n" +
 	"\x0eGetUserRequest\"\x9d\x01\n" +
 	"\x0fGetUserResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12<\n" +
@@ -4085,54 +4109,55 @@ var file_lkactor_v1_lock_proto_depIdxs = []int32{
 	51,  // 85: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
 	68,  // 86: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
 	56,  // 87: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
-	43,  // 88: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
-	0,   // 89: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
-	2,   // 90: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
-	4,   // 91: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
-	6,   // 92: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
-	8,   // 93: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
-	10,  // 94: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
-	12,  // 95: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
-	14,  // 96: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
-	16,  // 97: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
-	18,  // 98: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
-	20,  // 99: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
-	22,  // 100: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
-	24,  // 101: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
-	26,  // 102: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
-	28,  // 103: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
-	30,  // 104: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
-	32,  // 105: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
-	34,  // 106: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
-	36,  // 107: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
-	38,  // 108: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
-	40,  // 109: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
-	1,   // 110: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
-	3,   // 111: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
-	5,   // 112: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
-	7,   // 113: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
-	9,   // 114: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
-	11,  // 115: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
-	13,  // 116: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
-	15,  // 117: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
-	17,  // 118: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
-	19,  // 119: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
-	21,  // 120: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
-	23,  // 121: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
-	25,  // 122: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
-	27,  // 123: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
-	29,  // 124: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
-	31,  // 125: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
-	33,  // 126: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
-	35,  // 127: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
-	37,  // 128: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
-	39,  // 129: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
-	41,  // 130: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
-	110, // [110:131] is the sub-list for method output_type
-	89,  // [89:110] is the sub-list for method input_type
-	89,  // [89:89] is the sub-list for extension type_name
-	89,  // [89:89] is the sub-list for extension extendee
-	0,   // [0:89] is the sub-list for field type_name
+	51,  // 88: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
+	43,  // 89: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
+	0,   // 90: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
+	2,   // 91: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
+	4,   // 92: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
+	6,   // 93: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
+	8,   // 94: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
+	10,  // 95: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
+	12,  // 96: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
+	14,  // 97: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
+	16,  // 98: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
+	18,  // 99: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
+	20,  // 100: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
+	22,  // 101: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
+	24,  // 102: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
+	26,  // 103: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
+	28,  // 104: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
+	30,  // 105: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
+	32,  // 106: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
+	34,  // 107: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
+	36,  // 108: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
+	38,  // 109: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
+	40,  // 110: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
+	1,   // 111: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
+	3,   // 112: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
+	5,   // 113: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
+	7,   // 114: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
+	9,   // 115: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
+	11,  // 116: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
+	13,  // 117: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
+	15,  // 118: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
+	17,  // 119: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
+	19,  // 120: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
+	21,  // 121: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
+	23,  // 122: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
+	25,  // 123: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
+	27,  // 124: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
+	29,  // 125: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
+	31,  // 126: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
+	33,  // 127: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
+	35,  // 128: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
+	37,  // 129: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
+	39,  // 130: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
+	41,  // 131: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
+	111, // [111:132] is the sub-list for method output_type
+	90,  // [90:111] is the sub-list for method input_type
+	90,  // [90:90] is the sub-list for extension type_name
+	90,  // [90:90] is the sub-list for extension extendee
+	0,   // [0:90] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_lock_proto_init() }

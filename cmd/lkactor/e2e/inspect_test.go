@@ -73,15 +73,20 @@ func TestWhyFindsTheRootBlockerAmongManyLocks(t *testing.T) {
 		busy.Go(func() { openSession(t, c, "busy", "elsewhere", locks...) })
 	}
 	busy.Wait()
-	for range 3 { // more direct waiters than any link of the chain
-		enqueue(t, openSession(t, c, "short", "elsewhere"), "busy/0/0")
-	}
 	openSession(t, c, "culprit", "host-17", "step/0")
 	for i := 1; i <= 8; i++ {
 		enqueue(t, openSession(t, c, fmt.Sprint("link-", i), "elsewhere", fmt.Sprint("step/", i)), fmt.Sprint("step/", i-1))
 	}
-	sh.run("lkactor why", 0, `^BLOCKED +SESSION +HOST +LOCK .*\n8 +culprit +host-17 +step/0 .*\n3 +busy .*\n$`)
-	sh.run("lkactor why --json", 0, `^\{"blocked":8,"lock":"step/0".*"host":"host-17".*\n.*\n$`)
+	for range 9 { // more waiters than the chain, but none has waited as long
+		enqueue(t, openSession(t, c, "short", "elsewhere"), "busy/0/0")
+	}
+	for range 3 {
+		_, err := openSession(t, c, "train", "elsewhere").Acquire(t.Context(), "gpus", client.Limit(3))
+		check(t, err)
+	}
+	enqueue(t, openSession(t, c, "train", "elsewhere"), "gpus", client.Limit(3))
+	sh.run("lkactor why", 0, `^BLOCKED +SESSION +HOST +LOCK .*\n8 +culprit +host-17 +step/0 .*\n9 +busy .*\n1 +train \+2 .*\n$`)
+	sh.run("lkactor why --json", 0, `^\{"blocked":8,"holderCount":1,"lock":"step/0","longestWait":"[\d.]+s".*"host":"host-17".*\n.*\n.*\n$`)
 	sh.run("lkactor why link-8", 0, `^blocked by culprit@host-17, which holds step/0 `)
 	sh.run("lkactor why step/0", 0, `^blocked by culprit@host-17, which holds step/0 `)
 	sh.run("lkactor why link-8 --json", 0, `^\{"blocker":\{"lock":"step/0".*"locks":\{"step/0":.*"step/7":.*\n$`)
@@ -129,8 +134,8 @@ func TestWhyAgreesWithGetStats(t *testing.T) {
 	var want string
 	for _, root := range stats.Roots {
 		session := cmp.Or(root.Holder.GetSession(), root.MinHold.GetSession())
-		want += fmt.Sprintf(`\{"blocked":%d,"lock":%q,"minHold":%t,"session":\{"id":%q.*\n`,
-			root.ChainLength, root.Lock, root.MinHold != nil, session.Id)
+		want += fmt.Sprintf(`\{"blocked":%d,"holderCount":%d,"lock":%q,"longestWait":"[^"]+","minHold":%t,"session":\{"id":%q.*\n`,
+			root.ChainLength, root.HolderCount, root.Lock, root.MinHold != nil, session.Id)
 	}
 	sh.run("lkactor why --json", 0, "^"+want+"$")
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-const chainsCard = "[data-key='Longest wait chains']"
+const rootsCard = "[data-key='Root blockers']"
 
 func sharedRequest(lock string) *pb.AcquireRequest {
 	return &pb.AcquireRequest{Lock: lock, Mode: pb.Mode_MODE_SHARED}
@@ -32,8 +32,8 @@ func TestConsoleTruncatedOverview(t *testing.T) {
 		history.job(80, fmt.Sprint("writer-", lock), "h", fmt.Sprint("busy/", lock))
 	}
 	p := openConsole(t, history.serve(t, server.Config{}).url, "")
-	p.awaitText(chainsCard, "this list is incomplete")
-	p.wantText(".tiles", "longest ≥")
+	p.awaitText(rootsCard, "this list is incomplete")
+	p.wantText(rootsCard+" tbody tr:first-child", "schema-migration", "8 deep")
 	p.screenshot("overview-truncated")
 }
 
@@ -128,7 +128,7 @@ func TestConsoleBlamesTheRightJob(t *testing.T) {
 	p := openConsole(t, s.url, "")
 	p.signIn("admin")
 
-	p.awaitText(chainsCard, "minimum hold of cron h cron")
+	p.awaitText(rootsCard, "minimum hold of cron h cron")
 	p.screenshot("overview-min-hold")
 	p.visit("#/lock?name=cron")
 	p.click("[data-key=History] a", "cron")

@@ -83,7 +83,8 @@ func TestConsolePages(t *testing.T) {
 		{"overview", "", []string{
 			"Sessions 72 Held locks 2,015 Contended locks 13 Waiters 20 longest 3", "Leader for", "/s over 1m",
 			"Wait of granted requests",
-			"schema-migration db-ops-02 warehouse/schema", "8 deep", "export-us-west batch-11 exports/daily",
+			"schema-migration db-ops-02 warehouse/schema", "8 deep", "train-ranker-1 +3",
+			"export-us-west batch-11 exports/daily",
 			"apply-refunds on billing-03 was aborted", "export-latam on batch-05 lost exports/daily (token 3)",
 			"A job tried to write key part-0007.parquet under exports/daily with token 3, last held by export-latam",
 		}},

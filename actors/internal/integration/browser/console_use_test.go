@@ -17,8 +17,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// The chain's root has only one direct waiter, so hundreds of sessions rank above it in "Top
-// blockers".
+// The chain's root has only one direct waiter, so hundreds of sessions rank above it in "Most
+// waiters".
 func TestConsoleFindsRootOfChainWithinThreeClicks(t *testing.T) {
 	t.Parallel()
 	history := new(past)
@@ -31,9 +31,9 @@ func TestConsoleFindsRootOfChainWithinThreeClicks(t *testing.T) {
 	const rootBlocker = "schema-migration on db-ops-02 has held warehouse/schema"
 
 	// From the overview, without knowing any name.
-	p.awaitText("[data-key='Longest wait chains']", "schema-migration db-ops-02")
-	if top := p.text("[data-key='Top blockers']"); strings.Contains(top, "schema-migration") {
-		t.Errorf("the root blocker is in Top blockers, want it ranked too low to appear: %s", top)
+	p.awaitText(rootsCard+" tbody tr:first-child", "schema-migration db-ops-02")
+	if top := p.text("[data-key='Most waiters']"); strings.Contains(top, "schema-migration") {
+		t.Errorf("the root blocker is in Most waiters, want it ranked too low to appear: %s", top)
 	}
 	p.click("a", "8 deep")
 	p.awaitText(".callout", rootBlocker)
@@ -76,7 +76,7 @@ func TestConsoleBranchesAndRedaction(t *testing.T) {
 	p.wantText(".graph", "reader-1", "(redacted)")
 	p.wantCount("a[href*=redacted]", 0)
 	p.visit("#/")
-	p.awaitText("[data-key='Longest wait chains']", "Outside your prefixes, via reader-1 – –")
+	p.awaitText(rootsCard, "Outside your prefixes, via reader-1 – –")
 	p.screenshot("overview-team")
 	p.click("a", "Show the cycle")
 	p.awaitText(".graph", "team/L held by older")
@@ -90,7 +90,7 @@ func TestConsoleKeyboardOnly(t *testing.T) {
 	history.addChain()
 	s := history.serve(t, server.Config{})
 	p := openConsole(t, s.url, "")
-	p.awaitText("main", "Top blockers")
+	p.awaitText("main", "Most waiters")
 	// Unlike press, this sends the key and its text as one event, as a keyboard does.
 	_, err := chromedp.Call(p.ctx, input.DispatchKeyEvent, input.DispatchKeyEventParams{Type: "keyDown", Key: "/", Text: "/"})
 	must(t, err)
@@ -216,7 +216,7 @@ func TestConsoleRefreshDisturbsNothing(t *testing.T) {
 	p.emulate("light", phoneWidth)
 
 	// The last blocker moves to the top of its table.
-	const rows = "[data-key='Top blockers'] tbody tr"
+	const rows = "[data-key='Most waiters'] tbody tr"
 	p.awaitText(rows+":last-child", "climber")
 	p.eval(`((row) => { row.querySelector("a").focus(); getSelection().selectAllChildren(row.querySelector(".lock bdi")) })(
 		document.querySelector(%q))`, rows+":last-child")

@@ -37,11 +37,11 @@ export function view(app, { stats, problems, inUse }) {
       totalTiles(stats),
       h("div", { class: "thirds", key: "thirds" }, charts(stats), clusterCard(app.cluster)),
     ],
-    columns(inUse ? [chainsCard(stats), blockersCard(stats)] : empty, problemsCard),
+    columns(inUse ? [rootsCard(stats), blockersCard(stats)] : empty, problemsCard),
   ];
 }
 
-const totalTiles = ({ totals, truncated }) =>
+const totalTiles = ({ totals }) =>
   tiles([
     { label: "Sessions", value: number(totals.sessions), href: href("sessions") },
     { label: "Held locks", value: number(totals.heldLocks), href: href("locks") },
@@ -49,7 +49,7 @@ const totalTiles = ({ totals, truncated }) =>
     {
       label: "Waiters",
       value: number(totals.waiters),
-      remark: totals.waiters > 0 && `longest ${truncated ? "≥ " : ""}${duration(totals.longestWait)}`,
+      remark: totals.waiters > 0 && `longest ${duration(totals.longestWait)}`,
       href: href("locks", { contended: "1" }),
     },
   ]);
@@ -87,10 +87,12 @@ const blockerKey = ({ holder, lock }) => holder?.session.id ?? `hold ${lock}`;
 const blockerLink = ({ holder, minHold, lock }) =>
   holder ? sessionLink(holder.session) : pastSessionLink(minHold.session, lock);
 
+const otherHolders = ({ holderCount }) => holderCount > 1 && muted(` +${number(holderCount - 1)}`);
+
 const blockerName = (blocker) =>
   blocker.minHold
     ? [badge("neutral", "minimum hold"), muted(" of "), blockerLink(blocker)]
-    : [blockerLink(blocker), blocker.waitingFor && [" ", badge("waiting", "waiting")]];
+    : [blockerLink(blocker), otherHolders(blocker), blocker.waitingFor && [" ", badge("waiting", "waiting")]];
 
 const blockerHost = ({ holder, minHold }) => host((holder ?? minHold).session);
 
@@ -103,8 +105,8 @@ const truncationNote = () =>
     ".",
   );
 
-function chainsCard({ roots, truncated }) {
-  if (!roots.length && !truncated) return false;
+function rootsCard({ roots, truncated }) {
+  if (!roots.length && !truncated) return card("Root blockers", null, note("No session is waiting."));
   // If a root is itself waiting, the chain continues through locks that the user may not see.
   const who = (root) =>
     root.waitingFor ? [muted("Outside your prefixes, via "), blockerLink(root)] : blockerName(root);
@@ -116,14 +118,15 @@ function chainsCard({ roots, truncated }) {
     return h("a", { class: "chain", href: target }, h("span", {}, dots), `${number(chainLength)} deep`);
   };
   return card(
-    "Longest wait chains",
-    null,
+    "Root blockers",
+    "Longest wait first",
     roots.length > 0 &&
       table(roots, blockerKey, [
         ["Root blocker", who],
         ["Host", unlessHidden(blockerHost)],
         ["Holds", unlessHidden(blockerLock)],
         ["Held for", unlessHidden(heldFor), "number"],
+        ["Longest wait", ({ longestWaitBehind }) => duration(longestWaitBehind), "number"],
         ["Chain", chain, "number"],
       ]),
     truncated && truncationNote(),
@@ -131,14 +134,14 @@ function chainsCard({ roots, truncated }) {
 }
 
 function blockersCard({ blockers, truncated }) {
-  if (!blockers.length) return card("Top blockers", null, note("No session is waiting."));
+  if (!blockers.length) return false;
   const waiters = ({ directWaiters }) => {
     const fill = h("span", { style: { width: percent(directWaiters / blockers[0].directWaiters) } });
     return h("span", { class: "share" }, h("span", { class: "meter" }, fill), h("span", {}, number(directWaiters)));
   };
   return card(
-    "Top blockers",
-    "By direct waiters",
+    "Most waiters",
+    "Direct waiters only",
     table(blockers, blockerKey, [
       ["Session", blockerName],
       ["Host", blockerHost],

@@ -32,7 +32,9 @@ for, and so on. The argument is a session ID, a session name (--name of
 
 Without an argument, list the root blockers: the sessions that others wait for
 and that are not waiting themselves. BLOCKED counts the sessions that wait for
-the lock, directly or through other sessions.`,
+the lock, directly or through other sessions. The lock with the LONGEST WAIT
+among those sessions comes first. A lock with several holders has one row, which
+names the root blocker that has held it the longest.`,
 		Example: `  lkactor why
   lkactor why nightly-report
   lkactor why --lock exports/daily --json | jq .blocker`,

@@ -6,6 +6,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
@@ -23,7 +26,11 @@ type blocker struct {
 	lock    string
 	holder  *pb.Holder  // nil for a minimum hold
 	minHold *pb.MinHold // nil for a holder
-	blocked int         // the direct and indirect waiters, or 0 if they were not counted
+
+	// The remaining fields are set only in the list of root blockers.
+	holders     int           // of the lock
+	blocked     int           // the direct and indirect waiters
+	longestWait time.Duration // among those waiters
 }
 
 func blockersOf(lock *pb.Lock) (all []*blocker) {
@@ -52,6 +59,8 @@ func (b *blocker) MarshalJSON() ([]byte, error) {
 	object := cli.Fields{"lock": b.lock, "session": cli.APIJSON{Message: b.session()}, "minHold": b.minHold != nil}
 	if b.blocked > 0 {
 		object["blocked"] = b.blocked
+		object["longestWait"] = cli.APIJSON{Message: durationpb.New(b.longestWait)}
+		object["holderCount"] = b.holders
 	}
 	return json.Marshal(object)
 }
@@ -66,6 +75,9 @@ func printRootBlockers(ctx context.Context, c *client.Client, out *cli.Reporter)
 	verifyAll := slices.ContainsFunc(locks, func(l *pb.Lock) bool { return int(l.WaiterCount) > len(l.Waiters) })
 	var roots []*blocker
 	for _, b := range rootBlockers(locks) {
+		if len(roots) > 0 && roots[len(roots)-1].lock == b.lock {
+			continue // the lock already has its row
+		}
 		if b.holder != nil && (verifyAll || len(roots) < maxVerifiedRoots) {
 			if s, _ := c.GetSession(ctx, b.session().Id); s.GetWaitingFor() == access.Redacted {
 				cli.PrintLine(out.Cmd.ErrOrStderr(),
@@ -77,16 +89,20 @@ func printRootBlockers(ctx context.Context, c *client.Client, out *cli.Reporter)
 		roots = append(roots, b)
 	}
 	return cli.Table[*blocker]{
-		Header: []string{"BLOCKED", "SESSION", "HOST", "LOCK", "HELD FOR", "ID", "METADATA"},
+		Header: []string{"BLOCKED", "SESSION", "HOST", "LOCK", "HELD FOR", "LONGEST WAIT", "ID", "METADATA"},
 		Rows: func(b *blocker) [][]string {
 			s, held := b.session(), "min-hold"
 			if b.holder != nil {
 				held = cli.Rounded(b.holder.HeldFor)
 			}
+			name := cli.Cell(s.Name)
+			if b.holders > 1 {
+				name += fmt.Sprintf(" +%d", b.holders-1)
+			}
 			return [][]string{
 				{
-					fmt.Sprint(b.blocked), cli.Cell(s.Name), cli.HostCell(s), cli.Cell(b.lock), held,
-					cli.Cell(s.Id), cli.UserAndMetadata(s),
+					fmt.Sprint(b.blocked), name, cli.HostCell(s), cli.Cell(b.lock), held,
+					cli.Rounded(durationpb.New(b.longestWait)), cli.Cell(s.Id), cli.UserAndMetadata(s),
 				},
 			}
 		},
@@ -95,46 +111,73 @@ func printRootBlockers(ctx context.Context, c *client.Client, out *cli.Reporter)
 }
 
 // rootBlockers returns the blockers of the given contended locks that are not themselves waiting
-// for one of those locks. They are sorted by the number of sessions blocked, highest first.
+// for one of those locks. They are sorted by the longest wait behind their lock, longest first.
+// The blockers of one lock are adjacent, in token order.
 func rootBlockers(locks []*pb.Lock) (roots []*blocker) {
-	held, waiting := make(map[string][]*pb.Lock), make(map[string]bool) // by session ID
+	held := locksByHolder(locks)
+	waiting := make(map[string]bool) // by session ID
 	for _, lock := range locks {
-		for _, h := range lock.Holders {
-			held[h.Session.Id] = append(held[h.Session.Id], lock)
-		}
 		for _, w := range lock.Waiters {
 			waiting[w.Session.Id] = true
 		}
 	}
 	for _, lock := range locks {
-		blocked := 0
-		for _, b := range blockersOf(lock) {
-			if b.minHold == nil && waiting[b.session().Id] {
-				continue
-			}
-			if blocked == 0 {
-				blocked = countBlocked(lock, held, make(map[*pb.Lock]bool))
-			}
-			b.blocked = blocked
-			roots = append(roots, b)
+		candidates := slices.DeleteFunc(blockersOf(lock), func(b *blocker) bool {
+			return b.minHold == nil && waiting[b.session().Id]
+		})
+		if len(candidates) == 0 {
+			continue
 		}
+		blocked, longestWait := measureQueues(queuesBehind([]*pb.Lock{lock}, held))
+		for _, b := range candidates {
+			b.holders = int(lock.HolderCount)
+			b.blocked = blocked
+			b.longestWait = longestWait
+		}
+		roots = append(roots, candidates...)
 	}
-	slices.SortStableFunc(roots, func(a, b *blocker) int { return cmp.Compare(b.blocked, a.blocked) })
+	slices.SortStableFunc(roots, func(a, b *blocker) int {
+		return cmp.Or(cmp.Compare(b.longestWait, a.longestWait), cmp.Compare(b.blocked, a.blocked))
+	})
 	return roots
 }
 
-// countBlocked counts the sessions that wait for lock, directly or through other sessions. A
-// session waits for only one lock, so visiting each lock once counts each session once.
-func countBlocked(lock *pb.Lock, held map[string][]*pb.Lock, seen map[*pb.Lock]bool) int {
-	if seen[lock] {
-		return 0
-	}
-	seen[lock] = true
-	n := int(lock.WaiterCount)
-	for _, w := range lock.Waiters {
-		for _, next := range held[w.Session.Id] {
-			n += countBlocked(next, held, seen)
+// locksByHolder indexes locks by the session IDs of their holders.
+func locksByHolder(locks []*pb.Lock) map[string][]*pb.Lock {
+	held := make(map[string][]*pb.Lock)
+	for _, lock := range locks {
+		for _, h := range lock.Holders {
+			held[h.Session.Id] = append(held[h.Session.Id], lock)
 		}
 	}
-	return n
+	return held
+}
+
+// queuesBehind returns the given locks, the locks that their waiters hold, and so on, each once.
+func queuesBehind(start []*pb.Lock, held map[string][]*pb.Lock) (found []*pb.Lock) {
+	seen := make(map[string]bool)
+	for pending := slices.Clone(start); len(pending) > 0; pending = pending[1:] {
+		lock := pending[0]
+		if seen[lock.Name] {
+			continue
+		}
+		seen[lock.Name] = true
+		found = append(found, lock)
+		for _, w := range lock.Waiters {
+			pending = append(pending, held[w.Session.Id]...)
+		}
+	}
+	return found
+}
+
+// measureQueues returns the number of sessions that wait for locks, and their longest wait. A
+// session waits for only one lock, so none is counted twice.
+func measureQueues(locks []*pb.Lock) (waiters int, longestWait time.Duration) {
+	for _, lock := range locks {
+		waiters += int(lock.WaiterCount)
+		if len(lock.Waiters) > 0 {
+			longestWait = max(longestWait, lock.Waiters[0].WaitedFor.AsDuration())
+		}
+	}
+	return waiters, longestWait
 }
