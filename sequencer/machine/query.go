@@ -89,7 +89,45 @@ func (v view) getSession(req *pb.GetSessionRequest) *pb.Response {
 	}
 	resp.Contended = p.Items
 	resp.ContendedCount = uint32(len(queues))
+	if req.Blocked {
+		resp.Blocked, resp.BlockedTruncated = v.blockedBy(c)
+	}
 	return &pb.Response{Result: &pb.Response_GetSession{GetSession: resp}}
+}
+
+// blockedBy returns a page of the sessions that wait for root, directly or through other sessions.
+// The leases that it examines count against the size of the page.
+func (v view) blockedBy(root *clientRecord) (blocked []*pb.GetSessionResponse_Blocked, truncated bool) {
+	var p wire.Page[*pb.GetSessionResponse_Blocked]
+	// A session waits for only one lock, so visiting each lock once lists each session once.
+	seen := make(map[*lockRecord]bool)
+	for pending := []*clientRecord{root}; len(pending) > 0; pending = pending[1:] {
+		holder := pending[0]
+		if holder.Leases > 0 && p.Full() {
+			return p.Items, true
+		}
+		for _, held := range v.visibleLeases(holder) {
+			l := v.m.peekLock(held.Lock)
+			if l.Waiters == 0 || seen[l] {
+				continue
+			}
+			seen[l] = true
+			d := v.m.describeLock(l, lockactor.Describe{MaxWaiters: wire.MaxPageItems - len(p.Items)})
+			for i := range l.Waiters {
+				if p.Full() {
+					return p.Items, true
+				}
+				w := &d.Waiters[i]
+				p.Add(&pb.GetSessionResponse_Blocked{Waiter: v.waiter(w, i+1), Lock: l.name, Holder: wire.Session(holder.id)})
+				pending = append(pending, v.m.clients.at(w.Client.Index))
+			}
+		}
+		// GetSession examines the leases of root in any case.
+		if holder != root {
+			p.Bytes += holder.Leases * wire.ExaminedItemBytes
+		}
+	}
+	return p.Items, false
 }
 
 // listLocks returns a page of locks. The cursor is the name of the page's first lock.

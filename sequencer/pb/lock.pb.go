@@ -1326,8 +1326,10 @@ func (x *GetLockResponse) GetTimeline() []*Interval {
 }
 
 type GetSessionRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	SessionId     string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	SessionId string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	// Also return the sessions that it blocks.
+	Blocked       bool `protobuf:"varint,2,opt,name=blocked,proto3" json:"blocked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1369,6 +1371,13 @@ func (x *GetSessionRequest) GetSessionId() string {
 	return ""
 }
 
+func (x *GetSessionRequest) GetBlocked() bool {
+	if x != nil {
+		return x.Blocked
+	}
+	return false
+}
+
 type GetSessionResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Session  *Session               `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -1378,8 +1387,13 @@ type GetSessionResponse struct {
 	Contended []*Lock `protobuf:"bytes,3,rep,name=contended,proto3" json:"contended,omitempty"`
 	// The number of such locks, including those that were left out.
 	ContendedCount uint32 `protobuf:"varint,4,opt,name=contended_count,json=contendedCount,proto3" json:"contended_count,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// If requested, the sessions that it blocks, breadth first and each once. The search follows only
+	// the locks that the user may see. At most 1,000, or fewer if they are large or hold many locks.
+	Blocked []*GetSessionResponse_Blocked `protobuf:"bytes,5,rep,name=blocked,proto3" json:"blocked,omitempty"`
+	// Set if the search for blocked sessions stopped at one of those limits.
+	BlockedTruncated bool `protobuf:"varint,6,opt,name=blocked_truncated,json=blockedTruncated,proto3" json:"blocked_truncated,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *GetSessionResponse) Reset() {
@@ -1438,6 +1452,20 @@ func (x *GetSessionResponse) GetContendedCount() uint32 {
 		return x.ContendedCount
 	}
 	return 0
+}
+
+func (x *GetSessionResponse) GetBlocked() []*GetSessionResponse_Blocked {
+	if x != nil {
+		return x.Blocked
+	}
+	return nil
+}
+
+func (x *GetSessionResponse) GetBlockedTruncated() bool {
+	if x != nil {
+		return x.BlockedTruncated
+	}
+	return false
 }
 
 type ListLocksRequest struct {
@@ -3262,6 +3290,69 @@ func (*Response_ListProblems) isResponse_Result() {}
 
 func (*Response_GetStats) isResponse_Result() {}
 
+// Blocked is a session that waits for the requested one, directly or through other sessions.
+type GetSessionResponse_Blocked struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Waiter *Waiter                `protobuf:"bytes,1,opt,name=waiter,proto3" json:"waiter,omitempty"`
+	// The lock that it waits for.
+	Lock string `protobuf:"bytes,2,opt,name=lock,proto3" json:"lock,omitempty"`
+	// The holder of that lock: the requested session, or the waiter of an earlier entry.
+	Holder        *SessionInfo `protobuf:"bytes,3,opt,name=holder,proto3" json:"holder,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetSessionResponse_Blocked) Reset() {
+	*x = GetSessionResponse_Blocked{}
+	mi := &file_lkactor_v1_lock_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetSessionResponse_Blocked) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetSessionResponse_Blocked) ProtoMessage() {}
+
+func (x *GetSessionResponse_Blocked) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_lock_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetSessionResponse_Blocked.ProtoReflect.Descriptor instead.
+func (*GetSessionResponse_Blocked) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{23, 0}
+}
+
+func (x *GetSessionResponse_Blocked) GetWaiter() *Waiter {
+	if x != nil {
+		return x.Waiter
+	}
+	return nil
+}
+
+func (x *GetSessionResponse_Blocked) GetLock() string {
+	if x != nil {
+		return x.Lock
+	}
+	return ""
+}
+
+func (x *GetSessionResponse_Blocked) GetHolder() *SessionInfo {
+	if x != nil {
+		return x.Holder
+	}
+	return nil
+}
+
 // Link is a waiting session and the lock it waits for. A lock that the user may not see has only
 // the name "(redacted)".
 type GetWaitChainResponse_Link struct {
@@ -3274,7 +3365,7 @@ type GetWaitChainResponse_Link struct {
 
 func (x *GetWaitChainResponse_Link) Reset() {
 	*x = GetWaitChainResponse_Link{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[45]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3286,7 +3377,7 @@ func (x *GetWaitChainResponse_Link) String() string {
 func (*GetWaitChainResponse_Link) ProtoMessage() {}
 
 func (x *GetWaitChainResponse_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[45]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3332,7 +3423,7 @@ type GetStatsResponse_Totals struct {
 
 func (x *GetStatsResponse_Totals) Reset() {
 	*x = GetStatsResponse_Totals{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[46]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3344,7 +3435,7 @@ func (x *GetStatsResponse_Totals) String() string {
 func (*GetStatsResponse_Totals) ProtoMessage() {}
 
 func (x *GetStatsResponse_Totals) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[46]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3407,7 +3498,7 @@ type GetStatsResponse_Sample struct {
 
 func (x *GetStatsResponse_Sample) Reset() {
 	*x = GetStatsResponse_Sample{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[47]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3419,7 +3510,7 @@ func (x *GetStatsResponse_Sample) String() string {
 func (*GetStatsResponse_Sample) ProtoMessage() {}
 
 func (x *GetStatsResponse_Sample) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[47]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3488,7 +3579,7 @@ type GetStatsResponse_Blocker struct {
 
 func (x *GetStatsResponse_Blocker) Reset() {
 	*x = GetStatsResponse_Blocker{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[48]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3500,7 +3591,7 @@ func (x *GetStatsResponse_Blocker) String() string {
 func (*GetStatsResponse_Blocker) ProtoMessage() {}
 
 func (x *GetStatsResponse_Blocker) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[48]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3597,7 +3688,7 @@ type BatchResponse_Item struct {
 
 func (x *BatchResponse_Item) Reset() {
 	*x = BatchResponse_Item{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[50]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3609,7 +3700,7 @@ func (x *BatchResponse_Item) String() string {
 func (*BatchResponse_Item) ProtoMessage() {}
 
 func (x *BatchResponse_Item) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[50]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3738,15 +3829,22 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\x0fGetLockResponse\x12$\n" +
 	"\x04lock\x18\x01 \x01(\v2\x10.lkactor.v1.LockR\x04lock\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x120\n" +
-	"\btimeline\x18\x03 \x03(\v2\x14.lkactor.v1.IntervalR\btimeline\"2\n" +
+	"\btimeline\x18\x03 \x03(\v2\x14.lkactor.v1.IntervalR\btimeline\"L\n" +
 	"\x11GetSessionRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"\xb8\x01\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x18\n" +
+	"\ablocked\x18\x02 \x01(\bR\ablocked\"\xa3\x03\n" +
 	"\x12GetSessionResponse\x12-\n" +
 	"\asession\x18\x01 \x01(\v2\x13.lkactor.v1.SessionR\asession\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12.\n" +
 	"\tcontended\x18\x03 \x03(\v2\x10.lkactor.v1.LockR\tcontended\x12'\n" +
-	"\x0fcontended_count\x18\x04 \x01(\rR\x0econtendedCount\"}\n" +
+	"\x0fcontended_count\x18\x04 \x01(\rR\x0econtendedCount\x12@\n" +
+	"\ablocked\x18\x05 \x03(\v2&.lkactor.v1.GetSessionResponse.BlockedR\ablocked\x12+\n" +
+	"\x11blocked_truncated\x18\x06 \x01(\bR\x10blockedTruncated\x1az\n" +
+	"\aBlocked\x12*\n" +
+	"\x06waiter\x18\x01 \x01(\v2\x12.lkactor.v1.WaiterR\x06waiter\x12\x12\n" +
+	"\x04lock\x18\x02 \x01(\tR\x04lock\x12/\n" +
+	"\x06holder\x18\x03 \x01(\v2\x17.lkactor.v1.SessionInfoR\x06holder\"}\n" +
 	"\x10ListLocksRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x16\n" +
@@ -3948,216 +4046,220 @@ func file_lkactor_v1_lock_proto_rawDescGZIP() []byte {
 	return file_lkactor_v1_lock_proto_rawDescData
 }
 
-var file_lkactor_v1_lock_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
+var file_lkactor_v1_lock_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
 var file_lkactor_v1_lock_proto_goTypes = []any{
-	(*OpenSessionRequest)(nil),        // 0: lkactor.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),       // 1: lkactor.v1.OpenSessionResponse
-	(*KeepAliveRequest)(nil),          // 2: lkactor.v1.KeepAliveRequest
-	(*KeepAliveResponse)(nil),         // 3: lkactor.v1.KeepAliveResponse
-	(*CloseSessionRequest)(nil),       // 4: lkactor.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),      // 5: lkactor.v1.CloseSessionResponse
-	(*AcquireRequest)(nil),            // 6: lkactor.v1.AcquireRequest
-	(*AcquireResponse)(nil),           // 7: lkactor.v1.AcquireResponse
-	(*CancelAcquireRequest)(nil),      // 8: lkactor.v1.CancelAcquireRequest
-	(*CancelAcquireResponse)(nil),     // 9: lkactor.v1.CancelAcquireResponse
-	(*RenewRequest)(nil),              // 10: lkactor.v1.RenewRequest
-	(*RenewResponse)(nil),             // 11: lkactor.v1.RenewResponse
-	(*ReleaseRequest)(nil),            // 12: lkactor.v1.ReleaseRequest
-	(*ReleaseResponse)(nil),           // 13: lkactor.v1.ReleaseResponse
-	(*WriteRequest)(nil),              // 14: lkactor.v1.WriteRequest
-	(*WriteResponse)(nil),             // 15: lkactor.v1.WriteResponse
-	(*DeleteRequest)(nil),             // 16: lkactor.v1.DeleteRequest
-	(*DeleteResponse)(nil),            // 17: lkactor.v1.DeleteResponse
-	(*ReadRequest)(nil),               // 18: lkactor.v1.ReadRequest
-	(*ReadResponse)(nil),              // 19: lkactor.v1.ReadResponse
-	(*GetLockRequest)(nil),            // 20: lkactor.v1.GetLockRequest
-	(*GetLockResponse)(nil),           // 21: lkactor.v1.GetLockResponse
-	(*GetSessionRequest)(nil),         // 22: lkactor.v1.GetSessionRequest
-	(*GetSessionResponse)(nil),        // 23: lkactor.v1.GetSessionResponse
-	(*ListLocksRequest)(nil),          // 24: lkactor.v1.ListLocksRequest
-	(*ListLocksResponse)(nil),         // 25: lkactor.v1.ListLocksResponse
-	(*ListSessionsRequest)(nil),       // 26: lkactor.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),      // 27: lkactor.v1.ListSessionsResponse
-	(*GetWaitChainRequest)(nil),       // 28: lkactor.v1.GetWaitChainRequest
-	(*GetWaitChainResponse)(nil),      // 29: lkactor.v1.GetWaitChainResponse
-	(*ListEventsRequest)(nil),         // 30: lkactor.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),        // 31: lkactor.v1.ListEventsResponse
-	(*ListProblemsRequest)(nil),       // 32: lkactor.v1.ListProblemsRequest
-	(*ListProblemsResponse)(nil),      // 33: lkactor.v1.ListProblemsResponse
-	(*GetStatsRequest)(nil),           // 34: lkactor.v1.GetStatsRequest
-	(*GetStatsResponse)(nil),          // 35: lkactor.v1.GetStatsResponse
-	(*GetUserRequest)(nil),            // 36: lkactor.v1.GetUserRequest
-	(*GetUserResponse)(nil),           // 37: lkactor.v1.GetUserResponse
-	(*WatchRequest)(nil),              // 38: lkactor.v1.WatchRequest
-	(*WatchResponse)(nil),             // 39: lkactor.v1.WatchResponse
-	(*BatchRequest)(nil),              // 40: lkactor.v1.BatchRequest
-	(*BatchResponse)(nil),             // 41: lkactor.v1.BatchResponse
-	(*Request)(nil),                   // 42: lkactor.v1.Request
-	(*Response)(nil),                  // 43: lkactor.v1.Response
-	nil,                               // 44: lkactor.v1.OpenSessionRequest.MetadataEntry
-	(*GetWaitChainResponse_Link)(nil), // 45: lkactor.v1.GetWaitChainResponse.Link
-	(*GetStatsResponse_Totals)(nil),   // 46: lkactor.v1.GetStatsResponse.Totals
-	(*GetStatsResponse_Sample)(nil),   // 47: lkactor.v1.GetStatsResponse.Sample
-	(*GetStatsResponse_Blocker)(nil),  // 48: lkactor.v1.GetStatsResponse.Blocker
-	nil,                               // 49: lkactor.v1.GetUserResponse.RolesEntry
-	(*BatchResponse_Item)(nil),        // 50: lkactor.v1.BatchResponse.Item
-	(*durationpb.Duration)(nil),       // 51: google.protobuf.Duration
-	(*Lease)(nil),                     // 52: lkactor.v1.Lease
-	(AcquireStatus)(0),                // 53: lkactor.v1.AcquireStatus
-	(Mode)(0),                         // 54: lkactor.v1.Mode
-	(*Holder)(nil),                    // 55: lkactor.v1.Holder
-	(*MinHold)(nil),                   // 56: lkactor.v1.MinHold
-	(*WaitEdge)(nil),                  // 57: lkactor.v1.WaitEdge
-	(*Lock)(nil),                      // 58: lkactor.v1.Lock
-	(*Interval)(nil),                  // 59: lkactor.v1.Interval
-	(*Session)(nil),                   // 60: lkactor.v1.Session
-	(*Event)(nil),                     // 61: lkactor.v1.Event
-	(*RevokeRequest)(nil),             // 62: lkactor.v1.RevokeRequest
-	(*RevokeSessionRequest)(nil),      // 63: lkactor.v1.RevokeSessionRequest
-	(*Error)(nil),                     // 64: lkactor.v1.Error
-	(*RevokeResponse)(nil),            // 65: lkactor.v1.RevokeResponse
-	(*RevokeSessionResponse)(nil),     // 66: lkactor.v1.RevokeSessionResponse
-	(*Waiter)(nil),                    // 67: lkactor.v1.Waiter
-	(*SessionInfo)(nil),               // 68: lkactor.v1.SessionInfo
+	(*OpenSessionRequest)(nil),         // 0: lkactor.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),        // 1: lkactor.v1.OpenSessionResponse
+	(*KeepAliveRequest)(nil),           // 2: lkactor.v1.KeepAliveRequest
+	(*KeepAliveResponse)(nil),          // 3: lkactor.v1.KeepAliveResponse
+	(*CloseSessionRequest)(nil),        // 4: lkactor.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),       // 5: lkactor.v1.CloseSessionResponse
+	(*AcquireRequest)(nil),             // 6: lkactor.v1.AcquireRequest
+	(*AcquireResponse)(nil),            // 7: lkactor.v1.AcquireResponse
+	(*CancelAcquireRequest)(nil),       // 8: lkactor.v1.CancelAcquireRequest
+	(*CancelAcquireResponse)(nil),      // 9: lkactor.v1.CancelAcquireResponse
+	(*RenewRequest)(nil),               // 10: lkactor.v1.RenewRequest
+	(*RenewResponse)(nil),              // 11: lkactor.v1.RenewResponse
+	(*ReleaseRequest)(nil),             // 12: lkactor.v1.ReleaseRequest
+	(*ReleaseResponse)(nil),            // 13: lkactor.v1.ReleaseResponse
+	(*WriteRequest)(nil),               // 14: lkactor.v1.WriteRequest
+	(*WriteResponse)(nil),              // 15: lkactor.v1.WriteResponse
+	(*DeleteRequest)(nil),              // 16: lkactor.v1.DeleteRequest
+	(*DeleteResponse)(nil),             // 17: lkactor.v1.DeleteResponse
+	(*ReadRequest)(nil),                // 18: lkactor.v1.ReadRequest
+	(*ReadResponse)(nil),               // 19: lkactor.v1.ReadResponse
+	(*GetLockRequest)(nil),             // 20: lkactor.v1.GetLockRequest
+	(*GetLockResponse)(nil),            // 21: lkactor.v1.GetLockResponse
+	(*GetSessionRequest)(nil),          // 22: lkactor.v1.GetSessionRequest
+	(*GetSessionResponse)(nil),         // 23: lkactor.v1.GetSessionResponse
+	(*ListLocksRequest)(nil),           // 24: lkactor.v1.ListLocksRequest
+	(*ListLocksResponse)(nil),          // 25: lkactor.v1.ListLocksResponse
+	(*ListSessionsRequest)(nil),        // 26: lkactor.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),       // 27: lkactor.v1.ListSessionsResponse
+	(*GetWaitChainRequest)(nil),        // 28: lkactor.v1.GetWaitChainRequest
+	(*GetWaitChainResponse)(nil),       // 29: lkactor.v1.GetWaitChainResponse
+	(*ListEventsRequest)(nil),          // 30: lkactor.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),         // 31: lkactor.v1.ListEventsResponse
+	(*ListProblemsRequest)(nil),        // 32: lkactor.v1.ListProblemsRequest
+	(*ListProblemsResponse)(nil),       // 33: lkactor.v1.ListProblemsResponse
+	(*GetStatsRequest)(nil),            // 34: lkactor.v1.GetStatsRequest
+	(*GetStatsResponse)(nil),           // 35: lkactor.v1.GetStatsResponse
+	(*GetUserRequest)(nil),             // 36: lkactor.v1.GetUserRequest
+	(*GetUserResponse)(nil),            // 37: lkactor.v1.GetUserResponse
+	(*WatchRequest)(nil),               // 38: lkactor.v1.WatchRequest
+	(*WatchResponse)(nil),              // 39: lkactor.v1.WatchResponse
+	(*BatchRequest)(nil),               // 40: lkactor.v1.BatchRequest
+	(*BatchResponse)(nil),              // 41: lkactor.v1.BatchResponse
+	(*Request)(nil),                    // 42: lkactor.v1.Request
+	(*Response)(nil),                   // 43: lkactor.v1.Response
+	nil,                                // 44: lkactor.v1.OpenSessionRequest.MetadataEntry
+	(*GetSessionResponse_Blocked)(nil), // 45: lkactor.v1.GetSessionResponse.Blocked
+	(*GetWaitChainResponse_Link)(nil),  // 46: lkactor.v1.GetWaitChainResponse.Link
+	(*GetStatsResponse_Totals)(nil),    // 47: lkactor.v1.GetStatsResponse.Totals
+	(*GetStatsResponse_Sample)(nil),    // 48: lkactor.v1.GetStatsResponse.Sample
+	(*GetStatsResponse_Blocker)(nil),   // 49: lkactor.v1.GetStatsResponse.Blocker
+	nil,                                // 50: lkactor.v1.GetUserResponse.RolesEntry
+	(*BatchResponse_Item)(nil),         // 51: lkactor.v1.BatchResponse.Item
+	(*durationpb.Duration)(nil),        // 52: google.protobuf.Duration
+	(*Lease)(nil),                      // 53: lkactor.v1.Lease
+	(AcquireStatus)(0),                 // 54: lkactor.v1.AcquireStatus
+	(Mode)(0),                          // 55: lkactor.v1.Mode
+	(*Holder)(nil),                     // 56: lkactor.v1.Holder
+	(*MinHold)(nil),                    // 57: lkactor.v1.MinHold
+	(*WaitEdge)(nil),                   // 58: lkactor.v1.WaitEdge
+	(*Lock)(nil),                       // 59: lkactor.v1.Lock
+	(*Interval)(nil),                   // 60: lkactor.v1.Interval
+	(*Session)(nil),                    // 61: lkactor.v1.Session
+	(*Event)(nil),                      // 62: lkactor.v1.Event
+	(*RevokeRequest)(nil),              // 63: lkactor.v1.RevokeRequest
+	(*RevokeSessionRequest)(nil),       // 64: lkactor.v1.RevokeSessionRequest
+	(*Error)(nil),                      // 65: lkactor.v1.Error
+	(*RevokeResponse)(nil),             // 66: lkactor.v1.RevokeResponse
+	(*RevokeSessionResponse)(nil),      // 67: lkactor.v1.RevokeSessionResponse
+	(*Waiter)(nil),                     // 68: lkactor.v1.Waiter
+	(*SessionInfo)(nil),                // 69: lkactor.v1.SessionInfo
 }
 var file_lkactor_v1_lock_proto_depIdxs = []int32{
-	51,  // 0: lkactor.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	52,  // 0: lkactor.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
 	44,  // 1: lkactor.v1.OpenSessionRequest.metadata:type_name -> lkactor.v1.OpenSessionRequest.MetadataEntry
-	52,  // 2: lkactor.v1.KeepAliveResponse.leases:type_name -> lkactor.v1.Lease
-	53,  // 3: lkactor.v1.KeepAliveResponse.last_status:type_name -> lkactor.v1.AcquireStatus
-	52,  // 4: lkactor.v1.CloseSessionResponse.leases:type_name -> lkactor.v1.Lease
-	54,  // 5: lkactor.v1.AcquireRequest.mode:type_name -> lkactor.v1.Mode
-	51,  // 6: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
-	51,  // 7: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
-	51,  // 8: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
-	53,  // 9: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	52,  // 10: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
-	55,  // 11: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
-	56,  // 12: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
-	57,  // 13: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
-	53,  // 14: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	51,  // 15: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
-	52,  // 16: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
-	58,  // 17: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
-	59,  // 18: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
-	60,  // 19: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
-	58,  // 20: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
-	58,  // 21: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
-	60,  // 22: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
-	45,  // 23: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
-	51,  // 24: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
-	61,  // 25: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
-	61,  // 26: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
-	61,  // 27: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
-	61,  // 28: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
-	46,  // 29: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
-	47,  // 30: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
-	51,  // 31: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
-	48,  // 32: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	48,  // 33: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	49,  // 34: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
-	61,  // 35: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
-	42,  // 36: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
-	50,  // 37: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
-	0,   // 38: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
-	2,   // 39: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
-	4,   // 40: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
-	6,   // 41: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
-	8,   // 42: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
-	10,  // 43: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
-	12,  // 44: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
-	14,  // 45: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
-	16,  // 46: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
-	62,  // 47: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
-	63,  // 48: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
-	18,  // 49: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
-	20,  // 50: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
-	22,  // 51: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
-	24,  // 52: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
-	26,  // 53: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
-	28,  // 54: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
-	30,  // 55: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
-	32,  // 56: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
-	34,  // 57: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
-	64,  // 58: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
-	1,   // 59: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
-	3,   // 60: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
-	5,   // 61: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
-	7,   // 62: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
-	9,   // 63: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
-	11,  // 64: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
-	13,  // 65: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
-	15,  // 66: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
-	17,  // 67: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
-	65,  // 68: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
-	66,  // 69: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
-	19,  // 70: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
-	21,  // 71: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
-	23,  // 72: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
-	25,  // 73: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
-	27,  // 74: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
-	29,  // 75: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
-	31,  // 76: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
-	33,  // 77: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
-	35,  // 78: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
-	67,  // 79: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
-	58,  // 80: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
-	51,  // 81: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
-	51,  // 82: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
-	51,  // 83: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
-	55,  // 84: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
-	51,  // 85: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
-	68,  // 86: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
-	56,  // 87: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
-	51,  // 88: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
-	43,  // 89: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
-	0,   // 90: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
-	2,   // 91: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
-	4,   // 92: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
-	6,   // 93: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
-	8,   // 94: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
-	10,  // 95: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
-	12,  // 96: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
-	14,  // 97: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
-	16,  // 98: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
-	18,  // 99: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
-	20,  // 100: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
-	22,  // 101: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
-	24,  // 102: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
-	26,  // 103: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
-	28,  // 104: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
-	30,  // 105: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
-	32,  // 106: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
-	34,  // 107: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
-	36,  // 108: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
-	38,  // 109: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
-	40,  // 110: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
-	1,   // 111: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
-	3,   // 112: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
-	5,   // 113: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
-	7,   // 114: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
-	9,   // 115: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
-	11,  // 116: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
-	13,  // 117: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
-	15,  // 118: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
-	17,  // 119: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
-	19,  // 120: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
-	21,  // 121: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
-	23,  // 122: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
-	25,  // 123: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
-	27,  // 124: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
-	29,  // 125: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
-	31,  // 126: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
-	33,  // 127: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
-	35,  // 128: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
-	37,  // 129: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
-	39,  // 130: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
-	41,  // 131: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
-	111, // [111:132] is the sub-list for method output_type
-	90,  // [90:111] is the sub-list for method input_type
-	90,  // [90:90] is the sub-list for extension type_name
-	90,  // [90:90] is the sub-list for extension extendee
-	0,   // [0:90] is the sub-list for field type_name
+	53,  // 2: lkactor.v1.KeepAliveResponse.leases:type_name -> lkactor.v1.Lease
+	54,  // 3: lkactor.v1.KeepAliveResponse.last_status:type_name -> lkactor.v1.AcquireStatus
+	53,  // 4: lkactor.v1.CloseSessionResponse.leases:type_name -> lkactor.v1.Lease
+	55,  // 5: lkactor.v1.AcquireRequest.mode:type_name -> lkactor.v1.Mode
+	52,  // 6: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
+	52,  // 7: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
+	52,  // 8: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
+	54,  // 9: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	53,  // 10: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
+	56,  // 11: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
+	57,  // 12: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
+	58,  // 13: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
+	54,  // 14: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	52,  // 15: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
+	53,  // 16: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
+	59,  // 17: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
+	60,  // 18: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
+	61,  // 19: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
+	59,  // 20: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
+	45,  // 21: lkactor.v1.GetSessionResponse.blocked:type_name -> lkactor.v1.GetSessionResponse.Blocked
+	59,  // 22: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
+	61,  // 23: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
+	46,  // 24: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
+	52,  // 25: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
+	62,  // 26: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
+	62,  // 27: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
+	62,  // 28: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
+	62,  // 29: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
+	47,  // 30: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
+	48,  // 31: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
+	52,  // 32: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
+	49,  // 33: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	49,  // 34: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	50,  // 35: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
+	62,  // 36: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
+	42,  // 37: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
+	51,  // 38: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
+	0,   // 39: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
+	2,   // 40: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
+	4,   // 41: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
+	6,   // 42: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
+	8,   // 43: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
+	10,  // 44: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
+	12,  // 45: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
+	14,  // 46: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
+	16,  // 47: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
+	63,  // 48: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
+	64,  // 49: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
+	18,  // 50: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
+	20,  // 51: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
+	22,  // 52: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
+	24,  // 53: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
+	26,  // 54: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
+	28,  // 55: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
+	30,  // 56: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
+	32,  // 57: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
+	34,  // 58: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
+	65,  // 59: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
+	1,   // 60: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
+	3,   // 61: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
+	5,   // 62: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
+	7,   // 63: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
+	9,   // 64: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
+	11,  // 65: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
+	13,  // 66: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
+	15,  // 67: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
+	17,  // 68: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
+	66,  // 69: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
+	67,  // 70: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
+	19,  // 71: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
+	21,  // 72: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
+	23,  // 73: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
+	25,  // 74: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
+	27,  // 75: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
+	29,  // 76: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
+	31,  // 77: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
+	33,  // 78: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
+	35,  // 79: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
+	68,  // 80: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
+	69,  // 81: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
+	68,  // 82: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
+	59,  // 83: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
+	52,  // 84: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
+	52,  // 85: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
+	52,  // 86: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
+	56,  // 87: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
+	52,  // 88: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
+	69,  // 89: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
+	57,  // 90: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
+	52,  // 91: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
+	43,  // 92: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
+	0,   // 93: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
+	2,   // 94: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
+	4,   // 95: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
+	6,   // 96: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
+	8,   // 97: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
+	10,  // 98: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
+	12,  // 99: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
+	14,  // 100: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
+	16,  // 101: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
+	18,  // 102: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
+	20,  // 103: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
+	22,  // 104: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
+	24,  // 105: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
+	26,  // 106: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
+	28,  // 107: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
+	30,  // 108: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
+	32,  // 109: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
+	34,  // 110: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
+	36,  // 111: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
+	38,  // 112: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
+	40,  // 113: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
+	1,   // 114: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
+	3,   // 115: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
+	5,   // 116: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
+	7,   // 117: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
+	9,   // 118: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
+	11,  // 119: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
+	13,  // 120: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
+	15,  // 121: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
+	17,  // 122: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
+	19,  // 123: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
+	21,  // 124: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
+	23,  // 125: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
+	25,  // 126: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
+	27,  // 127: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
+	29,  // 128: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
+	31,  // 129: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
+	33,  // 130: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
+	35,  // 131: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
+	37,  // 132: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
+	39,  // 133: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
+	41,  // 134: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
+	114, // [114:135] is the sub-list for method output_type
+	93,  // [93:114] is the sub-list for method input_type
+	93,  // [93:93] is the sub-list for extension type_name
+	93,  // [93:93] is the sub-list for extension extendee
+	0,   // [0:93] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_lock_proto_init() }
@@ -4221,7 +4323,7 @@ func file_lkactor_v1_lock_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lkactor_v1_lock_proto_rawDesc), len(file_lkactor_v1_lock_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   51,
+			NumMessages:   52,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -89,6 +89,11 @@ func TestWhyFindsTheRootBlockerAmongManyLocks(t *testing.T) {
 	sh.run("lkactor why --json", 0, `^\{"blocked":8,"holderCount":1,"lock":"step/0","longestWait":"[\d.]+s".*"host":"host-17".*\n.*\n.*\n$`)
 	sh.run("lkactor why link-8", 0, `^blocked by culprit@host-17, which holds step/0 `)
 	sh.run("lkactor why step/0", 0, `^blocked by culprit@host-17, which holds step/0 `)
+	const behind = `:\n(  link-\d@elsewhere has waited .*\n){%d}  link-8@elsewhere .* for step/7, held by link-7@elsewhere\n$`
+	sh.run("lkactor why culprit", 0, fmt.Sprintf(`\n  link-1@.*\n\nalso waiting behind culprit`+behind, 6))
+	sh.run("lkactor why step/0", 0, fmt.Sprintf(`\nalso waiting behind step/0`+behind, 6))
+	sh.run("lkactor why link-5", 0, fmt.Sprintf(`\nalso waiting behind link-5`+behind, 2))
+	sh.run("lkactor why culprit --json", 0, `"locks":\{"step/0":.*"step/7":`)
 	sh.run("lkactor why link-8 --json", 0, `^\{"blocker":\{"lock":"step/0".*"locks":\{"step/0":.*"step/7":.*\n$`)
 }
 

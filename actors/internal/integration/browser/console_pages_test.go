@@ -98,7 +98,10 @@ func TestConsolePages(t *testing.T) {
 		}},
 		{"session", sessionPage("send-digest", "batch-12"), []string{"schema-migration on db-ops-02 has held warehouse/schema"}},
 		{"session-semaphore", sessionPage("train-ranker-5", "gpu-05"), []string{"Root blockers", "And 1 more", "2 more"}},
-		{"session-root", sessionPage("schema-migration", "db-ops-02"), []string{"load-orders", "ticket OPS-4127"}},
+		{"session-root", sessionPage("schema-migration", "db-ops-02"), []string{
+			"load-orders", "ticket OPS-4127", "8 sessions, directly or through others",
+			"send-digest batch-12 reports/site publish-report",
+		}},
 		{"session-ended", sessionPage("sync-crm", "batch-12"), []string{"not open", "sync-crm on batch-12 lost crm/contacts"}},
 		{"lock-min-hold", "#/lock?name=cron/backup", []string{"backup-postgres on db-ops-01 has finished"}},
 		{"problems", "#/problems", []string{"Show the cycle", "crm/contacts", "The store had accepted 4"}},

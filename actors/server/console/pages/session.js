@@ -1,11 +1,11 @@
 import { call, ignore, isAdmin } from "../api.js";
 import { h } from "../dom.js";
-import { duration, enumText, number } from "../format.js";
+import { count, duration, enumText, number } from "../format.js";
 import { href } from "../route.js";
 import { chainGraph, rootCallout } from "../ui/chain.js";
 import { badge, card, columns, facts, heading, muted, none, note, table } from "../ui/components.js";
 import { pageSize, pager, revokedMark, sessionState } from "../ui/lists.js";
-import { awaitedLink, fullName, host, lockLink, name } from "../ui/names.js";
+import { awaitedLink, fullName, host, lockLink, name, sessionLink } from "../ui/names.js";
 import { allProblems, problemList } from "../ui/problems.js";
 import { revokeLeaseButton, revokeSessionButton } from "../ui/revoke.js";
 import { fullPage } from "../ui/states.js";
@@ -18,7 +18,7 @@ export const title = (app, data) => (data?.session?.info ?? data?.ended)?.name ?
 
 export async function load({ id: sessionId, lock }) {
   const [state, chain, problems] = await Promise.all([
-    call("GetSession", { sessionId }).catch(ignore("not_found")),
+    call("GetSession", { sessionId, blocked: true }).catch(ignore("not_found")),
     call("GetWaitChain", { sessionId }).catch(ignore("not_found")),
     call("ListProblems", { sessionId, pageSize: problemsPerKind }),
   ]);
@@ -32,7 +32,7 @@ async function findInTimeline(lock, sessionId) {
   return response?.timeline?.find(({ session }) => session.id === sessionId)?.session;
 }
 
-export function view(app, { session, contended, contendedCount, chain, ended, problems }) {
+export function view(app, { session, contended, contendedCount, blocked, blockedTruncated, chain, ended, problems }) {
   const problemsCard = problems.length > 0 && card("Recent problems", null, problemList(problems, []));
   const parent = { text: "Sessions", href: href("sessions") };
   if (ended) {
@@ -69,11 +69,29 @@ export function view(app, { session, contended, contendedCount, chain, ended, pr
     }),
     isWaiting && rootCallout(app, chain),
     columns(
-      [card("Wait chain", null, graph), session.leaseCount > 0 && leasesCard(app, session, contended, contendedCount)],
+      [
+        card("Wait chain", null, graph),
+        session.leaseCount > 0 && leasesCard(app, session, contended, contendedCount),
+        blocked.length > 0 && blockedCard(blocked, blockedTruncated),
+      ],
       [detailsCard(app, session), metadataCard(session.info), problemsCard],
     ),
   ];
 }
+
+const blockedCard = (blocked, truncated) =>
+  card(
+    "Blocked sessions",
+    `${truncated ? "At least " : ""}${count(blocked.length, "session")}, directly or through others`,
+    table(blocked, ({ waiter }) => waiter.session.id, [
+      ["Session", ({ waiter }) => sessionLink(waiter.session)],
+      ["Host", ({ waiter }) => host(waiter.session)],
+      ["Waiting for", ({ lock }) => lockLink(lock)],
+      ["Held by", ({ holder }) => sessionLink(holder)],
+      ["Waited", ({ waiter }) => duration(waiter.waitedFor), "number"],
+    ]),
+    truncated && note("There are too many to list them all. Open a blocked session to see what it blocks."),
+  );
 
 const identity = (info) => [
   ["Host", host(info)],

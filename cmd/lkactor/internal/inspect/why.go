@@ -28,7 +28,8 @@ func NewWhy() *cobra.Command {
 		Short: "Find the job that blocks the others",
 		Long: `Show the lock that a session is waiting for, its holders, what they are waiting
 for, and so on. The argument is a session ID, a session name (--name of
-'lkactor run') or a lock name.
+'lkactor run') or a lock name. The output ends with the other sessions that it
+blocks, directly or through other sessions.
 
 Without an argument, list the root blockers: the sessions that others wait for
 and that are not waiting themselves. BLOCKED counts the sessions that wait for
@@ -47,7 +48,12 @@ names the root blocker that has held it the longest.`,
 		if len(args) == 0 {
 			return printRootBlockers(ctx, c, out)
 		}
-		tree := &waitTree{client: c, expanded: make(map[string]bool), locks: make(map[string]cli.APIJSON)}
+		tree := &waitTree{
+			client:   c,
+			locks:    make(map[string]cli.APIJSON),
+			expanded: make(map[string]bool),
+			listed:   make(map[string]bool),
+		}
 		var denied error // set if the user may not see a lock of this name; it may still name a session
 		if onlyLock || !onlySession {
 			if err := tree.addLock(ctx, args[0], 0); errors.Is(err, client.ErrPermissionDenied) {
@@ -64,6 +70,9 @@ names the root blocker that has held it the longest.`,
 		if tree.text.Len() == 0 {
 			return errors.Join(fmt.Errorf("found no open session or lock in use named %q", args[0]), denied)
 		}
+		if err := tree.addBlocked(ctx, args[0]); err != nil {
+			return err
+		}
 		text := strings.TrimSuffix(tree.text.String(), "\n")
 		if tree.blocker != nil {
 			text = fmt.Sprintf("blocked by %s\n\n%s", tree.blocker, text)
@@ -78,6 +87,9 @@ type waitTree struct {
 	text     bytes.Buffer
 	locks    map[string]cli.APIJSON // all locks in the text, by name
 	expanded map[string]bool        // locks whose holders are in the text
+	listed   map[string]bool        // IDs of the sessions whose waits are in the text
+	sessions []string               // IDs of the sessions that the user asked about
+	lock     *pb.Lock               // the lock that the user asked about, or nil
 	blocker  *blocker               // the first root blocker found, or nil
 }
 
@@ -92,6 +104,7 @@ func (t *waitTree) addSessions(ctx context.Context, idOrName string) error {
 		return err
 	}
 	for _, s := range sessions {
+		t.sessions = append(t.sessions, s.Info.Id)
 		if s.WaitingFor != "" {
 			if _, err := t.addChain(ctx, s.Info.Id, 0); err != nil {
 				return err
@@ -118,7 +131,11 @@ func (t *waitTree) addLock(ctx context.Context, name string, depth int) error {
 	if len(candidates) == 0 {
 		return nil // the lock is not in use
 	}
-	t.locks[name], name = cli.APIJSON{Message: lock}, escape.Terminal(name)
+	if depth == 0 {
+		t.lock = lock
+	}
+	t.locks[name] = cli.APIJSON{Message: lock}
+	name = escape.Terminal(name)
 	if lock.MinHold != nil {
 		t.line(depth, "%s is %s", name, cli.FormatMinHold(lock.MinHold))
 	}
@@ -143,8 +160,61 @@ func (t *waitTree) addLock(ctx context.Context, name string, depth int) error {
 }
 
 func (t *waitTree) addWaiter(lock *pb.Lock, w *pb.Waiter, depth int) {
+	t.listed[w.Session.Id] = true
 	t.line(depth, "%s has waited %v for %s, position %d",
 		cli.SessionLabel(w.Session), cli.Rounded(w.WaitedFor), escape.Terminal(lock.Name), w.Position)
+}
+
+// addBlocked adds the sessions that wait behind the lock and the sessions of the given name,
+// directly or through other sessions, unless they are in the text already.
+func (t *waitTree) addBlocked(ctx context.Context, name string) error {
+	if len(t.sessions) == 0 && t.lock.GetWaiterCount() == 0 {
+		return nil
+	}
+	contended, err := listLocks(ctx, t.client, "", true)
+	if err != nil {
+		return err
+	}
+	held := locksByHolder(contended)
+	var start []*pb.Lock
+	if t.lock != nil {
+		start = append(start, t.lock)
+	}
+	for _, id := range t.sessions {
+		start = append(start, held[id]...)
+	}
+	var lines []string
+	for _, lock := range queuesBehind(start, held) {
+		t.locks[lock.Name] = cmp.Or(t.locks[lock.Name], cli.APIJSON{Message: lock})
+		for _, w := range lock.Waiters {
+			if !t.listed[w.Session.Id] {
+				lines = append(lines, fmt.Sprintf("%s has waited %v for %s%s",
+					cli.SessionLabel(w.Session), cli.Rounded(w.WaitedFor), escape.Terminal(lock.Name), heldBy(lock)))
+			}
+		}
+		if n := int(lock.WaiterCount) - len(lock.Waiters); n > 0 {
+			lines = append(lines, fmt.Sprintf("(%d more waiters for %s not shown)", n, escape.Terminal(lock.Name)))
+		}
+	}
+	if len(lines) > 0 {
+		t.line(0, "\nalso waiting behind %s:", escape.Terminal(name))
+	}
+	for _, line := range lines {
+		t.line(1, "%s", line)
+	}
+	return nil
+}
+
+// heldBy returns a clause that names the first holder of lock and counts the others.
+func heldBy(lock *pb.Lock) string {
+	if len(lock.Holders) == 0 {
+		return ""
+	}
+	clause := ", held by " + cli.SessionLabel(lock.Holders[0].Session)
+	if lock.HolderCount > 1 {
+		clause += fmt.Sprintf(" and %d more", lock.HolderCount-1)
+	}
+	return clause
 }
 
 // addChain adds what a session is waiting for, and reports whether it is waiting.
