@@ -37,6 +37,17 @@ func TestConsoleTruncatedOverview(t *testing.T) {
 	p.screenshot("overview-truncated")
 }
 
+func TestConsoleShowsBlockerAboveChartsOnPhone(t *testing.T) {
+	t.Parallel()
+	history := new(past)
+	history.addChain()
+	p := openConsole(t, history.serve(t, server.Config{}).url, "")
+	p.emulate("light", phoneWidth)
+	p.awaitText(rootsCard, "schema-migration")
+	p.await(`document.querySelector(%q).getBoundingClientRect().bottom <=
+		document.querySelector("[data-key='Grant rate']").getBoundingClientRect().top`, rootsCard)
+}
+
 func TestConsoleDeadlockWithoutCycle(t *testing.T) {
 	t.Parallel()
 	history := new(past)

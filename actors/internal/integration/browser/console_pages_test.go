@@ -104,7 +104,9 @@ func TestConsolePages(t *testing.T) {
 		}},
 		{"session-ended", sessionPage("sync-crm", "batch-12"), []string{"not open", "sync-crm on batch-12 lost crm/contacts"}},
 		{"lock-min-hold", "#/lock?name=cron/backup", []string{"backup-postgres on db-ops-01 has finished"}},
-		{"problems", "#/problems", []string{"Show the cycle", "crm/contacts", "The store had accepted 4"}},
+		{"problems", "#/problems", []string{
+			"Show the cycle", "crm/contacts", "The store had accepted 4", "only the built-in store",
+		}},
 	} {
 		p.visit(page.fragment)
 		p.awaitText("main", page.want[0])

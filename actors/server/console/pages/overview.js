@@ -35,7 +35,7 @@ export function view(app, { stats, problems, inUse }) {
     heading("Overview", { status: !stats.totals && muted("Totals and charts require a role on the empty prefix.") }),
     stats.totals && [
       totalTiles(stats),
-      h("div", { class: "thirds", key: "thirds" }, charts(stats), clusterCard(app.cluster)),
+      h("div", { class: "thirds activity", key: "thirds" }, charts(stats), clusterCard(app.cluster)),
     ],
     columns(inUse ? [rootsCard(stats), blockersCard(stats)] : empty, problemsCard),
   ];

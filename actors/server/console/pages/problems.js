@@ -1,6 +1,6 @@
 import { call } from "../api.js";
 import { h } from "../dom.js";
-import { card, heading } from "../ui/components.js";
+import { card, heading, note } from "../ui/components.js";
 import { pageSize } from "../ui/lists.js";
 import { problemList } from "../ui/problems.js";
 
@@ -11,8 +11,13 @@ export const title = () => "Problems";
 export const load = () => call("ListProblems", { pageSize });
 
 export function view(app, { deadlocks, expiries, rejectedWrites }) {
-  const list = (title, events) =>
-    card(title, events.length === pageSize && `Latest ${pageSize}`, problemList(events, expiries, "None recently."));
+  const list = (title, events, remark) =>
+    card(
+      title,
+      events.length === pageSize && `Latest ${pageSize}`,
+      problemList(events, expiries, "None recently."),
+      remark && note(remark),
+    );
   return [
     heading("Problems"),
     h(
@@ -20,7 +25,7 @@ export function view(app, { deadlocks, expiries, rejectedWrites }) {
       { class: "thirds top", key: "lists" },
       list("Deadlocks", deadlocks),
       list("Expired leases", expiries),
-      list("Rejected writes", rejectedWrites),
+      list("Rejected writes", rejectedWrites, "Covers only the built-in store, not what your own stores reject."),
     ),
   ];
 }
