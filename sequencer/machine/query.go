@@ -20,6 +20,8 @@ const (
 	lockQueryBytes = 256
 	// maxChainLinks is the maximum length of a wait chain.
 	maxChainLinks = 100
+	// hostKey is the metadata entry that names the host of a session.
+	hostKey = "host"
 )
 
 // Query answers a valid query about the state of a live machine, as the user may see it. Remaining
@@ -147,12 +149,36 @@ func (v view) listLocks(req *pb.ListLocksRequest) *pb.Response {
 				resp.NextCursor = name
 				return false
 			}
-			p.Add(v.lock(name, MaxSummaryItems))
+			costBefore := v.m.queryCost
+			matches := v.lockMatches(req, name)
+			p.Bytes += v.m.queryCost - costBefore
+			if matches {
+				p.Add(v.lock(name, MaxSummaryItems))
+			}
 			return true
 		})
 	}
 	resp.Locks = p.Items
 	return &pb.Response{Result: &pb.Response_ListLocks{ListLocks: resp}}
+}
+
+// lockMatches reports whether a lock passes the filters of req. It adds its work to the cost of the
+// query, which the caller must count against the page.
+func (v view) lockMatches(req *pb.ListLocksRequest, name string) bool {
+	if !strings.Contains(name, req.GetContains()) {
+		v.m.queryCost += wire.ExaminedItemBytes
+		return false
+	}
+	if req.GetHost() == "" {
+		return true
+	}
+	d := v.m.describeLock(v.m.peekLock(name), lockactor.Describe{MaxHolders: wire.MaxPageItems, MaxWaiters: wire.MaxPageItems})
+	v.m.queryCost += (len(d.Holders) + len(d.Waiters)) * wire.ExaminedItemBytes
+	onHost := func(l lease.Lease) bool { return l.Client.Metadata[hostKey] == req.Host }
+	if d.MinHold != nil && onHost(*d.MinHold) {
+		return true
+	}
+	return slices.ContainsFunc(d.Holders, onHost) || slices.ContainsFunc(d.Waiters, onHost)
 }
 
 // listSessions returns a page of sessions. The cursor is "AGE/NAME" of the page's first session.
@@ -184,12 +210,39 @@ func (v view) listSessions(req *pb.ListSessionsRequest) *pb.Response {
 			return false
 		}
 		c := v.m.clients.at(id.Index)
+		costBefore := v.m.queryCost
+		if !v.sessionMatches(req, c) {
+			v.m.queryCost += wire.ExaminedItemBytes
+			p.Bytes += v.m.queryCost - costBefore
+			return true
+		}
 		p.Add(v.session(c, MaxSummaryItems))
 		p.Bytes += c.Leases * wire.ExaminedItemBytes
 		return true
 	})
 	resp.Sessions = p.Items
 	return &pb.Response{Result: &pb.Response_ListSessions{ListSessions: resp}}
+}
+
+// sessionMatches reports whether a session passes the filters of req.
+func (v view) sessionMatches(req *pb.ListSessionsRequest, c *clientRecord) bool {
+	if !strings.Contains(c.id.Name, req.GetContains()) {
+		return false
+	}
+	if req.GetHost() != "" && c.id.Metadata[hostKey] != req.Host {
+		return false
+	}
+	return req.GetState() == pb.ListSessionsRequest_STATE_UNSPECIFIED || req.State == v.sessionState(c)
+}
+
+func (v view) sessionState(c *clientRecord) pb.ListSessionsRequest_State {
+	if c.Waiting != "" {
+		return pb.ListSessionsRequest_STATE_WAITING
+	}
+	if c.Leases > 0 && (v.sees("") || len(v.visibleLeases(c)) > 0) {
+		return pb.ListSessionsRequest_STATE_HOLDING
+	}
+	return pb.ListSessionsRequest_STATE_IDLE
 }
 
 func (v view) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {

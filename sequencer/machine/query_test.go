@@ -7,6 +7,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/internal/machinetest"
 	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -41,4 +42,43 @@ func TestA6_GetSessionListsWhatItBlocks(t *testing.T) {
 	if resp := get(access.Local()); len(resp.Blocked) != wire.MaxPageItems || !resp.BlockedTruncated {
 		t.Errorf("got %d sessions and truncated=%v, want a full page and true", len(resp.Blocked), resp.BlockedTruncated)
 	}
+}
+
+func TestS_FilteredListsExamineABoundedPage(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	for i := range machine.MaxSurveyed {
+		f.Acquire(fmt.Sprint("job", i), fmt.Sprint("lock", i))
+	}
+	f.Acquire("the-needle", "team/the-needle")
+	query := func(req *pb.Request, user *access.User) *pb.Response {
+		t.Helper()
+		resp, cost := f.Query(req, f.Now(), user)
+		if cost == 0 || cost > wire.MaxPageBytes+2*machine.LockQueryBytes {
+			t.Errorf("%v cost %d, want at most one page", req, cost)
+		}
+		return resp
+	}
+	locks := func(req *pb.ListLocksRequest, user *access.User) *pb.ListLocksResponse {
+		return query(&pb.Request{Op: &pb.Request_ListLocks{ListLocks: req}}, user).GetListLocks()
+	}
+	sessions := func(req *pb.ListSessionsRequest) *pb.ListSessionsResponse {
+		return query(&pb.Request{Op: &pb.Request_ListSessions{ListSessions: req}}, access.Local()).GetListSessions()
+	}
+
+	lockPage := locks(&pb.ListLocksRequest{Contains: "needle"}, access.Local())
+	machinetest.WantLines(t, lockPage.Locks, (*pb.Lock).GetName)
+	lockPage = locks(&pb.ListLocksRequest{Contains: "needle", Cursor: lockPage.NextCursor}, access.Local())
+	machinetest.WantLines(t, lockPage.Locks, (*pb.Lock).GetName, "team/the-needle")
+	if page := locks(&pb.ListLocksRequest{Host: "nowhere"}, access.Local()); page.Locks != nil || page.NextCursor == "" {
+		t.Errorf("got %d locks and the cursor %q, want none and a cursor", len(page.Locks), page.NextCursor)
+	}
+	if page := locks(&pb.ListLocksRequest{Contains: "lock"}, teamViewer); page.Locks != nil || page.NextCursor != "" {
+		t.Errorf("a user with one prefix got %v", page)
+	}
+
+	nameOf := func(s *pb.Session) string { return s.Info.Name }
+	sessionPage := sessions(&pb.ListSessionsRequest{Contains: "needle"})
+	machinetest.WantLines(t, sessionPage.Sessions, nameOf)
+	sessionPage = sessions(&pb.ListSessionsRequest{Contains: "needle", Cursor: sessionPage.NextCursor})
+	machinetest.WantLines(t, sessionPage.Sessions, nameOf, "the-needle")
 }

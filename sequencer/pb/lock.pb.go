@@ -22,6 +22,61 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type ListSessionsRequest_State int32
+
+const (
+	ListSessionsRequest_STATE_UNSPECIFIED ListSessionsRequest_State = 0
+	// It has a queued request.
+	ListSessionsRequest_STATE_WAITING ListSessionsRequest_State = 1
+	// It is not waiting, and has a lease that the user may see.
+	ListSessionsRequest_STATE_HOLDING ListSessionsRequest_State = 2
+	// It is neither waiting nor holding.
+	ListSessionsRequest_STATE_IDLE ListSessionsRequest_State = 3
+)
+
+// Enum value maps for ListSessionsRequest_State.
+var (
+	ListSessionsRequest_State_name = map[int32]string{
+		0: "STATE_UNSPECIFIED",
+		1: "STATE_WAITING",
+		2: "STATE_HOLDING",
+		3: "STATE_IDLE",
+	}
+	ListSessionsRequest_State_value = map[string]int32{
+		"STATE_UNSPECIFIED": 0,
+		"STATE_WAITING":     1,
+		"STATE_HOLDING":     2,
+		"STATE_IDLE":        3,
+	}
+)
+
+func (x ListSessionsRequest_State) Enum() *ListSessionsRequest_State {
+	p := new(ListSessionsRequest_State)
+	*p = x
+	return p
+}
+
+func (x ListSessionsRequest_State) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ListSessionsRequest_State) Descriptor() protoreflect.EnumDescriptor {
+	return file_lkactor_v1_lock_proto_enumTypes[0].Descriptor()
+}
+
+func (ListSessionsRequest_State) Type() protoreflect.EnumType {
+	return &file_lkactor_v1_lock_proto_enumTypes[0]
+}
+
+func (x ListSessionsRequest_State) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ListSessionsRequest_State.Descriptor instead.
+func (ListSessionsRequest_State) EnumDescriptor() ([]byte, []int) {
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{26, 0}
+}
+
 type OpenSessionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A label for lists and error messages. It need not be unique.
@@ -1476,7 +1531,13 @@ type ListLocksRequest struct {
 	// The next_cursor of the previous page.
 	Cursor string `protobuf:"bytes,3,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	// Return only locks that have waiters.
-	Contended     bool `protobuf:"varint,4,opt,name=contended,proto3" json:"contended,omitempty"`
+	Contended bool `protobuf:"varint,4,opt,name=contended,proto3" json:"contended,omitempty"`
+	// Return only locks whose name contains this string. Like host, it makes the server skip locks,
+	// and a page ends after at most 8,192 of them. It may then be empty and still have a next_cursor.
+	Contains string `protobuf:"bytes,5,opt,name=contains,proto3" json:"contains,omitempty"`
+	// Return only locks for which a session with this metadata entry "host" is among the first 1,000
+	// holders or waiters, or has left the minimum hold.
+	Host          string `protobuf:"bytes,6,opt,name=host,proto3" json:"host,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1537,6 +1598,20 @@ func (x *ListLocksRequest) GetContended() bool {
 		return x.Contended
 	}
 	return false
+}
+
+func (x *ListLocksRequest) GetContains() string {
+	if x != nil {
+		return x.Contains
+	}
+	return ""
+}
+
+func (x *ListLocksRequest) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
 }
 
 type ListLocksResponse struct {
@@ -1606,8 +1681,15 @@ type ListSessionsRequest struct {
 	// A prefix of the session's name.
 	Prefix string `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// As in ListLocksRequest.
-	PageSize      uint32 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	Cursor        string `protobuf:"bytes,3,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	PageSize uint32 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	Cursor   string `protobuf:"bytes,3,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	// Return only sessions whose name contains this string. As in ListLocksRequest, a filtered page
+	// may be empty and still have a next_cursor.
+	Contains string `protobuf:"bytes,4,opt,name=contains,proto3" json:"contains,omitempty"`
+	// Return only sessions with this metadata entry "host".
+	Host string `protobuf:"bytes,5,opt,name=host,proto3" json:"host,omitempty"`
+	// Return only sessions in this state.
+	State         ListSessionsRequest_State `protobuf:"varint,6,opt,name=state,proto3,enum=lkactor.v1.ListSessionsRequest_State" json:"state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1661,6 +1743,27 @@ func (x *ListSessionsRequest) GetCursor() string {
 		return x.Cursor
 	}
 	return ""
+}
+
+func (x *ListSessionsRequest) GetContains() string {
+	if x != nil {
+		return x.Contains
+	}
+	return ""
+}
+
+func (x *ListSessionsRequest) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *ListSessionsRequest) GetState() ListSessionsRequest_State {
+	if x != nil {
+		return x.State
+	}
+	return ListSessionsRequest_STATE_UNSPECIFIED
 }
 
 type ListSessionsResponse struct {
@@ -3844,21 +3947,32 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\aBlocked\x12*\n" +
 	"\x06waiter\x18\x01 \x01(\v2\x12.lkactor.v1.WaiterR\x06waiter\x12\x12\n" +
 	"\x04lock\x18\x02 \x01(\tR\x04lock\x12/\n" +
-	"\x06holder\x18\x03 \x01(\v2\x17.lkactor.v1.SessionInfoR\x06holder\"}\n" +
+	"\x06holder\x18\x03 \x01(\v2\x17.lkactor.v1.SessionInfoR\x06holder\"\xad\x01\n" +
 	"\x10ListLocksRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x16\n" +
 	"\x06cursor\x18\x03 \x01(\tR\x06cursor\x12\x1c\n" +
-	"\tcontended\x18\x04 \x01(\bR\tcontended\"x\n" +
+	"\tcontended\x18\x04 \x01(\bR\tcontended\x12\x1a\n" +
+	"\bcontains\x18\x05 \x01(\tR\bcontains\x12\x12\n" +
+	"\x04host\x18\x06 \x01(\tR\x04host\"x\n" +
 	"\x11ListLocksResponse\x12&\n" +
 	"\x05locks\x18\x01 \x03(\v2\x10.lkactor.v1.LockR\x05locks\x12\x1f\n" +
 	"\vnext_cursor\x18\x02 \x01(\tR\n" +
 	"nextCursor\x12\x1a\n" +
-	"\brevision\x18\x03 \x01(\x04R\brevision\"b\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\"\xa5\x02\n" +
 	"\x13ListSessionsRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x16\n" +
-	"\x06cursor\x18\x03 \x01(\tR\x06cursor\"\x84\x01\n" +
+	"\x06cursor\x18\x03 \x01(\tR\x06cursor\x12\x1a\n" +
+	"\bcontains\x18\x04 \x01(\tR\bcontains\x12\x12\n" +
+	"\x04host\x18\x05 \x01(\tR\x04host\x12;\n" +
+	"\x05state\x18\x06 \x01(\x0e2%.lkactor.v1.ListSessionsRequest.StateR\x05state\"T\n" +
+	"\x05State\x12\x15\n" +
+	"\x11STATE_UNSPECIFIED\x10\x00\x12\x11\n" +
+	"\rSTATE_WAITING\x10\x01\x12\x11\n" +
+	"\rSTATE_HOLDING\x10\x02\x12\x0e\n" +
+	"\n" +
+	"STATE_IDLE\x10\x03\"\x84\x01\n" +
 	"\x14ListSessionsResponse\x12/\n" +
 	"\bsessions\x18\x01 \x03(\v2\x13.lkactor.v1.SessionR\bsessions\x12\x1f\n" +
 	"\vnext_cursor\x18\x02 \x01(\tR\n" +
@@ -4046,220 +4160,223 @@ func file_lkactor_v1_lock_proto_rawDescGZIP() []byte {
 	return file_lkactor_v1_lock_proto_rawDescData
 }
 
+var file_lkactor_v1_lock_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_lkactor_v1_lock_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
 var file_lkactor_v1_lock_proto_goTypes = []any{
-	(*OpenSessionRequest)(nil),         // 0: lkactor.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),        // 1: lkactor.v1.OpenSessionResponse
-	(*KeepAliveRequest)(nil),           // 2: lkactor.v1.KeepAliveRequest
-	(*KeepAliveResponse)(nil),          // 3: lkactor.v1.KeepAliveResponse
-	(*CloseSessionRequest)(nil),        // 4: lkactor.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),       // 5: lkactor.v1.CloseSessionResponse
-	(*AcquireRequest)(nil),             // 6: lkactor.v1.AcquireRequest
-	(*AcquireResponse)(nil),            // 7: lkactor.v1.AcquireResponse
-	(*CancelAcquireRequest)(nil),       // 8: lkactor.v1.CancelAcquireRequest
-	(*CancelAcquireResponse)(nil),      // 9: lkactor.v1.CancelAcquireResponse
-	(*RenewRequest)(nil),               // 10: lkactor.v1.RenewRequest
-	(*RenewResponse)(nil),              // 11: lkactor.v1.RenewResponse
-	(*ReleaseRequest)(nil),             // 12: lkactor.v1.ReleaseRequest
-	(*ReleaseResponse)(nil),            // 13: lkactor.v1.ReleaseResponse
-	(*WriteRequest)(nil),               // 14: lkactor.v1.WriteRequest
-	(*WriteResponse)(nil),              // 15: lkactor.v1.WriteResponse
-	(*DeleteRequest)(nil),              // 16: lkactor.v1.DeleteRequest
-	(*DeleteResponse)(nil),             // 17: lkactor.v1.DeleteResponse
-	(*ReadRequest)(nil),                // 18: lkactor.v1.ReadRequest
-	(*ReadResponse)(nil),               // 19: lkactor.v1.ReadResponse
-	(*GetLockRequest)(nil),             // 20: lkactor.v1.GetLockRequest
-	(*GetLockResponse)(nil),            // 21: lkactor.v1.GetLockResponse
-	(*GetSessionRequest)(nil),          // 22: lkactor.v1.GetSessionRequest
-	(*GetSessionResponse)(nil),         // 23: lkactor.v1.GetSessionResponse
-	(*ListLocksRequest)(nil),           // 24: lkactor.v1.ListLocksRequest
-	(*ListLocksResponse)(nil),          // 25: lkactor.v1.ListLocksResponse
-	(*ListSessionsRequest)(nil),        // 26: lkactor.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),       // 27: lkactor.v1.ListSessionsResponse
-	(*GetWaitChainRequest)(nil),        // 28: lkactor.v1.GetWaitChainRequest
-	(*GetWaitChainResponse)(nil),       // 29: lkactor.v1.GetWaitChainResponse
-	(*ListEventsRequest)(nil),          // 30: lkactor.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),         // 31: lkactor.v1.ListEventsResponse
-	(*ListProblemsRequest)(nil),        // 32: lkactor.v1.ListProblemsRequest
-	(*ListProblemsResponse)(nil),       // 33: lkactor.v1.ListProblemsResponse
-	(*GetStatsRequest)(nil),            // 34: lkactor.v1.GetStatsRequest
-	(*GetStatsResponse)(nil),           // 35: lkactor.v1.GetStatsResponse
-	(*GetUserRequest)(nil),             // 36: lkactor.v1.GetUserRequest
-	(*GetUserResponse)(nil),            // 37: lkactor.v1.GetUserResponse
-	(*WatchRequest)(nil),               // 38: lkactor.v1.WatchRequest
-	(*WatchResponse)(nil),              // 39: lkactor.v1.WatchResponse
-	(*BatchRequest)(nil),               // 40: lkactor.v1.BatchRequest
-	(*BatchResponse)(nil),              // 41: lkactor.v1.BatchResponse
-	(*Request)(nil),                    // 42: lkactor.v1.Request
-	(*Response)(nil),                   // 43: lkactor.v1.Response
-	nil,                                // 44: lkactor.v1.OpenSessionRequest.MetadataEntry
-	(*GetSessionResponse_Blocked)(nil), // 45: lkactor.v1.GetSessionResponse.Blocked
-	(*GetWaitChainResponse_Link)(nil),  // 46: lkactor.v1.GetWaitChainResponse.Link
-	(*GetStatsResponse_Totals)(nil),    // 47: lkactor.v1.GetStatsResponse.Totals
-	(*GetStatsResponse_Sample)(nil),    // 48: lkactor.v1.GetStatsResponse.Sample
-	(*GetStatsResponse_Blocker)(nil),   // 49: lkactor.v1.GetStatsResponse.Blocker
-	nil,                                // 50: lkactor.v1.GetUserResponse.RolesEntry
-	(*BatchResponse_Item)(nil),         // 51: lkactor.v1.BatchResponse.Item
-	(*durationpb.Duration)(nil),        // 52: google.protobuf.Duration
-	(*Lease)(nil),                      // 53: lkactor.v1.Lease
-	(AcquireStatus)(0),                 // 54: lkactor.v1.AcquireStatus
-	(Mode)(0),                          // 55: lkactor.v1.Mode
-	(*Holder)(nil),                     // 56: lkactor.v1.Holder
-	(*MinHold)(nil),                    // 57: lkactor.v1.MinHold
-	(*WaitEdge)(nil),                   // 58: lkactor.v1.WaitEdge
-	(*Lock)(nil),                       // 59: lkactor.v1.Lock
-	(*Interval)(nil),                   // 60: lkactor.v1.Interval
-	(*Session)(nil),                    // 61: lkactor.v1.Session
-	(*Event)(nil),                      // 62: lkactor.v1.Event
-	(*RevokeRequest)(nil),              // 63: lkactor.v1.RevokeRequest
-	(*RevokeSessionRequest)(nil),       // 64: lkactor.v1.RevokeSessionRequest
-	(*Error)(nil),                      // 65: lkactor.v1.Error
-	(*RevokeResponse)(nil),             // 66: lkactor.v1.RevokeResponse
-	(*RevokeSessionResponse)(nil),      // 67: lkactor.v1.RevokeSessionResponse
-	(*Waiter)(nil),                     // 68: lkactor.v1.Waiter
-	(*SessionInfo)(nil),                // 69: lkactor.v1.SessionInfo
+	(ListSessionsRequest_State)(0),     // 0: lkactor.v1.ListSessionsRequest.State
+	(*OpenSessionRequest)(nil),         // 1: lkactor.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),        // 2: lkactor.v1.OpenSessionResponse
+	(*KeepAliveRequest)(nil),           // 3: lkactor.v1.KeepAliveRequest
+	(*KeepAliveResponse)(nil),          // 4: lkactor.v1.KeepAliveResponse
+	(*CloseSessionRequest)(nil),        // 5: lkactor.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),       // 6: lkactor.v1.CloseSessionResponse
+	(*AcquireRequest)(nil),             // 7: lkactor.v1.AcquireRequest
+	(*AcquireResponse)(nil),            // 8: lkactor.v1.AcquireResponse
+	(*CancelAcquireRequest)(nil),       // 9: lkactor.v1.CancelAcquireRequest
+	(*CancelAcquireResponse)(nil),      // 10: lkactor.v1.CancelAcquireResponse
+	(*RenewRequest)(nil),               // 11: lkactor.v1.RenewRequest
+	(*RenewResponse)(nil),              // 12: lkactor.v1.RenewResponse
+	(*ReleaseRequest)(nil),             // 13: lkactor.v1.ReleaseRequest
+	(*ReleaseResponse)(nil),            // 14: lkactor.v1.ReleaseResponse
+	(*WriteRequest)(nil),               // 15: lkactor.v1.WriteRequest
+	(*WriteResponse)(nil),              // 16: lkactor.v1.WriteResponse
+	(*DeleteRequest)(nil),              // 17: lkactor.v1.DeleteRequest
+	(*DeleteResponse)(nil),             // 18: lkactor.v1.DeleteResponse
+	(*ReadRequest)(nil),                // 19: lkactor.v1.ReadRequest
+	(*ReadResponse)(nil),               // 20: lkactor.v1.ReadResponse
+	(*GetLockRequest)(nil),             // 21: lkactor.v1.GetLockRequest
+	(*GetLockResponse)(nil),            // 22: lkactor.v1.GetLockResponse
+	(*GetSessionRequest)(nil),          // 23: lkactor.v1.GetSessionRequest
+	(*GetSessionResponse)(nil),         // 24: lkactor.v1.GetSessionResponse
+	(*ListLocksRequest)(nil),           // 25: lkactor.v1.ListLocksRequest
+	(*ListLocksResponse)(nil),          // 26: lkactor.v1.ListLocksResponse
+	(*ListSessionsRequest)(nil),        // 27: lkactor.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),       // 28: lkactor.v1.ListSessionsResponse
+	(*GetWaitChainRequest)(nil),        // 29: lkactor.v1.GetWaitChainRequest
+	(*GetWaitChainResponse)(nil),       // 30: lkactor.v1.GetWaitChainResponse
+	(*ListEventsRequest)(nil),          // 31: lkactor.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),         // 32: lkactor.v1.ListEventsResponse
+	(*ListProblemsRequest)(nil),        // 33: lkactor.v1.ListProblemsRequest
+	(*ListProblemsResponse)(nil),       // 34: lkactor.v1.ListProblemsResponse
+	(*GetStatsRequest)(nil),            // 35: lkactor.v1.GetStatsRequest
+	(*GetStatsResponse)(nil),           // 36: lkactor.v1.GetStatsResponse
+	(*GetUserRequest)(nil),             // 37: lkactor.v1.GetUserRequest
+	(*GetUserResponse)(nil),            // 38: lkactor.v1.GetUserResponse
+	(*WatchRequest)(nil),               // 39: lkactor.v1.WatchRequest
+	(*WatchResponse)(nil),              // 40: lkactor.v1.WatchResponse
+	(*BatchRequest)(nil),               // 41: lkactor.v1.BatchRequest
+	(*BatchResponse)(nil),              // 42: lkactor.v1.BatchResponse
+	(*Request)(nil),                    // 43: lkactor.v1.Request
+	(*Response)(nil),                   // 44: lkactor.v1.Response
+	nil,                                // 45: lkactor.v1.OpenSessionRequest.MetadataEntry
+	(*GetSessionResponse_Blocked)(nil), // 46: lkactor.v1.GetSessionResponse.Blocked
+	(*GetWaitChainResponse_Link)(nil),  // 47: lkactor.v1.GetWaitChainResponse.Link
+	(*GetStatsResponse_Totals)(nil),    // 48: lkactor.v1.GetStatsResponse.Totals
+	(*GetStatsResponse_Sample)(nil),    // 49: lkactor.v1.GetStatsResponse.Sample
+	(*GetStatsResponse_Blocker)(nil),   // 50: lkactor.v1.GetStatsResponse.Blocker
+	nil,                                // 51: lkactor.v1.GetUserResponse.RolesEntry
+	(*BatchResponse_Item)(nil),         // 52: lkactor.v1.BatchResponse.Item
+	(*durationpb.Duration)(nil),        // 53: google.protobuf.Duration
+	(*Lease)(nil),                      // 54: lkactor.v1.Lease
+	(AcquireStatus)(0),                 // 55: lkactor.v1.AcquireStatus
+	(Mode)(0),                          // 56: lkactor.v1.Mode
+	(*Holder)(nil),                     // 57: lkactor.v1.Holder
+	(*MinHold)(nil),                    // 58: lkactor.v1.MinHold
+	(*WaitEdge)(nil),                   // 59: lkactor.v1.WaitEdge
+	(*Lock)(nil),                       // 60: lkactor.v1.Lock
+	(*Interval)(nil),                   // 61: lkactor.v1.Interval
+	(*Session)(nil),                    // 62: lkactor.v1.Session
+	(*Event)(nil),                      // 63: lkactor.v1.Event
+	(*RevokeRequest)(nil),              // 64: lkactor.v1.RevokeRequest
+	(*RevokeSessionRequest)(nil),       // 65: lkactor.v1.RevokeSessionRequest
+	(*Error)(nil),                      // 66: lkactor.v1.Error
+	(*RevokeResponse)(nil),             // 67: lkactor.v1.RevokeResponse
+	(*RevokeSessionResponse)(nil),      // 68: lkactor.v1.RevokeSessionResponse
+	(*Waiter)(nil),                     // 69: lkactor.v1.Waiter
+	(*SessionInfo)(nil),                // 70: lkactor.v1.SessionInfo
 }
 var file_lkactor_v1_lock_proto_depIdxs = []int32{
-	52,  // 0: lkactor.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
-	44,  // 1: lkactor.v1.OpenSessionRequest.metadata:type_name -> lkactor.v1.OpenSessionRequest.MetadataEntry
-	53,  // 2: lkactor.v1.KeepAliveResponse.leases:type_name -> lkactor.v1.Lease
-	54,  // 3: lkactor.v1.KeepAliveResponse.last_status:type_name -> lkactor.v1.AcquireStatus
-	53,  // 4: lkactor.v1.CloseSessionResponse.leases:type_name -> lkactor.v1.Lease
-	55,  // 5: lkactor.v1.AcquireRequest.mode:type_name -> lkactor.v1.Mode
-	52,  // 6: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
-	52,  // 7: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
-	52,  // 8: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
-	54,  // 9: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	53,  // 10: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
-	56,  // 11: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
-	57,  // 12: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
-	58,  // 13: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
-	54,  // 14: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	52,  // 15: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
-	53,  // 16: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
-	59,  // 17: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
-	60,  // 18: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
-	61,  // 19: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
-	59,  // 20: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
-	45,  // 21: lkactor.v1.GetSessionResponse.blocked:type_name -> lkactor.v1.GetSessionResponse.Blocked
-	59,  // 22: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
-	61,  // 23: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
-	46,  // 24: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
-	52,  // 25: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
-	62,  // 26: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
-	62,  // 27: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
-	62,  // 28: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
-	62,  // 29: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
-	47,  // 30: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
-	48,  // 31: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
-	52,  // 32: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
-	49,  // 33: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	49,  // 34: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	50,  // 35: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
-	62,  // 36: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
-	42,  // 37: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
-	51,  // 38: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
-	0,   // 39: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
-	2,   // 40: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
-	4,   // 41: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
-	6,   // 42: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
-	8,   // 43: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
-	10,  // 44: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
-	12,  // 45: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
-	14,  // 46: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
-	16,  // 47: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
-	63,  // 48: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
-	64,  // 49: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
-	18,  // 50: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
-	20,  // 51: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
-	22,  // 52: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
-	24,  // 53: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
-	26,  // 54: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
-	28,  // 55: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
-	30,  // 56: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
-	32,  // 57: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
-	34,  // 58: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
-	65,  // 59: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
-	1,   // 60: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
-	3,   // 61: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
-	5,   // 62: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
-	7,   // 63: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
-	9,   // 64: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
-	11,  // 65: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
-	13,  // 66: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
-	15,  // 67: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
-	17,  // 68: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
-	66,  // 69: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
-	67,  // 70: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
-	19,  // 71: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
-	21,  // 72: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
-	23,  // 73: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
-	25,  // 74: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
-	27,  // 75: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
-	29,  // 76: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
-	31,  // 77: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
-	33,  // 78: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
-	35,  // 79: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
-	68,  // 80: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
-	69,  // 81: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
-	68,  // 82: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
-	59,  // 83: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
-	52,  // 84: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
-	52,  // 85: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
-	52,  // 86: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
-	56,  // 87: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
-	52,  // 88: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
-	69,  // 89: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
-	57,  // 90: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
-	52,  // 91: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
-	43,  // 92: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
-	0,   // 93: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
-	2,   // 94: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
-	4,   // 95: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
-	6,   // 96: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
-	8,   // 97: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
-	10,  // 98: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
-	12,  // 99: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
-	14,  // 100: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
-	16,  // 101: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
-	18,  // 102: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
-	20,  // 103: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
-	22,  // 104: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
-	24,  // 105: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
-	26,  // 106: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
-	28,  // 107: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
-	30,  // 108: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
-	32,  // 109: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
-	34,  // 110: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
-	36,  // 111: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
-	38,  // 112: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
-	40,  // 113: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
-	1,   // 114: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
-	3,   // 115: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
-	5,   // 116: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
-	7,   // 117: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
-	9,   // 118: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
-	11,  // 119: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
-	13,  // 120: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
-	15,  // 121: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
-	17,  // 122: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
-	19,  // 123: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
-	21,  // 124: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
-	23,  // 125: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
-	25,  // 126: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
-	27,  // 127: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
-	29,  // 128: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
-	31,  // 129: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
-	33,  // 130: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
-	35,  // 131: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
-	37,  // 132: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
-	39,  // 133: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
-	41,  // 134: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
-	114, // [114:135] is the sub-list for method output_type
-	93,  // [93:114] is the sub-list for method input_type
-	93,  // [93:93] is the sub-list for extension type_name
-	93,  // [93:93] is the sub-list for extension extendee
-	0,   // [0:93] is the sub-list for field type_name
+	53,  // 0: lkactor.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	45,  // 1: lkactor.v1.OpenSessionRequest.metadata:type_name -> lkactor.v1.OpenSessionRequest.MetadataEntry
+	54,  // 2: lkactor.v1.KeepAliveResponse.leases:type_name -> lkactor.v1.Lease
+	55,  // 3: lkactor.v1.KeepAliveResponse.last_status:type_name -> lkactor.v1.AcquireStatus
+	54,  // 4: lkactor.v1.CloseSessionResponse.leases:type_name -> lkactor.v1.Lease
+	56,  // 5: lkactor.v1.AcquireRequest.mode:type_name -> lkactor.v1.Mode
+	53,  // 6: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
+	53,  // 7: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
+	53,  // 8: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
+	55,  // 9: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	54,  // 10: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
+	57,  // 11: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
+	58,  // 12: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
+	59,  // 13: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
+	55,  // 14: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	53,  // 15: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
+	54,  // 16: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
+	60,  // 17: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
+	61,  // 18: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
+	62,  // 19: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
+	60,  // 20: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
+	46,  // 21: lkactor.v1.GetSessionResponse.blocked:type_name -> lkactor.v1.GetSessionResponse.Blocked
+	60,  // 22: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
+	0,   // 23: lkactor.v1.ListSessionsRequest.state:type_name -> lkactor.v1.ListSessionsRequest.State
+	62,  // 24: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
+	47,  // 25: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
+	53,  // 26: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
+	63,  // 27: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
+	63,  // 28: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
+	63,  // 29: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
+	63,  // 30: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
+	48,  // 31: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
+	49,  // 32: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
+	53,  // 33: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
+	50,  // 34: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	50,  // 35: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	51,  // 36: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
+	63,  // 37: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
+	43,  // 38: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
+	52,  // 39: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
+	1,   // 40: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
+	3,   // 41: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
+	5,   // 42: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
+	7,   // 43: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
+	9,   // 44: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
+	11,  // 45: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
+	13,  // 46: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
+	15,  // 47: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
+	17,  // 48: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
+	64,  // 49: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
+	65,  // 50: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
+	19,  // 51: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
+	21,  // 52: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
+	23,  // 53: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
+	25,  // 54: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
+	27,  // 55: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
+	29,  // 56: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
+	31,  // 57: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
+	33,  // 58: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
+	35,  // 59: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
+	66,  // 60: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
+	2,   // 61: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
+	4,   // 62: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
+	6,   // 63: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
+	8,   // 64: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
+	10,  // 65: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
+	12,  // 66: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
+	14,  // 67: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
+	16,  // 68: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
+	18,  // 69: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
+	67,  // 70: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
+	68,  // 71: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
+	20,  // 72: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
+	22,  // 73: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
+	24,  // 74: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
+	26,  // 75: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
+	28,  // 76: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
+	30,  // 77: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
+	32,  // 78: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
+	34,  // 79: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
+	36,  // 80: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
+	69,  // 81: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
+	70,  // 82: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
+	69,  // 83: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
+	60,  // 84: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
+	53,  // 85: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
+	53,  // 86: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
+	53,  // 87: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
+	57,  // 88: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
+	53,  // 89: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
+	70,  // 90: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
+	58,  // 91: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
+	53,  // 92: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
+	44,  // 93: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
+	1,   // 94: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
+	3,   // 95: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
+	5,   // 96: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
+	7,   // 97: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
+	9,   // 98: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
+	11,  // 99: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
+	13,  // 100: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
+	15,  // 101: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
+	17,  // 102: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
+	19,  // 103: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
+	21,  // 104: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
+	23,  // 105: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
+	25,  // 106: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
+	27,  // 107: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
+	29,  // 108: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
+	31,  // 109: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
+	33,  // 110: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
+	35,  // 111: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
+	37,  // 112: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
+	39,  // 113: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
+	41,  // 114: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
+	2,   // 115: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
+	4,   // 116: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
+	6,   // 117: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
+	8,   // 118: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
+	10,  // 119: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
+	12,  // 120: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
+	14,  // 121: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
+	16,  // 122: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
+	18,  // 123: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
+	20,  // 124: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
+	22,  // 125: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
+	24,  // 126: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
+	26,  // 127: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
+	28,  // 128: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
+	30,  // 129: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
+	32,  // 130: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
+	34,  // 131: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
+	36,  // 132: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
+	38,  // 133: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
+	40,  // 134: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
+	42,  // 135: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
+	115, // [115:136] is the sub-list for method output_type
+	94,  // [94:115] is the sub-list for method input_type
+	94,  // [94:94] is the sub-list for extension type_name
+	94,  // [94:94] is the sub-list for extension extendee
+	0,   // [0:94] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_lock_proto_init() }
@@ -4322,13 +4439,14 @@ func file_lkactor_v1_lock_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lkactor_v1_lock_proto_rawDesc), len(file_lkactor_v1_lock_proto_rawDesc)),
-			NumEnums:      0,
+			NumEnums:      1,
 			NumMessages:   52,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_lkactor_v1_lock_proto_goTypes,
 		DependencyIndexes: file_lkactor_v1_lock_proto_depIdxs,
+		EnumInfos:         file_lkactor_v1_lock_proto_enumTypes,
 		MessageInfos:      file_lkactor_v1_lock_proto_msgTypes,
 	}.Build()
 	File_lkactor_v1_lock_proto = out.File

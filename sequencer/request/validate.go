@@ -104,7 +104,11 @@ func validateRevoke(r *pb.RevokeRequest) *pb.Error {
 func validateGetStats(*pb.GetStatsRequest) *pb.Error { return nil }
 
 func validateListLocks(r *pb.ListLocksRequest) *pb.Error {
-	return cmp.Or(checkFilter("prefix", r.GetPrefix()), checkFilter("cursor", r.GetCursor()))
+	return cmp.Or(
+		checkFilter("prefix", r.GetPrefix()),
+		checkFilter("cursor", r.GetCursor()),
+		checkFilter("contains", r.GetContains()),
+		checkFilter("host", r.GetHost()))
 }
 
 func validateListSessions(r *pb.ListSessionsRequest) *pb.Error {
@@ -112,7 +116,13 @@ func validateListSessions(r *pb.ListSessionsRequest) *pb.Error {
 	if len(r.GetCursor()) > maxCursorBytes {
 		return checkString("cursor", r.GetCursor(), maxCursorBytes)
 	}
-	return checkFilter("prefix", r.GetPrefix())
+	if _, known := pb.ListSessionsRequest_State_name[int32(r.GetState())]; !known {
+		return Invalid("state", "must be a known state")
+	}
+	return cmp.Or(
+		checkFilter("prefix", r.GetPrefix()),
+		checkFilter("contains", r.GetContains()),
+		checkFilter("host", r.GetHost()))
 }
 
 func validateListEvents(r *pb.ListEventsRequest) *pb.Error {

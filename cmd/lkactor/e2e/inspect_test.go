@@ -56,6 +56,12 @@ func TestTables(t *testing.T) {
 	sh.run("lkactor sessions", 0, `^SESSION +HOST +USER +LEASES +WAITING FOR +EXPIRES IN +ID +METADATA\n`+
 		`"a\S+ +- +- +0 +gpus .*\netl +w1 +- +2 +- .*\n$`)
 	sh.run("lkactor sessions e --json", 0, `^\{"info":\{.*"name":"etl".*"leaseCount":2,"waitingFor":""\}\n$`)
+	sh.run("lkactor locks --contains dai --host w1", 0, `^LOCK.*\nexports/daily.*\n$`)
+	sh.run("lkactor locks --host w2; lkactor sessions --state idle", 0, "^No locks found.\nNo sessions found.\n$")
+	for _, filter := range []string{"--contains tl", "--host w1", "--state holding"} {
+		sh.run("lkactor sessions "+filter, 0, `^SESSION.*\netl .*\n$`)
+	}
+	sh.run("lkactor sessions --state stuck", 64, "--state must be")
 	sh.run("lkactor revoke gpus --json", 0, `^\{"lease":\{.*"revoked":true.*"lock":"gpus".*"token":"1"\}\n$`)
 	sh.run("lkactor locks gpus", 0, `\ngpus +revoked `)
 	sh.run("lkactor revoke --session etl --json", 0, `^\{"leases":\[\{"lock":"exports/daily".*\}\n$`)

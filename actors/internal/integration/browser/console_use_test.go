@@ -196,12 +196,44 @@ func TestConsoleDeepLinksAndPaging(t *testing.T) {
 
 	p.do(chromedp.Reload())
 	p.awaitText(first, "shards/0150")
-	if got := p.eval("[location.hash, prefix.value]"); got != "#/locks?cursor=shards/0150&prefix=shards/01,shards/01" {
+	if got := p.eval("[location.hash, contains.value]"); got != "#/locks?cursor=shards/0150&contains=shards/01,shards/01" {
 		t.Errorf("got %s", got)
 	}
 	p.visit("#/sessions?prefix=shard")
 	p.click(".pager a", "Next")
 	p.awaitText(first, "shard-worker-50")
+}
+
+func TestConsoleFiltersLists(t *testing.T) {
+	t.Parallel()
+	history := new(past)
+	history.addHeldLocks(2000) // more than one call examines for a host
+	history.job(90, "nightly-export", "east", "team/daily")
+	history.job(80, "weekly-export", "west", "team/weekly", "team/daily")
+	history.job(70, "spare-export", "west")
+	p := openConsole(t, history.serve(t, server.Config{}).url, "#/sessions")
+	wantRows := func(want string) {
+		t.Helper()
+		p.await(`[...document.querySelectorAll("td:first-child")].map((td) => td.innerText.trim()).join() === %q`, want)
+	}
+	p.click("[data-key=contains]", "")
+	p.press("export")
+	wantRows("nightly-export,spare-export,weekly-export")
+	p.click(".toggle button", "Holding")
+	wantRows("nightly-export")
+	p.click(".toggle button", "Idle")
+	wantRows("spare-export")
+	p.click(".toggle button", "Waiting")
+	wantRows("weekly-export")
+	p.visit("#/sessions?host=west")
+	wantRows("spare-export,weekly-export")
+
+	p.visit("#/locks?host=west")
+	wantRows("team/daily,team/weekly")
+	p.visit("#/locks?contains=aily")
+	wantRows("team/daily")
+	p.visit("#/search?contains=eekly")
+	wantRows("weekly-export,team/weekly")
 }
 
 func TestConsoleRefreshDisturbsNothing(t *testing.T) {

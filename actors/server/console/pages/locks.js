@@ -1,41 +1,33 @@
-import { call } from "../api.js";
 import { h } from "../dom.js";
-import { heading, message } from "../ui/components.js";
-import { lockTable, pageSize, pager, prefixField } from "../ui/lists.js";
+import { heading } from "../ui/components.js";
+import { filters, loadPage, lockTable, noMatches, pageSize, pager } from "../ui/lists.js";
 import { firstLock } from "../ui/states.js";
 
 export const section = "locks";
 
 export const title = () => "Locks";
 
-export async function load({ prefix, cursor, contended }) {
-  const page = await call("ListLocks", { prefix, cursor, contended: Boolean(contended), pageSize });
-  return { ...page, filtered: Boolean(prefix || cursor || contended) };
+const states = [
+  ["All", ""],
+  ["Contended", "1"],
+];
+
+export async function load({ prefix, contains, host, cursor, contended }) {
+  const request = { prefix, contains, host, cursor, contended: Boolean(contended), pageSize };
+  const page = await loadPage("ListLocks", "locks", request);
+  return { ...page, filtered: Boolean(prefix || contains || host || cursor || contended) };
 }
 
 export function view(app, { locks, nextCursor, filtered }) {
-  const toggle = (text, contended) => {
-    const pressed = String(Boolean(app.params.contended) === Boolean(contended));
-    return h("button", { "aria-pressed": pressed, onclick: () => app.setParams({ contended, cursor: "" }) }, text);
-  };
   const empty = filtered
-    ? message(
-        "search",
-        h("h2", {}, "No matching lock is in use"),
-        h("p", {}, "The search matches the start of a name."),
-      )
+    ? noMatches("No matching lock is in use", nextCursor)
     : firstLock("No lock is in use", app.user);
   return [
     heading("Locks"),
     h(
       "div",
       { class: "card", key: "list" },
-      h(
-        "div",
-        { class: "toolbar" },
-        prefixField(app, "Filter locks by prefix"),
-        h("div", { class: "toggle" }, toggle("All", ""), toggle("Contended", "1")),
-      ),
+      filters(app, "contended", states),
       locks.length ? lockTable(locks) : empty,
       pager("locks", app.params, nextCursor),
     ),

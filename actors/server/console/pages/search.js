@@ -1,31 +1,39 @@
-import { call } from "../api.js";
 import { h } from "../dom.js";
 import { href } from "../route.js";
 import { card, heading, note } from "../ui/components.js";
-import { lockTable, sessionTable } from "../ui/lists.js";
+import { loadPage, lockTable, sessionTable } from "../ui/lists.js";
 import { lockLink, name } from "../ui/names.js";
 
 const pageSize = 10;
 
 export const title = () => "Search";
 
-export async function load({ prefix }) {
+// Bookmarks may have the parameter "prefix" instead of "contains".
+const searchText = ({ contains, prefix }) => contains ?? prefix ?? "";
+
+export async function load(params) {
+  const request = { contains: searchText(params), pageSize };
   const [locks, sessions] = await Promise.all([
-    call("ListLocks", { prefix, pageSize }),
-    call("ListSessions", { prefix, pageSize }),
+    loadPage("ListLocks", "locks", request),
+    loadPage("ListSessions", "sessions", request),
   ]);
   return { locks, sessions };
 }
 
-export function view({ user, params: { prefix = "" } }, { locks, sessions }) {
-  const showAll = (page, { nextCursor }) => nextCursor && h("a", { href: href(page, { prefix }) }, `Show all ${page}`);
-  const noLocks = note("No matching lock is in use.", prefix && [" Show the history of ", lockLink(prefix), "."]);
+export function view({ user, params }, { locks, sessions }) {
+  const contains = searchText(params);
+  const showAll = (page, { nextCursor }) =>
+    nextCursor && h("a", { href: href(page, { contains }) }, `Show all ${page}`);
+  const noMatch = ({ nextCursor }, text) => (nextCursor ? "No match so far." : text);
+  const noSessions = note(noMatch(sessions, "No matching session is open."));
+  const history = contains && [" Show the history of ", lockLink(contains), "."];
+  const noLocks = note(noMatch(locks, "No matching lock is in use."), history);
   return [
-    heading(["Names that start with “", name(prefix), "”"]),
+    heading(["Names that contain “", name(contains), "”"]),
     card(
       "Sessions",
       showAll("sessions", sessions),
-      sessions.sessions.length ? sessionTable(user, sessions.sessions) : note("No matching session is open."),
+      sessions.sessions.length ? sessionTable(user, sessions.sessions) : noSessions,
     ),
     card("Locks", showAll("locks", locks), locks.locks.length ? lockTable(locks.locks) : noLocks),
   ];

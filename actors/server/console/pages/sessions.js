@@ -1,32 +1,37 @@
-import { call, seesCluster } from "../api.js";
+import { seesCluster } from "../api.js";
 import { h } from "../dom.js";
-import { heading, message, muted } from "../ui/components.js";
-import { pageSize, pager, prefixField, sessionTable } from "../ui/lists.js";
+import { heading, muted } from "../ui/components.js";
+import { filters, loadPage, noMatches, pageSize, pager, sessionTable } from "../ui/lists.js";
 import { firstLock } from "../ui/states.js";
 
 export const section = "sessions";
 
 export const title = () => "Sessions";
 
-export async function load({ prefix, cursor }) {
-  const page = await call("ListSessions", { prefix, cursor, pageSize });
-  return { ...page, filtered: Boolean(prefix || cursor) };
+const states = [
+  ["All", ""],
+  ["Waiting", "waiting"],
+  ["Holding", "holding"],
+  ["Idle", "idle"],
+];
+
+export async function load({ prefix, contains, host, state, cursor }) {
+  const request = { prefix, contains, host, cursor, pageSize };
+  if (state) request.state = `STATE_${state.toUpperCase()}`;
+  const page = await loadPage("ListSessions", "sessions", request);
+  return { ...page, filtered: Boolean(prefix || contains || host || state || cursor) };
 }
 
 export function view(app, { sessions, nextCursor, filtered }) {
   const empty = filtered
-    ? message(
-        "search",
-        h("h2", {}, "No matching session is open"),
-        h("p", {}, "The search matches the start of a name."),
-      )
+    ? noMatches("No matching session is open", nextCursor)
     : firstLock("No session is open", app.user);
   return [
     heading("Sessions", { status: !seesCluster(app.user) && muted("Only your own. Find others through their locks.") }),
     h(
       "div",
       { class: "card", key: "list" },
-      h("div", { class: "toolbar" }, prefixField(app, "Filter sessions by prefix")),
+      filters(app, "state", states),
       sessions.length ? sessionTable(app.user, sessions) : empty,
       pager("sessions", app.params, nextCursor),
     ),

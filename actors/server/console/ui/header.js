@@ -26,7 +26,7 @@ export function header(app, section) {
 function searchForm() {
   const onsubmit = (event) => {
     event.preventDefault();
-    location.hash = href("search", { prefix: event.target.elements.search.value });
+    location.hash = href("search", { contains: event.target.elements.search.value });
   };
   return h(
     "form",
@@ -35,7 +35,7 @@ function searchForm() {
     h("input", {
       id: "search",
       placeholder: "Find a lock or session",
-      "aria-label": "Find a lock or session by prefix",
+      "aria-label": "Find a lock or session by name",
       "aria-keyshortcuts": "/",
       autocomplete: "off",
       spellcheck: "false",

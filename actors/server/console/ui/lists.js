@@ -1,9 +1,10 @@
 // The tables of locks and sessions, and the controls around them.
 
+import { call } from "../api.js";
 import { h } from "../dom.js";
 import { count, duration, enumText, number, percent } from "../format.js";
 import { href } from "../route.js";
-import { badge, icon, muted, none, table } from "./components.js";
+import { badge, icon, message, muted, none, table } from "./components.js";
 import { awaitedLink, host, lockLink, metadata, name, pastSessionLink, sessionLink } from "./names.js";
 
 /** The number of rows on one page of a table. */
@@ -27,22 +28,61 @@ export function pager(page, params, nextCursor) {
   return links.some(Boolean) && h("nav", { class: "pager", "aria-label": "Pages" }, links);
 }
 
-/** Returns the field that filters a list as the user types. */
-export const prefixField = (app, label) =>
+// The server examines a bounded number of items per call, so a filtered page may take several calls to fill.
+const maxCallsPerPage = 16;
+
+/** Calls ListLocks or ListSessions until request.pageSize items are found. The key is the response's list. */
+export async function loadPage(method, key, request) {
+  const items = [];
+  let cursor = request.cursor;
+  for (let calls = 0; calls < maxCallsPerPage; calls++) {
+    const page = await call(method, { ...request, cursor, pageSize: request.pageSize - items.length });
+    items.push(...page[key]);
+    cursor = page.nextCursor;
+    if (!cursor || items.length === request.pageSize) break;
+  }
+  return { [key]: items, nextCursor: cursor };
+}
+
+const filterField = (app, param, label) =>
   h(
     "div",
-    { class: "field" },
+    { class: "field", key: param },
     icon("search"),
     h("input", {
-      id: "prefix",
-      value: app.params.prefix ?? "",
+      id: param,
+      value: app.params[param] ?? "",
       placeholder: label,
       "aria-label": label,
       autocomplete: "off",
+      autocapitalize: "off",
       spellcheck: "false",
-      oninput: (event) => app.setParams({ prefix: event.target.value, cursor: "" }),
+      oninput: (event) => app.setParams({ [param]: event.target.value, cursor: "" }),
     }),
   );
+
+/** Returns the controls that filter a list as the user types. Each state is [text, value of stateParam]. */
+export function filters(app, stateParam, states) {
+  const button = ([text, value]) => {
+    const pressed = String((app.params[stateParam] ?? "") === value);
+    const onclick = () => app.setParams({ [stateParam]: value, cursor: "" });
+    return h("button", { "aria-pressed": pressed, onclick }, text);
+  };
+  return h(
+    "div",
+    { class: "toolbar" },
+    filterField(app, "contains", "Name contains"),
+    app.params.prefix !== undefined && filterField(app, "prefix", "Name starts with"),
+    filterField(app, "host", "Exact host"),
+    h("div", { class: "toggle" }, states.map(button)),
+  );
+}
+
+/** Returns the message for a filtered page without items. If there is a next page, the search is not over. */
+export const noMatches = (title, nextCursor) =>
+  nextCursor
+    ? message("search", h("h2", {}, "No match so far"), h("p", {}, "Choose Next to search further."))
+    : message("search", h("h2", {}, title), h("p", {}, "The filters are case-sensitive."));
 
 /** Returns a lock's mode and, for a semaphore, how many slots are in use. */
 export function lockMode({ holders, holderCount, limit, minHold }) {

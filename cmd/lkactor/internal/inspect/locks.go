@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -26,12 +28,17 @@ waited. PURPOSE appears if a session has a --reason or is from 'acquire'.`,
 		Args: cobra.MaximumNArgs(1),
 	}
 	contended := cmd.Flags().Bool("contended", false, "list only the locks that have waiters")
+	contains := cmd.Flags().String("contains", "", "list only the locks whose name contains `TEXT`")
+	host := cmd.Flags().String("host", "", "list only the locks held or awaited on `HOST`")
 	out := cli.NewReporter(cmd)
 	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
 		locks, err := listLocks(ctx, c, cmp.Or(args...), *contended)
 		if err != nil {
 			return err
 		}
+		locks = slices.DeleteFunc(locks, func(lock *pb.Lock) bool {
+			return !strings.Contains(lock.Name, *contains) || *host != "" && !usedOnHost(lock, *host)
+		})
 		return cli.Table[*pb.Lock]{
 			Header:              []string{"LOCK", "STATE", "MODE", "SESSION", "HOST", "TOKEN", "FOR", "EXPIRES IN", "PURPOSE"},
 			Rows:                lockRows,
@@ -60,6 +67,14 @@ func listLocks(ctx context.Context, c *client.Client, prefix string, onlyContend
 	}
 	return locks, nil
 }
+
+// usedOnHost reports whether a holder, a waiter or the minimum hold of lock is from the given host.
+func usedOnHost(lock *pb.Lock, host string) bool {
+	return slices.ContainsFunc(blockersOf(lock), func(b *blocker) bool { return hostOf(b.session()) == host }) ||
+		slices.ContainsFunc(lock.Waiters, func(w *pb.Waiter) bool { return hostOf(w.Session) == host })
+}
+
+func hostOf(s *pb.SessionInfo) string { return s.GetMetadata()["host"] }
 
 // unlisted returns the number of holders and waiters that the service left out of lock.
 func unlisted(lock *pb.Lock) int {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -26,14 +27,24 @@ all locks sees only their own sessions.`,
   lkactor sessions --json | jq -r 'select(.waitingFor != "") | .info.name'`,
 		Args: cobra.MaximumNArgs(1),
 	}
+	contains := cmd.Flags().String("contains", "", "list only the sessions whose name contains `TEXT`")
+	host := cmd.Flags().String("host", "", "list only the sessions on `HOST`")
+	state := cmd.Flags().String("state", "", "list only this `STATE`: waiting, holding or idle")
 	out := cli.NewReporter(cmd)
 	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
+		if !slices.Contains([]string{"", "waiting", "holding", "idle"}, *state) {
+			return cli.Exitf(cli.ExitUsage, "--state must be waiting, holding or idle")
+		}
 		var sessions []*pb.Session
 		for s, err := range c.Sessions(ctx, cmp.Or(args...)) {
 			if err != nil {
 				return err
 			}
-			sessions = append(sessions, s)
+			onHost := *host == "" || hostOf(s.Info) == *host
+			inState := *state == "" || sessionState(s) == *state
+			if onHost && inState && strings.Contains(s.Info.Name, *contains) {
+				sessions = append(sessions, s)
+			}
 		}
 		return cli.Table[*pb.Session]{
 			Header: []string{"SESSION", "HOST", "USER", "LEASES", "WAITING FOR", "EXPIRES IN", "ID", "METADATA"},
@@ -46,6 +57,17 @@ all locks sees only their own sessions.`,
 			Empty: "No sessions found.",
 		}.Print(out, sessions)
 	})
+}
+
+// sessionState returns the value of --state that selects s.
+func sessionState(s *pb.Session) string {
+	switch {
+	case s.WaitingFor != "":
+		return "waiting"
+	case s.LeaseCount > 0:
+		return "holding"
+	}
+	return "idle"
 }
 
 // findSessions returns the session with the given ID, or else all sessions with that name. If it
