@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"github.com/leasekeeper/lkactor/sequencer/history"
 )
 
 // mountSmallDisk mounts a file system of 256 KiB on dir, and returns a function that enlarges it.
@@ -51,4 +53,29 @@ func TestFullHistoryDiskDoesNotStopTheEngine(t *testing.T) {
 	m = start(t, dir, Options{History: true})
 	m.openSession()
 	m.stopAndCheckHistory(1)
+}
+
+func TestStalledHistoryDoesNotPreventAStart(t *testing.T) {
+	t.Parallel()
+	dir := tempDir(t)
+	m := start(t, dir, Options{History: true})
+	m.openSession()
+	m.stop()
+
+	// Reading a FIFO blocks until it has had a writer.
+	checkpoint := filepath.Join(dir, historyDir, "synced.json")
+	must(t, os.Remove(checkpoint))
+	must(t, syscall.Mkfifo(checkpoint, 0o600))
+	m = start(t, dir, Options{History: true})
+	m.openSession()
+	equal(t, "commands were dropped", m.DroppedHistory() > 0, true)
+
+	fifo, err := os.OpenFile(checkpoint, os.O_WRONLY, 0)
+	must(t, err)
+	must(t, fifo.Close())
+	eventually(t, "a new history file", func() bool {
+		m.openSession()
+		names, _ := history.List(filepath.Join(dir, historyDir))
+		return len(names) > 1
+	})
 }

@@ -78,6 +78,9 @@ func TestE3_FileCanStartAtAnyCommand(t *testing.T) {
 		}
 		replayed, rest, err := read(write(t, original, all[split:]))
 		must(t, err)
+		if got, want := replayed.OldestRequest(), original.OldestRequest(); got != want {
+			t.Errorf("split %d: the oldest request is from %d, want %d", split, got, want)
+		}
 		for i, cmd := range all[split:] {
 			got, gotEvents := replayed.ApplyWithEvents(rest[i])
 			want, wantEvents := original.ApplyWithEvents(cmd)
