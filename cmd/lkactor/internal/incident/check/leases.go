@@ -238,10 +238,17 @@ func (a *analysis) grant(l *lockState, e *event) {
 	if top := l.topGrant; top == nil || e.token > top.token {
 		l.topGrant = e
 	} else if top.token != 0 {
-		a.addFault(e.token != 0, Finding{Kind: TokenReused, Lock: e.lock, Lines: []Line{top.Line, e.Line},
+		certain := e.token == top.token || (e.token != 0 && a.isClearlyAfter(e, top))
+		a.addFault(certain, Finding{Kind: TokenReused, Lock: e.lock, Lines: []Line{top.Line, e.Line},
 			Message: reusedTokenMessage(e.token, top.token)})
 	}
 	a.startLease(l, e)
+}
+
+// isClearlyAfter reports whether e follows earlier by more than timing errors can explain.
+func (a *analysis) isClearlyAfter(e, earlier *event) bool {
+	h := transition{from: &hold{start: earlier}, to: &hold{start: e}}
+	return e.time.Sub(earlier.time) > a.uncertainty(h)
 }
 
 func reusedTokenMessage(token, previous int64) string {
@@ -290,8 +297,7 @@ func (a *analysis) use(l *lockState, e *event) {
 			own.depth = 0
 		}
 		return
-	case own != nil && own.depth == 0 && own == l.latest &&
-		(e.kind == used || isRelease && e.time.Sub(own.end.time) <= logDelay):
+	case own != nil && own.depth == 0 && own == l.latest && a.echoesEnd(own, e):
 		return // a second line about the same release
 	case own == nil || own.depth == 0:
 		if l.latest != nil { // otherwise the log begins during this lease
@@ -323,6 +329,14 @@ func (a *analysis) use(l *lockState, e *event) {
 	}
 }
 
+// echoesEnd reports whether e is close enough to the end of l to be a part of it.
+func (a *analysis) echoesEnd(l *hold, e *event) bool {
+	if e.kind == used {
+		return !a.isClearlyAfter(e, l.end)
+	}
+	return e.kind == released && e.time.Sub(l.end.time) <= logDelay
+}
+
 // extend moves the expiry for a grant or renewal. A renewal without a TTL reuses the previous one.
 func (l *hold) extend(e *event) {
 	if l.ttl = cmp.Or(e.ttl, l.ttl); l.ttl > 0 && e.kind != released {
@@ -338,7 +352,8 @@ func (a *analysis) isStale(l *lockState, e *event) bool {
 			a.report.doubt(ExpiredUse, e.lock, "A write used the token of an earlier lease.", l.topGrant.Line, e.Line)
 		}
 	} else if e.token != 0 {
-		a.addFault(true, Finding{Kind: StaleWrite, Lock: e.lock, Lines: []Line{top.Line, e.Line},
+		isOneLog := e.File == top.File && e.clock == top.clock // a store logs its writes in order
+		a.addFault(isOneLog || a.isClearlyAfter(e, top), Finding{Kind: StaleWrite, Lock: e.lock, Lines: []Line{top.Line, e.Line},
 			Message: fmt.Sprintf("A late write with token %d was accepted after token %d.", e.token, top.token)})
 		return true
 	}

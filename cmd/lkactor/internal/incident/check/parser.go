@@ -65,6 +65,8 @@ type event struct {
 
 // A parser turns the entries of all files into events.
 type parser struct {
+	sawStandardEvent bool // in an "event" field
+
 	opts           Options
 	report         *Report
 	sources        map[string]string // by file; see sourceOf
@@ -114,7 +116,10 @@ func (p *parser) addUnmapped(e *entry) {
 	}
 	mapping := p.opts.Mapping
 	name := mapping.fact(e, "event")
-	if name != "" && mapping.fact(e, "lock") != "" && !mapping.definesEvents() {
+	// Once events are mapped, an "event" field is just text, unless it has named a standard event.
+	fieldNamesEvents := !mapping.definesEvents() || p.sawStandardEvent
+	isUnknown := name != "" && !slices.Contains(eventKinds, eventKind(name))
+	if isUnknown && fieldNamesEvents && mapping.fact(e, "lock") != "" {
 		p.report.doubt(UnknownEvent, "", escape.Quoted(name)+" is not a standard event. Map it to one, "+
 			"or dismiss it with --map 'ignore=~REGEXP'.", e.evidence())
 	}
@@ -122,6 +127,9 @@ func (p *parser) addUnmapped(e *entry) {
 
 func (p *parser) addEvent(e *entry, kind eventKind) {
 	mapping := p.opts.Mapping
+	if strings.EqualFold(mapping.fact(e, "event"), string(kind)) {
+		p.sawStandardEvent = true
+	}
 	mode := mapping.fact(e, "mode")
 	ev := &event{
 		Line:   e.evidence(),
@@ -143,6 +151,10 @@ func (p *parser) addEvent(e *entry, kind eventKind) {
 	switch kind {
 	case granted:
 		p.checkGrant(e, ev)
+	case wrote:
+		if ev.token <= 0 {
+			p.report.doubt(MissingFact, "", "A write has no valid token. See --map token=SOURCE.", ev.Line)
+		}
 	case tried:
 		if _, ok := p.lastNamed[ev.owner]; !ok {
 			p.lastNamed[ev.owner] = time.Time{}

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/encoding/protojson"
@@ -34,19 +35,27 @@ type watchedGrant struct {
 // isExclusive reports whether the lease excludes all others.
 func (g watchedGrant) isExclusive() bool { return g.Mode != pb.Mode_MODE_SHARED && g.Slot == nil }
 
+// conflicts reports whether two leases of a lock cannot be held at once.
+func (g watchedGrant) conflicts(other watchedGrant) bool {
+	sameSlot := g.Slot != nil && other.Slot != nil && *g.Slot == *other.Slot
+	return g.isExclusive() || other.isExclusive() || sameSlot
+}
+
 // A watchChecker checks the events of a server. They are in order and on one clock, so timestamps
 // play no part.
 type watchChecker struct {
 	report   *Report
-	revision uint64                  // of the previous event
-	lastGap  uint64                  // the revision that follows the latest missing one
-	latest   map[string]watchedGrant // by lock
-	held     map[string]bool         // by lock: whether the latest lease has yet to end
+	revision uint64                    // of the previous event
+	lastGap  uint64                    // the revision that follows the latest missing one
+	latest   map[string]watchedGrant   // by lock
+	held     map[string][]watchedGrant // by lock: the leases that have yet to end
+	// unfiltered is set by an event about a session, which watch omits if it is given a prefix.
+	unfiltered bool
 }
 
-// checkWatch reports what checkHistory does, and also grants that conflict with the previous one.
+// checkWatch reports what checkHistory does, and also grants that conflict with earlier ones.
 func checkWatch(ctx context.Context, name string, in *bufio.Reader) (*Report, error) {
-	w := &watchChecker{report: newReport(), latest: make(map[string]watchedGrant), held: make(map[string]bool)}
+	w := &watchChecker{report: newReport(), latest: make(map[string]watchedGrant), held: make(map[string][]watchedGrant)}
 	r := &reader{name: name}
 	err := r.scan(ctx, in, func(e *entry) {
 		if strings.HasPrefix(e.Text, watchBanner) {
@@ -65,7 +74,12 @@ func checkWatch(ctx context.Context, name string, in *bufio.Reader) (*Report, er
 		return nil, err
 	}
 	w.report.Lines = r.lines
-	w.report.contended = true // unlike a client's log, the server's events show every owner
+	w.report.contended = len(w.latest) > 0 // the server's events show every owner, so one grant will do
+	if w.lastGap != 0 && w.unfiltered {
+		w.report.doubt(Truncated, "", fmt.Sprintf("Events before revision %d are missing.", w.lastGap))
+	} else if w.lastGap != 0 {
+		w.report.note("Some revisions are missing, as when watch is given a prefix. They were not checked.")
+	}
 	return w.report.finish(), nil
 }
 
@@ -76,19 +90,18 @@ func (w *watchChecker) add(e *pb.Event, line Line) {
 		clear(w.held)
 	} else if w.revision != 0 && e.Revision > w.revision+1 {
 		w.lastGap = e.Revision
-		w.report.note("Some revisions are missing, as when watch is given a prefix. They were not checked.")
 	}
 	w.revision = e.Revision
 
 	owner := e.Session.GetName()
 	w.report.count(cli.EnumName(e.Type), e.Lock, owner)
 	switch e.Type {
+	case pb.EventType_EVENT_TYPE_SESSION_OPENED, pb.EventType_EVENT_TYPE_SESSION_ENDED:
+		w.unfiltered = true
 	case pb.EventType_EVENT_TYPE_GRANTED:
 		w.grant(watchedGrant{e, line})
 	case pb.EventType_EVENT_TYPE_LEASE_ENDED:
-		if w.latest[e.Lock].GetToken() == e.Token {
-			delete(w.held, e.Lock)
-		}
+		w.held[e.Lock] = slices.DeleteFunc(w.held[e.Lock], func(g watchedGrant) bool { return g.Token == e.Token })
 		message := fmt.Sprintf("%s lost the lock: %s.", escape.Quoted(owner), cli.EnumName(e.Cause))
 		switch e.Cause {
 		case pb.Cause_CAUSE_EXPIRED, pb.Cause_CAUSE_SESSION_EXPIRED:
@@ -110,13 +123,16 @@ func (w *watchChecker) grant(next watchedGrant) {
 	if ok && next.Token <= previous.Token {
 		w.report.problem(TokenReused, next.Lock, reusedTokenMessage(next.Token, previous.Token), lines...)
 	}
-	if w.held[next.Lock] && (previous.isExclusive() || next.isExclusive()) {
-		// The end of the previous lease may be among the missing revisions.
-		certain := w.lastGap <= previous.Revision
+	for _, holder := range w.held[next.Lock] {
+		if !next.conflicts(holder) {
+			continue
+		}
+		// The end of that lease may be among the missing revisions.
+		certain := w.lastGap <= holder.Revision
 		message := fmt.Sprintf("%s was granted the lock, but no event ends the lease of %s.",
-			escape.Quoted(next.Session.GetName()), escape.Quoted(previous.Session.GetName()))
-		w.report.add(certain, Finding{Kind: TwoHolders, Lock: next.Lock, Message: message, Lines: lines})
+			escape.Quoted(next.Session.GetName()), escape.Quoted(holder.Session.GetName()))
+		w.report.add(certain, Finding{Kind: TwoHolders, Lock: next.Lock, Message: message, Lines: []Line{holder.line, next.line}})
 	}
 	w.latest[next.Lock] = next
-	w.held[next.Lock] = true
+	w.held[next.Lock] = append(slices.DeleteFunc(w.held[next.Lock], next.conflicts), next)
 }
