@@ -99,6 +99,14 @@ type hold struct {
 
 func (h hold) queueKey() queueKey { return queueKey{h.lock.Waiters, h.lock.name} }
 
+// preference is 0 for the blocker's oldest hold, and 1 for its others.
+func (h hold) preference() int {
+	if h.lock == h.blocker.oldest.lock {
+		return 0
+	}
+	return 1
+}
+
 // A blocker is a session or a minimum hold.
 type blocker struct {
 	client  *clientRecord // nil for a minimum hold
@@ -138,6 +146,13 @@ func (s *survey) visit(l *lockRecord) *queue {
 	}
 	d := s.m.describeLock(l, lockactor.Describe{MaxHolders: MaxSummaryItems, MaxWaiters: 1})
 	s.examined += 1 + len(d.Holders)
+	isRoot := func(holder lease.Lease) bool { return s.blockerOf(holder.Client).root }
+	if l.Holders > len(d.Holders) && !slices.ContainsFunc(d.Holders, isRoot) {
+		// The first holders are all waiting, so the one that is stuck may be further down.
+		limit := min(max(maxSurveyed-s.examined, MaxSummaryItems), wire.MaxPageItems)
+		d = s.m.describeLock(l, lockactor.Describe{MaxHolders: limit, MaxWaiters: 1})
+		s.examined += len(d.Holders)
+	}
 	head := &d.Waiters[0]
 	q := &queue{lock: l, behind: backlog{since: head.Since, chainLength: 1, chainStart: head.Client}}
 	if d.MinHold != nil {
@@ -223,9 +238,11 @@ func (s *survey) rankByWaiters() []*pb.GetStatsResponse_Blocker {
 // rankRoots returns the root blockers with the longest waits behind them.
 func (s *survey) rankRoots() []*pb.GetStatsResponse_Blocker {
 	var holds []hold
-	for _, b := range s.blockers {
-		if b.root {
-			holds = append(holds, b.oldest)
+	for _, q := range s.order {
+		for _, h := range q.holds {
+			if h.blocker.root {
+				holds = append(holds, h)
+			}
 		}
 	}
 	return s.rank(holds, func(a, b *blocker) int {
@@ -233,21 +250,27 @@ func (s *survey) rankRoots() []*pb.GetStatsResponse_Blocker {
 	})
 }
 
-// rank sorts holds by their blockers and describes the first ones. It lists each lock once. Of
-// holders that compare equal, it lists the one that has held the lock the longest.
+// rank sorts holds by their blockers and describes the first ones. It lists each lock and each
+// blocker once, with its oldest hold if that lock is not listed yet. Of holders that compare equal,
+// it lists the one that has held the lock the longest.
 func (s *survey) rank(holds []hold, compare func(a, b *blocker) int) (out []*pb.GetStatsResponse_Blocker) {
 	slices.SortFunc(holds, func(a, b hold) int {
 		if order := compare(a.blocker, b.blocker); order != 0 {
 			return order
 		}
-		return cmp.Or(strings.Compare(a.lock.name, b.lock.name), cmp.Compare(a.token, b.token))
+		return cmp.Or(
+			cmp.Compare(a.preference(), b.preference()),
+			strings.Compare(a.lock.name, b.lock.name),
+			cmp.Compare(a.token, b.token))
 	})
+	described := make(map[*blocker]bool)
 	listed := make(map[*lockRecord]bool)
 	for _, h := range holds {
 		if len(out) == MaxSummaryItems {
 			break
 		}
-		if !listed[h.lock] {
+		if !listed[h.lock] && !described[h.blocker] {
+			described[h.blocker] = true
 			listed[h.lock] = true
 			out = append(out, s.describe(h))
 		}

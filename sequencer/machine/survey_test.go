@@ -135,6 +135,33 @@ func TestA6_RootsAreRankedByTheLongestWaitBehindThem(t *testing.T) {
 	machinetest.WantLines(t, stats.Blockers, describe, "gpu0 gpus 3 1s", "hung other 1 2s", "middle M 1 2s")
 }
 
+func TestA6_RootBeyondTheFirstHoldersIsFound(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	f.Acquire("busy", "Z")
+	for i := range 11 {
+		f.Request(&pb.AcquireRequest{SessionId: fmt.Sprint("r", i), Lock: "R", Mode: pb.Mode_MODE_SHARED})
+	}
+	f.Acquire("writer", "R")
+	for i := range 10 {
+		f.Acquire(fmt.Sprint("r", i), "Z")
+	}
+	machinetest.WantLines(t, statsOf(f, access.Local()).Roots, nameAndLock, "busy Z", "r10 R")
+}
+
+func TestA6_HolderOfAListedLockIsShownWithItsOtherLock(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	for _, id := range []string{"y", "x"} {
+		f.Request(&pb.AcquireRequest{SessionId: id, Lock: "S", Mode: pb.Mode_MODE_SHARED})
+	}
+	f.Acquire("x", "E")
+	f.Acquire("w1", "S")
+	f.Sleep(time.Second)
+	f.Acquire("w2", "E")
+	machinetest.WantLines(t, statsOf(f, access.Local()).Roots, nameAndLock, "y S", "x E")
+}
+
+func nameAndLock(b *pb.GetStatsResponse_Blocker) string { return b.Holder.Session.Name + " " + b.Lock }
+
 func TestA6_TruncatedSurveyFindsTheOldestWaits(t *testing.T) {
 	f := machinetest.NewFleet(t)
 	for _, lock := range []string{"secret", "team/z1", "team/z2"} {
