@@ -42,7 +42,8 @@ type lockState struct {
 	leases map[string]*hold // each owner's latest
 	latest *hold
 
-	topGrant, topWrite *event // those with the highest tokens
+	topGrant, topWrite *event         // those with the highest tokens
+	tokens             map[int64]bool // all that have been granted
 	lastRefusal        *event
 	inferred           bool // grants are inferred from attempts
 	hasOrphans         bool // an event belongs to no grant, so owners may be misidentified
@@ -238,10 +239,14 @@ func (a *analysis) grant(l *lockState, e *event) {
 	if top := l.topGrant; top == nil || e.token > top.token {
 		l.topGrant = e
 	} else if top.token != 0 {
-		certain := e.token == top.token || (e.token != 0 && a.isClearlyAfter(e, top))
+		certain := e.token != 0 && (l.tokens[e.token] || a.isClearlyAfter(e, top))
 		a.addFault(certain, Finding{Kind: TokenReused, Lock: e.lock, Lines: []Line{top.Line, e.Line},
 			Message: reusedTokenMessage(e.token, top.token)})
 	}
+	if l.tokens == nil {
+		l.tokens = make(map[int64]bool)
+	}
+	l.tokens[e.token] = true
 	a.startLease(l, e)
 }
 

@@ -65,7 +65,8 @@ type event struct {
 
 // A parser turns the entries of all files into events.
 type parser struct {
-	sawStandardEvent bool // in an "event" field
+	sawStandardEvent bool   // in an "event" field
+	reportUnknown    func() // reports the first unknown event before that; may be nil
 
 	opts           Options
 	report         *Report
@@ -116,19 +117,31 @@ func (p *parser) addUnmapped(e *entry) {
 	}
 	mapping := p.opts.Mapping
 	name := mapping.fact(e, "event")
-	// Once events are mapped, an "event" field is just text, unless it has named a standard event.
-	fieldNamesEvents := !mapping.definesEvents() || p.sawStandardEvent
 	isUnknown := name != "" && !slices.Contains(eventKinds, eventKind(name))
-	if isUnknown && fieldNamesEvents && mapping.fact(e, "lock") != "" {
+	if !isUnknown || mapping.fact(e, "lock") == "" {
+		return
+	}
+	line := e.evidence()
+	report := func() {
 		p.report.doubt(UnknownEvent, "", escape.Quoted(name)+" is not a standard event. Map it to one, "+
-			"or dismiss it with --map 'ignore=~REGEXP'.", e.evidence())
+			"or dismiss it with --map 'ignore=~REGEXP'.", line)
+	}
+	// Once events are mapped, an "event" field is just text, unless it names a standard event
+	// somewhere.
+	if !mapping.definesEvents() || p.sawStandardEvent {
+		report()
+	} else if p.reportUnknown == nil {
+		p.reportUnknown = report
 	}
 }
 
 func (p *parser) addEvent(e *entry, kind eventKind) {
 	mapping := p.opts.Mapping
-	if strings.EqualFold(mapping.fact(e, "event"), string(kind)) {
+	if !p.sawStandardEvent && mapping.fact(e, "event") == string(kind) {
 		p.sawStandardEvent = true
+		if p.reportUnknown != nil {
+			p.reportUnknown()
+		}
 	}
 	mode := mapping.fact(e, "mode")
 	ev := &event{

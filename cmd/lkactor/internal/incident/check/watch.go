@@ -2,6 +2,7 @@ package check
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -35,27 +36,38 @@ type watchedGrant struct {
 // isExclusive reports whether the lease excludes all others.
 func (g watchedGrant) isExclusive() bool { return g.Mode != pb.Mode_MODE_SHARED && g.Slot == nil }
 
-// conflicts reports whether two leases of a lock cannot be held at once.
-func (g watchedGrant) conflicts(other watchedGrant) bool {
-	sameSlot := g.Slot != nil && other.Slot != nil && *g.Slot == *other.Slot
-	return g.isExclusive() || other.isExclusive() || sameSlot
+// conflictsIn returns the leases of held that cannot be held together with g, oldest first. The
+// leases of held must be compatible with each other.
+func (g watchedGrant) conflictsIn(held map[int64]watchedGrant) []watchedGrant {
+	if !g.isExclusive() && g.Slot == nil && len(held) > 1 {
+		return nil // an exclusive holder would be the only one
+	}
+	var conflicts []watchedGrant
+	for _, other := range held {
+		sameSlot := g.Slot != nil && other.Slot != nil && *g.Slot == *other.Slot
+		if g.isExclusive() || other.isExclusive() || sameSlot {
+			conflicts = append(conflicts, other)
+		}
+	}
+	slices.SortFunc(conflicts, func(a, b watchedGrant) int { return cmp.Compare(a.Token, b.Token) })
+	return conflicts
 }
 
 // A watchChecker checks the events of a server. They are in order and on one clock, so timestamps
 // play no part.
 type watchChecker struct {
 	report   *Report
-	revision uint64                    // of the previous event
-	lastGap  uint64                    // the revision that follows the latest missing one
-	latest   map[string]watchedGrant   // by lock
-	held     map[string][]watchedGrant // by lock: the leases that have yet to end
+	revision uint64                            // of the previous event
+	lastGap  uint64                            // the revision that follows the latest missing one
+	latest   map[string]watchedGrant           // by lock
+	held     map[string]map[int64]watchedGrant // by lock and token: the leases that have yet to end
 	// unfiltered is set by an event about a session, which watch omits if it is given a prefix.
 	unfiltered bool
 }
 
 // checkWatch reports what checkHistory does, and also grants that conflict with earlier ones.
 func checkWatch(ctx context.Context, name string, in *bufio.Reader) (*Report, error) {
-	w := &watchChecker{report: newReport(), latest: make(map[string]watchedGrant), held: make(map[string][]watchedGrant)}
+	w := &watchChecker{report: newReport(), latest: make(map[string]watchedGrant), held: make(map[string]map[int64]watchedGrant)}
 	r := &reader{name: name}
 	err := r.scan(ctx, in, func(e *entry) {
 		if strings.HasPrefix(e.Text, watchBanner) {
@@ -76,7 +88,8 @@ func checkWatch(ctx context.Context, name string, in *bufio.Reader) (*Report, er
 	w.report.Lines = r.lines
 	w.report.contended = len(w.latest) > 0 // the server's events show every owner, so one grant will do
 	if w.lastGap != 0 && w.unfiltered {
-		w.report.doubt(Truncated, "", fmt.Sprintf("Events before revision %d are missing.", w.lastGap))
+		w.report.doubt(Truncated, "", fmt.Sprintf("Events before revision %d are missing. "+
+			"Lines were lost, or the watch was limited by --session or by its user's roles.", w.lastGap))
 	} else if w.lastGap != 0 {
 		w.report.note("Some revisions are missing, as when watch is given a prefix. They were not checked.")
 	}
@@ -101,7 +114,7 @@ func (w *watchChecker) add(e *pb.Event, line Line) {
 	case pb.EventType_EVENT_TYPE_GRANTED:
 		w.grant(watchedGrant{e, line})
 	case pb.EventType_EVENT_TYPE_LEASE_ENDED:
-		w.held[e.Lock] = slices.DeleteFunc(w.held[e.Lock], func(g watchedGrant) bool { return g.Token == e.Token })
+		delete(w.held[e.Lock], e.Token)
 		message := fmt.Sprintf("%s lost the lock: %s.", escape.Quoted(owner), cli.EnumName(e.Cause))
 		switch e.Cause {
 		case pb.Cause_CAUSE_EXPIRED, pb.Cause_CAUSE_SESSION_EXPIRED:
@@ -123,10 +136,12 @@ func (w *watchChecker) grant(next watchedGrant) {
 	if ok && next.Token <= previous.Token {
 		w.report.problem(TokenReused, next.Lock, reusedTokenMessage(next.Token, previous.Token), lines...)
 	}
-	for _, holder := range w.held[next.Lock] {
-		if !next.conflicts(holder) {
-			continue
-		}
+	if w.held[next.Lock] == nil {
+		w.held[next.Lock] = make(map[int64]watchedGrant)
+	}
+	held := w.held[next.Lock]
+	for _, holder := range next.conflictsIn(held) {
+		delete(held, holder.Token)
 		// The end of that lease may be among the missing revisions.
 		certain := w.lastGap <= holder.Revision
 		message := fmt.Sprintf("%s was granted the lock, but no event ends the lease of %s.",
@@ -134,5 +149,5 @@ func (w *watchChecker) grant(next watchedGrant) {
 		w.report.add(certain, Finding{Kind: TwoHolders, Lock: next.Lock, Message: message, Lines: []Line{holder.line, next.line}})
 	}
 	w.latest[next.Lock] = next
-	w.held[next.Lock] = append(slices.DeleteFunc(w.held[next.Lock], next.conflicts), next)
+	held[next.Token] = next
 }
