@@ -15,6 +15,9 @@ import (
 // delays other requests.
 const maxSurveyed = wire.MaxPageBytes / wire.ExaminedItemBytes
 
+// maxExtraHolders is the part of maxSurveyed that may go to locks whose first holders all wait.
+const maxExtraHolders = wire.MaxPageItems
+
 // maxOldestRequests is the number of oldest requests with which a survey starts.
 const maxOldestRequests = 256
 
@@ -55,12 +58,13 @@ func (v view) getStats() *pb.Response {
 // locks, once each.
 type survey struct {
 	view
-	queues    map[*lockRecord]*queue
-	order     []*queue // each queue comes after those in which its holders wait
-	blockers  []*blocker
-	byClient  map[*lease.Client]*blocker
-	examined  int
-	truncated bool
+	queues       map[*lockRecord]*queue
+	order        []*queue // each queue comes after those in which its holders wait
+	blockers     []*blocker
+	byClient     map[*lease.Client]*blocker
+	examined     int
+	extraHolders int
+	truncated    bool
 }
 
 // A backlog describes the sessions that wait behind a lock or a blocker, directly or through other
@@ -147,11 +151,12 @@ func (s *survey) visit(l *lockRecord) *queue {
 	d := s.m.describeLock(l, lockactor.Describe{MaxHolders: MaxSummaryItems, MaxWaiters: 1})
 	s.examined += 1 + len(d.Holders)
 	isRoot := func(holder lease.Lease) bool { return s.blockerOf(holder.Client).root }
-	if l.Holders > len(d.Holders) && !slices.ContainsFunc(d.Holders, isRoot) {
+	limit := min(maxExtraHolders-s.extraHolders, l.Holders)
+	if limit > len(d.Holders) && !slices.ContainsFunc(d.Holders, isRoot) {
 		// The first holders are all waiting, so the one that is stuck may be further down.
-		limit := min(max(maxSurveyed-s.examined, MaxSummaryItems), wire.MaxPageItems)
 		d = s.m.describeLock(l, lockactor.Describe{MaxHolders: limit, MaxWaiters: 1})
 		s.examined += len(d.Holders)
+		s.extraHolders += len(d.Holders)
 	}
 	head := &d.Waiters[0]
 	q := &queue{lock: l, behind: backlog{since: head.Since, chainLength: 1, chainStart: head.Client}}
