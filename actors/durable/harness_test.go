@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -110,7 +111,7 @@ func freeAddresses(t testing.TB, names ...string) map[string]string {
 	for _, name := range names {
 		var l net.Listener
 		eventually(t, "a free port", func() bool {
-			l, _ = net.Listen("tcp", fmt.Sprint("127.0.0.1:", 27_000+rand.IntN(5000)))
+			l, _ = net.Listen("tcp", fmt.Sprint("127.0.0.1:", 27_000+(firstPort+portsTried.Add(1))%5000))
 			return l != nil
 		})
 		defer l.Close()
@@ -395,3 +396,9 @@ func (m *member) retry(op proto.Message) *pb.Response {
 		}
 	}
 }
+
+// Ports are tried in turn, so that no test takes one that another has closed and is about to reuse.
+var (
+	firstPort  = rand.Int32N(5000)
+	portsTried atomic.Int32
+)

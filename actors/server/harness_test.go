@@ -314,11 +314,17 @@ func (l *pipeListener) Close() error {
 
 func (*pipeListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
 
+// Ports are tried in turn, so that no test takes one that another has closed and is about to reuse.
+var (
+	firstPort  = rand.Int32N(3000)
+	portsTried atomic.Int32
+)
+
 // listenFixed listens below the ephemeral range, so the port stays free after it is closed. Each
 // package has its own range, because their tests run in parallel.
 func listenFixed() net.Listener {
 	for {
-		if l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 20_000+rand.IntN(3000))); err == nil {
+		if l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 20_000+(firstPort+portsTried.Add(1))%3000)); err == nil {
 			return l
 		}
 	}
