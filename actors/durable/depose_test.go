@@ -144,10 +144,18 @@ func TestSlowFollowersReplaceAStalledLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, brakes := newBrakedCluster(t, "a", "b", "c")
 		old := c.leader()
-		brakes[c.next(old)].slow(taskWrite, 300*time.Millisecond)
+		slow := c.next(old)
+		fast := c.next(slow)
+		term := fast.raft.CurrentTerm()
+		brakes[slow].slow(taskWrite, 300*time.Millisecond)
 		brakes[old].stall(taskWrite)
 		go old.try(openRequest())
-		time.Sleep(2 * time.Second)
+		time.Sleep(maxFailover)
+		if fast.raft.CurrentTerm() == term {
+			t.Fatalf("no election has begun after %v", maxFailover)
+		}
+		// A slow vote is often split, and Raft's random timeouts decide how many rounds follow.
+		time.Sleep(time.Minute)
 		c.awaitSuccessor(old)
 	})
 }
