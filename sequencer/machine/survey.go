@@ -79,8 +79,8 @@ type backlog struct {
 // depend on the order of the visits.
 func (b *backlog) merge(other backlog) {
 	b.since = min(b.since, other.since)
-	tied := other.chainLength == b.chainLength
-	if other.chainLength > b.chainLength || tied && other.chainStart.Age < b.chainStart.Age {
+	winsTie := other.chainLength == b.chainLength && other.chainStart.Age < b.chainStart.Age
+	if other.chainLength > b.chainLength || winsTie {
 		b.chainLength = other.chainLength
 		b.chainStart = other.chainStart
 	}
@@ -215,8 +215,8 @@ func (s *survey) propagate() {
 	for _, q := range slices.Backward(s.order) {
 		for _, h := range q.holds {
 			b := h.blocker
-			tied := q.behind.since == b.behind.since
-			if q.behind.since < b.behind.since || tied && h.lock.name < b.oldest.lock.name {
+			winsTie := q.behind.since == b.behind.since && h.lock.name < b.oldest.lock.name
+			if q.behind.since < b.behind.since || winsTie {
 				b.oldest = h
 			}
 			b.behind.merge(q.behind)

@@ -54,7 +54,8 @@ func (w *writer) run() {
 	defer w.shutDown()
 	for w.ctx.Err() == nil {
 		if next, ok := w.nextStep(); ok {
-			w.finishStep(next, w.do(next))
+			err := w.do(next)
+			w.finishStep(next, err)
 			continue
 		}
 		select {

@@ -140,6 +140,11 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 	case f.json:
 		return nil
 	}
+	return f.printConclusion(w, &summary, losses, lost)
+}
+
+// printConclusion explains the given losses, which are the first of lost, and prints the summary.
+func (f *explainFlags) printConclusion(w io.Writer, summary *trace.Summary, losses []*trace.Loss, lost int) error {
 	text := ""
 	if f.problems && !summary.HasProblems() {
 		text = "No problems found.\n"
@@ -150,7 +155,7 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 	if lost > len(losses) {
 		text += fmt.Sprintf("\n%d more leases were lost. Select one with --client or --lock.\n", lost-len(losses))
 	}
-	_, err = fmt.Fprintf(w, "%s\n%s\n", text, &summary)
+	_, err := fmt.Fprintf(w, "%s\n%s\n", text, summary)
 	return err
 }
 

@@ -37,7 +37,8 @@ waited. PURPOSE appears if a session has a --reason or is from 'acquire'.`,
 			return err
 		}
 		locks = slices.DeleteFunc(locks, func(lock *pb.Lock) bool {
-			return !strings.Contains(lock.Name, *contains) || *host != "" && !usedOnHost(lock, *host)
+			matchesHost := *host == "" || usedOnHost(lock, *host)
+			return !matchesHost || !strings.Contains(lock.Name, *contains)
 		})
 		return cli.Table[*pb.Lock]{
 			Header:              []string{"LOCK", "STATE", "MODE", "SESSION", "HOST", "TOKEN", "FOR", "EXPIRES IN", "PURPOSE"},
