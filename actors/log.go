@@ -13,6 +13,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 const (
@@ -103,7 +104,7 @@ func (l *engineLog) event(e *lease.Event) {
 		}
 		silence := time.Duration(e.At.Sub(e.Detail.LastKeepAlive)).Round(time.Millisecond)
 		log(slog.LevelWarn, "lease expired", "lock", e.Lock, "token", e.Token, "cause", e.Cause.String(),
-			"host", e.Client.Metadata["host"], "ttl", time.Duration(ttl),
+			"host", e.Client.Metadata[pb.MetadataHost], "ttl", time.Duration(ttl),
 			"last_keepalive_ago", silence)
 	}
 }

@@ -2,10 +2,10 @@ package clientactor
 
 import "github.com/asynkron/protoactor-go/actor"
 
-// An Actor owns one [Client], and responds to the sender of each request. The zero value is ready
-// to be spawned. Once its client is idle, an actor is as good as new and can serve another.
+// An Actor owns one [ClientState], and responds to the sender of each request. The zero value is
+// ready to be spawned. Once its client is idle, an actor is as good as new and can serve another.
 type Actor struct {
-	client Client
+	state ClientState
 }
 
 // Receive implements actor.Actor.
@@ -14,7 +14,7 @@ func (a *Actor) Receive(ctx actor.Context) {
 	case actor.SystemMessage, actor.AutoReceiveMessage:
 		return
 	}
-	response, err := a.client.Handle(ctx.Message(), new(Response))
+	response, err := a.state.Handle(ctx.Message(), new(Response))
 	if err != nil {
 		response = err
 	}

@@ -10,15 +10,15 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/slicemap"
 )
 
-// A Client is the state machine of one client. The zero value is a plain client that holds nothing.
-// A Client is not safe for concurrent use.
-type Client struct {
+// A ClientState is the state machine of one client. The zero value is a plain client that holds
+// nothing. A ClientState is not safe for concurrent use.
+type ClientState struct {
 	// Leases are stored by lock name. Revoked ones have their own map; see ListLeases.SkipRevoked.
-	leases  slicemap.Map[string, lease.Lease]
-	revoked slicemap.Map[string, lease.Lease]
+	leases  slicemap.Map[string, lease.Entry]
+	revoked slicemap.Map[string, lease.Entry]
 
-	waiting string   // the lock that the client is queued for, if any
-	session *Session // nil for a plain client and after the session ends
+	waiting string        // the lock that the client is queued for, if any
+	session *SessionState // nil for a plain client and after the session ends
 }
 
 var errNoSession = errors.New("clientactor: no session is open; send a *clientactor.Load with a Session first")
@@ -27,7 +27,7 @@ var errNoSession = errors.New("clientactor: no session is open; send a *clientac
 //
 // The response to a command is r, which Handle overwrites. A caller that passes the same r every
 // time avoids allocating it.
-func (c *Client) Handle(request any, r *Response) (response any, err error) {
+func (c *ClientState) Handle(request any, r *Response) (response any, err error) {
 	verdict := Accepted
 	switch req := request.(type) {
 	case *GetLease:
@@ -59,7 +59,7 @@ func (c *Client) Handle(request any, r *Response) (response any, err error) {
 	return r, nil
 }
 
-func (c *Client) summary() Summary {
+func (c *ClientState) summary() Summary {
 	s := Summary{Leases: c.leases.Len() + c.revoked.Len(), Waiting: c.waiting}
 	if c.session != nil {
 		s.Session = new(*c.session)
@@ -67,11 +67,11 @@ func (c *Client) summary() Summary {
 	return s
 }
 
-func (c *Client) load(req *Load) error {
+func (c *ClientState) load(req *Load) error {
 	if current := c.summary(); current.InUse() {
 		return errors.New("clientactor: the client is in use and cannot be replaced")
 	}
-	loaded := Client{waiting: req.Waiting}
+	loaded := ClientState{waiting: req.Waiting}
 	for _, l := range req.Leases {
 		if !l.Granted() || l.Lock == req.Waiting || loaded.lease(l.Lock) != nil {
 			return fmt.Errorf("clientactor: the lease on lock %q contradicts the session's state", l.Lock)
@@ -89,7 +89,7 @@ func (c *Client) load(req *Load) error {
 }
 
 // checkSession returns an error unless the session agrees with what the client holds and awaits.
-func (c *Client) checkSession() error {
+func (c *ClientState) checkSession() error {
 	if c.session.TTL <= 0 {
 		return errors.New("the session's TTL must be positive")
 	}
@@ -106,7 +106,7 @@ func (c *Client) checkSession() error {
 	return nil
 }
 
-func (c *Client) keepAlive(now lease.Instant) error {
+func (c *ClientState) keepAlive(now lease.Instant) error {
 	if c.session == nil {
 		return errNoSession
 	}
@@ -114,9 +114,9 @@ func (c *Client) keepAlive(now lease.Instant) error {
 	return nil
 }
 
-func (s *Session) keepAlive(now lease.Instant) { s.Deadline = now.Add(s.TTL) }
+func (s *SessionState) keepAlive(now lease.Instant) { s.Deadline = now.Add(s.TTL) }
 
-func (c *Client) acquire(req *Acquire) (Verdict, error) {
+func (c *ClientState) acquire(req *Acquire) (Verdict, error) {
 	if c.session == nil {
 		return 0, errNoSession
 	}
@@ -139,7 +139,7 @@ func (c *Client) acquire(req *Acquire) (Verdict, error) {
 
 	c.session.keepAlive(req.Now)
 	// The status stays Locked unless the lock reports that it granted or queued the request.
-	*last = Request{Seq: req.Seq, Lock: req.Lock, Options: req.Options, Status: Locked}
+	*last = LastAcquire{Seq: req.Seq, Lock: req.Lock, Options: req.Options, Status: Locked}
 	if c.lease(req.Lock) != nil {
 		last.Status = AlreadyHeld
 		return Busy, nil
@@ -147,7 +147,7 @@ func (c *Client) acquire(req *Acquire) (Verdict, error) {
 	return Accepted, nil
 }
 
-func (c *Client) cancel(seq uint64) (Verdict, error) {
+func (c *ClientState) cancel(seq uint64) (Verdict, error) {
 	if c.session == nil {
 		return 0, errNoSession
 	}
@@ -159,14 +159,14 @@ func (c *Client) cancel(seq uint64) (Verdict, error) {
 	case seq < last.Seq:
 		return Stale, nil
 	case seq > last.Seq:
-		*last = Request{Seq: seq, Status: Canceled}
+		*last = LastAcquire{Seq: seq, Status: Canceled}
 	case last.Status == Queued || last.Status == Granted:
 		last.Status = Canceled
 	}
 	return Accepted, nil
 }
 
-func (c *Client) notify(e *lease.Event) error {
+func (c *ClientState) notify(e *lease.Event) error {
 	if !c.expects(e) {
 		return fmt.Errorf("clientactor: event type %d on lock %q contradicts the client's state", e.Type, e.Lock)
 	}
@@ -177,10 +177,10 @@ func (c *Client) notify(e *lease.Event) error {
 		c.waiting = ""
 	case lease.EventGranted:
 		c.waiting = ""
-		c.addLease(&e.Lease)
+		c.addLease(&e.Entry)
 	case lease.EventRenewed, lease.EventRevoked:
 		c.leases.Delete(e.Lock)
-		c.addLease(&e.Lease)
+		c.addLease(&e.Entry)
 	case lease.EventLeaseEnded:
 		c.leases.Delete(e.Lock)
 		c.revoked.Delete(e.Lock)
@@ -194,7 +194,7 @@ func (c *Client) notify(e *lease.Event) error {
 }
 
 // expects reports whether e can happen to the client in its current state.
-func (c *Client) expects(e *lease.Event) bool {
+func (c *ClientState) expects(e *lease.Event) bool {
 	waitsForLock := c.waiting != "" && c.waiting == e.Lock
 	switch e.Type {
 	case lease.EventQueued:
@@ -218,7 +218,7 @@ func (c *Client) expects(e *lease.Event) bool {
 }
 
 // update applies the status transition that e causes, if any.
-func (r *Request) update(e *lease.Event) {
+func (r *LastAcquire) update(e *lease.Event) {
 	switch {
 	case e.Type == lease.EventQueued:
 		r.Status = Queued
@@ -235,7 +235,7 @@ func (r *Request) update(e *lease.Event) {
 	}
 }
 
-func (c *Client) addLease(l *lease.Lease) {
+func (c *ClientState) addLease(l *lease.Entry) {
 	if l.Revoked {
 		c.revoked.Add(l.Lock, *l)
 	} else {
@@ -244,21 +244,21 @@ func (c *Client) addLease(l *lease.Lease) {
 }
 
 // lease returns the client's lease on a lock, or nil. The pointer is valid until the leases change.
-func (c *Client) lease(lock string) *lease.Lease {
+func (c *ClientState) lease(lock string) *lease.Entry {
 	if l := c.leases.Get(lock); l != nil {
 		return l
 	}
 	return c.revoked.Get(lock)
 }
 
-func (c *Client) copyLease(lock string) *lease.Lease {
+func (c *ClientState) copyLease(lock string) *lease.Entry {
 	if l := c.lease(lock); l != nil {
 		return new(*l)
 	}
 	return nil
 }
 
-func (c *Client) listLeases(req *ListLeases) ([]lease.Lease, error) {
+func (c *ClientState) listLeases(req *ListLeases) ([]lease.Entry, error) {
 	if req.Limit < 1 {
 		return nil, fmt.Errorf("clientactor: ListLeases.Limit must be positive, got %d", req.Limit)
 	}
@@ -266,11 +266,11 @@ func (c *Client) listLeases(req *ListLeases) ([]lease.Lease, error) {
 	if !req.SkipRevoked {
 		leases = appendLeases(leases, &c.revoked)
 	}
-	slices.SortFunc(leases, func(a, b lease.Lease) int { return strings.Compare(a.Lock, b.Lock) })
+	slices.SortFunc(leases, func(a, b lease.Entry) int { return strings.Compare(a.Lock, b.Lock) })
 	return leases[:min(len(leases), req.Limit)], nil
 }
 
-func appendLeases(leases []lease.Lease, set *slicemap.Map[string, lease.Lease]) []lease.Lease {
+func appendLeases(leases []lease.Entry, set *slicemap.Map[string, lease.Entry]) []lease.Entry {
 	leases = slices.Grow(leases, set.Len())
 	for i := range set.Len() {
 		leases = append(leases, *set.At(i))

@@ -8,7 +8,7 @@ import (
 )
 
 // handle returns the response to a request that must be valid.
-func handle[T any](t *testing.T, c *Client, request any) T {
+func handle[T any](t *testing.T, c *ClientState, request any) T {
 	t.Helper()
 	response, err := c.Handle(request, new(Response))
 	if err != nil {
@@ -20,8 +20,8 @@ func handle[T any](t *testing.T, c *Client, request any) T {
 // restored returns a session that holds two locks, of which one is revoked, and awaits a third.
 func restored() *Load {
 	return &Load{
-		Session: &Session{TTL: 100, Last: Request{Seq: 3, Lock: "queued", Status: Queued}},
-		Leases:  []lease.Lease{{Lock: "revoked", Token: 1, Revoked: true}, {Lock: "held", Token: 1}},
+		Session: &SessionState{TTL: 100, Last: LastAcquire{Seq: 3, Lock: "queued", Status: Queued}},
+		Leases:  []lease.Entry{{Lock: "revoked", Token: 1, Revoked: true}, {Lock: "held", Token: 1}},
 		Waiting: "queued",
 	}
 }
@@ -29,21 +29,21 @@ func restored() *Load {
 const restoredState = " seq=3 QUEUED deadline=0 holds=held holds=revoked(revoked) awaits=queued"
 
 func event(t lease.EventType, lock string) *Notify {
-	return &Notify{Event: lease.Event{Type: t, Lease: lease.Lease{Lock: lock, Token: 1}}}
+	return &Notify{Event: lease.Event{Type: t, Entry: lease.Entry{Lock: lock, Token: 1}}}
 }
 
 func TestLoadRestoresASession(t *testing.T) {
-	var c Client
+	var c ClientState
 	handle[*Response](t, &c, restored())
 	if got := describe(t, &c); got != restoredState {
 		t.Errorf("got%s, want%s", got, restoredState)
 	}
 	for _, query := range []*ListLeases{{Limit: 9, SkipRevoked: true}, {Limit: 1}} {
-		if got := handle[[]lease.Lease](t, &c, query); len(got) != 1 || got[0].Lock != "held" {
+		if got := handle[[]lease.Entry](t, &c, query); len(got) != 1 || got[0].Lock != "held" {
 			t.Errorf("%+v: got %v, want only the lease on held", query, got)
 		}
 	}
-	if got := handle[*lease.Lease](t, &c, &GetLease{Lock: "queued"}); got != nil {
+	if got := handle[*lease.Entry](t, &c, &GetLease{Lock: "queued"}); got != nil {
 		t.Errorf("got lease %v on a lock that the client only awaits", got)
 	}
 }
@@ -57,7 +57,7 @@ func TestLoadRejectsContradictions(t *testing.T) {
 		"a queued acquire without wait": func(l *Load) { l.Waiting = "" },
 		"no TTL":                        func(l *Load) { l.Session.TTL = 0 },
 	} {
-		var c Client
+		var c ClientState
 		load := restored()
 		corrupt(load)
 		_, err := c.Handle(load, new(Response))
@@ -85,7 +85,7 @@ func TestInvalidRequestChangesNothing(t *testing.T) {
 		event(lease.EventDeadlock, "queued"),
 		event(lease.EventClientEnded, ""),
 	} {
-		var c Client
+		var c ClientState
 		handle[*Response](t, &c, restored())
 		_, err := c.Handle(request, new(Response))
 		if got := describe(t, &c); err == nil || got != restoredState {
@@ -96,7 +96,7 @@ func TestInvalidRequestChangesNothing(t *testing.T) {
 
 func TestPlainClientRejectsSessionCommands(t *testing.T) {
 	for _, request := range []any{&KeepAlive{}, &Acquire{Seq: 1, Lock: "L"}, &Cancel{Seq: 1}} {
-		_, err := new(Client).Handle(request, new(Response))
+		_, err := new(ClientState).Handle(request, new(Response))
 		if err == nil || !strings.Contains(err.Error(), "no session") {
 			t.Errorf("%T: got error %v", request, err)
 		}
@@ -104,23 +104,23 @@ func TestPlainClientRejectsSessionCommands(t *testing.T) {
 }
 
 func TestMessagesShareNothingWithTheClient(t *testing.T) {
-	var c Client
+	var c ClientState
 	load := restored()
 	response := handle[*Response](t, &c, load)
-	*load.Session = Session{}
+	*load.Session = SessionState{}
 	clear(load.Leases)
-	*response.Summary.Session = Session{}
-	*handle[*lease.Lease](t, &c, &GetLease{Lock: "held"}) = lease.Lease{}
-	clear(handle[[]lease.Lease](t, &c, &ListLeases{Limit: 9}))
+	*response.Summary.Session = SessionState{}
+	*handle[*lease.Entry](t, &c, &GetLease{Lock: "held"}) = lease.Entry{}
+	clear(handle[[]lease.Entry](t, &c, &ListLeases{Limit: 9}))
 	if got := describe(t, &c); got != restoredState {
 		t.Errorf("got%s, want%s", got, restoredState)
 	}
 }
 
 func TestClientIsReusedOnceIdle(t *testing.T) {
-	var c Client
+	var c ClientState
 	for i := range 2 {
-		handle[*Response](t, &c, &Load{Session: &Session{TTL: 100}})
+		handle[*Response](t, &c, &Load{Session: &SessionState{TTL: 100}})
 		session := handle[*Response](t, &c, &Acquire{Now: 5, Seq: 1, Lock: "L"}).Summary.Session
 		if session.Deadline != 105 || session.Last.Status != Locked {
 			t.Fatalf("session %d is %+v after its first acquire", i, session)

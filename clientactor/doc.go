@@ -1,9 +1,9 @@
 // Package clientactor implements one client of a plain log, or one session: what it holds and
 // awaits, its deadline, and its last acquire (rules C1, N2, N5 and N6).
 //
-// [Client] is a deterministic state machine. It decides whether an acquire is new, a retry or
+// [ClientState] is a deterministic state machine. It decides whether an acquire is new, a retry or
 // stale before the lock sees it, and it learns about its leases from the locks' events. [Actor]
-// owns a Client and runs it as a Proto.Actor actor.
+// owns a ClientState and runs it as a Proto.Actor actor.
 //
 // # Messages
 //
@@ -14,5 +14,6 @@
 // error, so a future has that error as its result.
 //
 // The client neither modifies nor retains a request, and a response never points into the client.
-// The only values that they share are a [lease.Client] and a deadlock's cycle, which are immutable.
+// The only values that they share are a [lease.ClientInfo] and a deadlock's cycle, which are
+// immutable.
 package clientactor

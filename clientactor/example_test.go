@@ -21,7 +21,7 @@ func Example() {
 
 	for _, request := range []any{
 		&clientactor.KeepAlive{Now: 0},
-		&clientactor.Load{Session: &clientactor.Session{TTL: 15, Deadline: 15}},
+		&clientactor.Load{Session: &clientactor.SessionState{TTL: 15, Deadline: 15}},
 		&clientactor.Acquire{Now: 1, Seq: 2, Lock: "exports/daily"},
 		&clientactor.Acquire{Now: 2, Seq: 2, Lock: "exports/daily"},
 		&clientactor.Acquire{Now: 3, Seq: 1, Lock: "catalog"},

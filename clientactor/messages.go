@@ -5,8 +5,8 @@ import "github.com/leasekeeper/lkactor/lockactor/lease"
 // Load is the command that opens a session, or restores a client from a snapshot. It is invalid if
 // the client is in use, or if its fields contradict each other.
 type Load struct {
-	Session *Session // nil for a plain client; a new session needs only TTL and Deadline
-	Leases  []lease.Lease
+	Session *SessionState // nil for a plain client; a new session needs only TTL and Deadline
+	Leases  []lease.Entry
 	Waiting string // the lock that the client is queued for, if any
 }
 
@@ -50,14 +50,14 @@ type Cancel struct {
 	Seq uint64
 }
 
-// GetLease is the query for the client's lease on Lock. The response is a *lease.Lease, which is
+// GetLease is the query for the client's lease on Lock. The response is a *lease.Entry, which is
 // nil if there is none.
 type GetLease struct {
 	Lock string
 }
 
 // ListLeases is the query for the client's first Limit leases in lock-name order. The response is a
-// []lease.Lease. Limit must be positive. It bounds the response, but the client sorts all its
+// []lease.Entry. Limit must be positive. It bounds the response, but the client sorts all its
 // leases.
 type ListLeases struct {
 	Limit int
@@ -76,23 +76,23 @@ type Response struct {
 // A Summary describes a client in a fixed size, however many leases it has (S).
 type Summary struct {
 	Leases  int
-	Waiting string   // the lock that the client is queued for, or ""
-	Session *Session // a copy; nil for a plain client and after the session has ended
+	Waiting string        // the lock that the client is queued for, or ""
+	Session *SessionState // a copy; nil for a plain client and after the session has ended
 }
 
 // InUse reports whether the client is an open session, or holds or awaits a lock. Otherwise it is
 // idle.
 func (s *Summary) InUse() bool { return s.Session != nil || s.Waiting != "" || s.Leases > 0 }
 
-// Session is the state that distinguishes a session from a plain client.
-type Session struct {
+// SessionState is the state that distinguishes a session from a plain client.
+type SessionState struct {
 	TTL      lease.Duration
 	Deadline lease.Instant
-	Last     Request
+	Last     LastAcquire
 }
 
-// A Request is a session's last acquire. Remembering it makes retries idempotent (N5).
-type Request struct {
+// A LastAcquire is a session's last acquire. Remembering it makes retries idempotent (N5).
+type LastAcquire struct {
 	Seq     uint64
 	Lock    string
 	Options lease.Options

@@ -28,9 +28,9 @@ var (
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-			var c Client
+			var c ClientState
 			if d.Cmd == "session" {
-				handle[*Response](t, &c, &Load{Session: &Session{TTL: 100, Deadline: 100}})
+				handle[*Response](t, &c, &Load{Session: &SessionState{TTL: 100, Deadline: 100}})
 			}
 			var out []string
 			for line := range strings.Lines(d.Input) {
@@ -74,7 +74,7 @@ func parse(t *testing.T, fields []string, now lease.Instant) any {
 	return notify
 }
 
-func describe(t *testing.T, c *Client) (out string) {
+func describe(t *testing.T, c *ClientState) (out string) {
 	summary := handle[*Response](t, c, &CheckBusy{}).Summary
 	if !summary.InUse() {
 		return " idle"
@@ -82,7 +82,7 @@ func describe(t *testing.T, c *Client) (out string) {
 	if s := summary.Session; s != nil {
 		out = fmt.Sprintf(" seq=%d %s deadline=%d", s.Last.Seq, statuses[s.Last.Status], s.Deadline)
 	}
-	for _, l := range handle[[]lease.Lease](t, c, &ListLeases{Limit: math.MaxInt}) {
+	for _, l := range handle[[]lease.Entry](t, c, &ListLeases{Limit: math.MaxInt}) {
 		out += " holds=" + l.Lock
 		if l.Revoked {
 			out += "(revoked)"

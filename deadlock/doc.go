@@ -11,6 +11,6 @@
 // result.
 //
 // The graph neither modifies nor retains a request, and a response never points into the graph. The
-// only values that they share are clients ([lease.Client]), which are immutable. Each client in the
-// graph needs its own Index and its own Age.
+// only values that they share are clients ([lease.ClientInfo]), which are immutable. Each client in
+// the graph needs its own Index and its own Age.
 package deadlock

@@ -20,12 +20,12 @@ func Example() {
 	graph := system.Root.Spawn(actor.PropsFromProducer(func() actor.Actor { return new(deadlock.Actor) }))
 	defer system.Root.Stop(graph)
 
-	older := &lease.Client{Name: "older", Age: 1, Index: 0}
-	younger := &lease.Client{Name: "younger", Age: 2, Index: 1}
-	contend := func(lock string, holder, waiter *lease.Client) []lease.Event {
+	older := &lease.ClientInfo{Name: "older", Age: 1, Index: 0}
+	younger := &lease.ClientInfo{Name: "younger", Age: 2, Index: 1}
+	contend := func(lock string, holder, waiter *lease.ClientInfo) []lease.Event {
 		return []lease.Event{
-			{Type: lease.EventGranted, Lease: lease.Lease{Lock: lock, Client: holder, Token: 1}},
-			{Type: lease.EventQueued, Lease: lease.Lease{Lock: lock, Client: waiter}},
+			{Type: lease.EventGranted, Entry: lease.Entry{Lock: lock, Client: holder, Token: 1}},
+			{Type: lease.EventQueued, Entry: lease.Entry{Lock: lock, Client: waiter}},
 		}
 	}
 	for _, request := range []any{

@@ -107,7 +107,7 @@ func walk(start, target *clientNode) []edge {
 
 // cycleMembers returns the clients on cycles through r, oldest first.
 func cycleMembers(r *clientNode) []lease.Member {
-	blocksAsHolder := make(map[*lease.Client]bool)
+	blocksAsHolder := make(map[*lease.ClientInfo]bool)
 	for _, e := range walk(r, nil) {
 		blocksAsHolder[e.to.client] = blocksAsHolder[e.to.client] || e.to.token != 0
 	}
@@ -115,6 +115,6 @@ func cycleMembers(r *clientNode) []lease.Member {
 	for c, holder := range blocksAsHolder {
 		members = append(members, lease.Member{Client: c, Bystander: !holder})
 	}
-	slices.SortFunc(members, func(a, b lease.Member) int { return cmp.Compare(a.Age, b.Age) })
+	slices.SortFunc(members, func(a, b lease.Member) int { return cmp.Compare(a.Client.Age, b.Client.Age) })
 	return members
 }

@@ -15,7 +15,7 @@ import (
 // A queue of n waiters has about n²/2 edges (D1), so edges are implicit. Each waiter points to its
 // lock and to the waiter directly ahead of it, and each lock points to its holders.
 type Graph struct {
-	clients []*clientNode // by lease.Client.Index
+	clients []*clientNode // by lease.ClientInfo.Index
 	locks   []*lockNode   // by Update.Lock
 	edges   int           // see Summary
 
@@ -28,7 +28,7 @@ type Graph struct {
 }
 
 type clientNode struct {
-	client *lease.Client
+	client *lease.ClientInfo
 	age    lease.Age // client.Age, copied to save the search a cache miss
 	holds  int       // the number of locks in the graph that the client holds
 
@@ -59,7 +59,7 @@ type blocker struct {
 // The response to a command is r, which Handle overwrites. A caller that passes the same r every
 // time avoids allocating it.
 func (g *Graph) Handle(request any, r *Response) (response any, err error) {
-	var victims []*lease.Client
+	var victims []*lease.ClientInfo
 	switch req := request.(type) {
 	case *Explain:
 		return g.explain(req)
@@ -155,7 +155,7 @@ func (g *Graph) remove(lock int) error {
 	return nil
 }
 
-func (g *Graph) findVictims(requester *lease.Client) ([]*lease.Client, error) {
+func (g *Graph) findVictims(requester *lease.ClientInfo) ([]*lease.ClientInfo, error) {
 	r, err := g.waiter(requester)
 	if err != nil {
 		return nil, err
@@ -170,7 +170,7 @@ func (g *Graph) findVictims(requester *lease.Client) ([]*lease.Client, error) {
 }
 
 // waiter returns the node of a client, or an error if the client is not queued.
-func (g *Graph) waiter(client *lease.Client) (*clientNode, error) {
+func (g *Graph) waiter(client *lease.ClientInfo) (*clientNode, error) {
 	if client == nil {
 		return nil, errors.New("deadlock: the request's clients must be set")
 	}
@@ -186,7 +186,7 @@ func (g *Graph) waiter(client *lease.Client) (*clientNode, error) {
 
 // addClient returns the node for client. It reuses the node of an earlier client with the same
 // index, which must have left the graph.
-func (g *Graph) addClient(client *lease.Client) (*clientNode, error) {
+func (g *Graph) addClient(client *lease.ClientInfo) (*clientNode, error) {
 	if client == nil || client.Index < 0 || client.Age < 1 {
 		return nil, errors.New("the event must have a client with an Index from 0 and an Age from 1")
 	}

@@ -26,14 +26,14 @@ type Remove struct {
 // An abort may let a waiter join a lock's existing holders, which can break other cycles too. If
 // that happens, the sender must discard the remaining victims and ask again.
 type FindVictims struct {
-	Requester *lease.Client
+	Requester *lease.ClientInfo
 }
 
 // Explain is the query that describes the cycles through Requester that caused Victim to be chosen.
 // The response is a *lease.Deadlock. Explain is invalid unless Victim is on one of those cycles.
 type Explain struct {
-	Requester *lease.Client
-	Victim    *lease.Client
+	Requester *lease.ClientInfo
+	Victim    *lease.ClientInfo
 }
 
 // HasCycle is the query that searches the whole graph for a cycle. The response is a bool. The
@@ -44,7 +44,7 @@ type HasCycle struct{}
 // A Response is the outcome of a command.
 type Response struct {
 	// Victims is the result of FindVictims, in abort order.
-	Victims []*lease.Client
+	Victims []*lease.ClientInfo
 	// Summary describes the graph after the command.
 	Summary Summary
 }

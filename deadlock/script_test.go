@@ -36,7 +36,7 @@ func TestInvalidRequestChangesNothing(t *testing.T) {
 	h := new(harness)
 	h.run(t, "1 holds A\n2 holds B\n2 awaits A\n3 awaits A")
 	sameIndex := h.update(t, "4 holds C")
-	sameIndex.Events[0].Client = &lease.Client{Name: "other", Age: 4, Index: 1}
+	sameIndex.Events[0].Client = &lease.ClientInfo{Name: "other", Age: 4, Index: 1}
 	noAge := h.update(t, "0 holds C")
 	sameNumber := h.update(t, "4 holds C")
 	sameNumber.Lock = lockNumber("A")
@@ -95,7 +95,7 @@ var verbs = map[string]lease.Event{
 
 type harness struct {
 	graph   Graph
-	clients []*lease.Client
+	clients []*lease.ClientInfo
 	token   lease.Token
 }
 
@@ -119,14 +119,14 @@ func (h *harness) update(t *testing.T, line string) *Update {
 		t.Fatalf("invalid line %q", line)
 	}
 	h.token++
-	e.Lease = lease.Lease{Client: h.client(f[0]), Lock: f[2], Token: h.token}
+	e.Entry = lease.Entry{Client: h.client(f[0]), Lock: f[2], Token: h.token}
 	return &Update{Lock: lockNumber(f[2]), Events: []lease.Event{e}}
 }
 
-func (h *harness) client(name string) *lease.Client {
+func (h *harness) client(name string) *lease.ClientInfo {
 	age, _ := strconv.Atoi(name)
 	c := node(&h.clients, age)
-	*c = lease.Client{Name: name, Age: lease.Age(age), Index: age}
+	*c = lease.ClientInfo{Name: name, Age: lease.Age(age), Index: age}
 	return c
 }
 
@@ -144,7 +144,7 @@ func (h *harness) run(t *testing.T, script string) (out string) {
 	return out
 }
 
-func (h *harness) search(t *testing.T, requester *lease.Client) (out string) {
+func (h *harness) search(t *testing.T, requester *lease.ClientInfo) (out string) {
 	victims := handle[*Response](t, h, &FindVictims{Requester: requester}).Victims
 	if cycle := handle[bool](t, h, &HasCycle{}); cycle != (len(victims) > 0) {
 		t.Errorf("HasCycle = %v, but there are %d victims", cycle, len(victims))

@@ -50,7 +50,7 @@ type clientMarks struct {
 // Every cycle passes through r, so the rest of the graph is acyclic. Pass 1 computes the costs back
 // to r depth first. Pass 2 computes the costs from r in topological order. Each pass examines a
 // reachable holder or waiter at most twice (S).
-func (g *Graph) victims(r *clientNode) []*lease.Client {
+func (g *Graph) victims(r *clientNode) []*lease.ClientInfo {
 	if r.holds == 0 {
 		return nil // r holds nothing and is last in its queue, so no edge leads to it
 	}
@@ -58,7 +58,7 @@ func (g *Graph) victims(r *clientNode) []*lease.Client {
 	if r.waitsFor.out == noPath {
 		return nil
 	}
-	var victims []*lease.Client
+	var victims []*lease.ClientInfo
 	// consider makes c a victim if c is the youngest client on a cycle. others is the highest age
 	// among the other clients on that cycle.
 	consider := func(c *clientNode, others lease.Age) {
@@ -87,7 +87,7 @@ func (g *Graph) victims(r *clientNode) []*lease.Client {
 			}
 		}
 	}
-	slices.SortFunc(victims, func(a, b *lease.Client) int { return cmp.Compare(b.Age, a.Age) })
+	slices.SortFunc(victims, func(a, b *lease.ClientInfo) int { return cmp.Compare(b.Age, a.Age) })
 	return victims
 }
 

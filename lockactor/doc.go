@@ -15,5 +15,5 @@
 //
 // The lock neither modifies nor retains a request, except that it takes over the store of a Load. A
 // response never points into the lock. The only values that they share are clients
-// ([lease.Client]), which are immutable and are compared by pointer.
+// ([lease.ClientInfo]), which are immutable and are compared by pointer.
 package lockactor

@@ -19,8 +19,8 @@ func Example() {
 	lock := system.Root.Spawn(actor.PropsFromProducer(func() actor.Actor { return new(lockactor.Actor) }))
 	defer system.Root.Stop(lock)
 
-	a := &lease.Client{Name: "etl-a", Age: 1}
-	b := &lease.Client{Name: "etl-b", Age: 2}
+	a := &lease.ClientInfo{Name: "etl-a", Age: 1}
+	b := &lease.ClientInfo{Name: "etl-b", Age: 2}
 	for _, request := range []any{
 		&lockactor.Load{State: lockactor.State{Name: "exports/daily"}},
 		&lockactor.Acquire{Client: a},

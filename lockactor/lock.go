@@ -16,13 +16,13 @@ type Lock struct {
 	name    string      // empty unless a lock is loaded
 	counter lease.Token // the last token issued (Q2)
 
-	holders   list                                // in token order
-	queue     list                                // oldest first
-	byClient  slicemap.Map[*lease.Client, *entry] // the entries of both lists
-	spare     *entry                              // an unused entry that saves an allocation, or nil
-	deadlines deadlineHeap                        // the holders, ordered by deadline
-	minHold   *lease.Lease                        // the ended lease that blocks the lock (N10)
-	slots     slotSet                             // the semaphore slots in use (N11)
+	holders   list                                   // in token order
+	queue     list                                   // oldest first
+	byClient  slicemap.Map[*lease.ClientInfo, *node] // the nodes of both lists
+	spare     *node                                  // an unused node that saves an allocation, or nil
+	deadlines deadlineHeap                           // the holders, ordered by deadline
+	minHold   *lease.Entry                           // the ended lease that blocks the lock (N10)
+	slots     slotSet                                // the semaphore slots in use (N11)
 
 	store cell.Cell
 }
@@ -133,13 +133,13 @@ func (l *Lock) acquire(c *Acquire, r *Response) error {
 		r.OK = false
 		return nil
 	}
-	e := l.newEntry(lease.Lease{Lock: l.name, Client: c.Client, Options: *o, Since: c.Now, Deadline: lease.Never})
+	e := l.newNode(lease.Entry{Lock: l.name, Client: c.Client, Options: *o, Since: c.Now, Deadline: lease.Never})
 	if !mustWait {
 		l.grant(e, c.Now, r)
 		return nil
 	}
 	l.queue.push(e)
-	queued := r.emit(lease.EventQueued, 0, c.Now, &e.Lease)
+	queued := r.emit(lease.EventQueued, 0, c.Now, &e.Entry)
 	queued.Position = l.queue.len
 	return nil
 }
@@ -171,7 +171,7 @@ func (l *Lock) advance(now lease.Instant, r *Response) {
 }
 
 // grant turns e into a lease that starts now and has the next token (T2, Q2).
-func (l *Lock) grant(e *entry, now lease.Instant, r *Response) *lease.Event {
+func (l *Lock) grant(e *node, now lease.Instant, r *Response) *lease.Event {
 	l.counter++
 	e.Token = l.counter
 	e.Since = now
@@ -182,7 +182,7 @@ func (l *Lock) grant(e *entry, now lease.Instant, r *Response) *lease.Event {
 		e.Slot = l.slots.lowestFree()
 	}
 	l.addHolder(e)
-	return r.emit(lease.EventGranted, 0, now, &e.Lease)
+	return r.emit(lease.EventGranted, 0, now, &e.Entry)
 }
 
 func (l *Lock) renew(c *Renew, r *Response) bool {
@@ -196,7 +196,7 @@ func (l *Lock) renew(c *Renew, r *Response) bool {
 	}
 	e.Deadline = c.Deadline
 	heap.Fix(&l.deadlines, int(e.heapIndex))
-	r.emit(lease.EventRenewed, 0, c.Now, &e.Lease)
+	r.emit(lease.EventRenewed, 0, c.Now, &e.Entry)
 	return true
 }
 
@@ -211,7 +211,7 @@ func (l *Lock) revoke(c *Revoke, r *Response) bool {
 	e.Revoked = true
 	e.Deadline = min(e.Deadline, c.Deadline)
 	heap.Fix(&l.deadlines, int(e.heapIndex))
-	r.emit(lease.EventRevoked, c.Cause, c.Now, &e.Lease)
+	r.emit(lease.EventRevoked, c.Cause, c.Now, &e.Entry)
 	return true
 }
 
@@ -227,14 +227,14 @@ func (l *Lock) release(c *Release, r *Response) bool {
 		l.endLease(e, c.Cause, c.SkipMinHold, c.Now, r)
 		return true
 	}
-	withdrawn := r.emit(lease.EventWithdrawn, c.Cause, c.Now, &e.Lease)
+	withdrawn := r.emit(lease.EventWithdrawn, c.Cause, c.Now, &e.Entry)
 	withdrawn.Waited = c.Now.Sub(e.Since)
 	l.remove(e)
 	return true
 }
 
 // hasMinHoldOf reports whether the client's lease with the given token has left a minimum hold.
-func (l *Lock) hasMinHoldOf(client *lease.Client, token lease.Token) bool {
+func (l *Lock) hasMinHoldOf(client *lease.ClientInfo, token lease.Token) bool {
 	if l.minHold == nil || client == nil {
 		return false
 	}
@@ -252,11 +252,11 @@ func (l *Lock) expire(now lease.Instant, r *Response) {
 }
 
 // endLease removes a holder, and starts a minimum hold if the lease ended too soon (N10).
-func (l *Lock) endLease(e *entry, cause lease.Cause, skipMinHold bool, now lease.Instant, r *Response) {
-	r.emit(lease.EventLeaseEnded, cause, now, &e.Lease)
+func (l *Lock) endLease(e *node, cause lease.Cause, skipMinHold bool, now lease.Instant, r *Response) {
+	r.emit(lease.EventLeaseEnded, cause, now, &e.Entry)
 	until := e.Since.Add(e.MinHold)
 	if now < until && !e.Revoked && !skipMinHold {
-		l.minHold = &lease.Lease{Lock: l.name, Client: e.Client, Token: e.Token, Deadline: until}
+		l.minHold = &lease.Entry{Lock: l.name, Client: e.Client, Token: e.Token, Deadline: until}
 		r.emit(lease.EventMinHoldStarted, 0, now, l.minHold)
 	}
 	l.remove(e)

@@ -25,7 +25,7 @@ type Unload struct{}
 // Options.MaxQueue prevents queueing. It is invalid if Client already holds or awaits the lock.
 type Acquire struct {
 	Now     lease.Instant
-	Client  *lease.Client
+	Client  *lease.ClientInfo
 	Options lease.Options
 }
 
@@ -34,7 +34,7 @@ type Acquire struct {
 // It is invalid unless Deadline is after Now.
 type Renew struct {
 	Now      lease.Instant
-	Client   *lease.Client
+	Client   *lease.ClientInfo
 	Token    lease.Token
 	Deadline lease.Instant
 	// ExtendOnly leaves the lease unchanged if Deadline would shorten it (N7).
@@ -45,7 +45,7 @@ type Renew struct {
 // It fails if Client has no lease.
 type Revoke struct {
 	Now      lease.Instant
-	Client   *lease.Client
+	Client   *lease.ClientInfo
 	Deadline lease.Instant
 	Cause    lease.Cause
 }
@@ -54,7 +54,7 @@ type Revoke struct {
 // queue (L4, L5). It fails if Client has neither, or if Token is set and differs from the lease's.
 type Release struct {
 	Now    lease.Instant
-	Client *lease.Client
+	Client *lease.ClientInfo
 	Token  lease.Token
 	Cause  lease.Cause
 	// SkipMinHold prevents a minimum hold. If the lease with Token has already ended, it clears
@@ -110,8 +110,8 @@ type Response struct {
 }
 
 // emit appends an event about l and returns it.
-func (r *Response) emit(t lease.EventType, cause lease.Cause, at lease.Instant, l *lease.Lease) *lease.Event {
-	r.Events = append(r.Events, lease.Event{Type: t, Cause: cause, At: at, Lease: *l})
+func (r *Response) emit(t lease.EventType, cause lease.Cause, at lease.Instant, l *lease.Entry) *lease.Event {
+	r.Events = append(r.Events, lease.Event{Type: t, Cause: cause, At: at, Entry: *l})
 	return &r.Events[len(r.Events)-1]
 }
 
@@ -136,20 +136,20 @@ type Describe struct {
 	MaxHolders int
 	MaxWaiters int
 	// Waiter, if not nil, also asks for that client's request. The client must be queued.
-	Waiter *lease.Client
+	Waiter *lease.ClientInfo
 }
 
 // A Description is the response to [Describe].
 type Description struct {
-	Holders []lease.Lease // in token order
-	Waiters []lease.Lease // oldest first
-	MinHold *lease.Lease  // the ended lease that blocks the lock until its Deadline, or nil (N10)
+	Holders []lease.Entry // in token order
+	Waiters []lease.Entry // oldest first
+	MinHold *lease.Entry  // the ended lease that blocks the lock until its Deadline, or nil (N10)
 
-	Request  *lease.Lease // of Describe.Waiter
+	Request  *lease.Entry // of Describe.Waiter
 	Position int          // of Describe.Waiter; 1 is next in line
 }
 
-// FindHolder is the query for the lease with Token. The response is a *lease.Lease, which is nil if
+// FindHolder is the query for the lease with Token. The response is a *lease.Entry, which is nil if
 // no holder has that token.
 type FindHolder struct {
 	Token lease.Token
@@ -169,6 +169,6 @@ type State struct {
 	Name      string
 	LastToken lease.Token
 	Store     cell.Cell
-	Leases    []lease.Lease // the holders in token order, then the queue
-	MinHold   *lease.Lease
+	Leases    []lease.Entry // the holders in token order, then the queue
+	MinHold   *lease.Entry
 }

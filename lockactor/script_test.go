@@ -40,11 +40,11 @@ type harness struct {
 	t       *testing.T
 	lock    Lock
 	summary Summary // from the latest response
-	clients map[string]*lease.Client
+	clients map[string]*lease.ClientInfo
 }
 
 func newHarness(t *testing.T, state State) *harness {
-	h := &harness{t: t, clients: make(map[string]*lease.Client)}
+	h := &harness{t: t, clients: make(map[string]*lease.ClientInfo)}
 	h.summary = handle[*Response](h, &Load{State: state}).Summary
 	return h
 }
@@ -70,7 +70,7 @@ func (h *harness) run(fields []string) string {
 		out = "ok"
 	}
 	for _, e := range response.Events {
-		out += fmt.Sprintf(", %s %s", eventNames[e.Type], format(e.Lease))
+		out += fmt.Sprintf(", %s %s", eventNames[e.Type], format(e.Entry))
 	}
 	if response.Joined {
 		out += ", joined"
@@ -80,7 +80,7 @@ func (h *harness) run(fields []string) string {
 
 func (h *harness) parse(fields []string) any {
 	var (
-		client      *lease.Client
+		client      *lease.ClientInfo
 		options     lease.Options
 		skipMinHold bool
 		token       lease.Token
@@ -114,7 +114,7 @@ func (h *harness) parse(fields []string) any {
 			stored = value
 		default:
 			if h.clients[name] == nil {
-				h.clients[name] = &lease.Client{Name: name, Age: lease.Age(len(h.clients) + 1)}
+				h.clients[name] = &lease.ClientInfo{Name: name, Age: lease.Age(len(h.clients) + 1)}
 			}
 			client = h.clients[name]
 		}
@@ -163,7 +163,7 @@ func (h *harness) show() string {
 }
 
 // format returns CLIENT#TOKEN/SLOT@DEADLINE, without the parts that l does not have.
-func format(l lease.Lease) string {
+func format(l lease.Entry) string {
 	out := l.Client.Name
 	if l.Granted() {
 		out += fmt.Sprint("#", l.Token)
@@ -194,18 +194,18 @@ func TestN11_SlotsBeyondOneWord(t *testing.T) {
 	}
 }
 
-// If a queue never empties, its entry numbers eventually overflow an int32. Positions must stay
+// If a queue never empties, its node numbers eventually overflow an int32. Positions must stay
 // correct.
 func TestQueueNumbersWrap(t *testing.T) {
 	var queue list
-	entries := make([]entry, 4)
-	queue.push(&entries[0])
-	entries[0].number = 1<<31 - 2
-	for i := 1; i < len(entries); i++ {
-		queue.push(&entries[i])
+	nodes := make([]node, 4)
+	queue.push(&nodes[0])
+	nodes[0].number = 1<<31 - 2
+	for i := 1; i < len(nodes); i++ {
+		queue.push(&nodes[i])
 	}
-	for i := range entries {
-		if got := queue.position(&entries[i]); got != i+1 {
+	for i := range nodes {
+		if got := queue.position(&nodes[i]); got != i+1 {
 			t.Errorf("got position %d, want %d", got, i+1)
 		}
 	}

@@ -43,22 +43,22 @@ func (l *Lock) describe(q *Describe) (*Description, error) {
 	if e == nil || e.Granted() {
 		return nil, fmt.Errorf("lockactor: client %q is not queued for lock %q", q.Waiter.Name, l.name)
 	}
-	d.Request = clone(&e.Lease)
+	d.Request = clone(&e.Entry)
 	d.Position = l.queue.position(e)
 	return d, nil
 }
 
-func (l *Lock) findHolder(token lease.Token) *lease.Lease {
+func (l *Lock) findHolder(token lease.Token) *lease.Entry {
 	for e := l.holders.first; e != nil; e = e.next {
 		if e.Token == token {
-			return clone(&e.Lease)
+			return clone(&e.Entry)
 		}
 	}
 	return nil
 }
 
 // clone returns a copy of l, or nil if l is nil.
-func clone(l *lease.Lease) *lease.Lease {
+func clone(l *lease.Entry) *lease.Entry {
 	if l == nil {
 		return nil
 	}
@@ -99,7 +99,7 @@ func (l *Lock) load(s *State) error {
 		return fmt.Errorf("lockactor: accepted token %d or last token %d is negative", accepted, s.LastToken)
 	}
 
-	// An idle lock has no entries, so loading one needs no new lists. That is the usual case, and
+	// An idle lock has no nodes, so loading one needs no new lists. That is the usual case, and
 	// it allocates nothing.
 	if len(s.Leases) > 0 || s.MinHold != nil {
 		var loaded Lock
@@ -127,7 +127,7 @@ func (l *Lock) loadLeases(s *State) error {
 		}
 		x.Lock = s.Name
 		if !x.Granted() {
-			l.queue.push(l.newEntry(x))
+			l.queue.push(l.newNode(x))
 			continue
 		}
 		if x.Token <= previous || x.Token > s.LastToken {
@@ -138,7 +138,7 @@ func (l *Lock) loadLeases(s *State) error {
 			return fmt.Errorf("the lease with token %d conflicts with another", x.Token)
 		}
 		previous = x.Token
-		l.addHolder(l.newEntry(x))
+		l.addHolder(l.newNode(x))
 	}
 	if l.queue.len > 0 && l.compatible(&l.queue.first.Options) {
 		return errors.New("the first waiter should have been granted the lock")

@@ -10,8 +10,8 @@ import (
 )
 
 // testLease returns a lease that never expires, or a queued request if token is 0.
-func testLease(client string, token lease.Token, opts lease.Options) lease.Lease {
-	return lease.Lease{Client: &lease.Client{Name: client}, Lock: "L", Token: token, Options: opts, Deadline: lease.Never}
+func testLease(client string, token lease.Token, opts lease.Options) lease.Entry {
+	return lease.Entry{Client: &lease.ClientInfo{Name: client}, Lock: "L", Token: token, Options: opts, Deadline: lease.Never}
 }
 
 // newBusyHarness returns a lock that a holds with token 7 and b awaits, and that stores a value.
@@ -22,7 +22,7 @@ func newBusyHarness(t *testing.T) *harness {
 		Name:      "L",
 		LastToken: 7,
 		Store:     cell.New(5, map[string]string{"k": "v"}),
-		Leases:    []lease.Lease{holder, waiter},
+		Leases:    []lease.Entry{holder, waiter},
 	})
 	h.clients["a"] = holder.Client
 	h.clients["b"] = waiter.Client
@@ -57,16 +57,16 @@ func TestLoadRejectsImpossibleState(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		accepted lease.Token
-		leases   []lease.Lease
+		leases   []lease.Entry
 		want     string
 	}{
 		{"negative accepted token", -1, nil, "negative"},
-		{"lease token not issued", 0, []lease.Lease{testLease("a", 3, exclusive)}, "never issued"},
-		{"repeated token", 0, []lease.Lease{testLease("a", 1, shared), testLease("b", 1, shared)}, "out of order"},
-		{"two writers", 0, []lease.Lease{holder, testLease("b", 2, exclusive)}, "conflicts"},
-		{"repeated slot", 0, []lease.Lease{testLease("a", 1, semaphore), testLease("b", 2, semaphore)}, "conflicts"},
-		{"waiter on a free lock", 0, []lease.Lease{testLease("a", 0, exclusive)}, "should have been granted"},
-		{"holder that also waits", 0, []lease.Lease{holder, {Client: holder.Client}}, "a client of its own"},
+		{"lease token not issued", 0, []lease.Entry{testLease("a", 3, exclusive)}, "never issued"},
+		{"repeated token", 0, []lease.Entry{testLease("a", 1, shared), testLease("b", 1, shared)}, "out of order"},
+		{"two writers", 0, []lease.Entry{holder, testLease("b", 2, exclusive)}, "conflicts"},
+		{"repeated slot", 0, []lease.Entry{testLease("a", 1, semaphore), testLease("b", 2, semaphore)}, "conflicts"},
+		{"waiter on a free lock", 0, []lease.Entry{testLease("a", 0, exclusive)}, "should have been granted"},
+		{"holder that also waits", 0, []lease.Entry{holder, {Client: holder.Client}}, "a client of its own"},
 	} {
 		var l Lock
 		state := State{Name: "L", LastToken: 2, Store: cell.New(tt.accepted, nil), Leases: tt.leases}
@@ -90,9 +90,9 @@ func TestInvalidRequestChangesNothing(t *testing.T) {
 		&Acquire{},
 		&Acquire{Client: h.clients["a"]},
 		&Acquire{Client: h.clients["b"]},
-		&Acquire{Client: &lease.Client{}, Options: lease.Options{TTL: -1}},
+		&Acquire{Client: &lease.ClientInfo{}, Options: lease.Options{TTL: -1}},
 		&Describe{Waiter: h.clients["a"]},
-		&Acquire{Client: &lease.Client{}, Options: lease.Options{Mode: lease.Shared, MinHold: 1}},
+		&Acquire{Client: &lease.ClientInfo{}, Options: lease.Options{Mode: lease.Shared, MinHold: 1}},
 		&RaiseFloor{Floor: lease.MaxTokenFloor + 1},
 		&Renew{Now: 31, Client: h.clients["a"]},
 	} {
@@ -105,7 +105,7 @@ func TestInvalidRequestChangesNothing(t *testing.T) {
 
 func TestLoadWithInvalidCommandChangesNothing(t *testing.T) {
 	h := newHarness(t, State{Name: "L", LastToken: 7})
-	other := State{Name: "M", LastToken: 1, Leases: []lease.Lease{testLease("a", 1, lease.Options{})}}
+	other := State{Name: "M", LastToken: 1, Leases: []lease.Entry{testLease("a", 1, lease.Options{})}}
 	for _, then := range []any{&Acquire{}, &Load{State: other}, &GetState{}} {
 		_, err := h.lock.Handle(&Load{State: other, Then: then}, new(Response))
 		if s := handle[*State](h, &GetState{}); err == nil || s.Name != "L" || s.LastToken != 7 || s.Leases != nil {
@@ -122,8 +122,8 @@ func TestResponsesShareNothingWithTheLock(t *testing.T) {
 	d := handle[*Description](h, &Describe{MaxHolders: 1, MaxWaiters: 1, Waiter: h.clients["b"]})
 	clear(d.Holders)
 	clear(d.Waiters)
-	*d.Request = lease.Lease{}
-	*handle[*lease.Lease](h, &FindHolder{Token: 7}) = lease.Lease{}
+	*d.Request = lease.Entry{}
+	*handle[*lease.Entry](h, &FindHolder{Token: 7}) = lease.Entry{}
 	if got := h.show(); got != busyState {
 		t.Errorf("got %s, want %s", got, busyState)
 	}

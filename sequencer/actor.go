@@ -35,10 +35,10 @@ type sequencerActor struct {
 	term   *term  // nil unless this member is the leader
 	leader string // on a follower, the leader's name if it is known
 
-	tenants  map[string]*tenant // by user
-	backlog  []*lane            // the lanes with queued calls, in the order in which they are served
-	arrivals uint64             // the number of calls queued so far
-	round    uint64             // the number of this member's proposals applied so far
+	userStates map[string]*userState // by user
+	backlog    []*lane               // the lanes with queued calls, in the order in which they are served
+	arrivals   uint64                // the number of calls queued so far
+	round      uint64                // the number of this member's proposals applied so far
 
 	// backlogDue is when the backlog must be proposed. It is in the future only while all of its
 	// calls are held keepalives, whose total cost is heldCost.
@@ -74,7 +74,7 @@ func newActor(h *Handle) *sequencerActor {
 	a := &sequencerActor{
 		Handle:          h,
 		dispatcher:      newDispatcher(),
-		tenants:         make(map[string]*tenant),
+		userStates:      make(map[string]*userState),
 		pendingAcquires: make(map[string]int),
 		acquirePolls:    make(map[string]*poll),
 		eventPolls:      make(map[*poll]struct{}),
@@ -189,9 +189,9 @@ func (a *sequencerActor) accept(call *Call) {
 			return
 		}
 	}
-	t := a.tenantOf(call.User)
-	call.tenant = t
-	if request.Is(call.Request, request.Query) && len(t.reads.queue) == 0 && a.mayRead(t) {
+	user := a.stateOf(call.User)
+	call.userState = user
+	if request.Is(call.Request, request.Query) && len(user.reads.queue) == 0 && a.mayRead(user) {
 		if now := a.term.now(); a.canAnswerLocally(call.Request, now) {
 			a.answerQuery(call, now)
 			return

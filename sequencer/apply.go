@@ -66,7 +66,7 @@ func (a *sequencerActor) applyOwn(p *proposal) {
 	postponed := make(map[*lane][]*Call)
 	for _, call := range p.queries {
 		switch {
-		case a.mayRead(call.tenant), isPing(call.Request):
+		case a.mayRead(call.userState), isPing(call.Request):
 			a.answerQuery(call, p.at)
 		case a.term != nil:
 			postponed[call.lane] = append(postponed[call.lane], call)
@@ -106,8 +106,8 @@ func (a *sequencerActor) onEvent(e *lease.Event) {
 		}
 	}
 	if e.Type == lease.EventDeadlock {
-		if t := a.tenants[e.Detail.Deadlock.Requester.User]; t != nil {
-			t.deadlockProneUntil = e.At.Add(deadlockMemory)
+		if user := a.userStates[e.Detail.Deadlock.Requester.User]; user != nil {
+			user.deadlockProneUntil = e.At.Add(deadlockMemory)
 		}
 	}
 	if a.term != nil && a.config.OnEvent != nil {
@@ -131,7 +131,7 @@ func (a *sequencerActor) answerQuery(call *Call, now lease.Instant) {
 		return
 	}
 	resp, cost := a.query(call.Request, now, call.User)
-	call.tenant.chargeRead(resp, cost)
+	call.userState.chargeRead(resp, cost)
 	a.reply(call, resp)
 }
 

@@ -72,11 +72,11 @@ type Call struct {
 	// ListEvents call then stops counting against the quota.
 	Abandoned <-chan struct{}
 
-	tenant  *tenant
-	lane    *lane // nil unless the call is in flight
-	size    int   // of the request, in bytes
-	arrival uint64
-	pending bool // the call counts in sequencerActor.pendingAcquires
+	userState *userState
+	lane      *lane // nil unless the call is in flight
+	size      int   // of the request, in bytes
+	arrival   uint64
+	pending   bool // the call counts in sequencerActor.pendingAcquires
 }
 
 // A Handle refers to a running sequencer actor. It is safe for concurrent use.

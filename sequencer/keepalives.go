@@ -41,7 +41,7 @@ func (a *sequencerActor) tryToHold(call *Call, l *lane) lease.Instant {
 	}
 	a.heldCost += 1 + session.Leases/leasesPerUnit
 	// Held calls count as in flight, and must not make the user's other calls exceed that limit.
-	fillsLane := l.inFlight > call.tenant.quota.InFlight/2
+	fillsLane := l.inFlight > call.userState.quota.InFlight/2
 	if a.heldCost > maxHeldCost || fillsLane {
 		return lease.MinInstant
 	}

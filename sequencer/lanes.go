@@ -57,14 +57,14 @@ type lane struct {
 
 // enqueue adds a call to its lane, or rejects it if the lane is full.
 func (a *sequencerActor) enqueue(call *Call) {
-	t := call.tenant
-	l := &t.regular
+	user := call.userState
+	l := &user.regular
 	if req := call.Request; request.Is(req, request.Reserved) || a.isRetry(req.GetAcquire()) || isPing(req) {
-		l = &t.reserved
+		l = &user.reserved
 	} else if request.Is(req, request.Query) {
-		l = &t.reads
+		l = &user.reads
 	}
-	switch limit := t.quota.InFlight; {
+	switch limit := user.quota.InFlight; {
 	case l.inFlight >= limit:
 		a.reject(call, access.OverloadError("in_flight", limit))
 		return
@@ -78,8 +78,8 @@ func (a *sequencerActor) enqueue(call *Call) {
 	call.arrival = a.arrivals
 	l.inFlight++
 	l.bytes += call.size
-	if r := call.Request.GetAcquire(); r != nil && l == &t.regular {
-		if session, ok := a.machine.Session(r.SessionId); ok && session.User == t.name {
+	if r := call.Request.GetAcquire(); r != nil && l == &user.regular {
+		if session, ok := a.machine.Session(r.SessionId); ok && session.User == user.name {
 			call.pending = true
 			a.pendingAcquires[r.SessionId]++
 		}
@@ -164,7 +164,7 @@ func (a *sequencerActor) stateCost(call *Call, acquired map[string]bool) int {
 	req := call.Request
 	switch {
 	case req.GetAcquire() != nil:
-		return a.acquireCost(req.GetAcquire(), call.tenant, acquired)
+		return a.acquireCost(req.GetAcquire(), call.userState, acquired)
 	case request.Is(req, request.ListsLeases):
 		return a.numLeases(request.SessionID(req)) / leasesPerUnit
 	case request.Is(req, request.ChangesLeases):
@@ -173,7 +173,7 @@ func (a *sequencerActor) stateCost(call *Call, acquired map[string]bool) int {
 	return 0
 }
 
-func (a *sequencerActor) acquireCost(req *pb.AcquireRequest, t *tenant, acquired map[string]bool) int {
+func (a *sequencerActor) acquireCost(req *pb.AcquireRequest, user *userState, acquired map[string]bool) int {
 	lock := a.machine.Lock(req.Lock)
 	cost := min(lock.Holders, machine.MaxSummaryItems) // the response may list them
 	edges := a.machine.Stats().GraphEdges
@@ -192,7 +192,7 @@ func (a *sequencerActor) acquireCost(req *pb.AcquireRequest, t *tenant, acquired
 	if !mayHold || !mayWait {
 		return cost
 	}
-	if a.machine.Now() < t.deadlockProneUntil {
+	if a.machine.Now() < user.deadlockProneUntil {
 		return cost + edges/explainedEdgesPerUnit
 	}
 	return cost + edges/edgesPerUnit
@@ -208,17 +208,17 @@ func (a *sequencerActor) numLeases(sessionID string) int {
 	return session.Leases + a.pendingAcquires[sessionID]
 }
 
-// mayRead reports whether another of t's queries may be answered before the next proposal.
-func (a *sequencerActor) mayRead(t *tenant) bool {
-	if t.readRound != a.round {
-		t.readRound = a.round
-		t.readBytes = 0
+// mayRead reports whether another of user's queries may be answered before the next proposal.
+func (a *sequencerActor) mayRead(user *userState) bool {
+	if user.readRound != a.round {
+		user.readRound = a.round
+		user.readBytes = 0
 	}
-	return t.readBytes < maxReadBytes
+	return user.readBytes < maxReadBytes
 }
 
-// chargeRead charges t for the response to a query, and for the cost that the machine or the feed
-// has reported.
-func (t *tenant) chargeRead(resp *pb.Response, cost int) {
-	t.readBytes += bytesPerUnit + proto.Size(resp) + cost
+// chargeRead charges user for the response to a query, and for the cost that the machine or the
+// feed has reported.
+func (user *userState) chargeRead(resp *pb.Response, cost int) {
+	user.readBytes += bytesPerUnit + proto.Size(resp) + cost
 }

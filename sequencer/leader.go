@@ -194,9 +194,9 @@ func (a *sequencerActor) addMaintenance(p *proposal) {
 // addCalls fills p from the lanes, and rejects the calls that are over a quota.
 func (a *sequencerActor) addCalls(p *proposal) {
 	reserved := reservation{
-		usage:    make(map[*tenant]machine.Usage),
+		usage:    make(map[*userState]machine.Usage),
 		acquires: make(map[string]reservedAcquires),
-		stores:   make(map[string]*tenant),
+		stores:   make(map[string]*userState),
 	}
 	for _, call := range a.dequeue() {
 		if request.Is(call.Request, request.Query) {

@@ -52,7 +52,7 @@ func (a *sequencerActor) answerListEvents(call *Call) {
 	req := call.Request.GetListEvents()
 	cursor := a.feed.NewCursor(req, call.User)
 	resp, cost := cursor.Next()
-	call.tenant.chargeRead(resp, cost)
+	call.userState.chargeRead(resp, cost)
 
 	hasNews := resp.GetError() != nil || len(resp.GetListEvents().Events) > 0
 	timeout := min(req.PollTimeout.AsDuration(), maxEventPoll)
@@ -60,13 +60,13 @@ func (a *sequencerActor) answerListEvents(call *Call) {
 		a.reply(call, resp)
 		return
 	}
-	if !a.mayWatch(call.tenant) {
-		a.reject(call, access.LimitError("watches", call.tenant.quota.Watches))
+	if !a.mayWatch(call.userState) {
+		a.reject(call, access.LimitError("watches", call.userState.quota.Watches))
 		return
 	}
 	p := &poll{call: call, cursor: cursor}
 	a.eventPolls[p] = struct{}{}
-	call.tenant.watches++
+	call.userState.watches++
 	a.park(p, timeout)
 }
 
@@ -84,7 +84,7 @@ func (a *sequencerActor) unpark(p *poll, resp *pb.Response) {
 		delete(a.acquirePolls, req.SessionId)
 	} else {
 		delete(a.eventPolls, p)
-		call.tenant.watches--
+		call.userState.watches--
 	}
 	a.deliver(call, resp)
 }
@@ -99,7 +99,7 @@ func (a *sequencerActor) finishPoll(p *poll) {
 		return
 	}
 	resp, cost := p.cursor.Next()
-	p.call.tenant.chargeRead(resp, cost)
+	p.call.userState.chargeRead(resp, cost)
 	a.unpark(p, resp)
 }
 
@@ -118,7 +118,7 @@ func (a *sequencerActor) wakeEventPolls() {
 		if !p.cursor.Ready() {
 			continue
 		}
-		if a.mayRead(p.call.tenant) {
+		if a.mayRead(p.call.userState) {
 			a.finishPoll(p)
 		} else {
 			a.pollsBehind = true

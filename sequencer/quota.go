@@ -10,8 +10,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
-// A tenant is the leader's bookkeeping for one user. It is not replicated.
-type tenant struct {
+// A userState is the leader's bookkeeping for one user. It is not replicated.
+type userState struct {
 	name  string
 	quota access.Quota // as of the user's latest call
 
@@ -24,14 +24,14 @@ type tenant struct {
 	deadlockProneUntil lease.Instant // see deadlockMemory
 }
 
-func (a *sequencerActor) tenantOf(user *access.User) *tenant {
-	t := a.tenants[user.Name]
-	if t == nil {
-		t = &tenant{name: user.Name}
-		a.tenants[user.Name] = t
+func (a *sequencerActor) stateOf(user *access.User) *userState {
+	state := a.userStates[user.Name]
+	if state == nil {
+		state = &userState{name: user.Name}
+		a.userStates[user.Name] = state
 	}
-	t.quota = user.Quota.Or(a.config.Quota)
-	return t
+	state.quota = user.Quota.Or(a.config.Quota)
+	return state
 }
 
 // reject answers a call that would exceed a limit.
@@ -45,9 +45,9 @@ func (a *sequencerActor) reject(call *Call, err *pb.Error) {
 // A reservation counts what the commands of one proposal may add to the state. It ignores what
 // they may free, so a request can be rejected slightly below a limit.
 type reservation struct {
-	usage    map[*tenant]machine.Usage
+	usage    map[*userState]machine.Usage
 	acquires map[string]reservedAcquires // by session ID
-	stores   map[string]*tenant          // each lock's last writer in the proposal
+	stores   map[string]*userState       // each lock's last writer in the proposal
 }
 
 // reservedAcquires describes the new acquires of one session in a proposal.
@@ -58,79 +58,79 @@ type reservedAcquires struct {
 
 // reserve adds a call to r, or returns an error if it could exceed the user's quota.
 func (a *sequencerActor) reserve(r *reservation, call *Call) *pb.Error {
-	t := call.tenant
+	user := call.userState
 	switch op := call.Request.Op.(type) {
 	case *pb.Request_OpenSession:
-		if cmp.Or(op.OpenSession.Ttl.AsDuration(), request.DefaultSessionTTL) > t.quota.MaxTTL {
-			return access.LimitError("max_ttl", t.quota.MaxTTL)
+		if cmp.Or(op.OpenSession.Ttl.AsDuration(), request.DefaultSessionTTL) > user.quota.MaxTTL {
+			return access.LimitError("max_ttl", user.quota.MaxTTL)
 		}
-		return a.reserveUsage(r, t, machine.Usage{Sessions: 1})
+		return a.reserveUsage(r, user, machine.Usage{Sessions: 1})
 	case *pb.Request_Acquire:
-		return a.reserveAcquire(r, t, op.Acquire)
+		return a.reserveAcquire(r, user, op.Acquire)
 	case *pb.Request_Write:
-		return a.reserveWrite(r, t, op.Write)
+		return a.reserveWrite(r, user, op.Write)
 	}
 	return nil
 }
 
-func (a *sequencerActor) reserveUsage(r *reservation, t *tenant, delta machine.Usage) *pb.Error {
-	reserved := r.usage[t].Plus(delta)
-	total := a.machine.Usage(t.name).Plus(reserved)
+func (a *sequencerActor) reserveUsage(r *reservation, user *userState, delta machine.Usage) *pb.Error {
+	reserved := r.usage[user].Plus(delta)
+	total := a.machine.Usage(user.name).Plus(reserved)
 	switch {
-	case delta.Sessions > 0 && total.Sessions > t.quota.Sessions:
-		return access.LimitError("sessions", t.quota.Sessions)
-	case delta.Leases > 0 && total.Leases > t.quota.Leases:
-		return access.LimitError("leases", t.quota.Leases)
-	case delta.StoredBytes > 0 && total.StoredBytes > t.quota.StoredBytes:
-		return access.LimitError("stored_bytes", t.quota.StoredBytes)
+	case delta.Sessions > 0 && total.Sessions > user.quota.Sessions:
+		return access.LimitError("sessions", user.quota.Sessions)
+	case delta.Leases > 0 && total.Leases > user.quota.Leases:
+		return access.LimitError("leases", user.quota.Leases)
+	case delta.StoredBytes > 0 && total.StoredBytes > user.quota.StoredBytes:
+		return access.LimitError("stored_bytes", user.quota.StoredBytes)
 	}
-	r.usage[t] = reserved
+	r.usage[user] = reserved
 	return nil
 }
 
-func (a *sequencerActor) reserveAcquire(r *reservation, t *tenant, req *pb.AcquireRequest) *pb.Error {
+func (a *sequencerActor) reserveAcquire(r *reservation, user *userState, req *pb.AcquireRequest) *pb.Error {
 	session, ok := a.machine.Session(req.SessionId)
-	if !ok || session.User != t.name {
+	if !ok || session.User != user.name {
 		return nil // the request will fail (N1)
 	}
 	reserved := r.acquires[req.SessionId]
 	if req.Seq <= max(session.LastSeq, reserved.lastSeq) {
 		return nil // a retry adds nothing, and rejecting it would hide a grant from its session
 	}
-	if req.MinHold.AsDuration() > t.quota.MaxTTL {
-		return access.LimitError("max_ttl", t.quota.MaxTTL)
+	if req.MinHold.AsDuration() > user.quota.MaxTTL {
+		return access.LimitError("max_ttl", user.quota.MaxTTL)
 	}
 	leases := session.Leases + reserved.count
 	if session.Waiting {
 		leases++ // the session's queued request may be granted first
 	}
-	if leases >= t.quota.LeasesPerSession {
-		return access.LimitError("leases_per_session", t.quota.LeasesPerSession)
+	if leases >= user.quota.LeasesPerSession {
+		return access.LimitError("leases_per_session", user.quota.LeasesPerSession)
 	}
-	if err := a.reserveUsage(r, t, machine.Usage{Leases: 1}); err != nil {
+	if err := a.reserveUsage(r, user, machine.Usage{Leases: 1}); err != nil {
 		return err
 	}
 	r.acquires[req.SessionId] = reservedAcquires{reserved.count + 1, req.Seq}
 	return nil
 }
 
-func (a *sequencerActor) reserveWrite(r *reservation, t *tenant, req *pb.WriteRequest) *pb.Error {
+func (a *sequencerActor) reserveWrite(r *reservation, user *userState, req *pb.WriteRequest) *pb.Error {
 	growth := max(0, a.machine.StoreGrowth(req.Lock, req.Key, req.Value))
 	l := a.machine.Lock(req.Lock)
-	if l.StoredBy != t.name && r.stores[req.Lock] != t {
+	if l.StoredBy != user.name && r.stores[req.Lock] != user {
 		growth += l.StoredBytes // all of a lock's values are charged to its last writer
 	}
-	if err := a.reserveUsage(r, t, machine.Usage{StoredBytes: growth}); err != nil {
+	if err := a.reserveUsage(r, user, machine.Usage{StoredBytes: growth}); err != nil {
 		return err
 	}
-	r.stores[req.Lock] = t
+	r.stores[req.Lock] = user
 	return nil
 }
 
-// mayWatch reports whether t may park another ListEvents call. If t is at its limit, mayWatch first
-// ends the polls that their callers have abandoned.
-func (a *sequencerActor) mayWatch(t *tenant) bool {
-	if t.watches >= t.quota.Watches {
+// mayWatch reports whether user may park another ListEvents call. If user is at its limit, mayWatch
+// first ends the polls that their callers have abandoned.
+func (a *sequencerActor) mayWatch(user *userState) bool {
+	if user.watches >= user.quota.Watches {
 		for p := range a.eventPolls {
 			select {
 			case <-p.call.Abandoned:
@@ -139,7 +139,7 @@ func (a *sequencerActor) mayWatch(t *tenant) bool {
 			}
 		}
 	}
-	return t.watches < t.quota.Watches
+	return user.watches < user.quota.Watches
 }
 
 // Usage reports a user's consumption of one limit in its [access.Quota].
@@ -163,15 +163,15 @@ func (a *sequencerActor) usage() []Usage {
 		return nil
 	}
 	var all []Usage
-	for name, t := range a.tenants {
+	for name, user := range a.userStates {
 		u := a.machine.Usage(name)
-		inFlight := max(t.reserved.inFlight, t.regular.inFlight, t.reads.inFlight)
+		inFlight := max(user.reserved.inFlight, user.regular.inFlight, user.reads.inFlight)
 		all = append(all,
-			Usage{name, "sessions", u.Sessions, t.quota.Sessions},
-			Usage{name, "leases", u.Leases, t.quota.Leases},
-			Usage{name, "stored_bytes", u.StoredBytes, t.quota.StoredBytes},
-			Usage{name, "watches", t.watches, t.quota.Watches},
-			Usage{name, "in_flight", inFlight, t.quota.InFlight})
+			Usage{name, "sessions", u.Sessions, user.quota.Sessions},
+			Usage{name, "leases", u.Leases, user.quota.Leases},
+			Usage{name, "stored_bytes", u.StoredBytes, user.quota.StoredBytes},
+			Usage{name, "watches", user.watches, user.quota.Watches},
+			Usage{name, "in_flight", inFlight, user.quota.InFlight})
 	}
 	return all
 }

@@ -135,7 +135,7 @@ func (e *AcquireError) Error() string {
 // describeSession returns a session's quoted name, and its host and purpose if it states them.
 func describeSession(s *pb.SessionInfo) string {
 	text := strconv.Quote(s.GetName())
-	if host := s.GetMetadata()["host"]; host != "" {
+	if host := s.GetMetadata()[pb.MetadataHost]; host != "" {
 		text += fmt.Sprintf(" on %q", host)
 	}
 	if purpose := s.Purpose(); purpose != "" {

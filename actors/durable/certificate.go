@@ -14,7 +14,7 @@ import (
 // checkCertificate returns an error unless the certificate of the peer on conn names the member
 // that the peer claims to be. If dialed is not empty, the certificate must name that member too.
 // The TLS handshake must be complete. A connection without TLS always passes.
-func checkCertificate(conn net.Conn, claimed identity, dialed raft.ServerID) error {
+func checkCertificate(conn net.Conn, claimed memberIdentity, dialed raft.ServerID) error {
 	if inbound, ok := conn.(*inboundConn); ok {
 		conn = inbound.Conn
 	}

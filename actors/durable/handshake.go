@@ -40,16 +40,16 @@ const (
 )
 
 type handshakeRequest struct {
-	Format  uint32        `json:"lkactor_members"`
-	From    identity      `json:"from"`
-	To      raft.ServerID `json:"to,omitempty"` // empty for any member
-	Purpose purpose       `json:"purpose"`
+	Format  uint32         `json:"lkactor_members"`
+	From    memberIdentity `json:"from"`
+	To      raft.ServerID  `json:"to,omitempty"` // empty for any member
+	Purpose purpose        `json:"purpose"`
 }
 
 type handshakeResponse struct {
 	Format  uint32            `json:"lkactor_members"`
 	Error   string            `json:"error,omitempty"`
-	Member  identity          `json:"member"`
+	Member  memberIdentity    `json:"member"`
 	Joined  bool              `json:"joined"`  // the responder belongs to Member.Cluster for good
 	Members map[string]string `json:"members"` // the responder's Cluster.Members
 	Applied uint64            `json:"applied"` // a log index

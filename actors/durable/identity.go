@@ -34,8 +34,8 @@ func checkFormat(version uint32) error {
 	return nil
 }
 
-// An identity is the content of identityFile.
-type identity struct {
+// A memberIdentity is the content of identityFile.
+type memberIdentity struct {
 	Format uint32 `json:"lkactor_member"`
 	Name   string `json:"name"`
 	// ID is the name plus a random suffix that is chosen when the directory is created. A member
@@ -49,19 +49,19 @@ type identity struct {
 	Initial []raft.Server `json:"initial,omitempty"`
 }
 
-func (id *identity) hasCluster() bool { return id.Cluster != uuid.Nil }
+func (id *memberIdentity) hasCluster() bool { return id.Cluster != uuid.Nil }
 
 // beganWithSnapshot reports whether the directory was restored, so that without a snapshot it is
 // not new but corrupt. Only a restore gives an initial member a random cluster ID.
-func (id *identity) beganWithSnapshot() bool {
+func (id *memberIdentity) beganWithSnapshot() bool {
 	const randomUUID = 4
 	return len(id.Initial) == 1 && id.Cluster.Version() == randomUUID
 }
 
-func newIdentity(name string) *identity {
+func newIdentity(name string) *memberIdentity {
 	suffix := make([]byte, 8)
 	_, _ = rand.Read(suffix) // never fails
-	return &identity{Format: formatVersion, Name: name, ID: raft.ServerID(name + "/" + hex.EncodeToString(suffix))}
+	return &memberIdentity{Format: formatVersion, Name: name, ID: raft.ServerID(name + "/" + hex.EncodeToString(suffix))}
 }
 
 func memberName(id raft.ServerID) string {
@@ -80,14 +80,14 @@ func (j *Journal) ClusterID() string {
 	return j.self.Cluster.String() // final once Raft has started, so it needs no lock
 }
 
-func (j *Journal) identity() identity {
+func (j *Journal) identity() memberIdentity {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.self
 }
 
 // readIdentity returns the identity stored in dir, or nil if dir is unused or does not exist.
-func readIdentity(dir string) (*identity, error) {
+func readIdentity(dir string) (*memberIdentity, error) {
 	path := filepath.Join(dir, identityFile)
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -96,7 +96,7 @@ func readIdentity(dir string) (*identity, error) {
 	if err != nil {
 		return nil, err
 	}
-	self := new(identity)
+	self := new(memberIdentity)
 	err = decodeChecked(data, self)
 	// Another format may have fields that this one does not know.
 	isOtherFormat := self.Format != 0 && self.Format != formatVersion
@@ -129,7 +129,7 @@ func checkUnused(dir string) error {
 	return err
 }
 
-func (id *identity) write(dir string) error {
+func (id *memberIdentity) write(dir string) error {
 	data, err := json.Marshal(id)
 	if err != nil {
 		return err

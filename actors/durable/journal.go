@@ -68,7 +68,7 @@ type Journal struct {
 	removing    *semaphore.Weighted // held from the quorum check to the removal of a member
 
 	mu         sync.Mutex // guards the following fields
-	self       identity
+	self       memberIdentity
 	joining    bool  // Raft is running or about to start
 	waitReason error // why the member has not joined
 

@@ -174,7 +174,7 @@ func TestOldMemberCannotJoin(t *testing.T) {
 		for _, p := range []purpose{purposeRaft, purposeCalls, purposeStatus, purposeJoin} {
 			conn, err := node{c.network, address("b")}.Dial(address("a"), time.Second)
 			must(t, err)
-			from := identity{Name: "b", Cluster: m.identity().Cluster}
+			from := memberIdentity{Name: "b", Cluster: m.identity().Cluster}
 			_, err = handshake(conn, &handshakeRequest{Format: 1, From: from, Purpose: p})
 			wantError(t, err, upgradeHint)
 		}

@@ -65,7 +65,7 @@ func BackupDir(ctx context.Context, dir string, skip []Skip, out io.Writer) (err
 // A stoppedMember is a data directory that is open for reading.
 type stoppedMember struct {
 	dir       string
-	self      identity
+	self      memberIdentity
 	log       *disk.Store
 	snapshots []storedSnapshot // newest first
 }

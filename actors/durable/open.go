@@ -119,7 +119,7 @@ func (j *Journal) open() error {
 
 // checkContents returns an error if the member cannot start from its snapshots and its log. It runs
 // before openStore, because opening the log for writing changes the file.
-func (j *Journal) checkContents(self identity) error {
+func (j *Journal) checkContents(self memberIdentity) error {
 	log, err := disk.OpenReadOnly(filepath.Join(j.dir, logFile))
 	if err != nil {
 		return err

@@ -106,7 +106,7 @@ func (s *storedSnapshot) load() (*machine.Machine, error) {
 
 // checkNewestSnapshot returns an error if the newest snapshot is lost or corrupt, and the log
 // cannot make up for it. Raft would start from an older state, or none, and tokens would repeat.
-func checkNewestSnapshot(dataDir string, self identity, snapshots []storedSnapshot, log *disk.Store) error {
+func checkNewestSnapshot(dataDir string, self memberIdentity, snapshots []storedSnapshot, log *disk.Store) error {
 	if len(snapshots) == 0 {
 		if self.beganWithSnapshot() {
 			return fmt.Errorf("%s: %w: the snapshots are missing", filepath.Join(dataDir, snapshotDir), ErrCorrupt)

@@ -29,7 +29,7 @@ type storedState struct {
 
 // readStoredState reads what a member must know before it starts Raft. It
 // changes nothing.
-func readStoredState(dir string, self identity, log *disk.Store) (storedState, error) {
+func readStoredState(dir string, self memberIdentity, log *disk.Store) (storedState, error) {
 	snapshots, err := listSnapshots(dir)
 	if err != nil {
 		return storedState{}, err

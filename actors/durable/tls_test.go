@@ -77,7 +77,7 @@ func TestMutualTLS(t *testing.T) {
 	must(t, c.client().WithLock(t.Context(), "L", func(context.Context, *client.Lease) error { return nil }))
 
 	b := c.members["b"].identity()
-	probe := func(from identity, certificates []tls.Certificate) error {
+	probe := func(from memberIdentity, certificates []tls.Certificate) error {
 		conn, err := tls.Dial("tcp", addresses["a"], &tls.Config{RootCAs: ca.config("").RootCAs, Certificates: certificates})
 		if err != nil {
 			return err
@@ -88,8 +88,8 @@ func TestMutualTLS(t *testing.T) {
 	}
 	must(t, probe(b, ca.config("b").Certificates))
 	wantError(t, probe(b, ca.config("c").Certificates), `member "b" presented a certificate with the common name "c"`)
-	wantError(t, probe(identity{Name: "c", ID: b.ID}, ca.config("c").Certificates), `member "b" presented`)
-	wantError(t, probe(identity{}, ca.config("").Certificates), `member "" presented`)
+	wantError(t, probe(memberIdentity{Name: "c", ID: b.ID}, ca.config("c").Certificates), `member "b" presented`)
+	wantError(t, probe(memberIdentity{}, ca.config("").Certificates), `member "" presented`)
 	if probe(b, newAuthority(t).config("b").Certificates) == nil {
 		t.Error("a certificate from another CA was accepted")
 	}
@@ -109,7 +109,7 @@ func TestDialedMemberMustMatchItsCertificate(t *testing.T) {
 	impostor, err := tls.Listen("tcp", "127.0.0.1:0", ca.config("c"))
 	must(t, err)
 	defer impostor.Close()
-	probe := func(dialed raft.ServerID, claimed identity) error {
+	probe := func(dialed raft.ServerID, claimed memberIdentity) error {
 		go func() {
 			conn, err := impostor.Accept()
 			if err != nil {

@@ -48,7 +48,7 @@ func (s *Server) registerAdmin(parent *http.ServeMux) {
 }
 
 // audit logs an admin request on the member that received it from the client.
-func (s *Server) audit(id identity, req proto.Message) {
+func (s *Server) audit(id requestUser, req proto.Message) {
 	if !id.forwarded {
 		s.config.Logger.Info("admin request", "user", id.Name, "type", proto.MessageName(req).Name(),
 			"request", fmt.Sprintf("%.2000s", prototext.MarshalOptions{}.Format(req)))
@@ -75,7 +75,7 @@ func journalError(err error) error {
 func (s *Server) onLeader(ctx context.Context, req proto.Message,
 	local func() error, remote func(context.Context, adminClient) error,
 ) error {
-	id := exchangeOf(ctx).identity
+	id := exchangeOf(ctx).requestUser
 	if s.config.Journal == nil {
 		return errNoJournal()
 	}

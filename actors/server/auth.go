@@ -17,20 +17,20 @@ import (
 // localUser is the user of every request to a server without authentication.
 var localUser = access.Local()
 
-// An identity is a user together with the route by which the request arrived.
-type identity struct {
+// A requestUser is a user together with the route by which the request arrived.
+type requestUser struct {
 	*access.User
 	// forwarded is set if another member has authorized and forwarded the request. It is never
 	// forwarded again, so members that disagree about the leader cannot form a loop.
 	forwarded bool
 }
 
-type authenticator func(*http.Request) (identity, *pb.Error)
+type authenticator func(*http.Request) (requestUser, *pb.Error)
 
 // authenticate is the authenticator of the public port.
-func (s *Server) authenticate(r *http.Request) (identity, *pb.Error) {
+func (s *Server) authenticate(r *http.Request) (requestUser, *pb.Error) {
 	if s.config.Authenticate == nil {
-		return identity{User: localUser}, checkLocal(r)
+		return requestUser{User: localUser}, checkLocal(r)
 	}
 	applyLoginCookie(r)
 	user, err := s.config.Authenticate(r)
@@ -39,9 +39,9 @@ func (s *Server) authenticate(r *http.Request) (identity, *pb.Error) {
 	}
 	if err != nil {
 		s.failedLogins.warn("login failed", "address", r.RemoteAddr, "error", err.Error())
-		return identity{}, pb.Errorf(pb.Reason_REASON_UNAUTHENTICATED, "%v", err)
+		return requestUser{}, pb.Errorf(pb.Reason_REASON_UNAUTHENTICATED, "%v", err)
 	}
-	return identity{User: user}, nil
+	return requestUser{User: user}, nil
 }
 
 // checkLocal returns an error unless r comes from this machine. It also checks the Host header,

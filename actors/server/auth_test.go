@@ -210,7 +210,7 @@ func TestRemovedKeyLosesStreamsAndConnections(t *testing.T) {
 		want := func(when string, watches, conns int64) {
 			t.Helper()
 			synctest.Wait()
-			if a := h.server.accountOf("viewer"); a.watches.n.Load() != watches || a.conns.n.Load() != conns {
+			if a := h.server.usageOf("viewer"); a.watches.n.Load() != watches || a.conns.n.Load() != conns {
 				t.Errorf("%s: %d watches and %d connections, want %d and %d",
 					when, a.watches.n.Load(), a.conns.n.Load(), watches, conns)
 			}

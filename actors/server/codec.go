@@ -32,7 +32,7 @@ type inbound struct {
 func decode[Req proto.Message](x *exchange, in *inbound, prototype Req) (req Req, err error) {
 	req = prototype.ProtoReflect().New().Interface().(Req)
 	if len(in.data) > 0 {
-		x.account.inTurn(len(in.data), func() { err = in.unmarshal(in.data, req) })
+		x.usage.inTurn(len(in.data), func() { err = in.unmarshal(in.data, req) })
 	}
 	in.data = nil
 	x.body.Reset(nil)
@@ -60,7 +60,7 @@ func encode(buf []byte, m any, marshal func([]byte, proto.Message) ([]byte, erro
 		return marshal(buf, m.(proto.Message))
 	}
 	buffer := &out.x.buffer
-	out.x.account.inTurn(buffer.size, func() { data, err = marshal(buf, out.message) })
+	out.x.usage.inTurn(buffer.size, func() { data, err = marshal(buf, out.message) })
 	buffer.force(max(0, len(data)-buffer.size)) // JSON can be several times larger
 	return data, err
 }

@@ -46,12 +46,12 @@ func newConns() *conns {
 }
 
 type conn struct {
-	socket  net.Conn                // below TLS, so that Close does not block
-	owner   atomic.Pointer[account] // nil while the connection is anonymous, and once it is closed
-	timer   *time.Timer             // calls expire
-	calls   gauge                   // the authenticated calls in progress
-	streams gauge                   // 1 while an unauthenticated request is in progress
-	element *list.Element           // in conns.anonymous, or nil; guarded by conns.mu
+	socket  net.Conn                  // below TLS, so that Close does not block
+	owner   atomic.Pointer[userUsage] // nil while the connection is anonymous, and once it is closed
+	timer   *time.Timer               // calls expire
+	calls   gauge                     // the authenticated calls in progress
+	streams gauge                     // 1 while an unauthenticated request is in progress
+	element *list.Element             // in conns.anonymous, or nil; guarded by conns.mu
 }
 
 // expire closes the connection, unless it has an owner and is in use.
@@ -117,9 +117,9 @@ func (cs *conns) unlist(c *conn) {
 	}
 }
 
-// adopt assigns c to an account, if it is anonymous. It returns false if the account already has
+// adopt assigns c to a user, if it is anonymous. It returns false if the user already has
 // limit connections.
-func (cs *conns) adopt(c *conn, owner *account, limit int) bool {
+func (cs *conns) adopt(c *conn, owner *userUsage, limit int) bool {
 	if c.owner.Load() != nil {
 		return true
 	}

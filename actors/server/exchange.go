@@ -16,15 +16,15 @@ import (
 
 // An exchange is an authenticated HTTP request. It is valid until the handler returns.
 type exchange struct {
-	identity
+	requestUser
 	server       *Server
 	request      *http.Request
 	response     *http.ResponseController
 	authenticate authenticator
 
-	userName string // immutable, unlike identity, so any goroutine may read it
+	userName string // immutable, unlike requestUser, so any goroutine may read it
 	class    callClass
-	account  *account
+	usage    *userUsage
 	quota    access.Quota
 	buffer   buffer // the request, and the response that is being sent
 	body     bytes.Reader
@@ -47,27 +47,27 @@ func (s *Server) authenticated(authenticate authenticator, next http.Handler) ht
 			return
 		}
 		x := &exchange{
-			identity: id, server: s, request: r, response: http.NewResponseController(w), authenticate: authenticate,
-			userName: id.Name, account: s.accountOf(id.Name), quota: id.Quota.Or(s.engine.Quota()),
+			requestUser: id, server: s, request: r, response: http.NewResponseController(w), authenticate: authenticate,
+			userName: id.Name, usage: s.usageOf(id.Name), quota: id.Quota.Or(s.engine.Quota()),
 			class: callClasses()[r.URL.Path],
 		}
 		q := &x.quota
 		if c, public := r.Context().Value(connKey{}).(*conn); public {
 			c.startCall()
 			defer c.endCall()
-			if !s.conns.adopt(c, x.account, q.Sessions+q.Watches+q.InFlight) {
+			if !s.conns.adopt(c, x.usage, q.Sessions+q.Watches+q.InFlight) {
 				// The user has too many connections. Close this one, but serve the call first,
 				// because it may be a keepalive.
 				w.Header().Set("Connection", "close")
 			}
 		}
-		calls, limit := &x.account.calls[x.class], q.InFlight+q.Watches
+		calls, limit := &x.usage.calls[x.class], q.InFlight+q.Watches
 		if x.class == mixedCall {
 			limit += q.Sessions // for parked polls
 		}
 		admitted := calls.tryAdd(1, limit)
 		if !admitted {
-			if calls = &x.account.excessCalls; !calls.tryAdd(1, maxExcessCalls) {
+			if calls = &x.usage.excessCalls; !calls.tryAdd(1, maxExcessCalls) {
 				panic(http.ErrAbortHandler)
 			}
 		}
@@ -92,14 +92,14 @@ func (x *exchange) serve(w http.ResponseWriter, handler http.Handler) {
 
 // startWatch counts a long-lived stream against the user's quota until the caller calls end.
 func (x *exchange) startWatch() (end func(), err *pb.Error) {
-	if !x.account.watches.tryAdd(1, x.quota.Watches) {
+	if !x.usage.watches.tryAdd(1, x.quota.Watches) {
 		return nil, x.reject(access.LimitError("watches", x.quota.Watches))
 	}
-	return func() { x.account.watches.add(-1) }, nil
+	return func() { x.usage.watches.add(-1) }, nil
 }
 
 func (x *exchange) newBuffer() buffer {
-	return buffer{account: x.account, limit: max(minBufferBytes, x.quota.InFlight*bufferBytesPerRequest)}
+	return buffer{usage: x.usage, limit: max(minBufferBytes, x.quota.InFlight*bufferBytesPerRequest)}
 }
 
 // reject records that a limit has rejected a request, and returns err.
@@ -119,7 +119,7 @@ func (x *exchange) slowDown() {
 	}
 	ctx, cancel := context.WithTimeout(x.request.Context(), maxRejectionDelay)
 	defer cancel()
-	if x.account.rejections.WaitN(ctx, 1+n/itemsPerRejection) != nil {
+	if x.usage.rejections.WaitN(ctx, 1+n/itemsPerRejection) != nil {
 		<-ctx.Done()
 	}
 }
@@ -158,7 +158,7 @@ func (x *exchange) extend() *pb.Error {
 	_ = x.response.SetWriteDeadline(time.Now().Add(writeTimeout))
 	id, err := x.authenticate(x.request)
 	if err == nil {
-		x.identity = id
+		x.requestUser = id
 	}
 	return err
 }

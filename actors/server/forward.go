@@ -40,16 +40,16 @@ var errDial = errors.New("cannot connect to the leader")
 
 // forwardedUser is the authenticator of the members' port. The journal has authenticated the
 // member, and the member has authenticated the user.
-func forwardedUser(r *http.Request) (identity, *pb.Error) {
+func forwardedUser(r *http.Request) (requestUser, *pb.Error) {
 	user := new(access.User)
 	data, err := base64.StdEncoding.DecodeString(r.Header.Get(userHeader))
 	if err == nil {
 		err = json.Unmarshal(data, user)
 	}
 	if err != nil {
-		return identity{}, pb.Errorf(pb.Reason_REASON_UNAUTHENTICATED, "%s: %v", userHeader, err)
+		return requestUser{}, pb.Errorf(pb.Reason_REASON_UNAUTHENTICATED, "%s: %v", userHeader, err)
 	}
-	return identity{User: user, forwarded: true}, nil
+	return requestUser{User: user, forwarded: true}, nil
 }
 
 // peers connects to the other members. The host in a URL is a member's name in hexadecimal.
@@ -97,7 +97,7 @@ func (ps *peers) get(term context.Context, name string) *peer {
 }
 
 // remoteLeader returns the member to which a call must be forwarded, or nil to handle it locally.
-func (s *Server) remoteLeader(id identity) *peer {
+func (s *Server) remoteLeader(id requestUser) *peer {
 	journal := s.config.Journal
 	if journal == nil || id.forwarded {
 		return nil
@@ -112,8 +112,8 @@ func (s *Server) remoteLeader(id identity) *peer {
 // callAs runs one RPC to a peer on behalf of user. A transport error is REASON_NOT_LOGGED only if
 // the RPC never had a connection. Otherwise the leader may have received it.
 //
-// The RPC is aborted once the leader has changed and grace has elapsed, because a stalled leader may
-// answer pings but not calls.
+// The RPC is aborted once the leader has changed and grace has elapsed, because a stalled leader
+// may answer pings but not calls.
 func (p *peer) callAs(ctx context.Context, user *access.User, grace time.Duration,
 	rpc func(context.Context) error,
 ) *pb.Error {

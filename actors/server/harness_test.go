@@ -121,7 +121,7 @@ func byRole(r *http.Request) (*access.User, error) {
 	if err != nil && name != "none" {
 		return nil, errors.New("invalid API key")
 	}
-	return &access.User{Name: key, Roles: map[string]access.Role{prefix: role}, Quota: access.TenantQuota()}, nil
+	return &access.User{Name: key, Roles: map[string]access.Role{prefix: role}, Quota: access.UserQuota()}, nil
 }
 
 // with returns a copy of h that sends another header.

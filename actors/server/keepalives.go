@@ -125,7 +125,7 @@ func (b *keepAliveBatcher) learn(sessionID string, received time.Time, resp *pb.
 // forwardShared forwards a shared batch, which outlives the contexts of its calls.
 func (s *Server) forwardShared(user *access.User, calls []*sequencer.Call) {
 	err := pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "the leader changed before the keepalive was forwarded")
-	if leader := s.remoteLeader(identity{User: user}); leader != nil {
+	if leader := s.remoteLeader(requestUser{User: user}); leader != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), sharedBatchTimeout)
 		defer cancel()
 		err = leader.forward(ctx, user, calls)

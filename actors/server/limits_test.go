@@ -46,10 +46,10 @@ func (r reply) exceeds(limit string) {
 	r.fails("resource_exhausted", "LIMIT_EXCEEDED").has("details.0.debug.field=" + limit)
 }
 
-// checkIdle checks that the account of a user without calls in progress shows no resources in use.
+// checkIdle checks that the usage of a user without calls in progress shows no resources in use.
 func (h *harness) checkIdle(user string) {
 	h.t.Helper()
-	a := h.server.accountOf(user)
+	a := h.server.usageOf(user)
 	for name, g := range map[string]*gauge{
 		"regular calls": &a.calls[regularCall], "mixed calls": &a.calls[mixedCall], "watches": &a.watches,
 		"shared bytes": &a.sharedBytes, "reserved bytes": &a.reservedBytes,

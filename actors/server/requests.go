@@ -44,7 +44,7 @@ func (s *Server) registerOp(mux *http.ServeMux, op protoreflect.FieldDescriptor)
 	handleUnary(mux, pb.Procedure(op), prototype, func(ctx context.Context, in proto.Message) (proto.Message, error) {
 		req := new(pb.Request)
 		req.ProtoReflect().Set(op, protoreflect.ValueOfMessage(in.ProtoReflect()))
-		id := exchangeOf(ctx).identity
+		id := exchangeOf(ctx).requestUser
 		s.auditRevocation(id, req)
 		resp, err := s.roundTrip(ctx, id, req)
 		if err != nil {
@@ -63,9 +63,9 @@ func (s *Server) batch(ctx context.Context, req *pb.BatchRequest, send sendFunc)
 		return x.reject(err)
 	}
 	for _, r := range req.Requests {
-		s.auditRevocation(x.identity, r)
+		s.auditRevocation(x.requestUser, r)
 	}
-	pending := s.submit(ctx, x.identity, req.Requests)
+	pending := s.submit(ctx, x.requestUser, req.Requests)
 	req.Requests = nil // a parked request must not keep the others in memory
 	for {
 		items, last := s.await(ctx, pending)
@@ -112,7 +112,7 @@ func (s *Server) pollEvents(ctx context.Context, req *pb.WatchRequest, timeout t
 	retries := s.newBackoff()
 	var giveUp time.Time
 	for ; ; timeout = 0 {
-		id := x.identity
+		id := x.requestUser
 		resp, err := s.attempt(ctx, id, &pb.Request{Op: &pb.Request_ListEvents{ListEvents: &pb.ListEventsRequest{
 			AfterRevision: req.AfterRevision,
 			Prefix:        req.Prefix,

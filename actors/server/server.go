@@ -88,7 +88,7 @@ type Server struct {
 	keepAlives *keepAliveBatcher
 
 	conns        *conns
-	accounts     sync.Map // of *account, by user name
+	usage        sync.Map // of *userUsage, by user name
 	failedLogins *limitedLog
 
 	stopping context.Context // canceled by Shutdown and Close

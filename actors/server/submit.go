@@ -15,7 +15,7 @@ func errStopping() *pb.Error {
 
 // submit authorizes each request and sends the permitted ones to the leader's sequencer. It is the
 // only path from the network to the engine. The caller collects the responses with await.
-func (s *Server) submit(ctx context.Context, id identity, requests []*pb.Request) *collector {
+func (s *Server) submit(ctx context.Context, id requestUser, requests []*pb.Request) *collector {
 	x := exchangeOf(ctx)
 	c := newCollector(x, len(requests))
 	calls := make([]*sequencer.Call, 0, len(requests))
@@ -58,7 +58,7 @@ func (s *Server) submit(ctx context.Context, id identity, requests []*pb.Request
 
 // auditRevocation logs req if it is a revocation by a cluster admin. Revocations by prefix admins
 // could flood the log, so they appear only in the engine's rate-limited records.
-func (s *Server) auditRevocation(id identity, req *pb.Request) {
+func (s *Server) auditRevocation(id requestUser, req *pb.Request) {
 	if request.Is(req, request.Audited) && id.Has(access.RoleAdmin, "") {
 		s.audit(id, request.Message(req))
 	}
@@ -85,7 +85,7 @@ func (s *Server) await(ctx context.Context, c *collector) (items []*pb.BatchResp
 }
 
 // attempt submits one request and waits for its response.
-func (s *Server) attempt(ctx context.Context, id identity, req *pb.Request) (*pb.Response, error) {
+func (s *Server) attempt(ctx context.Context, id requestUser, req *pb.Request) (*pb.Response, error) {
 	c := s.submit(ctx, id, []*pb.Request{req})
 	var items []*pb.BatchResponse_Item
 	for len(items) == 0 {
@@ -102,7 +102,7 @@ func (s *Server) attempt(ctx context.Context, id identity, req *pb.Request) (*pb
 }
 
 // roundTrip is like attempt, but waits for a leader.
-func (s *Server) roundTrip(ctx context.Context, id identity, req *pb.Request) (resp *pb.Response, err error) {
+func (s *Server) roundTrip(ctx context.Context, id requestUser, req *pb.Request) (resp *pb.Response, err error) {
 	err = s.retryNotLogged(ctx, func() error {
 		resp, err = s.attempt(ctx, id, req)
 		return err

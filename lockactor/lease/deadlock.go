@@ -3,9 +3,9 @@ package lease
 // A Wait is an edge of the wait-for graph: Waiter is queued for Lock, and Blocker holds that lock
 // or is queued ahead (D1).
 type Wait struct {
-	Waiter  *Client
+	Waiter  *ClientInfo
 	Lock    string
-	Blocker *Client
+	Blocker *ClientInfo
 	Mode    Mode  // of the blocker's lease or request
 	Token   Token // of the blocker's lease, or zero if it is queued
 }
@@ -15,9 +15,9 @@ type Wait struct {
 // A live engine keeps only one cycle, and stores it in both the Cycle and Through fields. That
 // cycle starts at the victim and may be truncated.
 type Deadlock struct {
-	Requester *Client // the client whose acquire closed the cycles
-	Lock      string  // the lock that it asked for
-	Victim    Member  // the youngest client on a cycle (D4)
+	Requester *ClientInfo // the client whose acquire closed the cycles
+	Lock      string      // the lock that it asked for
+	Victim    Member      // the youngest client on a cycle (D4)
 
 	// Cycle is a shortest cycle. It starts and ends at the requester.
 	Cycle []Wait
@@ -35,7 +35,7 @@ type Deadlock struct {
 
 // A Member is a client on a cycle.
 type Member struct {
-	*Client
+	Client *ClientInfo
 	// Bystander is set if the client is on a cycle only because it is queued ahead of another
 	// client, not because of a lease (D6).
 	Bystander bool

@@ -1,5 +1,5 @@
-// Package lease defines the values that the state machines exchange: a [Client], its [Lease], the
-// [Event] that reports a change, and the [Operation] and [Result] of a plain log.
+// Package lease defines the values that the state machines exchange: a [ClientInfo], its [Entry] on
+// a lock, the [Event] that reports a change, and the [Operation] and [Result] of a plain log.
 //
 // Most programs need only [Token]. The other types are for code that replays logs or observes a
 // state machine.

@@ -54,9 +54,9 @@ type Event struct {
 	Position  int32   // for EventQueued
 	At        Instant // when the change took effect, which may be before it was noticed (T3)
 
-	// Lease is the lease or request after the change. An event about a client sets only Client
+	// Entry is the lease or request after the change. An event about a client sets only Client
 	// (and Lock, for a deadlock). A rejected write sets only Lock and Token.
-	Lease
+	Entry
 
 	Waited Duration     // for EventGranted and EventWithdrawn: the time spent in the queue
 	Detail *EventDetail // nil unless one of its fields applies

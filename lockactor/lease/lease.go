@@ -16,9 +16,9 @@ const (
 // An Age is a client's registration number, starting at 1 (C2). A younger client has a higher one.
 type Age int64
 
-// A Client identifies a client of a plain log, or a session. It is immutable, so actors share it
-// freely and compare clients by pointer.
-type Client struct {
+// A ClientInfo identifies a client of a plain log, or a session. It is immutable, so actors share
+// it freely and compare clients by pointer.
+type ClientInfo struct {
 	Name string
 	Age  Age
 	// Index is a small number that is unique among the current clients, for use as a slice index.
@@ -50,10 +50,11 @@ type Options struct {
 	MinHold  Duration // counted from the grant (N10)
 }
 
-// A Lease is a client's hold on a lock or, until it is granted, the queued request for one.
-type Lease struct {
+// An Entry is a client's place on a lock. It starts as a queued request, and becomes a lease when
+// it is granted.
+type Entry struct {
 	Lock   string
-	Client *Client
+	Client *ClientInfo
 	Options
 
 	Token    Token   // zero while the request is queued
@@ -64,4 +65,4 @@ type Lease struct {
 }
 
 // Granted reports whether the request has been granted.
-func (l *Lease) Granted() bool { return l.Token != 0 }
+func (e *Entry) Granted() bool { return e.Token != 0 }

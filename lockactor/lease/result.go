@@ -43,8 +43,8 @@ type Result struct {
 	Victims   []string // Granted, Queued, Deadlocked: the aborted clients, in order (D7)
 	Value     string   // Value: empty if the key has none
 
-	Leases []Lease // Inspected: in token order; Reported: in lock-name order
-	Queue  []Lease // Inspected: oldest first; Reported: the client's request, if any
+	Leases []Entry // Inspected: in token order; Reported: in lock-name order
+	Queue  []Entry // Inspected: oldest first; Reported: the client's request, if any
 	Age    Age     // Reported: zero if the client is not registered (C3)
 
 	Tally   map[string]int // Repeated: the number of runs by [Result.Label]

@@ -39,8 +39,8 @@ type Quota struct {
 	MaxTTL time.Duration
 }
 
-// TenantQuota returns the defaults for one of many users, such as those in an auth file.
-func TenantQuota() Quota {
+// UserQuota returns the defaults for one of many users, such as those in an auth file.
+func UserQuota() Quota {
 	return Quota{
 		Sessions: 2000, Leases: 10_000, LeasesPerSession: 1000, Watches: 64,
 		StoredBytes: 16 << 20, InFlight: 2048, MaxTTL: 24 * time.Hour,

@@ -24,7 +24,7 @@ const (
 
 // An interval is a past lease or, if its token is zero, a past wait.
 type interval struct {
-	client     *lease.Client
+	client     *lease.ClientInfo
 	token      lease.Token
 	start, end lease.Instant
 	cause      lease.Cause

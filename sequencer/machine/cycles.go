@@ -47,10 +47,10 @@ func (m *Machine) addToGraph(l *lockRecord) {
 	d := m.describeLock(l, lockactor.Describe{MaxHolders: l.Holders, MaxWaiters: l.Waiters})
 	m.graphEvents = m.graphEvents[:0]
 	for _, holder := range d.Holders {
-		m.graphEvents = append(m.graphEvents, lease.Event{Type: lease.EventGranted, Lease: holder})
+		m.graphEvents = append(m.graphEvents, lease.Event{Type: lease.EventGranted, Entry: holder})
 	}
 	for _, waiter := range d.Waiters {
-		m.graphEvents = append(m.graphEvents, lease.Event{Type: lease.EventQueued, Lease: waiter})
+		m.graphEvents = append(m.graphEvents, lease.Event{Type: lease.EventQueued, Entry: waiter})
 	}
 	m.sendToGraph(l, m.graphEvents)
 }
@@ -85,7 +85,7 @@ func (m *Machine) breakCycles(c *clientRecord) (aborted []string) {
 }
 
 // explain asks the graph why victim was chosen.
-func (m *Machine) explain(requester, victim *lease.Client) *lease.Deadlock {
+func (m *Machine) explain(requester, victim *lease.ClientInfo) *lease.Deadlock {
 	d := m.explainVictim(requester, victim)
 	if m.live == nil {
 		return d
@@ -118,7 +118,7 @@ func (m *Machine) emitDeadlock(requester, victim *clientRecord, withCycle bool) 
 	m.emit(&lease.Event{
 		Type:   lease.EventDeadlock,
 		At:     m.now,
-		Lease:  lease.Lease{Lock: victim.Waiting, Client: victim.id},
+		Entry:  lease.Entry{Lock: victim.Waiting, Client: victim.id},
 		Detail: &lease.EventDetail{Deadlock: d},
 	})
 }

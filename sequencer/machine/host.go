@@ -147,7 +147,7 @@ func (a *inlineLock) Stop() {}
 
 type inlineClient struct {
 	host   *inlineHost
-	client clientactor.Client
+	client clientactor.ClientState
 }
 
 func (a *inlineClient) Ask(request any) (any, error) {

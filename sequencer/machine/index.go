@@ -60,18 +60,18 @@ func newLockIndex() lockIndex {
 
 // A sessionIndex orders the open sessions for listing.
 type sessionIndex struct {
-	byName *btree.BTreeG[*lease.Client] // by name and age
-	byUser *btree.BTreeG[*lease.Client] // by user, name and age
+	byName *btree.BTreeG[*lease.ClientInfo] // by name and age
+	byUser *btree.BTreeG[*lease.ClientInfo] // by user, name and age
 }
 
 func newSessionIndex() sessionIndex {
-	byName := func(a, b *lease.Client) bool {
+	byName := func(a, b *lease.ClientInfo) bool {
 		if a.Name != b.Name {
 			return a.Name < b.Name
 		}
 		return a.Age < b.Age
 	}
-	byUser := func(a, b *lease.Client) bool {
+	byUser := func(a, b *lease.ClientInfo) bool {
 		if a.User != b.User {
 			return a.User < b.User
 		}

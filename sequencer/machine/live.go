@@ -172,7 +172,7 @@ func (m *Machine) rejectWrite(l *lockRecord, key string, token lease.Token) *pb.
 	m.emit(&lease.Event{
 		Type:   lease.EventWriteRejected,
 		At:     m.now,
-		Lease:  lease.Lease{Lock: l.name, Token: token},
+		Entry:  lease.Entry{Lock: l.name, Token: token},
 		Detail: &lease.EventDetail{User: m.live.user, Key: key, Accepted: l.Accepted},
 	})
 	return pb.Errorf(pb.Reason_REASON_STALE_TOKEN,

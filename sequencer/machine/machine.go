@@ -66,7 +66,7 @@ func (l *lockRecord) idleState() lockactor.State {
 
 // A clientRecord is what the machine knows about a client.
 type clientRecord struct {
-	id                  *lease.Client
+	id                  *lease.ClientInfo
 	clientactor.Summary       // from the latest response
 	actor               Actor // nil while the client is idle
 }
@@ -179,7 +179,7 @@ func (m *Machine) newLock(name string) *lockRecord {
 	}
 }
 
-func (m *Machine) addClient(key string, id *lease.Client) *clientRecord {
+func (m *Machine) addClient(key string, id *lease.ClientInfo) *clientRecord {
 	c := &clientRecord{id: id}
 	id.Index = m.clients.add(key, c)
 	return c
@@ -245,7 +245,7 @@ func (m *Machine) describeExpiry(e *lease.Event) {
 
 // emitClientEvent emits an event that concerns no particular lock.
 func (m *Machine) emitClientEvent(t lease.EventType, cause lease.Cause, c *clientRecord) {
-	m.emit(&lease.Event{Type: t, Cause: cause, At: m.now, Lease: lease.Lease{Client: c.id}})
+	m.emit(&lease.Event{Type: t, Cause: cause, At: m.now, Entry: lease.Entry{Client: c.id}})
 }
 
 // observed reports whether events are visible outside the machine. If not, their order within an

@@ -163,11 +163,11 @@ func (m *Machine) describeLock(l *lockRecord, query lockactor.Describe) *lockact
 }
 
 // findHolder returns the lease that has the given token, or nil.
-func (m *Machine) findHolder(l *lockRecord, token lease.Token) *lease.Lease {
+func (m *Machine) findHolder(l *lockRecord, token lease.Token) *lease.Entry {
 	if l.actor == nil {
 		return nil
 	}
-	return ask[*lease.Lease](l, l.actor, &lockactor.FindHolder{Token: token})
+	return ask[*lease.Entry](l, l.actor, &lockactor.FindHolder{Token: token})
 }
 
 // storedValue returns the last accepted value for a key, or "" if there is none (F2).
@@ -244,28 +244,28 @@ func (m *Machine) isBusy(c *clientRecord, lock string) bool {
 }
 
 // leaseOf returns the client's lease on a lock, or nil.
-func (m *Machine) leaseOf(c *clientRecord, lock string) *lease.Lease {
+func (m *Machine) leaseOf(c *clientRecord, lock string) *lease.Entry {
 	if c.Leases == 0 {
 		return nil
 	}
-	return ask[*lease.Lease](c, c.actor, &clientactor.GetLease{Lock: lock})
+	return ask[*lease.Entry](c, c.actor, &clientactor.GetLease{Lock: lock})
 }
 
 // leases returns the client's leases in lock-name order.
-func (m *Machine) leases(c *clientRecord) []lease.Lease {
+func (m *Machine) leases(c *clientRecord) []lease.Entry {
 	if c.Leases == 0 {
 		return nil
 	}
 	m.queryCost += c.Leases * wire.ExaminedItemBytes
-	return ask[[]lease.Lease](c, c.actor, &clientactor.ListLeases{Limit: c.Leases})
+	return ask[[]lease.Entry](c, c.actor, &clientactor.ListLeases{Limit: c.Leases})
 }
 
 // revocableLeases returns the client's leases that are not revoked yet, in lock-name order.
-func (m *Machine) revocableLeases(c *clientRecord) []lease.Lease {
+func (m *Machine) revocableLeases(c *clientRecord) []lease.Entry {
 	if c.Leases == 0 {
 		return nil
 	}
-	return ask[[]lease.Lease](c, c.actor, &clientactor.ListLeases{Limit: c.Leases, SkipRevoked: true})
+	return ask[[]lease.Entry](c, c.actor, &clientactor.ListLeases{Limit: c.Leases, SkipRevoked: true})
 }
 
 func (m *Machine) commandGraph(command any) *deadlock.Response {
@@ -285,12 +285,12 @@ func (m *Machine) removeFromGraph(l *lockRecord) {
 }
 
 // findVictims returns the clients to abort because c has joined a queue, in abort order.
-func (m *Machine) findVictims(c *clientRecord) []*lease.Client {
+func (m *Machine) findVictims(c *clientRecord) []*lease.ClientInfo {
 	m.outbox.findVictims = deadlock.FindVictims{Requester: c.id}
 	return m.commandGraph(&m.outbox.findVictims).Victims
 }
 
-func (m *Machine) explainVictim(requester, victim *lease.Client) *lease.Deadlock {
+func (m *Machine) explainVictim(requester, victim *lease.ClientInfo) *lease.Deadlock {
 	return ask[*lease.Deadlock](&m.graph, m.graph.actor, &deadlock.Explain{Requester: requester, Victim: victim})
 }
 

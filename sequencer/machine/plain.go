@@ -57,7 +57,7 @@ func (m *Machine) doAcquire(op *lease.Operation) lease.Result {
 	if c == nil {
 		m.lastAge++ // C2
 		name := strings.Clone(op.Client)
-		c = m.addClient(name, &lease.Client{Name: name, Age: m.lastAge})
+		c = m.addClient(name, &lease.ClientInfo{Name: name, Age: m.lastAge})
 	}
 	if m.isBusy(c, op.Lock) {
 		return failure(lease.ClientBusy)
@@ -134,7 +134,7 @@ func (m *Machine) status(client string) lease.Result {
 	result.Age = c.id.Age
 	result.Leases = m.leases(c)
 	if c.Waiting != "" {
-		result.Queue = []lease.Lease{{Lock: c.Waiting, Client: c.id}}
+		result.Queue = []lease.Entry{{Lock: c.Waiting, Client: c.id}}
 	}
 	return result
 }

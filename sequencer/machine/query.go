@@ -20,8 +20,6 @@ const (
 	lockQueryBytes = 256
 	// maxChainLinks is the maximum length of a wait chain.
 	maxChainLinks = 100
-	// hostKey is the metadata entry that names the host of a session.
-	hostKey = "host"
 )
 
 // Query answers a valid query about the state of a live machine, as the user may see it. Remaining
@@ -174,7 +172,7 @@ func (v view) lockMatches(req *pb.ListLocksRequest, name string) bool {
 	}
 	d := v.m.describeLock(v.m.peekLock(name), lockactor.Describe{MaxHolders: wire.MaxPageItems, MaxWaiters: wire.MaxPageItems})
 	v.m.queryCost += (len(d.Holders) + len(d.Waiters)) * wire.ExaminedItemBytes
-	onHost := func(l lease.Lease) bool { return l.Client.Metadata[hostKey] == req.Host }
+	onHost := func(l lease.Entry) bool { return l.Client.Metadata[pb.MetadataHost] == req.Host }
 	if d.MinHold != nil && onHost(*d.MinHold) {
 		return true
 	}
@@ -183,7 +181,7 @@ func (v view) lockMatches(req *pb.ListLocksRequest, name string) bool {
 
 // listSessions returns a page of sessions. The cursor is "AGE/NAME" of the page's first session.
 func (v view) listSessions(req *pb.ListSessionsRequest) *pb.Response {
-	start := &lease.Client{User: v.user.Name, Name: req.GetPrefix()}
+	start := &lease.ClientInfo{User: v.user.Name, Name: req.GetPrefix()}
 	if req.GetCursor() != "" {
 		number, name, _ := strings.Cut(req.Cursor, "/")
 		age, err := strconv.ParseInt(number, 10, 64)
@@ -200,7 +198,7 @@ func (v view) listSessions(req *pb.ListSessionsRequest) *pb.Response {
 	}
 	resp := &pb.ListSessionsResponse{Revision: v.revision()}
 	p := wire.Page[*pb.Session]{MaxItems: req.GetPageSize()}
-	sessions.AscendGreaterOrEqual(start, func(id *lease.Client) bool {
+	sessions.AscendGreaterOrEqual(start, func(id *lease.ClientInfo) bool {
 		visible := seesAll || id.User == v.user.Name
 		if !visible || !strings.HasPrefix(id.Name, req.GetPrefix()) {
 			return false
@@ -229,7 +227,7 @@ func (v view) sessionMatches(req *pb.ListSessionsRequest, c *clientRecord) bool 
 	if !strings.Contains(c.id.Name, req.GetContains()) {
 		return false
 	}
-	if req.GetHost() != "" && c.id.Metadata[hostKey] != req.Host {
+	if req.GetHost() != "" && c.id.Metadata[pb.MetadataHost] != req.Host {
 		return false
 	}
 	return req.GetState() == pb.ListSessionsRequest_STATE_UNSPECIFIED || req.State == v.sessionState(c)

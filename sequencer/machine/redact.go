@@ -28,11 +28,11 @@ func (v view) visibleSession(id string) (*clientRecord, *pb.Error) {
 }
 
 // visibleLeases returns the leases of c on the locks that the view's user may see.
-func (v view) visibleLeases(c *clientRecord) []lease.Lease {
+func (v view) visibleLeases(c *clientRecord) []lease.Entry {
 	if v.sees("") {
 		return v.m.leases(c)
 	}
-	return slices.DeleteFunc(v.m.leases(c), func(l lease.Lease) bool { return !v.sees(l.Lock) })
+	return slices.DeleteFunc(v.m.leases(c), func(l lease.Entry) bool { return !v.sees(l.Lock) })
 }
 
 // waitingFor returns the name of the lock that c is waiting for, if any. The name is redacted if

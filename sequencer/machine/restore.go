@@ -116,7 +116,7 @@ func (r *restorer) restoreSession(s *pb.SessionState) error {
 	if s.Ttl < int64(request.MinSessionTTL) || s.Ttl > int64(request.MaxTTL) || s.Deadline > int64(r.now)+s.Ttl {
 		return errors.New("the TTL or deadline is out of range")
 	}
-	last := clientactor.Request{
+	last := clientactor.LastAcquire{
 		Seq:     s.LastSeq,
 		Lock:    s.LastLock,
 		Options: optionsFromProto(s.LastOptions),
@@ -128,7 +128,7 @@ func (r *restorer) restoreSession(s *pb.SessionState) error {
 			Waiter: clientFromProto(e.Waiter), Lock: e.Lock, Blocker: clientFromProto(e.Blocker), Token: lease.Token(e.Token),
 		})
 	}
-	session := &clientactor.Session{TTL: lease.Duration(s.Ttl), Deadline: lease.Instant(s.Deadline), Last: last}
+	session := &clientactor.SessionState{TTL: lease.Duration(s.Ttl), Deadline: lease.Instant(s.Deadline), Last: last}
 	c := r.addSession(id)
 	r.sessions[c] = &clientactor.Load{Session: session}
 	return nil
@@ -155,7 +155,7 @@ func (r *restorer) restoreLock(s *pb.LockState) error {
 		r.live.charge(x.Client.User, Usage{Leases: 1})
 	}
 	if h := s.MinHold; h != nil {
-		state.MinHold = &lease.Lease{
+		state.MinHold = &lease.Entry{
 			Lock:     s.Name,
 			Client:   clientFromProto(h.Session),
 			Token:    lease.Token(h.Token),
@@ -175,12 +175,12 @@ func (r *restorer) restoreLock(s *pb.LockState) error {
 }
 
 // restoreLease converts and validates a lease or queued request, and adds it to its session.
-func (r *restorer) restoreLease(lock string, s *pb.LockState_Claim) (lease.Lease, error) {
+func (r *restorer) restoreLease(lock string, s *pb.LockState_Claim) (lease.Entry, error) {
 	c := r.clients.get(s.SessionId)
 	if c == nil {
-		return lease.Lease{}, errors.New("not found")
+		return lease.Entry{}, errors.New("not found")
 	}
-	x := lease.Lease{
+	x := lease.Entry{
 		Lock:     lock,
 		Client:   c.id,
 		Options:  optionsFromProto(s.Options),
@@ -229,8 +229,8 @@ func (r *restorer) checkRestored() error {
 	return nil
 }
 
-func clientFromProto(s *pb.SessionInfo) *lease.Client {
-	return &lease.Client{
+func clientFromProto(s *pb.SessionInfo) *lease.ClientInfo {
+	return &lease.ClientInfo{
 		ID: s.GetId(), Name: s.GetName(), User: s.GetUser(), Metadata: maps.Clone(s.GetMetadata()), Age: lease.Age(s.GetAge()),
 	}
 }

@@ -19,20 +19,20 @@ func (m *Machine) openSession(req *pb.OpenSessionRequest, id string) *pb.Respons
 	}
 	m.lastAge++
 	ttl := lease.Duration(cmp.Or(req.Ttl.AsDuration(), request.DefaultSessionTTL))
-	c := m.addSession(&lease.Client{
+	c := m.addSession(&lease.ClientInfo{
 		ID:       id,
 		Name:     req.Name,
 		Age:      m.lastAge,
 		User:     m.live.user,
 		Metadata: maps.Clone(req.Metadata),
 	})
-	m.commandClient(c, &clientactor.Load{Session: &clientactor.Session{TTL: ttl, Deadline: m.now.Add(ttl)}})
+	m.commandClient(c, &clientactor.Load{Session: &clientactor.SessionState{TTL: ttl, Deadline: m.now.Add(ttl)}})
 	m.emitClientEvent(lease.EventSessionOpened, 0, c)
 	return &pb.Response{Result: &pb.Response_OpenSession{OpenSession: &pb.OpenSessionResponse{SessionId: id}}}
 }
 
 // addSession adds the record of a session. The caller must then load the session's state.
-func (m *Machine) addSession(id *lease.Client) *clientRecord {
+func (m *Machine) addSession(id *lease.ClientInfo) *clientRecord {
 	c := m.addClient(id.ID, id)
 	m.live.sessions.byName.ReplaceOrInsert(id)
 	m.live.sessions.byUser.ReplaceOrInsert(id)
@@ -131,7 +131,7 @@ func (m *Machine) acquire(req *pb.AcquireRequest) *pb.Response {
 		response := m.acquireLock(m.ensureLock(req.Lock), c, options)
 		if c.Session.Last.Status == clientactor.Granted {
 			// The event has the lease, so the most common response needs no further message.
-			return m.viewAt(m.now).granted(&response.Events[0].Lease)
+			return m.viewAt(m.now).granted(&response.Events[0].Entry)
 		}
 		m.breakCycles(c)
 	}

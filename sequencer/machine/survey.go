@@ -24,7 +24,7 @@ const maxOldestRequests = 256
 func (v view) getStats() *pb.Response {
 	live := v.m.live
 	resp := new(pb.GetStatsResponse)
-	s := survey{view: v, queues: make(map[*lockRecord]*queue), byClient: make(map[*lease.Client]*blocker)}
+	s := survey{view: v, queues: make(map[*lockRecord]*queue), byClient: make(map[*lease.ClientInfo]*blocker)}
 	s.visitOldest()
 	visit := func(lock string) bool {
 		s.visit(v.m.locks.get(lock))
@@ -61,7 +61,7 @@ type survey struct {
 	queues       map[*lockRecord]*queue
 	order        []*queue // each queue comes after those in which its holders wait
 	blockers     []*blocker
-	byClient     map[*lease.Client]*blocker
+	byClient     map[*lease.ClientInfo]*blocker
 	examined     int
 	extraHolders int
 	truncated    bool
@@ -70,9 +70,9 @@ type survey struct {
 // A backlog describes the sessions that wait behind a lock or a blocker, directly or through other
 // sessions.
 type backlog struct {
-	since       lease.Instant // when the earliest of them was queued
-	chainLength int           // the number of sessions in the longest wait chain
-	chainStart  *lease.Client // the session at the far end of that chain
+	since       lease.Instant     // when the earliest of them was queued
+	chainLength int               // the number of sessions in the longest wait chain
+	chainStart  *lease.ClientInfo // the session at the far end of that chain
 }
 
 // merge adds the sessions of other to b. Ties go to the older session, so that the result does not
@@ -114,7 +114,7 @@ func (h hold) preference() int {
 // A blocker is a session or a minimum hold.
 type blocker struct {
 	client  *clientRecord // nil for a minimum hold
-	minHold *lease.Lease  // nil for a session
+	minHold *lease.Entry  // nil for a session
 	root    bool          // it is not waiting for a lock that the user may see
 	waiters int           // direct waiters only
 	since   lease.Instant // when the earliest direct waiter was queued
@@ -150,7 +150,7 @@ func (s *survey) visit(l *lockRecord) *queue {
 	}
 	d := s.m.describeLock(l, lockactor.Describe{MaxHolders: MaxSummaryItems, MaxWaiters: 1})
 	s.examined += 1 + len(d.Holders)
-	isRoot := func(holder lease.Lease) bool { return s.blockerOf(holder.Client).root }
+	isRoot := func(holder lease.Entry) bool { return s.blockerOf(holder.Client).root }
 	limit := min(maxExtraHolders-s.extraHolders, l.Holders)
 	if limit > len(d.Holders) && !slices.ContainsFunc(d.Holders, isRoot) {
 		// The first holders are all waiting, so the one that is stuck may be further down.
@@ -188,7 +188,7 @@ func (s *survey) newBlocker() *blocker {
 }
 
 // blockerOf returns the blocker for a session, and creates it if necessary.
-func (s *survey) blockerOf(holder *lease.Client) *blocker {
+func (s *survey) blockerOf(holder *lease.ClientInfo) *blocker {
 	b := s.byClient[holder]
 	if b == nil {
 		b = s.newBlocker()

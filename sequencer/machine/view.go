@@ -73,12 +73,12 @@ func (m *Machine) AcquireStatus(req *pb.AcquireRequest, at lease.Instant) *pb.Re
 }
 
 // granted returns the response to an acquire that holds l.
-func (v view) granted(l *lease.Lease) *pb.Response {
+func (v view) granted(l *lease.Entry) *pb.Response {
 	resp := &pb.AcquireResponse{Status: pb.AcquireStatus_ACQUIRE_STATUS_GRANTED, Lease: v.lease(l)}
 	return &pb.Response{Result: &pb.Response_Acquire{Acquire: resp}}
 }
 
-func (v view) lease(l *lease.Lease) *pb.Lease {
+func (v view) lease(l *lease.Entry) *pb.Lease {
 	session := v.m.clients.at(l.Client.Index).Session
 	return &pb.Lease{
 		Lock:      l.Lock,
@@ -90,7 +90,7 @@ func (v view) lease(l *lease.Lease) *pb.Lease {
 	}
 }
 
-func (v view) leases(leases []lease.Lease) []*pb.Lease {
+func (v view) leases(leases []lease.Entry) []*pb.Lease {
 	out := make([]*pb.Lease, len(leases))
 	for i := range leases {
 		out[i] = v.lease(&leases[i])
@@ -99,7 +99,7 @@ func (v view) leases(leases []lease.Lease) []*pb.Lease {
 }
 
 // holders converts as many leases as fill half a page.
-func (v view) holders(leases []lease.Lease) []*pb.Holder {
+func (v view) holders(leases []lease.Entry) []*pb.Holder {
 	var out []*pb.Holder
 	size := 0
 	for i := 0; i < len(leases) && size < wire.MaxPageBytes/2; i++ {
@@ -110,12 +110,12 @@ func (v view) holders(leases []lease.Lease) []*pb.Holder {
 	return out
 }
 
-func (v view) holder(l *lease.Lease) *pb.Holder {
+func (v view) holder(l *lease.Entry) *pb.Holder {
 	return &pb.Holder{Session: wire.Session(l.Client), Lease: v.lease(l), HeldFor: v.since(l.Since)}
 }
 
 // waiters converts as many requests from the head of a queue as fill half a page.
-func (v view) waiters(queue []lease.Lease) []*pb.Waiter {
+func (v view) waiters(queue []lease.Entry) []*pb.Waiter {
 	var out []*pb.Waiter
 	size := 0
 	for i := 0; i < len(queue) && size < wire.MaxPageBytes/2; i++ {
@@ -126,7 +126,7 @@ func (v view) waiters(queue []lease.Lease) []*pb.Waiter {
 	return out
 }
 
-func (v view) waiter(w *lease.Lease, position int) *pb.Waiter {
+func (v view) waiter(w *lease.Entry, position int) *pb.Waiter {
 	return &pb.Waiter{
 		Session:   wire.Session(w.Client),
 		Mode:      wire.Mode(w.Mode),
@@ -137,7 +137,7 @@ func (v view) waiter(w *lease.Lease, position int) *pb.Waiter {
 }
 
 // minHold converts a minimum hold, which may be nil.
-func (v view) minHold(h *lease.Lease) *pb.MinHold {
+func (v view) minHold(h *lease.Entry) *pb.MinHold {
 	if h == nil {
 		return nil
 	}

@@ -52,7 +52,7 @@ func appendDecision(buf []byte, r *lease.Result) []byte {
 
 // appendLock appends the result of inspect.
 func appendLock(buf []byte, r *lease.Result) []byte {
-	client := func(l *lease.Lease) string { return l.Client.Name }
+	client := func(l *lease.Entry) string { return l.Client.Name }
 	buf = appendLeases(append(buf, `{"holders":`...), r.Leases, client)
 	buf = appendLeases(append(buf, `,"queue":`...), r.Queue, client)
 	return append(buf, '}')
@@ -65,7 +65,7 @@ func appendClient(buf []byte, r *lease.Result) []byte {
 	} else {
 		buf = appendInt(buf, r.Age)
 	}
-	buf = appendLeases(append(buf, `,"holds":`...), r.Leases, func(l *lease.Lease) string { return l.Lock })
+	buf = appendLeases(append(buf, `,"holds":`...), r.Leases, func(l *lease.Entry) string { return l.Lock })
 	if buf = append(buf, `,"waiting":`...); len(r.Queue) == 0 {
 		buf = append(buf, "null"...)
 	} else {
@@ -76,7 +76,7 @@ func appendClient(buf []byte, r *lease.Result) []byte {
 
 // appendLeases appends an array with [name, mode, token, expires_at] for each lease, or
 // [name, mode] for each queued request.
-func appendLeases(buf []byte, leases []lease.Lease, name func(*lease.Lease) string) []byte {
+func appendLeases(buf []byte, leases []lease.Entry, name func(*lease.Entry) string) []byte {
 	buf = append(buf, '[')
 	for i := range leases {
 		l := &leases[i]

@@ -8,9 +8,9 @@ import (
 )
 
 func TestAppendResult(t *testing.T) {
-	reader := lease.Lease{Lock: "L1", Client: &lease.Client{Name: "r"}, Token: 1, Deadline: 50}
+	reader := lease.Entry{Lock: "L1", Client: &lease.ClientInfo{Name: "r"}, Token: 1, Deadline: 50}
 	reader.Mode = lease.Shared
-	writer := lease.Lease{Lock: "L2", Client: &lease.Client{Name: "w"}}
+	writer := lease.Entry{Lock: "L2", Client: &lease.ClientInfo{Name: "w"}}
 	for want, result := range map[string]lease.Result{
 		`["granted",1,-30]`:                 {Outcome: lease.Granted, Token: 1, ExpiresAt: -30},
 		`["granted",9223372036854775807,5]`: {Outcome: lease.Granted, Token: math.MaxInt64, ExpiresAt: 5},
@@ -28,11 +28,11 @@ func TestAppendResult(t *testing.T) {
 
 		`{"holders":[],"queue":[]}`: {Outcome: lease.Inspected},
 		`{"holders":[["r","shared",1,50]],"queue":[["w","exclusive"],["w","exclusive"]]}`: {
-			Outcome: lease.Inspected, Leases: []lease.Lease{reader}, Queue: []lease.Lease{writer, writer},
+			Outcome: lease.Inspected, Leases: []lease.Entry{reader}, Queue: []lease.Entry{writer, writer},
 		},
 		`{"age":null,"holds":[],"waiting":null}`: {Outcome: lease.Reported},
 		`{"age":3,"holds":[["L1","shared",1,50]],"waiting":"L2"}`: {
-			Outcome: lease.Reported, Age: 3, Leases: []lease.Lease{reader}, Queue: []lease.Lease{writer},
+			Outcome: lease.Reported, Age: 3, Leases: []lease.Entry{reader}, Queue: []lease.Entry{writer},
 		},
 		`{"ops":1,"results":{"granted":1},"aborted":2}`: {
 			Outcome: lease.Repeated, Tally: map[string]int{"granted": 1}, Aborted: 2,

@@ -8,6 +8,8 @@ import (
 
 // These keys of a session's metadata are shown wherever the session is named as a holder.
 const (
+	// MetadataHost is the name of the machine that the session runs on.
+	MetadataHost = "host"
 	// MetadataReason says why the session holds its locks.
 	MetadataReason = "reason"
 	// MetadataLogin is the operating system's name for the person who opened the session. Unlike

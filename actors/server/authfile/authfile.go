@@ -46,7 +46,7 @@ type File struct {
 	byCertificate map[string]*access.User
 }
 
-// Parse parses an auth file. Limits that the file omits default to [access.TenantQuota]. Parse
+// Parse parses an auth file. Limits that the file omits default to [access.UserQuota]. Parse
 // returns an error if the file has an unknown field or assigns the same credential to two users. A
 // file without any credential rejects every request. It is valid unless it looks half written.
 func Parse(data []byte) (*File, error) {
@@ -146,7 +146,7 @@ func (f *File) addUser(name string, fields *yaml.Node) error {
 	if !validName(name) {
 		return fmt.Errorf("user name %q must be 1 to 128 bytes of letters, digits or characters of _.@:/+-", name)
 	}
-	user := &access.User{Name: name, Roles: make(map[string]access.Role), Quota: access.TenantQuota()}
+	user := &access.User{Name: name, Roles: make(map[string]access.Role), Quota: access.UserQuota()}
 	return eachField(fields, func(field string, value *yaml.Node) error {
 		switch field {
 		case "keys":

@@ -38,14 +38,14 @@ func TestAuthenticate(t *testing.T) {
 		t.Fatal(err)
 	}
 	roles := map[string]access.Role{"exports/": access.RoleUser, "": access.RoleViewer}
-	etl := &access.User{Name: "etl", Roles: roles, Quota: access.Quota{Sessions: 5, MaxTTL: time.Minute}.Or(access.TenantQuota())}
+	etl := &access.User{Name: "etl", Roles: roles, Quota: access.Quota{Sessions: 5, MaxTTL: time.Minute}.Or(access.UserQuota())}
 	for _, c := range []struct {
 		authorization, commonName string
 		want                      *access.User
 	}{
 		{"Bearer old", "", etl},
 		{"bearer new", "web.example.com", etl},
-		{"", "web.example.com", &access.User{Name: "web", Roles: roles, Quota: access.TenantQuota()}},
+		{"", "web.example.com", &access.User{Name: "web", Roles: roles, Quota: access.UserQuota()}},
 		{"", "", nil},
 		{"", "etl", nil}, // a valid certificate, but the file does not list it
 		{"Basic old", "", nil},

@@ -169,7 +169,7 @@ func TestAccessDocument(t *testing.T) {
 	_, err = authfile.Parse([]byte(example))
 	check(t, err)
 
-	a, b := access.TenantQuota(), access.EngineQuota()
+	a, b := access.UserQuota(), access.EngineQuota()
 	for name, defaults := range map[string][2]int{
 		"sessions": {a.Sessions, b.Sessions}, "leases": {a.Leases, b.Leases}, "watches": {a.Watches, b.Watches},
 		"leases_per_session": {a.LeasesPerSession, b.LeasesPerSession}, "in_flight": {a.InFlight, b.InFlight},

@@ -14,7 +14,7 @@ import (
 )
 
 // Session converts the identity of a session. It returns nil if c is nil.
-func Session(c *lease.Client) *pb.SessionInfo {
+func Session(c *lease.ClientInfo) *pb.SessionInfo {
 	if c == nil {
 		return nil
 	}
@@ -23,7 +23,7 @@ func Session(c *lease.Client) *pb.SessionInfo {
 
 // SessionSize estimates the bytes that the name and metadata of a session take, in memory or in a
 // response.
-func SessionSize(c *lease.Client) int {
+func SessionSize(c *lease.ClientInfo) int {
 	const entryOverhead = 48
 	size := len(c.Name)
 	for key, value := range c.Metadata {
@@ -41,7 +41,7 @@ func Mode(mode lease.Mode) pb.Mode {
 }
 
 // Slot returns the semaphore slot of a lease, or nil if it has none (N11).
-func Slot(l *lease.Lease) *uint32 {
+func Slot(l *lease.Entry) *uint32 {
 	if l.Limit == 0 || !l.Granted() {
 		return nil
 	}
@@ -82,7 +82,7 @@ func Event(e *lease.Event, revision uint64, epoch *time.Time) *pb.Event {
 		Lock:     e.Lock,
 		Session:  Session(e.Client),
 		Token:    int64(e.Token),
-		Slot:     Slot(&e.Lease),
+		Slot:     Slot(&e.Entry),
 	}
 	if epoch != nil {
 		out.Time = timestamppb.New(epoch.Add(time.Duration(e.At)))

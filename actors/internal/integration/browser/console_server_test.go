@@ -92,7 +92,7 @@ func byRole(r *http.Request) (*access.User, error) {
 	if err != nil {
 		return nil, errors.New("invalid API key")
 	}
-	return &access.User{Name: "ops", Roles: map[string]access.Role{prefix: role}, Quota: access.TenantQuota()}, nil
+	return &access.User{Name: "ops", Roles: map[string]access.Role{prefix: role}, Quota: access.UserQuota()}, nil
 }
 
 // startCluster starts three members, and returns them with the leader first.

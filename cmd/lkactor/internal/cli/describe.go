@@ -21,12 +21,12 @@ const LockCountKey = "acquired-locks"
 // ProcessMetadata returns the session metadata that identifies this process.
 func ProcessMetadata() map[string]string {
 	host, _ := os.Hostname()
-	return map[string]string{"host": host, "pid": strconv.Itoa(os.Getpid())}
+	return map[string]string{pb.MetadataHost: host, "pid": strconv.Itoa(os.Getpid())}
 }
 
 // SessionLabel returns "NAME@HOST", or only the name if the session has no host metadata.
 func SessionLabel(s *pb.SessionInfo) string {
-	if host := s.GetMetadata()["host"]; host != "" {
+	if host := s.GetMetadata()[pb.MetadataHost]; host != "" {
 		return escape.Terminal(s.Name) + "@" + escape.Terminal(host)
 	}
 	return escape.Terminal(s.GetName())
@@ -58,7 +58,7 @@ func UserAndMetadata(s *pb.SessionInfo) string {
 func MetadataPairs(s *pb.SessionInfo) string {
 	var pairs []string
 	for _, key := range slices.Sorted(maps.Keys(s.Metadata)) {
-		if key == "host" || key == LockCountKey {
+		if key == pb.MetadataHost || key == LockCountKey {
 			continue
 		}
 		value := escape.Terminal(s.Metadata[key])
@@ -80,7 +80,7 @@ func Cell(name string) string {
 }
 
 // HostCell returns the host of a session as a table cell.
-func HostCell(s *pb.SessionInfo) string { return Cell(s.GetMetadata()["host"]) }
+func HostCell(s *pb.SessionInfo) string { return Cell(s.GetMetadata()[pb.MetadataHost]) }
 
 var enumPrefixes = strings.NewReplacer("MODE_", "", "CAUSE_", "", "EVENT_TYPE_", "", "_", "-")
 

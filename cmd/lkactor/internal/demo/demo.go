@@ -190,7 +190,7 @@ type job struct {
 }
 
 func (f *Fleet) start(ctx context.Context, c *client.Client, name string, opts ...client.SessionOption) (*job, error) {
-	host := client.Metadata(map[string]string{"host": fmt.Sprintf("worker-%d", 1+rand.N(4))})
+	host := client.Metadata(map[string]string{pb.MetadataHost: fmt.Sprintf("worker-%d", 1+rand.N(4))})
 	s, err := c.NewSession(ctx, name, append(opts, host)...)
 	return &job{s, name, f.out}, err
 }

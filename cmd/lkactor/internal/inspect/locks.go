@@ -75,7 +75,7 @@ func usedOnHost(lock *pb.Lock, host string) bool {
 		slices.ContainsFunc(lock.Waiters, func(w *pb.Waiter) bool { return hostOf(w.Session) == host })
 }
 
-func hostOf(s *pb.SessionInfo) string { return s.GetMetadata()["host"] }
+func hostOf(s *pb.SessionInfo) string { return s.GetMetadata()[pb.MetadataHost] }
 
 // unlisted returns the number of holders and waiters that the service left out of lock.
 func unlisted(lock *pb.Lock) int {

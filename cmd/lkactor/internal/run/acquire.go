@@ -71,7 +71,7 @@ exit-codes' for others.`,
 // personMetadata says who wants the locks. It has no PID, because this process will exit.
 func personMetadata() map[string]string {
 	host, _ := os.Hostname()
-	return map[string]string{"host": host, pb.MetadataLogin: loginName()}
+	return map[string]string{pb.MetadataHost: host, pb.MetadataLogin: loginName()}
 }
 
 // loginName returns the name of the person who runs this command, even under sudo.

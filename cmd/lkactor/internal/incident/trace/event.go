@@ -14,6 +14,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 // A Kind is the type of an [Event]. The values appear in JSON output.
@@ -70,17 +71,17 @@ type Event struct {
 	// Locks lists the other locks that are involved in a deadlock.
 	Locks []string `json:"-"`
 
-	session *lease.Client   // the client, if it is known
-	others  []*lease.Client // the other clients in a deadlock or a stale write
+	session *lease.ClientInfo   // the client, if it is known
+	others  []*lease.ClientInfo // the other clients in a deadlock or a stale write
 }
 
 // setClient makes c, which may be nil, the client of e.
-func (e *Event) setClient(c *lease.Client) {
+func (e *Event) setClient(c *lease.ClientInfo) {
 	if c != nil {
 		e.session = c
 		e.Client = c.Name
 		e.SessionID = c.ID
-		e.Host = c.Metadata["host"]
+		e.Host = c.Metadata[pb.MetadataHost]
 	}
 }
 
@@ -112,12 +113,12 @@ func (e *Event) Involves(lock, client string) bool {
 	if lock != "" && e.Lock != lock && !slices.Contains(e.Locks, lock) {
 		return false
 	}
-	isClient := func(c *lease.Client) bool { return isCalled(c, client) }
+	isClient := func(c *lease.ClientInfo) bool { return isCalled(c, client) }
 	return client == "" || e.Client == client || isClient(e.session) || slices.ContainsFunc(e.others, isClient)
 }
 
 // isCalled reports whether label is one of the ways in which commands print c, which may be nil.
-func isCalled(c *lease.Client, label string) bool {
+func isCalled(c *lease.ClientInfo, label string) bool {
 	if c == nil {
 		return false
 	}
@@ -126,7 +127,7 @@ func isCalled(c *lease.Client, label string) bool {
 	}
 	age := "#" + strconv.FormatInt(int64(c.Age), 10)
 	name := strings.TrimSuffix(c.Name, age)
-	withoutHost := strings.TrimSuffix(label, "@"+c.Metadata["host"])
+	withoutHost := strings.TrimSuffix(label, "@"+c.Metadata[pb.MetadataHost])
 	return label == c.ID || label == name || withoutHost == name || withoutHost == name+age
 }
 

@@ -48,7 +48,7 @@ func (c *wallClock) time(at lease.Instant) time.Time {
 type historyTracer struct {
 	tracer
 	machine  *machine.Machine
-	sessions map[string]*lease.Client // the open sessions by ID, with unique names
+	sessions map[string]*lease.ClientInfo // the open sessions by ID, with unique names
 	names    map[string]bool
 	start    []*pb.LockState // the locks of the snapshot, until begin is called
 
@@ -62,7 +62,7 @@ func newHistoryTracer(m *machine.Machine, zone *time.Location, emit func(*Event)
 	h := &historyTracer{
 		tracer:   tracer{emit: emit, clock: &wallClock{zone: zone}, locks: make(map[string]*lockState)},
 		machine:  m,
-		sessions: make(map[string]*lease.Client),
+		sessions: make(map[string]*lease.ClientInfo),
 		names:    make(map[string]bool),
 		losses:   make(map[string][]*Loss),
 	}
@@ -85,7 +85,7 @@ func newHistoryTracer(m *machine.Machine, zone *time.Location, emit func(*Event)
 	}
 	slices.SortFunc(sessions, func(a, b *pb.SessionInfo) int { return cmp.Compare(a.Age, b.Age) })
 	for _, s := range sessions {
-		h.addSession(lease.Client{ID: s.Id, Name: s.Name, Age: lease.Age(s.Age), User: s.User, Metadata: s.Metadata})
+		h.addSession(lease.ClientInfo{ID: s.Id, Name: s.Name, Age: lease.Age(s.Age), User: s.User, Metadata: s.Metadata})
 	}
 	m.Observe(machine.Observer{Event: h.observeRenamed})
 	return h
@@ -102,7 +102,7 @@ func (h *historyTracer) begin() {
 			events = append(events, lease.Event{
 				Type:  lease.EventMinHoldStarted,
 				At:    h.machine.Now(),
-				Lease: lease.Lease{Lock: l.Name, Token: lease.Token(hold.Token), Deadline: lease.Instant(hold.Deadline)},
+				Entry: lease.Entry{Lock: l.Name, Token: lease.Token(hold.Token), Deadline: lease.Instant(hold.Deadline)},
 			})
 		}
 		for _, c := range l.Claims {
@@ -229,7 +229,7 @@ func (h *historyTracer) describeFailure(e *Event, req *pb.Request, message strin
 	e.Text = subject + " rejected: " + Excerpt(message)
 }
 
-func (h *historyTracer) addSession(c lease.Client) {
+func (h *historyTracer) addSession(c lease.ClientInfo) {
 	for h.names[c.Name] {
 		c.Name = fmt.Sprintf("%s#%d", c.Name, c.Age)
 	}
@@ -264,7 +264,7 @@ func (h *historyTracer) rename(d lease.Deadlock) *lease.Deadlock {
 		d.Through[i].Waiter, d.Through[i].Blocker = h.sessions[w.Waiter.ID], h.sessions[w.Blocker.ID]
 	}
 	for i, m := range d.Members {
-		d.Members[i].Client = h.sessions[m.ID]
+		d.Members[i].Client = h.sessions[m.Client.ID]
 	}
 	return &d
 }

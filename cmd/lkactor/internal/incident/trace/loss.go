@@ -174,8 +174,8 @@ func formatSeconds(seconds float64) string {
 }
 
 // describeClient returns a quoted name, and the host if it is known.
-func describeClient(c *lease.Client) string {
-	if host := c.Metadata["host"]; host != "" {
+func describeClient(c *lease.ClientInfo) string {
+	if host := c.Metadata[pb.MetadataHost]; host != "" {
 		return escape.Quoted(c.Name) + " on " + escape.Terminal(host)
 	}
 	return escape.Quoted(c.Name)

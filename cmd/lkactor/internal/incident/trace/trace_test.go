@@ -49,7 +49,7 @@ func TestEventsMatchTheState(t *testing.T) {
 			v := views[e.Lock]
 			switch e.Kind {
 			case Renewed:
-				i := slices.IndexFunc(v.Leases, func(l lease.Lease) bool { return l.Token == e.Token })
+				i := slices.IndexFunc(v.Leases, func(l lease.Entry) bool { return l.Token == e.Token })
 				v.Leases[i].Deadline = e.Expires.Instant
 			case Queued, Granted, Withdrawn, Released, Expired:
 				applyEvent(v, e)
@@ -75,9 +75,9 @@ func TestEventsMatchTheState(t *testing.T) {
 }
 
 func applyEvent(v *lease.Result, e *Event) {
-	own := func(l lease.Lease) bool { return l.Client.Name == e.Client }
+	own := func(l lease.Entry) bool { return l.Client.Name == e.Client }
 	v.Leases, v.Queue = slices.DeleteFunc(v.Leases, own), slices.DeleteFunc(v.Queue, own)
-	l := lease.Lease{Client: &lease.Client{Name: e.Client}, Token: e.Token}
+	l := lease.Entry{Client: &lease.ClientInfo{Name: e.Client}, Token: e.Token}
 	if e.Shared {
 		l.Mode = lease.Shared
 	}

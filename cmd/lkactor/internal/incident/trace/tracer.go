@@ -31,7 +31,7 @@ type tracer struct {
 // lockState is what a tracer remembers about one lock.
 type lockState struct {
 	holders, waiters map[string]*Event // by client: the Granted or Queued event
-	owners           map[lease.Token]*lease.Client
+	owners           map[lease.Token]*lease.ClientInfo
 	losses           map[lease.Token]*Loss
 	unreplaced       []*Loss // the losses since the latest grant
 	lastEnd          string  // how the latest lease or request ended
@@ -44,7 +44,7 @@ func (t *tracer) lock(name string) *lockState {
 		l = &lockState{
 			holders: make(map[string]*Event),
 			waiters: make(map[string]*Event),
-			owners:  make(map[lease.Token]*lease.Client),
+			owners:  make(map[lease.Token]*lease.ClientInfo),
 			losses:  make(map[lease.Token]*Loss),
 		}
 		t.locks[strings.Clone(name)] = l
@@ -128,7 +128,7 @@ func (t *tracer) queued(e *Event) {
 		escape.Quoted(e.Client), len(l.waiters), e.mode(), blocker)
 }
 
-func (t *tracer) granted(e *Event, c *lease.Client) {
+func (t *tracer) granted(e *Event, c *lease.ClientInfo) {
 	l := t.lock(e.Lock)
 	e.Kind = Granted
 	holder := escape.Quoted(e.Client)
@@ -196,9 +196,9 @@ func outcome(change *lease.Event) string {
 func describeDeadlock(e *Event, d *lease.Deadlock) {
 	e.Kind = Deadlock
 	e.Lock = d.Lock
-	e.others = []*lease.Client{d.Requester}
+	e.others = []*lease.ClientInfo{d.Requester}
 	e.Text = fmt.Sprintf("deadlock: the acquire by %s closed a cycle; the victim is %s (age %d)",
-		escape.Quoted(d.Requester.Name), escape.Quoted(e.Client), d.Victim.Age)
+		escape.Quoted(d.Requester.Name), escape.Quoted(e.Client), d.Victim.Client.Age)
 	if d.Unexplained {
 		return
 	}
@@ -217,7 +217,7 @@ func describeDeadlock(e *Event, d *lease.Deadlock) {
 	}
 }
 
-func describeSession(c *lease.Client) string {
+func describeSession(c *lease.ClientInfo) string {
 	text := fmt.Sprintf("session %s opened", escape.Quoted(c.Name))
 	if c.User != "" {
 		text += " by user " + escape.Quoted(c.User)
@@ -247,7 +247,7 @@ func (t *tracer) staleWrite(e *Event, key string, accepted lease.Token) {
 	reason := fmt.Sprintf("the store requires token %d or higher", accepted)
 	if w := l.lastWrite; w != nil && w.Token == cmp.Or(accepted, w.Token) {
 		reason = fmt.Sprintf("%s wrote at %s (%s)", w.writer(), e.format(w.At), w.Position)
-		e.others = []*lease.Client{w.session}
+		e.others = []*lease.ClientInfo{w.session}
 	}
 	e.Kind = StaleWrite
 	e.setClient(l.owners[e.Token])

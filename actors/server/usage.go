@@ -76,8 +76,8 @@ func mayBeReserved(req *pb.Request) bool {
 	return request.Is(req, request.Reserved) || req.GetAcquire() != nil
 }
 
-// An account tracks one user's resource usage on this member.
-type account struct {
+// A userUsage tracks one user's resource usage on this member.
+type userUsage struct {
 	conns, watches, excessCalls gauge
 	calls                       [reservedCall + 1]gauge
 	// Reserved calls use reservedBytes once sharedBytes is full. Other calls never use
@@ -90,22 +90,22 @@ type account struct {
 	rejections             *rate.Limiter
 }
 
-func (s *Server) accountOf(user string) *account {
-	a, ok := s.accounts.Load(user)
+func (s *Server) usageOf(user string) *userUsage {
+	a, ok := s.usage.Load(user)
 	if !ok {
 		turns := max(1, runtime.GOMAXPROCS(0)/2)
-		a, _ = s.accounts.LoadOrStore(user, &account{
+		a, _ = s.usage.LoadOrStore(user, &userUsage{
 			smallTurns: make(chan struct{}, turns),
 			largeTurns: make(chan struct{}, turns),
 			rejections: rate.NewLimiter(rejectionRate, rejectionRate),
 		})
 	}
-	return a.(*account)
+	return a.(*userUsage)
 }
 
 // inTurn waits for a slot in smallTurns or largeTurns and then calls f, which encodes or decodes a
 // message of the given size.
-func (a *account) inTurn(size int, f func()) {
+func (a *userUsage) inTurn(size int, f func()) {
 	turns := a.smallTurns
 	if size > smallBytes {
 		turns = a.largeTurns
@@ -132,20 +132,20 @@ func (g *gauge) tryAdd(n, limit int) bool {
 
 // A buffer accounts for memory that a call occupies. It is not safe for concurrent use.
 type buffer struct {
-	account  *account
-	limit    int // of each of the account's two byte gauges
+	usage    *userUsage
+	limit    int // of each of the user's two byte gauges
 	size     int
-	reserved int // the part of size that counts in account.reservedBytes
+	reserved int // the part of size that counts in usage.reservedBytes
 }
 
 // grow adds n bytes to b. It returns an error if b would exceed smallBytes and the user's buffers
-// are full. If reserved is set, b may also use the account's reservedBytes.
+// are full. If reserved is set, b may also use the user's reservedBytes.
 func (b *buffer) grow(n int, reserved bool) *pb.Error {
 	switch {
 	case b.size+n <= smallBytes:
-		b.account.sharedBytes.add(n)
-	case b.account.sharedBytes.tryAdd(n, b.limit):
-	case reserved && b.account.reservedBytes.tryAdd(n, b.limit):
+		b.usage.sharedBytes.add(n)
+	case b.usage.sharedBytes.tryAdd(n, b.limit):
+	case reserved && b.usage.reservedBytes.tryAdd(n, b.limit):
 		b.reserved += n
 	default:
 		return access.OverloadError("buffered_bytes", b.limit)
@@ -156,18 +156,18 @@ func (b *buffer) grow(n int, reserved bool) *pb.Error {
 
 // force adds n bytes without checking the limit.
 func (b *buffer) force(n int) {
-	b.account.sharedBytes.add(n)
+	b.usage.sharedBytes.add(n)
 	b.size += n
 }
 
-// moveTo transfers all bytes to another buffer of the same account.
+// moveTo transfers all bytes to another buffer of the same user.
 func (b *buffer) moveTo(other *buffer) {
 	other.size, other.reserved = other.size+b.size, other.reserved+b.reserved
 	b.size, b.reserved = 0, 0
 }
 
 func (b *buffer) release() {
-	b.account.sharedBytes.add(b.reserved - b.size)
-	b.account.reservedBytes.add(-b.reserved)
+	b.usage.sharedBytes.add(b.reserved - b.size)
+	b.usage.reservedBytes.add(-b.reserved)
 	b.size, b.reserved = 0, 0
 }

@@ -9,28 +9,28 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// An entry is a lease or request in one of a lock's lists.
-type entry struct {
-	lease.Lease
-	prev, next *entry
+// A node is a lease or request in one of a lock's lists.
+type node struct {
+	lease.Entry
+	prev, next *node
 	number     int32 // see list.position; differences are correct even if it wraps
 	heapIndex  int32 // in Lock.deadlines
 }
 
-// newEntry returns the entry for a client's new lease or request. The caller must add it to the
+// newNode returns the node for a client's new lease or request. The caller must add it to the
 // queue or the holders.
-func (l *Lock) newEntry(x lease.Lease) *entry {
+func (l *Lock) newNode(x lease.Entry) *node {
 	e := l.spare
 	if e == nil {
-		e = new(entry)
+		e = new(node)
 	}
 	l.spare = nil
-	e.Lease = x
+	e.Entry = x
 	l.byClient.Add(x.Client, e)
 	return e
 }
 
-func (l *Lock) addHolder(e *entry) {
+func (l *Lock) addHolder(e *node) {
 	l.holders.push(e)
 	heap.Push(&l.deadlines, e)
 	if e.Limit != 0 {
@@ -38,8 +38,8 @@ func (l *Lock) addHolder(e *entry) {
 	}
 }
 
-// remove deletes a lease or request, and keeps its entry for reuse.
-func (l *Lock) remove(e *entry) {
+// remove deletes a lease or request, and keeps its node for reuse.
+func (l *Lock) remove(e *node) {
 	if e.Granted() {
 		l.holders.remove(e)
 		heap.Remove(&l.deadlines, int(e.heapIndex))
@@ -50,12 +50,12 @@ func (l *Lock) remove(e *entry) {
 		l.queue.remove(e)
 	}
 	l.byClient.Delete(e.Client)
-	*e = entry{}
+	*e = node{}
 	l.spare = e
 }
 
-// find returns the entry of a client, or nil. If token is not zero, the entry must have that token.
-func (l *Lock) find(client *lease.Client, token lease.Token) *entry {
+// find returns the node of a client, or nil. If token is not zero, the node must have that token.
+func (l *Lock) find(client *lease.ClientInfo, token lease.Token) *node {
 	found := l.byClient.Get(client)
 	if found == nil {
 		return nil
@@ -67,14 +67,14 @@ func (l *Lock) find(client *lease.Client, token lease.Token) *entry {
 	return e
 }
 
-// A list is a doubly linked list of entries.
+// A list is a doubly linked list of nodes.
 type list struct {
-	first, last *entry
+	first, last *node
 	len         int32
-	hasGaps     bool // an entry was removed from the middle since the last renumbering
+	hasGaps     bool // a node was removed from the middle since the last renumbering
 }
 
-func (l *list) push(e *entry) {
+func (l *list) push(e *node) {
 	e.prev = l.last
 	e.next = nil
 	if l.last != nil {
@@ -88,7 +88,7 @@ func (l *list) push(e *entry) {
 	l.len++
 }
 
-func (l *list) remove(e *entry) {
+func (l *list) remove(e *node) {
 	if e.prev != nil && e.next != nil {
 		l.hasGaps = true
 	}
@@ -106,9 +106,9 @@ func (l *list) remove(e *entry) {
 }
 
 // position returns the position of e, starting at 1. Every poll of every waiter calls it, so it
-// must be fast. The entries are numbered consecutively, which makes the position a subtraction. The
+// must be fast. The nodes are numbered consecutively, which makes the position a subtraction. The
 // list is walked only to renumber it after a removal from the middle.
-func (l *list) position(e *entry) int {
+func (l *list) position(e *node) int {
 	if e == l.last {
 		return int(l.len)
 	}
@@ -121,20 +121,20 @@ func (l *list) position(e *entry) int {
 	return int(e.number-l.first.number) + 1
 }
 
-// appendTo appends copies of the first limit entries to leases, and returns the result.
-func (l *list) appendTo(leases []lease.Lease, limit int) []lease.Lease {
+// appendTo appends copies of the first limit nodes to leases, and returns the result.
+func (l *list) appendTo(leases []lease.Entry, limit int) []lease.Entry {
 	n := min(max(limit, 0), int(l.len))
 	leases = slices.Grow(leases, n)
 	e := l.first
 	for range n {
-		leases = append(leases, e.Lease)
+		leases = append(leases, e.Entry)
 		e = e.next
 	}
 	return leases
 }
 
 // A deadlineHeap orders leases by deadline and then by token. It implements heap.Interface.
-type deadlineHeap []*entry
+type deadlineHeap []*node
 
 func (h deadlineHeap) Len() int { return len(h) }
 
@@ -152,7 +152,7 @@ func (h deadlineHeap) Swap(i, j int) {
 }
 
 func (h *deadlineHeap) Push(x any) {
-	e := x.(*entry)
+	e := x.(*node)
 	e.heapIndex = int32(len(*h))
 	*h = append(*h, e)
 }
