@@ -2,9 +2,9 @@ package durable
 
 import (
 	"bytes"
+	"compress/gzip"
 	"errors"
 	"maps"
-	"os"
 	"path/filepath"
 	"testing"
 	"testing/synctest"
@@ -135,6 +135,17 @@ func TestA4_RestoreInvalidatesEarlierRevisions(t *testing.T) {
 	}
 }
 
+// backupInFormat returns a backup of an empty state whose header names the given format.
+func backupInFormat(t *testing.T, format uint32) []byte {
+	state := machine.NewLive().Snapshot()
+	defer state.Close()
+	var backup bytes.Buffer
+	zip := gzip.NewWriter(&backup)
+	must(t, writeSnapshot(t.Context(), zip, &pb.SnapshotHeader{Format: format}, state))
+	must(t, zip.Close())
+	return backup.Bytes()
+}
+
 func TestRestoreRefusesBadInput(t *testing.T) {
 	t.Parallel()
 	m := start(t, tempDir(t), Options{})
@@ -142,9 +153,7 @@ func TestRestoreRefusesBadInput(t *testing.T) {
 	var buf bytes.Buffer
 	must(t, m.Backup(t.Context(), &buf))
 	backup, dir := buf.Bytes(), tempDir(t)
-	old, err := os.ReadFile("testdata/format1.backup") // written by the last version without sessions
-	must(t, err)
-	wantError(t, restore(dir, old, 0), upgradeHint)
+	wantError(t, restore(dir, backupInFormat(t, unknownFormat), 0), "invalid backup: "+unknownFormatError)
 	wantError(t, restore(dir, backup, -1), "floor")
 	wantError(t, restore(dir, backup, 1<<62), "floor")
 	for size := range backup {

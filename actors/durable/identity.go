@@ -18,18 +18,18 @@ import (
 )
 
 // formatVersion is the version of the data directory, of backups and of the protocol between
-// members. Format 1 had no sessions.
+// members.
 const formatVersion = 2
 
+// checkFormat returns an error unless this program supports the format. The caller adds the file or
+// the member that uses it.
 func checkFormat(version uint32) error {
-	switch {
-	case version == 0:
+	if version == 0 {
 		return errors.New("the format version is missing")
-	case version < formatVersion:
-		return fmt.Errorf("format %d is from an older lkactor and is no longer supported; start a new data "+
-			"directory with 'lkactor serve --token-floor auto', after stopping all jobs", version)
-	case version > formatVersion:
-		return fmt.Errorf("format %d is from a newer lkactor; upgrade this one", version)
+	}
+	if version != formatVersion {
+		return fmt.Errorf("unsupported format %[1]d: this lkactor supports only format %[2]d; "+
+			"use a release that supports format %[1]d", version, formatVersion)
 	}
 	return nil
 }

@@ -128,7 +128,7 @@ func (c *cluster) impersonate(name, line string) {
 	}()
 }
 
-const format1Response = `{"lkactor_members":1,"member":{"lkactor_member":1,"name":"b","id":"b/01"},"rules":1}`
+const unknownFormatResponse = `{"lkactor_members":7,"member":{"lkactor_member":7,"name":"b","id":"b/01"}}`
 
 func TestBootstrapExplainsMisconfiguration(t *testing.T) {
 	t.Parallel()
@@ -142,8 +142,8 @@ func TestBootstrapExplainsMisconfiguration(t *testing.T) {
 			c.floor = 1000
 			c.start("b").wantWaiting(`member "a" has the token floor 0, but this member has 1000`)
 		}, `member "b" has the token floor 1000, but this member has 0`},
-		"not a member": {func(c *cluster) { c.impersonate("b", "HTTP/1.1 400 Bad Request") }, "a member's port"},
-		"older format": {func(c *cluster) { c.impersonate("b", format1Response) }, upgradeHint},
+		"not a member":   {func(c *cluster) { c.impersonate("b", "HTTP/1.1 400 Bad Request") }, "a member's port"},
+		"unknown format": {func(c *cluster) { c.impersonate("b", unknownFormatResponse) }, unknownFormatError},
 		"wrong address": {func(c *cluster) {
 			c.addresses = map[string]string{"b": address("d"), "c": address("b")}
 			c.start("c")
@@ -162,21 +162,21 @@ func TestBootstrapExplainsMisconfiguration(t *testing.T) {
 	}
 }
 
-func TestOldMemberCannotJoin(t *testing.T) {
+func TestMemberWithUnknownFormatCannotJoin(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newStoppedCluster(t, "a")
 		m := c.startAlone("a")
-		c.impersonate("b", format1Response)
-		wantError(t, c.leader().AddMember(t.Context(), "b", address("b")), upgradeHint)
+		c.impersonate("b", unknownFormatResponse)
+		wantError(t, c.leader().AddMember(t.Context(), "b", address("b")), address("b")+": "+unknownFormatError)
 		equal(t, "members", m.memberList(), "a")
 
 		for _, p := range []purpose{purposeRaft, purposeCalls, purposeStatus, purposeJoin} {
 			conn, err := node{c.network, address("b")}.Dial(address("a"), time.Second)
 			must(t, err)
 			from := memberIdentity{Name: "b", Cluster: m.identity().Cluster}
-			_, err = handshake(conn, &handshakeRequest{Format: 1, From: from, Purpose: p})
-			wantError(t, err, upgradeHint)
+			_, err = handshake(conn, &handshakeRequest{Format: unknownFormat, From: from, Purpose: p})
+			wantError(t, err, `member "a" rejects "b": `+unknownFormatError)
 		}
 	})
 }

@@ -1,7 +1,6 @@
 package durable
 
 import (
-	"archive/zip"
 	"fmt"
 	"io/fs"
 	"log/slog"
@@ -16,7 +15,11 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-const upgradeHint = "lkactor serve --token-floor auto"
+const (
+	unknownFormat      = 7
+	unknownFormatError = "unsupported format 7: this lkactor supports only format 2; " +
+		"use a release that supports format 7"
+)
 
 // readTree returns the mode and content of everything in a directory, by path.
 func readTree(t *testing.T, dir string) map[string]string {
@@ -55,12 +58,12 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		must(t, err)
 		t.Cleanup(func() { must(t, j.Close()) })
 	}
-	format1 := func(t *testing.T, dir string) {
-		archive, err := zip.OpenReader("testdata/format1.zip") // written by the last version without sessions
-		must(t, err)
-		defer archive.Close()
-		must(t, os.CopyFS(dir, archive))
-		wantError(t, verify(dir), upgradeHint)
+	inFormat := func(format int) setup {
+		return func(t *testing.T, dir string) {
+			used(t, dir)
+			with(identityFile, fmt.Sprintf(`{"lkactor_member":%d,"unknown_field":1}`, format))(t, dir)
+			wantError(t, verify(dir), filepath.Join(dir, identityFile)+": unsupported format")
+		}
 	}
 	clusterMember := func(t *testing.T, dir string) {
 		c := newCluster(t, Options{})
@@ -89,8 +92,8 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		want    string
 	}{
 		"another member":   {used, Options{Member: "b"}, `belongs to member "a", not "b"; set Options.Member`},
-		"older format":     {format1, Options{History: true}, upgradeHint},
-		"newer format":     {with(identityFile, `{"lkactor_member":7}`), Options{}, "format 7 is from a newer"},
+		"higher format":    {inFormat(unknownFormat), Options{History: true}, "member.json: " + unknownFormatError},
+		"lower format":     {inFormat(formatVersion - 1), Options{History: true}, "member.json: unsupported format"},
 		"foreign file":     {with("notes.txt", "x"), Options{}, "contains notes.txt"},
 		"missing log":      {without(logFile), Options{}, "replace this member or restore a backup"},
 		"missing identity": {without(identityFile), Options{}, "no member.json; choose an empty directory"},

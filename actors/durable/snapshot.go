@@ -19,12 +19,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-const (
-	// maxRecordBytes is protobuf's limit for a message. A record holds all the values of its lock.
-	maxRecordBytes = math.MaxInt32
-	// oldSnapshotPrefix starts the snapshots and backups of format 1.
-	oldSnapshotPrefix = `{"lkactor_state":`
-)
+// maxRecordBytes is protobuf's limit for a message. A record holds all the values of its lock.
+const maxRecordBytes = math.MaxInt32
 
 // snapshot writes the state to disk and deletes the log entries that precede the previous snapshot.
 // If ctx ends first, it continues in the background.
@@ -101,9 +97,6 @@ func writeSnapshot(ctx context.Context, out io.Writer, header *pb.SnapshotHeader
 // It raises the event revision to at least minRevision.
 func readSnapshot(in io.Reader, minRevision uint64) (*pb.SnapshotHeader, *machine.Machine, error) {
 	r := bufio.NewReader(in)
-	if prefix, _ := r.Peek(len(oldSnapshotPrefix)); string(prefix) == oldSnapshotPrefix {
-		return nil, nil, checkFormat(1)
-	}
 	header := new(pb.SnapshotHeader)
 	if err := protodelim.UnmarshalFrom(r, header); err != nil {
 		return nil, nil, fmt.Errorf("reading snapshot header: %w", err)

@@ -35,16 +35,9 @@ const (
 	maxLineBytes = 1 << 30
 )
 
-var (
-	// errOldFormat is returned for a file that was written before sessions existed.
-	errOldFormat = errors.New("this history file has an old format, which only the lkactor version that wrote it " +
-		"can read; to upgrade that server, start a new data directory with 'lkactor serve --token-floor N', " +
-		"where N is well above the highest token in use")
-
-	// ErrTruncated is returned if the last line is incomplete, as it may be while the server is
-	// running or after a crash.
-	ErrTruncated = errors.New("the last line is incomplete")
-)
+// ErrTruncated is returned if the last line is incomplete, as it may be while the server is running
+// or after a crash.
+var ErrTruncated = errors.New("the last line is incomplete")
 
 type header struct {
 	Version int    `json:"lkactor"`
@@ -192,10 +185,9 @@ func (r *Reader) readHeader() error {
 	switch err := json.Unmarshal(line, &h); {
 	case err != nil || h.Version < 1:
 		return errors.New("not a history file: the header is missing")
-	case h.Version < version:
-		return errOldFormat
-	case h.Version > version:
-		return fmt.Errorf("history format %d is not supported; upgrade lkactor", h.Version)
+	case h.Version != version:
+		return fmt.Errorf("unsupported history format %[1]d: this lkactor supports only format %[2]d; "+
+			"use a release that supports format %[1]d", h.Version, version)
 	}
 	return nil
 }

@@ -111,8 +111,8 @@ func TestInvalidFiles(t *testing.T) {
 	for _, test := range []struct{ text, want string }{
 		{"", "file:1: not a history file"},
 		{`["inspect",0,"L"]`, "file:1: not a history file"},
-		{`{"lkactor":1,"unit":"ns"}`, "file:1: .*lkactor serve --token-floor N"},
-		{`{"lkactor":3}`, "file:1: .*upgrade lkactor"},
+		{`{"lkactor":1}`, "file:1: unsupported history format 1"},
+		{`{"lkactor":3}`, "file:1: unsupported history format 3: .*use a release that supports format 3"},
 		{header, "file:2: .*unexpected EOF"},
 		{header + `{"engine":{"clusterVersion":1,"lockCount":1}}` + "\n" + commands, "file:3: reading snapshot"},
 		{start + "\n" + `{"typo":1}` + "\n", "file:4: .*typo"},
