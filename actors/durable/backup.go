@@ -117,8 +117,8 @@ func restoredFloor(setting lease.Token, header *pb.SnapshotHeader, state *machin
 	return floor, nil
 }
 
-// backupTime returns the later of the times of a backup and of its last command. Older backups have
-// only the second, and the two may come from different machines.
+// backupTime returns the later of the times of a backup and of its last command. The first is
+// optional, and the two may come from different machines.
 func backupTime(header *pb.SnapshotHeader, state *machine.Machine) time.Time {
 	taken := header.BackupTime.AsTime()
 	if epoch := state.Epoch(); epoch != nil {

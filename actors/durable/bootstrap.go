@@ -174,12 +174,10 @@ func (j *Journal) pollPeers() (leader string, reason error) {
 			return memberName(peer.Leader), notAdded
 		case !maps.Equal(peer.Members, c.Members):
 			reason = differentListError(name, peer)
-		case peer.TokenFloor == nil && floor != 0:
-			reason = fmt.Errorf("member %q runs an older lkactor, which does not report its token floor; upgrade it", name)
-		case peer.TokenFloor != nil && *peer.TokenFloor != floor:
+		case peer.TokenFloor != floor:
 			// Only the first leader's setting would apply to the first tokens (E4).
 			reason = fmt.Errorf("member %q has the token floor %s, but this member has %s; give all members the same "+
-				"one (--token-floor)", name, formatFloor(*peer.TokenFloor), formatFloor(floor))
+				"one (--token-floor)", name, formatFloor(peer.TokenFloor), formatFloor(floor))
 		default:
 			initial = append(initial, raft.Server{ID: peer.Member.ID, Address: raftAddress(peer.Member.ID, address)})
 			agreed = agreed && peer.Member.Cluster == self.Cluster

@@ -9,7 +9,8 @@ import (
 )
 
 // The JSON files of a data directory end with the field "checksum", which is the CRC-32 of the
-// bytes before it. Raft and older versions ignore that field, and older files do not have it.
+// bytes before it. Raft ignores that field. A file without it is valid too, because Raft writes a
+// snapshot's metadata before the checksum is added.
 const (
 	checksumField  = `,"checksum":`
 	checksumFormat = checksumField + "\"%08x\"}\n"

@@ -61,7 +61,7 @@ func TestCorruptSnapshotMetadataFallsBackToPrevious(t *testing.T) {
 	t.Parallel()
 	for name, edit := range map[string]func([]byte) []byte{
 		"with a checksum":    raiseIndex,
-		"from older version": func(data []byte) []byte { return raiseIndex(removeChecksum(data)) },
+		"without a checksum": func(data []byte) []byte { return raiseIndex(removeChecksum(data)) },
 	} {
 		runBubble(t, name, func(t *testing.T) {
 			m := start(t, tempDir(t), Options{})

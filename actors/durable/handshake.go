@@ -57,8 +57,8 @@ type handshakeResponse struct {
 	Version uint32            `json:"version"` // the newest cluster version that the responder supports
 	Time    time.Time         `json:"time"`    // the responder's wall clock
 
-	Stored     Position     `json:"stored"`      // where the responder's log ended when it started
-	TokenFloor *lease.Token `json:"token_floor"` // the responder's setting; nil from older versions
+	Stored     Position    `json:"stored"`      // where the responder's log ended when it started
+	TokenFloor lease.Token `json:"token_floor"` // the responder's setting
 
 	Problem string     `json:"problem,omitempty"` // see Journal.problem
 	Stall   stall      `json:"stall,omitzero"`
@@ -147,7 +147,7 @@ func (j *Journal) answerHandshake(req *handshakeRequest) *handshakeResponse {
 		Time:    time.Now(),
 
 		Stored:     j.stored.end,
-		TokenFloor: new(j.replica.TokenFloor()),
+		TokenFloor: j.replica.TokenFloor(),
 	}
 	if j.hasJoined() {
 		_, resp.Leader = j.raft.LeaderWithID()

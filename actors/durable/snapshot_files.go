@@ -74,7 +74,7 @@ func (s *storedSnapshot) decode(data []byte) error {
 	if err := decodeChecked(data, &s.meta); err != nil {
 		return err
 	}
-	// This also protects the position in older files, which have no checksum.
+	// This also protects the position in a file that has no checksum.
 	matchesName := s.meta.ID == name && s.meta.Term == s.Term && s.meta.Index == s.Index
 	if !matchesName {
 		return errors.New("it does not match the directory's name")
@@ -134,7 +134,7 @@ func checkNewestSnapshot(dataDir string, self memberIdentity, snapshots []stored
 }
 
 // addMetaChecksum adds a checksum to the metaFile that Raft has written in dir. After a crash
-// before that, the file is like one from an older version.
+// before that, the file is valid but has no checksum.
 func addMetaChecksum(dir string) error {
 	path := filepath.Join(dir, metaFile)
 	data, err := os.ReadFile(path)
