@@ -96,9 +96,6 @@ func (m *Machine) applyRequest(req *pb.Request, newSessionID string) *pb.Respons
 	if err := request.Validate(req); err != nil {
 		return err.Response()
 	}
-	if err := m.checkNewerRules(req); err != nil {
-		return err.Response()
-	}
 	switch op := req.Op.(type) {
 	case *pb.Request_OpenSession:
 		return m.openSession(op.OpenSession, newSessionID)

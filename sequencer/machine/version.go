@@ -10,12 +10,6 @@ import (
 // lower version is in force. Members are upgraded one at a time and must always agree.
 const ClusterVersion = 1
 
-// checkNewerRules applies the checks that depend on the version in force, m.live.version. It must
-// reject a request that a later version introduced. There are no such checks yet.
-func (m *Machine) checkNewerRules(req *pb.Request) *pb.Error {
-	return nil
-}
-
 func checkVersion(version uint32) *pb.Error {
 	if version > ClusterVersion {
 		return request.Invalid("cluster_version", "is %d, but this program supports only up to %d; upgrade lkactor",

@@ -28,26 +28,33 @@ func build(t *testing.T, flags ...string) string {
 // the lock "retired".
 func buildNextRelease(t *testing.T) string {
 	t.Helper()
-	const original = "../../../sequencer/machine/version.go"
-	data, err := os.ReadFile(original)
+	const dir = "../../../sequencer/machine/"
+	const version = "const ClusterVersion = "
+	const applyRequest = "applyRequest(req *pb.Request, newSessionID string) *pb.Response {"
+	const newRule = `
+		if m.live.version == ClusterVersion && req.GetAcquire().GetLock() == "retired" {
+			return request.Invalid("lock", "is retired").Response()
+		}`
+	data, err := json.Marshal(map[string]any{"Replace": map[string]string{
+		dir + "version.go": copyWithInsertion(t, dir+"version.go", version, "1 + "),
+		dir + "live.go":    copyWithInsertion(t, dir+"live.go", applyRequest, newRule),
+	}})
 	check(t, err)
-	source := string(data)
-	for after, insert := range map[string]string{
-		"const ClusterVersion = ": "1 + ",
-		"checkNewerRules(req *pb.Request) *pb.Error {": `
-			if m.live.version == ClusterVersion && req.GetAcquire().GetLock() == "retired" {
-				return request.Invalid("lock", "is retired")
-			}`,
-	} {
-		if !strings.Contains(source, after) {
-			t.Fatalf("%s does not contain %q", original, after)
-		}
-		source = strings.Replace(source, after, after+insert, 1)
-	}
-	patched, overlay := filepath.Join(t.TempDir(), "version.go"), filepath.Join(t.TempDir(), "overlay.json")
-	check(t, os.WriteFile(patched, []byte(source), 0o666))
-	data, err = json.Marshal(map[string]any{"Replace": map[string]string{original: patched}})
-	check(t, err)
+	overlay := filepath.Join(t.TempDir(), "overlay.json")
 	check(t, os.WriteFile(overlay, data, 0o666))
 	return build(t, "-overlay", overlay)
+}
+
+// copyWithInsertion returns the path of a copy of a file in which text follows the first marker.
+func copyWithInsertion(t *testing.T, path, marker, text string) string {
+	t.Helper()
+	data, err := os.ReadFile(path)
+	check(t, err)
+	before, after, found := strings.Cut(string(data), marker)
+	if !found {
+		t.Fatalf("%s does not contain %q", path, marker)
+	}
+	patched := filepath.Join(t.TempDir(), filepath.Base(path))
+	check(t, os.WriteFile(patched, []byte(before+marker+text+after), 0o666))
+	return patched
 }
