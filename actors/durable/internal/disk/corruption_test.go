@@ -3,6 +3,7 @@ package disk
 import (
 	"errors"
 	"os"
+	"slices"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -35,7 +36,7 @@ func useCorrupt(path string, want []*raft.Log) error {
 		if err := s.StoreLogs(next); err != nil {
 			return err
 		}
-		want = append(want[:len(want):len(want)], next...)
+		want = append(slices.Clip(want), next...)
 	}
 	return nil
 }

@@ -28,6 +28,7 @@ func TestCrashDuringCommit(t *testing.T) {
 	if err := s.SetUint64([]byte("CurrentTerm"), 8); err != nil {
 		t.Fatal(err)
 	}
+
 	commits := []struct {
 		name          string
 		commit        func() error
@@ -56,23 +57,28 @@ func TestCrashDuringCommit(t *testing.T) {
 // of their pages to try.
 func checkCrashes(t *testing.T, name string, before, after []byte, mixes int, acknowledged, committed []*raft.Log) {
 	t.Helper()
-	path, size := newPath(t), os.Getpagesize()
+	path := newPath(t)
+	size := os.Getpagesize()
 	if len(after) > len(before) { // bbolt grows the file before it writes
 		before = append(slices.Clone(before), make([]byte, len(after)-len(before))...)
 	}
-	meta, data := -1, []int(nil)
+
+	meta := -1     // the offset of the changed meta page
+	var data []int // the offsets of the changed data pages
 	for at := 0; at < len(after); at += size {
-		switch {
-		case bytes.Equal(before[at:at+size], after[at:at+size]):
-		case at < 2*size:
+		if bytes.Equal(before[at:at+size], after[at:at+size]) {
+			continue
+		}
+		if at < 2*size {
 			meta = at
-		default:
+		} else {
 			data = append(data, at)
 		}
 	}
 	if meta < 0 || len(data) == 0 {
 		t.Fatalf("%s: the commit changed meta page %d and data pages %d, want both kinds", name, meta, data)
 	}
+
 	start := func(how string, file []byte, want []*raft.Log) {
 		t.Helper()
 		overwrite(t, path, file)
@@ -98,6 +104,7 @@ func checkCrashes(t *testing.T, name string, before, after []byte, mixes int, ac
 		}
 		return file
 	}
+
 	for only := range data {
 		start(fmt.Sprintf("page %d new", only), mix(func(i int) bool { return i == only }), acknowledged)
 		start(fmt.Sprintf("page %d old", only), mix(func(i int) bool { return i != only }), acknowledged)

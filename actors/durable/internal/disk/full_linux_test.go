@@ -20,6 +20,7 @@ func TestFullDisk(t *testing.T) {
 			t.Errorf("unmounting: %v", err)
 		}
 	}()
+
 	path := filepath.Join(mount, "raft.db")
 	var failure error
 	s, err := Open(path, Options{Failed: func(err error) { failure = err }})
@@ -28,11 +29,13 @@ func TestFullDisk(t *testing.T) {
 	}
 	stored := uint64(0)
 	for err == nil {
-		if err = s.StoreLogs(entries(stored+1, stored+10, 1)); err == nil {
+		err = s.StoreLogs(entries(stored+1, stored+10, 1))
+		if err == nil {
 			stored += 10
 		}
 	}
-	if !errors.Is(err, syscall.ENOSPC) || failure != err || s.Err() != err || stored == 0 {
+	reported := failure == err && s.Err() == err
+	if !errors.Is(err, syscall.ENOSPC) || !reported || stored == 0 {
 		t.Errorf("after %d entries got error %v and callback %v, want ENOSPC for both", stored, err, failure)
 	}
 	if err := s.SetUint64([]byte("CurrentTerm"), 2); err != failure {
@@ -41,6 +44,7 @@ func TestFullDisk(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := syscall.Mount("", mount, "", syscall.MS_REMOUNT, "size=2m"); err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,8 @@ import (
 // noSync returns options that disable syncs.
 func noSync() bbolt.Options {
 	o := boltOptions
-	o.NoSync, o.NoGrowSync = true, true
+	o.NoSync = true
+	o.NoGrowSync = true
 	return o
 }
 
@@ -38,7 +39,8 @@ func newPath(t testing.TB) string { return filepath.Join(t.TempDir(), "raft.db")
 func entries(from, to, term uint64) []*raft.Log {
 	var logs []*raft.Log
 	for i := from; i <= to; i++ {
-		logs = append(logs, &raft.Log{Index: i, Term: term, Data: fmt.Appendf(nil, "entry %d of term %d %0*d", i, term, i*37%900, i)})
+		data := fmt.Appendf(nil, "entry %d of term %d %0*d", i, term, i*37%900, i)
+		logs = append(logs, &raft.Log{Index: i, Term: term, Data: data})
 	}
 	return logs
 }
@@ -66,8 +68,10 @@ func content(s *Store) ([]*raft.Log, error) {
 
 func equalEntries(a, b []*raft.Log) bool {
 	return slices.EqualFunc(a, b, func(a, b *raft.Log) bool {
-		x, y := *a, *b
-		x.AppendedAt, y.AppendedAt = time.Time{}, time.Time{}
+		x := *a
+		y := *b
+		x.AppendedAt = time.Time{}
+		y.AppendedAt = time.Time{}
 		return a.AppendedAt.Equal(b.AppendedAt) && reflect.DeepEqual(x, y)
 	})
 }
@@ -123,12 +127,18 @@ func (f *faulty) call(name string, do func() error) error {
 }
 
 func (f *faulty) FirstIndex() (i uint64, err error) {
-	err = f.call("FirstIndex", func() error { i, err = f.backend.FirstIndex(); return err })
+	err = f.call("FirstIndex", func() error {
+		i, err = f.backend.FirstIndex()
+		return err
+	})
 	return i, err
 }
 
 func (f *faulty) LastIndex() (i uint64, err error) {
-	err = f.call("LastIndex", func() error { i, err = f.backend.LastIndex(); return err })
+	err = f.call("LastIndex", func() error {
+		i, err = f.backend.LastIndex()
+		return err
+	})
 	return i, err
 }
 
@@ -149,7 +159,10 @@ func (f *faulty) Set(k, v []byte) error {
 }
 
 func (f *faulty) Get(k []byte) (v []byte, err error) {
-	err = f.call("Get", func() error { v, err = f.backend.Get(k); return err })
+	err = f.call("Get", func() error {
+		v, err = f.backend.Get(k)
+		return err
+	})
 	return v, err
 }
 

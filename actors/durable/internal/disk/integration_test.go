@@ -17,7 +17,8 @@ import (
 // A flipped bit anywhere in the file is either reported as corruption or harmless.
 func TestFlippedBits(t *testing.T) {
 	t.Parallel()
-	path, o := newPath(t), noSync()
+	path := newPath(t)
+	o := noSync()
 	o.FreelistType = bbolt.FreelistArrayType // makes the file's layout deterministic
 	s, err := open(path, Options{}, o)
 	if err != nil {
@@ -26,13 +27,18 @@ func TestFlippedBits(t *testing.T) {
 	logs := entries(1, 60, 3)
 	store(t, s, logs[:30])
 	store(t, s, logs[30:])
-	if err := errors.Join(s.SetUint64([]byte("CurrentTerm"), 3), s.SetUint64([]byte(voteTerm), 3), s.Set([]byte(voteCandidate), []byte("a"))); err != nil {
+	err = errors.Join(
+		s.SetUint64([]byte("CurrentTerm"), 3),
+		s.SetUint64([]byte(voteTerm), 3),
+		s.Set([]byte(voteCandidate), []byte("a")),
+	)
+	if err != nil {
 		t.Fatal(err)
 	}
 	intact := readFile(t, path)
 	s.Close()
 
-	detected, harmless := 0, 0
+	var detected, harmless int
 	for bit := range bitsToFlip(intact) {
 		file := bytes.Clone(intact)
 		file[bit/8] ^= 1 << (bit % 8)

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"slices"
 
 	"github.com/hashicorp/raft"
 )
@@ -82,12 +83,14 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
 	}
-	first, last := logs[0].Index, logs[len(logs)-1].Index
+	first := logs[0].Index
+	last := logs[len(logs)-1].Index
 	for i, l := range logs {
 		if l.Index != first+uint64(i) {
 			return fmt.Errorf("entry %d cannot follow entry %d", l.Index, first+uint64(i)-1)
 		}
 	}
+
 	begin, end := s.bounds()
 	if end != 0 && first <= end {
 		return fmt.Errorf("cannot append entry %d: the log already ends at %d", first, end)
@@ -98,6 +101,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 			return err
 		}
 	}
+
 	sealed := seal(logs)
 	err := s.write(change{
 		do: func() error {
@@ -169,18 +173,8 @@ func (s *Store) forgetFrom(from uint64) {
 func (s *Store) compact(to uint64) error {
 	for more := true; more; {
 		err := s.write(change{do: func() error {
-			s.mu.Lock()
-			from, end := s.first, min(to, s.first+maxCompactEntries-1)
-			if s.keep <= end {
-				end = s.keep - 1
-			}
-			more = from != 0 && from <= end && end < s.last
-			if more {
-				// Update s.first before deleting, so that readers do not mistake the missing
-				// entries for corruption.
-				s.first = end + 1
-			}
-			s.mu.Unlock()
+			var from, end uint64
+			from, end, more = s.forgetBatch(to)
 			if !more {
 				return nil
 			}
@@ -196,13 +190,31 @@ func (s *Store) compact(to uint64) error {
 	return nil
 }
 
+// forgetBatch hides the next batch of entries up to index to, so that readers do not mistake their
+// deletion for corruption. It returns the batch's range, and reports whether there is one.
+func (s *Store) forgetBatch(to uint64) (from, end uint64, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	from = s.first
+	end = min(to, s.first+maxCompactEntries-1)
+	if s.keep <= end {
+		end = s.keep - 1
+	}
+	if from == 0 || from > end || end >= s.last {
+		return 0, 0, false
+	}
+	s.first = end + 1
+	return from, end, true
+}
+
 // seal returns copies of the entries with a checksum appended to Extensions. It cannot modify the
 // originals, which Raft shares with other goroutines.
 func seal(logs []*raft.Log) []*raft.Log {
-	copies, sealed := make([]raft.Log, len(logs)), make([]*raft.Log, len(logs))
+	copies := make([]raft.Log, len(logs))
+	sealed := make([]*raft.Log, len(logs))
 	for i, l := range logs {
 		copies[i] = *l
-		copies[i].Extensions = binary.BigEndian.AppendUint32(l.Extensions[:len(l.Extensions):len(l.Extensions)], sum(l))
+		copies[i].Extensions = binary.BigEndian.AppendUint32(slices.Clip(l.Extensions), sum(l))
 		sealed[i] = &copies[i]
 	}
 	return sealed
@@ -215,7 +227,8 @@ func unseal(index uint64, l *raft.Log) error {
 		return fmt.Errorf("%w: entry %d: wrong index or missing checksum", ErrCorrupt, index)
 	}
 	want := binary.BigEndian.Uint32(l.Extensions[n:])
-	if l.Extensions = l.Extensions[:n:n]; n == 0 {
+	l.Extensions = l.Extensions[:n:n]
+	if n == 0 {
 		l.Extensions = nil
 	}
 	if sum(l) != want {

@@ -101,8 +101,11 @@ func openStore(path string, o Options, b bbolt.Options, deadline time.Time) (*St
 	return s, nil
 }
 
+// boltTimeout returns the time until deadline. It is never zero, which bbolt takes as no timeout.
+func boltTimeout(deadline time.Time) time.Duration { return max(time.Until(deadline), time.Nanosecond) }
+
 func openBolt(path string, o bbolt.Options, deadline time.Time) (b *raftboltdb.BoltStore, err error) {
-	o.Timeout = max(time.Until(deadline), time.Nanosecond) // zero means no timeout
+	o.Timeout = boltTimeout(deadline)
 	err = protect(func() error {
 		b, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &o, NoSync: o.NoSync})
 		return err

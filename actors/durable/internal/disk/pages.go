@@ -67,22 +67,12 @@ func checkPages(path string, deadline time.Time) error {
 	if info, err := file.Stat(); err == nil && info.Size() == 0 {
 		return fmt.Errorf("%w: the file is empty", ErrCorrupt)
 	}
-	var lock *bbolt.DB
-	err = protect(func() (err error) {
-		lock, err = bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true, Timeout: max(time.Until(deadline), time.Nanosecond)})
-		return err
-	})
-	if errors.Is(err, bbolterrors.ErrTimeout) {
-		return ErrInUse
-	}
-	if errors.Is(err, bbolterrors.ErrInvalid) || errors.Is(err, bbolterrors.ErrChecksum) ||
-		errors.Is(err, bbolterrors.ErrVersionMismatch) {
-		return fmt.Errorf("%w: %v", ErrCorrupt, err)
-	}
+	lock, err := lockShared(path, deadline)
 	if err != nil {
 		return err
 	}
 	defer lock.Close()
+
 	r := &pageReader{file: file, pageSize: lock.Info().PageSize, seen: make(map[uint64]bool)}
 	root, err := r.newestRoot()
 	if err != nil {
@@ -97,6 +87,25 @@ func checkPages(path string, deadline time.Time) error {
 		err = corruptPage(root, "missing bucket")
 	}
 	return err
+}
+
+// lockShared opens the file read-only with bbolt, which takes a shared lock on it.
+func lockShared(path string, deadline time.Time) (*bbolt.DB, error) {
+	options := &bbolt.Options{ReadOnly: true, Timeout: boltTimeout(deadline)}
+	var db *bbolt.DB
+	err := protect(func() (err error) {
+		db, err = bbolt.Open(path, 0, options)
+		return err
+	})
+	switch {
+	case errors.Is(err, bbolterrors.ErrTimeout):
+		return nil, ErrInUse
+	case errors.Is(err, bbolterrors.ErrInvalid),
+		errors.Is(err, bbolterrors.ErrChecksum),
+		errors.Is(err, bbolterrors.ErrVersionMismatch):
+		return nil, fmt.Errorf("%w: %v", ErrCorrupt, err)
+	}
+	return db, err
 }
 
 func corruptPage(id uint64, what string) error {
@@ -117,27 +126,36 @@ func (r *pageReader) newestRoot() (root uint64, err error) {
 		if _, err := r.file.ReadAt(meta, int64(id)*int64(r.pageSize)+headerBytes); err != nil {
 			return 0, err
 		}
-		if native.Uint32(meta) != boltMagic || native.Uint32(meta[4:]) != boltVersion ||
-			int(native.Uint32(meta[8:])) != r.pageSize {
+		magic := native.Uint32(meta)
+		version := native.Uint32(meta[4:])
+		pageSize := int(native.Uint32(meta[8:]))
+		if magic != boltMagic || version != boltVersion || pageSize != r.pageSize {
 			return 0, corruptPage(id, "invalid magic number, version or page size")
 		}
 		if !validMeta(meta) {
 			torn = append(torn, meta)
-		} else if transaction := native.Uint64(meta[48:]); r.pages == 0 || transaction > newest {
-			newest, root, r.pages = transaction, native.Uint64(meta[16:]), native.Uint64(meta[40:])
+			continue
+		}
+		if r.pages == 0 || transactionID(meta) > newest {
+			newest = transactionID(meta)
+			root = native.Uint64(meta[16:])
+			r.pages = native.Uint64(meta[40:])
 		}
 	}
+
 	for _, meta := range torn {
 		for bit := range metaBytes * 8 {
 			meta[bit/8] ^= 1 << (bit % 8)
-			if validMeta(meta) && native.Uint64(meta[48:]) > newest {
-				return 0, corruptPage(native.Uint64(meta[48:])%2, "flipped bit in the last commit")
+			if validMeta(meta) && transactionID(meta) > newest {
+				return 0, corruptPage(transactionID(meta)%2, "flipped bit in the last commit")
 			}
 			meta[bit/8] ^= 1 << (bit % 8)
 		}
 	}
 	return root, nil
 }
+
+func transactionID(meta []byte) uint64 { return native.Uint64(meta[48:]) }
 
 func validMeta(meta []byte) bool {
 	sum := fnv.New64a()
@@ -153,6 +171,7 @@ func (r *pageReader) page(id uint64, low, high []byte, visit visitor) error {
 	page := slices.Grow(r.spare, r.pageSize)[:r.pageSize]
 	r.spare = nil
 	defer func() { r.spare = page[:0] }()
+
 	if id < 2 || id >= r.pages {
 		return corruptPage(id, "out of range")
 	}
@@ -163,6 +182,7 @@ func (r *pageReader) page(id uint64, low, high []byte, visit visitor) error {
 	if native.Uint64(page) != id || id+overflow >= r.pages {
 		return corruptPage(id, "invalid header")
 	}
+
 	for i := id; i <= id+overflow; i++ {
 		if r.seen[i] {
 			return corruptPage(i, "referenced twice")
@@ -175,6 +195,7 @@ func (r *pageReader) page(id uint64, low, high []byte, visit visitor) error {
 			return corruptPage(id, err.Error())
 		}
 	}
+
 	used, err := r.elements(id, page, low, high, visit)
 	if err == nil && used <= len(page)-r.pageSize {
 		err = corruptPage(id, "unused overflow page")
@@ -182,13 +203,42 @@ func (r *pageReader) page(id uint64, low, high []byte, visit visitor) error {
 	return err
 }
 
+// An element is an entry in a page's table.
+type element struct {
+	offset      int // of the key, from the start of the element
+	keyLength   int
+	valueLength int    // only in a leaf page
+	flags       int    // only in a leaf page: 1 if the value is a bucket
+	child       uint64 // only in a branch page
+}
+
+func decodeElement(kind uint16, data []byte) element {
+	if kind == branchPage {
+		return element{
+			offset:    int(native.Uint32(data)),
+			keyLength: int(native.Uint32(data[4:])),
+			child:     native.Uint64(data[8:]),
+		}
+	}
+	return element{
+		flags:       int(native.Uint32(data)),
+		offset:      int(native.Uint32(data[4:])),
+		keyLength:   int(native.Uint32(data[8:])),
+		valueLength: int(native.Uint32(data[12:])),
+	}
+}
+
 // elements checks the elements of a page and their subtrees. It returns the page's size in bytes.
 func (r *pageReader) elements(id uint64, page, low, high []byte, visit visitor) (used int, err error) {
-	kind, count := native.Uint16(page[8:]), int(native.Uint16(page[10:]))
+	kind := native.Uint16(page[8:])
+	count := int(native.Uint16(page[10:]))
 	used = headerBytes + count*elementBytes
-	if kind != leafPage && kind != branchPage || used > len(page) || kind == branchPage && count == 0 {
+	knownKind := kind == leafPage || kind == branchPage
+	emptyBranch := kind == branchPage && count == 0
+	if !knownKind || emptyBranch || used > len(page) {
 		return 0, corruptPage(id, "invalid header")
 	}
+
 	type child struct {
 		id  uint64
 		key []byte
@@ -196,30 +246,32 @@ func (r *pageReader) elements(id uint64, page, low, high []byte, visit visitor) 
 	var children []child
 	for i := range count {
 		at := headerBytes + i*elementBytes
-		element := page[at : at+elementBytes]
-		var flags, start, keyLength, valueLength int
-		if kind == leafPage {
-			flags, start = int(native.Uint32(element)), int(native.Uint32(element[4:]))
-			keyLength, valueLength = int(native.Uint32(element[8:])), int(native.Uint32(element[12:]))
-		} else {
-			start, keyLength = int(native.Uint32(element)), int(native.Uint32(element[4:]))
-		}
-		if at+start != used || keyLength == 0 || used+keyLength+valueLength > len(page) || flags > 1 {
+		e := decodeElement(kind, page[at:at+elementBytes])
+		keyEnd := used + e.keyLength
+		valueEnd := keyEnd + e.valueLength
+		inPlace := at+e.offset == used && valueEnd <= len(page)
+		if !inPlace || e.keyLength == 0 || e.flags > 1 {
 			return 0, corruptPage(id, fmt.Sprintf("element %d is invalid", i))
 		}
-		key, value := page[used:used+keyLength], page[used+keyLength:used+keyLength+valueLength]
-		used += keyLength + valueLength
+		key := page[used:keyEnd]
+		value := page[keyEnd:valueEnd]
+		used = valueEnd
+
+		// Only the first key may equal low. After that, low is the previous key.
 		order := bytes.Compare(key, low)
-		if order < 0 || order == 0 && i > 0 || high != nil && bytes.Compare(key, high) >= 0 {
+		repeated := order == 0 && i > 0
+		tooHigh := high != nil && bytes.Compare(key, high) >= 0
+		if order < 0 || repeated || tooHigh {
 			return 0, corruptPage(id, fmt.Sprintf("element %d is out of order", i))
 		}
 		low = key
 		if kind == branchPage {
-			children = append(children, child{native.Uint64(element[8:]), key})
-		} else if err := visit(flags == 1, key, value); err != nil {
+			children = append(children, child{id: e.child, key: key})
+		} else if err := visit(e.flags == 1, key, value); err != nil {
 			return 0, err
 		}
 	}
+
 	for i, c := range children {
 		next := high
 		if i+1 < len(children) {
@@ -233,16 +285,21 @@ func (r *pageReader) elements(id uint64, page, low, high []byte, visit visitor) 
 }
 
 func (r *pageReader) bucket(isBucket bool, name string, value []byte) error {
-	visit := r.entry
-	if name == valueBucket {
+	var visit visitor
+	switch name {
+	case logBucket:
+		visit = r.entry
+	case valueBucket:
 		visit = r.value
-	} else if name != logBucket {
+	default:
 		return fmt.Errorf("%w: unknown bucket %q", ErrCorrupt, name)
 	}
 	if !isBucket || len(value) < bucketBytes {
 		return fmt.Errorf("%w: %q is not a bucket", ErrCorrupt, name)
 	}
-	root, inline := native.Uint64(value), value[bucketBytes:]
+
+	root := native.Uint64(value)
+	inline := value[bucketBytes:]
 	if root != 0 && len(inline) == 0 {
 		return r.page(root, nil, nil, visit)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
@@ -34,7 +35,7 @@ func (s *Store) Set(key, value []byte) error {
 		}
 		value = append(binary.BigEndian.AppendUint64(nil, term), value...)
 	}
-	record := binary.BigEndian.AppendUint32(value[:len(value):len(value)], valueSum(key, value))
+	record := binary.BigEndian.AppendUint32(slices.Clip(value), valueSum(key, value))
 	return s.write(change{do: func() error {
 		if err := s.backend.Set(key, record); err != nil {
 			return fmt.Errorf("storing %s: %w", key, err)
@@ -73,7 +74,8 @@ func (s *Store) GetUint64(key []byte) (uint64, error) {
 	if err != nil || value == nil {
 		return 0, err
 	}
-	if len(value) < 8 || len(value) > 8 && !vote {
+	hasExtraBytes := len(value) > 8 && !vote // a vote's term is followed by its candidate
+	if len(value) < 8 || hasExtraBytes {
 		return 0, fmt.Errorf("%s is not a number", key)
 	}
 	return binary.BigEndian.Uint64(value), nil

@@ -5,6 +5,7 @@ package disk
 import (
 	"errors"
 	"fmt"
+	"math"
 	"runtime/debug"
 	"sync"
 	"time"
@@ -75,12 +76,14 @@ func newStore(path string, b backend, o Options) (*Store, error) {
 		backend: b,
 		writing: make(chan struct{}, 1),
 		ended:   make(chan struct{}),
-		keep:    1<<64 - 1,
+		keep:    math.MaxUint64,
 	}
 	err := protect(func() (err error) {
-		if s.first, err = b.FirstIndex(); err == nil {
-			s.last, err = b.LastIndex()
+		s.first, err = b.FirstIndex()
+		if err != nil {
+			return err
 		}
+		s.last, err = b.LastIndex()
 		return err
 	})
 	if err != nil {
@@ -107,7 +110,8 @@ func (s *Store) Err() error {
 // Close waits for any write in progress and closes the file. The caller must shut Raft down first.
 func (s *Store) Close() error {
 	s.mu.Lock()
-	closed, failure := s.closed, s.err
+	closed := s.closed
+	failure := s.err
 	s.closed = true
 	if !closed && failure == nil {
 		close(s.ended)
@@ -116,6 +120,7 @@ func (s *Store) Close() error {
 	if closed {
 		return nil
 	}
+
 	done := make(chan error, 1)
 	go func() {
 		s.writing <- struct{}{}
@@ -124,6 +129,7 @@ func (s *Store) Close() error {
 		defer s.reading.Unlock()
 		done <- protect(s.backend.Close)
 	}()
+
 	var timeout <-chan time.Time
 	if failure != nil {
 		timeout = time.After(closeTimeout)
@@ -149,16 +155,18 @@ func (s *Store) usable() error {
 // fail records err unless the store has already failed, and returns the first failure.
 func (s *Store) fail(err error) error {
 	s.mu.Lock()
-	if s.err != nil || s.closed {
-		defer s.mu.Unlock()
-		if s.err != nil {
-			return s.err
-		}
+	if first := s.err; first != nil {
+		s.mu.Unlock()
+		return first
+	}
+	if s.closed {
+		s.mu.Unlock()
 		return err
 	}
 	err = fmt.Errorf("%s: %w", s.path, err)
 	s.err = err
 	s.mu.Unlock()
+
 	if s.options.Failed != nil {
 		s.options.Failed(err)
 	}
@@ -204,6 +212,7 @@ func (s *Store) write(c change) error {
 		end := s.options.Writing()
 		defer end()
 	}
+
 	err := s.try(func() error {
 		if s.options.BeforeWrite != nil {
 			if err := s.options.BeforeWrite(); err != nil {

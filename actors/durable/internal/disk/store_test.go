@@ -21,8 +21,11 @@ func TestStoreKeepsEntries(t *testing.T) {
 	if err := s.GetLog(1, new(raft.Log)); err != raft.ErrLogNotFound {
 		t.Errorf("GetLog in a new store = %v, want ErrLogNotFound", err)
 	}
+
 	logs := entries(1, 50, 3)
-	logs[4].Type, logs[5].Extensions, logs[6].Data = raft.LogBarrier, []byte("an extension"), nil
+	logs[4].Type = raft.LogBarrier
+	logs[5].Extensions = []byte("an extension")
+	logs[6].Data = nil
 	shared := *logs[5]
 	store(t, s, logs[:20])
 	if err := s.StoreLog(logs[20]); err != nil {
@@ -81,6 +84,7 @@ func TestCompactionDeletesInBatches(t *testing.T) {
 		logs = append(logs, &raft.Log{Index: i + 1, Term: 1})
 	}
 	store(t, s, logs)
+
 	deletions := 0
 	f.set(func(call string) error {
 		if call == "DeleteRange" {
@@ -94,6 +98,7 @@ func TestCompactionDeletesInBatches(t *testing.T) {
 			t.Errorf("Keep(%d): got %d deletions and error %v, want neither", keep, deletions, err)
 		}
 	}
+
 	s.Keep(3001)
 	if err := s.DeleteRange(1, 3400); err != nil {
 		t.Fatal(err)
@@ -176,6 +181,7 @@ func TestOpen(t *testing.T) {
 	if _, err := Open(path, Options{}); !errors.Is(err, ErrInUse) || !strings.Contains(err.Error(), path) {
 		t.Errorf("second Open = %v, want ErrInUse with the path", err)
 	}
+
 	if err := errors.Join(s.Close(), s.Close()); err != nil {
 		t.Error(err)
 	}
@@ -185,6 +191,7 @@ func TestOpen(t *testing.T) {
 	if err := verifyFile(path); err != nil {
 		t.Error(err)
 	}
+
 	if err := os.Truncate(path, 0); err != nil {
 		t.Fatal(err)
 	}
@@ -199,14 +206,24 @@ func TestFirstFailureIsFinal(t *testing.T) {
 		"StoreLogs":   func(s *Store) error { return s.StoreLogs(entries(6, 6, 1)) },
 		"DeleteRange": func(s *Store) error { return s.DeleteRange(5, 5) },
 		"Set":         func(s *Store) error { return s.Set([]byte("key"), nil) },
-		"Get":         func(s *Store) error { _, err := s.Get([]byte("key")); return err },
+		"Get": func(s *Store) error {
+			_, err := s.Get([]byte("key"))
+			return err
+		},
+	}
+	failures := []func() error{
+		func() error { return errInjected },
+		func() error { panic(errInjected) },
 	}
 	for name, first := range calls {
-		for _, fail := range []func() error{func() error { return errInjected }, func() error { panic(errInjected) }} {
+		for _, fail := range failures {
 			var reports, backendCalls int
 			s, backend := openFaulty(t, newPath(t), Options{Failed: func(error) { reports++ }})
 			store(t, s, entries(1, 5, 1))
-			backend.set(func(string) error { backendCalls++; return fail() })
+			backend.set(func(string) error {
+				backendCalls++
+				return fail()
+			})
 			failure := first(s)
 			for later, call := range calls {
 				if err := call(s); err == nil || err != failure {

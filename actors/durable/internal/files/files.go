@@ -88,10 +88,12 @@ type SyncWriter struct {
 func (w *SyncWriter) Write(data []byte) (total int, err error) {
 	for chunk := range slices.Chunk(data, SyncBytes) {
 		n, err := w.W.Write(chunk)
-		if err == nil && w.Written%SyncBytes+int64(n) >= SyncBytes {
+		unsynced := w.Written%SyncBytes + int64(n)
+		if err == nil && unsynced >= SyncBytes {
 			err = w.File.Sync()
 		}
-		total, w.Written = total+n, w.Written+int64(n)
+		total += n
+		w.Written += int64(n)
 		if err != nil {
 			return total, err
 		}

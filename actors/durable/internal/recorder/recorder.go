@@ -98,6 +98,7 @@ func Open(dir string, config Config) *Recorder {
 		finished: make(chan struct{}, 1),
 	}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
+
 	opened := make(chan struct{})
 	r.workers.Go(func() {
 		w := &writer{Recorder: r}
@@ -144,7 +145,8 @@ func (r *Recorder) openSegment() *segment {
 func (r *Recorder) StartFile(applied uint64, writeStart func(io.Writer) error, done func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.segments = append(r.segments, &segment{start: &fileStart{applied, writeStart, done}})
+	start := &fileStart{applied: applied, write: writeStart, done: done}
+	r.segments = append(r.segments, &segment{start: start})
 	r.applied = applied
 	wake(r.work)
 }
@@ -258,6 +260,7 @@ func (r *Recorder) nextStep() (step, bool) {
 	for len(r.segments) > 1 && r.segments[0].start == nil && r.segments[0].commands == 0 {
 		r.segments = slices.Delete(r.segments, 0, 1)
 	}
+
 	var next step
 	if len(r.segments) > 0 {
 		s := r.segments[0]
@@ -270,6 +273,7 @@ func (r *Recorder) nextStep() (step, bool) {
 		next.synced = r.syncRequest
 		r.syncRequest = nil
 	}
+
 	if next.start == nil && next.commands == 0 && next.synced == nil {
 		return step{}, false
 	}

@@ -72,7 +72,8 @@ func openWithWarnings(dir string) (*Recorder, *warnings) {
 func proposal(first, last uint64) *pb.Proposal {
 	p := &pb.Proposal{Applied: first - 1}
 	for n := first; n <= last; n++ {
-		p.Commands = append(p.Commands, &pb.Command{Time: int64(n), Kind: &pb.Command_Tick_{Tick: &pb.Command_Tick{}}})
+		tick := &pb.Command_Tick_{Tick: &pb.Command_Tick{}}
+		p.Commands = append(p.Commands, &pb.Command{Time: int64(n), Kind: tick})
 	}
 	return p
 }
@@ -116,7 +117,8 @@ func wantFiles(t *testing.T, dir string, want ...string) {
 		last := m.Stats().Applied
 		for cmd, err := r.Next(); err != io.EOF; cmd, err = r.Next() {
 			must(t, err)
-			if last++; uint64(cmd.Time) != last {
+			last++
+			if uint64(cmd.Time) != last {
 				t.Fatalf("%s:%d has command %d, want %d", path, r.Line(), cmd.Time, last)
 			}
 		}
@@ -160,7 +162,8 @@ func TestPowerFailureAtEveryByte(t *testing.T) {
 				must(t, os.WriteFile(path, torn, 0o600))
 				must(t, r.writeCheckpoint(checkpoint))
 				open(t, r.dir).Close()
-				wantFiles(t, r.dir, fmt.Sprint("1-", 2+bytes.Count(data[synced.Offset:i], []byte("\n"))))
+				intactLines := bytes.Count(data[synced.Offset:i], []byte("\n"))
+				wantFiles(t, r.dir, fmt.Sprint("1-", 2+intactLines))
 				run(t, r.dir, 3, 6)
 				wantFiles(t, r.dir, "1-6")
 			}
@@ -237,7 +240,8 @@ func TestStallLeavesAGap(t *testing.T) {
 func TestCloseDoesNotWaitForAStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, _ := openWithWarnings(tempDir(t))
-		defer stall(r, 0)()
+		proceed := stall(r, 0)
+		defer proceed()
 		r.Close()
 	})
 }

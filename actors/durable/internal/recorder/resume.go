@@ -54,14 +54,19 @@ func (w *writer) resume() error {
 			return err
 		}
 	}
+
 	// Even if that file cannot be continued, no new one may begin before it. Readers and the
 	// archiver rely on the last name being the newest file.
-	start := position{Applied: max(history.FirstCommand(newest), 1) - 1}
+	var start position
+	if first := history.FirstCommand(newest); first > 0 {
+		start.Applied = first - 1
+	}
 	w.end = start
 	if newest == "" || strings.HasSuffix(newest, history.CompressedSuffix) {
 		// Clear the checkpoint, because a new file may get the same name as a deleted one.
 		return w.writeCheckpoint(position{})
 	}
+
 	file, err := os.OpenFile(filepath.Join(w.dir, newest), os.O_RDWR, 0)
 	if err != nil {
 		return err
@@ -76,7 +81,8 @@ func (w *writer) resume() error {
 }
 
 func (w *writer) repair() (err error) {
-	if w.end, err = w.findEnd(w.file); err != nil {
+	w.end, err = w.findEnd(w.file)
+	if err != nil {
 		return err
 	}
 	if err := w.file.Truncate(w.end.Offset); err != nil {
@@ -93,11 +99,15 @@ func (r *Recorder) findEnd(file *os.File) (position, error) {
 		return end, err
 	}
 	data, _ := os.ReadFile(filepath.Join(r.dir, checkpointFile))
-	if json.Unmarshal(data, &end) != nil || end.File != info.Name() || end.Offset > info.Size() {
-		if end, err = findFirstCommand(file); err != nil {
+	err = json.Unmarshal(data, &end)
+	checkpointFits := err == nil && end.File == info.Name() && end.Offset <= info.Size()
+	if !checkpointFits {
+		end, err = findFirstCommand(file)
+		if err != nil {
 			return end, err
 		}
 	}
+
 	lines := bufio.NewReader(io.NewSectionReader(file, end.Offset, info.Size()-end.Offset))
 	for {
 		line, err := lines.ReadBytes('\n')

@@ -123,6 +123,7 @@ func (r *Recorder) makeRoom(n int64, keep string) error {
 	if hasRoom() {
 		return nil
 	}
+
 	deleted := 0
 	defer func() {
 		if deleted > 0 {

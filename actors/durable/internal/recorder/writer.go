@@ -152,18 +152,21 @@ func (w *writer) create(start *fileStart) error {
 	if err := w.makeRoom(0, ""); err != nil {
 		return err
 	}
+
 	name := history.FileName(start.applied + 1)
 	path := filepath.Join(w.dir, name)
 	if err := replace(path, tmpFile, start.write); err != nil {
 		return err
 	}
 	_ = os.Remove(path + history.CompressedSuffix) // normally absent; a replay records it again
+
 	file, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
 	w.file = file
-	if w.startSize, err = file.Seek(0, io.SeekEnd); err != nil {
+	w.startSize, err = file.Seek(0, io.SeekEnd)
+	if err != nil {
 		return err
 	}
 	w.end = position{File: name, Offset: w.startSize, Applied: start.applied}
@@ -188,8 +191,12 @@ func (w *writer) write(lines []byte, commands int) error {
 		return err
 	}
 	if info.Size() < w.end.Offset { // an operator has truncated it to free space
-		return cmp.Or(os.Remove(path), fs.ErrNotExist)
+		if err := os.Remove(path); err != nil {
+			return err
+		}
+		return fs.ErrNotExist
 	}
+
 	if err := w.makeRoom(int64(len(lines)), w.end.File); err != nil {
 		return err
 	}
@@ -199,6 +206,7 @@ func (w *writer) write(lines []byte, commands int) error {
 	}
 	w.end.Offset += int64(len(lines))
 	w.end.Applied += uint64(commands)
+
 	w.unsynced += len(lines)
 	if w.unsynced < files.SyncBytes {
 		return nil
@@ -231,12 +239,11 @@ func replace(path, tmpName string, write func(io.Writer) error) error {
 	if err != nil {
 		return err
 	}
-	buffered := bufio.NewWriter(&files.SyncWriter{W: file, File: file})
-	err = write(buffered)
-	if err == nil {
-		err = cmp.Or(buffered.Flush(), file.Sync())
+	err = writeAndSync(file, write)
+	if closeErr := file.Close(); err == nil {
+		err = closeErr
 	}
-	if err := cmp.Or(err, file.Close()); err != nil {
+	if err != nil {
 		_ = os.Remove(tmp) // the next attempt overwrites it anyway
 		return err
 	}
@@ -244,4 +251,14 @@ func replace(path, tmpName string, write func(io.Writer) error) error {
 		return err
 	}
 	return files.SyncDir(dir)
+}
+
+func writeAndSync(file *os.File, write func(io.Writer) error) error {
+	buffered := bufio.NewWriter(&files.SyncWriter{W: file, File: file})
+	if err := write(buffered); err != nil {
+		return err
+	}
+	flushErr := buffered.Flush()
+	syncErr := file.Sync()
+	return cmp.Or(flushErr, syncErr)
 }
