@@ -21,8 +21,8 @@ func (j *Journal) mustConfirmAlone() bool {
 	return listsOthers && alone
 }
 
-// confirmAlone queries every other listed member once, and returns a nil reason if none of them
-// stands in the way. It has the same signature as pollPeers, but never names a leader.
+// confirmAlone queries every other listed member once, and returns a nil reason if this member may
+// start Raft. It has the same signature as pollPeers, but never names a leader.
 func (j *Journal) confirmAlone() (leader string, reason error) {
 	c := j.options.Cluster
 	var silent, causes []string
@@ -52,7 +52,7 @@ func (j *Journal) confirmAlone() (leader string, reason error) {
 // checkPeerOfLoneMember returns an error if a listed member could grant locks without this one.
 func (j *Journal) checkPeerOfLoneMember(name string, peer *handshakeResponse) error {
 	if peer.Member.Name != name {
-		return fmt.Errorf("the member at %s is named %q, not %q", j.options.Cluster.Members[name], peer.Member.Name, name)
+		return wrongNameError(name, j.options.Cluster.Members[name], peer)
 	}
 	if !peer.Joined {
 		// A new cluster needs all the members that it lists. With Cluster.Join, there is only one.
@@ -76,8 +76,8 @@ func (j *Journal) checkPeerOfLoneMember(name string, peer *handshakeResponse) er
 	return nil
 }
 
-// errEmptyAndAlone rejects a new cluster of one, which cannot be told from a member that has lost
-// its disk.
+// errEmptyAndAlone rejects a new cluster of one, which looks the same as a member that has lost its
+// disk.
 var errEmptyAndAlone = errors.New("it holds no cluster yet, and Cluster.Members lists only this member; list all " +
 	"members, so that one that has lost its disk cannot start a second cluster (a single server has no list)")
 

@@ -1,7 +1,6 @@
 package durable
 
 import (
-	"cmp"
 	"compress/gzip"
 	"context"
 	"errors"
@@ -29,6 +28,7 @@ func (j *Journal) Backup(ctx context.Context, out io.Writer) (err error) {
 	if j.leaderName() == "" || j.fsm.currentTerm() == nil {
 		return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "member %q has no leader or is still catching up", j.Member())
 	}
+
 	if err := j.backingUp.Acquire(ctx, 1); err != nil {
 		return err
 	}
@@ -75,6 +75,7 @@ func Restore(dir string, backup io.Reader, setting lease.Token, o Options) (floo
 	if err != nil {
 		return 0, fmt.Errorf("invalid backup: %w", err)
 	}
+
 	floor, err = restoredFloor(setting, header, restored)
 	if err != nil {
 		return 0, err
@@ -135,13 +136,19 @@ func createFrom(dir string, restored *machine.Machine, o Options) (err error) {
 	if err != nil {
 		return err
 	}
-	if existing, err := readIdentity(j.dir); err != nil || existing != nil {
-		return cmp.Or(err, fmt.Errorf("%s is not empty; choose a new directory", j.dir))
+	existing, err := readIdentity(j.dir)
+	if err != nil {
+		return err
 	}
+	if existing != nil {
+		return fmt.Errorf("%s is not empty; choose a new directory", j.dir)
+	}
+
 	if err := j.openStore(true); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, j.store.Close()) }()
+
 	self := newIdentity(j.Member())
 	j.id = self.ID
 	self.Cluster = uuid.New() // members of the old cluster may still be running
@@ -157,13 +164,17 @@ func (j *Journal) writeFirstSnapshot(servers []raft.Server, restored *machine.Ma
 	if err != nil {
 		return err
 	}
-	const index, term = 1, 1
+	const (
+		index = 1
+		term  = 1
+	)
 	_, transport := raft.NewInmemTransport(j.localAddress())
 	config := raft.Configuration{Servers: servers}
 	sink, err := store.Create(raft.SnapshotVersionMax, index, term, config, index, transport)
 	if err != nil {
 		return err
 	}
+
 	state := restored.Snapshot()
 	defer state.Close()
 	if err := writeSnapshot(j.ctx, sink, &pb.SnapshotHeader{Format: formatVersion}, state); err != nil {

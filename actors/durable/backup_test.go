@@ -152,7 +152,8 @@ func TestRestoreRefusesBadInput(t *testing.T) {
 	m.acquire("L")
 	var buf bytes.Buffer
 	must(t, m.Backup(t.Context(), &buf))
-	backup, dir := buf.Bytes(), tempDir(t)
+	backup := buf.Bytes()
+	dir := tempDir(t)
 	wantError(t, restore(dir, backupInFormat(t, unknownFormat), 0), "invalid backup: "+unknownFormatError)
 	wantError(t, restore(dir, backup, -1), "floor")
 	wantError(t, restore(dir, backup, 1<<62), "floor")
@@ -196,6 +197,7 @@ func TestBackupDirAfterQuorumLoss(t *testing.T) {
 		for _, m := range c.members {
 			c.crash(m)
 		}
+
 		before := readTree(t, survivor.dir)
 		end, err := Verify(survivor.dir, nil)
 		must(t, err)
@@ -216,7 +218,8 @@ func FuzzSnapshot(f *testing.F) {
 		return buf.Bytes()
 	}
 	for seed, profile := range randomlog.LiveProfiles {
-		state, commands := machine.NewLive(), randomlog.Commands(uint64(seed), profile)
+		state := machine.NewLive()
+		commands := randomlog.Commands(uint64(seed), profile)
 		for _, cmd := range commands[:min(len(commands), 60)] {
 			state.Apply(cmd)
 		}
@@ -229,7 +232,7 @@ func FuzzSnapshot(f *testing.F) {
 		}
 		_, again, err := readSnapshot(bytes.NewReader(encode(t, state.Snapshot())), 0)
 		must(t, err)
-		equal(t, "state", canonical(readRecords(t, again.Snapshot())), canonical(readRecords(t, state.Snapshot())))
+		equal(t, "state", canonicalState(t, again), canonicalState(t, state))
 		state.Apply(&pb.Command{Time: lease.MaxMagnitude, Kind: &pb.Command_Tick_{}}) // expires everything
 	})
 }

@@ -23,7 +23,8 @@ func (m *member) holdLocks(n int) {
 	for first := range concurrency {
 		callers.Go(func() {
 			for i := first; i < n; i += concurrency {
-				m.retry(acquireRequest(m.retry(openRequest()).GetOpenSession().SessionId, 1, fmt.Sprint("lock-", i)))
+				session := m.retry(openRequest()).GetOpenSession().SessionId
+				m.retry(acquireRequest(session, 1, fmt.Sprint("lock-", i)))
 			}
 		})
 	}
@@ -66,10 +67,12 @@ func BenchmarkSnapshot(b *testing.B) {
 			m.holdLocks(locks)
 			var slowest time.Duration
 			for b.Loop() {
-				slowest = max(slowest, m.maxLatency(func() { must(b, m.snapshot(b.Context())) }))
+				latency := m.maxLatency(func() { must(b, m.snapshot(b.Context())) })
+				slowest = max(slowest, latency)
 			}
 			b.ReportMetric(milliseconds(slowest), "slowest-ms")
-			b.ReportMetric(milliseconds(m.maxLatency(func() { time.Sleep(b.Elapsed()) })), "slowest-ms-without")
+			baseline := m.maxLatency(func() { time.Sleep(b.Elapsed()) })
+			b.ReportMetric(milliseconds(baseline), "slowest-ms-without")
 		})
 	}
 }
@@ -91,7 +94,8 @@ func BenchmarkStart(b *testing.B) {
 				b.StartTimer()
 			}
 			m = startInline(b, m.dir, Options{History: true})
-			b.ReportMetric(milliseconds(m.maxLatency(func() { m.history.Sync() })), "history-slowest-ms")
+			slowest := m.maxLatency(func() { m.history.Sync() })
+			b.ReportMetric(milliseconds(slowest), "history-slowest-ms")
 		})
 	}
 }
@@ -107,15 +111,18 @@ func BenchmarkFailover(b *testing.B) {
 			c.leader().holdLocks(locks)
 			var callers sync.WaitGroup
 			b.Cleanup(callers.Wait)
-			cl, ctx := c.client(), b.Context()
+			cl := c.client()
+			ctx := b.Context()
+			doNothing := func(context.Context, *client.Lease) error { return nil }
 			for i := range 16 {
 				callers.Go(func() {
 					for ctx.Err() == nil {
-						_ = cl.WithLock(ctx, fmt.Sprint("L", i), func(context.Context, *client.Lease) error { return nil })
+						_ = cl.WithLock(ctx, fmt.Sprint("L", i), doNothing)
 					}
 				})
 			}
 			for b.Loop() {
+
 				old := c.leader()
 				c.isolate(old, true)
 				c.leader().acquire(uuid.NewString())

@@ -32,21 +32,31 @@ func (j *Journal) bootstrap() error {
 		j.fail(err) // in the same way as when it was first noticed
 		return nil
 	}
-	switch c := j.options.Cluster; {
-	case j.stored.hasCluster && j.mustConfirmAlone():
-		j.workers.run(func() { j.discover(j.confirmAlone) })
-		return nil
-	case j.stored.hasCluster: // a restart
-	case c == nil:
+
+	if j.stored.hasCluster { // a restart
+		if j.mustConfirmAlone() {
+			j.workers.run(func() { j.discover(j.confirmAlone) })
+			return nil
+		}
+		return j.joinNow()
+	}
+
+	c := j.options.Cluster
+	if c == nil { // a new single server
 		if err := j.storeInitial([]raft.Server{{ID: j.id, Address: j.localAddress()}}); err != nil {
 			return err
 		}
-	case c.listsOnlyItself():
-		return fmt.Errorf("%s: %w", j.dir, errEmptyAndAlone)
-	default:
-		j.workers.run(func() { j.discover(j.pollPeers) })
-		return nil
+		return j.joinNow()
 	}
+	if c.listsOnlyItself() {
+		return fmt.Errorf("%s: %w", j.dir, errEmptyAndAlone)
+	}
+	j.workers.run(func() { j.discover(j.pollPeers) })
+	return nil
+}
+
+// joinNow starts Raft, unless another goroutine has already decided to.
+func (j *Journal) joinNow() error {
 	if !j.claimJoin() {
 		return nil
 	}
@@ -90,7 +100,8 @@ func (j *Journal) setCluster(cluster uuid.UUID, initial []raft.Server) error {
 			"and keep the old one", j.Member(), j.self.Cluster)
 	}
 	next := j.self
-	next.Cluster, next.Initial = cluster, initial
+	next.Cluster = cluster
+	next.Initial = initial
 	if err := next.write(j.dir); err != nil {
 		return err
 	}
@@ -101,8 +112,11 @@ func (j *Journal) setCluster(cluster uuid.UUID, initial []raft.Server) error {
 // acceptInvitation joins a running cluster at its leader's request. It is idempotent. The caller
 // must hold j.mu.
 func (j *Journal) acceptInvitation(cluster uuid.UUID) error {
-	if err := j.setCluster(cluster, nil); err != nil || j.joining {
+	if err := j.setCluster(cluster, nil); err != nil {
 		return err
+	}
+	if j.joining {
+		return nil
 	}
 	if j.stored.hasCluster { // only bootstrap may start Raft on existing state
 		return fmt.Errorf("member %q cannot be added: %w", j.Member(), j.waitReason)
@@ -119,7 +133,10 @@ func (j *Journal) discover(poll func() (leader string, reason error)) {
 		if err == nil {
 			break
 		}
-		if !j.reportWaiting(leader, err) || !j.sleep(j.options.Cluster.Timeout/4) {
+		if !j.reportWaiting(leader, err) {
+			return
+		}
+		if !j.sleep(j.options.Cluster.Timeout / 4) {
 			return
 		}
 	}
@@ -148,27 +165,31 @@ func (j *Journal) reportWaiting(leader string, reason error) bool {
 // If a cluster is already running without this member, it also returns the name of that cluster's
 // leader.
 func (j *Journal) pollPeers() (leader string, reason error) {
-	self, c := j.identity(), j.options.Cluster
+	self := j.identity()
+	c := j.options.Cluster
 	notAdded := fmt.Errorf("its directory is empty; add it with 'lkactor cluster add %[1]s %[2]s' (AddMember), "+
 		"or with 'lkactor cluster replace %[1]s %[2]s' (ReplaceMember) if it has lost its disk",
 		self.Name, c.Members[self.Name])
 	if c.Join {
 		return "", notAdded
 	}
+
 	initial := []raft.Server{{ID: j.id, Address: j.localAddress()}}
 	floor := j.replica.TokenFloor()
+	isSelf := func(s raft.Server) bool { return s.ID == j.id }
 	agreed := true
 	for _, name := range slices.Sorted(maps.Keys(c.Members)) {
 		if name == self.Name {
 			continue
 		}
 		address := c.Members[name]
-		switch peer, err := j.probe(raftAddress("", address), c.Timeout); {
+		peer, err := j.probe(raftAddress("", address), c.Timeout)
+		switch {
 		case err != nil:
 			reason = fmt.Errorf("all members must be running for the first start: %w", err)
 		case peer.Member.Name != name:
-			reason = fmt.Errorf("the member at %s is named %q, not %q", address, peer.Member.Name, name)
-		case peer.Joined && slices.ContainsFunc(peer.Member.Initial, func(s raft.Server) bool { return s.ID == j.id }):
+			reason = wrongNameError(name, address, peer)
+		case peer.Joined && slices.ContainsFunc(peer.Member.Initial, isSelf):
 			return "", j.storeInitial(peer.Member.Initial)
 		case peer.Joined:
 			return memberName(peer.Leader), notAdded
@@ -186,6 +207,7 @@ func (j *Journal) pollPeers() (leader string, reason error) {
 	if reason != nil {
 		return "", reason
 	}
+
 	slices.SortFunc(initial, func(a, b raft.Server) int { return cmp.Compare(a.ID, b.ID) })
 	if err := j.storeInitial(initial); err != nil {
 		return "", err
@@ -194,6 +216,10 @@ func (j *Journal) pollPeers() (leader string, reason error) {
 		return "", errStarting
 	}
 	return "", nil
+}
+
+func wrongNameError(name, address string, peer *handshakeResponse) error {
+	return fmt.Errorf("the member at %s is named %q, not %q", address, peer.Member.Name, name)
 }
 
 func differentListError(name string, peer *handshakeResponse) error {

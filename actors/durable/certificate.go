@@ -22,6 +22,7 @@ func checkCertificate(conn net.Conn, claimed memberIdentity, dialed raft.ServerI
 	if !ok {
 		return nil
 	}
+
 	// Both ends require a certificate, so there is one.
 	commonName := secure.ConnectionState().PeerCertificates[0].Subject.CommonName
 	names := []string{claimed.Name, memberName(claimed.ID)}

@@ -44,9 +44,12 @@ func newChaos(t *testing.T) *chaos {
 	c := &chaos{
 		cluster: newStoppedCluster(t, "a", "b", "c"),
 		rng:     rand.New(rand.NewPCG(1, 14)),
-		holders: map[string]*client.Lease{}, tokens: map[string]lease.Token{}, written: map[storeKey]int{},
+		holders: map[string]*client.Lease{},
+		tokens:  map[string]lease.Token{},
+		written: map[storeKey]int{},
 	}
-	c.options, c.timeout = Options{History: true, snapshotBytes: 100_000}, 500*time.Millisecond
+	c.options = Options{History: true, snapshotBytes: 100_000}
+	c.timeout = 500 * time.Millisecond
 	c.startAll()
 	return c
 }
@@ -78,10 +81,12 @@ func (c *chaos) job(name string, rng *rand.Rand) {
 		defer cancel()
 		if s == nil || s.Err() != nil {
 			ttl := 500*time.Millisecond + randomDuration(rng, 8*time.Second)
-			if s, err = cl.NewSession(ctx, name, client.SessionTTL(ttl)); err != nil {
+			s, err = cl.NewSession(ctx, name, client.SessionTTL(ttl))
+			if err != nil {
 				return err
 			}
 		}
+
 		var options []client.Option
 		if rng.IntN(2) == 0 {
 			options = append(options, client.TTL(300*time.Millisecond+randomDuration(rng, 3*time.Second)))
@@ -92,7 +97,8 @@ func (c *chaos) job(name string, rng *rand.Rand) {
 		}
 		c.recordGrant(l)
 		err = cl.Write(ctx, l.Lock(), name, strconv.Itoa(value), l.Token())
-		for end := time.Now().Add(randomDuration(rng, 4*time.Second)); time.Now().Before(end) && isValid(l); {
+		end := time.Now().Add(randomDuration(rng, 4*time.Second))
+		for time.Now().Before(end) && isValid(l) {
 			time.Sleep(min(time.Until(end), time.Until(l.Deadline())))
 		}
 		c.mu.Lock()
@@ -106,7 +112,7 @@ func (c *chaos) job(name string, rng *rand.Rand) {
 		return l.Release(ctx)
 	}
 	for value := 1; !c.done.Load(); value++ {
-		if attempt(value) != nil {
+		if err := attempt(value); err != nil {
 			time.Sleep(randomDuration(rng, 200*time.Millisecond))
 		}
 	}
@@ -124,7 +130,8 @@ func (c *chaos) recordGrant(l *client.Lease) {
 	if last := c.tokens[l.Lock()]; l.Token() <= last {
 		c.t.Errorf("%s: token %d was granted after token %d", l.Lock(), l.Token(), last)
 	}
-	c.holders[l.Lock()], c.tokens[l.Lock()] = l, l.Token()
+	c.holders[l.Lock()] = l
+	c.tokens[l.Lock()] = l.Token()
 	c.grants++
 }
 
@@ -141,6 +148,7 @@ func (c *chaos) injectFault() string {
 	}
 	fault := faults[c.rng.IntN(len(faults))]
 	action, onLeader := strings.CutSuffix(fault, " leader")
+
 	if onLeader {
 		m = c.leader()
 	}
@@ -172,7 +180,10 @@ func (c *chaos) injectFault() string {
 			leader := c.leader() // m itself, if an earlier attempt took effect despite its error
 			ctx, cancel := context.WithTimeout(c.t.Context(), 10*time.Second)
 			defer cancel()
-			return leader == m || leader.ReplaceMember(ctx, m.Member(), address(m.Member())) == nil
+			if leader == m {
+				return true
+			}
+			return leader.ReplaceMember(ctx, m.Member(), address(m.Member())) == nil
 		})
 	}
 	return fault
@@ -183,12 +194,16 @@ func (c *chaos) injectFault() string {
 func TestChaos(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, faults := newChaos(t), map[string]int{}
+		c := newChaos(t)
+		faults := map[string]int{}
 		c.leader()
 		c.run(func() {
-			end := time.Now().Add(cmp.Or(*chaosDuration, sized(time.Minute, 20*time.Minute)))
-			for ; time.Now().Before(end); c.pause(3 * time.Second) {
-				faults[c.injectFault()]++
+			duration := cmp.Or(*chaosDuration, sized(time.Minute, 20*time.Minute))
+			end := time.Now().Add(duration)
+			for time.Now().Before(end) {
+				fault := c.injectFault()
+				faults[fault]++
+				c.pause(3 * time.Second)
 			}
 		})
 		t.Logf("%d grants, faults: %v", c.grants, faults)
@@ -207,8 +222,8 @@ func TestChaos(t *testing.T) {
 		c.converge()
 		synctest.Wait()
 		for name, m := range c.members {
-			machine, _ := replayHistory(t, m.dir, nil)
-			equal(t, "history of "+name, canonical(readRecords(t, machine.Snapshot())), canonical(m.records()))
+			state, _ := replayHistory(t, m.dir, nil)
+			equal(t, "history of "+name, canonicalState(t, state), canonical(m.records()))
 		}
 	})
 }
@@ -226,7 +241,8 @@ func TestChaosDetectsClockJump(t *testing.T) {
 			return len(c.overlaps) > 0
 		}
 		c.run(func() {
-			for end := time.Now().Add(time.Hour); time.Now().Before(end) && !detected(); c.pause(3 * time.Second) {
+			end := time.Now().Add(time.Hour)
+			for time.Now().Before(end) && !detected() {
 				leader := c.leader()
 				c.isolate(leader, true)
 				synctest.Wait()
@@ -240,6 +256,7 @@ func TestChaosDetectsClockJump(t *testing.T) {
 				}
 				c.pause(4 * time.Second)
 				c.isolate(leader, false)
+				c.pause(3 * time.Second)
 			}
 		})
 		equal(t, "overlap detected", detected(), true)

@@ -53,7 +53,7 @@ type deposal struct {
 // currentLeadership returns the leadership that Raft knows of. Its Leader may be empty.
 func (j *Journal) currentLeadership() leadership {
 	_, id := j.raft.LeaderWithID()
-	return leadership{id, j.raft.CurrentTerm()}
+	return leadership{Leader: id, Term: j.raft.CurrentTerm()}
 }
 
 // currentComplaint returns this member's complaint about its current leader, or nil.
@@ -89,15 +89,18 @@ func (j *Journal) monitorLeader() {
 
 // checkOnLeader probes the leader. It returns nil if this member has no complaint.
 func (j *Journal) checkOnLeader() *complaint {
-	current, servers := j.currentLeadership(), j.servers()
+	current := j.currentLeadership()
+	servers := j.servers()
 	i := slices.IndexFunc(servers, func(s raft.Server) bool { return s.ID == current.Leader })
 	if i < 0 || current.Leader == j.id {
 		return nil
 	}
+
 	c := complaint{leadership: current, since: time.Now()}
 	if previous := j.currentComplaint(); previous != nil {
 		c.since = previous.since
 	}
+
 	resp, err := j.probe(servers[i].Address, j.timeout(j.ctx))
 	if err != nil {
 		if !j.receivesHeartbeats() {
@@ -106,6 +109,7 @@ func (j *Journal) checkOnLeader() *complaint {
 		// A single connection can fail on a healthy leader, such as during a burst of others.
 		resp, err = j.probe(servers[i].Address, j.timeout(j.ctx))
 	}
+
 	failingFor := max(j.tasks.timeout, time.Since(c.since))
 	switch {
 	case err != nil:
@@ -117,6 +121,7 @@ func (j *Journal) checkOnLeader() *complaint {
 		return nil
 	}
 	j.throttled.log(slog.LevelWarn, "the leader cannot serve requests", "problem", "this member "+c.reason)
+
 	// The test below can take long, so publish a copy of the complaint first.
 	provisional := c
 	j.complaint.Store(&provisional)
@@ -127,7 +132,10 @@ func (j *Journal) checkOnLeader() *complaint {
 // receivesHeartbeats waits long enough for several heartbeats, and reports whether any arrived.
 func (j *Journal) receivesHeartbeats() bool {
 	began := time.Now()
-	return j.sleep(j.options.Cluster.Timeout/2) && j.raft.LastContact().After(began)
+	if !j.sleep(j.options.Cluster.Timeout / 2) {
+		return false
+	}
+	return j.raft.LastContact().After(began)
 }
 
 // outperformsLeader reports whether this member is at least twice as fast as a leader that has been
@@ -146,15 +154,19 @@ func (j *Journal) outperformsLeader(failingFor time.Duration) bool {
 
 // seekMajority deposes a leader if a majority of the voters wants an election.
 func (j *Journal) seekMajority(l leadership) {
-	voters := slices.DeleteFunc(slices.Clone(j.servers()), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
-	others := slices.DeleteFunc(slices.Clone(voters), func(s raft.Server) bool { return s.ID == l.Leader || s.ID == j.id })
+	voters := j.serversWhere(isVoter)
+	others := slices.DeleteFunc(slices.Clone(voters), func(s raft.Server) bool {
+		return s.ID == l.Leader || s.ID == j.id
+	})
 	if len(others) != len(voters)-2 {
 		return // this member is not a voter
 	}
+
 	supporters := j.findSupporters(l, others)
 	if 1+len(supporters) <= len(voters)/2 {
 		return
 	}
+
 	j.depose()
 	for _, s := range supporters {
 		// After a failure, the remaining supporters may still suffice. Otherwise the deposal
@@ -191,7 +203,8 @@ func (j *Journal) depose() {
 		return
 	}
 	j.throttled.log(slog.LevelWarn, "deposing the leader", "problem", "this member "+c.reason)
-	j.deposal.Store(&deposal{*c, time.Now().Add(deposedTimeouts * j.options.Cluster.Timeout)})
+	expiresAt := time.Now().Add(deposedTimeouts * j.options.Cluster.Timeout)
+	j.deposal.Store(&deposal{complaint: *c, expiresAt: expiresAt})
 }
 
 // checkNotDeposed returns an error if a Raft message must be rejected. A leadership transfer needs

@@ -46,9 +46,11 @@ func TestPanicStopsEngineAndNamesEntry(t *testing.T) {
 			err := m.awaitFailure()
 			wantError(t, err, "panic: bug")
 
-			options, want := Options{}, queued
+			options := Options{}
+			want := queued
 			if recovery == "skip" {
-				options.Skip, want = []Skip{failedEntry(t, err)}, granted
+				options.Skip = []Skip{failedEntry(t, err)}
+				want = granted
 			}
 			equal(t, "status", start(t, m.dir, options).acquire("L").Status, want)
 		})

@@ -2,7 +2,6 @@ package durable
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -60,6 +59,7 @@ func (f *fsm) Apply(l *raft.Log) any {
 	defer f.applying.Store(0)
 	end := j.tasks.begin(taskApply)
 	defer end()
+
 	id := skipFor(l)
 	err := f.apply(l, id)
 	if err != nil && err != errStaleTerm {
@@ -67,7 +67,9 @@ func (f *fsm) Apply(l *raft.Log) any {
 		j.fail(f.err)
 		return f.err
 	}
-	if f.logBytes += len(l.Data) + entryOverheadBytes; f.logBytes >= j.snapshots.interval() {
+
+	f.logBytes += len(l.Data) + entryOverheadBytes
+	if f.logBytes >= j.snapshots.interval() {
 		f.logBytes = 0
 		select {
 		case j.snapshotDue <- struct{}{}:
@@ -80,7 +82,8 @@ func (f *fsm) Apply(l *raft.Log) any {
 // backlog returns the number of entries that wait behind the one being applied. It is safe for
 // concurrent use.
 func (f *fsm) backlog() uint64 {
-	queued, current := f.journal.raft.AppliedIndex(), f.applying.Load()
+	queued := f.journal.raft.AppliedIndex()
+	current := f.applying.Load()
 	if current == 0 {
 		return 0
 	}
@@ -116,10 +119,14 @@ func decodeEntry(l *raft.Log, known *encodedEntry) (*pb.LogEntry, error) {
 	} else if err := proto.Unmarshal(l.Data, entry); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
-	switch {
-	case entry.Kind == nil:
+	if entry.Kind == nil {
 		return nil, errors.New("unknown kind of entry; upgrade lkactor")
-	case cmp.Or(entry.GetProposal().GetTerm(), entry.GetTermStart().GetTerm()) != l.Term:
+	}
+	stampedTerm := entry.GetProposal().GetTerm()
+	if start := entry.GetTermStart(); start != nil {
+		stampedTerm = start.Term
+	}
+	if stampedTerm != l.Term {
 		return nil, errStaleTerm
 	}
 	return entry, nil
@@ -161,7 +168,8 @@ func (f *fsm) applyTermStart(start *pb.TermStart) error {
 	<-j.joined
 	// Compare only with the current leader: an earlier one may have run before Options.Skip was
 	// set.
-	ours, theirs := f.skips(), skipsFromProto(start.Skipped)
+	ours := f.skips()
+	theirs := skipsFromProto(start.Skipped)
 	if start.Term == j.raft.CurrentTerm() && !slices.Equal(ours, theirs) {
 		return fmt.Errorf("the leader skips %v, but this member skips %v; set the same Options.Skip on all members",
 			theirs, ours)
@@ -196,22 +204,23 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	header := &pb.SnapshotHeader{Format: formatVersion, TermStart: f.termStart, Skipped: skipsToProto(f.skipped)}
-	return &fsmSnapshot{f.journal, header, state}, nil
+	return &fsmSnapshot{journal: f.journal, header: header, state: state}, nil
 }
 
 // Restore implements raft.FSM.
 func (f *fsm) Restore(in io.ReadCloser) error {
-	header, machine, err := readSnapshot(in, 0)
+	header, state, err := readSnapshot(in, 0)
 	if err != nil {
 		return err
 	}
-	if err := f.journal.replica.Restore(machine); err != nil {
+	if err := f.journal.replica.Restore(state); err != nil {
 		return err
 	}
 	f.received = time.Now()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.termStart, f.skipped = header.TermStart, skipsFromProto(header.Skipped)
+	f.termStart = header.TermStart
+	f.skipped = skipsFromProto(header.Skipped)
 	return nil
 }
 

@@ -93,7 +93,8 @@ func (j *Journal) connect(
 		return nil, nil, fmt.Errorf("connecting to %s: %w", address, err)
 	}
 	_ = conn.SetDeadline(time.Now().Add(timeout))
-	resp, err := handshake(conn, &handshakeRequest{Format: formatVersion, From: j.identity(), To: id, Purpose: p})
+	req := &handshakeRequest{Format: formatVersion, From: j.identity(), To: id, Purpose: p}
+	resp, err := handshake(conn, req)
 	if err == nil {
 		err = checkCertificate(conn, resp.Member, id)
 	}
@@ -138,6 +139,7 @@ func (j *Journal) answerHandshake(req *handshakeRequest) *handshakeResponse {
 	if req.Purpose == purposeDepose {
 		j.depose()
 	}
+
 	resp := &handshakeResponse{
 		Format:  formatVersion,
 		Member:  j.self,
@@ -170,9 +172,11 @@ func (j *Journal) checkHandshake(req *handshakeRequest) error {
 		return fmt.Errorf("this is member %q, not %q; either two members have the same address, "+
 			"or one has lost its disk and must be replaced", j.id, req.To)
 	case req.Purpose == purposeStatus:
+		return nil // members query each other before they share a cluster
 	case req.From.Name == j.Member() && req.From.ID != j.id:
 		return fmt.Errorf("two members are named %q", j.Member())
 	case req.Purpose == purposeJoin:
+		return nil // acceptInvitation checks the cluster
 	case !j.hasJoined():
 		return fmt.Errorf("member %q has not joined a cluster yet", j.Member())
 	case req.From.Cluster != j.self.Cluster:
@@ -184,13 +188,15 @@ func (j *Journal) checkHandshake(req *handshakeRequest) error {
 // readJSONLine decodes one line into v. It does not read ahead, because another protocol follows.
 func readJSONLine(in io.Reader, v any) error {
 	var line []byte
-	for next := make([]byte, 1); len(line) < maxHandshakeBytes; line = append(line, next[0]) {
+	next := make([]byte, 1)
+	for len(line) < maxHandshakeBytes {
 		if _, err := io.ReadFull(in, next); err != nil {
 			return err
 		}
 		if next[0] == '\n' {
 			return json.Unmarshal(line, v)
 		}
+		line = append(line, next[0])
 	}
 	return fmt.Errorf("the handshake exceeds %d bytes", maxHandshakeBytes)
 }

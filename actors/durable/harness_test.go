@@ -83,10 +83,12 @@ func wantError(t testing.TB, err error, substrings ...string) {
 
 func eventually(t testing.TB, what string, condition func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); !condition(); time.Sleep(10 * time.Millisecond) {
+	deadline := time.Now().Add(2 * time.Minute)
+	for !condition() {
 		if time.Now().After(deadline) {
 			t.Fatalf("timed out waiting for %s", what)
 		}
+		time.Sleep(10 * time.Millisecond)
 	}
 }
 
@@ -111,7 +113,8 @@ func freeAddresses(t testing.TB, names ...string) map[string]string {
 	for _, name := range names {
 		var l net.Listener
 		eventually(t, "a free port", func() bool {
-			l, _ = net.Listen("tcp", fmt.Sprint("127.0.0.1:", 27_000+(firstPort+portsTried.Add(1))%5000))
+			port := 27_000 + (firstPort+portsTried.Add(1))%5000
+			l, _ = net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
 			return l != nil
 		})
 		defer l.Close()
@@ -135,19 +138,23 @@ func tryStart(t testing.TB, dir string, o Options, config actors.Config) (*membe
 	if err != nil {
 		return nil, err
 	}
-	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
-		return slog.New(slog.DiscardHandler)
-	}), actor.WithDeadLetterThrottleInterval(time.Microsecond))
+
+	quiet := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
+	system := actor.NewActorSystem(
+		actor.WithLoggerFactory(quiet),
+		actor.WithDeadLetterThrottleInterval(time.Microsecond),
+	)
 	t.Cleanup(func() {
 		system.Shutdown()
 		time.Sleep(time.Millisecond) // the dead-letter throttle's goroutine must not outlive a bubble
 	})
+
 	config.Journal = j
 	engine, err := actors.Start(system, config)
 	if err != nil {
 		return nil, errors.Join(err, j.Close())
 	}
-	m := &member{j, t, engine}
+	m := &member{Journal: j, t: t, engine: engine}
 	t.Cleanup(func() { _ = m.shutDown() })
 	return m, nil
 }
@@ -159,7 +166,10 @@ func start(t testing.TB, dir string, o Options) *member {
 	return m
 }
 
-func (m *member) shutDown() error { return errors.Join(m.engine.Stop(context.Background()), m.Close()) }
+func (m *member) shutDown() error {
+	err := m.engine.Stop(context.Background())
+	return errors.Join(err, m.Close())
+}
 
 func (m *member) stop() {
 	m.t.Helper()
@@ -246,6 +256,11 @@ func canonical(records []*pb.SnapshotRecord) string {
 	return strings.Join(lines, "\n")
 }
 
+// canonicalState is like canonical for the state of a machine.
+func canonicalState(t testing.TB, state *machine.Machine) string {
+	return canonical(readRecords(t, state.Snapshot()))
+}
+
 // writeTimeout is the Cluster.WriteTimeout of all members of a cluster.
 const writeTimeout = time.Second
 
@@ -266,8 +281,12 @@ type cluster struct {
 
 func newStoppedCluster(t testing.TB, names ...string) *cluster {
 	c := &cluster{
-		t: t, dir: tempDir(t), network: newNetwork(), timeout: 300 * time.Millisecond,
-		addresses: map[string]string{}, members: map[string]*member{},
+		t:         t,
+		dir:       tempDir(t),
+		network:   newNetwork(),
+		timeout:   300 * time.Millisecond,
+		addresses: map[string]string{},
+		members:   map[string]*member{},
 	}
 	for _, name := range names {
 		c.addresses[name] = address(name)
@@ -295,8 +314,12 @@ func (c *cluster) start(name string) *member {
 	c.t.Helper()
 	o := c.options
 	o.Member = name
-	o.Cluster = &Cluster{Members: maps.Clone(c.addresses), Timeout: c.timeout, WriteTimeout: writeTimeout}
-	o.Cluster.network = node{c.network, address(name)}
+	o.Cluster = &Cluster{
+		Members:      maps.Clone(c.addresses),
+		Timeout:      c.timeout,
+		WriteTimeout: writeTimeout,
+		network:      node{c.network, address(name)},
+	}
 	m, err := tryStart(c.t, filepath.Join(c.dir, name), o, actors.Config{Logger: c.logger, TokenFloor: c.floor})
 	must(c.t, err)
 	c.mu.Lock()
@@ -338,7 +361,8 @@ func (c *cluster) leader() (leader *member) {
 
 // next returns the member after m in the cycle a, b, c.
 func (c *cluster) next(m *member) *member {
-	return c.members[map[string]string{"a": "b", "b": "c", "c": "a"}[m.Member()]]
+	successors := map[string]string{"a": "b", "b": "c", "c": "a"}
+	return c.members[successors[m.Member()]]
 }
 
 // converge waits until all members have the same state, including the event revision.
@@ -370,8 +394,10 @@ func (c *cluster) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response,
 		if m.leaderName() != m.Member() {
 			continue
 		}
-		switch resp, err := m.engine.RoundTrip(ctx, req); resp.GetError().GetReason() {
+		resp, err := m.engine.RoundTrip(ctx, req)
+		switch resp.GetError().GetReason() {
 		case pb.Reason_REASON_NOT_LOGGED:
+			continue
 		case pb.Reason_REASON_STOPPED:
 			return nil, net.ErrClosed
 		default:
@@ -384,7 +410,8 @@ func (c *cluster) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response,
 // retry repeats a request until it succeeds. It exits the goroutine if the engine stops.
 func (m *member) retry(op proto.Message) *pb.Response {
 	for {
-		switch resp := m.try(op); resp.GetError().GetReason() {
+		resp := m.try(op)
+		switch resp.GetError().GetReason() {
 		case pb.Reason_REASON_UNSPECIFIED:
 			return resp
 		case pb.Reason_REASON_STOPPED:

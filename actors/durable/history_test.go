@@ -39,6 +39,7 @@ func replayHistory(
 		paths[i] = filepath.Join(dir, historyDir, strings.TrimSuffix(name, history.CompressedSuffix))
 	}
 	paths = slices.Compact(paths)
+
 	var last *machine.Machine
 	for _, path := range paths {
 		data, err := os.ReadFile(path)
@@ -48,12 +49,14 @@ func replayHistory(
 		must(t, err)
 		r, state, err := history.NewReader(bytes.NewReader(data), path)
 		must(t, err)
-		if first := state.Stats().Applied + 1; last != nil && first <= last.Stats().Applied+1 {
+		first := state.Stats().Applied + 1
+		if last != nil && first <= last.Stats().Applied+1 {
 			t.Errorf("%s starts at command %d, but the previous file ends at %d", path, first, last.Stats().Applied)
 		}
 		for cmd, err := r.Next(); err != io.EOF; cmd, err = r.Next() {
 			must(t, err)
-			if resp, events := state.ApplyWithEvents(cmd); visit != nil {
+			resp, events := state.ApplyWithEvents(cmd)
+			if visit != nil {
 				visit(cmd, resp, events)
 			}
 		}
@@ -74,14 +77,17 @@ func (m *member) stopAndCheckHistory(wantFiles int) {
 	m.stop()
 	state, n := replayHistory(m.t, m.dir, nil)
 	equal(m.t, "history files", n, wantFiles)
-	equal(m.t, "history matches the state", canonical(readRecords(m.t, state.Snapshot())) == want, true)
+	equal(m.t, "history matches the state", canonicalState(m.t, state) == want, true)
 }
 
 // sendRandom sends the requests among commands and returns a transcript of the logged ones. The
 // sessions map translates the generator's session IDs to the engine's.
 func (m *member) sendRandom(commands []*pb.Command, sessions map[string]string) (transcript []string) {
 	for i, cmd := range commands {
-		time.Sleep(min(time.Duration(cmd.Time-commands[max(i-1, 0)].Time), time.Minute))
+		if i > 0 {
+			gap := time.Duration(cmd.Time - commands[i-1].Time)
+			time.Sleep(min(gap, time.Minute))
+		}
 		text, err := protojson.Marshal(cmd.GetRequest())
 		if err != nil || cmd.GetRequest().GetListEvents() != nil {
 			continue // it is deliberately malformed, or could be parked
@@ -95,6 +101,7 @@ func (m *member) sendRandom(commands []*pb.Command, sessions map[string]string) 
 			acquire.PollTimeout = durationpb.New(0)
 		}
 		synctest.Wait()
+
 		before := m.raft.LastIndex()
 		replies := make(chan *pb.Response, 1)
 		user := access.Local()
@@ -116,7 +123,8 @@ func TestE3_ReplayReproducesResponsesAndEvents(t *testing.T) {
 	t.Parallel()
 	for seed, profile := range sized(randomlog.LiveProfiles[:2], randomlog.LiveProfiles) {
 		runBubble(t, profile.Name, func(t *testing.T) {
-			commands, sessions := randomlog.Commands(uint64(seed), profile), map[string]string{}
+			commands := randomlog.Commands(uint64(seed), profile)
+			sessions := map[string]string{}
 			split := len(commands) / 3
 			m := start(t, tempDir(t), Options{})
 			eventually(t, "leadership", m.isLeader)
@@ -131,7 +139,8 @@ func TestE3_ReplayReproducesResponsesAndEvents(t *testing.T) {
 			var events []*pb.Event
 			for after := revision; after < m.records()[0].GetEngine().Revision; {
 				page := m.do(&pb.ListEventsRequest{AfterRevision: new(after)}).GetListEvents()
-				events, after = append(events, page.Events...), page.Revision
+				events = append(events, page.Events...)
+				after = page.Revision
 			}
 			m.stopAndCheckHistory(1)
 			if len(want) < 20 || len(events) < 20 {
@@ -159,9 +168,14 @@ func TestE3_NewFileOnlyAfterGap(t *testing.T) {
 		history, snapshot bool
 		files             int
 	}{
-		{true, false, 1}, {true, true, 1}, {true, false, 1},
-		{false, false, 0}, {true, false, 1}, // the log still has the missing commands
-		{false, true, 0}, {true, false, 2}, {true, false, 2},
+		{history: true, files: 1},
+		{history: true, snapshot: true, files: 1},
+		{history: true, files: 1},
+		{history: false},
+		{history: true, files: 1}, // the log still has the missing commands
+		{history: false, snapshot: true},
+		{history: true, files: 2},
+		{history: true, files: 2},
 	} {
 		m := start(t, dir, Options{History: run.history})
 		m.acquire("L")

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/google/uuid"
@@ -61,11 +62,17 @@ func (id *memberIdentity) beganWithSnapshot() bool {
 func newIdentity(name string) *memberIdentity {
 	suffix := make([]byte, 8)
 	_, _ = rand.Read(suffix) // never fails
-	return &memberIdentity{Format: formatVersion, Name: name, ID: raft.ServerID(name + "/" + hex.EncodeToString(suffix))}
+	id := raft.ServerID(name + "/" + hex.EncodeToString(suffix))
+	return &memberIdentity{Format: formatVersion, Name: name, ID: id}
 }
 
+// memberName returns the name in a member's ID, or "" if the ID is empty.
 func memberName(id raft.ServerID) string {
-	return string(id[:max(strings.LastIndexByte(string(id), '/'), 0)])
+	slash := strings.LastIndexByte(string(id), '/')
+	if slash < 0 {
+		return ""
+	}
+	return string(id[:slash])
 }
 
 // Member returns this member's name.
@@ -96,6 +103,7 @@ func readIdentity(dir string) (*memberIdentity, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	self := new(memberIdentity)
 	err = decodeChecked(data, self)
 	// Another format may have fields that this one does not know.
@@ -119,10 +127,9 @@ func checkUnused(dir string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+	leftovers := []string{logFile, logFile + ".new", pidFile, identityFile + ".new", "lost+found"}
 	for _, e := range entries {
-		switch e.Name() {
-		case logFile, logFile + ".new", pidFile, identityFile + ".new", "lost+found":
-		default:
+		if !slices.Contains(leftovers, e.Name()) {
 			return fmt.Errorf("%s contains %s but no %s; choose an empty directory", dir, e.Name(), identityFile)
 		}
 	}

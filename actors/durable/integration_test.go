@@ -82,6 +82,7 @@ func TestMemberCatchesUpPromptly(t *testing.T) {
 			leader := c.leader()
 			m := c.next(leader)
 			must(t, m.snapshot(t.Context()))
+
 			restart := strings.HasPrefix(outage, "restart")
 			if restart {
 				m.stop()
@@ -95,9 +96,11 @@ func TestMemberCatchesUpPromptly(t *testing.T) {
 					must(t, leader.snapshot(t.Context()))
 				}
 			}
+
 			c.isolate(m, false)
 			stalled[m].Store(false)
-			began, committed := time.Now(), leader.raft.CommitIndex()
+			began := time.Now()
+			committed := leader.raft.CommitIndex()
 			caughtUp := func() bool { return m.raft.AppliedIndex() >= committed }
 			if restart {
 				c.options = slowDisk(20 * time.Millisecond)
@@ -131,9 +134,9 @@ func TestStalledBackupBlocksNothing(t *testing.T) {
 
 		in, err := gzip.NewReader(r)
 		must(t, err)
-		_, machine, err := readSnapshot(in, 0)
+		_, state, err := readSnapshot(in, 0)
 		must(t, err)
-		equal(t, "backup has the state at its start", canonical(readRecords(t, machine.Snapshot())) == want, true)
+		equal(t, "backup has the state at its start", canonicalState(t, state) == want, true)
 	})
 }
 
@@ -149,6 +152,7 @@ func TestStalledDisk(t *testing.T) {
 			if role == "follower" {
 				victim = c.next(leader)
 			}
+
 			stalled[victim].Store(true)
 			began := time.Now()
 			eventually(t, "the request to queue", func() bool {

@@ -82,8 +82,9 @@ type Journal struct {
 	workers   group
 	raftCalls group // goroutines that wait for a Raft future
 
-	stopOnce, closeOnce sync.Once
-	closeErr            error
+	stopOnce  sync.Once
+	closeOnce sync.Once
+	closeErr  error
 }
 
 var _ sequencer.Journal = (*Journal)(nil)
@@ -93,12 +94,14 @@ func (j *Journal) Start(replica *sequencer.Replica) (err error) {
 	if j.replica != nil {
 		return errors.New("durable: another engine has used this journal; close it and open the directory again")
 	}
-	j.replica, j.logger = replica, replica.Logger()
+	j.replica = replica
+	j.logger = replica.Logger()
 	j.throttled.out = j.logger
 	j.fsm = &fsm{journal: j, received: time.Now()}
 	if err := j.store.Err(); err != nil {
 		return err
 	}
+
 	if j.options.History {
 		j.history = recorder.Open(filepath.Join(j.dir, historyDir), recorder.Config{
 			FileBytes:  j.options.HistoryFileBytes,
@@ -106,7 +109,9 @@ func (j *Journal) Start(replica *sequencer.Replica) (err error) {
 			Warn:       func(message string, args ...any) { j.throttled.log(slog.LevelWarn, message, args...) },
 		})
 	}
-	if j.snapshots, err = newSnapshotStore(j, j.raftLogger()); err != nil {
+
+	j.snapshots, err = newSnapshotStore(j, j.raftLogger())
+	if err != nil {
 		return err
 	}
 	// Open has read this before, but it did not hold the lock on the directory yet.
@@ -118,6 +123,7 @@ func (j *Journal) Start(replica *sequencer.Replica) (err error) {
 		j.logger.Warn("ignoring a corrupt snapshot", "error", err)
 	}
 	j.snapshots.setNewest(j.stored.snapshot)
+
 	if j.options.Cluster != nil {
 		if err := j.listen(); err != nil {
 			return err
@@ -142,7 +148,7 @@ func (j *Journal) propose(entry *pb.LogEntry) error {
 	if err != nil {
 		return notLogged(err)
 	}
-	if j.proposing.Acquire(j.ctx, 1) != nil {
+	if err := j.proposing.Acquire(j.ctx, 1); err != nil {
 		return notLogged(errStopped)
 	}
 	defer j.proposing.Release(1)
@@ -150,6 +156,7 @@ func (j *Journal) propose(entry *pb.LogEntry) error {
 	if term == nil {
 		return notLogged(raft.ErrNotLeader)
 	}
+
 	end := j.tasks.begin(taskPropose)
 	defer end()
 	j.fsm.proposed.Store(&encodedEntry{entry, data})
@@ -215,6 +222,7 @@ func (j *Journal) Stop() {
 			_ = j.TransferLeader(ctx, "") // on failure, the other members hold an election
 			cancel()
 		}
+
 		j.cancel()
 		if j.store.Err() == nil {
 			// Wait before shutting Raft down, because a future that is pending at shutdown may
@@ -229,6 +237,7 @@ func (j *Journal) Stop() {
 		j.publishLeader("")
 		// Stop Raft again, in case a worker was starting it during the first call.
 		j.stopRaft()
+
 		j.storeApplied()
 		// Close the history now, because finishing a new file needs the sequencer, which stops
 		// next.
@@ -240,7 +249,7 @@ func (j *Journal) Stop() {
 
 func (j *Journal) stopRaft() {
 	if j.hasJoined() {
-		_ = j.shutdown().Error() // always nil
+		_ = j.shutdown().Error() // this call only waits, because Raft's shutdown reports no errors
 	}
 }
 
@@ -264,10 +273,11 @@ type group struct {
 func (g *group) run(f func()) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !g.closed {
-		g.wg.Go(f)
+	if g.closed {
+		return false
 	}
-	return !g.closed
+	g.wg.Go(f)
+	return true
 }
 
 func (g *group) wait() {

@@ -31,15 +31,17 @@ const (
 )
 
 type childConfig struct {
-	Dir, Member string
-	Members     map[string]string // nil for a single server
-	Jobs        int
+	Dir     string
+	Member  string
+	Members map[string]string // nil for a single server
+	Jobs    int
 }
 
 // A report is one line of a child's output: a grant, a release or the answer to a query.
 type report struct {
-	Granted, Released string // a lock name
-	Token             int64
+	Granted  string // a lock name
+	Released string // a lock name
+	Token    int64
 
 	// Tokens has the counter of each contended lock and the holder's token of each other lock. It
 	// is nil unless the member is the leader.
@@ -66,13 +68,14 @@ func runChild(t *testing.T, configJSON string) {
 	for i := range config.Jobs {
 		go m.runJob(i)
 	}
-	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
+	in := bufio.NewScanner(os.Stdin)
+	for in.Scan() {
 		m.answer(in.Text()).print()
 	}
 	if config.Jobs == 0 {
 		m.Journal.Stop()
-		machine, n := replayHistory(t, m.dir, nil)
-		equal(t, "history matches the state", canonical(readRecords(t, machine.Snapshot())) == canonical(m.records()), true)
+		state, n := replayHistory(t, m.dir, nil)
+		equal(t, "history matches the state", canonicalState(t, state) == canonical(m.records()), true)
 		equal(t, "a single server's history has a gap", o.Cluster == nil && n > 1, false)
 	}
 	m.stop()
@@ -84,7 +87,8 @@ func runChild(t *testing.T, configJSON string) {
 // answer responds to the query "state" or "tokens".
 func (m *member) answer(query string) (r report) {
 	if query == "state" {
-		return report{State: fmt.Sprintf("%x", sha256.Sum256([]byte(canonical(m.records()))))}
+		state := canonical(m.records())
+		return report{State: fmt.Sprintf("%x", sha256.Sum256([]byte(state)))}
 	}
 	if m.try(openRequest()).GetError() != nil {
 		return r
@@ -112,11 +116,13 @@ func (m *member) runJob(job int) {
 		case 4:
 			req.Lock = releasedPrefix + uuid.NewString()
 		default:
-			req.Lock, req.Ttl = fmt.Sprint(contendedPrefix, job%contendedLocks), durationpb.New(20*time.Millisecond)
+			req.Lock = fmt.Sprint(contendedPrefix, job%contendedLocks)
+			req.Ttl = durationpb.New(20 * time.Millisecond)
 			if job >= 2*contendedLocks {
 				req.Mode = pb.Mode_MODE_SHARED
 			}
 		}
+
 		resp := m.retry(req).GetAcquire()
 		for resp.Status == queued {
 			resp = m.retry(req).GetAcquire()
@@ -124,6 +130,7 @@ func (m *member) runJob(job int) {
 		if resp.Status == pb.AcquireStatus_ACQUIRE_STATUS_ENDED {
 			continue
 		}
+
 		token := resp.Lease.Token
 		report{Granted: req.Lock, Token: token}.print()
 		if strings.HasPrefix(req.Lock, contendedPrefix) {

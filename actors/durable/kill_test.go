@@ -91,8 +91,13 @@ type child struct {
 
 func newKiller(t *testing.T, seed uint64, names ...string) *killer {
 	k := &killer{
-		t: t, rng: rand.New(rand.NewPCG(seed, 14)), config: childConfig{Dir: t.TempDir(), Jobs: 32}, names: names,
-		children: map[string]*child{}, grants: map[string]bool{}, tokens: map[string]int64{},
+		t:        t,
+		rng:      rand.New(rand.NewPCG(seed, 14)),
+		config:   childConfig{Dir: t.TempDir(), Jobs: 32},
+		names:    names,
+		children: map[string]*child{},
+		grants:   map[string]bool{},
+		tokens:   map[string]int64{},
 	}
 	if len(names) > 1 {
 		k.config.Members = freeAddresses(t, names...)
@@ -110,11 +115,14 @@ func newKiller(t *testing.T, seed uint64, names ...string) *killer {
 func (k *killer) start(names []string) {
 	for _, name := range names {
 		config := k.config
-		config.Dir, config.Member = filepath.Join(config.Dir, name), name
+		config.Dir = filepath.Join(config.Dir, name)
+		config.Member = name
 		configJSON, err := json.Marshal(config)
 		must(k.t, err)
+
 		c := &child{Cmd: exec.Command(os.Args[0], "-test.run=^TestKillUnderLoad$"), answers: make(chan report, 1)}
-		c.Env, c.Stderr = append(os.Environ(), childEnv+"="+string(configJSON)), os.Stderr
+		c.Env = append(os.Environ(), childEnv+"="+string(configJSON))
+		c.Stderr = os.Stderr
 		c.stdin, err = c.StdinPipe()
 		must(k.t, err)
 		stdout, err := c.StdoutPipe()
@@ -128,15 +136,18 @@ func (k *killer) start(names []string) {
 func (k *killer) readReports(name string, stdout *bufio.Reader, answers chan<- report) {
 	defer close(answers)
 	for {
-		var r report
-		switch line, err := stdout.ReadBytes('\n'); {
-		case err != nil:
+		line, err := stdout.ReadBytes('\n')
+		if err != nil {
 			return
-		case json.Unmarshal(line, &r) != nil:
+		}
+		var r report
+		if err := json.Unmarshal(line, &r); err != nil {
 			k.t.Errorf("member %s: %s", name, line)
-		case r.Granted == "" && r.Released == "":
+			continue
+		}
+		if r.Granted == "" && r.Released == "" {
 			answers <- r
-		default:
+		} else {
 			k.record(r)
 		}
 	}
@@ -198,7 +209,9 @@ func (k *killer) checkAcknowledged() {
 		})
 	})
 	for lock, want := range acknowledged {
-		if got := tokens[lock]; got < want || got > want && !strings.HasPrefix(lock, contendedPrefix) {
+		got := tokens[lock]
+		unexpectedGrant := got > want && !strings.HasPrefix(lock, contendedPrefix)
+		if got < want || unexpectedGrant {
 			k.t.Errorf("%s has token %d, but %d was acknowledged", lock, got, want)
 		}
 	}

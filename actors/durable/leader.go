@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -51,7 +50,7 @@ func (j *Journal) updateRole() {
 		j.replica.Follow(j.remoteLeader())
 	case !j.isLeaderIn(term):
 		ctx, cancel := context.WithCancel(context.Background())
-		j.setLeaderTerm(&leaderTerm{term, ctx, cancel})
+		j.setLeaderTerm(&leaderTerm{number: term, ctx: ctx, cancel: cancel})
 		j.replica.Follow("") // until the log has been applied
 		j.workers.run(func() { j.proposeTermStart(term) })
 	}
@@ -75,7 +74,10 @@ func (j *Journal) proposeTermStart(term uint64) {
 	start := &pb.TermStart{Term: term, WallTime: timestamppb.Now(), Skipped: skipsToProto(j.fsm.skips())}
 	for j.isLeaderIn(term) {
 		err := j.propose(&pb.LogEntry{Kind: &pb.LogEntry_TermStart{TermStart: start}})
-		if !errors.Is(err, sequencer.ErrNotLogged) || !j.sleep(retryInterval) {
+		if !errors.Is(err, sequencer.ErrNotLogged) {
+			return
+		}
+		if !j.sleep(retryInterval) {
 			return
 		}
 	}
@@ -101,7 +103,8 @@ func (j *Journal) lead(term uint64, since time.Time) {
 // when this program's version is in force or the term ends.
 func (j *Journal) upgradeCluster(term uint64) {
 	for j.isLeaderIn(term) {
-		if stats, err := j.replica.Stats(); err != nil || stats.ClusterVersion == machine.ClusterVersion {
+		stats, err := j.replica.Stats()
+		if err != nil || stats.ClusterVersion == machine.ClusterVersion {
 			return
 		}
 		if status, err := j.Status(j.ctx); err == nil {
@@ -148,13 +151,14 @@ type leaderView struct {
 
 func newLeaderView(name string) *leaderView {
 	changed, cancel := context.WithCancel(context.Background())
-	return &leaderView{name, changed, cancel}
+	return &leaderView{name: name, changed: changed, cancel: cancel}
 }
 
 // publishLeader updates the result of WatchLeader. It must not be called concurrently.
 func (j *Journal) publishLeader(name string) {
 	if j.leader.Load().name != name {
-		j.leader.Swap(newLeaderView(name)).cancel()
+		previous := j.leader.Swap(newLeaderView(name))
+		previous.cancel()
 	}
 }
 
@@ -170,15 +174,17 @@ func (j *Journal) WatchLeader() (name string, changed context.Context) {
 // member has caught up with a leader and can connect to it, and neither of them has stalled. Ready
 // does no I/O, so it notices a failure only after a small multiple of Cluster.Timeout.
 func (j *Journal) Ready() error {
+	leader := j.leaderName()
+	readyIndex := j.readyIndex.Load()
 	var problem string
-	switch leader, index := j.leaderName(), j.readyIndex.Load(); {
+	switch {
 	case j.ctx.Err() != nil:
 		problem = "has stopped"
 	case !j.hasJoined():
 		problem = "has not joined a cluster"
 	case leader == "":
 		problem = cmp.Or(j.problem(), "has no leader")
-	case j.fsm.currentTerm() == nil, leader != j.Member() && (index == 0 || j.raft.AppliedIndex() < index):
+	case j.isCatchingUp(leader, readyIndex):
 		problem = cmp.Or(j.problem(), "is catching up")
 	default:
 		problem = j.problem()
@@ -187,6 +193,18 @@ func (j *Journal) Ready() error {
 		return nil
 	}
 	return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "this member %s", problem)
+}
+
+// isCatchingUp reports whether this member has yet to apply the first entry of the current term or,
+// if it is a follower, the entry at readyIndex.
+func (j *Journal) isCatchingUp(leader string, readyIndex uint64) bool {
+	if j.fsm.currentTerm() == nil {
+		return true
+	}
+	if leader == j.Member() {
+		return false
+	}
+	return readyIndex == 0 || j.raft.AppliedIndex() < readyIndex
 }
 
 // remoteLeader is like leaderName, but never returns this member's name.
@@ -226,15 +244,10 @@ func (j *Journal) TransferLeader(ctx context.Context, name string) (err error) {
 		return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "the leader has only just been elected; try again")
 	}
 	next, ok := j.successor(name)
-	switch {
-	case ok:
-	case name == "":
-		return errors.New("no other voter is reachable and following this leader")
-	case !slices.ContainsFunc(j.servers(), func(s raft.Server) bool { return memberName(s.ID) == name }):
-		return fmt.Errorf("the cluster has no member named %q", name)
-	default:
-		return fmt.Errorf("member %q is not a reachable voter that follows this leader", name)
+	if !ok {
+		return j.noSuccessorError(name)
 	}
+
 	if err := j.proposing.Acquire(ctx, 1); err != nil {
 		return err
 	}
@@ -247,20 +260,37 @@ func (j *Journal) TransferLeader(ctx context.Context, name string) (err error) {
 		return nil
 	}
 	j.sleep(retryInterval) // Raft rejects entries for a moment after a failed transfer
-	return fmt.Errorf("this member is still the leader: %w", cmp.Or(err, errors.New("no member took over")))
+	if err == nil {
+		err = errors.New("no member took over")
+	}
+	return fmt.Errorf("this member is still the leader: %w", err)
+}
+
+// noSuccessorError explains why successor has found no target.
+func (j *Journal) noSuccessorError(name string) error {
+	if name == "" {
+		return errors.New("no other voter is reachable and following this leader")
+	}
+	if len(j.serversNamed(name)) == 0 {
+		return fmt.Errorf("the cluster has no member named %q", name)
+	}
+	return fmt.Errorf("member %q is not a reachable voter that follows this leader", name)
 }
 
 // successor picks the target of a leadership transfer. It probes the candidates, because Raft can
 // reject entries indefinitely while it transfers leadership to an unreachable member.
 func (j *Journal) successor(name string) (best raft.Server, ok bool) {
-	candidates := slices.DeleteFunc(slices.Clone(j.servers()), func(s raft.Server) bool {
-		return s.Suffrage != raft.Voter || s.ID == j.id || name != "" && memberName(s.ID) != name
+	candidates := j.serversWhere(func(s raft.Server) bool {
+		requested := name == "" || memberName(s.ID) == name
+		return requested && isVoter(s) && s.ID != j.id
 	})
+
 	type progress struct {
 		server  raft.Server
 		applied uint64 // 0 if it cannot take over
 	}
-	committed, results := j.raft.CommitIndex(), make(chan progress, len(candidates))
+	committed := j.raft.CommitIndex()
+	results := make(chan progress, len(candidates))
 	for _, s := range candidates {
 		probe := func() {
 			p := progress{server: s}
@@ -276,10 +306,12 @@ func (j *Journal) successor(name string) (best raft.Server, ok bool) {
 			return best, false
 		}
 	}
+
 	var applied uint64
 	for range candidates {
 		if p := <-results; p.applied > applied {
-			best, applied = p.server, p.applied
+			best = p.server
+			applied = p.applied
 			if applied+maxAppendEntries >= committed {
 				break // the remaining candidates may be frozen
 			}

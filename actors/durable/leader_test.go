@@ -30,7 +30,10 @@ func TestE2_DeposedLeaderAnswersNoRead(t *testing.T) {
 				&pb.ListLocksRequest{}, &pb.ListSessionsRequest{}, &pb.ListEventsRequest{},
 				&pb.GetStatsRequest{}, &pb.ListProblemsRequest{},
 			} {
-				readers.Go(func() { equal(t, fmt.Sprintf("%T answered %s", read, when), old.try(read).GetError() == nil, want) })
+				readers.Go(func() {
+					answered := old.try(read).GetError() == nil
+					equal(t, fmt.Sprintf("%T answered %s", read, when), answered, want)
+				})
 			}
 			readers.Wait()
 		}
@@ -71,7 +74,8 @@ func TestA4_EventsAreEqualOnAllMembers(t *testing.T) {
 // appendCommand logs a command on an idle leader, bypassing its sequencer.
 func (m *member) appendCommand(term uint64, cmd *pb.Command) error {
 	synctest.Wait()
-	return m.Append(&pb.Proposal{Term: term, Applied: m.records()[0].GetEngine().Applied, Commands: []*pb.Command{cmd}})
+	applied := m.records()[0].GetEngine().Applied
+	return m.Append(&pb.Proposal{Term: term, Applied: applied, Commands: []*pb.Command{cmd}})
 }
 
 func TestProposalCountsOnlyInItsTerm(t *testing.T) {
@@ -79,7 +83,8 @@ func TestProposalCountsOnlyInItsTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, Options{})
 		m := c.leader()
-		term, raise := m.raft.CurrentTerm(), &pb.Command{Kind: &pb.Command_TokenFloor{TokenFloor: 100}}
+		term := m.raft.CurrentTerm()
+		raise := &pb.Command{Kind: &pb.Command_TokenFloor{TokenFloor: 100}}
 		for _, err := range []error{m.appendCommand(term-1, raise), c.next(m).appendCommand(term, raise)} {
 			equal(t, "not logged", errors.Is(err, sequencer.ErrNotLogged), true)
 		}
@@ -143,7 +148,8 @@ func TestBusyLeaderTransfersOnStop(t *testing.T) {
 		synctest.Wait()
 		stopped := time.Now()
 		old.stop()
-		if c.leader(); time.Since(stopped) >= c.timeout {
+		c.leader()
+		if time.Since(stopped) >= c.timeout {
 			t.Errorf("the next leader took %v, which is an election timeout", time.Since(stopped))
 		}
 	})

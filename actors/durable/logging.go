@@ -72,7 +72,10 @@ func (s logSink) Accept(_ string, level hclog.Level, message string, raftArgs ..
 		}
 		args = append(args, arg)
 	}
-	switch j, message := s.journal, "raft: "+message; {
+
+	j := s.journal
+	message = "raft: " + message
+	switch {
 	case j.ctx.Err() != nil: // connections break during shutdown
 		j.logger.Debug(message, args...)
 	case level >= hclog.Error:

@@ -30,7 +30,7 @@ func (j *Journal) AddMember(ctx context.Context, name, address string) (err erro
 		return err
 	}
 	for _, s := range j.serversNamed(name) {
-		if s.Suffrage != raft.Voter {
+		if !isVoter(s) {
 			continue
 		}
 		const exists = "it already exists; choose another name or use ReplaceMember"
@@ -61,12 +61,13 @@ func (j *Journal) ReplaceMember(ctx context.Context, name, address string) (err 
 // It fails unless a quorum of the remaining voters is reachable.
 func (j *Journal) RemoveMember(ctx context.Context, name string) (err error) {
 	defer wrap(&err, "remove member %q", name)
-	switch err := j.checkLeader(); {
-	case err != nil:
+	if err := j.checkLeader(); err != nil {
 		return err
-	case name == j.Member():
+	}
+	if name == j.Member() {
 		return errIsLeader
-	case len(j.serversNamed(name)) == 0:
+	}
+	if len(j.serversNamed(name)) == 0 {
 		return errors.New("no such member")
 	}
 	return j.removeServers(ctx, name, "")
@@ -75,9 +76,17 @@ func (j *Journal) RemoveMember(ctx context.Context, name string) (err error) {
 // servers returns the latest Raft configuration. The caller must not modify it.
 func (j *Journal) servers() []raft.Server { return j.raft.GetConfiguration().Configuration().Servers }
 
+// serversWhere returns the servers in the latest Raft configuration for which match returns true.
+func (j *Journal) serversWhere(match func(raft.Server) bool) []raft.Server {
+	servers := slices.Clone(j.servers())
+	return slices.DeleteFunc(servers, func(s raft.Server) bool { return !match(s) })
+}
+
+func isVoter(s raft.Server) bool { return s.Suffrage == raft.Voter }
+
 // serversNamed returns the servers with a member name. There are several during a replacement.
 func (j *Journal) serversNamed(name string) []raft.Server {
-	return slices.DeleteFunc(slices.Clone(j.servers()), func(s raft.Server) bool { return memberName(s.ID) != name })
+	return j.serversWhere(func(s raft.Server) bool { return memberName(s.ID) == name })
 }
 
 // addVoter adds a member and removes any others with the same name.
@@ -91,17 +100,10 @@ func (j *Journal) addVoter(ctx context.Context, name, address string) error {
 	if err := j.changeMembers(ctx, func() raft.Future { return j.raft.AddNonvoter(id, to, 0, 0) }); err != nil {
 		return err
 	}
-	for target := j.raft.CommitIndex(); ; {
-		if resp, err := j.probe(to, j.timeout(ctx)); err == nil && resp.Applied >= target {
-			break
-		}
-		if !j.sleep(catchUpInterval) || j.raft.State() != raft.Leader {
-			return changeInterrupted(raft.ErrLeadershipLost)
-		}
-		if ctx.Err() != nil {
-			return fmt.Errorf("it has not caught up yet: %w", ctx.Err())
-		}
+	if err := j.awaitCatchUp(ctx, to); err != nil {
+		return err
 	}
+
 	// Remove the old member before promoting the new one. Otherwise both would be voters for a
 	// time, and the lost member would increase the size of the quorum.
 	if err := j.removeServers(ctx, name, id); err != nil {
@@ -110,10 +112,29 @@ func (j *Journal) addVoter(ctx context.Context, name, address string) error {
 	if err := j.changeMembers(ctx, func() raft.Future { return j.raft.AddVoter(id, to, 0, 0) }); err != nil {
 		return err
 	}
+
 	// Wait for the followers to learn of the new voter. Until then, they neither vote for it nor
 	// ask for its vote, so stopping the leader could leave the cluster unable to elect a new one.
 	j.awaitFollowers(ctx, j.raft.CommitIndex())
 	return nil
+}
+
+// awaitCatchUp waits until the member at an address has applied every entry that is committed now.
+func (j *Journal) awaitCatchUp(ctx context.Context, to raft.ServerAddress) error {
+	target := j.raft.CommitIndex()
+	for {
+		resp, err := j.probe(to, j.timeout(ctx))
+		if err == nil && resp.Applied >= target {
+			return nil
+		}
+		running := j.sleep(catchUpInterval)
+		if !running || j.raft.State() != raft.Leader {
+			return changeInterrupted(raft.ErrLeadershipLost)
+		}
+		if ctx.Err() != nil {
+			return fmt.Errorf("it has not caught up yet: %w", ctx.Err())
+		}
+	}
 }
 
 // invite checks the member at address, makes it join this cluster and returns its ID.
@@ -135,6 +156,7 @@ func (j *Journal) invite(ctx context.Context, name, address string) (raft.Server
 		return "", fmt.Errorf("it supports only cluster version %d, but version %d is in force; upgrade it",
 			resp.Version, stats.ClusterVersion)
 	}
+
 	conn, _, err := j.connect(raftAddress(resp.Member.ID, address), purposeJoin, j.timeout(ctx))
 	if err != nil {
 		return "", err
@@ -147,7 +169,11 @@ func (j *Journal) invite(ctx context.Context, name, address string) (raft.Server
 func (j *Journal) awaitFollowers(ctx context.Context, index uint64) {
 	lagging := func(m *pb.Member) bool { return m.Error == "" && m.Lag > 0 }
 	for ctx.Err() == nil {
-		if !slices.ContainsFunc(j.memberStatuses(ctx, j.servers(), index), lagging) || !j.sleep(catchUpInterval) {
+		members := j.memberStatuses(ctx, j.servers(), index)
+		if !slices.ContainsFunc(members, lagging) {
+			return
+		}
+		if !j.sleep(catchUpInterval) {
 			return
 		}
 	}
@@ -176,9 +202,7 @@ func (j *Journal) removeServers(ctx context.Context, name string, keep raft.Serv
 // checkQuorumWithout returns an error if removing a server would leave no reachable quorum. Raft
 // uses a new configuration before it commits, so such a removal could not even be undone.
 func (j *Journal) checkQuorumWithout(ctx context.Context, id raft.ServerID) error {
-	voters := slices.DeleteFunc(slices.Clone(j.servers()), func(s raft.Server) bool {
-		return s.ID == id || s.Suffrage != raft.Voter
-	})
+	voters := j.serversWhere(func(s raft.Server) bool { return isVoter(s) && s.ID != id })
 	var down []string
 	for _, m := range j.memberStatuses(ctx, voters, 0) {
 		if m.Error != "" {
@@ -186,8 +210,8 @@ func (j *Journal) checkQuorumWithout(ctx context.Context, id raft.ServerID) erro
 		}
 	}
 	if 2*len(down) >= len(voters) {
-		return fmt.Errorf("the remaining %d members would have no quorum; first restart or remove the unreachable ones: %s",
-			len(voters), strings.Join(down, ", "))
+		return fmt.Errorf("the remaining %d members would have no quorum; "+
+			"first restart or remove the unreachable ones: %s", len(voters), strings.Join(down, ", "))
 	}
 	return nil
 }

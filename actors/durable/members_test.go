@@ -43,7 +43,8 @@ func (m *member) wantWaiting(reason string) {
 func TestGrowFromSingleServer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, c := t.Context(), newStoppedCluster(t, "a")
+		ctx := t.Context()
+		c := newStoppedCluster(t, "a")
 		a := start(t, filepath.Join(c.dir, "a"), Options{})
 		a.acquire("L")
 		wantError(t, a.AddMember(ctx, "b", address("b")), "single server")
@@ -136,8 +137,11 @@ func TestBootstrapExplainsMisconfiguration(t *testing.T) {
 		startPeer func(*cluster)
 		want      string
 	}{
-		"peer down":      {func(*cluster) {}, "all members must be running"},
-		"different list": {func(c *cluster) { c.addresses["d"] = address("d"); c.start("b") }, "different member list"},
+		"peer down": {func(*cluster) {}, "all members must be running"},
+		"different list": {func(c *cluster) {
+			c.addresses["d"] = address("d")
+			c.start("b")
+		}, "different member list"},
 		"different floor": {func(c *cluster) {
 			c.floor = 1000
 			c.start("b").wantWaiting(`member "a" has the token floor 0, but this member has 1000`)
@@ -149,7 +153,8 @@ func TestBootstrapExplainsMisconfiguration(t *testing.T) {
 			c.start("c")
 		}, `is named "c", not "b"`},
 		"duplicate name": {func(c *cluster) {
-			c.dir, c.addresses = tempDir(c.t), map[string]string{"a": address("b"), "b": address("a")}
+			c.dir = tempDir(c.t)
+			c.addresses = map[string]string{"a": address("b"), "b": address("a")}
 			c.start("a")
 		}, `is named "a", not "b"`},
 	} {
@@ -186,7 +191,8 @@ func TestAddMemberAgainAfterDiskLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, Options{})
 		leader := c.leader()
-		c.addresses["d"], c.options = address("d"), slowDisk(time.Second)
+		c.addresses["d"] = address("d")
+		c.options = slowDisk(time.Second)
 		d := c.start("d")
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
@@ -228,7 +234,8 @@ func TestLeaderChangeDuringMembershipChange(t *testing.T) {
 			leader := c.leader()
 			var stalled atomic.Bool
 			stalled.Store(true)
-			c.addresses["d"], c.options = address("d"), stallingDisk(t, &stalled)
+			c.addresses["d"] = address("d")
+			c.options = stallingDisk(t, &stalled)
 			c.start("d")
 			time.AfterFunc(cutAfter, func() {
 				c.network.isolate(address(leader.Member()), true, address("a"), address("b"), address("c"))
@@ -254,10 +261,12 @@ func TestStatusAndTransferWithFrozenMembers(t *testing.T) {
 		c.startAll()
 		c.converge()
 		leader := c.leader()
-		frozen := slices.DeleteFunc([]string{"a", "b", "c"}, func(name string) bool { return name == leader.Member() })[:2]
+		isLeader := func(name string) bool { return name == leader.Member() }
+		frozen := slices.DeleteFunc([]string{"a", "b", "c"}, isLeader)[:2]
 		for _, name := range frozen {
 			c.isolate(c.members[name], true)
 		}
+
 		began := time.Now()
 		status, err := leader.Status(t.Context())
 		must(t, err)
@@ -265,6 +274,7 @@ func TestStatusAndTransferWithFrozenMembers(t *testing.T) {
 		for _, m := range status.Members {
 			equal(t, m.Name+" is unreachable", m.Error != "", slices.Contains(frozen, m.Name))
 		}
+
 		wantError(t, leader.TransferLeader(t.Context(), frozen[0]), "reachable")
 		wantError(t, leader.TransferLeader(t.Context(), "typo"), `no member named "typo"`)
 		began = time.Now()

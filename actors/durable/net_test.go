@@ -39,7 +39,8 @@ func (n *fakeNetwork) isolate(address string, cut bool, others ...string) {
 	n.change(func() {
 		for _, other := range others {
 			if other != address {
-				n.cut[[2]string{address, other}], n.cut[[2]string{other, address}] = cut, cut
+				n.cut[[2]string{address, other}] = cut
+				n.cut[[2]string{other, address}] = cut
 			}
 		}
 	})
@@ -56,7 +57,8 @@ func (n *fakeNetwork) crash(address string) {
 	n.change(func() {
 		for c := range n.conns {
 			if c.from == address || c.to == address {
-				c.closed, c.other.closed = true, true
+				c.closed = true
+				c.other.closed = true
 				delete(n.conns, c)
 			}
 		}
@@ -80,7 +82,7 @@ func (n node) Dial(address string, timeout time.Duration) (net.Conn, error) {
 	defer time.AfterFunc(timeout, func() { n.change(func() {}) }).Stop()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for n.cut[[2]string{n.address, address}] || n.drops != nil && n.drops(n.address, address) {
+	for n.blocksDial(address) {
 		if !time.Now().Before(end) {
 			return nil, os.ErrDeadlineExceeded
 		}
@@ -90,13 +92,24 @@ func (n node) Dial(address string, timeout time.Duration) (net.Conn, error) {
 	if l == nil {
 		return nil, errors.New("connection refused")
 	}
+
 	here := &conn{network: n.fakeNetwork, from: n.address, to: address}
 	there := &conn{network: n.fakeNetwork, from: address, to: n.address}
-	here.other, there.other = there, here
-	n.conns[here], n.conns[there] = true, true
+	here.other = there
+	there.other = here
+	n.conns[here] = true
+	n.conns[there] = true
 	l.waiting = append(l.waiting, there)
 	n.changed.Broadcast()
 	return here, nil
+}
+
+// blocksDial reports whether a dial to address must wait. The caller must hold n.mu.
+func (n node) blocksDial(address string) bool {
+	if n.cut[[2]string{n.address, address}] {
+		return true
+	}
+	return n.drops != nil && n.drops(n.address, address)
 }
 
 type listener struct {

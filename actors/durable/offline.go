@@ -35,7 +35,10 @@ func Verify(dir string, skip []Skip) (end Position, err error) {
 		return end, err
 	}
 	defer m.log.Close()
-	if err := cmp.Or(m.log.Verify(), m.verifySnapshots()); err != nil {
+	if err := m.log.Verify(); err != nil {
+		return end, withRecoveryHint(err)
+	}
+	if err := m.verifySnapshots(); err != nil {
 		return end, withRecoveryHint(err)
 	}
 	_, end, err = m.replay(skip)
@@ -103,7 +106,8 @@ func (m *stoppedMember) verifySnapshots() error {
 func (m *stoppedMember) replay(skip []Skip) (state *machine.Machine, end Position, err error) {
 	state = machine.NewLive()
 	for _, s := range m.snapshots {
-		if state, err = s.load(); err == nil {
+		state, err = s.load()
+		if err == nil {
 			end = s.Position
 			break
 		}
@@ -111,14 +115,19 @@ func (m *stoppedMember) replay(skip []Skip) (state *machine.Machine, end Positio
 	if err != nil {
 		return nil, end, err
 	}
-	for last, _ := m.log.LastIndex(); end.Index < last; {
+
+	last, _ := m.log.LastIndex() // the store keeps its bounds in memory
+	for end.Index < last {
 		var l raft.Log
-		if err := m.log.GetLog(end.Index+1, &l); errors.Is(err, raft.ErrLogNotFound) {
+		err := m.log.GetLog(end.Index+1, &l)
+		if errors.Is(err, raft.ErrLogNotFound) {
 			return nil, end, fmt.Errorf("%w: entry %d is missing", ErrCorrupt, end.Index+1)
-		} else if err != nil {
+		}
+		if err != nil {
 			return nil, end, err
 		}
-		if id := skipFor(&l); l.Type == raft.LogCommand && !slices.Contains(skip, id) {
+		id := skipFor(&l)
+		if l.Type == raft.LogCommand && !slices.Contains(skip, id) {
 			if err := replayEntry(state, &l); err != nil && err != errStaleTerm {
 				return nil, end, fmt.Errorf("%v: %w", id, err)
 			}
@@ -135,16 +144,21 @@ func replayEntry(state *machine.Machine, l *raft.Log) (err error) {
 			err = fmt.Errorf("panic: %v", p)
 		}
 	}()
+
 	entry, err := decodeEntry(l, nil)
+	if err != nil {
+		return err
+	}
 	p := entry.GetProposal()
 	if p == nil {
-		return err
+		return nil
 	}
 	if applied := state.Stats().Applied; p.Applied != applied {
 		return fmt.Errorf("%w: it follows command %d, but the state is at command %d", ErrCorrupt, p.Applied, applied)
 	}
 	for _, cmd := range p.Commands {
-		if resp := state.Apply(cmd); resp != nil && cmd.GetRequest() == nil {
+		resp := state.Apply(cmd)
+		if resp != nil && cmd.GetRequest() == nil {
 			return resp.GetError()
 		}
 	}

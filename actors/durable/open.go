@@ -11,9 +11,8 @@ import (
 	"strings"
 	"syscall"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/hashicorp/raft"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/leasekeeper/lkactor/actors/durable/internal/disk"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/files"
@@ -46,7 +45,8 @@ var (
 // only this member, unless [Cluster.Join] is set.
 func Open(dir string, o Options) (j *Journal, err error) {
 	defer wrap(&err, "open")
-	if j, err = newJournal(dir, o); err != nil {
+	j, err = newJournal(dir, o)
+	if err != nil {
 		return nil, err
 	}
 	err = j.open()
@@ -65,7 +65,8 @@ func newJournal(dir string, o Options) (*Journal, error) {
 	if err != nil {
 		return nil, err
 	}
-	if dir, err = absolute(dir); err != nil { // the working directory may change
+	dir, err = absolute(dir) // the working directory may change
+	if err != nil {
 		return nil, err
 	}
 	j := &Journal{
@@ -102,10 +103,12 @@ func (j *Journal) open() error {
 			return err
 		}
 	}
+
 	if err := j.openStore(self == nil); err != nil {
 		return err
 	}
-	err = os.WriteFile(filepath.Join(j.dir, pidFile), []byte(strconv.Itoa(os.Getpid())), files.FileMode)
+	pid := strconv.Itoa(os.Getpid())
+	err = os.WriteFile(filepath.Join(j.dir, pidFile), []byte(pid), files.FileMode)
 	if err == nil && self == nil {
 		self = newIdentity(j.Member())
 		err = self.write(j.dir)
@@ -113,7 +116,8 @@ func (j *Journal) open() error {
 	if err != nil {
 		return errors.Join(err, j.store.Close())
 	}
-	j.self, j.id = *self, self.ID
+	j.self = *self
+	j.id = self.ID
 	return nil
 }
 
@@ -132,12 +136,14 @@ func (j *Journal) checkContents(self memberIdentity) error {
 	if err := checkNewestSnapshot(j.dir, self, snapshots, log); err != nil {
 		return err
 	}
+
 	stored, err := readStoredState(j.dir, self, log)
 	if err != nil {
 		return err
 	}
 	isOther := func(s raft.Server) bool { return s.ID != self.ID }
-	if j.options.Cluster == nil && stored.hasCluster && slices.ContainsFunc(stored.servers, isOther) {
+	hasOtherMembers := stored.hasCluster && slices.ContainsFunc(stored.servers, isOther)
+	if hasOtherMembers && j.options.Cluster == nil {
 		return fmt.Errorf("%s belongs to a member of a cluster; set Options.Cluster", j.dir)
 	}
 	return nil
@@ -148,16 +154,24 @@ func (j *Journal) openStore(newMember bool) (err error) {
 	if err := files.MakeDir(j.dir); err != nil {
 		return err
 	}
-	if j.dirInfo, err = os.Stat(j.dir); err != nil {
+	j.dirInfo, err = os.Stat(j.dir)
+	if err != nil {
 		return err
 	}
-	options := disk.Options{Stored: j.receipts.add, Failed: j.storeFailed, BeforeWrite: j.options.beforeWrite}
-	options.Writing = func() func() { return j.tasks.begin(taskWrite) }
-	if j.store, err = disk.Open(filepath.Join(j.dir, logFile), options); err != nil {
+
+	j.store, err = disk.Open(filepath.Join(j.dir, logFile), disk.Options{
+		Writing:     func() func() { return j.tasks.begin(taskWrite) },
+		BeforeWrite: j.options.beforeWrite,
+		Stored:      j.receipts.add,
+		Failed:      j.storeFailed,
+	})
+	if err != nil {
 		return err
 	}
-	if last, _ := j.store.LastIndex(); newMember && last > 0 {
-		return errors.Join(fmt.Errorf("%s: %w: %s is missing", j.dir, ErrCorrupt, identityFile), j.store.Close())
+	last, _ := j.store.LastIndex() // the store keeps its bounds in memory
+	if newMember && last > 0 {
+		err := fmt.Errorf("%s: %w: %s is missing", j.dir, ErrCorrupt, identityFile)
+		return errors.Join(err, j.store.Close())
 	}
 	return nil
 }

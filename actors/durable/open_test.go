@@ -45,7 +45,9 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		m.stop()
 	}
 	with := func(name, text string) setup {
-		return func(t *testing.T, dir string) { must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600)) }
+		return func(t *testing.T, dir string) {
+			must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+		}
 	}
 	without := func(name string) setup {
 		return func(t *testing.T, dir string) {
@@ -86,6 +88,8 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 	members := func(a, b string) Options {
 		return Options{Cluster: &Cluster{Members: map[string]string{"a": a, "b": b}}}
 	}
+	alone := Options{Cluster: &Cluster{Members: map[string]string{"a": "localhost:1"}}}
+
 	for name, test := range map[string]struct {
 		setup   setup
 		options Options
@@ -104,7 +108,7 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		"beyond loopback":  {nil, members("10.0.0.1:1", "localhost:2"), "beyond loopback; set Cluster.TLS"},
 		"no address":       {nil, members("", "localhost:2"), `no address for "a"`},
 		"same address":     {nil, members("localhost:1", "localhost:1"), `"a" and "b" have the same address`},
-		"empty and alone":  {nil, Options{Cluster: &Cluster{Members: map[string]string{"a": "localhost:1"}}}, "list all"},
+		"empty and alone":  {nil, alone, "list all"},
 		"no port":          {nil, members("localhost", "localhost:2"), "host:port"},
 	} {
 		runBubble(t, name, func(t *testing.T) {

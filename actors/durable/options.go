@@ -98,13 +98,15 @@ type Cluster struct {
 func (o Options) withDefaults() (Options, error) {
 	o.Member = cmp.Or(o.Member, DefaultMember)
 	o.HistoryMaxBytes = cmp.Or(o.HistoryMaxBytes, DefaultHistoryMaxBytes)
-	o.HistoryFileBytes = min(cmp.Or(o.HistoryFileBytes, DefaultHistoryFileBytes), o.HistoryMaxBytes/2)
+	o.HistoryFileBytes = cmp.Or(o.HistoryFileBytes, DefaultHistoryFileBytes)
+	o.HistoryFileBytes = min(o.HistoryFileBytes, o.HistoryMaxBytes/2)
 	if o.Fatal == nil {
 		o.Fatal = exitProcess
 	}
 	if o.Cluster == nil {
 		return o, nil
 	}
+
 	c := *o.Cluster
 	c.Listen = cmp.Or(c.Listen, c.Members[o.Member])
 	c.Timeout = cmp.Or(c.Timeout, DefaultTimeout)
@@ -132,8 +134,10 @@ func (c *Cluster) validate(self string) error {
 		return fmt.Errorf("Cluster.Timeout is %v, but must be at least %v", c.Timeout, minTimeout)
 	}
 	if c.TLS != nil && c.TLS().RootCAs == nil {
-		return errors.New("Cluster.TLS.RootCAs must be set, or any publicly issued certificate would pass as a member's")
+		return errors.New("Cluster.TLS.RootCAs must be set, " +
+			"or any publicly issued certificate would pass as a member's")
 	}
+
 	byAddress := make(map[string]string)
 	for _, name := range slices.Sorted(maps.Keys(c.Members)) {
 		address := c.Members[name]
@@ -153,7 +157,9 @@ func (c *Cluster) validate(self string) error {
 
 func (c *Cluster) checkAddress(address string) error {
 	host, port, err := net.SplitHostPort(address)
-	if err != nil || port == "" || port == "0" || host == "" || net.ParseIP(host).IsUnspecified() {
+	hasHost := host != "" && !net.ParseIP(host).IsUnspecified()
+	hasPort := port != "" && port != "0"
+	if err != nil || !hasHost || !hasPort {
 		return fmt.Errorf("invalid address %q: want a host:port that other members can reach", address)
 	}
 	return c.checkExposure(address)
@@ -165,7 +171,8 @@ func (c *Cluster) checkExposure(address string) error {
 	if err != nil {
 		return err
 	}
-	if c.TLS == nil && host != "localhost" && !net.ParseIP(host).IsLoopback() {
+	isLoopback := host == "localhost" || net.ParseIP(host).IsLoopback()
+	if c.TLS == nil && !isLoopback {
 		return fmt.Errorf("%s is beyond loopback; set Cluster.TLS, because this port controls every lock", address)
 	}
 	return nil

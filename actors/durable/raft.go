@@ -27,15 +27,11 @@ func (j *Journal) join() error {
 		return fmt.Errorf("%s: %w", j.dir, err)
 	}
 	changed := make(chan raft.Observation, 1)
-	r.RegisterObserver(raft.NewObserver(changed, false, func(o *raft.Observation) bool {
-		switch o.Data.(type) {
-		case raft.RaftState, raft.LeaderObservation:
-			return true
-		}
-		return false
-	}))
-	j.raft, j.shutdown = r, sync.OnceValue(r.Shutdown)
+	r.RegisterObserver(raft.NewObserver(changed, false, isLeadershipChange))
+	j.raft = r
+	j.shutdown = sync.OnceValue(r.Shutdown)
 	close(j.joined)
+
 	j.workers.run(func() { j.watchLeadership(changed) })
 	j.workers.run(j.takeSnapshots)
 	if j.options.Cluster != nil {
@@ -43,6 +39,14 @@ func (j *Journal) join() error {
 		j.workers.run(j.monitorLeader)
 	}
 	return nil
+}
+
+func isLeadershipChange(o *raft.Observation) bool {
+	switch o.Data.(type) {
+	case raft.RaftState, raft.LeaderObservation:
+		return true
+	}
+	return false
 }
 
 // hasJoined reports whether j.raft is set.
@@ -76,15 +80,18 @@ func (j *Journal) newRaft() (r *raft.Raft, err error) {
 			err = fmt.Errorf("%w: reading the entries after the last snapshot: %v", ErrCorrupt, p)
 		}
 		if err != nil {
-			_ = transport.(raft.WithClose).Close() // always nil
+			_ = transport.(raft.WithClose).Close() // neither transport's Close can fail
 			err = cmp.Or(j.store.Err(), err)
 		}
 	}()
-	if initial := (raft.Configuration{Servers: j.identity().Initial}); !hasState && len(initial.Servers) > 0 {
+
+	initial := raft.Configuration{Servers: j.identity().Initial}
+	if !hasState && len(initial.Servers) > 0 {
 		if err := raft.BootstrapCluster(config, j.store, j.store, j.snapshots, transport, initial); err != nil {
 			return nil, err
 		}
 	}
+
 	store := &failStopStore{Store: j.store, fatal: j.options.Fatal}
 	log, err := raft.NewLogCache(cachedEntries, store)
 	if err != nil {
@@ -120,15 +127,22 @@ func (j *Journal) raftConfig() (*raft.Config, raft.Transport) {
 	c.MaxAppendEntries = maxAppendEntries
 	c.TrailingLogs = 1 // snapshotStore.Create decides what to retain
 	// Disable Raft's periodic snapshots. The FSM requests a snapshot when the log has grown enough.
-	c.SnapshotThreshold, c.SnapshotInterval = math.MaxUint64, 24*time.Hour
+	c.SnapshotThreshold = math.MaxUint64
+	c.SnapshotInterval = 24 * time.Hour
+
 	if j.transport == nil {
-		c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = singleTimeout, singleTimeout, singleTimeout
+		c.HeartbeatTimeout = singleTimeout
+		c.ElectionTimeout = singleTimeout
+		c.LeaderLeaseTimeout = singleTimeout
 		c.PreVoteDisabled = true
 		_, transport := raft.NewInmemTransport(j.localAddress())
 		return c, transport
 	}
+
 	timeout := j.options.Cluster.Timeout
-	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = timeout, timeout, timeout
+	c.HeartbeatTimeout = timeout
+	c.ElectionTimeout = timeout
+	c.LeaderLeaseTimeout = timeout
 	c.CommitTimeout = min(c.CommitTimeout, timeout/10)
 	return c, j.newRaftTransport(c)
 }

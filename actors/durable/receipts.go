@@ -22,7 +22,7 @@ type receipt struct {
 func (r *receipts) add(first, last uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.list = append(r.list, receipt{first, last, time.Now()})
+	r.list = append(r.list, receipt{first: first, last: last, at: time.Now()})
 }
 
 // take returns when an entry was stored, or the zero time if it was already on disk at startup. It

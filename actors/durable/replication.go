@@ -109,15 +109,30 @@ func (t *raftTransport) admit(rpc raft.RPC) {
 	case *raft.InstallSnapshotRequest:
 		j.readyIndex.Store(0)
 	case *raft.AppendEntriesRequest:
-		if commit := req.LeaderCommitIndex; !j.readyIndex.CompareAndSwap(0, commit) && commit > maxReadyLag {
-			j.readyIndex.Store(max(j.readyIndex.Load(), commit-maxReadyLag))
-		}
+		j.raiseReadyIndex(req.LeaderCommitIndex)
 		// Raft would commit up to the end of the follower's log, but only the entries up to the end
 		// of this message are known to match the leader's. Limit the commit index to those.
 		req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
 		if countWithin(req.Entries, largeAppendBytes) < len(req.Entries) {
-			for j.hasJoined() && j.fsm.backlog() > maxAppendEntries && j.sleep(time.Millisecond) {
-			}
+			j.awaitBacklog()
+		}
+	}
+}
+
+// raiseReadyIndex records the leader's commit index. To be ready, a follower must reach the first
+// one that it learns, and then stay within maxReadyLag of the later ones.
+func (j *Journal) raiseReadyIndex(commit uint64) {
+	isFirst := j.readyIndex.CompareAndSwap(0, commit)
+	if !isFirst && commit > maxReadyLag {
+		j.readyIndex.Store(max(j.readyIndex.Load(), commit-maxReadyLag))
+	}
+}
+
+// awaitBacklog waits until at most maxAppendEntries wait for the FSM, or the journal stops.
+func (j *Journal) awaitBacklog() {
+	for j.hasJoined() && j.fsm.backlog() > maxAppendEntries {
+		if !j.sleep(time.Millisecond) {
+			return
 		}
 	}
 }
@@ -125,7 +140,8 @@ func (t *raftTransport) admit(rpc raft.RPC) {
 // countWithin returns the number of leading entries whose data fits in limit bytes.
 func countWithin(entries []*raft.Log, limit int) int {
 	for i, e := range entries {
-		if limit -= len(e.Data); limit < 0 {
+		limit -= len(e.Data)
+		if limit < 0 {
 			return i
 		}
 	}
@@ -140,6 +156,7 @@ func (t *raftTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress,
 	if req.PrevLogEntry == 0 && len(req.Entries) == 0 {
 		return err // a heartbeat, whose backoff is short
 	}
+
 	// Retry here instead of returning the error to Raft, which doubles its backoff after each
 	// failure. A follower with a slow disk would cause many failures in a row, because it answers
 	// pings while its appends time out.
@@ -151,11 +168,17 @@ func (t *raftTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress,
 		if !t.awaitPeer(id, to, &ping) {
 			return err
 		}
-		if err = t.appendInParts(id, to, retry, resp); err != nil && !t.pause() {
+		err = t.appendInParts(id, to, retry, resp)
+		if err == nil {
+			break
+		}
+		if !t.pause() {
 			return err
 		}
 	}
-	if !resp.Success && !resp.NoRetryBackoff && resp.Term == req.Term { // the follower could not store the entries
+
+	followerCouldNotStore := !resp.Success && !resp.NoRetryBackoff && resp.Term == req.Term
+	if followerCouldNotStore {
 		resp.NoRetryBackoff = t.pause()
 	}
 	return nil
@@ -165,13 +188,23 @@ func (t *raftTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress,
 func (t *raftTransport) appendInParts(id raft.ServerID, to raft.ServerAddress,
 	part raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
-	for rest := part.Entries; ; {
-		n := min(max(countWithin(rest, maxAppendBytes), 1), len(rest))
-		part.Entries, rest = rest[:n], rest[n:]
-		if err := t.NetworkTransport.AppendEntries(id, to, &part, resp); err != nil || !resp.Success || len(rest) == 0 {
+	rest := part.Entries
+	for {
+		n := countWithin(rest, maxAppendBytes)
+		if n == 0 && len(rest) > 0 {
+			n = 1 // an entry cannot be split
+		}
+		part.Entries = rest[:n]
+		rest = rest[n:]
+		if err := t.NetworkTransport.AppendEntries(id, to, &part, resp); err != nil {
 			return err
 		}
-		part.PrevLogEntry, part.PrevLogTerm = part.Entries[n-1].Index, part.Entries[n-1].Term
+		if !resp.Success || len(rest) == 0 {
+			return nil
+		}
+		last := part.Entries[n-1]
+		part.PrevLogEntry = last.Index
+		part.PrevLogTerm = last.Term
 	}
 }
 
@@ -192,12 +225,9 @@ func (t *raftTransport) awaitPeer(id raft.ServerID, to raft.ServerAddress, ping 
 	j := t.journal
 	j.unresponsive.Store(id, ping)
 	defer j.unresponsive.CompareAndDelete(id, ping)
-	replicating := func() bool {
-		return j.hasJoined() && j.raft.State() == raft.Leader && j.raft.CurrentTerm() == ping.Term &&
-			slices.ContainsFunc(j.servers(), func(s raft.Server) bool { return s.Address == to })
-	}
-	for replicating() {
-		if t.NetworkTransport.AppendEntries(id, to, ping, new(raft.AppendEntriesResponse)) == nil {
+	for j.replicatesTo(to, ping.Term) {
+		err := t.NetworkTransport.AppendEntries(id, to, ping, new(raft.AppendEntriesResponse))
+		if err == nil {
 			return true
 		}
 		if !t.pause() {
@@ -205,6 +235,12 @@ func (t *raftTransport) awaitPeer(id raft.ServerID, to raft.ServerAddress, ping 
 		}
 	}
 	return false
+}
+
+// replicatesTo reports whether this member leads in term, and a member has the given address.
+func (j *Journal) replicatesTo(to raft.ServerAddress, term uint64) bool {
+	leads := j.hasJoined() && j.raft.State() == raft.Leader && j.raft.CurrentTerm() == term
+	return leads && slices.ContainsFunc(j.servers(), func(s raft.Server) bool { return s.Address == to })
 }
 
 // pause waits between attempts to reach a follower. It returns false if the journal stops first.

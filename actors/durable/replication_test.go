@@ -65,7 +65,8 @@ func TestLargeEntriesAreSentInParts(t *testing.T) {
 		for last := m.raft.LastIndex(); last < leader.raft.LastIndex(); {
 			eventually(t, "more entries", func() bool { return m.raft.LastIndex() > last })
 			n := m.raft.LastIndex() - last
-			if last += n; n*(64<<10) >= maxAppendBytes {
+			last += n
+			if n*(64<<10) >= maxAppendBytes {
 				t.Errorf("one message had %d entries of over 64 KiB", n)
 			}
 		}
@@ -80,7 +81,8 @@ func TestSlowFollowerDoesNotQueueLargeEntries(t *testing.T) {
 		leader := c.leader()
 		leader.acquire("L")
 		c.converge()
-		m, resume := c.next(leader), make(chan struct{})
+		m := c.next(leader)
+		resume := make(chan struct{})
 		// Reply runs on the sequencer, and so blocks the FSM.
 		must(t, m.engine.Send(t.Context(), &sequencer.Call{
 			Request: request(openRequest()),

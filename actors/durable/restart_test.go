@@ -22,7 +22,8 @@ import (
 func populate(m *member) {
 	open := openRequest()
 	open.Metadata = map[string]string{"host": "worker-1"}
-	a, b := m.do(open).GetOpenSession().SessionId, m.openSession()
+	a := m.do(open).GetOpenSession().SessionId
+	b := m.openSession()
 	long := durationpb.New(30 * time.Minute)
 
 	token := m.do(&pb.AcquireRequest{SessionId: a, Seq: 1, Lock: "held", MinHold: long}).GetAcquire().Lease.Token
@@ -69,10 +70,13 @@ func TestP1_WholeStateSurvivesRestart(t *testing.T) {
 				after := m.records()
 
 				// The only difference is the new leader's tick. The outage does not count (E5).
-				was, is := before[0].GetEngine(), after[0].GetEngine()
+				was := before[0].GetEngine()
+				is := after[0].GetEngine()
 				tick := is.Epoch.AsTime().Add(time.Duration(is.Time))
 				equal(t, "clock advance", time.Duration(is.Time-was.Time), tick.Sub(restarted))
-				is.Time, is.Epoch, is.Applied = was.Time, was.Epoch, is.Applied-1
+				is.Time = was.Time
+				is.Epoch = was.Epoch
+				is.Applied--
 				equal(t, "state", canonical(after), canonical(before))
 			}
 		})
@@ -141,7 +145,10 @@ func TestLogIsCompacted(t *testing.T) {
 }
 
 func slowDisk(delay time.Duration) Options {
-	return Options{beforeWrite: func() error { time.Sleep(delay); return nil }}
+	return Options{beforeWrite: func() error {
+		time.Sleep(delay)
+		return nil
+	}}
 }
 
 func TestShortDurationsOnSlowDisk(t *testing.T) {

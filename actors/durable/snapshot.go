@@ -3,7 +3,6 @@ package durable
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -104,6 +103,7 @@ func readSnapshot(in io.Reader, minRevision uint64) (*pb.SnapshotHeader, *machin
 	if err := checkFormat(header.Format); err != nil {
 		return nil, nil, err
 	}
+
 	var buf bytes.Buffer
 	state, err := machine.Restore(func() (*pb.SnapshotRecord, error) {
 		record := new(pb.SnapshotRecord)
@@ -116,8 +116,13 @@ func readSnapshot(in io.Reader, minRevision uint64) (*pb.SnapshotHeader, *machin
 	if err != nil {
 		return nil, nil, err
 	}
-	if _, err := r.ReadByte(); err != io.EOF {
-		return nil, nil, fmt.Errorf("reading snapshot: %w", cmp.Or(err, errors.New("data follows the last record")))
+
+	_, err = r.ReadByte()
+	if err == nil {
+		err = errors.New("data follows the last record")
+	}
+	if err != io.EOF {
+		return nil, nil, fmt.Errorf("reading snapshot: %w", err)
 	}
 	return header, state, nil
 }
@@ -133,9 +138,11 @@ func readRecord(r *bufio.Reader, buf *bytes.Buffer, record *pb.SnapshotRecord) e
 		return fmt.Errorf("invalid record length %d", size)
 	}
 	buf.Reset()
-	if _, err := io.CopyN(buf, r, int64(size)); err == io.EOF {
+	_, err = io.CopyN(buf, r, int64(size))
+	if err == io.EOF {
 		return io.ErrUnexpectedEOF
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 	return proto.Unmarshal(buf.Bytes(), record)

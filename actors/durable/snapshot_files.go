@@ -53,7 +53,8 @@ func listSnapshots(dataDir string) ([]storedSnapshot, error) {
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
-		problem := cmp.Or(err, s.decode(data))
+		decodeErr := s.decode(data) // sets the position even if the file is missing
+		problem := cmp.Or(err, decodeErr)
 		if problem != nil {
 			s.err = fmt.Errorf("%s: %w: %w", path, ErrCorrupt, problem)
 		}
@@ -93,6 +94,7 @@ func (s *storedSnapshot) load() (*machine.Machine, error) {
 		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	defer file.Close()
+
 	hash := crc64.New(crc64.MakeTable(crc64.ECMA))
 	_, state, err := readSnapshot(io.TeeReader(file, hash), 0)
 	if err == nil && !bytes.Equal(hash.Sum(nil), s.meta.CRC) {
@@ -113,6 +115,7 @@ func checkNewestSnapshot(dataDir string, self memberIdentity, snapshots []stored
 		}
 		return nil
 	}
+
 	var previous uint64
 	if len(snapshots) > 1 && snapshots[1].err == nil {
 		previous = snapshots[1].Index
@@ -120,6 +123,7 @@ func checkNewestSnapshot(dataDir string, self memberIdentity, snapshots []stored
 	first, _ := log.FirstIndex() // the store keeps its bounds in memory
 	last, _ := log.LastIndex()
 	logCoversIt := first != 0 && first <= previous+1 && last >= snapshots[0].Index
+
 	_, err := snapshots[0].load()
 	switch {
 	case err == nil || !logCoversIt:
@@ -141,8 +145,11 @@ func addMetaChecksum(dir string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // Raft has deleted the snapshot, because there are newer ones
 	}
-	if err != nil || bytes.Contains(data, []byte(checksumField)) {
+	if err != nil {
 		return err
+	}
+	if bytes.Contains(data, []byte(checksumField)) {
+		return nil
 	}
 	return files.Replace(path, addChecksum(data))
 }

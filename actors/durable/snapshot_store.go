@@ -1,7 +1,6 @@
 package durable
 
 import (
-	"cmp"
 	"errors"
 	"io/fs"
 	"os"
@@ -52,7 +51,10 @@ func newSnapshotStore(j *Journal, logger hclog.Logger) (*snapshotStore, error) {
 func (s *snapshotStore) setNewest(p Position) {
 	for {
 		known := s.newest.Load()
-		if known.Index >= p.Index || s.newest.CompareAndSwap(known, &p) {
+		if known.Index >= p.Index {
+			return
+		}
+		if s.newest.CompareAndSwap(known, &p) {
 			return
 		}
 	}
@@ -85,8 +87,11 @@ func (s *snapshotStore) removeCorrupt() error {
 // interval returns how many bytes the log may grow before the next snapshot. It scales with the
 // state, so that snapshots do not dominate the disk traffic.
 func (s *snapshotStore) interval() int {
-	scaled := min(max(s.lastSize.Load()/2, minSnapshotBytes), maxSnapshotBytes)
-	return cmp.Or(s.journal.options.snapshotBytes, int(scaled))
+	if override := s.journal.options.snapshotBytes; override != 0 {
+		return override
+	}
+	scaled := max(s.lastSize.Load()/2, minSnapshotBytes)
+	return int(min(scaled, maxSnapshotBytes))
 }
 
 // Create implements raft.SnapshotStore. It retains the entries that follow the previous snapshot.
@@ -105,21 +110,34 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	} else {
 		s.journal.store.Keep(previous[0].Index + 1)
 	}
+
 	sink, err := s.FileSnapshotStore.Create(version, index, term, config, configIndex, t)
 	if err != nil {
 		return nil, err
 	}
 	dir := filepath.Join(s.journal.dir, snapshotDir, sink.ID()+tmpSuffix)
-	state, meta := filepath.Join(dir, stateFile), filepath.Join(dir, metaFile)
-	err = errors.Join(os.Chmod(dir, files.DirMode), os.Chmod(state, files.FileMode), os.Chmod(meta, files.FileMode))
+	if err := makePrivate(dir); err != nil {
+		return nil, errors.Join(err, sink.Cancel())
+	}
+	file, err := os.Open(filepath.Join(dir, stateFile))
 	if err != nil {
 		return nil, errors.Join(err, sink.Cancel())
 	}
-	file, err := os.Open(state)
-	if err != nil {
-		return nil, errors.Join(err, sink.Cancel())
-	}
-	return &syncingSink{sink, s, Position{term, index}, files.SyncWriter{W: sink, File: file}}, nil
+	return &syncingSink{
+		SnapshotSink: sink,
+		store:        s,
+		position:     Position{Term: term, Index: index},
+		out:          files.SyncWriter{W: sink, File: file},
+	}, nil
+}
+
+// makePrivate restricts the modes of a snapshot's directory and files.
+func makePrivate(dir string) error {
+	return errors.Join(
+		os.Chmod(dir, files.DirMode),
+		os.Chmod(filepath.Join(dir, stateFile), files.FileMode),
+		os.Chmod(filepath.Join(dir, metaFile), files.FileMode),
+	)
 }
 
 // A syncingSink syncs a snapshot as it is written.

@@ -33,12 +33,24 @@ func (j *Journal) Status(ctx context.Context) (_ *pb.ClusterStatus, err error) {
 		return nil, err
 	}
 	slices.SortFunc(members, func(a, b *pb.Member) int { return strings.Compare(a.Name, b.Name) })
-	s := &pb.ClusterStatus{Leader: j.leaderName(), Version: stats.ClusterVersion, Members: members}
-	s.ClusterId = j.ClusterID()
+	s := &pb.ClusterStatus{
+		Leader:    j.leaderName(),
+		Version:   stats.ClusterVersion,
+		Members:   members,
+		ClusterId: j.ClusterID(),
+	}
 	if start := j.fsm.currentTerm(); start != nil && s.Leader != "" {
 		s.LeaderSince = proto.CloneOf(start.WallTime)
 	}
 	return s, nil
+}
+
+// clockSkew returns how far a peer's clock is ahead, given the time in its response to a probe that
+// was sent at sent. It excludes any difference that network delay could explain.
+func clockSkew(peerTime, sent time.Time) time.Duration {
+	ahead := max(time.Until(peerTime), 0)
+	behind := max(sent.Sub(peerTime), 0)
+	return ahead - behind
 }
 
 // memberStatuses queries servers concurrently, so that a frozen one does not delay the others.
@@ -55,22 +67,27 @@ func (j *Journal) memberStatuses(ctx context.Context, servers []raft.Server, ind
 
 func (j *Journal) memberStatus(ctx context.Context, s raft.Server, index uint64) *pb.Member {
 	_, address := splitAddress(s.Address)
-	m := &pb.Member{Name: memberName(s.ID), Address: address, Voter: s.Suffrage == raft.Voter}
+	m := &pb.Member{Name: memberName(s.ID), Address: address, Voter: isVoter(s)}
 	if j.options.Cluster == nil {
 		m.Address = ""
 	}
+
 	var applied uint64
-	var skew time.Duration // excludes any difference that network delay could explain
-	if sent := time.Now(); s.ID == j.id {
-		applied, m.MaxVersion = j.raft.AppliedIndex(), machine.ClusterVersion
+	var skew time.Duration
+	sent := time.Now()
+	if s.ID == j.id {
+		applied = j.raft.AppliedIndex()
+		m.MaxVersion = machine.ClusterVersion
 		m.Problem = j.problem()
 	} else if resp, err := j.probe(s.Address, j.timeout(ctx)); err != nil {
 		m.Error = err.Error()
 	} else {
-		applied, m.MaxVersion = resp.Applied, resp.Version
+		applied = resp.Applied
+		m.MaxVersion = resp.Version
 		m.Problem = resp.Problem
-		skew = max(time.Until(resp.Time), 0) + min(resp.Time.Sub(sent), 0)
+		skew = clockSkew(resp.Time, sent)
 	}
-	m.Lag, m.ClockSkew = index-min(applied, index), durationpb.New(skew)
+	m.Lag = index - min(applied, index)
+	m.ClockSkew = durationpb.New(skew)
 	return m
 }

@@ -27,8 +27,7 @@ type storedState struct {
 	committed uint64
 }
 
-// readStoredState reads what a member must know before it starts Raft. It
-// changes nothing.
+// readStoredState reads what a member must know before it starts Raft. It changes nothing.
 func readStoredState(dir string, self memberIdentity, log *disk.Store) (storedState, error) {
 	snapshots, err := listSnapshots(dir)
 	if err != nil {
@@ -51,7 +50,8 @@ func readStoredState(dir string, self memberIdentity, log *disk.Store) (storedSt
 	term, err := log.GetUint64([]byte(termKey))
 	hasStarted := term > 0 || state.end.Index > 0
 	// A list of several initial members is tentative until Raft has started with it.
-	state.hasCluster = hasStarted || (self.hasCluster() && len(self.Initial) <= 1)
+	isFinal := self.hasCluster() && len(self.Initial) <= 1
+	state.hasCluster = hasStarted || isFinal
 	return state, err
 }
 

@@ -37,10 +37,13 @@ func (a *authority) sign(c *x509.Certificate) (*x509.Certificate, *ecdsa.Private
 	if err != nil {
 		a.t.Fatal(err)
 	}
-	c.SerialNumber, c.NotAfter = big.NewInt(1), time.Now().Add(time.Hour)
-	parent, signer := a.cert, a.key
+	c.SerialNumber = big.NewInt(1)
+	c.NotAfter = time.Now().Add(time.Hour)
+	parent := a.cert
+	signer := a.key
 	if parent == nil {
-		parent, signer = c, key
+		parent = c
+		signer = key
 	}
 	der, err := x509.CreateCertificate(rand.Reader, c, parent, &key.PublicKey, signer)
 	if err == nil {
@@ -56,12 +59,16 @@ func (a *authority) sign(c *x509.Certificate) (*x509.Certificate, *ecdsa.Private
 func (a *authority) config(name string) *tls.Config {
 	cert, key := a.sign(&x509.Certificate{
 		Subject:     pkix.Name{CommonName: name},
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, KeyUsage: x509.KeyUsageDigitalSignature,
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	})
 	roots := x509.NewCertPool()
 	roots.AddCert(a.cert)
-	return &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{{Certificate: [][]byte{cert.Raw}, PrivateKey: key}}}
+	return &tls.Config{
+		RootCAs:      roots,
+		Certificates: []tls.Certificate{{Certificate: [][]byte{cert.Raw}, PrivateKey: key}},
+	}
 }
 
 func TestMutualTLS(t *testing.T) {
@@ -78,7 +85,8 @@ func TestMutualTLS(t *testing.T) {
 
 	b := c.members["b"].identity()
 	probe := func(from memberIdentity, certificates []tls.Certificate) error {
-		conn, err := tls.Dial("tcp", addresses["a"], &tls.Config{RootCAs: ca.config("").RootCAs, Certificates: certificates})
+		config := &tls.Config{RootCAs: ca.config("").RootCAs, Certificates: certificates}
+		conn, err := tls.Dial("tcp", addresses["a"], config)
 		if err != nil {
 			return err
 		}
@@ -132,6 +140,7 @@ func TestDialedMemberMustMatchItsCertificate(t *testing.T) {
 func TestTLSNeverTrustsTheSystemRoots(t *testing.T) {
 	t.Parallel()
 	config := func() *tls.Config { return new(tls.Config) }
-	_, err := Open(t.TempDir(), Options{Cluster: &Cluster{Members: map[string]string{"a": "127.0.0.1:1"}, TLS: config}})
+	cluster := &Cluster{Members: map[string]string{"a": "127.0.0.1:1"}, TLS: config}
+	_, err := Open(t.TempDir(), Options{Cluster: cluster})
 	wantError(t, err, "RootCAs must be set")
 }

@@ -55,7 +55,7 @@ func (t *transport) serve() {
 	for {
 		if conn, err := t.listener.Accept(); err == nil {
 			detach := context.AfterFunc(t.ctx, func() { _ = conn.Close() })
-			inbound := &inboundConn{conn, detach}
+			inbound := &inboundConn{Conn: conn, detach: detach}
 			t.addPending(inbound)
 			t.wg.Go(func() { t.route(inbound) })
 			continue
@@ -100,19 +100,25 @@ func (t *transport) route(conn net.Conn) {
 		t.journal.throttled.log(slog.LevelWarn, "handshake failed on the members' port",
 			"from", conn.RemoteAddr().String(), "error", err)
 	}
-	if err := json.NewEncoder(conn).Encode(resp); err == nil && resp.Error == "" && t.routes[req.Purpose] != nil {
-		_ = conn.SetDeadline(time.Time{})
-		if req.Purpose == purposeCalls {
-			end := t.journal.tasks.begin(taskAccept)
-			defer end()
-		}
-		select {
-		case t.routes[req.Purpose] <- conn:
-			return
-		case <-t.ctx.Done():
-		}
+
+	err = json.NewEncoder(conn).Encode(resp)
+	accepted := err == nil && resp.Error == ""
+	route := t.routes[req.Purpose]
+	if !accepted || route == nil {
+		_ = conn.Close()
+		return
 	}
-	_ = conn.Close()
+
+	_ = conn.SetDeadline(time.Time{})
+	if req.Purpose == purposeCalls {
+		end := t.journal.tasks.begin(taskAccept)
+		defer end()
+	}
+	select {
+	case route <- conn:
+	case <-t.ctx.Done():
+		_ = conn.Close()
+	}
 }
 
 // answer returns the response to a request that arrived on conn.
@@ -148,7 +154,12 @@ func (c *inboundConn) Close() error {
 // listenerFor returns a listener for one purpose. Closing it leaves the transport open.
 func (t *transport) listenerFor(p purpose) net.Listener {
 	ctx, cancel := context.WithCancel(t.ctx)
-	return &routeListener{t.routes[p], ctx.Done(), cancel, memberAddr(t.journal.localAddress())}
+	return &routeListener{
+		conns:  t.routes[p],
+		closed: ctx.Done(),
+		cancel: cancel,
+		addr:   memberAddr(t.journal.localAddress()),
+	}
 }
 
 type routeListener struct {
@@ -214,7 +225,10 @@ func raftAddress(id raft.ServerID, address string) raft.ServerAddress {
 // splitAddress is the inverse of raftAddress.
 func splitAddress(a raft.ServerAddress) (id raft.ServerID, address string) {
 	at := strings.LastIndexByte(string(a), '@')
-	return raft.ServerID(a[:max(at, 0)]), string(a[at+1:])
+	if at < 0 {
+		return "", string(a)
+	}
+	return raft.ServerID(a[:at]), string(a[at+1:])
 }
 
 // localAddress returns this member's Raft address, which is a placeholder for a single server.
@@ -245,12 +259,15 @@ func (n tcpNetwork) Listen(address string) (net.Listener, error) {
 	if err != nil || n.config == nil {
 		return l, err
 	}
-	return tls.NewListener(l, &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		config := n.config().Clone()
-		config.ClientAuth = tls.RequireAndVerifyClientCert
-		config.ClientCAs = cmp.Or(config.ClientCAs, config.RootCAs)
-		return config, nil
-	}}), nil
+	return tls.NewListener(l, &tls.Config{GetConfigForClient: n.serverConfig}), nil
+}
+
+// serverConfig returns the current configuration, and makes it require a client certificate.
+func (n tcpNetwork) serverConfig(*tls.ClientHelloInfo) (*tls.Config, error) {
+	config := n.config().Clone()
+	config.ClientAuth = tls.RequireAndVerifyClientCert
+	config.ClientCAs = cmp.Or(config.ClientCAs, config.RootCAs)
+	return config, nil
 }
 
 func (n tcpNetwork) Dial(address string, timeout time.Duration) (net.Conn, error) {
