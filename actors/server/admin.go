@@ -2,7 +2,6 @@ package server
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,11 +47,13 @@ func (s *Server) registerAdmin(parent *http.ServeMux) {
 }
 
 // audit logs an admin request on the member that received it from the client.
-func (s *Server) audit(id requestUser, req proto.Message) {
-	if !id.forwarded {
-		s.config.Logger.Info("admin request", "user", id.Name, "type", proto.MessageName(req).Name(),
-			"request", fmt.Sprintf("%.2000s", prototext.MarshalOptions{}.Format(req)))
+func (s *Server) audit(user requestUser, req proto.Message) {
+	if user.forwarded {
+		return
 	}
+	text := prototext.MarshalOptions{}.Format(req)
+	s.config.Logger.Info("admin request",
+		"user", user.Name, "type", proto.MessageName(req).Name(), "request", fmt.Sprintf("%.2000s", text))
 }
 
 func errNoJournal() error {
@@ -61,7 +62,10 @@ func errNoJournal() error {
 
 // journalError adds a pb.Reason to a journal error that lacks one.
 func journalError(err error) error {
-	if _, ok := errors.AsType[*pb.Error](err); ok || err == nil {
+	if err == nil {
+		return nil
+	}
+	if _, ok := errors.AsType[*pb.Error](err); ok {
 		return err
 	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
@@ -75,15 +79,16 @@ func journalError(err error) error {
 func (s *Server) onLeader(ctx context.Context, req proto.Message,
 	local func() error, remote func(context.Context, adminClient) error,
 ) error {
-	id := exchangeOf(ctx).requestUser
+	user := exchangeOf(ctx).requestUser
 	if s.config.Journal == nil {
 		return errNoJournal()
 	}
-	s.audit(id, req)
+	s.audit(user, req)
+
 	try := func() error {
-		if leader := s.remoteLeader(id); leader != nil {
+		if leader := s.remoteLeader(user); leader != nil {
 			rpc := func(ctx context.Context) error { return remote(ctx, leader.admin) }
-			if err := leader.callAs(ctx, id.User, adminAbortDelay, rpc); err != nil {
+			if err := leader.callAs(ctx, user.User, adminAbortDelay, rpc); err != nil {
 				return err
 			}
 			return nil
@@ -93,7 +98,7 @@ func (s *Server) onLeader(ctx context.Context, req proto.Message,
 		}
 		return journalError(local())
 	}
-	if id.forwarded {
+	if user.forwarded {
 		return try() // the forwarding member retries
 	}
 	return s.retryNotLogged(ctx, try)
@@ -101,7 +106,8 @@ func (s *Server) onLeader(ctx context.Context, req proto.Message,
 
 // confirmLeader performs a read on this member, which only a leader with a quorum answers (E2).
 func (s *Server) confirmLeader(ctx context.Context) error {
-	resp, err := s.engine.RoundTrip(ctx, &pb.Request{Op: &pb.Request_ListEvents{ListEvents: new(pb.ListEventsRequest)}})
+	read := &pb.Request{Op: &pb.Request_ListEvents{ListEvents: new(pb.ListEventsRequest)}}
+	resp, err := s.engine.RoundTrip(ctx, read)
 	if resp.GetError() != nil {
 		return resp.GetError()
 	}
@@ -115,20 +121,24 @@ func clusterAction[Req, Resp proto.Message](s *Server,
 	return func(ctx context.Context, req Req) (resp proto.Message, err error) {
 		ctx, cancel := context.WithTimeout(ctx, clusterActionTimeout)
 		defer cancel()
-		_ = exchangeOf(ctx).response.SetWriteDeadline(time.Now().Add(clusterActionTimeout + writeTimeout))
-		err = s.onLeader(ctx, req, func() error {
+		deadline := time.Now().Add(clusterActionTimeout + writeTimeout)
+		_ = exchangeOf(ctx).response.SetWriteDeadline(deadline)
+
+		runHere := func() error {
 			resp, err = local(ctx, req)
 			return err
-		}, func(ctx context.Context, leader adminClient) error {
+		}
+		forward := func(ctx context.Context, leader adminClient) error {
 			resp, err = remote(leader, ctx, req)
 			return err
-		})
+		}
+		err = s.onLeader(ctx, req, runHere, forward)
 		return resp, err
 	}
 }
 
 func (s *Server) addMember(ctx context.Context, req *pb.AddMemberRequest) (*pb.AddMemberResponse, error) {
-	if err := cmp.Or(required("name", req.Name), required("address", req.Address)); err != nil {
+	if err := requireMember(req.Name, req.Address); err != nil {
 		return nil, err
 	}
 	if err := s.config.Journal.AddMember(ctx, req.Name, req.Address); err != nil {
@@ -150,7 +160,7 @@ func (s *Server) removeMember(ctx context.Context, req *pb.RemoveMemberRequest) 
 }
 
 func (s *Server) replaceMember(ctx context.Context, req *pb.ReplaceMemberRequest) (*pb.ReplaceMemberResponse, error) {
-	if err := cmp.Or(required("name", req.Name), required("address", req.Address)); err != nil {
+	if err := requireMember(req.Name, req.Address); err != nil {
 		return nil, err
 	}
 	if err := s.config.Journal.ReplaceMember(ctx, req.Name, req.Address); err != nil {
@@ -160,7 +170,9 @@ func (s *Server) replaceMember(ctx context.Context, req *pb.ReplaceMemberRequest
 	return &pb.ReplaceMemberResponse{Cluster: status}, err
 }
 
-func (s *Server) transferLeader(ctx context.Context, req *pb.TransferLeaderRequest) (*pb.TransferLeaderResponse, error) {
+func (s *Server) transferLeader(
+	ctx context.Context, req *pb.TransferLeaderRequest,
+) (*pb.TransferLeaderResponse, error) {
 	if req.Name != s.config.Journal.Member() {
 		if err := s.config.Journal.TransferLeader(ctx, req.Name); err != nil {
 			return nil, err
@@ -168,6 +180,14 @@ func (s *Server) transferLeader(ctx context.Context, req *pb.TransferLeaderReque
 	}
 	status, err := s.clusterStatus(ctx)
 	return &pb.TransferLeaderResponse{Cluster: status}, err
+}
+
+// requireMember returns an error if a member's name or address is empty.
+func requireMember(name, address string) error {
+	if err := required("name", name); err != nil {
+		return err
+	}
+	return required("address", address)
 }
 
 // required returns an error if the value of a field is empty.
@@ -203,14 +223,15 @@ func (s *Server) clusterStatus(ctx context.Context) (*pb.ClusterStatus, error) {
 }
 
 func (s *Server) backup(ctx context.Context, req *pb.BackupRequest, send sendFunc) error {
-	out := bufio.NewWriterSize(&backupWriter{exchangeOf(ctx), send}, backupChunkBytes)
-	err := s.onLeader(ctx, req, func() error {
+	out := bufio.NewWriterSize(&backupWriter{exchange: exchangeOf(ctx), send: send}, backupChunkBytes)
+	runHere := func() error {
 		if err := s.config.Journal.Backup(ctx, out); err != nil {
 			// Use %v to drop the error's reason. A retry would send the same data twice.
 			return fmt.Errorf("backup: %v", err)
 		}
 		return nil
-	}, func(ctx context.Context, leader adminClient) error {
+	}
+	forward := func(ctx context.Context, leader adminClient) error {
 		stream, err := leader.Backup(ctx, req)
 		if err != nil {
 			return err
@@ -222,8 +243,8 @@ func (s *Server) backup(ctx context.Context, req *pb.BackupRequest, send sendFun
 			}
 		}
 		return stream.Err()
-	})
-	if err != nil {
+	}
+	if err := s.onLeader(ctx, req, runHere, forward); err != nil {
 		return err
 	}
 	return out.Flush()

@@ -32,6 +32,7 @@ func (s *Server) authenticate(r *http.Request) (requestUser, *pb.Error) {
 	if s.config.Authenticate == nil {
 		return requestUser{User: localUser}, checkLocal(r)
 	}
+
 	applyLoginCookie(r)
 	user, err := s.config.Authenticate(r)
 	if user == nil && err == nil {
@@ -56,6 +57,7 @@ func checkLocal(r *http.Request) *pb.Error {
 				"the request has a %s header, and a server behind a proxy requires authentication", header)
 		}
 	}
+
 	host := r.Host
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name

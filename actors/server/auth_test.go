@@ -52,8 +52,10 @@ func TestEveryRPCChecksRole(t *testing.T) {
 }
 
 func testRule(t *testing.T, h *harness, method protoreflect.MethodDescriptor, required access.Role, where string) {
-	name, body := string(method.Name()), `{}`
-	path, field := string(method.Parent().Name())+"/"+name, strings.ToLower(name[:1])+name[1:]
+	name := string(method.Name())
+	body := `{}`
+	path := string(method.Parent().Name()) + "/" + name
+	field := strings.ToLower(name[:1]) + name[1:]
 	if method.Input().Fields().ByName("lock") != nil {
 		body = `{"lock": "team/L"}`
 	}
@@ -67,7 +69,9 @@ func testRule(t *testing.T, h *harness, method protoreflect.MethodDescriptor, re
 				replies = append(replies, user.call("Batch", `{"requests": [{%q: %s}]}`, field, body).ok())
 			}
 			for _, r := range replies {
-				if denied := strings.Contains(r.body, "REASON_PERMISSION_DENIED"); denied == (role >= required && covers) {
+				denied := strings.Contains(r.body, "REASON_PERMISSION_DENIED")
+				wantDenied := role < required || !covers
+				if denied != wantDenied {
 					t.Errorf("%s as %v on %q: status %d: %s", path, role, prefix, r.status, r.body)
 				}
 			}
@@ -76,14 +80,23 @@ func testRule(t *testing.T, h *harness, method protoreflect.MethodDescriptor, re
 }
 
 func TestOnlyProbesAndConsoleArePublic(t *testing.T) {
-	h := start(t, Config{Authenticate: byRole, Metrics: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})})
+	metrics := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
+	h := start(t, Config{Authenticate: byRole, Metrics: metrics})
 	for _, c := range []struct {
 		key, path string
 		want      int
 	}{
-		{"", "/console/main.js", 200}, {"", "/console/", 401}, {"", "/console/../metrics", 401},
-		{"", "/", 200}, {"", "/healthz", 200}, {"", "/readyz", 200}, {"", "/unknown", 401}, {"", "/readyz/../metrics", 401},
-		{"", "/metrics", 401}, {"admin:team/", "/metrics", 403}, {"viewer", "/metrics", 200},
+		{"", "/console/main.js", 200},
+		{"", "/console/", 401},
+		{"", "/console/../metrics", 401},
+		{"", "/", 200},
+		{"", "/healthz", 200},
+		{"", "/readyz", 200},
+		{"", "/unknown", 401},
+		{"", "/readyz/../metrics", 401},
+		{"", "/metrics", 401},
+		{"admin:team/", "/metrics", 403},
+		{"viewer", "/metrics", 200},
 	} {
 		if got := h.as(c.key).getStatus(c.path); got != c.want {
 			t.Errorf("GET %s as %q: got %d, want %d", c.path, c.key, got, c.want)
@@ -97,7 +110,9 @@ func TestConsoleHasStrictPolicy(t *testing.T) {
 	check(t, err)
 	defer resp.Body.Close()
 	policy := resp.Header.Get("Content-Security-Policy")
-	for _, want := range []string{"default-src 'none';", "script-src 'self';", "frame-ancestors 'none';", "trusted-types 'none'"} {
+	for _, want := range []string{
+		"default-src 'none';", "script-src 'self';", "frame-ancestors 'none';", "trusted-types 'none'",
+	} {
 		if !strings.Contains(policy, want) || strings.Contains(policy, "unsafe") {
 			t.Errorf("got the policy %q, want %q and nothing unsafe", policy, want)
 		}
@@ -106,12 +121,16 @@ func TestConsoleHasStrictPolicy(t *testing.T) {
 
 func TestResponsesAreRedacted(t *testing.T) {
 	h := start(t, Config{Authenticate: byRole})
-	root, team := h.as("admin"), h.as("user:team/")
+	root := h.as("admin")
+	team := h.as("user:team/")
 	acquire := func(h *harness, id string, seq int, lock string) reply {
 		return h.call("Acquire", `{"sessionId": %q, "seq": %d, "lock": %q, "pollTimeout": "0s"}`, id, seq, lock).ok()
 	}
 	// mine ─team/a─▶ first ─secret/1─▶ secret-job ─secret/2─▶ last ─team/b─▶ mine
-	first, hidden, last, mine := root.open("first"), root.open("secret-job"), root.open("last"), team.open("mine")
+	first := root.open("first")
+	hidden := root.open("secret-job")
+	last := root.open("last")
+	mine := team.open("mine")
 	acquire(root, first, 1, "team/a")
 	acquire(root, hidden, 1, "secret/1")
 	acquire(root, last, 1, "secret/2")
@@ -124,11 +143,16 @@ func TestResponsesAreRedacted(t *testing.T) {
 			ok("links.0.lock.holders.0.session.name=first", "links.1.lock.name=(redacted)", "links.2=<nil>"),
 		team.call("GetSession", `{"sessionId": %q}`, first).ok("session.waitingFor=(redacted)", "session.leaseCount=1",
 			"contended.0.name=team/a", "contended.1=<nil>"),
-		team.call("GetStats", `{}`).ok("totals=<nil>", "blockers.0.waitingFor=(redacted)", "blockers.1=<nil>", "roots.0.waitingFor=(redacted)", "roots.1=<nil>"),
+		team.call("GetStats", `{}`).ok("totals=<nil>", "blockers.0.waitingFor=(redacted)", "blockers.1=<nil>",
+			"roots.0.waitingFor=(redacted)", "roots.1=<nil>"),
 	}
+
 	acquire(root, last, 2, "team/b")
-	root.call("Acquire", `{"sessionId": %q, "seq": 1, "lock": "secret/3", "ttl": "0.001s"}`, root.open("secret-job")).ok()
-	eventually(t, "the expiry", func() bool { return root.call("ListProblems", `{}`).get("expiries.0.lock") == "secret/3" })
+	expiring := root.open("secret-job")
+	root.call("Acquire", `{"sessionId": %q, "seq": 1, "lock": "secret/3", "ttl": "0.001s"}`, expiring).ok()
+	eventually(t, "the expiry", func() bool {
+		return root.call("ListProblems", `{}`).get("expiries.0.lock") == "secret/3"
+	})
 	replies = append(replies,
 		acquire(team, mine, 2, "team/a").has("cycle.0.lock=team/a", "cycle.1.lock=(redacted)", "cycle.3.lock=team/b"),
 		team.call("GetSession", `{"sessionId": %q}`, last).ok("session.waitingFor=team/b", "session.leaseCount=0"),
@@ -154,15 +178,17 @@ func TestResponsesAreRedacted(t *testing.T) {
 func TestFailedLoginsAreLoggedAtALimitedRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
-		h := startOn(t, newPipeListener(), Config{Authenticate: byRole, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		logger := slog.New(slog.NewTextHandler(&log, nil))
+		h := startOn(t, newPipeListener(), Config{Authenticate: byRole, Logger: logger})
 		for range warningBurst + 20 {
 			h.as("hunter2").call("ListLocks", `{}`)
 		}
 		time.Sleep(warningInterval)
 		h.as("hunter2").call("ListLocks", `{}`)
 		synctest.Wait()
-		if got := log.String(); strings.Count(got, "login failed") != warningBurst+1 ||
-			!strings.Contains(got, "suppressed=20") || strings.Contains(got, "hunter2") {
+		got := log.String()
+		throttled := strings.Count(got, "login failed") == warningBurst+1 && strings.Contains(got, "suppressed=20")
+		if !throttled || strings.Contains(got, "hunter2") {
 			t.Errorf("got log:\n%s", got)
 		}
 	})
@@ -210,9 +236,12 @@ func TestRemovedKeyLosesStreamsAndConnections(t *testing.T) {
 		want := func(when string, watches, conns int64) {
 			t.Helper()
 			synctest.Wait()
-			if a := h.server.usageOf("viewer"); a.watches.n.Load() != watches || a.conns.n.Load() != conns {
+			usage := h.server.usageOf("viewer")
+			gotWatches := usage.watches.n.Load()
+			gotConns := usage.conns.n.Load()
+			if gotWatches != watches || gotConns != conns {
 				t.Errorf("%s: %d watches and %d connections, want %d and %d",
-					when, a.watches.n.Load(), a.conns.n.Load(), watches, conns)
+					when, gotWatches, gotConns, watches, conns)
 			}
 		}
 		h2 := h.h2c()
@@ -242,9 +271,11 @@ func TestRemovedKeyLosesStreamsAndConnections(t *testing.T) {
 func TestOnlyLoopbackIsAdminWithoutAuthentication(t *testing.T) {
 	h := start(t, Config{})
 	for address, want := range map[string]int{"127.0.0.1:9": 200, "[::1]:9": 200, "192.0.2.1:9": 403} {
-		r, w := httptest.NewRequest("POST", "http://localhost/login", nil), httptest.NewRecorder()
+		r := httptest.NewRequest("POST", "http://localhost/login", nil)
+		w := httptest.NewRecorder()
 		r.RemoteAddr = address
-		if h.server.public.Handler.ServeHTTP(w, r); w.Code != want {
+		h.server.public.Handler.ServeHTTP(w, r)
+		if w.Code != want {
 			t.Errorf("from %s: got %d, want %d", address, w.Code, want)
 		}
 	}
@@ -264,7 +295,9 @@ func TestHostAndOriginChecks(t *testing.T) {
 	h.with("Origin", "http://proxy.example").call("ListLocks", `{}`).ok()
 	h.with("Sec-Fetch-Site", "same-site").call("ListLocks", `{}`).fails("permission_denied", "PERMISSION_DENIED")
 	// A browser sends these to another origin without a preflight.
-	for _, simple := range []string{"text/plain; application/json", "multipart/form-data", "application/x-www-form-urlencoded"} {
+	for _, simple := range []string{
+		"text/plain; application/json", "multipart/form-data", "application/x-www-form-urlencoded",
+	} {
 		h.with("Content-Type", simple).call("ListLocks", `{}`).fails("invalid_argument", "INVALID_ARGUMENT")
 	}
 }

@@ -58,11 +58,30 @@ func TestCutConnections(t *testing.T) {
 	workers.Wait()
 }
 
+// runCycles acquires and releases a lock in a new session until all workers have done b.N cycles.
+func runCycles(b *testing.B, c *client.Client, cycles *atomic.Int64) error {
+	s, err := c.NewSession(b.Context(), "job")
+	if err != nil {
+		return err
+	}
+	for cycles.Add(1) <= int64(b.N) {
+		l, err := s.Acquire(b.Context(), s.ID())
+		if err != nil {
+			return err
+		}
+		if err := l.Release(b.Context()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // BenchmarkCycle measures acquire and release through one client and an in-memory server.
 func BenchmarkCycle(b *testing.B) {
 	for _, sessions := range []int{1, 64} {
 		b.Run(fmt.Sprint("sessions=", sessions), func(b *testing.B) {
-			c, err := client.Dial(b.Context(), client.Config{Endpoints: []string{start(b, Config{}).address}})
+			h := start(b, Config{})
+			c, err := client.Dial(b.Context(), client.Config{Endpoints: []string{h.address}})
 			check(b, err)
 			defer c.Close()
 			var cycles atomic.Int64
@@ -70,14 +89,7 @@ func BenchmarkCycle(b *testing.B) {
 			b.ResetTimer()
 			for range sessions {
 				workers.Go(func() {
-					s, err := c.NewSession(b.Context(), "job")
-					for err == nil && cycles.Add(1) <= int64(b.N) {
-						var l *client.Lease
-						if l, err = s.Acquire(b.Context(), s.ID()); err == nil {
-							err = l.Release(b.Context())
-						}
-					}
-					if err != nil {
+					if err := runCycles(b, c, &cycles); err != nil {
 						b.Error(err)
 					}
 				})

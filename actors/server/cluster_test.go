@@ -25,7 +25,9 @@ import (
 // an admin.
 func startCluster(t *testing.T) (a, b, c *harness) {
 	t.Parallel()
-	addresses, reserved, members := map[string]string{}, map[string]net.Listener{}, map[string]*harness{}
+	addresses := map[string]string{}
+	reserved := map[string]net.Listener{}
+	members := map[string]*harness{}
 	for _, name := range []string{"a", "b", "c"} {
 		reserved[name] = listenFixed()
 		addresses[name] = reserved[name].Addr().String()
@@ -138,7 +140,9 @@ func TestWatchSurvivesLeaderChange(t *testing.T) {
 	b.transferLeader("c")
 	b.hold("after")
 	for _, next := range watches {
-		for revision, lock := 0, ""; lock != "after"; {
+		var revision int
+		var lock string
+		for lock != "after" {
 			r := next().ok("error=<nil>")
 			for i := 0; strconv.Itoa(revision) != r.get("revision"); i++ {
 				revision++
@@ -169,7 +173,8 @@ func TestRevocationIsAuditedOnce(t *testing.T) {
 		members[name] = l.Addr().String()
 		l.Close()
 	}
-	journal, err := durable.Open(t.TempDir(), durable.Options{Member: "a", Cluster: &durable.Cluster{Members: members}})
+	cluster := &durable.Cluster{Members: members}
+	journal, err := durable.Open(t.TempDir(), durable.Options{Member: "a", Cluster: cluster})
 	check(t, err)
 	t.Cleanup(func() { _ = journal.Close() })
 	audits := &messageCounter{text: "RevokeRequest"}
@@ -234,7 +239,8 @@ func TestForwardingFailureReason(t *testing.T) {
 		{"down", "127.0.0.1:1", pb.Reason_REASON_NOT_LOGGED},
 	} {
 		peers := newPeers(func(context.Context, string) (net.Conn, error) { return net.Dial("tcp", c.address) })
-		err := peers.get(t.Context(), "a").forward(t.Context(), localUser, []*sequencer.Call{{Request: new(pb.Request)}})
+		calls := []*sequencer.Call{{Request: new(pb.Request)}}
+		err := peers.get(t.Context(), "a").forward(t.Context(), localUser, calls)
 		if err.GetReason() != c.want {
 			t.Errorf("%s leader: got %v (%v), want %v", c.name, err.GetReason(), err, c.want)
 		}
@@ -246,7 +252,8 @@ func TestChangeOfLeaderEndsThePause(t *testing.T) {
 	retries := b.server.newBackoff()
 	retries.delay = time.Hour
 	a.transferLeader("b")
-	if !retries.wait(t.Context(), time.Now().Add(time.Hour)) || retries.delay != minRetryDelay {
+	retry := retries.wait(t.Context(), time.Now().Add(time.Hour))
+	if !retry || retries.delay != minRetryDelay {
 		t.Errorf("the next pause is %v, want %v", retries.delay, minRetryDelay)
 	}
 }

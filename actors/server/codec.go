@@ -95,7 +95,8 @@ type requestCount struct{}
 
 func (*requestCount) UnmarshalJSON(data []byte) error {
 	var requests []struct{}
-	if _ = json.Unmarshal(data, &requests); len(requests) > maxBatchRequests { // protojson reports type errors
+	_ = json.Unmarshal(data, &requests) // protojson reports type errors
+	if len(requests) > maxBatchRequests {
 		return errBatchTooLong
 	}
 	return nil
@@ -133,6 +134,7 @@ func unmarshalBinary(data []byte, m proto.Message) error {
 	if _, ok := m.(*pb.BatchRequest); ok && countFields(data) > maxBatchRequests {
 		return errBatchTooLong
 	}
+
 	// Walking a message by reflection is slow. Skip it if the known fields account for all bytes.
 	err := proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(data, m)
 	if err != nil || proto.Size(m) == len(data) {

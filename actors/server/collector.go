@@ -62,7 +62,8 @@ func (c *collector) reply(i int, req *pb.Request, resp *pb.Response) {
 		return
 	}
 	s.answered = true
-	c.items = append(c.items, &pb.BatchResponse_Item{Index: uint32(i), Response: c.admit(req, resp)})
+	resp = c.admit(req, resp)
+	c.items = append(c.items, &pb.BatchResponse_Item{Index: uint32(i), Response: resp})
 	c.pending--
 	if !s.parked {
 		c.inFlight--
@@ -84,18 +85,21 @@ func (c *collector) admit(req *pb.Request, resp *pb.Response) *pb.Response {
 		return resp // similar in size to its request, which is already counted
 	}
 	size := proto.Size(resp)
+	if size <= itemBytes {
+		return resp
+	}
+
 	var err *pb.Error
-	switch {
-	case size <= itemBytes:
-	case c.buffer.size >= maxResponseBytes:
+	if c.buffer.size >= maxResponseBytes {
 		err = access.OverloadError("buffered_bytes", maxResponseBytes)
-	default:
+	} else {
 		err = c.buffer.grow(size, logged)
 	}
 	if err == nil {
 		return resp
 	}
-	if err = c.x.reject(err); logged {
+	err = c.x.reject(err)
+	if logged {
 		err = pb.Errorf(pb.Reason_REASON_OUTCOME_UNKNOWN, "the response was dropped: %v", err)
 	}
 	return err.Response()
@@ -129,6 +133,7 @@ func (c *collector) take() (items []*pb.BatchResponse_Item, last bool) {
 	}
 	c.taken = true
 	c.buffer.moveTo(&c.x.buffer)
-	items, c.items = c.items, nil
+	items = c.items
+	c.items = nil
 	return items, c.pending == 0
 }

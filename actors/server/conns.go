@@ -86,7 +86,8 @@ func (cs *conns) accept(ctx context.Context, nc net.Conn) context.Context {
 		cs.unlist(oldest)
 		oldest.socket.Close()
 	}
-	cs.open[nc], c.element = c, cs.anonymous.PushBack(c)
+	cs.open[nc] = c
+	c.element = cs.anonymous.PushBack(c)
 	c.timer = time.AfterFunc(anonymousTimeout, c.expire)
 	return context.WithValue(ctx, connKey{}, c)
 }
@@ -141,20 +142,30 @@ func (cs *conns) adopt(c *conn, owner *userUsage, limit int) bool {
 // used that connection too, as happens behind a proxy.
 func (cs *conns) serveAnonymous(w http.ResponseWriter, r *http.Request, respond func()) {
 	c, _ := r.Context().Value(connKey{}).(*conn)
-	switch {
-	case c == nil: // on the members' port
-	case c.streams.tryAdd(1, 1):
-		defer c.streams.add(-1)
-	case cs.streams.tryAdd(1, maxAnonymousStreams):
-		defer cs.streams.add(-1)
-	default:
-		if c.owner.Load() == nil {
-			c.socket.Close()
+	if c != nil { // connections on the members' port are not tracked
+		streams := cs.admitAnonymous(c)
+		if streams == nil {
+			if c.owner.Load() == nil {
+				c.socket.Close()
+			}
+			panic(http.ErrAbortHandler)
 		}
-		panic(http.ErrAbortHandler)
+		defer streams.add(-1)
 	}
 	respond()
 	finishStream(w, r)
+}
+
+// admitAnonymous counts an unauthenticated request on c. It returns the gauge that the caller must
+// decrement afterwards, or nil if there are too many requests.
+func (cs *conns) admitAnonymous(c *conn) *gauge {
+	if c.streams.tryAdd(1, 1) {
+		return &c.streams
+	}
+	if cs.streams.tryAdd(1, maxAnonymousStreams) {
+		return &cs.streams
+	}
+	return nil
 }
 
 // finishStream sends the rest of an HTTP/2 response. Otherwise, a client that does not read it

@@ -63,7 +63,8 @@ func logout(w http.ResponseWriter, _ *http.Request) {
 
 // applyLoginCookie sets a missing Authorization header from the cookie.
 func applyLoginCookie(r *http.Request) {
-	if cookie, err := r.Cookie(loginCookie); err == nil && r.Header.Get("Authorization") == "" {
+	cookie, err := r.Cookie(loginCookie)
+	if err == nil && r.Header.Get("Authorization") == "" {
 		r.Header.Set("Authorization", "Bearer "+cookie.Value)
 	}
 }

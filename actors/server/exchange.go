@@ -41,43 +41,55 @@ func exchangeOf(ctx context.Context) *exchange { return ctx.Value(exchangeKey{})
 // an exchange to the context of the rest.
 func (s *Server) authenticated(authenticate authenticator, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		id, err := authenticate(r)
+		user, err := authenticate(r)
 		if err != nil {
 			s.rejectAnonymous(w, r, err)
 			return
 		}
 		x := &exchange{
-			requestUser: id, server: s, request: r, response: http.NewResponseController(w), authenticate: authenticate,
-			userName: id.Name, usage: s.usageOf(id.Name), quota: id.Quota.Or(s.engine.Quota()),
-			class: callClasses()[r.URL.Path],
+			requestUser:  user,
+			server:       s,
+			request:      r,
+			response:     http.NewResponseController(w),
+			authenticate: authenticate,
+			userName:     user.Name,
+			usage:        s.usageOf(user.Name),
+			quota:        user.Quota.Or(s.engine.Quota()),
+			class:        callClasses()[r.URL.Path],
 		}
-		q := &x.quota
+
+		quota := &x.quota
 		if c, public := r.Context().Value(connKey{}).(*conn); public {
 			c.startCall()
 			defer c.endCall()
-			if !s.conns.adopt(c, x.usage, q.Sessions+q.Watches+q.InFlight) {
+			maxConns := quota.Sessions + quota.Watches + quota.InFlight
+			if !s.conns.adopt(c, x.usage, maxConns) {
 				// The user has too many connections. Close this one, but serve the call first,
 				// because it may be a keepalive.
 				w.Header().Set("Connection", "close")
 			}
 		}
-		calls, limit := &x.usage.calls[x.class], q.InFlight+q.Watches
+
+		calls := &x.usage.calls[x.class]
+		limit := quota.InFlight + quota.Watches
 		if x.class == mixedCall {
-			limit += q.Sessions // for parked polls
+			limit += quota.Sessions // for parked polls
 		}
 		admitted := calls.tryAdd(1, limit)
 		if !admitted {
-			if calls = &x.usage.excessCalls; !calls.tryAdd(1, maxExcessCalls) {
+			calls = &x.usage.excessCalls
+			if !calls.tryAdd(1, maxExcessCalls) {
 				panic(http.ErrAbortHandler)
 			}
 		}
 		defer calls.add(-1)
+
 		if admitted {
 			x.serve(w, next)
 		} else {
 			writeError(w, r, x.reject(access.OverloadError("calls", limit)))
 		}
-		if !id.forwarded { // for a forwarded call, the follower does both
+		if !user.forwarded { // for a forwarded call, the follower does both
 			x.slowDown()
 			finishStream(w, r)
 		}
@@ -87,7 +99,8 @@ func (s *Server) authenticated(authenticate authenticator, next http.Handler) ht
 func (x *exchange) serve(w http.ResponseWriter, handler http.Handler) {
 	x.buffer = x.newBuffer()
 	defer x.buffer.release()
-	handler.ServeHTTP(w, x.request.WithContext(context.WithValue(x.request.Context(), exchangeKey{}, x)))
+	ctx := context.WithValue(x.request.Context(), exchangeKey{}, x)
+	handler.ServeHTTP(w, x.request.WithContext(ctx))
 }
 
 // startWatch counts a long-lived stream against the user's quota until the caller calls end.
@@ -114,39 +127,44 @@ func (x *exchange) slowDown() {
 	n := int(x.rejected.Load())
 	// Never delay an HTTP/2 call whose body is unread, because the body blocks the other calls on
 	// its connection until the stream ends.
-	if n == 0 || x.request.ProtoMajor == 2 && !x.bodyRead {
+	blocksConnection := x.request.ProtoMajor == 2 && !x.bodyRead
+	if n == 0 || blocksConnection {
 		return
 	}
 	ctx, cancel := context.WithTimeout(x.request.Context(), maxRejectionDelay)
 	defer cancel()
-	if x.usage.rejections.WaitN(ctx, 1+n/itemsPerRejection) != nil {
-		<-ctx.Done()
+	if err := x.usage.rejections.WaitN(ctx, 1+n/itemsPerRejection); err != nil {
+		<-ctx.Done() // WaitN fails at once if the wait would outlast the deadline
 	}
 }
 
 // readBody reads the request's body into memory that counts against the user's limit. It does not
 // wait for space, because an unread HTTP/2 body would block the other calls on its connection.
 func (x *exchange) readBody() ([]byte, *pb.Error) {
-	r, body := x.request, []byte(nil)
+	r := x.request
+	var body []byte
 	for {
-		// The extra byte lets Read report the end of a body whose length is known.
-		need := int(min(max(r.ContentLength, int64(len(body))), maxRequestBytes+1))
+		need := max(r.ContentLength, int64(len(body)))
 		if need > maxRequestBytes {
 			return nil, x.reject(access.LimitError("request_bytes", maxRequestBytes))
 		}
 		if len(body) == cap(body) {
-			more := max(need, itemBytes) + 1
-			if err := x.buffer.grow(more, x.class != regularCall && need <= maxReservedBodyBytes); err != nil {
+			// The extra byte lets Read report the end of a body whose length is known.
+			more := max(int(need), itemBytes) + 1
+			reserved := x.class != regularCall && need <= maxReservedBodyBytes
+			if err := x.buffer.grow(more, reserved); err != nil {
 				return nil, x.reject(err)
 			}
 			body = slices.Grow(body, more)
 		}
+
 		n, err := r.Body.Read(body[len(body):cap(body)])
 		body = body[:len(body)+n]
 		if err == io.EOF && len(body) <= maxRequestBytes {
 			x.bodyRead = true
 			return body, nil
-		} else if err != nil && err != io.EOF {
+		}
+		if err != nil && err != io.EOF {
 			return nil, pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "read request body: %v", err)
 		}
 	}
@@ -156,9 +174,9 @@ func (x *exchange) readBody() ([]byte, *pb.Error) {
 // authenticates the request again, so that a change to the user's keys or roles takes effect.
 func (x *exchange) extend() *pb.Error {
 	_ = x.response.SetWriteDeadline(time.Now().Add(writeTimeout))
-	id, err := x.authenticate(x.request)
+	user, err := x.authenticate(x.request)
 	if err == nil {
-		x.requestUser = id
+		x.requestUser = user
 	}
 	return err
 }
@@ -178,7 +196,8 @@ func (x *exchange) extendInBackground() (stop func()) {
 				return
 			}
 		}
-		_, _ = x.response.SetReadDeadline(time.Now()), x.response.SetWriteDeadline(time.Now())
+		_ = x.response.SetReadDeadline(time.Now())
+		_ = x.response.SetWriteDeadline(time.Now())
 	})
 	return func() {
 		cancel()

@@ -68,38 +68,44 @@ type peer struct {
 func newPeers(dial func(ctx context.Context, member string) (net.Conn, error)) *peers {
 	protocols := new(http.Protocols)
 	protocols.SetUnencryptedHTTP2(true) // the journal's connections have their own TLS
-	return &peers{client: &http.Client{Transport: &http.Transport{
+	dialMember := func(ctx context.Context, _, address string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, memberTimeout)
+		defer cancel()
+		host, _, _ := net.SplitHostPort(address)
+		name, _ := hex.DecodeString(host)
+		conn, err := dial(ctx, string(name))
+		if err != nil {
+			return nil, fmt.Errorf("%w %q: %v", errDial, name, err)
+		}
+		return conn, nil
+	}
+	transport := &http.Transport{
 		Protocols:       protocols,
 		IdleConnTimeout: idleTimeout / 2,
 		HTTP2:           &http.HTTP2Config{SendPingTimeout: memberTimeout / 2, PingTimeout: memberTimeout},
-		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-			ctx, cancel := context.WithTimeout(ctx, memberTimeout)
-			defer cancel()
-			host, _, _ := net.SplitHostPort(address)
-			name, _ := hex.DecodeString(host)
-			conn, err := dial(ctx, string(name))
-			if err != nil {
-				return nil, fmt.Errorf("%w %q: %v", errDial, name, err)
-			}
-			return conn, nil
-		},
-	}}}
+		DialContext:     dialMember,
+	}
+	return &peers{client: &http.Client{Transport: transport}}
 }
 
 func (ps *peers) get(term context.Context, name string) *peer {
 	p := ps.last.Load()
 	if p == nil || p.term != term {
 		base := "http://" + hex.EncodeToString([]byte(name))
-		p = &peer{term, pbconnect.NewLockServiceClient(ps.client, base), pbconnect.NewAdminServiceClient(ps.client, base)}
+		p = &peer{
+			term:  term,
+			locks: pbconnect.NewLockServiceClient(ps.client, base),
+			admin: pbconnect.NewAdminServiceClient(ps.client, base),
+		}
 		ps.last.Store(p)
 	}
 	return p
 }
 
 // remoteLeader returns the member to which a call must be forwarded, or nil to handle it locally.
-func (s *Server) remoteLeader(id requestUser) *peer {
+func (s *Server) remoteLeader(user requestUser) *peer {
 	journal := s.config.Journal
-	if journal == nil || id.forwarded {
+	if journal == nil || user.forwarded {
 		return nil
 	}
 	leader, term := journal.WatchLeader()
@@ -119,7 +125,9 @@ func (p *peer) callAs(ctx context.Context, user *access.User, grace time.Duratio
 ) *pb.Error {
 	ctx, abort := context.WithCancel(ctx)
 	defer abort()
-	defer context.AfterFunc(p.term, func() { time.AfterFunc(grace, abort) })()
+	stopWatching := context.AfterFunc(p.term, func() { time.AfterFunc(grace, abort) })
+	defer stopWatching()
+
 	var connected atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
@@ -127,14 +135,15 @@ func (p *peer) callAs(ctx context.Context, user *access.User, grace time.Duratio
 	ctx, info := connect.NewClientContext(ctx)
 	data, _ := json.Marshal(user) // it has only strings and numbers
 	info.RequestHeader().Set(userHeader, base64.StdEncoding.EncodeToString(data))
-	switch err := rpc(ctx); {
-	case err == nil:
+
+	err := rpc(ctx)
+	if err == nil {
 		return nil
-	case errors.Is(err, errDial) && !connected.Load():
-		return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "%v", err)
-	default:
-		return asError(err)
 	}
+	if errors.Is(err, errDial) && !connected.Load() {
+		return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "%v", err)
+	}
+	return asError(err)
 }
 
 // forward sends calls to the leader as one Batch and runs their callbacks as responses arrive. An
@@ -157,7 +166,7 @@ func (p *peer) forward(ctx context.Context, user *access.User, calls []*sequence
 				calls[item.Index] = nil
 			}
 			stream.Msg().Items = nil
-			if first {
+			if first { // the first message answers every request that is not parked
 				for _, call := range calls {
 					if call != nil {
 						call.Parked()

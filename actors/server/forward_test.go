@@ -26,7 +26,8 @@ func TestForwardedCallEndsWhenLeaderChanges(t *testing.T) {
 		term, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
 		err := peers.get(term, "a").forward(t.Context(), localUser, []*sequencer.Call{{Request: new(pb.Request)}})
-		if took := time.Since(begin); took != 3*time.Second+abortDelay || err.GetReason() != pb.Reason_REASON_OUTCOME_UNKNOWN {
+		took := time.Since(begin)
+		if took != 3*time.Second+abortDelay || err.GetReason() != pb.Reason_REASON_OUTCOME_UNKNOWN {
 			t.Errorf("got %v after %v, want an unknown outcome right after the term", err, took)
 		}
 	})

@@ -66,10 +66,12 @@ func check(t testing.TB, err error) {
 // eventually polls until condition holds.
 func eventually(t testing.TB, what string, condition func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !condition(); time.Sleep(5 * time.Millisecond) {
+	deadline := time.Now().Add(time.Minute)
+	for !condition() {
 		if time.Now().After(deadline) {
 			t.Fatalf("timed out waiting for %s", what)
 		}
+		time.Sleep(5 * time.Millisecond)
 	}
 }
 
@@ -86,17 +88,27 @@ func startOn(t testing.TB, l net.Listener, config Config) *harness {
 	t.Helper()
 	quiet := slog.New(slog.DiscardHandler)
 	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return quiet }))
-	engineConfig, commits := actors.Config{Logger: quiet}, new(atomic.Int64)
+	engineConfig := actors.Config{Logger: quiet}
+	commits := new(atomic.Int64)
 	if config.Journal != nil {
 		engineConfig.Journal = countingJournal{config.Journal, commits}
 	}
 	engine, err := actors.Start(system, engineConfig)
 	check(t, err)
+
 	transport := new(http.Transport)
 	if pipes, ok := l.(*pipeListener); ok {
 		transport.DialContext = pipes.dial
 	}
-	h := &harness{t, engine, New(engine, config), l.Addr().String(), &http.Client{Transport: transport}, http.Header{}, commits}
+	h := &harness{
+		t:       t,
+		engine:  engine,
+		server:  New(engine, config),
+		address: l.Addr().String(),
+		client:  &http.Client{Transport: transport},
+		header:  http.Header{},
+		commits: commits,
+	}
 	go h.server.Serve(l)
 	t.Cleanup(func() {
 		h.stop()
@@ -153,7 +165,8 @@ func (h *harness) post(ctx context.Context, method, body string) (*http.Response
 	if err != nil {
 		return nil, err
 	}
-	r.Header, r.Host = h.header.Clone(), h.header.Get("Host")
+	r.Header = h.header.Clone()
+	r.Host = h.header.Get("Host")
 	if r.Header.Get("Content-Type") == "" {
 		r.Header.Set("Content-Type", jsonType)
 	}
@@ -185,7 +198,7 @@ func (h *harness) call(method, format string, args ...any) reply {
 	}
 	defer resp.Body.Close()
 	body, _ := io.ReadAll(resp.Body)
-	return reply{h.t, resp.StatusCode, resp.Header, string(body)}
+	return reply{t: h.t, status: resp.StatusCode, header: resp.Header, body: string(body)}
 }
 
 // retry repeats a call while the service is unavailable.
@@ -205,7 +218,7 @@ func (h *harness) stream(method, format string, args ...any) (next func() reply)
 	lines := bufio.NewReader(resp.Body)
 	return func() reply {
 		line, _ := lines.ReadString('\n')
-		return reply{h.t, resp.StatusCode, resp.Header, line}
+		return reply{t: h.t, status: resp.StatusCode, header: resp.Header, body: line}
 	}
 }
 
@@ -324,7 +337,8 @@ var (
 // package has its own range, because their tests run in parallel.
 func listenFixed() net.Listener {
 	for {
-		if l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 20_000+(firstPort+portsTried.Add(1))%3000)); err == nil {
+		port := 20_000 + (firstPort+portsTried.Add(1))%3000
+		if l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port)); err == nil {
 			return l
 		}
 	}

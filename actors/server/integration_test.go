@@ -21,7 +21,8 @@ import (
 func TestRemoteClients(t *testing.T) {
 	t.Parallel()
 	h := start(t, Config{})
-	a, b := newSession(t, h.address, "a"), newSession(t, h.address, "b")
+	a := newSession(t, h.address, "a")
+	b := newSession(t, h.address, "b")
 	l, err := a.Acquire(t.Context(), "L")
 	check(t, err)
 	extended := l.Extended()

@@ -48,7 +48,8 @@ func (h *batcherHarness) send(user, session string) bool {
 		Request: &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: &pb.KeepAliveRequest{SessionId: session}}},
 		Reply:   func(*pb.Response) {},
 	}
-	held := h.hold([]*sequencer.Call{call}, map[string]int{"etl": 2048, "web": 8}[user])
+	inFlight := map[string]int{"etl": 2048, "web": 8}
+	held := h.hold([]*sequencer.Call{call}, inFlight[user])
 	if !held {
 		h.answer(call)
 	}
@@ -97,8 +98,10 @@ func TestN2_FollowerHoldsOnlyKeepAlivesThatCanWait(t *testing.T) {
 			if got := h.send("etl", "a"); got != tt.want {
 				t.Errorf("%s: held is %v, want %v", name, got, tt.want)
 			}
-			if tt.want && h.send("etl", "a") {
-				t.Errorf("%s: a retry was held", name)
+			if tt.want {
+				if h.send("etl", "a") {
+					t.Errorf("%s: a retry was held", name)
+				}
 			}
 			time.Sleep(time.Second)
 		})

@@ -49,10 +49,13 @@ func (r reply) exceeds(limit string) {
 // checkIdle checks that the usage of a user without calls in progress shows no resources in use.
 func (h *harness) checkIdle(user string) {
 	h.t.Helper()
-	a := h.server.usageOf(user)
+	usage := h.server.usageOf(user)
 	for name, g := range map[string]*gauge{
-		"regular calls": &a.calls[regularCall], "mixed calls": &a.calls[mixedCall], "watches": &a.watches,
-		"shared bytes": &a.sharedBytes, "reserved bytes": &a.reservedBytes,
+		"regular calls":  &usage.calls[regularCall],
+		"mixed calls":    &usage.calls[mixedCall],
+		"watches":        &usage.watches,
+		"shared bytes":   &usage.sharedBytes,
+		"reserved bytes": &usage.reservedBytes,
 	} {
 		if n := g.n.Load(); n != 0 {
 			h.t.Errorf("%s: got %d, want 0", name, n)
@@ -87,7 +90,8 @@ func TestAnonymousConnectionsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newPipeListener()
 		h := startOn(t, l, Config{Authenticate: byRole})
-		user, oldest := l.send(rawCall("viewer", "Watch", 2, "{}")), l.send("")
+		user := l.send(rawCall("viewer", "Watch", 2, "{}"))
+		oldest := l.send("")
 		for range maxAnonymousConns {
 			l.send("")
 		}
@@ -100,14 +104,23 @@ func TestAnonymousConnectionsAreBounded(t *testing.T) {
 
 // stalledStreams returns HTTP/2 frames for maxStreams GET requests with a flow-control window of 0.
 func stalledStreams(key, path string) string {
-	frames := []byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + "\x00\x00\x06\x04\x00\x00\x00\x00\x00" + "\x00\x04\x00\x00\x00\x00")
+	const (
+		preface        = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+		settingsHeader = "\x00\x00\x06\x04\x00\x00\x00\x00\x00"
+		zeroWindow     = "\x00\x04\x00\x00\x00\x00"
+
+		headersType         = 1
+		endStreamAndHeaders = 5
+	)
+	frames := []byte(preface + settingsHeader + zeroWindow)
 	var block []byte
 	for _, h := range [][2]string{{":method", "GET"}, {":scheme", "http"}, {":path", path}, {"authorization", key}} {
 		block = fmt.Appendf(block, "\x00%c%s%c%s", len(h[0]), h[0], len(h[1]), h[1])
 	}
 	for i := range byte(maxStreams) {
-		const headers, endStreamAndHeaders = 1, 5
-		frames = append(append(frames, 0, 0, byte(len(block)), headers, endStreamAndHeaders, 0, 0, 0, 2*i+1), block...)
+		streamID := 2*i + 1
+		frames = append(frames, 0, 0, byte(len(block)), headersType, endStreamAndHeaders, 0, 0, 0, streamID)
+		frames = append(frames, block...)
 	}
 	return string(frames)
 }
@@ -148,7 +161,8 @@ func TestUnreadJSONLeavesReservedBuffersFree(t *testing.T) {
 		h := startOn(t, l, Config{Authenticate: byRole}).as("user")
 		id := h.hold(strings.Repeat("L", 1000))
 		h.hold("store")
-		h.call("Write", `{"lock": "store", "key": "k", "token": 1, "value": "%s"}`, strings.Repeat(`\u0001`, 64<<10)).ok()
+		escaped := strings.Repeat(`\u0001`, 64<<10)
+		h.call("Write", `{"lock": "store", "key": "k", "token": 1, "value": "%s"}`, escaped).ok()
 		reads := batch(`{"read": {"lock": "store", "key": "k"}}`, 22)
 		l.send(rawCall("user", "Batch", len(reads), reads))
 
@@ -171,7 +185,8 @@ func TestBatchResponseIsBounded(t *testing.T) {
 	h.hold("L")
 	h.call("Write", `{"lock": "L", "key": "k", "token": 1, "value": %q}`, strings.Repeat("v", 64<<10)).ok()
 	r := h.call("Batch", `{"requests": [{}%s]}`, strings.Repeat(`, {"read": {"lock": "L", "key": "k"}}`, 200))
-	if r.ok("items.200.response.error.field=buffered_bytes"); len(r.body) > maxResponseBytes+100<<10 {
+	r.ok("items.200.response.error.field=buffered_bytes")
+	if len(r.body) > maxResponseBytes+100<<10 {
 		t.Errorf("got %d bytes", len(r.body))
 	}
 }
@@ -227,7 +242,8 @@ func TestRejectionsSlowDown(t *testing.T) {
 			user.Quota.Sessions = 1
 			return user, err
 		}}).as("user")
-		id, begin := h.hold("L"), time.Now()
+		id := h.hold("L")
+		begin := time.Now()
 		for range 3 * rejectionRate {
 			h.call("OpenSession", `{"name": "second"}`).exceeds("sessions")
 			h.call("KeepAlive", `{"sessionId": %q}`, id).ok()
@@ -237,7 +253,8 @@ func TestRejectionsSlowDown(t *testing.T) {
 		}
 
 		dial := h.client.Transport.(*http.Transport).DialContext
-		h.client, begin = h.h2c(), time.Now()
+		h.client = h.h2c()
+		begin = time.Now()
 		h.client.Transport.(*http.Transport).DialContext = dial
 		h.call("Write", "%s", strings.Repeat(" ", maxRequestBytes+1)).exceeds("request_bytes")
 		if got := time.Since(begin); got != 0 {
@@ -259,7 +276,8 @@ func FuzzRequests(f *testing.F) {
 		`"listSessions": {"cursor": "1/a"}}, {"listLocks": {"pageSize": 1}`,
 		`"listEvents": {"afterRevision": 0, "pollTimeout": "1s"}`,
 	} {
-		text, batch := []byte(`{"requests": [{`+strings.ReplaceAll(request, "$", placeholder)+`}]}`), new(pb.BatchRequest)
+		text := []byte(`{"requests": [{` + strings.ReplaceAll(request, "$", placeholder) + `}]}`)
+		batch := new(pb.BatchRequest)
 		check(f, protojson.Unmarshal(text, batch))
 		binary, _ := proto.Marshal(batch)
 		f.Add(text, true)
@@ -270,16 +288,25 @@ func FuzzRequests(f *testing.F) {
 			const user = "admin:team/"
 			h := startOn(t, newPipeListener(), Config{Authenticate: byRole})
 			victim := h.as("user").hold("secret")
-			body, contentType := bytes.ReplaceAll(body, []byte(placeholder), []byte(h.as(user).hold("team/L"))), jsonType
-			if n := len(body); !json {
-				body, contentType = append([]byte{0, 0, byte(n >> 16), byte(n >> 8), byte(n)}, body...), "application/connect+proto"
+			session := h.as(user).hold("team/L")
+			body := bytes.ReplaceAll(body, []byte(placeholder), []byte(session))
+			contentType := jsonType
+			if !json {
+				n := len(body)
+				envelope := []byte{0, 0, byte(n >> 16), byte(n >> 8), byte(n)}
+				body = append(envelope, body...)
+				contentType = "application/connect+proto"
 			}
-			r, w := httptest.NewRequest("POST", pbconnect.LockServiceBatchProcedure, bytes.NewReader(body)), httptest.NewRecorder()
+
+			r := httptest.NewRequest("POST", pbconnect.LockServiceBatchProcedure, bytes.NewReader(body))
+			w := httptest.NewRecorder()
 			r.Header = http.Header{"Authorization": {user}, "Content-Type": {contentType}}
-			if h.server.public.Handler.ServeHTTP(w, r); w.Code >= 500 || strings.Contains(w.Body.String(), victim) {
+			h.server.public.Handler.ServeHTTP(w, r)
+			if w.Code >= 500 || strings.Contains(w.Body.String(), victim) {
 				t.Errorf("status %d: %q", w.Code, w.Body)
 			}
-			h.as("user").call("KeepAlive", `{"sessionId": %q}`, victim).ok("leases.0.lock=secret", "leases.0.revoked=false")
+			h.as("user").call("KeepAlive", `{"sessionId": %q}`, victim).
+				ok("leases.0.lock=secret", "leases.0.revoked=false")
 			synctest.Wait()
 			h.checkIdle(user)
 		})

@@ -32,7 +32,8 @@ func (l *limitedLog) warn(message string, args ...any) {
 		l.suppressed.Add(1)
 		return
 	}
-	l.logger.Warn(message, append(args, "suppressed", l.suppressed.Swap(0))...)
+	suppressed := l.suppressed.Swap(0)
+	l.logger.Warn(message, append(args, "suppressed", suppressed)...)
 }
 
 // Write logs a line of [http.Server.ErrorLog], such as a failed TLS handshake.

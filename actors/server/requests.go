@@ -44,9 +44,9 @@ func (s *Server) registerOp(mux *http.ServeMux, op protoreflect.FieldDescriptor)
 	handleUnary(mux, pb.Procedure(op), prototype, func(ctx context.Context, in proto.Message) (proto.Message, error) {
 		req := new(pb.Request)
 		req.ProtoReflect().Set(op, protoreflect.ValueOfMessage(in.ProtoReflect()))
-		id := exchangeOf(ctx).requestUser
-		s.auditRevocation(id, req)
-		resp, err := s.roundTrip(ctx, id, req)
+		user := exchangeOf(ctx).requestUser
+		s.auditRevocation(user, req)
+		resp, err := s.roundTrip(ctx, user, req)
 		if err != nil {
 			return nil, err
 		}
@@ -59,19 +59,22 @@ func (s *Server) batch(ctx context.Context, req *pb.BatchRequest, send sendFunc)
 	if countLargeReads(req.Requests) > maxBatchLargeReads {
 		return x.reject(access.LimitError("batch_list_and_get_requests", maxBatchLargeReads))
 	}
-	if err := x.buffer.grow(len(req.Requests)*itemBytes, slices.ContainsFunc(req.Requests, mayBeReserved)); err != nil {
+	reserved := slices.ContainsFunc(req.Requests, mayBeReserved)
+	if err := x.buffer.grow(len(req.Requests)*itemBytes, reserved); err != nil {
 		return x.reject(err)
 	}
 	for _, r := range req.Requests {
 		s.auditRevocation(x.requestUser, r)
 	}
+
 	pending := s.submit(ctx, x.requestUser, req.Requests)
 	req.Requests = nil // a parked request must not keep the others in memory
 	for {
 		items, last := s.await(ctx, pending)
 		// After a rejection, slowDown may delay the end of the stream. In that case, flush the last
 		// items now instead of together with the end of the stream.
-		if err := send(&pb.BatchResponse{Items: items}, last && x.rejected.Load() == 0); err != nil {
+		flushAtEnd := last && x.rejected.Load() == 0
+		if err := send(&pb.BatchResponse{Items: items}, flushAtEnd); err != nil {
 			pending.fail(asError(err))
 			pending.take() // so that the exchange releases the remaining responses' memory
 			return err
@@ -92,7 +95,9 @@ func (s *Server) watch(ctx context.Context, req *pb.WatchRequest, send sendFunc)
 		return err
 	}
 	defer end()
-	for timeout := time.Duration(0); s.stopping.Err() == nil; timeout = progressInterval {
+
+	var timeout time.Duration // the first message is sent without waiting for an event
+	for s.stopping.Err() == nil {
 		page, err := s.pollEvents(ctx, req, timeout)
 		if err != nil {
 			return err
@@ -101,6 +106,7 @@ func (s *Server) watch(ctx context.Context, req *pb.WatchRequest, send sendFunc)
 			return err
 		}
 		req.AfterRevision = new(page.Revision)
+		timeout = progressInterval
 	}
 	return errStopping()
 }
@@ -111,23 +117,27 @@ func (s *Server) pollEvents(ctx context.Context, req *pb.WatchRequest, timeout t
 	x := exchangeOf(ctx)
 	retries := s.newBackoff()
 	var giveUp time.Time
-	for ; ; timeout = 0 {
-		id := x.requestUser
-		resp, err := s.attempt(ctx, id, &pb.Request{Op: &pb.Request_ListEvents{ListEvents: &pb.ListEventsRequest{
+	for {
+		user := x.requestUser
+		list := &pb.ListEventsRequest{
 			AfterRevision: req.AfterRevision,
 			Prefix:        req.Prefix,
 			SessionId:     req.SessionId,
 			PollTimeout:   durationpb.New(timeout),
-		}}})
+		}
+		resp, err := s.attempt(ctx, user, &pb.Request{Op: &pb.Request_ListEvents{ListEvents: list}})
+		timeout = 0 // only the first attempt waits for an event
+
 		if err := x.extend(); err != nil {
 			return nil, err
 		}
-		if !maps.Equal(id.Roles, x.Roles) {
+		if !maps.Equal(user.Roles, x.Roles) {
 			continue // the page was filtered by the previous roles
 		}
 		if err == nil {
 			return resp.GetListEvents(), nil
 		}
+
 		switch e := asError(err); {
 		case statusCode(e.Reason) == connect.CodeUnavailable && s.stopping.Err() == nil:
 			err = pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "cannot reach a leader: %v", e)

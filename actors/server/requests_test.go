@@ -11,7 +11,8 @@ import (
 
 func TestJSONCalls(t *testing.T) {
 	h := start(t, Config{})
-	a, b := h.open("a"), h.open("b")
+	a := h.open("a")
+	b := h.open("b")
 	h.call("Acquire", `{"sessionId": %q, "seq": 2, "lock": "L", "ttl": "600s"}`, a).
 		ok(granted, "lease.token=1", "lease.remaining=600s")
 	h.call("Acquire", `{"sessionId": %q, "seq": 1, "lock": "L", "noWait": true}`, b).
@@ -53,7 +54,8 @@ func TestAcquireRetryAfterLostResponse(t *testing.T) {
 
 func TestRenewAndReleaseWhileWaiting(t *testing.T) {
 	h := start(t, Config{})
-	holder, id := h.hold("B"), h.open("job")
+	holder := h.hold("B")
+	id := h.open("job")
 	h.call("Acquire", `{"sessionId": %q, "seq": 1, "lock": "A", "ttl": "600s"}`, id).ok(granted)
 	poll := async(func() reply { return h.call("Acquire", acquireJSON, id, 2, "B") })
 	h.awaitWaiters("B", 1)
@@ -88,7 +90,8 @@ func TestLongPoll(t *testing.T) {
 func TestBatch(t *testing.T) { testBatch(t, start(t, Config{Authenticate: byRole}).as("user")) }
 
 func testBatch(t *testing.T, h *harness) {
-	holder, id := h.hold("batch"), h.open("waiter")
+	holder := h.hold("batch")
+	id := h.open("waiter")
 	next := h.stream("Batch", `{"requests": [
 		{"revoke": {"lock": "batch", "token": 1, "force": true}},
 		{"acquire": `+acquireJSON+`},

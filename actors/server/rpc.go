@@ -57,8 +57,11 @@ func handleStream[Req proto.Message](mux *http.ServeMux, procedure string, proto
 		}
 		err = handle(ctx, req, func(m proto.Message, last bool) error {
 			defer x.buffer.release()
-			if err := write(&outbound{m, x}); err != nil || last {
+			if err := write(&outbound{m, x}); err != nil {
 				return err
+			}
+			if last {
+				return nil
 			}
 			return x.response.Flush()
 		})
@@ -79,7 +82,8 @@ func handleStream[Req proto.Message](mux *http.ServeMux, procedure string, proto
 		case err != nil:
 			writeError(w, r, err)
 		case contentType == jsonType:
-			in, out := &inbound{body, unmarshalJSON}, &lineWriter{w: w}
+			in := &inbound{body, unmarshalJSON}
+			out := &lineWriter{w: w}
 			if err := serve(r.Context(), in, out.write); err != nil {
 				out.fail(r, err)
 			}

@@ -101,9 +101,11 @@ func New(engine *actors.Engine, config Config) *Server {
 	s := &Server{engine: engine, config: config, peers: newPeers(config.Journal.Dial)}
 	s.keepAlives = newKeepAliveBatcher(s.forwardShared)
 	s.stopping, s.stop = context.WithCancel(context.Background())
-	s.conns, s.failedLogins = newConns(), newLimitedLog(config.Logger)
+	s.conns = newConns()
+	s.failedLogins = newLimitedLog(config.Logger)
 
-	open, protected := http.NewServeMux(), http.NewServeMux()
+	open := http.NewServeMux()
+	protected := http.NewServeMux()
 	s.registerProbes(open)
 	registerConsole(open, protected)
 	s.registerRequests(protected)
@@ -113,10 +115,14 @@ func New(engine *actors.Engine, config Config) *Server {
 	if config.Metrics != nil {
 		protected.Handle("GET /metrics", requireRole(access.RoleViewer, config.Metrics))
 	}
+
 	s.members = s.httpServer(s.authenticated(forwardedUser, protected))
 	s.public = s.httpServer(s.routes(open, protected))
-	s.public.MaxHeaderBytes, s.public.ConnContext, s.public.ConnState = maxHeaderBytes, s.conns.accept, s.conns.update
-	s.public.HTTP2.MaxConcurrentStreams, s.public.HTTP2.MaxReceiveBufferPerConnection = maxStreams, maxUnreadBytes
+	s.public.MaxHeaderBytes = maxHeaderBytes
+	s.public.ConnContext = s.conns.accept
+	s.public.ConnState = s.conns.update
+	s.public.HTTP2.MaxConcurrentStreams = maxStreams
+	s.public.HTTP2.MaxReceiveBufferPerConnection = maxUnreadBytes
 	return s
 }
 

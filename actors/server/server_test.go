@@ -24,7 +24,10 @@ func TestUnknownJSONFields(t *testing.T) {
 	h := start(t, Config{})
 	const unary = `{"name": "job", "tll": "1s"}`
 	const batch = `{"requests": [{"openSession": ` + unary + `}]}`
-	frame := func(s string) string { return string(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(s)))) + s }
+	frame := func(s string) string {
+		header := binary.BigEndian.AppendUint32([]byte{0}, uint32(len(s)))
+		return string(header) + s
+	}
 	for _, c := range []struct{ method, contentType, body string }{
 		{"OpenSession", "application/json", unary},
 		{"OpenSession", "application/grpc+json", frame(unary)},
@@ -65,12 +68,19 @@ func TestBinaryProtocols(t *testing.T) {
 			check(t, err)
 			stream, err := locks.Batch(t.Context(), batch)
 			check(t, err)
-			if !stream.Receive() || stream.Msg().Items[0].Response.GetOpenSession() == nil || stream.Receive() {
+			if !stream.Receive() {
+				t.Fatalf("Batch returned no message: %v", stream.Err())
+			}
+			if stream.Msg().Items[0].Response.GetOpenSession() == nil {
 				t.Errorf("Batch returned %v", stream.Msg())
+			}
+			if stream.Receive() {
+				t.Errorf("Batch returned a second message: %v", stream.Msg())
 			}
 			check(t, stream.Err())
 
-			open.ProtoReflect().SetUnknown(append(protowire.AppendTag(nil, 99, protowire.VarintType), 1))
+			tag := protowire.AppendTag(nil, 99, protowire.VarintType)
+			open.ProtoReflect().SetUnknown(append(tag, 1))
 			stream, err = locks.Batch(t.Context(), batch)
 			check(t, err)
 			stream.Receive()

@@ -15,15 +15,16 @@ func errStopping() *pb.Error {
 
 // submit authorizes each request and sends the permitted ones to the leader's sequencer. It is the
 // only path from the network to the engine. The caller collects the responses with await.
-func (s *Server) submit(ctx context.Context, id requestUser, requests []*pb.Request) *collector {
+func (s *Server) submit(ctx context.Context, user requestUser, requests []*pb.Request) *collector {
 	x := exchangeOf(ctx)
 	c := newCollector(x, len(requests))
 	calls := make([]*sequencer.Call, 0, len(requests))
 	// If the user's buffers are full, only the reserved requests of a batch may proceed.
 	full := x.buffer.grow(0, false)
+	reservedOnly := full != nil && len(requests) > 1
 	for i, req := range requests {
-		err := request.Authorize(id.User, req)
-		if err == nil && full != nil && len(requests) > 1 && !mayBeReserved(req) {
+		err := request.Authorize(user.User, req)
+		if err == nil && reservedOnly && !mayBeReserved(req) {
 			err = x.reject(full)
 		}
 		if err != nil {
@@ -31,7 +32,7 @@ func (s *Server) submit(ctx context.Context, id requestUser, requests []*pb.Requ
 			continue
 		}
 		calls = append(calls, &sequencer.Call{
-			User:      id.User,
+			User:      user.User,
 			Request:   req,
 			Reply:     func(resp *pb.Response) { c.reply(i, req, resp) },
 			Parked:    func() { c.park(i) },
@@ -41,10 +42,11 @@ func (s *Server) submit(ctx context.Context, id requestUser, requests []*pb.Requ
 	if len(calls) == 0 {
 		return c
 	}
-	if leader := s.remoteLeader(id); leader != nil {
+
+	if leader := s.remoteLeader(user); leader != nil {
 		held := s.keepAlives.hold(calls, x.quota.InFlight)
 		if !held {
-			go func() { c.fail(leader.forward(ctx, id.User, calls)) }()
+			go func() { c.fail(leader.forward(ctx, user.User, calls)) }()
 		}
 	} else if err := s.engine.Send(ctx, calls...); err != nil {
 		e := asError(err)
@@ -58,9 +60,9 @@ func (s *Server) submit(ctx context.Context, id requestUser, requests []*pb.Requ
 
 // auditRevocation logs req if it is a revocation by a cluster admin. Revocations by prefix admins
 // could flood the log, so they appear only in the engine's rate-limited records.
-func (s *Server) auditRevocation(id requestUser, req *pb.Request) {
-	if request.Is(req, request.Audited) && id.Has(access.RoleAdmin, "") {
-		s.audit(id, request.Message(req))
+func (s *Server) auditRevocation(user requestUser, req *pb.Request) {
+	if request.Is(req, request.Audited) && user.Has(access.RoleAdmin, "") {
+		s.audit(user, request.Message(req))
 	}
 }
 
@@ -85,11 +87,12 @@ func (s *Server) await(ctx context.Context, c *collector) (items []*pb.BatchResp
 }
 
 // attempt submits one request and waits for its response.
-func (s *Server) attempt(ctx context.Context, id requestUser, req *pb.Request) (*pb.Response, error) {
-	c := s.submit(ctx, id, []*pb.Request{req})
+func (s *Server) attempt(ctx context.Context, user requestUser, req *pb.Request) (*pb.Response, error) {
+	c := s.submit(ctx, user, []*pb.Request{req})
 	var items []*pb.BatchResponse_Item
 	for len(items) == 0 {
-		if items, _ = s.await(ctx, c); len(items) == 0 {
+		items, _ = s.await(ctx, c)
+		if len(items) == 0 {
 			// The request is parked. It need not count against the user's buffers, because the
 			// session and watch quotas already limit parked calls.
 			c.x.buffer.release()
@@ -102,9 +105,9 @@ func (s *Server) attempt(ctx context.Context, id requestUser, req *pb.Request) (
 }
 
 // roundTrip is like attempt, but waits for a leader.
-func (s *Server) roundTrip(ctx context.Context, id requestUser, req *pb.Request) (resp *pb.Response, err error) {
+func (s *Server) roundTrip(ctx context.Context, user requestUser, req *pb.Request) (resp *pb.Response, err error) {
 	err = s.retryNotLogged(ctx, func() error {
-		resp, err = s.attempt(ctx, id, req)
+		resp, err = s.attempt(ctx, user, req)
 		return err
 	})
 	return resp, err

@@ -78,8 +78,10 @@ func mayBeReserved(req *pb.Request) bool {
 
 // A userUsage tracks one user's resource usage on this member.
 type userUsage struct {
-	conns, watches, excessCalls gauge
-	calls                       [reservedCall + 1]gauge
+	conns       gauge
+	watches     gauge
+	excessCalls gauge
+	calls       [reservedCall + 1]gauge
 	// Reserved calls use reservedBytes once sharedBytes is full. Other calls never use
 	// reservedBytes, so it stays available even if they push sharedBytes over the limit.
 	sharedBytes, reservedBytes gauge
@@ -91,24 +93,24 @@ type userUsage struct {
 }
 
 func (s *Server) usageOf(user string) *userUsage {
-	a, ok := s.usage.Load(user)
+	usage, ok := s.usage.Load(user)
 	if !ok {
 		turns := max(1, runtime.GOMAXPROCS(0)/2)
-		a, _ = s.usage.LoadOrStore(user, &userUsage{
+		usage, _ = s.usage.LoadOrStore(user, &userUsage{
 			smallTurns: make(chan struct{}, turns),
 			largeTurns: make(chan struct{}, turns),
 			rejections: rate.NewLimiter(rejectionRate, rejectionRate),
 		})
 	}
-	return a.(*userUsage)
+	return usage.(*userUsage)
 }
 
 // inTurn waits for a slot in smallTurns or largeTurns and then calls f, which encodes or decodes a
 // message of the given size.
-func (a *userUsage) inTurn(size int, f func()) {
-	turns := a.smallTurns
+func (u *userUsage) inTurn(size int, f func()) {
+	turns := u.smallTurns
 	if size > smallBytes {
-		turns = a.largeTurns
+		turns = u.largeTurns
 	}
 	turns <- struct{}{}
 	defer func() { <-turns }()
@@ -141,17 +143,22 @@ type buffer struct {
 // grow adds n bytes to b. It returns an error if b would exceed smallBytes and the user's buffers
 // are full. If reserved is set, b may also use the user's reservedBytes.
 func (b *buffer) grow(n int, reserved bool) *pb.Error {
-	switch {
-	case b.size+n <= smallBytes:
-		b.usage.sharedBytes.add(n)
-	case b.usage.sharedBytes.tryAdd(n, b.limit):
-	case reserved && b.usage.reservedBytes.tryAdd(n, b.limit):
-		b.reserved += n
-	default:
-		return access.OverloadError("buffered_bytes", b.limit)
+	if b.size+n <= smallBytes {
+		b.force(n)
+		return nil
 	}
-	b.size += n
-	return nil
+	if b.usage.sharedBytes.tryAdd(n, b.limit) {
+		b.size += n
+		return nil
+	}
+	if reserved {
+		if b.usage.reservedBytes.tryAdd(n, b.limit) {
+			b.size += n
+			b.reserved += n
+			return nil
+		}
+	}
+	return access.OverloadError("buffered_bytes", b.limit)
 }
 
 // force adds n bytes without checking the limit.
@@ -162,12 +169,15 @@ func (b *buffer) force(n int) {
 
 // moveTo transfers all bytes to another buffer of the same user.
 func (b *buffer) moveTo(other *buffer) {
-	other.size, other.reserved = other.size+b.size, other.reserved+b.reserved
-	b.size, b.reserved = 0, 0
+	other.size += b.size
+	other.reserved += b.reserved
+	b.size = 0
+	b.reserved = 0
 }
 
 func (b *buffer) release() {
 	b.usage.sharedBytes.add(b.reserved - b.size)
 	b.usage.reservedBytes.add(-b.reserved)
-	b.size, b.reserved = 0, 0
+	b.size = 0
+	b.reserved = 0
 }

@@ -30,9 +30,10 @@ const (
 )
 
 func validName(name string) bool {
-	return name != "" && len(name) <= 128 && !strings.ContainsFunc(name, func(r rune) bool {
+	forbidden := func(r rune) bool {
 		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("_.@:/+-", r)
-	})
+	}
+	return name != "" && len(name) <= 128 && !strings.ContainsFunc(name, forbidden)
 }
 
 func validHash(hash string) bool {
@@ -64,6 +65,7 @@ func Parse(data []byte) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	hasCredentials := len(f.byHash)+len(f.byCertificate) > 0
 	if !hasCredentials && !looksComplete(doc) {
 		return nil, errors.New("no user has an API key or a certificate, and the file looks incomplete; " +
@@ -72,9 +74,9 @@ func Parse(data []byte) (*File, error) {
 	return f, nil
 }
 
-// looksComplete tells a file whose last credential was deleted from one that was cut off before its
-// first. It reports whether the users are an explicit mapping, such as {}, in which each has the
-// list of keys [], or no keys followed by roles.
+// looksComplete distinguishes a file whose last credential was deleted from one that was cut off
+// before its first. It reports whether the users are an explicit mapping, such as {}, in which each
+// user has the list of keys [], or no keys followed by roles.
 func looksComplete(doc *yaml.Node) bool {
 	var file struct {
 		Users map[string]struct {
@@ -82,7 +84,8 @@ func looksComplete(doc *yaml.Node) bool {
 			Roles yaml.Node
 		}
 	}
-	if doc.Decode(&file) != nil || file.Users == nil {
+	err := doc.Decode(&file)
+	if err != nil || file.Users == nil {
 		return false
 	}
 	for _, user := range file.Users {
@@ -102,7 +105,7 @@ func parseYAML(data []byte) (*yaml.Node, error) {
 	if err := decoder.Decode(doc); err != nil && err != io.EOF {
 		return nil, err
 	}
-	if decoder.Decode(new(yaml.Node)) != io.EOF {
+	if err := decoder.Decode(new(yaml.Node)); err != io.EOF {
 		return nil, errors.New("unexpected text after the first YAML document")
 	}
 	return doc, nil
@@ -133,9 +136,11 @@ func eachField(mapping *yaml.Node, visit func(key string, value *yaml.Node) erro
 			return lineError{key.Line, fmt.Errorf("%q is repeated or is not a string", key.Value)}
 		}
 		seen[key.Value] = true
-		if err := visit(key.Value, mapping.Content[i+1]); errors.As(err, new(lineError)) {
-			return err
-		} else if err != nil {
+		err := visit(key.Value, mapping.Content[i+1])
+		if errors.As(err, new(lineError)) {
+			return err // it already has the line of a nested entry
+		}
+		if err != nil {
 			return lineError{key.Line, err}
 		}
 	}
@@ -153,7 +158,8 @@ func (f *File) addUser(name string, fields *yaml.Node) error {
 			return f.addKeys(user, value)
 		case "certificate":
 			var commonName string
-			if value.Decode(&commonName) != nil || commonName == "" {
+			err := value.Decode(&commonName)
+			if err != nil || commonName == "" {
 				return errors.New("certificate must be the common name of a client certificate")
 			}
 			return claim(f.byCertificate, "certificate", commonName, user)
@@ -170,7 +176,7 @@ func (f *File) addUser(name string, fields *yaml.Node) error {
 // API key that was pasted in place of its hash.
 func (f *File) addKeys(user *access.User, list *yaml.Node) error {
 	var hashes []string
-	if list.Decode(&hashes) != nil {
+	if err := list.Decode(&hashes); err != nil {
 		return errors.New("keys must be a list of hashes")
 	}
 	for i, hash := range hashes {
@@ -207,17 +213,24 @@ func setRole(user *access.User, prefix string, value *yaml.Node) (err error) {
 }
 
 func setLimit(q *access.Quota, name string, value *yaml.Node) error {
-	limit := map[string]any{
-		"sessions": &q.Sessions, "leases": &q.Leases, "leases_per_session": &q.LeasesPerSession,
-		"watches": &q.Watches, "stored_bytes": &q.StoredBytes, "in_flight": &q.InFlight, "max_ttl": &q.MaxTTL,
-	}[name]
-	switch {
-	case limit == nil:
+	limits := map[string]any{
+		"sessions":           &q.Sessions,
+		"leases":             &q.Leases,
+		"leases_per_session": &q.LeasesPerSession,
+		"watches":            &q.Watches,
+		"stored_bytes":       &q.StoredBytes,
+		"in_flight":          &q.InFlight,
+		"max_ttl":            &q.MaxTTL,
+	}
+	limit, known := limits[name]
+	if !known {
 		return fmt.Errorf("unknown quota %q: use sessions, leases, leases_per_session, watches, stored_bytes, "+
 			"in_flight or max_ttl", name)
-	case value.Decode(limit) == nil:
+	}
+	if err := value.Decode(limit); err == nil {
 		return q.Validate()
-	case name == "max_ttl":
+	}
+	if name == "max_ttl" {
 		return errors.New("quota max_ttl must be a duration, such as 10m")
 	}
 	return fmt.Errorf("quota %s must be an integer", name)
@@ -232,7 +245,9 @@ func hashKey(key string) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(
 func (f *File) Authenticate(r *http.Request) (*access.User, error) {
 	if header := r.Header.Get("Authorization"); header != "" {
 		scheme, key, _ := strings.Cut(header, " ")
-		if user := f.byHash[hashKey(key)]; user != nil && key != "" && strings.EqualFold(scheme, "Bearer") {
+		hasKey := strings.EqualFold(scheme, "Bearer") && key != ""
+		user := f.byHash[hashKey(key)]
+		if hasKey && user != nil {
 			return user, nil
 		}
 		return nil, errors.New("invalid API key")

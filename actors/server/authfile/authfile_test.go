@@ -27,7 +27,8 @@ users:
 func request(authorization, commonName string) *http.Request {
 	r := &http.Request{Header: http.Header{"Authorization": {authorization}}}
 	if commonName != "" {
-		r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{Subject: pkix.Name{CommonName: commonName}}}}}
+		cert := &x509.Certificate{Subject: pkix.Name{CommonName: commonName}}
+		r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{cert}}}
 	}
 	return r
 }
@@ -38,7 +39,8 @@ func TestAuthenticate(t *testing.T) {
 		t.Fatal(err)
 	}
 	roles := map[string]access.Role{"exports/": access.RoleUser, "": access.RoleViewer}
-	etl := &access.User{Name: "etl", Roles: roles, Quota: access.Quota{Sessions: 5, MaxTTL: time.Minute}.Or(access.UserQuota())}
+	quota := access.Quota{Sessions: 5, MaxTTL: time.Minute}.Or(access.UserQuota())
+	etl := &access.User{Name: "etl", Roles: roles, Quota: quota}
 	for _, c := range []struct {
 		authorization, commonName string
 		want                      *access.User
@@ -74,7 +76,10 @@ func TestParseErrors(t *testing.T) {
 		{"sessions", "locks", `line 6: unknown quota "locks"`},
 		{"1m", "60", "line 6: quota max_ttl must be a duration"},
 		{"web:", "etl:", `line 7: "etl" is repeated`},
-		{"certificate: web.example.com", "keys: [" + hashKey("old") + "]", `line 8: user "etl" already has this API key`},
+		{
+			"certificate: web.example.com", "keys: [" + hashKey("old") + "]",
+			`line 8: user "etl" already has this API key`,
+		},
 		{"  web:", "---\n  web:", "after the first YAML document"},
 	} {
 		_, err := Parse([]byte(strings.Replace(example, c.old, c.new, 1)))
@@ -112,7 +117,8 @@ func FuzzAuthFile(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if user, err := after.Authenticate(request("Bearer "+key, "")); err != nil || !user.Has(access.RoleAdmin, "") {
+		user, err := after.Authenticate(request("Bearer "+key, ""))
+		if err != nil || !user.Has(access.RoleAdmin, "") {
 			t.Errorf("the new key authenticates as %+v, %v", user, err)
 		}
 		compare := func(before, after map[string]*access.User) {

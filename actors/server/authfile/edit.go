@@ -29,7 +29,8 @@ func AddKey(data []byte, name string, roles map[string]access.Role) (key string,
 	hash := scalar(hashKey(key))
 	hash.LineComment = "created " + time.Now().UTC().Format(time.RFC3339)
 
-	user := child(child(doc.Content[0], "users", yaml.MappingNode), name, yaml.MappingNode)
+	users := child(doc.Content[0], "users", yaml.MappingNode)
+	user := child(users, name, yaml.MappingNode)
 	keys := child(user, "keys", yaml.SequenceNode)
 	keys.Content = append(keys.Content, hash)
 	for _, prefix := range slices.Sorted(maps.Keys(roles)) {
@@ -49,9 +50,11 @@ func AddKey(data []byte, name string, roles map[string]access.Role) (key string,
 	if err != nil {
 		return "", nil, err
 	}
-	if added := f.byHash[hash.Value]; added == nil || added.Name != name {
+	added := f.byHash[hash.Value]
+	if added == nil || added.Name != name {
 		return "", nil, fmt.Errorf("user %q uses a YAML alias; replace it and try again", name)
-	} else if len(added.Roles) == 0 {
+	}
+	if len(added.Roles) == 0 {
 		return "", nil, fmt.Errorf("user %q needs a role, such as --role user:PREFIX", name)
 	}
 	return key, updated, nil
@@ -75,13 +78,16 @@ func scalar(s string) *yaml.Node {
 // one of the given kind, and switches to block style, in which every line can have a comment.
 func child(mapping *yaml.Node, key string, kind yaml.Kind) *yaml.Node {
 	for i := 0; i+1 < len(mapping.Content); i += 2 {
-		if value := mapping.Content[i+1]; mapping.Content[i].Value == key {
-			if value.Tag == "!!null" {
-				*value = yaml.Node{Kind: kind}
-			}
-			mapping.Style, value.Style = 0, 0
-			return value
+		if mapping.Content[i].Value != key {
+			continue
 		}
+		value := mapping.Content[i+1]
+		if value.Tag == "!!null" {
+			*value = yaml.Node{Kind: kind}
+		}
+		mapping.Style = 0
+		value.Style = 0
+		return value
 	}
 	value := &yaml.Node{Kind: kind}
 	mapping.Content = append(mapping.Content, scalar(key), value)

@@ -24,7 +24,8 @@ type Key struct {
 // A keyEntry is a key and its place in the document.
 type keyEntry struct {
 	Key
-	list, node *yaml.Node
+	list *yaml.Node // the user's keys
+	node *yaml.Node // an element of list
 }
 
 // ListKeys returns the API keys in the text of an auth file, in the file's order. It returns an
@@ -46,6 +47,7 @@ func DeleteKey(data []byte, name, id string) (deleted Key, updated []byte, err e
 	if err != nil {
 		return Key{}, nil, err
 	}
+
 	var matches []keyEntry
 	for _, entry := range entries {
 		selected := id == "" || entry.ID == id
@@ -60,6 +62,7 @@ func DeleteKey(data []byte, name, id string) (deleted Key, updated []byte, err e
 	if len(matches) > 1 {
 		return Key{}, nil, fmt.Errorf("user %q has %d API keys; add an ID from lkactor key list", name, len(matches))
 	}
+
 	match := matches[0]
 	match.list.Content = slices.DeleteFunc(match.list.Content, func(n *yaml.Node) bool { return n == match.node })
 	if len(match.list.Content) == 0 {
@@ -100,7 +103,8 @@ func findKeys(data []byte) (doc *yaml.Node, entries []keyEntry, err error) {
 func keysInList(user string, list *yaml.Node) (entries []keyEntry) {
 	for _, node := range list.Content {
 		var hash string
-		if node.Decode(&hash) != nil || !validHash(hash) {
+		err := node.Decode(&hash)
+		if err != nil || !validHash(hash) {
 			continue // Parse ignores a null entry.
 		}
 		key := Key{User: user, ID: strings.TrimPrefix(hash, "sha256:")[:keyIDDigits]}

@@ -56,7 +56,10 @@ func TestFileWithoutKeys(t *testing.T) {
 		}
 	}
 
-	for _, text := range []string{"users:\n  ops:\n    roles: {a: user}\n", "users:\n  ops:\n    roles: {a: user}\n    keys:\n"} {
+	for _, text := range []string{
+		"users:\n  ops:\n    roles: {a: user}\n",
+		"users:\n  ops:\n    roles: {a: user}\n    keys:\n",
+	} {
 		if _, err := Parse([]byte(text)); err == nil {
 			t.Errorf("the half-written file %q is valid", text)
 		}
