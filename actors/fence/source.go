@@ -33,8 +33,9 @@ type Source struct {
 }
 
 type sourceFile struct {
-	name           string // slash-separated
-	size, modified int64
+	name     string // slash-separated
+	size     int64
+	modified int64 // in Unix nanoseconds
 }
 
 // NewSource lists the file or directory at path, which may be a symbolic link.
@@ -67,7 +68,11 @@ func NewSource(path string) (*Source, error) {
 		case len(s.files) == maxSourceFiles:
 			return fmt.Errorf("%q contains more than %d files; publish an archive instead", path, maxSourceFiles)
 		}
-		s.files = append(s.files, sourceFile{filepath.ToSlash(name), info.Size(), info.ModTime().UnixNano()})
+		s.files = append(s.files, sourceFile{
+			name:     filepath.ToSlash(name),
+			size:     info.Size(),
+			modified: info.ModTime().UnixNano(),
+		})
 		s.size += info.Size()
 		return nil
 	})
@@ -124,6 +129,7 @@ func (s *Source) copyFile(ctx context.Context, file sourceFile, store copyFunc) 
 	if err != nil {
 		return err
 	}
+
 	data := io.NewSectionReader(countingReader{ctx, f, &s.read}, 0, file.size)
 	err = store(ctx, file.name, info.Mode().Perm(), data)
 	// Check for changes before returning err. A truncated file also makes store fail, but with a

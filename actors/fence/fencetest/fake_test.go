@@ -61,7 +61,8 @@ func (s *fakeStore) Close() error {
 // step is a point at which a call can be interrupted.
 func (s *fakeStore) step(ctx context.Context) error {
 	if s.crashes {
-		if s.steps--; s.steps < 0 {
+		s.steps--
+		if s.steps < 0 {
 			return errors.New("crashed")
 		}
 	}
@@ -96,7 +97,8 @@ func (s *fakeStore) normalize(name string) string {
 
 // locate returns the indexes into tokens and values.
 func (s *fakeStore) locate(scope, key string) (string, [2]string) {
-	scope, key = s.normalize(scope), s.normalize(key)
+	scope = s.normalize(scope)
+	key = s.normalize(key)
 	switch s.bug {
 	case "has one token per key":
 		return scope + "\n" + key, [2]string{scope, key}
@@ -160,7 +162,9 @@ func (s *fakeStore) Write(ctx context.Context, scope, key, value string, token f
 	switch {
 	case s.bug == "always conflicts":
 		return fence.ErrConflict
-	case s.bug == "skips unchanged values" && exists && value == old, s.bug == "drops empty values" && value == "":
+	case s.bug == "skips unchanged values" && exists && value == old:
+		return nil
+	case s.bug == "drops empty values" && value == "":
 		return nil
 	case s.bug == "keeps the first value" && exists:
 		value = old
@@ -173,7 +177,10 @@ func (s *fakeStore) Write(ctx context.Context, scope, key, value string, token f
 		time.Sleep(rand.N(time.Millisecond))
 		s.mu.Lock()
 	}
-	err := s.commit(ctx, func() { s.tokens[tokenAt] = token }, func() { s.values[valueAt] = value })
+
+	storeToken := func() { s.tokens[tokenAt] = token }
+	storeValue := func() { s.values[valueAt] = value }
+	err := s.commit(ctx, storeToken, storeValue)
 	if s.bug == "reports a conflict after writing" && value != old {
 		return fence.ErrConflict
 	}

@@ -37,7 +37,8 @@ func TestStore(ctx context.Context, open func() fence.Store) error {
 // the process had been killed. What counts as a step is up to the caller. TestCrashes tries steps
 // 0, 1, 2 and so on until a write succeeds.
 func TestCrashes(ctx context.Context, open func() fence.Store, openCrashing func(step int) fence.Store) error {
-	return check{"crash", func(h *harness) { checkCrashes(h, openCrashing) }}.run(ctx, open)
+	c := check{name: "crash", test: func(h *harness) { checkCrashes(h, openCrashing) }}
+	return c.run(ctx, open)
 }
 
 // A check tests one property of a store.

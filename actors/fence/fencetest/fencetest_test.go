@@ -2,7 +2,6 @@ package fencetest
 
 import (
 	"context"
-	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,7 +37,10 @@ var bugsByCheck = map[string][]string{
 
 func TestCorrectStorePasses(t *testing.T) {
 	db := newFakeDB("")
-	if err := errors.Join(TestStore(t.Context(), db.open), TestCrashes(t.Context(), db.open, db.openCrashing)); err != nil {
+	if err := TestStore(t.Context(), db.open); err != nil {
+		t.Error(err)
+	}
+	if err := TestCrashes(t.Context(), db.open, db.openCrashing); err != nil {
 		t.Error(err)
 	}
 }
@@ -64,7 +66,8 @@ func TestCrashesFindsBugs(t *testing.T) {
 		"writes the value first", "reports interruption as success", "reports interruption as stale",
 		"hides an unknown outcome", "never crashes",
 	} {
-		if db := newFakeDB(bug); TestCrashes(t.Context(), db.open, db.openCrashing) == nil {
+		db := newFakeDB(bug)
+		if TestCrashes(t.Context(), db.open, db.openCrashing) == nil {
 			t.Errorf("TestCrashes passes a store that %s", bug)
 		}
 	}

@@ -63,15 +63,16 @@ func interruptEachStep(h *harness, write func(s scope, step int) (interrupted bo
 		s.wantAccepted("k", "old", 71)
 		interrupted, err := write(s, step)
 		checkRecovery(s, err)
-		switch {
-		case len(h.errs) > 0:
+		if len(h.errs) > 0 {
 			h.errorf("the write was interrupted at step %d and returned %v", step, err)
 			return
-		case interrupted:
+		}
+		if interrupted {
 			continue
-		case err != nil:
+		}
+		if err != nil {
 			h.errorf("Write: %w", err)
-		case step == 0:
+		} else if step == 0 {
 			h.errorf("the write was not interrupted at step 0")
 		}
 		return
@@ -82,22 +83,28 @@ func interruptEachStep(h *harness, write func(s scope, step int) (interrupted bo
 // checkRecovery checks the state after an interrupted write returned writeErr. It reads through
 // both a store that was open during the write and a newly opened one.
 func checkRecovery(before scope, writeErr error) {
-	h, after := before.harness, before.in(before.open())
+	h := before.harness
+	after := before.in(before.open())
 	value, _, readErr := after.store.Read(h.ctx, after.name, "k")
 	token, tokenErr := after.store.Accepted(h.ctx, after.name)
-	unknown := errors.Is(writeErr, fence.ErrOutcomeUnknown)
-	switch err := errors.Join(readErr, tokenErr); {
-	case err != nil:
+	if err := errors.Join(readErr, tokenErr); err != nil {
 		h.errorf("the scope is unreadable: %w", err)
 		return
-	case value != "old" && value != "new", token != 71 && token != 72, value == "new" && token == 71:
-		// A new token with the old value is allowed, because it only rejects more writes.
+	}
+
+	// A new token with the old value is allowed, because it only rejects more writes.
+	validOld := value == "old" && (token == 71 || token == 72)
+	validNew := value == "new" && token == 72
+	unknown := errors.Is(writeErr, fence.ErrOutcomeUnknown)
+	definiteFailure := writeErr != nil && !unknown && !errors.Is(writeErr, context.Canceled)
+	switch {
+	case !validOld && !validNew:
 		h.errorf("found value %q with token %d", value, token)
 	case errors.Is(writeErr, fence.ErrStale):
 		h.errorf("the highest token was reported as stale")
 	case writeErr == nil && value != "new":
 		h.errorf("a successful write was lost")
-	case writeErr != nil && value == "new" && !unknown && !errors.Is(writeErr, context.Canceled):
+	case definiteFailure && value == "new":
 		h.errorf("a failed write was applied")
 	}
 

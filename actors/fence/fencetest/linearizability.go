@@ -65,7 +65,8 @@ type scopeState struct {
 var model = porcupine.Model{
 	Init: func() any { return scopeState{} },
 	Step: func(state, input, _ any) (bool, any) {
-		s, op := state.(scopeState), input.(operation)
+		s := state.(scopeState)
+		op := input.(operation)
 		switch {
 		case op.method == methodAccepted:
 			return op.accepted == s.accepted, s
@@ -74,7 +75,8 @@ var model = porcupine.Model{
 		case op.token < s.accepted:
 			return op.accepted == s.accepted || errors.Is(op.err, fence.ErrOutcomeUnknown), s
 		}
-		s.accepted, s.values[op.key] = op.token, op.value
+		s.accepted = op.token
+		s.values[op.key] = op.value
 		return !errors.Is(op.err, fence.ErrStale), s
 	},
 }
@@ -125,6 +127,7 @@ func runWorkload(s scope, stores []fence.Store) ([]porcupine.Operation, error) {
 	}
 	close(start)
 	wg.Wait()
+
 	r.call(s, operation{method: methodAccepted})
 	for key := range keyCount {
 		r.call(s, operation{method: methodRead, key: key})
@@ -142,7 +145,8 @@ type recorder struct {
 }
 
 func (r *recorder) call(s scope, op operation) {
-	key, start := fmt.Sprint("k", op.key), r.clock.Add(1)
+	key := fmt.Sprint("k", op.key)
+	start := r.clock.Add(1)
 	switch op.method {
 	case methodWrite:
 		op.err = s.write(key, op.value, op.token)
@@ -155,16 +159,18 @@ func (r *recorder) call(s scope, op operation) {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	switch stale, isStale := errors.AsType[*fence.StaleError](op.err); {
-	case op.err == nil:
+	stale, isStale := errors.AsType[*fence.StaleError](op.err)
+	switch {
 	case op.method == methodWrite && isStale:
 		op.accepted = stale.Accepted
 	case op.method == methodWrite && errors.Is(op.err, fence.ErrOutcomeUnknown):
 		end = math.MaxInt64 // the write may take effect at any later time
 	case errors.Is(op.err, fence.ErrConflict):
 		return // the call had no effect
-	default:
-		r.err = cmp.Or(r.err, fmt.Errorf("unexpected error: %v", op))
+	case op.err != nil:
+		if r.err == nil {
+			r.err = fmt.Errorf("unexpected error: %v", op)
+		}
 		return
 	}
 	r.history = append(r.history, porcupine.Operation{Input: op, Call: start, Return: end})

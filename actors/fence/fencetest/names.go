@@ -39,12 +39,14 @@ func checkUnusualNames(h *harness) {
 
 		// Replace the start of a long name with the unique prefix, so that it stays within the
 		// limit.
-		name = strings.ToValidUTF8(name[max(0, len(h.prefix)+len(name)-fence.MaxNameBytes):], "")
+		excess := max(0, len(h.prefix)+len(name)-fence.MaxNameBytes)
+		name = strings.ToValidUTF8(name[excess:], "")
 		s := scope{h, keys.store, h.prefix + name}
 		s.wantToken(0)
 		s.wantAccepted("k", fmt.Sprint(i), 5)
 		scopes = append(scopes, s)
 	}
+
 	store := h.reopen()
 	keys.in(store).wantRejected("k", "stale", 4, 5)
 	for i, name := range unusualNames {

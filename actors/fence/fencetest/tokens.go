@@ -42,7 +42,8 @@ func checkTokenRange(h *harness) {
 		{1, lease.MaxMagnitude}, // the largest possible gap
 		{lease.MaxMagnitude - 1, lease.MaxMagnitude},
 	} {
-		low, high := pair[0], pair[1]
+		low := pair[0]
+		high := pair[1]
 		s := h.newScope(h.open())
 		s.wantToken(0)
 		s.wantAccepted("k", "low", low)

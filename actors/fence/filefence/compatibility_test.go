@@ -36,11 +36,13 @@ func TestV01Layout(t *testing.T) {
 	src, err := fence.NewSource("testdata")
 	check(t, err)
 	for _, name := range []string{"tables", "report.csv"} {
-		p, ctx := openV01(t), t.Context()
-		if got, err := p.Resolve(name); got.Scope != scope || got.Token != 102 || err != nil {
+		p := openV01(t)
+		ctx := t.Context()
+		got, err := p.Resolve(name)
+		if got.Scope != scope || got.Token != 102 || err != nil {
 			t.Errorf("Resolve(%q) = %+v, %v; want token 102 in scope %q", name, got, err, scope)
 		}
-		_, err := p.Publish(ctx, scope, 101, name, src)
+		_, err = p.Publish(ctx, scope, 101, name, src)
 		wantError(t, err, fence.ErrStale)
 		_, err = p.Publish(ctx, "other", 103, name, src)
 		wantError(t, err, fence.ErrWrongScope)

@@ -54,6 +54,7 @@ func TestConformance(t *testing.T) {
 	open := func() fence.Store { return fileStore{openPublisher(root)} }
 	check(t, fencetest.TestStore(t.Context(), open))
 	check(t, fencetest.TestCrashes(t.Context(), open, func(step int) fence.Store {
-		return fileStore{&Publisher{root: root, disk: crashAt(step, func() error { return errInjected })}}
+		disk := crashAt(step, func() error { return errInjected })
+		return fileStore{&Publisher{root: root, disk: disk}}
 	}))
 }

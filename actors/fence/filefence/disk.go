@@ -35,16 +35,18 @@ type disk interface {
 type posix struct{}
 
 func (posix) mkdir(path string) error {
-	if err := os.Mkdir(path, 0o777); err != nil {
-		info, statErr := os.Lstat(path)
-		switch {
-		case statErr != nil:
-			return err
-		case info.Mode().Type() == fs.ModeSymlink:
-			return &fs.PathError{Op: "mkdir", Path: path, Err: errLink}
-		case !info.IsDir():
-			return err
-		}
+	err := os.Mkdir(path, 0o777)
+	if err == nil {
+		return nil
+	}
+	info, statErr := os.Lstat(path)
+	switch {
+	case statErr != nil:
+		return err
+	case info.Mode().Type() == fs.ModeSymlink:
+		return &fs.PathError{Op: "mkdir", Path: path, Err: errLink}
+	case !info.IsDir():
+		return err
 	}
 	return nil
 }
@@ -85,7 +87,7 @@ func syncTree(d disk, path string) error {
 		switch e.Type() {
 		case fs.ModeDir:
 			err = syncTree(d, inner)
-		case 0:
+		case 0: // a regular file
 			err = d.syncPath(inner)
 		}
 		if err != nil {
@@ -178,6 +180,7 @@ func (p *Publisher) makeDurable(path string) error {
 			return nil
 		}
 	}
+
 	parent := filepath.Dir(path)
 	if err := p.makeDurable(parent); err != nil {
 		return err

@@ -35,7 +35,8 @@ func failOn(op, path string) faultyDisk {
 // every later one.
 func crashAt(step int, crash func() error) faultyDisk {
 	return faultyDisk{before: func(string, string) error {
-		if step--; step < 0 {
+		step--
+		if step < 0 {
 			return crash()
 		}
 		return nil

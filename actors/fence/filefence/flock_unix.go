@@ -10,12 +10,14 @@ import (
 // flock locks f without waiting; ok is false if another open file has the lock.
 func flock(f *os.File) (ok bool, err error) {
 	for {
-		switch err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err {
+		err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+		switch err {
 		case nil:
 			return true, nil
 		case syscall.EWOULDBLOCK:
 			return false, nil
 		case syscall.EINTR:
+			continue
 		default:
 			return false, &os.PathError{Op: "flock", Path: f.Name(), Err: err}
 		}

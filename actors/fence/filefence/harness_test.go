@@ -93,7 +93,8 @@ func content(t *testing.T, root, name string) string {
 	if !info.IsDir() {
 		return read("")
 	}
-	a, d := read("a"), read("b/c/d")
+	a := read("a")
+	d := read("b/c/d")
 	if a != d {
 		t.Fatalf("%s is a mix of %q and %q", name, a, d)
 	}

@@ -31,8 +31,8 @@ func publishAndDie(root, kindName string, step int) {
 		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
 		select {} // until the signal arrives
 	})
-	k := kinds[slices.IndexFunc(kinds, func(k kind) bool { return k.name == kindName })]
-	if err := k.publish(&Publisher{root: root, disk: disk}, 72, "deep/out", "new"); err != nil {
+	i := slices.IndexFunc(kinds, func(k kind) bool { return k.name == kindName })
+	if err := kinds[i].publish(&Publisher{root: root, disk: disk}, 72, "deep/out", "new"); err != nil {
 		log.Fatal(err)
 	}
 }
@@ -48,10 +48,11 @@ func TestKillAtEveryStep(t *testing.T) {
 
 			token, err := fileStore{p}.Accepted(t.Context(), "s")
 			check(t, err)
-			switch got := content(t, p.root, "deep/out"); {
-			case got == "old" && killed && (token == 71 || token == 72):
-			case got == "new" && token == 72:
-			default:
+			got := content(t, p.root, "deep/out")
+			validOld := got == "old" && (token == 71 || token == 72)
+			validNew := got == "new" && token == 72
+			valid := validNew || (killed && validOld)
+			if !valid {
 				t.Errorf("step %d: found %q with token %d", step, got, token)
 			}
 
@@ -70,8 +71,11 @@ func runChild(t *testing.T, args ...string) (killed bool) {
 	cmd := exec.Command(os.Args[0], args...)
 	cmd.Env = append(os.Environ(), childEnv+"=1")
 	out, err := cmd.CombinedOutput()
-	if err != nil && (cmd.ProcessState == nil || cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL) {
+	if err == nil {
+		return false
+	}
+	if cmd.ProcessState == nil || cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
 		t.Fatalf("child %q: %v\n%s", args, err, out)
 	}
-	return err != nil
+	return true
 }

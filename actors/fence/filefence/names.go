@@ -43,9 +43,11 @@ func absolute(path string) (string, error) {
 
 // checkName returns an error unless name is a clean path below the root and outside hiddenDir.
 func checkName(name string) error {
-	if !filepath.IsLocal(name) || filepath.Clean(name) != name || name == "." ||
-		strings.ContainsRune(name, 0) || isHidden(name) {
-		return fmt.Errorf("filefence: %w: %q must be a clean relative path outside %s", fence.ErrInvalid, name, hiddenDir)
+	belowRoot := filepath.IsLocal(name) && name != "."
+	clean := filepath.Clean(name) == name && !strings.ContainsRune(name, 0)
+	if !belowRoot || !clean || isHidden(name) {
+		return fmt.Errorf("filefence: %w: %q must be a clean relative path outside %s",
+			fence.ErrInvalid, name, hiddenDir)
 	}
 	return nil
 }
@@ -72,16 +74,15 @@ func (p *Publisher) targetPath(name string) (target string, err error) {
 		if errors.Is(err, fs.ErrNotExist) {
 			return filepath.Join(p.root, name), nil
 		}
-		if err == nil && i < len(parts)-1 {
+		if err != nil {
+			return "", err
+		}
+		if i < len(parts)-1 {
 			err = p.checkParent(info)
-		} else if err == nil && !p.replaceable(name, info) {
+		} else if !p.replaceable(name, info) {
 			err = errNotReplaceable
 		}
-		var pathErr *fs.PathError
-		switch {
-		case errors.As(err, &pathErr):
-			return "", err
-		case err != nil:
+		if err != nil {
 			return "", &fs.PathError{Op: "publish", Path: target, Err: err}
 		}
 	}
@@ -99,7 +100,8 @@ func (p *Publisher) replaceable(name string, info fs.FileInfo) bool {
 	if err != nil {
 		return errors.Is(err, syscall.EINVAL) // another publisher has just replaced it with a file
 	}
-	rest, ok := strings.CutPrefix(filepath.Join(filepath.Dir(name), link), hiddenDir+string(filepath.Separator))
+	fromRoot := filepath.Join(filepath.Dir(name), link)
+	rest, ok := strings.CutPrefix(fromRoot, hiddenDir+string(filepath.Separator))
 	return ok && strings.Contains(rest, digest(name))
 }
 

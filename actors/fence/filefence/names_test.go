@@ -36,6 +36,7 @@ func snapshot(t *testing.T, dir string) map[string]string {
 	check(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
+			return err
 		case d.Name() == hiddenDir:
 			return fs.SkipDir
 		case d.Type() == fs.ModeSymlink:
@@ -69,7 +70,8 @@ func TestUnusablePathChangesNothing(t *testing.T) {
 			os.Symlink("missing", "dangling"),
 			os.Symlink("loop", "loop"),
 		))
-		before, long := snapshot(t, ".."), strings.Repeat("n", 300)
+		before := snapshot(t, "..")
+		long := strings.Repeat("n", 300)
 		for name, want := range map[string]error{
 			"dir":                errNotReplaceable,
 			"empty":              errNotReplaceable,
@@ -99,7 +101,8 @@ func TestUnusablePathChangesNothing(t *testing.T) {
 }
 
 func TestParentBecomesLinkDuringCallback(t *testing.T) {
-	p, outside := newPublisher(t), t.TempDir()
+	p := newPublisher(t)
+	outside := t.TempDir()
 	check(t, os.Mkdir(filepath.Join(outside, "b"), 0o777))
 	check(t, publishFile(p, 71, "a/b/out", "old"))
 	err := p.File(t.Context(), "s", 72, "a/b/out", func(*os.File) error {
@@ -121,7 +124,8 @@ func TestAliasOfHiddenDirectoryIsRejected(t *testing.T) {
 }
 
 func TestHiddenDirectoryMustNotBeLink(t *testing.T) {
-	p, other := newPublisher(t), newPublisher(t)
+	p := newPublisher(t)
+	other := newPublisher(t)
 	check(t, publishFile(other, 71, "out", "old"))
 	check(t, os.Symlink(filepath.Join(other.root, hiddenDir), filepath.Join(p.root, hiddenDir)))
 	wantError(t, publishFile(p, 72, "out", "new"), errLink)

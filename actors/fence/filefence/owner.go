@@ -32,10 +32,13 @@ func (p *Publisher) owner(name string) (string, error) {
 // checkOwner returns an error if name belongs to a different scope (P3).
 func (p *Publisher) checkOwner(scope, name string) error {
 	owner, err := p.owner(name)
-	if err == nil && owner != "" && owner != scope {
+	if err != nil {
+		return err
+	}
+	if owner != "" && owner != scope {
 		return fmt.Errorf("%w: its scope is %q, not %q", fence.ErrWrongScope, owner, scope)
 	}
-	return err
+	return nil
 }
 
 // claim durably makes scope the owner of name, unless name already has an owner. The scope's token

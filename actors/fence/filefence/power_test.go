@@ -44,7 +44,12 @@ type diskState struct {
 const torn = "\x00torn"
 
 func newDiskState(root uint64) *diskState {
-	return &diskState{root, map[uint64]map[string]entry{root: {}}, map[uint64][]change{}, map[uint64]string{}}
+	return &diskState{
+		root:    root,
+		dirs:    map[uint64]map[string]entry{root: {}},
+		pending: map[uint64][]change{},
+		files:   map[uint64]string{},
+	}
 }
 
 func (d *diskState) clone() *diskState {
@@ -104,8 +109,11 @@ func (r *recorder) change(path string, removed bool) {
 func (r *recorder) mkdir(path string) error {
 	_, err := os.Lstat(path)
 	exists := err == nil
-	if err := r.unsyncedDisk.mkdir(path); err != nil || exists {
+	if err := r.unsyncedDisk.mkdir(path); err != nil {
 		return err
+	}
+	if exists {
+		return nil
 	}
 	r.state.dirs[statEntry(path).inode] = map[string]entry{}
 	r.change(path, false)
@@ -193,7 +201,8 @@ func (d *diskState) eachCrashState(visit func(*diskState)) {
 			return
 		}
 		choose(state, dirs[1:])
-		dir, next := dirs[0], state.clone()
+		dir := dirs[0]
+		next := state.clone()
 		if next.dirs[dir] == nil {
 			next.dirs[dir] = map[string]entry{}
 		}
@@ -214,11 +223,13 @@ func (d *diskState) find(path string) (e entry, ok bool) {
 	e = entry{inode: d.root, dir: true}
 	parts := strings.Split(path, "/")
 	for i, part := range parts {
-		if e, ok = d.dirs[e.inode][part]; !ok {
+		e, ok = d.dirs[e.inode][part]
+		if !ok {
 			return e, false
 		}
 		if e.link != "" {
-			rest := append([]string{filepath.Join(strings.Join(parts[:i], "/"), e.link)}, parts[i+1:]...)
+			target := filepath.Join(strings.Join(parts[:i], "/"), e.link)
+			rest := append([]string{target}, parts[i+1:]...)
 			return d.find(strings.Join(rest, "/"))
 		}
 	}
@@ -243,7 +254,8 @@ func (d *diskState) published(directory bool, name string) string {
 	if !directory {
 		return d.read(name)
 	}
-	a, b := d.read(name+"/a"), d.read(name+"/b/c/d")
+	a := d.read(name + "/a")
+	b := d.read(name + "/b/c/d")
 	if a != b {
 		return fmt.Sprintf("a mix of %q and %q", a, b)
 	}
@@ -257,12 +269,14 @@ func TestPowerFailureAtEveryStep(t *testing.T) {
 		root := newRoot(t)
 		disk := newRecorder(root)
 		p := &Publisher{root: root, disk: disk}
-		previous, states := "", 0
+		previous := ""
+		states := 0
 		for _, next := range []struct {
 			token   fence.Token
 			content string
 		}{{71, "old"}, {72, "new"}, {72, "newest"}} {
-			disk.history, disk.steps = nil, nil
+			disk.history = nil
+			disk.steps = nil
 			check(t, k.publish(p, next.token, "deep/out", next.content))
 			for i, state := range disk.history {
 				returned := i == len(disk.history)-1
@@ -271,12 +285,14 @@ func TestPowerFailureAtEveryStep(t *testing.T) {
 					got := d.published(k.name == "directory", "deep/out")
 					token := d.read(filepath.Join(hiddenDir, digest("s"), "token"))
 					owner := d.read(filepath.Join(hiddenDir, "owners", digest("deep/out"), "token"))
+					stillPrevious := got == previous && !returned
+					tokenLags := strings.HasPrefix(got, "new") && !strings.Contains(token, "72")
 					switch {
-					case got != next.content && (got != previous || returned):
+					case got != next.content && !stillPrevious:
 						t.Errorf("after %s: found %q while publishing %q", disk.steps[i], got, next.content)
 					case got != "" && owner == "":
 						t.Errorf("after %s: %q has no owner", disk.steps[i], got)
-					case token == torn, strings.HasPrefix(got, "new") && !strings.Contains(token, "72"):
+					case token == torn, tokenLags:
 						t.Errorf("after %s: found %q with token file %q", disk.steps[i], got, token)
 					}
 				})

@@ -96,7 +96,8 @@ func (p *Publisher) checkWritable() error {
 		return err
 	}
 	if isHidden(root) {
-		return fmt.Errorf("%w: %s is inside a published version; choose another destination", fence.ErrInvalid, p.root)
+		return fmt.Errorf("%w: %s is inside a published version; choose another destination",
+			fence.ErrInvalid, p.root)
 	}
 	remote, err := p.disk.remoteType(root)
 	if remote != "" {
@@ -136,6 +137,7 @@ func (p *Publisher) run(ctx context.Context, scope string, token fence.Token, na
 	if err := p.checkOwner(scope, name); err != nil {
 		return wrapError(scope, err)
 	}
+
 	s, err := p.newStage(ctx, scope, token)
 	if err != nil {
 		return wrapError(scope, err)
@@ -173,11 +175,13 @@ func (p *Publisher) commit(
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+
 	accepted, err := p.checkToken(scope, token)
 	if err != nil {
 		return err
 	}
-	if err := p.makeDurable(filepath.Dir(filepath.Join(p.root, name))); err != nil {
+	parent := filepath.Dir(filepath.Join(p.root, name))
+	if err := p.makeDurable(parent); err != nil {
 		return err
 	}
 	target, err := p.targetPath(name)
@@ -188,6 +192,7 @@ func (p *Publisher) commit(
 	if err != nil {
 		return err
 	}
+
 	if token > accepted {
 		if err := writeToken(p.disk, dir, scope, token); err != nil {
 			swap.cancel()

@@ -68,10 +68,13 @@ func TestFilesAndDirectoriesReplaceEachOther(t *testing.T) {
 func TestFailedCallbackChangesNothing(t *testing.T) {
 	p := newPublisher(t)
 	check(t, publishFile(p, 71, "out", "old"))
-	wantError(t, p.Directory(t.Context(), "s", 72, "out", func(string) error { return errInjected }), errInjected)
-	wantError(t, p.File(t.Context(), "s", 72, "out", func(f *os.File) error {
+	err := p.Directory(t.Context(), "s", 72, "out", func(string) error { return errInjected })
+	wantError(t, err, errInjected)
+	err = p.File(t.Context(), "s", 72, "out", func(f *os.File) error {
 		return errors.Join(writeString("partial")(f), errInjected)
-	}), errInjected)
+	})
+	wantError(t, err, errInjected)
+
 	defer func() {
 		if r := recover(); r != "bug" {
 			t.Errorf("recovered %v, want the callback's panic", r)
@@ -87,7 +90,8 @@ func TestFailedRenameKeepsOldOutputAndNewToken(t *testing.T) {
 		p := newPublisher(t)
 		check(t, k.publish(p, 71, "out", "old"))
 		p.disk = failOn("rename", filepath.Join(p.root, "out"))
-		if err := k.publish(p, 72, "out", "new"); !errors.Is(err, errInjected) || errors.Is(err, fence.ErrOutcomeUnknown) {
+		err := k.publish(p, 72, "out", "new")
+		if !errors.Is(err, errInjected) || errors.Is(err, fence.ErrOutcomeUnknown) {
 			t.Errorf("got %v, want a definite failure", err)
 		}
 		wantState(t, p, "out", "old", 72)
@@ -116,7 +120,11 @@ func TestCancellationDuringCallback(t *testing.T) {
 	p := newPublisher(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	wantError(t, p.File(ctx, "s", 71, "out", func(*os.File) error { cancel(); return nil }), context.Canceled)
+	err := p.File(ctx, "s", 71, "out", func(*os.File) error {
+		cancel()
+		return nil
+	})
+	wantError(t, err, context.Canceled)
 	wantState(t, p, "out", "", 0)
 }
 

@@ -41,6 +41,7 @@ func (p *Publisher) newStage(ctx context.Context, scope string, token fence.Toke
 	if err := p.makeDurable(dir); err != nil {
 		return nil, err
 	}
+
 	// The scope's lock keeps others from listing the stage before its owner file is locked.
 	l, err := lock(ctx, filepath.Join(dir, "lock"))
 	if err != nil {
@@ -52,6 +53,7 @@ func (p *Publisher) newStage(ctx context.Context, scope string, token fence.Toke
 	if _, err := p.checkToken(scope, token); err != nil {
 		return nil, err
 	}
+
 	s := &stage{dir: filepath.Join(dir, stagePrefix+newID())}
 	if err := p.disk.mkdir(s.dir); err != nil {
 		return nil, err

@@ -27,7 +27,8 @@ func readRecord(dir string) (record, error) {
 		return record{}, err
 	}
 	var r record
-	if json.Unmarshal(data, &r) != nil || digest(r.Scope) != filepath.Base(dir) || r.Token < 1 {
+	err = json.Unmarshal(data, &r)
+	if err != nil || digest(r.Scope) != filepath.Base(dir) || r.Token < 1 {
 		return record{}, fmt.Errorf("%s is corrupt; restore it with the highest token used so far", path)
 	}
 	return r, nil

@@ -3,7 +3,6 @@
 package filefence
 
 import (
-	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -17,11 +16,14 @@ import (
 func TestPublishAppliesUmask(t *testing.T) {
 	dir := t.TempDir()
 	script := filepath.Join(dir, "private", "script")
-	check(t, errors.Join(os.Mkdir(filepath.Dir(script), 0o700), os.WriteFile(script, nil, 0o600), os.Chmod(script, 0o747)))
+	check(t, os.Mkdir(filepath.Dir(script), 0o700))
+	check(t, os.WriteFile(script, nil, 0o600))
+	check(t, os.Chmod(script, 0o747))
 	src, err := fence.NewSource(dir)
 	check(t, err)
 
-	defer syscall.Umask(syscall.Umask(0o027))
+	previous := syscall.Umask(0o027)
+	defer syscall.Umask(previous)
 	published, err := newPublisher(t).Publish(t.Context(), "s", 1, "out", src)
 	check(t, err)
 	for name, want := range map[string]fs.FileMode{"private": 0o750, "private/script": 0o740} {

@@ -36,18 +36,22 @@ func (p *Publisher) Publish(
 ) (fence.Publication, error) {
 	return p.publishVersion(ctx, scope, token, name, src.FileName(), func(dir string) error {
 		return src.Copy(ctx, func(_ context.Context, file string, perm fs.FileMode, data *io.SectionReader) error {
-			path := filepath.Join(dir, filepath.FromSlash(file))
-			if err := os.MkdirAll(filepath.Dir(path), 0o777); err != nil {
-				return err
-			}
-			f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, perm)
-			if err != nil {
-				return err
-			}
-			_, err = io.Copy(f, data)
-			return errors.Join(err, f.Close())
+			return copyFile(filepath.Join(dir, filepath.FromSlash(file)), perm, data)
 		})
 	})
+}
+
+// copyFile creates a file and its parents, and fills the file with data.
+func copyFile(path string, perm fs.FileMode, data io.Reader) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o777); err != nil {
+		return err
+	}
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, perm)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(f, data)
+	return errors.Join(err, f.Close())
 }
 
 // publishVersion links name to a new version or, if file is not empty, to that file within it.
@@ -93,6 +97,7 @@ func (p *Publisher) prepareLink(s *stage, version, file, target string) (*swap, 
 	if err := p.disk.rename(s.output(), version); err != nil {
 		return nil, err
 	}
+
 	link := filepath.Join(filepath.Dir(s.dir), linkPrefix+newID())
 	prepared := &swap{
 		from: link,
@@ -102,7 +107,9 @@ func (p *Publisher) prepareLink(s *stage, version, file, target string) (*swap, 
 			_ = p.disk.rename(version, s.output()) // deleted with the stage, after the unlock
 		},
 	}
-	if err := errors.Join(p.disk.syncPath(dir), p.disk.symlink(to, link)); err != nil {
+	syncErr := p.disk.syncPath(dir)
+	linkErr := p.disk.symlink(to, link)
+	if err := errors.Join(syncErr, linkErr); err != nil {
 		prepared.cancel()
 		return nil, err
 	}
@@ -141,6 +148,7 @@ func (p *Publisher) Resolve(name string) (fence.Publication, error) {
 	if err != nil {
 		return fence.Publication{}, err
 	}
+
 	scope, err := p.owner(name)
 	if err != nil {
 		return fence.Publication{}, err
@@ -171,6 +179,7 @@ func (p *Publisher) Prune(
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	history := versions.ParseHistory(names)
 	isExpired := history.Expired(token, keep, time.Now())
 	var expired []string
@@ -184,6 +193,7 @@ func (p *Publisher) Prune(
 			expired = append(expired, r.Name())
 		}
 	}
+
 	for _, entry := range expired {
 		if err := ctx.Err(); err != nil {
 			return err

@@ -15,7 +15,8 @@ import (
 func TestP3_FirstScopeToCommitOwnsName(t *testing.T) {
 	p := newPublisher(t)
 	err := p.Directory(t.Context(), "other", 99, "out", func(string) error { return publishTree(p, 1, "out", "first") })
-	if got := content(t, p.root, "out"); !errors.Is(err, fence.ErrWrongScope) || got != "first" {
+	got := content(t, p.root, "out")
+	if !errors.Is(err, fence.ErrWrongScope) || got != "first" {
 		t.Errorf("got %q and %v, want the first version and ErrWrongScope", got, err)
 	}
 	wantNoTemporaryFiles(t, p)

@@ -35,15 +35,17 @@ var stallTimeout = time.Minute
 func NewClient(ctx context.Context) (*minio.Client, error) {
 	endpoint := cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com")
 	u, err := url.Parse(endpoint)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || strings.Trim(u.Path, "/") != "" {
+	if err != nil || !validEndpoint(u) {
 		return nil, fmt.Errorf("invalid S3 endpoint %q: set AWS_ENDPOINT_URL to http[s]://HOST[:PORT]", endpoint)
 	}
+
 	secure := u.Scheme == "https"
 	transport, err := minio.DefaultTransport(secure)
 	if err != nil {
 		return nil, err
 	}
-	dial, timeout := transport.DialContext, stallTimeout
+	dial := transport.DialContext
+	timeout := stallTimeout
 	transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := dial(ctx, network, address)
 		if err != nil {
@@ -61,12 +63,19 @@ func NewClient(ctx context.Context) (*minio.Client, error) {
 			return nil, fmt.Errorf("AWS_CA_BUNDLE: %s contains no PEM certificate", file)
 		}
 	}
+
 	creds, err := findCredentials(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("no S3 credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (%w)", err)
 	}
 	region := cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
 	return minio.New(u.Host, &minio.Options{Creds: creds, Secure: secure, Transport: transport, Region: region})
+}
+
+// validEndpoint reports whether u is an HTTP or HTTPS URL without a path.
+func validEndpoint(u *url.URL) bool {
+	isHTTP := u.Scheme == "http" || u.Scheme == "https"
+	return isHTTP && strings.Trim(u.Path, "/") == ""
 }
 
 // A progressConn fails once no read or write has started for timeout. The transport itself limits
@@ -104,7 +113,8 @@ func findCredentials(ctx context.Context) (*credentials.Credentials, error) {
 		}
 		return creds, nil
 	}
-	// If explicitly configured credentials fail to load, do not fall back to a different identity.
+
+	// If explicitly configured credentials fail to load, do not fall back to other credentials.
 	if os.Getenv("AWS_ACCESS_KEY_ID") != "" {
 		return load("environment", &credentials.EnvAWS{})
 	}
@@ -112,9 +122,12 @@ func findCredentials(ctx context.Context) (*credentials.Credentials, error) {
 	if err == nil || os.Getenv("AWS_PROFILE") != "" {
 		return creds, err
 	}
+
 	role := &credentials.IAM{Client: client}
-	if cmp.Or(os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE"), os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"),
-		os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI")) == "" {
+	hasContainerRole := os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "" ||
+		os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") != "" ||
+		os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI") != ""
+	if !hasContainerRole {
 		if strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true") {
 			return nil, errors.New("AWS_EC2_METADATA_DISABLED is set")
 		}

@@ -44,12 +44,14 @@ func TestNewClientReadsEnvironment(t *testing.T) {
 	}))
 	defer role.Close()
 	t.Chdir(t.TempDir())
+	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: store.Certificate().Raw})
 	if err := errors.Join(
-		os.WriteFile("ca", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: store.Certificate().Raw}), 0o600),
+		os.WriteFile("ca", ca, 0o600),
 		os.WriteFile("keys", []byte("[etl]\naws_access_key_id=file\naws_secret_access_key=x\n"), 0o600),
 	); err != nil {
 		t.Fatal(err)
 	}
+
 	const keys = "ACCESS_KEY_ID=env SECRET_ACCESS_KEY=x "
 	container := "CONTAINER_CREDENTIALS_FULL_URI=" + role.URL
 	for _, c := range []struct{ env, want string }{
@@ -85,7 +87,8 @@ func TestSilentMetadataServiceTimesOut(t *testing.T) {
 		}}
 		start := time.Now()
 		_, err := NewClient(t.Context())
-		if elapsed := time.Since(start); !errors.Is(err, context.DeadlineExceeded) || elapsed > 2*roleTimeout {
+		elapsed := time.Since(start)
+		if !errors.Is(err, context.DeadlineExceeded) || elapsed > 2*roleTimeout {
 			t.Errorf("got %v after %v, want a timeout within %v", err, elapsed, 2*roleTimeout)
 		}
 	})
@@ -93,9 +96,11 @@ func TestSilentMetadataServiceTimesOut(t *testing.T) {
 
 func TestStalledTransferFails(t *testing.T) {
 	defer func(timeout time.Duration, retries int) {
-		stallTimeout, minio.MaxRetry = timeout, retries
+		stallTimeout = timeout
+		minio.MaxRetry = retries
 	}(stallTimeout, minio.MaxRetry)
-	stallTimeout, minio.MaxRetry = 50*time.Millisecond, 1
+	stallTimeout = 50 * time.Millisecond
+	minio.MaxRetry = 1
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	store := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet {
@@ -107,6 +112,7 @@ func TestStalledTransferFails(t *testing.T) {
 	}))
 	defer store.Close()
 	defer cancel()
+
 	setAWSEnv(t, "ACCESS_KEY_ID=a SECRET_ACCESS_KEY=x REGION=north ENDPOINT_URL="+store.URL)
 	client, err := NewClient(ctx)
 	if err != nil {

@@ -28,7 +28,10 @@ func ExamplePublisher_Publish() {
 	}
 
 	// A job passes the Scope and Token of its lease.
-	const scope, token = "exports/daily", 7
+	const (
+		scope = "exports/daily"
+		token = 7
+	)
 	published, err := p.Publish(ctx, scope, token, src)
 	if err != nil {
 		log.Fatal(err)

@@ -41,13 +41,19 @@ type manifest struct {
 	Sequence int64       `json:"sequence"` // counts publications from 1
 	Path     string      `json:"path"`     // versions/VERSION or versions/VERSION/FILE
 
-	etag              string
-	modified, fetched time.Time // by the store's clock, truncated to seconds
+	etag     string
+	modified time.Time // by the store's clock, truncated to seconds
+	fetched  time.Time // likewise
 }
 
 func (m manifest) valid() bool {
-	return m.Format == manifestFormat && m.Sequence > 0 && fence.ValidateWrite(m.Scope, m.Token) == nil &&
-		validPath(m.Path) && versions.Token(versionOf(m.Path)) == m.Token
+	if m.Format != manifestFormat || m.Sequence <= 0 {
+		return false
+	}
+	if err := fence.ValidateWrite(m.Scope, m.Token); err != nil {
+		return false
+	}
+	return validPath(m.Path) && versions.Token(versionOf(m.Path)) == m.Token
 }
 
 // admit returns an error unless the holder of token in scope may replace m (F1, P3).
@@ -98,12 +104,15 @@ func (p *Publisher) readManifest(ctx context.Context) (manifest, error) {
 	if err != nil {
 		return manifest{}, fmt.Errorf("read the manifest: %w", err)
 	}
+
 	m := manifest{etag: info.ETag, modified: info.LastModified}
-	if len(data) > maxManifestBytes || json.Unmarshal(data, &m) != nil || !m.valid() {
+	err = json.Unmarshal(data, &m)
+	if err != nil || len(data) > maxManifestBytes || !m.valid() {
 		return manifest{}, errors.New(manifestKey + " is corrupt or was not written by this version of lkactor; " +
 			"restore it or choose another destination")
 	}
-	if m.fetched, err = http.ParseTime(header.Get("Date")); err != nil {
+	m.fetched, err = http.ParseTime(header.Get("Date"))
+	if err != nil {
 		m.fetched = m.modified
 	}
 	return m, nil

@@ -80,7 +80,8 @@ func (h harness) source(files map[string]string) *fence.Source {
 	dir := h.TempDir()
 	for name, content := range files {
 		path := filepath.Join(dir, name)
-		h.want(errors.Join(os.MkdirAll(filepath.Dir(path), 0o777), os.WriteFile(path, []byte(content), 0o666)), nil)
+		h.want(os.MkdirAll(filepath.Dir(path), 0o777), nil)
+		h.want(os.WriteFile(path, []byte(content), 0o666), nil)
 	}
 	src, err := fence.NewSource(dir)
 	h.want(err, nil)
@@ -125,11 +126,14 @@ func (h harness) intercept(handle interceptor) harness {
 func (h harness) interceptCommit(n int32, handle interceptor) harness {
 	var count atomic.Int32
 	return h.intercept(func(w http.ResponseWriter, r *http.Request, store http.Handler) {
-		if r.Method == http.MethodPut && strings.HasSuffix(r.URL.Path, manifestKey) && count.Add(1) <= n {
-			handle(w, r, store)
-		} else {
-			store.ServeHTTP(w, r)
+		isCommit := r.Method == http.MethodPut && strings.HasSuffix(r.URL.Path, manifestKey)
+		if isCommit {
+			if count.Add(1) <= n {
+				handle(w, r, store)
+				return
+			}
 		}
+		store.ServeHTTP(w, r)
 	})
 }
 
@@ -316,7 +320,9 @@ func testInvalidManifestIsRefused(h harness) {
 }
 
 func testPruneDeletesOnlyOldVersions(h harness) {
-	for _, key := range []string{"notes", "versions/1-draft/data", versionsDir + versions.New(1), historyDir + "1_1_x"} {
+	for _, key := range []string{
+		"notes", "versions/1-draft/data", versionsDir + versions.New(1), historyDir + "1_1_x",
+	} {
 		h.put(key, "keep")
 	}
 	h.nested("versions").publish("other", 1, "keep", nil)
@@ -336,13 +342,16 @@ func testPruneDeletesOnlyOldVersions(h harness) {
 	}
 	want := h.server.Objects(h, h.prefix)
 	maps.DeleteFunc(want, func(key, content string) bool {
-		return content == "prune" || content == "" && strings.HasPrefix(key, historyDir+"1_")
+		isFirstRecord := content == "" && strings.HasPrefix(key, historyDir+"1_")
+		return content == "prune" || isFirstRecord
 	})
 	h.want(h.Prune(h.Context(), "s", 4, fence.Retention{Keep: 2}), nil)
 	if got := h.server.Objects(h, h.prefix); !maps.Equal(got, want) {
 		h.Errorf("got %q, want %q", got, want)
 	}
-	if all, old := h.server.Uploads(h, h.prefix), h.server.Uploads(h, h.prefix+"versions/3-"); all != 3 || old != 0 {
+	all := h.server.Uploads(h, h.prefix)
+	old := h.server.Uploads(h, h.prefix+"versions/3-")
+	if all != 3 || old != 0 {
 		h.Errorf("%d multipart uploads remain, %d of them abandoned; want 3 and 0", all, old)
 	}
 }

@@ -23,12 +23,16 @@ import (
 func (p *Publisher) Prune(ctx context.Context, scope string, token fence.Token, keep fence.Retention) error {
 	// Read the manifest first: all its predecessors are then certain to be in the history.
 	current, err := p.readManifest(ctx)
-	if err != nil || current.Sequence == 0 {
+	if err != nil {
 		return err
+	}
+	if current.Sequence == 0 {
+		return nil
 	}
 	if err := current.admit(scope, current.Token); err != nil {
 		return err
 	}
+
 	records, err := p.list(ctx, historyDir)
 	if err != nil {
 		return err
@@ -87,17 +91,24 @@ func (p *Publisher) removeVersion(ctx context.Context, version string) error {
 	objects := func(yield func(minio.ObjectInfo) bool) {
 		opts := minio.ListObjectsOptions{Prefix: p.prefix + versionsDir + version + "/", Recursive: true}
 		for object := range p.client.ListObjectsIter(ctx, p.bucket, opts) {
-			if listErr = object.Err; listErr != nil || !yield(object) {
+			if object.Err != nil {
+				listErr = object.Err
+				return
+			}
+			if !yield(object) {
 				return
 			}
 		}
 	}
+
 	results, err := p.client.RemoveObjectsWithIter(ctx, p.bucket, objects, minio.RemoveObjectsOptions{})
 	if err != nil {
 		return err
 	}
 	for result := range results {
-		err = cmp.Or(err, result.Err)
+		if err == nil {
+			err = result.Err
+		}
 	}
 	if err := cmp.Or(err, listErr, ctx.Err()); err != nil {
 		return fmt.Errorf("delete version %s: %w", version, err)

@@ -1,7 +1,6 @@
 package s3fence
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -55,7 +54,7 @@ func New(client *minio.Client, dest string) (*Publisher, error) {
 			return nil, fmt.Errorf("%w: the name %q is reserved; choose another destination", fence.ErrInvalid, part)
 		}
 	}
-	return &Publisher{client, bucket, prefix}, nil
+	return &Publisher{client: client, bucket: bucket, prefix: prefix}, nil
 }
 
 // Resolve returns the current version, or [fence.ErrNotPublished]. It needs only read access.
@@ -96,9 +95,13 @@ func (p *Publisher) Publish(
 	if err := p.probe(ctx); err != nil {
 		return fence.Publication{}, err
 	}
+
 	version := versions.New(token)
 	next := manifest{
-		Format: manifestFormat, Scope: scope, Token: token, Path: path.Join(versionsDir, version, src.FileName()),
+		Format: manifestFormat,
+		Scope:  scope,
+		Token:  token,
+		Path:   path.Join(versionsDir, version, src.FileName()),
 	}
 	err := p.upload(ctx, version, src)
 	if err == nil {
@@ -157,7 +160,8 @@ func (p *Publisher) commit(ctx context.Context, next manifest) error {
 			return err
 		}
 		next.Sequence = current.Sequence + 1
-		if current, err = p.replace(ctx, current, next); err != nil {
+		current, err = p.replace(ctx, current, next)
+		if err != nil {
 			return fmt.Errorf("%w: %w", fence.ErrOutcomeUnknown, err)
 		}
 		if current.Path == next.Path {
@@ -187,8 +191,8 @@ func (p *Publisher) wasApplied(ctx context.Context, next, current manifest) (boo
 	if err := current.admit(next.Scope, next.Token); err != nil {
 		return false, err
 	}
-	return false, fmt.Errorf("%w: other publications with the same token may have superseded and pruned this version",
-		fence.ErrOutcomeUnknown)
+	return false, fmt.Errorf("%w: other publications with the same token "+
+		"may have superseded and pruned this version", fence.ErrOutcomeUnknown)
 }
 
 // archive adds m to the history. It is idempotent.
@@ -197,7 +201,8 @@ func (p *Publisher) archive(ctx context.Context, m manifest) error {
 		return nil
 	}
 	key := p.prefix + historyDir + m.record().Name()
-	if _, err := p.client.PutObject(ctx, p.bucket, key, strings.NewReader(""), 0, minio.PutObjectOptions{}); err != nil {
+	_, err := p.client.PutObject(ctx, p.bucket, key, strings.NewReader(""), 0, minio.PutObjectOptions{})
+	if err != nil {
 		return fmt.Errorf("record the previous version: %w", err)
 	}
 	return nil
@@ -214,12 +219,16 @@ func (p *Publisher) replace(ctx context.Context, old, next manifest) (manifest, 
 		}
 		time.Sleep(rand.N(maxBackoff))
 		current, err := p.readManifest(ctx)
-		if err == nil && current.Sequence > old.Sequence {
+		if err != nil {
+			return manifest{}, fmt.Errorf("switch versions: %w", err)
+		}
+		if current.Sequence > old.Sequence {
 			return current, nil
 		}
 		// Amazon S3 responds with 409 while another conditional write is in progress.
-		if err != nil || minio.ToErrorResponse(putErr).StatusCode != http.StatusConflict || attempt == maxCommitAttempts {
-			return manifest{}, fmt.Errorf("switch versions: %w", cmp.Or(err, putErr))
+		racing := minio.ToErrorResponse(putErr).StatusCode == http.StatusConflict
+		if !racing || attempt == maxCommitAttempts {
+			return manifest{}, fmt.Errorf("switch versions: %w", putErr)
 		}
 	}
 }

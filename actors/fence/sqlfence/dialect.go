@@ -18,7 +18,8 @@ const (
 // statements holds the SQL of one dialect. Names and values are stored as bytes, so that no
 // collation or character set applies to them (O10).
 type statements struct {
-	createFence, createValue string
+	createFence string
+	createValue string
 
 	// lockDatabase takes the write lock of a database that has no row locks. It is optional.
 	lockDatabase string
@@ -34,7 +35,8 @@ type statements struct {
 	insertScope string // creates a scope's row with token 0, unless it exists
 	selectToken string
 
-	putValue, getValue string // parameters: scope, name and, for putValue, the value
+	putValue string // parameters: scope, name, value
+	getValue string // parameters: scope, name
 }
 
 // A savepoint ends with its transaction, so releasing it fails if the callback ended the

@@ -131,13 +131,15 @@ func sqliteCode(err error) (code int64, ok bool) {
 	if v.CanUint() && strings.HasSuffix(v.Type().Name(), "ErrorCode") {
 		return intValue(v)
 	}
-	if method := v.MethodByName("Code"); method.IsValid() && v.MethodByName("ExtendedCode").IsValid() {
+	method := v.MethodByName("Code")
+	if method.IsValid() && v.MethodByName("ExtendedCode").IsValid() {
 		if t := method.Type(); t.NumIn() == 0 && t.NumOut() == 1 {
 			return intValue(method.Call(nil)[0])
 		}
 	}
 	// mattn/go-sqlite3 has a field.
-	if v = reflect.Indirect(v); v.Kind() == reflect.Struct && v.FieldByName("ExtendedCode").IsValid() {
+	v = reflect.Indirect(v)
+	if v.Kind() == reflect.Struct && v.FieldByName("ExtendedCode").IsValid() {
 		return intValue(v.FieldByName("Code"))
 	}
 	return 0, false

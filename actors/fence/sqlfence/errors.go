@@ -48,11 +48,13 @@ func withContextError(ctx context.Context, err error) error {
 // reliable sign: an io.EOF, for example, could come from a file that the callback was reading.
 func (f *Fence) rollback(ctx context.Context, tx *sql.Tx, op string, err error) error {
 	rollbackErr := tx.Rollback()
-	switch {
-	case rollbackErr == nil, ctx.Err() != nil: // database/sql rolls back when ctx is done
-	case errors.Is(rollbackErr, sql.ErrTxDone):
+	if rollbackErr == nil || ctx.Err() != nil { // database/sql rolls back when ctx is done
+		return f.wrapError(ctx, op, err)
+	}
+	if errors.Is(rollbackErr, sql.ErrTxDone) {
 		return txEndedError(err)
-	case f.dialect != SQLite: // SQLite has no connection to lose
+	}
+	if f.dialect != SQLite { // SQLite has no connection to lose
 		return fmt.Errorf("sqlfence: %s: %w: %w", op, ErrConnectionLost, err)
 	}
 	return f.wrapError(ctx, op, err)

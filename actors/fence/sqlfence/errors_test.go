@@ -20,7 +20,8 @@ func checkSentinel(t *testing.T, err, want error) {
 	for _, sentinel := range []error{
 		fence.ErrStale, fence.ErrConflict, fence.ErrOutcomeUnknown, ErrConnectionLost, ErrTxEnded,
 	} {
-		match := sentinel == want || sentinel == fence.ErrOutcomeUnknown && want == ErrTxEnded
+		implied := want == ErrTxEnded && sentinel == fence.ErrOutcomeUnknown
+		match := sentinel == want || implied
 		if errors.Is(err, sentinel) != match {
 			t.Errorf("errors.Is(%q, %q) = %v, want %v", err, sentinel, !match, match)
 		}
@@ -101,7 +102,8 @@ func TestCallbackEndsTransaction(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for dialect := range dialects {
-				checkSentinel(t, new(fakeDB).open(t, dialect).Guard(t.Context(), "s", 1, fn), ErrTxEnded)
+				err := new(fakeDB).open(t, dialect).Guard(t.Context(), "s", 1, fn)
+				checkSentinel(t, err, ErrTxEnded)
 			}
 		})
 	}

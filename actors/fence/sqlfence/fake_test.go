@@ -44,12 +44,20 @@ func (db *fakeDB) open(t *testing.T, d Dialect, options ...Option) Store {
 // step records a statement under a short name and returns its injected error.
 func (db *fakeDB) step(query string, args []driver.NamedValue) error {
 	s := db.statements
-	name, ok := map[string]string{
-		s.createFence: "createFence", s.createValue: "createValue", s.lockDatabase: "lockDatabase",
-		s.lockScope: "lockScope", s.updateToken: "updateToken", s.insertScope: "insertScope",
-		s.selectToken: "selectToken", s.putValue: "putValue", s.getValue: "getValue",
-		setSavepoint: "savepoint", releaseSavepoint: "release",
-	}[query]
+	names := map[string]string{
+		s.createFence:    "createFence",
+		s.createValue:    "createValue",
+		s.lockDatabase:   "lockDatabase",
+		s.lockScope:      "lockScope",
+		s.updateToken:    "updateToken",
+		s.insertScope:    "insertScope",
+		s.selectToken:    "selectToken",
+		s.putValue:       "putValue",
+		s.getValue:       "getValue",
+		setSavepoint:     "savepoint",
+		releaseSavepoint: "release",
+	}
+	name, ok := names[query]
 	if !ok {
 		name = query
 	}

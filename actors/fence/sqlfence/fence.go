@@ -131,6 +131,7 @@ func (f *Fence) tryGuard(ctx context.Context, scope string, token fence.Token, f
 		return f.wrapError(ctx, "begin", err)
 	}
 	defer func() { _ = tx.Rollback() }() // has no effect after Commit
+
 	accepted, mustUpdate, err := f.lockScope(ctx, tx, scope)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
@@ -145,6 +146,7 @@ func (f *Fence) tryGuard(ctx context.Context, scope string, token fence.Token, f
 			return f.rollback(ctx, tx, "record token", err)
 		}
 	}
+
 	if err := f.runCallback(ctx, tx, fn); err != nil {
 		return err
 	}

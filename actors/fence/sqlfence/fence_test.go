@@ -48,8 +48,9 @@ func TestF1_GuardRejectsStaleToken(t *testing.T) {
 	if got, ok := errors.AsType[*fence.StaleError](err); !ok || *got != *want {
 		t.Errorf("Guard = %v, want %v", err, want)
 	}
-	if got, want := db.trace(), "begin lockScope rollback"; got != want {
-		t.Errorf("Guard ran %q, want %q", got, want)
+	const wantTrace = "begin lockScope rollback"
+	if got := db.trace(); got != wantTrace {
+		t.Errorf("Guard ran %q, want %q", got, wantTrace)
 	}
 }
 
@@ -84,7 +85,8 @@ func TestNamesArePassedAsParameters(t *testing.T) {
 }
 
 func TestInvalidArguments(t *testing.T) {
-	store, ctx := new(fakeDB).open(t, PostgreSQL), t.Context()
+	store := new(fakeDB).open(t, PostgreSQL)
+	ctx := t.Context()
 	_, _, readErr := store.Read(ctx, "s", "")
 	_, acceptedErr := store.Accepted(ctx, "")
 	for name, err := range map[string]error{
@@ -126,7 +128,8 @@ func TestReadAndAccepted(t *testing.T) {
 		{&fakeDB{token: noRow}, "", 0, nil},
 		{&fakeDB{errs: stepErrors{"getValue": errEOF, "selectToken": errEOF}}, "", 0, errEOF},
 	} {
-		store, ctx := c.db.open(t, MySQL), t.Context()
+		store := c.db.open(t, MySQL)
+		ctx := t.Context()
 		value, ok, err := store.Read(ctx, "s", "k")
 		if value != c.value || ok != (c.value != "") || !errors.Is(err, c.err) {
 			t.Errorf("Read = %q, %v, %v; want %q and error %v", value, ok, err, c.value, c.err)

@@ -10,10 +10,17 @@ import (
 func TestP6_Expired(t *testing.T) {
 	// Tokens 1, 2, 4 and 4 were published at hours 8, 9, 10 and 11. It is now hour 12.
 	hour := func(n int64) time.Time { return time.Unix(3600*n, 0) }
-	first, second, third, current := New(1), New(2), New(4), New(4)
+	first := New(1)
+	second := New(2)
+	third := New(4)
+	current := New(4)
 	history := ParseHistory([]string{
-		Record{10, hour(10), third}.Name(), Record{11, hour(11), current}.Name(),
-		Record{8, hour(8), first}.Name(), Record{9, hour(9), second}.Name(), "12_0_foreign", first,
+		Record{10, hour(10), third}.Name(),
+		Record{11, hour(11), current}.Name(),
+		Record{8, hour(8), first}.Name(),
+		Record{9, hour(9), second}.Name(),
+		"12_0_foreign",
+		first,
 	})
 	for _, c := range []struct {
 		name, version string
@@ -39,7 +46,8 @@ func TestP6_Expired(t *testing.T) {
 		{"foreign name", "1-backup", 4, 1, 0, false},
 	} {
 		keep := fence.Retention{Keep: c.keep, Grace: c.grace}
-		if got := history.Expired(c.token, keep, hour(12))(c.version); got != c.want {
+		isExpired := history.Expired(c.token, keep, hour(12))
+		if got := isExpired(c.version); got != c.want {
 			t.Errorf("%s: Expired = %v, want %v", c.name, got, c.want)
 		}
 	}

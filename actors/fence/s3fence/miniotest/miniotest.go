@@ -28,7 +28,8 @@ import (
 const Bucket = "exports"
 
 const (
-	user, region = "tester", "us-east-1"
+	user         = "tester"
+	region       = "us-east-1"
 	startTimeout = 2 * time.Minute
 	maxStarts    = 5
 	maxAttempts  = 4 // of a request that keeps failing
@@ -43,15 +44,22 @@ type Server struct {
 
 func connect(t testing.TB, address, secret string) *Server {
 	client, err := minio.New(address, &minio.Options{
-		Creds: credentials.NewStaticV4(user, secret, ""), Region: region, MaxRetries: maxAttempts,
+		Creds:      credentials.NewStaticV4(user, secret, ""),
+		Region:     region,
+		MaxRetries: maxAttempts,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &Server{client, []string{
-		"AWS_ENDPOINT_URL=http://" + address, "AWS_ENDPOINT_URL_S3=", "AWS_REGION=" + region,
-		"AWS_ACCESS_KEY_ID=" + user, "AWS_SECRET_ACCESS_KEY=" + secret, "AWS_SESSION_TOKEN=",
-	}, secret}
+	env := []string{
+		"AWS_ENDPOINT_URL=http://" + address,
+		"AWS_ENDPOINT_URL_S3=",
+		"AWS_REGION=" + region,
+		"AWS_ACCESS_KEY_ID=" + user,
+		"AWS_SECRET_ACCESS_KEY=" + secret,
+		"AWS_SESSION_TOKEN=",
+	}
+	return &Server{Client: client, Env: env, secret: secret}
 }
 
 // Start starts a server that runs until the end of the test.
@@ -66,11 +74,13 @@ func Start(t testing.TB) *Server {
 			"--certs-dir", t.TempDir(), t.TempDir())
 		cmd.Env = append(os.Environ(), "MINIO_ROOT_USER="+user, "MINIO_ROOT_PASSWORD="+s.secret,
 			"MINIO_BROWSER=off", "MINIO_UPDATE=off")
-		cmd.Stdout, cmd.Stderr = &output, &output
+		cmd.Stdout = &output
+		cmd.Stderr = &output
 		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 		if err := cmd.Start(); err != nil {
 			t.Fatalf("%v; install minio-server from conda-forge", err)
 		}
+
 		exited := make(chan struct{})
 		go func() {
 			_ = cmd.Wait()
@@ -87,7 +97,8 @@ func Start(t testing.TB) *Server {
 
 // createBucket retries until the server is ready. It reports false if the server exits first.
 func (s *Server) createBucket(t testing.TB, exited <-chan struct{}) bool {
-	for timeout := time.After(startTimeout); ; {
+	timeout := time.After(startTimeout)
+	for {
 		err := s.Client.MakeBucket(t.Context(), Bucket, minio.MakeBucketOptions{})
 		if err == nil || minio.ToErrorResponse(err).Code == minio.BucketAlreadyOwnedByYou {
 			return true
@@ -125,9 +136,8 @@ func (s *Server) Objects(t testing.TB, prefix string) map[string]string {
 	t.Helper()
 	prefix = strings.TrimPrefix(prefix, "s3://"+Bucket+"/")
 	objects := map[string]string{}
-	for info := range s.Client.ListObjectsIter(t.Context(), Bucket, minio.ListObjectsOptions{
-		Prefix: prefix, Recursive: true,
-	}) {
+	opts := minio.ListObjectsOptions{Prefix: prefix, Recursive: true}
+	for info := range s.Client.ListObjectsIter(t.Context(), Bucket, opts) {
 		object, err := s.Client.GetObject(t.Context(), Bucket, info.Key, minio.GetObjectOptions{})
 		if err != nil {
 			t.Fatal(info.Err, err)

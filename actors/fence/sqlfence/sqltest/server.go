@@ -85,12 +85,14 @@ func start(p program) (s *Server, err error) {
 			return nil, err
 		}
 	}
+
 	cmd := p.command(dir, p.initArgs(dir))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("%s: %w (on Debian, install %s)\n%s", cmd.Path, err, p.packages, out)
 	}
 	for range maxStarts {
-		if s, err = p.serve(dir); err == nil {
+		s, err = p.serve(dir)
+		if err == nil {
 			break
 		}
 	}
@@ -106,9 +108,15 @@ func (p program) serve(dir string) (*Server, error) {
 	l.Close() // only the port number is needed
 	_, port, _ := net.SplitHostPort(l.Addr().String())
 
-	s := &Server{Addr: l.Addr().String(), dir: dir, cmd: p.command(dir, p.serveArgs(dir, port)), exited: make(chan struct{})}
+	s := &Server{
+		Addr:   l.Addr().String(),
+		dir:    dir,
+		cmd:    p.command(dir, p.serveArgs(dir, port)),
+		exited: make(chan struct{}),
+	}
 	var output bytes.Buffer
-	s.cmd.Stdout, s.cmd.Stderr = &output, &output
+	s.cmd.Stdout = &output
+	s.cmd.Stderr = &output
 	if err := s.cmd.Start(); err != nil {
 		return nil, fmt.Errorf("%w (on Debian, install %s)", err, p.packages)
 	}
