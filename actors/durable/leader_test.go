@@ -164,6 +164,9 @@ func TestCandidateReportsNoLeader(t *testing.T) {
 		leader := c.leader()
 		target := c.next(leader)
 		c.converge()
+		// The read in converge logs an entry. A target that stalled while storing it would never
+		// handle the transfer.
+		synctest.Wait()
 		stalled[target].Store(true)
 		defer stalled[target].Store(false)
 		for _, s := range leader.servers() {
