@@ -16,7 +16,8 @@ import (
 func Example() {
 	quiet := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
 	system := actor.NewActorSystem(actor.WithLoggerFactory(quiet))
-	lock := system.Root.Spawn(actor.PropsFromProducer(func() actor.Actor { return new(lockactor.Actor) }))
+	props := actor.PropsFromProducer(func() actor.Actor { return new(lockactor.Actor) })
+	lock := system.Root.Spawn(props)
 	defer system.Root.Stop(lock)
 
 	a := &lease.ClientInfo{Name: "etl-a", Age: 1}

@@ -32,7 +32,8 @@ type Lock struct {
 // The response to a command is r, which Handle overwrites. A caller that passes the same r every
 // time avoids all allocations for it.
 func (l *Lock) Handle(request any, r *Response) (response any, err error) {
-	if _, isLoad := request.(*Load); l.name == "" && !isLoad {
+	_, isLoad := request.(*Load)
+	if l.name == "" && !isLoad {
 		return nil, fmt.Errorf("lockactor: got %T, but no lock is loaded; send a *lockactor.Load first", request)
 	}
 	switch q := request.(type) {
@@ -107,6 +108,7 @@ func (l *Lock) loadAndExecute(c *Load, r *Response) error {
 	}
 	err = l.execute(c.Then, r)
 	if err != nil {
+		// An invalid request must change nothing, so undo the load.
 		*l = Lock{name: previous.Name, counter: previous.LastToken, store: previous.Store}
 	}
 	return err
@@ -127,19 +129,27 @@ func (l *Lock) acquire(c *Acquire, r *Response) error {
 		return errors.New("lockactor: Options.MinHold requires exclusive mode")
 	}
 
+	// Even a compatible request must not overtake a queued one (Q1).
 	mustWait := l.queue.len > 0 || !l.compatible(o)
 	queueFull := o.MaxQueue != 0 && uint32(l.queue.len) >= o.MaxQueue
 	if mustWait && (o.NoWait || queueFull) {
 		r.OK = false
 		return nil
 	}
-	e := l.newNode(lease.Entry{Lock: l.name, Client: c.Client, Options: *o, Since: c.Now, Deadline: lease.Never})
+
+	n := l.newNode(lease.Entry{
+		Lock:     l.name,
+		Client:   c.Client,
+		Options:  *o,
+		Since:    c.Now,
+		Deadline: lease.Never,
+	})
 	if !mustWait {
-		l.grant(e, c.Now, r)
+		l.grant(n, c.Now, r)
 		return nil
 	}
-	l.queue.push(e)
-	queued := r.emit(lease.EventQueued, 0, c.Now, &e.Entry)
+	l.queue.push(n)
+	queued := r.emit(lease.EventQueued, 0, c.Now, &n.Entry)
 	queued.Position = l.queue.len
 	return nil
 }
@@ -152,84 +162,87 @@ func (l *Lock) compatible(o *lease.Options) bool {
 	case l.holders.len == 0:
 		return true
 	case o.Mode != lease.Shared || l.holders.first.Mode != lease.Shared:
+		// All holders have the same mode, so the first one stands for the rest.
 		return false
 	}
 	return o.Limit == 0 || uint32(l.holders.len) < o.Limit
 }
 
+// advance grants requests from the head of the queue while they are compatible (Q3).
 func (l *Lock) advance(now lease.Instant, r *Response) {
 	wasHeld := l.holders.len > 0
 	for l.queue.len > 0 && l.compatible(&l.queue.first.Options) {
-		e := l.queue.first
-		l.queue.remove(e)
-		waited := now.Sub(e.Since)
-		granted := l.grant(e, now, r)
+		n := l.queue.first
+		l.queue.remove(n)
+		waited := now.Sub(n.Since) // before grant overwrites Since
+		granted := l.grant(n, now, r)
 		granted.FromQueue = true
 		granted.Waited = waited
 		r.Joined = wasHeld
 	}
 }
 
-// grant turns e into a lease that starts now and has the next token (T2, Q2).
-func (l *Lock) grant(e *node, now lease.Instant, r *Response) *lease.Event {
+// grant turns n into a lease that starts now and has the next token (T2, Q2).
+func (l *Lock) grant(n *node, now lease.Instant, r *Response) *lease.Event {
 	l.counter++
-	e.Token = l.counter
-	e.Since = now
-	if e.TTL != 0 {
-		e.Deadline = now.Add(e.TTL)
+	n.Token = l.counter
+	n.Since = now
+	if n.TTL != 0 {
+		n.Deadline = now.Add(n.TTL)
 	}
-	if e.Limit != 0 {
-		e.Slot = l.slots.lowestFree()
+	if n.Limit != 0 {
+		n.Slot = l.slots.lowestFree()
 	}
-	l.addHolder(e)
-	return r.emit(lease.EventGranted, 0, now, &e.Entry)
+	l.addHolder(n)
+	return r.emit(lease.EventGranted, 0, now, &n.Entry)
 }
 
 func (l *Lock) renew(c *Renew, r *Response) bool {
-	e := l.find(c.Client, c.Token)
-	if e == nil || !e.Granted() {
+	n := l.find(c.Client, c.Token)
+	if n == nil || !n.Granted() {
 		return false
 	}
-	notExtended := c.ExtendOnly && c.Deadline <= e.Deadline
-	if e.Revoked || notExtended {
+	// A session's renew never shortens a lease, because it may be a late duplicate (N7).
+	notExtended := c.ExtendOnly && c.Deadline <= n.Deadline
+	if n.Revoked || notExtended {
 		return true
 	}
-	e.Deadline = c.Deadline
-	heap.Fix(&l.deadlines, int(e.heapIndex))
-	r.emit(lease.EventRenewed, 0, c.Now, &e.Entry)
+	n.Deadline = c.Deadline
+	heap.Fix(&l.deadlines, int(n.heapIndex))
+	r.emit(lease.EventRenewed, 0, c.Now, &n.Entry)
 	return true
 }
 
 func (l *Lock) revoke(c *Revoke, r *Response) bool {
-	e := l.find(c.Client, 0)
-	if e == nil || !e.Granted() {
+	n := l.find(c.Client, 0)
+	if n == nil || !n.Granted() {
 		return false
 	}
-	if e.Revoked {
+	if n.Revoked {
 		return true
 	}
-	e.Revoked = true
-	e.Deadline = min(e.Deadline, c.Deadline)
-	heap.Fix(&l.deadlines, int(e.heapIndex))
-	r.emit(lease.EventRevoked, c.Cause, c.Now, &e.Entry)
+	n.Revoked = true
+	n.Deadline = min(n.Deadline, c.Deadline)
+	heap.Fix(&l.deadlines, int(n.heapIndex))
+	r.emit(lease.EventRevoked, c.Cause, c.Now, &n.Entry)
 	return true
 }
 
 func (l *Lock) release(c *Release, r *Response) bool {
-	e := l.find(c.Client, c.Token)
-	if e == nil {
+	n := l.find(c.Client, c.Token)
+	if n == nil {
 		if c.SkipMinHold && l.hasMinHoldOf(c.Client, c.Token) {
 			l.endMinHold(c.Cause, c.Now, r)
 		}
 		return false
 	}
-	if e.Granted() {
-		l.endLease(e, c.Cause, c.SkipMinHold, c.Now, r)
+	if n.Granted() {
+		l.endLease(n, c.Cause, c.SkipMinHold, c.Now, r)
 		return true
 	}
-	withdrawn := r.emit(lease.EventWithdrawn, c.Cause, c.Now, &e.Entry)
-	withdrawn.Waited = c.Now.Sub(e.Since)
-	l.remove(e)
+	withdrawn := r.emit(lease.EventWithdrawn, c.Cause, c.Now, &n.Entry)
+	withdrawn.Waited = c.Now.Sub(n.Since)
+	l.remove(n)
 	return true
 }
 
@@ -252,14 +265,15 @@ func (l *Lock) expire(now lease.Instant, r *Response) {
 }
 
 // endLease removes a holder, and starts a minimum hold if the lease ended too soon (N10).
-func (l *Lock) endLease(e *node, cause lease.Cause, skipMinHold bool, now lease.Instant, r *Response) {
-	r.emit(lease.EventLeaseEnded, cause, now, &e.Entry)
-	until := e.Since.Add(e.MinHold)
-	if now < until && !e.Revoked && !skipMinHold {
-		l.minHold = &lease.Entry{Lock: l.name, Client: e.Client, Token: e.Token, Deadline: until}
+func (l *Lock) endLease(n *node, cause lease.Cause, skipMinHold bool, now lease.Instant, r *Response) {
+	r.emit(lease.EventLeaseEnded, cause, now, &n.Entry)
+	until := n.Since.Add(n.MinHold)
+	waived := n.Revoked || skipMinHold
+	if now < until && !waived {
+		l.minHold = &lease.Entry{Lock: l.name, Client: n.Client, Token: n.Token, Deadline: until}
 		r.emit(lease.EventMinHoldStarted, 0, now, l.minHold)
 	}
-	l.remove(e)
+	l.remove(n)
 }
 
 func (l *Lock) endMinHold(cause lease.Cause, now lease.Instant, r *Response) {

@@ -109,9 +109,9 @@ type Response struct {
 	Summary Summary
 }
 
-// emit appends an event about l and returns it.
-func (r *Response) emit(t lease.EventType, cause lease.Cause, at lease.Instant, l *lease.Entry) *lease.Event {
-	r.Events = append(r.Events, lease.Event{Type: t, Cause: cause, At: at, Entry: *l})
+// emit appends an event about entry and returns it.
+func (r *Response) emit(t lease.EventType, cause lease.Cause, at lease.Instant, entry *lease.Entry) *lease.Event {
+	r.Events = append(r.Events, lease.Event{Type: t, Cause: cause, At: at, Entry: *entry})
 	return &r.Events[len(r.Events)-1]
 }
 
@@ -169,6 +169,6 @@ type State struct {
 	Name      string
 	LastToken lease.Token
 	Store     cell.Cell
-	Leases    []lease.Entry // the holders in token order, then the queue
+	Entries   []lease.Entry // the holders in token order, then the queue
 	MinHold   *lease.Entry
 }

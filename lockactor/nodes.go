@@ -19,39 +19,39 @@ type node struct {
 
 // newNode returns the node for a client's new lease or request. The caller must add it to the
 // queue or the holders.
-func (l *Lock) newNode(x lease.Entry) *node {
-	e := l.spare
-	if e == nil {
-		e = new(node)
+func (l *Lock) newNode(entry lease.Entry) *node {
+	n := l.spare
+	if n == nil {
+		n = new(node)
 	}
 	l.spare = nil
-	e.Entry = x
-	l.byClient.Add(x.Client, e)
-	return e
+	n.Entry = entry
+	l.byClient.Add(entry.Client, n)
+	return n
 }
 
-func (l *Lock) addHolder(e *node) {
-	l.holders.push(e)
-	heap.Push(&l.deadlines, e)
-	if e.Limit != 0 {
-		l.slots.add(e.Slot)
+func (l *Lock) addHolder(n *node) {
+	l.holders.push(n)
+	heap.Push(&l.deadlines, n)
+	if n.Limit != 0 {
+		l.slots.add(n.Slot)
 	}
 }
 
 // remove deletes a lease or request, and keeps its node for reuse.
-func (l *Lock) remove(e *node) {
-	if e.Granted() {
-		l.holders.remove(e)
-		heap.Remove(&l.deadlines, int(e.heapIndex))
-		if e.Limit != 0 {
-			l.slots.remove(e.Slot)
+func (l *Lock) remove(n *node) {
+	if n.Granted() {
+		l.holders.remove(n)
+		heap.Remove(&l.deadlines, int(n.heapIndex))
+		if n.Limit != 0 {
+			l.slots.remove(n.Slot)
 		}
 	} else {
-		l.queue.remove(e)
+		l.queue.remove(n)
 	}
-	l.byClient.Delete(e.Client)
-	*e = node{}
-	l.spare = e
+	l.byClient.Delete(n.Client)
+	*n = node{}
+	l.spare = n
 }
 
 // find returns the node of a client, or nil. If token is not zero, the node must have that token.
@@ -60,11 +60,11 @@ func (l *Lock) find(client *lease.ClientInfo, token lease.Token) *node {
 	if found == nil {
 		return nil
 	}
-	e := *found
-	if token != 0 && token != e.Token {
+	n := *found
+	if token != 0 && token != n.Token {
 		return nil
 	}
-	return e
+	return n
 }
 
 // A list is a doubly linked list of nodes.
@@ -74,63 +74,63 @@ type list struct {
 	hasGaps     bool // a node was removed from the middle since the last renumbering
 }
 
-func (l *list) push(e *node) {
-	e.prev = l.last
-	e.next = nil
+func (l *list) push(n *node) {
+	n.prev = l.last
+	n.next = nil
 	if l.last != nil {
-		e.number = l.last.number + 1
-		l.last.next = e
+		n.number = l.last.number + 1
+		l.last.next = n
 	} else {
-		e.number = 0
-		l.first = e
+		n.number = 0
+		l.first = n
 	}
-	l.last = e
+	l.last = n
 	l.len++
 }
 
-func (l *list) remove(e *node) {
-	if e.prev != nil && e.next != nil {
+func (l *list) remove(n *node) {
+	if n.prev != nil && n.next != nil {
 		l.hasGaps = true
 	}
-	if e.prev != nil {
-		e.prev.next = e.next
+	if n.prev != nil {
+		n.prev.next = n.next
 	} else {
-		l.first = e.next
+		l.first = n.next
 	}
-	if e.next != nil {
-		e.next.prev = e.prev
+	if n.next != nil {
+		n.next.prev = n.prev
 	} else {
-		l.last = e.prev
+		l.last = n.prev
 	}
 	l.len--
 }
 
-// position returns the position of e, starting at 1. Every poll of every waiter calls it, so it
+// position returns the position of n, starting at 1. Every poll of every waiter calls it, so it
 // must be fast. The nodes are numbered consecutively, which makes the position a subtraction. The
 // list is walked only to renumber it after a removal from the middle.
-func (l *list) position(e *node) int {
-	if e == l.last {
+func (l *list) position(n *node) int {
+	if n == l.last {
 		return int(l.len)
 	}
 	if l.hasGaps {
-		for x := l.first.next; x != nil; x = x.next {
-			x.number = x.prev.number + 1
+		for other := l.first.next; other != nil; other = other.next {
+			other.number = other.prev.number + 1
 		}
 		l.hasGaps = false
 	}
-	return int(e.number-l.first.number) + 1
+	return int(n.number-l.first.number) + 1
 }
 
-// appendTo appends copies of the first limit nodes to leases, and returns the result.
-func (l *list) appendTo(leases []lease.Entry, limit int) []lease.Entry {
-	n := min(max(limit, 0), int(l.len))
-	leases = slices.Grow(leases, n)
-	e := l.first
-	for range n {
-		leases = append(leases, e.Entry)
-		e = e.next
+// appendTo appends copies of the first limit entries of the list, and returns the result.
+func (l *list) appendTo(entries []lease.Entry, limit int) []lease.Entry {
+	count := min(max(limit, 0), int(l.len))
+	entries = slices.Grow(entries, count)
+	n := l.first
+	for range count {
+		entries = append(entries, n.Entry)
+		n = n.next
 	}
-	return leases
+	return entries
 }
 
 // A deadlineHeap orders leases by deadline and then by token. It implements heap.Interface.
@@ -152,20 +152,20 @@ func (h deadlineHeap) Swap(i, j int) {
 }
 
 func (h *deadlineHeap) Push(x any) {
-	e := x.(*node)
-	e.heapIndex = int32(len(*h))
-	*h = append(*h, e)
+	n := x.(*node)
+	n.heapIndex = int32(len(*h))
+	*h = append(*h, n)
 }
 
 func (h *deadlineHeap) Pop() any {
 	last := len(*h) - 1
-	e := (*h)[last]
+	n := (*h)[last]
 	(*h)[last] = nil
 	*h = (*h)[:last]
 	if cap(*h) > 4*(last+1) {
 		*h = append(deadlineHeap(nil), *h...) // release the memory of earlier holders
 	}
-	return e
+	return n
 }
 
 // A slotSet is a bit set of semaphore slots.
@@ -181,7 +181,10 @@ func (s slotSet) lowestFree() uint32 {
 }
 
 func (s slotSet) has(slot uint32) bool {
-	return int(slot/64) < len(s) && s[slot/64]&(1<<(slot%64)) != 0
+	if int(slot/64) >= len(s) {
+		return false
+	}
+	return s[slot/64]&(1<<(slot%64)) != 0
 }
 
 func (s *slotSet) add(slot uint32) {

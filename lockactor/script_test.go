@@ -13,13 +13,16 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-var (
-	eventNames = map[lease.EventType]string{
-		lease.EventQueued: "queued", lease.EventGranted: "granted", lease.EventRenewed: "renewed",
-		lease.EventRevoked: "revoked", lease.EventLeaseEnded: "ended", lease.EventWithdrawn: "withdrawn",
-		lease.EventMinHoldStarted: "min-hold", lease.EventMinHoldEnded: "min-hold-ended",
-	}
-)
+var eventNames = map[lease.EventType]string{
+	lease.EventQueued:         "queued",
+	lease.EventGranted:        "granted",
+	lease.EventRenewed:        "renewed",
+	lease.EventRevoked:        "revoked",
+	lease.EventLeaseEnded:     "ended",
+	lease.EventWithdrawn:      "withdrawn",
+	lease.EventMinHoldStarted: "min-hold",
+	lease.EventMinHoldEnded:   "min-hold-ended",
+}
 
 // TestScripts runs each block in testdata on a new lock. An input line is "TIME OP [CLIENT]
 // [ARG[=VALUE]]…" or "TIME show", and produces one line of output.
@@ -122,7 +125,7 @@ func (h *harness) parse(fields []string) any {
 
 	seconds, err := strconv.Atoi(fields[0])
 	now := lease.Instant(seconds)
-	command := map[string]any{
+	commands := map[string]any{
 		"acquire":     &Acquire{Now: now, Client: client, Options: options},
 		"renew":       &Renew{Now: now, Client: client, Token: token, Deadline: deadline},
 		"extend":      &Renew{Now: now, Client: client, Token: token, Deadline: deadline, ExtendOnly: true},
@@ -134,7 +137,8 @@ func (h *harness) parse(fields []string) any {
 		"write":       &Write{Key: "k", Value: stored, Token: token},
 		"delete":      &Delete{Key: "k", Token: token},
 		"raise-floor": &RaiseFloor{Floor: token},
-	}[fields[1]]
+	}
+	command := commands[fields[1]]
 	if err != nil || command == nil {
 		h.t.Fatalf("invalid line %q", fields)
 	}
@@ -144,12 +148,12 @@ func (h *harness) parse(fields []string) any {
 func (h *harness) show() string {
 	var holders, queue []string
 	d := handle[*Description](h, &Describe{MaxHolders: math.MaxInt, MaxWaiters: math.MaxInt})
-	for _, l := range d.Holders {
-		holders = append(holders, format(l))
+	for _, e := range d.Holders {
+		holders = append(holders, format(e))
 	}
-	for _, l := range d.Waiters {
-		position := handle[*Description](h, &Describe{Waiter: l.Client}).Position
-		queue = append(queue, fmt.Sprintf("%d:%s", position, format(l)))
+	for _, e := range d.Waiters {
+		position := handle[*Description](h, &Describe{Waiter: e.Client}).Position
+		queue = append(queue, fmt.Sprintf("%d:%s", position, format(e)))
 	}
 	s := h.lock.summary()
 	out := fmt.Sprintf("holders=%v queue=%v in-use=%v", holders, queue, s.InUse())
@@ -162,17 +166,17 @@ func (h *harness) show() string {
 	return out
 }
 
-// format returns CLIENT#TOKEN/SLOT@DEADLINE, without the parts that l does not have.
-func format(l lease.Entry) string {
-	out := l.Client.Name
-	if l.Granted() {
-		out += fmt.Sprint("#", l.Token)
+// format returns CLIENT#TOKEN/SLOT@DEADLINE, without the parts that e does not have.
+func format(e lease.Entry) string {
+	out := e.Client.Name
+	if e.Granted() {
+		out += fmt.Sprint("#", e.Token)
 	}
-	if l.Granted() && l.Limit != 0 {
-		out += fmt.Sprint("/", l.Slot)
+	if e.Granted() && e.Limit != 0 {
+		out += fmt.Sprint("/", e.Slot)
 	}
-	if l.Deadline != lease.Never {
-		out += fmt.Sprint("@", l.Deadline)
+	if e.Deadline != lease.Never {
+		out += fmt.Sprint("@", e.Deadline)
 	}
 	return out
 }

@@ -22,6 +22,7 @@ func (l *Lock) summary() Summary {
 		ValueBytes: l.store.Bytes(),
 		MinHold:    l.minHold != nil,
 	}
+	// A lock with a minimum hold has no holders, because no request is compatible with it (N10).
 	if l.minHold != nil {
 		s.Deadline = l.minHold.Deadline
 	} else if len(l.deadlines) > 0 {
@@ -39,40 +40,40 @@ func (l *Lock) describe(q *Describe) (*Description, error) {
 	if q.Waiter == nil {
 		return d, nil
 	}
-	e := l.find(q.Waiter, 0)
-	if e == nil || e.Granted() {
+	n := l.find(q.Waiter, 0)
+	if n == nil || n.Granted() {
 		return nil, fmt.Errorf("lockactor: client %q is not queued for lock %q", q.Waiter.Name, l.name)
 	}
-	d.Request = clone(&e.Entry)
-	d.Position = l.queue.position(e)
+	d.Request = clone(&n.Entry)
+	d.Position = l.queue.position(n)
 	return d, nil
 }
 
 func (l *Lock) findHolder(token lease.Token) *lease.Entry {
-	for e := l.holders.first; e != nil; e = e.next {
-		if e.Token == token {
-			return clone(&e.Entry)
+	for n := l.holders.first; n != nil; n = n.next {
+		if n.Token == token {
+			return clone(&n.Entry)
 		}
 	}
 	return nil
 }
 
-// clone returns a copy of l, or nil if l is nil.
-func clone(l *lease.Entry) *lease.Entry {
-	if l == nil {
+// clone returns a copy of e, or nil if e is nil.
+func clone(e *lease.Entry) *lease.Entry {
+	if e == nil {
 		return nil
 	}
-	return new(*l)
+	return new(*e)
 }
 
 func (l *Lock) state() *State {
-	leases := l.holders.appendTo(nil, math.MaxInt)
-	leases = l.queue.appendTo(leases, math.MaxInt)
+	entries := l.holders.appendTo(nil, math.MaxInt)
+	entries = l.queue.appendTo(entries, math.MaxInt)
 	return &State{
 		Name:      l.name,
 		LastToken: l.counter,
 		Store:     l.store.Clone(),
-		Leases:    leases,
+		Entries:   entries,
 		MinHold:   clone(l.minHold),
 	}
 }
@@ -101,9 +102,9 @@ func (l *Lock) load(s *State) error {
 
 	// An idle lock has no nodes, so loading one needs no new lists. That is the usual case, and
 	// it allocates nothing.
-	if len(s.Leases) > 0 || s.MinHold != nil {
+	if len(s.Entries) > 0 || s.MinHold != nil {
 		var loaded Lock
-		if err := loaded.loadLeases(s); err != nil {
+		if err := loaded.loadEntries(s); err != nil {
 			return fmt.Errorf("lockactor: %w", err)
 		}
 		*l = loaded
@@ -114,32 +115,34 @@ func (l *Lock) load(s *State) error {
 	return nil
 }
 
-// loadLeases adds the holders, waiters and minimum hold of s to an empty lock.
-func (l *Lock) loadLeases(s *State) error {
+// loadEntries adds the holders, waiters and minimum hold of s to an empty lock.
+func (l *Lock) loadEntries(s *State) error {
 	l.minHold = clone(s.MinHold)
 	if l.minHold != nil && l.minHold.Client == nil {
 		return errors.New("the minimum hold has no client")
 	}
-	var previous lease.Token
-	for _, x := range s.Leases {
-		if x.Client == nil || l.find(x.Client, 0) != nil {
+
+	var previousToken lease.Token
+	for _, e := range s.Entries {
+		if e.Client == nil || l.find(e.Client, 0) != nil {
 			return errors.New("each lease or request must have a client of its own")
 		}
-		x.Lock = s.Name
-		if !x.Granted() {
-			l.queue.push(l.newNode(x))
+		e.Lock = s.Name
+		if !e.Granted() {
+			l.queue.push(l.newNode(e))
 			continue
 		}
-		if x.Token <= previous || x.Token > s.LastToken {
-			return fmt.Errorf("token %d is out of order or was never issued", x.Token)
+		if e.Token <= previousToken || e.Token > s.LastToken {
+			return fmt.Errorf("token %d is out of order or was never issued", e.Token)
 		}
-		badSlot := x.Limit != 0 && (x.Slot >= x.Limit || l.slots.has(x.Slot))
-		if badSlot || !l.compatible(&x.Options) {
-			return fmt.Errorf("the lease with token %d conflicts with another", x.Token)
+		badSlot := e.Limit != 0 && (e.Slot >= e.Limit || l.slots.has(e.Slot))
+		if badSlot || !l.compatible(&e.Options) {
+			return fmt.Errorf("the lease with token %d conflicts with another", e.Token)
 		}
-		previous = x.Token
-		l.addHolder(l.newNode(x))
+		previousToken = e.Token
+		l.addHolder(l.newNode(e))
 	}
+
 	if l.queue.len > 0 && l.compatible(&l.queue.first.Options) {
 		return errors.New("the first waiter should have been granted the lock")
 	}

@@ -9,20 +9,26 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// testLease returns a lease that never expires, or a queued request if token is 0.
-func testLease(client string, token lease.Token, opts lease.Options) lease.Entry {
-	return lease.Entry{Client: &lease.ClientInfo{Name: client}, Lock: "L", Token: token, Options: opts, Deadline: lease.Never}
+// testEntry returns a lease that never expires, or a queued request if token is 0.
+func testEntry(client string, token lease.Token, opts lease.Options) lease.Entry {
+	return lease.Entry{
+		Client:   &lease.ClientInfo{Name: client},
+		Lock:     "L",
+		Token:    token,
+		Options:  opts,
+		Deadline: lease.Never,
+	}
 }
 
 // newBusyHarness returns a lock that a holds with token 7 and b awaits, and that stores a value.
 func newBusyHarness(t *testing.T) *harness {
-	holder := testLease("a", 7, lease.Options{})
-	waiter := testLease("b", 0, lease.Options{})
+	holder := testEntry("a", 7, lease.Options{})
+	waiter := testEntry("b", 0, lease.Options{})
 	h := newHarness(t, State{
 		Name:      "L",
 		LastToken: 7,
 		Store:     cell.New(5, map[string]string{"k": "v"}),
-		Leases:    []lease.Entry{holder, waiter},
+		Entries:   []lease.Entry{holder, waiter},
 	})
 	h.clients["a"] = holder.Client
 	h.clients["b"] = waiter.Client
@@ -53,23 +59,23 @@ func TestLoadRejectsImpossibleState(t *testing.T) {
 	exclusive := lease.Options{}
 	shared := lease.Options{Mode: lease.Shared}
 	semaphore := lease.Options{Mode: lease.Shared, Limit: 2}
-	holder := testLease("a", 1, exclusive)
+	holder := testEntry("a", 1, exclusive)
 	for _, tt := range []struct {
 		name     string
 		accepted lease.Token
-		leases   []lease.Entry
+		entries  []lease.Entry
 		want     string
 	}{
 		{"negative accepted token", -1, nil, "negative"},
-		{"lease token not issued", 0, []lease.Entry{testLease("a", 3, exclusive)}, "never issued"},
-		{"repeated token", 0, []lease.Entry{testLease("a", 1, shared), testLease("b", 1, shared)}, "out of order"},
-		{"two writers", 0, []lease.Entry{holder, testLease("b", 2, exclusive)}, "conflicts"},
-		{"repeated slot", 0, []lease.Entry{testLease("a", 1, semaphore), testLease("b", 2, semaphore)}, "conflicts"},
-		{"waiter on a free lock", 0, []lease.Entry{testLease("a", 0, exclusive)}, "should have been granted"},
+		{"lease token not issued", 0, []lease.Entry{testEntry("a", 3, exclusive)}, "never issued"},
+		{"repeated token", 0, []lease.Entry{testEntry("a", 1, shared), testEntry("b", 1, shared)}, "out of order"},
+		{"two writers", 0, []lease.Entry{holder, testEntry("b", 2, exclusive)}, "conflicts"},
+		{"repeated slot", 0, []lease.Entry{testEntry("a", 1, semaphore), testEntry("b", 2, semaphore)}, "conflicts"},
+		{"waiter on a free lock", 0, []lease.Entry{testEntry("a", 0, exclusive)}, "should have been granted"},
 		{"holder that also waits", 0, []lease.Entry{holder, {Client: holder.Client}}, "a client of its own"},
 	} {
 		var l Lock
-		state := State{Name: "L", LastToken: 2, Store: cell.New(tt.accepted, nil), Leases: tt.leases}
+		state := State{Name: "L", LastToken: 2, Store: cell.New(tt.accepted, nil), Entries: tt.entries}
 		_, err := l.Handle(&Load{State: state}, new(Response))
 		if err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: got error %v, want %q", tt.name, err, tt.want)
@@ -105,10 +111,12 @@ func TestInvalidRequestChangesNothing(t *testing.T) {
 
 func TestLoadWithInvalidCommandChangesNothing(t *testing.T) {
 	h := newHarness(t, State{Name: "L", LastToken: 7})
-	other := State{Name: "M", LastToken: 1, Leases: []lease.Entry{testLease("a", 1, lease.Options{})}}
+	other := State{Name: "M", LastToken: 1, Entries: []lease.Entry{testEntry("a", 1, lease.Options{})}}
 	for _, then := range []any{&Acquire{}, &Load{State: other}, &GetState{}} {
 		_, err := h.lock.Handle(&Load{State: other, Then: then}, new(Response))
-		if s := handle[*State](h, &GetState{}); err == nil || s.Name != "L" || s.LastToken != 7 || s.Leases != nil {
+		s := handle[*State](h, &GetState{})
+		unchanged := s.Name == "L" && s.LastToken == 7 && s.Entries == nil
+		if err == nil || !unchanged {
 			t.Errorf("%T: got error %v and state %+v", then, err, s)
 		}
 	}
@@ -118,7 +126,7 @@ func TestResponsesShareNothingWithTheLock(t *testing.T) {
 	h := newBusyHarness(t)
 	state := handle[*State](h, &GetState{})
 	state.Store.Write("k", "changed", 9)
-	clear(state.Leases)
+	clear(state.Entries)
 	d := handle[*Description](h, &Describe{MaxHolders: 1, MaxWaiters: 1, Waiter: h.clients["b"]})
 	clear(d.Holders)
 	clear(d.Waiters)

@@ -71,9 +71,11 @@ func TestF2_EmptyValueIsNotMissing(t *testing.T) {
 func TestWriteCopiesItsArguments(t *testing.T) {
 	var c Cell
 	for _, want := range []string{"u", "v"} { // a new key, then an existing one
-		key, value := []byte("k"), []byte(want)
+		key := []byte("k")
+		value := []byte(want)
 		c.Write(unsafe.String(&key[0], 1), unsafe.String(&value[0], 1), 1)
-		key[0], value[0] = 'Z', 'Z'
+		key[0] = 'Z'
+		value[0] = 'Z'
 		if got, ok := c.Read("k"); !ok || got != want {
 			t.Errorf("Read = %q, %v; want %q, true", got, ok, want)
 		}

@@ -86,14 +86,20 @@ func (r *Repetition) Fits(now Instant) bool {
 // and its numbers are in range. It does not examine the content of strings. Every decoded operation
 // is well formed, even an [Invalid] one.
 func (op *Operation) WellFormed() bool {
-	if op.At < -MaxMagnitude || op.At > MaxMagnitude || op.Untimed && op.Kind != Invalid {
+	if op.At < -MaxMagnitude || op.At > MaxMagnitude {
 		return false
 	}
+	if op.Untimed && op.Kind != Invalid {
+		return false
+	}
+
 	switch op.Kind {
 	case Invalid:
 		return op.Code != 0 && int(op.Code) < len(failureTexts)
 	case Acquire, Renew:
-		return op.Client != "" && op.Lock != "" && op.Mode <= Shared && op.TTL >= 1 && op.TTL <= MaxTTLSeconds
+		hasNames := op.Client != "" && op.Lock != ""
+		validTTL := op.TTL >= 1 && op.TTL <= MaxTTLSeconds
+		return hasNames && validTTL && op.Mode <= Shared
 	case Release:
 		return op.Client != "" && op.Lock != ""
 	case Inspect:
@@ -101,13 +107,22 @@ func (op *Operation) WellFormed() bool {
 	case Status:
 		return op.Client != ""
 	case Write:
-		return op.Lock != "" && op.Key != "" && op.Value != "" && op.Token >= 1 && op.Token <= MaxMagnitude
+		hasStrings := op.Lock != "" && op.Key != "" && op.Value != ""
+		validToken := op.Token >= 1 && op.Token <= MaxMagnitude
+		return hasStrings && validToken
 	case Read:
 		return op.Lock != "" && op.Key != ""
 	case Repeat:
-		r := op.Repeat
-		return r != nil && r.Count >= 1 && r.Count <= MaxRepeatCount && r.Step >= 0 && r.Step <= MaxMagnitude &&
-			r.Template.Kind != Repeat && r.Template.WellFormed()
+		return op.Repeat != nil && op.Repeat.wellFormed()
 	}
 	return false
+}
+
+func (r *Repetition) wellFormed() bool {
+	validCount := r.Count >= 1 && r.Count <= MaxRepeatCount
+	validStep := r.Step >= 0 && r.Step <= MaxMagnitude
+	if !validCount || !validStep {
+		return false
+	}
+	return r.Template.Kind != Repeat && r.Template.WellFormed()
 }

@@ -11,7 +11,8 @@ func TestMatchesBuiltinMap(t *testing.T) {
 	var m Map[int, int]
 	want := make(map[int]int)
 	for i := range 10_000 {
-		key, growing := rng.IntN(keys), i/200%2 == 0
+		key := rng.IntN(keys)
+		growing := i/200%2 == 0 // so that the size crosses maxScan in both directions
 		if _, ok := want[key]; growing && !ok {
 			m.Add(key, i)
 			want[key] = i
@@ -21,7 +22,10 @@ func TestMatchesBuiltinMap(t *testing.T) {
 		}
 		for key := range keys {
 			value, ok := want[key]
-			if got := m.Get(key); (got != nil) != ok || ok && *got != value || m.Len() != len(want) {
+			got := m.Get(key)
+			found := got != nil
+			wrongValue := found && *got != value
+			if found != ok || wrongValue || m.Len() != len(want) {
 				t.Fatalf("step %d: got %v, want %v", i, m.entries, want)
 			}
 		}

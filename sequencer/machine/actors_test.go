@@ -59,7 +59,8 @@ func TestReadsWakeNoIdleLock(t *testing.T) {
 	f.Close("job")
 
 	host.OnRequest = func(request any) { t.Errorf("an actor got a %T", request) }
-	if value := f.Send(&pb.Request{Op: &pb.Request_Read{Read: &pb.ReadRequest{Lock: "L", Key: "k"}}}); value.GetRead().GetValue() != "v" {
+	value := f.Send(&pb.Request{Op: &pb.Request_Read{Read: &pb.ReadRequest{Lock: "L", Key: "k"}}})
+	if value.GetRead().GetValue() != "v" {
 		t.Errorf("got %v, want the value that the actor handed back", value)
 	}
 	f.Send(&pb.Request{Op: &pb.Request_GetLock{GetLock: &pb.GetLockRequest{Lock: "L"}}})
@@ -87,7 +88,8 @@ func TestMoveAndStopLeaveNoActor(t *testing.T) {
 
 	second := machine.Record(f.Machine)
 	if first.Running != 0 || second.Running != 5 {
-		t.Errorf("got %d old and %d new actors, want none and the graph, a lock and 3 clients", first.Running, second.Running)
+		t.Errorf("got %d old and %d new actors, want none and the graph, a lock and 3 clients",
+			first.Running, second.Running)
 	}
 	f.Close("L")
 	f.Stop()
@@ -123,7 +125,8 @@ func TestE4_LeastRecentlyUsedIdleLocksAreDropped(t *testing.T) {
 	surplus := f.SurplusLocks()
 	f.Apply(&pb.Command{Kind: &pb.Command_DropLocks_{DropLocks: &pb.Command_DropLocks{Locks: surplus}}})
 	if n := f.Stats().Locks; n != machine.KeptIdleLocks+1 || !slices.Equal(dropped, surplus) {
-		t.Errorf("got %d records and %d drops, want %d idle ones and one with a value", n, len(dropped), machine.KeptIdleLocks)
+		t.Errorf("got %d records and %d drops, want %d idle ones and one with a value",
+			n, len(dropped), machine.KeptIdleLocks)
 	}
 	for lock, want := range map[string]int64{"stored": 2, "recent": 3, "old": 6, "0": 6, "new": 6} {
 		if got := use(lock); got != want {

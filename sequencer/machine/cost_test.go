@@ -20,8 +20,8 @@ func TestS_CostOfARequest(t *testing.T) {
 		op.Mode = lease.Shared
 		return op
 	}
-	for _, c := range []struct {
-		text string
+	for _, test := range []struct {
+		name string
 		// setup returns the operations that precede the request, for size n.
 		setup    func(n int) []lease.Operation
 		request  lease.Operation
@@ -29,51 +29,59 @@ func TestS_CostOfARequest(t *testing.T) {
 		maxEdges func(n int) int
 	}{
 		{
-			"no client waits for the requester",
-			func(n int) (ops []lease.Operation) {
+			name: "no client waits for the requester",
+			setup: func(n int) (ops []lease.Operation) {
 				ops = append(ops, acquire("me", "K"))
 				for i := range n {
 					ops = append(ops, share(name("r", i), "L"))
 				}
 				return ops
 			},
-			acquire("me", "L"), func(int) int { return 0 }, func(int) int { return 0 },
+			request:  acquire("me", "L"),
+			victims:  func(int) int { return 0 },
+			maxEdges: func(int) int { return 0 },
 		},
 		{
-			"the requester holds many locks that others wait for",
-			func(n int) (ops []lease.Operation) {
+			name: "the requester holds many locks that others wait for",
+			setup: func(n int) (ops []lease.Operation) {
 				for i := range n {
 					ops = append(ops, acquire("me", name("own", i)), acquire(name("w", i), name("own", i)))
 				}
 				return append(ops, acquire("idle", "L"))
 			},
-			acquire("me", "L"), func(int) int { return 0 }, func(int) int { return 1 },
+			request:  acquire("me", "L"),
+			victims:  func(int) int { return 0 },
+			maxEdges: func(int) int { return 1 },
 		},
 		{
-			"many are ahead of the requester in the queue",
-			func(n int) (ops []lease.Operation) {
+			name: "many are ahead of the requester in the queue",
+			setup: func(n int) (ops []lease.Operation) {
 				ops = append(ops, acquire("holder", "L"), acquire("me", "K"), acquire("other", "K"))
 				for i := range n {
 					ops = append(ops, acquire(name("w", i), name("own", i)), acquire(name("w", i), "L"))
 				}
 				return ops
 			},
-			acquire("me", "L"), func(int) int { return 0 }, func(int) int { return 1 },
+			request:  acquire("me", "L"),
+			victims:  func(int) int { return 0 },
+			maxEdges: func(int) int { return 1 },
 		},
 		{
-			"the holder of the lock holds many that others wait for",
-			func(n int) (ops []lease.Operation) {
+			name: "the holder of the lock holds many that others wait for",
+			setup: func(n int) (ops []lease.Operation) {
 				ops = append(ops, acquire("holder", "L"), acquire("me", "K"), acquire("other", "K"))
 				for i := range n {
 					ops = append(ops, acquire("holder", name("own", i)), acquire(name("w", i), name("own", i)))
 				}
 				return ops
 			},
-			acquire("me", "L"), func(int) int { return 0 }, func(int) int { return 1 },
+			request:  acquire("me", "L"),
+			victims:  func(int) int { return 0 },
+			maxEdges: func(int) int { return 1 },
 		},
 		{
-			"a ring",
-			func(n int) (ops []lease.Operation) {
+			name: "a ring",
+			setup: func(n int) (ops []lease.Operation) {
 				ops = append(ops, acquire("me", "L0"))
 				for i := 1; i < n; i++ {
 					ops = append(ops, acquire(name("c", i), name("L", i)))
@@ -83,36 +91,45 @@ func TestS_CostOfARequest(t *testing.T) {
 				}
 				return append(ops, acquire("last", "L"), acquire("last", name("L", n-1)))
 			},
-			acquire("me", "L"), func(int) int { return 1 }, func(n int) int { return 5 * n },
+			request:  acquire("me", "L"),
+			victims:  func(int) int { return 1 },
+			maxEdges: func(n int) int { return 5 * n },
 		},
 		{
-			"many younger clients are between the requester and the holder",
-			func(n int) (ops []lease.Operation) {
+			name: "many younger clients are between the requester and the holder",
+			setup: func(n int) (ops []lease.Operation) {
 				ops = append(ops, acquire("holder", "L"), acquire("me", "K"))
 				for i := range n {
 					ops = append(ops, acquire(name("w", i), name("own", i)), acquire(name("w", i), "L"))
 				}
 				return append(ops, acquire("holder", "K"))
 			},
-			acquire("me", "L"), func(n int) int { return n + 1 }, func(n int) int { return 5 * n },
+			request:  acquire("me", "L"),
+			victims:  func(n int) int { return n + 1 },
+			maxEdges: func(n int) int { return 5 * n },
 		},
 		{
-			"many readers of whom one is on the cycle",
-			func(n int) (ops []lease.Operation) {
+			name: "many readers of whom one is on the cycle",
+			setup: func(n int) (ops []lease.Operation) {
 				ops = append(ops, acquire("me", "K"))
 				for i := range n {
-					ops = append(ops, share(name("r", i), "L"), acquire(name("r", i), name("own", i)), acquire(name("w", i), name("own", i)))
+					reader := name("r", i)
+					own := name("own", i)
+					ops = append(ops, share(reader, "L"), acquire(reader, own), acquire(name("w", i), own))
 				}
 				return append(ops, acquire("r0", "K"))
 			},
-			acquire("me", "L"), func(int) int { return 1 }, func(n int) int { return 2 * n },
+			request:  acquire("me", "L"),
+			victims:  func(int) int { return 1 },
+			maxEdges: func(n int) int { return 2 * n },
 		},
 	} {
-		t.Run(c.text, func(t *testing.T) {
+		t.Run(test.name, func(t *testing.T) {
 			for _, n := range []int{100, LargeSize} {
-				victims, edges := edgesOf(t, c.setup(n), c.request)
-				if victims != c.victims(n) || edges > c.maxEdges(n) {
-					t.Errorf("size %d: %d victims, want %d; %d edges examined, want at most %d", n, victims, c.victims(n), edges, c.maxEdges(n))
+				victims, edges := edgesOf(t, test.setup(n), test.request)
+				if victims != test.victims(n) || edges > test.maxEdges(n) {
+					t.Errorf("size %d: %d victims, want %d; %d edges examined, want at most %d",
+						n, victims, test.victims(n), edges, test.maxEdges(n))
 				}
 			}
 		})
@@ -124,12 +141,14 @@ func edgesOf(t *testing.T, setup []lease.Operation, request lease.Operation) (vi
 	m := NewPlain()
 	var result lease.Result
 	for _, op := range setup {
-		if m.Do(&op, &result); result.Outcome == lease.Failed || len(result.Victims) > 0 {
+		m.Do(&op, &result)
+		if result.Outcome == lease.Failed || len(result.Victims) > 0 {
 			t.Fatalf("%+v: %+v", op, result)
 		}
 	}
 	before := m.Stats().Visits
-	if m.Do(&request, &result); result.Outcome == lease.Failed {
+	m.Do(&request, &result)
+	if result.Outcome == lease.Failed {
 		t.Fatal(result.Code)
 	}
 	return len(result.Victims), int(m.Stats().Visits - before)
@@ -160,11 +179,15 @@ func TestS_HoldersEnterTheGraphOnce(t *testing.T) {
 }
 
 func TestSteadyStateDoesNotAllocate(t *testing.T) {
-	m, op, result := NewPlain(), acquire("a", "L"), new(lease.Result)
+	m := NewPlain()
+	op := acquire("a", "L")
+	result := new(lease.Result)
 	allocs := testing.AllocsPerRun(100, func() {
-		for _, op.Kind = range []lease.Kind{lease.Acquire, lease.Renew, lease.Release} {
+		for _, kind := range []lease.Kind{lease.Acquire, lease.Renew, lease.Release} {
+			op.Kind = kind
 			op.At++
-			if m.Do(&op, result); result.Outcome == lease.Failed {
+			m.Do(&op, result)
+			if result.Outcome == lease.Failed {
 				t.Fatal(result.Code)
 			}
 		}

@@ -65,6 +65,7 @@ func (m *Machine) breakCycles(c *clientRecord) (aborted []string) {
 	if m.live != nil {
 		explanations = maxLiveExplained
 	}
+
 	victims := m.findVictims(c)
 	for len(victims) > 0 {
 		victim := m.clients.at(victims[0].Index)
@@ -72,10 +73,10 @@ func (m *Machine) breakCycles(c *clientRecord) (aborted []string) {
 		if m.observed() {
 			m.emitDeadlock(c, victim, len(aborted) < explanations)
 		}
-		aborted = append(aborted, victim.id.Name)
+		aborted = append(aborted, victim.info.Name)
 		joined := m.abort(victim)
 		if c.Waiting == "" {
-			break
+			break // c was aborted or has been granted the lock, so no cycle remains (D6)
 		}
 		if joined {
 			victims = m.findVictims(c)
@@ -94,7 +95,8 @@ func (m *Machine) explain(requester, victim *lease.ClientInfo) *lease.Deadlock {
 	start := slices.IndexFunc(d.Through, func(w lease.Wait) bool { return w.Waiter == victim })
 	var cycle []lease.Wait
 	size := 0
-	for len(cycle) < min(len(d.Through), maxCycleEdges) && size < maxCycleBytes {
+	maxEdges := min(len(d.Through), maxCycleEdges)
+	for len(cycle) < maxEdges && size < maxCycleBytes {
 		edge := d.Through[(start+len(cycle))%len(d.Through)]
 		cycle = append(cycle, edge)
 		size += len(edge.Lock) + wire.SessionSize(edge.Blocker)
@@ -107,18 +109,18 @@ func (m *Machine) explain(requester, victim *lease.ClientInfo) *lease.Deadlock {
 // emitDeadlock emits the deadlock event for victim, with or without its cycle (A3).
 func (m *Machine) emitDeadlock(requester, victim *clientRecord, withCycle bool) {
 	d := &lease.Deadlock{
-		Requester:   requester.id,
+		Requester:   requester.info,
 		Lock:        requester.Waiting,
-		Victim:      lease.Member{Client: victim.id},
+		Victim:      lease.Member{Client: victim.info},
 		Unexplained: true,
 	}
 	if withCycle {
-		d = m.explain(requester.id, victim.id)
+		d = m.explain(requester.info, victim.info)
 	}
 	m.emit(&lease.Event{
 		Type:   lease.EventDeadlock,
 		At:     m.now,
-		Entry:  lease.Entry{Lock: victim.Waiting, Client: victim.id},
+		Entry:  lease.Entry{Lock: victim.Waiting, Client: victim.info},
 		Detail: &lease.EventDetail{Deadlock: d},
 	})
 }
@@ -135,11 +137,11 @@ func (m *Machine) abort(victim *clientRecord) (joined bool) {
 		return joined
 	}
 	for _, held := range m.leases(victim) {
-		response := m.releaseLease(held.Lock, lockactor.Release{Client: victim.id, Cause: cause})
+		response := m.releaseLock(held.Lock, lockactor.Release{Client: victim.info, Cause: cause})
 		joined = joined || response.Joined
 	}
 	m.emitClientEvent(lease.EventClientEnded, cause, victim)
-	m.clients.remove(victim.id.Name, victim.id.Index)
+	m.clients.remove(victim.info.Name, victim.info.Index)
 	return joined
 }
 
@@ -149,5 +151,5 @@ func (m *Machine) withdraw(c *clientRecord, cause lease.Cause) (joined bool) {
 	if c.Waiting == "" {
 		return false
 	}
-	return m.releaseLease(c.Waiting, lockactor.Release{Client: c.id, Cause: cause}).Joined
+	return m.releaseLock(c.Waiting, lockactor.Release{Client: c.info, Cause: cause}).Joined
 }

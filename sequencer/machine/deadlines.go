@@ -26,7 +26,7 @@ type deadline struct {
 // set sets the deadline of index. A deadline of [lease.Never] cancels it.
 func (d *deadlines) set(index int, at lease.Instant) {
 	for index >= len(d.byIndex) {
-		d.byIndex = append(d.byIndex, deadline{lease.Never, -1})
+		d.byIndex = append(d.byIndex, deadline{at: lease.Never, position: -1})
 	}
 	previous := d.byIndex[index]
 	d.byIndex[index].at = at
@@ -42,7 +42,8 @@ func (d *deadlines) set(index int, at lease.Instant) {
 	}
 }
 
-// due reports whether a deadline is at or before now.
+// due reports whether a deadline is at or before now. It corrects the outdated entries at the top
+// of the heap on the way.
 func (d *deadlines) due(now lease.Instant) bool {
 	for len(d.heap) > 0 && d.heap[0].at <= now {
 		top := d.heap[0]
@@ -73,6 +74,8 @@ func (d *deadlines) earliest(n int) []int {
 		popped = append(popped, d.heap[0])
 		d.pop()
 	}
+
+	// A heap reveals its order only by popping, so put the deadlines back.
 	indexes := make([]int, len(popped))
 	for i, e := range popped {
 		d.set(e.index, e.at)
@@ -89,14 +92,19 @@ func (d *deadlines) pop() int {
 	if len(d.heap) > 0 {
 		d.down(last)
 	}
-	d.byIndex[index] = deadline{lease.Never, -1}
+	d.byIndex[index] = deadline{at: lease.Never, position: -1}
 	return index
 }
 
 // up replaces the entry at position i with the earlier entry e.
 func (d *deadlines) up(i int, e heapEntry) {
-	for ; i > 0 && e.at < d.heap[(i-1)/2].at; i = (i - 1) / 2 {
-		d.put(i, d.heap[(i-1)/2])
+	for i > 0 {
+		parent := (i - 1) / 2
+		if e.at >= d.heap[parent].at {
+			break
+		}
+		d.put(i, d.heap[parent])
+		i = parent
 	}
 	d.put(i, e)
 }

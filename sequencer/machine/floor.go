@@ -72,7 +72,7 @@ func (m *Machine) Recover(floor lease.Token) {
 	// No queue advances before it is empty, so no request from the backup is granted.
 	for c := range m.clients.all {
 		if c.Waiting != "" {
-			m.releaseLease(c.Waiting, lockactor.Release{Client: c.id, Cause: lease.CauseRevoked, DeferAdvance: true})
+			m.releaseLock(c.Waiting, lockactor.Release{Client: c.info, Cause: lease.CauseRevoked, DeferAdvance: true})
 		}
 	}
 	for c := range m.clients.all {

@@ -43,6 +43,7 @@ func (m *Machine) MoveTo(host Host) {
 	m.host = host
 	m.graph.actor.Stop()
 	m.graph.actor = host.SpawnGraph()
+
 	for l := range m.locks.all {
 		if l.actor == nil {
 			continue
@@ -55,6 +56,7 @@ func (m *Machine) MoveTo(host Host) {
 			m.addToGraph(l)
 		}
 	}
+
 	for c := range m.clients.all {
 		if c.actor == nil {
 			continue
@@ -146,12 +148,12 @@ func (a *inlineLock) Ask(request any) (any, error) {
 func (a *inlineLock) Stop() {}
 
 type inlineClient struct {
-	host   *inlineHost
-	client clientactor.ClientState
+	host  *inlineHost
+	state clientactor.ClientState
 }
 
 func (a *inlineClient) Ask(request any) (any, error) {
-	return a.client.Handle(request, &a.host.clientResponse)
+	return a.state.Handle(request, &a.host.clientResponse)
 }
 func (a *inlineClient) Stop() {}
 

@@ -77,7 +77,10 @@ func newSessionIndex() sessionIndex {
 		}
 		return byName(a, b)
 	}
-	return sessionIndex{btree.NewG(btreeDegree, byName), btree.NewG(btreeDegree, byUser)}
+	return sessionIndex{
+		byName: btree.NewG(btreeDegree, byName),
+		byUser: btree.NewG(btreeDegree, byUser),
+	}
 }
 
 // update reclassifies a lock that was used at the given instant.
@@ -92,6 +95,7 @@ func (x *lockIndex) update(l *lockRecord, usedAt lease.Instant) {
 			x.queues.ReplaceOrInsert(queueKey{l.Waiters, l.name})
 		}
 	}
+
 	if l.droppable != nil {
 		x.droppable.Remove(l.droppable)
 		l.droppable = nil
@@ -119,7 +123,8 @@ func (m *Machine) HasSurplusLocks() bool {
 // used first. [Machine.HasSurplusLocks] must be true.
 func (m *Machine) SurplusLocks() []string {
 	droppable := m.live.locks.droppable
-	names := make([]string, min(droppable.Len()-keptIdleLocks, maxDrop))
+	surplus := droppable.Len() - keptIdleLocks
+	names := make([]string, min(surplus, maxDrop))
 	e := droppable.Front()
 	for i := range names {
 		names[i] = e.Value.(*lockRecord).name

@@ -16,7 +16,8 @@ func init() { LargeSize = 10_000 }
 
 // Quotas count only the current state, so a lock or session must release memory when it shrinks.
 func TestMemoryFollowsLiveState(t *testing.T) {
-	const peak, rounds = 500, 40
+	const peak = 500
+	const rounds = 40
 	m := NewLive()
 	seq := 0
 	apply := func(format string, args ...any) {

@@ -55,12 +55,14 @@ func (m *Machine) Apply(cmd *pb.Command) *pb.Response {
 		return request.Invalid("time", "must be at most 2^62").Response()
 	}
 	m.Advance(lease.Instant(cmd.GetTime()))
+
 	switch kind := cmd.GetKind().(type) {
 	case *pb.Command_Request:
 		return m.applyRequest(kind.Request, cmd.NewSessionId)
 	case *pb.Command_Tick_:
 		if wall := kind.Tick.GetWallTime(); wall.IsValid() {
-			m.live.epoch = new(wall.AsTime().Add(-time.Duration(m.now)))
+			epoch := wall.AsTime().Add(-time.Duration(m.now))
+			m.live.epoch = &epoch
 		}
 	case *pb.Command_DropLocks_:
 		m.dropLocks(kind.DropLocks.GetLocks())
@@ -83,7 +85,8 @@ func (m *Machine) Apply(cmd *pb.Command) *pb.Response {
 // ApplyWithEvents is like [Machine.Apply], but also returns all the events that the command causes.
 // It does not call the observer.
 func (m *Machine) ApplyWithEvents(cmd *pb.Command) (resp *pb.Response, events []*pb.Event) {
-	defer m.Observe(m.observer)
+	previous := m.observer
+	defer m.Observe(previous)
 	m.Observe(Observer{Event: func(e *lease.Event) {
 		events = append(events, wire.Event(e, m.live.revision, m.live.epoch))
 	}})
@@ -156,6 +159,7 @@ func (m *Machine) changeStore(lock, key string, token lease.Token, command any) 
 	if m.locks.get(lock) == nil && token < m.floor {
 		return nil, m.rejectWrite(l, key, token)
 	}
+
 	l = m.ensureLock(lock)
 	response := m.commandLock(l, command)
 	if !response.OK {
@@ -183,6 +187,7 @@ func (m *Machine) dropLocks(names []string) {
 		if l == nil || l.droppable == nil {
 			continue
 		}
+		// A new record starts at the floor, so the lock's tokens cannot repeat.
 		m.floor = max(m.floor, l.LastToken)
 		m.live.locks.droppable.Remove(l.droppable)
 		m.locks.remove(name, l.index)

@@ -66,7 +66,7 @@ func (l *lockRecord) idleState() lockactor.State {
 
 // A clientRecord is what the machine knows about a client.
 type clientRecord struct {
-	id                  *lease.ClientInfo
+	info                *lease.ClientInfo
 	clientactor.Summary       // from the latest response
 	actor               Actor // nil while the client is idle
 }
@@ -166,6 +166,7 @@ func (m *Machine) ensureLock(name string) *lockRecord {
 	if l := m.locks.get(name); l != nil {
 		return l
 	}
+	// The name may point into a large buffer, which the record must not keep alive.
 	l := m.newLock(strings.Clone(name))
 	l.index = m.locks.add(l.name, l)
 	return l
@@ -179,9 +180,9 @@ func (m *Machine) newLock(name string) *lockRecord {
 	}
 }
 
-func (m *Machine) addClient(key string, id *lease.ClientInfo) *clientRecord {
-	c := &clientRecord{id: id}
-	id.Index = m.clients.add(key, c)
+func (m *Machine) addClient(key string, info *lease.ClientInfo) *clientRecord {
+	c := &clientRecord{info: info}
+	info.Index = m.clients.add(key, c)
 	return c
 }
 
@@ -202,10 +203,7 @@ func (m *Machine) emit(e *lease.Event) {
 		m.trackWait(e)
 		m.describeExpiry(e)
 	}
-	switch e.Type {
-	case lease.EventWriteRejected, lease.EventMinHoldStarted, lease.EventMinHoldEnded:
-		// A write has no client, and a minimum hold may outlive its session.
-	default:
+	if concernsClient(e.Type) {
 		m.notifyClient(e)
 	}
 	if m.live != nil {
@@ -218,6 +216,16 @@ func (m *Machine) emit(e *lease.Event) {
 	if m.observer.Event != nil {
 		m.observer.Event(e)
 	}
+}
+
+// concernsClient reports whether an event of type t must be delivered to a client actor. A write
+// has no client, and a minimum hold may outlive its session.
+func concernsClient(t lease.EventType) bool {
+	switch t {
+	case lease.EventWriteRejected, lease.EventMinHoldStarted, lease.EventMinHoldEnded:
+		return false
+	}
+	return true
 }
 
 // trackWait keeps m.queuedSince up to date.
@@ -245,7 +253,7 @@ func (m *Machine) describeExpiry(e *lease.Event) {
 
 // emitClientEvent emits an event that concerns no particular lock.
 func (m *Machine) emitClientEvent(t lease.EventType, cause lease.Cause, c *clientRecord) {
-	m.emit(&lease.Event{Type: t, Cause: cause, At: m.now, Entry: lease.Entry{Client: c.id}})
+	m.emit(&lease.Event{Type: t, Cause: cause, At: m.now, Entry: lease.Entry{Client: c.info}})
 }
 
 // observed reports whether events are visible outside the machine. If not, their order within an
@@ -264,19 +272,34 @@ func (m *Machine) Advance(now lease.Instant) {
 	}
 	for m.lockDeadlines.due(now) || m.sessionDeadlines.due(now) {
 		m.now = m.NextDeadline()
-		var sessions []*clientRecord
-		for m.sessionDeadlines.due(m.now) {
-			sessions = append(sessions, m.clients.at(m.sessionDeadlines.pop()))
-		}
-		slices.SortFunc(sessions, func(a, b *clientRecord) int { return cmp.Compare(a.id.Age, b.id.Age) })
-		m.dueLocks = m.dueLocks[:0]
-		for m.lockDeadlines.due(m.now) {
-			m.dueLocks = append(m.dueLocks, m.locks.at(m.lockDeadlines.pop()))
-		}
-		m.sortLocks(m.dueLocks)
-		m.end(sessions, lease.CauseSessionExpired, m.dueLocks)
+		sessions := m.popDueSessions()
+		locks := m.popDueLocks()
+		m.end(sessions, lease.CauseSessionExpired, locks)
 	}
 	m.now = now
+}
+
+// popDueSessions removes the session deadlines that have arrived, and returns their sessions. It
+// sorts them by age, because the order of equal deadlines in the heap differs between replicas.
+func (m *Machine) popDueSessions() []*clientRecord {
+	var sessions []*clientRecord
+	for m.sessionDeadlines.due(m.now) {
+		index := m.sessionDeadlines.pop()
+		sessions = append(sessions, m.clients.at(index))
+	}
+	slices.SortFunc(sessions, func(a, b *clientRecord) int { return cmp.Compare(a.info.Age, b.info.Age) })
+	return sessions
+}
+
+// popDueLocks is like popDueSessions for locks. The result is valid until the next call.
+func (m *Machine) popDueLocks() []*lockRecord {
+	m.dueLocks = m.dueLocks[:0]
+	for m.lockDeadlines.due(m.now) {
+		index := m.lockDeadlines.pop()
+		m.dueLocks = append(m.dueLocks, m.locks.at(index))
+	}
+	m.sortLocks(m.dueLocks)
+	return m.dueLocks
 }
 
 // end ends the given sessions and expires the leases and minimum holds that are due on the given
@@ -285,14 +308,16 @@ func (m *Machine) Advance(now lease.Instant) {
 func (m *Machine) end(sessions []*clientRecord, cause lease.Cause, due []*lockRecord) {
 	changed := make([]*lockRecord, 0, 8) // the locks whose queues may advance
 	release := func(c *clientRecord, lock string) {
-		m.releaseLease(lock, lockactor.Release{Client: c.id, Cause: cause, DeferAdvance: true})
+		m.releaseLock(lock, lockactor.Release{Client: c.info, Cause: cause, DeferAdvance: true})
 		changed = append(changed, m.locks.get(lock))
 	}
+
 	for _, c := range sessions {
 		if c.Waiting != "" {
 			release(c, c.Waiting)
 		}
 	}
+
 	for _, l := range due {
 		m.expireLeases(l)
 		changed = append(changed, l)

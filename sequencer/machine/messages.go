@@ -50,7 +50,7 @@ func ask[Response any](name fmt.Stringer, to Actor, request any) Response {
 }
 
 func (l *lockRecord) String() string   { return fmt.Sprintf("actor of lock %q", l.name) }
-func (c *clientRecord) String() string { return fmt.Sprintf("actor of client %q", c.id.Name) }
+func (c *clientRecord) String() string { return fmt.Sprintf("actor of client %q", c.info.Name) }
 func (*graphRecord) String() string    { return "deadlock actor" }
 
 // commandLock sends a command to a lock, and passes the changes on; see lockChanged. The response
@@ -110,7 +110,7 @@ func (m *Machine) unloadLock(l *lockRecord) {
 }
 
 func (m *Machine) acquireLock(l *lockRecord, c *clientRecord, o lease.Options) *lockactor.Response {
-	m.outbox.acquire = lockactor.Acquire{Now: m.now, Client: c.id, Options: o}
+	m.outbox.acquire = lockactor.Acquire{Now: m.now, Client: c.info, Options: o}
 	return m.commandLock(l, &m.outbox.acquire)
 }
 
@@ -118,24 +118,25 @@ func (m *Machine) acquireLock(l *lockRecord, c *clientRecord, o lease.Options) *
 func (m *Machine) renewLease(lock string, cmd lockactor.Renew) *lockactor.Response {
 	cmd.Now = m.now
 	m.outbox.renew = cmd
-	return m.changeLease(lock, &m.outbox.renew)
+	return m.changeEntry(lock, &m.outbox.renew)
 }
 
-// releaseLease sends cmd to the named lock, at the current instant.
-func (m *Machine) releaseLease(lock string, cmd lockactor.Release) *lockactor.Response {
+// releaseLock sends cmd to the named lock, at the current instant. It ends a lease or withdraws a
+// queued request.
+func (m *Machine) releaseLock(lock string, cmd lockactor.Release) *lockactor.Response {
 	cmd.Now = m.now
 	m.outbox.release = cmd
-	return m.changeLease(lock, &m.outbox.release)
+	return m.changeEntry(lock, &m.outbox.release)
 }
 
 // revokeLease freezes a lease at its current expiry, so that keepalives no longer extend it (N9).
 func (m *Machine) revokeLease(c *clientRecord, lock string, cause lease.Cause) {
-	m.changeLease(lock, &lockactor.Revoke{Now: m.now, Client: c.id, Deadline: c.Session.Deadline, Cause: cause})
+	m.changeEntry(lock, &lockactor.Revoke{Now: m.now, Client: c.info, Deadline: c.Session.Deadline, Cause: cause})
 }
 
-// changeLease sends a command about a lease or request to the named lock. If the lock has no
+// changeEntry sends a command about a lease or request to the named lock. If the lock has no
 // record, the command fails without creating one.
-func (m *Machine) changeLease(lock string, command any) *lockactor.Response {
+func (m *Machine) changeEntry(lock string, command any) *lockactor.Response {
 	l := m.locks.get(lock)
 	if l == nil {
 		return new(lockactor.Response)
@@ -220,7 +221,7 @@ func (m *Machine) sendToClient(c *clientRecord, command any) (clientactor.Verdic
 	response := result.(*clientactor.Response)
 	c.Summary = response.Summary
 	if c.Session != nil {
-		m.sessionDeadlines.set(c.id.Index, c.Session.Deadline)
+		m.sessionDeadlines.set(c.info.Index, c.Session.Deadline)
 	}
 	if !c.InUse() {
 		m.idleClientActors.put(c.actor)
@@ -286,7 +287,7 @@ func (m *Machine) removeFromGraph(l *lockRecord) {
 
 // findVictims returns the clients to abort because c has joined a queue, in abort order.
 func (m *Machine) findVictims(c *clientRecord) []*lease.ClientInfo {
-	m.outbox.findVictims = deadlock.FindVictims{Requester: c.id}
+	m.outbox.findVictims = deadlock.FindVictims{Requester: c.info}
 	return m.commandGraph(&m.outbox.findVictims).Victims
 }
 

@@ -62,6 +62,7 @@ func (m *Machine) doAcquire(op *lease.Operation) lease.Result {
 	if m.isBusy(c, op.Lock) {
 		return failure(lease.ClientBusy)
 	}
+
 	l := m.ensureLock(op.Lock)
 	response := m.acquireLock(l, c, lease.Options{Mode: op.Mode, TTL: op.TTL})
 	if e := &response.Events[0]; e.Type == lease.EventGranted {
@@ -71,6 +72,7 @@ func (m *Machine) doAcquire(op *lease.Operation) lease.Result {
 	// The result describes the request after all aborts (D7).
 	victims := m.breakCycles(c)
 	if c.Waiting != "" {
+		// The request is still the last in its queue.
 		return lease.Result{Outcome: lease.Queued, Position: l.Waiters, Victims: victims}
 	}
 	if held := m.leaseOf(c, l.name); held != nil {
@@ -85,7 +87,7 @@ func (m *Machine) doRenew(op *lease.Operation) lease.Result {
 	if c == nil {
 		return failure(lease.NotHolder)
 	}
-	response := m.renewLease(op.Lock, lockactor.Renew{Client: c.id, Deadline: m.now.Add(op.TTL)})
+	response := m.renewLease(op.Lock, lockactor.Renew{Client: c.info, Deadline: m.now.Add(op.TTL)})
 	if !response.OK {
 		return failure(lease.NotHolder)
 	}
@@ -99,7 +101,7 @@ func (m *Machine) doRelease(op *lease.Operation) lease.Result {
 	if c == nil {
 		return failure(lease.NotHolder)
 	}
-	response := m.releaseLease(op.Lock, lockactor.Release{Client: c.id, Cause: lease.CauseReleased})
+	response := m.releaseLock(op.Lock, lockactor.Release{Client: c.info, Cause: lease.CauseReleased})
 	if !response.OK {
 		return failure(lease.NotHolder)
 	}
@@ -131,10 +133,10 @@ func (m *Machine) status(client string) lease.Result {
 	if c == nil {
 		return result // C3
 	}
-	result.Age = c.id.Age
+	result.Age = c.info.Age
 	result.Leases = m.leases(c)
 	if c.Waiting != "" {
-		result.Queue = []lease.Entry{{Lock: c.Waiting, Client: c.id}}
+		result.Queue = []lease.Entry{{Lock: c.Waiting, Client: c.info}}
 	}
 	return result
 }

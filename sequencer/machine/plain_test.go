@@ -11,8 +11,10 @@ func TestPlainLogFencesStaleWriter(t *testing.T) {
 	m := NewPlain()
 	do := func(op lease.Operation, want string) (result lease.Result) {
 		t.Helper()
-		op.Lock, op.Key = "L", "k"
-		if m.Do(&op, &result); result.Label() != want {
+		op.Lock = "L"
+		op.Key = "k"
+		m.Do(&op, &result)
+		if result.Label() != want {
 			t.Fatalf("%+v: got %q, want %q", op, result.Label(), want)
 		}
 		return result
@@ -20,13 +22,16 @@ func TestPlainLogFencesStaleWriter(t *testing.T) {
 	do(lease.Operation{Kind: lease.Acquire, Client: "a", TTL: 30e9}, "granted")
 	do(lease.Operation{Kind: lease.Acquire, Client: "b", TTL: 20e9}, "queued")
 	r := do(lease.Operation{Kind: lease.Inspect}, "other")
-	if len(r.Leases) != 1 || r.Leases[0].Client.Name != "a" || len(r.Queue) != 1 || r.Queue[0].Client.Name != "b" {
+	heldByA := len(r.Leases) == 1 && r.Leases[0].Client.Name == "a"
+	awaitedByB := len(r.Queue) == 1 && r.Queue[0].Client.Name == "b"
+	if !heldByA || !awaitedByB {
 		t.Errorf("got holders %+v and queue %+v, want a and b", r.Leases, r.Queue)
 	}
 
 	do(lease.Operation{Kind: lease.Renew, At: 30e9, Client: "a", TTL: 30e9}, "error: not holder")
 	r = do(lease.Operation{Kind: lease.Status, Client: "b"}, "other")
-	if r.Age != 2 || len(r.Leases) != 1 || r.Leases[0].Token != 2 || r.Leases[0].Deadline != 50e9 {
+	tookOver := len(r.Leases) == 1 && r.Leases[0].Token == 2 && r.Leases[0].Deadline == 50e9
+	if r.Age != 2 || !tookOver {
 		t.Errorf("got age %d and leases %+v, want age 2 and token 2 until 50 s", r.Age, r.Leases)
 	}
 	do(lease.Operation{Kind: lease.Write, Value: "new", Token: 2}, "ok")

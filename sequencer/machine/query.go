@@ -76,6 +76,7 @@ func (v view) getSession(req *pb.GetSessionRequest) *pb.Response {
 		return err.Response()
 	}
 	resp := &pb.GetSessionResponse{Session: v.session(c, math.MaxInt), Revision: v.revision()}
+
 	var queues []queueKey
 	for _, held := range resp.Session.Leases {
 		if n := v.m.peekLock(held.Lock).Waiters; n > 0 {
@@ -83,12 +84,13 @@ func (v view) getSession(req *pb.GetSessionRequest) *pb.Response {
 		}
 	}
 	slices.SortStableFunc(queues, func(a, b queueKey) int { return b.waiters - a.waiters })
-	p := wire.Page[*pb.Lock]{MaxItems: MaxSummaryItems}
-	for i := 0; i < len(queues) && !p.Full(); i++ {
-		p.Add(v.lock(queues[i].lock, MaxSummaryItems))
+	page := wire.Page[*pb.Lock]{MaxItems: MaxSummaryItems}
+	for i := 0; i < len(queues) && !page.Full(); i++ {
+		page.Add(v.lock(queues[i].lock, MaxSummaryItems))
 	}
-	resp.Contended = p.Items
+	resp.Contended = page.Items
 	resp.ContendedCount = uint32(len(queues))
+
 	if req.Blocked {
 		resp.Blocked, resp.BlockedTruncated = v.blockedBy(c)
 	}
@@ -98,13 +100,13 @@ func (v view) getSession(req *pb.GetSessionRequest) *pb.Response {
 // blockedBy returns a page of the sessions that wait for root, directly or through other sessions.
 // The leases that it examines count against the size of the page.
 func (v view) blockedBy(root *clientRecord) (blocked []*pb.GetSessionResponse_Blocked, truncated bool) {
-	var p wire.Page[*pb.GetSessionResponse_Blocked]
+	var page wire.Page[*pb.GetSessionResponse_Blocked]
 	// A session waits for only one lock, so visiting each lock once lists each session once.
 	seen := make(map[*lockRecord]bool)
 	for pending := []*clientRecord{root}; len(pending) > 0; pending = pending[1:] {
 		holder := pending[0]
-		if holder.Leases > 0 && p.Full() {
-			return p.Items, true
+		if holder.Leases > 0 && page.Full() {
+			return page.Items, true
 		}
 		for _, held := range v.visibleLeases(holder) {
 			l := v.m.peekLock(held.Lock)
@@ -112,22 +114,26 @@ func (v view) blockedBy(root *clientRecord) (blocked []*pb.GetSessionResponse_Bl
 				continue
 			}
 			seen[l] = true
-			d := v.m.describeLock(l, lockactor.Describe{MaxWaiters: wire.MaxPageItems - len(p.Items)})
+			d := v.m.describeLock(l, lockactor.Describe{MaxWaiters: wire.MaxPageItems - len(page.Items)})
 			for i := range l.Waiters {
-				if p.Full() {
-					return p.Items, true
+				if page.Full() {
+					return page.Items, true
 				}
 				w := &d.Waiters[i]
-				p.Add(&pb.GetSessionResponse_Blocked{Waiter: v.waiter(w, i+1), Lock: l.name, Holder: wire.Session(holder.id)})
+				page.Add(&pb.GetSessionResponse_Blocked{
+					Waiter: v.waiter(w, i+1),
+					Lock:   l.name,
+					Holder: wire.Session(holder.info),
+				})
 				pending = append(pending, v.m.clients.at(w.Client.Index))
 			}
 		}
 		// GetSession examines the leases of root in any case.
 		if holder != root {
-			p.Bytes += holder.Leases * wire.ExaminedItemBytes
+			page.Bytes += holder.Leases * wire.ExaminedItemBytes
 		}
 	}
-	return p.Items, false
+	return page.Items, false
 }
 
 // listLocks returns a page of locks. The cursor is the name of the page's first lock.
@@ -137,26 +143,28 @@ func (v view) listLocks(req *pb.ListLocksRequest) *pb.Response {
 		names = v.m.live.locks.contended
 	}
 	resp := &pb.ListLocksResponse{Revision: v.revision()}
-	p := wire.Page[*pb.Lock]{MaxItems: req.GetPageSize()}
+	page := wire.Page[*pb.Lock]{MaxItems: req.GetPageSize()}
 	for _, prefix := range v.user.Visible(req.GetPrefix()) {
 		names.AscendGreaterOrEqual(max(prefix, req.GetCursor()), func(name string) bool {
 			if !strings.HasPrefix(name, prefix) || resp.NextCursor != "" {
 				return false
 			}
-			if p.Full() {
+			if page.Full() {
 				resp.NextCursor = name
 				return false
 			}
+
+			// A lock that does not match also fills the page, which bounds the work of one query.
 			costBefore := v.m.queryCost
 			matches := v.lockMatches(req, name)
-			p.Bytes += v.m.queryCost - costBefore
+			page.Bytes += v.m.queryCost - costBefore
 			if matches {
-				p.Add(v.lock(name, MaxSummaryItems))
+				page.Add(v.lock(name, MaxSummaryItems))
 			}
 			return true
 		})
 	}
-	resp.Locks = p.Items
+	resp.Locks = page.Items
 	return &pb.Response{Result: &pb.Response_ListLocks{ListLocks: resp}}
 }
 
@@ -170,9 +178,11 @@ func (v view) lockMatches(req *pb.ListLocksRequest, name string) bool {
 	if req.GetHost() == "" {
 		return true
 	}
-	d := v.m.describeLock(v.m.peekLock(name), lockactor.Describe{MaxHolders: wire.MaxPageItems, MaxWaiters: wire.MaxPageItems})
+
+	l := v.m.peekLock(name)
+	d := v.m.describeLock(l, lockactor.Describe{MaxHolders: wire.MaxPageItems, MaxWaiters: wire.MaxPageItems})
 	v.m.queryCost += (len(d.Holders) + len(d.Waiters)) * wire.ExaminedItemBytes
-	onHost := func(l lease.Entry) bool { return l.Client.Metadata[pb.MetadataHost] == req.Host }
+	onHost := func(e lease.Entry) bool { return e.Client.Metadata[pb.MetadataHost] == req.Host }
 	if d.MinHold != nil && onHost(*d.MinHold) {
 		return true
 	}
@@ -186,48 +196,52 @@ func (v view) listSessions(req *pb.ListSessionsRequest) *pb.Response {
 		number, name, _ := strings.Cut(req.Cursor, "/")
 		age, err := strconv.ParseInt(number, 10, 64)
 		if err != nil || !strings.HasPrefix(name, req.Prefix) {
-			return request.Invalid("cursor", "must be the next_cursor of an earlier page with the same prefix").Response()
+			invalid := request.Invalid("cursor", "must be the next_cursor of an earlier page with the same prefix")
+			return invalid.Response()
 		}
 		start.Name = name
 		start.Age = lease.Age(age)
 	}
+
 	sessions := v.m.live.sessions.byUser
 	seesAll := v.sees("")
 	if seesAll {
 		sessions = v.m.live.sessions.byName
 	}
+
 	resp := &pb.ListSessionsResponse{Revision: v.revision()}
-	p := wire.Page[*pb.Session]{MaxItems: req.GetPageSize()}
-	sessions.AscendGreaterOrEqual(start, func(id *lease.ClientInfo) bool {
-		visible := seesAll || id.User == v.user.Name
-		if !visible || !strings.HasPrefix(id.Name, req.GetPrefix()) {
+	page := wire.Page[*pb.Session]{MaxItems: req.GetPageSize()}
+	sessions.AscendGreaterOrEqual(start, func(info *lease.ClientInfo) bool {
+		visible := seesAll || info.User == v.user.Name
+		if !visible || !strings.HasPrefix(info.Name, req.GetPrefix()) {
 			return false
 		}
-		if p.Full() {
-			resp.NextCursor = fmt.Sprintf("%d/%s", id.Age, id.Name)
+		if page.Full() {
+			resp.NextCursor = fmt.Sprintf("%d/%s", info.Age, info.Name)
 			return false
 		}
-		c := v.m.clients.at(id.Index)
+
+		c := v.m.clients.at(info.Index)
 		costBefore := v.m.queryCost
 		if !v.sessionMatches(req, c) {
 			v.m.queryCost += wire.ExaminedItemBytes
-			p.Bytes += v.m.queryCost - costBefore
+			page.Bytes += v.m.queryCost - costBefore
 			return true
 		}
-		p.Add(v.session(c, MaxSummaryItems))
-		p.Bytes += c.Leases * wire.ExaminedItemBytes
+		page.Add(v.session(c, MaxSummaryItems))
+		page.Bytes += c.Leases * wire.ExaminedItemBytes
 		return true
 	})
-	resp.Sessions = p.Items
+	resp.Sessions = page.Items
 	return &pb.Response{Result: &pb.Response_ListSessions{ListSessions: resp}}
 }
 
 // sessionMatches reports whether a session passes the filters of req.
 func (v view) sessionMatches(req *pb.ListSessionsRequest, c *clientRecord) bool {
-	if !strings.Contains(c.id.Name, req.GetContains()) {
+	if !strings.Contains(c.info.Name, req.GetContains()) {
 		return false
 	}
-	if req.GetHost() != "" && c.id.Metadata[pb.MetadataHost] != req.Host {
+	if req.GetHost() != "" && c.info.Metadata[pb.MetadataHost] != req.Host {
 		return false
 	}
 	return req.GetState() == pb.ListSessionsRequest_STATE_UNSPECIFIED || req.State == v.sessionState(c)
@@ -237,7 +251,11 @@ func (v view) sessionState(c *clientRecord) pb.ListSessionsRequest_State {
 	if c.Waiting != "" {
 		return pb.ListSessionsRequest_STATE_WAITING
 	}
-	if c.Leases > 0 && (v.sees("") || len(v.visibleLeases(c)) > 0) {
+	if c.Leases == 0 {
+		return pb.ListSessionsRequest_STATE_IDLE
+	}
+	// Listing the leases costs a message, which a user who sees every lock does not need.
+	if v.sees("") || len(v.visibleLeases(c)) > 0 {
 		return pb.ListSessionsRequest_STATE_HOLDING
 	}
 	return pb.ListSessionsRequest_STATE_IDLE
@@ -248,7 +266,7 @@ func (v view) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
 		return err.Response()
 	}
 	resp := &pb.GetWaitChainResponse{Revision: v.revision()}
-	p := wire.Page[*pb.GetWaitChainResponse_Link]{MaxItems: maxChainLinks}
+	page := wire.Page[*pb.GetWaitChainResponse_Link]{MaxItems: maxChainLinks}
 	seen := make(map[*clientRecord]bool)
 	for queue := []string{req.SessionId}; len(queue) > 0; queue = queue[1:] {
 		c := v.m.clients.get(queue[0])
@@ -256,25 +274,27 @@ func (v view) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
 			continue
 		}
 		seen[c] = true
-		if p.Full() {
+		if page.Full() {
 			resp.Truncated = true
 			resp.ContinuesAt = append(resp.ContinuesAt, queue[0])
 			continue
 		}
 		if !v.sees(c.Waiting) {
-			waiter := &pb.Waiter{Session: wire.Session(c.id)}
-			p.Add(&pb.GetWaitChainResponse_Link{Waiter: waiter, Lock: &pb.Lock{Name: access.Redacted}})
+			waiter := &pb.Waiter{Session: wire.Session(c.info)}
+			page.Add(&pb.GetWaitChainResponse_Link{Waiter: waiter, Lock: &pb.Lock{Name: access.Redacted}})
 			continue
 		}
+
 		l := v.m.peekLock(c.Waiting)
-		d := v.m.describeLock(l, lockactor.Describe{MaxHolders: MaxSummaryItems, MaxWaiters: MaxSummaryItems, Waiter: c.id})
+		query := lockactor.Describe{MaxHolders: MaxSummaryItems, MaxWaiters: MaxSummaryItems, Waiter: c.info}
+		d := v.m.describeLock(l, query)
 		link := &pb.GetWaitChainResponse_Link{Waiter: v.waiter(d.Request, d.Position), Lock: v.describedLock(l, d)}
-		p.Add(link)
+		page.Add(link)
 		resp.Truncated = resp.Truncated || l.Holders > MaxSummaryItems
 		for _, h := range link.Lock.Holders {
 			queue = append(queue, h.Session.Id)
 		}
 	}
-	resp.Links = p.Items
+	resp.Links = page.Items
 	return &pb.Response{Result: &pb.Response_GetWaitChain{GetWaitChain: resp}}
 }

@@ -40,7 +40,8 @@ func TestA6_GetSessionListsWhatItBlocks(t *testing.T) {
 		f.Acquire(fmt.Sprint("more", i), "team/C")
 	}
 	if resp := get(access.Local()); len(resp.Blocked) != wire.MaxPageItems || !resp.BlockedTruncated {
-		t.Errorf("got %d sessions and truncated=%v, want a full page and true", len(resp.Blocked), resp.BlockedTruncated)
+		t.Errorf("got %d sessions and truncated=%v, want a full page and true",
+			len(resp.Blocked), resp.BlockedTruncated)
 	}
 }
 
@@ -69,11 +70,13 @@ func TestS_FilteredListsExamineABoundedPage(t *testing.T) {
 	machinetest.WantLines(t, lockPage.Locks, (*pb.Lock).GetName)
 	lockPage = locks(&pb.ListLocksRequest{Contains: "needle", Cursor: lockPage.NextCursor}, access.Local())
 	machinetest.WantLines(t, lockPage.Locks, (*pb.Lock).GetName, "team/the-needle")
-	if page := locks(&pb.ListLocksRequest{Host: "nowhere"}, access.Local()); page.Locks != nil || page.NextCursor == "" {
-		t.Errorf("got %d locks and the cursor %q, want none and a cursor", len(page.Locks), page.NextCursor)
+	lockPage = locks(&pb.ListLocksRequest{Host: "nowhere"}, access.Local())
+	if lockPage.Locks != nil || lockPage.NextCursor == "" {
+		t.Errorf("got %d locks and the cursor %q, want none and a cursor", len(lockPage.Locks), lockPage.NextCursor)
 	}
-	if page := locks(&pb.ListLocksRequest{Contains: "lock"}, teamViewer); page.Locks != nil || page.NextCursor != "" {
-		t.Errorf("a user with one prefix got %v", page)
+	lockPage = locks(&pb.ListLocksRequest{Contains: "lock"}, teamViewer)
+	if lockPage.Locks != nil || lockPage.NextCursor != "" {
+		t.Errorf("a user with one prefix got %v", lockPage)
 	}
 
 	nameOf := func(s *pb.Session) string { return s.Info.Name }

@@ -18,10 +18,11 @@ func (v view) sees(lock string) bool { return v.user.Has(access.RoleViewer, lock
 // their own sessions, and those that hold or await a lock that is visible to them.
 func (v view) visibleSession(id string) (*clientRecord, *pb.Error) {
 	c := v.m.clients.get(id)
-	switch {
-	case c == nil:
+	if c == nil {
 		return nil, sessionNotFound(id)
-	case c.id.User == v.user.Name || v.sees(c.Waiting) || len(v.visibleLeases(c)) > 0:
+	}
+	isOwner := c.info.User == v.user.Name
+	if isOwner || v.sees(c.Waiting) || len(v.visibleLeases(c)) > 0 {
 		return c, nil
 	}
 	return nil, notOwner(id)

@@ -47,6 +47,7 @@ func (r *restorer) restore(next func() (*pb.SnapshotRecord, error)) error {
 	if err := r.restoreEngine(engine); err != nil {
 		return err
 	}
+
 	var locks []*pb.LockState // restored after the sessions, to which they refer
 	for {
 		needsSession := uint64(r.clients.len()) < engine.SessionCount
@@ -69,6 +70,8 @@ func (r *restorer) restore(next func() (*pb.SnapshotRecord, error)) error {
 			return errors.New("the records do not match the session and lock counts")
 		}
 	}
+
+	// Restoring the locks in this order rebuilds the list of the least recently used ones (E4).
 	slices.SortFunc(locks, func(a, b *pb.LockState) int { return cmp.Compare(a.LastUsed, b.LastUsed) })
 	for _, l := range locks {
 		if err := r.restoreLock(l); err != nil {
@@ -77,7 +80,7 @@ func (r *restorer) restore(next func() (*pb.SnapshotRecord, error)) error {
 	}
 	for c := range r.clients.all {
 		if err := r.loadClient(c, r.sessions[c]); err != nil {
-			return fmt.Errorf("session %q: %w", c.id.ID, err)
+			return fmt.Errorf("session %q: %w", c.info.ID, err)
 		}
 	}
 	return r.checkRestored()
@@ -95,6 +98,7 @@ func (r *restorer) restoreEngine(s *pb.EngineState) error {
 			return errors.New("the clock or a counter is out of range")
 		}
 	}
+
 	r.now = lease.Instant(s.Time)
 	r.lastAge = lease.Age(s.LastAge)
 	r.floor = lease.Token(s.TokenFloor)
@@ -109,13 +113,15 @@ func (r *restorer) restoreEngine(s *pb.EngineState) error {
 }
 
 func (r *restorer) restoreSession(s *pb.SessionState) error {
-	id := clientFromProto(s.Info)
-	if id.ID == "" || r.clients.get(id.ID) != nil {
+	info := clientFromProto(s.Info)
+	if info.ID == "" || r.clients.get(info.ID) != nil {
 		return errors.New("the ID is empty or not unique")
 	}
-	if s.Ttl < int64(request.MinSessionTTL) || s.Ttl > int64(request.MaxTTL) || s.Deadline > int64(r.now)+s.Ttl {
+	validTTL := s.Ttl >= int64(request.MinSessionTTL) && s.Ttl <= int64(request.MaxTTL)
+	if !validTTL || s.Deadline > int64(r.now)+s.Ttl {
 		return errors.New("the TTL or deadline is out of range")
 	}
+
 	last := clientactor.LastAcquire{
 		Seq:     s.LastSeq,
 		Lock:    s.LastLock,
@@ -125,11 +131,18 @@ func (r *restorer) restoreSession(s *pb.SessionState) error {
 	}
 	for _, e := range s.LastCycle {
 		last.Cycle = append(last.Cycle, lease.Wait{
-			Waiter: clientFromProto(e.Waiter), Lock: e.Lock, Blocker: clientFromProto(e.Blocker), Token: lease.Token(e.Token),
+			Waiter:  clientFromProto(e.Waiter),
+			Lock:    e.Lock,
+			Blocker: clientFromProto(e.Blocker),
+			Token:   lease.Token(e.Token),
 		})
 	}
-	session := &clientactor.SessionState{TTL: lease.Duration(s.Ttl), Deadline: lease.Instant(s.Deadline), Last: last}
-	c := r.addSession(id)
+	session := &clientactor.SessionState{
+		TTL:      lease.Duration(s.Ttl),
+		Deadline: lease.Instant(s.Deadline),
+		Last:     last,
+	}
+	c := r.addSession(info)
 	r.sessions[c] = &clientactor.Load{Session: session}
 	return nil
 }
@@ -141,18 +154,19 @@ func (r *restorer) restoreLock(s *pb.LockState) error {
 	if s.AcceptedToken > s.LastToken || s.LastToken > lease.MaxMagnitude {
 		return fmt.Errorf("accepted token %d or last token %d is out of range", s.AcceptedToken, s.LastToken)
 	}
+
 	state := lockactor.State{
 		Name:      s.Name,
 		LastToken: lease.Token(s.LastToken),
 		Store:     cell.New(lease.Token(s.AcceptedToken), s.Values),
 	}
 	for _, claim := range s.Claims {
-		x, err := r.restoreLease(s.Name, claim)
+		e, err := r.restoreEntry(s.Name, claim)
 		if err != nil {
 			return fmt.Errorf("session %q: %w", claim.SessionId, err)
 		}
-		state.Leases = append(state.Leases, x)
-		r.live.charge(x.Client.User, Usage{Leases: 1})
+		state.Entries = append(state.Entries, e)
+		r.live.charge(e.Client.User, Usage{Leases: 1})
 	}
 	if h := s.MinHold; h != nil {
 		state.MinHold = &lease.Entry{
@@ -174,15 +188,15 @@ func (r *restorer) restoreLock(s *pb.LockState) error {
 	return nil
 }
 
-// restoreLease converts and validates a lease or queued request, and adds it to its session.
-func (r *restorer) restoreLease(lock string, s *pb.LockState_Claim) (lease.Entry, error) {
+// restoreEntry converts and validates a lease or queued request, and adds it to its session.
+func (r *restorer) restoreEntry(lock string, s *pb.LockState_Claim) (lease.Entry, error) {
 	c := r.clients.get(s.SessionId)
 	if c == nil {
 		return lease.Entry{}, errors.New("not found")
 	}
-	x := lease.Entry{
+	e := lease.Entry{
 		Lock:     lock,
-		Client:   c.id,
+		Client:   c.info,
 		Options:  optionsFromProto(s.Options),
 		Token:    lease.Token(s.Token),
 		Since:    lease.Instant(s.Since),
@@ -190,35 +204,47 @@ func (r *restorer) restoreLease(lock string, s *pb.LockState_Claim) (lease.Entry
 		Slot:     s.Slot,
 		Revoked:  s.Revoked,
 	}
-	switch {
-	case min(x.TTL, x.MinHold) < 0 || max(x.TTL, x.MinHold) > lease.Duration(request.MaxTTL),
-		x.MinHold != 0 && x.Mode == lease.Shared,
-		x.Since < 0 || x.Since > r.now,
-		!x.Granted() && x.Deadline != lease.Never:
-		return x, errors.New("an option or time is out of range")
+	if !r.inRange(&e) {
+		return e, errors.New("an option or time is out of range")
 	}
 
 	session := r.sessions[c]
 	switch {
-	case x.Granted():
-		session.Leases = append(session.Leases, x)
+	case e.Granted():
+		session.Leases = append(session.Leases, e)
 	case session.Waiting == "":
 		session.Waiting = lock
-		r.queuedSince.set(c.id.Index, x.Since)
+		r.queuedSince.set(c.info.Index, e.Since)
 	default:
-		return x, errors.New("it is queued more than once")
+		return e, errors.New("it is queued more than once")
 	}
-	return x, nil
+	return e, nil
+}
+
+// inRange reports whether a valid acquire could have led to the options and times of e.
+func (r *restorer) inRange(e *lease.Entry) bool {
+	validDuration := func(d lease.Duration) bool { return d >= 0 && d <= lease.Duration(request.MaxTTL) }
+	switch {
+	case !validDuration(e.TTL) || !validDuration(e.MinHold):
+		return false
+	case e.MinHold != 0 && e.Mode == lease.Shared:
+		return false
+	case e.Since < 0 || e.Since > r.now:
+		return false
+	}
+	// A TTL counts from the grant, so a queued request has no deadline yet (N4).
+	return e.Granted() || e.Deadline == lease.Never
 }
 
 // checkRestored checks the invariants that span several records.
 func (r *restorer) checkRestored() error {
 	ages := make(map[lease.Age]bool, r.clients.len())
 	for c := range r.clients.all {
-		if age := c.id.Age; age < 1 || age > r.lastAge || ages[age] {
-			return fmt.Errorf("session %q: age %d is out of range or not unique", c.id.ID, age)
+		age := c.info.Age
+		if age < 1 || age > r.lastAge || ages[age] {
+			return fmt.Errorf("session %q: age %d is out of range or not unique", c.info.ID, age)
 		}
-		ages[c.id.Age] = true
+		ages[age] = true
 	}
 	if r.NextDeadline() <= r.now {
 		return errors.New("a lease, minimum hold or session should have expired")
@@ -231,13 +257,21 @@ func (r *restorer) checkRestored() error {
 
 func clientFromProto(s *pb.SessionInfo) *lease.ClientInfo {
 	return &lease.ClientInfo{
-		ID: s.GetId(), Name: s.GetName(), User: s.GetUser(), Metadata: maps.Clone(s.GetMetadata()), Age: lease.Age(s.GetAge()),
+		ID:       s.GetId(),
+		Name:     s.GetName(),
+		User:     s.GetUser(),
+		Metadata: maps.Clone(s.GetMetadata()),
+		Age:      lease.Age(s.GetAge()),
 	}
 }
 
 func optionsFromProto(o *pb.AcquireOptions) lease.Options {
 	return lease.Options{
-		Mode: modeFromProto(o.GetMode()), NoWait: o.GetNoWait(), MaxQueue: o.GetMaxQueue(), Limit: o.GetLimit(),
-		TTL: lease.Duration(o.GetTtl()), MinHold: lease.Duration(o.GetMinHold()),
+		Mode:     modeFromProto(o.GetMode()),
+		NoWait:   o.GetNoWait(),
+		MaxQueue: o.GetMaxQueue(),
+		Limit:    o.GetLimit(),
+		TTL:      lease.Duration(o.GetTtl()),
+		MinHold:  lease.Duration(o.GetMinHold()),
 	}
 }

@@ -21,7 +21,6 @@ func TestRestoreRejectsInconsistentSnapshots(t *testing.T) {
 	var l, m *pb.LockState
 	for want, corrupt := range map[string]func(){
 		"unexpected EOF":                  func() { engine.LockCount++ },
-		"do not match":                    func() { engine.SessionCount++; engine.LockCount-- },
 		"upgrade lkactor":                 func() { engine.ClusterVersion = machine.ClusterVersion + 1 },
 		"a counter is out of range":       func() { engine.TokenFloor = -1 },
 		"should have expired":             func() { engine.Time = a.Deadline },
@@ -36,22 +35,36 @@ func TestRestoreRejectsInconsistentSnapshots(t *testing.T) {
 		`"x": not found`:                  func() { l.Claims[0].SessionId = "x" },
 		"an option or time":               func() { l.Claims[1].Options.Ttl = -1 },
 		"time is out of range":            func() { l.Claims[0].Since = -1 },
-		"conflicts with another":          func() { l.LastToken, l.Claims[1].Token = 2, 2 },
 		"should have been granted":        func() { l.Claims = l.Claims[1:] },
+		"do not match": func() {
+			engine.SessionCount++
+			engine.LockCount--
+		},
+		"conflicts with another": func() {
+			l.LastToken = 2
+			l.Claims[1].Token = 2
+		},
 		"queued more than once": func() {
 			m.Claims[0].SessionId = a.Info.Id
 			m.Claims = append(m.Claims, l.Claims[1])
 		},
 		"has a cycle": func() {
 			request := proto.CloneOf(l.Claims[1])
-			request.SessionId, a.LastLock, a.LastStatus = a.Info.Id, "M", b.LastStatus
+			request.SessionId = a.Info.Id
+			a.LastLock = "M"
+			a.LastStatus = b.LastStatus
 			m.Claims = append(m.Claims, request)
 		},
 	} {
-		r := machinetest.ReadSnapshot(t, f.Snapshot())
-		engine, b, a, m, l = r[0].GetEngine(), r[1].GetSession(), r[2].GetSession(), r[3].GetLock(), r[4].GetLock()
+		records := machinetest.ReadSnapshot(t, f.Snapshot())
+		// A snapshot lists the sessions and the locks in reverse order of their indexes.
+		engine = records[0].GetEngine()
+		b = records[1].GetSession()
+		a = records[2].GetSession()
+		m = records[3].GetLock()
+		l = records[4].GetLock()
 		corrupt()
-		if _, err := machinetest.Restore(r); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := machinetest.Restore(records); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got error %v, want one with %q", err, want)
 		}
 	}

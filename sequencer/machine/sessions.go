@@ -26,28 +26,29 @@ func (m *Machine) openSession(req *pb.OpenSessionRequest, id string) *pb.Respons
 		User:     m.live.user,
 		Metadata: maps.Clone(req.Metadata),
 	})
-	m.commandClient(c, &clientactor.Load{Session: &clientactor.SessionState{TTL: ttl, Deadline: m.now.Add(ttl)}})
+	session := &clientactor.SessionState{TTL: ttl, Deadline: m.now.Add(ttl)}
+	m.commandClient(c, &clientactor.Load{Session: session})
 	m.emitClientEvent(lease.EventSessionOpened, 0, c)
 	return &pb.Response{Result: &pb.Response_OpenSession{OpenSession: &pb.OpenSessionResponse{SessionId: id}}}
 }
 
 // addSession adds the record of a session. The caller must then load the session's state.
-func (m *Machine) addSession(id *lease.ClientInfo) *clientRecord {
-	c := m.addClient(id.ID, id)
-	m.live.sessions.byName.ReplaceOrInsert(id)
-	m.live.sessions.byUser.ReplaceOrInsert(id)
-	m.live.charge(id.User, Usage{Sessions: 1})
+func (m *Machine) addSession(info *lease.ClientInfo) *clientRecord {
+	c := m.addClient(info.ID, info)
+	m.live.sessions.byName.ReplaceOrInsert(info)
+	m.live.sessions.byUser.ReplaceOrInsert(info)
+	m.live.charge(info.User, Usage{Sessions: 1})
 	return c
 }
 
 // removeSession deletes a session that no longer holds or awaits a lock.
 func (m *Machine) removeSession(c *clientRecord, cause lease.Cause) {
 	m.emitClientEvent(lease.EventClientEnded, cause, c)
-	m.sessionDeadlines.set(c.id.Index, lease.Never)
-	m.live.sessions.byName.Delete(c.id)
-	m.live.sessions.byUser.Delete(c.id)
-	m.live.charge(c.id.User, Usage{Sessions: -1})
-	m.clients.remove(c.id.ID, c.id.Index)
+	m.sessionDeadlines.set(c.info.Index, lease.Never)
+	m.live.sessions.byName.Delete(c.info)
+	m.live.sessions.byUser.Delete(c.info)
+	m.live.charge(c.info.User, Usage{Sessions: -1})
+	m.clients.remove(c.info.ID, c.info.Index)
 }
 
 // ownSession returns a session that the sender of the current command may use (N1).
@@ -56,7 +57,7 @@ func (m *Machine) ownSession(id string) (*clientRecord, *pb.Error) {
 	if c == nil {
 		return nil, sessionNotFound(id)
 	}
-	if c.id.User != m.live.user {
+	if c.info.User != m.live.user {
 		return nil, notOwner(id)
 	}
 	return c, nil
@@ -81,16 +82,18 @@ func (m *Machine) keepAlive(req *pb.KeepAliveRequest) *pb.Response {
 		return err.Response()
 	}
 	m.commandClient(c, &clientactor.KeepAlive{Now: m.now})
-	return &pb.Response{Result: &pb.Response_KeepAlive{KeepAlive: &pb.KeepAliveResponse{
+	resp := &pb.KeepAliveResponse{
 		Leases:     m.viewAt(m.now).leases(m.leases(c)),
 		LastSeq:    c.Session.Last.Seq,
 		LastStatus: pb.AcquireStatus(c.Session.Last.Status),
-	}}}
+	}
+	return &pb.Response{Result: &pb.Response_KeepAlive{KeepAlive: resp}}
 }
 
 func (m *Machine) closeSession(req *pb.CloseSessionRequest) *pb.Response {
 	c, err := m.ownSession(req.SessionId)
 	if err.GetReason() == pb.Reason_REASON_SESSION_NOT_FOUND {
+		// The request may be a retry, so closing a session that has ended succeeds (N3).
 		return &pb.Response{Result: &pb.Response_CloseSession{CloseSession: &pb.CloseSessionResponse{}}}
 	}
 	if err != nil {
@@ -118,17 +121,21 @@ func (m *Machine) acquire(req *pb.AcquireRequest) *pb.Response {
 		TTL:      lease.Duration(req.Ttl.AsDuration()),
 		MinHold:  lease.Duration(req.MinHold.AsDuration()),
 	}
+
 	verdict := m.commandClient(c, &clientactor.Acquire{Now: m.now, Seq: req.Seq, Lock: req.Lock, Options: options})
 	switch verdict {
 	case clientactor.Stale:
 		return staleRequest(c, req.Seq).Response()
 	case clientactor.Mismatch:
-		return request.Invalid("seq", "%d was already used with different arguments; use a higher seq", req.Seq).Response()
+		err := request.Invalid("seq", "%d was already used with different arguments; use a higher seq", req.Seq)
+		return err.Response()
 	case clientactor.Busy:
+		// A new seq withdraws the previous request even if the new one gets nothing (N5).
 		m.withdraw(c, lease.CauseCanceled)
 	case clientactor.Accepted:
 		m.withdraw(c, lease.CauseCanceled)
-		response := m.acquireLock(m.ensureLock(req.Lock), c, options)
+		l := m.ensureLock(req.Lock)
+		response := m.acquireLock(l, c, options)
 		if c.Session.Last.Status == clientactor.Granted {
 			// The event has the lease, so the most common response needs no further message.
 			return m.viewAt(m.now).granted(&response.Events[0].Entry)
@@ -147,10 +154,15 @@ func (m *Machine) cancelAcquire(req *pb.CancelAcquireRequest) *pb.Response {
 	if verdict == clientactor.Stale {
 		return staleRequest(c, req.Seq).Response()
 	}
+
 	m.withdraw(c, lease.CauseCanceled)
+	// Release even if the lease has ended, because it may have left a minimum hold (N10).
 	if last := c.Session.Last; last.Token != 0 {
-		m.releaseLease(last.Lock, lockactor.Release{
-			Client: c.id, Token: last.Token, Cause: lease.CauseCanceled, SkipMinHold: true,
+		m.releaseLock(last.Lock, lockactor.Release{
+			Client:      c.info,
+			Token:       last.Token,
+			Cause:       lease.CauseCanceled,
+			SkipMinHold: true,
 		})
 	}
 	resp := &pb.CancelAcquireResponse{Status: pb.AcquireStatus(c.Session.Last.Status)}
@@ -164,13 +176,17 @@ func (m *Machine) renew(req *pb.RenewRequest) *pb.Response {
 	}
 	deadline := m.now.Add(lease.Duration(req.Ttl.AsDuration()))
 	response := m.renewLease(req.Lock, lockactor.Renew{
-		Client: c.id, Token: lease.Token(req.Token), Deadline: deadline, ExtendOnly: true,
+		Client:     c.info,
+		Token:      lease.Token(req.Token),
+		Deadline:   deadline,
+		ExtendOnly: true,
 	})
 	if !response.OK {
 		return pb.Errorf(pb.Reason_REASON_LEASE_NOT_FOUND,
 			"lease not found: the session does not hold lock %q with token %d", req.Lock, req.Token).Response()
 	}
-	resp := &pb.RenewResponse{Lease: m.viewAt(m.now).lease(m.leaseOf(c, req.Lock))}
+	renewed := m.leaseOf(c, req.Lock)
+	resp := &pb.RenewResponse{Lease: m.viewAt(m.now).lease(renewed)}
 	return &pb.Response{Result: &pb.Response_Renew{Renew: resp}}
 }
 
@@ -183,8 +199,11 @@ func (m *Machine) release(req *pb.ReleaseRequest) *pb.Response {
 	if req.Expired {
 		cause = lease.CauseExpired
 	}
-	response := m.releaseLease(req.Lock, lockactor.Release{
-		Client: c.id, Token: lease.Token(req.Token), Cause: cause, SkipMinHold: req.SkipMinHold,
+	response := m.releaseLock(req.Lock, lockactor.Release{
+		Client:      c.info,
+		Token:       lease.Token(req.Token),
+		Cause:       cause,
+		SkipMinHold: req.SkipMinHold,
 	})
 	return &pb.Response{Result: &pb.Response_Release{Release: &pb.ReleaseResponse{Released: response.OK}}}
 }
@@ -213,8 +232,11 @@ func (m *Machine) forceRevoke(l *lockRecord, token lease.Token) {
 	if target == nil || target.Token != token {
 		return
 	}
-	m.releaseLease(l.name, lockactor.Release{
-		Client: target.Client, Token: token, Cause: lease.CauseRevoked, SkipMinHold: true,
+	m.releaseLock(l.name, lockactor.Release{
+		Client:      target.Client,
+		Token:       token,
+		Cause:       lease.CauseRevoked,
+		SkipMinHold: true,
 	})
 }
 

@@ -12,8 +12,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// snapshotStep is the approximate number of sessions, locks, leases and values copied per step. It
-// is small, because each lock in use costs a message to its actor.
+// snapshotStep is the approximate number of sessions, locks, entries and values copied per step.
+// It is small, because each lock in use costs a message to its actor.
 const snapshotStep = 256
 
 // A Snapshot is the state of a live machine at one moment (P1). It is copied in steps, between
@@ -37,7 +37,7 @@ type snapshot struct {
 	locks    []*lockRecord
 
 	copied []*pb.SnapshotRecord // not yet returned by Next
-	size   int                  // sessions, locks, leases and values in copied
+	size   int                  // sessions, locks, entries and values in copied
 }
 
 // Snapshot starts a snapshot of a live machine. The caller must close it, and must not use it
@@ -116,7 +116,7 @@ func (m *Machine) completeSnapshots() {
 // preserveSession must be called before a session changes.
 func (m *Machine) preserveSession(c *clientRecord) {
 	for _, s := range m.openSnapshots() {
-		s.copySession(c.id.Index)
+		s.copySession(c.info.Index)
 	}
 }
 
@@ -144,8 +144,8 @@ func (s *snapshot) copySession(index int) {
 	}
 	session := c.Session
 	last := &session.Last
-	s.copied = append(s.copied, &pb.SnapshotRecord{Kind: &pb.SnapshotRecord_Session{Session: &pb.SessionState{
-		Info:        wire.Session(c.id),
+	state := &pb.SessionState{
+		Info:        wire.Session(c.info),
 		Ttl:         int64(session.TTL),
 		Deadline:    int64(session.Deadline),
 		LastSeq:     last.Seq,
@@ -154,7 +154,8 @@ func (s *snapshot) copySession(index int) {
 		LastOptions: optionsToProto(last.Options),
 		LastToken:   int64(last.Token),
 		LastCycle:   wire.Cycle(last.Cycle),
-	}}})
+	}
+	s.copied = append(s.copied, &pb.SnapshotRecord{Kind: &pb.SnapshotRecord_Session{Session: state}})
 	s.size++
 }
 
@@ -172,20 +173,22 @@ func (s *snapshot) copyLock(index int) {
 		LastUsed:      int64(l.lastUsed),
 		StoredBy:      l.storedBy,
 	}
-	for _, x := range lock.Leases {
+	for _, e := range lock.Entries {
 		state.Claims = append(state.Claims, &pb.LockState_Claim{
-			SessionId: x.Client.ID,
-			Options:   optionsToProto(x.Options),
-			Token:     int64(x.Token),
-			Since:     int64(x.Since),
-			Deadline:  int64(x.Deadline),
-			Revoked:   x.Revoked,
-			Slot:      x.Slot,
+			SessionId: e.Client.ID,
+			Options:   optionsToProto(e.Options),
+			Token:     int64(e.Token),
+			Since:     int64(e.Since),
+			Deadline:  int64(e.Deadline),
+			Revoked:   e.Revoked,
+			Slot:      e.Slot,
 		})
 	}
 	if h := lock.MinHold; h != nil {
 		state.MinHold = &pb.LockState_MinHold{
-			Session: wire.Session(h.Client), Token: int64(h.Token), Deadline: int64(h.Deadline),
+			Session:  wire.Session(h.Client),
+			Token:    int64(h.Token),
+			Deadline: int64(h.Deadline),
 		}
 	}
 	s.copied = append(s.copied, &pb.SnapshotRecord{Kind: &pb.SnapshotRecord_Lock{Lock: state}})
@@ -194,7 +197,11 @@ func (s *snapshot) copyLock(index int) {
 
 func optionsToProto(o lease.Options) *pb.AcquireOptions {
 	return &pb.AcquireOptions{
-		Mode: wire.Mode(o.Mode), NoWait: o.NoWait, MaxQueue: o.MaxQueue, Limit: o.Limit,
-		Ttl: int64(o.TTL), MinHold: int64(o.MinHold),
+		Mode:     wire.Mode(o.Mode),
+		NoWait:   o.NoWait,
+		MaxQueue: o.MaxQueue,
+		Limit:    o.Limit,
+		Ttl:      int64(o.TTL),
+		MinHold:  int64(o.MinHold),
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
@@ -24,34 +26,52 @@ const maxOldestRequests = 256
 func (v view) getStats() *pb.Response {
 	live := v.m.live
 	resp := new(pb.GetStatsResponse)
-	s := survey{view: v, queues: make(map[*lockRecord]*queue), byClient: make(map[*lease.ClientInfo]*blocker)}
+	s := survey{
+		view:     v,
+		queues:   make(map[*lockRecord]*queue),
+		byClient: make(map[*lease.ClientInfo]*blocker),
+	}
 	s.visitOldest()
 	visit := func(lock string) bool {
 		s.visit(v.m.locks.get(lock))
 		return !s.truncated
 	}
+
 	if v.sees("") {
 		resp.Totals = &pb.GetStatsResponse_Totals{
 			Sessions:       uint32(v.m.clients.len()),
 			HeldLocks:      uint32(live.locks.inUse.Len()),
 			ContendedLocks: uint32(live.locks.contended.Len()),
 			Waiters:        uint32(v.m.waiters),
-			LongestWait:    v.since(min(v.m.OldestRequest(), max(v.at, v.m.now))),
+			LongestWait:    v.longestWait(),
 		}
 		live.locks.queues.Ascend(func(q queueKey) bool { return visit(q.lock) })
 	} else {
 		for _, prefix := range v.user.Visible("") {
 			live.locks.contended.AscendGreaterOrEqual(prefix, func(lock string) bool {
-				return strings.HasPrefix(lock, prefix) && visit(lock)
+				if !strings.HasPrefix(lock, prefix) {
+					return false
+				}
+				return visit(lock)
 			})
 		}
 	}
+
 	v.m.queryCost += s.examined * wire.ExaminedItemBytes
 	s.propagate()
 	resp.Blockers = s.rankByWaiters()
 	resp.Roots = s.rankRoots()
 	resp.Truncated = s.truncated
 	return &pb.Response{Result: &pb.Response_GetStats{GetStats: resp}}
+}
+
+// longestWait returns how long the oldest queued request has waited, or 0 if there is none.
+func (v view) longestWait() *durationpb.Duration {
+	oldest := v.m.OldestRequest()
+	if oldest == lease.Never {
+		return durationpb.New(0)
+	}
+	return v.since(oldest)
 }
 
 // A survey finds the sessions and minimum holds that block others. It looks only at contended
@@ -148,6 +168,7 @@ func (s *survey) visit(l *lockRecord) *queue {
 		s.truncated = true
 		return nil
 	}
+
 	d := s.m.describeLock(l, lockactor.Describe{MaxHolders: MaxSummaryItems, MaxWaiters: 1})
 	s.examined += 1 + len(d.Holders)
 	isRoot := func(holder lease.Entry) bool { return s.blockerOf(holder.Client).root }
@@ -158,6 +179,7 @@ func (s *survey) visit(l *lockRecord) *queue {
 		s.examined += len(d.Holders)
 		s.extraHolders += len(d.Holders)
 	}
+
 	head := &d.Waiters[0]
 	q := &queue{lock: l, behind: backlog{since: head.Since, chainLength: 1, chainStart: head.Client}}
 	if d.MinHold != nil {
@@ -251,7 +273,9 @@ func (s *survey) rankRoots() []*pb.GetStatsResponse_Blocker {
 		}
 	}
 	return s.rank(holds, func(a, b *blocker) int {
-		return cmp.Or(cmp.Compare(a.behind.since, b.behind.since), cmp.Compare(b.behind.chainLength, a.behind.chainLength))
+		return cmp.Or(
+			cmp.Compare(a.behind.since, b.behind.since),
+			cmp.Compare(b.behind.chainLength, a.behind.chainLength))
 	})
 }
 
@@ -268,6 +292,7 @@ func (s *survey) rank(holds []hold, compare func(a, b *blocker) int) (out []*pb.
 			strings.Compare(a.lock.name, b.lock.name),
 			cmp.Compare(a.token, b.token))
 	})
+
 	described := make(map[*blocker]bool)
 	listed := make(map[*lockRecord]bool)
 	for _, h := range holds {
@@ -285,7 +310,7 @@ func (s *survey) rank(holds []hold, compare func(a, b *blocker) int) (out []*pb.
 
 func (s *survey) describe(h hold) *pb.GetStatsResponse_Blocker {
 	b := h.blocker
-	entry := &pb.GetStatsResponse_Blocker{
+	out := &pb.GetStatsResponse_Blocker{
 		Lock:              h.lock.name,
 		HolderCount:       uint32(h.lock.Holders),
 		MinHold:           s.minHold(b.minHold),
@@ -294,12 +319,12 @@ func (s *survey) describe(h hold) *pb.GetStatsResponse_Blocker {
 		LongestWaitBehind: s.since(b.behind.since),
 	}
 	if b.root {
-		entry.ChainLength = uint32(b.behind.chainLength)
-		entry.ChainStart = wire.Session(b.behind.chainStart)
+		out.ChainLength = uint32(b.behind.chainLength)
+		out.ChainStart = wire.Session(b.behind.chainStart)
 	}
 	if b.client != nil {
-		entry.Holder = s.holder(s.m.leaseOf(b.client, entry.Lock))
-		entry.WaitingFor = s.waitingFor(b.client)
+		out.Holder = s.holder(s.m.leaseOf(b.client, out.Lock))
+		out.WaitingFor = s.waitingFor(b.client)
 	}
-	return entry
+	return out
 }

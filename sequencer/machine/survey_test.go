@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/sequencer/access"
@@ -53,13 +54,20 @@ func TestA6_BlockersAreRankedByDirectWaiters(t *testing.T) {
 		"a holds=a waiters=2 wait=0s awaits= chain=2,1",
 		"b holds=b waiters=2 wait=0s awaits= chain=1,b-waiter0",
 		"early holds=early waiters=1 wait=1s awaits= chain=1,early-waiter0")
-	if s := stats.Totals; s.Sessions != 12 || s.HeldLocks != 7 || s.ContendedLocks != 5 || s.Waiters != 8 ||
-		s.LongestWait.AsDuration() != time.Second {
-		t.Errorf("got totals %v", s)
+	want := &pb.GetStatsResponse_Totals{
+		Sessions:       12,
+		HeldLocks:      7,
+		ContendedLocks: 5,
+		Waiters:        8,
+		LongestWait:    durationpb.New(time.Second),
+	}
+	if !proto.Equal(stats.Totals, want) {
+		t.Errorf("got totals %v, want %v", stats.Totals, want)
 	}
 
 	stats = statsOf(f, teamViewer)
-	machinetest.WantLines(t, stats.Blockers, describeBlocker, "both holds=team/y waiters=3 wait=0s awaits=(redacted) chain=1,1")
+	machinetest.WantLines(t, stats.Blockers, describeBlocker,
+		"both holds=team/y waiters=3 wait=0s awaits=(redacted) chain=1,1")
 	if stats.Totals != nil || stats.Samples != nil || len(stats.Roots) != 1 {
 		t.Errorf("a user with one prefix got %v", stats)
 	}
@@ -78,7 +86,8 @@ func TestA6_RootOfAnOutrankedChainIsReported(t *testing.T) {
 	for i := 1; i < 8; i++ {
 		f.Acquire(fmt.Sprint("job", i), fmt.Sprint("L", i), fmt.Sprint("L", i-1))
 	}
-	machinetest.WantLines(t, statsOf(f, access.Local()).Roots[:1], describeBlocker, "root holds=R waiters=1 wait=0s awaits= chain=8,job7")
+	machinetest.WantLines(t, statsOf(f, access.Local()).Roots[:1], describeBlocker,
+		"root holds=R waiters=1 wait=0s awaits= chain=8,job7")
 }
 
 func TestA6_MinimumHoldIsARoot(t *testing.T) {
@@ -86,12 +95,14 @@ func TestA6_MinimumHoldIsARoot(t *testing.T) {
 	f.Request(&pb.AcquireRequest{SessionId: "cron", Lock: "M", MinHold: durationpb.New(time.Hour)})
 	f.Send(&pb.Request{Op: &pb.Request_Release{Release: &pb.ReleaseRequest{SessionId: "cron", Lock: "M", Token: 1}}})
 	f.Acquire("a", "A", "M")
-	machinetest.WantLines(t, statsOf(f, access.Local()).Blockers, describeBlocker, "min-hold:cron holds=M waiters=1 wait=0s awaits= chain=1,a")
+	machinetest.WantLines(t, statsOf(f, access.Local()).Blockers, describeBlocker,
+		"min-hold:cron holds=M waiters=1 wait=0s awaits= chain=1,a")
 
 	f.Acquire("b", "A")
 	f.Acquire("bystander", "B")
 	f.Acquire("cron", "B") // does not prolong the hold
-	machinetest.WantLines(t, statsOf(f, access.Local()).Roots[:1], describeBlocker, "min-hold:cron holds=M waiters=1 wait=0s awaits= chain=2,b")
+	machinetest.WantLines(t, statsOf(f, access.Local()).Roots[:1], describeBlocker,
+		"min-hold:cron holds=M waiters=1 wait=0s awaits= chain=2,b")
 }
 
 func TestA6_TruncatedChainHasNoRoot(t *testing.T) {
@@ -121,7 +132,12 @@ func TestA6_RootsAreRankedByTheLongestWaitBehindThem(t *testing.T) {
 	f.Acquire("last", "M")
 	f.Sleep(time.Second)
 	for i := range 6 {
-		f.Request(&pb.AcquireRequest{SessionId: fmt.Sprint("gpu", i), Lock: "gpus", Mode: pb.Mode_MODE_SHARED, Limit: 3})
+		f.Request(&pb.AcquireRequest{
+			SessionId: fmt.Sprint("gpu", i),
+			Lock:      "gpus",
+			Mode:      pb.Mode_MODE_SHARED,
+			Limit:     3,
+		})
 	}
 	f.Sleep(time.Second)
 	f.Acquire("middle", "R")
@@ -206,7 +222,9 @@ func TestS_StatsExamineOnlyContendedLocks(t *testing.T) {
 		t.Errorf("a user with one contended lock examined %d locks and holders, want 2", examined)
 	}
 	examined, _ := work(access.Local())
-	if stats := statsOf(f, access.Local()); examined != machine.MaxSurveyed || !stats.Truncated || stats.Blockers[0].Holder.Lease.Lock != "z" {
-		t.Errorf("examined %d locks and holders, want %d and the longest queue; got %v", examined, machine.MaxSurveyed, stats.Blockers[0])
+	stats := statsOf(f, access.Local())
+	if examined != machine.MaxSurveyed || !stats.Truncated || stats.Blockers[0].Holder.Lease.Lock != "z" {
+		t.Errorf("examined %d locks and holders, want %d and the longest queue; got %v",
+			examined, machine.MaxSurveyed, stats.Blockers[0])
 	}
 }

@@ -47,7 +47,7 @@ func (m *Machine) Session(id string) (SessionSummary, bool) {
 		return SessionSummary{}, false
 	}
 	return SessionSummary{
-		User:     c.id.User,
+		User:     c.info.User,
 		TTL:      c.Session.TTL,
 		Deadline: c.Session.Deadline,
 		LastSeq:  c.Session.Last.Seq,
@@ -95,10 +95,11 @@ func (s *liveState) charge(user string, delta Usage) {
 	}
 }
 
-// chargeEvent updates the count of leases.
+// chargeEvent updates Usage.Leases, which also counts queued requests and minimum holds.
 func (s *liveState) chargeEvent(e *lease.Event) {
 	switch e.Type {
 	case lease.EventQueued, lease.EventGranted, lease.EventMinHoldStarted:
+		// A request that is granted from the queue was already counted when it was queued.
 		if !e.FromQueue {
 			s.charge(e.Client.User, Usage{Leases: 1})
 		}

@@ -35,7 +35,9 @@ func (v view) until(t lease.Instant) *durationpb.Duration {
 }
 
 func (v view) since(t lease.Instant) *durationpb.Duration {
-	return durationpb.New(time.Duration(max(v.at, v.m.now).Sub(t)))
+	// For a parked call, t may be after v.at, which would make the result negative.
+	now := max(v.at, v.m.now)
+	return durationpb.New(time.Duration(now.Sub(t)))
 }
 
 // AcquireStatus returns the current response to an acquire that a live machine has applied at the
@@ -46,6 +48,7 @@ func (m *Machine) AcquireStatus(req *pb.AcquireRequest, at lease.Instant) *pb.Re
 	if c == nil {
 		return sessionNotFound(req.SessionId).Response()
 	}
+
 	v := m.viewAt(at)
 	last := c.Session.Last
 	resp := &pb.AcquireResponse{Status: pb.AcquireStatus(last.Status)}
@@ -59,7 +62,7 @@ func (m *Machine) AcquireStatus(req *pb.AcquireRequest, at lease.Instant) *pb.Re
 	case last.Status == clientactor.Queued || last.Status == clientactor.Locked:
 		query := lockactor.Describe{MaxHolders: MaxSummaryItems}
 		if last.Status == clientactor.Queued {
-			query.Waiter = c.id
+			query.Waiter = c.info
 		}
 		l := m.peekLock(last.Lock)
 		d := m.describeLock(l, query)
@@ -171,7 +174,7 @@ func (v view) describedLock(l *lockRecord, d *lockactor.Description) *pb.Lock {
 func (v view) session(c *clientRecord, limit int) *pb.Session {
 	leases := v.visibleLeases(c)
 	return &pb.Session{
-		Info:       wire.Session(c.id),
+		Info:       wire.Session(c.info),
 		Ttl:        durationpb.New(time.Duration(c.Session.TTL)),
 		Remaining:  v.until(c.Session.Deadline),
 		Leases:     v.leases(leases[:min(limit, len(leases))]),
