@@ -39,7 +39,7 @@ func (c *ClientState) Handle(request any, r *Response) (response any, err error)
 	case *Notify:
 		err = c.notify(&req.Event)
 	case *CheckBusy:
-		if c.waiting != "" || c.lease(req.Lock) != nil {
+		if !c.mayAcquire(req.Lock) {
 			verdict = Busy
 		}
 	case *KeepAlive:
@@ -71,9 +71,13 @@ func (c *ClientState) load(req *Load) error {
 	if current := c.summary(); current.InUse() {
 		return errors.New("clientactor: the client is in use and cannot be replaced")
 	}
+
+	// Build the state separately, so that an invalid request changes nothing.
 	loaded := ClientState{waiting: req.Waiting}
 	for _, l := range req.Leases {
-		if !l.Granted() || l.Lock == req.Waiting || loaded.lease(l.Lock) != nil {
+		// A client has at most one lease or request per lock (C1).
+		duplicate := l.Lock == req.Waiting || loaded.lease(l.Lock) != nil
+		if !l.Granted() || duplicate {
 			return fmt.Errorf("clientactor: the lease on lock %q contradicts the session's state", l.Lock)
 		}
 		loaded.addLease(&l)
@@ -123,6 +127,7 @@ func (c *ClientState) acquire(req *Acquire) (Verdict, error) {
 	if req.Seq == 0 || req.Lock == "" {
 		return 0, errors.New("clientactor: Acquire.Seq and Acquire.Lock must be set")
 	}
+
 	last := &c.session.Last
 	if req.Seq < last.Seq {
 		return Stale, nil
@@ -159,6 +164,7 @@ func (c *ClientState) cancel(seq uint64) (Verdict, error) {
 	case seq < last.Seq:
 		return Stale, nil
 	case seq > last.Seq:
+		// The cancel has overtaken its acquire, which must do nothing if it still arrives (N6).
 		*last = LastAcquire{Seq: seq, Status: Canceled}
 	case last.Status == Queued || last.Status == Granted:
 		last.Status = Canceled
@@ -179,6 +185,7 @@ func (c *ClientState) notify(e *lease.Event) error {
 		c.waiting = ""
 		c.addLease(&e.Entry)
 	case lease.EventRenewed, lease.EventRevoked:
+		// Replace the lease instead of updating it, because a revocation moves it to the other map.
 		c.leases.Delete(e.Lock)
 		c.addLease(&e.Entry)
 	case lease.EventLeaseEnded:
@@ -198,9 +205,9 @@ func (c *ClientState) expects(e *lease.Event) bool {
 	waitsForLock := c.waiting != "" && c.waiting == e.Lock
 	switch e.Type {
 	case lease.EventQueued:
-		return c.waiting == "" && c.lease(e.Lock) == nil
+		return c.mayAcquire(e.Lock)
 	case lease.EventGranted:
-		return waitsForLock || (c.waiting == "" && c.lease(e.Lock) == nil)
+		return waitsForLock || c.mayAcquire(e.Lock)
 	case lease.EventWithdrawn:
 		return waitsForLock
 	case lease.EventDeadlock:
@@ -217,21 +224,24 @@ func (c *ClientState) expects(e *lease.Event) bool {
 	return false
 }
 
+// mayAcquire reports whether the client is waiting for no lock and does not hold this one (C1).
+func (c *ClientState) mayAcquire(lock string) bool { return c.waiting == "" && c.lease(lock) == nil }
+
 // update applies the status transition that e causes, if any.
-func (r *LastAcquire) update(e *lease.Event) {
+func (last *LastAcquire) update(e *lease.Event) {
 	switch {
 	case e.Type == lease.EventQueued:
-		r.Status = Queued
+		last.Status = Queued
 	case e.Type == lease.EventGranted:
-		r.Status = Granted
-		r.Token = e.Token
+		last.Status = Granted
+		last.Token = e.Token
 	case e.Type == lease.EventDeadlock:
-		r.Status = Deadlock
-		r.Cycle = e.Detail.Deadlock.Through
-	case e.Type == lease.EventWithdrawn && r.Status == Queued:
-		r.Status = Canceled
-	case e.Type == lease.EventLeaseEnded && r.Status == Granted && e.Lock == r.Lock:
-		r.Status = Ended
+		last.Status = Deadlock
+		last.Cycle = e.Detail.Deadlock.Through
+	case e.Type == lease.EventWithdrawn && last.Status == Queued:
+		last.Status = Canceled
+	case e.Type == lease.EventLeaseEnded && last.Status == Granted && e.Lock == last.Lock:
+		last.Status = Ended
 	}
 }
 

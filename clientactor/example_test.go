@@ -16,7 +16,8 @@ import (
 func Example() {
 	quiet := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
 	system := actor.NewActorSystem(actor.WithLoggerFactory(quiet))
-	client := system.Root.Spawn(actor.PropsFromProducer(func() actor.Actor { return new(clientactor.Actor) }))
+	props := actor.PropsFromProducer(func() actor.Actor { return new(clientactor.Actor) })
+	client := system.Root.Spawn(props)
 	defer system.Root.Stop(client)
 
 	for _, request := range []any{

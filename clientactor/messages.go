@@ -113,7 +113,13 @@ const (
 	Mismatch                // the acquire has the last seq but different arguments
 )
 
-var verdictNames = [...]string{Accepted: "accepted", Busy: "busy", Retry: "retry", Stale: "stale", Mismatch: "mismatch"}
+var verdictNames = [...]string{
+	Accepted: "accepted",
+	Busy:     "busy",
+	Retry:    "retry",
+	Stale:    "stale",
+	Mismatch: "mismatch",
+}
 
 // String returns the name of the verdict in lower case.
 func (v Verdict) String() string { return verdictNames[v] }

@@ -14,9 +14,13 @@ import (
 
 var (
 	events = map[string]lease.EventType{
-		"queued": lease.EventQueued, "granted": lease.EventGranted, "revoked": lease.EventRevoked,
-		"ended": lease.EventLeaseEnded, "withdrawn": lease.EventWithdrawn, "deadlock": lease.EventDeadlock,
-		"closed": lease.EventClientEnded,
+		"queued":    lease.EventQueued,
+		"granted":   lease.EventGranted,
+		"revoked":   lease.EventRevoked,
+		"ended":     lease.EventLeaseEnded,
+		"withdrawn": lease.EventWithdrawn,
+		"deadlock":  lease.EventDeadlock,
+		"closed":    lease.EventClientEnded,
 	}
 	statuses = []string{"none", "GRANTED", "QUEUED", "LOCKED", "ALREADY_HELD", "DEADLOCK", "CANCELED", "ENDED"}
 )
@@ -34,7 +38,8 @@ func TestScripts(t *testing.T) {
 			}
 			var out []string
 			for line := range strings.Lines(d.Input) {
-				command := parse(t, strings.Fields(line), lease.Instant(len(out)+1))
+				now := lease.Instant(len(out) + 1)
+				command := parse(t, strings.Fields(line), now)
 				verdict := handle[*Response](t, &c, command).Verdict
 				out = append(out, verdict.String()+":"+describe(t, &c))
 			}

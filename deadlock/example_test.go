@@ -17,7 +17,8 @@ import (
 func Example() {
 	quiet := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
 	system := actor.NewActorSystem(actor.WithLoggerFactory(quiet))
-	graph := system.Root.Spawn(actor.PropsFromProducer(func() actor.Actor { return new(deadlock.Actor) }))
+	props := actor.PropsFromProducer(func() actor.Actor { return new(deadlock.Actor) })
+	graph := system.Root.Spawn(props)
 	defer system.Root.Stop(graph)
 
 	older := &lease.ClientInfo{Name: "older", Age: 1, Index: 0}

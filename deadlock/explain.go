@@ -14,7 +14,7 @@ const maxMembers = 100
 // explain describes the cycles through the requester. The result depends only on the holders and
 // queues, not on the order in which the graph learned about them.
 func (g *Graph) explain(req *Explain) (*lease.Deadlock, error) {
-	r, err := g.waiter(req.Requester)
+	requester, err := g.waiter(req.Requester)
 	if err != nil {
 		return nil, err
 	}
@@ -22,24 +22,27 @@ func (g *Graph) explain(req *Explain) (*lease.Deadlock, error) {
 	if err != nil {
 		return nil, err
 	}
-	g.findPathsTo(r)
-	members := cycleMembers(r)
+
+	g.findPathsTo(requester)
+	members := cycleMembers(requester)
 	i := slices.IndexFunc(members, func(m lease.Member) bool { return m.Client == req.Victim })
 	if i < 0 {
 		return nil, fmt.Errorf("deadlock: client %q is not on a cycle through %q", req.Victim.Name, req.Requester.Name)
 	}
 
+	omitted := max(len(members)-maxMembers, 0)
 	d := &lease.Deadlock{
-		Requester: r.client,
-		Lock:      r.waitsFor.name,
+		Requester: requester.client,
+		Lock:      requester.waitsFor.name,
 		Victim:    members[i],
-		Cycle:     shortestPath(r, r),
+		Cycle:     shortestPath(requester, requester),
 		Count:     len(members),
-		Members:   slices.Clone(members[max(len(members)-maxMembers, 0):]),
+		Members:   slices.Clone(members[omitted:]),
 	}
 	d.Through = d.Cycle
-	if !slices.ContainsFunc(d.Cycle, func(w lease.Wait) bool { return w.Waiter == req.Victim }) {
-		d.Through = append(shortestPath(r, victim), shortestPath(victim, r)...)
+	includesVictim := slices.ContainsFunc(d.Cycle, func(w lease.Wait) bool { return w.Waiter == req.Victim })
+	if !includesVictim {
+		d.Through = append(shortestPath(requester, victim), shortestPath(victim, requester)...)
 	}
 	return d, nil
 }
@@ -51,13 +54,19 @@ type edge struct {
 	previous int // the index of the edge that led to from, or -1
 }
 
+// shortestPath returns a shortest path of at least one edge, which is a cycle if from equals to.
+// Both clients must be on a cycle through the requester of the current search.
 func shortestPath(from, to *clientNode) []lease.Wait {
 	edges := walk(from, to)
 	var path []lease.Wait
 	for i := len(edges) - 1; i >= 0; i = edges[i].previous {
 		e := edges[i]
 		path = append(path, lease.Wait{
-			Waiter: e.from.client, Lock: e.from.waitsFor.name, Blocker: e.to.client, Mode: e.to.mode, Token: e.to.token,
+			Waiter:  e.from.client,
+			Lock:    e.from.waitsFor.name,
+			Blocker: e.to.client,
+			Mode:    e.to.mode,
+			Token:   e.to.token,
 		})
 	}
 	slices.Reverse(path)
@@ -83,16 +92,18 @@ func walk(start, target *clientNode) []edge {
 			for i := range l.holders.Len() {
 				blockers = append(blockers, *l.holders.At(i))
 			}
+			// The order of the map depends on its history, which must not affect the result.
 			slices.SortFunc(blockers, func(a, b blocker) int { return cmp.Compare(a.token, b.token) })
 		}
 		for a := c.ahead; a != nil && !seen[a]; a = a.ahead {
 			blockers = append(blockers, blocker{clientNode: a, mode: a.mode})
 		}
+
 		for _, b := range blockers {
 			if !b.onCycle() {
 				continue
 			}
-			edges = append(edges, edge{c, b, queue[0].edge})
+			edges = append(edges, edge{from: c, to: b, previous: queue[0].edge})
 			if b.clientNode == target {
 				return edges
 			}
@@ -109,7 +120,8 @@ func walk(start, target *clientNode) []edge {
 func cycleMembers(r *clientNode) []lease.Member {
 	blocksAsHolder := make(map[*lease.ClientInfo]bool)
 	for _, e := range walk(r, nil) {
-		blocksAsHolder[e.to.client] = blocksAsHolder[e.to.client] || e.to.token != 0
+		isHolder := e.to.token != 0
+		blocksAsHolder[e.to.client] = blocksAsHolder[e.to.client] || isHolder
 	}
 	var members []lease.Member
 	for c, holder := range blocksAsHolder {

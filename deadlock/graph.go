@@ -97,11 +97,10 @@ func (g *Graph) update(req *Update) error {
 }
 
 func (g *Graph) apply(l *lockNode, e *lease.Event) error {
-	switch e.Type {
-	case lease.EventQueued, lease.EventWithdrawn, lease.EventGranted, lease.EventLeaseEnded:
-	default:
-		return nil // the other events change no edge
+	if !changesEdges(e.Type) {
+		return nil
 	}
+	// The node of an empty lock is free, so it takes the name of the next lock with its number.
 	if l.last == nil && l.holders.Len() == 0 {
 		l.name = e.Lock
 	}
@@ -113,13 +112,14 @@ func (g *Graph) apply(l *lockNode, e *lease.Event) error {
 		return err
 	}
 
-	leavesQueue := e.Type == lease.EventWithdrawn || (e.Type == lease.EventGranted && e.FromQueue)
-	if leavesQueue {
+	grantedFromQueue := e.Type == lease.EventGranted && e.FromQueue
+	if e.Type == lease.EventWithdrawn || grantedFromQueue {
 		if c.waitsFor != l {
 			return fmt.Errorf("client %q is not queued", e.Client.Name)
 		}
 		g.dequeue(c)
 	}
+
 	isHolder := l.holders.Get(c) != nil
 	switch e.Type {
 	case lease.EventQueued:
@@ -131,7 +131,7 @@ func (g *Graph) apply(l *lockNode, e *lease.Event) error {
 		if isHolder || c.waitsFor == l {
 			return fmt.Errorf("client %q already holds or awaits the lock", e.Client.Name)
 		}
-		g.addHolder(l, blocker{c, e.Mode, e.Token})
+		g.addHolder(l, blocker{clientNode: c, mode: e.Mode, token: e.Token})
 	case lease.EventLeaseEnded:
 		if !isHolder {
 			return fmt.Errorf("client %q is not a holder", e.Client.Name)
@@ -139,6 +139,15 @@ func (g *Graph) apply(l *lockNode, e *lease.Event) error {
 		g.removeHolder(l, c)
 	}
 	return nil
+}
+
+// changesEdges reports whether an event of type t adds or removes a holder or a waiter.
+func changesEdges(t lease.EventType) bool {
+	switch t {
+	case lease.EventQueued, lease.EventWithdrawn, lease.EventGranted, lease.EventLeaseEnded:
+		return true
+	}
+	return false
 }
 
 func (g *Graph) remove(lock int) error {
@@ -249,11 +258,16 @@ func (g *Graph) dequeue(c *clientNode) {
 	g.edges--
 }
 
+// hasCycle searches depth first. It follows only the edges to holders: a waiter ahead waits for the
+// same holders, so a cycle through it implies a cycle without it.
 func (g *Graph) hasCycle() bool {
 	onPath := make(map[*lockNode]bool) // false once the lock is finished
 	var visit func(*lockNode) bool
 	visit = func(l *lockNode) bool {
-		if cycle, seen := onPath[l]; seen || l == nil {
+		if l == nil {
+			return false
+		}
+		if cycle, seen := onPath[l]; seen {
 			return cycle
 		}
 		onPath[l] = true

@@ -27,7 +27,9 @@ func TestScripts(t *testing.T) {
 func TestSearchCounterPasses32Bits(t *testing.T) {
 	const script = "1 holds A\n2 holds B\n3 holds C\n2 awaits C\n3 awaits A\n1 awaits B\nsearch 1"
 	old := harness{graph: Graph{search: math.MaxUint32}}
-	if got, want := old.run(t, script), new(harness).run(t, script); got != want {
+	got := old.run(t, script)
+	want := new(harness).run(t, script)
+	if got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
@@ -65,7 +67,9 @@ func TestInvalidRequestChangesNothing(t *testing.T) {
 			t.Errorf("%+v was accepted", request)
 		}
 	}
-	if got, want := h.run(t, "1 awaits B\nsearch 1"), "victim 2: 1 -B-> 2 -A-> 1\n"; got != want {
+
+	const want = "victim 2: 1 -B-> 2 -A-> 1\n"
+	if got := h.run(t, "1 awaits B\nsearch 1"); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	if edges := handle[*Response](t, h, &Remove{Lock: lockNumber("B")}).Summary.Edges; edges != 3 {
@@ -113,30 +117,30 @@ func lockNumber(name string) int { return int(name[0] - 'A') }
 
 // update converts a line "CLIENT VERB LOCK" to a request.
 func (h *harness) update(t *testing.T, line string) *Update {
-	f := strings.Fields(line)
-	e, ok := verbs[f[1]]
+	fields := strings.Fields(line)
+	e, ok := verbs[fields[1]]
 	if !ok {
 		t.Fatalf("invalid line %q", line)
 	}
 	h.token++
-	e.Entry = lease.Entry{Client: h.client(f[0]), Lock: f[2], Token: h.token}
-	return &Update{Lock: lockNumber(f[2]), Events: []lease.Event{e}}
+	e.Entry = lease.Entry{Client: h.client(fields[0]), Lock: fields[2], Token: h.token}
+	return &Update{Lock: lockNumber(fields[2]), Events: []lease.Event{e}}
 }
 
 func (h *harness) client(name string) *lease.ClientInfo {
 	age, _ := strconv.Atoi(name)
-	c := node(&h.clients, age)
-	*c = lease.ClientInfo{Name: name, Age: lease.Age(age), Index: age}
-	return c
+	info := node(&h.clients, age)
+	*info = lease.ClientInfo{Name: name, Age: lease.Age(age), Index: age}
+	return info
 }
 
 func (h *harness) run(t *testing.T, script string) (out string) {
 	for line := range strings.Lines(script) {
-		switch f := strings.Fields(line); f[0] {
+		switch fields := strings.Fields(line); fields[0] {
 		case "search":
-			out += h.search(t, h.client(f[1]))
+			out += h.search(t, h.client(fields[1]))
 		case "remove":
-			handle[*Response](t, h, &Remove{Lock: lockNumber(f[1])})
+			handle[*Response](t, h, &Remove{Lock: lockNumber(fields[1])})
 		default:
 			handle[*Response](t, h, h.update(t, line))
 		}

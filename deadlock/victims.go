@@ -58,6 +58,7 @@ func (g *Graph) victims(r *clientNode) []*lease.ClientInfo {
 	if r.waitsFor.out == noPath {
 		return nil
 	}
+
 	var victims []*lease.ClientInfo
 	// consider makes c a victim if c is the youngest client on a cycle. others is the highest age
 	// among the other clients on that cycle.
@@ -67,6 +68,8 @@ func (g *Graph) victims(r *clientNode) []*lease.ClientInfo {
 			victims = append(victims, c.client)
 		}
 	}
+
+	// This is pass 2. The reverse of pass 1's postorder is a topological order.
 	consider(r, r.waitsFor.out)
 	g.enterQueue(r, r.age)
 	for _, l := range slices.Backward(g.finished) {
@@ -87,6 +90,7 @@ func (g *Graph) victims(r *clientNode) []*lease.ClientInfo {
 			}
 		}
 	}
+
 	slices.SortFunc(victims, func(a, b *lease.ClientInfo) int { return cmp.Compare(b.Age, a.Age) })
 	return victims
 }
@@ -104,16 +108,18 @@ func (g *Graph) findPathsTo(r *clientNode) {
 			g.stack = g.stack[:len(g.stack)-1]
 			continue
 		}
+
 		g.visits++
-		switch c := l.holders.At(l.nextHolder).clientNode; {
-		case c == r:
+		holder := l.holders.At(l.nextHolder).clientNode
+		if holder == r {
 			l.out = 0
-		case c.waitsFor == nil:
-		case c.waitsFor.search != g.search:
-			g.push(c.waitsFor)
-			continue // return to this holder when its lock is finished
-		default:
-			l.out = min(l.out, max(c.age, c.waitsFor.out))
+		} else if next := holder.waitsFor; next != nil {
+			if next.search != g.search {
+				g.push(next)
+				continue // return to this holder when its lock is finished
+			}
+			costThroughHolder := max(holder.age, next.out)
+			l.out = min(l.out, costThroughHolder)
 		}
 		l.nextHolder++
 	}
@@ -137,6 +143,7 @@ func (g *Graph) enterQueue(c *clientNode, cost lease.Age) {
 	if !marks.reached {
 		l.rear = c
 	}
+	// Stop at the first waiter that was reached before, because all those ahead of it were too.
 	for ; c != nil && !g.marks(c).reached; c = c.ahead {
 		g.visits++
 		c.reached = true
