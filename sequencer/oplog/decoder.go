@@ -46,7 +46,12 @@ type span struct{ start, end int64 }
 // NewDecoder returns a decoder that reads a log in the given format from r. The name appears in
 // syntax errors.
 func NewDecoder(r io.Reader, name string, format Format) *Decoder {
-	src := source{in: bufio.NewReaderSize(r, bufferSize), limit: maxEntrySize, line: 1, column: 1}
+	src := source{
+		in:     bufio.NewReaderSize(r, bufferSize),
+		limit:  maxEntrySize,
+		line:   1,
+		column: 1,
+	}
 	return &Decoder{name: name, format: format, src: src}
 }
 
@@ -56,9 +61,14 @@ func NewDecoder(r io.Reader, name string, format Format) *Decoder {
 // In [Lines] format, Read returns the operations that are available instead of waiting for more, so
 // that an interactive caller gets each result immediately.
 func (d *Decoder) Read(ops []lease.Operation) (n int, err error) {
-	for size := 0; n < len(ops) && size <= maxBatchSize && d.next(); size += len(d.text) {
+	size := 0
+	for n < len(ops) && size <= maxBatchSize {
+		if !d.next() {
+			break
+		}
 		parseOperation(&ops[n], d.text, d.elements)
 		n++
+		size += len(d.text)
 		if d.format == Lines && !d.src.hasLine() {
 			break
 		}
@@ -74,12 +84,13 @@ func (d *Decoder) Text() string { return d.text }
 
 // next reads an entry and reports whether it succeeded. If not, d.err is set.
 func (d *Decoder) next() bool {
+	if d.err != nil {
+		return false
+	}
 	first := d.text == ""
-	switch {
-	case d.err != nil:
-	case d.format == Lines:
+	if d.format == Lines {
 		d.err = d.nextLine()
-	default:
+	} else {
 		d.err = d.nextElement(first)
 	}
 	// Reject a history file at its header. Without this check, each of its lines would be decoded
@@ -155,12 +166,14 @@ func (d *Decoder) readEntry() error {
 	if err != nil {
 		return d.explain(err)
 	}
+
 	d.start = d.entryStart()
 	size := int(d.json.InputOffset() - d.start)
 	if size > d.src.limit {
 		return d.explain(errTooLong)
 	}
-	d.text, d.elements = string(d.src.from(d.start)[:size]), d.elements[:0]
+	d.text = string(d.src.from(d.start)[:size])
+	d.elements = d.elements[:0]
 	for _, s := range d.spans {
 		d.elements = append(d.elements, d.text[s.start-d.start:s.end-d.start])
 	}
@@ -182,15 +195,17 @@ func (d *Decoder) entryStart() int64 {
 // Elements stay raw text, because converting them to Go values would round large integers (O9) and
 // repair invalid strings (O10).
 func scan(dec *jsontext.Decoder, visit func(span)) error {
-	end := jsontext.KindEndArray
+	var end jsontext.Kind
 	switch dec.PeekKind() {
 	case jsontext.KindBeginArray:
+		end = jsontext.KindEndArray
 	case jsontext.KindBeginObject:
 		end = jsontext.KindEndObject
 	default:
 		_, err := dec.ReadValue()
 		return err
 	}
+
 	if _, err := dec.ReadToken(); err != nil {
 		return err
 	}
@@ -199,7 +214,8 @@ func scan(dec *jsontext.Decoder, visit func(span)) error {
 		if err != nil {
 			return err
 		}
-		visit(span{dec.InputOffset() - int64(len(value)), dec.InputOffset()})
+		offset := dec.InputOffset()
+		visit(span{start: offset - int64(len(value)), end: offset})
 	}
 	_, err := dec.ReadToken()
 	return err

@@ -22,9 +22,11 @@ func readAll(d *Decoder) (ops []lease.Operation, err error) {
 	buf := make([]lease.Operation, 16)
 	for {
 		n, err := d.Read(buf)
-		if ops = append(ops, buf[:n]...); err == io.EOF {
+		ops = append(ops, buf[:n]...)
+		if err == io.EOF {
 			return ops, nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return ops, err
 		}
 	}
@@ -43,8 +45,11 @@ func longLog(format Format) (log []byte, ops []lease.Operation) {
 	var entries []string
 	for i := range 5000 {
 		op := lease.Operation{
-			Kind: lease.Acquire, At: lease.Instant(i / 3), TTL: lease.Duration(i%60 + 1),
-			Client: fmt.Sprint("client-", i%977), Lock: fmt.Sprint("lock/", i%311),
+			Kind:   lease.Acquire,
+			At:     lease.Instant(i / 3),
+			TTL:    lease.Duration(i%60 + 1),
+			Client: fmt.Sprint("client-", i%977),
+			Lock:   fmt.Sprint("lock/", i%311),
 		}
 		ops = append(ops, op)
 		entries = append(entries, fmt.Sprintf(`["acquire",%d,%q,%q,%d]`, op.At, op.Client, op.Lock, op.TTL))
@@ -69,8 +74,12 @@ func BenchmarkDecode(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				d := NewDecoder(bytes.NewReader(log), "log", format)
-				for err := error(nil); err != io.EOF; {
-					if _, err = d.Read(ops); err != nil && err != io.EOF {
+				for {
+					_, err := d.Read(ops)
+					if err == io.EOF {
+						break
+					}
+					if err != nil {
 						b.Fatal(err)
 					}
 				}
@@ -115,11 +124,13 @@ func TestReadDoesNotWaitForMoreLines(t *testing.T) {
 	d := NewDecoder(input, "log", Lines)
 	ops := make([]lease.Operation, 10)
 	for _, want := range []struct {
-		n, calls int
-		text     string
+		n     int
+		calls int
+		text  string
 	}{{1, 1, "[1]"}, {2, 3, "[3]"}, {1, 5, "[4]"}} {
 		n, err := d.Read(ops)
-		if n != want.n || err != nil || input.calls != want.calls || d.Text() != want.text {
+		asWanted := n == want.n && input.calls == want.calls && d.Text() == want.text
+		if err != nil || !asWanted {
 			t.Errorf("Read = %d, %v after %d chunks, ending with %s; want %+v", n, err, input.calls, d.Text(), want)
 		}
 	}
@@ -145,7 +156,8 @@ func TestEntriesCrossBufferBoundary(t *testing.T) {
 			value := strings.Repeat("v", bufferSize-20-shift)
 			log := join(format, `["write",0,"l","k","`+value+`",1]`, `["acquire",12345,"c","l",60,"shared"]`)
 			ops, err := decodeAll(strings.NewReader(log), format)
-			if err != nil || len(ops) != 2 || ops[0].Value != value || ops[1].TTL != 60 {
+			intact := len(ops) == 2 && ops[0].Value == value && ops[1].TTL == 60
+			if err != nil || !intact {
 				t.Fatalf("%s, shift %d: got %d operations and error %v", format, shift, len(ops), err)
 			}
 		}

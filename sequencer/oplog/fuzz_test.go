@@ -15,12 +15,23 @@ import (
 // format nor on the size of reads.
 func FuzzDecode(f *testing.F) {
 	for _, seed := range []string{
-		"", "[]", "[\n]\n", "[1,[],\n{}]", `[["acquire",0,"c","l",60],["release",1,"c","l"]]`,
+		"",
+		"[]",
+		"[\n]\n",
+		"[1,[],\n{}]",
+		`[["acquire",0,"c","l",60],["release",1,"c","l"]]`,
 		`["acquire",0,"c","l",60,"shared"]` + "\n" + `["write",3,"l","k","v",9007199254740993]` + "\r\n\n",
-		`[["acq\u0075ire",-0,"\ud83d\ude00","\ud800",1e3]]`, "[[\"status\",0,\"\xff\"],[\"status\",0,\"\ufffd\"]]",
-		`["repeat",5,3,2,["acquire","job{i}","L{i%100}",60]]`, `[["repeat",5,3,2,["write","{i+1%2}","{{i}}","{i%0}",1]]]`,
-		`[["acquire",1,"c","l",100000000000000000000000000000],["acquire",4611686018427387905]]`, "[1,]", "1\n2 3", "[\"a\nb\"]",
-		`[{"lkactor":1,"unit":"ns"}]`, `{"lkact\u006fr":1,"lkactor":2}`, `[{"lkacto":1},["tick",0]]`,
+		`[["acq\u0075ire",-0,"\ud83d\ude00","\ud800",1e3]]`,
+		"[[\"status\",0,\"\xff\"],[\"status\",0,\"\ufffd\"]]",
+		`["repeat",5,3,2,["acquire","job{i}","L{i%100}",60]]`,
+		`[["repeat",5,3,2,["write","{i+1%2}","{{i}}","{i%0}",1]]]`,
+		`[["acquire",1,"c","l",100000000000000000000000000000],["acquire",4611686018427387905]]`,
+		"[1,]",
+		"1\n2 3",
+		"[\"a\nb\"]",
+		`[{"lkactor":1,"unit":"ns"}]`,
+		`{"lkact\u006fr":1,"lkactor":2}`,
+		`[{"lkacto":1},["tick",0]]`,
 	} {
 		f.Add([]byte(seed))
 	}
@@ -48,8 +59,10 @@ func FuzzDecode(f *testing.F) {
 func checkAgainstEncodingJSON(t *testing.T, text []byte) {
 	ops, err := decodeAll(bytes.NewReader(text), Array)
 	var elements []json.RawMessage
-	isLog := json.Unmarshal(text, &elements) == nil && elements != nil &&
-		(len(elements) == 0 || !hasKey(string(elements[0]), "lkactor"))
+	jsonErr := json.Unmarshal(text, &elements)
+	isArray := jsonErr == nil && elements != nil // null also unmarshals without an error
+	isHistory := len(elements) > 0 && hasKey(string(elements[0]), "lkactor")
+	isLog := isArray && !isHistory
 	if isLog != (err == nil) {
 		t.Errorf("%q: got error %v, want success: %v", text, err, isLog)
 	}
@@ -68,7 +81,10 @@ func checkAgainstEncodingJSON(t *testing.T, text []byte) {
 }
 
 func checkInvariants(t *testing.T, op *lease.Operation) {
-	if invalid := op.Kind == lease.Invalid; invalid != (op.Code != 0) || invalid != (op.Reason != "") {
+	invalid := op.Kind == lease.Invalid
+	hasCode := op.Code != 0
+	hasReason := op.Reason != ""
+	if hasCode != invalid || hasReason != invalid {
 		t.Errorf("%+v: want a code and a reason exactly if the operation is invalid", op)
 	}
 	for _, name := range []string{op.Client, op.Lock, op.Key, op.Value} {

@@ -12,18 +12,22 @@ import (
 func TestNestingLimit(t *testing.T) {
 	nested := func(depth int) string { return strings.Repeat("[", depth) + strings.Repeat("]", depth) }
 	for format, deepest := range map[Format]int{Array: maxDepth - 1, Lines: maxDepth} {
-		ops, err := decodeAll(strings.NewReader(join(format, nested(deepest))), format)
+		decode := func(entry string) ([]lease.Operation, error) {
+			log := join(format, entry)
+			return decodeAll(strings.NewReader(log), format)
+		}
+		ops, err := decode(nested(deepest))
 		if err != nil || len(ops) != 1 || ops[0].Code != lease.InvalidArguments {
 			t.Errorf("%s: got %v and error %v, want one invalid operation", format, ops, err)
 		}
 		const want = "log:1:10001: expected at most 10000 levels of nesting, found one level more"
 		for _, depth := range []int{deepest + 1, 1_000_000} {
-			_, err = decodeAll(strings.NewReader(join(format, nested(depth))), format)
+			_, err = decode(nested(depth))
 			if err == nil || err.Error() != want {
 				t.Errorf("%s, depth %d: got error %v, want %s", format, depth, err, want)
 			}
 		}
-		_, err = decodeAll(strings.NewReader(join(format, strings.Repeat(`{"a":[`, 1_000_000))), format)
+		_, err = decode(strings.Repeat(`{"a":[`, 1_000_000))
 		if err == nil || !strings.Contains(err.Error(), "levels of nesting") {
 			t.Errorf("%s, unclosed objects: got error %v, want one about nesting", format, err)
 		}

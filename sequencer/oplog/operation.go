@@ -13,11 +13,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/internal/repeat"
 )
 
-const (
-	// maxElements is the number of elements that are needed to validate an operation: a name, a
-	// timestamp, four arguments, and one more to detect that there are too many.
-	maxElements = 7
-)
+// maxElements is the number of elements that are needed to validate an operation: a name, a
+// timestamp, four arguments, and one more to detect that there are too many.
+const maxElements = 7
 
 // signatures lists the arguments of each operation (O), and how many of them are required.
 // setArgument defines their types.
@@ -41,7 +39,8 @@ func parseOperation(op *lease.Operation, text string, elements []string) {
 	*op = lease.Operation{}
 	if text[0] != '[' || len(elements) < 2 {
 		op.Untimed = true
-		reject(op, lease.InvalidArguments, "O1", describe("operation", text, "is not an array with a name and a timestamp"))
+		reason := describe("operation", text, "is not an array with a name and a timestamp")
+		reject(op, lease.InvalidArguments, "O1", reason)
 		return
 	}
 	parseCall(op, elements[0], elements[2:])
@@ -49,7 +48,8 @@ func parseOperation(op *lease.Operation, text string, elements []string) {
 		return
 	}
 	// An invalid timestamp takes precedence over invalid arguments.
-	if problem := setInteger(&op.At, elements[1], -lease.MaxMagnitude, lease.MaxMagnitude); problem != "" {
+	problem := setInteger(&op.At, elements[1], -lease.MaxMagnitude, lease.MaxMagnitude)
+	if problem != "" {
 		op.Untimed = true
 		reject(op, lease.InvalidArguments, "O3", describe("timestamp", elements[1], problem))
 	}
@@ -57,34 +57,44 @@ func parseOperation(op *lease.Operation, text string, elements []string) {
 
 // parseCall decodes the name (O2) and arguments (O5 to O7) of an operation or template into op.
 func parseCall(op *lease.Operation, name string, args []string) {
-	if op.Kind = parseKind(name); op.Kind == lease.Invalid {
+	op.Kind = parseKind(name)
+	if op.Kind == lease.Invalid {
 		op.Untimed = true
 		reject(op, lease.UnknownOperation, "O2", describe("name", name, "is not a known operation"))
 		return
 	}
-	signature, typeRule := &signatures[op.Kind], "O6"
+	signature := &signatures[op.Kind]
+	typeRule := "O6"
 	if op.Kind == lease.Repeat {
-		op.Repeat, typeRule = new(lease.Repetition), "R3"
+		op.Repeat = new(lease.Repetition)
+		typeRule = "R3"
 	}
-	var typeError, ttl string
+
+	// Decoding continues after an error, because an invalid operation keeps its client and lock.
+	var typeError string // about the first argument that has the wrong type
+	var ttl string       // the text of the argument, if any
 	for i := range min(len(args), len(signature.args)) {
-		if problem := setArgument(op, signature.args[i], args[i]); problem != "" && typeError == "" {
+		problem := setArgument(op, signature.args[i], args[i])
+		if problem != "" && typeError == "" {
 			typeError = describe(signature.args[i], args[i], problem)
 		}
 		if signature.args[i] == "ttl" {
 			ttl = args[i]
 		}
 	}
+
+	// The order of the cases is that of the rules, in which the first failed check is the result.
 	switch {
 	case len(args) < signature.required:
 		reject(op, lease.InvalidArguments, "O5", "the "+signature.args[len(args)]+" is missing")
 	case len(args) > len(signature.args):
-		reject(op, lease.InvalidArguments, "O5",
-			fmt.Sprintf("too many arguments; %v takes %s", op.Kind, strings.Join(signature.args, ", ")))
+		reason := fmt.Sprintf("too many arguments; %v takes %s", op.Kind, strings.Join(signature.args, ", "))
+		reject(op, lease.InvalidArguments, "O5", reason)
 	case typeError != "":
 		reject(op, lease.InvalidArguments, typeRule, typeError)
 	case ttl != "" && (op.TTL < 1 || op.TTL > lease.MaxTTLSeconds):
-		reject(op, lease.InvalidTTL, "O7", describe("ttl", ttl, outOfRange(1, lease.MaxTTLSeconds)))
+		reason := describe("ttl", ttl, outOfRange(1, lease.MaxTTLSeconds))
+		reject(op, lease.InvalidTTL, "O7", reason)
 	}
 }
 
@@ -128,14 +138,16 @@ func setArgument(op *lease.Operation, name, text string) (problem string) {
 }
 
 func setString(dst *string, text string) (problem string) {
-	if *dst, problem = unquote(text); problem == "" && *dst == "" {
+	*dst, problem = unquote(text)
+	if problem == "" && *dst == "" {
 		return "is empty"
 	}
 	return problem
 }
 
 func setMode(dst *lease.Mode, text string) (problem string) {
-	switch mode, _ := unquote(text); mode {
+	mode, _ := unquote(text)
+	switch mode {
 	case "exclusive":
 		*dst = lease.Exclusive
 	case "shared":
@@ -179,10 +191,12 @@ func setTemplate(dst *lease.Operation, text string) (problem string) {
 	if parseKind(elements[0]) == lease.Repeat {
 		return "is itself a repeat"
 	}
+
 	// R3 applies to all string arguments, even those that the operation does not accept.
 	isName := true
 	split(text, func(element string) {
-		if s, _ := unquote(element); !isName && !repeat.ValidPattern(s) {
+		s, _ := unquote(element)
+		if !isName && !repeat.ValidPattern(s) {
 			problem = "has a placeholder with a zero modulus or too many digits"
 		}
 		isName = false
@@ -197,7 +211,8 @@ func unquote(text string) (s, problem string) {
 	if text[0] != '"' {
 		return "", "is not a string"
 	}
-	if s = text[1 : len(text)-1]; isVerbatim(s) {
+	s = text[1 : len(text)-1]
+	if isVerbatim(s) {
 		return s, ""
 	}
 	unquoted, err := jsontext.AppendUnquote(nil, text)
@@ -228,8 +243,12 @@ var verbatimBytes = func() (table [256]bool) {
 // reject turns op into an invalid operation that fails with code.
 func reject(op *lease.Operation, code lease.Code, rule, reason string) {
 	*op = lease.Operation{
-		Kind: lease.Invalid, Code: code, Reason: reason + " (" + rule + ")",
-		Untimed: op.Untimed, Client: op.Client, Lock: op.Lock,
+		Kind:    lease.Invalid,
+		Code:    code,
+		Reason:  reason + " (" + rule + ")",
+		Untimed: op.Untimed,
+		Client:  op.Client,
+		Lock:    op.Lock,
 	}
 }
 

@@ -54,7 +54,9 @@ func withoutReasons(ops []lease.Operation) []lease.Operation {
 			op = &op.Repeat.Template
 		}
 		if op.Kind == lease.Invalid {
-			op.Reason, op.Client, op.Lock = "", "", ""
+			op.Reason = ""
+			op.Client = ""
+			op.Lock = ""
 		}
 	}
 	return ops
@@ -107,13 +109,22 @@ func TestInvalidOperationsHaveReasons(t *testing.T) {
 func TestValidOperations(t *testing.T) {
 	checkEntries(t, []entry{
 		{`["acquire",-3,"c","l",60]`, lease.Operation{Kind: lease.Acquire, At: -3, Client: "c", Lock: "l", TTL: 60}},
-		{`["acquire",0,"c","l",1,"shared"]`, lease.Operation{Kind: lease.Acquire, Client: "c", Lock: "l", TTL: 1, Mode: lease.Shared}},
-		{`["acquire",0,"c","l",86400,"exclusive"]`, lease.Operation{Kind: lease.Acquire, Client: "c", Lock: "l", TTL: 86400}},
+		{
+			`["acquire",0,"c","l",1,"shared"]`,
+			lease.Operation{Kind: lease.Acquire, Client: "c", Lock: "l", TTL: 1, Mode: lease.Shared},
+		},
+		{
+			`["acquire",0,"c","l",86400,"exclusive"]`,
+			lease.Operation{Kind: lease.Acquire, Client: "c", Lock: "l", TTL: 86400},
+		},
 		{`["renew",1,"c","l",2]`, lease.Operation{Kind: lease.Renew, At: 1, Client: "c", Lock: "l", TTL: 2}},
 		{`["release",1,"c","l"]`, lease.Operation{Kind: lease.Release, At: 1, Client: "c", Lock: "l"}},
 		{`["inspect",1,"l"]`, lease.Operation{Kind: lease.Inspect, At: 1, Lock: "l"}},
 		{`["status",1,"c"]`, lease.Operation{Kind: lease.Status, At: 1, Client: "c"}},
-		{`["write",1,"l","k","v",7]`, lease.Operation{Kind: lease.Write, At: 1, Lock: "l", Key: "k", Value: "v", Token: 7}},
+		{
+			`["write",1,"l","k","v",7]`,
+			lease.Operation{Kind: lease.Write, At: 1, Lock: "l", Key: "k", Value: "v", Token: 7},
+		},
 		{`["read",1,"l","k"]`, lease.Operation{Kind: lease.Read, At: 1, Lock: "l", Key: "k"}},
 		{" [ \"read\"\t,\r1 , \"l\",\t\t\"k\" ] ", lease.Operation{Kind: lease.Read, At: 1, Lock: "l", Key: "k"}},
 	})
@@ -130,7 +141,8 @@ func TestO2_NameIsCheckedBeforeTimestamp(t *testing.T) {
 	checkEntries(t, allDecodeTo(unknown,
 		`["evict",1.5]`, `["Acquire",0,"c","l",5]`, `["acquire ",0]`, `["",0]`, `["ping",null]`, `["tick",5]`,
 		`["invalid",0]`,
-		`[null,0]`, `[true,"x"]`, `[7,0]`, `[["acquire"],0]`, `[{"acquire":0},0]`, `["\ud800",0]`, `["nope",0,{"x":[[],{}]},[[]]]`,
+		`[null,0]`, `[true,"x"]`, `[7,0]`, `[["acquire"],0]`,
+		`[{"acquire":0},0]`, `["\ud800",0]`, `["nope",0,{"x":[[],{}]},[[]]]`,
 		`["acquire\u0000",0,"c","l",5]`, `["ａcquire",0]`,
 	), []entry{
 		{`["acq\u0075ire",0,"c","l",5]`, lease.Operation{Kind: lease.Acquire, Client: "c", Lock: "l", TTL: 5}},
@@ -175,7 +187,11 @@ func TestO6_Types(t *testing.T) {
 		)
 	}
 	for _, bad := range []string{`"5"`, `5.0`, `5e0`, `null`, `true`, `[5]`, `{}`} {
-		wrong = append(wrong, `["acquire",0,"c","l",`+bad+`]`, `["renew",0,"c","l",`+bad+`]`, `["write",0,"l","k","v",`+bad+`]`)
+		wrong = append(wrong,
+			`["acquire",0,"c","l",`+bad+`]`,
+			`["renew",0,"c","l",`+bad+`]`,
+			`["write",0,"l","k","v",`+bad+`]`,
+		)
 	}
 	for _, bad := range []string{`"read"`, `"Shared"`, `"shared "`, `"{i}"`, `0`} {
 		wrong = append(wrong, `["acquire",0,"c","l",5,`+bad+`]`)
@@ -186,16 +202,31 @@ func TestO6_Types(t *testing.T) {
 
 func TestO6_TypesComeBeforeRanges(t *testing.T) {
 	checkEntries(t, allDecodeTo(invalidAt(0),
-		`["acquire",0,"c","l",0,"read"]`, `["acquire",0,"c","l",0,null]`, `["acquire",0,"","l",0]`, `["acquire",0,"c",7,0]`,
+		`["acquire",0,"c","l",0,"read"]`, `["acquire",0,"c","l",0,null]`,
+		`["acquire",0,"","l",0]`, `["acquire",0,"c",7,0]`,
 		`["renew",0,"c",null,86401]`, "[\"renew\",0,\"\xff\",\"l\",0]",
 	))
 }
 
 func TestO7_TTLRange(t *testing.T) {
 	var wrong []string
-	for _, bad := range []string{`0`, `-0`, `-1`, `86401`, `9223372036854775807`, `9223372036854775808`, `-9223372036854775809`,
-		`1` + strings.Repeat("0", 30), `-1` + strings.Repeat("0", 30), strings.Repeat("9", 5000)} {
-		wrong = append(wrong, `["acquire",0,"c","l",`+bad+`]`, `["acquire",0,"c","l",`+bad+`,"shared"]`, `["renew",0,"c","l",`+bad+`]`)
+	for _, bad := range []string{
+		`0`,
+		`-0`,
+		`-1`,
+		`86401`,
+		`9223372036854775807`,
+		`9223372036854775808`,
+		`-9223372036854775809`,
+		`1` + strings.Repeat("0", 30),
+		`-1` + strings.Repeat("0", 30),
+		strings.Repeat("9", 5000),
+	} {
+		wrong = append(wrong,
+			`["acquire",0,"c","l",`+bad+`]`,
+			`["acquire",0,"c","l",`+bad+`,"shared"]`,
+			`["renew",0,"c","l",`+bad+`]`,
+		)
 	}
 	checkEntries(t, allDecodeTo(badTTLAt(0), wrong...))
 }
@@ -223,7 +254,9 @@ func TestO9_IntegersOfAnySize(t *testing.T) {
 	}
 	for _, test := range tests {
 		var n int64
-		if ok := setInteger(&n, test.text, math.MinInt64, math.MaxInt64) == ""; n != test.want || ok != test.ok {
+		problem := setInteger(&n, test.text, math.MinInt64, math.MaxInt64)
+		ok := problem == ""
+		if n != test.want || ok != test.ok {
 			t.Errorf("%s: got %d, %v; want %d, %v", test.text, n, ok, test.want, test.ok)
 		}
 	}
@@ -235,8 +268,9 @@ func TestO9_MagnitudeLimit(t *testing.T) {
 		return lease.Operation{Kind: lease.Write, Lock: "l", Key: "k", Value: "v", Token: lease.Token(token)}
 	}
 	repeat := func(step int64) lease.Operation {
-		return lease.Operation{Kind: lease.Repeat, Repeat: &lease.Repetition{Count: 1, Step: lease.Duration(step),
-			Template: lease.Operation{Kind: lease.Status, Client: "c"}}}
+		template := lease.Operation{Kind: lease.Status, Client: "c"}
+		repetition := &lease.Repetition{Count: 1, Step: lease.Duration(step), Template: template}
+		return lease.Operation{Kind: lease.Repeat, Repeat: repetition}
 	}
 	checkEntries(t, []entry{
 		{fmt.Sprintf(`["status",%d,"c"]`, int64(limit)), lease.Operation{Kind: lease.Status, At: limit, Client: "c"}},
@@ -251,8 +285,10 @@ func TestO9_MagnitudeLimit(t *testing.T) {
 		`["status",1`+strings.Repeat("0", 30)+`,"c"]`, `["status",-9223372036854775808,"c"]`,
 		`["inspect",9223372036854775808,"l"]`,
 	), allDecodeTo(invalidAt(0),
-		fmt.Sprintf(`["write",0,"l","k","v",%d]`, int64(limit+1)), `["write",0,"l","k","v",1`+strings.Repeat("0", 30)+`]`,
-		fmt.Sprintf(`["repeat",0,1,%d,["status","c"]]`, int64(limit+1)), `["repeat",0,1,1`+strings.Repeat("0", 30)+`,["status","c"]]`,
+		fmt.Sprintf(`["write",0,"l","k","v",%d]`, int64(limit+1)),
+		`["write",0,"l","k","v",1`+strings.Repeat("0", 30)+`]`,
+		fmt.Sprintf(`["repeat",0,1,%d,["status","c"]]`, int64(limit+1)),
+		`["repeat",0,1,1`+strings.Repeat("0", 30)+`,["status","c"]]`,
 		`["repeat",0,1`+strings.Repeat("0", 30)+`,0,["status","c"]]`,
 	))
 }
@@ -280,11 +316,15 @@ func TestO10_StringsAreNotNormalized(t *testing.T) {
 
 func TestO10_InvalidUnicode(t *testing.T) {
 	for _, text := range []string{
-		`"\ud800"`, `"\udc00"`, `"a\ud83d"`, `"\ud83dx"`, `"\ud83d\n"`, `"\ud83d\ud83d"`, `"\ude00\ud83d"`, `"\ufffd\ud800"`,
-		"\"\xff\"", "\"a\xc3\"", "\"\xc0\x80\"", "\"\xed\xa0\x80\"", "\"\xf4\x90\x80\x80\"", "\"\xe2\x82\"", "\"\\n\xff\"", "\"\ufffd\xff\"",
+		`"\ud800"`, `"\udc00"`, `"a\ud83d"`, `"\ud83dx"`,
+		`"\ud83d\n"`, `"\ud83d\ud83d"`, `"\ude00\ud83d"`, `"\ufffd\ud800"`,
+		"\"\xff\"", "\"a\xc3\"", "\"\xc0\x80\"", "\"\xed\xa0\x80\"",
+		"\"\xf4\x90\x80\x80\"", "\"\xe2\x82\"", "\"\\n\xff\"", "\"\ufffd\xff\"",
 	} {
-		checkEntries(t, allDecodeTo(invalidAt(4), `["status",4,`+text+`]`),
+		// The last entry shows that decoding continues.
+		checkEntries(t,
+			allDecodeTo(invalidAt(4), `["status",4,`+text+`]`),
 			allDecodeTo(unknown, `[`+text+`,4]`),
-			[]entry{{`["status",4,"c"]`, lease.Operation{Kind: lease.Status, At: 4, Client: "c"}}}) // decoding continues
+			[]entry{{`["status",4,"c"]`, lease.Operation{Kind: lease.Status, At: 4, Client: "c"}}})
 	}
 }

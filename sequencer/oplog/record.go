@@ -22,10 +22,10 @@ type Record struct {
 // into op.
 func (d *Decoder) ReadRecord(op *lease.Operation) (Record, error) {
 	r, err := d.readRecord()
-	switch {
-	case err != nil:
+	if err != nil {
 		return Record{}, err
-	case r.Op == "":
+	}
+	if r.Op == "" {
 		parseOperation(op, d.text, d.elements)
 		return Record{Op: d.text}, nil
 	}
@@ -44,25 +44,33 @@ func (d *Decoder) ReadResult() (Record, error) {
 
 // readRecord reads an entry. It returns the zero Record if the entry is not a record.
 func (d *Decoder) readRecord() (r Record, err error) {
-	if !d.next() || !hasKey(d.text, "op", "result") {
+	if !d.next() {
 		return Record{}, d.err
 	}
+	if !hasKey(d.text, "op", "result") {
+		return Record{}, nil
+	}
+
 	fields := map[string]*string{"op": &r.Op, "result": &r.Result}
-	for i := 0; i < len(d.elements); i += 2 { // stops by the third key
+	// A third key is always an error, so the loop never needs more than maxElements elements.
+	for i := 0; i < len(d.elements); i += 2 {
 		key, _ := unquote(d.elements[i])
-		switch at, field := d.spans[i].start, fields[key]; {
-		case field == nil:
-			d.err = d.errorAt(at, `only the keys "op" and "result" in a record`, strconv.QuoteToASCII(abbreviate(key)))
-		case *field != "":
-			d.err = d.errorAt(at, "each key only once in a record", strconv.Quote(key)+" again")
-		default:
-			*field = d.elements[i+1]
-			continue
+		at := d.spans[i].start
+		field := fields[key]
+		if field == nil {
+			found := strconv.QuoteToASCII(abbreviate(key))
+			d.err = d.errorAt(at, `only the keys "op" and "result" in a record`, found)
+			return Record{}, d.err
 		}
-		return Record{}, d.err
+		if *field != "" {
+			d.err = d.errorAt(at, "each key only once in a record", strconv.Quote(key)+" again")
+			return Record{}, d.err
+		}
+		*field = d.elements[i+1]
 	}
 	if r.Op == "" {
-		d.err = d.unexpected(d.start+int64(len(d.text)-1), `the key "op" in a record`)
+		closingBrace := d.start + int64(len(d.text)-1)
+		d.err = d.unexpected(closingBrace, `the key "op" in a record`)
 		return Record{}, d.err
 	}
 	return r, nil

@@ -29,10 +29,12 @@ func TestR1_Templates(t *testing.T) {
 func TestR3_InvalidRepeats(t *testing.T) {
 	var bad []string
 	for _, template := range []string{
-		`null`, `"status"`, `{}`, `5`, `[]`, `[ ]`, `[5,"c"]`, `[null]`, `[["status"],"c"]`, `["\ud800","c"]`, "[\"\xff\"]",
+		`null`, `"status"`, `{}`, `5`, `[]`, `[ ]`,
+		`[5,"c"]`, `[null]`, `[["status"],"c"]`, `["\ud800","c"]`, "[\"\xff\"]",
 		`["repeat",1,1,["status","c"]]`, `["repeat"]`, `["rep\u0065at"]`,
 		`["status","{i%0}"]`, `["status","{i%000}"]`, `["status","a{i}{i+1%0}b"]`,
-		`["status","{i+1234567890123456789}"]`, `["status","{i%1234567890123456789}"]`, `["status","{i+0000000000000000001}"]`,
+		`["status","{i+1234567890123456789}"]`, `["status","{i%1234567890123456789}"]`,
+		`["status","{i+0000000000000000001}"]`,
 		`["status","c","{i%0}"]`,                   // in an extra argument
 		`["status",1,2,3,4,5,6,7,8,"{i%0}"]`,       // beyond maxElements
 		`["acquire","c","l","{i%0}"]`,              // as the ttl

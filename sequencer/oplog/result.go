@@ -20,6 +20,7 @@ func AppendResult(buf []byte, r *lease.Result) []byte {
 		if r.Value == "" {
 			return append(buf, "null"...)
 		}
+		return appendString(buf, r.Value)
 	case lease.Inspected:
 		return appendLock(buf, r)
 	case lease.Reported:
@@ -32,18 +33,24 @@ func AppendResult(buf []byte, r *lease.Result) []byte {
 
 // appendDecision appends the result of an acquire (D7) or a renew.
 func appendDecision(buf []byte, r *lease.Result) []byte {
-	buf = append(append(append(buf, `["`...), r.Label()...), '"')
+	buf = append(buf, `["`...)
+	buf = append(buf, r.Label()...)
+	buf = append(buf, '"')
 	switch r.Outcome {
 	case lease.Granted, lease.Renewed:
-		buf = appendInt(append(buf, ','), r.Token)
-		buf = appendInt(append(buf, ','), r.ExpiresAt)
+		buf = append(buf, ',')
+		buf = appendInt(buf, r.Token)
+		buf = append(buf, ',')
+		buf = appendInt(buf, r.ExpiresAt)
 	case lease.Queued:
-		buf = appendInt(append(buf, ','), r.Position)
+		buf = append(buf, ',')
+		buf = appendInt(buf, r.Position)
 	}
 	if len(r.Victims) > 0 {
 		buf = append(buf, ",["...)
 		for i, name := range r.Victims {
-			buf = appendString(appendComma(buf, i), name)
+			buf = appendComma(buf, i)
+			buf = appendString(buf, name)
 		}
 		buf = append(buf, ']')
 	}
@@ -52,21 +59,26 @@ func appendDecision(buf []byte, r *lease.Result) []byte {
 
 // appendLock appends the result of inspect.
 func appendLock(buf []byte, r *lease.Result) []byte {
-	client := func(l *lease.Entry) string { return l.Client.Name }
-	buf = appendLeases(append(buf, `{"holders":`...), r.Leases, client)
-	buf = appendLeases(append(buf, `,"queue":`...), r.Queue, client)
+	client := func(e *lease.Entry) string { return e.Client.Name }
+	buf = append(buf, `{"holders":`...)
+	buf = appendEntries(buf, r.Leases, client)
+	buf = append(buf, `,"queue":`...)
+	buf = appendEntries(buf, r.Queue, client)
 	return append(buf, '}')
 }
 
 // appendClient appends the result of status.
 func appendClient(buf []byte, r *lease.Result) []byte {
-	if buf = append(buf, `{"age":`...); r.Age == 0 {
+	buf = append(buf, `{"age":`...)
+	if r.Age == 0 {
 		buf = append(buf, "null"...)
 	} else {
 		buf = appendInt(buf, r.Age)
 	}
-	buf = appendLeases(append(buf, `,"holds":`...), r.Leases, func(l *lease.Entry) string { return l.Lock })
-	if buf = append(buf, `,"waiting":`...); len(r.Queue) == 0 {
+	buf = append(buf, `,"holds":`...)
+	buf = appendEntries(buf, r.Leases, func(e *lease.Entry) string { return e.Lock })
+	buf = append(buf, `,"waiting":`...)
+	if len(r.Queue) == 0 {
 		buf = append(buf, "null"...)
 	} else {
 		buf = appendString(buf, r.Queue[0].Lock)
@@ -74,21 +86,25 @@ func appendClient(buf []byte, r *lease.Result) []byte {
 	return append(buf, '}')
 }
 
-// appendLeases appends an array with [name, mode, token, expires_at] for each lease, or
+// appendEntries appends an array with [name, mode, token, expires_at] for each lease, or
 // [name, mode] for each queued request.
-func appendLeases(buf []byte, leases []lease.Entry, name func(*lease.Entry) string) []byte {
+func appendEntries(buf []byte, entries []lease.Entry, name func(*lease.Entry) string) []byte {
 	buf = append(buf, '[')
-	for i := range leases {
-		l := &leases[i]
-		buf = appendString(append(appendComma(buf, i), '['), name(l))
-		if l.Mode == lease.Shared {
+	for i := range entries {
+		e := &entries[i]
+		buf = appendComma(buf, i)
+		buf = append(buf, '[')
+		buf = appendString(buf, name(e))
+		if e.Mode == lease.Shared {
 			buf = append(buf, `,"shared"`...)
 		} else {
 			buf = append(buf, `,"exclusive"`...)
 		}
-		if l.Granted() {
-			buf = appendInt(append(buf, ','), l.Token)
-			buf = appendInt(append(buf, ','), l.Deadline)
+		if e.Granted() {
+			buf = append(buf, ',')
+			buf = appendInt(buf, e.Token)
+			buf = append(buf, ',')
+			buf = appendInt(buf, e.Deadline)
 		}
 		buf = append(buf, ']')
 	}
@@ -101,15 +117,19 @@ func appendTally(buf []byte, r *lease.Result) []byte {
 	for _, count := range r.Tally {
 		ops += count
 	}
-	buf = appendInt(append(buf, `{"ops":`...), ops)
+	buf = append(buf, `{"ops":`...)
+	buf = appendInt(buf, ops)
 	buf = append(buf, `,"results":{`...)
 	for i, label := range slices.Sorted(maps.Keys(r.Tally)) {
-		buf = appendString(appendComma(buf, i), label)
-		buf = appendInt(append(buf, ':'), r.Tally[label])
+		buf = appendComma(buf, i)
+		buf = appendString(buf, label)
+		buf = append(buf, ':')
+		buf = appendInt(buf, r.Tally[label])
 	}
 	buf = append(buf, '}')
 	if r.Aborted > 0 {
-		buf = appendInt(append(buf, `,"aborted":`...), r.Aborted)
+		buf = append(buf, `,"aborted":`...)
+		buf = appendInt(buf, r.Aborted)
 	}
 	return append(buf, '}')
 }
@@ -125,7 +145,9 @@ func appendComma(buf []byte, i int) []byte {
 // appendString appends s as a JSON string, escaping only what JSON requires.
 func appendString(buf []byte, s string) []byte {
 	if isVerbatim(s) {
-		return append(append(append(buf, '"'), s...), '"')
+		buf = append(buf, '"')
+		buf = append(buf, s...)
+		return append(buf, '"')
 	}
 	buf, _ = jsontext.AppendQuote(buf, s) // invalid UTF-8 becomes U+FFFD
 	return buf

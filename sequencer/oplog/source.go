@@ -36,10 +36,12 @@ func (s *source) Read(p []byte) (n int, err error) {
 		s.text = append(s.text[:0], s.from(s.mark)...)
 		s.base = s.mark
 	}
-	if s.err = errTooLong; !s.full() {
-		n, s.err = s.in.Read(p[:min(len(p), bufferSize)])
-		s.text = append(s.text, p[:n]...)
+	if s.full() {
+		s.err = errTooLong
+		return 0, s.err
 	}
+	n, s.err = s.in.Read(p[:min(len(p), bufferSize)])
+	s.text = append(s.text, p[:n]...)
 	return n, s.err
 }
 
@@ -57,6 +59,7 @@ func (s *source) readLine() error {
 			chunk, err = s.in.ReadSlice('\n')
 			s.text = append(s.text, chunk...)
 		}
+
 		blank := len(trimSpace(s.text)) == 0
 		switch {
 		case err == bufio.ErrBufferFull:
@@ -100,8 +103,16 @@ func (s *source) position(offset int64) (line, column int) {
 
 // trimSpace removes leading JSON white space.
 func trimSpace(text []byte) []byte {
-	for len(text) > 0 && (text[0] == ' ' || text[0] == '\n' || text[0] == '\t' || text[0] == '\r') {
+	for len(text) > 0 && isSpace(text[0]) {
 		text = text[1:]
 	}
 	return text
+}
+
+func isSpace(c byte) bool {
+	switch c {
+	case ' ', '\n', '\t', '\r':
+		return true
+	}
+	return false
 }
