@@ -110,7 +110,7 @@ func (a *sequencerActor) Receive(ctx actor.Context) {
 		for _, call := range msg {
 			a.accept(call)
 		}
-		<-a.mailbox
+		<-a.mailbox // makes space for the next Handle.Send
 	case *pb.Request:
 		a.acceptMessage(msg, ctx.Sender())
 	case flush:
@@ -184,15 +184,20 @@ func (a *sequencerActor) accept(call *Call) {
 		return
 	}
 	if req := call.Request.GetAcquire(); req != nil {
+		// A retry is exempt, because its request is already in the log.
 		if err := request.CheckNotSlotScope(req.Lock); err != nil && !a.isRetry(req) {
 			a.reply(call, err.Response())
 			return
 		}
 	}
+
 	user := a.stateOf(call.User)
 	call.userState = user
-	if request.Is(call.Request, request.Query) && len(user.reads.queue) == 0 && a.mayRead(user) {
-		if now := a.term.now(); a.canAnswerLocally(call.Request, now) {
+	// A query may skip its lane only if that overtakes none of the user's queued queries.
+	isNextQuery := request.Is(call.Request, request.Query) && len(user.reads.queue) == 0
+	if isNextQuery && a.mayRead(user) {
+		now := a.term.now()
+		if a.canAnswerLocally(call.Request, now) {
 			a.answerQuery(call, now)
 			return
 		}

@@ -1,7 +1,6 @@
 package sequencer
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"runtime/pprof"
@@ -63,7 +62,8 @@ func TestInlineSpawnsNoChildren(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t, Config{Inline: true}, false)
 		h.call("a open_session")
-		if resp := h.call("a acquire seq:1 lock:'L'"); resp.GetAcquire().GetLease() == nil || len(h.children()) != 0 {
+		resp := h.call("a acquire seq:1 lock:'L'")
+		if resp.GetAcquire().GetLease() == nil || len(h.children()) != 0 {
 			t.Errorf("got %v and %d children, want a lease and none", resp, len(h.children()))
 		}
 	})
@@ -78,7 +78,8 @@ func TestIdleActorsAreBounded(t *testing.T) {
 			h.call("a acquire seq:1 lock:'L%d'", i)
 		}
 		time.Sleep(request.DefaultSessionTTL)
-		if got, want := len(h.children()), 2*maxIdleActors+1; got != want {
+		const want = 2*maxIdleActors + 1 // and the deadlock actor
+		if got := len(h.children()); got != want {
 			t.Errorf("got %d children after all sessions expired, want %d", got, want)
 		}
 	})
@@ -87,11 +88,17 @@ func TestIdleActorsAreBounded(t *testing.T) {
 // A saboteur hosts the machine's actors as children of the sequencer, and lets a test break them.
 type saboteur struct {
 	*children
-	lock, client, graph *child // the first of each kind
+
+	// These are the first children of each kind.
+	lock   *child
+	client *child
+	graph  *child
 }
 
 func remember(first **child, a machine.Actor) machine.Actor {
-	*first = cmp.Or(*first, a.(*child))
+	if *first == nil {
+		*first = a.(*child)
+	}
 	return a
 }
 
@@ -203,7 +210,8 @@ func TestOpenSnapshotSurvivesARestore(t *testing.T) {
 		}
 		h.restore(machine.NewLive())
 
-		m, err := machinetest.Restore(append(first, machinetest.ReadSnapshot(t, open)...))
+		rest := machinetest.ReadSnapshot(t, open)
+		m, err := machinetest.Restore(append(first, rest...))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -234,11 +242,12 @@ func TestA4_FeedContinuesAtTheSnapshotsRevision(t *testing.T) {
 // therefore not report any token from such an entry.
 func TestFailedProposalSendsNoResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHarness(t, Config{OnEvent: func(e *lease.Event) {
+		panicOnPoison := func(e *lease.Event) {
 			if e.Lock == "poison" {
 				panic(e.Lock)
 			}
-		}}, false)
+		}
+		h := newHarness(t, Config{OnEvent: panicOnPoison}, false)
 		h.call("a open_session")
 		reply := func(resp *pb.Response) { t.Errorf("got response %v", resp) }
 		err := h.Send(t.Context(),
@@ -260,7 +269,8 @@ func TestFollowerStopsAtAnEntryThatItCannotApply(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			h := newHarness(t, Config{}, true)
 			h.Replica().Follow("b")
-			if err := h.Replica().Apply("entry 9", p); err == nil || !strings.Contains(err.Error(), want) || h.Err() == nil {
+			err := h.Replica().Apply("entry 9", p)
+			if err == nil || !strings.Contains(err.Error(), want) || h.Err() == nil {
 				t.Errorf("got %v, want a failure with %q", err, want)
 			}
 		})
@@ -271,7 +281,8 @@ func TestStoppingThePID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t, Config{}, false)
 		h.system.Root.Stop(h.PID())
-		if <-h.Done(); !errors.Is(h.Err(), ErrStopped) {
+		<-h.Done()
+		if !errors.Is(h.Err(), ErrStopped) {
 			t.Errorf("got %v, want ErrStopped", h.Err())
 		}
 	})
@@ -289,7 +300,13 @@ func TestN11_LeaderRefusesTheNameOfASlot(t *testing.T) {
 		}
 
 		for lock, want := range map[string]bool{
-			"gpu#0": true, "#17": true, "a#b#007": true, "gpu#": false, "gpu0": false, "gpu#1a": false, "7": false,
+			"gpu#0":   true,
+			"#17":     true,
+			"a#b#007": true,
+			"gpu#":    false,
+			"gpu0":    false,
+			"gpu#1a":  false,
+			"7":       false,
 		} {
 			h.call("a open_session")
 			err := h.call("a acquire seq:1 lock:%q no_wait:true", lock).GetError()

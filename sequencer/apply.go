@@ -25,7 +25,9 @@ func (a *sequencerActor) applyCommitted(committed *pb.Proposal) error {
 		return fmt.Errorf("the log is corrupt: this entry follows command %d, but the state is at command %d",
 			committed.Applied, applied)
 	}
-	if p := a.proposed; p != nil && p.Term == committed.Term && p.Id == committed.Id {
+	p := a.proposed
+	isOwn := p != nil && p.Term == committed.Term && p.Id == committed.Id
+	if isOwn {
 		a.applyOwn(p)
 		return nil
 	}
@@ -55,6 +57,7 @@ func (a *sequencerActor) applyOwn(p *proposal) {
 		}
 	}
 	a.holding = false
+
 	for _, d := range a.outbox {
 		a.deliver(d.call, d.resp)
 	}
@@ -63,6 +66,12 @@ func (a *sequencerActor) applyOwn(p *proposal) {
 
 	a.round++
 	a.wakeEventPolls()
+	a.answerQueries(p)
+}
+
+// answerQueries answers the queries of an applied proposal. Those of a user who has reached
+// maxReadBytes return to the front of their lane, and wait for the next proposal.
+func (a *sequencerActor) answerQueries(p *proposal) {
 	postponed := make(map[*lane][]*Call)
 	for _, call := range p.queries {
 		switch {
@@ -101,6 +110,7 @@ func (a *sequencerActor) apply(cmd *pb.Command, call *Call) *pb.Response {
 func (a *sequencerActor) onEvent(e *lease.Event) {
 	a.feed.Add(e, a.machine.Epoch())
 	if e.FromQueue || e.Type == lease.EventWithdrawn {
+		// An observer must not query the machine, so wakeAcquirePolls answers the poll later.
 		if p := a.acquirePolls[e.Client.ID]; p != nil {
 			a.decided = append(a.decided, p)
 		}

@@ -39,7 +39,8 @@ type children struct {
 func newChildren(ctx actor.Context, onFailure func(error)) *children {
 	c := &children{ctx: ctx, responses: make(chan any, 2), onFailure: onFailure}
 	registry := ctx.ActorSystem().ProcessRegistry
-	c.pid, _ = registry.Add(c, ctx.Self().Id+"/responses"+registry.NextId()) // the ID is unique
+	id := ctx.Self().Id + "/responses" + registry.NextId()
+	c.pid, _ = registry.Add(c, id) // Add fails only if the ID is taken, and this one is unique
 	return c
 }
 
@@ -82,7 +83,8 @@ func (c *children) spawn(a actor.Actor, own *dispatcher) *child {
 	if own != nil {
 		d = own
 	}
-	ch.pid = c.ctx.Spawn(actor.PropsFromProducer(func() actor.Actor { return ch }, actor.WithDispatcher(d)))
+	props := actor.PropsFromProducer(func() actor.Actor { return ch }, actor.WithDispatcher(d))
+	ch.pid = c.ctx.Spawn(props)
 	return ch
 }
 
@@ -100,7 +102,8 @@ type child struct {
 // Ask sends a request and waits for the response. It runs on the sequencer's goroutine.
 func (ch *child) Ask(request any) (any, error) {
 	ch.parent.ctx.RequestWithCustomSender(ch.pid, request, ch.parent.pid)
-	switch response := (<-ch.parent.responses).(type) {
+	message := <-ch.parent.responses
+	switch response := message.(type) {
 	case error:
 		return nil, response
 	case *actor.DeadLetterResponse:
@@ -155,7 +158,8 @@ func newDispatcher() *dispatcher {
 	d := &dispatcher{work: make(chan func(), 1)}
 	go func() {
 		for !d.stopped {
-			(<-d.work)()
+			f := <-d.work
+			f()
 		}
 	}()
 	return d

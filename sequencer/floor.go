@@ -13,6 +13,7 @@ func checkTokenFloor(setting lease.Token) error {
 		_, err := machine.ClockTokenFloor(time.Now())
 		return err
 	}
+	// Returning the result directly would turn a nil *pb.Error into an error that is not nil.
 	if err := machine.CheckTokenFloor(setting); err != nil {
 		return err
 	}
@@ -41,8 +42,9 @@ func (a *sequencerActor) chooseTokenFloor() (lease.Token, error) {
 	}
 
 	if stats.Applied == 0 {
+		firstToken := max(floor, stats.TokenFloor) + 1
 		a.config.Logger.Warn("starting with new state; if this replaces a service that lost its state, "+
-			"the first token must be higher than all of that service's", "first_token", max(floor, stats.TokenFloor)+1)
+			"the first token must be higher than all of that service's", "first_token", firstToken)
 	} else if floor > stats.ConfiguredFloor {
 		a.config.Logger.Info("raising the token floor", "token_floor", floor)
 	}

@@ -28,7 +28,8 @@ func TestE4_FloorAppliesAfterHigherDrops(t *testing.T) {
 			f.Acquire("job", "busy")
 			f.Close("job")
 		}
-		f.Apply(&pb.Command{Kind: &pb.Command_DropLocks_{DropLocks: &pb.Command_DropLocks{Locks: []string{"busy"}}}})
+		drop := &pb.Command_DropLocks{Locks: []string{"busy"}}
+		f.Apply(&pb.Command{Kind: &pb.Command_DropLocks_{DropLocks: drop}})
 
 		h := newHarness(t, Config{TokenFloor: 100}, false)
 		h.restore(f.Machine)

@@ -112,6 +112,7 @@ func spawn(system *actor.ActorSystem, config Config) (*sequencerActor, error) {
 	}
 	config.Name = cmp.Or(config.Name, "lkactor-"+uuid.NewString())
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
+
 	h := &Handle{
 		config:  config,
 		root:    system.Root,
@@ -121,8 +122,10 @@ func spawn(system *actor.ActorSystem, config Config) (*sequencerActor, error) {
 	h.stopped, h.markStopped = context.WithCancelCause(context.Background())
 
 	a := newActor(h)
-	props := actor.PropsFromProducer(func() actor.Actor { return a }, actor.WithDispatcher(a.dispatcher),
-		actor.WithOnInit(func(ctx actor.Context) { h.process, _ = system.ProcessRegistry.Get(ctx.Self()) }))
+	producer := func() actor.Actor { return a }
+	// The actor may call Handle.post as soon as it starts, which can be before SpawnNamed returns.
+	setProcess := func(ctx actor.Context) { h.process, _ = system.ProcessRegistry.Get(ctx.Self()) }
+	props := actor.PropsFromProducer(producer, actor.WithDispatcher(a.dispatcher), actor.WithOnInit(setProcess))
 	if _, err := system.Root.SpawnNamed(props, config.Name); err != nil {
 		a.dispatcher.Schedule(a.dispatcher.stop)
 		return nil, fmt.Errorf("spawning actor %q: %w", config.Name, err)

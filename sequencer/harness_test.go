@@ -30,8 +30,12 @@ type testJournal struct {
 	outcome   chan error // not nil while stalled
 }
 
-func (j *testJournal) Start(r *Replica) error { j.replica = r; return nil }
-func (j *testJournal) Stop()                  {}
+func (j *testJournal) Start(r *Replica) error {
+	j.replica = r
+	return nil
+}
+
+func (j *testJournal) Stop() {}
 
 func (j *testJournal) Append(p *pb.Proposal) error {
 	j.mu.Lock()
@@ -80,7 +84,12 @@ type harness struct {
 }
 
 func newHarness(t *testing.T, config Config, cluster bool) *harness {
-	h := &harness{t: t, journal: new(testJournal), term: Term{ConfirmReads: cluster}, sessions: map[string]string{}}
+	h := &harness{
+		t:        t,
+		journal:  new(testJournal),
+		term:     Term{ConfirmReads: cluster},
+		sessions: map[string]string{},
+	}
 	h.system = actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
 		return slog.New(slog.DiscardHandler)
 	}))
@@ -119,7 +128,8 @@ func (h *harness) snapshot() machine.Snapshot {
 
 // copyOfState returns a machine that is restored from a new snapshot.
 func (h *harness) copyOfState() *machine.Machine {
-	m, err := machinetest.Restore(machinetest.ReadSnapshot(h.t, h.snapshot()))
+	records := machinetest.ReadSnapshot(h.t, h.snapshot())
+	m, err := machinetest.Restore(records)
 	if err != nil {
 		h.t.Fatal(err)
 	}
@@ -135,8 +145,8 @@ func (h *harness) restore(m *machine.Machine) {
 
 // parse converts "SESSION REQUEST ARGS" to a request.
 func (h *harness) parse(line string) *pb.Request {
-	f := append(strings.SplitN(line, " ", 3), "")
-	session, op, args := f[0], f[1], f[2]
+	session, rest, _ := strings.Cut(line, " ")
+	op, args, _ := strings.Cut(rest, " ")
 	if op == "open_session" {
 		args += fmt.Sprintf(" name:%q", session)
 	} else if session != "-" {
@@ -159,12 +169,13 @@ func (h *harness) send(line string, reply func(*pb.Response)) {
 		user.Roles = map[string]access.Role{prefix: access.RoleAdmin}
 	}
 	req := h.parse(line)
-	err := h.Send(h.t.Context(), &Call{User: user, Request: req, Reply: func(resp *pb.Response) {
+	recordAndReply := func(resp *pb.Response) {
 		if opened := resp.GetOpenSession(); opened != nil {
 			h.sessions[req.GetOpenSession().Name] = opened.SessionId
 		}
 		reply(resp)
-	}})
+	}
+	err := h.Send(h.t.Context(), &Call{User: user, Request: req, Reply: recordAndReply})
 	if err != nil {
 		reply(err.(*pb.Error).Response())
 	}
@@ -185,5 +196,6 @@ func (h *harness) call(format string, args ...any) *pb.Response {
 // oneofName returns the name of the field that is set in the first oneof of m.
 func oneofName(m proto.Message) string {
 	r := m.ProtoReflect()
-	return string(r.WhichOneof(r.Descriptor().Oneofs().Get(0)).Name())
+	oneof := r.Descriptor().Oneofs().Get(0)
+	return string(r.WhichOneof(oneof).Name())
 }

@@ -11,7 +11,8 @@ import (
 // The leader drops idle records by itself, and the feed then forgets their timelines.
 func TestE4_LeaderDropsIdleLocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const kept, locks = 10_000, 10_256
+		const kept = 10_000
+		const locks = kept + 256 // the fewest that the leader drops at once
 		h := newHarness(t, Config{Inline: true}, false)
 		h.call("a open_session")
 		for i := range locks {

@@ -42,7 +42,8 @@ func TestBacklogDelaysNoOtherLane(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t, Config{}, false)
 		h.call("a open_session")
-		proposals := h.backlog(append(slices.Repeat([]string{bigWrite}, 40), "a keep_alive", "as other b open_session"))
+		writes := slices.Repeat([]string{bigWrite}, 40)
+		proposals := h.backlog(append(writes, "a keep_alive", "as other b open_session"))
 		const want = "[write@0s keep_alive@0s open_session@0s]"
 		if got := describeProposal(proposals[0]); got != want || len(proposals) != 40 {
 			t.Errorf("got %s as the first of %d proposals, want %s of 40", got, len(proposals), want)
@@ -65,7 +66,8 @@ func TestUsersTakeTurnsInFullProposals(t *testing.T) {
 			for _, cmd := range p.Commands {
 				logged[cmd.User]++
 			}
-			if len(logged) < users && slices.Max(slices.Collect(maps.Values(logged))) > 1 {
+			turns := slices.Collect(maps.Values(logged))
+			if len(logged) < users && slices.Max(turns) > 1 {
 				t.Fatalf("a user got a second turn before all had one: %v", logged)
 			}
 		}
@@ -75,7 +77,8 @@ func TestUsersTakeTurnsInFullProposals(t *testing.T) {
 func TestLaneIsBoundedInBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t, Config{Quota: access.Quota{InFlight: 32}}, false)
-		if got := len(h.backlog(slices.Repeat([]string{bigWrite}, 4))); got != 2 {
+		writes := slices.Repeat([]string{bigWrite}, 4)
+		if got := len(h.backlog(writes)); got != 2 {
 			t.Errorf("got %d proposals, want the two writes that fill 32 × 4 KiB", got)
 		}
 	})
@@ -102,9 +105,12 @@ func TestDeadlockSearchesFillOnlyTheirShare(t *testing.T) {
 		proposals := h.backlog(append(lines, "as other c open_session"))
 		after, _ := h.Stats()
 
-		first, perSearch := proposals[0].Commands, int(after.Visits-before.Visits)/len(lines)
-		if perSearch < chain || len(first)*perSearch > 2*maxLaneCost*edgesPerUnit || first[len(first)-1].User != "other" {
-			t.Errorf("the first proposal has %d searches of %d edges, and ends with %v", len(first), perSearch, first[len(first)-1])
+		first := proposals[0].Commands
+		last := first[len(first)-1]
+		perSearch := int(after.Visits-before.Visits) / len(lines)
+		exceedsShare := len(first)*perSearch > 2*maxLaneCost*edgesPerUnit
+		if perSearch < chain || exceedsShare || last.User != "other" {
+			t.Errorf("the first proposal has %d searches of %d edges, and ends with %v", len(first), perSearch, last)
 		}
 	})
 }
@@ -140,7 +146,8 @@ func TestKeepAlivesPayForLeasesFromTheSameProposal(t *testing.T) {
 		for seq := range leases {
 			lines = append(lines, fmt.Sprintf("a acquire seq:%d lock:'%d'", seq+1, seq))
 		}
-		first := h.backlog(append(lines, slices.Repeat([]string{"a keep_alive"}, 400)...))[0]
+		lines = append(lines, slices.Repeat([]string{"a keep_alive"}, 400)...)
+		first := h.backlog(lines)[0]
 		if n := strings.Count(describeProposal(first), "keep_alive"); n*leases > 2*maxLaneCost*leasesPerUnit {
 			t.Errorf("the first proposal has %d keepalives that list %d leases each", n, leases)
 		}
@@ -156,19 +163,23 @@ func TestLargeReadsDelayNoOtherUser(t *testing.T) {
 				h.call("a acquire seq:1 lock:'L' poll_timeout:{}")
 			}
 			var calls []*Call
-			answered, ahead := 0, -1
+			answered := 0
+			ahead := -1 // the responses that preceded those to the other calls
 			record := func(*pb.Response) { ahead = answered }
 			for range 20 {
 				calls = append(calls, &Call{Request: h.parse("- " + query), Reply: func(resp *pb.Response) {
-					if answered++; resp.GetError() != nil || proto.Size(resp) > wire.MaxPageBytes+10<<10 {
+					answered++
+					if resp.GetError() != nil || proto.Size(resp) > wire.MaxPageBytes+10<<10 {
 						t.Errorf("%s: got %d bytes, error %v", query, proto.Size(resp), resp.GetError())
 					}
 				}})
 			}
-			_ = h.Send(t.Context(), append(calls,
+			calls = append(calls,
 				&Call{User: &access.User{Name: "other"}, Request: h.parse("- list_locks"), Reply: record},
-				&Call{Request: h.parse("- list_events"), Reply: record})...)
-			if synctest.Wait(); ahead < 0 || ahead > 2 || answered != 20 {
+				&Call{Request: h.parse("- list_events"), Reply: record})
+			_ = h.Send(t.Context(), calls...)
+			synctest.Wait()
+			if ahead < 0 || ahead > 2 || answered != 20 {
 				t.Errorf("%s: a ping or the other user waited for %d of %d responses", query, ahead, answered)
 			}
 		})
@@ -180,10 +191,13 @@ func TestWatchersOverTheReadLimitAreWokenInLaterRounds(t *testing.T) {
 		h := newHarness(t, Config{}, false)
 		var rounds []uint64
 		for range 1000 {
-			h.send("- list_events poll_timeout:{seconds:10}", func(*pb.Response) { rounds = append(rounds, h.actor.round) })
+			h.send("- list_events poll_timeout:{seconds:10}", func(*pb.Response) {
+				rounds = append(rounds, h.actor.round)
+			})
 		}
 		h.call("a open_session %s", bigMetadata)
-		if synctest.Wait(); len(rounds) != 1000 || rounds[999]-rounds[0] < 3 {
+		synctest.Wait()
+		if len(rounds) != 1000 || rounds[999]-rounds[0] < 3 {
 			t.Errorf("got %d responses in rounds %v, want 4 MiB in several rounds", len(rounds), slices.Compact(rounds))
 		}
 	})
@@ -205,24 +219,33 @@ func TestAbandonedWatchDoesNotCount(t *testing.T) {
 // A restore counts usage from scratch, and the result must match the incrementally updated count.
 func TestUsageMatchesRestoredState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, random := newHarness(t, Config{Inline: true}, false), rand.New(rand.NewPCG(1, 2))
+		h := newHarness(t, Config{Inline: true}, false)
+		random := rand.New(rand.NewPCG(1, 2))
 		for seq := 1; seq < 2000; seq++ {
-			session, lock := random.IntN(6), random.IntN(4)
+			session := random.IntN(6)
+			lock := random.IntN(4)
 			token := h.call("- get_lock lock:'%d'", lock).GetGetLock().Lock.LastToken
 			acquire := fmt.Sprintf("%d acquire seq:%d lock:'%d' poll_timeout:{}", session, seq, lock)
 			store := fmt.Sprintf("lock:'%d' token:%d key:'%d'", lock, token, random.IntN(3))
-			h.call("as %d %s", session%2, []string{
-				fmt.Sprint(session, " open_session"), fmt.Sprint(session, " close_session"),
-				acquire, acquire + " mode:MODE_SHARED", acquire + " ttl:{seconds:1} min_hold:{seconds:3}",
-				fmt.Sprintf("- write %s value:'%d'", store, random.IntN(200)), "- delete " + store,
-			}[random.IntN(7)])
+			requests := []string{
+				fmt.Sprint(session, " open_session"),
+				fmt.Sprint(session, " close_session"),
+				acquire,
+				acquire + " mode:MODE_SHARED",
+				acquire + " ttl:{seconds:1} min_hold:{seconds:3}",
+				fmt.Sprintf("- write %s value:'%d'", store, random.IntN(200)),
+				"- delete " + store,
+			}
+			h.call("as %d %s", session%2, requests[random.IntN(len(requests))])
 			time.Sleep(200 * time.Millisecond)
 			synctest.Wait()
 
 			restored := h.copyOfState()
 			synctest.Wait()
 			for _, user := range []string{"", "0", "1"} {
-				if got, want := h.actor.machine.Usage(user), restored.Usage(user); got != want {
+				got := h.actor.machine.Usage(user)
+				want := restored.Usage(user)
+				if got != want {
 					t.Fatalf("step %d: user %q has usage %v, want %v", seq, user, got, want)
 				}
 			}
@@ -255,13 +278,18 @@ func TestListPagesThroughSeveralPrefixes(t *testing.T) {
 			h.call("a acquire seq:%d lock:%q", i+1, lock)
 		}
 		user := &access.User{Roles: map[string]access.Role{
-			"b/": access.RoleViewer, "b/x/": access.RoleAdmin, "d/": access.RoleUser, "e/": access.RoleUser, "f": access.RoleNone,
+			"b/":   access.RoleViewer,
+			"b/x/": access.RoleAdmin,
+			"d/":   access.RoleUser,
+			"e/":   access.RoleUser,
+			"f":    access.RoleNone,
 		}}
 		var got []string
 		var page *pb.ListLocksResponse
 		for page == nil || page.NextCursor != "" {
 			req := h.parse(fmt.Sprintf("- list_locks page_size:1 cursor:%q", page.GetNextCursor()))
-			_ = h.Send(t.Context(), &Call{User: user, Request: req, Reply: func(r *pb.Response) { page = r.GetListLocks() }})
+			reply := func(r *pb.Response) { page = r.GetListLocks() }
+			_ = h.Send(t.Context(), &Call{User: user, Request: req, Reply: reply})
 			synctest.Wait()
 			got = append(got, page.Locks[0].Name)
 		}
@@ -289,14 +317,20 @@ func TestExaminedStateIsCharged(t *testing.T) {
 			}
 			teamViewer := &access.User{Name: "team", Roles: map[string]access.Role{"team/": access.RoleViewer}}
 			var calls []*Call
-			answered, ahead := 0, -1
+			answered := 0
+			ahead := -1 // the responses that preceded those to the other calls
 			for range 20 {
 				calls = append(calls, &Call{Request: h.parse("- " + query), Reply: func(*pb.Response) { answered++ }})
 			}
-			other := &Call{User: teamViewer, Request: h.parse("- list_locks"), Reply: func(*pb.Response) { ahead = answered }}
+			other := &Call{
+				User:    teamViewer,
+				Request: h.parse("- list_locks"),
+				Reply:   func(*pb.Response) { ahead = answered },
+			}
 			h.journal.drain()
 			_ = h.Send(t.Context(), append(calls, other)...)
-			if synctest.Wait(); ahead < 0 || ahead > 9 || answered != 20 {
+			synctest.Wait()
+			if ahead < 0 || ahead > 9 || answered != 20 {
 				t.Errorf("%s: another user waited for %d of %d responses", query, ahead, answered)
 			}
 			for _, p := range h.journal.drain() {

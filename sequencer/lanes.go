@@ -50,42 +50,56 @@ const (
 
 // A lane is a queue of one user's calls.
 type lane struct {
-	queue []*Call
-	// The number and total size of the calls that are queued or proposed.
-	inFlight, bytes int
+	queue    []*Call
+	inFlight int // the number of calls that are queued or proposed
+	bytes    int // their total size
 }
 
 // enqueue adds a call to its lane, or rejects it if the lane is full.
 func (a *sequencerActor) enqueue(call *Call) {
 	user := call.userState
-	l := &user.regular
-	if req := call.Request; request.Is(req, request.Reserved) || a.isRetry(req.GetAcquire()) || isPing(req) {
-		l = &user.reserved
-	} else if request.Is(req, request.Query) {
-		l = &user.reads
-	}
-	switch limit := user.quota.InFlight; {
-	case l.inFlight >= limit:
+	l := a.laneFor(call)
+	limit := user.quota.InFlight
+	if l.inFlight >= limit {
 		a.reject(call, access.OverloadError("in_flight", limit))
 		return
-	case l.bytes/inFlightBytes >= limit:
+	}
+	if l.bytes/inFlightBytes >= limit {
 		a.reject(call, access.OverloadError("in_flight_bytes", limit*inFlightBytes))
 		return
 	}
+
 	a.arrivals++
 	call.lane = l
 	call.size = proto.Size(call.Request)
 	call.arrival = a.arrivals
 	l.inFlight++
 	l.bytes += call.size
-	if r := call.Request.GetAcquire(); r != nil && l == &user.regular {
+
+	r := call.Request.GetAcquire()
+	isNewAcquire := r != nil && l == &user.regular // a retry is in the reserved lane
+	if isNewAcquire {
 		if session, ok := a.machine.Session(r.SessionId); ok && session.User == user.name {
 			call.pending = true
 			a.pendingAcquires[r.SessionId]++
 		}
 	}
+
 	due := a.tryToHold(call, l)
 	a.insert(l, len(l.queue), due, call)
+}
+
+// laneFor returns the lane in which a call waits. The calls that renew or end something have a lane
+// of their own, so that a backlog of the user's other calls cannot make a session expire.
+func (a *sequencerActor) laneFor(call *Call) *lane {
+	req := call.Request
+	switch {
+	case request.Is(req, request.Reserved), a.isRetry(req.GetAcquire()), isPing(req):
+		return &call.userState.reserved
+	case request.Is(req, request.Query):
+		return &call.userState.reads
+	}
+	return &call.userState.regular
 }
 
 // insert puts calls at index i of their lane. They must be proposed by the instant due.
@@ -138,14 +152,13 @@ func (a *sequencerActor) dequeue() (calls []*Call) {
 	lanes := len(a.backlog)
 	acquired := make(map[string]bool)
 	served := 0
-	for total := 0; served < lanes && total < maxProposalCost; served++ {
+	totalCost := 0
+	for served < lanes && totalCost < maxProposalCost {
 		l := a.backlog[served]
+		served++
 		share := min(maxLaneCost, 1+maxProposalCost/lanes)
-		var n, cost int
-		for ; n < len(l.queue) && cost < share; n++ {
-			cost += 1 + l.queue[n].size/bytesPerUnit + a.stateCost(l.queue[n], acquired)
-		}
-		total += cost
+		n, cost := a.fillShare(l, share, acquired)
+		totalCost += cost
 		calls = append(calls, l.queue[:n]...)
 		l.queue = slices.Delete(l.queue, 0, n)
 		if len(l.queue) > 0 {
@@ -153,8 +166,20 @@ func (a *sequencerActor) dequeue() (calls []*Call) {
 		}
 	}
 	a.backlog = slices.Delete(a.backlog, 0, served)
+
 	slices.SortFunc(calls, func(a, b *Call) int { return cmp.Compare(a.arrival, b.arrival) })
 	return calls
+}
+
+// fillShare returns the number of calls at the front of l that fill its share of a proposal, and
+// their cost. The last call may exceed the share, so even the most expensive call gets its turn.
+func (a *sequencerActor) fillShare(l *lane, share int, acquired map[string]bool) (n, cost int) {
+	for n < len(l.queue) && cost < share {
+		call := l.queue[n]
+		cost += 1 + call.size/bytesPerUnit + a.stateCost(call, acquired)
+		n++
+	}
+	return n, cost
 }
 
 // stateCost estimates the part of a command's cost that depends on the state. The state does not
@@ -208,7 +233,8 @@ func (a *sequencerActor) numLeases(sessionID string) int {
 	return session.Leases + a.pendingAcquires[sessionID]
 }
 
-// mayRead reports whether another of user's queries may be answered before the next proposal.
+// mayRead reports whether another of user's queries may be answered before the next proposal. It
+// resets the user's count of bytes on its first call in each round.
 func (a *sequencerActor) mayRead(user *userState) bool {
 	if user.readRound != a.round {
 		user.readRound = a.round

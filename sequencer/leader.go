@@ -94,12 +94,14 @@ func (a *sequencerActor) stepDown(queuedErr, parkedErr *pb.Error) {
 
 // schedule arranges the next proposal. It runs after every message.
 func (a *sequencerActor) schedule() {
-	if a.config.Journal == nil && len(a.backlog) > 0 && len(a.mailbox) == 0 && !a.flushing {
+	moreMessages := len(a.mailbox) > 0 || a.flushing
+	if a.config.Journal == nil && len(a.backlog) > 0 && !moreMessages {
 		a.propose() // there is no write to share, and no other call that could come first
 	}
 	if a.term == nil || a.proposed != nil || a.flushing {
 		return
 	}
+
 	backlogDue := lease.Never
 	if len(a.backlog) > 0 {
 		backlogDue = a.backlogDue
@@ -110,15 +112,18 @@ func (a *sequencerActor) schedule() {
 		a.post(flush{})
 		return
 	}
+
 	at := min(backlogDue, a.nextTick(), a.term.nextWallTime)
-	if a.machine.HasSurplusLocks() || a.machine.Stats().ClusterVersion < a.term.version {
+	needsMaintenance := a.machine.HasSurplusLocks() || a.machine.Stats().ClusterVersion < a.term.version
+	if needsMaintenance {
 		at = a.machine.Now()
 	}
 	at = max(at, a.term.backoffUntil)
 	// A timer that fires too early is harmless, so it is never postponed.
 	if at < a.timerAt {
 		a.timerAt = at
-		a.timer.Reset(time.Duration(at.Sub(a.term.now())))
+		delay := at.Sub(a.term.now())
+		a.timer.Reset(time.Duration(delay))
 	}
 }
 
@@ -143,6 +148,7 @@ func (a *sequencerActor) propose() {
 	if t == nil || a.proposed != nil {
 		return
 	}
+
 	t.lastProposal++
 	p := &proposal{at: t.now()}
 	p.Term = t.Number
@@ -153,6 +159,7 @@ func (a *sequencerActor) propose() {
 	if len(p.Commands) == 0 && a.nextTick() <= p.at {
 		p.add(&pb.Command{Kind: &pb.Command_Tick_{Tick: &pb.Command_Tick{}}}, nil)
 	}
+
 	// Another member may have become the leader, so even a read needs an entry (E2).
 	confirmsLeadership := len(p.queries) > 0 && t.ConfirmReads
 	needsEntry := len(p.Commands) > 0 || confirmsLeadership
@@ -160,6 +167,8 @@ func (a *sequencerActor) propose() {
 		a.applyOwn(p)
 		return
 	}
+
+	// Append waits for the actor to apply the proposal, so it must run on another goroutine.
 	a.proposed = p
 	go func() {
 		start := time.Now()
@@ -209,6 +218,7 @@ func (a *sequencerActor) addCalls(p *proposal) {
 		}
 		cmd := &pb.Command{User: call.User.Name, Kind: &pb.Command_Request{Request: call.Request}}
 		if call.Request.GetOpenSession() != nil {
+			// The ID is random, so it must be in the log for all members to agree on it (N1).
 			cmd.NewSessionId = uuid.NewString()
 		}
 		p.add(cmd, call)
@@ -226,6 +236,8 @@ func (a *sequencerActor) finishProposal(err error) {
 	if a.term != nil {
 		a.term.backoffUntil = a.term.now().Add(appendBackoff)
 	}
+
+	// A query has no effect, so it is safe to repeat whatever became of the proposal.
 	failure := a.notLeader()
 	for _, call := range p.queries {
 		a.reply(call, failure.Response())

@@ -30,9 +30,11 @@ type poll struct {
 // must not wait (A2).
 func (a *sequencerActor) answerQueuedAcquire(call *Call, resp *pb.Response) {
 	req := call.Request.GetAcquire()
+	// A session has at most one parked call, so a second one makes the first return (A2).
 	if earlier := a.acquirePolls[req.SessionId]; earlier != nil {
 		a.finishPoll(earlier)
 	}
+
 	session, _ := a.machine.Session(req.SessionId) // it is queued, so it is open
 	timeout := min(time.Duration(session.TTL)/3, maxAcquirePoll)
 	if req.PollTimeout != nil {
@@ -42,6 +44,7 @@ func (a *sequencerActor) answerQueuedAcquire(call *Call, resp *pb.Response) {
 		a.reply(call, resp)
 		return
 	}
+
 	p := &poll{call: call, at: a.machine.Now()}
 	a.acquirePolls[req.SessionId] = p
 	a.park(p, timeout)
@@ -64,6 +67,7 @@ func (a *sequencerActor) answerListEvents(call *Call) {
 		a.reject(call, access.LimitError("watches", call.userState.quota.Watches))
 		return
 	}
+
 	p := &poll{call: call, cursor: cursor}
 	a.eventPolls[p] = struct{}{}
 	call.userState.watches++

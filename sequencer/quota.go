@@ -15,7 +15,10 @@ type userState struct {
 	name  string
 	quota access.Quota // as of the user's latest call
 
-	reserved, regular, reads lane
+	// See laneFor for which calls wait where.
+	reserved lane
+	regular  lane
+	reads    lane
 
 	watches   int    // parked ListEvents calls
 	readBytes int    // spent on queries in readRound; see mayRead
@@ -61,7 +64,8 @@ func (a *sequencerActor) reserve(r *reservation, call *Call) *pb.Error {
 	user := call.userState
 	switch op := call.Request.Op.(type) {
 	case *pb.Request_OpenSession:
-		if cmp.Or(op.OpenSession.Ttl.AsDuration(), request.DefaultSessionTTL) > user.quota.MaxTTL {
+		ttl := cmp.Or(op.OpenSession.Ttl.AsDuration(), request.DefaultSessionTTL)
+		if ttl > user.quota.MaxTTL {
 			return access.LimitError("max_ttl", user.quota.MaxTTL)
 		}
 		return a.reserveUsage(r, user, machine.Usage{Sessions: 1})
@@ -97,6 +101,7 @@ func (a *sequencerActor) reserveAcquire(r *reservation, user *userState, req *pb
 	if req.Seq <= max(session.LastSeq, reserved.lastSeq) {
 		return nil // a retry adds nothing, and rejecting it would hide a grant from its session
 	}
+
 	if req.MinHold.AsDuration() > user.quota.MaxTTL {
 		return access.LimitError("max_ttl", user.quota.MaxTTL)
 	}
@@ -110,7 +115,7 @@ func (a *sequencerActor) reserveAcquire(r *reservation, user *userState, req *pb
 	if err := a.reserveUsage(r, user, machine.Usage{Leases: 1}); err != nil {
 		return err
 	}
-	r.acquires[req.SessionId] = reservedAcquires{reserved.count + 1, req.Seq}
+	r.acquires[req.SessionId] = reservedAcquires{count: reserved.count + 1, lastSeq: req.Seq}
 	return nil
 }
 
@@ -144,8 +149,10 @@ func (a *sequencerActor) mayWatch(user *userState) bool {
 
 // Usage reports a user's consumption of one limit in its [access.Quota].
 type Usage struct {
-	User, Limit string
-	Used, Max   int
+	User  string
+	Limit string // the name in snake case, such as "stored_bytes"
+	Used  int
+	Max   int
 }
 
 // Usage returns the usage of every user who has called this member while it was the leader, in no

@@ -57,7 +57,8 @@ type script struct {
 }
 
 func (s *script) run(number int, line string) {
-	switch word, rest, _ := strings.Cut(line, " "); word {
+	word, rest, _ := strings.Cut(line, " ")
+	switch word {
 	case "sleep":
 		d, err := time.ParseDuration(rest)
 		if err != nil {
@@ -70,8 +71,12 @@ func (s *script) run(number int, line string) {
 		s.Replica().Follow(rest)
 	case "stall":
 		s.journal.stall()
-	case "commit", "drop", "lose":
-		s.journal.resume(map[string]error{"drop": ErrNotLogged, "lose": errLost}[word])
+	case "commit":
+		s.journal.resume(nil)
+	case "drop":
+		s.journal.resume(ErrNotLogged)
+	case "lose":
+		s.journal.resume(errLost)
 	case "log":
 		for _, p := range s.journal.drain() {
 			fmt.Fprintf(&s.out, "logged %s\n", describeProposal(p))
@@ -100,7 +105,8 @@ func describeProposal(p *pb.Proposal) string {
 func describeResponse(resp *pb.Response) string {
 	switch r := resp.Result.(type) {
 	case *pb.Response_Error:
-		return strings.Join(strings.Fields(fmt.Sprint(r.Error.Reason, " ", r.Error.Field, " ", r.Error.Leader)), " ")
+		line := fmt.Sprint(r.Error.Reason, " ", r.Error.Field, " ", r.Error.Leader)
+		return strings.Join(strings.Fields(line), " ")
 	case *pb.Response_Acquire:
 		out := strings.TrimPrefix(r.Acquire.Status.String(), "ACQUIRE_STATUS_")
 		if l := r.Acquire.Lease; l != nil {

@@ -102,7 +102,12 @@ func (u *User) Visible(prefix string) []string {
 	}
 	var visible []string
 	for p, role := range u.Roles {
-		if role >= RoleViewer && strings.HasPrefix(p, prefix) && !u.Has(RoleViewer, p[:len(p)-1]) {
+		if role < RoleViewer || !strings.HasPrefix(p, prefix) {
+			continue
+		}
+		// p is not empty, because a role on the empty prefix would have covered prefix above.
+		coveredByShorter := u.Has(RoleViewer, p[:len(p)-1])
+		if !coveredByShorter {
 			visible = append(visible, p)
 		}
 	}

@@ -42,16 +42,26 @@ type Quota struct {
 // UserQuota returns the defaults for one of many users, such as those in an auth file.
 func UserQuota() Quota {
 	return Quota{
-		Sessions: 2000, Leases: 10_000, LeasesPerSession: 1000, Watches: 64,
-		StoredBytes: 16 << 20, InFlight: 2048, MaxTTL: 24 * time.Hour,
+		Sessions:         2000,
+		Leases:           10_000,
+		LeasesPerSession: 1000,
+		Watches:          64,
+		StoredBytes:      16 << 20,
+		InFlight:         2048,
+		MaxTTL:           24 * time.Hour,
 	}
 }
 
 // EngineQuota returns the defaults of an engine, which suit a single user.
 func EngineQuota() Quota {
 	return Quota{
-		Sessions: 1 << 20, Leases: 1 << 20, LeasesPerSession: 10_000, Watches: 4096,
-		StoredBytes: 256 << 20, InFlight: 1 << 16, MaxTTL: 24 * time.Hour,
+		Sessions:         1 << 20,
+		Leases:           1 << 20,
+		LeasesPerSession: 10_000,
+		Watches:          4096,
+		StoredBytes:      256 << 20,
+		InFlight:         1 << 16,
+		MaxTTL:           24 * time.Hour,
 	}
 }
 

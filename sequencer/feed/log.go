@@ -25,10 +25,11 @@ const (
 
 // An eventLog is a ring buffer of recent events.
 type eventLog struct {
-	revision   uint64        // of the newest event
-	ring       []loggedEvent // grows to retainedEvents
-	oldest     int           // an index into ring
-	len, bytes int
+	revision uint64        // of the newest event
+	ring     []loggedEvent // grows to retainedEvents
+	oldest   int           // an index into ring
+	len      int
+	bytes    int // the total size of the events
 }
 
 type loggedEvent struct {
@@ -69,10 +70,12 @@ func (l *eventLog) append(e *loggedEvent) {
 		l.oldest = (l.oldest + 1) % retainedEvents
 		l.len--
 	}
+
 	if len(l.ring) < retainedEvents {
 		// Double the capacity, because append would allocate five times the final size in total.
 		if len(l.ring) == cap(l.ring) {
-			l.ring = append(make([]loggedEvent, 0, max(1, 2*len(l.ring))), l.ring...)
+			capacity := max(1, 2*len(l.ring))
+			l.ring = append(make([]loggedEvent, 0, capacity), l.ring...)
 		}
 		l.ring = append(l.ring, loggedEvent{})
 	}
@@ -94,7 +97,8 @@ func (l *eventLog) mustDrop(now lease.Instant) bool {
 func (l *eventLog) compacted() uint64 { return l.revision - uint64(l.len) }
 
 func (l *eventLog) at(revision uint64) *loggedEvent {
-	return &l.ring[(l.oldest+int(revision-l.compacted()-1))%retainedEvents]
+	offset := int(revision - l.compacted() - 1)
+	return &l.ring[(l.oldest+offset)%retainedEvents]
 }
 
 // A filter selects the events that a request asks for and its user may see.
@@ -148,7 +152,11 @@ func (f *Feed) NewCursor(req *pb.ListEventsRequest, user *access.User) *Cursor {
 // Ready moves the cursor past the events that do not match, and reports whether [Cursor.Next] has
 // something to report: an event, or that the cursor is out of range.
 func (c *Cursor) Ready() bool {
-	for c.inRange() && c.after < c.log.revision && !c.filter.matches(c.log.at(c.after+1)) {
+	for c.inRange() && c.after < c.log.revision {
+		next := c.log.at(c.after + 1)
+		if c.filter.matches(next) {
+			break
+		}
 		c.after++
 	}
 	return c.after != c.log.revision
@@ -169,6 +177,7 @@ func (c *Cursor) Next() (resp *pb.Response, cost int) {
 			c.after, c.log.compacted(), c.log.revision)
 		return err.Response(), 0
 	}
+
 	var page wire.Page[*pb.Event]
 	for c.after < c.log.revision && !page.Full() {
 		c.after++

@@ -13,7 +13,11 @@ const (
 	maxProblemBytes = 4 << 20
 )
 
-type problems struct{ deadlocks, expiries, rejectedWrites recent[problem] }
+type problems struct {
+	deadlocks      recent[problem]
+	expiries       recent[problem]
+	rejectedWrites recent[problem]
+}
 
 type problem struct {
 	loggedEvent
@@ -24,7 +28,6 @@ type problem struct {
 func (p *problems) record(e *loggedEvent, revision uint64) {
 	var buffer *recent[problem]
 	bytes := len(e.Lock)
-	expired := e.Cause == lease.CauseExpired || e.Cause == lease.CauseSessionExpired
 	switch {
 	case e.Type == lease.EventDeadlock:
 		buffer = &p.deadlocks
@@ -32,7 +35,7 @@ func (p *problems) record(e *loggedEvent, revision uint64) {
 		for _, edge := range e.Detail.Deadlock.Through {
 			bytes += len(edge.Lock) + wire.SessionSize(edge.Blocker)
 		}
-	case e.Type == lease.EventLeaseEnded && expired:
+	case e.IsExpiry():
 		buffer = &p.expiries
 		bytes += wire.SessionSize(e.Client)
 	case e.Type == lease.EventWriteRejected:

@@ -5,8 +5,10 @@ package feed
 // A busy server overwrites the event log within a second. Each lock's timeline and each kind of
 // problem therefore has its own buffer, which unrelated events cannot overwrite (A6).
 type recent[T any] struct {
-	ring               []sized[T]
-	oldest, len, bytes int
+	ring   []sized[T]
+	oldest int // an index into ring
+	len    int
+	bytes  int // of all items
 }
 
 type sized[T any] struct {
@@ -27,7 +29,8 @@ func (r *recent[T]) add(item T, bytes, maxItems, maxBytes int) {
 		r.len--
 	}
 	if r.len == len(r.ring) {
-		grown := make([]sized[T], min(max(1, 2*r.len), maxItems))
+		doubled := max(1, 2*r.len)
+		grown := make([]sized[T], min(doubled, maxItems))
 		for i := range r.len {
 			grown[i] = *r.at(i)
 		}

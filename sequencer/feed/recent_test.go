@@ -67,9 +67,11 @@ func TestA6_ProblemsOutliveOtherEvents(t *testing.T) {
 	latest := f.problems(&pb.ListProblemsRequest{PageSize: 2})
 	machinetest.WantLines(t, latest, describeProblem,
 		"DEADLOCK L b", "LEASE_ENDED L2 a", "LEASE_ENDED L a", "WRITE_REJECTED L2 ", "WRITE_REJECTED L2 ")
-	machinetest.WantLines(t, f.problems(&pb.ListProblemsRequest{Lock: "L"}), describeProblem, "DEADLOCK L b", "LEASE_ENDED L a")
+	machinetest.WantLines(t, f.problems(&pb.ListProblemsRequest{Lock: "L"}), describeProblem,
+		"DEADLOCK L b", "LEASE_ENDED L a")
 	machinetest.WantLines(t, f.problems(&pb.ListProblemsRequest{SessionId: "b"}), describeProblem, "DEADLOCK L b")
-	machinetest.WantLines(t, f.problems(&pb.ListProblemsRequest{MaxRevision: latest[0].Revision}), describeProblem, "DEADLOCK L b")
+	machinetest.WantLines(t, f.problems(&pb.ListProblemsRequest{MaxRevision: latest[0].Revision}), describeProblem,
+		"DEADLOCK L b")
 	if n := f.feed.problems.rejectedWrites.len; n != maxProblems {
 		t.Errorf("%d rejected writes are retained, want %d", n, maxProblems)
 	}
@@ -85,9 +87,11 @@ func TestA6_TimelineOutlivesOtherEvents(t *testing.T) {
 	f.Send(&pb.Request{Op: &pb.Request_Revoke{Revoke: &pb.RevokeRequest{Lock: "L", Token: 2}}})
 	f.Sleep(time.Minute)
 	f.overwriteEvents()
-	machinetest.WantLines(t, f.timeline("L"), func(x *pb.Interval) string {
-		return fmt.Sprint(x.Session.Name, " ", x.Token, x.Duration.AsDuration(), x.EndedAgo.AsDuration(), x.Cause, x.Revoked)
-	},
+	describe := func(x *pb.Interval) string {
+		duration := x.Duration.AsDuration()
+		return fmt.Sprint(x.Session.Name, " ", x.Token, duration, x.EndedAgo.AsDuration(), x.Cause, x.Revoked)
+	}
+	machinetest.WantLines(t, f.timeline("L"), describe,
 		"L-waiter1 0 1s 1m1s CAUSE_SESSION_CLOSED false",
 		"L 1 2s 1m0s CAUSE_SESSION_CLOSED false",
 		"L-waiter0 0 2s 1m0s CAUSE_UNSPECIFIED false",
@@ -109,9 +113,10 @@ func TestA6_TimelinesAndProblemsAreBounded(t *testing.T) {
 
 	f.Metadata = map[string]string{"k": strings.Repeat("v", request.MaxMetadataBytes-1)}
 	expire(maxProblemBytes / request.MaxMetadataBytes)
-	if timeline, expiries := len(f.timeline("L")), f.feed.problems.expiries; timeline != 1 ||
-		expiries.bytes > maxProblemBytes || expiries.bytes < maxProblemBytes/2 {
-		t.Errorf("large sessions left %d intervals and %d bytes of expiries", timeline, expiries.bytes)
+	intervals := len(f.timeline("L"))
+	expiries := f.feed.problems.expiries
+	if intervals != 1 || expiries.bytes > maxProblemBytes || expiries.bytes < maxProblemBytes/2 {
+		t.Errorf("large sessions left %d intervals and %d bytes of expiries", intervals, expiries.bytes)
 	}
 	resp, _ := f.feed.ListProblems(nil, access.Local())
 	if size := proto.Size(resp); size > wire.MaxPageBytes/2 {

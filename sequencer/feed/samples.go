@@ -49,12 +49,14 @@ func (f *Feed) Samples(now lease.Instant) []*pb.GetStatsResponse_Sample {
 	var out []*pb.GetStatsResponse_Sample
 	for period := periodOf(now) - numSamples; period < periodOf(now); period++ {
 		var s sample
+		// The slot of a period without grants still holds an older sample.
 		if period >= 0 && f.activity.slot(period).period == period {
 			s = *f.activity.slot(period)
 		}
+		meanWait := s.totalWait / float64(max(s.grants, 1))
 		out = append(out, &pb.GetStatsResponse_Sample{
 			Grants:   s.grants,
-			MeanWait: durationpb.New(time.Duration(s.totalWait / float64(max(s.grants, 1)))),
+			MeanWait: durationpb.New(time.Duration(meanWait)),
 			MaxWait:  durationpb.New(time.Duration(s.maxWait)),
 		})
 	}

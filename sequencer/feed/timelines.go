@@ -50,15 +50,23 @@ type timelines struct {
 func (ts *timelines) record(e *lease.Event) {
 	switch {
 	case e.Type == lease.EventLeaseEnded, e.Type == lease.EventWithdrawn:
-		ended := interval{client: e.Client, token: e.Token, start: e.Since, end: e.At, cause: e.Cause, revoked: e.Revoked}
+		ended := interval{
+			client:  e.Client,
+			token:   e.Token,
+			start:   e.Since,
+			end:     e.At,
+			cause:   e.Cause,
+			revoked: e.Revoked,
+		}
 		ts.add(e.Lock, ended, wire.SessionSize(e.Client))
 	case e.FromQueue:
 		// The session's size is counted later, when its lease ends.
-		ts.add(e.Lock, interval{client: e.Client, start: e.At.Add(-e.Waited), end: e.At}, 0)
+		wait := interval{client: e.Client, start: e.At.Add(-e.Waited), end: e.At}
+		ts.add(e.Lock, wait, 0)
 	}
 }
 
-func (ts *timelines) add(lock string, x interval, bytes int) {
+func (ts *timelines) add(lock string, ended interval, bytes int) {
 	t := ts.byLock[lock]
 	if t == nil {
 		t = &timeline{element: ts.order.PushBack(lock)}
@@ -66,7 +74,7 @@ func (ts *timelines) add(lock string, x interval, bytes int) {
 	}
 	ts.order.MoveToBack(t.element)
 	ts.bytes -= t.size()
-	t.add(x, bytes, maxTimelineIntervals, maxTimelineBytes)
+	t.add(ended, bytes, maxTimelineIntervals, maxTimelineBytes)
 	ts.bytes += t.size()
 	for ts.bytes > maxAllTimelinesBytes {
 		ts.drop(ts.order.Front().Value.(string))
@@ -91,14 +99,14 @@ func (f *Feed) Timeline(lock string, now lease.Instant) []*pb.Interval {
 	}
 	var out []*pb.Interval
 	for i := range t.len {
-		x := t.at(i).item
+		past := t.at(i).item
 		out = append(out, &pb.Interval{
-			Session:  wire.Session(x.client),
-			Token:    int64(x.token),
-			Duration: durationpb.New(time.Duration(x.end.Sub(x.start))),
-			EndedAgo: durationpb.New(time.Duration(now.Sub(x.end))),
-			Cause:    pb.Cause(x.cause),
-			Revoked:  x.revoked,
+			Session:  wire.Session(past.client),
+			Token:    int64(past.token),
+			Duration: durationpb.New(time.Duration(past.end.Sub(past.start))),
+			EndedAgo: durationpb.New(time.Duration(now.Sub(past.end))),
+			Cause:    pb.Cause(past.cause),
+			Revoked:  past.revoked,
 		})
 	}
 	return out

@@ -24,7 +24,8 @@ func Example() {
 		cmd, err := reader.Next()
 		if err == io.EOF {
 			return
-		} else if err != nil {
+		}
+		if err != nil {
 			log.Fatal(err)
 		}
 		_, events := machine.ApplyWithEvents(cmd)

@@ -197,7 +197,8 @@ func (r *Reader) read(m proto.Message) error {
 	if err != nil {
 		return err
 	}
-	if err = protojson.Unmarshal(line, m); err != nil && r.incomplete {
+	err = protojson.Unmarshal(line, m)
+	if err != nil && r.incomplete {
 		return ErrTruncated
 	}
 	return err
@@ -205,7 +206,12 @@ func (r *Reader) read(m proto.Message) error {
 
 // nextLine returns the next line that is not blank.
 func (r *Reader) nextLine() ([]byte, error) {
-	for r.line++; r.scanner.Scan(); r.line++ {
+	for {
+		// Count the line before reading it, so that an error names the line that was not read.
+		r.line++
+		if !r.scanner.Scan() {
+			break
+		}
 		if line := bytes.TrimSpace(r.scanner.Bytes()); len(line) > 0 {
 			return line, nil
 		}

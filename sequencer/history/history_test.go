@@ -41,13 +41,16 @@ func read(text string) (*machine.Machine, []*pb.Command, error) {
 		return nil, nil, err
 	}
 	var all []*pb.Command
-	for cmd, err := r.Next(); err != io.EOF; cmd, err = r.Next() {
+	for {
+		cmd, err := r.Next()
+		if err == io.EOF {
+			return m, all, nil
+		}
 		if err != nil {
 			return nil, all, err
 		}
 		all = append(all, cmd)
 	}
-	return m, all, nil
 }
 
 func write(t *testing.T, m *machine.Machine, commands []*pb.Command) string {
@@ -78,7 +81,8 @@ func TestE3_FileCanStartAtAnyCommand(t *testing.T) {
 		}
 		replayed, rest, err := read(write(t, original, all[split:]))
 		must(t, err)
-		if got, want := replayed.OldestRequest(), original.OldestRequest(); got != want {
+		got := replayed.OldestRequest()
+		if want := original.OldestRequest(); got != want {
 			t.Errorf("split %d: the oldest request is from %d, want %d", split, got, want)
 		}
 		for i, cmd := range all[split:] {
@@ -126,7 +130,11 @@ func TestInvalidFiles(t *testing.T) {
 
 func TestDetect(t *testing.T) {
 	for text, want := range map[string]bool{
-		header: true, ` { "lkactor" : 1`: true, "": false, `[["inspect",0,"L"]]`: false, `{"op":["lkactor"]}`: false,
+		header:                true,
+		` { "lkactor" : 1`:    true,
+		"":                    false,
+		`[["inspect",0,"L"]]`: false,
+		`{"op":["lkactor"]}`:  false,
 	} {
 		if got := history.Detect([]byte(text)); got != want {
 			t.Errorf("Detect(%q) = %v, want %v", text, got, want)

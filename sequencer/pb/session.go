@@ -1,7 +1,6 @@
 package pb
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 )
@@ -22,7 +21,7 @@ const (
 // reason nor a login.
 func (s *SessionInfo) Purpose() string {
 	metadata := s.GetMetadata()
-	if cmp.Or(metadata[MetadataReason], metadata[MetadataLogin]) == "" {
+	if metadata[MetadataReason] == "" && metadata[MetadataLogin] == "" {
 		return ""
 	}
 	var parts []string

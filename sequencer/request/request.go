@@ -121,12 +121,14 @@ func Message(req *pb.Request) proto.Message {
 		return nil
 	}
 	// The generated wrapper of a oneof field is a struct with a single field.
-	return reflect.ValueOf(req.Op).Elem().Field(0).Interface().(proto.Message)
+	wrapper := reflect.ValueOf(req.Op).Elem()
+	return wrapper.Field(0).Interface().(proto.Message)
 }
 
 // Is reports whether req has any of the given traits. An empty request has none.
 func Is(req *pb.Request, traits Trait) bool {
-	k := kinds[reflect.TypeOf(Message(req))]
+	message := Message(req)
+	k := kinds[reflect.TypeOf(message)]
 	return k != nil && k.traits&traits != 0
 }
 

@@ -37,6 +37,9 @@ type (
 	withSessionID interface{ GetSessionId() string }
 )
 
+// Each validate function lists its checks in cmp.Or, which returns the first error. The order is
+// visible to clients, because a response names only one invalid field.
+
 func validateOpenSession(r *pb.OpenSessionRequest) *pb.Error {
 	return cmp.Or(
 		checkName("name", r.GetName()),
@@ -197,7 +200,8 @@ func checkMode(r *pb.AcquireRequest) *pb.Error {
 }
 
 func checkTTL(field string, d *durationpb.Duration, minimum time.Duration) *pb.Error {
-	if ttl := d.AsDuration(); !d.IsValid() || ttl < minimum || ttl > MaxTTL {
+	ttl := d.AsDuration()
+	if !d.IsValid() || ttl < minimum || ttl > MaxTTL {
 		return Invalid(field, "must be between %v and %v, got %v", minimum, MaxTTL, ttl)
 	}
 	return nil

@@ -60,12 +60,14 @@ func (f *Fleet) Request(req *pb.AcquireRequest) *pb.AcquireResponse {
 
 // Write writes a value with the given token.
 func (f *Fleet) Write(lock string, token int64) {
-	f.Send(&pb.Request{Op: &pb.Request_Write{Write: &pb.WriteRequest{Lock: lock, Key: "k", Value: "v", Token: token}}})
+	req := &pb.WriteRequest{Lock: lock, Key: "k", Value: "v", Token: token}
+	f.Send(&pb.Request{Op: &pb.Request_Write{Write: req}})
 }
 
 // Close closes a session.
 func (f *Fleet) Close(session string) {
-	f.Send(&pb.Request{Op: &pb.Request_CloseSession{CloseSession: &pb.CloseSessionRequest{SessionId: session}}})
+	req := &pb.CloseSessionRequest{SessionId: session}
+	f.Send(&pb.Request{Op: &pb.Request_CloseSession{CloseSession: req}})
 }
 
 // Queue creates a lock with one holder and n waiters. The holder has the same name as the lock.

@@ -2,7 +2,6 @@
 package repeat
 
 import (
-	"cmp"
 	"iter"
 	"strconv"
 	"strings"
@@ -24,6 +23,7 @@ func Runs(r *lease.Repetition, now lease.Instant) iter.Seq[*lease.Operation] {
 		for k, field := range fields {
 			patterns[k], _ = parsePattern(*field)
 		}
+
 		var buf []byte
 		for i := range r.Count {
 			op.At = now.Add(lease.Duration(i) * r.Step)
@@ -66,7 +66,8 @@ func (p pattern) append(buf []byte, i int64) []byte {
 		if h.mod != 0 {
 			n %= h.mod
 		}
-		buf = strconv.AppendInt(append(buf, h.prefix...), n, 10)
+		buf = append(buf, h.prefix...)
+		buf = strconv.AppendInt(buf, n, 10)
 	}
 	return append(buf, p.suffix...)
 }
@@ -74,26 +75,38 @@ func (p pattern) append(buf []byte, i int64) []byte {
 // parsePattern finds the placeholders {i}, {i+A}, {i%K} and {i+A%K} in s (R1).
 func parsePattern(s string) (p pattern, valid bool) {
 	p.suffix = s
-	for rest := s; ; {
-		var found bool
-		if _, rest, found = strings.Cut(rest, "{i"); !found {
+	rest := s
+	for {
+		_, afterStart, found := strings.Cut(rest, "{i")
+		if !found {
 			return p, true
 		}
-		prefix := p.suffix[:len(p.suffix)-len(rest)-len("{i")]
-		var add, mod string
-		add, rest = cutNumber(rest, "+")
-		mod, rest = cutNumber(rest, "%")
-		if rest, found = strings.CutPrefix(rest, "}"); !found {
-			continue // not a placeholder
+		add, afterAdd := cutNumber(afterStart, "+")
+		mod, afterMod := cutNumber(afterAdd, "%")
+		rest, found = strings.CutPrefix(afterMod, "}")
+		if !found {
+			continue // not a placeholder, so it stays part of the text
 		}
-		h := placeholder{prefix: prefix}
-		h.add, _ = strconv.ParseInt(cmp.Or(add, "0"), 10, 64) // an error for "" would allocate
-		h.mod, _ = strconv.ParseInt(cmp.Or(mod, "0"), 10, 64)
-		if max(len(add), len(mod)) > maxPlaceholderDigits || mod != "" && h.mod == 0 {
+
+		start := len(p.suffix) - len(afterStart) - len("{i")
+		h := placeholder{prefix: p.suffix[:start], add: parseDigits(add), mod: parseDigits(mod)}
+		tooLong := len(add) > maxPlaceholderDigits || len(mod) > maxPlaceholderDigits
+		zeroModulus := mod != "" && h.mod == 0
+		if tooLong || zeroModulus {
 			return pattern{}, false
 		}
-		p.placeholders, p.suffix = append(p.placeholders, h), rest
+		p.placeholders = append(p.placeholders, h)
+		p.suffix = rest
 	}
+}
+
+// parseDigits returns the value of a number in a placeholder, or 0 if the number is absent.
+func parseDigits(digits string) int64 {
+	if digits == "" {
+		return 0 // ParseInt would allocate an error
+	}
+	n, _ := strconv.ParseInt(digits, 10, 64) // the caller rejects numbers that could overflow
+	return n
 }
 
 // cutNumber removes an operator and one or more digits from the start of s. If they are not there,

@@ -70,7 +70,8 @@ func TestR3_InvalidPlaceholders(t *testing.T) {
 	for _, text := range []string{
 		"{i%0}", "{i%00}", "{i+5%0}", "a{i%0}b", "{i}{i%0}", "{{i%0}}", "{i%0}{x}",
 		"{i+" + long + "}", "{i%" + long + "}", "{i+1%" + long + "}", "{i+" + long + "%7}",
-		"{i+" + strings.Repeat("0", maxPlaceholderDigits+1) + "}", "{i%" + strings.Repeat("0", maxPlaceholderDigits) + "1}",
+		"{i+" + strings.Repeat("0", maxPlaceholderDigits+1) + "}",
+		"{i%" + strings.Repeat("0", maxPlaceholderDigits) + "1}",
 	} {
 		if ValidPattern(text) {
 			t.Errorf("ValidPattern(%q) = true, want false", text)

@@ -35,5 +35,6 @@ func (p *Page[T]) Add(item T) {
 // Full reports whether the page has reached one of its limits.
 func (p *Page[T]) Full() bool {
 	maxItems := min(cmp.Or(p.MaxItems, MaxPageItems), MaxPageItems)
-	return len(p.Items) >= int(maxItems) || p.Bytes >= cmp.Or(p.MaxBytes, MaxPageBytes)
+	maxBytes := cmp.Or(p.MaxBytes, MaxPageBytes)
+	return len(p.Items) >= int(maxItems) || p.Bytes >= maxBytes
 }

@@ -13,20 +13,26 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// Session converts the identity of a session. It returns nil if c is nil.
-func Session(c *lease.ClientInfo) *pb.SessionInfo {
-	if c == nil {
+// Session converts the ClientInfo of a session. It returns nil if info is nil.
+func Session(info *lease.ClientInfo) *pb.SessionInfo {
+	if info == nil {
 		return nil
 	}
-	return &pb.SessionInfo{Id: c.ID, Name: c.Name, User: c.User, Metadata: maps.Clone(c.Metadata), Age: int64(c.Age)}
+	return &pb.SessionInfo{
+		Id:       info.ID,
+		Name:     info.Name,
+		User:     info.User,
+		Metadata: maps.Clone(info.Metadata),
+		Age:      int64(info.Age),
+	}
 }
 
 // SessionSize estimates the bytes that the name and metadata of a session take, in memory or in a
 // response.
-func SessionSize(c *lease.ClientInfo) int {
+func SessionSize(info *lease.ClientInfo) int {
 	const entryOverhead = 48
-	size := len(c.Name)
-	for key, value := range c.Metadata {
+	size := len(info.Name)
+	for key, value := range info.Metadata {
 		size += len(key) + len(value) + entryOverhead
 	}
 	return size
@@ -40,12 +46,12 @@ func Mode(mode lease.Mode) pb.Mode {
 	return pb.Mode_MODE_EXCLUSIVE
 }
 
-// Slot returns the semaphore slot of a lease, or nil if it has none (N11).
-func Slot(l *lease.Entry) *uint32 {
-	if l.Limit == 0 || !l.Granted() {
+// Slot returns the semaphore slot of e, or nil if it has none. A queued request has none (N11).
+func Slot(e *lease.Entry) *uint32 {
+	if e.Limit == 0 || !e.Granted() {
 		return nil
 	}
-	return new(l.Slot)
+	return new(e.Slot)
 }
 
 // Cycle converts the cycle of a deadlock.
