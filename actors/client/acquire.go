@@ -45,7 +45,8 @@ func (s *Session) Acquire(ctx context.Context, lock string, opts ...Option) (*Le
 	// Decide this before the wait. Afterwards, a real victim may have released its leases already.
 	bystander := s.holdsNothing()
 	for {
-		l, last, err := s.awaitGrant(ctx, s.nextRequest(&o.req), o.onQueued)
+		req := s.nextRequest(&o.req)
+		l, last, err := s.awaitGrant(ctx, req, o.onQueued)
 		if err == nil {
 			return l, nil
 		}
@@ -110,16 +111,22 @@ func (s *Session) awaitGrant(
 			s.cancelAcquire(req.Seq)
 		}
 	}()
+
 	enclosing := s.enclosingSessions(ctx)
-	for poll := s.firstPoll(ctx, req, onQueued != nil || len(enclosing) > 0); ; poll = req {
+	needsHolders := onQueued != nil || len(enclosing) > 0
+	poll := s.firstPoll(ctx, req, needsHolders)
+	for {
 		r, err := s.sendPoll(ctx, poll)
 		if err != nil {
-			if ctx.Err() != nil && last.GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_QUEUED {
+			wasQueued := last.GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_QUEUED
+			if ctx.Err() != nil && wasQueued {
 				err = fmt.Errorf("%w: %w", err, ErrLocked)
 			}
 			return nil, last, err
 		}
-		position := last.GetPosition()
+		poll = req // only the first poll may have a shortened timeout
+
+		previousPosition := last.GetPosition()
 		last = r.GetAcquire()
 		switch last.GetStatus() {
 		case pb.AcquireStatus_ACQUIRE_STATUS_QUEUED:
@@ -127,7 +134,7 @@ func (s *Session) awaitGrant(
 				return nil, last, err
 			}
 			enclosing = nil // one check is enough
-			if onQueued != nil && last.Position != position {
+			if onQueued != nil && last.Position != previousPosition {
 				onQueued(req.Lock, last)
 			}
 		case pb.AcquireStatus_ACQUIRE_STATUS_LOCKED:
@@ -137,18 +144,25 @@ func (s *Session) awaitGrant(
 			}
 			return nil, last, ErrLocked
 		case pb.AcquireStatus_ACQUIRE_STATUS_GRANTED:
-			if l, err = s.addLease(s.leaseParent(ctx), req, last.Lease, r.sent); l != nil || err != nil {
-				final = err == nil
-				return l, last, err
+			l, err = s.addLease(s.leaseParent(ctx), req, last.Lease, r.sent)
+			if err != nil {
+				return nil, last, err
 			}
+			if l != nil {
+				final = true
+				return l, last, nil
+			}
+			// The response is too old to prove that the lease is still held, so poll again.
 		case pb.AcquireStatus_ACQUIRE_STATUS_ENDED:
 			// final is still false, so the deferred function cancels the request. That clears the
 			// minimum hold of this lease, which was never used (N10).
 			return nil, last, fmt.Errorf("%w: it ended before the grant arrived", ErrLeaseLost)
 		default:
-			if err, final = statusErrors[last.GetStatus()]; !final {
-				err = fmt.Errorf("unknown acquire status %v", last.GetStatus())
+			err, known := statusErrors[last.GetStatus()]
+			if !known {
+				return nil, last, fmt.Errorf("unknown acquire status %v", last.GetStatus())
 			}
+			final = true
 			return nil, last, err
 		}
 	}

@@ -20,9 +20,8 @@ func TestAcquireWaitsInOrder(t *testing.T) {
 		third := open(t, c, "c")
 		var positions []uint32
 		time.AfterFunc(time.Minute, func() { wantError(t, l.Release(t.Context()), nil) })
-		_, err := third.Acquire(timeout(t, 2*time.Minute), "L", client.OnQueued(func(_ string, r *pb.AcquireResponse) {
-			positions = append(positions, r.Position)
-		}))
+		record := client.OnQueued(func(_ string, r *pb.AcquireResponse) { positions = append(positions, r.Position) })
+		_, err := third.Acquire(timeout(t, 2*time.Minute), "L", record)
 		wantError(t, err, context.DeadlineExceeded)
 		check(t, <-second)
 		wantEqual(t, "positions", fmt.Sprint(positions), "[2 1]")
@@ -79,7 +78,8 @@ func TestRetryThatExpiresHolderIsGranted(t *testing.T) {
 			}
 			return engine.RoundTrip(ctx, req)
 		})
-		wantEqual(t, "token", acquire(t, open(t, remote, "b"), "L").Token(), 2)
+		l := acquire(t, open(t, remote, "b"), "L")
+		wantEqual(t, "token", l.Token(), 2)
 		wantEqual(t, "attempts", attempts.Load(), 2)
 		wantEqual(t, "delay after the expiry", time.Since(expiry), 0)
 	})
@@ -88,7 +88,8 @@ func TestRetryThatExpiresHolderIsGranted(t *testing.T) {
 func TestKeepAliveRevealsLostGrant(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, _ *client.Client) {
 		link, remote := newLink(t, engine)
-		s, start := open(t, remote, "a", client.SessionTTL(time.Minute)), time.Now()
+		s := open(t, remote, "a", client.SessionTTL(time.Minute))
+		start := time.Now()
 		link.dropResponses.Store(true)
 		time.AfterFunc(time.Second, func() { link.dropResponses.Store(false) })
 		acquire(t, s, "L")
@@ -120,9 +121,11 @@ func TestSemaphoreSlots(t *testing.T) {
 		s := open(t, c, "a")
 		first := acquire(t, s, "L", client.Limit(2))
 		wantEqual(t, "scope", first.Scope(), "L#0")
-		wantEqual(t, "scope", acquire(t, open(t, c, "b"), "L", client.Limit(2)).Scope(), "L#1")
+		second := acquire(t, open(t, c, "b"), "L", client.Limit(2))
+		wantEqual(t, "scope", second.Scope(), "L#1")
 		third := open(t, c, "c")
-		wantError(t, errorOf(third.Acquire(t.Context(), "L", client.Limit(2), client.NoWait())), client.ErrLocked)
+		_, err := third.Acquire(t.Context(), "L", client.Limit(2), client.NoWait())
+		wantError(t, err, client.ErrLocked)
 		check(t, first.Release(t.Context()))
 		wantEqual(t, "scope", acquire(t, third, "L", client.Limit(2)).Scope(), "L#0")
 		wantEqual(t, "scope", acquire(t, s, "L", client.Shared()).Scope(), "L")
@@ -131,7 +134,8 @@ func TestSemaphoreSlots(t *testing.T) {
 
 func TestDeadlockVictimKeepsLocksUntilRelease(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		older, victim := open(t, c, "older"), open(t, c, "victim")
+		older := open(t, c, "older")
+		victim := open(t, c, "victim")
 		acquire(t, older, "A")
 		held := acquire(t, victim, "B")
 		aborted := enqueue(t, victim, "A")

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,6 +38,7 @@ func (c *Client) Admin(ctx context.Context, fn func(context.Context, pbconnect.A
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
+
 	for attempt := 1; ; attempt++ {
 		conn, err := c.network.await(ctx, true)
 		if err != nil {
@@ -49,16 +49,21 @@ func (c *Client) Admin(ctx context.Context, fn func(context.Context, pbconnect.A
 		if _, fromRPC := errors.AsType[*connect.Error](err); !fromRPC {
 			return err
 		}
-		if err = rpcError(err); !needsFailover(err) {
+		err = rpcError(err)
+		if !needsFailover(err) {
 			return err
 		}
+
 		c.network.failOver(conn, sent)
-		switch reason := reasonOf(err); {
-		case reason == pb.Reason_REASON_OUTCOME_UNKNOWN, isClientRejected(err):
+		reason := reasonOf(err)
+		if reason == pb.Reason_REASON_OUTCOME_UNKNOWN || isClientRejected(err) {
 			return err
-		case reason != pb.Reason_REASON_NOT_LOGGED:
+		}
+		// Only NOT_LOGGED proves that the RPC had no effect (A3).
+		if reason != pb.Reason_REASON_NOT_LOGGED {
 			return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
-		case !sleep(ctx, backoff(attempt)):
+		}
+		if !sleep(ctx, backoff(attempt)) {
 			return fmt.Errorf("%w (last attempt: %v)", contextError(ctx), err)
 		}
 	}
@@ -114,12 +119,15 @@ func bestClusterStatus(ctx context.Context, cfg Config) (*pb.ClusterStatus, erro
 		resp, err := invoke[pb.GetClusterStatusResponse](
 			attempt, c, pbconnect.AdminServiceGetClusterStatusProcedure, &pb.GetClusterStatusRequest{})
 		responded := err == nil || connect.IsWireError(err)
-		if err = rpcError(err); !responded || isClientRejected(err) {
+		err = rpcError(err)
+		if !responded || isClientRejected(err) {
 			return err
 		}
+
 		mu.Lock()
 		defer mu.Unlock()
-		if rejection = err; err == nil && best.GetLeader() == "" {
+		rejection = err
+		if err == nil && best.GetLeader() == "" {
 			best = resp.Cluster
 		}
 		if best.GetLeader() != "" || len(cfg.Endpoints) == 1 {
@@ -128,12 +136,16 @@ func bestClusterStatus(ctx context.Context, cfg Config) (*pb.ClusterStatus, erro
 		time.AfterFunc(leaderlessGrace, cancel)
 		return errors.New("no leader")
 	}
+
 	winner, err := newDialer(ctx, cfg, probe).race(ctx, nil)
 	if err == nil {
 		winner.close()
 	}
-	if best == nil {
-		return nil, cmp.Or(rejection, err)
+	if best != nil {
+		return best, nil
 	}
-	return best, nil
+	if rejection != nil {
+		return nil, rejection
+	}
+	return nil, err
 }

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -71,16 +70,23 @@ func (item *batchItem) weight() int64 {
 }
 
 func newBatcher(ctx context.Context, c *conn, maxBytes int) *batcher {
-	return &batcher{ctx: ctx, conn: c, maxBytes: maxBytes, pending: semaphore.NewWeighted(maxPendingBytes)}
+	return &batcher{
+		ctx:      ctx,
+		conn:     c,
+		maxBytes: maxBytes,
+		pending:  semaphore.NewWeighted(maxPendingBytes),
+	}
 }
 
 // roundTrip sends a request of size bytes in the next batch. If no other request is in progress, it
 // makes a unary call instead.
 func (b *batcher) roundTrip(ctx context.Context, req *pb.Request, size int) (*pb.Response, error) {
+	callers := b.callers.Add(1)
 	defer b.callers.Add(-1)
-	if b.callers.Add(1) == 1 {
+	if callers == 1 {
 		return b.conn.unary(ctx, req)
 	}
+
 	item := &batchItem{ctx: ctx, req: req, size: size + itemOverhead, done: make(chan struct{})}
 	if err := b.pending.Acquire(ctx, item.weight()); err != nil {
 		return nil, err
@@ -109,10 +115,11 @@ func (b *batcher) drain() {
 			return
 		}
 		answered := make(chan struct{})
-		go b.send(items, sync.OnceFunc(func() {
+		markAnswered := sync.OnceFunc(func() {
 			b.pending.Release(weight)
 			close(answered)
-		}))
+		})
+		go b.send(items, markAnswered)
 		select {
 		case <-answered:
 		case <-time.After(maxBatchDelay):
@@ -127,21 +134,30 @@ func (b *batcher) collect() (items []*batchItem, weight int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	items = make([]*batchItem, 0, min(len(b.queue), maxBatchRequests))
-	taken, size := 0, 0
+	taken := 0 // from the queue, including the dropped items
+	size := 0
 	for _, item := range b.queue {
-		if len(items) == maxBatchRequests || len(items) > 0 && size+item.size > b.maxBytes {
+		// The first item always fits, so that a request above the limit is sent alone.
+		tooLarge := len(items) > 0 && size+item.size > b.maxBytes
+		if len(items) == maxBatchRequests || tooLarge {
 			break
 		}
 		taken++
 		if item.ctx.Err() != nil || b.conn.closed.Load() {
-			item.err = cmp.Or[error](item.ctx.Err(), errNotSent)
+			item.err = item.ctx.Err()
+			if item.err == nil {
+				item.err = errNotSent
+			}
 			close(item.done)
 			b.pending.Release(item.weight())
 			continue
 		}
-		items, size, weight = append(items, item), size+item.size, weight+item.weight()
+		items = append(items, item)
+		size += item.size
+		weight += item.weight()
 	}
-	b.queue, b.running = slices.Delete(b.queue, 0, taken), len(items) > 0
+	b.queue = slices.Delete(b.queue, 0, taken)
+	b.running = len(items) > 0
 	return items, weight
 }
 
@@ -153,10 +169,11 @@ func (b *batcher) send(items []*batchItem, answered func()) {
 	defer b.conn.finishCall()
 	ctx, cancel := context.WithCancel(b.ctx)
 	defer cancel()
-	defer time.AfterFunc(maxRetryAfter, func() {
+	stuck := time.AfterFunc(maxRetryAfter, func() {
 		answered()
 		cancelWhenAbandoned(ctx, items, cancel)
-	}).Stop()
+	})
+	defer stuck.Stop()
 
 	batch := &pb.BatchRequest{Requests: make([]*pb.Request, len(items))}
 	for i, item := range items {
@@ -165,16 +182,7 @@ func (b *batcher) send(items []*batchItem, answered func()) {
 	rpc := rpcClient[pb.BatchRequest, pb.BatchResponse](b.conn, pbconnect.LockServiceBatchProcedure)
 	stream, err := rpc.CallServerStream(ctx, connect.NewRequest(batch))
 	if err == nil {
-		for stream.Receive() {
-			for _, result := range stream.Msg().Items {
-				if i := result.Index; i < uint32(len(items)) && items[i].resp == nil && result.Response != nil {
-					items[i].resp = result.Response
-					close(items[i].done)
-				}
-			}
-			answered()
-		}
-		err = cmp.Or(stream.Err(), stream.Close(), errBatchEnded)
+		err = receiveBatch(stream, items, answered)
 	}
 	for _, item := range items {
 		if item.resp == nil {
@@ -182,6 +190,34 @@ func (b *batcher) send(items []*batchItem, answered func()) {
 			close(item.done)
 		}
 	}
+}
+
+// receiveBatch completes the items that the stream answers, and calls answered after each message.
+// It returns the error for the remaining items, which is never nil.
+func receiveBatch(stream *connect.ServerStreamForClient[pb.BatchResponse], items []*batchItem, answered func()) error {
+	for stream.Receive() {
+		for _, result := range stream.Msg().Items {
+			// A faulty server must not make the client panic, so ignore results that make no sense.
+			if result.Index >= uint32(len(items)) || result.Response == nil {
+				continue
+			}
+			if item := items[result.Index]; item.resp == nil {
+				item.resp = result.Response
+				close(item.done)
+			}
+		}
+		answered()
+	}
+
+	receiveErr := stream.Err()
+	closeErr := stream.Close()
+	if receiveErr != nil {
+		return receiveErr
+	}
+	if closeErr != nil {
+		return closeErr
+	}
+	return errBatchEnded
 }
 
 // cancelWhenAbandoned cancels a batch once no caller is waiting for it, so that a frozen server

@@ -25,7 +25,8 @@ func BenchmarkJob(b *testing.B) {
 	for b.Loop() {
 		c, err := client.Dial(b.Context(), client.Config{Endpoints: []string{address, address, address}})
 		check(b, err)
-		check(b, errorOf(open(b, c, "job").Acquire(b.Context(), "L")))
+		_, err = open(b, c, "job").Acquire(b.Context(), "L")
+		check(b, err)
 		check(b, c.Close())
 	}
 }
@@ -33,9 +34,11 @@ func BenchmarkJob(b *testing.B) {
 func runCycles(b *testing.B, c *client.Client, sessions, locks int) {
 	var cycles atomic.Int64
 	var wg sync.WaitGroup
-	ctx, start := b.Context(), make(chan struct{})
+	ctx := b.Context()
+	start := make(chan struct{})
 	for i := range sessions {
-		s, lock := open(b, c, "job"), fmt.Sprint("lock-", i%locks)
+		s := open(b, c, "job")
+		lock := fmt.Sprint("lock-", i%locks)
 		wg.Go(func() {
 			<-start
 			for cycles.Add(1) <= int64(b.N) {

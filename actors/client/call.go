@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,7 +70,13 @@ func (c *Client) newCall(owner context.Context, req *pb.Request, retryAfter time
 	if !idempotent(req) {
 		retryAfter = writeTimeout
 	}
-	return &call{client: c, req: req, retryAfter: retryAfter, ctx: ctx, cancel: cancel}
+	return &call{
+		client:     c,
+		req:        req,
+		retryAfter: retryAfter,
+		ctx:        ctx,
+		cancel:     cancel,
+	}
 }
 
 // run returns the first response, or an error if the request was rejected or ctx is done.
@@ -93,7 +98,8 @@ func (c *call) runReusable(ctx context.Context) (reply, error) {
 			}
 		}()
 	}
-	if c.attempt() {
+	reusable := c.attempt()
+	if reusable {
 		return c.reply, nil
 	}
 	<-c.ctx.Done()
@@ -106,20 +112,26 @@ func (c *call) runReusable(ctx context.Context) (reply, error) {
 	if c.reply.Response != nil || c.err != nil {
 		return c.reply, c.err
 	}
+	return reply{}, c.canceledError(ctx)
+}
+
+// canceledError returns the error of a call that was canceled, by ctx or by its owner, before it
+// had a result. The caller must hold mu.
+func (c *call) canceledError(ctx context.Context) error {
 	err := context.Cause(c.ctx)
 	if ctx.Err() != nil {
 		err = contextError(ctx)
 	}
 	if !c.waiting.IsZero() && !idempotent(c.req) {
-		return reply{}, fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
+		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 	}
 	if isClientRejected(c.lastErr) || isOverload(c.lastErr) {
-		return reply{}, fmt.Errorf("%w (last attempt: %w)", err, rpcError(c.lastErr))
+		return fmt.Errorf("%w (last attempt: %w)", err, rpcError(c.lastErr))
 	}
 	if failure := c.client.describeFailure(c.lastErr); failure != "" && c.attempts > 0 {
-		return reply{}, fmt.Errorf("%w (last attempt: %s)", err, failure)
+		return fmt.Errorf("%w (last attempt: %s)", err, failure)
 	}
-	return reply{}, err
+	return err
 }
 
 // describeFailure says why a call has no response yet, given the error of its last attempt. The
@@ -190,10 +202,17 @@ func (c *call) attempt() (reusable bool) {
 	if c.ctx.Err() != nil {
 		return false
 	}
-	if err == nil && c.attempts == 1 && !c.waiting.IsZero() && c.timer.Stop() {
-		c.reply, c.waiting = reply{resp, sent}, time.Time{}
-		return true
+	onlyAttempt := c.attempts == 1 && !c.waiting.IsZero()
+	if err == nil && onlyAttempt {
+		// If the timer has fired, a retry is about to use the call, which then cannot be reused.
+		stopped := c.timer.Stop()
+		if stopped {
+			c.reply = reply{resp, sent}
+			c.waiting = time.Time{}
+			return true
+		}
 	}
+
 	latest := n == c.attempts
 	if err == nil {
 		// When a retry arrives, the service answers the earlier, parked attempt with QUEUED (A2).
@@ -201,17 +220,22 @@ func (c *call) attempt() (reusable bool) {
 		// parked retry in the same way. The exception is a first poll with a shortened timeout,
 		// which the caller sends only once.
 		queued := resp.GetAcquire().GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_QUEUED
-		if latest || !queued || c.req.GetAcquire().GetPollTimeout() != nil {
+		shortened := c.req.GetAcquire().GetPollTimeout() != nil
+		if latest || !queued || shortened {
 			c.reply = reply{resp, sent}
 			c.cancel()
 		}
 		return false
 	}
-	if c.err = c.finalError(err); c.err != nil {
+
+	c.err = c.finalError(err)
+	if c.err != nil {
 		c.cancel()
 	} else if latest {
-		c.waiting, c.lastErr = time.Time{}, err
-		c.schedule(min(backoff(n), c.retryAfter))
+		c.waiting = time.Time{}
+		c.lastErr = err
+		delay := min(backoff(n), c.retryAfter)
+		c.schedule(delay)
 	}
 	return false
 }
@@ -225,7 +249,8 @@ func (c *call) begin() int {
 	}
 	c.late = max(c.late, overdue(c.due))
 	c.due = time.Time{}
-	if !c.waiting.IsZero() {
+	timedOut := !c.waiting.IsZero() // the previous attempt still has no response
+	if timedOut {
 		if c.conn != nil {
 			c.client.network.failOver(c.conn, c.waiting)
 		}
@@ -243,17 +268,24 @@ func (c *call) begin() int {
 // send makes attempt n and schedules the next. The timer does not run while the client reconnects,
 // so attempts do not pile up during an outage.
 func (c *call) send(n int) (resp *pb.Response, sent time.Time, err error) {
-	ctx, network := c.ctx, c.client.network
+	ctx := c.ctx
+	network := c.client.network
 	var conn *conn
 	if network != nil {
-		if conn, err = network.await(ctx, !idempotent(c.req)); err != nil {
+		// A request that cannot be retried must not go to an endpoint that may be dead.
+		verify := !idempotent(c.req)
+		conn, err = network.await(ctx, verify)
+		if err != nil {
 			return nil, sent, err
 		}
 	}
+
 	c.mu.Lock()
-	if err = ctx.Err(); err == nil {
+	err = ctx.Err()
+	if err == nil {
 		sent = time.Now()
-		c.conn, c.waiting = conn, sent
+		c.conn = conn
+		c.waiting = sent
 		c.schedule(c.retryAfter)
 	}
 	c.mu.Unlock()
@@ -287,20 +319,36 @@ func (c *call) schedule(d time.Duration) {
 // finalError returns the error with which a failed attempt ends the call, or nil to retry. The
 // caller must hold mu.
 func (c *call) finalError(err error) error {
-	detail, ok := errors.AsType[*pb.Error](err)
+	detail, isRejection := errors.AsType[*pb.Error](err)
+	reason := detail.GetReason()
 	embedded := c.client.network == nil
-	switch reason := detail.GetReason(); {
-	case !ok, reason == pb.Reason_REASON_OUTCOME_UNKNOWN, reason == pb.Reason_REASON_STOPPED && !embedded:
+
+	// Another server can take over from one that has stopped, but an embedded engine cannot.
+	serverStopped := reason == pb.Reason_REASON_STOPPED && !embedded
+	if !isRejection || reason == pb.Reason_REASON_OUTCOME_UNKNOWN || serverStopped {
 		if idempotent(c.req) {
 			return nil
 		}
 		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
-	case reason == pb.Reason_REASON_STOPPED && !idempotent(c.req):
+	}
+	if reason == pb.Reason_REASON_STOPPED && !idempotent(c.req) {
 		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, rejectedError{detail})
-	case reason == pb.Reason_REASON_NOT_LOGGED && (!embedded || detail.Leader == ""), isOverload(err):
+	}
+
+	// An embedded engine forwards nothing, so a retry is futile once another member is the leader.
+	embeddedFollower := embedded && detail.Leader != ""
+	if reason == pb.Reason_REASON_NOT_LOGGED && !embeddedFollower {
 		return nil
-	case isClientRejected(err) && !embedded:
-		if c.rejected = cmp.Or(c.rejected, time.Now()); time.Since(c.rejected) < rejectionGrace {
+	}
+	if isOverload(err) {
+		return nil
+	}
+	if isClientRejected(err) && !embedded {
+		// The rejection may be temporary, because credentials are rotating or a proxy is reloading.
+		if c.rejected.IsZero() {
+			c.rejected = time.Now()
+		}
+		if time.Since(c.rejected) < rejectionGrace {
 			return nil
 		}
 	}

@@ -45,7 +45,8 @@ type checker struct {
 	tokens   map[string]int64    // the latest token of each lock
 	revision uint64
 
-	sessions, peakSessions int
+	sessions     int // that are open
+	peakSessions int
 }
 
 // A holder is a worker that is using a lease.
@@ -104,7 +105,8 @@ func (c *checker) closed(session string, err error) {
 	defer c.mu.Unlock()
 	for _, match := range lostLease.FindAllStringSubmatch(err.Error(), -1) {
 		token, _ := strconv.ParseInt(match[2], 10, 64)
-		if !c.forced[leaseID(match[1], client.Token(token))] && !c.forced[session] {
+		id := leaseID(match[1], client.Token(token))
+		if !c.forced[id] && !c.forced[session] {
 			c.t.Errorf("false loss: %v", err)
 		}
 	}
@@ -116,8 +118,14 @@ var lostLease = regexp.MustCompile(`lock "(\w+)", token (\d+)`)
 // even after the lease's context is canceled, because it needs time to clean up. The caller must
 // hold mu.
 func (c *checker) protected(h *holder) bool {
-	return !c.forced[h.id()] && !c.forced[h.session] && (h.Context().Err() == nil || time.Now().Before(h.Deadline()))
+	if c.wasForced(h) {
+		return false
+	}
+	return h.Context().Err() == nil || time.Now().Before(h.Deadline())
 }
+
+// wasForced reports whether h's lease or session was revoked by force. The caller must hold mu.
+func (c *checker) wasForced(h *holder) bool { return c.forced[h.id()] || c.forced[h.session] }
 
 func (c *checker) started(h *holder) {
 	c.mu.Lock()
@@ -127,7 +135,8 @@ func (c *checker) started(h *holder) {
 		c.t.Errorf("overlap: %s has slot %d", h.id(), slot)
 	}
 	for _, other := range c.holders {
-		conflict := other.Scope() == h.Scope() && (hasSlot || !h.shared || !other.shared)
+		mayShare := h.shared && other.shared && !hasSlot
+		conflict := other.Scope() == h.Scope() && !mayShare
 		if conflict && c.protected(h) && c.protected(other) {
 			c.t.Errorf("overlap: %s and %s", other.id(), h.id())
 		}
@@ -139,10 +148,10 @@ func (c *checker) stopped(h *holder) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.holders = slices.DeleteFunc(c.holders, func(other *holder) bool { return other == h })
-	if cause := context.Cause(h.Context()); errors.Is(cause, client.ErrRevoked) || errors.Is(cause, client.ErrDeadlock) {
-		if !c.forced[h.id()] && !c.forced[h.session] && h.Deadline().After(time.Now()) {
-			c.reported = append(c.reported, h.id())
-		}
+	cause := context.Cause(h.Context())
+	revoked := errors.Is(cause, client.ErrRevoked) || errors.Is(cause, client.ErrDeadlock)
+	if revoked && !c.wasForced(h) && h.Deadline().After(time.Now()) {
+		c.reported = append(c.reported, h.id())
 	}
 }
 
@@ -199,7 +208,9 @@ func (c *checker) observe(event *pb.Event) {
 	}
 	c.revision = event.Revision
 
-	session, queue, id := event.Session.GetId(), c.queues[event.Lock], leaseID(event.Lock, client.Token(event.Token))
+	session := event.Session.GetId()
+	queue := c.queues[event.Lock]
+	id := leaseID(event.Lock, client.Token(event.Token))
 	dequeue := func() { c.queues[event.Lock] = slices.DeleteFunc(queue, func(s string) bool { return s == session }) }
 	switch event.Type {
 	case pb.EventType_EVENT_TYPE_SESSION_OPENED:

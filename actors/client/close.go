@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -53,7 +52,8 @@ func (s *Session) Detach() {
 	s.mu.Lock()
 	s.closing = true
 	s.mu.Unlock()
-	if s.end(ErrClosed) {
+	wasOpen := s.end(ErrClosed)
+	if wasOpen {
 		s.unregister()
 	}
 }
@@ -69,7 +69,9 @@ func (s *Session) close() error {
 				"when the session expires, within %v", stopTimeout, s.ttl)
 		}
 	}
-	if !s.end(ErrClosed) {
+
+	wasOpen := s.end(ErrClosed)
+	if !wasOpen {
 		return nil
 	}
 	defer s.unregister()
@@ -77,7 +79,11 @@ func (s *Session) close() error {
 	if errors.Is(err, ErrSessionNotFound) {
 		err = nil
 	}
-	return cmp.Or(s.findLosses(unverified, resp), err)
+	// A loss takes precedence, because it means that the work may have been unprotected.
+	if lost := s.findLosses(unverified, resp); lost != nil {
+		return lost
+	}
+	return err
 }
 
 // beginClose cancels the session's leases and functions. It returns the leases whose holder has not
@@ -87,6 +93,7 @@ func (s *Session) beginClose() (unverified []*Lease, expired bool, idle <-chan s
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closing = true
+
 	var timedOut []*Lease
 	for _, l := range s.leases {
 		l.checkExpiry()
@@ -99,6 +106,7 @@ func (s *Session) beginClose() (unverified []*Lease, expired bool, idle <-chan s
 	}
 	expired = len(timedOut) > 0 && len(timedOut) == len(s.leases)
 	if !expired {
+		// CloseSession has one cause for all leases, so report these expiries one by one (N7).
 		for _, l := range timedOut {
 			l.released = true
 			l.queueRelease(false)

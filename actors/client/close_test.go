@@ -2,7 +2,6 @@ package client_test
 
 import (
 	"context"
-	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,7 +20,8 @@ func TestN3_CloseReportsForcedRevocation(t *testing.T) {
 
 		s := open(t, c, "a")
 		acquire(t, s, "A")
-		check(t, errorOf(c.Revoke(t.Context(), "B", acquire(t, s, "B").Token(), true)))
+		l := acquire(t, s, "B")
+		check(t, errorOf(c.Revoke(t.Context(), "B", l.Token(), true)))
 		wantMessage(t, s.Close(), `^close session "a": lock "B", token 1: lease lost: revoked by force$`)
 	})
 }
@@ -43,10 +43,11 @@ func TestN3_CloseReportsNoLossWithoutProof(t *testing.T) {
 					if req.GetCloseSession() == nil {
 						return engine.RoundTrip(ctx, req)
 					}
-					return sendClose(func() *pb.Response {
+					send := func() *pb.Response {
 						resp, _ := engine.RoundTrip(ctx, req)
 						return resp
-					}), nil
+					}
+					return sendClose(send), nil
 				})
 				work := func(context.Context, *client.Lease) error { return nil }
 				check(t, c.WithLock(t.Context(), "L", work, client.TTL(time.Second)))
@@ -84,7 +85,8 @@ func TestCloseWaitsForRunningFunction(t *testing.T) {
 		const stopTime = 4 * time.Second
 		closing := newClient(t, engine.RoundTrip)
 		// The TTL is shorter than the wait, so the keepalives have to continue.
-		result := startSlowJob(t, open(t, closing, "a", client.SessionTTL(time.Second)), stopTime)
+		s := open(t, closing, "a", client.SessionTTL(time.Second))
+		result := startSlowJob(t, s, stopTime)
 		next := enqueue(t, open(t, c, "b"), "L")
 		began := time.Now()
 		go func() { wantError(t, closing.Close(), nil) }()
@@ -126,7 +128,8 @@ func TestDetachedSessionLivesOnInAnotherClient(t *testing.T) {
 		s := open(t, first, "a")
 		l := acquire(t, s, "L")
 		s.Detach()
-		check(t, errors.Join(s.Close(), first.Close()))
+		check(t, s.Close())
+		check(t, first.Close())
 		wantError(t, context.Cause(l.Context()), client.ErrClosed)
 		for range 3 {
 			time.Sleep(defaultTTL - time.Second)

@@ -89,7 +89,8 @@ func (c *cluster) depose(commitPending bool) {
 	if c.stalled != nil {
 		close(c.stalled)
 	}
-	c.pending, c.stalled = nil, nil
+	c.pending = nil
+	c.stalled = nil
 }
 
 // elect makes member i the leader. Any previous leader must have been deposed.

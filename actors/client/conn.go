@@ -52,7 +52,9 @@ type conn struct {
 
 	// Each kind of request has its own queue, so that a backlog of other requests cannot delay
 	// keepalives until a session expires.
-	keepAlives, sessions, bulk *batcher
+	keepAlives *batcher
+	sessions   *batcher // the other requests of sessions
+	bulk       *batcher // writes and deletes
 }
 
 // newConn returns a conn that connects on first use. Its batches are canceled when ctx is done.
@@ -120,8 +122,10 @@ func (c *conn) roundTrip(ctx context.Context, req *pb.Request) (resp *pb.Respons
 // successful connection proves neither, so probe performs the cheapest read (E2). During an
 // election the server delays its response until there is a leader.
 func (c *conn) probe(ctx context.Context) error {
-	_, err := c.unary(immediate(ctx), &pb.Request{Op: &pb.Request_ListEvents{ListEvents: &pb.ListEventsRequest{}}})
-	if err = rpcError(err); needsFailover(err) {
+	ping := &pb.Request{Op: &pb.Request_ListEvents{ListEvents: &pb.ListEventsRequest{}}}
+	_, err := c.unary(immediate(ctx), ping)
+	err = rpcError(err)
+	if needsFailover(err) {
 		return err
 	}
 	return nil
@@ -135,16 +139,25 @@ func (c *conn) Do(req *http.Request) (*http.Response, error) {
 	if req.Context().Value(immediateKey{}) != nil {
 		req.Header.Set(immediateHeader, "1")
 	}
+
 	var connected atomic.Bool
 	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
-	resp, err := c.http.RoundTrip(req.WithContext(httptrace.WithClientTrace(req.Context(), trace)))
-	switch {
-	case isTLSRejection(err):
+	ctx := httptrace.WithClientTrace(req.Context(), trace)
+	resp, err := c.http.RoundTrip(req.WithContext(ctx))
+	if isTLSRejection(err) {
 		return nil, pb.Errorf(pb.Reason_REASON_UNAUTHENTICATED, "%v", err)
-	case err != nil && !connected.Load() && req.Context().Err() == nil:
-		return nil, pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "%v", err)
-	case err != nil, resp.StatusCode == http.StatusOK, resp.Header.Get("Lkactor-Reason") != "":
+	}
+	if err != nil {
+		// Without a connection nothing was sent, so even a Write is safe to retry.
+		if !connected.Load() && req.Context().Err() == nil {
+			return nil, pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "%v", err)
+		}
 		return resp, err
+	}
+
+	fromService := resp.StatusCode == http.StatusOK || resp.Header.Get("Lkactor-Reason") != ""
+	if fromService {
+		return resp, nil
 	}
 	_ = resp.Body.Close()
 	return nil, statusError(resp)

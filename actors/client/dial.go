@@ -43,7 +43,9 @@ func (cfg Config) validate() error {
 		if err != nil || port == "" || strings.ContainsAny(address, "/ ") {
 			return fmt.Errorf("endpoint %q must have the form host:port", address)
 		}
-		if cfg.APIKey != "" && cfg.TLS == nil && host != "localhost" && !net.ParseIP(host).IsLoopback() {
+		keyInPlaintext := cfg.APIKey != "" && cfg.TLS == nil
+		loopback := host == "localhost" || net.ParseIP(host).IsLoopback()
+		if keyInPlaintext && !loopback {
 			return fmt.Errorf("sending an API key to %s requires TLS", address)
 		}
 	}

@@ -36,7 +36,8 @@ func listen(t testing.TB) net.Listener {
 
 // serve starts a server and returns its address.
 func serve(t testing.TB, engine *actors.Engine, cfg server.Config) (string, *server.Server) {
-	l, srv := listen(t), server.New(engine, cfg)
+	l := listen(t)
+	srv := server.New(engine, cfg)
 	go srv.Serve(l)
 	t.Cleanup(func() { _ = srv.Close() })
 	return l.Addr().String(), srv
@@ -75,7 +76,8 @@ func dialNewServer(t testing.TB) *client.Client {
 }
 
 func TestEmbeddedAndDialedClientsAgree(t *testing.T) {
-	embedded := exerciseAPI(t, newClient(t, startEngine(t).RoundTrip))
+	engine := startEngine(t)
+	embedded := exerciseAPI(t, newClient(t, engine.RoundTrip))
 	for i, dialed := range exerciseAPI(t, dialNewServer(t)) {
 		wantEqual(t, "error of the dialed client", dialed, embedded[i])
 	}
@@ -90,7 +92,8 @@ func exerciseAPI(t *testing.T, c *client.Client) (messages []string) {
 		detail, _ := errors.AsType[*pb.Error](err)
 		messages = append(messages, fmt.Sprintln(err, detail.GetReason(), detail.GetField()))
 	}
-	a, b := open(t, c, "a", client.Metadata(map[string]string{"host": "h"})), open(t, c, "b")
+	a := open(t, c, "a", client.Metadata(map[string]string{"host": "h"}))
+	b := open(t, c, "b")
 	check(t, acquire(t, a, "A").Release(ctx))
 	l := acquire(t, a, "A")
 	held := acquire(t, b, "B")
@@ -185,7 +188,8 @@ func TestFailoverKeepsLeasesAndQueue(t *testing.T) {
 	freezing := newProxy(t, first, func(*http.Request) bool { return frozen.Load() })
 	freezing.Start()
 	const refused = "127.0.0.1:1"
-	c := dial(t, refused, listen(t).Addr().String(), freezing.Listener.Addr().String(), first, second)
+	silent := listen(t).Addr().String()
+	c := dial(t, refused, silent, freezing.Listener.Addr().String(), first, second)
 
 	l := acquire(t, open(t, c, "a", client.SessionTTL(time.Hour)), "L")
 	next := enqueue(t, open(t, c, "b", client.SessionTTL(time.Hour)), "L")

@@ -2,7 +2,6 @@ package client_test
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -30,18 +29,22 @@ func TestProtocolTranscriptMatchesServer(t *testing.T) {
 	wantEqual(t, "exchanges", len(exchanges), 18)
 	var id, reason string
 	for _, exchange := range exchanges {
-		method, body := exchange[1], strings.NewReader(strings.Replace(exchange[2], "ID", id, 1))
+		method := exchange[1]
+		body := strings.NewReader(strings.Replace(exchange[2], "ID", id, 1))
 		if !strings.Contains(method, "/") {
 			method = "LockService/" + method
 		}
 		resp, err := http.Post("http://"+address+"/lkactor.v1."+method, "application/json", body)
 		check(t, err)
 		var got, want map[string]any
-		check(t, errors.Join(json.NewDecoder(resp.Body).Decode(&got), resp.Body.Close()))
+		err = json.NewDecoder(resp.Body).Decode(&got)
+		check(t, resp.Body.Close())
+		check(t, err)
 		if method == "LockService/OpenSession" {
 			id = fmt.Sprint(got["sessionId"])
 		}
-		check(t, json.Unmarshal([]byte(strings.Replace(exchange[3], "ID", id, 1)), &want))
+		documented := strings.Replace(exchange[3], "ID", id, 1)
+		check(t, json.Unmarshal([]byte(documented), &want))
 		if got["code"] != want["code"] || !includes(got, want) {
 			t.Errorf("%s returned %v, want %v", method, got, want)
 		}
@@ -56,7 +59,10 @@ func includes(got, want any) bool {
 	case map[string]any:
 		fields, _ := got.(map[string]any)
 		for name, value := range want {
-			if fields[name] == nil || name != "remaining" && !includes(fields[name], value) {
+			if fields[name] == nil {
+				return false
+			}
+			if name != "remaining" && !includes(fields[name], value) {
 				return false
 			}
 		}
@@ -82,7 +88,8 @@ func TestEngineIsNotLinked(t *testing.T) {
 
 func TestProtocolDocumentsEveryEvent(t *testing.T) {
 	document := readDocument(t, "PROTOCOL.md")
-	for prefix, names := range map[string]map[string]int32{"EVENT_TYPE_": pb.EventType_value, "CAUSE_": pb.Cause_value} {
+	enums := map[string]map[string]int32{"EVENT_TYPE_": pb.EventType_value, "CAUSE_": pb.Cause_value}
+	for prefix, names := range enums {
 		for name, value := range names {
 			if value != 0 && !strings.Contains(document, "`"+strings.TrimPrefix(name, prefix)+"`") {
 				t.Errorf("%s is not documented", name)

@@ -111,20 +111,22 @@ func (e *AcquireError) Unwrap() error { return e.Err }
 func (e *AcquireError) Error() string {
 	var details []string
 	for _, holder := range e.Response.GetHolders() {
-		details = append(details, fmt.Sprintf("held by %s with token %d",
-			describeSession(holder.GetSession()), holder.GetLease().GetToken()))
+		session := describeSession(holder.GetSession())
+		details = append(details, fmt.Sprintf("held by %s with token %d", session, holder.GetLease().GetToken()))
 	}
 	if more := int(e.Response.GetHolderCount()) - len(details); more > 0 {
 		details = append(details, fmt.Sprintf("and by %d more", more))
 	}
 	if hold := e.Response.GetMinHold(); hold != nil {
-		details = append(details, fmt.Sprintf("minimum hold of %s ends in %v",
-			describeSession(hold.GetSession()), hold.Remaining.AsDuration().Round(time.Millisecond)))
+		session := describeSession(hold.GetSession())
+		remaining := hold.Remaining.AsDuration().Round(time.Millisecond)
+		details = append(details, fmt.Sprintf("minimum hold of %s ends in %v", session, remaining))
 	}
 	for _, edge := range e.Response.GetCycle() {
 		details = append(details, fmt.Sprintf("%q waits for %q on %q",
 			edge.GetWaiter().GetName(), edge.GetBlocker().GetName(), edge.Lock))
 	}
+
 	message := fmt.Sprintf("acquire %q: %v", e.Lock, e.Err)
 	if len(details) > 0 {
 		message += ": " + strings.Join(details, ", ")

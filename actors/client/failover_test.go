@@ -40,16 +40,23 @@ type front struct {
 // newFront starts a front for target. The protocol is "http", "https" (HTTP/1.1 only) or "h2".
 func newFront(t *testing.T, target, protocol string) *front {
 	proxy := newProxy(t, target, func(*http.Request) bool { return false })
-	f, next := &front{address: proxy.Listener.Addr().String()}, proxy.Config.Handler
+	f := &front{address: proxy.Listener.Addr().String()}
+	next := proxy.Config.Handler
 	f.set(nil)
 	proxy.Config.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
-		r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
-		if handle := *f.fault.Load(); handle == nil || !handle(w, r) {
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		r.ContentLength = int64(len(body))
+		handled := false
+		if handle := *f.fault.Load(); handle != nil {
+			handled = handle(w, r)
+		}
+		if !handled {
 			next.ServeHTTP(w, r)
 		}
 	})
-	if proxy.EnableHTTP2 = protocol == "h2"; protocol == "http" {
+	proxy.EnableHTTP2 = protocol == "h2"
+	if protocol == "http" {
 		proxy.Start()
 		return f
 	}
@@ -106,16 +113,29 @@ func isClosed(c <-chan struct{}) bool {
 func TestProxyErrors(t *testing.T) {
 	target, _ := serve(t, startEngine(t), server.Config{})
 	proxy := newFront(t, target, "http")
-	c, ctx := dial(t, proxy.address), timeout(t, time.Minute)
-	l := acquire(t, open(t, dial(t, target), "a"), "L")
+	c := dial(t, proxy.address)
+	ctx := timeout(t, time.Minute)
+	direct := dial(t, target)
+	l := acquire(t, open(t, direct, "a"), "L")
 	for status, writeErr := range map[int]error{
-		401: nil, 404: nil, 429: nil,
-		502: client.ErrOutcomeUnknown, 503: client.ErrOutcomeUnknown, 504: client.ErrOutcomeUnknown,
+		401: nil,
+		404: nil,
+		429: nil,
+		502: client.ErrOutcomeUnknown,
+		503: client.ErrOutcomeUnknown,
+		504: client.ErrOutcomeUnknown,
 	} {
 		failOnce := func(procedure string) {
 			var failed atomic.Bool
 			proxy.set(func(w http.ResponseWriter, r *http.Request) bool {
-				return r.URL.Path == procedure && !failed.Swap(true) && errorPage(status)(w, r)
+				if r.URL.Path != procedure {
+					return false
+				}
+				failedBefore := failed.Swap(true)
+				if failedBefore {
+					return false
+				}
+				return errorPage(status)(w, r)
 			})
 		}
 		failOnce(pbconnect.LockServiceGetLockProcedure)
@@ -134,7 +154,10 @@ func TestReconnectThroughLoadBalancer(t *testing.T) {
 	var broken atomic.Value
 	balancer.set(func(w http.ResponseWriter, r *http.Request) bool {
 		broken.CompareAndSwap(nil, r.RemoteAddr)
-		return broken.Load() == r.RemoteAddr && reject(pb.Reason_REASON_NOT_LOGGED)(w, r)
+		if broken.Load() != r.RemoteAddr {
+			return false
+		}
+		return reject(pb.Reason_REASON_NOT_LOGGED)(w, r)
 	})
 	check(t, errorOf(c.GetLock(timeout(t, time.Minute), "L")))
 }
@@ -149,15 +172,22 @@ func TestProbesAndKeepAliveBatchesAreMarkedImmediate(t *testing.T) {
 		r.Body = io.NopCloser(bytes.NewReader(body))
 		var batch pb.BatchRequest
 		const envelopeBytes = 5
-		keepAlives := r.URL.Path == pbconnect.LockServiceBatchProcedure &&
-			proto.Unmarshal(body[envelopeBytes:], &batch) == nil && batch.Requests[0].GetKeepAlive() != nil
-		if marked := r.Header.Get("Lkactor-Immediate") == "1"; marked != (keepAlives || isProbe(r)) {
+		keepAlives := false
+		if r.URL.Path == pbconnect.LockServiceBatchProcedure {
+			err := proto.Unmarshal(body[envelopeBytes:], &batch)
+			keepAlives = err == nil && batch.Requests[0].GetKeepAlive() != nil
+		}
+		marked := r.Header.Get("Lkactor-Immediate") == "1"
+		if want := keepAlives || isProbe(r); marked != want {
 			t.Errorf("%s %v: marked is %v", r.URL.Path, &batch, marked)
 		}
 		batched.CompareAndSwap(false, keepAlives)
 		// Freeze unary keepalives. Each retry then overlaps a stuck attempt, so it is sent in a
 		// batch.
-		return r.URL.Path == pbconnect.LockServiceKeepAliveProcedure && freeze(w, r)
+		if r.URL.Path == pbconnect.LockServiceKeepAliveProcedure {
+			return freeze(w, r)
+		}
+		return false
 	})
 	open(t, dial(t, proxy.address), "a", client.SessionTTL(time.Second))
 	eventually(t, "a batch of keepalives", batched.Load)
@@ -168,7 +198,8 @@ func TestNoRetriesDuringOutage(t *testing.T) {
 	const callers = 50
 	target, _ := serve(t, startEngine(t), server.Config{})
 	member := newFront(t, target, "http")
-	c, ctx := dial(t, member.address), timeout(t, time.Minute)
+	c := dial(t, member.address)
+	ctx := timeout(t, time.Minute)
 	var probes, requests atomic.Int32
 	member.set(func(w http.ResponseWriter, r *http.Request) bool {
 		if isProbe(r) {
@@ -204,7 +235,7 @@ func TestSessionBatchesStaySmall(t *testing.T) {
 	for i := range 300 {
 		lock := fmt.Sprint(strings.Repeat("x", 1000), i)
 		wg.Go(func() {
-			wantError(t, c.WithLock(t.Context(), lock, func(context.Context, *client.Lease) error { return nil }), nil)
+			wantError(t, c.WithLock(t.Context(), lock, doNothing), nil)
 		})
 	}
 	wg.Wait()
@@ -232,13 +263,15 @@ func TestOverloadIsRetried(t *testing.T) {
 		wantError(t, errorOf(c.NewSession(t.Context(), "b")), client.ErrLimitExceeded)
 		limit = access.OverloadError("a limit of a later version", 1)
 		rejections.Store(1000)
-		wantError(t, errorOf(c.NewSession(timeout(t, time.Second), "b")), client.ErrLimitExceeded, context.DeadlineExceeded)
+		_, err := c.NewSession(timeout(t, time.Second), "b")
+		wantError(t, err, client.ErrLimitExceeded, context.DeadlineExceeded)
 	})
 }
 
 func TestKeepAlivesInProgressAreLimited(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, _ *client.Client) {
-		const limit, sessions = 2048, 2100
+		const limit = 2048
+		const sessions = 2100
 		var sent atomic.Int32
 		c := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 			if req.GetKeepAlive() != nil {
@@ -261,7 +294,8 @@ func TestOutageAndLostLeaseAreLogged(t *testing.T) {
 	t.Parallel()
 	address, srv := serve(t, startEngine(t), server.Config{})
 	var log syncBuffer
-	c := dialConfig(t, client.Config{Endpoints: []string{address}, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	logger := slog.New(slog.NewTextHandler(&log, nil))
+	c := dialConfig(t, client.Config{Endpoints: []string{address}, Logger: logger})
 	s := open(t, c, "a", client.SessionTTL(2*time.Second))
 	l := acquire(t, s, "L")
 	check(t, srv.Close())

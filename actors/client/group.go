@@ -50,7 +50,8 @@ func (g *Group) Acquire(ctx context.Context, lock string, opts ...Option) (*Leas
 	defer stop()
 	l, err := g.session.Acquire(waitCtx, lock, opts...)
 	if failure, ok := errors.AsType[*AcquireError](err); ok {
-		if ctx.Err() == nil && errors.Is(err, context.Canceled) {
+		canceledByGroup := ctx.Err() == nil && errors.Is(err, context.Canceled)
+		if canceledByGroup {
 			failure.Err = context.Cause(g.ctx)
 		} else if errors.Is(err, ErrDeadlock) {
 			g.cancel(err)
@@ -131,7 +132,8 @@ func (g *Group) finish(ctx context.Context, skipMinHold bool) error {
 // Sessions that use another order can still make this one a deadlock victim. If it held no lease
 // before the call, AcquireAll starts over, until ctx is done.
 func (s *Session) AcquireAll(ctx context.Context, locks []string, opts ...Option) (*Group, error) {
-	locks = slices.Compact(slices.Sorted(slices.Values(locks)))
+	locks = slices.Sorted(slices.Values(locks)) // a copy, so that the caller's slice is unchanged
+	locks = slices.Compact(locks)
 	heldNothing := s.holdsNothing()
 	for {
 		g, err := s.acquireInOrder(ctx, locks, opts)

@@ -111,7 +111,8 @@ func TestWithLockReportsLoss(t *testing.T) {
 
 func TestWithLockStartsOver(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
-		a, b := open(t, c, "a"), open(t, c, "b")
+		a := open(t, c, "a")
+		b := open(t, c, "b")
 		l := acquire(t, a, "L")
 		acquire(t, b, "M")
 		link, remote := newLink(t, engine)
@@ -154,17 +155,19 @@ func TestTransactRetriesWhenRenewSeesDeadlockFirst(t *testing.T) {
 		older := open(t, c, "older")
 		acquire(t, older, "B")
 		var held *client.Lease
-		victim := open(t, newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+		remote := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 			resp, err := engine.RoundTrip(ctx, req)
 			if resp.GetAcquire().GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK {
 				wantError(t, held.Renew(t.Context(), time.Second), client.ErrDeadlock)
 				<-ctx.Done()
 			}
 			return resp, err
-		}), "victim")
+		})
+		victim := open(t, remote, "victim")
 		calls := 0
 		check(t, victim.Transact(t.Context(), func(ctx context.Context, g *client.Group) (err error) {
-			if calls++; calls > 1 {
+			calls++
+			if calls > 1 {
 				return nil
 			}
 			held, err = g.Acquire(ctx, "A")
@@ -178,13 +181,14 @@ func TestTransactRetriesWhenRenewSeesDeadlockFirst(t *testing.T) {
 
 func TestRenewReportsRevocationWithoutKeepAlives(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
-		holder := open(t, newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+		remote := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 			if req.GetKeepAlive() != nil {
 				<-ctx.Done()
 				return nil, ctx.Err()
 			}
 			return engine.RoundTrip(ctx, req)
-		}), "holder", client.SessionTTL(time.Hour))
+		})
+		holder := open(t, remote, "holder", client.SessionTTL(time.Hour))
 		l := acquire(t, holder, "L", client.TTL(time.Hour))
 		revoke := &pb.RevokeRequest{Lock: "L", Token: int64(l.Token())}
 		check(t, errorOf(engine.RoundTrip(t.Context(), &pb.Request{Op: &pb.Request_Revoke{Revoke: revoke}})))
@@ -227,6 +231,7 @@ func TestAcquireAllStopsWithContextOfOtherVictim(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		ctx, cancel := context.WithCancelCause(t.Context())
 		cancel(client.ErrDeadlock)
-		wantError(t, errorOf(open(t, c, "a").AcquireAll(ctx, []string{"A"})), context.Canceled)
+		_, err := open(t, c, "a").AcquireAll(ctx, []string{"A"})
+		wantError(t, err, context.Canceled)
 	})
 }

@@ -84,10 +84,12 @@ func startEngineOn(t testing.TB, system *actor.ActorSystem, cfg actors.Config) *
 
 func eventually(t testing.TB, what string, cond func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !cond(); time.Sleep(10 * time.Millisecond) {
+	deadline := time.Now().Add(time.Minute)
+	for !cond() {
 		if time.Now().After(deadline) {
 			t.Fatal("timed out waiting for", what)
 		}
+		time.Sleep(10 * time.Millisecond)
 	}
 }
 
@@ -113,8 +115,9 @@ func newClient(t testing.TB, transport transportFunc) *client.Client {
 
 // A link is a transport that loses requests or responses on demand.
 type link struct {
-	next                        client.Transport
-	dropRequests, dropResponses atomic.Bool
+	next          client.Transport
+	dropRequests  atomic.Bool
+	dropResponses atomic.Bool
 }
 
 func newLink(t testing.TB, next client.Transport) (*link, *client.Client) {
@@ -124,7 +127,8 @@ func newLink(t testing.TB, next client.Transport) (*link, *client.Client) {
 
 func (l *link) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 	if !l.dropRequests.Load() {
-		if resp, err := l.next.RoundTrip(ctx, req); !l.dropResponses.Load() {
+		resp, err := l.next.RoundTrip(ctx, req)
+		if !l.dropResponses.Load() {
 			return resp, err
 		}
 	}
@@ -164,7 +168,8 @@ func acquire(t testing.TB, s *client.Session, lock string, opts ...client.Option
 
 // enqueue returns once s is queued for lock. The result of the acquire arrives on the channel.
 func enqueue(t testing.TB, s *client.Session, lock string) <-chan error {
-	ctx, result := timeout(t, 2*time.Hour), make(chan error, 1)
+	ctx := timeout(t, 2*time.Hour)
+	result := make(chan error, 1)
 	queued, signal := context.WithCancel(ctx)
 	go func() {
 		defer signal()

@@ -75,7 +75,8 @@ func (c *Client) Sessions(ctx context.Context, prefix string) iter.Seq2[*pb.Sess
 
 func paginate[T any](fetch func(cursor string) (items []*T, next string, err error)) iter.Seq2[*T, error] {
 	return func(yield func(*T, error) bool) {
-		for cursor := ""; ; {
+		cursor := ""
+		for {
 			items, next, err := fetch(cursor)
 			if err != nil {
 				yield(nil, err)
@@ -114,7 +115,11 @@ func (c *Client) Watch(ctx context.Context, filter *pb.WatchRequest) iter.Seq2[*
 			after = filter.AfterRevision
 		}
 		for {
-			req := &pb.ListEventsRequest{AfterRevision: after, Prefix: filter.GetPrefix(), SessionId: filter.GetSessionId()}
+			req := &pb.ListEventsRequest{
+				AfterRevision: after,
+				Prefix:        filter.GetPrefix(),
+				SessionId:     filter.GetSessionId(),
+			}
 			// A poll without a revision must not be parked. If its response were lost, the retry
 			// would start from a later revision and skip the events in between.
 			if after != nil {

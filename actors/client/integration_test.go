@@ -38,9 +38,11 @@ func TestAdminRetriesOnlyWithoutEffect(t *testing.T) {
 	t.Parallel()
 	target, _ := serve(t, startEngine(t), server.Config{})
 	member := newFront(t, target, "http")
-	c, calls := dial(t, member.address), 0
+	c := dial(t, member.address)
+	calls := 0
+	faults := []fault{reject(pb.Reason_REASON_NOT_LOGGED), freeze} // one for each call
 	err := c.Admin(timeout(t, time.Minute), func(ctx context.Context, admin pbconnect.AdminServiceClient) error {
-		member.set([]fault{reject(pb.Reason_REASON_NOT_LOGGED), freeze}[calls])
+		member.set(faults[calls])
 		defer member.set(nil)
 		calls++
 		return errorOf(admin.TransferLeader(ctx, &pb.TransferLeaderRequest{}))
@@ -57,10 +59,12 @@ func TestOneFaultyMember(t *testing.T) {
 	t.Parallel()
 	target, _ := serve(t, startEngine(t), server.Config{})
 	test := func(t *testing.T, protocol string, f fault) {
-		bad, good := newFront(t, target, protocol), newFront(t, target, protocol)
+		bad := newFront(t, target, protocol)
+		good := newFront(t, target, protocol)
 		cfg := client.Config{Endpoints: []string{bad.address, good.address}, TLS: good.tls}
 		good.set(freeze) // so that the first two clients select the other member
-		holder, idle := dialConfig(t, cfg), dialConfig(t, cfg)
+		holder := dialConfig(t, cfg)
+		idle := dialConfig(t, cfg)
 		l := acquire(t, open(t, holder, "a", client.SessionTTL(time.Hour)), t.Name())
 		good.set(nil)
 		bad.set(f)
@@ -96,7 +100,11 @@ func TestStuckBatchDoesNotBlockOtherRequests(t *testing.T) {
 	stuck := make(chan context.Context, 2)
 	var writing atomic.Bool
 	proxy := newProxy(t, address, func(r *http.Request) bool {
-		if r.URL.Path == pbconnect.LockServiceKeepAliveProcedure || isProbe(r) || !writing.Swap(false) {
+		if r.URL.Path == pbconnect.LockServiceKeepAliveProcedure || isProbe(r) {
+			return false
+		}
+		isWrite := writing.Swap(false)
+		if !isWrite {
 			return false
 		}
 		stuck <- r.Context()

@@ -74,6 +74,7 @@ func (s *Session) sendKeepAlive() {
 	case <-s.Done():
 		return
 	}
+
 	retryAfter := min(s.retryAfter(), s.keepAliveInterval())
 	c := s.client.newCall(s.ctx, s.keepAliveRequest(), retryAfter)
 	s.mu.Lock()
@@ -81,7 +82,8 @@ func (s *Session) sendKeepAlive() {
 	s.mu.Unlock()
 
 	if s.client.log != discardLogger {
-		defer time.AfterFunc(retryAfter, func() { s.logSlowKeepAlive(c) }).Stop()
+		slow := time.AfterFunc(retryAfter, func() { s.logSlowKeepAlive(c) })
+		defer slow.Stop()
 	}
 	r, err := c.run(context.Background())
 	s.endIfGone(c.err)
@@ -135,15 +137,19 @@ func (s *Session) keepAliveSucceeded(sent time.Time) {
 func (s *Session) describeGap() string {
 	k := &s.keepAlive
 	silence := time.Since(k.succeeded)
-	if silence <= s.keepAliveInterval()+min(s.retryAfter(), s.ttl/stallFraction) {
+	tolerance := min(s.retryAfter(), s.ttl/stallFraction)
+	if silence <= s.keepAliveInterval()+tolerance {
 		return ""
 	}
+
 	late := max(k.late, overdue(k.due))
 	err := k.err
 	if k.call != nil {
 		callLate, callErr := k.call.status()
 		late = max(late, callLate)
-		err = cmp.Or(callErr, err)
+		if callErr != nil {
+			err = callErr
+		}
 	}
 
 	text := fmt.Sprintf("the last keepalive succeeded at %s, %v earlier",

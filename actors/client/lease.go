@@ -58,7 +58,8 @@ func (s *Session) addLease(
 	if granted.GetRevoked() {
 		return nil, fmt.Errorf("%w: %w", ErrLeaseLost, ErrRevoked)
 	}
-	duration := min(granted.GetRemaining().AsDuration(), cmp.Or(req.Ttl.AsDuration(), s.ttl))
+	ttl := cmp.Or(req.Ttl.AsDuration(), s.ttl)
+	duration := min(granted.GetRemaining().AsDuration(), ttl)
 	l := &Lease{
 		session:  s,
 		seq:      req.Seq,
@@ -67,6 +68,7 @@ func (s *Session) addLease(
 		margin:   min(duration/20, maxMargin),
 		deadline: localDeadline(granted, sent),
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closing {
@@ -74,9 +76,10 @@ func (s *Session) addLease(
 	}
 	usable := time.Until(l.deadline) - l.margin
 	if s.ctx.Err() != nil || usable <= 0 {
-		return nil, s.Err()
+		return nil, s.Err() // nil while the session is open
 	}
 	if previous := s.leases[req.Lock]; previous != nil {
+		// The service would have answered ALREADY_HELD if it still had that lease (N5).
 		previous.ended()
 	}
 	l.ctx, l.cancel = context.WithCancelCause(parent)
@@ -136,7 +139,12 @@ func (l *Lease) Extended() <-chan struct{} {
 // [ErrLeaseLost].
 func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 	s := l.session
-	req := &pb.RenewRequest{SessionId: s.id, Lock: l.Lock(), Token: l.granted.Token, Ttl: durationpb.New(ttl)}
+	req := &pb.RenewRequest{
+		SessionId: s.id,
+		Lock:      l.Lock(),
+		Token:     l.granted.Token,
+		Ttl:       durationpb.New(ttl),
+	}
 	ctx, stop := withCancelOf(ctx, l.ctx)
 	defer stop()
 	r, err := s.do(ctx, &pb.Request{Op: &pb.Request_Renew{Renew: req}})
@@ -197,7 +205,8 @@ func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
 	l.released = true
 	tracked := l.remove()
 	// Even a lease that has ended may have a minimum hold to clear (N10).
-	if !first || (!tracked && !skipMinHold) {
+	needsRequest := tracked || skipMinHold
+	if !first || !needsRequest {
 		s.mu.Unlock()
 		return lost
 	}
@@ -213,7 +222,9 @@ func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
 	}
 	if err != nil && s.ctx.Err() == nil {
 		s.cleanUpInBackground(req)
-		return cmp.Or(lost, fmt.Errorf("release %q: %w", l.Lock(), err))
+		if lost == nil {
+			return fmt.Errorf("release %q: %w", l.Lock(), err)
+		}
 	}
 	return lost
 }
@@ -245,7 +256,8 @@ func (l *Lease) onTimer() {
 		l.timer.Reset(left)
 	default:
 		l.remove()
-		s.cleanUpInBackground(l.queueRelease(false))
+		req := l.queueRelease(false)
+		s.cleanUpInBackground(req)
 	}
 }
 
@@ -253,7 +265,8 @@ func (l *Lease) onTimer() {
 
 // update applies a response that lists the lease (steps 5 and 8).
 func (l *Lease) update(state *pb.Lease, sent time.Time) {
-	if deadline := localDeadline(state, sent); deadline.After(l.deadline) && l.ctx.Err() == nil {
+	deadline := localDeadline(state, sent)
+	if deadline.After(l.deadline) && l.ctx.Err() == nil {
 		l.deadline = deadline
 		if l.extended != nil {
 			close(l.extended)
@@ -280,7 +293,8 @@ func (l *Lease) expire() {
 	s := l.session
 	// Keepalives may have resumed between the timeout and its discovery.
 	cause := cmp.Or(s.describeGap(), s.keepAlive.previousGap, "it was not extended in time")
-	sessionHasTime := s.keepAlive.succeeded.Add(s.ttl).Sub(l.deadline) > s.ttl/stallFraction
+	sessionDeadline := s.keepAlive.succeeded.Add(s.ttl)
+	sessionHasTime := sessionDeadline.Sub(l.deadline) > s.ttl/stallFraction
 	if l.ownTTL && sessionHasTime {
 		cause = "its own TTL passed without a successful Renew"
 	}
@@ -303,7 +317,9 @@ func (l *Lease) findIn(states []*pb.Lease) *pb.Lease {
 // the result of a forced revocation (N4).
 func (l *Lease) ended() {
 	l.checkExpiry()
-	if l.ctx.Err() != nil && !errors.Is(l.lost, ErrRevoked) && time.Now().Before(l.deadline) {
+	// A context that is already canceled cannot report the revocation, so Close has to.
+	canceledForOtherReason := l.ctx.Err() != nil && !errors.Is(l.lost, ErrRevoked)
+	if canceledForOtherReason && time.Now().Before(l.deadline) {
 		l.session.unreported = l
 	}
 	l.lose(errRevokedByForce)

@@ -14,7 +14,8 @@ import (
 func TestKeepAliveExtendsLease(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		l := acquire(t, open(t, c, "a"), "L")
-		extended, before := l.Extended(), l.Deadline()
+		extended := l.Extended()
+		before := l.Deadline()
 		<-extended
 		wantEqual(t, "extension", l.Deadline().Sub(before), defaultTTL/3)
 		time.Sleep(time.Hour)
@@ -31,7 +32,8 @@ func TestShortLeaseAfterLongLeaseExpiresOnTime(t *testing.T) {
 		link, remote := newLink(t, engine)
 		s := open(t, remote, "a", client.SessionTTL(time.Hour))
 		check(t, acquire(t, s, "L", client.TTL(time.Hour)).Release(t.Context()))
-		l, start := acquire(t, s, "L", client.TTL(time.Second)), time.Now()
+		l := acquire(t, s, "L", client.TTL(time.Second))
+		start := time.Now()
 		link.dropRequests.Store(true)
 		acquire(t, open(t, c, "b"), "L")
 		wantEqual(t, "wait", time.Since(start), time.Second)
@@ -188,18 +190,20 @@ func TestStallIsNoticedBeforeTimersFire(t *testing.T) {
 		wantMessage(t, l.Release(t.Context()), want)
 
 		s = open(t, c, "b")
-		wantMessage(t, s.TransactAndClose(t.Context(), func(ctx context.Context, g *client.Group) error {
+		err := s.TransactAndClose(t.Context(), func(ctx context.Context, g *client.Group) error {
 			_, err := g.Acquire(ctx, "B")
 			s.Stall(time.Minute)
 			return err
-		}), want)
+		})
+		wantMessage(t, err, want)
 		wantEndings(t, c, "A CAUSE_EXPIRED", "B CAUSE_SESSION_EXPIRED")
 	})
 }
 
 func TestReleaseWithTheContextOfTheWork(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		check(t, c.WithLock(t.Context(), "L", func(ctx context.Context, l *client.Lease) error { return l.Release(ctx) }))
+		release := func(ctx context.Context, l *client.Lease) error { return l.Release(ctx) }
+		check(t, c.WithLock(t.Context(), "L", release))
 		wantEndings(t, c, "L CAUSE_RELEASED")
 	})
 }

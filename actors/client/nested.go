@@ -25,7 +25,9 @@ func withEnclosingSession(ctx context.Context, id string) context.Context {
 	if slices.Contains(ids, id) {
 		return ctx
 	}
-	return context.WithValue(ctx, enclosingKey{}, append(slices.Clip(ids), id))
+	// Other contexts share ids, so Clip makes append copy it.
+	ids = append(slices.Clip(ids), id)
+	return context.WithValue(ctx, enclosingKey{}, ids)
 }
 
 // enclosingSessions returns the IDs of the other sessions that wait for the caller.
@@ -82,5 +84,6 @@ func (s *Session) leaseParent(ctx context.Context) context.Context {
 	if !ok {
 		return s.base
 	}
-	return withEnclosingSession(context.WithValue(context.Background(), enclosingKey{}, ids), s.id)
+	parent := context.WithValue(context.Background(), enclosingKey{}, ids)
+	return withEnclosingSession(parent, s.id)
 }

@@ -52,7 +52,9 @@ func connectNetwork(ctx context.Context, cfg Config) (*network, error) {
 		n.cancel()
 		return nil, err
 	}
-	n.conn, n.selected, n.responded = c, time.Now(), time.Now()
+	n.conn = c
+	n.selected = time.Now()
+	n.responded = time.Now()
 	return n, nil
 }
 
@@ -125,7 +127,8 @@ func (n *network) startRace() {
 	n.racing.Go(func() {
 		for {
 			winner, err := n.race()
-			if n.finishRace(winner, err) {
+			done := n.finishRace(winner, err)
+			if done {
 				return
 			}
 		}
@@ -193,6 +196,7 @@ func (n *network) useConn(c *conn) {
 func (n *network) roundTrip(ctx context.Context, c *conn, req *pb.Request) (*pb.Response, error) {
 	sent := time.Now()
 	resp, err := c.roundTrip(ctx, req)
+	rejectedByMember := resp.GetError() != nil && needsFailover(resp.GetError())
 	switch {
 	case err != nil && ctx.Err() != nil:
 		// The caller gave up. Fail over if the attempt was slow, or callers whose timeouts are
@@ -200,7 +204,7 @@ func (n *network) roundTrip(ctx context.Context, c *conn, req *pb.Request) (*pb.
 		if !mayPark(req) && time.Since(sent) >= minRetryAfter {
 			n.failOver(c, sent)
 		}
-	case err != nil, resp.GetError() != nil && needsFailover(resp.GetError()):
+	case err != nil, rejectedByMember:
 		n.failOver(c, sent)
 	default:
 		n.mu.Lock()
@@ -214,5 +218,8 @@ func (n *network) roundTrip(ctx context.Context, c *conn, req *pb.Request) (*pb.
 
 // mayPark reports whether a healthy server may delay its response to req.
 func mayPark(req *pb.Request) bool {
-	return req.GetAcquire() != nil && !req.GetAcquire().NoWait || req.GetListEvents().GetPollTimeout() != nil
+	if acquire := req.GetAcquire(); acquire != nil {
+		return !acquire.NoWait
+	}
+	return req.GetListEvents().GetPollTimeout() != nil
 }

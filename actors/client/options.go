@@ -41,7 +41,8 @@ func Shared() Option {
 func Limit(n uint32) Option {
 	return func(o *acquireOptions) {
 		if n > 0 {
-			o.req.Mode, o.req.Limit = pb.Mode_MODE_SHARED, n
+			o.req.Mode = pb.Mode_MODE_SHARED
+			o.req.Limit = n
 		}
 	}
 }

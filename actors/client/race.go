@@ -43,9 +43,11 @@ func newDialer(ctx context.Context, cfg Config, probe func(*conn, context.Contex
 func (d *dialer) newConn(index int, reload bool) *conn {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if cfg := d.cfg; reload && cfg.Reload != nil {
-		if cfg.TLS, cfg.APIKey = cfg.Reload(); cfg.validate() == nil {
-			d.cfg = cfg
+	if reload && d.cfg.Reload != nil {
+		reloaded := d.cfg
+		reloaded.TLS, reloaded.APIKey = d.cfg.Reload()
+		if reloaded.validate() == nil {
+			d.cfg = reloaded
 		}
 	}
 	return newConn(d.ctx, d.cfg, index)
@@ -75,6 +77,7 @@ func (d *dialer) race(ctx context.Context, previous *conn) (*conn, error) {
 	defer stop()
 	d.resetFailures()
 	r := &race{dialer: d, previous: previous, stop: stop}
+
 	first := 0
 	if previous != nil {
 		first = previous.index + 1
@@ -82,7 +85,11 @@ func (d *dialer) race(ctx context.Context, previous *conn) (*conn, error) {
 	}
 	for i := 0; i < len(d.endpoints) && running.Err() == nil; i++ {
 		index := (first + i) % len(d.endpoints)
-		r.enter(running, func(attempt int) *conn { return d.newConn(index, previous != nil || attempt > 1) })
+		r.enter(running, func(attempt int) *conn {
+			// The very first attempt uses the credentials that the caller has just passed in.
+			reload := previous != nil || attempt > 1
+			return d.newConn(index, reload)
+		})
 	}
 	r.workers.Wait()
 

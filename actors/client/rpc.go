@@ -45,29 +45,51 @@ type anyMessage struct{ proto.Message }
 
 // unary sends req as a unary call to the RPC that is named after its operation.
 func (c *conn) unary(ctx context.Context, req *pb.Request) (*pb.Response, error) {
-	in, out := req.ProtoReflect(), new(pb.Response)
-	op := in.WhichOneof(in.Descriptor().Oneofs().ByName("op"))
+	op, message := operationOf(req)
 	if op == nil {
 		return nil, pb.Errorf(pb.Reason_REASON_INVALID_ARGUMENT, "the request is empty")
 	}
+	// An operation and its result have the same field number.
+	out := new(pb.Response)
 	result := out.ProtoReflect().Descriptor().Fields().ByNumber(op.Number())
-	rpc, ok := c.rpcs.Load(op)
-	if !ok {
-		rpc = connect.NewClient[anyMessage, anyMessage](c, c.url+pb.Procedure(op), clientOptions(),
-			connect.WithResponseInitializer(func(_ connect.Spec, resp any) error {
-				resp.(*anyMessage).Message = new(pb.Response).ProtoReflect().NewField(result).Message().Interface()
-				return nil
-			}))
-		c.rpcs.Store(op, rpc)
-	}
+	rpc := c.unaryClient(op, result)
+
 	defer c.finishCall()
-	resp, err := rpc.(*connect.Client[anyMessage, anyMessage]).CallUnary(ctx,
-		connect.NewRequest(&anyMessage{in.Get(op).Message().Interface()}))
+	resp, err := rpc.CallUnary(ctx, connect.NewRequest(&anyMessage{message.Interface()}))
 	if err != nil {
 		return nil, err
 	}
-	out.ProtoReflect().Set(result, protoreflect.ValueOfMessage(resp.Msg.ProtoReflect()))
+	value := protoreflect.ValueOfMessage(resp.Msg.ProtoReflect())
+	out.ProtoReflect().Set(result, value)
 	return out, nil
+}
+
+// operationOf returns the field of req that is set, and its value. Both are nil if req is empty.
+func operationOf(req *pb.Request) (protoreflect.FieldDescriptor, protoreflect.Message) {
+	m := req.ProtoReflect()
+	oneof := m.Descriptor().Oneofs().ByName("op")
+	op := m.WhichOneof(oneof)
+	if op == nil {
+		return nil, nil
+	}
+	return op, m.Get(op).Message()
+}
+
+// unaryClient returns the Connect client for a field of pb.Request. Its responses have the type of
+// result, which is a field of pb.Response.
+func (c *conn) unaryClient(op, result protoreflect.FieldDescriptor) *connect.Client[anyMessage, anyMessage] {
+	client, ok := c.rpcs.Load(op)
+	if !ok {
+		initResponse := func(_ connect.Spec, resp any) error {
+			empty := new(pb.Response).ProtoReflect().NewField(result)
+			resp.(*anyMessage).Message = empty.Message().Interface()
+			return nil
+		}
+		client = connect.NewClient[anyMessage, anyMessage](c, c.url+pb.Procedure(op),
+			clientOptions(), connect.WithResponseInitializer(initResponse))
+		c.rpcs.Store(op, client)
+	}
+	return client.(*connect.Client[anyMessage, anyMessage])
 }
 
 // rejectionOf converts an RPC error to a rejection. It returns nil if the outcome is unknown.
@@ -126,17 +148,20 @@ func encodedSize(req *pb.Request) (int, *pb.Error) {
 	if data, err := proto.Marshal(req); err == nil && len(data) <= maxRequestBytes {
 		return len(data), nil
 	}
+
 	// Encode the fields one at a time to find the invalid one.
 	invalid := pb.Errorf(pb.Reason_REASON_INVALID_ARGUMENT, "request exceeds %d bytes", maxRequestBytes)
-	outer := req.ProtoReflect()
-	op := outer.Get(outer.WhichOneof(outer.Descriptor().Oneofs().ByName("op"))).Message()
-	op.Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
-		single, name := op.New(), string(field.Name())
+	_, message := operationOf(req)
+	message.Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
+		name := string(field.Name())
+		single := message.New()
 		single.Set(field, value)
 		if data, err := proto.Marshal(single.Interface()); err != nil {
-			invalid.Field, invalid.Message = name, name+" must be valid UTF-8"
+			invalid.Field = name
+			invalid.Message = name + " must be valid UTF-8"
 		} else if len(data) > maxRequestBytes {
-			invalid.Field, invalid.Message = name, name+" is too long"
+			invalid.Field = name
+			invalid.Message = name + " is too long"
 		}
 		return invalid.Field == ""
 	})

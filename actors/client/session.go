@@ -64,7 +64,9 @@ func (c *Client) NewSession(ctx context.Context, name string, opts ...SessionOpt
 		closeOnce: newCloseOnce(),
 		leases:    make(map[string]*Lease),
 	}
-	r, err := c.newCall(c.ctx, &pb.Request{Op: &pb.Request_OpenSession{OpenSession: req}}, s.retryAfter()).run(ctx)
+
+	open := &pb.Request{Op: &pb.Request_OpenSession{OpenSession: req}}
+	r, err := c.newCall(c.ctx, open, s.retryAfter()).run(ctx)
 	if err == nil {
 		err = s.start(r)
 	}
@@ -129,7 +131,8 @@ func (s *Session) retryAfter() time.Duration { return min(max(s.ttl/8, minRetryA
 
 // do sends a request that the service answers without parking it.
 func (s *Session) do(ctx context.Context, req *pb.Request) (reply, error) {
-	return s.run(ctx, s.newCall(req, min(s.retryAfter(), s.keepAliveInterval())))
+	retryAfter := min(s.retryAfter(), s.keepAliveInterval())
+	return s.run(ctx, s.newCall(req, retryAfter))
 }
 
 // newCall returns a call for s.run. Reusing the previous one saves a context and a timer, which
@@ -145,8 +148,12 @@ func (s *Session) newCall(req *pb.Request, retryAfter time.Duration) *call {
 // run runs a call and ends the session if the service no longer has it (step 2).
 func (s *Session) run(ctx context.Context, c *call) (reply, error) {
 	r, err := c.runReusable(ctx)
-	if c.ctx.Err() == nil && s.spare.CompareAndSwap(nil, c) {
-		return r, nil
+	reusable := c.ctx.Err() == nil
+	if reusable {
+		saved := s.spare.CompareAndSwap(nil, c)
+		if saved {
+			return r, nil
+		}
 	}
 	c.cancel()
 	// Check c.err and not err. err can wrap the cause of ctx, and that cause may be the end of a
@@ -158,7 +165,11 @@ func (s *Session) run(ctx context.Context, c *call) (reply, error) {
 // endIfGone ends the session if a rejection shows that the service no longer has it.
 func (s *Session) endIfGone(rejection error) {
 	gone := errors.Is(rejection, ErrSessionNotFound) || errors.Is(rejection, ErrStopped)
-	if gone && s.end(rejection) {
+	if !gone {
+		return
+	}
+	wasOpen := s.end(rejection)
+	if wasOpen {
 		s.unregister()
 	}
 }
@@ -166,10 +177,17 @@ func (s *Session) endIfGone(rejection error) {
 // reconcile applies a keepalive response, which may be older than the latest grant (steps 5, 6 and
 // 8). The caller must hold mu.
 func (s *Session) reconcile(resp *pb.KeepAliveResponse, sent time.Time) {
-	lastSeq, lastStatus := resp.GetLastSeq(), resp.GetLastStatus()
+	lastSeq := resp.GetLastSeq()
+	lastStatus := resp.GetLastStatus()
+	// decided reports whether request seq had a final status when the service built the response.
+	// Only then does the absence of its lease prove that the lease has ended.
 	decided := func(seq uint64) bool {
-		return seq < lastSeq || seq == lastSeq && lastStatus != pb.AcquireStatus_ACQUIRE_STATUS_QUEUED
+		if seq == lastSeq {
+			return lastStatus != pb.AcquireStatus_ACQUIRE_STATUS_QUEUED
+		}
+		return seq < lastSeq
 	}
+
 	s.checkDeadlock(lastSeq, lastStatus)
 	for _, l := range s.leases {
 		if state := l.findIn(resp.GetLeases()); state != nil {
@@ -178,7 +196,10 @@ func (s *Session) reconcile(resp *pb.KeepAliveResponse, sent time.Time) {
 			l.ended()
 		}
 	}
-	if s.poll != nil && (decided(s.seq) || s.seq > lastSeq) {
+
+	// Unless the service has the request queued, the poll or its response may have been lost.
+	knownQueued := s.seq == lastSeq && !decided(s.seq)
+	if s.poll != nil && !knownQueued {
 		s.poll.retryNow()
 	}
 }

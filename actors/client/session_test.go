@@ -1,7 +1,6 @@
 package client_test
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -31,7 +30,8 @@ func TestOnlyServiceExpiresSession(t *testing.T) {
 
 func TestLeaseContextOfOtherSessionDoesNotEndSession(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		a, b := open(t, c, "a"), open(t, c, "b")
+		a := open(t, c, "a")
+		b := open(t, c, "b")
 		l := acquire(t, a, "A")
 		acquire(t, open(t, c, "other"), "B")
 		check(t, errorOf(c.RevokeSession(t.Context(), a.ID(), true)))
@@ -44,7 +44,8 @@ func TestCloseCancelsLeasesFirstAndIsBounded(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, _ *client.Client) {
 		link, remote := newLink(t, engine)
 		s := open(t, remote, "a")
-		l, start := acquire(t, s, "L"), time.Now()
+		l := acquire(t, s, "L")
+		start := time.Now()
 		context.AfterFunc(l.Context(), func() { wantEqual(t, "time until the cancellation", time.Since(start), 0) })
 		link.dropRequests.Store(true)
 		wantError(t, s.Close(), context.DeadlineExceeded)
@@ -105,8 +106,9 @@ func TestWriteAndDeleteAreRetriedOnlyIfNotLogged(t *testing.T) {
 					}
 					if test.failure == nil {
 						<-ctx.Done()
+						return nil, ctx.Err()
 					}
-					return nil, cmp.Or(test.failure, ctx.Err())
+					return nil, test.failure
 				})
 				wantError(t, c.Write(timeout(t, test.timeout), "L", "k", "v", 1), test.want)
 				wantEqual(t, "Write was retried", attempts.Swap(0) > 1, test.want == nil)
@@ -125,7 +127,8 @@ func TestListsSpanPages(t *testing.T) {
 		for i := range count {
 			acquire(t, open(t, c, name(i)), name(i))
 		}
-		locks, sessions := 0, 0
+		locks := 0
+		sessions := 0
 		for lock, err := range c.Locks(t.Context(), "x/") {
 			check(t, err)
 			wantEqual(t, "lock", lock.Name, name(locks))

@@ -54,8 +54,9 @@ func TestSimulation(t *testing.T) {
 	case integration:
 		runs = 20 // enough to check coverage
 	}
+	runs = cmp.Or(*seeds, runs)
 	coverage := make(map[string]int)
-	for seed := *firstSeed; seed < *firstSeed+cmp.Or(*seeds, runs); seed++ {
+	for seed := *firstSeed; seed < *firstSeed+runs; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { simulate(t, seed, coverage) })
 		})
@@ -84,18 +85,24 @@ type simulation struct {
 	cluster *cluster
 	admin   *client.Client // has a reliable network
 
-	loss, duplication, delay float64 // probabilities per message
+	// These are probabilities per message.
+	loss        float64
+	duplication float64
+	delay       float64
 }
 
 func simulate(t *testing.T, seed uint64, coverage map[string]int) {
+	source := &lockedSource{source: rand.NewPCG(seed, 0)}
 	sim := &simulation{
 		checker: newChecker(t, coverage),
-		random:  random{rand.New(&lockedSource{source: rand.NewPCG(seed, 0)})},
+		random:  random{rand.New(source)},
 		ctx:     timeout(t, 5*simDuration),
 		end:     time.Now().Add(simDuration),
 		cluster: startCluster(t),
 	}
-	sim.loss, sim.duplication, sim.delay = sim.Float64()/4, sim.Float64()/4, sim.Float64()/4
+	sim.loss = sim.Float64() / 4
+	sim.duplication = sim.Float64() / 4
+	sim.delay = sim.Float64() / 4
 	sim.admin = newClient(t, sim.cluster.RoundTrip)
 	sim.count("runs")
 	system := sim.cluster.members[0].system
@@ -163,8 +170,10 @@ func (sim *simulation) revokeLeases() {
 		if len(lock.GetHolders()) == 0 {
 			continue
 		}
-		holder, force := lock.Holders[sim.IntN(len(lock.Holders))], sim.withProbability(0.3)
-		if token := client.Token(holder.Lease.Token); sim.withProbability(0.7) {
+		holder := lock.Holders[sim.IntN(len(lock.Holders))]
+		force := sim.withProbability(0.3)
+		if sim.withProbability(0.7) {
+			token := client.Token(holder.Lease.Token)
 			sim.revoking(leaseID(lock.Name, token), force)
 			_, err = sim.admin.Revoke(sim.ctx, lock.Name, token, force)
 		} else {
@@ -219,7 +228,8 @@ func (w *worker) runJob(s *client.Session) {
 			work = w.upTo(2 * simTTL)
 			w.network.partition(work, w.withProbability(0.5))
 		}
-		if sleep(h.Context(), work) && w.withProbability(0.3) {
+		finished := sleep(h.Context(), work)
+		if finished && w.withProbability(0.3) {
 			w.allow(h.Renew(w.ctx, time.Millisecond+w.upTo(simTTL)), client.ErrLeaseLost)
 		}
 	}
@@ -248,7 +258,12 @@ func (w *worker) acquire(s *client.Session, lock string) *holder {
 		}
 		return chosen
 	}
-	shared := lock == "semaphore" && maybe(1, client.Limit(simLimit)) || maybe(0.3, client.Shared())
+	var shared bool
+	if lock == "semaphore" {
+		shared = maybe(1, client.Limit(simLimit))
+	} else {
+		shared = maybe(0.3, client.Shared())
+	}
 	if !shared {
 		maybe(0.1, client.MinHold(w.upTo(simTTL)))
 	}
@@ -259,7 +274,8 @@ func (w *worker) acquire(s *client.Session, lock string) *holder {
 	ctx, cancel := context.WithCancel(w.ctx)
 	defer cancel()
 	if w.withProbability(0.3) {
-		defer time.AfterFunc(w.upTo(simTTL/2), cancel).Stop()
+		timer := time.AfterFunc(w.upTo(simTTL/2), cancel)
+		defer timer.Stop()
 	}
 
 	l, err := s.Acquire(ctx, lock, opts...)
@@ -276,7 +292,8 @@ func (w *worker) acquire(s *client.Session, lock string) *holder {
 func (w *worker) audit(s *client.Session) {
 	w.network.healed.Store(true)
 	defer w.network.healed.Store(false)
-	for deadline := time.Now().Add(3 * simTTL); ; time.Sleep(simTTL / 4) {
+	deadline := time.Now().Add(3 * simTTL)
+	for {
 		state, err := w.admin.GetSession(w.ctx, s.ID())
 		w.allow(err, client.ErrSessionNotFound)
 		if state.GetLeaseCount() == 0 && state.GetWaitingFor() == "" {
@@ -287,6 +304,7 @@ func (w *worker) audit(s *client.Session) {
 			w.t.Errorf("orphan: an idle session has a lease or request: %v", state)
 			return
 		}
+		time.Sleep(simTTL / 4)
 	}
 }
 
@@ -295,7 +313,8 @@ type faultyNetwork struct {
 	sim    *simulation
 	healed atomic.Bool
 	// All messages in one direction are lost until these times, in Unix nanoseconds.
-	requestsCut, responsesCut atomic.Int64
+	requestsCut  atomic.Int64
+	responsesCut atomic.Int64
 }
 
 // partition drops all responses for d, and optionally all requests.
@@ -309,12 +328,17 @@ func (n *faultyNetwork) partition(d time.Duration, requests bool) {
 
 // transmit waits for one message to travel and reports whether it arrived.
 func (n *faultyNetwork) transmit(cut *atomic.Int64) bool {
-	sim, faulty := n.sim, !n.healed.Load()
+	sim := n.sim
+	faulty := !n.healed.Load()
 	time.Sleep(sim.upTo(20 * time.Millisecond))
 	if faulty && sim.withProbability(sim.delay) {
 		time.Sleep(sim.upTo(maxDelay >> sim.IntN(5)))
 	}
-	return !faulty || !sim.withProbability(sim.loss) && time.Now().UnixNano() >= cut.Load()
+	if !faulty {
+		return true
+	}
+	lost := sim.withProbability(sim.loss)
+	return !lost && time.Now().UnixNano() >= cut.Load()
 }
 
 func (n *faultyNetwork) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, error) {
@@ -325,9 +349,14 @@ func (n *faultyNetwork) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Res
 		if n.transmit(&n.requestsCut) {
 			resp, _ = n.sim.cluster.RoundTrip(context.Background(), req)
 		}
-		if resp != nil && n.transmit(&n.responsesCut) {
-			responses <- resp
-		} else if n.sim.withProbability(0.3) {
+		if resp != nil {
+			arrived := n.transmit(&n.responsesCut)
+			if arrived {
+				responses <- resp
+				return
+			}
+		}
+		if n.sim.withProbability(0.3) {
 			responses <- nil
 		}
 	}

@@ -36,7 +36,9 @@ func (s *Session) TransactAndClose(ctx context.Context, fn func(context.Context,
 
 // transact implements Transact. After the last call of fn, it calls finish, which must pass the
 // locks on and return the losses that it discovers.
-func (s *Session) transact(ctx context.Context, fn func(context.Context, *Group) error, finish func(*Group) error) error {
+func (s *Session) transact(
+	ctx context.Context, fn func(context.Context, *Group) error, finish func(*Group) error,
+) error {
 	for attempt := 1; ; attempt++ {
 		retry, err := s.transactOnce(ctx, fn, finish)
 		if !retry {
@@ -57,13 +59,15 @@ func (s *Session) transactOnce(
 		return false, err
 	}
 	defer func() {
-		err = joinLoss(err, g.stop())
+		lost := g.stop()
+		err = joinLoss(err, lost)
 		s.endFunction(g)
 		if retry {
 			_ = g.finish(ctx, false) // the loss is known
 			return
 		}
-		err = joinLoss(err, finish(g))
+		lost = finish(g)
+		err = joinLoss(err, lost)
 	}()
 	err = fn(g.ctx, g)
 	victim := errors.Is(context.Cause(g.ctx), ErrDeadlock)
@@ -119,8 +123,10 @@ func (c *Client) WithLock(
 			called = true
 			return fn(ctx, l)
 		})
+
 		lost := errors.Is(err, ErrLeaseLost) || errors.Is(err, ErrSessionNotFound)
-		if called || !lost || errors.Is(err, ErrRevoked) {
+		startOver := lost && !called && !errors.Is(err, ErrRevoked)
+		if !startOver {
 			return err
 		}
 		sleep(ctx, backoff(attempt))
