@@ -87,8 +87,14 @@ func start(system *actor.ActorSystem, config Config) (*Engine, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	log := newEngineLog(config.Logger)
-	e := &Engine{journal: config.Journal, log: log, metrics: metrics, finished: make(chan struct{})}
+	e := &Engine{
+		journal:  config.Journal,
+		log:      log,
+		metrics:  metrics,
+		finished: make(chan struct{}),
+	}
 	handle, err := sequencer.Spawn(system, sequencer.Config{
 		Name:       config.Name,
 		Inline:     config.Inline,
@@ -108,6 +114,7 @@ func start(system *actor.ActorSystem, config Config) (*Engine, error) {
 		return nil, err
 	}
 	e.sequencer = handle
+
 	err = metrics.observe(handle, e.journal)
 	if err == nil && e.journal != nil {
 		err = e.journal.Start(handle.Replica())
@@ -174,7 +181,11 @@ func (e *Engine) Send(ctx context.Context, calls ...*sequencer.Call) error {
 // returns an error only if ctx ends first, in which case the request may still take effect.
 func (e *Engine) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 	replies := make(chan *pb.Response, 1)
-	call := &sequencer.Call{Request: req, Reply: func(r *pb.Response) { replies <- r }, Abandoned: ctx.Done()}
+	call := &sequencer.Call{
+		Request:   req,
+		Reply:     func(r *pb.Response) { replies <- r },
+		Abandoned: ctx.Done(),
+	}
 	if err := e.Send(ctx, call); err != nil {
 		return err.(*pb.Error).Response(), nil
 	}

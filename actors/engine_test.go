@@ -56,14 +56,19 @@ type brokenJournal struct {
 	stopped  bool
 }
 
-func (j *brokenJournal) Start(r *sequencer.Replica) error { j.replica = r; return j.startErr }
-func (j *brokenJournal) Append(*pb.Proposal) error        { return sequencer.ErrNotLogged }
-func (j *brokenJournal) Stop()                            { j.stopped = true }
+func (j *brokenJournal) Start(r *sequencer.Replica) error {
+	j.replica = r
+	return j.startErr
+}
+
+func (j *brokenJournal) Append(*pb.Proposal) error { return sequencer.ErrNotLogged }
+func (j *brokenJournal) Stop()                     { j.stopped = true }
 
 func TestStartErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		system := newSystem()
-		defer must(actors.Start(system, actors.Config{Name: "locks"})).Stop(t.Context())
+		engine := must(actors.Start(system, actors.Config{Name: "locks"}))
+		defer engine.Stop(t.Context())
 		for want, config := range map[string]actors.Config{
 			`actor "locks"`:        {Name: "locks"},
 			"token_floor":          {TokenFloor: lease.MaxTokenFloor + 1},
@@ -93,14 +98,17 @@ func TestJournalFailureStopsTheEngine(t *testing.T) {
 
 func TestLoggerAndMeter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, reader := t.Context(), metric.NewManualReader()
+		ctx := t.Context()
+		reader := metric.NewManualReader()
 		var log strings.Builder
+		handler := slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug})
 		engine, c := start(t, actors.Config{
-			Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug})),
+			Logger: slog.New(handler),
 			Meter:  metric.NewMeterProvider(metric.WithReader(reader)).Meter("test"),
 			Quota:  access.Quota{Sessions: 2},
 		})
-		a, b := must(c.NewSession(ctx, "a")), must(c.NewSession(ctx, "b"))
+		a := must(c.NewSession(ctx, "a"))
+		b := must(c.NewSession(ctx, "b"))
 		c.NewSession(ctx, "over the limit")
 		must(a.Acquire(ctx, "L"))
 		must(b.Acquire(ctx, "M"))
@@ -123,8 +131,17 @@ func TestLoggerAndMeter(t *testing.T) {
 		synctest.Wait()
 		got := collect(t, reader)
 		for name, want := range map[string]float64{
-			"grants": 4, "expiries": 1, "deadlocks": 1, "victims": 1, "requests.rejected": 1, "sessions": 1,
-			"leader": 1, "wait.duration": 2, "hold.duration": 2 + 2 + 15, "queue.length": 2, "quota.used": 2,
+			"grants":            4,
+			"expiries":          1,
+			"deadlocks":         1,
+			"victims":           1,
+			"requests.rejected": 1,
+			"sessions":          1,
+			"leader":            1,
+			"wait.duration":     2,
+			"hold.duration":     2 + 2 + 15,
+			"queue.length":      2,
+			"quota.used":        2,
 		} {
 			if got["lkactor."+name] != want {
 				t.Errorf("lkactor.%s = %v, want %v", name, got["lkactor."+name], want)
@@ -134,8 +151,10 @@ func TestLoggerAndMeter(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, want := range []string{
-			"sessions limit of 2", `cycle="b waits for a on L, a waits for b on M" session=b`,
-			`"revoked a lease" lock=L token=1 force=true`, "engine stopped",
+			"sessions limit of 2",
+			`cycle="b waits for a on L, a waits for b on M" session=b`,
+			`"revoked a lease" lock=L token=1 force=true`,
+			"engine stopped",
 			`WARN msg="lease expired" lock=N token=1 cause=expired host="" ttl=15s last_keepalive_ago=`,
 		} {
 			if !strings.Contains(log.String(), want) {
@@ -162,9 +181,11 @@ func TestOldestWait(t *testing.T) {
 		wantAfter(time.Minute, 0)
 
 		impatient, cancel := context.WithCancel(t.Context())
-		go must(c.NewSession(t.Context(), "first")).Acquire(impatient, "L")
+		first := must(c.NewSession(t.Context(), "first"))
+		go first.Acquire(impatient, "L")
 		wantAfter(time.Hour, 3600)
-		go must(c.NewSession(t.Context(), "second")).Acquire(t.Context(), "L")
+		second := must(c.NewSession(t.Context(), "second"))
+		go second.Acquire(t.Context(), "L")
 		wantAfter(time.Minute, 3660)
 		cancel()
 		wantAfter(time.Minute, 120)
@@ -178,11 +199,13 @@ func TestEventsAreLoggedAtALimitedRate(t *testing.T) {
 		var log strings.Builder
 		_, c := start(t, actors.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 		for range 300 {
-			l := must(must(c.NewSession(t.Context(), "a")).Acquire(t.Context(), "L"))
+			s := must(c.NewSession(t.Context(), "a"))
+			l := must(s.Acquire(t.Context(), "L"))
 			must(c.Revoke(t.Context(), "L", l.Token(), true))
 			synctest.Wait()
 		}
-		if got := strings.Count(log.String(), `msg="revoked a lease"`); got != 100 || !strings.Contains(log.String(), "too many") {
+		got := strings.Count(log.String(), `msg="revoked a lease"`)
+		if got != 100 || !strings.Contains(log.String(), "too many") {
 			t.Errorf("got %d records, want the first 100 and a warning", got)
 		}
 	})

@@ -33,8 +33,16 @@ type engineLog struct {
 	dropped atomic.Int64
 	done    chan struct{}
 
-	limitWarnings, eventWarnings rate.Sometimes
-	eventLimits                  map[[2]string]*rate.Limiter // by message and user; only the sequencer's goroutine uses it
+	limitWarnings rate.Sometimes
+	eventWarnings rate.Sometimes
+	eventLimits   map[eventKey]*rate.Limiter // only the sequencer's goroutine uses it
+}
+
+// An eventKey identifies the events that share a rate limit, so that one user's flood of events
+// cannot hide those of other users.
+type eventKey struct {
+	message string
+	user    string
 }
 
 func newEngineLog(out *slog.Logger) *engineLog {
@@ -47,12 +55,15 @@ func newEngineLog(out *slog.Logger) *engineLog {
 		done:          make(chan struct{}),
 		limitWarnings: rate.Sometimes{Interval: time.Second},
 		eventWarnings: rate.Sometimes{Interval: time.Second},
-		eventLimits:   make(map[[2]string]*rate.Limiter),
+		eventLimits:   make(map[eventKey]*rate.Limiter),
 	}
 	l.Logger = slog.New(asyncHandler{out.Handler(), l})
 	go func() {
 		defer close(l.done)
-		for write := <-l.pending; write != nil; write = <-l.pending {
+		for write := range l.pending {
+			if write == nil {
+				return
+			}
 			write()
 			if n := l.dropped.Swap(0); n > 0 {
 				out.Warn("dropped log records", "count", n)
@@ -70,43 +81,52 @@ func (l *engineLog) close() {
 
 // event logs the events that an operator may need to know about.
 func (l *engineLog) event(e *lease.Event) {
-	log := func(level slog.Level, message string, args ...any) {
-		if !l.Enabled(context.Background(), level) {
-			return
-		}
-		key := [2]string{message, e.Client.User}
-		if e.Cause == lease.CauseRevoked {
-			key[1] = e.Detail.User
-		}
-		if l.eventLimits[key] == nil {
-			l.eventLimits[key] = rate.NewLimiter(eventsPerSecond, eventBurst)
-		}
-		if !l.eventLimits[key].Allow() {
-			l.eventWarnings.Do(func() { l.Warn("too many events to log", "event", message, "user", key[1]) })
-			return
-		}
-		l.Log(context.Background(), level, message, append(args, "session", e.Client.Name, "session_id", e.Client.ID)...)
-	}
 	switch {
 	case e.Type == lease.EventDeadlock:
 		var cycle []string
 		for _, w := range e.Detail.Deadlock.Through {
-			cycle = append(cycle, fmt.Sprintf("%.100s waits for %.100s on %.100s", w.Waiter.Name, w.Blocker.Name, w.Lock))
+			edge := fmt.Sprintf("%.100s waits for %.100s on %.100s", w.Waiter.Name, w.Blocker.Name, w.Lock)
+			cycle = append(cycle, edge)
 		}
-		log(slog.LevelInfo, "aborted a deadlock victim", "cycle", strings.Join(cycle, ", "))
+		l.logEvent(e, slog.LevelInfo, "aborted a deadlock victim", "cycle", strings.Join(cycle, ", "))
 	case e.Cause == lease.CauseRevoked && e.Granted():
-		log(slog.LevelInfo, "revoked a lease",
-			"lock", e.Lock, "token", e.Token, "force", e.Type != lease.EventRevoked, "by", e.Detail.User)
+		// A forced revocation ends the lease at once, so its event is EventLeaseEnded (N9).
+		force := e.Type != lease.EventRevoked
+		l.logEvent(e, slog.LevelInfo, "revoked a lease",
+			"lock", e.Lock, "token", e.Token, "force", force, "by", e.Detail.User)
 	case e.IsExpiry():
 		ttl := e.Detail.SessionTTL
 		if e.Cause == lease.CauseExpired && e.Deadline <= e.At {
 			ttl = e.Deadline.Sub(e.Since) // including renewals
 		}
 		silence := time.Duration(e.At.Sub(e.Detail.LastKeepAlive)).Round(time.Millisecond)
-		log(slog.LevelWarn, "lease expired", "lock", e.Lock, "token", e.Token, "cause", e.Cause.String(),
+		l.logEvent(e, slog.LevelWarn, "lease expired", "lock", e.Lock, "token", e.Token, "cause", e.Cause.String(),
 			"host", e.Client.Metadata[pb.MetadataHost], "ttl", time.Duration(ttl),
 			"last_keepalive_ago", silence)
 	}
+}
+
+// logEvent logs a record about e and its session, unless the user has exceeded the rate limit.
+func (l *engineLog) logEvent(e *lease.Event, level slog.Level, message string, args ...any) {
+	if !l.Enabled(context.Background(), level) {
+		return
+	}
+
+	key := eventKey{message: message, user: e.Client.User}
+	if e.Cause == lease.CauseRevoked {
+		key.user = e.Detail.User // the user who revoked, not the owner of the lease
+	}
+	if l.eventLimits[key] == nil {
+		l.eventLimits[key] = rate.NewLimiter(eventsPerSecond, eventBurst)
+	}
+	allowed := l.eventLimits[key].Allow()
+	if !allowed {
+		l.eventWarnings.Do(func() { l.Warn("too many events to log", "event", message, "user", key.user) })
+		return
+	}
+
+	args = append(args, "session", e.Client.Name, "session_id", e.Client.ID)
+	l.Log(context.Background(), level, message, args...)
 }
 
 func (l *engineLog) limit(user string, err error) {

@@ -16,7 +16,11 @@ import (
 )
 
 func TestFinishedJobsLeaveLittleMemory(t *testing.T) {
-	const jobs, workers, limit = 300_000, 50, 30 << 20
+	const (
+		jobs    = 300_000
+		workers = 50
+		limit   = 30 << 20 // bytes
+	)
 	liveBytes := func() int {
 		var stats runtime.MemStats
 		runtime.GC()
@@ -29,13 +33,15 @@ func TestFinishedJobsLeaveLittleMemory(t *testing.T) {
 	for worker := range workers {
 		g.Go(func() error {
 			for i := worker; i < jobs; i += workers {
-				s, err := c.NewSession(ctx, fmt.Sprint("export@host-", i), client.SessionTTL(24*time.Hour),
-					client.Metadata(map[string]string{"host": fmt.Sprint("host-", i), "pid": fmt.Sprint(i)}))
+				host := fmt.Sprint("host-", i)
+				metadata := map[string]string{"host": host, "pid": fmt.Sprint(i)}
+				s, err := c.NewSession(ctx, "export@"+host, client.SessionTTL(24*time.Hour), client.Metadata(metadata))
 				if err != nil {
 					return err
 				}
 				_, err = s.Acquire(ctx, fmt.Sprint("exports/", i))
-				if err = errors.Join(err, s.Close()); err != nil {
+				closeErr := s.Close()
+				if err := errors.Join(err, closeErr); err != nil {
 					return err
 				}
 			}

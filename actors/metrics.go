@@ -31,8 +31,17 @@ type metrics struct {
 	meter        metric.Meter
 	registration metric.Registration
 
-	grants, expiries, deadlocks, victims, rejected             metric.Int64Counter
-	waitTime, holdTime, commitTime, queueLength, entryCommands metric.Float64Histogram
+	grants    metric.Int64Counter
+	expiries  metric.Int64Counter
+	deadlocks metric.Int64Counter
+	victims   metric.Int64Counter
+	rejected  metric.Int64Counter
+
+	waitTime      metric.Float64Histogram
+	holdTime      metric.Float64Histogram
+	commitTime    metric.Float64Histogram
+	queueLength   metric.Float64Histogram
+	entryCommands metric.Float64Histogram
 
 	byLimit sync.Map // of []metric.AddOption, by user and limit
 
@@ -61,14 +70,16 @@ func newMetrics(meter metric.Meter) (*metrics, error) {
 		errs = append(errs, err)
 		return h
 	}
+
 	m := &metrics{
-		meter:         meter,
-		grants:        counter("lkactor.grants", "{lease}", "Leases granted, by whether the request had to wait."),
-		expiries:      counter("lkactor.expiries", "{lease}", "Leases that expired, alone or with their session."),
-		deadlocks:     counter("lkactor.deadlocks", "{deadlock}", "Acquires that closed a cycle."),
-		victims:       counter("lkactor.victims", "{session}", "Sessions aborted to break a cycle."),
-		rejected:      counter("lkactor.requests.rejected", "{request}", "Requests rejected, by user and limit."),
-		waitTime:      histogram("lkactor.wait.duration", "s", "Time spent in a queue, by whether it ended in a grant."),
+		meter:     meter,
+		grants:    counter("lkactor.grants", "{lease}", "Leases granted, by whether the request had to wait."),
+		expiries:  counter("lkactor.expiries", "{lease}", "Leases that expired, alone or with their session."),
+		deadlocks: counter("lkactor.deadlocks", "{deadlock}", "Acquires that closed a cycle."),
+		victims:   counter("lkactor.victims", "{session}", "Sessions aborted to break a cycle."),
+		rejected:  counter("lkactor.requests.rejected", "{request}", "Requests rejected, by user and limit."),
+		waitTime: histogram("lkactor.wait.duration", "s",
+			"Time spent in a queue, by whether it ended in a grant."),
 		holdTime:      histogram("lkactor.hold.duration", "s", "Duration of leases, by the cause of their end."),
 		commitTime:    histogram("lkactor.entry.duration", "s", "Time to commit and apply a log entry."),
 		queueLength:   histogram("lkactor.queue.length", "{request}", "Length of a queue after a request joined it."),
@@ -98,6 +109,7 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) e
 		errs = append(errs, err)
 		return g
 	}
+
 	operations := counter("lkactor.operations", "{operation}", "Operations applied, including ticks.")
 	visits := counter("lkactor.graph.visits", "{edge}", "Edges examined by deadlock searches.")
 	sessions := gauge("lkactor.sessions", "{session}", "Open sessions in the cluster.")
@@ -114,7 +126,8 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) e
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	m.registration, err = m.meter.RegisterCallback(func(_ context.Context, o metric.Observer) error {
+
+	collect := func(_ context.Context, o metric.Observer) error {
 		stats, err := handle.Stats()
 		if err != nil {
 			return nil // a stopped engine has nothing to report
@@ -140,7 +153,9 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) e
 			o.ObserveInt64(quota, int64(u.Max), limitAttributes(u.User, u.Limit))
 		}
 		return nil
-	}, operations, visits, sessions, waiting, oldestWait, dropped, leader, cluster, used, quota)
+	}
+	m.registration, err = m.meter.RegisterCallback(collect,
+		operations, visits, sessions, waiting, oldestWait, dropped, leader, cluster, used, quota)
 	return err
 }
 
@@ -177,11 +192,13 @@ func (m *metrics) recordEvent(e *lease.Event) {
 		if m.byCause[e.Cause] == nil {
 			m.byCause[e.Cause] = []metric.RecordOption{metric.WithAttributes(attribute.Stringer("cause", e.Cause))}
 		}
-		m.holdTime.Record(ctx, time.Duration(e.At.Sub(e.Since)).Seconds(), m.byCause[e.Cause]...)
+		held := time.Duration(e.At.Sub(e.Since))
+		m.holdTime.Record(ctx, held.Seconds(), m.byCause[e.Cause]...)
 		if e.IsExpiry() {
 			m.expiries.Add(ctx, 1)
 		}
 	case lease.EventDeadlock:
+		// Each victim has its own event, but all victims of one acquire count as one deadlock.
 		if !m.aborting {
 			m.aborting = true
 			m.deadlocks.Add(ctx, 1)

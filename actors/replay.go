@@ -42,6 +42,7 @@ func Replay(ctx context.Context, system *actor.ActorSystem,
 		defer handle.Stop()
 		run = handle.ReplayOperations
 	}
+
 	buf := make([]lease.Operation, replayBatch)
 	results := make([]lease.Result, replayBatch)
 	for {
@@ -53,18 +54,23 @@ func Replay(ctx context.Context, system *actor.ActorSystem,
 				break
 			}
 		}
-		for ops := buf[:n]; len(ops) > 0; ops = ops[n:] {
+
+		ops := buf[:n]
+		for len(ops) > 0 {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			n = nextBatch(ops)
-			if err := run(ops[:n], results); err != nil {
+			size := nextBatch(ops)
+			if err := run(ops[:size], results); err != nil {
 				return err
 			}
-			if err := write(results[:n]); err != nil {
+			if err := write(results[:size]); err != nil {
 				return err
 			}
+			ops = ops[size:]
 		}
+
+		// The operations that were read before an error still get their results.
 		if readErr == io.EOF {
 			return nil
 		}

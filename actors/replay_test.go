@@ -11,6 +11,7 @@ import (
 func TestReplayStopsAtMalformedOperation(t *testing.T) {
 	valid := lease.Operation{Kind: lease.Acquire, Client: "a", Lock: "L", TTL: 1}
 	noTTL := lease.Operation{Kind: lease.Acquire, Client: "b", Lock: "M"}
+	repeat := func(r lease.Repetition) lease.Operation { return lease.Operation{Kind: lease.Repeat, Repeat: &r} }
 	for name, op := range map[string]lease.Operation{
 		"zero value":         {},
 		"unknown kind":       {Kind: 99},
@@ -19,16 +20,19 @@ func TestReplayStopsAtMalformedOperation(t *testing.T) {
 		"no token":           {Kind: lease.Write, Lock: "L", Key: "k", Value: "v"},
 		"huge timestamp":     {Kind: lease.Status, Client: "a", At: lease.MaxMagnitude + 1},
 		"no repetition":      {Kind: lease.Repeat},
-		"huge count":         {Kind: lease.Repeat, Repeat: &lease.Repetition{Count: lease.MaxRepeatCount + 1, Template: valid}},
-		"huge step":          {Kind: lease.Repeat, Repeat: &lease.Repetition{Count: 1, Step: lease.MaxMagnitude + 1, Template: valid}},
-		"malformed template": {Kind: lease.Repeat, Repeat: &lease.Repetition{Count: 1, Template: noTTL}},
+		"huge count":         repeat(lease.Repetition{Count: lease.MaxRepeatCount + 1, Template: valid}),
+		"huge step":          repeat(lease.Repetition{Count: 1, Step: lease.MaxMagnitude + 1, Template: valid}),
+		"malformed template": repeat(lease.Repetition{Count: 1, Template: noTTL}),
 	} {
 		written := 0
-		err := actors.Replay(t.Context(), nil,
-			func(ops []lease.Operation) (int, error) {
-				return copy(ops, []lease.Operation{valid, op, valid}), io.EOF
-			},
-			func(results []lease.Result) error { written += len(results); return nil })
+		read := func(ops []lease.Operation) (int, error) {
+			return copy(ops, []lease.Operation{valid, op, valid}), io.EOF
+		}
+		write := func(results []lease.Result) error {
+			written += len(results)
+			return nil
+		}
+		err := actors.Replay(t.Context(), nil, read, write)
 		if err == nil || written != 1 {
 			t.Errorf("%s: got %d results and error %v, want 1 result and an error", name, written, err)
 		}

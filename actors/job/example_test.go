@@ -33,7 +33,8 @@ func ExampleRun() {
 	scheduler := system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		switch msg := ctx.Message().(type) {
 		case *actor.Started:
-			ctx.Spawn(actor.PropsFromProducer(job.Run(engine.Client(), task)))
+			producer := job.Run(engine.Client(), task)
+			ctx.Spawn(actor.PropsFromProducer(producer))
 		case *job.Done:
 			results <- msg
 		}
@@ -107,9 +108,11 @@ func ExampleProducer() {
 	newJob := func(session *actor.PID) actor.Actor {
 		return &mover{session: session, locks: []string{"source", "target"}, result: result}
 	}
-	pid := system.Root.Spawn(actor.PropsFromProducer(job.Producer(engine.Client(), "move", newJob)))
-	err = errors.Join(<-result, system.Root.StopFuture(pid).Wait())
-	if err != nil {
+	producer := job.Producer(engine.Client(), "move", newJob)
+	pid := system.Root.Spawn(actor.PropsFromProducer(producer))
+	jobErr := <-result
+	stopErr := system.Root.StopFuture(pid).Wait()
+	if err := errors.Join(jobErr, stopErr); err != nil {
 		log.Fatal(err)
 	}
 	// Output:

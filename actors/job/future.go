@@ -13,7 +13,8 @@ type future interface {
 // run only after fn has returned, so fn must not block.
 func onCompletion(system *actor.ActorSystem, f future, fn func(outcome any)) {
 	registry := system.ProcessRegistry
-	pid, _ := registry.Add(&outcomeProcess{registry: registry, fn: fn}, "lkactor-outcome"+registry.NextId())
+	process := &outcomeProcess{registry: registry, fn: fn}
+	pid, _ := registry.Add(process, "lkactor-outcome"+registry.NextId()) // the ID is unique
 	f.PipeTo(pid)
 }
 

@@ -15,8 +15,10 @@ import (
 
 func TestReleaseDoesNotWaitForPendingAcquires(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
-		a, b := h.spawn("a"), h.spawn("b")
-		first, second := a.acquire("A"), b.acquire("B")
+		a := h.spawn("a")
+		b := h.spawn("b")
+		first := a.acquire("A")
+		second := b.acquire("B")
 		a.send(&job.Acquire{Lock: "B"})
 		a.send(&job.Release{Lease: first})
 		a.send(&job.Acquire{Lock: "A"})
@@ -84,7 +86,8 @@ func TestLockPassesOnAfterWorkersFinish(t *testing.T) {
 			inBubble(t, func(t *testing.T, h *harness) {
 				const cleanup = time.Minute // several TTLs
 				a := h.spawn("a")
-				l, start := a.acquire("L"), time.Now()
+				l := a.acquire("L")
+				start := time.Now()
 				a.workers.Go(func() {
 					<-l.Context().Done()
 					time.Sleep(cleanup)
@@ -101,7 +104,8 @@ func TestLockPassesOnAfterWorkersFinish(t *testing.T) {
 
 func TestRestartedJobDoesNotReceiveOldGrant(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
-		a, b := h.spawn("a"), h.spawn("b")
+		a := h.spawn("a")
+		b := h.spawn("b")
 		l := b.acquire("L")
 		a.send(&job.Acquire{Lock: "L", Options: []client.Option{client.MinHold(time.Hour)}})
 		a.send(func() {
@@ -310,7 +314,9 @@ func TestStoppedJobIsNotRevived(t *testing.T) {
 				lifecycle = append(lifecycle, fmt.Sprintf("%T", ctx.Message()))
 			})
 		}
-		h.crossStopAndRestart(h.System.Root.Spawn(actor.PropsFromProducer(job.Producer(h.Client, "a", newJob))))
+		props := actor.PropsFromProducer(job.Producer(h.Client, "a", newJob))
+		pid := h.System.Root.Spawn(props)
+		h.crossStopAndRestart(pid)
 		synctest.Wait()
 		wantEqual(t, "messages", fmt.Sprint(lifecycle), "[*actor.Started *actor.Stopping *actor.Stopped]")
 	})

@@ -29,10 +29,10 @@ func (padding) ExtensionID() ctxext.ContextExtensionID { return paddingID }
 
 func restartStateOf(ctx actor.Context) *restartState {
 	ctx.Set(padding{})
-	m, ok := ctx.Get(restartStateID).(*restartState)
+	state, ok := ctx.Get(restartStateID).(*restartState)
 	if !ok {
-		m = new(restartState)
-		ctx.Set(m)
+		state = new(restartState)
+		ctx.Set(state)
 	}
-	return m
+	return state
 }

@@ -95,7 +95,8 @@ var errGoexit = errors.New("the job's function called runtime.Goexit")
 // ends the job without asking the supervisor, so the parent gets a result. If the supervisor
 // escalates, its own supervisor must restart or stop it: resuming it leaves the job suspended.
 func Run(c *client.Client, t Task, opts ...client.SessionOption) actor.Producer {
-	t.Locks = slices.Compact(slices.Sorted(slices.Values(t.Locks)))
+	t.Locks = slices.Sorted(slices.Values(t.Locks)) // a copy, so that the caller's slice is unchanged
+	t.Locks = slices.Compact(t.Locks)
 	open := newOpener(c, t.Name, opts)
 	return func() actor.Actor { return &runActor{task: t, open: open} }
 }
@@ -158,7 +159,13 @@ func (a *runActor) start(ctx actor.Context) {
 	}
 
 	workCtx, cancel := context.WithCancel(context.Background())
-	w := &worker{task: a.task, open: a.open, log: ctx.Logger(), cancel: cancel, done: make(chan struct{})}
+	w := &worker{
+		task:   a.task,
+		open:   a.open,
+		log:    ctx.Logger(),
+		cancel: cancel,
+		done:   make(chan struct{}),
+	}
 	a.worker = w
 	root := ctx.ActorSystem().Root
 	self := ctx.Self()
@@ -201,7 +208,8 @@ func (a *runActor) restart(ctx actor.Context) {
 	// The restart is for a sibling's failure. It repeats only a task that it has interrupted.
 	err := a.worker.err
 	lostLease := errors.Is(err, client.ErrLeaseLost) && !errors.Is(err, client.ErrDeadlock)
-	if err == nil || (a.worker.called && lostLease) {
+	endedByItself := err == nil || (a.worker.called && lostLease)
+	if endedByItself {
 		a.finish(ctx)
 	} else if a.worker.called && state.earlier == nil {
 		state.earlier = err
@@ -218,22 +226,24 @@ func (a *runActor) stop(ctx actor.Context) {
 
 // report ends the work and sends Done, unless that has been done before.
 func (a *runActor) report(ctx actor.Context) {
-	m := restartStateOf(ctx)
-	if m.reported {
+	state := restartStateOf(ctx)
+	if state.reported {
 		return
 	}
-	m.reported = true
+	state.reported = true
 	a.worker.stop()
+
 	err := a.worker.err
-	failedAfterPanic := err != nil && m.restarts > 0
+	failedAfterPanic := err != nil && state.restarts > 0
 	// A restarted task can be blocked by its own minimum hold. The result must not match ErrLocked
 	// then, because callers take that to mean that another job has done the work.
-	blockedByItself := m.earlier != nil && errors.Is(err, client.ErrLocked)
+	blockedByItself := state.earlier != nil && errors.Is(err, client.ErrLocked)
 	if a.worker.panicked != nil {
 		err = a.worker.panicked
 	} else if failedAfterPanic || blockedByItself {
-		err = fmt.Errorf("%w; after a restart: %v", m.earlier, err)
+		err = fmt.Errorf("%w; after a restart: %v", state.earlier, err)
 	}
+
 	if hasParent(ctx) {
 		ctx.Send(ctx.Parent(), &Done{Name: a.task.Name, Err: err})
 	} else if err != nil {
@@ -278,12 +288,14 @@ func (w *worker) run(ctx context.Context) {
 			w.log.Error("job panicked", "job", w.task.Name, "value", value, "stack", string(w.panicked.Stack))
 		}
 	}()
-	w.err = errGoexit
+
+	w.err = errGoexit // stays if the function neither returns nor panics
 	w.waitingSince = time.Now()
 	for {
 		err := w.runSession(ctx)
 		lostSession := errors.Is(err, client.ErrLeaseLost) || errors.Is(err, client.ErrSessionNotFound)
-		if w.called || !lostSession || errors.Is(err, client.ErrRevoked) {
+		startOver := lostSession && !w.called && !errors.Is(err, client.ErrRevoked)
+		if !startOver {
 			w.err = err
 			return
 		}

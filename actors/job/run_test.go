@@ -25,7 +25,8 @@ func (h *harness) newParent(opts ...actor.PropsOption) *parent {
 	receive := func(ctx actor.Context) {
 		switch msg := ctx.Message().(type) {
 		case job.Task:
-			ctx.Respond(ctx.Spawn(actor.PropsFromProducer(job.Run(h.Client, msg))))
+			props := actor.PropsFromProducer(job.Run(h.Client, msg))
+			ctx.Respond(ctx.Spawn(props))
 		case func(actor.Context):
 			msg(ctx)
 		case *job.Done, *actor.Terminated:
@@ -60,12 +61,13 @@ func workFor(d time.Duration) func(context.Context, *client.Group) error {
 func TestRunHoldsLocksDuringFunc(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
-		p.run(job.Task{Name: "a", Locks: []string{"B", "A", "B"}, Func: func(ctx context.Context, g *client.Group) error {
+		work := func(ctx context.Context, g *client.Group) error {
 			wantEqual(t, "leases", len(g.Leases()), 2)
 			wantEqual(t, "first lock", g.Leases()[0].Lock(), "A")
 			_, err := g.Acquire(ctx, "C")
 			return errors.Join(err, sleep(ctx, time.Minute), io.EOF)
-		}})
+		}
+		p.run(job.Task{Name: "a", Locks: []string{"B", "A", "B"}, Func: work})
 		for _, lock := range []string{"A", "B", "C"} {
 			h.wantLock(lock, "a")
 		}
@@ -79,11 +81,12 @@ func TestRunHoldsLocksDuringFunc(t *testing.T) {
 func TestDoneFollowsRelease(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
-		p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: func(context.Context, *client.Group) error {
+		work := func(context.Context, *client.Group) error {
 			h.Disconnect("a")
 			time.AfterFunc(time.Second, func() { h.Reconnect("a") })
 			return nil
-		}})
+		}
+		p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: work})
 		check(t, p.result())
 		h.wantLock("L", "")
 	})
@@ -116,7 +119,13 @@ func TestRunTimeout(t *testing.T) {
 		p := h.newParent()
 		for _, name := range []string{"queued", "unreachable"} {
 			start := time.Now()
-			p.run(job.Task{Name: name, Locks: []string{"A", "B"}, Options: minHold, Timeout: time.Minute, Func: succeed})
+			p.run(job.Task{
+				Name:    name,
+				Locks:   []string{"A", "B"},
+				Options: minHold,
+				Timeout: time.Minute,
+				Func:    succeed,
+			})
 			wantError(t, p.result(), context.DeadlineExceeded)
 			wantEqual(t, "wait", time.Since(start), time.Minute)
 			h.wantLock("A", "")
@@ -175,11 +184,12 @@ func TestRunReportsLossAndFencesLateWrite(t *testing.T) {
 func TestStopWaitsForFunc(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
-		working := p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: func(ctx context.Context, _ *client.Group) error {
+		work := func(ctx context.Context, _ *client.Group) error {
 			<-ctx.Done()
 			time.Sleep(time.Minute) // several TTLs
 			return io.EOF
-		}})
+		}
+		working := p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: work})
 		waiting := p.run(job.Task{Name: "b", Locks: []string{"L"}, Func: succeed})
 		h.System.Root.Stop(waiting)
 		wantError(t, p.result(), context.Canceled)
@@ -242,13 +252,15 @@ func TestPanicReachesSupervisor(t *testing.T) {
 					wantEqual(t, "reason", reason, "bug")
 					return directive
 				}
-				p := h.newParent(actor.WithSupervisor(actor.NewOneForOneStrategy(3, time.Hour, decide)))
+				strategy := actor.NewOneForOneStrategy(3, time.Hour, decide)
+				p := h.newParent(actor.WithSupervisor(strategy))
 				calls := 0
-				p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: func(context.Context, *client.Group) error {
+				work := func(context.Context, *client.Group) error {
 					calls++
 					time.Sleep(time.Second)
 					panic("bug")
-				}})
+				}
+				p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: work})
 				wantPanic(t, p.result())
 				wantEqual(t, "calls", calls, want)
 				wantEqual(t, "failures", failures, want)
@@ -265,14 +277,15 @@ func TestDefaultStrategyRestartsTaskTenTimes(t *testing.T) {
 		inBubble(t, func(t *testing.T, h *harness) {
 			p := h.newParent()
 			calls := 0
-			p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: func(context.Context, *client.Group) error {
+			work := func(context.Context, *client.Group) error {
 				calls++
 				if calls > 20 {
 					return nil
 				}
 				time.Sleep(duration)
 				panic("bug")
-			}})
+			}
+			p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: work})
 			wantPanic(t, p.result())
 			wantEqual(t, "calls", calls, 11)
 		})
@@ -282,12 +295,13 @@ func TestDefaultStrategyRestartsTaskTenTimes(t *testing.T) {
 func TestRestartCanSucceed(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
-		p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: func(ctx context.Context, g *client.Group) error {
+		work := func(ctx context.Context, g *client.Group) error {
 			if g.Lease("L").Token() == 1 {
 				panic("bug")
 			}
 			return sleep(ctx, time.Second)
-		}})
+		}
+		p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: work})
 		check(t, p.result())
 	})
 }
@@ -296,9 +310,10 @@ func TestOwnMinHoldDoesNotHidePanic(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
 		runOnce := []client.Option{client.MinHold(time.Hour), client.NoWait()}
-		p.run(job.Task{Name: "a", Locks: []string{"L"}, Options: runOnce, Func: func(context.Context, *client.Group) error {
+		work := func(context.Context, *client.Group) error {
 			panic("bug")
-		}})
+		}
+		p.run(job.Task{Name: "a", Locks: []string{"L"}, Options: runOnce, Func: work})
 		err := p.result()
 		wantPanic(t, err)
 		if errors.Is(err, client.ErrLocked) {
@@ -311,11 +326,12 @@ func TestSiblingRestartDoesNotRepeatFinishedTask(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
 		calls := 0
-		pid := p.run(job.Task{Name: "a", Func: func(context.Context, *client.Group) error {
+		work := func(context.Context, *client.Group) error {
 			calls++
 			time.Sleep(time.Minute)
 			return nil
-		}})
+		}
+		pid := p.run(job.Task{Name: "a", Func: work})
 		h.restart(pid)
 		check(t, p.result())
 		wantEqual(t, "calls", calls, 1)
@@ -326,10 +342,11 @@ func TestStoppedRunIsNotRevived(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
 		var calls atomic.Int32
-		h.crossStopAndRestart(p.run(job.Task{Name: "a", Func: func(ctx context.Context, _ *client.Group) error {
+		work := func(ctx context.Context, _ *client.Group) error {
 			calls.Add(1)
 			return sleep(ctx, time.Hour)
-		}}))
+		}
+		h.crossStopAndRestart(p.run(job.Task{Name: "a", Func: work}))
 		wantError(t, p.result(), context.Canceled)
 		wantEqual(t, "calls", calls.Load(), 1)
 	})
@@ -338,10 +355,11 @@ func TestStoppedRunIsNotRevived(t *testing.T) {
 func TestGoexitEndsJob(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
-		p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: func(context.Context, *client.Group) error {
+		work := func(context.Context, *client.Group) error {
 			runtime.Goexit()
 			return nil
-		}})
+		}
+		p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: work})
 		if p.result() == nil {
 			t.Error("a function that never returned counts as a success")
 		}
@@ -367,9 +385,10 @@ func TestRunWithoutParent(t *testing.T) {
 
 func TestStoppingParentCancelsNewJobs(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
-		task := job.Task{Name: "a", Locks: []string{"L"}, Func: func(ctx context.Context, _ *client.Group) error {
+		work := func(ctx context.Context, _ *client.Group) error {
 			return sleep(ctx, time.Minute)
-		}}
+		}
+		task := job.Task{Name: "a", Locks: []string{"L"}, Func: work}
 		remaining := 5
 		parent := h.System.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 			switch ctx.Message().(type) {
@@ -409,11 +428,12 @@ func TestSiblingRestartDoesNotHideLostLease(t *testing.T) {
 		p := h.newParent()
 		calls := 0
 		short := []client.Option{client.TTL(time.Second)}
-		pid := p.run(job.Task{Name: "a", Locks: []string{"L"}, Options: short, Func: func(context.Context, *client.Group) error {
+		work := func(context.Context, *client.Group) error {
 			calls++
 			time.Sleep(time.Minute)
 			return nil
-		}})
+		}
+		pid := p.run(job.Task{Name: "a", Locks: []string{"L"}, Options: short, Func: work})
 		time.Sleep(2 * time.Second)
 		h.restart(pid)
 		wantError(t, p.result(), client.ErrLeaseLost)
@@ -435,7 +455,8 @@ func TestRunOnSynchronizedDispatcher(t *testing.T) {
 		p := h.newParent()
 		p.send(func(ctx actor.Context) {
 			producer := job.Run(h.Client, job.Task{Name: "a", Locks: []string{"L"}, Func: workFor(time.Second)})
-			ctx.Spawn(actor.PropsFromProducer(producer, actor.WithDispatcher(actor.NewSynchronizedDispatcher(1))))
+			dispatcher := actor.NewSynchronizedDispatcher(1)
+			ctx.Spawn(actor.PropsFromProducer(producer, actor.WithDispatcher(dispatcher)))
 		})
 		check(t, p.result())
 	})
@@ -444,10 +465,11 @@ func TestRunOnSynchronizedDispatcher(t *testing.T) {
 func TestRunReportsForcedRevocationBetweenKeepAlives(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
-		p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: func(ctx context.Context, g *client.Group) error {
+		work := func(ctx context.Context, g *client.Group) error {
 			_, err := h.Client.Revoke(ctx, "L", g.Lease("L").Token(), true)
 			return err
-		}})
+		}
+		p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: work})
 		wantError(t, p.result(), client.ErrLeaseLost)
 	})
 }
@@ -456,12 +478,13 @@ func TestClosingTheClientWaitsForFunc(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
 		var returned atomic.Bool
-		p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: func(ctx context.Context, _ *client.Group) error {
+		work := func(ctx context.Context, _ *client.Group) error {
 			<-ctx.Done()
 			time.Sleep(time.Second)
 			returned.Store(true)
 			return nil
-		}})
+		}
+		p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: work})
 		check(t, h.Client.Close())
 		wantEqual(t, "Func has returned", returned.Load(), true)
 		wantError(t, p.result(), client.ErrClosed)

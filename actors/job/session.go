@@ -180,7 +180,11 @@ func (a *sessionActor) recipient(ctx actor.Context) *actor.PID {
 }
 
 func (a *sessionActor) enqueue(ctx actor.Context, msg *Acquire) {
-	req := &request{Acquire: msg, origin: origin{a.owner, a.generation}, sender: a.recipient(ctx)}
+	req := &request{
+		Acquire: msg,
+		origin:  origin{owner: a.owner, generation: a.generation},
+		sender:  a.recipient(ctx),
+	}
 	process, alive := ctx.ActorSystem().ProcessRegistry.Get(req.sender)
 	if !alive {
 		// The sender is a future that has timed out already, or an actor that has stopped.
@@ -191,9 +195,11 @@ func (a *sessionActor) enqueue(ctx actor.Context, msg *Acquire) {
 		return
 	}
 	if len(a.pending) == maxPendingAcquires {
-		req.reject(ctx, fmt.Errorf("%w: %d acquires are pending", client.ErrLimitExceeded, len(a.pending)))
+		err := fmt.Errorf("%w: %d acquires are pending", client.ErrLimitExceeded, len(a.pending))
+		req.reject(ctx, err)
 		return
 	}
+
 	if f, ok := process.(future); ok {
 		req.toFuture = true
 		notify := a.notifier(ctx, ctx.Self())
@@ -251,10 +257,12 @@ func (a *sessionActor) finishAcquire(ctx actor.Context, err error) {
 	if len(deadlocked) > 0 && !errors.Is(err, client.ErrDeadlock) {
 		err = &client.AcquireError{Lock: req.Lock, Err: context.Cause(deadlocked[0].ctx)}
 	}
-	if a.granted != nil && (err != nil || req.withdrawn) {
+	wanted := err == nil && !req.withdrawn
+	if a.granted != nil && !wanted {
 		unwanted := a.takeGranted(req.origin)
 		unwanted.end()
 	}
+
 	switch {
 	case req.withdrawn:
 		a.reportLost(ctx, deadlocked)

@@ -70,9 +70,9 @@ func TestSimulation(t *testing.T) {
 type simulation struct {
 	*harness
 
-	mu     sync.Mutex
-	users  map[string]string       // the job that is working, by lock
-	tokens map[string]client.Token // the latest that was used, by lock
+	mu      sync.Mutex
+	working map[string]string       // the job that is working, by lock
+	tokens  map[string]client.Token // the latest that was used, by lock
 }
 
 // A plan says what one job does and what happens to it.
@@ -96,7 +96,7 @@ type plan struct {
 // simulate runs one seed and returns the number of deadlock victims.
 func simulate(h *harness, style string, seed uint64) (victims int) {
 	t := h.t
-	sim := &simulation{harness: h, users: make(map[string]string), tokens: make(map[string]client.Token)}
+	sim := &simulation{harness: h, working: make(map[string]string), tokens: make(map[string]client.Token)}
 	random := rand.New(rand.NewPCG(seed, 0))
 	plans := make(map[string]*plan)
 	for i := range simJobs {
@@ -112,7 +112,9 @@ func simulate(h *harness, style string, seed uint64) (victims int) {
 		switch msg := ctx.Message().(type) {
 		case *actor.Started:
 			for _, p := range plans {
-				p.injectFaults(&faults, ctx.Spawn(actor.PropsFromProducer(p.producer(style))))
+				props := actor.PropsFromProducer(p.producer(style))
+				pid := ctx.Spawn(props)
+				p.injectFaults(&faults, pid)
 			}
 		case *job.Done:
 			results <- msg
@@ -194,10 +196,12 @@ func (p *plan) checkResult(err error) {
 	disconnected := p.disconnectAfter > 0 && expired
 	_, panicked := errors.AsType[*job.PanicError](err)
 	restartFailed := panicked && (p.stopAfter > 0 || p.disconnectAfter > 0)
-	if err != nil && !stopped && !disconnected && !restartFailed {
+	explained := stopped || disconnected || restartFailed
+	if err != nil && !explained {
 		p.t.Errorf("%s failed: %v", p.name, err)
 	}
-	if p.completed > 1 || err == nil && p.completed == 0 {
+	succeededWithoutWork := err == nil && p.completed == 0
+	if p.completed > 1 || succeededWithoutWork {
 		p.t.Errorf("%s completed its work %d times, and ended with %v", p.name, p.completed, err)
 	}
 }
@@ -223,13 +227,13 @@ func (p *plan) enter(leases []*client.Lease) {
 	defer p.mu.Unlock()
 	wantEqual(p.t, "leases of "+p.name, len(leases), len(p.locks))
 	for _, l := range leases {
-		if other := p.users[l.Lock()]; other != "" {
+		if other := p.working[l.Lock()]; other != "" {
 			p.t.Errorf("%s overlaps with %s on %s", p.name, other, l.Lock())
 		}
 		if l.Token() <= p.tokens[l.Lock()] {
 			p.t.Errorf("%s uses the stale token %d for %s", p.name, l.Token(), l.Lock())
 		}
-		p.users[l.Lock()] = p.name
+		p.working[l.Lock()] = p.name
 		p.tokens[l.Lock()] = l.Token()
 	}
 }
@@ -238,7 +242,7 @@ func (p *plan) leave(leases []*client.Lease) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, l := range leases {
-		delete(p.users, l.Lock())
+		delete(p.working, l.Lock())
 	}
 }
 
@@ -358,7 +362,8 @@ func (j *messageJob) startWork(ctx actor.Context) {
 	self := ctx.Self()
 	j.worker.Go(func() {
 		defer cancel(nil)
-		j.System.Root.Send(self, worked{j.doWork(workCtx, leases)})
+		err := j.doWork(workCtx, leases)
+		j.System.Root.Send(self, worked{err})
 	})
 }
 

@@ -41,7 +41,8 @@ func (t *transport) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Respons
 	case msg := <-replies:
 		// Treat REASON_STOPPED as a transport error, which the client retries. Unlike an embedded
 		// engine, a remote engine may be restarted under the same PID.
-		if resp, ok := msg.(*pb.Response); ok && resp.GetError().GetReason() != pb.Reason_REASON_STOPPED {
+		resp, ok := msg.(*pb.Response)
+		if ok && resp.GetError().GetReason() != pb.Reason_REASON_STOPPED {
 			return resp, nil
 		}
 		return nil, fmt.Errorf("no engine %q is reachable at %s", t.engine.Id, t.engine.Address)

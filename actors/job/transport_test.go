@@ -30,7 +30,8 @@ func TestTransportNamesMissingEngine(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		_, err := client.New(job.NewTransport(h.System, h.System.NewLocalPID("typo"))).NewSession(ctx, "a")
+		transport := job.NewTransport(h.System, h.System.NewLocalPID("typo"))
+		_, err := client.New(transport).NewSession(ctx, "a")
 		if err == nil || !strings.Contains(err.Error(), `no engine "typo"`) {
 			t.Errorf("got error %v, want one that names the engine", err)
 		}

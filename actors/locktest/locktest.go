@@ -44,12 +44,15 @@ type Env struct {
 func Run(t *testing.T, test func(t *testing.T, env *Env)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		log := slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
-		system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return log }))
+		handler := slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})
+		log := slog.New(handler)
+		newLogger := func(*actor.ActorSystem) *slog.Logger { return log }
+		system := actor.NewActorSystem(actor.WithLoggerFactory(newLogger))
 		engine, err := actors.Start(system, actors.Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		network := newNetwork(engine)
 		env := &Env{System: system, Client: client.New(network), network: network}
 		t.Cleanup(func() {
