@@ -12,7 +12,7 @@ func ExampleDecoder() {
 	const text = `["acquire", 0, "etl-a", "exports/daily", 30]
 ["acquire", 5, "etl-b", "exports/daily", 0]
 ["release", 9 "etl-a", "exports/daily"]`
-	decoder := oplog.NewDecoder(strings.NewReader(text), "audit.ndjson", oplog.Lines)
+	decoder := oplog.NewDecoder(strings.NewReader(text), "audit.log", oplog.Lines)
 	ops := make([]lease.Operation, 100)
 	for {
 		n, err := decoder.Read(ops)
@@ -31,7 +31,7 @@ func ExampleDecoder() {
 	// Output:
 	// acquire etl-a exports/daily
 	// invalid: the ttl 0 is not between 1 and 86400 (O7)
-	// audit.ndjson:3:15: expected ',' or ']', found '"'
+	// audit.log:3:15: expected valid JSON, found '"'; check for a typo, or a missing or extra comma, quote or bracket
 }
 
 func ExampleAppendResult() {

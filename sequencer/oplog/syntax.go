@@ -23,18 +23,27 @@ type SyntaxError struct {
 	// really [Lines].
 	AfterArray bool
 
-	name, want, found string
+	name   string // of the input
+	want   string
+	found  string
+	advice string // how to fix the input, or "" if want says that already
 }
 
-// Error returns a message of the form "name:line:column: expected ..., found ...".
+// Error returns a message of the form "name:line:column: expected ..., found ...", which may
+// end with advice.
 func (e *SyntaxError) Error() string {
-	return fmt.Sprintf("%s:%d:%d: expected %s, found %s", e.name, e.Line, e.Column, e.want, e.found)
+	message := fmt.Sprintf("%s:%d:%d: expected %s, found %s", e.name, e.Line, e.Column, e.want, e.found)
+	if e.advice != "" {
+		message += "; " + e.advice
+	}
+	return message
 }
 
 // explain converts an error from the parser or the source to one that the Decoder returns.
 func (d *Decoder) explain(err error) error {
 	if errors.Is(err, errTooLong) {
-		return d.errorAt(d.entryStart(), fmt.Sprintf("an operation of at most %d bytes", d.src.limit), "a longer one")
+		want := fmt.Sprintf("an operation of at most %d bytes", d.src.limit)
+		return d.errorAt(d.entryStart(), want, "a longer one")
 	}
 	if d.src.err != nil && errors.Is(err, d.src.err) {
 		return d.src.err // without the parser's wrapping
@@ -46,34 +55,53 @@ func (d *Decoder) explain(err error) error {
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		return d.truncated()
 	}
+	return d.malformed(syntax)
+}
 
-	// jsontext exports few errors, so this relies on its messages. The tests cover each case.
-	at, message := syntax.ByteOffset, syntax.Err.Error()
-	_, want, hasWant := strings.Cut(strings.TrimSuffix(message, ")"), "(expecting ")
+// malformed returns the error for text that is not JSON. It relies on the parser's offset and on
+// the input, but never on the parser's message, which may change with any release.
+func (d *Decoder) malformed(syntax *jsontext.SyntacticError) *SyntaxError {
+	at := syntax.ByteOffset
+	// A JSON pointer has one slash for each level, and escapes the slashes in keys.
+	depth := strings.Count(string(syntax.JSONPointer), "/")
 	switch {
-	case strings.Contains(message, "max depth"):
+	case depth >= maxDepth:
 		return d.errorAt(at, fmt.Sprintf("at most %d levels of nesting", maxDepth), "one level more")
-	case strings.Contains(message, "escape sequence"):
-		want = "a valid escape sequence"
-	case strings.Contains(message, "control character"):
-		want = "a string without control characters"
-	case errors.Is(err, jsontext.ErrNonStringName):
-		want = "a string as the key"
+	case errors.Is(syntax, jsontext.ErrNonStringName):
+		return d.unexpected(at, "a string as the key")
 	case d.isTrailingComma(at):
-		at, want = d.src.skipSpace(at+1), "a JSON value after ','"
-	case !hasWant:
-		want = "a JSON value"
+		return d.unexpected(d.src.skipSpace(at+1), "a JSON value after ','")
 	}
-	return d.unexpected(at, want)
+
+	e := d.unexpected(at, "valid JSON")
+	if e.advice == "" {
+		e.advice = adviceFor(d.src.from(at))
+	}
+	return e
+}
+
+// adviceFor names the likely mistakes, given the text at which the parser stopped.
+func adviceFor(rest []byte) string {
+	switch {
+	case bytes.HasPrefix(rest, []byte(`\`)):
+		return `check the escape sequence, or write a backslash in a string as \\`
+	case len(rest) > 0 && rest[0] < ' ':
+		return "look for a missing quote, or escape the character"
+	}
+	return "check for a typo, or a missing or extra comma, quote or bracket"
 }
 
 // isTrailingComma reports whether the parser stopped at a comma that follows the last element of an
 // array or object.
 func (d *Decoder) isTrailingComma(at int64) bool {
-	_, length := d.json.StackIndex(d.json.StackDepth())
 	rest, isComma := bytes.CutPrefix(d.src.from(at), []byte(","))
-	return isComma && length > 0 && at == d.src.skipSpace(d.json.InputOffset()) &&
-		bytes.IndexAny(trimSpace(rest), "]}") == 0
+	if !isComma {
+		return false
+	}
+	_, elements := d.json.StackIndex(d.json.StackDepth())
+	followsElement := elements > 0 && at == d.src.skipSpace(d.json.InputOffset())
+	precedesBracket := bytes.IndexAny(trimSpace(rest), "]}") == 0
+	return followsElement && precedesBracket
 }
 
 // truncated returns the error for an input or line that ends too early.
@@ -81,7 +109,8 @@ func (d *Decoder) truncated() error {
 	const want = "the rest of the operation"
 	switch {
 	case d.format == Lines && bytes.HasSuffix(d.src.text, []byte("\n")):
-		return d.errorAt(int64(len(bytes.TrimRight(d.src.text, "\r\n"))), want, "the end of the line")
+		line := bytes.TrimRight(d.src.text, "\r\n")
+		return d.errorAt(int64(len(line)), want, "the end of the line")
 	case d.entryStart() == d.src.end():
 		return d.unexpected(d.src.end(), "more operations or ']'")
 	}
@@ -90,17 +119,21 @@ func (d *Decoder) truncated() error {
 
 // unexpected returns the error for an unexpected byte, or the end of the input, at an offset.
 func (d *Decoder) unexpected(at int64, want string) *SyntaxError {
-	e, rest := d.errorAt(at, want, ""), d.src.from(at)
+	e := d.errorAt(at, want, "")
+	rest := d.src.from(at)
+	atStart := e.Line == 1 && e.Column == 1
 	// Only one byte is examined, because the rest of a character may not have arrived yet.
-	switch atStart := e.Line == 1 && e.Column == 1; {
+	switch {
 	case len(rest) == 0:
 		e.found = "the end of the input"
 	case rest[0] < utf8.RuneSelf:
 		e.found = strconv.QuoteRune(rune(rest[0]))
 	case atStart && rest[0] == 0xef:
-		e.found = "a byte order mark; save the file without one"
+		e.found = "a byte order mark"
+		e.advice = "save the file without one"
 	case atStart && rest[0] >= 0xfe:
-		e.found = "a UTF-16 byte order mark; save the file as UTF-8"
+		e.found = "a UTF-16 byte order mark"
+		e.advice = "save the file as UTF-8"
 	default:
 		e.found = fmt.Sprintf("byte %#x", rest[0])
 	}
