@@ -1,7 +1,6 @@
 package replay
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -84,19 +83,18 @@ type resultWriter interface {
 }
 
 func (r *replayFlags) replayPlain(cmd *cobra.Command, in *cli.Input, system *actor.ActorSystem, paired bool) error {
-	ctx, cancel := context.WithCancel(cmd.Context())
-	defer cancel()
+	ctx := cmd.Context()
 	format, stdout := r.format.of(in.Name), cli.JSONOutput(cmd.OutOrStdout())
 	decoder := oplog.NewDecoder(in, in.Name, format)
 	var (
-		decode readFunc
+		decode func([]lease.Operation) (int, error)
 		out    resultWriter
 	)
 	if paired {
 		pairs := &pairWriter{decoder: decoder, out: stdout}
 		decode, out = pairs.read, pairs
 	} else {
-		decode, out = readAhead(ctx, decoder.Read), newResultEncoder(stdout, format)
+		decode, out = decoder.Read, newResultEncoder(stdout, format)
 	}
 
 	var (
