@@ -76,7 +76,8 @@ func (a *authority) issue(name string, hosts []string, usages ...x509.ExtKeyUsag
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: usages,
 	}
-	for _, host := range slices.Compact(slices.Sorted(slices.Values(hosts))) {
+	sorted := slices.Sorted(slices.Values(hosts))
+	for _, host := range slices.Compact(sorted) {
 		if ip := net.ParseIP(host); ip != nil {
 			template.IPAddresses = append(template.IPAddresses, ip)
 		} else {
@@ -92,6 +93,7 @@ func createCertificate(template *x509.Certificate, ca *tls.Certificate) (keyPair
 	if err != nil {
 		return keyPair{}, err
 	}
+
 	template.NotBefore = time.Now().Add(-clockTolerance)
 	parent := template
 	var signer crypto.PrivateKey = key
@@ -103,6 +105,7 @@ func createCertificate(template *x509.Certificate, ca *tls.Certificate) (keyPair
 	if err != nil {
 		return keyPair{}, err
 	}
+
 	private, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		return keyPair{}, err

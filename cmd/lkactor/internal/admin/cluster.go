@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -56,7 +55,11 @@ func NewCluster() *cobra.Command {
 		clusterAction("transfer-leader [NAME]", "transfer-leader b",
 			"Make another member the leader", cobra.MaximumNArgs(1),
 			func(ctx context.Context, admin cli.AdminConn, args []string) (clusterResponse, error) {
-				return admin.TransferLeader(ctx, &pb.TransferLeaderRequest{Name: cmp.Or(args...)})
+				req := &pb.TransferLeaderRequest{}
+				if len(args) > 0 {
+					req.Name = args[0]
+				}
+				return admin.TransferLeader(ctx, req)
 			}),
 	)
 	return cmd
@@ -153,11 +156,13 @@ func memberState(cluster *pb.ClusterStatus, m *pb.Member) (state string, notes [
 	case m.Address == "":
 		return "standalone", append(notes, "to add members, restart it with all of them in --cluster")
 	case m.Error != "":
-		return "unreachable", []string{escape.Message(cli.WithFlagNames(errors.New(m.Error)).Error())}
+		err := cli.WithFlagNames(errors.New(m.Error))
+		return "unreachable", []string{escape.Message(err.Error())}
 	case m.Name == cluster.Leader:
 		state = "leader"
 		if cluster.LeaderSince != nil {
-			notes = append(notes, "elected "+cli.ShortDuration(time.Since(cluster.LeaderSince.AsTime()))+" ago")
+			elapsed := time.Since(cluster.LeaderSince.AsTime())
+			notes = append(notes, "elected "+cli.ShortDuration(elapsed)+" ago")
 		}
 	case !m.Voter:
 		state = "catching-up"

@@ -102,6 +102,7 @@ func createSetup(dir string, members []member) (s *setup, err error) {
 		}
 		created = append(created, path)
 	}
+
 	secrets := folder{
 		"ca.pem":         s.serverCA.cert,
 		"ca.key":         s.serverCA.key,
@@ -184,10 +185,12 @@ func (s *setup) memberFolder(m member) (folder, error) {
 			"'lkactor key list', copy the current one over the other and try again",
 			authPath, s.adminPath(authFile))
 	}
+
 	oldEnv, err := readIfExists(filepath.Join(s.dir, m.name, memberEnvFile))
 	if err != nil {
 		return nil, err
 	}
+
 	// The loopback names are for local probes and for port forwarding.
 	server, err := s.serverCA.issue(m.name, []string{m.host, "localhost", "127.0.0.1"}, x509.ExtKeyUsageServerAuth)
 	if err != nil {

@@ -94,7 +94,11 @@ only files: 'lkactor cluster add' and 'remove' change the running cluster.`,
 func (s *setup) fields() cli.Fields {
 	var members []cli.Fields
 	for _, m := range s.members {
-		members = append(members, cli.Fields{"name": m.name, "address": m.address(), "clientAddress": m.clientAddress()})
+		members = append(members, cli.Fields{
+			"name":          m.name,
+			"address":       m.address(),
+			"clientAddress": m.clientAddress(),
+		})
 	}
 	return cli.Fields{"dir": s.dir, "members": members}
 }
@@ -140,6 +144,7 @@ func (s *setup) stepsAfterUpdate(previous []member) string {
 	case !slices.Equal(previous, s.members):
 		lines = append(lines, "The list has changed, so copy "+memberEnvFile+" too, and a new member's whole folder.")
 	}
+
 	hasName := func(members []member, name string) bool {
 		return slices.ContainsFunc(members, func(m member) bool { return m.name == name })
 	}
@@ -159,6 +164,7 @@ func (s *setup) stepsAfterUpdate(previous []member) string {
 		// With the full list, it serves nothing until the others have answered.
 		lines = append(lines, "Restart "+previous[0].name+" only once they are running, so that it accepts them.")
 	}
+
 	var removed []string
 	for _, m := range previous {
 		if !hasName(s.members, m.name) {
@@ -166,6 +172,7 @@ func (s *setup) stepsAfterUpdate(previous []member) string {
 			removed = append(removed, m.name)
 		}
 	}
+
 	if len(changes) > 0 {
 		lines = append(lines, "Then change the running cluster:", "  . "+shellQuote(s.adminPath(clientEnvFile)))
 		lines = append(lines, changes...)

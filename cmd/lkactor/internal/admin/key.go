@@ -141,9 +141,13 @@ rejects the key once it has reloaded the file, even if no other key is left.`,
 		if _, err := os.Stat(path); err != nil {
 			return cli.Exitf(cli.ExitConfig, "--auth-file: %w", err)
 		}
+		var id string
+		if len(args) > 1 {
+			id = args[1]
+		}
 		var key authfile.Key
 		err := updateFile(path, func(old []byte) (updated []byte, err error) {
-			key, updated, err = authfile.DeleteKey(old, args[0], cmp.Or(args[1:]...))
+			key, updated, err = authfile.DeleteKey(old, args[0], id)
 			return updated, err
 		})
 		if err != nil {
@@ -179,28 +183,41 @@ func updateFile(path string, update func([]byte) ([]byte, error)) (err error) {
 	temp, err := os.OpenFile(path+".lock", os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("another command is updating the file; if not, delete %s.lock", path)
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 	defer func() {
 		if err != nil {
-			_, _ = temp.Close(), os.Remove(temp.Name())
+			_ = temp.Close()
+			_ = os.Remove(temp.Name())
 		}
 	}()
+
 	data, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if data, err = update(data); err != nil {
+	data, err = update(data)
+	if err != nil {
 		return err
 	}
+
 	if info, err := os.Stat(path); err == nil {
-		if err := cmp.Or(copyOwner(temp, info), temp.Chmod(info.Mode())); err != nil {
+		if err := copyOwner(temp, info); err != nil {
+			return err
+		}
+		if err := temp.Chmod(info.Mode()); err != nil {
 			return err
 		}
 	}
-	_, err = temp.Write(data)
-	if err := cmp.Or(err, temp.Sync(), temp.Close()); err != nil {
+	if _, err := temp.Write(data); err != nil {
+		return err
+	}
+	if err := temp.Sync(); err != nil {
+		return err
+	}
+	if err := temp.Close(); err != nil {
 		return err
 	}
 	return os.Rename(temp.Name(), path)

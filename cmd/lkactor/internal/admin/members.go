@@ -25,8 +25,9 @@ var (
 
 // A member is an entry of --members.
 type member struct {
-	name, host string
-	port       int // for other members; 0 until it is chosen
+	name string
+	host string
+	port int // for other members; 0 until it is chosen
 }
 
 func (m member) clientPort() int       { return m.port - clientPortOffset }
@@ -95,6 +96,7 @@ func parseMember(entry string) (member, error) {
 	if strings.EqualFold(name, adminFolder) {
 		return member{}, errors.New("the name admin is reserved for the admin's folder; choose another")
 	}
+
 	m := member{name: name, host: strings.Trim(address, "[]")}
 	if host, port, err := net.SplitHostPort(address); err == nil {
 		number, err := strconv.ParseUint(port, 10, 16)
@@ -104,6 +106,7 @@ func parseMember(entry string) (member, error) {
 		m.host = host
 		m.port = int(number)
 	}
+
 	ip := net.ParseIP(m.host)
 	wellFormed := ip != nil || hostPattern().MatchString(m.host)
 	if !wellFormed || ip.IsUnspecified() {

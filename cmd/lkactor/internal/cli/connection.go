@@ -22,8 +22,12 @@ const (
 
 // Connection holds the flags for reaching the service.
 type Connection struct {
-	server, ca, cert, key, apiKeyFile string
-	Timeout                           time.Duration
+	server     string
+	ca         string
+	cert       string
+	key        string
+	apiKeyFile string
+	Timeout    time.Duration
 }
 
 // AddFlags adds --server and the other connection flags to f.
@@ -49,7 +53,9 @@ func (c *Connection) config() (config client.Config, err error) {
 		key:        cmp.Or(c.key, os.Getenv("LKACTOR_KEY")),
 		apiKeyFile: cmp.Or(c.apiKeyFile, os.Getenv("LKACTOR_API_KEY_FILE")),
 	}
-	config.Endpoints = strings.Split(cmp.Or(c.server, os.Getenv("LKACTOR_SERVER"), DefaultServer), ",")
+
+	servers := cmp.Or(c.server, os.Getenv("LKACTOR_SERVER"), DefaultServer)
+	config.Endpoints = strings.Split(servers, ",")
 	for _, endpoint := range config.Endpoints {
 		loopback, err := IsLoopback("--server", endpoint)
 		if err != nil {
@@ -59,8 +65,11 @@ func (c *Connection) config() (config client.Config, err error) {
 			files.tls = new(tls.Config)
 		}
 	}
+
 	err = files.load(func(name string) bool { return name != "" })
-	config.TLS, config.APIKey, config.Reload = files.tls.Clone(), files.apiKey, files.reload
+	config.TLS = files.tls.Clone()
+	config.APIKey = files.apiKey
+	config.Reload = files.reload
 	return config, err
 }
 
@@ -78,8 +87,10 @@ func Reach[T any](
 		return nil, err
 	}
 	if IsTerminal(os.Stderr) {
-		notice := fmt.Sprintf("lkactor: trying to reach %s for up to %v", strings.Join(config.Endpoints, ","), c.Timeout)
-		defer time.AfterFunc(connectNoticeDelay, func() { PrintLine(os.Stderr, notice) }).Stop()
+		servers := strings.Join(config.Endpoints, ",")
+		notice := fmt.Sprintf("lkactor: trying to reach %s for up to %v", servers, c.Timeout)
+		timer := time.AfterFunc(connectNoticeDelay, func() { PrintLine(os.Stderr, notice) })
+		defer timer.Stop()
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
@@ -89,7 +100,10 @@ func Reach[T any](
 
 // credentialFiles holds the names of a client's credential files and their last valid contents.
 type credentialFiles struct {
-	ca, cert, key, apiKeyFile string
+	ca         string
+	cert       string
+	key        string
+	apiKeyFile string
 
 	tls    *tls.Config // nil for plaintext
 	apiKey string
@@ -97,27 +111,37 @@ type credentialFiles struct {
 
 // load reads the files for which selected returns true, and returns the first error. If a file is
 // unusable, its previous contents stay in use.
-func (f *credentialFiles) load(selected func(name string) bool) (firstErr error) {
-	ok := func(err error) bool {
-		firstErr = cmp.Or(firstErr, err)
-		return err == nil
-	}
+func (f *credentialFiles) load(selected func(name string) bool) error {
+	var errs []error
 	if selected(f.ca) {
-		if pool, err := loadCA("--ca", f.ca); ok(err) {
+		pool, err := loadCA("--ca", f.ca)
+		if err != nil {
+			errs = append(errs, err)
+		} else {
 			f.tls.RootCAs = pool
 		}
 	}
 	if selected(f.cert) && (f.key == "" || selected(f.key)) {
-		if pair, err := loadKeyPair("--cert and --key", f.cert, f.key); ok(err) {
+		pair, err := loadKeyPair("--cert and --key", f.cert, f.key)
+		if err != nil {
+			errs = append(errs, err)
+		} else {
 			f.tls.Certificates = pair
 		}
 	}
 	if selected(f.apiKeyFile) {
-		if key, err := loadAPIKey(f.apiKeyFile); ok(err) {
+		key, err := loadAPIKey(f.apiKeyFile)
+		if err != nil {
+			errs = append(errs, err)
+		} else {
 			f.apiKey = key
 		}
 	}
-	return firstErr
+
+	if len(errs) > 0 {
+		return errs[0]
+	}
+	return nil
 }
 
 // reload implements client.Config.Reload. It skips pipes, which can be read only once, and ignores

@@ -67,6 +67,7 @@ func (t Table[T]) Print(r *Reporter, items []T) error {
 		PrintLine(r.Cmd.ErrOrStderr(), t.Empty)
 		return nil
 	}
+
 	rows := [][]string{t.Header}
 	for _, item := range items {
 		rows = append(rows, t.Rows(item)...)
@@ -94,11 +95,13 @@ func align(rows [][]string) string {
 			}
 		}
 	}
+
 	var out strings.Builder
 	for _, row := range rows {
 		last := len(row) - 1
 		for i, text := range row[:last] {
-			out.WriteString(text + strings.Repeat(" ", 2+max(0, widths[i]-displayWidth(text))))
+			padding := max(0, widths[i]-displayWidth(text))
+			out.WriteString(text + strings.Repeat(" ", padding+2))
 		}
 		out.WriteString(row[last] + "\n")
 	}
@@ -139,16 +142,19 @@ func WriteJSON(stdout io.Writer, value any) error {
 		value = APIJSON{m}
 	}
 	text, err := json.Marshal(value, json.Deterministic(true), jsontext.AllowInvalidUTF8(true))
-	if err == nil {
-		_, err = stdout.Write(append(escape.JSON(nil, text), '\n'))
+	if err != nil {
+		return err
 	}
+	line := append(escape.JSON(nil, text), '\n')
+	_, err = stdout.Write(line)
 	return err
 }
 
 // ShortDuration formats d with its two largest units, as in 45s, 3m10s, 2h5m or 3d4h.
 func ShortDuration(d time.Duration) string {
 	const day = 24 * time.Hour
-	switch d = max(d, 0).Round(time.Second); {
+	d = max(d, 0).Round(time.Second)
+	switch {
 	case d < time.Hour:
 		return d.String()
 	case d < day:

@@ -8,11 +8,16 @@ import (
 
 func TestShortDuration(t *testing.T) {
 	for text, want := range map[string]string{
-		"-1s": "0s", "1.4s": "1s", "190s": "3m10s", "59m59.6s": "1h0m", "2h5m30s": "2h5m", "76h30m": "3d4h",
+		"-1s":      "0s",
+		"1.4s":     "1s",
+		"190s":     "3m10s",
+		"59m59.6s": "1h0m",
+		"2h5m30s":  "2h5m",
+		"76h30m":   "3d4h",
 	} {
 		d, _ := time.ParseDuration(text)
 		if got := ShortDuration(d); got != want {
-			t.Errorf("shortDuration(%s) = %s, want %s", text, got, want)
+			t.Errorf("ShortDuration(%s) = %s, want %s", text, got, want)
 		}
 	}
 }

@@ -29,12 +29,14 @@ Ctrl-C, so that you can explore the console.`,
 }
 
 func runDemo(cmd *cobra.Command) error {
-	ctx, out := cmd.Context(), cmd.OutOrStdout()
+	ctx := cmd.Context()
+	out := cmd.OutOrStdout()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
 	}
 	defer listener.Close()
+
 	system := cli.NewActorSystem()
 	defer system.Shutdown()
 	engine, err := actors.Start(system, actors.Config{})
@@ -42,9 +44,12 @@ func runDemo(cmd *cobra.Command) error {
 		return err
 	}
 	defer func() { _ = engine.Stop(context.Background()) }()
-	srv, address := server.New(engine, server.Config{}), listener.Addr().String()
+
+	srv := server.New(engine, server.Config{})
+	address := listener.Addr().String()
 	defer srv.Close()
 	go func() { _ = srv.Serve(listener) }()
+
 	c, err := client.Dial(ctx, client.Config{Endpoints: []string{address}})
 	if err != nil {
 		return cli.ServiceError(err)

@@ -3,7 +3,6 @@
 package demo
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,12 +35,12 @@ type Fleet struct {
 // New returns a fleet that writes its narration to out. Its jobs use c, except for the one that
 // freezes, which sends its requests through direct. Closing c ends their sessions.
 func New(c *client.Client, direct client.Transport, out io.Writer) *Fleet {
-	return &Fleet{c, direct, log.New(out, "", 0)}
+	return &Fleet{client: c, direct: direct, out: log.New(out, "", 0)}
 }
 
 // Play plays four scenes, which take about 15 s.
 func (f *Fleet) Play(ctx context.Context) error {
-	for i, scene := range []struct {
+	scenes := []struct {
 		title string
 		play  func(context.Context) error
 	}{
@@ -49,7 +48,8 @@ func (f *Fleet) Play(ctx context.Context) error {
 		{"A frozen job: its lease expires, and its late write is rejected.", f.frozenJob},
 		{"A deadlock: the younger job is aborted, and the older one finishes.", f.deadlock},
 		{"A semaphore: four jobs share two GPUs.", f.semaphore},
-	} {
+	}
+	for i, scene := range scenes {
 		f.out.Printf("\n%d. %s", i+1, scene.title)
 		if err := scene.play(ctx); err != nil {
 			return err
@@ -128,16 +128,24 @@ func (f *Fleet) frozenJob(ctx context.Context) error {
 	if err := sleep(ctx, beat); err != nil {
 		return err
 	}
+
 	link.frozen.Store(false)
-	if err := frozen.Write(ctx, lock, "total", "17", stale.Token()); !errors.Is(err, client.ErrStaleToken) {
-		return cmp.Or(err, errors.New("the late write was accepted"))
+	err = frozen.Write(ctx, lock, "total", "17", stale.Token())
+	if err == nil {
+		return errors.New("the late write was accepted")
+	}
+	if !errors.Is(err, client.ErrStaleToken) {
+		return err
 	}
 	a.say("wakes up and writes with token %d: rejected as stale", stale.Token())
 	return sleep(ctx, beat)
 }
 
 func (f *Fleet) deadlock(ctx context.Context) error {
-	jobs := []struct{ name, first, second string }{{"billing", "accounts", "ledger"}, {"payroll", "ledger", "accounts"}}
+	jobs := []struct{ name, first, second string }{
+		{"billing", "accounts", "ledger"},
+		{"payroll", "ledger", "accounts"},
+	}
 	var holding sync.WaitGroup
 	holding.Add(len(jobs))
 	return together(ctx, len(jobs), func(ctx context.Context, i int) error {
@@ -148,14 +156,22 @@ func (f *Fleet) deadlock(ctx context.Context) error {
 		}
 		holding.Done()
 		holding.Wait()
-		if err := cmp.Or(err, sleep(ctx, time.Duration(i)*beat*2/3)); err != nil {
+		if err != nil {
 			return err
 		}
-		if _, err = j.acquire(ctx, jobs[i-1].second); errors.Is(err, client.ErrDeadlock) {
+
+		if err := sleep(ctx, time.Duration(i)*beat*2/3); err != nil {
+			return err
+		}
+		_, err = j.acquire(ctx, jobs[i-1].second)
+		if errors.Is(err, client.ErrDeadlock) {
 			j.say("is the deadlock victim, and releases %s", jobs[i-1].first)
 			return nil
 		}
-		return cmp.Or(err, sleep(ctx, beat))
+		if err != nil {
+			return err
+		}
+		return sleep(ctx, beat)
 	})
 }
 
@@ -190,9 +206,10 @@ type job struct {
 }
 
 func (f *Fleet) start(ctx context.Context, c *client.Client, name string, opts ...client.SessionOption) (*job, error) {
-	host := client.Metadata(map[string]string{pb.MetadataHost: fmt.Sprintf("worker-%d", 1+rand.N(4))})
-	s, err := c.NewSession(ctx, name, append(opts, host)...)
-	return &job{s, name, f.out}, err
+	host := fmt.Sprintf("worker-%d", 1+rand.N(4))
+	metadata := client.Metadata(map[string]string{pb.MetadataHost: host})
+	s, err := c.NewSession(ctx, name, append(opts, metadata)...)
+	return &job{Session: s, name: name, out: f.out}, err
 }
 
 func (j *job) say(format string, args ...any) {
@@ -200,9 +217,10 @@ func (j *job) say(format string, args ...any) {
 }
 
 func (j *job) acquire(ctx context.Context, lock string, opts ...client.Option) (*client.Lease, error) {
-	l, err := j.Acquire(ctx, lock, append(opts, client.OnQueued(func(_ string, r *pb.AcquireResponse) {
+	onQueued := client.OnQueued(func(_ string, r *pb.AcquireResponse) {
 		j.say("waits for %s at position %d", lock, r.Position)
-	}))...)
+	})
+	l, err := j.Acquire(ctx, lock, append(opts, onQueued)...)
 	if err != nil {
 		return nil, err
 	}

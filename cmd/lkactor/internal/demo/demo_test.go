@@ -3,20 +3,17 @@ package demo
 import (
 	"context"
 	"io"
-	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/asynkron/protoactor-go/actor"
-
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
 
 func TestIdleJobsLeaveTheFrozenJobsLockAlone(t *testing.T) {
-	quiet := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
-	system := actor.NewActorSystem(actor.WithLoggerFactory(quiet))
+	system := cli.NewActorSystem()
 	defer system.Shutdown()
 	synctest.Test(t, func(t *testing.T) {
 		engine, err := actors.Start(system, actors.Config{})

@@ -22,7 +22,8 @@ const (
 // Terminal formats a name that stands alone, such as a table cell. It is like [Quoted], but omits
 // the quotes if the name is short and consists of letters, digits and common punctuation.
 func Terminal(name string) string {
-	if name == "" || strings.TrimFunc(name, isPlain) != "" || utf8.RuneCountInString(name) > maxRunes {
+	allPlain := strings.TrimFunc(name, isPlain) == ""
+	if name == "" || !allPlain || utf8.RuneCountInString(name) > maxRunes {
 		return Quoted(name)
 	}
 	return name
@@ -97,7 +98,10 @@ func Message(text string) string {
 	var b strings.Builder
 	for len(text) > 0 {
 		r, size := utf8.DecodeRuneInString(text)
-		if char := text[:size]; r != '\n' && Hidden(r) || r == utf8.RuneError && size == 1 {
+		char := text[:size]
+		invalid := r == utf8.RuneError && size == 1
+		hidden := r != '\n' && Hidden(r)
+		if invalid || hidden {
 			quoted := quote(char)
 			b.WriteString(quoted[1 : len(quoted)-1])
 		} else {
@@ -110,8 +114,10 @@ func Message(text string) string {
 
 // isPlain reports whether r may appear in an unquoted name.
 func isPlain(r rune) bool {
-	return r != utf8.RuneError && !Hidden(r) &&
-		(unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("-_./:@#+=~%{}", r))
+	if r == utf8.RuneError || Hidden(r) {
+		return false
+	}
+	return unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("-_./:@#+=~%{}", r)
 }
 
 // JSON appends JSON text to buf, escaping hidden characters. The result represents the same value
@@ -119,13 +125,16 @@ func isPlain(r rune) bool {
 func JSON(buf, text []byte) []byte {
 	for len(text) > 0 {
 		r, size := utf8.DecodeRune(text)
-		if r == utf8.RuneError && size == 1 {
+		// JSON already escapes the ASCII control characters, except for white space and DEL.
+		safeASCII := r < utf8.RuneSelf && r != '\x7f'
+		switch {
+		case r == utf8.RuneError && size == 1:
 			buf = append(buf, `\ufffd`...) // invalid UTF-8
-		} else if r < utf8.RuneSelf && r != '\x7f' || !Hidden(r) {
+		case safeASCII || !Hidden(r):
 			buf = append(buf, text[:size]...)
-		} else if r < 1<<16 {
+		case r < 1<<16:
 			buf = fmt.Appendf(buf, `\u%04x`, r)
-		} else {
+		default:
 			high, low := utf16.EncodeRune(r)
 			buf = fmt.Appendf(buf, `\u%04x\u%04x`, high, low)
 		}

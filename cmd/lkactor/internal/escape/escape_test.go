@@ -24,7 +24,10 @@ var names = []string{
 func checkVisible(t *testing.T, name, text string) {
 	t.Helper()
 	for _, r := range text {
-		if r == unicode.ReplacementChar || r != ' ' && !unicode.IsGraphic(r) || unicode.Is(unicode.Zs, r) && r != ' ' {
+		if r == ' ' {
+			continue
+		}
+		if r == unicode.ReplacementChar || !unicode.IsGraphic(r) || unicode.Is(unicode.Zs, r) {
 			t.Errorf("Terminal(%.30q) contains %U", name, r)
 			return
 		}
@@ -68,7 +71,10 @@ func TestJSONPreservesValue(t *testing.T) {
 		}
 		escaped := JSON(nil, text)
 		var a, b string
-		if json.Unmarshal(text, &a) != nil || json.Unmarshal(escaped, &b) != nil || a != b {
+		if err := json.Unmarshal(text, &a); err != nil {
+			t.Fatal(err)
+		}
+		if err := json.Unmarshal(escaped, &b); err != nil || a != b {
 			t.Errorf("JSON changed %.30q to %.30q", a, b)
 		}
 		for _, r := range string(escaped) {

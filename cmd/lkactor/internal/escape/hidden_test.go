@@ -11,9 +11,9 @@ import (
 // ignorable lists ranges of invisible characters: Unicode 16's default-ignorable code points,
 // followed by some blanks and spaces.
 var ignorable = [][2]rune{
-	{0xad, 0xad}, {0x34f, 0x34f}, {0x61c, 0x61c}, {0x115f, 0x1160}, {0x17b4, 0x17b5}, {0x180b, 0x180f}, {0x200b, 0x200f},
-	{0x202a, 0x202e}, {0x2060, 0x206f}, {0x3164, 0x3164}, {0xfe00, 0xfe0f}, {0xfeff, 0xfeff}, {0xffa0, 0xffa0},
-	{0xfff0, 0xfff8}, {0x1bca0, 0x1bca3}, {0x1d173, 0x1d17a}, {0xe0000, 0xe0fff},
+	{0xad, 0xad}, {0x34f, 0x34f}, {0x61c, 0x61c}, {0x115f, 0x1160}, {0x17b4, 0x17b5}, {0x180b, 0x180f},
+	{0x200b, 0x200f}, {0x202a, 0x202e}, {0x2060, 0x206f}, {0x3164, 0x3164}, {0xfe00, 0xfe0f}, {0xfeff, 0xfeff},
+	{0xffa0, 0xffa0}, {0xfff0, 0xfff8}, {0x1bca0, 0x1bca3}, {0x1d173, 0x1d17a}, {0xe0000, 0xe0fff},
 	{0x2800, 0x2800}, {0x16fe4, 0x16fe4}, {0x1d159, 0x1d159}, {0xa0, 0xa0}, {0x3000, 0x3000}, {0x2028, 0x2029},
 }
 
@@ -26,7 +26,8 @@ func TestHiddenCharactersAreEscaped(t *testing.T) {
 			}
 			for _, name := range []string{string(r), "a" + string(r) + "b", strings.Repeat("x", 60) + string(r)} {
 				for kind, text := range map[string]string{
-					"Terminal": Terminal(name), "Quoted": Quoted(name),
+					"Terminal": Terminal(name),
+					"Quoted":   Quoted(name),
 				} {
 					if strings.ContainsRune(text, r) {
 						t.Errorf("%s(%+q) contains %U", kind, name, r)
@@ -37,7 +38,9 @@ func TestHiddenCharactersAreEscaped(t *testing.T) {
 				}
 				text, _ := json.Marshal(name)
 				var decoded string
-				if visible := JSON(nil, text); strings.ContainsRune(string(visible), r) || json.Unmarshal(visible, &decoded) != nil || decoded != name {
+				visible := JSON(nil, text)
+				err := json.Unmarshal(visible, &decoded)
+				if err != nil || decoded != name || strings.ContainsRune(string(visible), r) {
 					t.Errorf("JSON(%+q) = %s, want the same string, escaped", name, visible)
 				}
 			}

@@ -28,7 +28,8 @@ func TestWriter(t *testing.T) {
 		}
 	}
 	var out bytes.Buffer
-	if _, _ = NewWriter(&out).Write([]byte("a\xffb\x80\xe2(")); out.String() != `a\ufffdb\ufffd\ufffd(` {
+	_, _ = NewWriter(&out).Write([]byte("a\xffb\x80\xe2("))
+	if out.String() != `a\ufffdb\ufffd\ufffd(` {
 		t.Errorf("invalid UTF-8 was written as %q", out.String())
 	}
 	if _, err := NewWriter(fullDisk{}).Write(text); !errors.Is(err, errFull) {
