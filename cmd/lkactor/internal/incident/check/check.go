@@ -55,9 +55,11 @@ func Run(ctx context.Context, logs []*trace.Log, opts Options) (*Report, error) 
 		return nil, ErrSeveralLogs
 	}
 	for _, log := range logs {
-		switch {
-		case opts.Results == nil && !log.IsPlain() && !log.IsHistory():
+		isOwnLog := opts.Results != nil || log.IsPlain() || log.IsHistory()
+		if !isOwnLog {
 			continue
+		}
+		switch {
 		case len(logs) > 1:
 			return nil, ErrSeveralLogs
 		case log.IsHistory() && opts.Results != nil:
@@ -78,14 +80,18 @@ func Run(ctx context.Context, logs []*trace.Log, opts Options) (*Report, error) 
 			}
 			return checkWatch(ctx, log.Name, in)
 		}
+
 		r := &reader{name: log.Name, times: newTimeParser(opts), mapping: opts.Mapping}
 		p.sources[log.Name] = sourceOf(log.Name)
-		p.severalSources = p.severalSources || p.sources[log.Name] != p.sources[logs[0].Name]
+		if p.sources[log.Name] != p.sources[logs[0].Name] {
+			p.severalSources = true
+		}
 		before := len(p.events)
 		if err := r.read(ctx, in, p.add); err != nil {
 			return nil, err
 		}
 		p.report.Lines += r.lines
+
 		if r.truncated || len(p.events) >= maxEvents {
 			p.report.doubt(Truncated, "", fmt.Sprintf(
 				"Only the first %d events were checked. Split the log by time or by lock.", maxEvents))

@@ -147,14 +147,16 @@ func TestDocumentedMappings(t *testing.T) {
 		opts := documentedOptions(t, program+".log")
 		lines := slices.Collect(strings.Lines(string(text)))
 		slices.Reverse(lines)
-		for variant, log := range map[string]string{"oldest first": string(text), "newest first": strings.Join(lines, "")} {
+		variants := map[string]string{"oldest first": string(text), "newest first": strings.Join(lines, "")}
+		for variant, log := range variants {
 			r, err := run(t, opts, file{"log", log})
 			if err != nil {
 				t.Fatal(err)
 			}
 			clean := kind == "" && r.Verdict == NoneFound && len(r.Locks) == 1
 			faulty := len(r.Problems) == 1 && r.Problems[0].Kind == kind && r.Problems[0].Count == 1
-			if !clean && !faulty || len(r.Doubts) > 0 {
+			asExpected := clean || faulty
+			if !asExpected || len(r.Doubts) > 0 {
 				t.Errorf("%s, %s: want %q, got\n%s", name, variant, kind, r)
 			}
 		}
@@ -174,7 +176,8 @@ func TestExampleMappingFitsItsLines(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := "Events: 1 granted, 1 released\nLocks:  payout\nOwners: worker-1\n"; !strings.HasPrefix(r.String(), want) {
+	const want = "Events: 1 granted, 1 released\nLocks:  payout\nOwners: worker-1\n"
+	if !strings.HasPrefix(r.String(), want) {
 		t.Errorf("got\n%s", r)
 	}
 }
@@ -228,7 +231,8 @@ func TestMappingSources(t *testing.T) {
 	} {
 		m := mustMap(t, strings.Fields(test.specs))
 		e := &entry{Line: Line{File: "app.log.2.gz", Text: test.line}, reader: &reader{times: newTimeParser(Options{})}}
-		if e.parse(); m.get(e, "lock") != test.want {
+		e.parse()
+		if m.get(e, "lock") != test.want {
 			t.Errorf("%s: got %q, want %q", test.specs, m.get(e, "lock"), test.want)
 		}
 	}
@@ -272,23 +276,28 @@ var formats = []string{
 // randomLog returns the lines of a log in which jobs take turns on a few locks. If faulty is set,
 // one release comes after the next grant, and proof holds the indexes of the lines that show this.
 func randomLog(rng *rand.Rand, faulty bool) (lines []string, proof []int) {
-	format, now := formats[rng.IntN(len(formats))], time.Date(2027, 3, 4, 1, 0, 0, 0, time.UTC)
+	format := formats[rng.IntN(len(formats))]
+	now := time.Date(2027, 3, 4, 1, 0, 0, 0, time.UTC)
 	log := func(owner int, verb string, lock int) int {
 		now = now.Add(time.Duration(1500+rng.IntN(3000)) * time.Millisecond)
 		lines = append(lines, fmt.Sprintf(format, now.Format(time.RFC3339Nano),
 			fmt.Sprint("job-", owner), verb, fmt.Sprint("db/", lock)))
 		return len(lines) - 1
 	}
+
 	const turns = 12
 	fault := rng.IntN(turns)
 	for turn := range turns {
-		owner, lock := turn%5, rng.IntN(3)
+		owner := turn % 5
+		lock := rng.IntN(3)
 		grant := log(owner, "granted", lock)
 		if rng.IntN(3) == 0 {
 			log(owner, "renewed", lock)
 		}
 		if faulty && turn == fault {
-			proof = []int{grant, log(owner+1, "granted", lock), log(owner, "released", lock)}
+			nextGrant := log(owner+1, "granted", lock)
+			lateRelease := log(owner, "released", lock)
+			proof = []int{grant, nextGrant, lateRelease}
 			owner++
 		}
 		log(owner, "released", lock)
@@ -298,7 +307,8 @@ func randomLog(rng *rand.Rand, faulty bool) (lines []string, proof []int) {
 
 func TestRandomLogs(t *testing.T) {
 	for seed := range uint64(300) {
-		faulty, want := seed%2 == 0, NoneFound
+		faulty := seed%2 == 0
+		want := NoneFound
 		if faulty {
 			want = ProblemsFound
 		}
@@ -321,6 +331,7 @@ func TestMisreadLinesFailSafe(t *testing.T) {
 		if r := mustRun(t, strings.Join(lines, "\n")); r.Verdict == NoneFound {
 			t.Fatalf("seed %d: all-clear for\n%s", seed, strings.Join(lines, "\n"))
 		}
+
 		lines, _ = randomLog(rng, false)
 		i = rng.IntN(len(lines))
 		lines = slices.Delete(lines, i, i+1)
@@ -331,7 +342,8 @@ func TestMisreadLinesFailSafe(t *testing.T) {
 }
 
 func TestOtherLinesAreNotKept(t *testing.T) {
-	p, r := newParser(Options{}), &reader{times: newTimeParser(Options{})}
+	p := newParser(Options{})
+	r := &reader{times: newTimeParser(Options{})}
 	log := strings.Repeat("01:00:00 GET /index.html 200\n", 5*orderSample) + "01:00:01 event=granted\n"
 	if err := r.read(t.Context(), strings.NewReader(log), p.add); err != nil {
 		t.Fatal(err)
@@ -374,7 +386,11 @@ func FuzzRun(f *testing.F) {
 	f.Add(`{"event":"granted","a":[1,{"owner":"\u001b"}],"ok":false}`)
 	f.Fuzz(func(t *testing.T, text string) {
 		r, err := run(t, Options{}, file{"log", text})
-		if err == nil && strings.ContainsFunc(strings.ReplaceAll(r.String(), "\n", ""), escape.Hidden) {
+		if err != nil {
+			return
+		}
+		oneLine := strings.ReplaceAll(r.String(), "\n", "")
+		if strings.ContainsFunc(oneLine, escape.Hidden) {
 			t.Errorf("unprintable report: %q", r)
 		}
 	})

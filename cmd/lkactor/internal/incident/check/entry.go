@@ -53,6 +53,7 @@ func (e *entry) parse() {
 	} else {
 		text = e.addText(e.Text)
 	}
+
 	e.stamp = r.times.find(r.mapping.fact(e, "time"))
 	if e.form == noTimestamp && !r.mapping.has("time") {
 		e.findTime(text)
@@ -65,7 +66,10 @@ func (e *entry) parse() {
 // findTime sets the entry's time from the text outside the fields, or else from a field. A second
 // timestamp can add precision. If it disagrees with the first, the entry is marked as ambiguous.
 func (e *entry) findTime(text string) {
-	const tolerance, day = 2 * time.Second, 24 * time.Hour
+	const (
+		tolerance = 2 * time.Second
+		day       = 24 * time.Hour
+	)
 	mapping := e.reader.mapping
 	expires := mapping.fact(e, "expires")
 	consider := func(text string) {
@@ -73,11 +77,19 @@ func (e *entry) findTime(text string) {
 			text = strings.Replace(text, expires, "", 1)
 		}
 		s := e.reader.times.find(text)
-		switch offset := (s.time.Sub(s.time.Truncate(day)) - e.time.Sub(e.time.Truncate(day))).Abs(); {
-		case s.form == noTimestamp:
-		case e.form != noTimestamp && (offset > tolerance || s.form == e.form && s.time.Sub(e.time).Abs() > tolerance):
+		if s.form == noTimestamp {
+			return
+		}
+
+		timeOfDay := func(t time.Time) time.Duration { return t.Sub(t.Truncate(day)) }
+		sameForm := s.form == e.form
+		clockDiffers := (timeOfDay(s.time) - timeOfDay(e.time)).Abs() > tolerance
+		dateDiffers := sameForm && s.time.Sub(e.time).Abs() > tolerance
+		mayAddFraction := sameForm && e.time.Nanosecond() == 0
+		switch {
+		case e.form != noTimestamp && (clockDiffers || dateDiffers):
 			e.ambiguous = true
-		case s.form > e.form || s.form == e.form && e.time.Nanosecond() == 0:
+		case s.form > e.form || mayAddFraction:
 			e.stamp = s
 		}
 	}
@@ -116,17 +128,25 @@ var lenientJSON = json.JoinOptions(jsontext.AllowDuplicateNames(true), jsontext.
 // addJSON adds the values in text to the fields, with prefix before their paths.
 func (e *entry) addJSON(prefix, text string) {
 	d := jsontext.NewDecoder(strings.NewReader(text), lenientJSON)
-	for token, err := d.ReadToken(); err == nil; token, err = d.ReadToken() {
+	for {
+		token, err := d.ReadToken()
+		if err != nil {
+			return
+		}
 		container, length := d.StackIndex(d.StackDepth())
 		isName := container == '{' && length%2 == 1
-		if !isName && strings.ContainsRune(`"0tf`, rune(token.Kind())) {
-			value := token.String()
-			path := prefix + strings.Join(slices.Collect(d.StackPointer().Tokens()), ".")
-			e.addField(path, value)
-			// Docker wraps each line of a program in a JSON string.
-			if prefix == "" && strings.HasPrefix(value, `{"`) && jsontext.Value(value).IsValid(lenientJSON) {
-				e.addJSON(path+".", value)
-			}
+		isScalar := strings.ContainsRune(`"0tf`, rune(token.Kind())) // a string, number, true or false
+		if isName || !isScalar {
+			continue
+		}
+
+		value := token.String()
+		names := slices.Collect(d.StackPointer().Tokens())
+		path := prefix + strings.Join(names, ".")
+		e.addField(path, value)
+		// Docker wraps each line of a program in a JSON string.
+		if prefix == "" && strings.HasPrefix(value, `{"`) && jsontext.Value(value).IsValid(lenientJSON) {
+			e.addJSON(path+".", value)
 		}
 	}
 }
@@ -155,9 +175,9 @@ func (e *entry) field(path string) string {
 
 // columns splits the entry at its most frequent delimiter.
 func (e *entry) columns() []string {
-	return splitColumns(e.Text, slices.MaxFunc(delimiters, func(a, b rune) int {
-		return cmp.Compare(strings.Count(e.Text, string(a)), strings.Count(e.Text, string(b)))
-	}))
+	count := func(delimiter rune) int { return strings.Count(e.Text, string(delimiter)) }
+	mostFrequent := slices.MaxFunc(delimiters, func(a, b rune) int { return cmp.Compare(count(a), count(b)) })
+	return splitColumns(e.Text, mostFrequent)
 }
 
 // A table describes the columns of a CSV file.
@@ -180,7 +200,9 @@ func parseHeader(line string) *table {
 
 func splitColumns(line string, delimiter rune) []string {
 	r := csv.NewReader(strings.NewReader(line))
-	r.Comma, r.LazyQuotes, r.TrimLeadingSpace = delimiter, true, delimiter != '\t'
+	r.Comma = delimiter
+	r.LazyQuotes = true
+	r.TrimLeadingSpace = delimiter != '\t'
 	columns, _ := r.Read() // with LazyQuotes, any line is valid
 	return columns
 }

@@ -1,7 +1,6 @@
 package check
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -31,28 +30,32 @@ type hold struct {
 	depth   int // grants minus releases; a reentrant lock can exceed 1
 }
 
-func (l *hold) hasGrant() bool {
-	return l.start.kind == granted || l.start.kind == tried
+func (h *hold) hasGrant() bool {
+	return h.start.kind == granted || h.start.kind == tried
 }
 
-func (l *hold) expiredAt(t time.Time) bool { return !l.expires.IsZero() && !t.Before(l.expires) }
+func (h *hold) expiredAt(t time.Time) bool { return !h.expires.IsZero() && !t.Before(h.expires) }
+
+func (h *hold) length() time.Duration { return h.last.time.Sub(h.start.time) }
 
 // lockState is what is known about one lock.
 type lockState struct {
 	leases map[string]*hold // each owner's latest
 	latest *hold
 
-	topGrant, topWrite *event         // those with the highest tokens
-	tokens             map[int64]bool // all that have been granted
-	lastRefusal        *event
-	inferred           bool // grants are inferred from attempts
-	hasOrphans         bool // an event belongs to no grant, so owners may be misidentified
+	topGrant    *event         // the grant with the highest token
+	topWrite    *event         // the write with the highest token
+	tokens      map[int64]bool // all that have been granted
+	lastRefusal *event
+	inferred    bool // grants are inferred from attempts
+	hasOrphans  bool // an event belongs to no grant, so owners may be misidentified
 }
 
 // allowsNoOwner reports whether e may omit its owner. In a server's log of attempts, a release or a
 // renewal affects the current holder. l may be nil.
 func (l *lockState) allowsNoOwner(e *event) bool {
-	return l != nil && l.inferred && (e.kind == released || e.kind == renewed)
+	affectsHolder := e.kind == released || e.kind == renewed
+	return affectsHolder && l != nil && l.inferred
 }
 
 // An analysis finds faults in a sequence of events.
@@ -93,6 +96,34 @@ func (p *parser) analyze() *Report {
 // sortEvents puts the events in time order. If their timestamps are not comparable, it keeps the
 // order of the lines and treats the events as a second apart.
 func (a *analysis) sortEvents() {
+	ordered := a.checkTimestamps()
+	if ordered {
+		slices.SortStableFunc(a.events, func(x, y *event) int { return x.time.Compare(y.time) })
+	}
+
+	started := make(map[string]bool) // by source
+	for i, e := range a.events {
+		e.seq = i
+		source := a.sources[e.File]
+		startsSource := i > 0 && !started[source]
+		started[source] = true
+		if !ordered {
+			e.time = time.Unix(int64(i), 0)
+			e.ttl = 0
+			a.resolution = time.Second
+		} else if startsSource && e.zone == "" && e.time.Sub(a.events[i-1].time) > maxPause {
+			a.report.doubt(AmbiguousTime, "", "One file starts long after the others, so its time zone may "+
+				"differ. If it does not, confirm the zone with --zone.", a.events[i-1].Line, e.Line)
+		}
+	}
+
+	cannotMerge := !ordered && len(a.sources) > 1
+	a.unordered = cannotMerge || a.report.hasDoubt(AmbiguousTime)
+}
+
+// checkTimestamps reports whether the timestamps of the events are comparable. It also sets
+// a.resolution and records any doubts about the timestamps.
+func (a *analysis) checkTimestamps() bool {
 	var first, previous *event
 	seen := make(map[[2]string]bool) // by file and owner
 	ordered := true
@@ -101,54 +132,50 @@ func (a *analysis) sortEvents() {
 		if e.kind == deadlocked || e.kind == queued || e.kind == refused {
 			continue
 		}
-		if first = cmp.Or(first, e); e.form == noTimestamp || e.form != first.form {
+		if first == nil {
+			first = e
+		}
+
+		if e.form == noTimestamp || e.form != first.form {
 			ordered = false
 			a.report.doubt(NoTimestamps, "", "Timestamps are missing or differ in form, so only the order of "+
 				"the lines was used. That can show a fault, but not rule one out. Add timestamps to the log, or "+
 				"see --time and --map time=SOURCE.", e.Line)
 		}
 		if ordered && e.zone != first.zone {
-			a.report.doubt(AmbiguousTime, "", "These timestamps may be in different zones. See --zone.", first.Line, e.Line)
+			a.report.doubt(AmbiguousTime, "", "These timestamps may be in different zones. See --zone.",
+				first.Line, e.Line)
 		} else if ordered && e.time.Sub(first.time).Abs() > maxSpan[e.form] {
-			a.report.doubt(AmbiguousTime, "", "Without full dates, the order of these lines is unknown.", first.Line, e.Line)
+			a.report.doubt(AmbiguousTime, "", "Without full dates, the order of these lines is unknown.",
+				first.Line, e.Line)
 		}
 		if e.time.Nanosecond() != 0 {
 			a.resolution = 0
 		}
+
 		// Time also goes backward where two logs were concatenated. To allow for that, report a
 		// jump only if the owner has already appeared in this file.
 		key := [2]string{e.File, e.owner}
-		if ordered && seen[key] && previous.File == e.File && previous.time.Sub(e.time) > a.skew() {
+		continuesLog := seen[key] && previous.File == e.File
+		if ordered && continuesLog && previous.time.Sub(e.time) > a.skew() {
 			a.report.doubt(ClockSkew, "", "The order of the lines contradicts their timestamps, which were "+
 				"trusted. A clock may be wrong or have jumped.", previous.Line, e.Line)
 		}
-		seen[key], previous = true, e
+		seen[key] = true
+		previous = e
 	}
-	if ordered {
-		slices.SortStableFunc(a.events, func(x, y *event) int { return x.time.Compare(y.time) })
-	}
-	started := make(map[string]bool) // by source
-	for i, e := range a.events {
-		if e.seq = i; !ordered {
-			e.time, e.ttl, a.resolution = time.Unix(int64(i), 0), 0, time.Second
-		} else if i > 0 && !started[a.sources[e.File]] && e.zone == "" && e.time.Sub(a.events[i-1].time) > maxPause {
-			a.report.doubt(AmbiguousTime, "", "One file starts long after the others, so its time zone may "+
-				"differ. If it does not, confirm the zone with --zone.", a.events[i-1].Line, e.Line)
-		}
-		started[a.sources[e.File]] = true
-	}
-	a.unordered = !ordered && len(a.sources) > 1 || a.report.hasDoubt(AmbiguousTime)
+	return ordered
 }
 
 // identify completes the clock of e, and reports whether e has the facts that it needs.
 func (a *analysis) identify(e *event) bool {
-	if a.severalSources {
-		e.clock = cmp.Or(e.clock, a.sources[e.File])
+	if a.severalSources && e.clock == "" {
+		e.clock = a.sources[e.File]
 	}
 	missing := ""
 	if e.lock == "" {
 		missing = "lock"
-	} else if l := a.locks[e.lock]; e.owner == "" && e.kind != wrote && !l.allowsNoOwner(e) {
+	} else if e.owner == "" && e.kind != wrote && !a.locks[e.lock].allowsNoOwner(e) {
 		missing = "owner"
 	}
 	if missing != "" && e.kind != refused && e.kind != queued {
@@ -159,7 +186,8 @@ func (a *analysis) identify(e *event) bool {
 
 func (a *analysis) apply(e *event) {
 	usable := a.identify(e)
-	if a.report.count(string(e.kind), e.lock, e.owner); !usable {
+	a.report.count(string(e.kind), e.lock, e.owner)
+	if !usable {
 		return
 	}
 	l := a.locks[e.lock]
@@ -173,8 +201,10 @@ func (a *analysis) apply(e *event) {
 			a.waiting[e.owner] = e
 		}
 	case refused:
-		w, other := a.waiting[e.owner], a.locks[a.lastLock[e.owner]]
-		if w != nil && e.time.Sub(w.time) >= minDeadlock && other != nil && other.leases[e.owner].depth > 0 {
+		w := a.waiting[e.owner]
+		other := a.locks[a.lastLock[e.owner]]
+		waitedLong := w != nil && e.time.Sub(w.time) >= minDeadlock
+		if waitedLong && other != nil && other.leases[e.owner].depth > 0 {
 			a.report.doubt(Deadlock, e.lock, "A wait failed while its owner held another lock.", w.Line, e.Line)
 		}
 		delete(a.waiting, e.owner)
@@ -184,7 +214,8 @@ func (a *analysis) apply(e *event) {
 	case granted:
 		a.grant(l, e)
 	case wrote:
-		if !a.isStale(l, e) && e.owner != "" {
+		stale := a.checkWrite(l, e)
+		if !stale && e.owner != "" {
 			a.use(l, e)
 		}
 	default:
@@ -205,7 +236,8 @@ func (a *analysis) try(l *lockState, e *event) {
 	case current.start.owner == e.owner && current.last == current.start && len(l.leases) == 1:
 		// The owner is retrying, so its first attempt failed: the lock was already held when the
 		// log began.
-		current.start, current.last = e, e
+		current.start = e
+		current.last = e
 		current.extend(e)
 	default:
 		l.lastRefusal = e
@@ -222,7 +254,8 @@ func (a *analysis) grant(l *lockState, e *event) {
 		// Either the lock is reentrant, or two owners have one name. Assume reentry only if the
 		// owner is a thread.
 		first := own.start
-		continues := own == l.latest && !own.expiredAt(e.time) && (e.token == 0 || e.token == first.token)
+		keepsToken := e.token == 0 || e.token == first.token
+		continues := own == l.latest && !own.expiredAt(e.time) && keepsToken
 		isSameThread := e.thread != "" && e.thread == first.thread && e.clock == first.clock
 		if !continues || !isSameThread {
 			a.report.doubt(RepeatedGrant, e.lock, escape.Quoted(e.owner)+" was granted a lock that it had not "+
@@ -236,12 +269,17 @@ func (a *analysis) grant(l *lockState, e *event) {
 			return
 		}
 	}
+
 	if top := l.topGrant; top == nil || e.token > top.token {
 		l.topGrant = e
 	} else if top.token != 0 {
 		certain := e.token != 0 && (l.tokens[e.token] || a.isClearlyAfter(e, top))
-		a.addFault(certain, Finding{Kind: TokenReused, Lock: e.lock, Lines: []Line{top.Line, e.Line},
-			Message: reusedTokenMessage(e.token, top.token)})
+		a.addFault(certain, Finding{
+			Kind:    TokenReused,
+			Lock:    e.lock,
+			Lines:   []Line{top.Line, e.Line},
+			Message: reusedTokenMessage(e.token, top.token),
+		})
 	}
 	if l.tokens == nil {
 		l.tokens = make(map[int64]bool)
@@ -252,8 +290,8 @@ func (a *analysis) grant(l *lockState, e *event) {
 
 // isClearlyAfter reports whether e follows earlier by more than timing errors can explain.
 func (a *analysis) isClearlyAfter(e, earlier *event) bool {
-	h := transition{from: &hold{start: earlier}, to: &hold{start: e}}
-	return e.time.Sub(earlier.time) > a.uncertainty(h)
+	t := transition{from: &hold{start: earlier}, to: &hold{start: e}}
+	return e.time.Sub(earlier.time) > a.uncertainty(t)
 }
 
 func reusedTokenMessage(token, previous int64) string {
@@ -266,11 +304,12 @@ func (a *analysis) startLease(l *lockState, e *event) *hold {
 	next := &hold{start: e, last: e, depth: 1}
 	next.extend(e)
 	if from := l.latest; from != nil && from.start.owner != e.owner {
-		a.transitions = append(a.transitions, transition{from, next, from.expires})
+		a.transitions = append(a.transitions, transition{from: from, to: next, expires: from.expires})
 	}
 	l.leases[e.owner] = next
 	if next.hasGrant() || l.latest == nil || l.latest.end != nil { // only a grant displaces a holder
-		l.latest, a.holds = next, append(a.holds, next)
+		l.latest = next
+		a.holds = append(a.holds, next)
 	}
 	return next
 }
@@ -279,30 +318,19 @@ func (a *analysis) startLease(l *lockState, e *event) *hold {
 func (a *analysis) use(l *lockState, e *event) {
 	isRelease := e.kind == released
 	own := l.leases[e.owner]
+	justEnded := own != nil && own.depth == 0 && own == l.latest
 	switch {
 	case e.kind == lost:
 		a.report.doubt(NoRelease, e.lock, escape.Quoted(e.owner)+" lost the lock, and may have kept running.", e.Line)
 		if own != nil && own.end == nil {
-			own.end, own.depth = e, 0
-		}
-		return
-	case e.owner == "": // a server's command that affects the current holder
-		own = l.latest
-		if own == nil {
-			return
-		}
-		if own.end != nil || own.expiredAt(e.time) {
-			a.report.doubt(NotHolder, e.lock, "The lock was released or renewed while it had no holder.",
-				own.last.Line, e.Line)
-			return
-		}
-		own.extend(e)
-		if isRelease {
 			own.end = e
 			own.depth = 0
 		}
 		return
-	case own != nil && own.depth == 0 && own == l.latest && a.echoesEnd(own, e):
+	case e.owner == "":
+		a.useCurrent(l, e)
+		return
+	case justEnded && a.echoesEnd(own, e):
 		return // a second line about the same release
 	case own == nil || own.depth == 0:
 		if l.latest != nil { // otherwise the log begins during this lease
@@ -315,7 +343,10 @@ func (a *analysis) use(l *lockState, e *event) {
 		}
 		own = a.startLease(l, e)
 	}
-	if e.token != 0 && own.start.token != 0 && e.token != own.start.token || isRelease && e.clock != own.start.clock {
+
+	tokenDiffers := e.token != 0 && own.start.token != 0 && e.token != own.start.token
+	releasedElsewhere := isRelease && e.clock != own.start.clock
+	if tokenDiffers || releasedElsewhere {
 		a.report.doubt(NoGrant, e.lock, "The token or the host differs from that of the grant, so these "+
 			"may be two owners with one name.", own.start.Line, e.Line)
 	}
@@ -328,41 +359,74 @@ func (a *analysis) use(l *lockState, e *event) {
 	if e.kind == renewed {
 		own.extend(e)
 	} else if isRelease {
-		if own.depth--; own.depth == 0 {
+		own.depth--
+		if own.depth == 0 {
 			own.end = e
 		}
 	}
 }
 
-// echoesEnd reports whether e is close enough to the end of l to be a part of it.
-func (a *analysis) echoesEnd(l *hold, e *event) bool {
-	if e.kind == used {
-		return !a.isClearlyAfter(e, l.end)
+// useCurrent applies a release or renewal without an owner. It is a command in a server's log, and
+// affects the current holder.
+func (a *analysis) useCurrent(l *lockState, e *event) {
+	current := l.latest
+	if current == nil {
+		return
 	}
-	return e.kind == released && e.time.Sub(l.end.time) <= logDelay
+	if current.end != nil || current.expiredAt(e.time) {
+		a.report.doubt(NotHolder, e.lock, "The lock was released or renewed while it had no holder.",
+			current.last.Line, e.Line)
+		return
+	}
+	current.extend(e)
+	if e.kind == released {
+		current.end = e
+		current.depth = 0
+	}
+}
+
+// echoesEnd reports whether e is close enough to the end of h to be a part of it.
+func (a *analysis) echoesEnd(h *hold, e *event) bool {
+	if e.kind == used {
+		return !a.isClearlyAfter(e, h.end)
+	}
+	return e.kind == released && e.time.Sub(h.end.time) <= logDelay
 }
 
 // extend moves the expiry for a grant or renewal. A renewal without a TTL reuses the previous one.
-func (l *hold) extend(e *event) {
-	if l.ttl = cmp.Or(e.ttl, l.ttl); l.ttl > 0 && e.kind != released {
-		l.expires = e.time.Add(l.ttl)
+func (h *hold) extend(e *event) {
+	if e.ttl != 0 {
+		h.ttl = e.ttl
+	}
+	if h.ttl > 0 && e.kind != released {
+		h.expires = e.time.Add(h.ttl)
 	}
 }
 
-// isStale reports whether an accepted write had a lower token than an earlier one (F1).
-func (a *analysis) isStale(l *lockState, e *event) bool {
+// checkWrite records an accepted write, and reports whether it had a lower token than an earlier
+// one (F1).
+func (a *analysis) checkWrite(l *lockState, e *event) (stale bool) {
 	top := l.topWrite
 	if top == nil || e.token >= top.token {
-		if l.topWrite = e; l.topGrant != nil && e.token != 0 && e.token < l.topGrant.token {
+		l.topWrite = e
+		if l.topGrant != nil && e.token != 0 && e.token < l.topGrant.token {
 			a.report.doubt(ExpiredUse, e.lock, "A write used the token of an earlier lease.", l.topGrant.Line, e.Line)
 		}
-	} else if e.token != 0 {
-		isOneLog := e.File == top.File && e.clock == top.clock // a store logs its writes in order
-		a.addFault(isOneLog || a.isClearlyAfter(e, top), Finding{Kind: StaleWrite, Lock: e.lock, Lines: []Line{top.Line, e.Line},
-			Message: fmt.Sprintf("A late write with token %d was accepted after token %d.", e.token, top.token)})
-		return true
+		return false
 	}
-	return false
+	if e.token == 0 {
+		return false
+	}
+
+	isOneLog := e.File == top.File && e.clock == top.clock // a store logs its writes in order
+	certain := isOneLog || a.isClearlyAfter(e, top)
+	a.addFault(certain, Finding{
+		Kind:    StaleWrite,
+		Lock:    e.lock,
+		Lines:   []Line{top.Line, e.Line},
+		Message: fmt.Sprintf("A late write with token %d was accepted after token %d.", e.token, top.token),
+	})
+	return true
 }
 
 // mentionDeadlock reports a deadlock that the log itself names. Lines within a second of each
@@ -380,24 +444,34 @@ func (a *analysis) mentionDeadlock(e *event) {
 
 // checkEnd checks the owners that are still waiting or being refused when the log ends.
 func (a *analysis) checkEnd() {
-	for _, w := range slices.SortedFunc(maps.Values(a.waiting), func(x, y *event) int { return x.seq - y.seq }) {
+	inTimeOrder := func(x, y *event) int { return x.seq - y.seq }
+	for _, w := range slices.SortedFunc(maps.Values(a.waiting), inTimeOrder) {
 		if a.deadlock == nil {
 			a.report.doubt(StuckLock, w.lock, escape.Quoted(w.owner)+" is still waiting when the log ends.", w.Line)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(a.locks)) {
-		switch holder, refusal := a.locks[name].latest, a.locks[name].lastRefusal; {
-		case refusal == nil:
+		holder := a.locks[name].latest
+		refusal := a.locks[name].lastRefusal
+		if refusal == nil {
+			continue
+		}
+		switch {
 		case holder == nil:
 			a.report.doubt(NoGrant, name, "The lock was refused, but the log shows no holder.", refusal.Line)
-		case holder != nil && holder.end == nil && holder.last.seq < refusal.seq:
+		case holder.end == nil && holder.last.seq < refusal.seq:
 			a.report.doubt(StuckLock, name, escape.Quoted(holder.start.owner)+" never released the lock, and "+
 				"others were refused.", holder.last.Line, refusal.Line)
 		}
 	}
 }
 
-func (a *analysis) skew() time.Duration { return *cmp.Or(a.opts.Skew, new(DefaultSkew)) }
+func (a *analysis) skew() time.Duration {
+	if a.opts.Skew == nil {
+		return DefaultSkew
+	}
+	return *a.opts.Skew
+}
 
 // span formats a duration with a leading space, or returns "" if the log has no real times.
 func (a *analysis) span(d time.Duration) string {

@@ -42,7 +42,8 @@ func ParseMapping(specs []string) (Mapping, error) {
 		if err != nil {
 			return m, fmt.Errorf("%s: %w", name, err)
 		}
-		m.sources[name], used = append(m.sources[name], s), append(used, s.parts...)
+		m.sources[name] = append(m.sources[name], s)
+		used = append(used, s.parts...)
 	}
 	for _, spec := range specs {
 		if name, _, _ := strings.Cut(spec, "="); !slices.Contains(used, name) {
@@ -106,6 +107,7 @@ func (m Mapping) evaluate(e *entry, s source, outer []string) string {
 		}
 		values = append(values, value)
 	}
+
 	text := cmp.Or(s.constant, strings.Join(values, "/"), e.Text)
 	if s.pattern == nil {
 		return text
@@ -114,7 +116,12 @@ func (m Mapping) evaluate(e *entry, s source, outer []string) string {
 	if match == nil {
 		return ""
 	}
-	return cmp.Or(cmp.Or(match[1:]...), match[0])
+	for _, group := range match[1:] {
+		if group != "" {
+			return group
+		}
+	}
+	return match[0]
 }
 
 // kind returns the first mapped event that e matches, or else the event that its "event" fact

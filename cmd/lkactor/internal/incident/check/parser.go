@@ -54,13 +54,14 @@ type event struct {
 	Line
 	kind eventKind
 	stamp
-	lock, owner string
-	clock       string // the host whose clock stamped the line, if known
-	thread      string // set if the owner is a thread, which may reenter its lock
-	shared      bool   // the lock's mode is known, and is not exclusive
-	token       int64
-	ttl         time.Duration
-	seq         int // the position in time order
+	lock   string
+	owner  string
+	clock  string // the host whose clock stamped the line, if known
+	thread string // set if the owner is a thread, which may reenter its lock
+	shared bool   // the lock's mode is known, and is not exclusive
+	token  int64
+	ttl    time.Duration
+	seq    int // the position in time order
 }
 
 // A parser turns the entries of all files into events.
@@ -121,6 +122,7 @@ func (p *parser) addUnmapped(e *entry) {
 	if !isUnknown || mapping.fact(e, "lock") == "" {
 		return
 	}
+
 	line := e.evidence()
 	report := func() {
 		p.report.doubt(UnknownEvent, "", escape.Quoted(name)+" is not a standard event. Map it to one, "+
@@ -143,6 +145,7 @@ func (p *parser) addEvent(e *entry, kind eventKind) {
 			p.reportUnknown()
 		}
 	}
+
 	mode := mapping.fact(e, "mode")
 	ev := &event{
 		Line:   e.evidence(),
@@ -159,7 +162,8 @@ func (p *parser) addEvent(e *entry, kind eventKind) {
 	p.events = append(p.events, ev)
 
 	if e.ambiguous {
-		p.report.doubt(AmbiguousTime, "", "This line has several timestamps. Choose one with --map time=SOURCE.", ev.Line)
+		p.report.doubt(AmbiguousTime, "", "This line has several timestamps. Choose one with --map time=SOURCE.",
+			ev.Line)
 	}
 	switch kind {
 	case granted:
@@ -174,7 +178,14 @@ func (p *parser) addEvent(e *entry, kind eventKind) {
 		}
 	case refused:
 		if holder := mapping.fact(e, "holder"); holder != "" {
-			use := &event{Line: ev.Line, kind: used, stamp: ev.stamp, lock: ev.lock, owner: holder, clock: ev.clock}
+			use := &event{
+				Line:  ev.Line,
+				kind:  used,
+				stamp: ev.stamp,
+				lock:  ev.lock,
+				owner: holder,
+				clock: ev.clock,
+			}
 			p.events = append(p.events, use)
 		}
 	}
@@ -201,9 +212,10 @@ func (p *parser) ttl(e *entry) time.Duration {
 func (p *parser) checkGrant(e *entry, ev *event) {
 	mapping := p.opts.Mapping
 	require := func(fact string, valid bool) {
-		switch {
-		case valid:
+		if valid {
 			return
+		}
+		switch {
 		case mapping.has(fact):
 			p.report.doubt(MissingFact, "", fmt.Sprintf("--map %s finds no valid value in a grant.", fact), ev.Line)
 		case e.field(fact) != "" && fact == "token":

@@ -2,7 +2,6 @@ package check
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,7 +39,8 @@ type reader struct {
 func (r *reader) read(ctx context.Context, in io.Reader, emit func(*entry)) error {
 	var held []*entry      // the first entries, or all of a newest-first log
 	var previous time.Time // the latest timestamp among the first entries
-	count, trend := 0, 0   // trend is the number of steps forward in time, minus those backward
+	count := 0
+	trend := 0 // the number of steps forward in time, minus those backward
 	flush := func() {
 		if trend < 0 {
 			slices.Reverse(held)
@@ -52,12 +52,18 @@ func (r *reader) read(ctx context.Context, in io.Reader, emit func(*entry)) erro
 	}
 	defer flush()
 	return r.scan(ctx, in, func(e *entry) {
-		if count++; count <= orderSample {
-			if e.parse(); e.form != noTimestamp {
-				trend, previous = trend+e.time.Compare(cmp.Or(previous, e.time)), e.time
+		count++
+		if count <= orderSample {
+			e.parse()
+			if e.form != noTimestamp {
+				if !previous.IsZero() {
+					trend += e.time.Compare(previous)
+				}
+				previous = e.time
 			}
 		}
-		if r.truncated = len(held) >= max(maxEvents, orderSample); !r.truncated {
+		r.truncated = len(held) >= max(maxEvents, orderSample)
+		if !r.truncated {
 			held = append(held, e)
 		}
 		if count >= orderSample && trend >= 0 {
@@ -83,7 +89,8 @@ func (r *reader) scan(ctx context.Context, in io.Reader, emit func(*entry)) erro
 		case strings.TrimSpace(text) == "":
 			continue
 		case pending == nil && r.table == nil:
-			if r.table = parseHeader(text); r.table != nil {
+			r.table = parseHeader(text)
+			if r.table != nil {
 				continue
 			}
 		case pending != nil && continues(pending.Text, text):
@@ -94,6 +101,7 @@ func (r *reader) scan(ctx context.Context, in io.Reader, emit func(*entry)) erro
 		}
 		pending = &entry{Line: Line{File: r.name, Number: r.lines, Text: text}, reader: r}
 	}
+
 	switch err := scanner.Err(); {
 	case ctx.Err() != nil:
 		return ctx.Err()
@@ -111,17 +119,24 @@ func (r *reader) scan(ctx context.Context, in io.Reader, emit func(*entry)) erro
 // continues reports whether line belongs to the entry that precedes it.
 func continues(entry, line string) bool {
 	indented := line[0] == ' ' || line[0] == '\t'
-	return (indented || julHeader.get().MatchString(entry)) && len(entry) < maxJoinedBytes &&
-		timestampPattern.get().MatchString(entry) && !timestampPattern.get().MatchString(line[:min(len(line), 24)])
+	mayContinue := indented || julHeader.get().MatchString(entry)
+	if !mayContinue || len(entry) >= maxJoinedBytes {
+		return false
+	}
+	hasTimestamp := timestampPattern.get().MatchString
+	start := line[:min(len(line), 24)]
+	return hasTimestamp(entry) && !hasTimestamp(start)
 }
 
 // isBinary reports whether a line has a NUL byte, or many control characters or invalid bytes.
 func isBinary(line string) bool {
 	controls := 0
 	for _, c := range line {
-		if c == utf8.RuneError || c < ' ' && c != '\t' && c != '\r' && c != '\x1b' {
+		isControl := c < ' ' && !strings.ContainsRune("\t\r\x1b", c)
+		if isControl || c == utf8.RuneError {
 			controls++
 		}
 	}
-	return strings.Contains(line, "\x00") || controls >= 3 && controls*20 > len(line)
+	manyControls := controls >= 3 && controls*20 > len(line)
+	return manyControls || strings.Contains(line, "\x00")
 }

@@ -78,10 +78,11 @@ type Report struct {
 	// Notes qualify the verdict without changing it.
 	Notes []string `json:"notes"`
 
-	locks, owners map[string]bool
-	groups        map[group]*Finding
-	firstOwner    map[string]string // by lock
-	contended     bool              // some lock passed from one owner to another
+	locks      map[string]bool
+	owners     map[string]bool
+	groups     map[group]*Finding
+	firstOwner map[string]string // by lock
+	contended  bool              // some lock passed from one owner to another
 }
 
 // A Finding is a problem or a doubt. It describes the first occurrence of its kind on its lock.
@@ -123,13 +124,18 @@ func newReport() *Report {
 // count records a recognized event.
 func (r *Report) count(event, lock, owner string) {
 	r.Events[event]++
-	r.locks[lock], r.owners[owner] = true, true
+	r.locks[lock] = true
+	r.owners[owner] = true
 }
 
 // contend records that owner competed for lock.
 func (r *Report) contend(lock, owner string) {
-	r.firstOwner[lock] = cmp.Or(r.firstOwner[lock], owner)
-	r.contended = r.contended || r.firstOwner[lock] != owner
+	if r.firstOwner[lock] == "" {
+		r.firstOwner[lock] = owner
+	}
+	if r.firstOwner[lock] != owner {
+		r.contended = true
+	}
 }
 
 // add records an occurrence of f, and returns the finding that counts it.
@@ -138,20 +144,27 @@ func (r *Report) add(problem bool, f Finding) *Finding {
 	if problem {
 		list = &r.Problems
 	}
-	g := group{problem, f.Kind, f.Rule + " " + f.Lock}
+	g := group{problem: problem, kind: f.Kind, key: f.Rule + " " + f.Lock}
 	if f.Kind == MissingFact || f.Kind == ClockSkew {
 		g.key = f.Message
 	} else if r.groups[g] == nil && len(*list) >= maxFindings {
 		g.key = ""
 	}
-	if first := r.groups[g]; first == nil {
-		r.groups[g] = new(f)
-		*list = append(*list, r.groups[g])
+
+	first := r.groups[g]
+	if first == nil {
+		first = new(f)
+		r.groups[g] = first
+		*list = append(*list, first)
 	} else if len(first.Repeats) < maxRepeats && len(f.Lines) > 0 {
-		first.Repeats = append(first.Repeats, f.Lines[min(1, len(f.Lines)-1)]) // Lines[0] is only context
+		line := f.Lines[0]
+		if len(f.Lines) > 1 {
+			line = f.Lines[1] // the first of several lines is only context
+		}
+		first.Repeats = append(first.Repeats, line)
 	}
-	r.groups[g].Count++
-	return r.groups[g]
+	first.Count++
+	return first
 }
 
 func (r *Report) doubt(kind Kind, lock, message string, lines ...Line) {
@@ -176,7 +189,9 @@ func (r *Report) hasDoubt(kinds ...Kind) bool {
 func (r *Report) finish() *Report {
 	delete(r.locks, "")
 	delete(r.owners, "")
-	r.Locks, r.Owners = slices.Sorted(maps.Keys(r.locks)), slices.Sorted(maps.Keys(r.owners))
+	r.Locks = slices.Sorted(maps.Keys(r.locks))
+	r.Owners = slices.Sorted(maps.Keys(r.owners))
+
 	if !r.contended && len(r.Problems) == 0 && !r.hasDoubt(NoEvents) {
 		r.doubt(NoContention, "", "No lock was granted to two different owners, so a conflict could not "+
 			"have been seen. Include every client's log. If the locks or owners above are wrong, see --map.")
@@ -215,6 +230,7 @@ func (r *Report) String() string {
 	if r.Unmapped > 0 {
 		fmt.Fprintf(&b, "Unmapped: %d of %s, not checked\n", r.Unmapped, english.Plural(r.Lines, "line", ""))
 	}
+
 	writeFindings(&b, "PROBLEM", r.Problems)
 	writeFindings(&b, "DOUBT", r.Doubts)
 	for _, note := range r.Notes {
@@ -223,6 +239,7 @@ func (r *Report) String() string {
 	if r.hasDoubt(NoEvents) {
 		b.WriteString(exampleMapping)
 	}
+
 	switch r.Verdict {
 	case ProblemsFound:
 		fmt.Fprintf(&b, "\n%s found.\n", english.Plural(len(r.Problems), "problem", ""))

@@ -41,12 +41,14 @@ func checkResults(ctx context.Context, log, results *trace.Log) (*Report, error)
 	if results != nil {
 		recorded = results.Decoder()
 	}
+
 	for ctx.Err() == nil {
 		var op lease.Operation
 		record, err := operations.ReadRecord(&op)
 		if err == io.EOF {
 			break
-		} else if err != nil {
+		}
+		if err != nil {
 			return nil, err
 		}
 		c.report.Lines++
@@ -76,6 +78,7 @@ func checkResults(ctx context.Context, log, results *trace.Log) (*Report, error)
 			return nil, err
 		}
 	}
+
 	if c.consequences > 0 {
 		c.report.note(fmt.Sprintf("Later differences that may follow from these problems: %d.", c.consequences))
 	}
@@ -85,12 +88,15 @@ func checkResults(ctx context.Context, log, results *trace.Log) (*Report, error)
 func (c *comparison) compare(op *lease.Operation, recorded string, line Line) {
 	result := c.plain.Do(op)
 	if op.Kind == lease.Invalid {
-		op.Lock, op.Client = "", "" // an invalid operation affects no lock or client
+		// An invalid operation affects no lock or client.
+		op.Lock = ""
+		op.Client = ""
 	}
 	c.report.count(op.Kind.String(), op.Lock, op.Client)
 	if op.Kind == lease.Acquire && op.Lock != "" {
 		c.report.contend(op.Lock, op.Client)
 	}
+
 	if recorded == "" {
 		c.report.doubt(MissingFact, "", `An operation has no recorded result. Write it as {"op": [...], `+
 			`"result": ...}, or pass the results with --expect FILE.`, line)
@@ -100,6 +106,7 @@ func (c *comparison) compare(op *lease.Operation, recorded string, line Line) {
 	if expected == recorded || reflect.DeepEqual(decode(expected), decode(recorded)) {
 		return
 	}
+
 	scopes := []string{"lock " + op.Lock, "client " + op.Client}
 	if op.Kind == lease.Write || op.Kind == lease.Read {
 		scopes = []string{"store " + op.Lock}
@@ -108,14 +115,19 @@ func (c *comparison) compare(op *lease.Operation, recorded string, line Line) {
 	spansLocks := op.Kind == lease.Status || op.Kind == lease.Repeat
 	follows := spansLocks && len(c.diverged) > 0
 	for _, scope := range scopes {
-		follows, c.diverged[scope] = follows || c.diverged[scope], true
+		if c.diverged[scope] {
+			follows = true
+		}
+		c.diverged[scope] = true
 	}
 	if follows {
 		c.consequences++
 		return
 	}
+
 	f := c.diagnose(op, parseResult(expected, op.Client), parseResult(recorded, op.Client))
-	f.Lock, f.Lines = op.Lock, []Line{line}
+	f.Lock = op.Lock
+	f.Lines = []Line{line}
 	f.Message += fmt.Sprintf("\n  Recorded %s, expected %s.", trace.Excerpt(recorded), trace.Excerpt(expected))
 	c.report.add(true, f)
 }
@@ -125,7 +137,11 @@ func (c *comparison) diagnose(op *lease.Operation, want, got result) Finding {
 	fault := func(kind Kind, rule, message string) Finding {
 		return Finding{Kind: kind, Rule: rule, Message: message}
 	}
-	const stale, notHolder = "error: stale token", "error: not holder"
+	const (
+		stale       = "error: stale token"
+		notHolder   = "error: not holder"
+		unexplained = "The result differs from the rules."
+	)
 	end := c.plain.LastEnd(op.Lock, op.Client)
 	expired := end != nil && end.Kind == trace.Expired
 	grant := c.plain.Grant(op.Lock, want.client)
@@ -151,6 +167,7 @@ func (c *comparison) diagnose(op *lease.Operation, want, got result) Finding {
 	case !reflect.DeepEqual(want.victims, got.victims):
 		return fault(Deadlock, "D4", "The wrong clients were aborted. The victim is the youngest client on a cycle.")
 	case want.outcome != got.outcome || want.client != got.client:
+		return fault(WrongResult, "", unexplained)
 	case got.token < want.token:
 		return fault(TokenReused, "Q2", "A token was issued twice. A lock's counter must never restart, "+
 			"even after the lock has been idle.")
@@ -164,16 +181,17 @@ func (c *comparison) diagnose(op *lease.Operation, want, got result) Finding {
 	case got.expires != want.expires:
 		return fault(WrongResult, "T2", "A lease must expire at its grant time plus the TTL.")
 	}
-	return fault(WrongResult, "", "The result differs from the rules.")
+	return fault(WrongResult, "", unexplained)
 }
 
 // A result is the part of a JSON result that diagnose looks at. For inspect, that is the first
 // holder.
 type result struct {
-	outcome        string
-	client         string
-	token, expires float64
-	victims        []any
+	outcome string
+	client  string
+	token   float64
+	expires float64
+	victims []any
 }
 
 func parseResult(text, client string) result {
@@ -183,11 +201,15 @@ func parseResult(text, client string) result {
 	list, _ := value.([]any)
 	if view, ok := value.(map[string]any); ok {
 		holders, _ := view["holders"].([]any)
-		if list, _ = append(holders, nil)[0].([]any); len(list) > 0 {
+		if len(holders) > 0 {
+			list, _ = holders[0].([]any)
+		}
+		if len(list) > 0 {
 			r.client, _ = list[0].(string)
 			list = list[1:]
 		}
 	}
+
 	r.outcome, _ = value.(string)
 	if len(list) > 0 {
 		r.outcome, _ = list[0].(string)
@@ -238,6 +260,7 @@ func checkHistory(ctx context.Context, log *trace.Log) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	report.Notes = log.Warnings
 	if log.Damaged {
 		report.doubt(Truncated, "", "A part of the history is unreadable. The notes say where.")
@@ -247,5 +270,6 @@ func checkHistory(ctx context.Context, log *trace.Log) (*Report, error) {
 }
 
 func lossMessage(e *trace.Event) string {
-	return fmt.Sprintf("%s lost the lock: %s. See 'lkactor explain --problems'.", escape.Quoted(e.Client), e.Loss.Cause)
+	return fmt.Sprintf("%s lost the lock: %s. See 'lkactor explain --problems'.",
+		escape.Quoted(e.Client), e.Loss.Cause)
 }

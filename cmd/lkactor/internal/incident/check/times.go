@@ -69,47 +69,59 @@ func (p *timeParser) find(text string) stamp {
 	part := func(name string) string { return match[timestampPattern.get().SubexpIndex(name)] }
 	if whole, fraction, _ := strings.Cut(part("epoch"), "."); whole != "" {
 		nanos, _ := strconv.ParseInt((whole + fraction + "000000000")[:19], 10, 64)
-		return stamp{time.Unix(0, nanos), fullDate, "UTC"}
+		return stamp{time: time.Unix(0, nanos), form: fullDate, zone: "UTC"}
 	}
 
-	clock, clockLayout, name := part("clock"), "15:04:05", strings.Trim(part("zone"), " ()")
+	name := strings.Trim(part("zone"), " ()")
 	zone := cmp.Or(p.zone, time.UTC)
 	for _, layout := range []string{"Z07:00", "Z0700", "Z07", "UTC", "GMT"} {
 		if t, err := time.Parse(layout, name); err == nil {
 			_, offset := t.Zone()
-			zone, name = time.FixedZone("", offset), "UTC"
+			zone = time.FixedZone("", offset)
+			name = "UTC"
 			break
 		}
 	}
+
+	clock := part("clock")
+	clockLayout := "15:04:05"
 	if part("half") != "" {
-		clock, clockLayout = clock+part("half"), "3:04:05 PM"
+		clock += part("half")
+		clockLayout = "3:04:05 PM"
 	}
 	date := strings.Join(strings.Fields(part("date")+part("klog")), " ")
 	for _, layout := range dateLayouts {
-		if t, err := time.ParseInLocation(layout+" "+clockLayout, date+" "+clock, zone); err == nil {
-			if year, err := strconv.Atoi(strings.Trim(part("year"), " ]:")); err == nil && layout == "Jan 2" {
-				t, layout = t.AddDate(year, 0, 0), "Jan 2 2006"
-			}
-			return p.complete(t, layout, name)
+		t, err := time.ParseInLocation(layout+" "+clockLayout, date+" "+clock, zone)
+		if err != nil {
+			continue
 		}
+		year, err := strconv.Atoi(strings.Trim(part("year"), " ]:"))
+		if err == nil && layout == "Jan 2" {
+			t = t.AddDate(year, 0, 0)
+			layout = "Jan 2 2006"
+		}
+		return p.complete(t, layout, name)
 	}
 	return stamp{}
 }
 
 // findLayout tries the user's layout on each run of words in text.
 func (p *timeParser) findLayout(text string) stamp {
-	words, n := strings.Fields(text), len(strings.Fields(p.layout))
+	words := strings.Fields(text)
+	n := len(strings.Fields(p.layout))
 	for i := 0; i+n <= len(words); i++ {
 		run := strings.Trim(strings.Join(words[i:i+n], " "), `[]():,"`)
-		if t, err := time.ParseInLocation(p.layout, run, cmp.Or(p.zone, time.UTC)); err == nil {
-			name := ""
-			if strings.Contains(p.layout, "07") {
-				name = "UTC"
-			} else if strings.Contains(p.layout, "MST") {
-				name, _ = t.Zone()
-			}
-			return p.complete(t, p.layout, name)
+		t, err := time.ParseInLocation(p.layout, run, cmp.Or(p.zone, time.UTC))
+		if err != nil {
+			continue
 		}
+		name := ""
+		if strings.Contains(p.layout, "07") {
+			name = "UTC"
+		} else if strings.Contains(p.layout, "MST") {
+			name, _ = t.Zone()
+		}
+		return p.complete(t, p.layout, name)
 	}
 	return stamp{}
 }
@@ -121,20 +133,26 @@ func (p *timeParser) complete(t time.Time, layout, zone string) stamp {
 		zone = "UTC"
 	}
 	if strings.Contains(layout, "06") {
-		return stamp{t, fullDate, zone}
+		return stamp{time: t, form: fullDate, zone: zone}
 	}
+
 	previous := cmp.Or(p.previous, time.Date(2000, 1, 1, 0, 0, 0, 0, t.Location())) // a leap year
 	year, month, day := previous.Date()
-	form, years, days, longJump := noDate, 0, 1, 12*time.Hour
+	form := noDate
 	if strings.Contains(layout, "2") {
-		form, years, days, longJump = noYear, 1, 0, 180*24*time.Hour
+		form = noYear
 		_, month, day = t.Date()
 	}
 	t = time.Date(year, month, day, t.Hour(), t.Minute(), t.Second(), t.Nanosecond(), t.Location())
-	if previous.Sub(t) > longJump {
-		t = t.AddDate(years, 0, days)
+
+	if previous.Sub(t) > maxSpan[form] {
+		if form == noYear {
+			t = t.AddDate(1, 0, 0)
+		} else {
+			t = t.AddDate(0, 0, 1)
+		}
 	}
-	return stamp{t, form, zone}
+	return stamp{time: t, form: form, zone: zone}
 }
 
 var durationUnits = sync.OnceValue(func() *strings.Replacer {

@@ -67,7 +67,11 @@ type watchChecker struct {
 
 // checkWatch reports what checkHistory does, and also grants that conflict with earlier ones.
 func checkWatch(ctx context.Context, name string, in *bufio.Reader) (*Report, error) {
-	w := &watchChecker{report: newReport(), latest: make(map[string]watchedGrant), held: make(map[string]map[int64]watchedGrant)}
+	w := &watchChecker{
+		report: newReport(),
+		latest: make(map[string]watchedGrant),
+		held:   make(map[string]map[int64]watchedGrant),
+	}
 	r := &reader{name: name}
 	err := r.scan(ctx, in, func(e *entry) {
 		if strings.HasPrefix(e.Text, watchBanner) {
@@ -85,6 +89,7 @@ func checkWatch(ctx context.Context, name string, in *bufio.Reader) (*Report, er
 	if err != nil {
 		return nil, err
 	}
+
 	w.report.Lines = r.lines
 	w.report.contended = len(w.latest) > 0 // the server's events show every owner, so one grant will do
 	if w.lastGap != 0 && w.unfiltered {
@@ -136,6 +141,7 @@ func (w *watchChecker) grant(next watchedGrant) {
 	if ok && next.Token <= previous.Token {
 		w.report.problem(TokenReused, next.Lock, reusedTokenMessage(next.Token, previous.Token), lines...)
 	}
+
 	if w.held[next.Lock] == nil {
 		w.held[next.Lock] = make(map[int64]watchedGrant)
 	}
@@ -146,7 +152,12 @@ func (w *watchChecker) grant(next watchedGrant) {
 		certain := w.lastGap <= holder.Revision
 		message := fmt.Sprintf("%s was granted the lock, but no event ends the lease of %s.",
 			escape.Quoted(next.Session.GetName()), escape.Quoted(holder.Session.GetName()))
-		w.report.add(certain, Finding{Kind: TwoHolders, Lock: next.Lock, Message: message, Lines: []Line{holder.line, next.line}})
+		w.report.add(certain, Finding{
+			Kind:    TwoHolders,
+			Lock:    next.Lock,
+			Message: message,
+			Lines:   []Line{holder.line, next.line},
+		})
 	}
 	w.latest[next.Lock] = next
 	held[next.Token] = next
