@@ -58,10 +58,12 @@ const checkExample = `  lkactor check worker-1.log worker-2.log
   lkactor check audit.json --expect recorded.json`
 
 type checkFlags struct {
-	maps                 []string
-	layout, zone, expect string
-	skew                 time.Duration
-	json                 bool
+	maps   []string
+	layout string
+	zone   string
+	expect string
+	skew   time.Duration
+	json   bool
 }
 
 // NewCheck returns the command "lkactor check".
@@ -87,11 +89,13 @@ func NewCheck() *cobra.Command {
 
 func (f *checkFlags) options(cmd *cobra.Command) (opts logcheck.Options, err error) {
 	opts.Layout = f.layout
-	if opts.Mapping, err = logcheck.ParseMapping(f.maps); err != nil {
+	opts.Mapping, err = logcheck.ParseMapping(f.maps)
+	if err != nil {
 		return opts, flagError(cmd, "map", err)
 	}
 	if f.zone != "" {
-		if opts.Zone, err = loadZone(cmd, f.zone); err != nil {
+		opts.Zone, err = loadZone(cmd, f.zone)
+		if err != nil {
 			return opts, err
 		}
 	}
@@ -122,7 +126,9 @@ func (f *checkFlags) run(cmd *cobra.Command, files []string) error {
 		logs = append(logs, log)
 	}
 	if f.expect != "" {
-		logs, opts.Results = logs[:len(logs)-1], logs[len(logs)-1]
+		last := len(logs) - 1
+		opts.Results = logs[last]
+		logs = logs[:last]
 	}
 
 	status := &progress{terminal: cmd.ErrOrStderr()}
@@ -133,9 +139,11 @@ func (f *checkFlags) run(cmd *cobra.Command, files []string) error {
 	status.clear()
 	if errors.Is(err, logcheck.ErrSeveralLogs) {
 		return cli.Exitf(cli.ExitUsage, "%w; pass a file of recorded results with --expect", err)
-	} else if err != nil {
+	}
+	if err != nil {
 		return logError(cmd, err)
 	}
+
 	if f.json {
 		err = cli.WriteJSON(cmd.OutOrStdout(), report)
 	} else {

@@ -47,10 +47,17 @@ const explainExample = `  lkactor explain lkactor.data/history --lock exports/da
 const maxIdleTime = time.Hour
 
 type explainFlags struct {
-	format, output, title          string
-	lock, client                   string
-	atText, fromText, toText, zone string
-	problems, json                 bool
+	format   string
+	output   string
+	title    string
+	lock     string
+	client   string
+	atText   string
+	fromText string
+	toText   string
+	zone     string
+	problems bool
+	json     bool
 
 	from, to trace.Time // both are the time of --at, if it is set
 }
@@ -83,14 +90,17 @@ func NewExplain() *cobra.Command {
 
 // chooseFormat returns the function that writes the output.
 func (f *explainFlags) chooseFormat(cmd *cobra.Command) (func(*cobra.Command, *trace.Log, io.Writer) error, error) {
-	if ext := strings.ToLower(filepath.Ext(f.output)); f.format == "" && (ext == ".html" || ext == ".svg") {
+	ext := strings.ToLower(filepath.Ext(f.output))
+	if f.format == "" && (ext == ".html" || ext == ".svg") {
 		f.format = ext[1:]
 	}
 	isText := f.format == "" || f.format == "text"
+	isTimeline := f.format == "html" || f.format == "svg"
+	selectsEvents := f.fromText != "" || f.toText != "" || f.problems
 	switch {
-	case !isText && f.format != "html" && f.format != "svg":
+	case !isText && !isTimeline:
 		return nil, flagError(cmd, "format", errors.New("must be text, html or svg; the log's layout is detected"))
-	case f.atText != "" && (f.fromText != "" || f.toText != "" || f.problems || !isText):
+	case f.atText != "" && (selectsEvents || isTimeline):
 		return nil, flagError(cmd, "at", errors.New("cannot be combined with --from, --to, --problems or a timeline"))
 	case f.atText != "":
 		return f.writeState, nil
@@ -105,16 +115,19 @@ func (f *explainFlags) chooseFormat(cmd *cobra.Command) (func(*cobra.Command, *t
 // parseTimes sets f.from and f.to.
 func (f *explainFlags) parseTimes(cmd *cobra.Command, now time.Time) (err error) {
 	if f.atText != "" {
-		if f.from, err = parseTime(f.atText, now, trace.Time{}); err != nil {
+		f.from, err = parseTime(f.atText, now, trace.Time{})
+		if err != nil {
 			return flagError(cmd, "at", err)
 		}
 		f.to = f.from
 		return nil
 	}
-	if f.from, err = parseTime(f.fromText, now, trace.Time{}); err != nil {
+	f.from, err = parseTime(f.fromText, now, trace.Time{})
+	if err != nil {
 		return flagError(cmd, "from", err)
 	}
-	if f.to, err = parseTime(f.toText, now, f.from); err != nil {
+	f.to, err = parseTime(f.toText, now, f.from)
+	if err != nil {
 		return flagError(cmd, "to", err)
 	}
 	if f.from.IsWall() && f.to.IsWall() && isBefore(f.to, f.from) {
@@ -135,21 +148,14 @@ func (f *explainFlags) run(cmd *cobra.Command, args []string) error {
 	if err := f.parseTimes(cmd, time.Now().In(zone)); err != nil {
 		return err
 	}
+
 	log, closeLog, err := openIncidentLog(cmd, args[0])
 	if err != nil {
 		return err
 	}
 	defer closeLog()
-	if !log.IsHistory() && !log.IsPlain() {
-		return cli.Exitf(cli.ExitData,
-			"%s:1: not a plain log or a history file; for other logs, use 'lkactor check'", log.Name)
-	}
-	if !log.IsHistory() && (f.from.IsWall() || f.to.IsWall()) {
-		return cli.Exitf(cli.ExitUsage, "--at, --from and --to must be integers, because %s is a plain log", log.Name)
-	}
-	isInteger := func(t trace.Time) bool { return t.Valid && !t.IsWall() }
-	if log.IsHistory() && (isInteger(f.from) || isInteger(f.to)) {
-		return cli.Exitf(cli.ExitUsage, "%s is a history, so a time must look like 03:12, 2h or 2026-03-01T03:12:00Z", log.Name)
+	if err := f.checkLog(log); err != nil {
+		return err
 	}
 	log.From = f.from.Wall
 	log.To = f.to.Wall
@@ -171,7 +177,12 @@ func (f *explainFlags) run(cmd *cobra.Command, args []string) error {
 	}()
 
 	if f.output == "" {
-		return cmp.Or(write(cmd, log, out), out.Flush())
+		err := write(cmd, log, out)
+		flushErr := out.Flush()
+		if err != nil {
+			return err
+		}
+		return flushErr
 	}
 	var file bytes.Buffer // a failure must leave an existing file untouched
 	if err := write(cmd, log, &file); err != nil {
@@ -183,6 +194,23 @@ func (f *explainFlags) run(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
+// checkLog returns an error unless explain can read log, and the time flags suit its kind.
+func (f *explainFlags) checkLog(log *trace.Log) error {
+	if !log.IsHistory() && !log.IsPlain() {
+		return cli.Exitf(cli.ExitData,
+			"%s:1: not a plain log or a history file; for other logs, use 'lkactor check'", log.Name)
+	}
+	if !log.IsHistory() && (f.from.IsWall() || f.to.IsWall()) {
+		return cli.Exitf(cli.ExitUsage, "--at, --from and --to must be integers, because %s is a plain log", log.Name)
+	}
+	isInteger := func(t trace.Time) bool { return t.Valid && !t.IsWall() }
+	if log.IsHistory() && (isInteger(f.from) || isInteger(f.to)) {
+		return cli.Exitf(cli.ExitUsage,
+			"%s is a history, so a time must look like 03:12, 2h or 2026-03-01T03:12:00Z", log.Name)
+	}
+	return nil
+}
+
 // each calls emit for each event, without filtering. It fails if the log does not cover any of the
 // requested time.
 func (f *explainFlags) each(cmd *cobra.Command, log *trace.Log, emit func(*trace.Event) error) error {
@@ -190,7 +218,9 @@ func (f *explainFlags) each(cmd *cobra.Command, log *trace.Log, emit func(*trace
 	var emitErr error
 	sawLock := f.lock == ""
 	err := log.Run(cmd.Context(), func(e *trace.Event) error {
-		sawLock = sawLock || e.Lock == f.lock
+		if e.Lock == f.lock {
+			sawLock = true
+		}
 		if !beginsLater() {
 			emitErr = emit(e)
 		}
@@ -202,13 +232,15 @@ func (f *explainFlags) each(cmd *cobra.Command, log *trace.Log, emit func(*trace
 	if err != nil {
 		return logError(cmd, err)
 	}
+
 	endsEarlier := isBefore(log.Last, f.from)
 	switch {
 	case endsEarlier && !log.IsHistory():
 		return cli.Exitf(cli.ExitFailed, "%s ends at %s", log.Name, log.Last)
 	case endsEarlier && f.from.Wall.Sub(log.Last.Wall) <= maxIdleTime:
 		log.Warnings = append(log.Warnings, fmt.Sprintf(
-			"the history covers %s to %s; since then, the server has been idle, down or not recording", log.First, log.Last))
+			"the history covers %s to %s; since then, the server has been idle, down or not recording",
+			log.First, log.Last))
 	case endsEarlier:
 		return cli.Exitf(cli.ExitFailed, "%s is after the history, which covers %s to %s", f.from, log.First, log.Last)
 	case beginsLater():
@@ -217,7 +249,8 @@ func (f *explainFlags) each(cmd *cobra.Command, log *trace.Log, emit func(*trace
 		log.Warnings = append(log.Warnings, "the history begins at "+log.First.String())
 	}
 	if !sawLock && f.atText != "" {
-		log.Warnings = append(log.Warnings, fmt.Sprintf("no lock named %s was used around that time", escape.Quoted(f.lock)))
+		log.Warnings = append(log.Warnings,
+			fmt.Sprintf("no lock named %s was used around that time", escape.Quoted(f.lock)))
 	}
 	return nil
 }

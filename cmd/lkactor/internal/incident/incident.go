@@ -14,7 +14,8 @@ import (
 // openIncidentLog opens a LOG argument of check or explain. The caller must call closeLog.
 func openIncidentLog(cmd *cobra.Command, file string) (log *trace.Log, closeLog func(), err error) {
 	if info, err := os.Stat(file); err == nil && info.IsDir() {
-		if log, err = trace.NewDirectory(file); err != nil {
+		log, err = trace.NewDirectory(file)
+		if err != nil {
 			return nil, nil, logError(cmd, err)
 		}
 		return log, func() {}, nil
@@ -23,7 +24,8 @@ func openIncidentLog(cmd *cobra.Command, file string) (log *trace.Log, closeLog 
 	if err != nil {
 		return nil, nil, logError(cmd, err)
 	}
-	if log, err = trace.NewLog(in, in.Name); err != nil {
+	log, err = trace.NewLog(in, in.Name)
+	if err != nil {
 		in.Close()
 		return nil, nil, logError(cmd, err)
 	}

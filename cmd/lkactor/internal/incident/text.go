@@ -21,7 +21,9 @@ func (f *explainFlags) writeState(cmd *cobra.Command, log *trace.Log, w io.Write
 	passed := false
 	err := f.each(cmd, log, func(e *trace.Event) error {
 		// The snapshot after a gap has leases that were granted before it, so stop for good.
-		passed = passed || isAfter(e.At, f.to)
+		if isAfter(e.At, f.to) {
+			passed = true
+		}
 		if passed {
 			return nil
 		}
@@ -55,6 +57,7 @@ func (f *explainFlags) printState(w io.Writer, state *trace.State) error {
 		}
 		return nil
 	}
+
 	text := fmt.Sprintf("State at %s\n", f.from)
 	for _, l := range locks {
 		text += l.String() + "\n"
@@ -92,12 +95,16 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 		if !printedState {
 			return nil
 		}
-		if err := f.printState(w, &state); err != nil || f.json {
+		if err := f.printState(w, &state); err != nil {
 			return err
+		}
+		if f.json {
+			return nil
 		}
 		_, err := fmt.Fprintln(w)
 		return err
 	}
+
 	err := f.each(cmd, log, func(e *trace.Event) error {
 		if f.precedesWindow(e) {
 			if needsState {
@@ -116,6 +123,7 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 		if isAfter(e.At, f.to) || !e.Involves(f.lock, f.client) {
 			return nil
 		}
+
 		summary.Add(e)
 		if e.Loss != nil {
 			lost++
@@ -128,6 +136,7 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 	if err == nil && needsState {
 		err = printStart()
 	}
+
 	switch {
 	case err != nil:
 		return err

@@ -106,7 +106,10 @@ const paletteSize = 8
 
 func symbolFor(kind trace.Kind) (symbol, bool) {
 	i := slices.IndexFunc(symbols, func(s symbol) bool { return s.Kind == kind })
-	return symbols[max(i, 0)], i >= 0
+	if i < 0 {
+		return symbols[0], false
+	}
+	return symbols[i], true
 }
 
 // Add adds the next event. Pass visible = false for events before the time range to draw: they
@@ -119,21 +122,31 @@ func (c *Chart) Add(e *trace.Event, visible bool) error {
 		return nil
 	}
 	if c.lanes == nil {
-		c.lanes, c.open, c.colors = make(map[string]*lane), make(map[holder]*bar), make(map[string]int)
+		c.lanes = make(map[string]*lane)
+		c.open = make(map[holder]*bar)
+		c.colors = make(map[string]int)
 	}
+
 	text := fmt.Sprintf("At %s (%s): %s", e.At, e.Position, e.Text)
 	b := c.updateBar(e, text, visible)
 	if !visible {
 		return nil
 	}
-	if c.summary.Add(e); c.summary.Events > maxEvents {
+	c.summary.Add(e)
+	if c.summary.Events > maxEvents {
 		return fmt.Errorf("%w: the limit is %d", ErrTooLarge, maxEvents)
 	}
 	if e.Kind != trace.Granted && e.Kind != trace.Queued {
 		l := c.lane(e.Lock)
 		l.Markers = append(l.Markers, &marker{
-			Kind: e.Kind, At: e.At.Seconds(), Client: escape.Terminal(e.Client),
-			Label: label(e), Problem: e.IsProblem(), Text: text, Cycle: e.Cycle, bar: b,
+			Kind:    e.Kind,
+			At:      e.At.Seconds(),
+			Client:  escape.Terminal(e.Client),
+			Label:   label(e),
+			Problem: e.IsProblem(),
+			Text:    text,
+			Cycle:   e.Cycle,
+			bar:     b,
 		})
 	}
 	return nil
@@ -170,8 +183,10 @@ func (c *Chart) updateBar(e *trace.Event, text string, visible bool) *bar {
 	default:
 		return nil
 	}
+
 	if b != nil && visible {
-		b.To, b.Events = e.At.Seconds(), append(b.Events, text)
+		b.To = e.At.Seconds()
+		b.Events = append(b.Events, text)
 		c.lane(e.Lock).Bars = append(c.lane(e.Lock).Bars, b)
 	}
 	if e.Kind == trace.Queued || e.Kind == trace.Granted {
@@ -185,9 +200,14 @@ func (c *Chart) newBar(e *trace.Event, text string) *bar {
 		c.colors[e.Client] = len(c.colors) % paletteSize
 	}
 	b := &bar{
-		Client: escape.Terminal(e.Client), Color: c.colors[e.Client], Wait: e.Kind == trace.Queued,
-		Shared: e.Shared, From: e.At.Seconds(), To: math.Inf(1), Events: []string{text},
-		lock: e.Lock,
+		Client: escape.Terminal(e.Client),
+		Color:  c.colors[e.Client],
+		Wait:   e.Kind == trace.Queued,
+		Shared: e.Shared,
+		From:   e.At.Seconds(),
+		To:     math.Inf(1),
+		Events: []string{text},
+		lock:   e.Lock,
 	}
 	b.Label = fmt.Sprintf("%s holds token %d", b.Client, e.Token)
 	if b.Wait {
@@ -232,16 +252,25 @@ func (c *Chart) layout() (*layout, error) {
 		return nil, ErrEmpty
 	}
 	out := &layout{
-		Title: escape.Message(c.Title), Scope: c.summary.Scope(), Wall: c.summary.First.IsWall(),
-		From: c.summary.First.Seconds(), To: c.summary.Last.Seconds(),
+		Title: escape.Message(c.Title),
+		Scope: c.summary.Scope(),
+		Wall:  c.summary.First.IsWall(),
+		From:  c.summary.First.Seconds(),
+		To:    c.summary.Last.Seconds(),
 	}
+
 	// Open bars extend a little beyond the last event, so that the newest ones are visible.
-	out.To += cmp.Or(math.Abs(out.To-out.From)/8, max(1, math.Abs(out.To)/1e12))
+	margin := math.Abs(out.To-out.From) / 8
+	if margin == 0 {
+		margin = max(1, math.Abs(out.To)/1e12)
+	}
+	out.To += margin
 	for _, b := range c.open {
 		b.To = min(b.To, out.To)
 		c.lane(b.lock).Bars = append(c.lane(b.lock).Bars, b)
 	}
 	clear(c.open)
+
 	used := map[trace.Kind]bool{trace.Granted: true}
 	for _, lock := range slices.Sorted(maps.Keys(c.lanes)) {
 		l := c.lanes[lock]
@@ -271,14 +300,18 @@ func (l *lane) assignRows() {
 			}
 			row := slices.IndexFunc(ends, func(end float64) bool { return end <= b.From })
 			if row < 0 {
-				row, ends = len(ends), append(ends, 0)
+				row = len(ends)
+				ends = append(ends, 0)
 			}
-			b.Row, ends[row] = firstRow+row, b.To
+			b.Row = firstRow + row
+			ends[row] = b.To
 		}
 		return len(ends)
 	}
-	l.Rows = max(stack(false, 0), 1)
-	l.Rows += stack(true, l.Rows)
+
+	leaseRows := max(stack(false, 0), 1)
+	waitRows := stack(true, leaseRows)
+	l.Rows = leaseRows + waitRows
 	for _, m := range l.Markers {
 		m.Row = l.Rows
 		if m.bar != nil {

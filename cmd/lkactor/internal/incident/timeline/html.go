@@ -34,13 +34,16 @@ func (c *Chart) WriteHTML(w io.Writer) error {
 	if err != nil {
 		return err
 	}
+
 	var d3 string
 	for _, name := range d3Modules {
 		d3 += asset("vendor/d3-"+name+".min.js") + "\n"
 	}
-	script, style := asset("timeline.js"), asset("chart.css")+asset("page.css")
+	script := asset("timeline.js")
+	style := asset("chart.css") + asset("page.css")
 	policy := fmt.Sprintf("default-src 'none'; base-uri 'none'; script-src %s %s; style-src %s",
 		hashSource(d3), hashSource(script), hashSource(style))
+
 	_, err = strings.NewReplacer(
 		"{{policy}}", policy,
 		"{{title}}", html.EscapeString(l.Title),

@@ -47,8 +47,10 @@ func (c *Chart) WriteSVG(w io.Writer) error {
 		return fmt.Errorf("%w: the limit for SVG is %d events on %d locks, and HTML allows more",
 			ErrTooLarge, maxSVGEvents, maxSVGLanes)
 	}
+
 	// The grid lies between the backgrounds and the lanes, but its height depends on the lanes.
-	back, front := &canvas{layout: l}, &canvas{layout: l}
+	back := &canvas{layout: l}
+	front := &canvas{layout: l}
 	y := plotTop
 	for i, lane := range l.Lanes {
 		bottom := front.drawLane(lane, y)
@@ -57,10 +59,14 @@ func (c *Chart) WriteSVG(w io.Writer) error {
 		}
 		y = bottom
 	}
+
 	back.text(margin, 24, "title", truncate(l.Title, svgWidth*2/3))
 	back.text(margin, 48, "dim", l.Scope)
 	back.drawAxis(y)
-	height := front.drawCycles(front.drawLegend(y+rowHeight)) + rowHeight
+	y = front.drawLegend(y + rowHeight)
+	y = front.drawCycles(y)
+	height := y + rowHeight
+
 	_, err = fmt.Fprintf(w, svgTemplate, svgWidth, height, html.EscapeString(l.Title),
 		asset("chart.css"), back.Bytes(), front.Bytes())
 	return err
@@ -82,20 +88,29 @@ func (c *canvas) drawLane(l *lane, top float64) float64 {
 	}
 	var rowEnds []float64 // where the last label in each row below the bars ends
 	for _, m := range l.Markers {
-		x, row := c.x(m.At), m.Row
+		x := c.x(m.At)
+		row := m.Row
 		if m.bar == nil {
 			// The label goes to the right of the marker, or to the left if it doesn't fit there.
 			width := textWidth(m.Label) + 12
-			from, to, textX, class := x-8, x+width, x+10, string(m.Kind)+"-label"
+			from := x - 8
+			to := x + width
+			textX := x + 10
+			class := string(m.Kind) + "-label"
 			if to > plotRight {
-				from, to, textX, class = x-width, x+8, x-10, class+" end"
+				from = x - width
+				to = x + 8
+				textX = x - 10
+				class += " end"
 			}
 			free := slices.IndexFunc(rowEnds, func(end float64) bool { return end <= from })
 			if free < 0 && len(rowEnds) < maxLabelRows {
-				free, rowEnds = len(rowEnds), append(rowEnds, 0)
+				free = len(rowEnds)
+				rowEnds = append(rowEnds, 0)
 			}
 			if free >= 0 {
-				row, rowEnds[free] = row+free, to
+				row += free
+				rowEnds[free] = to
 				c.text(textX, center(row), class, m.Label)
 			}
 		}
@@ -113,7 +128,8 @@ func (c *canvas) drawBar(b *bar, y float64) {
 	if b.Shared {
 		class += " shared"
 	}
-	x, width := c.x(b.From), max(c.x(b.To)-c.x(b.From), 1)
+	x := c.x(b.From)
+	width := max(c.x(b.To)-c.x(b.From), 1)
 	c.printf(`<rect class="%s" x="%.1f" y="%.1f" width="%.1f" height="%.0f" rx="3"><title>%s</title></rect>`,
 		class, x, y-rowHeight/2+1, width, rowHeight-2, html.EscapeString(b.Events[0]))
 	for _, text := range []string{b.Label, b.Client} {
@@ -143,7 +159,8 @@ func (c *canvas) drawAxis(bottom float64) {
 			if step >= 6*3600 {
 				format = "Jan 2 15h"
 			}
-			label = time.UnixMicro(int64(math.Round(at * 1e6))).UTC().Format(format)
+			micros := int64(math.Round(at * 1e6))
+			label = time.UnixMicro(micros).UTC().Format(format)
 		}
 		c.printf(`<path class="grid" d="M%.1f %.0fV%.0f"/>`, c.x(at), plotTop-6, bottom)
 		c.text(min(c.x(at), svgWidth-textWidth(label)/2), plotTop-16, "dim middle", label)
@@ -179,7 +196,8 @@ func (c *canvas) drawLegend(y float64) float64 {
 	x := margin
 	for _, s := range c.Symbols {
 		if x+24+textWidth(s.Legend) > plotRight {
-			x, y = margin, y+rowHeight
+			x = margin
+			y += rowHeight
 		}
 		c.drawSymbol(s, x+8, y, s.Legend)
 		c.text(x+22, y, "dim", s.Legend)
@@ -220,7 +238,9 @@ func (c *canvas) text(x, y float64, class, text string) {
 
 // x returns the horizontal position of a time, clamped to the plot.
 func (c *canvas) x(at float64) float64 {
-	return plotLeft + min(max((at-c.From)/(c.To-c.From), 0), 1)*(plotRight-plotLeft)
+	fraction := (at - c.From) / (c.To - c.From)
+	fraction = min(max(fraction, 0), 1)
+	return plotLeft + fraction*(plotRight-plotLeft)
 }
 
 // textWidth estimates the width of text. The font is unknown, so it errs on the high side.
@@ -241,7 +261,8 @@ func textWidth(text string) (width float64) {
 // truncate shortens text to the given width.
 func truncate(text string, width float64) string {
 	for i, r := range text {
-		if width -= textWidth(string(r)); width < 0 {
+		width -= textWidth(string(r))
+		if width < 0 {
 			return text[:i] + "…"
 		}
 	}

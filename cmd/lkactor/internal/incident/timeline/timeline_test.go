@@ -42,7 +42,10 @@ func TestLayout(t *testing.T) {
 		"r2 holds token 2: 1 to 4, row 1",
 		"w waits: 2 to 16, row 2",
 		"w holds token 3: 16 to 18, row 0", // still open, and cut off
-		"renewed at 3, row 0", "expired at 4, row 1", "expired at 16, row 0", "wrote at 16, row 3",
+		"renewed at 3, row 0",
+		"expired at 4, row 1",
+		"expired at 16, row 0",
+		"wrote at 16, row 3",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
@@ -64,10 +67,13 @@ func TestSVGIsWellFormed(t *testing.T) {
 		if strings.Contains(svg.String(), "<script") || strings.Contains(svg.String(), "NaN") {
 			t.Errorf("%s:\n%s", log, &svg)
 		}
-		for d := xml.NewDecoder(strings.NewReader(svg.String())); ; {
-			if _, err := d.Token(); err == io.EOF {
+		d := xml.NewDecoder(strings.NewReader(svg.String()))
+		for {
+			_, err := d.Token()
+			if err == io.EOF {
 				break
-			} else if err != nil {
+			}
+			if err != nil {
 				t.Fatalf("%s: %v", log, err)
 			}
 		}

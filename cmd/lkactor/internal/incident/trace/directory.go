@@ -40,6 +40,7 @@ func NewDirectory(dir string) (*Log, error) {
 	if len(names) == 0 {
 		return nil, fmt.Errorf("%s has no history files; a server writes them to DATA/history", dir)
 	}
+
 	l := &Log{Name: dir}
 	var errs []error
 	for _, name := range names {
@@ -154,7 +155,9 @@ func (l *Log) runDirectory(ctx context.Context, emit func(*Event)) {
 
 // runFile continues the tracer h with a file, or starts a new one if h is nil or there is a gap. It
 // returns the tracer for the next file.
-func (l *Log) runFile(ctx context.Context, h *historyTracer, file historyFile, emit func(*Event)) (*historyTracer, error) {
+func (l *Log) runFile(
+	ctx context.Context, h *historyTracer, file historyFile, emit func(*Event),
+) (*historyTracer, error) {
 	in, err := openHistoryFile(file.path)
 	if err != nil {
 		return h, err
@@ -164,17 +167,22 @@ func (l *Log) runFile(ctx context.Context, h *historyTracer, file historyFile, e
 	if err != nil {
 		return h, err
 	}
-	if hasGap := l.findGap(h, file, emit); hasGap || h == nil {
+
+	hasGap := l.findGap(h, file, emit)
+	if hasGap || h == nil {
 		h = newHistoryTracer(state, l.zone(), emit)
 		h.clock.epochs = append(l.epochsBefore(file), h.clock.epochs...)
 		h.begin()
 		h.position.Operation = int64(file.applied)
 	}
+
 	// Files overlap if the server has applied its log again, or if they come from several members.
 	for range h.position.Operation - int64(file.applied) {
-		if _, err := reader.Next(); err == io.EOF {
+		_, err := reader.Next()
+		if err == io.EOF {
 			return h, nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return h, err
 		}
 	}

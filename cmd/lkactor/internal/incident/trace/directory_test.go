@@ -18,10 +18,12 @@ func TestHourOfTwoDaysReadsFewFiles(t *testing.T) {
 {"engine":{"clusterVersion":1,"epoch":"2026-03-01T00:00:00Z","applied":%d,"time":%d}}
 {"time":%d,"tick":{}}
 `, hour, time.Duration(hour)*time.Hour, time.Duration(hour+1)*time.Hour)
-		if err := os.WriteFile(filepath.Join(dir, history.FileName(uint64(hour+1))), []byte(text), 0o600); err != nil {
+		name := history.FileName(uint64(hour + 1))
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	for minute := 0; minute <= (hours-1)*60; minute += 97 {
 		log, err := NewDirectory(dir)
 		if err != nil {

@@ -114,7 +114,10 @@ func (e *Event) Involves(lock, client string) bool {
 		return false
 	}
 	isClient := func(c *lease.ClientInfo) bool { return isCalled(c, client) }
-	return client == "" || e.Client == client || isClient(e.session) || slices.ContainsFunc(e.others, isClient)
+	if client == "" || e.Client == client {
+		return true
+	}
+	return isClient(e.session) || slices.ContainsFunc(e.others, isClient)
 }
 
 // isCalled reports whether label is one of the ways in which commands print c, which may be nil.
@@ -125,10 +128,13 @@ func isCalled(c *lease.ClientInfo, label string) bool {
 	if c.ID == "" {
 		return label == c.Name
 	}
+	if label == c.ID {
+		return true
+	}
 	age := "#" + strconv.FormatInt(int64(c.Age), 10)
 	name := strings.TrimSuffix(c.Name, age)
 	withoutHost := strings.TrimSuffix(label, "@"+c.Metadata[pb.MetadataHost])
-	return label == c.ID || label == name || withoutHost == name || withoutHost == name+age
+	return label == name || withoutHost == name || withoutHost == name+age
 }
 
 // String formats e as one line, or as several for a deadlock, without a final newline.

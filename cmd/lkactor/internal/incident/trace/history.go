@@ -66,10 +66,15 @@ func newHistoryTracer(m *machine.Machine, zone *time.Location, emit func(*Event)
 		names:    make(map[string]bool),
 		losses:   make(map[string][]*Loss),
 	}
+
 	var sessions []*pb.SessionInfo
 	snapshot := m.Snapshot()
 	defer snapshot.Close()
-	for records, err := snapshot.Next(); err == nil; records, err = snapshot.Next() {
+	for {
+		records, err := snapshot.Next()
+		if err != nil {
+			break
+		}
 		for _, record := range records {
 			switch r := record.Kind.(type) {
 			case *pb.SnapshotRecord_Engine:
@@ -83,9 +88,16 @@ func newHistoryTracer(m *machine.Machine, zone *time.Location, emit func(*Event)
 			}
 		}
 	}
+
 	slices.SortFunc(sessions, func(a, b *pb.SessionInfo) int { return cmp.Compare(a.Age, b.Age) })
 	for _, s := range sessions {
-		h.addSession(lease.ClientInfo{ID: s.Id, Name: s.Name, Age: lease.Age(s.Age), User: s.User, Metadata: s.Metadata})
+		h.addSession(lease.ClientInfo{
+			ID:       s.Id,
+			Name:     s.Name,
+			Age:      lease.Age(s.Age),
+			User:     s.User,
+			Metadata: s.Metadata,
+		})
 	}
 	m.Observe(machine.Observer{Event: h.observeRenamed})
 	return h
@@ -100,15 +112,21 @@ func (h *historyTracer) begin() {
 	for _, l := range h.start {
 		if hold := l.MinHold; hold != nil {
 			events = append(events, lease.Event{
-				Type:  lease.EventMinHoldStarted,
-				At:    h.machine.Now(),
-				Entry: lease.Entry{Lock: l.Name, Token: lease.Token(hold.Token), Deadline: lease.Instant(hold.Deadline)},
+				Type: lease.EventMinHoldStarted,
+				At:   h.machine.Now(),
+				Entry: lease.Entry{
+					Lock:     l.Name,
+					Token:    lease.Token(hold.Token),
+					Deadline: lease.Instant(hold.Deadline),
+				},
 			})
 		}
 		for _, c := range l.Claims {
 			e := lease.Event{Type: lease.EventQueued, At: lease.Instant(c.Since)}
-			e.Lock, e.Client = l.Name, h.sessions[c.SessionId]
-			e.Token, e.Deadline = lease.Token(c.Token), lease.Instant(c.Deadline)
+			e.Lock = l.Name
+			e.Client = h.sessions[c.SessionId]
+			e.Token = lease.Token(c.Token)
+			e.Deadline = lease.Instant(c.Deadline)
 			if e.Granted() {
 				e.Type = lease.EventGranted
 			}
@@ -118,6 +136,7 @@ func (h *historyTracer) begin() {
 			events = append(events, e)
 		}
 	}
+
 	slices.SortStableFunc(events, func(a, b lease.Event) int {
 		return cmp.Or(cmp.Compare(a.At, b.At), cmp.Compare(a.Lock, b.Lock))
 	})
@@ -139,15 +158,18 @@ func (h *historyTracer) apply(cmd *pb.Command) {
 		h.emit(leaderChange)
 	}
 	h.noteLateRequest(req, resp)
+
 	e := h.newEvent(Failed, h.machine.Now())
 	switch status := resp.GetAcquire().GetStatus(); {
 	case resp.GetWrite() != nil:
 		w := req.GetWrite()
-		e.Lock, e.Token = w.Lock, lease.Token(w.Token)
+		e.Lock = w.Lock
+		e.Token = lease.Token(w.Token)
 		h.wrote(e, w.Key, w.Value)
 	case resp.GetDelete() != nil:
 		d := req.GetDelete()
-		e.Lock, e.Token = d.Lock, lease.Token(d.Token)
+		e.Lock = d.Lock
+		e.Token = lease.Token(d.Token)
 		h.wrote(e, d.Key, "")
 	case status == pb.AcquireStatus_ACQUIRE_STATUS_LOCKED:
 		h.describeFailure(e, req, "the lock is not available")
@@ -175,6 +197,7 @@ func (h *historyTracer) setClock(cmd *pb.Command) *Event {
 	if !tick.NewLeader || isFirstStart {
 		return nil
 	}
+
 	e := h.newEvent(LeaderChanged, at)
 	e.Text = "a new leader took over, or the server restarted"
 	if outage > 0 {
@@ -189,8 +212,10 @@ func (h *historyTracer) setClock(cmd *pb.Command) *Event {
 
 // A requestSummary holds the fields that many requests have in common.
 type requestSummary struct {
-	name, session, lock string
-	token               lease.Token
+	name    string
+	session string
+	lock    string
+	token   lease.Token
 }
 
 // summarize accepts nil for a command that is not a request.
@@ -233,7 +258,8 @@ func (h *historyTracer) addSession(c lease.ClientInfo) {
 	for h.names[c.Name] {
 		c.Name = fmt.Sprintf("%s#%d", c.Name, c.Age)
 	}
-	h.sessions[c.ID], h.names[c.Name] = &c, true
+	h.sessions[c.ID] = &c
+	h.names[c.Name] = true
 }
 
 // observeRenamed observes a copy of an event in which sessions have their unique names.
@@ -243,11 +269,15 @@ func (h *historyTracer) observeRenamed(original *lease.Event) {
 		h.addSession(*e.Client)
 	}
 	if e.Client != nil {
-		e.Client = cmp.Or(h.sessions[e.Client.ID], e.Client) // a minimum hold may outlive its session
+		// A minimum hold may outlive its session.
+		if renamed := h.sessions[e.Client.ID]; renamed != nil {
+			e.Client = renamed
+		}
 	}
 	if e.Type == lease.EventDeadlock {
 		e.Detail = &lease.EventDetail{Deadlock: h.rename(*e.Detail.Deadlock)}
 	}
+
 	described := h.describe(&e)
 	h.describeLoss(described, &e)
 	h.emit(described)
@@ -259,9 +289,11 @@ func (h *historyTracer) observeRenamed(original *lease.Event) {
 
 func (h *historyTracer) rename(d lease.Deadlock) *lease.Deadlock {
 	d.Requester = h.sessions[d.Requester.ID]
-	d.Through, d.Members = slices.Clone(d.Through), slices.Clone(d.Members)
+	d.Through = slices.Clone(d.Through)
+	d.Members = slices.Clone(d.Members)
 	for i, w := range d.Through {
-		d.Through[i].Waiter, d.Through[i].Blocker = h.sessions[w.Waiter.ID], h.sessions[w.Blocker.ID]
+		d.Through[i].Waiter = h.sessions[w.Waiter.ID]
+		d.Through[i].Blocker = h.sessions[w.Blocker.ID]
 	}
 	for i, m := range d.Members {
 		d.Members[i].Client = h.sessions[m.Client.ID]

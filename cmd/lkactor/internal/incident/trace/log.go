@@ -79,7 +79,9 @@ func (l *Log) IsPlain() bool { return regexp.MustCompile(plainStart).Match(l.sta
 func (l *Log) Decoder() *oplog.Decoder {
 	first := jsontext.NewDecoder(bytes.NewReader(l.start), jsontext.AllowInvalidUTF8(true))
 	severalValues := first.SkipValue() == nil && first.InputOffset() < int64(len(l.start))
-	if severalValues || regexp.MustCompile(operationStart).Match(l.start) || !bytes.HasPrefix(l.start, []byte("[")) {
+	startsWithOperation := regexp.MustCompile(operationStart).Match(l.start)
+	startsWithArray := bytes.HasPrefix(l.start, []byte("["))
+	if severalValues || startsWithOperation || !startsWithArray {
 		return oplog.NewDecoder(l, l.Name, oplog.Lines)
 	}
 	return oplog.NewDecoder(l, l.Name, oplog.Array)
@@ -101,11 +103,15 @@ func (l *Log) Run(ctx context.Context, emit func(*Event) error) error {
 			}
 		}
 	})
-	return cmp.Or(context.Cause(ctx), err)
+	if cause := context.Cause(ctx); cause != nil {
+		return cause
+	}
+	return err
 }
 
 func (l *Log) runPlain(ctx context.Context, emit func(*Event)) error {
-	decoder, p := l.Decoder(), NewPlain(emit)
+	decoder := l.Decoder()
+	p := NewPlain(emit)
 	for ctx.Err() == nil {
 		var op lease.Operation
 		_, err := decoder.ReadRecord(&op)
@@ -117,7 +123,10 @@ func (l *Log) runPlain(ctx context.Context, emit func(*Event)) error {
 		case err != nil:
 			return err
 		}
-		if now := p.machine.Now(); !op.Untimed && op.At < now && l.Warnings == nil {
+
+		now := p.machine.Now()
+		goesBack := !op.Untimed && op.At < now
+		if goesBack && l.Warnings == nil {
 			l.Warnings = append(l.Warnings, fmt.Sprintf(
 				"%s: operation %d goes back in time, from %d to %d; the clock stays at %[3]d (O11)",
 				l.Name, p.position.Operation+1, now, op.At))

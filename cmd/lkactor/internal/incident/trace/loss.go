@@ -93,8 +93,8 @@ func (h *historyTracer) describeExpiry(loss *Loss, change *lease.Event) {
 	case change.Revoked:
 		loss.Cause = "it had been revoked or lost in a deadlock, and was not released in time"
 	default:
-		loss.Cause = fmt.Sprintf("it reached its own TTL after %v; keepalives do not extend that",
-			time.Duration(change.Deadline.Sub(change.Since)).Round(time.Millisecond))
+		ttl := time.Duration(change.Deadline.Sub(change.Since)).Round(time.Millisecond)
+		loss.Cause = fmt.Sprintf("it reached its own TTL after %v; keepalives do not extend that", ttl)
 	}
 }
 
@@ -110,6 +110,7 @@ func (h *historyTracer) noteLateRequest(req *pb.Request, resp *pb.Response) {
 	} else if h.sessions[r.session] == nil {
 		losses = h.losses[r.session]
 	}
+
 	for _, loss := range losses {
 		if loss.byClient && loss.event.Position == h.position {
 			continue // this is the request that gave the lease up
@@ -147,10 +148,12 @@ func (l *Loss) String() string {
 			label = ""
 		}
 	}
+
 	add("cause:", l.Cause)
 	if !l.forced {
 		add("session TTL:", formatSeconds(l.SessionTTLSeconds))
-		add("last keepalive:", fmt.Sprintf("%s, then none for %s", e.format(l.LastKeepAlive), formatSeconds(l.SilenceSeconds)))
+		silence := formatSeconds(l.SilenceSeconds)
+		add("last keepalive:", fmt.Sprintf("%s, then none for %s", e.format(l.LastKeepAlive), silence))
 		var changes []string
 		for _, c := range l.changes {
 			changes = append(changes, e.format(c.At)+": "+c.Text)
@@ -158,7 +161,8 @@ func (l *Loss) String() string {
 		add("leader change:", changes...)
 	}
 	if next := l.next; next != nil {
-		add("next holder:", fmt.Sprintf("%s with token %d at %s", describeClient(next.session), next.Token, e.format(next.At)))
+		holder := describeClient(next.session)
+		add("next holder:", fmt.Sprintf("%s with token %d at %s", holder, next.Token, e.format(next.At)))
 	} else {
 		add("next holder:")
 	}

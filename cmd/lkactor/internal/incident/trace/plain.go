@@ -57,23 +57,28 @@ func (p *Plain) begin(now lease.Instant, op *lease.Operation) {
 	if op.Kind == lease.Repeat {
 		p.repeat = op
 	}
-	p.op, p.now = op, now
+	p.op = op
+	p.now = now
 }
 
 // end emits an event for a result that changed no lease or queue.
 func (p *Plain) end(r *lease.Result) {
 	if r.Outcome == lease.Repeated {
-		p.op, p.position.Run = p.repeat, 0
+		p.op = p.repeat
+		p.position.Run = 0
 	}
 	e := p.newEvent(Result, p.now)
-	e.Lock, e.Client, e.Token = p.op.Lock, p.op.Client, p.op.Token
+	e.Lock = p.op.Lock
+	e.Client = p.op.Client
+	e.Token = p.op.Token
 	switch {
 	case r.Outcome == lease.Written:
 		p.wrote(e, p.op.Key, p.op.Value)
 	case r.Outcome == lease.Failed && r.Code == lease.StaleToken:
 		p.staleWrite(e, p.op.Key, 0)
 	case r.Outcome == lease.Failed:
-		e.Kind, e.Text = Failed, p.describeFailure(e, r.Code)
+		e.Kind = Failed
+		e.Text = p.describeFailure(e, r.Code)
 	case p.op.Kind == lease.Acquire, p.op.Kind == lease.Renew, p.op.Kind == lease.Release:
 		return
 	default:
@@ -81,7 +86,8 @@ func (p *Plain) end(r *lease.Result) {
 		if subject := p.op.Key + p.op.Client; subject != "" { // at most one is set
 			e.Text += " of " + escape.Quoted(subject)
 		}
-		e.Text += " returned " + Excerpt(string(oplog.AppendResult(nil, r)))
+		result := string(oplog.AppendResult(nil, r))
+		e.Text += " returned " + Excerpt(result)
 	}
 	if p.op == p.repeat {
 		p.repeat = nil
@@ -97,8 +103,11 @@ func (p *Plain) describeFailure(e *Event, code lease.Code) string {
 	if p.op.Kind == lease.Repeat {
 		return fmt.Sprintf("operation rejected (%v): its last run would be later than 2^62 (R3)", code)
 	}
+
+	l := p.lock(e.Lock)
+	end := p.LastEnd(e.Lock, e.Client)
 	var reason string
-	switch l, end := p.lock(e.Lock), p.LastEnd(e.Lock, e.Client); {
+	switch {
 	case l.holders[e.Client] != nil:
 		reason = "it already holds the lock"
 	case l.waiters[e.Client] != nil:

@@ -53,7 +53,9 @@ func (s *State) Add(e *Event) {
 	case Renewed, Revoked:
 		if c := s.claims[key]; c != nil {
 			c.Expires = e.Expires
-			c.Revoked = c.Revoked || e.Kind == Revoked
+			if e.Kind == Revoked {
+				c.Revoked = true
+			}
 		}
 	}
 }
@@ -70,6 +72,7 @@ func (s *State) Locks(at Time, lock, client string) []*LockState {
 			involved[c.Lock] = true
 		}
 	}
+
 	var locks []*LockState
 	for _, c := range claims {
 		if !involved[c.Lock] {

@@ -10,18 +10,22 @@ import (
 
 // A Summary counts events. The zero value is ready to use.
 type Summary struct {
-	Events      int
-	First, Last Time
+	Events int
+	First  Time
+	Last   Time
 
-	locks, clients map[string]bool
-	counts         map[Kind]int
-	problems       []*Event // the first of each kind
+	locks    map[string]bool
+	clients  map[string]bool
+	counts   map[Kind]int
+	problems []*Event // the first of each kind
 }
 
 // Add counts e.
 func (s *Summary) Add(e *Event) {
 	if s.Events == 0 {
-		s.locks, s.clients, s.counts = make(map[string]bool), make(map[string]bool), make(map[Kind]int)
+		s.locks = make(map[string]bool)
+		s.clients = make(map[string]bool)
+		s.counts = make(map[Kind]int)
 	}
 	if !s.First.Valid {
 		s.First = e.At
@@ -54,13 +58,14 @@ func (s *Summary) Scope() string {
 
 // String returns the scope, the totals and the first problem of each kind, on separate lines.
 func (s *Summary) String() string {
-	lines := []string{s.Scope(), strings.Join([]string{
+	totals := []string{
 		english.Plural(s.counts[Granted], "grant", ""),
 		english.Plural(s.counts[Expired], "expiry", "expiries"),
 		english.Plural(s.counts[Failed], "rejected request", ""),
 		english.Plural(s.counts[StaleWrite], "stale write", ""),
 		english.Plural(s.counts[Deadlock], "deadlock", ""),
-	}, ", ")}
+	}
+	lines := []string{s.Scope(), strings.Join(totals, ", ")}
 	for _, e := range s.problems {
 		lines = append(lines, fmt.Sprintf("First %s: %s at %s", e.problem(), e.Position, e.At))
 	}

@@ -55,18 +55,25 @@ func TestEventsMatchTheState(t *testing.T) {
 				applyEvent(v, e)
 			}
 		})
-		rng, now := rand.New(rand.NewPCG(seed, 1)), lease.Instant(0)
+
+		rng := rand.New(rand.NewPCG(seed, 1))
+		now := lease.Instant(0)
 		for range 100 {
 			now += lease.Instant(rng.IntN(3))
 			op := lease.Operation{
-				Kind: kinds[rng.IntN(len(kinds))], At: now, Client: fmt.Sprint(rng.IntN(5)),
-				Lock: string(rune('A' + rng.IntN(3))), TTL: lease.Duration(1 + rng.IntN(20)),
-				Mode: lease.Mode(rng.IntN(2)),
+				Kind:   kinds[rng.IntN(len(kinds))],
+				At:     now,
+				Client: fmt.Sprint(rng.IntN(5)),
+				Lock:   string(rune('A' + rng.IntN(3))),
+				TTL:    lease.Duration(1 + rng.IntN(20)),
+				Mode:   lease.Mode(rng.IntN(2)),
 			}
 			p.Do(&op)
+
 			result := p.Do(&lease.Operation{Kind: lease.Inspect, At: now, Lock: op.Lock})
 			views[op.Lock].Outcome = lease.Inspected
-			got, want := oplog.AppendResult(nil, views[op.Lock]), oplog.AppendResult(nil, &result)
+			got := oplog.AppendResult(nil, views[op.Lock])
+			want := oplog.AppendResult(nil, &result)
 			if !slices.Equal(got, want) {
 				t.Fatalf("seed %d: the events yield %s, want %s", seed, got, want)
 			}
@@ -76,7 +83,8 @@ func TestEventsMatchTheState(t *testing.T) {
 
 func applyEvent(v *lease.Result, e *Event) {
 	own := func(l lease.Entry) bool { return l.Client.Name == e.Client }
-	v.Leases, v.Queue = slices.DeleteFunc(v.Leases, own), slices.DeleteFunc(v.Queue, own)
+	v.Leases = slices.DeleteFunc(v.Leases, own)
+	v.Queue = slices.DeleteFunc(v.Queue, own)
 	l := lease.Entry{Client: &lease.ClientInfo{Name: e.Client}, Token: e.Token}
 	if e.Shared {
 		l.Mode = lease.Shared

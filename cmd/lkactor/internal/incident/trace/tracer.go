@@ -1,7 +1,6 @@
 package trace
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -30,12 +29,13 @@ type tracer struct {
 
 // lockState is what a tracer remembers about one lock.
 type lockState struct {
-	holders, waiters map[string]*Event // by client: the Granted or Queued event
-	owners           map[lease.Token]*lease.ClientInfo
-	losses           map[lease.Token]*Loss
-	unreplaced       []*Loss // the losses since the latest grant
-	lastEnd          string  // how the latest lease or request ended
-	lastWrite        *Event  // the latest accepted write
+	holders    map[string]*Event // by client: the Granted event
+	waiters    map[string]*Event // by client: the Queued event
+	owners     map[lease.Token]*lease.ClientInfo
+	losses     map[lease.Token]*Loss
+	unreplaced []*Loss // the losses since the latest grant
+	lastEnd    string  // how the latest lease or request ended
+	lastWrite  *Event  // the latest accepted write
 }
 
 func (t *tracer) lock(name string) *lockState {
@@ -72,8 +72,11 @@ func (t *tracer) observe(change *lease.Event) { t.emit(t.describe(change)) }
 // describe returns the Event for a change of state, and remembers the change.
 func (t *tracer) describe(change *lease.Event) *Event {
 	e := t.newEvent("", change.At)
-	e.Lock, e.Token, e.Shared = change.Lock, change.Token, change.Mode == lease.Shared
+	e.Lock = change.Lock
+	e.Token = change.Token
+	e.Shared = change.Mode == lease.Shared
 	e.setClient(change.Client)
+
 	client := escape.Quoted(e.Client)
 	switch change.Type {
 	case lease.EventQueued:
@@ -82,32 +85,39 @@ func (t *tracer) describe(change *lease.Event) *Event {
 		e.Expires = t.time(change.Deadline)
 		t.granted(e, change.Client)
 	case lease.EventRenewed:
-		e.Kind, e.Expires = Renewed, t.time(change.Deadline)
+		e.Kind = Renewed
+		e.Expires = t.time(change.Deadline)
 		e.Text = fmt.Sprintf("%s renewed token %d until %s", client, e.Token, e.format(e.Expires))
 	case lease.EventRevoked:
-		e.Kind, e.Expires = Revoked, t.time(change.Deadline)
+		e.Kind = Revoked
+		e.Expires = t.time(change.Deadline)
 		e.Text = fmt.Sprintf("token %d of %s %s; it expires at %s",
 			e.Token, client, outcome(change), e.format(e.Expires))
 	case lease.EventLeaseEnded, lease.EventWithdrawn:
 		t.ended(e, change)
 	case lease.EventMinHoldStarted:
-		e.Kind, e.Expires = MinHoldStarted, t.time(change.Deadline)
+		e.Kind = MinHoldStarted
+		e.Expires = t.time(change.Deadline)
 		e.Text = fmt.Sprintf("the minimum hold of token %d blocks the lock until %s",
 			e.Token, e.format(e.Expires))
 	case lease.EventMinHoldEnded:
-		e.Kind, e.Text = MinHoldEnded, fmt.Sprintf("the minimum hold of token %d ended", e.Token)
+		e.Kind = MinHoldEnded
+		e.Text = fmt.Sprintf("the minimum hold of token %d ended", e.Token)
 		t.lock(e.Lock).lastEnd = e.Text
 	case lease.EventDeadlock:
 		describeDeadlock(e, change.Detail.Deadlock)
 	case lease.EventWriteRejected:
 		t.staleWrite(e, change.Detail.Key, change.Detail.Accepted)
 	case lease.EventSessionOpened:
-		e.Kind, e.Text = SessionOpened, describeSession(change.Client)
+		e.Kind = SessionOpened
+		e.Text = describeSession(change.Client)
 	case lease.EventClientEnded:
-		e.Kind, e.Text = Aborted, client+" was aborted and unregistered"
+		e.Kind = Aborted
+		e.Text = client + " was aborted and unregistered"
 		if t.clock != nil {
 			how := strings.TrimPrefix(change.Cause.String(), "session ")
-			e.Kind, e.Text = SessionEnded, fmt.Sprintf("session %s %s", client, how)
+			e.Kind = SessionEnded
+			e.Text = fmt.Sprintf("session %s %s", client, how)
 		}
 	}
 	return e
@@ -124,7 +134,8 @@ func (t *tracer) queued(e *Event) {
 			blocker = "held by " + escape.Quoted(holder)
 		}
 	}
-	e.Kind, e.Text = Queued, fmt.Sprintf("%s queued at position %d%s; %s",
+	e.Kind = Queued
+	e.Text = fmt.Sprintf("%s queued at position %d%s; %s",
 		escape.Quoted(e.Client), len(l.waiters), e.mode(), blocker)
 }
 
@@ -132,7 +143,8 @@ func (t *tracer) granted(e *Event, c *lease.ClientInfo) {
 	l := t.lock(e.Lock)
 	e.Kind = Granted
 	holder := escape.Quoted(e.Client)
-	if purpose := (&pb.SessionInfo{User: c.User, Metadata: c.Metadata}).Purpose(); purpose != "" {
+	info := &pb.SessionInfo{User: c.User, Metadata: c.Metadata}
+	if purpose := info.Purpose(); purpose != "" {
 		holder += " (" + escape.Message(purpose) + ")"
 	}
 	e.Text = fmt.Sprintf("granted to %s%s with token %d", holder, e.mode(), e.Token)
@@ -142,6 +154,7 @@ func (t *tracer) granted(e *Event, c *lease.ClientInfo) {
 	if request := l.waiters[e.Client]; request != nil {
 		e.Text += fmt.Sprintf(" after waiting %s (%s)", e.since(request), l.lastEnd)
 	}
+
 	delete(l.waiters, e.Client)
 	delete(l.owners, e.Token-maxOwners)
 	delete(l.losses, e.Token-maxOwners)
@@ -155,10 +168,13 @@ func (t *tracer) granted(e *Event, c *lease.ClientInfo) {
 
 func (t *tracer) ended(e *Event, change *lease.Event) {
 	l := t.lock(e.Lock)
-	start, subject := l.holders[e.Client], fmt.Sprintf("token %d", e.Token)
+	start := l.holders[e.Client]
+	subject := fmt.Sprintf("token %d", e.Token)
 	switch {
 	case change.Type == lease.EventWithdrawn:
-		e.Kind, start, subject = Withdrawn, l.waiters[e.Client], "the request"
+		e.Kind = Withdrawn
+		start = l.waiters[e.Client]
+		subject = "the request"
 	case change.Cause == lease.CauseExpired, change.Cause == lease.CauseSessionExpired:
 		e.Kind = Expired
 	default:
@@ -245,7 +261,7 @@ func (t *tracer) wrote(e *Event, key, value string) {
 func (t *tracer) staleWrite(e *Event, key string, accepted lease.Token) {
 	l := t.lock(e.Lock)
 	reason := fmt.Sprintf("the store requires token %d or higher", accepted)
-	if w := l.lastWrite; w != nil && w.Token == cmp.Or(accepted, w.Token) {
+	if w := l.lastWrite; w != nil && (accepted == 0 || w.Token == accepted) {
 		reason = fmt.Sprintf("%s wrote at %s (%s)", w.writer(), e.format(w.At), w.Position)
 		e.others = []*lease.ClientInfo{w.session}
 	}

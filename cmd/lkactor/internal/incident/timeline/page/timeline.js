@@ -18,7 +18,10 @@ const paths = new Map(chart.symbols.map((symbol) => [symbol.kind, symbol.path]))
 for (const lane of chart.lanes) {
   lane.height = (lane.rows + 1) * ROW_HEIGHT + 2 * LANE_PADDING;
   lane.items = [...lane.bars, ...lane.markers];
-  for (const item of lane.items) Object.assign(item, { lane, at: item.at ?? item.from });
+  for (const item of lane.items) {
+    item.lane = lane;
+    item.at ??= item.from;
+  }
   lane.items.sort((a, b) => a.at - b.at);
 }
 
@@ -29,8 +32,10 @@ let renderPending = false;
 
 const fullScale = d3.scaleLinear().domain([chart.from, chart.to]);
 const currentScale = () => d3.zoomTransform(svg.node()).rescaleX(fullScale);
+const minVisibleSeconds = chart.wall ? 0.01 : 4;
+const maxZoom = Math.max(1, (chart.to - chart.from) / minVisibleSeconds);
 const zoom = d3.zoom()
-  .scaleExtent([1, Math.max(1, (chart.to - chart.from) / (chart.wall ? 0.01 : 4))])
+  .scaleExtent([1, maxZoom])
   .filter((event) => (event.type === "wheel" ? event.ctrlKey || event.metaKey : !event.button))
   .on("zoom", scheduleRender);
 
@@ -62,10 +67,9 @@ function render() {
     add(svg, "rect", { class: "lane", y: laneTop(lane), width, height: lane.height });
   }
   for (const { at } of ticks) add(svg, "path", { class: "grid", d: `M${x(at)} 0V${height}` });
+
   for (const lane of inView) {
-    const maxChars = Math.floor((x.range()[0] - 24) / CHAR_WIDTH);
-    const name = lane.name.length > maxChars ? `${lane.name.slice(0, maxChars - 1)}…` : lane.name;
-    addText(12, Math.max(rowCenter(lane, 0), Math.min(AXIS_HEIGHT + 12, rowCenter(lane, lane.rows))), "name", name);
+    renderLaneName(lane, x);
     const rowInView = (item) => rowCenter(lane, item.row) > 0 && rowCenter(lane, item.row) < height + ROW_HEIGHT;
     renderBars(lane.bars.filter(rowInView), x);
     renderMarkers(lane.markers.filter(rowInView), x);
@@ -74,15 +78,27 @@ function render() {
     const cx = Math.max(x(selected.at), x.range()[0]);
     add(svg, "circle", { class: "selected", cx, cy: rowCenter(selected.lane, selected.row), r: 10 });
   }
+
   add(svg, "rect", { class: "background", width, height: AXIS_HEIGHT });
   addText(12, AXIS_HEIGHT / 2, "dim", chart.wall ? "UTC" : "seconds");
   for (const { at, label } of ticks) addText(x(at), AXIS_HEIGHT / 2, "dim middle tick", label);
 }
 
+function renderLaneName(lane, x) {
+  const maxChars = Math.floor((x.range()[0] - 24) / CHAR_WIDTH);
+  const name = lane.name.length > maxChars ? `${lane.name.slice(0, maxChars - 1)}…` : lane.name;
+  // While the lane scrolls out of view, its name stays just below the axis until the last row.
+  const pinnedY = Math.min(AXIS_HEIGHT + 12, rowCenter(lane, lane.rows));
+  const y = Math.max(rowCenter(lane, 0), pinnedY);
+  addText(12, y, "name", name);
+}
+
 function axisTicks(x) {
   const count = Math.max(2, (x.range()[1] - x.range()[0]) / 120);
   if (!chart.wall) return x.ticks(count).filter(Number.isInteger).map((at) => ({ at, label: at }));
-  const dates = d3.scaleUtc().domain(x.domain().map((seconds) => seconds * 1000)).ticks(count);
+
+  const milliseconds = x.domain().map((seconds) => seconds * 1000);
+  const dates = d3.scaleUtc().domain(milliseconds).ticks(count);
   return dates.map((date) => {
     const [day, time] = date.toISOString().replace(/(\.000)?Z/, "").split("T");
     return { at: date / 1000, label: time === "00:00:00" ? day : time };
@@ -102,12 +118,19 @@ function renderBars(bars, x) {
     const to = Math.min(x(bar.to), right);
     if (to < from || to < drawnUntil[bar.row]) continue;
     drawnUntil[bar.row] = to + 2;
+
     const y = rowCenter(bar.lane, bar.row);
     const rect = add(svg, "rect", {
       class: `bar color${bar.color}`,
-      x: from, y: y - ROW_HEIGHT / 2 + 1, width: Math.max(to - from, 1), height: ROW_HEIGHT - 2, rx: 3,
+      x: from,
+      y: y - ROW_HEIGHT / 2 + 1,
+      width: Math.max(to - from, 1),
+      height: ROW_HEIGHT - 2,
+      rx: 3,
     });
-    makeInteractive(rect.classed("wait", bar.wait).classed("shared", bar.shared), bar);
+    rect.classed("wait", bar.wait).classed("shared", bar.shared);
+    makeInteractive(rect, bar);
+
     const label = [bar.label, bar.client].find((text) => text.length * CHAR_WIDTH + 12 <= to - from);
     if (label) addText(from + 7, y, bar.matches ? "" : "faded", label);
   }
@@ -120,13 +143,18 @@ function renderMarkers(markers, x) {
   for (const marker of markers.toReversed()) {
     const at = x(marker.at);
     const key = `${marker.row} ${marker.kind}`;
-    if (at < left || at > right || drawnAt.get(key) - at < 8) continue;
+    const overlapsNext = drawnAt.get(key) - at < 8;
+    if (at < left || at > right || overlapsNext) continue;
     drawnAt.set(key, at);
+
     const y = rowCenter(marker.lane, marker.row);
     const path = add(svg, "path", { class: `symbol ${marker.kind}`, d: paths.get(marker.kind) });
-    makeInteractive(path.attr("transform", `translate(${at} ${y})`), marker);
+    path.attr("transform", `translate(${at} ${y})`);
+    makeInteractive(path, marker);
+
     if (marker.row < marker.lane.rows) continue;
-    if (marker.label && marker.matches && at + marker.label.length * CHAR_WIDTH + 16 < labelLimit) {
+    const labelFits = marker.label && at + marker.label.length * CHAR_WIDTH + 16 < labelLimit;
+    if (labelFits && marker.matches) {
       addText(at + 10, y, `${marker.kind}-label`, marker.label);
     }
     labelLimit = at;
@@ -140,12 +168,14 @@ function select(item) {
   if (item) {
     details.append("h2").text(item.lane.name);
     details.append("ul").selectAll("li").data(describe(item)).join("li").text((line) => line);
+
     const y = rowCenter(item.lane, item.row);
     if (y < AXIS_HEIGHT + ROW_HEIGHT || y > viewport.clientHeight - ROW_HEIGHT) {
       viewport.scrollTop += y - viewport.clientHeight / 2;
     }
     const [from, to] = currentScale().domain();
-    if ((item.to ?? item.at) < from || item.at > to) svg.call(zoom.translateTo, fullScale(item.at), 0);
+    const end = item.to ?? item.at;
+    if (end < from || item.at > to) svg.call(zoom.translateTo, fullScale(item.at), 0);
   }
   scheduleRender();
 }
@@ -156,12 +186,15 @@ function applyFilter() {
   for (const lane of chart.lanes) {
     for (const item of lane.items) item.matches = matches(lane.name) || matches(item.client);
   }
+
   lanes = chart.lanes.filter((lane) => lane.items.some((item) => item.matches));
   let top = 0;
   lanes.forEach((lane, i) => {
-    Object.assign(lane, { top, striped: i % 2 === 0 });
+    lane.top = top;
+    lane.striped = i % 2 === 0;
     top += lane.height;
   });
+
   problems = lanes.flatMap((lane) => lane.markers.filter((marker) => marker.problem && marker.matches));
   problems.sort((a, b) => a.at - b.at);
   listProblems();
@@ -173,15 +206,17 @@ function listProblems() {
   const panel = d3.select("#problems").text("");
   const none = lanes.length ? "No stale writes or deadlocks" : "No lock or client matches";
   panel.append("h2").text(problems.length ? `Problems (${problems.length})` : none);
-  panel.append("ul").selectAll("li").data(problems.slice(0, MAX_LISTED_PROBLEMS)).join("li")
-    .append("button").text((problem) => problem.text).on("click", (_, problem) => select(problem));
+  const listed = problems.slice(0, MAX_LISTED_PROBLEMS);
+  const rows = panel.append("ul").selectAll("li").data(listed).join("li");
+  rows.append("button").text((problem) => problem.text).on("click", (_, problem) => select(problem));
   d3.select("#next-problem").property("disabled", problems.length === 0);
 }
 
 function resize() {
   const { clientWidth: width, clientHeight: height } = viewport;
   const longestName = d3.max(chart.lanes, (lane) => lane.name.length);
-  const left = Math.min(Math.max(longestName, 8) * CHAR_WIDTH + 32, width * 0.3);
+  const namesWidth = Math.max(longestName, 8) * CHAR_WIDTH + 32;
+  const left = Math.min(namesWidth, width * 0.3);
   const right = width - 30;
   fullScale.range([left, right]);
   zoom.extent([[left, 0], [right, height]]).translateExtent([[left, -Infinity], [right, Infinity]]);
@@ -191,24 +226,38 @@ function resize() {
 }
 
 function stepProblem(direction) {
+  if (problems.length === 0) return;
   const current = problems.indexOf(selected);
-  const next = current < 0 ? Math.min(direction, 0) : (current + direction) % problems.length;
-  if (problems.length) select(problems.at(next));
+  if (current < 0) {
+    select(direction > 0 ? problems[0] : problems.at(-1));
+  } else {
+    select(problems.at((current + direction) % problems.length));
+  }
 }
 
 function stepItem(direction) {
-  const items = (selected?.lane ?? lanes[0])?.items.filter((item) => item.matches) ?? [];
-  select(items[items.indexOf(selected) + direction] ?? selected);
+  const lane = selected?.lane ?? lanes[0];
+  const items = lane?.items.filter((item) => item.matches) ?? [];
+  const next = items[items.indexOf(selected) + direction];
+  select(next ?? selected);
 }
 
 // stepLane selects the item in the neighboring lane that is closest in time.
 function stepLane(direction) {
   const lane = lanes[lanes.indexOf(selected?.lane) + direction];
+  if (!lane) return;
+  const items = lane.items.filter((item) => item.matches);
   const distance = (item) => Math.abs(item.at - (selected?.at ?? chart.from));
-  if (lane) select(d3.least(lane.items.filter((item) => item.matches), distance));
+  select(d3.least(items, distance));
 }
 
-const zoomBy = (factor) => svg.call(zoom.scaleBy, factor, selected && [currentScale()(selected.at), 0]);
+// zoomBy zooms around the selected item, or else around the center of the view.
+function zoomBy(factor) {
+  const x = currentScale();
+  const center = selected ? [x(selected.at), 0] : null;
+  svg.call(zoom.scaleBy, factor, center);
+}
+
 const shortcuts = {
   ArrowLeft: () => stepItem(-1),
   ArrowRight: () => stepItem(1),
@@ -230,9 +279,12 @@ const shortcuts = {
 document.addEventListener("keydown", (event) => {
   const typing = event.target === filter && event.key !== "Escape";
   const scrollingPanel = event.target.closest("aside") && event.key.startsWith("Arrow");
-  if (typing || scrollingPanel || event.ctrlKey || event.metaKey || event.altKey || !shortcuts[event.key]) return;
+  const hasModifier = event.ctrlKey || event.metaKey || event.altKey;
+  if (typing || scrollingPanel || hasModifier) return;
+  const shortcut = shortcuts[event.key];
+  if (!shortcut) return;
   event.preventDefault();
-  shortcuts[event.key]();
+  shortcut();
 });
 for (const [id, key] of [["zoom-in", "+"], ["zoom-out", "-"], ["zoom-reset", "0"], ["next-problem", "n"]]) {
   document.getElementById(id).addEventListener("click", shortcuts[key]);
@@ -244,7 +296,8 @@ new ResizeObserver(resize).observe(viewport);
 d3.select("#scope").text(chart.scope);
 for (const symbol of chart.symbols) {
   const entry = d3.select("#legend").append("li");
-  add(add(entry, "svg", { viewBox: "-10 -7 20 14" }), "path", { class: `symbol ${symbol.kind}`, d: symbol.path });
+  const icon = add(entry, "svg", { viewBox: "-10 -7 20 14" });
+  add(icon, "path", { class: `symbol ${symbol.kind}`, d: symbol.path });
   entry.append("span").text(symbol.legend);
 }
 svg.call(zoom);
