@@ -68,7 +68,8 @@ exit-codes' for others.`,
 	return cmd
 }
 
-// personMetadata says who wants the locks. It has no PID, because this process will exit.
+// personMetadata identifies the person who requests the locks. It has no PID, because this process
+// will exit.
 func personMetadata() map[string]string {
 	host, _ := os.Hostname()
 	return map[string]string{pb.MetadataHost: host, pb.MetadataLogin: loginName()}
@@ -103,7 +104,8 @@ func (a *acquireFlags) acquireAndDetach(ctx context.Context, stdout, stderr io.W
 	}
 	defer func() {
 		if err := c.Close(); err != nil && !errors.Is(err, client.ErrLeaseLost) {
-			cli.PrintLine(stderr, fmt.Sprintf("lkactor: cannot close the session; it expires within %v: %v", a.ttl, err))
+			cli.PrintLine(stderr,
+				fmt.Sprintf("lkactor: cannot close the session; it expires within %v: %v", a.ttl, err))
 		}
 	}()
 	held, err := a.acquire(ctx, c, stderr)
@@ -118,7 +120,7 @@ func (a *acquireFlags) acquireAndDetach(ctx context.Context, stdout, stderr io.W
 	return nil
 }
 
-// handOver restarts the TTL and tells the caller about the session.
+// handOver restarts the TTL and prints the session and its leases.
 func (a *acquireFlags) handOver(ctx context.Context, c *client.Client, held *heldLocks, stdout io.Writer) error {
 	calls, cancel := context.WithTimeout(ctx, a.conn.Timeout)
 	defer cancel()
@@ -144,7 +146,9 @@ func (a *acquireFlags) handOver(ctx context.Context, c *client.Client, held *hel
 		}
 	} else {
 		variables := []variable{{sessionVariable, session.id}}
-		output.WriteString(shellScript(append(variables, held.variables(openParents(calls, c))...)))
+		parents := openParents(calls, c)
+		variables = append(variables, held.variables(parents)...)
+		output.WriteString(shellScript(variables))
 	}
 	return writeUntilDone(ctx, stdout, output.Bytes())
 }

@@ -43,6 +43,7 @@ func sessionCommand(cmd *cobra.Command, act sessionAction) *cobra.Command {
 			return cli.Exitf(cli.ExitUsage, "%s names the session %s, which 'lkactor acquire' did not open\n"+
 				"To stop another job, use 'lkactor revoke'.", sessionVariable, cli.SessionLabel(state.Info))
 		}
+
 		session := detachedSession{id: id, lockCount: count, waiting: state.WaitingFor != ""}
 		leases, err := act(ctx, c, session, state.Leases)
 		if err != nil || !*asJSON {
@@ -89,7 +90,8 @@ func (s detachedSession) check(leases []*pb.Lease) error {
 	}
 	for _, l := range leases {
 		if l.Revoked {
-			return cli.Exitf(cli.ExitLost, "lease lost: an operator or a restore has revoked %q, token %d", l.Lock, l.Token)
+			return cli.Exitf(cli.ExitLost, "lease lost: an operator or a restore has revoked %q, token %d",
+				l.Lock, l.Token)
 		}
 	}
 	return nil

@@ -79,7 +79,9 @@ func (f *lockFlags) complete(cmd *cobra.Command, defaultName string, metadata ma
 	case f.minHold > 0 && f.isShared():
 		return cli.Exitf(cli.ExitUsage, "--min-hold cannot be combined with --shared or --limit")
 	}
-	f.locks = slices.Compact(slices.Sorted(slices.Values(f.locks)))
+
+	slices.Sort(f.locks)
+	f.locks = slices.Compact(f.locks)
 	f.metadata = metadata
 	if reason := strings.TrimSpace(f.reason); reason != "" {
 		f.metadata[pb.MetadataReason] = reason

@@ -3,7 +3,6 @@
 package run
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -27,6 +26,7 @@ func (f *lockFlags) acquire(ctx context.Context, c *client.Client, stderr io.Wri
 	if err := f.checkParents(ctx, c); err != nil {
 		return nil, err
 	}
+
 	var session *client.Session
 	for {
 		var err error
@@ -36,6 +36,7 @@ func (f *lockFlags) acquire(ctx context.Context, c *client.Client, stderr io.Wri
 				return nil, err
 			}
 		}
+
 		held := &heldLocks{session: session, ttl: f.ttl, shared: f.isShared(), clock: guard.NewConverter(f.ttl)}
 		held.group, _ = session.AcquireAll(ctx, nil) // an empty group, which cannot fail
 		for _, lock := range f.locks {
@@ -51,6 +52,7 @@ func (f *lockFlags) acquire(ctx context.Context, c *client.Client, stderr io.Wri
 		if err == nil {
 			return held, nil
 		}
+
 		held.abandon()
 		expired := errors.Is(err, client.ErrLeaseLost) && !errors.Is(err, client.ErrRevoked)
 		startOver := expired || errors.Is(err, client.ErrDeadlock) || errors.Is(err, client.ErrSessionNotFound)
@@ -77,7 +79,12 @@ type heldLocks struct {
 func (h *heldLocks) awaitMargin(ctx context.Context) error {
 	held := h.group.Context()
 	for _, l := range h.group.Leases() {
-		for extended := l.Extended(); held.Err() == nil && time.Until(l.Deadline()) < h.ttl/2; extended = l.Extended() {
+		for {
+			// Get the channel before reading the deadline, so that no extension is missed.
+			extended := l.Extended()
+			if held.Err() != nil || time.Until(l.Deadline()) >= h.ttl/2 {
+				break
+			}
 			select {
 			case <-extended:
 			case <-held.Done():
@@ -113,7 +120,9 @@ func (h *heldLocks) guardDeadline() time.Duration {
 		}
 		return deadline
 	}
-	h.lostAt = cmp.Or(h.lostAt, guard.Now())
+	if h.lostAt == 0 {
+		h.lostAt = guard.Now()
+	}
 	return min(deadline, h.lostAt+guard.StopTime(h.ttl))
 }
 

@@ -19,7 +19,9 @@ type noticeWriter struct {
 	writing chan struct{} // full during a write
 }
 
-func newNoticeWriter(out io.Writer) noticeWriter { return noticeWriter{out, make(chan struct{}, 1)} }
+func newNoticeWriter(out io.Writer) noticeWriter {
+	return noticeWriter{out: out, writing: make(chan struct{}, 1)}
+}
 
 func (w noticeWriter) Write(text []byte) (int, error) {
 	select {
@@ -27,7 +29,9 @@ func (w noticeWriter) Write(text []byte) (int, error) {
 	default:
 		return len(text), nil
 	}
-	text, done := bytes.Clone(text), make(chan struct{})
+
+	text = bytes.Clone(text) // the write may outlast this call
+	done := make(chan struct{})
 	go func() {
 		_, _ = w.out.Write(text)
 		<-w.writing

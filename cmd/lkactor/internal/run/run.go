@@ -131,6 +131,7 @@ func (r *runFlags) runJob(
 	if err != nil {
 		return guard.Result{}, r.conflictExit(ctx, acquireExit(err))
 	}
+
 	job := guard.Job{Args: command, Env: jobEnvironment(held), TTL: r.ttl, Deadline: held.guardDeadline}
 	result, err := job.Run(ctx, signals)
 	started := err == nil && result.StartError == ""
@@ -144,7 +145,8 @@ func (r *runFlags) runJob(
 	closeErr := held.session.Close()
 	// After a loss, the error names the cause, and there is little left to release.
 	if closeErr != nil && !result.Lost && !errors.Is(closeErr, client.ErrLeaseLost) {
-		cli.PrintLine(stderr, fmt.Sprintf("lkactor: cannot release the locks; they expire within %v: %v", r.ttl, closeErr))
+		cli.PrintLine(stderr,
+			fmt.Sprintf("lkactor: cannot release the locks; they expire within %v: %v", r.ttl, closeErr))
 	}
 	if !started {
 		return result, err
@@ -173,7 +175,8 @@ func interruption(ctx context.Context, signals *guard.Signals) syscall.Signal {
 		return signal
 	}
 	// The signal arrived before the command began catching signals itself.
-	if cause, ok := errors.AsType[cli.SignalError](context.Cause(ctx)); ok && cause.Signal == syscall.SIGTERM {
+	cause, ok := errors.AsType[cli.SignalError](context.Cause(ctx))
+	if ok && cause.Signal == syscall.SIGTERM {
 		return syscall.SIGTERM
 	}
 	return syscall.SIGINT

@@ -7,13 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
@@ -42,9 +39,7 @@ func (o outage) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, e
 // A job survives an outage of a quarter of its TTL, whenever that outage begins (docs/JOBS.md).
 func TestJobToleratesOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
-			return slog.New(slog.DiscardHandler)
-		}))
+		system := cli.NewActorSystem()
 		defer system.Shutdown()
 		engine, err := actors.Start(system, actors.Config{})
 		if err != nil {
@@ -55,7 +50,8 @@ func TestJobToleratesOutage(t *testing.T) {
 		var jobs sync.WaitGroup
 		test := func(ttl, start, length time.Duration, silent, want bool) {
 			name := fmt.Sprintf("TTL %v, outage of %v after %v, silent %t", ttl, length, start, silent)
-			c := client.New(outage{engine, time.Now().Add(start), time.Now().Add(start + length), silent})
+			begins := time.Now().Add(start)
+			c := client.New(outage{engine: engine, start: begins, end: begins.Add(length), silent: silent})
 			jobs.Go(func() {
 				defer c.Close()
 				if got, err := jobSurvives(t.Context(), c, name, ttl); got != want || err != nil {
@@ -105,11 +101,13 @@ func TestRevocationMovesTheGuardsDeadlineUp(t *testing.T) {
 		defer func() { _ = engine.Stop(t.Context()) }()
 		c := engine.Client()
 		defer c.Close()
+
 		f := lockFlags{locks: []string{"L"}, name: "job", ttl: time.Hour, conn: cli.Connection{Timeout: time.Minute}}
 		held, err := f.acquire(t.Context(), c, io.Discard)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		mustStop := func() bool { return held.guardDeadline()-guard.StopTime(f.ttl) <= guard.Now() }
 		if mustStop() {
 			t.Error("the guard would stop a job with a new lease")

@@ -52,7 +52,8 @@ func (w *waitClock) enterQueue() {
 		return
 	}
 	w.stop()
-	if w.queued = time.Now(); w.flags.hasWait {
+	w.queued = time.Now()
+	if w.flags.hasWait {
 		w.cancelAfter(w.flags.wait-w.waited, errWaitOver)
 	}
 }
@@ -62,7 +63,8 @@ func (w *waitClock) leaveQueue() {
 		return
 	}
 	w.stop()
-	w.waited, w.queued = w.waited+time.Since(w.queued), time.Time{}
+	w.waited += time.Since(w.queued)
+	w.queued = time.Time{}
 	w.cancelAfter(w.flags.conn.Timeout, errConnectTimeout)
 }
 

@@ -32,7 +32,7 @@ type reading struct {
 
 // read samples both clocks. It calls Now first, so that a pause between the two calls can only
 // shorten a deadline.
-func read() reading { return reading{Now(), time.Now()} }
+func read() reading { return reading{shared: Now(), local: time.Now()} }
 
 func (r reading) convert(t time.Time) time.Duration { return r.shared + t.Sub(r.local) }
 
@@ -50,7 +50,8 @@ func (c *Converter) convertAt(now reading, deadline time.Time) time.Duration {
 	// A request that was sent before the candidate was read cannot have extended the lease this
 	// far. The deadline therefore comes from a later request, and the candidate is safe to use.
 	if c.base.convert(deadline) > c.candidate.shared+c.ttl {
-		c.base, c.candidate = c.candidate, now
+		c.base = c.candidate
+		c.candidate = now
 	}
 	return c.base.convert(deadline)
 }

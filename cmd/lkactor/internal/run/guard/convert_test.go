@@ -8,7 +8,10 @@ import (
 )
 
 func TestConverterAcrossSuspension(t *testing.T) {
-	const ttl, interval = 15 * time.Second, 5 * time.Second
+	const (
+		ttl      = 15 * time.Second
+		interval = 5 * time.Second
+	)
 	now := reading{time.Hour, time.Now()}
 	c := &Converter{ttl: ttl, base: now}
 	// keepAlive simulates a keepalive during which the machine is suspended for the given time. It

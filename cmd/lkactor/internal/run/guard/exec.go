@@ -45,6 +45,7 @@ func spawn(args []string, sys *syscall.SysProcAttr) (pid int, err error) {
 		}
 		switch pid, err := try(file); err {
 		case syscall.ENOENT, syscall.ENOTDIR:
+			continue
 		case syscall.EACCES:
 			if _, statErr := os.Stat(file); statErr == nil {
 				failure = err // an unreadable directory alone still means "not found"

@@ -44,6 +44,7 @@ func Main(args []string) error {
 	if fdErr != nil || ttlErr != nil {
 		return errUsage
 	}
+
 	runtime.LockOSThread() // the job is killed when the thread that started it exits
 	becomeSubreaper()
 	caught := catchForwarded()
@@ -55,17 +56,21 @@ func Main(args []string) error {
 	// updates is closed.
 	_, _ = conn.Write([]byte{0})
 	updates := readUpdates(conn)
-	if first, ok := <-updates; ok {
-		g := &guard{ttl: ttl, deadline: first.Deadline}
-		out := json.NewEncoder(conn)
-		if g.start(args[2:], caught) {
-			_ = out.Encode(g.job.pid)
-			g.wait(updates)
-		} else {
-			_ = out.Encode(0)
-		}
-		_ = out.Encode(g.result)
+	first, ok := <-updates
+	if !ok {
+		return nil
 	}
+
+	g := &guard{ttl: ttl, deadline: first.Deadline}
+	out := json.NewEncoder(conn)
+	running := g.start(args[2:], caught)
+	if running {
+		_ = out.Encode(g.job.pid)
+		g.wait(updates)
+	} else {
+		_ = out.Encode(0)
+	}
+	_ = out.Encode(g.result)
 	return nil
 }
 
@@ -73,8 +78,12 @@ func readUpdates(conn *os.File) <-chan update {
 	updates := make(chan update)
 	go func() {
 		defer close(updates)
+		decoder := json.NewDecoder(conn)
 		var u update
-		for decoder := json.NewDecoder(conn); decoder.Decode(&u) == nil; {
+		for {
+			if err := decoder.Decode(&u); err != nil {
+				return
+			}
 			updates <- u
 		}
 	}()
@@ -93,7 +102,9 @@ type guard struct {
 
 	// These record which processes have been sent SIGTERM. Many programs skip their cleanup if they
 	// receive it twice.
-	termedMain, termedGroup, termedAll bool
+	termedMain  bool
+	termedGroup bool
+	termedAll   bool
 }
 
 // start starts the job and reports whether it is running. If not, g.result says why.
@@ -102,17 +113,20 @@ func (g *guard) start(args []string, caught <-chan os.Signal) bool {
 		g.result = Result{Lost: true, StartError: "the lease is about to expire"}
 		return false
 	}
+
 	g.children = make(chan os.Signal, 1)
 	signal.Notify(g.children, syscall.SIGCHLD)
 	g.group, _ = unix.Getpgid(os.Getppid())
 	missed := len(caught) // signals that went to the group before the job was in it
 	var err error
-	if g.job, err = startTree(args, g.group); err != nil {
+	g.job, err = startTree(args, g.group)
+	if err != nil {
 		g.result = startFailure(err)
 		return false
 	}
 	for range missed { // later signals arrive as updates
-		_ = syscall.Kill(g.job.pid, (<-caught).(syscall.Signal))
+		s := <-caught
+		_ = syscall.Kill(g.job.pid, s.(syscall.Signal))
 	}
 	return true
 }
@@ -127,12 +141,16 @@ func (g *guard) wait(updates <-chan update) {
 			if ok {
 				g.apply(u)
 			} else { // the wrapper has died, so stop the job now
-				updates, g.deadline = nil, min(g.deadline, Now()+StopTime(g.ttl))
+				updates = nil
+				g.deadline = min(g.deadline, Now()+StopTime(g.ttl))
 			}
 		case <-g.children:
 		case <-ticker.C:
 		}
-		if !g.job.poll(g.reap()) {
+
+		hasChildren := g.reap()
+		alive := g.job.poll(hasChildren)
+		if !alive {
 			return
 		}
 		g.enforce()
@@ -142,11 +160,17 @@ func (g *guard) wait(updates <-chan update) {
 // apply records a deadline and forwards a signal, unless the job has received it directly.
 func (g *guard) apply(u update) {
 	g.deadline = u.Deadline
-	if u.Signal != 0 && g.exitedAt == 0 && !(u.ToGroup && g.inGroup(g.job.pid)) {
-		_ = syscall.Kill(g.job.pid, u.Signal)
+	if u.Signal != 0 && g.exitedAt == 0 {
+		delivered := u.ToGroup && g.inGroup(g.job.pid)
+		if !delivered {
+			_ = syscall.Kill(g.job.pid, u.Signal)
+		}
 	}
 	if u.Signal == syscall.SIGTERM {
-		g.termedMain, g.termedGroup = true, g.termedGroup || u.ToGroup
+		g.termedMain = true
+		if u.ToGroup {
+			g.termedGroup = true
+		}
 	}
 }
 
@@ -160,16 +184,25 @@ func (g *guard) inGroup(pid int) bool {
 func (g *guard) reap() (hasChildren bool) {
 	for start := Now(); Now()-start < pollInterval; {
 		var status unix.WaitStatus
-		switch pid, err := unix.Wait4(-1, &status, unix.WNOHANG|unix.WUNTRACED, nil); {
-		case pid <= 0:
+		pid, err := unix.Wait4(-1, &status, unix.WNOHANG|unix.WUNTRACED, nil)
+		if pid <= 0 {
 			return !errors.Is(err, unix.ECHILD)
-		case pid != g.job.pid || g.exitedAt != 0:
+		}
+		isMain := pid == g.job.pid && g.exitedAt == 0
+		if !isMain {
+			continue
+		}
+
+		switch {
 		case status.Stopped():
 			g.job.stopped(status.StopSignal())
 		case status.Signaled():
-			g.exitedAt, g.result.Code, g.result.Signal = Now(), 128+int(status.Signal()), status.Signal()
+			g.exitedAt = Now()
+			g.result.Code = 128 + int(status.Signal())
+			g.result.Signal = status.Signal()
 		default:
-			g.exitedAt, g.result.Code = Now(), status.ExitStatus()
+			g.exitedAt = Now()
+			g.result.Code = status.ExitStatus()
 		}
 	}
 	return true
@@ -178,10 +211,13 @@ func (g *guard) reap() (hasChildren bool) {
 // enforce stops the job if the lease is about to expire. If the job's main process has ended, it
 // stops the processes that are left.
 func (g *guard) enforce() {
-	now, termAt, killAt := Now(), g.deadline-StopTime(g.ttl), g.deadline-g.ttl/killFraction
+	now := Now()
+	termAt := g.deadline - StopTime(g.ttl)
+	killAt := g.deadline - g.ttl/killFraction
 	if g.exitedAt != 0 {
 		termAt = min(termAt, g.exitedAt+leftoverDelay)
-		killAt = min(killAt, g.exitedAt+leftoverDelay+min(StopTime(g.ttl), leftoverGrace))
+		grace := min(StopTime(g.ttl), leftoverGrace)
+		killAt = min(killAt, g.exitedAt+leftoverDelay+grace)
 	} else if now >= termAt {
 		g.result.Lost = true
 	}
@@ -194,10 +230,19 @@ func (g *guard) enforce() {
 	case now >= termAt && !g.termedAll:
 		g.termedAll = true
 		for _, pid := range g.job.targets() {
-			if termed := g.termedMain && pid == g.job.pid || g.termedGroup && g.inGroup(pid); !termed {
+			if !g.termed(pid) {
 				_ = syscall.Kill(pid, syscall.SIGTERM)
 			}
 			_ = syscall.Kill(pid, syscall.SIGCONT) // a stopped process cannot clean up
 		}
 	}
+}
+
+// termed reports whether a process has received a SIGTERM that was sent to the wrapper or its
+// group.
+func (g *guard) termed(pid int) bool {
+	if g.termedMain && pid == g.job.pid {
+		return true
+	}
+	return g.termedGroup && g.inGroup(pid)
 }

@@ -119,7 +119,8 @@ func descendants() []int {
 func parentOf(pid int) (parent int) {
 	// The format is "PID (NAME) STATE PARENT ...", and NAME may contain any character.
 	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]); len(fields) > 1 {
+	afterName := stat[bytes.LastIndexByte(stat, ')')+1:]
+	if fields := bytes.Fields(afterName); len(fields) > 1 {
 		parent, _ = strconv.Atoi(string(fields[1]))
 	}
 	return parent

@@ -54,7 +54,8 @@ type processTree struct {
 
 func startTree(args []string, callerGroup int) (t *processTree, err error) {
 	t = &processTree{callerGroup: callerGroup}
-	if t.tty, err = unix.Open("/dev/tty", unix.O_RDWR|unix.O_CLOEXEC, 0); err != nil {
+	t.tty, err = unix.Open("/dev/tty", unix.O_RDWR|unix.O_CLOEXEC, 0)
+	if err != nil {
 		t.tty = -1
 	}
 	foreground := t.isForeground(callerGroup)

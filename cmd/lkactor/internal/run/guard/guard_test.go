@@ -60,7 +60,12 @@ func runUntilReady(t *testing.T, script string, left time.Duration) (result Resu
 		}
 		return Now() + time.Hour
 	}
-	job := Job{Args: []string{"sh", "-c", script}, Env: append(os.Environ(), "READY="+file), TTL: time.Hour, Deadline: deadline}
+	job := Job{
+		Args:     []string{"sh", "-c", script},
+		Env:      append(os.Environ(), "READY="+file),
+		TTL:      time.Hour,
+		Deadline: deadline,
+	}
 	defer signal.Reset()
 	result, err := job.Run(CatchSignals(t.Context()))
 	if err != nil {

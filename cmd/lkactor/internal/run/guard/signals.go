@@ -26,7 +26,8 @@ type Signals struct {
 // canceled when parent is done, or when a terminating signal arrives before the job starts.
 func CatchSignals(parent context.Context) (context.Context, *Signals) {
 	ctx, cancel := context.WithCancel(parent)
-	stop, stopped := make(chan struct{}), make(chan struct{})
+	stop := make(chan struct{})
+	stopped := make(chan struct{})
 	s := &Signals{caught: catchForwarded()}
 	handle := func(sig os.Signal) {
 		if s.fatal == 0 && sig != syscall.SIGWINCH {
@@ -41,6 +42,7 @@ func CatchSignals(parent context.Context) (context.Context, *Signals) {
 			handle(<-s.caught)
 		}
 	})
+
 	go func() {
 		defer close(stopped)
 		for {
@@ -72,18 +74,26 @@ func (*Signals) Restore() { signal.Reset(syscall.SIGHUP, syscall.SIGINT, syscall
 func catchForwarded() chan os.Signal {
 	caught := make(chan os.Signal, maxPendingSignals)
 	for s := syscall.Signal(1); s <= maxSignal; s++ {
-		switch s {
-		case syscall.SIGKILL, syscall.SIGSTOP:
-		case syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU, syscall.SIGCONT: // job control
-		case syscall.SIGCHLD, syscall.SIGPIPE, syscall.SIGURG, syscall.SIGPROF: // caused by this process
-		case 32, 33, 34: // reserved by C libraries
-		default:
-			if !signal.Ignored(s) {
-				signal.Notify(caught, s)
-			}
+		if isForwarded(s) && !signal.Ignored(s) {
+			signal.Notify(caught, s)
 		}
 	}
 	return caught
+}
+
+// isForwarded reports whether s is meant for the job.
+func isForwarded(s syscall.Signal) bool {
+	switch s {
+	case syscall.SIGKILL, syscall.SIGSTOP: // cannot be caught
+		return false
+	case syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU, syscall.SIGCONT: // job control
+		return false
+	case syscall.SIGCHLD, syscall.SIGPIPE, syscall.SIGURG, syscall.SIGPROF: // caused by this process
+		return false
+	case 32, 33, 34: // reserved by C libraries
+		return false
+	}
+	return true
 }
 
 // discard catches signals and drops them. It avoids signal.Ignore, because child processes would
@@ -101,7 +111,8 @@ func discard(signals ...os.Signal) {
 // Raise returns if that is impossible: Go supports it only for SIGHUP, SIGINT and SIGTERM, and PID
 // 1 is immune to them. The caller should then exit with status 128+s.
 func Raise(s syscall.Signal) {
-	if (s == syscall.SIGHUP || s == syscall.SIGINT || s == syscall.SIGTERM) && os.Getpid() != 1 {
+	supported := s == syscall.SIGHUP || s == syscall.SIGINT || s == syscall.SIGTERM
+	if supported && os.Getpid() != 1 {
 		signal.Reset(s)
 		_ = syscall.Kill(os.Getpid(), s)
 		time.Sleep(5 * time.Second) // another thread may be handling the signal

@@ -42,7 +42,8 @@ func (w *witness) close() { stopCat(w.cat) }
 
 // justSaw reports whether s, which the wrapper has just received, went to the whole group.
 func (w *witness) justSaw(s syscall.Signal) bool {
-	since, bit := time.Now().Add(-mergeWindow), uint64(1)<<(s-1)
+	since := time.Now().Add(-mergeWindow)
+	bit := uint64(1) << (s - 1)
 	check := func() bool {
 		w.collect()
 		return w.unclaimed&bit != 0 || w.seen[s].After(since)
@@ -89,9 +90,13 @@ func startCat() *exec.Cmd {
 	}
 	_ = unix.PthreadSigmask(unix.SIG_SETMASK, &all, &previous)
 	defer func() { _ = unix.PthreadSigmask(unix.SIG_SETMASK, &previous, nil) }()
+
 	for _, name := range []string{"/bin/cat", "cat"} {
 		cat := exec.Command(name)
-		if _, err := cat.StdinPipe(); err == nil && cat.Start() == nil {
+		if _, err := cat.StdinPipe(); err != nil {
+			continue
+		}
+		if err := cat.Start(); err == nil {
 			return cat
 		}
 	}

@@ -66,9 +66,11 @@ func (j Job) Run(ctx context.Context, signals *Signals) (Result, error) {
 	if _, err := conn.Read(make([]byte, 1)); err != nil {
 		return Result{}, errors.New("the guard exited before starting the command")
 	}
+
 	witness := newWitness()
 	defer witness.close()
-	if signals.stopCanceling(); ctx.Err() != nil {
+	signals.stopCanceling()
+	if ctx.Err() != nil {
 		return Result{}, ctx.Err()
 	}
 	return j.supervise(guard, conn, signals.caught, witness), nil
@@ -88,6 +90,7 @@ func (j Job) startGuard() (*os.Process, *os.File, error) {
 	}
 	defer syscall.Close(fds[1])
 	syscall.CloseOnExec(fds[0])
+
 	args := append([]string{os.Args[0], "guard", strconv.Itoa(fds[1]), j.TTL.String()}, j.Args...)
 	guard, err := os.StartProcess(self, args, &os.ProcAttr{
 		Env:   j.Env,
@@ -110,7 +113,11 @@ func (j Job) supervise(guard *os.Process, conn *os.File, signals <-chan os.Signa
 	done := make(chan error, 1)
 	go func() {
 		decoder := json.NewDecoder(conn)
-		done <- errors.Join(decoder.Decode(&pid), decoder.Decode(&result))
+		err := decoder.Decode(&pid)
+		if err == nil {
+			err = decoder.Decode(&result)
+		}
+		done <- err
 	}()
 	ticker := time.NewTicker(min(j.TTL/50, maxUpdateInterval))
 	defer ticker.Stop()
@@ -130,13 +137,17 @@ func (j Job) supervise(guard *os.Process, conn *os.File, signals <-chan os.Signa
 		case <-ticker.C:
 		case s := <-signals:
 			next.Signal = s.(syscall.Signal)
-			next.ToGroup, received[next.Signal] = witness.justSaw(next.Signal), true
+			next.ToGroup = witness.justSaw(next.Signal)
+			received[next.Signal] = true
 		case err := <-done:
-			switch {
-			case err != nil:
+			if err != nil {
 				killOrphans(pid)
 				return Result{Code: 128 + int(syscall.SIGKILL), Lost: expiring}
-			case result.Code == 0:
+			}
+			if result.Code == 0 {
+				return result
+			}
+			switch {
 			case witness.saw(syscall.SIGINT) && !signal.Ignored(syscall.SIGINT):
 				// Ctrl-C must end the calling script even if the job caught it and then failed.
 				result.Signal = syscall.SIGINT
@@ -151,14 +162,20 @@ func (j Job) supervise(guard *os.Process, conn *os.File, signals <-chan os.Signa
 // killOrphans kills the job after its guard has died, and reaps the processes that the wrapper has
 // adopted.
 func killOrphans(job int) {
-	// The loop is bounded because zombies stay in the group if nothing reaps them.
-	for limit := Now() + leftoverGrace; !sharesGroup && job != 0 && Now() < limit; time.Sleep(time.Millisecond) {
-		if syscall.Kill(-job, syscall.SIGKILL) != nil {
-			break
+	if !sharesGroup && job != 0 {
+		// The loop is bounded because zombies stay in the group if nothing reaps them.
+		limit := Now() + leftoverGrace
+		for Now() < limit {
+			if err := syscall.Kill(-job, syscall.SIGKILL); err != nil {
+				break
+			}
+			time.Sleep(time.Millisecond)
 		}
 	}
+
 	for {
-		switch pid, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil); {
+		pid, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil)
+		switch {
 		case errors.Is(err, syscall.ECHILD):
 			return
 		case pid == 0:
