@@ -9,7 +9,10 @@ import (
 
 // authorities holds the CAs in use, and keeps those for clients apart from those for members. It
 // is used at startup and then only by the reloader, so it needs no lock.
-type authorities struct{ client, cluster []*x509.Certificate }
+type authorities struct {
+	client  []*x509.Certificate
+	cluster []*x509.Certificate
+}
 
 // setClient records the bundle of --client-ca, unless it overlaps that of --cluster-ca.
 func (a *authorities) setClient(bundle []byte) error {
@@ -40,7 +43,8 @@ func checkSeparate(client, cluster []*x509.Certificate) error {
 			related := a.CheckSignatureFrom(b) == nil || b.CheckSignatureFrom(a) == nil
 			if sameKey || related {
 				return fmt.Errorf("%q in --client-ca overlaps %q in --cluster-ca, so one certificate could be both "+
-					"a client's and a member's; use a CA that signs only members for --cluster-ca", a.Subject, b.Subject)
+					"a client's and a member's; use a CA that signs only members for --cluster-ca",
+					a.Subject, b.Subject)
 			}
 		}
 	}

@@ -65,13 +65,18 @@ func downloadBackup(ctx context.Context, admin cli.AdminConn, out io.Writer) err
 func saveBackup(out *cli.Reporter, path string, write func(io.Writer) error) error {
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, os.ErrExist) {
-		return cli.Exitf(cli.ExitConfig, "%s already exists; a backup never overwrites a file, so choose another name", path)
-	} else if err != nil {
+		return cli.Exitf(cli.ExitConfig,
+			"%s already exists; a backup never overwrites a file, so choose another name", path)
+	}
+	if err != nil {
 		return &cli.CodeError{Code: cli.ExitConfig, Err: err}
 	}
-	err = write(file)
+
+	writeErr := write(file)
 	size, seekErr := file.Seek(0, io.SeekCurrent)
-	if err := errors.Join(err, seekErr, file.Sync(), file.Close()); err != nil {
+	syncErr := file.Sync()
+	closeErr := file.Close()
+	if err := errors.Join(writeErr, seekErr, syncErr, closeErr); err != nil {
 		_ = os.Remove(path)
 		return err
 	}

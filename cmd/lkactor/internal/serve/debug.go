@@ -17,6 +17,7 @@ func serveDebug(address string, logger *slog.Logger) (*http.Server, error) {
 	if err != nil {
 		return nil, cli.Exitf(cli.ExitUnavailable, "--debug-listen: %w", err)
 	}
+
 	mux := http.NewServeMux()
 	mux.HandleFunc("/debug/pprof/", pprof.Index)
 	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
@@ -32,6 +33,7 @@ func serveDebug(address string, logger *slog.Logger) (*http.Server, error) {
 		}
 		mux.ServeHTTP(w, r)
 	})
+
 	debug := &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second}
 	go func() { _ = debug.Serve(listener) }()
 	logger.Info("serving profiles", "url", fmt.Sprintf("http://%s/debug/pprof/", listener.Addr()))

@@ -1,7 +1,6 @@
 package serve
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -19,10 +18,13 @@ import (
 
 // serveFlags holds the flags of lkactor serve.
 type serveFlags struct {
-	listen, debugListen string
-	tlsCert, tlsKey     string
-	clientCA, authFile  string
-	behindProxy         bool
+	listen      string
+	debugListen string
+	tlsCert     string
+	tlsKey      string
+	clientCA    string
+	authFile    string
+	behindProxy bool
 
 	memory          bool
 	journal         journalFlags
@@ -30,8 +32,9 @@ type serveFlags struct {
 	electionTimeout time.Duration
 	skip            skipList
 
-	history                         bool
-	historyFileSize, historyMaxSize byteSize
+	history         bool
+	historyFileSize byteSize
+	historyMaxSize  byteSize
 
 	logFormat string
 	logLevel  slog.Level
@@ -44,18 +47,24 @@ func (s *serveFlags) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&s.tlsCert, "tls-cert", "", "server certificate `FILE`")
 	f.StringVar(&s.tlsKey, "tls-key", "", "private key `FILE` for --tls-cert")
 	f.StringVar(&s.clientCA, "client-ca", "", "CA bundle `FILE` for client certificates")
-	f.BoolVar(&s.behindProxy, "behind-proxy", false, "allow plaintext beyond loopback, because a\nproxy terminates TLS")
-	f.BoolVar(&s.memory, "memory", false, "store nothing; a restart frees all locks and\nreuses tokens, unless --token-floor is auto")
+	f.BoolVar(&s.behindProxy, "behind-proxy", false,
+		"allow plaintext beyond loopback, because a\nproxy terminates TLS")
+	f.BoolVar(&s.memory, "memory", false,
+		"store nothing; a restart frees all locks and\nreuses tokens, unless --token-floor is auto")
+
 	s.journal.addFlags(f)
 	f.StringVar(&s.clusterListen, "cluster-listen", "",
 		"`ADDR` to bind for members (default: the one\nadvertised in --cluster or --join)")
 	f.DurationVar(&s.electionTimeout, "election-timeout", durable.DefaultTimeout,
 		"`TIME` without a heartbeat after which members\nelect a new leader")
 	s.skip.addFlag(f)
+
 	f.BoolVar(&s.history, "history", true, "record requests in DIR/history")
-	s.historyFileSize, s.historyMaxSize = durable.DefaultHistoryFileBytes, durable.DefaultHistoryMaxBytes
+	s.historyFileSize = durable.DefaultHistoryFileBytes
+	s.historyMaxSize = durable.DefaultHistoryMaxBytes
 	f.Var(&s.historyFileSize, "history-file-size", "`SIZE` of one history file")
 	f.Var(&s.historyMaxSize, "history-max-size", "`SIZE` of all history files")
+
 	f.StringVar(&s.logFormat, "log-format", "text", "`FORMAT`: text or json")
 	f.TextVar(&s.logLevel, "log-level", slog.LevelInfo, "`LEVEL`: debug, info, warn, error")
 	f.StringVar(&s.debugListen, "debug-listen", "", "serve pprof on this loopback `ADDR`")
@@ -67,7 +76,8 @@ func setFromEnvironment(flags *pflag.FlagSet) (err error) {
 	flags.VisitAll(func(f *pflag.Flag) {
 		name := "LKACTOR_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
 		if value := os.Getenv(name); value != "" && !f.Changed && err == nil {
-			if err = flags.Set(f.Name, value); err != nil {
+			err = flags.Set(f.Name, value)
+			if err != nil {
 				err = cli.Exitf(cli.ExitUsage, "%s: %w", name, err)
 			}
 		}
@@ -84,20 +94,28 @@ func isSet(name string) bool {
 // validate rejects contradictory flags, and flags that would expose the server.
 func (s *serveFlags) validate(f *pflag.FlagSet) error {
 	loopback, err := cli.IsLoopback("--listen", s.listen)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+
+	encrypted := s.tlsCert != "" || s.behindProxy
+	protected := encrypted && s.authFile != ""
+	usesTLS := s.tlsCert != "" || s.tlsKey != "" || s.clientCA != ""
+	hasKeyPair := s.tlsCert != "" && s.tlsKey != ""
+	asksForHistory := s.history && f.Changed("history")
+	needsDisk := asksForHistory || s.journal.clustered() || f.Changed("data")
+	switch {
 	case s.behindProxy && s.authFile == "":
 		return cli.Exitf(cli.ExitUsage,
 			"--behind-proxy requires --auth-file; otherwise every client of the proxy is an admin")
 	case s.clientCA != "" && s.authFile == "":
 		return cli.Exitf(cli.ExitUsage, "--client-ca requires --auth-file, which assigns roles to certificate names")
-	case !loopback && (s.authFile == "" || s.tlsCert == "" && !s.behindProxy):
+	case !loopback && !protected:
 		return cli.Exitf(cli.ExitUsage, "--listen %s is reachable from other machines and requires --auth-file, "+
 			"and either --tls-cert and --tls-key or --behind-proxy", s.listen)
-	case cmp.Or(s.tlsCert, s.tlsKey, s.clientCA) != "" && (s.tlsCert == "" || s.tlsKey == ""):
+	case usesTLS && !hasKeyPair:
 		return cli.Exitf(cli.ExitUsage, "TLS requires both --tls-cert and --tls-key")
-	case s.memory && ((s.history && f.Changed("history")) || s.journal.clustered() || f.Changed("data")):
+	case s.memory && needsDisk:
 		return cli.Exitf(cli.ExitUsage, "--memory cannot be combined with --data, --history, --cluster or --join")
 	case s.authFile != "" && s.journal.clustered() && s.journal.cert == "":
 		return cli.Exitf(cli.ExitUsage, "a cluster with authentication requires --cluster-ca, --cluster-cert and "+
@@ -118,7 +136,8 @@ func (s *serveFlags) validate(f *pflag.FlagSet) error {
 	case s.debugListen == "":
 		return nil
 	}
-	if loopback, err = cli.IsLoopback("--debug-listen", s.debugListen); err == nil && !loopback {
+	loopback, err = cli.IsLoopback("--debug-listen", s.debugListen)
+	if err == nil && !loopback {
 		return cli.Exitf(cli.ExitUsage, "--debug-listen must be a loopback address, such as 127.0.0.1:6060")
 	}
 	return err
@@ -127,10 +146,13 @@ func (s *serveFlags) validate(f *pflag.FlagSet) error {
 // journalOptions is like journalFlags.options, but includes the flags that only serve has.
 func (s *serveFlags) journalOptions(files *reloader) (durable.Options, error) {
 	o, err := s.journal.options(files)
-	o.History, o.HistoryFileBytes, o.HistoryMaxBytes = s.history, int64(s.historyFileSize), int64(s.historyMaxSize)
+	o.History = s.history
+	o.HistoryFileBytes = int64(s.historyFileSize)
+	o.HistoryMaxBytes = int64(s.historyMaxSize)
 	o.Skip = s.skip
 	if c := o.Cluster; c != nil {
-		c.Listen, c.Timeout = s.clusterListen, s.electionTimeout
+		c.Listen = s.clusterListen
+		c.Timeout = s.electionTimeout
 	}
 	return o, err
 }
@@ -143,9 +165,11 @@ var sizeUnits = []string{"", "KiB", "MiB", "GiB", "TiB"}
 func (*byteSize) Type() string { return "size" }
 
 func (b *byteSize) String() string {
-	n, unit := int64(*b), 0
+	n := int64(*b)
+	unit := 0
 	for n%1024 == 0 && unit < len(sizeUnits)-1 {
-		n, unit = n/1024, unit+1
+		n /= 1024
+		unit++
 	}
 	return fmt.Sprint(n, sizeUnits[unit])
 }
@@ -153,7 +177,11 @@ func (b *byteSize) String() string {
 func (b *byteSize) Set(text string) error {
 	for i, unit := range sizeUnits {
 		digits, ok := strings.CutSuffix(text, unit)
-		if n, err := strconv.ParseInt(digits, 10, 64); ok && err == nil && n > 0 && n <= math.MaxInt64>>(10*i) {
+		if !ok {
+			continue
+		}
+		n, err := strconv.ParseInt(digits, 10, 64)
+		if err == nil && n > 0 && n <= math.MaxInt64>>(10*i) {
 			*b = byteSize(n << (10 * i))
 			return nil
 		}

@@ -1,7 +1,6 @@
 package serve
 
 import (
-	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -28,15 +27,18 @@ func (m *memberFlags) addFlags(f *pflag.FlagSet) {
 // journalFlags holds the flags of serve that configure the journal.
 type journalFlags struct {
 	memberFlags
-	tokenFloor    tokenFloor
-	members       map[string]string // addresses by name
-	join          string
-	ca, cert, key string
+	tokenFloor tokenFloor
+	members    map[string]string // addresses by name
+	join       string
+	ca         string
+	cert       string
+	key        string
 }
 
 func (j *journalFlags) addFlags(f *pflag.FlagSet) {
 	j.memberFlags.addFlags(f)
-	f.Var(&j.tokenFloor, "token-floor", "issue only tokens above `N`; with auto, new\nstate starts above the time in microseconds")
+	f.Var(&j.tokenFloor, "token-floor",
+		"issue only tokens above `N`; with auto, new\nstate starts above the time in microseconds")
 	f.StringToStringVar(&j.members, "cluster", nil, "`LIST` of all members, including this one:\na=HOST:PORT,b=...")
 	f.StringVar(&j.join, "join", "", "advertise `HOST:PORT` to members and wait for\n'lkactor cluster add'")
 	f.StringVar(&j.ca, "cluster-ca", "", "CA `FILE` that signs only member certificates")
@@ -50,7 +52,7 @@ func (j *journalFlags) clustered() bool { return j.members != nil || j.join != "
 // the reloader.
 func (j *journalFlags) options(files *reloader) (o durable.Options, err error) {
 	o.Member = j.id
-	useTLS := cmp.Or(j.ca, j.cert, j.key) != ""
+	useTLS := j.ca != "" || j.cert != "" || j.key != ""
 	switch {
 	case j.join != "" && j.members != nil:
 		return o, cli.Exitf(cli.ExitUsage, "use --cluster for an initial member or --join for a later one, not both")
@@ -64,17 +66,21 @@ func (j *journalFlags) options(files *reloader) (o durable.Options, err error) {
 	if !useTLS {
 		return o, nil
 	}
+
 	const flags = "--cluster-ca, --cluster-cert and --cluster-key"
 	if j.ca == "" || j.cert == "" || j.key == "" {
 		return o, cli.Exitf(cli.ExitUsage, "%s must be used together", flags)
 	}
 	address := o.Cluster.Members[j.id]
 	o.Cluster.TLS, err = watchFiles(files, flags, func(contents [][]byte) (*tls.Config, error) {
-		config, err := parseClusterTLS(contents[0], contents[1], contents[2], j.id, address)
+		ca := contents[0]
+		cert := contents[1]
+		key := contents[2]
+		config, err := parseClusterTLS(ca, cert, key, j.id, address)
 		if err != nil {
 			return nil, err
 		}
-		err = files.authorities.setCluster(contents[0])
+		err = files.authorities.setCluster(ca)
 		return config, err
 	}, j.ca, j.cert, j.key)
 	return o, err

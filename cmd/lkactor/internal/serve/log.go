@@ -40,9 +40,14 @@ func newServerLog(out io.Writer, json bool, level slog.Level) *serverLog {
 		return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: level}))
 	}
 	l.Logger = newLogger(l)
+
 	go func() {
 		defer close(l.done)
-		for line := <-l.lines; line != nil; line = <-l.lines {
+		for {
+			line := <-l.lines
+			if line == nil {
+				return
+			}
 			if _, err := out.Write(line); err != nil {
 				l.dropped.Add(1)
 			} else if n := l.dropped.Swap(0); n > 0 {
@@ -75,6 +80,7 @@ func (l *serverLog) close(err error) {
 	} else if err != nil {
 		cli.PrintLine(l, cli.ErrorMessage(err))
 	}
+
 	timeout := time.After(logFlushTimeout)
 	select {
 	case l.lines <- nil:

@@ -30,8 +30,9 @@ type setting struct {
 	paths []string
 	apply func(contents [][]byte) error
 
-	inUse, lastRead [][]byte
-	lastError       string // to log each problem once
+	inUse     [][]byte
+	lastRead  [][]byte
+	lastError string // to log each problem once
 
 	// The metrics read these concurrently.
 	failed   atomic.Bool
@@ -40,7 +41,9 @@ type setting struct {
 
 // watchFiles parses a group of files and registers them with r. The returned function reports their
 // latest valid value, and is safe for concurrent use. watchFiles must not be called after r.run.
-func watchFiles[T any](r *reloader, flags string, parse func([][]byte) (*T, error), paths ...string) (func() *T, error) {
+func watchFiles[T any](
+	r *reloader, flags string, parse func([][]byte) (*T, error), paths ...string,
+) (func() *T, error) {
 	var current atomic.Pointer[T]
 	s := &setting{name: fmt.Sprintf("%s (%s)", flags, strings.Join(paths, ", ")), paths: paths}
 	s.apply = func(contents [][]byte) error {
@@ -87,15 +90,19 @@ func (r *reloader) run(ctx context.Context, signals <-chan os.Signal, logger *sl
 func (s *setting) reload(force bool) (applied bool, err error) {
 	contents := make([][]byte, len(s.paths))
 	for i, path := range s.paths {
-		if contents[i], err = os.ReadFile(path); err != nil {
+		contents[i], err = os.ReadFile(path)
+		if err != nil {
 			return false, err
 		}
 	}
+
 	stable := slices.EqualFunc(contents, s.lastRead, bytes.Equal)
 	s.lastRead = contents
-	if !force && (!stable || slices.EqualFunc(contents, s.inUse, bytes.Equal)) {
+	changed := stable && !slices.EqualFunc(contents, s.inUse, bytes.Equal)
+	if !force && !changed {
 		return false, nil
 	}
+
 	if i := slices.IndexFunc(contents, func(data []byte) bool { return len(data) == 0 }); i >= 0 {
 		return false, fmt.Errorf("%s is empty", s.paths[i])
 	}

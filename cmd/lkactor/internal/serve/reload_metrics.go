@@ -61,7 +61,9 @@ func (s *setting) recordExpiries() {
 		if len(certificates) == 0 {
 			continue
 		}
-		first := slices.MinFunc(certificates, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
+		first := slices.MinFunc(certificates, func(a, b *x509.Certificate) int {
+			return a.NotAfter.Compare(b.NotAfter)
+		})
 		expiries[path] = first.NotAfter
 	}
 	s.expiries.Store(&expiries)

@@ -1,7 +1,6 @@
 package serve
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -59,9 +58,13 @@ Every flag has an environment variable, such as LKACTOR_LOG_LEVEL for
     --auth-file auth.yaml`,
 		Args: cli.ExactArgs(0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := cmp.Or(setFromEnvironment(cmd.Flags()), s.validate(cmd.Flags())); err != nil {
+			if err := setFromEnvironment(cmd.Flags()); err != nil {
 				return err
 			}
+			if err := s.validate(cmd.Flags()); err != nil {
+				return err
+			}
+
 			// Neither a closed log pipe nor a second SIGTERM during shutdown may kill the process.
 			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE, syscall.SIGTERM)
 			stdout := cmd.OutOrStdout()
@@ -70,7 +73,8 @@ Every flag has an environment variable, such as LKACTOR_LOG_LEVEL for
 			}
 			log := newServerLog(cmd.ErrOrStderr(), s.logFormat == "json", s.logLevel)
 			err := s.run(cmd.Context(), stdout, log)
-			if log.close(err); err != nil {
+			log.close(err)
+			if err != nil {
 				return &cli.CodeError{Code: cli.ExitCode(err)}
 			}
 			return nil
@@ -83,7 +87,8 @@ Every flag has an environment variable, such as LKACTOR_LOG_LEVEL for
 func (s *serveFlags) run(ctx context.Context, stdout io.Writer, log *serverLog) (err error) {
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP)
-	files, logger := new(reloader), log.Logger
+	files := new(reloader)
+	logger := log.Logger
 	options, err := s.journalOptions(files)
 	if err != nil {
 		return err
@@ -92,6 +97,7 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, log *serverLog) 
 		log.close(journalError(err))
 		os.Exit(cli.ExitFailed)
 	}
+
 	serverConfig := server.Config{Logger: logger}
 	if s.authFile != "" {
 		users, err := watchFiles(files, "--auth-file", func(contents [][]byte) (*authfile.File, error) {
@@ -102,6 +108,7 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, log *serverLog) 
 		}
 		serverConfig.Authenticate = func(r *http.Request) (*access.User, error) { return users().Authenticate(r) }
 	}
+
 	listener, err := s.listenForClients(files)
 	if err != nil {
 		return err
@@ -131,22 +138,31 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, log *serverLog) 
 	storage := "memory only"
 	if !s.memory {
 		var journal *durable.Journal
-		if journal, err = durable.Open(s.journal.dir, options); err != nil {
+		journal, err = durable.Open(s.journal.dir, options)
+		if err != nil {
 			return &cli.CodeError{Code: cli.ExitConfig, Err: cli.WithFlagNames(err)}
 		}
 		defer func() {
-			if !errors.Is(err, errStopTimeout) { // Close would hang too
-				err = cmp.Or(err, journal.Close())
+			if errors.Is(err, errStopTimeout) {
+				return // Close would hang too
+			}
+			closeErr := journal.Close()
+			if err == nil {
+				err = closeErr
 			}
 		}()
-		engineConfig.Journal, serverConfig.Journal, storage = journal, journal, s.journal.dir
+		engineConfig.Journal = journal
+		serverConfig.Journal = journal
+		storage = s.journal.dir
 	}
+
 	system := cli.NewActorSystem()
 	defer system.Shutdown()
 	engine, err := actors.Start(system, engineConfig)
 	if err != nil {
 		return &cli.CodeError{Code: cli.ExitConfig, Err: cli.WithFlagNames(err)}
 	}
+
 	if log.json {
 		logger.Info("serving locks", "address", listener.Addr().String(), "storage", storage)
 	} else { // in the background, because stdout may be a full pipe
@@ -183,6 +199,7 @@ func (s *serveFlags) serve(ctx context.Context, engine *actors.Engine, srv *serv
 		err = engine.Err()
 	case err = <-failed:
 	}
+
 	// The engine stops first, so that the leadership transfer does not wait for slow clients.
 	stopCtx, cancel := context.WithTimeout(context.Background(), engineStopTimeout)
 	defer cancel()
@@ -190,10 +207,14 @@ func (s *serveFlags) serve(ctx context.Context, engine *actors.Engine, srv *serv
 	if stopErr == context.DeadlineExceeded {
 		return errors.Join(journalError(err), errStopTimeout)
 	}
+
 	drainCtx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
 	_ = srv.Shutdown(drainCtx) // clients that are cut off retry
-	return journalError(cmp.Or(stopErr, err))
+	if stopErr != nil {
+		return journalError(stopErr)
+	}
+	return journalError(err)
 }
 
 func (s *serveFlags) listenForClients(files *reloader) (net.Listener, error) {

@@ -30,7 +30,8 @@ func TestReloadWaitsForCompleteFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		write("old")
 		r := new(reloader)
-		current, err := watchFiles(r, "--file", func(c [][]byte) (*string, error) { return new(string(c[0])), nil }, path)
+		parse := func(contents [][]byte) (*string, error) { return new(string(contents[0])), nil }
+		current, err := watchFiles(r, "--file", parse, path)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -41,7 +42,8 @@ func TestReloadWaitsForCompleteFiles(t *testing.T) {
 			{"", "new"}, {"", "new"}, {"", "new"}, {"fixed", "new"}, {"fixed", "fixed"},
 		} {
 			write(step.content)
-			if time.Sleep(reloadInterval); *current() != step.want {
+			time.Sleep(reloadInterval)
+			if *current() != step.want {
 				t.Errorf("step %d: got %q, want %q", i, *current(), step.want)
 			}
 		}
@@ -72,8 +74,8 @@ func TestBehindProxyAllowsPlaintext(t *testing.T) {
 	var s serveFlags
 	f := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 	s.addFlags(f)
-	err := f.Parse(strings.Fields("--listen :7411 --behind-proxy --auth-file f"))
-	if err := errors.Join(err, s.validate(f)); err != nil {
+	must(t, f.Parse(strings.Fields("--listen :7411 --behind-proxy --auth-file f")))
+	if err := s.validate(f); err != nil {
 		t.Error(err)
 	}
 }

@@ -21,14 +21,18 @@ func (s *serveFlags) tlsConfig(files *reloader) (*tls.Config, error) {
 		pair, err := parseKeyPair(contents[0], contents[1])
 		// Reject a certificate outside its validity period only on a reload. At startup there is no
 		// previous certificate to fall back on, so serve it and let clients report the problem.
-		if now := time.Now(); err == nil && started && (now.Before(pair.Leaf.NotBefore) || now.After(pair.Leaf.NotAfter)) {
+		if err == nil && started && !isCurrent(pair.Leaf) {
 			err = validityError(pair.Leaf)
 		}
 		started = true
 		return &pair, err
 	}, s.tlsCert, s.tlsKey)
+	if err != nil {
+		return nil, err
+	}
+
 	var clientCAs func() *x509.CertPool
-	if err == nil && s.clientCA != "" {
+	if s.clientCA != "" {
 		clientCAs, err = watchFiles(files, "--client-ca", func(contents [][]byte) (*x509.CertPool, error) {
 			pool, err := cli.ParseCertificates(contents[0])
 			if err != nil {
@@ -37,14 +41,16 @@ func (s *serveFlags) tlsConfig(files *reloader) (*tls.Config, error) {
 			err = files.authorities.setClient(contents[0])
 			return pool, err
 		}, s.clientCA)
+		if err != nil {
+			return nil, err
+		}
 	}
-	if err != nil {
-		return nil, err
-	}
+
 	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		config := &tls.Config{NextProtos: []string{"h2", "http/1.1"}, Certificates: []tls.Certificate{*pair()}}
 		if clientCAs != nil {
-			config.ClientAuth, config.ClientCAs = tls.VerifyClientCertIfGiven, clientCAs()
+			config.ClientAuth = tls.VerifyClientCertIfGiven
+			config.ClientCAs = clientCAs()
 		}
 		return config, nil
 	}}, nil
@@ -61,11 +67,15 @@ func parseClusterTLS(ca, cert, key []byte, name, address string) (*tls.Config, e
 	if err != nil {
 		return nil, err
 	}
+
 	chain, _ := cli.ParseCertificates(cert)  // checked by parseKeyPair
 	host, _, _ := net.SplitHostPort(address) // checked by durable.Open
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		_, err := pair.Leaf.Verify(x509.VerifyOptions{
-			DNSName: host, Roots: roots, Intermediates: chain, KeyUsages: []x509.ExtKeyUsage{usage},
+			DNSName:       host,
+			Roots:         roots,
+			Intermediates: chain,
+			KeyUsages:     []x509.ExtKeyUsage{usage},
 		})
 		if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
 			// The original error contains the current time. The reloader would take it for a new
@@ -81,6 +91,12 @@ func parseClusterTLS(ca, cert, key []byte, name, address string) (*tls.Config, e
 			"use this member's own certificate, or issue one with its name as the common name", commonName, name)
 	}
 	return &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots, Certificates: []tls.Certificate{pair}}, nil
+}
+
+// isCurrent reports whether c is within its validity period.
+func isCurrent(c *x509.Certificate) bool {
+	now := time.Now()
+	return !now.Before(c.NotBefore) && !now.After(c.NotAfter)
 }
 
 func validityError(c *x509.Certificate) error {

@@ -41,13 +41,16 @@ type testCertificate struct {
 func newTestCertificate(t *testing.T, name string, validity time.Duration, parent *testCertificate) *testCertificate {
 	public, key, err := ed25519.GenerateKey(rand.Reader)
 	must(t, err)
-	c := &testCertificate{key: key, Certificate: &x509.Certificate{
-		Subject:               pkix.Name{CommonName: name},
-		DNSNames:              []string{"localhost"},
-		NotAfter:              time.Now().Add(validity),
-		IsCA:                  true,
-		BasicConstraintsValid: true,
-	}}
+	c := &testCertificate{
+		key: key,
+		Certificate: &x509.Certificate{
+			Subject:               pkix.Name{CommonName: name},
+			DNSNames:              []string{"localhost"},
+			NotAfter:              time.Now().Add(validity),
+			IsCA:                  true,
+			BasicConstraintsValid: true,
+		},
+	}
 	if parent == nil {
 		parent = c
 	}
@@ -136,7 +139,8 @@ func TestReloadMetrics(t *testing.T) {
 			synctest.Wait()
 			response := httptest.NewRecorder()
 			handler.ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/metrics", nil))
-			match := regexp.MustCompile(regexp.QuoteMeta(series) + `.* (\S+)\n`).FindStringSubmatch(response.Body.String())
+			line := regexp.MustCompile(regexp.QuoteMeta(series) + `.* (\S+)\n`)
+			match := line.FindStringSubmatch(response.Body.String())
 			if match == nil {
 				t.Fatalf("no %s in:\n%s", series, response.Body)
 			}
