@@ -31,8 +31,12 @@ earlier times, run 'lkactor explain' on the server's history directory.`,
 		}
 		intervals := resp.Timeline
 		for _, h := range resp.Lock.GetHolders() {
-			intervals = append(intervals,
-				&pb.Interval{Session: h.Session, Token: h.Lease.Token, Duration: h.HeldFor, Revoked: h.Lease.Revoked})
+			intervals = append(intervals, &pb.Interval{
+				Session:  h.Session,
+				Token:    h.Lease.Token,
+				Duration: h.HeldFor,
+				Revoked:  h.Lease.Revoked,
+			})
 		}
 		for _, w := range resp.Lock.GetWaiters() {
 			intervals = append(intervals, &pb.Interval{Session: w.Session, Duration: w.WaitedFor})
@@ -72,7 +76,13 @@ func intervalRows(i *pb.Interval) [][]string {
 		state += " (revoked)"
 	}
 	return [][]string{{
-		cli.Cell(i.Session.GetName()), cli.HostCell(i.Session), state, token, cli.Rounded(i.Duration), ended, outcome,
+		cli.Cell(i.Session.GetName()),
+		cli.HostCell(i.Session),
+		state,
+		token,
+		cli.Rounded(i.Duration),
+		ended,
+		outcome,
 		escape.Message(i.Session.Purpose()),
 	}}
 }

@@ -1,7 +1,6 @@
 package inspect
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -32,7 +31,7 @@ waited. PURPOSE appears if a session has a --reason or is from 'acquire'.`,
 	host := cmd.Flags().String("host", "", "list only the locks held or awaited on `HOST`")
 	out := cli.NewReporter(cmd)
 	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
-		locks, err := listLocks(ctx, c, cmp.Or(args...), *contended)
+		locks, err := listLocks(ctx, c, prefixArgument(args), *contended)
 		if err != nil {
 			return err
 		}
@@ -41,12 +40,22 @@ waited. PURPOSE appears if a session has a --reason or is from 'acquire'.`,
 			return !matchesHost || !strings.Contains(lock.Name, *contains)
 		})
 		return cli.Table[*pb.Lock]{
-			Header:              []string{"LOCK", "STATE", "MODE", "SESSION", "HOST", "TOKEN", "FOR", "EXPIRES IN", "PURPOSE"},
+			Header: []string{
+				"LOCK", "STATE", "MODE", "SESSION", "HOST", "TOKEN", "FOR", "EXPIRES IN", "PURPOSE",
+			},
 			Rows:                lockRows,
 			Empty:               "No locks found.",
 			OmitEmptyLastColumn: true,
 		}.Print(out, locks)
 	})
+}
+
+// prefixArgument returns a command's optional PREFIX, or "" if it has none.
+func prefixArgument(args []string) string {
+	if len(args) == 0 {
+		return ""
+	}
+	return args[0]
 }
 
 // listLocks returns the locks in use that start with prefix, each with as many holders and waiters
@@ -71,8 +80,12 @@ func listLocks(ctx context.Context, c *client.Client, prefix string, onlyContend
 
 // usedOnHost reports whether a holder, a waiter or the minimum hold of lock is from the given host.
 func usedOnHost(lock *pb.Lock, host string) bool {
-	return slices.ContainsFunc(blockersOf(lock), func(b *blocker) bool { return hostOf(b.session()) == host }) ||
-		slices.ContainsFunc(lock.Waiters, func(w *pb.Waiter) bool { return hostOf(w.Session) == host })
+	for _, b := range blockersOf(lock) {
+		if hostOf(b.session()) == host {
+			return true
+		}
+	}
+	return slices.ContainsFunc(lock.Waiters, func(w *pb.Waiter) bool { return hostOf(w.Session) == host })
 }
 
 func hostOf(s *pb.SessionInfo) string { return s.GetMetadata()[pb.MetadataHost] }
@@ -93,7 +106,8 @@ func lockRows(lock *pb.Lock) (rows [][]string) {
 		add("min-hold", "", h.Session, fmt.Sprint(h.Token), "", cli.Rounded(h.Remaining))
 	}
 	for _, h := range lock.Holders {
-		state, mode := "held", cli.EnumName(h.Lease.Mode)
+		state := "held"
+		mode := cli.EnumName(h.Lease.Mode)
 		if h.Lease.Revoked {
 			state = "revoked"
 		}

@@ -33,7 +33,9 @@ its leases. With --force, also end the session.`,
 		Example: `  lkactor revoke exports/daily
   lkactor revoke --force --session nightly-report`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) > 1 || session == "" && (len(args) == 0 || cmd.Flags().Changed("session")) {
+			noTarget := len(args) == 0 && session == ""
+			emptySession := cmd.Flags().Changed("session") && session == ""
+			if len(args) > 1 || noTarget || emptySession {
 				return errors.New("revoke requires one lock, a non-empty --session, or both")
 			}
 			return nil
@@ -68,6 +70,7 @@ func revokeLock(ctx context.Context, c *client.Client, out *cli.Reporter, name, 
 		return out.Print(revocation(hold.Session, name, hold.Token, nil),
 			"Cleared the minimum hold on %s.", escape.Terminal(name))
 	}
+
 	skipped := int(lock.HolderCount) - len(lock.Holders)
 	holders := slices.DeleteFunc(lock.Holders, func(h *pb.Holder) bool { return !selected(h.Session) })
 	for _, h := range holders {
@@ -106,12 +109,14 @@ func revokeSession(ctx context.Context, c *client.Client, out *cli.Reporter, idO
 	case len(sessions) > 1:
 		return fmt.Errorf("%d sessions are named %q; use an ID from 'lkactor sessions'", len(sessions), idOrName)
 	}
+
 	info := sessions[0].Info
 	leases, err := c.RevokeSession(ctx, info.Id, force)
 	// If a forced revocation was retried, the first attempt may already have ended the session.
 	if err != nil && !errors.Is(err, client.ErrSessionNotFound) {
 		return err
 	}
+
 	text := fmt.Sprintf("Revoked session %s.", cli.HolderLabel(info))
 	if force {
 		text = fmt.Sprintf("Ended session %s. %s", cli.HolderLabel(info), forceWarning)

@@ -1,7 +1,6 @@
 package inspect
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,7 +35,7 @@ all locks sees only their own sessions.`,
 			return cli.Exitf(cli.ExitUsage, "--state must be waiting, holding or idle")
 		}
 		var sessions []*pb.Session
-		for s, err := range c.Sessions(ctx, cmp.Or(args...)) {
+		for s, err := range c.Sessions(ctx, prefixArgument(args)) {
 			if err != nil {
 				return err
 			}
@@ -50,8 +49,14 @@ all locks sees only their own sessions.`,
 			Header: []string{"SESSION", "HOST", "USER", "LEASES", "WAITING FOR", "EXPIRES IN", "ID", "METADATA"},
 			Rows: func(s *pb.Session) [][]string {
 				return [][]string{{
-					cli.Cell(s.Info.Name), cli.HostCell(s.Info), cli.Cell(s.Info.User), fmt.Sprint(s.LeaseCount),
-					cli.Cell(s.WaitingFor), cli.Rounded(s.Remaining), cli.Cell(s.Info.Id), cli.MetadataPairs(s.Info),
+					cli.Cell(s.Info.Name),
+					cli.HostCell(s.Info),
+					cli.Cell(s.Info.User),
+					fmt.Sprint(s.LeaseCount),
+					cli.Cell(s.WaitingFor),
+					cli.Rounded(s.Remaining),
+					cli.Cell(s.Info.Id),
+					cli.MetadataPairs(s.Info),
 				}}
 			},
 			Empty: "No sessions found.",
@@ -80,6 +85,7 @@ func findSessions(ctx context.Context, c *client.Client, idOrName string, search
 	if !errors.Is(err, client.ErrSessionNotFound) && !errors.Is(err, client.ErrInvalidArgument) {
 		return nil, err
 	}
+
 	var named []*pb.Session
 	for session, err := range c.Sessions(ctx, idOrName) {
 		if err != nil {
@@ -98,7 +104,7 @@ func findSessions(ctx context.Context, c *client.Client, idOrName string, search
 
 // findSessionsByLock searches the holders and waiters of all visible locks. This finds other users'
 // sessions, which ListSessions hides from a user whose roles cover only some prefixes.
-func findSessionsByLock(ctx context.Context, c *client.Client, name string) (found []*pb.Session, _ error) {
+func findSessionsByLock(ctx context.Context, c *client.Client, name string) ([]*pb.Session, error) {
 	ids := make(map[string]bool)
 	consider := func(s *pb.SessionInfo) {
 		if matchesSession(s, name) {
@@ -117,12 +123,17 @@ func findSessionsByLock(ctx context.Context, c *client.Client, name string) (fou
 			consider(w.Session)
 		}
 	}
+
+	var found []*pb.Session
 	for _, id := range slices.Sorted(maps.Keys(ids)) {
-		if session, err := c.GetSession(ctx, id); err == nil {
-			found = append(found, session)
-		} else if !isGone(err) {
+		session, err := c.GetSession(ctx, id)
+		if isGone(err) {
+			continue
+		}
+		if err != nil {
 			return nil, err
 		}
+		found = append(found, session)
 	}
 	return found, nil
 }

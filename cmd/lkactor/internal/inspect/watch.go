@@ -1,7 +1,6 @@
 package inspect
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -38,15 +37,20 @@ repeated, even if the leader changes. During an outage, watch keeps retrying.`,
 		}
 		defer c.Close()
 		if !cmd.Flags().Changed("after") {
-			if *after, err = c.Revision(ctx); err != nil {
+			*after, err = c.Revision(ctx)
+			if err != nil {
 				return cli.ServiceError(err)
 			}
 		}
 		cli.PrintLine(cmd.ErrOrStderr(), fmt.Sprintf("Watching for events after revision %d.", *after))
-		for e, err := range c.Watch(ctx, &pb.WatchRequest{AfterRevision: after, Prefix: cmp.Or(args...), SessionId: *session}) {
-			if rejection, _ := errors.AsType[*pb.Error](err); rejection.GetReason() == pb.Reason_REASON_REVISION_OUT_OF_RANGE {
+
+		req := &pb.WatchRequest{AfterRevision: after, Prefix: prefixArgument(args), SessionId: *session}
+		for e, err := range c.Watch(ctx, req) {
+			rejection, _ := errors.AsType[*pb.Error](err)
+			if rejection.GetReason() == pb.Reason_REASON_REVISION_OUT_OF_RANGE {
 				return fmt.Errorf("some events are no longer available; start again without --after: %w", err)
-			} else if err != nil {
+			}
+			if err != nil {
 				return cli.ServiceError(err)
 			}
 			if err := out.Print(e, "%s", formatEvent(e)); err != nil {

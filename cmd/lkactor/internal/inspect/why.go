@@ -2,7 +2,6 @@ package inspect
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -70,6 +69,7 @@ names the root blocker that has held it the longest.`,
 		if tree.text.Len() == 0 {
 			return errors.Join(fmt.Errorf("found no open session or lock in use named %q", args[0]), denied)
 		}
+
 		if err := tree.addBlocked(ctx, args[0]); err != nil {
 			return err
 		}
@@ -94,7 +94,22 @@ type waitTree struct {
 }
 
 func (t *waitTree) line(depth int, format string, args ...any) {
-	fmt.Fprintf(&t.text, strings.Repeat("  ", min(depth, maxChainIndent))+format+"\n", args...)
+	indent := strings.Repeat("  ", min(depth, maxChainIndent))
+	fmt.Fprintf(&t.text, indent+format+"\n", args...)
+}
+
+// noteLock records that lock is in the text. It keeps an earlier state of the same lock.
+func (t *waitTree) noteLock(lock *pb.Lock) {
+	if _, ok := t.locks[lock.Name]; !ok {
+		t.locks[lock.Name] = cli.APIJSON{Message: lock}
+	}
+}
+
+// noteBlocker records a root blocker, unless one has been found already.
+func (t *waitTree) noteBlocker(b *blocker) {
+	if t.blocker == nil {
+		t.blocker = b
+	}
 }
 
 // addSessions adds the wait chain of each matching session, or its locks if it is not waiting.
@@ -135,6 +150,7 @@ func (t *waitTree) addLock(ctx context.Context, name string, depth int) error {
 		t.lock = lock
 	}
 	t.locks[name] = cli.APIJSON{Message: lock}
+
 	name = escape.Terminal(name)
 	if lock.MinHold != nil {
 		t.line(depth, "%s is %s", name, cli.FormatMinHold(lock.MinHold))
@@ -153,8 +169,7 @@ func (t *waitTree) addLock(ctx context.Context, name string, depth int) error {
 		t.addWaiter(lock, w, depth)
 	}
 	if depth == 0 && lock.WaiterCount > 0 && len(candidates) > 0 {
-		// If a holder's wait chain has already led to a root blocker, keep that one.
-		t.blocker = cmp.Or(t.blocker, candidates[0])
+		t.noteBlocker(candidates[0])
 	}
 	return nil
 }
@@ -183,9 +198,10 @@ func (t *waitTree) addBlocked(ctx context.Context, name string) error {
 	for _, id := range t.sessions {
 		start = append(start, held[id]...)
 	}
+
 	var lines []string
 	for _, lock := range queuesBehind(start, held) {
-		t.locks[lock.Name] = cmp.Or(t.locks[lock.Name], cli.APIJSON{Message: lock})
+		t.noteLock(lock)
 		for _, w := range lock.Waiters {
 			if !t.listed[w.Session.Id] {
 				lines = append(lines, fmt.Sprintf("%s has waited %v for %s%s",
@@ -229,8 +245,11 @@ func (t *waitTree) addChain(ctx context.Context, sessionID string, depth int) (w
 	return true, t.addLink(ctx, chain, chain.Links[0], depth)
 }
 
-func (t *waitTree) addLink(ctx context.Context, chain *pb.GetWaitChainResponse, link *pb.GetWaitChainResponse_Link, depth int) error {
-	lock, name := link.Lock, escape.Terminal(link.Lock.Name)
+func (t *waitTree) addLink(
+	ctx context.Context, chain *pb.GetWaitChainResponse, link *pb.GetWaitChainResponse_Link, depth int,
+) error {
+	lock := link.Lock
+	name := escape.Terminal(link.Lock.Name)
 	if link.Waiter.Position == 0 { // redacted
 		t.line(depth, "%s is waiting for a lock outside your prefixes", cli.SessionLabel(link.Waiter.Session))
 		return nil
@@ -240,7 +259,8 @@ func (t *waitTree) addLink(ctx context.Context, chain *pb.GetWaitChainResponse, 
 		return nil
 	}
 	t.expanded[lock.Name] = true
-	t.locks[lock.Name] = cmp.Or(t.locks[lock.Name], cli.APIJSON{Message: lock})
+	t.noteLock(lock)
+
 	// A shared request that is compatible with the holders is blocked by the exclusive requests
 	// ahead of it in the queue (Q1).
 	if link.Waiter.Mode == pb.Mode_MODE_SHARED {
@@ -252,7 +272,7 @@ func (t *waitTree) addLink(ctx context.Context, chain *pb.GetWaitChainResponse, 
 	}
 	if lock.MinHold != nil {
 		t.line(depth+1, "%s is %s", name, cli.FormatMinHold(lock.MinHold))
-		t.blocker = cmp.Or(t.blocker, blockersOf(lock)[0])
+		t.noteBlocker(blockersOf(lock)[0])
 	}
 	for _, h := range lock.Holders {
 		t.line(depth+1, "%s is %s", name, cli.FormatHolder(h))
@@ -266,7 +286,7 @@ func (t *waitTree) addLink(ctx context.Context, chain *pb.GetWaitChainResponse, 
 		case slices.Contains(chain.ContinuesAt, h.Session.Id):
 			_, err = t.addChain(ctx, h.Session.Id, depth+2)
 		default:
-			t.blocker = cmp.Or(t.blocker, &blocker{lock: lock.Name, holder: h})
+			t.noteBlocker(&blocker{lock: lock.Name, holder: h})
 		}
 		if err != nil {
 			return err

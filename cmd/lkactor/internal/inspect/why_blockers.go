@@ -44,7 +44,10 @@ func blockersOf(lock *pb.Lock) (all []*blocker) {
 }
 
 func (b *blocker) session() *pb.SessionInfo {
-	return cmp.Or(b.holder.GetSession(), b.minHold.GetSession())
+	if b.holder != nil {
+		return b.holder.GetSession()
+	}
+	return b.minHold.GetSession()
 }
 
 func (b *blocker) String() string {
@@ -79,7 +82,8 @@ func printRootBlockers(ctx context.Context, c *client.Client, out *cli.Reporter)
 			continue // the lock already has its row
 		}
 		if b.holder != nil && (verifyAll || len(roots) < maxVerifiedRoots) {
-			if s, _ := c.GetSession(ctx, b.session().Id); s.GetWaitingFor() == access.Redacted {
+			s, _ := c.GetSession(ctx, b.session().Id)
+			if s.GetWaitingFor() == access.Redacted {
 				cli.PrintLine(out.Cmd.ErrOrStderr(),
 					cli.SessionLabel(s.Info)+" is itself waiting, for a lock outside your prefixes.")
 			} else if s.GetWaitingFor() != "" {
@@ -88,10 +92,12 @@ func printRootBlockers(ctx context.Context, c *client.Client, out *cli.Reporter)
 		}
 		roots = append(roots, b)
 	}
+
 	return cli.Table[*blocker]{
 		Header: []string{"BLOCKED", "SESSION", "HOST", "LOCK", "HELD FOR", "LONGEST WAIT", "ID", "METADATA"},
 		Rows: func(b *blocker) [][]string {
-			s, held := b.session(), "min-hold"
+			s := b.session()
+			held := "min-hold"
 			if b.holder != nil {
 				held = cli.Rounded(b.holder.HeldFor)
 			}
@@ -99,12 +105,16 @@ func printRootBlockers(ctx context.Context, c *client.Client, out *cli.Reporter)
 			if b.holders > 1 {
 				name += fmt.Sprintf(" +%d", b.holders-1)
 			}
-			return [][]string{
-				{
-					fmt.Sprint(b.blocked), name, cli.HostCell(s), cli.Cell(b.lock), held,
-					cli.Rounded(durationpb.New(b.longestWait)), cli.Cell(s.Id), cli.UserAndMetadata(s),
-				},
-			}
+			return [][]string{{
+				fmt.Sprint(b.blocked),
+				name,
+				cli.HostCell(s),
+				cli.Cell(b.lock),
+				held,
+				cli.Rounded(durationpb.New(b.longestWait)),
+				cli.Cell(s.Id),
+				cli.UserAndMetadata(s),
+			}}
 		},
 		Empty: "No session is waiting.",
 	}.Print(out, roots)

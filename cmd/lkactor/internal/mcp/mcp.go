@@ -40,8 +40,13 @@ the agent exits.`,
 				return err
 			}
 			defer c.Close()
-			a := &agent{client: c, name: name, folder: filefence.New(folder)}
-			a.leases = make(map[string]*client.Lease)
+
+			a := &agent{
+				client: c,
+				name:   name,
+				folder: filefence.New(folder),
+				leases: make(map[string]*client.Lease),
+			}
 			input := jsonLines(cmd.InOrStdin(), cmd.ErrOrStderr())
 			return a.server().Run(cmd.Context(), &mcp.IOTransport{Reader: input, Writer: os.Stdout})
 		},
@@ -61,7 +66,8 @@ func jsonLines(in io.Reader, stderr io.Writer) io.ReadCloser {
 		for {
 			line, err := lines.ReadBytes('\n')
 			value := bytes.TrimSpace(line)
-			if _, decodeErr := jsonrpc.DecodeMessage(value); decodeErr == nil && jsontext.Value(value).IsValid() {
+			_, decodeErr := jsonrpc.DecodeMessage(value)
+			if decodeErr == nil && jsontext.Value(value).IsValid() {
 				_, _ = fmt.Fprintf(w, "%s\n", value)
 			} else if len(value) > 0 {
 				fmt.Fprintf(stderr, "lkactor: ignoring a line that is not a JSON-RPC message: %.80q\n", line)

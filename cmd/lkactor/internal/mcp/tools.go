@@ -1,7 +1,6 @@
 package mcp
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -65,7 +64,10 @@ type (
 )
 
 func (in leaseInput) ttl() time.Duration {
-	return time.Duration(cmp.Or(min(max(in.Minutes, 0), maxLeaseMinutes), defaultLeaseMinutes)) * time.Minute
+	if in.Minutes <= 0 {
+		return defaultLeaseMinutes * time.Minute
+	}
+	return time.Duration(min(in.Minutes, maxLeaseMinutes)) * time.Minute
 }
 
 func (in leaseInput) output(l *client.Lease) leaseOutput {
@@ -141,7 +143,9 @@ func (a *agent) renew(ctx context.Context, in leaseInput) (leaseOutput, error) {
 	if err != nil {
 		return leaseOutput{}, err
 	}
-	return in.output(l), l.Renew(ctx, in.ttl())
+	out := in.output(l)
+	err = l.Renew(ctx, in.ttl())
+	return out, err
 }
 
 func (a *agent) release(ctx context.Context, in lockInput) (doneOutput, error) {
@@ -179,9 +183,11 @@ func (a *agent) publish(ctx context.Context, in publishInput) (doneOutput, error
 	if err != nil {
 		return doneOutput{}, err
 	}
+
 	// Renewing with the minimum TTL does not extend the lease, but detects a revocation without
 	// waiting for the next keepalive.
-	if err = l.Renew(ctx, time.Millisecond); err == nil {
+	err = l.Renew(ctx, time.Millisecond)
+	if err == nil {
 		name := filepath.FromSlash(lock)
 		err = a.folder.File(ctx, lock, l.Token(), name, func(f *os.File) error {
 			if err := copyMode(f, filepath.Join(a.folder.Root(), name)); err != nil {
@@ -191,7 +197,8 @@ func (a *agent) publish(ctx context.Context, in publishInput) (doneOutput, error
 			return err
 		})
 	}
-	if _, stale := errors.AsType[*fence.StaleError](err); stale || errors.Is(err, client.ErrLeaseLost) {
+	_, stale := errors.AsType[*fence.StaleError](err)
+	if stale || errors.Is(err, client.ErrLeaseLost) {
 		err = fmt.Errorf("%w; acquire the lock again, reread the file and start over", err)
 	}
 	return doneOutput{"published " + in.Path}, err

@@ -15,7 +15,9 @@ import (
 // jobLeases returns the leases in the environment; there is at least one. A program that holds a
 // lease through a client library sets only LKACTOR_SCOPE and LKACTOR_TOKEN.
 func jobLeases() ([]run.Lease, error) {
-	list, scope, token := os.Getenv("LKACTOR_LEASES"), os.Getenv("LKACTOR_SCOPE"), os.Getenv("LKACTOR_TOKEN")
+	list := os.Getenv("LKACTOR_LEASES")
+	scope := os.Getenv("LKACTOR_SCOPE")
+	token := os.Getenv("LKACTOR_TOKEN")
 	if list == "" {
 		n, err := strconv.ParseInt(token, 10, 64)
 		if err != nil || scope == "" {
@@ -24,11 +26,15 @@ func jobLeases() ([]run.Lease, error) {
 		}
 		return []run.Lease{{Lock: scope, Token: lease.Token(n)}}, nil
 	}
+
 	var leases []run.Lease
-	if json.Unmarshal([]byte(list), &leases) != nil || len(leases) == 0 {
+	err := json.Unmarshal([]byte(list), &leases)
+	if err != nil || len(leases) == 0 {
 		return nil, cli.Exitf(cli.ExitUsage, "LKACTOR_LEASES is invalid; leave it as 'lkactor run' sets it")
 	}
-	if scope != "" && scope != leases[0].Scope() || token != "" && token != fmt.Sprint(leases[0].Token) {
+	scopeDiffers := scope != "" && scope != leases[0].Scope()
+	tokenDiffers := token != "" && token != fmt.Sprint(leases[0].Token)
+	if scopeDiffers || tokenDiffers {
 		return nil, cli.Exitf(cli.ExitUsage, "LKACTOR_SCOPE or LKACTOR_TOKEN contradicts LKACTOR_LEASES; "+
 			"unset LKACTOR_LEASES to publish under another lease")
 	}
@@ -47,7 +53,8 @@ func publishingLease(lock string) (run.Lease, error) {
 	}
 	if lock == "" {
 		if len(names) > 1 {
-			return run.Lease{}, cli.Exitf(cli.ExitUsage, "the job holds several locks %q; choose one with --lock", names)
+			return run.Lease{}, cli.Exitf(cli.ExitUsage,
+				"the job holds several locks %q; choose one with --lock", names)
 		}
 		lock = names[0]
 	}
@@ -56,8 +63,8 @@ func publishingLease(lock string) (run.Lease, error) {
 		return run.Lease{}, cli.Exitf(cli.ExitUsage, "--lock %q is not among the job's locks %q", lock, names)
 	}
 	if leases[i].Shared && leases[i].Slot == nil {
-		return run.Lease{}, cli.Exitf(cli.ExitUsage, "cannot publish under a shared lease on %q, which does not exclude "+
-			"other writers; run the job without --shared, or with --limit", lock)
+		return run.Lease{}, cli.Exitf(cli.ExitUsage, "cannot publish under a shared lease on %q, which does not "+
+			"exclude other writers; run the job without --shared, or with --limit", lock)
 	}
 	return leases[i], nil
 }

@@ -62,7 +62,8 @@ worth trying again. See 'lkactor help exit-codes' for others.`,
 }
 
 func (p *publishFlags) run(cmd *cobra.Command, source, target string) error {
-	ctx, stderr := cmd.Context(), cmd.ErrOrStderr()
+	ctx := cmd.Context()
+	stderr := cmd.ErrOrStderr()
 	held, err := publishingLease(p.lock)
 	if err != nil {
 		return err
@@ -75,6 +76,7 @@ func (p *publishFlags) run(cmd *cobra.Command, source, target string) error {
 	if err != nil {
 		return destinationError(ctx, target, err)
 	}
+
 	stop := showProgress(stderr, src)
 	published, err := dest.Publish(ctx, held.Scope(), held.Token, src)
 	stop()

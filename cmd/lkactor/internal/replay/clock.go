@@ -15,19 +15,21 @@ type clockCheck struct {
 }
 
 // observe records the next operation of the log.
-func (s *clockCheck) observe(op *lease.Operation) {
-	s.count++
+func (c *clockCheck) observe(op *lease.Operation) {
+	c.count++
 	if op.Untimed {
 		return
 	}
-	if s.started && op.At < s.latest {
-		if s.warning == "" {
-			s.warning = fmt.Sprintf("operation %d is at %d, after the log had reached %d", s.count, op.At, s.latest)
+	if c.started && op.At < c.latest {
+		if c.warning == "" {
+			c.warning = fmt.Sprintf("operation %d is at %d, after the log had reached %d", c.count, op.At, c.latest)
 		}
 	} else {
-		s.latest, s.started = op.At, true
+		c.latest = op.At
+		c.started = true
 	}
-	if r := op.Repeat; op.Kind == lease.Repeat && r.Fits(s.latest) && !r.Template.Untimed {
-		s.latest += lease.Instant(r.Count-1) * lease.Instant(r.Step) // each iteration advances the clock (R4)
+	r := op.Repeat
+	if op.Kind == lease.Repeat && r.Fits(c.latest) && !r.Template.Untimed {
+		c.latest += lease.Instant(r.Count-1) * lease.Instant(r.Step) // each iteration advances the clock (R4)
 	}
 }

@@ -49,7 +49,8 @@ func TestO11_FirstBackwardTimestampIsReported(t *testing.T) {
 			"operation 2 is at 5, after the log had reached 6",
 		},
 		{
-			"repeat of an invalid operation", []lease.Operation{repeated(1, lease.Operation{Code: lease.InvalidTTL}), at(5)},
+			"repeat of an invalid operation",
+			[]lease.Operation{repeated(1, lease.Operation{Code: lease.InvalidTTL}), at(5)},
 			"operation 2 is at 5, after the log had reached 6",
 		},
 		{

@@ -31,11 +31,15 @@ func (e *resultEncoder) Write(results []lease.Result) error {
 		buf := e.out.AvailableBuffer()
 		switch {
 		case e.format == oplog.Lines:
-			buf = append(oplog.AppendResult(buf, &results[i]), '\n')
+			buf = oplog.AppendResult(buf, &results[i])
+			buf = append(buf, '\n')
 		case e.started:
-			buf = oplog.AppendResult(append(buf, ",\n"...), &results[i])
+			buf = append(buf, ",\n"...)
+			buf = oplog.AppendResult(buf, &results[i])
 		default:
-			buf, e.started = oplog.AppendResult(append(buf, "[\n"...), &results[i]), true
+			buf = append(buf, "[\n"...)
+			buf = oplog.AppendResult(buf, &results[i])
+			e.started = true
 		}
 		if _, err := e.out.Write(buf); err != nil {
 			return err

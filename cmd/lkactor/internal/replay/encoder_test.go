@@ -14,9 +14,10 @@ import (
 func TestResultEncoderLayout(t *testing.T) {
 	results := []lease.Result{{Outcome: lease.Released}, {Outcome: lease.Value}, {Outcome: lease.Written}}
 	for _, test := range []struct {
-		format          oplog.Format
-		results         int
-		closed, aborted string
+		format  oplog.Format
+		results int
+		closed  string
+		aborted string
 	}{
 		{oplog.Array, 0, "[]\n", ""},
 		{oplog.Array, 1, "[\n\"released\"\n]\n", "[\n\"released\"\n"},

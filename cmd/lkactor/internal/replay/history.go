@@ -48,6 +48,7 @@ func replayHistory(cmd *cobra.Command, in *cli.Input, system *actor.ActorSystem,
 	if err != nil {
 		return cli.HistoryError{Err: err}
 	}
+
 	apply := func(c *pb.Command) (*pb.Response, []*pb.Event, error) {
 		resp, events := m.ApplyWithEvents(c)
 		return resp, events, nil
@@ -60,6 +61,7 @@ func replayHistory(cmd *cobra.Command, in *cli.Input, system *actor.ActorSystem,
 		defer handle.Stop()
 		apply = handle.ReplayCommand
 	}
+
 	out := bufio.NewWriter(cli.JSONOutput(cmd.OutOrStdout()))
 	err = forEachCommand(cmd.Context(), r, cmd.ErrOrStderr(), func(c *pb.Command) error {
 		resp, events, err := apply(c)
@@ -71,7 +73,8 @@ func replayHistory(cmd *cobra.Command, in *cli.Input, system *actor.ActorSystem,
 		}
 		return writeOutcome(out, r.Line(), resp, events)
 	})
-	return errors.Join(err, out.Flush())
+	flushErr := out.Flush()
+	return errors.Join(err, flushErr)
 }
 
 // writeExchange writes a request next to its response. A tick has no request and writes nothing.
@@ -79,12 +82,15 @@ func writeExchange(w io.Writer, req *pb.Request, resp *pb.Response) error {
 	if req == nil {
 		return nil
 	}
-	left, leftErr := protojson.Marshal(req)
-	right, rightErr := protojson.Marshal(resp)
-	if err := errors.Join(leftErr, rightErr); err != nil {
+	request, err := protojson.Marshal(req)
+	if err != nil {
 		return err
 	}
-	return writePair(w, left, right)
+	response, err := protojson.Marshal(resp)
+	if err != nil {
+		return err
+	}
+	return writePair(w, request, response)
 }
 
 // writeOutcome writes the response and events of the command on the given line.
@@ -95,12 +101,14 @@ func writeOutcome(w io.Writer, line int, resp *pb.Response, events []*pb.Event) 
 		Events   []json.RawMessage `json:"events,omitempty"`
 	}{Line: line, Events: make([]json.RawMessage, len(events))}
 	if resp != nil {
-		if outcome.Response, err = protojson.Marshal(resp); err != nil {
+		outcome.Response, err = protojson.Marshal(resp)
+		if err != nil {
 			return err
 		}
 	}
 	for i, e := range events {
-		if outcome.Events[i], err = protojson.Marshal(e); err != nil {
+		outcome.Events[i], err = protojson.Marshal(e)
+		if err != nil {
 			return err
 		}
 	}

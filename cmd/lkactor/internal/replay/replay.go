@@ -35,8 +35,9 @@ results before the error have then been printed.`
 const operationWidth = 56
 
 type replayFlags struct {
-	format       formatFlag
-	inline, json bool
+	format formatFlag
+	inline bool
+	json   bool
 }
 
 // NewCommand returns the command "lkactor replay".
@@ -84,7 +85,8 @@ type resultWriter interface {
 
 func (r *replayFlags) replayPlain(cmd *cobra.Command, in *cli.Input, system *actor.ActorSystem, paired bool) error {
 	ctx := cmd.Context()
-	format, stdout := r.format.of(in.Name), cli.JSONOutput(cmd.OutOrStdout())
+	format := r.format.of(in.Name)
+	stdout := cli.JSONOutput(cmd.OutOrStdout())
 	decoder := oplog.NewDecoder(in, in.Name, format)
 	var (
 		decode func([]lease.Operation) (int, error)
@@ -92,9 +94,11 @@ func (r *replayFlags) replayPlain(cmd *cobra.Command, in *cli.Input, system *act
 	)
 	if paired {
 		pairs := &pairWriter{decoder: decoder, out: stdout}
-		decode, out = pairs.read, pairs
+		decode = pairs.read
+		out = pairs
 	} else {
-		decode, out = decoder.Read, newResultEncoder(stdout, format)
+		decode = decoder.Read
+		out = newResultEncoder(stdout, format)
 	}
 
 	var (
@@ -106,7 +110,9 @@ func (r *replayFlags) replayPlain(cmd *cobra.Command, in *cli.Input, system *act
 		n, err := decode(ops)
 		for i := range ops[:n] {
 			clock.observe(&ops[i])
-			anyValid = anyValid || !ops[i].Untimed
+			if !ops[i].Untimed {
+				anyValid = true
+			}
 		}
 		return n, err
 	}
@@ -114,19 +120,23 @@ func (r *replayFlags) replayPlain(cmd *cobra.Command, in *cli.Input, system *act
 		written += int64(len(results))
 		return out.Write(results)
 	}
+
 	err := actors.Replay(ctx, system, read, write)
 	if clock.warning != "" {
 		defer cli.PrintLine(cmd.ErrOrStderr(), fmt.Sprintf(
 			"lkactor: %s goes back in time: %s; the clock never moves backward (O11)", in.Name, clock.warning))
 	}
-	if syntax, ok := errors.AsType[*oplog.SyntaxError](err); ok && syntax.AfterArray && r.format == "" {
+	syntax, isSyntaxError := errors.AsType[*oplog.SyntaxError](err)
+	if isSyntaxError && syntax.AfterArray && r.format == "" {
 		err = fmt.Errorf("%w\nlkactor: if the log has one operation per line, use --format lines", err)
 	}
 	switch {
 	case ctx.Err() != nil:
-		return errors.Join(&cli.Interruption{What: "results written", Done: written}, out.Abort())
+		abortErr := out.Abort()
+		return errors.Join(&cli.Interruption{What: "results written", Done: written}, abortErr)
 	case err != nil:
-		return errors.Join(err, out.Abort())
+		abortErr := out.Abort()
+		return errors.Join(err, abortErr)
 	case written > 0 && !anyValid:
 		cli.PrintLine(cmd.ErrOrStderr(), fmt.Sprintf("lkactor: %s, read as %v, has no operations; "+
 			"check --format, or use 'lkactor check' for a log with recorded results", in.Name, format))
@@ -154,7 +164,9 @@ func (*pairWriter) Close() error { return nil }
 
 // writePair writes two JSON values on one line.
 func writePair(w io.Writer, operation, result jsontext.Value) error {
-	_, _ = operation.Compact(), result.Compact() // both are valid
+	// Compact cannot fail, because both values are valid JSON.
+	_ = operation.Compact()
+	_ = result.Compact()
 	_, err := fmt.Fprintf(w, "%-*s -> %s\n", operationWidth, []byte(operation), []byte(result))
 	return err
 }
