@@ -28,7 +28,13 @@ type cluster struct {
 
 // newCluster prepares a cluster. addresses returns the two addresses of the ith member.
 func newCluster(t *testing.T, addresses func(i int) (peer, endpoint string)) *cluster {
-	c := &cluster{newShell(t), map[string]string{}, make([]string, 3), map[string]string{}, map[string]*process{}}
+	c := &cluster{
+		shell:     newShell(t),
+		peers:     make(map[string]string),
+		endpoints: make([]string, len(memberNames)),
+		flags:     make(map[string]string),
+		running:   make(map[string]*process),
+	}
 	var list, hosts []string
 	for i, name := range memberNames {
 		c.peers[name], c.endpoints[i] = addresses(i)
@@ -41,6 +47,7 @@ func newCluster(t *testing.T, addresses func(i int) (peer, endpoint string)) *cl
 	c.env = append(c.env, "LKACTOR_SERVER="+strings.Join(c.endpoints, ","), "MEMBERS="+strings.Join(list, ","))
 	c.env = append(c.env, "LKACTOR_ELECTION_TIMEOUT=1s") // the machine may be busy
 	c.writeCertificates(".", strings.Join(hosts, ","))
+
 	t.Cleanup(func() {
 		for name, p := range c.running {
 			if t.Failed() {
@@ -94,11 +101,13 @@ func startLoad(t *testing.T, config client.Config, jobs int) (stop func()) {
 	var cycles atomic.Int64
 	stop = sync.OnceFunc(func() {
 		stopping.Store(true)
-		defer time.AfterFunc(testTimeout, cancel).Stop()
+		timeout := time.AfterFunc(testTimeout, cancel)
+		defer timeout.Stop()
 		workers.Wait()
 		t.Logf("%d jobs completed %d cycles", jobs, cycles.Load())
 	})
 	t.Cleanup(stop)
+
 	tokens := make([]atomic.Int64, jobs/4)
 	for i := range jobs {
 		s, err := c.NewSession(ctx, fmt.Sprint("job-", i))
@@ -124,7 +133,9 @@ func startLoad(t *testing.T, config client.Config, jobs int) (stop func()) {
 			for err == nil && !stopping.Load() {
 				err = cycle()
 			}
-			if err := errors.Join(err, kept.Release(ctx), s.Close()); err != nil {
+			releaseErr := kept.Release(ctx)
+			closeErr := s.Close()
+			if err := errors.Join(err, releaseErr, closeErr); err != nil {
 				t.Errorf("job %d: %v", i, err)
 			}
 		})

@@ -75,6 +75,7 @@ $`)
 func TestV01History(t *testing.T) {
 	sh := newShellWithV01Files(t)
 	sh.run("lkactor explain data/history/*.ndjson", 0, `(?s)exports: granted to "etl" with token 102.*`+
-		`exports: "mail" queued at position 2.*\n7 grants, 0 expiries, 0 rejected requests, 1 stale write, 0 deadlocks\n`)
+		`exports: "mail" queued at position 2.*\n`+
+		`7 grants, 0 expiries, 0 rejected requests, 1 stale write, 0 deadlocks\n`)
 	sh.run("lkactor replay data/history/*.ndjson", 0, `"reason":"REASON_STALE_TOKEN"`)
 }

@@ -5,7 +5,6 @@ package e2e
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"io"
 	"log"
 	"net"
@@ -78,7 +77,8 @@ func TestHTTPSProxy(t *testing.T) {
 	sh, address := newServer(t)
 	gateway := newGateway(t, address, func(http.ResponseWriter, *http.Request) bool { return true })
 	gateway.StartTLS() // its certificate is for example.com
-	sh.write("ca.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: gateway.Certificate().Raw})))
+	sh.writePEM("ca.pem", "CERTIFICATE", gateway.Certificate().Raw)
+
 	tunnel := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		out, err := net.Dial("tcp", gateway.Listener.Addr().String())
 		if err != nil {
@@ -92,6 +92,7 @@ func TestHTTPSProxy(t *testing.T) {
 		_, _ = io.Copy(out, in)
 	}))
 	defer tunnel.Close()
+
 	sh.env = append(sh.env, "HTTPS_PROXY="+tunnel.URL, "NO_PROXY=", "no_proxy=", "LKACTOR_SERVER=example.com:7411")
 	sh.run("lkactor run --ca ca.pem --lock a -- echo ran", 0, "^ran")
 	sh.run("lkactor cluster status --ca ca.pem", 1, "in-memory")
@@ -100,7 +101,7 @@ func TestHTTPSProxy(t *testing.T) {
 // The gateway replaces its CA and the API key before the jobs' files are replaced.
 func TestJobsReloadCredentials(t *testing.T) {
 	sh, address := newServer(t)
-	configs := make(map[any]*tls.Config)
+	configs := make(map[string]*tls.Config)
 	for _, name := range []string{"old", "new"} {
 		sh.writeCertificates(name, "a=127.0.0.1")
 		sh.run("echo "+name+" >"+name+"/api.key", 0, "")
@@ -116,6 +117,7 @@ func TestJobsReloadCredentials(t *testing.T) {
 		}
 		configs[name].ClientCAs.AppendCertsFromPEM(ca)
 	}
+
 	var current atomic.Value
 	var handshakes syncBuffer
 	current.Store("old")
@@ -134,9 +136,11 @@ func TestJobsReloadCredentials(t *testing.T) {
 		},
 	}
 	gateway.StartTLS()
-	flags := "--lock a --ttl 1h --ca old/ca.pem --cert old/a.pem --key old/a.key --api-key-file old/api.key --server " +
-		gateway.Listener.Addr().String()
-	holder, waiter := sh.holder(flags), sh.waiter("waiter", flags)
+
+	flags := "--lock a --ttl 1h --ca old/ca.pem --cert old/a.pem --key old/a.key --api-key-file old/api.key" +
+		" --server " + gateway.Listener.Addr().String()
+	holder := sh.holder(flags)
+	waiter := sh.waiter("waiter", flags)
 
 	current.Store("new")
 	await(t, "(new){4}", handshakes.String) // these handshakes fail, because the jobs have the old files

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -15,11 +14,11 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/asynkron/protoactor-go/actor"
 	"golang.org/x/sys/unix"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -42,7 +41,8 @@ func TestServeSurvivesSignalsAndLogPipes(t *testing.T) {
 	for _, state := range []string{"closed", "full"} {
 		t.Run(state, func(t *testing.T) {
 			t.Parallel()
-			sh, address := newShell(t), freeAddress()
+			sh := newShell(t)
+			address := freeAddress()
 			sh.env = append(sh.env, "LKACTOR_SERVER="+address)
 			pipe := sh.fullPipe("pipe")
 
@@ -82,7 +82,8 @@ func TestServeEnvironmentAndJSONLog(t *testing.T) {
 
 func TestClusterListen(t *testing.T) {
 	t.Parallel()
-	sh, bind := newShell(t), freeAddress()
+	sh := newShell(t)
+	bind := freeAddress()
 	const serve = "lkactor serve --listen 127.0.0.1:0 --cluster a=127.0.0.1:1 "
 	sh.run(serve+"--cluster-listen :0", 78, "--cluster-listen: .*beyond loopback")
 	sh.run(serve+"--election-timeout 1ms", 78, "--election-timeout is 1ms")
@@ -127,16 +128,25 @@ func poison(t *testing.T, dir string) {
 	journal, err := durable.Open(dir, durable.Options{})
 	check(t, err)
 	defer journal.Close()
-	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
-		return slog.New(slog.DiscardHandler)
-	}))
+	system := cli.NewActorSystem()
 	defer system.Shutdown()
 	engine, err := actors.Start(system, actors.Config{Journal: journal})
 	check(t, err)
-	await(t, "^ready$", func() string { return errors.Join(errors.New("ready"), journal.Ready()).Error() })
+	await(t, "^ready$", func() string {
+		if err := journal.Ready(); err != nil {
+			return err.Error()
+		}
+		return "ready"
+	})
+
+	// Try each term until Append accepts the current one.
 	p := &pb.Proposal{Commands: []*pb.Command{{}}}
-	for errors.Is(journal.Append(p), sequencer.ErrNotLogged) {
-		p.Term++ // try each term until Append accepts the current one
+	for {
+		err := journal.Append(p)
+		if !errors.Is(err, sequencer.ErrNotLogged) {
+			break
+		}
+		p.Term++
 	}
 	<-engine.Done()
 }

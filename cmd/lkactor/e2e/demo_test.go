@@ -9,7 +9,8 @@ func TestDemo(t *testing.T) {
 	sh := newShell(t)
 	piped := sh.start("lkactor demo")
 	terminal := newShell(t)
-	if got := terminal.converse(`trap : INT; lkactor demo; echo got exit$?`, "until Ctrl-C", "\x03"); got != "got exit0" {
+	got := terminal.converse(`trap : INT; lkactor demo; echo got exit$?`, "until Ctrl-C", "\x03")
+	if got != "got exit0" {
 		t.Errorf("on a terminal: %s", got)
 	}
 	piped.exits(0, `(?s)^The console is at http://127\S+\n.*waits for reports/daily at position .*`+

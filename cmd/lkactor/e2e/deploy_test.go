@@ -20,7 +20,8 @@ func TestSystemdUnit(t *testing.T) {
 	sh := newShell(t)
 	program, err := exec.LookPath("lkactor")
 	check(t, err)
-	sh.write("lkactor.service", strings.ReplaceAll(deployFile(t, "lkactor.service"), "/usr/local/bin/lkactor", program))
+	example := deployFile(t, "lkactor.service")
+	sh.write("lkactor.service", strings.ReplaceAll(example, "/usr/local/bin/lkactor", program))
 	if out := sh.run("systemd-analyze verify ./lkactor.service", 0, "(?s).*"); strings.Contains(out, "lkactor") {
 		t.Error(out)
 	}
@@ -28,7 +29,7 @@ func TestSystemdUnit(t *testing.T) {
 	// Start the server as systemd would, in its directory and with its environment.
 	sh.run("lkactor cluster init . --members a=127.0.0.1; echo LKACTOR_LISTEN=127.0.0.1:0 >>a/lkactor.env", 0, "")
 	paths := strings.NewReplacer("/usr/local/bin/", "", "/etc/lkactor", sh.dir+"/a", "/var/lib", sh.dir)
-	unit := paths.Replace(deployFile(t, "lkactor.service"))
+	unit := paths.Replace(example)
 	value := func(key string) string {
 		_, rest, _ := strings.Cut(unit, "\n"+key+"=")
 		line, _, _ := strings.Cut(rest, "\n")
@@ -82,7 +83,8 @@ func deployQueries(t *testing.T) (queries []string) {
 }
 
 func TestAlertsFire(t *testing.T) {
-	if out, err := exec.Command("promtool", "test", "rules", "testdata/alerts_test.yml").CombinedOutput(); err != nil {
+	promtool := exec.Command("promtool", "test", "rules", "testdata/alerts_test.yml")
+	if out, err := promtool.CombinedOutput(); err != nil {
 		t.Errorf("%v: %s", err, out)
 	}
 }
@@ -90,7 +92,8 @@ func TestAlertsFire(t *testing.T) {
 // The example container serves authenticated clients and keeps its state on a volume.
 func TestContainer(t *testing.T) {
 	t.Parallel()
-	sh, address := newShell(t), freeAddress()
+	sh := newShell(t)
+	address := freeAddress()
 	sh.run("lkactor cluster init . --members tls=127.0.0.1", 0, "")
 	sh.run("lkactor key create etl --auth-file tls/auth.yaml --role user >key", 0, "")
 	sh.write("Containerfile", deployFile(t, "Containerfile"))
@@ -99,6 +102,7 @@ func TestContainer(t *testing.T) {
 	if out, err := static.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+
 	const podman = "podman --root $PWD/images --runroot $PWD/running --storage-driver vfs --cgroup-manager cgroupfs "
 	sh.run(podman+"build -t lkactor .", 0, "")
 	sh.write("Containerfile.job", deployFile(t, "Containerfile.job"))
@@ -106,12 +110,14 @@ func TestContainer(t *testing.T) {
 	const limits = "--read-only --read-only-tmpfs=false --cap-drop all " + // as on Kubernetes
 		"--ulimit nofile=1024:1024 --ulimit nproc=1000:1000 " // raising them needs privileges
 	t.Cleanup(func() { _ = sh.command(podman + "rm --all --force --time 0").Run() })
+
 	var tokens []int64
 	for round := range 2 {
 		sh.run(podman+"run --detach --name locks "+limits+"-v locks:/data -v ./tls:/tls:ro -p "+address+":7411 lkactor",
 			0, "")
-		token, err := strconv.ParseInt(sh.run("lkactor run --server "+address+
-			" --ca admin/ca.pem --api-key-file key --lock a -- printenv LKACTOR_TOKEN", 0, `^(\d+)\n`), 10, 64)
+		out := sh.run("lkactor run --server "+address+
+			" --ca admin/ca.pem --api-key-file key --lock a -- printenv LKACTOR_TOKEN", 0, `^(\d+)\n`)
+		token, err := strconv.ParseInt(out, 10, 64)
 		check(t, err)
 		tokens = append(tokens, token)
 		if round == 0 {

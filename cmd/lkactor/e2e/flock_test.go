@@ -21,7 +21,7 @@ type comparison struct {
 
 func newComparison(t *testing.T, flock string) comparison {
 	_, address := newServer(t)
-	return comparison{t, address, flock}
+	return comparison{t: t, server: address, flock: flock}
 }
 
 // same calls observe twice, with $LOCKED set to each wrapper. The results must be equal and match
@@ -34,7 +34,8 @@ func (c comparison) same(name, pattern string, observe func(*shell) string) {
 			sh.env = append(sh.env, "LKACTOR_SERVER="+c.server, "LOCKED="+wrapper)
 			return observe(sh)
 		}
-		want, got := under(c.flock+" file"), under("lkactor run --ttl 1h --lock "+t.Name()+" --")
+		want := under(c.flock + " file")
+		got := under("lkactor run --ttl 1h --lock " + t.Name() + " --")
 		if got != want || !regexp.MustCompile(pattern).MatchString(got) {
 			t.Errorf("run: %q\nflock: %q\nwant both equal and matching %q", got, want, pattern)
 		}
@@ -61,7 +62,11 @@ func TestScriptsBehaveAsUnderFlock(t *testing.T) {
 		{"pipeline", `echo in | $LOCKED cat | tr a-z A-Z`, "^IN"},
 		{"unread input", `echo in | { $LOCKED true; cat; }`, "^in"},
 		{"closed pipe", `$LOCKED yes | head -1; echo ${PIPESTATUS[0]}`, "^y\n141"},
-		{"process group", `g='cut -d\  -f5,6 /proc/self/stat'; { sh -c "$g"; $LOCKED sh -c "$g"; } | uniq | wc -l`, "^1"},
+		{
+			"process group",
+			`g='cut -d\  -f5,6 /proc/self/stat'; { sh -c "$g"; $LOCKED sh -c "$g"; } | uniq | wc -l`,
+			"^1",
+		},
 		{"nohup", `trap '' HUP INT; $LOCKED sh -c 'kill -HUP $$; kill -INT $$; echo alive'`, "^alive"},
 		{"signal mask", `$LOCKED grep -E '^Sig(Blk|Ign)' /proc/self/status`, "^SigBlk"},
 		{"no interpreter line", script + `$LOCKED ./job a`, "^ran a"},
@@ -71,7 +76,9 @@ func TestScriptsBehaveAsUnderFlock(t *testing.T) {
 		{"no PATH", `set -- $LOCKED; env -u PATH "$(command -v $1)" "${@:2}" echo found`, "^found"},
 		{"stopped sibling", `setsid -w bash -c 'sleep 1000 & kill -STOP $!; $LOCKED true; echo $?; kill -9 $!'`, "^0"},
 	} {
-		c.same(test.name, test.want, func(sh *shell) string { return sh.startScript("set +e; " + test.script).outcome() })
+		c.same(test.name, test.want, func(sh *shell) string {
+			return sh.startScript("set +e; " + test.script).outcome()
+		})
 	}
 }
 
@@ -112,7 +119,8 @@ func TestSignalsBehaveAsUnderFlock(t *testing.T) {
 			sh.start("$LOCKED sh -c 'echo ready; exec cat'").await("ready")
 			p := sh.startScript("ulimit -c 0; exec $LOCKED echo ran")
 			pid := p.cmd.Process.Pid
-			sh.await(fmt.Sprintf("cat /proc/%d/comm; lkactor locks --json", pid), fmt.Sprintf(`^flock|"waiters".*"pid":"%d"`, pid))
+			script := fmt.Sprintf("cat /proc/%d/comm; lkactor locks --json", pid)
+			sh.await(script, fmt.Sprintf(`^flock|"waiters".*"pid":"%d"`, pid))
 			p.signal(s)
 			status := p.wait()
 			// The session must be closed, or its request could still be granted and leave a minimum
@@ -125,7 +133,10 @@ func TestSignalsBehaveAsUnderFlock(t *testing.T) {
 
 func TestTerminalBehavesAsUnderFlock(t *testing.T) {
 	c := newComparison(t, "flock")
-	const ctrlC, ctrlZ = "\x03", "\x1a"
+	const (
+		ctrlC = "\x03"
+		ctrlZ = "\x1a"
+	)
 	test := func(name, script, want string, dialog ...string) {
 		c.same(name, "^"+want+"$", func(sh *shell) string {
 			sh.write("ask", `echo ready >&2; read x </dev/tty; echo "got $x"`)

@@ -32,7 +32,8 @@ func newProxy(t *testing.T, target string) *proxy {
 	p := &proxy{address: l.Addr().String()}
 	relay := func(to, from net.Conn) {
 		defer to.Close()
-		for buf := make([]byte, 1<<16); ; {
+		buf := make([]byte, 1<<16)
+		for {
 			n, err := from.Read(buf)
 			if p.cut.Load() {
 				<-t.Context().Done()
@@ -88,6 +89,7 @@ func TestDeadBeforeSuccessor(t *testing.T) {
 		},
 		"revoked": func(v victim) { v.sh.run("lkactor revoke $LOCK", 0, "Revoked") },
 	}
+
 	_, address := newShell(t).serve("--memory")
 	test := func(t *testing.T, fault string) {
 		v := victim{sh: newShell(t), network: newProxy(t, address)}
@@ -100,14 +102,16 @@ func TestDeadBeforeSuccessor(t *testing.T) {
 			group, _ := syscall.Getpgid(v.guard)
 			return fmt.Sprint(group == v.wrapper.cmd.Process.Pid)
 		})
+
 		faults[fault](v)
-		v.sh.run(`lkactor run --lock $LOCK -- sh -c 'for p; do kill -0 $p 2>/dev/null && echo $p lives; done; true' - `+pids,
-			0, "^$")
+		const listSurvivors = `sh -c 'for p; do kill -0 $p 2>/dev/null && echo $p lives; done; true' - `
+		v.sh.run("lkactor run --lock $LOCK -- "+listSurvivors+pids, 0, "^$")
 		v.wrapper.signal(syscall.SIGCONT)
 		if code := v.wrapper.wait(); code != 79 && code != 137 {
 			t.Errorf("the wrapper exited with %d: %s", code, &v.wrapper.out)
 		}
 	}
+
 	var tests sync.WaitGroup
 	running := make(chan struct{}, maxConcurrentFaults)
 	for range *jobsPerFault {

@@ -37,8 +37,8 @@ func await(t *testing.T, pattern string, get func() string) string {
 	t.Helper()
 	re := regexp.MustCompile(pattern)
 	delay := 5 * time.Millisecond
-	for deadline := time.Now().Add(testTimeout); ; time.Sleep(delay) {
-		delay = min(delay*3/2, 200*time.Millisecond) // get may start a process
+	deadline := time.Now().Add(testTimeout)
+	for {
 		text := get()
 		if match := re.FindStringSubmatch(text); match != nil {
 			return match[len(match)-1]
@@ -46,6 +46,8 @@ func await(t *testing.T, pattern string, get func() string) string {
 		if time.Now().After(deadline) {
 			t.Fatalf("timed out waiting for %q in:\n%s", pattern, text)
 		}
+		delay = min(delay*3/2, 200*time.Millisecond) // get may start a process
+		time.Sleep(delay)
 	}
 }
 
@@ -98,7 +100,7 @@ type shell struct {
 }
 
 func newShell(t *testing.T) *shell {
-	return &shell{t, "sh", t.TempDir(), os.Environ()}
+	return &shell{t: t, program: "sh", dir: t.TempDir(), env: os.Environ()}
 }
 
 // newServer starts a parallel test with a shell that talks to an in-memory server.
@@ -125,7 +127,9 @@ func (sh *shell) write(name, text string) {
 
 func (sh *shell) command(script string) *exec.Cmd {
 	cmd := exec.Command(sh.program, "-ec", script)
-	cmd.Dir, cmd.Env, cmd.WaitDelay = sh.dir, sh.env, testTimeout/6
+	cmd.Dir = sh.dir
+	cmd.Env = sh.env
+	cmd.WaitDelay = testTimeout / 6
 	return cmd
 }
 
@@ -135,7 +139,8 @@ func (sh *shell) start(command string) *process { return sh.startScript("exec " 
 
 func (sh *shell) startScript(script string) *process {
 	p := &process{t: sh.t, script: script, cmd: sh.command(script), done: make(chan struct{})}
-	p.cmd.Stdout, p.cmd.Stderr = &p.out, &p.out
+	p.cmd.Stdout = &p.out
+	p.cmd.Stderr = &p.out
 	var err error
 	p.stdin, err = p.cmd.StdinPipe()
 	check(sh.t, err)

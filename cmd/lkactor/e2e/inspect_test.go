@@ -20,7 +20,8 @@ import (
 
 // openSession opens a session on the given host that holds the given locks.
 func openSession(t *testing.T, c *client.Client, name, host string, locks ...string) *client.Session {
-	s, err := c.NewSession(t.Context(), name, client.SessionTTL(time.Hour), client.Metadata(map[string]string{"host": host}))
+	metadata := client.Metadata(map[string]string{"host": host})
+	s, err := c.NewSession(t.Context(), name, client.SessionTTL(time.Hour), metadata)
 	check(t, err)
 	_, err = s.AcquireAll(t.Context(), locks)
 	check(t, err)
@@ -30,16 +31,18 @@ func openSession(t *testing.T, c *client.Client, name, host string, locks ...str
 // enqueue returns once s is queued for lock.
 func enqueue(t *testing.T, s *client.Session, lock string, opts ...client.Option) {
 	queued, signal := context.WithCancel(t.Context())
+	onQueued := client.OnQueued(func(string, *pb.AcquireResponse) { signal() })
 	go func() {
 		defer signal()
-		_, _ = s.Acquire(t.Context(), lock, append(opts, client.OnQueued(func(string, *pb.AcquireResponse) { signal() }))...)
+		_, _ = s.Acquire(t.Context(), lock, append(opts, onQueued)...)
 	}()
 	<-queued.Done()
 }
 
 func TestTables(t *testing.T) {
 	sh, address := newServer(t)
-	sh.run("lkactor locks; lkactor sessions; lkactor why", 0, "^No locks found.\nNo sessions found.\nNo session is waiting.\n$")
+	sh.run("lkactor locks; lkactor sessions; lkactor why", 0,
+		"^No locks found.\nNo sessions found.\nNo session is waiting.\n$")
 	sh.run("lkactor locks --json; lkactor sessions --json; lkactor why --json", 0, "^$")
 
 	c := dial(t, client.Config{Endpoints: []string{address}})
@@ -81,7 +84,8 @@ func TestWhyFindsTheRootBlockerAmongManyLocks(t *testing.T) {
 	busy.Wait()
 	openSession(t, c, "culprit", "host-17", "step/0")
 	for i := 1; i <= 8; i++ {
-		enqueue(t, openSession(t, c, fmt.Sprint("link-", i), "elsewhere", fmt.Sprint("step/", i)), fmt.Sprint("step/", i-1))
+		link := openSession(t, c, fmt.Sprint("link-", i), "elsewhere", fmt.Sprint("step/", i))
+		enqueue(t, link, fmt.Sprint("step/", i-1))
 	}
 	for range 9 { // more waiters than the chain, but none has waited as long
 		enqueue(t, openSession(t, c, "short", "elsewhere"), "busy/0/0")
@@ -91,11 +95,15 @@ func TestWhyFindsTheRootBlockerAmongManyLocks(t *testing.T) {
 		check(t, err)
 	}
 	enqueue(t, openSession(t, c, "train", "elsewhere"), "gpus", client.Limit(3))
-	sh.run("lkactor why", 0, `^BLOCKED +SESSION +HOST +LOCK .*\n8 +culprit +host-17 +step/0 .*\n9 +busy .*\n1 +train \+2 .*\n$`)
-	sh.run("lkactor why --json", 0, `^\{"blocked":8,"holderCount":1,"lock":"step/0","longestWait":"[\d.]+s".*"host":"host-17".*\n.*\n.*\n$`)
+
+	sh.run("lkactor why", 0,
+		`^BLOCKED +SESSION +HOST +LOCK .*\n8 +culprit +host-17 +step/0 .*\n9 +busy .*\n1 +train \+2 .*\n$`)
+	sh.run("lkactor why --json", 0, `^\{"blocked":8,"holderCount":1,"lock":"step/0",`+
+		`"longestWait":"[\d.]+s".*"host":"host-17".*\n.*\n.*\n$`)
 	sh.run("lkactor why link-8", 0, `^blocked by culprit@host-17, which holds step/0 `)
 	sh.run("lkactor why step/0", 0, `^blocked by culprit@host-17, which holds step/0 `)
-	const behind = `:\n(  link-\d@elsewhere has waited .*\n){%d}  link-8@elsewhere .* for step/7, held by link-7@elsewhere\n$`
+	const behind = `:\n(  link-\d@elsewhere has waited .*\n){%d}` +
+		`  link-8@elsewhere .* for step/7, held by link-7@elsewhere\n$`
 	sh.run("lkactor why culprit", 0, fmt.Sprintf(`\n  link-1@.*\n\nalso waiting behind culprit`+behind, 6))
 	sh.run("lkactor why step/0", 0, fmt.Sprintf(`\nalso waiting behind step/0`+behind, 6))
 	sh.run("lkactor why link-5", 0, fmt.Sprintf(`\nalso waiting behind link-5`+behind, 2))
@@ -113,7 +121,8 @@ func TestWhyFollowsLongChainsAndQueues(t *testing.T) {
 	}
 	early.Wait()
 	for i := 1; i <= 120; i++ {
-		enqueue(t, openSession(t, c, fmt.Sprint("link-", i), "h", fmt.Sprint("step/", i)), fmt.Sprint("step/", i-1))
+		link := openSession(t, c, fmt.Sprint("link-", i), "h", fmt.Sprint("step/", i))
+		enqueue(t, link, fmt.Sprint("step/", i-1))
 	}
 	sh.run("lkactor why link-120", 0, `^blocked by culprit@h, which holds step/0 `)
 	sh.run("lkactor why step/119", 0, `^blocked by culprit@h, which holds step/0 `)
@@ -132,12 +141,14 @@ func TestWhyAgreesWithGetStats(t *testing.T) {
 	check(t, hold.Release(t.Context()))
 	for prefix, length := range map[string]int{"chain/": 3, "hold/": 2} {
 		for i := range length {
-			enqueue(t, openSession(t, c, "link", "h", fmt.Sprint(prefix, i+1)), fmt.Sprint(prefix, i))
+			link := openSession(t, c, "link", "h", fmt.Sprint(prefix, i+1))
+			enqueue(t, link, fmt.Sprint(prefix, i))
 		}
 	}
 	enqueue(t, cron, "chain/3") // does not join the two chains
 
-	stats, err := pbconnect.NewLockServiceClient(http.DefaultClient, "http://"+address).GetStats(t.Context(), new(pb.GetStatsRequest))
+	service := pbconnect.NewLockServiceClient(http.DefaultClient, "http://"+address)
+	stats, err := service.GetStats(t.Context(), new(pb.GetStatsRequest))
 	check(t, err)
 	if len(stats.Roots) != 2 {
 		t.Fatalf("got roots %v, want 2", stats.Roots)
@@ -145,7 +156,8 @@ func TestWhyAgreesWithGetStats(t *testing.T) {
 	var want string
 	for _, root := range stats.Roots {
 		session := cmp.Or(root.Holder.GetSession(), root.MinHold.GetSession())
-		want += fmt.Sprintf(`\{"blocked":%d,"holderCount":%d,"lock":%q,"longestWait":"[^"]+","minHold":%t,"session":\{"id":%q.*\n`,
+		want += fmt.Sprintf(`\{"blocked":%d,"holderCount":%d,"lock":%q,`+
+			`"longestWait":"[^"]+","minHold":%t,"session":\{"id":%q.*\n`,
 			root.ChainLength, root.HolderCount, root.Lock, root.MinHold != nil, session.Id)
 	}
 	sh.run("lkactor why --json", 0, "^"+want+"$")
@@ -156,16 +168,20 @@ func TestWatch(t *testing.T) {
 	watch := sh.start("lkactor watch db/")
 	watch.await("Watching")
 	c := dial(t, client.Config{Endpoints: []string{address}})
-	older, younger := openSession(t, c, "older", "w1", "db/a", "other"), openSession(t, c, "younger", "w2", "db/b")
+	older := openSession(t, c, "older", "w1", "db/a", "other")
+	younger := openSession(t, c, "younger", "w2", "db/b")
 	enqueue(t, older, "db/b")
 	enqueue(t, younger, "db/a")
 	watch.await(`\n\d\d:\d\d:\d\d\.\d{3}  granted +lock=db/a session=older@w1 token=1\n`)
 	watch.await(`deadlock +lock=db/a session=younger@w2\n    younger@w2 waits for older@w1 on db/a\n`)
 	watch.signal(syscall.SIGINT)
-	if watch.exits(130, ""); strings.Contains(watch.out.String(), "other") {
+	watch.exits(130, "")
+	if strings.Contains(watch.out.String(), "other") {
 		t.Errorf("got an event outside the prefix:\n%s", &watch.out)
 	}
-	sh.start("lkactor watch --json --after 0 --session " + younger.ID()).await(`^Watching.*\n\{"revision":"4","type":"EVENT_TYPE_SESSION_OPENED"`)
+
+	resumed := sh.start("lkactor watch --json --after 0 --session " + younger.ID())
+	resumed.await(`^Watching.*\n\{"revision":"4","type":"EVENT_TYPE_SESSION_OPENED"`)
 	sh.run("lkactor watch --after 1000", 1, "start again without --after")
 }
 

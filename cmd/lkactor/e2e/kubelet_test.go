@@ -33,8 +33,12 @@ var insecureClient = &http.Client{
 }
 
 type objectMeta struct {
-	Name, Namespace, UID, ResourceVersion, DeletionTimestamp string
-	Labels                                                   map[string]string
+	Name              string
+	Namespace         string
+	UID               string
+	ResourceVersion   string
+	DeletionTimestamp string
+	Labels            map[string]string
 }
 
 // A pod has the fields of a Kubernetes Pod that the kubelet below implements, and its local state.
@@ -55,7 +59,8 @@ type pod struct {
 	}
 
 	*process
-	ip, status string
+	ip     string
+	status string
 }
 
 type container struct {
@@ -68,8 +73,10 @@ type container struct {
 		Name          string
 		ContainerPort int
 	}
-	VolumeMounts                                []struct{ Name, MountPath string }
-	StartupProbe, LivenessProbe, ReadinessProbe probe
+	VolumeMounts   []struct{ Name, MountPath string }
+	StartupProbe   probe
+	LivenessProbe  probe
+	ReadinessProbe probe
 }
 
 type probe struct {
@@ -78,11 +85,17 @@ type probe struct {
 
 // passes reports whether one attempt of a probe succeeds.
 func (p *pod) passes(probe probe) bool {
+	get := probe.HTTPGet
 	for _, port := range p.Spec.Containers[0].Ports {
-		if get := probe.HTTPGet; port.Name == get.Port {
-			resp, err := insecureClient.Get(fmt.Sprintf("%s://%s:%d%s", get.Scheme, p.ip, port.ContainerPort, get.Path))
-			return err == nil && resp.Body.Close() == nil && resp.StatusCode == http.StatusOK
+		if port.Name != get.Port {
+			continue
 		}
+		resp, err := insecureClient.Get(fmt.Sprintf("%s://%s:%d%s", get.Scheme, p.ip, port.ContainerPort, get.Path))
+		if err != nil {
+			return false
+		}
+		err = resp.Body.Close()
+		return err == nil && resp.StatusCode == http.StatusOK
 	}
 	return false
 }
@@ -128,7 +141,8 @@ func (k *kubelet) get(path string, object any) bool {
 // syncUntil runs pods until done returns true.
 func (k *kubelet) syncUntil(what string, done func() bool) {
 	k.t.Helper()
-	for start := time.Now(); time.Since(start) < 2*testTimeout; time.Sleep(100 * time.Millisecond) {
+	start := time.Now()
+	for time.Since(start) < 2*testTimeout {
 		var list struct{ Items []*pod }
 		if k.get(coreAPI+"pods", &list) {
 			k.stopDeleted(list.Items)
@@ -141,6 +155,7 @@ func (k *kubelet) syncUntil(what string, done func() bool) {
 			k.t.Logf("waited %.1f s for %.60q", time.Since(start).Seconds(), what)
 			return
 		}
+		time.Sleep(100 * time.Millisecond)
 	}
 	k.t.Fatal("timed out waiting for", what)
 }
@@ -188,7 +203,10 @@ func (k *kubelet) syncPod(p *pod) {
 		}
 		k.startPod(p, volumes)
 	}
-	phase, ready, c := "Running", "False", p.Spec.Containers[0]
+
+	phase := "Running"
+	ready := "False"
+	c := p.Spec.Containers[0]
 	if exited(p.process) {
 		if p.wait() != 0 || p.Spec.RestartPolicy == "Always" {
 			k.t.Fatalf("pod %s exited with %d", p.Metadata.Name, p.wait())
@@ -233,13 +251,17 @@ func (k *kubelet) mount(p *pod) (dirs map[string]string, ok bool) {
 		}
 		dir := filepath.Join(k.dir, source.Metadata.UID)
 		dirs[v.Name] = dir
-		if os.Mkdir(dir, 0o700) == nil {
+		if err := os.Mkdir(dir, 0o700); err == nil {
 			check(k.t, os.Chown(dir, 0, p.Spec.SecurityContext.FSGroup))
 			check(k.t, os.Chmod(dir, 0o770|os.ModeSetgid))
 		}
 		if v.Secret == nil {
 			check(k.t, os.MkdirAll(dir+"/lost+found", 0o700))
-		} else if version := dir + "/.." + source.Metadata.ResourceVersion; os.Mkdir(version, 0o750) == nil {
+			continue
+		}
+
+		version := dir + "/.." + source.Metadata.ResourceVersion
+		if err := os.Mkdir(version, 0o750); err == nil {
 			// Kubernetes updates a Secret volume by switching the link ..data.
 			for name, data := range source.Data {
 				check(k.t, os.WriteFile(version+"/"+name, data, v.Secret.DefaultMode))
@@ -255,12 +277,14 @@ func (k *kubelet) mount(p *pod) (dirs map[string]string, ok bool) {
 func (k *kubelet) startPod(p *pod, volumes map[string]string) {
 	k.started++
 	p.ip = fmt.Sprint("10.0.0.", 1+k.started)
-	c, user := p.Spec.Containers[0], p.Spec.SecurityContext
+	c := p.Spec.Containers[0]
+	user := p.Spec.SecurityContext
 	pairs := []string{"listen=:", "listen=" + p.ip + ":"}
 	for _, m := range c.VolumeMounts {
 		pairs = append(pairs, m.MountPath+"/", volumes[m.Name]+"/")
 	}
 	expand := func(s string) string { return strings.NewReplacer(pairs...).Replace(s) }
+
 	fields := map[string]string{"metadata.name": p.Metadata.Name, "metadata.namespace": p.Metadata.Namespace}
 	command := fmt.Sprintf("setpriv --reuid=%d --regid=%d --groups=%d --no-new-privs env -i PATH=%s:/bin",
 		user.RunAsUser, user.RunAsGroup, cmp.Or(user.FSGroup, user.RunAsGroup), k.dir)
@@ -283,7 +307,8 @@ func (k *kubelet) startPod(p *pod, volumes map[string]string) {
 func (k *kubelet) startLogged(command string) *process {
 	p := k.start(command)
 	k.t.Cleanup(func() {
-		if out := p.out.String(); k.t.Failed() {
+		if k.t.Failed() {
+			out := p.out.String()
 			k.t.Logf("%s\n%s", command, out[max(0, len(out)-3000):])
 		}
 	})
@@ -319,18 +344,25 @@ func (k *kubelet) syncRecords() {
 
 // serveDNS answers queries until conn is closed.
 func (k *kubelet) serveDNS(conn net.PacketConn) {
-	for buf := make([]byte, 1500); ; {
+	buf := make([]byte, 1500)
+	for {
 		n, from, err := conn.ReadFrom(buf)
-		var m dnsmessage.Message
-		if err != nil || m.Unpack(buf[:n]) != nil {
+		if err != nil {
 			return
 		}
+		var m dnsmessage.Message
+		if err := m.Unpack(buf[:n]); err != nil {
+			return
+		}
+
 		q := m.Questions[0]
 		var ip netip.Addr
 		if k.dnsReady.Load() {
-			ip = (*k.records.Load())[q.Name.String()]
+			records := *k.records.Load()
+			ip = records[q.Name.String()]
 		}
-		m.Response, m.Authoritative = true, true
+		m.Response = true
+		m.Authoritative = true
 		if !ip.IsValid() {
 			m.RCode = dnsmessage.RCodeNameError
 		} else if q.Type == dnsmessage.TypeA {

@@ -7,7 +7,10 @@ import "strings"
 // checkRestoreAndSingleServer continues TestKubernetes with the last blocks of the document. The
 // last job had the given token.
 func checkRestoreAndSingleServer(k *kubelet, blocks []string, asAdmin, runJob string, token int64) {
-	stopMembers, restore, addMembers, singleServer := blocks[0], blocks[1], blocks[2], blocks[3]
+	stopMembers := blocks[0]
+	restore := blocks[1]
+	addMembers := blocks[2]
+	singleServer := blocks[3]
 	nextJob := func(name string) {
 		k.complete(k.startScript(strings.ReplaceAll(runJob, "export-now", name)))
 		token = checkJobOutput(k, name, token)

@@ -40,9 +40,14 @@ func TestKubernetes(t *testing.T) {
 	if len(blocks) != 13 {
 		t.Fatalf("the document has %d command blocks, want 13", len(blocks))
 	}
-	createSecrets, apply, runJob, addUser := blocks[1], blocks[2], blocks[3], blocks[5]
+	createSecrets := blocks[1]
+	apply := blocks[2]
+	runJob := blocks[3]
+	addUser := blocks[5]
 	asAdmin := strings.Replace(blocks[4], "localhost:7411", podEndpoint("lkactor-0"), 1)
-	restart, deleteVolume, replace := blocks[6], blocks[7], blocks[8]
+	restart := blocks[6]
+	deleteVolume := blocks[7]
+	replace := blocks[8]
 
 	k.run(createSecrets, 0, "")
 	checkValidation(k)
@@ -56,7 +61,8 @@ func TestKubernetes(t *testing.T) {
 	k.complete(applying)
 
 	config := client.Config{TLS: &tls.Config{RootCAs: x509.NewCertPool()}}
-	config.TLS.RootCAs.AppendCertsFromPEM([]byte(k.run("cat lkactor-secrets/admin/ca.pem", 0, "(?s).*")))
+	ca := k.run("cat lkactor-secrets/admin/ca.pem", 0, "(?s).*")
+	config.TLS.RootCAs.AppendCertsFromPEM([]byte(ca))
 	config.APIKey = k.run("cat lkactor-secrets/admin/api.key", 0, `\S+`)
 	for _, name := range memberPods {
 		config.Endpoints = append(config.Endpoints, podEndpoint(name))
@@ -101,7 +107,8 @@ func checkValidation(k *kubelet) {
 // checkAntiAffinity offers the scheduler two nodes for three pods with the members' labels and
 // affinity. The pods are in the default namespace, so they never run.
 func checkAntiAffinity(k *kubelet) {
-	defer k.startLogged("kube-scheduler --kubeconfig=kubeconfig --leader-elect=false --secure-port=0").kill()
+	scheduler := k.startLogged("kube-scheduler --kubeconfig=kubeconfig --leader-elect=false --secure-port=0")
+	defer scheduler.kill()
 	k.await("kubectl get serviceaccount default -o name", "^serviceaccount/")
 	k.run(`jq -n '("a", "b") | {apiVersion: "v1", kind: "Node", status: {allocatable: {pods: "10"}},
 			metadata: {name: ., labels: {"kubernetes.io/hostname": .}}}' | kubectl create -f -
@@ -121,7 +128,9 @@ func awaitUnready(k *kubelet, name, reason string) {
 		return k.pods[name] != nil && strings.Contains(k.pods[name].out.String(), reason)
 	})
 	p := k.pods[name]
-	if c := p.Spec.Containers[0]; !p.passes(c.StartupProbe) || !p.passes(c.LivenessProbe) || p.passes(c.ReadinessProbe) {
+	c := p.Spec.Containers[0]
+	live := p.passes(c.StartupProbe) && p.passes(c.LivenessProbe)
+	if !live || p.passes(c.ReadinessProbe) {
 		k.t.Fatalf("%s must fail only its readiness probe", name)
 	}
 }
@@ -139,7 +148,8 @@ func awaitEviction(k *kubelet, want int) {
 func checkJobOutput(k *kubelet, job string, previous int64) int64 {
 	name := k.run("kubectl -n lkactor get pods -o name -l job-name="+job, 0, `pod/(\S+)`)
 	k.pods[name].exits(0, "")
-	token, err := strconv.ParseInt(k.pods[name].await(`exporting with token (\d+)\n`), 10, 64)
+	digits := k.pods[name].await(`exporting with token (\d+)\n`)
+	token, err := strconv.ParseInt(digits, 10, 64)
 	check(k.t, err)
 	if token <= previous {
 		k.t.Errorf("%s has token %d, want one above %d", job, token, previous)

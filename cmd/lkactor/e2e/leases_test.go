@@ -50,7 +50,8 @@ func TestRetriedCloseIsNoLoss(t *testing.T) {
 
 func TestStalledRunStopsItsJobAndSaysWhy(t *testing.T) {
 	sh, _ := newServer(t)
-	p := sh.start(`lkactor run --lock L --ttl 3s -- sh -c 'trap "echo terminated; exit" TERM; echo running; sleep 60 & wait'`)
+	p := sh.start(`lkactor run --lock L --ttl 3s -- ` +
+		`sh -c 'trap "echo terminated; exit" TERM; echo running; sleep 60 & wait'`)
 	p.await("running")
 	p.signal(syscall.SIGSTOP)
 	p.await("terminated")
@@ -62,7 +63,8 @@ func TestStalledRunStopsItsJobAndSaysWhy(t *testing.T) {
 func TestJobEndsWithItsWrapper(t *testing.T) {
 	sh, _ := newServer(t)
 	// With this TTL, only the death of the wrapper can stop the job in time.
-	p := sh.start(`lkactor run --lock L --ttl 1h -- sh -c 'trap "echo terminated; exit" TERM; echo running; sleep 90 & wait'`)
+	p := sh.start(`lkactor run --lock L --ttl 1h -- ` +
+		`sh -c 'trap "echo terminated; exit" TERM; echo running; sleep 90 & wait'`)
 	p.await("running")
 	p.signal(syscall.SIGKILL)
 	p.await("terminated")
@@ -131,7 +133,8 @@ func TestDefaultServerExplainsAFrozenJob(t *testing.T) {
 	server, _ := sh.serve("")
 	sh.holder("--lock X --name frozen --ttl 3s").kill()
 	sh.run("lkactor run --lock X --name next -- true", 0, "")
-	server.await(`"lease expired" lock=X token=1 cause="session expired" host=\S+ ttl=3s last_keepalive_ago=3s session=frozen`)
+	server.await(`"lease expired" lock=X token=1 cause="session expired" host=\S+ ` +
+		`ttl=3s last_keepalive_ago=3s session=frozen`)
 	sh.run("lkactor history X", 0, `(?s)frozen +\S+ +held +1 .* ago +session.expired\n.*next +\S+ +held +2 `)
 
 	server.stop()

@@ -85,7 +85,8 @@ func TestCertificateRotationAndRollingRestart(t *testing.T) {
 	}
 	c.startMembers("lkactor", memberNames...)
 	config := &tls.Config{RootCAs: x509.NewCertPool()}
-	config.RootCAs.AppendCertsFromPEM([]byte(c.run("cat both.pem", 0, "(?s).*")))
+	bundle := c.run("cat both.pem", 0, "(?s).*")
+	config.RootCAs.AppendCertsFromPEM([]byte(bundle))
 	job := c.holder("--api-key-file key --lock nightly")
 	stop := startLoad(t, client.Config{Endpoints: c.endpoints, TLS: config, APIKey: key}, 4)
 	defer stop()

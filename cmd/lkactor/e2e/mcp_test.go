@@ -15,17 +15,20 @@ import (
 func startAgent(sh *shell, name string) (call func(tool, content, want string), session *mcp.ClientSession) {
 	t := sh.t
 	transport := &mcp.CommandTransport{Command: sh.command("exec lkactor mcp --name " + name)}
-	session, err := mcp.NewClient(&mcp.Implementation{Name: "test"}, nil).Connect(t.Context(), transport, nil)
+	agent := mcp.NewClient(&mcp.Implementation{Name: "test"}, nil)
+	session, err := agent.Connect(t.Context(), transport, nil)
 	check(t, err)
 	t.Cleanup(func() { _ = session.Close() })
-	return func(tool, content, want string) {
+	call = func(tool, content, want string) {
 		t.Helper()
 		args := map[string]any{"lock": "plan.md"}
 		if tool == "publish" {
-			args["path"], args["content"] = "plan.md", content
+			args["path"] = "plan.md"
+			args["content"] = content
 		}
 		callTool(t, session, tool, args, want)
-	}, session
+	}
+	return call, session
 }
 
 func callTool(t *testing.T, session *mcp.ClientSession, tool string, args map[string]any, want string) {

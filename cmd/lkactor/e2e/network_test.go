@@ -35,12 +35,16 @@ func TestPartitions(t *testing.T) {
 		ip link add switch type bridge
 		ip address add 10.0.0.100/24 dev switch
 		ip link set switch up`, 0, "")
+
 	var enter []string // the command prefix for each member's network
 	for i, name := range memberNames {
 		owner := exec.Command("sleep", "1000")
 		owner.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
 		check(t, owner.Start())
-		t.Cleanup(func() { _, _ = owner.Process.Kill(), owner.Wait() })
+		t.Cleanup(func() {
+			_ = owner.Process.Kill()
+			_ = owner.Wait()
+		})
 		enter = append(enter, fmt.Sprintf("nsenter -t %d -n ", owner.Process.Pid))
 		c.run(fmt.Sprintf(`ip link add to-%[1]s type veth peer name eth0 netns %[2]d
 			ip link set to-%[1]s up master switch
@@ -52,7 +56,8 @@ func TestPartitions(t *testing.T) {
 	c.awaitHealthy()
 
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM([]byte(c.run("cat ca.pem", 0, "(?s).*")))
+	ca := c.run("cat ca.pem", 0, "(?s).*")
+	roots.AppendCertsFromPEM([]byte(ca))
 	startLoad(t, client.Config{Endpoints: c.endpoints, TLS: &tls.Config{RootCAs: roots}, APIKey: key}, 16)
 	for i, name := range memberNames {
 		for _, peers := range []string{host(i + 1), host(i+1) + " " + host(i+2)} {

@@ -15,7 +15,8 @@ import (
 const nginxMain = `daemon off; master_process off; pid nginx.pid; events {}
 http {
 	access_log off;
-	client_body_temp_path temp; proxy_temp_path temp; fastcgi_temp_path temp; uwsgi_temp_path temp; scgi_temp_path temp;
+	client_body_temp_path temp; proxy_temp_path temp;
+	fastcgi_temp_path temp; uwsgi_temp_path temp; scgi_temp_path temp;
 	include site;
 }`
 
@@ -30,19 +31,28 @@ func TestBehindProxy(t *testing.T) {
 	} {
 		t.Run(proxy.name, func(t *testing.T) {
 			t.Parallel()
-			c, front := newCluster(t, onLoopback), freeAddress()
+			c := newCluster(t, onLoopback)
+			front := freeAddress()
 			c.run(`lkactor key create ops --auth-file auth.yaml --role admin > key
 				cp a.pem proxy.pem; cp a.key proxy.key; cat a.pem a.key > proxy-bundle.pem`, 0, "")
-			c.env = append(c.env, "LKACTOR_AUTH_FILE=auth.yaml", "LKACTOR_BEHIND_PROXY=true", "LKACTOR_API_KEY_FILE=key")
+			c.env = append(c.env, "LKACTOR_AUTH_FILE=auth.yaml", "LKACTOR_BEHIND_PROXY=true",
+				"LKACTOR_API_KEY_FILE=key")
 			c.startMembers("lkactor", memberNames...)
 			c.awaitHealthy()
 
 			example, err := os.ReadFile("../../../docs/deploy/" + proxy.example)
 			check(t, err)
 			c.write("main", nginxMain)
-			c.write("site", strings.NewReplacer(":443", front, "443", front, "/etc/lkactor", c.dir,
-				"10.0.0.1:7411", c.endpoints[0], "10.0.0.2:7411", c.endpoints[1], "10.0.0.3:7411", c.endpoints[2],
-			).Replace(regexp.MustCompile(proxy.omit).ReplaceAllString(string(example), "")))
+			site := regexp.MustCompile(proxy.omit).ReplaceAllString(string(example), "")
+			localize := strings.NewReplacer(
+				":443", front,
+				"443", front,
+				"/etc/lkactor", c.dir,
+				"10.0.0.1:7411", c.endpoints[0],
+				"10.0.0.2:7411", c.endpoints[1],
+				"10.0.0.3:7411", c.endpoints[2],
+			)
+			c.write("site", localize.Replace(site))
 			c.running["the proxy"] = c.start("env PATH=$PATH:/usr/sbin " + proxy.command)
 			c.env = append(c.env, "LKACTOR_SERVER="+front, "LKACTOR_CA=ca.pem")
 			c.awaitHealthy()
@@ -91,13 +101,17 @@ func testJobsBehindProxy(c *cluster, avoidsFrozen bool) {
 // never happen behind a round-robin proxy. Like a client, it sends the next keepalive without
 // canceling a slow one.
 func testKeepAlivesAvoidFrozenMember(sh *shell) {
-	const inARow, retryAfter = 12, 250 * time.Millisecond
+	const (
+		inARow     = 12
+		retryAfter = 250 * time.Millisecond
+	)
 	calls := []string{
 		`-d {}` + serviceURL + "KeepAlive",
 		`-d '{"requests": [{"keepAlive": {}}]}' -H 'Lkactor-Immediate: 1'` + serviceURL + "Batch",
 	}
 	giveUp := time.After(testTimeout / 2) // before proxy_read_timeout marks the member as failed
-	for sent := []*process{}; ; {
+	var sent []*process
+	for {
 		p := sh.start(curlJSON + calls[len(sent)%len(calls)])
 		sent = append(sent, p)
 		select {
@@ -108,9 +122,13 @@ func testKeepAlivesAvoidFrozenMember(sh *shell) {
 		}
 		answered := 0 // a late answer counts too, because the frozen member never sends one
 		for _, p := range sent {
-			if !strings.Contains(p.out.String(), "REASON_INVALID_ARGUMENT") { // a live member rejects the missing session ID
+			// A live member rejects the missing session ID.
+			if !strings.Contains(p.out.String(), "REASON_INVALID_ARGUMENT") {
 				answered = 0
-			} else if answered++; answered == inARow {
+				continue
+			}
+			answered++
+			if answered == inARow {
 				return
 			}
 		}

@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -61,14 +60,19 @@ func testExitStatusAfterFault(t *testing.T, sh *shell, store *miniotest.Server) 
 		case request == "GET /exports/truncated/manifest.json":
 			w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
 			w.Header().Set("Content-Length", "100")
-		case strings.HasPrefix(request, "POST /exports/lost/") && r.URL.Query().Has("uploadId") && !lost.Swap(true):
+		case strings.HasPrefix(request, "POST /exports/lost/") && r.URL.Query().Has("uploadId"):
+			if alreadyLost := lost.Swap(true); alreadyLost {
+				store.ServeHTTP(w, r)
+				return
+			}
 			store.ServeHTTP(httptest.NewRecorder(), r)
 			panic(http.ErrAbortHandler)
 		default:
 			store.ServeHTTP(w, r)
 		}
 	})
-	sh.env = append(append(sh.env, proxy.Env...), "LKACTOR_SCOPE=a", "LKACTOR_TOKEN=1")
+	sh.env = append(sh.env, proxy.Env...)
+	sh.env = append(sh.env, "LKACTOR_SCOPE=a", "LKACTOR_TOKEN=1")
 	sh.run("touch small; truncate -s 17M big", 0, "")
 	sh.run("lkactor publish small s3://exports/denied", 77, "policy")
 	sh.run("lkactor publish small s3://exports/truncated", 69, "unexpected EOF")
@@ -80,7 +84,10 @@ func testExitStatusAfterFault(t *testing.T, sh *shell, store *miniotest.Server) 
 // testBoundedMemory reads the publisher's peak memory while a proxy blocks its commit. It cannot
 // use the rusage of the child process, which would include the memory of the test process.
 func testBoundedMemory(t *testing.T, sh *shell, store *miniotest.Server) {
-	const fileMiB, limitMiB = 256, 100
+	const (
+		fileMiB  = 256
+		limitMiB = 100
+	)
 	var uploaded atomic.Bool
 	proxy := store.Proxy(t, func(w http.ResponseWriter, r *http.Request, store http.Handler) {
 		if r.Method == http.MethodPut && strings.HasSuffix(r.URL.Path, "manifest.json") {
@@ -90,11 +97,13 @@ func testBoundedMemory(t *testing.T, sh *shell, store *miniotest.Server) {
 		}
 		store.ServeHTTP(w, r)
 	})
-	sh.env = append(append(sh.env, proxy.Env...), "LKACTOR_SCOPE=a", "LKACTOR_TOKEN=1")
+	sh.env = append(sh.env, proxy.Env...)
+	sh.env = append(sh.env, "LKACTOR_SCOPE=a", "LKACTOR_TOKEN=1")
 	sh.run(fmt.Sprintf("truncate -s %dM big", fileMiB), 0, "")
 	p := sh.start("lkactor publish big s3://exports/memory")
 	await(t, "^true", func() string { return fmt.Sprint(uploaded.Load(), &p.out) })
-	peakKiB, err := strconv.Atoi(sh.run(fmt.Sprintf("cat /proc/%d/status", p.cmd.Process.Pid), 0, `VmHWM:\s*(\d+)`))
+	peak := sh.run(fmt.Sprintf("cat /proc/%d/status", p.cmd.Process.Pid), 0, `VmHWM:\s*(\d+)`)
+	peakKiB, err := strconv.Atoi(peak)
 	check(t, err)
 	if peakKiB>>10 >= limitMiB {
 		t.Errorf("publishing %d MiB used %d MiB of memory, want less than %d", fileMiB, peakKiB>>10, limitMiB)
@@ -160,13 +169,16 @@ func BenchmarkPublish(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
-	ctx, store := b.Context(), miniotest.Start(b)
+	ctx := b.Context()
+	store := miniotest.Start(b)
 	program := filepath.Join(b.TempDir(), "lkactor")
 	must(exec.Command("go", "build", "-o", program, "..").Run())
 	file, err := os.CreateTemp(b.TempDir(), "data")
 	must(err)
 	_, err = io.CopyN(file, rand.Reader, 2<<30)
-	must(errors.Join(err, file.Sync(), file.Close()))
+	must(err)
+	must(file.Sync())
+	must(file.Close())
 
 	var peakKiB int64
 	plain := func() (key string) {
@@ -176,10 +188,12 @@ func BenchmarkPublish(b *testing.B) {
 	}
 	publish := func() (key string) {
 		cmd := exec.Command(program, "publish", file.Name(), "s3://exports/fenced")
-		cmd.Env, cmd.Stderr = append([]string{"LKACTOR_SCOPE=a", "LKACTOR_TOKEN=1"}, store.Env...), os.Stderr
+		cmd.Env = append([]string{"LKACTOR_SCOPE=a", "LKACTOR_TOKEN=1"}, store.Env...)
+		cmd.Stderr = os.Stderr
 		location, err := cmd.Output()
 		must(err)
-		peakKiB = max(peakKiB, int64(cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss))
+		usage := cmd.ProcessState.SysUsage().(*syscall.Rusage)
+		peakKiB = max(peakKiB, int64(usage.Maxrss))
 		return strings.TrimPrefix(strings.TrimSpace(string(location)), "s3://exports/")
 	}
 	seconds := func(upload func() string) float64 {
@@ -189,13 +203,16 @@ func BenchmarkPublish(b *testing.B) {
 		must(store.Client.RemoveObject(ctx, miniotest.Bucket, key, minio.RemoveObjectOptions{}))
 		return elapsed.Seconds()
 	}
+
 	var ratios []float64
 	for b.Loop() {
 		var plainTime, publishTime float64
 		if len(ratios)%2 == 0 {
-			plainTime, publishTime = seconds(plain), seconds(publish)
+			plainTime = seconds(plain)
+			publishTime = seconds(publish)
 		} else {
-			publishTime, plainTime = seconds(publish), seconds(plain)
+			publishTime = seconds(publish)
+			plainTime = seconds(plain)
 		}
 		b.Logf("plain %.2f s, publish %.2f s", plainTime, publishTime)
 		ratios = append(ratios, publishTime/plainTime)

@@ -10,7 +10,10 @@ import (
 // testPublishing checks the behavior that all destinations share. It publishes below base; read
 // returns the content of the file at a location, or "" if there is none.
 func testPublishing(sh *shell, base string, read func(location string) string) {
-	const line, job = `^(.+)\n$`, "lkactor run --lock daily -- "
+	const (
+		line = `^(.+)\n$`
+		job  = "lkactor run --lock daily -- "
+	)
 	want := func(location, content string) {
 		sh.t.Helper()
 		if got := read(location); got != content {
@@ -31,7 +34,8 @@ func testPublishing(sh *shell, base string, read func(location string) string) {
 
 	second := sh.run(job+"lkactor publish --keep 1 a.csv $DEST", 0, line)
 	want(first, "one") // within the default grace period
-	sh.run(". ./old.env; lkactor publish --keep 1 --grace 0s dir $DEST", 79, `stale token 1: .*"daily".* token 2 .*lost its state.*\n$`)
+	sh.run(". ./old.env; lkactor publish --keep 1 --grace 0s dir $DEST", 79,
+		`stale token 1: .*"daily".* token 2 .*lost its state.*\n$`)
 	sh.run("lkactor run --lock other -- lkactor publish dir $DEST", 78, `another lock.*"daily", not "other"`)
 	sh.run("lkactor resolve --json $DEST", 0,
 		`^{"location":"`+regexp.QuoteMeta(second)+`","scope":"daily","token":"2"}\n$`)

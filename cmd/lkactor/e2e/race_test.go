@@ -28,7 +28,8 @@ func TestClusterUnderRaceDetector(t *testing.T) {
 	defer stop()
 	watch := c.start("lkactor watch nightly")
 	watch.await("Watching")
-	holder, waiter := c.holder("--lock nightly --ttl 1m"), c.waiter("next", "--lock nightly --ttl 1m")
+	holder := c.holder("--lock nightly --ttl 1m")
+	waiter := c.waiter("next", "--lock nightly --ttl 1m")
 
 	for i, name := range memberNames {
 		c.transferLeader(name)

@@ -35,17 +35,24 @@ func newCrontab(sh *shell, server, text string) crontab {
 	program, err := exec.LookPath("lkactor")
 	check(sh.t, err)
 	check(sh.t, os.Symlink(program, filepath.Join(sh.dir, "lkactor")))
-	c := crontab{shell: &shell{sh.t, "/bin/sh", sh.dir, []string{"HOME=" + sh.dir, "SHELL=/bin/sh", "PATH=/usr/bin:/bin"}}}
+	c := crontab{shell: &shell{
+		t:       sh.t,
+		program: "/bin/sh",
+		dir:     sh.dir,
+		env:     []string{"HOME=" + sh.dir, "SHELL=/bin/sh", "PATH=/usr/bin:/bin"},
+	}}
+
 	for line := range strings.Lines(strings.ReplaceAll(text, "/usr/local/bin", sh.dir)) {
 		line = strings.TrimSpace(line)
 		switch {
 		case regexp.MustCompile(`^(#|$|LKACTOR_)`).MatchString(line):
+			continue
 		case regexp.MustCompile(`^\w+=`).MatchString(line):
 			c.env = append(c.env, line)
 		default:
 			const timeFields = 5
-			// cron ends the command at a percent sign.
-			c.command, _, _ = strings.Cut(strings.SplitN(line, " ", timeFields+1)[timeFields], "%")
+			command := strings.SplitN(line, " ", timeFields+1)[timeFields]
+			c.command, _, _ = strings.Cut(command, "%") // cron ends the command at a percent sign
 		}
 	}
 	c.env = append(c.env, "LKACTOR_SERVER="+server)
@@ -78,7 +85,8 @@ func TestCrontabsRunJobOnceAndStaySilent(t *testing.T) {
 // recipe returns the shell block of docs/RECIPES.md that contains text.
 func recipe(t *testing.T, text string) string {
 	blocks := codeBlocks(t, "docs/RECIPES.md", "sh")
-	return blocks[slices.IndexFunc(blocks, func(block string) bool { return strings.Contains(block, text) })]
+	i := slices.IndexFunc(blocks, func(block string) bool { return strings.Contains(block, text) })
+	return blocks[i]
 }
 
 func TestRecipePausesCronJob(t *testing.T) {
@@ -93,7 +101,8 @@ func TestRecipePausesCronJob(t *testing.T) {
 
 func TestRecipeLocksPipeline(t *testing.T) {
 	sh, _ := newServer(t)
-	sh.run(`mkdir out; echo hello >out/index.html; echo 'echo "token $LKACTOR_TOKEN"' >migrate; chmod +x migrate`, 0, "")
+	sh.run(`mkdir out; echo hello >out/index.html; echo 'echo "token $LKACTOR_TOKEN"' >migrate; chmod +x migrate`,
+		0, "")
 	// Each step of a pipeline has a shell of its own.
 	for _, step := range strings.Split(recipe(t, "deploy/prod"), "\n\n") {
 		sh.run(strings.ReplaceAll(step, "/srv/site", "site"), 0, "")

@@ -23,7 +23,8 @@ func TestOnlyWaitingRunExitsWhenRejected(t *testing.T) {
 	})
 	gateway.Start()
 	flags := "--lock a --ttl 1h --server " + gateway.Listener.Addr().String()
-	holder, waiter := sh.holder(flags), sh.waiter("waiter", flags)
+	holder := sh.holder(flags)
+	waiter := sh.waiter("waiter", flags)
 
 	start := time.Now()
 	rejecting.Store(true)

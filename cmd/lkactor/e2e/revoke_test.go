@@ -12,7 +12,8 @@ func TestWhyAndRevoke(t *testing.T) {
 	loader := sh.start(`lkactor run --name loader --lock b --ttl 1h -- \
 		sh -c 'trap "echo cleaned up; exit" TERM; echo ready; sleep 1000 & wait'`)
 	loader.await("ready")
-	report, mail := sh.waiter("report", "--lock a --lock b"), sh.waiter("mail", "--lock a")
+	report := sh.waiter("report", "--lock a --lock b")
+	mail := sh.waiter("mail", "--lock a")
 	id := sh.run("lkactor why mail", 0, `^blocked by loader@\S+, which holds b \(session=(\S+) pid=\d+\)
 
 mail@\S+ has waited \S+ for a, position 1
@@ -44,7 +45,8 @@ func TestWhyShowsWriterAheadOfReader(t *testing.T) {
 
 func TestRevokeSession(t *testing.T) {
 	sh, _ := newServer(t)
-	first, second := sh.holder("--name twin --lock a --lock b"), sh.holder("--name twin --lock c")
+	first := sh.holder("--name twin --lock a --lock b")
+	second := sh.holder("--name twin --lock c")
 	waiter := sh.waiter("waiter", "--lock a")
 	sh.run("lkactor revoke --session waiter", 0, "Revoked session waiter@")
 	waiter.exits(79, "^lkactor: .*revoked")

@@ -29,7 +29,9 @@ func TestRunSignals(t *testing.T) {
 func TestRunLimit(t *testing.T) {
 	sh, _ := newServer(t)
 	const flags = "--lock pool --limit 2"
-	first, second, third := sh.holder(flags), sh.holder(flags), sh.waiter("third", flags)
+	first := sh.holder(flags)
+	second := sh.holder(flags)
+	third := sh.waiter("third", flags)
 	first.finish(0, "token=1 scope=pool#0 slot=0")
 	third.finish(0, "token=3 scope=pool#0 slot=0")
 	second.finish(0, "token=2 scope=pool#1 slot=1")
@@ -39,7 +41,8 @@ func TestRunMinHold(t *testing.T) {
 	sh, _ := newServer(t)
 	sh.run("lkactor run --lock b --min-hold 1h -- true", 0, "^$")
 	sh.run("lkactor run --lock a --lock b --min-hold 1h --wait 0s -- true", 75, "minimum hold by true@")
-	sh.run("echo '#!/missing' >bad; chmod +x bad; lkactor run --lock a --min-hold 1h -- ./bad || true", 0, "start ./bad")
+	sh.run("echo '#!/missing' >bad; chmod +x bad; lkactor run --lock a --min-hold 1h -- ./bad || true", 0,
+		"start ./bad")
 	hungUp := sh.start("lkactor run --lock a --lock b --min-hold 1h --verbose -- true")
 	hungUp.await(`waiting for "b"`)
 	hungUp.signal(syscall.SIGHUP)
@@ -54,7 +57,8 @@ func TestRunMinHold(t *testing.T) {
 
 func TestRunReopensExpiredSession(t *testing.T) {
 	sh, _ := newServer(t)
-	holder, waiter := sh.holder("--lock b"), sh.waiter("waiter", "--lock a --lock b --ttl 5s")
+	holder := sh.holder("--lock b")
+	waiter := sh.waiter("waiter", "--lock a --lock b --ttl 5s")
 	waiter.signal(syscall.SIGSTOP)
 	sh.await("lkactor why waiter", "no open session")
 	waiter.signal(syscall.SIGCONT)
@@ -65,7 +69,8 @@ func TestRunReopensExpiredSession(t *testing.T) {
 
 func TestRunStartsOverAsDeadlockVictim(t *testing.T) {
 	sh, address := newServer(t)
-	older, err := dial(t, client.Config{Endpoints: []string{address}}).NewSession(t.Context(), "older")
+	c := dial(t, client.Config{Endpoints: []string{address}})
+	older, err := c.NewSession(t.Context(), "older")
 	check(t, err)
 	_, err = older.Acquire(t.Context(), "b")
 	check(t, err)
@@ -96,7 +101,8 @@ func TestRunWithBlockedStderr(t *testing.T) {
 	sh, address := newServer(t)
 	sh.fullPipe("pipe")
 	const flags = "--lock a --verbose 2>pipe"
-	holder, signaled := sh.holder("--lock a"), sh.waiter("signaled", flags)
+	holder := sh.holder("--lock a")
+	signaled := sh.waiter("signaled", flags)
 	signaled.signal(syscall.SIGTERM)
 	signaled.exits(143, "")
 
@@ -106,11 +112,15 @@ func TestRunWithBlockedStderr(t *testing.T) {
 	defer cancel()
 	c := dial(t, client.Config{Endpoints: []string{address}})
 	for e, err := range c.Watch(ctx, &pb.WatchRequest{AfterRevision: new(uint64(0))}) {
-		if check(t, err); e.Type == pb.EventType_EVENT_TYPE_SESSION_ENDED && e.Session.Name == "impatient" {
+		check(t, err)
+		if e.Type == pb.EventType_EVENT_TYPE_SESSION_ENDED && e.Session.Name == "impatient" {
 			break
 		}
 	}
-	await(t, "already finished", func() string { return fmt.Sprint(impatient.cmd.Process.Signal(syscall.SIGTERM)) })
+	await(t, "already finished", func() string {
+		err := impatient.cmd.Process.Signal(syscall.SIGTERM)
+		return fmt.Sprint(err)
+	})
 
 	patient := sh.waiter("patient", flags)
 	holder.finish(0, "")
@@ -126,7 +136,8 @@ func TestRunSendsOneSIGTERM(t *testing.T) {
 		(trap 'kill -USR1 $$; exit' TERM; echo child; while :; do sleep 0.1; done) &
 		echo ready; until [ "$stop" ]; do sleep 0.1; done`)
 	const run = "lkactor run --ttl 1h --shared --lock a -- sh job"
-	fresh, signaled := sh.start(run), sh.start(run)
+	fresh := sh.start(run)
+	signaled := sh.start(run)
 	for _, p := range []*process{fresh, signaled} {
 		p.await("(?s)ready.*child|child.*ready")
 	}

@@ -35,7 +35,10 @@ func runScripts(t *testing.T, dir string) {
 		UpdateScripts: *update,
 		Deadline:      time.Now().Add(5 * time.Minute),
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"exits": cmdExits, "mode": cmdMode, "serve": cmdServe, "write": cmdWrite,
+			"exits": cmdExits,
+			"mode":  cmdMode,
+			"serve": cmdServe,
+			"write": cmdWrite,
 		},
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("REPO", repo)
@@ -54,11 +57,14 @@ func checkUsage(ts *testscript.TestScript, ok bool, usage string) {
 // cmdExits is like exec, but requires a specific exit code.
 func cmdExits(ts *testscript.TestScript, neg bool, args []string) {
 	checkUsage(ts, !neg && len(args) >= 2, "exits CODE PROGRAM [ARG...]")
-	code, err := 0, ts.Exec(args[1], args[2:]...)
+	code := 0
+	err := ts.Exec(args[1], args[2:]...)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		code, err = exit.ExitCode(), nil
+		code = exit.ExitCode()
+		err = nil
 	}
-	if ts.Check(err); strconv.Itoa(code) != args[0] {
+	ts.Check(err)
+	if strconv.Itoa(code) != args[0] {
 		ts.Fatalf("exit code %d, want %s", code, args[0])
 	}
 }
@@ -89,7 +95,8 @@ type serverKey struct{}
 
 func (s *scriptServer) kill() {
 	if s.cmd != nil {
-		_, _ = s.cmd.Process.Kill(), s.cmd.Wait()
+		_ = s.cmd.Process.Kill()
+		_ = s.cmd.Wait()
 		s.cmd = nil
 	}
 }
@@ -103,7 +110,9 @@ func cmdServe(ts *testscript.TestScript, neg bool, args []string) {
 
 	var log strings.Builder
 	cmd := exec.Command("lkactor", append([]string{"serve", "--listen", "127.0.0.1:0"}, args...)...)
-	cmd.Dir, cmd.Env, cmd.Stderr = ts.MkAbs("."), []string{}, &log
+	cmd.Dir = ts.MkAbs(".")
+	cmd.Env = []string{}
+	cmd.Stderr = &log
 	stdout, err := cmd.StdoutPipe()
 	ts.Check(err)
 	ts.Check(cmd.Start())

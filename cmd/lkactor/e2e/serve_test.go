@@ -22,9 +22,11 @@ func TestJobsSurviveRestart(t *testing.T) { testRestart(t, "1h", "0s") }
 // a server crash. It also checks that the job survives a clean restart.
 func testRestart(t *testing.T, ttl, wait string) {
 	t.Parallel()
-	sh, flags := newShell(t), "--listen "+freeAddress()
+	sh := newShell(t)
+	flags := "--listen " + freeAddress()
 	srv, _ := sh.serve(flags)
-	job, waiter := sh.holder("--lock a --ttl "+ttl), sh.waiter("waiter", "--lock a --ttl 1h")
+	job := sh.holder("--lock a --ttl " + ttl)
+	waiter := sh.waiter("waiter", "--lock a --ttl 1h")
 	srv.kill()
 	srv, _ = sh.serve(flags)
 	sh.run("lkactor run --wait "+wait+" --lock a -- true", 75, "held by sh@")
@@ -55,6 +57,13 @@ func TestDebugListenShowsLockGoroutines(t *testing.T) {
 	}
 }
 
+// writePEM writes a file with one PEM block.
+func (sh *shell) writePEM(name, blockType string, der []byte) {
+	sh.t.Helper()
+	text := pem.EncodeToMemory(&pem.Block{Type: blockType, Bytes: der})
+	sh.write(name, string(text))
+}
+
 func TestExpiredCertificate(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
@@ -69,8 +78,9 @@ func TestExpiredCertificate(t *testing.T) {
 	check(t, err)
 	private, err := x509.MarshalPKCS8PrivateKey(key)
 	check(t, err)
-	sh.write("server.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: public})))
-	sh.write("server.key", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})))
+	sh.writePEM("server.pem", "CERTIFICATE", public)
+	sh.writePEM("server.key", "PRIVATE KEY", private)
+
 	sh.serve("--memory --tls-cert server.pem --tls-key server.key")
 	sh.run("lkactor run --ca server.pem --lock a -- true", 77, "expired")
 	sh.run("lkactor cluster status --ca server.pem", 77, "expired")

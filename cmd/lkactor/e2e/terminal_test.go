@@ -33,12 +33,15 @@ func (sh *shell) converse(script string, dialog ...string) string {
 
 	sh.write("script", "stty -echo noflsh\n"+script+"\necho finished; read line")
 	cmd := sh.command("exec " + sh.program + " script")
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = tty, tty, tty
+	cmd.Stdin = tty
+	cmd.Stdout = tty
+	cmd.Stderr = tty
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	check(t, cmd.Start())
 	tty.Close()
 	defer cmd.Wait()
 	defer pty.Close() // hangs up on anything that is still running
+
 	var out syncBuffer
 	go io.Copy(&out, pty)
 	for step := range slices.Chunk(dialog, 2) {
@@ -46,7 +49,8 @@ func (sh *shell) converse(script string, dialog ...string) string {
 		fmt.Fprint(pty, step[1])
 	}
 	await(t, "finished", out.String)
-	return strings.Join(regexp.MustCompile(`got \w+`).FindAllString(out.String(), -1), ", ")
+	results := regexp.MustCompile(`got \w+`).FindAllString(out.String(), -1)
+	return strings.Join(results, ", ")
 }
 
 func TestReplayOnTerminalShowsOperations(t *testing.T) {
