@@ -20,7 +20,9 @@ const (
 // is a cycle of two requests, which stand for an acquire and a release.
 func BenchmarkBaseline(b *testing.B) {
 	for _, callers := range []int{1, 64} {
-		b.Run(fmt.Sprint("callers=", callers), func(b *testing.B) { measure(b, baselineLoad(b, callers)) })
+		b.Run(fmt.Sprint("callers=", callers), func(b *testing.B) {
+			measure(b, baselineLoad(b, callers))
+		})
 	}
 }
 

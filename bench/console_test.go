@@ -65,6 +65,7 @@ func consoleOverhead(b *testing.B, locks int) {
 		b.Fatal(err)
 	}
 	defer c.Close()
+
 	var cycles atomic.Int64
 	var stop atomic.Bool
 	var callers sync.WaitGroup
@@ -76,7 +77,7 @@ func consoleOverhead(b *testing.B, locks int) {
 			b.Fatal(err)
 		}
 		callers.Go(func() {
-			for ; !stop.Load(); cycles.Add(1) {
+			for !stop.Load() {
 				l, err := s.Acquire(b.Context(), fmt.Sprint("own/", i))
 				if err == nil {
 					err = l.Release(b.Context())
@@ -85,11 +86,14 @@ func consoleOverhead(b *testing.B, locks int) {
 					b.Error(err)
 					return
 				}
+				cycles.Add(1)
 			}
 		})
 	}
+
 	measure := func(open []consolePage) (done, seconds float64) {
-		start, before := time.Now(), cycles.Load()
+		start := time.Now()
+		before := cycles.Load()
 		for _, page := range open {
 			page.refresh(b, address)
 		}
@@ -99,7 +103,7 @@ func consoleOverhead(b *testing.B, locks int) {
 
 	measure(pages) // warm up
 	var pairs, rates, lost, lostSquares float64
-	for ; b.Loop(); pairs++ {
+	for b.Loop() {
 		var done, seconds [2]float64 // without and with the console
 		for i := range 2 {
 			with := (i + int(pairs)) % 2
@@ -107,11 +111,19 @@ func consoleOverhead(b *testing.B, locks int) {
 		}
 		rate := done[0] / seconds[0]
 		loss := rate*seconds[1] - done[1]
-		rates, lost, lostSquares = rates+rate, lost+loss, lostSquares+loss*loss
+		rates += rate
+		lost += loss
+		lostSquares += loss * loss
+		pairs++
 	}
-	mean, percent := lost/pairs, 100/(rates/pairs*consoleInterval.Seconds())
+
+	mean := lost / pairs
+	variance := lostSquares/pairs - mean*mean
+	margin := 1.96 * math.Sqrt(variance/pairs)
+	cyclesPerInterval := rates / pairs * consoleInterval.Seconds()
+	percent := 100 / cyclesPerInterval
 	b.ReportMetric(mean*percent, "%lost")
-	b.ReportMetric(1.96*math.Sqrt((lostSquares/pairs-mean*mean)/pairs)*percent, "%margin")
+	b.ReportMetric(margin*percent, "%margin")
 }
 
 // A consolePage lists the calls of a page's load function, each as "METHOD BODY".
@@ -123,12 +135,14 @@ type consolePage struct {
 func (p consolePage) refresh(b *testing.B, address string) {
 	for _, call := range append([]string{"GetUser {}"}, p.calls...) {
 		method, body, _ := strings.Cut(call, " ")
-		resp, err := http.Post("http://"+address+"/lkactor.v1.LockService/"+method, "application/json", strings.NewReader(body))
+		url := "http://" + address + "/lkactor.v1.LockService/" + method
+		resp, err := http.Post(url, "application/json", strings.NewReader(body))
 		if err != nil {
 			b.Fatal(err)
 		}
 		_, err = io.Copy(io.Discard, resp.Body)
-		if resp.Body.Close(); err != nil || resp.StatusCode != http.StatusOK {
+		resp.Body.Close()
+		if err != nil || resp.StatusCode != http.StatusOK {
 			b.Fatalf("%s: %s: %v", call, resp.Status, err)
 		}
 	}
@@ -153,15 +167,23 @@ func startBusyServer(b *testing.B, locks int) (address string, pages []consolePa
 	var seq uint64
 	acquire := func(id, lock string, ttl time.Duration) {
 		seq++
-		req := &pb.AcquireRequest{SessionId: id, Seq: seq, Lock: lock, Ttl: durationpb.New(ttl), PollTimeout: durationpb.New(0)}
+		req := &pb.AcquireRequest{
+			SessionId:   id,
+			Seq:         seq,
+			Lock:        lock,
+			Ttl:         durationpb.New(ttl),
+			PollTimeout: durationpb.New(0),
+		}
 		send(&pb.Request{Op: &pb.Request_Acquire{Acquire: req}})
 	}
+
 	var holders []string
 	for i := range locks {
 		if i%100 == 0 {
 			holders = append(holders, open(fmt.Sprint("holder-", i/100)))
 		}
-		if acquire(holders[i/100], fmt.Sprint("held/", i), 0); i%20 == 0 {
+		acquire(holders[i/100], fmt.Sprint("held/", i), 0)
+		if i%20 == 0 {
 			acquire(open(fmt.Sprint("waiter-", i)), fmt.Sprint("held/", i), 0)
 		}
 	}
@@ -184,9 +206,14 @@ func startBusyServer(b *testing.B, locks int) (address string, pages []consolePa
 		{"overview", []string{`GetStats {}`, `ListProblems {"pageSize": 2}`}},
 		{"locks", []string{`ListLocks {"pageSize": 50}`}},
 		{"sessions", []string{`ListSessions {"pageSize": 50}`}},
-		{"search", []string{`ListLocks {"prefix": "h", "pageSize": 10}`, `ListSessions {"prefix": "h", "pageSize": 10}`}},
+		{"search", []string{
+			`ListLocks {"prefix": "h", "pageSize": 10}`,
+			`ListSessions {"prefix": "h", "pageSize": 10}`,
+		}},
 		{"lock", []string{
-			`GetLock {"lock": "held/700", "timeline": true}`, `ListProblems {"lock": "held/700"}`, "GetWaitChain " + session,
+			`GetLock {"lock": "held/700", "timeline": true}`,
+			`ListProblems {"lock": "held/700"}`,
+			"GetWaitChain " + session,
 		}},
 		{"session", []string{"GetSession " + session, "GetWaitChain " + session, "ListProblems " + session}},
 		{"problems", []string{`ListProblems {"pageSize": 50}`}},

@@ -16,8 +16,9 @@ import (
 
 // A setup describes an engine and its users. Session i uses lock i modulo the number of locks.
 type setup struct {
-	journal         bool
-	sessions, locks int
+	journal  bool
+	sessions int
+	locks    int
 }
 
 var setups = []setup{

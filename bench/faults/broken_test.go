@@ -20,9 +20,12 @@ import (
 // Each bug is a statement that is inserted at the start of a function. All bugs are compiled into
 // one binary. The file name of the binary selects the bug that is active.
 var bugs = []struct {
-	name, file, function, statement string
-	fault                           string
-	want                            error
+	name      string
+	file      string
+	function  string
+	statement string
+	fault     string
+	want      error
 }{
 	{"grants-held-locks", "lockactor/lock.go", "compatible", "return true", "rolling", errOverlap},
 	{"accepts-stale-tokens", "lockactor/cell/cell.go", "Write", "c.accepted = 0", "rolling", errNotLinearizable},
@@ -82,7 +85,8 @@ func buildBroken(t *testing.T, dir string) string {
 	}
 	encoded, err := json.Marshal(map[string]any{"Replace": replace})
 	must(t, err)
-	overlay, binary := filepath.Join(dir, "overlay.json"), filepath.Join(dir, "broken")
+	overlay := filepath.Join(dir, "overlay.json")
+	binary := filepath.Join(dir, "broken")
 	must(t, os.WriteFile(overlay, encoded, 0o600))
 	must(t, harness.Build(root, "-overlay", overlay, "-ldflags=-s", "-o", binary, "./cmd/lkactor"))
 	return binary

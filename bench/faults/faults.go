@@ -72,7 +72,13 @@ func newTestbed(ctx context.Context, binary string) (_ *testbed, err error) {
 	for _, m := range t.Members {
 		bind := harness.Loopback() + ":17412"
 		m.Args = append(m.Args, "--cluster-listen", bind)
-		if err := errors.Join(t.network.relay(m.Name, m.Peer, bind), os.Mkdir(m.Data, 0o700), mountDisk(m)); err != nil {
+		if err := t.network.relay(m.Name, m.Peer, bind); err != nil {
+			return nil, err
+		}
+		if err := os.Mkdir(m.Data, 0o700); err != nil {
+			return nil, err
+		}
+		if err := mountDisk(m); err != nil {
 			return nil, err
 		}
 	}
@@ -103,7 +109,9 @@ func unmountDisk(m *harness.Member) error {
 
 // other returns a random member other than m.
 func (t *testbed) other(m *harness.Member) *harness.Member {
-	return t.Members[(slices.Index(t.Members, m)+1+rand.N(len(t.Members)-1))%len(t.Members)]
+	offset := 1 + rand.N(len(t.Members)-1)
+	index := slices.Index(t.Members, m) + offset
+	return t.Members[index%len(t.Members)]
 }
 
 // heal undoes any fault and waits until the cluster is healthy.
@@ -163,10 +171,14 @@ func (t *testbed) isolateAll(ctx context.Context, m *harness.Member) error {
 func (t *testbed) awaitUnreachable(ctx context.Context, m *harness.Member, n int) error {
 	return harness.Retry(ctx, func(ctx context.Context) error {
 		status, err := t.Status(ctx, m)
-		if err == nil && len(slices.DeleteFunc(status.Members, func(m *pb.Member) bool { return m.Error == "" })) < n {
+		if err != nil {
+			return err
+		}
+		unreachable := slices.DeleteFunc(status.Members, func(m *pb.Member) bool { return m.Error == "" })
+		if len(unreachable) < n {
 			return fmt.Errorf("the partition has no effect on member %s", m.Name)
 		}
-		return err
+		return nil
 	})
 }
 
@@ -177,6 +189,7 @@ func (t *testbed) fillDisk(ctx context.Context, m *harness.Member) error {
 	if err != nil {
 		return err
 	}
+
 	// Shrinking fails if the member has used up the spare blocks in the meantime.
 	err = harness.Retry(ctx, func(context.Context) error {
 		var disk syscall.Statfs_t
@@ -188,6 +201,7 @@ func (t *testbed) fillDisk(ctx context.Context, m *harness.Member) error {
 	if err != nil {
 		return err
 	}
+
 	// The log may have enough free pages to continue, so make the next snapshot fail too.
 	filler := filepath.Join(m.Data, "filler")
 	defer os.Remove(filler)
@@ -201,12 +215,16 @@ func (t *testbed) fillDisk(ctx context.Context, m *harness.Member) error {
 	if err != nil {
 		return err
 	}
+
 	t.down = append(t.down, m)
 	output, err := os.ReadFile(m.Log)
-	if err == nil && !bytes.Contains(output[before.Size():], []byte(syscall.ENOSPC.Error())) {
+	if err != nil {
+		return err
+	}
+	if !bytes.Contains(output[before.Size():], []byte(syscall.ENOSPC.Error())) {
 		return fmt.Errorf("member %s exited without reporting the full disk; see %s", m.Name, m.Log)
 	}
-	return err
+	return nil
 }
 
 // missSnapshot keeps m down until the others have dropped the log entries that it needs. Members
@@ -222,6 +240,7 @@ func (t *testbed) missSnapshot(ctx context.Context, m *harness.Member) error {
 		}
 		return len(seen)
 	}
+
 	if err := t.kill(ctx, m); err != nil {
 		return err
 	}
@@ -243,7 +262,8 @@ func (t *testbed) writeUntil(ctx context.Context, failing *harness.Member, value
 	defer c.Close()
 	return c.WithLock(ctx, "ballast", func(ctx context.Context, l *client.Lease) error {
 		for !done() {
-			if err := c.Write(ctx, l.Lock(), key, value, l.Token()); err != nil && !errors.Is(err, client.ErrOutcomeUnknown) {
+			err := c.Write(ctx, l.Lock(), key, value, l.Token())
+			if err != nil && !errors.Is(err, client.ErrOutcomeUnknown) {
 				return fmt.Errorf("growing the log: %w", err)
 			}
 		}
@@ -268,9 +288,20 @@ func (t *testbed) rollingRestart(ctx context.Context, _ *harness.Member) error {
 func (t *testbed) replace(ctx context.Context, m *harness.Member) error {
 	m.Kill()
 	if i := slices.Index(m.Args, "--cluster"); i >= 0 {
-		m.Args[i], m.Args[i+1] = "--join", m.Peer
+		m.Args[i] = "--join"
+		m.Args[i+1] = m.Peer
 	}
-	if err := errors.Join(unmountDisk(m), mountDisk(m), m.Start(), t.history.awaitProgress(ctx)); err != nil {
+	if err := unmountDisk(m); err != nil {
+		return err
+	}
+	if err := mountDisk(m); err != nil {
+		return err
+	}
+	if err := m.Start(); err != nil {
+		return err
+	}
+
+	if err := t.history.awaitProgress(ctx); err != nil {
 		return err
 	}
 	return harness.Retry(ctx, func(ctx context.Context) error {

@@ -90,7 +90,8 @@ func (h *history) record(lock string, op operation, call, ret time.Duration) {
 	h.count("operations: " + string(op.kind))
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.operations[lock] = append(h.operations[lock], porcupine.Operation{Input: op, Call: int64(call), Return: int64(ret)})
+	recorded := porcupine.Operation{Input: op, Call: int64(call), Return: int64(ret)}
+	h.operations[lock] = append(h.operations[lock], recorded)
 }
 
 func (h *history) recordHold(lock string, held hold) {
@@ -187,7 +188,8 @@ func (h *history) check() error {
 		assignRows(operations)
 		// A timeout counts as a failure too, because the search is slow only if the history is not
 		// linearizable.
-		if result, info := porcupine.CheckOperationsVerbose(model, operations, harness.Timeout); result != porcupine.Ok {
+		result, info := porcupine.CheckOperationsVerbose(model, operations, harness.Timeout)
+		if result != porcupine.Ok {
 			path := filepath.Join(os.TempDir(), url.PathEscape(lock)+".html")
 			h.violate(errNotLinearizable, "lock %s: the result is %s; see %s", lock, result, path)
 			h.violations = append(h.violations, porcupine.VisualizePath(model, info, path))

@@ -19,11 +19,15 @@ func TestLinearizability(t *testing.T) {
 		grant   = func(token int64) operation { return operation{kind: opGrant, token: token} }
 		end     = func(token int64) operation { return operation{kind: opEnd, token: token} }
 		stale   = func(token int64) operation { return operation{kind: opStaleWrite, token: token} }
-		inspect = func(token int64, held bool) operation { return operation{kind: opInspect, token: token, held: held} }
+		inspect = func(token int64, held bool) operation {
+			return operation{kind: opInspect, token: token, held: held}
+		}
 		write   = func(token int64, v string) operation { return operation{kind: opWrite, token: token, value: v} }
-		unknown = func(token int64, v string) operation { return operation{kind: opUnknownWrite, token: token, value: v} }
-		read    = func(v string) operation { return operation{kind: opRead, value: v} }
-		outage  []operation
+		unknown = func(token int64, v string) operation {
+			return operation{kind: opUnknownWrite, token: token, value: v}
+		}
+		read   = func(v string) operation { return operation{kind: opRead, value: v} }
+		outage []operation
 	)
 	for i := range 100 {
 		outage = append(outage, unknown(1, fmt.Sprint(i)))
@@ -49,7 +53,8 @@ func TestLinearizability(t *testing.T) {
 	} {
 		h := newHistory()
 		for i, op := range test.ops {
-			call, ret := time.Duration(2*i), time.Duration(2*i+1)
+			call := time.Duration(2 * i)
+			ret := time.Duration(2*i + 1)
 			if op.kind == opUnknownWrite {
 				ret = forever
 			}
@@ -62,7 +67,9 @@ func TestLinearizability(t *testing.T) {
 }
 
 func TestHolds(t *testing.T) {
-	exclusive := func(token int64, start, end time.Duration) hold { return hold{token: token, start: start, end: end} }
+	exclusive := func(token int64, start, end time.Duration) hold {
+		return hold{token: token, start: start, end: end}
+	}
 	shared := func(token int64, start, end time.Duration) hold {
 		return hold{token: token, start: start, end: end, shared: true}
 	}
@@ -71,7 +78,9 @@ func TestHolds(t *testing.T) {
 		holds []hold
 		want  error
 	}{
-		{"readers between writers", []hold{exclusive(1, 0, 1), shared(3, 2, 5), shared(2, 3, 4), exclusive(4, 6, 7)}, nil},
+		{"readers between writers", []hold{
+			exclusive(1, 0, 1), shared(3, 2, 5), shared(2, 3, 4), exclusive(4, 6, 7),
+		}, nil},
 		{"writer during an earlier reader", []hold{shared(1, 0, 9), shared(2, 1, 2), exclusive(3, 3, 4)}, errOverlap},
 		{"reader during a writer", []hold{exclusive(1, 0, 2), shared(2, 1, 3)}, errOverlap},
 		{"repeated token", []hold{shared(1, 0, 1), exclusive(1, 2, 3)}, errTokenOrder},

@@ -16,7 +16,8 @@ def client(ttl: float) -> lkactor.Client:
 
 def run_job(conn: socket.socket) -> None:
     with suppress(ConnectionError), conn, conn.makefile() as lines:
-        if not (request := lines.readline()):
+        request = lines.readline()
+        if not request:
             return
         lock, ttl = request.split()
         try:
@@ -32,4 +33,5 @@ def run_job(conn: socket.socket) -> None:
 listener = socket.socket(fileno=3)
 listener.setblocking(True)
 while True:
-    threading.Thread(target=run_job, args=[listener.accept()[0]]).start()
+    connection, _ = listener.accept()
+    threading.Thread(target=run_job, args=[connection]).start()

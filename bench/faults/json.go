@@ -49,11 +49,12 @@ type object = map[string]any
 
 // A response has the fields of all responses that the client uses.
 type response struct {
-	SessionID, Status, Value string
-
-	Lease  jsonLease
-	Leases []jsonLease
-	Lock   struct {
+	SessionID string
+	Status    string
+	Value     string
+	Lease     jsonLease
+	Leases    []jsonLease
+	Lock      struct {
 		LastToken   int64 `json:",string"`
 		HolderCount uint32
 	}
@@ -75,6 +76,7 @@ func (c *jsonClient) attempt(ctx context.Context, method string, request object)
 			c.failures.CompareAndSwap(n, n+1)
 		}
 	}()
+
 	body, _ := json.Marshal(request) // cannot fail
 	url := "http://" + c.endpoints[int(n)%len(c.endpoints)] + "/lkactor.v1.LockService/" + method
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
@@ -82,6 +84,7 @@ func (c *jsonClient) attempt(ctx context.Context, method string, request object)
 		return r, err
 	}
 	req.Header.Set("Content-Type", "application/json")
+
 	r.sent = time.Now()
 	resp, err := httpClient.Do(req)
 	if err == nil {
@@ -109,7 +112,11 @@ func (c *jsonClient) attempt(ctx context.Context, method string, request object)
 // call repeats an idempotent request until it is answered or ctx is done.
 func (c *jsonClient) call(ctx context.Context, method string, request object) (response, error) {
 	for {
-		if r, err := c.attempt(ctx, method, request); !unavailable(err) || !harness.Sleep(ctx, 100*time.Millisecond) {
+		r, err := c.attempt(ctx, method, request)
+		if !unavailable(err) {
+			return r, err
+		}
+		if !harness.Sleep(ctx, 100*time.Millisecond) {
 			return r, err
 		}
 	}
@@ -139,7 +146,8 @@ func (c *jsonClient) start(ctx context.Context, lock string, ttl time.Duration) 
 	j := &jsonJob{ctx: ctx, client: c, session: object{"sessionId": r.SessionID}}
 	request := object{"sessionId": r.SessionID, "seq": 1, "lock": lock, "pollTimeout": seconds(attemptTimeout / 2)}
 	for {
-		switch r, err := c.call(ctx, "Acquire", request); {
+		r, err := c.call(ctx, "Acquire", request)
+		switch {
 		case err != nil:
 			return nil, err
 		case r.Status == "ACQUIRE_STATUS_GRANTED":
@@ -153,16 +161,19 @@ func (c *jsonClient) start(ctx context.Context, lock string, ttl time.Duration) 
 // A jsonJob sends keepalives from Check. It always sends them at the interval for the default TTL,
 // so a lease with a much shorter TTL expires.
 type jsonJob struct {
-	ctx               context.Context
-	client            *jsonClient
-	session           object
-	token             int64
-	updated, deadline time.Time
+	ctx      context.Context
+	client   *jsonClient
+	session  object
+	token    int64
+	updated  time.Time
+	deadline time.Time
 }
 
 func (j *jsonJob) update(sent time.Time, l jsonLease) error {
 	remaining, err := time.ParseDuration(l.Remaining)
-	j.token, j.updated, j.deadline = l.Token, sent, sent.Add(remaining-remaining/1000)
+	j.token = l.Token
+	j.updated = sent
+	j.deadline = sent.Add(remaining - remaining/1000)
 	return err
 }
 

@@ -54,15 +54,18 @@ func unshare() {
 		return
 	}
 	cmd := harness.Command(context.Background(), "/proc/self/exe")
-	cmd.Args, cmd.Env = os.Args, append(os.Environ(), namespaceVariable+"=1")
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	cmd.Args = os.Args
+	cmd.Env = append(os.Environ(), namespaceVariable+"=1")
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr.Unshareflags = syscall.CLONE_NEWNS
 	if os.Getuid() != 0 {
 		cmd.SysProcAttr.Cloneflags = syscall.CLONE_NEWUSER
 		cmd.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}
 		cmd.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}
 	}
-	if err := cmd.Run(); cmd.ProcessState == nil {
+	err := cmd.Run()
+	if cmd.ProcessState == nil {
 		log.Fatalf("creating a mount namespace: %v; run as root or enable user namespaces", err)
 	}
 	os.Exit(cmd.ProcessState.ExitCode())
@@ -78,6 +81,7 @@ func run(ctx context.Context, binary, pattern string, duration time.Duration) (*
 	if len(selected) == 0 {
 		return nil, fmt.Errorf("-fault: no fault matches %q", pattern)
 	}
+
 	t, err := newTestbed(ctx, binary)
 	if err != nil {
 		return nil, err
@@ -87,13 +91,15 @@ func run(ctx context.Context, binary, pattern string, duration time.Duration) (*
 	if err != nil {
 		return nil, err
 	}
+
 	err = t.injectAll(ctx, selected, duration)
 	stop()
 	elapsed := t.history.now()
 	err = errors.Join(err, t.history.check())
 	log.Printf("checked the history in %v", (t.history.now() - elapsed).Round(time.Millisecond))
 
-	r, verdict := t.history.result(), "passed"
+	r := t.history.result()
+	verdict := "passed"
 	if err != nil {
 		verdict = "FAILED"
 	}
@@ -115,8 +121,10 @@ func (t *testbed) injectAll(ctx context.Context, faults []fault, duration time.D
 		if i > 0 && i%len(faults) == 0 {
 			rand.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
 		}
+
 		f := faults[i%len(faults)]
-		target, length := t.Members[leader], f.firstLength
+		target := t.Members[leader]
+		length := f.firstLength
 		if i >= len(faults) {
 			length = min(rand.N(maxFaultLength), duration-t.history.now())
 			if rand.N(2) == 0 {
@@ -127,6 +135,7 @@ func (t *testbed) injectAll(ctx context.Context, faults []fault, duration time.D
 		if err := t.inject(ctx, f, target, length); err != nil {
 			return fmt.Errorf("%s: %w", f.name, err)
 		}
+
 		if f.outage {
 			// Wait until lost jobs are no longer excused, so that any loss during the next fault
 			// counts as a violation.
@@ -142,6 +151,7 @@ func (t *testbed) inject(ctx context.Context, f fault, m *harness.Member, length
 		t.history.excuseLosses(forever)
 		defer func() { t.history.excuseLosses(t.history.now() + harness.DefaultTTL) }()
 	}
+
 	end := time.Now().Add(length)
 	if err := f.apply(t, ctx, m); err != nil {
 		return err
@@ -151,6 +161,7 @@ func (t *testbed) inject(ctx context.Context, f fault, m *harness.Member, length
 			return err
 		}
 	}
+
 	harness.Sleep(ctx, time.Until(end))
 	if err := t.heal(ctx); err != nil {
 		return err

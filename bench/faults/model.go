@@ -64,7 +64,9 @@ func (op operation) step(s state) (ok bool, next state) {
 	switch op.kind {
 	case opGrant: // L1, Q2
 		ok = !s.held && op.token > s.token
-		s.token, s.held, s.orphaned = op.token, true, false
+		s.token = op.token
+		s.held = true
+		s.orphaned = false
 	case opEnd:
 		ok = s.held && op.token == s.token
 		s.held = false
@@ -72,8 +74,12 @@ func (op operation) step(s state) (ok bool, next state) {
 		if s.held {
 			return op.held && op.token == s.token, s
 		}
-		ok = op.token > s.token || op.token == s.token && (!op.held || s.orphaned)
-		s.token, s.orphaned = op.token, op.held
+		isNewGrant := op.token > s.token
+		// A lease that has ended cannot be held again, but an orphaned one may still be held.
+		isKnownGrant := op.token == s.token && (!op.held || s.orphaned)
+		ok = isNewGrant || isKnownGrant
+		s.token = op.token
+		s.orphaned = op.held
 	case opRead: // F2
 		ok = op.value == s.value
 	case opStaleWrite: // F1
@@ -82,7 +88,9 @@ func (op operation) step(s state) (ok bool, next state) {
 		if op.token < s.accepted {
 			return op.kind == opUnknownWrite, s
 		}
-		ok, s.accepted, s.value = true, op.token, op.value
+		ok = true
+		s.accepted = op.token
+		s.value = op.value
 	}
 	return ok, s
 }
@@ -92,7 +100,8 @@ func (op operation) step(s state) (ok bool, next state) {
 // that the store rejects lower tokens. The earliest write with the same token already has that
 // effect. The operations must be sorted by call time.
 func prune(operations []porcupine.Operation) (kept []porcupine.Operation) {
-	read, fencing := make(map[string]bool), make(map[int64]bool)
+	read := make(map[string]bool)
+	fencing := make(map[int64]bool)
 	for _, o := range operations {
 		if op := o.Input.(operation); op.kind == opRead {
 			read[op.value] = true

@@ -98,6 +98,7 @@ func (w *workload) deadlock(ctx context.Context, c *client.Client, first *client
 		return err
 	}
 	defer second.Close()
+
 	sessions := []*client.Session{first, second}
 	locks := []string{prefix + "/0", prefix + "/1"}
 	var leases []*client.Lease
@@ -108,6 +109,7 @@ func (w *workload) deadlock(ctx context.Context, c *client.Client, first *client
 		}
 		leases = append(leases, l)
 	}
+
 	results := make(chan error, len(sessions))
 	for i, s := range sessions {
 		go func() {
@@ -123,6 +125,7 @@ func (w *workload) deadlock(ctx context.Context, c *client.Client, first *client
 			results <- err
 		}()
 	}
+
 	victims := 0
 	var failure error
 	for range sessions {
@@ -159,6 +162,12 @@ func (w *workload) recordLease(l *client.Lease, shared bool, start time.Duration
 	if time.Now().After(l.Deadline()) {
 		return false
 	}
-	w.recordHold(l.Scope(), hold{client: "Go", token: int64(l.Token()), start: start, end: end, shared: shared})
+	w.recordHold(l.Scope(), hold{
+		client: "Go",
+		token:  int64(l.Token()),
+		start:  start,
+		end:    end,
+		shared: shared,
+	})
 	return true
 }

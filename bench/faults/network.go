@@ -70,17 +70,21 @@ func (n *network) forward(in net.Conn, member, address string) {
 	if json.NewDecoder(io.TeeReader(in, &consumed)).Decode(&handshake) != nil {
 		return
 	}
+
 	n.awaitLink(handshake.From.Name, member)
 	out, err := net.Dial("tcp", address)
 	if err != nil {
 		return
 	}
+
 	pipe := func(dst net.Conn, src io.Reader) {
 		defer dst.Close()
-		for buf := make([]byte, 64<<10); ; {
+		buf := make([]byte, 64<<10)
+		for {
 			size, readErr := src.Read(buf)
 			n.awaitLink(handshake.From.Name, member)
-			if _, err := dst.Write(buf[:size]); err != nil || readErr != nil {
+			_, writeErr := dst.Write(buf[:size])
+			if readErr != nil || writeErr != nil {
 				return
 			}
 		}

@@ -34,9 +34,12 @@ func (w *workload) pythonJobs(ctx context.Context, endpoints []string) (harness.
 		return nil, err
 	}
 	defer socket.Close()
-	cmd := harness.Command(ctx, "python3", filepath.Join(root, "bench/faults/jobs.py"), strings.Join(endpoints, ","))
+
+	script := filepath.Join(root, "bench/faults/jobs.py")
+	cmd := harness.Command(ctx, "python3", script, strings.Join(endpoints, ","))
 	cmd.Env = append(os.Environ(), "PYTHONPATH="+filepath.Join(root, "actors/client/python"))
-	cmd.Stderr, cmd.ExtraFiles = os.Stderr, []*os.File{socket}
+	cmd.Stderr = os.Stderr
+	cmd.ExtraFiles = []*os.File{socket}
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("%w; install Python 3.10 or later", err)
 	}
@@ -48,7 +51,8 @@ func (w *workload) pythonJobs(ctx context.Context, endpoints []string) (harness.
 			return nil, err
 		}
 		j := &pythonJob{conn: conn, lines: bufio.NewReader(conn)}
-		if j.token, err = j.exchange(lock, ttl.Seconds()); err != nil {
+		j.token, err = j.exchange(lock, ttl.Seconds())
+		if err != nil {
 			j.Finish()
 			return nil, err
 		}
@@ -84,7 +88,8 @@ func (j *pythonJob) exchange(args ...any) (token int64, err error) {
 		return 0, err
 	}
 	line = strings.TrimSpace(line)
-	if token, err = strconv.ParseInt(line, 10, 64); err != nil {
+	token, err = strconv.ParseInt(line, 10, 64)
+	if err != nil {
 		return 0, errors.New(line)
 	}
 	return token, nil

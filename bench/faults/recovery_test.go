@@ -113,8 +113,8 @@ func (o *operator) runJobs(after string) {
 		must(o.t, err)
 		for lock := range o.highest {
 			must(o.t, c.WithLock(ctx, lock, func(_ context.Context, l *client.Lease) error {
-				if l.Token() <= o.highest[lock] {
-					return fmt.Errorf("after %s, lock %q has token %d, but had %d", after, lock, l.Token(), o.highest[lock])
+				if previous := o.highest[lock]; l.Token() <= previous {
+					return fmt.Errorf("after %s, lock %q has token %d, but had %d", after, lock, l.Token(), previous)
 				}
 				o.highest[lock] = l.Token()
 				return nil

@@ -38,6 +38,7 @@ func (t *testbed) stallHistory(ctx context.Context, m *harness.Member) error {
 	if err != nil {
 		return err
 	}
+
 	// The member starts a new file when it finds the current one deleted.
 	files, err := filepath.Glob(filepath.Join(dir, "history-*"))
 	if err != nil {
@@ -49,6 +50,7 @@ func (t *testbed) stallHistory(ctx context.Context, m *harness.Member) error {
 	if err != nil {
 		return err
 	}
+
 	// It then buffers commands up to a limit. Control characters reach that limit soonest, because
 	// each takes six bytes in JSON.
 	value := strings.Repeat("\x01", len(ballast))

@@ -14,6 +14,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/bench/internal/harness"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 const (
@@ -61,6 +62,7 @@ func startWorkload(ctx context.Context, binary string, cluster *harness.Cluster,
 			_ = c.Close()
 		}
 	}
+
 	for i, m := range cluster.Members {
 		endpoints := cluster.Endpoints(i)
 		goClient, err := client.Dial(ctx, client.Config{Endpoints: endpoints})
@@ -75,6 +77,7 @@ func startWorkload(ctx context.Context, binary string, cluster *harness.Cluster,
 			return nil, err
 		}
 		viaJSON := &jsonClient{endpoints: endpoints}
+
 		for _, c := range []jobClient{
 			{"Go", harness.GoJobs(goClient)},
 			{"Python", viaPython},
@@ -92,7 +95,10 @@ func startWorkload(ctx context.Context, binary string, cluster *harness.Cluster,
 				w.job(ctx, c, w.pickLock(), ttl, rand.N(maxWork))
 			})
 		}
-		w.repeat(ctx, 5*maxPause, func() { w.job(ctx, jobClient{"JSON", viaJSON.start}, w.pickLock(), expiringTTL, forever) })
+
+		w.repeat(ctx, 5*maxPause, func() {
+			w.job(ctx, jobClient{"JSON", viaJSON.start}, w.pickLock(), expiringTTL, forever)
+		})
 		w.repeat(ctx, maxStorePause, func() { w.useStore(ctx, goClient) })
 		w.startModes(ctx, goClient, m.Name)
 		// This client never fails over, so it keeps asking a deposed leader.
@@ -127,8 +133,10 @@ func (w *workload) job(ctx context.Context, c jobClient, lock string, ttl, work 
 	if err == nil {
 		err = w.hold(ctx, c.name, lock, job, began, work)
 	}
+	if ctx.Err() != nil {
+		return
+	}
 	switch {
-	case ctx.Err() != nil:
 	case err == nil:
 		w.count("jobs: completed by " + c.name)
 		w.recordProgress(c.name, began)
@@ -143,21 +151,30 @@ func (w *workload) job(ctx context.Context, c jobClient, lock string, ttl, work 
 func (w *workload) hold(
 	ctx context.Context, client, lock string, job harness.Job, began, work time.Duration,
 ) (err error) {
-	token, granted := job.Token(), w.now()
+	token := job.Token()
+	granted := w.now()
 	w.record(lock, operation{kind: opGrant, token: token}, began, granted)
 	w.tokens.Store(lock, token)
+
 	valid := began // the lease did not end before this time
 	for {
 		now := w.now()
-		if err = job.Check(); err != nil {
+		err = job.Check()
+		if err != nil {
 			break
 		}
 		valid = now
+		worked := now - granted
+		if worked >= work {
+			break
+		}
 		// Long jobs are checked less often.
-		if now-granted >= work || !harness.Sleep(ctx, min(work, maxWork+(now-granted)/10, time.Second)) {
+		pause := min(work, maxWork+worked/10, time.Second)
+		if !harness.Sleep(ctx, pause) {
 			break
 		}
 	}
+
 	ended := forever
 	if job.Finish() {
 		ended = w.now()
@@ -176,20 +193,25 @@ func (w *workload) useStore(ctx context.Context, s store) {
 	if !ok {
 		return
 	}
+
 	var op operation
 	var err error
 	call := w.now()
 	switch rand.N(4) {
 	case 0:
-		l, lockErr := s.GetLock(ctx, lock)
-		op, err = operation{kind: opInspect, token: l.GetLastToken(), held: l.GetHolderCount() > 0}, lockErr
+		var l *pb.Lock
+		l, err = s.GetLock(ctx, lock)
+		op = operation{kind: opInspect, token: l.GetLastToken(), held: l.GetHolderCount() > 0}
 	case 1:
 		op.kind = opRead
 		op.value, _, err = s.Read(ctx, lock, key)
 	default: // write as the holder, or as one of its predecessors
-		op = operation{kind: opWrite, token: max(1, recent.(int64)-rand.Int64N(3)), value: fmt.Sprint(w.values.Add(1))}
+		token := max(1, recent.(int64)-rand.Int64N(3))
+		value := w.values.Add(1)
+		op = operation{kind: opWrite, token: token, value: fmt.Sprint(value)}
 		err = s.Write(ctx, lock, key, op.value, lease.Token(op.token))
 	}
+
 	switch {
 	case err == nil:
 		w.record(lock, op, call, w.now())

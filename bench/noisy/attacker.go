@@ -4,7 +4,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -56,7 +55,10 @@ func (t tally) rejected() int {
 	return n
 }
 
-func (t tally) limitNames() string { return strings.Join(slices.Sorted(maps.Keys(t.Limits)), ", ") }
+func (t tally) limitNames() string {
+	names := slices.Sorted(maps.Keys(t.Limits))
+	return strings.Join(names, ", ")
+}
 
 // An attacker sends requests without any backoff. It shares the machine with the server, so it
 // saves CPU time by encoding requests once and decoding only errors.
@@ -95,16 +97,20 @@ var errDropped = &pb.Error{Reason: pb.Reason_REASON_OUTCOME_UNKNOWN}
 func (a *attacker) count(err *pb.Error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	switch reason := err.GetReason(); {
-	case err == nil:
+	if err == nil {
 		a.tally.Served++
-	case reason == pb.Reason_REASON_LIMIT_EXCEEDED:
+		return
+	}
+	switch err.Reason {
+	case pb.Reason_REASON_LIMIT_EXCEEDED:
 		a.tally.Limits[err.Field]++
-	case reason == pb.Reason_REASON_OUTCOME_UNKNOWN, reason == pb.Reason_REASON_NOT_LOGGED,
-		reason == pb.Reason_REASON_STALE_REQUEST, reason == pb.Reason_REASON_REVISION_OUT_OF_RANGE:
+	case pb.Reason_REASON_OUTCOME_UNKNOWN, pb.Reason_REASON_NOT_LOGGED,
+		pb.Reason_REASON_STALE_REQUEST, pb.Reason_REASON_REVISION_OUT_OF_RANGE:
 		a.tally.Dropped++
 	default:
-		a.tally.Unexpected = cmp.Or(a.tally.Unexpected, err.String())
+		if a.tally.Unexpected == "" {
+			a.tally.Unexpected = err.String()
+		}
 	}
 }
 
@@ -151,8 +157,9 @@ func generate(n int, request func(i int) *pb.Request) []*pb.Request {
 
 // A call is an encoded RPC.
 type call struct {
-	method, contentType string
-	body                []byte
+	method      string
+	contentType string
+	body        []byte
 }
 
 func jsonCall(method string, m proto.Message) call {
@@ -213,7 +220,8 @@ func (a *attacker) repeatBatches(largest int, r *pb.Request) {
 func (a *attacker) floodBatches(workers, largest int, request func(worker, n int) *pb.Request) {
 	a.spawn(workers, func(endpoint string, worker, round int) {
 		size := batchSize(largest, worker)
-		a.send(batchCall(size, func(i int) *pb.Request { return request(worker, round*size+i) }).request(endpoint))
+		batch := batchCall(size, func(i int) *pb.Request { return request(worker, round*size+i) })
+		a.send(batch.request(endpoint))
 	})
 }
 
@@ -245,7 +253,8 @@ func (a *attacker) send(req *http.Request) {
 		body, _ := io.ReadAll(resp.Body)
 		a.count(decodeError(body))
 	case resp.Header.Get("Content-Type") == streamType:
-		if a.readStream(resp.Body, req.URL.Path == service+"Batch") != nil {
+		isBatch := req.URL.Path == service+"Batch"
+		if err := a.readStream(resp.Body, isBatch); err != nil {
 			a.count(errDropped)
 		}
 	default:
@@ -286,8 +295,18 @@ func (a *attacker) readStream(r io.Reader, batch bool) error {
 
 // countItems counts the items of an encoded BatchResponse.
 func (a *attacker) countItems(message []byte) {
-	const itemsField, responseField, errorField = 1, 2, 1
-	for item, rest := field(message, itemsField); item != nil; item, rest = field(rest, itemsField) {
+	const (
+		itemsField    = 1
+		responseField = 2
+		errorField    = 1
+	)
+	for {
+		item, rest := field(message, itemsField)
+		if item == nil {
+			return
+		}
+		message = rest
+
 		response, _ := field(item, responseField)
 		var rejection *pb.Error
 		if encoded, _ := field(response, errorField); encoded != nil {

@@ -95,13 +95,22 @@ func openBig(ttl time.Duration) *pb.Request {
 
 func acquire(session string, seq int, lock string, mode pb.Mode) *pb.Request {
 	return &pb.Request{Op: &pb.Request_Acquire{Acquire: &pb.AcquireRequest{
-		SessionId: session, Seq: uint64(seq), Lock: lock, Mode: mode, PollTimeout: durationpb.New(0),
+		SessionId:   session,
+		Seq:         uint64(seq),
+		Lock:        lock,
+		Mode:        mode,
+		PollTimeout: durationpb.New(0),
 	}}}
 }
 
 // write returns a request that uses the lock of prepareStore.
 func write(key, value string) *pb.Request {
-	return &pb.Request{Op: &pb.Request_Write{Write: &pb.WriteRequest{Lock: prefix, Key: key, Value: value, Token: 1}}}
+	return &pb.Request{Op: &pb.Request_Write{Write: &pb.WriteRequest{
+		Lock:  prefix,
+		Key:   key,
+		Value: value,
+		Token: 1,
+	}}}
 }
 
 func always(r *pb.Request) func(int) *pb.Request { return func(int) *pb.Request { return r } }
@@ -119,7 +128,8 @@ func (a *attacker) openSessions(n int) (ids []string) {
 
 // prepareStore obtains a token and stores a value of the maximum size under the key "big".
 func (a *attacker) prepareStore() {
-	a.setup(1, always(acquire(a.openSessions(1)[0], 1, prefix, pb.Mode_MODE_EXCLUSIVE)))
+	id := a.openSessions(1)[0]
+	a.setup(1, always(acquire(id, 1, prefix, pb.Mode_MODE_EXCLUSIVE)))
 	a.setup(1, always(write("big", bigValue)))
 }
 
@@ -168,7 +178,8 @@ func minHoldFlood(a *attacker) {
 	ids := a.openSessions(batchConns + 1)
 	request := func(w, n int) *pb.Request {
 		r := acquire(ids[w], n+1, longName(w, n), pb.Mode_MODE_EXCLUSIVE)
-		r.GetAcquire().Ttl, r.GetAcquire().MinHold = durationpb.New(time.Millisecond), durationpb.New(time.Hour)
+		r.GetAcquire().Ttl = durationpb.New(time.Millisecond)
+		r.GetAcquire().MinHold = durationpb.New(time.Hour)
 		return r
 	}
 	a.setup(leaseQuota, func(n int) *pb.Request { return request(batchConns, n) })
@@ -182,13 +193,21 @@ func minHoldFlood(a *attacker) {
 //	0 -> 1 -> ... -> joiners  ?->  middle+1 -> ... -> last
 func deadlockSearch(a *attacker) {
 	ids := a.openSessions(sessionQuota)
-	joiners, chain := ids[:batchConns], ids[batchConns:]
+	joiners := ids[:batchConns]
+	chain := ids[batchConns:]
 	middle := len(chain) / 2
 	chain[middle] = joiners[0]
 	lock := func(i int) string { return fmt.Sprint(prefix, i) }
-	a.setup(len(joiners), func(i int) *pb.Request { return acquire(joiners[i], 1, lock(middle), pb.Mode_MODE_SHARED) })
-	a.setup(len(chain), func(i int) *pb.Request { return acquire(chain[i], 1, lock(i), pb.Mode_MODE_SHARED) })
-	a.setup(len(chain)-1, func(i int) *pb.Request { return acquire(chain[i], 2, lock(i+1), pb.Mode_MODE_EXCLUSIVE) })
+
+	a.setup(len(joiners), func(i int) *pb.Request {
+		return acquire(joiners[i], 1, lock(middle), pb.Mode_MODE_SHARED)
+	})
+	a.setup(len(chain), func(i int) *pb.Request {
+		return acquire(chain[i], 1, lock(i), pb.Mode_MODE_SHARED)
+	})
+	a.setup(len(chain)-1, func(i int) *pb.Request {
+		return acquire(chain[i], 2, lock(i+1), pb.Mode_MODE_EXCLUSIVE)
+	})
 	a.floodBatches(len(joiners), maxBatch/2, func(w, n int) *pb.Request {
 		return acquire(joiners[w], n+3, lock(middle+1), pb.Mode_MODE_EXCLUSIVE)
 	})
@@ -199,7 +218,9 @@ func deadlockSearch(a *attacker) {
 // keep requesting the first lock.
 func deadlockVictims(a *attacker) {
 	ids := a.openSessions(leaseQuota / leasesPerSession)
-	older, victims, held := ids[0], ids[1:], leasesPerSession/2
+	older := ids[0]
+	victims := ids[1:]
+	held := leasesPerSession / 2
 	for _, id := range victims {
 		a.setup(held, func(i int) *pb.Request { return acquire(id, i+1, longName(id, i), pb.Mode_MODE_EXCLUSIVE) })
 		a.setup(1, always(acquire(id, held+1, prefix+"shared", pb.Mode_MODE_SHARED)))
@@ -276,14 +297,16 @@ func slowReaders(a *attacker) {
 }
 
 func unaryFlood(a *attacker) {
-	a.flood(manyConns/4, jsonCall("KeepAlive", &pb.KeepAliveRequest{SessionId: a.openSessions(1)[0]}))
+	id := a.openSessions(1)[0]
+	a.flood(manyConns/4, jsonCall("KeepAlive", &pb.KeepAliveRequest{SessionId: id}))
 }
 
 // slowBodies sends all but the last byte of the largest body, with the given extra header lines.
 func slowBodies(header string) func(*attacker) {
 	return func(a *attacker) {
 		request := fmt.Appendf(nil,
-			"POST %sWrite HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: %d\r\n%s\r\n%s",
+			"POST %sWrite HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n"+
+				"Content-Length: %d\r\n%s\r\n%s",
 			service, maxBody, header, strings.Repeat(" ", maxBody-1))
 		a.occupy(manyConns/4, func(conn net.Conn) {
 			_, _ = conn.Write(request)

@@ -104,6 +104,7 @@ func measure(ctx context.Context, binary string, index int, r *report.Result) er
 	if err := os.WriteFile(path, users, 0o600); err != nil {
 		return err
 	}
+
 	cluster, err := harness.NewCluster(binary, *members, append(flag.Args(), "--auth-file", path)...)
 	if err != nil {
 		return err
@@ -123,6 +124,7 @@ func measure(ctx context.Context, binary string, index int, r *report.Result) er
 	if err != nil {
 		return err
 	}
+
 	// The victim prefers a follower, so that it shares the forwarding path with the attacker.
 	v, err := startVictim(ctx, binary, cluster.Endpoints(leader+1))
 	if err != nil {
@@ -135,7 +137,9 @@ func measure(ctx context.Context, binary string, index int, r *report.Result) er
 	if err := errors.Join(attackErr, err, statusErr); err != nil {
 		return err
 	}
-	a, p99 := attacks[index], report.Percentile(v.latencies, 99)
+
+	a := attacks[index]
+	p99 := report.Percentile(v.latencies, 99)
 	r.Add(a.name, p99, len(v.lost), peak, t.Setup+t.Served, t.rejected(), t.limitNames())
 	log.Printf("%s: p50 %.0f ms, p99 %.0f ms, max %.0f ms, %d lost, %.0f MiB; attacker: %+v",
 		a.name, report.Percentile(v.latencies, 50), p99, report.Percentile(v.latencies, 100), len(v.lost), peak, t)

@@ -45,7 +45,8 @@ func startVictim(ctx context.Context, binary string, endpoints []string) (_ *vic
 		return nil, err
 	}
 	v := &victim{config: client.Config{Endpoints: endpoints, APIKey: victimKey}, stopped: make(chan struct{})}
-	if v.client, err = client.Dial(ctx, v.config); err != nil {
+	v.client, err = client.Dial(ctx, v.config)
+	if err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -53,13 +54,19 @@ func startVictim(ctx context.Context, binary string, endpoints []string) (_ *vic
 			v.stop()
 		}
 	}()
+
 	sessions := make([]*client.Session, victimSessions)
 	for i := range sessions {
-		if sessions[i], err = v.client.NewSession(ctx, "victim"); err != nil {
+		sessions[i], err = v.client.NewSession(ctx, "victim")
+		if err != nil {
 			return nil, err
 		}
 	}
-	starters := []harness.Starter{harness.GoJobs(v.client), harness.RunJobs(binary, endpoints, "--api-key-file", keyFile)}
+
+	starters := []harness.Starter{
+		harness.GoJobs(v.client),
+		harness.RunJobs(binary, endpoints, "--api-key-file", keyFile),
+	}
 	for i, start := range starters {
 		job, err := start(ctx, fmt.Sprint("victim/held/", i), holderTTL)
 		if err != nil {
@@ -67,6 +74,7 @@ func startVictim(ctx context.Context, binary string, endpoints []string) (_ *vic
 		}
 		v.holders = append(v.holders, job)
 	}
+
 	v.every(acquireInterval, func(i int, due time.Time) error {
 		lease, err := sessions[i%len(sessions)].Acquire(ctx, fmt.Sprint("victim/cycle/", i))
 		v.mu.Lock()
@@ -89,7 +97,10 @@ func (v *victim) every(interval time.Duration, f func(i int, due time.Time) erro
 	v.wg.Go(func() {
 		for i := 0; ; i++ {
 			due := start.Add(time.Duration(i) * interval)
-			v.wg.Go(func() { v.record(f(i, due)) })
+			v.wg.Go(func() {
+				err := f(i, due)
+				v.record(err)
+			})
 			select {
 			case <-time.After(time.Until(due.Add(interval))):
 			case <-v.stopped:

@@ -31,9 +31,16 @@ func newEtcd(binary string, size int) (s etcdService, err error) {
 	}
 	var peers []string
 	for i := range size {
-		name, host := fmt.Sprint("m", i), "http://"+harness.Loopback()
-		m := &harness.Member{Name: name, Data: filepath.Join(dir, name), Endpoint: host + ":12379", Peer: host + ":12380"}
-		s.members, peers = append(s.members, m), append(peers, name+"="+m.Peer)
+		name := fmt.Sprint("m", i)
+		host := "http://" + harness.Loopback()
+		m := &harness.Member{
+			Name:     name,
+			Data:     filepath.Join(dir, name),
+			Endpoint: host + ":12379",
+			Peer:     host + ":12380",
+		}
+		s.members = append(s.members, m)
+		peers = append(peers, name+"="+m.Peer)
 	}
 	for _, m := range s.members {
 		m.Log = m.Data + ".log"
@@ -65,7 +72,8 @@ func (s etcdService) start(ctx context.Context) (leader int, err error) {
 				return fmt.Errorf("etcd: %w; see %s", err, m.Log)
 			}
 			if status.Leader == status.Header.MemberId {
-				leader, noLeader = i, nil
+				leader = i
+				noLeader = nil
 			}
 		}
 		return noLeader
@@ -137,13 +145,15 @@ func (s *etcdSession) acquire(ctx context.Context, lock string) error {
 }
 
 func (s *etcdSession) acquireRetrying(ctx context.Context, lock string) error {
-	for tick := time.Tick(etcdRetry); ; <-tick {
+	tick := time.Tick(etcdRetry)
+	for {
 		attempt, cancel := context.WithTimeout(ctx, etcdRetry)
 		err := s.acquire(attempt, lock)
 		cancel()
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
+		<-tick
 	}
 }
 

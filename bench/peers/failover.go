@@ -32,6 +32,7 @@ func failover(ctx context.Context, binaries pair[string]) (*report.Result, error
 	for _, s := range services {
 		defer s.Close()
 	}
+
 	n := cmp.Or(int(*rounds), 15)
 	var millis pair[[]float64]
 	for round := range n {
@@ -44,9 +45,11 @@ func failover(ctx context.Context, binaries pair[string]) (*report.Result, error
 		}
 		log.Printf("lkactor %.0f ms, etcd %.0f ms", millis[lkactor][round], millis[etcd][round])
 	}
+
 	r := &report.Result{Name: "failover", Columns: []string{"Time to the next grant", "lkactor ms", "etcd ms", "Ratio"}}
 	add := func(name string, percentile int) (ratio float64) {
-		ours, theirs := report.Percentile(millis[lkactor], percentile), report.Percentile(millis[etcd], percentile)
+		ours := report.Percentile(millis[lkactor], percentile)
+		theirs := report.Percentile(millis[etcd], percentile)
 		r.Add(name, ours, theirs, ours/theirs)
 		return ours / theirs
 	}
@@ -75,7 +78,9 @@ func killLeader(ctx context.Context, s service, lock string) (float64, error) {
 		return 0, err
 	}
 	defer session.Close()
-	for end := time.Now().Add(settleTime + rand.N(settleTime)); time.Now().Before(end); {
+
+	end := time.Now().Add(settleTime + rand.N(settleTime))
+	for time.Now().Before(end) {
 		if err := session.acquire(ctx, lock); err != nil {
 			return 0, err
 		}
@@ -83,6 +88,7 @@ func killLeader(ctx context.Context, s service, lock string) (float64, error) {
 			return 0, err
 		}
 	}
+
 	start := time.Now()
 	s.kill(leader)
 	if err := session.acquireRetrying(ctx, lock); err != nil {

@@ -61,7 +61,8 @@ func idle(ctx context.Context, binaries pair[string]) (*report.Result, error) {
 		ours := costs[lkactor]
 		theirs := costs[etcd]
 		log.Printf("%s: %+v", name, costs)
-		r.Add(name, ours.cpuPercent, theirs.cpuPercent, ours.cpuPercent/theirs.cpuPercent, ours.diskMBps, theirs.diskMBps)
+		ratio := ours.cpuPercent / theirs.cpuPercent
+		r.Add(name, ours.cpuPercent, theirs.cpuPercent, ratio, ours.diskMBps, theirs.diskMBps)
 	}
 	return r, nil
 }
@@ -88,6 +89,7 @@ func (f fleet) measure(ctx context.Context, s service) (cost, error) {
 	if _, err := s.start(ctx); err != nil {
 		return cost{}, err
 	}
+
 	conns := make([]conn, f.jobs)
 	sessions := make([]session, f.jobs)
 	defer func() {
@@ -98,9 +100,11 @@ func (f fleet) measure(ctx context.Context, s service) (cost, error) {
 			return conns[i].Close()
 		})
 	}()
+
 	began := time.Now()
 	err := f.each(func(i int) error {
-		harness.Sleep(ctx, time.Until(began.Add(idleRampUp*time.Duration(i)/time.Duration(f.jobs))))
+		delay := idleRampUp * time.Duration(i) / time.Duration(f.jobs)
+		harness.Sleep(ctx, time.Until(began.Add(delay)))
 		c, err := s.dial(ctx, i%f.servers)
 		if err != nil {
 			return err
@@ -128,6 +132,7 @@ func (f fleet) measure(ctx context.Context, s service) (cost, error) {
 		return cost{}, err
 	}
 	seconds := time.Since(start).Seconds()
+
 	for _, session := range sessions {
 		if session.ended() {
 			return cost{}, errors.New("a job lost its session")

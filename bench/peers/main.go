@@ -81,7 +81,9 @@ func turns(round int) []int { return []int{round % 2, 1 - round%2} }
 func main() {
 	harness.Main(func(ctx context.Context, binary string) (*report.Result, error) {
 		benchmarks := map[string]func(context.Context, pair[string]) (*report.Result, error){
-			"throughput": throughput, "failover": failover, "idle": idle,
+			"throughput": throughput,
+			"failover":   failover,
+			"idle":       idle,
 		}
 		measure := benchmarks[strings.Join(flag.Args(), " ")]
 		if measure == nil {

@@ -25,10 +25,11 @@ import (
 // closes the session. With locks, each client has its own conn, and they compete for that many
 // locks.
 type load struct {
-	name             string
-	servers, clients int
-	wholeJobs        bool
-	locks            int
+	name      string
+	servers   int
+	clients   int
+	wholeJobs bool
+	locks     int
 }
 
 var loads = []load{
@@ -69,16 +70,21 @@ func throughput(ctx context.Context, binaries pair[string]) (*report.Result, err
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", l.name, err)
 		}
-		ours, theirs := samples[lkactor], samples[etcd]
+		ours := samples[lkactor]
+		theirs := samples[etcd]
 		ratios := make([]float64, n)
 		for i := range ratios {
 			ratios[i] = ours.rates[i] / theirs.rates[i]
 		}
 		log.Printf("%s: ratios %.2f", l.name, ratios)
-		ratio := report.Percentile(ratios, 50)
-		r.Add(l.name, report.Percentile(ours.rates, 50), report.Percentile(theirs.rates, 50), ratio,
+
+		r.Add(l.name,
+			report.Percentile(ours.rates, 50),
+			report.Percentile(theirs.rates, 50),
+			report.Percentile(ratios, 50),
 			fmt.Sprintf("%.2f–%.2f", slices.Min(ratios), slices.Max(ratios)),
-			report.Percentile(ours.latencies, 99), report.Percentile(theirs.latencies, 99))
+			report.Percentile(ours.latencies, 99),
+			report.Percentile(theirs.latencies, 99))
 		elections[lkactor] += ours.elections
 		elections[etcd] += theirs.elections
 	}
@@ -124,19 +130,26 @@ func (l load) measure(ctx context.Context, s service, prefix string, length time
 	if err != nil {
 		return err
 	}
+
 	conns := make([]conn, l.clients)
 	for i := range conns {
 		conns[i] = conns[0]
 		if i == 0 || l.wholeJobs || l.locks > 0 {
-			if conns[i], err = s.dial(ctx, leader); err != nil {
+			conns[i], err = s.dial(ctx, leader)
+			if err != nil {
 				return err
 			}
 			defer conns[i].Close()
 		}
 	}
+
 	sessions := make([]session, l.clients)
 	if !l.wholeJobs {
-		if err := l.each(func(i int) (err error) { sessions[i], err = conns[i].open(ctx); return err }); err != nil {
+		err := l.each(func(i int) (err error) {
+			sessions[i], err = conns[i].open(ctx)
+			return err
+		})
+		if err != nil {
 			return err
 		}
 		defer func() {
@@ -144,24 +157,27 @@ func (l load) measure(ctx context.Context, s service, prefix string, length time
 		}()
 	}
 
-	start, latencies := time.Now(), make([][]float64, l.clients)
+	start := time.Now()
+	latencies := make([][]float64, l.clients)
 	err = l.each(func(i int) (err error) {
 		lock := fmt.Sprint(prefix, "/", i%cmp.Or(l.locks, l.clients))
 		for err == nil && time.Since(start) < length {
 			began := time.Now()
 			if l.wholeJobs {
 				err = wholeJob(ctx, conns[i], fmt.Sprint(lock, "/", len(latencies[i])))
-			} else if err = sessions[i].acquire(ctx, lock); err == nil {
-				err = sessions[i].release(ctx)
+			} else {
+				err = acquireAndRelease(ctx, sessions[i], lock)
 			}
 			latencies[i] = append(latencies[i], report.MillisSince(began))
 		}
 		return err
 	})
-	elapsed, all := time.Since(start), slices.Concat(latencies...)
+	elapsed := time.Since(start)
+	all := slices.Concat(latencies...)
 	if err != nil {
 		return err
 	}
+
 	result.rates = append(result.rates, float64(len(all))/elapsed.Seconds())
 	result.latencies = append(result.latencies, all...)
 	after, err := s.term(ctx)
@@ -185,5 +201,13 @@ func wholeJob(ctx context.Context, c conn, lock string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(s.acquire(ctx, lock), s.Close())
+	err = s.acquire(ctx, lock)
+	return errors.Join(err, s.Close())
+}
+
+func acquireAndRelease(ctx context.Context, s session, lock string) error {
+	if err := s.acquire(ctx, lock); err != nil {
+		return err
+	}
+	return s.release(ctx)
 }

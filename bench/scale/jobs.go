@@ -40,23 +40,29 @@ func manyJobs(ctx context.Context, binary string, n int) (*report.Result, error)
 		return nil, err
 	}
 	defer c.Close()
+
 	r := &report.Result{
 		Name:    "jobs",
 		Setup:   fmt.Sprintf("One server and %d concurrent jobs.", concurrency),
 		Columns: []string{"Finished jobs", "Jobs/s", "RSS MiB", "Anonymous MiB", "Disk MiB"},
 		Chart:   &report.Chart{Title: "Memory and disk by the number of finished jobs", Columns: []int{2, 3, 4}},
 	}
-	server, step := cluster.Members[0], n/samples
+	server := cluster.Members[0]
+	step := n / samples
 	var rss, disk []float64
+	startJob := harness.GoJobs(c)
 	for sample := range samples {
 		start := time.Now()
 		err := forEach(step, func(i int) error {
 			lock := fmt.Sprintf("exports/customers/daily/partition-%07d", sample*step+i)
-			job, err := harness.GoJobs(c)(ctx, lock, harness.DefaultTTL)
-			if err == nil && !job.Finish() {
+			job, err := startJob(ctx, lock, harness.DefaultTTL)
+			if err != nil {
+				return err
+			}
+			if !job.Finish() {
 				return fmt.Errorf("%s: closing the session failed", lock)
 			}
-			return err
+			return nil
 		})
 		if err != nil {
 			return nil, err
@@ -65,12 +71,18 @@ func manyJobs(ctx context.Context, binary string, n int) (*report.Result, error)
 		if err != nil {
 			return nil, err
 		}
-		rss, disk = append(rss, memory.Current), append(disk, diskMiB(server.Data))
-		r.Add((sample+1)*step, float64(step)/time.Since(start).Seconds(), rss[sample], memory.Anonymous, disk[sample])
-		log.Printf("%d jobs finished", (sample+1)*step)
+		rss = append(rss, memory.Current)
+		disk = append(disk, diskMiB(server.Data))
+		finished := (sample + 1) * step
+		rate := float64(step) / time.Since(start).Seconds()
+		r.Add(finished, rate, rss[sample], memory.Anonymous, disk[sample])
+		log.Printf("%d jobs finished", finished)
 	}
+
 	for name, usage := range map[string][]float64{"memory": rss, "disk": disk} {
-		if before, after := slices.Max(usage[:warmUp]), slices.Max(usage[warmUp:]); after > maxGrowth*before {
+		before := slices.Max(usage[:warmUp])
+		after := slices.Max(usage[warmUp:])
+		if after > maxGrowth*before {
 			return r, fmt.Errorf("%s grew from %.0f to %.0f MiB after %d jobs", name, before, after, warmUp*step)
 		}
 	}

@@ -48,11 +48,13 @@ func main() {
 func forEach(n int, f func(i int) error) error {
 	var g errgroup.Group
 	for first := range min(n, concurrency) {
-		g.Go(func() (err error) {
-			for i := first; i < n && err == nil; i += concurrency {
-				err = f(i)
+		g.Go(func() error {
+			for i := first; i < n; i += concurrency {
+				if err := f(i); err != nil {
+					return err
+				}
 			}
-			return err
+			return nil
 		})
 	}
 	return g.Wait()

@@ -47,11 +47,14 @@ func manySessions(ctx context.Context, binary, name string, n, connections int) 
 	if err != nil {
 		return nil, err
 	}
+
 	start := time.Now()
 	jobs := make([]harness.Job, n)
 	err = forEach(n, func(i int) (err error) {
-		harness.Sleep(ctx, time.Until(start.Add(minRampUp*time.Duration(i)/time.Duration(n))))
-		jobs[i], err = harness.GoJobs(clients[i%len(clients)])(ctx, fmt.Sprint("job/", i), harness.DefaultTTL)
+		delay := minRampUp * time.Duration(i) / time.Duration(n)
+		harness.Sleep(ctx, time.Until(start.Add(delay)))
+		startJob := harness.GoJobs(clients[i%len(clients)])
+		jobs[i], err = startJob(ctx, fmt.Sprint("job/", i), harness.DefaultTTL)
 		return err
 	})
 	if err != nil {
@@ -78,6 +81,7 @@ func manySessions(ctx context.Context, binary, name string, n, connections int) 
 	if _, err := cluster.Healthy(ctx); err != nil {
 		return nil, err
 	}
+
 	held := 0
 	for lock, err := range clients[0].Locks(ctx, "job/") {
 		if err != nil {
@@ -89,7 +93,9 @@ func manySessions(ctx context.Context, binary, name string, n, connections int) 
 	if err != nil {
 		return nil, err
 	}
-	lost, peak := max(countLost(jobs), n-held), max(peak, after)
+
+	lost := max(countLost(jobs), n-held)
+	peak = max(peak, after)
 	r := &report.Result{
 		Name:    name,
 		Setup:   fmt.Sprintf("Three members and %d clients. The leader is down for %v.", len(clients), observation),

@@ -46,10 +46,12 @@ func shortestTTL(ctx context.Context, binary string, rounds int) (*report.Result
 	var lost [len(failures)]losses
 	for round := range rounds {
 		log.Printf("round %d of %d", round+1, rounds)
-		if err := forEach(len(failures), func(i int) error { return trial(ctx, binary, failures[i], &lost[i]) }); err != nil {
+		err := forEach(len(failures), func(i int) error { return trial(ctx, binary, failures[i], &lost[i]) })
+		if err != nil {
 			return nil, err
 		}
 	}
+
 	r := &report.Result{Name: "ttl", Columns: []string{"TTL"}}
 	for _, f := range failures {
 		r.Columns = append(r.Columns, f.name)
@@ -69,7 +71,7 @@ func shortestTTL(ctx context.Context, binary string, rounds int) (*report.Result
 		r.Add(row...)
 	}
 	r.Setup = fmt.Sprintf("Lost Go jobs / lost `run` jobs, out of %d each.", rounds*jobsPerTTL)
-	if max(safeGo, safeRun) == len(ttlSeconds) {
+	if safeGo == len(ttlSeconds) || safeRun == len(ttlSeconds) {
 		return r, errors.New("a job with the default TTL was lost")
 	}
 	r.Setup += fmt.Sprintf(" None was lost from %d s up for Go, or from %d s up for `run`.",
@@ -90,6 +92,7 @@ func trial(ctx context.Context, binary string, f failure, lost *losses) error {
 	if err != nil {
 		return err
 	}
+
 	endpoints := func(job int) []string { return cluster.Endpoints(leader + f.offset + job%jobsPerTTL) }
 	const n = len(ttlSeconds) * jobsPerTTL
 	var goJobs, runJobs [n]harness.Job
@@ -108,31 +111,39 @@ func trial(ctx context.Context, binary string, f failure, lost *losses) error {
 		})
 	}()
 	for i := range clients {
-		if clients[i], err = client.Dial(ctx, client.Config{Endpoints: endpoints(i)}); err != nil {
+		clients[i], err = client.Dial(ctx, client.Config{Endpoints: endpoints(i)})
+		if err != nil {
 			return err
 		}
 	}
+
 	// The failure must hit the jobs at different points of their keepalive interval, so they start
 	// in random order over the longest interval.
 	tick := time.Tick(harness.DefaultTTL / 3 / time.Duration(n))
 	for _, i := range rand.Perm(n) {
 		<-tick
 		ttl := time.Duration(ttlSeconds[i/jobsPerTTL]) * time.Second
-		if goJobs[i], err = startShort(ctx, harness.GoJobs(clients[i]), fmt.Sprint("go/", i), ttl); err != nil {
+		goJobs[i], err = startShort(ctx, harness.GoJobs(clients[i]), fmt.Sprint("go/", i), ttl)
+		if err != nil {
 			return err
 		}
-		if runJobs[i], err = startShort(ctx, harness.RunJobs(binary, endpoints(i)), fmt.Sprint("run/", i), ttl); err != nil {
+		runJobs[i], err = startShort(ctx, harness.RunJobs(binary, endpoints(i)), fmt.Sprint("run/", i), ttl)
+		if err != nil {
 			return err
 		}
 	}
-	if leader, err = cluster.Healthy(ctx); err != nil {
+
+	leader, err = cluster.Healthy(ctx)
+	if err != nil {
 		return err
 	}
 	if early := countLost(slices.Concat(goJobs[:], runJobs[:])); early > 0 {
 		log.Printf("warning: %d jobs were lost before the failure; is the machine busy?", early)
 	}
-	cluster.Members[(leader+f.offset)%len(cluster.Members)].Signal(f.signal)
+	failing := cluster.Members[(leader+f.offset)%len(cluster.Members)]
+	failing.Signal(f.signal)
 	harness.Sleep(ctx, observation)
+
 	for i := range lost {
 		lost[i].goJobs += countLost(goJobs[i*jobsPerTTL:][:jobsPerTTL])
 		lost[i].runJobs += countLost(runJobs[i*jobsPerTTL:][:jobsPerTTL])

@@ -49,11 +49,18 @@ func NewCluster(binary string, size int, flags ...string) (*Cluster, error) {
 	c := new(Cluster)
 	var peers []string
 	for i := range size {
-		name, host := string(rune('a'+i)), Loopback()
-		m := &Member{Name: name, Data: filepath.Join(dir, name), Endpoint: host + ":17411", Peer: host + ":17412"}
+		name := string(rune('a' + i))
+		host := Loopback()
+		m := &Member{
+			Name:     name,
+			Data:     filepath.Join(dir, name),
+			Endpoint: host + ":17411",
+			Peer:     host + ":17412",
+		}
 		m.Log = m.Data + ".log"
 		m.Args = append([]string{binary, "serve", "--id", name, "--data", m.Data, "--listen", m.Endpoint}, flags...)
-		c.Members, peers = append(c.Members, m), append(peers, name+"="+m.Peer)
+		c.Members = append(c.Members, m)
+		peers = append(peers, name+"="+m.Peer)
 	}
 	if size > 1 {
 		for _, m := range c.Members {
@@ -121,8 +128,10 @@ func (c *Cluster) Healthy(ctx context.Context) (leader int, err error) {
 				return fmt.Errorf("member %s: %w; see %s", m.Name, err, m.Log)
 			}
 			seen := slices.IndexFunc(c.Members, func(m *Member) bool { return m.Name == status.Leader })
-			if seen < 0 || i > 0 && seen != leader || status.LeaderSince == nil ||
-				len(status.Members) != len(c.Members) || slices.ContainsFunc(status.Members, unhealthy) {
+			knowsLeader := seen >= 0 && status.LeaderSince != nil
+			agrees := i == 0 || seen == leader
+			allHealthy := len(status.Members) == len(c.Members) && !slices.ContainsFunc(status.Members, unhealthy)
+			if !knowsLeader || !agrees || !allHealthy {
 				return fmt.Errorf("member %s reports an unhealthy cluster: %v", m.Name, status)
 			}
 			leader = seen

@@ -66,8 +66,10 @@ func (j goJob) Check() error {
 // RunJobs returns a Starter that uses "lkactor run" with the given extra flags.
 func RunJobs(binary string, endpoints []string, flags ...string) Starter {
 	return func(ctx context.Context, lock string, ttl time.Duration) (Job, error) {
-		cmd := Command(ctx, binary, "run", "--server", strings.Join(endpoints, ","), "--lock", lock, "--ttl", ttl.String())
-		cmd.Args = append(append(cmd.Args, flags...), "--", "sh", "-c", "echo $LKACTOR_TOKEN; exec cat")
+		servers := strings.Join(endpoints, ",")
+		cmd := Command(ctx, binary, "run", "--server", servers, "--lock", lock, "--ttl", ttl.String())
+		cmd.Args = append(cmd.Args, flags...)
+		cmd.Args = append(cmd.Args, "--", "sh", "-c", "echo $LKACTOR_TOKEN; exec cat")
 		return StartJob(cmd)
 	}
 }
@@ -113,7 +115,8 @@ func (j *processJob) Check() error {
 }
 
 func (j *processJob) Finish() bool {
-	_, _ = j.in.Close(), j.cmd.Wait()
+	_ = j.in.Close()
+	_ = j.cmd.Wait()
 	return false // the exit status does not say whether the release was acknowledged
 }
 

@@ -53,13 +53,16 @@ func run(b Benchmark, binary string, save bool) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	root, err := Root()
-	if err == nil && binary == "" {
-		binary = filepath.Join(os.TempDir(), "lkactor")
-		err = Build(root, "-o", binary, "./cmd/lkactor")
-	}
 	if err != nil {
 		return err
 	}
+	if binary == "" {
+		binary = filepath.Join(os.TempDir(), "lkactor")
+		if err := Build(root, "-o", binary, "./cmd/lkactor"); err != nil {
+			return err
+		}
+	}
+
 	environment := report.Environment()
 	result, err := b(ctx, binary)
 	if result == nil || ctx.Err() != nil {
@@ -84,7 +87,8 @@ func Root() (string, error) {
 
 // Build runs "go build" in dir.
 func Build(dir string, args ...string) error {
-	if out, err := exec.Command("go", append([]string{"build", "-C", dir}, args...)...).CombinedOutput(); err != nil {
+	args = append([]string{"build", "-C", dir}, args...)
+	if out, err := exec.Command("go", args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("go build: %w\n%s", err, out)
 	}
 	return nil
@@ -104,7 +108,11 @@ func Retry(ctx context.Context, f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	for {
-		if err := f(ctx); err == nil || !Sleep(ctx, pollInterval) {
+		err := f(ctx)
+		if err == nil {
+			return nil
+		}
+		if !Sleep(ctx, pollInterval) {
 			return err
 		}
 	}

@@ -4,7 +4,6 @@ package harness
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -44,12 +43,15 @@ func (p *Process) Start() error {
 		return err
 	}
 	defer out.Close()
-	cmd, exited := Command(context.Background(), p.Args[0], p.Args[1:]...), make(chan struct{})
-	cmd.Stdout, cmd.Stderr = out, out
+	cmd := Command(context.Background(), p.Args[0], p.Args[1:]...)
+	exited := make(chan struct{})
+	cmd.Stdout = out
+	cmd.Stderr = out
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	p.cmd, p.exited = cmd, exited
+	p.cmd = cmd
+	p.exited = exited
 	go func() {
 		_ = cmd.Wait() // Stop checks the status
 		close(exited)
@@ -94,8 +96,9 @@ func (p *Process) Stop() error {
 
 // Memory is the resident memory of a process in MiB.
 type Memory struct {
-	Current, Peak float64 // including mapped files, such as the Raft log
-	Anonymous     float64 // the part of Current that the kernel cannot drop
+	Current   float64 // including mapped files, such as the Raft log
+	Peak      float64 // the highest value of Current
+	Anonymous float64 // the part of Current that the kernel cannot drop
 }
 
 // Memory returns the memory use of a started process, or an error if it has exited.
@@ -123,15 +126,19 @@ type Usage struct {
 // Usage returns the usage of a started process, or an error if it has exited.
 func (p *Process) Usage() (u Usage, err error) {
 	dir := fmt.Sprint("/proc/", p.cmd.Process.Pid)
-	stat, statErr := os.ReadFile(dir + "/stat")
-	counters, ioErr := os.ReadFile(dir + "/io")
-	if err := cmp.Or(statErr, ioErr); err != nil {
+	stat, err := os.ReadFile(dir + "/stat")
+	if err != nil {
+		return u, fmt.Errorf("the server has exited; see %s: %w", p.Log, err)
+	}
+	counters, err := os.ReadFile(dir + "/io")
+	if err != nil {
 		return u, fmt.Errorf("the server has exited; see %s: %w", p.Log, err)
 	}
 
 	// The times are the 12th and 13th fields after the program's name, in ticks of 10 ms.
 	const tick = 10 * time.Millisecond
-	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+	nameEnd := bytes.LastIndexByte(stat, ')')
+	fields := strings.Fields(string(stat[nameEnd+1:]))
 	var user, kernel time.Duration
 	_, err = fmt.Sscan(fields[11]+" "+fields[12], &user, &kernel)
 	if err != nil {

@@ -36,6 +36,7 @@ func (r *Result) svg() string {
 		fmt.Fprintf(&b, `<rect x="%d" y="%d" width="%d" height="%d" fill="%s"/>`, x, y, width, barHeight-1, color)
 		text(x+width+4, y+barHeight/2, "", label)
 	}
+
 	text(labelWidth, barHeight, ` font-weight="bold"`, r.Chart.Title)
 	longest := 1.0
 	for i, column := range r.Chart.Columns {
@@ -44,11 +45,13 @@ func (r *Result) svg() string {
 			longest = max(longest, row[column].(float64))
 		}
 	}
+
 	y := barsTop
 	for _, row := range r.Rows {
 		text(labelWidth-rowGap, y+len(r.Chart.Columns)*barHeight/2, ` text-anchor="end"`, format(row[0]))
 		for i, column := range r.Chart.Columns {
-			bar(labelWidth, y, int(row[column].(float64)/longest*barsWidth), colors[i], format(row[column]))
+			width := int(row[column].(float64) / longest * barsWidth)
+			bar(labelWidth, y, width, colors[i], format(row[column]))
 			y += barHeight
 		}
 		y += rowGap

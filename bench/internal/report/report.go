@@ -54,7 +54,8 @@ func (r *Result) Table() string {
 
 // format rounds a number to the precision that a benchmark can support.
 func format(cell any) string {
-	switch v, ok := cell.(float64); {
+	v, ok := cell.(float64)
+	switch {
 	case !ok:
 		return fmt.Sprint(cell)
 	case v >= 10 || v == math.Trunc(v):
@@ -95,8 +96,11 @@ func generate(repository fs.FS) (map[string]string, error) {
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", resultFile(name), err)
+		}
 		var r Result
-		if err := cmp.Or(err, json.Unmarshal(data, &r)); err != nil {
+		if err := json.Unmarshal(data, &r); err != nil {
 			return nil, fmt.Errorf("%s: %w", resultFile(name), err)
 		}
 		body := r.Table()
@@ -113,14 +117,17 @@ func generate(repository fs.FS) (map[string]string, error) {
 
 // Environment returns a sentence with the date, the commit and the kind of machine.
 func Environment() string {
-	commit, _ := exec.Command("git", "rev-parse", "--short", "HEAD").Output()
-	return fmt.Sprintf("Measured on %s at commit %s with %s on %d %s cores.", time.Now().Format(time.DateOnly),
-		cmp.Or(strings.TrimSpace(string(commit)), "unknown"), runtime.Version(), runtime.NumCPU(), runtime.GOARCH)
+	out, _ := exec.Command("git", "rev-parse", "--short", "HEAD").Output()
+	commit := cmp.Or(strings.TrimSpace(string(out)), "unknown")
+	date := time.Now().Format(time.DateOnly)
+	return fmt.Sprintf("Measured on %s at commit %s with %s on %d %s cores.",
+		date, commit, runtime.Version(), runtime.NumCPU(), runtime.GOARCH)
 }
 
 // Percentile returns the p-th percentile of a non-empty sample by nearest rank, for 0 < p <= 100.
 func Percentile(sample []float64, p int) float64 {
-	return slices.Sorted(slices.Values(sample))[(len(sample)*p-1)/100]
+	sorted := slices.Sorted(slices.Values(sample))
+	return sorted[(len(sample)*p-1)/100]
 }
 
 // MillisSince returns the time since t in milliseconds.
