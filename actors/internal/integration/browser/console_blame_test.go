@@ -75,7 +75,8 @@ func TestConsoleRevokeRechecksItsTarget(t *testing.T) {
 		req := &pb.ReleaseRequest{SessionId: s.holder("M").Session.Id, Lock: "M", Token: 1}
 		s.send(&pb.Request{Op: &pb.Request_Release{Release: req}})
 	}
-	before, after := serve("before"), serve("after")
+	before := serve("before")
+	after := serve("after")
 	front := startProxy(t, before, before)
 	p := openConsole(t, front.url, "#/lock?name=M")
 
@@ -108,7 +109,9 @@ func TestConsoleRevokeRechecksItsTarget(t *testing.T) {
 func TestConsoleBlamesTheRightJob(t *testing.T) {
 	t.Parallel()
 	history := new(past)
-	history.job(900, "cron", "h").request(900, &pb.AcquireRequest{Lock: "cron", MinHold: durationpb.New(pastLength)}).close(890)
+	history.job(900, "cron", "h").
+		request(900, &pb.AcquireRequest{Lock: "cron", MinHold: durationpb.New(pastLength)}).
+		close(890)
 	history.job(880, "after-cron", "h", "report", "cron")
 	history.job(870, "after-report", "h", "report")
 

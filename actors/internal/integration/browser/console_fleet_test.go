@@ -68,7 +68,8 @@ func (p *past) add(ago float64, req *pb.Request) *pb.Command {
 }
 
 func (p *past) write(ago float64, lock, key string, token int64) *pb.Command {
-	return p.add(ago, &pb.Request{Op: &pb.Request_Write{Write: &pb.WriteRequest{Lock: lock, Key: key, Value: "v", Token: token}}})
+	req := &pb.WriteRequest{Lock: lock, Key: key, Value: "v", Token: token}
+	return p.add(ago, &pb.Request{Op: &pb.Request_Write{Write: req}})
 }
 
 func openRequest(name string, ttl time.Duration, metadata map[string]string) *pb.Request {
@@ -94,9 +95,11 @@ func jobID(name, host string) string { return uuid.NewSHA1(uuid.Nil, []byte(name
 
 // job opens a session that outlasts the test, and acquires locks.
 func (p *past) job(ago float64, name, host string, locks ...string) *job {
-	req := openRequest(name, 2*pastLength, map[string]string{"host": host, "pid": fmt.Sprint(2000 + 7919*len(p.commands)%60000)})
+	pid := 2000 + 7919*len(p.commands)%60000
+	req := openRequest(name, 2*pastLength, map[string]string{"host": host, "pid": fmt.Sprint(pid)})
 	j := &job{past: p, id: jobID(name, host), open: req.GetOpenSession()}
-	p.add(ago, req).NewSessionId = j.id
+	cmd := p.add(ago, req)
+	cmd.NewSessionId = j.id
 	return j.acquire(ago, locks...)
 }
 
@@ -109,18 +112,21 @@ func (j *job) acquire(ago float64, locks ...string) *job {
 
 func (j *job) request(ago float64, req *pb.AcquireRequest) *job {
 	j.seq++
-	req.SessionId, req.Seq = j.id, j.seq
+	req.SessionId = j.id
+	req.Seq = j.seq
 	j.past.add(ago, acquireRequest(req))
 	return j
 }
 
 // cancel ends the job's last lease or request.
 func (j *job) cancel(ago float64) {
-	j.past.add(ago, &pb.Request{Op: &pb.Request_CancelAcquire{CancelAcquire: &pb.CancelAcquireRequest{SessionId: j.id, Seq: j.seq}}})
+	req := &pb.CancelAcquireRequest{SessionId: j.id, Seq: j.seq}
+	j.past.add(ago, &pb.Request{Op: &pb.Request_CancelAcquire{CancelAcquire: req}})
 }
 
 func (j *job) close(ago float64) {
-	j.past.add(ago, &pb.Request{Op: &pb.Request_CloseSession{CloseSession: &pb.CloseSessionRequest{SessionId: j.id}}})
+	req := &pb.CloseSessionRequest{SessionId: j.id}
+	j.past.add(ago, &pb.Request{Op: &pb.Request_CloseSession{CloseSession: req}})
 }
 
 // freeze makes the session expire the given number of seconds after its last acquire.
@@ -132,9 +138,14 @@ func (p *past) addChain() {
 	root.open.Metadata["ticket"] = "OPS-4127"
 	wanted := "warehouse/schema"
 	for i, step := range [][2]string{
-		{"load-orders", "warehouse/orders"}, {"join-customers", "warehouse/customers"}, {"build-revenue", "marts/revenue"},
-		{"forecast", "marts/forecast"}, {"export-finance", "exports/finance"}, {"render-report", "reports/weekly"},
-		{"publish-report", "reports/site"}, {"send-digest", "mail/digest"},
+		{"load-orders", "warehouse/orders"},
+		{"join-customers", "warehouse/customers"},
+		{"build-revenue", "marts/revenue"},
+		{"forecast", "marts/forecast"},
+		{"export-finance", "exports/finance"},
+		{"render-report", "reports/weekly"},
+		{"publish-report", "reports/site"},
+		{"send-digest", "mail/digest"},
 	} {
 		p.job(2200-247*float64(i), step[0], fmt.Sprintf("batch-%02d", 1+i*5%12), step[1], wanted)
 		wanted = step[1]
@@ -197,7 +208,8 @@ func newFleet() *past {
 		request(320, &pb.AcquireRequest{Lock: "cron/backup", MinHold: durationpb.New(time.Hour)}).close(140)
 
 	random := rand.New(rand.NewPCG(1, 2))
-	first, second := p.job(310, "ingest-a", "stream-01"), p.job(310, "ingest-b", "stream-02")
+	first := p.job(310, "ingest-a", "stream-01")
+	second := p.job(310, "ingest-b", "stream-02")
 	for ago := 305.0; ago > 1; {
 		busy := 1 + 0.25*math.Sin(ago/31) + 0.12*math.Sin(ago/7) + 0.6*math.Exp(-math.Pow((ago-95)/18, 2))
 		wait := 0.02 * random.Float64() * busy * busy

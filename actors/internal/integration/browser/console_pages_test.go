@@ -39,8 +39,9 @@ func (p *consoleTab) audit(name string) {
 	for _, scheme := range []string{"light", "dark"} {
 		p.emulate(scheme, desktopWidth)
 		p.screenshot(name + "-" + scheme)
-		if violations := p.eval(`axe.run({ preload: false, resultTypes: ["violations"] }).then(({ violations }) =>
-			violations.map((v) => v.id + ": " + v.nodes[0].html + "\n" + v.nodes[0].failureSummary).join("\n"))`); violations != "" {
+		violations := p.eval(`axe.run({ preload: false, resultTypes: ["violations"] }).then(({ violations }) =>
+			violations.map((v) => v.id + ": " + v.nodes[0].html + "\n" + v.nodes[0].failureSummary).join("\n"))`)
+		if violations != "" {
 			p.t.Errorf("%s in %s:\n%s", name, scheme, violations)
 		}
 	}
@@ -54,8 +55,9 @@ func (p *consoleTab) audit(name string) {
 // wantNoOverflow fails if the page scrolls sideways, or a card or dialog cuts off its content.
 func (p *consoleTab) wantNoOverflow(name string) {
 	p.t.Helper()
-	if wide := p.eval(`[...document.querySelectorAll("html, .card, dialog")]
-		.filter((e) => e.scrollWidth > e.clientWidth).map((e) => e.dataset.key ?? e.tagName)`); wide != "" {
+	wide := p.eval(`[...document.querySelectorAll("html, .card, dialog")]
+		.filter((e) => e.scrollWidth > e.clientWidth).map((e) => e.dataset.key ?? e.tagName)`)
+	if wide != "" {
 		p.t.Errorf("%s: too wide at %s px: %s", name, p.eval("innerWidth"), wide)
 	}
 }
@@ -74,7 +76,8 @@ func TestConsolePages(t *testing.T) {
 	t.Parallel()
 	// The fleet's engine answers the calls, and a real cluster reports its status.
 	cluster := startCluster(t)[0]
-	p := openConsole(t, startProxy(t, newFleet().serve(t, server.Config{}), cluster).url, "")
+	front := startProxy(t, newFleet().serve(t, server.Config{}), cluster)
+	p := openConsole(t, front.url, "")
 	p.awaitText("header", "Healthy")
 	for _, page := range []struct {
 		name, fragment string
@@ -89,20 +92,30 @@ func TestConsolePages(t *testing.T) {
 			"A job tried to write key part-0007.parquet under exports/daily with token 3, last held by export-latam",
 		}},
 		{"locks", "#/locks", []string{
-			"config/flags shared api-1 +2 web-01 pid=", "cron/backup minimum hold", "gpu/a100 semaphore 4/4 train-ranker-1 +3",
+			"config/flags shared api-1 +2 web-01 pid=", "cron/backup minimum hold",
+			"gpu/a100 semaphore 4/4 train-ranker-1 +3",
 		}},
 		{"sessions", "#/sessions?prefix=export", []string{"export-canada waiting batch-04 – exports/daily"}},
-		{"search", "#/search?prefix=export", []string{"export-finance waiting", "exports/daily exclusive export-us-west"}},
-		{"lock", "#/lock?name=exports/daily", []string{
-			"1 export-canada batch-04", "2 export-nordics", "export-latam batch-05 session expired 3 2m 15s", "Write rejected",
+		{"search", "#/search?prefix=export", []string{
+			"export-finance waiting", "exports/daily exclusive export-us-west",
 		}},
-		{"session", sessionPage("send-digest", "batch-12"), []string{"schema-migration on db-ops-02 has held warehouse/schema"}},
-		{"session-semaphore", sessionPage("train-ranker-5", "gpu-05"), []string{"Root blockers", "And 1 more", "2 more"}},
+		{"lock", "#/lock?name=exports/daily", []string{
+			"1 export-canada batch-04", "2 export-nordics", "export-latam batch-05 session expired 3 2m 15s",
+			"Write rejected",
+		}},
+		{"session", sessionPage("send-digest", "batch-12"), []string{
+			"schema-migration on db-ops-02 has held warehouse/schema",
+		}},
+		{"session-semaphore", sessionPage("train-ranker-5", "gpu-05"), []string{
+			"Root blockers", "And 1 more", "2 more",
+		}},
 		{"session-root", sessionPage("schema-migration", "db-ops-02"), []string{
 			"load-orders", "ticket OPS-4127", "8 sessions, directly or through others",
 			"send-digest batch-12 reports/site publish-report",
 		}},
-		{"session-ended", sessionPage("sync-crm", "batch-12"), []string{"not open", "sync-crm on batch-12 lost crm/contacts"}},
+		{"session-ended", sessionPage("sync-crm", "batch-12"), []string{
+			"not open", "sync-crm on batch-12 lost crm/contacts",
+		}},
 		{"lock-min-hold", "#/lock?name=cron/backup", []string{"backup-postgres on db-ops-01 has finished"}},
 		{"problems", "#/problems", []string{
 			"Show the cycle", "crm/contacts", "The store had accepted 4", "only the built-in store",
@@ -179,8 +192,11 @@ func TestConsoleStates(t *testing.T) {
 	p.wantCount("[role=alert] *", 0)
 
 	for fragment, want := range map[string]string{
-		"#/constructor": "Page not found", "#/lock": "lock must not be empty", "#/deadlock?revision=1": "not available",
-		"#/locks?prefix=%": "No matching lock", "#/lock?name=unused": "No lease has ended",
+		"#/constructor":         "Page not found",
+		"#/lock":                "lock must not be empty",
+		"#/deadlock?revision=1": "not available",
+		"#/locks?prefix=%":      "No matching lock",
+		"#/lock?name=unused":    "No lease has ended",
 	} {
 		p.visit(fragment)
 		p.awaitText("main", want)

@@ -45,7 +45,13 @@ func startServer(t *testing.T, journal sequencer.Journal, config server.Config) 
 	must(t, err)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
-	s := &consoleServer{t, engine, server.New(engine, config), config.Journal, "http://" + l.Addr().String() + "/"}
+	s := &consoleServer{
+		t:       t,
+		engine:  engine,
+		server:  server.New(engine, config),
+		journal: config.Journal,
+		url:     "http://" + l.Addr().String() + "/",
+	}
 	go s.server.Serve(l)
 	t.Cleanup(func() {
 		s.stop()
@@ -87,7 +93,8 @@ func (s *consoleServer) holder(lock string) *pb.Holder { return s.lock(lock).Hol
 
 // byRole accepts the API key "ROLE" or "ROLE:PREFIX".
 func byRole(r *http.Request) (*access.User, error) {
-	name, prefix, _ := strings.Cut(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "), ":")
+	key := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
+	name, prefix, _ := strings.Cut(key, ":")
 	role, err := access.ParseRole(name)
 	if err != nil {
 		return nil, errors.New("invalid API key")
@@ -105,6 +112,7 @@ func startCluster(t *testing.T) (members []*consoleServer) {
 			addresses[fmt.Sprint("locks-", len(reserved))] = l.Addr().String()
 		}
 	}
+
 	for i, l := range reserved {
 		l.Close()
 		cluster := &durable.Cluster{Members: addresses, Timeout: 2 * time.Second, WriteTimeout: time.Minute}
@@ -113,13 +121,17 @@ func startCluster(t *testing.T) (members []*consoleServer) {
 		members = append(members, startServer(t, journal, server.Config{Journal: journal}))
 		go members[i].server.ServeMembers()
 	}
-	for start := time.Now(); time.Since(start) < waitTimeout; time.Sleep(20 * time.Millisecond) {
+
+	start := time.Now()
+	for time.Since(start) < waitTimeout {
 		for i, m := range members {
-			if resp, _ := m.engine.RoundTrip(t.Context(), &pb.Request{Op: &pb.Request_GetStats{}}); resp.GetGetStats() != nil {
+			resp, _ := m.engine.RoundTrip(t.Context(), &pb.Request{Op: &pb.Request_GetStats{}})
+			if resp.GetGetStats() != nil {
 				members[0], members[i] = members[i], members[0]
 				return members
 			}
 		}
+		time.Sleep(20 * time.Millisecond)
 	}
 	t.Fatal("the cluster has no leader")
 	return nil
@@ -149,7 +161,7 @@ func startProxy(t *testing.T, s, admin *consoleServer) *proxy {
 		},
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) },
 	}
-	front := httptest.NewServer(http.StripPrefix("/locks", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost {
 			p.held.RLock()
 			defer p.held.RUnlock()
@@ -159,7 +171,8 @@ func startProxy(t *testing.T, s, admin *consoleServer) *proxy {
 			}
 		}
 		forward.ServeHTTP(w, r)
-	})))
+	})
+	front := httptest.NewServer(http.StripPrefix("/locks", handler))
 	t.Cleanup(front.Close)
 	p.url = front.URL + "/locks/"
 	return p

@@ -82,15 +82,19 @@ func openConsole(t *testing.T, url, fragment string) *consoleTab {
 	must(t, chromedp.Listen(ctx, func(event any) {
 		mu.Lock()
 		defer mu.Unlock()
-		if e, ok := event.(*runtime.EventExceptionThrown); ok {
+		switch e := event.(type) {
+		case *runtime.EventExceptionThrown:
 			failures = append(failures, e.ExceptionDetails.Exception.Description)
-		} else if e, ok := event.(*log.EventEntryAdded); ok && e.Entry.Source == "security" {
-			failures = append(failures, e.Entry.Text)
+		case *log.EventEntryAdded:
+			if e.Entry.Source == "security" {
+				failures = append(failures, e.Entry.Text)
+			}
 		}
 	}))
 	p := &consoleTab{ctx, t, url}
 	// Only one tab is in front, but each must behave as if it were.
-	_, err = chromedp.Call(ctx, emulation.SetFocusEmulationEnabled, emulation.SetFocusEmulationEnabledParams{Enabled: true})
+	focus := emulation.SetFocusEmulationEnabledParams{Enabled: true}
+	_, err = chromedp.Call(ctx, emulation.SetFocusEmulationEnabled, focus)
 	must(t, err)
 	p.emulate("light", desktopWidth)
 	p.do(chromedp.Navigate(url + fragment))
@@ -126,16 +130,19 @@ func (p *consoleTab) eval(format string, args ...any) string {
 // await waits until a JavaScript expression is true.
 func (p *consoleTab) await(format string, args ...any) {
 	p.t.Helper()
-	for start := time.Now(); p.eval(format, args...) != "true"; time.Sleep(20 * time.Millisecond) {
+	start := time.Now()
+	for p.eval(format, args...) != "true" {
 		if time.Since(start) > waitTimeout {
 			p.t.Fatalf("timed out waiting for %s on:\n%.3000s", fmt.Sprintf(format, args...), p.text("body"))
 		}
+		time.Sleep(20 * time.Millisecond)
 	}
 }
 
 // textOf is the JavaScript for the visible text of the elements that match a selector.
 func textOf(selector string) string {
-	return fmt.Sprintf(`[...document.querySelectorAll(%q)].map((e) => e.innerText).join(" ").replace(/\s+/g, " ")`, selector)
+	const script = `[...document.querySelectorAll(%q)].map((e) => e.innerText).join(" ").replace(/\s+/g, " ")`
+	return fmt.Sprintf(script, selector)
 }
 
 func (p *consoleTab) text(selector string) string { return p.eval("%s", textOf(selector)) }
@@ -179,11 +186,12 @@ func (p *consoleTab) click(selector, text string) {
 	element := fmt.Sprintf("[...document.querySelectorAll(%q)].find((e) => e.innerText.includes(%q))", selector, text)
 	p.await("%s !== undefined", element)
 	var x, y float64
-	_, err := fmt.Sscan(p.eval(`((e) => {
+	center := p.eval(`((e) => {
 		e.scrollIntoView({ block: "center" });
 		const box = e.getClientRects()[0];
 		return (box.left + box.right) / 2 + " " + (box.top + box.bottom) / 2;
-	})(%s)`, element), &x, &y)
+	})(%s)`, element)
+	_, err := fmt.Sscan(center, &x, &y)
 	must(p.t, err)
 	p.do(chromedp.MouseClickXY(x, y))
 }
@@ -196,9 +204,11 @@ func (p *consoleTab) press(keys string) {
 // tabTo presses Tab until the focus is visibly on a control with the given text.
 func (p *consoleTab) tabTo(text string) {
 	p.t.Helper()
-	const focused = `((e) => e.matches("a, button") && e.innerText.trim() === %q && getComputedStyle(e).outlineStyle !== "none")`
+	const focused = `((e) => e.matches("a, button") && e.innerText.trim() === %q &&
+		getComputedStyle(e).outlineStyle !== "none")`
 	for range 40 {
-		if p.press("\t"); p.eval(focused+"(document.activeElement)", text) == "true" {
+		p.press("\t")
+		if p.eval(focused+"(document.activeElement)", text) == "true" {
 			return
 		}
 	}

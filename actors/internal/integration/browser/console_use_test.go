@@ -54,11 +54,10 @@ func TestConsoleFindsRootOfChainWithinThreeClicks(t *testing.T) {
 
 func TestConsoleBranchesAndRedaction(t *testing.T) {
 	t.Parallel()
-	shared := func() *pb.AcquireRequest { return &pb.AcquireRequest{Lock: "team/config", Mode: pb.Mode_MODE_SHARED} }
 	history := new(past)
 	history.job(90, "hidden-root", "h", "secret/1")
-	history.job(80, "reader-1", "h", "team/data").request(80, shared()).acquire(80, "secret/1")
-	history.job(70, "reader-2", "h").request(70, shared()).acquire(70, "team/data")
+	history.job(80, "reader-1", "h", "team/data").request(80, sharedRequest("team/config")).acquire(80, "secret/1")
+	history.job(70, "reader-2", "h").request(70, sharedRequest("team/config")).acquire(70, "team/data")
 	history.job(60, "writer", "h", "team/config")
 	history.job(50, "older", "h", "team/L").acquire(30, "secret/2")
 	history.job(40, "victim", "h", "secret/2").acquire(20, "team/L").close(10)
@@ -92,7 +91,8 @@ func TestConsoleKeyboardOnly(t *testing.T) {
 	p := openConsole(t, s.url, "")
 	p.awaitText("main", "Most waiters")
 	// Unlike press, this sends the key and its text as one event, as a keyboard does.
-	_, err := chromedp.Call(p.ctx, input.DispatchKeyEvent, input.DispatchKeyEventParams{Type: "keyDown", Key: "/", Text: "/"})
+	slash := input.DispatchKeyEventParams{Type: "keyDown", Key: "/", Text: "/"}
+	_, err := chromedp.Call(p.ctx, input.DispatchKeyEvent, slash)
 	must(t, err)
 	p.press("send\r")
 	p.awaitText("h1", "“send”")
@@ -123,7 +123,9 @@ func TestConsoleRevoke(t *testing.T) {
 	history.job(9, "holder", "h", "team/L", "other/L")
 	history.job(8, "next", "h", "team/L")
 	history.job(7, "last", "h", "team/L")
-	history.job(6, "cron", "h").request(6, &pb.AcquireRequest{Lock: "cron", MinHold: durationpb.New(pastLength)}).close(5)
+	history.job(6, "cron", "h").
+		request(6, &pb.AcquireRequest{Lock: "cron", MinHold: durationpb.New(pastLength)}).
+		close(5)
 	s := history.serve(t, server.Config{Authenticate: byRole})
 	p := openConsole(t, s.url, "")
 	for _, user := range []struct {
@@ -196,7 +198,8 @@ func TestConsoleDeepLinksAndPaging(t *testing.T) {
 
 	p.do(chromedp.Reload())
 	p.awaitText(first, "shards/0150")
-	if got := p.eval("[location.hash, contains.value]"); got != "#/locks?cursor=shards/0150&contains=shards/01,shards/01" {
+	got := p.eval("[location.hash, contains.value]")
+	if got != "#/locks?cursor=shards/0150&contains=shards/01,shards/01" {
 		t.Errorf("got %s", got)
 	}
 	p.visit("#/sessions?prefix=shard")
@@ -250,8 +253,10 @@ func TestConsoleRefreshDisturbsNothing(t *testing.T) {
 	// The last blocker moves to the top of its table.
 	const rows = "[data-key='Most waiters'] tbody tr"
 	p.awaitText(rows+":last-child", "climber")
-	p.eval(`((row) => { row.querySelector("a").focus(); getSelection().selectAllChildren(row.querySelector(".lock bdi")) })(
-		document.querySelector(%q))`, rows+":last-child")
+	p.eval(`((row) => {
+		row.querySelector("a").focus();
+		getSelection().selectAllChildren(row.querySelector(".lock bdi"));
+	})(document.querySelector(%q))`, rows+":last-child")
 	s.start("waiter", "zzz")
 	p.refresh()
 	p.awaitText(rows+":first-child", "climber")
@@ -269,7 +274,8 @@ func TestConsoleRefreshDisturbsNothing(t *testing.T) {
 	s.start("waiter", "shards/0040")
 	p.refresh()
 	p.awaitText("tbody .badge.waiting", "1")
-	if got := p.eval("[document.activeElement.value, document.activeElement.selectionStart, scrollY]"); got != "sha,3,900" {
+	got := p.eval("[document.activeElement.value, document.activeElement.selectionStart, scrollY]")
+	if got != "sha,3,900" {
 		t.Errorf("got the input, caret and scroll position %q", got)
 	}
 }
@@ -281,14 +287,27 @@ func TestConsoleHiddenTabStopsPolling(t *testing.T) {
 	p.eval(`(() => {
 		const send = fetch;
 		Object.assign(window, { calls: 0, checks: 0, isHidden: true });
-		window.fetch = (...args) => (calls++, send(...args));
-		Object.defineProperty(document, "hidden", { get: () => (checks++, isHidden) });
+		window.fetch = (...args) => {
+			calls++;
+			return send(...args);
+		};
+		Object.defineProperty(document, "hidden", {
+			get() {
+				checks++;
+				return isHidden;
+			},
+		});
 	})()`)
 	p.await("checks >= 2") // once before polling the page, and once for the cluster status
 	if calls := p.eval("calls"); calls != "0" {
 		t.Errorf("a hidden tab made %s calls", calls)
 	}
-	if calls := p.eval(`(isHidden = false, document.dispatchEvent(new Event("visibilitychange")), calls)`); calls == "0" {
+	calls := p.eval(`(() => {
+		isHidden = false;
+		document.dispatchEvent(new Event("visibilitychange"));
+		return calls;
+	})()`)
+	if calls == "0" {
 		t.Error("the tab does not poll when it becomes visible")
 	}
 }
@@ -296,7 +315,8 @@ func TestConsoleHiddenTabStopsPolling(t *testing.T) {
 func TestConsoleLeaderChange(t *testing.T) {
 	t.Parallel()
 	members := startCluster(t)
-	leader, follower := members[0], members[1]
+	leader := members[0]
+	follower := members[1]
 	leader.start("holder", "L")
 	leader.start("waiter", "L")
 	p := openConsole(t, follower.url, "")
@@ -324,11 +344,17 @@ func TestConsoleLeaderChange(t *testing.T) {
 func TestConsoleHostileNames(t *testing.T) {
 	t.Parallel()
 	const markup = `<img src=x onerror="window.hacked=1"><script>window.hacked=1</script>'"&amp;`
-	lock, long := markup+"#?a=b&name=%2F+ /../\n\u202e", strings.Repeat("W", 1024)
+	lock := markup + "#?a=b&name=%2F+ /../\n\u202e"
+	long := strings.Repeat("W", 1024)
 	history := new(past)
 	history.job(90, markup, "frozen", lock).freeze(1)
 	holder := history.job(80, markup+"\u202e\x00", markup, lock).acquire(50, long)
-	holder.open.Metadata = map[string]string{"host": markup, "__proto__": "javascript:alert(1)", markup: long, long: ""}
+	holder.open.Metadata = map[string]string{
+		"host":      markup,
+		"__proto__": "javascript:alert(1)",
+		markup:      long,
+		long:        "",
+	}
 	history.job(70, "victim", long, long).acquire(40, lock).close(30)
 	history.write(20, lock, markup, 2)
 	history.write(10, lock, long, 1)
@@ -353,8 +379,12 @@ func TestConsoleHostileNames(t *testing.T) {
 	p.click("a", "Show the cycle")
 	check("deadlock", "Why this victim")
 	for name, fragment := range map[string]string{
-		"locks": "#/locks", "sessions": "#/sessions", "problems": "#/problems", "search": "#/search?prefix=" + url.QueryEscape(markup),
-		"chain": sessionPage("constructor", "__proto__"), "long": sessionPage(long, long),
+		"locks":    "#/locks",
+		"sessions": "#/sessions",
+		"problems": "#/problems",
+		"search":   "#/search?prefix=" + url.QueryEscape(markup),
+		"chain":    sessionPage("constructor", "__proto__"),
+		"long":     sessionPage(long, long),
 	} {
 		p.visit(fragment)
 		check(name, markup+"#?a=b")

@@ -29,7 +29,8 @@ type explainBrowser struct {
 // startExplainBrowser builds lkactor and starts Chromium for the duration of t.
 func startExplainBrowser(t *testing.T) explainBrowser {
 	binary := filepath.Join(t.TempDir(), "lkactor")
-	if out, err := exec.Command("go", "build", "-C", repository, "-o", binary, "./cmd/lkactor").CombinedOutput(); err != nil {
+	build := exec.Command("go", "build", "-C", repository, "-o", binary, "./cmd/lkactor")
+	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.NoSandbox, chromedp.DisableGPU)

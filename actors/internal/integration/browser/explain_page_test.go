@@ -31,7 +31,8 @@ func testExplainPointer(t *testing.T, browser explainBrowser) {
 	p.wantText("#details", `stale write to "part-1"`)
 
 	ticks := p.text(".tick")
-	if p.click("#zoom-in"); p.text(".tick") == ticks {
+	p.click("#zoom-in")
+	if p.text(".tick") == ticks {
 		t.Error("zooming in did not change the axis")
 	}
 	p.click("#zoom-reset")

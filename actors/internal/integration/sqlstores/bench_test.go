@@ -48,13 +48,17 @@ func compare(b *testing.B, writers int, plain, fenced writeFunc) {
 
 	var plainRates, fencedRates, overheads []float64
 	for b.Loop() {
-		var p, f float64
+		var plainRate, fencedRate float64
 		if len(overheads)%2 == 0 {
-			p, f = rate(plain), rate(fenced)
+			plainRate = rate(plain)
+			fencedRate = rate(fenced)
 		} else {
-			f, p = rate(fenced), rate(plain)
+			fencedRate = rate(fenced)
+			plainRate = rate(plain)
 		}
-		plainRates, fencedRates, overheads = append(plainRates, p), append(fencedRates, f), append(overheads, p/f-1)
+		plainRates = append(plainRates, plainRate)
+		fencedRates = append(fencedRates, fencedRate)
+		overheads = append(overheads, plainRate/fencedRate-1)
 	}
 	b.ReportMetric(0, "ns/op") // it would mix both kinds of write
 	b.ReportMetric(median(plainRates), "plain/s")
@@ -72,38 +76,47 @@ func median(values []float64) float64 {
 func BenchmarkGuard(b *testing.B) {
 	for _, backend := range mainBackends {
 		b.Run(backend.name, func(b *testing.B) {
-			h, writers := newHarness(b, backend), 8
+			h := newHarness(b, backend)
+			writers := 8
 			if backend.server == nil {
 				writers = 1 // SQLite serializes writers
 			}
 			row := func(writer, n int) string { return fmt.Sprint(h.table, "/", writer, "/", n%8) }
-			compare(b, writers, func(writer, n int) error {
+			put := func(writer, n int) callback { return h.put(row(writer, n), fmt.Sprint(n)) }
+			plain := func(writer, n int) error {
 				tx, err := h.db.BeginTx(b.Context(), nil)
 				if err != nil {
 					return err
 				}
-				return errors.Join(h.put(row(writer, n), fmt.Sprint(n))(tx), tx.Commit())
-			}, func(writer, n int) error {
-				return h.fence.Guard(b.Context(), row(writer, n), 1, h.put(row(writer, n), fmt.Sprint(n)))
-			})
+				err = put(writer, n)(tx)
+				return errors.Join(err, tx.Commit())
+			}
+			fenced := func(writer, n int) error {
+				return h.fence.Guard(b.Context(), row(writer, n), 1, put(writer, n))
+			}
+			compare(b, writers, plain, fenced)
 		})
 	}
 }
 
 // BenchmarkFile compares filefence with writing, syncing and renaming a file of 64 KiB.
 func BenchmarkFile(b *testing.B) {
-	root, data := b.TempDir(), make([]byte, 64<<10)
+	root := b.TempDir()
+	data := make([]byte, 64<<10)
 	write := func(f *os.File) error {
 		_, err := f.Write(data)
 		return err
 	}
 	p := filefence.New(root)
-	compare(b, 1, func(int, int) error {
+	plain := func(int, int) error {
 		f, err := os.Create(filepath.Join(root, "temp"))
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(write(f), f.Sync(), f.Close(), os.Rename(f.Name(), filepath.Join(root, "plain"))); err != nil {
+		if err := errors.Join(write(f), f.Sync(), f.Close()); err != nil {
+			return err
+		}
+		if err := os.Rename(f.Name(), filepath.Join(root, "plain")); err != nil {
 			return err
 		}
 		dir, err := os.Open(root)
@@ -111,5 +124,7 @@ func BenchmarkFile(b *testing.B) {
 			return err
 		}
 		return errors.Join(dir.Sync(), dir.Close())
-	}, func(int, int) error { return p.File(b.Context(), "s", 1, "fenced", write) })
+	}
+	fenced := func(int, int) error { return p.File(b.Context(), "s", 1, "fenced", write) }
+	compare(b, 1, plain, fenced)
 }

@@ -12,7 +12,10 @@ import (
 )
 
 func TestV01Tables(t *testing.T) {
-	const scope, drop = "exports/daily", "DROP TABLE lkactor_fence; DROP TABLE lkactor_value;"
+	const (
+		scope = "exports/daily"
+		drop  = "DROP TABLE lkactor_fence; DROP TABLE lkactor_value;"
+	)
 	forEach(t, mainBackends, func(h *harness) {
 		run := func(script string) {
 			for statement := range strings.SplitSeq(strings.TrimRight(script, ";\r\n"), ";") {

@@ -29,7 +29,11 @@ func TestP2_BrokenConnectionAtEveryStep(t *testing.T) {
 	forEachLevel(t, serverBackends, func(h *harness) {
 		h.check(fencetest.TestCrashes(h.ctx, h.openStore, func(step int) fence.Store {
 			requests := 0
-			p := h.startProxy([]fault{dropRequest, dropResponse}[step%2], func([]byte) bool {
+			f := dropRequest
+			if step%2 == 1 {
+				f = dropResponse
+			}
+			p := h.startProxy(f, func([]byte) bool {
 				requests++
 				return requests > step/2
 			})

@@ -20,7 +20,8 @@ import (
 func (h *harness) documentBlocks(prefix string, want int) (blocks []string) {
 	text, err := os.ReadFile("../../../../docs/FENCING.md")
 	h.check(err)
-	for _, match := range regexp.MustCompile("(?s)```\\w+\n("+prefix+".*?)```").FindAllStringSubmatch(string(text), -1) {
+	block := regexp.MustCompile("(?s)```\\w+\n(" + prefix + ".*?)```")
+	for _, match := range block.FindAllStringSubmatch(string(text), -1) {
 		blocks = append(blocks, match[1])
 	}
 	if len(blocks) != want {
@@ -34,14 +35,18 @@ func TestDocumentedPsqlCommands(t *testing.T) {
 	const scope = "exports/daily"
 	h := newHarness(t, postgres)
 	blocks := h.documentBlocks("psql", 2)
-	create, write := blocks[0], blocks[1]
+	create := blocks[0]
+	write := blocks[1]
 	host, port, _ := net.SplitHostPort(h.location)
 	run := func(script, token, wantError string) {
 		t.Helper()
 		cmd := exec.CommandContext(h.ctx, "sh", "-c", script)
 		cmd.Env = append(os.Environ(), "PGHOST="+host, "PGPORT="+port, "PGUSER=postgres",
 			"LKACTOR_SCOPE="+scope, "LKACTOR_TOKEN="+token)
-		if out, err := cmd.CombinedOutput(); (err != nil) != (wantError != "") || !strings.Contains(string(out), wantError) {
+		out, err := cmd.CombinedOutput()
+		failed := err != nil
+		wantFailure := wantError != ""
+		if failed != wantFailure || !strings.Contains(string(out), wantError) {
 			t.Fatalf("token %s: got %v, want error %q:\n%s", token, err, wantError, out)
 		}
 	}
@@ -89,10 +94,13 @@ func TestDocumentedSingleRowUpdate(t *testing.T) {
 		wg.Go(func() { update(token) })
 	}
 	wg.Wait()
-	if got, want := h.query("SELECT body FROM report"), fmt.Sprint("by ", writers); got != want {
+	want := fmt.Sprint("by ", writers)
+	if got := h.query("SELECT body FROM report"); got != want {
 		t.Errorf("the row is %q, want %q", got, want)
 	}
-	if stale, equal := update(writers-1), update(writers); stale != 0 || equal != 1 {
+	stale := update(writers - 1)
+	equal := update(writers)
+	if stale != 0 || equal != 1 {
 		t.Errorf("a stale token updated %d rows and an equal one %d, want 0 and 1", stale, equal)
 	}
 }

@@ -17,11 +17,13 @@ func TestGuardExample(t *testing.T) {
 	source, err := os.ReadFile("../../../fence/sqlfence/example_test.go")
 	h.check(err)
 	program := filepath.Join(t.TempDir(), "main.go")
-	h.check(os.WriteFile(program, []byte(strings.NewReplacer(
+	toProgram := strings.NewReplacer(
 		"package sqlfence_test", `package main; import _ "github.com/jackc/pgx/v5/stdlib"`,
 		"func ExampleFence_Guard", "func main",
 		"postgres://localhost/shop", h.dsn(h.location),
-	).Replace(string(source))), 0o666))
+	)
+	text := toProgram.Replace(string(source))
+	h.check(os.WriteFile(program, []byte(text), 0o666))
 	h.exec(`DROP TABLE IF EXISTS lkactor_fence, export;
 		CREATE TABLE export (day date, total int); INSERT INTO export VALUES ('2026-03-01', 0)`)
 	run := func(wantOutput, wantTotal string) {

@@ -76,7 +76,10 @@ func TestF1_WaiterIsOvertaken(t *testing.T) {
 // deadlock makes two scopes update the rows 1 and 2 in opposite orders, and checks that exactly one
 // of them fails with want. The second update of each goes through wrap.
 func (h *harness) deadlock(wrap func(callback) callback, want error) {
-	h.check(h.guard(71, func(tx *sql.Tx) error { return errors.Join(h.put("1", "old")(tx), h.put("2", "old")(tx)) }))
+	h.check(h.guard(71, func(tx *sql.Tx) error {
+		return errors.Join(h.put("1", "old")(tx), h.put("2", "old")(tx))
+	}))
+
 	var firstUpdates sync.WaitGroup
 	firstUpdates.Add(2)
 	results := make(chan error, 2)
@@ -88,11 +91,16 @@ func (h *harness) deadlock(wrap func(callback) callback, want error) {
 				err := h.put(first, scope)(tx)
 				firstUpdates.Done()
 				firstUpdates.Wait()
-				return errors.Join(err, wrap(h.put(second, scope))(tx))
+				updateSecond := wrap(h.put(second, scope))
+				return errors.Join(err, updateSecond(tx))
 			})
 		}()
 	}
-	if a, b := <-results, <-results; a != nil && b != nil || !errors.Is(errors.Join(a, b), want) {
+
+	a := <-results
+	b := <-results
+	bothFailed := a != nil && b != nil
+	if bothFailed || !errors.Is(errors.Join(a, b), want) {
 		h.Errorf("got %v and %v, want one success and %v", a, b, want)
 	}
 	h.wantRow("2", h.query("SELECT body FROM "+h.table+" WHERE id = '1'"))

@@ -71,12 +71,20 @@ type backend struct {
 
 var (
 	postgres = backend{
-		"PostgreSQL", sqlfence.PostgreSQL, "pgx", onDemand(sqltest.Postgres), sqltest.PostgresDSN,
-		[]sql.IsolationLevel{sql.LevelRepeatableRead, sql.LevelSerializable},
+		name:    "PostgreSQL",
+		dialect: sqlfence.PostgreSQL,
+		driver:  "pgx",
+		server:  onDemand(sqltest.Postgres),
+		dsn:     sqltest.PostgresDSN,
+		levels:  []sql.IsolationLevel{sql.LevelRepeatableRead, sql.LevelSerializable},
 	}
 	mariadb = backend{
-		"MariaDB", sqlfence.MySQL, "mysql", onDemand(sqltest.MariaDB), sqltest.MariaDSN,
-		[]sql.IsolationLevel{sql.LevelReadUncommitted, sql.LevelReadCommitted, sql.LevelSerializable},
+		name:    "MariaDB",
+		dialect: sqlfence.MySQL,
+		driver:  "mysql",
+		server:  onDemand(sqltest.MariaDB),
+		dsn:     sqltest.MariaDSN,
+		levels:  []sql.IsolationLevel{sql.LevelReadUncommitted, sql.LevelReadCommitted, sql.LevelSerializable},
 	}
 	sqlite = backend{"SQLite", sqlfence.SQLite, "sqlite", nil, sqliteDSN("WAL"), nil}
 
@@ -115,7 +123,13 @@ var tableCount atomic.Int64
 func newHarness(t testing.TB, b backend, options ...sqlfence.Option) *harness {
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
-	h := &harness{TB: t, backend: b, ctx: ctx, options: options, table: fmt.Sprint("export_", tableCount.Add(1))}
+	h := &harness{
+		TB:      t,
+		backend: b,
+		ctx:     ctx,
+		options: options,
+		table:   fmt.Sprint("export_", tableCount.Add(1)),
+	}
 	location := filepath.Join(t.TempDir(), "data.db")
 	if b.server != nil {
 		var err error
@@ -135,7 +149,9 @@ func (h *harness) connect(location string) *harness {
 	h.check(err)
 	db.SetMaxIdleConns(20)
 	h.Cleanup(func() { db.Close() })
-	c.location, c.db, c.fence = location, db, sqlfence.New(db, h.dialect, h.options...)
+	c.location = location
+	c.db = db
+	c.fence = sqlfence.New(db, h.dialect, h.options...)
 	return &c
 }
 
@@ -149,7 +165,9 @@ func forEach(t *testing.T, backends []backend, test func(*harness), options ...s
 func forEachLevel(t *testing.T, backends []backend, test func(*harness)) {
 	for _, b := range backends {
 		for _, level := range append(b.levels, sql.LevelDefault) {
-			t.Run(b.name+"/"+level.String(), func(t *testing.T) { test(newHarness(t, b, sqlfence.WithIsolation(level))) })
+			t.Run(b.name+"/"+level.String(), func(t *testing.T) {
+				test(newHarness(t, b, sqlfence.WithIsolation(level)))
+			})
 		}
 	}
 }
@@ -227,7 +245,8 @@ func (h *harness) get(body *string) callback {
 // bind converts the two placeholders of a statement to the dialect's syntax.
 func (h *harness) bind(statement string) string {
 	if h.dialect == sqlfence.PostgreSQL {
-		return strings.Replace(strings.Replace(statement, "?", "$1", 1), "?", "$2", 1)
+		statement = strings.Replace(statement, "?", "$1", 1)
+		statement = strings.Replace(statement, "?", "$2", 1)
 	}
 	return statement
 }

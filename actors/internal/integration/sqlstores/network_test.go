@@ -15,18 +15,22 @@ import (
 
 // isCommit reports whether a request is a COMMIT in the PostgreSQL or MySQL protocol.
 func isCommit(request []byte) bool {
-	return bytes.HasSuffix(bytes.ToUpper(bytes.TrimSuffix(request, []byte{0})), []byte("COMMIT"))
+	text := bytes.TrimSuffix(request, []byte{0})
+	return bytes.HasSuffix(bytes.ToUpper(text), []byte("COMMIT"))
 }
 
 func TestServerClosesConnectionDuringCallback(t *testing.T) {
 	forEach(t, serverBackends, func(h *harness) {
-		selectID, kill := "SELECT pg_backend_pid()", "SELECT pg_terminate_backend(%d, 30000)"
+		selectID := "SELECT pg_backend_pid()"
+		kill := "SELECT pg_terminate_backend(%d, 30000)"
 		if h.dialect == sqlfence.MySQL {
-			selectID, kill = "SELECT connection_id()", "KILL %d"
+			selectID = "SELECT connection_id()"
+			kill = "KILL %d"
 		}
 		err := h.guard(72, func(tx *sql.Tx) error {
 			var id int
-			h.check(errors.Join(h.put("1", "lost")(tx), tx.QueryRow(selectID).Scan(&id)))
+			h.check(h.put("1", "lost")(tx))
+			h.check(tx.QueryRow(selectID).Scan(&id))
 			h.exec(fmt.Sprintf(kill, id))
 			return h.put("2", "lost")(tx)
 		})

@@ -28,19 +28,27 @@ const childEnv = "SQLSTORES_TEST_CHILD"
 // child returns a command that runs a job of runChild on the harness's table.
 func (h *harness) child(job string) *exec.Cmd {
 	cmd := exec.CommandContext(h.ctx, os.Args[0], job, h.name, h.location, h.table)
-	cmd.Env, cmd.Stderr = append(os.Environ(), childEnv+"=1"), os.Stderr
+	cmd.Env = append(os.Environ(), childEnv+"=1")
+	cmd.Stderr = os.Stderr
 	return cmd
 }
 
 func runChild(args []string) {
-	job := map[string]func(*harness) error{"die": dieBeforeCommit, "append": appendRows}[args[0]]
-	b := allBackends[slices.IndexFunc(allBackends, func(b backend) bool { return b.name == args[1] })]
+	jobs := map[string]func(*harness) error{"die": dieBeforeCommit, "append": appendRows}
+	job := jobs[args[0]]
+	i := slices.IndexFunc(allBackends, func(b backend) bool { return b.name == args[1] })
+	b := allBackends[i]
 	db, err := sql.Open(b.driver, b.dsn(args[2]))
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer db.Close()
-	h := &harness{backend: b, ctx: context.Background(), fence: sqlfence.New(db, b.dialect), table: args[3]}
+	h := &harness{
+		backend: b,
+		ctx:     context.Background(),
+		fence:   sqlfence.New(db, b.dialect),
+		table:   args[3],
+	}
 	if err := job(h); err != nil {
 		log.Fatal(err)
 	}
@@ -50,7 +58,10 @@ func runChild(args []string) {
 func dieBeforeCommit(h *harness) error {
 	return h.guard(72, func(tx *sql.Tx) error {
 		self, err := os.FindProcess(os.Getpid())
-		if err := errors.Join(err, h.put("1", "uncommitted")(tx)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := h.put("1", "uncommitted")(tx); err != nil {
 			return err
 		}
 		return self.Kill()

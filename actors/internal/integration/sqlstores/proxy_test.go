@@ -38,7 +38,13 @@ type proxy struct {
 func (h *harness) startProxy(f fault, trigger func(request []byte) bool) *proxy {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	h.check(err)
-	p := &proxy{listener: l, target: h.location, fault: f, trigger: trigger, delayed: make(chan func(), 1)}
+	p := &proxy{
+		listener: l,
+		target:   h.location,
+		fault:    f,
+		trigger:  trigger,
+		delayed:  make(chan func(), 1),
+	}
 	h.Cleanup(p.disconnect)
 	go func() {
 		for {
@@ -55,7 +61,10 @@ func (h *harness) startProxy(f fault, trigger func(request []byte) bool) *proxy 
 func (p *proxy) addr() string { return p.listener.Addr().String() }
 
 // deliver sends the delayed request, waits for the response and closes the server's connection.
-func (p *proxy) deliver() { (<-p.delayed)() }
+func (p *proxy) deliver() {
+	send := <-p.delayed
+	send()
+}
 
 func (p *proxy) disconnect() {
 	p.mu.Lock()

@@ -22,9 +22,11 @@ with lkactor.fenced(db, (scope, int(token))):
 func TestPythonAndGoFenceEachOther(t *testing.T) {
 	const scope = `python/é\x00#1` // differs between text and bytes
 	forEach(t, []backend{postgres, sqlite}, func(h *harness) {
-		driver, dsn := "sqlite3", h.location
+		driver := "sqlite3"
+		dsn := h.location
 		if h.server != nil {
-			driver, dsn = "psycopg", h.dsn(h.location)
+			driver = "psycopg"
+			dsn = h.dsn(h.location)
 		}
 		python := func(token string) (string, error) {
 			cmd := exec.CommandContext(h.ctx, "python3", "-c", pythonWriter, driver, dsn, scope, token)
