@@ -47,7 +47,9 @@ func checkOnActors(t *testing.T, log []*pb.Command) error {
 	}()
 	send := func(cmd *pb.Command) *pb.Response { return roundTrip(t, engine, cmd) }
 
-	model, ids, revision := reference.NewLive(), map[string]string{}, uint64(0)
+	model := reference.NewLive()
+	ids := map[string]string{}
+	var revision uint64
 	for i, generated := range log {
 		time.Sleep(time.Duration(generated.Time) - time.Since(j.start))
 		synctest.Wait()
@@ -60,13 +62,19 @@ func checkOnActors(t *testing.T, log []*pb.Command) error {
 			return err
 		}
 		if opened := got.response.GetOpenSession(); opened != nil {
-			ids[generated.NewSessionId], cmd.NewSessionId = opened.SessionId, opened.SessionId
+			ids[generated.NewSessionId] = opened.SessionId
+			cmd.NewSessionId = opened.SessionId
 		}
-		page := send(randomlog.Command(0, "", &pb.ListEventsRequest{AfterRevision: new(revision)})).GetListEvents()
-		got.events, got.revision = page.GetEvents(), page.GetRevision()
+		listEvents := randomlog.Command(0, "", &pb.ListEventsRequest{AfterRevision: new(revision)})
+		page := send(listEvents).GetListEvents()
+		got.events = page.GetEvents()
+		got.revision = page.GetRevision()
 		synctest.Wait()
 
-		err := cmp.Or(checkResponse(model, cmd, got), compareEvents(got.events, j.events(revision)))
+		err := checkResponse(model, cmd, got)
+		if err == nil {
+			err = compareEvents(got.events, j.events(revision))
+		}
 		if err == nil && i%100 == 99 {
 			err = j.restart()
 		}
@@ -84,7 +92,8 @@ func adapt(cmd *pb.Command, ids map[string]string) *pb.Command {
 	for field, op := range cmd.GetRequest().ProtoReflect().Range {
 		if idField := field.Message().Fields().ByName("session_id"); idField != nil {
 			id := op.Message().Get(idField).String()
-			op.Message().Set(idField, protoreflect.ValueOfString(cmp.Or(ids[id], id)))
+			id = cmp.Or(ids[id], id)
+			op.Message().Set(idField, protoreflect.ValueOfString(id))
 		}
 	}
 	if acquire := cmd.GetRequest().GetAcquire(); acquire != nil {
@@ -140,7 +149,8 @@ func (j *journal) Append(p *pb.Proposal) error {
 	for _, cmd := range p.Commands {
 		_, events := j.follower.ApplyWithEvents(cmd)
 		j.emitted = append(j.emitted, events...)
-		j.applied, j.lastTime = j.applied+1, time.Duration(cmd.Time)
+		j.applied++
+		j.lastTime = time.Duration(cmd.Time)
 	}
 	j.mu.Unlock()
 	return j.replica.Apply(fmt.Sprint("proposal ", p.Id), p)

@@ -82,7 +82,8 @@ func checkRequests(t *testing.T, reached map[string]int) {
 	t.Helper()
 	ops := new(pb.Request).ProtoReflect().Descriptor().Fields()
 	for i := range ops.Len() {
-		if name := string(ops.Get(i).Name()); reached[name] == 0 && !slices.Contains(unmodeled, name) {
+		name := string(ops.Get(i).Name())
+		if reached[name] == 0 && !slices.Contains(unmodeled, name) {
 			t.Errorf("no random log has a successful %s; add it to the actions of package randomlog", name)
 		}
 	}

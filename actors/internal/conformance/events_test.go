@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
 	"github.com/leasekeeper/lkactor/actors/internal/reference"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -23,11 +25,12 @@ type lockState struct {
 }
 
 type claim struct {
-	session          string
-	mode             pb.Mode
-	token            int64
-	slot             uint32
-	hasSlot, revoked bool
+	session string
+	mode    pb.Mode
+	token   int64
+	slot    uint32
+	hasSlot bool
+	revoked bool
 }
 
 func newEventState() *eventState {
@@ -60,7 +63,8 @@ func (s *eventState) apply(model *reference.Live, events []*pb.Event) error {
 
 // allows reports whether e can happen in the current state.
 func (s *eventState) allows(e *pb.Event) bool {
-	id, lock := e.Session.GetId(), s.locks[e.Lock]
+	id := e.Session.GetId()
+	lock := s.locks[e.Lock]
 	position := slices.IndexFunc(lock.waiters, func(c claim) bool { return c.session == id })
 	held := slices.IndexFunc(lock.holders, func(c claim) bool { return c.session == id && c.token == e.Token })
 	switch e.Type {
@@ -71,8 +75,11 @@ func (s *eventState) allows(e *pb.Event) bool {
 	case pb.EventType_EVENT_TYPE_QUEUED:
 		return s.sessions[id] && position < 0
 	case pb.EventType_EVENT_TYPE_GRANTED:
-		compatible := len(lock.holders) == 0 || e.Mode == pb.Mode_MODE_SHARED && lock.holders[0].mode == e.Mode
-		return s.sessions[id] && compatible && lock.minHold.token == 0 && (len(lock.waiters) == 0 || position == 0)
+		free := len(lock.holders) == 0
+		joinsReaders := !free && e.Mode == pb.Mode_MODE_SHARED && lock.holders[0].mode == e.Mode
+		compatible := (free || joinsReaders) && lock.minHold.token == 0
+		isNext := len(lock.waiters) == 0 || position == 0
+		return s.sessions[id] && compatible && isNext
 	case pb.EventType_EVENT_TYPE_WITHDRAWN, pb.EventType_EVENT_TYPE_DEADLOCK:
 		return position >= 0
 	case pb.EventType_EVENT_TYPE_RENEWED, pb.EventType_EVENT_TYPE_REVOKED:
@@ -90,7 +97,8 @@ func (s *eventState) allows(e *pb.Event) bool {
 }
 
 func (s *eventState) fold(e *pb.Event) {
-	id, lock := e.Session.GetId(), s.locks[e.Lock]
+	id := e.Session.GetId()
+	lock := s.locks[e.Lock]
 	own := func(c claim) bool { return c.session == id }
 	switch e.Type {
 	case pb.EventType_EVENT_TYPE_SESSION_OPENED:
@@ -101,7 +109,13 @@ func (s *eventState) fold(e *pb.Event) {
 		lock.waiters = append(lock.waiters, claim{session: id, mode: e.Mode})
 	case pb.EventType_EVENT_TYPE_GRANTED:
 		lock.waiters = slices.DeleteFunc(lock.waiters, own)
-		lock.holders = append(lock.holders, claim{id, e.Mode, e.Token, e.GetSlot(), e.Slot != nil, false})
+		lock.holders = append(lock.holders, claim{
+			session: id,
+			mode:    e.Mode,
+			token:   e.Token,
+			slot:    e.GetSlot(),
+			hasSlot: e.Slot != nil,
+		})
 	case pb.EventType_EVENT_TYPE_WITHDRAWN:
 		lock.waiters = slices.DeleteFunc(lock.waiters, own)
 	case pb.EventType_EVENT_TYPE_REVOKED:
@@ -121,28 +135,40 @@ func (s *eventState) fold(e *pb.Event) {
 
 // compare returns an error unless s has the same sessions and locks as the model.
 func (s *eventState) compare(model *reference.Live) error {
+	query := func(op proto.Message) *pb.Response { return model.Apply(randomlog.Command(0, "", op)) }
 	want := newEventState()
-	for _, session := range model.Apply(randomlog.Command(0, "", &pb.ListSessionsRequest{})).GetListSessions().Sessions {
+	for _, session := range query(&pb.ListSessionsRequest{}).GetListSessions().Sessions {
 		want.sessions[session.Info.Id] = true
 	}
-	for _, listed := range model.Apply(randomlog.Command(0, "", &pb.ListLocksRequest{})).GetListLocks().Locks {
-		lock := model.Apply(randomlog.Command(0, "", &pb.GetLockRequest{Lock: listed.Name})).GetGetLock().Lock
+	for _, listed := range query(&pb.ListLocksRequest{}).GetListLocks().Locks {
+		lock := query(&pb.GetLockRequest{Lock: listed.Name}).GetGetLock().Lock
 		state := lockState{minHold: claim{session: lock.MinHold.GetSession().GetId(), token: lock.MinHold.GetToken()}}
 		for _, h := range lock.Holders {
 			l := h.Lease
-			state.holders = append(state.holders, claim{h.Session.Id, l.Mode, l.Token, l.GetSlot(), l.Slot != nil, l.Revoked})
+			state.holders = append(state.holders, claim{
+				session: h.Session.Id,
+				mode:    l.Mode,
+				token:   l.Token,
+				slot:    l.GetSlot(),
+				hasSlot: l.Slot != nil,
+				revoked: l.Revoked,
+			})
 		}
 		for _, w := range lock.Waiters {
 			state.waiters = append(state.waiters, claim{session: w.Session.Id, mode: w.Mode})
 		}
 		want.locks[lock.Name] = state
 	}
+
 	if !maps.Equal(s.sessions, want.sessions) || !maps.EqualFunc(s.locks, want.locks, lockState.equal) {
-		return fmt.Errorf("state from events:\n got %v %+v\nwant %v %+v", s.sessions, s.locks, want.sessions, want.locks)
+		return fmt.Errorf("state from events:\n got %v %+v\nwant %v %+v",
+			s.sessions, s.locks, want.sessions, want.locks)
 	}
 	return nil
 }
 
 func (l lockState) equal(other lockState) bool {
-	return slices.Equal(l.holders, other.holders) && slices.Equal(l.waiters, other.waiters) && l.minHold == other.minHold
+	return slices.Equal(l.holders, other.holders) &&
+		slices.Equal(l.waiters, other.waiters) &&
+		l.minHold == other.minHold
 }

@@ -24,13 +24,19 @@ func TestLiveMatchesModel(t *testing.T) {
 	}
 	reached := map[string]int{}
 	checkLiveLogs(t, 50, func(log []*pb.Command) error {
-		engine, model, state := &recorder{machine: machine.NewLive()}, reference.NewLive(), newEventState()
+		engine := &recorder{machine: machine.NewLive()}
+		model := reference.NewLive()
+		state := newEventState()
 		model.Reached = reached
 		for i, cmd := range log {
 			got := engine.apply(cmd)
 			countOutcome(reached, got)
-			err := cmp.Or(checkResponse(model, cmd, got), state.apply(model, got.events))
-			if err == nil && (i%10 == 0 || i == len(log)-1) {
+			err := checkResponse(model, cmd, got)
+			if err == nil {
+				err = state.apply(model, got.events)
+			}
+			isCheckpoint := i%10 == 0 || i == len(log)-1
+			if err == nil && isCheckpoint {
 				err = state.compare(model)
 			}
 			if err != nil {
@@ -90,12 +96,14 @@ func allPages(cmd *pb.Command, apply func(*pb.Command) *pb.Response) *pb.Respons
 	resp := proto.CloneOf(apply(cmd))
 	for list := resp.GetListLocks(); list.GetNextCursor() != ""; {
 		cmd = proto.CloneOf(cmd)
-		cmd.GetRequest().GetListLocks().Cursor, list.NextCursor = list.NextCursor, ""
+		cmd.GetRequest().GetListLocks().Cursor = list.NextCursor
+		list.NextCursor = ""
 		proto.Merge(resp, apply(cmd))
 	}
 	for list := resp.GetListSessions(); list.GetNextCursor() != ""; {
 		cmd = proto.CloneOf(cmd)
-		cmd.GetRequest().GetListSessions().Cursor, list.NextCursor = list.NextCursor, ""
+		cmd.GetRequest().GetListSessions().Cursor = list.NextCursor
+		list.NextCursor = ""
 		proto.Merge(resp, apply(cmd))
 	}
 	return resp

@@ -141,7 +141,8 @@ func decode(log []byte) (ops []lease.Operation, err error) {
 		n, err := decoder.Read(buf[:])
 		if err == io.EOF {
 			return ops, nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return nil, err
 		}
 		ops = append(ops, buf[:n]...)

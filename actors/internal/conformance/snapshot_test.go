@@ -37,7 +37,8 @@ func TestSnapshotInSteps(t *testing.T) {
 	maxSteps := 0
 	checkLiveLogs(t, 2, func(log []*pb.Command) error {
 		log = slices.DeleteFunc(slices.Clone(log), isList) // paging through the padding is slow
-		steps, err := checkRestores(slices.Insert(log, min(5, len(log)), padding...), len(padding))
+		padded := slices.Insert(log, min(5, len(log)), padding...)
+		steps, err := checkRestores(padded, len(padding))
 		maxSteps = max(maxSteps, steps)
 		return err
 	})
@@ -57,17 +58,24 @@ func checkRestores(log []*pb.Command, from int) (maxSteps int, err error) {
 		want = append(want, original.apply(cmd))
 	}
 
-	current, next := &recorder{machine: machine.NewLive()}, 0
+	current := &recorder{machine: machine.NewLive()}
+	next := 0
 	run := func(n int) {
-		for end := min(next+n, len(log)); next < end && err == nil; next++ {
-			if diff := compareOutcomes(current.apply(log[next]), want[next]); diff != nil {
+		end := min(next+n, len(log))
+		for ; next < end && err == nil; next++ {
+			got := current.apply(log[next])
+			if diff := compareOutcomes(got, want[next]); diff != nil {
 				err = fmt.Errorf("command %d: %w", next, diff)
 			}
 		}
 	}
 	rng := rand.New(rand.NewPCG(1, 1))
-	for run(from); next < len(log) && err == nil; run(1 + rng.IntN(30)) {
-		start, revision, calls := next, current.revision, 0
+
+	run(from)
+	for next < len(log) && err == nil {
+		start := next
+		revision := current.revision
+		calls := 0
 		restored, restoreErr := restore(current.machine.Snapshot(), func() {
 			run(rng.IntN(10))
 			calls++
@@ -75,8 +83,10 @@ func checkRestores(log []*pb.Command, from int) (maxSteps int, err error) {
 		if restoreErr != nil {
 			return 0, fmt.Errorf("snapshot before command %d: %w", start, restoreErr)
 		}
-		current, next = &recorder{restored, revision}, start
+		current = &recorder{restored, revision}
+		next = start
 		maxSteps = max(maxSteps, calls-1) // the last call only reports io.EOF
+		run(1 + rng.IntN(30))
 	}
 	return maxSteps, err
 }
@@ -91,14 +101,16 @@ func restore(snapshot machine.Snapshot, beforeStep func()) (*machine.Machine, er
 		step, err := snapshot.Next()
 		if errors.Is(err, io.EOF) {
 			break
-		} else if err != nil {
+		}
+		if err != nil {
 			return nil, err
 		}
 		records = append(records, step...)
 	}
 	// The schema allows any order after the first record.
 	rest := records[1:]
-	rand.New(rand.NewPCG(1, 1)).Shuffle(len(rest), func(i, j int) { rest[i], rest[j] = rest[j], rest[i] })
+	rng := rand.New(rand.NewPCG(1, 1))
+	rng.Shuffle(len(rest), func(i, j int) { rest[i], rest[j] = rest[j], rest[i] })
 
 	return machine.Restore(func() (*pb.SnapshotRecord, error) {
 		if len(records) == 0 {
@@ -110,6 +122,7 @@ func restore(snapshot machine.Snapshot, beforeStep func()) (*machine.Machine, er
 		}
 		records = records[1:]
 		record := &pb.SnapshotRecord{}
-		return record, proto.Unmarshal(data, record)
+		err = proto.Unmarshal(data, record)
+		return record, err
 	})
 }

@@ -24,12 +24,13 @@ type LiveProfile struct {
 	// Name identifies the profile in failure messages.
 	Name string
 
-	sessions, locks int
-	acquires        int // weight of new acquires; all other actions weigh about 100 together
-	advance         int // percentage of actions that advance the clock
-	shared          int // percentage of acquires in shared mode
-	minHold         int // percentage of exclusive acquires with a minimum hold
-	mutate          int // percentage of requests with one field set to a boundary value
+	sessions int
+	locks    int
+	acquires int // weight of new acquires; all other actions weigh about 100 together
+	advance  int // percentage of actions that advance the clock
+	shared   int // percentage of acquires in shared mode
+	minHold  int // percentage of exclusive acquires with a minimum hold
+	mutate   int // percentage of requests with one field set to a boundary value
 
 	// setup builds a state that random actions are unlikely to reach.
 	setup func(*liveGen)
@@ -61,6 +62,7 @@ func Commands(seed uint64, p LiveProfile) []*pb.Command {
 	if p.setup != nil {
 		p.setup(g)
 	}
+
 	upgradeAt := g.rng.IntN(liveSteps / 4) // until then, the rules of version 1 apply
 	for i := range liveSteps {
 		if i == upgradeAt {
@@ -68,6 +70,7 @@ func Commands(seed uint64, p LiveProfile) []*pb.Command {
 		}
 		g.step()
 	}
+
 	g.send("", &pb.ListLocksRequest{})
 	g.send("", &pb.ListSessionsRequest{})
 	// Let everything expire. The token counters then show how many grants happened in the meantime.
@@ -90,20 +93,23 @@ type liveGen struct {
 
 // client is what the generator remembers about a session.
 type client struct {
-	id, user string
-	seq      uint64
-	last     *pb.AcquireRequest
+	id   string
+	user string
+	seq  uint64
+	last *pb.AcquireRequest
 }
 
 // step advances the clock, possibly by zero, and runs one action.
 func (g *liveGen) step() {
 	if g.percent(g.p.advance) {
-		if next := g.model.NextDeadline(); next-g.now < time.Minute && g.percent(50) {
+		next := g.model.NextDeadline()
+		if next-g.now < time.Minute && g.percent(50) {
 			g.now = next + choose[time.Duration](g, -1, 0, 0, 0, 0, 1)
 		} else {
 			g.now = g.now.Truncate(quantum) + quantum*choose[time.Duration](g, 1, 1, 1, 2, 8)
 		}
 	}
+
 	c := choose(g, g.clients...)
 	if g.session(c).GetWaitingFor() != "" {
 		c = choose(g, g.clients...) // disturb waiters less often, so that queues grow
@@ -111,13 +117,15 @@ func (g *liveGen) step() {
 	if g.session(c) == nil && g.percent(80) {
 		g.open(c)
 	}
+
 	total := g.p.acquires
 	for _, a := range actions {
 		total += a.weight
 	}
 	n := g.rng.IntN(total)
 	for _, a := range actions {
-		if n -= a.weight; n < 0 {
+		n -= a.weight
+		if n < 0 {
 			a.run(g, c)
 			return
 		}
@@ -170,7 +178,9 @@ func (g *liveGen) session(c *client) *pb.Session {
 // token returns the lock's last token or one close to it.
 func (g *liveGen) token(lock string) int64 {
 	resp := g.model.Apply(Command(int64(g.now), "", &pb.GetLockRequest{Lock: lock}))
-	return max(1, resp.GetGetLock().GetLock().GetLastToken()+choose[int64](g, -2, -1, 0, 0, 0, 0, 0, 1))
+	last := resp.GetGetLock().GetLock().GetLastToken()
+	offset := choose[int64](g, -2, -1, 0, 0, 0, 0, 0, 1)
+	return max(1, last+offset)
 }
 
 // lease usually returns a lease that c holds or held recently.

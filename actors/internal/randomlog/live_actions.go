@@ -39,7 +39,8 @@ func (g *liveGen) open(c *client) {
 	}
 	*c = client{id: "unknown", user: choose(g, "", "alice", "bob")}
 	if resp := g.send(c.user, req).GetOpenSession(); resp != nil {
-		c.id, c.user = resp.SessionId, g.log[len(g.log)-1].User
+		c.id = resp.SessionId
+		c.user = g.log[len(g.log)-1].User
 	}
 	c.last = &pb.AcquireRequest{SessionId: c.id, Seq: 1, Lock: g.lock()}
 }
@@ -47,7 +48,8 @@ func (g *liveGen) open(c *client) {
 func (g *liveGen) acquire(c *client) {
 	req := &pb.AcquireRequest{Lock: g.lock(), NoWait: g.percent(8), Mode: choose(g, 0, pb.Mode_MODE_EXCLUSIVE)}
 	if g.percent(g.p.shared) {
-		req.Mode, req.Limit = pb.Mode_MODE_SHARED, choose[uint32](g, 0, 0, 0, 1, 2, 3, 4, 30, 100)
+		req.Mode = pb.Mode_MODE_SHARED
+		req.Limit = choose[uint32](g, 0, 0, 0, 1, 2, 3, 4, 30, 100)
 	} else if g.percent(g.p.minHold) {
 		req.MinHold = g.duration()
 	}
@@ -63,7 +65,8 @@ func (g *liveGen) acquire(c *client) {
 // sendAcquire sends req with a new seq.
 func (g *liveGen) sendAcquire(c *client, req *pb.AcquireRequest) {
 	c.seq += choose[uint64](g, 1, 1, 1, 3)
-	req.SessionId, req.Seq = c.id, c.seq
+	req.SessionId = c.id
+	req.Seq = c.seq
 	c.last = req
 	g.send(c.user, req)
 }
@@ -87,9 +90,11 @@ func (g *liveGen) retry(c *client) {
 			req.MinHold = g.duration()
 		}
 	case 5, 6:
-		req.Mode, req.Limit = pb.Mode_MODE_EXCLUSIVE, 0
+		req.Mode = pb.Mode_MODE_EXCLUSIVE
+		req.Limit = 0
 	case 7, 8:
-		req.Ttl, req.PollTimeout = durationpb.New(req.Ttl.AsDuration()), g.duration()
+		req.Ttl = durationpb.New(req.Ttl.AsDuration())
+		req.PollTimeout = g.duration()
 	}
 	g.send(c.user, req)
 }
@@ -103,7 +108,11 @@ func (g *liveGen) cancel(c *client) {
 func (g *liveGen) release(c *client) {
 	lock, token := g.lease(c)
 	g.send(c.user, &pb.ReleaseRequest{
-		SessionId: c.id, Lock: lock, Token: token, SkipMinHold: g.percent(30), Expired: token%4 == 0,
+		SessionId:   c.id,
+		Lock:        lock,
+		Token:       token,
+		SkipMinHold: g.percent(30),
+		Expired:     token%4 == 0,
 	})
 	if c.last.MinHold != nil && g.percent(40) { // try to clear the minimum hold that may have started
 		g.send(c.user, choose[proto.Message](g,
@@ -155,7 +164,8 @@ func (g *liveGen) inspect(c *client) {
 // duplicate delivers an earlier command again.
 func (g *liveGen) duplicate(*client) {
 	window := min(len(g.log), choose(g, 3, 20, 200))
-	g.append(proto.CloneOf(choose(g, g.log[len(g.log)-window:]...)))
+	earlier := choose(g, g.log[len(g.log)-window:]...)
+	g.append(proto.CloneOf(earlier))
 }
 
 // maintain logs one of the leader's own commands.
@@ -178,8 +188,10 @@ func (g *liveGen) maintain(*client) {
 func (g *liveGen) manyHolders() {
 	for _, i := range g.rng.Perm(len(g.clients)) {
 		g.sendAcquire(g.clients[i], &pb.AcquireRequest{
-			Lock: lockName(0), Mode: pb.Mode_MODE_SHARED,
-			Limit: choose[uint32](g, 0, 100, 100), Ttl: choose(g, nil, g.duration()),
+			Lock:  lockName(0),
+			Mode:  pb.Mode_MODE_SHARED,
+			Limit: choose[uint32](g, 0, 100, 100),
+			Ttl:   choose(g, nil, g.duration()),
 		})
 	}
 }
@@ -189,7 +201,9 @@ func (g *liveGen) manyLeases() {
 	c := choose(g, g.clients...)
 	for _, i := range g.rng.Perm(g.p.locks) {
 		g.sendAcquire(c, &pb.AcquireRequest{
-			Lock: lockName(i), Ttl: choose(g, nil, g.duration()), MinHold: choose(g, nil, g.duration()),
+			Lock:    lockName(i),
+			Ttl:     choose(g, nil, g.duration()),
+			MinHold: choose(g, nil, g.duration()),
 		})
 	}
 }
@@ -206,7 +220,8 @@ func (g *liveGen) longCycle() {
 
 // manyVictims queues bystanders in the middle of a deadlock between the two oldest sessions (D6).
 func (g *liveGen) manyVictims() {
-	a, b := g.clients[0], g.clients[1]
+	a := g.clients[0]
+	b := g.clients[1]
 	bystanders := g.clients[2:choose(g, 8, 12, 16, 20, 24, len(g.clients))]
 	g.sendAcquire(a, &pb.AcquireRequest{Lock: lockName(0), Mode: pb.Mode_MODE_SHARED})
 	g.sendAcquire(b, &pb.AcquireRequest{Lock: lockName(1)})

@@ -41,7 +41,8 @@ func (g *liveGen) mutate(op proto.Message) proto.Message {
 	case "limit", "max_queue":
 		set(choose[uint32](g, 1, math.MaxUint32))
 	case "ttl", "min_hold", "poll_timeout":
-		set(proto.Clone(choose(g, boundaryDurations...)).ProtoReflect())
+		duration := choose(g, boundaryDurations...)
+		set(proto.Clone(duration).ProtoReflect())
 	case "mode":
 		op.(*pb.AcquireRequest).Limit = 0 // would be a second invalid field
 		set(choose[protoreflect.EnumNumber](g, -1, 2, 3, 257))

@@ -33,10 +33,12 @@ func Log(seed uint64, p Profile) [][]byte {
 		}
 		return g.ops
 	}
+
 	others := Profiles[:len(Profiles)-1]
 	for !g.full() {
 		g.p = others[rng.IntN(len(others))]
-		for end := len(g.ops) + 1 + rng.IntN(maxMixRun); len(g.ops) < end && !g.full(); {
+		end := len(g.ops) + 1 + rng.IntN(maxMixRun)
+		for len(g.ops) < end && !g.full() {
 			g.step()
 		}
 	}

@@ -40,7 +40,8 @@ func (g *plainGen) emitAcquire(client, lock string, shared bool) {
 	case g.percent(30):
 		args = append(args, "exclusive")
 	}
-	if result := g.emit("acquire", args...); strings.HasPrefix(result, `"error`) {
+	result := g.emit("acquire", args...)
+	if strings.HasPrefix(result, `"error`) {
 		return
 	}
 	g.acquires[lock]++

@@ -15,7 +15,8 @@ func (g *plainGen) makeCycle(bystanders int) {
 		return
 	}
 	g.maybeExpireAll()
-	clients, locks := g.sample(g.clients, size), g.sample(g.locks, size)
+	clients := g.sample(g.clients, size)
+	locks := g.sample(g.locks, size)
 	for _, i := range g.rng.Perm(size) {
 		g.pause()
 		g.emitAcquire(clients[i], locks[i], g.percent(g.p.shared/2))
@@ -40,8 +41,10 @@ func (g *plainGen) readersCycle() {
 		return
 	}
 	g.maybeExpireAll()
-	clients, locks := g.sample(g.clients, size), g.sample(g.locks, 2)
-	writer, readers := clients[0], clients[1:]
+	clients := g.sample(g.clients, size)
+	locks := g.sample(g.locks, 2)
+	writer := clients[0]
+	readers := clients[1:]
 	g.emitAcquire(writer, locks[0], false)
 	for _, reader := range readers {
 		g.pause()

@@ -29,7 +29,9 @@ type plainGen struct {
 	size  int // the final length of ops
 	now   int64
 
-	clients, locks, keys []string
+	clients []string
+	locks   []string
+	keys    []string
 
 	freeAt       map[string]int64    // by lock: when all current and queued leases will have expired
 	acquires     map[string]int64    // by lock: accepted acquires, an estimate of its last token
@@ -42,9 +44,13 @@ type lockKey struct{ lock, key string }
 
 func newPlainGen(rng *rand.Rand, p Profile, size int) *plainGen {
 	g := &plainGen{
-		rng: rng, p: p, size: size,
-		model:  reference.New(),
-		freeAt: map[string]int64{}, acquires: map[string]int64{}, plans: map[string][]string{},
+		rng:      rng,
+		p:        p,
+		size:     size,
+		model:    reference.New(),
+		freeAt:   map[string]int64{},
+		acquires: map[string]int64{},
+		plans:    map[string][]string{},
 	}
 	unusual := g.percent(p.unusual)
 	g.clients = g.names("c", g.between(p.clients), unusual)
@@ -80,7 +86,8 @@ func (g *plainGen) step() {
 	}
 	n := g.rng.IntN(total)
 	for _, a := range g.p.actions {
-		if n -= a.weight; n < 0 {
+		n -= a.weight
+		if n < 0 {
 			a.run(g)
 			return
 		}
@@ -135,7 +142,8 @@ func (g *plainGen) tick() {
 	if g.percent(g.p.atExpiry) {
 		if _, s := g.find(isHolding); len(s.expiries) > 0 {
 			// After a repeat, the model's clock may be far ahead of g.now.
-			if end := pick(g, s.expiries) - pick(g, []int64{0, 0, 0, 1}); end < g.now+maxSkip {
+			end := pick(g, s.expiries) - pick(g, []int64{0, 0, 0, 1})
+			if end < g.now+maxSkip {
 				g.now = max(g.now, end)
 				return
 			}
@@ -158,17 +166,22 @@ func (g *plainGen) state(client string) clientState {
 		Holds   [][]json.RawMessage
 		Waiting string
 	}
-	if err := json.Unmarshal([]byte(g.model.Do([]byte(query))), &status); err != nil {
+	result := g.model.Do([]byte(query))
+	if err := json.Unmarshal([]byte(result), &status); err != nil {
 		panic(err) // a valid status always returns an object
 	}
 	s := clientState{waiting: status.Waiting}
 	for _, hold := range status.Holds {
 		var lock string
 		var expiry int64
-		if json.Unmarshal(hold[0], &lock) != nil || json.Unmarshal(hold[3], &expiry) != nil {
+		if err := json.Unmarshal(hold[0], &lock); err != nil {
 			panic("randomlog: unexpected status result")
 		}
-		s.holds, s.expiries = append(s.holds, lock), append(s.expiries, expiry)
+		if err := json.Unmarshal(hold[3], &expiry); err != nil {
+			panic("randomlog: unexpected status result")
+		}
+		s.holds = append(s.holds, lock)
+		s.expiries = append(s.expiries, expiry)
 	}
 	return s
 }
@@ -176,7 +189,8 @@ func (g *plainGen) state(client string) clientState {
 // find returns a random client, usually one that matches.
 func (g *plainGen) find(match func(clientState) bool) (client string, s clientState) {
 	if g.percent(guidedPercent) {
-		for _, i := range g.rng.Perm(len(g.clients))[:min(maxCandidates, len(g.clients))] {
+		order := g.rng.Perm(len(g.clients))
+		for _, i := range order[:min(maxCandidates, len(order))] {
 			if s := g.state(g.clients[i]); match(s) {
 				return g.clients[i], s
 			}

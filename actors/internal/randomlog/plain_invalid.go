@@ -2,6 +2,7 @@ package randomlog
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -10,15 +11,16 @@ import (
 // or sorts by UTF-16 code units.
 var unusualNames = []string{
 	" ", "a", "A", " a", "a ", "path", "path/", "path/1", "é", "e\u0301", "\uff5e", "😀", "𐀀", "\uffff",
-	"\ufffd", "\x00", "a\x00b", "\n", "\"", "\\", "\\u0041", "</b>&", "\u2028", "\x7f", "null", "0", "error: not holder",
-	"granted", "other", "constructor", "__proto__", "İ", "ß", strings.Repeat("x", 300),
+	"\ufffd", "\x00", "a\x00b", "\n", "\"", "\\", "\\u0041", "</b>&", "\u2028", "\x7f", "null", "0",
+	"error: not holder", "granted", "other", "constructor", "__proto__", "İ", "ß", strings.Repeat("x", 300),
 }
 
 // mutated runs an ordinary action and mutates its operation.
 func (g *plainGen) mutated() {
 	g.mutateNext = true
 	actions := []func(){g.acquire, g.acquire, g.renewOwn, g.releaseOwn, g.inspect, g.status, g.write, g.write, g.read}
-	pick(g, actions)()
+	action := pick(g, actions)
+	action()
 	g.mutateNext = false
 }
 
@@ -35,9 +37,9 @@ func (g *plainGen) mutate(elements []string) string {
 	case 0, 1, 2, 3:
 		elements[at] = g.invalidElement(at)
 	case 4:
-		elements = append(elements[:at:at], elements[at+1:]...)
+		elements = slices.Concat(elements[:at], elements[at+1:])
 	case 5:
-		elements = append(elements[:at:at], append([]string{g.invalidElement(at)}, elements[at:]...)...)
+		elements = slices.Concat(elements[:at], []string{g.invalidElement(at)}, elements[at:])
 	case 6:
 		elements = append(elements, pick(g, invalidValues))
 	case 7:
@@ -126,7 +128,8 @@ var boundaryNumbers = []string{
 }
 
 var invalidValues = []string{
-	`0`, `-1`, `86401`, `1.5`, `5.0`, `5e0`, `1E400`, `true`, `false`, `null`, `""`, `" "`, `"5"`, `"Shared"`, `"shared"`,
+	`0`, `-1`, `86401`, `1.5`, `5.0`, `5e0`, `1E400`, `true`, `false`, `null`, `""`, `" "`, `"5"`,
+	`"Shared"`, `"shared"`,
 	`[]`, `{}`, `["c0"]`, `{"id":"x"}`, `{"token":1}`, `{"a":[1,{"b":[null,"]}"]}]}`, `[[[[[[[["x"]]]]]]]]`,
 	`"\ud800"`, `"\udc00\ud800"`, `"\ud83d\ud83d\ude00"`, `"a\udfffb"`, `"\ufffd"`, `"\\ud800"`, `"\u0000"`,
 	"\"\xff\"", "\"a\xc3\"", "\"\xed\xa0\x80\"", "\"\xc0\xaf\"", `1000000000000000000000000000000`,

@@ -20,7 +20,9 @@ func (g *plainGen) repeat() {
 // template returns a valid template. Occasionally it picks a template that is accepted but fails in
 // every run.
 func (g *plainGen) template() raw {
-	client, lock, ttl := g.pattern("c", len(g.clients)), g.pattern("L", len(g.locks)), g.between(g.p.ttl)
+	client := g.pattern("c", len(g.clients))
+	lock := g.pattern("L", len(g.locks))
+	ttl := g.between(g.p.ttl)
 	var list []string
 	switch g.rng.IntN(12) {
 	case 0, 1, 2, 3:
@@ -75,7 +77,8 @@ func (g *plainGen) invalidRepeat() {
 		// Use the largest valid step, or one more. The unknown operation keeps the clock from
 		// moving.
 		count := 2 + g.rng.Int64N(9)
-		args = []any{count, (maxInstant-g.now)/(count-1) + g.rng.Int64N(2), raw(`["frob"]`)}
+		largest := (maxInstant - g.now) / (count - 1)
+		args = []any{count, largest + g.rng.Int64N(2), raw(`["frob"]`)}
 	default:
 		args[2] = pick(g, badTemplates)
 	}

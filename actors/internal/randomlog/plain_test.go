@@ -28,9 +28,11 @@ func TestLogIsDeterministic(t *testing.T) {
 
 func TestLogSizes(t *testing.T) {
 	t.Parallel()
-	short, long := 0, 0
+	short := 0
+	long := 0
 	for seed := range uint64(20) {
-		switch n := len(randomlog.Log(seed, randomlog.Profiles[0])); {
+		n := len(randomlog.Log(seed, randomlog.Profiles[0]))
+		switch {
 		case n < 5 || n > 200:
 			t.Errorf("seed %d: got %d operations, want 5 to 200", seed, n)
 		case n <= 40:

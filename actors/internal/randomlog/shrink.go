@@ -29,9 +29,11 @@ func Shrink[T any](log []T, fails func(log []T) bool) []T {
 // reports whether it removed any.
 func withoutRuns[T any](log []T, size int, fails func([]T) bool) (rest []T, smaller bool) {
 	for from := 0; from < len(log); {
-		rest := slices.Concat(log[:from], log[min(from+size, len(log)):])
+		to := min(from+size, len(log))
+		rest := slices.Concat(log[:from], log[to:])
 		if fails(rest) {
-			log, smaller = rest, true
+			log = rest
+			smaller = true
 		} else {
 			from += size
 		}

@@ -17,7 +17,7 @@ func TestShrink(t *testing.T) {
 	}{
 		"one":          {func(s string) bool { return strings.Contains(s, "q") }, "q"},
 		"two apart":    {func(s string) bool { return strings.Contains(s, "a") && strings.Contains(s, "z") }, "az"},
-		"three":        {func(s string) bool { return strings.ContainsAny(s, "b") && strings.Contains(s, "mn") }, "bmn"},
+		"three":        {func(s string) bool { return strings.Contains(s, "b") && strings.Contains(s, "mn") }, "bmn"},
 		"always fails": {func(s string) bool { return true }, ""},
 		"pairs":        {func(s string) bool { return len(s)%2 == 0 && strings.Contains(s, "xy") }, "xy"},
 		"half":         {func(s string) bool { return len(s) >= 13 }, all[13:]},
@@ -54,7 +54,8 @@ func TestShrinkFindsMinimalDeadlock(t *testing.T) {
 		small := randomlog.Shrink(log, deadlocks)
 		// A deadlock takes four acquires. Making the requester its victim may take a few more.
 		if !deadlocks(small) || len(small) < 4 || len(small) > 8 {
-			t.Errorf("seed %d: got %d operations, want a deadlock in 4 to 8\n%s", seed, len(small), randomlog.Text(small))
+			t.Errorf("seed %d: got %d operations, want a deadlock in 4 to 8\n%s",
+				seed, len(small), randomlog.Text(small))
 		}
 		for i := range small {
 			if deadlocks(slices.Concat(small[:i], small[i+1:])) {

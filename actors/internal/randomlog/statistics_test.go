@@ -68,7 +68,7 @@ func checkMinimums(t *testing.T, counts tally, p randomlog.Profile) {
 	}
 	for label, minimum := range want {
 		if counts[label] < minimum {
-			t.Errorf("%s: got %d, want at want %d", label, counts[label], minimum)
+			t.Errorf("%s: got %d, want at least %d", label, counts[label], minimum)
 		}
 	}
 }
@@ -76,7 +76,8 @@ func checkMinimums(t *testing.T, counts tally, p randomlog.Profile) {
 // count runs a log on the model and tallies its features.
 func count(counts tally, log [][]byte) {
 	service := reference.New()
-	lastTime, lastToken := 0.0, map[string]float64{}
+	lastTime := 0.0
+	lastToken := map[string]float64{}
 	for i, text := range log {
 		result := service.Do(text)
 		counts["operations"]++
@@ -135,11 +136,16 @@ func textLabels(op []byte) (found []string) {
 // countChain counts an inspect that shows a chain of grants: the lock's token has grown by three or
 // more since the previous inspect.
 func countChain(counts tally, lastToken map[string]float64, op []any, result string) {
-	var view struct{ Holders [][]any }
-	if op[0] != "inspect" || json.Unmarshal([]byte(result), &view) != nil || len(view.Holders) == 0 {
+	if op[0] != "inspect" {
 		return
 	}
-	lock, token := op[2].(string), view.Holders[0][2].(float64)
+	var view struct{ Holders [][]any }
+	err := json.Unmarshal([]byte(result), &view)
+	if err != nil || len(view.Holders) == 0 {
+		return
+	}
+	lock := op[2].(string)
+	token := view.Holders[0][2].(float64)
 	if token >= lastToken[lock]+3 {
 		counts["three grants between inspects"]++
 	}
@@ -156,8 +162,8 @@ func resultLabels(result string) []string {
 	case nil:
 		return []string{"null"}
 	case string:
-		switch {
-		case strings.HasPrefix(value, "error: "), value == "released", value == "withdrawn", value == "ok":
+		isKeyword := value == "released" || value == "withdrawn" || value == "ok"
+		if isKeyword || strings.HasPrefix(value, "error: ") {
 			return []string{value}
 		}
 		return []string{"value read"}

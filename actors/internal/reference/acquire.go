@@ -10,20 +10,21 @@ func (s *Service) acquire(args []json.RawMessage) string {
 	if len(args) != 3 && len(args) != 4 {
 		return invalidArguments // O5
 	}
-	client, ok1 := name(args[0])
-	lock, ok2 := name(args[1])
-	ttl, ok3 := integer(args[2])
-	mode, ok4 := "exclusive", true // L1
+	client, clientOK := name(args[0])
+	lock, lockOK := name(args[1])
+	ttl, ttlOK := integer(args[2])
+	mode := "exclusive" // L1
 	if len(args) == 4 {
 		mode, _ = text(args[3])
-		ok4 = mode == "shared" || mode == "exclusive"
 	}
-	if !ok1 || !ok2 || !ok3 || !ok4 {
+	modeOK := mode == "shared" || mode == "exclusive"
+	if !clientOK || !lockOK || !ttlOK || !modeOK {
 		return invalidArguments // O6
 	}
 	if !isTTL(ttl) {
 		return invalidTTL // O7
 	}
+
 	req := request{lock: lock, client: client, mode: mode, ttl: ttl.Int64()}
 	if s.lease(client, lock) >= 0 || s.request(client) >= 0 {
 		return clientBusy // C1
@@ -37,7 +38,8 @@ func (s *Service) acquire(args []json.RawMessage) string {
 		return s.acquireResult(client, lock, nil)
 	}
 	s.queue = append(s.queue, req)
-	return s.acquireResult(client, lock, s.resolve(client)) // D2
+	victims := s.resolve(client) // D2
+	return s.acquireResult(client, lock, victims)
 }
 
 // acquireResult formats the state of a request after all aborts (D7).
@@ -53,6 +55,7 @@ func (s *Service) acquireResult(client, lock string, victims []string) string {
 	if i := s.lease(client, lock); i >= 0 {
 		return fmt.Sprintf(`["granted",%d,%d%s]`, s.leases[i].token, s.leases[i].expiresAt, extra)
 	}
+
 	position := 0
 	for _, r := range s.queue {
 		if r.lock == lock {

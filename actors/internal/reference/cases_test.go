@@ -69,7 +69,9 @@ func TestRulesDocument(t *testing.T) {
 		t.Fatal(err)
 	}
 	for r := range strings.FieldsSeq(otherRules + " " + strings.ToUpper(rulesWithCases)) {
-		if !strings.Contains(string(text), "**"+r+"**") && !strings.Contains(string(text), "\n## "+r+". ") {
+		inBold := strings.Contains(string(text), "**"+r+"**")
+		inHeading := strings.Contains(string(text), "\n## "+r+". ")
+		if !inBold && !inHeading {
 			t.Errorf("rule %s is missing", r)
 		}
 	}

@@ -9,7 +9,8 @@ import (
 // first (T1, T3).
 func (s *Service) advance(ts int64) {
 	if !s.started || ts > s.now {
-		s.now, s.started = ts, true
+		s.now = ts
+		s.started = true
 	}
 	for len(s.leases) > 0 {
 		first := slices.MinFunc(s.leases, func(a, b lease) int { return cmp.Compare(a.expiresAt, b.expiresAt) })

@@ -36,7 +36,8 @@ func (s *Service) youngestOnCycle(requester string) (youngest string, found bool
 		}
 		// Ages differ, so map order does not matter.
 		if !found || s.ages[client] > s.ages[youngest] {
-			youngest, found = client, true
+			youngest = client
+			found = true
 		}
 	}
 	return youngest, found

@@ -10,10 +10,10 @@ func (s *Service) renew(args []json.RawMessage) string {
 	if len(args) != 3 {
 		return invalidArguments // O5
 	}
-	client, ok1 := name(args[0])
-	lock, ok2 := name(args[1])
-	ttl, ok3 := integer(args[2])
-	if !ok1 || !ok2 || !ok3 {
+	client, clientOK := name(args[0])
+	lock, lockOK := name(args[1])
+	ttl, ttlOK := integer(args[2])
+	if !clientOK || !lockOK || !ttlOK {
 		return invalidArguments // O6
 	}
 	if !isTTL(ttl) {
@@ -32,9 +32,9 @@ func (s *Service) release(args []json.RawMessage) string {
 	if len(args) != 2 {
 		return invalidArguments // O5
 	}
-	client, ok1 := name(args[0])
-	lock, ok2 := name(args[1])
-	if !ok1 || !ok2 {
+	client, clientOK := name(args[0])
+	lock, lockOK := name(args[1])
+	if !clientOK || !lockOK {
 		return invalidArguments // O6
 	}
 	if i := s.lease(client, lock); i >= 0 {

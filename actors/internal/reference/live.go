@@ -35,18 +35,21 @@ type Live struct {
 }
 
 type session struct {
-	info          *pb.SessionInfo
-	ttl, deadline time.Duration
-	last          *claim // the last acquire; its seq is 0 if there was none
+	info     *pb.SessionInfo
+	ttl      time.Duration
+	deadline time.Duration
+	last     *claim // the last acquire; its seq is 0 if there was none
 }
 
 // arguments are the normalized arguments of an acquire (N5).
 type arguments struct {
-	lock            string
-	mode            pb.Mode
-	ttl, minHold    time.Duration
-	noWait          bool
-	maxQueue, limit uint32
+	lock     string
+	mode     pb.Mode
+	ttl      time.Duration
+	minHold  time.Duration
+	noWait   bool
+	maxQueue uint32
+	limit    uint32
 }
 
 // A claim is one acquire in any stage: a queued request, a lease or a minimum hold.
@@ -68,7 +71,12 @@ func (c *claim) minHoldEnd() time.Duration { return c.since + c.minHold }
 
 // NewLive returns an empty Live at time 0.
 func NewLive() *Live {
-	return &Live{version: 1, Reached: map[string]int{}, records: map[string]record{}, values: map[lockKey]string{}}
+	return &Live{
+		version: 1,
+		Reached: map[string]int{},
+		records: map[string]record{},
+		values:  map[lockKey]string{},
+	}
 }
 
 // Apply advances the clock and runs cmd. It returns nil if cmd is not a request, and panics for
@@ -136,12 +144,13 @@ func (m *Live) advance(to time.Duration) {
 // expire ends everything that is due now, in the order of N3.
 func (m *Live) expire() {
 	ending := func(s *session) bool { return s.deadline == m.now }
+	expiring := func(c *claim) bool { return c.expiry() == m.now }
 	for _, c := range filter(m.queue, func(c *claim) bool { return ending(c.session) }) {
-		m.note("N3 waiter and holder expire together",
-			slices.ContainsFunc(onLock(m.leases, c.lock), func(h *claim) bool { return h.expiry() == m.now }))
+		holders := onLock(m.leases, c.lock)
+		m.note("N3 waiter and holder expire together", slices.ContainsFunc(holders, expiring))
 		m.queue = without(m.queue, c)
 	}
-	for _, c := range filter(m.leases, func(c *claim) bool { return c.expiry() == m.now }) {
+	for _, c := range filter(m.leases, expiring) {
 		m.note("N4 lease expires before its session", !ending(c.session))
 		m.note("N9 revoked lease expires before its session", c.revoked && !ending(c.session))
 		m.endLease(c)

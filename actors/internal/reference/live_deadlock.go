@@ -29,7 +29,8 @@ type edge struct {
 // waitFor returns every edge of the wait-for graph (D1).
 func (m *Live) waitFor() (edges []edge) {
 	for i, waiter := range m.queue {
-		for _, blocker := range append(onLock(m.leases, waiter.lock), onLock(m.queue[:i], waiter.lock)...) {
+		blockers := append(onLock(m.leases, waiter.lock), onLock(m.queue[:i], waiter.lock)...)
+		for _, blocker := range blockers {
 			edges = append(edges, edge{waiter, blocker, blocker.token})
 		}
 	}
@@ -38,13 +39,16 @@ func (m *Live) waitFor() (edges []edge) {
 
 // onCycle returns the IDs of the sessions that are reachable from id and can also reach it (D3).
 func onCycle(edges []edge, id string) map[string]bool {
-	forward, backward := map[string][]string{}, map[string][]string{}
+	forward := map[string][]string{}
+	backward := map[string][]string{}
 	for _, e := range edges {
-		from, to := e.waiter.session.info.Id, e.blocker.session.info.Id
+		from := e.waiter.session.info.Id
+		to := e.blocker.session.info.Id
 		forward[from] = append(forward[from], to)
 		backward[to] = append(backward[to], from)
 	}
-	members, ancestors := map[string]bool{}, reachable(backward, id)
+	members := map[string]bool{}
+	ancestors := reachable(backward, id)
 	for descendant := range reachable(forward, id) {
 		if ancestors[descendant] {
 			members[descendant] = true
@@ -62,6 +66,7 @@ func (m *Live) resolveDeadlocks(requester *session) {
 			m.note("N8 abort grants the requester", requester.last.token != 0)
 			return
 		}
+
 		candidates := filter(m.sessions, func(s *session) bool { return members[s.info.Id] })
 		victim := candidates[len(candidates)-1] // the youngest
 		m.note("N8 victim is the requester", victim == requester)
@@ -69,6 +74,7 @@ func (m *Live) resolveDeadlocks(requester *session) {
 		m.note("N8 victim waits for a semaphore", victim.last.limit > 0)
 		m.note("N8 several victims", n == 2)
 		m.note("N8 more than 4 victims", n > maxCycles)
+
 		victim.last.deadlock = &deadlock{victim: victim.info.Id, edges: edges, hasCycle: n <= maxCycles}
 		m.abort(victim, pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK)
 	}
@@ -90,8 +96,10 @@ func (m *Live) CheckCycle(sessionID string, cycle []*pb.WaitEdge) error {
 	if len(cycle) == 0 || len(cycle) > maxCycleEdges {
 		return fmt.Errorf("cycle has %d edges, want 1 to %d", len(cycle), maxCycleEdges)
 	}
+
 	d := s.last.deadlock
-	at, visited := d.victim, map[string]bool{}
+	at := d.victim
+	visited := map[string]bool{}
 	for i, e := range cycle {
 		if e.Waiter.GetId() != at || visited[at] || !d.contains(e) {
 			return fmt.Errorf("edge %d does not continue a simple path from %s: %v", i, d.victim, cycle)
@@ -99,6 +107,7 @@ func (m *Live) CheckCycle(sessionID string, cycle []*pb.WaitEdge) error {
 		visited[at] = true
 		at = e.Blocker.Id
 	}
+
 	truncated := len(cycle) == maxCycleEdges && !visited[at] && onCycle(d.edges, d.victim)[at]
 	m.note("N8 cycle is truncated", truncated)
 	if at != d.victim && !truncated {
@@ -109,9 +118,15 @@ func (m *Live) CheckCycle(sessionID string, cycle []*pb.WaitEdge) error {
 
 func (d *deadlock) contains(want *pb.WaitEdge) bool {
 	for _, e := range d.edges {
-		waiter, blocker := e.waiter.session.info, e.blocker.session.info
+		waiter := e.waiter.session.info
+		blocker := e.blocker.session.info
 		if waiter.Id == want.Waiter.GetId() && blocker.Id == want.Blocker.GetId() {
-			return proto.Equal(want, &pb.WaitEdge{Waiter: waiter, Lock: e.waiter.lock, Blocker: blocker, Token: e.token})
+			return proto.Equal(want, &pb.WaitEdge{
+				Waiter:  waiter,
+				Lock:    e.waiter.lock,
+				Blocker: blocker,
+				Token:   e.token,
+			})
 		}
 	}
 	return false

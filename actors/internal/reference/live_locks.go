@@ -39,7 +39,8 @@ func (m *Live) compatible(c *claim) bool {
 func (m *Live) advanceQueues() {
 	blocked := map[string]bool{}
 	byLock := func(a, b *claim) int { return strings.Compare(a.lock, b.lock) }
-	for _, c := range slices.SortedStableFunc(slices.Values(m.queue), byLock) {
+	byName := slices.SortedStableFunc(slices.Values(m.queue), byLock)
+	for _, c := range byName {
 		if blocked[c.lock] || !m.compatible(c) {
 			blocked[c.lock] = true
 			continue
@@ -54,10 +55,14 @@ func (m *Live) grant(c *claim) {
 	r := m.record(c.lock)
 	r.counter++
 	m.records[c.lock] = r
-	c.status, c.token, c.since, c.deadline = pb.AcquireStatus_ACQUIRE_STATUS_GRANTED, r.counter, m.now, never
+	c.status = pb.AcquireStatus_ACQUIRE_STATUS_GRANTED
+	c.token = r.counter
+	c.since = m.now
+	c.deadline = never
 	if c.ttl > 0 {
 		c.deadline = m.now + c.ttl
 	}
+
 	holders := onLock(m.leases, c.lock)
 	m.note("L1 more than 20 holders", len(holders) > 20)
 	if c.limit > 0 {
@@ -127,7 +132,7 @@ func (m *Live) read(req *pb.ReadRequest) *pb.Response {
 
 // inUse reports whether lock has a holder, waiter or minimum hold.
 func (m *Live) inUse(lock string) bool {
-	return len(onLock(m.leases, lock))+len(onLock(m.queue, lock))+len(onLock(m.minHolds, lock)) > 0
+	return len(onLock(m.leases, lock)) > 0 || len(onLock(m.queue, lock)) > 0 || len(onLock(m.minHolds, lock)) > 0
 }
 
 // dropLocks deletes the record of each listed lock that is idle (E4).

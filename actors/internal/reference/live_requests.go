@@ -63,7 +63,9 @@ func invalidField(req *pb.Request) string {
 	switch op := req.Op.(type) {
 	case *pb.Request_OpenSession:
 		r := op.OpenSession
-		return cmp.Or(checkName("name", r.Name), checkDuration("ttl", r.Ttl, 100*time.Millisecond, day),
+		return cmp.Or(
+			checkName("name", r.Name),
+			checkDuration("ttl", r.Ttl, 100*time.Millisecond, day),
 			checkMetadata(r.Metadata))
 	case *pb.Request_KeepAlive:
 		return checkSession(op.KeepAlive)
@@ -72,7 +74,10 @@ func invalidField(req *pb.Request) string {
 	case *pb.Request_Acquire:
 		r := op.Acquire
 		shared := r.Mode == pb.Mode_MODE_SHARED
-		return cmp.Or(checkSession(r), check("seq", r.Seq > 0), checkName("lock", r.Lock),
+		return cmp.Or(
+			checkSession(r),
+			check("seq", r.Seq > 0),
+			checkName("lock", r.Lock),
 			check("mode", pb.Mode_name[int32(r.Mode)] != ""),
 			checkDuration("ttl", r.Ttl, time.Millisecond, day),
 			checkDuration("min_hold", r.MinHold, 0, day),
@@ -83,8 +88,11 @@ func invalidField(req *pb.Request) string {
 		return cmp.Or(checkSession(op.CancelAcquire), check("seq", op.CancelAcquire.Seq > 0))
 	case *pb.Request_Renew:
 		r := op.Renew
-		return cmp.Or(checkSession(r), checkLease(r.Lock, r.Token),
-			check("ttl", r.Ttl.AsDuration() != 0), checkDuration("ttl", r.Ttl, time.Millisecond, day))
+		return cmp.Or(
+			checkSession(r),
+			checkLease(r.Lock, r.Token),
+			check("ttl", r.Ttl.AsDuration() != 0),
+			checkDuration("ttl", r.Ttl, time.Millisecond, day))
 	case *pb.Request_Release:
 		return cmp.Or(checkSession(op.Release), checkLease(op.Release.Lock, op.Release.Token))
 	case *pb.Request_Revoke:
@@ -129,8 +137,15 @@ func checkLease(lock string, token int64) string {
 
 // checkDuration accepts a duration that is unset, zero or in the range [lo, hi].
 func checkDuration(field string, d *durationpb.Duration, lo, hi time.Duration) string {
+	if d == nil {
+		return ""
+	}
+	if !d.IsValid() {
+		return field
+	}
 	v := d.AsDuration()
-	return check(field, d == nil || d.IsValid() && (v == 0 || lo <= v && v <= hi))
+	inRange := lo <= v && v <= hi
+	return check(field, v == 0 || inRange)
 }
 
 func checkMetadata(metadata map[string]string) string {

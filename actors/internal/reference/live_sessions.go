@@ -13,7 +13,12 @@ func (m *Live) openSession(id, user string, req *pb.OpenSessionRequest) *pb.Resp
 	m.lastAge++
 	ttl := cmp.Or(req.Ttl.AsDuration(), 15*time.Second)
 	info := &pb.SessionInfo{Id: id, Name: req.Name, User: user, Metadata: req.Metadata, Age: m.lastAge}
-	m.sessions = append(m.sessions, &session{info: info, ttl: ttl, deadline: m.now + ttl, last: &claim{}})
+	m.sessions = append(m.sessions, &session{
+		info:     info,
+		ttl:      ttl,
+		deadline: m.now + ttl,
+		last:     &claim{},
+	})
 	return &pb.Response{Result: &pb.Response_OpenSession{OpenSession: &pb.OpenSessionResponse{SessionId: id}}}
 }
 
@@ -47,18 +52,25 @@ func (m *Live) endSession(s *session) {
 // acquire implements N5.
 func (m *Live) acquire(s *session, req *pb.AcquireRequest) *pb.Response {
 	args := arguments{
-		lock: req.Lock, mode: cmp.Or(req.Mode, pb.Mode_MODE_EXCLUSIVE),
-		ttl: req.Ttl.AsDuration(), minHold: req.MinHold.AsDuration(),
-		noWait: req.NoWait, maxQueue: req.MaxQueue, limit: req.Limit,
+		lock:     req.Lock,
+		mode:     cmp.Or(req.Mode, pb.Mode_MODE_EXCLUSIVE),
+		ttl:      req.Ttl.AsDuration(),
+		minHold:  req.MinHold.AsDuration(),
+		noWait:   req.NoWait,
+		maxQueue: req.MaxQueue,
+		limit:    req.Limit,
 	}
+
 	if req.Seq < s.last.seq {
 		return reject(pb.Reason_REASON_STALE_REQUEST)
 	}
 	retry := req.Seq == s.last.seq
-	if retry && args != s.last.arguments && s.last.status != pb.AcquireStatus_ACQUIRE_STATUS_CANCELED {
+	canceled := s.last.status == pb.AcquireStatus_ACQUIRE_STATUS_CANCELED
+	if retry && args != s.last.arguments && !canceled {
 		m.note("N5 retry with different arguments", true)
 		return invalid("seq")
 	}
+
 	m.note("N5 retry in "+s.last.status.String(), retry)
 	s.deadline = m.now + s.ttl
 	if !retry {
@@ -73,12 +85,14 @@ func (m *Live) acquire(s *session, req *pb.AcquireRequest) *pb.Response {
 // decide sets the status of a new request, checking in the order of N5.
 func (m *Live) decide(c *claim) {
 	position := uint32(len(onLock(m.queue, c.lock))) + 1
+	ownLeases := ownedBy(m.leases, c.session)
+	queueFull := c.maxQueue > 0 && position > c.maxQueue
 	switch {
-	case len(onLock(ownedBy(m.leases, c.session), c.lock)) > 0:
+	case len(onLock(ownLeases, c.lock)) > 0:
 		c.status = pb.AcquireStatus_ACQUIRE_STATUS_ALREADY_HELD
 	case position == 1 && m.compatible(c):
 		m.grant(c)
-	case c.noWait || c.maxQueue > 0 && position > c.maxQueue:
+	case c.noWait || queueFull:
 		m.note("N5 max_queue exceeded", !c.noWait)
 		c.status = pb.AcquireStatus_ACQUIRE_STATUS_LOCKED
 	default:
@@ -118,7 +132,8 @@ func (m *Live) release(s *session, req *pb.ReleaseRequest) *pb.Response {
 	if c != nil {
 		m.endLease(c)
 	}
-	if hold := withToken(ownedBy(m.minHolds, s), req.Lock, req.Token); hold != nil && req.SkipMinHold {
+	hold := withToken(ownedBy(m.minHolds, s), req.Lock, req.Token)
+	if hold != nil && req.SkipMinHold {
 		m.note("N10 skip_min_hold", c != nil)
 		m.note("N10 late skip_min_hold", c == nil)
 		m.minHolds = without(m.minHolds, hold)
@@ -198,4 +213,7 @@ func (m *Live) withdraw(s *session, status pb.AcquireStatus) {
 
 func (s *session) waiting() bool { return s.last.status == pb.AcquireStatus_ACQUIRE_STATUS_QUEUED }
 
-func (c *claim) revoke() { c.deadline, c.revoked = c.expiry(), true }
+func (c *claim) revoke() {
+	c.deadline = c.expiry()
+	c.revoked = true
+}

@@ -34,7 +34,8 @@ func (m *Live) getSession(req *pb.GetSessionRequest) *pb.Response {
 		}
 	}
 	slices.SortStableFunc(resp.Contended, func(a, b *pb.Lock) int { return int(b.WaiterCount) - int(a.WaiterCount) })
-	resp.Contended, resp.ContendedCount = first(resp.Contended, maxSummary), uint32(len(resp.Contended))
+	resp.ContendedCount = uint32(len(resp.Contended))
+	resp.Contended = first(resp.Contended, maxSummary)
 	return &pb.Response{Result: &pb.Response_GetSession{GetSession: resp}}
 }
 
@@ -42,7 +43,8 @@ func (m *Live) listLocks(req *pb.ListLocksRequest) *pb.Response {
 	resp := &pb.ListLocksResponse{}
 	for _, name := range slices.Sorted(maps.Keys(m.records)) {
 		contended := len(onLock(m.queue, name)) > 0
-		if m.inUse(name) && strings.HasPrefix(name, req.Prefix) && (contended || !req.Contended) {
+		matches := strings.HasPrefix(name, req.Prefix) && (contended || !req.Contended)
+		if matches && m.inUse(name) {
 			resp.Locks = append(resp.Locks, m.describeLock(name, maxSummary))
 		}
 	}
@@ -66,6 +68,7 @@ func (m *Live) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
 	if s == nil {
 		return reject(pb.Reason_REASON_SESSION_NOT_FOUND)
 	}
+
 	chain := ownedBy(m.queue, s)
 	for i := 0; i < min(len(chain), maxLinks); i++ {
 		for _, h := range first(onLock(m.leases, chain[i].lock), maxSummary) {
@@ -74,12 +77,15 @@ func (m *Live) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
 			}
 		}
 	}
+
 	m.note("A1 wait chain with several links", len(chain) > 1)
 	resp := &pb.GetWaitChainResponse{Truncated: len(chain) > maxLinks}
 	for _, c := range first(chain, maxLinks) {
 		lock := m.describeLock(c.lock, maxSummary)
 		resp.Links = append(resp.Links, &pb.GetWaitChainResponse_Link{Waiter: m.describeWaiter(c), Lock: lock})
-		resp.Truncated = resp.Truncated || lock.HolderCount > maxSummary
+		if lock.HolderCount > maxSummary {
+			resp.Truncated = true
+		}
 	}
 	for _, c := range chain[len(resp.Links):] {
 		resp.ContinuesAt = append(resp.ContinuesAt, c.session.info.Id)
@@ -95,24 +101,33 @@ func (m *Live) describeAcquire(c *claim) *pb.AcquireResponse {
 	case pb.AcquireStatus_ACQUIRE_STATUS_QUEUED, pb.AcquireStatus_ACQUIRE_STATUS_LOCKED:
 		lock := m.describeLock(c.lock, maxSummary)
 		resp.Position = m.position(c)
-		resp.Holders, resp.HolderCount = lock.Holders, lock.HolderCount
-		resp.WaiterCount, resp.MinHold = lock.WaiterCount, lock.MinHold
+		resp.Holders = lock.Holders
+		resp.HolderCount = lock.HolderCount
+		resp.WaiterCount = lock.WaiterCount
+		resp.MinHold = lock.MinHold
 	}
 	return resp
 }
 
 // describeLock lists at most limit holders and limit waiters.
 func (m *Live) describeLock(name string, limit int) *pb.Lock {
-	holders, waiters := onLock(m.leases, name), onLock(m.queue, name)
+	holders := onLock(m.leases, name)
+	waiters := onLock(m.queue, name)
 	lock := &pb.Lock{
-		Name: name, LastToken: m.record(name).counter,
-		HolderCount: uint32(len(holders)), WaiterCount: uint32(len(waiters)),
+		Name:        name,
+		LastToken:   m.record(name).counter,
+		HolderCount: uint32(len(holders)),
+		WaiterCount: uint32(len(waiters)),
 	}
 	if len(holders) > 0 {
 		lock.Limit = holders[0].limit
 	}
 	for _, c := range first(holders, limit) {
-		holder := &pb.Holder{Session: c.session.info, Lease: m.describeLease(c), HeldFor: durationpb.New(m.now - c.since)}
+		holder := &pb.Holder{
+			Session: c.session.info,
+			Lease:   m.describeLease(c),
+			HeldFor: durationpb.New(m.now - c.since),
+		}
 		lock.Holders = append(lock.Holders, holder)
 	}
 	for _, c := range first(waiters, limit) {
@@ -128,8 +143,11 @@ func (m *Live) describeLock(name string, limit int) *pb.Lock {
 func (m *Live) describeSession(s *session) *pb.Session {
 	leases := m.describeLeases(s)
 	view := &pb.Session{
-		Info: s.info, Ttl: durationpb.New(s.ttl), Remaining: durationpb.New(s.deadline - m.now),
-		Leases: leases, LeaseCount: uint32(len(leases)),
+		Info:       s.info,
+		Ttl:        durationpb.New(s.ttl),
+		Remaining:  durationpb.New(s.deadline - m.now),
+		Leases:     leases,
+		LeaseCount: uint32(len(leases)),
 	}
 	if s.waiting() {
 		view.WaitingFor = s.last.lock
@@ -148,19 +166,29 @@ func (m *Live) describeLeases(s *session) (leases []*pb.Lease) {
 
 func (m *Live) describeLease(c *claim) *pb.Lease {
 	return &pb.Lease{
-		Lock: c.lock, Token: c.token, Mode: c.mode, Slot: c.slot,
-		Remaining: durationpb.New(c.expiry() - m.now), Revoked: c.revoked,
+		Lock:      c.lock,
+		Token:     c.token,
+		Mode:      c.mode,
+		Slot:      c.slot,
+		Remaining: durationpb.New(c.expiry() - m.now),
+		Revoked:   c.revoked,
 	}
 }
 
 func (m *Live) describeWaiter(c *claim) *pb.Waiter {
 	return &pb.Waiter{
-		Session: c.session.info, Mode: c.mode, Limit: c.limit,
-		Position: m.position(c), WaitedFor: durationpb.New(m.now - c.since),
+		Session:   c.session.info,
+		Mode:      c.mode,
+		Limit:     c.limit,
+		Position:  m.position(c),
+		WaitedFor: durationpb.New(m.now - c.since),
 	}
 }
 
 // position returns c's position in its queue, starting at 1, or 0 if it is not queued.
-func (m *Live) position(c *claim) uint32 { return uint32(slices.Index(onLock(m.queue, c.lock), c) + 1) }
+func (m *Live) position(c *claim) uint32 {
+	index := slices.Index(onLock(m.queue, c.lock), c)
+	return uint32(index + 1)
+}
 
 func first[T any](list []T, n int) []T { return list[:min(n, len(list))] }

@@ -4,15 +4,19 @@ import "slices"
 
 // lease is a client's hold on a lock (L1).
 type lease struct {
-	lock, client, mode string
-	token              int64
-	expiresAt          int64
+	lock      string
+	client    string
+	mode      string
+	token     int64
+	expiresAt int64
 }
 
 // request is one queued acquire (Q1).
 type request struct {
-	lock, client, mode string
-	ttl                int64
+	lock   string
+	client string
+	mode   string
+	ttl    int64
 }
 
 // endLease removes the lease at index i and advances the queue (T3, L4).
@@ -46,8 +50,11 @@ func (s *Service) promote(lock string, at int64) {
 func (s *Service) grant(r request, at int64) {
 	s.counters[r.lock]++
 	s.leases = append(s.leases, lease{
-		lock: r.lock, client: r.client, mode: r.mode,
-		token: s.counters[r.lock], expiresAt: at + r.ttl,
+		lock:      r.lock,
+		client:    r.client,
+		mode:      r.mode,
+		token:     s.counters[r.lock],
+		expiresAt: at + r.ttl,
 	})
 }
 

@@ -24,21 +24,28 @@ func (s *Service) repeat(args []json.RawMessage) string {
 	if len(args) != 3 {
 		return invalidArguments
 	}
-	count, ok1 := limited(args[0])
-	step, ok2 := limited(args[1])
-	if !ok1 || !ok2 || count < 1 || count > maxRuns || step < 0 {
+	count, ok := limited(args[0])
+	if !ok || count < 1 || count > maxRuns {
+		return invalidArguments
+	}
+	step, ok := limited(args[1])
+	if !ok || step < 0 {
 		return invalidArguments
 	}
 	template, ok := elements(args[2])
 	if !ok || !validTemplate(template) {
 		return invalidArguments
 	}
+
 	start := s.now
 	last := new(big.Int).Mul(big.NewInt(count-1), big.NewInt(step))
-	if last.Add(last, big.NewInt(start)).Cmp(limit) > 0 {
+	last.Add(last, big.NewInt(start))
+	if last.Cmp(limit) > 0 {
 		return invalidArguments // R3: the last run would exceed the limit of O9
 	}
-	tally, aborted := map[string]int64{}, 0
+
+	tally := map[string]int64{}
+	aborted := 0
 	for i := range count {
 		op := []json.RawMessage{template[0], json.RawMessage(fmt.Sprint(start + i*step))}
 		for _, arg := range template[1:] {
@@ -62,7 +69,8 @@ func validTemplate(template []json.RawMessage) bool {
 	for _, arg := range template[1:] {
 		s, _ := text(arg) // empty unless arg is a string
 		for _, found := range placeholder.FindAllStringSubmatch(s, -1) {
-			add, mod := found[1], found[2]
+			add := found[1]
+			mod := found[2]
 			if len(add) > maxDigits || len(mod) > maxDigits {
 				return false
 			}

@@ -32,7 +32,8 @@ func TestO10_InvalidUTF8(t *testing.T) {
 		checkLast(t, invalid, `["write",0,"L","k","`+bad+`",1]`)
 		checkLast(t, `"error: unknown operation"`, `["`+bad+`",0]`)
 		checkLast(t, invalid, `["repeat",0,1,0,["`+bad+`"]]`)
-		checkLast(t, `{"ops":1,"results":{"error: invalid arguments":1}}`, `["repeat",0,1,0,["inspect","`+bad+`{i%0}"]]`)
+		checkLast(t, `{"ops":1,"results":{"error: invalid arguments":1}}`,
+			`["repeat",0,1,0,["inspect","`+bad+`{i%0}"]]`)
 		// The name must not have been registered with U+FFFD in place of the bad bytes.
 		checkLast(t, `{"age":null,"holds":[],"waiting":null}`,
 			`["acquire",0,"`+bad+`","L",5]`, `["status",0,"`+strings.ToValidUTF8(bad, "\ufffd")+`"]`)
@@ -57,11 +58,27 @@ func TestO10_UnusualValidStrings(t *testing.T) {
 }
 
 func TestO9_Integers(t *testing.T) {
-	const ok, bad = `{"holders":[],"queue":[]}`, invalid
+	const (
+		ok  = `{"holders":[],"queue":[]}`
+		bad = invalid
+	)
 	for ts, want := range map[string]string{
-		"0": ok, "-0": ok, "4611686018427387904": ok, "-4611686018427387904": ok,
-		"4611686018427387905": bad, "-4611686018427387905": bad, "1" + strings.Repeat("0", 400): bad,
-		"0.0": bad, "1e0": bad, "1E0": bad, "-0.0": bad, `"1"`: bad, "true": bad, "null": bad, "[1]": bad, "{}": bad,
+		"0":                            ok,
+		"-0":                           ok,
+		"4611686018427387904":          ok,
+		"-4611686018427387904":         ok,
+		"4611686018427387905":          bad,
+		"-4611686018427387905":         bad,
+		"1" + strings.Repeat("0", 400): bad,
+		"0.0":                          bad,
+		"1e0":                          bad,
+		"1E0":                          bad,
+		"-0.0":                         bad,
+		`"1"`:                          bad,
+		"true":                         bad,
+		"null":                         bad,
+		"[1]":                          bad,
+		"{}":                           bad,
 	} {
 		checkLast(t, want, `["inspect",`+ts+`,"L"]`)
 	}
@@ -72,7 +89,9 @@ func TestDoIgnoresWhiteSpace(t *testing.T) {
 }
 
 func TestDoRejectsMalformedJSON(t *testing.T) {
-	for _, op := range []string{``, ` `, `[`, `["inspect",0,"L"`, `["inspect",0,"L"]]`, `["inspect",00,"L"]`, `nothing`} {
+	for _, op := range []string{
+		``, ` `, `[`, `["inspect",0,"L"`, `["inspect",0,"L"]]`, `["inspect",00,"L"]`, `nothing`,
+	} {
 		checkLast(t, invalid, op)
 	}
 }
@@ -86,7 +105,8 @@ func TestReplayRequiresArray(t *testing.T) {
 }
 
 func TestReplayMatchesDo(t *testing.T) {
-	log := `[["acquire",0,"a","L",5],["acquire",1,"b","L",5],{"lkactor":1},["repeat",2,3,2,["renew","b","L",9]],["inspect",2,"L"]]`
+	log := `[["acquire",0,"a","L",5],["acquire",1,"b","L",5],{"lkactor":1},` +
+		`["repeat",2,3,2,["renew","b","L",9]],["inspect",2,"L"]]`
 	var ops []json.RawMessage
 	if err := json.Unmarshal([]byte(log), &ops); err != nil {
 		t.Fatal(err)

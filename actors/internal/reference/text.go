@@ -28,7 +28,8 @@ func elements(raw []byte) (list []json.RawMessage, ok bool) {
 // text decodes a JSON string. It rejects invalid Unicode (O10), which encoding/json would silently
 // replace with U+FFFD.
 func text(raw json.RawMessage) (s string, ok bool) {
-	if len(raw) < 2 || raw[0] != '"' || !utf8.Valid(raw) || hasLoneSurrogate(string(raw)) {
+	isString := len(raw) >= 2 && raw[0] == '"'
+	if !isString || !utf8.Valid(raw) || hasLoneSurrogate(string(raw)) {
 		return "", false
 	}
 	err := json.Unmarshal(raw, &s)
@@ -78,7 +79,8 @@ func name(raw json.RawMessage) (s string, ok bool) {
 
 // integer decodes an integer of any size, written without a fraction or exponent (O9).
 func integer(raw json.RawMessage) (n *big.Int, ok bool) {
-	if len(raw) == 0 || !strings.Contains("-0123456789", string(raw[:1])) || bytes.ContainsAny(raw, ".eE") {
+	isNumber := len(raw) > 0 && strings.Contains("-0123456789", string(raw[:1]))
+	if !isNumber || bytes.ContainsAny(raw, ".eE") {
 		return nil, false
 	}
 	return new(big.Int).SetString(string(raw), 10)

@@ -44,13 +44,16 @@ func (s *Service) status(args []json.RawMessage) string {
 	if !ok {
 		return invalidArguments
 	}
-	age, waiting := "null", "null"
+
+	age := "null"
+	waiting := "null"
 	if s.ages[client] != 0 {
 		age = fmt.Sprint(s.ages[client])
 	}
 	if i := s.request(client); i >= 0 {
 		waiting = quote(s.queue[i].lock)
 	}
+
 	var holds []string
 	for _, lock := range s.locksOf(client) {
 		l := s.leases[s.lease(client, lock)]
@@ -79,11 +82,14 @@ func (s *Service) write(args []json.RawMessage) string {
 	if len(args) != 4 {
 		return invalidArguments
 	}
-	lock, ok1 := name(args[0])
-	key, ok2 := name(args[1])
-	value, ok3 := name(args[2])
-	token, ok4 := limited(args[3])
-	if !ok1 || !ok2 || !ok3 || !ok4 || token < 1 {
+	lock, lockOK := name(args[0])
+	key, keyOK := name(args[1])
+	value, valueOK := name(args[2])
+	if !lockOK || !keyOK || !valueOK {
+		return invalidArguments
+	}
+	token, ok := limited(args[3])
+	if !ok || token < 1 {
 		return invalidArguments
 	}
 	if token < s.accepted[lock] {
@@ -99,9 +105,9 @@ func (s *Service) read(args []json.RawMessage) string {
 	if len(args) != 2 {
 		return invalidArguments
 	}
-	lock, ok1 := name(args[0])
-	key, ok2 := name(args[1])
-	if !ok1 || !ok2 {
+	lock, lockOK := name(args[0])
+	key, keyOK := name(args[1])
+	if !lockOK || !keyOK {
 		return invalidArguments
 	}
 	value, found := s.stored[lockKey{lock, key}]
