@@ -33,7 +33,8 @@ func main() {
 	members := map[string]string{"a": "127.0.0.1:7421", "b": "127.0.0.1:7422", "c": "127.0.0.1:7423"}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	if err := run(ctx, os.Args[1], filepath.Join(os.TempDir(), "lkactor-cluster"), members, os.Stdout); err != nil {
+	dir := filepath.Join(os.TempDir(), "lkactor-cluster")
+	if err := run(ctx, os.Args[1], dir, members, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
@@ -42,12 +43,14 @@ func main() {
 // run runs one member until ctx ends.
 func run(ctx context.Context, name, dir string, members map[string]string, out io.Writer) error {
 	journal, err := durable.Open(filepath.Join(dir, name), durable.Options{
-		Member: name, Cluster: &durable.Cluster{Members: members},
+		Member:  name,
+		Cluster: &durable.Cluster{Members: members},
 	})
 	if err != nil {
 		return err
 	}
 	defer journal.Close()
+
 	quiet := slog.New(slog.DiscardHandler)
 	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return quiet }))
 	defer system.Shutdown()
@@ -55,6 +58,7 @@ func run(ctx context.Context, name, dir string, members map[string]string, out i
 	if err != nil {
 		return err
 	}
+
 	locks := engine.Client()
 	for ctx.Err() == nil && engine.Err() == nil {
 		err := locks.WithLock(ctx, "exports/daily", func(ctx context.Context, l *client.Lease) error {

@@ -56,11 +56,14 @@ func freeAddress(t *testing.T) string {
 
 // When the leader stops, the job continues on another member.
 func TestThreeMembers(t *testing.T) {
-	members, out, dir := map[string]string{}, new(output), t.TempDir()
+	members := map[string]string{}
+	out := new(output)
+	dir := t.TempDir()
 	for _, name := range []string{"a", "b", "c"} {
 		members[name] = freeAddress(t)
 	}
-	stops, running := map[string]func(){}, sync.WaitGroup{}
+	stops := map[string]func(){}
+	var running sync.WaitGroup
 	defer running.Wait()
 	for name, address := range members {
 		ctx, stop := context.WithCancel(t.Context())

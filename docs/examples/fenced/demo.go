@@ -33,6 +33,7 @@ func demo(ctx context.Context, s settings) (err error) {
 	if err := prepare(ctx, db); err != nil {
 		return err
 	}
+
 	address, stopLocks, err := startLocks(ctx)
 	if err != nil {
 		return err
@@ -63,7 +64,7 @@ func demo(ctx context.Context, s settings) (err error) {
 		return err
 	}
 	b.startWrite()
-	if err := errors.Join(b.relayLine(), b.wait()); err != nil {
+	if err := b.finish(); err != nil {
 		return err
 	}
 
@@ -71,7 +72,7 @@ func demo(ctx context.Context, s settings) (err error) {
 		return err
 	}
 	fmt.Println("A resumes")
-	if err := errors.Join(a.relayLine(), a.wait()); err != nil {
+	if err := a.finish(); err != nil {
 		return err
 	}
 	return show(ctx, db)
@@ -129,7 +130,8 @@ func startWorker(name string, s settings) (*worker, error) {
 	cmd := exec.Command(self, "-worker", name, "-locks", s.locks, "-dsn", s.dsn, fmt.Sprint("-unfenced=", s.unfenced))
 	cmd.Stderr = os.Stderr
 	w := &worker{name: name, cmd: cmd}
-	if w.stdin, err = cmd.StdinPipe(); err != nil {
+	w.stdin, err = cmd.StdinPipe()
+	if err != nil {
 		return nil, err
 	}
 	stdout, err := cmd.StdoutPipe()
@@ -160,21 +162,26 @@ func (w *worker) pause() error {
 	var status syscall.WaitStatus
 	for {
 		_, err := syscall.Wait4(w.cmd.Process.Pid, &status, syscall.WUNTRACED, nil)
-		switch {
-		case errors.Is(err, syscall.EINTR):
-		case err != nil:
-			return err
-		case !status.Stopped():
-			return fmt.Errorf("worker %s exited instead of stopping", w.name)
-		default:
-			return nil
+		if errors.Is(err, syscall.EINTR) {
+			continue
 		}
+		if err != nil {
+			return err
+		}
+		if !status.Stopped() {
+			return fmt.Errorf("worker %s exited instead of stopping", w.name)
+		}
+		return nil
 	}
 }
 
 func (w *worker) resume() error { return w.cmd.Process.Signal(syscall.SIGCONT) }
 
-func (w *worker) wait() error { return w.cmd.Wait() }
+// finish prints the worker's last line of output and waits for it to exit.
+func (w *worker) finish() error {
+	err := w.relayLine()
+	return errors.Join(err, w.cmd.Wait())
+}
 
 // kill terminates the process if it is still running.
 func (w *worker) kill() {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -60,7 +61,7 @@ func TestLateWrite(t *testing.T) {
 			if err != nil {
 				t.Error(err)
 			}
-			want := strings.Join(append(append([]string{}, begin...), c.end...), "\n") + "\n"
+			want := strings.Join(slices.Concat(begin, c.end), "\n") + "\n"
 			if string(out) != want {
 				t.Errorf("got\n%s\nwant\n%s", out, want)
 			}

@@ -27,8 +27,9 @@ func startLocks(ctx context.Context) (address string, stop func() error, err err
 	}
 	srv := server.New(engine, server.Config{})
 	go func() { _ = srv.Serve(listener) }() // returns when stop is called
-	return listener.Addr().String(), func() error {
+	stop = func() error {
 		defer system.Shutdown()
 		return errors.Join(srv.Close(), engine.Stop(ctx))
-	}, nil
+	}
+	return listener.Addr().String(), stop, nil
 }

@@ -32,6 +32,7 @@ func work(ctx context.Context, s settings) error {
 		return err
 	}
 	defer db.Close()
+
 	c, err := client.Dial(ctx, client.Config{Endpoints: []string{s.locks}})
 	if err != nil {
 		return err
@@ -58,19 +59,21 @@ func work(ctx context.Context, s settings) error {
 		fmt.Printf("is rejected: token %d is older than token %d\n", stale.Token, stale.Accepted)
 		return nil
 	}
-	if err == nil {
-		fmt.Println("has written", parts, "rows")
+	if err != nil {
+		return err
 	}
-	return err
+	fmt.Println("has written", parts, "rows")
+	return nil
 }
 
 // writeRows writes the worker's rows in one transaction, which is fenced unless -unfenced is set.
 func writeRows(ctx context.Context, db *sql.DB, s settings, l *client.Lease) error {
 	rows := func(tx *sql.Tx) error {
 		for part := 1; part <= parts; part++ {
-			if _, err := tx.ExecContext(ctx, `INSERT INTO fenced_export (part, worker, token) VALUES ($1, $2, $3)
+			_, err := tx.ExecContext(ctx, `INSERT INTO fenced_export (part, worker, token) VALUES ($1, $2, $3)
 				ON CONFLICT (part) DO UPDATE SET worker = excluded.worker, token = excluded.token`,
-				part, s.name, int64(l.Token())); err != nil {
+				part, s.name, int64(l.Token()))
+			if err != nil {
 				return err
 			}
 		}

@@ -30,8 +30,12 @@ func TestMigrateAppliesEachStepOnce(t *testing.T) {
 			t.Fatalf("got %d rows, want %d", got, want)
 		}
 	}
-	const lock, insert = "migrations/shop", `INSERT INTO orders VALUES (1)`
-	c, steps := newClient(t), []string{`CREATE TABLE orders (id int)`, insert}
+	const (
+		lock   = "migrations/shop"
+		insert = `INSERT INTO orders VALUES (1)`
+	)
+	c := newClient(t)
+	steps := []string{`CREATE TABLE orders (id int)`, insert}
 
 	var replicas sync.WaitGroup
 	for range 5 {

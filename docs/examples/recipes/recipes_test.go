@@ -55,7 +55,8 @@ func TestDocumentShowsTheCode(t *testing.T) {
 	for _, name := range []string{"election.go", "gocron.go", "migrate.go"} {
 		source, err := os.ReadFile(name)
 		check(t, err)
-		if _, code, _ := strings.Cut(string(source), "\n)\n\n"); !strings.Contains(string(document), "```go\n"+code+"```") {
+		_, code, _ := strings.Cut(string(source), "\n)\n\n")
+		if !strings.Contains(string(document), "```go\n"+code+"```") {
 			t.Errorf("RECIPES.md differs from the code after the imports of %s", name)
 		}
 	}
@@ -63,7 +64,8 @@ func TestDocumentShowsTheCode(t *testing.T) {
 
 func TestFollowersFindTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, results := newClient(t), make(chan error, 3)
+		c := newClient(t)
+		results := make(chan error, 3)
 		var leading atomic.Value
 		leading.Store("")
 		campaign := func(address string) (resign func()) {
@@ -89,7 +91,9 @@ func TestFollowersFindTheLeader(t *testing.T) {
 				t.Fatalf("Leader = %q, %v while %q leads, want %q", got, err, leading.Load(), want)
 			}
 		}
-		resignA, _, resignC := campaign("a:80"), campaign("b:80"), campaign("c:80")
+		resignA := campaign("a:80")
+		campaign("b:80")
+		resignC := campaign("c:80")
 		wantLeader("a:80")
 
 		resignA()
@@ -136,10 +140,11 @@ func TestLockerWithClockSkew(t *testing.T) {
 					s, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker), gocron.WithClock(clock))
 					check(t, err)
 					defer func() { check(t, s.Shutdown()) }()
-					_, err = s.NewJob(gocron.CronJob("* * * * *", false), gocron.NewTask(func() {
+					task := gocron.NewTask(func() {
 						runs.Add(1)
 						time.Sleep(test.work)
-					}), gocron.WithName("report"))
+					})
+					_, err = s.NewJob(gocron.CronJob("* * * * *", false), task, gocron.WithName("report"))
 					check(t, err)
 					s.Start()
 				}
@@ -165,7 +170,8 @@ func TestLockerSkipsTickDuringOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := client.New(unreachable{})
 		defer c.Close()
-		defer time.AfterFunc(2*lockTimeout, func() { _ = c.Close() }).Stop()
+		timer := time.AfterFunc(2*lockTimeout, func() { _ = c.Close() })
+		defer timer.Stop()
 		_, err := Locker{Client: c}.Lock(t.Context(), "report")
 		wantError(t, err, context.DeadlineExceeded)
 	})

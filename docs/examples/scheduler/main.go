@@ -71,8 +71,10 @@ func run() (err error) {
 			return err
 		}
 	case *remotePort != 0:
-		defer startRemote(system, 0).Shutdown(false)
-		engine := actor.NewPID(net.JoinHostPort(loopback, strconv.Itoa(*remotePort)), engineName)
+		r := startRemote(system, 0)
+		defer r.Shutdown(false)
+		address := net.JoinHostPort(loopback, strconv.Itoa(*remotePort))
+		engine := actor.NewPID(address, engineName)
 		c = client.New(job.NewTransport(system, engine))
 		// The jobs would wait for an engine that is not running, so check it first.
 		checkCtx, cancel := context.WithTimeout(ctx, dialTimeout)
@@ -82,7 +84,8 @@ func run() (err error) {
 		}
 	default:
 		if *hostPort != 0 {
-			defer startRemote(system, *hostPort).Shutdown(false)
+			r := startRemote(system, *hostPort)
+			defer r.Shutdown(false)
 		}
 		var engine *actors.Engine
 		engine, err = actors.Start(system, actors.Config{Name: engineName})
@@ -97,8 +100,10 @@ func run() (err error) {
 		}
 		c = engine.Client()
 	}
+
 	w := &workload{store: new(fence.Memory), work: *work}
-	return errors.Join(schedule(ctx, system, c, *ttl, w.tasks(*exports)), c.Close())
+	err = schedule(ctx, system, c, *ttl, w.tasks(*exports))
+	return errors.Join(err, c.Close())
 }
 
 func newSystem() *actor.ActorSystem {

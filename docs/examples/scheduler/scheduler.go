@@ -31,7 +31,8 @@ func (s *scheduler) Receive(ctx actor.Context) {
 	switch msg := ctx.Message().(type) {
 	case *actor.Started:
 		for _, task := range s.tasks {
-			ctx.Spawn(actor.PropsFromProducer(job.Run(s.client, task, client.SessionTTL(s.ttl))))
+			producer := job.Run(s.client, task, client.SessionTTL(s.ttl))
+			ctx.Spawn(actor.PropsFromProducer(producer))
 		}
 	case *job.Done:
 		s.record(msg)
@@ -59,7 +60,8 @@ func schedule(
 ) error {
 	s := &scheduler{client: c, ttl: ttl, tasks: tasks, stopped: make(chan struct{})}
 	supervisor := actor.NewOneForOneStrategy(maxRestarts, restartWindow, actor.DefaultDecider)
-	pid := system.Root.Spawn(actor.PropsFromProducer(func() actor.Actor { return s }, actor.WithSupervisor(supervisor)))
+	props := actor.PropsFromProducer(func() actor.Actor { return s }, actor.WithSupervisor(supervisor))
+	pid := system.Root.Spawn(props)
 	select {
 	case <-s.stopped:
 		return nil

@@ -40,7 +40,8 @@ func check(t *testing.T, err error) {
 
 func command(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, os.Args[0], args...)
-	cmd.Env, cmd.Stderr = append(os.Environ(), runMainEnv+"=1"), os.Stderr
+	cmd.Env = append(os.Environ(), runMainEnv+"=1")
+	cmd.Stderr = os.Stderr
 	return cmd
 }
 
@@ -51,12 +52,14 @@ func TestScheduler(t *testing.T) {
 	defer cancel()
 	system := newSystem()
 	defer system.Shutdown()
-	defer startRemote(system, 0).Shutdown(false)
+	r := startRemote(system, 0)
+	defer r.Shutdown(false)
 	_, port, err := net.SplitHostPort(system.Address())
 	check(t, err)
 	engine, err := actors.Start(system, actors.Config{Name: engineName})
 	check(t, err)
 	defer engine.Stop(ctx)
+
 	listener, err := net.Listen("tcp", loopback+":0")
 	check(t, err)
 	srv := server.New(engine, server.Config{})
@@ -92,7 +95,10 @@ func testOutput(t *testing.T, cmd *exec.Cmd) {
 }
 
 func testFrozenWorker(ctx context.Context, t *testing.T, c *client.Client, engineFlag string) {
-	const lock, ttl = "exports/0", 3 * time.Second
+	const (
+		lock = "exports/0"
+		ttl  = 3 * time.Second
+	)
 	worker := command(ctx, engineFlag, "-exports=1", "-work=1h", "-ttl="+ttl.String())
 	check(t, worker.Start())
 	defer worker.Wait()
