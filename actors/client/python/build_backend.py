@@ -17,19 +17,22 @@ Summary: Distributed locks with fencing tokens
 Requires-Python: >=3.10
 """.encode()
 WHEEL = b"Wheel-Version: 1.0\nGenerator: lkactor\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
-SOURCES = [*sorted(path.as_posix() for path in Path("lkactor").glob("*.py")), "lkactor/py.typed"]
+MODULES = sorted(path.as_posix() for path in Path("lkactor").glob("*.py"))
+SOURCES = [*MODULES, "lkactor/py.typed"]
 
 
 def build_wheel(wheel_directory: str, config_settings: object = None, metadata_directory: object = None) -> str:
-    name, info = f"{STEM}-py3-none-any.whl", f"{STEM}.dist-info"
+    name = f"{STEM}-py3-none-any.whl"
+    info = f"{STEM}.dist-info"
     files = {path: Path(path).read_bytes() for path in SOURCES}
     files |= {f"{info}/METADATA": METADATA, f"{info}/WHEEL": WHEEL}
     record = f"{info}/RECORD,,\n"
     with zipfile.ZipFile(Path(wheel_directory, name), "w") as wheel:
         for path, data in files.items():
             wheel.writestr(path, data)
-            digest = base64.urlsafe_b64encode(hashlib.sha256(data).digest()).decode().rstrip("=")
-            record += f"{path},sha256={digest},{len(data)}\n"
+            digest = hashlib.sha256(data).digest()
+            encoded = base64.urlsafe_b64encode(digest).decode().rstrip("=")
+            record += f"{path},sha256={encoded},{len(data)}\n"
         wheel.writestr(f"{info}/RECORD", record)
     return name
 

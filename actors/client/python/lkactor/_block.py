@@ -77,7 +77,12 @@ class _HiddenGenerator(AsyncIterator[T]):
 def block(function: Callable[P, Iterator[T]]) -> Callable[P, AbstractContextManager[T]]:
     """Like contextmanager, but the result cannot be used as a decorator."""
     create = contextmanager(function)
-    return wraps(function)(lambda *args, **kwargs: _SyncBlock(create(*args, **kwargs)))
+
+    @wraps(function)
+    def wrapper(*args: P.args, **kwargs: P.kwargs) -> AbstractContextManager[T]:
+        return _SyncBlock(create(*args, **kwargs))
+
+    return wrapper
 
 
 class _SyncBlock(AbstractContextManager[T]):

@@ -50,7 +50,9 @@ class Client:
         if not 0.1 <= ttl <= 86400:
             raise ValueError("ttl must be between 0.1 and 86400 seconds")
         self._name = name or os.path.basename(sys.argv[0]) or "python"
-        self._ttl, self._metadata, self._connect_timeout = ttl, dict(metadata or {}), connect_timeout
+        self._ttl = ttl
+        self._metadata = dict(metadata or {})
+        self._connect_timeout = connect_timeout
         self._transport = Transport(
             server or os.getenv("LKACTOR_SERVER") or "127.0.0.1:7411",
             ca=_path(ca, "LKACTOR_CA"),
@@ -102,8 +104,9 @@ class Client:
 
     def read(self, lock: str, key: str) -> str | None:
         """Return a value from the built-in store, or None if the key has none (N12)."""
-        call = self._transport.call(wait_blocking, "Read", {"lock": lock, "key": key}, now() + self._connect_timeout)
-        return run(call).response.get("value")
+        deadline = now() + self._connect_timeout
+        result = run(self._transport.call(wait_blocking, "Read", {"lock": lock, "key": key}, deadline))
+        return result.response.get("value")
 
     def write(self, lock: str, key: str, value: str, token: int) -> None:
         """Store a value of 1 byte to 64 KiB. May raise StaleTokenError or OutcomeUnknownError."""

@@ -66,7 +66,8 @@ class Lease:
 
     def check(self) -> None:
         """Raise LeaseLostError if the work must stop. This makes no network call."""
-        if loss := self._loss():
+        loss = self._loss()
+        if loss:
             raise self._error(loss) from loss.error
 
     def _error(self, loss: Loss) -> LeaseLostError:
@@ -111,7 +112,8 @@ class Lease:
 
 
 def _local_deadline(state: Message, sent: float) -> float:
-    return sent + 0.999 * float(state.get("remaining", "0s").removesuffix("s"))
+    remaining = float(state.get("remaining", "0s").removesuffix("s"))
+    return sent + 0.999 * remaining
 
 
 class _LostEvent(threading.Event):

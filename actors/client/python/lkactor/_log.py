@@ -36,7 +36,8 @@ def log(level: int, message: str, *args: object, exception: BaseException | None
     _pending.append((level, message % args, exception))
     if _writing.locked():
         return
-    if module := gevent():
+    module = gevent()
+    if module:
         if _gevent_loop:
             with suppress(ValueError):  # the application has destroyed its hub
                 _gevent_loop.run_callback_threadsafe(module.spawn, _write_in_background)
@@ -47,7 +48,9 @@ def log(level: int, message: str, *args: object, exception: BaseException | None
 
 def _write_in_background() -> None:
     # A record can arrive just before the lock is released, so check again afterwards.
-    while _pending and _writing.acquire(blocking=False):
+    while _pending:
+        if not _writing.acquire(blocking=False):
+            return
         _write_and_unlock()
 
 

@@ -20,7 +20,8 @@ RECEIVE_BYTES = 1 << 16
 
 
 def _original(name: str) -> Any:
-    if monkey := sys.modules.get("gevent.monkey"):
+    monkey = sys.modules.get("gevent.monkey")
+    if monkey:
         return monkey.get_original("_thread", name)
     return getattr(_thread, name)
 
@@ -28,7 +29,9 @@ def _original(name: str) -> Any:
 def gevent() -> Any:
     """Return the gevent module if it has patched this process, and otherwise None."""
     monkey = sys.modules.get("gevent.monkey")
-    return sys.modules["gevent"] if monkey and monkey.is_anything_patched() else None
+    if monkey and monkey.is_anything_patched():
+        return sys.modules["gevent"]
+    return None
 
 
 def spawn(target: Callable[..., object], *args: object) -> None:
@@ -76,13 +79,15 @@ class Connection:
         return self._socket.fileno()
 
     def sendall(self, data: bytes) -> None:
-        if tls := self._tls:
+        tls = self._tls
+        if tls:
             self._run_tls(lambda: tls.write(data))
         else:
             self._socket.sendall(data)
 
     def recv(self, size: int) -> bytes:
-        if tls := self._tls:
+        tls = self._tls
+        if tls:
             return self._run_tls(lambda: tls.read(size))
         return self._socket.recv(size)
 
@@ -102,7 +107,8 @@ class Connection:
                 result = operation()
             except ssl.SSLWantReadError:
                 self._flush()
-                if data := self._socket.recv(RECEIVE_BYTES):
+                data = self._socket.recv(RECEIVE_BYTES)
+                if data:
                     self._incoming.write(data)
                 else:
                     self._incoming.write_eof()
@@ -115,7 +121,8 @@ class Connection:
             return result
 
     def _flush(self) -> None:
-        if records := self._outgoing.read():
+        records = self._outgoing.read()
+        if records:
             self._socket.sendall(records)
 
 

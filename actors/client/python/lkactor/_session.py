@@ -43,7 +43,7 @@ class Options:
     def __post_init__(self) -> None:
         if isinstance(self.names, str):
             raise TypeError("lock_all takes a list of names; use lock for a single name")
-        if min(self.timeout or 0, self.limit, self.min_hold) < 0:
+        if any(value < 0 for value in (self.timeout or 0, self.limit, self.min_hold)):
             raise ValueError("timeout, limit and min_hold must not be negative")
 
     def message(self) -> Message:
@@ -133,7 +133,9 @@ class Session:
             requests = [_Request(name, self.id, current_caller()) for name in names]
             try:
                 try:
-                    leases = [await self._acquire(wait, request, options.message(), deadline) for request in requests]
+                    leases = []
+                    for request in requests:
+                        leases.append(await self._acquire(wait, request, options.message(), deadline))
                     with self._mutex:  # a close either sees this block or has stopped its leases
                         for lease in leases:
                             lease.check()
@@ -144,13 +146,15 @@ class Session:
                     raise
                 for request in requests:
                     request.started = True
-                with cancel_on_loss(leases) if wait is wait_in_asyncio else nullcontext():
+                watch = cancel_on_loss(leases) if wait is wait_in_asyncio else nullcontext()
+                with watch:
                     yield dict(zip(names, leases))
                 if self._has_threads():
                     for lease in leases:
                         lease.check()
                     if close:
-                        _check_closed(leases, await self._close(wait))
+                        response = await self._close(wait)
+                        _check_closed(leases, response)
                 return
             finally:
                 for request in requests:
@@ -174,8 +178,10 @@ class Session:
         self._check()
         # However short the timeout is, allow enough time to learn whether the lock is free.
         respond_by = max(deadline, now() + self._connect_timeout)
-        if not await self._wait(wait, lambda: self._register(request), respond_by):
+        registered = await self._wait(wait, lambda: self._register(request), respond_by)
+        if not registered:
             raise errors.UnavailableError(f"lock {request.lock!r}: an earlier request is still pending")
+
         body = options | {"seq": request.seq, "lock": request.lock, "noWait": now() >= deadline}
         queued = None
         while True:
@@ -189,16 +195,23 @@ class Session:
                 if queued:
                     raise _locked_error(request.lock, queued) from None
                 raise
-            if result.response["status"] == QUEUED:
-                if not queued and (nesting := await self._find_nesting(wait, request, result.response, respond_by)):
-                    raise errors.AlreadyHeldError(nesting)
+
+            status = result.response["status"]
+            if status == QUEUED:
+                if not queued:
+                    nesting = await self._find_nesting(wait, request, result.response, respond_by)
+                    if nesting:
+                        raise errors.AlreadyHeldError(nesting)
                 queued = result.response
-            elif result.response["status"] == "ACQUIRE_STATUS_LOCKED":
+                continue
+            if status == "ACQUIRE_STATUS_LOCKED":
                 error = _locked_error(request.lock, result.response)
-                if nesting := await self._find_nesting(wait, request, result.response, respond_by):
+                nesting = await self._find_nesting(wait, request, result.response, respond_by)
+                if nesting:
                     error.args = (f"{error}; {nesting}",)
                 raise error
-            elif lease := self._accept(request, result):
+            lease = self._accept(request, result)
+            if lease:
                 return lease
 
     def _accept(self, request: _Request, result: Attempt) -> Lease | None:
@@ -222,11 +235,10 @@ class Session:
 
     async def _find_nesting(self, wait: Waiter, request: _Request, response: Message, deadline: float) -> str:
         """Return an explanation if a holder of the lock is waiting for the caller."""
-        enclosing = {
-            held.session_id: "an enclosing block of this thread or task"
-            for held in _started.copy()
-            if held.lock == request.lock and request.caller.blocks(held.caller, wait)
-        }
+        enclosing = {}
+        for held in _started.copy():
+            if held.lock == request.lock and request.caller.blocks(held.caller, wait):
+                enclosing[held.session_id] = "an enclosing block of this thread or task"
         for parent in os.getenv("LKACTOR_SESSIONS", "").split():
             enclosing[parent] = "a parent 'lkactor run' or 'lkactor acquire'"
         for session_id, holder in enclosing.items():
@@ -237,8 +249,10 @@ class Session:
     async def _holds(self, wait: Waiter, session_id: str, lock: str, response: Message, deadline: float) -> bool:
         """Report whether a session holds the lock that a QUEUED or LOCKED response describes."""
         listed = [holder["session"].get("id") for holder in response.get("holders", [])]
-        if session_id in listed or len(listed) == response.get("holderCount", 0):
-            return session_id in listed
+        if session_id in listed:
+            return True
+        if len(listed) == response.get("holderCount", 0):
+            return False
         try:
             result = await self._transport.call(wait, "GetSession", {"sessionId": session_id}, deadline)
         except (errors.SessionEndedError, errors.PermissionDeniedError):
@@ -285,16 +299,19 @@ class Session:
         last = int(response.get("lastSeq", 0))
         status = response.get("lastStatus")
         for request in self._requests:
-            decided = request.seq < last or (request.seq == last and status != QUEUED)
+            last_decided = request.seq == last and status != QUEUED
+            decided = request.seq < last or last_decided
             lease = request.lease
             if lease is None:
-                if not request.done and (decided or request.seq > last):
+                needs_resend = decided or request.seq > last
+                if needs_resend and not request.done:
                     request.inbox.put(None)
                 continue
             if status == "ACQUIRE_STATUS_DEADLOCK" and request.seq < last:
                 error = errors.DeadlockError("deadlock: this session is the victim")
                 lease._stop(Loss(Cause.DEADLOCK, str(error), error))
-            if state := listed.get((lease.lock, lease.token)):
+            state = listed.get((lease.lock, lease.token))
+            if state:
                 lease._update(state, sent)
             elif decided:
                 lease._stop(REVOKED_BY_FORCE)
@@ -352,7 +369,8 @@ class Session:
                 return True
             self._stopping = True
             _stop_leases(self._requests, Loss(Cause.SESSION_ENDED, "the session was closed"))
-        if not await self._wait(wait, lambda: not running(), now() + STOP_TIMEOUT):
+        stopped = await self._wait(wait, lambda: not running(), now() + STOP_TIMEOUT)
+        if not stopped:
             return False
         self._stopping = False
         return True
@@ -368,9 +386,15 @@ class Session:
             if leases and all(lease._lost_to(Cause.EXPIRED) for lease in leases):
                 body["expired"] = True  # N7
             unused = [request for request in self._requests if not request.started]
+
         deadline = now() + CLEANUP_TIMEOUT
         results: Inbox[Message] = Inbox()
-        spawn(lambda: results.put(run(self._send_close(unused, body, deadline))))
+
+        def send() -> None:
+            response = run(self._send_close(unused, body, deadline))
+            results.put(response)
+
+        spawn(send)
         self._closed = True
         while now() < deadline:
             with suppress(IndexError):
@@ -408,7 +432,9 @@ class Session:
         """Wait until the session ends or condition holds under the mutex. False means timeout."""
         while True:
             with self._mutex:
-                if self._ended or condition():
+                if self._ended:
+                    return True
+                if condition():
                     return True
                 changed = self._changed
             if now() >= deadline:
@@ -470,19 +496,22 @@ def _locked_error(lock: str, response: Message) -> errors.LockedError:
 
     holders = tuple(holder(h["session"], h["lease"]) for h in response.get("holders", []))
     state = "held by"
-    if not holders and (hold := response.get("minHold")):
+    hold = response.get("minHold")
+    if hold and not holders:
         holders = (holder(hold["session"], hold),)
         state = "in the minimum hold of"
-    return errors.LockedError(f"lock {lock!r} is {state} {', '.join(map(str, holders))}", lock, holders)
+    names = ", ".join(map(str, holders))
+    return errors.LockedError(f"lock {lock!r} is {state} {names}", lock, holders)
+
+
+def _wait_edge(edge: Message) -> errors.WaitEdge:
+    return errors.WaitEdge(edge["waiter"].get("name", ""), edge["lock"], edge["blocker"].get("name", ""))
 
 
 def _acquire_error(lock: str, response: Message) -> errors.Error:
     match response["status"].removeprefix("ACQUIRE_STATUS_"):
         case "DEADLOCK":
-            cycle = tuple(
-                errors.WaitEdge(edge["waiter"].get("name", ""), edge["lock"], edge["blocker"].get("name", ""))
-                for edge in response.get("cycle", [])
-            )
+            cycle = tuple(_wait_edge(edge) for edge in response.get("cycle", []))
             # If one acquire has many victims, the later ones get no cycle (A3).
             detail = "; ".join(map(str, cycle)) or "this session is one of many victims"
             return errors.DeadlockError(f"deadlock: {detail}", cycle)

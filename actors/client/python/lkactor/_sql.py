@@ -45,7 +45,8 @@ def fenced(connection: Any, lease: Lease | tuple[str, int], *more: Lease | tuple
     or rolls back if the block raises. The block itself must do neither.
     """
     tokens = sorted(map(_scope_and_token, (lease, *more)))
-    parameter, pid = "?" if _is_sqlite(connection) else "%s", os.getpid()
+    parameter = "?" if _is_sqlite(connection) else "%s"
+    pid = os.getpid()
     with _transaction(connection) as cursor:
         for scope, token in tokens:
             cursor.execute(_ADVANCE.format(parameter), (scope.encode(), token))
@@ -105,9 +106,15 @@ def _transaction(connection: Any) -> Iterator[Any]:
                 cursor.execute(_begin(connection))
             yield cursor
             if os.getpid() == pid:
-                cursor.execute("COMMIT") if explicit else connection.commit()
+                if explicit:
+                    cursor.execute("COMMIT")
+                else:
+                    connection.commit()
         except BaseException:
             with suppress(Exception):  # report the original error
                 if os.getpid() == pid:
-                    cursor.execute("ROLLBACK") if explicit else connection.rollback()
+                    if explicit:
+                        cursor.execute("ROLLBACK")
+                    else:
+                        connection.rollback()
             raise

@@ -36,7 +36,10 @@ class Caller(NamedTuple):
 
 def current_caller() -> Caller:
     gevent = _native.gevent()
-    thread = gevent.getcurrent() if gevent else vars(_thread_locals).setdefault("identity", object())
+    if gevent:
+        thread = gevent.getcurrent()
+    else:
+        thread = vars(_thread_locals).setdefault("identity", object())
     return Caller(os.getpid(), thread, _current_task())
 
 

@@ -26,7 +26,8 @@ QUEUED = "ACQUIRE_STATUS_QUEUED"
 # An attempt's socket timeout is ATTEMPT_TIMEOUT plus the poll time. A retry does not cancel earlier
 # attempts, so this timeout also limits how many of them pile up.
 ATTEMPT_TIMEOUT = 10.0
-MIN_BACKOFF, MAX_BACKOFF = 0.02, 1.0
+MIN_BACKOFF = 0.02
+MAX_BACKOFF = 1.0
 MAX_IDLE_CONNECTIONS = 8  # per endpoint
 # OpenSSL's names for the TLS alerts that reject a certificate.
 CERTIFICATE_ALERTS = {
@@ -54,7 +55,8 @@ def duration(seconds: float) -> str:
 
 def backoff() -> Iterator[float]:
     # Avoid the global random generator, which the application may have seeded.
-    jitter, delay = random.SystemRandom(), MIN_BACKOFF
+    jitter = random.SystemRandom()
+    delay = MIN_BACKOFF
     while True:
         yield jitter.uniform(delay / 2, delay)
         delay = min(2 * delay, MAX_BACKOFF)
@@ -112,7 +114,10 @@ class Transport:
         self._endpoints = [Endpoint(address) for address in server.split(",")]
         self._current = 0
         self._retry_after = min(max(ttl / 8, 0.25), 2)
-        self._ca, self._cert, self._key, self._api_key_file = ca, cert, key, api_key_file
+        self._ca = ca
+        self._cert = cert
+        self._key = key
+        self._api_key_file = api_key_file
         self._headers = {"Content-Type": "application/json"}
         self._tls: ssl.SSLContext | None = None
         if ca or cert or not all(endpoint.loopback for endpoint in self._endpoints):
@@ -141,7 +146,9 @@ class Transport:
         data = json.dumps(body).encode()
         delays = backoff()
         rejections: Counter[int] = Counter()
-        latest, resend_at, error = None, now(), "no response"
+        latest: Attempt | None = None
+        resend_at = now()
+        error = "no response"
         while now() < deadline:
             check()
             if now() >= resend_at:
@@ -150,12 +157,14 @@ class Transport:
                 latest = Attempt(self._current, now())
                 resend_at = latest.sent + self._retry_after + poll
                 spawn(self._attempt, latest, method, data, poll, results.put)
+
             try:
                 result = await results.get(wait, min(resend_at, deadline))
             except IndexError:
                 continue
             if result is None:
-                latest, resend_at = None, now()
+                latest = None
+                resend_at = now()
             elif result.unexpected:
                 raise result.unexpected
             elif result.reason in FINAL_ERRORS:
@@ -165,8 +174,10 @@ class Transport:
                 failed(error)
                 # Give up only once most members have rejected the client twice. The first rejection
                 # reloads the credentials, and a single member may be misconfigured.
-                rejections[result.endpoint] += result.reason == "UNAUTHENTICATED"
-                if sum(count > 1 for count in rejections.values()) > len(self._endpoints) / 2:
+                if result.reason == "UNAUTHENTICATED":
+                    rejections[result.endpoint] += 1
+                rejected_twice = sum(count > 1 for count in rejections.values())
+                if rejected_twice > len(self._endpoints) / 2:
                     raise errors.PermissionDeniedError(error)
                 if result is latest:
                     resend_at = now() + min(next(delays), self._retry_after)
@@ -192,7 +203,8 @@ class Transport:
             if not result.reason:
                 return
             if result.reason not in ("NOT_LOGGED", "UNAUTHENTICATED"):
-                raise FINAL_ERRORS.get(result.reason, errors.OutcomeUnknownError)(result.error)
+                error_class = FINAL_ERRORS.get(result.reason, errors.OutcomeUnknownError)
+                raise error_class(result.error)
             await sleep(wait, delay)
 
     def _attempt(
@@ -244,8 +256,9 @@ class Transport:
         with suppress(OSError, ValueError):
             if os.path.isfile(self._api_key_file):
                 self._load_api_key()
+        paths = [path for path in (self._ca, self._cert, self._key) if path]
         with suppress(OSError):
-            if self._tls and all(os.path.isfile(f) for f in (self._ca, self._cert, self._key) if f):
+            if self._tls and all(os.path.isfile(path) for path in paths):
                 self._load_certificates()
 
     def _load_api_key(self) -> None:
@@ -271,12 +284,14 @@ class Transport:
 
 def _read_response(attempt: Attempt, response: HTTPResponse) -> None:
     text = response.read().decode(errors="replace")
+    reason = response.getheader("Lkactor-Reason")
     if response.status == 200:
         attempt.response = json.loads(text)
         attempt.reason = ""
-    elif reason := response.getheader("Lkactor-Reason"):
+    elif reason:
         failure = json.loads(text)
-        transient = any(detail.get("debug", {}).get("transient") for detail in failure.get("details", []))
+        details = failure.get("details", [])
+        transient = any(detail.get("debug", {}).get("transient") for detail in details)
         attempt.reason = "NOT_LOGGED" if transient else reason.removeprefix("REASON_")
         attempt.error = failure.get("message", "")
     else:

@@ -43,7 +43,8 @@ class LockedError(Error):
 
     def __init__(self, message: str, lock: str = "", holders: tuple[Holder, ...] = ()) -> None:
         super().__init__(message)
-        self.lock, self.holders = lock, holders
+        self.lock = lock
+        self.holders = holders
 
 
 class AlreadyHeldError(Error):

@@ -17,7 +17,8 @@ def ports():
     def generate():
         for port in range(24000, 25000):
             with suppress(OSError):
-                reserved.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind(("127.0.0.1", port))
+                reservation = reserved.enter_context(socket.socket(type=socket.SOCK_DGRAM))
+                reservation.bind(("127.0.0.1", port))
                 socket.create_server(("127.0.0.1", port)).close()
                 yield port
 
@@ -68,8 +69,15 @@ def patient_cleanup(monkeypatch):
 @pytest.fixture
 def suspend(monkeypatch):
     """A function that advances only CLOCK_BOOTTIME, as a suspend does."""
-    real, pauses = time.clock_gettime, []
-    monkeypatch.setattr(time, "clock_gettime", lambda clock: real(clock) + sum(pauses) * (clock == time.CLOCK_BOOTTIME))
+    real = time.clock_gettime
+    pauses = []
+
+    def clock_gettime(clock):
+        if clock == time.CLOCK_BOOTTIME:
+            return real(clock) + sum(pauses)
+        return real(clock)
+
+    monkeypatch.setattr(time, "clock_gettime", clock_gettime)
     return pauses.append
 
 

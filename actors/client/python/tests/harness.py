@@ -22,10 +22,12 @@ LONG_TTL = 3600  # so that expiry cannot hide a missing release
 
 def eventually(condition):
     deadline = time.monotonic() + TIMEOUT
-    while not (result := condition()):
+    while True:
+        result = condition()
+        if result:
+            return result
         assert time.monotonic() < deadline, "timed out"
         time.sleep(0.02)
-    return result
 
 
 def background(function, *args, **kwargs):
@@ -43,7 +45,8 @@ def background(function, *args, **kwargs):
 
 def token(client, lock, **options):
     """Acquire and release a lock, and return the token."""
-    with client.lock(lock, **{"timeout": TIMEOUT} | options) as lease:
+    options.setdefault("timeout", TIMEOUT)
+    with client.lock(lock, **options) as lease:
         return lease.token
 
 
@@ -68,7 +71,8 @@ class Process(subprocess.Popen):
 
 class Server(Process):
     def __init__(self, port, *flags):
-        self.port, self.address = port, f"127.0.0.1:{port}"
+        self.port = port
+        self.address = f"127.0.0.1:{port}"
         super().__init__(["lkactor", "serve", "--log-level=error", "--listen", self.address, *flags])
 
     def listening(self):
@@ -79,7 +83,9 @@ class Server(Process):
         def attempt():
             status, _, response = post(self.address, f"/lkactor.v1.{service}Service/{method}", body)
             assert status in (200, 503), response
-            return status == 200 and [response]
+            if status != 200:
+                return None
+            return [response]  # in a list, because an empty response is false
 
         return eventually(attempt)[0]
 
@@ -104,10 +110,12 @@ class Job(Process):
     @classmethod
     def holding(cls, code):
         """Start a job with a short TTL and wait until it prints "holding"."""
-        while not (job := cls(code)).line().startswith("holding"):
+        while True:
+            job = cls(code)
+            if job.line().startswith("holding"):
+                return job
             with job:  # on a busy machine, the session can expire first
                 assert "SessionEndedError" in job.finish()
-        return job
 
     def line(self):
         return background(self.stdout.readline).result(TIMEOUT).strip()
@@ -118,6 +126,10 @@ class Job(Process):
             self.stdin.write("\n")
         self.wait(TIMEOUT)
         return self.stdout.read()
+
+
+def no_fault(forward):
+    return forward()
 
 
 class Proxy(ThreadingHTTPServer):
@@ -131,22 +143,31 @@ class Proxy(ThreadingHTTPServer):
 
     def __init__(self, upstream):
         super().__init__(("127.0.0.1", 0), ProxyHandler)
-        self.upstream, self.address = upstream, f"127.0.0.1:{self.server_port}"
-        self.faults, self.calls = {}, []
+        self.upstream = upstream
+        self.address = f"127.0.0.1:{self.server_port}"
+        self.faults = {}
+        self.calls = []
 
-    def once(self, method, fault):
+    def once(self, method, fault, then=no_fault):
         pending = iter([fault])
-        self.faults[method] = lambda forward: next(pending, lambda forward: forward())(forward)
+
+        def handle(forward):
+            handler = next(pending, then)
+            return handler(forward)
+
+        self.faults[method] = handle
 
 
 class ProxyHandler(BaseHTTPRequestHandler):
     def do_POST(self):
         method = self.path.split("/")[-1]
-        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        length = int(self.headers["Content-Length"])
+        body = json.loads(self.rfile.read(length))
         self.server.calls.append(method)
-        fault = self.server.faults.get(method, lambda forward: forward())
+        fault = self.server.faults.get(method, no_fault)
         with suppress(OSError):
-            if result := fault(lambda: post(self.server.upstream, self.path, body)):
+            result = fault(lambda: post(self.server.upstream, self.path, body))
+            if result:
                 status, reason, response = result
                 self.send_response_only(status)
                 if reason:

@@ -74,7 +74,8 @@ def test_loss_cancels_task_and_raises_from_block(server, client, fast_keepalives
                     suspend(3600)
                 await until_canceled()
         assert await hold(client, "a", 0.01) == 2  # the task goes on, and is no longer canceled
-        assert sys.version_info < (3, 11) or asyncio.current_task().cancelling() == 0
+        if sys.version_info >= (3, 11):
+            assert asyncio.current_task().cancelling() == 0
 
     run(main())
 
@@ -167,7 +168,8 @@ def test_outer_block_stops_even_if_the_inner_loss_is_caught(server, client, fast
 
 
 def test_repeated_cancellation_leaves_no_minimum_hold(server, proxy):
-    granted, closed = threading.Event(), threading.Event()
+    granted = threading.Event()
+    closed = threading.Event()
 
     def lose_grant(forward):
         forward()

@@ -43,7 +43,12 @@ def endings(server):
 
 def await_extension(lease):
     deadline = lease._deadline
-    eventually(lambda: lease.check() or lease._deadline > deadline)
+
+    def extended():
+        lease.check()
+        return lease._deadline > deadline
+
+    eventually(extended)
 
 
 @pytest.mark.parametrize("fault", [lose_request, lose_response, duplicate, proxy_error])
@@ -55,7 +60,8 @@ def test_every_session_call_survives(server, proxy, proxied, fast_keepalives, fa
         with session.lock("a") as lease:
             assert lease.token == 1
             await_extension(lease)
-            assert isinstance(background(token, waiter, "a", timeout=0.1).exception(TIMEOUT), lkactor.LockedError)
+            attempt = background(token, waiter, "a", timeout=0.1)
+            assert isinstance(attempt.exception(TIMEOUT), lkactor.LockedError)
         assert server.counts("a") == (0, 0)
     assert waiter.id not in str(server.call("ListSessions"))
     assert random.getstate() == state
@@ -81,13 +87,13 @@ def test_deadline_counts_from_send_time(server, proxy, proxied, suspend):
         proxy.faults.clear()
         return grant
 
-    first = iter([delay_grant])
-    proxy.faults["Acquire"] = lambda forward: next(first, lose_request)(forward)
+    proxy.once("Acquire", delay_grant, then=lose_request)
     assert token(proxied, "a", timeout=None, min_hold=3600) == 2
 
 
 def test_old_keepalive_does_not_end_new_lease(proxy, proxied, fast_keepalives):
-    answered, granted = threading.Event(), threading.Event()
+    answered = threading.Event()
+    granted = threading.Event()
 
     def delay(forward):
         response = forward()
@@ -107,7 +113,13 @@ def test_keepalive_restarts_stuck_poll(proxy, proxied, fast_keepalives, monkeypa
     monkeypatch.setattr(proxied._transport, "_retry_after", LONG_TTL)
     monkeypatch.setattr("lkactor._transport.ATTEMPT_TIMEOUT", LONG_TTL)
     done = threading.Event()
-    proxy.once("Acquire", lambda forward: (forward(), done.wait())[0])
+
+    def withhold_response(forward):
+        response = forward()
+        done.wait()
+        return response
+
+    proxy.once("Acquire", withhold_response)
     assert token(proxied, "a") == 1
     done.set()
 
@@ -144,18 +156,17 @@ def test_unreachable_service(ports):
 def test_failover_keeps_lease_and_queue(ports, tmp_path, fast_keepalives, failure):
     cluster = ",".join(f"{name}=127.0.0.1:{next(ports)}" for name in "abc")
     with ExitStack() as stack:
-        members = {
-            name: stack.enter_context(
-                Server(next(ports), "--id", name, "--data", tmp_path / name, "--cluster", cluster)
-            )
-            for name in "abc"
-        }
+        members = {}
+        for name in "abc":
+            member = Server(next(ports), "--id", name, "--data", tmp_path / name, "--cluster", cluster)
+            members[name] = stack.enter_context(member)
         eventually(lambda: all(member.listening() for member in members.values()))
-        leader = members.pop(
-            eventually(lambda: members["a"].call("GetClusterStatus", "Admin")["cluster"].get("leader"))
-        )
+        leader_name = eventually(lambda: members["a"].call("GetClusterStatus", "Admin")["cluster"].get("leader"))
+        leader = members.pop(leader_name)
+
         addresses = ",".join(member.address for member in [leader, *members.values()])
-        holder, other = (lkactor.Client(addresses, ttl=LONG_TTL, connect_timeout=TIMEOUT) for _ in range(2))
+        holder = lkactor.Client(addresses, ttl=LONG_TTL, connect_timeout=TIMEOUT)
+        other = lkactor.Client(addresses, ttl=LONG_TTL, connect_timeout=TIMEOUT)
         with holder.lock("a") as lease:
             waiter = background(token, other, "a")
             leader.await_counts("a", 1, 1)
@@ -170,13 +181,15 @@ def test_write_avoids_frozen_member(ports, server, client):
         eventually(frozen.listening)
         frozen.send_signal(signal.SIGSTOP)
         os.waitpid(frozen.pid, os.WUNTRACED)
-        lkactor.Client(f"{frozen.address},{server.address}", ttl=1).write("a", "k", "v", token(client, "a"))
+        writer = lkactor.Client(f"{frozen.address},{server.address}", ttl=1)
+        writer.write("a", "k", "v", token(client, "a"))
     assert client.read("a", "k") == "v"
 
 
 def test_starting_over_respects_timeout(proxy, proxied):
     proxy.faults["Acquire"] = lambda forward: (200, None, {"status": "ACQUIRE_STATUS_ENDED"})
-    assert isinstance(background(token, proxied, "a", timeout=0.1).exception(TIMEOUT), lkactor.LeaseLostError)
+    attempt = background(token, proxied, "a", timeout=0.1)
+    assert isinstance(attempt.exception(TIMEOUT), lkactor.LeaseLostError)
 
 
 def test_revoked_grant_does_not_start_over(server, proxy, proxied):
@@ -189,7 +202,8 @@ def test_revoked_grant_does_not_start_over(server, proxy, proxied):
     with pytest.raises(lkactor.LeaseLostError, match="token 1: .* revoked"), proxied.lock_all(["a", "b"]):
         pass
     proxy.faults.clear()
-    assert (token(proxied, "a"), token(proxied, "b")) == (2, 1)
+    assert token(proxied, "a") == 2
+    assert token(proxied, "b") == 1
 
 
 def test_delete_is_not_repeated(proxy, proxied):

@@ -47,7 +47,7 @@ def test_shared_locks_exclude_writer(client):
 
 def test_blocks_are_not_decorators(client):
     with client.session() as session:
-        locks = [block for owner in (client, session) for block in (owner.lock("a"), owner.lock_all(["a"]))]
+        locks = [client.lock("a"), client.lock_all(["a"]), session.lock("a"), session.lock_all(["a"])]
         for block in *locks, client.session(), lkactor.fenced(None, ("a", 1)):
             pytest.raises(TypeError, block, print).match("with statement")
 
@@ -132,7 +132,8 @@ def test_session_end_stops_leases_and_waits(server, client):
 def test_threads_share_client(client):
     def increment():
         with client.lock("a") as lease:
-            client.write("a", "n", str(int(client.read("a", "n") or 0) + 1), lease.token)
+            count = int(client.read("a", "n") or 0)
+            client.write("a", "n", str(count + 1), lease.token)
 
     for thread in [background(increment) for _ in range(20)]:
         thread.result(TIMEOUT)
@@ -146,7 +147,8 @@ def test_threads_share_session(client):
 
 
 def test_store_is_fenced(client):
-    old, new = token(client, "a"), token(client, "a")
+    old = token(client, "a")
+    new = token(client, "a")
     client.write("a", "k", "é", new)
     pytest.raises(lkactor.StaleTokenError, client.write, "a", "k", "old", old)
     pytest.raises(lkactor.StaleTokenError, client.delete, "a", "k", old)
@@ -196,7 +198,8 @@ def test_holder_from_the_shell_is_explained(client):
 @pytest.mark.parametrize("stuck", [False, True])
 def test_session_passes_no_lock_on_under_another_thread(server, client, monkeypatch, stuck):
     monkeypatch.setattr("lkactor._session.STOP_TIMEOUT", 0.1 if stuck else TIMEOUT)
-    started, finish = threading.Event(), threading.Event()
+    started = threading.Event()
+    finish = threading.Event()
 
     def work(session):
         with session.lock("a") as lease:
@@ -205,7 +208,8 @@ def test_session_passes_no_lock_on_under_another_thread(server, client, monkeypa
             finish.wait(TIMEOUT if stuck else 0.2)
             assert server.counts("a") == (1, 0)
 
-    with pytest.raises(lkactor.Error, match="left to expire") if stuck else nullcontext():
+    outcome = pytest.raises(lkactor.Error, match="left to expire") if stuck else nullcontext()
+    with outcome:
         with client.session() as session:
             worker = background(work, session)
             assert started.wait(TIMEOUT)

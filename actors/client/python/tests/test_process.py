@@ -35,7 +35,9 @@ def test_interrupt_at_any_call_leaks_no_lock(server, client):
     def interrupt(frame, event, arg):
         if frame.f_code.co_flags & (inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR):
             return  # unlike a signal, an error from here would skip the generator's finally clauses
-        if frame.f_globals.get("__name__", "").startswith(("lkactor", "contextlib")) and next(calls) == target:
+        if not frame.f_globals.get("__name__", "").startswith(("lkactor", "contextlib")):
+            return
+        if next(calls) == target:
             raise KeyboardInterrupt
 
     for target in itertools.count():
@@ -134,7 +136,9 @@ def test_holding_the_gil_loses_the_lease(client):
     with Job.holding(code) as job:
         assert token(client, "a") > 1
         output = job.finish()
-    assert output.startswith("True\n") and "LeaseLostError" in output and "held the GIL" in output
+    assert output.startswith("True\n")
+    assert "LeaseLostError" in output
+    assert "held the GIL" in output
 
 
 def test_wait_ends_when_a_signal_handler_outlasts_it(server):

@@ -82,7 +82,8 @@ def insert(conn, token, *more):
 def test_stale_token_is_rejected(database):
     conn, committed = database
     insert(conn, 2, ("b", 5))
-    pytest.raises(lkactor.StaleTokenError, insert, conn, 1).match("token 1 .* accepted 2 .* lost its state.*lkactor restore")
+    stale = pytest.raises(lkactor.StaleTokenError, insert, conn, 1)
+    stale.match("token 1 .* accepted 2 .* lost its state.*lkactor restore")
     pytest.raises(lkactor.StaleTokenError, insert, conn, 3, ("b", 4))
     insert(conn, 2)
     assert committed() == [2, 2]
