@@ -1,7 +1,9 @@
-// The JSON form of the public API. 64-bit integers arrive as strings, and durations as strings such as "1.5s".
+// The JSON form of the public API. 64-bit integers arrive as strings, and durations as strings such
+// as "1.5s".
 
 const timeoutMillis = 8000;
-// The Date header has a resolution of one second, so a smaller difference between the clocks is not measurable.
+// The Date header has a resolution of one second, so a smaller difference between the clocks is not
+// measurable.
 const minSkewMillis = 3000;
 
 let skewMillis = 0;
@@ -12,7 +14,9 @@ export const redacted = "(redacted)";
 /** Returns the server's wall-clock time in milliseconds, even if the browser's clock is wrong. */
 export const serverNow = () => Date.now() + skewMillis;
 
-/** A failed call. Its code is a Connect error code, or "unreachable" if no lkactor server responded. */
+/**
+ * A failed call. Its code is a Connect error code, or "unreachable" if no lkactor server responded.
+ */
 class APIError extends Error {
   constructor(code, message) {
     super(message);
@@ -21,10 +25,12 @@ class APIError extends Error {
 }
 
 async function send(path, options) {
-  let response, body;
+  let response;
+  let body;
   try {
     response = await fetch(path, { ...options, signal: AbortSignal.timeout(timeoutMillis) });
-    body = JSON.parse((await response.text()) || "{}");
+    const text = await response.text();
+    body = JSON.parse(text || "{}");
   } catch {
     throw new APIError("unreachable", response ? `HTTP status ${response.status}` : "no response");
   }
@@ -34,28 +40,27 @@ async function send(path, options) {
   return body;
 }
 
-const service =
-  (name) =>
-  (method, request = {}) =>
-    send(`lkactor.v1.${name}/${method}`, {
-      method: "POST",
-      headers: { "Content-Type": "application/json" },
-      body: JSON.stringify(request),
-    });
+function callService(service, method, request = {}) {
+  return send(`lkactor.v1.${service}/${method}`, {
+    method: "POST",
+    headers: { "Content-Type": "application/json" },
+    body: JSON.stringify(request),
+  });
+}
 
 /** Calls a method of LockService and returns its response. It throws an APIError. */
-export const call = service("LockService");
+export const call = (method, request) => callService("LockService", method, request);
 
 /** Like call, for AdminService. */
-export const callAdmin = service("AdminService");
+export const callAdmin = (method, request) => callService("AdminService", method, request);
 
 /** Returns a rejection handler that turns an error with one of the given codes into null. */
-export const ignore =
-  (...codes) =>
-  (error) => {
+export function ignore(...codes) {
+  return (error) => {
     if (!codes.includes(error.code)) throw error;
     return null;
   };
+}
 
 /** Asks the server to store an API key in a cookie that scripts cannot read. */
 export async function login(key) {

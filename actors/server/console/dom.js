@@ -4,8 +4,9 @@ const svgTags = new Set(["svg", "path", "rect", "title"]);
 const handlers = ["onclick", "oninput", "onsubmit"];
 
 /**
- * Returns an element. Strings become text and are never parsed. Nested arrays of children are flattened, and false,
- * null, undefined and "" are skipped. The attribute "key" identifies an element among its siblings across renders.
+ * Returns an element. Strings become text and are never parsed. Nested arrays of children are
+ * flattened, and false, null, undefined and "" are skipped. The attribute "key" identifies an
+ * element among its siblings across renders.
  */
 export function h(tag, attributes, ...children) {
   const element = svgTags.has(tag)
@@ -13,13 +14,18 @@ export function h(tag, attributes, ...children) {
     : document.createElement(tag);
   for (const [name, value] of Object.entries(attributes)) {
     if (value === false || value === undefined) continue;
-    if (name === "style")
+    if (name === "style") {
       Object.assign(element.style, value); // the content security policy forbids the attribute
-    else if (name === "key") element.dataset.key = value;
-    else if (handlers.includes(name)) element[name] = value;
-    else element.setAttribute(name, value === true ? "" : value);
+    } else if (name === "key") {
+      element.dataset.key = value;
+    } else if (handlers.includes(name)) {
+      element[name] = value;
+    } else {
+      element.setAttribute(name, value === true ? "" : value);
+    }
   }
-  element.append(...children.flat(Infinity).filter((child) => child || child === 0));
+  const shown = children.flat(Infinity).filter((child) => child || child === 0);
+  element.append(...shown);
   return element;
 }
 
@@ -32,9 +38,9 @@ export function render(parent, content) {
 }
 
 function patchChildren(parent, template) {
-  const unused = Map.groupBy(parent.childNodes, identity);
+  const unused = Map.groupBy(parent.childNodes, matchKey);
   const wanted = [...template.childNodes].map((next) => {
-    const old = unused.get(identity(next))?.shift();
+    const old = unused.get(matchKey(next))?.shift();
     return old ? patch(old, next) : next;
   });
   for (const node of [...unused.values()].flat()) node.remove();
@@ -49,7 +55,8 @@ function patchChildren(parent, template) {
   });
 }
 
-const identity = (node) => `${node.nodeName} ${node.dataset?.key ?? ""}`;
+// An old node is reused only for a new node with the same match key.
+const matchKey = (node) => `${node.nodeName} ${node.dataset?.key ?? ""}`;
 
 const isInUse = (node) => node.contains(document.activeElement) || node.contains(getSelection().anchorNode);
 

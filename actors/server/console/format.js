@@ -3,7 +3,10 @@ import { serverNow } from "./api.js";
 // Control, format and blank characters, and the spaces that HTML collapses.
 const invisible = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}\u2800]|(?<!\S)\s|\s$/gu;
 
-/** Escapes invisible and bidirectional control characters, which could make one name look like another. */
+/**
+ * Escapes invisible and bidirectional control characters, which could make one name look like
+ * another.
+ */
 export const printable = (text) =>
   text.replace(invisible, (character) => `\\u{${character.codePointAt(0).toString(16)}}`);
 
@@ -25,14 +28,16 @@ export function duration(value) {
   const total = seconds(value);
   if (total < 0.0005) return total > 0 ? "<1ms" : "0s";
   if (total < 0.9995) return `${Math.round(total * 1000)}ms`;
-  const whole = Math.round(total);
-  const largest = units.findIndex(([, size]) => whole >= size);
-  return units
-    .map(([unit, size], i) => [Math.floor((whole % (units[i - 1]?.[1] ?? Infinity)) / size), unit])
-    .slice(largest, largest + 2)
-    .filter(([n]) => n > 0)
-    .map(([n, unit]) => n + unit)
-    .join(" ");
+
+  let rest = Math.round(total);
+  const largest = units.findIndex(([, size]) => rest >= size);
+  const parts = [];
+  for (const [unit, size] of units.slice(largest, largest + 2)) {
+    const n = Math.floor(rest / size);
+    if (n > 0) parts.push(n + unit);
+    rest %= size;
+  }
+  return parts.join(" ");
 }
 
 /** Formats elapsed seconds as "5s ago". */
@@ -45,7 +50,10 @@ export const number = (n) => n.toLocaleString("en-US", { maximumFractionDigits: 
 export const count = (n, noun) => `${number(n)} ${noun}${n === 1 ? "" : "s"}`;
 
 /** Converts an enum value such as "CAUSE_SESSION_EXPIRED" to "session expired". */
-export const enumText = (value) => value.toLowerCase().split("_").slice(1).join(" ");
+export function enumText(value) {
+  const [, ...words] = value.toLowerCase().split("_");
+  return words.join(" ");
+}
 
 /** Converts a fraction to a CSS percentage. */
 export const percent = (fraction) => `${(100 * fraction).toFixed(2)}%`;

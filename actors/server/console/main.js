@@ -1,4 +1,5 @@
-// The entry point. It owns all state, polls the server for the current page, and renders after every change.
+// The entry point. It owns all state, polls the server for the current page, and renders after
+// every change.
 //
 // A page is a module with these exports:
 //   section          the item of the navigation bar that it belongs to
@@ -70,7 +71,8 @@ function reload() {
   stopPage = poll(async () => {
     const [user, data] = await Promise.allSettled([call("GetUser"), page.load(app.params)]);
     app.user = user.value ?? app.user;
-    if (user.reason ?? data.reason) throw user.reason ?? data.reason;
+    const error = user.reason ?? data.reason;
+    if (error) throw error;
     return data.value;
   }, onLoad);
 }
@@ -91,25 +93,27 @@ function onLoad({ value, error }) {
 // The cluster status has its own poll, for two reasons: it is slow if a member is frozen, and it is
 // available even without a leader.
 function pollCluster(enabled) {
-  if (enabled) {
-    stopCluster ??= poll(
-      () => callAdmin("GetClusterStatus").catch(ignore("failed_precondition")),
-      ({ value }) => {
-        app.cluster = value && value.cluster;
-        draw();
-      },
-    );
-  } else {
+  if (!enabled) {
     stopCluster?.();
-    stopCluster = app.cluster = undefined;
+    stopCluster = undefined;
+    app.cluster = undefined;
+    return;
   }
+  if (stopCluster) return;
+
+  const load = () => callAdmin("GetClusterStatus").catch(ignore("failed_precondition"));
+  stopCluster = poll(load, ({ value }) => {
+    app.cluster = value === null ? null : value?.cluster;
+    draw();
+  });
 }
 
 function navigate() {
   const route = currentRoute();
   page = pages.get(route.page) ?? unknownPage;
   app.params = route.params;
-  loaded = app.error = undefined;
+  app.error = undefined;
+  loaded = undefined;
   document.getElementById("dialog").close();
   draw();
   reload();
@@ -122,7 +126,8 @@ addEventListener("hashchange", () => {
 });
 
 addEventListener("keydown", (event) => {
-  if (event.key === "/" && !event.ctrlKey && !event.metaKey && !event.target.closest("input, dialog")) {
+  const isShortcut = event.key === "/" && !event.ctrlKey && !event.metaKey;
+  if (isShortcut && !event.target.closest("input, dialog")) {
     event.preventDefault();
     document.getElementById("search")?.select();
   }

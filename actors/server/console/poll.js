@@ -1,8 +1,9 @@
 const intervalMillis = 2000;
 
 /**
- * Calls load now and after every interval, and passes each outcome to report as {value} or {error}. It pauses while
- * the tab is hidden. It returns a function that stops polling. After that, report is not called again.
+ * Calls load now and after every interval, and passes each outcome to report as {value} or {error}.
+ * It pauses while the tab is hidden. It returns a function that stops polling. After that, report
+ * is not called again.
  */
 export function poll(load, report) {
   let timer;

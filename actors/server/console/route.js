@@ -2,8 +2,9 @@
 
 /** Returns the link to a page. Empty parameters are omitted. */
 export function href(page, params = {}) {
-  const query = new URLSearchParams(Object.entries(params).filter(([, value]) => value));
-  return `#/${page}${query.size ? "?" : ""}${query.toString().replaceAll("%2F", "/")}`;
+  const entries = Object.entries(params).filter(([, value]) => value);
+  const query = new URLSearchParams(entries).toString().replaceAll("%2F", "/");
+  return query ? `#/${page}?${query}` : `#/${page}`;
 }
 
 /** Returns the page and the parameters in the address bar. */

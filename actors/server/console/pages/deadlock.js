@@ -27,8 +27,8 @@ export function view(app, event) {
   ];
 }
 
-// The cycle normally starts at the victim and leads back to it. However, the server truncates long cycles, and if one
-// acquire has many victims, the later ones have none.
+// The cycle normally starts at the victim and leads back to it. However, the server truncates long
+// cycles, and if one acquire has many victims, the later ones have none.
 function cycleCard({ session: victim, cycle }) {
   if (cycle.length === 0) {
     return card("Cycle", null, note("One acquire caused many victims, and only the first ones have their cycle."));
@@ -38,15 +38,20 @@ function cycleCard({ session: victim, cycle }) {
 }
 
 // A redacted edge hides its waiter, but the edge before it may name that session.
-const waiterAt = (cycle, i) => (cycle[i].waiter.id || i === 0 ? cycle[i].waiter : cycle[i - 1].blocker);
+function waiterAt(cycle, i) {
+  const { waiter } = cycle[i];
+  if (waiter.id || i === 0) return waiter;
+  return cycle[i - 1].blocker;
+}
 
 function cycleGraph(victim, cycle, closed) {
-  const node = (session, edge) =>
-    sessionNode(session, {
-      via: edge?.token === "0" && session.id ? "behind" : "held by",
-      detail: session.id && `age #${session.age}`,
-      ...(session.id === victim.id && { tone: "root", tag: "Victim" }),
-    });
+  const node = (session, edge) => {
+    const isQueuedAhead = edge?.token === "0" && session.id;
+    const via = isQueuedAhead ? "behind" : "held by";
+    const detail = session.id && `age #${session.age}`;
+    const style = session.id === victim.id ? { tone: "root", tag: "Victim" } : {};
+    return sessionNode(session, { via, detail, ...style });
+  };
   const steps = cycle.flatMap((edge, i) => [
     node(waiterAt(cycle, i), cycle[i - 1]),
     lockNode(edge.lock, !edge.waiter.id),
@@ -57,8 +62,10 @@ function cycleGraph(victim, cycle, closed) {
 }
 
 function explanation({ session: victim, lock, cycle }) {
-  const members = new Map([victim, ...cycle.map((_, i) => waiterAt(cycle, i))].map((session) => [session.id, session]));
+  const waiters = cycle.map((_, i) => waiterAt(cycle, i));
+  const members = new Map([victim, ...waiters].map((session) => [session.id, session]));
   members.delete("");
+  const youngestFirst = [...members.values()].sort((a, b) => b.age - a.age);
   const isBystander = cycle.some(({ blocker, token }) => blocker.id === victim.id && token === "0");
   const paragraph = (...text) => h("p", { class: "prose" }, text);
   return [
@@ -70,15 +77,11 @@ function explanation({ session: victim, lock, cycle }) {
         " was the youngest session on the cycle. Sessions are numbered as they open, and the highest age is aborted.",
         isBystander && " It was on the cycle only because another session was queued behind it.",
       ),
-      table(
-        [...members.values()].sort((a, b) => b.age - a.age),
-        (session) => session.id,
-        [
-          ["Session", sessionLink],
-          ["Outcome", ({ id }) => (id === victim.id ? badge("bad", "aborted") : none()), "fit"],
-          ["Age", ({ age }) => `#${age}`, "number"],
-        ],
-      ),
+      table(youngestFirst, (session) => session.id, [
+        ["Session", sessionLink],
+        ["Outcome", ({ id }) => (id === victim.id ? badge("bad", "aborted") : none()), "fit"],
+        ["Age", ({ age }) => `#${age}`, "number"],
+      ]),
     ),
     card(
       "What happened next",

@@ -24,8 +24,10 @@ export async function load({ name }) {
   // The first waiter may have left the queue since GetLock, so its chain may be missing or start at
   // another lock.
   const sessionId = lock.waiters[0]?.session.id;
-  const chain =
-    sessionId && (await call("GetWaitChain", { sessionId }).catch(ignore("not_found", "permission_denied")));
+  let chain;
+  if (sessionId) {
+    chain = await call("GetWaitChain", { sessionId }).catch(ignore("not_found", "permission_denied"));
+  }
   const holderIsWaiting = chain?.links.length > 1 && chain.links[0].lock.name === name;
   return { lock, intervals, problems, chain: holderIsWaiting && chain };
 }
@@ -113,7 +115,12 @@ function historyCard(lock, intervals) {
   if (!ended.length) return card("History", null, note("No lease has ended recently."));
   const outcome = (interval) => {
     const cause = enumText(interval.cause);
-    const prefix = interval.token === "0" ? "left queue: " : interval.revoked && cause !== "revoked" && "revoked, ";
+    let prefix = "";
+    if (interval.token === "0") {
+      prefix = "left queue: ";
+    } else if (interval.revoked && cause !== "revoked") {
+      prefix = "revoked, ";
+    }
     return badge(endedBadly(interval) ? "bad" : "neutral", prefix, cause);
   };
   return card(

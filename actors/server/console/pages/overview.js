@@ -20,8 +20,9 @@ export const title = () => "Overview";
 
 export async function load() {
   const [stats, problems] = await Promise.all([call("GetStats"), call("ListProblems", { pageSize: problemsPerKind })]);
-  const inUse = stats.totals?.heldLocks ?? (await call("ListLocks", { pageSize: 1 })).locks.length;
-  return { stats, problems, inUse };
+  if (stats.totals) return { stats, problems, inUse: stats.totals.heldLocks };
+  const { locks } = await call("ListLocks", { pageSize: 1 });
+  return { stats, problems, inUse: locks.length };
 }
 
 export function view(app, { stats, problems, inUse }) {
@@ -60,7 +61,7 @@ function charts({ samples, samplePeriod }) {
   const grants = recent.reduce((sum, sample) => sum + sample.grants, 0);
   const waited = recent.reduce((sum, sample) => sum + sample.grants * seconds(sample.meanWait), 0);
   const figure = (value, text) => [h("strong", {}, value), ` ${text} ${duration(recent.length * period)}`];
-  const perSecond = (rate) => `${rate > 0 && rate < 0.05 ? "<0.1" : number(rate)}/s`;
+  const perSecond = (rate) => (rate > 0 && rate < 0.05 ? "<0.1/s" : `${number(rate)}/s`);
 
   const rates = [{ label: "Grants", className: "held", values: samples.map((sample) => sample.grants / period) }];
   const waits = [
@@ -89,10 +90,11 @@ const blockerLink = ({ holder, minHold, lock }) =>
 
 const otherHolders = ({ holderCount }) => holderCount > 1 && muted(` +${number(holderCount - 1)}`);
 
-const blockerName = (blocker) =>
-  blocker.minHold
-    ? [badge("neutral", "minimum hold"), muted(" of "), blockerLink(blocker)]
-    : [blockerLink(blocker), otherHolders(blocker), blocker.waitingFor && [" ", badge("waiting", "waiting")]];
+function blockerName(blocker) {
+  if (blocker.minHold) return [badge("neutral", "minimum hold"), muted(" of "), blockerLink(blocker)];
+  const waitingMark = blocker.waitingFor && [" ", badge("waiting", "waiting")];
+  return [blockerLink(blocker), otherHolders(blocker), waitingMark];
+}
 
 const blockerHost = ({ holder, minHold }) => host((holder ?? minHold).session);
 
@@ -110,7 +112,9 @@ function rootsCard({ roots, truncated }) {
   // If a root is itself waiting, the chain continues through locks that the user may not see.
   const who = (root) =>
     root.waitingFor ? [muted("Outside your prefixes, via "), blockerLink(root)] : blockerName(root);
-  const unlessHidden = (cell) => (root) => (root.waitingFor ? none() : cell(root));
+  const unlessHidden = (cell) => {
+    return (root) => (root.waitingFor ? none() : cell(root));
+  };
   const heldFor = ({ holder, minHold }) => (holder ? duration(holder.heldFor) : `${duration(minHold.remaining)} more`);
   const chain = ({ chainLength, chainStart }) => {
     const dots = Array.from({ length: Math.min(chainLength, maxChainDots) + 1 }, () => h("i", {}));

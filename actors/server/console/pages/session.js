@@ -14,7 +14,10 @@ const problemsPerKind = 5;
 
 export const section = "sessions";
 
-export const title = (app, data) => (data?.session?.info ?? data?.ended)?.name ?? "Session";
+export function title(app, data) {
+  const info = data?.session?.info ?? data?.ended;
+  return info?.name ?? "Session";
+}
 
 export async function load({ id: sessionId, lock }) {
   const [state, chain, problems] = await Promise.all([
@@ -24,32 +27,27 @@ export async function load({ id: sessionId, lock }) {
   ]);
   const events = allProblems(problems);
   if (state && chain) return { ...state, chain, problems: events };
-  return { ended: events[0]?.session ?? (await findInTimeline(lock, sessionId)), problems: events };
+  let ended = events[0]?.session;
+  if (!ended) ended = await findInTimeline(lock, sessionId);
+  return { ended, problems: events };
 }
 
 async function findInTimeline(lock, sessionId) {
-  const response = lock && (await call("GetLock", { lock, timeline: true }).catch(ignore("permission_denied")));
-  return response?.timeline?.find(({ session }) => session.id === sessionId)?.session;
+  if (!lock) return undefined;
+  const response = await call("GetLock", { lock, timeline: true }).catch(ignore("permission_denied"));
+  const interval = response?.timeline?.find(({ session }) => session.id === sessionId);
+  return interval?.session;
 }
 
 export function view(app, { session, contended, contendedCount, blocked, blockedTruncated, chain, ended, problems }) {
   const problemsCard = problems.length > 0 && card("Recent problems", null, problemList(problems, []));
   const parent = { text: "Sessions", href: href("sessions") };
   if (ended) {
+    const explanation = note("This session is not open. It was closed or has expired.");
+    const details = card("Details", null, explanation, facts(sessionFacts(ended)));
     return [
       heading(fullName(ended.name), { parent, status: badge("neutral", "ended") }),
-      columns(
-        [
-          card(
-            "Details",
-            null,
-            note("This session is not open. It was closed or has expired."),
-            facts(identity(ended)),
-          ),
-          problemsCard,
-        ],
-        metadataCard(ended),
-      ),
+      columns([details, problemsCard], metadataCard(ended)),
     ];
   }
   if (!session) {
@@ -93,7 +91,7 @@ const blockedCard = (blocked, truncated) =>
     truncated && note("There are too many to list them all. Open a blocked session to see what it blocks."),
   );
 
-const identity = (info) => [
+const sessionFacts = (info) => [
   ["Host", host(info)],
   info.user && ["User", name(info.user)],
   ["Age", [`#${info.age}`, muted(" in opening order")]],
@@ -108,7 +106,7 @@ const detailsCard = (app, { info, ttl, remaining, leaseCount, waitingFor }) =>
       waitingFor && ["Waiting for", awaitedLink(app.user, waitingFor)],
       ["Leases", number(leaseCount)],
       ["Expires in", `${duration(remaining)} of ${duration(ttl)}`],
-      ...identity(info),
+      ...sessionFacts(info),
     ]),
   );
 
@@ -126,6 +124,12 @@ function leasesCard(app, { info, leases }, contended, contendedCount) {
   const unknown = () => (unlisted > 0 ? muted(`≤ ${number(contended.at(-1).waiterCount)}`) : none());
   const start = Number(app.params.cursor) || 0;
   const shown = leases.toSorted((a, b) => waiters(b) - waiters(a)).slice(start, start + pageSize);
+  const end = start + pageSize;
+  const nextCursor = end < leases.length && String(end);
+  const queue = (lease) => {
+    const length = waiters(lease);
+    return length > 0 ? badge("waiting", number(length)) : unknown();
+  };
   const revoke = (lease) => revokeLeaseButton(app, { session: info, lease });
   return card(
     "Leases",
@@ -135,10 +139,10 @@ function leasesCard(app, { info, leases }, contended, contendedCount) {
       ["Mode", ({ mode, slot }) => (slot === undefined ? enumText(mode) : `semaphore slot ${slot}`), "fit"],
       ["Token", (lease) => lease.token, "number"],
       ["Expires in", (lease) => duration(lease.remaining), "number"],
-      ["Queue", (lease) => (waiters(lease) > 0 ? badge("waiting", number(waiters(lease))) : unknown()), "number"],
+      ["Queue", queue, "number"],
       shown.some((lease) => isAdmin(app.user, lease.lock)) && ["Action", revoke, "number action"],
     ]),
     unlisted > 0 && note(`Showing the ${contended.length} longest queues, and omitting ${number(unlisted)} more.`),
-    pager("session", app.params, start + pageSize < leases.length && String(start + pageSize)),
+    pager("session", app.params, nextCursor),
   );
 }

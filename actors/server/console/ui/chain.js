@@ -1,5 +1,5 @@
-// Interprets a GetWaitChain response. A root blocker is a holder in the chain that is not waiting itself.
-// The holders in continuesAt are waiting, although the response has no link for them.
+// Interprets a GetWaitChain response. A root blocker is a holder in the chain that is not waiting
+// itself. The holders in continuesAt are waiting, although the response has no link for them.
 
 import { h } from "../dom.js";
 import { count, duration, number } from "../format.js";
@@ -9,7 +9,8 @@ import { graph, lockNode, sessionNode, textNode } from "./graph.js";
 import { lockLink, sessionOnHost } from "./names.js";
 import { revokeLeaseButton } from "./revoke.js";
 
-// The callout lists at most maxRoots blockers. The graph draws at most maxBranches holders, waiters or locks per list.
+// The callout lists at most maxRoots blockers. The graph draws at most maxBranches holders, waiters
+// or locks per list.
 const maxRoots = 3;
 const maxBranches = 3;
 
@@ -19,31 +20,38 @@ const isRedacted = (lock) => !lock.waiterCount;
 
 const waitersOf = (links) => new Map(links.map(({ waiter }) => [waiter.session.id, waiter]));
 
-const locksOf = (links) => [...new Map(links.map(({ lock }) => [lock.name, lock])).values()];
+function locksOf(links) {
+  const byName = new Map(links.map(({ lock }) => [lock.name, lock]));
+  return [...byName.values()];
+}
 
 // A shared request that could join the holders is waiting for the exclusive ones ahead of it (Q1).
-const writersAhead = ({ waiter, lock }) =>
-  waiter.mode === "MODE_SHARED"
-    ? lock.waiters.filter(({ mode, position }) => mode !== "MODE_SHARED" && position < waiter.position)
-    : [];
+function writersAhead({ waiter, lock }) {
+  if (waiter.mode !== "MODE_SHARED") return [];
+  return lock.waiters.filter(({ mode, position }) => mode !== "MODE_SHARED" && position < waiter.position);
+}
 
-/** Returns the callout that says what a chain is ultimately waiting for, starting with the most distant cause. */
+/**
+ * Returns the callout that says what a chain is ultimately waiting for, starting with the most
+ * distant cause.
+ */
 export function rootCallout(app, { links, continuesAt }) {
   const waiters = waitersOf(links);
   const describe = (holder) =>
     continuesAt.includes(holder.session.id)
       ? { text: ["The chain continues at ", sessionOnHost(holder.session), ", which is waiting too."] }
       : describeRoot(app, holder);
-  const causes = locksOf(links)
-    .reverse()
-    .flatMap((lock) => {
-      if (isRedacted(lock)) return [{ text: "The chain continues at a lock outside your prefixes." }];
-      if (lock.minHold) {
-        const text = [lockLink(lock.name), ` is under a minimum hold for another ${duration(lock.minHold.remaining)}.`];
-        return [{ text }];
-      }
-      return lock.holders.filter(({ session }) => !waiters.has(session.id)).map(describe);
-    });
+  const causesAt = (lock) => {
+    if (isRedacted(lock)) return [{ text: "The chain continues at a lock outside your prefixes." }];
+    if (lock.minHold) {
+      const text = [lockLink(lock.name), ` is under a minimum hold for another ${duration(lock.minHold.remaining)}.`];
+      return [{ text }];
+    }
+    return lock.holders.filter(({ session }) => !waiters.has(session.id)).map(describe);
+  };
+  const causes = locksOf(links).reverse().flatMap(causesAt);
+
+  const causeElement = ({ key, text, action }) => h("div", { class: "cause", key }, h("p", {}, text), action);
   const more = causes.length - maxRoots;
   const hasUnlistedHolders = links.some(({ lock }) => lock.holderCount > lock.holders.length);
   return h(
@@ -54,9 +62,7 @@ export function rootCallout(app, { links, continuesAt }) {
       "div",
       {},
       h("h2", {}, causes.length > 1 ? "Root blockers" : "Root blocker"),
-      causes
-        .slice(0, maxRoots)
-        .map(({ key, text, action }) => h("div", { class: "cause", key }, h("p", {}, text), action)),
+      causes.slice(0, maxRoots).map(causeElement),
       more > 0 && h("p", {}, `And ${number(more)} more.`),
       hasUnlistedHolders &&
         h("p", {}, "A shared lock has too many holders to follow, so there may be other root blockers."),
@@ -74,7 +80,10 @@ function describeRoot(app, holder) {
   return { key: `${session.id} ${lease.lock}`, text, action: revokeLeaseButton(app, holder) };
 }
 
-/** Returns the graph from the direct waiters of a session, through that session, down to its root blockers. */
+/**
+ * Returns the graph from the direct waiters of a session, through that session, down to its root
+ * blockers.
+ */
 export function chainGraph(self, contended, { links, continuesAt }) {
   const waiters = waitersOf(links);
   const nodes = new Map();
@@ -88,11 +97,13 @@ export function chainGraph(self, contended, { links, continuesAt }) {
       return;
     }
     const waiter = waiters.get(session.id);
-    const isSelf = session.id === self.id;
-    const detail = waiter
-      ? waiter.waitedFor && `waiting ${duration(waiter.waitedFor)}`
-      : `held ${duration(holder?.heldFor)}`;
-    const style = waiter ? isSelf && { tone: "self", tag: "This session" } : { tone: "root", tag: "Root blocker" };
+    if (!waiter) {
+      const detail = `held ${duration(holder?.heldFor)}`;
+      nodes.set(session.id, sessionNode(session, { via: "held by", detail, tone: "root", tag: "Root blocker" }));
+      return;
+    }
+    const detail = waiter.waitedFor && `waiting ${duration(waiter.waitedFor)}`;
+    const style = session.id === self.id ? { tone: "self", tag: "This session" } : {};
     nodes.set(session.id, sessionNode(session, { via: "held by", detail, ...style }));
   };
 
@@ -100,8 +111,12 @@ export function chainGraph(self, contended, { links, continuesAt }) {
   for (const lock of contended.slice(0, maxBranches)) {
     const [{ session, waitedFor }] = lock.waiters;
     const id = `queue ${lock.name}`;
-    const single = sessionNode(session, { detail: `waiting ${duration(waitedFor)}` });
-    nodes.set(id, lock.waiterCount > 1 ? textNode("", toLock(lock, count(lock.waiterCount, "waiter"))) : single);
+    if (lock.waiterCount > 1) {
+      const link = toLock(lock, count(lock.waiterCount, "waiter"));
+      nodes.set(id, textNode("", link));
+    } else {
+      nodes.set(id, sessionNode(session, { detail: `waiting ${duration(waitedFor)}` }));
+    }
     nodes.set(lockID(lock), lockNode(lock.name));
     edges.push([id, lockID(lock)], [lockID(lock), self.id]);
     ownLease ??= lock.holders.find((holder) => holder.session.id === self.id);
@@ -117,6 +132,7 @@ export function chainGraph(self, contended, { links, continuesAt }) {
     }
     if (!writers.length) edges.push([link.waiter.session.id, lockID(link.lock)]);
   }
+
   for (const lock of locksOf(links)) {
     nodes.set(lockID(lock), lockNode(lock.name, isRedacted(lock)));
     // Holders that wait are always drawn, because the chain continues through them.

@@ -2,13 +2,16 @@ import { h } from "../dom.js";
 import { ago, duration } from "../format.js";
 
 /**
- * Returns an area chart of values that are period seconds apart, oldest first. Each series is {label, values,
- * className}. The function format converts a value to text, and scale converts it to a relative height.
+ * Returns an area chart of values that are period seconds apart, oldest first. Each series is
+ * {label, values, className}. The function format converts a value to text, and scale converts it
+ * to a relative height.
  */
 export function chart(series, { period, format, scale = (value) => value, caption }) {
   const length = series[0].values.length;
   const peak = Math.max(...series.flatMap(({ values }) => values));
-  const y = (value) => (1 - scale(value) / (scale(peak) || 1)).toFixed(3);
+  const fullHeight = scale(peak) || 1;
+  const y = (value) => (1 - scale(value) / fullHeight).toFixed(3);
+
   const areas = series.map(({ values, className }) => {
     const line = values.map((value, i) => `${i ? "L" : "M"}${i} ${y(value)}`).join("");
     return [
@@ -18,8 +21,10 @@ export function chart(series, { period, format, scale = (value) => value, captio
   });
   const tooltips = Array.from({ length }, (_, i) => {
     const text = series.map(({ label, values }) => `${label} ${format(values[i])}`).join(", ");
-    return h("rect", { x: i - 0.5, width: 1, height: 1 }, h("title", {}, `${ago((length - i) * period)}: ${text}`));
+    const age = (length - i) * period;
+    return h("rect", { x: i - 0.5, width: 1, height: 1 }, h("title", {}, `${ago(age)}: ${text}`));
   });
+
   const span = duration(length * period);
   const summary = `${series[0].label} over the last ${span}, with a peak of ${format(peak)}`;
   return h(

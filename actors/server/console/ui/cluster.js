@@ -42,10 +42,9 @@ function memberRole(member, { leader, leaderSince }) {
   if (member.error) return { tone: "bad", text: "Unreachable" };
   if (member.problem) return { tone: "bad", text: "Not serving" };
   if (member.name === leader) {
-    return {
-      tone: "good",
-      text: leaderSince ? `Leader for ${duration(Math.ceil(secondsSince(leaderSince)))}` : "Leader",
-    };
+    if (!leaderSince) return { tone: "good", text: "Leader" };
+    const elapsed = Math.ceil(secondsSince(leaderSince));
+    return { tone: "good", text: `Leader for ${duration(elapsed)}` };
   }
   if (member.lag > maxHealthyLag) return { tone: "waiting", text: `${number(Number(member.lag))} entries behind` };
   return member.voter ? { tone: "good", text: "Follower" } : { tone: "waiting", text: "Catching up" };

@@ -69,7 +69,10 @@ export const facts = (pairs) =>
     pairs.filter(Boolean).map(([term, value]) => h("div", {}, h("dt", {}, term), h("dd", {}, value))),
   );
 
-/** Returns a row of large figures. Each is {label, value, remark, href}, where the last two are optional. */
+/**
+ * Returns a row of large figures. Each is {label, value, remark, href}, where the last two are
+ * optional.
+ */
 export const tiles = (items) =>
   h(
     "div",
@@ -85,8 +88,8 @@ export const tiles = (items) =>
   );
 
 /**
- * Returns a table. Each column is [title, cell, className], where cell maps a row to its content. Rows keep their
- * elements, and thus the focus, as long as key returns the same string for them.
+ * Returns a table. Each column is [title, cell, className], where cell maps a row to its content.
+ * Rows keep their elements, and thus the focus, as long as key returns the same string for them.
  */
 export function table(rows, key, columns) {
   const shown = columns.filter(Boolean);

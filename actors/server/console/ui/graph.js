@@ -1,6 +1,6 @@
-// Draws a directed acyclic graph in layers, from top to bottom. Nodes are HTML, so their text can be selected and their
-// links focused. Edges are SVG, drawn behind them. Vertical positions are in pixels, and horizontal positions are
-// fractions of the width.
+// Draws a directed acyclic graph in layers, from top to bottom. Nodes are HTML, so their text can
+// be selected and their links focused. Edges are SVG, drawn behind them. Vertical positions are in
+// pixels, and horizontal positions are fractions of the width.
 
 import { h } from "../dom.js";
 import { percent } from "../format.js";
@@ -13,7 +13,10 @@ const straightGap = 22;
 const branchGap = 56;
 const minColumnWidth = 108;
 
-/** Returns a node with the name and host of a session. The tone is a CSS class, and tag a short remark. */
+/**
+ * Returns a node with the name and host of a session. The tone is a CSS class, and tag a short
+ * remark.
+ */
 export function sessionNode(session, { via, detail, tone = "", tag }) {
   const details = [session.metadata.host && name(session.metadata.host), detail].filter(Boolean);
   const content = [
@@ -44,16 +47,18 @@ export const textNode = (via, content, tone = "") => ({
 });
 
 /**
- * Returns the drawing of nodes, a Map by ID, and edges, a list of [from, to]. With loop set, one more edge leads from
- * the bottom back to the top.
+ * Returns the drawing of nodes, a Map by ID, and edges, a list of [from, to]. With loop set, one
+ * more edge leads from the bottom back to the top.
  */
 export function graph(label, nodes, edges, { loop = false } = {}) {
   const { layers, segments } = arrange(nodes, edges);
   const boxes = place(layers, nodes);
-  const height = Math.max(...[...boxes.values()].map((box) => box.bottom));
+  const bottoms = [...boxes.values()].map((box) => box.bottom);
+  const height = Math.max(...bottoms);
 
   const paths = segments.map(([from, to]) => {
-    const [a, b] = [boxes.get(from), boxes.get(to)];
+    const a = boxes.get(from);
+    const b = boxes.get(to);
     const turn = Math.max(a.bottom, b.top - straightGap); // the rest is straight, and leaves space for the label
     const middle = (a.bottom + turn) / 2;
     const end = nodes.has(to) ? b.top + b.slack : b.bottom;
@@ -102,18 +107,25 @@ function arrange(nodes, edges) {
   const depth = (id) => {
     if (!depths.has(id)) {
       depths.set(id, 0); // ends the recursion if responses from different moments form a cycle
-      depths.set(id, Math.max(-1, ...edges.filter(([, to]) => to === id).map(([from]) => depth(from))) + 1);
+      const incoming = edges.filter(([, to]) => to === id);
+      const candidates = incoming.map(([from]) => depth(from) + 1);
+      depths.set(id, Math.max(0, ...candidates));
     }
     return depths.get(id);
   };
+
   const layers = [];
-  for (const id of nodes.keys()) (layers[depth(id)] ??= []).push(id);
+  const addToLayer = (i, id) => {
+    layers[i] ??= [];
+    if (!layers[i].includes(id)) layers[i].push(id);
+  };
+  for (const id of nodes.keys()) addToLayer(depth(id), id);
 
   const segments = edges.flatMap(([from, to]) => {
     const stops = [from];
     for (let i = depth(from) + 1; i < depth(to); i++) {
       const slot = `${i} ${to}`;
-      if (!(layers[i] ??= []).includes(slot)) layers[i].push(slot);
+      addToLayer(i, slot);
       stops.push(slot);
     }
     return stops.map((stop, i) => [stop, stops[i + 1] ?? to]);
@@ -121,7 +133,8 @@ function arrange(nodes, edges) {
   return { layers: layers.filter(Boolean), segments };
 }
 
-// Returns the box of each node and slot. Slack is the space above and below a node that is shorter than its layer.
+// Returns the box of each node and slot. Slack is the space above and below a node that is shorter
+// than its layer.
 function place(layers, nodes) {
   const boxes = new Map();
   let top = 0;
@@ -133,7 +146,8 @@ function place(layers, nodes) {
       const slack = nodes.has(id) ? (height - heights[column]) / 2 : 0;
       boxes.set(id, { x: (column + 0.5) * width, width, top, bottom: top + height, slack });
     });
-    top += height + (layer.length === 1 && layers[i + 1]?.length === 1 ? straightGap : branchGap);
+    const isStraight = layer.length === 1 && layers[i + 1]?.length === 1;
+    top += height + (isStraight ? straightGap : branchGap);
   });
   return boxes;
 }

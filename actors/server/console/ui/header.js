@@ -20,7 +20,8 @@ export function header(app, section) {
   const links = sections.map(({ page, text, iconName }) =>
     h("a", { href: href(page), "aria-current": page === section && "page" }, icon(iconName), text),
   );
-  return [brand, h("nav", { "aria-label": "Main" }, links), searchForm(), status(app), app.user?.name && account(app)];
+  const nav = h("nav", { "aria-label": "Main" }, links);
+  return [brand, nav, searchForm(), status(app), app.user?.name && userMenu(app)];
 }
 
 function searchForm() {
@@ -44,16 +45,20 @@ function searchForm() {
   );
 }
 
-function status({ user, cluster, error }) {
-  let state = { tone: "good", text: "Connected" };
-  if (error?.code === "unreachable") state = { tone: "bad", text: "Disconnected" };
-  else if (cluster) state = clusterHealth(cluster);
-  else if (error?.code === "unavailable") state = { tone: "bad", text: "Unavailable" };
-  else if (!user) state = { tone: "neutral", text: "Connecting" };
+function connectionState({ user, cluster, error }) {
+  if (error?.code === "unreachable") return { tone: "bad", text: "Disconnected" };
+  if (cluster) return clusterHealth(cluster);
+  if (error?.code === "unavailable") return { tone: "bad", text: "Unavailable" };
+  if (!user) return { tone: "neutral", text: "Connecting" };
+  return { tone: "good", text: "Connected" };
+}
+
+function status(app) {
+  const state = connectionState(app);
   return h("span", { class: "status" }, h("span", { class: `dot ${state.tone}` }), state.text);
 }
 
-function account(app) {
+function userMenu(app) {
   const onclick = () => logout().then(app.reload, (error) => toast("bad", `Cannot sign out: ${error.message}`));
-  return h("div", { class: "account" }, name(app.user.name), h("button", { onclick }, "Sign out"));
+  return h("div", { class: "user" }, name(app.user.name), h("button", { onclick }, "Sign out"));
 }

@@ -10,7 +10,8 @@ import { awaitedLink, host, lockLink, metadata, name, pastSessionLink, sessionLi
 /** The number of rows on one page of a table. */
 export const pageSize = 50;
 
-// Cursors only lead forward, so paging back relies on remembering the last maxRememberedPages cursors.
+// Cursors only lead forward, so paging back relies on remembering the last maxRememberedPages
+// cursors.
 const previousPages = new Map();
 const maxRememberedPages = 200;
 
@@ -19,7 +20,10 @@ export function pager(page, params, nextCursor) {
   const current = href(page, params);
   const next = nextCursor && href(page, { ...params, cursor: nextCursor });
   if (next) previousPages.set(next, current);
-  if (previousPages.size > maxRememberedPages) previousPages.delete(previousPages.keys().next().value);
+  if (previousPages.size > maxRememberedPages) {
+    const [oldest] = previousPages.keys();
+    previousPages.delete(oldest);
+  }
   const links = [
     ["First", params.cursor && href(page, { ...params, cursor: "" })],
     ["Previous", previousPages.get(current)],
@@ -28,10 +32,14 @@ export function pager(page, params, nextCursor) {
   return links.some(Boolean) && h("nav", { class: "pager", "aria-label": "Pages" }, links);
 }
 
-// The server examines a bounded number of items per call, so a filtered page may take several calls to fill.
+// The server examines a bounded number of items per call, so a filtered page may take several calls
+// to fill.
 const maxCallsPerPage = 16;
 
-/** Calls ListLocks or ListSessions until request.pageSize items are found. The key is the response's list. */
+/**
+ * Calls ListLocks or ListSessions until request.pageSize items are found. The key is the response's
+ * list.
+ */
 export async function loadPage(method, key, request) {
   const items = [];
   let cursor = request.cursor;
@@ -61,7 +69,10 @@ const filterField = (app, param, label) =>
     }),
   );
 
-/** Returns the controls that filter a list as the user types. Each state is [text, value of stateParam]. */
+/**
+ * Returns the controls that filter a list as the user types. Each state is [text, value of
+ * stateParam].
+ */
 export function filters(app, stateParam, states) {
   const button = ([text, value]) => {
     const pressed = String((app.params[stateParam] ?? "") === value);
@@ -78,7 +89,10 @@ export function filters(app, stateParam, states) {
   );
 }
 
-/** Returns the message for a filtered page without items. If there is a next page, the search is not over. */
+/**
+ * Returns the message for a filtered page without items. If there is a next page, the search is not
+ * over.
+ */
 export const noMatches = (title, nextCursor) =>
   nextCursor
     ? message("search", h("h2", {}, "No match so far"), h("p", {}, "Choose Next to search further."))
@@ -98,7 +112,7 @@ export const revokedMark = (lease) => lease.revoked && [" ", badge("bad", "revok
 
 /** Returns a table of locks, each with its oldest holder. */
 export function lockTable(locks) {
-  const owner = (show) => (lock) => show((lock.holders[0] ?? lock.minHold).session);
+  const owner = (lock) => (lock.holders[0] ?? lock.minHold).session;
   const holder = (lock) => [
     lock.minHold ? pastSessionLink(lock.minHold.session, lock.name) : sessionLink(lock.holders[0].session),
     lock.holderCount > 1 && muted(` +${number(lock.holderCount - 1)}`),
@@ -108,8 +122,8 @@ export function lockTable(locks) {
     ["Lock", (lock) => lockLink(lock.name)],
     ["Mode", lockMode, "fit"],
     ["Holder", holder],
-    ["Host", owner(host)],
-    ["Metadata", owner(metadata), "optional"],
+    ["Host", (lock) => host(owner(lock))],
+    ["Metadata", (lock) => metadata(owner(lock)), "optional"],
     ["Token", (lock) => (lock.holders[0]?.lease ?? lock.minHold).token, "number"],
     ["Held for", (lock) => (lock.minHold ? none() : duration(lock.holders[0].heldFor)), "number"],
     ["Queue", (lock) => (lock.waiterCount ? badge("waiting", number(lock.waiterCount)) : none()), "number"],

@@ -10,7 +10,10 @@ const maxNameLength = 120;
 const maxInlineMetadata = 3;
 const omittedMetadata = new Set(["host", "login", "reason", "acquired-locks"]);
 
-/** Returns untrusted text, isolated so that its writing direction does not affect the text around it. */
+/**
+ * Returns untrusted text, isolated so that its writing direction does not affect the text around
+ * it.
+ */
 export const fullName = (text) => h("bdi", {}, printable(text));
 
 /** Like fullName, but truncates long text and shows the full text in a tooltip. */
@@ -35,7 +38,8 @@ export const awaitedLink = (user, lock) => (lock === redacted && !seesCluster(us
 function purpose({ user, metadata: { login, reason } }) {
   if (!login && !reason) return false;
   const who = [user, login !== user && login].filter(Boolean).join(", ");
-  return muted(" (", name([who, reason].filter(Boolean).join(": ")), ")");
+  const text = [who, reason].filter(Boolean).join(": ");
+  return muted(" (", name(text), ")");
 }
 
 const linkWithPurpose = (session, params) => [

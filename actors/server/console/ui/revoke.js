@@ -1,4 +1,5 @@
-// Revoke buttons and their confirmation dialog. Each function returns false if the user lacks the required role.
+// Revoke buttons and their confirmation dialog. Each function returns false if the user lacks the
+// required role.
 
 import { call, callAdmin, ignore, isAdmin } from "../api.js";
 import { h } from "../dom.js";
@@ -8,9 +9,9 @@ import { fullName, host } from "./names.js";
 import { toast } from "./toast.js";
 
 /** Returns the button that revokes a holder's lease. */
-export const revokeLeaseButton = (app, { session, lease: { lock, token } }) =>
-  isAdmin(app.user, lock) &&
-  button(app, "Revoke", {
+export function revokeLeaseButton(app, { session, lease: { lock, token } }) {
+  if (!isAdmin(app.user, lock)) return false;
+  return button(app, "Revoke", {
     key: `${token} ${lock}`,
     label: `Revoke token ${token} of ${printable(lock)}`,
     question: "Revoke this lease?",
@@ -18,36 +19,43 @@ export const revokeLeaseButton = (app, { session, lease: { lock, token } }) =>
     effect: "The job is told to stop. The lock passes on when the job releases it or the lease expires.",
     async send(force) {
       const state = await call("GetSession", { sessionId: session.id }).catch(ignore("not_found", "permission_denied"));
-      if (!state?.session.leases.some((lease) => lease.lock === lock && lease.token === token)) {
+      const isHeld = state?.session.leases.some((lease) => lease.lock === lock && lease.token === token);
+      if (!isHeld) {
         return "The lease has already ended. Nothing was revoked.";
       }
       const { lease } = await callAdmin("Revoke", { lock, token, force });
       return lease ? "The lease was revoked." : "The lease has ended.";
     },
   });
+}
 
 /** Returns the button that revokes all leases of a session. */
-export const revokeSessionButton = (app, { info, leaseCount }) =>
-  isAdmin(app.user, "") &&
-  button(app, "Revoke session", {
+export function revokeSessionButton(app, { info, leaseCount }) {
+  if (!isAdmin(app.user, "")) return false;
+  return button(app, "Revoke session", {
     key: info.id,
     question: "Revoke this session?",
     subject: [...sessionFacts(info), ["Leases", leaseCount]],
     effect: "Its queued request is canceled, and the job is told to stop. Each lock passes on when its lease ends.",
-    send: (force) => callAdmin("RevokeSession", { sessionId: info.id, force }).then(() => "The session was revoked."),
+    async send(force) {
+      await callAdmin("RevokeSession", { sessionId: info.id, force });
+      return "The session was revoked.";
+    },
   });
+}
 
 /** Returns the button that ends a lock's minimum hold. */
-export const clearMinHoldButton = (app, { name: lock, minHold: { session, token } }) =>
-  isAdmin(app.user, lock) &&
-  button(app, "Clear", {
+export function clearMinHoldButton(app, { name: lock, minHold: { session, token } }) {
+  if (!isAdmin(app.user, lock)) return false;
+  return button(app, "Clear", {
     key: `${token} ${lock}`,
     question: "Clear the minimum hold?",
     subject: [["Lock", fullName(lock)], ...sessionFacts(session), ["Token", token]],
     effect: "The next job gets the lock at once, and may repeat the work of the last one.",
     alwaysForced: true,
     async send() {
-      const { minHold } = (await call("GetLock", { lock })).lock;
+      const response = await call("GetLock", { lock });
+      const { minHold } = response.lock;
       if (minHold?.session.id !== session.id || minHold.token !== token) {
         return "The minimum hold has already ended. Nothing was cleared.";
       }
@@ -55,6 +63,7 @@ export const clearMinHoldButton = (app, { name: lock, minHold: { session, token 
       return "The minimum hold was cleared.";
     },
   });
+}
 
 const sessionFacts = (session) => [
   ["Session", fullName(session.name)],
@@ -66,9 +75,9 @@ function button(app, text, action) {
   return h("button", { class: "danger", key: action.key, "aria-label": action.label, onclick }, text);
 }
 
-// Opens the confirmation dialog. On submit it calls send, and shows the result in a toast. The dialog may stay open for
-// a long time, so send must check its target again: the token could now identify a minimum hold or, after an in-memory
-// server has restarted, another session's lease.
+// Opens the confirmation dialog. On submit it calls send, and shows the result in a toast. The
+// dialog may stay open for a long time, so send must check its target again: the token could now
+// identify a minimum hold or, after an in-memory server has restarted, another session's lease.
 function confirm(app, text, { question, subject, effect, alwaysForced, send }) {
   const dialog = document.getElementById("dialog");
   const force = h("input", { type: "checkbox", id: "force" });

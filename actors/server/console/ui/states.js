@@ -84,14 +84,17 @@ export function loginState(app) {
   );
 }
 
+const shellQuote = (word) => (/^[\w./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+
 /** Returns the message for a server without locks or sessions, with a sample command to try. */
 export function firstLock(title, user) {
   const prefix = Object.keys(user.roles).find((prefix) => user.roles[prefix] !== "viewer") ?? "";
   const lock = `${printable(prefix)}my-first-lock`;
+  const defaultPort = location.protocol === "https:" ? 443 : 80;
   const command = [
-    `lkactor run --server ${location.hostname}:${location.port || (location.protocol === "https:" ? 443 : 80)}`,
+    `lkactor run --server ${location.hostname}:${location.port || defaultPort}`,
     user.name && "--api-key-file api.key",
-    `--lock ${/^[\w./-]+$/.test(lock) ? lock : `'${lock.replaceAll("'", "'\\''")}'`} -- sleep 60`,
+    `--lock ${shellQuote(lock)} -- sleep 60`,
   ];
   return message(
     "lock",

@@ -3,7 +3,8 @@ import { duration, percent, seconds, secondsSince } from "../format.js";
 import { muted } from "./components.js";
 import { host, name } from "./names.js";
 
-// The timeline has a row for each past session, plus at most maxCurrent holders and maxCurrent waiters.
+// The timeline has a row for each past session, plus at most maxCurrent holders and maxCurrent
+// waiters.
 const maxCurrent = 10;
 // The distances between the ticks of the axis, in seconds. Longer timelines use whole days.
 const steps = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 21600, 43200];
@@ -22,12 +23,16 @@ const legend = (tone, text) => h("span", { class: "key" }, h("span", { class: `d
 /** Reports whether an interval ended involuntarily. */
 export const endedBadly = ({ cause, revoked }) => revoked || /EXPIRED|REVOKED|VICTIM/.test(cause);
 
-/** Returns a chart of a lock's past and current holders and waiters. Times are in seconds before now. */
+/**
+ * Returns a chart of a lock's past and current holders and waiters. Times are in seconds before
+ * now.
+ */
 export function timeline(lock, intervals, rejectedWrites) {
   const past = intervals.map((interval) => {
     const end = seconds(interval.endedAgo);
     const token = interval.token !== "0" && interval.token;
-    const tone = token ? (endedBadly(interval) ? "bad" : "held") : "waiting";
+    let tone = "waiting";
+    if (token) tone = endedBadly(interval) ? "bad" : "held";
     return { session: interval.session, token, tone, start: end + seconds(interval.duration), end };
   });
   const holding = lock.holders.slice(0, maxCurrent).map(({ session, lease, heldFor }) => {
@@ -39,12 +44,14 @@ export function timeline(lock, intervals, rejectedWrites) {
   const bars = [...past, ...holding, ...waiting].sort((a, b) => b.start - a.start);
 
   const span = Math.max(bars[0].start, maxTicks);
-  const step = steps.find((step) => step * maxTicks >= span) ?? 86400 * Math.ceil(span / maxTicks / 86400);
+  const wholeDays = 86400 * Math.ceil(span / maxTicks / 86400);
+  const step = steps.find((step) => step * maxTicks >= span) ?? wholeDays;
   const ticks = Array.from({ length: Math.floor(span / step) + 1 }, (_, i) => i * step);
   const at = (time) => ({ right: percent(time / span) });
 
   const drawBar = ({ token, tone, start, end }) => {
-    const title = `${token ? `Held token ${token}` : "Waited"} for ${duration(start - end)}`;
+    const action = token ? `Held token ${token}` : "Waited";
+    const title = `${action} for ${duration(start - end)}`;
     const style = { ...at(end), width: percent((start - end) / span) };
     const writes = rejectedWrites.filter((write) => write.token === token && secondsSince(write.time) < span);
     return [
@@ -55,7 +62,8 @@ export function timeline(lock, intervals, rejectedWrites) {
     ];
   };
   const gridLines = () => ticks.map((tick) => h("i", { style: at(tick) }));
-  const rows = [...Map.groupBy(bars, (bar) => bar.session.id)].map(([id, own]) => {
+  const barsBySession = Map.groupBy(bars, (bar) => bar.session.id);
+  const rows = [...barsBySession].map(([id, own]) => {
     const { session } = own[0];
     const label = h("div", { class: "label" }, name(session.name), session.metadata.host && muted(" ", host(session)));
     return h("div", { class: "row", key: id }, label, h("div", { class: "track" }, gridLines(), own.map(drawBar)));
