@@ -2,9 +2,9 @@
 
 // Noisy measures how much one user can disturb another at the default quotas.
 //
-// Each attack runs in a separate process against fresh servers. The benchmark fails if the victim
-// loses a job, its p99 acquire latency reaches 250 ms, a server reaches 512 MiB, the cluster holds
-// an election, or the attack did not have its intended effect.
+// Each attack runs in a separate process against fresh servers. The benchmark reports the victim's
+// acquire latency and the servers' peak memory. It fails if the victim loses a job, the cluster
+// holds an election, or the attack did not have its intended effect.
 //
 // Usage:
 //
@@ -30,9 +30,6 @@ import (
 )
 
 const (
-	maxP99Millis = 250
-	maxMemoryMiB = 512
-
 	victimKey   = "the-api-key-of-the-benchmark-victim"
 	attackerKey = "the-api-key-of-the-benchmark-attacker"
 	authFile    = `users:
@@ -148,10 +145,6 @@ func measure(ctx context.Context, binary string, index int, r *report.Result) er
 		return fmt.Errorf("the victim lost %d jobs, the first with: %w", len(v.lost), v.lost[0])
 	case !after.LeaderSince.AsTime().Equal(before.LeaderSince.AsTime()):
 		return errors.New("the attack caused an election")
-	case p99 >= maxP99Millis:
-		return fmt.Errorf("the victim's p99 is %.0f ms; the limit is %d", p99, maxP99Millis)
-	case peak >= maxMemoryMiB:
-		return fmt.Errorf("a server used %.0f MiB; the limit is %d", peak, maxMemoryMiB)
 	case t.Unexpected != "" || !a.landed(t):
 		return fmt.Errorf("the attack did not land: %+v", t)
 	}

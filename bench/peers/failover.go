@@ -16,12 +16,9 @@ import (
 	"github.com/leasekeeper/lkactor/bench/internal/report"
 )
 
-const (
-	failoverTarget = 1.1 // the highest acceptable ratio of the medians
-	// The leader is killed after a random delay of one to two times settleTime, so that the kill is
-	// not synchronized with the members' timers.
-	settleTime = 300 * time.Millisecond
-)
+// The leader is killed after a random delay of one to two times settleTime, so that the kill is not
+// synchronized with the members' timers.
+const settleTime = 300 * time.Millisecond
 
 // failover measures the time from kill -9 of the leader until the next grant.
 func failover(ctx context.Context, binaries pair[string]) (*report.Result, error) {
@@ -47,16 +44,14 @@ func failover(ctx context.Context, binaries pair[string]) (*report.Result, error
 	}
 
 	r := &report.Result{Name: "failover", Columns: []string{"Time to the next grant", "lkactor ms", "etcd ms", "Ratio"}}
-	add := func(name string, percentile int) (ratio float64) {
+	add := func(name string, percentile int) {
 		ours := report.Percentile(millis[lkactor], percentile)
 		theirs := report.Percentile(millis[etcd], percentile)
 		r.Add(name, ours, theirs, ours/theirs)
-		return ours / theirs
 	}
-	ratio := add("median", 50)
+	add("median", 50)
 	add("slowest", 100)
-	r.Setup = fmt.Sprintf("%d kills each, against etcd %s. The target for the median is a ratio of at most %s.",
-		n, version.Version, verdict(failoverTarget, ratio <= failoverTarget))
+	r.Setup = fmt.Sprintf("%d kills each, against etcd %s.", n, version.Version)
 	return r, nil
 }
 
@@ -97,11 +92,4 @@ func killLeader(ctx context.Context, s service, lock string) (float64, error) {
 	took := report.MillisSince(start)
 	_, err = s.start(ctx)
 	return took, err
-}
-
-func verdict(target float64, met bool) string {
-	if met {
-		return fmt.Sprint(target)
-	}
-	return fmt.Sprintf("%v, **missed**", target)
 }

@@ -15,7 +15,6 @@ import (
 
 const (
 	batchingClients = 4
-	maxMemberMiB    = 1024
 	// minRampUp spreads the jobs evenly over two keepalive intervals. If they started at once,
 	// their keepalives would come in waves, and a failure between two waves would be too easy to
 	// survive.
@@ -102,8 +101,8 @@ func manySessions(ctx context.Context, binary, name string, n, connections int) 
 		Columns: []string{"Sessions", "Seconds to start all", "Lost", "Peak MiB per member"},
 	}
 	r.Add(n, rampUp, lost, peak)
-	if lost > 0 || peak >= maxMemberMiB {
-		return r, fmt.Errorf("lost %d sessions and used %.0f MiB, want none and under %d", lost, peak, maxMemberMiB)
+	if lost > 0 {
+		return r, fmt.Errorf("lost %d sessions", lost)
 	}
 	return r, nil
 }

@@ -28,7 +28,8 @@ const (
 	pollInterval = 50 * time.Millisecond
 )
 
-// A Benchmark measures an lkactor binary. If it misses a limit, it returns a result and an error.
+// A Benchmark measures an lkactor binary. If it observes a fault, such as a lost job, it returns
+// both its result and an error.
 type Benchmark func(ctx context.Context, binary string) (*report.Result, error)
 
 // Main parses the command line, builds lkactor, runs b and prints the result. If b fails, Main
