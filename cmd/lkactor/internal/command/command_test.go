@@ -67,7 +67,8 @@ func TestInteractiveReplay(t *testing.T) {
 		t.Errorf("got result %q and error %v, want a grant", line, err)
 	}
 	cancel()
-	if code, want := <-done, "lkactor: interrupted; results written: 1\n"; code != 130 || stderr.String() != want {
+	code := <-done
+	if want := "lkactor: interrupted; results written: 1\n"; code != 130 || stderr.String() != want {
 		t.Errorf("exit code %d, stderr %q; want 130, %q", code, &stderr, want)
 	}
 }
@@ -106,7 +107,8 @@ func TestIncidentCommandsInterrupted(t *testing.T) {
 	cancel()
 	for _, args := range [][]string{{"check", exampleLog}, {"check", "command_test.go"}, {"explain", exampleLog}} {
 		var stdout strings.Builder
-		if code := Run(ctx, args, nil, &stdout, io.Discard); code != cli.ExitInterrupted || stdout.Len() > 0 {
+		code := Run(ctx, args, nil, &stdout, io.Discard)
+		if code != cli.ExitInterrupted || stdout.Len() > 0 {
 			t.Errorf("%q: exit code %d, stdout %q", args, code, &stdout)
 		}
 	}

@@ -42,6 +42,7 @@ func Main() {
 // Run runs lkactor with the given arguments, which exclude the program's name, and returns its exit
 // code.
 func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	// Cobra checks the command line before it starts a command, so any earlier error is a usage error.
 	started := false
 	root := newRoot()
 	root.PersistentPreRun = func(*cobra.Command, []string) { started = true }
@@ -60,14 +61,21 @@ func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	if out.Failed != nil {
 		err = &cli.OutputError{Err: out.Failed}
 	}
-	if silent := (*cli.CodeError)(nil); err != nil && (!errors.As(err, &silent) || silent.Err != nil) {
+	if err != nil && !isSilent(err) {
 		cli.PrintLine(stderr, cli.ErrorMessage(err))
 	}
 	code := cli.ExitCode(err)
-	if (code == cli.ExitUsage || code == cli.ExitData) && cmd.Name() == "replay" {
-		code = cli.ExitUnreadable
+	badInput := code == cli.ExitUsage || code == cli.ExitData
+	if badInput && cmd.Name() == "replay" {
+		return cli.ExitUnreadable
 	}
 	return code
+}
+
+// isSilent reports whether err only carries an exit code, and has no message to print.
+func isSilent(err error) bool {
+	codeErr, ok := errors.AsType[*cli.CodeError](err)
+	return ok && codeErr.Err == nil
 }
 
 func init() { cobra.EnableCommandSorting = false } // the help lists the most useful commands first
@@ -100,5 +108,6 @@ func newRoot() *cobra.Command {
 	group("Investigate incidents", incident.NewCheck(), incident.NewExplain(), replay.NewCommand())
 	root.AddCommand(demo.NewCommand(), newVersion())
 	root.AddCommand(&cobra.Command{Use: "exit-codes", Short: "The exit codes of all commands", Long: cli.ExitCodesHelp})
+	addVersionFlag(root)
 	return root
 }

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"fmt"
 	"runtime"
 	"strings"
 
@@ -8,6 +9,8 @@ import (
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
+
+const platform = runtime.GOOS + "/" + runtime.GOARCH
 
 func newVersion() *cobra.Command {
 	cmd := &cobra.Command{
@@ -19,9 +22,22 @@ func newVersion() *cobra.Command {
 	out := cli.NewReporter(cmd)
 	cmd.RunE = func(*cobra.Command, []string) error {
 		module, commit := cli.Version()
-		platform := runtime.GOOS + "/" + runtime.GOARCH
-		return out.Print(cli.Fields{"version": module, "commit": commit, "go": runtime.Version(), "platform": platform},
-			"lkactor %s %s %s", strings.TrimSpace(module+" "+commit), runtime.Version(), platform)
+		fields := cli.Fields{"version": module, "commit": commit, "go": runtime.Version(), "platform": platform}
+		return out.Print(fields, "%s", versionLine())
 	}
 	return cmd
+}
+
+// addVersionFlag makes "lkactor --version" print the same line as "lkactor version".
+func addVersionFlag(root *cobra.Command) {
+	root.Version = versionLine()
+	root.SetVersionTemplate("{{.Version}}\n")
+	// Cobra's own flag would have the shorthand -v, which means --verbose on other commands.
+	root.Flags().Bool("version", false, "print the version")
+}
+
+func versionLine() string {
+	module, commit := cli.Version()
+	version := strings.TrimSpace(module + " " + commit)
+	return fmt.Sprintf("lkactor %s %s %s", version, runtime.Version(), platform)
 }
