@@ -40,7 +40,8 @@ func sources(t *testing.T) (all []source) {
 			return err
 		}
 		s := source{path: name, text: read(t, name)}
-		if s.file, err = parser.ParseFile(token.NewFileSet(), name, s.text, parser.SkipObjectResolution); err != nil {
+		s.file, err = parser.ParseFile(token.NewFileSet(), name, s.text, parser.SkipObjectResolution)
+		if err != nil {
 			return err
 		}
 		for _, spec := range s.file.Imports {
@@ -84,7 +85,9 @@ func TestImportsPointDown(t *testing.T) {
 		for _, name := range s.imports {
 			name, own := strings.CutPrefix(name, module)
 			upward := own && topLevel(name) != from && layers[topLevel(name)] <= layers[from]
-			if upward || name == protoActor && layers[from] > layers["actors"] && !s.isActor() {
+			// Below package actors, only the actors themselves may know about Proto.Actor.
+			mustBePlain := layers[from] > layers["actors"] && !s.isActor()
+			if upward || (mustBePlain && name == protoActor) {
 				t.Errorf("%s must not import %s", s.path, name)
 			}
 		}
@@ -192,9 +195,12 @@ func TestContributingListsTheFilesOfARequest(t *testing.T) {
 	_, steps, _ := strings.Cut(read(t, contributing), "## Add a request")
 	steps, _, _ = strings.Cut(steps, "\n## ")
 	for _, s := range sources(t) {
-		if strings.Contains(s.text, "RevokeSession") && layers[topLevel(s.path)] > 1 &&
-			!strings.HasPrefix(s.path, "sequencer/pb/") &&
-			!strings.Contains(steps, "`"+s.path+"`") && !strings.Contains(steps, "`"+path.Dir(s.path)+"/`") {
+		handWrittenLibrary := layers[topLevel(s.path)] > 1 && !strings.HasPrefix(s.path, "sequencer/pb/")
+		if !handWrittenLibrary || !strings.Contains(s.text, "RevokeSession") {
+			continue
+		}
+		listed := strings.Contains(steps, "`"+s.path+"`") || strings.Contains(steps, "`"+path.Dir(s.path)+"/`")
+		if !listed {
 			t.Errorf("%s handles RevokeSession, but is missing from the steps in %s", s.path, contributing)
 		}
 	}
@@ -202,7 +208,7 @@ func TestContributingListsTheFilesOfARequest(t *testing.T) {
 
 func TestGuidesNameExistingFiles(t *testing.T) {
 	mention := regexp.MustCompile("`(\\w+/[\\w/.]+?)/?`")
-	for _, guide := range []string{contributing, "docs/ARCHITECTURE.md"} {
+	for _, guide := range []string{contributing, "docs/internals/architecture.md", "docs/internals/testing.md"} {
 		for _, match := range mention.FindAllStringSubmatch(read(t, guide), -1) {
 			if _, err := fs.Stat(repository, match[1]); err != nil && layers[topLevel(match[1])] != 0 {
 				t.Errorf("%s: %v", guide, err)

@@ -9,39 +9,106 @@ import (
 	"testing"
 )
 
+var (
+	codeBlock    = regexp.MustCompile("(?s)```.*?```")
+	heading      = regexp.MustCompile(`(?m)^#+ (.*)`)
+	relativeLink = regexp.MustCompile(`\]\(([\w./-]*)(?:#([\w-]+))?\)`)
+)
+
+// prose returns a Markdown document without its code blocks.
+func prose(t *testing.T, document string) string {
+	return codeBlock.ReplaceAllString(read(t, document), "")
+}
+
 // anchors returns the fragments that link to the headings of a Markdown document.
-func anchors(text string) (names []string) {
+func anchors(t *testing.T, document string) []string {
 	punctuation := regexp.MustCompile(`[^\pL\pN _-]`)
-	for _, heading := range regexp.MustCompile(`(?m)^#+ (.*)`).FindAllStringSubmatch(text, -1) {
-		names = append(names, strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(heading[1]), ""), " ", "-"))
+	var names []string
+	for _, match := range heading.FindAllStringSubmatch(prose(t, document), -1) {
+		name := punctuation.ReplaceAllString(strings.ToLower(match[1]), "")
+		names = append(names, strings.ReplaceAll(name, " ", "-"))
 	}
 	return names
 }
 
 func TestDocumentLinksResolve(t *testing.T) {
-	documents := []string{"README.md", "actors/client/python/README.md", "docs/deploy/README.md"}
-	for _, pattern := range []string{"docs/*.md", ".github/*.md"} {
-		names, _ := fs.Glob(repository, pattern)
-		documents = append(documents, names...)
-	}
-	relativeLink := regexp.MustCompile(`\]\(([\w./-]*)(?:#([\w-]+))?\)`)
+	documents := slices.Concat(
+		[]string{"README.md", "actors/client/python/README.md"},
+		filesIn(t, "docs", ".md"),
+		filesIn(t, ".github", ".md"),
+	)
 	for _, document := range documents {
-		for _, link := range relativeLink.FindAllStringSubmatch(read(t, document), -1) {
-			target, anchor := document, link[2]
+		for _, link := range relativeLink.FindAllStringSubmatch(prose(t, document), -1) {
+			file := document
 			if link[1] != "" {
-				target = path.Join(path.Dir(document), link[1])
+				file = path.Join(path.Dir(document), link[1])
 			}
-			info, err := fs.Stat(repository, target)
-			if err != nil {
+			if _, err := fs.Stat(repository, file); err != nil {
 				t.Errorf("%s: %v", document, err)
 				continue
 			}
-			if info.IsDir() {
-				target += "/README.md"
+			anchor := link[2]
+			if anchor != "" && !slices.Contains(anchors(t, file), anchor) {
+				t.Errorf("%s: %s has no heading #%s", document, file, anchor)
 			}
-			if anchor != "" && !slices.Contains(anchors(read(t, target)), anchor) {
-				t.Errorf("%s: %s has no heading #%s", document, target, anchor)
+		}
+	}
+}
+
+// Comments name documents by their path from the root of the repository.
+func TestCommentsNameExistingDocuments(t *testing.T) {
+	mention := regexp.MustCompile(`(?m)(?://|#|""").*\b(docs/[\w/-]+\.md)`)
+	for _, extension := range []string{".go", ".proto", ".py", ".yml", ".yaml"} {
+		for _, name := range filesIn(t, ".", extension) {
+			for _, match := range mention.FindAllStringSubmatch(read(t, name), -1) {
+				if _, err := fs.Stat(repository, match[1]); err != nil {
+					t.Errorf("%s: %v", name, err)
+				}
 			}
+		}
+	}
+}
+
+// The README links to the index, so every page is within two links of it.
+func TestIndexListsEveryDocument(t *testing.T) {
+	const index = "docs/README.md"
+	if !strings.Contains(read(t, "README.md"), "]("+index+")") {
+		t.Errorf("the README does not link to %s", index)
+	}
+	text := read(t, index)
+	for _, document := range filesIn(t, "docs", ".md") {
+		link := "](" + strings.TrimPrefix(document, "docs/") + ")"
+		if document != index && !strings.Contains(text, link) {
+			t.Errorf("%s does not list %s", index, document)
+		}
+	}
+}
+
+func TestGuidesBeginWithAnExampleAndEndWithProblems(t *testing.T) {
+	// These two consist of problems, by symptom and by alert.
+	exempt := []string{"troubleshooting.md", "runbook.md"}
+	const maxIntroductionLines = 20
+	section := regexp.MustCompile(`(?m)^## (.*)`)
+	for _, guide := range filesIn(t, "docs/guides", ".md") {
+		if slices.Contains(exempt, path.Base(guide)) {
+			continue
+		}
+		introduction, _, hasExample := strings.Cut(read(t, guide), "```")
+		if !hasExample || strings.Count(introduction, "\n") > maxIntroductionLines {
+			t.Errorf("%s has no example in its first %d lines", guide, maxIntroductionLines)
+		}
+		sections := section.FindAllString(prose(t, guide), -1)
+		if len(sections) == 0 || sections[len(sections)-1] != "## What can go wrong" {
+			t.Errorf("%s does not end with what can go wrong", guide)
+		}
+	}
+}
+
+func TestGuidesQuoteNoBareRuleNumbers(t *testing.T) {
+	bareRule := regexp.MustCompile(`\([OTLQFCDRPENA]\d{1,2}[,)]`)
+	for _, guide := range slices.Concat(filesIn(t, "docs/start", ".md"), filesIn(t, "docs/guides", ".md")) {
+		if number := bareRule.FindString(prose(t, guide)); number != "" {
+			t.Errorf("%s quotes %s; link to the rule instead", guide, number)
 		}
 	}
 }
@@ -51,7 +118,7 @@ func TestRunbookCoversEveryAlert(t *testing.T) {
 	if len(alerts) == 0 {
 		t.Fatal("found no alerts")
 	}
-	runbook := read(t, "docs/RUNBOOK.md")
+	runbook := read(t, "docs/guides/runbook.md")
 	for _, alert := range alerts {
 		if !strings.Contains(runbook, "\n## "+alert[1]+"\n") {
 			t.Errorf("the runbook has no entry for %s", alert[1])

@@ -13,7 +13,7 @@ import (
 // Run runs a plain operation log against a fresh lock service, as "lkactor replay" does. The log is
 // a JSON array of operations such as ["acquire", 0, "etl-a", "exports/daily", 30], with times in
 // whole seconds. Run returns a compact JSON array with one result for each operation. Section O of
-// docs/RULES.md defines both.
+// docs/reference/rules.md defines both.
 //
 // The service runs on actors in system, or inline on the calling goroutine if system is nil. The
 // results are the same. Calls share no state, so they may run concurrently, also in one system.

@@ -7,8 +7,8 @@
 //
 //	go test -tags integration ./bench -run '^$' -bench Console -benchtime 200x
 //
-// The commands in its subdirectories produce the figures in docs/PERFORMANCE.md, which explains how
-// to run them:
+// The commands in its subdirectories produce the figures in docs/internals/performance.md, which
+// explains how to run them:
 //
 //	faults    checks a cluster for safety while members, links and disks fail
 //	noisy     measures one user's latency while another attacks the server

@@ -15,5 +15,6 @@
 // Calls are retried until the service responds or their context is done. The exceptions are
 // [Client.Write] and [Client.Delete], which are not idempotent.
 //
-// Rule numbers such as N4 refer to docs/RULES.md, and step numbers to docs/PROTOCOL.md.
+// Rule numbers such as N4 refer to docs/reference/rules.md, and step numbers to
+// docs/reference/protocol.md.
 package client

@@ -25,7 +25,7 @@ func readDocument(t *testing.T, name string) string {
 func TestProtocolTranscriptMatchesServer(t *testing.T) {
 	address, _ := serve(t, startEngine(t), server.Config{})
 	pattern := regexp.MustCompile(`(?m)^> ([\w/]+) (.*)\n< (.*(?:\n .*)*)`)
-	exchanges := pattern.FindAllStringSubmatch(readDocument(t, "PROTOCOL.md"), -1)
+	exchanges := pattern.FindAllStringSubmatch(readDocument(t, "reference/protocol.md"), -1)
 	wantEqual(t, "exchanges", len(exchanges), 18)
 	var id, reason string
 	for _, exchange := range exchanges {
@@ -87,7 +87,7 @@ func TestEngineIsNotLinked(t *testing.T) {
 }
 
 func TestProtocolDocumentsEveryEvent(t *testing.T) {
-	document := readDocument(t, "PROTOCOL.md")
+	document := readDocument(t, "reference/protocol.md")
 	enums := map[string]map[string]int32{"EVENT_TYPE_": pb.EventType_value, "CAUSE_": pb.Cause_value}
 	for prefix, names := range enums {
 		for name, value := range names {

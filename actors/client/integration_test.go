@@ -24,7 +24,7 @@ func init() { integration = true }
 
 func TestEmbeddingProgramRuns(t *testing.T) {
 	t.Parallel()
-	_, program, _ := strings.Cut(readDocument(t, "EMBEDDING.md"), "```go\n")
+	_, program, _ := strings.Cut(readDocument(t, "guides/go.md"), "```go\n")
 	program, _, _ = strings.Cut(program, "```")
 	file := filepath.Join(t.TempDir(), "main.go")
 	check(t, os.WriteFile(file, []byte(program), 0o600))

@@ -13,5 +13,5 @@
 // A store decides by the token alone. It consults neither the lock service (F2) nor a clock, and it
 // compares and writes in one atomic step (P2).
 //
-// See docs/FENCING.md for how to choose a store, and for the limits of fencing.
+// See docs/guides/fencing.md for how to choose a store, and for the limits of fencing.
 package fence

@@ -23,7 +23,7 @@ var (
 
 	// ErrOutcomeUnknown means that the write may have been applied or may still be in flight, so a
 	// read alone cannot reveal the outcome. Retry it if it is idempotent (P4); otherwise see
-	// docs/FENCING.md.
+	// docs/guides/fencing.md.
 	ErrOutcomeUnknown = errors.New("fence: the outcome of the write is unknown")
 )
 

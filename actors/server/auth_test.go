@@ -21,14 +21,14 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// The table in docs/ACCESS.md lists every RPC, and the server enforces it.
+// The table in docs/reference/roles.md lists every RPC, and the server enforces it.
 func TestEveryRPCChecksRole(t *testing.T) {
 	// A rule is the minimum role and the prefix that it must cover.
 	rules := map[protoreflect.Name][]string{
 		"GetUser": {"none", "any prefix"},
 		"Batch":   {"none", "any prefix"}, // its requests are authorized one by one
 	}
-	text, err := os.ReadFile("../../docs/ACCESS.md")
+	text, err := os.ReadFile("../../docs/reference/roles.md")
 	check(t, err)
 	rows := regexp.MustCompile(`(?m)^\| (\w+) \| (the lock|any prefix|the empty prefix) \|(.*)`)
 	for _, row := range rows.FindAllStringSubmatch(string(text), -1) {
@@ -42,7 +42,7 @@ func TestEveryRPCChecksRole(t *testing.T) {
 		for i := range methods.Len() {
 			rule := rules[methods.Get(i).Name()]
 			if rule == nil {
-				t.Fatalf("%s is missing from the roles in docs/ACCESS.md", methods.Get(i).Name())
+				t.Fatalf("%s is missing from the roles in docs/reference/roles.md", methods.Get(i).Name())
 			}
 			required, _ := access.ParseRole(rule[0])
 			testRule(t, h, methods.Get(i), required, rule[1])

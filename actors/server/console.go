@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// consoleFiles is the web console, an ordinary client of the JSON API. See docs/CONSOLE.md.
+// consoleFiles is the web console, an ordinary client of the JSON API. See docs/guides/console.md.
 //
 //go:embed console
 var consoleFiles embed.FS

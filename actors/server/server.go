@@ -1,4 +1,4 @@
-// Package server serves an engine over the network (section A of docs/RULES.md).
+// Package server serves an engine over the network (section A of docs/reference/rules.md).
 //
 // One port carries the LockService and AdminService over Connect and gRPC, gRPC health and
 // reflection, the probes /healthz and /readyz, and the web console. The server keeps no client

@@ -39,7 +39,7 @@ type store interface {
 	GetLock(ctx context.Context, lock string) (*pb.Lock, error)
 }
 
-// A jsonClient follows docs/PROTOCOL.md with plain HTTP and JSON, as a script would.
+// A jsonClient follows docs/reference/protocol.md with plain HTTP and JSON, as a script would.
 type jsonClient struct {
 	endpoints []string
 	failures  atomic.Int64 // selects the endpoint

@@ -14,7 +14,7 @@ import (
 	"github.com/leasekeeper/lkactor/bench/internal/harness"
 )
 
-// An operator recovers a cluster with the commands of docs/OPERATIONS.md.
+// An operator recovers a cluster with the commands of docs/guides/backup.md.
 type operator struct {
 	*harness.Cluster
 	t       *testing.T

@@ -1,7 +1,7 @@
 # Prometheus alerts. Scrape /metrics of each member under the job name lkactor.
 # List the members as static targets. With service discovery, a deleted pod is no longer a target,
 # so LockServerDown does not fire for it.
-# docs/RUNBOOK.md says how to respond to each.
+# docs/guides/runbook.md says how to respond to each.
 groups:
   - name: lkactor
     rules:

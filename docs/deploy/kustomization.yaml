@@ -1,4 +1,5 @@
-# A three-member cluster and an example job. Create the images and Secrets first; see README.md.
+# A three-member cluster and an example job. Create the images and Secrets first;
+# see docs/guides/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: lkactor

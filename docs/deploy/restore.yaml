@@ -1,5 +1,5 @@
 # Restores a backup into a new volume for the first member. It is not part of the Kustomize base;
-# see "Restore a backup" in README.md.
+# see "Restore a backup" in docs/guides/kubernetes.md.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

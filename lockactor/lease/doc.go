@@ -5,5 +5,5 @@
 // state machine.
 //
 // The package imports nothing else from this module. Rule numbers such as T3 refer to
-// docs/RULES.md.
+// docs/reference/rules.md.
 package lease

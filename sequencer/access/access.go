@@ -1,4 +1,4 @@
-// Package access defines users, their roles and their quotas. See docs/ACCESS.md.
+// Package access defines users, their roles and their quotas. See docs/guides/users.md.
 //
 // None of these is replicated: they travel with each call, and the log records only the user's
 // name. Changing them therefore never changes the result of a logged command.

@@ -234,7 +234,7 @@ type SnapshotHeader struct {
 	TermStart *TermStart `protobuf:"bytes,2,opt,name=term_start,json=termStart,proto3" json:"term_start,omitempty"`
 	// The entries that were skipped.
 	Skipped []*SkippedEntry `protobuf:"bytes,3,rep,name=skipped,proto3" json:"skipped,omitempty"`
-	// When a backup was taken. Other snapshots and older backups do not have it.
+	// When a backup was taken. It is optional, and other snapshots do not have it.
 	BackupTime    *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=backup_time,json=backupTime,proto3" json:"backup_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

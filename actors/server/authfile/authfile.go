@@ -1,4 +1,4 @@
-// Package authfile reads the YAML file that lists a server's users. See docs/ACCESS.md.
+// Package authfile reads the YAML file that lists a server's users. See docs/guides/users.md.
 //
 //	users:
 //	  etl:

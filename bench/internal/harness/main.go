@@ -36,7 +36,7 @@ type Benchmark func(ctx context.Context, binary string) (*report.Result, error)
 // keeps the temporary files, which include the server logs, and exits with status 1.
 func Main(b Benchmark) {
 	binary := flag.String("lkactor", "", "use this `binary` instead of building one")
-	save := flag.Bool("save", false, "update bench/results and docs/PERFORMANCE.md")
+	save := flag.Bool("save", false, "update bench/results and docs/internals/performance.md")
 	flag.Parse()
 	log.SetFlags(log.Ltime)
 	dir, err := os.MkdirTemp("", "lkactor-bench-")

@@ -1,5 +1,5 @@
 // Package report stores benchmark results in bench/results, and generates the tables and charts of
-// docs/PERFORMANCE.md from them.
+// docs/internals/performance.md from them.
 package report
 
 import (
@@ -20,7 +20,7 @@ import (
 	"time"
 )
 
-const document = "docs/PERFORMANCE.md"
+const document = "docs/internals/performance.md"
 
 // section matches a generated part of the document and captures the name of its result.
 var section = regexp.MustCompile(`(?s)<!-- result: (\S+) -->\n.*?<!-- end -->`)
@@ -107,7 +107,7 @@ func generate(repository fs.FS) (map[string]string, error) {
 		if r.Chart != nil {
 			picture := "pictures/bench-" + name + ".svg"
 			files["docs/"+picture] = r.svg()
-			body = fmt.Sprintf("![%s](%s)\n\n%s", r.Chart.Title, picture, body)
+			body = fmt.Sprintf("![%s](../%s)\n\n%s", r.Chart.Title, picture, body)
 		}
 		body = fmt.Sprintf("<!-- result: %s -->\n%s<!-- end -->", name, body)
 		files[document] = strings.Replace(files[document], match[0], body, 1)

@@ -15,7 +15,7 @@ func TestGenerate(t *testing.T) {
 		resultFile("x"): {Data: []byte(`{"Setup": "S.", "Environment": "E.", "Columns": ["Case", "Rate"],
 			"Rows": [["a<b", 6.126], ["c", 12.252]], "Chart": {"Title": "T", "Columns": [1]}}`)},
 	})
-	want := "before\n<!-- result: x -->\n![T](pictures/bench-x.svg)\n\n" +
+	want := "before\n<!-- result: x -->\n![T](../pictures/bench-x.svg)\n\n" +
 		"| Case | Rate |\n|---|--:|\n| a<b | 6.13 |\n| c | 12 |\n\nS.\nE.\n<!-- end -->\nafter\n"
 	if err != nil || files[document] != want {
 		t.Errorf("got %q, %v, want %q", files[document], err, want)

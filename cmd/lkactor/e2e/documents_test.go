@@ -17,11 +17,41 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 
-// shellBlocks returns the shell code blocks of a document, with the ports 74xx replaced by free
-// ports. It also sets LKACTOR_SERVER in sh to the port that replaces 7411.
-func shellBlocks(sh *shell, document string, atLeast int) (blocks []string) {
-	text, err := os.ReadFile("../../../" + document)
-	check(sh.t, err)
+// A shellBlock is a code block of shell commands in a document.
+type shellBlock struct {
+	script string
+	// output is the text block that directly follows the commands, if there is one. An ellipsis in
+	// it stands for any part of a line.
+	output string
+}
+
+var shellBlockPattern = regexp.MustCompile("(?s)```sh\n(.*?)```(?:\n```text\n(.*?)```)?")
+
+// outputPattern returns a regular expression for the output that the document shows.
+func (b shellBlock) outputPattern() string {
+	if b.output == "" {
+		return "(?s).*"
+	}
+	return "^" + strings.ReplaceAll(regexp.QuoteMeta(b.output), "…", ".*") + "$"
+}
+
+func parseBlocks(text string) []shellBlock {
+	var blocks []shellBlock
+	for _, match := range shellBlockPattern.FindAllStringSubmatch(text, -1) {
+		blocks = append(blocks, shellBlock{script: match[1], output: match[2]})
+	}
+	return blocks
+}
+
+// without removes the blocks whose commands match pattern.
+func without(blocks []shellBlock, pattern string) []shellBlock {
+	excluded := regexp.MustCompile(pattern)
+	return slices.DeleteFunc(blocks, func(b shellBlock) bool { return excluded.MatchString(b.script) })
+}
+
+// shellBlocks returns the shell blocks of a document, with the ports 74xx replaced by free ports.
+// It also sets LKACTOR_SERVER in sh to the port that replaces 7411.
+func shellBlocks(sh *shell, document string, atLeast int) []shellBlock {
 	ports := map[string]string{}
 	remap := func(port string) string {
 		if ports[port] == "" {
@@ -30,108 +60,197 @@ func shellBlocks(sh *shell, document string, atLeast int) (blocks []string) {
 		return ports[port]
 	}
 	sh.env = append(sh.env, "LKACTOR_SERVER=127.0.0.1"+remap(":7411"))
-	rewrite := strings.NewReplacer("go run ./cmd/lkactor", "lkactor", "0.0.0.0", "127.0.0.1")
-	for _, block := range strings.Split(rewrite.Replace(string(text)), "```sh\n")[1:] {
-		block, _, _ = strings.Cut(block, "```")
-		if !strings.HasPrefix(block, "go test") && !strings.HasPrefix(block, "go install") {
-			blocks = append(blocks, regexp.MustCompile(`:74\d\d\b`).ReplaceAllStringFunc(block, remap))
-		}
-	}
+
+	text := readDocument(sh.t, document)
+	text = strings.ReplaceAll(text, "go run ./cmd/lkactor", "lkactor")
+	text = regexp.MustCompile(`:74\d\d\b`).ReplaceAllStringFunc(text, remap)
+	blocks := parseBlocks(text)
 	if len(blocks) < atLeast {
 		sh.t.Fatalf("%s has only %d shell blocks", document, len(blocks))
 	}
 	return blocks
 }
 
-// runBlocks runs each block in a new shell. Servers run until the end of the test.
-func runBlocks(sh *shell, blocks []string) {
+// runBlocks runs each block in a new shell, and checks its output. Servers run until the end of the
+// test, or until a block restores a backup, before which the documents say to stop them. runBlocks
+// returns the servers that are still running.
+func runBlocks(sh *shell, blocks []shellBlock) []*process {
 	sh.program = "bash"
+	var servers []*process
 	for _, block := range blocks {
-		if !strings.HasPrefix(block, "lkactor serve") {
-			sh.t.Logf("%s%s", block, sh.run("set -o pipefail\n"+block, 0, "(?s).*"))
+		if strings.Contains(block.script, "lkactor serve") {
+			servers = append(servers, startServers(sh, block.script)...)
 			continue
 		}
-		for _, flags := range strings.Split(block, "lkactor serve")[1:] {
-			p := sh.start("lkactor serve --listen $LKACTOR_SERVER" + flags)
-			p.await("serves locks")
-			sh.t.Cleanup(p.stop)
+		if strings.Contains(block.script, "lkactor restore") {
+			for _, server := range servers {
+				server.stop()
+			}
+			servers = nil
 		}
+		output := sh.run("set -o pipefail\n"+block.script, 0, block.outputPattern())
+		sh.t.Logf("%s%s", block.script, output)
 	}
+	return servers
 }
 
-func TestJobsDocument(t *testing.T) {
-	t.Parallel()
-	sh := newShell(t)
-	runBlocks(sh, shellBlocks(sh, "docs/JOBS.md", 3))
-}
-
-func TestOperationsDocument(t *testing.T) {
-	t.Parallel()
-	sh := newShell(t)
-	// The commands are not retried, so a busy machine must not cause an election between them.
-	sh.env = append(sh.env, "LKACTOR_ELECTION_TIMEOUT=3s")
-	survivor, _ := sh.serve("--data survivor.data")
-	sh.run("lkactor run --lock a -- true", 0, "")
-	survivor.stop()
-	blocks := shellBlocks(sh, "docs/OPERATIONS.md", 12)
-	runBlocks(sh, slices.DeleteFunc(blocks, regexp.MustCompile(`trial|scp|systemctl`).MatchString))
-}
-
-// The cluster in docs/OPERATIONS.md uses the default ports, so it needs a network of its own.
-func TestOperationsDocumentCluster(t *testing.T) {
-	if os.Getenv(inNamespace) == "" {
-		rerunInNamespace(t)
-		return
+// startServers starts the server on each line of script, as if in a terminal of its own.
+func startServers(sh *shell, script string) []*process {
+	var servers []*process
+	for line := range strings.Lines(script) {
+		var server *process
+		if flags, ok := strings.CutPrefix(line, "lkactor serve"); ok {
+			server = sh.start("lkactor serve --listen $LKACTOR_SERVER" + flags)
+		} else {
+			// Without the documented subshell, the process is the server and ends with the test.
+			line = strings.Trim(line, "()\n")
+			server = sh.startScript(strings.Replace(line, "&& env", "&& exec env", 1))
+		}
+		server.await("serves locks")
+		servers = append(servers, server)
 	}
-	sh := newShell(t)
-	sh.program = "bash"
-	sh.env = append(sh.env, "LKACTOR_ELECTION_TIMEOUT=2s")
-	sh.run("ip link set lo up", 0, "")
-	var last *process
-	for _, block := range codeBlocks(t, "docs/OPERATIONS.md", "sh") {
-		if !strings.Contains(block, "trial") {
-			continue
-		}
-		if !strings.HasPrefix(block, "(cd ") {
-			t.Logf("%s%s", block, sh.run(block, 0, "(?s).*"))
-			continue
-		}
-		for line := range strings.Lines(block) {
-			// Without a subshell, the process is the server and ends with the test.
-			last = sh.startScript(strings.Replace(strings.Trim(line, "()\n"), "&& env", "&& exec env", 1))
-			last.await("serves locks")
-		}
-	}
-	last.await(`reloaded files="--cluster-ca`)
-	const asAdmin = ". trial/admin/client.env; "
-	sh.await(asAdmin+"lkactor cluster status", `^NAME.*\n([abd] +\S+ +(leader|follower).*\n){3}$`)
-	sh.await(asAdmin+"lkactor run --api-key-file etl.key --lock exports/a -- printenv LKACTOR_TOKEN", `^\d{16}\n`)
+	return servers
 }
 
 func TestReadme(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
-	docs, err := filepath.Abs("../../../docs")
+	docs, err := filepath.Abs(filepath.Join(repositoryRoot, "docs"))
 	check(t, err)
 	check(t, os.Symlink(docs, filepath.Join(sh.dir, "docs")))
-	runBlocks(sh, shellBlocks(sh, "README.md", 3))
+	runBlocks(sh, without(shellBlocks(sh, "README.md", 3), "^go test"))
 }
 
-// Each response in docs/CURL.md must contain the JSON that follows its call after "#>".
-func TestCurlDocument(t *testing.T) {
+func TestInstallation(t *testing.T) {
+	t.Parallel()
+	blocks := parseBlocks(readDocument(t, "docs/start/install.md"))
+	sh := newShell(t)
+	sh.env = append(sh.env, "GOBIN="+sh.dir, "PATH="+sh.dir+":"+os.Getenv("PATH"))
+	sh.dir = repositoryRoot
+	sh.run(blocks[0].script+`test -x "$GOBIN/lkactor"`, 0, "")
+	sh.run(blocks[1].script, 0, `^lkactor \S+`)
+}
+
+func TestTutorial(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
-	blocks := shellBlocks(sh, "docs/CURL.md", 5)
+	blocks := shellBlocks(sh, "docs/start/tutorial.md", 6)
+	// On a busy machine, the second job could need more than five seconds to join the queue.
+	const awaitSecond = "-- sh -c 'until lkactor locks | grep -q second; do sleep 0.1; done; sleep 1'"
+	blocks[2].script = strings.Replace(blocks[2].script, "-- sleep 5", awaitSecond, 1)
+	runBlocks(sh, blocks)
+}
+
+func TestGuides(t *testing.T) {
+	t.Parallel()
+	for _, guide := range []struct {
+		name    string
+		blocks  int
+		exclude string
+	}{
+		// The tests in recipes_test.go run the blocks that need a job's script or a crontab.
+		{name: "shell", blocks: 3, exclude: `\./(train|migrate)|pause\.env`},
+		{name: "replay", blocks: 1, exclude: `\.\./inc-5127`},
+		{name: "users", blocks: 3},
+		{name: "monitoring", blocks: 3},
+		{name: "troubleshooting", blocks: 2},
+	} {
+		t.Run(guide.name, func(t *testing.T) {
+			t.Parallel()
+			sh := newShell(t)
+			blocks := shellBlocks(sh, "docs/guides/"+guide.name+".md", guide.blocks)
+			if guide.exclude != "" {
+				blocks = without(blocks, guide.exclude)
+			}
+			runBlocks(sh, blocks)
+		})
+	}
+}
+
+func TestBenchmarksGuide(t *testing.T) {
+	t.Parallel()
+	blocks := parseBlocks(readDocument(t, "docs/guides/benchmarks.md"))
+	sh := newShell(t)
+	sh.dir = repositoryRoot
+	sh.run(strings.TrimSpace(blocks[0].script)+" -benchtime 10x", 0, `\nBenchmarkEmbedded/.* ops/s.*\nPASS`)
+}
+
+func TestBackupGuideSingleServer(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	runBlocks(sh, without(shellBlocks(sh, "docs/guides/backup.md", 5), "trial"))
+	sh.run("lkactor run --lock nightly -- printenv LKACTOR_TOKEN", 0, `^\d{16}\n`)
+}
+
+const asTrialAdmin = ". trial/admin/client.env; "
+
+// newTrialShell returns a shell for the trial cluster of the guides. That cluster uses the default
+// ports, so the test must run in a network namespace of its own.
+func newTrialShell(t *testing.T) *shell {
+	sh := newShell(t)
+	// The commands are not retried, so a busy machine must not cause an election between them.
+	sh.env = append(sh.env, "LKACTOR_ELECTION_TIMEOUT=2s")
+	sh.run("ip link set lo up", 0, "")
+	return sh
+}
+
+// trialBlocks returns the blocks of a guide that are about the trial cluster.
+func trialBlocks(t *testing.T, guide string) []shellBlock {
+	blocks := parseBlocks(readDocument(t, "docs/guides/"+guide))
+	return slices.DeleteFunc(blocks, func(b shellBlock) bool { return !strings.Contains(b.script, "trial") })
+}
+
+func TestClusterGuide(t *testing.T) {
+	if os.Getenv(inNamespace) == "" {
+		rerunInNamespace(t)
+		return
+	}
+	sh := newTrialShell(t)
+	servers := runBlocks(sh, slices.Concat(trialBlocks(t, "cluster.md"), trialBlocks(t, "certificates.md")))
+
+	newest := servers[len(servers)-1]
+	newest.await(`reloaded files="--cluster-ca`)
+	sh.await(asTrialAdmin+"lkactor cluster status", `^NAME.*\n([abd] +\S+ +(leader|follower).*\n){3}$`)
+	sh.await(asTrialAdmin+"lkactor run --api-key-file etl.key --lock exports/a -- printenv LKACTOR_TOKEN", `^\d{16}\n`)
+}
+
+func TestBackupGuideCluster(t *testing.T) {
+	if os.Getenv(inNamespace) == "" {
+		rerunInNamespace(t)
+		return
+	}
+	sh := newTrialShell(t)
+	startCluster := trialBlocks(t, "cluster.md")[:3]
+	lateGrant := shellBlock{script: asTrialAdmin + "lkactor run --lock nightly -- printenv LKACTOR_TOKEN >late.token"}
+	// The lock is granted once more after the backup, which is the first block.
+	restore := slices.Insert(trialBlocks(t, "backup.md"), 1, lateGrant)
+	runBlocks(sh, slices.Concat(startCluster, restore))
+
+	sh.await(asTrialAdmin+"lkactor cluster status", `^NAME.*\n([abc] +\S+ +(leader|follower).*\n){3}$`)
+	sh.run(asTrialAdmin+`lkactor run --lock nightly -- sh -c 'test "$LKACTOR_TOKEN" -gt "$(cat late.token)"'`, 0, "")
+}
+
+// Each response in the guide must contain the JSON that follows its call after "#>".
+func TestCurlGuide(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	blocks := shellBlocks(sh, "docs/guides/curl.md", 5)
 	runBlocks(sh, blocks[:1])
-	script := strings.Join(blocks[1:], "")
-	var documented strings.Builder
-	for line := range strings.Lines(script) {
+
+	// The blocks share variables and functions, so they run as one script.
+	var script, documented strings.Builder
+	for _, block := range blocks[1:] {
+		script.WriteString(block.script)
+	}
+	for line := range strings.Lines(script.String()) {
 		if text, ok := strings.CutPrefix(line, "#>"); ok {
 			documented.WriteString(text)
 		}
 	}
+	output := sh.run(script.String(), 0, "(?s).+")
+
 	wants := json.NewDecoder(strings.NewReader(documented.String()))
-	responses := json.NewDecoder(strings.NewReader(sh.run(script, 0, "(?s).+")))
+	responses := json.NewDecoder(strings.NewReader(output))
 	for wants.More() || responses.More() {
 		var got, want any
 		check(t, errors.Join(responses.Decode(&got), wants.Decode(&want)))
@@ -146,10 +265,18 @@ func containsJSON(got, want any) bool {
 	switch want := want.(type) {
 	case map[string]any:
 		object, ok := got.(map[string]any)
-		for key, value := range want {
-			ok = ok && containsJSON(object[key], value)
+		if !ok {
+			return false
 		}
-		return ok && (len(want) > 0 || len(object) == 0)
+		if len(want) == 0 {
+			return len(object) == 0
+		}
+		for key, value := range want {
+			if !containsJSON(object[key], value) {
+				return false
+			}
+		}
+		return true
 	case []any:
 		list, ok := got.([]any)
 		return ok && slices.EqualFunc(list, want, containsJSON)
@@ -157,26 +284,26 @@ func containsJSON(got, want any) bool {
 	return got == want
 }
 
-func TestAccessDocument(t *testing.T) {
-	t.Parallel()
-	sh := newShell(t)
-	runBlocks(sh, shellBlocks(sh, "docs/ACCESS.md", 3))
-
-	text, err := os.ReadFile("../../../docs/ACCESS.md")
+func TestDocumentedAuthFileIsValid(t *testing.T) {
+	example := codeBlocks(t, "docs/guides/users.md", "yaml")[0]
+	_, err := authfile.Parse([]byte(example))
 	check(t, err)
-	_, example, _ := strings.Cut(string(text), "```yaml\n")
-	example, _, _ = strings.Cut(example, "```")
-	_, err = authfile.Parse([]byte(example))
-	check(t, err)
+}
 
-	a, b := access.UserQuota(), access.EngineQuota()
+func TestDocumentedQuotasAreTheDefaults(t *testing.T) {
+	text := strings.ReplaceAll(readDocument(t, "docs/reference/limits.md"), ",", "")
+	user := access.UserQuota()
+	engine := access.EngineQuota()
 	for name, defaults := range map[string][2]int{
-		"sessions": {a.Sessions, b.Sessions}, "leases": {a.Leases, b.Leases}, "watches": {a.Watches, b.Watches},
-		"leases_per_session": {a.LeasesPerSession, b.LeasesPerSession}, "in_flight": {a.InFlight, b.InFlight},
-		"stored_bytes": {a.StoredBytes, b.StoredBytes},
+		"sessions":           {user.Sessions, engine.Sessions},
+		"leases":             {user.Leases, engine.Leases},
+		"leases_per_session": {user.LeasesPerSession, engine.LeasesPerSession},
+		"watches":            {user.Watches, engine.Watches},
+		"stored_bytes":       {user.StoredBytes, engine.StoredBytes},
+		"in_flight":          {user.InFlight, engine.InFlight},
 	} {
 		row := fmt.Sprintf("| `%s` | %d | %d |", name, defaults[0], defaults[1])
-		if !strings.Contains(strings.ReplaceAll(string(text), ",", ""), row) {
+		if !strings.Contains(text, row) {
 			t.Errorf("the document has no row %s", row)
 		}
 	}

@@ -22,7 +22,7 @@ var memberPods = []string{"lkactor-0", "lkactor-1", "lkactor-2"}
 
 func podEndpoint(name string) string { return name + ".lkactor.lkactor.svc:7411" }
 
-// TestKubernetes follows docs/deploy/README.md on a real control plane. It needs root.
+// TestKubernetes follows docs/guides/kubernetes.md on a real control plane. It needs root.
 func TestKubernetes(t *testing.T) {
 	if os.Getenv(inNamespace) == "" {
 		t.Parallel()
@@ -36,7 +36,7 @@ func TestKubernetes(t *testing.T) {
 		return
 	}
 	k := startControlPlane(t)
-	blocks := codeBlocks(t, "docs/deploy/README.md", "sh")
+	blocks := codeBlocks(t, "docs/guides/kubernetes.md", "sh")
 	if len(blocks) != 13 {
 		t.Fatalf("the document has %d command blocks, want 13", len(blocks))
 	}

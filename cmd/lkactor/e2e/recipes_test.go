@@ -13,11 +13,18 @@ import (
 	"testing"
 )
 
+const repositoryRoot = "../../.."
+
+func readDocument(t *testing.T, document string) string {
+	text, err := os.ReadFile(filepath.Join(repositoryRoot, document))
+	check(t, err)
+	return string(text)
+}
+
 // codeBlocks returns a document's code blocks in one language.
 func codeBlocks(t *testing.T, document, language string) (blocks []string) {
-	text, err := os.ReadFile("../../../" + document)
-	check(t, err)
-	for _, block := range strings.Split(string(text), "```"+language+"\n")[1:] {
+	text := readDocument(t, document)
+	for _, block := range strings.Split(text, "```"+language+"\n")[1:] {
 		block, _, _ = strings.Cut(block, "```")
 		blocks = append(blocks, block)
 	}
@@ -62,7 +69,7 @@ func newCrontab(sh *shell, server, text string) crontab {
 func TestCrontabsRunJobOnceAndStaySilent(t *testing.T) {
 	t.Parallel()
 	for lock, text := range map[string]string{
-		"reports/nightly": codeBlocks(t, "docs/RECIPES.md", "crontab")[0],
+		"reports/nightly": codeBlocks(t, "docs/guides/shell.md", "crontab")[0],
 		"exports/daily":   deployFile(t, "crontab"),
 	} {
 		t.Run(lock, func(t *testing.T) {
@@ -82,16 +89,16 @@ func TestCrontabsRunJobOnceAndStaySilent(t *testing.T) {
 	}
 }
 
-// recipe returns the shell block of docs/RECIPES.md that contains text.
+// recipe returns the shell block of docs/guides/shell.md that contains text.
 func recipe(t *testing.T, text string) string {
-	blocks := codeBlocks(t, "docs/RECIPES.md", "sh")
+	blocks := codeBlocks(t, "docs/guides/shell.md", "sh")
 	i := slices.IndexFunc(blocks, func(block string) bool { return strings.Contains(block, text) })
 	return blocks[i]
 }
 
 func TestRecipePausesCronJob(t *testing.T) {
 	sh, server := newServer(t)
-	cron := newCrontab(sh, server, codeBlocks(t, "docs/RECIPES.md", "crontab")[0])
+	cron := newCrontab(sh, server, codeBlocks(t, "docs/guides/shell.md", "crontab")[0])
 	sh.run("echo 'echo ran' >report; chmod +x report", 0, "")
 	sh.run(recipe(t, ">pause.new"), 0, "^$")
 	cron.run(cron.command, 0, "^$")
@@ -104,7 +111,7 @@ func TestRecipeLocksPipeline(t *testing.T) {
 	sh.run(`mkdir out; echo hello >out/index.html; echo 'echo "token $LKACTOR_TOKEN"' >migrate; chmod +x migrate`,
 		0, "")
 	// Each step of a pipeline has a shell of its own.
-	for _, step := range strings.Split(recipe(t, "deploy/prod"), "\n\n") {
+	for _, step := range strings.Split(recipe(t, "The first step"), "\n\n") {
 		sh.run(strings.ReplaceAll(step, "/srv/site", "site"), 0, "")
 	}
 	sh.run("cat site/index.html; lkactor locks", 0, "^hello\nNo locks")

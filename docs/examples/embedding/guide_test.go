@@ -17,7 +17,7 @@ func read(t *testing.T, name string) string {
 }
 
 func TestGuideShowsTheCode(t *testing.T) {
-	guide := read(t, "../../EMBEDDING.md")
+	guide := read(t, "../../guides/actors.md")
 	const examples = "../../../actors/job/example_test.go"
 	_, mover, _ := strings.Cut(read(t, examples), "\n}\n\ntype mover")
 	mover, _, _ = strings.Cut(mover, "\nfunc ExampleProducer")
@@ -27,7 +27,7 @@ func TestGuideShowsTheCode(t *testing.T) {
 		examples:       "type mover" + mover,
 	} {
 		if !strings.Contains(guide, "```go\n"+code+"```") {
-			t.Errorf("EMBEDDING.md differs from %s", name)
+			t.Errorf("actors.md differs from %s", name)
 		}
 	}
 }

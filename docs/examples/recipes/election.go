@@ -1,4 +1,4 @@
-// Package recipes contains the Go code of docs/RECIPES.md. Copy it into your program.
+// Package recipes contains the Go code of docs/guides/go-recipes.md. Copy it into your program.
 package recipes
 
 import (

@@ -50,14 +50,14 @@ func newClient(t *testing.T) *client.Client {
 }
 
 func TestDocumentShowsTheCode(t *testing.T) {
-	document, err := os.ReadFile("../../RECIPES.md")
+	document, err := os.ReadFile("../../guides/go-recipes.md")
 	check(t, err)
 	for _, name := range []string{"election.go", "gocron.go", "migrate.go"} {
 		source, err := os.ReadFile(name)
 		check(t, err)
 		_, code, _ := strings.Cut(string(source), "\n)\n\n")
 		if !strings.Contains(string(document), "```go\n"+code+"```") {
-			t.Errorf("RECIPES.md differs from the code after the imports of %s", name)
+			t.Errorf("go-recipes.md differs from the code after the imports of %s", name)
 		}
 	}
 }

@@ -3,7 +3,8 @@
     with lkactor.Client().lock("exports/daily", timeout=600) as lease:
         export(token=lease.token)
 
-Durations are in seconds. Step numbers refer to docs/PROTOCOL.md, and rules to docs/RULES.md.
+Durations are in seconds. Step numbers refer to docs/reference/protocol.md, and rules to
+docs/reference/rules.md.
 """
 
 from ._client import Client as Client

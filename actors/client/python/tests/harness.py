@@ -15,7 +15,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 ROOT = Path(__file__).parent.parent
-EXAMPLES = re.findall(r"```python\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)
+DOCUMENTS = [ROOT / "README.md", ROOT / "../../../docs/guides/python.md"]
+EXAMPLES = re.findall(r"```python\n(.*?)```", "".join(path.read_text() for path in DOCUMENTS), re.DOTALL)
 TIMEOUT = 90  # only a failing test waits this long
 LONG_TTL = 3600  # so that expiry cannot hide a missing release
 

@@ -16,9 +16,9 @@ import (
 	"github.com/leasekeeper/lkactor/actors/fence"
 )
 
-// documentBlocks returns the code blocks of docs/FENCING.md that start with prefix.
+// documentBlocks returns the code blocks of docs/guides/fencing.md that start with prefix.
 func (h *harness) documentBlocks(prefix string, want int) (blocks []string) {
-	text, err := os.ReadFile("../../../../docs/FENCING.md")
+	text, err := os.ReadFile("../../../../docs/guides/fencing.md")
 	h.check(err)
 	block := regexp.MustCompile("(?s)```\\w+\n(" + prefix + ".*?)```")
 	for _, match := range block.FindAllStringSubmatch(string(text), -1) {

@@ -152,7 +152,8 @@ func TestCancellationWhileWaiting(t *testing.T) {
 	})
 }
 
-// The idle timeouts that docs/FENCING.md recommends unblock the successor of a frozen process.
+// The idle timeouts that docs/guides/fencing.md recommends unblock the successor of a frozen
+// process.
 func TestIdleTimeoutUnblocksSuccessor(t *testing.T) {
 	forEach(t, serverBackends, func(h *harness) {
 		h.check(h.guard(71, noop))

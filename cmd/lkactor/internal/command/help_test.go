@@ -1,7 +1,6 @@
 package command
 
 import (
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -27,7 +26,8 @@ func TestEveryCommandFollowsTheConventions(t *testing.T) {
 		if !strings.Contains(cmd.Example, path) {
 			t.Errorf("%s has no example", path)
 		}
-		if !cmd.HasSubCommands() && !slices.Contains(reportsNothing, cmd.Name()) && cmd.Flag("json") == nil {
+		reports := !cmd.HasSubCommands() && !slices.Contains(reportsNothing, cmd.Name())
+		if reports && cmd.Flag("json") == nil {
 			t.Errorf("%s has no --json flag", path)
 		}
 		for _, sub := range cmd.Commands() {
@@ -39,13 +39,10 @@ func TestEveryCommandFollowsTheConventions(t *testing.T) {
 	visit(newRoot())
 }
 
-func TestExitCodesAreDocumented(t *testing.T) {
-	document, err := os.ReadFile("../../../../docs/CLI.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, help, _ := invoke(t, []string{"help", "exit-codes"}, nil)
-	if !strings.Contains(help, "\n79 ") || !strings.Contains(string(document), strings.TrimSpace(help)) {
-		t.Errorf("docs/CLI.md does not contain the table:\n%s", help)
+func TestVersionFlagMatchesVersionCommand(t *testing.T) {
+	_, want, _ := invoke(t, []string{"version"}, nil)
+	code, got, stderr := invoke(t, []string{"--version"}, nil)
+	if code != 0 || got != want {
+		t.Errorf("exit code %d, stdout %q, stderr %q; want 0, %q", code, got, stderr, want)
 	}
 }

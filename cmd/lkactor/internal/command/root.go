@@ -42,7 +42,8 @@ func Main() {
 // Run runs lkactor with the given arguments, which exclude the program's name, and returns its exit
 // code.
 func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	// Cobra checks the command line before it starts a command, so any earlier error is a usage error.
+	// Cobra checks the command line before it starts a command, so any earlier error is a usage
+	// error.
 	started := false
 	root := newRoot()
 	root.PersistentPreRun = func(*cobra.Command, []string) { started = true }

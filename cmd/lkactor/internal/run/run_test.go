@@ -36,7 +36,8 @@ func (o outage) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, e
 	return nil, errors.New("service is down")
 }
 
-// A job survives an outage of a quarter of its TTL, whenever that outage begins (docs/JOBS.md).
+// A job survives an outage of a quarter of its TTL, whenever that outage begins
+// (docs/guides/shell.md).
 func TestJobToleratesOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		system := cli.NewActorSystem()

@@ -106,10 +106,10 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// documentedOptions returns the flags of the command that checks log in docs/INCIDENTS.md.
+// documentedOptions returns the flags of the command that checks log in docs/guides/check.md.
 func documentedOptions(t *testing.T, log string) Options {
 	t.Helper()
-	document, err := os.ReadFile("../../../../../docs/INCIDENTS.md")
+	document, err := os.ReadFile("../../../../../docs/guides/check.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -89,7 +89,7 @@ type Report struct {
 type Finding struct {
 	Kind    Kind   `json:"kind"`
 	Lock    string `json:"lock,omitzero"`
-	Rule    string `json:"rule,omitzero"` // from docs/RULES.md, for plain logs
+	Rule    string `json:"rule,omitzero"` // from docs/reference/rules.md, for plain logs
 	Message string `json:"message"`
 	Count   int    `json:"count"`
 	Lines   []Line `json:"lines"`

@@ -1,0 +1,122 @@
+package command
+
+import (
+	"bytes"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+)
+
+const docsDir = "../../../../docs"
+
+var updateDocs = flag.Bool("update-docs", false, "regenerate the output and pictures in the documents")
+
+func readFile(t *testing.T, file string) string {
+	t.Helper()
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// compareWithFile fails if the file differs from want. With -update-docs it rewrites the file.
+func compareWithFile(t *testing.T, file, want string) {
+	t.Helper()
+	if *updateDocs {
+		if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if readFile(t, file) != want {
+		t.Errorf("%s is out of date; run go test -update-docs and review the diff", file)
+	}
+}
+
+// appendHelp appends a section with the help of cmd, and one for each of its subcommands.
+func appendHelp(t *testing.T, page *strings.Builder, cmd *cobra.Command) {
+	args := strings.Fields(cmd.CommandPath())[1:]
+	_, help, _ := invoke(t, append(args, "--help"), nil)
+	title := cmd.CommandPath()
+	if cmd.Name() == "exit-codes" {
+		title = "Exit codes"
+	}
+	fmt.Fprintf(page, "\n## %s\n\n```\n%s\n```\n", title, strings.TrimSpace(help))
+	for _, sub := range cmd.Commands() {
+		if !sub.Hidden {
+			appendHelp(t, page, sub)
+		}
+	}
+}
+
+func TestCommandReference(t *testing.T) {
+	t.Chdir(docsDir)
+	const document = "reference/commands.md"
+	introduction, _, _ := strings.Cut(readFile(t, document), "\n## ")
+	var page strings.Builder
+	page.WriteString(introduction)
+	appendHelp(t, &page, newRoot())
+	compareWithFile(t, document, page.String())
+}
+
+// Each console block of these guides is a command and its output.
+func TestConsoleBlocks(t *testing.T) {
+	t.Chdir(filepath.Join(docsDir, "examples/incidents"))
+	block := regexp.MustCompile("(?s)```console\n\\$ lkactor ([^\n]*)\n.*?```")
+	rerun := func(old string) string {
+		line := block.FindStringSubmatch(old)[1]
+		args := strings.Fields(strings.ReplaceAll(line, "'", ""))
+		var out bytes.Buffer
+		code := Run(t.Context(), args, nil, &out, &out)
+		if code != 0 {
+			fmt.Fprintf(&out, "[exit code %d]\n", code)
+		}
+		return fmt.Sprintf("```console\n$ lkactor %s\n%s```", line, &out)
+	}
+	for _, guide := range []string{"incidents.md", "check.md", "replay.md"} {
+		document := filepath.Join("../../guides", guide)
+		text := readFile(t, document)
+		if !block.MatchString(text) {
+			t.Errorf("%s has no console block", guide)
+		}
+		compareWithFile(t, document, block.ReplaceAllStringFunc(text, rerun))
+	}
+}
+
+// The document's table names the rule that each INC report breaks.
+func TestINCReportsAreDiagnosed(t *testing.T) {
+	t.Chdir(docsDir)
+	text := readFile(t, "guides/check.md")
+	rows := regexp.MustCompile("(?m)^\\| `(.*\\.ndjson)` \\|.*\\| (\\w+) \\|$").FindAllStringSubmatch(text, -1)
+	if len(rows) != 5 {
+		t.Errorf("found %d reports, want 5", len(rows))
+	}
+	for _, row := range rows {
+		code, stdout, _ := invoke(t, []string{"check", "examples/incidents/" + row[1]}, nil)
+		single := strings.HasSuffix(stdout, "\n1 problem found.\n")
+		if code != 1 || !single || !strings.Contains(stdout, "(rule "+row[2]+")") {
+			t.Errorf("%s: exit code %d, want one problem with rule %s:\n%s", row[1], code, row[2], stdout)
+		}
+	}
+}
+
+func TestDocumentPictures(t *testing.T) {
+	t.Chdir(docsDir)
+	pictures := []struct{ name, log, title string }{
+		{"inc-5127.svg", "examples/inc-5127.json", "INC-5127"},
+		{"ring.svg", "examples/incidents/ring.ndjson", "A deadlock"},
+	}
+	for _, p := range pictures {
+		code, svg, stderr := invoke(t, []string{"explain", p.log, "--format", "svg", "--title", p.title}, nil)
+		if code != 0 {
+			t.Fatalf("%s: exit code %d: %s", p.name, code, stderr)
+		}
+		compareWithFile(t, filepath.Join("pictures", p.name), svg)
+	}
+}
