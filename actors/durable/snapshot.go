@@ -98,7 +98,7 @@ func readSnapshot(in io.Reader, minRevision uint64) (*pb.SnapshotHeader, *machin
 	r := bufio.NewReader(in)
 	header := new(pb.SnapshotHeader)
 	if err := protodelim.UnmarshalFrom(r, header); err != nil {
-		return nil, nil, fmt.Errorf("reading snapshot header: %w", err)
+		return nil, nil, fmt.Errorf("the snapshot header is corrupt or in an unsupported format: %w", err)
 	}
 	if err := checkFormat(header.Format); err != nil {
 		return nil, nil, err

@@ -31,6 +31,10 @@ func TestNestingLimit(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "levels of nesting") {
 			t.Errorf("%s, unclosed objects: got error %v, want one about nesting", format, err)
 		}
+		_, err = decode(strings.Repeat("[", deepest) + "x")
+		if err == nil || !strings.Contains(err.Error(), "found 'x'") {
+			t.Errorf("%s, a typo at the deepest level: got error %v, want one about the typo", format, err)
+		}
 	}
 }
 

@@ -64,8 +64,9 @@ func (d *Decoder) malformed(syntax *jsontext.SyntacticError) *SyntaxError {
 	at := syntax.ByteOffset
 	// A JSON pointer has one slash for each level, and escapes the slashes in keys.
 	depth := strings.Count(string(syntax.JSONPointer), "/")
+	opensLevel := bytes.IndexAny(d.src.from(at), "[{") == 0
 	switch {
-	case depth >= maxDepth:
+	case opensLevel && depth >= maxDepth:
 		return d.errorAt(at, fmt.Sprintf("at most %d levels of nesting", maxDepth), "one level more")
 	case errors.Is(syntax, jsontext.ErrNonStringName):
 		return d.unexpected(at, "a string as the key")
@@ -86,7 +87,7 @@ func adviceFor(rest []byte) string {
 	case bytes.HasPrefix(rest, []byte(`\`)):
 		return `check the escape sequence, or write a backslash in a string as \\`
 	case len(rest) > 0 && rest[0] < ' ':
-		return "look for a missing quote, or escape the character"
+		return "check for an incomplete value, or escape this character if it is in a string"
 	}
 	return "check for a typo, or a missing or extra comma, quote or bracket"
 }

@@ -12,7 +12,7 @@ func TestSyntaxErrors(t *testing.T) {
 	const (
 		badSyntax    = "; check for a typo, or a missing or extra comma, quote or bracket"
 		badEscape    = `; check the escape sequence, or write a backslash in a string as \\`
-		badCharacter = "; look for a missing quote, or escape the character"
+		badCharacter = "; check for an incomplete value, or escape this character if it is in a string"
 	)
 	tests := []struct {
 		name   string
