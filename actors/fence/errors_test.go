@@ -54,7 +54,7 @@ func TestStaleErrorMatchesTheClientsError(t *testing.T) {
 func TestStaleErrorNamesBothCauses(t *testing.T) {
 	message := (&StaleError{Scope: "L", Token: 1, Accepted: 2}).Error()
 	for _, part := range []string{
-		`token 1: scope "L" has accepted 2`, "newer holder", "lost its state", "lkactor restore",
+		`token 1: scope "L" has accepted 2`, "newer holder", "lost its state", "lkactor restore", "in-memory",
 	} {
 		if !strings.Contains(message, part) {
 			t.Errorf("%q does not contain %q", message, part)

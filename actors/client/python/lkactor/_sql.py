@@ -12,7 +12,8 @@ from .errors import Error, StaleTokenError
 
 _STALE_HINT = (
     "a newer holder has written, or the lock service has lost its state; if new holders are rejected too, "
-    "stop all jobs, then back up the service and restore it with 'lkactor restore'"
+    "stop all jobs, then back up the service and restore it with 'lkactor restore', "
+    "or restart an in-memory service with the token floor auto"
 )
 
 # CREATE TABLE IF NOT EXISTS is not enough: it is racy, needs the CREATE privilege even if the table
