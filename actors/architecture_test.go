@@ -34,24 +34,22 @@ type source struct {
 	imports    []string
 }
 
-func sources(t *testing.T) (all []source) {
-	err := fs.WalkDir(repository, ".", func(name string, _ fs.DirEntry, err error) error {
-		if err != nil || path.Ext(name) != ".go" || strings.HasSuffix(name, "_test.go") {
-			return err
+func sources(t *testing.T) []source {
+	var all []source
+	for _, name := range filesIn(t, ".", ".go") {
+		if strings.HasSuffix(name, "_test.go") {
+			continue
 		}
-		s := source{path: name, text: read(t, name)}
-		s.file, err = parser.ParseFile(token.NewFileSet(), name, s.text, parser.SkipObjectResolution)
+		text := read(t, name)
+		file, err := parser.ParseFile(token.NewFileSet(), name, text, parser.SkipObjectResolution)
 		if err != nil {
-			return err
+			t.Fatal(err)
 		}
-		for _, spec := range s.file.Imports {
+		s := source{path: name, text: text, file: file}
+		for _, spec := range file.Imports {
 			s.imports = append(s.imports, strings.Trim(spec.Path.Value, `"`))
 		}
 		all = append(all, s)
-		return nil
-	})
-	if err != nil || len(all) < 100 {
-		t.Fatalf("found %d files: %v", len(all), err)
 	}
 	return all
 }
@@ -141,14 +139,22 @@ func TestEngineLinksNoJournalOrGRPC(t *testing.T) {
 	}
 }
 
-// filesIn returns the paths of all files below dir that have the given extension.
+// filesIn returns the paths of all files below dir that have the given extension. It skips hidden
+// subdirectories, such as a Python virtual environment.
 func filesIn(t *testing.T, dir, extension string) []string {
 	var names []string
-	err := fs.WalkDir(repository, dir, func(name string, _ fs.DirEntry, err error) error {
-		if path.Ext(name) == extension {
+	err := fs.WalkDir(repository, dir, func(name string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		hidden := name != dir && strings.HasPrefix(entry.Name(), ".")
+		switch {
+		case entry.IsDir() && hidden:
+			return fs.SkipDir
+		case !entry.IsDir() && path.Ext(name) == extension:
 			names = append(names, name)
 		}
-		return err
+		return nil
 	})
 	if err != nil || len(names) == 0 {
 		t.Fatalf("found %d %s files in %s: %v", len(names), extension, dir, err)

@@ -12,7 +12,7 @@ import (
 var (
 	codeBlock    = regexp.MustCompile("(?s)```.*?```")
 	heading      = regexp.MustCompile(`(?m)^#+ (.*)`)
-	relativeLink = regexp.MustCompile(`\]\(([\w./-]*)(?:#([\w-]+))?\)`)
+	relativeLink = regexp.MustCompile(`\]\(([\w./-]*)(?:#([^\s)]+))?[\s)]`)
 )
 
 // prose returns a Markdown document without its code blocks.
@@ -57,15 +57,34 @@ func TestDocumentLinksResolve(t *testing.T) {
 
 // Comments name documents by their path from the root of the repository.
 func TestCommentsNameExistingDocuments(t *testing.T) {
-	mention := regexp.MustCompile(`(?m)(?://|#|""").*\b(docs/[\w/-]+\.md)`)
+	comment := regexp.MustCompile(`(?m)^\s*(?://|#).*`)
+	mention := regexp.MustCompile(`\bdocs/[\w/-]+\.md|\b[A-Z]+\.md`)
+	var names []string
 	for _, extension := range []string{".go", ".proto", ".py", ".yml", ".yaml"} {
-		for _, name := range filesIn(t, ".", extension) {
-			for _, match := range mention.FindAllStringSubmatch(read(t, name), -1) {
-				if _, err := fs.Stat(repository, match[1]); err != nil {
-					t.Errorf("%s: %v", name, err)
-				}
+		names = append(names, filesIn(t, ".", extension)...)
+	}
+	names = append(names, "docs/deploy/Containerfile", "docs/deploy/Containerfile.job")
+	for _, name := range names {
+		comments := strings.Join(comment.FindAllString(read(t, name), -1), "\n")
+		for _, document := range mention.FindAllString(comments, -1) {
+			if _, err := fs.Stat(repository, document); err != nil {
+				t.Errorf("%s: %v", name, err)
 			}
 		}
+	}
+}
+
+func TestReadmeQuotesTheJobExample(t *testing.T) {
+	_, code, found := strings.Cut(read(t, "README.md"), "```go\n")
+	code, _, _ = strings.Cut(code, "```")
+	// In the example, the code is inside a function.
+	indented := ""
+	for line := range strings.Lines(code) {
+		indented += "\t" + line
+	}
+	const example = "actors/job/example_test.go"
+	if !found || !strings.Contains(read(t, example), indented) {
+		t.Errorf("the README's Go code is not in %s", example)
 	}
 }
 
@@ -105,7 +124,7 @@ func TestGuidesBeginWithAnExampleAndEndWithProblems(t *testing.T) {
 }
 
 func TestGuidesQuoteNoBareRuleNumbers(t *testing.T) {
-	bareRule := regexp.MustCompile(`\([OTLQFCDRPENA]\d{1,2}[,)]`)
+	bareRule := regexp.MustCompile(`\([A-Z]\d{1,2}[,)]`)
 	for _, guide := range slices.Concat(filesIn(t, "docs/start", ".md"), filesIn(t, "docs/guides", ".md")) {
 		if number := bareRule.FindString(prose(t, guide)); number != "" {
 			t.Errorf("%s quotes %s; link to the rule instead", guide, number)

@@ -25,7 +25,7 @@ type shellBlock struct {
 	output string
 }
 
-var shellBlockPattern = regexp.MustCompile("(?s)```sh\n(.*?)```(?:\n```text\n(.*?)```)?")
+var shellBlockPattern = regexp.MustCompile("(?s)```sh\n(.*?)```(?:\n+```text\n(.*?)```)?")
 
 // outputPattern returns a regular expression for the output that the document shows.
 func (b shellBlock) outputPattern() string {
@@ -49,9 +49,34 @@ func without(blocks []shellBlock, pattern string) []shellBlock {
 	return slices.DeleteFunc(blocks, func(b shellBlock) bool { return excluded.MatchString(b.script) })
 }
 
+// blockWith returns the index of the first block whose commands contain text.
+func blockWith(t *testing.T, blocks []shellBlock, text string) int {
+	t.Helper()
+	i := slices.IndexFunc(blocks, func(b shellBlock) bool { return strings.Contains(b.script, text) })
+	if i < 0 {
+		t.Fatalf("no block contains %q", text)
+	}
+	return i
+}
+
+// wantBlocks checks the number of blocks, and how many of them show their output. It keeps an edit
+// of a document from silently switching a check off.
+func wantBlocks(t *testing.T, blocks []shellBlock, total, withOutput int) {
+	t.Helper()
+	outputs := 0
+	for _, block := range blocks {
+		if block.output != "" {
+			outputs++
+		}
+	}
+	if len(blocks) != total || outputs != withOutput {
+		t.Fatalf("found %d blocks, %d with output; want %d and %d", len(blocks), outputs, total, withOutput)
+	}
+}
+
 // shellBlocks returns the shell blocks of a document, with the ports 74xx replaced by free ports.
 // It also sets LKACTOR_SERVER in sh to the port that replaces 7411.
-func shellBlocks(sh *shell, document string, atLeast int) []shellBlock {
+func shellBlocks(sh *shell, document string) []shellBlock {
 	ports := map[string]string{}
 	remap := func(port string) string {
 		if ports[port] == "" {
@@ -64,11 +89,7 @@ func shellBlocks(sh *shell, document string, atLeast int) []shellBlock {
 	text := readDocument(sh.t, document)
 	text = strings.ReplaceAll(text, "go run ./cmd/lkactor", "lkactor")
 	text = regexp.MustCompile(`:74\d\d\b`).ReplaceAllStringFunc(text, remap)
-	blocks := parseBlocks(text)
-	if len(blocks) < atLeast {
-		sh.t.Fatalf("%s has only %d shell blocks", document, len(blocks))
-	}
-	return blocks
+	return parseBlocks(text)
 }
 
 // runBlocks runs each block in a new shell, and checks its output. Servers run until the end of the
@@ -118,39 +139,64 @@ func TestReadme(t *testing.T) {
 	docs, err := filepath.Abs(filepath.Join(repositoryRoot, "docs"))
 	check(t, err)
 	check(t, os.Symlink(docs, filepath.Join(sh.dir, "docs")))
-	runBlocks(sh, without(shellBlocks(sh, "README.md", 3), "^go test"))
+	blocks := without(shellBlocks(sh, "README.md"), "^go test")
+	wantBlocks(t, blocks, 3, 1)
+
+	// The README shows what replay prints on a terminal.
+	replay := blocks[blockWith(t, blocks, "lkactor replay")]
+	onTerminal := strings.ReplaceAll(replay.output, "\n", "\r\n")
+	sh.converse(replay.script, "^"+regexp.QuoteMeta(onTerminal)+"finished", "")
+	runBlocks(sh, without(blocks, "lkactor replay"))
 }
 
+// This test compiles code, so it does not run in parallel with those that depend on timing.
 func TestInstallation(t *testing.T) {
-	t.Parallel()
 	blocks := parseBlocks(readDocument(t, "docs/start/install.md"))
-	sh := newShell(t)
-	sh.env = append(sh.env, "GOBIN="+sh.dir, "PATH="+sh.dir+":"+os.Getenv("PATH"))
-	sh.dir = repositoryRoot
-	sh.run(blocks[0].script+`test -x "$GOBIN/lkactor"`, 0, "")
-	sh.run(blocks[1].script, 0, `^lkactor \S+`)
+	script := func(text string) string { return blocks[blockWith(t, blocks, text)].script }
+	root, err := filepath.Abs(repositoryRoot)
+	check(t, err)
+
+	clone := newShell(t)
+	clone.env = append(clone.env, "GOBIN="+clone.dir, "PATH="+clone.dir+":"+os.Getenv("PATH"))
+	clone.dir = root
+	clone.run(script("go install")+`test -x "$GOBIN/lkactor"`, 0, "")
+	clone.run(script("--version"), 0, `^lkactor \S+`)
+
+	module := newShell(t)
+	module.write("go.sum", readDocument(t, "go.sum")) // so that Go needs no checksum database
+	module.write("main.go", codeBlocks(t, "docs/guides/go.md", "go")[0])
+	module.run(strings.Replace(script("go mod init"), "/path/to/the/clone", root, 1), 0, "")
+	module.run("go run main.go", 0, "exporting with token 1")
 }
 
 func TestTutorial(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
-	blocks := shellBlocks(sh, "docs/start/tutorial.md", 6)
-	// On a busy machine, the second job could need more than five seconds to join the queue.
-	const awaitSecond = "-- sh -c 'until lkactor locks | grep -q second; do sleep 0.1; done; sleep 1'"
-	blocks[2].script = strings.Replace(blocks[2].script, "-- sleep 5", awaitSecond, 1)
+	blocks := shellBlocks(sh, "docs/start/tutorial.md")
+	wantBlocks(t, blocks, 6, 5)
+
+	// On a busy machine, the second job could need more than five seconds to join the queue. The
+	// first job therefore runs until the second has reported its position.
+	const sleep = "-- sleep 5"
+	const awaitSecond = "-- sh -c 'until grep -qs held second.out; do sleep 0.1; done'"
+	queue := &blocks[blockWith(t, blocks, sleep)]
+	queue.script = strings.Replace(queue.script, sleep, awaitSecond, 1)
+	queue.script = strings.TrimSpace(queue.script) + " 2>&1 | tee second.out"
 	runBlocks(sh, blocks)
 }
 
 func TestGuides(t *testing.T) {
 	t.Parallel()
 	for _, guide := range []struct {
-		name    string
-		blocks  int
-		exclude string
+		name       string
+		exclude    string
+		blocks     int
+		withOutput int
 	}{
 		// The tests in recipes_test.go run the blocks that need a job's script or a crontab.
-		{name: "shell", blocks: 3, exclude: `\./(train|migrate)|pause\.env`},
-		{name: "replay", blocks: 1, exclude: `\.\./inc-5127`},
+		{name: "shell", exclude: `\./(train|migrate)|pause\.env`, blocks: 4, withOutput: 1},
+		// TestDocumentPictures draws the timeline.
+		{name: "replay", exclude: "--format svg", blocks: 1, withOutput: 1},
 		{name: "users", blocks: 3},
 		{name: "monitoring", blocks: 3},
 		{name: "troubleshooting", blocks: 2},
@@ -158,27 +204,31 @@ func TestGuides(t *testing.T) {
 		t.Run(guide.name, func(t *testing.T) {
 			t.Parallel()
 			sh := newShell(t)
-			blocks := shellBlocks(sh, "docs/guides/"+guide.name+".md", guide.blocks)
+			blocks := shellBlocks(sh, "docs/guides/"+guide.name+".md")
 			if guide.exclude != "" {
 				blocks = without(blocks, guide.exclude)
 			}
+			wantBlocks(t, blocks, guide.blocks, guide.withOutput)
 			runBlocks(sh, blocks)
 		})
 	}
 }
 
+// This test compiles code, so it does not run in parallel with those that depend on timing.
 func TestBenchmarksGuide(t *testing.T) {
-	t.Parallel()
 	blocks := parseBlocks(readDocument(t, "docs/guides/benchmarks.md"))
+	command := strings.TrimSpace(blocks[blockWith(t, blocks, "-bench")].script)
 	sh := newShell(t)
 	sh.dir = repositoryRoot
-	sh.run(strings.TrimSpace(blocks[0].script)+" -benchtime 10x", 0, `\nBenchmarkEmbedded/.* ops/s.*\nPASS`)
+	sh.run(command+" -benchtime 10x", 0, `\nBenchmarkEmbedded/.* ops/s.*\nPASS`)
 }
 
 func TestBackupGuideSingleServer(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
-	runBlocks(sh, without(shellBlocks(sh, "docs/guides/backup.md", 5), "trial"))
+	blocks := without(shellBlocks(sh, "docs/guides/backup.md"), "trial")
+	wantBlocks(t, blocks, 5, 0)
+	runBlocks(sh, blocks)
 	sh.run("lkactor run --lock nightly -- printenv LKACTOR_TOKEN", 0, `^\d{16}\n`)
 }
 
@@ -220,21 +270,30 @@ func TestBackupGuideCluster(t *testing.T) {
 		return
 	}
 	sh := newTrialShell(t)
-	startCluster := trialBlocks(t, "cluster.md")[:3]
+	setUp := trialBlocks(t, "cluster.md")
+	setUp = setUp[:blockWith(t, setUp, "cluster status")+1]
+	// The lock is granted once more after the backup.
 	lateGrant := shellBlock{script: asTrialAdmin + "lkactor run --lock nightly -- printenv LKACTOR_TOKEN >late.token"}
-	// The lock is granted once more after the backup, which is the first block.
-	restore := slices.Insert(trialBlocks(t, "backup.md"), 1, lateGrant)
-	runBlocks(sh, slices.Concat(startCluster, restore))
+	restore := trialBlocks(t, "backup.md")
+	restore = slices.Insert(restore, blockWith(t, restore, "lkactor restore"), lateGrant)
+	survivor := restore[blockWith(t, restore, "lkactor verify")]
+	servers := runBlocks(sh, slices.Concat(setUp, without(restore, "lkactor verify")))
 
 	sh.await(asTrialAdmin+"lkactor cluster status", `^NAME.*\n([abc] +\S+ +(leader|follower).*\n){3}$`)
 	sh.run(asTrialAdmin+`lkactor run --lock nightly -- sh -c 'test "$LKACTOR_TOKEN" -gt "$(cat late.token)"'`, 0, "")
+
+	for _, server := range servers {
+		server.stop()
+	}
+	sh.run(survivor.script+"lkactor restore survivor.backup --data scratch", 0, "intact")
 }
 
 // Each response in the guide must contain the JSON that follows its call after "#>".
 func TestCurlGuide(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
-	blocks := shellBlocks(sh, "docs/guides/curl.md", 5)
+	blocks := shellBlocks(sh, "docs/guides/curl.md")
+	wantBlocks(t, blocks, 10, 0)
 	runBlocks(sh, blocks[:1])
 
 	// The blocks share variables and functions, so they run as one script.

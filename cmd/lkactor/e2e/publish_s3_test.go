@@ -41,7 +41,7 @@ func TestPublishOnMinIO(t *testing.T) {
 		sh.run("AWS_SECRET_ACCESS_KEY=wrong lkactor resolve $DEST", 77, "credentials")
 		sh.run("lkactor resolve s3://missing/daily", 78, "bucket does not exist")
 	})
-	run("Document", func(_ *testing.T, sh *shell) { runBlocks(sh, shellBlocks(sh, "docs/guides/publishing.md", 4)) })
+	run("Document", func(_ *testing.T, sh *shell) { runBlocks(sh, shellBlocks(sh, "docs/guides/publishing.md")) })
 	run("ExitStatus", func(t *testing.T, sh *shell) { testExitStatusAfterFault(t, sh, store) })
 	run("BoundedMemory", func(t *testing.T, sh *shell) { testBoundedMemory(t, sh, store) })
 	for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGTERM, syscall.SIGKILL} {

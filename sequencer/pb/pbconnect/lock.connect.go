@@ -121,7 +121,7 @@ type LockServiceClient interface {
 	ListProblems(context.Context, *pb.ListProblemsRequest) (*pb.ListProblemsResponse, error)
 	// GetStats returns totals, recent activity and the sessions that block others (A6).
 	GetStats(context.Context, *pb.GetStatsRequest) (*pb.GetStatsResponse, error)
-	// GetUser returns the caller's name and roles. It needs no leader.
+	// GetUser returns the user's name and roles. It needs no leader.
 	GetUser(context.Context, *pb.GetUserRequest) (*pb.GetUserResponse, error)
 	// Watch streams events without gaps or duplicates, or ends with an error (A4).
 	Watch(context.Context, *pb.WatchRequest) (*connect.ServerStreamForClient[pb.WatchResponse], error)
@@ -515,7 +515,7 @@ type LockServiceHandler interface {
 	ListProblems(context.Context, *pb.ListProblemsRequest) (*pb.ListProblemsResponse, error)
 	// GetStats returns totals, recent activity and the sessions that block others (A6).
 	GetStats(context.Context, *pb.GetStatsRequest) (*pb.GetStatsResponse, error)
-	// GetUser returns the caller's name and roles. It needs no leader.
+	// GetUser returns the user's name and roles. It needs no leader.
 	GetUser(context.Context, *pb.GetUserRequest) (*pb.GetUserResponse, error)
 	// Watch streams events without gaps or duplicates, or ends with an error (A4).
 	Watch(context.Context, *pb.WatchRequest, *connect.ServerStream[pb.WatchResponse]) error

@@ -79,11 +79,12 @@ func TestConsoleBlocks(t *testing.T) {
 		}
 		return fmt.Sprintf("```console\n$ lkactor %s\n%s```", line, &out)
 	}
-	for _, guide := range []string{"incidents.md", "check.md", "replay.md"} {
+	for guide, want := range map[string]int{"incidents.md": 4, "check.md": 4, "replay.md": 2} {
 		document := filepath.Join("../../guides", guide)
 		text := readFile(t, document)
-		if !block.MatchString(text) {
-			t.Errorf("%s has no console block", guide)
+		got := len(block.FindAllString(text, -1))
+		if got != want {
+			t.Errorf("%s has %d console blocks, want %d", guide, got, want)
 		}
 		compareWithFile(t, document, block.ReplaceAllStringFunc(text, rerun))
 	}

@@ -29,7 +29,8 @@ passes on once its holder has stopped. With --force it passes on at once, even
 from a minimum hold: jobs may overlap, and only fencing protects the data.
 
 With --session and no LOCK, cancel the session's queued request and revoke all
-its leases. With --force, also end the session.`,
+its leases. With --force, also end the session. With both --session and LOCK,
+revoke only that session's lease on the lock.`,
 		Example: `  lkactor revoke exports/daily
   lkactor revoke --force --session nightly-report`,
 		Args: func(cmd *cobra.Command, args []string) error {
