@@ -180,9 +180,10 @@ var statusErrors = map[pb.AcquireStatus]error{
 // error can name the holders.
 func (s *Session) firstPoll(ctx context.Context, req *pb.AcquireRequest, atOnce bool) *pb.AcquireRequest {
 	timeout := s.pollTimeout()
+	deadline, hasDeadline := ctx.Deadline()
 	if atOnce {
 		timeout = 0
-	} else if deadline, ok := ctx.Deadline(); ok {
+	} else if hasDeadline {
 		timeout = max(0, time.Until(deadline)/2)
 	}
 	if timeout >= s.pollTimeout() {

@@ -20,7 +20,9 @@ func TestAcquireWaitsInOrder(t *testing.T) {
 		third := open(t, c, "c")
 		var positions []uint32
 		time.AfterFunc(time.Minute, func() { wantError(t, l.Release(t.Context()), nil) })
-		record := client.OnQueued(func(_ string, r *pb.AcquireResponse) { positions = append(positions, r.Position) })
+		record := client.OnQueued(func(_ string, r *pb.AcquireResponse) {
+			positions = append(positions, r.Position)
+		})
 		_, err := third.Acquire(timeout(t, 2*time.Minute), "L", record)
 		wantError(t, err, context.DeadlineExceeded)
 		check(t, <-second)
@@ -55,10 +57,12 @@ func TestAcquireWaitsForUnacknowledgedRelease(t *testing.T) {
 		s := open(t, remote, "a")
 		l := acquire(t, s, "L")
 		link.dropRequests.Store(true)
-		wantError(t, l.Release(timeout(t, time.Second)), context.DeadlineExceeded)
+		err := l.Release(timeout(t, time.Second))
+		wantError(t, err, context.DeadlineExceeded)
 		synctest.Wait()
 		link.dropRequests.Store(false)
-		wantEqual(t, "token", acquire(t, s, "L").Token(), 2)
+		next := acquire(t, s, "L")
+		wantEqual(t, "token", next.Token(), 2)
 	})
 }
 
@@ -71,7 +75,8 @@ func TestRetryThatExpiresHolderIsGranted(t *testing.T) {
 		var attempts atomic.Int32
 		remote := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 			if req.GetAcquire() != nil {
-				if attempts.Add(1) == 1 {
+				attempt := attempts.Add(1)
+				if attempt == 1 {
 					return engine.RoundTrip(timeout(t, time.Millisecond), req)
 				}
 				time.Sleep(time.Until(expiry))
@@ -127,8 +132,10 @@ func TestSemaphoreSlots(t *testing.T) {
 		_, err := third.Acquire(t.Context(), "L", client.Limit(2), client.NoWait())
 		wantError(t, err, client.ErrLocked)
 		check(t, first.Release(t.Context()))
-		wantEqual(t, "scope", acquire(t, third, "L", client.Limit(2)).Scope(), "L#0")
-		wantEqual(t, "scope", acquire(t, s, "L", client.Shared()).Scope(), "L")
+		successor := acquire(t, third, "L", client.Limit(2))
+		wantEqual(t, "scope", successor.Scope(), "L#0")
+		shared := acquire(t, s, "L", client.Shared())
+		wantEqual(t, "scope", shared.Scope(), "L")
 	})
 }
 
@@ -158,7 +165,8 @@ func TestDeadlockVictimKeepsLocksUntilRelease(t *testing.T) {
 func abortBystanders(t *testing.T, holder, other *client.Session) {
 	t.Helper()
 	enqueue(t, holder, "M")
-	wantError(t, <-enqueue(t, other, "L"), client.ErrDeadlock)
+	aborted := enqueue(t, other, "L")
+	wantError(t, <-aborted, client.ErrDeadlock)
 	synctest.Wait()
 }
 
@@ -173,12 +181,20 @@ func TestBystanderQueuesAgain(t *testing.T) {
 		acquire(t, other, "M")
 
 		var positions []uint32
-		record := client.OnQueued(func(_ string, r *pb.AcquireResponse) { positions = append(positions, r.Position) })
+		record := client.OnQueued(func(_ string, r *pb.AcquireResponse) {
+			positions = append(positions, r.Position)
+		})
 		pickyResult := make(chan error, 1)
-		go func() { pickyResult <- errorOf(picky.Acquire(t.Context(), "L", client.MaxQueue(1))) }()
+		go func() {
+			_, err := picky.Acquire(t.Context(), "L", client.MaxQueue(1))
+			pickyResult <- err
+		}()
 		synctest.Wait()
 		result := make(chan error, 1)
-		go func() { result <- errorOf(bystander.Acquire(timeout(t, time.Hour), "L", record)) }()
+		go func() {
+			_, err := bystander.Acquire(timeout(t, time.Hour), "L", record)
+			result <- err
+		}()
 		synctest.Wait()
 		// This waiter is too old to be aborted while the others are on the cycle.
 		enqueue(t, oldest, "L")
@@ -201,7 +217,8 @@ func TestBystanderHonorsItsContext(t *testing.T) {
 		acquire(t, other, "M")
 		start := time.Now()
 		time.AfterFunc(time.Second, func() { abortBystanders(t, holder, other) })
-		_, err := open(t, c, "bystander").Acquire(timeout(t, time.Minute), "L")
+		bystander := open(t, c, "bystander")
+		_, err := bystander.Acquire(timeout(t, time.Minute), "L")
 		wantError(t, err, context.DeadlineExceeded, client.ErrLocked)
 		wantEqual(t, "wait", time.Since(start), time.Minute)
 		wantLock(t, c, "L", "holder")
@@ -223,6 +240,7 @@ func TestVictimThatReleasesEarlyIsNoBystander(t *testing.T) {
 		victim := open(t, slow, "victim")
 		held = acquire(t, victim, "B")
 		enqueue(t, older, "B")
-		wantError(t, <-enqueue(t, victim, "A"), client.ErrDeadlock)
+		aborted := enqueue(t, victim, "A")
+		wantError(t, <-aborted, client.ErrDeadlock)
 	})
 }

@@ -46,7 +46,8 @@ func (c *Client) Admin(ctx context.Context, fn func(context.Context, pbconnect.A
 		}
 		sent := time.Now()
 		err = conn.admin(ctx, fn)
-		if _, fromRPC := errors.AsType[*connect.Error](err); !fromRPC {
+		_, fromRPC := errors.AsType[*connect.Error](err)
+		if !fromRPC {
 			return err
 		}
 		err = rpcError(err)
@@ -59,7 +60,7 @@ func (c *Client) Admin(ctx context.Context, fn func(context.Context, pbconnect.A
 		if reason == pb.Reason_REASON_OUTCOME_UNKNOWN || isClientRejected(err) {
 			return err
 		}
-		// Only NOT_LOGGED proves that the RPC had no effect (A3).
+		// Of the remaining errors, only NOT_LOGGED proves that the RPC had no effect (A3).
 		if reason != pb.Reason_REASON_NOT_LOGGED {
 			return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 		}
@@ -137,7 +138,8 @@ func bestClusterStatus(ctx context.Context, cfg Config) (*pb.ClusterStatus, erro
 		return errors.New("no leader")
 	}
 
-	winner, err := newDialer(ctx, cfg, probe).race(ctx, nil)
+	members := newDialer(ctx, cfg, probe)
+	winner, err := members.race(ctx, nil)
 	if err == nil {
 		winner.close()
 	}

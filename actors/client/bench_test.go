@@ -41,11 +41,17 @@ func runCycles(b *testing.B, c *client.Client, sessions, locks int) {
 		lock := fmt.Sprint("lock-", i%locks)
 		wg.Go(func() {
 			<-start
-			for cycles.Add(1) <= int64(b.N) {
-				l, err := s.Acquire(ctx, lock)
-				if err == nil {
-					err = l.Release(ctx)
+			for {
+				cycle := cycles.Add(1)
+				if cycle > int64(b.N) {
+					return
 				}
+				l, err := s.Acquire(ctx, lock)
+				if err != nil {
+					b.Error(err)
+					return
+				}
+				err = l.Release(ctx)
 				if err != nil {
 					b.Error(err)
 					return

@@ -204,7 +204,7 @@ func (c *call) attempt() (reusable bool) {
 	}
 	onlyAttempt := c.attempts == 1 && !c.waiting.IsZero()
 	if err == nil && onlyAttempt {
-		// If the timer has fired, a retry is about to use the call, which then cannot be reused.
+		// If the timer has fired, a retry still needs the call, so it must not be reused.
 		stopped := c.timer.Stop()
 		if stopped {
 			c.reply = reply{resp, sent}

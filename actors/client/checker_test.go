@@ -82,7 +82,8 @@ func (c *checker) count(kind string) {
 // allow fails the test unless err is nil or matches one of expected.
 func (c *checker) allow(err error, expected ...error) {
 	c.t.Helper()
-	if err != nil && !slices.ContainsFunc(expected, func(target error) bool { return errors.Is(err, target) }) {
+	matches := func(target error) bool { return errors.Is(err, target) }
+	if err != nil && !slices.ContainsFunc(expected, matches) {
 		c.t.Errorf("unexpected error: %v", err)
 	}
 }
@@ -211,7 +212,9 @@ func (c *checker) observe(event *pb.Event) {
 	session := event.Session.GetId()
 	queue := c.queues[event.Lock]
 	id := leaseID(event.Lock, client.Token(event.Token))
-	dequeue := func() { c.queues[event.Lock] = slices.DeleteFunc(queue, func(s string) bool { return s == session }) }
+	dequeue := func() {
+		c.queues[event.Lock] = slices.DeleteFunc(queue, func(s string) bool { return s == session })
+	}
 	switch event.Type {
 	case pb.EventType_EVENT_TYPE_SESSION_OPENED:
 		c.sessions++
@@ -240,7 +243,8 @@ func (c *checker) observe(event *pb.Event) {
 	case pb.EventType_EVENT_TYPE_REVOKED:
 		c.revoked[id] = true
 	case pb.EventType_EVENT_TYPE_LEASE_ENDED:
-		if slices.ContainsFunc(c.holders, func(h *holder) bool { return h.id() == id && c.protected(h) }) {
+		isProtectedHolder := func(h *holder) bool { return h.id() == id && c.protected(h) }
+		if slices.ContainsFunc(c.holders, isProtectedHolder) {
 			c.t.Errorf("early end: %s, %v", id, event.Cause)
 		}
 	}

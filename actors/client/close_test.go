@@ -14,20 +14,22 @@ import (
 func TestN3_CloseReportsForcedRevocation(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		err := c.WithLock(t.Context(), "L", func(ctx context.Context, l *client.Lease) error {
-			return errorOf(c.Revoke(ctx, "L", l.Token(), true))
+			_, err := c.Revoke(ctx, "L", l.Token(), true)
+			return err
 		})
 		wantError(t, err, client.ErrLeaseLost, client.ErrRevoked)
 
 		s := open(t, c, "a")
 		acquire(t, s, "A")
 		l := acquire(t, s, "B")
-		check(t, errorOf(c.Revoke(t.Context(), "B", l.Token(), true)))
+		_, err = c.Revoke(t.Context(), "B", l.Token(), true)
+		check(t, err)
 		wantMessage(t, s.Close(), `^close session "a": lock "B", token 1: lease lost: revoked by force$`)
 	})
 }
 
 func TestN3_CloseReportsNoLossWithoutProof(t *testing.T) {
-	for name, sendClose := range map[string]func(send func() *pb.Response) *pb.Response{
+	cases := map[string]func(send func() *pb.Response) *pb.Response{
 		"duplicate": func(send func() *pb.Response) *pb.Response {
 			send()
 			return send()
@@ -36,7 +38,8 @@ func TestN3_CloseReportsNoLossWithoutProof(t *testing.T) {
 			time.Sleep(1500 * time.Millisecond)
 			return send()
 		},
-	} {
+	}
+	for name, sendClose := range cases {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, engine *actors.Engine, _ *client.Client) {
 				c := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
@@ -50,7 +53,8 @@ func TestN3_CloseReportsNoLossWithoutProof(t *testing.T) {
 					return sendClose(send), nil
 				})
 				work := func(context.Context, *client.Lease) error { return nil }
-				check(t, c.WithLock(t.Context(), "L", work, client.TTL(time.Second)))
+				err := c.WithLock(t.Context(), "L", work, client.TTL(time.Second))
+				check(t, err)
 			})
 		})
 	}
@@ -60,7 +64,8 @@ func TestN3_CloseReportsNoLossWithoutProof(t *testing.T) {
 func TestN3_WorkThatEndsBeforeAGentleRevocationSucceeds(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		check(t, c.WithLock(t.Context(), "L", func(ctx context.Context, l *client.Lease) error {
-			return errorOf(c.Revoke(ctx, "L", l.Token(), false))
+			_, err := c.Revoke(ctx, "L", l.Token(), false)
+			return err
 		}))
 	})
 }
@@ -133,12 +138,14 @@ func TestDetachedSessionLivesOnInAnotherClient(t *testing.T) {
 		wantError(t, context.Cause(l.Context()), client.ErrClosed)
 		for range 3 {
 			time.Sleep(defaultTTL - time.Second)
-			check(t, errorOf(c.KeepAlive(t.Context(), s.ID())))
+			_, err := c.KeepAlive(t.Context(), s.ID())
+			check(t, err)
 		}
 		resp, err := c.CloseSession(t.Context(), s.ID())
 		check(t, err)
 		wantEqual(t, "leases that were closed", len(resp.Leases), 1)
-		wantError(t, errorOf(c.KeepAlive(t.Context(), s.ID())), client.ErrSessionNotFound)
+		_, err = c.KeepAlive(t.Context(), s.ID())
+		wantError(t, err, client.ErrSessionNotFound)
 	})
 }
 
@@ -147,7 +154,8 @@ func TestCloseReportsRevocationThatCameAfterTheContextEnded(t *testing.T) {
 		s := open(t, c, "a")
 		l := acquire(t, s, "L")
 		l.Expire()
-		check(t, errorOf(c.Revoke(t.Context(), "L", l.Token(), true)))
+		_, err := c.Revoke(t.Context(), "L", l.Token(), true)
+		check(t, err)
 		time.Sleep(defaultTTL / 2) // a keepalive finds the lease gone
 		wantError(t, s.Close(), client.ErrLeaseLost, client.ErrRevoked)
 	})

@@ -114,7 +114,8 @@ func (c *cluster) commit() {
 		c.lastEntry = time.Now()
 	}
 	for _, m := range c.members {
-		wantError(c.t, m.replica.Apply("entry", proto.CloneOf(c.pending)), nil)
+		err := m.replica.Apply("entry", proto.CloneOf(c.pending))
+		wantError(c.t, err, nil)
 	}
 	c.pending = nil
 }
@@ -202,9 +203,11 @@ func TestEmbeddedFollowerReturnsErrNotLeader(t *testing.T) {
 		l := acquire(t, s, "A")
 		cluster.depose(false)
 		cluster.elect(1)
-		wantError(t, errorOf(s.Acquire(t.Context(), "B")), client.ErrNotLeader)
+		_, err := s.Acquire(t.Context(), "B")
+		wantError(t, err, client.ErrNotLeader)
 		wantError(t, l.Release(t.Context()), client.ErrNotLeader)
-		wantError(t, errorOf(s.Acquire(t.Context(), "B")), client.ErrNotLeader)
+		_, err = s.Acquire(t.Context(), "B")
+		wantError(t, err, client.ErrNotLeader)
 		for _, err := range c.Watch(t.Context(), nil) {
 			wantError(t, err, client.ErrNotLeader)
 		}

@@ -35,7 +35,8 @@ func (cfg Config) validate() error {
 	if len(cfg.Endpoints) == 0 {
 		return errors.New("no endpoints")
 	}
-	if strings.ContainsFunc(cfg.APIKey, func(r rune) bool { return r < ' ' }) {
+	isControl := func(r rune) bool { return r < ' ' }
+	if strings.ContainsFunc(cfg.APIKey, isControl) {
 		return errors.New("the API key contains a newline or other control character")
 	}
 	for _, address := range cfg.Endpoints {

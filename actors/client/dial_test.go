@@ -97,21 +97,30 @@ func exerciseAPI(t *testing.T, c *client.Client) (messages []string) {
 	check(t, acquire(t, a, "A").Release(ctx))
 	l := acquire(t, a, "A")
 	held := acquire(t, b, "B")
-	fails(errorOf(c.NewSession(ctx, "x", client.SessionTTL(time.Millisecond))), client.ErrInvalidArgument)
-	fails(errorOf(a.Acquire(ctx, "")), client.ErrInvalidArgument)
-	fails(errorOf(a.Acquire(ctx, "\xff")), client.ErrInvalidArgument)
-	fails(errorOf(a.Acquire(ctx, "A")), client.ErrAlreadyHeld)
-	fails(errorOf(b.Acquire(ctx, "A", client.NoWait())), client.ErrLocked)
+	_, err := c.NewSession(ctx, "x", client.SessionTTL(time.Millisecond))
+	fails(err, client.ErrInvalidArgument)
+	_, err = a.Acquire(ctx, "")
+	fails(err, client.ErrInvalidArgument)
+	_, err = a.Acquire(ctx, "\xff")
+	fails(err, client.ErrInvalidArgument)
+	_, err = a.Acquire(ctx, "A")
+	fails(err, client.ErrAlreadyHeld)
+	_, err = b.Acquire(ctx, "A", client.NoWait())
+	fails(err, client.ErrLocked)
 	fails(l.Renew(ctx, -time.Second), client.ErrInvalidArgument)
-	fails(errorOf(c.GetSession(ctx, "unknown")), client.ErrSessionNotFound)
+	_, err = c.GetSession(ctx, "unknown")
+	fails(err, client.ErrSessionNotFound)
 
 	check(t, c.Write(ctx, "A", "k", "v", l.Token()))
 	fails(c.Write(ctx, "A", "k", "late", 1), client.ErrStaleToken)
 	fails(c.Delete(ctx, "A", "k", 1), client.ErrStaleToken)
-	wantError(t, c.Write(ctx, "A", "k", strings.Repeat("x", 5<<20), l.Token()), client.ErrInvalidArgument)
-	wantEqual(t, "Read", fmt.Sprintln(c.Read(ctx, "A", "k")), "v true <nil>\n")
+	err = c.Write(ctx, "A", "k", strings.Repeat("x", 5<<20), l.Token())
+	wantError(t, err, client.ErrInvalidArgument)
+	value, found, err := c.Read(ctx, "A", "k")
+	wantEqual(t, "Read", fmt.Sprintln(value, found, err), "v true <nil>\n")
 	check(t, c.Delete(ctx, "A", "k", l.Token()))
-	wantEqual(t, "Read", fmt.Sprintln(c.Read(ctx, "A", "k")), " false <nil>\n")
+	value, found, err = c.Read(ctx, "A", "k")
+	wantEqual(t, "Read", fmt.Sprintln(value, found, err), " false <nil>\n")
 
 	waiting := enqueue(t, a, "B")
 	chain, err := c.GetWaitChain(ctx, a.ID())
@@ -125,15 +134,20 @@ func exerciseAPI(t *testing.T, c *client.Client) (messages []string) {
 		check(t, err)
 		wantEqual(t, "WaitingFor", s.WaitingFor, "B")
 	}
-	fails(errorOf(open(t, c, "c").Acquire(ctx, "B", client.MaxQueue(1))), client.ErrLocked)
-	fails(errorOf(b.Acquire(ctx, "A")), client.ErrDeadlock)
-	check(t, errorOf(c.Revoke(ctx, "A", l.Token(), true)))
+	_, err = open(t, c, "c").Acquire(ctx, "B", client.MaxQueue(1))
+	fails(err, client.ErrLocked)
+	_, err = b.Acquire(ctx, "A")
+	fails(err, client.ErrDeadlock)
+	_, err = c.Revoke(ctx, "A", l.Token(), true)
+	check(t, err)
 	fails(l.Renew(ctx, time.Second), client.ErrRevoked)
-	check(t, errorOf(c.RevokeSession(ctx, a.ID(), false)))
+	_, err = c.RevokeSession(ctx, a.ID(), false)
+	check(t, err)
 	fails(<-waiting, client.ErrRevoked)
 	fails(held.Release(ctx), client.ErrLeaseLost)
 	check(t, c.Close())
-	fails(errorOf(a.Acquire(ctx, "A")), client.ErrClosed)
+	_, err = a.Acquire(ctx, "A")
+	fails(err, client.ErrClosed)
 	return messages
 }
 
@@ -145,7 +159,8 @@ func TestDialRejectsInvalidConfig(t *testing.T) {
 		{Endpoints: []string{"localhost:1"}, APIKey: "key\n"},
 		{Endpoints: []string{"localhost:1", "192.0.2.1:1"}, APIKey: "key"},
 	} {
-		wantError(t, errorOf(client.Dial(t.Context(), cfg)), client.ErrInvalidArgument)
+		_, err := client.Dial(t.Context(), cfg)
+		wantError(t, err, client.ErrInvalidArgument)
 	}
 }
 
@@ -170,13 +185,15 @@ func TestDialAuthentication(t *testing.T) {
 		{Endpoints: []string{plaintext}, TLS: trusted, APIKey: "key"},
 		{Endpoints: endpoints, APIKey: "key"},
 	} {
-		wantError(t, errorOf(client.Dial(timeout(t, time.Minute), cfg)), client.ErrPermissionDenied)
+		_, err := client.Dial(timeout(t, time.Minute), cfg)
+		wantError(t, err, client.ErrPermissionDenied)
 	}
 	c, err := client.Dial(t.Context(), client.Config{Endpoints: endpoints, TLS: trusted, APIKey: "key"})
 	check(t, err)
 	defer c.Close()
 	acquire(t, open(t, c, "a"), "L")
-	wantError(t, errorOf(c.Revoke(t.Context(), "L", 1, false)), client.ErrPermissionDenied)
+	_, err = c.Revoke(t.Context(), "L", 1, false)
+	wantError(t, err, client.ErrPermissionDenied)
 }
 
 func TestFailoverKeepsLeasesAndQueue(t *testing.T) {
@@ -191,12 +208,15 @@ func TestFailoverKeepsLeasesAndQueue(t *testing.T) {
 	silent := listen(t).Addr().String()
 	c := dial(t, refused, silent, freezing.Listener.Addr().String(), first, second)
 
-	l := acquire(t, open(t, c, "a", client.SessionTTL(time.Hour)), "L")
-	next := enqueue(t, open(t, c, "b", client.SessionTTL(time.Hour)), "L")
+	holder := open(t, c, "a", client.SessionTTL(time.Hour))
+	l := acquire(t, holder, "L")
+	waiter := open(t, c, "b", client.SessionTTL(time.Hour))
+	next := enqueue(t, waiter, "L")
 	enqueue(t, open(t, c, "c"), "L")
 	frozen.Store(true)
 	eventually(t, "a call with a short timeout to pass the frozen endpoint", func() bool {
-		return errorOf(c.GetLock(timeout(t, 500*time.Millisecond), "L")) == nil
+		_, err := c.GetLock(timeout(t, 500*time.Millisecond), "L")
+		return err == nil
 	})
 	check(t, firstServer.Close())
 	check(t, l.Release(t.Context()))

@@ -39,8 +39,9 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	err = c.Write(l.Context(), l.Lock(), "part-1", "rows 1-100", l.Token())
-	if err := errors.Join(err, l.Release(ctx)); err != nil {
+	writeErr := c.Write(l.Context(), l.Lock(), "part-1", "rows 1-100", l.Token())
+	releaseErr := l.Release(ctx)
+	if err := errors.Join(writeErr, releaseErr); err != nil {
 		log.Fatal(err)
 	}
 	fmt.Println("exported with token", l.Token())
@@ -67,10 +68,11 @@ func ExampleClient_WithLock() {
 	defer stop()
 
 	for _, machine := range []string{"web-1", "web-2"} {
-		err := c.WithLock(context.Background(), "report", func(context.Context, *client.Lease) error {
+		sendReport := func(context.Context, *client.Lease) error {
 			fmt.Println(machine, "sends the report")
 			return nil
-		}, client.NoWait(), client.MinHold(time.Hour))
+		}
+		err := c.WithLock(context.Background(), "report", sendReport, client.NoWait(), client.MinHold(time.Hour))
 		if errors.Is(err, client.ErrLocked) {
 			fmt.Println(machine, "skips it")
 		} else if err != nil {
@@ -114,7 +116,8 @@ func ExampleClient_Watch() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	if err := c.WithLock(ctx, "exports/daily", func(context.Context, *client.Lease) error { return nil }); err != nil {
+	export := func(context.Context, *client.Lease) error { return nil }
+	if err := c.WithLock(ctx, "exports/daily", export); err != nil {
 		log.Fatal(err)
 	}
 

@@ -139,7 +139,8 @@ func TestProxyErrors(t *testing.T) {
 			})
 		}
 		failOnce(pbconnect.LockServiceGetLockProcedure)
-		check(t, errorOf(c.GetLock(ctx, "L")))
+		_, err := c.GetLock(ctx, "L")
+		check(t, err)
 		failOnce(pbconnect.LockServiceWriteProcedure)
 		wantError(t, c.Write(ctx, "L", "k", "v", l.Token()), writeErr)
 	}
@@ -159,7 +160,8 @@ func TestReconnectThroughLoadBalancer(t *testing.T) {
 		}
 		return reject(pb.Reason_REASON_NOT_LOGGED)(w, r)
 	})
-	check(t, errorOf(c.GetLock(timeout(t, time.Minute), "L")))
+	_, err := c.GetLock(timeout(t, time.Minute), "L")
+	check(t, err)
 }
 
 func TestProbesAndKeepAliveBatchesAreMarkedImmediate(t *testing.T) {
@@ -211,7 +213,10 @@ func TestNoRetriesDuringOutage(t *testing.T) {
 	})
 	var wg sync.WaitGroup
 	for range callers {
-		wg.Go(func() { wantError(t, errorOf(c.GetLock(ctx, "L")), nil) })
+		wg.Go(func() {
+			_, err := c.GetLock(ctx, "L")
+			wantError(t, err, nil)
+		})
 	}
 	eventually(t, "several probes", func() bool { return probes.Load() > 8 })
 	if n := requests.Load(); n > callers {
@@ -246,7 +251,8 @@ func TestOverloadIsRetried(t *testing.T) {
 		var rejections atomic.Int32
 		limit := access.OverloadError("in_flight", 1)
 		c := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
-			if rejections.Add(-1) >= 0 {
+			remaining := rejections.Add(-1)
+			if remaining >= 0 {
 				return limit.Response(), nil
 			}
 			return engine.RoundTrip(ctx, req)
@@ -260,10 +266,11 @@ func TestOverloadIsRetried(t *testing.T) {
 
 		limit = access.LimitError("sessions", 1) // a quota, which retrying would not help
 		rejections.Store(1)
-		wantError(t, errorOf(c.NewSession(t.Context(), "b")), client.ErrLimitExceeded)
+		_, err := c.NewSession(t.Context(), "b")
+		wantError(t, err, client.ErrLimitExceeded)
 		limit = access.OverloadError("a limit of a later version", 1)
 		rejections.Store(1000)
-		_, err := c.NewSession(timeout(t, time.Second), "b")
+		_, err = c.NewSession(timeout(t, time.Second), "b")
 		wantError(t, err, client.ErrLimitExceeded, context.DeadlineExceeded)
 	})
 }

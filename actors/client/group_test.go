@@ -19,7 +19,8 @@ func TestAcquireAllUsesNameOrder(t *testing.T) {
 		check(t, err)
 		wantEqual(t, "leases", len(g.Leases()), 2)
 		wantEqual(t, "first lock", g.Leases()[0].Lock(), "A")
-		check(t, errorOf(c.Revoke(t.Context(), "B", 1, false)))
+		_, err = c.Revoke(t.Context(), "B", 1, false)
+		check(t, err)
 		<-g.Context().Done()
 		wantError(t, g.Release(t.Context()), client.ErrRevoked)
 		wantLock(t, c, "A", "")
@@ -90,7 +91,8 @@ func TestPanicReleasesLocks(t *testing.T) {
 			wantLock(t, c, "B", "")
 		}()
 		check(t, open(t, c, "a").Transact(t.Context(), func(ctx context.Context, g *client.Group) error {
-			check(t, errorOf(g.Acquire(ctx, "A")))
+			_, err := g.Acquire(ctx, "A")
+			check(t, err)
 			return c.WithLock(ctx, "B", func(context.Context, *client.Lease) error { panic("bug") })
 		}))
 	})
@@ -118,13 +120,15 @@ func TestWithLockStartsOver(t *testing.T) {
 		link, remote := newLink(t, engine)
 		result := make(chan error)
 		go func() {
-			result <- remote.WithLock(t.Context(), "L", func(context.Context, *client.Lease) error { return io.EOF })
+			fail := func(context.Context, *client.Lease) error { return io.EOF }
+			result <- remote.WithLock(t.Context(), "L", fail)
 		}()
 		synctest.Wait()
 
 		// The waiter is aborted as a bystander (D6), and then its next session expires.
 		enqueue(t, a, "M")
-		wantError(t, <-enqueue(t, b, "L"), client.ErrDeadlock)
+		aborted := enqueue(t, b, "L")
+		wantError(t, <-aborted, client.ErrDeadlock)
 		time.Sleep(time.Second)
 		link.dropRequests.Store(true)
 		time.Sleep(2 * defaultTTL)
@@ -140,12 +144,15 @@ func TestWithLockStopsAfterRevocation(t *testing.T) {
 		remote := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 			resp, err := engine.RoundTrip(ctx, req)
 			if resp.GetAcquire().GetLease().GetToken() == 1 { // revoke the lease before its grant arrives
-				check(t, errorOf(c.Revoke(ctx, "L", 1, false)))
+				_, err := c.Revoke(ctx, "L", 1, false)
+				check(t, err)
 				return engine.RoundTrip(ctx, req)
 			}
 			return resp, err
 		})
-		err := remote.WithLock(t.Context(), "L", func(context.Context, *client.Lease) error { return nil })
+		err := remote.WithLock(t.Context(), "L", func(context.Context, *client.Lease) error {
+			return nil
+		})
 		wantError(t, err, client.ErrRevoked)
 	})
 }
@@ -173,7 +180,8 @@ func TestTransactRetriesWhenRenewSeesDeadlockFirst(t *testing.T) {
 			held, err = g.Acquire(ctx, "A")
 			check(t, err)
 			enqueue(t, older, "A")
-			return errorOf(g.Acquire(ctx, "B"))
+			_, err = g.Acquire(ctx, "B")
+			return err
 		}))
 		wantEqual(t, "calls", calls, 2)
 	})
@@ -191,9 +199,11 @@ func TestRenewReportsRevocationWithoutKeepAlives(t *testing.T) {
 		holder := open(t, remote, "holder", client.SessionTTL(time.Hour))
 		l := acquire(t, holder, "L", client.TTL(time.Hour))
 		revoke := &pb.RevokeRequest{Lock: "L", Token: int64(l.Token())}
-		check(t, errorOf(engine.RoundTrip(t.Context(), &pb.Request{Op: &pb.Request_Revoke{Revoke: revoke}})))
+		_, err := engine.RoundTrip(t.Context(), &pb.Request{Op: &pb.Request_Revoke{Revoke: revoke}})
+		check(t, err)
 
-		wantError(t, l.Renew(timeout(t, time.Second), time.Hour), client.ErrRevoked)
+		err = l.Renew(timeout(t, time.Second), time.Hour)
+		wantError(t, err, client.ErrRevoked)
 		wantError(t, context.Cause(l.Context()), client.ErrRevoked)
 	})
 }
@@ -203,7 +213,8 @@ func TestAcquireAllStartsOverAfterDeadlock(t *testing.T) {
 		older := open(t, c, "older")
 		acquire(t, older, "B")
 		time.AfterFunc(time.Second, func() {
-			wantError(t, errorOf(older.Acquire(t.Context(), "A")), nil)
+			_, err := older.Acquire(t.Context(), "A")
+			wantError(t, err, nil)
 			wantError(t, older.Close(), nil)
 		})
 		g, err := open(t, c, "victim").AcquireAll(t.Context(), []string{"A", "B"})

@@ -200,9 +200,6 @@ func wantLock(t *testing.T, c *client.Client, name, want string) {
 	wantEqual(t, "lock "+name, strings.Join(parts, " "), want)
 }
 
-// errorOf returns the error of a call with two results.
-func errorOf[T any](_ T, err error) error { return err }
-
 func wantMessage(t testing.TB, err error, pattern string) {
 	t.Helper()
 	if err == nil || !regexp.MustCompile(pattern).MatchString(err.Error()) {

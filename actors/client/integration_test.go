@@ -45,7 +45,8 @@ func TestAdminRetriesOnlyWithoutEffect(t *testing.T) {
 		member.set(faults[calls])
 		defer member.set(nil)
 		calls++
-		return errorOf(admin.TransferLeader(ctx, &pb.TransferLeaderRequest{}))
+		_, err := admin.TransferLeader(ctx, &pb.TransferLeaderRequest{})
+		return err
 	})
 	wantError(t, err, client.ErrOutcomeUnknown)
 	wantEqual(t, "frozen member detected", strings.Contains(err.Error(), "stopped responding"), true)
@@ -65,7 +66,8 @@ func TestOneFaultyMember(t *testing.T) {
 		good.set(freeze) // so that the first two clients select the other member
 		holder := dialConfig(t, cfg)
 		idle := dialConfig(t, cfg)
-		l := acquire(t, open(t, holder, "a", client.SessionTTL(time.Hour)), t.Name())
+		s := open(t, holder, "a", client.SessionTTL(time.Hour))
+		l := acquire(t, s, t.Name())
 		good.set(nil)
 		bad.set(f)
 
@@ -78,15 +80,18 @@ func TestOneFaultyMember(t *testing.T) {
 		check(t, l.Release(ctx))
 	}
 	var tests sync.WaitGroup // they mostly wait, so all run at once
-	for name, f := range map[string]fault{
-		"frozen":             freeze,
-		"crashing":           func(http.ResponseWriter, *http.Request) bool { panic(http.ErrAbortHandler) },
+	faults := map[string]fault{
+		"frozen": freeze,
+		"crashing": func(http.ResponseWriter, *http.Request) bool {
+			panic(http.ErrAbortHandler)
+		},
 		"partitioned":        reject(pb.Reason_REASON_NOT_LOGGED),
 		"outdated auth file": reject(pb.Reason_REASON_UNAUTHENTICATED),
 		"maintenance page":   errorPage(http.StatusOK),
 		"404":                errorPage(http.StatusNotFound),
 		"502":                errorPage(http.StatusBadGateway),
-	} {
+	}
+	for name, f := range faults {
 		for _, protocol := range []string{"http", "https", "h2"} {
 			tests.Go(func() { t.Run(name+"/"+protocol, func(t *testing.T) { test(t, protocol, f) }) })
 		}
@@ -112,7 +117,8 @@ func TestStuckBatchDoesNotBlockOtherRequests(t *testing.T) {
 	})
 	proxy.Start()
 	c := dial(t, proxy.Listener.Addr().String())
-	l := acquire(t, open(t, c, "a", client.SessionTTL(time.Hour)), "L")
+	s := open(t, c, "a", client.SessionTTL(time.Hour))
+	l := acquire(t, s, "L")
 
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

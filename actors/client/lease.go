@@ -76,7 +76,9 @@ func (s *Session) addLease(
 	}
 	usable := time.Until(l.deadline) - l.margin
 	if s.ctx.Err() != nil || usable <= 0 {
-		return nil, s.Err() // nil while the session is open
+		// While the session is open, this returns (nil, nil), which tells the caller that the grant
+		// is too old to use and that it must poll again.
+		return nil, s.Err()
 	}
 	if previous := s.leases[req.Lock]; previous != nil {
 		// The service would have answered ALREADY_HELD if it still had that lease (N5).

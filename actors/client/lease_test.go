@@ -31,7 +31,8 @@ func TestShortLeaseAfterLongLeaseExpiresOnTime(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
 		link, remote := newLink(t, engine)
 		s := open(t, remote, "a", client.SessionTTL(time.Hour))
-		check(t, acquire(t, s, "L", client.TTL(time.Hour)).Release(t.Context()))
+		earlier := acquire(t, s, "L", client.TTL(time.Hour))
+		check(t, earlier.Release(t.Context()))
 		l := acquire(t, s, "L", client.TTL(time.Second))
 		start := time.Now()
 		link.dropRequests.Store(true)
@@ -98,7 +99,8 @@ func TestRevokeCancelsContext(t *testing.T) {
 	for force, holder := range map[bool]string{false: "a", true: ""} {
 		inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 			l := acquire(t, open(t, c, "a"), "L")
-			check(t, errorOf(c.Revoke(t.Context(), "L", l.Token(), force)))
+			_, err := c.Revoke(t.Context(), "L", l.Token(), force)
+			check(t, err)
 			time.Sleep(defaultTTL / 3)
 			wantLock(t, c, "L", holder)
 			wantError(t, context.Cause(l.Context()), client.ErrLeaseLost, client.ErrRevoked)

@@ -64,7 +64,8 @@ func (c *Client) checkNotNested(ctx context.Context, enclosing []string, lock st
 
 // holds reports whether a session holds the lock that resp describes.
 func (c *Client) holds(ctx context.Context, id, lock string, resp *pb.AcquireResponse) (bool, error) {
-	listed := slices.ContainsFunc(resp.Holders, func(h *pb.Holder) bool { return h.Session.GetId() == id })
+	isSession := func(h *pb.Holder) bool { return h.Session.GetId() == id }
+	listed := slices.ContainsFunc(resp.Holders, isSession)
 	listsAll := len(resp.Holders) == int(resp.HolderCount)
 	if listed || listsAll {
 		return listed, nil
@@ -74,7 +75,8 @@ func (c *Client) holds(ctx context.Context, id, lock string, resp *pb.AcquireRes
 	if errors.Is(err, ErrSessionNotFound) || errors.Is(err, ErrPermissionDenied) {
 		return false, nil
 	}
-	return slices.ContainsFunc(session.GetLeases(), func(l *pb.Lease) bool { return l.Lock == lock }), err
+	isLock := func(l *pb.Lease) bool { return l.Lock == lock }
+	return slices.ContainsFunc(session.GetLeases(), isLock), err
 }
 
 // leaseParent returns the parent of the context of a lease that is acquired with ctx. It has only

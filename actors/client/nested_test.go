@@ -15,7 +15,7 @@ func doNothing(context.Context, *client.Lease) error { return nil }
 func TestNestedWithLockFailsAtOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
 		began := time.Now()
-		check(t, c.WithLock(timeout(t, time.Hour), "A", func(ctx context.Context, a *client.Lease) error {
+		err := c.WithLock(timeout(t, time.Hour), "A", func(ctx context.Context, a *client.Lease) error {
 			wantError(t, c.WithLock(a.Context(), "A", doNothing), client.ErrAlreadyHeld)
 			wantError(t, c.WithLock(ctx, "A", doNothing, client.NoWait()), client.ErrAlreadyHeld, client.ErrLocked)
 			return c.WithLock(ctx, "B", func(ctx context.Context, b *client.Lease) error {
@@ -25,7 +25,8 @@ func TestNestedWithLockFailsAtOnce(t *testing.T) {
 				wantEqual(t, "matches ErrLocked", errors.Is(err, client.ErrLocked), false)
 				return nil
 			})
-		}))
+		})
+		check(t, err)
 		wantEqual(t, "time", time.Since(began), 0)
 		wantLock(t, c, "A", "")
 	})
@@ -35,7 +36,9 @@ func TestNestedCallWaitsForOtherHolders(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		acquire(t, open(t, c, "other"), "B", client.TTL(time.Minute))
 		check(t, c.WithLock(t.Context(), "A", func(ctx context.Context, _ *client.Lease) error {
-			return errors.Join(c.WithLock(ctx, "A", doNothing, client.Shared()), c.WithLock(ctx, "B", doNothing))
+			sameLockErr := c.WithLock(ctx, "A", doNothing, client.Shared())
+			otherLockErr := c.WithLock(ctx, "B", doNothing)
+			return errors.Join(sameLockErr, otherLockErr)
 		}, client.Shared()))
 	})
 }

@@ -67,10 +67,10 @@ func (c *Client) NewSession(ctx context.Context, name string, opts ...SessionOpt
 
 	open := &pb.Request{Op: &pb.Request_OpenSession{OpenSession: req}}
 	r, err := c.newCall(c.ctx, open, s.retryAfter()).run(ctx)
-	if err == nil {
-		err = s.start(r)
-	}
 	if err != nil {
+		return nil, fmt.Errorf("open session %q: %w", name, err)
+	}
+	if err := s.start(r); err != nil {
 		return nil, fmt.Errorf("open session %q: %w", name, err)
 	}
 	return s, nil
@@ -138,7 +138,8 @@ func (s *Session) do(ctx context.Context, req *pb.Request) (reply, error) {
 // newCall returns a call for s.run. Reusing the previous one saves a context and a timer, which
 // matters with an embedded engine.
 func (s *Session) newCall(req *pb.Request, retryAfter time.Duration) *call {
-	if c := s.spare.Swap(nil); c != nil {
+	c := s.spare.Swap(nil)
+	if c != nil {
 		c.reset(req, retryAfter)
 		return c
 	}

@@ -34,8 +34,10 @@ func TestLeaseContextOfOtherSessionDoesNotEndSession(t *testing.T) {
 		b := open(t, c, "b")
 		l := acquire(t, a, "A")
 		acquire(t, open(t, c, "other"), "B")
-		check(t, errorOf(c.RevokeSession(t.Context(), a.ID(), true)))
-		wantError(t, errorOf(b.Acquire(l.Context(), "B")), context.Canceled, client.ErrSessionNotFound)
+		_, err := c.RevokeSession(t.Context(), a.ID(), true)
+		check(t, err)
+		_, err = b.Acquire(l.Context(), "B")
+		wantError(t, err, context.Canceled, client.ErrSessionNotFound)
 		check(t, b.Err())
 	})
 }
@@ -46,7 +48,9 @@ func TestCloseCancelsLeasesFirstAndIsBounded(t *testing.T) {
 		s := open(t, remote, "a")
 		l := acquire(t, s, "L")
 		start := time.Now()
-		context.AfterFunc(l.Context(), func() { wantEqual(t, "time until the cancellation", time.Since(start), 0) })
+		context.AfterFunc(l.Context(), func() {
+			wantEqual(t, "time until the cancellation", time.Since(start), 0)
+		})
 		link.dropRequests.Store(true)
 		wantError(t, s.Close(), context.DeadlineExceeded)
 		wantEqual(t, "time in Close", time.Since(start), 5*time.Second)
@@ -61,14 +65,16 @@ func TestCloseLeavesMinHoldOnlyForDeliveredLeases(t *testing.T) {
 		acquire(t, s, "used", client.MinHold(time.Hour))
 		link.dropResponses.Store(true)
 		go func() {
-			wantError(t, errorOf(s.Acquire(t.Context(), "unused", client.MinHold(time.Hour))), client.ErrClosed)
+			_, err := s.Acquire(t.Context(), "unused", client.MinHold(time.Hour))
+			wantError(t, err, client.ErrClosed)
 		}()
 		wantLock(t, c, "unused", "a")
 		link.dropResponses.Store(false)
 		check(t, remote.Close())
 		wantLock(t, c, "used", "(min hold)")
 		wantLock(t, c, "unused", "")
-		wantError(t, errorOf(remote.NewSession(t.Context(), "b")), client.ErrClosed)
+		_, err := remote.NewSession(t.Context(), "b")
+		wantError(t, err, client.ErrClosed)
 	})
 }
 
@@ -101,7 +107,8 @@ func TestWriteAndDeleteAreRetriedOnlyIfNotLogged(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var attempts atomic.Int32
 				c := newClient(t, func(ctx context.Context, _ *pb.Request) (*pb.Response, error) {
-					if attempts.Add(1) > 1 {
+					attempt := attempts.Add(1)
+					if attempt > 1 {
 						return &pb.Response{Result: &pb.Response_Write{}}, nil
 					}
 					if test.failure == nil {
@@ -110,10 +117,14 @@ func TestWriteAndDeleteAreRetriedOnlyIfNotLogged(t *testing.T) {
 					}
 					return nil, test.failure
 				})
-				wantError(t, c.Write(timeout(t, test.timeout), "L", "k", "v", 1), test.want)
-				wantEqual(t, "Write was retried", attempts.Swap(0) > 1, test.want == nil)
-				wantError(t, c.Delete(timeout(t, test.timeout), "L", "k", 1), test.want)
-				wantEqual(t, "Delete was retried", attempts.Swap(0) > 1, test.want == nil)
+				err := c.Write(timeout(t, test.timeout), "L", "k", "v", 1)
+				wantError(t, err, test.want)
+				writes := attempts.Swap(0)
+				wantEqual(t, "Write was retried", writes > 1, test.want == nil)
+				err = c.Delete(timeout(t, test.timeout), "L", "k", 1)
+				wantError(t, err, test.want)
+				deletes := attempts.Swap(0)
+				wantEqual(t, "Delete was retried", deletes > 1, test.want == nil)
 			})
 		})
 	}
@@ -125,7 +136,8 @@ func TestListsSpanPages(t *testing.T) {
 		name := func(i int) string { return fmt.Sprintf("x/%04d", i) }
 		acquire(t, open(t, c, "other"), "other")
 		for i := range count {
-			acquire(t, open(t, c, name(i)), name(i))
+			s := open(t, c, name(i))
+			acquire(t, s, name(i))
 		}
 		locks := 0
 		sessions := 0

@@ -230,7 +230,9 @@ func (w *worker) runJob(s *client.Session) {
 		}
 		finished := sleep(h.Context(), work)
 		if finished && w.withProbability(0.3) {
-			w.allow(h.Renew(w.ctx, time.Millisecond+w.upTo(simTTL)), client.ErrLeaseLost)
+			ttl := time.Millisecond + w.upTo(simTTL)
+			err := h.Renew(w.ctx, ttl)
+			w.allow(err, client.ErrLeaseLost)
 		}
 	}
 	time.Sleep(w.upTo(simTTL / 6)) // a job takes time to stop, even after a loss
@@ -265,12 +267,15 @@ func (w *worker) acquire(s *client.Session, lock string) *holder {
 		shared = maybe(0.3, client.Shared())
 	}
 	if !shared {
-		maybe(0.1, client.MinHold(w.upTo(simTTL)))
+		minHold := w.upTo(simTTL)
+		maybe(0.1, client.MinHold(minHold))
 	}
-	maybe(0.25, client.TTL(time.Millisecond+w.upTo(simTTL)))
+	ttl := time.Millisecond + w.upTo(simTTL)
+	maybe(0.25, client.TTL(ttl))
 	maybe(0.1, client.NoWait())
 	maybe(0.1, client.MaxQueue(1))
-	maybe(0.5, client.OnQueued(w.trackPosition(s)))
+	onQueued := w.trackPosition(s)
+	maybe(0.5, client.OnQueued(onQueued))
 	ctx, cancel := context.WithCancel(w.ctx)
 	defer cancel()
 	if w.withProbability(0.3) {
@@ -332,7 +337,8 @@ func (n *faultyNetwork) transmit(cut *atomic.Int64) bool {
 	faulty := !n.healed.Load()
 	time.Sleep(sim.upTo(20 * time.Millisecond))
 	if faulty && sim.withProbability(sim.delay) {
-		time.Sleep(sim.upTo(maxDelay >> sim.IntN(5)))
+		delay := sim.upTo(maxDelay >> sim.IntN(5))
+		time.Sleep(delay)
 	}
 	if !faulty {
 		return true
