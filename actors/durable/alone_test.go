@@ -15,7 +15,8 @@ import (
 
 // copyDir copies a stopped member's directory, and returns a function that puts the copy back.
 func copyDir(t *testing.T, dir string) (rollBack func()) {
-	must(t, os.CopyFS(dir+".old", os.DirFS(dir)))
+	err := os.CopyFS(dir+".old", os.DirFS(dir))
+	must(t, err)
 	return func() {
 		must(t, os.RemoveAll(dir))
 		must(t, os.Rename(dir+".old", dir))
@@ -51,7 +52,7 @@ func (c *cluster) lead(name string) *member {
 
 func TestOneMemberClusterGrowsWithFullList(t *testing.T) {
 	t.Parallel()
-	for name, prepare := range map[string]func(*testing.T, *cluster){
+	cases := map[string]func(*testing.T, *cluster){
 		"single server": func(t *testing.T, c *cluster) {
 			m := start(t, filepath.Join(c.dir, "a"), Options{})
 			m.acquire("L")
@@ -66,7 +67,8 @@ func TestOneMemberClusterGrowsWithFullList(t *testing.T) {
 			must(t, a.RemoveMember(t.Context(), "b"))
 			c.stopAll()
 		},
-	} {
+	}
+	for name, prepare := range cases {
 		runBubble(t, name, func(t *testing.T) {
 			c := newStoppedCluster(t, "a", "b", "c")
 			prepare(t, c)
@@ -80,7 +82,8 @@ func TestOneMemberClusterGrowsWithFullList(t *testing.T) {
 			equal(t, "holders", a.lock("L").HolderCount, 1)
 			equal(t, "members", a.memberList(), "a")
 			for _, name := range []string{"b", "c"} {
-				must(t, a.AddMember(t.Context(), name, address(name)))
+				err := a.AddMember(t.Context(), name, address(name))
+				must(t, err)
 				equal(t, "cluster ID", c.members[name].ClusterID(), a.ClusterID())
 			}
 			c.converge()
@@ -99,7 +102,8 @@ func TestOneMemberClusterWaitsBesideAnother(t *testing.T) {
 		must(t, os.RemoveAll(c.members["a"].dir))
 		restoreInto(t, c.members["a"].dir)
 		c.start("a").wantWaiting(`member "b" holds another one`)
-		wantError(t, c.leader().ReplaceMember(t.Context(), "a", address("a")), "keep the old one")
+		err := c.leader().ReplaceMember(t.Context(), "a", address("a"))
+		wantError(t, err, "keep the old one")
 	})
 	runBubble(t, "two single servers", func(t *testing.T) {
 		c := newStoppedCluster(t, "a", "b")
@@ -113,13 +117,15 @@ func TestOneMemberClusterWaitsBesideAnother(t *testing.T) {
 		rollBack := copyDir(t, c.members["a"].dir)
 		c.startAll()
 		for _, name := range []string{"b", "c"} {
-			must(t, c.leader().AddMember(t.Context(), name, address(name)))
+			err := c.leader().AddMember(t.Context(), name, address(name))
+			must(t, err)
 		}
 		c.stopAll()
 		rollBack()
 		c.startAll()
 		c.members["a"].wantWaiting("this is an old copy")
-		wantError(t, c.leader().ReplaceMember(t.Context(), "a", address("a")), "this is an old copy")
+		err := c.leader().ReplaceMember(t.Context(), "a", address("a"))
+		wantError(t, err, "this is an old copy")
 	})
 }
 

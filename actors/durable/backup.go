@@ -178,7 +178,8 @@ func (j *Journal) writeFirstSnapshot(servers []raft.Server, restored *machine.Ma
 	state := restored.Snapshot()
 	defer state.Close()
 	if err := writeSnapshot(j.ctx, sink, &pb.SnapshotHeader{Format: formatVersion}, state); err != nil {
-		return errors.Join(err, sink.Cancel())
+		cancelErr := sink.Cancel()
+		return errors.Join(err, cancelErr)
 	}
 	return sink.Close()
 }

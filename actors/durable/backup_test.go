@@ -102,7 +102,8 @@ func TestE4_RestoreTakesTheFloorFromTheClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := tempDir(t)
 		wantError(t, restore(dir, backup, actors.AutoTokenFloor), "the clock says 2000")
-		time.Sleep(time.Until(taken.Add(59 * time.Second)))
+		tooEarly := taken.Add(59 * time.Second)
+		time.Sleep(time.Until(tooEarly))
 		wantError(t, restore(dir, backup, actors.AutoTokenFloor), "the backup was taken at 2030")
 		time.Sleep(time.Hour)
 		wantError(t, restore(dir, aheadOfTheClock, actors.AutoTokenFloor), "below token")
@@ -154,7 +155,8 @@ func TestRestoreRefusesBadInput(t *testing.T) {
 	must(t, m.Backup(t.Context(), &buf))
 	backup := buf.Bytes()
 	dir := tempDir(t)
-	wantError(t, restore(dir, backupInFormat(t, unknownFormat), 0), "invalid backup: "+unknownFormatError)
+	unreadable := backupInFormat(t, unknownFormat)
+	wantError(t, restore(dir, unreadable, 0), "invalid backup: "+unknownFormatError)
 	wantError(t, restore(dir, backup, -1), "floor")
 	wantError(t, restore(dir, backup, 1<<62), "floor")
 	for size := range backup {
@@ -193,7 +195,8 @@ func TestBackupDirAfterQuorumLoss(t *testing.T) {
 		must(t, survivor.snapshot(t.Context()))
 		leader.acquire("L")
 		c.converge()
-		equal(t, "a running member is refused", errors.Is(verify(survivor.dir), ErrInUse), true)
+		err := verify(survivor.dir)
+		equal(t, "a running member is refused", errors.Is(err, ErrInUse), true)
 		for _, m := range c.members {
 			c.crash(m)
 		}
@@ -205,7 +208,8 @@ func TestBackupDirAfterQuorumLoss(t *testing.T) {
 		m := restoreFromDir(t, survivor.dir)
 		equal(t, "sessions", len(m.do(&pb.ListSessionsRequest{}).GetListSessions().Sessions), 2)
 		equal(t, "token", m.acquire("new").Lease.Token, 1001)
-		equal(t, "the directory is unchanged", maps.Equal(readTree(t, survivor.dir), before), true)
+		after := readTree(t, survivor.dir)
+		equal(t, "the directory is unchanged", maps.Equal(after, before), true)
 	})
 }
 
@@ -230,7 +234,8 @@ func FuzzSnapshot(f *testing.F) {
 		if err != nil {
 			return
 		}
-		_, again, err := readSnapshot(bytes.NewReader(encode(t, state.Snapshot())), 0)
+		encoded := encode(t, state.Snapshot())
+		_, again, err := readSnapshot(bytes.NewReader(encoded), 0)
 		must(t, err)
 		equal(t, "state", canonicalState(t, again), canonicalState(t, state))
 		state.Apply(&pb.Command{Time: lease.MaxMagnitude, Kind: &pb.Command_Tick_{}}) // expires everything

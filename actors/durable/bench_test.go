@@ -24,7 +24,8 @@ func (m *member) holdLocks(n int) {
 		callers.Go(func() {
 			for i := first; i < n; i += concurrency {
 				session := m.retry(openRequest()).GetOpenSession().SessionId
-				m.retry(acquireRequest(session, 1, fmt.Sprint("lock-", i)))
+				lock := fmt.Sprint("lock-", i)
+				m.retry(acquireRequest(session, 1, lock))
 			}
 		})
 	}
@@ -129,7 +130,9 @@ func BenchmarkFailover(b *testing.B) {
 				b.StopTimer()
 				c.isolate(old, false)
 				index := c.leader().raft.CommitIndex()
-				eventually(b, "the old leader to catch up", func() bool { return old.raft.AppliedIndex() >= index })
+				eventually(b, "the old leader to catch up", func() bool {
+					return old.raft.AppliedIndex() >= index
+				})
 				b.StartTimer()
 			}
 		})

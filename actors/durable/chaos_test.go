@@ -66,7 +66,8 @@ func (c *chaos) run(injectFaults func()) {
 	defer jobs.Wait()
 	defer c.done.Store(true)
 	for i := range 12 {
-		jobs.Go(func() { c.job(fmt.Sprint("job", i), rand.New(rand.NewPCG(uint64(i), 15))) })
+		rng := rand.New(rand.NewPCG(uint64(i), 15))
+		jobs.Go(func() { c.job(fmt.Sprint("job", i), rng) })
 	}
 	injectFaults()
 }
@@ -89,9 +90,11 @@ func (c *chaos) job(name string, rng *rand.Rand) {
 
 		var options []client.Option
 		if rng.IntN(2) == 0 {
-			options = append(options, client.TTL(300*time.Millisecond+randomDuration(rng, 3*time.Second)))
+			ttl := 300*time.Millisecond + randomDuration(rng, 3*time.Second)
+			options = append(options, client.TTL(ttl))
 		}
-		l, err := s.Acquire(ctx, fmt.Sprint("L", rng.IntN(4)), options...)
+		lock := fmt.Sprint("L", rng.IntN(4))
+		l, err := s.Acquire(ctx, lock, options...)
 		if err != nil {
 			return err
 		}
@@ -99,7 +102,8 @@ func (c *chaos) job(name string, rng *rand.Rand) {
 		err = cl.Write(ctx, l.Lock(), name, strconv.Itoa(value), l.Token())
 		end := time.Now().Add(randomDuration(rng, 4*time.Second))
 		for time.Now().Before(end) && isValid(l) {
-			time.Sleep(min(time.Until(end), time.Until(l.Deadline())))
+			remaining := min(time.Until(end), time.Until(l.Deadline()))
+			time.Sleep(remaining)
 		}
 		c.mu.Lock()
 		if err == nil {
@@ -124,8 +128,9 @@ func (c *chaos) recordGrant(l *client.Lease) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if other := c.holders[l.Lock()]; other != nil && isValid(other) {
-		c.overlaps = append(c.overlaps, fmt.Sprintf("%s: token %d was granted %v before the deadline of token %d",
-			l.Lock(), l.Token(), time.Until(other.Deadline()), other.Token()))
+		overlap := fmt.Sprintf("%s: token %d was granted %v before the deadline of token %d",
+			l.Lock(), l.Token(), time.Until(other.Deadline()), other.Token())
+		c.overlaps = append(c.overlaps, overlap)
 	}
 	if last := c.tokens[l.Lock()]; l.Token() <= last {
 		c.t.Errorf("%s: token %d was granted after token %d", l.Lock(), l.Token(), last)

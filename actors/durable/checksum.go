@@ -9,8 +9,9 @@ import (
 )
 
 // The JSON files of a data directory end with the field "checksum", which is the CRC-32 of the
-// bytes before it. Raft ignores that field. A file without it is valid too, because Raft writes a
-// snapshot's metadata before the checksum is added.
+// bytes before it. Raft ignores that field. A file without it is valid too, because existing
+// directories in format 2 have none in member.json or in their snapshot metadata, and must stay
+// readable. A crash can also leave a snapshot's metadata without one (see addMetaChecksum).
 const (
 	checksumField  = `,"checksum":`
 	checksumFormat = checksumField + "\"%08x\"}\n"

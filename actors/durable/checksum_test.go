@@ -23,7 +23,8 @@ func metaFiles(t *testing.T, dir string) (paths []string) {
 func editFile(t *testing.T, path string, edit func([]byte) []byte) {
 	data, err := os.ReadFile(path)
 	must(t, err)
-	must(t, os.WriteFile(path, edit(data), 0o600))
+	edited := edit(data)
+	must(t, os.WriteFile(path, edited, 0o600))
 }
 
 func raiseIndex(data []byte) []byte {
@@ -59,10 +60,11 @@ func TestVerifyFindsEveryFlippedBitInMetadata(t *testing.T) {
 
 func TestCorruptSnapshotMetadataFallsBackToPrevious(t *testing.T) {
 	t.Parallel()
-	for name, edit := range map[string]func([]byte) []byte{
+	edits := map[string]func([]byte) []byte{
 		"with a checksum":    raiseIndex,
 		"without a checksum": func(data []byte) []byte { return raiseIndex(removeChecksum(data)) },
-	} {
+	}
+	for name, edit := range edits {
 		runBubble(t, name, func(t *testing.T) {
 			m := start(t, tempDir(t), Options{})
 			for range 3 {
@@ -89,12 +91,16 @@ func TestCorruptSnapshotMetadataFallsBackToPrevious(t *testing.T) {
 // Without its snapshot, a restored directory would look new and issue token 1.
 func TestRestoredDirectoryNeedsItsSnapshot(t *testing.T) {
 	t.Parallel()
-	for name, lose := range map[string]func(t *testing.T, meta string){
+	losses := map[string]func(t *testing.T, meta string){
 		"wrong index": func(t *testing.T, meta string) { editFile(t, meta, raiseIndex) },
 		"not JSON":    func(t *testing.T, meta string) { must(t, os.Truncate(meta, 10)) },
 		"no metadata": func(t *testing.T, meta string) { must(t, os.Remove(meta)) },
-		"no snapshot": func(t *testing.T, meta string) { must(t, os.RemoveAll(filepath.Dir(meta))) },
-	} {
+		"no snapshot": func(t *testing.T, meta string) {
+			snapshotPath := filepath.Dir(meta)
+			must(t, os.RemoveAll(snapshotPath))
+		},
+	}
+	for name, lose := range losses {
 		runBubble(t, name, func(t *testing.T) {
 			dir := filepath.Join(tempDir(t), "a")
 			restoreInto(t, dir)

@@ -171,7 +171,8 @@ func (j *Journal) seekMajority(l leadership) {
 	for _, s := range supporters {
 		// After a failure, the remaining supporters may still suffice. Otherwise the deposal
 		// expires.
-		if conn, _, err := j.connect(s.Address, purposeDepose, j.timeout(j.ctx)); err == nil {
+		conn, _, err := j.connect(s.Address, purposeDepose, j.timeout(j.ctx))
+		if err == nil {
 			_ = conn.Close()
 		}
 	}

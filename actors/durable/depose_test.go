@@ -183,10 +183,11 @@ func TestLeaderWithStalledSequencerIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newBrakedCluster(t, "a", "b", "c")
 		old := c.leader()
-		must(t, old.engine.Send(t.Context(), &sequencer.Call{
+		call := &sequencer.Call{
 			Request: request(openRequest()),
 			Reply:   func(*pb.Response) { <-t.Context().Done() },
-		}))
+		}
+		must(t, old.engine.Send(t.Context(), call))
 		next := c.awaitSuccessor(old)
 		wantError(t, next.problemOf(old), string(taskApply))
 	})

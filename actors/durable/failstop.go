@@ -36,7 +36,8 @@ func (s *failStopStore) SetUint64(key []byte, value uint64) error {
 
 func (s *failStopStore) check(err error) error {
 	if err != nil && s.running.Load() && s.Err() != nil {
-		s.fatal(fmt.Errorf("the journal has failed: %w", withRecoveryHint(s.Err())))
+		cause := withRecoveryHint(s.Err())
+		s.fatal(fmt.Errorf("the journal has failed: %w", cause))
 	}
 	return err
 }

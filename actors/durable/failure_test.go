@@ -37,10 +37,11 @@ func TestPanicStopsEngineAndNamesEntry(t *testing.T) {
 		runBubble(t, recovery, func(t *testing.T) {
 			m := start(t, tempDir(t), Options{})
 			// Reply runs while the entry is being applied, so a panic in it makes the entry fail.
-			must(t, m.engine.Send(t.Context(), &sequencer.Call{
+			call := &sequencer.Call{
 				Request: request(acquireRequest(m.openSession(), 1, "L")),
 				Reply:   func(*pb.Response) { panic("bug") },
-			}))
+			}
+			must(t, m.engine.Send(t.Context(), call))
 			<-m.engine.Done()
 			wantError(t, m.snapshot(t.Context()))
 			err := m.awaitFailure()
@@ -64,8 +65,10 @@ func TestPoisonedEntryFailsEveryStartUntilSkipped(t *testing.T) {
 		m.acquire("L")
 		wantError(t, m.appendCommand(m.raft.CurrentTerm(), &pb.Command{}))
 		entry := failedEntry(t, m.awaitFailure())
-		equal(t, "entry", failedEntry(t, start(t, m.dir, Options{}).awaitFailure()), entry)
-		equal(t, "entry that Verify names", failedEntry(t, verify(m.dir)), entry)
+		restarted := start(t, m.dir, Options{})
+		equal(t, "entry", failedEntry(t, restarted.awaitFailure()), entry)
+		verifyErr := verify(m.dir)
+		equal(t, "entry that Verify names", failedEntry(t, verifyErr), entry)
 		must(t, verify(m.dir, entry))
 		equal(t, "holders in a backup", restoreFromDir(t, m.dir, entry).lock("L").HolderCount, 1)
 		wrong := Skip{entry.Index, entry.Checksum + 1}
@@ -98,7 +101,8 @@ func TestMembersMustSkipTheSameEntries(t *testing.T) {
 // acquireUntilFailure returns the number of acknowledged grants.
 func (m *member) acquireUntilFailure(session string) uint32 {
 	for n := range uint32(100_000) {
-		resp := m.try(acquireRequest(session, uint64(n+1), fmt.Sprintf("%0200d", n)))
+		lock := fmt.Sprintf("%0200d", n)
+		resp := m.try(acquireRequest(session, uint64(n+1), lock))
 		if err := resp.GetError(); err != nil {
 			equal(m.t, "a failed write is NOT_LOGGED", err.Reason == pb.Reason_REASON_NOT_LOGGED, false)
 			return n
@@ -122,7 +126,8 @@ func TestP1_FailedWriteIsFatal(t *testing.T) {
 		runBubble(t, fmt.Sprint(failAt), func(t *testing.T) {
 			var writes atomic.Int64
 			m := start(t, tempDir(t), Options{beforeWrite: func() error {
-				if writes.Add(1) >= failAt {
+				write := writes.Add(1)
+				if write >= failAt {
 					return syscall.EIO
 				}
 				return nil
@@ -185,7 +190,8 @@ func corrupt(t *testing.T, path, text string) {
 	must(t, err)
 	flipped := []byte(text)
 	flipped[0] ^= 1
-	must(t, os.WriteFile(path, bytes.ReplaceAll(data, []byte(text), flipped), 0o600))
+	corrupted := bytes.ReplaceAll(data, []byte(text), flipped)
+	must(t, os.WriteFile(path, corrupted, 0o600))
 }
 
 func TestCorruptEntryIsNotApplied(t *testing.T) {
@@ -195,7 +201,8 @@ func TestCorruptEntryIsNotApplied(t *testing.T) {
 	m.acquire("L")
 	m.stop()
 	corrupt(t, filepath.Join(m.dir, logFile), "exports/daily")
-	equal(t, "Verify reports corruption", errors.Is(verify(m.dir), ErrCorrupt), true)
+	verifyErr := verify(m.dir)
+	equal(t, "Verify reports corruption", errors.Is(verifyErr, ErrCorrupt), true)
 	_, err := tryStart(t, m.dir, Options{}, actors.Config{})
 	wantError(t, err, "replace this member")
 }
@@ -233,7 +240,8 @@ func TestWriteFailureDuringStartup(t *testing.T) {
 		runBubble(t, fmt.Sprint(failAt), func(t *testing.T) {
 			var writes atomic.Int64
 			m, err := tryStart(t, tempDir(t), Options{beforeWrite: func() error {
-				if writes.Add(1) > failAt {
+				write := writes.Add(1)
+				if write > failAt {
 					return syscall.EIO
 				}
 				return nil
@@ -281,7 +289,8 @@ func TestMissingEntriesFailStart(t *testing.T) {
 	}
 	equal(t, "reading a compacted entry", m.store.GetLog(1, new(raft.Log)), raft.ErrLogNotFound)
 	m.stop()
-	must(t, os.RemoveAll(filepath.Join(m.dir, snapshotDir)))
+	snapshots := filepath.Join(m.dir, snapshotDir)
+	must(t, os.RemoveAll(snapshots))
 	wantError(t, verify(m.dir), "entry 1 is missing")
 	_, err := tryStart(t, m.dir, Options{}, actors.Config{})
 	wantError(t, err, ErrCorrupt.Error(), "replace this member")

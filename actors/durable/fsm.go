@@ -116,8 +116,11 @@ func decodeEntry(l *raft.Log, known *encodedEntry) (*pb.LogEntry, error) {
 	entry := new(pb.LogEntry)
 	if known != nil && bytes.Equal(known.data, l.Data) {
 		entry = known.LogEntry
-	} else if err := proto.Unmarshal(l.Data, entry); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
+	} else {
+		err := proto.Unmarshal(l.Data, entry)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
+		}
 	}
 	if entry.Kind == nil {
 		return nil, errors.New("unknown kind of entry; upgrade lkactor")

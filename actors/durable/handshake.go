@@ -107,13 +107,13 @@ func (j *Journal) connect(
 }
 
 func handshake(conn net.Conn, req *handshakeRequest) (*handshakeResponse, error) {
-	resp := new(handshakeResponse)
-	err := json.NewEncoder(conn).Encode(req)
-	if err == nil {
-		err = readJSONLine(conn, resp)
+	const hint = "check that this is a member's port and that the TLS settings match"
+	if err := json.NewEncoder(conn).Encode(req); err != nil {
+		return nil, fmt.Errorf("%w; %s", err, hint)
 	}
-	if err != nil {
-		return nil, fmt.Errorf("%w; check that this is a member's port and that the TLS settings match", err)
+	resp := new(handshakeResponse)
+	if err := readJSONLine(conn, resp); err != nil {
+		return nil, fmt.Errorf("%w; %s", err, hint)
 	}
 	if err := checkFormat(resp.Format); err != nil {
 		return nil, err

@@ -342,7 +342,8 @@ func (c *cluster) crash(m *member) {
 }
 
 func (c *cluster) isolate(m *member, cut bool) {
-	c.network.isolate(address(m.Member()), cut, slices.Collect(maps.Values(c.addresses))...)
+	all := slices.Collect(maps.Values(c.addresses))
+	c.network.isolate(address(m.Member()), cut, all...)
 }
 
 // leader waits until a member answers reads, and returns it.

@@ -56,7 +56,9 @@ func TestWaitersKeepPositionAcrossLeaderChange(t *testing.T) {
 					})
 					equal(t, "error", err, nil)
 				})
-				eventually(t, "the waiter to queue", func() bool { return int(old.lock("L").WaiterCount) == i+1 })
+				eventually(t, "the waiter to queue", func() bool {
+					return int(old.lock("L").WaiterCount) == i+1
+				})
 			}
 			depose(c, old)
 			time.Sleep(30 * time.Second)

@@ -106,7 +106,9 @@ func (j *Journal) Start(replica *sequencer.Replica) (err error) {
 		j.history = recorder.Open(filepath.Join(j.dir, historyDir), recorder.Config{
 			FileBytes:  j.options.HistoryFileBytes,
 			TotalBytes: j.options.HistoryMaxBytes,
-			Warn:       func(message string, args ...any) { j.throttled.log(slog.LevelWarn, message, args...) },
+			Warn: func(message string, args ...any) {
+				j.throttled.log(slog.LevelWarn, message, args...)
+			},
 		})
 	}
 
@@ -183,7 +185,8 @@ func notLogged(cause error) error { return fmt.Errorf("%w: %w", sequencer.ErrNot
 // the call continues in the background.
 func (j *Journal) await(ctx context.Context, call func() error) error {
 	done := make(chan error, 1)
-	if !j.raftCalls.run(func() { done <- call() }) {
+	started := j.raftCalls.run(func() { done <- call() })
+	if !started {
 		return errStopped
 	}
 	select {

@@ -107,7 +107,8 @@ func (j *Journal) upgradeCluster(term uint64) {
 		if err != nil || stats.ClusterVersion == machine.ClusterVersion {
 			return
 		}
-		if status, err := j.Status(j.ctx); err == nil {
+		status, err := j.Status(j.ctx)
+		if err == nil {
 			supported := uint32(machine.ClusterVersion)
 			for _, m := range status.Members {
 				supported = min(supported, m.MaxVersion) // 0 for an unreachable member
@@ -255,7 +256,9 @@ func (j *Journal) TransferLeader(ctx context.Context, name string) (err error) {
 	if err := j.checkLeader(); err != nil { // it may have changed while waiting
 		return err
 	}
-	err = j.await(j.ctx, func() error { return j.raft.LeadershipTransferToServer(next.ID, next.Address).Error() })
+	err = j.await(j.ctx, func() error {
+		return j.raft.LeadershipTransferToServer(next.ID, next.Address).Error()
+	})
 	if j.raft.State() != raft.Leader {
 		return nil
 	}
@@ -309,7 +312,8 @@ func (j *Journal) successor(name string) (best raft.Server, ok bool) {
 
 	var applied uint64
 	for range candidates {
-		if p := <-results; p.applied > applied {
+		p := <-results
+		if p.applied > applied {
 			best = p.server
 			applied = p.applied
 			if applied+maxAppendEntries >= committed {

@@ -64,7 +64,8 @@ func TestA4_EventsAreEqualOnAllMembers(t *testing.T) {
 			m.acquire("L")
 			want := m.do(list)
 			c.converge()
-			must(t, m.TransferLeader(t.Context(), c.next(m).Member()))
+			err := m.TransferLeader(t.Context(), c.next(m).Member())
+			must(t, err)
 			m = c.next(m)
 			equal(t, "events", m.do(list).String(), want.String())
 		}

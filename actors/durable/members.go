@@ -97,7 +97,8 @@ func (j *Journal) addVoter(ctx context.Context, name, address string) error {
 	}
 	to := raftAddress(id, address)
 	// For an existing voter, AddNonvoter changes only the address.
-	if err := j.changeMembers(ctx, func() raft.Future { return j.raft.AddNonvoter(id, to, 0, 0) }); err != nil {
+	addNonvoter := func() raft.Future { return j.raft.AddNonvoter(id, to, 0, 0) }
+	if err := j.changeMembers(ctx, addNonvoter); err != nil {
 		return err
 	}
 	if err := j.awaitCatchUp(ctx, to); err != nil {
@@ -109,7 +110,8 @@ func (j *Journal) addVoter(ctx context.Context, name, address string) error {
 	if err := j.removeServers(ctx, name, id); err != nil {
 		return err
 	}
-	if err := j.changeMembers(ctx, func() raft.Future { return j.raft.AddVoter(id, to, 0, 0) }); err != nil {
+	addVoter := func() raft.Future { return j.raft.AddVoter(id, to, 0, 0) }
+	if err := j.changeMembers(ctx, addVoter); err != nil {
 		return err
 	}
 
@@ -192,7 +194,8 @@ func (j *Journal) removeServers(ctx context.Context, name string, keep raft.Serv
 		if err := j.checkQuorumWithout(ctx, s.ID); err != nil {
 			return err
 		}
-		if err := j.changeMembers(ctx, func() raft.Future { return j.raft.RemoveServer(s.ID, 0, 0) }); err != nil {
+		remove := func() raft.Future { return j.raft.RemoveServer(s.ID, 0, 0) }
+		if err := j.changeMembers(ctx, remove); err != nil {
 			return fmt.Errorf("removing %q: %w", s.ID, err)
 		}
 	}

@@ -47,7 +47,8 @@ func TestGrowFromSingleServer(t *testing.T) {
 		c := newStoppedCluster(t, "a")
 		a := start(t, filepath.Join(c.dir, "a"), Options{})
 		a.acquire("L")
-		wantError(t, a.AddMember(ctx, "b", address("b")), "single server")
+		err := a.AddMember(ctx, "b", address("b"))
+		wantError(t, err, "single server")
 		a.stop()
 
 		a = c.start("a")
@@ -56,18 +57,22 @@ func TestGrowFromSingleServer(t *testing.T) {
 			m := c.start(name)
 			m.wantWaiting("AddMember")
 			equal(t, "leader", m.try(openRequest()).GetError().GetLeader(), "a")
-			wantError(t, a.AddMember(ctx, "typo", address(name)), "is named")
-			must(t, a.AddMember(ctx, name, address(name)))
+			err := a.AddMember(ctx, "typo", address(name))
+			wantError(t, err, "is named")
+			err = a.AddMember(ctx, name, address(name))
+			must(t, err)
 		}
 		equal(t, "members", a.memberList(), "a b c")
-		must(t, a.AddMember(ctx, "b", address("b")))
-		wantError(t, a.AddMember(ctx, "b", address("c")), "already exists")
+		err = a.AddMember(ctx, "b", address("b"))
+		must(t, err)
+		err = a.AddMember(ctx, "b", address("c"))
+		wantError(t, err, "already exists")
 		wantError(t, c.next(a).RemoveMember(ctx, "c"), "not the leader")
 
 		a.stop()
 		leader := c.leader()
 		equal(t, "holders", leader.lock("L").HolderCount, 1)
-		_, err := tryStart(t, a.dir, Options{}, actors.Config{})
+		_, err = tryStart(t, a.dir, Options{}, actors.Config{})
 		wantError(t, err, "set Options.Cluster")
 		c.start("a")
 		c.converge()
@@ -85,8 +90,9 @@ func TestMemberOfAnotherClusterIsRejected(t *testing.T) {
 		leader := c.leader()
 		c.addresses = map[string]string{"d": address("d")}
 		d := c.startAlone("d")
-		wantError(t, leader.AddMember(t.Context(), "d", address("d")), "belongs to cluster")
-		_, _, err := d.connect(leader.localAddress(), purposeRaft, time.Second)
+		err := leader.AddMember(t.Context(), "d", address("d"))
+		wantError(t, err, "belongs to cluster")
+		_, _, err = d.connect(leader.localAddress(), purposeRaft, time.Second)
 		wantError(t, err, "belongs to cluster")
 	})
 }
@@ -107,8 +113,10 @@ func TestEmptyDiskDoesNotVote(t *testing.T) {
 
 		c.start(leader.Member())
 		wiped.wantWaiting("ReplaceMember")
-		wantError(t, c.leader().AddMember(t.Context(), wiped.Member(), address(wiped.Member())), "already exists")
-		must(t, c.leader().ReplaceMember(t.Context(), wiped.Member(), address(wiped.Member())))
+		err := c.leader().AddMember(t.Context(), wiped.Member(), address(wiped.Member()))
+		wantError(t, err, "already exists")
+		err = c.leader().ReplaceMember(t.Context(), wiped.Member(), address(wiped.Member()))
+		must(t, err)
 		c.converge()
 		equal(t, "holders", c.leader().lock("L").HolderCount, 1)
 		equal(t, "members", c.leader().memberList(), "a b c")
@@ -133,7 +141,7 @@ const unknownFormatResponse = `{"lkactor_members":7,"member":{"lkactor_member":7
 
 func TestBootstrapExplainsMisconfiguration(t *testing.T) {
 	t.Parallel()
-	for name, test := range map[string]struct {
+	cases := map[string]struct {
 		startPeer func(*cluster)
 		want      string
 	}{
@@ -146,8 +154,12 @@ func TestBootstrapExplainsMisconfiguration(t *testing.T) {
 			c.floor = 1000
 			c.start("b").wantWaiting(`member "a" has the token floor 0, but this member has 1000`)
 		}, `member "b" has the token floor 1000, but this member has 0`},
-		"not a member":   {func(c *cluster) { c.impersonate("b", "HTTP/1.1 400 Bad Request") }, "a member's port"},
-		"unknown format": {func(c *cluster) { c.impersonate("b", unknownFormatResponse) }, unknownFormatError},
+		"not a member": {func(c *cluster) {
+			c.impersonate("b", "HTTP/1.1 400 Bad Request")
+		}, "a member's port"},
+		"unknown format": {func(c *cluster) {
+			c.impersonate("b", unknownFormatResponse)
+		}, unknownFormatError},
 		"wrong address": {func(c *cluster) {
 			c.addresses = map[string]string{"b": address("d"), "c": address("b")}
 			c.start("c")
@@ -157,7 +169,8 @@ func TestBootstrapExplainsMisconfiguration(t *testing.T) {
 			c.addresses = map[string]string{"a": address("b"), "b": address("a")}
 			c.start("a")
 		}, `is named "a", not "b"`},
-	} {
+	}
+	for name, test := range cases {
 		runBubble(t, name, func(t *testing.T) {
 			c := newStoppedCluster(t, "a", "b")
 			m := c.start("a")
@@ -173,7 +186,8 @@ func TestMemberWithUnknownFormatCannotJoin(t *testing.T) {
 		c := newStoppedCluster(t, "a")
 		m := c.startAlone("a")
 		c.impersonate("b", unknownFormatResponse)
-		wantError(t, c.leader().AddMember(t.Context(), "b", address("b")), address("b")+": "+unknownFormatError)
+		err := c.leader().AddMember(t.Context(), "b", address("b"))
+		wantError(t, err, address("b")+": "+unknownFormatError)
 		equal(t, "members", m.memberList(), "a")
 
 		for _, p := range []purpose{purposeRaft, purposeCalls, purposeStatus, purposeJoin} {
@@ -196,14 +210,16 @@ func TestAddMemberAgainAfterDiskLoss(t *testing.T) {
 		d := c.start("d")
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
-		wantError(t, leader.AddMember(ctx, "d", address("d")), "not caught up")
+		err := leader.AddMember(ctx, "d", address("d"))
+		wantError(t, err, "not caught up")
 		equal(t, "members", leader.memberList(), "a b c d?")
 		d.stop()
 		must(t, os.RemoveAll(d.dir))
 
 		c.options = Options{}
 		c.start("d")
-		must(t, leader.AddMember(t.Context(), "d", address("d")))
+		err = leader.AddMember(t.Context(), "d", address("d"))
+		must(t, err)
 		equal(t, "members", leader.memberList(), "a b c d")
 		must(t, leader.RemoveMember(t.Context(), "d"))
 		equal(t, "members", leader.memberList(), "a b c")
@@ -218,7 +234,8 @@ func TestRemoveMemberKeepsQuorum(t *testing.T) {
 		leader := c.leader()
 		down := c.next(leader)
 		c.isolate(down, true)
-		wantError(t, leader.RemoveMember(t.Context(), c.next(down).Member()), "no quorum", ": "+down.Member())
+		err := leader.RemoveMember(t.Context(), c.next(down).Member())
+		wantError(t, err, "no quorum", ": "+down.Member())
 		equal(t, "members", leader.memberList(), "a b c")
 		must(t, leader.RemoveMember(t.Context(), down.Member()))
 		leader.acquire("L")
@@ -241,7 +258,8 @@ func TestLeaderChangeDuringMembershipChange(t *testing.T) {
 				c.network.isolate(address(leader.Member()), true, address("a"), address("b"), address("c"))
 			})
 			time.Sleep(time.Nanosecond)
-			err, _ := errors.AsType[*pb.Error](leader.AddMember(t.Context(), "d", address("d")))
+			addErr := leader.AddMember(t.Context(), "d", address("d"))
+			err, _ := errors.AsType[*pb.Error](addErr)
 			equal(t, "reason", err.GetReason(), pb.Reason_REASON_OUTCOME_UNKNOWN)
 
 			stalled.Store(false)

@@ -46,13 +46,15 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 	}
 	with := func(name, text string) setup {
 		return func(t *testing.T, dir string) {
-			must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+			path := filepath.Join(dir, name)
+			must(t, os.WriteFile(path, []byte(text), 0o600))
 		}
 	}
 	without := func(name string) setup {
 		return func(t *testing.T, dir string) {
 			used(t, dir)
-			must(t, os.Remove(filepath.Join(dir, name)))
+			path := filepath.Join(dir, name)
+			must(t, os.Remove(path))
 		}
 	}
 	inUse := func(t *testing.T, dir string) {
@@ -71,11 +73,13 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		c := newCluster(t, Options{})
 		c.lead("a").acquire("L")
 		c.stopAll()
-		must(t, os.CopyFS(dir, os.DirFS(c.members["a"].dir)))
+		source := os.DirFS(c.members["a"].dir)
+		must(t, os.CopyFS(dir, source))
 	}
 	lostSnapshot := func(t *testing.T, dir string) {
 		restoreInto(t, dir)
-		must(t, os.RemoveAll(filepath.Join(dir, snapshotDir)))
+		snapshots := filepath.Join(dir, snapshotDir)
+		must(t, os.RemoveAll(snapshots))
 	}
 	corruptSnapshot := func(t *testing.T, dir string) {
 		m := start(t, dir, Options{})
@@ -119,7 +123,8 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 			before := readTree(t, dir)
 			_, err := Open(dir, test.options)
 			wantError(t, err, test.want)
-			equal(t, "directory unchanged", maps.Equal(before, readTree(t, dir)), true)
+			after := readTree(t, dir)
+			equal(t, "directory unchanged", maps.Equal(before, after), true)
 		})
 	}
 }
@@ -202,9 +207,12 @@ func TestCloseFailsRunningEngine(t *testing.T) {
 
 func TestOpenFromSymlinkedWorkingDirectory(t *testing.T) {
 	root := t.TempDir()
-	must(t, os.MkdirAll(filepath.Join(root, "releases", "5"), 0o700))
-	must(t, os.Symlink(filepath.Join("releases", "5"), filepath.Join(root, "current")))
-	t.Chdir(filepath.Join(root, "current"))
+	release := filepath.Join("releases", "5")
+	current := filepath.Join(root, "current")
+	err := os.MkdirAll(filepath.Join(root, release), 0o700)
+	must(t, err)
+	must(t, os.Symlink(release, current))
+	t.Chdir(current)
 	j, err := Open("../data", Options{})
 	must(t, err)
 	must(t, j.Close())

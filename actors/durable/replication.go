@@ -240,7 +240,8 @@ func (t *raftTransport) awaitPeer(id raft.ServerID, to raft.ServerAddress, ping 
 // replicatesTo reports whether this member leads in term, and a member has the given address.
 func (j *Journal) replicatesTo(to raft.ServerAddress, term uint64) bool {
 	leads := j.hasJoined() && j.raft.State() == raft.Leader && j.raft.CurrentTerm() == term
-	return leads && slices.ContainsFunc(j.servers(), func(s raft.Server) bool { return s.Address == to })
+	hasAddress := func(s raft.Server) bool { return s.Address == to }
+	return leads && slices.ContainsFunc(j.servers(), hasAddress)
 }
 
 // pause waits between attempts to reach a follower. It returns false if the journal stops first.

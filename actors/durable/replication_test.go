@@ -84,10 +84,11 @@ func TestSlowFollowerDoesNotQueueLargeEntries(t *testing.T) {
 		m := c.next(leader)
 		resume := make(chan struct{})
 		// Reply runs on the sequencer, and so blocks the FSM.
-		must(t, m.engine.Send(t.Context(), &sequencer.Call{
+		call := &sequencer.Call{
 			Request: request(openRequest()),
 			Reply:   func(*pb.Response) { <-resume },
-		}))
+		}
+		must(t, m.engine.Send(t.Context(), call))
 		leader.writeValues(4 << 20)
 		if n := m.fsm.backlog(); n == 0 || n > 2*maxAppendEntries {
 			t.Errorf("%d entries wait for the FSM", n)

@@ -10,7 +10,7 @@ import (
 func TestMemberStopsIfOthersWereRolledBack(t *testing.T) {
 	t.Parallel()
 	// Each case interrupts the member that keeps its directory, and returns how to resume it.
-	for name, interrupt := range map[string]func(*testing.T, *cluster, *member) func(){
+	interruptions := map[string]func(*testing.T, *cluster, *member) func(){
 		"partitioned": func(_ *testing.T, c *cluster, a *member) func() {
 			c.isolate(a, true)
 			return func() { c.isolate(a, false) }
@@ -32,7 +32,8 @@ func TestMemberStopsIfOthersWereRolledBack(t *testing.T) {
 			must(t, log.Close())
 			return func() { c.start("a") }
 		},
-	} {
+	}
+	for name, interrupt := range interruptions {
 		runBubble(t, name, func(t *testing.T) {
 			c := newCluster(t, Options{})
 			c.lead("a").acquire("L")

@@ -97,11 +97,11 @@ func (s *storedSnapshot) load() (*machine.Machine, error) {
 
 	hash := crc64.New(crc64.MakeTable(crc64.ECMA))
 	_, state, err := readSnapshot(io.TeeReader(file, hash), 0)
-	if err == nil && !bytes.Equal(hash.Sum(nil), s.meta.CRC) {
-		err = errWrongChecksum
-	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w: %w", path, ErrCorrupt, err)
+	}
+	if !bytes.Equal(hash.Sum(nil), s.meta.CRC) {
+		return nil, fmt.Errorf("%s: %w: %w", path, ErrCorrupt, errWrongChecksum)
 	}
 	return state, nil
 }

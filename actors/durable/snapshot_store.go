@@ -78,7 +78,8 @@ func (s *snapshotStore) removeCorrupt() error {
 	snapshots, err := listSnapshots(s.journal.dir)
 	for _, stored := range snapshots {
 		if stored.err != nil {
-			err = errors.Join(err, os.RemoveAll(stored.dir))
+			removeErr := os.RemoveAll(stored.dir)
+			err = errors.Join(err, removeErr)
 		}
 	}
 	return err
@@ -117,11 +118,13 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	}
 	dir := filepath.Join(s.journal.dir, snapshotDir, sink.ID()+tmpSuffix)
 	if err := makePrivate(dir); err != nil {
-		return nil, errors.Join(err, sink.Cancel())
+		cancelErr := sink.Cancel()
+		return nil, errors.Join(err, cancelErr)
 	}
 	file, err := os.Open(filepath.Join(dir, stateFile))
 	if err != nil {
-		return nil, errors.Join(err, sink.Cancel())
+		cancelErr := sink.Cancel()
+		return nil, errors.Join(err, cancelErr)
 	}
 	return &syncingSink{
 		SnapshotSink: sink,
@@ -133,11 +136,10 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 
 // makePrivate restricts the modes of a snapshot's directory and files.
 func makePrivate(dir string) error {
-	return errors.Join(
-		os.Chmod(dir, files.DirMode),
-		os.Chmod(filepath.Join(dir, stateFile), files.FileMode),
-		os.Chmod(filepath.Join(dir, metaFile), files.FileMode),
-	)
+	dirErr := os.Chmod(dir, files.DirMode)
+	stateErr := os.Chmod(filepath.Join(dir, stateFile), files.FileMode)
+	metaErr := os.Chmod(filepath.Join(dir, metaFile), files.FileMode)
+	return errors.Join(dirErr, stateErr, metaErr)
 }
 
 // A syncingSink syncs a snapshot as it is written.
@@ -153,14 +155,21 @@ func (s *syncingSink) Write(b []byte) (int, error) { return s.out.Write(b) }
 func (s *syncingSink) Close() error {
 	s.store.lastSize.Store(s.out.Written)
 	if err := s.store.removeCorrupt(); err != nil {
-		return errors.Join(err, s.Cancel())
+		cancelErr := s.Cancel()
+		return errors.Join(err, cancelErr)
 	}
 	// Close our descriptor first, because Windows cannot rename a directory with an open file.
-	if err := errors.Join(s.out.File.Close(), s.SnapshotSink.Close()); err != nil {
+	fileErr := s.out.File.Close()
+	sinkErr := s.SnapshotSink.Close()
+	if err := errors.Join(fileErr, sinkErr); err != nil {
 		return err
 	}
 	s.store.setNewest(s.position)
 	return addMetaChecksum(filepath.Join(s.store.journal.dir, snapshotDir, s.ID()))
 }
 
-func (s *syncingSink) Cancel() error { return errors.Join(s.SnapshotSink.Cancel(), s.out.File.Close()) }
+func (s *syncingSink) Cancel() error {
+	sinkErr := s.SnapshotSink.Cancel()
+	fileErr := s.out.File.Close()
+	return errors.Join(sinkErr, fileErr)
+}

@@ -79,13 +79,16 @@ func (j *Journal) memberStatus(ctx context.Context, s raft.Server, index uint64)
 		applied = j.raft.AppliedIndex()
 		m.MaxVersion = machine.ClusterVersion
 		m.Problem = j.problem()
-	} else if resp, err := j.probe(s.Address, j.timeout(ctx)); err != nil {
-		m.Error = err.Error()
 	} else {
-		applied = resp.Applied
-		m.MaxVersion = resp.Version
-		m.Problem = resp.Problem
-		skew = clockSkew(resp.Time, sent)
+		resp, err := j.probe(s.Address, j.timeout(ctx))
+		if err != nil {
+			m.Error = err.Error()
+		} else {
+			applied = resp.Applied
+			m.MaxVersion = resp.Version
+			m.Problem = resp.Problem
+			skew = clockSkew(resp.Time, sent)
+		}
 	}
 	m.Lag = index - min(applied, index)
 	m.ClockSkew = durationpb.New(skew)

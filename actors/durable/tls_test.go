@@ -46,9 +46,10 @@ func (a *authority) sign(c *x509.Certificate) (*x509.Certificate, *ecdsa.Private
 		signer = key
 	}
 	der, err := x509.CreateCertificate(rand.Reader, c, parent, &key.PublicKey, signer)
-	if err == nil {
-		c, err = x509.ParseCertificate(der)
+	if err != nil {
+		a.t.Fatal(err)
 	}
+	c, err = x509.ParseCertificate(der)
 	if err != nil {
 		a.t.Fatal(err)
 	}
@@ -81,7 +82,8 @@ func TestMutualTLS(t *testing.T) {
 		config := &Cluster{Members: addresses, TLS: func() *tls.Config { return own }, Timeout: c.timeout}
 		c.members[name] = start(t, tempDir(t), Options{Member: name, Cluster: config})
 	}
-	must(t, c.client().WithLock(t.Context(), "L", func(context.Context, *client.Lease) error { return nil }))
+	doNothing := func(context.Context, *client.Lease) error { return nil }
+	must(t, c.client().WithLock(t.Context(), "L", doNothing))
 
 	b := c.members["b"].identity()
 	probe := func(from memberIdentity, certificates []tls.Certificate) error {
@@ -94,10 +96,14 @@ func TestMutualTLS(t *testing.T) {
 		_, err = handshake(conn, &handshakeRequest{Format: formatVersion, From: from, Purpose: purposeStatus})
 		return err
 	}
-	must(t, probe(b, ca.config("b").Certificates))
-	wantError(t, probe(b, ca.config("c").Certificates), `member "b" presented a certificate with the common name "c"`)
-	wantError(t, probe(memberIdentity{Name: "c", ID: b.ID}, ca.config("c").Certificates), `member "b" presented`)
-	wantError(t, probe(memberIdentity{}, ca.config("").Certificates), `member "" presented`)
+	err := probe(b, ca.config("b").Certificates)
+	must(t, err)
+	err = probe(b, ca.config("c").Certificates)
+	wantError(t, err, `member "b" presented a certificate with the common name "c"`)
+	err = probe(memberIdentity{Name: "c", ID: b.ID}, ca.config("c").Certificates)
+	wantError(t, err, `member "b" presented`)
+	err = probe(memberIdentity{}, ca.config("").Certificates)
+	wantError(t, err, `member "" presented`)
 	if probe(b, newAuthority(t).config("b").Certificates) == nil {
 		t.Error("a certificate from another CA was accepted")
 	}
@@ -110,7 +116,8 @@ func TestDialedMemberMustMatchItsCertificate(t *testing.T) {
 	t.Parallel()
 	ca := newAuthority(t)
 	own := ca.config("a")
-	config := &Cluster{Members: freeAddresses(t, "a"), Join: true, TLS: func() *tls.Config { return own }}
+	ownTLS := func() *tls.Config { return own }
+	config := &Cluster{Members: freeAddresses(t, "a"), Join: true, TLS: ownTLS}
 	a := start(t, tempDir(t), Options{Member: "a", Cluster: config})
 
 	// The impostor has the certificate of c, and answers with any identity.

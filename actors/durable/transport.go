@@ -53,18 +53,19 @@ func (j *Journal) listen() error {
 
 func (t *transport) serve() {
 	for {
-		if conn, err := t.listener.Accept(); err == nil {
-			detach := context.AfterFunc(t.ctx, func() { _ = conn.Close() })
-			inbound := &inboundConn{Conn: conn, detach: detach}
-			t.addPending(inbound)
-			t.wg.Go(func() { t.route(inbound) })
-			continue
+		conn, err := t.listener.Accept()
+		if err != nil {
+			select {
+			case <-time.After(acceptBackoff):
+				continue
+			case <-t.ctx.Done():
+				return
+			}
 		}
-		select {
-		case <-time.After(acceptBackoff):
-		case <-t.ctx.Done():
-			return
-		}
+		detach := context.AfterFunc(t.ctx, func() { _ = conn.Close() })
+		inbound := &inboundConn{Conn: conn, detach: detach}
+		t.addPending(inbound)
+		t.wg.Go(func() { t.route(inbound) })
 	}
 }
 

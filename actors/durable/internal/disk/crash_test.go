@@ -111,7 +111,8 @@ func checkCrashes(t *testing.T, name string, before, after []byte, mixes int, ac
 	}
 	for seed := range uint64(mixes) {
 		r := rand.New(rand.NewPCG(seed, 0))
-		start(fmt.Sprintf("random pages, seed %d", seed), mix(func(int) bool { return r.IntN(2) == 0 }), acknowledged)
+		image := mix(func(int) bool { return r.IntN(2) == 0 })
+		start(fmt.Sprintf("random pages, seed %d", seed), image, acknowledged)
 	}
 	for torn := 0; torn < headerBytes+metaBytes; torn += 8 {
 		file := mix(func(int) bool { return true })

@@ -85,7 +85,9 @@ func overwrite(t testing.TB, path string, content []byte) {
 		t.Fatal(err)
 	}
 	_, err = f.WriteAt(content, 0)
-	if err := errors.Join(err, f.Truncate(int64(len(content))), f.Close()); err != nil {
+	truncateErr := f.Truncate(int64(len(content)))
+	closeErr := f.Close()
+	if err := errors.Join(err, truncateErr, closeErr); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -184,5 +186,6 @@ func verifyFile(path string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(s.Verify(), s.Close())
+	verifyErr := s.Verify()
+	return errors.Join(verifyErr, s.Close())
 }

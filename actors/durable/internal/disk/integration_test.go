@@ -27,11 +27,10 @@ func TestFlippedBits(t *testing.T) {
 	logs := entries(1, 60, 3)
 	store(t, s, logs[:30])
 	store(t, s, logs[30:])
-	err = errors.Join(
-		s.SetUint64([]byte("CurrentTerm"), 3),
-		s.SetUint64([]byte(voteTerm), 3),
-		s.Set([]byte(voteCandidate), []byte("a")),
-	)
+	termErr := s.SetUint64([]byte("CurrentTerm"), 3)
+	voteTermErr := s.SetUint64([]byte(voteTerm), 3)
+	candidateErr := s.Set([]byte(voteCandidate), []byte("a"))
+	err = errors.Join(termErr, voteTermErr, candidateErr)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -96,7 +96,8 @@ func openStore(path string, o Options, b bbolt.Options, deadline time.Time) (*St
 	}
 	s, err := newStore(path, bolt, o)
 	if err != nil {
-		return nil, errors.Join(err, protect(bolt.Close))
+		closeErr := protect(bolt.Close)
+		return nil, errors.Join(err, closeErr)
 	}
 	return s, nil
 }

@@ -83,10 +83,13 @@ func checkPages(path string, deadline time.Time) error {
 		buckets++
 		return r.bucket(isBucket, string(name), value)
 	})
-	if err == nil && buckets != 2 {
-		err = corruptPage(root, "missing bucket")
+	if err != nil {
+		return err
 	}
-	return err
+	if buckets != 2 {
+		return corruptPage(root, "missing bucket")
+	}
+	return nil
 }
 
 // lockShared opens the file read-only with bbolt, which takes a shared lock on it.
@@ -197,10 +200,13 @@ func (r *pageReader) page(id uint64, low, high []byte, visit visitor) error {
 	}
 
 	used, err := r.elements(id, page, low, high, visit)
-	if err == nil && used <= len(page)-r.pageSize {
-		err = corruptPage(id, "unused overflow page")
+	if err != nil {
+		return err
 	}
-	return err
+	if used <= len(page)-r.pageSize {
+		return corruptPage(id, "unused overflow page")
+	}
+	return nil
 }
 
 // An element is an entry in a page's table.
@@ -267,7 +273,9 @@ func (r *pageReader) elements(id uint64, page, low, high []byte, visit visitor) 
 		low = key
 		if kind == branchPage {
 			children = append(children, child{id: e.child, key: key})
-		} else if err := visit(e.flags == 1, key, value); err != nil {
+			continue
+		}
+		if err := visit(e.flags == 1, key, value); err != nil {
 			return 0, err
 		}
 	}
@@ -307,10 +315,13 @@ func (r *pageReader) bucket(isBucket bool, name string, value []byte) error {
 		return fmt.Errorf("%w: bucket %q has an invalid header", ErrCorrupt, name)
 	}
 	used, err := r.elements(0, inline, nil, nil, visit)
-	if err == nil && used != len(inline) {
-		err = fmt.Errorf("%w: bucket %q has trailing data", ErrCorrupt, name)
+	if err != nil {
+		return err
 	}
-	return err
+	if used != len(inline) {
+		return fmt.Errorf("%w: bucket %q has trailing data", ErrCorrupt, name)
+	}
+	return nil
 }
 
 func (r *pageReader) entry(isBucket bool, key, _ []byte) error {

@@ -14,7 +14,8 @@ import (
 func TestStoreKeepsEntries(t *testing.T) {
 	path := newPath(t)
 	var stored []uint64
-	s := openFast(t, path, Options{Stored: func(first, last uint64) { stored = append(stored, first, last) }})
+	record := func(first, last uint64) { stored = append(stored, first, last) }
+	s := openFast(t, path, Options{Stored: record})
 	if first, last := s.bounds(); first != 0 || last != 0 {
 		t.Errorf("a new store has entries %d to %d", first, last)
 	}
@@ -124,7 +125,9 @@ func TestValues(t *testing.T) {
 	if n, err := s.GetUint64([]byte("CurrentTerm")); n != 0 || err != nil {
 		t.Errorf("GetUint64 of a missing key = %d, %v; want 0", n, err)
 	}
-	if err := errors.Join(s.Set([]byte("name"), []byte("a")), s.SetUint64([]byte("CurrentTerm"), 7)); err != nil {
+	nameErr := s.Set([]byte("name"), []byte("a"))
+	termErr := s.SetUint64([]byte("CurrentTerm"), 7)
+	if err := errors.Join(nameErr, termErr); err != nil {
 		t.Fatal(err)
 	}
 	s.Close()
@@ -152,7 +155,9 @@ func TestVoteIsOneRecord(t *testing.T) {
 	if term, candidate := vote(s); term != 0 || candidate != "" {
 		t.Errorf("a new store has voted for %q in term %d", candidate, term)
 	}
-	if err := errors.Join(s.SetUint64([]byte(voteTerm), 5), s.Set([]byte(voteCandidate), []byte("a"))); err != nil {
+	termErr := s.SetUint64([]byte(voteTerm), 5)
+	candidateErr := s.Set([]byte(voteCandidate), []byte("a"))
+	if err := errors.Join(termErr, candidateErr); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.SetUint64([]byte(voteTerm), 6); err != nil {
@@ -182,7 +187,9 @@ func TestOpen(t *testing.T) {
 		t.Errorf("second Open = %v, want ErrInUse with the path", err)
 	}
 
-	if err := errors.Join(s.Close(), s.Close()); err != nil {
+	firstErr := s.Close()
+	secondErr := s.Close()
+	if err := errors.Join(firstErr, secondErr); err != nil {
 		t.Error(err)
 	}
 	if err := s.StoreLogs(entries(1, 1, 1)); err == nil || s.Err() != nil {

@@ -195,7 +195,8 @@ func TestOnlySyncWaitsForNewFile(t *testing.T) {
 		}
 
 		crashed := tempDir(t)
-		must(t, os.CopyFS(crashed, os.DirFS(r.dir)))
+		err := os.CopyFS(crashed, os.DirFS(r.dir))
+		must(t, err)
 		wantFiles(t, crashed)
 		run(t, crashed, 5, 7)
 		wantFiles(t, crashed, "5-7")
@@ -212,7 +213,8 @@ func TestStallLeavesAGap(t *testing.T) {
 		defer r.Close()
 		proceed := stall(r, 0)
 		record(t, r, 1, 1)
-		if r.Sync() {
+		synced := r.Sync()
+		if synced {
 			t.Error("Sync succeeded during a stall")
 		}
 		warnings.want(t, "stalled")
@@ -308,25 +310,29 @@ func TestHistoryLeavesRoomForTheLog(t *testing.T) {
 func TestDeletedFiles(t *testing.T) {
 	dir := tempDir(t)
 	run(t, dir, 1, 3)
-	must(t, os.Remove(filepath.Join(dir, checkpointFile)))
+	checkpointPath := filepath.Join(dir, checkpointFile)
+	must(t, os.Remove(checkpointPath))
 	run(t, dir, 2, 4)
 	wantFiles(t, dir, "1-4")
-	must(t, os.Remove(filepath.Join(dir, history.FileName(1))))
+	firstFile := filepath.Join(dir, history.FileName(1))
+	must(t, os.Remove(firstFile))
 	run(t, dir, 3, 5)
 	wantFiles(t, dir, "3-5")
 }
 
 func TestFilesDeletedWhileRecording(t *testing.T) {
-	for name, remove := range map[string]func(path string) error{
+	removals := map[string]func(path string) error{
 		"file":      os.Remove,
 		"directory": func(path string) error { return os.RemoveAll(filepath.Dir(path)) },
 		"content":   func(path string) error { return os.Truncate(path, 0) },
-	} {
+	}
+	for name, remove := range removals {
 		t.Run(name, func(t *testing.T) {
 			r := open(t, tempDir(t))
 			record(t, r, 1, 2)
 			r.Sync()
-			must(t, remove(filepath.Join(r.dir, history.FileName(1))))
+			firstFile := filepath.Join(r.dir, history.FileName(1))
+			must(t, remove(firstFile))
 			record(t, r, 3, 3) // finds the file deleted
 			r.Sync()
 			record(t, r, 4, 5)
@@ -377,7 +383,8 @@ func TestReplayBeginsNoFileBeforeTheNewest(t *testing.T) {
 			}
 		}
 		replay(2000)
-		must(t, os.Remove(filepath.Join(dir, history.FileName(201))))
+		lastFile := filepath.Join(dir, history.FileName(201))
+		must(t, os.Remove(lastFile))
 		replay(1 << 20)
 		wantFiles(t, dir, "1-100", "101-300")
 	})
@@ -400,7 +407,8 @@ func TestLargeFileEndsAfterAnHour(t *testing.T) {
 func TestUnreadableFileIsLeftBehind(t *testing.T) {
 	dir := tempDir(t)
 	run(t, dir, 1, 3)
-	must(t, os.Truncate(filepath.Join(dir, history.FileName(1)), 40))
+	firstFile := filepath.Join(dir, history.FileName(1))
+	must(t, os.Truncate(firstFile, 40))
 	r, warnings := openWithWarnings(dir)
 	warnings.want(t, history.FileName(1))
 	record(t, r, 1, 4)

@@ -50,7 +50,10 @@ func (w *writer) resume() error {
 		path := filepath.Join(w.dir, name)
 		if fileSize(path) > 0 {
 			newest = name
-		} else if err := os.Remove(path); err != nil { // an operator has truncated it to free space
+			continue
+		}
+		// An operator has truncated the file to free space.
+		if err := os.Remove(path); err != nil {
 			return err
 		}
 	}
@@ -75,7 +78,8 @@ func (w *writer) resume() error {
 	if err := w.repair(); err != nil {
 		w.closeFile()
 		w.end = start
-		return errors.Join(err, w.writeCheckpoint(position{}))
+		checkpointErr := w.writeCheckpoint(position{})
+		return errors.Join(err, checkpointErr)
 	}
 	return nil
 }

@@ -79,7 +79,9 @@ func (r *Recorder) compress(name string) (int64, error) {
 		return fileSize(path), nil
 	}
 	compressed := path + history.CompressedSuffix
-	err := replace(compressed, tmpArchive, func(out io.Writer) error { return r.copyCompressed(out, path) })
+	err := replace(compressed, tmpArchive, func(out io.Writer) error {
+		return r.copyCompressed(out, path)
+	})
 	if err != nil {
 		return fileSize(path), err
 	}
@@ -134,7 +136,8 @@ func (r *Recorder) makeRoom(n int64, keep string) error {
 		if name == keep {
 			continue
 		}
-		if err := firstFailure(nil, os.Remove(filepath.Join(r.dir, name))); err != nil {
+		removeErr := os.Remove(filepath.Join(r.dir, name))
+		if err := firstFailure(nil, removeErr); err != nil {
 			return err
 		}
 		deleted++

@@ -240,7 +240,8 @@ func replace(path, tmpName string, write func(io.Writer) error) error {
 		return err
 	}
 	err = writeAndSync(file, write)
-	if closeErr := file.Close(); err == nil {
+	closeErr := file.Close()
+	if err == nil {
 		err = closeErr
 	}
 	if err != nil {
