@@ -33,7 +33,8 @@ func (m *Memory) Write(ctx context.Context, scope, key, value string, token Toke
 		c = new(cell.Cell)
 		m.scopes[strings.Clone(scope)] = c
 	}
-	if !c.Write(key, value, token) {
+	written := c.Write(key, value, token)
+	if !written {
 		return &StaleError{Scope: scope, Token: token, Accepted: c.Accepted()}
 	}
 	return nil

@@ -9,7 +9,8 @@ import (
 
 func TestMemoryConforms(t *testing.T) {
 	var store fence.Memory
-	if err := fencetest.TestStore(t.Context(), func() fence.Store { return &store }); err != nil {
+	open := func() fence.Store { return &store }
+	if err := fencetest.TestStore(t.Context(), open); err != nil {
 		t.Error(err)
 	}
 }

@@ -130,7 +130,8 @@ func (s *Source) copyFile(ctx context.Context, file sourceFile, store copyFunc) 
 		return err
 	}
 
-	data := io.NewSectionReader(countingReader{ctx, f, &s.read}, 0, file.size)
+	counted := countingReader{ctx: ctx, file: f, count: &s.read}
+	data := io.NewSectionReader(counted, 0, file.size)
 	err = store(ctx, file.name, info.Mode().Perm(), data)
 	// Check for changes before returning err. A truncated file also makes store fail, but with a
 	// less helpful error.

@@ -54,10 +54,9 @@ func TestCopyStopsWhenCanceled(t *testing.T) {
 
 func TestSourceSkipsEmptyDirectories(t *testing.T) {
 	dir := t.TempDir()
-	if err := errors.Join(
-		os.MkdirAll(filepath.Join(dir, "a", "empty"), 0o777),
-		os.WriteFile(filepath.Join(dir, "a", "data"), []byte("rows"), 0o666),
-	); err != nil {
+	mkdirErr := os.MkdirAll(filepath.Join(dir, "a", "empty"), 0o777)
+	writeErr := os.WriteFile(filepath.Join(dir, "a", "data"), []byte("rows"), 0o666)
+	if err := errors.Join(mkdirErr, writeErr); err != nil {
 		t.Fatal(err)
 	}
 	src, err := fence.NewSource(dir)
@@ -71,7 +70,8 @@ func TestSourceSkipsEmptyDirectories(t *testing.T) {
 		_, err := io.ReadAll(data)
 		return err
 	})
-	if read, total := src.Progress(); read != 4 || total != 4 || err != nil {
+	read, total := src.Progress()
+	if read != 4 || total != 4 || err != nil {
 		t.Errorf("Copy read %d of %d bytes and returned %v, want 4 of 4", read, total, err)
 	}
 }

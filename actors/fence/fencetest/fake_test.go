@@ -76,7 +76,8 @@ func (s *fakeStore) begin(ctx context.Context, scope, key string, token fence.To
 	if s.bug == "skips validation" {
 		return s.step(ctx)
 	}
-	return errors.Join(fence.ValidateWrite(scope, token), fence.ValidateName(key), s.step(ctx))
+	stepErr := s.step(ctx)
+	return errors.Join(fence.ValidateWrite(scope, token), fence.ValidateName(key), stepErr)
 }
 
 func (s *fakeStore) normalize(name string) string {

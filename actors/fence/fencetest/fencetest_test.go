@@ -85,7 +85,9 @@ func TestDeadlineStopsHangingStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if TestStore(ctx, func() fence.Store { return hangingStore{new(fence.Memory)} }) == nil {
+		open := func() fence.Store { return hangingStore{new(fence.Memory)} }
+		err := TestStore(ctx, open)
+		if err == nil {
 			t.Error("TestStore passes a store that hangs")
 		}
 	})
@@ -108,7 +110,8 @@ func (s unreliableStore) Write(ctx context.Context, scope, key, value string, to
 func TestUnknownOutcomesAreLinearizable(t *testing.T) {
 	store := unreliableStore{new(fence.Memory)}
 	c := check{"linearizability", checkLinearizability}
-	if err := c.run(t.Context(), func() fence.Store { return store }); err != nil {
+	open := func() fence.Store { return store }
+	if err := c.run(t.Context(), open); err != nil {
 		t.Error(err)
 	}
 }

@@ -60,7 +60,7 @@ func (h *harness) closeAll() {
 // newScope returns an unused scope of store.
 func (h *harness) newScope(store fence.Store) scope {
 	h.scopes++
-	return scope{h, store, fmt.Sprint(h.prefix, h.scopes)}
+	return scope{harness: h, store: store, name: fmt.Sprint(h.prefix, h.scopes)}
 }
 
 // A scope makes assertions about one scope of a store.
@@ -71,7 +71,9 @@ type scope struct {
 }
 
 // in returns the same scope in another instance of the store.
-func (s scope) in(store fence.Store) scope { return scope{s.harness, store, s.name} }
+func (s scope) in(store fence.Store) scope {
+	return scope{harness: s.harness, store: store, name: s.name}
+}
 
 // write calls Write and retries conflicts.
 func (s scope) write(key, value string, token fence.Token) error {
@@ -100,7 +102,8 @@ func (s scope) wantRejected(key, value string, token, accepted fence.Token) {
 }
 
 func (s scope) wantValue(key, want string) {
-	if got, ok, err := s.store.Read(s.ctx, s.name, key); got != want || !ok || err != nil {
+	got, ok, err := s.store.Read(s.ctx, s.name, key)
+	if got != want || !ok || err != nil {
 		s.errorf("Read(%.80q, %.20q) = %.20q, %v, %v; want %.20q", s.name, key, got, ok, err, want)
 	}
 }

@@ -129,7 +129,8 @@ type countdownContext struct {
 }
 
 func (c *countdownContext) count() {
-	if c.remaining.Add(-1) < 0 {
+	remaining := c.remaining.Add(-1)
+	if remaining < 0 {
 		c.cancel()
 	}
 }

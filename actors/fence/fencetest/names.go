@@ -41,7 +41,7 @@ func checkUnusualNames(h *harness) {
 		// limit.
 		excess := max(0, len(h.prefix)+len(name)-fence.MaxNameBytes)
 		name = strings.ToValidUTF8(name[excess:], "")
-		s := scope{h, keys.store, h.prefix + name}
+		s := scope{harness: h, store: keys.store, name: h.prefix + name}
 		s.wantToken(0)
 		s.wantAccepted("k", fmt.Sprint(i), 5)
 		scopes = append(scopes, s)
@@ -79,7 +79,7 @@ func checkIndependentScopes(h *harness) {
 	store := h.open()
 	for _, separator := range []string{"", "/", "\x00", ":", ".", "-", "_", "|", ",", " ", "\n", "#"} {
 		outer := h.newScope(store)
-		inner := scope{h, store, outer.name + separator + "a"}
+		inner := scope{harness: h, store: store, name: outer.name + separator + "a"}
 		key := "a" + separator + "b"
 		outer.wantAccepted(key, "outer", 1000)
 		inner.wantMissing(key)

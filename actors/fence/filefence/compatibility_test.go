@@ -21,7 +21,8 @@ func openV01(t *testing.T) *Publisher {
 	for _, f := range archive.Files {
 		name, target, isLink := strings.Cut(f.Name, " -> ")
 		path := filepath.Join(p.root, name)
-		check(t, os.MkdirAll(filepath.Dir(path), 0o777))
+		parent := filepath.Dir(path)
+		check(t, os.MkdirAll(parent, 0o777))
 		if isLink {
 			check(t, os.Symlink(target, path))
 		} else {
@@ -52,7 +53,8 @@ func TestV01Layout(t *testing.T) {
 		// Prune keeps the old versions only if it can read their history.
 		for _, keep := range []int{3, 2} {
 			check(t, p.Prune(ctx, scope, 103, name, fence.Retention{Keep: keep}))
-			left, err := filepath.Glob(filepath.Join(p.versionsDir(scope, name), "10?-*"))
+			pattern := filepath.Join(p.versionsDir(scope, name), "10?-*")
+			left, err := filepath.Glob(pattern)
 			if len(left) != keep || err != nil {
 				t.Errorf("%s: Prune left %q, %v; want %d versions", name, left, err, keep)
 			}

@@ -26,7 +26,8 @@ func (s fileStore) Read(ctx context.Context, scope, key string) (string, bool, e
 	if err := errors.Join(fence.ValidateName(scope), fence.ValidateName(key), ctx.Err()); err != nil {
 		return "", false, err
 	}
-	data, err := os.ReadFile(filepath.Join(s.root, digest(scope)+digest(key)))
+	path := filepath.Join(s.root, digest(scope)+digest(key))
+	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", false, nil
 	}

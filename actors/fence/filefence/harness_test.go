@@ -69,10 +69,10 @@ func writeString(content string) func(*os.File) error {
 // publishTree publishes a directory with the same content in the files a and b/c/d.
 func publishTree(p *Publisher, token fence.Token, name, content string) error {
 	return p.Directory(context.Background(), "s", token, name, func(dir string) error {
-		return errors.Join(
-			os.MkdirAll(filepath.Join(dir, "b", "c"), 0o777),
-			os.WriteFile(filepath.Join(dir, "a"), []byte(content), 0o666),
-			os.WriteFile(filepath.Join(dir, "b", "c", "d"), []byte(content), 0o666))
+		mkdirErr := os.MkdirAll(filepath.Join(dir, "b", "c"), 0o777)
+		topErr := os.WriteFile(filepath.Join(dir, "a"), []byte(content), 0o666)
+		nestedErr := os.WriteFile(filepath.Join(dir, "b", "c", "d"), []byte(content), 0o666)
+		return errors.Join(mkdirErr, topErr, nestedErr)
 	})
 }
 
@@ -114,12 +114,13 @@ func wantState(t *testing.T, p *Publisher, name, want string, token fence.Token)
 
 func wantNoTemporaryFiles(t *testing.T, p *Publisher) {
 	t.Helper()
-	check(t, filepath.WalkDir(filepath.Join(p.root, hiddenDir), func(path string, _ fs.DirEntry, err error) error {
+	err := filepath.WalkDir(filepath.Join(p.root, hiddenDir), func(path string, _ fs.DirEntry, err error) error {
 		for _, prefix := range []string{stagePrefix, linkPrefix, tokenPrefix} {
 			if strings.HasPrefix(filepath.Base(path), prefix) {
 				t.Errorf("%s was not removed", path)
 			}
 		}
 		return err
-	}))
+	})
+	check(t, err)
 }

@@ -58,18 +58,16 @@ func TestUnusablePathChangesNothing(t *testing.T) {
 		p := newPublisher(t)
 		check(t, publishTree(p, 71, "published", "old"))
 		t.Chdir(p.root)
-		check(t, errors.Join(
-			os.Mkdir("../outside", 0o777),
-			os.Mkdir("empty", 0o777),
-			os.Mkdir("dir", 0o777),
-			os.WriteFile("dir/file", []byte("kept"), 0o666),
-			os.Symlink("../../outside", "dir/to-outside"),
-			os.Symlink("dir/file", "to-file"),
-			os.Symlink(hiddenDir, "to-hidden"),
-			os.Symlink(".", "to-root"),
-			os.Symlink("missing", "dangling"),
-			os.Symlink("loop", "loop"),
-		))
+		check(t, os.Mkdir("../outside", 0o777))
+		check(t, os.Mkdir("empty", 0o777))
+		check(t, os.Mkdir("dir", 0o777))
+		check(t, os.WriteFile("dir/file", []byte("kept"), 0o666))
+		check(t, os.Symlink("../../outside", "dir/to-outside"))
+		check(t, os.Symlink("dir/file", "to-file"))
+		check(t, os.Symlink(hiddenDir, "to-hidden"))
+		check(t, os.Symlink(".", "to-root"))
+		check(t, os.Symlink("missing", "dangling"))
+		check(t, os.Symlink("loop", "loop"))
 		before := snapshot(t, "..")
 		long := strings.Repeat("n", 300)
 		for name, want := range map[string]error{
@@ -103,11 +101,14 @@ func TestUnusablePathChangesNothing(t *testing.T) {
 func TestParentBecomesLinkDuringCallback(t *testing.T) {
 	p := newPublisher(t)
 	outside := t.TempDir()
-	check(t, os.Mkdir(filepath.Join(outside, "b"), 0o777))
+	target := filepath.Join(outside, "b")
+	check(t, os.Mkdir(target, 0o777))
 	check(t, publishFile(p, 71, "a/b/out", "old"))
 	err := p.File(t.Context(), "s", 72, "a/b/out", func(*os.File) error {
 		parent := filepath.Join(p.root, "a")
-		return errors.Join(os.RemoveAll(parent), os.Symlink(outside, parent))
+		removeErr := os.RemoveAll(parent)
+		linkErr := os.Symlink(outside, parent)
+		return errors.Join(removeErr, linkErr)
 	})
 	wantError(t, err, errLink)
 	wantState(t, p, "a/b/out", "", 71)
@@ -127,7 +128,8 @@ func TestHiddenDirectoryMustNotBeLink(t *testing.T) {
 	p := newPublisher(t)
 	other := newPublisher(t)
 	check(t, publishFile(other, 71, "out", "old"))
-	check(t, os.Symlink(filepath.Join(other.root, hiddenDir), filepath.Join(p.root, hiddenDir)))
+	err := os.Symlink(filepath.Join(other.root, hiddenDir), filepath.Join(p.root, hiddenDir))
+	check(t, err)
 	wantError(t, publishFile(p, 72, "out", "new"), errLink)
 	wantState(t, other, "out", "old", 71)
 }

@@ -25,7 +25,8 @@ func (p *Publisher) owner(name string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	r, err := readRecord(filepath.Join(p.root, hiddenDir, filepath.Base(dir)))
+	scopeDir := filepath.Join(p.root, hiddenDir, filepath.Base(dir))
+	r, err := readRecord(scopeDir)
 	return r.Scope, err
 }
 
@@ -49,7 +50,8 @@ func (p *Publisher) claim(scope, name string) error {
 	if err := p.makeDurable(filepath.Dir(link)); err != nil {
 		return err
 	}
-	err := p.disk.symlink(filepath.Join("..", digest(scope)), link)
+	target := filepath.Join("..", digest(scope))
+	err := p.disk.symlink(target, link)
 	if errors.Is(err, fs.ErrExist) {
 		err = p.checkOwner(scope, name)
 		if _, synced := p.durable.Load(link); synced {

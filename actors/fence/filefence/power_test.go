@@ -215,7 +215,8 @@ func (d *diskState) eachCrashState(visit func(*diskState)) {
 			choose(next, dirs[1:])
 		}
 	}
-	choose(d, slices.Sorted(maps.Keys(d.pending)))
+	pending := slices.Sorted(maps.Keys(d.pending))
+	choose(d, pending)
 }
 
 // find resolves path from the root and reports whether it exists.
@@ -283,8 +284,10 @@ func TestPowerFailureAtEveryStep(t *testing.T) {
 				state.eachCrashState(func(d *diskState) {
 					states++
 					got := d.published(k.name == "directory", "deep/out")
-					token := d.read(filepath.Join(hiddenDir, digest("s"), "token"))
-					owner := d.read(filepath.Join(hiddenDir, "owners", digest("deep/out"), "token"))
+					tokenPath := filepath.Join(hiddenDir, digest("s"), "token")
+					token := d.read(tokenPath)
+					ownerPath := filepath.Join(hiddenDir, "owners", digest("deep/out"), "token")
+					owner := d.read(ownerPath)
 					stillPrevious := got == previous && !returned
 					tokenLags := strings.HasPrefix(got, "new") && !strings.Contains(token, "72")
 					switch {

@@ -44,7 +44,9 @@ func TestF1_StaleTokenIsRejected(t *testing.T) {
 
 func TestF1_TokenIsCheckedAgainAtCommit(t *testing.T) {
 	p := newPublisher(t)
-	err := p.File(t.Context(), "s", 71, "out", func(*os.File) error { return publishFile(p, 72, "out", "new") })
+	err := p.File(t.Context(), "s", 71, "out", func(*os.File) error {
+		return publishFile(p, 72, "out", "new")
+	})
 	wantError(t, err, fence.ErrStale)
 	wantState(t, p, "out", "new", 72)
 	wantNoTemporaryFiles(t, p)
@@ -53,14 +55,17 @@ func TestF1_TokenIsCheckedAgainAtCommit(t *testing.T) {
 func TestStaleTokenSkipsCallback(t *testing.T) {
 	p := newPublisher(t)
 	check(t, publishFile(p, 72, "out", "new"))
-	err := p.File(t.Context(), "s", 71, "out", func(*os.File) error { return errors.New("the callback ran") })
+	err := p.File(t.Context(), "s", 71, "out", func(*os.File) error {
+		return errors.New("the callback ran")
+	})
 	wantError(t, err, fence.ErrStale)
 }
 
 func TestFilesAndDirectoriesReplaceEachOther(t *testing.T) {
 	p := newPublisher(t)
 	for i := range 4 {
-		check(t, kinds[i%2].publish(p, 71, "out", fmt.Sprint(i)))
+		err := kinds[i%2].publish(p, 71, "out", fmt.Sprint(i))
+		check(t, err)
 		wantState(t, p, "out", fmt.Sprint(i), 71)
 	}
 }
@@ -96,7 +101,8 @@ func TestFailedRenameKeepsOldOutputAndNewToken(t *testing.T) {
 		}
 		wantState(t, p, "out", "old", 72)
 		wantNoTemporaryFiles(t, p)
-		if versions, _ := filepath.Glob(filepath.Join(p.versionsDir("s", "out"), "72-*")); len(versions) > 0 {
+		pattern := filepath.Join(p.versionsDir("s", "out"), "72-*")
+		if versions, _ := filepath.Glob(pattern); len(versions) > 0 {
 			t.Errorf("the failed version %q was not removed", versions)
 		}
 
@@ -132,13 +138,15 @@ func TestFrozenLockHolderBlocksSuccessor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPublisher(t)
 		check(t, publishFile(p, 71, "out", "old"))
-		frozen, err := lock(t.Context(), filepath.Join(p.scopeDir("s"), "lock"))
+		lockPath := filepath.Join(p.scopeDir("s"), "lock")
+		frozen, err := lock(t.Context(), lockPath)
 		check(t, err)
 		defer frozen.Close()
 
 		ctx, cancel := context.WithTimeout(t.Context(), 29*time.Second)
 		defer cancel()
-		wantError(t, p.File(ctx, "s", 72, "out", writeString("new")), context.DeadlineExceeded)
+		err = p.File(ctx, "s", 72, "out", writeString("new"))
+		wantError(t, err, context.DeadlineExceeded)
 
 		ctx, cancel = context.WithTimeout(t.Context(), 31*time.Second)
 		defer cancel()
@@ -152,10 +160,12 @@ func TestFrozenLockHolderBlocksSuccessor(t *testing.T) {
 // Removing a dead job's stage or a failed version can be slow, and must not block a successor.
 func TestTreesAreRemovedWithoutLock(t *testing.T) {
 	p := newPublisher(t)
-	check(t, os.MkdirAll(filepath.Join(p.scopeDir("s"), stagePrefix+newID()), 0o777))
+	abandoned := filepath.Join(p.scopeDir("s"), stagePrefix+newID())
+	check(t, os.MkdirAll(abandoned, 0o777))
 	p.disk = faultyDisk{before: func(op, path string) error {
 		if op == "removeAll" {
-			l, ok, err := tryLock(filepath.Join(p.scopeDir("s"), "lock"))
+			lockPath := filepath.Join(p.scopeDir("s"), "lock")
+			l, ok, err := tryLock(lockPath)
 			if !ok {
 				t.Errorf("%s is removed under the scope's lock (%v)", path, err)
 			}
@@ -171,7 +181,8 @@ func TestCorruptTokenFileIsAnError(t *testing.T) {
 	p := newPublisher(t)
 	check(t, publishFile(p, 71, "out", "old"))
 	for _, text := range []string{"", "{}", "7", `{"scope":"t","token":1}`, `{"scope":"s","token":0}`, `{"scope":"s"`} {
-		check(t, os.WriteFile(filepath.Join(p.scopeDir("s"), "token"), []byte(text), 0o666))
+		tokenPath := filepath.Join(p.scopeDir("s"), "token")
+		check(t, os.WriteFile(tokenPath, []byte(text), 0o666))
 		for _, err := range []error{publishFile(p, 99, "out", "new"), publishFile(p, 99, "other", "new")} {
 			if !strings.Contains(fmt.Sprint(err), "corrupt") {
 				t.Errorf("token file %q: got %v, want an error about corruption", text, err)

@@ -48,10 +48,13 @@ func readToken(dir string) (fence.Token, error) {
 // (F1). The caller must hold the scope's lock.
 func (p *Publisher) checkToken(scope string, token fence.Token) (accepted fence.Token, err error) {
 	accepted, err = readToken(p.scopeDir(scope))
-	if err == nil && token < accepted {
-		err = &fence.StaleError{Scope: scope, Token: token, Accepted: accepted}
+	if err != nil {
+		return accepted, err
 	}
-	return accepted, err
+	if token < accepted {
+		return accepted, &fence.StaleError{Scope: scope, Token: token, Accepted: accepted}
+	}
+	return accepted, nil
 }
 
 // writeToken durably records token as the highest accepted.

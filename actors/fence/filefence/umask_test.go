@@ -16,7 +16,8 @@ import (
 func TestPublishAppliesUmask(t *testing.T) {
 	dir := t.TempDir()
 	script := filepath.Join(dir, "private", "script")
-	check(t, os.Mkdir(filepath.Dir(script), 0o700))
+	private := filepath.Dir(script)
+	check(t, os.Mkdir(private, 0o700))
 	check(t, os.WriteFile(script, nil, 0o600))
 	check(t, os.Chmod(script, 0o747))
 	src, err := fence.NewSource(dir)

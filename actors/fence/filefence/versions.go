@@ -36,7 +36,8 @@ func (p *Publisher) Publish(
 ) (fence.Publication, error) {
 	return p.publishVersion(ctx, scope, token, name, src.FileName(), func(dir string) error {
 		return src.Copy(ctx, func(_ context.Context, file string, perm fs.FileMode, data *io.SectionReader) error {
-			return copyFile(filepath.Join(dir, filepath.FromSlash(file)), perm, data)
+			path := filepath.Join(dir, filepath.FromSlash(file))
+			return copyFile(path, perm, data)
 		})
 	})
 }
@@ -72,7 +73,9 @@ func (p *Publisher) publishVersion(
 			}
 			return syncTree(p.disk, s.output())
 		},
-		prepare: func(s *stage, target string) (*swap, error) { return p.prepareLink(s, version, file, target) },
+		prepare: func(s *stage, target string) (*swap, error) {
+			return p.prepareLink(s, version, file, target)
+		},
 	})
 	if err != nil {
 		return fence.Publication{}, err
@@ -128,7 +131,8 @@ func (p *Publisher) appendHistory(dir, version string) {
 	if history := versions.ParseHistory(names); len(history) > 0 {
 		r.Sequence = history[len(history)-1].Sequence + 1
 	}
-	if f, err := p.disk.create(filepath.Join(dir, r.Name())); err == nil {
+	f, err := p.disk.create(filepath.Join(dir, r.Name()))
+	if err == nil {
 		f.Close()
 	}
 }
@@ -137,7 +141,9 @@ func (p *Publisher) appendHistory(dir, version string) {
 // published, and [fence.ErrNotPublished] for any other name. It needs only read access and never
 // waits for a publisher.
 func (p *Publisher) Resolve(name string) (fence.Publication, error) {
-	if err := errors.Join(checkName(name), p.checkRoot()); err != nil {
+	nameErr := checkName(name)
+	rootErr := p.checkRoot()
+	if err := errors.Join(nameErr, rootErr); err != nil {
 		return fence.Publication{}, err
 	}
 	target := filepath.Join(p.root, name)
@@ -171,7 +177,10 @@ func (p *Publisher) Resolve(name string) (fence.Publication, error) {
 func (p *Publisher) Prune(
 	ctx context.Context, scope string, token fence.Token, name string, keep fence.Retention,
 ) error {
-	if err := errors.Join(checkName(name), p.checkRoot(), p.checkOwner(scope, name)); err != nil {
+	nameErr := checkName(name)
+	rootErr := p.checkRoot()
+	ownerErr := p.checkOwner(scope, name)
+	if err := errors.Join(nameErr, rootErr, ownerErr); err != nil {
 		return err
 	}
 	dir := p.versionsDir(scope, name)

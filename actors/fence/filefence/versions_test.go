@@ -14,7 +14,9 @@ import (
 
 func TestP3_FirstScopeToCommitOwnsName(t *testing.T) {
 	p := newPublisher(t)
-	err := p.Directory(t.Context(), "other", 99, "out", func(string) error { return publishTree(p, 1, "out", "first") })
+	err := p.Directory(t.Context(), "other", 99, "out", func(string) error {
+		return publishTree(p, 1, "out", "first")
+	})
 	got := content(t, p.root, "out")
 	if !errors.Is(err, fence.ErrWrongScope) || got != "first" {
 		t.Errorf("got %q and %v, want the first version and ErrWrongScope", got, err)
@@ -33,7 +35,8 @@ func TestP6_GraceStartsWhenSuperseded(t *testing.T) {
 			}
 		}
 		check(t, publishTree(p, 1, "out", "old"))
-		check(t, os.Mkdir(filepath.Join(p.versionsDir("s", "out"), versions.New(2)), 0o777)) // left by a crash
+		leftByCrash := filepath.Join(p.versionsDir("s", "out"), versions.New(2))
+		check(t, os.Mkdir(leftByCrash, 0o777))
 		time.Sleep(24 * time.Hour)
 		check(t, publishTree(p, 3, "out", "new"))
 		time.Sleep(time.Hour - time.Second)
@@ -48,7 +51,8 @@ func TestP6_GraceStartsWhenSuperseded(t *testing.T) {
 
 func TestRootCanBeMoved(t *testing.T) {
 	root := newRoot(t)
-	check(t, publishTree(New(root), 71, "deep/out", "data"))
+	err := publishTree(New(root), 71, "deep/out", "data")
+	check(t, err)
 	moved := root + "-moved"
 	check(t, os.Rename(root, moved))
 	current, err := New(moved).Resolve("deep/out")

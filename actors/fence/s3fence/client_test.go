@@ -24,7 +24,8 @@ import (
 // setAWSEnv replaces the AWS configuration with space-separated assignments, given without AWS_.
 func setAWSEnv(t *testing.T, assignments string) {
 	for _, variable := range os.Environ() {
-		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "AWS_") {
+		name, _, _ := strings.Cut(variable, "=")
+		if strings.HasPrefix(name, "AWS_") {
 			t.Setenv(name, "")
 		}
 	}
@@ -45,10 +46,9 @@ func TestNewClientReadsEnvironment(t *testing.T) {
 	defer role.Close()
 	t.Chdir(t.TempDir())
 	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: store.Certificate().Raw})
-	if err := errors.Join(
-		os.WriteFile("ca", ca, 0o600),
-		os.WriteFile("keys", []byte("[etl]\naws_access_key_id=file\naws_secret_access_key=x\n"), 0o600),
-	); err != nil {
+	caErr := os.WriteFile("ca", ca, 0o600)
+	keysErr := os.WriteFile("keys", []byte("[etl]\naws_access_key_id=file\naws_secret_access_key=x\n"), 0o600)
+	if err := errors.Join(caErr, keysErr); err != nil {
 		t.Fatal(err)
 	}
 
@@ -69,7 +69,8 @@ func TestNewClientReadsEnvironment(t *testing.T) {
 		setAWSEnv(t, "CA_BUNDLE=ca DEFAULT_REGION=default ENDPOINT_URL="+store.URL+" "+c.env)
 		client, err := NewClient(t.Context())
 		if err == nil {
-			_, err = (&Publisher{client: client, bucket: "bucket"}).Resolve(t.Context())
+			p := &Publisher{client: client, bucket: "bucket"}
+			_, err = p.Resolve(t.Context())
 		}
 		if !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%s: got %v, want %q", c.env, err, c.want)
@@ -150,7 +151,8 @@ func TestSlowUploadKeepsConnectionAlive(t *testing.T) {
 
 func TestNewValidatesDestination(t *testing.T) {
 	for dest, prefix := range map[string]string{"s3://bkt": "", "s3://bkt/": "", "s3://bkt/a/gpu#0/": "a/gpu#0/"} {
-		if p, err := New(nil, dest); err != nil || p.bucket != "bkt" || p.prefix != prefix {
+		p, err := New(nil, dest)
+		if err != nil || p.bucket != "bkt" || p.prefix != prefix {
 			t.Errorf("New(%q) = %+v, %v; want prefix %q", dest, p, err, prefix)
 		}
 	}

@@ -20,7 +20,9 @@ func TestExamplePublishes(t *testing.T) {
 		t.Setenv(name, value)
 	}
 	t.Chdir(t.TempDir())
-	if err := errors.Join(os.Mkdir("out", 0o777), os.WriteFile("out/data", []byte("rows"), 0o666)); err != nil {
+	mkdirErr := os.Mkdir("out", 0o777)
+	writeErr := os.WriteFile("out/data", []byte("rows"), 0o666)
+	if err := errors.Join(mkdirErr, writeErr); err != nil {
 		t.Fatal(err)
 	}
 

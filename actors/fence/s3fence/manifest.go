@@ -43,7 +43,7 @@ type manifest struct {
 
 	etag     string
 	modified time.Time // by the store's clock, truncated to seconds
-	fetched  time.Time // likewise
+	fetched  time.Time // by the store's clock, truncated to seconds
 }
 
 func (m manifest) valid() bool {

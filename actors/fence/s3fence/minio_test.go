@@ -63,7 +63,7 @@ func newHarness(t *testing.T, server *miniotest.Server, prefix string) harness {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return harness{t, p, server}
+	return harness{T: t, Publisher: p, server: server}
 }
 
 func (h harness) nested(name string) harness { return newHarness(h.T, h.server, h.prefix+name) }
@@ -80,7 +80,8 @@ func (h harness) source(files map[string]string) *fence.Source {
 	dir := h.TempDir()
 	for name, content := range files {
 		path := filepath.Join(dir, name)
-		h.want(os.MkdirAll(filepath.Dir(path), 0o777), nil)
+		parent := filepath.Dir(path)
+		h.want(os.MkdirAll(parent, 0o777), nil)
 		h.want(os.WriteFile(path, []byte(content), 0o666), nil)
 	}
 	src, err := fence.NewSource(dir)
@@ -128,7 +129,8 @@ func (h harness) interceptCommit(n int32, handle interceptor) harness {
 	return h.intercept(func(w http.ResponseWriter, r *http.Request, store http.Handler) {
 		isCommit := r.Method == http.MethodPut && strings.HasSuffix(r.URL.Path, manifestKey)
 		if isCommit {
-			if count.Add(1) <= n {
+			commit := count.Add(1)
+			if commit <= n {
 				handle(w, r, store)
 				return
 			}

@@ -106,8 +106,11 @@ func (p *Publisher) Publish(
 	err := p.upload(ctx, version, src)
 	if err == nil {
 		err = p.commit(ctx, next)
-	} else if cause := p.precheck(ctx, scope, token); errors.Is(cause, fence.ErrStale) {
-		err = cause // a successor's Prune may have aborted the upload
+	} else {
+		cause := p.precheck(ctx, scope, token)
+		if errors.Is(cause, fence.ErrStale) {
+			err = cause // a successor's Prune may have aborted the upload
+		}
 	}
 	if err != nil {
 		if !errors.Is(err, fence.ErrOutcomeUnknown) {

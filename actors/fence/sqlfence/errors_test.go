@@ -95,11 +95,15 @@ func TestGuardClassifiesErrors(t *testing.T) {
 }
 
 func TestCallbackEndsTransaction(t *testing.T) {
-	for name, fn := range map[string]func(*sql.Tx) error{
-		"commit":            (*sql.Tx).Commit,
-		"rollback":          (*sql.Tx).Rollback,
-		"commit, then fail": func(tx *sql.Tx) error { return errors.Join(tx.Commit(), errEOF) },
-	} {
+	callbacks := map[string]func(*sql.Tx) error{
+		"commit":   (*sql.Tx).Commit,
+		"rollback": (*sql.Tx).Rollback,
+		"commit, then fail": func(tx *sql.Tx) error {
+			err := tx.Commit()
+			return errors.Join(err, errEOF)
+		},
+	}
+	for name, fn := range callbacks {
 		t.Run(name, func(t *testing.T) {
 			for dialect := range dialects {
 				err := new(fakeDB).open(t, dialect).Guard(t.Context(), "s", 1, fn)

@@ -15,10 +15,10 @@ func TestP6_Expired(t *testing.T) {
 	third := New(4)
 	current := New(4)
 	history := ParseHistory([]string{
-		Record{10, hour(10), third}.Name(),
-		Record{11, hour(11), current}.Name(),
-		Record{8, hour(8), first}.Name(),
-		Record{9, hour(9), second}.Name(),
+		Record{Sequence: 10, Published: hour(10), Version: third}.Name(),
+		Record{Sequence: 11, Published: hour(11), Version: current}.Name(),
+		Record{Sequence: 8, Published: hour(8), Version: first}.Name(),
+		Record{Sequence: 9, Published: hour(9), Version: second}.Name(),
 		"12_0_foreign",
 		first,
 	})

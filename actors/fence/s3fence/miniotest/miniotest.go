@@ -121,10 +121,12 @@ func (s *Server) Proxy(t testing.TB, handle func(w http.ResponseWriter, r *http.
 	store.Transport = &http.Transport{DisableKeepAlives: true}
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// Buffer the body, so that a response never overtakes its request.
-		if body, err := io.ReadAll(r.Body); err == nil {
-			r.Body = io.NopCloser(strings.NewReader(string(body)))
-			handle(w, r, store)
+		body, err := io.ReadAll(r.Body)
+		if err != nil {
+			return
 		}
+		r.Body = io.NopCloser(strings.NewReader(string(body)))
+		handle(w, r, store)
 	}))
 	t.Cleanup(proxy.Close)
 	return connect(t, proxy.Listener.Addr().String(), s.secret)
