@@ -59,7 +59,8 @@ func checkLocal(r *http.Request) *pb.Error {
 	}
 
 	host := r.Host
-	if name, _, err := net.SplitHostPort(host); err == nil {
+	name, _, err := net.SplitHostPort(host)
+	if err == nil {
 		host = name
 	}
 	if host == "localhost" || net.ParseIP(strings.Trim(host, "[]")) != nil {

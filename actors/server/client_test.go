@@ -32,12 +32,15 @@ func TestCutConnections(t *testing.T) {
 		workers.Go(func() {
 			for !stopping.Load() {
 				l, err := s.Acquire(t.Context(), "L")
-				if err == nil {
-					if want := last.Add(1); int64(l.Token()) != want {
-						t.Errorf("token = %d, want %d", l.Token(), want)
-					}
-					err = l.Release(t.Context())
+				if err != nil {
+					t.Error(err)
+					return
 				}
+				want := last.Add(1)
+				if int64(l.Token()) != want {
+					t.Errorf("token = %d, want %d", l.Token(), want)
+				}
+				err = l.Release(t.Context())
 				if err != nil {
 					t.Error(err)
 					return
@@ -64,7 +67,11 @@ func runCycles(b *testing.B, c *client.Client, cycles *atomic.Int64) error {
 	if err != nil {
 		return err
 	}
-	for cycles.Add(1) <= int64(b.N) {
+	for {
+		cycle := cycles.Add(1)
+		if cycle > int64(b.N) {
+			break
+		}
 		l, err := s.Acquire(b.Context(), s.ID())
 		if err != nil {
 			return err

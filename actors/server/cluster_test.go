@@ -99,7 +99,9 @@ func TestRenewConcurrentWithAcquire(t *testing.T) {
 	id := a.open("job")
 	a.retry("Acquire", `{"sessionId": %q, "seq": 1, "lock": "A", "ttl": "600s"}`, id).ok(granted)
 	for seq := 2; seq < 50; seq++ {
-		acquire := async(func() reply { return a.retry("Acquire", acquireJSON, id, seq, fmt.Sprint("B", seq)) })
+		acquire := async(func() reply {
+			return a.retry("Acquire", acquireJSON, id, seq, fmt.Sprint("B", seq))
+		})
 		a.retry("Renew", `{"sessionId": %q, "lock": "A", "token": 1, "ttl": "600s"}`, id).ok("lease.token=1")
 		(<-acquire).ok(granted)
 	}
@@ -178,7 +180,8 @@ func TestRevocationIsAuditedOnce(t *testing.T) {
 	check(t, err)
 	t.Cleanup(func() { _ = journal.Close() })
 	audits := &messageCounter{text: "RevokeRequest"}
-	h := start(t, Config{Journal: journal, Logger: slog.New(slog.NewTextHandler(audits, nil))})
+	logger := slog.New(slog.NewTextHandler(audits, nil))
+	h := start(t, Config{Journal: journal, Logger: logger})
 	h.call("AdminService/Revoke", `{"lock": "L", "token": 1}`).fails("unavailable", "NOT_LOGGED")
 	if n := audits.count.Load(); n != 1 {
 		t.Errorf("the revocation was logged %d times", n)
@@ -238,7 +241,9 @@ func TestForwardingFailureReason(t *testing.T) {
 		{"frozen", frozen.Addr().String(), pb.Reason_REASON_OUTCOME_UNKNOWN},
 		{"down", "127.0.0.1:1", pb.Reason_REASON_NOT_LOGGED},
 	} {
-		peers := newPeers(func(context.Context, string) (net.Conn, error) { return net.Dial("tcp", c.address) })
+		peers := newPeers(func(context.Context, string) (net.Conn, error) {
+			return net.Dial("tcp", c.address)
+		})
 		calls := []*sequencer.Call{{Request: new(pb.Request)}}
 		err := peers.get(t.Context(), "a").forward(t.Context(), localUser, calls)
 		if err.GetReason() != c.want {

@@ -102,7 +102,8 @@ func (cs *conns) update(nc net.Conn, state http.ConnState) {
 	if c := cs.open[nc]; c != nil {
 		delete(cs.open, nc)
 		cs.unlist(c)
-		if owner := c.owner.Swap(nil); owner != nil {
+		owner := c.owner.Swap(nil)
+		if owner != nil {
 			owner.conns.add(-1)
 			c.timer.Stop()
 		}

@@ -47,12 +47,14 @@ func consoleFile(name string) http.HandlerFunc {
 
 // login stores the request's API key in a cookie.
 func login(w http.ResponseWriter, r *http.Request) {
+	key := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
+	secure := r.TLS != nil || strings.HasPrefix(r.Header.Get("Origin"), "https:") // a proxy may end TLS
 	http.SetCookie(w, &http.Cookie{
 		Name:     loginCookie,
-		Value:    strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "),
+		Value:    key,
 		Path:     "/",
 		HttpOnly: true,
-		Secure:   r.TLS != nil || strings.HasPrefix(r.Header.Get("Origin"), "https:"), // a proxy may end TLS
+		Secure:   secure,
 		SameSite: http.SameSiteStrictMode,
 	})
 }

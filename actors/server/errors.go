@@ -58,7 +58,8 @@ func rpcError(err error) *connect.Error {
 	e := asError(err)
 	rpc := connect.NewError(statusCode(e.Reason), e)
 	rpc.Meta().Set(reasonHeader, e.Reason.String())
-	if detail, err := connect.NewErrorDetail(e); err == nil {
+	detail, detailErr := connect.NewErrorDetail(e)
+	if detailErr == nil {
 		rpc.AddDetail(detail)
 	}
 	return rpc

@@ -87,7 +87,8 @@ func (s *Server) authenticated(authenticate authenticator, next http.Handler) ht
 		if admitted {
 			x.serve(w, next)
 		} else {
-			writeError(w, r, x.reject(access.OverloadError("calls", limit)))
+			rejection := x.reject(access.OverloadError("calls", limit))
+			writeError(w, r, rejection)
 		}
 		if !user.forwarded { // for a forwarded call, the follower does both
 			x.slowDown()

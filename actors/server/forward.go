@@ -43,10 +43,10 @@ var errDial = errors.New("cannot connect to the leader")
 func forwardedUser(r *http.Request) (requestUser, *pb.Error) {
 	user := new(access.User)
 	data, err := base64.StdEncoding.DecodeString(r.Header.Get(userHeader))
-	if err == nil {
-		err = json.Unmarshal(data, user)
-	}
 	if err != nil {
+		return requestUser{}, pb.Errorf(pb.Reason_REASON_UNAUTHENTICATED, "%s: %v", userHeader, err)
+	}
+	if err := json.Unmarshal(data, user); err != nil {
 		return requestUser{}, pb.Errorf(pb.Reason_REASON_UNAUTHENTICATED, "%s: %v", userHeader, err)
 	}
 	return requestUser{User: user, forwarded: true}, nil

@@ -20,7 +20,9 @@ func TestForwardedCallEndsWhenLeaderChanges(t *testing.T) {
 		}))
 		go stalled.Serve(l)
 		defer stalled.Close()
-		peers := newPeers(func(ctx context.Context, _ string) (net.Conn, error) { return l.dial(ctx, "", "") })
+		peers := newPeers(func(ctx context.Context, _ string) (net.Conn, error) {
+			return l.dial(ctx, "", "")
+		})
 
 		begin := time.Now()
 		term, cancel := context.WithTimeout(t.Context(), 3*time.Second)

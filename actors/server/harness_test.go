@@ -87,7 +87,8 @@ func start(t testing.TB, config Config) *harness { return startOn(t, listen(t), 
 func startOn(t testing.TB, l net.Listener, config Config) *harness {
 	t.Helper()
 	quiet := slog.New(slog.DiscardHandler)
-	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return quiet }))
+	newLogger := func(*actor.ActorSystem) *slog.Logger { return quiet }
+	system := actor.NewActorSystem(actor.WithLoggerFactory(newLogger))
 	engineConfig := actors.Config{Logger: quiet}
 	commits := new(atomic.Int64)
 	if config.Journal != nil {
@@ -249,7 +250,8 @@ func (r reply) ok(fields ...string) reply {
 func (r reply) has(fields ...string) reply {
 	r.t.Helper()
 	for _, field := range fields {
-		if path, want, _ := strings.Cut(field, "="); r.get(path) != want {
+		path, want, _ := strings.Cut(field, "=")
+		if r.get(path) != want {
 			r.t.Fatalf("%s = %s, want %s in %s", path, r.get(path), want, r.body)
 		}
 	}
@@ -274,7 +276,8 @@ const (
 // open opens a session that outlasts the test, and returns its ID.
 func (h *harness) open(name string) string {
 	h.t.Helper()
-	return h.retry("OpenSession", `{"name": %q, "ttl": "3600s"}`, name).ok().get("sessionId")
+	opened := h.retry("OpenSession", `{"name": %q, "ttl": "3600s"}`, name).ok()
+	return opened.get("sessionId")
 }
 
 // hold opens a session named "holder" that holds lock, and returns its ID.
@@ -288,7 +291,8 @@ func (h *harness) hold(lock string) string {
 func (h *harness) awaitWaiters(lock string, n int) {
 	h.t.Helper()
 	eventually(h.t, "waiters", func() bool {
-		return h.call("GetLock", `{"lock": %q}`, lock).get("lock.waiterCount") == strconv.Itoa(n)
+		r := h.call("GetLock", `{"lock": %q}`, lock)
+		return r.get("lock.waiterCount") == strconv.Itoa(n)
 	})
 }
 
@@ -337,8 +341,10 @@ var (
 // package has its own range, because their tests run in parallel.
 func listenFixed() net.Listener {
 	for {
-		port := 20_000 + (firstPort+portsTried.Add(1))%3000
-		if l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port)); err == nil {
+		offset := firstPort + portsTried.Add(1)
+		port := 20_000 + offset%3000
+		l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
+		if err == nil {
 			return l
 		}
 	}

@@ -51,7 +51,11 @@ func TestRemoteClients(t *testing.T) {
 	if err := m.Release(t.Context()); !errors.Is(err, client.ErrDeadlock) {
 		t.Errorf("the victim's Release returned %v", err)
 	}
-	check(t, errors.Join(<-waiting, l.Release(t.Context()), a.Close(), b.Close()))
+	waitErr := <-waiting
+	releaseErr := l.Release(t.Context())
+	closeAErr := a.Close()
+	closeBErr := b.Close()
+	check(t, errors.Join(waitErr, releaseErr, closeAErr, closeBErr))
 }
 
 func TestServerLosesState(t *testing.T) {
@@ -84,7 +88,8 @@ func TestUnreadHTTP2ResponsesAreBounded(t *testing.T) {
 			}})
 			before := runtime.NumGoroutine()
 			for range conns {
-				go io.Copy(io.Discard, l.send(stalledStreams(c.key, c.path)))
+				conn := l.send(stalledStreams(c.key, c.path))
+				go io.Copy(io.Discard, conn)
 			}
 			time.Sleep(2 * maxRejectionDelay)
 			synctest.Wait()

@@ -115,7 +115,9 @@ func (b *keepAliveBatcher) learn(sessionID string, received time.Time, resp *pb.
 	defer b.mu.Unlock()
 	if received.Sub(b.swept) > maxHoldableTime {
 		b.swept = received
-		maps.DeleteFunc(b.holdable, func(_ string, until time.Time) bool { return until.Before(received) })
+		maps.DeleteFunc(b.holdable, func(_ string, until time.Time) bool {
+			return until.Before(received)
+		})
 	}
 	if len(b.holdable) < maxHoldableSessions {
 		b.holdable[sessionID] = received.Add(min(spare, maxHoldableTime))

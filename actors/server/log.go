@@ -28,7 +28,8 @@ func newLimitedLog(logger *slog.Logger) *limitedLog {
 }
 
 func (l *limitedLog) warn(message string, args ...any) {
-	if !l.limiter.Allow() {
+	allowed := l.limiter.Allow()
+	if !allowed {
 		l.suppressed.Add(1)
 		return
 	}

@@ -29,8 +29,9 @@ func (s *Server) registerProbes(mux *http.ServeMux) {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		}
 	})
-	mux.Handle(grpchealth.NewHandler(healthChecker{s}, connect.WithReadMaxBytes(maxProbeBytes),
-		connect.WithCompression("gzip", nil, nil)))
+	readLimit := connect.WithReadMaxBytes(maxProbeBytes)
+	noGzip := connect.WithCompression("gzip", nil, nil)
+	mux.Handle(grpchealth.NewHandler(healthChecker{s}, readLimit, noGzip))
 }
 
 // ready returns nil if this member can get a request served. Unauthenticated clients can trigger
@@ -80,6 +81,7 @@ func registerReflection(mux *http.ServeMux) {
 			handler.ServeHTTP(w, r.Clone(r.Context()))
 		})
 	}
-	register(grpcreflect.NewHandlerV1(reflector, connect.WithReadMaxBytes(maxProbeBytes)))
-	register(grpcreflect.NewHandlerV1Alpha(reflector, connect.WithReadMaxBytes(maxProbeBytes)))
+	readLimit := connect.WithReadMaxBytes(maxProbeBytes)
+	register(grpcreflect.NewHandlerV1(reflector, readLimit))
+	register(grpcreflect.NewHandlerV1Alpha(reflector, readLimit))
 }

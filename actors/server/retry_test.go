@@ -17,7 +17,8 @@ func TestWaitingForALeaderIsCheap(t *testing.T) {
 			attempts++
 			return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "no leader")
 		})
-		if waited := time.Since(began); err == nil || waited != leaderWait || attempts > 12 {
+		waited := time.Since(began)
+		if err == nil || waited != leaderWait || attempts > 12 {
 			t.Errorf("got %v after %v and %d attempts, want an error after %v and at most 12",
 				err, waited, attempts, leaderWait)
 		}

@@ -163,14 +163,17 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.stop()
 	members := make(chan error, 1)
 	go func() { members <- s.members.Shutdown(ctx) }()
-	err := s.public.Shutdown(ctx)
-	err = cmp.Or(err, <-members)
-	return cmp.Or(err, s.Close())
+	publicErr := s.public.Shutdown(ctx)
+	membersErr := <-members
+	closeErr := s.Close()
+	return cmp.Or(publicErr, membersErr, closeErr)
 }
 
 // Close closes all listeners and connections immediately.
 func (s *Server) Close() error {
 	s.stop()
 	defer s.peers.client.CloseIdleConnections()
-	return errors.Join(s.public.Close(), s.members.Close())
+	publicErr := s.public.Close()
+	membersErr := s.members.Close()
+	return errors.Join(publicErr, membersErr)
 }

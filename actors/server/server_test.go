@@ -152,9 +152,11 @@ func TestShutdownEndsParkedCalls(t *testing.T) {
 		if got := time.Since(begin); got > time.Second {
 			t.Errorf("Shutdown took %v", got)
 		}
-		(<-poll).fails("unavailable", "STOPPED")
-		if body := (<-watch).body; !strings.Contains(body, "REASON_STOPPED") {
-			t.Errorf("Watch ended with %s", body)
+		polled := <-poll
+		polled.fails("unavailable", "STOPPED")
+		watched := <-watch
+		if !strings.Contains(watched.body, "REASON_STOPPED") {
+			t.Errorf("Watch ended with %s", watched.body)
 		}
 	})
 }

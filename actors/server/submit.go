@@ -48,7 +48,9 @@ func (s *Server) submit(ctx context.Context, user requestUser, requests []*pb.Re
 		if !held {
 			go func() { c.fail(leader.forward(ctx, user.User, calls)) }()
 		}
-	} else if err := s.engine.Send(ctx, calls...); err != nil {
+		return c
+	}
+	if err := s.engine.Send(ctx, calls...); err != nil {
 		e := asError(err)
 		if e.Reason == pb.Reason_REASON_STOPPED { // nothing was sent, so even a Write may be retried
 			e = pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "%v", e)

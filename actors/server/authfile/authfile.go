@@ -164,9 +164,13 @@ func (f *File) addUser(name string, fields *yaml.Node) error {
 			}
 			return claim(f.byCertificate, "certificate", commonName, user)
 		case "roles":
-			return eachField(value, func(prefix string, role *yaml.Node) error { return setRole(user, prefix, role) })
+			return eachField(value, func(prefix string, role *yaml.Node) error {
+				return setRole(user, prefix, role)
+			})
 		case "quota":
-			return eachField(value, func(limit string, n *yaml.Node) error { return setLimit(&user.Quota, limit, n) })
+			return eachField(value, func(limit string, n *yaml.Node) error {
+				return setLimit(&user.Quota, limit, n)
+			})
 		}
 		return fmt.Errorf("unknown field %q: use keys, certificate, roles or quota", field)
 	})
@@ -199,7 +203,7 @@ func claim(users map[string]*access.User, kind, credential string, user *access.
 	return nil
 }
 
-func setRole(user *access.User, prefix string, value *yaml.Node) (err error) {
+func setRole(user *access.User, prefix string, value *yaml.Node) error {
 	var name string
 	_ = value.Decode(&name) // ParseRole rejects ""
 	switch {
@@ -208,8 +212,12 @@ func setRole(user *access.User, prefix string, value *yaml.Node) (err error) {
 	case strings.HasSuffix(prefix, "*"):
 		return fmt.Errorf("prefixes have no wildcards: write %q", strings.TrimRight(prefix, "*"))
 	}
-	user.Roles[prefix], err = access.ParseRole(name)
-	return err
+	role, err := access.ParseRole(name)
+	if err != nil {
+		return err
+	}
+	user.Roles[prefix] = role
+	return nil
 }
 
 func setLimit(q *access.Quota, name string, value *yaml.Node) error {
@@ -227,13 +235,13 @@ func setLimit(q *access.Quota, name string, value *yaml.Node) error {
 		return fmt.Errorf("unknown quota %q: use sessions, leases, leases_per_session, watches, stored_bytes, "+
 			"in_flight or max_ttl", name)
 	}
-	if err := value.Decode(limit); err == nil {
-		return q.Validate()
+	if err := value.Decode(limit); err != nil {
+		if name == "max_ttl" {
+			return errors.New("quota max_ttl must be a duration, such as 10m")
+		}
+		return fmt.Errorf("quota %s must be an integer", name)
 	}
-	if name == "max_ttl" {
-		return errors.New("quota max_ttl must be a duration, such as 10m")
-	}
-	return fmt.Errorf("quota %s must be an integer", name)
+	return q.Validate()
 }
 
 // hashKey returns the form in which the file stores an API key. A key has 128 random bits, so it

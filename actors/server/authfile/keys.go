@@ -64,7 +64,8 @@ func DeleteKey(data []byte, name, id string) (deleted Key, updated []byte, err e
 	}
 
 	match := matches[0]
-	match.list.Content = slices.DeleteFunc(match.list.Content, func(n *yaml.Node) bool { return n == match.node })
+	isMatch := func(n *yaml.Node) bool { return n == match.node }
+	match.list.Content = slices.DeleteFunc(match.list.Content, isMatch)
 	if len(match.list.Content) == 0 {
 		match.list.Style = yaml.FlowStyle
 	}
@@ -89,15 +90,22 @@ func findKeys(data []byte) (doc *yaml.Node, entries []keyEntry, err error) {
 	}
 	err = eachField(doc.Content[0], func(_ string, users *yaml.Node) error {
 		return eachField(users, func(name string, fields *yaml.Node) error {
-			return eachField(fields, func(field string, list *yaml.Node) error {
-				if field == "keys" {
-					entries = append(entries, keysInList(name, list)...)
-				}
-				return nil
-			})
+			keys, err := keysOfUser(name, fields)
+			entries = append(entries, keys...)
+			return err
 		})
 	})
 	return doc, entries, err
+}
+
+func keysOfUser(user string, fields *yaml.Node) (entries []keyEntry, err error) {
+	err = eachField(fields, func(field string, list *yaml.Node) error {
+		if field == "keys" {
+			entries = append(entries, keysInList(user, list)...)
+		}
+		return nil
+	})
+	return entries, err
 }
 
 func keysInList(user string, list *yaml.Node) (entries []keyEntry) {
@@ -107,7 +115,8 @@ func keysInList(user string, list *yaml.Node) (entries []keyEntry) {
 		if err != nil || !validHash(hash) {
 			continue // Parse ignores a null entry.
 		}
-		key := Key{User: user, ID: strings.TrimPrefix(hash, "sha256:")[:keyIDDigits]}
+		digits := strings.TrimPrefix(hash, "sha256:")
+		key := Key{User: user, ID: digits[:keyIDDigits]}
 		created, err := time.Parse(time.RFC3339, strings.TrimPrefix(node.LineComment, "# created "))
 		if err == nil {
 			key.Created = created
