@@ -103,9 +103,9 @@ func start(system *actor.ActorSystem, config Config) (*Engine, error) {
 		Quota:      config.Quota,
 		Logger:     log.Logger,
 		OnCommit:   metrics.recordCommit,
-		OnEvent: func(e *lease.Event) {
-			metrics.recordEvent(e)
-			log.event(e)
+		OnEvent: func(event *lease.Event) {
+			metrics.recordEvent(event)
+			log.event(event)
 		},
 		OnLimit: e.RecordRejection,
 	})

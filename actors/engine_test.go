@@ -102,9 +102,10 @@ func TestLoggerAndMeter(t *testing.T) {
 		reader := metric.NewManualReader()
 		var log strings.Builder
 		handler := slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug})
+		provider := metric.NewMeterProvider(metric.WithReader(reader))
 		engine, c := start(t, actors.Config{
 			Logger: slog.New(handler),
-			Meter:  metric.NewMeterProvider(metric.WithReader(reader)).Meter("test"),
+			Meter:  provider.Meter("test"),
 			Quota:  access.Quota{Sessions: 2},
 		})
 		a := must(c.NewSession(ctx, "a"))
@@ -197,7 +198,8 @@ func TestOldestWait(t *testing.T) {
 func TestEventsAreLoggedAtALimitedRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
-		_, c := start(t, actors.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		logger := slog.New(slog.NewTextHandler(&log, nil))
+		_, c := start(t, actors.Config{Logger: logger})
 		for range 300 {
 			s := must(c.NewSession(t.Context(), "a"))
 			l := must(s.Acquire(t.Context(), "L"))
@@ -245,13 +247,16 @@ func TestBlockedLoggerDoesNotBlockTheEngine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
 		r, w := io.Pipe()
-		engine, c := start(t, actors.Config{Logger: slog.New(slog.NewTextHandler(w, nil))})
+		logger := slog.New(slog.NewTextHandler(w, nil))
+		engine, c := start(t, actors.Config{Logger: logger})
 		s := must(c.NewSession(ctx, "a"))
 		for i := range 1000 {
-			must(s.Acquire(ctx, fmt.Sprint(i)))
+			lock := fmt.Sprint(i)
+			must(s.Acquire(ctx, lock))
 		}
 		for i := range 1000 {
-			must(c.Revoke(ctx, fmt.Sprint(i), 1, false))
+			lock := fmt.Sprint(i)
+			must(c.Revoke(ctx, lock, 1, false))
 			time.Sleep(time.Second) // stay below the rate limit, so that the queue fills
 		}
 

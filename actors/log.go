@@ -58,19 +58,23 @@ func newEngineLog(out *slog.Logger) *engineLog {
 		eventLimits:   make(map[eventKey]*rate.Limiter),
 	}
 	l.Logger = slog.New(asyncHandler{out.Handler(), l})
-	go func() {
-		defer close(l.done)
-		for write := range l.pending {
-			if write == nil {
-				return
-			}
-			write()
-			if n := l.dropped.Swap(0); n > 0 {
-				out.Warn("dropped log records", "count", n)
-			}
-		}
-	}()
+	go l.writePending(out)
 	return l
+}
+
+// writePending runs the queued writes until it receives nil, and reports dropped records to out.
+func (l *engineLog) writePending(out *slog.Logger) {
+	defer close(l.done)
+	for write := range l.pending {
+		if write == nil {
+			return
+		}
+		write()
+		dropped := l.dropped.Swap(0)
+		if dropped > 0 {
+			out.Warn("dropped log records", "count", dropped)
+		}
+	}
 }
 
 // close waits until the pending records are written. Later records are discarded.
@@ -121,7 +125,9 @@ func (l *engineLog) logEvent(e *lease.Event, level slog.Level, message string, a
 	}
 	allowed := l.eventLimits[key].Allow()
 	if !allowed {
-		l.eventWarnings.Do(func() { l.Warn("too many events to log", "event", message, "user", key.user) })
+		l.eventWarnings.Do(func() {
+			l.Warn("too many events to log", "event", message, "user", key.user)
+		})
 		return
 	}
 

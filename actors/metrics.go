@@ -146,7 +146,8 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) e
 			o.ObserveInt64(dropped, int64(member.DroppedHistory()))
 		}
 		if id := clusterID(journal); id != "" {
-			o.ObserveInt64(cluster, 1, metric.WithAttributes(attribute.String("cluster_id", id)))
+			label := attribute.String("cluster_id", id)
+			o.ObserveInt64(cluster, 1, metric.WithAttributes(label))
 		}
 		for _, u := range handle.Usage() {
 			o.ObserveInt64(used, int64(u.Used), limitAttributes(u.User, u.Limit))

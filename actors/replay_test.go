@@ -11,7 +11,9 @@ import (
 func TestReplayStopsAtMalformedOperation(t *testing.T) {
 	valid := lease.Operation{Kind: lease.Acquire, Client: "a", Lock: "L", TTL: 1}
 	noTTL := lease.Operation{Kind: lease.Acquire, Client: "b", Lock: "M"}
-	repeat := func(r lease.Repetition) lease.Operation { return lease.Operation{Kind: lease.Repeat, Repeat: &r} }
+	repeat := func(r lease.Repetition) lease.Operation {
+		return lease.Operation{Kind: lease.Repeat, Repeat: &r}
+	}
 	for name, op := range map[string]lease.Operation{
 		"zero value":         {},
 		"unknown kind":       {Kind: 99},

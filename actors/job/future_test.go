@@ -171,7 +171,9 @@ func TestReleaseAllSilencesFutureOfEarlierMessage(t *testing.T) {
 		})
 		time.Sleep(2 * time.Second)
 		p.do(func(ctx actor.Context, session *actor.PID) {
-			ctx.ReenterAfter(future, func(_ any, err error) { t.Errorf("the continuation ran with %v", err) })
+			ctx.ReenterAfter(future, func(_ any, err error) {
+				t.Errorf("the continuation ran with %v", err)
+			})
 			ctx.Send(session, &job.ReleaseAll{})
 		})
 		time.Sleep(time.Second)
@@ -188,10 +190,13 @@ func TestMessageByValueFails(t *testing.T) {
 }
 
 func TestDroppedGrantLeavesNoMinHold(t *testing.T) {
-	for name, drop := range map[string]step{
-		"ReleaseAll": func(ctx actor.Context, session *actor.PID) { ctx.Send(session, &job.ReleaseAll{}) },
-		"stop":       func(actor.Context, *actor.PID) {},
-	} {
+	drops := map[string]step{
+		"ReleaseAll": func(ctx actor.Context, session *actor.PID) {
+			ctx.Send(session, &job.ReleaseAll{})
+		},
+		"stop": func(actor.Context, *actor.PID) {},
+	}
+	for name, drop := range drops {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, h *harness) {
 				h.spawn("a").do(func(ctx actor.Context, session *actor.PID) {

@@ -187,7 +187,8 @@ func (h *harness) spawn(name string) *probe {
 			}
 		})
 	}
-	p.start(h, actor.PropsFromProducer(job.Producer(h.Client, name, newJob)))
+	producer := job.Producer(h.Client, name, newJob)
+	p.start(h, actor.PropsFromProducer(producer))
 	return p
 }
 

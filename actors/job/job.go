@@ -84,9 +84,10 @@ func (a *jobActor) Receive(ctx actor.Context) {
 
 func (a *jobActor) start(ctx actor.Context) {
 	a.owner = &owner{job: ctx.Self()}
+	mailbox := actor.Unbounded(a.owner)
 	props := actor.PropsFromProducer(
 		func() actor.Actor { return newSessionActor(a.owner, a.open) },
-		actor.WithMailbox(actor.Unbounded(a.owner)),
+		actor.WithMailbox(mailbox),
 	)
 	a.session = ctx.ActorSystem().Root.SpawnPrefix(props, ctx.Self().Id+"/session")
 	a.job = a.newJob(a.session)

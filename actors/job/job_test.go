@@ -81,7 +81,11 @@ func TestEndedSessionIsReplaced(t *testing.T) {
 }
 
 func TestLockPassesOnAfterWorkersFinish(t *testing.T) {
-	for name, msg := range map[string]any{"stop": &actor.PoisonPill{}, "restart": func() { panic("bug") }} {
+	messages := map[string]any{
+		"stop":    &actor.PoisonPill{},
+		"restart": func() { panic("bug") },
+	}
+	for name, msg := range messages {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, h *harness) {
 				const cleanup = time.Minute // several TTLs
@@ -138,9 +142,15 @@ var minHold = []client.Option{client.MinHold(time.Hour)}
 
 func TestReleaseSilencesMailbox(t *testing.T) {
 	releases := map[string]func(actor.Context, *actor.PID, *job.Lease){
-		"Release":    func(ctx actor.Context, s *actor.PID, l *job.Lease) { ctx.Send(s, &job.Release{Lease: l}) },
-		"ReleaseAll": func(ctx actor.Context, s *actor.PID, _ *job.Lease) { ctx.Send(s, &job.ReleaseAll{}) },
-		"method":     func(_ actor.Context, _ *actor.PID, l *job.Lease) { l.Release(context.Background()) },
+		"Release": func(ctx actor.Context, s *actor.PID, l *job.Lease) {
+			ctx.Send(s, &job.Release{Lease: l})
+		},
+		"ReleaseAll": func(ctx actor.Context, s *actor.PID, _ *job.Lease) {
+			ctx.Send(s, &job.ReleaseAll{})
+		},
+		"method": func(_ actor.Context, _ *actor.PID, l *job.Lease) {
+			l.Release(context.Background())
+		},
 	}
 	for name, release := range releases {
 		t.Run(name, func(t *testing.T) {
@@ -289,7 +299,9 @@ func TestResponseGoesToSender(t *testing.T) {
 			ctx.Request(session, &job.Acquire{Lock: "L", Options: []client.Option{client.TTL(time.Second)}})
 		})
 		l := expect[*job.Granted](helper).Lease
-		helper.do(func(ctx actor.Context, _ *actor.PID) { ctx.Request(session, &job.Renew{Lease: l, TTL: -1}) })
+		helper.do(func(ctx actor.Context, _ *actor.PID) {
+			ctx.Request(session, &job.Renew{Lease: l, TTL: -1})
+		})
 		wantError(t, expect[*job.Failed](helper).Err, client.ErrInvalidArgument)
 		wantEqual(t, "lost lease", expect[*job.Lost](a).Lease, l)
 	})

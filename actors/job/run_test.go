@@ -65,7 +65,8 @@ func TestRunHoldsLocksDuringFunc(t *testing.T) {
 			wantEqual(t, "leases", len(g.Leases()), 2)
 			wantEqual(t, "first lock", g.Leases()[0].Lock(), "A")
 			_, err := g.Acquire(ctx, "C")
-			return errors.Join(err, sleep(ctx, time.Minute), io.EOF)
+			sleepErr := sleep(ctx, time.Minute)
+			return errors.Join(err, sleepErr, io.EOF)
 		}
 		p.run(job.Task{Name: "a", Locks: []string{"B", "A", "B"}, Func: work})
 		for _, lock := range []string{"A", "B", "C"} {
@@ -395,7 +396,8 @@ func TestStoppingParentCancelsNewJobs(t *testing.T) {
 			case *actor.Started, *job.Done:
 				if remaining > 0 {
 					remaining--
-					ctx.Spawn(actor.PropsFromProducer(job.Run(h.Client, task)))
+					producer := job.Run(h.Client, task)
+					ctx.Spawn(actor.PropsFromProducer(producer))
 				}
 			}
 		}))
@@ -416,7 +418,8 @@ func TestOwnMinHoldDoesNotHideInterruption(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
 		runOnce := []client.Option{client.MinHold(time.Hour), client.NoWait()}
-		h.restart(p.run(job.Task{Name: "a", Locks: []string{"L"}, Options: runOnce, Func: workFor(time.Minute)}))
+		task := job.Task{Name: "a", Locks: []string{"L"}, Options: runOnce, Func: workFor(time.Minute)}
+		h.restart(p.run(task))
 		err := p.result()
 		wantError(t, err, context.Canceled)
 		wantEqual(t, "matches ErrLocked", errors.Is(err, client.ErrLocked), false)
@@ -445,7 +448,8 @@ func TestSiblingRestartDoesNotHideLaterError(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
 		short := []client.Option{client.TTL(time.Second)}
-		h.restart(p.run(job.Task{Name: "a", Locks: []string{"L"}, Options: short, Func: workFor(time.Minute)}))
+		task := job.Task{Name: "a", Locks: []string{"L"}, Options: short, Func: workFor(time.Minute)}
+		h.restart(p.run(task))
 		wantError(t, p.result(), client.ErrLeaseLost)
 	})
 }
@@ -456,7 +460,8 @@ func TestRunOnSynchronizedDispatcher(t *testing.T) {
 		p.send(func(ctx actor.Context) {
 			producer := job.Run(h.Client, job.Task{Name: "a", Locks: []string{"L"}, Func: workFor(time.Second)})
 			dispatcher := actor.NewSynchronizedDispatcher(1)
-			ctx.Spawn(actor.PropsFromProducer(producer, actor.WithDispatcher(dispatcher)))
+			props := actor.PropsFromProducer(producer, actor.WithDispatcher(dispatcher))
+			ctx.Spawn(props)
 		})
 		check(t, p.result())
 	})

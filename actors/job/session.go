@@ -25,7 +25,9 @@ const (
 type opener func(context.Context) (*client.Session, error)
 
 func newOpener(c *client.Client, name string, opts []client.SessionOption) opener {
-	return func(ctx context.Context) (*client.Session, error) { return c.NewSession(ctx, name, opts...) }
+	return func(ctx context.Context) (*client.Session, error) {
+		return c.NewSession(ctx, name, opts...)
+	}
 }
 
 func closeSession(log *slog.Logger, s *client.Session) {

@@ -58,8 +58,11 @@ func checkOnActors(t *testing.T, log []*pb.Command) error {
 		cmd := adapt(generated, ids)
 		if cmd.GetRequest() != nil {
 			got.response = allPages(cmd, send)
-		} else if err := j.inject(cmd); err != nil {
-			return err
+		} else {
+			err := j.inject(cmd)
+			if err != nil {
+				return err
+			}
 		}
 		if opened := got.response.GetOpenSession(); opened != nil {
 			ids[generated.NewSessionId] = opened.SessionId
@@ -71,15 +74,16 @@ func checkOnActors(t *testing.T, log []*pb.Command) error {
 		got.revision = page.GetRevision()
 		synctest.Wait()
 
-		err := checkResponse(model, cmd, got)
-		if err == nil {
-			err = compareEvents(got.events, j.events(revision))
-		}
-		if err == nil && i%100 == 99 {
-			err = j.restart()
-		}
-		if err != nil {
+		if err := checkResponse(model, cmd, got); err != nil {
 			return fmt.Errorf("command %d: %w", i, err)
+		}
+		if err := compareEvents(got.events, j.events(revision)); err != nil {
+			return fmt.Errorf("command %d: %w", i, err)
+		}
+		if i%100 == 99 {
+			if err := j.restart(); err != nil {
+				return fmt.Errorf("command %d: %w", i, err)
+			}
 		}
 		revision = got.revision
 	}
@@ -106,7 +110,11 @@ func roundTrip(t *testing.T, engine *actors.Engine, cmd *pb.Command) *pb.Respons
 	replies := make(chan *pb.Response, 1)
 	user := access.Local()
 	user.Name = cmd.User
-	call := &sequencer.Call{User: user, Request: cmd.GetRequest(), Reply: func(r *pb.Response) { replies <- r }}
+	call := &sequencer.Call{
+		User:    user,
+		Request: cmd.GetRequest(),
+		Reply:   func(r *pb.Response) { replies <- r },
+	}
 	calls := []*sequencer.Call{call}
 	if cmd.GetRequest().GetKeepAlive() != nil {
 		// A keepalive on its own would be held back, and so get a later timestamp than in the

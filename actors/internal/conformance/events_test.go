@@ -66,7 +66,9 @@ func (s *eventState) allows(e *pb.Event) bool {
 	id := e.Session.GetId()
 	lock := s.locks[e.Lock]
 	position := slices.IndexFunc(lock.waiters, func(c claim) bool { return c.session == id })
-	held := slices.IndexFunc(lock.holders, func(c claim) bool { return c.session == id && c.token == e.Token })
+	held := slices.IndexFunc(lock.holders, func(c claim) bool {
+		return c.session == id && c.token == e.Token
+	})
 	switch e.Type {
 	case pb.EventType_EVENT_TYPE_SESSION_OPENED:
 		return !s.sessions[id]

@@ -31,15 +31,17 @@ func TestLiveMatchesModel(t *testing.T) {
 		for i, cmd := range log {
 			got := engine.apply(cmd)
 			countOutcome(reached, got)
-			err := checkResponse(model, cmd, got)
-			if err == nil {
-				err = state.apply(model, got.events)
+			if err := checkResponse(model, cmd, got); err != nil {
+				return fmt.Errorf("command %d: %w", i, err)
+			}
+			if err := state.apply(model, got.events); err != nil {
+				return fmt.Errorf("command %d: %w", i, err)
 			}
 			isCheckpoint := i%10 == 0 || i == len(log)-1
-			if err == nil && isCheckpoint {
-				err = state.compare(model)
+			if !isCheckpoint {
+				continue
 			}
-			if err != nil {
+			if err := state.compare(model); err != nil {
 				return fmt.Errorf("command %d: %w", i, err)
 			}
 		}
@@ -88,7 +90,7 @@ func (r *recorder) apply(cmd *pb.Command) outcome {
 		return resp
 	})
 	r.revision += uint64(len(events))
-	return outcome{response, events, r.revision}
+	return outcome{response: response, events: events, revision: r.revision}
 }
 
 // allPages applies cmd. For a list request, it follows the cursors and merges the pages.

@@ -39,7 +39,9 @@ func TestPlainCases(t *testing.T) {
 func TestPlainMatchesModel(t *testing.T) {
 	t.Parallel()
 	system := newSystem(t)
-	check := func(log [][]byte) error { return checkPlainWithModel(t.Context(), system, randomlog.Text(log)) }
+	check := func(log [][]byte) error {
+		return checkPlainWithModel(t.Context(), system, randomlog.Text(log))
+	}
 	for _, seed := range seeds(200) {
 		for _, p := range randomlog.Profiles {
 			if log, err := checkAndShrink(randomlog.Log(seed, p), check); err != nil {

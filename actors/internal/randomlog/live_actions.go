@@ -115,10 +115,11 @@ func (g *liveGen) release(c *client) {
 		Expired:     token%4 == 0,
 	})
 	if c.last.MinHold != nil && g.percent(40) { // try to clear the minimum hold that may have started
-		g.send(c.user, choose[proto.Message](g,
+		req := choose[proto.Message](g,
 			&pb.CancelAcquireRequest{SessionId: c.id, Seq: c.seq},
 			&pb.ReleaseRequest{SessionId: c.id, Lock: lock, Token: token, SkipMinHold: true},
-			&pb.RevokeRequest{Lock: lock, Token: token, Force: g.percent(70)}))
+			&pb.RevokeRequest{Lock: lock, Token: token, Force: g.percent(70)})
+		g.send(c.user, req)
 	}
 }
 
@@ -145,20 +146,23 @@ func (g *liveGen) revoke(c *client) {
 func (g *liveGen) store(c *client) {
 	lock, token := g.lease(c)
 	key := choose(g, "k", "k", "k", "other")
-	g.send(c.user, choose[proto.Message](g,
+	req := choose[proto.Message](g,
 		&pb.WriteRequest{Lock: lock, Key: key, Token: token, Value: fmt.Sprint("v", len(g.log))},
 		&pb.DeleteRequest{Lock: lock, Key: key, Token: token},
-		&pb.ReadRequest{Lock: lock, Key: key}))
+		&pb.ReadRequest{Lock: lock, Key: key})
+	g.send(c.user, req)
 }
 
 func (g *liveGen) inspect(c *client) {
 	pageSize := choose[uint32](g, 0, 1, 3, 5000)
-	g.send(choose(g, c.user, "viewer"), choose[proto.Message](g,
+	user := choose(g, c.user, "viewer")
+	req := choose[proto.Message](g,
 		&pb.GetLockRequest{Lock: g.lock()},
 		&pb.GetSessionRequest{SessionId: c.id},
 		&pb.GetWaitChainRequest{SessionId: choose(g, g.clients...).id},
 		&pb.ListLocksRequest{Prefix: choose(g, "", "L", "L1"), Contended: g.percent(30), PageSize: pageSize},
-		&pb.ListSessionsRequest{Prefix: choose(g, "", "a", "a/", "b"), PageSize: pageSize}))
+		&pb.ListSessionsRequest{Prefix: choose(g, "", "a", "a/", "b"), PageSize: pageSize})
+	g.send(user, req)
 }
 
 // duplicate delivers an earlier command again.
@@ -175,7 +179,8 @@ func (g *liveGen) maintain(*client) {
 	case 0:
 		cmd.Kind = &pb.Command_TokenFloor{TokenFloor: g.token(g.lock()) + g.rng.Int64N(3)}
 	case 1, 2:
-		wall := timestamppb.New(time.Unix(1_800_000_000+g.rng.Int64N(1000), 0))
+		seconds := 1_800_000_000 + g.rng.Int64N(1000)
+		wall := timestamppb.New(time.Unix(seconds, 0))
 		cmd.Kind = &pb.Command_Tick_{Tick: &pb.Command_Tick{WallTime: choose(g, wall, nil)}}
 	default:
 		locks := []string{g.lock(), "unknown", g.lock()}

@@ -26,7 +26,9 @@ func (g *plainGen) acquireAnother() {
 func (g *plainGen) closeCycle() {
 	g.tick()
 	_, waiter := g.find(func(s clientState) bool { return isWaiting(s) && isHolding(s) })
-	holder, _ := g.find(func(s clientState) bool { return isIdle(s) && slices.Contains(s.holds, waiter.waiting) })
+	holder, _ := g.find(func(s clientState) bool {
+		return isIdle(s) && slices.Contains(s.holds, waiter.waiting)
+	})
 	g.emitAcquire(holder, g.lockFrom(waiter.holds), g.percent(g.p.shared))
 }
 
@@ -166,7 +168,8 @@ func (g *plainGen) transact() {
 	plan, started := g.plans[client]
 	switch {
 	case !started:
-		plan = g.sample(g.locks, min(len(g.locks), 2+g.rng.IntN(3)))
+		size := min(len(g.locks), 2+g.rng.IntN(3))
+		plan = g.sample(g.locks, size)
 	case len(plan) == 0 || g.percent(3):
 		delete(g.plans, client)
 		for _, lock := range s.holds {

@@ -11,19 +11,24 @@ import (
 
 func TestShrink(t *testing.T) {
 	const all = "abcdefghijklmnopqrstuvwxyz"
-	for name, c := range map[string]struct {
+	cases := map[string]struct {
 		fails func(string) bool
 		want  string
 	}{
-		"one":          {func(s string) bool { return strings.Contains(s, "q") }, "q"},
-		"two apart":    {func(s string) bool { return strings.Contains(s, "a") && strings.Contains(s, "z") }, "az"},
-		"three":        {func(s string) bool { return strings.Contains(s, "b") && strings.Contains(s, "mn") }, "bmn"},
+		"one": {func(s string) bool { return strings.Contains(s, "q") }, "q"},
+		"two apart": {func(s string) bool {
+			return strings.Contains(s, "a") && strings.Contains(s, "z")
+		}, "az"},
+		"three": {func(s string) bool {
+			return strings.Contains(s, "b") && strings.Contains(s, "mn")
+		}, "bmn"},
 		"always fails": {func(s string) bool { return true }, ""},
 		"pairs":        {func(s string) bool { return len(s)%2 == 0 && strings.Contains(s, "xy") }, "xy"},
 		"half":         {func(s string) bool { return len(s) >= 13 }, all[13:]},
 		"never fails":  {func(s string) bool { return false }, all},
 		"all":          {func(s string) bool { return len(s) == 26 }, all},
-	} {
+	}
+	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			log := []byte(all)
 			got := string(randomlog.Shrink(log, func(log []byte) bool { return c.fails(string(log)) }))

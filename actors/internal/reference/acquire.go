@@ -18,7 +18,8 @@ func (s *Service) acquire(args []json.RawMessage) string {
 		mode, _ = text(args[3])
 	}
 	modeOK := mode == "shared" || mode == "exclusive"
-	if !clientOK || !lockOK || !ttlOK || !modeOK {
+	namesOK := clientOK && lockOK
+	if !namesOK || !ttlOK || !modeOK {
 		return invalidArguments // O6
 	}
 	if !isTTL(ttl) {

@@ -13,7 +13,9 @@ func (s *Service) advance(ts int64) {
 		s.started = true
 	}
 	for len(s.leases) > 0 {
-		first := slices.MinFunc(s.leases, func(a, b lease) int { return cmp.Compare(a.expiresAt, b.expiresAt) })
+		first := slices.MinFunc(s.leases, func(a, b lease) int {
+			return cmp.Compare(a.expiresAt, b.expiresAt)
+		})
 		if first.expiresAt > s.now {
 			return
 		}

@@ -145,7 +145,8 @@ func (m *Live) advance(to time.Duration) {
 func (m *Live) expire() {
 	ending := func(s *session) bool { return s.deadline == m.now }
 	expiring := func(c *claim) bool { return c.expiry() == m.now }
-	for _, c := range filter(m.queue, func(c *claim) bool { return ending(c.session) }) {
+	abandoned := filter(m.queue, func(c *claim) bool { return ending(c.session) })
+	for _, c := range abandoned {
 		holders := onLock(m.leases, c.lock)
 		m.note("N3 waiter and holder expire together", slices.ContainsFunc(holders, expiring))
 		m.queue = without(m.queue, c)

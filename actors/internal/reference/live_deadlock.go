@@ -31,7 +31,7 @@ func (m *Live) waitFor() (edges []edge) {
 	for i, waiter := range m.queue {
 		blockers := append(onLock(m.leases, waiter.lock), onLock(m.queue[:i], waiter.lock)...)
 		for _, blocker := range blockers {
-			edges = append(edges, edge{waiter, blocker, blocker.token})
+			edges = append(edges, edge{waiter: waiter, blocker: blocker, token: blocker.token})
 		}
 	}
 	return edges

@@ -67,7 +67,8 @@ func (m *Live) grant(c *claim) {
 	m.note("L1 more than 20 holders", len(holders) > 20)
 	if c.limit > 0 {
 		var slot uint32
-		for slices.ContainsFunc(holders, func(h *claim) bool { return h.slot != nil && *h.slot == slot }) {
+		occupiesSlot := func(h *claim) bool { return h.slot != nil && *h.slot == slot }
+		for slices.ContainsFunc(holders, occupiesSlot) {
 			slot++
 		}
 		c.slot = &slot

@@ -33,7 +33,9 @@ func (m *Live) getSession(req *pb.GetSessionRequest) *pb.Response {
 			resp.Contended = append(resp.Contended, m.describeLock(l.Lock, maxSummary))
 		}
 	}
-	slices.SortStableFunc(resp.Contended, func(a, b *pb.Lock) int { return int(b.WaiterCount) - int(a.WaiterCount) })
+	slices.SortStableFunc(resp.Contended, func(a, b *pb.Lock) int {
+		return int(b.WaiterCount) - int(a.WaiterCount)
+	})
 	resp.ContendedCount = uint32(len(resp.Contended))
 	resp.Contended = first(resp.Contended, maxSummary)
 	return &pb.Response{Result: &pb.Response_GetSession{GetSession: resp}}
@@ -52,8 +54,12 @@ func (m *Live) listLocks(req *pb.ListLocksRequest) *pb.Response {
 }
 
 func (m *Live) listSessions(req *pb.ListSessionsRequest) *pb.Response {
-	sessions := filter(m.sessions, func(s *session) bool { return strings.HasPrefix(s.info.Name, req.Prefix) })
-	slices.SortStableFunc(sessions, func(a, b *session) int { return strings.Compare(a.info.Name, b.info.Name) })
+	sessions := filter(m.sessions, func(s *session) bool {
+		return strings.HasPrefix(s.info.Name, req.Prefix)
+	})
+	slices.SortStableFunc(sessions, func(a, b *session) int {
+		return strings.Compare(a.info.Name, b.info.Name)
+	})
 	resp := &pb.ListSessionsResponse{}
 	for _, s := range sessions {
 		view := m.describeSession(s)

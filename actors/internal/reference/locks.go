@@ -80,5 +80,7 @@ func (s *Service) request(client string) int {
 
 // lease returns the index of the client's lease on lock, or -1.
 func (s *Service) lease(client, lock string) int {
-	return slices.IndexFunc(s.leases, func(l lease) bool { return l.client == client && l.lock == lock })
+	return slices.IndexFunc(s.leases, func(l lease) bool {
+		return l.client == client && l.lock == lock
+	})
 }

@@ -125,7 +125,8 @@ func classify(result string) (label string, victims int) {
 func formatTally(count int64, tally map[string]int64, aborted int) string {
 	var entries []string
 	for _, label := range slices.Sorted(maps.Keys(tally)) {
-		entries = append(entries, fmt.Sprintf("%s:%d", quote(label), tally[label]))
+		entry := fmt.Sprintf("%s:%d", quote(label), tally[label])
+		entries = append(entries, entry)
 	}
 	suffix := ""
 	if aborted > 0 {

@@ -25,11 +25,13 @@ func (s *Service) inspect(args []json.RawMessage) string {
 	sort.Slice(held, func(a, b int) bool { return held[a].token < held[b].token })
 	var holders, queue []string
 	for _, l := range held {
-		holders = append(holders, fmt.Sprintf(`[%s,"%s",%d,%d]`, quote(l.client), l.mode, l.token, l.expiresAt))
+		holder := fmt.Sprintf(`[%s,"%s",%d,%d]`, quote(l.client), l.mode, l.token, l.expiresAt)
+		holders = append(holders, holder)
 	}
 	for _, r := range s.queue {
 		if r.lock == lock {
-			queue = append(queue, fmt.Sprintf(`[%s,"%s"]`, quote(r.client), r.mode))
+			waiter := fmt.Sprintf(`[%s,"%s"]`, quote(r.client), r.mode)
+			queue = append(queue, waiter)
 		}
 	}
 	return fmt.Sprintf(`{"holders":[%s],"queue":[%s]}`, strings.Join(holders, ","), strings.Join(queue, ","))
@@ -57,7 +59,8 @@ func (s *Service) status(args []json.RawMessage) string {
 	var holds []string
 	for _, lock := range s.locksOf(client) {
 		l := s.leases[s.lease(client, lock)]
-		holds = append(holds, fmt.Sprintf(`[%s,"%s",%d,%d]`, quote(lock), l.mode, l.token, l.expiresAt))
+		hold := fmt.Sprintf(`[%s,"%s",%d,%d]`, quote(lock), l.mode, l.token, l.expiresAt)
+		holds = append(holds, hold)
 	}
 	return fmt.Sprintf(`{"age":%s,"holds":[%s],"waiting":%s}`, age, strings.Join(holds, ","), waiting)
 }

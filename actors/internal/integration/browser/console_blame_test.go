@@ -25,7 +25,8 @@ func TestConsoleTruncatedOverview(t *testing.T) {
 	for i := range 10 {
 		reader := history.job(90, fmt.Sprint("reader-", i), "h")
 		for lock := range 800 {
-			reader.request(90, sharedRequest(fmt.Sprint("busy/", lock)))
+			name := fmt.Sprint("busy/", lock)
+			reader.request(90, sharedRequest(name))
 		}
 	}
 	for lock := range 800 {
@@ -120,7 +121,8 @@ func TestConsoleBlamesTheRightJob(t *testing.T) {
 		many.acquire(800, fmt.Sprintf("queue/%02d", i))
 	}
 	for i := range 41 {
-		history.job(790, fmt.Sprint("queued-", i), "h", fmt.Sprintf("queue/%02d", min(i, 11)))
+		lock := fmt.Sprintf("queue/%02d", min(i, 11))
+		history.job(790, fmt.Sprint("queued-", i), "h", lock)
 	}
 
 	history.job(700, "deep-0", "h", "deep/0")

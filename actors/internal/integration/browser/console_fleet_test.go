@@ -44,7 +44,9 @@ func (p *past) Append(proposal *pb.Proposal) error { return p.replica.Apply("ent
 func (p *past) Stop()                              {}
 
 func (p *past) serve(t *testing.T, config server.Config) *consoleServer {
-	slices.SortStableFunc(p.commands, func(a, b *pb.Command) int { return cmp.Compare(a.Time, b.Time) })
+	slices.SortStableFunc(p.commands, func(a, b *pb.Command) int {
+		return cmp.Compare(a.Time, b.Time)
+	})
 	wall := timestamppb.New(time.Now().Add(-pastLength))
 	start := &pb.Command{Kind: &pb.Command_Tick_{Tick: &pb.Command_Tick{WallTime: wall}}}
 	end := &pb.Command{Time: int64(pastLength), Kind: &pb.Command_Tick_{Tick: new(pb.Command_Tick)}}

@@ -66,7 +66,8 @@ func (p *consoleTab) screenshot(name string) {
 	if *screenshotDir != "" {
 		image, err := chromedp.Run(p.ctx, chromedp.FullScreenshot(100))
 		must(p.t, err)
-		must(p.t, os.WriteFile(filepath.Join(*screenshotDir, name+".png"), image, 0o644))
+		path := filepath.Join(*screenshotDir, name+".png")
+		must(p.t, os.WriteFile(path, image, 0o644))
 	}
 }
 

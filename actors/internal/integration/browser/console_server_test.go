@@ -40,7 +40,8 @@ type consoleServer struct {
 
 func startServer(t *testing.T, journal sequencer.Journal, config server.Config) *consoleServer {
 	quiet := slog.New(slog.DiscardHandler)
-	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return quiet }))
+	newLogger := func(*actor.ActorSystem) *slog.Logger { return quiet }
+	system := actor.NewActorSystem(actor.WithLoggerFactory(newLogger))
 	engine, err := actors.Start(system, actors.Config{Journal: journal, Inline: true})
 	must(t, err)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -107,10 +108,13 @@ func startCluster(t *testing.T) (members []*consoleServer) {
 	addresses := make(map[string]string)
 	var reserved []net.Listener
 	for len(reserved) < 3 { // below the ephemeral range, so that the ports stay free
-		if l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 26_000+rand.IntN(1000))); err == nil {
-			reserved = append(reserved, l)
-			addresses[fmt.Sprint("locks-", len(reserved))] = l.Addr().String()
+		port := 26_000 + rand.IntN(1000)
+		l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
+		if err != nil {
+			continue
 		}
+		reserved = append(reserved, l)
+		addresses[fmt.Sprint("locks-", len(reserved))] = l.Addr().String()
 	}
 
 	for i, l := range reserved {
@@ -159,7 +163,9 @@ func startProxy(t *testing.T, s, admin *consoleServer) *proxy {
 			}
 			r.SetURL(target)
 		},
-		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) },
+		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, _ error) {
+			w.WriteHeader(http.StatusBadGateway)
+		},
 	}
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost {

@@ -91,7 +91,7 @@ func openConsole(t *testing.T, url, fragment string) *consoleTab {
 			}
 		}
 	}))
-	p := &consoleTab{ctx, t, url}
+	p := &consoleTab{ctx: ctx, t: t, url: url}
 	// Only one tab is in front, but each must behave as if it were.
 	focus := emulation.SetFocusEmulationEnabledParams{Enabled: true}
 	_, err = chromedp.Call(ctx, emulation.SetFocusEmulationEnabled, focus)

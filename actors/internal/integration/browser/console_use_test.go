@@ -320,7 +320,9 @@ func TestConsoleLeaderChange(t *testing.T) {
 	leader.start("holder", "L")
 	leader.start("waiter", "L")
 	p := openConsole(t, follower.url, "")
-	member := func(s *consoleServer) string { return fmt.Sprintf(".members [data-key=%s]", s.journal.Member()) }
+	member := func(s *consoleServer) string {
+		return fmt.Sprintf(".members [data-key=%s]", s.journal.Member())
+	}
 	p.awaitText(member(leader), "Leader")
 	p.awaitText("header", "Healthy")
 	p.eval("window.samePage = true")

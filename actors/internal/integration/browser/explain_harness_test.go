@@ -79,9 +79,10 @@ func openExplainPage(t *testing.T, browser explainBrowser, log string, args ...s
 			violations = append(violations, event.ExceptionDetails.Exception.Description)
 		}
 	})
-	if err == nil {
-		_, err = chromedp.Call(ctx, network.Enable, network.EnableParams{})
+	if err != nil {
+		t.Fatal(err)
 	}
+	_, err = chromedp.Call(ctx, network.Enable, network.EnableParams{})
 	if err != nil {
 		t.Fatal(err)
 	}

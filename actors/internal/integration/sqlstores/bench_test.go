@@ -33,7 +33,8 @@ func compare(b *testing.B, writers int, plain, fenced writeFunc) {
 		for writer := range writers {
 			group.Go(func() (err error) {
 				for n := range batchSize {
-					err = errors.Join(err, write(writer, batches*batchSize+n))
+					writeErr := write(writer, batches*batchSize+n)
+					err = errors.Join(err, writeErr)
 				}
 				return err
 			})
@@ -89,7 +90,8 @@ func BenchmarkGuard(b *testing.B) {
 					return err
 				}
 				err = put(writer, n)(tx)
-				return errors.Join(err, tx.Commit())
+				commitErr := tx.Commit()
+				return errors.Join(err, commitErr)
 			}
 			fenced := func(writer, n int) error {
 				return h.fence.Guard(b.Context(), row(writer, n), 1, put(writer, n))
@@ -113,7 +115,10 @@ func BenchmarkFile(b *testing.B) {
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(write(f), f.Sync(), f.Close()); err != nil {
+		writeErr := write(f)
+		syncErr := f.Sync()
+		closeErr := f.Close()
+		if err := errors.Join(writeErr, syncErr, closeErr); err != nil {
 			return err
 		}
 		if err := os.Rename(f.Name(), filepath.Join(root, "plain")); err != nil {
@@ -123,7 +128,8 @@ func BenchmarkFile(b *testing.B) {
 		if err != nil {
 			return err
 		}
-		return errors.Join(dir.Sync(), dir.Close())
+		syncErr = dir.Sync()
+		return errors.Join(syncErr, dir.Close())
 	}
 	fenced := func(int, int) error { return p.File(b.Context(), "s", 1, "fenced", write) }
 	compare(b, 1, plain, fenced)

@@ -16,10 +16,14 @@ import (
 func TestCallbackErrorRollsBackRowsAndToken(t *testing.T) {
 	errCallback := errors.New("callback failed")
 	forEachLevel(t, mainBackends, func(h *harness) {
-		h.check(h.guard(71, h.put("1", "old")))
-		h.wantError(h.guard(72, func(tx *sql.Tx) error {
-			return errors.Join(h.put("1", "new")(tx), h.put("2", "new")(tx), errCallback)
-		}), errCallback)
+		err := h.guard(71, h.put("1", "old"))
+		h.check(err)
+		err = h.guard(72, func(tx *sql.Tx) error {
+			firstErr := h.put("1", "new")(tx)
+			secondErr := h.put("2", "new")(tx)
+			return errors.Join(firstErr, secondErr, errCallback)
+		})
+		h.wantError(err, errCallback)
 		h.wantToken(71)
 		h.wantRow("1", "old")
 		h.wantRow("2", "")
@@ -68,7 +72,8 @@ func TestTransactionCheckDetectsEndedTransaction(t *testing.T) {
 			if err := h.guard(71, h.runIgnoringErrors(statements...)); !errors.Is(err, sqlfence.ErrTxEnded) {
 				h.Errorf("%q: got %v, want ErrTxEnded", statements, err)
 			}
-			h.check(h.guard(71, h.put("1", "next"))) // the connection is still usable
+			err := h.guard(71, h.put("1", "next"))
+			h.check(err) // the connection is still usable
 			h.wantRow("1", "next")
 		}
 	}, sqlfence.WithTransactionCheck())
@@ -76,8 +81,9 @@ func TestTransactionCheckDetectsEndedTransaction(t *testing.T) {
 
 func TestTransactionCheckAllowsSavepoints(t *testing.T) {
 	forEach(t, allBackends, func(h *harness) {
-		h.check(h.guard(71, h.runIgnoringErrors(
-			"SAVEPOINT own", "DELETE FROM "+h.table, "ROLLBACK TO SAVEPOINT own", "RELEASE SAVEPOINT own")))
+		err := h.guard(71, h.runIgnoringErrors(
+			"SAVEPOINT own", "DELETE FROM "+h.table, "ROLLBACK TO SAVEPOINT own", "RELEASE SAVEPOINT own"))
+		h.check(err)
 		h.wantRow("1", "before")
 		h.wantRow("2", "after")
 	}, sqlfence.WithTransactionCheck())

@@ -83,9 +83,11 @@ func TestDocumentedSingleRowUpdate(t *testing.T) {
 		CREATE TABLE report (id int, body text, token bigint NOT NULL DEFAULT 0); INSERT INTO report VALUES (1)`)
 	update := func(token int) (rows int64) {
 		result, err := h.db.ExecContext(h.ctx, statement, fmt.Sprint("by ", token), token, 1)
-		if err == nil {
-			rows, err = result.RowsAffected()
+		if err != nil {
+			h.wantError(err, nil)
+			return 0
 		}
+		rows, err = result.RowsAffected()
 		h.wantError(err, nil)
 		return rows
 	}

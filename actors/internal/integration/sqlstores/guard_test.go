@@ -25,7 +25,8 @@ func TestP2_SuccessorWaitsForCommit(t *testing.T) {
 			return h.put("1", "predecessor")(tx)
 		}))
 		h.check(<-successor)
-		h.wantError(h.guard(71, func(*sql.Tx) error { return errors.New("the callback ran") }), fence.ErrStale)
+		err := h.guard(71, func(*sql.Tx) error { return errors.New("the callback ran") })
+		h.wantError(err, fence.ErrStale)
 		h.wantRow("1", "successor")
 	})
 }
@@ -34,7 +35,8 @@ func TestP2_SuccessorWaitsForCommit(t *testing.T) {
 func TestP2_CallbackSeesPredecessorsWrites(t *testing.T) {
 	forEachLevel(t, mainBackends, func(h *harness) {
 		for _, token := range []fence.Token{71, 72} {
-			h.check(h.guard(71, h.put("1", "old")))
+			err := h.guard(71, h.put("1", "old"))
+			h.check(err)
 			var got string
 			var waiter <-chan error
 			h.check(h.guard(71, func(tx *sql.Tx) error {
@@ -67,7 +69,8 @@ func TestF1_WaiterIsOvertaken(t *testing.T) {
 				return h.put("1", "new")(tx)
 			}))
 			h.wantError(<-waiter, want)
-			h.wantError(h.guard(71, h.put("1", "stale")), fence.ErrStale)
+			err := h.guard(71, h.put("1", "stale"))
+			h.wantError(err, fence.ErrStale)
 			h.wantRow("1", "new")
 		})
 	}
@@ -92,7 +95,8 @@ func (h *harness) deadlock(wrap func(callback) callback, want error) {
 				firstUpdates.Done()
 				firstUpdates.Wait()
 				updateSecond := wrap(h.put(second, scope))
-				return errors.Join(err, updateSecond(tx))
+				secondErr := updateSecond(tx)
+				return errors.Join(err, secondErr)
 			})
 		}()
 	}
@@ -164,7 +168,8 @@ func TestIdleTimeoutUnblocksSuccessor(t *testing.T) {
 			sqlfence.MySQL:      "SET idle_transaction_timeout = 1",
 		}[h.dialect])
 		err := frozen.guard(71, func(tx *sql.Tx) error {
-			h.check(h.guard(72, h.put("1", "successor")))
+			err := h.guard(72, h.put("1", "successor"))
+			h.check(err)
 			return h.put("1", "frozen")(tx)
 		})
 		h.wantError(err, sqlfence.ErrConnectionLost)
@@ -181,7 +186,8 @@ func TestConcurrentCreateSchema(t *testing.T) {
 			store := sqlfence.NewStore(h.connect(h.location).db, h.dialect)
 			wg.Go(func() {
 				h.wantError(store.CreateSchema(h.ctx), nil)
-				h.wantError(store.Write(h.ctx, h.table, fmt.Sprint(i), "v", 1), nil)
+				err := store.Write(h.ctx, h.table, fmt.Sprint(i), "v", 1)
+				h.wantError(err, nil)
 			})
 		}
 		wg.Wait()

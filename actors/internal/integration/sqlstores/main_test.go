@@ -86,7 +86,7 @@ var (
 		dsn:     sqltest.MariaDSN,
 		levels:  []sql.IsolationLevel{sql.LevelReadUncommitted, sql.LevelReadCommitted, sql.LevelSerializable},
 	}
-	sqlite = backend{"SQLite", sqlfence.SQLite, "sqlite", nil, sqliteDSN("WAL"), nil}
+	sqlite = backend{name: "SQLite", dialect: sqlfence.SQLite, driver: "sqlite", dsn: sqliteDSN("WAL")}
 
 	serverBackends = []backend{postgres, mariadb}
 	mainBackends   = []backend{postgres, mariadb, sqlite}
@@ -166,7 +166,8 @@ func forEachLevel(t *testing.T, backends []backend, test func(*harness)) {
 	for _, b := range backends {
 		for _, level := range append(b.levels, sql.LevelDefault) {
 			t.Run(b.name+"/"+level.String(), func(t *testing.T) {
-				test(newHarness(t, b, sqlfence.WithIsolation(level)))
+				h := newHarness(t, b, sqlfence.WithIsolation(level))
+				test(h)
 			})
 		}
 	}

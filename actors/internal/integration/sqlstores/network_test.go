@@ -47,7 +47,8 @@ func TestLostCommitHasUnknownOutcome(t *testing.T) {
 	for f, want := range map[fault]string{dropRequest: "", dropResponse: "written"} {
 		forEach(t, serverBackends, func(h *harness) {
 			p := h.startProxy(f, isCommit)
-			h.wantError(h.connect(p.addr()).guard(72, h.put("1", "written")), fence.ErrOutcomeUnknown)
+			err := h.connect(p.addr()).guard(72, h.put("1", "written"))
+			h.wantError(err, fence.ErrOutcomeUnknown)
 			h.check(h.guard(72, noop)) // waits for the first transaction
 			h.wantRow("1", want)
 		})
@@ -58,9 +59,11 @@ func TestLostCommitHasUnknownOutcome(t *testing.T) {
 // outcome.
 func TestGuardWaitsForDelayedCommit(t *testing.T) {
 	forEach(t, serverBackends, func(h *harness) {
-		h.check(h.guard(70, h.put("1", "old")))
+		err := h.guard(70, h.put("1", "old"))
+		h.check(err)
 		p := h.startProxy(delayRequest, isCommit)
-		h.wantError(h.connect(p.addr()).guard(71, h.put("1", "delayed")), fence.ErrOutcomeUnknown)
+		err = h.connect(p.addr()).guard(71, h.put("1", "delayed"))
+		h.wantError(err, fence.ErrOutcomeUnknown)
 		h.wantRow("1", "old")
 
 		var got string
@@ -76,9 +79,12 @@ func TestGuardWaitsForDelayedCommit(t *testing.T) {
 
 func TestDelayedStatementIsNotCommitted(t *testing.T) {
 	forEach(t, serverBackends, func(h *harness) {
-		h.check(h.guard(70, h.put("1", "old")))
-		p := h.startProxy(delayRequest, func(request []byte) bool { return bytes.Contains(request, []byte("delayed")) })
-		h.wantError(h.connect(p.addr()).guard(71, h.put("1", "delayed")), sqlfence.ErrConnectionLost)
+		err := h.guard(70, h.put("1", "old"))
+		h.check(err)
+		isDelayed := func(request []byte) bool { return bytes.Contains(request, []byte("delayed")) }
+		p := h.startProxy(delayRequest, isDelayed)
+		err = h.connect(p.addr()).guard(71, h.put("1", "delayed"))
+		h.wantError(err, sqlfence.ErrConnectionLost)
 		successor := h.guardAsync(72, h.put("2", "new"))
 		p.deliver()
 		h.check(<-successor)

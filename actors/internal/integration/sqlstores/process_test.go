@@ -70,7 +70,8 @@ func dieBeforeCommit(h *harness) error {
 
 func TestKilledProcessLeavesNoRowTokenOrLock(t *testing.T) {
 	forEach(t, mainBackends, func(h *harness) {
-		h.check(h.guard(71, h.put("1", "old")))
+		err := h.guard(71, h.put("1", "old"))
+		h.check(err)
 		if err := h.child("die").Run(); !strings.Contains(fmt.Sprint(err), "killed") {
 			h.Fatalf("the child exited with %v, want it to be killed", err)
 		}
@@ -125,7 +126,8 @@ func TestP2_ConcurrentProcesses(t *testing.T) {
 
 		var tokens []int
 		for id := range written.Load() {
-			token, err := strconv.Atoi(h.query(fmt.Sprintf("SELECT body FROM %s WHERE id = '%d'", h.table, id)))
+			body := h.query(fmt.Sprintf("SELECT body FROM %s WHERE id = '%d'", h.table, id))
+			token, err := strconv.Atoi(body)
 			if err != nil {
 				h.Fatalf("row %d of %d is missing", id, written.Load())
 			}
