@@ -49,14 +49,15 @@ func TestLoadRestoresASession(t *testing.T) {
 }
 
 func TestLoadRejectsContradictions(t *testing.T) {
-	for name, corrupt := range map[string]func(*Load){
+	corruptions := map[string]func(*Load){
 		"two leases on one lock":        func(l *Load) { l.Leases[0].Lock = "held" },
 		"a lease on the awaited lock":   func(l *Load) { l.Leases[0].Lock = "queued" },
 		"a lease without a token":       func(l *Load) { l.Leases[0].Token = 0 },
 		"a request that is not last":    func(l *Load) { l.Waiting = "other" },
 		"a queued acquire without wait": func(l *Load) { l.Waiting = "" },
 		"no TTL":                        func(l *Load) { l.Session.TTL = 0 },
-	} {
+	}
+	for name, corrupt := range corruptions {
 		var c ClientState
 		load := restored()
 		corrupt(load)

@@ -40,7 +40,9 @@ func (g *Graph) explain(req *Explain) (*lease.Deadlock, error) {
 		Members:   slices.Clone(members[omitted:]),
 	}
 	d.Through = d.Cycle
-	includesVictim := slices.ContainsFunc(d.Cycle, func(w lease.Wait) bool { return w.Waiter == req.Victim })
+	includesVictim := slices.ContainsFunc(d.Cycle, func(w lease.Wait) bool {
+		return w.Waiter == req.Victim
+	})
 	if !includesVictim {
 		d.Through = append(shortestPath(requester, victim), shortestPath(victim, requester)...)
 	}
@@ -127,6 +129,8 @@ func cycleMembers(r *clientNode) []lease.Member {
 	for c, holder := range blocksAsHolder {
 		members = append(members, lease.Member{Client: c, Bystander: !holder})
 	}
-	slices.SortFunc(members, func(a, b lease.Member) int { return cmp.Compare(a.Client.Age, b.Client.Age) })
+	slices.SortFunc(members, func(a, b lease.Member) int {
+		return cmp.Compare(a.Client.Age, b.Client.Age)
+	})
 	return members
 }

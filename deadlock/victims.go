@@ -111,9 +111,10 @@ func (g *Graph) findPathsTo(r *clientNode) {
 
 		g.visits++
 		holder := l.holders.At(l.nextHolder).clientNode
+		next := holder.waitsFor
 		if holder == r {
 			l.out = 0
-		} else if next := holder.waitsFor; next != nil {
+		} else if next != nil {
 			if next.search != g.search {
 				g.push(next)
 				continue // return to this holder when its lock is finished

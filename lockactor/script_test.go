@@ -32,7 +32,8 @@ func TestScripts(t *testing.T) {
 			h := newHarness(t, State{Name: "L"})
 			var out []string
 			for line := range strings.Lines(d.Input) {
-				out = append(out, h.run(strings.Fields(line)))
+				result := h.run(strings.Fields(line))
+				out = append(out, result)
 			}
 			return strings.Join(out, "\n")
 		})

@@ -126,14 +126,16 @@ func newContendedHarness(t *testing.T, parked **pb.Response) (*harness, *saboteu
 // responds would hang the sequencer.
 func TestFailureStopsTheEngine(t *testing.T) {
 	panics := actor.ReceiveFunc(func(actor.Context) { panic("sabotage") })
-	for want, sabotage := range map[string]func(*harness, *saboteur){
+	sabotages := map[string]func(*harness, *saboteur){
 		"panic: callback": func(h *harness, _ *saboteur) {
 			h.config.OnEvent = func(*lease.Event) { panic("callback") }
 		},
 		`actor of lock "L": panic`:   func(_ *harness, s *saboteur) { s.lock.actor = panics },
 		`actor of client "a": panic`: func(_ *harness, s *saboteur) { s.client.actor = panics },
 		"deadlock actor: panic":      func(_ *harness, s *saboteur) { s.graph.actor = panics },
-		"no lock is loaded":          func(_ *harness, s *saboteur) { s.lock.actor = new(lockactor.Actor) },
+		"no lock is loaded": func(_ *harness, s *saboteur) {
+			s.lock.actor = new(lockactor.Actor)
+		},
 		// The request becomes a dead letter.
 		`lock "L": stopped from outside`: func(h *harness, s *saboteur) {
 			s.lock.pid = h.system.NewLocalPID("gone")
@@ -142,7 +144,8 @@ func TestFailureStopsTheEngine(t *testing.T) {
 		"was stopped from outside": func(_ *harness, s *saboteur) {
 			s.lock.actor = actor.ReceiveFunc(func(ctx actor.Context) { ctx.Stop(ctx.Self()) })
 		},
-	} {
+	}
+	for want, sabotage := range sabotages {
 		synctest.Test(t, func(t *testing.T) {
 			var parked *pb.Response
 			h, s := newContendedHarness(t, &parked)

@@ -53,7 +53,8 @@ func TestE4_AutoFloorAppliesOnlyToNewState(t *testing.T) {
 		if err := checkTokenFloor(machine.AutoTokenFloor); err == nil {
 			t.Error("a clock in the year 2000 was accepted")
 		}
-		time.Sleep(time.Until(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)))
+		year2030 := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+		time.Sleep(time.Until(year2030))
 		var log strings.Builder
 		config := Config{TokenFloor: machine.AutoTokenFloor, Logger: slog.New(slog.NewTextHandler(&log, nil))}
 		h := newHarness(t, config, false)
@@ -79,7 +80,8 @@ func TestE4_AutoFloorAppliesOnlyToNewState(t *testing.T) {
 // An operator who forgot the floor is likely to try auto next.
 func TestE4_AutoFloorSaysThatItComesTooLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(time.Until(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)))
+		year2030 := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+		time.Sleep(time.Until(year2030))
 		f := machinetest.NewFleet(t)
 		f.Acquire("job", "L")
 

@@ -208,7 +208,8 @@ func TestAbandonedWatchDoesNotCount(t *testing.T) {
 		h := newHarness(t, Config{Quota: access.Quota{Watches: 1}}, false)
 		const watch = "- list_events poll_timeout:{seconds:10}"
 		gone := make(chan struct{})
-		_ = h.Send(t.Context(), &Call{Request: h.parse(watch), Reply: func(*pb.Response) {}, Abandoned: gone})
+		call := &Call{Request: h.parse(watch), Reply: func(*pb.Response) {}, Abandoned: gone}
+		_ = h.Send(t.Context(), call)
 		close(gone)
 		if err := h.call(watch).GetError(); err != nil {
 			t.Error(err)
@@ -320,7 +321,8 @@ func TestExaminedStateIsCharged(t *testing.T) {
 			answered := 0
 			ahead := -1 // the responses that preceded those to the other calls
 			for range 20 {
-				calls = append(calls, &Call{Request: h.parse("- " + query), Reply: func(*pb.Response) { answered++ }})
+				count := func(*pb.Response) { answered++ }
+				calls = append(calls, &Call{Request: h.parse("- " + query), Reply: count})
 			}
 			other := &Call{
 				User:    teamViewer,

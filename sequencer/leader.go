@@ -69,7 +69,8 @@ func (a *sequencerActor) lead(t Term) {
 
 func (a *sequencerActor) follow(leader string) {
 	a.leader = leader
-	a.stepDown(a.notLeader(), pb.Errorf(pb.Reason_REASON_OUTCOME_UNKNOWN, "the leader changed; repeat the call"))
+	parkedErr := pb.Errorf(pb.Reason_REASON_OUTCOME_UNKNOWN, "the leader changed; repeat the call")
+	a.stepDown(a.notLeader(), parkedErr)
 }
 
 // stepDown ends the term, if any, and fails the queued and parked calls. Proposed calls keep
@@ -185,7 +186,8 @@ func (a *sequencerActor) propose() {
 func (a *sequencerActor) addMaintenance(p *proposal) {
 	stats := a.machine.Stats()
 	if p.at >= a.term.nextWallTime {
-		tick := &pb.Command_Tick{WallTime: timestamppb.Now(), NewLeader: a.term.nextWallTime == 0}
+		firstOfTerm := a.term.nextWallTime == 0
+		tick := &pb.Command_Tick{WallTime: timestamppb.Now(), NewLeader: firstOfTerm}
 		p.add(&pb.Command{Kind: &pb.Command_Tick_{Tick: tick}}, nil)
 	}
 	if stats.ConfiguredFloor < a.term.tokenFloor {
@@ -237,7 +239,7 @@ func (a *sequencerActor) finishProposal(err error) {
 		a.term.backoffUntil = a.term.now().Add(appendBackoff)
 	}
 
-	// A query has no effect, so it is safe to repeat whatever became of the proposal.
+	// A query has no effect, so it is safe to repeat whether or not the proposal was committed.
 	failure := a.notLeader()
 	for _, call := range p.queries {
 		a.reply(call, failure.Response())

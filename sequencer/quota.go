@@ -174,11 +174,11 @@ func (a *sequencerActor) usage() []Usage {
 		u := a.machine.Usage(name)
 		inFlight := max(user.reserved.inFlight, user.regular.inFlight, user.reads.inFlight)
 		all = append(all,
-			Usage{name, "sessions", u.Sessions, user.quota.Sessions},
-			Usage{name, "leases", u.Leases, user.quota.Leases},
-			Usage{name, "stored_bytes", u.StoredBytes, user.quota.StoredBytes},
-			Usage{name, "watches", user.watches, user.quota.Watches},
-			Usage{name, "in_flight", inFlight, user.quota.InFlight})
+			Usage{User: name, Limit: "sessions", Used: u.Sessions, Max: user.quota.Sessions},
+			Usage{User: name, Limit: "leases", Used: u.Leases, Max: user.quota.Leases},
+			Usage{User: name, Limit: "stored_bytes", Used: u.StoredBytes, Max: user.quota.StoredBytes},
+			Usage{User: name, Limit: "watches", Used: user.watches, Max: user.quota.Watches},
+			Usage{User: name, Limit: "in_flight", Used: inFlight, Max: user.quota.InFlight})
 	}
 	return all
 }

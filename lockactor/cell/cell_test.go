@@ -37,7 +37,8 @@ func TestF1_WriteRejectsLowerTokens(t *testing.T) {
 		{"a", "higher token", 9, true},
 		{"b", "superseded token", 7, false},
 	} {
-		if got := c.Write(step.key, step.value, step.token); got != step.want {
+		got := c.Write(step.key, step.value, step.token)
+		if got != step.want {
 			t.Errorf("%s: Write = %v, want %v", step.value, got, step.want)
 		}
 	}

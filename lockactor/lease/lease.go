@@ -50,8 +50,9 @@ type Options struct {
 	MinHold  Duration // counted from the grant (N10)
 }
 
-// An Entry is a client's place on a lock. It starts as a queued request, and becomes a lease when
-// it is granted.
+// An Entry is a client's queued request for a lock, or the lease that the request becomes when it
+// is granted. An Entry also describes a minimum hold: an ended lease that blocks the lock until
+// Deadline (N10).
 type Entry struct {
 	Lock   string
 	Client *ClientInfo

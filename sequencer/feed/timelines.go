@@ -100,11 +100,13 @@ func (f *Feed) Timeline(lock string, now lease.Instant) []*pb.Interval {
 	var out []*pb.Interval
 	for i := range t.len {
 		past := t.at(i).item
+		duration := time.Duration(past.end.Sub(past.start))
+		endedAgo := time.Duration(now.Sub(past.end))
 		out = append(out, &pb.Interval{
 			Session:  wire.Session(past.client),
 			Token:    int64(past.token),
-			Duration: durationpb.New(time.Duration(past.end.Sub(past.start))),
-			EndedAgo: durationpb.New(time.Duration(now.Sub(past.end))),
+			Duration: durationpb.New(duration),
+			EndedAgo: durationpb.New(endedAgo),
 			Cause:    pb.Cause(past.cause),
 			Revoked:  past.revoked,
 		})

@@ -44,7 +44,9 @@ type header struct {
 	Cluster string `json:"cluster"`
 }
 
-var headerPrefix = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^\s*\{\s*"lkactor"\s*:`) })
+var headerPrefix = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^\s*\{\s*"lkactor"\s*:`)
+})
 
 // Detect reports whether the first bytes of a file are those of a history file of any version.
 func Detect(prefix []byte) bool { return headerPrefix().Match(prefix) }

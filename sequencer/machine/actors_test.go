@@ -39,7 +39,9 @@ func TestUncontendedCycleSendsTwoMessagesToTheLock(t *testing.T) {
 	f := machinetest.NewFleet(t)
 	f.Acquire("job", "other")
 	var got []string
-	machine.Record(f.Machine).OnRequest = func(request any) { got = append(got, fmt.Sprintf("%T", request)) }
+	machine.Record(f.Machine).OnRequest = func(request any) {
+		got = append(got, fmt.Sprintf("%T", request))
+	}
 	f.Acquire("job", "L")
 	f.Send(&pb.Request{Op: &pb.Request_Release{Release: &pb.ReleaseRequest{SessionId: "job", Lock: "L", Token: 1}}})
 	want := []string{

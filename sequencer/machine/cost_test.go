@@ -20,7 +20,7 @@ func TestS_CostOfARequest(t *testing.T) {
 		op.Mode = lease.Shared
 		return op
 	}
-	for _, test := range []struct {
+	tests := []struct {
 		name string
 		// setup returns the operations that precede the request, for size n.
 		setup    func(n int) []lease.Operation
@@ -33,7 +33,8 @@ func TestS_CostOfARequest(t *testing.T) {
 			setup: func(n int) (ops []lease.Operation) {
 				ops = append(ops, acquire("me", "K"))
 				for i := range n {
-					ops = append(ops, share(name("r", i), "L"))
+					reader := name("r", i)
+					ops = append(ops, share(reader, "L"))
 				}
 				return ops
 			},
@@ -45,7 +46,9 @@ func TestS_CostOfARequest(t *testing.T) {
 			name: "the requester holds many locks that others wait for",
 			setup: func(n int) (ops []lease.Operation) {
 				for i := range n {
-					ops = append(ops, acquire("me", name("own", i)), acquire(name("w", i), name("own", i)))
+					waiter := name("w", i)
+					own := name("own", i)
+					ops = append(ops, acquire("me", own), acquire(waiter, own))
 				}
 				return append(ops, acquire("idle", "L"))
 			},
@@ -58,7 +61,9 @@ func TestS_CostOfARequest(t *testing.T) {
 			setup: func(n int) (ops []lease.Operation) {
 				ops = append(ops, acquire("holder", "L"), acquire("me", "K"), acquire("other", "K"))
 				for i := range n {
-					ops = append(ops, acquire(name("w", i), name("own", i)), acquire(name("w", i), "L"))
+					waiter := name("w", i)
+					own := name("own", i)
+					ops = append(ops, acquire(waiter, own), acquire(waiter, "L"))
 				}
 				return ops
 			},
@@ -71,7 +76,9 @@ func TestS_CostOfARequest(t *testing.T) {
 			setup: func(n int) (ops []lease.Operation) {
 				ops = append(ops, acquire("holder", "L"), acquire("me", "K"), acquire("other", "K"))
 				for i := range n {
-					ops = append(ops, acquire("holder", name("own", i)), acquire(name("w", i), name("own", i)))
+					waiter := name("w", i)
+					own := name("own", i)
+					ops = append(ops, acquire("holder", own), acquire(waiter, own))
 				}
 				return ops
 			},
@@ -84,12 +91,17 @@ func TestS_CostOfARequest(t *testing.T) {
 			setup: func(n int) (ops []lease.Operation) {
 				ops = append(ops, acquire("me", "L0"))
 				for i := 1; i < n; i++ {
-					ops = append(ops, acquire(name("c", i), name("L", i)))
+					client := name("c", i)
+					own := name("L", i)
+					ops = append(ops, acquire(client, own))
 				}
 				for i := 1; i < n; i++ {
-					ops = append(ops, acquire(name("c", i), name("L", i-1)))
+					client := name("c", i)
+					previous := name("L", i-1)
+					ops = append(ops, acquire(client, previous))
 				}
-				return append(ops, acquire("last", "L"), acquire("last", name("L", n-1)))
+				lastLock := name("L", n-1)
+				return append(ops, acquire("last", "L"), acquire("last", lastLock))
 			},
 			request:  acquire("me", "L"),
 			victims:  func(int) int { return 1 },
@@ -100,7 +112,9 @@ func TestS_CostOfARequest(t *testing.T) {
 			setup: func(n int) (ops []lease.Operation) {
 				ops = append(ops, acquire("holder", "L"), acquire("me", "K"))
 				for i := range n {
-					ops = append(ops, acquire(name("w", i), name("own", i)), acquire(name("w", i), "L"))
+					waiter := name("w", i)
+					own := name("own", i)
+					ops = append(ops, acquire(waiter, own), acquire(waiter, "L"))
 				}
 				return append(ops, acquire("holder", "K"))
 			},
@@ -115,7 +129,8 @@ func TestS_CostOfARequest(t *testing.T) {
 				for i := range n {
 					reader := name("r", i)
 					own := name("own", i)
-					ops = append(ops, share(reader, "L"), acquire(reader, own), acquire(name("w", i), own))
+					waiter := name("w", i)
+					ops = append(ops, share(reader, "L"), acquire(reader, own), acquire(waiter, own))
 				}
 				return append(ops, acquire("r0", "K"))
 			},
@@ -123,7 +138,8 @@ func TestS_CostOfARequest(t *testing.T) {
 			victims:  func(int) int { return 1 },
 			maxEdges: func(n int) int { return 2 * n },
 		},
-	} {
+	}
+	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			for _, n := range []int{100, LargeSize} {
 				victims, edges := edgesOf(t, test.setup(n), test.request)

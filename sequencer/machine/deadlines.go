@@ -42,8 +42,8 @@ func (d *deadlines) set(index int, at lease.Instant) {
 	}
 }
 
-// due reports whether a deadline is at or before now. It corrects the outdated entries at the top
-// of the heap on the way.
+// due reports whether a deadline is at or before now. It corrects the outdated heap entries that
+// it finds at the top.
 func (d *deadlines) due(now lease.Instant) bool {
 	for len(d.heap) > 0 && d.heap[0].at <= now {
 		top := d.heap[0]

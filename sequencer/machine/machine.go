@@ -287,7 +287,9 @@ func (m *Machine) popDueSessions() []*clientRecord {
 		index := m.sessionDeadlines.pop()
 		sessions = append(sessions, m.clients.at(index))
 	}
-	slices.SortFunc(sessions, func(a, b *clientRecord) int { return cmp.Compare(a.info.Age, b.info.Age) })
+	slices.SortFunc(sessions, func(a, b *clientRecord) int {
+		return cmp.Compare(a.info.Age, b.info.Age)
+	})
 	return sessions
 }
 

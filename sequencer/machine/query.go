@@ -31,7 +31,8 @@ const (
 // timelines and samples. Package feed has those.
 func (m *Machine) Query(req *pb.Request, at lease.Instant, user *access.User) (resp *pb.Response, cost int) {
 	m.queryCost = 0
-	resp = view{m, at, user}.query(req)
+	v := view{m: m, at: at, user: user}
+	resp = v.query(req)
 	return resp, m.queryCost
 }
 

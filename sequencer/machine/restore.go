@@ -223,7 +223,9 @@ func (r *restorer) restoreEntry(lock string, s *pb.LockState_Claim) (lease.Entry
 
 // inRange reports whether a valid acquire could have led to the options and times of e.
 func (r *restorer) inRange(e *lease.Entry) bool {
-	validDuration := func(d lease.Duration) bool { return d >= 0 && d <= lease.Duration(request.MaxTTL) }
+	validDuration := func(d lease.Duration) bool {
+		return d >= 0 && d <= lease.Duration(request.MaxTTL)
+	}
 	switch {
 	case !validDuration(e.TTL) || !validDuration(e.MinHold):
 		return false

@@ -19,7 +19,7 @@ func TestRestoreRejectsInconsistentSnapshots(t *testing.T) {
 	var engine *pb.EngineState
 	var a, b *pb.SessionState
 	var l, m *pb.LockState
-	for want, corrupt := range map[string]func(){
+	corruptions := map[string]func(){
 		"unexpected EOF":                  func() { engine.LockCount++ },
 		"upgrade lkactor":                 func() { engine.ClusterVersion = machine.ClusterVersion + 1 },
 		"a counter is out of range":       func() { engine.TokenFloor = -1 },
@@ -55,7 +55,8 @@ func TestRestoreRejectsInconsistentSnapshots(t *testing.T) {
 			a.LastStatus = b.LastStatus
 			m.Claims = append(m.Claims, request)
 		},
-	} {
+	}
+	for want, corrupt := range corruptions {
 		records := machinetest.ReadSnapshot(t, f.Snapshot())
 		// A snapshot lists the sessions and the locks in reverse order of their indexes.
 		engine = records[0].GetEngine()

@@ -214,7 +214,10 @@ func (m *Machine) revoke(req *pb.RevokeRequest) *pb.Response {
 	resp := new(pb.RevokeResponse)
 	if req.Force {
 		m.forceRevoke(l, token)
-	} else if held := m.findHolder(l, token); held != nil {
+		return &pb.Response{Result: &pb.Response_Revoke{Revoke: resp}}
+	}
+
+	if held := m.findHolder(l, token); held != nil {
 		c := m.clients.at(held.Client.Index)
 		m.revokeLease(c, l.name, lease.CauseRevoked)
 		resp.Lease = m.viewAt(m.now).lease(m.leaseOf(c, l.name))

@@ -94,7 +94,9 @@ func (s *snapshot) copyRecords(limit int) {
 
 func (s *snapshot) Close() {
 	live := s.m.live
-	live.snapshots = slices.DeleteFunc(live.snapshots, func(other *snapshot) bool { return other == s })
+	live.snapshots = slices.DeleteFunc(live.snapshots, func(other *snapshot) bool {
+		return other == s
+	})
 }
 
 // openSnapshots returns the snapshots in progress. A plain machine has none.

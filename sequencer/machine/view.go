@@ -28,7 +28,7 @@ type view struct {
 	user *access.User
 }
 
-func (m *Machine) viewAt(at lease.Instant) view { return view{m, at, localUser} }
+func (m *Machine) viewAt(at lease.Instant) view { return view{m: m, at: at, user: localUser} }
 
 func (v view) until(t lease.Instant) *durationpb.Duration {
 	return durationpb.New(time.Duration(t.Sub(v.at)))

@@ -42,7 +42,8 @@ func FuzzDecode(f *testing.F) {
 			if _, ok := err.(*SyntaxError); err != nil && !ok {
 				t.Errorf("%s: got error %v, want a syntax error or none", format, err)
 			}
-			slowOps, slowErr := decodeAll(iotest.OneByteReader(bytes.NewReader(text)), format)
+			slowReader := iotest.OneByteReader(bytes.NewReader(text))
+			slowOps, slowErr := decodeAll(slowReader, format)
 			if !reflect.DeepEqual(slowOps, ops) || !reflect.DeepEqual(slowErr, err) {
 				t.Errorf("%s, byte by byte: got %v, %v; want %v, %v", format, slowOps, slowErr, ops, err)
 			}

@@ -57,7 +57,8 @@ func TestSizeLimit(t *testing.T) {
 }
 
 func TestDefaultSizeLimit(t *testing.T) {
-	_, err := decodeAll(strings.NewReader(strings.Repeat("1", 16<<20+1)), Lines)
+	text := strings.Repeat("1", 16<<20+1)
+	_, err := decodeAll(strings.NewReader(text), Lines)
 	if err == nil || !strings.Contains(err.Error(), "at most 16777216 bytes") {
 		t.Errorf("got error %v, want one about the limit of 16 MiB", err)
 	}
@@ -86,7 +87,8 @@ func TestEndlessInputIsRejected(t *testing.T) {
 				}
 				t.Run(fmt.Sprintf("%s/%q then %q", format, prefix, filler), func(t *testing.T) {
 					endless := &endlessReader{filler: filler}
-					d := NewDecoder(io.MultiReader(strings.NewReader(prefix), endless), "log", format)
+					input := io.MultiReader(strings.NewReader(prefix), endless)
+					d := NewDecoder(input, "log", format)
 					d.src.limit = bufferSize
 					_, err := readAll(d)
 					if _, ok := err.(*SyntaxError); !ok {
@@ -103,7 +105,8 @@ func TestEndlessInputIsRejected(t *testing.T) {
 
 func TestReadLimitsBatchSize(t *testing.T) {
 	op := `["status",0,"` + strings.Repeat("x", maxBatchSize) + `"]`
-	d := NewDecoder(strings.NewReader(join(Array, op, op, op)), "log", Array)
+	input := join(Array, op, op, op)
+	d := NewDecoder(strings.NewReader(input), "log", Array)
 	if n, err := d.Read(make([]lease.Operation, 3)); n != 1 || err != nil {
 		t.Errorf("Read = %d, %v; want 1, nil", n, err)
 	}

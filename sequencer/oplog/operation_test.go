@@ -34,7 +34,8 @@ func checkEntries(t *testing.T, lists ...[]entry) {
 		texts = append(texts, e.text)
 	}
 	for _, format := range formats {
-		ops, err := decodeAll(strings.NewReader(join(format, texts...)), format)
+		input := join(format, texts...)
+		ops, err := decodeAll(strings.NewReader(input), format)
 		if err != nil || len(ops) != len(entries) {
 			t.Fatalf("%s: got %d operations and error %v, want %d", format, len(ops), err, len(entries))
 		}
@@ -99,7 +100,8 @@ func TestInvalidOperationsHaveReasons(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if op := ops[0]; op.Client != test.client || op.Lock != test.lock || op.Reason != test.reason {
+		op := ops[0]
+		if op.Client != test.client || op.Lock != test.lock || op.Reason != test.reason {
 			t.Errorf("%s\n got %q %q %s\nwant %q %q %s",
 				test.text, op.Client, op.Lock, op.Reason, test.client, test.lock, test.reason)
 		}

@@ -27,7 +27,8 @@ func TestReadRecord(t *testing.T) {
 		{lease.Invalid, Record{`{"ops":"op"}`, ""}}, // not a record
 		{lease.Invalid, Record{"5", `{"a":[1]}`}},
 	} {
-		if r, err := d.ReadRecord(&op); err != nil || op.Kind != want.kind || r != want.record {
+		r, err := d.ReadRecord(&op)
+		if err != nil || op.Kind != want.kind || r != want.record {
 			t.Errorf("entry %d: got %v %q, %v; want %v %q", i, op.Kind, r, err, want.kind, want.record)
 		}
 	}
@@ -64,7 +65,8 @@ func TestMalformedRecords(t *testing.T) {
 			if format == Lines && strings.Contains(text, "\n") {
 				continue
 			}
-			d := NewDecoder(strings.NewReader(join(format, "[]", text, "[]")), "log", format)
+			input := join(format, "[]", text, "[]")
+			d := NewDecoder(strings.NewReader(input), "log", format)
 			if _, err := d.ReadResult(); err != nil {
 				t.Fatal(err)
 			}
