@@ -20,7 +20,8 @@ const etlSession = "24bae09c-fcc7-4a94-8ac2-a7c7a3aaff88"
 func newShellWithV01Files(t *testing.T) *shell {
 	t.Parallel()
 	sh := newShell(t)
-	check(t, os.CopyFS(sh.dir, os.DirFS("testdata/v0.1")))
+	files := os.DirFS("testdata/v0.1")
+	check(t, os.CopyFS(sh.dir, files))
 	return sh
 }
 

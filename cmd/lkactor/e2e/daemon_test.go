@@ -25,8 +25,9 @@ import (
 
 // fullPipe creates a named pipe on which every write blocks, and returns its only reader.
 func (sh *shell) fullPipe(name string) *os.File {
-	check(sh.t, unix.Mkfifo(filepath.Join(sh.dir, name), 0o600))
-	pipe, err := os.OpenFile(filepath.Join(sh.dir, name), os.O_RDWR, 0)
+	path := filepath.Join(sh.dir, name)
+	check(sh.t, unix.Mkfifo(path, 0o600))
+	pipe, err := os.OpenFile(path, os.O_RDWR, 0)
 	check(sh.t, err)
 	sh.t.Cleanup(func() { pipe.Close() })
 	size, err := unix.FcntlInt(pipe.Fd(), unix.F_GETPIPE_SZ, 0)

@@ -65,7 +65,8 @@ func deployQueries(t *testing.T) (queries []string) {
 	var dashboard struct {
 		Panels []struct{ Targets []struct{ Expr string } }
 	}
-	check(t, json.Unmarshal([]byte(deployFile(t, "dashboard.json")), &dashboard))
+	text := deployFile(t, "dashboard.json")
+	check(t, json.Unmarshal([]byte(text), &dashboard))
 	for _, panel := range dashboard.Panels {
 		for _, target := range panel.Targets {
 			queries = append(queries, target.Expr)

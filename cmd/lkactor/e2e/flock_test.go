@@ -97,7 +97,8 @@ func TestSignalsBehaveAsUnderFlock(t *testing.T) {
 			p := sh.start("setsid $LOCKED bash job")
 			p.await("ready")
 			for _, name := range strings.Fields("SIGHUP SIGINT SIGQUIT SIGTERM SIGUSR1 SIGUSR2 SIGWINCH SIGINT") {
-				check(sh.t, syscall.Kill(sign*p.cmd.Process.Pid, unix.SignalNum(name)))
+				number := unix.SignalNum(name)
+				check(sh.t, syscall.Kill(sign*p.cmd.Process.Pid, number))
 				p.await(name + "\n$")
 			}
 			p.signal(syscall.SIGVTALRM) // forwarded after any duplicate

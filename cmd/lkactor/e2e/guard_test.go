@@ -80,9 +80,13 @@ func TestDeadBeforeSuccessor(t *testing.T) {
 		"network cut":     func(v victim) { v.network.cut.Store(true) },
 		"wrapper killed":  func(v victim) { v.wrapper.signal(syscall.SIGKILL) },
 		"wrapper stopped": func(v victim) { v.wrapper.signal(syscall.SIGSTOP) },
-		"group killed":    func(v victim) { _ = syscall.Kill(-v.wrapper.cmd.Process.Pid, syscall.SIGKILL) },
-		"group stopped":   func(v victim) { _ = syscall.Kill(-v.wrapper.cmd.Process.Pid, syscall.SIGSTOP) },
-		"guard killed":    func(v victim) { _ = syscall.Kill(v.guard, syscall.SIGKILL) },
+		"group killed": func(v victim) {
+			_ = syscall.Kill(-v.wrapper.cmd.Process.Pid, syscall.SIGKILL)
+		},
+		"group stopped": func(v victim) {
+			_ = syscall.Kill(-v.wrapper.cmd.Process.Pid, syscall.SIGSTOP)
+		},
+		"guard killed": func(v victim) { _ = syscall.Kill(v.guard, syscall.SIGKILL) },
 		"guard stopped and network cut": func(v victim) {
 			_ = syscall.Kill(v.guard, syscall.SIGSTOP)
 			v.network.cut.Store(true)

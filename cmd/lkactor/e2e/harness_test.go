@@ -122,7 +122,8 @@ func (sh *shell) serve(flags string) (p *process, address string) {
 
 func (sh *shell) write(name, text string) {
 	sh.t.Helper()
-	check(sh.t, os.WriteFile(filepath.Join(sh.dir, name), []byte(text), 0o600))
+	path := filepath.Join(sh.dir, name)
+	check(sh.t, os.WriteFile(path, []byte(text), 0o600))
 }
 
 func (sh *shell) command(script string) *exec.Cmd {

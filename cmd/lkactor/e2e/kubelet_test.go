@@ -163,7 +163,8 @@ func (k *kubelet) syncUntil(what string, done func() bool) {
 // stopDeleted stops the processes of the pods that are not in the list.
 func (k *kubelet) stopDeleted(list []*pod) {
 	for name, p := range k.pods {
-		if slices.ContainsFunc(list, func(listed *pod) bool { return listed.Metadata.Name == name }) {
+		hasName := func(listed *pod) bool { return listed.Metadata.Name == name }
+		if slices.ContainsFunc(list, hasName) {
 			continue
 		}
 		if !exited(p.process) {
@@ -251,7 +252,8 @@ func (k *kubelet) mount(p *pod) (dirs map[string]string, ok bool) {
 		}
 		dir := filepath.Join(k.dir, source.Metadata.UID)
 		dirs[v.Name] = dir
-		if err := os.Mkdir(dir, 0o700); err == nil {
+		isNewVolume := os.Mkdir(dir, 0o700) == nil
+		if isNewVolume {
 			check(k.t, os.Chown(dir, 0, p.Spec.SecurityContext.FSGroup))
 			check(k.t, os.Chmod(dir, 0o770|os.ModeSetgid))
 		}
@@ -261,7 +263,8 @@ func (k *kubelet) mount(p *pod) (dirs map[string]string, ok bool) {
 		}
 
 		version := dir + "/.." + source.Metadata.ResourceVersion
-		if err := os.Mkdir(version, 0o750); err == nil {
+		isNewVersion := os.Mkdir(version, 0o750) == nil
+		if isNewVersion {
 			// Kubernetes updates a Secret volume by switching the link ..data.
 			for name, data := range source.Data {
 				check(k.t, os.WriteFile(version+"/"+name, data, v.Secret.DefaultMode))
@@ -369,8 +372,10 @@ func (k *kubelet) serveDNS(conn net.PacketConn) {
 			header := dnsmessage.ResourceHeader{Name: q.Name, Class: q.Class}
 			m.Answers = []dnsmessage.Resource{{Header: header, Body: &dnsmessage.AResource{A: ip.As4()}}}
 		}
-		if response, err := m.Pack(); err == nil {
-			_, _ = conn.WriteTo(response, from)
+		response, err := m.Pack()
+		if err != nil {
+			continue
 		}
+		_, _ = conn.WriteTo(response, from)
 	}
 }

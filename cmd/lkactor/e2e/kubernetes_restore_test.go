@@ -12,7 +12,8 @@ func checkRestoreAndSingleServer(k *kubelet, blocks []string, asAdmin, runJob st
 	addMembers := blocks[2]
 	singleServer := blocks[3]
 	nextJob := func(name string) {
-		k.complete(k.startScript(strings.ReplaceAll(runJob, "export-now", name)))
+		script := strings.ReplaceAll(runJob, "export-now", name)
+		k.complete(k.startScript(script))
 		token = checkJobOutput(k, name, token)
 	}
 

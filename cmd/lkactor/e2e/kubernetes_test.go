@@ -87,7 +87,8 @@ func TestKubernetes(t *testing.T) {
 	awaitEviction(k, http.StatusTooManyRequests)
 	k.complete(k.startScript(asAdmin + replace))
 	k.await(asAdmin, `^NAME.*\n(\S+ +\S+ +(leader|follower).*\n){3}$`)
-	k.complete(k.startScript(strings.ReplaceAll(runJob, "export-now", "export-again")))
+	runAgain := strings.ReplaceAll(runJob, "export-now", "export-again")
+	k.complete(k.startScript(runAgain))
 	if next := checkJobOutput(k, "export-again", token); next != token+1 {
 		t.Errorf("token %d follows token %d", next, token)
 	}

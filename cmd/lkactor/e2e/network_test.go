@@ -46,10 +46,11 @@ func TestPartitions(t *testing.T) {
 			_ = owner.Wait()
 		})
 		enter = append(enter, fmt.Sprintf("nsenter -t %d -n ", owner.Process.Pid))
-		c.run(fmt.Sprintf(`ip link add to-%[1]s type veth peer name eth0 netns %[2]d
+		script := fmt.Sprintf(`ip link add to-%[1]s type veth peer name eth0 netns %[2]d
 			ip link set to-%[1]s up master switch
 			%[3]s sh -ec 'ip link set lo up; ip address add %[4]s/24 dev eth0; ip link set eth0 up'`,
-			name, owner.Process.Pid, enter[i], host(i)), 0, "")
+			name, owner.Process.Pid, enter[i], host(i))
+		c.run(script, 0, "")
 		c.flags[name] += " --tls-cert " + name + ".pem --tls-key " + name + ".key --auth-file auth.yaml"
 		c.startMembers(enter[i]+"lkactor", name)
 	}

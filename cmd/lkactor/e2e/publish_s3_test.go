@@ -36,16 +36,22 @@ func TestPublishOnMinIO(t *testing.T) {
 	}
 	run("SameAsLocal", func(t *testing.T, sh *shell) {
 		sh.serve("--memory")
-		testPublishing(sh, "s3://exports/same", func(url string) string { return store.Objects(t, url)[""] })
+		testPublishing(sh, "s3://exports/same", func(url string) string {
+			return store.Objects(t, url)[""]
+		})
 		sh.run("AWS_REGION= lkactor resolve $DEST", 0, "^s3://")
 		sh.run("AWS_SECRET_ACCESS_KEY=wrong lkactor resolve $DEST", 77, "credentials")
 		sh.run("lkactor resolve s3://missing/daily", 78, "bucket does not exist")
 	})
-	run("Document", func(_ *testing.T, sh *shell) { runBlocks(sh, shellBlocks(sh, "docs/guides/publishing.md")) })
+	run("Document", func(_ *testing.T, sh *shell) {
+		runBlocks(sh, shellBlocks(sh, "docs/guides/publishing.md"))
+	})
 	run("ExitStatus", func(t *testing.T, sh *shell) { testExitStatusAfterFault(t, sh, store) })
 	run("BoundedMemory", func(t *testing.T, sh *shell) { testBoundedMemory(t, sh, store) })
 	for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGTERM, syscall.SIGKILL} {
-		run(signal.String(), func(t *testing.T, sh *shell) { testSignalDuringUpload(t, sh, store, signal) })
+		run(signal.String(), func(t *testing.T, sh *shell) {
+			testSignalDuringUpload(t, sh, store, signal)
+		})
 	}
 }
 
@@ -61,7 +67,8 @@ func testExitStatusAfterFault(t *testing.T, sh *shell, store *miniotest.Server) 
 			w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
 			w.Header().Set("Content-Length", "100")
 		case strings.HasPrefix(request, "POST /exports/lost/") && r.URL.Query().Has("uploadId"):
-			if alreadyLost := lost.Swap(true); alreadyLost {
+			alreadyLost := lost.Swap(true)
+			if alreadyLost {
 				store.ServeHTTP(w, r)
 				return
 			}

@@ -37,7 +37,9 @@ func TestClusterUnderRaceDetector(t *testing.T) {
 		c.running[name].await("reloaded")
 		c.run("lkactor sessions; lkactor why", 0, "")
 		c.await("lkactor backup "+name+".backup", "Wrote")
-		await(t, "lkactor_leader", func() string { return httpGetAs(key, "http://"+c.endpoints[i]+"/metrics") })
+		await(t, "lkactor_leader", func() string {
+			return httpGetAs(key, "http://"+c.endpoints[i]+"/metrics")
+		})
 		if name == "b" {
 			c.running[name].kill()
 		} else {

@@ -41,7 +41,8 @@ type crontab struct {
 func newCrontab(sh *shell, server, text string) crontab {
 	program, err := exec.LookPath("lkactor")
 	check(sh.t, err)
-	check(sh.t, os.Symlink(program, filepath.Join(sh.dir, "lkactor")))
+	link := filepath.Join(sh.dir, "lkactor")
+	check(sh.t, os.Symlink(program, link))
 	c := crontab{shell: &shell{
 		t:       sh.t,
 		program: "/bin/sh",

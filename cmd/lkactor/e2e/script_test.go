@@ -85,7 +85,8 @@ func cmdWrite(ts *testscript.TestScript, neg bool, args []string) {
 	checkUsage(ts, !neg && len(args) == 2, "write FILE TEXT")
 	text, err := strconv.Unquote(`"` + strings.ReplaceAll(args[1], `"`, `\"`) + `"`)
 	ts.Check(err)
-	ts.Check(os.WriteFile(ts.MkAbs(args[0]), []byte(text), 0o600))
+	path := ts.MkAbs(args[0])
+	ts.Check(os.WriteFile(path, []byte(text), 0o600))
 }
 
 // A scriptServer is the server that a script has started last.

@@ -171,7 +171,8 @@ func memberState(cluster *pb.ClusterStatus, m *pb.Member) (state string, notes [
 		notes = append(notes, fmt.Sprintf("supports cluster version %d (%d in use)", m.MaxVersion, cluster.Version))
 	}
 	if skew := m.ClockSkew.AsDuration(); skew.Abs() > maxClockSkew {
-		notes = append(notes, fmt.Sprintf("clock skew %v", skew.Round(time.Second)))
+		rounded := skew.Round(time.Second)
+		notes = append(notes, fmt.Sprintf("clock skew %v", rounded))
 	}
 	return state, notes
 }

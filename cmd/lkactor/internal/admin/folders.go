@@ -254,10 +254,11 @@ func (s *setup) clientEnvironment() ([]byte, error) {
 	for _, m := range s.members {
 		servers = append(servers, m.clientAddress())
 	}
+	serverList := strings.Join(servers, ",")
+	caPath := filepath.Join(dir, "ca.pem")
+	keyPath := filepath.Join(dir, apiKeyFile)
 	return fmt.Appendf(nil, "export LKACTOR_SERVER=%s\nexport LKACTOR_CA=%s\nexport LKACTOR_API_KEY_FILE=%s\n",
-		shellQuote(strings.Join(servers, ",")),
-		shellQuote(filepath.Join(dir, "ca.pem")),
-		shellQuote(filepath.Join(dir, apiKeyFile))), nil
+		shellQuote(serverList), shellQuote(caPath), shellQuote(keyPath)), nil
 }
 
 var shellWord = lazyRegexp(`^[\w./:,-]+$`)

@@ -126,9 +126,10 @@ func (s *setup) stepsAfterInit() string {
 	for _, m := range s.members {
 		lines = append(lines, "     "+s.startCommand(m))
 	}
+	envPath := s.adminPath(clientEnvFile)
 	lines = append(lines,
 		"2. Connect as the admin:",
-		"     . "+shellQuote(s.adminPath(clientEnvFile)),
+		"     . "+shellQuote(envPath),
 		"     lkactor cluster status",
 		"3. Create an API key for your jobs, and copy the auth file to every member:",
 		"     lkactor key create jobs --role user --auth-file "+shellQuote(s.adminPath(authFile)))
@@ -158,7 +159,8 @@ func (s *setup) stepsAfterUpdate(previous []member) string {
 			action = "replace"
 		}
 		lines = append(lines, "Start "+m.name+" on an empty data directory:", "  "+s.startCommand(m))
-		changes = append(changes, fmt.Sprintf("  lkactor cluster %s %s %s", action, m.name, shellQuote(m.address())))
+		address := shellQuote(m.address())
+		changes = append(changes, fmt.Sprintf("  lkactor cluster %s %s %s", action, m.name, address))
 	}
 	if len(previous) == 1 && len(s.members) > 1 {
 		// With the full list, it serves nothing until the others have answered.
@@ -174,7 +176,8 @@ func (s *setup) stepsAfterUpdate(previous []member) string {
 	}
 
 	if len(changes) > 0 {
-		lines = append(lines, "Then change the running cluster:", "  . "+shellQuote(s.adminPath(clientEnvFile)))
+		envPath := s.adminPath(clientEnvFile)
+		lines = append(lines, "Then change the running cluster:", "  . "+shellQuote(envPath))
 		lines = append(lines, changes...)
 	}
 	if len(removed) > 0 {

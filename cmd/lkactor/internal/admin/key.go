@@ -119,8 +119,10 @@ func newKeyList() *cobra.Command {
 		}
 		return cli.Table[keyReport]{
 			Header: []string{"USER", "ID", "CREATED"},
-			Rows:   func(key keyReport) [][]string { return [][]string{{cli.Cell(key.User), key.ID, key.Created}} },
-			Empty:  "There are no API keys.",
+			Rows: func(key keyReport) [][]string {
+				return [][]string{{cli.Cell(key.User), key.ID, key.Created}}
+			},
+			Empty: "There are no API keys.",
 		}.Print(out, reports)
 	})
 }

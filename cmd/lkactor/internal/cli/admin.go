@@ -20,6 +20,8 @@ type AdminConn = pbconnect.AdminServiceClient
 // calls run inside client.Client.Admin.
 func AdminCommand(cmd *cobra.Command, run func(context.Context, AdminConn, []string) error) *cobra.Command {
 	return connectedCommand(cmd, adminTimeout, func(ctx context.Context, c *client.Client, args []string) error {
-		return c.Admin(ctx, func(ctx context.Context, admin AdminConn) error { return run(ctx, admin, args) })
+		return c.Admin(ctx, func(ctx context.Context, admin AdminConn) error {
+			return run(ctx, admin, args)
+		})
 	})
 }

@@ -94,7 +94,8 @@ func FormatHolder(h *pb.Holder) string { return formatHolder(h, HolderLabel(h.Se
 
 // FormatHolderInDetail is like FormatHolder, and adds all that is known about the session.
 func FormatHolderInDetail(h *pb.Holder) string {
-	return fmt.Sprintf("%s (%s)", formatHolder(h, SessionLabel(h.Session)), SessionDetails(h.Session))
+	holder := formatHolder(h, SessionLabel(h.Session))
+	return fmt.Sprintf("%s (%s)", holder, SessionDetails(h.Session))
 }
 
 func formatHolder(h *pb.Holder, label string) string {

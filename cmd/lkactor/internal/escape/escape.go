@@ -125,7 +125,7 @@ func isPlain(r rune) bool {
 func JSON(buf, text []byte) []byte {
 	for len(text) > 0 {
 		r, size := utf8.DecodeRune(text)
-		// JSON already escapes the ASCII control characters, except for white space and DEL.
+		// Valid JSON has no raw ASCII control characters except white space and DEL.
 		safeASCII := r < utf8.RuneSelf && r != '\x7f'
 		switch {
 		case r == utf8.RuneError && size == 1:

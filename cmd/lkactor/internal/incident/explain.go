@@ -249,8 +249,8 @@ func (f *explainFlags) each(cmd *cobra.Command, log *trace.Log, emit func(*trace
 		log.Warnings = append(log.Warnings, "the history begins at "+log.First.String())
 	}
 	if !sawLock && f.atText != "" {
-		log.Warnings = append(log.Warnings,
-			fmt.Sprintf("no lock named %s was used around that time", escape.Quoted(f.lock)))
+		warning := fmt.Sprintf("no lock named %s was used around that time", escape.Quoted(f.lock))
+		log.Warnings = append(log.Warnings, warning)
 	}
 	return nil
 }

@@ -46,7 +46,8 @@ func (f *explainFlags) writeState(cmd *cobra.Command, log *trace.Log, w io.Write
 
 func (f *explainFlags) printState(w io.Writer, state *trace.State) error {
 	locks := state.Locks(f.from, f.lock, f.client)
-	if len(locks) == 0 && f.lock != "" && f.client == "" && f.json {
+	selectsOnlyLock := f.lock != "" && f.client == ""
+	if len(locks) == 0 && selectsOnlyLock && f.json {
 		locks = append(locks, &trace.LockState{Event: "state", At: f.from, Lock: f.lock})
 	}
 	if f.json {
@@ -133,13 +134,16 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 		}
 		return f.printEvent(w, e)
 	})
-	if err == nil && needsState {
-		err = printStart()
+	if err != nil {
+		return err
+	}
+	if needsState {
+		if err := printStart(); err != nil {
+			return err
+		}
 	}
 
 	switch {
-	case err != nil:
-		return err
 	case summary.Events == 0 && printedState && !f.json:
 		_, err = fmt.Fprintln(w, "Nothing changed in this period.")
 		return err

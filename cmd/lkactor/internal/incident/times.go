@@ -43,8 +43,10 @@ func parseWallTime(text string, now time.Time, start trace.Time) (time.Time, boo
 	if age, ok := parseAge(strings.TrimSuffix(text, " ago")); ok {
 		return now.Add(-age), true
 	}
+	dateTime := strings.Replace(text, " ", "T", 1)
 	for _, layout := range dateLayouts {
-		if t, err := time.ParseInLocation(layout, strings.Replace(text, " ", "T", 1), now.Location()); err == nil {
+		t, err := time.ParseInLocation(layout, dateTime, now.Location())
+		if err == nil {
 			return t, true
 		}
 	}

@@ -85,7 +85,9 @@ func usedOnHost(lock *pb.Lock, host string) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(lock.Waiters, func(w *pb.Waiter) bool { return hostOf(w.Session) == host })
+	return slices.ContainsFunc(lock.Waiters, func(w *pb.Waiter) bool {
+		return hostOf(w.Session) == host
+	})
 }
 
 func hostOf(s *pb.SessionInfo) string { return s.GetMetadata()[pb.MetadataHost] }

@@ -204,12 +204,14 @@ func (t *waitTree) addBlocked(ctx context.Context, name string) error {
 		t.noteLock(lock)
 		for _, w := range lock.Waiters {
 			if !t.listed[w.Session.Id] {
-				lines = append(lines, fmt.Sprintf("%s has waited %v for %s%s",
-					cli.SessionLabel(w.Session), cli.Rounded(w.WaitedFor), escape.Terminal(lock.Name), heldBy(lock)))
+				line := fmt.Sprintf("%s has waited %v for %s%s",
+					cli.SessionLabel(w.Session), cli.Rounded(w.WaitedFor), escape.Terminal(lock.Name), heldBy(lock))
+				lines = append(lines, line)
 			}
 		}
 		if n := int(lock.WaiterCount) - len(lock.Waiters); n > 0 {
-			lines = append(lines, fmt.Sprintf("(%d more waiters for %s not shown)", n, escape.Terminal(lock.Name)))
+			lockName := escape.Terminal(lock.Name)
+			lines = append(lines, fmt.Sprintf("(%d more waiters for %s not shown)", n, lockName))
 		}
 	}
 	if len(lines) > 0 {

@@ -75,7 +75,9 @@ func printRootBlockers(ctx context.Context, c *client.Client, out *cli.Reporter)
 	}
 	// If the service truncated a queue, any holder may be among the omitted waiters, so all of them
 	// must be verified.
-	verifyAll := slices.ContainsFunc(locks, func(l *pb.Lock) bool { return int(l.WaiterCount) > len(l.Waiters) })
+	verifyAll := slices.ContainsFunc(locks, func(l *pb.Lock) bool {
+		return int(l.WaiterCount) > len(l.Waiters)
+	})
 	var roots []*blocker
 	for _, b := range rootBlockers(locks) {
 		if len(roots) > 0 && roots[len(roots)-1].lock == b.lock {

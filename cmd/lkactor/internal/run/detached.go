@@ -31,7 +31,9 @@ type sessionAction func(context.Context, *client.Client, detachedSession, []*pb.
 func sessionCommand(cmd *cobra.Command, act sessionAction) *cobra.Command {
 	asJSON := cmd.Flags().Bool("json", false, "print each lease as a line of JSON")
 	cmd.Args = cobra.NoArgs
-	cmd.PreRunE = func(*cobra.Command, []string) error { return checkSessionID(os.Getenv(sessionVariable)) }
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		return checkSessionID(os.Getenv(sessionVariable))
+	}
 	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, _ []string) error {
 		id := os.Getenv(sessionVariable)
 		state, err := c.GetSession(ctx, id)

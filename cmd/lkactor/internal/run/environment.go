@@ -59,7 +59,9 @@ func jobEnvironment(held *heldLocks) []string {
 	variables := append(held.variables(parentSessions()), variable{name: sessionVariable})
 	env := os.Environ()
 	for _, v := range variables {
-		env = slices.DeleteFunc(env, func(entry string) bool { return strings.HasPrefix(entry, v.name+"=") })
+		env = slices.DeleteFunc(env, func(entry string) bool {
+			return strings.HasPrefix(entry, v.name+"=")
+		})
 		if v.value != "" {
 			env = append(env, v.name+"="+v.value)
 		}

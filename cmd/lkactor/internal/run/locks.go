@@ -38,17 +38,7 @@ func (f *lockFlags) acquire(ctx context.Context, c *client.Client, stderr io.Wri
 		}
 
 		held := &heldLocks{session: session, ttl: f.ttl, shared: f.isShared(), clock: guard.NewConverter(f.ttl)}
-		held.group, _ = session.AcquireAll(ctx, nil) // an empty group, which cannot fail
-		for _, lock := range f.locks {
-			_, err = held.group.Acquire(ctx, lock, options...)
-			clock.leaveQueue()
-			if err != nil {
-				break
-			}
-		}
-		if err == nil {
-			err = held.awaitMargin(ctx)
-		}
+		err = held.acquireAll(ctx, f.locks, options, clock)
 		if err == nil {
 			return held, nil
 		}
@@ -72,6 +62,20 @@ type heldLocks struct {
 	lostAt  time.Duration // on the clock of guard.Now, or 0
 	// gaveUp is set if guardDeadline found a lease so close to its end that the guard must act.
 	gaveUp bool
+}
+
+// acquireAll acquires the locks in order and then calls awaitMargin. If it fails, the caller must
+// call abandon.
+func (h *heldLocks) acquireAll(ctx context.Context, locks []string, options []client.Option, clock *waitClock) error {
+	h.group, _ = h.session.AcquireAll(ctx, nil) // an empty group, which cannot fail
+	for _, lock := range locks {
+		_, err := h.group.Acquire(ctx, lock, options...)
+		clock.leaveQueue()
+		if err != nil {
+			return err
+		}
+	}
+	return h.awaitMargin(ctx)
 }
 
 // awaitMargin waits until every lease has at least half the TTL left, or a lease is lost. A delayed

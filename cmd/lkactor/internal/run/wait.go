@@ -77,8 +77,8 @@ func (w *waitClock) option(stderr io.Writer) client.Option {
 	return client.OnQueued(func(lock string, resp *pb.AcquireResponse) {
 		w.enterQueue()
 		if w.flags.verbose {
-			cli.PrintLine(stderr,
-				fmt.Sprintf("lkactor: waiting for %q at position %d%s", lock, resp.Position, blockers(resp)))
+			line := fmt.Sprintf("lkactor: waiting for %q at position %d%s", lock, resp.Position, blockers(resp))
+			cli.PrintLine(stderr, line)
 		}
 	})
 }

@@ -54,9 +54,11 @@ func checkSeparate(client, cluster []*x509.Certificate) error {
 // certificatesIn returns the certificates in a PEM file, and ignores everything else.
 func certificatesIn(data []byte) (certificates []*x509.Certificate) {
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
-		if c, err := x509.ParseCertificate(block.Bytes); err == nil {
-			certificates = append(certificates, c)
+		c, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			continue
 		}
+		certificates = append(certificates, c)
 	}
 	return certificates
 }

@@ -74,12 +74,16 @@ func (s *serveFlags) addFlags(f *pflag.FlagSet) {
 // unless that is empty.
 func setFromEnvironment(flags *pflag.FlagSet) (err error) {
 	flags.VisitAll(func(f *pflag.Flag) {
+		if err != nil || f.Changed {
+			return
+		}
 		name := "LKACTOR_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
-		if value := os.Getenv(name); value != "" && !f.Changed && err == nil {
-			err = flags.Set(f.Name, value)
-			if err != nil {
-				err = cli.Exitf(cli.ExitUsage, "%s: %w", name, err)
-			}
+		value := os.Getenv(name)
+		if value == "" {
+			return
+		}
+		if setErr := flags.Set(f.Name, value); setErr != nil {
+			err = cli.Exitf(cli.ExitUsage, "%s: %w", name, setErr)
 		}
 	})
 	return err
@@ -133,14 +137,19 @@ func (s *serveFlags) validate(f *pflag.FlagSet) error {
 		return cli.Exitf(cli.ExitUsage, "--election-timeout must be positive")
 	case s.logFormat != "text" && s.logFormat != "json":
 		return cli.Exitf(cli.ExitUsage, "--log-format must be text or json, not %q", s.logFormat)
-	case s.debugListen == "":
+	}
+
+	if s.debugListen == "" {
 		return nil
 	}
 	loopback, err = cli.IsLoopback("--debug-listen", s.debugListen)
-	if err == nil && !loopback {
+	if err != nil {
+		return err
+	}
+	if !loopback {
 		return cli.Exitf(cli.ExitUsage, "--debug-listen must be a loopback address, such as 127.0.0.1:6060")
 	}
-	return err
+	return nil
 }
 
 // journalOptions is like journalFlags.options, but includes the flags that only serve has.
@@ -181,8 +190,12 @@ func (b *byteSize) Set(text string) error {
 			continue
 		}
 		n, err := strconv.ParseInt(digits, 10, 64)
-		if err == nil && n > 0 && n <= math.MaxInt64>>(10*i) {
-			*b = byteSize(n << (10 * i))
+		if err != nil {
+			continue
+		}
+		unitBytes := int64(1) << (10 * i)
+		if n > 0 && n <= math.MaxInt64/unitBytes {
+			*b = byteSize(n * unitBytes)
 			return nil
 		}
 	}

@@ -40,23 +40,33 @@ func newServerLog(out io.Writer, json bool, level slog.Level) *serverLog {
 		return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: level}))
 	}
 	l.Logger = newLogger(l)
-
-	go func() {
-		defer close(l.done)
-		for {
-			line := <-l.lines
-			if line == nil {
-				return
-			}
-			if _, err := out.Write(line); err != nil {
-				l.dropped.Add(1)
-			} else if n := l.dropped.Swap(0); n > 0 {
-				newLogger(out).Warn("dropped log records", "count", n)
-			}
-			l.queuedBytes.Add(-int64(len(line)))
-		}
-	}()
+	go l.writeLines(out, newLogger(out))
 	return l
+}
+
+// writeLines copies the queued lines to out. It reports dropped lines through direct, which must
+// write to out without the queue.
+func (l *serverLog) writeLines(out io.Writer, direct *slog.Logger) {
+	defer close(l.done)
+	for {
+		line := <-l.lines
+		if line == nil {
+			return
+		}
+		if _, err := out.Write(line); err != nil {
+			l.dropped.Add(1)
+		} else {
+			l.reportDropped(direct)
+		}
+		l.queuedBytes.Add(-int64(len(line)))
+	}
+}
+
+func (l *serverLog) reportDropped(direct *slog.Logger) {
+	n := l.dropped.Swap(0)
+	if n > 0 {
+		direct.Warn("dropped log records", "count", n)
+	}
 }
 
 // Write queues or drops one line.

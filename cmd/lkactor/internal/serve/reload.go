@@ -103,7 +103,8 @@ func (s *setting) reload(force bool) (applied bool, err error) {
 		return false, nil
 	}
 
-	if i := slices.IndexFunc(contents, func(data []byte) bool { return len(data) == 0 }); i >= 0 {
+	isEmpty := func(data []byte) bool { return len(data) == 0 }
+	if i := slices.IndexFunc(contents, isEmpty); i >= 0 {
 		return false, fmt.Errorf("%s is empty", s.paths[i])
 	}
 	if err := s.apply(contents); err != nil {

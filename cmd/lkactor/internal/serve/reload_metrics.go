@@ -32,7 +32,8 @@ func (r *reloader) observeFailures(_ context.Context, o metric.Int64Observer) er
 		if s.failed.Load() {
 			value = 1
 		}
-		o.Observe(value, metric.WithAttributes(attribute.String("files", s.name)))
+		label := attribute.String("files", s.name)
+		o.Observe(value, metric.WithAttributes(label))
 	}
 	return nil
 }
@@ -48,7 +49,8 @@ func (r *reloader) observeExpiries(_ context.Context, o metric.Int64Observer) er
 		}
 	}
 	for path, expiry := range earliest {
-		o.Observe(expiry.Unix(), metric.WithAttributes(attribute.String("file", path)))
+		label := attribute.String("file", path)
+		o.Observe(expiry.Unix(), metric.WithAttributes(label))
 	}
 	return nil
 }

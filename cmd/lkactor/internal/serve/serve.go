@@ -106,7 +106,9 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, log *serverLog) 
 		if err != nil {
 			return err
 		}
-		serverConfig.Authenticate = func(r *http.Request) (*access.User, error) { return users().Authenticate(r) }
+		serverConfig.Authenticate = func(r *http.Request) (*access.User, error) {
+			return users().Authenticate(r)
+		}
 	}
 
 	listener, err := s.listenForClients(files)

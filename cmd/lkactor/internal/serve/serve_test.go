@@ -35,7 +35,8 @@ func TestReloadWaitsForCompleteFiles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		go r.run(t.Context(), nil, slog.New(slog.NewTextHandler(&log, nil)))
+		logger := slog.New(slog.NewTextHandler(&log, nil))
+		go r.run(t.Context(), nil, logger)
 		time.Sleep(reloadInterval / 2)
 		for i, step := range []struct{ content, want string }{
 			{"n", "old"}, {"ne", "old"}, {"new", "old"}, {"new", "new"},
@@ -74,7 +75,8 @@ func TestBehindProxyAllowsPlaintext(t *testing.T) {
 	var s serveFlags
 	f := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 	s.addFlags(f)
-	must(t, f.Parse(strings.Fields("--listen :7411 --behind-proxy --auth-file f")))
+	args := strings.Fields("--listen :7411 --behind-proxy --auth-file f")
+	must(t, f.Parse(args))
 	if err := s.validate(f); err != nil {
 		t.Error(err)
 	}
@@ -100,7 +102,8 @@ func TestMetricsKeepEverySeries(t *testing.T) {
 	}
 	const users = 2500 // above OpenTelemetry's default limit
 	for user := range users {
-		gauge.Record(t.Context(), 1, metric.WithAttributes(attribute.Int("user", user)))
+		label := attribute.Int("user", user)
+		gauge.Record(t.Context(), 1, metric.WithAttributes(label))
 	}
 	response := httptest.NewRecorder()
 	handler.ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/metrics", nil))

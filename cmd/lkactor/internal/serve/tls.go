@@ -18,14 +18,18 @@ func (s *serveFlags) tlsConfig(files *reloader) (*tls.Config, error) {
 	}
 	started := false
 	pair, err := watchFiles(files, "--tls-cert and --tls-key", func(contents [][]byte) (*tls.Certificate, error) {
+		isReload := started
+		started = true
 		pair, err := parseKeyPair(contents[0], contents[1])
+		if err != nil {
+			return &pair, err
+		}
 		// Reject a certificate outside its validity period only on a reload. At startup there is no
 		// previous certificate to fall back on, so serve it and let clients report the problem.
-		if err == nil && started && !isCurrent(pair.Leaf) {
-			err = validityError(pair.Leaf)
+		if isReload && !isCurrent(pair.Leaf) {
+			return &pair, validityError(pair.Leaf)
 		}
-		started = true
-		return &pair, err
+		return &pair, nil
 	}, s.tlsCert, s.tlsKey)
 	if err != nil {
 		return nil, err

@@ -70,7 +70,8 @@ func writeBundle(t *testing.T, base string, certificates ...*testCertificate) {
 	must(t, os.WriteFile(base+".pem", bundle, 0o600))
 	key, err := x509.MarshalPKCS8PrivateKey(certificates[0].key)
 	must(t, err)
-	must(t, os.WriteFile(base+".key", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}), 0o600))
+	keyPEM := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})
+	must(t, os.WriteFile(base+".key", keyPEM, 0o600))
 }
 
 // loadTLSFiles loads the files of member a from the working directory, as serve does.
@@ -78,8 +79,9 @@ func loadTLSFiles(t *testing.T) (*reloader, error) {
 	var s serveFlags
 	f := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 	s.addFlags(f)
-	must(t, f.Parse(strings.Fields("--join localhost:1 --tls-cert a.pem --tls-key a.key --client-ca clients.pem "+
-		"--cluster-ca cluster.pem --cluster-cert a.pem --cluster-key a.key")))
+	args := strings.Fields("--join localhost:1 --tls-cert a.pem --tls-key a.key --client-ca clients.pem " +
+		"--cluster-ca cluster.pem --cluster-cert a.pem --cluster-key a.key")
+	must(t, f.Parse(args))
 	files := new(reloader)
 	if _, err := s.journalOptions(files); err != nil {
 		return nil, err
@@ -130,7 +132,8 @@ func TestReloadMetrics(t *testing.T) {
 		must(t, err)
 		meters, handler, err := newMetrics()
 		must(t, err)
-		must(t, files.exportMetrics(meters.Meter("test")))
+		meter := meters.Meter("test")
+		must(t, files.exportMetrics(meter))
 		go files.run(t.Context(), nil, slog.New(slog.DiscardHandler))
 
 		expect := func(series string, want int64) {

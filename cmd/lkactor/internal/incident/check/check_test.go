@@ -280,8 +280,9 @@ func randomLog(rng *rand.Rand, faulty bool) (lines []string, proof []int) {
 	now := time.Date(2027, 3, 4, 1, 0, 0, 0, time.UTC)
 	log := func(owner int, verb string, lock int) int {
 		now = now.Add(time.Duration(1500+rng.IntN(3000)) * time.Millisecond)
-		lines = append(lines, fmt.Sprintf(format, now.Format(time.RFC3339Nano),
-			fmt.Sprint("job-", owner), verb, fmt.Sprint("db/", lock)))
+		timestamp := now.Format(time.RFC3339Nano)
+		line := fmt.Sprintf(format, timestamp, fmt.Sprint("job-", owner), verb, fmt.Sprint("db/", lock))
+		lines = append(lines, line)
 		return len(lines) - 1
 	}
 
@@ -312,7 +313,8 @@ func TestRandomLogs(t *testing.T) {
 		if faulty {
 			want = ProblemsFound
 		}
-		lines, _ := randomLog(rand.New(rand.NewPCG(seed, 1)), faulty)
+		rng := rand.New(rand.NewPCG(seed, 1))
+		lines, _ := randomLog(rng, faulty)
 		if r := mustRun(t, strings.Join(lines, "\n")); r.Verdict != want {
 			t.Fatalf("seed %d: want %s, got\n%s\n%s", seed, want, r, strings.Join(lines, "\n"))
 		}
@@ -354,7 +356,8 @@ func TestOtherLinesAreNotKept(t *testing.T) {
 }
 
 func TestTooManyEventsIsInconclusive(t *testing.T) {
-	lines, _ := randomLog(rand.New(rand.NewPCG(1, 1)), false)
+	rng := rand.New(rand.NewPCG(1, 1))
+	lines, _ := randomLog(rng, false)
 	defer func(limit int) { maxEvents = limit }(maxEvents)
 	maxEvents = len(lines) - 1
 	if r := mustRun(t, strings.Join(lines, "\n")); !r.hasDoubt(Truncated) {

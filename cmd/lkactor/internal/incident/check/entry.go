@@ -161,22 +161,32 @@ func (e *entry) addField(path, value string) {
 // field returns the value of the field that a mapping refers to. path is a field's path, a column
 // number starting at 1, or "file".
 func (e *entry) field(path string) string {
-	if i := slices.IndexFunc(e.fields, func(f field) bool { return f.path == path }); i >= 0 {
-		return e.fields[i].value
+	for _, f := range e.fields {
+		if f.path == path {
+			return f.value
+		}
 	}
 	if path == "file" {
 		return sourceOf(e.File)
 	}
-	if n, err := strconv.Atoi(path); err == nil && n > 0 && n <= len(e.columns()) {
-		return strings.TrimSpace(e.columns()[n-1])
+
+	n, err := strconv.Atoi(path)
+	if err != nil || n < 1 {
+		return ""
 	}
-	return ""
+	columns := e.columns()
+	if n > len(columns) {
+		return ""
+	}
+	return strings.TrimSpace(columns[n-1])
 }
 
 // columns splits the entry at its most frequent delimiter.
 func (e *entry) columns() []string {
 	count := func(delimiter rune) int { return strings.Count(e.Text, string(delimiter)) }
-	mostFrequent := slices.MaxFunc(delimiters, func(a, b rune) int { return cmp.Compare(count(a), count(b)) })
+	mostFrequent := slices.MaxFunc(delimiters, func(a, b rune) int {
+		return cmp.Compare(count(a), count(b))
+	})
 	return splitColumns(e.Text, mostFrequent)
 }
 

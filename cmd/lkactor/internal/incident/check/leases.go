@@ -335,8 +335,9 @@ func (a *analysis) use(l *lockState, e *event) {
 	case own == nil || own.depth == 0:
 		if l.latest != nil { // otherwise the log begins during this lease
 			l.hasOrphans = true
-			a.report.doubt(NoGrant, e.lock, fmt.Sprintf("No grant to %s precedes this line. Lines may be "+
-				"missing, or the owner may be misread.", escape.Quoted(e.owner)), e.Line)
+			message := fmt.Sprintf("No grant to %s precedes this line. Lines may be "+
+				"missing, or the owner may be misread.", escape.Quoted(e.owner))
+			a.report.doubt(NoGrant, e.lock, message, e.Line)
 			if e.kind == used {
 				return
 			}
@@ -351,9 +352,10 @@ func (a *analysis) use(l *lockState, e *event) {
 			"may be two owners with one name.", own.start.Line, e.Line)
 	}
 	if own.expiredAt(e.time.Add(-logDelay-a.resolution)) && own == l.latest {
-		a.report.doubt(ExpiredUse, e.lock, fmt.Sprintf("%s still used its lease%s after it expired, unless "+
-			"renewals are missing from the log.", escape.Quoted(e.owner), a.span(e.time.Sub(own.expires))),
-			own.last.Line, e.Line)
+		overdue := e.time.Sub(own.expires)
+		message := fmt.Sprintf("%s still used its lease%s after it expired, unless "+
+			"renewals are missing from the log.", escape.Quoted(e.owner), a.span(overdue))
+		a.report.doubt(ExpiredUse, e.lock, message, own.last.Line, e.Line)
 	}
 	own.last = e
 	if e.kind == renewed {

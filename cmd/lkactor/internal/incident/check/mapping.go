@@ -1,7 +1,6 @@
 package check
 
 import (
-	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -46,7 +45,8 @@ func ParseMapping(specs []string) (Mapping, error) {
 		used = append(used, s.parts...)
 	}
 	for _, spec := range specs {
-		if name, _, _ := strings.Cut(spec, "="); !slices.Contains(used, name) {
+		name, _, _ := strings.Cut(spec, "=")
+		if !slices.Contains(used, name) {
 			return m, fmt.Errorf("unknown name %q; use it in another SOURCE, or choose from %s", name, known)
 		}
 	}
@@ -73,7 +73,12 @@ func (m Mapping) isEmpty() bool { return len(m.sources) == 0 }
 
 // definesEvents reports whether m has a source for any event other than "ignore".
 func (m Mapping) definesEvents() bool {
-	return slices.ContainsFunc(eventKinds, func(kind eventKind) bool { return kind != ignored && m.has(string(kind)) })
+	for _, kind := range eventKinds {
+		if kind != ignored && m.has(string(kind)) {
+			return true
+		}
+	}
+	return false
 }
 
 // fact returns the value of a fact in e, or "".
@@ -88,7 +93,9 @@ func (m Mapping) fact(e *entry, name string) string {
 // resolved. A name that appears in its own source refers to the log field of that name.
 func (m Mapping) get(e *entry, name string, outer ...string) string {
 	for _, s := range m.sources[name] {
-		if value := m.evaluate(e, s, append(outer, name)); value != "" {
+		resolving := append(outer, name)
+		value := m.evaluate(e, s, resolving)
+		if value != "" {
 			return value
 		}
 	}
@@ -108,7 +115,13 @@ func (m Mapping) evaluate(e *entry, s source, outer []string) string {
 		values = append(values, value)
 	}
 
-	text := cmp.Or(s.constant, strings.Join(values, "/"), e.Text)
+	text := e.Text
+	switch {
+	case s.constant != "":
+		text = s.constant
+	case len(values) > 0:
+		text = strings.Join(values, "/")
+	}
 	if s.pattern == nil {
 		return text
 	}

@@ -201,10 +201,10 @@ func (p *parser) ttl(e *entry) time.Duration {
 			return 0
 		}
 	}
-	return cmp.Or(
-		parseDuration(value("ttl"), time.Second),
-		parseDuration(value("ttl_ms"), time.Millisecond),
-		e.timeUntil(value("expires")))
+	fromTTLField := parseDuration(value("ttl"), time.Second)
+	fromTTLMsField := parseDuration(value("ttl_ms"), time.Millisecond)
+	untilExpiry := e.timeUntil(value("expires"))
+	return cmp.Or(fromTTLField, fromTTLMsField, untilExpiry)
 }
 
 // checkGrant reports the facts that a grant should have but lacks, because a wrong pattern would

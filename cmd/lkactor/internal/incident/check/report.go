@@ -182,7 +182,9 @@ func (r *Report) note(text string) {
 }
 
 func (r *Report) hasDoubt(kinds ...Kind) bool {
-	return slices.ContainsFunc(r.Doubts, func(f *Finding) bool { return slices.Contains(kinds, f.Kind) })
+	return slices.ContainsFunc(r.Doubts, func(f *Finding) bool {
+		return slices.Contains(kinds, f.Kind)
+	})
 }
 
 // finish fills in the verdict and the lists of names.
@@ -225,8 +227,9 @@ func (r *Report) String() string {
 	for _, name := range slices.Sorted(maps.Keys(r.Events)) {
 		events = append(events, fmt.Sprintf("%d %s", r.Events[name], name))
 	}
+	eventList := cmp.Or(strings.Join(events, ", "), "none")
 	fmt.Fprintf(&b, "Events: %s\nLocks:  %s\nOwners: %s\n",
-		cmp.Or(strings.Join(events, ", "), "none"), listNames(r.Locks), listNames(r.Owners))
+		eventList, listNames(r.Locks), listNames(r.Owners))
 	if r.Unmapped > 0 {
 		fmt.Fprintf(&b, "Unmapped: %d of %s, not checked\n", r.Unmapped, english.Plural(r.Lines, "line", ""))
 	}

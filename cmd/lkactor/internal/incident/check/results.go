@@ -72,7 +72,8 @@ func checkResults(ctx context.Context, log, results *trace.Log) (*Report, error)
 	case c.report.Lines == 0:
 		return nil, fmt.Errorf("%s:1: the log has no operations", log.Name)
 	case recorded != nil:
-		if _, err := recorded.ReadResult(); err == nil {
+		_, err := recorded.ReadResult()
+		if err == nil {
 			c.report.doubt(Truncated, "", "There are more results than operations.")
 		} else if err != io.EOF {
 			return nil, err

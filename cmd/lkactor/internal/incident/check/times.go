@@ -67,7 +67,8 @@ func (p *timeParser) find(text string) stamp {
 		return stamp{}
 	}
 	part := func(name string) string { return match[timestampPattern.get().SubexpIndex(name)] }
-	if whole, fraction, _ := strings.Cut(part("epoch"), "."); whole != "" {
+	whole, fraction, _ := strings.Cut(part("epoch"), ".")
+	if whole != "" {
 		nanos, _ := strconv.ParseInt((whole + fraction + "000000000")[:19], 10, 64)
 		return stamp{time: time.Unix(0, nanos), form: fullDate, zone: "UTC"}
 	}
@@ -75,12 +76,14 @@ func (p *timeParser) find(text string) stamp {
 	name := strings.Trim(part("zone"), " ()")
 	zone := cmp.Or(p.zone, time.UTC)
 	for _, layout := range []string{"Z07:00", "Z0700", "Z07", "UTC", "GMT"} {
-		if t, err := time.Parse(layout, name); err == nil {
-			_, offset := t.Zone()
-			zone = time.FixedZone("", offset)
-			name = "UTC"
-			break
+		t, err := time.Parse(layout, name)
+		if err != nil {
+			continue
 		}
+		_, offset := t.Zone()
+		zone = time.FixedZone("", offset)
+		name = "UTC"
+		break
 	}
 
 	clock := part("clock")
@@ -89,13 +92,15 @@ func (p *timeParser) find(text string) stamp {
 		clock += part("half")
 		clockLayout = "3:04:05 PM"
 	}
-	date := strings.Join(strings.Fields(part("date")+part("klog")), " ")
+	dateFields := strings.Fields(part("date") + part("klog"))
+	date := strings.Join(dateFields, " ")
 	for _, layout := range dateLayouts {
 		t, err := time.ParseInLocation(layout+" "+clockLayout, date+" "+clock, zone)
 		if err != nil {
 			continue
 		}
-		year, err := strconv.Atoi(strings.Trim(part("year"), " ]:"))
+		yearText := strings.Trim(part("year"), " ]:")
+		year, err := strconv.Atoi(yearText)
 		if err == nil && layout == "Jan 2" {
 			t = t.AddDate(year, 0, 0)
 			layout = "Jan 2 2006"
@@ -165,6 +170,7 @@ func parseDuration(text string, unit time.Duration) time.Duration {
 	if n, err := strconv.ParseFloat(text, 64); err == nil {
 		return time.Duration(n * float64(unit))
 	}
-	d, _ := time.ParseDuration(durationUnits().Replace(strings.ToLower(text)))
+	normalized := durationUnits().Replace(strings.ToLower(text))
+	d, _ := time.ParseDuration(normalized)
 	return d
 }

@@ -68,7 +68,9 @@ func (a *analysis) checkTransitions() {
 			a.checkEnding(t)
 		}
 	}
-	a.report.contended = slices.ContainsFunc(a.transitions, func(t transition) bool { return t.to.hasGrant() })
+	a.report.contended = slices.ContainsFunc(a.transitions, func(t transition) bool {
+		return t.to.hasGrant()
+	})
 }
 
 // uncertainty returns the possible error between the timestamps of two leases.
@@ -223,10 +225,10 @@ func (a *analysis) findSkew() func(transition) bool {
 		if !a.fitsOffset(clock, offset) {
 			continue
 		}
-		a.report.doubt(ClockSkew, "", fmt.Sprintf("The clock of %s is probably %s by at least%s. That explains "+
+		message := fmt.Sprintf("The clock of %s is probably %s by at least%s. That explains "+
 			"%d overlapping handoffs, and fits the others. Fix the clock and check again.",
-			escape.Quoted(clock), direction, a.span(offset.Abs()), len(overlaps)),
-			overlaps[0].to.start.Line, overlaps[0].from.last.Line)
+			escape.Quoted(clock), direction, a.span(offset.Abs()), len(overlaps))
+		a.report.doubt(ClockSkew, "", message, overlaps[0].to.start.Line, overlaps[0].from.last.Line)
 		for _, t := range overlaps {
 			explained[t] = true
 		}
@@ -274,7 +276,9 @@ func (a *analysis) fitsOffset(clock string, offset time.Duration) bool {
 		return e.time
 	}
 	slices.SortStableFunc(a.holds, func(x, y *hold) int {
-		return cmp.Or(cmp.Compare(x.start.lock, y.start.lock), corrected(x, x.start).Compare(corrected(y, y.start)))
+		byLock := cmp.Compare(x.start.lock, y.start.lock)
+		byTime := corrected(x, x.start).Compare(corrected(y, y.start))
+		return cmp.Or(byLock, byTime)
 	})
 
 	directions := make(map[bool]bool)

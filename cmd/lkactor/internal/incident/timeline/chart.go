@@ -118,7 +118,8 @@ func (c *Chart) Add(e *trace.Event, visible bool) error {
 	if e.Kind == trace.Gap {
 		c.endBars(e, visible)
 	}
-	if _, drawn := symbolFor(e.Kind); !drawn || e.Lock == "" || !e.At.Valid {
+	_, drawn := symbolFor(e.Kind)
+	if !drawn || e.Lock == "" || !e.At.Valid {
 		return nil
 	}
 	if c.lanes == nil {
@@ -154,7 +155,9 @@ func (c *Chart) Add(e *trace.Event, visible bool) error {
 
 // endBars ends all bars at a gap in the history. The snapshot after the gap starts new ones.
 func (c *Chart) endBars(gap *trace.Event, visible bool) {
-	byName := func(a, b holder) int { return cmp.Or(cmp.Compare(a.lock, b.lock), cmp.Compare(a.client, b.client)) }
+	byName := func(a, b holder) int {
+		return cmp.Or(cmp.Compare(a.lock, b.lock), cmp.Compare(a.client, b.client))
+	}
 	for _, key := range slices.SortedFunc(maps.Keys(c.open), byName) {
 		end := &trace.Event{Kind: trace.Released, At: gap.At, Lock: key.lock, Client: key.client}
 		c.updateBar(end, fmt.Sprintf("From %s, %s", gap.At, gap.Text), visible)
@@ -276,14 +279,17 @@ func (c *Chart) layout() (*layout, error) {
 		l := c.lanes[lock]
 		l.assignRows()
 		out.Lanes = append(out.Lanes, l)
-		if slices.ContainsFunc(l.Bars, func(b *bar) bool { return b.Wait }) {
+		hasWaits := slices.ContainsFunc(l.Bars, func(b *bar) bool { return b.Wait })
+		if hasWaits {
 			used[trace.Queued] = true
 		}
 		for _, m := range l.Markers {
 			used[m.Kind] = true
 		}
 	}
-	out.Symbols = slices.DeleteFunc(slices.Clone(symbols), func(s symbol) bool { return !used[s.Kind] })
+	out.Symbols = slices.DeleteFunc(slices.Clone(symbols), func(s symbol) bool {
+		return !used[s.Kind]
+	})
 	return out, nil
 }
 

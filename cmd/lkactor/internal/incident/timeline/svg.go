@@ -163,7 +163,8 @@ func (c *canvas) drawAxis(bottom float64) {
 			label = time.UnixMicro(micros).UTC().Format(format)
 		}
 		c.printf(`<path class="grid" d="M%.1f %.0fV%.0f"/>`, c.x(at), plotTop-6, bottom)
-		c.text(min(c.x(at), svgWidth-textWidth(label)/2), plotTop-16, "dim middle", label)
+		center := min(c.x(at), svgWidth-textWidth(label)/2)
+		c.text(center, plotTop-16, "dim middle", label)
 	}
 }
 

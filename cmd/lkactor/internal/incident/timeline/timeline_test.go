@@ -18,7 +18,8 @@ func chartOf(t *testing.T, text string) *Chart {
 		t.Fatal(err)
 	}
 	c := new(Chart)
-	if err := log.Run(t.Context(), func(e *trace.Event) error { return c.Add(e, true) }); err != nil {
+	add := func(e *trace.Event) error { return c.Add(e, true) }
+	if err := log.Run(t.Context(), add); err != nil {
 		t.Fatal(err)
 	}
 	return c

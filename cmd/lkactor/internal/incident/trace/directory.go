@@ -67,12 +67,14 @@ func (l *Log) skip(err error) {
 // openHistoryFile opens a file, which the server may have compressed since it was listed.
 func openHistoryFile(path string) (*os.File, error) {
 	file, err := os.Open(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		if compressed, err := os.Open(path + history.CompressedSuffix); err == nil {
-			return compressed, nil
-		}
+	if !errors.Is(err, fs.ErrNotExist) {
+		return file, err
 	}
-	return file, err
+	compressed, compressedErr := os.Open(path + history.CompressedSuffix)
+	if compressedErr != nil {
+		return file, err // the error names the uncompressed file
+	}
+	return compressed, nil
 }
 
 func readStart(path string) (historyFile, error) {

@@ -153,7 +153,8 @@ func (l *Loss) String() string {
 	if !l.forced {
 		add("session TTL:", formatSeconds(l.SessionTTLSeconds))
 		silence := formatSeconds(l.SilenceSeconds)
-		add("last keepalive:", fmt.Sprintf("%s, then none for %s", e.format(l.LastKeepAlive), silence))
+		lastKeepAlive := e.format(l.LastKeepAlive)
+		add("last keepalive:", fmt.Sprintf("%s, then none for %s", lastKeepAlive, silence))
 		var changes []string
 		for _, c := range l.changes {
 			changes = append(changes, e.format(c.At)+": "+c.Text)
@@ -162,7 +163,8 @@ func (l *Loss) String() string {
 	}
 	if next := l.next; next != nil {
 		holder := describeClient(next.session)
-		add("next holder:", fmt.Sprintf("%s with token %d at %s", holder, next.Token, e.format(next.At)))
+		grantedAt := e.format(next.At)
+		add("next holder:", fmt.Sprintf("%s with token %d at %s", holder, next.Token, grantedAt))
 	} else {
 		add("next holder:")
 	}

@@ -110,12 +110,13 @@ func (l *LockState) String() string {
 		lines = append(lines, line)
 	}
 	if c := l.MinHold; c != nil {
-		lines = append(lines, fmt.Sprintf("  blocked by the minimum hold of token %d until %s",
-			c.Token, reference.format(c.Expires)))
+		until := reference.format(c.Expires)
+		lines = append(lines, fmt.Sprintf("  blocked by the minimum hold of token %d until %s", c.Token, until))
 	}
 	for i, c := range l.Waiters {
-		lines = append(lines, fmt.Sprintf("  %d. %s%s has waited since %s",
-			i+1, describeClient(c.session), c.mode(), reference.format(c.At)))
+		waiter := describeClient(c.session)
+		since := reference.format(c.At)
+		lines = append(lines, fmt.Sprintf("  %d. %s%s has waited since %s", i+1, waiter, c.mode(), since))
 	}
 	return strings.Join(lines, "\n")
 }

@@ -228,8 +228,8 @@ func describeDeadlock(e *Event, d *lease.Deadlock) {
 			blocker = "queued behind " + escape.Quoted(w.Blocker.Name)
 		}
 		e.Locks = append(e.Locks, w.Lock)
-		e.Cycle = append(e.Cycle, fmt.Sprintf("%s waits for %s, %s",
-			escape.Quoted(w.Waiter.Name), escape.Quoted(w.Lock), blocker))
+		line := fmt.Sprintf("%s waits for %s, %s", escape.Quoted(w.Waiter.Name), escape.Quoted(w.Lock), blocker)
+		e.Cycle = append(e.Cycle, line)
 	}
 }
 
@@ -261,7 +261,9 @@ func (t *tracer) wrote(e *Event, key, value string) {
 func (t *tracer) staleWrite(e *Event, key string, accepted lease.Token) {
 	l := t.lock(e.Lock)
 	reason := fmt.Sprintf("the store requires token %d or higher", accepted)
-	if w := l.lastWrite; w != nil && (accepted == 0 || w.Token == accepted) {
+	w := l.lastWrite
+	explainsRejection := w != nil && (accepted == 0 || w.Token == accepted)
+	if explainsRejection {
 		reason = fmt.Sprintf("%s wrote at %s (%s)", w.writer(), e.format(w.At), w.Position)
 		e.others = []*lease.ClientInfo{w.session}
 	}
@@ -306,5 +308,6 @@ func Excerpt(text string) string {
 	if len(text) > maxValue {
 		text = strings.ToValidUTF8(text[:maxValue], "") + "..."
 	}
-	return escape.Message(strings.Join(strings.Fields(text), " "))
+	oneLine := strings.Join(strings.Fields(text), " ")
+	return escape.Message(oneLine)
 }

@@ -102,9 +102,9 @@ type guard struct {
 
 	// These record which processes have been sent SIGTERM. Many programs skip their cleanup if they
 	// receive it twice.
-	termedMain  bool
-	termedGroup bool
-	termedAll   bool
+	sigtermSentToMain  bool
+	sigtermSentToGroup bool
+	sigtermSentToAll   bool
 }
 
 // start starts the job and reports whether it is running. If not, g.result says why.
@@ -167,9 +167,9 @@ func (g *guard) apply(u update) {
 		}
 	}
 	if u.Signal == syscall.SIGTERM {
-		g.termedMain = true
+		g.sigtermSentToMain = true
 		if u.ToGroup {
-			g.termedGroup = true
+			g.sigtermSentToGroup = true
 		}
 	}
 }
@@ -227,10 +227,10 @@ func (g *guard) enforce() {
 			_ = syscall.Kill(g.job.pid, syscall.SIGKILL)
 		}
 		g.job.kill()
-	case now >= termAt && !g.termedAll:
-		g.termedAll = true
+	case now >= termAt && !g.sigtermSentToAll:
+		g.sigtermSentToAll = true
 		for _, pid := range g.job.targets() {
-			if !g.termed(pid) {
+			if !g.receivedSIGTERM(pid) {
 				_ = syscall.Kill(pid, syscall.SIGTERM)
 			}
 			_ = syscall.Kill(pid, syscall.SIGCONT) // a stopped process cannot clean up
@@ -238,11 +238,11 @@ func (g *guard) enforce() {
 	}
 }
 
-// termed reports whether a process has received a SIGTERM that was sent to the wrapper or its
-// group.
-func (g *guard) termed(pid int) bool {
-	if g.termedMain && pid == g.job.pid {
+// receivedSIGTERM reports whether a process has received a SIGTERM that was sent to the wrapper or
+// its group.
+func (g *guard) receivedSIGTERM(pid int) bool {
+	if g.sigtermSentToMain && pid == g.job.pid {
 		return true
 	}
-	return g.termedGroup && g.inGroup(pid)
+	return g.sigtermSentToGroup && g.inGroup(pid)
 }

@@ -40,7 +40,8 @@ func Check() error {
 	own := []string{strconv.Itoa(os.Getpid())}
 	for line := range strings.Lines(string(status)) {
 		name, pids, _ := strings.Cut(line, ":")
-		if (name == "Pid" || name == "NSpid") && !slices.Equal(strings.Fields(pids), own) {
+		listsPIDs := name == "Pid" || name == "NSpid"
+		if listsPIDs && !slices.Equal(strings.Fields(pids), own) {
 			return errors.New("/proc belongs to another PID namespace; " +
 				"mount a new one, for example with unshare --mount-proc")
 		}
@@ -88,9 +89,11 @@ func killDescendants() {
 	// because most kernels can list them quickly.
 	children, _ := os.ReadFile(fmt.Sprintf("/proc/self/task/%d/children", os.Getpid()))
 	for _, field := range slices.Backward(strings.Fields(string(children))) {
-		if pid, err := strconv.Atoi(field); err == nil {
-			_ = syscall.Kill(pid, syscall.SIGKILL)
+		pid, err := strconv.Atoi(field)
+		if err != nil {
+			continue
 		}
+		_ = syscall.Kill(pid, syscall.SIGKILL)
 	}
 	for _, pid := range descendants() {
 		_ = syscall.Kill(pid, syscall.SIGKILL)
@@ -103,14 +106,19 @@ func descendants() []int {
 	children := make(map[int][]int)
 	entries, _ := os.ReadDir("/proc")
 	for _, e := range entries {
-		if pid, err := strconv.Atoi(e.Name()); err == nil {
-			parent := parentOf(pid)
-			children[parent] = append(children[parent], pid)
+		pid, err := strconv.Atoi(e.Name())
+		if err != nil {
+			continue // not a process
 		}
+		parent := parentOf(pid)
+		children[parent] = append(children[parent], pid)
 	}
+
+	// The search is breadth first. The result is also its queue, so it grows during the loop.
 	all := children[os.Getpid()]
 	for i := 0; i < len(all); i++ {
-		all = append(all, children[all[i]]...)
+		pid := all[i]
+		all = append(all, children[pid]...)
 	}
 	return all
 }

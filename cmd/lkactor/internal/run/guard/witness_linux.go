@@ -96,9 +96,10 @@ func startCat() *exec.Cmd {
 		if _, err := cat.StdinPipe(); err != nil {
 			continue
 		}
-		if err := cat.Start(); err == nil {
-			return cat
+		if err := cat.Start(); err != nil {
+			continue
 		}
+		return cat
 	}
 	return nil
 }

@@ -113,11 +113,11 @@ func (j Job) supervise(guard *os.Process, conn *os.File, signals <-chan os.Signa
 	done := make(chan error, 1)
 	go func() {
 		decoder := json.NewDecoder(conn)
-		err := decoder.Decode(&pid)
-		if err == nil {
-			err = decoder.Decode(&result)
+		if err := decoder.Decode(&pid); err != nil {
+			done <- err
+			return
 		}
-		done <- err
+		done <- decoder.Decode(&result)
 	}()
 	ticker := time.NewTicker(min(j.TTL/50, maxUpdateInterval))
 	defer ticker.Stop()
