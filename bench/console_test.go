@@ -79,10 +79,11 @@ func consoleOverhead(b *testing.B, locks int) {
 		callers.Go(func() {
 			for !stop.Load() {
 				l, err := s.Acquire(b.Context(), fmt.Sprint("own/", i))
-				if err == nil {
-					err = l.Release(b.Context())
-				}
 				if err != nil {
+					b.Error(err)
+					return
+				}
+				if err := l.Release(b.Context()); err != nil {
 					b.Error(err)
 					return
 				}
@@ -180,11 +181,13 @@ func startBusyServer(b *testing.B, locks int) (address string, pages []consolePa
 	var holders []string
 	for i := range locks {
 		if i%100 == 0 {
-			holders = append(holders, open(fmt.Sprint("holder-", i/100)))
+			name := fmt.Sprint("holder-", i/100)
+			holders = append(holders, open(name))
 		}
 		acquire(holders[i/100], fmt.Sprint("held/", i), 0)
 		if i%20 == 0 {
-			acquire(open(fmt.Sprint("waiter-", i)), fmt.Sprint("held/", i), 0)
+			waiter := open(fmt.Sprint("waiter-", i))
+			acquire(waiter, fmt.Sprint("held/", i), 0)
 		}
 	}
 	for i := range 1000 {

@@ -119,7 +119,8 @@ func embeddedLoad(tb testing.TB, s setup) load {
 			return err
 		}
 		if err := audit.hold(i, l.Token()); err != nil {
-			return errors.Join(err, l.Release(ctx))
+			releaseErr := l.Release(ctx)
+			return errors.Join(err, releaseErr)
 		}
 		return l.Release(ctx)
 	}
@@ -138,13 +139,16 @@ func share(n, goroutines int, op func(i int) error) error {
 	var group errgroup.Group
 	for i := range goroutines {
 		group.Go(func() error {
-			for started.Add(1) <= int64(n) {
+			for {
+				number := started.Add(1)
+				if number > int64(n) {
+					return nil
+				}
 				if err := op(i); err != nil {
 					started.Store(int64(n)) // ends the other goroutines
 					return err
 				}
 			}
-			return nil
 		})
 	}
 	return group.Wait()

@@ -41,7 +41,8 @@ func jobLoad(tb testing.TB, s setup) load {
 		pid := system.Root.Spawn(actor.PropsFromFunc(sched.Receive))
 		err := <-sched.result
 		stopErr := system.Root.StopFuture(pid).Wait()
-		return errors.Join(err, stopErr, audit.check(n))
+		auditErr := audit.check(n)
+		return errors.Join(err, stopErr, auditErr)
 	}
 }
 
@@ -71,13 +72,15 @@ func (s *scheduler) start(ctx actor.Context, slot int) {
 	s.unstarted--
 	s.running++
 	lock := s.audit.lockName(slot)
-	ctx.Spawn(actor.PropsFromProducer(job.Run(s.client, job.Task{
+	task := job.Task{
 		Name:  strconv.Itoa(slot),
 		Locks: []string{lock},
 		Func: func(_ context.Context, g *client.Group) error {
 			return s.audit.hold(slot, g.Lease(lock).Token())
 		},
-	})))
+	}
+	producer := job.Run(s.client, task)
+	ctx.Spawn(actor.PropsFromProducer(producer))
 }
 
 // finish records the end of a job, and starts the next one in its slot unless a job has failed.

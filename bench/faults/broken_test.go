@@ -77,8 +77,8 @@ func buildBroken(t *testing.T, dir string) string {
 		if !function.Match(source) {
 			t.Fatalf("%s has no function %s; update the bug %s", bug.file, bug.function, bug.name)
 		}
-		source = function.ReplaceAll(source,
-			fmt.Appendf(nil, "$0 if bugOS.Args[0] == %q { %s }", filepath.Join(dir, bug.name), bug.statement))
+		replacement := fmt.Appendf(nil, "$0 if bugOS.Args[0] == %q { %s }", filepath.Join(dir, bug.name), bug.statement)
+		source = function.ReplaceAll(source, replacement)
 		source = regexp.MustCompile(`(?m)^package \w+`).ReplaceAll(source, []byte(`$0; import bugOS "os"`))
 		replace[path] = filepath.Join(dir, bug.name+".go")
 		must(t, os.WriteFile(replace[path], source, 0o600))

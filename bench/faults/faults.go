@@ -140,7 +140,8 @@ func (t *testbed) kill(_ context.Context, m *harness.Member) error {
 
 func (t *testbed) killAll(ctx context.Context, _ *harness.Member) (err error) {
 	for _, m := range t.Members {
-		err = errors.Join(err, t.kill(ctx, m))
+		killErr := t.kill(ctx, m)
+		err = errors.Join(err, killErr)
 	}
 	return err
 }
@@ -206,7 +207,8 @@ func (t *testbed) fillDisk(ctx context.Context, m *harness.Member) error {
 	filler := filepath.Join(m.Data, "filler")
 	defer os.Remove(filler)
 	err = t.writeUntil(ctx, m, ballast, func() bool {
-		if f, err := os.OpenFile(filler, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600); err == nil {
+		f, err := os.OpenFile(filler, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+		if err == nil {
 			_, _ = f.WriteString(ballast) // fails once the disk is full
 			_ = f.Close()
 		}

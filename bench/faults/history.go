@@ -183,7 +183,9 @@ func (h *history) check() error {
 		h.checkHolds(lock, holds)
 	}
 	for lock, operations := range h.operations {
-		slices.SortFunc(operations, func(a, b porcupine.Operation) int { return cmp.Compare(a.Call, b.Call) })
+		slices.SortFunc(operations, func(a, b porcupine.Operation) int {
+			return cmp.Compare(a.Call, b.Call)
+		})
 		operations = prune(operations)
 		assignRows(operations)
 		// A timeout counts as a failure too, because the search is slow only if the history is not

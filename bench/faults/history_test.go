@@ -22,7 +22,9 @@ func TestLinearizability(t *testing.T) {
 		inspect = func(token int64, held bool) operation {
 			return operation{kind: opInspect, token: token, held: held}
 		}
-		write   = func(token int64, v string) operation { return operation{kind: opWrite, token: token, value: v} }
+		write = func(token int64, v string) operation {
+			return operation{kind: opWrite, token: token, value: v}
+		}
 		unknown = func(token int64, v string) operation {
 			return operation{kind: opUnknownWrite, token: token, value: v}
 		}

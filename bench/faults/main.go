@@ -77,7 +77,9 @@ func run(ctx context.Context, binary, pattern string, duration time.Duration) (*
 	if err != nil {
 		return nil, fmt.Errorf("-fault: %w", err)
 	}
-	selected := slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return !re.MatchString(f.name) })
+	selected := slices.DeleteFunc(slices.Clone(faults), func(f fault) bool {
+		return !re.MatchString(f.name)
+	})
 	if len(selected) == 0 {
 		return nil, fmt.Errorf("-fault: no fault matches %q", pattern)
 	}
@@ -95,7 +97,8 @@ func run(ctx context.Context, binary, pattern string, duration time.Duration) (*
 	err = t.injectAll(ctx, selected, duration)
 	stop()
 	elapsed := t.history.now()
-	err = errors.Join(err, t.history.check())
+	checkErr := t.history.check()
+	err = errors.Join(err, checkErr)
 	log.Printf("checked the history in %v", (t.history.now() - elapsed).Round(time.Millisecond))
 
 	r := t.history.result()

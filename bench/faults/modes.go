@@ -28,11 +28,12 @@ const (
 
 // startModes starts one worker of each kind. The name distinguishes them from those of other calls.
 func (w *workload) startModes(ctx context.Context, c *client.Client, name string) {
-	for kind, job := range map[string]func(*client.Session) error{
+	jobs := map[string]func(*client.Session) error{
 		"shared lock": func(s *client.Session) error { return w.readOrWrite(ctx, c, s) },
 		"semaphore":   func(s *client.Session) error { return w.useSemaphore(ctx, s) },
 		"deadlock":    func(s *client.Session) error { return w.deadlock(ctx, c, s, "deadlock/"+name) },
-	} {
+	}
+	for kind, job := range jobs {
 		w.recordProgress(kind, 0)
 		w.repeat(ctx, maxPause, func() {
 			began := w.now()
@@ -119,10 +120,11 @@ func (w *workload) deadlock(ctx context.Context, c *client.Client, first *client
 			// A victim keeps its lease until it has stopped working.
 			harness.Sleep(ctx, rand.N(maxWork))
 			w.recordLease(leases[i], false, start)
-			if err == nil {
-				err = w.work(ctx, l, false, 0)
+			if err != nil {
+				results <- err
+				return
 			}
-			results <- err
+			results <- w.work(ctx, l, false, 0)
 		}()
 	}
 

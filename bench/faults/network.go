@@ -67,7 +67,8 @@ func (n *network) forward(in net.Conn, member, address string) {
 	// All members dial from the same IP address, so only the handshake identifies the sender.
 	var handshake struct{ From struct{ Name string } }
 	var consumed bytes.Buffer
-	if json.NewDecoder(io.TeeReader(in, &consumed)).Decode(&handshake) != nil {
+	decoder := json.NewDecoder(io.TeeReader(in, &consumed))
+	if err := decoder.Decode(&handshake); err != nil {
 		return
 	}
 

@@ -45,7 +45,8 @@ func (t *testbed) stallHistory(ctx context.Context, m *harness.Member) error {
 		return err
 	}
 	for _, name := range files {
-		err = errors.Join(err, os.Remove(name))
+		removeErr := os.Remove(name)
+		err = errors.Join(err, removeErr)
 	}
 	if err != nil {
 		return err
@@ -58,7 +59,8 @@ func (t *testbed) stallHistory(ctx context.Context, m *harness.Member) error {
 	if err != nil {
 		return err
 	}
-	if err := t.writeUntil(ctx, m, value, func() bool { return hasDroppedHistory(ctx, m) }); err != nil {
+	dropped := func() bool { return hasDroppedHistory(ctx, m) }
+	if err := t.writeUntil(ctx, m, value, dropped); err != nil {
 		return err
 	}
 	after, err := t.Status(ctx, m)
@@ -94,7 +96,8 @@ func leaseFile(path string) (*os.File, error) {
 	}
 	_, _, errno := syscall.Syscall(syscall.SYS_FCNTL, f.Fd(), syscall.F_SETLEASE, syscall.F_RDLCK)
 	if errno != 0 {
-		return nil, errors.Join(os.NewSyscallError("fcntl", errno), f.Close())
+		err := os.NewSyscallError("fcntl", errno)
+		return nil, errors.Join(err, f.Close())
 	}
 	return f, nil
 }

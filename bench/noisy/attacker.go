@@ -165,14 +165,14 @@ type call struct {
 func jsonCall(method string, m proto.Message) call {
 	body, err := protojson.Marshal(m)
 	check(err)
-	return call{method, "application/json", body}
+	return call{method: method, contentType: "application/json", body: body}
 }
 
 func streamCall(method string, m proto.Message) call {
 	envelope := binary.BigEndian.AppendUint32([]byte{0}, uint32(proto.Size(m)))
 	body, err := proto.MarshalOptions{}.MarshalAppend(envelope, m)
 	check(err)
-	return call{method, streamType, body}
+	return call{method: method, contentType: streamType, body: body}
 }
 
 func batchCall(n int, request func(i int) *pb.Request) call {
@@ -212,7 +212,9 @@ func (a *attacker) repeatBatches(largest int, r *pb.Request) {
 	for worker := range calls {
 		calls[worker] = batchCall(batchSize(largest, worker), always(r))
 	}
-	a.spawn(len(calls), func(endpoint string, worker, _ int) { a.send(calls[worker].request(endpoint)) })
+	a.spawn(len(calls), func(endpoint string, worker, _ int) {
+		a.send(calls[worker].request(endpoint))
+	})
 }
 
 // floodBatches is like repeatBatches, but calls request to build each request. Each worker counts n
@@ -228,7 +230,8 @@ func (a *attacker) floodBatches(workers, largest int, request func(worker, n int
 // occupy opens connections, passes each to use, and replaces it when use returns.
 func (a *attacker) occupy(conns int, use func(net.Conn)) {
 	a.spawn(conns, func(endpoint string, _, _ int) {
-		if conn, err := net.Dial("tcp", endpoint); err == nil {
+		conn, err := net.Dial("tcp", endpoint)
+		if err == nil {
 			a.count(nil)
 			use(conn)
 			_ = conn.Close()
@@ -281,7 +284,8 @@ func (a *attacker) readStream(r io.Reader, batch bool) error {
 		switch {
 		case envelope.Last:
 			var end struct{ Error json.RawMessage }
-			if json.Unmarshal(message, &end) == nil && end.Error != nil {
+			err := json.Unmarshal(message, &end)
+			if err == nil && end.Error != nil {
 				a.count(decodeError(end.Error))
 			}
 			return nil
@@ -338,7 +342,8 @@ func decodeError(body []byte) *pb.Error {
 		Details []struct{ Debug json.RawMessage }
 	}
 	detail := &pb.Error{Message: string(body)}
-	if json.Unmarshal(body, &rpc) == nil && len(rpc.Details) > 0 {
+	err := json.Unmarshal(body, &rpc)
+	if err == nil && len(rpc.Details) > 0 {
 		check(protojson.Unmarshal(rpc.Details[0].Debug, detail))
 	}
 	return detail

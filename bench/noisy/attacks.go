@@ -115,9 +115,15 @@ func write(key, value string) *pb.Request {
 
 func always(r *pb.Request) func(int) *pb.Request { return func(int) *pb.Request { return r } }
 
+// setupCopies is like setup, but sends n copies of one request.
+func (a *attacker) setupCopies(n int, r *pb.Request) (accepted []*pb.Response) {
+	return a.setup(n, always(r))
+}
+
 // openSessions returns the IDs of n new sessions.
 func (a *attacker) openSessions(n int) (ids []string) {
-	for _, resp := range a.setup(n, always(openBig(time.Hour))) {
+	responses := a.setupCopies(n, openBig(time.Hour))
+	for _, resp := range responses {
 		ids = append(ids, resp.GetOpenSession().GetSessionId())
 	}
 	if len(ids) < n {
@@ -129,8 +135,8 @@ func (a *attacker) openSessions(n int) (ids []string) {
 // prepareStore obtains a token and stores a value of the maximum size under the key "big".
 func (a *attacker) prepareStore() {
 	id := a.openSessions(1)[0]
-	a.setup(1, always(acquire(id, 1, prefix, pb.Mode_MODE_EXCLUSIVE)))
-	a.setup(1, always(write("big", bigValue)))
+	a.setupCopies(1, acquire(id, 1, prefix, pb.Mode_MODE_EXCLUSIVE))
+	a.setupCopies(1, write("big", bigValue))
 }
 
 // prepareLeases returns a session that holds as many locks as it may.
@@ -151,14 +157,18 @@ func bigWrites(a *attacker) {
 func fillStore(a *attacker) {
 	a.prepareStore()
 	const size = 4 << 10
-	a.setup(storeQuota/size, func(i int) *pb.Request { return write(longName("setup", i), bigValue[:size]) })
-	a.floodBatches(batchConns, 100, func(w, n int) *pb.Request { return write(longName(w, n), bigValue[:size]) })
+	a.setup(storeQuota/size, func(i int) *pb.Request {
+		return write(longName("setup", i), bigValue[:size])
+	})
+	a.floodBatches(batchConns, 100, func(w, n int) *pb.Request {
+		return write(longName(w, n), bigValue[:size])
+	})
 }
 
 // sessionFlood opens sessions. With a short TTL they expire and fill the buffer of recent events.
 func sessionFlood(ttl time.Duration) func(*attacker) {
 	return func(a *attacker) {
-		a.setup(sessionQuota, always(openBig(ttl)))
+		a.setupCopies(sessionQuota, openBig(ttl))
 		a.repeatBatches(150, openBig(ttl))
 	}
 }
@@ -222,11 +232,13 @@ func deadlockVictims(a *attacker) {
 	victims := ids[1:]
 	held := leasesPerSession / 2
 	for _, id := range victims {
-		a.setup(held, func(i int) *pb.Request { return acquire(id, i+1, longName(id, i), pb.Mode_MODE_EXCLUSIVE) })
-		a.setup(1, always(acquire(id, held+1, prefix+"shared", pb.Mode_MODE_SHARED)))
+		a.setup(held, func(i int) *pb.Request {
+			return acquire(id, i+1, longName(id, i), pb.Mode_MODE_EXCLUSIVE)
+		})
+		a.setupCopies(1, acquire(id, held+1, prefix+"shared", pb.Mode_MODE_SHARED))
 	}
-	a.setup(1, always(acquire(older, 1, prefix+"older", pb.Mode_MODE_EXCLUSIVE)))
-	a.setup(1, always(acquire(older, 2, prefix+"shared", pb.Mode_MODE_EXCLUSIVE)))
+	a.setupCopies(1, acquire(older, 1, prefix+"older", pb.Mode_MODE_EXCLUSIVE))
+	a.setupCopies(1, acquire(older, 2, prefix+"shared", pb.Mode_MODE_EXCLUSIVE))
 	a.floodBatches(len(victims), maxBatch/4, func(w, n int) *pb.Request {
 		return acquire(victims[w], held+n+2, prefix+"older", pb.Mode_MODE_EXCLUSIVE)
 	})
@@ -250,7 +262,9 @@ func readBatches(a *attacker) { a.repeatBatches(maxBatch, a.bigRead()) }
 // inspectBatches reads a lock that has a thousand holders.
 func inspectBatches(a *attacker) {
 	ids := a.openSessions(1000)
-	a.setup(len(ids), func(i int) *pb.Request { return acquire(ids[i], 1, prefix, pb.Mode_MODE_SHARED) })
+	a.setup(len(ids), func(i int) *pb.Request {
+		return acquire(ids[i], 1, prefix, pb.Mode_MODE_SHARED)
+	})
 	r := &pb.GetLockRequest{Lock: prefix}
 	a.repeatBatches(maxBatch, &pb.Request{Op: &pb.Request_GetLock{GetLock: r}})
 }
@@ -289,7 +303,11 @@ func slowReaders(a *attacker) {
 		streamCall("Watch", &pb.WatchRequest{Prefix: prefix, AfterRevision: new(uint64)}),
 	} {
 		a.occupy(unaryConns, func(conn net.Conn) {
-			for c.request(conn.RemoteAddr().String()).Write(conn) == nil {
+			endpoint := conn.RemoteAddr().String()
+			for {
+				if err := c.request(endpoint).Write(conn); err != nil {
+					return
+				}
 				time.Sleep(time.Second)
 			}
 		})

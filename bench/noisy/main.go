@@ -127,7 +127,8 @@ func measure(ctx context.Context, binary string, index int, r *report.Result) er
 	if err != nil {
 		return err
 	}
-	t, attackErr := runAttacker(ctx, plan{index, cluster.Endpoints(leader), *duration})
+	attackPlan := plan{Attack: index, Endpoints: cluster.Endpoints(leader), Duration: *duration}
+	t, attackErr := runAttacker(ctx, attackPlan)
 	v.stop()
 	peak, err := cluster.PeakMemory()
 	after, statusErr := cluster.Status(ctx, cluster.Members[leader])

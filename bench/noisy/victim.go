@@ -85,7 +85,9 @@ func startVictim(ctx context.Context, binary string, endpoints []string) (_ *vic
 		}
 		return lease.Release(ctx)
 	})
-	v.every(newJobInterval, func(i int, _ time.Time) error { return v.newJob(ctx, fmt.Sprint("victim/job/", i)) })
+	v.every(newJobInterval, func(i int, _ time.Time) error {
+		return v.newJob(ctx, fmt.Sprint("victim/job/", i))
+	})
 	return v, nil
 }
 
@@ -101,8 +103,9 @@ func (v *victim) every(interval time.Duration, f func(i int, due time.Time) erro
 				err := f(i, due)
 				v.record(err)
 			})
+			next := due.Add(interval)
 			select {
-			case <-time.After(time.Until(due.Add(interval))):
+			case <-time.After(time.Until(next)):
 			case <-v.stopped:
 				return
 			}

@@ -104,7 +104,8 @@ func (f fleet) measure(ctx context.Context, s service) (cost, error) {
 	began := time.Now()
 	err := f.each(func(i int) error {
 		delay := idleRampUp * time.Duration(i) / time.Duration(f.jobs)
-		harness.Sleep(ctx, time.Until(began.Add(delay)))
+		due := began.Add(delay)
+		harness.Sleep(ctx, time.Until(due))
 		c, err := s.dial(ctx, i%f.servers)
 		if err != nil {
 			return err

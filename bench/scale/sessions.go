@@ -51,7 +51,8 @@ func manySessions(ctx context.Context, binary, name string, n, connections int) 
 	jobs := make([]harness.Job, n)
 	err = forEach(n, func(i int) (err error) {
 		delay := minRampUp * time.Duration(i) / time.Duration(n)
-		harness.Sleep(ctx, time.Until(start.Add(delay)))
+		due := start.Add(delay)
+		harness.Sleep(ctx, time.Until(due))
 		startJob := harness.GoJobs(clients[i%len(clients)])
 		jobs[i], err = startJob(ctx, fmt.Sprint("job/", i), harness.DefaultTTL)
 		return err

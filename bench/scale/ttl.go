@@ -46,7 +46,9 @@ func shortestTTL(ctx context.Context, binary string, rounds int) (*report.Result
 	var lost [len(failures)]losses
 	for round := range rounds {
 		log.Printf("round %d of %d", round+1, rounds)
-		err := forEach(len(failures), func(i int) error { return trial(ctx, binary, failures[i], &lost[i]) })
+		err := forEach(len(failures), func(i int) error {
+			return trial(ctx, binary, failures[i], &lost[i])
+		})
 		if err != nil {
 			return nil, err
 		}
@@ -93,7 +95,9 @@ func trial(ctx context.Context, binary string, f failure, lost *losses) error {
 		return err
 	}
 
-	endpoints := func(job int) []string { return cluster.Endpoints(leader + f.offset + job%jobsPerTTL) }
+	endpoints := func(job int) []string {
+		return cluster.Endpoints(leader + f.offset + job%jobsPerTTL)
+	}
 	const n = len(ttlSeconds) * jobsPerTTL
 	var goJobs, runJobs [n]harness.Job
 	// Each Go job has its own client. With a shared client, the jobs with short TTLs would detect
@@ -123,11 +127,13 @@ func trial(ctx context.Context, binary string, f failure, lost *losses) error {
 	for _, i := range rand.Perm(n) {
 		<-tick
 		ttl := time.Duration(ttlSeconds[i/jobsPerTTL]) * time.Second
-		goJobs[i], err = startShort(ctx, harness.GoJobs(clients[i]), fmt.Sprint("go/", i), ttl)
+		startGo := harness.GoJobs(clients[i])
+		goJobs[i], err = startShort(ctx, startGo, fmt.Sprint("go/", i), ttl)
 		if err != nil {
 			return err
 		}
-		runJobs[i], err = startShort(ctx, harness.RunJobs(binary, endpoints(i)), fmt.Sprint("run/", i), ttl)
+		startRun := harness.RunJobs(binary, endpoints(i))
+		runJobs[i], err = startShort(ctx, startRun, fmt.Sprint("run/", i), ttl)
 		if err != nil {
 			return err
 		}

@@ -72,7 +72,8 @@ func run(b Benchmark, binary string, save bool) error {
 	result.Environment = environment
 	fmt.Print(result.Table())
 	if save {
-		err = errors.Join(err, result.Save(root))
+		saveErr := result.Save(root)
+		err = errors.Join(err, saveErr)
 	}
 	return err
 }

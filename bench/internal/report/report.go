@@ -71,12 +71,14 @@ func (r *Result) Save(root string) error {
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(filepath.Join(root, resultFile(r.Name)), append(data, '\n'), 0o644); err != nil {
+	path := filepath.Join(root, resultFile(r.Name))
+	if err := os.WriteFile(path, append(data, '\n'), 0o644); err != nil {
 		return err
 	}
 	files, err := generate(os.DirFS(root))
 	for name, text := range files {
-		err = errors.Join(err, os.WriteFile(filepath.Join(root, name), []byte(text), 0o644))
+		writeErr := os.WriteFile(filepath.Join(root, name), []byte(text), 0o644)
+		err = errors.Join(err, writeErr)
 	}
 	return err
 }
