@@ -52,7 +52,8 @@ func run(ctx context.Context, name, dir string, members map[string]string, out i
 	defer journal.Close()
 
 	quiet := slog.New(slog.DiscardHandler)
-	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return quiet }))
+	newLogger := func(*actor.ActorSystem) *slog.Logger { return quiet }
+	system := actor.NewActorSystem(actor.WithLoggerFactory(newLogger))
 	defer system.Shutdown()
 	engine, err := actors.Start(system, actors.Config{Journal: journal})
 	if err != nil {

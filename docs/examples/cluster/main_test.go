@@ -44,7 +44,8 @@ func (o *output) await(t *testing.T, pattern string) string {
 func freeAddress(t *testing.T) string {
 	t.Helper()
 	for range 100 { // below the range of ephemeral ports
-		l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 23_000+rand.IntN(1000)))
+		port := 23_000 + rand.IntN(1000)
+		l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
 		if err == nil {
 			defer l.Close()
 			return l.Addr().String()

@@ -180,7 +180,8 @@ func (w *worker) resume() error { return w.cmd.Process.Signal(syscall.SIGCONT) }
 // finish prints the worker's last line of output and waits for it to exit.
 func (w *worker) finish() error {
 	err := w.relayLine()
-	return errors.Join(err, w.cmd.Wait())
+	waitErr := w.cmd.Wait()
+	return errors.Join(err, waitErr)
 }
 
 // kill terminates the process if it is still running.

@@ -55,7 +55,8 @@ func TestLateWrite(t *testing.T) {
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			cmd := exec.Command(binary, append(c.args, "-dsn", sqltest.PostgresDSN(server.Addr))...)
+			dsn := sqltest.PostgresDSN(server.Addr)
+			cmd := exec.Command(binary, append(c.args, "-dsn", dsn)...)
 			cmd.Stderr = os.Stderr
 			out, err := cmd.Output()
 			if err != nil {

@@ -29,7 +29,9 @@ func startLocks(ctx context.Context) (address string, stop func() error, err err
 	go func() { _ = srv.Serve(listener) }() // returns when stop is called
 	stop = func() error {
 		defer system.Shutdown()
-		return errors.Join(srv.Close(), engine.Stop(ctx))
+		closeErr := srv.Close()
+		stopErr := engine.Stop(ctx)
+		return errors.Join(closeErr, stopErr)
 	}
 	return listener.Addr().String(), stop, nil
 }

@@ -58,6 +58,7 @@ func TestMigrateAppliesEachStepOnce(t *testing.T) {
 	}
 	wantRows(1)
 
-	check(t, Migrate(t.Context(), c, lock, db, append(steps, insert)))
+	moreSteps := append(steps, insert)
+	check(t, Migrate(t.Context(), c, lock, db, moreSteps))
 	wantRows(2)
 }

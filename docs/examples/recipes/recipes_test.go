@@ -43,7 +43,9 @@ func newClient(t *testing.T) *client.Client {
 	check(t, err)
 	c := engine.Client()
 	t.Cleanup(func() {
-		check(t, errors.Join(c.Close(), engine.Stop(context.Background())))
+		closeErr := c.Close()
+		stopErr := engine.Stop(context.Background())
+		check(t, errors.Join(closeErr, stopErr))
 		system.Shutdown()
 	})
 	return c
@@ -72,7 +74,8 @@ func TestFollowersFindTheLeader(t *testing.T) {
 			ctx, resign := context.WithCancel(t.Context())
 			go func() {
 				results <- Campaign(ctx, c, "leader", address, func(ctx context.Context, _ *client.Lease) error {
-					if other := leading.Swap(address); other != "" {
+					other := leading.Swap(address)
+					if other != "" {
 						t.Errorf("%s and %s both lead", address, other)
 					}
 					<-ctx.Done()

@@ -92,7 +92,10 @@ func run() (err error) {
 		if err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, engine.Stop(context.Background())) }()
+		defer func() {
+			stopErr := engine.Stop(context.Background())
+			err = errors.Join(err, stopErr)
+		}()
 		if *hostPort != 0 {
 			fmt.Println("hosting an engine at", system.Address())
 			<-ctx.Done()

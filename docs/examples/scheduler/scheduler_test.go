@@ -72,7 +72,9 @@ func TestScheduler(t *testing.T) {
 	t.Run("embedded/Output", func(t *testing.T) { testOutput(t, command(ctx)) })
 	for mode, address := range map[string]string{"remote": port, "server": listener.Addr().String()} {
 		t.Run(mode+"/Output", func(t *testing.T) { testOutput(t, command(ctx, "-"+mode, address)) })
-		t.Run(mode+"/FrozenWorkerLosesLock", func(t *testing.T) { testFrozenWorker(ctx, t, c, "-"+mode+"="+address) })
+		t.Run(mode+"/FrozenWorkerLosesLock", func(t *testing.T) {
+			testFrozenWorker(ctx, t, c, "-"+mode+"="+address)
+		})
 	}
 }
 
