@@ -5,8 +5,6 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
-	"io/fs"
-	"path"
 	"slices"
 	"testing"
 )
@@ -15,45 +13,47 @@ import (
 // [denseForm] describes.
 func TestOneEffectPerStatement(t *testing.T) {
 	positions := token.NewFileSet()
-	err := fs.WalkDir(repository, ".", func(name string, _ fs.DirEntry, err error) error {
-		if err != nil || path.Ext(name) != ".go" {
-			return err
+	const mode = parser.ParseComments | parser.SkipObjectResolution
+	for _, name := range filesIn(t, ".", ".go") {
+		file, err := parser.ParseFile(positions, name, read(t, name), mode)
+		if err != nil {
+			t.Fatal(err)
 		}
-		file, err := parser.ParseFile(positions, name, read(t, name), parser.ParseComments|parser.SkipObjectResolution)
-		if err != nil || ast.IsGenerated(file) {
-			return err
+		if ast.IsGenerated(file) {
+			continue
 		}
 		for node := range ast.Preorder(file) {
 			if advice := denseForm(node); advice != "" {
 				t.Errorf("%v: %s", positions.Position(node.Pos()), advice)
 			}
 		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
 	}
 }
 
 func TestDenseForms(t *testing.T) {
 	for statement, wantDense := range map[string]bool{
-		"a, b = x, y":                  true,
-		"a, b := x, y":                 true,
-		"var a, b = x, y":              true,
-		"a, b = f()":                   false,
-		"s[i], s[j] = s[j], s[i]":      false,
-		"if f(); ok {}":                true,
-		"if n++; n > 1 {}":             true,
-		"if v, err = f(); ok {}":       true,
-		"switch n = f(); n {}":         true,
-		"for f(); ok; {}":              true,
-		"if err = f(); err != nil {}":  false,
-		"if v, ok := f(); ok {}":       false,
-		"for i := 0; i < n; i++ {}":    false,
-		"_ = a || b && c":              true,
-		"_ = a && b || c":              true,
-		"_ = a || (b && c)":            false,
-		"if _, err = f(); err != x {}": false,
+		"a, b = x, y":                           true,
+		"a, b := x, y":                          true,
+		"var a, b = x, y":                       true,
+		"a, b = f()":                            false,
+		"s[i], s[j] = s[j], s[i]":               false,
+		"if f(); ok {}":                         true,
+		"if n++; n > 1 {}":                      true,
+		"if v, err = f(); ok {}":                true,
+		"switch n = f(); n {}":                  true,
+		"switch f(); v.(type) {}":               true,
+		"if _ = f(); ok {}":                     true,
+		"if a {} else if b := f(); b {}":        true,
+		"if a {} else if b {}":                  false,
+		"if err := f(func() {}); err != nil {}": true,
+		"for f(); ok; {}":                       true,
+		"if err = f(); err != nil {}":           false,
+		"if v, ok := f(); ok {}":                false,
+		"for i := 0; i < n; i++ {}":             false,
+		"_ = a || b && c":                       true,
+		"_ = a && b || c":                       true,
+		"_ = a || (b && c)":                     false,
+		"if _, err = f(); err != x {}":          false,
 	} {
 		expr, err := parser.ParseExpr("func() { " + statement + " }")
 		if err != nil {
@@ -71,8 +71,15 @@ func TestDenseForms(t *testing.T) {
 	}
 }
 
-// denseForm returns advice if node is a tuple assignment other than a swap, a statement whose
-// header changes state, or an || with an unparenthesized && inside. Otherwise it returns "".
+// denseForm returns advice if node has one of these forms, and otherwise "":
+//
+//   - a tuple assignment other than a swap;
+//   - a header whose first statement neither declares variables nor sets err, or has a function
+//     literal;
+//   - an else if that begins with a statement;
+//   - an || with an unparenthesized && inside.
+//
+// Syntax does not show whether a call has an effect, so those are left to reviewers.
 func denseForm(node ast.Node) string {
 	switch n := node.(type) {
 	case *ast.AssignStmt:
@@ -84,10 +91,16 @@ func denseForm(node ast.Node) string {
 			return "declare one value per line"
 		}
 	case *ast.IfStmt:
+		next, isElseIf := n.Else.(*ast.IfStmt)
+		if isElseIf && next.Init != nil {
+			return "move the statement out of the else if"
+		}
 		return denseHeader(n.Init)
 	case *ast.ForStmt:
 		return denseHeader(n.Init)
 	case *ast.SwitchStmt:
+		return denseHeader(n.Init)
+	case *ast.TypeSwitchStmt:
 		return denseHeader(n.Init)
 	case *ast.BinaryExpr:
 		if n.Op == token.LOR && (isAnd(n.X) || isAnd(n.Y)) {
@@ -97,7 +110,7 @@ func denseForm(node ast.Node) string {
 	return ""
 }
 
-// denseHeader returns advice unless init is absent, declares variables or only sets err.
+// denseHeader returns advice if init does not belong in a header.
 func denseHeader(init ast.Stmt) string {
 	const advice = "move the statement out of the header"
 	if init == nil {
@@ -107,13 +120,18 @@ func denseHeader(init ast.Stmt) string {
 	if !ok {
 		return advice
 	}
+	for node := range ast.Preorder(init) {
+		if _, ok := node.(*ast.FuncLit); ok {
+			return advice
+		}
+	}
 	if assignment.Tok == token.DEFINE {
 		return ""
 	}
-	for _, name := range sortedTexts(assignment.Lhs) {
-		if name != "err" && name != "_" {
-			return advice
-		}
+	isBlank := func(name string) bool { return name == "_" }
+	assigned := slices.DeleteFunc(sortedTexts(assignment.Lhs), isBlank)
+	if !slices.Equal(assigned, []string{"err"}) {
+		return advice
 	}
 	return ""
 }

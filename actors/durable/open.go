@@ -231,8 +231,12 @@ func absolute(dir string) (string, error) {
 		return filepath.Abs(dir)
 	}
 	wd, err := os.Getwd()
-	if err == nil {
-		wd, err = filepath.EvalSymlinks(wd)
+	if err != nil {
+		return "", err
 	}
-	return filepath.Join(wd, dir), err
+	wd, err = filepath.EvalSymlinks(wd)
+	if err != nil {
+		return "", err
+	}
+	return filepath.Join(wd, dir), nil
 }

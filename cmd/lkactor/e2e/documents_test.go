@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -247,7 +246,8 @@ func newTrialShell(t *testing.T) *shell {
 // trialBlocks returns the blocks of a guide that are about the trial cluster.
 func trialBlocks(t *testing.T, guide string) []shellBlock {
 	blocks := parseBlocks(readDocument(t, "docs/guides/"+guide))
-	return slices.DeleteFunc(blocks, func(b shellBlock) bool { return !strings.Contains(b.script, "trial") })
+	isOther := func(b shellBlock) bool { return !strings.Contains(b.script, "trial") }
+	return slices.DeleteFunc(blocks, isOther)
 }
 
 func TestClusterGuide(t *testing.T) {
@@ -256,7 +256,8 @@ func TestClusterGuide(t *testing.T) {
 		return
 	}
 	sh := newTrialShell(t)
-	servers := runBlocks(sh, slices.Concat(trialBlocks(t, "cluster.md"), trialBlocks(t, "certificates.md")))
+	blocks := slices.Concat(trialBlocks(t, "cluster.md"), trialBlocks(t, "certificates.md"))
+	servers := runBlocks(sh, blocks)
 
 	newest := servers[len(servers)-1]
 	newest.await(`reloaded files="--cluster-ca`)
@@ -312,7 +313,8 @@ func TestCurlGuide(t *testing.T) {
 	responses := json.NewDecoder(strings.NewReader(output))
 	for wants.More() || responses.More() {
 		var got, want any
-		check(t, errors.Join(responses.Decode(&got), wants.Decode(&want)))
+		check(t, responses.Decode(&got))
+		check(t, wants.Decode(&want))
 		if !containsJSON(got, want) {
 			t.Errorf("got %v, want %v", got, want)
 		}

@@ -60,7 +60,8 @@ func TestInteractiveReplay(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var stderr strings.Builder
 	done := make(chan int)
-	go func() { done <- Run(ctx, []string{"replay", "--format", "lines", "-"}, stdin, stdout, &stderr) }()
+	args := []string{"replay", "--format", "lines", "-"}
+	go func() { done <- Run(ctx, args, stdin, stdout, &stderr) }()
 
 	fmt.Fprintln(operations, `["acquire",0,"a","L",5]`)
 	if line, err := bufio.NewReader(results).ReadString('\n'); line != `["granted",1,5]`+"\n" {
