@@ -108,21 +108,23 @@ func startLoad(t *testing.T, config client.Config, jobs int) (stop func()) {
 	})
 	t.Cleanup(stop)
 
-	tokens := make([]atomic.Int64, jobs/4)
+	const jobsPerLock = 4
+	tokens := make([]atomic.Int64, jobs/jobsPerLock) // the latest of each contended lock
 	for i := range jobs {
+		busy := i / jobsPerLock
 		s, err := c.NewSession(ctx, fmt.Sprint("job-", i))
 		check(t, err)
 		kept, err := s.Acquire(ctx, fmt.Sprint("kept-", i))
 		check(t, err)
 		cycle := func() error {
-			l, err := s.Acquire(ctx, fmt.Sprint("busy-", i/4))
+			l, err := s.Acquire(ctx, fmt.Sprint("busy-", busy))
 			if err != nil {
 				return err
 			}
 			token := int64(l.Token())
-			before := tokens[i/4].Swap(token)
+			before := tokens[busy].Swap(token)
 			time.Sleep(time.Millisecond) // the work
-			if after := tokens[i/4].Load(); before >= token || after != token {
+			if after := tokens[busy].Load(); before >= token || after != token {
 				return fmt.Errorf("saw tokens %d and %d while holding %d", before, after, token)
 			}
 			cycles.Add(1)

@@ -118,7 +118,9 @@ func TestServeExitsAfterWriteFailure(t *testing.T) {
 	sh := newShell(t)
 	srv, _ := sh.serve("--data d")
 	sh.run("lkactor run --lock a -- true", 0, "")
-	check(t, unix.Prlimit(srv.cmd.Process.Pid, unix.RLIMIT_FSIZE, new(unix.Rlimit), nil))
+	noBytes := &unix.Rlimit{Cur: 0, Max: 0}
+	err := unix.Prlimit(srv.cmd.Process.Pid, unix.RLIMIT_FSIZE, noBytes, nil)
+	check(t, err)
 	sh.job("--lock a")
 	srv.exits(1, `(?m)^lkactor: the journal has failed: .*raft.db.*file too large`)
 	sh.run("lkactor verify d", 0, "intact")

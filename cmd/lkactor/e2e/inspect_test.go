@@ -46,9 +46,11 @@ func TestTables(t *testing.T) {
 	sh.run("lkactor locks --json; lkactor sessions --json; lkactor why --json", 0, "^$")
 
 	c := dial(t, client.Config{Endpoints: []string{address}})
-	_, err := openSession(t, c, "etl", "w1", "exports/daily").Acquire(t.Context(), "gpus", client.Limit(1))
+	etl := openSession(t, c, "etl", "w1", "exports/daily")
+	_, err := etl.Acquire(t.Context(), "gpus", client.Limit(1))
 	check(t, err)
-	enqueue(t, openSession(t, c, "a\tb\x1b[2J\n", ""), "gpus", client.Limit(1))
+	hostile := openSession(t, c, "a\tb\x1b[2J\n", "")
+	enqueue(t, hostile, "gpus", client.Limit(1))
 	sh.run("lkactor locks", 0, `^`+
 		`LOCK           STATE    MODE       SESSION          HOST  TOKEN  FOR +EXPIRES IN\n`+
 		`exports/daily  held     exclusive  etl              w1    1      \w+s +(1h0m|59m\d+s)\n`+
@@ -91,7 +93,8 @@ func TestWhyFindsTheRootBlockerAmongManyLocks(t *testing.T) {
 		enqueue(t, openSession(t, c, "short", "elsewhere"), "busy/0/0")
 	}
 	for range 3 {
-		_, err := openSession(t, c, "train", "elsewhere").Acquire(t.Context(), "gpus", client.Limit(3))
+		train := openSession(t, c, "train", "elsewhere")
+		_, err := train.Acquire(t.Context(), "gpus", client.Limit(3))
 		check(t, err)
 	}
 	enqueue(t, openSession(t, c, "train", "elsewhere"), "gpus", client.Limit(3))

@@ -292,7 +292,10 @@ func (k *kubelet) startPod(p *pod, volumes map[string]string) {
 	command := fmt.Sprintf("setpriv --reuid=%d --regid=%d --groups=%d --no-new-privs env -i PATH=%s:/bin",
 		user.RunAsUser, user.RunAsGroup, cmp.Or(user.FSGroup, user.RunAsGroup), k.dir)
 	for _, e := range c.Env {
-		value := expand(e.Value) + fields[e.ValueFrom.FieldRef.FieldPath]
+		value := expand(e.Value)
+		if path := e.ValueFrom.FieldRef.FieldPath; path != "" {
+			value = fields[path]
+		}
 		pairs = append(pairs, "$("+e.Name+")", value)
 		command += " '" + e.Name + "=" + value + "'"
 	}

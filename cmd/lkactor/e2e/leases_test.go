@@ -113,7 +113,8 @@ func TestReleaseWithdrawsAKilledAcquire(t *testing.T) {
 	p := sh.start("lkactor acquire --lock L --ttl 1h --name dead --verbose")
 	p.await("waiting")
 	p.kill()
-	sh.env = append(sh.env, "LKACTOR_SESSION="+sh.run("lkactor sessions dead", 0, `[0-9a-f-]{36}`))
+	id := sh.run("lkactor sessions dead", 0, `[0-9a-f-]{36}`)
+	sh.env = append(sh.env, "LKACTOR_SESSION="+id)
 	sh.run("lkactor renew", 79, "still waiting")
 	sh.run("lkactor release; lkactor sessions dead", 0, "^No sessions")
 }

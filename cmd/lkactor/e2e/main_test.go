@@ -56,9 +56,11 @@ func TestPackageInitIsCheap(t *testing.T) {
 		t.Fatalf("got error %v, and no package of this module in the trace:\n%s", err, trace)
 	}
 	for _, p := range packages {
+		name := p[1]
+		size, _ := strconv.Atoi(p[2])
 		// Generated protobuf code has to register its messages.
-		if size, _ := strconv.Atoi(p[2]); size > maxBytes && p[1] != "sequencer/pb" {
-			t.Errorf("initializing %s allocates %d bytes, want at most %d", p[1], size, maxBytes)
+		if size > maxBytes && name != "sequencer/pb" {
+			t.Errorf("initializing %s allocates %d bytes, want at most %d", name, size, maxBytes)
 		}
 	}
 }

@@ -103,7 +103,8 @@ func TestCertificateRotationAndRollingRestart(t *testing.T) {
 	const reloaded = `(?s)reloaded files="--cluster-ca.*reloaded files="--auth-file.*reloaded files="--client-ca`
 	before := c.run("cat a.pem", 0, "(?s).*")
 	rotate("lkactor cluster update init\n"+copyCertificates, reloaded)
-	if strings.Contains(c.run("cat a.pem", 0, "(?s).*"), before) {
+	after := c.run("cat a.pem", 0, "(?s).*")
+	if strings.Contains(after, before) {
 		t.Error("the certificate was not renewed")
 	}
 	rotate("cp new/[abc].pem .", "keeping the previous.*does not match")

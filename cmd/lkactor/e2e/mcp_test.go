@@ -44,7 +44,9 @@ func TestMCPSurvivesMalformedLines(t *testing.T) {
 	sh, _ := newServer(t)
 	p := sh.start("lkactor mcp")
 	const ping = `{"jsonrpc": "2.0", "method": "ping", "id": %v} ` + "\n"
-	fmt.Fprintf(p.stdin, "{}\n"+ping+ping+ping, true, 1, 2)
+	malformed := "{}\n" + fmt.Sprintf(ping, true) // an ID must not be a boolean
+	valid := fmt.Sprintf(ping, 1) + fmt.Sprintf(ping, 2)
+	fmt.Fprint(p.stdin, malformed+valid)
 	p.await(`"id":2,"result"`)
 }
 

@@ -124,7 +124,8 @@ func testSignalDuringUpload(t *testing.T, sh *shell, store *miniotest.Server, si
 	sh.env = append(sh.env, "LKACTOR_SCOPE=daily", "DEST=s3://exports/"+prefix)
 	wantCurrent := func(content string, uploads int) {
 		t.Helper()
-		got := store.Objects(t, sh.run("lkactor resolve $DEST", 0, ".+"))[""]
+		location := sh.run("lkactor resolve $DEST", 0, ".+")
+		got := store.Objects(t, location)[""]
 		if n := store.Uploads(t, prefix); got != content || n != uploads {
 			t.Errorf("readers see %q with %d uploads pending, want %q and %d", got, n, content, uploads)
 		}

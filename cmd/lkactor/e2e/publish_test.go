@@ -25,11 +25,13 @@ func testPublishing(sh *shell, base string, read func(location string) string) {
 	sh.run("lkactor resolve $DEST", 1, "nothing has been published")
 
 	first := sh.run(job+"sh -c 'export -p > old.env; lkactor publish a.csv $DEST'", 0, `^(.+/a\.csv)\n$`)
-	want(sh.run("lkactor resolve $DEST", 0, line), "one")
+	current := sh.run("lkactor resolve $DEST", 0, line)
+	want(current, "one")
 
 	// With equal tokens the last publication wins.
 	sh.run(". ./old.env; lkactor publish --keep 2 --grace 0s dir/ $DEST/", 0, line)
-	want(sh.run("lkactor resolve $DEST", 0, line)+"/sub/b.csv", "two")
+	current = sh.run("lkactor resolve $DEST", 0, line)
+	want(current+"/sub/b.csv", "two")
 	want(first, "one")
 
 	second := sh.run(job+"lkactor publish --keep 1 a.csv $DEST", 0, line)

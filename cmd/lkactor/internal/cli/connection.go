@@ -121,6 +121,7 @@ func (f *credentialFiles) load(selected func(name string) bool) error {
 			f.tls.RootCAs = pool
 		}
 	}
+	// A certificate without a key is passed on too, so that loadKeyPair reports the missing flag.
 	if selected(f.cert) && (f.key == "" || selected(f.key)) {
 		pair, err := loadKeyPair("--cert and --key", f.cert, f.key)
 		if err != nil {

@@ -136,10 +136,11 @@ func WithFlagNames(err error) error {
 // ParseCertificates is like CertPool.AppendCertsFromPEM, but rejects a truncated bundle.
 func ParseCertificates(data []byte) (*x509.CertPool, error) {
 	begun := bytes.Count(data, []byte("-----BEGIN"))
+	complete := 0
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
-		begun--
+		complete++
 	}
-	if begun > 0 {
+	if complete < begun {
 		return nil, errors.New("a PEM block is truncated or corrupt")
 	}
 	pool := x509.NewCertPool()

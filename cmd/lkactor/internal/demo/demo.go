@@ -149,11 +149,13 @@ func (f *Fleet) deadlock(ctx context.Context) error {
 	var holding sync.WaitGroup
 	holding.Add(len(jobs))
 	return together(ctx, len(jobs), func(ctx context.Context, i int) error {
-		j, err := f.start(ctx, f.client, jobs[i-1].name)
+		plan := jobs[i-1]
+		j, err := f.start(ctx, f.client, plan.name)
 		if err == nil {
 			defer j.Close()
-			_, err = j.acquire(ctx, jobs[i-1].first)
+			_, err = j.acquire(ctx, plan.first)
 		}
+		// A job that has failed must get here too, or the other would wait forever.
 		holding.Done()
 		holding.Wait()
 		if err != nil {
@@ -163,9 +165,9 @@ func (f *Fleet) deadlock(ctx context.Context) error {
 		if err := sleep(ctx, time.Duration(i)*beat*2/3); err != nil {
 			return err
 		}
-		_, err = j.acquire(ctx, jobs[i-1].second)
+		_, err = j.acquire(ctx, plan.second)
 		if errors.Is(err, client.ErrDeadlock) {
-			j.say("is the deadlock victim, and releases %s", jobs[i-1].first)
+			j.say("is the deadlock victim, and releases %s", plan.first)
 			return nil
 		}
 		if err != nil {

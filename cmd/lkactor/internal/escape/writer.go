@@ -19,19 +19,27 @@ func NewWriter(out io.Writer) *Writer { return &Writer{out: out} }
 // Write implements [io.Writer].
 func (w *Writer) Write(text []byte) (int, error) {
 	w.pending = append(w.pending, text...)
-	complete := len(w.pending)
-	for back := 1; back < utf8.UTFMax && back <= len(w.pending); back++ {
-		if at := len(w.pending) - back; utf8.RuneStart(w.pending[at]) {
-			if !utf8.FullRune(w.pending[at:]) {
-				complete = at
-			}
-			break
-		}
-	}
+	complete := completeLength(w.pending)
 	w.buf = JSON(w.buf[:0], w.pending[:complete])
 	w.pending = append(w.pending[:0], w.pending[complete:]...)
 	if _, err := w.out.Write(w.buf); err != nil {
 		return 0, err
 	}
 	return len(text), nil
+}
+
+// completeLength returns the length of text without an incomplete character at its end.
+func completeLength(text []byte) int {
+	// An incomplete character is shorter than UTFMax, so it starts within the last few bytes.
+	earliest := max(0, len(text)-(utf8.UTFMax-1))
+	for at := len(text) - 1; at >= earliest; at-- {
+		if !utf8.RuneStart(text[at]) {
+			continue
+		}
+		if utf8.FullRune(text[at:]) {
+			return len(text)
+		}
+		return at
+	}
+	return len(text)
 }

@@ -26,7 +26,8 @@ func TestParseTime(t *testing.T) {
 	} {
 		start, _ := parseTime(test.start, now, trace.Time{})
 		got, err := parseTime(test.text, now, start)
-		if got.String() != test.want || (err != nil) != (test.want == "-") {
+		wantErr := test.want == "-"
+		if got.String() != test.want || (err != nil) != wantErr {
 			t.Errorf("%q from %q = %s, %v; want %s", test.text, test.start, got, err, test.want)
 		}
 	}

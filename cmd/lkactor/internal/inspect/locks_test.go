@@ -20,7 +20,8 @@ func TestServiceFiltersContendedLocks(t *testing.T) {
 	service := new(listRecorder)
 	c := client.New(service)
 	defer c.Close()
-	if _, err := listLocks(t.Context(), c, "", true); err != nil || !service.last.GetContended() {
+	_, err := listLocks(t.Context(), c, "", true)
+	if err != nil || !service.last.GetContended() {
 		t.Errorf("got request %v and error %v, want a request for contended locks", service.last, err)
 	}
 }

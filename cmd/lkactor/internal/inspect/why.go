@@ -114,7 +114,8 @@ func (t *waitTree) noteBlocker(b *blocker) {
 
 // addSessions adds the wait chain of each matching session, or its locks if it is not waiting.
 func (t *waitTree) addSessions(ctx context.Context, idOrName string) error {
-	sessions, err := findSessions(ctx, t.client, idOrName, t.text.Len() == 0)
+	foundNothing := t.text.Len() == 0
+	sessions, err := findSessions(ctx, t.client, idOrName, foundNothing)
 	if err != nil {
 		return err
 	}

@@ -82,9 +82,11 @@ func jobSurvives(ctx context.Context, c *client.Client, lock string, ttl time.Du
 	}
 	l := held.group.Leases()[0]
 	for end := time.Now().Add(2 * ttl); time.Now().Before(end); {
+		extended := l.Extended()
+		untilSIGTERM := time.Until(l.Deadline()) - guard.StopTime(ttl)
 		select {
-		case <-l.Extended():
-		case <-time.After(time.Until(l.Deadline()) - guard.StopTime(ttl)):
+		case <-extended:
+		case <-time.After(untilSIGTERM):
 			return false, nil
 		}
 	}

@@ -85,14 +85,15 @@ func (w *waitClock) option(stderr io.Writer) client.Option {
 
 // blockers describes the holders and the minimum hold in resp, each on a new line.
 func blockers(resp *pb.AcquireResponse) string {
-	lines := []string{""}
+	const newLine = "\n  "
+	var text strings.Builder
 	for _, h := range resp.GetHolders() {
-		lines = append(lines, cli.FormatHolderInDetail(h))
+		text.WriteString(newLine + cli.FormatHolderInDetail(h))
 	}
 	if hold := resp.GetMinHold(); hold != nil {
-		lines = append(lines, cli.FormatMinHold(hold))
+		text.WriteString(newLine + cli.FormatMinHold(hold))
 	}
-	return strings.Join(lines, "\n  ")
+	return text.String()
 }
 
 // acquireExit adds an exit code to an error from acquire. The caller handles interruption by a

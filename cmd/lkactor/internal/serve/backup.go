@@ -27,9 +27,11 @@ directory with --data. 'lkactor verify' shows which one is the most up to date.`
 		Args: cli.ExactArgs(1, "one file name"),
 	}
 	out := cli.NewReporter(cmd)
-	online := cli.AdminCommand(cmd, func(ctx context.Context, admin cli.AdminConn, args []string) error {
+	cli.AdminCommand(cmd, func(ctx context.Context, admin cli.AdminConn, args []string) error {
 		return saveBackup(out, args[0], func(w io.Writer) error { return downloadBackup(ctx, admin, w) })
-	}).RunE
+	})
+	online := cmd.RunE // set by AdminCommand, and used only without --data
+
 	dir := cmd.Flags().String("data", "", "back up the data `DIR` of a stopped server")
 	var skip skipList
 	skip.addFlag(cmd.Flags())

@@ -106,6 +106,7 @@ func (l *skipList) String() string {
 func (l *skipList) Set(text string) error {
 	for item := range strings.SplitSeq(text, ",") {
 		var s durable.Skip
+		// The newline in the format makes Sscanf reject any text after the checksum.
 		if _, err := fmt.Sscanf(item, "%d:%x\n", &s.Index, &s.Checksum); err != nil {
 			return errors.New("want INDEX:CHECKSUM from the server's error, such as 812:1f3c09ab")
 		}

@@ -66,7 +66,11 @@ func outline(r *Report) string {
 			line += " " + f.Rule
 		}
 		for _, l := range slices.Concat(f.Lines, f.Repeats) {
-			line += fmt.Sprint(" ", int64(l.Number)+l.Operation)
+			position := int64(l.Number)
+			if position == 0 { // one of lkactor's own logs
+				position = l.Operation
+			}
+			line += fmt.Sprint(" ", position)
 		}
 		lines = append(lines, line)
 	}
@@ -370,7 +374,9 @@ func TestDeadlockAfterTooManyProblems(t *testing.T) {
 	for i := range 2 * maxFindings {
 		fmt.Fprintf(&log, "01:00:00 event=granted lock=L%d owner=a%d token=1\n", i/2, i%2)
 	}
-	if r := mustRun(t, log.String()+"01:00:01 event=deadlock"); r.Problems[maxFindings].Kind != Deadlock {
+	log.WriteString("01:00:01 event=deadlock")
+	r := mustRun(t, log.String())
+	if r.Problems[maxFindings].Kind != Deadlock {
 		t.Errorf("got\n%s", r)
 	}
 }

@@ -58,6 +58,13 @@ func (l *lockState) allowsNoOwner(e *event) bool {
 	return affectsHolder && l != nil && l.inferred
 }
 
+// isFirstOwnerRetrying reports whether the attempt e comes from the lock's only owner so far, which
+// has done nothing since its previous attempt. l.latest must not be nil.
+func (l *lockState) isFirstOwnerRetrying(e *event) bool {
+	isOnlyOwner := len(l.leases) == 1 && l.latest.start.owner == e.owner
+	return isOnlyOwner && l.latest.last == l.latest.start
+}
+
 // An analysis finds faults in a sequence of events.
 type analysis struct {
 	*parser
@@ -204,7 +211,8 @@ func (a *analysis) apply(e *event) {
 		w := a.waiting[e.owner]
 		other := a.locks[a.lastLock[e.owner]]
 		waitedLong := w != nil && e.time.Sub(w.time) >= minDeadlock
-		if waitedLong && other != nil && other.leases[e.owner].depth > 0 {
+		holdsOther := other != nil && other.leases[e.owner].depth > 0
+		if waitedLong && holdsOther {
 			a.report.doubt(Deadlock, e.lock, "A wait failed while its owner held another lock.", w.Line, e.Line)
 		}
 		delete(a.waiting, e.owner)
@@ -233,7 +241,7 @@ func (a *analysis) try(l *lockState, e *event) {
 			"See --map ttl=SOURCE and --map granted=SOURCE.", e.Line)
 	case current == nil || current.end != nil || current.expiredAt(e.time):
 		a.grant(l, e)
-	case current.start.owner == e.owner && current.last == current.start && len(l.leases) == 1:
+	case l.isFirstOwnerRetrying(e):
 		// The owner is retrying, so its first attempt failed: the lock was already held when the
 		// log began.
 		current.start = e

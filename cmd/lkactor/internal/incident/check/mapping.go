@@ -34,7 +34,9 @@ func ParseMapping(specs []string) (Mapping, error) {
 	known := strings.Join(used, ", ")
 	for _, spec := range specs {
 		name, text, _ := strings.Cut(spec, "=")
-		if name == "" || strings.Trim(text, "=~") == "" {
+		// "=" and "~" only introduce a constant and a pattern, so they are no source by themselves.
+		emptySource := strings.Trim(text, "=~") == ""
+		if name == "" || emptySource {
 			return m, fmt.Errorf("%q must have the form NAME=SOURCE, such as lock=data.key", spec)
 		}
 		s, err := parseSource(text)

@@ -96,7 +96,8 @@ func (p *parser) add(e *entry) {
 		return
 	}
 	// Parsing is slow, and without a mapping only an entry with the field "event" matters.
-	if !p.opts.Mapping.isEmpty() || e.reader.table != nil || strings.Contains(e.Text, "event") {
+	mayHaveEventField := e.reader.table != nil || strings.Contains(e.Text, "event")
+	if !p.opts.Mapping.isEmpty() || mayHaveEventField {
 		e.parse()
 	}
 	switch kind := p.opts.Mapping.kind(e); kind {

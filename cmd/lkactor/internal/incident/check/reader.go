@@ -124,7 +124,8 @@ func continues(entry, line string) bool {
 		return false
 	}
 	hasTimestamp := timestampPattern.get().MatchString
-	start := line[:min(len(line), 24)]
+	const startBytes = 24 // a timestamp beyond these counts as part of the message
+	start := line[:min(len(line), startBytes)]
 	return hasTimestamp(entry) && !hasTimestamp(start)
 }
 
@@ -137,6 +138,7 @@ func isBinary(line string) bool {
 			controls++
 		}
 	}
-	manyControls := controls >= 3 && controls*20 > len(line)
+	overFivePercent := controls*20 > len(line)
+	manyControls := controls >= 3 && overFivePercent
 	return manyControls || strings.Contains(line, "\x00")
 }

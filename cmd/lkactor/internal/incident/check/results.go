@@ -112,7 +112,8 @@ func (c *comparison) compare(op *lease.Operation, recorded string, line Line) {
 	if op.Kind == lease.Write || op.Kind == lease.Read {
 		scopes = []string{"store " + op.Lock}
 	}
-	scopes = slices.DeleteFunc(scopes, func(s string) bool { return strings.HasSuffix(s, " ") })
+	lacksName := func(scope string) bool { return strings.HasSuffix(scope, " ") }
+	scopes = slices.DeleteFunc(scopes, lacksName)
 	spansLocks := op.Kind == lease.Status || op.Kind == lease.Repeat
 	follows := spansLocks && len(c.diverged) > 0
 	for _, scope := range scopes {
@@ -199,9 +200,16 @@ func parseResult(text, client string) result {
 	var value any
 	_ = json.Unmarshal([]byte(text), &value) // the decoder has validated the text
 	r := result{client: client}
-	list, _ := value.([]any)
-	if view, ok := value.(map[string]any); ok {
-		holders, _ := view["holders"].([]any)
+
+	// A recorded result may have any shape. A part of the wrong type is left at its zero value.
+	var list []any
+	switch value := value.(type) {
+	case string:
+		r.outcome = value
+	case []any:
+		list = value
+	case map[string]any: // the result of inspect; a holder is [client, mode, token, expiry]
+		holders, _ := value["holders"].([]any)
 		if len(holders) > 0 {
 			list, _ = holders[0].([]any)
 		}
@@ -211,7 +219,6 @@ func parseResult(text, client string) result {
 		}
 	}
 
-	r.outcome, _ = value.(string)
 	if len(list) > 0 {
 		r.outcome, _ = list[0].(string)
 		r.victims, _ = list[len(list)-1].([]any)

@@ -69,7 +69,9 @@ func (p *timeParser) find(text string) stamp {
 	part := func(name string) string { return match[timestampPattern.get().SubexpIndex(name)] }
 	whole, fraction, _ := strings.Cut(part("epoch"), ".")
 	if whole != "" {
-		nanos, _ := strconv.ParseInt((whole + fraction + "000000000")[:19], 10, 64)
+		// The first ten digits are seconds in any unit, so padding to 19 digits yields nanoseconds.
+		padded := whole + fraction + "000000000"
+		nanos, _ := strconv.ParseInt(padded[:19], 10, 64)
 		return stamp{time: time.Unix(0, nanos), form: fullDate, zone: "UTC"}
 	}
 
@@ -120,10 +122,12 @@ func (p *timeParser) findLayout(text string) stamp {
 		if err != nil {
 			continue
 		}
+		hasOffset := strings.Contains(p.layout, "07")
+		hasZoneName := strings.Contains(p.layout, "MST")
 		name := ""
-		if strings.Contains(p.layout, "07") {
+		if hasOffset {
 			name = "UTC"
-		} else if strings.Contains(p.layout, "MST") {
+		} else if hasZoneName {
 			name, _ = t.Zone()
 		}
 		return p.complete(t, p.layout, name)
@@ -137,14 +141,16 @@ func (p *timeParser) complete(t time.Time, layout, zone string) stamp {
 	if p.zone != nil && (zone == "" || zone == t.In(p.zone).Format("MST")) {
 		zone = "UTC"
 	}
-	if strings.Contains(layout, "06") {
+	hasYear := strings.Contains(layout, "06")
+	if hasYear {
 		return stamp{time: t, form: fullDate, zone: zone}
 	}
 
 	previous := cmp.Or(p.previous, time.Date(2000, 1, 1, 0, 0, 0, 0, t.Location())) // a leap year
 	year, month, day := previous.Date()
 	form := noDate
-	if strings.Contains(layout, "2") {
+	hasDay := strings.Contains(layout, "2")
+	if hasDay {
 		form = noYear
 		_, month, day = t.Date()
 	}

@@ -108,7 +108,8 @@ func (a *analysis) checkOverlap(t transition) {
 			accepted = min(accepted, logDelay)
 		}
 	}
-	if from.end != nil && overlap <= accepted && 4*overlap < shorter {
+	isSmall := 4*overlap < shorter
+	if from.end != nil && isSmall && overlap <= accepted {
 		return
 	}
 	certain := overlap > a.uncertainty(t)
@@ -211,7 +212,8 @@ func (a *analysis) findSkew() func(transition) bool {
 		overlaps := byClock[clock]
 		// Leases that start almost together suggest a real fault, not a clock offset.
 		isOpen := func(t transition) bool {
-			return !explained[t] && t.to.start.time.Sub(t.from.start.time) > t.from.length()/10
+			startsApart := t.to.start.time.Sub(t.from.start.time) > t.from.length()/10
+			return !explained[t] && startsApart
 		}
 		if len(overlaps) < 2 || !slices.ContainsFunc(overlaps, isOpen) {
 			continue
@@ -281,7 +283,7 @@ func (a *analysis) fitsOffset(clock string, offset time.Duration) bool {
 		return cmp.Or(byLock, byTime)
 	})
 
-	directions := make(map[bool]bool)
+	var passesToHost, passesFromHost bool
 	for i := 1; i < len(a.holds); i++ {
 		from := a.holds[i-1]
 		to := a.holds[i]
@@ -293,7 +295,11 @@ func (a *analysis) fitsOffset(clock string, offset time.Duration) bool {
 		if overlap > logDelay+a.resolution {
 			return false
 		}
-		directions[to.start.clock == clock] = true
+		if to.start.clock == clock {
+			passesToHost = true
+		} else {
+			passesFromHost = true
+		}
 	}
-	return len(directions) == 2
+	return passesToHost && passesFromHost
 }

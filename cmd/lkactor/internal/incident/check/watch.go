@@ -39,7 +39,8 @@ func (g watchedGrant) isExclusive() bool { return g.Mode != pb.Mode_MODE_SHARED 
 // conflictsIn returns the leases of held that cannot be held together with g, oldest first. The
 // leases of held must be compatible with each other.
 func (g watchedGrant) conflictsIn(held map[int64]watchedGrant) []watchedGrant {
-	if !g.isExclusive() && g.Slot == nil && len(held) > 1 {
+	isSharedWithoutSlot := g.Mode == pb.Mode_MODE_SHARED && g.Slot == nil
+	if isSharedWithoutSlot && len(held) > 1 {
 		return nil // an exclusive holder would be the only one
 	}
 	var conflicts []watchedGrant

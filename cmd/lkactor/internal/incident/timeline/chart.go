@@ -265,6 +265,7 @@ func (c *Chart) layout() (*layout, error) {
 	// Open bars extend a little beyond the last event, so that the newest ones are visible.
 	margin := math.Abs(out.To-out.From) / 8
 	if margin == 0 {
+		// Adding 1 to a very large timestamp would be lost to rounding.
 		margin = max(1, math.Abs(out.To)/1e12)
 	}
 	out.To += margin

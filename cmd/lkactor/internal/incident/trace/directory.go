@@ -179,7 +179,8 @@ func (l *Log) runFile(
 	}
 
 	// Files overlap if the server has applied its log again, or if they come from several members.
-	for range h.position.Operation - int64(file.applied) {
+	alreadyApplied := h.position.Operation - int64(file.applied)
+	for range alreadyApplied {
 		_, err := reader.Next()
 		if err == io.EOF {
 			return h, nil

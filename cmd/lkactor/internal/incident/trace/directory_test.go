@@ -14,17 +14,20 @@ func TestHourOfTwoDaysReadsFewFiles(t *testing.T) {
 	const hours = 48
 	dir := t.TempDir()
 	for hour := range hours {
+		start := time.Duration(hour) * time.Hour
+		end := start + time.Hour
 		text := fmt.Sprintf(`{"lkactor":2}
 {"engine":{"clusterVersion":1,"epoch":"2026-03-01T00:00:00Z","applied":%d,"time":%d}}
 {"time":%d,"tick":{}}
-`, hour, time.Duration(hour)*time.Hour, time.Duration(hour+1)*time.Hour)
+`, hour, start, end)
 		name := history.FileName(uint64(hour + 1))
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 
-	for minute := 0; minute <= (hours-1)*60; minute += 97 {
+	const step = 97 // minutes, so that each period begins at a different point within its file
+	for minute := 0; minute <= (hours-1)*60; minute += step {
 		log, err := NewDirectory(dir)
 		if err != nil {
 			t.Fatal(err)

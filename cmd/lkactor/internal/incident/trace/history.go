@@ -32,6 +32,7 @@ func (c *wallClock) set(at lease.Instant, wall time.Time) {
 	c.epochs = append(c.epochs, epoch{since: at, zero: wall.Add(-time.Duration(at))})
 }
 
+// time converts an instant with the latest epoch that has begun by then, or else the oldest one.
 func (c *wallClock) time(at lease.Instant) time.Time {
 	zero := time.Unix(0, 0)
 	for _, e := range slices.Backward(c.epochs) {

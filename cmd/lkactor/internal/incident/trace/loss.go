@@ -84,8 +84,11 @@ func (h *historyTracer) describeExpiry(loss *Loss, change *lease.Event) {
 			loss.LeaderChanges = append(loss.LeaderChanges, c.At)
 		}
 	}
+
+	sessionDeadline := last.Add(change.Detail.SessionTTL)
+	endedEarly := change.At < min(change.Deadline, sessionDeadline)
 	switch {
-	case change.At < min(change.Deadline, last.Add(change.Detail.SessionTTL)):
+	case endedEarly:
 		loss.byClient = true
 		loss.Cause = "the client gave it up, because it had not been extended in time"
 	case change.Cause == lease.CauseSessionExpired:

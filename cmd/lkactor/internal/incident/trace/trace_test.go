@@ -25,11 +25,12 @@ func TestScripts(t *testing.T) {
 			}
 			var lines []string
 			err = log.Run(t.Context(), func(e *Event) error {
-				text, err := json.Marshal(e)
+				encoded, err := json.Marshal(e) // every event must be encodable, whichever form is shown
 				if d.Cmd == "run" {
-					text = []byte(e.String())
+					lines = append(lines, e.String())
+				} else {
+					lines = append(lines, string(encoded))
 				}
-				lines = append(lines, string(text))
 				return err
 			})
 			if err != nil {

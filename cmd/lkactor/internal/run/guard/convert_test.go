@@ -20,8 +20,11 @@ func TestConverterAcrossSuspension(t *testing.T) {
 		now = reading{now.shared + interval, now.local.Add(interval)}
 		sent := now
 		now.shared += suspension
-		c.convertAt(now, sent.local.Add(ttl))
-		return c.convertAt(now, sent.local.Add(ttl)) - (sent.shared + ttl)
+		deadline := sent.local.Add(ttl)
+		c.convertAt(now, deadline) // the wrapper polls, so it converts each deadline repeatedly
+		converted := c.convertAt(now, deadline)
+		trueDeadline := sent.shared + ttl
+		return converted - trueDeadline
 	}
 	for _, suspension := range []time.Duration{3 * time.Second, 0, time.Second, 4 * time.Second} {
 		for _, d := range []time.Duration{suspension, 0, 0} {

@@ -54,7 +54,8 @@ func Main(args []string) error {
 
 	// Write errors can be ignored. A write fails only if the wrapper is gone, and in that case
 	// updates is closed.
-	_, _ = conn.Write([]byte{0})
+	ready := []byte{0}
+	_, _ = conn.Write(ready)
 	updates := readUpdates(conn)
 	first, ok := <-updates
 	if !ok {

@@ -86,7 +86,8 @@ func (*processTree) kill() { killDescendants() }
 func killDescendants() {
 	// A process that keeps forking and exiting can outrun a scan of /proc. Each new process becomes
 	// an orphan and is adopted by this process's main thread. Kill that thread's children first,
-	// because most kernels can list them quickly.
+	// because most kernels can list them quickly. Begin at the end of the list, because the newest
+	// orphan is the one that is about to fork.
 	children, _ := os.ReadFile(fmt.Sprintf("/proc/self/task/%d/children", os.Getpid()))
 	for _, field := range slices.Backward(strings.Fields(string(children))) {
 		pid, err := strconv.Atoi(field)

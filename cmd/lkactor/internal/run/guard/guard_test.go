@@ -79,13 +79,15 @@ func runUntilReady(t *testing.T, script string, left time.Duration) (result Resu
 
 func TestJobGetsSIGTERMWithAThirdLeft(t *testing.T) {
 	const script = `trap 'exit 7' TERM; echo ready >"$READY"; sleep 20 & wait`
-	if got, _ := runUntilReady(t, script, 19*time.Minute); got != (Result{Code: 7, Lost: true}) {
+	got, _ := runUntilReady(t, script, 19*time.Minute)
+	if got != (Result{Code: 7, Lost: true}) {
 		t.Errorf("got %+v, want a lost job that handled SIGTERM", got)
 	}
 }
 
 func TestJobRunsWithMoreThanAThirdLeft(t *testing.T) {
-	if got, _ := runUntilReady(t, `echo ready >"$READY"; sleep 0.5`, 21*time.Minute); got != (Result{}) {
+	got, _ := runUntilReady(t, `echo ready >"$READY"; sleep 0.5`, 21*time.Minute)
+	if got != (Result{}) {
 		t.Errorf("got %+v, want success", got)
 	}
 }

@@ -8,7 +8,10 @@ import (
 )
 
 func TestJobRunsWhileLeaseIsExtended(t *testing.T) {
-	if got := runScript(t, "sleep 4; exit 7", time.Hour/termFraction+3*time.Second); got != (Result{Code: 7}) {
+	// Without extensions, the job would get SIGTERM after 3 s.
+	left := StopTime(time.Hour) + 3*time.Second
+	got := runScript(t, "sleep 4; exit 7", left)
+	if got != (Result{Code: 7}) {
 		t.Errorf("got %+v, want exit status 7", got)
 	}
 }

@@ -43,7 +43,7 @@ func (w *witness) close() { stopCat(w.cat) }
 // justSaw reports whether s, which the wrapper has just received, went to the whole group.
 func (w *witness) justSaw(s syscall.Signal) bool {
 	since := time.Now().Add(-mergeWindow)
-	bit := uint64(1) << (s - 1)
+	bit := signalBit(s)
 	check := func() bool {
 		w.collect()
 		return w.unclaimed&bit != 0 || w.seen[s].After(since)
@@ -74,7 +74,7 @@ func (w *witness) collect() {
 	stopCat(old)
 	w.unclaimed |= pending
 	for s := syscall.Signal(1); s <= maxSignal; s++ {
-		if pending&(1<<(s-1)) != 0 {
+		if pending&signalBit(s) != 0 {
 			w.seen[s] = time.Now()
 		}
 	}
@@ -86,7 +86,7 @@ func startCat() *exec.Cmd {
 	defer runtime.UnlockOSThread()
 	var all, previous unix.Sigset_t
 	for i := range all.Val {
-		all.Val[i] = ^all.Val[i]
+		all.Val[i] = ^all.Val[i] // sets every bit; the size of a word depends on the architecture
 	}
 	_ = unix.PthreadSigmask(unix.SIG_SETMASK, &all, &previous)
 	defer func() { _ = unix.PthreadSigmask(unix.SIG_SETMASK, &previous, nil) }()
@@ -111,7 +111,10 @@ func stopCat(cat *exec.Cmd) {
 	}
 }
 
-// pendingSignals returns a mask in which bit n-1 stands for signal n.
+// signalBit returns the bit that stands for s in a signal mask.
+func signalBit(s syscall.Signal) uint64 { return 1 << (s - 1) }
+
+// pendingSignals returns the mask of the signals that are pending on cat, which may be nil.
 func pendingSignals(cat *exec.Cmd) (mask uint64) {
 	if cat != nil {
 		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", cat.Process.Pid))

@@ -63,7 +63,8 @@ func (j Job) Run(ctx context.Context, signals *Signals) (Result, error) {
 	}
 	defer func() { _, _ = guard.Wait() }()
 	defer conn.Close()
-	if _, err := conn.Read(make([]byte, 1)); err != nil {
+	ready := make([]byte, 1)
+	if _, err := conn.Read(ready); err != nil {
 		return Result{}, errors.New("the guard exited before starting the command")
 	}
 
@@ -152,6 +153,7 @@ func (j Job) supervise(guard *os.Process, conn *os.File, signals <-chan os.Signa
 				// Ctrl-C must end the calling script even if the job caught it and then failed.
 				result.Signal = syscall.SIGINT
 			case result.Signal != 0 && !received[result.Signal] && !witness.saw(result.Signal):
+				// The signal reached only the job, so the wrapper must not die of it.
 				result.Signal = 0
 			}
 			return result
