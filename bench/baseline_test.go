@@ -54,7 +54,8 @@ func timeTurn(b *testing.B, run load) time.Duration {
 }
 
 func TestBaselineLoad(t *testing.T) {
-	if err := baselineLoad(t, 64)(1000); err != nil {
+	run := baselineLoad(t, 64)
+	if err := run(1000); err != nil {
 		t.Error(err)
 	}
 }

@@ -105,13 +105,16 @@ func consoleOverhead(b *testing.B, locks int) {
 	measure(pages) // warm up
 	var pairs, rates, lost, lostSquares float64
 	for b.Loop() {
-		var done, seconds [2]float64 // without and with the console
-		for i := range 2 {
-			with := (i + int(pairs)) % 2
-			done[with], seconds[with] = measure(pages[:with*len(pages)])
+		var doneWithout, secondsWithout, doneWith, secondsWith float64
+		if int(pairs)%2 == 0 {
+			doneWithout, secondsWithout = measure(nil)
+			doneWith, secondsWith = measure(pages)
+		} else {
+			doneWith, secondsWith = measure(pages)
+			doneWithout, secondsWithout = measure(nil)
 		}
-		rate := done[0] / seconds[0]
-		loss := rate*seconds[1] - done[1]
+		rate := doneWithout / secondsWithout
+		loss := rate*secondsWith - doneWith
 		rates += rate
 		lost += loss
 		lostSquares += loss * loss

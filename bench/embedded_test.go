@@ -94,7 +94,8 @@ func TestEmbeddedLoads(t *testing.T) {
 	for _, s := range setups {
 		t.Run(s.String(), func(t *testing.T) {
 			t.Parallel()
-			if err := embeddedLoad(t, s)(minOpsPerSession * s.sessions); err != nil {
+			run := embeddedLoad(t, s)
+			if err := run(minOpsPerSession * s.sessions); err != nil {
 				t.Error(err)
 			}
 		})

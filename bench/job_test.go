@@ -25,7 +25,8 @@ func TestJobLoads(t *testing.T) {
 	for _, s := range setups {
 		t.Run(s.String(), func(t *testing.T) {
 			t.Parallel()
-			if err := jobLoad(t, s)(minOpsPerSession * s.sessions); err != nil {
+			run := jobLoad(t, s)
+			if err := run(minOpsPerSession * s.sessions); err != nil {
 				t.Error(err)
 			}
 		})

@@ -223,7 +223,9 @@ func (t *testbed) fillDisk(ctx context.Context, m *harness.Member) error {
 	if err != nil {
 		return err
 	}
-	if !bytes.Contains(output[before.Size():], []byte(syscall.ENOSPC.Error())) {
+	newOutput := output[before.Size():]
+	diskFull := []byte(syscall.ENOSPC.Error())
+	if !bytes.Contains(newOutput, diskFull) {
 		return fmt.Errorf("member %s exited without reporting the full disk; see %s", m.Name, m.Log)
 	}
 	return nil

@@ -62,7 +62,9 @@ func TestLinearizability(t *testing.T) {
 			}
 			h.record("lock", op, call, ret)
 		}
-		if err := h.check(); errors.Is(err, errNotLinearizable) == test.legal {
+		err := h.check()
+		legal := !errors.Is(err, errNotLinearizable)
+		if legal != test.legal {
 			t.Errorf("%s: got %v, want legal = %t", test.name, err, test.legal)
 		}
 	}

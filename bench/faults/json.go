@@ -173,7 +173,8 @@ func (j *jsonJob) update(sent time.Time, l jsonLease) error {
 	remaining, err := time.ParseDuration(l.Remaining)
 	j.token = l.Token
 	j.updated = sent
-	j.deadline = sent.Add(remaining - remaining/1000)
+	driftMargin := remaining / 1000 // the service's clock may run 0.1% faster
+	j.deadline = sent.Add(remaining - driftMargin)
 	return err
 }
 

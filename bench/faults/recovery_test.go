@@ -112,13 +112,14 @@ func (o *operator) runJobs(after string) {
 		c, err := client.Dial(ctx, client.Config{Endpoints: []string{m.Endpoint}})
 		must(o.t, err)
 		for lock := range o.highest {
-			must(o.t, c.WithLock(ctx, lock, func(_ context.Context, l *client.Lease) error {
+			err := c.WithLock(ctx, lock, func(_ context.Context, l *client.Lease) error {
 				if previous := o.highest[lock]; l.Token() <= previous {
 					return fmt.Errorf("after %s, lock %q has token %d, but had %d", after, lock, l.Token(), previous)
 				}
 				o.highest[lock] = l.Token()
 				return nil
-			}))
+			})
+			must(o.t, err)
 		}
 		must(o.t, c.Close())
 	}

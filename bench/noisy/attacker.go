@@ -169,7 +169,10 @@ func jsonCall(method string, m proto.Message) call {
 }
 
 func streamCall(method string, m proto.Message) call {
-	envelope := binary.BigEndian.AppendUint32([]byte{0}, uint32(proto.Size(m)))
+	// A message of a Connect stream follows a byte of flags and its size.
+	noFlags := []byte{0}
+	size := uint32(proto.Size(m))
+	envelope := binary.BigEndian.AppendUint32(noFlags, size)
 	body, err := proto.MarshalOptions{}.MarshalAppend(envelope, m)
 	check(err)
 	return call{method: method, contentType: streamType, body: body}
@@ -204,7 +207,10 @@ func (a *attacker) flood(workers int, c call) {
 }
 
 // batchSize returns a different size for each worker, so that some batches fit any size limit.
-func batchSize(largest, worker int) int { return max(1, largest>>(worker%8)) }
+func batchSize(largest, worker int) int {
+	halvings := worker % 8
+	return max(1, largest>>halvings)
+}
 
 // repeatBatches starts workers that send batches of up to largest copies of r.
 func (a *attacker) repeatBatches(largest int, r *pb.Request) {
@@ -270,7 +276,7 @@ func (a *attacker) send(req *http.Request) {
 func (a *attacker) readStream(r io.Reader, batch bool) error {
 	var message []byte
 	for {
-		var envelope struct {
+		var envelope struct { // precedes each message of a Connect stream
 			Last bool
 			Size uint32
 		}

@@ -87,8 +87,10 @@ func longName(group any, i int) string {
 // openBig returns a request for a session with the largest name and metadata.
 func openBig(ttl time.Duration) *pb.Request {
 	r := &pb.OpenSessionRequest{Name: longName(0, 0), Ttl: durationpb.New(ttl), Metadata: make(map[string]string)}
+	// The metadata has 32 pairs of 128 bytes, which is 4 KiB in all.
 	for i := range 32 {
-		r.Metadata[fmt.Sprintf("%02d", i)] = bigValue[:126]
+		key := fmt.Sprintf("%02d", i)
+		r.Metadata[key] = bigValue[:128-len(key)]
 	}
 	return &pb.Request{Op: &pb.Request_OpenSession{OpenSession: r}}
 }

@@ -65,7 +65,7 @@ func (s etcdService) start(ctx context.Context) (leader int, err error) {
 	err = harness.Retry(ctx, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, time.Second/2) // shorter than gRPC's reconnect delay
 		defer cancel()
-		noLeader := errors.New("etcd has no leader")
+		hasLeader := false
 		for i, m := range s.members {
 			status, err := s.status(ctx, i)
 			if err != nil {
@@ -73,10 +73,13 @@ func (s etcdService) start(ctx context.Context) (leader int, err error) {
 			}
 			if status.Leader == status.Header.MemberId {
 				leader = i
-				noLeader = nil
+				hasLeader = true
 			}
 		}
-		return noLeader
+		if !hasLeader {
+			return errors.New("etcd has no leader")
+		}
+		return nil
 	})
 	return leader, err
 }

@@ -132,15 +132,17 @@ func (l load) measure(ctx context.Context, s service, prefix string, length time
 	}
 
 	conns := make([]conn, l.clients)
+	sharesConn := !l.wholeJobs && l.locks == 0
 	for i := range conns {
-		conns[i] = conns[0]
-		if i == 0 || l.wholeJobs || l.locks > 0 {
-			conns[i], err = s.dial(ctx, leader)
-			if err != nil {
-				return err
-			}
-			defer conns[i].Close()
+		if sharesConn && i > 0 {
+			conns[i] = conns[0]
+			continue
 		}
+		conns[i], err = s.dial(ctx, leader)
+		if err != nil {
+			return err
+		}
+		defer conns[i].Close()
 	}
 
 	sessions := make([]session, l.clients)
@@ -157,10 +159,11 @@ func (l load) measure(ctx context.Context, s service, prefix string, length time
 		}()
 	}
 
+	locks := cmp.Or(l.locks, l.clients)
 	start := time.Now()
 	latencies := make([][]float64, l.clients)
 	err = l.each(func(i int) (err error) {
-		lock := fmt.Sprint(prefix, "/", i%cmp.Or(l.locks, l.clients))
+		lock := fmt.Sprint(prefix, "/", i%locks)
 		for err == nil && time.Since(start) < length {
 			began := time.Now()
 			if l.wholeJobs {

@@ -151,8 +151,10 @@ func trial(ctx context.Context, binary string, f failure, lost *losses) error {
 	harness.Sleep(ctx, observation)
 
 	for i := range lost {
-		lost[i].goJobs += countLost(goJobs[i*jobsPerTTL:][:jobsPerTTL])
-		lost[i].runJobs += countLost(runJobs[i*jobsPerTTL:][:jobsPerTTL])
+		first := i * jobsPerTTL
+		end := first + jobsPerTTL
+		lost[i].goJobs += countLost(goJobs[first:end])
+		lost[i].runJobs += countLost(runJobs[first:end])
 	}
 	return ctx.Err()
 }
