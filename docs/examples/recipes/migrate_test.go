@@ -39,7 +39,10 @@ func TestMigrateAppliesEachStepOnce(t *testing.T) {
 
 	var replicas sync.WaitGroup
 	for range 5 {
-		replicas.Go(func() { wantError(t, Migrate(t.Context(), c, lock, db, steps), nil) })
+		replicas.Go(func() {
+			err := Migrate(t.Context(), c, lock, db, steps)
+			wantError(t, err, nil)
+		})
 	}
 	replicas.Wait()
 	wantRows(1)

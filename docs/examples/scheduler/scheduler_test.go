@@ -116,14 +116,16 @@ func testFrozenWorker(ctx context.Context, t *testing.T, c *client.Client, engin
 		}
 		// The job's other acquires extend the lease too, but only by a moment.
 		holder := state.Holders[0]
-		if holder.HeldFor.AsDuration()+holder.Lease.Remaining.AsDuration() > ttl+ttl/4 {
+		grantToExpiry := holder.HeldFor.AsDuration() + holder.Lease.Remaining.AsDuration()
+		if grantToExpiry > ttl+ttl/4 {
 			break
 		}
 	}
 	revision, err := c.Revision(ctx)
 	check(t, err)
 	freeze(t, worker.Process)
-	check(t, c.WithLock(ctx, lock, func(context.Context, *client.Lease) error { return nil }))
+	err = c.WithLock(ctx, lock, func(context.Context, *client.Lease) error { return nil })
+	check(t, err)
 
 	// The successor's session marks the time of the freeze on the engine's clock.
 	var frozen time.Time
