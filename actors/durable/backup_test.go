@@ -108,7 +108,7 @@ func TestE4_RestoreTakesTheFloorFromTheClock(t *testing.T) {
 		time.Sleep(time.Hour)
 		wantError(t, restore(dir, aheadOfTheClock, actors.AutoTokenFloor), "below token")
 		wantError(t, restore(dir, backup, 1_000_000), "below token")
-		equal(t, "files created", len(readTree(t, dir))-1, 0)
+		equal(t, "files created", countEntries(t, dir), 0)
 
 		now := time.Now().UnixMicro()
 		must(t, restore(dir, backup, actors.AutoTokenFloor))
@@ -167,7 +167,7 @@ func TestRestoreRefusesBadInput(t *testing.T) {
 		corrupt[offset] ^= 1
 		wantError(t, restore(dir, corrupt, 0), "invalid backup")
 	}
-	equal(t, "files created", len(readTree(t, dir))-1, 0)
+	equal(t, "files created", countEntries(t, dir), 0)
 }
 
 func verify(dir string, skip ...Skip) error {

@@ -61,7 +61,8 @@ func randomDuration(rng *rand.Rand, limit time.Duration) time.Duration {
 // run runs the jobs until injectFaults returns.
 func (c *chaos) run(injectFaults func()) {
 	// A hang would otherwise advance the fake clock forever.
-	defer time.AfterFunc(2*time.Hour, func() { panic("the simulation is stuck") }).Stop()
+	watchdog := time.AfterFunc(2*time.Hour, func() { panic("the simulation is stuck") })
+	defer watchdog.Stop()
 	var jobs sync.WaitGroup
 	defer jobs.Wait()
 	defer c.done.Store(true)
@@ -146,7 +147,9 @@ func (c *chaos) pause(limit time.Duration) {
 
 // injectFault causes one random fault and repairs it. It returns the kind of fault.
 func (c *chaos) injectFault() string {
-	m := c.members[string(rune('a'+c.rng.IntN(3)))]
+	names := []string{"a", "b", "c"}
+	name := names[c.rng.IntN(len(names))]
+	m := c.members[name]
 	faults := []string{
 		"partition", "partition", "partition leader", "partition leader", "crash", "crash leader",
 		"crash all", "transfer leader", "snapshot", "lose disk",

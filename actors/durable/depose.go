@@ -163,7 +163,8 @@ func (j *Journal) seekMajority(l leadership) {
 	}
 
 	supporters := j.findSupporters(l, others)
-	if 1+len(supporters) <= len(voters)/2 {
+	votes := len(supporters) + 1 // including this member's
+	if votes <= len(voters)/2 {
 		return
 	}
 

@@ -53,7 +53,8 @@ func TestPanicStopsEngineAndNamesEntry(t *testing.T) {
 				options.Skip = []Skip{failedEntry(t, err)}
 				want = granted
 			}
-			equal(t, "status", start(t, m.dir, options).acquire("L").Status, want)
+			m = start(t, m.dir, options)
+			equal(t, "status", m.acquire("L").Status, want)
 		})
 	}
 }
@@ -70,9 +71,11 @@ func TestPoisonedEntryFailsEveryStartUntilSkipped(t *testing.T) {
 		verifyErr := verify(m.dir)
 		equal(t, "entry that Verify names", failedEntry(t, verifyErr), entry)
 		must(t, verify(m.dir, entry))
-		equal(t, "holders in a backup", restoreFromDir(t, m.dir, entry).lock("L").HolderCount, 1)
+		restored := restoreFromDir(t, m.dir, entry)
+		equal(t, "holders in a backup", restored.lock("L").HolderCount, 1)
 		wrong := Skip{entry.Index, entry.Checksum + 1}
-		wantError(t, start(t, m.dir, Options{Skip: []Skip{wrong}}).awaitFailure(), "does not match")
+		restarted = start(t, m.dir, Options{Skip: []Skip{wrong}})
+		wantError(t, restarted.awaitFailure(), "does not match")
 
 		m = start(t, m.dir, Options{History: true, Skip: []Skip{entry}})
 		equal(t, "position", m.acquire("L").Position, 1)
@@ -94,7 +97,8 @@ func TestMembersMustSkipTheSameEntries(t *testing.T) {
 		follower := c.next(c.leader())
 		follower.stop()
 		c.options.Skip = []Skip{{Index: 1000}}
-		wantError(t, c.start(follower.Member()).awaitFailure(), "the same Options.Skip on all members")
+		follower = c.start(follower.Member())
+		wantError(t, follower.awaitFailure(), "the same Options.Skip on all members")
 	})
 }
 
@@ -222,8 +226,9 @@ func TestCorruptSnapshotFallsBackToPrevious(t *testing.T) {
 
 	corrupt(t, filepath.Join(m.dir, snapshotDir, snapshots[0].ID, "state.bin"), "exports/daily")
 	wantError(t, verify(m.dir), ErrCorrupt.Error(), snapshots[0].ID)
-	restored := restoreFromDir(t, m.dir).do(&pb.ListSessionsRequest{}).GetListSessions()
-	equal(t, "sessions in a backup", len(restored.Sessions), 4)
+	restored := restoreFromDir(t, m.dir)
+	sessions := restored.do(&pb.ListSessionsRequest{}).GetListSessions().Sessions
+	equal(t, "sessions in a backup", len(sessions), 4)
 	m = start(t, m.dir, Options{})
 	equal(t, "waiters", m.lock("exports/daily").WaiterCount, 3)
 	m.stop()

@@ -350,8 +350,9 @@ func (c *cluster) isolate(m *member, cut bool) {
 func (c *cluster) leader() (leader *member) {
 	c.t.Helper()
 	eventually(c.t, "a leader", func() bool {
-		for _, leader = range c.members {
-			if leader.isLeader() {
+		for _, m := range c.members {
+			if m.isLeader() {
+				leader = m
 				return true
 			}
 		}

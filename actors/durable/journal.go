@@ -165,13 +165,16 @@ func (j *Journal) propose(entry *pb.LogEntry) error {
 	err = j.await(term.ctx, func() error {
 		future := j.raft.Apply(data, 0)
 		err := future.Error()
-		switch {
-		case err == nil:
-			err, _ = future.Response().(error)
-		case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
-			err = notLogged(err)
+		if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+			return notLogged(err)
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		if applyErr, failed := future.Response().(error); failed {
+			return applyErr
+		}
+		return nil
 	})
 	if errors.Is(err, context.Canceled) {
 		return raft.ErrLeadershipLost

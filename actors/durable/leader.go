@@ -44,7 +44,8 @@ type leaderTerm struct {
 func (j *Journal) updateRole() {
 	j.roleMu.Lock()
 	defer j.roleMu.Unlock()
-	switch term := j.raft.CurrentTerm(); {
+	term := j.raft.CurrentTerm()
+	switch {
 	case j.raft.State() != raft.Leader:
 		j.setLeaderTerm(nil)
 		j.replica.Follow(j.remoteLeader())

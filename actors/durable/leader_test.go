@@ -86,7 +86,9 @@ func TestProposalCountsOnlyInItsTerm(t *testing.T) {
 		m := c.leader()
 		term := m.raft.CurrentTerm()
 		raise := &pb.Command{Kind: &pb.Command_TokenFloor{TokenFloor: 100}}
-		for _, err := range []error{m.appendCommand(term-1, raise), c.next(m).appendCommand(term, raise)} {
+		earlierTermErr := m.appendCommand(term-1, raise)
+		followerErr := c.next(m).appendCommand(term, raise)
+		for _, err := range []error{earlierTermErr, followerErr} {
 			equal(t, "not logged", errors.Is(err, sequencer.ErrNotLogged), true)
 		}
 		equal(t, "token", m.acquire("L").Lease.Token, 1)

@@ -257,7 +257,7 @@ func TestLeaderChangeDuringMembershipChange(t *testing.T) {
 			time.AfterFunc(cutAfter, func() {
 				c.network.isolate(address(leader.Member()), true, address("a"), address("b"), address("c"))
 			})
-			time.Sleep(time.Nanosecond)
+			time.Sleep(time.Nanosecond) // lets a cut with no delay happen first
 			addErr := leader.AddMember(t.Context(), "d", address("d"))
 			err, _ := errors.AsType[*pb.Error](addErr)
 			equal(t, "reason", err.GetReason(), pb.Reason_REASON_OUTCOME_UNKNOWN)
@@ -280,7 +280,8 @@ func TestStatusAndTransferWithFrozenMembers(t *testing.T) {
 		c.converge()
 		leader := c.leader()
 		isLeader := func(name string) bool { return name == leader.Member() }
-		frozen := slices.DeleteFunc([]string{"a", "b", "c"}, isLeader)[:2]
+		followers := slices.DeleteFunc([]string{"a", "b", "c"}, isLeader)
+		frozen := followers[:2]
 		for _, name := range frozen {
 			c.isolate(c.members[name], true)
 		}

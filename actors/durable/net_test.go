@@ -34,6 +34,9 @@ func (n *fakeNetwork) change(f func()) {
 	n.changed.Broadcast()
 }
 
+// wake makes all blocked operations check their deadlines.
+func (n *fakeNetwork) wake() { n.change(func() {}) }
+
 // isolate cuts or restores the links between address and the others.
 func (n *fakeNetwork) isolate(address string, cut bool, others ...string) {
 	n.change(func() {
@@ -79,7 +82,8 @@ func (n node) Listen(address string) (net.Listener, error) {
 
 func (n node) Dial(address string, timeout time.Duration) (net.Conn, error) {
 	end := time.Now().Add(timeout)
-	defer time.AfterFunc(timeout, func() { n.change(func() {}) }).Stop()
+	timer := time.AfterFunc(timeout, n.wake)
+	defer timer.Stop()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for n.blocksDial(address) {
@@ -207,7 +211,7 @@ func (c *conn) SetDeadline(t time.Time) error {
 		c.timer.Stop()
 	}
 	if !t.IsZero() && !c.closed {
-		c.timer = time.AfterFunc(time.Until(t), func() { c.network.change(func() {}) })
+		c.timer = time.AfterFunc(time.Until(t), c.network.wake)
 	}
 	return nil
 }

@@ -36,6 +36,11 @@ func readTree(t *testing.T, dir string) map[string]string {
 	return tree
 }
 
+// countEntries returns the number of files and directories below dir.
+func countEntries(t *testing.T, dir string) int {
+	return len(readTree(t, dir)) - 1 // the tree includes dir itself
+}
+
 func TestOpenRefusesAndChangesNothing(t *testing.T) {
 	t.Parallel()
 	type setup = func(t *testing.T, dir string)
@@ -136,8 +141,9 @@ func TestFilesArePrivate(t *testing.T) {
 	m.acquire("L")
 	must(t, m.snapshot(t.Context()))
 	m.stop()
-	for path, mode := range readTree(t, dir) {
-		equal(t, "group and other permissions of "+path, mode[4:10], "------")
+	for path, entry := range readTree(t, dir) {
+		groupAndOther := entry[len("drwx"):len("drwxrwxrwx")]
+		equal(t, "group and other permissions of "+path, groupAndOther, "------")
 	}
 }
 
@@ -148,7 +154,7 @@ func TestRelativePathSurvivesChdir(t *testing.T) {
 	m.acquire("L")
 	must(t, m.snapshot(t.Context()))
 	m.stop()
-	equal(t, "files in the new working directory", len(readTree(t, "."))-1, 0)
+	equal(t, "files in the new working directory", countEntries(t, "."), 0)
 }
 
 // Between fork and exec, a child process shares the descriptor that locks the directory.
@@ -180,8 +186,9 @@ func TestMovedDirectory(t *testing.T) {
 	wantError(t, m.snapshot(t.Context()), "was moved")
 	m.acquire("L")
 	m.stop()
-	equal(t, "files in the new directory", len(readTree(t, dir))-1, 0)
-	equal(t, "position", start(t, dir+".old", Options{}).acquire("L").Position, 2)
+	equal(t, "files in the new directory", countEntries(t, dir), 0)
+	m = start(t, dir+".old", Options{})
+	equal(t, "position", m.acquire("L").Position, 2)
 }
 
 func TestCloseFailsRunningEngine(t *testing.T) {

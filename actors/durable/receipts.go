@@ -31,6 +31,7 @@ func (r *receipts) take(index uint64) time.Time {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.list = slices.DeleteFunc(r.list, func(c receipt) bool { return c.last < index })
+	// If an entry was replaced, its latest receipt counts.
 	for _, c := range slices.Backward(r.list) {
 		if c.first <= index {
 			return c.at

@@ -113,7 +113,8 @@ func (t *raftTransport) admit(rpc raft.RPC) {
 		// Raft would commit up to the end of the follower's log, but only the entries up to the end
 		// of this message are known to match the leader's. Limit the commit index to those.
 		req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
-		if countWithin(req.Entries, largeAppendBytes) < len(req.Entries) {
+		isLarge := countWithin(req.Entries, largeAppendBytes) < len(req.Entries)
+		if isLarge {
 			j.awaitBacklog()
 		}
 	}

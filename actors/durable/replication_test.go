@@ -19,7 +19,8 @@ func TestWatchLeaderAndReady(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newStoppedCluster(t, "a", "b", "c")
-		wantError(t, c.start("a").Ready(), "has not joined")
+		a := c.start("a")
+		wantError(t, a.Ready(), "has not joined")
 		c.start("b")
 		c.start("c")
 		leader := c.leader()

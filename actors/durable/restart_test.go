@@ -40,8 +40,10 @@ func populate(m *member) {
 	victim := m.do(acquireRequest(b, 4, a)).GetAcquire()
 	equal(m.t, "status", victim.Status, pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK)
 
-	m.do(&pb.RevokeRequest{Lock: "revoked", Token: m.acquire("revoked").Lease.Token})
-	m.do(&pb.RevokeRequest{Lock: "idle", Token: m.acquire("idle").Lease.Token, Force: true})
+	token = m.acquire("revoked").Lease.Token
+	m.do(&pb.RevokeRequest{Lock: "revoked", Token: token})
+	token = m.acquire("idle").Lease.Token
+	m.do(&pb.RevokeRequest{Lock: "idle", Token: token, Force: true})
 	m.do(&pb.CloseSessionRequest{SessionId: m.openSession()})
 }
 
@@ -107,7 +109,8 @@ func TestLimitsDoNotAffectLoggedCommands(t *testing.T) {
 	equal(t, "waiters", m.lock("L").WaiterCount, 3)
 	equal(t, "reason", m.try(openRequest()).GetError().GetReason(), pb.Reason_REASON_LIMIT_EXCEEDED)
 	m.stop()
-	sessions := start(t, m.dir, Options{}).do(&pb.ListSessionsRequest{}).GetListSessions().Sessions
+	m = start(t, m.dir, Options{})
+	sessions := m.do(&pb.ListSessionsRequest{}).GetListSessions().Sessions
 	equal(t, "sessions", len(sessions), 4)
 }
 
@@ -140,7 +143,8 @@ func TestLogIsCompacted(t *testing.T) {
 			t.Errorf("the log still has entries %d to %d", first, m.raft.LastIndex())
 		}
 		m.stop()
-		equal(t, "position", start(t, m.dir, Options{}).acquire("L").Position, 100)
+		m = start(t, m.dir, Options{})
+		equal(t, "position", m.acquire("L").Position, 100)
 	})
 }
 

@@ -74,7 +74,8 @@ func (j *Journal) contradicts(at Position, entry *raft.Log, committed uint64) bo
 	var ours raft.Log
 	err := j.log.GetLog(at.Index, &ours)
 	// The log may have uncommitted entries that a snapshot from the leader has made obsolete.
-	switch snapshot := j.snapshots.newest.Load(); {
+	snapshot := j.snapshots.newest.Load()
+	switch {
 	case at.Index < snapshot.Index:
 		return at.Term > snapshot.Term
 	case at.Index == snapshot.Index:

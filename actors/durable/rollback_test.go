@@ -60,8 +60,10 @@ func TestMemberStopsIfOthersWereRolledBack(t *testing.T) {
 			// The member remembers, even if no leader contradicts it any more.
 			c.crash(c.members["b"])
 			c.crash(c.members["c"])
-			wantError(t, c.start("a").awaitFailure(), "other members were rolled back")
-			equal(t, "holders in its backup", restoreFromDir(t, a.dir).lock("last").HolderCount, 1)
+			restarted := c.start("a")
+			wantError(t, restarted.awaitFailure(), "other members were rolled back")
+			restored := restoreFromDir(t, a.dir)
+			equal(t, "holders in its backup", restored.lock("last").HolderCount, 1)
 		})
 	}
 }
@@ -74,6 +76,7 @@ func TestLastAppliedEntrySurvivesRestart(t *testing.T) {
 		c.converge()
 		b := c.members["b"]
 		b.stop()
-		equal(t, "committed index", c.start("b").stored.committed, b.raft.AppliedIndex())
+		restarted := c.start("b")
+		equal(t, "committed index", restarted.stored.committed, b.raft.AppliedIndex())
 	})
 }

@@ -230,7 +230,8 @@ func (s *Store) write(c change) error {
 // protect calls f and converts a panic into an error. That includes a fault in bbolt's memory map,
 // which a corrupt or truncated file can cause.
 func protect(f func() error) (err error) {
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	previous := debug.SetPanicOnFault(true)
+	defer debug.SetPanicOnFault(previous)
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("%w: bbolt: %v", ErrCorrupt, p)

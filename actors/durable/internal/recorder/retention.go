@@ -48,6 +48,7 @@ func (r *Recorder) archiveOnce() error {
 	// Files with later names are left alone, because the writer may have moved on to one of them.
 	finished := slices.DeleteFunc(r.list(), func(name string) bool { return name >= newest })
 	var firstErr error
+	// Add up the sizes from newest to oldest, so that the files beyond the limit are the oldest.
 	for _, name := range slices.Backward(finished) {
 		if total <= r.config.TotalBytes {
 			size, err := r.compress(name)
@@ -136,8 +137,8 @@ func (r *Recorder) makeRoom(n int64, keep string) error {
 		if name == keep {
 			continue
 		}
-		removeErr := os.Remove(filepath.Join(r.dir, name))
-		if err := firstFailure(nil, removeErr); err != nil {
+		err := os.Remove(filepath.Join(r.dir, name))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		deleted++
