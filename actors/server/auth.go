@@ -63,7 +63,8 @@ func checkLocal(r *http.Request) *pb.Error {
 	if err == nil {
 		host = name
 	}
-	if host == "localhost" || net.ParseIP(strings.Trim(host, "[]")) != nil {
+	ip := net.ParseIP(strings.Trim(host, "[]")) // an IPv6 address without a port still has brackets
+	if host == "localhost" || ip != nil {
 		return nil
 	}
 	return pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED,

@@ -24,7 +24,8 @@ import (
 // The table in docs/reference/roles.md lists every RPC, and the server enforces it.
 func TestEveryRPCChecksRole(t *testing.T) {
 	// A rule is the minimum role and the prefix that it must cover.
-	rules := map[protoreflect.Name][]string{
+	type rule struct{ role, where string }
+	rules := map[protoreflect.Name]rule{
 		"GetUser": {"none", "any prefix"},
 		"Batch":   {"none", "any prefix"}, // its requests are authorized one by one
 	}
@@ -33,19 +34,19 @@ func TestEveryRPCChecksRole(t *testing.T) {
 	rows := regexp.MustCompile(`(?m)^\| (\w+) \| (the lock|any prefix|the empty prefix) \|(.*)`)
 	for _, row := range rows.FindAllStringSubmatch(string(text), -1) {
 		for _, method := range regexp.MustCompile("`(\\w+)`").FindAllStringSubmatch(row[3], -1) {
-			rules[protoreflect.Name(method[1])] = row[1:3]
+			rules[protoreflect.Name(method[1])] = rule{role: row[1], where: row[2]}
 		}
 	}
 	h := start(t, Config{Authenticate: byRole})
 	for _, file := range []protoreflect.FileDescriptor{pb.File_lkactor_v1_lock_proto, pb.File_lkactor_v1_admin_proto} {
 		methods := file.Services().Get(0).Methods()
 		for i := range methods.Len() {
-			rule := rules[methods.Get(i).Name()]
-			if rule == nil {
+			r, ok := rules[methods.Get(i).Name()]
+			if !ok {
 				t.Fatalf("%s is missing from the roles in docs/reference/roles.md", methods.Get(i).Name())
 			}
-			required, _ := access.ParseRole(rule[0])
-			testRule(t, h, methods.Get(i), required, rule[1])
+			required, _ := access.ParseRole(r.role)
+			testRule(t, h, methods.Get(i), required, r.where)
 		}
 	}
 	h.as("user").call("AdminService/NotYetInvented", `{}`).fails("permission_denied", "PERMISSION_DENIED")
@@ -56,6 +57,7 @@ func testRule(t *testing.T, h *harness, method protoreflect.MethodDescriptor, re
 	body := `{}`
 	path := string(method.Parent().Name()) + "/" + name
 	field := strings.ToLower(name[:1]) + name[1:]
+	canBeBatched := new(pb.Request).ProtoReflect().Descriptor().Fields().ByJSONName(field) != nil
 	if method.Input().Fields().ByName("lock") != nil {
 		body = `{"lock": "team/L"}`
 	}
@@ -64,8 +66,9 @@ func testRule(t *testing.T, h *harness, method protoreflect.MethodDescriptor, re
 	for role := range access.RoleAdmin + 1 {
 		for prefix, covers := range coverage {
 			user := h.as(role.String() + ":" + prefix)
-			replies := []reply{user.stream(path, "%s", body)()}
-			if new(pb.Request).ProtoReflect().Descriptor().Fields().ByJSONName(field) != nil {
+			next := user.stream(path, "%s", body)
+			replies := []reply{next()}
+			if canBeBatched {
 				replies = append(replies, user.call("Batch", `{"requests": [{%q: %s}]}`, field, body).ok())
 			}
 			for _, r := range replies {

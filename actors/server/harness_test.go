@@ -228,14 +228,22 @@ func (r reply) get(path string) string {
 	var value any
 	_ = json.Unmarshal([]byte(r.body), &value)
 	for key := range strings.SplitSeq(path, ".") {
-		object, _ := value.(map[string]any)
-		list, _ := value.([]any)
-		value = object[key]
-		if i, err := strconv.Atoi(key); err == nil && i < len(list) {
-			value = list[i]
-		}
+		value = jsonChild(value, key)
 	}
 	return fmt.Sprint(value)
+}
+
+// jsonChild returns a field of a decoded object or an element of an array, or nil if there is none.
+func jsonChild(parent any, key string) any {
+	switch parent := parent.(type) {
+	case map[string]any:
+		return parent[key]
+	case []any:
+		if i, err := strconv.Atoi(key); err == nil && i < len(parent) {
+			return parent[i]
+		}
+	}
+	return nil
 }
 
 // ok checks that the call succeeded, and checks fields given as "path=value".

@@ -61,7 +61,8 @@ func TestRemoteClients(t *testing.T) {
 func TestServerLosesState(t *testing.T) {
 	t.Parallel()
 	h := startOn(t, listenFixed(), Config{})
-	held, err := newSession(t, h.address, "job", client.SessionTTL(time.Minute)).Acquire(t.Context(), "L")
+	session := newSession(t, h.address, "job", client.SessionTTL(time.Minute))
+	held, err := session.Acquire(t.Context(), "L")
 	check(t, err)
 	h.stop()
 	l, err := net.Listen("tcp", h.address)

@@ -72,7 +72,8 @@ func (b *keepAliveBatcher) hold(calls []*sequencer.Call, inFlight int) bool {
 
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	canWait := received.Before(b.holdable[req.SessionId])
+	until, known := b.holdable[req.SessionId]
+	canWait := known && received.Before(until)
 	// If this keepalive fails, its retry must not wait again.
 	delete(b.holdable, req.SessionId)
 	if !canWait {

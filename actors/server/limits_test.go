@@ -3,6 +3,7 @@ package server
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"fmt"
 	"io"
 	"net"
@@ -38,7 +39,7 @@ func (l *pipeListener) send(text string) net.Conn {
 // isClosed reports whether the server has closed a connection from a pipeListener.
 func isClosed(conn net.Conn) bool {
 	synctest.Wait()
-	return conn.SetDeadline(time.Time{}) != nil
+	return conn.SetDeadline(time.Time{}) != nil // on a pipe, this fails once either end is closed
 }
 
 func (r reply) exceeds(limit string) {
@@ -78,7 +79,8 @@ func TestAnonymousConnectionsTimeOut(t *testing.T) {
 		}
 		time.Sleep(anonymousTimeout)
 		for name, conn := range conns {
-			if got := isClosed(conn); got != (name != "authenticated") {
+			want := name != "authenticated"
+			if got := isClosed(conn); got != want {
 				t.Errorf("%s: closed is %v", name, got)
 			}
 		}
@@ -115,6 +117,7 @@ func stalledStreams(key, path string) string {
 	frames := []byte(preface + settingsHeader + zeroWindow)
 	var block []byte
 	for _, h := range [][2]string{{":method", "GET"}, {":scheme", "http"}, {":path", path}, {"authorization", key}} {
+		// An HPACK literal is a zero byte, and then the name and the value, each after its length.
 		block = fmt.Appendf(block, "\x00%c%s%c%s", len(h[0]), h[0], len(h[1]), h[1])
 	}
 	for i := range byte(maxStreams) {
@@ -186,17 +189,18 @@ func TestBatchResponseIsBounded(t *testing.T) {
 	h.call("Write", `{"lock": "L", "key": "k", "token": 1, "value": %q}`, strings.Repeat("v", 64<<10)).ok()
 	r := h.call("Batch", `{"requests": [{}%s]}`, strings.Repeat(`, {"read": {"lock": "L", "key": "k"}}`, 200))
 	r.ok("items.200.response.error.field=buffered_bytes")
-	if len(r.body) > maxResponseBytes+100<<10 {
+	if len(r.body) > maxResponseBytes+(100<<10) {
 		t.Errorf("got %d bytes", len(r.body))
 	}
 }
 
 func TestLongBatchIsNotDecoded(t *testing.T) {
+	const emptyRequest = "\x0a\x00" // in binary: field 1, with length 0
 	items := strings.Repeat("{},", maxBatchRequests) + "{}"
 	for data, unmarshal := range map[string]func([]byte, proto.Message) error{
-		strings.Repeat("\x0a\x00", maxBatchRequests+1):  unmarshalBinary,
-		`{"requests": [` + items + `], "requests": []}`: unmarshalJSON,
-		`{"requests": [` + items:                        unmarshalJSON,
+		strings.Repeat(emptyRequest, maxBatchRequests+1): unmarshalBinary,
+		`{"requests": [` + items + `], "requests": []}`:  unmarshalJSON,
+		`{"requests": [` + items:                         unmarshalJSON,
 	} {
 		batch := new(pb.BatchRequest)
 		if err := unmarshal([]byte(data), batch); err == nil || len(batch.Requests) > 0 {
@@ -279,9 +283,9 @@ func FuzzRequests(f *testing.F) {
 		text := []byte(`{"requests": [{` + strings.ReplaceAll(request, "$", placeholder) + `}]}`)
 		batch := new(pb.BatchRequest)
 		check(f, protojson.Unmarshal(text, batch))
-		binary, _ := proto.Marshal(batch)
+		encoded, _ := proto.Marshal(batch)
 		f.Add(text, true)
-		f.Add(binary, false)
+		f.Add(encoded, false)
 	}
 	f.Fuzz(func(t *testing.T, body []byte, json bool) {
 		synctest.Test(t, func(t *testing.T) {
@@ -292,8 +296,8 @@ func FuzzRequests(f *testing.F) {
 			body := bytes.ReplaceAll(body, []byte(placeholder), []byte(session))
 			contentType := jsonType
 			if !json {
-				n := len(body)
-				envelope := []byte{0, 0, byte(n >> 16), byte(n >> 8), byte(n)}
+				const noFlags = 0
+				envelope := binary.BigEndian.AppendUint32([]byte{noFlags}, uint32(len(body)))
 				body = append(envelope, body...)
 				contentType = "application/connect+proto"
 			}

@@ -138,7 +138,8 @@ func (s *Server) pollEvents(ctx context.Context, req *pb.WatchRequest, timeout t
 			return resp.GetListEvents(), nil
 		}
 
-		switch e := asError(err); {
+		e := asError(err)
+		switch {
 		case statusCode(e.Reason) == connect.CodeUnavailable && s.stopping.Err() == nil:
 			err = pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "cannot reach a leader: %v", e)
 		case !e.Transient:

@@ -112,7 +112,9 @@ func testBatch(t *testing.T, h *harness) {
 	}
 
 	// The first message is sent even if it is empty, because the client's next batch waits for it.
-	h.stream("Batch", `{"requests": [{"acquire": `+acquireJSON+`}]}`, h.open("late"), 1, "batch")().ok("items=[]")
+	late := h.open("late")
+	next = h.stream("Batch", `{"requests": [{"acquire": `+acquireJSON+`}]}`, late, 1, "batch")
+	next().ok("items=[]")
 	h.call("Batch", `{"requests": [{}%s]}`, strings.Repeat(`,{"listLocks": {}}`, maxBatchLargeReads+1)).
 		fails("resource_exhausted", "LIMIT_EXCEEDED")
 	h.call("Batch", `{}`).ok("items=[]")
@@ -139,8 +141,8 @@ func TestWatch(t *testing.T) {
 
 		h.hold("nightly/b")
 		next().ok("events.0.lock=nightly/b")
-		h.stream("Watch", `{"prefix": "nightly/", "afterRevision": %s}`, revision)().
-			ok("events.0.lock=nightly/b", "events.1=<nil>")
+		resumed := h.stream("Watch", `{"prefix": "nightly/", "afterRevision": %s}`, revision)
+		resumed().ok("events.0.lock=nightly/b", "events.1=<nil>")
 
 		check(t, h.engine.Stop(t.Context()))
 		if r := next(); r.get("error.reason") == "<nil>" {

@@ -78,7 +78,8 @@ func handleStream[Req proto.Message](mux *http.ServeMux, procedure string, proto
 	mux.HandleFunc("POST "+procedure, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Accel-Buffering", "no") // reverse proxies must not hold messages back
 		body, err := readRequest(r, jsonType, "application/connect+json", "application/connect+proto")
-		switch contentType := r.Header.Get("Content-Type"); {
+		contentType := r.Header.Get("Content-Type") // readRequest has normalized it
+		switch {
 		case err != nil:
 			writeError(w, r, err)
 		case contentType == jsonType:

@@ -19,7 +19,8 @@ func (s *Server) submit(ctx context.Context, user requestUser, requests []*pb.Re
 	x := exchangeOf(ctx)
 	c := newCollector(x, len(requests))
 	calls := make([]*sequencer.Call, 0, len(requests))
-	// If the user's buffers are full, only the reserved requests of a batch may proceed.
+	// If the user's buffers are full, only the reserved requests of a batch may proceed. Growing
+	// by zero bytes only checks the limit.
 	full := x.buffer.grow(0, false)
 	reservedOnly := full != nil && len(requests) > 1
 	for i, req := range requests {

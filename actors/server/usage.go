@@ -52,7 +52,8 @@ const (
 	reservedCall
 )
 
-// callClasses returns the class of each RPC that may be reserved, by path.
+// callClasses returns the class of each RPC that may be reserved, by path. Any other path gets the
+// zero value, regularCall.
 var callClasses = sync.OnceValue(classifyCalls)
 
 func classifyCalls() map[string]callClass {
@@ -61,7 +62,7 @@ func classifyCalls() map[string]callClass {
 	for i := range ops.Len() {
 		op := ops.Get(i)
 		req := new(pb.Request)
-		req.ProtoReflect().Mutable(op)
+		req.ProtoReflect().Mutable(op) // sets the field to an empty message
 		if request.Is(req, request.Reserved) {
 			classes[pb.Procedure(op)] = reservedCall
 		} else if mayBeReserved(req) {
@@ -176,7 +177,8 @@ func (b *buffer) moveTo(other *buffer) {
 }
 
 func (b *buffer) release() {
-	b.usage.sharedBytes.add(b.reserved - b.size)
+	shared := b.size - b.reserved
+	b.usage.sharedBytes.add(-shared)
 	b.usage.reservedBytes.add(-b.reserved)
 	b.size = 0
 	b.reserved = 0

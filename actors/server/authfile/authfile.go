@@ -38,8 +38,11 @@ func validName(name string) bool {
 
 func validHash(hash string) bool {
 	digits, ok := strings.CutPrefix(hash, "sha256:")
-	return ok && len(digits) == 2*sha256.Size && strings.Trim(digits, "0123456789abcdef") == ""
+	return ok && len(digits) == 2*sha256.Size && isLowerHex(digits)
 }
+
+// isLowerHex reports whether s contains only lowercase hexadecimal digits.
+func isLowerHex(s string) bool { return strings.Trim(s, "0123456789abcdef") == "" }
 
 // A File is a parsed auth file. It is immutable and safe for concurrent use.
 type File struct {
@@ -90,7 +93,9 @@ func looksComplete(doc *yaml.Node) bool {
 	}
 	for _, user := range file.Users {
 		emptyList := user.Keys.Kind == yaml.SequenceNode && len(user.Keys.Content) == 0
-		continuesAfterKeys := !user.Keys.IsZero() && len(user.Roles.Content) > 0 && user.Roles.Line > user.Keys.Line
+		hasKeysField := !user.Keys.IsZero()
+		hasRoles := len(user.Roles.Content) > 0
+		continuesAfterKeys := hasKeysField && hasRoles && user.Roles.Line > user.Keys.Line
 		if !emptyList && !continuesAfterKeys {
 			return false
 		}
@@ -132,7 +137,8 @@ func eachField(mapping *yaml.Node, visit func(key string, value *yaml.Node) erro
 		key := mapping.Content[i]
 		// Require a scalar key. Any other node has the value "", which as a prefix would cover
 		// every lock.
-		if key.Kind != yaml.ScalarNode || key.Tag == "!!null" || seen[key.Value] {
+		isScalar := key.Kind == yaml.ScalarNode && key.Tag != "!!null"
+		if !isScalar || seen[key.Value] {
 			return lineError{key.Line, fmt.Errorf("%q is repeated or is not a string", key.Value)}
 		}
 		seen[key.Value] = true

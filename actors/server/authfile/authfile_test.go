@@ -55,7 +55,9 @@ func TestAuthenticate(t *testing.T) {
 		{"Bearer wrong", "web.example.com", nil},
 	} {
 		got, err := f.Authenticate(request(c.authorization, c.commonName))
-		if !reflect.DeepEqual(got, c.want) || (err == nil) != (c.want != nil) {
+		failed := err != nil
+		wantFailure := c.want == nil
+		if !reflect.DeepEqual(got, c.want) || failed != wantFailure {
 			t.Errorf("%q, %q: got %+v, %v, want %+v", c.authorization, c.commonName, got, err, c.want)
 		}
 	}
