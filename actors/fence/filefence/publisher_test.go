@@ -183,7 +183,8 @@ func TestCorruptTokenFileIsAnError(t *testing.T) {
 	for _, text := range []string{"", "{}", "7", `{"scope":"t","token":1}`, `{"scope":"s","token":0}`, `{"scope":"s"`} {
 		tokenPath := filepath.Join(p.scopeDir("s"), "token")
 		check(t, os.WriteFile(tokenPath, []byte(text), 0o666))
-		for _, err := range []error{publishFile(p, 99, "out", "new"), publishFile(p, 99, "other", "new")} {
+		for _, name := range []string{"out", "other"} {
+			err := publishFile(p, 99, name, "new")
 			if !strings.Contains(fmt.Sprint(err), "corrupt") {
 				t.Errorf("token file %q: got %v, want an error about corruption", text, err)
 			}

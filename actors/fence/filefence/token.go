@@ -28,7 +28,8 @@ func readRecord(dir string) (record, error) {
 	}
 	var r record
 	err = json.Unmarshal(data, &r)
-	if err != nil || digest(r.Scope) != filepath.Base(dir) || r.Token < 1 {
+	matchesDir := digest(r.Scope) == filepath.Base(dir)
+	if err != nil || !matchesDir || r.Token < 1 {
 		return record{}, fmt.Errorf("%s is corrupt; restore it with the highest token used so far", path)
 	}
 	return r, nil

@@ -75,7 +75,8 @@ func NewClient(ctx context.Context) (*minio.Client, error) {
 // validEndpoint reports whether u is an HTTP or HTTPS URL without a path.
 func validEndpoint(u *url.URL) bool {
 	isHTTP := u.Scheme == "http" || u.Scheme == "https"
-	return isHTTP && strings.Trim(u.Path, "/") == ""
+	hasPath := strings.Trim(u.Path, "/") != ""
+	return isHTTP && !hasPath
 }
 
 // A progressConn fails once no read or write has started for timeout. The transport itself limits

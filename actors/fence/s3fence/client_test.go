@@ -80,7 +80,8 @@ func TestNewClientReadsEnvironment(t *testing.T) {
 
 func TestSilentMetadataServiceTimesOut(t *testing.T) {
 	setAWSEnv(t, "")
-	defer func(saved http.RoundTripper) { http.DefaultTransport = saved }(http.DefaultTransport)
+	saved := http.DefaultTransport
+	defer func() { http.DefaultTransport = saved }()
 	synctest.Test(t, func(t *testing.T) {
 		http.DefaultTransport = &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
 			conn, _ := net.Pipe()
@@ -96,10 +97,12 @@ func TestSilentMetadataServiceTimesOut(t *testing.T) {
 }
 
 func TestStalledTransferFails(t *testing.T) {
-	defer func(timeout time.Duration, retries int) {
-		stallTimeout = timeout
-		minio.MaxRetry = retries
-	}(stallTimeout, minio.MaxRetry)
+	savedTimeout := stallTimeout
+	savedRetries := minio.MaxRetry
+	defer func() {
+		stallTimeout = savedTimeout
+		minio.MaxRetry = savedRetries
+	}()
 	stallTimeout = 50 * time.Millisecond
 	minio.MaxRetry = 1
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)

@@ -181,22 +181,26 @@ func testRejectionWritesNothing(h harness) {
 }
 
 func testOvertakenAtCommit(h harness) {
-	h.beforeCommit(func() { h.publish("s", 2, "same", nil) }).publish("s", 1, "stale", fence.ErrStale)
+	slow := h.beforeCommit(func() { h.publish("s", 2, "same", nil) })
+	slow.publish("s", 1, "stale", fence.ErrStale)
 	// Identical data must not make the old ETag valid again.
-	h.beforeCommit(func() { h.publish("s", 3, "same", nil) }).publish("s", 2, "stale", fence.ErrStale)
+	slow = h.beforeCommit(func() { h.publish("s", 3, "same", nil) })
+	slow.publish("s", 2, "stale", fence.ErrStale)
 	h.wantCurrent("same")
 	h.wantObjects(versionsDir, 2)
 
 	// With equal tokens the slower publisher wins, and pruning spares its upload.
-	h.beforeCommit(func() {
+	slow = h.beforeCommit(func() {
 		h.publish("s", 3, "fast", nil)
 		h.want(h.Prune(h.Context(), "s", 3, fence.Retention{}), nil)
-	}).publish("s", 3, "slow", nil)
+	})
+	slow.publish("s", 3, "slow", nil)
 	h.wantCurrent("slow")
 }
 
 func testScopesRaceForOwnership(h harness) {
-	h.beforeCommit(func() { h.publish("a", 1, "a", nil) }).publish("b", 9, "b", fence.ErrWrongScope)
+	slow := h.beforeCommit(func() { h.publish("a", 1, "a", nil) })
+	slow.publish("b", 9, "b", fence.ErrWrongScope)
 	h.wantCurrent("a")
 }
 
@@ -274,7 +278,8 @@ func testDelayedCommitFindsItsData(h harness) {
 	}).publish("s", 2, "new", fence.ErrOutcomeUnknown)
 	h.wantCurrent("old")
 	h.want(h.Prune(h.Context(), "s", 3, fence.Retention{}), nil)
-	(<-delayed)()
+	deliver := <-delayed
+	deliver()
 	h.wantCurrent("new")
 }
 
@@ -311,7 +316,8 @@ func testInvalidManifestIsRefused(h harness) {
 		h.put(manifestKey, text)
 		_, resolveErr := h.Resolve(h.Context())
 		_, publishErr := h.Publish(h.Context(), "s", 9, h.source(map[string]string{"data": ""}))
-		for _, err := range []error{resolveErr, publishErr, h.Prune(h.Context(), "s", 9, fence.Retention{})} {
+		pruneErr := h.Prune(h.Context(), "s", 9, fence.Retention{})
+		for _, err := range []error{resolveErr, publishErr, pruneErr} {
 			if !strings.Contains(fmt.Sprint(err), "corrupt") {
 				h.Errorf("manifest %.150q: got error %v", text, err)
 			}

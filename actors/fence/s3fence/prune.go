@@ -29,6 +29,7 @@ func (p *Publisher) Prune(ctx context.Context, scope string, token fence.Token, 
 	if current.Sequence == 0 {
 		return nil
 	}
+	// Passing the manifest's own token checks only the scope, because a stale holder may prune too.
 	if err := current.admit(scope, current.Token); err != nil {
 		return err
 	}

@@ -43,10 +43,11 @@ type Publisher struct {
 // percent-encoded. The error matches [fence.ErrInvalid] if dest is malformed or lies within the
 // versions or metadata of another destination.
 func New(client *minio.Client, dest string) (*Publisher, error) {
-	rest, ok := strings.CutPrefix(dest, "s3://")
+	rest, hasScheme := strings.CutPrefix(dest, "s3://")
 	rest = strings.TrimSuffix(rest, "/")
-	bucket, prefix, _ := strings.Cut(rest+"/", "/")
-	if !ok || !validPath(rest) || s3utils.CheckValidBucketName(bucket) != nil {
+	bucket, prefix, _ := strings.Cut(rest+"/", "/") // a non-empty prefix keeps the added slash
+	validBucket := s3utils.CheckValidBucketName(bucket) == nil
+	if !hasScheme || !validPath(rest) || !validBucket {
 		return nil, fmt.Errorf("%w: the destination must have the form s3://BUCKET/PREFIX", fence.ErrInvalid)
 	}
 	for part := range strings.SplitSeq(prefix, "/") {

@@ -50,6 +50,8 @@ const (
 // search path. IF NOT EXISTS alone is not enough. It is racy, and it needs the CREATE privilege
 // even if the table exists. It also checks only the first schema on the path, so it could create an
 // empty table that hides the tokens in a later schema.
+//
+// The advisory lock serializes the creators of a table. The Python client uses the same key.
 func createOnPostgreSQL(table, columns string) string {
 	return `DO $$ BEGIN IF to_regclass('` + table + `') IS NULL THEN
 		PERFORM pg_advisory_xact_lock(7811887370228231493);

@@ -74,8 +74,9 @@ func (db *fakeDB) step(query string, args []driver.NamedValue) error {
 		}
 		db.args = append(db.args, values)
 	}
-	defer delete(db.errs, name)
-	return db.errs[name]
+	err := db.errs[name]
+	delete(db.errs, name)
+	return err
 }
 
 // trace returns the names of the steps so far, separated by spaces.

@@ -131,7 +131,8 @@ func TestReadAndAccepted(t *testing.T) {
 		store := c.db.open(t, MySQL)
 		ctx := t.Context()
 		value, ok, err := store.Read(ctx, "s", "k")
-		if value != c.value || ok != (c.value != "") || !errors.Is(err, c.err) {
+		wantOK := c.value != ""
+		if value != c.value || ok != wantOK || !errors.Is(err, c.err) {
 			t.Errorf("Read = %q, %v, %v; want %q and error %v", value, ok, err, c.value, c.err)
 		}
 		if token, err := store.Accepted(ctx, "s"); token != c.token || !errors.Is(err, c.err) {

@@ -26,12 +26,16 @@ func New(token fence.Token) string {
 // Token returns the token in a version name, or 0 if name does not have the form that New returns.
 func Token(name string) fence.Token {
 	digits, nonce, _ := strings.Cut(name, "-")
-	token, err := strconv.ParseUint(digits, 10, 63)
-	if err != nil || len(nonce) != 2*nonceBytes || strings.Trim(nonce, "0123456789abcdef") != "" {
+	token, err := strconv.ParseUint(digits, 10, 63) // 63 bits fit in a Token, which is signed
+	validNonce := len(nonce) == 2*nonceBytes && isLowerHex(nonce)
+	if err != nil || !validNonce {
 		return 0
 	}
 	return fence.Token(token)
 }
+
+// isLowerHex reports whether s contains only lowercase hexadecimal digits.
+func isLowerHex(s string) bool { return strings.Trim(s, "0123456789abcdef") == "" }
 
 // A Record states that a version was published. It is stored as the name of an empty file or
 // object, so one listing returns the whole history.

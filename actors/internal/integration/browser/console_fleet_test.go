@@ -97,7 +97,7 @@ func jobID(name, host string) string { return uuid.NewSHA1(uuid.Nil, []byte(name
 
 // job opens a session that outlasts the test, and acquires locks.
 func (p *past) job(ago float64, name, host string, locks ...string) *job {
-	pid := 2000 + 7919*len(p.commands)%60000
+	pid := 2000 + 7919*len(p.commands)%60000 // looks random, but is the same in every run
 	req := openRequest(name, 2*pastLength, map[string]string{"host": host, "pid": fmt.Sprint(pid)})
 	j := &job{past: p, id: jobID(name, host), open: req.GetOpenSession()}
 	cmd := p.add(ago, req)
@@ -213,6 +213,7 @@ func newFleet() *past {
 	first := p.job(310, "ingest-a", "stream-01")
 	second := p.job(310, "ingest-b", "stream-02")
 	for ago := 305.0; ago > 1; {
+		// The load is two waves, plus a peak 95 seconds ago.
 		busy := 1 + 0.25*math.Sin(ago/31) + 0.12*math.Sin(ago/7) + 0.6*math.Exp(-math.Pow((ago-95)/18, 2))
 		wait := 0.02 * random.Float64() * busy * busy
 		first.acquire(ago, "ingest/offsets").cancel(ago - wait)

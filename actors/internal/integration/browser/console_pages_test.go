@@ -155,7 +155,9 @@ func TestConsoleStates(t *testing.T) {
 	p.signIn("user:team/")
 	p.awaitText("h1", "Permission denied")
 	p.wantText("main", `lock "secret"`, "user on “team/”")
-	if cookies := p.eval("document.cookie + localStorage.length + sessionStorage.length"); cookies != "00" {
+	const nothingStored = "00" // an empty cookie string, followed by two lengths of 0
+	cookies := p.eval("document.cookie + localStorage.length + sessionStorage.length")
+	if cookies != nothingStored {
 		t.Errorf("scripts can read the login: %s", cookies)
 	}
 	p.audit("denied")

@@ -28,6 +28,8 @@ func TestConformance(t *testing.T) {
 func TestP2_BrokenConnectionAtEveryStep(t *testing.T) {
 	forEachLevel(t, serverBackends, func(h *harness) {
 		h.check(fencetest.TestCrashes(h.ctx, h.openStore, func(step int) fence.Store {
+			// Each request has two steps: first it is lost, and then its response is.
+			intactRequests := step / 2
 			requests := 0
 			f := dropRequest
 			if step%2 == 1 {
@@ -35,7 +37,7 @@ func TestP2_BrokenConnectionAtEveryStep(t *testing.T) {
 			}
 			p := h.startProxy(f, func([]byte) bool {
 				requests++
-				return requests > step/2
+				return requests > intactRequests
 			})
 			return h.connect(p.addr()).openStore()
 		}))

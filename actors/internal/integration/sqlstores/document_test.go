@@ -92,6 +92,7 @@ func TestDocumentedSingleRowUpdate(t *testing.T) {
 		return rows
 	}
 	var wg sync.WaitGroup
+	// The highest token starts first, so that an unfenced update would be likely to overwrite it.
 	for token := writers; token > 0; token-- {
 		wg.Go(func() { update(token) })
 	}

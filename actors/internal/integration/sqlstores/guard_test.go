@@ -80,7 +80,9 @@ func TestF1_WaiterIsOvertaken(t *testing.T) {
 // of them fails with want. The second update of each goes through wrap.
 func (h *harness) deadlock(wrap func(callback) callback, want error) {
 	h.check(h.guard(71, func(tx *sql.Tx) error {
-		return errors.Join(h.put("1", "old")(tx), h.put("2", "old")(tx))
+		firstErr := h.put("1", "old")(tx)
+		secondErr := h.put("2", "old")(tx)
+		return errors.Join(firstErr, secondErr)
 	}))
 
 	var firstUpdates sync.WaitGroup
@@ -121,11 +123,12 @@ func TestLockTimeoutIsConflict(t *testing.T) {
 		h.check(h.guard(70, noop))
 		impatient := h.connect(h.location)
 		impatient.db.SetMaxOpenConns(1)
-		impatient.exec(map[sqlfence.Dialect]string{
+		setTimeout := map[sqlfence.Dialect]string{
 			sqlfence.PostgreSQL: "SET lock_timeout = 100",
 			sqlfence.MySQL:      "SET innodb_lock_wait_timeout = 1",
 			sqlfence.SQLite:     "PRAGMA busy_timeout = 0",
-		}[h.dialect])
+		}
+		impatient.exec(setTimeout[h.dialect])
 		h.check(h.guard(71, func(*sql.Tx) error {
 			h.wantError(impatient.guard(72, noop), fence.ErrConflict)
 			return nil
@@ -163,10 +166,11 @@ func TestIdleTimeoutUnblocksSuccessor(t *testing.T) {
 		h.check(h.guard(71, noop))
 		frozen := h.connect(h.location)
 		frozen.db.SetMaxOpenConns(1)
-		frozen.exec(map[sqlfence.Dialect]string{
+		setTimeout := map[sqlfence.Dialect]string{
 			sqlfence.PostgreSQL: "SET idle_in_transaction_session_timeout = '1s'",
 			sqlfence.MySQL:      "SET idle_transaction_timeout = 1",
-		}[h.dialect])
+		}
+		frozen.exec(setTimeout[h.dialect])
 		err := frozen.guard(71, func(tx *sql.Tx) error {
 			err := h.guard(72, h.put("1", "successor"))
 			h.check(err)
