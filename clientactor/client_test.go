@@ -111,8 +111,10 @@ func TestMessagesShareNothingWithTheClient(t *testing.T) {
 	*load.Session = SessionState{}
 	clear(load.Leases)
 	*response.Summary.Session = SessionState{}
-	*handle[*lease.Entry](t, &c, &GetLease{Lock: "held"}) = lease.Entry{}
-	clear(handle[[]lease.Entry](t, &c, &ListLeases{Limit: 9}))
+	held := handle[*lease.Entry](t, &c, &GetLease{Lock: "held"})
+	*held = lease.Entry{}
+	leases := handle[[]lease.Entry](t, &c, &ListLeases{Limit: 9})
+	clear(leases)
 	if got := describe(t, &c); got != restoredState {
 		t.Errorf("got%s, want%s", got, restoredState)
 	}

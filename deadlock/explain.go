@@ -61,6 +61,7 @@ type edge struct {
 func shortestPath(from, to *clientNode) []lease.Wait {
 	edges := walk(from, to)
 	var path []lease.Wait
+	// The path ends with the last edge, and each edge names its predecessor, so go backward.
 	for i := len(edges) - 1; i >= 0; i = edges[i].previous {
 		e := edges[i]
 		path = append(path, lease.Wait{

@@ -72,7 +72,8 @@ func TestInvalidRequestChangesNothing(t *testing.T) {
 	if got := h.run(t, "1 awaits B\nsearch 1"); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if edges := handle[*Response](t, h, &Remove{Lock: lockNumber("B")}).Summary.Edges; edges != 3 {
+	removed := handle[*Response](t, h, &Remove{Lock: lockNumber("B")})
+	if edges := removed.Summary.Edges; edges != 3 {
 		t.Errorf("got %d edges, want the holder and the two waiters of A", edges)
 	}
 }

@@ -131,7 +131,8 @@ func TestResponsesShareNothingWithTheLock(t *testing.T) {
 	clear(d.Holders)
 	clear(d.Waiters)
 	*d.Request = lease.Entry{}
-	*handle[*lease.Entry](h, &FindHolder{Token: 7}) = lease.Entry{}
+	holder := handle[*lease.Entry](h, &FindHolder{Token: 7})
+	*holder = lease.Entry{}
 	if got := h.show(); got != busyState {
 		t.Errorf("got %s, want %s", got, busyState)
 	}

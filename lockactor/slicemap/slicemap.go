@@ -51,6 +51,8 @@ func (m *Map[K, V]) Delete(key K) {
 	if !ok {
 		return
 	}
+	// Move the last entry into the gap. The key is deleted from the index after that move,
+	// because the last entry may be the deleted one.
 	last := len(m.entries) - 1
 	if m.index != nil {
 		m.index[m.entries[last].key] = i
