@@ -80,7 +80,7 @@ func newActor(h *Handle) *sequencerActor {
 		eventPolls:      make(map[*poll]struct{}),
 		timer:           time.AfterFunc(time.Hour, func() { h.post(timerFired{}) }),
 	}
-	a.stopTimer()
+	a.stopTimer() // a timer cannot be created stopped, so its duration above is arbitrary
 	return a
 }
 
@@ -210,7 +210,8 @@ func (a *sequencerActor) accept(call *Call) {
 func (a *sequencerActor) canAnswerLocally(req *pb.Request, now lease.Instant) bool {
 	// Committed events never change, so a watcher that resumes cannot see stale data.
 	r := req.GetListEvents()
-	if r != nil && r.AfterRevision != nil && *r.AfterRevision <= a.feed.Revision() {
+	resumes := r != nil && r.AfterRevision != nil
+	if resumes && *r.AfterRevision <= a.feed.Revision() {
 		return true
 	}
 	return !a.term.ConfirmReads && a.machine.NextDeadline() > now

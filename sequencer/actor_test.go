@@ -333,7 +333,8 @@ func TestA3_VictimGetsItsOwnCycleOrNone(t *testing.T) {
 			h.call("s%d acquire seq:1 lock:'L' poll_timeout:{}", i)
 		}
 		h.call("holder acquire seq:2 lock:'M' poll_timeout:{}")
-		if cycle := h.call("requester acquire seq:2 lock:'L'").GetAcquire().Cycle; cycle != nil {
+		resp := h.call("requester acquire seq:2 lock:'L'")
+		if cycle := resp.GetAcquire().Cycle; cycle != nil {
 			t.Errorf("the last victim got the cycle %v", cycle)
 		}
 

@@ -109,7 +109,8 @@ func (a *sequencerActor) apply(cmd *pb.Command, call *Call) *pb.Response {
 // onEvent is called for each event that the machine emits.
 func (a *sequencerActor) onEvent(e *lease.Event) {
 	a.feed.Add(e, a.machine.Epoch())
-	if e.FromQueue || e.Type == lease.EventWithdrawn {
+	leftQueue := e.FromQueue || e.Type == lease.EventWithdrawn
+	if leftQueue {
 		// An observer must not query the machine, so wakeAcquirePolls answers the poll later.
 		if p := a.acquirePolls[e.Client.ID]; p != nil {
 			a.decided = append(a.decided, p)

@@ -42,7 +42,8 @@ func TestE4_FloorAppliesAfterHigherDrops(t *testing.T) {
 		h.restore(h.copyOfState())
 		h.journal.drain()
 		h.lead()
-		if got := describeProposal(h.journal.drain()[0]); got != "[wall_time@0s]" {
+		proposals := h.journal.drain()
+		if got := describeProposal(proposals[0]); got != "[wall_time@0s]" {
 			t.Errorf("the next leader logged %s", got)
 		}
 	})

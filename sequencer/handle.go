@@ -127,6 +127,7 @@ func spawn(system *actor.ActorSystem, config Config) (*sequencerActor, error) {
 	setProcess := func(ctx actor.Context) { h.process, _ = system.ProcessRegistry.Get(ctx.Self()) }
 	props := actor.PropsFromProducer(producer, actor.WithDispatcher(a.dispatcher), actor.WithOnInit(setProcess))
 	if _, err := system.Root.SpawnNamed(props, config.Name); err != nil {
+		// No actor will end the dispatcher's goroutine, and stop must run on that goroutine.
 		a.dispatcher.Schedule(a.dispatcher.stop)
 		return nil, fmt.Errorf("spawning actor %q: %w", config.Name, err)
 	}

@@ -58,8 +58,10 @@ func TestUsersTakeTurnsInFullProposals(t *testing.T) {
 		for i := range 2 * users {
 			lines = append(lines, fmt.Sprintf("as %d %s", i/2, bigWrite))
 		}
+		h := newHarness(t, Config{}, false)
+		proposals := h.backlog(lines)
 		logged := make(map[string]int)
-		for _, p := range newHarness(t, Config{}, false).backlog(lines) {
+		for _, p := range proposals {
 			if size := proto.Size(p); size > 512<<10+request.MaxValueBytes {
 				t.Errorf("got a proposal of %d bytes", size)
 			}
@@ -78,7 +80,8 @@ func TestLaneIsBoundedInBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t, Config{Quota: access.Quota{InFlight: 32}}, false)
 		writes := slices.Repeat([]string{bigWrite}, 4)
-		if got := len(h.backlog(writes)); got != 2 {
+		proposals := h.backlog(writes)
+		if got := len(proposals); got != 2 {
 			t.Errorf("got %d proposals, want the two writes that fill 32 × 4 KiB", got)
 		}
 	})
@@ -131,7 +134,8 @@ func TestRepeatedDeadlocksPayForTheirExplanations(t *testing.T) {
 			lines = append(lines, fmt.Sprintf("s%d acquire seq:%d lock:'L0'", chain-1, seq))
 		}
 		h.call("%s", lines[0])
-		if n := len(h.backlog(lines[1:])[0].Commands); n*chain > maxLaneCost*explainedEdgesPerUnit {
+		first := h.backlog(lines[1:])[0]
+		if n := len(first.Commands); n*chain > maxLaneCost*explainedEdgesPerUnit {
 			t.Errorf("the first proposal explains %d cycles of %d edges", n, chain)
 		}
 	})
@@ -148,7 +152,8 @@ func TestKeepAlivesPayForLeasesFromTheSameProposal(t *testing.T) {
 		}
 		lines = append(lines, slices.Repeat([]string{"a keep_alive"}, 400)...)
 		first := h.backlog(lines)[0]
-		if n := strings.Count(describeProposal(first), "keep_alive"); n*leases > 2*maxLaneCost*leasesPerUnit {
+		n := strings.Count(describeProposal(first), "keep_alive")
+		if n*leases > 2*maxLaneCost*leasesPerUnit {
 			t.Errorf("the first proposal has %d keepalives that list %d leases each", n, leases)
 		}
 	})

@@ -211,7 +211,8 @@ func (a *sequencerActor) acquireCost(req *pb.AcquireRequest, user *userState, ac
 	}
 
 	// A search runs only if a session that holds a lock has to wait. It may visit every edge.
-	mayHold := session.Leases > 0 || session.Waiting || a.pendingAcquires[req.SessionId] > 1
+	hasOtherAcquire := a.pendingAcquires[req.SessionId] > 1 // the count includes req
+	mayHold := session.Leases > 0 || session.Waiting || hasOtherAcquire
 	mayWait := !req.NoWait && (lock.InUse || acquired[req.Lock])
 	acquired[req.Lock] = true
 	if !mayHold || !mayWait {

@@ -107,7 +107,8 @@ func (a *sequencerActor) schedule() {
 	if len(a.backlog) > 0 {
 		backlogDue = a.backlogDue
 	}
-	if backlogDue == lease.MinInstant || a.pollsBehind {
+	dueAtOnce := backlogDue == lease.MinInstant
+	if dueAtOnce || a.pollsBehind {
 		// Propose after the calls that are already in the mailbox, so that they share one write.
 		a.flushing = true
 		a.post(flush{})

@@ -51,7 +51,7 @@ func (r Role) String() string { return roleNames[r] }
 
 // ParseRole returns the role named "viewer", "user" or "admin".
 func ParseRole(name string) (Role, error) {
-	if i := slices.Index(roleNames, name); i > 0 {
+	if i := slices.Index(roleNames, name); i > int(RoleNone) {
 		return Role(i), nil
 	}
 	return RoleNone, fmt.Errorf("unknown role %q: use viewer, user or admin", name)

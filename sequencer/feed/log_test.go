@@ -16,7 +16,8 @@ func TestA4_OldEventsAreOutOfRange(t *testing.T) {
 	for revision := range lease.Token(retainedEvents + 10) {
 		f.Add(&lease.Event{Entry: lease.Entry{Token: revision + 1}}, nil)
 	}
-	resp, _ := f.NewCursor(&pb.ListEventsRequest{AfterRevision: new(uint64(9))}, access.Local()).Next()
+	outdated := f.NewCursor(&pb.ListEventsRequest{AfterRevision: new(uint64(9))}, access.Local())
+	resp, _ := outdated.Next()
 	if resp.GetError().GetReason() != pb.Reason_REASON_REVISION_OUT_OF_RANGE {
 		t.Errorf("after revision 9: got %v, want out of range", resp.GetError())
 	}

@@ -184,7 +184,8 @@ func (r *Reader) readHeader() error {
 		return err
 	}
 	var h header
-	switch err := json.Unmarshal(line, &h); {
+	err = json.Unmarshal(line, &h)
+	switch {
 	case err != nil || h.Version < 1:
 		return errors.New("not a history file: the header is missing")
 	case h.Version != version:

@@ -102,10 +102,14 @@ func TestTruncatedLastLine(t *testing.T) {
 	for size := range len(commands) {
 		_, all, err := read(start + commands[:size])
 		var wantErr error
-		if size > 0 && commands[size-1] != '\n' && commands[size] != '\n' {
+		atLineStart := size == 0 || commands[size-1] == '\n'
+		atLineEnd := commands[size] == '\n'
+		if !atLineStart && !atLineEnd {
 			wantErr = history.ErrTruncated
 		}
-		if want := strings.Count(commands[:size+1], "\n"); len(all) != want || !errors.Is(err, wantErr) {
+		// A line that lacks only its newline is still a command.
+		want := strings.Count(commands[:size+1], "\n")
+		if len(all) != want || !errors.Is(err, wantErr) {
 			t.Errorf("%d bytes: got %d commands and %v, want %d and %v", size, len(all), err, want, wantErr)
 		}
 	}

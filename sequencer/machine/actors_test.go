@@ -107,7 +107,8 @@ func TestE4_LeastRecentlyUsedIdleLocksAreDropped(t *testing.T) {
 		defer f.Close("job")
 		return f.Request(&pb.AcquireRequest{SessionId: "job", Lock: lock}).Lease.Token
 	}
-	f.Write("stored", use("stored"))
+	token := use("stored")
+	f.Write("stored", token)
 	use("recent")
 	for range 5 {
 		use("old")

@@ -91,7 +91,8 @@ func (m *Machine) explain(requester, victim *lease.ClientInfo) *lease.Deadlock {
 	if m.live == nil {
 		return d
 	}
-	// The session and the event log retain the explanation, so its size must be bounded.
+	// The session and the event log retain the explanation, so its size must be bounded. Rotate the
+	// cycle to start at the victim, so that truncating it keeps the victim's own edge.
 	start := slices.IndexFunc(d.Through, func(w lease.Wait) bool { return w.Waiter == victim })
 	var cycle []lease.Wait
 	size := 0

@@ -61,6 +61,8 @@ func (d *deadlines) due(now lease.Instant) bool {
 
 // next returns the earliest deadline, or [lease.Never].
 func (d *deadlines) next() lease.Instant {
+	// Every deadline is due by Never, so this call corrects the top of the heap, and returns
+	// false only if no deadline is left.
 	if !d.due(lease.Never) {
 		return lease.Never
 	}

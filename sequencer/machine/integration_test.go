@@ -51,7 +51,8 @@ func TestMemoryFollowsLiveState(t *testing.T) {
 		return int(stats.HeapAlloc)
 	}
 	before := heapAfter(1)
-	if perLock := (heapAfter(rounds) - before) / rounds; perLock > 4<<10 {
+	after := heapAfter(rounds)
+	if perLock := (after - before) / rounds; perLock > 4<<10 {
 		t.Errorf("each lock with one holder and one value keeps %d bytes", perLock)
 	}
 	runtime.KeepAlive(m)

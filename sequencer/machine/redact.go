@@ -22,7 +22,11 @@ func (v view) visibleSession(id string) (*clientRecord, *pb.Error) {
 		return nil, sessionNotFound(id)
 	}
 	isOwner := c.info.User == v.user.Name
-	if isOwner || v.sees(c.Waiting) || len(v.visibleLeases(c)) > 0 {
+	if isOwner || v.sees("") {
+		return c, nil
+	}
+	awaitsVisibleLock := c.Waiting != "" && v.sees(c.Waiting)
+	if awaitsVisibleLock || len(v.visibleLeases(c)) > 0 {
 		return c, nil
 	}
 	return nil, notOwner(id)

@@ -76,6 +76,12 @@ func staleRequest(c *clientRecord, seq uint64) *pb.Error {
 		"stale request: seq %d is lower than the session's last seq, %d", seq, c.Session.Last.Seq)
 }
 
+// describeLeases returns the current leases of a session as a response lists them.
+func (m *Machine) describeLeases(c *clientRecord) []*pb.Lease {
+	held := m.leases(c)
+	return m.viewAt(m.now).leases(held)
+}
+
 func (m *Machine) keepAlive(req *pb.KeepAliveRequest) *pb.Response {
 	c, err := m.ownSession(req.SessionId)
 	if err != nil {
@@ -83,7 +89,7 @@ func (m *Machine) keepAlive(req *pb.KeepAliveRequest) *pb.Response {
 	}
 	m.commandClient(c, &clientactor.KeepAlive{Now: m.now})
 	resp := &pb.KeepAliveResponse{
-		Leases:     m.viewAt(m.now).leases(m.leases(c)),
+		Leases:     m.describeLeases(c),
 		LastSeq:    c.Session.Last.Seq,
 		LastStatus: pb.AcquireStatus(c.Session.Last.Status),
 	}
@@ -99,7 +105,7 @@ func (m *Machine) closeSession(req *pb.CloseSessionRequest) *pb.Response {
 	if err != nil {
 		return err.Response()
 	}
-	resp := &pb.CloseSessionResponse{Closed: true, Leases: m.viewAt(m.now).leases(m.leases(c))}
+	resp := &pb.CloseSessionResponse{Closed: true, Leases: m.describeLeases(c)}
 	cause := lease.CauseSessionClosed
 	if req.Expired {
 		cause = lease.CauseSessionExpired
@@ -253,7 +259,7 @@ func (m *Machine) revokeSession(req *pb.RevokeSessionRequest) *pb.Response {
 	if req.Force {
 		m.end([]*clientRecord{c}, lease.CauseRevoked, nil)
 	}
-	resp := &pb.RevokeSessionResponse{Leases: m.viewAt(m.now).leases(m.leases(c))}
+	resp := &pb.RevokeSessionResponse{Leases: m.describeLeases(c)}
 	return &pb.Response{Result: &pb.Response_RevokeSession{RevokeSession: resp}}
 }
 

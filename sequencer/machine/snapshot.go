@@ -80,6 +80,7 @@ func (s *snapshot) Next() ([]*pb.SnapshotRecord, error) {
 
 // copyRecords copies records until s.size reaches limit or none remain.
 func (s *snapshot) copyRecords(limit int) {
+	// Copy from the end, so that the remaining records keep their table indexes.
 	for len(s.sessions) > 0 && s.size < limit {
 		last := len(s.sessions) - 1
 		s.copySession(last)

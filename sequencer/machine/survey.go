@@ -234,6 +234,8 @@ func (b *blocker) credit(q *queue, token lease.Token) hold {
 
 // propagate passes the backlog of each queue along the wait chains to the root blockers.
 func (s *survey) propagate() {
+	// In reverse order, the backlog of a queue is complete before it passes to the queues in which
+	// its holders wait.
 	for _, q := range slices.Backward(s.order) {
 		for _, h := range q.holds {
 			b := h.blocker

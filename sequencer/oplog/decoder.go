@@ -147,7 +147,7 @@ func (d *Decoder) nextElement(first bool) error {
 // JSON. It returns io.EOF if there is none.
 func (d *Decoder) peek() (int64, error) {
 	d.src.mark = d.json.InputOffset()
-	d.json.PeekKind()
+	d.json.PeekKind() // makes the parser read past any white space
 	at := d.src.skipSpace(d.src.mark)
 	if at == d.src.end() {
 		return at, d.explain(d.src.err)

@@ -167,7 +167,7 @@ func setInteger[T ~int64](dst *T, text string, lo, hi int64) (problem string) {
 		n, err = strconv.ParseInt(text, 10, 64)
 	}
 	switch {
-	case err != nil && jsontext.Value(text[:1]).Kind() != jsontext.KindNumber:
+	case err != nil && !isNumber(text):
 		return "is not an integer"
 	case err != nil && strings.ContainsAny(text, ".eE"):
 		return "is not an integer: it has a fraction or an exponent"
@@ -177,6 +177,9 @@ func setInteger[T ~int64](dst *T, text string, lo, hi int64) (problem string) {
 	*dst = T(n)
 	return ""
 }
+
+// isNumber reports whether a JSON value is a number, which its first byte shows.
+func isNumber(text string) bool { return jsontext.Value(text[:1]).Kind() == jsontext.KindNumber }
 
 // setTemplate decodes the template of a repeat (R3). A template is allowed to be an invalid
 // operation, in which case every run fails.

@@ -88,6 +88,7 @@ func parsePattern(s string) (p pattern, valid bool) {
 			continue // not a placeholder, so it stays part of the text
 		}
 
+		// p.suffix is the text since the previous placeholder, and afterStart is its tail.
 		start := len(p.suffix) - len(afterStart) - len("{i")
 		h := placeholder{prefix: p.suffix[:start], add: parseDigits(add), mod: parseDigits(mod)}
 		tooLong := len(add) > maxPlaceholderDigits || len(mod) > maxPlaceholderDigits
