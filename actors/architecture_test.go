@@ -82,7 +82,8 @@ func TestImportsPointDown(t *testing.T) {
 		}
 		for _, name := range s.imports {
 			name, own := strings.CutPrefix(name, module)
-			upward := own && topLevel(name) != from && layers[topLevel(name)] <= layers[from]
+			to := topLevel(name)
+			upward := own && to != from && layers[to] <= layers[from]
 			// Below package actors, only the actors themselves may know about Proto.Actor.
 			mustBePlain := layers[from] > layers["actors"] && !s.isActor()
 			if upward || (mustBePlain && name == protoActor) {

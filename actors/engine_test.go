@@ -260,7 +260,10 @@ func TestBlockedLoggerDoesNotBlockTheEngine(t *testing.T) {
 			time.Sleep(time.Second) // stay below the rate limit, so that the queue fills
 		}
 
-		go func() { w.CloseWithError(engine.Stop(ctx)) }()
+		go func() {
+			err := engine.Stop(ctx)
+			w.CloseWithError(err)
+		}()
 		synctest.Wait() // the engine stops while the queue is still full
 		log := string(must(io.ReadAll(r)))
 		for _, want := range []string{"dropped log records", "engine stopped"} {

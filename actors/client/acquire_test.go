@@ -19,7 +19,10 @@ func TestAcquireWaitsInOrder(t *testing.T) {
 		second := enqueue(t, open(t, c, "b"), "L")
 		third := open(t, c, "c")
 		var positions []uint32
-		time.AfterFunc(time.Minute, func() { wantError(t, l.Release(t.Context()), nil) })
+		time.AfterFunc(time.Minute, func() {
+			err := l.Release(t.Context())
+			wantError(t, err, nil)
+		})
 		record := client.OnQueued(func(_ string, r *pb.AcquireResponse) {
 			positions = append(positions, r.Position)
 		})
@@ -33,7 +36,9 @@ func TestAcquireWaitsInOrder(t *testing.T) {
 func TestAcquireTimeoutNamesHolder(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		acquire(t, open(t, c, "a"), "L")
-		_, err := open(t, c, "b").Acquire(timeout(t, time.Second), "L")
+		waiter := open(t, c, "b")
+		ctx := timeout(t, time.Second)
+		_, err := waiter.Acquire(ctx, "L")
 		wantError(t, err, context.DeadlineExceeded, client.ErrLocked)
 		wantEqual(t, "message", err.Error(), `acquire "L": context deadline exceeded: locked: held by "a" with token 1`)
 		wantLock(t, c, "L", "a")

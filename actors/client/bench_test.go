@@ -25,7 +25,8 @@ func BenchmarkJob(b *testing.B) {
 	for b.Loop() {
 		c, err := client.Dial(b.Context(), client.Config{Endpoints: []string{address, address, address}})
 		check(b, err)
-		_, err = open(b, c, "job").Acquire(b.Context(), "L")
+		s := open(b, c, "job")
+		_, err = s.Acquire(b.Context(), "L")
 		check(b, err)
 		check(b, c.Close())
 	}

@@ -84,7 +84,8 @@ func (c *Client) close() error {
 // do sends a request that belongs to no session. Error messages start with op and the quoted
 // subject.
 func (c *Client) do(ctx context.Context, op, subject string, req *pb.Request) (*pb.Response, error) {
-	retryAfter := maxRetryAfter + req.GetListEvents().GetPollTimeout().AsDuration()
+	parked := req.GetListEvents().GetPollTimeout().AsDuration() // zero for other requests
+	retryAfter := maxRetryAfter + parked
 	r, err := c.newCall(c.ctx, req, retryAfter).run(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("%s %q: %w", op, subject, err)

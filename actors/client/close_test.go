@@ -63,10 +63,11 @@ func TestN3_CloseReportsNoLossWithoutProof(t *testing.T) {
 // A revoked lease protects its holder until it ends.
 func TestN3_WorkThatEndsBeforeAGentleRevocationSucceeds(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		check(t, c.WithLock(t.Context(), "L", func(ctx context.Context, l *client.Lease) error {
+		err := c.WithLock(t.Context(), "L", func(ctx context.Context, l *client.Lease) error {
 			_, err := c.Revoke(ctx, "L", l.Token(), false)
 			return err
-		}))
+		})
+		check(t, err)
 	})
 }
 
@@ -94,7 +95,10 @@ func TestCloseWaitsForRunningFunction(t *testing.T) {
 		result := startSlowJob(t, s, stopTime)
 		next := enqueue(t, open(t, c, "b"), "L")
 		began := time.Now()
-		go func() { wantError(t, closing.Close(), nil) }()
+		go func() {
+			err := closing.Close()
+			wantError(t, err, nil)
+		}()
 		check(t, <-next)
 		wantEqual(t, "time until the next grant", time.Since(began), stopTime)
 		wantError(t, <-result, client.ErrClosed)
@@ -120,7 +124,10 @@ func TestCloseCancelsFunctionWithoutLeases(t *testing.T) {
 			<-ctx.Done()
 			return context.Cause(ctx)
 		}
-		go func() { wantError(t, s.Transact(t.Context(), wait), client.ErrClosed) }()
+		go func() {
+			err := s.Transact(t.Context(), wait)
+			wantError(t, err, client.ErrClosed)
+		}()
 		synctest.Wait()
 		check(t, s.Close())
 		wantError(t, s.Transact(t.Context(), wait), client.ErrClosed)

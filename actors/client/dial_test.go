@@ -94,7 +94,8 @@ func exerciseAPI(t *testing.T, c *client.Client) (messages []string) {
 	}
 	a := open(t, c, "a", client.Metadata(map[string]string{"host": "h"}))
 	b := open(t, c, "b")
-	check(t, acquire(t, a, "A").Release(ctx))
+	first := acquire(t, a, "A")
+	check(t, first.Release(ctx))
 	l := acquire(t, a, "A")
 	held := acquire(t, b, "B")
 	_, err := c.NewSession(ctx, "x", client.SessionTTL(time.Millisecond))
@@ -134,7 +135,8 @@ func exerciseAPI(t *testing.T, c *client.Client) (messages []string) {
 		check(t, err)
 		wantEqual(t, "WaitingFor", s.WaitingFor, "B")
 	}
-	_, err = open(t, c, "c").Acquire(ctx, "B", client.MaxQueue(1))
+	third := open(t, c, "c")
+	_, err = third.Acquire(ctx, "B", client.MaxQueue(1))
 	fails(err, client.ErrLocked)
 	_, err = b.Acquire(ctx, "A")
 	fails(err, client.ErrDeadlock)
@@ -242,7 +244,10 @@ func TestBatchesStayWithinServerLimits(t *testing.T) {
 		calls.Store(0)
 		var wg sync.WaitGroup
 		for range count {
-			wg.Go(func() { wantError(t, c.Write(t.Context(), "L", "k", value, l.Token()), nil) })
+			wg.Go(func() {
+				err := c.Write(t.Context(), "L", "k", value, l.Token())
+				wantError(t, err, nil)
+			})
 		}
 		wantError(t, c.Write(t.Context(), "L", "\xff", value, l.Token()), client.ErrInvalidArgument)
 		wg.Wait()

@@ -154,7 +154,7 @@ func TestReconnectThroughLoadBalancer(t *testing.T) {
 	c := dialConfig(t, client.Config{Endpoints: []string{balancer.address}, TLS: balancer.tls})
 	var broken atomic.Value
 	balancer.set(func(w http.ResponseWriter, r *http.Request) bool {
-		broken.CompareAndSwap(nil, r.RemoteAddr)
+		broken.CompareAndSwap(nil, r.RemoteAddr) // only the first connection is broken
 		if broken.Load() != r.RemoteAddr {
 			return false
 		}
@@ -183,7 +183,9 @@ func TestProbesAndKeepAliveBatchesAreMarkedImmediate(t *testing.T) {
 		if want := keepAlives || isProbe(r); marked != want {
 			t.Errorf("%s %v: marked is %v", r.URL.Path, &batch, marked)
 		}
-		batched.CompareAndSwap(false, keepAlives)
+		if keepAlives {
+			batched.Store(true)
+		}
 		// Freeze unary keepalives. Each retry then overlaps a stuck attempt, so it is sent in a
 		// batch.
 		if r.URL.Path == pbconnect.LockServiceKeepAliveProcedure {
@@ -240,7 +242,8 @@ func TestSessionBatchesStaySmall(t *testing.T) {
 	for i := range 300 {
 		lock := fmt.Sprint(strings.Repeat("x", 1000), i)
 		wg.Go(func() {
-			wantError(t, c.WithLock(t.Context(), lock, doNothing), nil)
+			err := c.WithLock(t.Context(), lock, doNothing)
+			wantError(t, err, nil)
 		})
 	}
 	wg.Wait()

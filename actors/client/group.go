@@ -91,6 +91,8 @@ func (g *Group) release(ctx context.Context, skipMinHold bool) error {
 	// expire, and that lease would be reported as lost.
 	_ = g.stop() // each release reports its own loss
 
+	// Release in reverse order, so that a waiter that acquires the locks in the same order finds
+	// the later ones free.
 	var errs []error
 	for _, l := range slices.Backward(g.Leases()) {
 		errs = append(errs, l.release(ctx, skipMinHold))

@@ -15,7 +15,8 @@ import (
 
 func TestAcquireAllUsesNameOrder(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		g, err := open(t, c, "a").AcquireAll(t.Context(), []string{"B", "A", "B"})
+		s := open(t, c, "a")
+		g, err := s.AcquireAll(t.Context(), []string{"B", "A", "B"})
 		check(t, err)
 		wantEqual(t, "leases", len(g.Leases()), 2)
 		wantEqual(t, "first lock", g.Leases()[0].Lock(), "A")
@@ -74,7 +75,8 @@ func TestTransactRetriesVictim(t *testing.T) {
 func TestTransactDoesNotRetryDeadlockOfOtherSession(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		attempts := 0
-		err := open(t, c, "a").Transact(timeout(t, time.Minute), func(context.Context, *client.Group) error {
+		s := open(t, c, "a")
+		err := s.Transact(timeout(t, time.Minute), func(context.Context, *client.Group) error {
 			attempts++
 			return client.ErrDeadlock
 		})
@@ -90,11 +92,13 @@ func TestPanicReleasesLocks(t *testing.T) {
 			wantLock(t, c, "A", "")
 			wantLock(t, c, "B", "")
 		}()
-		check(t, open(t, c, "a").Transact(t.Context(), func(ctx context.Context, g *client.Group) error {
+		s := open(t, c, "a")
+		err := s.Transact(t.Context(), func(ctx context.Context, g *client.Group) error {
 			_, err := g.Acquire(ctx, "A")
 			check(t, err)
 			return c.WithLock(ctx, "B", func(context.Context, *client.Lease) error { panic("bug") })
-		}))
+		})
+		check(t, err)
 	})
 }
 
@@ -172,7 +176,7 @@ func TestTransactRetriesWhenRenewSeesDeadlockFirst(t *testing.T) {
 		})
 		victim := open(t, remote, "victim")
 		calls := 0
-		check(t, victim.Transact(t.Context(), func(ctx context.Context, g *client.Group) (err error) {
+		err := victim.Transact(t.Context(), func(ctx context.Context, g *client.Group) (err error) {
 			calls++
 			if calls > 1 {
 				return nil
@@ -182,7 +186,8 @@ func TestTransactRetriesWhenRenewSeesDeadlockFirst(t *testing.T) {
 			enqueue(t, older, "A")
 			_, err = g.Acquire(ctx, "B")
 			return err
-		}))
+		})
+		check(t, err)
 		wantEqual(t, "calls", calls, 2)
 	})
 }
@@ -217,7 +222,8 @@ func TestAcquireAllStartsOverAfterDeadlock(t *testing.T) {
 			wantError(t, err, nil)
 			wantError(t, older.Close(), nil)
 		})
-		g, err := open(t, c, "victim").AcquireAll(t.Context(), []string{"A", "B"})
+		s := open(t, c, "victim")
+		g, err := s.AcquireAll(t.Context(), []string{"A", "B"})
 		check(t, err)
 		wantEqual(t, "token of A", g.Lease("A").Token(), 3)
 		wantEqual(t, "token of B", g.Lease("B").Token(), 2)
@@ -242,7 +248,8 @@ func TestAcquireAllStopsWithContextOfOtherVictim(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		ctx, cancel := context.WithCancelCause(t.Context())
 		cancel(client.ErrDeadlock)
-		_, err := open(t, c, "a").AcquireAll(ctx, []string{"A"})
+		s := open(t, c, "a")
+		_, err := s.AcquireAll(ctx, []string{"A"})
 		wantError(t, err, context.Canceled)
 	})
 }

@@ -211,7 +211,9 @@ func wantMessage(t testing.TB, err error, pattern string) {
 func wantEndings(t *testing.T, c *client.Client, want ...string) {
 	t.Helper()
 	var got []string
-	for e, err := range c.Watch(timeout(t, time.Millisecond), &pb.WatchRequest{AfterRevision: new(uint64(0))}) {
+	ctx := timeout(t, time.Millisecond) // ends the watch once it has caught up
+	fromStart := &pb.WatchRequest{AfterRevision: new(uint64(0))}
+	for e, err := range c.Watch(ctx, fromStart) {
 		if err == nil && e.Type == pb.EventType_EVENT_TYPE_LEASE_ENDED {
 			got = append(got, e.Lock+" "+e.Cause.String())
 		}

@@ -73,7 +73,8 @@ func TestOneFaultyMember(t *testing.T) {
 
 		ctx := timeout(t, time.Minute)
 		cfg.Endpoints = append([]string{"127.0.0.1:1", listen(t).Addr().String()}, cfg.Endpoints...)
-		check(t, dialConfig(t, cfg).Write(ctx, l.Lock(), "k", "as the first call", l.Token()))
+		fresh := dialConfig(t, cfg)
+		check(t, fresh.Write(ctx, l.Lock(), "k", "as the first call", l.Token()))
 		extended := l.Extended()
 		eventually(t, "a keepalive", func() bool { return isClosed(extended) })
 		check(t, idle.Write(ctx, l.Lock(), "k", "after a long silence", l.Token()))

@@ -35,11 +35,12 @@ func TestNestedWithLockFailsAtOnce(t *testing.T) {
 func TestNestedCallWaitsForOtherHolders(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		acquire(t, open(t, c, "other"), "B", client.TTL(time.Minute))
-		check(t, c.WithLock(t.Context(), "A", func(ctx context.Context, _ *client.Lease) error {
+		err := c.WithLock(t.Context(), "A", func(ctx context.Context, _ *client.Lease) error {
 			sameLockErr := c.WithLock(ctx, "A", doNothing, client.Shared())
 			otherLockErr := c.WithLock(ctx, "B", doNothing)
 			return errors.Join(sameLockErr, otherLockErr)
-		}, client.Shared()))
+		}, client.Shared())
+		check(t, err)
 	})
 }
 
@@ -51,7 +52,8 @@ func TestParentProcessIsFoundAmongManyHolders(t *testing.T) {
 			acquire(t, parent, "L", client.Shared())
 		}
 		t.Setenv(client.SessionsVariable, "ended "+parent.ID())
-		err := newClient(t, engine.RoundTrip).WithLock(timeout(t, time.Hour), "L", doNothing)
+		child := newClient(t, engine.RoundTrip)
+		err := child.WithLock(timeout(t, time.Hour), "L", doNothing)
 		wantMessage(t, err, "already held by a parent 'lkactor run'")
 	})
 }

@@ -146,6 +146,7 @@ func (r *race) enter(ctx context.Context, connFor func(attempt int) *conn) {
 		for n := 2; ; n++ {
 			next := time.Now().Add(jitter(interval))
 			interval = min(2*interval, maxDialInterval)
+			// Wait until the attempt ends or has been pending for too long.
 			sleep(attempt, jitter(patience))
 			if attempt.Err() == nil {
 				patience = min(2*patience, connectTimeout/4)

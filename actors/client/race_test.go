@@ -21,7 +21,8 @@ func TestDeadEndpointIsDialedRarely(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
-		_, err := newDialer(ctx, Config{Endpoints: []string{"localhost:1"}}, refuse).race(ctx, nil)
+		d := newDialer(ctx, Config{Endpoints: []string{"localhost:1"}}, refuse)
+		_, err := d.race(ctx, nil)
 		n := dials.Load()
 		if err == nil || n < 10 || n > 25 {
 			t.Errorf("got %v after %d attempts in 10 s, want an error after 10 to 25", err, n)

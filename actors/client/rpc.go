@@ -121,10 +121,14 @@ func rpcError(err error) error {
 
 // needsFailover reports whether another endpoint or a new connection might avoid err.
 func needsFailover(err error) bool {
+	if err == nil {
+		return false
+	}
+	// The reason is unspecified if the error is not a rejection, such as a lost connection.
 	switch reasonOf(err) {
 	case pb.Reason_REASON_UNSPECIFIED, pb.Reason_REASON_NOT_LOGGED, pb.Reason_REASON_OUTCOME_UNKNOWN,
 		pb.Reason_REASON_STOPPED, pb.Reason_REASON_UNAUTHENTICATED:
-		return err != nil
+		return true
 	}
 	return false
 }

@@ -235,7 +235,9 @@ func (s *Session) cleanUp(ctx context.Context, req *pb.Request) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.checkDeadlock(req.GetCancelAcquire().GetSeq(), r.GetCancelAcquire().GetStatus())
+	if cancel := req.GetCancelAcquire(); cancel != nil {
+		s.checkDeadlock(cancel.Seq, r.GetCancelAcquire().GetStatus())
+	}
 	if i := slices.Index(s.cleanups, req); i >= 0 {
 		s.cleanups = slices.Delete(s.cleanups, i, i+1)
 	}

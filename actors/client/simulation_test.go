@@ -217,7 +217,9 @@ func (w *worker) run(c *client.Client) {
 // runJob acquires up to three locks in random order, works, and releases them.
 func (w *worker) runJob(s *client.Session) {
 	var held []*holder
-	for _, lock := range w.shuffledLocks()[:1+w.IntN(3)] {
+	locks := w.shuffledLocks()
+	count := 1 + w.IntN(3)
+	for _, lock := range locks[:count] {
 		h := w.acquire(s, lock)
 		if h == nil {
 			break

@@ -44,7 +44,8 @@ func TestExpiredFutureAcquiresNothing(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		future := actor.NewFuture(h.System, time.Second)
 		wantError(t, future.Wait(), actor.ErrTimeout)
-		h.System.Root.RequestWithCustomSender(h.spawn("a").session(), &job.Acquire{Lock: "L"}, future.PID())
+		session := h.spawn("a").session()
+		h.System.Root.RequestWithCustomSender(session, &job.Acquire{Lock: "L"}, future.PID())
 		h.wantLock("L", "")
 	})
 }
@@ -69,7 +70,8 @@ func TestGrantThatRacesWithTimeoutIsAbandoned(t *testing.T) {
 		a := h.spawn("a")
 		a.requestWithLateFuture(&job.Acquire{Lock: "L", Options: minHold})
 		h.wantLock("L", "")
-		wantEqual(t, "token", a.acquire("L").Token(), 2)
+		next := a.acquire("L")
+		wantEqual(t, "token", next.Token(), 2)
 	})
 }
 
@@ -182,7 +184,8 @@ func TestReleaseAllSilencesFutureOfEarlierMessage(t *testing.T) {
 
 func TestMessageByValueFails(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
-		future := h.System.Root.RequestFuture(h.spawn("a").session(), job.Acquire{Lock: "L"}, time.Second)
+		session := h.spawn("a").session()
+		future := h.System.Root.RequestFuture(session, job.Acquire{Lock: "L"}, time.Second)
 		response, err := future.Result()
 		check(t, err)
 		wantError(t, response.(*job.Failed).Err, client.ErrInvalidArgument)

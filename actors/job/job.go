@@ -175,7 +175,9 @@ func (o *owner) claim(msg any) bool {
 		if msg.renewed != nil && o.isMine(msg.renewed.origin) {
 			return msg.renewed.wanted()
 		}
-		return !o.isMine(msg.origin) || !msg.origin.obsolete()
+		if o.isMine(msg.origin) {
+			return !msg.origin.obsolete()
+		}
 	case *Lost:
 		if msg.Lease == nil || !o.isMine(msg.Lease.origin) {
 			return true

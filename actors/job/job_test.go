@@ -118,7 +118,8 @@ func TestRestartedJobDoesNotReceiveOldGrant(t *testing.T) {
 			panic("bug")
 		})
 		start := time.Now()
-		if token := a.acquire("L").Token(); token != 3 {
+		next := a.acquire("L")
+		if token := next.Token(); token != 3 {
 			t.Errorf("token = %d, want 3", token)
 		}
 		if waited := time.Since(start); waited > time.Minute {
@@ -162,7 +163,8 @@ func TestReleaseSilencesMailbox(t *testing.T) {
 					time.Sleep(2 * time.Second) // Failed and Lost arrive in the mailbox
 					release(ctx, session, l)
 				})
-				wantEqual(t, "token", a.acquire("L").Token(), 2)
+				next := a.acquire("L")
+				wantEqual(t, "token", next.Token(), 2)
 			})
 		})
 	}
@@ -182,7 +184,8 @@ func TestReleaseAllStartsOver(t *testing.T) {
 			time.Sleep(time.Second) // Granted and Failed arrive in the mailbox
 			ctx.Send(session, &job.ReleaseAll{})
 		})
-		wantEqual(t, "lock", a.acquire("next").Lock(), "next")
+		next := a.acquire("next")
+		wantEqual(t, "lock", next.Lock(), "next")
 		wantEqual(t, "session", h.lock("next").Holders[0].Session.Id, session)
 		h.wantLock("used", "(min hold)")
 		h.wantLock("unseen", "")

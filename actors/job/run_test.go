@@ -105,7 +105,11 @@ func TestRunRepeatsVictim(t *testing.T) {
 				_, err := g.Acquire(ctx, locks[1])
 				return err
 			}
-			p.run(job.Task{Name: "a", Locks: locks[:1], Options: minHold[:i], Timeout: time.Second, Func: work})
+			task := job.Task{Name: "a", Locks: locks[:1], Timeout: time.Second, Func: work}
+			if i == 1 { // the younger job, which is the victim
+				task.Options = minHold
+			}
+			p.run(task)
 		}
 		check(t, p.result())
 		check(t, p.result())
@@ -226,7 +230,10 @@ func TestParentCanWaitForStop(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
 		pid := p.run(job.Task{Name: "a", Func: workFor(time.Hour)})
-		p.send(func(ctx actor.Context) { wantError(t, ctx.StopFuture(pid).Wait(), nil) })
+		p.send(func(ctx actor.Context) {
+			err := ctx.StopFuture(pid).Wait()
+			wantError(t, err, nil)
+		})
 		// Either message can come first.
 		_, first := p.next().(*job.Done)
 		_, second := p.next().(*job.Done)
@@ -347,7 +354,8 @@ func TestStoppedRunIsNotRevived(t *testing.T) {
 			calls.Add(1)
 			return sleep(ctx, time.Hour)
 		}
-		h.crossStopAndRestart(p.run(job.Task{Name: "a", Func: work}))
+		pid := p.run(job.Task{Name: "a", Func: work})
+		h.crossStopAndRestart(pid)
 		wantError(t, p.result(), context.Canceled)
 		wantEqual(t, "calls", calls.Load(), 1)
 	})
@@ -380,7 +388,8 @@ func TestRunWithoutParent(t *testing.T) {
 			_, alive := h.System.ProcessRegistry.Get(pid)
 			wantEqual(t, "alive", alive, false)
 		}
-		wantEqual(t, "token", h.spawn("next").acquire("L").Token(), 3)
+		next := h.spawn("next").acquire("L")
+		wantEqual(t, "token", next.Token(), 3)
 	})
 }
 
@@ -419,7 +428,8 @@ func TestOwnMinHoldDoesNotHideInterruption(t *testing.T) {
 		p := h.newParent()
 		runOnce := []client.Option{client.MinHold(time.Hour), client.NoWait()}
 		task := job.Task{Name: "a", Locks: []string{"L"}, Options: runOnce, Func: workFor(time.Minute)}
-		h.restart(p.run(task))
+		pid := p.run(task)
+		h.restart(pid)
 		err := p.result()
 		wantError(t, err, context.Canceled)
 		wantEqual(t, "matches ErrLocked", errors.Is(err, client.ErrLocked), false)
@@ -449,7 +459,8 @@ func TestSiblingRestartDoesNotHideLaterError(t *testing.T) {
 		p := h.newParent()
 		short := []client.Option{client.TTL(time.Second)}
 		task := job.Task{Name: "a", Locks: []string{"L"}, Options: short, Func: workFor(time.Minute)}
-		h.restart(p.run(task))
+		pid := p.run(task)
+		h.restart(pid)
 		wantError(t, p.result(), client.ErrLeaseLost)
 	})
 }

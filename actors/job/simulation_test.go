@@ -314,7 +314,8 @@ func (j *messageJob) proceed(ctx actor.Context) {
 		ctx.Send(j.session, req)
 		return
 	}
-	ctx.ReenterAfter(ctx.RequestFuture(j.session, req, j.patience), func(response any, err error) {
+	future := ctx.RequestFuture(j.session, req, j.patience)
+	ctx.ReenterAfter(future, func(response any, err error) {
 		if err != nil {
 			// Asking again fails with ErrAlreadyHeld if the first request has left a lease.
 			j.patience *= 2

@@ -47,7 +47,8 @@ func TestTransportRetriesAnEngineThatRestarts(t *testing.T) {
 				resp = &pb.Response{Result: &pb.Response_GetLock{GetLock: &pb.GetLockResponse{}}}
 			}
 		}))
-		_, err := client.New(job.NewTransport(h.System, engine)).GetLock(t.Context(), "L")
+		c := client.New(job.NewTransport(h.System, engine))
+		_, err := c.GetLock(t.Context(), "L")
 		check(t, err)
 	})
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 // TestActorsMatchModel sends each log to an engine that runs on actors. The engine uses its own
@@ -93,11 +94,13 @@ func checkOnActors(t *testing.T, log []*pb.Command) error {
 // adapt returns a copy of cmd that uses the engine's session IDs and is never parked.
 func adapt(cmd *pb.Command, ids map[string]string) *pb.Command {
 	cmd = proto.CloneOf(cmd)
-	for field, op := range cmd.GetRequest().ProtoReflect().Range {
-		if idField := field.Message().Fields().ByName("session_id"); idField != nil {
-			id := op.Message().Get(idField).String()
+	if message := request.Message(cmd.GetRequest()); message != nil {
+		op := message.ProtoReflect()
+		opType := op.Descriptor()
+		if idField := opType.Fields().ByName("session_id"); idField != nil {
+			id := op.Get(idField).String()
 			id = cmp.Or(ids[id], id)
-			op.Message().Set(idField, protoreflect.ValueOfString(id))
+			op.Set(idField, protoreflect.ValueOfString(id))
 		}
 	}
 	if acquire := cmd.GetRequest().GetAcquire(); acquire != nil {
@@ -119,7 +122,8 @@ func roundTrip(t *testing.T, engine *actors.Engine, cmd *pb.Command) *pb.Respons
 	if cmd.GetRequest().GetKeepAlive() != nil {
 		// A keepalive on its own would be held back, and so get a later timestamp than in the
 		// model.
-		noEffect := randomlog.Command(0, "", &pb.CloseSessionRequest{SessionId: "unknown"}).GetRequest()
+		closeUnknown := &pb.CloseSessionRequest{SessionId: "unknown"}
+		noEffect := &pb.Request{Op: &pb.Request_CloseSession{CloseSession: closeUnknown}}
 		calls = append(calls, &sequencer.Call{Request: noEffect, Reply: func(*pb.Response) {}})
 	}
 	if err := engine.Send(t.Context(), calls...); err != nil {

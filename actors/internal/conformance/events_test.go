@@ -121,7 +121,8 @@ func (s *eventState) fold(e *pb.Event) {
 	case pb.EventType_EVENT_TYPE_WITHDRAWN:
 		lock.waiters = slices.DeleteFunc(lock.waiters, own)
 	case pb.EventType_EVENT_TYPE_REVOKED:
-		lock.holders[slices.IndexFunc(lock.holders, own)].revoked = true
+		i := slices.IndexFunc(lock.holders, own)
+		lock.holders[i].revoked = true
 	case pb.EventType_EVENT_TYPE_LEASE_ENDED:
 		lock.holders = slices.DeleteFunc(lock.holders, own)
 	case pb.EventType_EVENT_TYPE_MIN_HOLD_STARTED:

@@ -124,9 +124,12 @@ func checkResponse(model *reference.Live, cmd *pb.Command, got outcome) error {
 			return fmt.Errorf("response %v: %w", got.response, err)
 		}
 	}
-	for field, result := range want.ProtoReflect().Range {
-		if revision := field.Message().Fields().ByName("revision"); revision != nil {
-			result.Message().Set(revision, protoreflect.ValueOfUint64(got.revision))
+	// Range visits only the field that is set, which is the result.
+	for _, value := range want.ProtoReflect().Range {
+		result := value.Message()
+		resultType := result.Descriptor()
+		if revisionField := resultType.Fields().ByName("revision"); revisionField != nil {
+			result.Set(revisionField, protoreflect.ValueOfUint64(got.revision))
 		}
 	}
 	if !proto.Equal(got.response, want) {

@@ -74,6 +74,7 @@ func Commands(seed uint64, p LiveProfile) []*pb.Command {
 	g.send("", &pb.ListLocksRequest{})
 	g.send("", &pb.ListSessionsRequest{})
 	// Let everything expire. The token counters then show how many grants happened in the meantime.
+	// A session can last 24 h, and a minimum hold that starts just before its end another 24 h.
 	g.now += 49 * time.Hour
 	for i := range p.locks {
 		g.send("", &pb.GetLockRequest{Lock: lockName(i)})

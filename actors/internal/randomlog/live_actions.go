@@ -40,7 +40,7 @@ func (g *liveGen) open(c *client) {
 	*c = client{id: "unknown", user: choose(g, "", "alice", "bob")}
 	if resp := g.send(c.user, req).GetOpenSession(); resp != nil {
 		c.id = resp.SessionId
-		c.user = g.log[len(g.log)-1].User
+		c.user = g.log[len(g.log)-1].User // send may have changed the user
 	}
 	c.last = &pb.AcquireRequest{SessionId: c.id, Seq: 1, Lock: g.lock()}
 }
@@ -216,9 +216,11 @@ func (g *liveGen) manyLeases() {
 // longCycle builds a cycle of about the length at which reports are truncated.
 func (g *liveGen) longCycle() {
 	ring := g.rng.Perm(len(g.clients) - g.rng.IntN(6))
+	// Each session first acquires its own lock, and then requests that of the next session.
 	for offset := range 2 {
 		for _, i := range g.rng.Perm(len(ring)) {
-			g.sendAcquire(g.clients[ring[i]], &pb.AcquireRequest{Lock: lockName((i + offset) % len(ring))})
+			lock := lockName((i + offset) % len(ring))
+			g.sendAcquire(g.clients[ring[i]], &pb.AcquireRequest{Lock: lock})
 		}
 	}
 }

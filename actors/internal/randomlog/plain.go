@@ -27,14 +27,15 @@ func Log(seed uint64, p Profile) [][]byte {
 		size = minOps + rng.IntN(maxShortOps-minOps+1)
 	}
 	g := newPlainGen(rng, p, size)
-	if p.actions != nil {
+	isMix := p.actions == nil
+	if !isMix {
 		for !g.full() {
 			g.step()
 		}
 		return g.ops
 	}
 
-	others := Profiles[:len(Profiles)-1]
+	others := Profiles[:len(Profiles)-1] // mix is the last profile
 	for !g.full() {
 		g.p = others[rng.IntN(len(others))]
 		end := len(g.ops) + 1 + rng.IntN(maxMixRun)

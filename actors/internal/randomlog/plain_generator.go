@@ -163,7 +163,7 @@ type clientState struct {
 func (g *plainGen) state(client string) clientState {
 	query := jsonArray(encodeAll("status", g.now, client))
 	var status struct {
-		Holds   [][]json.RawMessage
+		Holds   [][]json.RawMessage // each is [lock, mode, token, expiry]
 		Waiting string
 	}
 	result := g.model.Do([]byte(query))

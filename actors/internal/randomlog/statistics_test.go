@@ -145,7 +145,8 @@ func countChain(counts tally, lastToken map[string]float64, op []any, result str
 		return
 	}
 	lock := op[2].(string)
-	token := view.Holders[0][2].(float64)
+	holder := view.Holders[0] // [client, mode, token, expiry]
+	token := holder[2].(float64)
 	if token >= lastToken[lock]+3 {
 		counts["three grants between inspects"]++
 	}

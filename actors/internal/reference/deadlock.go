@@ -31,7 +31,8 @@ func (s *Service) abort(victim string) {
 func (s *Service) youngestOnCycle(requester string) (youngest string, found bool) {
 	edges := s.waitFor()
 	for client := range reachable(edges, requester) {
-		if !reachable(edges, client)[requester] {
+		leadsBack := reachable(edges, client)[requester]
+		if !leadsBack {
 			continue
 		}
 		// Ages differ, so map order does not matter.

@@ -101,14 +101,17 @@ func (m *Live) CheckCycle(sessionID string, cycle []*pb.WaitEdge) error {
 	at := d.victim
 	visited := map[string]bool{}
 	for i, e := range cycle {
-		if e.Waiter.GetId() != at || visited[at] || !d.contains(e) {
+		extendsPath := e.Waiter.GetId() == at && !visited[at]
+		if !extendsPath || !d.contains(e) {
 			return fmt.Errorf("edge %d does not continue a simple path from %s: %v", i, d.victim, cycle)
 		}
 		visited[at] = true
 		at = e.Blocker.Id
 	}
 
-	truncated := len(cycle) == maxCycleEdges && !visited[at] && onCycle(d.edges, d.victim)[at]
+	members := onCycle(d.edges, d.victim)
+	canContinue := members[at] && !visited[at]
+	truncated := len(cycle) == maxCycleEdges && canContinue
 	m.note("N8 cycle is truncated", truncated)
 	if at != d.victim && !truncated {
 		return fmt.Errorf("cycle does not return to %s: %v", d.victim, cycle)

@@ -74,11 +74,12 @@ func invalidField(req *pb.Request) string {
 	case *pb.Request_Acquire:
 		r := op.Acquire
 		shared := r.Mode == pb.Mode_MODE_SHARED
+		_, knownMode := pb.Mode_name[int32(r.Mode)]
 		return cmp.Or(
 			checkSession(r),
 			check("seq", r.Seq > 0),
 			checkName("lock", r.Lock),
-			check("mode", pb.Mode_name[int32(r.Mode)] != ""),
+			check("mode", knownMode),
 			checkDuration("ttl", r.Ttl, time.Millisecond, day),
 			checkDuration("min_hold", r.MinHold, 0, day),
 			check("min_hold", !shared || r.MinHold.AsDuration() == 0),

@@ -75,6 +75,7 @@ func (m *Live) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
 		return reject(pb.Reason_REASON_SESSION_NOT_FOUND)
 	}
 
+	// The search is breadth first: chain grows while the loop reads it.
 	chain := ownedBy(m.queue, s)
 	for i := 0; i < min(len(chain), maxLinks); i++ {
 		for _, h := range first(onLock(m.leases, chain[i].lock), maxSummary) {

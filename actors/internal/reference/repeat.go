@@ -71,10 +71,9 @@ func validTemplate(template []json.RawMessage) bool {
 		for _, found := range placeholder.FindAllStringSubmatch(s, -1) {
 			add := found[1]
 			mod := found[2]
-			if len(add) > maxDigits || len(mod) > maxDigits {
-				return false
-			}
-			if mod != "" && strings.Trim(mod, "0") == "" {
+			tooLong := len(add) > maxDigits || len(mod) > maxDigits
+			zeroModulus := mod != "" && strings.Trim(mod, "0") == ""
+			if tooLong || zeroModulus {
 				return false
 			}
 		}

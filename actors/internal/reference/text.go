@@ -18,7 +18,9 @@ const maxTTL = 86_400
 
 // elements splits a JSON array into its raw elements.
 func elements(raw []byte) (list []json.RawMessage, ok bool) {
-	if !bytes.HasPrefix(bytes.TrimLeft(raw, " \t\r\n"), []byte("[")) {
+	// Unmarshal alone would also accept null.
+	trimmed := bytes.TrimLeft(raw, " \t\r\n")
+	if !bytes.HasPrefix(trimmed, []byte("[")) {
 		return nil, false
 	}
 	err := json.Unmarshal(raw, &list)
