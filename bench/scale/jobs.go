@@ -44,7 +44,7 @@ func manyJobs(ctx context.Context, binary string, n int) (*report.Result, error)
 	r := &report.Result{
 		Name:    "jobs",
 		Setup:   fmt.Sprintf("One server and %d concurrent jobs.", concurrency),
-		Columns: []string{"Finished jobs", "Jobs/s", "RSS MiB", "Anonymous MiB", "Disk MiB"},
+		Columns: []string{"Finished jobs", "Jobs/s", "RSS MiB", "Anonymous MiB", "State MiB", "History MiB"},
 		Chart:   &report.Chart{Title: "Memory and disk by the number of finished jobs", Columns: []int{2, 3, 4}},
 	}
 	server := cluster.Members[0]
@@ -72,10 +72,12 @@ func manyJobs(ctx context.Context, binary string, n int) (*report.Result, error)
 			return nil, err
 		}
 		rss = append(rss, memory.Current)
-		disk = append(disk, diskMiB(server.Data))
+		// The history is meant to grow, up to a limit of its own, so it is not part of the check.
+		history := diskMiB(filepath.Join(server.Data, "history"))
+		disk = append(disk, stateMiB(server.Data))
 		finished := (sample + 1) * step
 		rate := float64(step) / time.Since(start).Seconds()
-		r.Add(finished, rate, rss[sample], memory.Anonymous, disk[sample])
+		r.Add(finished, rate, rss[sample], memory.Anonymous, disk[sample], history)
 		log.Printf("%d jobs finished", finished)
 	}
 
@@ -87,6 +89,11 @@ func manyJobs(ctx context.Context, binary string, n int) (*report.Result, error)
 		}
 	}
 	return r, nil
+}
+
+// stateMiB returns the size of a data directory without its history.
+func stateMiB(dataDir string) float64 {
+	return diskMiB(filepath.Join(dataDir, "raft.db")) + diskMiB(filepath.Join(dataDir, "snapshots"))
 }
 
 func diskMiB(dir string) (size float64) {
