@@ -24,8 +24,6 @@ type shellBlock struct {
 	output string
 }
 
-var shellBlockPattern = regexp.MustCompile("(?s)```sh\n(.*?)```(?:\n+```text\n(.*?)```)?")
-
 // outputPattern returns a regular expression for the output that the document shows.
 func (b shellBlock) outputPattern() string {
 	if b.output == "" {
@@ -35,8 +33,9 @@ func (b shellBlock) outputPattern() string {
 }
 
 func parseBlocks(text string) []shellBlock {
+	pattern := regexp.MustCompile("(?s)```sh\n(.*?)```(?:\n+```text\n(.*?)```)?")
 	var blocks []shellBlock
-	for _, match := range shellBlockPattern.FindAllStringSubmatch(text, -1) {
+	for _, match := range pattern.FindAllStringSubmatch(text, -1) {
 		blocks = append(blocks, shellBlock{script: match[1], output: match[2]})
 	}
 	return blocks
