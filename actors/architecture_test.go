@@ -133,7 +133,7 @@ func TestEngineLinksNoJournalOrGRPC(t *testing.T) {
 	if err != nil || !strings.Contains(string(out), module+"sequencer\n") {
 		t.Fatalf("go list: %v: %.200s", err, out)
 	}
-	for _, name := range []string{"hashicorp", "bbolt", "google.golang.org/grpc"} {
+	for _, name := range []string{"go.etcd.io", "google.golang.org/grpc"} {
 		if strings.Contains(string(out), name) {
 			t.Errorf("package actors links %s", name)
 		}

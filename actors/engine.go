@@ -151,13 +151,13 @@ func (e *Engine) shutDown() {
 	close(e.finished)
 }
 
-// Client returns a new in-process client. On a follower its calls fail with client.ErrNotLeader,
-// because only package server forwards requests.
+// Client returns a new in-process client. It works on every member of a cluster, because a
+// follower forwards the calls to the leader.
 func (e *Engine) Client() *client.Client { return client.New(e) }
 
 // PID returns the address of the sequencer actor, which answers a *pb.Request message with a
-// *pb.Response. Any actor that can reach it can also revoke leases and stop the engine, so expose
-// it through Proto.Actor remote only on a trusted network.
+// *pb.Response, on every member of a cluster. Any actor that can reach it can also revoke leases
+// and stop the engine, so expose it through Proto.Actor remote only on a trusted network.
 func (e *Engine) PID() *actor.PID { return e.sequencer.PID() }
 
 // Quota returns [Config.Quota] with its defaults.
@@ -170,9 +170,9 @@ func (e *Engine) RecordRejection(user string, err *pb.Error) {
 	e.log.limit(user, err)
 }
 
-// Send delivers calls to the sequencer, without waiting for their responses. It blocks while the
-// mailbox is full, until ctx ends. An error is a *pb.Error and means that none of the calls was
-// sent. Send is for servers; jobs use [Engine.Client].
+// Send delivers calls to the leader's sequencer, without waiting for their responses. It blocks
+// while the mailbox is full, until ctx ends. An error is a *pb.Error and means that none of the
+// calls was sent. Send is for servers; jobs use [Engine.Client].
 func (e *Engine) Send(ctx context.Context, calls ...*sequencer.Call) error {
 	return e.sequencer.Send(ctx, calls...)
 }

@@ -61,8 +61,9 @@ func (j *brokenJournal) Start(r *sequencer.Replica) error {
 	return j.startErr
 }
 
-func (j *brokenJournal) Append(*pb.Proposal) error { return sequencer.ErrNotLogged }
-func (j *brokenJournal) Stop()                     { j.stopped = true }
+func (j *brokenJournal) Append(*pb.Proposal) error      { return sequencer.ErrNotLogged }
+func (j *brokenJournal) Forward([]*sequencer.Call) bool { return false }
+func (j *brokenJournal) Stop()                          { j.stopped = true }
 
 func TestStartErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -32,8 +32,8 @@ type sequencerActor struct {
 	machine    *machine.Machine
 	feed       *feed.Feed // nil in a replay
 
-	term   *term  // nil unless this member is the leader
-	leader string // on a follower, the leader's name if it is known
+	term  *term // nil unless this member is the leader
+	relay relay
 
 	userStates map[string]*userState // by user
 	backlog    []*lane               // the lanes with queued calls, in the order in which they are served
@@ -113,6 +113,14 @@ func (a *sequencerActor) Receive(ctx actor.Context) {
 		<-a.mailbox // makes space for the next Handle.Send
 	case *pb.Request:
 		a.acceptMessage(msg, ctx.Sender())
+	case relayed:
+		a.relay.busy = false
+		a.relayMessages()
+	case endTerm:
+		if a.term != nil && a.term.Number == msg.number {
+			a.config.Logger.Info("lost leadership", "term", msg.number)
+			a.follow()
+		}
 	case flush:
 		a.flushing = false
 		a.propose()
@@ -163,15 +171,6 @@ func (a *sequencerActor) setMachine(m *machine.Machine) {
 	}
 }
 
-// acceptMessage accepts a request that was sent to the PID.
-func (a *sequencerActor) acceptMessage(req *pb.Request, sender *actor.PID) {
-	a.accept(&Call{Request: req, Reply: func(resp *pb.Response) {
-		if sender != nil {
-			a.root.Send(sender, resp)
-		}
-	}})
-}
-
 // accept answers a call at once, or queues it for the next proposal.
 func (a *sequencerActor) accept(call *Call) {
 	call.User = cmp.Or(call.User, localUser)
@@ -180,7 +179,7 @@ func (a *sequencerActor) accept(call *Call) {
 		return
 	}
 	if a.term == nil {
-		a.reply(call, a.notLeader().Response())
+		a.reply(call, errNoLeader().Response())
 		return
 	}
 	if req := call.Request.GetAcquire(); req != nil {
@@ -242,14 +241,7 @@ func (a *sequencerActor) deliver(call *Call, resp *pb.Response) {
 	}
 }
 
-func (a *sequencerActor) notLeader() *pb.Error {
-	if a.leader == "" {
-		return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "no leader is available")
-	}
-	err := pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "this member is a follower; the leader is %q", a.leader)
-	err.Leader = a.leader
-	return err
-}
+func errNoLeader() *pb.Error { return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "no leader is available") }
 
 // fail stops the actor because its state can no longer be trusted.
 func (a *sequencerActor) fail(err error) {
@@ -271,6 +263,7 @@ func (a *sequencerActor) shutDown(err error) {
 	a.holding = false
 	a.ctx.Stop(a.ctx.Self())
 	a.stepDown(stoppedError(err), stoppedError(err))
+	a.relay.fail(stoppedError(err))
 }
 
 func stoppedError(cause error) *pb.Error { return pb.Errorf(pb.Reason_REASON_STOPPED, "%v", cause) }

@@ -80,7 +80,7 @@ func (a *sequencerActor) answerQueries(p *proposal) {
 		case a.term != nil:
 			postponed[call.lane] = append(postponed[call.lane], call)
 		default:
-			a.reply(call, a.notLeader().Response())
+			a.reply(call, errNoLeader().Response())
 		}
 	}
 	for l, calls := range postponed {

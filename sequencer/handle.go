@@ -62,11 +62,12 @@ type Call struct {
 	// redacts the response, but the caller must have authorized the request.
 	User    *access.User
 	Request *pb.Request
-	// Reply receives the response, at most once. It runs on the sequencer's goroutine and must not
-	// block. If the sequencer stops, Reply may never be called, so also wait for [Handle.Done].
+	// Reply receives the response, at most once. It must not block. On a follower, the callbacks of
+	// different calls may run concurrently. If the sequencer stops, Reply may never be called, so
+	// also wait for [Handle.Done].
 	Reply func(*pb.Response)
 	// Parked, if not nil, is called before Reply if the call becomes a long poll. Like Reply, it
-	// runs on the sequencer's goroutine and must not block.
+	// must not block.
 	Parked func()
 	// Abandoned, if not nil, is closed when the sender no longer wants the response. A parked
 	// ListEvents call then stops counting against the quota.
@@ -135,16 +136,29 @@ func spawn(system *actor.ActorSystem, config Config) (*sequencerActor, error) {
 }
 
 // PID returns the actor's address. The actor answers a *pb.Request message by sending a
-// *pb.Response to its sender. Such a request has no user.
+// *pb.Response to its sender. Such a request has no user. A follower forwards it to the leader.
 func (h *Handle) PID() *actor.PID { return h.pid }
 
 // Quota returns [Config.Quota] with its defaults.
 func (h *Handle) Quota() access.Quota { return h.config.Quota }
 
-// Send delivers calls to the sequencer, without waiting for their responses. If the mailbox is
-// full, Send blocks until there is space or ctx is done. Any error is a *pb.Error and means that
-// none of the calls was sent.
+// Send delivers calls to the leader's sequencer, without waiting for their responses. If that is
+// this one and its mailbox is full, Send blocks until there is space or ctx is done. Any error is a
+// *pb.Error and means that none of the calls was sent.
 func (h *Handle) Send(ctx context.Context, calls ...*Call) error {
+	if h.forward(calls) {
+		return nil
+	}
+	return h.sendLocal(ctx, calls)
+}
+
+// forward passes calls to the journal if another member is the leader, and reports whether it did.
+func (h *Handle) forward(calls []*Call) bool {
+	return h.config.Journal != nil && h.stopped.Err() == nil && h.config.Journal.Forward(calls)
+}
+
+// sendLocal puts calls into the mailbox.
+func (h *Handle) sendLocal(ctx context.Context, calls []*Call) error {
 	select {
 	case h.mailbox <- struct{}{}:
 	case <-h.Done():

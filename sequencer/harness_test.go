@@ -28,6 +28,8 @@ type testJournal struct {
 	replica   *Replica
 	proposals []*pb.Proposal
 	outcome   chan error // not nil while stalled
+	following bool       // another member is the leader
+	forwarded [][]*Call  // the test must answer them
 }
 
 func (j *testJournal) Start(r *Replica) error {
@@ -48,6 +50,30 @@ func (j *testJournal) Append(p *pb.Proposal) error {
 		}
 	}
 	return j.replica.Apply(fmt.Sprint("entry ", p.Id), p)
+}
+
+func (j *testJournal) Forward(calls []*Call) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.following {
+		j.forwarded = append(j.forwarded, calls)
+	}
+	return j.following
+}
+
+func (j *testJournal) setFollowing(following bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.following = following
+}
+
+// drainForwarded returns the batches that were forwarded since the last call.
+func (j *testJournal) drainForwarded() (batches [][]*Call) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	batches = j.forwarded
+	j.forwarded = nil
+	return batches
 }
 
 func (j *testJournal) stall() {
@@ -114,6 +140,12 @@ func (h *harness) lead() {
 	h.term.Number++
 	h.term.Since = time.Now()
 	h.Replica().Lead(h.term)
+	synctest.Wait()
+}
+
+// follow ends the current term.
+func (h *harness) follow() {
+	h.Replica().EndTerm(h.term.Number)
 	synctest.Wait()
 }
 

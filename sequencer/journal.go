@@ -1,12 +1,14 @@
 package sequencer
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"time"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -28,6 +30,10 @@ type Journal interface {
 	//
 	// The sequencer makes one call at a time. Append must not modify the proposal.
 	Append(*pb.Proposal) error
+	// Forward sends calls to the leader if that is another member, and reports whether it took
+	// them. It does not block, and answers each call that it takes exactly once. The leader's
+	// journal passes the calls to [Replica.Accept]. Forward may be called concurrently.
+	Forward([]*Call) bool
 	// Stop makes current and future calls to Append return, and stops calling the replica.
 	Stop()
 }
@@ -46,8 +52,8 @@ type Term struct {
 }
 
 // A Replica is the interface through which a [Journal] drives a sequencer. It is safe for
-// concurrent use. Except for Fail, TokenFloor and Logger, its methods send a message and wait for
-// the actor. The actor never waits for the journal. An error means that the sequencer has stopped.
+// concurrent use. Unless noted otherwise, its methods send a message and wait for the actor. The
+// actor never waits for the journal. An error means that the sequencer has stopped.
 type Replica struct{ h *Handle }
 
 // Replica returns the argument for [Journal.Start].
@@ -100,8 +106,13 @@ func (s *replicaSnapshot) Close() {
 // committed in an earlier term must have been applied.
 func (r *Replica) Lead(t Term) { _, _ = r.h.ask(becomeLeader{t}) }
 
-// Follow makes the sequencer reject requests. The leader's name is empty if it is unknown.
-func (r *Replica) Follow(leader string) { _, _ = r.h.ask(followLeader{leader}) }
+// EndTerm makes the sequencer reject requests, unless it already leads another term. It does not
+// wait.
+func (r *Replica) EndTerm(number uint64) { r.h.post(endTerm{number}) }
+
+// Accept is like [Handle.Send], but never forwards the calls, so members that disagree about the
+// leader cannot form a loop.
+func (r *Replica) Accept(ctx context.Context, calls []*Call) error { return r.h.sendLocal(ctx, calls) }
 
 // EnableVersion makes a leader log a higher cluster version, which every member must support. It
 // does not wait for the command to commit, and has no effect beyond the current term.
@@ -113,8 +124,12 @@ func (r *Replica) Stats() (Stats, error) { return r.h.Stats() }
 // Fail stops the sequencer because the journal cannot continue. It does not wait.
 func (r *Replica) Fail(err error) { r.h.post(stop{fmt.Errorf("the journal has failed: %w", err)}) }
 
-// TokenFloor returns [Config.TokenFloor]. The members of a new cluster must agree on it (E4).
+// Quota returns [Config.Quota] with its defaults. It does not wait.
+func (r *Replica) Quota() access.Quota { return r.h.Quota() }
+
+// TokenFloor returns [Config.TokenFloor], on which the members of a new cluster must agree (E4). It
+// does not wait.
 func (r *Replica) TokenFloor() lease.Token { return r.h.config.TokenFloor }
 
-// Logger returns the engine's logger, which never blocks.
+// Logger returns the engine's logger, which never blocks. It does not wait.
 func (r *Replica) Logger() *slog.Logger { return r.h.config.Logger }

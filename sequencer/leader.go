@@ -54,7 +54,7 @@ func (p *proposal) add(cmd *pb.Command, call *Call) {
 }
 
 func (a *sequencerActor) lead(t Term) {
-	a.follow("") // end an earlier term
+	a.follow() // end an earlier term
 	floor, err := a.chooseTokenFloor()
 	if err != nil {
 		a.fail(err)
@@ -67,10 +67,10 @@ func (a *sequencerActor) lead(t Term) {
 	a.propose()
 }
 
-func (a *sequencerActor) follow(leader string) {
-	a.leader = leader
+// follow ends the term, if any, because the leader has changed.
+func (a *sequencerActor) follow() {
 	parkedErr := pb.Errorf(pb.Reason_REASON_OUTCOME_UNKNOWN, "the leader changed; repeat the call")
-	a.stepDown(a.notLeader(), parkedErr)
+	a.stepDown(errNoLeader(), parkedErr)
 }
 
 // stepDown ends the term, if any, and fails the queued and parked calls. Proposed calls keep
@@ -241,7 +241,7 @@ func (a *sequencerActor) finishProposal(err error) {
 	}
 
 	// A query has no effect, so it is safe to repeat whether or not the proposal was committed.
-	failure := a.notLeader()
+	failure := errNoLeader()
 	for _, call := range p.queries {
 		a.reply(call, failure.Response())
 	}

@@ -18,6 +18,10 @@ type (
 	flush struct{}
 	// timerFired reports that it may be time for a tick.
 	timerFired struct{}
+	// endTerm reports that this member no longer leads a term.
+	endTerm struct{ number uint64 }
+	// relayed reports that the leader has answered or parked the requests that the relay sent.
+	relayed struct{}
 	// stop stops the sequencer.
 	stop struct{ err error }
 )
@@ -37,7 +41,6 @@ type (
 	}
 	restoreState  struct{ state *machine.Machine }
 	becomeLeader  struct{ term Term }
-	followLeader  struct{ leader string }
 	enableVersion struct{ version uint32 }
 
 	startSnapshot struct{}                            // the response is a machine.Snapshot
@@ -75,17 +78,12 @@ func (a *sequencerActor) handle(message any) any {
 	case applyEntry:
 		a.applyEntry(msg.entry, msg.proposal)
 	case restoreState:
-		a.follow(a.leader)
+		a.follow()
 		a.machine.Stop()
 		a.setMachine(msg.state)
 	case becomeLeader:
 		a.config.Logger.Info("became the leader", "term", msg.term.Number)
 		a.lead(msg.term)
-	case followLeader:
-		if a.term != nil {
-			a.config.Logger.Info("lost leadership", "term", a.term.Number)
-		}
-		a.follow(msg.leader)
 	case enableVersion:
 		if a.term != nil {
 			a.term.version = min(msg.version, machine.ClusterVersion)

@@ -19,7 +19,7 @@ import (
 //	SESSION REQUEST ARGS  send a request, in protobuf text format; SESSION is a name or "-"
 //	as USER[:PREFIX] ...  the same, as a user who sees all locks, or those with the prefix
 //	sleep DURATION
-//	lead, follow [NAME]   change leadership
+//	lead, follow          start or end a term
 //	stall                 block the journal
 //	commit, drop, lose    unblock it: its proposal commits, is not logged, or has an unknown outcome
 //	log                   print the proposals since the last "log"
@@ -68,7 +68,7 @@ func (s *script) run(number int, line string) {
 	case "lead":
 		s.lead()
 	case "follow":
-		s.Replica().Follow(rest)
+		s.follow()
 	case "stall":
 		s.journal.stall()
 	case "commit":
@@ -105,7 +105,7 @@ func describeProposal(p *pb.Proposal) string {
 func describeResponse(resp *pb.Response) string {
 	switch r := resp.Result.(type) {
 	case *pb.Response_Error:
-		line := fmt.Sprint(r.Error.Reason, " ", r.Error.Field, " ", r.Error.Leader)
+		line := fmt.Sprint(r.Error.Reason, " ", r.Error.Field)
 		return strings.Join(strings.Fields(line), " ")
 	case *pb.Response_Acquire:
 		out := strings.TrimPrefix(r.Acquire.Status.String(), "ACQUIRE_STATUS_")

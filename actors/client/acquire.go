@@ -90,7 +90,7 @@ func (s *Session) takeTurn(ctx context.Context) error {
 		return s.Err()
 	}
 	// Send the pending cleanups again instead of waiting for their background retries, so that the
-	// caller sees errors such as ErrNotLeader.
+	// caller sees errors such as ErrPermissionDenied.
 	for _, req := range s.pendingCleanups() {
 		if err := s.cleanUp(ctx, req); err != nil {
 			<-s.turn

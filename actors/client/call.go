@@ -335,12 +335,7 @@ func (c *call) finalError(err error) error {
 		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, rejectedError{detail})
 	}
 
-	// An embedded engine forwards nothing, so a retry is futile once another member is the leader.
-	embeddedFollower := embedded && detail.Leader != ""
-	if reason == pb.Reason_REASON_NOT_LOGGED && !embeddedFollower {
-		return nil
-	}
-	if isOverload(err) {
+	if reason == pb.Reason_REASON_NOT_LOGGED || isOverload(err) {
 		return nil
 	}
 	if isClientRejected(err) && !embedded {

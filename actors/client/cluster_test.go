@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,7 +14,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/leasekeeper/lkactor/actors"
-	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -28,8 +28,9 @@ type cluster struct {
 	t       *testing.T
 	members []*member
 
+	leader atomic.Pointer[member] // the latest leader, which rejects requests once it is deposed
+
 	mu        sync.Mutex
-	leader    *member // the latest leader, which rejects requests once it is deposed
 	term      uint64
 	lastEntry time.Time
 	stalled   chan struct{} // if set, Append waits until it is closed
@@ -56,16 +57,9 @@ func startCluster(t *testing.T) *cluster {
 	return c
 }
 
-// RoundTrip forwards a request to the leader, as a server does.
+// RoundTrip sends a request to the latest leader.
 func (c *cluster) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, error) {
-	c.mu.Lock()
-	leader := c.leader
-	c.mu.Unlock()
-	resp, err := leader.engine.RoundTrip(ctx, req)
-	if resp.GetError().GetLeader() != "" {
-		return c.RoundTrip(ctx, req)
-	}
-	return resp, err
+	return c.leader.Load().engine.RoundTrip(ctx, req)
 }
 
 // stall keeps the leader from committing until it is deposed.
@@ -79,10 +73,8 @@ func (c *cluster) stall() {
 func (c *cluster) depose(commitPending bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.leader.Load().replica.EndTerm(c.term)
 	c.term++
-	for _, m := range c.members {
-		m.replica.Follow("")
-	}
 	if c.pending != nil && commitPending {
 		c.commit()
 	}
@@ -98,14 +90,9 @@ func (c *cluster) elect(i int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.term++
-	c.leader = c.members[i]
-	for _, m := range c.members {
-		if m == c.leader {
-			m.replica.Lead(sequencer.Term{Number: c.term, Since: c.lastEntry, ConfirmReads: true})
-		} else {
-			m.replica.Follow(fmt.Sprint("member-", i))
-		}
-	}
+	leader := c.members[i]
+	leader.replica.Lead(sequencer.Term{Number: c.term, Since: c.lastEntry, ConfirmReads: true})
+	c.leader.Store(leader)
 }
 
 // commit applies the pending proposal on every member. The caller must hold mu.
@@ -147,6 +134,23 @@ func (m *member) Append(p *pb.Proposal) error {
 	}
 	c.commit()
 	return nil
+}
+
+func (m *member) Forward(calls []*sequencer.Call) bool {
+	leader := m.cluster.leader.Load()
+	if leader == nil || leader == m {
+		return false
+	}
+	go func() {
+		err := leader.replica.Accept(context.Background(), calls)
+		if err == nil {
+			return
+		}
+		for _, call := range calls {
+			call.Reply(pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "%v", err).Response())
+		}
+	}()
+	return true
 }
 
 // Stop has nothing to do, because the cluster deposes its leader before the engines stop.
@@ -195,7 +199,7 @@ func TestWatchContinuesAcrossLeaderChange(t *testing.T) {
 	})
 }
 
-func TestEmbeddedFollowerReturnsErrNotLeader(t *testing.T) {
+func TestEmbeddedClientWorksOnAFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := startCluster(t)
 		c := newClient(t, cluster.members[0].engine.RoundTrip)
@@ -203,21 +207,38 @@ func TestEmbeddedFollowerReturnsErrNotLeader(t *testing.T) {
 		l := acquire(t, s, "A")
 		cluster.depose(false)
 		cluster.elect(1)
-		_, err := s.Acquire(t.Context(), "B")
-		wantError(t, err, client.ErrNotLeader)
-		wantError(t, l.Release(t.Context()), client.ErrNotLeader)
-		_, err = s.Acquire(t.Context(), "B")
-		wantError(t, err, client.ErrNotLeader)
-		for _, err := range c.Watch(t.Context(), nil) {
-			wantError(t, err, client.ErrNotLeader)
-		}
-
-		// The session survives, and the release goes through once the member leads again.
-		time.Sleep(defaultTTL / 2)
-		cluster.depose(false)
-		cluster.elect(0)
-		time.Sleep(time.Minute)
-		wantLock(t, c, "A", "")
 		acquire(t, s, "B")
+		next := enqueue(t, open(t, c, "b"), "A")
+		time.Sleep(time.Minute) // the keepalives are forwarded too
+		wantLock(t, c, "A", "a <b")
+		check(t, l.Release(t.Context()))
+		check(t, <-next)
+
+		time.AfterFunc(time.Second, func() { open(t, c, "c") })
+		for event, err := range c.Watch(timeout(t, time.Minute), nil) {
+			check(t, err)
+			wantEqual(t, "opened session", event.Session.Name, "c")
+			break
+		}
+		time.Sleep(time.Second)
 	})
+}
+
+func TestEmbeddedClientWaitsForALeader(t *testing.T) {
+	for _, next := range []int{0, 1} { // the client's own member, and another
+		synctest.Test(t, func(t *testing.T) {
+			cluster := startCluster(t)
+			c := newClient(t, cluster.members[0].engine.RoundTrip)
+			s := open(t, c, "a")
+			l := acquire(t, s, "A")
+			cluster.depose(false)
+			_, err := s.Acquire(timeout(t, time.Second), "B")
+			wantError(t, err, context.DeadlineExceeded)
+
+			time.AfterFunc(defaultTTL/4, func() { cluster.elect(next) })
+			check(t, l.Release(t.Context()))
+			wantLock(t, c, "A", "")
+			acquire(t, s, "B")
+		})
+	}
 }

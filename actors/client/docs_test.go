@@ -76,7 +76,7 @@ func includes(got, want any) bool {
 
 func TestEngineIsNotLinked(t *testing.T) {
 	t.Parallel()
-	const engine = `lkactor/(actors|sequencer|lockactor|clientactor|deadlock)\n|hashicorp|google.golang.org/grpc`
+	const engine = `lkactor/(actors|sequencer|lockactor|clientactor|deadlock)\n|go\.etcd\.io|google.golang.org/grpc`
 	for pkg, forbidden := range map[string]string{".": engine + "|protoactor", "../job": engine} {
 		deps, err := exec.CommandContext(t.Context(), "go", "list", "-deps", pkg).Output()
 		check(t, err)

@@ -48,8 +48,6 @@ var (
 	// user is not allowed to make the request. Once Dial has succeeded, a call that fails
 	// authentication is retried for 15 s.
 	ErrPermissionDenied = errors.New("permission denied")
-	// ErrNotLeader means that the embedded engine is a follower. Only servers forward requests.
-	ErrNotLeader = errors.New("not the leader")
 	// ErrStopped means that the embedded engine has stopped.
 	ErrStopped = errors.New("engine stopped")
 )
@@ -67,7 +65,6 @@ var sentinels = map[pb.Reason]error{
 	pb.Reason_REASON_UNAUTHENTICATED:   ErrPermissionDenied,
 	pb.Reason_REASON_PERMISSION_DENIED: ErrPermissionDenied,
 	pb.Reason_REASON_LIMIT_EXCEEDED:    ErrLimitExceeded,
-	pb.Reason_REASON_NOT_LOGGED:        ErrNotLeader,
 	pb.Reason_REASON_OUTCOME_UNKNOWN:   ErrOutcomeUnknown,
 	pb.Reason_REASON_STOPPED:           ErrStopped,
 }

@@ -34,22 +34,6 @@ func restoreInto(t *testing.T, dir string) {
 	must(t, err)
 }
 
-func (c *cluster) stopAll() {
-	for _, m := range c.members {
-		m.stop()
-	}
-}
-
-// lead makes the named member the leader.
-func (c *cluster) lead(name string) *member {
-	c.converge()
-	if leader := c.leader(); leader.Member() != name {
-		must(c.t, leader.TransferLeader(c.t.Context(), name))
-	}
-	eventually(c.t, "the new leader", c.members[name].isLeader)
-	return c.members[name]
-}
-
 func TestOneMemberClusterGrowsWithFullList(t *testing.T) {
 	t.Parallel()
 	cases := map[string]func(*testing.T, *cluster){
@@ -66,6 +50,9 @@ func TestOneMemberClusterGrowsWithFullList(t *testing.T) {
 			must(t, a.RemoveMember(t.Context(), "c"))
 			must(t, a.RemoveMember(t.Context(), "b"))
 			c.stopAll()
+			for _, name := range []string{"b", "c"} {
+				must(t, os.RemoveAll(c.members[name].dir))
+			}
 		},
 	}
 	for name, prepare := range cases {
@@ -91,6 +78,18 @@ func TestOneMemberClusterGrowsWithFullList(t *testing.T) {
 			equal(t, "holders", c.leader().lock("L").HolderCount, 1)
 		})
 	}
+}
+
+func TestRemovedMembersDoNotBlockTheLastOne(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		must(t, c.lead("b").RemoveMember(t.Context(), "c"))
+		must(t, c.members["b"].TransferLeader(t.Context(), "a"))
+		must(t, c.leader().RemoveMember(t.Context(), "b"))
+		c.members["a"].stop()
+		c.start("a").acquire("L")
+	})
 }
 
 func TestOneMemberClusterWaitsBesideAnother(t *testing.T) {
@@ -135,7 +134,7 @@ func TestWaitingDirectoryCannotFoundCluster(t *testing.T) {
 		c := newStoppedCluster(t, "a", "b")
 		a := c.start("a")
 		a.stop()
-		alone := &Cluster{Members: map[string]string{"a": address("a")}, network: node{c.network, address("a")}}
+		alone := &Cluster{Members: map[string]string{"a": address("a")}, network: host{c.network, address("a")}}
 		_, err := tryStart(t, a.dir, Options{Cluster: alone}, actors.Config{})
 		wantError(t, err, a.dir, "lists only this member")
 	})

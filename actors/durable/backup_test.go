@@ -11,14 +11,13 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
-	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
-	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"google.golang.org/protobuf/encoding/protodelim"
 )
 
 // backUp returns a backup of the member.
-func (m *member) backUp() []byte {
+func (m *testMember) backUp() []byte {
 	var backup bytes.Buffer
 	must(m.t, m.Backup(m.t.Context(), &backup))
 	return backup.Bytes()
@@ -41,8 +40,8 @@ func TestE4_RestoreRaisesTokens(t *testing.T) {
 	must(t, restore(dir, backup, floor))
 	wantError(t, restore(dir, backup, floor), "not empty")
 	m := start(t, dir, Options{})
-	equal(t, "same cluster ID", m.identity().Cluster == old.identity().Cluster, false)
 	equal(t, "token of a new lock", m.acquire("new").Lease.Token, floor+1)
+	equal(t, "same cluster ID", m.ClusterID() == old.ClusterID(), false)
 	write := m.try(&pb.WriteRequest{Lock: "L", Key: "k", Value: "v", Token: 1})
 	equal(t, "write with a restored token", write.GetError().GetReason(), pb.Reason_REASON_STALE_TOKEN)
 	m.do(&pb.ReleaseRequest{SessionId: holder, Lock: "L", Token: 1})
@@ -136,13 +135,12 @@ func TestA4_RestoreInvalidatesEarlierRevisions(t *testing.T) {
 	}
 }
 
-// backupInFormat returns a backup of an empty state whose header names the given format.
+// backupInFormat returns a backup of nothing but a header that names the given format.
 func backupInFormat(t *testing.T, format uint32) []byte {
-	state := machine.NewLive().Snapshot()
-	defer state.Close()
 	var backup bytes.Buffer
 	zip := gzip.NewWriter(&backup)
-	must(t, writeSnapshot(t.Context(), zip, &pb.SnapshotHeader{Format: format}, state))
+	_, err := protodelim.MarshalTo(zip, &pb.SnapshotHeader{Format: format})
+	must(t, err)
 	must(t, zip.Close())
 	return backup.Bytes()
 }
@@ -156,7 +154,7 @@ func TestRestoreRefusesBadInput(t *testing.T) {
 	backup := buf.Bytes()
 	dir := tempDir(t)
 	unreadable := backupInFormat(t, unknownFormat)
-	wantError(t, restore(dir, unreadable, 0), "invalid backup: "+unknownFormatError)
+	wantError(t, restore(dir, unreadable, 0), "invalid backup: unsupported format 7", "use a release that supports format 7")
 	wantError(t, restore(dir, backup, -1), "floor")
 	wantError(t, restore(dir, backup, 1<<62), "floor")
 	for size := range backup {
@@ -176,7 +174,7 @@ func verify(dir string, skip ...Skip) error {
 }
 
 // restoreFromDir starts a single server from a backup of a stopped member, with token floor 1000.
-func restoreFromDir(t *testing.T, dir string, skip ...Skip) *member {
+func restoreFromDir(t *testing.T, dir string, skip ...Skip) *testMember {
 	var backup bytes.Buffer
 	must(t, BackupDir(t.Context(), dir, skip, &backup))
 	restored := tempDir(t)
@@ -204,40 +202,11 @@ func TestBackupDirAfterQuorumLoss(t *testing.T) {
 		before := readTree(t, survivor.dir)
 		end, err := Verify(survivor.dir, nil)
 		must(t, err)
-		equal(t, "last index", end.Index, survivor.raft.LastIndex())
+		equal(t, "last index", end.Index, survivor.applied())
 		m := restoreFromDir(t, survivor.dir)
 		equal(t, "sessions", len(m.do(&pb.ListSessionsRequest{}).GetListSessions().Sessions), 2)
 		equal(t, "token", m.acquire("new").Lease.Token, 1001)
 		after := readTree(t, survivor.dir)
 		equal(t, "the directory is unchanged", maps.Equal(after, before), true)
-	})
-}
-
-// A snapshot, which is also the content of a backup, is either rejected or yields a usable state.
-func FuzzSnapshot(f *testing.F) {
-	encode := func(t testing.TB, state machine.Snapshot) []byte {
-		defer state.Close()
-		var buf bytes.Buffer
-		must(t, writeSnapshot(t.Context(), &buf, &pb.SnapshotHeader{Format: formatVersion}, state))
-		return buf.Bytes()
-	}
-	for seed, profile := range randomlog.LiveProfiles {
-		state := machine.NewLive()
-		commands := randomlog.Commands(uint64(seed), profile)
-		for _, cmd := range commands[:min(len(commands), 60)] {
-			state.Apply(cmd)
-		}
-		f.Add(encode(f, state.Snapshot()))
-	}
-	f.Fuzz(func(t *testing.T, data []byte) {
-		_, state, err := readSnapshot(bytes.NewReader(data), 0)
-		if err != nil {
-			return
-		}
-		encoded := encode(t, state.Snapshot())
-		_, again, err := readSnapshot(bytes.NewReader(encoded), 0)
-		must(t, err)
-		equal(t, "state", canonicalState(t, again), canonicalState(t, state))
-		state.Apply(&pb.Command{Time: lease.MaxMagnitude, Kind: &pb.Command_Tick_{}}) // expires everything
 	})
 }

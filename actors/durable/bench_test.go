@@ -17,7 +17,7 @@ import (
 )
 
 // holdLocks opens n sessions that hold one lock each.
-func (m *member) holdLocks(n int) {
+func (m *testMember) holdLocks(n int) {
 	const concurrency = 1000
 	var callers sync.WaitGroup
 	for first := range concurrency {
@@ -33,7 +33,7 @@ func (m *member) holdLocks(n int) {
 }
 
 // startInline starts a single server without lock actors or automatic snapshots.
-func startInline(b *testing.B, dir string, o Options) *member {
+func startInline(b *testing.B, dir string, o Options) *testMember {
 	o.snapshotBytes = math.MaxInt
 	m, err := tryStart(b, dir, o, actors.Config{Inline: true})
 	must(b, err)
@@ -41,7 +41,7 @@ func startInline(b *testing.B, dir string, o Options) *member {
 }
 
 // maxLatency returns the latency of the slowest request while f runs.
-func (m *member) maxLatency(f func()) (slowest time.Duration) {
+func (m *testMember) maxLatency(f func()) (slowest time.Duration) {
 	keepAlive := &pb.KeepAliveRequest{SessionId: m.openSession()}
 	var done atomic.Bool
 	var caller sync.WaitGroup
@@ -95,7 +95,7 @@ func BenchmarkStart(b *testing.B) {
 				b.StartTimer()
 			}
 			m = startInline(b, m.dir, Options{History: true})
-			slowest := m.maxLatency(func() { m.history.Sync() })
+			slowest := m.maxLatency(func() { m.parts.history.Sync() })
 			b.ReportMetric(milliseconds(slowest), "history-slowest-ms")
 		})
 	}
@@ -129,9 +129,9 @@ func BenchmarkFailover(b *testing.B) {
 				c.leader().acquire(uuid.NewString())
 				b.StopTimer()
 				c.isolate(old, false)
-				index := c.leader().raft.CommitIndex()
+				index := c.leader().applied()
 				eventually(b, "the old leader to catch up", func() bool {
-					return old.raft.AppliedIndex() >= index
+					return old.applied() >= index
 				})
 				b.StartTimer()
 			}

@@ -7,16 +7,13 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"runtime"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
-	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -64,7 +61,7 @@ func TestPoisonedEntryFailsEveryStartUntilSkipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := start(t, tempDir(t), Options{History: true})
 		m.acquire("L")
-		wantError(t, m.appendCommand(m.raft.CurrentTerm(), &pb.Command{}))
+		wantError(t, m.appendCommand(m.term(), &pb.Command{}))
 		entry := failedEntry(t, m.awaitFailure())
 		restarted := start(t, m.dir, Options{})
 		equal(t, "entry", failedEntry(t, restarted.awaitFailure()), entry)
@@ -84,8 +81,16 @@ func TestPoisonedEntryFailsEveryStartUntilSkipped(t *testing.T) {
 
 		m = start(t, m.dir, Options{History: true}) // the snapshot remembers the entry
 		equal(t, "position", m.acquire("L").Position, 2)
-		equal(t, "skipped", fmt.Sprint(m.fsm.skips()), fmt.Sprint([]Skip{entry}))
 		m.stopAndCheckHistory(1)
+
+		// A new member gets the entry from that snapshot too, so it agrees with the leader.
+		c := newStoppedCluster(t, "a", "b")
+		must(t, os.Rename(m.dir, filepath.Join(c.dir, "a")))
+		c.startAll()
+		must(t, c.leader().AddMember(t.Context(), "b", address("b")))
+		c.members["b"].stop()
+		c.options.Skip = []Skip{{Index: 1000}}
+		wantError(t, c.start("b").awaitFailure(), fmt.Sprint("the leader skips ", []Skip{entry}))
 	})
 }
 
@@ -103,7 +108,7 @@ func TestMembersMustSkipTheSameEntries(t *testing.T) {
 }
 
 // acquireUntilFailure returns the number of acknowledged grants.
-func (m *member) acquireUntilFailure(session string) uint32 {
+func (m *testMember) acquireUntilFailure(session string) uint32 {
 	for n := range uint32(100_000) {
 		lock := fmt.Sprintf("%0200d", n)
 		resp := m.try(acquireRequest(session, uint64(n+1), lock))
@@ -117,11 +122,22 @@ func (m *member) acquireUntilFailure(session string) uint32 {
 }
 
 // wantLeases checks that a session has its acknowledged leases, and at most one more.
-func (m *member) wantLeases(session string, acknowledged uint32) {
+func (m *testMember) wantLeases(session string, acknowledged uint32) {
 	n := m.do(&pb.GetSessionRequest{SessionId: session}).GetGetSession().Session.LeaseCount
 	if n < acknowledged || n > acknowledged+1 {
 		m.t.Errorf("the session has %d leases, but %d were acknowledged", n, acknowledged)
 	}
+}
+
+// failingDisk returns options for a member whose syncs fail from the given one onward. It counts
+// them in writes.
+func failingDisk(writes *atomic.Int64, failAt int64) Options {
+	return Options{disk: func(write func() error) error {
+		if writes.Add(1) >= failAt {
+			return syscall.EIO
+		}
+		return write()
+	}}
 }
 
 func TestP1_FailedWriteIsFatal(t *testing.T) {
@@ -129,13 +145,7 @@ func TestP1_FailedWriteIsFatal(t *testing.T) {
 	for _, failAt := range []int64{23, 30, 45} {
 		runBubble(t, fmt.Sprint(failAt), func(t *testing.T) {
 			var writes atomic.Int64
-			m := start(t, tempDir(t), Options{beforeWrite: func() error {
-				write := writes.Add(1)
-				if write >= failAt {
-					return syscall.EIO
-				}
-				return nil
-			}})
+			m := start(t, tempDir(t), failingDisk(&writes, failAt))
 			session := m.openSession()
 			acknowledged := m.acquireUntilFailure(session)
 			wantError(t, m.try(openRequest()).GetError(), syscall.EIO.Error())
@@ -146,47 +156,15 @@ func TestP1_FailedWriteIsFatal(t *testing.T) {
 	}
 }
 
-// stallingDisk returns options for a member whose writes block while stalled is set.
-func stallingDisk(t *testing.T, stalled *atomic.Bool) Options {
-	return Options{beforeWrite: func() error {
-		for stalled.Load() && t.Context().Err() == nil {
-			time.Sleep(10 * time.Millisecond)
-		}
-		return nil
-	}}
+// listFiles returns the sorted paths in a subdirectory of a data directory.
+func listFiles(t *testing.T, dir, subdirectory string) []string {
+	paths, err := filepath.Glob(filepath.Join(dir, subdirectory, "*"))
+	must(t, err)
+	return paths
 }
 
-// newStallingCluster returns a cluster and a flag for each member. Setting a flag stalls that
-// member's disk.
-func newStallingCluster(t *testing.T, timeout time.Duration) (*cluster, map[*member]*atomic.Bool) {
-	c := newStoppedCluster(t, "a", "b", "c")
-	c.timeout = timeout
-	switches := make(map[*member]*atomic.Bool)
-	for name := range c.addresses {
-		stalled := new(atomic.Bool)
-		c.options = stallingDisk(t, stalled)
-		switches[c.start(name)] = stalled
-	}
-	c.converge()
-	return c, switches
-}
-
-func TestFollowerCatchesUpAfterStalls(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c, stalled := newStallingCluster(t, 2*writeTimeout)
-		keepAlive := &pb.KeepAliveRequest{SessionId: c.leader().openSession()}
-		for range sized(4, 40) {
-			leader := c.leader()
-			for i := range 100 {
-				stalled[c.next(leader)].Store(i < 80)
-				leader.try(keepAlive)
-				time.Sleep(writeTimeout / 50)
-			}
-			c.converge()
-		}
-	})
-}
+// snapshotFiles returns the paths of the snapshots, oldest first.
+func snapshotFiles(t *testing.T, dir string) []string { return listFiles(t, dir, store.SnapshotDir) }
 
 // corrupt flips a bit in each occurrence of text in a file.
 func corrupt(t *testing.T, path, text string) {
@@ -204,7 +182,7 @@ func TestCorruptEntryIsNotApplied(t *testing.T) {
 	m.acquire("exports/daily")
 	m.acquire("L")
 	m.stop()
-	corrupt(t, filepath.Join(m.dir, logFile), "exports/daily")
+	corrupt(t, listFiles(t, m.dir, store.LogDir)[0], "exports/daily")
 	verifyErr := verify(m.dir)
 	equal(t, "Verify reports corruption", errors.Is(verifyErr, ErrCorrupt), true)
 	_, err := tryStart(t, m.dir, Options{}, actors.Config{})
@@ -219,13 +197,13 @@ func TestCorruptSnapshotFallsBackToPrevious(t *testing.T) {
 		must(t, m.snapshot(t.Context()))
 	}
 	m.acquire("exports/daily")
-	snapshots, err := m.snapshots.List() // newest first
-	must(t, err)
 	m.stop()
+	snapshots := snapshotFiles(t, m.dir)
+	equal(t, "snapshots", len(snapshots), 2)
 	must(t, verify(m.dir))
 
-	corrupt(t, filepath.Join(m.dir, snapshotDir, snapshots[0].ID, "state.bin"), "exports/daily")
-	wantError(t, verify(m.dir), ErrCorrupt.Error(), snapshots[0].ID)
+	corrupt(t, snapshots[1], "exports/daily")
+	wantError(t, verify(m.dir), ErrCorrupt.Error(), snapshots[1])
 	restored := restoreFromDir(t, m.dir)
 	sessions := restored.do(&pb.ListSessionsRequest{}).GetListSessions().Sessions
 	equal(t, "sessions in a backup", len(sessions), 4)
@@ -233,70 +211,115 @@ func TestCorruptSnapshotFallsBackToPrevious(t *testing.T) {
 	equal(t, "waiters", m.lock("exports/daily").WaiterCount, 3)
 	m.stop()
 
-	corrupt(t, filepath.Join(m.dir, snapshotDir, snapshots[1].ID, "state.bin"), "exports/daily")
-	_, err = tryStart(t, m.dir, Options{}, actors.Config{})
+	corrupt(t, snapshots[0], "exports/daily")
+	_, err := tryStart(t, m.dir, Options{}, actors.Config{})
 	wantError(t, err, "snapshot")
+
+	// The next snapshot displaces the corrupt one.
+	corrupt(t, snapshots[0], "dxports/daily")
+	m = start(t, m.dir, Options{})
+	m.acquire("L")
+	must(t, m.snapshot(t.Context()))
+	m.stop()
+	must(t, verify(m.dir))
+	equal(t, "snapshots", len(snapshotFiles(t, m.dir)), 2)
 }
 
 // A failed write during startup must be reported as an error, not as a panic in Raft.
 func TestWriteFailureDuringStartup(t *testing.T) {
 	t.Parallel()
-	for failAt := range int64(8) { // the bootstrap, the term, the vote and the first entries
+	for failAt := range int64(5) { // opening, founding, the vote and the first entries
 		runBubble(t, fmt.Sprint(failAt), func(t *testing.T) {
 			var writes atomic.Int64
-			m, err := tryStart(t, tempDir(t), Options{beforeWrite: func() error {
-				write := writes.Add(1)
-				if write > failAt {
-					return syscall.EIO
-				}
-				return nil
-			}}, actors.Config{})
+			dir := tempDir(t)
+			m, err := tryStart(t, dir, failingDisk(&writes, failAt+1), actors.Config{})
 			if err == nil {
 				err = m.awaitFailure()
 			}
-			wantError(t, err, logFile, syscall.EIO.Error())
+			wantError(t, err, store.LogDir, syscall.EIO.Error())
+			equal(t, "token after a restart", start(t, dir, Options{}).acquire("L").Lease.Token, 1)
 		})
 	}
 }
 
-func TestUnreadableEntryCallsFatal(t *testing.T) {
+// Without its snapshot, a directory would look new and issue token 1.
+func TestMissingSnapshotsFailStart(t *testing.T) {
+	t.Parallel()
+	origins := map[string]func(*testing.T, string){
+		"restored": restoreInto,
+		"compacted": func(t *testing.T, dir string) {
+			m := start(t, dir, Options{})
+			for range 2 {
+				m.acquire("L")
+				must(t, m.snapshot(t.Context()))
+			}
+			m.stop()
+		},
+	}
+	losses := map[string]func(path string) error{
+		"deleted":   os.Remove,
+		"truncated": func(path string) error { return os.Truncate(path, 10) },
+	}
+	for origin, create := range origins {
+		for loss, lose := range losses {
+			runBubble(t, origin+" "+loss, func(t *testing.T) {
+				dir := filepath.Join(tempDir(t), "a")
+				create(t, dir)
+				for _, path := range snapshotFiles(t, dir) {
+					must(t, lose(path))
+				}
+				wantError(t, verify(dir), store.SnapshotDir, ErrCorrupt.Error())
+				_, err := tryStart(t, dir, Options{}, actors.Config{})
+				wantError(t, err, store.SnapshotDir, ErrCorrupt.Error(), "restore a backup")
+			})
+		}
+	}
+}
+
+// A leader must not try forever to send a snapshot that its follower refuses.
+func TestLeaderStopsIfItsSnapshotIsCorrupt(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var fatal atomic.Pointer[error]
-		c := newCluster(t, Options{Fatal: func(err error) {
-			fatal.Store(&err)
-			runtime.Goexit()
-		}})
-		c.converge()
-		leader := c.leader()
-		follower := c.next(leader)
-		follower.stop()
-		leader.acquire("L")
-		leader.acquire("exports/daily")
-		for range cachedEntries {
-			leader.acquire("L")
+		c := newCluster(t, Options{})
+		leader := c.lead("a")
+		c.members["b"].stop()
+		for range 2 {
+			leader.acquire("exports/daily")
+			must(t, leader.snapshot(t.Context()))
 		}
 		synctest.Wait()
-		corrupt(t, filepath.Join(leader.dir, logFile), "exports/daily")
-		c.start(follower.Member())
+		corrupt(t, snapshotFiles(t, leader.dir)[1], "exports/daily")
+		c.start("b")
 		wantError(t, leader.awaitFailure(), "wrong checksum")
-		wantError(t, *fatal.Load(), logFile, "wrong checksum", "replace this member")
+		c.start("a")
+		c.converge()
 		equal(t, "holders", c.leader().lock("exports/daily").HolderCount, 1)
 	})
 }
 
-func TestMissingEntriesFailStart(t *testing.T) {
+func TestFailedSnapshotIsFatal(t *testing.T) {
 	t.Parallel()
-	m := start(t, tempDir(t), Options{})
-	for range 2 {
-		m.acquire("L")
-		must(t, m.snapshot(t.Context()))
+	for _, origin := range []string{"writing a snapshot", "storing the leader's snapshot"} {
+		runBubble(t, origin, func(t *testing.T) {
+			c := newCluster(t, Options{})
+			leader := c.lead("a")
+			b := c.members["b"]
+			c.isolate(b, true)
+			for range 2 {
+				leader.acquire("L")
+				must(t, leader.snapshot(t.Context()))
+			}
+			c.network.crash(address("b")) // drops the entries that are on their way
+			snapshots := filepath.Join(b.dir, store.SnapshotDir)
+			must(t, os.RemoveAll(snapshots))
+			must(t, os.WriteFile(snapshots, nil, 0o600))
+
+			if origin == "writing a snapshot" {
+				wantError(t, b.snapshot(t.Context()))
+			} else {
+				c.isolate(b, false)
+			}
+			wantError(t, b.awaitFailure(), origin, "not a directory")
+		})
 	}
-	equal(t, "reading a compacted entry", m.store.GetLog(1, new(raft.Log)), raft.ErrLogNotFound)
-	m.stop()
-	snapshots := filepath.Join(m.dir, snapshotDir)
-	must(t, os.RemoveAll(snapshots))
-	wantError(t, verify(m.dir), "entry 1 is missing")
-	_, err := tryStart(t, m.dir, Options{}, actors.Config{})
-	wantError(t, err, ErrCorrupt.Error(), "replace this member")
 }

@@ -22,11 +22,13 @@ import (
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
+	"go.etcd.io/etcd/server/v3/storage/wal"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
 	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
@@ -49,8 +51,12 @@ func sized[T any](sample, full T) T {
 	return sample
 }
 
+// testSegmentBytes makes log files cheap to create, and makes ordinary tests fill several.
+const testSegmentBytes = 32 << 10
+
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400) // the tests allocate heavily but retain little
+	wal.SegmentSizeBytes = testSegmentBytes
 	m.Run()
 }
 
@@ -92,6 +98,10 @@ func eventually(t testing.TB, what string, condition func() bool) {
 	}
 }
 
+func randomDuration(rng *rand.Rand, limit time.Duration) time.Duration {
+	return time.Duration(rng.Int64N(int64(limit)))
+}
+
 // runBubble runs a subtest in a synctest bubble.
 func runBubble(t *testing.T, name string, f func(*testing.T)) {
 	t.Run(name, func(t *testing.T) { synctest.Test(t, f) })
@@ -123,22 +133,26 @@ func freeAddresses(t testing.TB, names ...string) map[string]string {
 	return addresses
 }
 
-// A member is a journal and its engine. It is stopped when the test ends, if it is still running.
-type member struct {
+// A testMember is a journal and its engine. It is stopped when the test ends, if it is still
+// running.
+type testMember struct {
 	*Journal
+	parts  *parts
+	dir    string
 	t      testing.TB
 	engine *actors.Engine
 }
 
-func tryStart(t testing.TB, dir string, o Options, config actors.Config) (*member, error) {
-	if o.Fatal == nil {
-		o.Fatal = func(error) { runtime.Goexit() } // the engine reports the failure too
-	}
+func tryStart(t testing.TB, dir string, o Options, config actors.Config) (*testMember, error) {
 	j, err := Open(dir, o)
 	if err != nil {
 		return nil, err
 	}
+	return startEngine(t, j, config)
+}
 
+// startEngine starts an engine on an open journal. It closes the journal if that fails.
+func startEngine(t testing.TB, j *Journal, config actors.Config) (*testMember, error) {
 	quiet := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
 	system := actor.NewActorSystem(
 		actor.WithLoggerFactory(quiet),
@@ -154,30 +168,30 @@ func tryStart(t testing.TB, dir string, o Options, config actors.Config) (*membe
 	if err != nil {
 		return nil, errors.Join(err, j.Close())
 	}
-	m := &member{Journal: j, t: t, engine: engine}
+	m := &testMember{Journal: j, parts: j.running.Load(), dir: j.store.Dir(), t: t, engine: engine}
 	t.Cleanup(func() { _ = m.shutDown() })
 	return m, nil
 }
 
-func start(t testing.TB, dir string, o Options) *member {
+func start(t testing.TB, dir string, o Options) *testMember {
 	t.Helper()
 	m, err := tryStart(t, dir, o, actors.Config{})
 	must(t, err)
 	return m
 }
 
-func (m *member) shutDown() error {
+func (m *testMember) shutDown() error {
 	err := m.engine.Stop(context.Background())
 	return errors.Join(err, m.Close())
 }
 
-func (m *member) stop() {
+func (m *testMember) stop() {
 	m.t.Helper()
 	must(m.t, m.shutDown())
 }
 
 // awaitFailure waits for the engine to fail, closes the journal and returns the error.
-func (m *member) awaitFailure() error {
+func (m *testMember) awaitFailure() error {
 	m.t.Helper()
 	eventually(m.t, "the engine to fail", func() bool { return m.engine.Err() != nil })
 	return m.shutDown()
@@ -187,13 +201,13 @@ func (m *member) awaitFailure() error {
 func request(op proto.Message) *pb.Request { return randomlog.Command(0, "", op).GetRequest() }
 
 // try sends a request once.
-func (m *member) try(op proto.Message) *pb.Response {
+func (m *testMember) try(op proto.Message) *pb.Response {
 	resp, _ := m.engine.RoundTrip(context.Background(), request(op))
 	return resp
 }
 
-// do repeats a request until the member is the leader, and requires it to succeed.
-func (m *member) do(op proto.Message) (resp *pb.Response) {
+// do repeats a request until there is a leader, and requires it to succeed.
+func (m *testMember) do(op proto.Message) (resp *pb.Response) {
 	m.t.Helper()
 	eventually(m.t, "leadership", func() bool {
 		resp = m.try(op)
@@ -214,22 +228,42 @@ func acquireRequest(session string, seq uint64, lock string) *pb.AcquireRequest 
 	return &pb.AcquireRequest{SessionId: session, Seq: seq, Lock: lock, PollTimeout: durationpb.New(0)}
 }
 
-func (m *member) openSession() string { return m.do(openRequest()).GetOpenSession().SessionId }
+func (m *testMember) openSession() string { return m.do(openRequest()).GetOpenSession().SessionId }
 
 // acquire requests a lock in a new session.
-func (m *member) acquire(lock string) *pb.AcquireResponse {
+func (m *testMember) acquire(lock string) *pb.AcquireResponse {
 	return m.do(acquireRequest(m.openSession(), 1, lock)).GetAcquire()
 }
 
-func (m *member) lock(name string) *pb.Lock {
+func (m *testMember) lock(name string) *pb.Lock {
 	return m.do(&pb.GetLockRequest{Lock: name}).GetGetLock().Lock
 }
 
-func (m *member) isLeader() bool { return m.try(&pb.GetLockRequest{Lock: "L"}).GetError() == nil }
+// isLeader reports whether the member leads and has a quorum. A read alone does not show that,
+// because a follower forwards it.
+func (m *testMember) isLeader() bool {
+	return m.leaderName() == m.Member() && m.try(&pb.GetLockRequest{Lock: "L"}).GetError() == nil &&
+		m.leaderName() == m.Member()
+}
+
+func (m *testMember) leaderName() string {
+	name, _ := m.WatchLeader()
+	return name
+}
+
+func (m *testMember) isReady() bool { return m.Ready() == nil }
+
+func (m *testMember) term() uint64 { return m.parts.node.View().Term }
+
+// applied returns the index of the last entry that the member has applied.
+func (m *testMember) applied() uint64 { return m.parts.node.Progress().Applied }
+
+// snapshot waits until the member has a snapshot of its current state.
+func (m *testMember) snapshot(ctx context.Context) error { return m.parts.node.TakeSnapshot(ctx) }
 
 // records returns the member's whole state, starting with the EngineState.
-func (m *member) records() []*pb.SnapshotRecord {
-	s, err := m.replica.Snapshot()
+func (m *testMember) records() []*pb.SnapshotRecord {
+	s, err := m.parts.replica.Snapshot()
 	must(m.t, err)
 	return readRecords(m.t, s)
 }
@@ -261,9 +295,6 @@ func canonicalState(t testing.TB, state *machine.Machine) string {
 	return canonical(readRecords(t, state.Snapshot()))
 }
 
-// writeTimeout is the Cluster.WriteTimeout of all members of a cluster.
-const writeTimeout = time.Second
-
 // A cluster runs members in one process, on a fake network.
 type cluster struct {
 	t         testing.TB
@@ -274,9 +305,11 @@ type cluster struct {
 	timeout   time.Duration
 	logger    *slog.Logger
 	floor     lease.Token
+	// intercept, if not nil, wraps the network that carries a member's Raft messages.
+	intercept func(name string, network node.Network) node.Network
 
 	mu      sync.Mutex // guards members, which only the test's goroutine modifies
-	members map[string]*member
+	members map[string]*testMember
 }
 
 func newStoppedCluster(t testing.TB, names ...string) *cluster {
@@ -286,7 +319,7 @@ func newStoppedCluster(t testing.TB, names ...string) *cluster {
 		network:   newNetwork(),
 		timeout:   300 * time.Millisecond,
 		addresses: map[string]string{},
-		members:   map[string]*member{},
+		members:   map[string]*testMember{},
 	}
 	for _, name := range names {
 		c.addresses[name] = address(name)
@@ -310,15 +343,17 @@ func (c *cluster) startAll() {
 	}
 }
 
-func (c *cluster) start(name string) *member {
+func (c *cluster) start(name string) *testMember {
 	c.t.Helper()
 	o := c.options
 	o.Member = name
 	o.Cluster = &Cluster{
-		Members:      maps.Clone(c.addresses),
-		Timeout:      c.timeout,
-		WriteTimeout: writeTimeout,
-		network:      node{c.network, address(name)},
+		Members: maps.Clone(c.addresses),
+		Timeout: c.timeout,
+		network: host{c.network, c.addresses[name]},
+	}
+	if intercept := c.intercept; intercept != nil {
+		o.Cluster.intercept = func(network node.Network) node.Network { return intercept(name, network) }
 	}
 	m, err := tryStart(c.t, filepath.Join(c.dir, name), o, actors.Config{Logger: c.logger, TokenFloor: c.floor})
 	must(c.t, err)
@@ -329,25 +364,26 @@ func (c *cluster) start(name string) *member {
 }
 
 // startAlone creates a single server's directory, and restarts it as a member.
-func (c *cluster) startAlone(name string) *member {
+func (c *cluster) startAlone(name string) *testMember {
 	start(c.t, filepath.Join(c.dir, name), Options{Member: name}).stop()
 	return c.start(name)
 }
 
 // crash stops a member without a leadership transfer.
-func (c *cluster) crash(m *member) {
-	m.cancel()
+func (c *cluster) crash(m *testMember) {
+	m.parts.cancel()
 	c.network.crash(address(m.Member()))
 	m.stop()
 }
 
-func (c *cluster) isolate(m *member, cut bool) {
-	all := slices.Collect(maps.Values(c.addresses))
-	c.network.isolate(address(m.Member()), cut, all...)
+func (c *cluster) isolate(m *testMember, cut bool) {
+	c.network.isolate(address(m.Member()), cut, c.allAddresses()...)
 }
 
-// leader waits until a member answers reads, and returns it.
-func (c *cluster) leader() (leader *member) {
+func (c *cluster) allAddresses() []string { return slices.Collect(maps.Values(c.addresses)) }
+
+// leader waits until a member leads, and returns it.
+func (c *cluster) leader() (leader *testMember) {
 	c.t.Helper()
 	eventually(c.t, "a leader", func() bool {
 		for _, m := range c.members {
@@ -362,7 +398,7 @@ func (c *cluster) leader() (leader *member) {
 }
 
 // next returns the member after m in the cycle a, b, c.
-func (c *cluster) next(m *member) *member {
+func (c *cluster) next(m *testMember) *testMember {
 	successors := map[string]string{"a": "b", "b": "c", "c": "a"}
 	return c.members[successors[m.Member()]]
 }
@@ -410,7 +446,7 @@ func (c *cluster) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response,
 }
 
 // retry repeats a request until it succeeds. It exits the goroutine if the engine stops.
-func (m *member) retry(op proto.Message) *pb.Response {
+func (m *testMember) retry(op proto.Message) *pb.Response {
 	for {
 		resp := m.try(op)
 		switch resp.GetError().GetReason() {
@@ -431,3 +467,27 @@ var (
 	firstPort  = rand.Int32N(5000)
 	portsTried atomic.Int32
 )
+
+func (c *cluster) stopAll() {
+	for _, m := range c.members {
+		m.stop()
+	}
+}
+
+// lead makes the named member the leader.
+func (c *cluster) lead(name string) *testMember {
+	c.converge()
+	if leader := c.leader(); leader.Member() != name {
+		must(c.t, leader.TransferLeader(c.t.Context(), name))
+	}
+	eventually(c.t, "the new leader", c.members[name].isLeader)
+	return c.members[name]
+}
+
+// slowDisk returns options for a member whose syncs take some time.
+func slowDisk(delay time.Duration) Options {
+	return Options{disk: func(write func() error) error {
+		time.Sleep(delay)
+		return write()
+	}}
+}

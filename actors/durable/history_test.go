@@ -70,7 +70,7 @@ func replayHistory(
 
 // stopAndCheckHistory checks that replaying the history reproduces the member's final state. The
 // state includes the number of commands, so the check detects a lost or duplicated command.
-func (m *member) stopAndCheckHistory(wantFiles int) {
+func (m *testMember) stopAndCheckHistory(wantFiles int) {
 	m.t.Helper()
 	m.Journal.Stop()
 	want := canonical(m.records())
@@ -82,7 +82,7 @@ func (m *member) stopAndCheckHistory(wantFiles int) {
 
 // sendRandom sends the requests among commands and returns a transcript of the logged ones. The
 // sessions map translates the generator's session IDs to the engine's.
-func (m *member) sendRandom(commands []*pb.Command, sessions map[string]string) (transcript []string) {
+func (m *testMember) sendRandom(commands []*pb.Command, sessions map[string]string) (transcript []string) {
 	for i, cmd := range commands {
 		if i > 0 {
 			gap := time.Duration(cmd.Time - commands[i-1].Time)
@@ -102,17 +102,18 @@ func (m *member) sendRandom(commands []*pb.Command, sessions map[string]string) 
 		}
 		synctest.Wait()
 
-		before := m.raft.LastIndex()
+		before := m.applied()
 		replies := make(chan *pb.Response, 1)
 		user := access.Local()
 		user.Name = cmd.User
 		call := &sequencer.Call{User: user, Request: req, Reply: func(r *pb.Response) { replies <- r }}
 		must(m.t, m.engine.Send(m.t.Context(), call))
 		resp := <-replies
+		synctest.Wait()
 		if open := resp.GetOpenSession(); open != nil {
 			sessions[cmd.NewSessionId] = open.SessionId
 		}
-		if m.raft.LastIndex() > before {
+		if m.applied() > before {
 			transcript = append(transcript, fmt.Sprintln(cmd.User, req, resp))
 		}
 	}

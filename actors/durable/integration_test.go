@@ -3,12 +3,11 @@
 package durable
 
 import (
-	"compress/gzip"
+	"bytes"
 	"context"
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,6 +16,9 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/apply"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/peer"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -32,10 +34,14 @@ func TestLogSizeIsBounded(t *testing.T) {
 		m := start(t, tempDir(t), Options{})
 		m.acquire("L")
 		m.writeValues(48 << 20)
-		info, err := os.Stat(filepath.Join(m.dir, logFile))
-		must(t, err)
-		if info.Size() > 40<<20 {
-			t.Errorf("the log has %d MiB", info.Size()>>20)
+		var size int64
+		for _, path := range listFiles(t, m.dir, store.LogDir) {
+			info, err := os.Stat(path)
+			must(t, err)
+			size += info.Size()
+		}
+		if size > 20<<20 {
+			t.Errorf("the log has %d MiB", size>>20)
 		}
 	})
 }
@@ -69,18 +75,11 @@ func TestWaitersKeepPositionAcrossLeaderChange(t *testing.T) {
 	}
 }
 
-// Raft's own backoff reaches 10 s after an outage of this length.
 func TestMemberCatchesUpPromptly(t *testing.T) {
 	t.Parallel()
-	for outage, timeout := range map[string]time.Duration{
-		"restart":                        DefaultTimeout,
-		"restart after compaction":       DefaultTimeout,
-		"partition":                      DefaultTimeout,
-		"stalled disk, appends time out": writeTimeout * 2 / 5,
-		"stalled disk, appends rejected": writeTimeout * 3 / 5,
-	} {
+	for _, outage := range []string{"restart", "restart after compaction", "partition", "stalled disk"} {
 		runBubble(t, outage, func(t *testing.T) {
-			c, stalled := newStallingCluster(t, timeout)
+			c, brakes := newBrakedCluster(t, "a", "b", "c")
 			leader := c.leader()
 			m := c.next(leader)
 			must(t, m.snapshot(t.Context()))
@@ -90,7 +89,7 @@ func TestMemberCatchesUpPromptly(t *testing.T) {
 				m.stop()
 			}
 			c.isolate(m, outage == "partition")
-			stalled[m].Store(strings.HasPrefix(outage, "stalled disk"))
+			brakes[m].stalled.Store(outage == "stalled disk")
 			for range 35 {
 				leader.acquire("L")
 				time.Sleep(time.Second)
@@ -100,10 +99,10 @@ func TestMemberCatchesUpPromptly(t *testing.T) {
 			}
 
 			c.isolate(m, false)
-			stalled[m].Store(false)
+			brakes[m].stalled.Store(false)
 			began := time.Now()
-			committed := leader.raft.CommitIndex()
-			caughtUp := func() bool { return m.raft.AppliedIndex() >= committed }
+			committed := leader.applied()
+			caughtUp := func() bool { return m.applied() >= committed }
 			if restart {
 				c.options = slowDisk(20 * time.Millisecond)
 				m = c.start(m.Member())
@@ -125,7 +124,7 @@ func TestStalledBackupBlocksNothing(t *testing.T) {
 		for i := range 1000 { // several snapshot steps
 			m.acquire(fmt.Sprint("L", i))
 		}
-		want := canonical(m.records())
+		before := m.backUp()
 		r, w := io.Pipe()
 		go func() { w.CloseWithError(m.Backup(t.Context(), w)) }()
 		synctest.Wait()
@@ -134,19 +133,19 @@ func TestStalledBackupBlocksNothing(t *testing.T) {
 		}
 		must(t, m.snapshot(t.Context()))
 
-		in, err := gzip.NewReader(r)
+		want, _, err := apply.ReadBackup(bytes.NewReader(before), 1)
 		must(t, err)
-		_, state, err := readSnapshot(in, 0)
+		got, _, err := apply.ReadBackup(r, 1)
 		must(t, err)
-		equal(t, "backup has the state at its start", canonicalState(t, state) == want, true)
+		equal(t, "backup has the state at its start", canonicalState(t, got) == canonicalState(t, want), true)
 	})
 }
 
 func TestStalledDisk(t *testing.T) {
 	t.Parallel()
-	for role, maxDelay := range map[string]time.Duration{"leader": 3500 * time.Millisecond, "follower": 0} {
+	for role, maxDelay := range map[string]time.Duration{"leader": maxFailover, "follower": 0} {
 		runBubble(t, role, func(t *testing.T) {
-			c, stalled := newStallingCluster(t, 300*time.Millisecond)
+			c, brakes := newBrakedCluster(t, "a", "b", "c")
 			leader := c.leader()
 			leader.acquire("L")
 			req := request(acquireRequest(leader.openSession(), 1, "L"))
@@ -155,7 +154,7 @@ func TestStalledDisk(t *testing.T) {
 				victim = c.next(leader)
 			}
 
-			stalled[victim].Store(true)
+			brakes[victim].stalled.Store(true)
 			began := time.Now()
 			eventually(t, "the request to queue", func() bool {
 				resp, _ := c.RoundTrip(t.Context(), req)
@@ -166,7 +165,7 @@ func TestStalledDisk(t *testing.T) {
 			}
 			equal(t, "the leader changed", c.leader() != leader, victim == leader)
 			time.Sleep(time.Minute)
-			stalled[victim].Store(false)
+			brakes[victim].stalled.Store(false)
 			c.converge()
 		})
 	}
@@ -182,7 +181,7 @@ func TestE5_ClockContinuesOnNewLeader(t *testing.T) {
 			old.acquire("L")
 			expiry := time.Now().Add(time.Hour)
 			// The fake network has no delay, so the clocks agree exactly.
-			check := func(m *member) {
+			check := func(m *testMember) {
 				equal(t, "remaining", m.lock("L").Holders[0].Lease.Remaining.AsDuration(), time.Until(expiry))
 			}
 			time.Sleep(5 * time.Second)
@@ -200,8 +199,8 @@ func TestIdleConnectionsOnMembersPort(t *testing.T) {
 		c := newCluster(t, Options{})
 		c.converge()
 		var open atomic.Int64
-		for range maxPendingHandshakes + 50 {
-			conn, err := node{c.network, "stranger"}.Dial(address("a"), time.Second)
+		for range peer.MaxPendingHandshakes + 50 {
+			conn, err := host{c.network, "stranger"}.Dial(t.Context(), address("a"))
 			must(t, err)
 			open.Add(1)
 			go func() {
@@ -210,10 +209,9 @@ func TestIdleConnectionsOnMembersPort(t *testing.T) {
 			}()
 		}
 		time.Sleep(time.Millisecond)
-		equal(t, "within the limit", open.Load() <= maxPendingHandshakes, true)
-		_, err := c.members["b"].probe(c.members["a"].localAddress(), time.Second)
-		must(t, err)
-		time.Sleep(handshakeTimeout)
+		equal(t, "within the limit", open.Load() <= peer.MaxPendingHandshakes, true)
+		must(t, c.members["b"].post(c.members["a"], "/report"))
+		time.Sleep(peer.HandshakeTimeout)
 		equal(t, "open connections", open.Load(), 0)
 	})
 }

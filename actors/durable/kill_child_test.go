@@ -85,12 +85,12 @@ func runChild(t *testing.T, configJSON string) {
 }
 
 // answer responds to the query "state" or "tokens".
-func (m *member) answer(query string) (r report) {
+func (m *testMember) answer(query string) (r report) {
 	if query == "state" {
 		state := canonical(m.records())
 		return report{State: fmt.Sprintf("%x", sha256.Sum256([]byte(state)))}
 	}
-	if m.try(openRequest()).GetError() != nil {
+	if !m.isLeader() || m.try(openRequest()).GetError() != nil {
 		return r
 	}
 	r.Tokens = make(map[string]int64)
@@ -104,8 +104,8 @@ func (m *member) answer(query string) (r report) {
 	return r
 }
 
-// runJob acquires and releases locks whenever this member is the leader.
-func (m *member) runJob(job int) {
+// runJob acquires and releases locks through this member.
+func (m *testMember) runJob(job int) {
 	session := m.retry(openRequest()).GetOpenSession().SessionId
 	var lastContended int64
 	for seq := uint64(job + 1); ; seq++ {

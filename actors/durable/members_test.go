@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,11 +17,13 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/peer"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 // memberList returns the names in the member's configuration. Non-voters get a question mark.
-func (m *member) memberList() string {
+func (m *testMember) memberList() string {
 	status, err := m.Status(m.t.Context())
 	must(m.t, err)
 	var names []string
@@ -32,7 +37,7 @@ func (m *member) memberList() string {
 }
 
 // wantWaiting checks that the member stays out of any cluster and explains why.
-func (m *member) wantWaiting(reason string) {
+func (m *testMember) wantWaiting(reason string) {
 	m.t.Helper()
 	time.Sleep(10 * time.Second)
 	_, err := m.Status(m.t.Context())
@@ -56,7 +61,6 @@ func TestGrowFromSingleServer(t *testing.T) {
 			c.addresses[name] = address(name)
 			m := c.start(name)
 			m.wantWaiting("AddMember")
-			equal(t, "leader", m.try(openRequest()).GetError().GetLeader(), "a")
 			err := a.AddMember(ctx, "typo", address(name))
 			wantError(t, err, "is named")
 			err = a.AddMember(ctx, name, address(name))
@@ -67,7 +71,7 @@ func TestGrowFromSingleServer(t *testing.T) {
 		must(t, err)
 		err = a.AddMember(ctx, "b", address("c"))
 		wantError(t, err, "already exists")
-		wantError(t, c.next(a).RemoveMember(ctx, "c"), "not the leader")
+		wantError(t, c.next(a).RemoveMember(ctx, "a"), "it is the leader")
 
 		a.stop()
 		leader := c.leader()
@@ -83,6 +87,18 @@ func TestGrowFromSingleServer(t *testing.T) {
 	})
 }
 
+// clusterPaths are the requests that only members of the same cluster may send.
+var clusterPaths = []string{"/raft", "/snapshot", "/calls", "/action", "/backup"}
+
+// post sends an empty request to another member.
+func (m *testMember) post(to *testMember, path string) error {
+	response, err := m.parts.dialer.Post(m.t.Context(), to.parts.self, path, nil)
+	if err != nil {
+		return err
+	}
+	return response.Close()
+}
+
 func TestMemberOfAnotherClusterIsRejected(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -90,10 +106,12 @@ func TestMemberOfAnotherClusterIsRejected(t *testing.T) {
 		leader := c.leader()
 		c.addresses = map[string]string{"d": address("d")}
 		d := c.startAlone("d")
+		d.openSession()
 		err := leader.AddMember(t.Context(), "d", address("d"))
 		wantError(t, err, "belongs to cluster")
-		_, _, err = d.connect(leader.localAddress(), purposeRaft, time.Second)
-		wantError(t, err, "belongs to cluster")
+		for _, path := range clusterPaths {
+			wantError(t, d.post(leader, path), "belongs to cluster")
+		}
 	})
 }
 
@@ -123,21 +141,48 @@ func TestEmptyDiskDoesNotVote(t *testing.T) {
 	})
 }
 
-// impersonate answers every handshake at a member's address with one line.
-func (c *cluster) impersonate(name, line string) {
-	l, err := node{c.network, address(name)}.Listen(address(name))
+// impersonate answers every request at a member's address with an empty response in a format. An
+// empty format makes it some other server.
+func (c *cluster) impersonate(name, format string) {
+	l, err := host{c.network, address(name)}.Listen(address(name))
 	must(c.t, err)
-	c.t.Cleanup(func() { _ = l.Close() })
-	go func() {
-		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
-			_ = readJSONLine(conn, new(any))
-			fmt.Fprintln(conn, line)
-			_ = conn.Close()
-		}
-	}()
+	server := &http.Server{
+		Protocols: plainHTTP2(),
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set(peer.FormatHeader, format)
+		}),
+	}
+	c.t.Cleanup(func() { _ = server.Close() })
+	go server.Serve(l)
 }
 
-const unknownFormatResponse = `{"lkactor_members":7,"member":{"lkactor_member":7,"name":"b","id":"b/01"}}`
+func plainHTTP2() *http.Protocols {
+	protocols := new(http.Protocols)
+	protocols.SetUnencryptedHTTP2(true)
+	return protocols
+}
+
+// postAsStranger sends a request with only a format to a member, and returns the response's text.
+func (c *cluster) postAsStranger(name, path, format string) string {
+	return c.postWith(plainHTTP2(), name, path, format)
+}
+
+func (c *cluster) postWith(protocols *http.Protocols, name, path, format string) string {
+	dial := func(ctx context.Context, _, address string) (net.Conn, error) {
+		return host{c.network, "stranger"}.Dial(ctx, address)
+	}
+	transport := &http.Transport{Protocols: protocols, DialContext: dial}
+	defer transport.CloseIdleConnections()
+	req, err := http.NewRequest(http.MethodPost, "http://"+address(name)+path, nil)
+	must(c.t, err)
+	req.Header.Set(peer.FormatHeader, format)
+	resp, err := transport.RoundTrip(req)
+	must(c.t, err)
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	must(c.t, err)
+	return string(text)
+}
 
 func TestBootstrapExplainsMisconfiguration(t *testing.T) {
 	t.Parallel()
@@ -155,10 +200,10 @@ func TestBootstrapExplainsMisconfiguration(t *testing.T) {
 			c.start("b").wantWaiting(`member "a" has the token floor 0, but this member has 1000`)
 		}, `member "b" has the token floor 1000, but this member has 0`},
 		"not a member": {func(c *cluster) {
-			c.impersonate("b", "HTTP/1.1 400 Bad Request")
+			c.impersonate("b", "")
 		}, "a member's port"},
 		"unknown format": {func(c *cluster) {
-			c.impersonate("b", unknownFormatResponse)
+			c.impersonate("b", fmt.Sprint(unknownFormat))
 		}, unknownFormatError},
 		"wrong address": {func(c *cluster) {
 			c.addresses = map[string]string{"b": address("d"), "c": address("b")}
@@ -185,18 +230,17 @@ func TestMemberWithUnknownFormatCannotJoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newStoppedCluster(t, "a")
 		m := c.startAlone("a")
-		c.impersonate("b", unknownFormatResponse)
+		c.impersonate("b", fmt.Sprint(unknownFormat))
 		err := c.leader().AddMember(t.Context(), "b", address("b"))
 		wantError(t, err, address("b")+": "+unknownFormatError)
 		equal(t, "members", m.memberList(), "a")
 
-		for _, p := range []purpose{purposeRaft, purposeCalls, purposeStatus, purposeJoin} {
-			conn, err := node{c.network, address("b")}.Dial(address("a"), time.Second)
-			must(t, err)
-			from := memberIdentity{Name: "b", Cluster: m.identity().Cluster}
-			_, err = handshake(conn, &handshakeRequest{Format: unknownFormat, From: from, Purpose: p})
-			wantError(t, err, `member "a" rejects "b": `+unknownFormatError)
+		for _, path := range append(clusterPaths, "/report", "/invite") {
+			refusal := c.postAsStranger("a", path, fmt.Sprint(unknownFormat))
+			wantError(t, errors.New(refusal), `member "a" rejects "": `+unknownFormatError)
 		}
+		refusal := c.postAsStranger("a", "/lkactor.v1.LockService/Acquire", "")
+		wantError(t, errors.New(refusal), "this port is for cluster members")
 	})
 }
 
@@ -244,25 +288,27 @@ func TestRemoveMemberKeepsQuorum(t *testing.T) {
 
 func TestLeaderChangeDuringMembershipChange(t *testing.T) {
 	t.Parallel()
-	for name, cutAfter := range map[string]time.Duration{"commit": 0, "catch-up": 100 * time.Millisecond} {
+	for name, cutAfter := range map[string]time.Duration{"commit": 5 * time.Millisecond, "catch-up": 100 * time.Millisecond} {
 		runBubble(t, name, func(t *testing.T) {
 			c := newCluster(t, Options{})
 			c.converge()
 			leader := c.leader()
-			var stalled atomic.Bool
-			stalled.Store(true)
+			var slow brake
 			c.addresses["d"] = address("d")
-			c.options = stallingDisk(t, &stalled)
+			c.options = slow.options(t)
 			c.start("d")
+			slow.stalled.Store(true)
 			time.AfterFunc(cutAfter, func() {
 				c.network.isolate(address(leader.Member()), true, address("a"), address("b"), address("c"))
 			})
-			time.Sleep(time.Nanosecond) // lets a cut with no delay happen first
+			// The leader has confirmed its role after one round trip, and commits after the second.
+			c.network.between(address(leader.Member()), []string{address("a"), address("b"), address("c")},
+				func(r *route) { r.latency = 2 * time.Millisecond })
 			addErr := leader.AddMember(t.Context(), "d", address("d"))
 			err, _ := errors.AsType[*pb.Error](addErr)
 			equal(t, "reason", err.GetReason(), pb.Reason_REASON_OUTCOME_UNKNOWN)
 
-			stalled.Store(false)
+			slow.stalled.Store(false)
 			c.isolate(leader, false)
 			eventually(t, "a successful retry", func() bool {
 				return c.leader().AddMember(t.Context(), "d", address("d")) == nil
@@ -299,5 +345,252 @@ func TestStatusAndTransferWithFrozenMembers(t *testing.T) {
 		began = time.Now()
 		must(t, leader.TransferLeader(t.Context(), ""))
 		equal(t, "the transfer waited for a frozen member", time.Since(began) >= c.timeout/2, false)
+	})
+}
+
+func TestAdminCallsWorkOnFollowers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		c.lead("a").acquire("L")
+		b := c.members["b"]
+		c.addresses["d"] = address("d")
+		c.start("d")
+		must(t, b.AddMember(t.Context(), "d", address("d")))
+		equal(t, "members", b.memberList(), "a b c d")
+		must(t, b.RemoveMember(t.Context(), "c"))
+		equal(t, "members", b.memberList(), "a b d")
+		wantError(t, b.RemoveMember(t.Context(), "c"), "no such member")
+		must(t, b.TransferLeader(t.Context(), "a"))
+		must(t, b.TransferLeader(t.Context(), "d"))
+		equal(t, "leader", b.leaderName(), "d")
+
+		dir := tempDir(t)
+		must(t, restore(dir, b.backUp(), 1000))
+		equal(t, "holders in the backup", start(t, dir, Options{}).lock("L").HolderCount, 1)
+	})
+}
+
+// impostor returns a dialer that uses a name with a made-up ID in the cluster of m.
+func (c *cluster) impostor(name string, m *testMember) *peer.Dialer {
+	return peer.NewDialer(peer.Config{
+		Self:    member.Member{ID: 1, Name: name},
+		Cluster: m.parts.joiner.Cluster,
+		Network: host{c.network, address(name)},
+		Timeout: c.timeout,
+	})
+}
+
+func TestRemovedMemberIsRefusedBeforeTheLogIsReplayed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		a := c.lead("a")
+		must(t, a.RemoveMember(t.Context(), "c"))
+		c.members["c"].stop()
+		c.members["b"].stop()
+
+		// Replaying the removal needs a sync. The two before it open the log.
+		var syncs atomic.Int64
+		c.options.disk = func(write func() error) error {
+			if syncs.Add(1) > 2 {
+				time.Sleep(time.Second)
+			}
+			return write()
+		}
+		b := c.start("b")
+		synctest.Wait()
+		equal(t, "members in the replayed table", len(b.parts.node.Members().Members), 3)
+		_, err := c.impostor("c", a).Post(t.Context(), b.parts.self, "/raft", nil)
+		wantError(t, err, "has been removed")
+	})
+}
+
+func TestMemberCanAskForItsOwnReplacement(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, slowDisk(5*time.Millisecond))
+		a := c.lead("a")
+		old := c.members["c"]
+		c.dir = tempDir(t)
+		c.addresses["c"] = address("z")
+		c.start("c")
+		must(t, old.ReplaceMember(t.Context(), "c", address("z")))
+		equal(t, "members", a.memberList(), "a b c")
+	})
+}
+
+func TestRemovedMemberIsRefused(t *testing.T) {
+	t.Parallel()
+	for _, informed := range []bool{true, false} {
+		runBubble(t, fmt.Sprint("informed=", informed), func(t *testing.T) {
+			c := newCluster(t, Options{})
+			a := c.lead("a")
+			removed := c.members["c"]
+			c.isolate(removed, !informed)
+			must(t, a.RemoveMember(t.Context(), "c"))
+			c.isolate(removed, false)
+			// The table of removed members is part of a snapshot.
+			must(t, a.snapshot(t.Context()))
+			a.stop()
+			a = c.start("a")
+			c.leader()
+			time.Sleep(5 * time.Second)
+
+			equal(t, "reason", removed.try(openRequest()).GetError().GetReason(), pb.Reason_REASON_NOT_LOGGED)
+			wantError(t, removed.Ready())
+			for _, path := range append(clusterPaths, "/report", "/invite") {
+				wantError(t, removed.post(a, path), "has been removed")
+			}
+			wantError(t, a.AddMember(t.Context(), "c", address("c")), "new directory")
+
+			// The name, which is all that a certificate proves, does not help under another ID.
+			impostor := c.impostor("c", a)
+			for _, path := range clusterPaths {
+				_, err := impostor.Post(t.Context(), a.parts.self, path, nil)
+				wantError(t, err, "member")
+			}
+
+			c.members["b"].stop()
+			eventually(t, "the loss of the leader", func() bool { return a.leaderName() == "" })
+			for _, path := range []string{"/raft", "/snapshot"} {
+				_, err := impostor.Post(t.Context(), a.parts.self, path, nil)
+				wantError(t, err, "has been removed")
+			}
+			c.start("b")
+
+			removed.stop()
+			must(t, os.RemoveAll(removed.dir))
+			c.start("c")
+			must(t, c.leader().AddMember(t.Context(), "c", address("c")))
+			c.lead("c").acquire("L")
+		})
+	}
+}
+
+// The last member must know after a crash that it needs no other vote.
+func TestRemovalSurvivesCrash(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newStoppedCluster(t, "a", "b")
+		c.startAll()
+		a := c.lead("a")
+		must(t, a.RemoveMember(t.Context(), "b"))
+		synctest.Wait()
+		loseUnwritten := copyDir(t, a.dir)
+		c.stopAll()
+		loseUnwritten()
+		start(t, a.dir, Options{}).acquire("L")
+	})
+}
+
+func TestMemberMovesToAnotherAddress(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		a := c.lead("a")
+		c.members["b"].stop()
+		c.addresses["b"] = address("z")
+		b := c.start("b")
+		must(t, a.ReplaceMember(t.Context(), "b", address("z")))
+		must(t, a.TransferLeader(t.Context(), "b"))
+		c.converge()
+		equal(t, "members", b.memberList(), "a b c")
+	})
+}
+
+func TestLaggingMemberFollowsALeaderThatItDoesNotKnow(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		a := c.lead("a")
+		c.members["c"].stop()
+		c.addresses["d"] = address("d")
+		c.start("d")
+		must(t, a.AddMember(t.Context(), "d", address("d")))
+		must(t, a.TransferLeader(t.Context(), "d"))
+		lagging := c.start("c")
+		lagging.acquire("L")
+		c.converge()
+		equal(t, "leader", lagging.leaderName(), "d")
+	})
+}
+
+// A web page can send HTTP/1.1 requests to a member on loopback, which has no TLS.
+func TestMembersPortServesNoHTTP1(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		text := c.postWith(nil, "a", "/report", fmt.Sprint(member.Format))
+		equal(t, "response", text, "this port is for cluster members\n")
+	})
+}
+
+func TestLaggingMemberFollowsALeaderThatHasMoved(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newStoppedCluster(t, "a", "b", "c", "d", "e")
+		c.startAll()
+		a := c.lead("a")
+		c.members["c"].stop()
+		c.members["b"].stop()
+		c.addresses["b"] = address("z")
+		c.start("b")
+		must(t, a.ReplaceMember(t.Context(), "b", address("z")))
+		must(t, a.TransferLeader(t.Context(), "b"))
+		lagging := c.start("c")
+		c.converge()
+		equal(t, "leader", lagging.leaderName(), "b")
+	})
+}
+
+// A connection that has used up its stream IDs looks like one that has reached its limit of
+// streams.
+func TestExhaustedConnectionIsClosed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newStoppedCluster(t, "a", "b")
+		l, err := host{c.network, address("z")}.Listen(address("z"))
+		must(t, err)
+		server := &http.Server{
+			Protocols: plainHTTP2(),
+			HTTP2:     &http.HTTP2Config{MaxConcurrentStreams: 1},
+			Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				w.Header().Set(peer.FormatHeader, fmt.Sprint(member.Format))
+				_ = http.NewResponseController(w).Flush()
+				<-r.Context().Done()
+			}),
+		}
+		defer server.Close()
+		go server.Serve(l)
+
+		conn, err := c.start("a").parts.dialer.Dial(t.Context(), member.Member{Address: address("z")})
+		must(t, err)
+		stream, err := conn.Post(t.Context(), "/raft", nil, nil)
+		must(t, err)
+		_, err = conn.Post(t.Context(), "/calls", nil, nil)
+		_, refused := errors.AsType[*peer.RefusedError](err)
+		equal(t, "the request is known to have had no effect", refused, true)
+		_, err = io.ReadAll(stream)
+		wantError(t, err)
+	})
+}
+
+func TestLaggingMemberFollowsALeaderWithARemovedName(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newStoppedCluster(t, "a", "b", "c", "d")
+		c.startAll()
+		a := c.lead("a")
+		must(t, a.RemoveMember(t.Context(), "c"))
+		c.members["d"].stop()
+		c.members["c"].stop()
+		must(t, os.RemoveAll(c.members["c"].dir))
+		c.start("c")
+		must(t, a.AddMember(t.Context(), "c", address("c")))
+		must(t, a.TransferLeader(t.Context(), "c"))
+		lagging := c.start("d")
+		c.converge()
+		equal(t, "leader", lagging.leaderName(), "c")
 	})
 }

@@ -1,47 +1,42 @@
 package durable
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
-	"slices"
 
-	"github.com/hashicorp/raft"
+	"github.com/google/uuid"
 
-	"github.com/leasekeeper/lkactor/actors/durable/internal/disk"
-	"github.com/leasekeeper/lkactor/sequencer/machine"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/apply"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 // A Position is the end of a member's log. Of two members, the one with the higher Term is more up
 // to date; Index breaks a tie.
 type Position struct{ Term, Index uint64 }
 
-// compare returns a positive number if p is more up to date than other, and 0 if they are equal.
-func (p Position) compare(other Position) int {
-	return cmp.Or(cmp.Compare(p.Term, other.Term), cmp.Compare(p.Index, other.Index))
-}
-
 // Verify checks a stopped member's data directory without changing it. It reads every snapshot and
 // log entry, and applies the log, except for the entries in skip. The error matches [ErrCorrupt]
-// or [ErrInUse], or names the entry that cannot be applied.
+// or [ErrInUse], names the entry that cannot be applied, or reports a rollback that the member has
+// noticed.
 func Verify(dir string, skip []Skip) (end Position, err error) {
 	defer wrap(&err, "verify %s", dir)
-	m, err := openStopped(dir)
-	if err != nil {
-		return end, err
-	}
-	defer m.log.Close()
-	if err := m.log.Verify(); err != nil {
-		return end, withRecoveryHint(err)
-	}
-	if err := m.verifySnapshots(); err != nil {
-		return end, withRecoveryHint(err)
-	}
-	_, end, err = m.replay(skip)
+	err = store.Inspect(dir, func(c *store.Contents) error {
+		if len(c.Ignored) > 0 {
+			return errors.Join(c.Ignored...)
+		}
+		end = Position(c.End())
+		if _, err := apply.Replay(c, entryIDs(skip)); err != nil {
+			return err
+		}
+		if c.Rollback != nil {
+			return fmt.Errorf("the files are intact, but the member has stopped for good: %w", c.Rollback)
+		}
+		return nil
+	})
 	return end, withRecoveryHint(err)
 }
 
@@ -50,117 +45,57 @@ func Verify(dir string, skip []Skip) (end Position, err error) {
 // those in skip: it may lack acknowledged requests, and include unacknowledged ones.
 func BackupDir(ctx context.Context, dir string, skip []Skip, out io.Writer) (err error) {
 	defer wrap(&err, "back up %s", dir)
-	m, err := openStopped(dir)
-	if err != nil {
-		return err
-	}
-	defer m.log.Close()
-	state, end, err := m.replay(skip)
-	if err != nil {
-		return err
-	}
-	if end.Index == 0 {
-		return errors.New("this member has never joined a cluster; back up another one")
-	}
-	return writeBackup(ctx, out, state.Snapshot())
-}
-
-// A stoppedMember is a data directory that is open for reading.
-type stoppedMember struct {
-	dir       string
-	self      memberIdentity
-	log       *disk.Store
-	snapshots []storedSnapshot // newest first
-}
-
-// openStopped opens a directory. No member can start on it until the caller closes the log.
-func openStopped(dir string) (*stoppedMember, error) {
-	if _, err := os.Stat(filepath.Join(dir, identityFile)); err != nil {
-		return nil, fmt.Errorf("not a data directory: %w", err)
-	}
-	self, err := readIdentity(dir)
-	if err != nil {
-		return nil, withRecoveryHint(err)
-	}
-	log, err := disk.OpenReadOnly(filepath.Join(dir, logFile))
-	if err != nil {
-		return nil, withRecoveryHint(err)
-	}
-	snapshots, err := listSnapshots(dir)
-	if err != nil {
-		return nil, errors.Join(err, log.Close())
-	}
-	return &stoppedMember{dir: dir, self: *self, log: log, snapshots: snapshots}, nil
-}
-
-func (m *stoppedMember) verifySnapshots() error {
-	for _, s := range m.snapshots {
-		if _, err := s.load(); err != nil {
+	err = store.Inspect(dir, func(c *store.Contents) error {
+		if c.End().Index == 0 {
+			return errors.New("this member has never joined a cluster; back up another one")
+		}
+		state, err := apply.Replay(c, entryIDs(skip))
+		if err != nil {
 			return err
 		}
+		return apply.WriteBackup(ctx, out, state.Snapshot())
+	})
+	if errors.Is(err, ErrCorrupt) {
+		return withRecoveryHint(err)
 	}
-	return checkNewestSnapshot(m.dir, m.self, m.snapshots, m.log)
+	return err
 }
 
-// replay applies the log to the newest intact snapshot.
-func (m *stoppedMember) replay(skip []Skip) (state *machine.Machine, end Position, err error) {
-	state = machine.NewLive()
-	for _, s := range m.snapshots {
-		state, err = s.load()
-		if err == nil {
-			end = s.Position
-			break
-		}
-	}
+// Restore creates the data directory of a new one-member cluster from a backup, and returns its
+// token floor. The directory must be empty or not exist, and is not touched if Restore refuses its
+// arguments. Afterwards, open it with the same Options.Member and add the other members.
+//
+// A backup has no record of later grants, so stop all jobs first. The restored leases are revoked,
+// and the restored requests are canceled (E4).
+//
+// All new tokens will be above the floor. With actors.AutoTokenFloor, it comes from the clock,
+// which must not be behind the time of the backup. Otherwise it is the given number, which must be
+// above every token that the old service has issued. Restore refuses a floor below a token in the
+// backup.
+func Restore(dir string, backup io.Reader, setting lease.Token, o Options) (floor lease.Token, err error) {
+	defer wrap(&err, "restore")
+	o, err = o.withDefaults()
 	if err != nil {
-		return nil, end, err
+		return 0, err
 	}
-
-	last, _ := m.log.LastIndex() // the store keeps its bounds in memory
-	for end.Index < last {
-		var l raft.Log
-		err := m.log.GetLog(end.Index+1, &l)
-		if errors.Is(err, raft.ErrLogNotFound) {
-			return nil, end, fmt.Errorf("%w: entry %d is missing", ErrCorrupt, end.Index+1)
-		}
-		if err != nil {
-			return nil, end, err
-		}
-		id := skipFor(&l)
-		if l.Type == raft.LogCommand && !slices.Contains(skip, id) {
-			if err := replayEntry(state, &l); err != nil && err != errStaleTerm {
-				return nil, end, fmt.Errorf("%v: %w", id, err)
-			}
-		}
-		end = Position{l.Term, l.Index}
-	}
-	return state, end, nil
-}
-
-// replayEntry applies an entry as a follower would.
-func replayEntry(state *machine.Machine, l *raft.Log) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("panic: %v", p)
-		}
-	}()
-
-	entry, err := decodeEntry(l, nil)
+	state, floor, err := apply.ReadBackup(backup, setting)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	p := entry.GetProposal()
-	if p == nil {
-		return nil
+	s, err := store.Create(dir)
+	if err != nil {
+		return 0, err
 	}
-	if applied := state.Stats().Applied; p.Applied != applied {
-		return fmt.Errorf("%w: it follows command %d, but the state is at command %d", ErrCorrupt, p.Applied, applied)
+
+	id := member.NewIdentity(o.Member)
+	id.Cluster = uuid.New() // members of the old cluster may still be running
+	founders := []member.Member{{ID: id.ID, Name: id.Name, Voter: true}}
+	err = s.Found(founders, func(w io.Writer) error { return apply.WriteInitial(w, state) })
+	if err == nil {
+		err = s.SetIdentity(id) // last, so that Open refuses an incomplete directory
 	}
-	for _, cmd := range p.Commands {
-		resp := state.Apply(cmd)
-		if resp != nil && cmd.GetRequest() == nil {
-			return resp.GetError()
-		}
+	if err := errors.Join(err, s.Close()); err != nil {
+		return 0, err
 	}
-	return nil
+	return floor, nil
 }

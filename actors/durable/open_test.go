@@ -3,21 +3,23 @@ package durable
 import (
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 const (
 	unknownFormat      = 7
-	unknownFormatError = "unsupported format 7: this lkactor supports only format 2; " +
+	unknownFormatError = "unsupported format 7: this lkactor supports only format 3; " +
 		"use a release that supports format 7"
 )
 
@@ -59,19 +61,20 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		return func(t *testing.T, dir string) {
 			used(t, dir)
 			path := filepath.Join(dir, name)
-			must(t, os.Remove(path))
+			must(t, os.RemoveAll(path))
 		}
 	}
 	inUse := func(t *testing.T, dir string) {
 		j, err := Open(dir, Options{})
 		must(t, err)
 		t.Cleanup(func() { must(t, j.Close()) })
+		synctest.Wait() // the log allocates its next file in the background
 	}
 	inFormat := func(format int) setup {
 		return func(t *testing.T, dir string) {
 			used(t, dir)
-			with(identityFile, fmt.Sprintf(`{"lkactor_member":%d,"unknown_field":1}`, format))(t, dir)
-			wantError(t, verify(dir), filepath.Join(dir, identityFile)+": unsupported format")
+			with(store.IdentityFile, fmt.Sprintf(`{"lkactor_member":%d,"unknown_field":1}`, format))(t, dir)
+			wantError(t, verify(dir), filepath.Join(dir, store.IdentityFile)+": unsupported format")
 		}
 	}
 	clusterMember := func(t *testing.T, dir string) {
@@ -83,16 +86,12 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 	}
 	lostSnapshot := func(t *testing.T, dir string) {
 		restoreInto(t, dir)
-		snapshots := filepath.Join(dir, snapshotDir)
+		snapshots := filepath.Join(dir, store.SnapshotDir)
 		must(t, os.RemoveAll(snapshots))
 	}
 	corruptSnapshot := func(t *testing.T, dir string) {
-		m := start(t, dir, Options{})
-		m.acquire("L")
-		must(t, m.snapshot(t.Context()))
-		m.stop()
-		states, _ := filepath.Glob(filepath.Join(dir, snapshotDir, "*", stateFile))
-		must(t, os.Truncate(states[0], 1))
+		used(t, dir)
+		must(t, os.Truncate(snapshotFiles(t, dir)[0], 1))
 	}
 	members := func(a, b string) Options {
 		return Options{Cluster: &Cluster{Members: map[string]string{"a": a, "b": b}}}
@@ -106,11 +105,12 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 	}{
 		"another member":   {used, Options{Member: "b"}, `belongs to member "a", not "b"; set Options.Member`},
 		"higher format":    {inFormat(unknownFormat), Options{History: true}, "member.json: " + unknownFormatError},
-		"lower format":     {inFormat(formatVersion - 1), Options{History: true}, "member.json: unsupported format"},
+		"lower format":     {inFormat(member.Format - 1), Options{History: true}, "make a backup with the previous program"},
 		"foreign file":     {with("notes.txt", "x"), Options{}, "contains notes.txt"},
-		"missing log":      {without(logFile), Options{}, "replace this member or restore a backup"},
-		"missing identity": {without(identityFile), Options{}, "no member.json; choose an empty directory"},
-		"missing snapshot": {lostSnapshot, Options{History: true}, "the snapshots are missing"},
+		"missing log":      {without(store.LogDir), Options{}, "replace this member or restore a backup"},
+		"missing mark":     {without(store.MarkFile), Options{}, "replace this member or restore a backup"},
+		"missing identity": {without(store.IdentityFile), Options{}, "no member.json; choose an empty directory"},
+		"missing snapshot": {lostSnapshot, Options{History: true}, "a snapshot is missing"},
 		"corrupt snapshot": {corruptSnapshot, Options{}, "replace this member or restore a backup"},
 		"missing list":     {clusterMember, Options{History: true}, "set Options.Cluster"},
 		"in use":           {inUse, Options{}, fmt.Sprint("process ", os.Getpid())},
@@ -176,19 +176,28 @@ func TestReopenWhileForking(t *testing.T) {
 	}
 }
 
+// The log creates its files by path, so a member must not continue in a directory that has moved.
 func TestMovedDirectory(t *testing.T) {
 	t.Parallel()
-	dir := filepath.Join(t.TempDir(), "locks")
-	m := start(t, dir, Options{})
-	m.acquire("L")
-	must(t, os.Rename(dir, dir+".old"))
-	must(t, os.Mkdir(dir, 0o700))
-	wantError(t, m.snapshot(t.Context()), "was moved")
-	m.acquire("L")
-	m.stop()
-	equal(t, "files in the new directory", countEntries(t, dir), 0)
-	m = start(t, dir+".old", Options{})
-	equal(t, "position", m.acquire("L").Position, 2)
+	for _, replaced := range []bool{false, true} {
+		runBubble(t, fmt.Sprint("replaced=", replaced), func(t *testing.T) {
+			dir := filepath.Join(tempDir(t), "locks")
+			m := start(t, dir, Options{})
+			m.acquire("L")
+			must(t, os.Rename(dir, dir+".old"))
+			if replaced {
+				must(t, os.Mkdir(dir, 0o700))
+			}
+			time.Sleep(2 * time.Second)
+			wantError(t, m.engine.Err(), "was moved")
+			_ = m.shutDown()
+			if replaced {
+				equal(t, "files in the new directory", countEntries(t, dir), 0)
+			}
+			m = start(t, dir+".old", Options{})
+			equal(t, "position", m.acquire("L").Position, 1)
+		})
+	}
 }
 
 func TestCloseFailsRunningEngine(t *testing.T) {
@@ -223,7 +232,7 @@ func TestOpenFromSymlinkedWorkingDirectory(t *testing.T) {
 	j, err := Open("../data", Options{})
 	must(t, err)
 	must(t, j.Close())
-	_, err = os.Stat(filepath.Join(root, "releases", "data", identityFile))
+	_, err = os.Stat(filepath.Join(root, "releases", "data", store.IdentityFile))
 	must(t, err)
 }
 
@@ -234,17 +243,8 @@ func TestSingleServerLeadsAtOnce(t *testing.T) {
 			began := time.Now()
 			m := start(t, dir, Options{})
 			m.openSession()
-			equal(t, "served before the election timeout", time.Since(began) < singleTimeout/10, true)
+			equal(t, "served before the election timeout", time.Since(began) < DefaultTimeout/10, true)
 			m.stop()
 		}
 	})
-}
-
-func TestIdleSingleServerRarelyWakes(t *testing.T) {
-	j, err := newJournal(tempDir(t), Options{})
-	must(t, err)
-	j.logger = slog.New(slog.DiscardHandler)
-	config, _ := j.raftConfig()
-	// A leader's main loop wakes once per lease timeout.
-	equal(t, "the lease timeout is at least a second", config.LeaderLeaseTimeout >= time.Second, true)
 }

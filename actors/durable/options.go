@@ -9,27 +9,23 @@ import (
 	"net"
 	"slices"
 	"time"
+
+	"github.com/leasekeeper/lkactor/actors/durable/internal/apply"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/peer"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
 )
 
 // Defaults for [Options] and [Cluster].
 const (
 	DefaultMember           = "a"
-	DefaultTimeout          = 500 * time.Millisecond
+	DefaultTimeout          = time.Second
 	DefaultHistoryFileBytes = 64 << 20
 	DefaultHistoryMaxBytes  = 1 << 30
 )
 
-const (
-	// minTimeout is the lowest valid Cluster.Timeout.
-	minTimeout = 20 * time.Millisecond
-	// minWriteTimeout is the lowest default for Cluster.WriteTimeout.
-	minWriteTimeout = time.Second
-	// minSnapshotBytes is how much the log grows between snapshots of a small state. The log holds
-	// two such intervals. It is memory-mapped, so its size adds to the resident memory.
-	minSnapshotBytes = 8 << 20
-	// maxSnapshotBytes is how much the log grows between snapshots of a large state.
-	maxSnapshotBytes = 64 << 20
-)
+// minTimeout is the lowest valid Cluster.Timeout.
+const minTimeout = 20 * time.Millisecond
 
 // Options configures a [Journal]. The zero value is a single server that opens no port.
 type Options struct {
@@ -52,16 +48,27 @@ type Options struct {
 	// Skip lists log entries that are not applied because they make the engine panic. It must be
 	// the same on all members.
 	Skip []Skip
-	// Fatal ends the process after a storage failure from which Raft cannot shut down cleanly: one
-	// that occurs while Raft is reading an entry or storing its term. Other storage failures only
-	// stop the engine. Fatal may be called concurrently and must not return. The default prints the
-	// error and exits with status 1.
-	Fatal func(error)
 
-	// Tests use these to control the disk.
-	beforeWrite   func() error
-	beforeTask    func(task)
+	// Tests use these to control the disk; see store.Options and node.Config.
+	disk          func(write func() error) error
 	snapshotBytes int
+}
+
+// A Skip identifies a log entry for [Options.Skip]. The error of an engine that failed to apply an
+// entry contains both numbers.
+type Skip struct {
+	Index    uint64
+	Checksum uint32
+}
+
+// String returns the entry's name as it appears in errors, with the checksum in hexadecimal.
+func (s Skip) String() string { return apply.EntryID(s).String() }
+
+func entryIDs(skips []Skip) (ids []apply.EntryID) {
+	for _, s := range skips {
+		ids = append(ids, apply.EntryID(s))
+	}
+	return ids
 }
 
 // Cluster configures how members find and authenticate each other.
@@ -83,15 +90,14 @@ type Cluster struct {
 	// concurrently, so certificates can be rotated. If TLS is nil, only loopback addresses are
 	// allowed.
 	TLS func() *tls.Config
-	// Timeout is how long followers wait for a silent leader before they start an election. It must
-	// be at least 20 ms.
+	// Timeout is how long followers wait for a silent leader before they start an election; each
+	// waits a random time of up to twice as long. A leader is silent while it syncs its log, so a
+	// sync must take less time than this. It must be at least 20 ms.
 	Timeout time.Duration
-	// WriteTimeout is how long a leader may take to write, replicate and apply an entry. After that
-	// it is not ready, and must step down if a majority of the members is faster. The default is
-	// twice Timeout, but at least one second.
-	WriteTimeout time.Duration
 
-	network network
+	// Tests use these to control the connections, and Raft's messages.
+	network   peer.Network
+	intercept func(node.Network) node.Network
 }
 
 // withDefaults returns a validated copy of o with the defaults filled in.
@@ -100,9 +106,6 @@ func (o Options) withDefaults() (Options, error) {
 	o.HistoryMaxBytes = cmp.Or(o.HistoryMaxBytes, DefaultHistoryMaxBytes)
 	o.HistoryFileBytes = cmp.Or(o.HistoryFileBytes, DefaultHistoryFileBytes)
 	o.HistoryFileBytes = min(o.HistoryFileBytes, o.HistoryMaxBytes/2)
-	if o.Fatal == nil {
-		o.Fatal = exitProcess
-	}
 	if o.Cluster == nil {
 		return o, nil
 	}
@@ -110,20 +113,28 @@ func (o Options) withDefaults() (Options, error) {
 	c := *o.Cluster
 	c.Listen = cmp.Or(c.Listen, c.Members[o.Member])
 	c.Timeout = cmp.Or(c.Timeout, DefaultTimeout)
-	c.WriteTimeout = cmp.Or(c.WriteTimeout, max(2*c.Timeout, minWriteTimeout))
 	if c.network == nil {
-		c.network = tcpNetwork{c.TLS}
+		c.network = peer.TCP{}
 	}
 	o.Cluster = &c
 	return o, c.validate(o.Member)
 }
 
-// writeTimeout returns how long a task may take before this member counts as stalled.
-func (o Options) writeTimeout() time.Duration {
-	if o.Cluster == nil {
-		return minWriteTimeout
+// checkDirectory returns an error if a member with these options must not start on a directory.
+func (o Options) checkDirectory(dir string, c *store.Contents) error {
+	id := c.Identity
+	if id.ID != 0 && id.Name != o.Member {
+		return fmt.Errorf("%s belongs to member %q, not %q; set Options.Member or choose another directory",
+			dir, id.Name, o.Member)
 	}
-	return o.Cluster.WriteTimeout
+	if o.Cluster == nil && c.HasCluster() && !c.IsAlone() {
+		return fmt.Errorf("%s belongs to a member of a cluster; set Options.Cluster", dir)
+	}
+	listsOnlyItself := o.Cluster != nil && len(o.Cluster.Members) == 1 && !o.Cluster.Join
+	if listsOnlyItself && !c.HasCluster() {
+		return fmt.Errorf("%s: %w", dir, errEmptyAndAlone)
+	}
+	return nil
 }
 
 func (c *Cluster) validate(self string) error {

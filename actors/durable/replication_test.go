@@ -5,15 +5,13 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
-
-func (m *member) isReady() bool { return m.Ready() == nil }
 
 func TestWatchLeaderAndReady(t *testing.T) {
 	t.Parallel()
@@ -43,7 +41,7 @@ func TestWatchLeaderAndReady(t *testing.T) {
 }
 
 // writeValues logs about the given number of bytes without growing the state.
-func (m *member) writeValues(size int) {
+func (m *testMember) writeValues(size int) {
 	write := &pb.WriteRequest{Lock: "L", Key: "k", Value: strings.Repeat("x", 64<<10), Token: 1}
 	for range size / len(write.Value) {
 		m.do(write)
@@ -51,51 +49,85 @@ func (m *member) writeValues(size int) {
 	}
 }
 
-func TestLargeEntriesAreSentInParts(t *testing.T) {
+func TestFollowerCatchesUpOverASlowLink(t *testing.T) {
+	t.Parallel()
+	const bytesPerSecond = 5_000_000 / 8
+	for _, source := range []string{"log", "snapshot"} {
+		runBubble(t, source, func(t *testing.T) {
+			c, _ := newBrakedCluster(t, "a", "b", "c")
+			leader := c.lead("a")
+			leader.acquire("L")
+			c.members["b"].stop()
+			// The largest entries take about a second each.
+			const size = 6 << 20
+			var writers sync.WaitGroup
+			for i := range size / (64 << 10) {
+				writers.Go(func() {
+					leader.do(&pb.WriteRequest{Lock: "L", Key: fmt.Sprint(i), Value: strings.Repeat("x", 64<<10), Token: 1})
+				})
+			}
+			writers.Wait()
+			time.Sleep(time.Second)
+			for i := 0; i < 2 && source == "snapshot"; i++ {
+				leader.openSession()
+				must(t, leader.snapshot(t.Context()))
+			}
+
+			c.network.between(address("b"), []string{address("a"), address("c")}, func(r *route) {
+				r.bytesPerSecond = bytesPerSecond
+				r.latency = 20 * time.Millisecond
+			})
+			c.wantNoElection(func(*testMember) {
+				began := time.Now()
+				committed := leader.applied()
+				b := c.start("b")
+				eventually(t, "the member to catch up", func() bool { return b.isReady() && b.applied() >= committed })
+				const least = size * time.Second / bytesPerSecond
+				if took := time.Since(began); took > least*3/2 {
+					t.Errorf("catching up took %v, but the link needs only %v", took, least)
+				}
+			})
+		})
+	}
+}
+
+// A follower whose sequencer is slow acknowledges nothing, so entries do not pile up in its memory.
+func TestSlowFollowerIsSentLittle(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
-		leader := c.leader()
+		c, _ := newBrakedCluster(t, "a", "b", "c")
+		leader := c.lead("a")
 		leader.acquire("L")
 		c.converge()
-		m := c.next(leader)
-		m.stop()
-		leader.writeValues(3 * maxAppendBytes)
-		c.options = slowDisk(50 * time.Millisecond)
-		m = c.start(m.Member())
-		for last := m.raft.LastIndex(); last < leader.raft.LastIndex(); {
-			eventually(t, "more entries", func() bool { return m.raft.LastIndex() > last })
-			n := m.raft.LastIndex() - last
-			last += n
-			if n*(64<<10) >= maxAppendBytes {
-				t.Errorf("one message had %d entries of over 64 KiB", n)
-			}
+		sent := func() (n int) {
+			c.network.change(func() { n = c.network.route(address("a"), address("b")).sent })
+			return n
 		}
+		before := sent()
+		resume := c.members["b"].hang()
+		leader.writeValues(4 << 20)
+		time.Sleep(10 * time.Second)
+		if n := sent() - before; n > 1<<20 {
+			t.Errorf("the follower was sent %d bytes", n)
+		}
+		resume()
 		c.converge()
 	})
 }
 
-func TestSlowFollowerDoesNotQueueLargeEntries(t *testing.T) {
+func TestFollowerCatchesUpAfterStalls(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
-		leader := c.leader()
-		leader.acquire("L")
-		c.converge()
-		m := c.next(leader)
-		resume := make(chan struct{})
-		// Reply runs on the sequencer, and so blocks the FSM.
-		call := &sequencer.Call{
-			Request: request(openRequest()),
-			Reply:   func(*pb.Response) { <-resume },
+		c, brakes := newBrakedCluster(t, "a", "b", "c")
+		keepAlive := &pb.KeepAliveRequest{SessionId: c.leader().openSession()}
+		for range sized(2, 40) {
+			leader := c.leader()
+			for i := range 100 {
+				brakes[c.next(leader)].stalled.Store(i < 80)
+				leader.try(keepAlive)
+			}
+			c.converge()
 		}
-		must(t, m.engine.Send(t.Context(), call))
-		leader.writeValues(4 << 20)
-		if n := m.fsm.backlog(); n == 0 || n > 2*maxAppendEntries {
-			t.Errorf("%d entries wait for the FSM", n)
-		}
-		close(resume)
-		c.converge()
 	})
 }
 
@@ -110,17 +142,13 @@ func TestLogIsThrottled(t *testing.T) {
 		leader := c.leader()
 		c.next(leader).stop()
 		for range 100 {
-			for _, line := range []string{"GET / HTTP/1.1", "{}"} {
-				conn, err := node{c.network, "stranger"}.Dial(address(leader.Member()), time.Second)
-				must(t, err)
-				fmt.Fprintln(conn, line)
-			}
+			c.postAsStranger(leader.Member(), "/raft", "")
 			time.Sleep(repeatInterval / 120)
 		}
 		for _, m := range c.members {
 			c.crash(m)
 		}
-		for _, message := range []string{"failed to heartbeat", "handshake failed", "rejected a connection"} {
+		for _, message := range []string{"no connection to member", "refused a request"} {
 			if n := strings.Count(log.String(), message); n == 0 || n > len(c.members) {
 				t.Errorf("%q was logged %d times", message, n)
 			}

@@ -19,7 +19,7 @@ import (
 )
 
 // populate creates every kind of state that P1 lists, except the token floor.
-func populate(m *member) {
+func populate(m *testMember) {
 	open := openRequest()
 	open.Metadata = map[string]string{"host": "worker-1"}
 	a := m.do(open).GetOpenSession().SessionId
@@ -134,25 +134,18 @@ func TestAbandonedSessionsExpireTogetherAfterRestart(t *testing.T) {
 func TestLogIsCompacted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Options{snapshotBytes: 10 * entryOverheadBytes})
+		m := start(t, tempDir(t), Options{snapshotBytes: 2 << 10})
 		for range 100 {
 			m.acquire("L")
 			synctest.Wait()
 		}
-		if first, _ := m.store.FirstIndex(); m.raft.LastIndex()-first > 25 {
-			t.Errorf("the log still has entries %d to %d", first, m.raft.LastIndex())
+		if first, _ := m.store.FirstIndex(); m.applied()-first > 25 {
+			t.Errorf("the log still has entries %d to %d", first, m.applied())
 		}
 		m.stop()
 		m = start(t, m.dir, Options{})
 		equal(t, "position", m.acquire("L").Position, 100)
 	})
-}
-
-func slowDisk(delay time.Duration) Options {
-	return Options{beforeWrite: func() error {
-		time.Sleep(delay)
-		return nil
-	}}
 }
 
 func TestShortDurationsOnSlowDisk(t *testing.T) {

@@ -1,35 +1,33 @@
 package durable
 
 import (
-	"path/filepath"
+	"os"
 	"testing"
-
-	"github.com/leasekeeper/lkactor/actors/durable/internal/disk"
+	"testing/synctest"
 )
 
 func TestMemberStopsIfOthersWereRolledBack(t *testing.T) {
 	t.Parallel()
 	// Each case interrupts the member that keeps its directory, and returns how to resume it.
-	interruptions := map[string]func(*testing.T, *cluster, *member) func(){
-		"partitioned": func(_ *testing.T, c *cluster, a *member) func() {
+	interruptions := map[string]func(*testing.T, *cluster, *testMember) func(){
+		"partitioned": func(_ *testing.T, c *cluster, a *testMember) func() {
 			c.isolate(a, true)
 			return func() { c.isolate(a, false) }
 		},
-		"restarted": func(_ *testing.T, c *cluster, a *member) func() {
+		"restarted": func(_ *testing.T, c *cluster, a *testMember) func() {
 			c.crash(a)
 			return func() { c.start("a") }
 		},
-		"restarted after a snapshot": func(t *testing.T, c *cluster, a *member) func() {
+		"restarted after a snapshot": func(t *testing.T, c *cluster, a *testMember) func() {
 			must(t, a.snapshot(t.Context()))
 			c.crash(a)
 			return func() { c.start("a") }
 		},
-		"killed": func(t *testing.T, c *cluster, a *member) func() {
+		"killed": func(t *testing.T, c *cluster, a *testMember) func() {
+			// The copy lacks what the member had not written to its files yet.
+			rollBack := copyDir(t, a.dir)
 			c.crash(a)
-			log, err := disk.Open(filepath.Join(a.dir, logFile), disk.Options{})
-			must(t, err)
-			must(t, log.SetUint64([]byte(appliedKey), 0))
-			must(t, log.Close())
+			rollBack()
 			return func() { c.start("a") }
 		},
 	}
@@ -38,6 +36,7 @@ func TestMemberStopsIfOthersWereRolledBack(t *testing.T) {
 			c := newCluster(t, Options{})
 			c.lead("a").acquire("L")
 			c.converge()
+			synctest.Wait()
 			var rollBacks []func()
 			for _, name := range []string{"b", "c"} {
 				rollBacks = append(rollBacks, copyDir(t, c.members[name].dir))
@@ -45,6 +44,7 @@ func TestMemberStopsIfOthersWereRolledBack(t *testing.T) {
 			a := c.members["a"]
 			a.acquire("later")
 			a.acquire("last")
+			synctest.Wait()
 			c.crash(c.members["b"])
 			c.crash(c.members["c"])
 			resume := interrupt(t, c, a)
@@ -70,13 +70,40 @@ func TestMemberStopsIfOthersWereRolledBack(t *testing.T) {
 
 func TestLastAppliedEntrySurvivesRestart(t *testing.T) {
 	t.Parallel()
-	runBubble(t, "follower", func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, Options{})
 		c.lead("a").acquire("L")
 		c.converge()
 		b := c.members["b"]
-		b.stop()
+		c.stopAll()
 		restarted := c.start("b")
-		equal(t, "committed index", restarted.stored.committed, b.raft.AppliedIndex())
+		synctest.Wait()
+		equal(t, "applied index without a leader", restarted.applied(), b.applied())
+	})
+}
+
+func TestMemberStopsIfItWasRolledBack(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		a := c.lead("a")
+		c.converge()
+		synctest.Wait()
+		b := c.members["b"]
+		rollBack := copyDir(t, b.dir)
+		a.acquire("L")
+		c.converge()
+		b.stop()
+		rollBack()
+		wantError(t, c.start("b").awaitFailure(), b.dir+" is an old copy", "cluster replace")
+
+		// A new leader does not know what the member has acknowledged, but the member remembers.
+		must(t, a.TransferLeader(t.Context(), "c"))
+		wantError(t, c.start("b").awaitFailure(), "is an old copy")
+		wantError(t, verify(b.dir), "is an old copy")
+		must(t, os.RemoveAll(b.dir))
+		c.start("b")
+		must(t, a.ReplaceMember(t.Context(), "b", address("b")))
+		c.converge()
 	})
 }

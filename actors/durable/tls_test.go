@@ -8,15 +8,15 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/json"
 	"math/big"
 	"net"
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/join"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/peer"
 )
 
 // An authority issues certificates for the loopback address.
@@ -85,63 +85,34 @@ func TestMutualTLS(t *testing.T) {
 	doNothing := func(context.Context, *client.Lease) error { return nil }
 	must(t, c.client().WithLock(t.Context(), "L", doNothing))
 
-	b := c.members["b"].identity()
-	probe := func(from memberIdentity, certificates []tls.Certificate) error {
+	a := c.members["a"].parts.self
+	b := c.members["b"].parts.self
+	probe := func(from, to member.Member, certificates []tls.Certificate) error {
 		config := &tls.Config{RootCAs: ca.config("").RootCAs, Certificates: certificates}
-		conn, err := tls.Dial("tcp", addresses["a"], config)
-		if err != nil {
-			return err
-		}
-		defer conn.Close()
-		_, err = handshake(conn, &handshakeRequest{Format: formatVersion, From: from, Purpose: purposeStatus})
+		dialer := peer.NewDialer(peer.Config{
+			Self:    from,
+			Cluster: c.members["b"].parts.joiner.Cluster,
+			TLS:     func() *tls.Config { return config },
+			Network: peer.TCP{},
+			Timeout: time.Minute,
+		})
+		_, err := join.Probe(t.Context(), dialer, to)
 		return err
 	}
-	err := probe(b, ca.config("b").Certificates)
-	must(t, err)
-	err = probe(b, ca.config("c").Certificates)
+	must(t, probe(b, a, ca.config("b").Certificates))
+	err := probe(b, a, ca.config("c").Certificates)
 	wantError(t, err, `member "b" presented a certificate with the common name "c"`)
-	err = probe(memberIdentity{Name: "c", ID: b.ID}, ca.config("c").Certificates)
-	wantError(t, err, `member "b" presented`)
-	err = probe(memberIdentity{}, ca.config("").Certificates)
+	err = probe(member.Member{Name: "c", ID: b.ID}, a, ca.config("c").Certificates)
+	wantError(t, err, `member "c" does not have the ID`)
+	err = probe(member.Member{ID: 1}, a, ca.config("").Certificates)
 	wantError(t, err, `member "" presented`)
-	if probe(b, newAuthority(t).config("b").Certificates) == nil {
-		t.Error("a certificate from another CA was accepted")
-	}
-	if probe(b, nil) == nil {
-		t.Error("a connection without a certificate was accepted")
-	}
-}
+	wantError(t, probe(b, a, newAuthority(t).config("b").Certificates), "TLS settings")
+	wantError(t, probe(b, a, nil), "TLS settings")
 
-func TestDialedMemberMustMatchItsCertificate(t *testing.T) {
-	t.Parallel()
-	ca := newAuthority(t)
-	own := ca.config("a")
-	ownTLS := func() *tls.Config { return own }
-	config := &Cluster{Members: freeAddresses(t, "a"), Join: true, TLS: ownTLS}
-	a := start(t, tempDir(t), Options{Member: "a", Cluster: config})
-
-	// The impostor has the certificate of c, and answers with any identity.
-	impostor, err := tls.Listen("tcp", "127.0.0.1:0", ca.config("c"))
-	must(t, err)
-	defer impostor.Close()
-	probe := func(dialed raft.ServerID, claimed memberIdentity) error {
-		go func() {
-			conn, err := impostor.Accept()
-			if err != nil {
-				return
-			}
-			defer conn.Close()
-			_ = readJSONLine(conn, new(handshakeRequest))
-			_ = json.NewEncoder(conn).Encode(handshakeResponse{Format: formatVersion, Member: claimed})
-		}()
-		_, err := a.probe(raftAddress(dialed, impostor.Addr().String()), time.Minute)
-		return err
-	}
-	b := *newIdentity("b")
-	c := *newIdentity("c")
-	must(t, probe(c.ID, c))
-	wantError(t, probe("", b), `member "b" presented`)
-	wantError(t, probe(b.ID, c), `member "b" presented`)
+	// The dialed member must match its certificate too.
+	impostor := member.Member{ID: a.ID, Name: a.Name, Address: addresses["c"]}
+	err = probe(b, impostor, ca.config("b").Certificates)
+	wantError(t, err, `member "a" presented a certificate with the common name "c"`)
 }
 
 func TestTLSNeverTrustsTheSystemRoots(t *testing.T) {

@@ -24,8 +24,6 @@ const (
 	backupChunkBytes = 64 << 10
 )
 
-type adminClient = pbconnect.AdminServiceClient
-
 // registerAdmin registers the RPCs that the journal handles. GetClusterStatus requires the viewer
 // role on the whole cluster, and every other RPC requires the admin role on the whole cluster.
 func (s *Server) registerAdmin(parent *http.ServeMux) {
@@ -37,20 +35,17 @@ func (s *Server) registerAdmin(parent *http.ServeMux) {
 	handleUnary(mux, pbconnect.AdminServiceGetClusterStatusProcedure, new(pb.GetClusterStatusRequest),
 		s.getClusterStatus)
 	handleUnary(mux, pbconnect.AdminServiceAddMemberProcedure, new(pb.AddMemberRequest),
-		clusterAction(s, s.addMember, adminClient.AddMember))
+		clusterAction(s, s.addMember))
 	handleUnary(mux, pbconnect.AdminServiceRemoveMemberProcedure, new(pb.RemoveMemberRequest),
-		clusterAction(s, s.removeMember, adminClient.RemoveMember))
+		clusterAction(s, s.removeMember))
 	handleUnary(mux, pbconnect.AdminServiceReplaceMemberProcedure, new(pb.ReplaceMemberRequest),
-		clusterAction(s, s.replaceMember, adminClient.ReplaceMember))
+		clusterAction(s, s.replaceMember))
 	handleUnary(mux, pbconnect.AdminServiceTransferLeaderProcedure, new(pb.TransferLeaderRequest),
-		clusterAction(s, s.transferLeader, adminClient.TransferLeader))
+		clusterAction(s, s.transferLeader))
 }
 
-// audit logs an admin request on the member that received it from the client.
-func (s *Server) audit(user requestUser, req proto.Message) {
-	if user.forwarded {
-		return
-	}
+// audit logs an admin request.
+func (s *Server) audit(user *access.User, req proto.Message) {
 	text := prototext.MarshalOptions{}.Format(req)
 	s.config.Logger.Info("admin request",
 		"user", user.Name, "type", proto.MessageName(req).Name(), "request", fmt.Sprintf("%.2000s", text))
@@ -74,49 +69,18 @@ func journalError(err error) error {
 	return pb.Errorf(pb.Reason_REASON_CLUSTER_STATE, "%v", err)
 }
 
-// onLeader runs an admin request. It calls local if this member is the leader, and remote
-// with a client for the leader otherwise.
-func (s *Server) onLeader(ctx context.Context, req proto.Message,
-	local func() error, remote func(context.Context, adminClient) error,
-) error {
-	user := exchangeOf(ctx).requestUser
+// runAdmin audits an admin request and calls action, which the journal runs on the leader. It waits
+// for an election to finish.
+func (s *Server) runAdmin(ctx context.Context, req proto.Message, action func() error) error {
 	if s.config.Journal == nil {
 		return errNoJournal()
 	}
-	s.audit(user, req)
-
-	try := func() error {
-		if leader := s.remoteLeader(user); leader != nil {
-			rpc := func(ctx context.Context) error { return remote(ctx, leader.admin) }
-			if err := leader.callAs(ctx, user.User, adminAbortDelay, rpc); err != nil {
-				return err
-			}
-			return nil
-		}
-		if err := s.confirmLeader(ctx); err != nil {
-			return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "%v", err)
-		}
-		return journalError(local())
-	}
-	if user.forwarded {
-		return try() // the forwarding member retries
-	}
-	return s.retryNotLogged(ctx, try)
+	s.audit(exchangeOf(ctx).User, req)
+	return s.retryNotLogged(ctx, func() error { return journalError(action()) })
 }
 
-// confirmLeader performs a read on this member, which only a leader with a quorum answers (E2).
-func (s *Server) confirmLeader(ctx context.Context) error {
-	read := &pb.Request{Op: &pb.Request_ListEvents{ListEvents: new(pb.ListEventsRequest)}}
-	resp, err := s.engine.RoundTrip(ctx, read)
-	if resp.GetError() != nil {
-		return resp.GetError()
-	}
-	return err
-}
-
-// clusterAction returns the handler of a unary RPC that must run on the leader.
-func clusterAction[Req, Resp proto.Message](s *Server,
-	local func(context.Context, Req) (Resp, error), remote func(adminClient, context.Context, Req) (Resp, error),
+// clusterAction returns the handler of an RPC that changes the cluster.
+func clusterAction[Req, Resp proto.Message](s *Server, action func(context.Context, Req) (Resp, error),
 ) func(context.Context, Req) (proto.Message, error) {
 	return func(ctx context.Context, req Req) (resp proto.Message, err error) {
 		ctx, cancel := context.WithTimeout(ctx, clusterActionTimeout)
@@ -124,15 +88,10 @@ func clusterAction[Req, Resp proto.Message](s *Server,
 		deadline := time.Now().Add(clusterActionTimeout + writeTimeout)
 		_ = exchangeOf(ctx).response.SetWriteDeadline(deadline)
 
-		runHere := func() error {
-			resp, err = local(ctx, req)
+		err = s.runAdmin(ctx, req, func() error {
+			resp, err = action(ctx, req)
 			return err
-		}
-		forward := func(ctx context.Context, leader adminClient) error {
-			resp, err = remote(leader, ctx, req)
-			return err
-		}
-		err = s.onLeader(ctx, req, runHere, forward)
+		})
 		return resp, err
 	}
 }
@@ -152,11 +111,29 @@ func (s *Server) removeMember(ctx context.Context, req *pb.RemoveMemberRequest) 
 	if err := required("name", req.Name); err != nil {
 		return nil, err
 	}
+	if req.Name == s.config.Journal.Member() {
+		return s.removeSelf(ctx)
+	}
 	if err := s.config.Journal.RemoveMember(ctx, req.Name); err != nil {
 		return nil, err
 	}
 	status, err := s.clusterStatus(ctx)
 	return &pb.RemoveMemberResponse{Cluster: status}, err
+}
+
+// removeSelf removes this member. It gets the status first, because the others no longer answer a
+// removed member.
+func (s *Server) removeSelf(ctx context.Context) (*pb.RemoveMemberResponse, error) {
+	status, err := s.clusterStatus(ctx)
+	if err != nil {
+		return nil, err
+	}
+	self := s.config.Journal.Member()
+	if err := s.config.Journal.RemoveMember(ctx, self); err != nil {
+		return nil, err
+	}
+	status.Members = slices.DeleteFunc(status.Members, func(m *pb.Member) bool { return m.Name == self })
+	return &pb.RemoveMemberResponse{Cluster: status}, nil
 }
 
 func (s *Server) replaceMember(ctx context.Context, req *pb.ReplaceMemberRequest) (*pb.ReplaceMemberResponse, error) {
@@ -173,10 +150,8 @@ func (s *Server) replaceMember(ctx context.Context, req *pb.ReplaceMemberRequest
 func (s *Server) transferLeader(
 	ctx context.Context, req *pb.TransferLeaderRequest,
 ) (*pb.TransferLeaderResponse, error) {
-	if req.Name != s.config.Journal.Member() {
-		if err := s.config.Journal.TransferLeader(ctx, req.Name); err != nil {
-			return nil, err
-		}
+	if err := s.config.Journal.TransferLeader(ctx, req.Name); err != nil {
+		return nil, err
 	}
 	status, err := s.clusterStatus(ctx)
 	return &pb.TransferLeaderResponse{Cluster: status}, err
@@ -224,27 +199,9 @@ func (s *Server) clusterStatus(ctx context.Context) (*pb.ClusterStatus, error) {
 
 func (s *Server) backup(ctx context.Context, req *pb.BackupRequest, send sendFunc) error {
 	out := bufio.NewWriterSize(&backupWriter{exchange: exchangeOf(ctx), send: send}, backupChunkBytes)
-	runHere := func() error {
-		if err := s.config.Journal.Backup(ctx, out); err != nil {
-			// Use %v to drop the error's reason. A retry would send the same data twice.
-			return fmt.Errorf("backup: %v", err)
-		}
-		return nil
-	}
-	forward := func(ctx context.Context, leader adminClient) error {
-		stream, err := leader.Backup(ctx, req)
-		if err != nil {
-			return err
-		}
-		defer stream.Close()
-		for stream.Receive() {
-			if _, err := out.Write(stream.Msg().Data); err != nil {
-				return err
-			}
-		}
-		return stream.Err()
-	}
-	if err := s.onLeader(ctx, req, runHere, forward); err != nil {
+	// A backup that fails with REASON_NOT_LOGGED has written nothing, so it can be repeated.
+	err := s.runAdmin(ctx, req, func() error { return s.config.Journal.Backup(ctx, out) })
+	if err != nil {
 		return err
 	}
 	return out.Flush()

@@ -17,20 +17,10 @@ import (
 // localUser is the user of every request to a server without authentication.
 var localUser = access.Local()
 
-// A requestUser is a user together with the route by which the request arrived.
-type requestUser struct {
-	*access.User
-	// forwarded is set if another member has authorized and forwarded the request. It is never
-	// forwarded again, so members that disagree about the leader cannot form a loop.
-	forwarded bool
-}
-
-type authenticator func(*http.Request) (requestUser, *pb.Error)
-
-// authenticate is the authenticator of the public port.
-func (s *Server) authenticate(r *http.Request) (requestUser, *pb.Error) {
+// authenticate returns the user of a request.
+func (s *Server) authenticate(r *http.Request) (*access.User, *pb.Error) {
 	if s.config.Authenticate == nil {
-		return requestUser{User: localUser}, checkLocal(r)
+		return localUser, checkLocal(r)
 	}
 
 	applyLoginCookie(r)
@@ -40,9 +30,9 @@ func (s *Server) authenticate(r *http.Request) (requestUser, *pb.Error) {
 	}
 	if err != nil {
 		s.failedLogins.warn("login failed", "address", r.RemoteAddr, "error", err.Error())
-		return requestUser{}, pb.Errorf(pb.Reason_REASON_UNAUTHENTICATED, "%v", err)
+		return nil, pb.Errorf(pb.Reason_REASON_UNAUTHENTICATED, "%v", err)
 	}
-	return requestUser{User: user}, nil
+	return user, nil
 }
 
 // checkLocal returns an error unless r comes from this machine. It also checks the Host header,
@@ -101,10 +91,10 @@ func (s *Server) rejectAnonymous(w http.ResponseWriter, r *http.Request, err *pb
 	s.conns.serveAnonymous(w, r, func() { writeError(w, r, err) })
 }
 
-// routes returns the handler of the public port. Requests that match a pattern in open need no
+// routes returns the server's handler. Requests that match a pattern in open need no
 // authentication. All others are authenticated and passed to protected.
 func (s *Server) routes(open, protected *http.ServeMux) http.Handler {
-	authenticated := s.authenticated(s.authenticate, protected)
+	authenticated := s.authenticated(protected)
 	return s.sameOrigin(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.HasPrefix(r.URL.Path, "/lkactor.") { // skip the lookup for RPCs
 			if h, pattern := open.Handler(r); pattern != "" {

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"encoding/base64"
 	"errors"
 	"log/slog"
 	"net/http"
@@ -200,7 +201,8 @@ func TestFailedLoginsAreLoggedAtALimitedRate(t *testing.T) {
 func TestSessionBelongsToItsUser(t *testing.T) {
 	h := start(t, Config{Authenticate: byRole})
 	id := h.as("user one").hold("L")
-	other := h.as("user two").with(userHeader, "user+one") // the public port ignores this header
+	forged := base64.StdEncoding.EncodeToString([]byte(`{"Name": "user one"}`))
+	other := h.as("user two").with("Lkactor-User", forged) // only the members' port reads this header
 	other.call("GetLock", `{"lock": "L"}`).ok("lock.holders.0.session.user=user one")
 	other.call("CloseSession", `{"sessionId": %q}`, id).fails("permission_denied", "PERMISSION_DENIED")
 }
@@ -277,7 +279,7 @@ func TestOnlyLoopbackIsAdminWithoutAuthentication(t *testing.T) {
 		r := httptest.NewRequest("POST", "http://localhost/login", nil)
 		w := httptest.NewRecorder()
 		r.RemoteAddr = address
-		h.server.public.Handler.ServeHTTP(w, r)
+		h.serveHTTP(w, r)
 		if w.Code != want {
 			t.Errorf("from %s: got %d, want %d", address, w.Code, want)
 		}

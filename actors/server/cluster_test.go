@@ -4,26 +4,29 @@ package server
 
 import (
 	"bytes"
-	"context"
+	"crypto/rand"
+	"encoding/base64"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
-	"net/http/httptest"
+	"path/filepath"
 	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/durable"
-	"github.com/leasekeeper/lkactor/sequencer"
-	"github.com/leasekeeper/lkactor/sequencer/access"
-	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 // startCluster starts three members, of which a is the leader. The harnesses send their requests as
 // an admin.
 func startCluster(t *testing.T) (a, b, c *harness) {
+	return startClusterWith(t, Config{Authenticate: byRole})
+}
+
+// startClusterWith is like startCluster, but gives every server a copy of config.
+func startClusterWith(t *testing.T, config Config) (a, b, c *harness) {
 	t.Parallel()
 	addresses := map[string]string{}
 	reserved := map[string]net.Listener{}
@@ -34,13 +37,13 @@ func startCluster(t *testing.T) (a, b, c *harness) {
 	}
 	for name, l := range reserved {
 		l.Close()
-		// The timeouts allow for a busy machine.
-		cluster := &durable.Cluster{Members: addresses, Timeout: 2 * time.Second, WriteTimeout: time.Minute}
+		// The timeout allows for a busy machine.
+		cluster := &durable.Cluster{Members: addresses, Timeout: 2 * time.Second}
 		journal, err := durable.Open(t.TempDir(), durable.Options{Member: name, Cluster: cluster})
 		check(t, err)
 		t.Cleanup(func() { _ = journal.Close() })
-		members[name] = start(t, Config{Journal: journal, Authenticate: byRole}).as("admin")
-		go members[name].server.ServeMembers()
+		config.Journal = journal
+		members[name] = start(t, config).as("admin")
 	}
 	for _, member := range members {
 		member.transferLeader("a")
@@ -74,23 +77,100 @@ func TestFollowerForwards(t *testing.T) {
 	eventually(t, "readiness", func() bool { return b.getStatus("/readyz") == http.StatusOK })
 }
 
-func TestSharedKeepAliveReachesTheLeader(t *testing.T) {
+func TestKeepAlivesThroughAFollower(t *testing.T) {
 	_, b, _ := startCluster(t)
 	id := b.hold("L")
-	b.retry("KeepAlive", `{"sessionId": %q}`, id).ok("leases.0.lock=L")
-
-	batcher := b.server.keepAlives
-	forward := batcher.forward
-	shared := make(chan int, 1)
-	batcher.mu.Lock()
-	batcher.forward = func(user *access.User, calls []*sequencer.Call) {
-		shared <- len(calls)
-		forward(user, calls)
+	for range 3 { // all but the first wait for a shared batch
+		b.retry("KeepAlive", `{"sessionId": %q}`, id).ok("leases.0.lock=L")
 	}
-	batcher.mu.Unlock()
-	b.retry("KeepAlive", `{"sessionId": %q}`, id).ok("leases.0.lock=L")
-	if len(shared) != 1 {
-		t.Error("the second keepalive was not forwarded in a shared batch")
+}
+
+func TestAdminActionsThroughAFollower(t *testing.T) {
+	a, b, _ := startCluster(t)
+	b.retry("AdminService/TransferLeader", `{"name": "x"}`).fails("failed_precondition", "CLUSTER_STATE")
+	b.transferLeader("c")
+	b.retry("AdminService/TransferLeader", `{"name": "c"}`).ok("cluster.leader=c") // it leads already
+
+	add := fmt.Sprintf(`{"name": "d", "address": %q}`, startJoiner(t, "d"))
+	b.retry("AdminService/AddMember", "%s", add).ok("cluster.members.3.name=d", "cluster.members.3.voter=true")
+	a.stop()
+	address := startJoiner(t, "a")
+	b.retry("AdminService/ReplaceMember", `{"name": "a", "address": %q}`, address).
+		ok("cluster.members.0.address="+address, "cluster.members.0.voter=true", "cluster.members.4=<nil>")
+	b.retry("AdminService/RemoveMember", `{"name": "d"}`).ok("cluster.members.2.name=c", "cluster.members.3=<nil>")
+	b.hold("L")
+}
+
+// startJoiner starts a member that waits to be added, and returns its address for other members.
+func startJoiner(t *testing.T, name string) string {
+	l := listenFixed()
+	address := l.Addr().String()
+	l.Close()
+	cluster := &durable.Cluster{Members: map[string]string{name: address}, Join: true, Timeout: 2 * time.Second}
+	journal, err := durable.Open(t.TempDir(), durable.Options{Member: name, Cluster: cluster})
+	check(t, err)
+	t.Cleanup(func() { _ = journal.Close() })
+	start(t, Config{Journal: journal})
+	return address
+}
+
+func TestRemovingTheMemberThatWasCalled(t *testing.T) {
+	a, b, c := startCluster(t)
+	for _, member := range []*harness{a, b} { // the leader cannot be removed
+		member.retry("AdminService/RemoveMember", `{"name": "a"}`).fails("failed_precondition", "CLUSTER_STATE")
+	}
+
+	want := []string{"cluster.leader=a", "cluster.members.1.name=c", "cluster.members.2=<nil>"}
+	b.call("AdminService/RemoveMember", `{"name": "b"}`).ok(want...)
+	c.hold("L")
+	a.retry("AdminService/GetClusterStatus", `{}`).ok(want...)
+	b.call("OpenSession", `{"name": "job"}`).fails("unavailable", "NOT_LOGGED")
+}
+
+func TestBackupThroughAFollower(t *testing.T) {
+	a, b, _ := startCluster(t)
+	a.hold("L")
+	for i := range 4 { // random values, so that the backup has several chunks
+		value := make([]byte, 40<<10)
+		rand.Read(value)
+		a.retry("Write", `{"lock": "L", "key": "%d", "token": 1, "value": "%s"}`,
+			i, base64.StdEncoding.EncodeToString(value)).ok()
+	}
+
+	var backup []byte
+	next := b.stream("AdminService/Backup", `{}`)
+	for r := next(); r.body != ""; r = next() {
+		chunk, err := base64.StdEncoding.DecodeString(r.ok("error=<nil>").get("data"))
+		check(t, err)
+		backup = append(backup, chunk...)
+	}
+	dir := filepath.Join(t.TempDir(), "restored")
+	_, err := durable.Restore(dir, bytes.NewReader(backup), 1000, durable.Options{})
+	check(t, err)
+	journal, err := durable.Open(dir, durable.Options{})
+	check(t, err)
+	t.Cleanup(func() { _ = journal.Close() })
+	const read = `{"lock": "L", "key": "3"}`
+	want := a.retry("Read", read).ok().get("value")
+	start(t, Config{Journal: journal}).retry("Read", read).ok("value=" + want)
+}
+
+func TestForwardedAdminRequestsAreAuditedOnce(t *testing.T) {
+	audits := &messageCounter{text: "admin request"}
+	logger := slog.New(slog.NewTextHandler(audits, nil))
+	_, b, _ := startClusterWith(t, Config{Authenticate: byRole, Logger: logger})
+	b.hold("L")
+	for _, c := range []struct{ method, body string }{
+		{"Revoke", `{"lock": "L", "token": 1}`},
+		{"Backup", `{}`},
+		{"TransferLeader", `{"name": "a"}`},
+		{"RemoveMember", `{"name": "c"}`},
+	} {
+		audits.count.Store(0)
+		b.call("AdminService/"+c.method, "%s", c.body).ok()
+		if n := audits.count.Load(); n != 1 {
+			t.Errorf("%s was logged %d times", c.method, n)
+		}
 	}
 }
 
@@ -218,38 +298,6 @@ func TestProbesWriteNoLogEntry(t *testing.T) {
 		}
 		return before > 0 && a.commits.Load() == before
 	})
-}
-
-// A client may retry a Write after NOT_LOGGED, so a follower must return that reason only if the
-// leader certainly did not log the request.
-func TestForwardingFailureReason(t *testing.T) {
-	t.Parallel()
-	leader := httptest.NewUnstartedServer(nil)
-	leader.Config = New(nil, Config{}).httpServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
-		leader.Config.Close() // crashes after receiving the request
-	}))
-	leader.Start()
-	defer leader.Close()
-	frozen := listen(t) // completes the TCP handshake, but never responds
-	defer frozen.Close()
-
-	for _, c := range []struct {
-		name, address string
-		want          pb.Reason
-	}{
-		{"crashed", leader.Listener.Addr().String(), pb.Reason_REASON_OUTCOME_UNKNOWN},
-		{"frozen", frozen.Addr().String(), pb.Reason_REASON_OUTCOME_UNKNOWN},
-		{"down", "127.0.0.1:1", pb.Reason_REASON_NOT_LOGGED},
-	} {
-		peers := newPeers(func(context.Context, string) (net.Conn, error) {
-			return net.Dial("tcp", c.address)
-		})
-		calls := []*sequencer.Call{{Request: new(pb.Request)}}
-		err := peers.get(t.Context(), "a").forward(t.Context(), localUser, calls)
-		if err.GetReason() != c.want {
-			t.Errorf("%s leader: got %v (%v), want %v", c.name, err.GetReason(), err, c.want)
-		}
-	}
 }
 
 func TestChangeOfLeaderEndsThePause(t *testing.T) {

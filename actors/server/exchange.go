@@ -16,13 +16,12 @@ import (
 
 // An exchange is an authenticated HTTP request. It is valid until the handler returns.
 type exchange struct {
-	requestUser
-	server       *Server
-	request      *http.Request
-	response     *http.ResponseController
-	authenticate authenticator
+	*access.User
+	server   *Server
+	request  *http.Request
+	response *http.ResponseController
 
-	userName string // immutable, unlike requestUser, so any goroutine may read it
+	userName string // immutable, unlike User, so any goroutine may read it
 	class    callClass
 	usage    *userUsage
 	quota    access.Quota
@@ -39,35 +38,33 @@ func exchangeOf(ctx context.Context) *exchange { return ctx.Value(exchangeKey{})
 
 // authenticated rejects the requests that are unauthenticated or over their user's limits, and adds
 // an exchange to the context of the rest.
-func (s *Server) authenticated(authenticate authenticator, next http.Handler) http.Handler {
+func (s *Server) authenticated(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		user, err := authenticate(r)
+		user, err := s.authenticate(r)
 		if err != nil {
 			s.rejectAnonymous(w, r, err)
 			return
 		}
 		x := &exchange{
-			requestUser:  user,
-			server:       s,
-			request:      r,
-			response:     http.NewResponseController(w),
-			authenticate: authenticate,
-			userName:     user.Name,
-			usage:        s.usageOf(user.Name),
-			quota:        user.Quota.Or(s.engine.Quota()),
-			class:        callClasses()[r.URL.Path],
+			User:     user,
+			server:   s,
+			request:  r,
+			response: http.NewResponseController(w),
+			userName: user.Name,
+			usage:    s.usageOf(user.Name),
+			quota:    user.Quota.Or(s.engine.Quota()),
+			class:    callClasses()[r.URL.Path],
 		}
 
 		quota := &x.quota
-		if c, public := r.Context().Value(connKey{}).(*conn); public {
-			c.startCall()
-			defer c.endCall()
-			maxConns := quota.Sessions + quota.Watches + quota.InFlight
-			if !s.conns.adopt(c, x.usage, maxConns) {
-				// The user has too many connections. Close this one, but serve the call first,
-				// because it may be a keepalive.
-				w.Header().Set("Connection", "close")
-			}
+		c := r.Context().Value(connKey{}).(*conn)
+		c.startCall()
+		defer c.endCall()
+		maxConns := quota.Sessions + quota.Watches + quota.InFlight
+		if !s.conns.adopt(c, x.usage, maxConns) {
+			// The user has too many connections. Close this one, but serve the call first,
+			// because it may be a keepalive.
+			w.Header().Set("Connection", "close")
 		}
 
 		calls := &x.usage.calls[x.class]
@@ -90,10 +87,8 @@ func (s *Server) authenticated(authenticate authenticator, next http.Handler) ht
 			rejection := x.reject(access.OverloadError("calls", limit))
 			writeError(w, r, rejection)
 		}
-		if !user.forwarded { // for a forwarded call, the follower does both
-			x.slowDown()
-			finishStream(w, r)
-		}
+		x.slowDown()
+		finishStream(w, r)
 	})
 }
 
@@ -175,9 +170,9 @@ func (x *exchange) readBody() ([]byte, *pb.Error) {
 // authenticates the request again, so that a change to the user's keys or roles takes effect.
 func (x *exchange) extend() *pb.Error {
 	_ = x.response.SetWriteDeadline(time.Now().Add(writeTimeout))
-	user, err := x.authenticate(x.request)
+	user, err := x.server.authenticate(x.request)
 	if err == nil {
-		x.requestUser = user
+		x.User = user
 	}
 	return err
 }

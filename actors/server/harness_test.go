@@ -174,6 +174,14 @@ func (h *harness) post(ctx context.Context, method, body string) (*http.Response
 	return h.client.Do(r)
 }
 
+// serveHTTP passes r to the server's handler, as if it had arrived on a new connection.
+func (h *harness) serveHTTP(w http.ResponseWriter, r *http.Request) {
+	socket, _ := net.Pipe()
+	ctx := h.server.conns.accept(r.Context(), socket)
+	defer h.server.conns.update(socket, http.StateClosed)
+	h.server.http.Handler.ServeHTTP(w, r.WithContext(ctx))
+}
+
 func (h *harness) getStatus(path string) int {
 	r, _ := http.NewRequest("GET", h.url()+path, nil)
 	r.Header = h.header

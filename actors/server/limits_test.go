@@ -154,11 +154,13 @@ func TestSlowUserFillsOnlyOwnBuffers(t *testing.T) {
 	}
 }
 
+// batchOf returns a batch of n copies of a request, in JSON.
+func batchOf(request string, n int) string {
+	return `{"requests": [` + strings.Repeat(request+",", n-1) + request + `]}`
+}
+
 // JSON escaping makes the unread response six times larger than the space reserved for it.
 func TestUnreadJSONLeavesReservedBuffersFree(t *testing.T) {
-	batch := func(request string, n int) string {
-		return `{"requests": [` + strings.Repeat(request+",", n-1) + request + `]}`
-	}
 	synctest.Test(t, func(t *testing.T) {
 		l := newPipeListener()
 		h := startOn(t, l, Config{Authenticate: byRole}).as("user")
@@ -166,11 +168,11 @@ func TestUnreadJSONLeavesReservedBuffersFree(t *testing.T) {
 		h.hold("store")
 		escaped := strings.Repeat(`\u0001`, 64<<10)
 		h.call("Write", `{"lock": "store", "key": "k", "token": 1, "value": "%s"}`, escaped).ok()
-		reads := batch(`{"read": {"lock": "store", "key": "k"}}`, 22)
+		reads := batchOf(`{"read": {"lock": "store", "key": "k"}}`, 22)
 		l.send(rawCall("user", "Batch", len(reads), reads))
 
 		h.call("Read", `{"lock": "store", "key": "k"}`).exceeds("buffered_bytes")
-		keepAlives := batch(fmt.Sprintf(`{"keepAlive": {"sessionId": %q}}`, id), 500)
+		keepAlives := batchOf(fmt.Sprintf(`{"keepAlive": {"sessionId": %q}}`, id), 500)
 		h.call("Batch", "%s", keepAlives).ok("items.499.response.keepAlive.leases.0.token=1")
 
 		// The reserve is bounded too.
@@ -305,7 +307,7 @@ func FuzzRequests(f *testing.F) {
 			r := httptest.NewRequest("POST", pbconnect.LockServiceBatchProcedure, bytes.NewReader(body))
 			w := httptest.NewRecorder()
 			r.Header = http.Header{"Authorization": {user}, "Content-Type": {contentType}}
-			h.server.public.Handler.ServeHTTP(w, r)
+			h.serveHTTP(w, r)
 			if w.Code >= 500 || strings.Contains(w.Body.String(), victim) {
 				t.Errorf("status %d: %q", w.Code, w.Body)
 			}

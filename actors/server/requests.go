@@ -44,7 +44,7 @@ func (s *Server) registerOp(mux *http.ServeMux, op protoreflect.FieldDescriptor)
 	handleUnary(mux, pb.Procedure(op), prototype, func(ctx context.Context, in proto.Message) (proto.Message, error) {
 		req := new(pb.Request)
 		req.ProtoReflect().Set(op, protoreflect.ValueOfMessage(in.ProtoReflect()))
-		user := exchangeOf(ctx).requestUser
+		user := exchangeOf(ctx).User
 		s.auditRevocation(user, req)
 		resp, err := s.roundTrip(ctx, user, req)
 		if err != nil {
@@ -64,10 +64,10 @@ func (s *Server) batch(ctx context.Context, req *pb.BatchRequest, send sendFunc)
 		return x.reject(err)
 	}
 	for _, r := range req.Requests {
-		s.auditRevocation(x.requestUser, r)
+		s.auditRevocation(x.User, r)
 	}
 
-	pending := s.submit(ctx, x.requestUser, req.Requests)
+	pending := s.submit(ctx, x.User, req.Requests)
 	req.Requests = nil // a parked request must not keep the others in memory
 	for {
 		items, last := s.await(ctx, pending)
@@ -118,7 +118,7 @@ func (s *Server) pollEvents(ctx context.Context, req *pb.WatchRequest, timeout t
 	retries := s.newBackoff()
 	var giveUp time.Time
 	for {
-		user := x.requestUser
+		user := x.User
 		list := &pb.ListEventsRequest{
 			AfterRevision: req.AfterRevision,
 			Prefix:        req.Prefix,

@@ -2,14 +2,13 @@
 //
 // One port carries the LockService and AdminService over Connect and gRPC, gRPC health and
 // reflection, the probes /healthz and /readyz, and the web console. The server keeps no client
-// state: it authenticates a request, checks the user's role, and passes the request to the
-// sequencer of the current leader.
+// state: it authenticates a request, checks the user's role, and passes the request to the engine.
+// On a follower, the engine forwards it to the leader.
 package server
 
 import (
 	"cmp"
 	"context"
-	"errors"
 	"log"
 	"log/slog"
 	"net"
@@ -41,8 +40,6 @@ const (
 	// their unread bodies. net/http allocates both before any handler can check a limit.
 	maxStreams     = 100
 	maxUnreadBytes = 64 << 10
-	// maxMemberStreams limits the concurrent calls on a connection between members.
-	maxMemberStreams = 1000
 
 	// readTimeout limits the time for a request to arrive.
 	readTimeout = 10 * time.Second
@@ -68,8 +65,8 @@ type Config struct {
 	// authfile has an implementation. The server keeps a small record for every user name that it
 	// has seen.
 	Authenticate func(*http.Request) (*access.User, error)
-	// Journal is the engine's journal, if it has one. It enables backups, cluster actions and
-	// forwarding to the leader.
+	// Journal is the engine's journal, if it has one. It enables backups and cluster actions, and
+	// decides readiness.
 	Journal *durable.Journal
 	// Logger receives admin actions and, at a limited rate, failed logins and connection errors.
 	// The default discards them.
@@ -80,12 +77,9 @@ type Config struct {
 
 // A Server serves one engine. Its methods are safe for concurrent use.
 type Server struct {
-	engine     *actors.Engine
-	config     Config
-	public     *http.Server
-	members    *http.Server // serves the calls that other members forward
-	peers      *peers
-	keepAlives *keepAliveBatcher
+	engine *actors.Engine
+	config Config
+	http   *http.Server
 
 	conns        *conns
 	usage        sync.Map // of *userUsage, by user name
@@ -98,8 +92,7 @@ type Server struct {
 // New returns a server for engine. The caller remains responsible for stopping the engine.
 func New(engine *actors.Engine, config Config) *Server {
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
-	s := &Server{engine: engine, config: config, peers: newPeers(config.Journal.Dial)}
-	s.keepAlives = newKeepAliveBatcher(s.forwardShared)
+	s := &Server{engine: engine, config: config}
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.conns = newConns()
 	s.failedLogins = newLimitedLog(config.Logger)
@@ -116,13 +109,7 @@ func New(engine *actors.Engine, config Config) *Server {
 		protected.Handle("GET /metrics", requireRole(access.RoleViewer, config.Metrics))
 	}
 
-	s.members = s.httpServer(s.authenticated(forwardedUser, protected))
-	s.public = s.httpServer(s.routes(open, protected))
-	s.public.MaxHeaderBytes = maxHeaderBytes
-	s.public.ConnContext = s.conns.accept
-	s.public.ConnState = s.conns.update
-	s.public.HTTP2.MaxConcurrentStreams = maxStreams
-	s.public.HTTP2.MaxReceiveBufferPerConnection = maxUnreadBytes
+	s.http = s.httpServer(s.routes(open, protected))
 	return s
 }
 
@@ -132,48 +119,42 @@ func (s *Server) httpServer(handler http.Handler) *http.Server {
 	protocols.SetHTTP2(true)
 	protocols.SetUnencryptedHTTP2(true)
 	return &http.Server{
-		Handler:      handler,
-		Protocols:    protocols,
-		ReadTimeout:  readTimeout,
-		WriteTimeout: writeTimeout,
-		IdleTimeout:  idleTimeout,
-		ErrorLog:     log.New(newLimitedLog(s.config.Logger), "", 0),
+		Handler:        handler,
+		Protocols:      protocols,
+		ReadTimeout:    readTimeout,
+		WriteTimeout:   writeTimeout,
+		IdleTimeout:    idleTimeout,
+		MaxHeaderBytes: maxHeaderBytes,
+		ConnContext:    s.conns.accept,
+		ConnState:      s.conns.update,
+		ErrorLog:       log.New(newLimitedLog(s.config.Logger), "", 0),
 		HTTP2: &http.HTTP2Config{
-			SendPingTimeout:      pingTimeout,
-			PingTimeout:          pingTimeout,
-			MaxConcurrentStreams: maxMemberStreams,
-			WriteByteTimeout:     writeTimeout,
-			MaxReadFrameSize:     maxFrameBytes,
+			SendPingTimeout:               pingTimeout,
+			PingTimeout:                   pingTimeout,
+			MaxConcurrentStreams:          maxStreams,
+			MaxReceiveBufferPerConnection: maxUnreadBytes,
+			WriteByteTimeout:              writeTimeout,
+			MaxReadFrameSize:              maxFrameBytes,
 		},
 	}
 }
 
 // Serve accepts HTTP/1.1 and HTTP/2 connections from clients. For TLS, pass a listener whose
 // NextProtos are "h2" and "http/1.1". After Shutdown or Close it returns [http.ErrServerClosed].
-func (s *Server) Serve(l net.Listener) error { return s.public.Serve(l) }
-
-// ServeMembers is like Serve for the calls that other members forward. Every member of a cluster
-// must run it. Config.Journal must have been opened with a [durable.Cluster].
-func (s *Server) ServeMembers() error { return s.members.Serve(s.config.Journal.Calls()) }
+func (s *Server) Serve(l net.Listener) error { return s.http.Serve(l) }
 
 // Shutdown stops accepting calls, fails parked polls and watches with REASON_STOPPED, and waits
 // for the other calls to finish. If ctx ends first, it closes their connections and returns the
 // context's error. Sessions and queued requests are unaffected (A2).
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.stop()
-	members := make(chan error, 1)
-	go func() { members <- s.members.Shutdown(ctx) }()
-	publicErr := s.public.Shutdown(ctx)
-	membersErr := <-members
+	shutdownErr := s.http.Shutdown(ctx)
 	closeErr := s.Close()
-	return cmp.Or(publicErr, membersErr, closeErr)
+	return cmp.Or(shutdownErr, closeErr)
 }
 
 // Close closes all listeners and connections immediately.
 func (s *Server) Close() error {
 	s.stop()
-	defer s.peers.client.CloseIdleConnections()
-	publicErr := s.public.Close()
-	membersErr := s.members.Close()
-	return errors.Join(publicErr, membersErr)
+	return s.http.Close()
 }

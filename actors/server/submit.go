@@ -13,9 +13,9 @@ func errStopping() *pb.Error {
 	return pb.Errorf(pb.Reason_REASON_STOPPED, "server is shutting down")
 }
 
-// submit authorizes each request and sends the permitted ones to the leader's sequencer. It is the
-// only path from the network to the engine. The caller collects the responses with await.
-func (s *Server) submit(ctx context.Context, user requestUser, requests []*pb.Request) *collector {
+// submit authorizes each request and sends the permitted ones to the engine. It is the only path
+// from the network to the engine. The caller collects the responses with await.
+func (s *Server) submit(ctx context.Context, user *access.User, requests []*pb.Request) *collector {
 	x := exchangeOf(ctx)
 	c := newCollector(x, len(requests))
 	calls := make([]*sequencer.Call, 0, len(requests))
@@ -24,7 +24,7 @@ func (s *Server) submit(ctx context.Context, user requestUser, requests []*pb.Re
 	full := x.buffer.grow(0, false)
 	reservedOnly := full != nil && len(requests) > 1
 	for i, req := range requests {
-		err := request.Authorize(user.User, req)
+		err := request.Authorize(user, req)
 		if err == nil && reservedOnly && !mayBeReserved(req) {
 			err = x.reject(full)
 		}
@@ -33,7 +33,7 @@ func (s *Server) submit(ctx context.Context, user requestUser, requests []*pb.Re
 			continue
 		}
 		calls = append(calls, &sequencer.Call{
-			User:      user.User,
+			User:      user,
 			Request:   req,
 			Reply:     func(resp *pb.Response) { c.reply(i, req, resp) },
 			Parked:    func() { c.park(i) },
@@ -44,13 +44,6 @@ func (s *Server) submit(ctx context.Context, user requestUser, requests []*pb.Re
 		return c
 	}
 
-	if leader := s.remoteLeader(user); leader != nil {
-		held := s.keepAlives.hold(calls, x.quota.InFlight)
-		if !held {
-			go func() { c.fail(leader.forward(ctx, user.User, calls)) }()
-		}
-		return c
-	}
 	if err := s.engine.Send(ctx, calls...); err != nil {
 		e := asError(err)
 		if e.Reason == pb.Reason_REASON_STOPPED { // nothing was sent, so even a Write may be retried
@@ -63,7 +56,7 @@ func (s *Server) submit(ctx context.Context, user requestUser, requests []*pb.Re
 
 // auditRevocation logs req if it is a revocation by a cluster admin. Revocations by prefix admins
 // could flood the log, so they appear only in the engine's rate-limited records.
-func (s *Server) auditRevocation(user requestUser, req *pb.Request) {
+func (s *Server) auditRevocation(user *access.User, req *pb.Request) {
 	if request.Is(req, request.Audited) && user.Has(access.RoleAdmin, "") {
 		s.audit(user, request.Message(req))
 	}
@@ -90,7 +83,7 @@ func (s *Server) await(ctx context.Context, c *collector) (items []*pb.BatchResp
 }
 
 // attempt submits one request and waits for its response.
-func (s *Server) attempt(ctx context.Context, user requestUser, req *pb.Request) (*pb.Response, error) {
+func (s *Server) attempt(ctx context.Context, user *access.User, req *pb.Request) (*pb.Response, error) {
 	c := s.submit(ctx, user, []*pb.Request{req})
 	var items []*pb.BatchResponse_Item
 	for len(items) == 0 {
@@ -108,7 +101,7 @@ func (s *Server) attempt(ctx context.Context, user requestUser, req *pb.Request)
 }
 
 // roundTrip is like attempt, but waits for a leader.
-func (s *Server) roundTrip(ctx context.Context, user requestUser, req *pb.Request) (resp *pb.Response, err error) {
+func (s *Server) roundTrip(ctx context.Context, user *access.User, req *pb.Request) (resp *pb.Response, err error) {
 	err = s.retryNotLogged(ctx, func() error {
 		resp, err = s.attempt(ctx, user, req)
 		return err

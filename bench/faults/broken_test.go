@@ -31,7 +31,7 @@ var bugs = []struct {
 	{"accepts-stale-tokens", "lockactor/cell/cell.go", "Write", "c.accepted = 0", "rolling", errNotLinearizable},
 	{"drops-sessions", "sequencer/machine/sessions.go", "keepAlive",
 		"m.closeSession(&pb.CloseSessionRequest{SessionId: req.SessionId})", "rolling", errLost},
-	{"forgets-on-restart", "actors/durable/open.go", "Open", "bugOS.RemoveAll(dir)", "kill all", errNotLinearizable},
+	{"forgets-on-restart", "actors/durable/journal.go", "Open", "bugOS.RemoveAll(dir)", "kill all", errNotLinearizable},
 }
 
 func TestMain(m *testing.M) {

@@ -203,7 +203,7 @@ func (t *testbed) fillDisk(ctx context.Context, m *harness.Member) error {
 		return err
 	}
 
-	// The log may have enough free pages to continue, so make the next snapshot fail too.
+	// The member may free enough space to continue, so keep the disk full.
 	filler := filepath.Join(m.Data, "filler")
 	defer os.Remove(filler)
 	err = t.writeUntil(ctx, m, ballast, func() bool {
@@ -237,7 +237,7 @@ func (t *testbed) missSnapshot(ctx context.Context, m *harness.Member) error {
 	seen := make(map[string]bool)
 	countSnapshots := func() int {
 		for _, m := range t.Members {
-			names, _ := filepath.Glob(filepath.Join(m.Data, "snapshots", "*[0-9]")) // skips unfinished snapshots
+			names, _ := filepath.Glob(filepath.Join(m.Data, "snapshots", "*.snap"))
 			for _, name := range names {
 				seen[name] = true
 			}

@@ -4,10 +4,13 @@ package main
 
 import (
 	"bytes"
-	"encoding/json"
+	"errors"
 	"io"
 	"net"
 	"sync"
+
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
 )
 
 // A network relays the TCP connections between members. Like a real partition, a cut link causes no
@@ -64,15 +67,13 @@ func (n *network) relay(member, advertised, bound string) error {
 
 func (n *network) forward(in net.Conn, member, address string) {
 	defer in.Close()
-	// All members dial from the same IP address, so only the handshake identifies the sender.
-	var handshake struct{ From struct{ Name string } }
 	var consumed bytes.Buffer
-	decoder := json.NewDecoder(io.TeeReader(in, &consumed))
-	if err := decoder.Decode(&handshake); err != nil {
+	sender, err := readSender(io.TeeReader(in, &consumed))
+	if err != nil {
 		return
 	}
 
-	n.awaitLink(handshake.From.Name, member)
+	n.awaitLink(sender, member)
 	out, err := net.Dial("tcp", address)
 	if err != nil {
 		return
@@ -83,7 +84,7 @@ func (n *network) forward(in net.Conn, member, address string) {
 		buf := make([]byte, 64<<10)
 		for {
 			size, readErr := src.Read(buf)
-			n.awaitLink(handshake.From.Name, member)
+			n.awaitLink(sender, member)
 			_, writeErr := dst.Write(buf[:size])
 			if readErr != nil || writeErr != nil {
 				return
@@ -92,6 +93,33 @@ func (n *network) forward(in net.Conn, member, address string) {
 	}
 	go pipe(in, out)
 	pipe(out, io.MultiReader(&consumed, in))
+}
+
+// readSender returns the name of the member that has opened a connection. All members dial from the
+// same IP address, so only the headers of the first request identify it.
+func readSender(conn io.Reader) (string, error) {
+	const headerTableBytes = 4096 // the default of HTTP/2
+	if _, err := io.CopyN(io.Discard, conn, int64(len(http2.ClientPreface))); err != nil {
+		return "", err
+	}
+	framer := http2.NewFramer(nil, conn)
+	framer.ReadMetaHeaders = hpack.NewDecoder(headerTableBytes, nil)
+	for {
+		frame, err := framer.ReadFrame()
+		if err != nil {
+			return "", err
+		}
+		headers, ok := frame.(*http2.MetaHeadersFrame)
+		if !ok {
+			continue
+		}
+		for _, field := range headers.Fields {
+			if field.Name == "lkactor-from-name" {
+				return field.Value, nil
+			}
+		}
+		return "", errors.New("the request names no sender")
+	}
 }
 
 func (n *network) close() {

@@ -101,7 +101,7 @@ func startWorkload(ctx context.Context, binary string, cluster *harness.Cluster,
 		})
 		w.repeat(ctx, maxStorePause, func() { w.useStore(ctx, goClient) })
 		w.startModes(ctx, goClient, m.Name)
-		// This client never fails over, so it keeps asking a deposed leader.
+		// This client never fails over, so it keeps asking a former leader.
 		pinned := &jsonClient{endpoints: endpoints[:1]}
 		w.repeat(ctx, maxStorePause, func() { w.useStore(ctx, pinned) })
 	}

@@ -93,7 +93,7 @@ func manyJobs(ctx context.Context, binary string, n int) (*report.Result, error)
 
 // stateMiB returns the size of a data directory without its history.
 func stateMiB(dataDir string) float64 {
-	return diskMiB(filepath.Join(dataDir, "raft.db")) + diskMiB(filepath.Join(dataDir, "snapshots"))
+	return diskMiB(filepath.Join(dataDir, "wal")) + diskMiB(filepath.Join(dataDir, "snapshots"))
 }
 
 func diskMiB(dir string) (size float64) {

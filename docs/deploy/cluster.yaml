@@ -88,8 +88,6 @@ spec:
             - --cluster-ca=/etc/lkactor/members/cluster-ca.pem
             - --cluster-cert=/etc/lkactor/members/$(POD_NAME)-member.pem
             - --cluster-key=/etc/lkactor/members/$(POD_NAME)-member.key
-            # Twice the default, to allow for network volumes and shared CPUs.
-            - --election-timeout=1s
             - --log-format=json
           env:
             - name: POD_NAME

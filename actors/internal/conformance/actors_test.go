@@ -168,6 +168,8 @@ func (j *journal) Append(p *pb.Proposal) error {
 	return j.replica.Apply(fmt.Sprint("proposal ", p.Id), p)
 }
 
+func (j *journal) Forward([]*sequencer.Call) bool { return false }
+
 func (j *journal) Stop() {}
 
 // lead starts a new term without any loss of engine time. ConfirmReads is set in even-numbered

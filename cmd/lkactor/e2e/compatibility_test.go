@@ -10,10 +10,10 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 )
 
-// These tests read files that version 0.1 wrote. If one fails, fix the code: the files must never
-// be regenerated. testdata/v0.1/README.md describes them.
+// These tests read files that earlier programs wrote. If one fails, fix the code: the files must
+// never be regenerated. testdata/v0.1/README.md describes them.
 
-// etlSession is the ID of the session that holds "exports" in those files.
+// etlSession is the ID of the session that holds "exports" in state.backup.
 const etlSession = "24bae09c-fcc7-4a94-8ac2-a7c7a3aaff88"
 
 // newShellWithV01Files starts a parallel test in a directory with a copy of the files.
@@ -26,10 +26,10 @@ func newShellWithV01Files(t *testing.T) *shell {
 }
 
 // checkV01Values checks the built-in store of a server that has loaded the files.
-func checkV01Values(sh *shell, address string) {
+func checkV01Values(sh *shell, address string, values map[string]string) {
 	t := sh.t
 	c := dial(t, client.Config{Endpoints: []string{address}})
-	for key, want := range map[string]string{"before": "in the snapshot", "after": "in the log"} {
+	for key, want := range values {
 		if got, _, err := c.Read(t.Context(), "exports", key); got != want {
 			t.Errorf("Read(%q) = %q, %v; want %q", key, got, err, want)
 		}
@@ -39,23 +39,35 @@ func checkV01Values(sh *shell, address string) {
 	}
 }
 
-func TestV01DataDirectory(t *testing.T) {
+func TestV01DataDirectoryIsRefused(t *testing.T) {
 	sh := newShellWithV01Files(t)
-	sh.run("lkactor verify data", 0, "intact")
-	_, address := sh.serve("--data data")
+	sh.write("data/raft.db", "a log in the old format")
+	sh.run("cp -r data before", 0, "")
+	for command, code := range map[string]int{
+		"serve --listen 127.0.0.1:0 --data data": 78,
+		"verify data":                            1,
+		"backup --data data file":                1,
+	} {
+		sh.run("lkactor "+command, code, "make a backup with the previous program .* restore it .* with this one")
+		sh.run("diff -r before data; test ! -e file", 0, "^$")
+	}
+}
+
+// This is the way out that the refusal recommends.
+func TestV01OfflineBackup(t *testing.T) {
+	sh := newShellWithV01Files(t)
+	sh.run("lkactor restore offline.backup --data restored --token-floor 1000", 0, "")
+	sh.run("lkactor verify restored", 0, "intact")
+	_, address := sh.serve("--data restored")
 	sh.run("lkactor locks", 0, `^LOCK .*
-exports +held +exclusive +etl +worker-1 +102 .*
-exports +waiting +exclusive +report .*
-exports +waiting +exclusive +mail .*
-gpus +held +slot-0 +etl +worker-1 +101 .* (1d0h|23h59m)
-gpus +held +slot-1 +mail +worker-1 +102 .* (12h0m|11h59m)
-nightly +min-hold .* 101 .* (1d0h|23h59m)
+exports +revoked +exclusive +etl +\S+ +102 .*
+nightly +min-hold .* 101 .* (1d0h|23h59m) .*
 $`)
-	checkV01Values(sh, address)
-	sh.run("lkactor revoke --force --session "+etlSession, 0, "Ended session etl@")
-	sh.run("lkactor locks exports", 0, `\nexports +held +exclusive +report +worker-1 +103 `)
-	sh.run("lkactor run --lock idle -- printenv LKACTOR_TOKEN", 0, "^103\n")
-	sh.run("lkactor run --lock new -- printenv LKACTOR_TOKEN", 0, "^101\n")
+	checkV01Values(sh, address, map[string]string{"before": "first value", "after": "second value"})
+	sh.run("lkactor revoke --force --session 11a47615-40c7-4ae9-84d1-b13dac682d2c", 0, "Ended session etl@")
+	for _, lock := range []string{"exports", "idle", "new"} {
+		sh.run("lkactor run --lock "+lock+" -- printenv LKACTOR_TOKEN", 0, "^1001\n")
+	}
 }
 
 func TestV01Backup(t *testing.T) {
@@ -68,7 +80,7 @@ gpus +revoked +slot-0 +etl +worker-1 +101 .* (1d0h|23h59m)
 gpus +revoked +slot-1 +mail +worker-1 +102 .* (12h0m|11h59m)
 nightly +min-hold .* 101 .* (1d0h|23h59m)
 $`)
-	checkV01Values(sh, address)
+	checkV01Values(sh, address, map[string]string{"before": "in the snapshot", "after": "in the log"})
 	sh.run("lkactor revoke --force --session "+etlSession, 0, "Ended session etl@")
 	sh.run("lkactor run --lock exports -- printenv LKACTOR_TOKEN", 0, "^1001\n")
 }

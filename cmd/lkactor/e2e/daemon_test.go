@@ -122,7 +122,7 @@ func TestServeExitsAfterWriteFailure(t *testing.T) {
 	err := unix.Prlimit(srv.cmd.Process.Pid, unix.RLIMIT_FSIZE, noBytes, nil)
 	check(t, err)
 	sh.job("--lock a")
-	srv.exits(1, `(?m)^lkactor: the journal has failed: .*raft.db.*file too large`)
+	srv.exits(1, `(?m)^lkactor: the journal has failed: .*d/wal/.*file too large`)
 	sh.run("lkactor verify d", 0, "intact")
 }
 
@@ -166,9 +166,11 @@ func TestRecoveryCommands(t *testing.T) {
 	for _, path := range []string{"missing", "other", "other/file"} {
 		sh.run("lkactor verify "+path, 1, "not a data directory")
 	}
-	log := sh.run("cp -r d bad; cat d/raft.db", 0, "(?s).*")
-	sh.write("bad/raft.db", strings.ReplaceAll(log, "exports", "imports"))
-	sh.run("lkactor verify bad", 1, "corrupt: entry")
+	logFile := sh.run("cp -r d bad; ls bad/wal/*.wal", 0, `\S+`)
+	log, err := os.ReadFile(filepath.Join(sh.dir, logFile))
+	check(t, err)
+	sh.write(logFile, strings.ReplaceAll(string(log), "exports", "imports"))
+	sh.run("lkactor verify bad", 1, "bad/wal.*: corrupt: ")
 
 	poison(t, filepath.Join(sh.dir, "d"))
 	entry := sh.run("lkactor serve --listen 127.0.0.1:0 --data d", 1, `lkactor: .*entry (\d+ with checksum \w+)`)

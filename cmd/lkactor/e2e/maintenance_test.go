@@ -149,7 +149,9 @@ func TestCommandsWithFrozenMember(t *testing.T) {
 	c.transferLeader("b")
 
 	c.running["b"].kill()
-	c.run("lkactor cluster status", 69, "(?s)unreachable.*no leader")
+	// Until its election timeout, c reports that it cannot reach b.
+	c.run("lkactor cluster status", 69, `(?s)unreachable.*(no leader|the leader "b" is unreachable)`)
+	c.await("lkactor cluster status || echo exit $?", "(?s)unreachable.*no leader.*exit 69")
 }
 
 // The job outlives the lease that the first server granted.

@@ -5,7 +5,7 @@
 //	go run -C docs/examples ./cluster b
 //	go run -C docs/examples ./cluster c
 //
-// Only the leader's job runs. Stop it with Ctrl-C, and another member continues with higher tokens.
+// The jobs take turns. Stop any member with Ctrl-C, and the others continue with higher tokens.
 package main
 
 import (
@@ -64,20 +64,15 @@ func run(ctx context.Context, name, dir string, members map[string]string, out i
 	for ctx.Err() == nil && engine.Err() == nil {
 		err := locks.WithLock(ctx, "exports/daily", func(ctx context.Context, l *client.Lease) error {
 			fmt.Fprintf(out, "%s: working with token %d\n", name, l.Token())
-			sleep(ctx, time.Second)
+			select {
+			case <-time.After(time.Second):
+			case <-ctx.Done():
+			}
 			return nil
 		})
-		if err != nil && ctx.Err() == nil { // client.ErrNotLeader on a follower
+		if err != nil && ctx.Err() == nil {
 			fmt.Fprintf(out, "%s: %v\n", name, err)
-			sleep(ctx, time.Second)
 		}
 	}
 	return engine.Stop(context.Background())
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }

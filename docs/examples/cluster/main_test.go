@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -24,20 +23,25 @@ func (o *output) Write(b []byte) (int, error) {
 	return o.text.Write(b)
 }
 
-// await waits until the output matches pattern, and returns the first submatch.
-func (o *output) await(t *testing.T, pattern string) string {
+func (o *output) reset() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.text.Reset()
+}
+
+// await waits until the output contains text.
+func (o *output) await(t *testing.T, text string) {
 	t.Helper()
 	for range 600 {
 		o.mu.Lock()
-		found := regexp.MustCompile(pattern).FindStringSubmatch(o.text.String())
+		found := strings.Contains(o.text.String(), text)
 		o.mu.Unlock()
-		if found != nil {
-			return found[1]
+		if found {
+			return
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
-	t.Fatalf("the output does not match %s:\n%s", pattern, o.text.String())
-	return ""
+	t.Fatalf("the output does not contain %q:\n%s", text, o.text.String())
 }
 
 // freeAddress returns an unused loopback address.
@@ -55,7 +59,7 @@ func freeAddress(t *testing.T) string {
 	return ""
 }
 
-// When the leader stops, the job continues on another member.
+// The job runs on every member, and continues on the others when one stops.
 func TestThreeMembers(t *testing.T) {
 	members := map[string]string{}
 	out := new(output)
@@ -76,7 +80,11 @@ func TestThreeMembers(t *testing.T) {
 			}
 		})
 	}
-	leader := out.await(t, `(\w): working`)
-	stops[leader]()
-	out.await(t, fmt.Sprintf(`([^%s]): working`, leader))
+	for name := range members {
+		out.await(t, name+": working")
+	}
+	stops["a"]()
+	out.reset()
+	out.await(t, "b: working")
+	out.await(t, "c: working")
 }

@@ -3,7 +3,6 @@ package files
 
 import (
 	"errors"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -75,26 +74,24 @@ func syncDir(goos, path string) error {
 	return dir.Sync()
 }
 
-// SyncBytes is how much of a large file should be written between syncs. One large sync at the end
-// would stall the log, which shares the disk.
-const SyncBytes = 256 << 10
-
-// A SyncWriter syncs File after every SyncBytes that it writes to W. The caller syncs the rest.
+// A SyncWriter writes a large file and syncs it in steps. One large sync at the end would stall the
+// log, which shares the disk. The caller syncs the rest.
 type SyncWriter struct {
-	W       io.Writer // File, or a buffer in front of it
-	File    *os.File
-	Written int64 // bytes so far
+	File     *os.File
+	Interval int // bytes between two syncs
+
+	unsynced int
 }
 
 func (w *SyncWriter) Write(data []byte) (total int, err error) {
-	for chunk := range slices.Chunk(data, SyncBytes) {
-		n, err := w.W.Write(chunk)
-		unsynced := w.Written%SyncBytes + int64(n)
-		if err == nil && unsynced >= SyncBytes {
+	for chunk := range slices.Chunk(data, w.Interval) {
+		n, err := w.File.Write(chunk)
+		total += n
+		w.unsynced += n
+		if err == nil && w.unsynced >= w.Interval {
+			w.unsynced = 0
 			err = w.File.Sync()
 		}
-		total += n
-		w.Written += int64(n)
 		if err != nil {
 			return total, err
 		}

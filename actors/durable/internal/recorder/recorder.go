@@ -18,6 +18,9 @@ const (
 	maxPendingBytes = 16 << 20
 	// maxSegments limits the files that wait for the disk. Each keeps a snapshot open.
 	maxSegments = 4
+	// syncBytes is how much of a file is written between syncs. One large sync would stall the Raft
+	// log, which shares the disk.
+	syncBytes = 256 << 10
 	// retryDelay is the least time between a failure and the next file.
 	retryDelay = 10 * time.Second
 	// stallTimeout is how long the disk may take before the recorder warns and stops waiting.

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leasekeeper/lkactor/actors/durable/internal/files"
 	"github.com/leasekeeper/lkactor/sequencer/history"
 )
 
@@ -97,7 +96,7 @@ func (r *Recorder) copyCompressed(out io.Writer, path string) error {
 	defer in.Close()
 	zipped := gzip.NewWriter(out)
 	for r.ctx.Err() == nil {
-		_, err := io.CopyN(zipped, in, files.SyncBytes)
+		_, err := io.CopyN(zipped, in, syncBytes)
 		if err == io.EOF {
 			return zipped.Close()
 		}

@@ -208,7 +208,7 @@ func (w *writer) write(lines []byte, commands int) error {
 	w.end.Applied += uint64(commands)
 
 	w.unsynced += len(lines)
-	if w.unsynced < files.SyncBytes {
+	if w.unsynced < syncBytes {
 		return nil
 	}
 	w.unsynced = 0
@@ -255,7 +255,7 @@ func replace(path, tmpName string, write func(io.Writer) error) error {
 }
 
 func writeAndSync(file *os.File, write func(io.Writer) error) error {
-	buffered := bufio.NewWriter(&files.SyncWriter{W: file, File: file})
+	buffered := bufio.NewWriter(&files.SyncWriter{File: file, Interval: syncBytes})
 	if err := write(buffered); err != nil {
 		return err
 	}

@@ -41,6 +41,7 @@ func (p *past) Start(r *sequencer.Replica) error {
 }
 
 func (p *past) Append(proposal *pb.Proposal) error { return p.replica.Apply("entry", proposal) }
+func (p *past) Forward([]*sequencer.Call) bool     { return false }
 func (p *past) Stop()                              {}
 
 func (p *past) serve(t *testing.T, config server.Config) *consoleServer {

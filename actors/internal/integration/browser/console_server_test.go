@@ -117,20 +117,21 @@ func startCluster(t *testing.T) (members []*consoleServer) {
 		addresses[fmt.Sprint("locks-", len(reserved))] = l.Addr().String()
 	}
 
+	var journals []*durable.Journal
 	for i, l := range reserved {
 		l.Close()
-		cluster := &durable.Cluster{Members: addresses, Timeout: 2 * time.Second, WriteTimeout: time.Minute}
+		cluster := &durable.Cluster{Members: addresses, Timeout: 2 * time.Second}
 		journal, err := durable.Open(t.TempDir(), durable.Options{Member: fmt.Sprint("locks-", i+1), Cluster: cluster})
 		must(t, err)
+		journals = append(journals, journal)
 		members = append(members, startServer(t, journal, server.Config{Journal: journal}))
-		go members[i].server.ServeMembers()
 	}
 
 	start := time.Now()
 	for time.Since(start) < waitTimeout {
-		for i, m := range members {
-			resp, _ := m.engine.RoundTrip(t.Context(), &pb.Request{Op: &pb.Request_GetStats{}})
-			if resp.GetGetStats() != nil {
+		for i := range members {
+			leader, _ := journals[i].WatchLeader()
+			if leader == journals[i].Member() {
 				members[0], members[i] = members[i], members[0]
 				return members
 			}

@@ -120,6 +120,8 @@ func checkLeader(cluster *pb.ClusterStatus) error {
 		if m.Error == "" {
 			return nil
 		}
+		return cli.Exitf(cli.ExitUnavailable, "the leader %q is unreachable; unless it is replaced within seconds, "+
+			"check for a firewall that blocks new connections", m.Name)
 	}
 	for _, m := range cluster.Members {
 		if m.Problem != "" {

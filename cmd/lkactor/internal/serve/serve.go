@@ -93,10 +93,6 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, log *serverLog) 
 	if err != nil {
 		return err
 	}
-	options.Fatal = func(err error) {
-		log.close(journalError(err))
-		os.Exit(cli.ExitFailed)
-	}
 
 	serverConfig := server.Config{Logger: logger}
 	if s.authFile != "" {
@@ -171,7 +167,7 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, log *serverLog) 
 		go fmt.Fprintf(stdout, "lkactor serves locks on %s and keeps its state in %s\n", listener.Addr(), storage)
 	}
 	go files.run(ctx, hangups, logger)
-	return s.serve(ctx, engine, server.New(engine, serverConfig), listener)
+	return serve(ctx, engine, server.New(engine, serverConfig), listener)
 }
 
 // newMetrics returns a meter provider and a handler that serves its metrics to Prometheus.
@@ -189,12 +185,9 @@ func newMetrics() (*metric.MeterProvider, http.Handler, error) {
 }
 
 // serve runs srv until ctx is done or something fails, and then stops it and the engine.
-func (s *serveFlags) serve(ctx context.Context, engine *actors.Engine, srv *server.Server, l net.Listener) (err error) {
-	failed := make(chan error, 2)
+func serve(ctx context.Context, engine *actors.Engine, srv *server.Server, l net.Listener) (err error) {
+	failed := make(chan error, 1)
 	go func() { failed <- srv.Serve(l) }()
-	if s.journal.clustered() {
-		go func() { failed <- srv.ServeMembers() }()
-	}
 	select {
 	case <-ctx.Done():
 	case <-engine.Done():

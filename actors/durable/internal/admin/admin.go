@@ -1,0 +1,279 @@
+// Package admin carries out what operators ask of a cluster: changes of members, transfers of
+// leadership, backups and the status. A follower passes all but the status on to the leader.
+package admin
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/leasekeeper/lkactor/actors/durable/internal/apply"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/join"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/peer"
+	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+const (
+	// actionPath takes an Action and responds with an outcome, both in JSON.
+	actionPath = "/action"
+	// backupPath responds with a backup.
+	backupPath = "/backup"
+
+	maxActionBytes = 64 << 10
+	// pollInterval is how often an action checks its progress.
+	pollInterval = 20 * time.Millisecond
+	// abortDelay is how long a forwarded action may continue after the leader has changed, in case
+	// the old leader has stalled. A transfer needs some of that time to respond.
+	abortDelay = 5 * time.Second
+)
+
+// Config configures an [Admin].
+type Config struct {
+	Self    member.Member
+	Node    *node.Node
+	Joiner  *join.Joiner
+	Replica *sequencer.Replica
+	// Dialer and Links are nil for a single server.
+	Dialer *peer.Dialer
+	Links  *peer.Links
+	// CheckAddress returns an error if a member must not have an address.
+	CheckAddress func(string) error
+	// LeaderSince returns when the leader of a term took over, or nil.
+	LeaderSince func(term uint64) *timestamppb.Timestamp
+}
+
+// An Admin is safe for concurrent use.
+type Admin struct {
+	cluster   *cluster
+	changing  *semaphore.Weighted // held during a step that changes the members
+	backingUp *semaphore.Weighted // held during a backup
+}
+
+// New returns an Admin.
+func New(config Config) *Admin {
+	return &Admin{cluster: &cluster{config}, changing: semaphore.NewWeighted(1), backingUp: semaphore.NewWeighted(1)}
+}
+
+// Register makes a server accept the actions and backups that followers forward.
+func (a *Admin) Register(server *peer.Server) {
+	server.Handle(actionPath, peer.KnownMembers, a.serveAction)
+	server.Handle(backupPath, peer.KnownMembers, a.serveBackup)
+}
+
+// A Kind is a kind of [Action].
+type Kind string
+
+// The methods of durable.Journal document the kinds.
+const (
+	Add      Kind = "add"
+	Replace  Kind = "replace"
+	Remove   Kind = "remove"
+	Transfer Kind = "transfer"
+)
+
+// An Action is a change to a cluster.
+type Action struct {
+	Kind    Kind   `json:"kind"`
+	Name    string `json:"name"`
+	Address string `json:"address,omitempty"`
+}
+
+// An outcome is the result of a forwarded action. It is zero after a success.
+type outcome struct {
+	Error  string    `json:"error,omitempty"`
+	Reason pb.Reason `json:"reason,omitempty"` // if the error wraps a *pb.Error
+}
+
+// Do carries out an action on the leader.
+func (a *Admin) Do(ctx context.Context, action Action) error {
+	view, err := a.cluster.view()
+	if err != nil {
+		return err
+	}
+	if view.Leader.ID == a.cluster.Self.ID {
+		return a.doHere(ctx, action)
+	}
+
+	ctx, cancel := whileLeads(ctx, view)
+	defer cancel()
+	response, err := a.send(ctx, view.Leader, action)
+	if err != nil {
+		return forwardingError(view, err)
+	}
+	defer response.Close()
+	var result outcome
+	if err := json.NewDecoder(io.LimitReader(response, maxActionBytes)).Decode(&result); err != nil {
+		return forwardingError(view, err)
+	}
+	switch {
+	case result.Reason != pb.Reason_REASON_UNSPECIFIED:
+		return pb.Errorf(result.Reason, "%s", result.Error)
+	case result.Error != "":
+		return errors.New(result.Error)
+	}
+	if action.Kind == Transfer && action.Name != view.Leader.Name {
+		a.cluster.awaitNextLeader(ctx, view) // so that this member's status shows the result
+	}
+	return nil
+}
+
+// send posts an action on the link to the leader, which works even if the leader accepts no new
+// connections.
+func (a *Admin) send(ctx context.Context, leader member.Member, action Action) (io.ReadCloser, error) {
+	body, _ := json.Marshal(action) // it has only strings
+	removes := action.Kind == Remove || action.Kind == Replace
+	if removes && action.Name == a.cluster.Self.Name {
+		// The removal closes this member's link, and the response would be lost.
+		return a.cluster.Dialer.Post(ctx, leader, actionPath, bytes.NewReader(body))
+	}
+	conn, err := a.cluster.Links.Conn(leader.ID)
+	if err != nil {
+		return nil, &peer.RefusedError{Reason: err.Error()}
+	}
+	return conn.Post(ctx, actionPath, nil, bytes.NewReader(body))
+}
+
+// whileLeads returns a context for a request to the leader of a view.
+func whileLeads(ctx context.Context, view *node.View) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(view.Context, func() { time.AfterFunc(abortDelay, cancel) })
+	return ctx, func() {
+		stop()
+		cancel()
+	}
+}
+
+func forwardingError(view *node.View, err error) error {
+	reason := pb.Reason_REASON_OUTCOME_UNKNOWN
+	if _, refused := errors.AsType[*peer.RefusedError](err); refused {
+		reason = pb.Reason_REASON_NOT_LOGGED
+	}
+	return pb.Errorf(reason, "forwarding to the leader %q: %v", view.Leader.Name, err)
+}
+
+func (a *Admin) serveAction(w http.ResponseWriter, r *http.Request, _ peer.Sender) error {
+	var action Action
+	if err := json.NewDecoder(io.LimitReader(r.Body, maxActionBytes)).Decode(&action); err != nil {
+		return fmt.Errorf("invalid action: %w", err)
+	}
+	var result outcome
+	if err := a.doHere(r.Context(), action); err != nil {
+		detail, _ := errors.AsType[*pb.Error](err)
+		result = outcome{Error: err.Error(), Reason: detail.GetReason()}
+	}
+	_ = json.NewEncoder(w).Encode(result) // it fails only if the sender has gone
+	return nil
+}
+
+// doHere carries out an action if this member is the leader. It never forwards it.
+func (a *Admin) doHere(ctx context.Context, action Action) error {
+	view, err := a.cluster.confirmLeadership(ctx)
+	if err != nil {
+		return err
+	}
+	isSelf := action.Name == a.cluster.Self.Name
+	if action.Kind == Transfer && isSelf {
+		return nil
+	}
+	if a.cluster.Dialer == nil {
+		return errors.New("this is a single server; restart it with Options.Cluster listing all members, " +
+			"start the others with the same list, and then add them")
+	}
+	if isSelf && (action.Kind == Replace || action.Kind == Remove) {
+		return errors.New("it is the leader; use TransferLeader first")
+	}
+
+	l := &leadership{cluster: a.cluster, view: view, changing: a.changing}
+	switch action.Kind {
+	case Add:
+		return l.add(ctx, action.Name, action.Address)
+	case Replace:
+		return l.replace(ctx, action.Name, action.Address)
+	case Remove:
+		return l.remove(ctx, action.Name)
+	case Transfer:
+		return l.transfer(ctx, action.Name)
+	}
+	return fmt.Errorf("unknown cluster action %q", action.Kind)
+}
+
+// Resign transfers leadership to any other voter, if this member has it.
+func (a *Admin) Resign(ctx context.Context) {
+	view := a.cluster.Node.View()
+	if view.Leader.ID == a.cluster.Self.ID && a.cluster.Dialer != nil {
+		l := &leadership{cluster: a.cluster, view: view}
+		_ = l.transfer(ctx, "") // on failure, the other members hold an election
+	}
+}
+
+// Status returns this member's view of the cluster.
+func (a *Admin) Status(ctx context.Context) (*pb.ClusterStatus, error) { return a.cluster.status(ctx) }
+
+// EnableVersions runs until the node stops. Whenever this member leads, it enables newer cluster
+// versions as soon as every member supports them.
+func (a *Admin) EnableVersions() {
+	for view := range a.cluster.Node.Views() {
+		if view.Leader.ID == a.cluster.Self.ID {
+			l := &leadership{cluster: a.cluster, view: view}
+			l.enableVersions()
+		}
+	}
+}
+
+// Backup writes the leader's state to out. An error that wraps a *pb.Error with REASON_NOT_LOGGED
+// means that it has written nothing.
+func (a *Admin) Backup(ctx context.Context, out io.Writer) error {
+	view, err := a.cluster.view()
+	if err != nil {
+		return err
+	}
+	if view.Leader.ID == a.cluster.Self.ID {
+		if _, err := a.cluster.confirmLeadership(ctx); err != nil {
+			return err
+		}
+		return a.writeBackup(ctx, out)
+	}
+
+	ctx, cancel := whileLeads(ctx, view)
+	defer cancel()
+	response, err := a.cluster.Dialer.Post(ctx, view.Leader, backupPath, nil)
+	if err != nil {
+		return forwardingError(view, err)
+	}
+	defer response.Close()
+	_, err = io.Copy(out, response)
+	return err
+}
+
+func (a *Admin) serveBackup(w http.ResponseWriter, r *http.Request, _ peer.Sender) error {
+	if _, err := a.cluster.confirmLeadership(r.Context()); err != nil {
+		return err
+	}
+	if err := a.writeBackup(r.Context(), w); err != nil {
+		panic(http.ErrAbortHandler) // a response that ended normally would pass for a whole backup
+	}
+	return nil
+}
+
+func (a *Admin) writeBackup(ctx context.Context, out io.Writer) error {
+	if err := a.backingUp.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer a.backingUp.Release(1)
+	state, err := a.cluster.Replica.Snapshot()
+	if err != nil {
+		return err
+	}
+	return apply.WriteBackup(ctx, out, state)
+}

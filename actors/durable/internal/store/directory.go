@@ -1,0 +1,160 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gofrs/flock"
+
+	"github.com/leasekeeper/lkactor/actors/durable/internal/files"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
+)
+
+// The contents of a data directory.
+const (
+	IdentityFile = "member.json"
+	SnapshotDir  = "snapshots"
+	LogDir       = "wal"
+	MarkFile     = "mark"
+	rollbackFile = "rollback"
+	lockFile     = "lock"
+	pidFile      = "process"
+)
+
+const (
+	// lockTimeout is how long to wait for another process to release a lock.
+	lockTimeout    = time.Second
+	lockRetryDelay = 5 * time.Millisecond
+)
+
+var (
+	// ErrCorrupt means that a file is missing or has changed since it was written.
+	ErrCorrupt = errors.New("corrupt")
+	// ErrInUse means that the directory is open.
+	ErrInUse = errors.New("in use by another process, or still open in this one")
+
+	errWrongChecksum = errors.New("wrong checksum")
+)
+
+// corrupt returns an error that names a file and matches ErrCorrupt.
+func corrupt(path string, cause error) error {
+	return fmt.Errorf("%s: %w: %w", path, ErrCorrupt, cause)
+}
+
+// absolute is like filepath.Abs, but resolves a leading ".." against the real working directory,
+// not against the symbolic links in $PWD. Otherwise the meaning of "../data" would depend on how
+// the shell reached its directory. A restart could then open an empty directory and issue token 1
+// again.
+func absolute(dir string) (string, error) {
+	if !strings.HasPrefix(filepath.Clean(dir), "..") {
+		return filepath.Abs(dir)
+	}
+	wd, err := os.Getwd()
+	if err != nil {
+		return "", err
+	}
+	wd, err = filepath.EvalSymlinks(wd)
+	if err != nil {
+		return "", err
+	}
+	return filepath.Join(wd, dir), nil
+}
+
+// lockDir locks a directory. Any number of readers can share the lock.
+func lockDir(dir string, readOnly bool) (*flock.Flock, error) {
+	lock := flock.New(filepath.Join(dir, lockFile), flock.SetPermissions(files.FileMode))
+	try := lock.TryLockContext
+	if readOnly {
+		try = lock.TryRLockContext
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), lockTimeout)
+	defer cancel()
+	_, err := try(ctx, lockRetryDelay)
+	if !errors.Is(err, context.DeadlineExceeded) {
+		return lock, err
+	}
+	if pid, _ := os.ReadFile(filepath.Join(dir, pidFile)); len(pid) > 0 {
+		return nil, fmt.Errorf("%s: %w (process %s)", dir, ErrInUse, pid)
+	}
+	return nil, fmt.Errorf("%s: %w", dir, ErrInUse)
+}
+
+// The identity file ends with the field "checksum", which is the CRC-32 of the bytes before it.
+const (
+	checksumField  = `,"checksum":`
+	checksumFormat = checksumField + "\"%08x\"}\n"
+)
+
+func writeIdentity(dir string, id member.Identity) error {
+	object, err := json.Marshal(id)
+	if err != nil {
+		return err
+	}
+	fields := bytes.TrimSuffix(object, []byte("}"))
+	data := fmt.Appendf(fields, checksumFormat, crc32.ChecksumIEEE(fields))
+	return files.Replace(filepath.Join(dir, IdentityFile), data)
+}
+
+// readIdentity returns the identity stored in dir. Its ID is 0 if dir is unused or does not exist.
+func readIdentity(dir string) (id member.Identity, err error) {
+	path := filepath.Join(dir, IdentityFile)
+	data, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return id, checkUnused(dir)
+	}
+	if err != nil {
+		return id, err
+	}
+
+	end := bytes.LastIndex(data, []byte(checksumField))
+	hasChecksum := end >= 0
+	if hasChecksum && string(data[end:]) != fmt.Sprintf(checksumFormat, crc32.ChecksumIEEE(data[:end])) {
+		return id, corrupt(path, errWrongChecksum)
+	}
+	// The fields of another format may not fit, but the decoder still sets those that do.
+	err = json.Unmarshal(data, &id)
+	switch {
+	case id.Format > member.Format:
+		return id, fmt.Errorf("%s: %w", path, member.CheckFormat(id.Format))
+	case id.Format > 0 && id.Format < member.Format:
+		return id, fmt.Errorf("%s: unsupported format %d, which an earlier lkactor wrote; stop all jobs and all "+
+			"members, make a backup with the previous program ('lkactor backup --data %s FILE'), and restore it into "+
+			"a new directory with this one ('lkactor restore FILE --id %s --data DIR'); in a cluster, do that only on "+
+			"the member whose log is longest, and add the others on empty directories (docs/guides/backup.md)",
+			path, id.Format, dir, id.Name)
+	case err != nil:
+		return id, corrupt(path, err)
+	case !hasChecksum:
+		return id, corrupt(path, errors.New("the checksum is missing"))
+	}
+	return id, nil
+}
+
+// checkUnused returns an error if dir contains anything other than the leftovers of an interrupted
+// first start.
+func checkUnused(dir string) error {
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	leftovers := []string{
+		lockFile, pidFile, pidFile + ".new", MarkFile, MarkFile + ".new", LogDir, LogDir + ".tmp",
+		IdentityFile + ".new", "lost+found",
+	}
+	for _, e := range entries {
+		if !slices.Contains(leftovers, e.Name()) {
+			return fmt.Errorf("%s contains %s but no %s; choose an empty directory", dir, e.Name(), IdentityFile)
+		}
+	}
+	return err
+}

@@ -1,0 +1,5 @@
+//go:build integration
+
+package store
+
+func init() { bitStride = 1 }

@@ -1,0 +1,235 @@
+package store
+
+import (
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
+)
+
+func changeEntry(t *testing.T, term, index uint64, c member.Change) *raftpb.Entry {
+	data, err := proto.Marshal(c.ConfChange())
+	must(t, err)
+	return &raftpb.Entry{Type: raftpb.EntryConfChange.Enum(), Term: &term, Index: &index, Data: data}
+}
+
+func TestStoreKeepsEntriesAndVote(t *testing.T) {
+	s := newStore(t)
+	s.write(3, 2, 100)
+	s.takeSnapshot(20)
+	s.close()
+
+	s = reopen(t, s.dir, Options{})
+	defer s.close()
+	state, members, err := s.InitialState()
+	must(t, err)
+	if !proto.Equal(state, hardState(3, 2, 20)) || len(members.Voters) != 2 {
+		t.Errorf("InitialState() = %v, %v", state, members)
+	}
+	entries, err := s.Entries(21, 101, 1<<20)
+	must(t, err)
+	if len(entries) != 80 || !proto.Equal(entries[79], entry(3, 100, 60)) {
+		t.Errorf("got %d entries, ending with %v", len(entries), entries[len(entries)-1])
+	}
+	must(t, s.Newest().ReadState(func(in io.Reader) error {
+		text, err := io.ReadAll(in)
+		if string(text) != "state\nwith two lines" {
+			t.Errorf("state = %q", text)
+		}
+		return err
+	}))
+}
+
+func TestCompactionDeletesFiles(t *testing.T) {
+	s := newStore(t)
+	for first := uint64(2); first < 1000; first += 50 {
+		s.write(3, first, first+49)
+		s.takeSnapshot(first + 49)
+	}
+	s.close()
+	if n := len(logFiles(t, s.dir)); n > 4 {
+		t.Errorf("the log has %d files", n)
+	}
+
+	// What remains makes up for the newest snapshot.
+	snapshots, err := listSnapshots(filepath.Join(s.dir, SnapshotDir))
+	must(t, err)
+	if len(snapshots) != 2 {
+		t.Fatalf("snapshots = %v, want two", snapshots)
+	}
+	must(t, os.Remove(snapshots[1]))
+	wantEnd(t, s.dir, Position{3, 1001})
+}
+
+// The state is saved only when it changes, but must outlive the file that it was saved in.
+func TestVoteSurvivesCompactionAfterRestart(t *testing.T) {
+	s := newStore(t)
+	s.write(3, 2, 2)
+	s.close()
+	s = reopen(t, s.dir, Options{})
+	for index := uint64(3); index <= 300; index++ {
+		must(t, s.Save(nil, []*raftpb.Entry{entry(3, index, 60)}))
+	}
+	s.close()
+	for _, path := range logFiles(t, s.dir)[:2] {
+		must(t, os.Remove(path))
+	}
+	log, err := scanLog(filepath.Join(s.dir, LogDir))
+	must(t, err)
+	if log.state.GetVote() != 2 {
+		t.Errorf("state = %v, want a vote for 2", log.state)
+	}
+}
+
+func TestOverwrittenEntriesStayDeleted(t *testing.T) {
+	t.Run("by entries that a snapshot covers", func(t *testing.T) {
+		s := newStore(t)
+		s.write(3, 2, 10)
+		s.write(4, 5, 6)
+		s.takeSnapshot(6)
+		s.close()
+		wantEnd(t, s.dir, Position{4, 6})
+	})
+	t.Run("by a snapshot from the leader", func(t *testing.T) {
+		s := newStore(t)
+		s.write(3, 2, 10)
+		must(t, s.install(5, Position{4, 6}))
+		s.close()
+		wantEnd(t, s.dir, Position{4, 6})
+	})
+}
+
+func TestCommittedEntryIsNeverOverwritten(t *testing.T) {
+	s := newStore(t)
+	s.write(3, 2, 10)
+	s.commit(5)
+	err := s.Save(hardState(4, 0, 5), []*raftpb.Entry{entry(4, 5, 1)})
+	if err == nil || !strings.Contains(err.Error(), "committed") {
+		t.Errorf("got %v, want a refusal", err)
+	}
+	s.close()
+	wantEnd(t, s.dir, Position{3, 10})
+}
+
+// After a crash before or after any sync, the store has either the old log or the new one.
+func TestCrashDuringOverwrite(t *testing.T) {
+	old := Position{3, 10}
+	for name, test := range map[string]struct {
+		overwrite func(testStore)
+		want      Position
+	}{
+		"entries":            {func(s testStore) { s.write(5, 4, 4) }, Position{5, 4}},
+		"a snapshot within":  {func(s testStore) { must(s.t, s.install(5, Position{4, 6})) }, Position{4, 6}},
+		"a snapshot beyond":  {func(s testStore) { must(s.t, s.install(5, Position{4, 60})) }, Position{4, 60}},
+		"a snapshot of ours": {func(s testStore) { s.takeSnapshot(10) }, old},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newStore(t)
+			s.write(3, 2, 10)
+			var images []string
+			s.log.disk = func(write func() error) error {
+				images = append(images, image(t, s.dir))
+				err := write()
+				images = append(images, image(t, s.dir))
+				return err
+			}
+			test.overwrite(s)
+			s.close()
+
+			for i, dir := range images {
+				end := mustRead(t, dir).End()
+				isLast := i == len(images)-1
+				if end != test.want && (end != old || isLast) {
+					t.Errorf("crash %d: the log ends at %+v", i, end)
+				}
+				recovered := reopen(t, dir, Options{})
+				recovered.write(6, end.Index+1, end.Index+50)
+				recovered.close()
+				wantEnd(t, dir, Position{6, end.Index + 50})
+			}
+		})
+	}
+}
+
+// An older snapshot and the entries that preceded an installed one are no substitute for it.
+func TestLostInstalledSnapshotIsRefused(t *testing.T) {
+	for _, last := range []uint64{6, 12} {
+		s := newStore(t)
+		first := readFile(t, s.Newest().path)
+		firstPath := s.Newest().path
+		s.write(3, 2, 10)
+		must(t, s.install(5, Position{4, 6}))
+		s.write(5, 7, last)
+		s.close()
+		must(t, os.Remove(s.Newest().path))
+		writeFile(t, firstPath, first)
+		if _, err := read(s.dir); !errors.Is(err, ErrCorrupt) {
+			t.Errorf("with entries up to %d: got %v, want ErrCorrupt", last, err)
+		}
+	}
+}
+
+func TestChangeIsCommittedIfAnotherFollows(t *testing.T) {
+	s := newStore(t)
+	c := member.Member{ID: 3, Name: "c"}
+	must(t, s.Save(hardState(3, 0, 1), []*raftpb.Entry{
+		changeEntry(t, 3, 2, member.Change{Kind: member.AddLearner, Member: c}),
+		changeEntry(t, 3, 3, member.Change{Kind: member.Promote, Member: c}),
+	}))
+	s.close()
+	contents := mustRead(t, s.dir)
+	if got, _ := contents.Members.Find(c.ID); got != c || contents.state.GetCommit() != 2 {
+		t.Errorf("got %+v with the state %v, want a learner", got, contents.state)
+	}
+}
+
+func TestFailedWriteIsNotMarked(t *testing.T) {
+	s := newStore(t)
+	s.write(3, 2, 5)
+	s.log.disk = func(func() error) error { return syscall.EIO }
+	if err := s.Save(hardState(4, 1, 1), []*raftpb.Entry{entry(4, 6, 1)}); !errors.Is(err, syscall.EIO) {
+		t.Errorf("got %v, want EIO", err)
+	}
+	s.close()
+	wantEnd(t, s.dir, Position{3, 5})
+}
+
+func TestCorruptSnapshotIsNotReceived(t *testing.T) {
+	s := newStore(t)
+	defer s.close()
+	file := string(readFile(t, s.Newest().path))
+	for _, text := range []string{"", file[:len(file)-1], file + "x", strings.Replace(file, "state", "stale", 1)} {
+		if _, err := s.ReceiveSnapshot(strings.NewReader(text)); !errors.Is(err, ErrCorrupt) {
+			t.Errorf("ReceiveSnapshot(%q) = %v, want ErrCorrupt", text, err)
+		}
+	}
+	if entries, _ := os.ReadDir(filepath.Join(s.dir, SnapshotDir)); len(entries) != 1 {
+		t.Errorf("files = %v, want only the first snapshot", entries)
+	}
+}
+
+func TestInterruptedCreationIsResumed(t *testing.T) {
+	dir := tempDir(t)
+	reopen(t, dir, Options{}).close()
+	s, c, err := Open(dir, Options{})
+	must(t, err)
+	if c.Identity.ID != 0 || c.HasCluster() {
+		t.Errorf("got %+v, want a new directory", c)
+	}
+
+	// A log that has been used is no leftover.
+	must(t, s.Found(founders, writeState))
+	must(t, s.Close())
+	must(t, os.RemoveAll(filepath.Join(dir, SnapshotDir)))
+	if _, _, err := Open(dir, Options{}); !errors.Is(err, ErrCorrupt) {
+		t.Errorf("got %v, want ErrCorrupt", err)
+	}
+}

@@ -1,0 +1,273 @@
+package durable
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"path/filepath"
+	"sync"
+
+	"github.com/google/uuid"
+
+	"github.com/leasekeeper/lkactor/actors/durable/internal/admin"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/apply"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/forward"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/join"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/peer"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/recorder"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
+	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
+)
+
+// historyDir is the subdirectory of the history files.
+const historyDir = "history"
+
+// parts holds the parts of a running journal, and starts and stops them in order. Its fields do not
+// change once newParts has returned.
+type parts struct {
+	self    member.Member
+	replica *sequencer.Replica
+
+	history *recorder.Recorder // nil without Options.History
+	joiner  *join.Joiner
+	applier *apply.Applier
+	node    *node.Node
+	admin   *admin.Admin
+
+	// These are nil for a single server.
+	server    *peer.Server
+	dialer    *peer.Dialer
+	links     *peer.Links
+	network   node.Network // links, except in tests
+	forwarder *forward.Forwarder
+
+	ctx     context.Context // canceled by stop
+	cancel  context.CancelFunc
+	workers sync.WaitGroup
+	stop    func() // calls stopInOrder once
+}
+
+// newParts connects the parts to each other. Nothing runs yet, except for the history's writer.
+func newParts(o Options, s *store.Store, contents *store.Contents, replica *sequencer.Replica) (*parts, error) {
+	logger := throttled(replica.Logger())
+	for _, err := range contents.Ignored {
+		replica.Logger().Warn("ignoring a corrupt snapshot", "error", err)
+	}
+	c := o.Cluster
+	if c == nil {
+		c = &Cluster{Timeout: DefaultTimeout}
+	}
+	p := &parts{
+		self:    member.Member{ID: contents.Identity.ID, Name: o.Member, Address: c.Members[o.Member]},
+		replica: replica,
+	}
+	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.stop = sync.OnceFunc(p.stopInOrder)
+
+	p.joiner = join.New(join.Config{
+		Store:           s,
+		Contents:        contents,
+		Listed:          c.Members,
+		AwaitInvitation: c.Join,
+		TokenFloor:      replica.TokenFloor(),
+		WriteEmptyState: func(w io.Writer) error { return apply.WriteInitial(w, machine.NewLive()) },
+		Health:          p.health,
+		Logger:          replica.Logger(),
+	})
+	if o.Cluster != nil {
+		if err := p.listen(c, p.latestMembers(contents.Members, s.Commit()), logger); err != nil {
+			p.cancel()
+			return nil, err
+		}
+	}
+	if o.History {
+		config := recorder.Config{FileBytes: o.HistoryFileBytes, TotalBytes: o.HistoryMaxBytes, Warn: logger.Warn}
+		p.history = recorder.Open(filepath.Join(s.Dir(), historyDir), config)
+	}
+	p.applier = apply.New(apply.Config{
+		Replica:      replica,
+		Skip:         entryIDs(o.Skip),
+		History:      p.history,
+		ClusterID:    func() string { return p.joiner.Cluster().String() },
+		ConfirmReads: o.Cluster != nil,
+	})
+	p.node = node.New(p.ctx, node.Config{
+		Self:          p.self,
+		Store:         s,
+		Machine:       p.applier,
+		Timeout:       c.Timeout,
+		SnapshotBytes: o.snapshotBytes,
+		Logger:        logger,
+		Fail:          p.fail,
+	})
+	if o.Cluster != nil {
+		p.connect(c)
+	}
+	p.admin = admin.New(admin.Config{
+		Self:         p.self,
+		Node:         p.node,
+		Joiner:       p.joiner,
+		Replica:      replica,
+		Dialer:       p.dialer,
+		Links:        p.links,
+		CheckAddress: c.checkAddress,
+		LeaderSince:  p.applier.LeaderSince,
+	})
+	if o.Cluster != nil {
+		p.admin.Register(p.server)
+	}
+	return p, nil
+}
+
+// latestMembers returns a function for the latest table. Until the node has replayed the log up to
+// an index, that is the stored one. Otherwise each start would briefly admit a removed member.
+func (p *parts) latestMembers(stored *member.Table, index uint64) func() *member.Table {
+	return func() *member.Table {
+		if p.node.Progress().Applied < index {
+			return stored
+		}
+		return p.node.Members()
+	}
+}
+
+// listen binds the members' port.
+func (p *parts) listen(c *Cluster, members func() *member.Table, logger *slog.Logger) (err error) {
+	config := peer.Config{
+		Self:    p.self,
+		Cluster: p.joiner.Cluster,
+		Members: members,
+		TLS:     c.TLS,
+		Network: c.network,
+		Timeout: c.Timeout,
+		Logger:  logger,
+	}
+	p.dialer = peer.NewDialer(config)
+	p.server, err = peer.Listen(c.Listen, config)
+	return err
+}
+
+// connect adds the parts that talk to other members, and their handlers.
+func (p *parts) connect(c *Cluster) {
+	p.links = peer.NewLinks(p.ctx, p.server, p.dialer, p.node)
+	p.network = p.links
+	if c.intercept != nil {
+		p.network = c.intercept(p.links)
+	}
+	p.forwarder = forward.New(forward.Config{
+		Self:  p.self.ID,
+		View:  p.node.View,
+		Conn:  p.links.Conn,
+		Quota: p.replica.Quota(),
+	})
+	forward.Register(p.server, p.replica.Accept)
+	p.joiner.Register(p.server)
+}
+
+// start starts the parts, unless the member has noticed a rollback before.
+func (p *parts) start(rollback error) {
+	if p.server != nil {
+		p.server.Start(p.fail)
+		p.workers.Go(p.logJoined)
+	}
+	if rollback != nil {
+		p.fail(rollback) // in the same way as when it was first noticed
+		return
+	}
+	p.workers.Go(p.admin.EnableVersions)
+	p.workers.Go(func() {
+		err := p.joiner.Join(p.ctx, p.dialer)
+		if err == nil {
+			p.node.Run(p.network)
+		} else if p.ctx.Err() == nil {
+			p.fail(err)
+		}
+	})
+}
+
+// fail stops the engine, which in turn stops the journal. It does not wait.
+func (p *parts) fail(err error) { p.replica.Fail(withRecoveryHint(err)) }
+
+func (p *parts) stopInOrder() {
+	if p.dialer != nil {
+		ctx, cancel := context.WithTimeout(p.ctx, 2*p.dialer.Timeout())
+		p.admin.Resign(ctx)
+		cancel()
+	}
+
+	p.cancel()
+	if p.server != nil {
+		p.server.Close()
+	}
+	p.workers.Wait()
+	if p.links != nil {
+		p.links.Wait()
+	}
+	// Close the history now, because finishing a new file needs the sequencer, which stops next.
+	if p.history != nil {
+		p.history.Close()
+	}
+}
+
+// health returns what this member reports to the others about its Raft node.
+func (p *parts) health() join.Health {
+	leader := p.node.View().Leader
+	return join.Health{Applied: p.node.Progress().Applied, Leader: leader.ID, Problem: p.problem(leader)}
+}
+
+// problem says why this member cannot get requests served by a leader, or returns "". The leader
+// may be unknown.
+func (p *parts) problem(leader member.Member) string {
+	if stall := p.node.Stall(); stall != "" {
+		return stall
+	}
+	if p.node.Members().IsRemoved(p.self.ID) {
+		return "has been removed from the cluster"
+	}
+	if leader.ID == 0 || leader.ID == p.self.ID {
+		return ""
+	}
+	if _, err := p.links.Conn(leader.ID); err != nil {
+		return fmt.Sprintf("cannot forward calls to the leader %q: %v", leader.Name, err)
+	}
+	return ""
+}
+
+// whyNotReady returns "" if this member is ready.
+func (p *parts) whyNotReady() string {
+	leader := p.node.View().Leader
+	problem := p.problem(leader)
+	switch {
+	case p.node.Stopped():
+		return "has stopped"
+	case p.joiner.Cluster() == uuid.Nil:
+		return "has not joined a cluster"
+	case problem != "":
+		return problem
+	case leader.ID == 0:
+		return "has no leader"
+	case !p.node.Progress().CaughtUp:
+		return "is catching up"
+	}
+	return ""
+}
+
+// logJoined logs when the member first learns of a leader.
+func (p *parts) logJoined() {
+	logger := p.replica.Logger()
+	for view := range p.node.Views() {
+		if view.Leader.ID == 0 {
+			continue
+		}
+		logger.Info("joined the cluster",
+			"member", p.self.Name, "cluster_id", p.joiner.Cluster().String(), "leader", view.Leader.Name)
+		if floor := p.replica.TokenFloor(); floor > 0 && view.Leader.ID != p.self.ID {
+			logger.Info("only the leader's token floor applies; unless the leader has the same one, "+
+				"this one takes effect when this member leads", "token_floor", floor)
+		}
+		return
+	}
+}
