@@ -20,7 +20,8 @@ import (
 // synchronized with the members' timers.
 const settleTime = 300 * time.Millisecond
 
-// failover measures the time from kill -9 of the leader until the next grant.
+// failover measures the time from kill -9 of the leader until the next grant. Both services
+// have a default election timeout of 1 s, in ten ticks.
 func failover(ctx context.Context, binaries pair[string]) (*report.Result, error) {
 	services, err := newServices(binaries, 3)
 	if err != nil {

@@ -75,6 +75,8 @@ const (
 	etcd
 )
 
+var names = pair[string]{"lkactor", "etcd"}
+
 // turns returns the order of the services in a round.
 func turns(round int) []int { return []int{round % 2, 1 - round%2} }
 

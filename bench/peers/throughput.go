@@ -23,14 +23,18 @@ import (
 // By default the clients share one conn, and each client acquires and releases its own lock. With
 // wholeJobs, each client has its own conn, and a cycle opens a session, acquires a new lock and
 // closes the session. With locks, each client has its own conn, and they compete for that many
-// locks.
+// locks. With syncDelay, every sync of every server takes that much longer.
 type load struct {
 	name      string
 	servers   int
 	clients   int
 	wholeJobs bool
 	locks     int
+	syncDelay time.Duration
 }
+
+// slowSync is typical of a hard disk or a busy network volume.
+const slowSync = 10 * time.Millisecond
 
 var loads = []load{
 	{name: "1 server, 1 client", servers: 1, clients: 1},
@@ -45,6 +49,8 @@ var loads = []load{
 	{name: "3 servers, whole jobs", servers: 3, clients: 64, wholeJobs: true},
 	{name: "3 servers, 1 lock", servers: 3, clients: 64, locks: 1},
 	{name: "3 servers, 8 locks", servers: 3, clients: 64, locks: 8},
+	{name: "3 slow disks, 1 client", servers: 3, clients: 1, syncDelay: slowSync},
+	{name: "3 slow disks, 64 clients", servers: 3, clients: 64, syncDelay: slowSync},
 }
 
 // A sample collects the rounds of one service under one load.
@@ -99,9 +105,22 @@ func (l load) compare(ctx context.Context, binaries pair[string], rounds int) (s
 	if err != nil {
 		return samples, err
 	}
-	var warmUp errgroup.Group
 	for _, s := range services {
 		defer s.Close()
+	}
+	if l.syncDelay > 0 {
+		for i, s := range services {
+			disk, err := startOnSlowDisk(s.processes(), l.syncDelay)
+			if err != nil {
+				return samples, err
+			}
+			defer disk.close()
+			defer log.Printf("%s: %s had %v", l.name, names[i], disk)
+		}
+	}
+
+	var warmUp errgroup.Group
+	for _, s := range services {
 		warmUp.Go(func() error { return l.measure(ctx, s, "warm", *duration/3, new(sample)) })
 	}
 	if err := warmUp.Wait(); err != nil {
@@ -179,6 +198,11 @@ func (l load) measure(ctx context.Context, s service, prefix string, length time
 	all := slices.Concat(latencies...)
 	if err != nil {
 		return err
+	}
+
+	// Acquiring and releasing each wait for a sync.
+	if fastest := slices.Min(all); fastest < float64(2*l.syncDelay.Milliseconds()) {
+		return fmt.Errorf("a cycle took %.1f ms, so it did not wait for two slow syncs", fastest)
 	}
 
 	result.rates = append(result.rates, float64(len(all))/elapsed.Seconds())

@@ -96,7 +96,7 @@ func (p *Process) Stop() error {
 
 // Memory is the resident memory of a process in MiB.
 type Memory struct {
-	Current   float64 // including mapped files, such as the Raft log
+	Current   float64 // including mapped files, such as the program
 	Peak      float64 // the highest value of Current
 	Anonymous float64 // the part of Current that the kernel cannot drop
 }
