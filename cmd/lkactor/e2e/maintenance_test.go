@@ -150,7 +150,7 @@ func TestCommandsWithFrozenMember(t *testing.T) {
 
 	c.running["b"].kill()
 	// Until its election timeout, c reports that it cannot reach b.
-	c.run("lkactor cluster status", 69, `(?s)unreachable.*(no leader|the leader "b" is unreachable)`)
+	c.run("lkactor cluster status", 69, `(?s)unreachable.*\nlkactor: (no leader|.*the leader "b")`)
 	c.await("lkactor cluster status || echo exit $?", "(?s)unreachable.*no leader.*exit 69")
 }
 
