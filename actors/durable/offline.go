@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 
 	"github.com/google/uuid"
 
 	"github.com/leasekeeper/lkactor/actors/durable/internal/apply"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/files"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
@@ -95,6 +97,10 @@ func Restore(dir string, backup io.Reader, setting lease.Token, o Options) (floo
 		err = s.SetIdentity(id) // last, so that Open refuses an incomplete directory
 	}
 	if err := errors.Join(err, s.Close()); err != nil {
+		return 0, err
+	}
+	// Closing the log has deleted its spare file, which a power cut would bring back.
+	if err := files.SyncDir(filepath.Join(s.Dir(), store.LogDir)); err != nil {
 		return 0, err
 	}
 	return floor, nil

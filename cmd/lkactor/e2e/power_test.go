@@ -84,8 +84,15 @@ func testCommandsSurvivePowerCut(t *testing.T) {
 
 	d.run("lkactor restore offline.backup --data disk/restored/deep/data; cp -r disk/restored .", 0, "")
 	d.cutPower()
-	// A deleted temporary file may come back, and is deleted again.
-	d.run("diff -r -x '*.tmp' disk/restored restored", 0, "")
+	d.run("diff -r disk/restored restored", 0, "")
+
+	d.run("lkactor cluster init disk/locks --members a=localhost; cp -r disk/locks .", 0, "")
+	d.cutPower()
+	d.run("diff -r disk/locks locks", 0, "")
+	d.run("lkactor key create etl --auth-file disk/auth.yaml --role admin; cp disk/auth.yaml .", 0, "")
+	d.cutPower()
+	d.run("cmp disk/auth.yaml auth.yaml", 0, "")
+
 	d.serve("--data disk/restored/deep/data")
 	d.run("test $("+grant+") -gt 2", 0, "")
 }

@@ -45,7 +45,7 @@ func (f folder) write(path string) error {
 			return err
 		}
 	}
-	return nil
+	return syncDir(filepath.Dir(path))
 }
 
 // A setup is the content of the admin's folder, from which the members' folders are derived.

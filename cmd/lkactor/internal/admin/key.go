@@ -175,13 +175,21 @@ func parseRoles(grants []string) (map[string]access.Role, error) {
 	return roles, nil
 }
 
-// updateFile atomically replaces the contents of a file, keeping its mode and owner. A missing file
-// counts as empty. The temporary file has a fixed name, so that a concurrent update fails instead
-// of being lost.
-func updateFile(path string, update func([]byte) ([]byte, error)) (err error) {
+// updateFile atomically and durably replaces the contents of a file, keeping its mode and owner. A
+// missing file counts as empty.
+func updateFile(path string, update func([]byte) ([]byte, error)) error {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
 	}
+	if err := replaceFile(path, update); err != nil {
+		return err
+	}
+	return syncDir(filepath.Dir(path))
+}
+
+// replaceFile renames an updated copy over a file. The copy has a fixed name, so that a concurrent
+// update fails instead of being lost.
+func replaceFile(path string, update func([]byte) ([]byte, error)) (err error) {
 	temp, err := os.OpenFile(path+".lock", os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("another command is updating the file; if not, delete %s.lock", path)

@@ -28,3 +28,13 @@ func makePrivate(f *os.File) error {
 	}
 	return f.Chmod(0o600)
 }
+
+// syncDir makes the names in a directory durable.
+func syncDir(path string) error {
+	dir, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	return dir.Sync()
+}
