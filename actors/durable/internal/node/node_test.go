@@ -61,7 +61,8 @@ func startAlone(t *testing.T, o store.Options) (n *Node, m *testMachine, stop fu
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Found([]member.Member{self}, func(io.Writer) error { return nil }); err != nil {
+	noState := func(io.Writer) error { return nil }
+	if err := s.Found([]member.Member{self}, noState); err != nil {
 		t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(t.Context())
