@@ -448,7 +448,11 @@ func TestRemovedMemberIsRefused(t *testing.T) {
 			impostor := c.impostor("c", a)
 			for _, path := range clusterPaths {
 				_, err := impostor.Post(t.Context(), a.parts.self, path, nil)
-				wantError(t, err, "member")
+				want := "not a member"
+				if path == "/raft" || path == "/snapshot" {
+					want = "has been removed"
+				}
+				wantError(t, err, want)
 			}
 
 			c.members["b"].stop()
