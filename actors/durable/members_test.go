@@ -371,6 +371,22 @@ func TestAdminCallsWorkOnFollowers(t *testing.T) {
 	})
 }
 
+// Followers know the winner of an election before it has committed an entry and can serve them.
+func TestBackupWorksRightAfterTransfer(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		a := c.lead("a")
+		c.members["c"].stop()
+		c.options = slowDisk(50 * time.Millisecond)
+		slow := c.start("c")
+		eventually(t, "the slow member", func() bool { return slow.Ready() == nil })
+
+		must(t, a.TransferLeader(t.Context(), "c"))
+		a.backUp()
+	})
+}
+
 // impostor returns a dialer that uses a name with a made-up ID in the cluster of m.
 func (c *cluster) impostor(name string, m *testMember) *peer.Dialer {
 	return peer.NewDialer(peer.Config{

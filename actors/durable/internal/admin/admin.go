@@ -123,7 +123,7 @@ func (a *Admin) Do(ctx context.Context, action Action) error {
 		return errors.New(result.Error)
 	}
 	if action.Kind == Transfer && action.Name != view.Leader.Name {
-		a.cluster.awaitNextLeader(ctx, view) // so that this member's status shows the result
+		a.cluster.awaitLeader(ctx, view.Term+1) // so that this member's status shows the result
 	}
 	return nil
 }

@@ -45,6 +45,10 @@ func (c *cluster) view() (*node.View, error) {
 func (c *cluster) confirmLeadership(ctx context.Context) (*node.View, error) {
 	notLeader := pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "member %q is not the leader", c.Self.Name)
 	view := c.Node.View()
+	if view.Leader.ID == 0 && c.Dialer != nil {
+		// Followers know the winner of an election before it has committed the entry that lets it lead.
+		view = c.awaitLeader(ctx, view.Term)
+	}
 	if view.Leader.ID != c.Self.ID {
 		return nil, notLeader
 	}
@@ -69,22 +73,22 @@ func (c *cluster) confirmLeadership(ctx context.Context) (*node.View, error) {
 	}
 }
 
-// awaitNextLeader waits briefly until a leader is known after a view. It returns that leader, or
-// the zero value.
-func (c *cluster) awaitNextLeader(ctx context.Context, old *node.View) member.Member {
+// awaitLeader waits briefly until a leader of a term or a later one is known. It returns the latest
+// view, which may still have no leader or an earlier term.
+func (c *cluster) awaitLeader(ctx context.Context, term uint64) *node.View {
 	ctx, cancel := context.WithTimeout(ctx, c.Dialer.Timeout())
 	defer cancel()
-	for !c.Node.Stopped() && ctx.Err() == nil {
+	for {
 		view := c.Node.View()
-		if view.Term > old.Term && view.Leader.ID != 0 {
-			return view.Leader
+		found := view.Term >= term && view.Leader.ID != 0
+		if found || c.Node.Stopped() || ctx.Err() != nil {
+			return view
 		}
 		select {
 		case <-view.Context.Done():
 		case <-ctx.Done():
 		}
 	}
-	return member.Member{}
 }
 
 func (c *cluster) status(ctx context.Context) (*pb.ClusterStatus, error) {

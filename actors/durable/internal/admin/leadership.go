@@ -256,7 +256,7 @@ func (l *leadership) transfer(ctx context.Context, name string) error {
 	if err := l.Node.TransferLeader(ctx, l.view, next.ID); err != nil {
 		return err
 	}
-	leader := l.awaitNextLeader(ctx, l.view)
+	leader := l.awaitLeader(ctx, l.view.Term+1).Leader
 	if leader.ID != next.ID && (name != "" || leader.ID == l.Self.ID) {
 		return pb.Errorf(pb.Reason_REASON_OUTCOME_UNKNOWN,
 			"the leader has stepped down, but member %q has not taken over; check the cluster status", next.Name)
