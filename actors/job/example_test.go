@@ -2,7 +2,6 @@ package job_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log"
 
@@ -51,52 +50,17 @@ func ExampleRun() {
 	// etl-a finished
 }
 
-type mover struct {
-	session *actor.PID
-	locks   []string
-	held    []*job.Lease
-	result  chan<- error
-}
+// A compactor is an ordinary actor. It sends its fencing token with its writes.
+type compactor struct{ token client.Token }
 
-func (m *mover) Receive(ctx actor.Context) {
-	switch msg := ctx.Message().(type) {
-	case *actor.Started:
-		m.proceed(ctx)
-	case *job.Granted:
-		m.held = append(m.held, msg.Lease)
-		m.proceed(ctx)
-	case *job.Failed:
-		m.handleError(ctx, msg.Err)
-	case *job.Lost:
-		m.handleError(ctx, msg.Err)
+func (c *compactor) Receive(ctx actor.Context) {
+	if _, ok := ctx.Message().(*actor.Started); ok {
+		ctx.Send(ctx.Parent(), fmt.Sprint("compacted with token ", c.token))
+		ctx.Stop(ctx.Self()) // ends the task, which releases the lock
 	}
 }
 
-func (m *mover) proceed(ctx actor.Context) {
-	if len(m.held) < len(m.locks) {
-		ctx.Send(m.session, &job.Acquire{Lock: m.locks[len(m.held)]})
-		return
-	}
-	// Work that takes long belongs on a goroutine, under the contexts of the leases.
-	for _, l := range m.held {
-		fmt.Println("moving", l.Lock(), "with token", l.Token())
-	}
-	m.result <- nil
-	ctx.Stop(ctx.Self()) // closes the session, which releases the leases
-}
-
-func (m *mover) handleError(ctx actor.Context, err error) {
-	if !errors.Is(err, client.ErrDeadlock) {
-		m.result <- err
-		ctx.Stop(ctx.Self())
-		return
-	}
-	ctx.Send(m.session, &job.ReleaseAll{})
-	m.held = nil
-	m.proceed(ctx)
-}
-
-func ExampleProducer() {
+func ExampleTask_actor() {
 	system := actor.NewActorSystem()
 	engine, err := actors.Start(system, actors.Config{})
 	if err != nil {
@@ -104,18 +68,33 @@ func ExampleProducer() {
 	}
 	defer engine.Stop(context.Background())
 
-	result := make(chan error, 1)
-	newJob := func(session *actor.PID) actor.Actor {
-		return &mover{session: session, locks: []string{"source", "target"}, result: result}
+	task := job.Task{
+		Name:  "compactor",
+		Locks: []string{"tables/events"},
+		Actor: func(g *client.Group) *actor.Props {
+			token := g.Lease("tables/events").Token()
+			return actor.PropsFromProducer(func() actor.Actor { return &compactor{token: token} })
+		},
 	}
-	producer := job.Producer(engine.Client(), "move", newJob)
-	pid := system.Root.Spawn(actor.PropsFromProducer(producer))
-	jobErr := <-result
-	stopErr := system.Root.StopFuture(pid).Wait()
-	if err := errors.Join(jobErr, stopErr); err != nil {
-		log.Fatal(err)
+	results := make(chan *job.Done, 1)
+	scheduler := system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
+		switch msg := ctx.Message().(type) {
+		case *actor.Started:
+			ctx.Spawn(actor.PropsFromProducer(job.Run(engine.Client(), task)))
+		case string:
+			fmt.Println(msg)
+		case *job.Done:
+			results <- msg
+		}
+	}))
+	defer system.Root.Stop(scheduler)
+
+	done := <-results
+	if done.Err != nil {
+		log.Fatal(done.Err)
 	}
+	fmt.Println(done.Name, "finished")
 	// Output:
-	// moving source with token 1
-	// moving target with token 1
+	// compacted with token 1
+	// compactor finished
 }

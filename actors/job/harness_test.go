@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,6 +17,8 @@ import (
 )
 
 const defaultTTL = 15 * time.Second
+
+var minHold = []client.Option{client.MinHold(time.Hour)}
 
 func check(t *testing.T, err error) {
 	t.Helper()
@@ -55,14 +56,14 @@ type harness struct {
 	t *testing.T
 }
 
-// inBubble is locktest.Run with a check for leaked session actors and processes.
+// inBubble is locktest.Run with a check for leaked actors of tasks.
 func inBubble(t *testing.T, test func(*testing.T, *harness)) {
 	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
 		t.Cleanup(func() {
 			time.Sleep(time.Minute) // for the jobs that are stopping
 			for _, shard := range env.System.ProcessRegistry.LocalPIDs.LocalPIDs {
 				shard.IterCb(func(id string, _ any) {
-					if strings.Contains(id, "/session") || strings.HasPrefix(id, "lkactor-outcome") {
+					if strings.Contains(id, "/actor") {
 						t.Errorf("process %s leaked", id)
 					}
 				})
@@ -104,104 +105,89 @@ func (h *harness) crossStopAndRestart(pid *actor.PID) {
 	time.Sleep(time.Minute)
 }
 
-// An inbox records the messages that an actor receives.
-type inbox struct {
+// A parent spawns jobs, runs functions, and records Done, Terminated and strings.
+type parent struct {
 	*harness
 	pid      *actor.PID
 	received chan any
 }
 
-// start spawns the actor. When the test ends, it stops the actor and checks that the test has
+// newParent spawns a parent. When the test ends, it stops the parent and checks that the test has
 // expected all messages.
-func (in *inbox) start(h *harness, props *actor.Props) {
-	in.harness = h
-	in.received = make(chan any, 2048)
-	in.pid = h.System.Root.Spawn(props)
+func (h *harness) newParent(opts ...actor.PropsOption) *parent {
+	p := &parent{harness: h, received: make(chan any, 2048)}
+	receive := func(ctx actor.Context) {
+		switch msg := ctx.Message().(type) {
+		case job.Task:
+			props := actor.PropsFromProducer(job.Run(h.Client, msg))
+			ctx.Respond(ctx.Spawn(props))
+		case func(actor.Context):
+			msg(ctx)
+		case *job.Done, *actor.Terminated, string:
+			p.received <- msg
+		}
+	}
+	p.pid = h.System.Root.Spawn(actor.PropsFromFunc(receive, opts...))
 	h.t.Cleanup(func() {
 		time.Sleep(time.Minute)
-		check(h.t, h.System.Root.StopFuture(in.pid).Wait())
-		in.wantNothing()
+		check(h.t, h.System.Root.StopFuture(p.pid).Wait())
+		p.wantNothing()
 	})
+	return p
 }
 
-func (in *inbox) send(msg any) { in.System.Root.Send(in.pid, msg) }
+func (p *parent) send(msg any) { p.System.Root.Send(p.pid, msg) }
 
-func (in *inbox) next() any {
+func (p *parent) run(task job.Task) *actor.PID {
+	pid, err := p.System.Root.RequestFuture(p.pid, task, time.Second).Result()
+	check(p.t, err)
+	synctest.Wait()
+	return pid.(*actor.PID)
+}
+
+func (p *parent) next() any {
 	select {
-	case msg := <-in.received:
+	case msg := <-p.received:
 		return msg
 	case <-time.After(time.Hour):
 		return nil
 	}
 }
 
-func (in *inbox) test() *testing.T { return in.t }
-
-func (in *inbox) wantNothing() {
-	in.t.Helper()
+func (p *parent) wantNothing() {
+	p.t.Helper()
 	synctest.Wait()
-	if len(in.received) > 0 {
-		msg := <-in.received
-		in.t.Errorf("received an unexpected %T %+v", msg, msg)
+	if len(p.received) > 0 {
+		msg := <-p.received
+		p.t.Errorf("received an unexpected %T %+v", msg, msg)
 	}
 }
 
-func expect[T any](in interface {
-	next() any
-	test() *testing.T
-}) T {
-	in.test().Helper()
-	msg := in.next()
+func expect[T any](p *parent) T {
+	p.t.Helper()
+	msg := p.next()
 	typed, ok := msg.(T)
 	if !ok {
-		in.test().Fatalf("received %T %+v, want %T", msg, msg, typed)
+		p.t.Fatalf("received %T %+v, want %T", msg, msg, typed)
 	}
 	return typed
 }
 
-// A step is code that a probe runs in its Receive method.
-type step func(ctx actor.Context, session *actor.PID)
-
-// A probe is a job that the test controls. It forwards requests to its session, runs functions, and
-// records the responses.
-type probe struct {
-	inbox
-	workers sync.WaitGroup
-}
-
-func (h *harness) spawn(name string) *probe {
-	p := new(probe)
-	newJob := func(session *actor.PID) actor.Actor {
-		return actor.ReceiveFunc(func(ctx actor.Context) {
-			switch msg := ctx.Message().(type) {
-			case *job.Acquire, *job.Renew, *job.Release, *job.ReleaseAll:
-				ctx.Send(session, msg)
-			case func():
-				msg()
-			case step:
-				msg(ctx, session)
-			case *job.Granted, *job.Failed, *job.Lost, *actor.Terminated:
-				p.received <- msg
-			case *actor.Stopping, *actor.Restarting:
-				p.workers.Wait()
-			}
-		})
-	}
-	producer := job.Producer(h.Client, name, newJob)
-	p.start(h, actor.PropsFromProducer(producer))
-	return p
-}
-
-func (p *probe) do(s step) { p.send(s) }
-
-// session returns the PID of the job's session actor.
-func (p *probe) session() *actor.PID {
-	p.do(func(_ actor.Context, session *actor.PID) { p.received <- session })
-	return expect[*actor.PID](p)
-}
-
-func (p *probe) acquire(lock string, opts ...client.Option) *job.Lease {
+// result waits for a job to end, and returns its error.
+func (p *parent) result() error {
 	p.t.Helper()
-	p.send(&job.Acquire{Lock: lock, Options: opts})
-	return expect[*job.Granted](p).Lease
+	done := expect[*job.Done](p)
+	expect[*actor.Terminated](p)
+	return done.Err
+}
+
+// hold acquires a lock in a session of its own, which is closed when the test ends.
+func (h *harness) hold(session, lock string) *client.Lease {
+	h.t.Helper()
+	s, err := h.Client.NewSession(h.t.Context(), session)
+	check(h.t, err)
+	h.t.Cleanup(func() { _ = s.Close() })
+	l, err := s.Acquire(h.t.Context(), lock)
+	check(h.t, err)
+	return l
 }

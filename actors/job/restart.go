@@ -8,10 +8,10 @@ import (
 // A restartState is the part of an actor's state that survives restarts. It lives in the actor's
 // context, because one producer can serve several actors.
 type restartState struct {
-	stopped  bool  // a job of Producer has stopped
-	reported bool  // a job of Run has sent Done
-	earlier  error // why a restart repeated the function of a job of Run, or nil
-	restarts int   // of a job of Run, after a panic
+	stopping bool  // the job has received Stopping
+	reported bool  // the job has sent Done
+	earlier  error // why a restart repeated the work, or nil
+	restarts int   // after a panic
 }
 
 var (

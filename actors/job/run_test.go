@@ -17,41 +17,6 @@ import (
 	"github.com/leasekeeper/lkactor/actors/job"
 )
 
-// A parent spawns jobs, runs functions, and records Done and Terminated.
-type parent struct{ inbox }
-
-func (h *harness) newParent(opts ...actor.PropsOption) *parent {
-	p := new(parent)
-	receive := func(ctx actor.Context) {
-		switch msg := ctx.Message().(type) {
-		case job.Task:
-			props := actor.PropsFromProducer(job.Run(h.Client, msg))
-			ctx.Respond(ctx.Spawn(props))
-		case func(actor.Context):
-			msg(ctx)
-		case *job.Done, *actor.Terminated:
-			p.received <- msg
-		}
-	}
-	p.start(h, actor.PropsFromFunc(receive, opts...))
-	return p
-}
-
-func (p *parent) run(task job.Task) *actor.PID {
-	pid, err := p.System.Root.RequestFuture(p.pid, task, time.Second).Result()
-	check(p.t, err)
-	synctest.Wait()
-	return pid.(*actor.PID)
-}
-
-// result waits for a job to end, and returns its error.
-func (p *parent) result() error {
-	p.t.Helper()
-	done := expect[*job.Done](p)
-	expect[*actor.Terminated](p)
-	return done.Err
-}
-
 func succeed(context.Context, *client.Group) error { return nil }
 
 func workFor(d time.Duration) func(context.Context, *client.Group) error {
@@ -119,7 +84,7 @@ func TestRunRepeatsVictim(t *testing.T) {
 
 func TestRunTimeout(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
-		h.spawn("other").acquire("B")
+		h.hold("other", "B")
 		h.Disconnect("unreachable")
 		p := h.newParent()
 		for _, name := range []string{"queued", "unreachable"} {
@@ -141,22 +106,21 @@ func TestRunTimeout(t *testing.T) {
 
 func TestRunReplacesSessionThatExpiresWhileWaiting(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
-		other := h.spawn("other")
-		other.acquire("B")
+		other := h.hold("other", "B")
 		p := h.newParent()
 		p.run(job.Task{Name: "a", Locks: []string{"A", "B"}, Func: succeed})
 		h.Disconnect("a")
 		time.Sleep(4 * defaultTTL)
 		h.wantLock("B", "other")
 		h.Reconnect("a")
-		other.send(&job.ReleaseAll{})
+		check(t, other.Release(t.Context()))
 		check(t, p.result())
 	})
 }
 
 func TestRunEndsAfterRevocationWhileWaiting(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
-		h.spawn("other").acquire("B")
+		h.hold("other", "B")
 		p := h.newParent()
 		p.run(job.Task{Name: "a", Locks: []string{"A", "B"}, Func: succeed})
 		_, err := h.Client.Revoke(t.Context(), "A", 1, false)
@@ -388,7 +352,7 @@ func TestRunWithoutParent(t *testing.T) {
 			_, alive := h.System.ProcessRegistry.Get(pid)
 			wantEqual(t, "alive", alive, false)
 		}
-		next := h.spawn("next").acquire("L")
+		next := h.hold("next", "L")
 		wantEqual(t, "token", next.Token(), 3)
 	})
 }
@@ -504,5 +468,53 @@ func TestClosingTheClientWaitsForFunc(t *testing.T) {
 		check(t, h.Client.Close())
 		wantEqual(t, "Func has returned", returned.Load(), true)
 		wantError(t, p.result(), client.ErrClosed)
+	})
+}
+
+func TestInterruptedTaskDoesNotLookSkipped(t *testing.T) {
+	runOnce := []client.Option{client.NoWait(), client.MinHold(time.Hour)}
+	tests := map[string]struct {
+		task job.Task
+		want error
+	}{
+		"run once": {job.Task{Options: runOnce}, client.ErrDeadlock},
+		"timeout":  {job.Task{Timeout: time.Second}, context.DeadlineExceeded},
+	}
+	for name, test := range tests {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, h *harness) {
+				p := h.newParent()
+				older := func(ctx context.Context, g *client.Group) error {
+					time.Sleep(time.Second)
+					_, err := g.Acquire(ctx, "B")
+					time.Sleep(time.Minute)
+					return err
+				}
+				p.run(job.Task{Name: "older", Locks: []string{"A"}, Func: older})
+				victim := test.task
+				victim.Name = "victim"
+				victim.Locks = []string{"B"}
+				victim.Func = func(ctx context.Context, g *client.Group) error {
+					_, err := g.Acquire(ctx, "A")
+					return err
+				}
+				p.run(victim)
+
+				err := p.result()
+				wantError(t, err, client.ErrDeadlock)
+				wantError(t, err, test.want)
+				wantEqual(t, "matches ErrLocked", errors.Is(err, client.ErrLocked), false)
+				check(t, p.result())
+			})
+		})
+	}
+}
+
+func TestSkippedTaskReportsErrLocked(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		h.hold("other", "L")
+		p := h.newParent()
+		p.run(job.Task{Name: "a", Locks: []string{"L"}, Options: []client.Option{client.NoWait()}, Func: succeed})
+		wantError(t, p.result(), client.ErrLocked)
 	})
 }

@@ -7,11 +7,13 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"path"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
+	"github.com/asynkron/protoactor-go/router"
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
@@ -38,9 +40,9 @@ const (
 	seedsPerEngine = 10
 )
 
-// TestSimulation runs jobs that take their locks in random order, and that panic, are stopped and
-// are disconnected at random. No two may work under one lock at a time, each must end exactly once,
-// and each that was neither stopped nor disconnected must succeed.
+// TestSimulation runs jobs that take their locks in random order, and that panic, are stopped, are
+// restarted and are disconnected at random. No two may work under one lock at a time, each must end
+// exactly once, and each that was neither stopped nor disconnected must succeed.
 //
 // A seed fixes the plan but not the goroutine schedule, so reproducing a failure may take several
 // runs:
@@ -48,7 +50,7 @@ const (
 //	go test ./actors/job -run Simulation -first-seed 17 -seeds 1 -count 100
 func TestSimulation(t *testing.T) {
 	runs := cmp.Or(*seeds, defaultSeeds)
-	for _, style := range []string{"Run", "messages", "futures"} {
+	for _, style := range []string{"Func", "Actor", "router"} {
 		t.Run(style, func(t *testing.T) {
 			deadlocks := 0
 			end := *firstSeed + runs
@@ -82,15 +84,16 @@ type plan struct {
 	locks    []string
 	declared int // how many of locks are in Task.Locks
 	work     time.Duration
-	patience time.Duration // the timeout of the first future
 
 	stopAfter       time.Duration // or zero
+	restartAfter    time.Duration // or zero
 	disconnectAfter time.Duration // or zero
 	outage          time.Duration
 
 	// The job's incarnations use these in turn.
 	panics    bool
 	completed int
+	actorErr  error // why the task's actor stopped without doing the work
 }
 
 // simulate runs one seed and returns the number of deadlock victims.
@@ -157,7 +160,7 @@ func (s *simulation) countVictims(after uint64) (victims int) {
 
 func (s *simulation) newPlan(name string, random *rand.Rand) *plan {
 	upTo := func(d time.Duration) time.Duration { return 1 + time.Duration(random.Int64N(int64(d))) }
-	p := &plan{simulation: s, name: name, work: upTo(maxWork), patience: upTo(simTTL)}
+	p := &plan{simulation: s, name: name, work: upTo(maxWork)}
 	for _, i := range random.Perm(simLocks)[:1+random.IntN(3)] {
 		p.locks = append(p.locks, fmt.Sprint("lock-", i))
 	}
@@ -165,6 +168,9 @@ func (s *simulation) newPlan(name string, random *rand.Rand) *plan {
 	p.panics = random.Float64() < 0.1
 	if random.Float64() < 0.1 {
 		p.stopAfter = upTo(simTTL)
+	}
+	if random.Float64() < 0.2 {
+		p.restartAfter = cmp.Or(p.stopAfter, upTo(simTTL)) // it races with the stop, if there is one
 	}
 	if random.Float64() < 0.1 {
 		p.disconnectAfter = upTo(simTTL)
@@ -180,6 +186,12 @@ func (p *plan) injectFaults(faults *sync.WaitGroup, pid *actor.PID) {
 			p.System.Root.Stop(pid)
 		})
 	}
+	if p.restartAfter > 0 {
+		faults.Go(func() {
+			time.Sleep(p.restartAfter)
+			p.restart(pid)
+		})
+	}
 	if p.disconnectAfter > 0 {
 		faults.Go(func() {
 			time.Sleep(p.disconnectAfter)
@@ -191,6 +203,7 @@ func (p *plan) injectFaults(faults *sync.WaitGroup, pid *actor.PID) {
 }
 
 func (p *plan) checkResult(err error) {
+	err = cmp.Or(err, p.actorErr)
 	stopped := p.stopAfter > 0 && errors.Is(err, context.Canceled)
 	expired := errors.Is(err, client.ErrLeaseLost) || errors.Is(err, client.ErrSessionNotFound)
 	disconnected := p.disconnectAfter > 0 && expired
@@ -254,14 +267,13 @@ func (p *plan) panicOnce() {
 }
 
 func (p *plan) producer(style string) actor.Producer {
-	ttl := client.SessionTTL(simTTL)
-	if style == "Run" {
-		return job.Run(p.Client, job.Task{Name: p.name, Locks: p.locks[:p.declared], Func: p.run}, ttl)
+	task := job.Task{Name: p.name, Locks: p.locks[:p.declared]}
+	if style == "Func" {
+		task.Func = p.run
+	} else {
+		task.Actor = func(g *client.Group) *actor.Props { return p.props(g, style == "router") }
 	}
-	newJob := func(session *actor.PID) actor.Actor {
-		return &messageJob{plan: p, session: session, futures: style == "futures", err: context.Canceled}
-	}
-	return job.Producer(p.Client, p.name, newJob, ttl)
+	return job.Run(p.Client, task, client.SessionTTL(simTTL))
 }
 
 func (p *plan) run(ctx context.Context, g *client.Group) error {
@@ -275,100 +287,30 @@ func (p *plan) run(ctx context.Context, g *client.Group) error {
 	return p.doWork(ctx, g.Leases())
 }
 
-// A messageJob is written as the package's documentation says. It has no defense against a message
-// about an earlier attempt.
-type messageJob struct {
-	*plan
-	session *actor.PID
-	futures bool
-	held    []*job.Lease
-	worker  sync.WaitGroup
-	err     error
-}
-
-type worked struct{ err error }
-
-func (j *messageJob) Receive(ctx actor.Context) {
-	switch msg := ctx.Message().(type) {
-	case *actor.Started:
-		j.proceed(ctx)
-	case *job.Granted, *job.Failed:
-		j.handleResponse(ctx, msg)
-	case *job.Lost:
-		j.handleError(ctx, msg.Err)
-	case worked:
-		j.end(ctx, msg.err)
-	case *actor.Stopping:
-		j.worker.Wait()
-		ctx.Send(ctx.Parent(), &job.Done{Name: j.name, Err: j.err})
-	}
-}
-
-func (j *messageJob) proceed(ctx actor.Context) {
-	if len(j.held) == len(j.locks) {
-		j.startWork(ctx)
-		return
-	}
-	req := &job.Acquire{Lock: j.locks[len(j.held)]}
-	if !j.futures {
-		ctx.Send(j.session, req)
-		return
-	}
-	future := ctx.RequestFuture(j.session, req, j.patience)
-	ctx.ReenterAfter(future, func(response any, err error) {
-		if err != nil {
-			// Asking again fails with ErrAlreadyHeld if the first request has left a lease.
-			j.patience *= 2
-			j.proceed(ctx)
+// props returns an actor that does the work while it starts, and then stops. If routed is set, it
+// is the routee of a pool, and stops the pool.
+func (p *plan) props(g *client.Group, routed bool) *actor.Props {
+	receive := func(ctx actor.Context) {
+		if _, ok := ctx.Message().(*actor.Started); !ok {
 			return
 		}
-		j.handleResponse(ctx, response)
-	})
-}
-
-func (j *messageJob) handleResponse(ctx actor.Context, response any) {
-	switch msg := response.(type) {
-	case *job.Granted:
-		j.held = append(j.held, msg.Lease)
-		j.proceed(ctx)
-	case *job.Failed:
-		j.handleError(ctx, msg.Err)
-	}
-}
-
-func (j *messageJob) handleError(ctx actor.Context, err error) {
-	if !errors.Is(err, client.ErrDeadlock) {
-		j.end(ctx, err)
-		return
-	}
-	if len(j.held) == 0 {
-		j.t.Errorf("%s holds nothing, but received %v", j.name, err)
-	}
-	j.held = nil
-	ctx.Send(j.session, &job.ReleaseAll{})
-	j.proceed(ctx)
-}
-
-func (j *messageJob) startWork(ctx actor.Context) {
-	j.panicOnce()
-	workCtx, cancel := context.WithCancelCause(context.Background())
-	var leases []*client.Lease
-	for _, l := range j.held {
-		leases = append(leases, l.Lease)
-		if l.Context().Err() != nil {
-			cancel(context.Cause(l.Context()))
+		time.Sleep(time.Nanosecond) // a pool cannot be stopped before its spawn has returned
+		if err := p.run(g.Context(), g); err != nil {
+			if g.Context().Err() != nil {
+				return // the job stops this actor
+			}
+			p.actorErr = err
 		}
-		context.AfterFunc(l.Context(), func() { cancel(context.Cause(l.Context())) })
+		if routed {
+			pool := actor.NewPID(ctx.Self().Address, path.Dir(ctx.Parent().Id))
+			go p.System.Root.Stop(pool) // it waits for this actor
+		} else {
+			ctx.Stop(ctx.Self())
+		}
 	}
-	self := ctx.Self()
-	j.worker.Go(func() {
-		defer cancel(nil)
-		err := j.doWork(workCtx, leases)
-		j.System.Root.Send(self, worked{err})
-	})
-}
-
-func (j *messageJob) end(ctx actor.Context, err error) {
-	j.err = err
-	ctx.Stop(ctx.Self())
+	if routed {
+		p.panics = false // the pool would restart the routee without telling the job
+		return router.NewRoundRobinPool(1, actor.WithFunc(receive))
+	}
+	return actor.PropsFromFunc(receive)
 }

@@ -18,13 +18,9 @@ func read(t *testing.T, name string) string {
 
 func TestGuideShowsTheCode(t *testing.T) {
 	guide := read(t, "../../guides/actors.md")
-	const examples = "../../../actors/job/example_test.go"
-	_, mover, _ := strings.Cut(read(t, examples), "\n}\n\ntype mover")
-	mover, _, _ = strings.Cut(mover, "\nfunc ExampleProducer")
 	for name, code := range map[string]string{
 		"main.go":      read(t, "main.go"),
 		"main_test.go": read(t, "main_test.go"),
-		examples:       "type mover" + mover,
 	} {
 		if !strings.Contains(guide, "```go\n"+code+"```") {
 			t.Errorf("actors.md differs from %s", name)

@@ -1,0 +1,385 @@
+package job_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+	"github.com/asynkron/protoactor-go/persistence"
+	"github.com/asynkron/protoactor-go/plugin"
+	"github.com/asynkron/protoactor-go/router"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/job"
+)
+
+// actorTask returns a task named "a" that runs props under the lock L.
+func actorTask(props *actor.Props) job.Task {
+	return job.Task{Name: "a", Locks: []string{"L"}, Actor: func(*client.Group) *actor.Props { return props }}
+}
+
+// childOf returns the documented PID of a job's actor.
+func childOf(job *actor.PID) *actor.PID { return actor.NewPID(job.Address, job.Id+"/actor") }
+
+// on returns a receive function that calls fn for messages of type T.
+func on[T any](fn func(actor.Context)) actor.ReceiveFunc {
+	return func(ctx actor.Context) {
+		if _, ok := ctx.Message().(T); ok {
+			fn(ctx)
+		}
+	}
+}
+
+func idle(actor.Context) {}
+
+var noRestarts = actor.WithSupervisor(actor.NewOneForOneStrategy(0, 0, actor.DefaultDecider))
+
+func TestInvalidTask(t *testing.T) {
+	noProps := func(*client.Group) *actor.Props { return nil }
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		for want, task := range map[string]job.Task{
+			"neither Func nor Actor": {Name: "a"},
+			"both Func and Actor":    {Name: "a", Func: succeed, Actor: noProps},
+			"returned nil":           {Name: "a", Actor: noProps},
+		} {
+			p.run(task)
+			if err := p.result(); !strings.Contains(fmt.Sprint(err), want) {
+				t.Errorf("got error %v, want %q", err, want)
+			}
+		}
+	})
+}
+
+func TestActorLivesWhileLocksAreHeld(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		other := h.hold("other", "L")
+		p := h.newParent()
+		pid := p.run(actorTask(actor.PropsFromFunc(on[*actor.Started](func(ctx actor.Context) {
+			ctx.Send(ctx.Parent(), "child of "+ctx.Parent().Id)
+		}))))
+		p.wantNothing()
+
+		check(t, other.Release(t.Context()))
+		wantEqual(t, "message", expect[string](p), "child of "+pid.Id)
+		time.Sleep(time.Hour)
+		h.wantLock("L", "a")
+
+		h.System.Root.Stop(childOf(pid))
+		check(t, p.result())
+		h.wantLock("L", "")
+	})
+}
+
+func TestMessagesOfActorPrecedeDone(t *testing.T) {
+	const messages = 1000
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		p.run(actorTask(actor.PropsFromFunc(on[*actor.Started](func(ctx actor.Context) {
+			for i := range messages {
+				ctx.Send(ctx.Parent(), fmt.Sprint(i))
+			}
+			ctx.Stop(ctx.Self())
+		}))))
+		for i := range messages {
+			wantEqual(t, "message", expect[string](p), fmt.Sprint(i))
+		}
+		check(t, p.result())
+	})
+}
+
+func TestSchedulerCanRespondToStoppingActor(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		var response any
+		pid := p.run(actorTask(actor.PropsFromFunc(on[*actor.Stopping](func(ctx actor.Context) {
+			request := func(scheduler actor.Context) { scheduler.Respond("answer") }
+			response, _ = ctx.RequestFuture(ctx.Parent(), request, time.Second).Result()
+		}))))
+		h.System.Root.Stop(pid)
+		wantError(t, p.result(), context.Canceled)
+		wantEqual(t, "response", response, "answer")
+	})
+}
+
+func TestLocksPassOnAfterActorHasStopped(t *testing.T) {
+	const cleanup = time.Minute // several TTLs, and longer than a router waits for its routees
+	shapes := map[string]func(actor.ReceiveFunc) *actor.Props{
+		"actor": func(f actor.ReceiveFunc) *actor.Props { return actor.PropsFromFunc(f) },
+		"grandchild": func(f actor.ReceiveFunc) *actor.Props {
+			return actor.PropsFromFunc(on[*actor.Started](func(ctx actor.Context) { ctx.Spawn(actor.PropsFromFunc(f)) }))
+		},
+		"router": func(f actor.ReceiveFunc) *actor.Props { return router.NewRoundRobinPool(3, actor.WithFunc(f)) },
+	}
+	endings := map[string]struct {
+		end  func(p *parent, job *actor.PID)
+		want error
+	}{
+		"job stops":    {func(p *parent, job *actor.PID) { p.System.Root.Stop(job) }, context.Canceled},
+		"parent stops": {func(p *parent, _ *actor.PID) { p.System.Root.Stop(p.pid) }, context.Canceled},
+		"actor stops":  {func(p *parent, job *actor.PID) { go p.System.Root.Stop(childOf(job)) }, nil},
+	}
+	for shapeName, shape := range shapes {
+		for endingName, ending := range endings {
+			t.Run(shapeName+"/"+endingName, func(t *testing.T) {
+				inBubble(t, func(t *testing.T, h *harness) {
+					p := h.newParent()
+					task := actorTask(nil)
+					task.Actor = func(g *client.Group) *actor.Props {
+						return shape(on[*actor.Stopping](func(actor.Context) {
+							wantError(t, g.Context().Err(), ending.want)
+							time.Sleep(cleanup)
+						}))
+					}
+					ending.end(p, p.run(task))
+					time.Sleep(cleanup - time.Second)
+					h.wantLock("L", "a")
+					wantError(t, p.result(), ending.want)
+					h.wantLock("L", "")
+				})
+			})
+		}
+	}
+}
+
+func TestLostLeaseStopsActorBeforeNextHolder(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		var cause atomic.Value
+		task := actorTask(nil)
+		task.Actor = func(g *client.Group) *actor.Props {
+			return actor.PropsFromFunc(on[*actor.Stopping](func(actor.Context) { cause.Store(context.Cause(g.Context())) }))
+		}
+		p.run(task)
+		h.Disconnect("a")
+		h.hold("next", "L")
+		err, _ := cause.Load().(error)
+		wantError(t, err, client.ErrLeaseLost)
+		wantError(t, p.result(), client.ErrLeaseLost)
+	})
+}
+
+func TestActorIsNotSpawnedAfterCancellation(t *testing.T) {
+	for name, want := range map[string]error{"stop": context.Canceled, "loss": client.ErrLeaseLost} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, h *harness) {
+				p := h.newParent()
+				task := actorTask(nil)
+				task.Options = []client.Option{client.TTL(time.Second)}
+				task.Actor = func(g *client.Group) *actor.Props {
+					<-g.Context().Done()
+					return actor.PropsFromFunc(func(actor.Context) { t.Error("the actor was spawned") })
+				}
+				pid := p.run(task)
+				if name == "stop" {
+					h.System.Root.Stop(pid)
+				}
+				wantError(t, p.result(), want)
+			})
+		})
+	}
+}
+
+func TestFailureOfActorCountsAsPanic(t *testing.T) {
+	bug := func(actor.Context) { panic("bug") }
+	stopThen := func(f actor.ReceiveFunc) *actor.Props {
+		return actor.PropsFromFunc(func(ctx actor.Context) {
+			if _, ok := ctx.Message().(*actor.Started); ok {
+				ctx.Stop(ctx.Self())
+			}
+			f(ctx)
+		})
+	}
+	spawnsChild := on[*actor.Started](func(ctx actor.Context) { ctx.Spawn(actor.PropsFromFunc(idle)) })
+	for name, props := range map[string]*actor.Props{
+		"producer":      actor.PropsFromProducer(func() actor.Actor { panic("bug") }),
+		"Started":       actor.PropsFromFunc(on[*actor.Started](bug)),
+		"every message": actor.PropsFromFunc(bug),
+		"Stopping":      stopThen(on[*actor.Stopping](bug)),
+		"Stopped":       stopThen(on[*actor.Stopped](bug)),
+		"Terminated": stopThen(func(ctx actor.Context) {
+			spawnsChild(ctx)
+			on[*actor.Terminated](bug)(ctx)
+		}),
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, h *harness) {
+				p := h.newParent(actor.WithSupervisor(actor.NewOneForOneStrategy(2, time.Hour, actor.DefaultDecider)))
+				var tokens []client.Token
+				task := actorTask(nil)
+				task.Actor = func(g *client.Group) *actor.Props {
+					tokens = append(tokens, g.Lease("L").Token())
+					return props
+				}
+				p.run(task)
+				err := p.result()
+				if panicked, ok := errors.AsType[*job.PanicError](err); !ok || panicked.Value != "bug" {
+					t.Errorf("got error %v, want the panic", err)
+				}
+				wantEqual(t, "tokens", fmt.Sprint(tokens), "[1 2 3]")
+				h.wantLock("L", "")
+			})
+		})
+	}
+}
+
+func TestFailureOfActorCancelsGroupFirst(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent(noRestarts)
+		task := actorTask(nil)
+		task.Actor = func(g *client.Group) *actor.Props {
+			return actor.PropsFromFunc(func(ctx actor.Context) {
+				switch ctx.Message().(type) {
+				case *actor.Started:
+					panic("bug")
+				case *actor.Stopping:
+					wantError(t, g.Context().Err(), context.Canceled)
+					time.Sleep(time.Minute)
+				}
+			})
+		}
+		p.run(task)
+		h.wantLock("L", "a")
+		wantEqual(t, "result", fmt.Sprint(p.result()), "panic: bug")
+	})
+}
+
+func TestStopEndsActorThatPanicsWhileStopping(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		pid := p.run(actorTask(actor.PropsFromFunc(on[*actor.Stopping](func(actor.Context) { panic("bug") }))))
+		h.System.Root.Stop(pid)
+		wantEqual(t, "result", fmt.Sprint(p.result()), "panic: bug")
+		h.wantLock("L", "")
+	})
+}
+
+func TestRestartThatCrossesStopEndsJob(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		pid := p.run(actorTask(actor.PropsFromFunc(on[*actor.Stopping](func(actor.Context) { time.Sleep(time.Second) }))))
+		h.crossStopAndRestart(pid)
+		wantError(t, p.result(), context.Canceled)
+	})
+}
+
+func TestVictimActorStartsOver(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		var runs [2]int
+		for i, locks := range [][]string{{"A", "B"}, {"B", "A"}} {
+			newProps := func(g *client.Group) *actor.Props {
+				runs[i]++
+				return actor.PropsFromFunc(on[*actor.Started](func(ctx actor.Context) {
+					time.Sleep(time.Second)
+					_, _ = g.Acquire(g.Context(), locks[1])
+					ctx.Stop(ctx.Self())
+				}))
+			}
+			p.run(job.Task{Name: "a", Locks: locks[:1], Actor: newProps})
+		}
+		check(t, p.result())
+		check(t, p.result())
+		wantEqual(t, "runs", runs, [2]int{1, 2})
+	})
+}
+
+func TestActorOnSynchronizedDispatcher(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		synchronized := actor.WithDispatcher(actor.NewSynchronizedDispatcher(1))
+		p.send(func(ctx actor.Context) {
+			producer := job.Run(h.Client, actorTask(actor.PropsFromFunc(idle, synchronized)))
+			pid := ctx.Spawn(actor.PropsFromProducer(producer, synchronized))
+			time.AfterFunc(time.Second, func() { h.System.Root.Stop(pid) })
+		})
+		wantError(t, p.result(), context.Canceled)
+	})
+}
+
+// A journal is a persistent actor that reports the words that it has received so far.
+type journal struct {
+	persistence.Mixin
+	words []string
+}
+
+func (j *journal) Receive(ctx actor.Context) {
+	if word, ok := ctx.Message().(*wrapperspb.StringValue); ok {
+		j.words = append(j.words, word.Value)
+		if !j.Recovering() {
+			j.PersistReceive(word)
+			ctx.Send(ctx.Parent(), strings.Join(j.words, " "))
+		}
+	}
+}
+
+type provider struct{ state persistence.ProviderState }
+
+func (p provider) GetState() persistence.ProviderState { return p.state }
+
+func TestPersistentActorRecoversInNextJob(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		persist := persistence.Using(provider{persistence.NewInMemoryProvider(100)})
+		task := actorTask(actor.PropsFromProducer(func() actor.Actor { return new(journal) },
+			actor.WithReceiverMiddleware(persist)))
+		child := childOf(actor.NewPID(p.pid.Address, p.pid.Id+"/journal"))
+
+		words := []string{"one", "two"}
+		for i, word := range words {
+			p.send(func(ctx actor.Context) {
+				_, err := ctx.SpawnNamed(actor.PropsFromProducer(job.Run(h.Client, task)), "journal")
+				wantError(t, err, nil)
+			})
+			h.wantLock("L", "a")
+			h.System.Root.Send(child, wrapperspb.String(word))
+			wantEqual(t, "words", expect[string](p), strings.Join(words[:i+1], " "))
+
+			_, err := h.Client.Revoke(t.Context(), "L", client.Token(i+1), false)
+			check(t, err)
+			wantError(t, p.result(), client.ErrLeaseLost)
+		}
+	})
+}
+
+type passivated struct{ plugin.PassivationHolder }
+
+func (*passivated) Receive(actor.Context) {}
+
+func TestPassivationEndsTask(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		passivate := plugin.Use(&plugin.PassivationPlugin{Duration: time.Minute})
+		start := time.Now()
+		p.run(actorTask(actor.PropsFromProducer(func() actor.Actor { return new(passivated) },
+			actor.WithReceiverMiddleware(passivate))))
+		check(t, p.result())
+		wantEqual(t, "lifetime", time.Since(start), time.Minute)
+		h.wantLock("L", "")
+	})
+}
+
+func TestRouterServesUntilLeaseIsLost(t *testing.T) {
+	const size = 3
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		pid := p.run(actorTask(router.NewRoundRobinPool(size, actor.WithFunc(on[string](func(ctx actor.Context) {
+			ctx.Send(p.pid, ctx.Self().Id)
+		})))))
+		routees := make(map[string]bool)
+		for range size {
+			h.System.Root.Send(childOf(pid), "work")
+			routees[expect[string](p)] = true
+		}
+		wantEqual(t, "routees", len(routees), size)
+
+		h.Disconnect("a")
+		wantError(t, p.result(), client.ErrLeaseLost) // inBubble checks that the routees are gone
+	})
+}

@@ -1,0 +1,116 @@
+package job
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+)
+
+// A Task is a piece of work and the locks that it needs. Exactly one of Func and Actor must be set.
+type Task struct {
+	// Name labels the job's session and its [Done]. It is required, but need not be unique.
+	Name string
+
+	// Locks are acquired in name order before the work begins. Duplicates are ignored.
+	Locks []string
+
+	// Options apply to each of Locks.
+	Options []client.Option
+
+	// Timeout limits each wait before the work begins: for the session and all of Locks together.
+	// It does not limit the work. Zero means no limit.
+	Timeout time.Duration
+
+	// Func does the work, on its own goroutine. g has the leases on Locks, and Func may acquire
+	// more through it, in any order. ctx is canceled when a lease is lost or the job is stopped.
+	//
+	// If Func returns an error after the job became a deadlock victim, all leases are released and
+	// Func is called again. Nothing is rolled back, so a Func that acquires locks must be safe to
+	// repeat. Func is not repeated after a lease is lost in any other way.
+	Func func(ctx context.Context, g *client.Group) error
+
+	// Actor returns the props of an actor that does the work. The job calls it once it holds Locks,
+	// and spawns the props, unchanged, as its own child. The task ends when that child stops. The
+	// child's ID is the job's followed by "/actor", so a job that is spawned with a name gives it
+	// the stable ID that persistence needs.
+	//
+	// When a lease is lost or the job is stopped, the job cancels g.Context(), stops the child, and
+	// waits for it and its children before it releases the locks. A deadlock victim then starts
+	// over, with another call of Actor. A failure of the child counts as a panic of Func, so the
+	// child is never restarted under the same leases.
+	//
+	// The job forwards the messages that it receives to its own parent, so the child can report to
+	// the scheduler through ctx.Parent(). They arrive before Done. Like any actor, a job that is
+	// stopped or restarted may drop the last ones.
+	Actor func(g *client.Group) *actor.Props
+}
+
+func (t *Task) validate() error {
+	switch {
+	case t.Func == nil && t.Actor == nil:
+		return fmt.Errorf("task %q has neither Func nor Actor; set one of them", t.Name)
+	case t.Func != nil && t.Actor != nil:
+		return fmt.Errorf("task %q has both Func and Actor; set only one of them", t.Name)
+	}
+	return nil
+}
+
+// Done is the result of a job created by [Run]. The job's parent receives exactly one, after the
+// locks have been released, even if the job is stopped. It arrives before the job's Terminated
+// message, unless the job is stopped while its parent is blocked for over a second. To keep that
+// order, the job sends an [actor.Touch] after Done, which the parent can ignore.
+//
+// A parent that is stopping or restarting still receives Done, and must not spawn jobs then,
+// because it has to wait for them. A job that a stopping parent spawns is canceled, but its work
+// may have begun by then.
+type Done struct {
+	Name string
+
+	// Err is nil if Func returned nil, or the actor stopped by itself, and no lease is known to
+	// have been lost. If the work panicked and no restart succeeded, Err wraps only a
+	// [*PanicError]. Otherwise it has the error of Func or of the wait for Locks, and matches:
+	//
+	//   - [client.ErrLeaseLost] if a lease was lost, so the work may have been unprotected;
+	//   - [client.ErrSessionNotFound] if the session expired while Func was waiting for a lock;
+	//   - [context.DeadlineExceeded] if the Timeout passed;
+	//   - [context.Canceled] if the job was stopped while it was waiting, or running an actor;
+	//   - [client.ErrLocked] if a lock was not free in time.
+	//
+	// A job that had to interrupt its work, and then finds a lock taken, never reports ErrLocked,
+	// which could pass for "another job has done it". Err matches the cause of the interruption
+	// instead, such as [client.ErrDeadlock].
+	Err error
+}
+
+// A PanicError reports that the work of a [Task] panicked.
+type PanicError struct {
+	// Value is what was passed to panic.
+	Value any
+	// Stack is formatted as by [runtime/debug.Stack]. It is empty after the failure of an actor,
+	// because Proto.Actor discards it. [actor.WithDeveloperSupervisionLogging] prints it.
+	Stack []byte
+}
+
+// Error returns a message with the value, but without the stack.
+func (e *PanicError) Error() string { return fmt.Sprintf("panic: %v", e.Value) }
+
+// afterInterruption returns the result of a task whose work was interrupted by cause, which may be
+// nil, and whose last attempt ended with err.
+func afterInterruption(cause, err error) error {
+	if cause == nil || !errors.Is(err, client.ErrLocked) {
+		return err
+	}
+	return notLocked{fmt.Errorf("%w; on the next attempt: %w", cause, err)}
+}
+
+// notLocked matches the same errors as the one that it holds, except for client.ErrLocked.
+type notLocked struct{ error }
+
+func (e notLocked) Is(target error) bool {
+	return target != client.ErrLocked && errors.Is(e.error, target)
+}
