@@ -294,7 +294,6 @@ func (p *plan) props(g *client.Group, routed bool) *actor.Props {
 		if _, ok := ctx.Message().(*actor.Started); !ok {
 			return
 		}
-		time.Sleep(time.Nanosecond) // a pool cannot be stopped before its spawn has returned
 		if err := p.run(g.Context(), g); err != nil {
 			if g.Context().Err() != nil {
 				return // the job stops this actor
@@ -302,8 +301,7 @@ func (p *plan) props(g *client.Group, routed bool) *actor.Props {
 			p.actorErr = err
 		}
 		if routed {
-			pool := actor.NewPID(ctx.Self().Address, path.Dir(ctx.Parent().Id))
-			go p.System.Root.Stop(pool) // it waits for this actor
+			go p.stopPool(g, ctx.Parent()) // it waits for this actor
 		} else {
 			ctx.Stop(ctx.Self())
 		}
@@ -313,4 +311,15 @@ func (p *plan) props(g *client.Group, routed bool) *actor.Props {
 		return router.NewRoundRobinPool(1, actor.WithFunc(receive))
 	}
 	return actor.PropsFromFunc(receive)
+}
+
+// stopPool stops the pool that owns a routee, unless the job is stopping it already.
+func (p *plan) stopPool(g *client.Group, owner *actor.PID) {
+	pool := actor.NewPID(owner.Address, path.Dir(owner.Id))
+	// A pool must not be stopped before its spawn has returned, which the job's response proves.
+	parent := actor.NewPID(owner.Address, path.Dir(pool.Id))
+	err := p.System.Root.RequestFuture(parent, &actor.Touch{}, time.Second).Wait()
+	if err == nil && g.Context().Err() == nil {
+		p.System.Root.Stop(pool)
+	}
 }
