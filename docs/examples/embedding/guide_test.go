@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -16,14 +17,30 @@ func read(t *testing.T, name string) string {
 	return string(text)
 }
 
+var (
+	goBlock     = regexp.MustCompile("(?s)```go\n(.*?)```")
+	indentation = regexp.MustCompile(`(?m)^\t+`)
+)
+
+// Each piece of Go code in the guide must be an excerpt from an example.
 func TestGuideShowsTheCode(t *testing.T) {
+	names, err := filepath.Glob("../*/*.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var examples strings.Builder
+	for _, name := range names {
+		examples.WriteString(indentation.ReplaceAllString(read(t, name), ""))
+	}
 	guide := read(t, "../../guides/actors.md")
-	for name, code := range map[string]string{
-		"main.go":      read(t, "main.go"),
-		"main_test.go": read(t, "main_test.go"),
-	} {
-		if !strings.Contains(guide, "```go\n"+code+"```") {
-			t.Errorf("actors.md differs from %s", name)
+	for _, block := range goBlock.FindAllStringSubmatch(guide, -1) {
+		if !strings.Contains(examples.String(), indentation.ReplaceAllString(block[1], "")) {
+			t.Errorf("no example has this code of actors.md:\n%s", block[1])
+		}
+	}
+	for _, name := range []string{"main.go", "main_test.go"} {
+		if !strings.Contains(guide, "```go\n"+read(t, name)+"```") {
+			t.Errorf("actors.md does not show all of %s", name)
 		}
 	}
 }

@@ -54,23 +54,25 @@ func runAll(ctx context.Context, system *actor.ActorSystem, c *client.Client, ta
 	return s.results
 }
 
-// newTasks returns tasks that lock their tables in random order, so some of them will deadlock.
+// newTasks returns 30 tasks that each call work with the leases on a few tables.
 func newTasks(work func(context.Context, []*client.Lease) error) []job.Task {
 	var tasks []job.Task
 	for i := range 30 {
-		tables := rand.Perm(6)[:1+rand.N(3)]
-		run := func(ctx context.Context, g *client.Group) error {
-			for _, table := range tables {
-				_, err := g.Acquire(ctx, fmt.Sprint("tables/", table))
-				if err != nil {
-					return err // after a deadlock, job.Run calls this function again
-				}
-			}
-			return work(ctx, g.Leases())
-		}
-		tasks = append(tasks, job.Task{Name: fmt.Sprint("job-", i), Func: run})
+		tasks = append(tasks, job.Task{
+			Name:  fmt.Sprint("job-", i),
+			Locks: randomTables(),
+			Func:  func(ctx context.Context, g *client.Group) error { return work(ctx, g.Leases()) },
+		})
 	}
 	return tasks
+}
+
+func randomTables() []string {
+	var tables []string
+	for _, n := range rand.Perm(6)[:1+rand.N(3)] {
+		tables = append(tables, fmt.Sprint("tables/", n))
+	}
+	return tables
 }
 
 // export stands in for real work, which sends each lease's token with its writes.
