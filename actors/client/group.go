@@ -147,7 +147,7 @@ func (s *Session) AcquireAll(ctx context.Context, locks []string, opts ...Option
 }
 
 func (s *Session) acquireInOrder(ctx context.Context, locks []string, opts []Option) (*Group, error) {
-	g := s.newGroup(context.Background())
+	g := s.newGroup(s.leaseParent(ctx))
 	for _, lock := range locks {
 		if _, err := g.Acquire(ctx, lock, opts...); err != nil {
 			_ = g.finish(ctx, true) // a loss does not matter, because no work has started

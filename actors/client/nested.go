@@ -79,8 +79,8 @@ func (c *Client) holds(ctx context.Context, id, lock string, resp *pb.AcquireRes
 	return slices.ContainsFunc(session.GetLeases(), isLock), err
 }
 
-// leaseParent returns the parent of the context of a lease that is acquired with ctx. It has only
-// the enclosing sessions of ctx, and this one.
+// leaseParent returns the parent of the context of a lease or group that is acquired with ctx. It
+// has only the enclosing sessions of ctx, and this one.
 func (s *Session) leaseParent(ctx context.Context) context.Context {
 	ids, ok := ctx.Value(enclosingKey{}).([]string)
 	if !ok {

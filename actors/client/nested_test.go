@@ -57,3 +57,22 @@ func TestParentProcessIsFoundAmongManyHolders(t *testing.T) {
 		wantMessage(t, err, "already held by a parent 'lkactor run'")
 	})
 }
+
+func TestAcquireAllRemembersEnclosingSessions(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		err := c.WithLock(t.Context(), "A", func(ctx context.Context, _ *client.Lease) error {
+			waitCtx, stopWaiting := context.WithCancel(ctx)
+			g, err := open(t, c, "inner").AcquireAll(waitCtx, []string{"B"})
+			stopWaiting()
+			check(t, err)
+			check(t, g.Context().Err()) // the context of AcquireAll limits only the wait
+
+			ctx, cancel := context.WithTimeout(g.Context(), time.Hour)
+			defer cancel()
+			wantError(t, c.WithLock(ctx, "A", doNothing), client.ErrAlreadyHeld)
+			wantError(t, c.WithLock(ctx, "B", doNothing), client.ErrAlreadyHeld)
+			return nil
+		})
+		check(t, err)
+	})
+}
