@@ -102,6 +102,10 @@ func (s *Session) endFunction(g *Group) {
 // is closed. If fn passes that context to a nested WithLock for the same lock, the nested call
 // returns [ErrAlreadyHeld] instead of waiting forever.
 //
+// Each call has its own session, so the service cannot detect a deadlock between nested calls. Two
+// jobs that nest the same locks in opposite orders wait until a context is done. To hold several
+// locks, use [Session.Transact] or [Session.AcquireAll].
+//
 // WithLock starts over if the session expires while waiting for the lock, but not after a
 // revocation. It calls fn at most once. If the acquire fails, WithLock returns the error of
 // [Session.Acquire]. Otherwise it returns the error of fn, joined with [ErrLeaseLost] if the lease
