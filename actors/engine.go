@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"reflect"
 
 	"github.com/asynkron/protoactor-go/actor"
 	"go.opentelemetry.io/otel/metric"
@@ -31,7 +32,7 @@ type Config struct {
 
 	// Journal makes the state survive restarts (P1); see durable.Open. The engine starts and stops
 	// the journal but does not close it. Without a journal, each new engine issues the same tokens
-	// again, unless TokenFloor prevents that.
+	// again, unless TokenFloor prevents that. A nil *durable.Journal is an error.
 	Journal sequencer.Journal
 
 	// TokenFloor makes all new tokens higher than this value, which is at most 2^61, or
@@ -83,6 +84,14 @@ func Start(system *actor.ActorSystem, config Config) (*Engine, error) {
 }
 
 func start(system *actor.ActorSystem, config Config) (*Engine, error) {
+	if system == nil {
+		return nil, errors.New("the actor system is nil")
+	}
+	// A nil pointer usually comes from a failed Open. Running in memory would repeat tokens.
+	if v := reflect.ValueOf(config.Journal); v.Kind() == reflect.Pointer && v.IsNil() {
+		return nil, fmt.Errorf("the journal is a nil %T; leave Config.Journal unset to run in memory", config.Journal)
+	}
+
 	metrics, err := newMetrics(config.Meter)
 	if err != nil {
 		return nil, err

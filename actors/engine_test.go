@@ -18,6 +18,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
@@ -74,6 +75,7 @@ func TestStartErrors(t *testing.T) {
 			`actor "locks"`:        {Name: "locks"},
 			"token_floor":          {TokenFloor: lease.MaxTokenFloor + 1},
 			"quota leases must be": {Quota: access.Quota{Leases: -1}},
+			"nil *durable.Journal": {Journal: (*durable.Journal)(nil)},
 			"disk full":            {Journal: &brokenJournal{startErr: errors.New("disk full")}},
 		} {
 			if _, err := actors.Start(system, config); err == nil || !strings.Contains(err.Error(), want) {
@@ -81,6 +83,13 @@ func TestStartErrors(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestStartRequiresASystem(t *testing.T) {
+	_, err := actors.Start(nil, actors.Config{})
+	if err == nil || !strings.Contains(err.Error(), "actor system is nil") {
+		t.Errorf("got error %v, want one about the actor system", err)
+	}
 }
 
 func TestJournalFailureStopsTheEngine(t *testing.T) {

@@ -43,8 +43,15 @@ type Client struct {
 
 var discardLogger = slog.New(slog.DiscardHandler)
 
-// New returns a Client that reaches a single engine through t.
+// New returns a Client that reaches a single engine through t. It panics if t is nil.
 func New(t Transport) *Client {
+	if t == nil {
+		panic("client: nil transport")
+	}
+	return newClient(t)
+}
+
+func newClient(t Transport) *Client {
 	c := &Client{
 		transport:  t,
 		log:        discardLogger,

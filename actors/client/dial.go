@@ -69,7 +69,7 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", strings.Join(cfg.Endpoints, ","), err)
 	}
-	c := New(nil)
+	c := newClient(nil)
 	c.network = n
 	c.log = cfg.Logger
 	return c, nil

@@ -256,3 +256,12 @@ func TestBatchesStayWithinServerLimits(t *testing.T) {
 		}
 	}
 }
+
+func TestNewPanicsWithoutTransport(t *testing.T) {
+	defer func() {
+		if got := recover(); got != "client: nil transport" {
+			t.Errorf("got panic %v, want one about the transport", got)
+		}
+	}()
+	client.New(nil)
+}

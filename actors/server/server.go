@@ -89,8 +89,12 @@ type Server struct {
 	stop     context.CancelFunc
 }
 
-// New returns a server for engine. The caller remains responsible for stopping the engine.
+// New returns a server for engine. The caller remains responsible for stopping the engine. New
+// panics if engine is nil.
 func New(engine *actors.Engine, config Config) *Server {
+	if engine == nil {
+		panic("server: nil engine")
+	}
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	s := &Server{engine: engine, config: config}
 	s.stopping, s.stop = context.WithCancel(context.Background())

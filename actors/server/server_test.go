@@ -191,3 +191,12 @@ func TestReflection(t *testing.T) {
 		}
 	}
 }
+
+func TestNewPanicsWithoutEngine(t *testing.T) {
+	defer func() {
+		if got := recover(); got != "server: nil engine" {
+			t.Errorf("got panic %v, want one about the engine", got)
+		}
+	}()
+	New(nil, Config{})
+}
