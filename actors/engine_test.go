@@ -284,15 +284,18 @@ func TestBlockedLoggerDoesNotBlockTheEngine(t *testing.T) {
 	})
 }
 
+// A profiler writes a goroutine profile to out whenever it is written to.
+type profiler struct{ out io.Writer }
+
+func (p profiler) Write(data []byte) (int, error) {
+	return len(data), pprof.Lookup("goroutine").WriteTo(p.out, 1)
+}
+
 func TestReplayRunsLocksOnActors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var profile strings.Builder
-		err := actors.Replay(t.Context(), newSystem(),
-			func(ops []lease.Operation) (int, error) {
-				ops[0] = lease.Operation{Kind: lease.Acquire, Client: "a", Lock: "replayed", TTL: 1}
-				return 1, io.EOF
-			},
-			func([]lease.Result) error { return pprof.Lookup("goroutine").WriteTo(&profile, 1) })
+		log := strings.NewReader(`["acquire", 0, "a", "replayed", 1]`)
+		err := actors.Replay(t.Context(), newSystem(), log, profiler{&profile})
 		if err != nil || !strings.Contains(profile.String(), `{"lock":"replayed"}`) {
 			t.Errorf("got error %v and no goroutine for the lock:\n%s", err, &profile)
 		}

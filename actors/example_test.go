@@ -4,13 +4,12 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"os"
 	"strings"
 
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/actors"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
-	"github.com/leasekeeper/lkactor/sequencer/oplog"
 )
 
 func ExampleStart() {
@@ -49,18 +48,11 @@ func ExampleRun() {
 }
 
 func ExampleReplay() {
-	in := oplog.NewDecoder(strings.NewReader(`
+	operations := strings.NewReader(`
 		["acquire", 0, "etl-a", "exports/daily", 30]
 		["acquire", 5, "etl-b", "exports/daily", 20]
-		["renew", 30, "etl-a", "exports/daily", 30]`), "example", oplog.Lines)
-	write := func(results []lease.Result) error {
-		for _, result := range results {
-			fmt.Printf("%s\n", oplog.AppendResult(nil, &result))
-		}
-		return nil
-	}
-
-	if err := actors.Replay(context.Background(), actor.NewActorSystem(), in.Read, write); err != nil {
+		["renew", 30, "etl-a", "exports/daily", 30]`)
+	if err := actors.Replay(context.Background(), actor.NewActorSystem(), operations, os.Stdout); err != nil {
 		log.Fatal(err)
 	}
 	// Output:

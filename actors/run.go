@@ -1,27 +1,34 @@
 package actors
 
 import (
+	"bufio"
 	"bytes"
 	"context"
+	"io"
 
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
 )
 
+// A SyntaxError reports that the input of [Run] or [Replay] is not a log. Its fields Line and
+// Column give the position, starting at 1.
+type SyntaxError = oplog.SyntaxError
+
 // Run runs a plain operation log against a fresh lock service, as "lkactor replay" does. The log is
 // a JSON array of operations such as ["acquire", 0, "etl-a", "exports/daily", 30], with times in
-// whole seconds. Run returns a compact JSON array with one result for each operation. Section O of
-// docs/reference/rules.md defines both.
+// whole seconds. Run returns a compact JSON array with one result for each operation. See
+// docs/guides/replay.md.
 //
 // The service runs on actors in system, or inline on the calling goroutine if system is nil. The
 // results are the same. Calls share no state, so they may run concurrently, also in one system.
 //
 // An operation that is invalid or rejected has a result like any other, such as "error: not
 // holder". Run itself fails, and returns no results, if ctx is done, if an actor fails, or if log
-// is not a JSON array. In the last case the error is an [*oplog.SyntaxError], with the message that
-// the command prints for a file named "log".
+// is not a JSON array. In the last case the error is a [*SyntaxError], with the message that the
+// command prints for a file named "log".
 //
 // Use [Replay] for a log that does not fit in memory.
 func Run(ctx context.Context, system *actor.ActorSystem, log []byte) ([]byte, error) {
@@ -36,8 +43,29 @@ func Run(ctx context.Context, system *actor.ActorSystem, log []byte) ([]byte, er
 		}
 		return nil
 	}
-	if err := Replay(ctx, system, decoder.Read, write); err != nil {
+	if err := sequencer.Replay(ctx, system, decoder.Read, write); err != nil {
 		return nil, err
 	}
 	return append(out, ']'), nil
+}
+
+// Replay is like [Run] for a log with one operation per line, which may be larger than memory. It
+// writes one result per line, and does so before it waits for more of the log.
+//
+// Replay returns nil at the end of the log, and otherwise the first error from log, results, ctx or
+// an actor. At a line that is not JSON, it returns a [*SyntaxError] after writing the results so
+// far. The actors stop shortly after it returns.
+func Replay(ctx context.Context, system *actor.ActorSystem, log io.Reader, results io.Writer) error {
+	decoder := oplog.NewDecoder(log, "log", oplog.Lines)
+	out := bufio.NewWriter(results)
+	write := func(batch []lease.Result) error {
+		for i := range batch {
+			line := oplog.AppendResult(out.AvailableBuffer(), &batch[i])
+			if _, err := out.Write(append(line, '\n')); err != nil {
+				return err
+			}
+		}
+		return out.Flush()
+	}
+	return sequencer.Replay(ctx, system, decoder.Read, write)
 }

@@ -41,3 +41,16 @@ func TestRunHonorsContext(t *testing.T) {
 		t.Errorf("got %s, %v; want no results and context.Canceled", results, err)
 	}
 }
+
+func TestReplayWritesResultsUpToASyntaxError(t *testing.T) {
+	log := strings.NewReader(`["acquire", 0, "a", "L", 30]` + "\nnot JSON\n")
+	var results strings.Builder
+	err := actors.Replay(t.Context(), nil, log, &results)
+	if syntax, ok := errors.AsType[*actors.SyntaxError](err); !ok || syntax.Line != 2 {
+		t.Errorf("got error %v, want a syntax error in line 2", err)
+	}
+	const want = `["granted",1,30]` + "\n"
+	if got := results.String(); got != want {
+		t.Errorf("got results %q, want %q", got, want)
+	}
+}

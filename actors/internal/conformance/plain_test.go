@@ -10,10 +10,10 @@ import (
 
 	"github.com/asynkron/protoactor-go/actor"
 
-	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
 	"github.com/leasekeeper/lkactor/actors/internal/reference"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
 )
@@ -118,7 +118,7 @@ func checkPlain(ctx context.Context, system *actor.ActorSystem, log []byte, want
 		}
 		return nil
 	}
-	if err := actors.Replay(ctx, system, read, write); err != nil {
+	if err := sequencer.Replay(ctx, system, read, write); err != nil {
 		return err
 	}
 	return errors.Join(compareResults("inline", inline, want), compareResults("on actors", onActors, want))

@@ -11,9 +11,9 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 	"github.com/spf13/cobra"
 
-	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
 )
 
@@ -121,7 +121,7 @@ func (r *replayFlags) replayPlain(cmd *cobra.Command, in *cli.Input, system *act
 		return out.Write(results)
 	}
 
-	err := actors.Replay(ctx, system, read, write)
+	err := sequencer.Replay(ctx, system, read, write)
 	if clock.warning != "" {
 		defer cli.PrintLine(cmd.ErrOrStderr(), fmt.Sprintf(
 			"lkactor: %s goes back in time: %s; the clock never moves backward (O11)", in.Name, clock.warning))

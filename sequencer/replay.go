@@ -1,4 +1,4 @@
-package actors
+package sequencer
 
 import (
 	"context"
@@ -8,7 +8,6 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
-	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 )
 
@@ -35,7 +34,7 @@ func Replay(ctx context.Context, system *actor.ActorSystem,
 		return nil
 	}
 	if system != nil {
-		handle, err := sequencer.Spawn(system, sequencer.Config{Replay: m})
+		handle, err := Spawn(system, Config{Replay: m})
 		if err != nil {
 			return err
 		}
@@ -49,7 +48,7 @@ func Replay(ctx context.Context, system *actor.ActorSystem,
 		n, readErr := read(buf)
 		for i := range n {
 			if !buf[i].WellFormed() { // an acquire without a TTL, for example, would never expire
-				readErr = fmt.Errorf("actors: malformed operation %#v", buf[i])
+				readErr = fmt.Errorf("sequencer: malformed operation %#v", buf[i])
 				n = i
 				break
 			}

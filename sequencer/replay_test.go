@@ -1,10 +1,9 @@
-package actors_test
+package sequencer
 
 import (
 	"io"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
@@ -34,7 +33,7 @@ func TestReplayStopsAtMalformedOperation(t *testing.T) {
 			written += len(results)
 			return nil
 		}
-		err := actors.Replay(t.Context(), nil, read, write)
+		err := Replay(t.Context(), nil, read, write)
 		if err == nil || written != 1 {
 			t.Errorf("%s: got %d results and error %v, want 1 result and an error", name, written, err)
 		}
