@@ -24,6 +24,17 @@ import (
 // clock is before 2026, as it is in a testing/synctest bubble.
 const AutoTokenFloor = machine.AutoTokenFloor
 
+// A Token is a fencing token. It is the same type as [client.Token].
+type Token = lease.Token
+
+// A Quota limits the sessions, leases, stored bytes and other resources of an engine's clients or
+// of one user. See [access.Quota] for its fields, and docs/reference/limits.md for their defaults.
+type Quota = access.Quota
+
+// A Journal stores an engine's commands before they are applied. Use the one that durable.Open
+// returns. The methods are for the engine, and may change in any release.
+type Journal = sequencer.Journal
+
 // Config configures an [Engine]. The zero value is a working in-memory engine.
 type Config struct {
 	// Name is the ID of the sequencer actor, by which Proto.Actor remote peers address it. The
@@ -33,18 +44,18 @@ type Config struct {
 	// Journal makes the state survive restarts (P1); see durable.Open. The engine starts and stops
 	// the journal but does not close it. Without a journal, each new engine issues the same tokens
 	// again, unless TokenFloor prevents that. A nil *durable.Journal is an error.
-	Journal sequencer.Journal
+	Journal Journal
 
 	// TokenFloor makes all new tokens higher than this value, which is at most 2^61, or
 	// [AutoTokenFloor] (E4). Use AutoTokenFloor if a fenced store can outlive the engine's state.
 	// All members of a cluster need the same setting. Raising a number on existing state makes the
 	// built-in store reject the current holders' writes.
-	TokenFloor lease.Token
+	TokenFloor Token
 
 	// Quota limits the combined resources of all in-process clients. It also supplies the default
-	// for any limit that the quota of a server's user leaves unset. Zero fields default to
-	// [access.EngineQuota].
-	Quota access.Quota
+	// for any limit that the quota of a server's user leaves unset. A zero field selects a default
+	// that suits a single user.
+	Quota Quota
 
 	// Inline runs locks, sessions and the wait-for graph as function calls inside the sequencer
 	// actor. The results are the same, but locks no longer appear in goroutine profiles.
@@ -65,7 +76,7 @@ type Config struct {
 // automatically, because a restart without its state would repeat tokens.
 type Engine struct {
 	sequencer *sequencer.Handle
-	journal   sequencer.Journal
+	journal   Journal
 	log       *engineLog
 	metrics   *metrics
 
@@ -167,10 +178,13 @@ func (e *Engine) Client() *client.Client { return client.New(e) }
 // PID returns the address of the sequencer actor, which answers a *pb.Request message with a
 // *pb.Response, on every member of a cluster. Any actor that can reach it can also revoke leases
 // and stop the engine, so expose it through Proto.Actor remote only on a trusted network.
+//
+// This is the low-level interface. It speaks the wire schema, package sequencer/pb, and leaves
+// keepalives, retries and deadlines to the caller, as docs/reference/protocol.md describes.
 func (e *Engine) PID() *actor.PID { return e.sequencer.PID() }
 
 // Quota returns [Config.Quota] with its defaults.
-func (e *Engine) Quota() access.Quota { return e.sequencer.Quota() }
+func (e *Engine) Quota() Quota { return e.sequencer.Quota() }
 
 // RecordRejection reports in the engine's log and metrics that a limit has rejected a request of
 // the named user. A server calls it for the limits that it enforces itself.
@@ -188,7 +202,7 @@ func (e *Engine) Send(ctx context.Context, calls ...*sequencer.Call) error {
 
 // RoundTrip sends one request and waits for its response. It implements client.Transport. It
 // returns an error only if ctx ends first, in which case the request may still take effect.
-func (e *Engine) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+func (e *Engine) RoundTrip(ctx context.Context, req *client.Request) (*client.Response, error) {
 	replies := make(chan *pb.Response, 1)
 	call := &sequencer.Call{
 		Request:   req,

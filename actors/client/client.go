@@ -19,7 +19,7 @@ import (
 type Transport interface {
 	// RoundTrip makes one attempt and returns promptly once ctx is done. A rejection is a Response
 	// with an Error; a non-nil error means that no response arrived. It must not modify req.
-	RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, error)
+	RoundTrip(ctx context.Context, req *Request) (*Response, error)
 }
 
 // A Client is a handle to a lock service. It is safe for concurrent use. Share one Client among all
@@ -102,7 +102,7 @@ func (c *Client) do(ctx context.Context, op, subject string, req *pb.Request) (*
 
 // KeepAlive extends a session that was left open by [Session.Detach], possibly in another process,
 // by its TTL (N2). It returns the session's leases, or [ErrSessionNotFound].
-func (c *Client) KeepAlive(ctx context.Context, id string) ([]*pb.Lease, error) {
+func (c *Client) KeepAlive(ctx context.Context, id string) ([]*LeaseStatus, error) {
 	req := &pb.KeepAliveRequest{SessionId: id}
 	resp, err := c.do(ctx, "extend session", id, &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: req}})
 	return resp.GetKeepAlive().GetLeases(), err
@@ -146,7 +146,7 @@ func (c *Client) Read(ctx context.Context, lock, key string) (value string, ok b
 // Revoke prevents a lease from being extended, so that its holder stops before the next one starts
 // (N9). With force the lease ends now, and only fencing protects the data. Revoke returns the
 // lease, or nil if it has ended.
-func (c *Client) Revoke(ctx context.Context, lock string, token Token, force bool) (*pb.Lease, error) {
+func (c *Client) Revoke(ctx context.Context, lock string, token Token, force bool) (*LeaseStatus, error) {
 	req := &pb.RevokeRequest{Lock: lock, Token: int64(token), Force: force}
 	resp, err := c.do(ctx, "revoke", lock, &pb.Request{Op: &pb.Request_Revoke{Revoke: req}})
 	return resp.GetRevoke().GetLease(), err
@@ -154,7 +154,7 @@ func (c *Client) Revoke(ctx context.Context, lock string, token Token, force boo
 
 // RevokeSession cancels a session's queued request and revokes its leases. With force it also ends
 // the session (N9). It returns the leases that have not ended yet, or [ErrSessionNotFound].
-func (c *Client) RevokeSession(ctx context.Context, id string, force bool) ([]*pb.Lease, error) {
+func (c *Client) RevokeSession(ctx context.Context, id string, force bool) ([]*LeaseStatus, error) {
 	req := &pb.RevokeSessionRequest{SessionId: id, Force: force}
 	resp, err := c.do(ctx, "revoke session", id, &pb.Request{Op: &pb.Request_RevokeSession{RevokeSession: req}})
 	return resp.GetRevokeSession().GetLeases(), err

@@ -13,7 +13,7 @@ import (
 )
 
 // Test for these errors with [errors.Is]. If the service rejected a request, [errors.As] also finds
-// a [*pb.Error] with the exact reason.
+// an [*Error] with the exact reason.
 var (
 	// ErrLocked means that a lock was unavailable, and NoWait, MaxQueue or the caller's context
 	// ended the wait. An [AcquireError] names the holders.
@@ -97,7 +97,7 @@ type AcquireError struct {
 	Lock string
 	// Response is the last response of the service, or nil. It lists the holders for ErrLocked and
 	// the cycle for ErrDeadlock.
-	Response *pb.AcquireResponse
+	Response *AcquireResponse
 	Err      error
 }
 

@@ -13,7 +13,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 // embed starts an in-memory engine and returns a client for it.
@@ -121,12 +120,12 @@ func ExampleClient_Watch() {
 		log.Fatal(err)
 	}
 
-	for event, err := range c.Watch(ctx, &pb.WatchRequest{AfterRevision: &revision, Prefix: "exports/"}) {
+	for event, err := range c.Watch(ctx, &client.WatchRequest{AfterRevision: &revision, Prefix: "exports/"}) {
 		if err != nil {
 			log.Fatal(err)
 		}
 		fmt.Println(event.Type, event.Lock, event.Token)
-		if event.Type == pb.EventType_EVENT_TYPE_LEASE_ENDED {
+		if event.Type == client.EventLeaseEnded {
 			break
 		}
 	}

@@ -14,7 +14,7 @@ import (
 const watchPoll = 10 * time.Second
 
 // GetLock returns the holders and waiters of a lock. A lock that was never used has none.
-func (c *Client) GetLock(ctx context.Context, lock string) (*pb.Lock, error) {
+func (c *Client) GetLock(ctx context.Context, lock string) (*LockStatus, error) {
 	req := &pb.GetLockRequest{Lock: lock}
 	resp, err := c.do(ctx, "get lock", lock, &pb.Request{Op: &pb.Request_GetLock{GetLock: req}})
 	return resp.GetGetLock().GetLock(), err
@@ -29,7 +29,7 @@ func (c *Client) GetLockHistory(ctx context.Context, lock string) (*pb.GetLockRe
 }
 
 // GetSession returns the session with the given ID, or [ErrSessionNotFound].
-func (c *Client) GetSession(ctx context.Context, id string) (*pb.Session, error) {
+func (c *Client) GetSession(ctx context.Context, id string) (*SessionStatus, error) {
 	req := &pb.GetSessionRequest{SessionId: id}
 	resp, err := c.do(ctx, "get session", id, &pb.Request{Op: &pb.Request_GetSession{GetSession: req}})
 	return resp.GetGetSession().GetSession(), err
@@ -37,7 +37,7 @@ func (c *Client) GetSession(ctx context.Context, id string) (*pb.Session, error)
 
 // GetWaitChain returns what the session with the given ID is waiting for, directly or through other
 // sessions, or [ErrSessionNotFound].
-func (c *Client) GetWaitChain(ctx context.Context, id string) (*pb.GetWaitChainResponse, error) {
+func (c *Client) GetWaitChain(ctx context.Context, id string) (*WaitChain, error) {
 	req := &pb.GetWaitChainRequest{SessionId: id}
 	resp, err := c.do(ctx, "get wait chain", id, &pb.Request{Op: &pb.Request_GetWaitChain{GetWaitChain: req}})
 	return resp.GetGetWaitChain(), err
@@ -46,18 +46,18 @@ func (c *Client) GetWaitChain(ctx context.Context, id string) (*pb.GetWaitChainR
 // Locks iterates in name order over the locks that start with prefix and have a holder, waiter or
 // minimum hold. It reads a page at a time, so a long list is not a snapshot. An error ends the
 // iteration.
-func (c *Client) Locks(ctx context.Context, prefix string) iter.Seq2[*pb.Lock, error] {
+func (c *Client) Locks(ctx context.Context, prefix string) iter.Seq2[*LockStatus, error] {
 	return c.locks(ctx, prefix, false)
 }
 
 // ContendedLocks is like [Client.Locks] for the locks that have waiters. The service does the
 // filtering, so the cost does not depend on the number of other locks.
-func (c *Client) ContendedLocks(ctx context.Context, prefix string) iter.Seq2[*pb.Lock, error] {
+func (c *Client) ContendedLocks(ctx context.Context, prefix string) iter.Seq2[*LockStatus, error] {
 	return c.locks(ctx, prefix, true)
 }
 
-func (c *Client) locks(ctx context.Context, prefix string, contended bool) iter.Seq2[*pb.Lock, error] {
-	return paginate(func(cursor string) ([]*pb.Lock, string, error) {
+func (c *Client) locks(ctx context.Context, prefix string, contended bool) iter.Seq2[*LockStatus, error] {
+	return paginate(func(cursor string) ([]*LockStatus, string, error) {
 		req := &pb.ListLocksRequest{Prefix: prefix, Cursor: cursor, Contended: contended}
 		resp, err := c.do(ctx, "list locks", prefix, &pb.Request{Op: &pb.Request_ListLocks{ListLocks: req}})
 		return resp.GetListLocks().GetLocks(), resp.GetListLocks().GetNextCursor(), err
@@ -65,8 +65,8 @@ func (c *Client) locks(ctx context.Context, prefix string, contended bool) iter.
 }
 
 // Sessions is like [Client.Locks] for the open sessions whose name starts with prefix.
-func (c *Client) Sessions(ctx context.Context, prefix string) iter.Seq2[*pb.Session, error] {
-	return paginate(func(cursor string) ([]*pb.Session, string, error) {
+func (c *Client) Sessions(ctx context.Context, prefix string) iter.Seq2[*SessionStatus, error] {
+	return paginate(func(cursor string) ([]*SessionStatus, string, error) {
 		req := &pb.ListSessionsRequest{Prefix: prefix, Cursor: cursor}
 		resp, err := c.do(ctx, "list sessions", prefix, &pb.Request{Op: &pb.Request_ListSessions{ListSessions: req}})
 		return resp.GetListSessions().GetSessions(), resp.GetListSessions().GetNextCursor(), err
@@ -106,10 +106,10 @@ func (c *Client) Revision(ctx context.Context) (uint64, error) {
 // AfterRevision, Watch yields the events that happen after the iteration starts. There are no gaps
 // or duplicates, even across leader changes (A4). The caller must not modify the events.
 //
-// The iteration ends with an error when ctx is done, or with REASON_REVISION_OUT_OF_RANGE if the
-// service no longer retains the next event.
-func (c *Client) Watch(ctx context.Context, filter *pb.WatchRequest) iter.Seq2[*pb.Event, error] {
-	return func(yield func(*pb.Event, error) bool) {
+// The iteration ends with an error when ctx is done. It ends with an [*Error] with
+// [ReasonRevisionOutOfRange] if the service no longer retains the next event.
+func (c *Client) Watch(ctx context.Context, filter *WatchRequest) iter.Seq2[*Event, error] {
+	return func(yield func(*Event, error) bool) {
 		var after *uint64
 		if filter != nil {
 			after = filter.AfterRevision

@@ -10,17 +10,19 @@ import (
 )
 
 // A SessionOption configures [Client.NewSession].
-type SessionOption func(*pb.OpenSessionRequest)
+type SessionOption func(*sessionOptions)
+
+type sessionOptions struct{ req pb.OpenSessionRequest }
 
 // SessionTTL sets how long the session and its leases outlive the last keepalive, from 100 ms to
 // 24 h (N1). Zero selects the default of 15 s.
 func SessionTTL(ttl time.Duration) SessionOption {
-	return func(req *pb.OpenSessionRequest) { req.Ttl = durationpb.New(ttl) }
+	return func(o *sessionOptions) { o.req.Ttl = durationpb.New(ttl) }
 }
 
 // Metadata sets labels that appear in lists and events: at most 32 entries and 4,096 bytes.
 func Metadata(metadata map[string]string) SessionOption {
-	return func(req *pb.OpenSessionRequest) { req.Metadata = maps.Clone(metadata) }
+	return func(o *sessionOptions) { o.req.Metadata = maps.Clone(metadata) }
 }
 
 // An Option configures [Session.Acquire]. An option with a zero argument has no effect.
@@ -28,7 +30,7 @@ type Option func(*acquireOptions)
 
 type acquireOptions struct {
 	req      pb.AcquireRequest
-	onQueued func(string, *pb.AcquireResponse)
+	onQueued func(string, *AcquireResponse)
 }
 
 // Shared requests a lease that can coexist with other shared leases (L1). The default is exclusive.
@@ -73,6 +75,6 @@ func MinHold(d time.Duration) Option {
 // OnQueued calls fn when the request joins a queue, and again whenever a poll finds it at a new
 // position. The response has the position and the holders. fn runs on the goroutine that called
 // Acquire and must not block.
-func OnQueued(fn func(lock string, resp *pb.AcquireResponse)) Option {
+func OnQueued(fn func(lock string, resp *AcquireResponse)) Option {
 	return func(o *acquireOptions) { o.onQueued = fn }
 }

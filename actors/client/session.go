@@ -52,10 +52,11 @@ type Session struct {
 // NewSession opens a session. The name is a label for lists and errors and need not be unique. ctx
 // limits only this call; the caller must close the session.
 func (c *Client) NewSession(ctx context.Context, name string, opts ...SessionOption) (*Session, error) {
-	req := &pb.OpenSessionRequest{Name: name}
+	o := &sessionOptions{req: pb.OpenSessionRequest{Name: name}}
 	for _, opt := range opts {
-		opt(req)
+		opt(o)
 	}
+	req := &o.req
 	s := &Session{
 		client:    c,
 		name:      name,

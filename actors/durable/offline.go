@@ -63,6 +63,9 @@ func BackupDir(ctx context.Context, dir string, skip []Skip, out io.Writer) (err
 	return err
 }
 
+// A Token is a fencing token. It is the same type as actors.Token and client.Token.
+type Token = lease.Token
+
 // Restore creates the data directory of a new one-member cluster from a backup, and returns its
 // token floor. The directory must be empty or not exist, and is not touched if Restore refuses its
 // arguments. Afterwards, open it with the same Options.Member and add the other members.
@@ -74,7 +77,7 @@ func BackupDir(ctx context.Context, dir string, skip []Skip, out io.Writer) (err
 // which must not be behind the time of the backup. Otherwise it is the given number, which must be
 // above every token that the old service has issued. Restore refuses a floor below a token in the
 // backup.
-func Restore(dir string, backup io.Reader, setting lease.Token, o Options) (floor lease.Token, err error) {
+func Restore(dir string, backup io.Reader, setting Token, o Options) (floor Token, err error) {
 	defer wrap(&err, "restore")
 	o, err = o.withDefaults()
 	if err != nil {

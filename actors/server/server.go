@@ -53,6 +53,23 @@ const (
 	pingTimeout = 5 * time.Second
 )
 
+// A User is the authenticated sender of a request. It has a Name, Roles by lock-name prefix, and a
+// Quota of type [actors.Quota]; see [access.User]. It must not be modified once it is in use.
+type User = access.User
+
+// A Role is a set of permissions on the locks with some prefix. See docs/reference/roles.md.
+type Role = access.Role
+
+// Each role includes the ones before it. The zero value permits nothing.
+const (
+	// RoleViewer may inspect locks, sessions and events.
+	RoleViewer Role = access.RoleViewer
+	// RoleUser may also open sessions, acquire locks and use the store.
+	RoleUser Role = access.RoleUser
+	// RoleAdmin may also revoke leases.
+	RoleAdmin Role = access.RoleAdmin
+)
+
 // Config configures a Server. The zero value serves an in-memory engine without authentication,
 // to loopback clients only.
 type Config struct {
@@ -61,10 +78,10 @@ type Config struct {
 	// rejected. The error's text is sent to the client.
 	//
 	// Authenticate is called concurrently, and repeatedly during Watch, Backup and reflection. If
-	// it is nil, requests from loopback come from [access.Local] and others are denied. Package
-	// authfile has an implementation. The server keeps a small record for every user name that it
-	// has seen.
-	Authenticate func(*http.Request) (*access.User, error)
+	// it is nil, requests from loopback come from an admin without a name, and others are denied.
+	// Package authfile has an implementation. The server keeps a small record for every user name
+	// that it has seen.
+	Authenticate func(*http.Request) (*User, error)
 	// Journal is the engine's journal, if it has one. It enables backups and cluster actions, and
 	// decides readiness.
 	Journal *durable.Journal

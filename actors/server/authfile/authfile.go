@@ -20,6 +20,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/leasekeeper/lkactor/actors/server"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 
@@ -46,19 +47,20 @@ func isLowerHex(s string) bool { return strings.Trim(s, "0123456789abcdef") == "
 
 // A File is a parsed auth file. It is immutable and safe for concurrent use.
 type File struct {
-	byHash        map[string]*access.User
-	byCertificate map[string]*access.User
+	byHash        map[string]*server.User
+	byCertificate map[string]*server.User
 }
 
-// Parse parses an auth file. Limits that the file omits default to [access.UserQuota]. Parse
-// returns an error if the file has an unknown field or assigns the same credential to two users. A
-// file without any credential rejects every request. It is valid unless it looks half written.
+// Parse parses an auth file. Limits that the file omits have the defaults for a user in
+// docs/reference/limits.md. Parse returns an error if the file has an unknown field or assigns the
+// same credential to two users. A file without any credential rejects every request. It is valid
+// unless it looks half written.
 func Parse(data []byte) (*File, error) {
 	doc, err := parseYAML(data)
 	if err != nil {
 		return nil, err
 	}
-	f := &File{byHash: make(map[string]*access.User), byCertificate: make(map[string]*access.User)}
+	f := &File{byHash: make(map[string]*server.User), byCertificate: make(map[string]*server.User)}
 	err = eachField(doc.Content[0], func(field string, users *yaml.Node) error {
 		if field != "users" {
 			return fmt.Errorf("unknown field %q: use users", field)
@@ -157,7 +159,7 @@ func (f *File) addUser(name string, fields *yaml.Node) error {
 	if !validName(name) {
 		return fmt.Errorf("user name %q must be 1 to 128 bytes of letters, digits or characters of _.@:/+-", name)
 	}
-	user := &access.User{Name: name, Roles: make(map[string]access.Role), Quota: access.UserQuota()}
+	user := &server.User{Name: name, Roles: make(map[string]server.Role), Quota: access.UserQuota()}
 	return eachField(fields, func(field string, value *yaml.Node) error {
 		switch field {
 		case "keys":
@@ -184,7 +186,7 @@ func (f *File) addUser(name string, fields *yaml.Node) error {
 
 // addKeys adds a list of API key hashes. Its errors never quote an entry, in case the entry is an
 // API key that was pasted in place of its hash.
-func (f *File) addKeys(user *access.User, list *yaml.Node) error {
+func (f *File) addKeys(user *server.User, list *yaml.Node) error {
 	var hashes []string
 	if err := list.Decode(&hashes); err != nil {
 		return errors.New("keys must be a list of hashes")
@@ -201,7 +203,7 @@ func (f *File) addKeys(user *access.User, list *yaml.Node) error {
 }
 
 // claim assigns a credential to user, unless it is already assigned.
-func claim(users map[string]*access.User, kind, credential string, user *access.User) error {
+func claim(users map[string]*server.User, kind, credential string, user *server.User) error {
 	if other := users[credential]; other != nil {
 		return fmt.Errorf("user %q already has this %s", other.Name, kind)
 	}
@@ -209,7 +211,7 @@ func claim(users map[string]*access.User, kind, credential string, user *access.
 	return nil
 }
 
-func setRole(user *access.User, prefix string, value *yaml.Node) error {
+func setRole(user *server.User, prefix string, value *yaml.Node) error {
 	var name string
 	_ = value.Decode(&name) // ParseRole rejects ""
 	switch {
@@ -256,7 +258,7 @@ func hashKey(key string) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(
 
 // Authenticate returns the user who sent r. It uses the Authorization header if there is one, and
 // otherwise the client certificate, which the TLS configuration must have verified.
-func (f *File) Authenticate(r *http.Request) (*access.User, error) {
+func (f *File) Authenticate(r *http.Request) (*server.User, error) {
 	if header := r.Header.Get("Authorization"); header != "" {
 		scheme, key, _ := strings.Cut(header, " ")
 		hasKey := strings.EqualFold(scheme, "Bearer") && key != ""

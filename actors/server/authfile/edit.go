@@ -10,7 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/actors/server"
 )
 
 // keyPrefix lets people and secret scanners recognize an API key.
@@ -20,7 +20,7 @@ const keyPrefix = "lka_"
 // returns the key and the updated text. It adds the user if necessary, sets the given roles, and
 // keeps all other entries and comments. It returns an error if the result is invalid or the user
 // would have no role.
-func AddKey(data []byte, name string, roles map[string]access.Role) (key string, updated []byte, err error) {
+func AddKey(data []byte, name string, roles map[string]server.Role) (key string, updated []byte, err error) {
 	doc, err := parseYAML(data)
 	if err != nil {
 		return "", nil, err

@@ -5,12 +5,12 @@ import (
 	"log"
 	"net/http/httptest"
 
+	"github.com/leasekeeper/lkactor/actors/server"
 	"github.com/leasekeeper/lkactor/actors/server/authfile"
-	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 
 func Example() {
-	key, text, err := authfile.AddKey(nil, "etl", map[string]access.Role{"exports/": access.RoleUser})
+	key, text, err := authfile.AddKey(nil, "etl", map[string]server.Role{"exports/": server.RoleUser})
 	if err != nil {
 		log.Fatal(err)
 	}

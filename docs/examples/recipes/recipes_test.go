@@ -17,7 +17,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 func check(t *testing.T, err error) {
@@ -165,7 +164,7 @@ func TestLockerWithClockSkew(t *testing.T) {
 
 type unreachable struct{}
 
-func (unreachable) RoundTrip(context.Context, *pb.Request) (*pb.Response, error) {
+func (unreachable) RoundTrip(context.Context, *client.Request) (*client.Response, error) {
 	return nil, errors.New("unreachable")
 }
 

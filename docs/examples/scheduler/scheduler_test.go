@@ -17,7 +17,6 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/server"
-	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 // runMainEnv makes the test binary act as the scheduler.
@@ -129,20 +128,20 @@ func testFrozenWorker(ctx context.Context, t *testing.T, c *client.Client, engin
 
 	// The successor's session marks the time of the freeze on the engine's clock.
 	var frozen time.Time
-	var ended *pb.Event
-	for event, err := range c.Watch(ctx, &pb.WatchRequest{AfterRevision: &revision}) {
+	var ended *client.Event
+	for event, err := range c.Watch(ctx, &client.WatchRequest{AfterRevision: &revision}) {
 		check(t, err)
-		if event.Type == pb.EventType_EVENT_TYPE_SESSION_OPENED {
+		if event.Type == client.EventSessionOpened {
 			frozen = event.Time.AsTime()
-		} else if event.Lock == lock && event.Type == pb.EventType_EVENT_TYPE_LEASE_ENDED {
+		} else if event.Lock == lock && event.Type == client.EventLeaseEnded {
 			ended = event
-		} else if event.Lock == lock && event.Type == pb.EventType_EVENT_TYPE_GRANTED {
+		} else if event.Lock == lock && event.Type == client.EventGranted {
 			break
 		}
 	}
 	held := ended.GetTime().AsTime().Sub(frozen)
 	t.Logf("the frozen worker kept its lock for %v", held)
-	if ended.GetCause() != pb.Cause_CAUSE_SESSION_EXPIRED || held > ttl {
+	if ended.GetCause() != client.CauseSessionExpired || held > ttl {
 		t.Errorf("got %v, want the session to expire within %v", ended, ttl)
 	}
 }
