@@ -183,19 +183,20 @@ func (e *Engine) Client() *client.Client { return client.New(e) }
 // keepalives, retries and deadlines to the caller, as docs/reference/protocol.md describes.
 func (e *Engine) PID() *actor.PID { return e.sequencer.PID() }
 
-// Quota returns [Config.Quota] with its defaults.
+// Quota is for package server. It returns [Config.Quota] with its defaults.
 func (e *Engine) Quota() Quota { return e.sequencer.Quota() }
 
-// RecordRejection reports in the engine's log and metrics that a limit has rejected a request of
-// the named user. A server calls it for the limits that it enforces itself.
+// RecordRejection is for package server. It reports in the engine's log and metrics that a limit
+// has rejected a request of the named user. A server calls it for the limits that it enforces
+// itself.
 func (e *Engine) RecordRejection(user string, err *pb.Error) {
 	e.metrics.recordRejected(user, err.Field)
 	e.log.limit(user, err)
 }
 
-// Send delivers calls to the leader's sequencer, without waiting for their responses. It blocks
-// while the mailbox is full, until ctx ends. An error is a *pb.Error and means that none of the
-// calls was sent. Send is for servers; jobs use [Engine.Client].
+// Send is for package server. It delivers calls to the leader's sequencer, without waiting for
+// their responses. It blocks while the mailbox is full, until ctx ends. An error is a *pb.Error and
+// means that none of the calls was sent. Jobs use [Engine.Client].
 func (e *Engine) Send(ctx context.Context, calls ...*sequencer.Call) error {
 	return e.sequencer.Send(ctx, calls...)
 }

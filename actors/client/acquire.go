@@ -28,7 +28,7 @@ const maxPoll = 20 * time.Second
 //
 // Acquire returns [ErrAlreadyHeld] instead of waiting for a session that encloses the call. That is
 // the session of a lease or group from whose context ctx is derived, as inside [Client.WithLock],
-// or one in [SessionsVariable].
+// or that of a parent "lkactor run" or "lkactor acquire".
 //
 // Errors are of type [*AcquireError]. They include [ErrDeadlock], [ErrAlreadyHeld], [ErrRevoked],
 // [ErrSessionNotFound], and [ErrLeaseLost] if the lease was lost before the grant arrived.

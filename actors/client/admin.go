@@ -24,8 +24,9 @@ const (
 	clusterIDTimeout = 3 * time.Second
 )
 
-// Admin calls fn with the AdminService of a member that reaches the leader. It requires a dialed
-// client. fn should make one RPC, such as a cluster action or a backup, and return its error.
+// Admin is for the lkactor command. It calls fn with the AdminService of a member that reaches the
+// leader. It requires a dialed client. fn should make one RPC, such as a cluster action or a
+// backup, and return its error.
 //
 // Admin calls fn again only if that RPC certainly had no effect. It returns [ErrOutcomeUnknown] if
 // the member fails or stops responding during the call.
@@ -91,10 +92,11 @@ func (c *conn) admin(ctx context.Context, fn func(context.Context, pbconnect.Adm
 	return err
 }
 
-// ClusterStatus returns one member's view of the cluster, preferring a member that knows a leader.
-// Unlike [Dial], it succeeds without a quorum. It retries until a member responds or ctx is done.
-// It returns an error if the endpoints that respond belong to different clusters.
-func ClusterStatus(ctx context.Context, cfg Config) (*pb.ClusterStatus, error) {
+// ClusterStatus is for the lkactor command. It returns one member's view of the cluster, preferring
+// a member that knows a leader. Unlike [Dial], it succeeds without a quorum. It retries until a
+// member responds or ctx is done. It returns an error if the endpoints that respond belong to
+// different clusters.
+func (cfg Config) ClusterStatus(ctx context.Context) (*pb.ClusterStatus, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInvalidArgument, err)
 	}

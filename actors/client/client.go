@@ -30,7 +30,7 @@ type Client struct {
 	ctx       context.Context // canceled by Close
 	cancel    context.CancelCauseFunc
 	log       *slog.Logger
-	parents   []string // the IDs in SessionsVariable
+	parents   []string // the IDs in pb.SessionsVariable
 	// keepAlives is a semaphore that limits the keepalives in progress. When the service falls
 	// behind, further sessions wait here in order, instead of timing out in a queue and retrying.
 	keepAlives chan struct{}
@@ -55,7 +55,7 @@ func newClient(t Transport) *Client {
 	c := &Client{
 		transport:  t,
 		log:        discardLogger,
-		parents:    strings.Fields(os.Getenv(SessionsVariable)),
+		parents:    strings.Fields(os.Getenv(pb.SessionsVariable)),
 		keepAlives: make(chan struct{}, maxKeepAlives),
 		closeOnce:  newCloseOnce(),
 		sessions:   make(map[*Session]struct{}),
@@ -100,17 +100,18 @@ func (c *Client) do(ctx context.Context, op, subject string, req *pb.Request) (*
 	return r.Response, nil
 }
 
-// KeepAlive extends a session that was left open by [Session.Detach], possibly in another process,
-// by its TTL (N2). It returns the session's leases, or [ErrSessionNotFound].
+// KeepAlive is for the lkactor command. It extends a session that was left open by
+// [Session.Detach], possibly in another process, by its TTL (N2). It returns the session's leases,
+// or [ErrSessionNotFound].
 func (c *Client) KeepAlive(ctx context.Context, id string) ([]*LeaseStatus, error) {
 	req := &pb.KeepAliveRequest{SessionId: id}
 	resp, err := c.do(ctx, "extend session", id, &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: req}})
 	return resp.GetKeepAlive().GetLeases(), err
 }
 
-// CloseSession ends a session that was left open by [Session.Detach] (N3). It succeeds if the
-// session has already ended. The response cannot tell that from a retry of this call, so only a
-// response with Closed says which leases were still held.
+// CloseSession is for the lkactor command. It ends a session that was left open by [Session.Detach]
+// (N3). It succeeds if the session has already ended. The response cannot tell that from a retry of
+// this call, so only a response with Closed says which leases were still held.
 func (c *Client) CloseSession(ctx context.Context, id string) (*pb.CloseSessionResponse, error) {
 	req := &pb.CloseSessionRequest{SessionId: id}
 	resp, err := c.do(ctx, "close session", id, &pb.Request{Op: &pb.Request_CloseSession{CloseSession: req}})

@@ -44,10 +44,10 @@ func (s *Session) Close() error {
 	})
 }
 
-// Detach stops the keepalives and cancels the contexts of the session's leases, but leaves the
-// session open in the service. Its locks stay held until its TTL has passed. Any process of the
-// same user can continue with [Client.KeepAlive] and [Client.CloseSession]. Close has no effect
-// afterwards.
+// Detach is for the lkactor command. It stops the keepalives and cancels the contexts of the
+// session's leases, but leaves the session open in the service. Its locks stay held until its TTL
+// has passed. Any process of the same user can continue with [Client.KeepAlive] and
+// [Client.CloseSession]. Close has no effect afterwards.
 func (s *Session) Detach() {
 	s.mu.Lock()
 	s.closing = true

@@ -20,8 +20,9 @@ func (c *Client) GetLock(ctx context.Context, lock string) (*LockStatus, error) 
 	return resp.GetGetLock().GetLock(), err
 }
 
-// GetLockHistory is like GetLock, and also returns the last 32 leases and waits that have ended
-// (A6). A member keeps them in memory, so they may be incomplete after a restart.
+// GetLockHistory is for the lkactor command. It is like GetLock, and also returns the last 32
+// leases and waits that have ended (A6). A member keeps them in memory, so they may be incomplete
+// after a restart.
 func (c *Client) GetLockHistory(ctx context.Context, lock string) (*pb.GetLockResponse, error) {
 	req := &pb.GetLockRequest{Lock: lock, Timeline: true}
 	resp, err := c.do(ctx, "get lock", lock, &pb.Request{Op: &pb.Request_GetLock{GetLock: req}})

@@ -124,8 +124,8 @@ func (l *Lease) Deadline() time.Time {
 	return l.deadline
 }
 
-// Extended returns a channel that is closed when the deadline next moves. To see every change, call
-// Extended before [Lease.Deadline].
+// Extended is for the lkactor command. It returns a channel that is closed when the deadline next
+// moves. To see every change, call Extended before [Lease.Deadline].
 func (l *Lease) Extended() <-chan struct{} {
 	l.session.mu.Lock()
 	defer l.session.mu.Unlock()
@@ -231,10 +231,11 @@ func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
 	return lost
 }
 
-// Expire treats the lease as if its time were up, unless it is already lost or released. It is for
-// a holder that needs longer to stop than [Lease.Context] allows, and watches [Lease.Deadline]
-// itself. The context's cause then says why the lease was not extended, and the service records the
-// end of the lease as an expiry (N7). The lock stays held until its release or its deadline.
+// Expire is for the lkactor command, which needs longer to stop a job than [Lease.Context] allows
+// and watches [Lease.Deadline] itself. It treats the lease as if its time were up, unless it is
+// already lost or released. The context's cause then says why the lease was not extended, and the
+// service records the end of the lease as an expiry (N7). The lock stays held until its release or
+// its deadline.
 func (l *Lease) Expire() {
 	l.session.mu.Lock()
 	defer l.session.mu.Unlock()

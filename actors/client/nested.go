@@ -12,11 +12,6 @@ import (
 // A job that waits for a lock which its own caller holds waits forever. The service sees two
 // sessions and no deadlock, so the client has to notice.
 
-// SessionsVariable is the environment variable in which "lkactor run" and "lkactor acquire" list
-// their session IDs for child processes, separated by spaces. A Client reads it once, when it is
-// created.
-const SessionsVariable = "LKACTOR_SESSIONS"
-
 // enclosingKey is the context key of the IDs of the sessions under whose leases the caller works.
 type enclosingKey struct{}
 

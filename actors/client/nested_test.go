@@ -8,6 +8,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 func doNothing(context.Context, *client.Lease) error { return nil }
@@ -51,7 +52,7 @@ func TestParentProcessIsFoundAmongManyHolders(t *testing.T) {
 			parent = open(t, c, "reader")
 			acquire(t, parent, "L", client.Shared())
 		}
-		t.Setenv(client.SessionsVariable, "ended "+parent.ID())
+		t.Setenv(pb.SessionsVariable, "ended "+parent.ID())
 		child := newClient(t, engine.RoundTrip)
 		err := child.WithLock(timeout(t, time.Hour), "L", doNothing)
 		wantMessage(t, err, "already held by a parent 'lkactor run'")

@@ -34,13 +34,14 @@ type StaleError struct {
 	Accepted Token // the highest token accepted in the scope
 }
 
-// StaleHint ends the message of a [StaleError]. A store cannot distinguish a stalled job from a
-// lock service that has lost its state and repeats tokens, so it names both.
+// StaleHint is for the lkactor command. It ends the message of a [StaleError]. A store cannot
+// distinguish a stalled job from a lock service that has lost its state and repeats tokens, so it
+// names both.
 const StaleHint = "a newer holder has written, or the lock service has lost its state; if new holders are " +
 	"rejected too, stop all jobs, then back up the service and restore it with 'lkactor restore', or " +
 	"restart an in-memory service with the token floor auto"
 
-// Error returns a message with the scope, both tokens and [StaleHint].
+// Error returns a message with the scope, both tokens and the likely causes.
 func (e *StaleError) Error() string {
 	return fmt.Sprintf("fence: %v %d: scope %q has accepted %d (%s)",
 		ErrStale, e.Token, e.Scope, e.Accepted, StaleHint)

@@ -88,8 +88,8 @@ func NewSource(path string) (*Source, error) {
 // FileName returns the base name of the source if it is a single file, and "" for a directory.
 func (s *Source) FileName() string { return s.name }
 
-// Progress returns the number of bytes read so far and the total size. Bytes that a retry reads
-// again count twice, but the count is capped at the total.
+// Progress is for the lkactor command. It returns the number of bytes read so far and the total
+// size. Bytes that a retry reads again count twice, but the count is capped at the total.
 func (s *Source) Progress() (read, total int64) { return min(s.read.Load(), s.size), s.size }
 
 // A copyFunc stores one file of a Source.

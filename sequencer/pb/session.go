@@ -16,6 +16,11 @@ const (
 	MetadataLogin = "login"
 )
 
+// SessionsVariable is the environment variable in which "lkactor run" and "lkactor acquire" list
+// their session IDs for child processes, separated by spaces. The Go client reads it once, when it
+// is created.
+const SessionsVariable = "LKACTOR_SESSIONS"
+
 // Purpose returns who opened the session and why, as in `user "ops", reason "schema change"`. The
 // values are quoted, so the result is safe to print. It is empty for a session that has neither a
 // reason nor a login.

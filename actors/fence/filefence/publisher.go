@@ -29,7 +29,8 @@ func New(root string) *Publisher {
 	return &Publisher{root: path, err: err, disk: posix{}}
 }
 
-// Root returns the absolute path of the root, or "" if it could not be resolved.
+// Root is for the lkactor command. It returns the absolute path of the root, or "" if it could not
+// be resolved.
 func (p *Publisher) Root() string { return p.root }
 
 // File calls write with a new, empty file and then atomically renames it to name, a path below the

@@ -80,7 +80,10 @@ and 1 if the addresses in --server belong to different clusters.`,
 	conn.AddFlags(cmd.Flags())
 	out := cli.NewReporter(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		status, err := cli.Reach(cmd.Context(), &conn, client.ClusterStatus)
+		getStatus := func(ctx context.Context, cfg client.Config) (*pb.ClusterStatus, error) {
+			return cfg.ClusterStatus(ctx)
+		}
+		status, err := cli.Reach(cmd.Context(), &conn, getStatus)
 		if err != nil {
 			return err
 		}

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 // sessionVariable names the session that renew and release act on.
@@ -47,11 +47,11 @@ func (h *heldLocks) variables(parents []string) []variable {
 		{"LKACTOR_SCOPE", first.Scope()},
 		{"LKACTOR_SLOT", slot},
 		{"LKACTOR_LEASES", string(all)},
-		{client.SessionsVariable, strings.Join(append(parents, h.session.ID()), " ")},
+		{pb.SessionsVariable, strings.Join(append(parents, h.session.ID()), " ")},
 	}
 }
 
-func parentSessions() []string { return strings.Fields(os.Getenv(client.SessionsVariable)) }
+func parentSessions() []string { return strings.Fields(os.Getenv(pb.SessionsVariable)) }
 
 // jobEnvironment returns the environment of this process plus the variables that describe leases.
 func jobEnvironment(held *heldLocks) []string {
