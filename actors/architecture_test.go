@@ -41,7 +41,7 @@ func sources(t *testing.T) []source {
 			continue
 		}
 		text := read(t, name)
-		file, err := parser.ParseFile(token.NewFileSet(), name, text, parser.SkipObjectResolution)
+		file, err := parser.ParseFile(token.NewFileSet(), name, text, parser.ParseComments|parser.SkipObjectResolution)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -167,22 +167,6 @@ func TestDocsContainNoGoExceptExamples(t *testing.T) {
 	for _, name := range filesIn(t, "docs", ".go") {
 		if !strings.HasPrefix(name, "docs/examples/") {
 			t.Errorf("%s is not an example, so it belongs outside docs", name)
-		}
-	}
-}
-
-// The tests of an example are exempt, because they may inspect the protocol's messages.
-func TestExamplesAndGuidesImportOnlyActors(t *testing.T) {
-	names := slices.Concat([]string{"README.md"}, filesIn(t, "docs", ".md"), filesIn(t, "docs", ".go"))
-	ownImport := regexp.MustCompile(regexp.QuoteMeta(module) + `([\w/]+)`)
-	for _, name := range names {
-		if strings.HasSuffix(name, "_test.go") {
-			continue
-		}
-		for _, match := range ownImport.FindAllStringSubmatch(read(t, name), -1) {
-			if topLevel(match[1]) != "actors" {
-				t.Errorf("%s imports %s, which is not under actors", name, match[1])
-			}
 		}
 	}
 }

@@ -1,11 +1,70 @@
-// Package actors runs the lock service inside a Proto.Actor system.
+// Package actors runs the lock service inside a Proto.Actor system. This program starts an engine,
+// and runs a job that holds a lock while it works:
+//
+//	package main
+//
+//	import (
+//		"context"
+//		"fmt"
+//		"log"
+//
+//		"github.com/asynkron/protoactor-go/actor"
+//
+//		"github.com/leasekeeper/lkactor/actors"
+//		"github.com/leasekeeper/lkactor/actors/client"
+//		"github.com/leasekeeper/lkactor/actors/job"
+//	)
+//
+//	func main() {
+//		system := actor.NewActorSystem()
+//		engine, err := actors.Start(system, actors.Config{})
+//		if err != nil {
+//			log.Fatal(err)
+//		}
+//		defer engine.Stop(context.Background())
+//
+//		export := job.Run(engine.Client(), job.Task{
+//			Name:  "etl-a",
+//			Locks: []string{"exports/daily"},
+//			Func: func(ctx context.Context, g *client.Group) error {
+//				fmt.Println("exporting with token", g.Lease("exports/daily").Token())
+//				return nil
+//			},
+//		})
+//		result := make(chan error, 1)
+//		system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
+//			switch msg := ctx.Message().(type) {
+//			case *actor.Started:
+//				ctx.Spawn(actor.PropsFromProducer(export))
+//			case *job.Done:
+//				result <- msg.Err
+//			}
+//		}))
+//		if err := <-result; err != nil {
+//			log.Fatal(err)
+//		}
+//	}
+//
+// # Packages
+//
+// This package and the ones below it are the Go API. A program needs no others, unless it sends
+// requests to [Engine.PID] itself.
+//
+//	client            sessions and leases, from an embedded engine or a server
+//	job               Proto.Actor actors that run under locks
+//	locktest          an engine on a fake clock, for tests
+//	durable           a journal that survives restarts, on one disk or a Raft cluster
+//	server            the network API and the web console for an embedded engine
+//	server/authfile   users, roles and API keys from a file
+//	fence             stores that check fencing tokens: SQL, local files and S3
+//
+// # The engine
 //
 // [Start] spawns a sequencer actor, which timestamps requests, puts them in one order and forwards
 // them to its children: an actor with its own goroutine for each lock in use, an actor for each
 // session, and an actor that owns the wait-for graph. The sequencer waits for each child, so the
 // actors provide ownership and observability, not parallelism.
 //
-// Jobs use the engine through [Engine.Client], or through package job if they are actors. Package
-// durable adds persistence and replication, and package server adds the network API. [Run] runs a
-// plain operation log on the same actors, and [Replay] streams one.
+// [Run] runs a plain operation log on the same actors, and [Replay] streams one. See
+// docs/reference/rules.md for the exact rules, and docs/CHANGELOG.md for the compatibility promise.
 package actors

@@ -1,5 +1,6 @@
 // Package clientactor implements one client of a plain log, or one session: what it holds and
-// awaits, its deadline, and its last acquire (rules C1, N2, N5 and N6).
+// awaits, its deadline, and its last acquire (rules C1, N2, N5 and N6). The package is plumbing,
+// with no compatibility promise.
 //
 // [ClientState] is a deterministic state machine. It decides whether an acquire is new, a retry or
 // stale before the lock sees it, and it learns about its leases from the locks' events. [Actor]

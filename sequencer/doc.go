@@ -1,4 +1,5 @@
 // Package sequencer implements the sequencer actor, which puts all operations in one global order.
+// The package is plumbing, with no compatibility promise.
 //
 // The actor ([Spawn]) queues each request in a lane, stamps it, logs it through a [Journal],
 // applies it and responds. It also tracks leadership and parks long polls. It owns two
@@ -8,5 +9,5 @@
 //     actors and the deadlock actor, which are the sequencer's children.
 //   - Package feed has what watchers and the console derive from the machine's events.
 //
-// Most programs use package actors instead.
+// Programs use package actors instead.
 package sequencer

@@ -1,4 +1,5 @@
-// Package cell implements the fenced key-value store of one scope as a plain value (F1, F2).
+// Package cell implements the fenced key-value store of one scope as a plain value (F1, F2). The
+// package is plumbing, with no compatibility promise.
 //
 // The engine's locks and fence.Memory both use it, so they compare tokens in the same way.
 package cell

@@ -1,4 +1,5 @@
-// Package access defines users, their roles and their quotas. See docs/guides/users.md.
+// Package access defines users, their roles and their quotas. See docs/guides/users.md. The package
+// is plumbing, with no compatibility promise.
 //
 // None of these is replicated: they travel with each call, and the log records only the user's
 // name. Changing them therefore never changes the result of a logged command.
@@ -17,8 +18,8 @@ const Redacted = "(redacted)"
 
 // A User is the authenticated sender of a request. It must not be modified once it is in use.
 type User struct {
-	// Name identifies the owner of a session (N1) and the author of a revocation (N9). It must be
-	// valid UTF-8.
+	// Name identifies the owner of a session and the author of a revocation. It must be valid
+	// UTF-8.
 	Name string
 	// Roles maps lock-name prefixes to roles. The highest role among the matching prefixes applies.
 	// A role on the empty prefix also covers calls about the whole cluster.

@@ -1,4 +1,5 @@
-// Package history reads and writes the history files of a live engine (E3).
+// Package history reads and writes the history files of a live engine (E3). The package is
+// plumbing, with no compatibility promise.
 //
 // A history file has one JSON object per line: a header, the records of a state snapshot, and then
 // the commands that were applied to that state. All but the header are protobuf JSON.

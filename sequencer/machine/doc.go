@@ -1,6 +1,6 @@
 // Package machine implements the rules of the lock service as a deterministic state machine. It
 // reads no clock, does no I/O and starts no goroutines, so the same log produces the same results
-// everywhere.
+// everywhere. The package is plumbing, with no compatibility promise.
 //
 // A [Machine] runs either the operations of a plain log ([NewPlain], [Machine.Do]) or the commands
 // of a live engine ([NewLive], [Machine.Apply]). It keeps the clock, the names and the deadlines.

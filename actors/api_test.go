@@ -1,0 +1,140 @@
+package actors_test
+
+import (
+	"go/ast"
+	"go/types"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// publicPackages lists the Go API. See docs/CHANGELOG.md.
+var publicPackages = []string{
+	"actors", "actors/client", "actors/job", "actors/locktest", "actors/durable",
+	"actors/server", "actors/server/authfile", "actors/fence", "actors/fence/sqlfence",
+	"actors/fence/filefence", "actors/fence/s3fence", "actors/fence/fencetest",
+}
+
+// publicAPI returns the files of the public packages, reduced to what go doc shows.
+func publicAPI(t *testing.T) []source {
+	var public []source
+	for _, s := range sources(t) {
+		if !slices.Contains(publicPackages, path.Dir(s.path)) {
+			continue
+		}
+		ast.FileExports(s.file)
+		s.file.Decls = slices.DeleteFunc(s.file.Decls, hasUnexportedReceiver)
+		for _, decl := range s.file.Decls {
+			if fn, ok := decl.(*ast.FuncDecl); ok {
+				fn.Body = nil
+			}
+		}
+		public = append(public, s)
+	}
+	return public
+}
+
+func hasUnexportedReceiver(decl ast.Decl) bool {
+	fn, ok := decl.(*ast.FuncDecl)
+	if !ok || fn.Recv == nil {
+		return false
+	}
+	receiver := types.ExprString(fn.Recv.List[0].Type)
+	return !ast.IsExported(strings.TrimPrefix(receiver, "*"))
+}
+
+// plumbingName returns the full name of expr if it comes from a package of this module that is not
+// public, and otherwise "".
+func (s source) plumbingName(expr ast.Expr) string {
+	selector, ok := expr.(*ast.SelectorExpr)
+	if !ok {
+		return ""
+	}
+	for _, name := range s.imports {
+		dir, own := strings.CutPrefix(name, module)
+		plumbing := own && !slices.Contains(publicPackages, dir)
+		if plumbing && path.Base(dir) == types.ExprString(selector.X) {
+			return dir + "." + selector.Sel.Name
+		}
+	}
+	return ""
+}
+
+func TestExposedTypesHaveAliases(t *testing.T) {
+	files := publicAPI(t)
+	aliased := make(map[string]bool)
+	for _, s := range files {
+		for node := range ast.Preorder(s.file) {
+			if spec, ok := node.(*ast.TypeSpec); ok && spec.Assign.IsValid() {
+				aliased[s.plumbingName(spec.Type)] = true
+			}
+		}
+	}
+
+	notForUsers := regexp.MustCompile(`^\w+ is for (the lkactor command|package server|the engine)\b`)
+	for _, s := range files {
+		ast.Inspect(s.file, func(node ast.Node) bool {
+			switch node := node.(type) {
+			case *ast.FuncDecl:
+				return !notForUsers.MatchString(node.Doc.Text())
+			case *ast.ValueSpec:
+				node.Values = nil // they are not types
+			case *ast.SelectorExpr:
+				if name := s.plumbingName(node); name != "" && !aliased[name] {
+					t.Errorf("%s exposes %s, which has no alias", s.path, name)
+				}
+			}
+			return true
+		})
+	}
+}
+
+func TestExamplesAndGuidesImportOnlyActors(t *testing.T) {
+	const lowLevelExample = "actors/example_pid_test.go" // it speaks the wire schema
+	names := slices.Concat([]string{"README.md"}, filesIn(t, "docs", ".md"), filesIn(t, "docs", ".go"))
+	for _, name := range filesIn(t, "actors", ".go") {
+		if strings.HasPrefix(path.Base(name), "example") && name != lowLevelExample {
+			names = append(names, name)
+		}
+	}
+	ownImport := regexp.MustCompile(regexp.QuoteMeta(module) + `([\w/]+)`)
+	for _, name := range names {
+		for _, match := range ownImport.FindAllStringSubmatch(read(t, name), -1) {
+			if topLevel(match[1]) != "actors" {
+				t.Errorf("%s imports %s, which is not under actors", name, match[1])
+			}
+		}
+	}
+}
+
+func TestOtherPackagesSayThatTheyArePlumbing(t *testing.T) {
+	comments := make(map[string]string)
+	for _, s := range sources(t) {
+		dir := path.Dir(s.path)
+		library := layers[topLevel(dir)] > 1 && !strings.Contains(s.path, "/internal/")
+		if library && !slices.Contains(publicPackages, dir) {
+			comments[dir] += s.file.Doc.Text()
+		}
+	}
+	const notice = "is plumbing, with no compatibility promise"
+	for dir, comment := range comments {
+		first, _, _ := strings.Cut(comment, "\n\n")
+		if !strings.Contains(strings.ReplaceAll(first, "\n", " "), notice) {
+			t.Errorf("the first paragraph of package %s must say that it %s", dir, notice)
+		}
+	}
+}
+
+func TestPackageCommentQuotesTheExample(t *testing.T) {
+	program := strings.NewReplacer(
+		"package actors_test", "package main",
+		"func Example()", "func main()",
+		"\t// Output: exporting with token 1\n", "",
+	).Replace(read(t, "actors/example_program_test.go"))
+	comment := regexp.MustCompile(`(?m)^//\t?`).ReplaceAllString(read(t, "actors/doc.go"), "")
+	if !strings.Contains(comment, program) {
+		t.Errorf("the package comment lacks this program:\n%s", program)
+	}
+}

@@ -1,0 +1,3 @@
+// Package pbconnect has the generated Connect clients and handlers of the network API. The package
+// is plumbing, with no compatibility promise; package pb says what is stable on the wire.
+package pbconnect
