@@ -20,8 +20,8 @@ import (
 
 // AutoTokenFloor is a value for [Config.TokenFloor]. With it, the tokens of new state start above
 // the Unix time in microseconds, so an engine that restarts without its state repeats no token of
-// its predecessor (E4). It has no effect once a session has been opened. [Start] refuses it if the
-// clock is before 2026, as it is in a testing/synctest bubble.
+// its predecessor. It has no effect once a session has been opened. [Start] refuses it if the clock
+// is before 2026, as it is in a testing/synctest bubble.
 const AutoTokenFloor = machine.AutoTokenFloor
 
 // A Token is a fencing token. It is the same type as [client.Token].
@@ -41,14 +41,14 @@ type Config struct {
 	// default is unique.
 	Name string
 
-	// Journal makes the state survive restarts (P1); see durable.Open. The engine starts and stops
-	// the journal but does not close it. Without a journal, each new engine issues the same tokens
+	// Journal makes the state survive restarts; see durable.Open. The engine starts and stops the
+	// journal but does not close it. Without a journal, each new engine issues the same tokens
 	// again, unless TokenFloor prevents that. A nil *durable.Journal is an error.
 	Journal Journal
 
 	// TokenFloor makes all new tokens higher than this value, which is at most 2^61, or
-	// [AutoTokenFloor] (E4). Use AutoTokenFloor if a fenced store can outlive the engine's state.
-	// All members of a cluster need the same setting. Raising a number on existing state makes the
+	// [AutoTokenFloor]. Use AutoTokenFloor if a fenced store can outlive the engine's state. All
+	// members of a cluster need the same setting. Raising a number on existing state makes the
 	// built-in store reject the current holders' writes.
 	TokenFloor Token
 

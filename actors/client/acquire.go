@@ -14,8 +14,8 @@ import (
 // maxPoll is the longest time for which the service parks an acquire (A2).
 const maxPoll = 20 * time.Second
 
-// Acquire waits for a lock and returns a lease, which the caller must release (N5). Waiters are
-// served in order (Q1). Concurrent calls on one session take turns.
+// Acquire waits for a lock and returns a lease, which the caller must release. Waiters are served
+// in the order of their arrival. Concurrent calls on one session take turns.
 //
 // ctx limits only the wait. Once ctx is done, Acquire returns and withdraws the request in the
 // background. The error matches ctx.Err(), and also [ErrLocked] if the service had reported the

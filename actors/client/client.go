@@ -101,25 +101,25 @@ func (c *Client) do(ctx context.Context, op, subject string, req *pb.Request) (*
 }
 
 // KeepAlive is for the lkactor command. It extends a session that was left open by
-// [Session.Detach], possibly in another process, by its TTL (N2). It returns the session's leases,
-// or [ErrSessionNotFound].
+// [Session.Detach], possibly in another process, by its TTL. It returns the session's leases, or
+// [ErrSessionNotFound].
 func (c *Client) KeepAlive(ctx context.Context, id string) ([]*LeaseStatus, error) {
 	req := &pb.KeepAliveRequest{SessionId: id}
 	resp, err := c.do(ctx, "extend session", id, &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: req}})
 	return resp.GetKeepAlive().GetLeases(), err
 }
 
-// CloseSession is for the lkactor command. It ends a session that was left open by [Session.Detach]
-// (N3). It succeeds if the session has already ended. The response cannot tell that from a retry of
-// this call, so only a response with Closed says which leases were still held.
+// CloseSession is for the lkactor command. It ends a session that was left open by
+// [Session.Detach]. It succeeds if the session has already ended. The response cannot tell that
+// from a retry of this call, so only a response with Closed says which leases were still held.
 func (c *Client) CloseSession(ctx context.Context, id string) (*pb.CloseSessionResponse, error) {
 	req := &pb.CloseSessionRequest{SessionId: id}
 	resp, err := c.do(ctx, "close session", id, &pb.Request{Op: &pb.Request_CloseSession{CloseSession: req}})
 	return resp.GetCloseSession(), err
 }
 
-// Write stores a non-empty value of at most 64 KiB in the service's own fenced store (N12). It
-// returns [ErrStaleToken] if the store has accepted a higher token for the lock.
+// Write stores a non-empty value of at most 64 KiB in the service's own fenced store. It returns
+// [ErrStaleToken] if the store has accepted a higher token for the lock.
 //
 // Write is retried only if it certainly had no effect. If the response is lost or takes more than
 // 10 s, Write returns [ErrOutcomeUnknown].
@@ -136,7 +136,7 @@ func (c *Client) Delete(ctx context.Context, lock, key string, token Token) erro
 	return err
 }
 
-// Read returns the last value written to a key, and whether there is one. It needs no lease (F2).
+// Read returns the last value written to a key, and whether there is one. It needs no lease.
 func (c *Client) Read(ctx context.Context, lock, key string) (value string, ok bool, err error) {
 	req := &pb.ReadRequest{Lock: lock, Key: key}
 	resp, err := c.do(ctx, "read from", lock, &pb.Request{Op: &pb.Request_Read{Read: req}})
@@ -144,9 +144,9 @@ func (c *Client) Read(ctx context.Context, lock, key string) (value string, ok b
 	return value, value != "", err
 }
 
-// Revoke prevents a lease from being extended, so that its holder stops before the next one starts
-// (N9). With force the lease ends now, and only fencing protects the data. Revoke returns the
-// lease, or nil if it has ended.
+// Revoke prevents a lease from being extended, so that its holder stops before the next one starts.
+// With force the lease ends now, and only fencing protects the data. Revoke returns the lease, or
+// nil if it has ended.
 func (c *Client) Revoke(ctx context.Context, lock string, token Token, force bool) (*LeaseStatus, error) {
 	req := &pb.RevokeRequest{Lock: lock, Token: int64(token), Force: force}
 	resp, err := c.do(ctx, "revoke", lock, &pb.Request{Op: &pb.Request_Revoke{Revoke: req}})
@@ -154,7 +154,7 @@ func (c *Client) Revoke(ctx context.Context, lock string, token Token, force boo
 }
 
 // RevokeSession cancels a session's queued request and revokes its leases. With force it also ends
-// the session (N9). It returns the leases that have not ended yet, or [ErrSessionNotFound].
+// the session. It returns the leases that have not ended yet, or [ErrSessionNotFound].
 func (c *Client) RevokeSession(ctx context.Context, id string, force bool) ([]*LeaseStatus, error) {
 	req := &pb.RevokeSessionRequest{SessionId: id, Force: force}
 	resp, err := c.do(ctx, "revoke session", id, &pb.Request{Op: &pb.Request_RevokeSession{RevokeSession: req}})

@@ -25,7 +25,7 @@ func (s *Session) closeTimeout() time.Duration {
 }
 
 // Close cancels the contexts of the session's leases and then ends the session, which passes its
-// locks on (N3). Finish all work under them first.
+// locks on. Finish all work under them first.
 //
 // If a function of [Session.Transact] or [Client.WithLock] is still running, Close cancels it and
 // waits up to 5 s for it to return, while the keepalives continue. Close never passes a lock on

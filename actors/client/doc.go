@@ -15,6 +15,8 @@
 // Calls are retried until the service responds or their context is done. The exceptions are
 // [Client.Write] and [Client.Delete], which are not idempotent.
 //
-// Rule numbers such as N4 refer to docs/reference/rules.md, and step numbers to
-// docs/reference/protocol.md.
+// Methods that say that they are for the lkactor command have no compatibility promise.
+//
+// See docs/reference/rules.md for the exact rules, and docs/reference/protocol.md for the steps
+// that the client follows.
 package client

@@ -18,24 +18,24 @@ var (
 	// ErrLocked means that a lock was unavailable, and NoWait, MaxQueue or the caller's context
 	// ended the wait. An [AcquireError] names the holders.
 	ErrLocked = errors.New("locked")
-	// ErrAlreadyHeld means that the caller would wait for itself: the session holds the lock (C1),
-	// or a session that encloses the call does. Locks are not reentrant. See [Session.Acquire].
+	// ErrAlreadyHeld means that the caller would wait for itself: the session holds the lock, or a
+	// session that encloses the call does. Locks are not reentrant. See [Session.Acquire].
 	ErrAlreadyHeld = errors.New("already held")
-	// ErrDeadlock means that the session is a deadlock victim and its leases are revoked (N8).
-	// Release them and start over. An [AcquireError] names the cycle.
+	// ErrDeadlock means that the session is a deadlock victim and its leases are revoked. Release
+	// them and start over. An [AcquireError] names the cycle.
 	ErrDeadlock = errors.New("deadlock victim")
 	// ErrLeaseLost means that a lease has ended or is about to end, although it was not released.
 	// If the lease expired, the message says why it was not extended. Otherwise the error also
 	// matches the cause, such as ErrRevoked or ErrDeadlock.
 	ErrLeaseLost = errors.New("lease lost")
-	// ErrRevoked means that an operator revoked a lease or a queued request (N9).
+	// ErrRevoked means that an operator revoked a lease or a queued request.
 	ErrRevoked = errors.New("revoked")
-	// ErrSessionNotFound means that the session expired or an operator ended it (N3).
+	// ErrSessionNotFound means that the session expired or an operator ended it.
 	ErrSessionNotFound = errors.New("session not found")
 	// ErrClosed means that the session or client was closed.
 	ErrClosed = errors.New("session or client closed")
-	// ErrStaleToken means that the store has accepted a higher token for the lock (F1). It is the
-	// same error as fence.ErrStale, so one check covers the built-in store and your own.
+	// ErrStaleToken means that the store has accepted a higher token for the lock. It is the same
+	// error as fence.ErrStale, so one check covers the built-in store and your own.
 	ErrStaleToken error = lease.StaleToken
 	// ErrOutcomeUnknown means that a Write or Delete may have taken effect, or may still do so.
 	ErrOutcomeUnknown = errors.New("outcome unknown")

@@ -83,7 +83,8 @@ func (g *Group) add(l *Lease) error {
 // Release releases every lease, as by [Lease.Release], and joins the errors.
 func (g *Group) Release(ctx context.Context) error { return g.release(ctx, false) }
 
-// Abandon is like Release, but leaves no minimum hold. Use it if the work never started (N10).
+// Abandon is like Release, but leaves no minimum hold (see [MinHold]). Use it if the work never
+// started.
 func (g *Group) Abandon(ctx context.Context) error { return g.release(ctx, true) }
 
 func (g *Group) release(ctx context.Context, skipMinHold bool) error {
@@ -129,7 +130,7 @@ func (g *Group) finish(ctx context.Context, skipMinHold bool) error {
 
 // AcquireAll acquires each lock with the same options, ignoring duplicates. It proceeds in name
 // order, so sessions that use only AcquireAll cannot deadlock. If it fails, it releases the leases
-// acquired so far without leaving a minimum hold (N10). Errors are as for [Session.Acquire].
+// acquired so far without leaving a minimum hold. Errors are as for [Session.Acquire].
 //
 // Sessions that use another order can still make this one a deadlock victim. If it held no lease
 // before the call, AcquireAll starts over, until ctx is done.

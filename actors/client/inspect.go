@@ -21,8 +21,8 @@ func (c *Client) GetLock(ctx context.Context, lock string) (*LockStatus, error) 
 }
 
 // GetLockHistory is for the lkactor command. It is like GetLock, and also returns the last 32
-// leases and waits that have ended (A6). A member keeps them in memory, so they may be incomplete
-// after a restart.
+// leases and waits that have ended. A member keeps them in memory, so they may be incomplete after
+// a restart.
 func (c *Client) GetLockHistory(ctx context.Context, lock string) (*pb.GetLockResponse, error) {
 	req := &pb.GetLockRequest{Lock: lock, Timeline: true}
 	resp, err := c.do(ctx, "get lock", lock, &pb.Request{Op: &pb.Request_GetLock{GetLock: req}})
@@ -96,8 +96,8 @@ func paginate[T any](fetch func(cursor string) (items []*T, next string, err err
 	}
 }
 
-// Revision returns the revision of the latest event (A4). To follow a list without missing a
-// change, call Revision, read the list, and then watch after that revision.
+// Revision returns the revision of the latest event. To follow a list without missing a change,
+// call Revision, read the list, and then watch after that revision.
 func (c *Client) Revision(ctx context.Context) (uint64, error) {
 	page, err := c.listEvents(ctx, &pb.ListEventsRequest{})
 	return page.GetRevision(), err
@@ -105,7 +105,7 @@ func (c *Client) Revision(ctx context.Context) (uint64, error) {
 
 // Watch iterates over the events that match filter, which may be nil. If filter has no
 // AfterRevision, Watch yields the events that happen after the iteration starts. There are no gaps
-// or duplicates, even across leader changes (A4). The caller must not modify the events.
+// or duplicates, even across leader changes. The caller must not modify the events.
 //
 // The iteration ends with an error when ctx is done. It ends with an [*Error] with
 // [ReasonRevisionOutOfRange] if the service no longer retains the next event.

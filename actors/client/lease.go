@@ -19,8 +19,8 @@ import (
 // lease's duration, but at most maxMargin.
 const maxMargin = 250 * time.Millisecond
 
-// A Token is a fencing token: a positive 64-bit integer that increases with every grant of a lock
-// (Q2). The stores of package fence take the same type.
+// A Token is a fencing token: a positive 64-bit integer that increases with every grant of a lock.
+// The stores of package fence take the same type.
 type Token = lease.Token
 
 // A Lease is a session's hold on a lock. It is safe for concurrent use.
@@ -93,14 +93,14 @@ func (s *Session) addLease(
 // Lock returns the name of the lock.
 func (l *Lease) Lock() string { return l.granted.Lock }
 
-// Token returns the fencing token, which increases with every grant of the lock (Q2).
+// Token returns the fencing token, which increases with every grant of the lock.
 func (l *Lease) Token() Token { return Token(l.granted.Token) }
 
-// Slot returns the lease's semaphore slot, counting from 0, if it was acquired with [Limit] (N11).
+// Slot returns the lease's semaphore slot, counting from 0, if it was acquired with [Limit].
 func (l *Lease) Slot() (slot int, ok bool) { return int(l.granted.GetSlot()), l.granted.Slot != nil }
 
-// Scope returns the name under which an external store should compare tokens (P3): the name of the
-// lock, or "NAME#SLOT" if the lease has a slot (N11).
+// Scope returns the name under which an external store should compare tokens: the name of the lock,
+// or "NAME#SLOT" if the lease has a slot.
 func (l *Lease) Scope() string {
 	if slot, ok := l.Slot(); ok {
 		return l.Lock() + "#" + strconv.Itoa(slot)
@@ -136,9 +136,8 @@ func (l *Lease) Extended() <-chan struct{} {
 }
 
 // Renew extends a lease that was acquired with [TTL], so that it expires ttl from now. ttl must be
-// between 1 ms and 24 h. Renew never shortens a lease, and has no effect on a lease without a TTL
-// (N7). It does not wait for a pending Acquire. If the lease is lost first, Renew returns
-// [ErrLeaseLost].
+// between 1 ms and 24 h. Renew never shortens a lease, and has no effect on a lease without a TTL.
+// It does not wait for a pending Acquire. If the lease is lost first, Renew returns [ErrLeaseLost].
 func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 	s := l.session
 	req := &pb.RenewRequest{
@@ -182,7 +181,7 @@ func (s *Session) learnRevocationCause(ctx context.Context) {
 	s.reconcile(r.GetKeepAlive(), r.sent)
 }
 
-// Release cancels the lease's context and passes the lock on (N7). Call it for a lost lease too: a
+// Release cancels the lease's context and passes the lock on. Call it for a lost lease too: a
 // revoked lease blocks the lock until it is released or expires.
 //
 // Release returns [ErrLeaseLost] if the lease is known to have been lost first, in which case the
@@ -194,7 +193,8 @@ func (s *Session) learnRevocationCause(ctx context.Context) {
 // unless the function has called Release, even inside [Client.WithLock].
 func (l *Lease) Release(ctx context.Context) error { return l.release(ctx, false) }
 
-// Abandon is like Release, but leaves no minimum hold. Use it if the work never started (N10).
+// Abandon is like Release, but leaves no minimum hold (see [MinHold]). Use it if the work never
+// started.
 func (l *Lease) Abandon(ctx context.Context) error { return l.release(ctx, true) }
 
 func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
@@ -234,8 +234,8 @@ func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
 // Expire is for the lkactor command, which needs longer to stop a job than [Lease.Context] allows
 // and watches [Lease.Deadline] itself. It treats the lease as if its time were up, unless it is
 // already lost or released. The context's cause then says why the lease was not extended, and the
-// service records the end of the lease as an expiry (N7). The lock stays held until its release or
-// its deadline.
+// service records the end of the lease as an expiry. The lock stays held until its release or its
+// deadline.
 func (l *Lease) Expire() {
 	l.session.mu.Lock()
 	defer l.session.mu.Unlock()

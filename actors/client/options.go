@@ -15,7 +15,7 @@ type SessionOption func(*sessionOptions)
 type sessionOptions struct{ req pb.OpenSessionRequest }
 
 // SessionTTL sets how long the session and its leases outlive the last keepalive, from 100 ms to
-// 24 h (N1). Zero selects the default of 15 s.
+// 24 h. Zero selects the default of 15 s.
 func SessionTTL(ttl time.Duration) SessionOption {
 	return func(o *sessionOptions) { o.req.Ttl = durationpb.New(ttl) }
 }
@@ -33,13 +33,13 @@ type acquireOptions struct {
 	onQueued func(string, *AcquireResponse)
 }
 
-// Shared requests a lease that can coexist with other shared leases (L1). The default is exclusive.
+// Shared requests a lease that can coexist with other shared leases. The default is exclusive.
 func Shared() Option {
 	return func(o *acquireOptions) { o.req.Mode = pb.Mode_MODE_SHARED }
 }
 
 // Limit uses the lock as a semaphore: the lease is shared and is granted once the lock has fewer
-// than n holders (N11). See [Lease.Slot] and [Lease.Scope].
+// than n holders. See [Lease.Slot] and [Lease.Scope].
 func Limit(n uint32) Option {
 	return func(o *acquireOptions) {
 		if n > 0 {
@@ -49,25 +49,24 @@ func Limit(n uint32) Option {
 	}
 }
 
-// NoWait makes Acquire return [ErrLocked] instead of waiting (N5).
+// NoWait makes Acquire return [ErrLocked] instead of waiting.
 func NoWait() Option {
 	return func(o *acquireOptions) { o.req.NoWait = true }
 }
 
-// MaxQueue makes Acquire return [ErrLocked] instead of waiting at a position above n (N5).
+// MaxQueue makes Acquire return [ErrLocked] instead of waiting at a position above n.
 func MaxQueue(n uint32) Option {
 	return func(o *acquireOptions) { o.req.MaxQueue = n }
 }
 
 // TTL sets a deadline for the lease, from 1 ms to 24 h after the grant, that only [Lease.Renew]
-// extends (N4). By default a lease lasts as long as its session.
+// extends. By default a lease lasts as long as its session.
 func TTL(ttl time.Duration) Option {
 	return func(o *acquireOptions) { o.req.Ttl = durationpb.New(ttl) }
 }
 
 // MinHold keeps an exclusive lock unavailable for d after the grant, at most 24 h, even if the
-// lease ends sooner (N10). With [NoWait], it makes a job run only once even if many machines
-// schedule it.
+// lease ends sooner. With [NoWait], it makes a job run only once even if many machines schedule it.
 func MinHold(d time.Duration) Option {
 	return func(o *acquireOptions) { o.req.MinHold = durationpb.New(d) }
 }

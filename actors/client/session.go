@@ -15,8 +15,8 @@ import (
 
 const defaultSessionTTL = 15 * time.Second // N1
 
-// A Session holds leases and keeps them alive until it is closed (N1). It survives lost connections
-// and leader changes. If the process dies or stalls, the session expires after its TTL.
+// A Session holds leases and keeps them alive until it is closed. It survives lost connections and
+// leader changes. If the process dies or stalls, the session expires after its TTL.
 //
 // A Session is safe for concurrent use, but it waits for one lock at a time and is the unit of
 // deadlock detection. Open one for each job.

@@ -13,8 +13,8 @@ import (
 // Closing the session or the client cancels it too.
 //
 // If fn fails after the session became a deadlock victim, Transact calls fn again, until ctx is
-// done. The session keeps its age, so newer sessions cannot starve it (N8). Nothing is rolled back,
-// so fn must be safe to repeat. In all other cases Transact returns the error of fn, joined with
+// done. The session keeps its age, so newer sessions cannot starve it. Nothing is rolled back, so
+// fn must be safe to repeat. In all other cases Transact returns the error of fn, joined with
 // [ErrLeaseLost] if a lease is known to have been lost.
 func (s *Session) Transact(ctx context.Context, fn func(context.Context, *Group) error) error {
 	return s.transact(ctx, fn, func(g *Group) error { return g.finish(ctx, false) })

@@ -71,7 +71,7 @@ type Token = lease.Token
 // arguments. Afterwards, open it with the same Options.Member and add the other members.
 //
 // A backup has no record of later grants, so stop all jobs first. The restored leases are revoked,
-// and the restored requests are canceled (E4).
+// and the restored requests are canceled.
 //
 // All new tokens will be above the floor. With actors.AutoTokenFloor, it comes from the clock,
 // which must not be behind the time of the backup. Otherwise it is the given number, which must be

@@ -33,9 +33,9 @@ type Options struct {
 	Member string
 	// Cluster configures replication. It is nil for a single server.
 	Cluster *Cluster
-	// History records every command in the subdirectory "history", for lkactor replay and explain
-	// (E3). The files may be deleted at any time. If they cannot be written, the engine continues,
-	// and the history has a gap.
+	// History records every command in the subdirectory "history", for lkactor replay and explain.
+	// The files may be deleted at any time. If they cannot be written, the engine continues, and
+	// the history has a gap.
 	History bool
 	// HistoryFileBytes is the size at which a new history file begins. It is capped at half of
 	// HistoryMaxBytes. Each file starts with a snapshot. If twice the size of that snapshot exceeds

@@ -10,8 +10,8 @@
 //	fence/s3fence     files and directories in an S3-compatible object store
 //	fence/fencetest   conformance tests for Store implementations
 //
-// A store decides by the token alone. It consults neither the lock service (F2) nor a clock, and it
-// compares and writes in one atomic step (P2).
+// A store decides by the token alone. It consults neither the lock service nor a clock, and it
+// compares and writes in one atomic step.
 //
 // See docs/guides/fencing.md for how to choose a store, and for the limits of fencing.
 package fence

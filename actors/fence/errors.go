@@ -10,7 +10,7 @@ import (
 
 // Errors of all stores. Test for them with errors.Is.
 var (
-	// ErrStale means that the store has accepted a higher token (F1). The caller must stop and not
+	// ErrStale means that the store has accepted a higher token. The caller must stop and not
 	// retry. The error is a *[StaleError], which has both tokens.
 	ErrStale error = lease.StaleToken
 
@@ -22,7 +22,7 @@ var (
 	ErrConflict = errors.New("fence: conflict with another writer")
 
 	// ErrOutcomeUnknown means that the write may have been applied or may still be in flight, so a
-	// read alone cannot reveal the outcome. Retry it if it is idempotent (P4); otherwise see
+	// read alone cannot reveal the outcome. Retry it if it is idempotent; otherwise see
 	// docs/guides/fencing.md.
 	ErrOutcomeUnknown = errors.New("fence: the outcome of the write is unknown")
 )
@@ -55,7 +55,7 @@ func (e *StaleError) Unwrap() error { return ErrStale }
 const MaxNameBytes = 1024
 
 // ValidateName returns an error that matches [ErrInvalid] unless name, a scope or key, is
-// non-empty, valid UTF-8 and at most [MaxNameBytes] long (O6, O10).
+// non-empty, valid UTF-8 and at most [MaxNameBytes] long.
 func ValidateName(name string) error {
 	switch {
 	case name == "":
@@ -69,7 +69,7 @@ func ValidateName(name string) error {
 }
 
 // ValidateWrite returns an error that matches [ErrInvalid] unless scope is a valid name and token
-// is between 1 and 2^62 (O9).
+// is between 1 and 2^62.
 func ValidateWrite(scope string, token Token) error {
 	if token < 1 || token > lease.MaxMagnitude {
 		return fmt.Errorf("fence: %w: token %d is out of range", ErrInvalid, token)

@@ -8,10 +8,10 @@ import (
 // Errors of the filefence and s3fence publishers. Test for them with errors.Is.
 var (
 	// ErrWrongScope means that the destination was first published under another scope, whose
-	// tokens are not comparable with the caller's (P3).
+	// tokens are not comparable with the caller's.
 	ErrWrongScope = errors.New("the destination belongs to another lock")
 
-	// ErrUnsafeStore means that the store cannot compare and write atomically (P2).
+	// ErrUnsafeStore means that the store cannot compare and write atomically.
 	ErrUnsafeStore = errors.New("the store cannot enforce fencing")
 
 	// ErrNotPublished means that the destination has no current version.
@@ -27,7 +27,7 @@ type Publication struct {
 	Token    Token  `json:"token,string"`
 }
 
-// Retention specifies which versions survive pruning (P6).
+// Retention specifies which versions survive pruning.
 type Retention struct {
 	// Keep is the number of most recent publications to keep. It includes the current one, which
 	// is kept even if Keep is zero.

@@ -1,4 +1,4 @@
-// Package server serves an engine over the network (section A of docs/reference/rules.md).
+// Package server serves an engine over the network. See docs/reference/protocol.md for the API.
 //
 // One port carries the LockService and AdminService over Connect and gRPC, gRPC health and
 // reflection, the probes /healthz and /readyz, and the web console. The server keeps no client
@@ -164,9 +164,9 @@ func (s *Server) httpServer(handler http.Handler) *http.Server {
 // NextProtos are "h2" and "http/1.1". After Shutdown or Close it returns [http.ErrServerClosed].
 func (s *Server) Serve(l net.Listener) error { return s.http.Serve(l) }
 
-// Shutdown stops accepting calls, fails parked polls and watches with REASON_STOPPED, and waits
-// for the other calls to finish. If ctx ends first, it closes their connections and returns the
-// context's error. Sessions and queued requests are unaffected (A2).
+// Shutdown stops accepting calls, fails parked polls and watches with REASON_STOPPED, and waits for
+// the other calls to finish. If ctx ends first, it closes their connections and returns the
+// context's error. Sessions and queued requests are unaffected.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.stop()
 	shutdownErr := s.http.Shutdown(ctx)

@@ -1,6 +1,6 @@
 package lease
 
-// A Token is a fencing token. Each grant of a lock gets a higher one (Q2). Zero means no token.
+// A Token is a fencing token. Each grant of a lock gets a higher one. Zero means no token.
 type Token int64
 
 const (

@@ -21,8 +21,7 @@ type Quota struct {
 	Sessions int
 	// Leases limits the sum of leases, queued requests and minimum holds.
 	Leases int
-	// LeasesPerSession limits the leases of one session, and thus the size of a keepalive response
-	// (N2).
+	// LeasesPerSession limits the leases of one session, and thus the size of a keepalive response.
 	LeasesPerSession int
 	// Watches limits the Watch streams and parked ListEvents calls.
 	Watches int

@@ -40,7 +40,7 @@ func (p *Publisher) Root() string { return p.root }
 // No parent of name below the root may be a symbolic link. If name exists, it must be a regular
 // file or a link that was published under that name; otherwise the error matches [fs.ErrExist].
 //
-// File returns a *[fence.StaleError] if the scope has accepted a higher token (F1),
+// File returns a *[fence.StaleError] if the scope has accepted a higher token,
 // [fence.ErrWrongScope] if another scope has published name, [fence.ErrUnsafeStore] on a network
 // file system, and [fence.ErrConflict] after waiting 30 seconds for the scope's lock file. After
 // [fence.ErrOutcomeUnknown] the new file is visible but may not survive a power failure. After any

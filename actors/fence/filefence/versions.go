@@ -29,8 +29,8 @@ func (p *Publisher) Directory(
 	return err
 }
 
-// Publish is like [Publisher.Directory], but copies an existing file or directory (P5). Files keep
-// their permission bits, subject to the umask. For a single file, name links directly to the copy.
+// Publish is like [Publisher.Directory], but copies an existing file or directory. Files keep their
+// permission bits, subject to the umask. For a single file, name links directly to the copy.
 func (p *Publisher) Publish(
 	ctx context.Context, scope string, token fence.Token, name string, src *fence.Source,
 ) (fence.Publication, error) {
@@ -168,8 +168,8 @@ func (p *Publisher) Resolve(name string) (fence.Publication, error) {
 	return fence.Publication{Location: location, Scope: scope, Token: versions.Token(version)}, nil
 }
 
-// Prune deletes the superseded and abandoned versions of name, subject to the retention policy keep
-// (P6). Of the versions with the caller's own token, it deletes only those that were once current,
+// Prune deletes the superseded and abandoned versions of name, subject to the retention policy
+// keep. Of the versions with the caller's own token, it deletes only those that were once current,
 // and it never deletes one with a higher token. It does not block publishers.
 //
 // Prune returns [fence.ErrWrongScope] if name belongs to another scope. If it fails midway, a later

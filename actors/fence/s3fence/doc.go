@@ -8,7 +8,7 @@
 //	.fence/probe                an object for testing conditional writes
 //
 // A publisher uploads a new version, reads the manifest, compares tokens, and replaces the manifest
-// with a conditional PUT. That PUT is the only step that readers can observe (P2, P5).
+// with a conditional PUT. That PUT is the only step that readers can observe.
 //
 // An ETag is a hash of the content, so If-Match on a data object would admit a stale writer
 // whenever its successor had written identical data. Every manifest contains a new nonce, so its

@@ -76,8 +76,8 @@ func (p *Publisher) publication(m manifest) fence.Publication {
 	return fence.Publication{Location: "s3://" + p.bucket + "/" + p.prefix + m.Path, Scope: m.Scope, Token: m.Token}
 }
 
-// Publish uploads src as a new version and atomically makes it current (P5). Among publications
-// with equal tokens, the last one wins.
+// Publish uploads src as a new version and atomically makes it current. Among publications with
+// equal tokens, the last one wins.
 //
 // It returns a *[fence.StaleError] if the current version has a higher token, [fence.ErrWrongScope]
 // if the destination belongs to another scope, and [fence.ErrUnsafeStore] if the store ignores
