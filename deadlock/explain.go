@@ -25,8 +25,7 @@ func (g *Graph) explain(req *Explain) (*lease.Deadlock, error) {
 
 	g.findPathsTo(requester)
 	members := cycleMembers(requester)
-	i := slices.IndexFunc(members, func(m lease.Member) bool { return m.Client == req.Victim })
-	if i < 0 {
+	if !slices.Contains(members, req.Victim) {
 		return nil, fmt.Errorf("deadlock: client %q is not on a cycle through %q", req.Victim.Name, req.Requester.Name)
 	}
 
@@ -34,13 +33,12 @@ func (g *Graph) explain(req *Explain) (*lease.Deadlock, error) {
 	d := &lease.Deadlock{
 		Requester: requester.client,
 		Lock:      requester.waitsFor.name,
-		Victim:    members[i],
-		Cycle:     shortestPath(requester, requester),
+		Victim:    victim.client,
+		Through:   shortestPath(requester, requester),
 		Count:     len(members),
 		Members:   slices.Clone(members[omitted:]),
 	}
-	d.Through = d.Cycle
-	includesVictim := slices.ContainsFunc(d.Cycle, func(w lease.Wait) bool {
+	includesVictim := slices.ContainsFunc(d.Through, func(w lease.Wait) bool {
 		return w.Waiter == req.Victim
 	})
 	if !includesVictim {
@@ -120,18 +118,11 @@ func walk(start, target *clientNode) []edge {
 }
 
 // cycleMembers returns the clients on cycles through r, oldest first.
-func cycleMembers(r *clientNode) []lease.Member {
-	blocksAsHolder := make(map[*lease.ClientInfo]bool)
+func cycleMembers(r *clientNode) []*lease.ClientInfo {
+	var members []*lease.ClientInfo
 	for _, e := range walk(r, nil) {
-		isHolder := e.to.token != 0
-		blocksAsHolder[e.to.client] = blocksAsHolder[e.to.client] || isHolder
+		members = append(members, e.to.client)
 	}
-	var members []lease.Member
-	for c, holder := range blocksAsHolder {
-		members = append(members, lease.Member{Client: c, Bystander: !holder})
-	}
-	slices.SortFunc(members, func(a, b lease.Member) int {
-		return cmp.Compare(a.Client.Age, b.Client.Age)
-	})
-	return members
+	slices.SortFunc(members, func(a, b *lease.ClientInfo) int { return cmp.Compare(a.Age, b.Age) })
+	return slices.Compact(members)
 }

@@ -163,9 +163,6 @@ func (h *harness) search(t *testing.T, requester *lease.ClientInfo) (out string)
 		for _, w := range d.Through {
 			out += fmt.Sprintf(" -%s-> %s", w.Lock, w.Blocker.Name)
 		}
-		if d.Victim.Bystander {
-			out += " (bystander)"
-		}
 		out += "\n"
 	}
 	return out

@@ -102,7 +102,6 @@ func (m *Machine) explain(requester, victim *lease.ClientInfo) *lease.Deadlock {
 		cycle = append(cycle, edge)
 		size += len(edge.Lock) + wire.SessionSize(edge.Blocker)
 	}
-	d.Cycle = cycle
 	d.Through = cycle
 	return d
 }
@@ -112,7 +111,7 @@ func (m *Machine) emitDeadlock(requester, victim *clientRecord, withCycle bool) 
 	d := &lease.Deadlock{
 		Requester:   requester.info,
 		Lock:        requester.Waiting,
-		Victim:      lease.Member{Client: victim.info},
+		Victim:      victim.info,
 		Unexplained: true,
 	}
 	if withCycle {

@@ -297,7 +297,7 @@ func (h *historyTracer) rename(d lease.Deadlock) *lease.Deadlock {
 		d.Through[i].Blocker = h.sessions[w.Blocker.ID]
 	}
 	for i, m := range d.Members {
-		d.Members[i].Client = h.sessions[m.Client.ID]
+		d.Members[i] = h.sessions[m.ID]
 	}
 	return &d
 }

@@ -214,14 +214,12 @@ func describeDeadlock(e *Event, d *lease.Deadlock) {
 	e.Lock = d.Lock
 	e.others = []*lease.ClientInfo{d.Requester}
 	e.Text = fmt.Sprintf("deadlock: the acquire by %s closed a cycle; the victim is %s (age %d)",
-		escape.Quoted(d.Requester.Name), escape.Quoted(e.Client), d.Victim.Client.Age)
+		escape.Quoted(d.Requester.Name), escape.Quoted(e.Client), d.Victim.Age)
 	if d.Unexplained {
 		return
 	}
 	e.Text += fmt.Sprintf(", the youngest of %d", d.Count)
-	for _, member := range d.Members {
-		e.others = append(e.others, member.Client)
-	}
+	e.others = append(e.others, d.Members...)
 	for _, w := range d.Through {
 		blocker := "held by " + escape.Quoted(w.Blocker.Name)
 		if w.Token == 0 {
