@@ -23,8 +23,8 @@ func (g *Graph) explain(req *Explain) (*lease.Deadlock, error) {
 		return nil, err
 	}
 
-	g.findPathsTo(requester)
-	members := cycleMembers(requester)
+	g.findPathsTo(requester, req.HoldersOnly)
+	members := g.cycleMembers(requester)
 	if !slices.Contains(members, req.Victim) {
 		return nil, fmt.Errorf("deadlock: client %q is not on a cycle through %q", req.Victim.Name, req.Requester.Name)
 	}
@@ -34,7 +34,7 @@ func (g *Graph) explain(req *Explain) (*lease.Deadlock, error) {
 		Requester: requester.client,
 		Lock:      requester.waitsFor.name,
 		Victim:    victim.client,
-		Through:   shortestPath(requester, requester),
+		Through:   g.shortestPath(requester, requester),
 		Count:     len(members),
 		Members:   slices.Clone(members[omitted:]),
 	}
@@ -42,7 +42,7 @@ func (g *Graph) explain(req *Explain) (*lease.Deadlock, error) {
 		return w.Waiter == req.Victim
 	})
 	if !includesVictim {
-		d.Through = append(shortestPath(requester, victim), shortestPath(victim, requester)...)
+		d.Through = append(g.shortestPath(requester, victim), g.shortestPath(victim, requester)...)
 	}
 	return d, nil
 }
@@ -56,8 +56,8 @@ type edge struct {
 
 // shortestPath returns a shortest path of at least one edge, which is a cycle if from equals to.
 // Both clients must be on a cycle through the requester of the current search.
-func shortestPath(from, to *clientNode) []lease.Wait {
-	edges := walk(from, to)
+func (g *Graph) shortestPath(from, to *clientNode) []lease.Wait {
+	edges := g.walk(from, to)
 	var path []lease.Wait
 	// The path ends with the last edge, and each edge names its predecessor, so go backward.
 	for i := len(edges) - 1; i >= 0; i = edges[i].previous {
@@ -77,7 +77,7 @@ func shortestPath(from, to *clientNode) []lease.Wait {
 // walk searches breadth first from start and returns the edges it follows, all of which lie on
 // cycles. If target is not nil, walk stops after the first edge to target. It follows the edges to
 // a lock's holders only once.
-func walk(start, target *clientNode) []edge {
+func (g *Graph) walk(start, target *clientNode) []edge {
 	type item struct {
 		client *clientNode
 		edge   int
@@ -96,9 +96,12 @@ func walk(start, target *clientNode) []edge {
 			// The order of the map depends on its history, which must not affect the result.
 			slices.SortFunc(blockers, func(a, b blocker) int { return cmp.Compare(a.token, b.token) })
 		}
-		for a := c.ahead; a != nil && !seen[a]; a = a.ahead {
-			blockers = append(blockers, blocker{clientNode: a, mode: a.mode})
+		if !g.holdersOnly {
+			for a := c.ahead; a != nil && !seen[a]; a = a.ahead {
+				blockers = append(blockers, blocker{clientNode: a, mode: a.mode})
+			}
 		}
+		g.visits += uint64(len(blockers))
 
 		for _, b := range blockers {
 			if !b.onCycle() {
@@ -118,9 +121,9 @@ func walk(start, target *clientNode) []edge {
 }
 
 // cycleMembers returns the clients on cycles through r, oldest first.
-func cycleMembers(r *clientNode) []*lease.ClientInfo {
+func (g *Graph) cycleMembers(r *clientNode) []*lease.ClientInfo {
 	var members []*lease.ClientInfo
-	for _, e := range walk(r, nil) {
+	for _, e := range g.walk(r, nil) {
 		members = append(members, e.to.client)
 	}
 	slices.SortFunc(members, func(a, b *lease.ClientInfo) int { return cmp.Compare(a.Age, b.Age) })

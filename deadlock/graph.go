@@ -21,10 +21,11 @@ type Graph struct {
 
 	// search is the number of the current search. A node's marks are valid only if they carry this
 	// number, so the counter must never wrap.
-	search   uint64
-	stack    []*lockNode
-	finished []*lockNode // the locks that the current search reached, in postorder
-	visits   uint64
+	search      uint64
+	holdersOnly bool // the current search ignores the edges between waiters
+	stack       []*lockNode
+	finished    []*lockNode // the locks that the current search reached, in postorder
+	visits      uint64
 }
 
 type clientNode struct {
@@ -70,7 +71,7 @@ func (g *Graph) Handle(request any, r *Response) (response any, err error) {
 	case *Remove:
 		err = g.remove(req.Lock)
 	case *FindVictims:
-		victims, err = g.findVictims(req.Requester)
+		victims, err = g.findVictims(req)
 	default:
 		err = fmt.Errorf("deadlock: unknown request %T; send a pointer to one of the package's requests", request)
 	}
@@ -164,16 +165,16 @@ func (g *Graph) remove(lock int) error {
 	return nil
 }
 
-func (g *Graph) findVictims(requester *lease.ClientInfo) ([]*lease.ClientInfo, error) {
-	r, err := g.waiter(requester)
+func (g *Graph) findVictims(req *FindVictims) ([]*lease.ClientInfo, error) {
+	r, err := g.waiter(req.Requester)
 	if err != nil {
 		return nil, err
 	}
-	victims := g.victims(r)
+	victims := g.victims(r, req.HoldersOnly)
 	// The marks are current only if the search ran, which it does for a client that holds a lock.
 	if len(victims) == 0 && r.holds > 0 && r.onCycle() {
 		return nil, fmt.Errorf("deadlock: client %q is on a cycle without a youngest member; "+
-			"each client needs its own Age", requester.Name)
+			"each client needs its own Age", req.Requester.Name)
 	}
 	return victims, nil
 }

@@ -27,6 +27,10 @@ type Remove struct {
 // that happens, the sender must discard the remaining victims and ask again.
 type FindVictims struct {
 	Requester *lease.ClientInfo
+	// HoldersOnly ignores the edges from a waiter to the waiters ahead of it, as a live engine does
+	// (N8). The search finds the same deadlocks, but it visits no queue, and a client that is only
+	// queued ahead of a cycle is not a victim.
+	HoldersOnly bool
 }
 
 // Explain is the query that describes the cycles through Requester that caused Victim to be chosen.
@@ -34,6 +38,8 @@ type FindVictims struct {
 type Explain struct {
 	Requester *lease.ClientInfo
 	Victim    *lease.ClientInfo
+	// HoldersOnly must be the same as in the FindVictims that chose Victim.
+	HoldersOnly bool
 }
 
 // HasCycle is the query that searches the whole graph for a cycle. The response is a bool. The
@@ -52,5 +58,5 @@ type Response struct {
 // A Summary describes the size of a graph and the work that it has done.
 type Summary struct {
 	Edges  int    // the holders and waiters of all its locks
-	Visits uint64 // the edges that all searches so far have examined
+	Visits uint64 // the edges that all searches and explanations so far have examined
 }

@@ -14,10 +14,12 @@ import (
 
 // TestScripts runs each block in testdata on a new graph. Clients are named by their ages, and
 // locks by capital letters. An input line is "CLIENT VERB LOCK", "remove LOCK" or "search CLIENT".
+// The argument holders-only sets HoldersOnly in every search.
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-			return new(harness).run(t, d.Input)
+			h := harness{holdersOnly: d.HasArg("holders-only")}
+			return h.run(t, d.Input)
 		})
 	})
 }
@@ -99,9 +101,10 @@ var verbs = map[string]lease.Event{
 }
 
 type harness struct {
-	graph   Graph
-	clients []*lease.ClientInfo
-	token   lease.Token
+	graph       Graph
+	clients     []*lease.ClientInfo
+	token       lease.Token
+	holdersOnly bool
 }
 
 // handle returns the response to a request that must be valid.
@@ -150,7 +153,7 @@ func (h *harness) run(t *testing.T, script string) (out string) {
 }
 
 func (h *harness) search(t *testing.T, requester *lease.ClientInfo) (out string) {
-	victims := handle[*Response](t, h, &FindVictims{Requester: requester}).Victims
+	victims := handle[*Response](t, h, &FindVictims{Requester: requester, HoldersOnly: h.holdersOnly}).Victims
 	if cycle := handle[bool](t, h, &HasCycle{}); cycle != (len(victims) > 0) {
 		t.Errorf("HasCycle = %v, but there are %d victims", cycle, len(victims))
 	}
@@ -158,7 +161,8 @@ func (h *harness) search(t *testing.T, requester *lease.ClientInfo) (out string)
 		return "no deadlock\n"
 	}
 	for _, victim := range victims {
-		d := handle[*lease.Deadlock](t, h, &Explain{Requester: requester, Victim: victim})
+		query := &Explain{Requester: requester, Victim: victim, HoldersOnly: h.holdersOnly}
+		d := handle[*lease.Deadlock](t, h, query)
 		out += fmt.Sprintf("victim %s: %s", victim.Name, requester.Name)
 		for _, w := range d.Through {
 			out += fmt.Sprintf(" -%s-> %s", w.Lock, w.Blocker.Name)

@@ -49,12 +49,13 @@ type clientMarks struct {
 //
 // Every cycle passes through r, so the rest of the graph is acyclic. Pass 1 computes the costs back
 // to r depth first. Pass 2 computes the costs from r in topological order. Each pass examines a
-// reachable holder or waiter at most twice (S).
-func (g *Graph) victims(r *clientNode) []*lease.ClientInfo {
+// reachable holder or waiter at most twice (S). If holdersOnly is set, a path that reaches a queue
+// goes straight on to the lock's holders, so neither pass examines the other waiters (N8).
+func (g *Graph) victims(r *clientNode, holdersOnly bool) []*lease.ClientInfo {
 	if r.holds == 0 {
 		return nil // r holds nothing and is last in its queue, so no edge leads to it
 	}
-	g.findPathsTo(r)
+	g.findPathsTo(r, holdersOnly)
 	if r.waitsFor.out == noPath {
 		return nil
 	}
@@ -97,8 +98,9 @@ func (g *Graph) victims(r *clientNode) []*lease.ClientInfo {
 
 // findPathsTo starts a new search and runs pass 1. It computes lockMarks.out for every lock that is
 // reachable from r.
-func (g *Graph) findPathsTo(r *clientNode) {
+func (g *Graph) findPathsTo(r *clientNode, holdersOnly bool) {
 	g.search++
+	g.holdersOnly = holdersOnly
 	g.finished = g.finished[:0]
 	g.push(r.waitsFor)
 	for len(g.stack) > 0 {
@@ -138,8 +140,11 @@ func (c *clientNode) onCycle() bool { return c.waitsFor != nil && c.waitsFor.out
 // enterQueue records that a path with the given cost enters a queue at waiter c.
 func (g *Graph) enterQueue(c *clientNode, cost lease.Age) {
 	l := c.waitsFor
-	marks := g.marks(c)
 	l.in = min(l.in, cost)
+	if g.holdersOnly {
+		return // l.rear stays nil, so pass 2 skips the queue
+	}
+	marks := g.marks(c)
 	marks.in = min(marks.in, cost)
 	if !marks.reached {
 		l.rear = c

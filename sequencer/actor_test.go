@@ -326,11 +326,12 @@ func TestA3_VictimGetsItsOwnCycleOrNone(t *testing.T) {
 		h := newHarness(t, Config{}, false)
 		h.call("holder open_session")
 		h.call("requester open_session")
-		h.call("holder acquire seq:1 lock:'L'")
+		h.call("holder acquire seq:1 lock:'L' mode:MODE_SHARED")
 		h.call("requester acquire seq:1 lock:'M'")
 		for i := range victims - 1 {
 			h.call("s%d open_session", i)
-			h.call("s%d acquire seq:1 lock:'L' poll_timeout:{}", i)
+			h.call("s%d acquire seq:1 lock:'L' mode:MODE_SHARED", i)
+			h.call("s%d acquire seq:2 lock:'M' poll_timeout:{}", i)
 		}
 		h.call("holder acquire seq:2 lock:'M' poll_timeout:{}")
 		resp := h.call("requester acquire seq:2 lock:'L'")

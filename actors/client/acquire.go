@@ -21,11 +21,6 @@ const maxPoll = 20 * time.Second
 // background. The error matches ctx.Err(), and also [ErrLocked] if the service had reported the
 // request as queued.
 //
-// A deadlock can abort a waiter that holds nothing (D6). If the session held no lease when the wait
-// began, Acquire joins the end of the queue again instead of returning [ErrDeadlock]. [MaxQueue]
-// then applies again, and the position can grow. Deadlocks among older sessions can send a waiter
-// back any number of times, so give ctx a deadline if those sessions never end.
-//
 // Acquire returns [ErrAlreadyHeld] instead of waiting for a session that encloses the call. That is
 // the session of a lease or group from whose context ctx is derived, as inside [Client.WithLock],
 // or that of a parent "lkactor run" or "lkactor acquire".
@@ -42,19 +37,12 @@ func (s *Session) Acquire(ctx context.Context, lock string, opts ...Option) (*Le
 	}
 	defer func() { <-s.turn }()
 
-	// Decide this before the wait. Afterwards, a real victim may have released its leases already.
-	bystander := s.holdsNothing()
-	for {
-		req := s.nextRequest(&o.req)
-		l, last, err := s.awaitGrant(ctx, req, o.onQueued)
-		if err == nil {
-			return l, nil
-		}
-		victim := last.GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK
-		if !victim || !bystander {
-			return nil, &AcquireError{Lock: lock, Response: last, Err: err}
-		}
+	o.req.Seq = s.nextSeq()
+	l, last, err := s.awaitGrant(ctx, &o.req, o.onQueued)
+	if err != nil {
+		return nil, &AcquireError{Lock: lock, Response: last, Err: err}
 	}
+	return l, nil
 }
 
 func (s *Session) holdsNothing() bool {
@@ -63,17 +51,11 @@ func (s *Session) holdsNothing() bool {
 	return len(s.leases) == 0
 }
 
-// nextRequest returns req with the session's next seq. If req has been sent before, the result is a
-// copy, because a slow attempt may still be reading req.
-func (s *Session) nextRequest(req *pb.AcquireRequest) *pb.AcquireRequest {
-	if req.Seq != 0 {
-		req = proto.CloneOf(req)
-	}
+func (s *Session) nextSeq() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.seq++
-	req.Seq = s.seq
-	return req
+	return s.seq
 }
 
 // takeTurn waits until no acquire is in progress and all cleanups are acknowledged (step 3). If it

@@ -165,87 +165,20 @@ func TestDeadlockVictimKeepsLocksUntilRelease(t *testing.T) {
 	})
 }
 
-// abortBystanders closes a cycle between two sessions, of which holder has L and other has M. That
-// aborts the younger sessions that are queued for L (D6), and then other.
-func abortBystanders(t *testing.T, holder, other *client.Session) {
-	t.Helper()
-	enqueue(t, holder, "M")
-	aborted := enqueue(t, other, "L")
-	wantError(t, <-aborted, client.ErrDeadlock)
-	synctest.Wait()
-}
-
-func TestBystanderQueuesAgain(t *testing.T) {
+func TestBystanderKeepsItsPlace(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		oldest := open(t, c, "oldest")
 		holder := open(t, c, "holder")
-		other := open(t, c, "other")
+		victim := open(t, c, "victim")
 		bystander := open(t, c, "bystander")
-		picky := open(t, c, "picky")
 		l := acquire(t, holder, "L")
-		acquire(t, other, "M")
+		acquire(t, victim, "M")
+		granted := enqueue(t, bystander, "L")
+		enqueue(t, holder, "M")
 
-		var positions []uint32
-		record := client.OnQueued(func(_ string, r *pb.AcquireResponse) {
-			positions = append(positions, r.Position)
-		})
-		pickyResult := make(chan error, 1)
-		go func() {
-			_, err := picky.Acquire(t.Context(), "L", client.MaxQueue(1))
-			pickyResult <- err
-		}()
-		synctest.Wait()
-		result := make(chan error, 1)
-		go func() {
-			_, err := bystander.Acquire(timeout(t, time.Hour), "L", record)
-			result <- err
-		}()
-		synctest.Wait()
-		// This waiter is too old to be aborted while the others are on the cycle.
-		enqueue(t, oldest, "L")
-
-		abortBystanders(t, holder, other)
-		wantError(t, <-pickyResult, client.ErrLocked)
-		wantLock(t, c, "L", "holder <oldest <bystander")
-		check(t, l.Release(t.Context()))
-		check(t, oldest.Close())
-		check(t, <-result)
-		wantEqual(t, "positions", fmt.Sprint(positions), "[2 2]")
-	})
-}
-
-func TestBystanderHonorsItsContext(t *testing.T) {
-	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		holder := open(t, c, "holder")
-		other := open(t, c, "other")
-		acquire(t, holder, "L")
-		acquire(t, other, "M")
-		start := time.Now()
-		time.AfterFunc(time.Second, func() { abortBystanders(t, holder, other) })
-		bystander := open(t, c, "bystander")
-		_, err := bystander.Acquire(timeout(t, time.Minute), "L")
-		wantError(t, err, context.DeadlineExceeded, client.ErrLocked)
-		wantEqual(t, "wait", time.Since(start), time.Minute)
-		wantLock(t, c, "L", "holder")
-	})
-}
-
-func TestVictimThatReleasesEarlyIsNoBystander(t *testing.T) {
-	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
-		older := open(t, c, "older")
-		acquire(t, older, "A")
-		var held *client.Lease
-		slow := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
-			resp, err := engine.RoundTrip(ctx, req)
-			if resp.GetAcquire().GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK {
-				_ = held.Release(ctx)
-			}
-			return resp, err
-		})
-		victim := open(t, slow, "victim")
-		held = acquire(t, victim, "B")
-		enqueue(t, older, "B")
-		aborted := enqueue(t, victim, "A")
+		aborted := enqueue(t, victim, "L")
 		wantError(t, <-aborted, client.ErrDeadlock)
+		wantLock(t, c, "L", "holder <bystander")
+		check(t, l.Release(t.Context()))
+		check(t, <-granted)
 	})
 }

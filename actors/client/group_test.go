@@ -118,9 +118,7 @@ func TestWithLockReportsLoss(t *testing.T) {
 func TestWithLockStartsOver(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
 		a := open(t, c, "a")
-		b := open(t, c, "b")
 		l := acquire(t, a, "L")
-		acquire(t, b, "M")
 		link, remote := newLink(t, engine)
 		result := make(chan error)
 		go func() {
@@ -129,11 +127,7 @@ func TestWithLockStartsOver(t *testing.T) {
 		}()
 		synctest.Wait()
 
-		// The waiter is aborted as a bystander (D6), and then its next session expires.
-		enqueue(t, a, "M")
-		aborted := enqueue(t, b, "L")
-		wantError(t, <-aborted, client.ErrDeadlock)
-		time.Sleep(time.Second)
+		// The waiter's session expires.
 		link.dropRequests.Store(true)
 		time.Sleep(2 * defaultTTL)
 		wantLock(t, c, "L", "a")

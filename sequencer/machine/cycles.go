@@ -56,7 +56,7 @@ func (m *Machine) addToGraph(l *lockRecord) {
 }
 
 // breakCycles aborts clients until the request that c has just made, if it is queued, is on no
-// cycle. It returns their names in abort order (D2 to D6).
+// cycle. It returns their names in abort order (D2 to D6, N8).
 func (m *Machine) breakCycles(c *clientRecord) (aborted []string) {
 	if c.Waiting == "" {
 		return nil

@@ -287,12 +287,13 @@ func (m *Machine) removeFromGraph(l *lockRecord) {
 
 // findVictims returns the clients to abort because c has joined a queue, in abort order.
 func (m *Machine) findVictims(c *clientRecord) []*lease.ClientInfo {
-	m.outbox.findVictims = deadlock.FindVictims{Requester: c.info}
+	m.outbox.findVictims = deadlock.FindVictims{Requester: c.info, HoldersOnly: m.live != nil}
 	return m.commandGraph(&m.outbox.findVictims).Victims
 }
 
 func (m *Machine) explainVictim(requester, victim *lease.ClientInfo) *lease.Deadlock {
-	return ask[*lease.Deadlock](&m.graph, m.graph.actor, &deadlock.Explain{Requester: requester, Victim: victim})
+	query := &deadlock.Explain{Requester: requester, Victim: victim, HoldersOnly: m.live != nil}
+	return ask[*lease.Deadlock](&m.graph, m.graph.actor, query)
 }
 
 func (m *Machine) hasCycle() bool { return ask[bool](&m.graph, m.graph.actor, &deadlock.HasCycle{}) }

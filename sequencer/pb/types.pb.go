@@ -1050,13 +1050,13 @@ func (x *Interval) GetRevoked() bool {
 }
 
 // WaitEdge is an edge of the wait-for graph: waiter is queued for lock, and blocker holds that
-// lock or is queued ahead (D1). If the user may not see the lock, all three names are "(redacted)".
+// lock (N8). If the user may not see the lock, all three names are "(redacted)".
 type WaitEdge struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Waiter  *SessionInfo           `protobuf:"bytes,1,opt,name=waiter,proto3" json:"waiter,omitempty"`
 	Lock    string                 `protobuf:"bytes,2,opt,name=lock,proto3" json:"lock,omitempty"`
 	Blocker *SessionInfo           `protobuf:"bytes,3,opt,name=blocker,proto3" json:"blocker,omitempty"`
-	// The blocker's token, or 0 if it is queued.
+	// The token of the blocker's lease.
 	Token         int64 `protobuf:"varint,4,opt,name=token,proto3" json:"token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

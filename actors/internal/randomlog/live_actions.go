@@ -225,17 +225,24 @@ func (g *liveGen) longCycle() {
 	}
 }
 
-// manyVictims queues bystanders in the middle of a deadlock between the two oldest sessions (D6).
+// manyVictims closes many cycles with one acquire. Many sessions share lock 0 and wait for lock 1,
+// among bystanders that hold nothing, and then the holder of lock 1 requests lock 0. If lock 1 is
+// shared, an abort can grant it to the waiters behind the victim.
 func (g *liveGen) manyVictims() {
-	a := g.clients[0]
-	b := g.clients[1]
-	bystanders := g.clients[2:choose(g, 8, 12, 16, 20, 24, len(g.clients))]
-	g.sendAcquire(a, &pb.AcquireRequest{Lock: lockName(0), Mode: pb.Mode_MODE_SHARED})
-	g.sendAcquire(b, &pb.AcquireRequest{Lock: lockName(1)})
-	for _, i := range g.rng.Perm(len(bystanders)) {
-		mode := choose(g, pb.Mode_MODE_SHARED, pb.Mode_MODE_EXCLUSIVE, pb.Mode_MODE_EXCLUSIVE)
-		g.sendAcquire(bystanders[i], &pb.AcquireRequest{Lock: lockName(0), Mode: mode})
+	shared := pb.Mode_MODE_SHARED
+	exclusive := pb.Mode_MODE_EXCLUSIVE
+	clients := g.clients[:choose(g, 8, 12, 16, 20, 24, len(g.clients))]
+	requester := clients[choose(g, 0, 0, 1, len(clients)/2)]
+	g.sendAcquire(requester, &pb.AcquireRequest{Lock: lockName(1), Mode: choose(g, shared, exclusive)})
+	for _, i := range g.rng.Perm(len(clients)) {
+		c := clients[i]
+		if c == requester {
+			continue
+		}
+		if g.percent(75) {
+			g.sendAcquire(c, &pb.AcquireRequest{Lock: lockName(0), Mode: shared})
+		}
+		g.sendAcquire(c, &pb.AcquireRequest{Lock: lockName(1), Mode: choose(g, shared, exclusive, exclusive)})
 	}
-	g.sendAcquire(a, &pb.AcquireRequest{Lock: lockName(1)})
-	g.sendAcquire(b, &pb.AcquireRequest{Lock: lockName(0), Mode: choose(g, 0, pb.Mode_MODE_SHARED)})
+	g.sendAcquire(requester, &pb.AcquireRequest{Lock: lockName(0)})
 }

@@ -23,14 +23,14 @@ type deadlock struct {
 
 type edge struct {
 	waiter, blocker *claim
-	token           int64 // the blocker's token at the time, or 0 if it was queued
+	token           int64 // the blocker's token at the time
 }
 
-// waitFor returns every edge of the wait-for graph (D1).
+// waitFor returns the edges that count in a live engine: those from each waiter to every holder of
+// its lock (D1, N8).
 func (m *Live) waitFor() (edges []edge) {
-	for i, waiter := range m.queue {
-		blockers := append(onLock(m.leases, waiter.lock), onLock(m.queue[:i], waiter.lock)...)
-		for _, blocker := range blockers {
+	for _, waiter := range m.queue {
+		for _, blocker := range onLock(m.leases, waiter.lock) {
 			edges = append(edges, edge{waiter: waiter, blocker: blocker, token: blocker.token})
 		}
 	}
@@ -70,14 +70,31 @@ func (m *Live) resolveDeadlocks(requester *session) {
 		candidates := filter(m.sessions, func(s *session) bool { return members[s.info.Id] })
 		victim := candidates[len(candidates)-1] // the youngest
 		m.note("N8 victim is the requester", victim == requester)
-		m.note("N8 victim holds nothing", len(ownedBy(m.leases, victim)) == 0)
+		m.note("N8 younger bystander is spared", m.hasYoungerAhead(victim))
 		m.note("N8 victim waits for a semaphore", victim.last.limit > 0)
 		m.note("N8 several victims", n == 2)
 		m.note("N8 more than 4 victims", n > maxCycles)
 
 		victim.last.deadlock = &deadlock{victim: victim.info.Id, edges: edges, hasCycle: n <= maxCycles}
 		m.abort(victim, pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK)
+
+		for id := range members {
+			m.note("N8 abort grants another candidate", id != requester.info.Id && m.session(id).last.token != 0)
+		}
 	}
+}
+
+// hasYoungerAhead reports whether a session that is younger than s is queued ahead of it.
+func (m *Live) hasYoungerAhead(s *session) bool {
+	for _, waiter := range onLock(m.queue, s.last.lock) {
+		if waiter.session == s {
+			break
+		}
+		if waiter.session.info.Age > s.info.Age {
+			return true
+		}
+	}
+	return false
 }
 
 // CheckCycle returns an error unless cycle is a valid AcquireResponse.cycle for the session's last

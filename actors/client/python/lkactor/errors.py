@@ -21,7 +21,7 @@ class Holder(_typing.NamedTuple):
 
 
 class WaitEdge(_typing.NamedTuple):
-    """The session named waiter is queued for lock, and blocker holds it or is queued ahead (D1)."""
+    """The session named waiter is queued for lock, and blocker holds it (N8)."""
 
     waiter: str
     lock: str

@@ -52,17 +52,17 @@ func TestConsoleShowsBlockerAboveChartsOnPhone(t *testing.T) {
 func TestConsoleDeadlockWithoutCycle(t *testing.T) {
 	t.Parallel()
 	history := new(past)
-	holder := history.job(90, "holder", "h", "L")
-	requester := history.job(80, "requester", "h", "M")
+	requester := history.job(90, "requester", "h", "M")
 	for i := range 5 {
-		history.job(70, fmt.Sprint("bystander-", i), "h", "L")
+		reader := history.job(80, fmt.Sprint("reader-", i), "h")
+		reader.request(80, &pb.AcquireRequest{Lock: "L", Mode: pb.Mode_MODE_SHARED})
+		reader.acquire(80, "M")
 	}
-	holder.acquire(60, "M")
 	requester.acquire(50, "L")
 	p := openConsole(t, history.serve(t, server.Config{}).url, "#/problems")
 	p.click("a", "Show the cycle")
 	p.awaitText("main", "only the first ones have their cycle")
-	p.wantText("main", "requester on h was the youngest")
+	p.wantText("main", "reader-0 on h was the youngest")
 }
 
 func TestConsoleRevokeRechecksItsTarget(t *testing.T) {

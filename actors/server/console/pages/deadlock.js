@@ -45,18 +45,13 @@ function waiterAt(cycle, i) {
 }
 
 function cycleGraph(victim, cycle, closed) {
-  const node = (session, edge) => {
-    const isQueuedAhead = edge?.token === "0" && session.id;
-    const via = isQueuedAhead ? "behind" : "held by";
+  const node = (session) => {
     const detail = session.id && `age #${session.age}`;
     const style = session.id === victim.id ? { tone: "root", tag: "Victim" } : {};
-    return sessionNode(session, { via, detail, ...style });
+    return sessionNode(session, { via: "held by", detail, ...style });
   };
-  const steps = cycle.flatMap((edge, i) => [
-    node(waiterAt(cycle, i), cycle[i - 1]),
-    lockNode(edge.lock, !edge.waiter.id),
-  ]);
-  if (!closed) steps.push(node(cycle.at(-1).blocker, cycle.at(-1)));
+  const steps = cycle.flatMap((edge, i) => [node(waiterAt(cycle, i)), lockNode(edge.lock, !edge.waiter.id)]);
+  if (!closed) steps.push(node(cycle.at(-1).blocker));
   const edges = steps.slice(1).map((_, i) => [i, i + 1]);
   return graph("Cycle", new Map(steps.entries()), edges, { loop: closed });
 }
@@ -66,7 +61,6 @@ function explanation({ session: victim, lock, cycle }) {
   const members = new Map([victim, ...waiters].map((session) => [session.id, session]));
   members.delete("");
   const youngestFirst = [...members.values()].sort((a, b) => b.age - a.age);
-  const isBystander = cycle.some(({ blocker, token }) => blocker.id === victim.id && token === "0");
   const paragraph = (...text) => h("p", { class: "prose" }, text);
   return [
     card(
@@ -75,7 +69,6 @@ function explanation({ session: victim, lock, cycle }) {
       paragraph(
         h("strong", {}, sessionOnHost(victim)),
         " was the youngest session on the cycle. Sessions are numbered as they open, and the highest age is aborted.",
-        isBystander && " It was on the cycle only because another session was queued behind it.",
       ),
       table(youngestFirst, (session) => session.id, [
         ["Session", sessionLink],
