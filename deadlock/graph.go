@@ -17,7 +17,7 @@ import (
 type Graph struct {
 	clients []*clientNode // by lease.ClientInfo.Index
 	locks   []*lockNode   // by Update.Lock
-	edges   int           // see Summary
+	holders int           // see Summary
 
 	// search is the number of the current search. A node's marks are valid only if they carry this
 	// number, so the counter must never wrap.
@@ -79,7 +79,7 @@ func (g *Graph) Handle(request any, r *Response) (response any, err error) {
 		return nil, err
 	}
 	r.Victims = victims
-	r.Summary = Summary{Edges: g.edges, Visits: g.visits}
+	r.Summary = Summary{Holders: g.holders, Visits: g.visits}
 	return r, nil
 }
 
@@ -224,13 +224,13 @@ func node[T any](nodes *[]*T, i int) *T {
 func (g *Graph) addHolder(l *lockNode, holder blocker) {
 	l.holders.Add(holder.clientNode, holder)
 	holder.holds++
-	g.edges++
+	g.holders++
 }
 
 func (g *Graph) removeHolder(l *lockNode, c *clientNode) {
 	l.holders.Delete(c)
 	c.holds--
-	g.edges--
+	g.holders--
 }
 
 func (g *Graph) enqueue(l *lockNode, c *clientNode, mode lease.Mode) {
@@ -241,7 +241,6 @@ func (g *Graph) enqueue(l *lockNode, c *clientNode, mode lease.Mode) {
 		l.last.behind = c
 	}
 	l.last = c
-	g.edges++
 }
 
 func (g *Graph) dequeue(c *clientNode) {
@@ -256,7 +255,6 @@ func (g *Graph) dequeue(c *clientNode) {
 	c.waitsFor = nil
 	c.ahead = nil
 	c.behind = nil
-	g.edges--
 }
 
 // hasCycle searches depth first. It follows only the edges to holders: a waiter ahead waits for the

@@ -57,6 +57,6 @@ type Response struct {
 
 // A Summary describes the size of a graph and the work that it has done.
 type Summary struct {
-	Edges  int    // the holders and waiters of all its locks
-	Visits uint64 // the edges that all searches and explanations so far have examined
+	Holders int    // of all its locks, which bounds the work of a search with HoldersOnly
+	Visits  uint64 // the edges that all searches and explanations so far have examined
 }

@@ -75,8 +75,8 @@ func TestInvalidRequestChangesNothing(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	removed := handle[*Response](t, h, &Remove{Lock: lockNumber("B")})
-	if edges := removed.Summary.Edges; edges != 3 {
-		t.Errorf("got %d edges, want the holder and the two waiters of A", edges)
+	if holders := removed.Summary.Holders; holders != 1 {
+		t.Errorf("got %d holders, want only that of A", holders)
 	}
 }
 

@@ -118,6 +118,29 @@ func TestDeadlockSearchesFillOnlyTheirShare(t *testing.T) {
 	})
 }
 
+func TestLongQueuesAddNothingToTheCostOfASearch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const (
+			waiters  = 2000
+			acquires = 200
+		)
+		h := newHarness(t, Config{Inline: true}, false)
+		for i := range waiters {
+			h.call("s%d open_session", i)
+			h.call("s%d acquire seq:1 lock:'L' poll_timeout:{}", i)
+		}
+		h.call("a open_session")
+		h.call("a acquire seq:1 lock:'A'")
+		var lines []string
+		for i := range acquires {
+			lines = append(lines, fmt.Sprintf("a acquire seq:%d lock:'L'", 2+i))
+		}
+		if n := len(h.backlog(lines)[0].Commands); n < acquires {
+			t.Errorf("the first proposal has %d of %d acquires", n, acquires)
+		}
+	})
+}
+
 func TestRepeatedDeadlocksPayForTheirExplanations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const chain = 1000

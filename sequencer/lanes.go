@@ -201,7 +201,9 @@ func (a *sequencerActor) stateCost(call *Call, acquired map[string]bool) int {
 func (a *sequencerActor) acquireCost(req *pb.AcquireRequest, user *userState, acquired map[string]bool) int {
 	lock := a.machine.Lock(req.Lock)
 	cost := min(lock.Holders, machine.MaxSummaryItems) // the response may list them
-	edges := a.machine.Stats().GraphEdges
+
+	// A search examines the edge to a holder up to twice, and no edge to a waiter (N8).
+	edges := 2 * a.machine.Stats().GraphHolders
 	if edges < edgesPerUnit {
 		return cost
 	}

@@ -116,11 +116,11 @@ func (m *Machine) NextDeadline() lease.Instant {
 
 // Stats describes the size of a machine and the work that it has done.
 type Stats struct {
-	Locks      int    // lock records, including idle ones
-	Clients    int    // open sessions or registered clients
-	Waiters    int    // queued requests
-	GraphEdges int    // holders and waiters of the locks in the wait-for graph
-	Visits     uint64 // edges examined by deadlock searches
+	Locks        int    // lock records, including idle ones
+	Clients      int    // open sessions or registered clients
+	Waiters      int    // queued requests
+	GraphHolders int    // holders of the locks in the wait-for graph
+	Visits       uint64 // edges examined by deadlock searches
 
 	// The remaining fields are zero in a plain machine.
 
@@ -135,12 +135,12 @@ type Stats struct {
 // Stats returns the current statistics, in constant time.
 func (m *Machine) Stats() Stats {
 	s := Stats{
-		Locks:      m.locks.len(),
-		Clients:    m.clients.len(),
-		Waiters:    m.waiters,
-		GraphEdges: m.graph.Edges,
-		Visits:     m.graph.Visits,
-		TokenFloor: m.floor,
+		Locks:        m.locks.len(),
+		Clients:      m.clients.len(),
+		Waiters:      m.waiters,
+		GraphHolders: m.graph.Holders,
+		Visits:       m.graph.Visits,
+		TokenFloor:   m.floor,
 	}
 	if m.live != nil {
 		s.Applied = m.live.applied
