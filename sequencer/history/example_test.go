@@ -11,7 +11,7 @@ import (
 
 // Applying a file's commands to its snapshot reproduces the events.
 func Example() {
-	const file = `{"lkactor":2}
+	const file = `{"lkactor":3}
 {"engine":{"clusterVersion":1}}
 {"time":"1","newSessionId":"s1","request":{"openSession":{"name":"etl-a"}}}
 {"time":"2","request":{"acquire":{"sessionId":"s1","seq":"1","lock":"exports/daily"}}}

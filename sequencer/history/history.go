@@ -4,7 +4,7 @@
 // A history file has one JSON object per line: a header, the records of a state snapshot, and then
 // the commands that were applied to that state. All but the header are protobuf JSON.
 //
-//	{"lkactor":2,"cluster":"0b0e…"}
+//	{"lkactor":3,"cluster":"0b0e…"}
 //	{"engine":{"clusterVersion":1}}
 //	{"time":"1500","user":"etl","newSessionId":"6f1c…","request":{"openSession":{"name":"etl-a"}}}
 //
@@ -30,7 +30,9 @@ import (
 )
 
 const (
-	version = 2
+	// version is the format number. Replaying format 2 needs a rule that no longer exists: its
+	// deadlocks also aborted the sessions that were only queued ahead (N8).
+	version = 3
 
 	// maxLineBytes bounds a line. A snapshot record holds all the stored values of its lock.
 	maxLineBytes = 1 << 30

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	header = `{"lkactor":2,"cluster":"test"}` + "\n"
+	header = `{"lkactor":3,"cluster":"test"}` + "\n"
 	start  = header + `{"engine":{"clusterVersion":1}}` + "\n"
 
 	commands = `{"time":"1","user":"etl","newSessionId":"s1","request":{"openSession":{"name":"etl-a"}}}
@@ -119,8 +119,8 @@ func TestInvalidFiles(t *testing.T) {
 	for _, test := range []struct{ text, want string }{
 		{"", "file:1: not a history file"},
 		{`["inspect",0,"L"]`, "file:1: not a history file"},
-		{`{"lkactor":1}`, "file:1: unsupported history format 1"},
-		{`{"lkactor":3}`, "file:1: unsupported history format 3: .*use a release that supports format 3"},
+		{`{"lkactor":2}`, "file:1: unsupported history format 2: .*use a release that supports format 2"},
+		{`{"lkactor":4}`, "file:1: unsupported history format 4: .*use a release that supports format 4"},
 		{header, "file:2: .*unexpected EOF"},
 		{header + `{"engine":{"clusterVersion":1,"lockCount":1}}` + "\n" + commands, "file:3: reading snapshot"},
 		{start + "\n" + `{"typo":1}` + "\n", "file:4: .*typo"},

@@ -416,6 +416,32 @@ func TestUnreadableFileIsLeftBehind(t *testing.T) {
 	wantFiles(t, dir, "1-4")
 }
 
+func TestFileInAnOldFormatIsNotContinued(t *testing.T) {
+	dir := tempDir(t)
+	run(t, dir, 1, 3)
+	oldFile := filepath.Join(dir, history.FileName(1))
+	data, err := os.ReadFile(oldFile)
+	must(t, err)
+	old := bytes.Replace(data, []byte(`"lkactor":3`), []byte(`"lkactor":2`), 1)
+	must(t, os.WriteFile(oldFile, old, 0o600))
+
+	r, warnings := openWithWarnings(dir)
+	warnings.want(t, history.FileName(1)+":1: unsupported history format 2")
+	record(t, r, 4, 5)
+	r.Close()
+
+	// The recorder may have compressed the old file by now.
+	kept, err := filepath.Glob(oldFile + "*")
+	must(t, err)
+	if len(kept) == 0 {
+		t.Error("the old file was deleted")
+	}
+	for _, path := range kept {
+		must(t, os.Remove(path))
+	}
+	wantFiles(t, dir, "4-5")
+}
+
 func TestSyncDuringAppend(t *testing.T) {
 	r := open(t, tempDir(t))
 	var syncs sync.WaitGroup

@@ -102,6 +102,10 @@ func (r *Recorder) findEnd(file *os.File) (position, error) {
 	if err != nil {
 		return end, err
 	}
+	// The checkpoint does not say whether the file is in the format that this recorder writes.
+	if _, err := history.ReadEngineState(io.NewSectionReader(file, 0, info.Size()), file.Name()); err != nil {
+		return end, err
+	}
 	data, _ := os.ReadFile(filepath.Join(r.dir, checkpointFile))
 	err = json.Unmarshal(data, &end)
 	checkpointFits := err == nil && end.File == info.Name() && end.Offset <= info.Size()

@@ -16,7 +16,7 @@ func TestHourOfTwoDaysReadsFewFiles(t *testing.T) {
 	for hour := range hours {
 		start := time.Duration(hour) * time.Hour
 		end := start + time.Hour
-		text := fmt.Sprintf(`{"lkactor":2}
+		text := fmt.Sprintf(`{"lkactor":3}
 {"engine":{"clusterVersion":1,"epoch":"2026-03-01T00:00:00Z","applied":%d,"time":%d}}
 {"time":%d,"tick":{}}
 `, hour, start, end)
