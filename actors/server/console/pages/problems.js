@@ -23,7 +23,7 @@ export function view(app, { deadlocks, expiries, rejectedWrites }) {
     h(
       "div",
       { class: "thirds top", key: "lists" },
-      list("Deadlocks", deadlocks),
+      list("Deadlock victims", deadlocks),
       list("Expired leases", expiries),
       list("Rejected writes", rejectedWrites, "Covers only the built-in store, not what your own stores reject."),
     ),

@@ -34,7 +34,7 @@ function describe(event, expiries) {
   if (type === "EVENT_TYPE_DEADLOCK") {
     const cycle = h("a", { href: href("deadlock", { revision: event.revision }) }, "Show the cycle");
     const text = [sessionOnHost(session), " was aborted while it waited for ", lockLink(lock), ". ", cycle];
-    return { tone: "bad", iconName: "cycle", title: "Deadlock", text };
+    return { tone: "bad", iconName: "cycle", title: "Deadlock victim", text };
   }
   if (type === "EVENT_TYPE_LEASE_ENDED") {
     const reason = event.cause === "CAUSE_SESSION_EXPIRED" ? "its keepalives stopped" : "it reached its deadline";

@@ -244,13 +244,17 @@ func decode(text string) (value any) {
 // no responses, so there are no results to compare.
 func checkHistory(ctx context.Context, log *trace.Log) (*Report, error) {
 	report := newReport()
+	var lastDeadlock trace.Position
 	err := log.Run(ctx, func(e *trace.Event) error {
 		report.Lines = max(report.Lines, int(e.Operation))
 		report.count(string(e.Kind), e.Lock, e.Client)
 		line := Line{File: log.Name, Operation: e.Operation, Text: e.At.String() + " " + e.Text}
 		switch e.Kind {
 		case trace.Deadlock:
-			report.problem(Deadlock, e.Lock, strings.Join(e.Cycle, "; ")+".", line)
+			if e.Position != lastDeadlock { // each further victim of an acquire has an event too
+				report.problem(Deadlock, e.Lock, strings.Join(e.Cycle, "; ")+".", line)
+			}
+			lastDeadlock = e.Position
 		case trace.StaleWrite:
 			report.doubt(ExpiredUse, e.Lock, "A client kept writing after its lease had ended. "+
 				"Fencing rejected this write, but its other work was unprotected.", line)

@@ -73,6 +73,7 @@ type Event struct {
 
 	session *lease.ClientInfo   // the client, if it is known
 	others  []*lease.ClientInfo // the other clients in a deadlock or a stale write
+	request *Event              // for a deadlock, the Queued event that closed it, which all its victims share
 }
 
 // setClient makes c, which may be nil, the client of e.

@@ -18,6 +18,7 @@ type Summary struct {
 	clients  map[string]bool
 	counts   map[Kind]int
 	problems []*Event // the first of each kind
+	deadlock *Event   // the request that closed the latest deadlock
 }
 
 // Add counts e.
@@ -42,6 +43,13 @@ func (s *Summary) Add(e *Event) {
 		s.problems = append(s.problems, e)
 	}
 	s.Events++
+	if e.Kind == Deadlock {
+		// Each victim has its own event, but all victims of one acquire count as one deadlock.
+		if e.request == s.deadlock {
+			return
+		}
+		s.deadlock = e.request
+	}
 	if e.Operation > 0 { // a snapshot repeats earlier grants
 		s.counts[e.Kind]++
 	}

@@ -41,6 +41,40 @@ func TestScripts(t *testing.T) {
 	})
 }
 
+func TestSummaryCountsDeadlocksNotVictims(t *testing.T) {
+	// Each of the two acquires by "old" has two victims.
+	const round = `["acquire",0,"old","A%[1]d",9]
+["acquire",0,"x","B%[1]d",9,"shared"]
+["acquire",0,"y","B%[1]d",9,"shared"]
+["acquire",0,"x","A%[1]d",9]
+["acquire",0,"y","A%[1]d",9]
+["acquire",0,"old","B%[1]d",9]
+`
+	log, err := NewLog(strings.NewReader(fmt.Sprintf(round, 1)+fmt.Sprintf(round, 2)), "log")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var all, victims, secondVictims Summary
+	err = log.Run(t.Context(), func(e *Event) error {
+		all.Add(e)
+		if e.Kind == Deadlock {
+			victims.Add(e)
+		}
+		if e.Kind == Deadlock && e.Client == "x" {
+			secondVictims.Add(e)
+		}
+		return nil
+	})
+	if err != nil || victims.Events != 4 {
+		t.Fatalf("got %d victims and error %v, want 4 victims", victims.Events, err)
+	}
+	for _, summary := range []*Summary{&all, &victims, &secondVictims} {
+		if got := summary.String(); !strings.Contains(got, ", 2 deadlocks\n") {
+			t.Errorf("got %q, want 2 deadlocks", got)
+		}
+	}
+}
+
 // The events alone must be enough to reconstruct what inspect returns.
 func TestEventsMatchTheState(t *testing.T) {
 	kinds := []lease.Kind{lease.Acquire, lease.Acquire, lease.Acquire, lease.Renew, lease.Release}

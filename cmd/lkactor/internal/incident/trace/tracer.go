@@ -105,7 +105,7 @@ func (t *tracer) describe(change *lease.Event) *Event {
 		e.Text = fmt.Sprintf("the minimum hold of token %d ended", e.Token)
 		t.lock(e.Lock).lastEnd = e.Text
 	case lease.EventDeadlock:
-		describeDeadlock(e, change.Detail.Deadlock)
+		t.deadlock(e, change.Detail.Deadlock)
 	case lease.EventWriteRejected:
 		t.staleWrite(e, change.Detail.Key, change.Detail.Accepted)
 	case lease.EventSessionOpened:
@@ -209,9 +209,10 @@ func outcome(change *lease.Event) string {
 	return "was released"
 }
 
-func describeDeadlock(e *Event, d *lease.Deadlock) {
+func (t *tracer) deadlock(e *Event, d *lease.Deadlock) {
 	e.Kind = Deadlock
 	e.Lock = d.Lock
+	e.request = t.lock(d.Lock).waiters[d.Requester.Name]
 	e.others = []*lease.ClientInfo{d.Requester}
 	e.Text = fmt.Sprintf("deadlock: the acquire by %s closed a cycle; the victim is %s (age %d)",
 		escape.Quoted(d.Requester.Name), escape.Quoted(e.Client), d.Victim.Age)
