@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"sync"
 	"testing"
@@ -69,6 +70,38 @@ func TestTransactRetriesVictim(t *testing.T) {
 		wg.Wait()
 		wantEqual(t, "attempts", attempts, [2]int{1, 2})
 		wantLock(t, c, "A", "")
+	})
+}
+
+func TestRepeatedVictimBacksOffLonger(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		const deadlocks = 30
+		older := open(t, c, "older")
+		acquire(t, older, "A")
+		var starts []time.Time
+		err := open(t, c, "victim").Transact(t.Context(), func(ctx context.Context, g *client.Group) error {
+			starts = append(starts, time.Now())
+			if len(starts) > deadlocks {
+				return nil
+			}
+			lock := fmt.Sprint("B", len(starts))
+			_, err := g.Acquire(ctx, lock)
+			check(t, err)
+			enqueue(t, older, lock)
+			_, err = g.Acquire(ctx, "A")
+			return err
+		})
+		check(t, err)
+
+		for n, limit := range map[int]time.Duration{
+			1:         40 * time.Millisecond,
+			10:        4 * time.Second,
+			deadlocks: 5 * time.Second,
+		} {
+			if got := starts[n].Sub(starts[n-1]); got < limit/2 || got > limit {
+				t.Errorf("the backoff after deadlock %d was %v, want %v to %v", n, got, limit/2, limit)
+			}
+		}
 	})
 }
 

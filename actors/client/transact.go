@@ -6,6 +6,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"time"
+)
+
+// The range of a deadlock victim's backoff, before jitter.
+const (
+	minVictimBackoff = 40 * time.Millisecond
+	maxVictimBackoff = 5 * time.Second
 )
 
 // Transact calls fn with an empty group, to which fn adds locks in any order, and releases the
@@ -44,10 +51,20 @@ func (s *Session) transact(
 		if !retry {
 			return err
 		}
-		if !sleep(ctx, backoff(attempt)) {
+		if !sleep(ctx, victimBackoff(attempt)) {
 			return fmt.Errorf("%w (last attempt: %w)", contextError(ctx), err)
 		}
 	}
+}
+
+// victimBackoff returns a jittered delay to follow the nth deadlock, counting from 1.
+//
+// If thousands of victims return faster than the queues drain, most of them become victims again,
+// so the delay must be able to grow to seconds. It grows with the square of n, because doubling
+// would leave the last victims asleep long after the queues have emptied.
+func victimBackoff(n int) time.Duration {
+	d := time.Duration(n) * min(time.Duration(n)*minVictimBackoff, maxVictimBackoff)
+	return jitter(min(d, maxVictimBackoff))
 }
 
 func (s *Session) transactOnce(
