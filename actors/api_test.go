@@ -142,9 +142,6 @@ func TestPackageCommentQuotesTheExample(t *testing.T) {
 func TestPublicCommentsCiteNoRuleNumbers(t *testing.T) {
 	citation := regexp.MustCompile(`\(([A-Z]\d{1,2}[,)]|(steps?|rules?|section)\s[A-Z\d])`)
 	for _, s := range publicAPI(t) {
-		if s.path == "actors/job/messages.go" || s.path == "actors/client/acquire.go" {
-			continue
-		}
 		for node := range ast.Preorder(s.file) {
 			if comment, ok := node.(*ast.CommentGroup); ok && citation.MatchString(comment.Text()) {
 				t.Errorf("%s: explain the rule instead of citing it:\n%s", s.path, comment.Text())
