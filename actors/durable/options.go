@@ -87,8 +87,8 @@ type Cluster struct {
 	// TLS enables mutual TLS between members. Each needs a certificate that is valid for its
 	// address and has its name as the common name. RootCAs is required, must sign only members, and
 	// is the default for ClientCAs. The function is called for each new connection, possibly
-	// concurrently, so certificates can be rotated. If TLS is nil, only loopback addresses are
-	// allowed.
+	// concurrently, so certificates can be rotated. [LoadTLS] returns such a function. If TLS is
+	// nil, only loopback addresses are allowed.
 	TLS func() *tls.Config
 	// Timeout is how long followers wait for a silent leader before they start an election; each
 	// waits a random time of up to twice as long. A leader is silent while it syncs its log, so a

@@ -1,11 +1,9 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"net"
 	"os"
@@ -15,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/durable/certs"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -107,7 +106,7 @@ func loadCA(flag, file string) (*x509.CertPool, error) {
 	if err != nil {
 		return nil, Exitf(ExitConfig, "%s: %w", flag, err)
 	}
-	pool, err := ParseCertificates(text)
+	pool, err := certs.ParsePool(text)
 	if err != nil {
 		return nil, Exitf(ExitConfig, "%s: %s: %w", flag, file, err)
 	}
@@ -131,21 +130,4 @@ func WithFlagNames(err error) error {
 		"ReplaceMember", "'lkactor cluster replace'",
 		"TransferLeader", "'lkactor cluster transfer-leader'",
 	).Replace(err.Error()))
-}
-
-// ParseCertificates is like CertPool.AppendCertsFromPEM, but rejects a truncated bundle.
-func ParseCertificates(data []byte) (*x509.CertPool, error) {
-	begun := bytes.Count(data, []byte("-----BEGIN"))
-	complete := 0
-	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
-		complete++
-	}
-	if complete < begun {
-		return nil, errors.New("a PEM block is truncated or corrupt")
-	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(data) {
-		return nil, errors.New("no PEM certificate found")
-	}
-	return pool, nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/leasekeeper/lkactor/actors/durable"
+	"github.com/leasekeeper/lkactor/actors/durable/certs"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
 
@@ -73,14 +74,14 @@ func (j *journalFlags) options(files *reloader) (o durable.Options, err error) {
 	}
 	address := o.Cluster.Members[j.id]
 	o.Cluster.TLS, err = watchFiles(files, flags, func(contents [][]byte) (*tls.Config, error) {
-		ca := contents[0]
-		cert := contents[1]
-		key := contents[2]
+		ca := certs.File{Path: j.ca, Data: contents[0]}
+		cert := certs.File{Path: j.cert, Data: contents[1]}
+		key := certs.File{Path: j.key, Data: contents[2]}
 		config, err := parseClusterTLS(ca, cert, key, j.id, address)
 		if err != nil {
 			return nil, err
 		}
-		err = files.authorities.setCluster(ca)
+		err = files.authorities.setCluster(ca.Data)
 		return config, err
 	}, j.ca, j.cert, j.key)
 	return o, err

@@ -3,12 +3,11 @@ package serve
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"net"
 	"time"
 
-	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/actors/durable/certs"
 )
 
 // tlsConfig returns the configuration of the clients' port, or nil for plaintext.
@@ -27,7 +26,7 @@ func (s *serveFlags) tlsConfig(files *reloader) (*tls.Config, error) {
 		// Reject a certificate outside its validity period only on a reload. At startup there is no
 		// previous certificate to fall back on, so serve it and let clients report the problem.
 		if isReload && !isCurrent(pair.Leaf) {
-			return &pair, validityError(pair.Leaf)
+			return &pair, certs.ValidityError(pair.Leaf)
 		}
 		return &pair, nil
 	}, s.tlsCert, s.tlsKey)
@@ -38,7 +37,7 @@ func (s *serveFlags) tlsConfig(files *reloader) (*tls.Config, error) {
 	var clientCAs func() *x509.CertPool
 	if s.clientCA != "" {
 		clientCAs, err = watchFiles(files, "--client-ca", func(contents [][]byte) (*x509.CertPool, error) {
-			pool, err := cli.ParseCertificates(contents[0])
+			pool, err := certs.ParsePool(contents[0])
 			if err != nil {
 				return nil, err
 			}
@@ -62,39 +61,17 @@ func (s *serveFlags) tlsConfig(files *reloader) (*tls.Config, error) {
 
 // parseClusterTLS returns the TLS configuration for the named member at address. It rejects the
 // certificate if other members with the same CA bundle would reject it.
-func parseClusterTLS(ca, cert, key []byte, name, address string) (*tls.Config, error) {
-	roots, err := cli.ParseCertificates(ca)
-	if err != nil {
-		return nil, fmt.Errorf("CA bundle: %w", err)
-	}
-	pair, err := parseKeyPair(cert, key)
+func parseClusterTLS(ca, cert, key certs.File, name, address string) (*tls.Config, error) {
+	host, _, _ := net.SplitHostPort(address) // checked by durable.Open
+	config, err := certs.ParseMember(ca, cert, key, host)
 	if err != nil {
 		return nil, err
 	}
-
-	chain, _ := cli.ParseCertificates(cert)  // checked by parseKeyPair
-	host, _, _ := net.SplitHostPort(address) // checked by durable.Open
-	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
-		_, err := pair.Leaf.Verify(x509.VerifyOptions{
-			DNSName:       host,
-			Roots:         roots,
-			Intermediates: chain,
-			KeyUsages:     []x509.ExtKeyUsage{usage},
-		})
-		if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
-			// The original error contains the current time. The reloader would take it for a new
-			// error and log it every second.
-			err = validityError(invalid.Cert)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("other members would reject the certificate: %w", err)
-		}
-	}
-	if commonName := pair.Leaf.Subject.CommonName; commonName != name {
+	if commonName := config.Certificates[0].Leaf.Subject.CommonName; commonName != name {
 		return nil, fmt.Errorf("other members would reject the certificate: its common name is %q, but --id is %q; "+
 			"use this member's own certificate, or issue one with its name as the common name", commonName, name)
 	}
-	return &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots, Certificates: []tls.Certificate{pair}}, nil
+	return config, nil
 }
 
 // isCurrent reports whether c is within its validity period.
@@ -103,14 +80,9 @@ func isCurrent(c *x509.Certificate) bool {
 	return !now.Before(c.NotBefore) && !now.After(c.NotAfter)
 }
 
-func validityError(c *x509.Certificate) error {
-	return fmt.Errorf("certificate %q has expired or is not yet valid (%s to %s)",
-		c.Subject.CommonName, c.NotBefore.Format(time.RFC3339), c.NotAfter.Format(time.RFC3339))
-}
-
 // parseKeyPair is like tls.X509KeyPair, but rejects a truncated chain.
 func parseKeyPair(cert, key []byte) (tls.Certificate, error) {
-	if _, err := cli.ParseCertificates(cert); err != nil {
+	if _, err := certs.ParsePool(cert); err != nil {
 		return tls.Certificate{}, err
 	}
 	return tls.X509KeyPair(cert, key)
