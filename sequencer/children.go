@@ -1,6 +1,7 @@
 package sequencer
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"math"
@@ -39,7 +40,7 @@ type children struct {
 func newChildren(ctx actor.Context, onFailure func(error)) *children {
 	c := &children{ctx: ctx, responses: make(chan any, 2), onFailure: onFailure}
 	registry := ctx.ActorSystem().ProcessRegistry
-	id := ctx.Self().Id + "/responses" + registry.NextId()
+	id := ctx.Self().Id + "/responses-" + rand.Text()
 	c.pid, _ = registry.Add(c, id) // Add fails only if the ID is taken, and this one is unique
 	return c
 }
