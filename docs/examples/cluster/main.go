@@ -1,78 +1,134 @@
-// Command cluster runs one member of an embedded three-member cluster, and a job that repeatedly
-// acquires a lock. Start each member in its own terminal:
-//
-//	go run -C docs/examples ./cluster a
-//	go run -C docs/examples ./cluster b
-//	go run -C docs/examples ./cluster c
-//
-// The jobs take turns. Stop any member with Ctrl-C, and the others continue with higher tokens.
+// Command cluster runs one node of a scheduler: a member of a Proto.Actor cluster, with an embedded
+// engine. Start it three times, with -node a, b and c.
 package main
 
 import (
 	"context"
+	"errors"
+	"flag"
 	"fmt"
-	"io"
+	"log"
 	"log/slog"
+	"net"
 	"os"
 	"os/signal"
 	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
+	"github.com/asynkron/protoactor-go/cluster"
+	"github.com/asynkron/protoactor-go/cluster/clusterproviders/automanaged"
+	"github.com/asynkron/protoactor-go/cluster/identitylookup/disthash"
+	"github.com/asynkron/protoactor-go/remote"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/durable"
 )
 
+var (
+	self  = flag.String("node", "a", "name of this node")
+	nodes = flag.String("nodes", "a=localhost:7421,b=localhost:7422,c=localhost:7423",
+		"all nodes; each also uses PORT+10 and PORT+20")
+	data  = flag.String("data", filepath.Join(os.TempDir(), "lkactor-cluster"), "parent of the data directories")
+	certs = flag.String("certs", "", "this node's folder from 'lkactor cluster init'; required beyond loopback")
+	jobs  = flag.Int("jobs", 100, "number of jobs that this node submits")
+)
+
+// A node is one process of the scheduler.
+type node struct {
+	journal *durable.Journal
+	engine  *actors.Engine
+	locks   *client.Client
+	grains  *cluster.Cluster
+}
+
 func main() {
-	if len(os.Args) != 2 {
-		fmt.Fprintln(os.Stderr, "usage: cluster a|b|c")
-		os.Exit(2)
+	flag.Parse()
+	n, err := start()
+	if err != nil {
+		log.Fatal(err)
 	}
-	members := map[string]string{"a": "127.0.0.1:7421", "b": "127.0.0.1:7422", "c": "127.0.0.1:7423"}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	defer stop()
-	dir := filepath.Join(os.TempDir(), "lkactor-cluster")
-	if err := run(ctx, os.Args[1], dir, members, os.Stdout); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
+	if err := n.run(); err != nil {
+		log.Fatal(err)
 	}
 }
 
-// run runs one member until ctx ends.
-func run(ctx context.Context, name, dir string, members map[string]string, out io.Writer) error {
-	journal, err := durable.Open(filepath.Join(dir, name), durable.Options{
-		Member:  name,
-		Cluster: &durable.Cluster{Members: members},
-	})
-	if err != nil {
-		return err
-	}
-	defer journal.Close()
-
-	quiet := slog.New(slog.DiscardHandler)
-	newLogger := func(*actor.ActorSystem) *slog.Logger { return quiet }
-	system := actor.NewActorSystem(actor.WithLoggerFactory(newLogger))
-	defer system.Shutdown()
-	engine, err := actors.Start(system, actors.Config{Journal: journal})
-	if err != nil {
-		return err
-	}
-
-	locks := engine.Client()
-	for ctx.Err() == nil && engine.Err() == nil {
-		err := locks.WithLock(ctx, "exports/daily", func(ctx context.Context, l *client.Lease) error {
-			fmt.Fprintf(out, "%s: working with token %d\n", name, l.Token())
-			select {
-			case <-time.After(time.Second):
-			case <-ctx.Done():
-			}
-			return nil
-		})
-		if err != nil && ctx.Err() == nil {
-			fmt.Fprintf(out, "%s: %v\n", name, err)
+// start starts the engine and joins the Proto.Actor cluster. It does not wait for the other nodes.
+func start() (n *node, err error) {
+	n = new(node)
+	replication := &durable.Cluster{Members: map[string]string{}}
+	var grainPort *remote.Config
+	var healthPort int
+	var healthAddresses []string
+	for entry := range strings.SplitSeq(*nodes, ",") {
+		name, address, _ := strings.Cut(entry, "=")
+		host, digits, _ := net.SplitHostPort(address)
+		port, err := strconv.Atoi(digits)
+		if err != nil {
+			return nil, fmt.Errorf("invalid node %q: want NAME=HOST:PORT", entry)
+		}
+		replication.Members[name] = address
+		healthAddresses = append(healthAddresses, net.JoinHostPort(host, strconv.Itoa(port+20)))
+		if name == *self {
+			// Neither port has authentication, even with -certs, and the first reaches every actor,
+			// including the engine. Keep them on a trusted network.
+			grainPort = remote.Configure(host, port+10)
+			healthPort = port + 20
 		}
 	}
-	return engine.Stop(context.Background())
+	if *certs != "" {
+		replication.TLS, err = durable.LoadTLS(*certs)
+		if err != nil {
+			return nil, err
+		}
+	}
+	n.journal, err = durable.Open(filepath.Join(*data, *self), durable.Options{Member: *self, Cluster: replication})
+	if err != nil {
+		return nil, err
+	}
+
+	// Proto.Actor would log an error for every attempt to reach a node that is down.
+	quiet := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
+	system := actor.NewActorSystem(actor.WithLoggerFactory(quiet))
+	n.engine, err = actors.Start(system, actors.Config{
+		Journal:    n.journal,
+		TokenFloor: actors.AutoTokenFloor,
+		Logger:     slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
+	})
+	if err != nil {
+		return nil, errors.Join(err, n.journal.Close())
+	}
+	n.locks = n.engine.Client()
+
+	kind := cluster.NewKind("job", actor.PropsFromProducer(func() actor.Actor { return &grain{locks: n.locks} }))
+	// This provider needs no other program. It drops a node that misses one health check, until
+	// that node restarts. That moves grains, but has no effect on locks.
+	provider := automanaged.NewWithConfig(time.Second, healthPort, healthAddresses...)
+	config := cluster.Configure("scheduler", provider, disthash.New(), grainPort, cluster.WithKinds(kind))
+	n.grains = cluster.New(system, config)
+	n.grains.StartMember()
+	return n, nil
+}
+
+// run schedules jobs until a signal arrives or the engine fails, and then stops the node.
+func (n *node) run() error {
+	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	root := n.grains.ActorSystem.Root
+	// The prefix keeps the monitor's PID from naming another actor after this node restarts.
+	pid := root.SpawnPrefix(actor.PropsFromProducer(func() actor.Actor { return &standby{locks: n.locks} }), "standby")
+	go n.submit(ctx, newJobs(*jobs))
+	select {
+	case <-ctx.Done():
+	case <-n.engine.Done():
+	}
+	cancel()
+
+	// Jobs need the engine to release their locks, and the engine needs the journal.
+	err := root.StopFuture(pid).Wait()
+	n.grains.Shutdown(true) // stops this node's grains, and so their jobs
+	return errors.Join(err, n.locks.Close(), n.engine.Stop(context.Background()), n.journal.Close())
 }

@@ -1,0 +1,148 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+	"github.com/asynkron/protoactor-go/cluster"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/job"
+)
+
+// newJobs maps job names to lists of tables. The lists are in random order, so the jobs deadlock.
+func newJobs(count int) map[string]string {
+	jobs := map[string]string{}
+	for i := range count {
+		for _, table := range rand.Perm(6)[:1+rand.N(3)] {
+			jobs[fmt.Sprint(*self, "-", i)] += fmt.Sprint(" tables/", table)
+		}
+	}
+	return jobs
+}
+
+// submit sends each job to its grain until the grain says that it has finished. If a node dies, the
+// next request runs the job on another one, so a job can run twice and must be idempotent.
+// The pending jobs are lost with this node. A real scheduler stores them, and submits them again.
+func (n *node) submit(ctx context.Context, pending map[string]string) {
+	for len(pending) > 0 {
+		for name, tables := range pending {
+			if ctx.Err() != nil {
+				return
+			}
+			// After an error there is no response, and the next round tries again.
+			response, _ := n.grains.Request(name, "job", wrapperspb.String(tables))
+			if finished, ok := response.(*wrapperspb.BoolValue); ok && finished.Value {
+				delete(pending, name)
+			}
+		}
+		n.report(ctx, fmt.Sprintf("%s has %d jobs left", *self, len(pending)))
+		time.Sleep(time.Second)
+	}
+	fmt.Println("all jobs finished")
+}
+
+// A grain runs one job, whose name is the grain's identity. Requests may be repeated.
+type grain struct {
+	locks             *client.Client
+	name              string
+	started, finished bool
+}
+
+func (g *grain) Receive(ctx actor.Context) {
+	switch msg := ctx.Message().(type) {
+	case *cluster.ClusterInit:
+		g.name = msg.Identity.Identity
+	case *wrapperspb.StringValue:
+		if !g.started {
+			g.started = true
+			ctx.Spawn(actor.PropsFromProducer(job.Run(g.locks, export(g.locks, g.name, msg.Value))))
+		}
+		ctx.Respond(wrapperspb.Bool(g.finished))
+	case *job.Done:
+		if msg.Err != nil {
+			if !errors.Is(msg.Err, context.Canceled) { // grains are stopped whenever they move
+				fmt.Println(msg.Name, "failed:", msg.Err)
+			}
+			ctx.Stop(ctx.Self()) // the next request activates a new grain
+			return
+		}
+		g.finished = true
+		ctx.SetReceiveTimeout(time.Minute)
+	case *actor.ReceiveTimeout:
+		ctx.Stop(ctx.Self())
+	}
+}
+
+// export returns a task that locks the tables one by one, and then writes to them.
+func export(locks *client.Client, name, tables string) job.Task {
+	run := func(ctx context.Context, g *client.Group) error {
+		for table := range strings.FieldsSeq(tables) {
+			if _, err := g.Acquire(ctx, table); err != nil {
+				return err // after a deadlock, job.Run calls this function again
+			}
+		}
+		for _, l := range g.Leases() {
+			if err := locks.Write(ctx, l.Lock(), "exported-by", name, l.Token()); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	return job.Task{Name: name + "@" + *self, Func: run}
+}
+
+// A standby runs the monitor whenever it gets the lock "monitor". Every node has one.
+type standby struct {
+	locks    *client.Client
+	stopping bool
+}
+
+func (s *standby) Receive(ctx actor.Context) {
+	switch ctx.Message().(type) {
+	case *actor.Started, *actor.ReceiveTimeout:
+		if !s.stopping {
+			task := job.Task{Name: "monitor@" + *self, Locks: []string{"monitor"}, Actor: s.monitor}
+			ctx.Spawn(actor.PropsFromProducer(job.Run(s.locks, task)))
+		}
+	case *job.Done: // the monitor has stopped or lost its lease, so queue again after a pause
+		ctx.SetReceiveTimeout(time.Second) // it fires once
+	case *actor.Stopping, *actor.Restarting:
+		s.stopping = true
+	}
+}
+
+// monitor returns the singleton, which publishes its PID and prints the reports of all nodes.
+func (s *standby) monitor(g *client.Group) *actor.Props {
+	token := g.Lease("monitor").Token()
+	return actor.PropsFromFunc(func(ctx actor.Context) {
+		switch msg := ctx.Message().(type) {
+		case *actor.Started:
+			// The token keeps a late write from replacing the PID of a newer monitor.
+			err := s.locks.Write(g.Context(), "monitor", "pid", ctx.Self().Address+" "+ctx.Self().Id, token)
+			if err != nil {
+				fmt.Println("monitor: giving up:", err)
+				ctx.Stop(ctx.Self())
+				return
+			}
+			fmt.Println("monitor: started with token", token)
+		case *wrapperspb.StringValue:
+			fmt.Println("monitor:", msg.Value)
+		}
+	})
+}
+
+// report sends text to the monitor. The text is lost if the monitor is moving to another node.
+func (n *node) report(ctx context.Context, text string) {
+	pid, ok, err := n.locks.Read(ctx, "monitor", "pid")
+	if err == nil && ok {
+		address, id, _ := strings.Cut(pid, " ")
+		n.grains.ActorSystem.Root.Send(actor.NewPID(address, id), wrapperspb.String(text))
+	}
+}
