@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [test, lint, generate, integration]
+        stage: [test, lint, generate, integration, protoactor]
     runs-on: ubuntu-latest
     timeout-minutes: 40
     container:
