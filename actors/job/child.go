@@ -3,6 +3,7 @@ package job
 import (
 	"context"
 	"runtime/debug"
+	"strings"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
@@ -11,8 +12,10 @@ import (
 const (
 	// childName is the same for every child, because persistence identifies an actor by its ID.
 	childName = "actor"
-	// routerPollInterval is how often a worker checks whether a router has stopped.
-	routerPollInterval = 10 * time.Millisecond
+	// A worker checks whether leftover actors have stopped at an interval that doubles within this
+	// range.
+	minPollInterval = time.Millisecond
+	maxPollInterval = 100 * time.Millisecond
 )
 
 // A child is one run of a task's actor. The worker creates it and sends it to the job, which owns
@@ -46,7 +49,6 @@ func (c *child) spawn(job actor.Context) bool {
 	}
 
 	system := job.ActorSystem()
-	mayBeRouter := !isActor(system, pid)
 	stopSent := make(chan struct{})
 	disarm := context.AfterFunc(c.ctx, func() {
 		system.Root.Stop(pid)
@@ -57,19 +59,42 @@ func (c *child) spawn(job actor.Context) bool {
 		if !disarm() {
 			<-stopSent // a late Stop would reach the next child, which has the same ID
 		}
-		if mayBeRouter {
-			awaitRoutees(system, pid)
-		}
+		stopDescendants(system, pid)
 		system.ProcessRegistry.Remove(pid) // it is still there if it panicked while it stopped
 	}
 	return true
 }
 
-// awaitRoutees waits until the routees of a router have stopped. A router's PID is a proxy, which
-// reports Terminated at once if its parent is stopping, and otherwise after at most 10 s.
-func awaitRoutees(system *actor.ActorSystem, router *actor.PID) {
-	owner := actor.NewPID(router.Address, router.Id+"/router")
-	for isActor(system, owner) {
-		time.Sleep(routerPollInterval)
+// stopDescendants stops the actors below one that has been reported as terminated, and waits for
+// them. Proto.Actor leaves them running if their parent panics while it stops, or if they belong to
+// a router whose parent stops. A router also waits at most 10 s for its routees.
+func stopDescendants(system *actor.ActorSystem, ancestor *actor.PID) {
+	stopped := make(map[string]bool)
+	for pause := minPollInterval; ; pause = min(2*pause, maxPollInterval) {
+		ids := descendants(system, ancestor)
+		if len(ids) == 0 {
+			return
+		}
+		for _, id := range ids {
+			if !stopped[id] {
+				stopped[id] = true
+				go system.Root.Stop(system.NewLocalPID(id)) // it blocks for a router
+			}
+		}
+		time.Sleep(pause)
 	}
+}
+
+// descendants returns the IDs of the processes below an actor. It examines all processes of the
+// system, because only an actor itself knows its children.
+func descendants(system *actor.ActorSystem, ancestor *actor.PID) (ids []string) {
+	prefix := ancestor.Id + "/"
+	for _, shard := range system.ProcessRegistry.LocalPIDs.LocalPIDs {
+		shard.IterCb(func(id string, _ any) {
+			if strings.HasPrefix(id, prefix) {
+				ids = append(ids, id)
+			}
+		})
+	}
+	return ids
 }

@@ -116,6 +116,10 @@ func TestLocksPassOnAfterActorHasStopped(t *testing.T) {
 			return actor.PropsFromFunc(on[*actor.Started](func(ctx actor.Context) { ctx.Spawn(actor.PropsFromFunc(f)) }))
 		},
 		"router": func(f actor.ReceiveFunc) *actor.Props { return router.NewRoundRobinPool(3, actor.WithFunc(f)) },
+		"nested router": func(f actor.ReceiveFunc) *actor.Props {
+			pool := router.NewRoundRobinPool(3, actor.WithFunc(f))
+			return actor.PropsFromFunc(on[*actor.Started](func(ctx actor.Context) { ctx.Spawn(pool) }))
+		},
 	}
 	endings := map[string]struct {
 		end  func(p *parent, job *actor.PID)
@@ -253,8 +257,18 @@ func TestFailureOfActorCancelsGroupFirst(t *testing.T) {
 func TestStopEndsActorThatPanicsWhileStopping(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
-		pid := p.run(actorTask(actor.PropsFromFunc(on[*actor.Stopping](func(actor.Context) { panic("bug") }))))
+		slow := actor.PropsFromFunc(on[*actor.Stopping](func(actor.Context) { time.Sleep(time.Minute) }))
+		pid := p.run(actorTask(actor.PropsFromFunc(func(ctx actor.Context) {
+			switch ctx.Message().(type) {
+			case *actor.Started:
+				ctx.Spawn(slow)
+			case *actor.Stopping:
+				panic("bug") // Proto.Actor now fails to stop the slow child
+			}
+		})))
 		h.System.Root.Stop(pid)
+		time.Sleep(time.Minute - time.Second)
+		h.wantLock("L", "a")
 		wantEqual(t, "result", fmt.Sprint(p.result()), "panic: bug")
 		h.wantLock("L", "")
 	})

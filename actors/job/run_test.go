@@ -510,6 +510,22 @@ func TestInterruptedTaskDoesNotLookSkipped(t *testing.T) {
 	}
 }
 
+func TestTimeoutExcludesPauseAfterDeadlock(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		for _, locks := range [][]string{{"A", "B"}, {"B", "A"}} {
+			work := func(ctx context.Context, g *client.Group) error {
+				time.Sleep(time.Second)
+				_, err := g.Acquire(ctx, locks[1])
+				return err
+			}
+			p.run(job.Task{Name: "a", Locks: locks[:1], Timeout: time.Millisecond, Func: work})
+		}
+		check(t, p.result())
+		check(t, p.result())
+	})
+}
+
 func TestSkippedTaskReportsErrLocked(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		h.hold("other", "L")

@@ -39,14 +39,17 @@ type Task struct {
 	// child's ID is the job's followed by "/actor", so a job that is spawned with a name gives it
 	// the stable ID that persistence needs.
 	//
-	// When a lease is lost or the job is stopped, the job cancels g.Context(), stops the child, and
-	// waits for it and its children before it releases the locks. A deadlock victim then starts
-	// over, with another call of Actor. A failure of the child counts as a panic of Func, so the
-	// child is never restarted under the same leases.
+	// When a lease is lost or released, or the job is stopped, the job cancels g.Context(), stops
+	// the child, and waits for it and its descendants before it releases the locks. A deadlock
+	// victim then starts over, with another call of Actor.
+	//
+	// A failure of the child counts as a panic of Func, so the child is never restarted under the
+	// same leases. It supervises its own children as usual. A child that stops itself has
+	// succeeded, so one that gives up must panic or report that to the scheduler.
 	//
 	// The job forwards the messages that it receives to its own parent, so the child can report to
 	// the scheduler through ctx.Parent(). They arrive before Done. Like any actor, a job that is
-	// stopped or restarted may drop the last ones.
+	// stopped or restarted may drop the last ones. A message to the job never reaches the child.
 	Actor func(g *client.Group) *actor.Props
 }
 
@@ -81,9 +84,9 @@ type Done struct {
 	//   - [context.Canceled] if the job was stopped while it was waiting, or running an actor;
 	//   - [client.ErrLocked] if a lock was not free in time.
 	//
-	// A job that had to interrupt its work, and then finds a lock taken, never reports ErrLocked,
-	// which could pass for "another job has done it". Err matches the cause of the interruption
-	// instead, such as [client.ErrDeadlock].
+	// A job that had to interrupt its work, and then cannot get a lock again, never reports
+	// ErrLocked, which could pass for "another job has done it". Err matches the cause of the
+	// interruption instead, such as [client.ErrDeadlock].
 	Err error
 }
 

@@ -128,6 +128,9 @@ func (w *worker) closeSession(s *client.Session) {
 
 // attempt acquires the task's locks and does its work. ctx is the context of g.
 func (w *worker) attempt(ctx context.Context, g *client.Group) error {
+	if w.called { // a deadlock victim is starting over
+		w.waitingSince = time.Now()
+	}
 	w.called = false
 	if err := w.acquireLocks(ctx, g); err != nil {
 		// With a canceled context, the releases continue in the background.
@@ -143,7 +146,6 @@ func (w *worker) attempt(ctx context.Context, g *client.Group) error {
 		work = w.runChild
 	}
 	err := work(ctx, g)
-	w.waitingSince = time.Now()
 	if cause := context.Cause(ctx); errors.Is(cause, client.ErrDeadlock) {
 		w.deadlock = cause
 	}
