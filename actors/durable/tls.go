@@ -40,15 +40,18 @@ type tlsFolder struct {
 }
 
 func (f *tlsFolder) config() *tls.Config {
+	config, err := readTLS(f.dir) // without the mutex, so that a flood of handshakes delays no dial
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	config, err := readTLS(f.dir)
 	if err == nil {
 		f.lastValid = config
-	} else if err.Error() != f.lastError {
+		f.lastError = ""
+		return config
+	}
+	if err.Error() != f.lastError {
+		f.lastError = err.Error()
 		slog.Warn("reloading the member's certificates failed; keeping the previous ones", "error", err)
 	}
-	f.lastError = fmt.Sprint(err)
 	return f.lastValid
 }
 
