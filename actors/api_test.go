@@ -102,8 +102,10 @@ func TestExamplesAndGuidesImportOnlyActors(t *testing.T) {
 	ownImport := regexp.MustCompile(regexp.QuoteMeta(module) + `([\w/]+)`)
 	for _, name := range names {
 		for _, match := range ownImport.FindAllStringSubmatch(read(t, name), -1) {
-			if topLevel(match[1]) != "actors" {
-				t.Errorf("%s imports %s, which is not under actors", name, match[1])
+			imported := strings.TrimPrefix(match[1], "/")
+			startsTestServers := strings.HasSuffix(imported, "/sqltest") || strings.HasSuffix(imported, "/miniotest")
+			if !slices.Contains(publicPackages, imported) && !startsTestServers {
+				t.Errorf("%s imports %s, which is not part of the API", name, imported)
 			}
 		}
 	}

@@ -47,7 +47,7 @@
 //
 // # Packages
 //
-// This package and the ones below it are the Go API. A program needs no others, unless it sends
+// This package and those listed here are the Go API. A program needs no others, unless it sends
 // requests to [Engine.PID] itself.
 //
 //	client            sessions and leases, from an embedded engine or a server
@@ -56,7 +56,11 @@
 //	durable           a journal that survives restarts, on one disk or a Raft cluster
 //	server            the network API and the web console for an embedded engine
 //	server/authfile   users, roles and API keys from a file
-//	fence             stores that check fencing tokens: SQL, local files and S3
+//	fence             the contract for stores that check fencing tokens
+//	fence/sqlfence    fenced transactions in PostgreSQL, MySQL, MariaDB and SQLite
+//	fence/filefence   fenced files and directories on a local disk
+//	fence/s3fence     fenced files and directories in an S3-compatible store
+//	fence/fencetest   tests for a fenced store of your own
 //
 // # The engine
 //

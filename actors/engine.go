@@ -53,8 +53,8 @@ type Config struct {
 	TokenFloor Token
 
 	// Quota limits the combined resources of all in-process clients. It also supplies the default
-	// for any limit that the quota of a server's user leaves unset. A zero field selects a default
-	// that suits a single user.
+	// for any limit that the quota of a server's user leaves unset. Zero fields use the defaults in
+	// docs/reference/limits.md.
 	Quota Quota
 
 	// Inline runs locks, sessions and the wait-for graph as function calls inside the sequencer

@@ -54,7 +54,7 @@ func BenchmarkDeadlocks(b *testing.B) {
 	}
 }
 
-func TestDeadlockLoads(t *testing.T) {
+func TestBurstsFinish(t *testing.T) {
 	const jobs = 100
 	var random, ordered burstTotals
 	burst{jobs: jobs}.run(t, 0, &random)

@@ -57,6 +57,6 @@ type Response struct {
 
 // A Summary describes the size of a graph and the work that it has done.
 type Summary struct {
-	Holders int    // of all its locks, which bounds the work of a search with HoldersOnly
+	Holders int    // the number of holders, which bounds a search with HoldersOnly
 	Visits  uint64 // the edges that all searches and explanations so far have examined
 }

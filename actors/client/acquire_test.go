@@ -165,7 +165,7 @@ func TestDeadlockVictimKeepsLocksUntilRelease(t *testing.T) {
 	})
 }
 
-func TestBystanderKeepsItsPlace(t *testing.T) {
+func TestBystanderKeepsItsPosition(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		holder := open(t, c, "holder")
 		victim := open(t, c, "victim")

@@ -63,8 +63,8 @@ func (s *Session) transact(
 // so the delay must be able to grow to seconds. It grows with the square of n, because doubling
 // would leave the last victims asleep long after the queues have emptied.
 func victimBackoff(n int) time.Duration {
-	d := time.Duration(n) * min(time.Duration(n)*minVictimBackoff, maxVictimBackoff)
-	return jitter(min(d, maxVictimBackoff))
+	n = min(n, 1000) // avoids an overflow
+	return jitter(min(time.Duration(n*n)*minVictimBackoff, maxVictimBackoff))
 }
 
 func (s *Session) transactOnce(

@@ -116,7 +116,7 @@ type Error = pb.Error
 // test for with [errors.Is]. The constants are for the other cases.
 type Reason = pb.Reason
 
-// The reasons that [errors.Is] cannot always detect.
+// Reasons that have no error variable, or that package durable also returns.
 const (
 	// ReasonNotLogged means that the request had no effect, for example because there is no leader.
 	// It is always safe to retry.
@@ -136,5 +136,6 @@ const (
 // unless it is of that kind. See [pb.Request].
 type Request = pb.Request
 
-// A Response is the result of a [Request], or an [Error]. See [pb.Response].
+// A Response is the result of a [Request], or an [Error], from which Error.Response creates one.
+// See [pb.Response].
 type Response = pb.Response

@@ -77,13 +77,13 @@ type Token = lease.Token
 // which must not be behind the time of the backup. Otherwise it is the given number, which must be
 // above every token that the old service has issued. Restore refuses a floor below a token in the
 // backup.
-func Restore(dir string, backup io.Reader, setting Token, o Options) (floor Token, err error) {
+func Restore(dir string, backup io.Reader, tokenFloor Token, o Options) (floor Token, err error) {
 	defer wrap(&err, "restore")
 	o, err = o.withDefaults()
 	if err != nil {
 		return 0, err
 	}
-	state, floor, err := apply.ReadBackup(backup, setting)
+	state, floor, err := apply.ReadBackup(backup, tokenFloor)
 	if err != nil {
 		return 0, err
 	}

@@ -30,8 +30,8 @@ import (
 )
 
 const (
-	// version is the format number. Replaying format 2 needs a rule that no longer exists: its
-	// deadlocks also aborted the sessions that were only queued ahead (N8).
+	// version is the format number. It changes with the rules, because a replay must reproduce every
+	// response.
 	version = 3
 
 	// maxLineBytes bounds a line. A snapshot record holds all the stored values of its lock.

@@ -32,7 +32,7 @@ func deadlockBehindQueues(t *testing.T, n int) (f *machinetest.Fleet, deadlocks 
 	return f, deadlocks, f.Stats().Visits - before
 }
 
-func TestN8_BystandersKeepTheirPlaces(t *testing.T) {
+func TestN8_BystandersKeepTheirPositions(t *testing.T) {
 	f, deadlocks, _ := deadlockBehindQueues(t, 2)
 	describe := func(d *lease.Deadlock) string {
 		text := fmt.Sprintf("%s of %d:", d.Victim.Name, d.Count)

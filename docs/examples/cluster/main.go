@@ -128,7 +128,10 @@ func (n *node) run() error {
 	cancel()
 
 	// Jobs need the engine to release their locks, and the engine needs the journal.
-	err := root.StopFuture(pid).Wait()
+	standbyErr := root.StopFuture(pid).Wait()
 	n.grains.Shutdown(true) // stops this node's grains, and so their jobs
-	return errors.Join(err, n.locks.Close(), n.engine.Stop(context.Background()), n.journal.Close())
+	clientErr := n.locks.Close()
+	engineErr := n.engine.Stop(context.Background())
+	journalErr := n.journal.Close()
+	return errors.Join(standbyErr, clientErr, engineErr, journalErr)
 }

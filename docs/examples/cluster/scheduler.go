@@ -62,7 +62,7 @@ func (g *grain) Receive(ctx actor.Context) {
 	case *wrapperspb.StringValue:
 		if !g.started {
 			g.started = true
-			ctx.Spawn(actor.PropsFromProducer(job.Run(g.locks, export(g.locks, g.name, msg.Value))))
+			ctx.Spawn(actor.PropsFromProducer(job.Run(g.locks, newTask(g.locks, g.name, msg.Value))))
 		}
 		ctx.Respond(wrapperspb.Bool(g.finished))
 	case *job.Done:
@@ -80,8 +80,8 @@ func (g *grain) Receive(ctx actor.Context) {
 	}
 }
 
-// export returns a task that locks the tables one by one, and then writes to them.
-func export(locks *client.Client, name, tables string) job.Task {
+// newTask returns a task that locks the tables one by one, and then writes to them.
+func newTask(locks *client.Client, name, tables string) job.Task {
 	run := func(ctx context.Context, g *client.Group) error {
 		for table := range strings.FieldsSeq(tables) {
 			if _, err := g.Acquire(ctx, table); err != nil {

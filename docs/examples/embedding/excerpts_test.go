@@ -19,7 +19,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/locktest"
 )
 
-// exportTask returns a task that locks its tables in the order in which it comes across them.
+// exportTask returns a task that locks its tables one by one, in the given order.
 func exportTask(name string, tables []string) job.Task {
 	run := func(ctx context.Context, g *client.Group) error {
 		for _, table := range tables {

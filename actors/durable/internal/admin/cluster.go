@@ -73,8 +73,8 @@ func (c *cluster) confirmLeadership(ctx context.Context) (*node.View, error) {
 	}
 }
 
-// awaitLeader waits briefly until a leader of a term or a later one is known. It returns the latest
-// view, which may still have no leader or an earlier term.
+// awaitLeader waits briefly for a leader whose term is at least term. It returns the latest view,
+// which may still have no leader or an earlier term.
 func (c *cluster) awaitLeader(ctx context.Context, term uint64) *node.View {
 	ctx, cancel := context.WithTimeout(ctx, c.Dialer.Timeout())
 	defer cancel()
