@@ -69,17 +69,14 @@ func (c *child) spawn(job actor.Context) bool {
 // them. Proto.Actor leaves them running if their parent panics while it stops, or if they belong to
 // a router whose parent stops. A router also waits at most 10 s for its routees.
 func stopDescendants(system *actor.ActorSystem, ancestor *actor.PID) {
-	stopped := make(map[string]bool)
 	for pause := minPollInterval; ; pause = min(2*pause, maxPollInterval) {
 		ids := descendants(system, ancestor)
 		if len(ids) == 0 {
 			return
 		}
 		for _, id := range ids {
-			if !stopped[id] {
-				stopped[id] = true
-				go system.Root.Stop(system.NewLocalPID(id)) // it blocks for a router
-			}
+			// Repeat the request, because an actor that panics while it stops is restarted.
+			go system.Root.Stop(system.NewLocalPID(id)) // it blocks for a router
 		}
 		time.Sleep(pause)
 	}

@@ -274,6 +274,20 @@ func TestStopEndsActorThatPanicsWhileStopping(t *testing.T) {
 	})
 }
 
+func TestStopEndsRouteeThatPanicsOnceWhileStopping(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		var stops atomic.Int32
+		routee := on[*actor.Stopping](func(actor.Context) {
+			if stops.Add(1) == 1 {
+				panic("bug")
+			}
+		})
+		h.System.Root.Stop(p.run(actorTask(router.NewRoundRobinPool(1, actor.WithFunc(routee)))))
+		wantError(t, p.result(), context.Canceled)
+	})
+}
+
 func TestRestartThatCrossesStopEndsJob(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()

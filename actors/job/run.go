@@ -89,8 +89,10 @@ func (a *jobActor) Receive(ctx actor.Context) {
 			a.finish(ctx)
 		}
 	case *actor.Touched:
-		a.acknowledged = true
-		ctx.Stop(ctx.Self())
+		if restartStateOf(ctx).reported { // otherwise it is for an earlier job with the same name
+			a.acknowledged = true
+			ctx.Stop(ctx.Self())
+		}
 	case *actor.Terminated:
 		a.handleTerminated(ctx, msg.Who)
 	case *actor.Restarting:
@@ -102,7 +104,7 @@ func (a *jobActor) Receive(ctx actor.Context) {
 	case *actor.Stopped, actor.AutoRespond:
 		// These are meant for the job itself.
 	default:
-		if a.task.Actor != nil && hasParent(ctx) {
+		if a.task.Actor != nil && hasParent(ctx) && !restartStateOf(ctx).reported {
 			ctx.Forward(ctx.Parent())
 		}
 	}

@@ -526,6 +526,41 @@ func TestTimeoutExcludesPauseAfterDeadlock(t *testing.T) {
 	})
 }
 
+func TestInterruptedWaitDoesNotLookSkipped(t *testing.T) {
+	for name, want := range map[string]error{"stop": context.Canceled, "loss": client.ErrLeaseLost} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, h *harness) {
+				h.hold("other", "B")
+				p := h.newParent()
+				work := func(ctx context.Context, g *client.Group) error {
+					_, err := g.Acquire(ctx, "B")
+					return err
+				}
+				pid := p.run(job.Task{Name: "a", Locks: []string{"A"}, Func: work})
+				time.Sleep(time.Minute) // the service has reported the request as queued
+				if name == "stop" {
+					h.System.Root.Stop(pid)
+				} else {
+					h.Disconnect("a")
+				}
+				err := p.result()
+				wantError(t, err, want)
+				wantEqual(t, "matches ErrLocked", errors.Is(err, client.ErrLocked), false)
+			})
+		})
+	}
+}
+
+// A parent can answer a job's Touch after it has replaced that job with one of the same name.
+func TestStaleTouchedDoesNotStopJob(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		pid := p.run(job.Task{Name: "a", Func: workFor(time.Second)})
+		h.System.Root.Send(pid, &actor.Touched{Who: p.pid})
+		check(t, p.result())
+	})
+}
+
 func TestSkippedTaskReportsErrLocked(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		h.hold("other", "L")

@@ -84,9 +84,9 @@ type Done struct {
 	//   - [context.Canceled] if the job was stopped while it was waiting, or running an actor;
 	//   - [client.ErrLocked] if a lock was not free in time.
 	//
-	// A job that had to interrupt its work, and then cannot get a lock again, never reports
-	// ErrLocked, which could pass for "another job has done it". Err matches the cause of the
-	// interruption instead, such as [client.ErrDeadlock].
+	// A job that was interrupted never reports ErrLocked, which could pass for "another job has done
+	// it". Err matches the cause of the interruption instead. That is [client.ErrDeadlock] for a
+	// victim that could not get its locks again.
 	Err error
 }
 
@@ -109,6 +109,15 @@ func afterInterruption(cause, err error) error {
 		return err
 	}
 	return notLocked{fmt.Errorf("%w; on the next attempt: %w", cause, err)}
+}
+
+// notLockedIfCanceled returns err, which no longer matches ErrLocked if the wait was interrupted by
+// the cancellation of ctx.
+func notLockedIfCanceled(ctx context.Context, err error) error {
+	if ctx.Err() != nil && errors.Is(err, client.ErrLocked) {
+		return notLocked{err}
+	}
+	return err
 }
 
 // notLocked matches the same errors as the one that it holds, except for client.ErrLocked.

@@ -149,7 +149,7 @@ func (w *worker) attempt(ctx context.Context, g *client.Group) error {
 	if cause := context.Cause(ctx); errors.Is(cause, client.ErrDeadlock) {
 		w.deadlock = cause
 	}
-	return err
+	return notLockedIfCanceled(ctx, err)
 }
 
 func (w *worker) acquireLocks(ctx context.Context, g *client.Group) error {
@@ -158,7 +158,7 @@ func (w *worker) acquireLocks(ctx context.Context, g *client.Group) error {
 	for _, lock := range w.task.Locks {
 		_, err := g.Acquire(waitCtx, lock, w.task.Options...)
 		if err != nil {
-			return err
+			return notLockedIfCanceled(ctx, err)
 		}
 	}
 	return context.Cause(ctx)
