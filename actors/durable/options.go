@@ -144,9 +144,10 @@ func (c *Cluster) validate(self string) error {
 	if c.Timeout < minTimeout {
 		return fmt.Errorf("Cluster.Timeout is %v, but must be at least %v", c.Timeout, minTimeout)
 	}
-	if c.TLS != nil && c.TLS().RootCAs == nil {
-		return errors.New("Cluster.TLS.RootCAs must be set, " +
-			"or any publicly issued certificate would pass as a member's")
+	if c.TLS != nil {
+		if err := checkTLS(c.TLS(), self); err != nil {
+			return err
+		}
 	}
 
 	byAddress := make(map[string]string)
@@ -162,6 +163,20 @@ func (c *Cluster) validate(self string) error {
 	}
 	if err := c.checkExposure(c.Listen); err != nil {
 		return fmt.Errorf("Cluster.Listen: %w", err)
+	}
+	return nil
+}
+
+func checkTLS(config *tls.Config, self string) error {
+	if config.RootCAs == nil {
+		return errors.New("Cluster.TLS.RootCAs must be set, " +
+			"or any publicly issued certificate would pass as a member's")
+	}
+	for _, cert := range config.Certificates {
+		if cert.Leaf != nil && cert.Leaf.Subject.CommonName != self {
+			return fmt.Errorf("Cluster.TLS has the certificate of member %q, but this is member %q; "+
+				"give each member its own", cert.Leaf.Subject.CommonName, self)
+		}
 	}
 	return nil
 }

@@ -13,8 +13,8 @@ import (
 
 // LoadTLS returns a value for [Cluster.TLS] from a member's folder in the output of "lkactor
 // cluster init". It needs only member.pem, member.key and cluster-ca.pem. It fails unless the
-// certificate matches the key, is signed by the CA and is valid now. The other members check its
-// name and host when they connect.
+// certificate matches the key, is signed by the CA and is valid now. [Open] checks that it is
+// this member's.
 //
 // The returned function reads the files again for each new connection, so a renewed certificate or
 // CA needs no restart. Open connections are not affected. While the files are missing or invalid,

@@ -68,7 +68,7 @@ func (a *authority) config(name string) *tls.Config {
 	roots.AddCert(a.cert)
 	return &tls.Config{
 		RootCAs:      roots,
-		Certificates: []tls.Certificate{{Certificate: [][]byte{cert.Raw}, PrivateKey: key}},
+		Certificates: []tls.Certificate{{Certificate: [][]byte{cert.Raw}, PrivateKey: key, Leaf: cert}},
 	}
 }
 
@@ -113,6 +113,14 @@ func TestMutualTLS(t *testing.T) {
 	impostor := member.Member{ID: a.ID, Name: a.Name, Address: addresses["c"]}
 	err = probe(b, impostor, ca.config("b").Certificates)
 	wantError(t, err, `member "a" presented a certificate with the common name "c"`)
+}
+
+func TestOpenRefusesAnotherMembersCertificate(t *testing.T) {
+	t.Parallel()
+	config := newAuthority(t).config("b")
+	cluster := &Cluster{Members: map[string]string{"a": "127.0.0.1:1"}, TLS: func() *tls.Config { return config }}
+	_, err := Open(t.TempDir(), Options{Cluster: cluster})
+	wantError(t, err, `the certificate of member "b", but this is member "a"`)
 }
 
 func TestTLSNeverTrustsTheSystemRoots(t *testing.T) {
