@@ -46,7 +46,8 @@ func (c *Client) GetWaitChain(ctx context.Context, id string) (*WaitChain, error
 
 // Locks iterates in name order over the locks that start with prefix and have a holder, waiter or
 // minimum hold. It reads a page at a time, so a long list is not a snapshot. An error ends the
-// iteration.
+// iteration. Each lock lists at most 10 holders and 10 waiters; HolderCount and WaiterCount have the
+// totals.
 func (c *Client) Locks(ctx context.Context, prefix string) iter.Seq2[*LockStatus, error] {
 	return c.locks(ctx, prefix, false)
 }

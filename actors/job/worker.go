@@ -84,7 +84,11 @@ func (w *worker) run(ctx context.Context) {
 		}
 		if p := w.panicked; p != nil {
 			// Proto.Actor logs only the value, and a restart that succeeds leaves no error.
-			w.log.Error("job panicked", "job", w.task.Name, "value", p.Value, "stack", string(p.Stack))
+			log := w.log
+			if p.Stack != nil {
+				log = log.With("stack", string(p.Stack))
+			}
+			log.Error("job panicked", "job", w.task.Name, "value", p.Value)
 		}
 	}()
 

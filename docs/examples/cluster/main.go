@@ -120,7 +120,9 @@ func (n *node) run() error {
 	root := n.grains.ActorSystem.Root
 	// The prefix keeps the monitor's PID from naming another actor after this node restarts.
 	pid := root.SpawnPrefix(actor.PropsFromProducer(func() actor.Actor { return &standby{locks: n.locks} }), "standby")
-	go n.submit(ctx, newJobs(*jobs))
+	if *jobs > 0 {
+		go n.submit(ctx, newJobs(*jobs))
+	}
 	select {
 	case <-ctx.Done():
 	case <-n.engine.Done():
