@@ -2,7 +2,10 @@ package job
 
 import (
 	"context"
+	"maps"
+	"path"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,6 +19,8 @@ const (
 	// range.
 	minPollInterval = time.Millisecond
 	maxPollInterval = 100 * time.Millisecond
+	// stopGrace is how long leftover actors may take to stop their own children.
+	stopGrace = 10 * time.Second
 )
 
 // A child is one run of a task's actor. The worker creates it and sends it to the job, which owns
@@ -69,29 +74,39 @@ func (c *child) spawn(job actor.Context) bool {
 // them. Proto.Actor leaves them running if their parent panics while it stops, or if they belong to
 // a router whose parent stops. A router also waits at most 10 s for its routees.
 func stopDescendants(system *actor.ActorSystem, ancestor *actor.PID) {
+	began := time.Now()
+	overdue := false
 	for pause := minPollInterval; ; pause = min(2*pause, maxPollInterval) {
-		ids := descendants(system, ancestor)
-		if len(ids) == 0 {
+		left := descendants(system, ancestor)
+		if len(left) == 0 {
 			return
 		}
-		for _, id := range ids {
-			// Repeat the request, because an actor that panics while it stops is restarted.
-			go system.Root.Stop(system.NewLocalPID(id)) // it blocks for a router
+		if !overdue && time.Since(began) > stopGrace {
+			overdue = true
+			system.Logger().Warn("a job keeps its locks until these actors have stopped",
+				"actors", slices.Sorted(maps.Keys(left)))
+		}
+		for id, process := range left {
+			// A parent stops its own children, but it restarts one that panics while it stops.
+			if _, hasParent := left[path.Dir(id)]; !hasParent || overdue {
+				go process.Stop(system.NewLocalPID(id)) // it blocks for a router
+			}
 		}
 		time.Sleep(pause)
 	}
 }
 
-// descendants returns the IDs of the processes below an actor. It examines all processes of the
-// system, because only an actor itself knows its children.
-func descendants(system *actor.ActorSystem, ancestor *actor.PID) (ids []string) {
+// descendants returns the processes below an actor, by ID. It examines all processes of the system,
+// because only an actor itself knows its children.
+func descendants(system *actor.ActorSystem, ancestor *actor.PID) map[string]actor.Process {
 	prefix := ancestor.Id + "/"
+	found := make(map[string]actor.Process)
 	for _, shard := range system.ProcessRegistry.LocalPIDs.LocalPIDs {
-		shard.IterCb(func(id string, _ any) {
+		shard.IterCb(func(id string, process any) {
 			if strings.HasPrefix(id, prefix) {
-				ids = append(ids, id)
+				found[id] = process.(actor.Process)
 			}
 		})
 	}
-	return ids
+	return found
 }

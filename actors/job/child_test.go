@@ -288,6 +288,25 @@ func TestStopEndsRouteeThatPanicsOnceWhileStopping(t *testing.T) {
 	})
 }
 
+func TestRouteeCanUseItsChildWhileStopping(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		flushed := errors.New("not flushed")
+		routee := func(ctx actor.Context) {
+			switch ctx.Message().(type) {
+			case *actor.Started:
+				ctx.Spawn(actor.PropsFromFunc(idle))
+			case *actor.Stopping:
+				time.Sleep(time.Second)
+				flushed = ctx.RequestFuture(ctx.Children()[0], &actor.Touch{}, time.Second).Wait()
+			}
+		}
+		h.System.Root.Stop(p.run(actorTask(router.NewRoundRobinPool(1, actor.WithFunc(routee)))))
+		wantError(t, p.result(), context.Canceled)
+		check(t, flushed)
+	})
+}
+
 func TestRestartThatCrossesStopEndsJob(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()

@@ -546,6 +546,8 @@ func TestInterruptedWaitDoesNotLookSkipped(t *testing.T) {
 				err := p.result()
 				wantError(t, err, want)
 				wantEqual(t, "matches ErrLocked", errors.Is(err, client.ErrLocked), false)
+				_, isAcquireError := errors.AsType[*client.AcquireError](err)
+				wantEqual(t, "is an AcquireError", isAcquireError, true)
 			})
 		})
 	}
@@ -566,6 +568,13 @@ func TestSkippedTaskReportsErrLocked(t *testing.T) {
 		h.hold("other", "L")
 		p := h.newParent()
 		p.run(job.Task{Name: "a", Locks: []string{"L"}, Options: []client.Option{client.NoWait()}, Func: succeed})
+		wantError(t, p.result(), client.ErrLocked)
+
+		skip := func(ctx context.Context, g *client.Group) error {
+			_, err := g.Acquire(ctx, "L", client.NoWait())
+			return errors.Join(err, g.Abandon(t.Context()))
+		}
+		p.run(job.Task{Name: "a", Locks: []string{"M"}, Func: skip})
 		wantError(t, p.result(), client.ErrLocked)
 	})
 }
