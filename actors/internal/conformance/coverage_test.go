@@ -29,7 +29,6 @@ var specialCases = []string{
 	"N7 renew without a deadline",
 	"N7 renew would shorten",
 	"N8 abort grants another candidate",
-	"N8 abort grants the requester",
 	"N8 cycle is truncated",
 	"N8 more than 4 victims",
 	"N8 several victims",

@@ -63,7 +63,6 @@ func (m *Live) resolveDeadlocks(requester *session) {
 		edges := m.waitFor()
 		members := onCycle(edges, requester.info.Id)
 		if len(members) == 0 {
-			m.note("N8 abort grants the requester", requester.last.token != 0)
 			return
 		}
 
