@@ -20,8 +20,8 @@ import (
 
 // AutoTokenFloor is a value for [Config.TokenFloor]. With it, the tokens of new state start above
 // the Unix time in microseconds, so an engine that restarts without its state repeats no token of
-// its predecessor. It has no effect once a session has been opened. [Start] refuses it if the clock
-// is before 2026, as it is in a testing/synctest bubble.
+// its predecessor. It has no effect once a session has been opened. For new state, the engine
+// refuses it if the clock is before 2026, as it is in a testing/synctest bubble.
 const AutoTokenFloor = machine.AutoTokenFloor
 
 // A Token is a fencing token. It is the same type as [client.Token].

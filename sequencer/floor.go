@@ -7,9 +7,13 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 )
 
-// checkTokenFloor returns an error unless setting is valid for [Config.TokenFloor].
-func checkTokenFloor(setting lease.Token) error {
+// checkTokenFloor returns an error unless [Config.TokenFloor] is valid.
+func (c *Config) checkTokenFloor() error {
+	setting := c.TokenFloor
 	if setting == machine.AutoTokenFloor {
+		if c.Journal != nil {
+			return nil // existing state needs no clock, and chooseTokenFloor checks it for new state
+		}
 		_, err := machine.ClockTokenFloor(time.Now())
 		return err
 	}
@@ -39,6 +43,8 @@ func (a *sequencerActor) chooseTokenFloor() (lease.Token, error) {
 		if err != nil {
 			return 0, err
 		}
+		a.config.Logger.Info("taking the token floor from the clock", "token_floor", floor,
+			"date", time.UnixMicro(int64(floor)).UTC().Format(time.RFC3339))
 	}
 
 	if stats.Applied == 0 {

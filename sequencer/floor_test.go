@@ -51,7 +51,8 @@ func TestE4_FloorAppliesAfterHigherDrops(t *testing.T) {
 
 func TestE4_AutoFloorAppliesOnlyToNewState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		if err := checkTokenFloor(machine.AutoTokenFloor); err == nil {
+		inMemory := Config{TokenFloor: machine.AutoTokenFloor}
+		if err := inMemory.checkTokenFloor(); err == nil {
 			t.Error("a clock in the year 2000 was accepted")
 		}
 		year2030 := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)

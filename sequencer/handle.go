@@ -104,7 +104,7 @@ func Spawn(system *actor.ActorSystem, config Config) (*Handle, error) {
 }
 
 func spawn(system *actor.ActorSystem, config Config) (*sequencerActor, error) {
-	if err := checkTokenFloor(config.TokenFloor); err != nil {
+	if err := config.checkTokenFloor(); err != nil {
 		return nil, err
 	}
 	config.Quota = config.Quota.Or(access.EngineQuota())

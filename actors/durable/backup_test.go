@@ -110,11 +110,31 @@ func TestE4_RestoreTakesTheFloorFromTheClock(t *testing.T) {
 		equal(t, "files created", countEntries(t, dir), 0)
 
 		now := time.Now().UnixMicro()
-		must(t, restore(dir, backup, actors.AutoTokenFloor))
+		restored, err := Restore(dir, bytes.NewReader(backup), actors.AutoTokenFloor, Options{})
+		must(t, err)
+		equal(t, "time of the backup", restored.BackupTime.Sub(taken).Truncate(time.Minute), time.Minute)
 		time.Sleep(time.Hour)
 		m, err := tryStart(t, dir, Options{}, actors.Config{TokenFloor: actors.AutoTokenFloor})
 		must(t, err)
 		equal(t, "token", m.acquire("new").Lease.Token, now+1)
+	})
+}
+
+func TestE4_AutoFloorNeedsTheClockOnlyForNewState(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) { // its clock starts in 2000
+		auto := actors.Config{TokenFloor: actors.AutoTokenFloor}
+		dir := tempDir(t)
+		m, err := tryStart(t, dir, Options{}, auto)
+		must(t, err)
+		wantError(t, m.awaitFailure(), "the clock says 2000")
+
+		m = start(t, dir, Options{})
+		m.acquire("L")
+		m.stop()
+		m, err = tryStart(t, dir, Options{}, auto)
+		must(t, err)
+		equal(t, "token", m.acquire("new").Lease.Token, 1)
 	})
 }
 

@@ -1,10 +1,12 @@
 package durable
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -501,6 +503,52 @@ func TestRemovalSurvivesCrash(t *testing.T) {
 		c.stopAll()
 		loseUnwritten()
 		start(t, a.dir, Options{}).acquire("L")
+	})
+}
+
+func TestE4_AutoFloorNeedsFoundersWhoseClocksAgree(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)))
+		c := newStoppedCluster(t, "a", "b")
+		c.floor = actors.AutoTokenFloor
+		a := c.start("a")
+		c.options.clockOffset = 2 * time.Minute
+		c.start("b").wantWaiting(`the clock of member "a" says 2030-01-01T00:00`)
+		a.wantWaiting(`the clock of member "b" says 2030-01-01T00:02`)
+
+		c.members["b"].stop()
+		c.options.clockOffset = 30 * time.Second
+		c.start("b")
+		a.acquire("L")
+	})
+}
+
+func TestTypoInOwnAddressIsReportedAndNotStored(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		a := c.lead("a")
+		c.members["c"].stop()
+
+		var log bytes.Buffer // the handler serializes its writes
+		o := Options{Member: "c", Cluster: &Cluster{
+			Members: map[string]string{"a": address("a"), "b": address("b"), "c": address("z")},
+			Listen:  address("c"),
+			Timeout: c.timeout,
+			network: host{c.network, address("c")},
+		}}
+		config := actors.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))}
+		mistyped, err := tryStart(t, filepath.Join(c.dir, "c"), o, config)
+		must(t, err)
+		eventually(t, "the member", func() bool { return mistyped.Ready() == nil })
+		must(t, a.TransferLeader(t.Context(), "c"))
+		time.Sleep(time.Minute)
+		a.acquire("L")
+		mistyped.stop()
+		equal(t, "warnings", strings.Count(log.String(), "configured="+address("z")+" in_cluster="+address("c")), 1)
+
+		c.start("c").acquire("M")
 	})
 }
 

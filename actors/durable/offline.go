@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"time"
 
 	"github.com/google/uuid"
 
@@ -66,9 +67,18 @@ func BackupDir(ctx context.Context, dir string, skip []Skip, out io.Writer) (err
 // A Token is a fencing token. It is the same type as actors.Token and client.Token.
 type Token = lease.Token
 
-// Restore creates the data directory of a new one-member cluster from a backup, and returns its
-// token floor. The directory must be empty or not exist, and is not touched if Restore refuses its
-// arguments. Afterwards, open it with the same Options.Member and add the other members.
+// Restored describes the result of [Restore].
+type Restored struct {
+	// TokenFloor is below all new tokens.
+	TokenFloor Token
+	// BackupTime is when the backup was taken. If it seems implausibly long ago, this machine's
+	// clock is wrong, and so is a floor from that clock.
+	BackupTime time.Time
+}
+
+// Restore creates the data directory of a new one-member cluster from a backup. The directory must
+// be empty or not exist, and is not touched if Restore refuses its arguments. Afterwards, open it
+// with the same Options.Member and add the other members.
 //
 // A backup has no record of later grants, so stop all jobs first. The restored leases are revoked,
 // and the restored requests are canceled.
@@ -77,34 +87,34 @@ type Token = lease.Token
 // which must not be behind the time of the backup. Otherwise it is the given number, which must be
 // above every token that the old service has issued. Restore refuses a floor below a token in the
 // backup.
-func Restore(dir string, backup io.Reader, tokenFloor Token, o Options) (floor Token, err error) {
+func Restore(dir string, backup io.Reader, tokenFloor Token, o Options) (_ *Restored, err error) {
 	defer wrap(&err, "restore")
 	o, err = o.withDefaults()
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	state, floor, err := apply.ReadBackup(backup, tokenFloor)
+	restored, err := apply.ReadBackup(backup, tokenFloor)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	s, err := store.Create(dir)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 
 	id := member.NewIdentity(o.Member)
 	id.Cluster = uuid.New() // members of the old cluster may still be running
 	founders := []member.Member{{ID: id.ID, Name: id.Name, Voter: true}}
-	err = s.Found(founders, func(w io.Writer) error { return apply.WriteInitial(w, state) })
+	err = s.Found(founders, func(w io.Writer) error { return apply.WriteInitial(w, restored.State) })
 	if err == nil {
 		err = s.SetIdentity(id) // last, so that Open refuses an incomplete directory
 	}
 	if err := errors.Join(err, s.Close()); err != nil {
-		return 0, err
+		return nil, err
 	}
 	// Closing the log has deleted its spare file, which a power cut would bring back.
 	if err := files.SyncDir(filepath.Join(s.Dir(), store.LogDir)); err != nil {
-		return 0, err
+		return nil, err
 	}
-	return floor, nil
+	return &Restored{TokenFloor: restored.Floor, BackupTime: restored.Taken}, nil
 }

@@ -109,7 +109,7 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		"foreign file":     {with("notes.txt", "x"), Options{}, "contains notes.txt"},
 		"missing log":      {without(store.LogDir), Options{}, "replace this member or restore a backup"},
 		"missing mark":     {without(store.MarkFile), Options{}, "replace this member or restore a backup"},
-		"missing identity": {without(store.IdentityFile), Options{}, "no member.json; choose an empty directory"},
+		"missing identity": {without(store.IdentityFile), Options{}, "no member.json; if a member has used it"},
 		"missing snapshot": {lostSnapshot, Options{History: true}, "a snapshot is missing"},
 		"corrupt snapshot": {corruptSnapshot, Options{}, "replace this member or restore a backup"},
 		"missing list":     {clusterMember, Options{History: true}, "set Options.Cluster"},
@@ -198,6 +198,23 @@ func TestMovedDirectory(t *testing.T) {
 			equal(t, "position", m.acquire("L").Position, 1)
 		})
 	}
+}
+
+func TestIdleServerNoticesEmptiedDirectory(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		dir := tempDir(t)
+		m := start(t, dir, Options{History: true})
+		time.Sleep(time.Minute)
+		entries, err := os.ReadDir(dir)
+		must(t, err)
+		for _, entry := range entries {
+			must(t, os.RemoveAll(filepath.Join(dir, entry.Name())))
+		}
+		time.Sleep(2 * time.Second)
+		wantError(t, m.engine.Err(), "was moved or deleted")
+		_ = m.shutDown()
+	})
 }
 
 func TestCloseFailsRunningEngine(t *testing.T) {

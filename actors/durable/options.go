@@ -52,6 +52,8 @@ type Options struct {
 	// Tests use these to control the disk; see store.Options and node.Config.
 	disk          func(write func() error) error
 	snapshotBytes int
+	// Tests use this to make a member report a wrong time to the others.
+	clockOffset time.Duration
 }
 
 // A Skip identifies a log entry for [Options.Skip]. The error of an engine that failed to apply an

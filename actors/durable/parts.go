@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"sync"
+	"time"
 
 	"github.com/google/uuid"
 
@@ -75,10 +76,12 @@ func newParts(o Options, s *store.Store, contents *store.Contents, replica *sequ
 		AwaitInvitation: c.Join,
 		TokenFloor:      replica.TokenFloor(),
 		WriteEmptyState: func(w io.Writer) error { return apply.WriteInitial(w, machine.NewLive()) },
+		Now:             func() time.Time { return time.Now().Add(o.clockOffset) },
 		Health:          p.health,
 		Logger:          replica.Logger(),
 	})
 	if o.Cluster != nil {
+		p.warnIfMoved(contents.Members)
 		if err := p.listen(c, p.latestMembers(contents.Members, s.Commit()), logger); err != nil {
 			p.cancel()
 			return nil, err
@@ -121,6 +124,15 @@ func newParts(o Options, s *store.Store, contents *store.Contents, replica *sequ
 		p.admin.Register(p.server)
 	}
 	return p, nil
+}
+
+// warnIfMoved logs a warning if this member's address is not the one that the others use.
+func (p *parts) warnIfMoved(stored *member.Table) {
+	if m, _ := stored.Find(p.self.ID); m.Address != "" && m.Address != p.self.Address {
+		p.replica.Logger().Warn("this member's address differs from the one that the other members use; correct "+
+			"it, or run 'lkactor cluster replace' (ReplaceMember) if the member has moved",
+			"configured", p.self.Address, "in_cluster", m.Address)
+	}
 }
 
 // latestMembers returns a function for the latest table. Until the node has replayed the log up to

@@ -25,26 +25,33 @@ func WriteBackup(ctx context.Context, out io.Writer, state machine.Snapshot) err
 	return zip.Close()
 }
 
-// ReadBackup returns the state with which a restored cluster begins, and its token floor (E4). The
-// setting is a number or machine.AutoTokenFloor.
-func ReadBackup(backup io.Reader, setting lease.Token) (*machine.Machine, lease.Token, error) {
+// A Restored is the state with which a restored cluster begins.
+type Restored struct {
+	State *machine.Machine
+	Floor lease.Token // see E4
+	Taken time.Time   // when the backup was taken
+}
+
+// ReadBackup restores a backup. The setting is a number or machine.AutoTokenFloor.
+func ReadBackup(backup io.Reader, setting lease.Token) (*Restored, error) {
 	zip, err := gzip.NewReader(backup)
 	if err != nil {
-		return nil, 0, fmt.Errorf("not a backup: %w", err)
+		return nil, fmt.Errorf("not a backup: %w", err)
 	}
 	// Raise the event revision to the current time in microseconds. No cluster sustains one event
 	// per microsecond, so this exceeds every revision of the old cluster and of earlier restores.
 	// Their watchers then fail with out_of_range instead of missing events (A4).
 	header, state, err := readState(zip, uint64(time.Now().UnixMicro()))
 	if err != nil {
-		return nil, 0, fmt.Errorf("invalid backup: %w", err)
+		return nil, fmt.Errorf("invalid backup: %w", err)
 	}
 	floor, err := restoredFloor(setting, header, state)
 	if err != nil {
-		return nil, 0, err
+		return nil, err
 	}
+	restored := &Restored{State: state, Floor: floor, Taken: backupTime(header, state)}
 	state.Recover(floor)
-	return state, floor, nil
+	return restored, nil
 }
 
 // restoredFloor returns the token floor for the state from a backup, or an error if the setting is

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/google/uuid"
 
@@ -15,6 +16,10 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 )
+
+// maxClockSkew is how far the founders' clocks may differ if the token floor comes from the clock. A
+// floor from the future would make a later restore lower the tokens (E4).
+const maxClockSkew = time.Minute
 
 // In a new cluster, each member polls the others until it knows all their IDs, and stores that
 // list. It starts Raft once all the others have stored the same list, or one of them has started
@@ -34,6 +39,7 @@ func (j *Joiner) discover(ctx context.Context, dialer *peer.Dialer) (reason erro
 	founders := []member.Member{j.self}
 	var clusters []uuid.UUID // as the others have stored them
 	for _, other := range j.others() {
+		sent := j.config.Now()
 		report, err := Probe(ctx, dialer, other)
 		_, wrongName := errors.AsType[*WrongNameError](err)
 		switch {
@@ -51,6 +57,9 @@ func (j *Joiner) discover(ctx context.Context, dialer *peer.Dialer) (reason erro
 			// Only the first leader's setting would apply to the first tokens (E4).
 			reason = fmt.Errorf("member %q has the token floor %s, but this member has %s; give all members the same "+
 				"one (--token-floor)", other.Name, formatFloor(report.TokenFloor), formatFloor(j.config.TokenFloor))
+		case report.TokenFloor == machine.AutoTokenFloor && report.Time.Sub(sent).Abs() > maxClockSkew:
+			reason = fmt.Errorf("the clock of member %q says %s, but this member's says %s; set the clocks, because "+
+				"the token floor auto comes from them", other.Name, formatTime(report.Time), formatTime(sent))
 		default:
 			other.ID = report.Identity.ID
 			other.Voter = true
@@ -95,6 +104,8 @@ func differentListError(report *Report) error {
 	return fmt.Errorf("member %q has a different member list, %v; all need the same one",
 		report.Identity.Name, report.Listed)
 }
+
+func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
 func formatFloor(setting lease.Token) string {
 	if setting == machine.AutoTokenFloor {

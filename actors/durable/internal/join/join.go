@@ -44,6 +44,8 @@ type Config struct {
 	TokenFloor      lease.Token
 	// WriteEmptyState writes the state of a new cluster.
 	WriteEmptyState func(io.Writer) error
+	// Now returns the wall-clock time.
+	Now func() time.Time
 	// Health is called for each report.
 	Health func() Health
 	Logger *slog.Logger
@@ -128,7 +130,7 @@ func (j *Joiner) Report() *Report {
 		Listed:     j.config.Listed,
 		TokenFloor: j.config.TokenFloor,
 		Version:    machine.ClusterVersion,
-		Time:       time.Now(),
+		Time:       j.config.Now(),
 		Health:     j.config.Health(),
 	}
 }

@@ -153,7 +153,9 @@ func checkUnused(dir string) error {
 	}
 	for _, e := range entries {
 		if !slices.Contains(leftovers, e.Name()) {
-			return fmt.Errorf("%s contains %s but no %s; choose an empty directory", dir, e.Name(), IdentityFile)
+			return fmt.Errorf("%s contains %s but no %s; if a member has used it, put its files back, replace the "+
+				"member or restore a backup, because a new service repeats tokens; otherwise choose an empty directory",
+				dir, e.Name(), IdentityFile)
 		}
 	}
 	return err

@@ -16,10 +16,12 @@ import (
 // entries that were written in that time.
 const markSyncInterval = time.Second
 
+// moveCheckInterval is how long a member may go on after its directory was moved or deleted.
+const moveCheckInterval = time.Second
+
 // A janitor does the work on a directory for which no request has to wait. It has one goroutine.
 type janitor struct {
 	dir         string
-	dirInfo     fs.FileInfo // of dir when it was opened
 	markFile    *os.File
 	markChanged <-chan struct{}
 	retention   chan retention // holds the latest one that has not been carried out
@@ -40,6 +42,8 @@ func (j *janitor) retain(r retention) {
 // run works until ctx is done or something fails.
 func (j *janitor) run(ctx context.Context) (err error) {
 	var syncDue <-chan time.Time
+	moveCheck := time.NewTicker(moveCheckInterval)
+	defer moveCheck.Stop()
 	for err == nil {
 		select {
 		case <-j.markChanged:
@@ -48,7 +52,9 @@ func (j *janitor) run(ctx context.Context) (err error) {
 			}
 		case <-syncDue:
 			syncDue = nil
-			err = errors.Join(j.markFile.Sync(), j.checkNotMoved())
+			err = j.markFile.Sync()
+		case <-moveCheck.C:
+			err = j.checkNotMoved()
 		case r := <-j.retention:
 			err = j.prune(r)
 		case <-ctx.Done():
@@ -68,12 +74,17 @@ func (j *janitor) finish() error {
 	}
 }
 
-// checkNotMoved returns an error if j.dir no longer names the directory that was opened. It is safe
-// for concurrent use.
+// checkNotMoved returns an error if the directory has been moved, replaced or emptied, in which case
+// the mark's path no longer names the open file. It is safe for concurrent use.
 func (j *janitor) checkNotMoved() error {
-	info, err := os.Stat(j.dir)
-	if errors.Is(err, fs.ErrNotExist) || (err == nil && !os.SameFile(info, j.dirInfo)) {
-		return fmt.Errorf("%s was moved or deleted while it was in use; put it back, or restore a backup", j.dir)
+	opened, err := j.markFile.Stat()
+	if err != nil {
+		return err
+	}
+	named, err := os.Stat(j.markFile.Name())
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && !os.SameFile(named, opened)) {
+		return fmt.Errorf("%s was moved or deleted while it was in use; put it back, replace this member, or "+
+			"restore a backup, because a single server repeats tokens if it starts on an empty directory", j.dir)
 	}
 	return err
 }

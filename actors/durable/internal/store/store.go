@@ -131,11 +131,7 @@ func readOrCreate(dir string) (*Contents, error) {
 }
 
 // open prepares a verified directory for writing.
-func (s *Store) open(c *Contents, o Options) error {
-	dirInfo, err := os.Stat(s.dir)
-	if err != nil {
-		return err
-	}
+func (s *Store) open(c *Contents, o Options) (err error) {
 	if err := s.removeTemporaryFiles(); err != nil {
 		return err
 	}
@@ -167,7 +163,6 @@ func (s *Store) open(c *Contents, o Options) error {
 
 	s.janitor = &janitor{
 		dir:         s.dir,
-		dirInfo:     dirInfo,
 		markFile:    s.log.markFile,
 		markChanged: s.log.markChanged,
 		retention:   make(chan retention, 1),

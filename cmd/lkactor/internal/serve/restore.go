@@ -52,18 +52,38 @@ is a number, the new floor must be higher.`,
 			return &cli.CodeError{Code: cli.ExitConfig, Err: err}
 		}
 		defer file.Close()
-		floor, err := durable.Restore(member.dir, file, lease.Token(setting), durable.Options{Member: member.id})
+		restored, err := durable.Restore(member.dir, file, lease.Token(setting), durable.Options{Member: member.id})
 		if err != nil {
 			return &cli.CodeError{Code: cli.ExitConfig, Err: fmt.Errorf("%s: %w", args[0], cli.WithFlagNames(err))}
 		}
-		return out.Print(cli.Fields{"dir": member.dir, "tokenFloor": fmt.Sprint(floor)},
-			"Restored member %s into %s. All new tokens will be above %d.\n"+
+		floor := restored.TokenFloor
+		taken := restored.BackupTime.UTC().Format(time.RFC3339)
+		return out.Print(cli.Fields{"dir": member.dir, "tokenFloor": fmt.Sprint(floor), "backupTime": taken},
+			"Restored member %s into %s. All new tokens will be above %d.\n%s\n"+
 				"In a cluster, start the others on empty directories, and add them with 'lkactor cluster add'.",
-			member.id, member.dir, floor)
+			member.id, member.dir, floor, describeTimes(restored, lease.Token(setting), time.Now()))
 	}
 	cmd.Flags().AddFlagSet(shared)
 	cmd.Flags().Var(&setting, "token-floor", "issue only tokens above `N`, or auto")
 	return cmd
+}
+
+// describeTimes gives the backup's age and the date of a floor from the clock, so that the operator
+// notices a wrong clock before any token is issued.
+func describeTimes(r *durable.Restored, setting lease.Token, now time.Time) string {
+	const day = 24 * time.Hour
+	age := now.Sub(r.BackupTime)
+	ageText := age.Round(time.Second).String()
+	if age >= 2*day {
+		ageText = fmt.Sprintf("%d days", age/day)
+	}
+	text := fmt.Sprintf("The backup was taken at %s, %s ago.", r.BackupTime.UTC().Format(time.RFC3339), ageText)
+	if setting != actors.AutoTokenFloor {
+		return text
+	}
+	return fmt.Sprintf("%s\nThe floor stands for %s. If that is not the current time, set the clock, delete the\n"+
+		"directory and restore again. Otherwise a later restore could lower the tokens.",
+		text, time.UnixMicro(int64(r.TokenFloor)).UTC().Format(time.RFC3339))
 }
 
 // checkAboveOldFloor returns an error unless a restore's floor exceeds a number in
