@@ -49,8 +49,8 @@ type jobClient struct {
 	start harness.Starter
 }
 
-// startWorkload starts one set of clients per member. Each set lists its member as the first
-// endpoint.
+// startWorkload starts one set of clients per member. The JSON clients of a set begin with its
+// member, so that every member is used. The other clients choose a member at random.
 func startWorkload(ctx context.Context, binary string, cluster *harness.Cluster, h *history) (stop func(), err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	w := &workload{history: h}

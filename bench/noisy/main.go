@@ -122,8 +122,9 @@ func measure(ctx context.Context, binary string, index int, r *report.Result) er
 		return err
 	}
 
-	// The victim prefers a follower, so that it shares the forwarding path with the attacker.
-	v, err := startVictim(ctx, binary, cluster.Endpoints(leader+1))
+	// The victim uses only a follower, so that it shares the forwarding path with the attacker.
+	follower := cluster.Members[(leader+1)%len(cluster.Members)]
+	v, err := startVictim(ctx, binary, []string{follower.Endpoint})
 	if err != nil {
 		return err
 	}

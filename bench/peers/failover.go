@@ -57,6 +57,7 @@ func failover(ctx context.Context, binaries pair[string]) (*report.Result, error
 }
 
 // killLeader returns the milliseconds that one failover takes for a client that knows all members.
+// The client decides which of them it uses.
 func killLeader(ctx context.Context, s service, lock string) (float64, error) {
 	ctx, cancel := context.WithTimeout(ctx, harness.Timeout)
 	defer cancel()
@@ -64,7 +65,7 @@ func killLeader(ctx context.Context, s service, lock string) (float64, error) {
 	if err != nil {
 		return 0, err
 	}
-	c, err := s.dial(ctx, leader, (leader+1)%3, (leader+2)%3)
+	c, err := s.dial(ctx, 0, 1, 2)
 	if err != nil {
 		return 0, err
 	}

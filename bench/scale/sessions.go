@@ -14,7 +14,9 @@ import (
 )
 
 const (
-	batchingClients = 4
+	// Each client chooses a member at random. With this many, the leader has none of them in fewer
+	// than one run in a hundred.
+	batchingClients = 12
 	// minRampUp spreads the jobs evenly over two keepalive intervals. If they started at once,
 	// their keepalives would come in waves, and a failure between two waves would be too easy to
 	// survive.
@@ -40,7 +42,7 @@ func manySessions(ctx context.Context, binary, name string, n, connections int) 
 	clients := make([]*client.Client, connections)
 	// The clients are not closed, because the program ends with the benchmark.
 	err = forEach(connections, func(i int) (err error) {
-		clients[i], err = client.Dial(ctx, client.Config{Endpoints: cluster.Endpoints(i)})
+		clients[i], err = client.Dial(ctx, client.Config{Endpoints: cluster.Endpoints(0)})
 		return err
 	})
 	if err != nil {

@@ -17,9 +17,9 @@ import (
 	"github.com/leasekeeper/lkactor/bench/internal/report"
 )
 
-// jobsPerTTL is the number of jobs of each kind and TTL in a trial. One of them has the failing
-// member as its first endpoint.
-const jobsPerTTL = 2
+// jobsPerTTL is the number of jobs of each kind and TTL in a trial. Each chooses a member at
+// random, so on average one of them uses the failing member.
+const jobsPerTTL = 3
 
 var ttlSeconds = [...]int{1, 2, 3, 4, 6, 8, 10, 15}
 
@@ -90,14 +90,11 @@ func trial(ctx context.Context, binary string, f failure, lost *losses) error {
 		return err
 	}
 	defer cluster.Close()
-	leader, err := cluster.Start(ctx)
-	if err != nil {
+	if _, err := cluster.Start(ctx); err != nil {
 		return err
 	}
 
-	endpoints := func(job int) []string {
-		return cluster.Endpoints(leader + f.offset + job%jobsPerTTL)
-	}
+	endpoints := cluster.Endpoints(0)
 	const n = len(ttlSeconds) * jobsPerTTL
 	var goJobs, runJobs [n]harness.Job
 	// Each Go job has its own client. With a shared client, the jobs with short TTLs would detect
@@ -115,7 +112,7 @@ func trial(ctx context.Context, binary string, f failure, lost *losses) error {
 		})
 	}()
 	for i := range clients {
-		clients[i], err = client.Dial(ctx, client.Config{Endpoints: endpoints(i)})
+		clients[i], err = client.Dial(ctx, client.Config{Endpoints: endpoints})
 		if err != nil {
 			return err
 		}
@@ -132,14 +129,14 @@ func trial(ctx context.Context, binary string, f failure, lost *losses) error {
 		if err != nil {
 			return err
 		}
-		startRun := harness.RunJobs(binary, endpoints(i))
+		startRun := harness.RunJobs(binary, endpoints)
 		runJobs[i], err = startShort(ctx, startRun, fmt.Sprint("run/", i), ttl)
 		if err != nil {
 			return err
 		}
 	}
 
-	leader, err = cluster.Healthy(ctx)
+	leader, err := cluster.Healthy(ctx)
 	if err != nil {
 		return err
 	}

@@ -91,7 +91,7 @@ func (c *Cluster) Close() {
 }
 
 // Endpoints returns the client addresses of all members. The list starts at index first and wraps
-// around.
+// around. The order matters only to callers that index the list: lkactor's clients shuffle it.
 func (c *Cluster) Endpoints(first int) (endpoints []string) {
 	for i := range c.Members {
 		endpoints = append(endpoints, c.Members[(first+i)%len(c.Members)].Endpoint)
