@@ -6,8 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -59,7 +57,7 @@ func (t *testbed) stallHistory(ctx context.Context, m *harness.Member) error {
 	if err != nil {
 		return err
 	}
-	dropped := func() bool { return hasDroppedHistory(ctx, m) }
+	dropped := func() bool { return t.hasDroppedHistory(ctx, m) }
 	if err := t.writeUntil(ctx, m, value, dropped); err != nil {
 		return err
 	}
@@ -73,17 +71,8 @@ func (t *testbed) stallHistory(ctx context.Context, m *harness.Member) error {
 var droppedHistory = regexp.MustCompile(`(?m)^lkactor_history_dropped_total\S* [1-9]`)
 
 // hasDroppedHistory reports whether m's metrics show a gap in its history.
-func hasDroppedHistory(ctx context.Context, m *harness.Member) bool {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+m.Endpoint+"/metrics", nil)
-	if err != nil {
-		return false
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return false
-	}
-	defer resp.Body.Close()
-	metrics, _ := io.ReadAll(resp.Body)
+func (t *testbed) hasDroppedHistory(ctx context.Context, m *harness.Member) bool {
+	metrics, _ := t.Metrics(ctx, m)
 	return droppedHistory.Match(metrics)
 }
 

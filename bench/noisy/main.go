@@ -19,7 +19,6 @@ import (
 	"flag"
 	"fmt"
 	"log"
-	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -109,9 +108,11 @@ func measure(ctx context.Context, binary string, index int, r *report.Result) er
 	defer cluster.Close()
 	cluster.APIKey = victimKey
 	if *members > 1 {
-		if err := addCertificates(ctx, binary, cluster); err != nil {
+		dir, err := harness.NewCertificates(ctx, binary, cluster.Members)
+		if err != nil {
 			return err
 		}
+		cluster.SecurePeers(dir)
 	}
 	leader, err := cluster.Start(ctx)
 	if err != nil {
@@ -149,30 +150,6 @@ func measure(ctx context.Context, binary string, index int, r *report.Result) er
 		return errors.New("the attack caused an election")
 	case t.Unexpected != "" || !a.landed(t):
 		return fmt.Errorf("the attack did not land: %+v", t)
-	}
-	return nil
-}
-
-// addCertificates enables TLS between the members, which a cluster with an auth file requires.
-func addCertificates(ctx context.Context, binary string, cluster *harness.Cluster) error {
-	dir, err := os.MkdirTemp("", "certs")
-	if err != nil {
-		return err
-	}
-	cmd := harness.Command(ctx, binary, "cluster", "init", dir)
-	for _, m := range cluster.Members {
-		host, _, err := net.SplitHostPort(m.Peer)
-		if err != nil {
-			return err
-		}
-		cmd.Args = append(cmd.Args, "--members", m.Name+"="+host)
-		m.Args = append(m.Args,
-			"--cluster-ca", filepath.Join(dir, m.Name, "cluster-ca.pem"),
-			"--cluster-cert", filepath.Join(dir, m.Name, "member.pem"),
-			"--cluster-key", filepath.Join(dir, m.Name, "member.key"))
-	}
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("lkactor cluster init: %w: %s", err, out)
 	}
 	return nil
 }

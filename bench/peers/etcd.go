@@ -4,10 +4,12 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -32,7 +34,7 @@ func newEtcd(binary string, size int) (s etcdService, err error) {
 	var peers []string
 	for i := range size {
 		name := fmt.Sprint("m", i)
-		host := "http://" + harness.Loopback()
+		host := harness.Loopback()
 		m := &harness.Member{
 			Name:     name,
 			Data:     filepath.Join(dir, name),
@@ -40,18 +42,39 @@ func newEtcd(binary string, size int) (s etcdService, err error) {
 			Peer:     host + ":12380",
 		}
 		s.members = append(s.members, m)
-		peers = append(peers, name+"="+m.Peer)
+		peers = append(peers, name+"=http://"+m.Peer)
 	}
 	for _, m := range s.members {
 		m.Log = m.Data + ".log"
+		clientURL := "http://" + m.Endpoint
+		peerURL := "http://" + m.Peer
 		m.Args = []string{
 			binary, "--name", m.Name, "--data-dir", m.Data, "--initial-cluster", strings.Join(peers, ","),
-			"--listen-client-urls", m.Endpoint, "--advertise-client-urls", m.Endpoint,
-			"--listen-peer-urls", m.Peer, "--initial-advertise-peer-urls", m.Peer,
+			"--listen-client-urls", clientURL, "--advertise-client-urls", clientURL,
+			"--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL,
 			"--log-level", "error", // otherwise etcd spends time on a warning for each slow request
 		}
 	}
 	return s, nil
+}
+
+func (s etcdService) secure(dir string) error {
+	config, err := clientTLS(dir)
+	if err != nil {
+		return err
+	}
+	for _, m := range s.members {
+		m.TLS = config
+		for i, arg := range m.Args {
+			m.Args[i] = strings.ReplaceAll(arg, "http://", "https://")
+		}
+		m.Args = append(m.Args, "--peer-auto-tls",
+			"--cert-file", filepath.Join(dir, m.Name, "server.pem"),
+			"--key-file", filepath.Join(dir, m.Name, "server.key"),
+			// With a separate address for HTTP, etcd serves gRPC directly, which is faster.
+			"--listen-client-http-urls", "http://"+harness.Loopback()+":12381")
+	}
+	return nil
 }
 
 func (s etcdService) start(ctx context.Context) (leader int, err error) {
@@ -63,8 +86,6 @@ func (s etcdService) start(ctx context.Context) (leader int, err error) {
 		}
 	}
 	err = harness.Retry(ctx, func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, time.Second/2) // shorter than gRPC's reconnect delay
-		defer cancel()
 		hasLeader := false
 		for i, m := range s.members {
 			status, err := s.status(ctx, i)
@@ -86,6 +107,8 @@ func (s etcdService) start(ctx context.Context) (leader int, err error) {
 
 // status returns the status of a member once it has caught up.
 func (s etcdService) status(ctx context.Context, member int) (*clientv3.StatusResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, 900*time.Millisecond) // less than gRPC's reconnect delay
+	defer cancel()
 	c, err := s.dial(ctx, member)
 	if err != nil {
 		return nil, err
@@ -94,20 +117,34 @@ func (s etcdService) status(ctx context.Context, member int) (*clientv3.StatusRe
 	return c.(etcdConn).Status(ctx, s.members[member].Endpoint)
 }
 
-func (s etcdService) term(ctx context.Context) (int64, error) {
-	status, err := s.status(ctx, 0)
-	if err != nil {
-		return 0, err
+func (s etcdService) term(ctx context.Context) (term int64, err error) {
+	member := slices.IndexFunc(s.members, (*harness.Member).Running)
+	if member < 0 {
+		return 0, fmt.Errorf("etcd has exited; see %s", s.members[0].Log)
 	}
-	return int64(status.RaftTerm), nil
+	err = harness.Retry(ctx, func(ctx context.Context) error {
+		status, err := s.status(ctx, member)
+		if err == nil {
+			term = int64(status.RaftTerm)
+		}
+		return err
+	})
+	return term, err
 }
 
+// refusals returns 0, because etcd has no such count.
+func (s etcdService) refusals(context.Context, int) (int, error) { return 0, nil }
+
 func (s etcdService) dial(ctx context.Context, members ...int) (conn, error) {
-	config := clientv3.Config{Logger: zap.NewNop()}
+	var endpoints []string
 	for _, i := range members {
-		config.Endpoints = append(config.Endpoints, s.members[i].Endpoint)
+		endpoints = append(endpoints, s.members[i].Endpoint)
 	}
-	c, err := clientv3.New(config)
+	return dialEtcd(ctx, endpoints, s.members[0].TLS)
+}
+
+func dialEtcd(ctx context.Context, endpoints []string, tlsConfig *tls.Config) (conn, error) {
+	c, err := clientv3.New(clientv3.Config{Endpoints: endpoints, TLS: tlsConfig, Logger: zap.NewNop()})
 	if err != nil {
 		return nil, err
 	}
@@ -157,6 +194,14 @@ func (s *etcdSession) acquireRetrying(ctx context.Context, lock string) error {
 			return err
 		}
 		<-tick
+	}
+}
+
+func (s *etcdSession) hold(renewed func(time.Time)) {
+	// This sends no further keepalives: the client copies the responses to those of the session.
+	responses, _ := s.Client().KeepAlive(s.Ctx(), s.Lease()) // an error closes the channel
+	for resp := range responses {
+		renewed(time.Now().Add(time.Duration(resp.TTL) * time.Second))
 	}
 }
 

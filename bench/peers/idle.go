@@ -28,11 +28,11 @@ const (
 	concurrentStarts = 64
 )
 
-// A fleet is a number of jobs that only hold a lock. Each has its own connection, and they are
+// An idleFleet is a number of jobs that only hold a lock. Each has its own connection, and they are
 // spread evenly over the servers.
-type fleet struct{ servers, jobs int }
+type idleFleet struct{ servers, jobs int }
 
-var fleets = []fleet{{1, 1000}, {3, 1000}, {1, 5000}, {3, 5000}}
+var idleFleets = []idleFleet{{1, 1000}, {3, 1000}, {1, 5000}, {3, 5000}}
 
 // A cost is what the servers use while a fleet is idle.
 type cost struct {
@@ -46,7 +46,7 @@ func idle(ctx context.Context, binaries pair[string]) (*report.Result, error) {
 		Setup:   fmt.Sprintf("One period of %v for each service, against etcd %s.", idleWindow, version.Version),
 		Columns: []string{"Load", "lkactor CPU %", "etcd CPU %", "Ratio", "lkactor MB/s", "etcd MB/s"},
 	}
-	for _, f := range fleets {
+	for _, f := range idleFleets {
 		name := fmt.Sprintf("%d servers, %d jobs", f.servers, f.jobs)
 		if f.servers == 1 {
 			name = fmt.Sprintf("1 server, %d jobs", f.jobs)
@@ -68,7 +68,7 @@ func idle(ctx context.Context, binaries pair[string]) (*report.Result, error) {
 }
 
 // compare measures fresh clusters of both services, one after the other.
-func (f fleet) compare(ctx context.Context, binaries pair[string]) (costs pair[cost], err error) {
+func (f idleFleet) compare(ctx context.Context, binaries pair[string]) (costs pair[cost], err error) {
 	services, err := newServices(binaries, f.servers)
 	if err != nil {
 		return costs, err
@@ -83,7 +83,7 @@ func (f fleet) compare(ctx context.Context, binaries pair[string]) (costs pair[c
 	return costs, nil
 }
 
-func (f fleet) measure(ctx context.Context, s service) (cost, error) {
+func (f idleFleet) measure(ctx context.Context, s service) (cost, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*harness.Timeout)
 	defer cancel()
 	if _, err := s.start(ctx); err != nil {
@@ -146,7 +146,7 @@ func (f fleet) measure(ctx context.Context, s service) (cost, error) {
 }
 
 // each calls fn for every job, and returns the first error.
-func (f fleet) each(fn func(job int) error) error {
+func (f idleFleet) each(fn func(job int) error) error {
 	var g errgroup.Group
 	g.SetLimit(concurrentStarts)
 	for i := range f.jobs {

@@ -4,9 +4,33 @@ package main
 
 import (
 	"context"
+	"crypto/sha256"
+	"crypto/tls"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/bench/internal/harness"
+)
+
+const (
+	apiKey = "the-api-key-of-the-benchmark-fleet"
+	// The default quotas on sessions and leases are too low for a fleet that is a single user.
+	authFile = `users:
+  fleet:
+    keys: ["sha256:%x"]
+    roles: {"": admin}
+    quota: {sessions: 100000, leases: 100000}
+`
+)
+
+var (
+	termInLog     = regexp.MustCompile(`became the leader.* term=(\d+)`)
+	refusalMetric = regexp.MustCompile(`(?m)^lkactor_requests_rejected_total\{.*limit="load".*\} (\S+)`)
 )
 
 type lkactorService struct{ *harness.Cluster }
@@ -15,15 +39,64 @@ func (s lkactorService) start(ctx context.Context) (int, error) { return s.Start
 func (s lkactorService) kill(member int)                        { s.Members[member].Kill() }
 func (s lkactorService) processes() []*harness.Member           { return s.Members }
 
-func (s lkactorService) term(ctx context.Context) (int64, error) {
-	status, err := s.Status(ctx, s.Members[0])
-	return status.GetLeaderSince().AsTime().UnixNano(), err
+// secure also makes the members require an API key.
+func (s lkactorService) secure(dir string) error {
+	config, err := clientTLS(dir)
+	if err != nil {
+		return err
+	}
+	users := filepath.Join(dir, "auth.yaml")
+	s.APIKey = apiKey
+	s.SecurePeers(dir)
+	for _, m := range s.Members {
+		m.TLS = config
+		m.Args = append(m.Args, "--auth-file", users,
+			"--tls-cert", filepath.Join(dir, m.Name, "server.pem"),
+			"--tls-key", filepath.Join(dir, m.Name, "server.key"))
+	}
+	return os.WriteFile(users, fmt.Appendf(nil, authFile, sha256.Sum256([]byte(apiKey))), 0o600)
+}
+
+// term reads the logs, because the API does not expose the term.
+func (s lkactorService) term(context.Context) (latest int64, err error) {
+	for _, m := range s.Members {
+		text, err := os.ReadFile(m.Log)
+		if err != nil {
+			return 0, err
+		}
+		for _, match := range termInLog.FindAllSubmatch(text, -1) {
+			term, _ := strconv.ParseInt(string(match[1]), 10, 64) // the pattern admits only digits
+			latest = max(latest, term)
+		}
+	}
+	if latest == 0 {
+		return 0, fmt.Errorf("no member has logged an election; see %s", s.Members[0].Log)
+	}
+	return latest, nil
+}
+
+func (s lkactorService) refusals(ctx context.Context, member int) (int, error) {
+	metrics, err := s.Metrics(ctx, s.Members[member])
+	match := refusalMetric.FindSubmatch(metrics) // there is only one user
+	if match == nil {
+		return 0, err
+	}
+	n, err := strconv.ParseFloat(string(match[1]), 64)
+	return int(n), err
 }
 
 func (s lkactorService) dial(ctx context.Context, members ...int) (conn, error) {
-	var config client.Config
+	var endpoints []string
 	for _, i := range members {
-		config.Endpoints = append(config.Endpoints, s.Members[i].Endpoint)
+		endpoints = append(endpoints, s.Members[i].Endpoint)
+	}
+	return dialLkactor(ctx, endpoints, s.Members[0].TLS)
+}
+
+func dialLkactor(ctx context.Context, endpoints []string, tlsConfig *tls.Config) (conn, error) {
+	config := client.Config{Endpoints: endpoints, TLS: tlsConfig}
+	if tlsConfig != nil {
+		config.APIKey = apiKey
 	}
 	c, err := client.Dial(ctx, config)
 	return lkactorConn{c}, err
@@ -48,6 +121,17 @@ func (s *lkactorSession) acquire(ctx context.Context, lock string) (err error) {
 
 func (s *lkactorSession) acquireRetrying(ctx context.Context, lock string) error {
 	return s.acquire(ctx, lock) // the client retries by itself
+}
+
+func (s *lkactorSession) hold(renewed func(time.Time)) {
+	for s.lease.Context().Err() == nil {
+		extended := s.lease.Extended()
+		renewed(s.lease.Deadline())
+		select {
+		case <-extended:
+		case <-s.lease.Context().Done():
+		}
+	}
 }
 
 func (s *lkactorSession) release(ctx context.Context) error { return s.lease.Release(ctx) }

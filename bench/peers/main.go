@@ -9,17 +9,23 @@
 // Usage:
 //
 //	go run -C bench/peers . [flags] throughput|failover|idle
+//	go run -C bench/peers . [flags] fleet [SCENARIO...]
+//
+// The scenarios are herd, slow-failover, failover, tls-failover and overload.
 package main
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"flag"
 	"fmt"
+	"log"
 	"os"
 	"path/filepath"
 	"regexp"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/leasekeeper/lkactor/bench/internal/harness"
@@ -27,9 +33,12 @@ import (
 )
 
 var (
-	rounds   = flag.Uint("rounds", 0, "number of rounds (default 5 for throughput, 15 for failover)")
-	duration = flag.Duration("duration", 1500*time.Millisecond, "length of one throughput measurement")
-	pattern  = flag.String("row", "", "measure only the throughput or idle rows that match this `regexp`")
+	rounds    = flag.Uint("rounds", 0, "number of rounds (default 5 for throughput, 15 for failover, 3 for fleet)")
+	duration  = flag.Duration("duration", 1500*time.Millisecond, "length of one throughput measurement")
+	pattern   = flag.String("row", "", "measure only the throughput or idle rows that match this `regexp`")
+	only      = flag.String("service", "", "run the fleet only on this `service`: lkactor or etcd")
+	fleetJobs = flag.Uint("jobs", 0, "number of holders in the fleet (default: depends on the scenario)")
+	verbose   = flag.Bool("v", false, "print the state of the fleet every second")
 )
 
 // selected is the compiled pattern.
@@ -39,8 +48,12 @@ var selected *regexp.Regexp
 type service interface {
 	// start starts the members that are down, waits until all are healthy and returns the leader.
 	start(ctx context.Context) (leader int, err error)
-	// term returns a number that changes with every election.
+	// secure enables TLS before the start. The directory comes from harness.NewCertificates.
+	secure(dir string) error
+	// term returns the latest Raft term.
 	term(ctx context.Context) (int64, error)
+	// refusals returns how many sessions a member has refused because it was overloaded.
+	refusals(ctx context.Context, member int) (int, error)
 	// dial connects to the given members.
 	dial(ctx context.Context, members ...int) (conn, error)
 	kill(member int)
@@ -61,6 +74,8 @@ type session interface {
 	// acquireRetrying is like acquire, but survives the loss of the leader.
 	acquireRetrying(ctx context.Context, lock string) error
 	release(ctx context.Context) error
+	// hold returns when the lock is lost. Until then, it reports each new deadline of the lease.
+	hold(renewed func(deadline time.Time))
 	// ended reports whether the client knows that the session has ended.
 	ended() bool
 	Close() error
@@ -81,24 +96,34 @@ var names = pair[string]{"lkactor", "etcd"}
 func turns(round int) []int { return []int{round % 2, 1 - round%2} }
 
 func main() {
+	if encoded := os.Getenv(planVariable); encoded != "" {
+		log.Fatal("worker: ", work(encoded))
+	}
 	harness.Main(func(ctx context.Context, binary string) (*report.Result, error) {
 		benchmarks := map[string]func(context.Context, pair[string]) (*report.Result, error){
 			"throughput": throughput,
 			"failover":   failover,
 			"idle":       idle,
+			"fleet":      fleet,
 		}
-		measure := benchmarks[strings.Join(flag.Args(), " ")]
-		if measure == nil {
-			return nil, errors.New("usage: peers [flags] throughput|failover|idle")
+		measure := benchmarks[flag.Arg(0)]
+		extraArgs := flag.NArg() > 1 && flag.Arg(0) != "fleet"
+		if measure == nil || extraArgs {
+			return nil, errors.New("usage: peers [flags] throughput|failover|idle|fleet [SCENARIO...]")
 		}
 		var err error
 		selected, err = regexp.Compile(*pattern)
 		if err != nil {
 			return nil, fmt.Errorf("-row: %w", err)
 		}
+		if *only != "" && !slices.Contains(names[:], *only) {
+			return nil, errors.New("-service must be lkactor or etcd")
+		}
 		binaries := pair[string]{binary, filepath.Join(os.TempDir(), "etcd")}
-		if err := harness.Build(".", "-o", binaries[etcd], "go.etcd.io/etcd/server/v3"); err != nil {
-			return nil, err
+		if *only != names[lkactor] {
+			if err := harness.Build(".", "-o", binaries[etcd], "go.etcd.io/etcd/server/v3"); err != nil {
+				return nil, err
+			}
 		}
 		return measure(ctx, binaries)
 	})
@@ -109,4 +134,15 @@ func newServices(binaries pair[string], size int) (pair[service], error) {
 	ours, ourErr := harness.NewCluster(binaries[lkactor], size)
 	theirs, theirErr := newEtcd(binaries[etcd], size)
 	return pair[service]{lkactorService{ours}, theirs}, errors.Join(ourErr, theirErr)
+}
+
+// clientTLS returns a configuration that trusts the certificates in dir.
+func clientTLS(dir string) (*tls.Config, error) {
+	ca, err := os.ReadFile(filepath.Join(dir, "admin", "ca.pem"))
+	if err != nil {
+		return nil, err
+	}
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(ca)
+	return &tls.Config{RootCAs: roots}, nil
 }

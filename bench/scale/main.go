@@ -4,10 +4,9 @@
 //
 // Usage:
 //
-//	go run ./bench/scale [flags] sessions     # many sessions survive kill -9 of the leader
-//	go run ./bench/scale [flags] connections  # the same, with a connection for each session
-//	go run ./bench/scale [flags] jobs         # memory and disk stay flat over many jobs
-//	go run ./bench/scale [flags] ttl          # the shortest TTL that survives a member failure
+//	go run ./bench/scale [flags] sessions  # many sessions survive kill -9 of the leader
+//	go run ./bench/scale [flags] jobs      # memory and disk stay flat over many jobs
+//	go run ./bench/scale [flags] ttl       # the shortest TTL that survives a member failure
 package main
 
 import (
@@ -27,20 +26,17 @@ import (
 const concurrency = 512
 
 func main() {
-	n := flag.Uint("n", 0, "number of sessions (default 50000), connections (10000), jobs (1000000) or ttl rounds (5)")
+	n := flag.Uint("n", 0, "number of sessions (default 50000), jobs (1000000) or ttl rounds (5)")
 	harness.Main(func(ctx context.Context, binary string) (*report.Result, error) {
 		switch strings.Join(flag.Args(), " ") {
 		case "sessions":
-			return manySessions(ctx, binary, "sessions", cmp.Or(int(*n), 50_000), batchingClients)
-		case "connections":
-			jobs := cmp.Or(int(*n), 10_000)
-			return manySessions(ctx, binary, "connections", jobs, jobs)
+			return manySessions(ctx, binary, cmp.Or(int(*n), 50_000))
 		case "jobs":
 			return manyJobs(ctx, binary, cmp.Or(int(*n), 1_000_000))
 		case "ttl":
 			return shortestTTL(ctx, binary, cmp.Or(int(*n), 5))
 		}
-		return nil, errors.New("usage: scale [flags] sessions|connections|jobs|ttl")
+		return nil, errors.New("usage: scale [flags] sessions|jobs|ttl")
 	})
 }
 

@@ -26,9 +26,9 @@ const (
 	observation = harness.DefaultTTL + 2*time.Second
 )
 
-// manySessions kills the leader while n sessions hold a lock each. They share the given number of
-// clients, each of which has its own connection.
-func manySessions(ctx context.Context, binary, name string, n, connections int) (*report.Result, error) {
+// manySessions kills the leader while n sessions hold a lock each. They share a few clients, each
+// of which has its own connection.
+func manySessions(ctx context.Context, binary string, n int) (*report.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*harness.Timeout)
 	defer cancel()
 	cluster, err := harness.NewCluster(binary, 3)
@@ -39,9 +39,9 @@ func manySessions(ctx context.Context, binary, name string, n, connections int) 
 	if _, err := cluster.Start(ctx); err != nil {
 		return nil, err
 	}
-	clients := make([]*client.Client, connections)
+	clients := make([]*client.Client, batchingClients)
 	// The clients are not closed, because the program ends with the benchmark.
-	err = forEach(connections, func(i int) (err error) {
+	err = forEach(len(clients), func(i int) (err error) {
 		clients[i], err = client.Dial(ctx, client.Config{Endpoints: cluster.Endpoints(0)})
 		return err
 	})
@@ -99,7 +99,7 @@ func manySessions(ctx context.Context, binary, name string, n, connections int) 
 	lost := max(countLost(jobs), n-held)
 	peak = max(peak, after)
 	r := &report.Result{
-		Name:    name,
+		Name:    "sessions",
 		Setup:   fmt.Sprintf("Three members and %d clients. The leader is down for %v.", len(clients), observation),
 		Columns: []string{"Sessions", "Seconds to start all", "Lost", "Peak MiB per member"},
 	}

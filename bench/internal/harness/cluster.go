@@ -4,7 +4,10 @@ package harness
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
+	"io"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -24,20 +27,30 @@ const maxLag = 16
 type Member struct {
 	Process
 	Name     string
-	Data     string // the data directory
-	Endpoint string // the address for clients
-	Peer     string // the address that other members dial
+	Data     string      // the data directory
+	Endpoint string      // the address for clients
+	Peer     string      // the address that other members dial
+	TLS      *tls.Config // for calls to Endpoint, if it uses TLS
+}
+
+// http returns a client for the member's endpoint, and its URL.
+func (m *Member) http() (*http.Client, string) {
+	if m.TLS == nil {
+		return http.DefaultClient, "http://" + m.Endpoint
+	}
+	transport := &http.Transport{TLSClientConfig: m.TLS, DisableKeepAlives: true}
+	return &http.Client{Transport: transport}, "https://" + m.Endpoint
 }
 
 // Admin returns a client for the member's AdminService.
 func (m *Member) Admin() pbconnect.AdminServiceClient {
-	return pbconnect.NewAdminServiceClient(http.DefaultClient, "http://"+m.Endpoint)
+	return pbconnect.NewAdminServiceClient(m.http())
 }
 
 // A Cluster is a single server or several members, with their data in a temporary directory.
 type Cluster struct {
 	Members []*Member
-	APIKey  string // for status calls, if the servers have an auth file
+	APIKey  string // for status calls and metrics, if the servers have an auth file
 }
 
 // NewCluster prepares a cluster without starting it. The flags are passed to "lkactor serve".
@@ -68,6 +81,37 @@ func NewCluster(binary string, size int, flags ...string) (*Cluster, error) {
 		}
 	}
 	return c, nil
+}
+
+// NewCertificates runs "lkactor cluster init" for the members, and returns its directory.
+func NewCertificates(ctx context.Context, binary string, members []*Member) (dir string, err error) {
+	dir, err = os.MkdirTemp("", "certs-")
+	if err != nil {
+		return "", err
+	}
+	cmd := Command(ctx, binary, "cluster", "init", dir)
+	for _, m := range members {
+		host, _, err := net.SplitHostPort(m.Peer)
+		if err != nil {
+			return "", err
+		}
+		cmd.Args = append(cmd.Args, "--members", m.Name+"="+host)
+	}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("lkactor cluster init: %w: %s", err, out)
+	}
+	return dir, nil
+}
+
+// SecurePeers enables TLS between the members, which a cluster with an auth file requires. The
+// directory comes from [NewCertificates].
+func (c *Cluster) SecurePeers(dir string) {
+	for _, m := range c.Members {
+		m.Args = append(m.Args,
+			"--cluster-ca", filepath.Join(dir, m.Name, "cluster-ca.pem"),
+			"--cluster-cert", filepath.Join(dir, m.Name, "member.pem"),
+			"--cluster-key", filepath.Join(dir, m.Name, "member.key"))
+	}
 }
 
 // Start starts the members that are not running, and then calls [Cluster.Healthy].
@@ -107,6 +151,27 @@ func (c *Cluster) Status(ctx context.Context, m *Member) (*pb.ClusterStatus, err
 	}
 	resp, err := m.Admin().GetClusterStatus(ctx, &pb.GetClusterStatusRequest{})
 	return resp.GetCluster(), err
+}
+
+// Metrics returns m's metrics in the Prometheus text format.
+func (c *Cluster) Metrics(ctx context.Context, m *Member) ([]byte, error) {
+	client, url := m.http()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+"/metrics", nil)
+	if err != nil {
+		return nil, err
+	}
+	if c.APIKey != "" {
+		req.Header.Set("Authorization", "Bearer "+c.APIKey)
+	}
+	resp, err := client.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("metrics of member %s: %s", m.Name, resp.Status)
+	}
+	return io.ReadAll(resp.Body)
 }
 
 // Healthy waits until all members are voters, have caught up and agree on a leader. It returns the

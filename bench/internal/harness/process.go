@@ -31,6 +31,8 @@ func Command(ctx context.Context, name string, args ...string) *exec.Cmd {
 type Process struct {
 	Args []string // the program and its arguments
 	Log  string   // the file to which its output is appended
+	// Prepare, if set, can change the command before each start.
+	Prepare func(*exec.Cmd)
 
 	cmd    *exec.Cmd
 	exited chan struct{}
@@ -47,6 +49,9 @@ func (p *Process) Start() error {
 	exited := make(chan struct{})
 	cmd.Stdout = out
 	cmd.Stderr = out
+	if p.Prepare != nil {
+		p.Prepare(cmd)
+	}
 	if err := cmd.Start(); err != nil {
 		return err
 	}
@@ -68,6 +73,9 @@ func (p *Process) Running() bool {
 		return p.cmd != nil
 	}
 }
+
+// PID returns the ID of a started process.
+func (p *Process) PID() int { return p.cmd.Process.Pid }
 
 // Signal sends a signal to a started process, unless it has exited.
 func (p *Process) Signal(sig os.Signal) { _ = p.cmd.Process.Signal(sig) }

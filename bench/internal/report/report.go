@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"math"
 	"os"
 	"os/exec"
@@ -33,6 +34,12 @@ type Result struct {
 	Columns     []string
 	Rows        [][]any // of strings and numbers; the first cell labels the row
 	Chart       *Chart  `json:",omitempty"`
+
+	// KeyColumns, if positive, is the number of leading cells that identify a row. Save then keeps
+	// the saved rows that the result lacks, and sorts all rows by those cells.
+	KeyColumns int `json:",omitempty"`
+	// Environments has the Environment of each such row, by its key. Save sets it.
+	Environments map[string]string `json:",omitempty"`
 }
 
 // Add appends a row.
@@ -67,6 +74,13 @@ func format(cell any) string {
 
 // Save writes the result file into the repository at root and regenerates the document.
 func (r *Result) Save(root string) error {
+	if r.KeyColumns > 0 {
+		saved, err := load(os.DirFS(root), r.Name)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		r.merge(saved)
+	}
 	data, err := json.MarshalIndent(r, "", "\t")
 	if err != nil {
 		return err
@@ -83,6 +97,35 @@ func (r *Result) Save(root string) error {
 	return err
 }
 
+// merge adds the rows of saved that r lacks. Afterwards, Environment covers all rows.
+func (r *Result) merge(saved Result) {
+	key := func(row []any) string { return fmt.Sprint(row[:r.KeyColumns]) }
+	r.Environments = make(map[string]string)
+	for _, row := range r.Rows {
+		r.Environments[key(row)] = r.Environment
+	}
+	for _, row := range saved.Rows {
+		if _, measured := r.Environments[key(row)]; !measured {
+			r.Add(row...)
+			r.Environments[key(row)] = saved.Environments[key(row)]
+		}
+	}
+	slices.SortFunc(r.Rows, func(a, b []any) int { return cmp.Compare(key(a), key(b)) })
+	environments := slices.Sorted(maps.Values(r.Environments))
+	r.Environment = strings.Join(slices.Compact(environments), "\n")
+}
+
+func load(repository fs.FS, name string) (r Result, err error) {
+	data, err := fs.ReadFile(repository, resultFile(name))
+	if err != nil {
+		return r, err
+	}
+	if err := json.Unmarshal(data, &r); err != nil {
+		return r, fmt.Errorf("%s: %w", resultFile(name), err)
+	}
+	return r, nil
+}
+
 func resultFile(name string) string { return "bench/results/" + name + ".json" }
 
 // generate returns the document and its charts by path. It skips sections without a result file.
@@ -94,16 +137,12 @@ func generate(repository fs.FS) (map[string]string, error) {
 	files := map[string]string{document: string(text)}
 	for _, match := range section.FindAllStringSubmatch(string(text), -1) {
 		name := match[1]
-		data, err := fs.ReadFile(repository, resultFile(name))
+		r, err := load(repository, name)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", resultFile(name), err)
-		}
-		var r Result
-		if err := json.Unmarshal(data, &r); err != nil {
-			return nil, fmt.Errorf("%s: %w", resultFile(name), err)
+			return nil, err
 		}
 		body := r.Table()
 		if r.Chart != nil {

@@ -27,6 +27,18 @@ func TestGenerate(t *testing.T) {
 	}
 }
 
+func TestMergeKeepsOtherRows(t *testing.T) {
+	saved := Result{Environment: "Old.", KeyColumns: 2, Rows: [][]any{{"a", 10.0, "old"}, {"a", 20.0, "old"}}}
+	saved.merge(Result{})
+	r := Result{Environment: "New.", KeyColumns: 2, Columns: []string{"Case", "Size", "Age"}, Setup: "S."}
+	r.Add("a", 20, "new")
+	r.merge(saved)
+	want := "| a | 10 | old |\n| a | 20 | new |\n\nS.\nNew.\nOld.\n"
+	if got := r.Table(); !strings.HasSuffix(got, want) {
+		t.Errorf("got %q, want the suffix %q", got, want)
+	}
+}
+
 func TestDocumentMatchesResults(t *testing.T) {
 	const root = "../../../"
 	files, err := generate(os.DirFS(root))
