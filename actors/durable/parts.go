@@ -227,7 +227,14 @@ func (p *parts) stopInOrder() {
 // health returns what this member reports to the others about its Raft node.
 func (p *parts) health() join.Health {
 	leader := p.node.View().Leader
-	return join.Health{Applied: p.node.Progress().Applied, Leader: leader.ID, Problem: p.problem(leader)}
+	progress := p.node.Progress()
+	return join.Health{
+		Committed: progress.Committed,
+		Applied:   progress.Applied,
+		Leader:    leader.ID,
+		Problem:   p.problem(leader),
+		NotReady:  p.whyNotReady(),
+	}
 }
 
 // problem says why this member cannot get requests served by a leader, or returns "". The leader

@@ -319,7 +319,10 @@ type ClusterStatus struct {
 	// The cluster version in use. It rises once every member supports a higher one.
 	Version uint32 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
 	// The same on all members of one cluster. A restore creates a new one.
-	ClusterId     string `protobuf:"bytes,5,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	ClusterId string `protobuf:"bytes,5,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// The servers that the called member's configuration lists, but that have never been added to
+	// the cluster, in name order. Only their names and addresses are set.
+	NotAdded      []*Member `protobuf:"bytes,6,rep,name=not_added,json=notAdded,proto3" json:"not_added,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -389,6 +392,13 @@ func (x *ClusterStatus) GetClusterId() string {
 	return ""
 }
 
+func (x *ClusterStatus) GetNotAdded() []*Member {
+	if x != nil {
+		return x.NotAdded
+	}
+	return nil
+}
+
 // Member describes one server of a cluster.
 type Member struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -397,7 +407,8 @@ type Member struct {
 	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	// A new member becomes a voter when it has caught up.
 	Voter bool `protobuf:"varint,3,opt,name=voter,proto3" json:"voter,omitempty"`
-	// The number of committed log entries that the member has yet to apply.
+	// The number of log entries that the leader has committed and the member has yet to apply.
+	// Without a reachable leader, the member that has committed the most takes its place.
 	Lag uint64 `protobuf:"varint,4,opt,name=lag,proto3" json:"lag,omitempty"`
 	// Set if the member is unreachable.
 	Error string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
@@ -405,7 +416,8 @@ type Member struct {
 	ClockSkew *durationpb.Duration `protobuf:"bytes,6,opt,name=clock_skew,json=clockSkew,proto3" json:"clock_skew,omitempty"`
 	// The highest cluster version that the member supports.
 	MaxVersion uint32 `protobuf:"varint,7,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"`
-	// Set if the member is reachable, but has stalled or cannot get requests served by the leader.
+	// Set if the member is reachable but not ready. It is not set merely because the cluster has no
+	// leader.
 	Problem       string `protobuf:"bytes,8,opt,name=problem,proto3" json:"problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -968,14 +980,15 @@ const file_lkactor_v1_admin_proto_rawDesc = "" +
 	"\x06leases\x18\x01 \x03(\v2\x11.lkactor.v1.LeaseR\x06leases\"\x0f\n" +
 	"\rBackupRequest\"$\n" +
 	"\x0eBackupResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\xcd\x01\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\xfe\x01\n" +
 	"\rClusterStatus\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\x12=\n" +
 	"\fleader_since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\vleaderSince\x12,\n" +
 	"\amembers\x18\x03 \x03(\v2\x12.lkactor.v1.MemberR\amembers\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x05 \x01(\tR\tclusterId\"\xe9\x01\n" +
+	"cluster_id\x18\x05 \x01(\tR\tclusterId\x12/\n" +
+	"\tnot_added\x18\x06 \x03(\v2\x12.lkactor.v1.MemberR\bnotAdded\"\xe9\x01\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
@@ -1059,33 +1072,34 @@ var file_lkactor_v1_admin_proto_depIdxs = []int32{
 	18, // 1: lkactor.v1.RevokeSessionResponse.leases:type_name -> lkactor.v1.Lease
 	19, // 2: lkactor.v1.ClusterStatus.leader_since:type_name -> google.protobuf.Timestamp
 	7,  // 3: lkactor.v1.ClusterStatus.members:type_name -> lkactor.v1.Member
-	20, // 4: lkactor.v1.Member.clock_skew:type_name -> google.protobuf.Duration
-	6,  // 5: lkactor.v1.GetClusterStatusResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	6,  // 6: lkactor.v1.AddMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	6,  // 7: lkactor.v1.RemoveMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	6,  // 8: lkactor.v1.ReplaceMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	6,  // 9: lkactor.v1.TransferLeaderResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	0,  // 10: lkactor.v1.AdminService.Revoke:input_type -> lkactor.v1.RevokeRequest
-	2,  // 11: lkactor.v1.AdminService.RevokeSession:input_type -> lkactor.v1.RevokeSessionRequest
-	4,  // 12: lkactor.v1.AdminService.Backup:input_type -> lkactor.v1.BackupRequest
-	8,  // 13: lkactor.v1.AdminService.GetClusterStatus:input_type -> lkactor.v1.GetClusterStatusRequest
-	10, // 14: lkactor.v1.AdminService.AddMember:input_type -> lkactor.v1.AddMemberRequest
-	12, // 15: lkactor.v1.AdminService.RemoveMember:input_type -> lkactor.v1.RemoveMemberRequest
-	14, // 16: lkactor.v1.AdminService.ReplaceMember:input_type -> lkactor.v1.ReplaceMemberRequest
-	16, // 17: lkactor.v1.AdminService.TransferLeader:input_type -> lkactor.v1.TransferLeaderRequest
-	1,  // 18: lkactor.v1.AdminService.Revoke:output_type -> lkactor.v1.RevokeResponse
-	3,  // 19: lkactor.v1.AdminService.RevokeSession:output_type -> lkactor.v1.RevokeSessionResponse
-	5,  // 20: lkactor.v1.AdminService.Backup:output_type -> lkactor.v1.BackupResponse
-	9,  // 21: lkactor.v1.AdminService.GetClusterStatus:output_type -> lkactor.v1.GetClusterStatusResponse
-	11, // 22: lkactor.v1.AdminService.AddMember:output_type -> lkactor.v1.AddMemberResponse
-	13, // 23: lkactor.v1.AdminService.RemoveMember:output_type -> lkactor.v1.RemoveMemberResponse
-	15, // 24: lkactor.v1.AdminService.ReplaceMember:output_type -> lkactor.v1.ReplaceMemberResponse
-	17, // 25: lkactor.v1.AdminService.TransferLeader:output_type -> lkactor.v1.TransferLeaderResponse
-	18, // [18:26] is the sub-list for method output_type
-	10, // [10:18] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	7,  // 4: lkactor.v1.ClusterStatus.not_added:type_name -> lkactor.v1.Member
+	20, // 5: lkactor.v1.Member.clock_skew:type_name -> google.protobuf.Duration
+	6,  // 6: lkactor.v1.GetClusterStatusResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	6,  // 7: lkactor.v1.AddMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	6,  // 8: lkactor.v1.RemoveMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	6,  // 9: lkactor.v1.ReplaceMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	6,  // 10: lkactor.v1.TransferLeaderResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	0,  // 11: lkactor.v1.AdminService.Revoke:input_type -> lkactor.v1.RevokeRequest
+	2,  // 12: lkactor.v1.AdminService.RevokeSession:input_type -> lkactor.v1.RevokeSessionRequest
+	4,  // 13: lkactor.v1.AdminService.Backup:input_type -> lkactor.v1.BackupRequest
+	8,  // 14: lkactor.v1.AdminService.GetClusterStatus:input_type -> lkactor.v1.GetClusterStatusRequest
+	10, // 15: lkactor.v1.AdminService.AddMember:input_type -> lkactor.v1.AddMemberRequest
+	12, // 16: lkactor.v1.AdminService.RemoveMember:input_type -> lkactor.v1.RemoveMemberRequest
+	14, // 17: lkactor.v1.AdminService.ReplaceMember:input_type -> lkactor.v1.ReplaceMemberRequest
+	16, // 18: lkactor.v1.AdminService.TransferLeader:input_type -> lkactor.v1.TransferLeaderRequest
+	1,  // 19: lkactor.v1.AdminService.Revoke:output_type -> lkactor.v1.RevokeResponse
+	3,  // 20: lkactor.v1.AdminService.RevokeSession:output_type -> lkactor.v1.RevokeSessionResponse
+	5,  // 21: lkactor.v1.AdminService.Backup:output_type -> lkactor.v1.BackupResponse
+	9,  // 22: lkactor.v1.AdminService.GetClusterStatus:output_type -> lkactor.v1.GetClusterStatusResponse
+	11, // 23: lkactor.v1.AdminService.AddMember:output_type -> lkactor.v1.AddMemberResponse
+	13, // 24: lkactor.v1.AdminService.RemoveMember:output_type -> lkactor.v1.RemoveMemberResponse
+	15, // 25: lkactor.v1.AdminService.ReplaceMember:output_type -> lkactor.v1.ReplaceMemberResponse
+	17, // 26: lkactor.v1.AdminService.TransferLeader:output_type -> lkactor.v1.TransferLeaderResponse
+	19, // [19:27] is the sub-list for method output_type
+	11, // [11:19] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_admin_proto_init() }

@@ -107,6 +107,10 @@ func runBlocks(sh *shell, blocks []shellBlock) []*process {
 			}
 			servers = nil
 		}
+		if strings.Contains(block.script, "lkactor cluster status") {
+			// Unlike a reader, the test could get here before the last member is ready.
+			sh.await(asTrialAdmin+"lkactor cluster status; echo healthy", "(?m)^healthy$")
+		}
 		output := sh.run("set -o pipefail\n"+block.script, 0, block.outputPattern())
 		sh.t.Logf("%s%s", block.script, output)
 	}

@@ -23,12 +23,12 @@ func checkRestoreAndSingleServer(k *kubelet, blocks []string, asAdmin, runJob st
 	k.complete(k.startScript(restore))
 	awaitUnready(k, "lkactor-1", "lkactor cluster add")
 	k.complete(k.startScript(asAdmin + addMembers))
-	k.await(asAdmin, `^NAME.*\n(\S+ +\S+ +(leader|follower).*\n){3}$`)
+	k.await(asAdmin+"lkactor cluster status", `^NAME.*\n(\S+ +\S+ +(leader|follower).*\n){3}$`)
 	k.run(asAdmin+"lkactor locks kept", 0, `\nkept +min-hold`)
 	nextJob("after-restore")
 
 	k.complete(k.startScript(stopMembers))
 	k.complete(k.startScript(singleServer))
-	k.await(asAdmin, "standalone")
+	k.await(asAdmin+"lkactor cluster status", "standalone")
 	nextJob("single-server")
 }

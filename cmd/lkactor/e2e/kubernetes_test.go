@@ -44,7 +44,9 @@ func TestKubernetes(t *testing.T) {
 	apply := blocks[2]
 	runJob := blocks[3]
 	addUser := blocks[5]
-	asAdmin := strings.Replace(blocks[4], "localhost:7411", podEndpoint("lkactor-0"), 1)
+	showStatus := strings.Replace(blocks[4], "localhost:7411", podEndpoint("lkactor-0"), 1)
+	// The status fails while a member is missing, so it must not precede the steps that add one.
+	asAdmin := strings.Replace(showStatus, "lkactor cluster status\n", "", 1)
 	restart := blocks[6]
 	deleteVolume := blocks[7]
 	replace := blocks[8]
@@ -86,7 +88,7 @@ func TestKubernetes(t *testing.T) {
 	awaitUnready(k, "lkactor-2", "lkactor cluster replace")
 	awaitEviction(k, http.StatusTooManyRequests)
 	k.complete(k.startScript(asAdmin + replace))
-	k.await(asAdmin, `^NAME.*\n(\S+ +\S+ +(leader|follower).*\n){3}$`)
+	k.await(showStatus, `^NAME.*\n(\S+ +\S+ +(leader|follower).*\n){3}$`)
 	runAgain := strings.ReplaceAll(runJob, "export-now", "export-again")
 	k.complete(k.startScript(runAgain))
 	if next := checkJobOutput(k, "export-again", token); next != token+1 {

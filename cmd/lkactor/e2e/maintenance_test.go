@@ -50,7 +50,7 @@ func TestClusterMaintenance(t *testing.T) {
 
 	c.transferLeader("b")
 	c.running["c"].kill()
-	c.run("lkactor cluster status", 0, `\nc +\S+ +unreachable`)
+	c.run("lkactor cluster status", 1, `(?s)\nc +\S+ +unreachable.*lost redundancy`)
 	c.run("rm -r c", 0, "")
 	c.startMembers(next, "c")
 	c.await("lkactor cluster replace c "+c.peers["c"], `\nc +\S+ +follower`)
@@ -142,7 +142,7 @@ func TestCommandsWithFrozenMember(t *testing.T) {
 	c.running["a"].signal(syscall.SIGSTOP) // the first in LKACTOR_SERVER
 	c.run("lkactor run --lock free --wait 0s -- echo ran", 0, "^ran")
 	c.run("lkactor locks; lkactor why held; lkactor revoke held; lkactor mcp", 0, "Revoked held")
-	c.run("lkactor cluster status", 0, `\na +\S+ +unreachable`)
+	c.run("lkactor cluster status", 1, `(?s)\na +\S+ +unreachable.*lost redundancy`)
 	// An election can interrupt admin commands, which do not retry by themselves.
 	c.await("lkactor backup file", "Wrote")
 	c.run("lkactor backup file", 78, "already exists")

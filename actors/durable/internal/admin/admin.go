@@ -29,6 +29,9 @@ const (
 	actionPath = "/action"
 	// backupPath responds with a backup.
 	backupPath = "/backup"
+	// dialBackPath makes the receiver probe the sender. It responds with the error as a JSON string,
+	// which is empty on success.
+	dialBackPath = "/dial-back"
 
 	maxActionBytes = 64 << 10
 	// pollInterval is how often an action checks its progress.
@@ -65,8 +68,10 @@ func New(config Config) *Admin {
 	return &Admin{cluster: &cluster{config}, changing: semaphore.NewWeighted(1), backingUp: semaphore.NewWeighted(1)}
 }
 
-// Register makes a server accept the actions and backups that followers forward.
+// Register makes a server accept the actions and backups that followers forward, and the requests
+// that Status sends.
 func (a *Admin) Register(server *peer.Server) {
+	server.Handle(dialBackPath, peer.KnownMembers, a.cluster.serveDialBack)
 	server.Handle(actionPath, peer.KnownMembers, a.serveAction)
 	server.Handle(backupPath, peer.KnownMembers, a.serveBackup)
 }

@@ -1,16 +1,8 @@
 package admin
 
 import (
-	"cmp"
 	"context"
-	"slices"
-	"sync"
-	"time"
 
-	"google.golang.org/protobuf/types/known/durationpb"
-
-	"github.com/leasekeeper/lkactor/actors/durable/internal/join"
-	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -89,78 +81,4 @@ func (c *cluster) awaitLeader(ctx context.Context, term uint64) *node.View {
 		case <-ctx.Done():
 		}
 	}
-}
-
-func (c *cluster) status(ctx context.Context) (*pb.ClusterStatus, error) {
-	if err := c.checkJoined(); err != nil {
-		return nil, err
-	}
-	stats, err := c.Replica.Stats()
-	if err != nil {
-		return nil, err
-	}
-	// Query the members first, because an election may finish meanwhile.
-	members := c.memberStatuses(ctx, c.Node.Members().Members, c.Node.Progress().Committed)
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	slices.SortStableFunc(members, func(a, b *pb.Member) int { return cmp.Compare(a.Name, b.Name) })
-	view := c.Node.View()
-	s := &pb.ClusterStatus{
-		Leader:    view.Leader.Name,
-		Version:   stats.ClusterVersion,
-		Members:   members,
-		ClusterId: c.Joiner.Cluster().String(),
-	}
-	if s.Leader != "" {
-		s.LeaderSince = c.LeaderSince(view.Term)
-	}
-	return s, nil
-}
-
-// memberStatuses queries members concurrently, so that a frozen one does not delay the others.
-// Their lag is measured against the given log index.
-func (c *cluster) memberStatuses(ctx context.Context, members []member.Member, index uint64) []*pb.Member {
-	statuses := make([]*pb.Member, len(members))
-	var queries sync.WaitGroup
-	for i, m := range members {
-		queries.Go(func() { statuses[i] = c.memberStatus(ctx, m, index) })
-	}
-	queries.Wait()
-	return statuses
-}
-
-func (c *cluster) memberStatus(ctx context.Context, m member.Member, index uint64) *pb.Member {
-	status := &pb.Member{Name: m.Name, Address: m.Address, Voter: m.Voter, Lag: index, ClockSkew: durationpb.New(0)}
-	// The table learns a one-member cluster's address only when a second member is added.
-	if m.ID == c.Self.ID && len(c.Node.Members().Members) == 1 {
-		status.Address = c.Self.Address
-	}
-	sent := time.Now()
-	report, err := c.probe(ctx, m)
-	if err != nil {
-		status.Error = err.Error()
-		return status
-	}
-	status.Lag = index - min(report.Applied, index)
-	status.MaxVersion = report.Version
-	status.Problem = report.Problem
-	status.ClockSkew = durationpb.New(clockSkew(report.Time, sent))
-	return status
-}
-
-// probe returns the report of any member, including this one.
-func (c *cluster) probe(ctx context.Context, m member.Member) (*join.Report, error) {
-	if m.ID == c.Self.ID {
-		return c.Joiner.Report(), nil
-	}
-	return join.Probe(ctx, c.Dialer, m)
-}
-
-// clockSkew returns how far a peer's clock is ahead, given the time in its response to a probe that
-// was sent at sent. It excludes any difference that network delay could explain.
-func clockSkew(peerTime, sent time.Time) time.Duration {
-	ahead := max(time.Until(peerTime), 0)
-	behind := max(sent.Sub(peerTime), 0)
-	return ahead - behind
 }

@@ -40,12 +40,16 @@ type Report struct {
 	Health
 }
 
-// Health describes a member that runs Raft. It is zero for any other.
+// Health describes a member's Raft node.
 type Health struct {
-	Applied uint64 `json:"applied"` // a log index
-	Leader  uint64 `json:"leader"`  // an ID, or 0
+	Committed uint64 `json:"committed"` // a log index
+	Applied   uint64 `json:"applied"`   // a log index
+	Leader    uint64 `json:"leader"`    // an ID, or 0
 	// Problem says why the member cannot get requests served by the leader that it knows.
 	Problem string `json:"problem,omitempty"`
+	// NotReady says why the member is not ready. Unlike Problem, it is also set if the member knows
+	// no leader or is catching up.
+	NotReady string `json:"not_ready,omitempty"`
 }
 
 // Probe returns another member's report. It dials a new connection, so that it also notices a

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -70,9 +71,14 @@ func newClusterStatus() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the leader and the state of each member",
-		Long: `Show the state of each member. LAG counts the committed log entries that it has
-yet to apply. The exit code is 69 if there is no leader that can serve requests,
-and 1 if the addresses in --server belong to different clusters.`,
+		Long: `Show the state of each member. LAG counts the log entries that the leader has
+committed and the member has yet to apply. The members are checked over new
+connections, so a firewall that spares established ones shows too.
+
+The exit code is 69 if there is no leader that can serve requests. It is 1 if
+the cluster serves but has lost redundancy: a member is unreachable, not ready
+or not yet a voter, or a server in --cluster was never added. It is also 1 if
+the addresses in --server belong to different clusters.`,
 		Example: `  lkactor cluster status
   lkactor cluster status --json | jq -r .leader`,
 		Args: cli.ExactArgs(0, "no arguments"),
@@ -90,7 +96,10 @@ and 1 if the addresses in --server belong to different clusters.`,
 		if err := printCluster(out, status); err != nil {
 			return err
 		}
-		return checkLeader(status)
+		if err := checkLeader(status); err != nil {
+			return err
+		}
+		return checkRedundancy(status)
 	}
 	return cmd
 }
@@ -134,6 +143,38 @@ func checkLeader(cluster *pb.ClusterStatus) error {
 	return cli.Exitf(cli.ExitUnavailable, "no leader: a majority of the members must be running and connected")
 }
 
+// checkRedundancy returns an error that says what to do about each server that takes no part in
+// the cluster, or nil if there is none.
+func checkRedundancy(cluster *pb.ClusterStatus) error {
+	var faults []string
+	for _, m := range cluster.Members {
+		switch {
+		case m.Error != "":
+			faults = append(faults, fmt.Sprintf("%q is unreachable: start it or check the network, "+
+				"or if it has lost its directory, run %s", m.Name, memberCommand("replace", m)))
+		case !m.Voter:
+			faults = append(faults, fmt.Sprintf("%q is not a voter yet: unless it is being added now, run %s",
+				m.Name, memberCommand("add", m)))
+		case m.Problem != "":
+			faults = append(faults, fmt.Sprintf("%q %s: if that lasts, read its log and check its disk and network",
+				m.Name, m.Problem))
+		}
+	}
+	for _, m := range cluster.NotAdded {
+		faults = append(faults, fmt.Sprintf("%q is in --cluster but was never added: start it and run %s",
+			m.Name, memberCommand("add", m)))
+	}
+	if len(faults) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the cluster serves requests, but has lost redundancy; %s",
+		escape.Message(strings.Join(faults, "; ")))
+}
+
+func memberCommand(action string, m *pb.Member) string {
+	return fmt.Sprintf("'lkactor cluster %s %s %s'", action, m.Name, m.Address)
+}
+
 func printCluster(out *cli.Reporter, cluster *pb.ClusterStatus) error {
 	if out.JSON {
 		return cli.WriteJSON(out.Cmd.OutOrStdout(), cluster)
@@ -141,6 +182,9 @@ func printCluster(out *cli.Reporter, cluster *pb.ClusterStatus) error {
 	return cli.Table[*pb.Member]{
 		Header: []string{"NAME", "ADDRESS", "STATE", "LAG", "NOTES"},
 		Rows: func(m *pb.Member) [][]string {
+			if slices.Contains(cluster.NotAdded, m) {
+				return [][]string{{cli.Cell(m.Name), escape.Message(m.Address), "not-added", "", ""}}
+			}
 			state, notes := memberState(cluster, m)
 			lag := fmt.Sprint(m.Lag)
 			if m.Error != "" {
@@ -149,7 +193,7 @@ func printCluster(out *cli.Reporter, cluster *pb.ClusterStatus) error {
 			return [][]string{{cli.Cell(m.Name), escape.Message(m.Address), state, lag, strings.Join(notes, "; ")}}
 		},
 		Empty: "This server has not joined a cluster yet.",
-	}.Print(out, cluster.Members)
+	}.Print(out, slices.Concat(cluster.Members, cluster.NotAdded))
 }
 
 func memberState(cluster *pb.ClusterStatus, m *pb.Member) (state string, notes []string) {

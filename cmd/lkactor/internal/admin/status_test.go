@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -24,6 +25,30 @@ func TestStatusNamesTheProblem(t *testing.T) {
 		}
 		if err != nil && !strings.Contains(err.Error(), problem) {
 			t.Errorf("leader %q: the error is %q", leader, err)
+		}
+	}
+}
+
+func TestStatusFailsWithoutRedundancy(t *testing.T) {
+	leader := &pb.Member{Name: "a", Address: "a:1", Voter: true}
+	with := func(m *pb.Member) *pb.ClusterStatus {
+		return &pb.ClusterStatus{Leader: "a", Members: []*pb.Member{leader, m}}
+	}
+	if err := checkRedundancy(with(&pb.Member{Name: "b", Voter: true, Lag: 3})); err != nil {
+		t.Errorf("a healthy cluster: %v", err)
+	}
+	for want, cluster := range map[string]*pb.ClusterStatus{
+		`"b" is unreachable.*cluster replace b b:1`: with(&pb.Member{Name: "b", Address: "b:1", Voter: true, Error: "EOF"}),
+		`"b" has no leader: .*read its log`:         with(&pb.Member{Name: "b", Voter: true, Problem: "has no leader"}),
+		`"b" is not a voter.*cluster add b b:1`:     with(&pb.Member{Name: "b", Address: "b:1"}),
+		`"b" .* never added.*cluster add b b:1`: {
+			Members:  []*pb.Member{leader},
+			NotAdded: []*pb.Member{{Name: "b", Address: "b:1"}},
+		},
+	} {
+		err := checkRedundancy(cluster)
+		if cli.ExitCode(err) != 1 || !regexp.MustCompile(want).MatchString(err.Error()) {
+			t.Errorf("got %v, want exit code 1 and %q", err, want)
 		}
 	}
 }

@@ -33,7 +33,7 @@ const (
 // ExitCodesHelp is the text of "lkactor help exit-codes". docs/reference/commands.md includes it.
 const ExitCodesHelp = `0    Success. check: no problems found.
 1    Any other failure, or the named thing was not found.
-     check: problems found.
+     check: problems found. cluster status: redundancy is lost.
 2    check: inconclusive.
      replay: invalid command line or unreadable log, instead of 64 and 65.
 4    The output could not be written.
