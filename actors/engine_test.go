@@ -149,6 +149,7 @@ func TestLoggerAndMeter(t *testing.T) {
 			"requests.rejected": 1,
 			"sessions":          1,
 			"leader":            1,
+			"ready":             1,
 			"wait.duration":     2,
 			"hold.duration":     2 + 2 + 15,
 			"queue.length":      2,

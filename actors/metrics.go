@@ -14,6 +14,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer"
 )
 
+// reportTimeout limits how long a collection waits for the sequencer. It is well below the usual
+// timeout of a scrape.
+const reportTimeout = 2 * time.Second
+
 var (
 	secondsBuckets = []float64{.0001, .0003, .001, .003, .01, .03, .1, .3, 1, 3, 10, 30, 100, 300, 1000, 3600}
 	countBuckets   = []float64{1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 4096, 16384}
@@ -96,7 +100,17 @@ func newMetrics(meter metric.Meter) (*metrics, error) {
 	return m, nil
 }
 
-// observe registers the metrics that are read from the sequencer when they are collected.
+// A memberJournal is a journal that describes its member, as that of package durable does. Its
+// methods neither block nor do I/O.
+type memberJournal interface {
+	Ready() error
+	Voters() (voters, reachable int)
+	Elections() uint64
+	DroppedHistory() uint64
+}
+
+// observe registers the metrics that are read from the sequencer and the journal when they are
+// collected.
 func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) error {
 	var errs []error
 	counter := func(name, unit, description string) metric.Int64Observable {
@@ -120,6 +134,12 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) e
 	dropped := counter("lkactor.history.dropped", "{operation}",
 		"Operations that are missing from this member's history, because its disk was full, stalled or failing.")
 	leader := gauge("lkactor.leader", "", "1 if this member is the leader, otherwise 0.")
+	ready := gauge("lkactor.ready", "", "1 if this member can get requests served, otherwise 0.")
+	voters := gauge("lkactor.voters", "{member}", "Voters in the cluster. Only the leader reports it.")
+	reachable := gauge("lkactor.voters.reachable", "{member}",
+		"Voters that respond to the leader, including itself. Only the leader reports it.")
+	elections := counter("lkactor.elections", "{election}",
+		"Elections that this member has won, including leadership transfers.")
 	cluster := gauge("lkactor.cluster.info", "", "Always 1, with the ID of the cluster that this member has joined.")
 	used := gauge("lkactor.quota.used", "", "Usage of a quota, by user and limit. Only the leader reports it.")
 	quota := gauge("lkactor.quota.max", "", "Size of a quota, by user and limit. Only the leader reports it.")
@@ -127,37 +147,60 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) e
 		return err
 	}
 
-	collect := func(_ context.Context, o metric.Observer) error {
-		stats, err := handle.Stats()
-		if err != nil {
+	observeMember := func(o metric.Observer, member memberJournal) {
+		o.ObserveInt64(dropped, int64(member.DroppedHistory()))
+		o.ObserveInt64(elections, int64(member.Elections()))
+		if all, responding := member.Voters(); all > 0 {
+			o.ObserveInt64(voters, int64(all))
+			o.ObserveInt64(reachable, int64(responding))
+		}
+	}
+	collect := func(ctx context.Context, o metric.Observer) error {
+		ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+		defer cancel()
+		stats, err := handle.Report(ctx)
+		if handle.Err() != nil {
 			return nil // a stopped engine has nothing to report
 		}
-		o.ObserveInt64(operations, int64(stats.Applied))
-		o.ObserveInt64(visits, int64(stats.Visits))
-		o.ObserveInt64(sessions, int64(stats.Clients))
-		o.ObserveInt64(waiting, int64(stats.Waiters))
-		if stats.Leader {
-			o.ObserveInt64(leader, 1)
-			o.ObserveFloat64(oldestWait, stats.OldestWait.Seconds())
-		} else {
-			o.ObserveInt64(leader, 0)
-		}
-		if member, ok := journal.(interface{ DroppedHistory() uint64 }); ok {
-			o.ObserveInt64(dropped, int64(member.DroppedHistory()))
+		isReady := err == nil
+		if member, ok := journal.(memberJournal); ok {
+			isReady = isReady && member.Ready() == nil
+			observeMember(o, member)
 		}
 		if id := clusterID(journal); id != "" {
 			label := attribute.String("cluster_id", id)
 			o.ObserveInt64(cluster, 1, metric.WithAttributes(label))
 		}
-		for _, u := range handle.Usage() {
+		o.ObserveInt64(ready, oneIf(isReady))
+		if err != nil {
+			return nil // the sequencer hangs, and an error would discard the metrics that show it
+		}
+
+		o.ObserveInt64(operations, int64(stats.Applied))
+		o.ObserveInt64(visits, int64(stats.Visits))
+		o.ObserveInt64(sessions, int64(stats.Clients))
+		o.ObserveInt64(waiting, int64(stats.Waiters))
+		o.ObserveInt64(leader, oneIf(stats.Leader))
+		if stats.Leader {
+			o.ObserveFloat64(oldestWait, stats.OldestWait.Seconds())
+		}
+		for _, u := range stats.Usage {
 			o.ObserveInt64(used, int64(u.Used), limitAttributes(u.User, u.Limit))
 			o.ObserveInt64(quota, int64(u.Max), limitAttributes(u.User, u.Limit))
 		}
 		return nil
 	}
 	m.registration, err = m.meter.RegisterCallback(collect,
-		operations, visits, sessions, waiting, oldestWait, dropped, leader, cluster, used, quota)
+		operations, visits, sessions, waiting, oldestWait, dropped, leader, cluster, used, quota,
+		ready, voters, reachable, elections)
 	return err
+}
+
+func oneIf(condition bool) int64 {
+	if condition {
+		return 1
+	}
+	return 0
 }
 
 // clusterID returns the ID of the journal's cluster, or "" if it has none.

@@ -183,7 +183,10 @@ func (h *Handle) post(msg any) {
 
 // ask sends a message and waits for its response, which is nil for most messages. It returns an
 // error if the actor has stopped, or stops because of the message.
-func (h *Handle) ask(message any) (any, error) {
+func (h *Handle) ask(message any) (any, error) { return h.askContext(context.Background(), message) }
+
+// askContext is like ask, but stops waiting when ctx is done.
+func (h *Handle) askContext(ctx context.Context, message any) (any, error) {
 	msg := syncRequest{message: message, response: make(chan any, 1)}
 	h.post(msg)
 	select {
@@ -191,6 +194,8 @@ func (h *Handle) ask(message any) (any, error) {
 		return response, nil
 	case <-h.Done():
 		return nil, h.Err()
+	case <-ctx.Done():
+		return nil, ctx.Err()
 	}
 }
 
@@ -231,6 +236,23 @@ func (h *Handle) Stats() (Stats, error) {
 		return Stats{}, err
 	}
 	return response.(Stats), nil
+}
+
+// A Report is what a sequencer contributes to the metrics.
+type Report struct {
+	Stats
+	// Usage covers every user who has called this member while it was the leader, in no particular
+	// order. It is nil on a follower.
+	Usage []Usage
+}
+
+// Report returns the current report, or an error if the sequencer stops or ctx is done first.
+func (h *Handle) Report(ctx context.Context) (Report, error) {
+	response, err := h.askContext(ctx, getReport{})
+	if err != nil {
+		return Report{}, err
+	}
+	return response.(Report), nil
 }
 
 // Stop asks the actor to fail its pending calls and stop. It does not wait.

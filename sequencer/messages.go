@@ -56,8 +56,8 @@ type snapshotStep struct {
 
 // The methods of Handle send these messages.
 type (
-	getStats struct{} // the response is a Stats
-	getUsage struct{} // the response is a []Usage
+	getStats  struct{} // the response is a Stats
+	getReport struct{} // the response is a Report
 
 	replayOperations struct {
 		operations []lease.Operation
@@ -99,8 +99,8 @@ func (a *sequencerActor) handle(message any) any {
 
 	case getStats:
 		return a.stats()
-	case getUsage:
-		return a.usage()
+	case getReport:
+		return Report{Stats: a.stats(), Usage: a.usage()}
 
 	case replayOperations:
 		for i := range msg.operations {

@@ -155,16 +155,6 @@ type Usage struct {
 	Max   int
 }
 
-// Usage returns the usage of every user who has called this member while it was the leader, in no
-// particular order. It returns nil if the member is not the leader or has stopped.
-func (h *Handle) Usage() []Usage {
-	response, err := h.ask(getUsage{})
-	if err != nil {
-		return nil
-	}
-	return response.([]Usage)
-}
-
 func (a *sequencerActor) usage() []Usage {
 	if a.term == nil {
 		return nil

@@ -23,6 +23,7 @@ import (
 
 	"github.com/asynkron/protoactor-go/actor"
 	"go.etcd.io/etcd/server/v3/storage/wal"
+	"go.opentelemetry.io/otel/sdk/metric"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -141,6 +142,7 @@ type testMember struct {
 	dir    string
 	t      testing.TB
 	engine *actors.Engine
+	reader metric.Reader // set for the members of a cluster
 }
 
 func tryStart(t testing.TB, dir string, o Options, config actors.Config) (*testMember, error) {
@@ -355,8 +357,12 @@ func (c *cluster) start(name string) *testMember {
 	if intercept := c.intercept; intercept != nil {
 		o.Cluster.intercept = func(network node.Network) node.Network { return intercept(name, network) }
 	}
-	m, err := tryStart(c.t, filepath.Join(c.dir, name), o, actors.Config{Logger: c.logger, TokenFloor: c.floor})
+	reader := metric.NewManualReader()
+	meter := metric.NewMeterProvider(metric.WithReader(reader)).Meter("test")
+	config := actors.Config{Logger: c.logger, TokenFloor: c.floor, Meter: meter}
+	m, err := tryStart(c.t, filepath.Join(c.dir, name), o, config)
 	must(c.t, err)
+	m.reader = reader
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.members[name] = m

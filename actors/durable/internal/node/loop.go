@@ -416,6 +416,7 @@ func (l *loop) updateRole() error {
 // lead publishes that the state machine leads a term.
 func (l *loop) lead(term uint64) {
 	l.leading = term
+	l.elections.Add(1)
 	l.publishProgress()
 	view := l.view.set(term, l.config.Self)
 	if view.Term != term {

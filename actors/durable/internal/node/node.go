@@ -103,10 +103,11 @@ type Node struct {
 	receiving chan struct{}  // a semaphore that is held while a snapshot arrives
 
 	// The loop publishes these.
-	view     currentView
-	members  atomic.Pointer[member.Table]
-	progress atomic.Pointer[Progress]
-	activity atomic.Pointer[activity] // nil while the loop is idle
+	view      currentView
+	members   atomic.Pointer[member.Table]
+	progress  atomic.Pointer[Progress]
+	activity  atomic.Pointer[activity] // nil while the loop is idle
+	elections atomic.Uint64
 }
 
 // Progress says how far a member has come in the log.
@@ -172,6 +173,9 @@ func (n *Node) Members() *member.Table { return n.members.Load() }
 
 // Progress returns how far this member has come in the log.
 func (n *Node) Progress() Progress { return *n.progress.Load() }
+
+// Elections returns the number of terms that this member has led since it started.
+func (n *Node) Elections() uint64 { return n.elections.Load() }
 
 // Stall describes what has blocked the loop for too long, or returns "" if nothing has.
 func (n *Node) Stall() string {

@@ -25,7 +25,8 @@ type link struct {
 	to     member.Member
 	outbox chan *raftpb.Message
 	state  atomic.Pointer[linkState]
-	retry  chan struct{} // ends the pause between two attempts
+	heard  atomic.Pointer[time.Time] // when the member last sent a message on its own link, or nil
+	retry  chan struct{}             // ends the pause between two attempts
 
 	ctx   context.Context
 	close context.CancelFunc

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/encoding/protodelim"
@@ -154,6 +155,17 @@ func (ls *Links) Conn(id uint64) (*Conn, error) {
 	return state.conn, state.err
 }
 
+// Responds reports whether the link to a member is connected, and the member has recently sent a
+// Raft message. Followers send only to the leader, so only the leader can tell. It never dials.
+func (ls *Links) Responds(id uint64) bool {
+	l := ls.link(id)
+	if l == nil || l.state.Load().conn == nil {
+		return false
+	}
+	heard := l.heard.Load()
+	return heard != nil && time.Since(*heard) < ls.dialer.Timeout()
+}
+
 // Send implements node.Network.
 func (ls *Links) Send(m *raftpb.Message) {
 	l := ls.link(m.GetTo())
@@ -204,6 +216,9 @@ func (ls *Links) serveMessages(w http.ResponseWriter, r *http.Request, from Send
 		if err != nil {
 			_, _ = io.WriteString(w, err.Error()) // for the sender's log, if it is still there
 			return nil
+		}
+		if l := ls.link(from.ID); l != nil {
+			l.heard.Store(new(time.Now()))
 		}
 	}
 }
