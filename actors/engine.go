@@ -123,6 +123,7 @@ func start(system *actor.ActorSystem, config Config) (*Engine, error) {
 		Quota:      config.Quota,
 		Logger:     log.Logger,
 		OnCommit:   metrics.recordCommit,
+		OnRefusal:  metrics.recordRefusal,
 		OnEvent: func(event *lease.Event) {
 			metrics.recordEvent(event)
 			log.event(event)

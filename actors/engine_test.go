@@ -206,6 +206,26 @@ func TestOldestWait(t *testing.T) {
 	})
 }
 
+func TestRefusalMetrics(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reader := metric.NewManualReader()
+		meter := metric.NewMeterProvider(metric.WithReader(reader)).Meter("test")
+		_, c := start(t, actors.Config{Meter: meter})
+		holder := must(c.NewSession(t.Context(), "holder"))
+		cron := must(c.NewSession(t.Context(), "cron"))
+		must(holder.Acquire(t.Context(), "L"))
+		time.Sleep(time.Minute)
+		if _, err := cron.Acquire(t.Context(), "L", client.NoWait()); !errors.Is(err, client.ErrLocked) {
+			t.Fatalf("got %v, want ErrLocked", err)
+		}
+		time.Sleep(time.Hour)
+		got := collect(t, reader)
+		if got["lkactor.refusals"] != 1 || got["lkactor.longest_refusing_hold"] != 60 {
+			t.Errorf("got %v, want 1 refusal after a hold of 60 s", got)
+		}
+	})
+}
+
 func TestEventsAreLoggedAtALimitedRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder

@@ -36,6 +36,7 @@ type metrics struct {
 	registration metric.Registration
 
 	grants    metric.Int64Counter
+	refusals  metric.Int64Counter
 	expiries  metric.Int64Counter
 	deadlocks metric.Int64Counter
 	victims   metric.Int64Counter
@@ -78,6 +79,7 @@ func newMetrics(meter metric.Meter) (*metrics, error) {
 	m := &metrics{
 		meter:     meter,
 		grants:    counter("lkactor.grants", "{lease}", "Leases granted, by whether the request had to wait."),
+		refusals:  counter("lkactor.refusals", "{request}", "Acquires that found the lock unavailable and did not wait."),
 		expiries:  counter("lkactor.expiries", "{lease}", "Leases that expired, alone or with their session."),
 		deadlocks: counter("lkactor.deadlocks", "{deadlock}", "Acquires that closed a cycle."),
 		victims:   counter("lkactor.victims", "{session}", "Sessions aborted to break a cycle."),
@@ -94,7 +96,7 @@ func newMetrics(meter metric.Meter) (*metrics, error) {
 		return nil, err
 	}
 	// An alert on the increase of a counter misses the first event unless the series starts at 0.
-	for _, c := range []metric.Int64Counter{m.expiries, m.deadlocks, m.victims, m.rejected} {
+	for _, c := range []metric.Int64Counter{m.refusals, m.expiries, m.deadlocks, m.victims, m.rejected} {
 		c.Add(context.Background(), 0)
 	}
 	return m, nil
@@ -130,6 +132,10 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) e
 	waiting := gauge("lkactor.waiting", "{request}", "Queued requests in the cluster.")
 	oldestWait, err := m.meter.Float64ObservableGauge("lkactor.oldest_wait", metric.WithUnit("s"),
 		metric.WithDescription("How long the oldest queued request has waited, or 0. Only the leader reports it."))
+	errs = append(errs, err)
+	refusingHold, err := m.meter.Float64ObservableGauge("lkactor.longest_refusing_hold", metric.WithUnit("s"),
+		metric.WithDescription("The longest that a current lease had been held when it last refused an acquire, "+
+			"or 0. Only the leader reports it."))
 	errs = append(errs, err)
 	dropped := counter("lkactor.history.dropped", "{operation}",
 		"Operations that are missing from this member's history, because its disk was full, stalled or failing.")
@@ -183,6 +189,7 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) e
 		o.ObserveInt64(leader, oneIf(stats.Leader))
 		if stats.Leader {
 			o.ObserveFloat64(oldestWait, stats.OldestWait.Seconds())
+			o.ObserveFloat64(refusingHold, stats.LongestRefusingHold.Seconds())
 		}
 		for _, u := range stats.Usage {
 			o.ObserveInt64(used, int64(u.Used), limitAttributes(u.User, u.Limit))
@@ -192,7 +199,7 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) e
 	}
 	m.registration, err = m.meter.RegisterCallback(collect,
 		operations, visits, sessions, waiting, oldestWait, dropped, leader, cluster, used, quota,
-		ready, voters, reachable, elections)
+		ready, voters, reachable, elections, refusingHold)
 	return err
 }
 
@@ -250,6 +257,8 @@ func (m *metrics) recordEvent(e *lease.Event) {
 		m.victims.Add(ctx, 1)
 	}
 }
+
+func (m *metrics) recordRefusal() { m.refusals.Add(context.Background(), 1) }
 
 func (m *metrics) recordCommit(commands int, latency time.Duration) {
 	m.entryCommands.Record(context.Background(), float64(commands))

@@ -164,7 +164,7 @@ func (a *sequencerActor) setMachine(m *machine.Machine) {
 	a.machine = m
 	if a.config.Replay == nil {
 		a.feed = feed.New(m.Stats().Revision)
-		m.Observe(machine.Observer{Event: a.onEvent, Dropped: a.feed.DropLock})
+		m.Observe(machine.Observer{Event: a.onEvent, Dropped: a.feed.DropLock, Refused: a.onRefusal})
 	}
 	if a.children != nil {
 		m.MoveTo(a.children)

@@ -126,6 +126,16 @@ func (a *sequencerActor) onEvent(e *lease.Event) {
 	}
 }
 
+// onRefusal is called for each acquire that the machine refuses.
+func (a *sequencerActor) onRefusal(oldest *lease.Entry) {
+	if oldest != nil {
+		a.feed.AddRefusal(oldest, a.machine.Now())
+	}
+	if a.term != nil && a.config.OnRefusal != nil {
+		a.config.OnRefusal()
+	}
+}
+
 func (a *sequencerActor) answerCommand(call *Call, resp *pb.Response) {
 	queued := resp.GetAcquire().GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_QUEUED
 	if queued {
@@ -149,7 +159,7 @@ func (a *sequencerActor) answerQuery(call *Call, now lease.Instant) {
 // query combines the current state from the machine with the recent past from the feed.
 func (a *sequencerActor) query(req *pb.Request, now lease.Instant, user *access.User) (resp *pb.Response, cost int) {
 	if op, ok := req.Op.(*pb.Request_ListProblems); ok {
-		return a.feed.ListProblems(op.ListProblems, user)
+		return a.feed.ListProblems(op.ListProblems, max(now, a.machine.Now()), user)
 	}
 	resp, cost = a.machine.Query(req, now, user)
 	if r := req.GetGetLock(); r.GetTimeline() {

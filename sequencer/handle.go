@@ -50,6 +50,8 @@ type Config struct {
 
 	// OnEvent is called for each event while this member is the leader.
 	OnEvent func(*lease.Event)
+	// OnRefusal is called for each new acquire that gets LOCKED while this member is the leader.
+	OnRefusal func()
 	// OnCommit is called when the journal has committed one of this member's proposals.
 	OnCommit func(commands int, latency time.Duration)
 	// OnLimit is called when a limit rejects a request.
@@ -227,6 +229,9 @@ type Stats struct {
 	// OldestWait is how long the oldest queued request has waited. It is 0 on a follower, which has
 	// no clock.
 	OldestWait time.Duration
+	// LongestRefusingHold is the longest time for which a current lease had been held when it last
+	// refused a request (A6). It is 0 on a follower.
+	LongestRefusingHold time.Duration
 }
 
 // Stats returns the current statistics, or an error if the sequencer has stopped.

@@ -118,5 +118,8 @@ func (a *sequencerActor) stats() Stats {
 	if since := a.machine.OldestRequest(); stats.Leader && since != lease.Never {
 		stats.OldestWait = time.Duration(a.term.now().Sub(since))
 	}
+	if stats.Leader {
+		stats.LongestRefusingHold = a.feed.LongestRefusingHold()
+	}
 	return stats
 }

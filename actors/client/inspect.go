@@ -29,6 +29,13 @@ func (c *Client) GetLockHistory(ctx context.Context, lock string) (*pb.GetLockRe
 	return resp.GetGetLock(), err
 }
 
+// RefusingLeases is for the lkactor command. It returns the current leases that match req and have
+// made an acquire fail with [ErrLocked]. Those that had been held the longest by then come first.
+func (c *Client) RefusingLeases(ctx context.Context, req *pb.ListProblemsRequest) ([]*pb.RefusingLease, error) {
+	resp, err := c.do(ctx, "list problems", req.Lock, &pb.Request{Op: &pb.Request_ListProblems{ListProblems: req}})
+	return resp.GetListProblems().GetRefusingLeases(), err
+}
+
 // GetSession returns the session with the given ID, or [ErrSessionNotFound].
 func (c *Client) GetSession(ctx context.Context, id string) (*SessionStatus, error) {
 	req := &pb.GetSessionRequest{SessionId: id}

@@ -1,6 +1,6 @@
 // Package feed keeps what watchers and the console derive from events: the log of recent events
-// (A4), and the recent problems, timelines and samples of activity (A6). The package is plumbing,
-// with no compatibility promise.
+// (A4), and the recent problems, refusals, timelines and samples of activity (A6). The package is
+// plumbing, with no compatibility promise.
 //
 // Every member runs a feed, so that a watcher can resume on a new leader. A feed never affects a
 // result and is not part of a snapshot. It reads no clock, and all its buffers are bounded.
@@ -16,6 +16,7 @@ import (
 type Feed struct {
 	log       eventLog
 	problems  problems
+	refusers  refusers
 	timelines timelines
 	activity  activity
 }
@@ -24,6 +25,7 @@ type Feed struct {
 func New(revision uint64) *Feed {
 	return &Feed{
 		log:       eventLog{revision: revision},
+		refusers:  newRefusers(),
 		timelines: timelines{byLock: make(map[string]*timeline)},
 	}
 }
@@ -34,6 +36,7 @@ func (f *Feed) Add(e *lease.Event, epoch *time.Time) {
 	logged := loggedEvent{Event: *e, epoch: epoch}
 	f.log.append(&logged)
 	f.problems.record(&logged, f.log.revision)
+	f.refusers.record(e)
 	f.timelines.record(e)
 	f.activity.record(e)
 }

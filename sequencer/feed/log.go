@@ -113,7 +113,9 @@ func newFilter(user *access.User, prefix, sessionID string) filter {
 	return filter{user: user, sessionID: sessionID, prefix: prefix, visible: user.Visible(prefix)}
 }
 
-func (f *filter) matches(e *loggedEvent) bool {
+func (f *filter) matches(e *loggedEvent) bool { return f.matchesEntry(&e.Entry) }
+
+func (f *filter) matchesEntry(e *lease.Entry) bool {
 	if f.sessionID != "" && (e.Client == nil || e.Client.ID != f.sessionID) {
 		return false
 	}

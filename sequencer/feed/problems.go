@@ -13,6 +13,9 @@ const (
 	maxProblemBytes = 4 << 20
 )
 
+// maxProblemListBytes lets the four lists of a response share one page.
+const maxProblemListBytes = wire.MaxPageBytes / 4
+
 type problems struct {
 	deadlocks      recent[problem]
 	expiries       recent[problem]
@@ -47,14 +50,15 @@ func (p *problems) record(e *loggedEvent, revision uint64) {
 	buffer.add(problem{*e, revision}, bytes, maxProblems, maxProblemBytes)
 }
 
-// ListProblems returns the recent deadlocks, expiries and rejected writes that match req and that
-// the user may see, newest first (A6). The cost is the work beyond building the response, in
-// equivalent response bytes.
-func (f *Feed) ListProblems(req *pb.ListProblemsRequest, user *access.User) (resp *pb.Response, cost int) {
+// ListProblems returns the recent deadlocks, expiries and rejected writes, and the refusing leases,
+// that match req and that the user may see (A6). The instant now must not precede the newest
+// refusal. The cost is the work beyond building the response, in equivalent response bytes.
+func (f *Feed) ListProblems(
+	req *pb.ListProblemsRequest, now lease.Instant, user *access.User,
+) (resp *pb.Response, cost int) {
 	filter := newFilter(user, req.GetLock(), req.GetSessionId())
 	newest := func(buffer *recent[problem]) []*pb.Event {
-		// The three lists share one page.
-		page := wire.Page[*pb.Event]{MaxItems: req.GetPageSize(), MaxBytes: wire.MaxPageBytes / 3}
+		page := wire.Page[*pb.Event]{MaxItems: req.GetPageSize(), MaxBytes: maxProblemListBytes}
 		for i := buffer.len - 1; i >= 0 && !page.Full(); i-- {
 			cost += wire.ExaminedItemBytes
 			p := &buffer.at(i).item
@@ -66,7 +70,10 @@ func (f *Feed) ListProblems(req *pb.ListProblemsRequest, user *access.User) (res
 		}
 		return page.Items
 	}
+	refusing, examined := f.refusers.list(req, filter, now)
+	cost += examined * wire.ExaminedItemBytes
 	list := &pb.ListProblemsResponse{
+		RefusingLeases: refusing,
 		Deadlocks:      newest(&f.problems.deadlocks),
 		Expiries:       newest(&f.problems.expiries),
 		RejectedWrites: newest(&f.problems.rejectedWrites),

@@ -31,7 +31,7 @@ func newFleet(t *testing.T) *fleet {
 }
 
 func (f *fleet) problems(req *pb.ListProblemsRequest) []*pb.Event {
-	resp, _ := f.feed.ListProblems(req, access.Local())
+	resp, _ := f.feed.ListProblems(req, f.Now(), access.Local())
 	list := resp.GetListProblems()
 	return slices.Concat(list.Deadlocks, list.Expiries, list.RejectedWrites)
 }
@@ -118,7 +118,7 @@ func TestA6_TimelinesAndProblemsAreBounded(t *testing.T) {
 	if intervals != 1 || expiries.bytes > maxProblemBytes || expiries.bytes < maxProblemBytes/2 {
 		t.Errorf("large sessions left %d intervals and %d bytes of expiries", intervals, expiries.bytes)
 	}
-	resp, _ := f.feed.ListProblems(nil, access.Local())
+	resp, _ := f.feed.ListProblems(nil, f.Now(), access.Local())
 	if size := proto.Size(resp); size > wire.MaxPageBytes/2 {
 		t.Errorf("one of three lists has %d bytes", size)
 	}

@@ -146,9 +146,23 @@ func (m *Machine) acquire(req *pb.AcquireRequest) *pb.Response {
 			// The event has the lease, so the most common response needs no further message.
 			return m.viewAt(m.now).granted(&response.Events[0].Entry)
 		}
+		if !response.OK {
+			m.reportRefusal(l)
+		}
 		m.breakCycles(c)
 	}
 	return m.AcquireStatus(req, m.now)
+}
+
+func (m *Machine) reportRefusal(l *lockRecord) {
+	if m.observer.Refused == nil {
+		return
+	}
+	var oldest *lease.Entry
+	if l.Holders > 0 {
+		oldest = &m.describeLock(l, lockactor.Describe{MaxHolders: 1}).Holders[0]
+	}
+	m.observer.Refused(oldest)
 }
 
 func (m *Machine) cancelAcquire(req *pb.CancelAcquireRequest) *pb.Response {

@@ -2150,13 +2150,17 @@ func (x *ListProblemsRequest) GetMaxRevision() uint64 {
 	return 0
 }
 
-// Each list is ordered newest first. It is shorter than page_size if its events are large.
+// Each list of events is ordered newest first. A list is shorter than page_size if its items are
+// large.
 type ListProblemsResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Deadlocks []*Event               `protobuf:"bytes,1,rep,name=deadlocks,proto3" json:"deadlocks,omitempty"`
 	// The leases that ended with CAUSE_EXPIRED or CAUSE_SESSION_EXPIRED.
 	Expiries       []*Event `protobuf:"bytes,2,rep,name=expiries,proto3" json:"expiries,omitempty"`
 	RejectedWrites []*Event `protobuf:"bytes,3,rep,name=rejected_writes,json=rejectedWrites,proto3" json:"rejected_writes,omitempty"`
+	// The current leases that have refused a request, greatest held_for first. Unless lock is set,
+	// only the service's first 8,192 are examined. max_revision does not apply to them.
+	RefusingLeases []*RefusingLease `protobuf:"bytes,4,rep,name=refusing_leases,json=refusingLeases,proto3" json:"refusing_leases,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2212,6 +2216,102 @@ func (x *ListProblemsResponse) GetRejectedWrites() []*Event {
 	return nil
 }
 
+func (x *ListProblemsResponse) GetRefusingLeases() []*RefusingLease {
+	if x != nil {
+		return x.RefusingLeases
+	}
+	return nil
+}
+
+// RefusingLease is a current lease that was the oldest of its lock when an acquire of that lock got
+// ACQUIRE_STATUS_LOCKED (A6).
+type RefusingLease struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Lock    string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
+	Session *SessionInfo           `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
+	Token   int64                  `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
+	// The number of acquires that it has refused.
+	Refusals uint64 `protobuf:"varint,4,opt,name=refusals,proto3" json:"refusals,omitempty"`
+	// How long it had been held at the last refusal.
+	HeldFor *durationpb.Duration `protobuf:"bytes,5,opt,name=held_for,json=heldFor,proto3" json:"held_for,omitempty"`
+	// The time since the last refusal.
+	RefusedAgo    *durationpb.Duration `protobuf:"bytes,6,opt,name=refused_ago,json=refusedAgo,proto3" json:"refused_ago,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RefusingLease) Reset() {
+	*x = RefusingLease{}
+	mi := &file_lkactor_v1_lock_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RefusingLease) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RefusingLease) ProtoMessage() {}
+
+func (x *RefusingLease) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_lock_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RefusingLease.ProtoReflect.Descriptor instead.
+func (*RefusingLease) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *RefusingLease) GetLock() string {
+	if x != nil {
+		return x.Lock
+	}
+	return ""
+}
+
+func (x *RefusingLease) GetSession() *SessionInfo {
+	if x != nil {
+		return x.Session
+	}
+	return nil
+}
+
+func (x *RefusingLease) GetToken() int64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
+func (x *RefusingLease) GetRefusals() uint64 {
+	if x != nil {
+		return x.Refusals
+	}
+	return 0
+}
+
+func (x *RefusingLease) GetHeldFor() *durationpb.Duration {
+	if x != nil {
+		return x.HeldFor
+	}
+	return nil
+}
+
+func (x *RefusingLease) GetRefusedAgo() *durationpb.Duration {
+	if x != nil {
+		return x.RefusedAgo
+	}
+	return nil
+}
+
 type GetStatsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -2220,7 +2320,7 @@ type GetStatsRequest struct {
 
 func (x *GetStatsRequest) Reset() {
 	*x = GetStatsRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[34]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2232,7 +2332,7 @@ func (x *GetStatsRequest) String() string {
 func (*GetStatsRequest) ProtoMessage() {}
 
 func (x *GetStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[34]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2245,7 +2345,7 @@ func (x *GetStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatsRequest.ProtoReflect.Descriptor instead.
 func (*GetStatsRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{34}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{35}
 }
 
 type GetStatsResponse struct {
@@ -2271,7 +2371,7 @@ type GetStatsResponse struct {
 
 func (x *GetStatsResponse) Reset() {
 	*x = GetStatsResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[35]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2283,7 +2383,7 @@ func (x *GetStatsResponse) String() string {
 func (*GetStatsResponse) ProtoMessage() {}
 
 func (x *GetStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[35]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2296,7 +2396,7 @@ func (x *GetStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatsResponse.ProtoReflect.Descriptor instead.
 func (*GetStatsResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{35}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *GetStatsResponse) GetTotals() *GetStatsResponse_Totals {
@@ -2349,7 +2449,7 @@ type GetUserRequest struct {
 
 func (x *GetUserRequest) Reset() {
 	*x = GetUserRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[36]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2361,7 +2461,7 @@ func (x *GetUserRequest) String() string {
 func (*GetUserRequest) ProtoMessage() {}
 
 func (x *GetUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[36]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2374,7 +2474,7 @@ func (x *GetUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUserRequest.ProtoReflect.Descriptor instead.
 func (*GetUserRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{36}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{37}
 }
 
 type GetUserResponse struct {
@@ -2389,7 +2489,7 @@ type GetUserResponse struct {
 
 func (x *GetUserResponse) Reset() {
 	*x = GetUserResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[37]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2401,7 +2501,7 @@ func (x *GetUserResponse) String() string {
 func (*GetUserResponse) ProtoMessage() {}
 
 func (x *GetUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[37]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2414,7 +2514,7 @@ func (x *GetUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUserResponse.ProtoReflect.Descriptor instead.
 func (*GetUserResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{37}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *GetUserResponse) GetName() string {
@@ -2443,7 +2543,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[38]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2455,7 +2555,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[38]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2468,7 +2568,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{38}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *WatchRequest) GetAfterRevision() uint64 {
@@ -2504,7 +2604,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[39]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2516,7 +2616,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[39]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2529,7 +2629,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{39}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *WatchResponse) GetEvents() []*Event {
@@ -2556,7 +2656,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[40]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2568,7 +2668,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[40]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2581,7 +2681,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{40}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *BatchRequest) GetRequests() []*Request {
@@ -2600,7 +2700,7 @@ type BatchResponse struct {
 
 func (x *BatchResponse) Reset() {
 	*x = BatchResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[41]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2612,7 +2712,7 @@ func (x *BatchResponse) String() string {
 func (*BatchResponse) ProtoMessage() {}
 
 func (x *BatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[41]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2625,7 +2725,7 @@ func (x *BatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResponse.ProtoReflect.Descriptor instead.
 func (*BatchResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{41}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *BatchResponse) GetItems() []*BatchResponse_Item {
@@ -2667,7 +2767,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[42]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2679,7 +2779,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[42]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2692,7 +2792,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{42}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Request) GetOp() isRequest_Op {
@@ -3039,7 +3139,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[43]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3051,7 +3151,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[43]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3064,7 +3164,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{43}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Response) GetResult() isResponse_Result {
@@ -3407,7 +3507,7 @@ type GetSessionResponse_Blocked struct {
 
 func (x *GetSessionResponse_Blocked) Reset() {
 	*x = GetSessionResponse_Blocked{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[45]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3419,7 +3519,7 @@ func (x *GetSessionResponse_Blocked) String() string {
 func (*GetSessionResponse_Blocked) ProtoMessage() {}
 
 func (x *GetSessionResponse_Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[45]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3468,7 +3568,7 @@ type GetWaitChainResponse_Link struct {
 
 func (x *GetWaitChainResponse_Link) Reset() {
 	*x = GetWaitChainResponse_Link{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[46]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3480,7 +3580,7 @@ func (x *GetWaitChainResponse_Link) String() string {
 func (*GetWaitChainResponse_Link) ProtoMessage() {}
 
 func (x *GetWaitChainResponse_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[46]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3526,7 +3626,7 @@ type GetStatsResponse_Totals struct {
 
 func (x *GetStatsResponse_Totals) Reset() {
 	*x = GetStatsResponse_Totals{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[47]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3538,7 +3638,7 @@ func (x *GetStatsResponse_Totals) String() string {
 func (*GetStatsResponse_Totals) ProtoMessage() {}
 
 func (x *GetStatsResponse_Totals) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[47]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3551,7 +3651,7 @@ func (x *GetStatsResponse_Totals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatsResponse_Totals.ProtoReflect.Descriptor instead.
 func (*GetStatsResponse_Totals) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{35, 0}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{36, 0}
 }
 
 func (x *GetStatsResponse_Totals) GetSessions() uint32 {
@@ -3601,7 +3701,7 @@ type GetStatsResponse_Sample struct {
 
 func (x *GetStatsResponse_Sample) Reset() {
 	*x = GetStatsResponse_Sample{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[48]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3613,7 +3713,7 @@ func (x *GetStatsResponse_Sample) String() string {
 func (*GetStatsResponse_Sample) ProtoMessage() {}
 
 func (x *GetStatsResponse_Sample) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[48]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3626,7 +3726,7 @@ func (x *GetStatsResponse_Sample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatsResponse_Sample.ProtoReflect.Descriptor instead.
 func (*GetStatsResponse_Sample) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{35, 1}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{36, 1}
 }
 
 func (x *GetStatsResponse_Sample) GetGrants() uint32 {
@@ -3682,7 +3782,7 @@ type GetStatsResponse_Blocker struct {
 
 func (x *GetStatsResponse_Blocker) Reset() {
 	*x = GetStatsResponse_Blocker{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[49]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3694,7 +3794,7 @@ func (x *GetStatsResponse_Blocker) String() string {
 func (*GetStatsResponse_Blocker) ProtoMessage() {}
 
 func (x *GetStatsResponse_Blocker) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[49]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3707,7 +3807,7 @@ func (x *GetStatsResponse_Blocker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatsResponse_Blocker.ProtoReflect.Descriptor instead.
 func (*GetStatsResponse_Blocker) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{35, 2}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{36, 2}
 }
 
 func (x *GetStatsResponse_Blocker) GetHolder() *Holder {
@@ -3791,7 +3891,7 @@ type BatchResponse_Item struct {
 
 func (x *BatchResponse_Item) Reset() {
 	*x = BatchResponse_Item{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[51]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3803,7 +3903,7 @@ func (x *BatchResponse_Item) String() string {
 func (*BatchResponse_Item) ProtoMessage() {}
 
 func (x *BatchResponse_Item) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[51]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3816,7 +3916,7 @@ func (x *BatchResponse_Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResponse_Item.ProtoReflect.Descriptor instead.
 func (*BatchResponse_Item) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{41, 0}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{42, 0}
 }
 
 func (x *BatchResponse_Item) GetIndex() uint32 {
@@ -4005,11 +4105,20 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\n" +
 	"session_id\x18\x02 \x01(\tR\tsessionId\x12\x1b\n" +
 	"\tpage_size\x18\x03 \x01(\rR\bpageSize\x12!\n" +
-	"\fmax_revision\x18\x04 \x01(\x04R\vmaxRevision\"\xb2\x01\n" +
+	"\fmax_revision\x18\x04 \x01(\x04R\vmaxRevision\"\xf6\x01\n" +
 	"\x14ListProblemsResponse\x12/\n" +
 	"\tdeadlocks\x18\x01 \x03(\v2\x11.lkactor.v1.EventR\tdeadlocks\x12-\n" +
 	"\bexpiries\x18\x02 \x03(\v2\x11.lkactor.v1.EventR\bexpiries\x12:\n" +
-	"\x0frejected_writes\x18\x03 \x03(\v2\x11.lkactor.v1.EventR\x0erejectedWrites\"\x11\n" +
+	"\x0frejected_writes\x18\x03 \x03(\v2\x11.lkactor.v1.EventR\x0erejectedWrites\x12B\n" +
+	"\x0frefusing_leases\x18\x04 \x03(\v2\x19.lkactor.v1.RefusingLeaseR\x0erefusingLeases\"\xfa\x01\n" +
+	"\rRefusingLease\x12\x12\n" +
+	"\x04lock\x18\x01 \x01(\tR\x04lock\x121\n" +
+	"\asession\x18\x02 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12\x14\n" +
+	"\x05token\x18\x03 \x01(\x03R\x05token\x12\x1a\n" +
+	"\brefusals\x18\x04 \x01(\x04R\brefusals\x124\n" +
+	"\bheld_for\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\aheldFor\x12:\n" +
+	"\vrefused_ago\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"refusedAgo\"\x11\n" +
 	"\x0fGetStatsRequest\"\x8f\t\n" +
 	"\x10GetStatsResponse\x12;\n" +
 	"\x06totals\x18\x01 \x01(\v2#.lkactor.v1.GetStatsResponse.TotalsR\x06totals\x12=\n" +
@@ -4161,7 +4270,7 @@ func file_lkactor_v1_lock_proto_rawDescGZIP() []byte {
 }
 
 var file_lkactor_v1_lock_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_lkactor_v1_lock_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
+var file_lkactor_v1_lock_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
 var file_lkactor_v1_lock_proto_goTypes = []any{
 	(ListSessionsRequest_State)(0),     // 0: lkactor.v1.ListSessionsRequest.State
 	(*OpenSessionRequest)(nil),         // 1: lkactor.v1.OpenSessionRequest
@@ -4198,185 +4307,190 @@ var file_lkactor_v1_lock_proto_goTypes = []any{
 	(*ListEventsResponse)(nil),         // 32: lkactor.v1.ListEventsResponse
 	(*ListProblemsRequest)(nil),        // 33: lkactor.v1.ListProblemsRequest
 	(*ListProblemsResponse)(nil),       // 34: lkactor.v1.ListProblemsResponse
-	(*GetStatsRequest)(nil),            // 35: lkactor.v1.GetStatsRequest
-	(*GetStatsResponse)(nil),           // 36: lkactor.v1.GetStatsResponse
-	(*GetUserRequest)(nil),             // 37: lkactor.v1.GetUserRequest
-	(*GetUserResponse)(nil),            // 38: lkactor.v1.GetUserResponse
-	(*WatchRequest)(nil),               // 39: lkactor.v1.WatchRequest
-	(*WatchResponse)(nil),              // 40: lkactor.v1.WatchResponse
-	(*BatchRequest)(nil),               // 41: lkactor.v1.BatchRequest
-	(*BatchResponse)(nil),              // 42: lkactor.v1.BatchResponse
-	(*Request)(nil),                    // 43: lkactor.v1.Request
-	(*Response)(nil),                   // 44: lkactor.v1.Response
-	nil,                                // 45: lkactor.v1.OpenSessionRequest.MetadataEntry
-	(*GetSessionResponse_Blocked)(nil), // 46: lkactor.v1.GetSessionResponse.Blocked
-	(*GetWaitChainResponse_Link)(nil),  // 47: lkactor.v1.GetWaitChainResponse.Link
-	(*GetStatsResponse_Totals)(nil),    // 48: lkactor.v1.GetStatsResponse.Totals
-	(*GetStatsResponse_Sample)(nil),    // 49: lkactor.v1.GetStatsResponse.Sample
-	(*GetStatsResponse_Blocker)(nil),   // 50: lkactor.v1.GetStatsResponse.Blocker
-	nil,                                // 51: lkactor.v1.GetUserResponse.RolesEntry
-	(*BatchResponse_Item)(nil),         // 52: lkactor.v1.BatchResponse.Item
-	(*durationpb.Duration)(nil),        // 53: google.protobuf.Duration
-	(*Lease)(nil),                      // 54: lkactor.v1.Lease
-	(AcquireStatus)(0),                 // 55: lkactor.v1.AcquireStatus
-	(Mode)(0),                          // 56: lkactor.v1.Mode
-	(*Holder)(nil),                     // 57: lkactor.v1.Holder
-	(*MinHold)(nil),                    // 58: lkactor.v1.MinHold
-	(*WaitEdge)(nil),                   // 59: lkactor.v1.WaitEdge
-	(*Lock)(nil),                       // 60: lkactor.v1.Lock
-	(*Interval)(nil),                   // 61: lkactor.v1.Interval
-	(*Session)(nil),                    // 62: lkactor.v1.Session
-	(*Event)(nil),                      // 63: lkactor.v1.Event
-	(*RevokeRequest)(nil),              // 64: lkactor.v1.RevokeRequest
-	(*RevokeSessionRequest)(nil),       // 65: lkactor.v1.RevokeSessionRequest
-	(*Error)(nil),                      // 66: lkactor.v1.Error
-	(*RevokeResponse)(nil),             // 67: lkactor.v1.RevokeResponse
-	(*RevokeSessionResponse)(nil),      // 68: lkactor.v1.RevokeSessionResponse
-	(*Waiter)(nil),                     // 69: lkactor.v1.Waiter
-	(*SessionInfo)(nil),                // 70: lkactor.v1.SessionInfo
+	(*RefusingLease)(nil),              // 35: lkactor.v1.RefusingLease
+	(*GetStatsRequest)(nil),            // 36: lkactor.v1.GetStatsRequest
+	(*GetStatsResponse)(nil),           // 37: lkactor.v1.GetStatsResponse
+	(*GetUserRequest)(nil),             // 38: lkactor.v1.GetUserRequest
+	(*GetUserResponse)(nil),            // 39: lkactor.v1.GetUserResponse
+	(*WatchRequest)(nil),               // 40: lkactor.v1.WatchRequest
+	(*WatchResponse)(nil),              // 41: lkactor.v1.WatchResponse
+	(*BatchRequest)(nil),               // 42: lkactor.v1.BatchRequest
+	(*BatchResponse)(nil),              // 43: lkactor.v1.BatchResponse
+	(*Request)(nil),                    // 44: lkactor.v1.Request
+	(*Response)(nil),                   // 45: lkactor.v1.Response
+	nil,                                // 46: lkactor.v1.OpenSessionRequest.MetadataEntry
+	(*GetSessionResponse_Blocked)(nil), // 47: lkactor.v1.GetSessionResponse.Blocked
+	(*GetWaitChainResponse_Link)(nil),  // 48: lkactor.v1.GetWaitChainResponse.Link
+	(*GetStatsResponse_Totals)(nil),    // 49: lkactor.v1.GetStatsResponse.Totals
+	(*GetStatsResponse_Sample)(nil),    // 50: lkactor.v1.GetStatsResponse.Sample
+	(*GetStatsResponse_Blocker)(nil),   // 51: lkactor.v1.GetStatsResponse.Blocker
+	nil,                                // 52: lkactor.v1.GetUserResponse.RolesEntry
+	(*BatchResponse_Item)(nil),         // 53: lkactor.v1.BatchResponse.Item
+	(*durationpb.Duration)(nil),        // 54: google.protobuf.Duration
+	(*Lease)(nil),                      // 55: lkactor.v1.Lease
+	(AcquireStatus)(0),                 // 56: lkactor.v1.AcquireStatus
+	(Mode)(0),                          // 57: lkactor.v1.Mode
+	(*Holder)(nil),                     // 58: lkactor.v1.Holder
+	(*MinHold)(nil),                    // 59: lkactor.v1.MinHold
+	(*WaitEdge)(nil),                   // 60: lkactor.v1.WaitEdge
+	(*Lock)(nil),                       // 61: lkactor.v1.Lock
+	(*Interval)(nil),                   // 62: lkactor.v1.Interval
+	(*Session)(nil),                    // 63: lkactor.v1.Session
+	(*Event)(nil),                      // 64: lkactor.v1.Event
+	(*SessionInfo)(nil),                // 65: lkactor.v1.SessionInfo
+	(*RevokeRequest)(nil),              // 66: lkactor.v1.RevokeRequest
+	(*RevokeSessionRequest)(nil),       // 67: lkactor.v1.RevokeSessionRequest
+	(*Error)(nil),                      // 68: lkactor.v1.Error
+	(*RevokeResponse)(nil),             // 69: lkactor.v1.RevokeResponse
+	(*RevokeSessionResponse)(nil),      // 70: lkactor.v1.RevokeSessionResponse
+	(*Waiter)(nil),                     // 71: lkactor.v1.Waiter
 }
 var file_lkactor_v1_lock_proto_depIdxs = []int32{
-	53,  // 0: lkactor.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
-	45,  // 1: lkactor.v1.OpenSessionRequest.metadata:type_name -> lkactor.v1.OpenSessionRequest.MetadataEntry
-	54,  // 2: lkactor.v1.KeepAliveResponse.leases:type_name -> lkactor.v1.Lease
-	55,  // 3: lkactor.v1.KeepAliveResponse.last_status:type_name -> lkactor.v1.AcquireStatus
-	54,  // 4: lkactor.v1.CloseSessionResponse.leases:type_name -> lkactor.v1.Lease
-	56,  // 5: lkactor.v1.AcquireRequest.mode:type_name -> lkactor.v1.Mode
-	53,  // 6: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
-	53,  // 7: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
-	53,  // 8: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
-	55,  // 9: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	54,  // 10: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
-	57,  // 11: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
-	58,  // 12: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
-	59,  // 13: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
-	55,  // 14: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	53,  // 15: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
-	54,  // 16: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
-	60,  // 17: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
-	61,  // 18: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
-	62,  // 19: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
-	60,  // 20: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
-	46,  // 21: lkactor.v1.GetSessionResponse.blocked:type_name -> lkactor.v1.GetSessionResponse.Blocked
-	60,  // 22: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
+	54,  // 0: lkactor.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	46,  // 1: lkactor.v1.OpenSessionRequest.metadata:type_name -> lkactor.v1.OpenSessionRequest.MetadataEntry
+	55,  // 2: lkactor.v1.KeepAliveResponse.leases:type_name -> lkactor.v1.Lease
+	56,  // 3: lkactor.v1.KeepAliveResponse.last_status:type_name -> lkactor.v1.AcquireStatus
+	55,  // 4: lkactor.v1.CloseSessionResponse.leases:type_name -> lkactor.v1.Lease
+	57,  // 5: lkactor.v1.AcquireRequest.mode:type_name -> lkactor.v1.Mode
+	54,  // 6: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
+	54,  // 7: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
+	54,  // 8: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
+	56,  // 9: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	55,  // 10: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
+	58,  // 11: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
+	59,  // 12: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
+	60,  // 13: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
+	56,  // 14: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	54,  // 15: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
+	55,  // 16: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
+	61,  // 17: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
+	62,  // 18: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
+	63,  // 19: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
+	61,  // 20: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
+	47,  // 21: lkactor.v1.GetSessionResponse.blocked:type_name -> lkactor.v1.GetSessionResponse.Blocked
+	61,  // 22: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
 	0,   // 23: lkactor.v1.ListSessionsRequest.state:type_name -> lkactor.v1.ListSessionsRequest.State
-	62,  // 24: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
-	47,  // 25: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
-	53,  // 26: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
-	63,  // 27: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
-	63,  // 28: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
-	63,  // 29: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
-	63,  // 30: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
-	48,  // 31: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
-	49,  // 32: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
-	53,  // 33: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
-	50,  // 34: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	50,  // 35: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	51,  // 36: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
-	63,  // 37: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
-	43,  // 38: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
-	52,  // 39: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
-	1,   // 40: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
-	3,   // 41: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
-	5,   // 42: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
-	7,   // 43: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
-	9,   // 44: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
-	11,  // 45: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
-	13,  // 46: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
-	15,  // 47: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
-	17,  // 48: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
-	64,  // 49: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
-	65,  // 50: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
-	19,  // 51: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
-	21,  // 52: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
-	23,  // 53: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
-	25,  // 54: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
-	27,  // 55: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
-	29,  // 56: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
-	31,  // 57: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
-	33,  // 58: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
-	35,  // 59: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
-	66,  // 60: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
-	2,   // 61: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
-	4,   // 62: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
-	6,   // 63: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
-	8,   // 64: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
-	10,  // 65: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
-	12,  // 66: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
-	14,  // 67: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
-	16,  // 68: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
-	18,  // 69: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
-	67,  // 70: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
-	68,  // 71: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
-	20,  // 72: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
-	22,  // 73: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
-	24,  // 74: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
-	26,  // 75: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
-	28,  // 76: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
-	30,  // 77: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
-	32,  // 78: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
-	34,  // 79: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
-	36,  // 80: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
-	69,  // 81: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
-	70,  // 82: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
-	69,  // 83: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
-	60,  // 84: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
-	53,  // 85: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
-	53,  // 86: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
-	53,  // 87: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
-	57,  // 88: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
-	53,  // 89: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
-	70,  // 90: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
-	58,  // 91: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
-	53,  // 92: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
-	44,  // 93: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
-	1,   // 94: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
-	3,   // 95: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
-	5,   // 96: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
-	7,   // 97: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
-	9,   // 98: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
-	11,  // 99: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
-	13,  // 100: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
-	15,  // 101: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
-	17,  // 102: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
-	19,  // 103: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
-	21,  // 104: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
-	23,  // 105: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
-	25,  // 106: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
-	27,  // 107: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
-	29,  // 108: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
-	31,  // 109: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
-	33,  // 110: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
-	35,  // 111: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
-	37,  // 112: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
-	39,  // 113: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
-	41,  // 114: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
-	2,   // 115: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
-	4,   // 116: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
-	6,   // 117: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
-	8,   // 118: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
-	10,  // 119: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
-	12,  // 120: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
-	14,  // 121: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
-	16,  // 122: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
-	18,  // 123: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
-	20,  // 124: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
-	22,  // 125: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
-	24,  // 126: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
-	26,  // 127: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
-	28,  // 128: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
-	30,  // 129: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
-	32,  // 130: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
-	34,  // 131: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
-	36,  // 132: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
-	38,  // 133: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
-	40,  // 134: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
-	42,  // 135: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
-	115, // [115:136] is the sub-list for method output_type
-	94,  // [94:115] is the sub-list for method input_type
-	94,  // [94:94] is the sub-list for extension type_name
-	94,  // [94:94] is the sub-list for extension extendee
-	0,   // [0:94] is the sub-list for field type_name
+	63,  // 24: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
+	48,  // 25: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
+	54,  // 26: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
+	64,  // 27: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
+	64,  // 28: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
+	64,  // 29: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
+	64,  // 30: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
+	35,  // 31: lkactor.v1.ListProblemsResponse.refusing_leases:type_name -> lkactor.v1.RefusingLease
+	65,  // 32: lkactor.v1.RefusingLease.session:type_name -> lkactor.v1.SessionInfo
+	54,  // 33: lkactor.v1.RefusingLease.held_for:type_name -> google.protobuf.Duration
+	54,  // 34: lkactor.v1.RefusingLease.refused_ago:type_name -> google.protobuf.Duration
+	49,  // 35: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
+	50,  // 36: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
+	54,  // 37: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
+	51,  // 38: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	51,  // 39: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	52,  // 40: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
+	64,  // 41: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
+	44,  // 42: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
+	53,  // 43: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
+	1,   // 44: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
+	3,   // 45: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
+	5,   // 46: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
+	7,   // 47: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
+	9,   // 48: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
+	11,  // 49: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
+	13,  // 50: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
+	15,  // 51: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
+	17,  // 52: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
+	66,  // 53: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
+	67,  // 54: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
+	19,  // 55: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
+	21,  // 56: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
+	23,  // 57: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
+	25,  // 58: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
+	27,  // 59: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
+	29,  // 60: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
+	31,  // 61: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
+	33,  // 62: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
+	36,  // 63: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
+	68,  // 64: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
+	2,   // 65: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
+	4,   // 66: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
+	6,   // 67: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
+	8,   // 68: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
+	10,  // 69: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
+	12,  // 70: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
+	14,  // 71: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
+	16,  // 72: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
+	18,  // 73: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
+	69,  // 74: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
+	70,  // 75: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
+	20,  // 76: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
+	22,  // 77: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
+	24,  // 78: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
+	26,  // 79: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
+	28,  // 80: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
+	30,  // 81: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
+	32,  // 82: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
+	34,  // 83: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
+	37,  // 84: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
+	71,  // 85: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
+	65,  // 86: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
+	71,  // 87: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
+	61,  // 88: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
+	54,  // 89: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
+	54,  // 90: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
+	54,  // 91: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
+	58,  // 92: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
+	54,  // 93: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
+	65,  // 94: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
+	59,  // 95: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
+	54,  // 96: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
+	45,  // 97: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
+	1,   // 98: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
+	3,   // 99: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
+	5,   // 100: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
+	7,   // 101: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
+	9,   // 102: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
+	11,  // 103: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
+	13,  // 104: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
+	15,  // 105: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
+	17,  // 106: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
+	19,  // 107: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
+	21,  // 108: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
+	23,  // 109: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
+	25,  // 110: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
+	27,  // 111: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
+	29,  // 112: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
+	31,  // 113: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
+	33,  // 114: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
+	36,  // 115: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
+	38,  // 116: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
+	40,  // 117: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
+	42,  // 118: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
+	2,   // 119: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
+	4,   // 120: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
+	6,   // 121: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
+	8,   // 122: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
+	10,  // 123: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
+	12,  // 124: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
+	14,  // 125: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
+	16,  // 126: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
+	18,  // 127: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
+	20,  // 128: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
+	22,  // 129: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
+	24,  // 130: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
+	26,  // 131: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
+	28,  // 132: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
+	30,  // 133: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
+	32,  // 134: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
+	34,  // 135: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
+	37,  // 136: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
+	39,  // 137: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
+	41,  // 138: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
+	43,  // 139: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
+	119, // [119:140] is the sub-list for method output_type
+	98,  // [98:119] is the sub-list for method input_type
+	98,  // [98:98] is the sub-list for extension type_name
+	98,  // [98:98] is the sub-list for extension extendee
+	0,   // [0:98] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_lock_proto_init() }
@@ -4388,8 +4502,8 @@ func file_lkactor_v1_lock_proto_init() {
 	file_lkactor_v1_types_proto_init()
 	file_lkactor_v1_lock_proto_msgTypes[19].OneofWrappers = []any{}
 	file_lkactor_v1_lock_proto_msgTypes[30].OneofWrappers = []any{}
-	file_lkactor_v1_lock_proto_msgTypes[38].OneofWrappers = []any{}
-	file_lkactor_v1_lock_proto_msgTypes[42].OneofWrappers = []any{
+	file_lkactor_v1_lock_proto_msgTypes[39].OneofWrappers = []any{}
+	file_lkactor_v1_lock_proto_msgTypes[43].OneofWrappers = []any{
 		(*Request_OpenSession)(nil),
 		(*Request_KeepAlive)(nil),
 		(*Request_CloseSession)(nil),
@@ -4411,7 +4525,7 @@ func file_lkactor_v1_lock_proto_init() {
 		(*Request_ListProblems)(nil),
 		(*Request_GetStats)(nil),
 	}
-	file_lkactor_v1_lock_proto_msgTypes[43].OneofWrappers = []any{
+	file_lkactor_v1_lock_proto_msgTypes[44].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_OpenSession)(nil),
 		(*Response_KeepAlive)(nil),
@@ -4440,7 +4554,7 @@ func file_lkactor_v1_lock_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lkactor_v1_lock_proto_rawDesc), len(file_lkactor_v1_lock_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   52,
+			NumMessages:   53,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

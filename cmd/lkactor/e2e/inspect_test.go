@@ -114,6 +114,25 @@ func TestWhyFindsTheRootBlockerAmongManyLocks(t *testing.T) {
 	sh.run("lkactor why link-8 --json", 0, `^\{"blocker":\{"lock":"step/0".*"locks":\{"step/0":.*"step/7":.*\n$`)
 }
 
+func TestWhyFindsJobThatRefusesOthers(t *testing.T) {
+	sh, _ := newServer(t)
+	job := sh.holder("--lock nightly --name nightly --min-hold 1h")
+	for range 2 {
+		sh.run("lkactor run --lock nightly --wait 0s -- true", 75, "")
+	}
+	sh.run("lkactor why", 0, `refused jobs:\nREFUSED.*\n2 +nightly +\S+ +nightly +\S+ ago `)
+	sh.run("lkactor why --json", 0, `^\{"lock": ?"nightly".*"refusals": ?"2".*\n$`)
+	const once = `^(.* is .*\n)+nightly@\S+ has refused 2 requests for nightly, most recently .*\n$`
+	for _, flags := range []string{"", "--lock", "--session"} {
+		sh.run("lkactor why nightly "+flags, 0, once)
+	}
+	sh.run("lkactor why nightly --json", 0, `"refusingLeases":\[\{"lock"`)
+
+	job.finish(0, "")
+	sh.run("lkactor run --lock nightly --wait 0s -- true", 75, "minimum hold")
+	sh.run("lkactor why", 0, "^No session is waiting.\n$")
+}
+
 func TestWhyFollowsLongChainsAndQueues(t *testing.T) {
 	sh, address := newServer(t)
 	c := dial(t, client.Config{Endpoints: []string{address}})

@@ -86,6 +86,9 @@ func TestCrontabsRunJobOnceAndStaySilent(t *testing.T) {
 
 			sh.run("lkactor revoke --force "+lock+"; echo 'exit 3' >job", 0, "")
 			cron.run(cron.command, 3, "^$")
+
+			sh.run("lkactor revoke --force "+lock+"; echo 'sleep 1000' >job", 0, "")
+			cron.run(strings.Replace(cron.command, " 30m ", " 0.1s ", 1), 124, "timeout: sending signal")
 		})
 	}
 }

@@ -34,7 +34,12 @@ Without an argument, list the root blockers: the sessions that others wait for
 and that are not waiting themselves. BLOCKED counts the sessions that wait for
 the lock, directly or through other sessions. The lock with the LONGEST WAIT
 among those sessions comes first. A lock with several holders has one row, which
-names the root blocker that has held it the longest.`,
+names the root blocker that has held it the longest.
+
+A job with --wait 0s is refused instead of queued. A second table therefore
+lists up to 20 leases that have refused jobs. HELD BY THEN is how long a lease
+had been held at its last refusal, and the longest comes first. If that exceeds
+the job's usual duration, the job probably hangs.`,
 		Example: `  lkactor why
   lkactor why nightly-report
   lkactor why --lock exports/daily --json | jq .blocker`,
@@ -45,7 +50,7 @@ names the root blocker that has held it the longest.`,
 	out := cli.NewReporter(cmd)
 	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
 		if len(args) == 0 {
-			return printRootBlockers(ctx, c, out)
+			return printOverview(ctx, c, out)
 		}
 		tree := &waitTree{
 			client:   c,
@@ -70,6 +75,9 @@ names the root blocker that has held it the longest.`,
 			return errors.Join(fmt.Errorf("found no open session or lock in use named %q", args[0]), denied)
 		}
 
+		if err := tree.addRefusals(ctx); err != nil {
+			return err
+		}
 		if err := tree.addBlocked(ctx, args[0]); err != nil {
 			return err
 		}
@@ -77,8 +85,17 @@ names the root blocker that has held it the longest.`,
 		if tree.blocker != nil {
 			text = fmt.Sprintf("blocked by %s\n\n%s", tree.blocker, text)
 		}
-		return out.Print(cli.Fields{"blocker": tree.blocker, "locks": tree.locks}, "%s", text)
+		fields := cli.Fields{"blocker": tree.blocker, "locks": tree.locks, "refusingLeases": tree.refusing}
+		return out.Print(fields, "%s", text)
 	})
+}
+
+// printOverview prints the root blockers, and then the leases that have refused requests.
+func printOverview(ctx context.Context, c *client.Client, out *cli.Reporter) error {
+	if err := printRootBlockers(ctx, c, out); err != nil {
+		return err
+	}
+	return printRefusingLeases(ctx, c, out)
 }
 
 // A waitTree renders part of the wait-for graph as indented text.
@@ -91,6 +108,7 @@ type waitTree struct {
 	sessions []string               // IDs of the sessions that the user asked about
 	lock     *pb.Lock               // the lock that the user asked about, or nil
 	blocker  *blocker               // the first root blocker found, or nil
+	refusing []cli.APIJSON          // the refusing leases in the text
 }
 
 func (t *waitTree) line(depth int, format string, args ...any) {
