@@ -55,6 +55,22 @@ func TestDocumentLinksResolve(t *testing.T) {
 	}
 }
 
+func TestAlertsLinkToRunbook(t *testing.T) {
+	const runbook = "docs/guides/runbook.md"
+	sections := anchors(t, runbook)
+	alerts := strings.Split(read(t, "docs/deploy/alerts.yml"), "- alert: ")[1:]
+	if len(alerts) == 0 {
+		t.Fatal("found no alerts")
+	}
+	for _, alert := range alerts {
+		name, _, _ := strings.Cut(alert, "\n")
+		section := strings.ToLower(name)
+		if !slices.Contains(sections, section) || !strings.Contains(alert, runbook+"#"+section+"\n") {
+			t.Errorf("%s needs a section in %s, and a runbook_url that links to it", name, runbook)
+		}
+	}
+}
+
 // Comments name documents by their path from the root of the repository.
 func TestCommentsNameExistingDocuments(t *testing.T) {
 	comment := regexp.MustCompile(`(?m)^\s*(?://|#).*`)

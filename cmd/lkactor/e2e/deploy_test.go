@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"encoding/json"
-	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -45,18 +44,13 @@ func TestSystemdUnit(t *testing.T) {
 func TestDashboardAndAlerts(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, onLoopback)
-	c.write("config", `{"global": {"scrape_interval": "1s"}, "scrape_configs": [{"job_name": "lkactor",
-		"static_configs": [{"targets": ["`+strings.Join(c.endpoints, `", "`)+`"]}]}]}`)
-	address := freeAddress()
-	c.start("prometheus --config.file=config --storage.tsdb.path=data --web.listen-address=" + address)
+	p := c.startPrometheus(deployFile(t, "alerts.yml"), c.endpoints...)
 	c.startMembers("lkactor", memberNames...)
 	c.awaitHealthy()
 	c.holder("--lock abandoned --ttl 3s").kill()
 	startLoad(t, client.Config{Endpoints: c.endpoints}, 8)
 	for _, query := range append(deployQueries(t), "count(lkactor_leader == 0) == 2") {
-		await(t, `"value":\[[^,]+,"\d`, func() string { // not NaN
-			return query + ": " + httpGet("http://"+address+"/api/v1/query?query="+url.QueryEscape(query))
-		})
+		p.awaitResult(query)
 	}
 }
 

@@ -15,12 +15,16 @@ tests:
         eval_time: 3m
         exp_alerts:
           - exp_labels: {job: lkactor, instance: b}
-            exp_annotations: {summary: "The lock server b is down. A cluster of three tolerates one failure."}
+            exp_annotations:
+              summary: "The lock server b is down. A cluster of three tolerates one failure."
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockserverdown
       - {alertname: LockServiceHasNoLeader, eval_time: 4m}
       - alertname: LockServiceHasNoLeader
         eval_time: 6m
         exp_alerts:
-          - exp_annotations: {summary: "The cluster has no quorum, so locks cannot be acquired or kept alive."}
+          - exp_annotations:
+              summary: "The cluster has no quorum, so locks cannot be acquired or kept alive."
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockservicehasnoleader
   - name: a failover overlaps for one scrape, and then a second cluster appears
     interval: 1m
     input_series:
@@ -32,7 +36,9 @@ tests:
       - alertname: LockServiceHasTwoLeaders
         eval_time: 8m
         exp_alerts:
-          - exp_annotations: {summary: "2 servers act as the leader, so two jobs can hold the same lock."}
+          - exp_annotations:
+              summary: "2 servers act as the leader, so two jobs can hold the same lock."
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockservicehastwoleaders
   - name: the only server is down
     interval: 1m
     input_series:
@@ -42,7 +48,9 @@ tests:
       - alertname: LockServiceHasNoLeader
         eval_time: 6m
         exp_alerts:
-          - exp_annotations: {summary: "The cluster has no quorum, so locks cannot be acquired or kept alive."}
+          - exp_annotations:
+              summary: "The cluster has no quorum, so locks cannot be acquired or kept alive."
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockservicehasnoleader
   - name: all three servers report 30 waiting jobs, and then 60
     interval: 1m
     input_series:
@@ -54,7 +62,9 @@ tests:
       - alertname: JobsWaitForLocks
         eval_time: 35m
         exp_alerts:
-          - exp_annotations: {summary: "60 jobs have been waiting for locks. The console shows what blocks them."}
+          - exp_annotations:
+              summary: "60 jobs have been waiting for locks. The console shows what blocks them."
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#jobswaitforlocks
   - name: leases are released, and then they expire
     interval: 1m
     input_series:
@@ -66,7 +76,9 @@ tests:
       - alertname: LeasesExpiring
         eval_time: 40m
         exp_alerts:
-          - exp_annotations: {summary: "30 leases expired: jobs are dying or cannot reach the service."}
+          - exp_annotations:
+              summary: "30 leases expired: jobs are dying or cannot reach the service."
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#leasesexpiring
   - name: the server rejects a request
     interval: 1m
     input_series:
@@ -77,7 +89,9 @@ tests:
         eval_time: 11m
         exp_alerts:
           - exp_labels: {user: etl, limit: leases}
-            exp_annotations: {summary: "Requests of user 'etl' exceed the leases limit."}
+            exp_annotations:
+              summary: "Requests of user 'etl' exceed the leases limit."
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockserveroverloaded
   - name: a reload fails briefly, and then for good
     interval: 1m
     input_series:
@@ -88,7 +102,9 @@ tests:
         eval_time: 16m
         exp_alerts:
           - exp_labels: {instance: a, files: auth.yaml}
-            exp_annotations: {summary: "a cannot reload auth.yaml and uses the previous contents."}
+            exp_annotations:
+              summary: "a cannot reload auth.yaml and uses the previous contents."
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockserverreloadfailed
   - name: a certificate expires in 30 days and 5 minutes
     interval: 1m
     input_series:
@@ -99,7 +115,9 @@ tests:
         eval_time: 6m
         exp_alerts:
           - exp_labels: {instance: a, file: a.pem}
-            exp_annotations: {summary: "A certificate in a.pem on a expires within 30 days."}
+            exp_annotations:
+              summary: "A certificate in a.pem on a expires within 30 days."
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockservercertificateexpiring
   - name: one job waits for more than 30 minutes, through a failover
     interval: 1m
     input_series:
@@ -110,7 +128,9 @@ tests:
       - alertname: JobIsStuck
         eval_time: 32m
         exp_alerts:
-          - exp_annotations: {summary: "A job has waited 32m 0s for a lock. Run 'lkactor why' to see what blocks it."}
+          - exp_annotations:
+              summary: "A job has waited 32m 0s for a lock. Run 'lkactor why' to see what blocks it."
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#jobisstuck
   - name: a member drops operations from its history
     interval: 1m
     input_series:
@@ -121,5 +141,42 @@ tests:
         eval_time: 12m
         exp_alerts:
           - exp_labels: {instance: a}
-            exp_annotations: {summary: "a cannot write its history. Check its disk."}
+            exp_annotations:
+              summary: "a cannot write its history. Check its disk."
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockhistoryhasgap
       - {alertname: LockHistoryHasGap, eval_time: 30m}
+  - name: a member restarts for three minutes, and later stops taking part
+    interval: 1m
+    input_series:
+      - {series: 'up{job="lkactor", instance="a"}', values: 1x20}
+      - {series: 'lkactor_voters{instance="a"}', values: 3x20}
+      - {series: 'lkactor_voters_reachable{instance="a"}', values: 3 2x3 3x4 2x10}
+      - {series: 'lkactor_ready{instance="b"}', values: 1 0x3 1x4 0x10}
+    alert_rule_test:
+      - {alertname: LockServerNotReady, eval_time: 4m}
+      - {alertname: LockServiceLostRedundancy, eval_time: 4m}
+      - alertname: LockServerNotReady
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {instance: b}
+            exp_annotations:
+              summary: "b runs, but takes no part in the cluster. Run 'lkactor cluster status'."
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockservernotready
+      - alertname: LockServiceLostRedundancy
+        eval_time: 15m
+        exp_alerts:
+          - exp_annotations:
+              summary: "The cluster lacks 1 of its members. Another failure may stop it."
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockservicelostredundancy
+  - name: a job refuses the other machines at its start, and the next run two hours later
+    interval: 1m
+    input_series:
+      - {series: 'lkactor_longest_refusing_hold_seconds{instance="a"}', values: 2x119 7200x10}
+    alert_rule_test:
+      - {alertname: JobsAreSkipped, eval_time: 119m}
+      - alertname: JobsAreSkipped
+        eval_time: 120m
+        exp_alerts:
+          - exp_annotations:
+              summary: "A job was skipped because its lock had been held for 2h 0m 0s. Run 'lkactor why'."
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#jobsareskipped
