@@ -187,6 +187,10 @@ func (e *Engine) PID() *actor.PID { return e.sequencer.PID() }
 // Quota is for package server. It returns [Config.Quota] with its defaults.
 func (e *Engine) Quota() Quota { return e.sequencer.Quota() }
 
+// Overloaded is for package server. It reports whether this process is so short of CPU that the
+// engine refuses to open sessions for a server's users.
+func (e *Engine) Overloaded() bool { return e.sequencer.Overloaded() }
+
 // RecordRejection is for package server. It reports in the engine's log and metrics that a limit
 // has rejected a request of the named user. A server calls it for the limits that it enforces
 // itself.

@@ -9,6 +9,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/feed"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 // applyEntry applies a proposal from the journal, and stops the sequencer if that fails.
@@ -75,7 +76,7 @@ func (a *sequencerActor) answerQueries(p *proposal) {
 	postponed := make(map[*lane][]*Call)
 	for _, call := range p.queries {
 		switch {
-		case a.mayRead(call.userState), isPing(call.Request):
+		case a.mayRead(call.userState), request.IsProbe(call.Request):
 			a.answerQuery(call, p.at)
 		case a.term != nil:
 			postponed[call.lane] = append(postponed[call.lane], call)

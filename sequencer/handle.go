@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
@@ -54,7 +55,7 @@ type Config struct {
 	OnRefusal func()
 	// OnCommit is called when the journal has committed one of this member's proposals.
 	OnCommit func(commands int, latency time.Duration)
-	// OnLimit is called when a limit rejects a request.
+	// OnLimit is called when a limit rejects a request. It must be safe for concurrent use.
 	OnLimit func(user string, err *pb.Error)
 }
 
@@ -89,6 +90,7 @@ type Handle struct {
 	pid     *actor.PID
 	process actor.Process
 	mailbox chan struct{} // holds one value for each group of calls in the mailbox
+	load    loadMeter
 
 	// stopped is canceled, with the reason, when the actor and all its children have stopped.
 	stopped     context.Context
@@ -121,6 +123,7 @@ func spawn(system *actor.ActorSystem, config Config) (*sequencerActor, error) {
 		root:    system.Root,
 		pid:     system.NewLocalPID(config.Name),
 		mailbox: make(chan struct{}, maxMailbox),
+		load:    loadMeter{yield: runtime.Gosched},
 	}
 	h.stopped, h.markStopped = context.WithCancelCause(context.Background())
 
@@ -146,9 +149,10 @@ func (h *Handle) Quota() access.Quota { return h.config.Quota }
 
 // Send delivers calls to the leader's sequencer, without waiting for their responses. If that is
 // this one and its mailbox is full, Send blocks until there is space or ctx is done. Any error is a
-// *pb.Error and means that none of the calls was sent.
+// *pb.Error and means that none of the calls was sent. The calls must have the same user.
 func (h *Handle) Send(ctx context.Context, calls ...*Call) error {
-	if h.forward(calls) {
+	calls = h.admit(calls)
+	if len(calls) == 0 || h.forward(calls) {
 		return nil
 	}
 	return h.sendLocal(ctx, calls)

@@ -112,7 +112,9 @@ func (r *Replica) EndTerm(number uint64) { r.h.post(endTerm{number}) }
 
 // Accept is like [Handle.Send], but never forwards the calls, so members that disagree about the
 // leader cannot form a loop.
-func (r *Replica) Accept(ctx context.Context, calls []*Call) error { return r.h.sendLocal(ctx, calls) }
+func (r *Replica) Accept(ctx context.Context, calls []*Call) error {
+	return r.h.sendLocal(ctx, r.h.admit(calls))
+}
 
 // EnableVersion makes a leader log a higher cluster version, which every member must support. It
 // does not wait for the command to commit, and has no effect beyond the current term.

@@ -94,7 +94,7 @@ func (a *sequencerActor) enqueue(call *Call) {
 func (a *sequencerActor) laneFor(call *Call) *lane {
 	req := call.Request
 	switch {
-	case request.Is(req, request.Reserved), a.isRetry(req.GetAcquire()), isPing(req):
+	case request.Is(req, request.Reserved), a.isRetry(req.GetAcquire()), request.IsProbe(req):
 		return &call.userState.reserved
 	case request.Is(req, request.Query):
 		return &call.userState.reads
@@ -137,13 +137,6 @@ func (a *sequencerActor) isRetry(req *pb.AcquireRequest) bool {
 	}
 	session, ok := a.machine.Session(req.SessionId)
 	return ok && req.Seq <= session.LastSeq
-}
-
-// isPing reports whether req asks for nothing but the current revision. Clients use such requests
-// to find a working member, and send no keepalives until one succeeds.
-func isPing(req *pb.Request) bool {
-	r := req.GetListEvents()
-	return r != nil && r.AfterRevision == nil && r.PollTimeout == nil
 }
 
 // dequeue removes the calls for the next proposal from their lanes. If the proposal fills up, the

@@ -30,7 +30,7 @@ func (r *relay) fail(err *pb.Error) {
 
 // acceptMessage accepts a request that was sent to the PID.
 func (a *sequencerActor) acceptMessage(req *pb.Request, sender *actor.PID) {
-	call := &Call{User: localUser, Request: req, Reply: func(resp *pb.Response) {
+	call := &Call{Request: req, Reply: func(resp *pb.Response) {
 		if sender != nil {
 			a.root.Send(sender, resp)
 		}

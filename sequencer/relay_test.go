@@ -272,3 +272,14 @@ func TestEndOfAnEarlierTermIsIgnored(t *testing.T) {
 		}
 	})
 }
+
+// An overloaded leader refuses new sessions only for calls that have a user.
+func TestRelayedCallsHaveNoUser(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newRelayHarness(t, Config{})
+		h.request("new open_session")
+		if user := h.journal.drainForwarded()[0][0].User; user != nil {
+			t.Errorf("got user %+v", user)
+		}
+	})
+}

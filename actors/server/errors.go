@@ -2,7 +2,9 @@ package server
 
 import (
 	"errors"
+	"math"
 	"net/http"
+	"strconv"
 
 	"connectrpc.com/connect"
 
@@ -58,6 +60,10 @@ func rpcError(err error) *connect.Error {
 	e := asError(err)
 	rpc := connect.NewError(statusCode(e.Reason), e)
 	rpc.Meta().Set(reasonHeader, e.Reason.String())
+	if e.RetryAfter != nil {
+		seconds := math.Ceil(e.RetryAfter.AsDuration().Seconds())
+		rpc.Meta().Set("Retry-After", strconv.Itoa(int(seconds)))
+	}
 	detail, detailErr := connect.NewErrorDetail(e)
 	if detailErr == nil {
 		rpc.AddDetail(detail)

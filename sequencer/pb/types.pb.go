@@ -1277,7 +1277,10 @@ type Error struct {
 	Leader string `protobuf:"bytes,4,opt,name=leader,proto3" json:"leader,omitempty"`
 	// For REASON_LIMIT_EXCEEDED: the limit is on concurrent work, so the same request can succeed
 	// after a short pause.
-	Transient     bool `protobuf:"varint,5,opt,name=transient,proto3" json:"transient,omitempty"`
+	Transient bool `protobuf:"varint,5,opt,name=transient,proto3" json:"transient,omitempty"`
+	// For REASON_NOT_LOGGED: the service is overloaded. Wait at least this long before a retry, and
+	// keep the connection, because dialing another member adds to the load.
+	RetryAfter    *durationpb.Duration `protobuf:"bytes,6,opt,name=retry_after,json=retryAfter,proto3" json:"retry_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1345,6 +1348,13 @@ func (x *Error) GetTransient() bool {
 		return x.Transient
 	}
 	return false
+}
+
+func (x *Error) GetRetryAfter() *durationpb.Duration {
+	if x != nil {
+		return x.RetryAfter
+	}
+	return nil
 }
 
 var File_lkactor_v1_types_proto protoreflect.FileDescriptor
@@ -1431,13 +1441,15 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x05cycle\x18\v \x03(\v2\x14.lkactor.v1.WaitEdgeR\x05cycle\x12\x10\n" +
 	"\x03key\x18\f \x01(\tR\x03key\x12%\n" +
 	"\x0eaccepted_token\x18\r \x01(\x03R\racceptedTokenB\a\n" +
-	"\x05_slot\"\x99\x01\n" +
+	"\x05_slot\"\xd5\x01\n" +
 	"\x05Error\x12*\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x12.lkactor.v1.ReasonR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x14\n" +
 	"\x05field\x18\x03 \x01(\tR\x05field\x12\x16\n" +
 	"\x06leader\x18\x04 \x01(\tR\x06leader\x12\x1c\n" +
-	"\ttransient\x18\x05 \x01(\bR\ttransient*A\n" +
+	"\ttransient\x18\x05 \x01(\bR\ttransient\x12:\n" +
+	"\vretry_after\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"retryAfter*A\n" +
 	"\x04Mode\x12\x14\n" +
 	"\x10MODE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eMODE_EXCLUSIVE\x10\x01\x12\x0f\n" +
@@ -1559,11 +1571,12 @@ var file_lkactor_v1_types_proto_depIdxs = []int32{
 	3,  // 28: lkactor.v1.Event.cause:type_name -> lkactor.v1.Cause
 	13, // 29: lkactor.v1.Event.cycle:type_name -> lkactor.v1.WaitEdge
 	4,  // 30: lkactor.v1.Error.reason:type_name -> lkactor.v1.Reason
-	31, // [31:31] is the sub-list for method output_type
-	31, // [31:31] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	17, // 31: lkactor.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	32, // [32:32] is the sub-list for method output_type
+	32, // [32:32] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_types_proto_init() }

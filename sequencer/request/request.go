@@ -133,6 +133,13 @@ func Is(req *pb.Request, traits Trait) bool {
 	return k != nil && k.traits&traits != 0
 }
 
+// IsProbe reports whether req asks for nothing but the current revision. Clients use such requests
+// to find a working member.
+func IsProbe(req *pb.Request) bool {
+	r := req.GetListEvents()
+	return r != nil && r.AfterRevision == nil && r.PollTimeout == nil
+}
+
 // SessionID returns the session_id field of req, or "" if it has none.
 func SessionID(req *pb.Request) string {
 	if message, ok := Message(req).(withSessionID); ok {

@@ -1,6 +1,7 @@
 package forward
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -87,12 +88,13 @@ func (rc *receiver) serve(w http.ResponseWriter, r *http.Request, _ peer.Sender)
 	return nil
 }
 
-// decodeBatch returns the content of a request, and the size of its body.
+// decodeBatch returns the content of a request, and the size of its body. The user is nil for the
+// calls of an embedded client.
 func decodeBatch(w http.ResponseWriter, r *http.Request) (*access.User, []*pb.Request, int, error) {
-	user := new(access.User)
+	var user *access.User
 	encoded, err := base64.StdEncoding.DecodeString(r.Header.Get(userHeader))
-	if err == nil {
-		err = json.Unmarshal(encoded, user)
+	if err == nil && len(encoded) > 0 {
+		err = json.Unmarshal(encoded, &user)
 	}
 	if err != nil {
 		return nil, nil, 0, fmt.Errorf("invalid header %s: %w", userHeader, err)
@@ -151,7 +153,7 @@ type item struct {
 }
 
 func (b *batch) newCall(index uint32, user *access.User, req *pb.Request, abandoned <-chan struct{}) *sequencer.Call {
-	a := account{user: user.Name, queries: request.Is(req, request.Query)}
+	a := account{user: cmp.Or(user, localUser).Name, queries: request.Is(req, request.Query)}
 	parked := false
 	return &sequencer.Call{
 		User:      user,
