@@ -33,6 +33,7 @@ import (
 const (
 	callsPath = "/calls"
 	// userHeader carries the user of the calls, with its roles and quota, as JSON in base64.
+	// It is absent for calls without a user.
 	userHeader = "Lkactor-User"
 
 	// abortDelay is how long a call may continue after the leader has changed. After an orderly
@@ -90,7 +91,7 @@ func (f *Forwarder) Forward(calls []*sequencer.Call) bool {
 		}
 		batch := calls[:n]
 		calls = calls[n:]
-		if !f.keepAlives.hold(batch, user.Quota.Or(f.config.Quota).InFlight) {
+		if !f.keepAlives.add(batch, user.Quota.Or(f.config.Quota).InFlight) {
 			go f.forward(batch)
 		}
 	}
@@ -209,8 +210,11 @@ func (f *Forwarder) send(ctx context.Context, view *node.View, calls []*sequence
 	if err != nil {
 		return nil, err
 	}
-	user, _ := json.Marshal(calls[0].User) // it has only strings and numbers
-	header := http.Header{userHeader: {base64.StdEncoding.EncodeToString(user)}}
+	header := make(http.Header)
+	if calls[0].User != localUser {
+		user, _ := json.Marshal(calls[0].User) // it has only strings and numbers
+		header.Set(userHeader, base64.StdEncoding.EncodeToString(user))
+	}
 
 	if len(body) > largeRequestBytes {
 		select {

@@ -70,7 +70,7 @@ func TestLeaderLearnsTheUserOfEachCall(t *testing.T) {
 		for _, call := range calls {
 			want := user
 			if call.Request.GetWrite() != nil {
-				want = access.Local()
+				want = nil // so that an overloaded leader does not refuse an embedded client
 			}
 			if !reflect.DeepEqual(call.User, want) {
 				t.Errorf("got user %+v, want %+v", call.User, want)

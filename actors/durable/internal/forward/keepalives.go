@@ -7,13 +7,16 @@ import (
 
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 const (
-	// A shared batch has at most maxSharedKeepAlives keepalives, of sessions with at most
-	// maxSharedLeases leases each. That keeps it below largeRequestBytes, and its response small.
+	// A shared batch has at most maxSharedKeepAlives calls, which keeps it below largeRequestBytes.
+	// Only sessions with at most maxSharedLeases leases wait for it, which keeps its response small.
 	maxSharedKeepAlives = 128
 	maxSharedLeases     = 8
+	// The leader is behind if it has not answered maxUnansweredBatches batches of a user.
+	maxUnansweredBatches = 4
 
 	// A follower remembers at most maxHoldableSessions sessions, each for at most maxHoldableTime.
 	// Clients send a keepalive at least every 5 s.
@@ -26,71 +29,109 @@ const (
 //
 // A keepalive may wait only if its session has plenty of time left. A follower's engine has no
 // clock, so the batcher learns that from the response to the session's previous keepalive.
+//
+// Other keepalives, and the probes of clients that look for a member, are urgent. They leave at
+// once and take the batch with them. If the leader is behind, they leave together when it next
+// responds: after an election all calls of a fleet are urgent, and they must not cost the most when
+// the members can least afford it.
 type keepAliveBatcher struct {
-	// forward sends calls to the current leader, and responds to all of them.
+	// forward sends calls to the current leader, and returns when it has responded to all of them.
 	forward func([]*sequencer.Call)
 
 	mu       sync.Mutex
-	holdable map[string]time.Time    // by session ID: until when its next keepalive may be held
-	swept    time.Time               // when expired entries were last removed from holdable
-	batches  map[string]*sharedBatch // by user name
+	holdable map[string]time.Time  // by session ID: until when its next keepalive may be held
+	swept    time.Time             // when expired entries were last removed from holdable
+	users    map[string]*userQueue // by name
 }
 
-type sharedBatch struct {
-	user  string
-	calls []*sequencer.Call
+// A userQueue holds the next batch of one user.
+type userQueue struct {
+	calls      []*sequencer.Call
+	urgent     bool        // whether any of the calls is urgent
+	timer      *time.Timer // sends the calls after sequencer.KeepAliveHold
+	unanswered int         // the batches that have been sent
 }
 
 func newKeepAliveBatcher(forward func([]*sequencer.Call)) *keepAliveBatcher {
 	return &keepAliveBatcher{
 		forward:  forward,
 		holdable: make(map[string]time.Time),
-		batches:  make(map[string]*sharedBatch),
+		users:    make(map[string]*userQueue),
 	}
 }
 
-// hold adds calls to a shared batch if they are a single keepalive that can wait, and reports
-// whether it did. Otherwise the caller must forward them. A batch reaches the leader all at once,
-// so it stays well below inFlight, the user's limit.
-func (b *keepAliveBatcher) hold(calls []*sequencer.Call, inFlight int) bool {
+// add takes over calls if they are a single keepalive or probe, and reports whether it did.
+// Otherwise the caller must forward them. A batch reaches the leader all at once, so it stays well
+// below inFlight, the user's limit.
+func (b *keepAliveBatcher) add(calls []*sequencer.Call, inFlight int) bool {
 	call := calls[0]
-	req := call.Request.GetKeepAlive()
-	if len(calls) > 1 || req == nil {
+	probe := request.IsProbe(call.Request)
+	shareable := probe || call.Request.GetKeepAlive() != nil
+	if len(calls) > 1 || !shareable {
 		return false
-	}
-	received := time.Now()
-	reply := call.Reply
-	call.Reply = func(resp *pb.Response) {
-		b.learn(req.SessionId, received, resp)
-		reply(resp)
 	}
 
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	until, known := b.holdable[req.SessionId]
-	canWait := known && received.Before(until)
-	// If this keepalive fails, its retry must not wait again.
-	delete(b.holdable, req.SessionId)
-	if !canWait {
-		return false
+	q := b.users[call.User.Name]
+	if q == nil {
+		q = new(userQueue)
+		b.users[call.User.Name] = q
 	}
-	batch := b.batches[call.User.Name]
-	if batch == nil || len(batch.calls) >= min(maxSharedKeepAlives, inFlight/4) {
-		batch = &sharedBatch{user: call.User.Name}
-		b.batches[call.User.Name] = batch
-		time.AfterFunc(sequencer.KeepAliveHold, func() { b.flush(batch) })
+	if probe || !b.canWait(call) {
+		q.urgent = true
 	}
-	batch.calls = append(batch.calls, call)
+	q.calls = append(q.calls, call)
+
+	full := len(q.calls) >= min(maxSharedKeepAlives, inFlight/4)
+	leaderIsBehind := q.unanswered >= maxUnansweredBatches
+	if full || (q.urgent && !leaderIsBehind) {
+		b.send(q)
+	} else if q.timer == nil {
+		q.timer = time.AfterFunc(sequencer.KeepAliveHold, func() {
+			b.mu.Lock()
+			defer b.mu.Unlock()
+			b.send(q)
+		})
+	}
 	return true
 }
 
-func (b *keepAliveBatcher) flush(batch *sharedBatch) {
-	b.mu.Lock()
-	if b.batches[batch.user] == batch {
-		delete(b.batches, batch.user)
+// canWait reports whether a keepalive may be held, and arranges to learn from its response. The
+// caller must hold mu.
+func (b *keepAliveBatcher) canWait(call *sequencer.Call) bool {
+	sessionID := call.Request.GetKeepAlive().SessionId
+	received := time.Now()
+	reply := call.Reply
+	call.Reply = func(resp *pb.Response) {
+		b.learn(sessionID, received, resp)
+		reply(resp)
 	}
-	b.mu.Unlock()
-	b.forward(batch.calls)
+	until := b.holdable[sessionID]
+	// If this keepalive fails, its retry must not wait again.
+	delete(b.holdable, sessionID)
+	return received.Before(until)
+}
+
+// send forwards the calls of a queue in the background. The caller must hold mu.
+func (b *keepAliveBatcher) send(q *userQueue) {
+	calls := q.calls
+	if len(calls) == 0 {
+		return
+	}
+	if q.timer != nil {
+		q.timer.Stop()
+	}
+	*q = userQueue{unanswered: q.unanswered + 1}
+	go func() {
+		b.forward(calls)
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		q.unanswered--
+		if q.urgent {
+			b.send(q)
+		}
+	}()
 }
 
 // learn records until when a session has enough time left for a keepalive to be held. No lease

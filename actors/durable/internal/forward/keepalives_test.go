@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,10 +16,11 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// A batcherHarness is a keepAliveBatcher whose leader answers at once.
+// A batcherHarness is a keepAliveBatcher with a fake leader.
 type batcherHarness struct {
 	*keepAliveBatcher
-	leases []*pb.Lease // of every session
+	leases  []*pb.Lease // of every session
+	latency time.Duration
 
 	mu     sync.Mutex
 	shared []string // "USER×SIZE" for each shared batch
@@ -28,9 +30,13 @@ func newBatcherHarness(leases int, remaining time.Duration) *batcherHarness {
 	h := &batcherHarness{leases: slices.Repeat([]*pb.Lease{{Remaining: durationpb.New(remaining)}}, leases)}
 	h.keepAliveBatcher = newKeepAliveBatcher(func(calls []*sequencer.Call) {
 		h.mu.Lock()
-		defer h.mu.Unlock()
 		h.shared = append(h.shared, fmt.Sprint(calls[0].User.Name, "×", len(calls)))
+		h.mu.Unlock()
+		time.Sleep(h.latency)
 		for _, call := range calls {
+			if call.User.Name != calls[0].User.Name {
+				panic("a batch has several users")
+			}
 			h.answer(call)
 		}
 	})
@@ -43,17 +49,16 @@ func (h *batcherHarness) answer(call *sequencer.Call) {
 
 // send sends a keepalive and reports whether it is held.
 func (h *batcherHarness) send(user, session string) bool {
+	var answered atomic.Bool
 	call := &sequencer.Call{
 		User:    &access.User{Name: user},
 		Request: &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: &pb.KeepAliveRequest{SessionId: session}}},
-		Reply:   func(*pb.Response) {},
+		Reply:   func(*pb.Response) { answered.Store(true) },
 	}
 	inFlight := map[string]int{"etl": 2048, "web": 8}
-	held := h.hold([]*sequencer.Call{call}, inFlight[user])
-	if !held {
-		h.answer(call)
-	}
-	return held
+	h.add([]*sequencer.Call{call}, inFlight[user])
+	synctest.Wait()
+	return !answered.Load()
 }
 
 func TestN2_FollowerSharesBatchesPerUser(t *testing.T) {
@@ -61,6 +66,7 @@ func TestN2_FollowerSharesBatchesPerUser(t *testing.T) {
 		h := newBatcherHarness(1, 15*time.Second)
 		for range 2 {
 			time.Sleep(5 * time.Second)
+			h.shared = nil // only the second round can be held
 			for i := range maxSharedKeepAlives + 2 {
 				h.send("etl", fmt.Sprint(i))
 			}
@@ -117,5 +123,30 @@ func TestFollowerForgetsEndedSessions(t *testing.T) {
 		if len(h.holdable) != 1 {
 			t.Errorf("the follower remembers %v", h.holdable)
 		}
+	})
+}
+
+func TestUrgentCallsShareABatchWhileTheLeaderIsBehind(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newBatcherHarness(1, 15*time.Second)
+		h.latency = sequencer.KeepAliveHold / 4
+		for i := range maxUnansweredBatches + 9 {
+			h.send("etl", fmt.Sprint(i))
+		}
+		probe := &sequencer.Call{
+			User:    &access.User{Name: "etl"},
+			Request: &pb.Request{Op: &pb.Request_ListEvents{ListEvents: &pb.ListEventsRequest{}}},
+			Reply:   func(*pb.Response) {},
+		}
+		h.add([]*sequencer.Call{probe}, 2048)
+		h.send("web", "x")
+
+		time.Sleep(h.latency)
+		synctest.Wait()
+		want := append(slices.Repeat([]string{"etl×1"}, maxUnansweredBatches), "web×1", "etl×10")
+		if !slices.Equal(h.shared, want) {
+			t.Errorf("got batches %v, want %v", h.shared, want)
+		}
+		time.Sleep(h.latency)
 	})
 }
