@@ -56,7 +56,7 @@ func (c *Client) Admin(ctx context.Context, fn func(context.Context, pbconnect.A
 			return err
 		}
 
-		c.network.failOver(conn, sent)
+		c.network.failed(conn, sent)
 		reason := reasonOf(err)
 		if reason == pb.Reason_REASON_OUTCOME_UNKNOWN || isClientRejected(err) {
 			return err
@@ -141,10 +141,8 @@ func bestClusterStatus(ctx context.Context, cfg Config) (*pb.ClusterStatus, erro
 	}
 
 	members := newDialer(ctx, cfg, probe)
-	winner, err := members.race(ctx, nil)
-	if err == nil {
-		winner.close()
-	}
+	defer members.close()
+	_, err := members.search(ctx, 0, nil, 0)
 	if best != nil {
 		return best, nil
 	}

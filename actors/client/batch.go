@@ -143,7 +143,7 @@ func (b *batcher) collect() (items []*batchItem, weight int64) {
 			break
 		}
 		taken++
-		if item.ctx.Err() != nil || b.conn.closed.Load() {
+		if item.ctx.Err() != nil || b.conn.closed.Err() != nil {
 			item.err = item.ctx.Err()
 			if item.err == nil {
 				item.err = errNotSent

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -16,9 +17,16 @@ const (
 	// An attempt without a response is retried after TTL/8, clamped to this range.
 	minRetryAfter = 250 * time.Millisecond
 	maxRetryAfter = 2 * time.Second
+	// If the service has been slow, an attempt gets up to maxPatience more.
+	maxPatience = 6 * time.Second
 	// A failed attempt is retried after a backoff that doubles within this range.
 	minBackoff = 5 * time.Millisecond
 	maxBackoff = 250 * time.Millisecond
+	// These limit the pause that an overloaded service can ask for, and how often it is doubled.
+	maxOverloadPause     = time.Minute
+	maxOverloadDoublings = 3
+	// After this many refusals, the client tries another member, which may have CPU to spare.
+	refusalsPerMember = 3
 	// Each retry is abandoned after maxOverlap retry intervals, which limits how many are in
 	// flight.
 	maxOverlap = 8
@@ -49,12 +57,14 @@ type call struct {
 	retryAfter time.Duration
 	ctx        context.Context // canceling it ends the call and all its attempts
 	cancel     context.CancelFunc
+	inFlight   atomic.Int32 // the attempts that await a response over the network
 
 	mu       sync.Mutex
 	timer    *time.Timer   // starts the next attempt
 	due      time.Time     // when the timer should fire, or zero if it is not running
 	late     time.Duration // the longest delay of the timer so far
 	attempts int
+	refusals int       // by an overloaded service
 	waiting  time.Time // when the latest attempt was sent, or zero once it has a response
 	conn     *conn     // of the latest attempt, for a dialed client
 	rejected time.Time // when the endpoints first rejected the client, or zero
@@ -234,10 +244,24 @@ func (c *call) attempt() (reusable bool) {
 	} else if latest {
 		c.waiting = time.Time{}
 		c.lastErr = err
-		delay := min(backoff(n), c.retryAfter)
-		c.schedule(delay)
+		c.retryLater(n, err)
 	}
 	return false
+}
+
+// retryLater schedules the next attempt after attempt n has failed. The caller must hold mu.
+func (c *call) retryLater(n int, err error) {
+	least := min(retryAfterOf(err), maxOverloadPause)
+	if least == 0 {
+		c.schedule(min(backoff(n), c.retryAfter))
+		return
+	}
+	// A refusal costs an overloaded service about as much as a keepalive, so the pause doubles.
+	c.refusals++
+	c.schedule(jitter(least << min(c.refusals, maxOverloadDoublings)))
+	if c.conn != nil && c.refusals%refusalsPerMember == 0 {
+		c.client.network.slow(c.conn, time.Now())
+	}
 }
 
 // begin returns the number of a new attempt, or 0 if the call is over.
@@ -252,7 +276,7 @@ func (c *call) begin() int {
 	timedOut := !c.waiting.IsZero() // the previous attempt still has no response
 	if timedOut {
 		if c.conn != nil {
-			c.client.network.failOver(c.conn, c.waiting)
+			c.client.network.slow(c.conn, c.waiting)
 		}
 		if !idempotent(c.req) {
 			c.err = fmt.Errorf("%w: no response within %v", ErrOutcomeUnknown, writeTimeout)
@@ -272,21 +296,20 @@ func (c *call) send(n int) (resp *pb.Response, sent time.Time, err error) {
 	network := c.client.network
 	var conn *conn
 	if network != nil {
-		// A request that cannot be retried must not go to an endpoint that may be dead.
-		verify := !idempotent(c.req)
-		conn, err = network.await(ctx, verify)
+		conn, err = c.awaitConn(ctx, n)
 		if err != nil {
 			return nil, sent, err
 		}
 	}
 
+	timeout := c.attemptTimeout()
 	c.mu.Lock()
 	err = ctx.Err()
 	if err == nil {
 		sent = time.Now()
 		c.conn = conn
 		c.waiting = sent
-		c.schedule(c.retryAfter)
+		c.schedule(timeout)
 	}
 	c.mu.Unlock()
 	if err != nil {
@@ -295,15 +318,62 @@ func (c *call) send(n int) (resp *pb.Response, sent time.Time, err error) {
 
 	if n > 1 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, maxOverlap*c.retryAfter)
+		ctx, cancel = context.WithTimeout(ctx, max(maxOverlap*c.retryAfter, 2*timeout))
 		defer cancel()
 	}
+	if network != nil && c.req.GetKeepAlive() != nil {
+		// It may not have waited for a search, so it follows as soon as that finds another member.
+		stop := context.AfterFunc(conn.closed, c.retryNow)
+		defer stop()
+	}
 	if network != nil {
+		c.inFlight.Add(1)
+		defer c.inFlight.Add(-1)
 		resp, err = network.roundTrip(ctx, conn, c.req)
 	} else {
 		resp, err = c.client.transport.RoundTrip(ctx, c.req)
 	}
 	return resp, sent, err
+}
+
+// attemptTimeout returns how long the next attempt may go without a response before it is retried.
+func (c *call) attemptTimeout() time.Duration {
+	network := c.client.network
+	if network == nil || !idempotent(c.req) {
+		return c.retryAfter
+	}
+	limit := maxPatience
+	if c.req.GetKeepAlive() != nil {
+		limit = c.retryAfter / 4 // the session needs time for another member
+	}
+	return c.retryAfter + min(network.patience(), limit)
+}
+
+// awaitConn returns the conn for attempt n of a dialed client.
+func (c *call) awaitConn(ctx context.Context, n int) (*conn, error) {
+	network := c.client.network
+	switch {
+	case c.req.GetKeepAlive() == nil:
+		// A request that cannot be retried must not go to an endpoint that may be dead.
+		return network.await(ctx, !idempotent(c.req))
+	case n == 1:
+		return network.conn(), nil
+	}
+
+	// A keepalive is not repeated while the member is still working on it. Over HTTP/1.1 that would
+	// even take another connection.
+	for {
+		brief, cancel := context.WithTimeout(ctx, c.retryAfter/2)
+		conn, err := network.await(brief, false)
+		searching := brief.Err() != nil && ctx.Err() == nil
+		cancel()
+		if !searching {
+			return conn, err
+		}
+		if c.inFlight.Load() == 0 {
+			return network.conn(), nil
+		}
+	}
 }
 
 // schedule starts the next attempt after d. The caller must hold mu.

@@ -21,8 +21,9 @@ const (
 	// connectTimeout limits one connection attempt. It is long enough for a DNS lookup in which one
 	// name server times out.
 	connectTimeout = 20 * time.Second
-	// pingTimeout is both the idle time before an HTTP/2 ping and the timeout for its reply.
-	pingTimeout      = 3 * time.Second
+	// pingTimeout is both the idle time before an HTTP/2 ping and the timeout for its reply. It
+	// exceeds maxKeepAliveInterval, so a client with a session sends no pings.
+	pingTimeout      = 10 * time.Second
 	idleTimeout      = 30 * time.Second
 	maxIdleConns     = 64
 	maxHeaderBytes   = 64 << 10 // of a response
@@ -43,12 +44,14 @@ func immediate(ctx context.Context) context.Context {
 
 // A conn is a pool of HTTP connections to one endpoint with one set of credentials.
 type conn struct {
-	index  int // in Config.Endpoints
+	route  int // see dialer
 	url    string
 	apiKey string
 	http   *http.Transport
 	rpcs   sync.Map // lazily created Connect clients, keyed by procedure or pb.Request field
-	closed atomic.Bool
+
+	closed     context.Context // canceled by close
+	markClosed context.CancelFunc
 
 	// Each kind of request has its own queue, so that a backlog of other requests cannot delay
 	// keepalives until a session expires.
@@ -63,7 +66,8 @@ func newConn(ctx context.Context, cfg Config, index int) *conn {
 	if cfg.TLS != nil {
 		scheme = "https://"
 	}
-	c := &conn{index: index, url: scheme + cfg.Endpoints[index], apiKey: cfg.APIKey}
+	c := &conn{url: scheme + cfg.Endpoints[index], apiKey: cfg.APIKey}
+	c.closed, c.markClosed = context.WithCancel(context.Background())
 	// Plaintext connections use HTTP/1.1, which needs less CPU. With TLS, HTTP/2 saves handshakes.
 	c.http = &http.Transport{
 		Proxy:                  http.ProxyFromEnvironment,
@@ -85,13 +89,13 @@ func newConn(ctx context.Context, cfg Config, index int) *conn {
 
 // close closes the idle connections now, and the others once their calls have finished.
 func (c *conn) close() {
-	c.closed.Store(true)
+	c.markClosed()
 	c.http.CloseIdleConnections()
 }
 
 // finishCall must be called after every RPC.
 func (c *conn) finishCall() {
-	if c.closed.Load() {
+	if c.closed.Err() != nil {
 		c.http.CloseIdleConnections()
 	}
 }

@@ -14,8 +14,8 @@ import (
 
 // Config configures [Dial].
 type Config struct {
-	// Endpoints lists the members of one cluster as "host:port", in order of preference. The client
-	// uses one at a time, and moves on when it fails or is slow to respond.
+	// Endpoints lists the members of one cluster as "host:port". The client uses one at a time,
+	// chosen at random, and moves on when it fails or is slow to respond.
 	Endpoints []string
 	// TLS enables TLS if it is not nil. It may include a client certificate.
 	TLS *tls.Config
@@ -53,7 +53,7 @@ func (cfg Config) validate() error {
 	return nil
 }
 
-// Dial returns a Client for a server or cluster. It races connection attempts until ctx is done or
+// Dial returns a Client for a server or cluster. It tries the endpoints until ctx is done or
 // it gets a response from a member that can reach the leader. It fails early with
 // [ErrPermissionDenied] if credentials or certificates are rejected at a majority of the endpoints
 // and accepted at none. ctx limits only this call; the caller must close the client.
@@ -65,7 +65,7 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 	}
 	cfg.Endpoints = slices.Clone(cfg.Endpoints)
 	cfg.Logger = cmp.Or(cfg.Logger, discardLogger)
-	n, err := connectNetwork(ctx, cfg)
+	n, err := connectNetwork(ctx, cfg, (*conn).probe)
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", strings.Join(cfg.Endpoints, ","), err)
 	}

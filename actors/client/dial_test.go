@@ -201,26 +201,35 @@ func TestDialAuthentication(t *testing.T) {
 func TestFailoverKeepsLeasesAndQueue(t *testing.T) {
 	t.Parallel()
 	engine := startEngine(t)
-	first, firstServer := serve(t, engine, server.Config{})
-	second, _ := serve(t, engine, server.Config{})
-	var frozen atomic.Bool
-	freezing := newProxy(t, first, func(*http.Request) bool { return frozen.Load() })
-	freezing.Start()
+	target, _ := serve(t, engine, server.Config{})
+	var fronts [3]*front
+	for i := range fronts {
+		fronts[i] = newFront(t, target, "http")
+	}
+	// use makes one front the only one that works.
+	use := func(working int, broken fault) {
+		for _, f := range fronts {
+			f.set(broken)
+		}
+		fronts[working].set(nil)
+	}
+	crash := func(http.ResponseWriter, *http.Request) bool { panic(http.ErrAbortHandler) }
+	use(0, crash)
 	const refused = "127.0.0.1:1"
 	silent := listen(t).Addr().String()
-	c := dial(t, refused, silent, freezing.Listener.Addr().String(), first, second)
+	c := dial(t, refused, silent, fronts[0].address, fronts[1].address, fronts[2].address)
 
 	holder := open(t, c, "a", client.SessionTTL(time.Hour))
 	l := acquire(t, holder, "L")
 	waiter := open(t, c, "b", client.SessionTTL(time.Hour))
 	next := enqueue(t, waiter, "L")
 	enqueue(t, open(t, c, "c"), "L")
-	frozen.Store(true)
+	use(1, freeze)
 	eventually(t, "a call with a short timeout to pass the frozen endpoint", func() bool {
 		_, err := c.GetLock(timeout(t, 500*time.Millisecond), "L")
 		return err == nil
 	})
-	check(t, firstServer.Close())
+	use(2, crash)
 	check(t, l.Release(t.Context()))
 	check(t, <-next)
 }

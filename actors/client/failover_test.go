@@ -18,6 +18,7 @@ import (
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
@@ -82,13 +83,20 @@ func errorPage(status int) fault {
 	}
 }
 
-func reject(reason pb.Reason) fault {
+var overloaded = &pb.Error{
+	Reason:     pb.Reason_REASON_NOT_LOGGED,
+	Message:    "overloaded",
+	RetryAfter: durationpb.New(time.Second),
+}
+
+func reject(reason pb.Reason) fault { return rejectWith(pb.Errorf(reason, "injected")) }
+
+func rejectWith(rejection *pb.Error) fault {
 	return func(w http.ResponseWriter, r *http.Request) bool {
-		rejection := pb.Errorf(reason, "injected")
 		detail, _ := connect.NewErrorDetail(rejection)
 		err := connect.NewError(connect.CodeUnavailable, rejection)
 		err.AddDetail(detail)
-		w.Header().Set("Lkactor-Reason", reason.String())
+		w.Header().Set("Lkactor-Reason", rejection.Reason.String())
 		_ = connect.NewErrorWriter().Write(w, r, err)
 		return true
 	}
@@ -186,14 +194,17 @@ func TestProbesAndKeepAliveBatchesAreMarkedImmediate(t *testing.T) {
 		if keepAlives {
 			batched.Store(true)
 		}
-		// Freeze unary keepalives. Each retry then overlaps a stuck attempt, so it is sent in a
+		// Freeze unary keepalives. The next one then overlaps a stuck attempt, so it is sent in a
 		// batch.
 		if r.URL.Path == pbconnect.LockServiceKeepAliveProcedure {
 			return freeze(w, r)
 		}
 		return false
 	})
-	open(t, dial(t, proxy.address), "a", client.SessionTTL(time.Second))
+	c := dial(t, proxy.address)
+	for range 3 {
+		open(t, c, "a", client.SessionTTL(3*time.Second))
+	}
 	eventually(t, "a batch of keepalives", batched.Load)
 }
 
@@ -276,6 +287,49 @@ func TestOverloadIsRetried(t *testing.T) {
 		_, err = c.NewSession(timeout(t, time.Second), "b")
 		wantError(t, err, client.ErrLimitExceeded, context.DeadlineExceeded)
 	})
+}
+
+func TestRefusedSessionWaitsLongerEachTime(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, _ *client.Client) {
+		var attempts []time.Time
+		c := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+			if req.GetOpenSession() != nil {
+				attempts = append(attempts, time.Now())
+				if len(attempts) <= 5 {
+					return overloaded.Response(), nil
+				}
+			}
+			return engine.RoundTrip(ctx, req)
+		})
+		open(t, c, "a")
+		for i, seconds := range []time.Duration{1, 2, 4, 4, 4} {
+			least := seconds * time.Second
+			if pause := attempts[i+1].Sub(attempts[i]); pause < least || pause > 2*least {
+				t.Errorf("pause %d was %v, want %v to %v", i+1, pause, least, 2*least)
+			}
+		}
+	})
+}
+
+func TestRefusedSessionKeepsItsConnection(t *testing.T) {
+	t.Parallel()
+	target, _ := serve(t, startEngine(t), server.Config{})
+	member := newFront(t, target, "http")
+	c := dial(t, member.address)
+	var refused atomic.Bool
+	var probes atomic.Int32
+	member.set(func(w http.ResponseWriter, r *http.Request) bool {
+		if isProbe(r) && refused.Load() {
+			probes.Add(1)
+		}
+		if r.URL.Path != pbconnect.LockServiceOpenSessionProcedure || refused.Load() {
+			return false
+		}
+		refused.Store(true)
+		return rejectWith(overloaded)(w, r)
+	})
+	open(t, c, "a", client.SessionTTL(time.Hour))
+	wantEqual(t, "probes", probes.Load(), 0)
 }
 
 func TestKeepAlivesInProgressAreLimited(t *testing.T) {

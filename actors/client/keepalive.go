@@ -36,6 +36,14 @@ type keepAliveState struct {
 
 func (s *Session) keepAliveInterval() time.Duration { return min(s.ttl/3, maxKeepAliveInterval) }
 
+// keepAliveRetryAfter returns how long a keepalive may go without a response. If possible, that is
+// all of the interval except the time for one attempt on another member. With the default TTL it
+// outlasts an election, during which a fleet would otherwise dial the other members in vain.
+func (s *Session) keepAliveRetryAfter() time.Duration {
+	interval := s.keepAliveInterval()
+	return max(min(s.retryAfter(), interval), interval-maxRetryAfter)
+}
+
 // untilKeepAlive returns the delay until the next keepalive, given when the last one was sent. For
 // a dialed client, it shortens the interval by a random amount of up to 10%. That spreads out the
 // keepalives of sessions that started or reconnected together.
@@ -75,7 +83,7 @@ func (s *Session) sendKeepAlive() {
 		return
 	}
 
-	retryAfter := min(s.retryAfter(), s.keepAliveInterval())
+	retryAfter := s.keepAliveRetryAfter()
 	c := s.client.newCall(s.ctx, s.keepAliveRequest(), retryAfter)
 	s.mu.Lock()
 	s.keepAlive.call = c

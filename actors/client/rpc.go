@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"time"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
@@ -121,7 +122,7 @@ func rpcError(err error) error {
 
 // needsFailover reports whether another endpoint or a new connection might avoid err.
 func needsFailover(err error) bool {
-	if err == nil {
+	if err == nil || retryAfterOf(err) > 0 {
 		return false
 	}
 	// The reason is unspecified if the error is not a rejection, such as a lost connection.
@@ -144,6 +145,12 @@ func isClientRejected(err error) bool {
 func isOverload(err error) bool {
 	detail, _ := errors.AsType[*pb.Error](err)
 	return detail.GetTransient()
+}
+
+// retryAfterOf returns how long an overloaded service has asked the client to wait, or 0.
+func retryAfterOf(err error) time.Duration {
+	detail, _ := errors.AsType[*pb.Error](err)
+	return detail.GetRetryAfter().AsDuration()
 }
 
 // encodedSize returns the size of req in bytes. It rejects a request that cannot be sent, which

@@ -133,11 +133,11 @@ func TestStalledBackupBlocksNothing(t *testing.T) {
 		}
 		must(t, m.snapshot(t.Context()))
 
-		want, _, err := apply.ReadBackup(bytes.NewReader(before), 1)
+		want, err := apply.ReadBackup(bytes.NewReader(before), 1)
 		must(t, err)
-		got, _, err := apply.ReadBackup(r, 1)
+		got, err := apply.ReadBackup(r, 1)
 		must(t, err)
-		equal(t, "backup has the state at its start", canonicalState(t, got) == canonicalState(t, want), true)
+		equal(t, "backup has the state at its start", canonicalState(t, got.State) == canonicalState(t, want.State), true)
 	})
 }
 

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/durable"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 // startCluster starts three members, of which a is the leader. The harnesses send their requests as
@@ -300,13 +301,19 @@ func TestProbesWriteNoLogEntry(t *testing.T) {
 	})
 }
 
-func TestChangeOfLeaderEndsThePause(t *testing.T) {
-	a, b, _ := startCluster(t)
-	retries := b.server.newBackoff()
-	retries.delay = time.Hour
-	a.transferLeader("b")
-	retry := retries.wait(t.Context(), time.Now().Add(time.Hour))
-	if !retry || retries.delay != minRetryDelay {
-		t.Errorf("the next pause is %v, want %v", retries.delay, minRetryDelay)
+func TestCallsAreNotRetriedWhileThereIsNoLeader(t *testing.T) {
+	t.Parallel()
+	a, b, c := startCluster(t)
+	b.stop()
+	c.stop()
+	eventually(t, "the loss of the quorum", func() bool { return a.server.ready() != nil })
+	attempts := 0
+	_ = a.server.retryNotLogged(t.Context(), func() error {
+		attempts++
+		return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "no leader")
+	})
+	// The second attempt is at the deadline, and the shared wait may end just before that.
+	if attempts > 3 {
+		t.Errorf("got %d attempts, want at most 3", attempts)
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
@@ -52,6 +53,35 @@ func TestWaitAndConnectTimeoutAreSeparate(t *testing.T) {
 	sh.await("lkactor run --lock a --connect-timeout 1s --wait 2s -v -- true || echo $?", `(?s)waiting.*\n75\n`)
 }
 
+func writeRejection(w http.ResponseWriter, r *http.Request, code connect.Code, rejection *pb.Error) {
+	detail, _ := connect.NewErrorDetail(rejection)
+	err := connect.NewError(code, rejection)
+	err.AddDetail(detail)
+	w.Header().Set("Lkactor-Reason", rejection.Reason.String())
+	_ = connect.NewErrorWriter().Write(w, r, err)
+}
+
+func TestRunRetriesRefusedSessionUntilConnectTimeout(t *testing.T) {
+	sh, address := newServer(t)
+	var refusals atomic.Int32
+	gateway := newGateway(t, address, func(w http.ResponseWriter, r *http.Request) bool {
+		if r.URL.Path != pbconnect.LockServiceOpenSessionProcedure || refusals.Add(-1) < 0 {
+			return true
+		}
+		rejection := pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "overloaded")
+		rejection.RetryAfter = durationpb.New(100 * time.Millisecond)
+		writeRejection(w, r, connect.CodeUnavailable, rejection)
+		return false
+	})
+	gateway.Start()
+	run := "lkactor run --lock a --wait 0s --server " + gateway.Listener.Addr().String()
+
+	refusals.Store(2)
+	sh.run(run+" -- echo ran", 0, "^ran\n$")
+	refusals.Store(1000)
+	sh.await(run+" --connect-timeout 1s -- true || echo $?", `(?s)overloaded.*\n69\n`)
+}
+
 func TestRunExitsWith69WhenOverloaded(t *testing.T) {
 	sh, address := newServer(t)
 	for _, limit := range []string{"leases", "in_flight"} {
@@ -60,11 +90,7 @@ func TestRunExitsWith69WhenOverloaded(t *testing.T) {
 				return true
 			}
 			rejection := &pb.Error{Reason: pb.Reason_REASON_LIMIT_EXCEEDED, Field: limit, Message: limit}
-			detail, _ := connect.NewErrorDetail(rejection)
-			err := connect.NewError(connect.CodeResourceExhausted, rejection)
-			err.AddDetail(detail)
-			w.Header().Set("Lkactor-Reason", rejection.Reason.String())
-			_ = connect.NewErrorWriter().Write(w, r, err)
+			writeRejection(w, r, connect.CodeResourceExhausted, rejection)
 			return false
 		})
 		gateway.Start()
