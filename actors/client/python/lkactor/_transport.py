@@ -28,6 +28,13 @@ QUEUED = "ACQUIRE_STATUS_QUEUED"
 ATTEMPT_TIMEOUT = 10.0
 MIN_BACKOFF = 0.02
 MAX_BACKOFF = 1.0
+# A refusal costs an overloaded service about as much as a keepalive, so the pause that it asks for
+# is doubled for each further one, up to this many times.
+MAX_OVERLOAD_DOUBLINGS = 2
+# After this many refusals, the client tries another member, which may have CPU to spare.
+REFUSALS_PER_MEMBER = 3
+# An address may be that of a load balancer, so a round of attempts has at least this many.
+MIN_ROUND = 3
 MAX_IDLE_CONNECTIONS = 8  # per endpoint
 # OpenSSL's names for the TLS alerts that reject a certificate.
 CERTIFICATE_ALERTS = {
@@ -49,16 +56,18 @@ FINAL_ERRORS = {
 }
 
 
+# The application may have seeded the global random generator.
+RANDOM = random.SystemRandom()
+
+
 def duration(seconds: float) -> str:
     return f"{seconds:.6f}s"
 
 
 def backoff() -> Iterator[float]:
-    # Avoid the global random generator, which the application may have seeded.
-    jitter = random.SystemRandom()
     delay = MIN_BACKOFF
     while True:
-        yield jitter.uniform(delay / 2, delay)
+        yield RANDOM.uniform(delay / 2, delay)
         delay = min(2 * delay, MAX_BACKOFF)
 
 
@@ -104,7 +113,12 @@ class Attempt:
     response: Message = field(default_factory=dict)
     reason: str = "NOT_LOGGED"  # empty on success
     error: str = ""
+    retry_after: float = 0  # seconds; set if the service is overloaded
     unexpected: Exception | None = None  # a failure that is not the network's, so a retry is futile
+
+    def keeps_connection(self) -> bool:
+        """Report whether the member is working. If not, a load balancer may pick a better one."""
+        return not self.reason or self.reason in FINAL_ERRORS or self.retry_after > 0
 
 
 class Transport:
@@ -112,7 +126,9 @@ class Transport:
 
     def __init__(self, server: str, ca: str, cert: str, key: str, api_key_file: str, ttl: float) -> None:
         self._endpoints = [Endpoint(address) for address in server.split(",")]
+        RANDOM.shuffle(self._endpoints)  # so that a fleet spreads over the members
         self._current = 0
+        self._server = server
         self._retry_after = min(max(ttl / 8, 0.25), 2)
         self._ca = ca
         self._cert = cert
@@ -148,6 +164,8 @@ class Transport:
         rejections: Counter[int] = Counter()
         latest: Attempt | None = None
         resend_at = now()
+        unanswered = 0
+        refusals = 0
         error = "no response"
         while now() < deadline:
             check()
@@ -155,7 +173,11 @@ class Transport:
                 if latest and latest.endpoint == self._current:
                     self._current = (latest.endpoint + 1) % len(self._endpoints)
                 latest = Attempt(self._current, now())
-                resend_at = latest.sent + self._retry_after + poll
+                # If every member has been slow, further connections would only add to the load.
+                slow = unanswered >= max(len(self._endpoints), MIN_ROUND)
+                patience = (1.5 if method == "KeepAlive" else 4) if slow else 1
+                resend_at = latest.sent + self._retry_after * patience + poll
+                unanswered += 1
                 spawn(self._attempt, latest, method, data, poll, results.put)
 
             try:
@@ -179,12 +201,18 @@ class Transport:
                 rejected_twice = sum(count > 1 for count in rejections.values())
                 if rejected_twice > len(self._endpoints) / 2:
                     raise errors.PermissionDeniedError(error)
-                if result is latest:
+                if result.retry_after:
+                    factor = 2 ** min(refusals, MAX_OVERLOAD_DOUBLINGS)
+                    resend_at = now() + result.retry_after * factor * RANDOM.uniform(1, 2)
+                    refusals += 1
+                    if refusals % REFUSALS_PER_MEMBER:
+                        latest = None  # stay with this member
+                elif result is latest:
+                    unanswered -= 1
                     resend_at = now() + min(next(delays), self._retry_after)
             elif result is latest or result.response.get("status") != QUEUED:
                 return result
-        server = ",".join(endpoint.address for endpoint in self._endpoints)
-        raise errors.UnavailableError(f"cannot reach the lock service at {server}: {error}")
+        raise errors.UnavailableError(f"cannot reach the lock service at {self._server}: {error}")
 
     async def call_once(self, wait: Waiter, method: str, body: Message, deadline: float) -> None:
         """Make a call that must not take effect twice."""
@@ -226,6 +254,7 @@ class Transport:
             log(logging.DEBUG, "%s", attempt.error)
             if attempt.reason == "UNAUTHENTICATED":
                 self._reload()
+        if not attempt.keeps_connection():
             endpoint.close_idle()
         done(attempt)
 
@@ -242,7 +271,7 @@ class Transport:
                 http.request("POST", f"/lkactor.v1.LockService/{method}", data, self._headers)
             response = http.getresponse()
             _read_response(attempt, response)
-            reusable = not attempt.reason and not response.will_close
+            reusable = attempt.keeps_connection() and not response.will_close
         finally:
             if reusable:
                 endpoint.idle.append(connection)
@@ -294,6 +323,8 @@ def _read_response(attempt: Attempt, response: HTTPResponse) -> None:
         transient = any(detail.get("debug", {}).get("transient") for detail in details)
         attempt.reason = "NOT_LOGGED" if transient else reason.removeprefix("REASON_")
         attempt.error = failure.get("message", "")
+        seconds = response.getheader("Retry-After", "")
+        attempt.retry_after = int(seconds) if seconds.isdecimal() else 0
     else:
         attempt.error = f"HTTP {response.status}: {text.strip():.200}"
         if response.status in (400, 413):

@@ -67,6 +67,12 @@ def patient_cleanup(monkeypatch):
 
 
 @pytest.fixture
+def in_order(monkeypatch):
+    """Make clients try their servers in the order of the list."""
+    monkeypatch.setattr("lkactor._transport.RANDOM.shuffle", lambda endpoints: None)
+
+
+@pytest.fixture
 def suspend(monkeypatch):
     """A function that advances only CLOCK_BOOTTIME, as a suspend does."""
     real = time.clock_gettime

@@ -173,5 +173,7 @@ class ProxyHandler(BaseHTTPRequestHandler):
                 self.send_response_only(status)
                 if reason:
                     self.send_header("Lkactor-Reason", reason)
+                if "retryAfter" in response:
+                    self.send_header("Retry-After", response["retryAfter"])
                 self.end_headers()
                 self.wfile.write(json.dumps(response).encode())

@@ -5,6 +5,7 @@ import os
 import random
 import signal
 import threading
+import time
 from contextlib import ExitStack
 
 import pytest
@@ -153,7 +154,7 @@ def test_unreachable_service(ports):
 
 
 @pytest.mark.parametrize("failure", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "frozen"])
-def test_failover_keeps_lease_and_queue(ports, tmp_path, fast_keepalives, failure):
+def test_failover_keeps_lease_and_queue(ports, tmp_path, fast_keepalives, in_order, failure):
     cluster = ",".join(f"{name}=127.0.0.1:{next(ports)}" for name in "abc")
     with ExitStack() as stack:
         members = {}
@@ -176,7 +177,7 @@ def test_failover_keeps_lease_and_queue(ports, tmp_path, fast_keepalives, failur
         assert waiter.result(TIMEOUT) == lease.token + 1
 
 
-def test_write_avoids_frozen_member(ports, server, client):
+def test_write_avoids_frozen_member(ports, server, client, in_order):
     with Server(next(ports), "--memory") as frozen:
         eventually(frozen.listening)
         frozen.send_signal(signal.SIGSTOP)
@@ -260,3 +261,26 @@ def test_session_records_expiry_if_the_release_fails(server, proxy, proxied, mon
     with pytest.raises(lkactor.LeaseLostError), proxied.lock("a") as lease:
         lease._deadline = 0
     assert eventually(lambda: endings(server)) == ["CAUSE_SESSION_EXPIRED"]
+
+
+def test_clients_spread_over_servers(server, proxy):
+    clients = 60
+    for _ in range(clients):
+        lkactor.Client(f"{proxy.address},{server.address}").read("a", "k")
+    assert 0 < len(proxy.calls) < clients
+
+
+def test_refused_session_waits_and_stays_with_its_member(server, proxy, in_order):
+    times = []
+
+    def refuse(forward):
+        times.append(time.monotonic())
+        return 503, "REASON_NOT_LOGGED", {"message": "overloaded", "retryAfter": "1"}
+
+    def accept(forward):
+        times.append(time.monotonic())
+        return forward()
+
+    proxy.once("OpenSession", refuse, then=accept)
+    with lkactor.Client(f"{proxy.address},{server.address}", ttl=LONG_TTL).lock("a"):
+        assert times[1] - times[0] >= 1
