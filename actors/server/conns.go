@@ -3,7 +3,6 @@ package server
 import (
 	"container/list"
 	"context"
-	"crypto/tls"
 	"net"
 	"net/http"
 	"sync"
@@ -75,10 +74,7 @@ type connKey struct{}
 
 // accept implements [http.Server.ConnContext].
 func (cs *conns) accept(ctx context.Context, nc net.Conn) context.Context {
-	c := &conn{socket: nc}
-	if secure, ok := nc.(*tls.Conn); ok {
-		c.socket = secure.NetConn()
-	}
+	c := &conn{socket: socketOf(nc)}
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	if cs.anonymous.Len() == cs.maxAnonymous {

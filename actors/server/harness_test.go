@@ -199,8 +199,18 @@ type reply struct {
 	body   string
 }
 
-// call makes a JSON call, as curl would. It may be used from any goroutine.
+// call makes a JSON call, as curl would. It may be used from any goroutine. Parallel tests can
+// overload the process, so it repeats a call that is refused for that reason.
 func (h *harness) call(method, format string, args ...any) reply {
+	for {
+		if r := h.callOnce(method, format, args...); r.header.Get("Retry-After") == "" {
+			return r
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+}
+
+func (h *harness) callOnce(method, format string, args ...any) reply {
 	resp, err := h.post(h.t.Context(), method, fmt.Sprintf(format, args...))
 	if err != nil {
 		return reply{t: h.t, body: err.Error()}

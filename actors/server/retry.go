@@ -4,25 +4,33 @@ import (
 	"context"
 	"time"
 
+	"golang.org/x/sync/singleflight"
+
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 const (
 	// leaderWait is how long a unary call waits for an election to finish. Batch does not wait.
 	leaderWait = 3 * time.Second
-	// The pause between the attempts of a waiting call doubles within this range.
+	// readyPollInterval is how often the server checks on behalf of all waiting calls.
+	readyPollInterval = 10 * time.Millisecond
+	// While the member is ready, the pause between the attempts of a call doubles within this range.
 	minRetryDelay = 20 * time.Millisecond
 	maxRetryDelay = 500 * time.Millisecond
 )
 
 // retryNotLogged calls try again as long as it fails with REASON_NOT_LOGGED, which guarantees that
-// the attempt had no effect. It gives up after leaderWait and returns the last error.
+// the attempt had no effect. It gives up after leaderWait, or at once if the service is overloaded,
+// and returns the last error.
 func (s *Server) retryNotLogged(ctx context.Context, try func() error) error {
 	deadline := time.Now().Add(leaderWait)
 	retries := s.newBackoff()
 	for {
 		err := try()
-		if err == nil || asError(err).Reason != pb.Reason_REASON_NOT_LOGGED {
+		if err == nil {
+			return nil
+		}
+		if e := asError(err); e.Reason != pb.Reason_REASON_NOT_LOGGED || e.RetryAfter != nil {
 			return err
 		}
 		if !retries.wait(ctx, deadline) {
@@ -32,37 +40,33 @@ func (s *Server) retryNotLogged(ctx context.Context, try func() error) error {
 }
 
 // A backoff paces the attempts of one call. During an election, a whole fleet's calls wait on the
-// remaining members, and polling would take the CPU that the election needs. A change of leader
-// ends the pause, so long pauses do not prolong the outage.
+// remaining members, and retrying them would take the CPU that the election needs. They therefore
+// wait together until the member is ready again.
 type backoff struct {
-	server        *Server
-	delay         time.Duration
-	leaderChanged <-chan struct{} // nil without a journal
+	server *Server
+	delay  time.Duration
 }
 
-// newBackoff must be called before the first attempt, so that no change of leader is missed.
-func (s *Server) newBackoff() backoff {
-	b := backoff{server: s, delay: minRetryDelay}
-	if s.config.Journal != nil {
-		_, changed := s.config.Journal.WatchLeader()
-		b.leaderChanged = changed.Done()
-	}
-	return b
-}
+func (s *Server) newBackoff() backoff { return backoff{server: s, delay: minRetryDelay} }
 
 // wait waits until the next attempt is due, which is at the deadline at the latest. It returns
 // false if the deadline has passed already, or if the call, the server or the engine ends first.
 func (b *backoff) wait(ctx context.Context, deadline time.Time) bool {
-	remaining := time.Until(deadline)
-	if remaining <= 0 {
+	pause := time.Until(deadline)
+	if pause <= 0 {
 		return false
 	}
-	select {
-	case <-time.After(min(b.delay, remaining)):
+	var ready <-chan singleflight.Result
+	if b.server.ready() != nil {
+		ready = b.server.recovery.DoChan("", b.server.awaitReady)
+	} else {
+		pause = min(pause, b.delay)
 		b.delay = min(2*b.delay, maxRetryDelay)
+	}
+	select {
+	case <-time.After(pause):
 		return true
-	case <-b.leaderChanged:
-		*b = b.server.newBackoff()
+	case <-ready:
 		return true
 	case <-ctx.Done():
 		return false
@@ -71,4 +75,18 @@ func (b *backoff) wait(ctx context.Context, deadline time.Time) bool {
 	case <-b.server.engine.Done():
 		return false
 	}
+}
+
+// awaitReady returns when the member is ready or the server stops, and after leaderWait at the
+// latest.
+func (s *Server) awaitReady() (any, error) {
+	ctx, cancel := context.WithTimeout(s.stopping, leaderWait)
+	defer cancel()
+	for s.ready() != nil && ctx.Err() == nil {
+		select {
+		case <-time.After(readyPollInterval):
+		case <-ctx.Done():
+		}
+	}
+	return nil, nil
 }

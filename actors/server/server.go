@@ -16,6 +16,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/singleflight"
+
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/sequencer/access"
@@ -101,6 +103,7 @@ type Server struct {
 	conns        *conns
 	usage        sync.Map // of *userUsage, by user name
 	failedLogins *limitedLog
+	recovery     singleflight.Group // see backoff
 
 	stopping context.Context // canceled by Shutdown and Close
 	stop     context.CancelFunc
@@ -162,7 +165,9 @@ func (s *Server) httpServer(handler http.Handler) *http.Server {
 
 // Serve accepts HTTP/1.1 and HTTP/2 connections from clients. For TLS, pass a listener whose
 // NextProtos are "h2" and "http/1.1". After Shutdown or Close it returns [http.ErrServerClosed].
-func (s *Server) Serve(l net.Listener) error { return s.http.Serve(l) }
+func (s *Server) Serve(l net.Listener) error {
+	return s.http.Serve(&pacedListener{Listener: l, busy: runQueueIsLong, overloaded: s.engine.Overloaded})
+}
 
 // Shutdown stops accepting calls, fails parked polls and watches with REASON_STOPPED, and waits for
 // the other calls to finish. If ctx ends first, it closes their connections and returns the

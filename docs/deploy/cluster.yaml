@@ -107,10 +107,11 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 150
+          # An overloaded member delays new connections, and restarting it would make matters worse.
           livenessProbe:
             httpGet: {scheme: HTTPS, port: clients, path: /healthz}
             timeoutSeconds: 5
-            failureThreshold: 6
+            failureThreshold: 30
           # Readiness paces rollouts and drains, and does not affect traffic. The delay lets DNS
           # caches drop the pod's previous address before the next member stops.
           readinessProbe:
