@@ -42,7 +42,8 @@ var scenarios = []scenario{
 	{name: "failover", jobs: 5000, fault: leaderKilled},
 	{name: "tls-failover", jobs: 3000, fault: leaderKilled, secure: true},
 	{name: "tls-failover", jobs: 5000, fault: leaderKilled, secure: true},
-	{name: "overload", jobs: 8000, fault: overload, slow: true},
+	{name: "overload", jobs: 2500, fault: overload, slow: true},
+	{name: "overload", jobs: 6000, fault: overload, slow: true},
 }
 
 // newJobs returns the size of the herd.
@@ -82,7 +83,7 @@ func fleet(ctx context.Context, binaries pair[string]) (*report.Result, error) {
 		Setup: fmt.Sprintf("A range spans the runs. The version of etcd is %s.", version.Version),
 		Columns: []string{
 			"Scenario", "Jobs", "Service", "Runs", "Kept", "Kept %", "New jobs started", "Slowest start s",
-			"Elections", "Refusals", "Connections per job", "Recovered",
+			"Elections", "Refusals", "Connections per job", "Recovered", "Holders at the end",
 		},
 		KeyColumns: 3,
 	}
@@ -166,7 +167,7 @@ func (sc scenario) row(service int, runs []outcome) []any {
 		return low + "–" + high
 	}
 
-	var started, slowest, refusals, recovered string
+	var started, slowest, refusals, recovered, holders string
 	if sc.fault == herd {
 		started = fmt.Sprint(span(0, func(o outcome) float64 { return float64(o.newStarted) }), " of ", sc.newJobs())
 		slowest = span(1, func(o outcome) float64 { return o.slowest.Seconds() })
@@ -177,6 +178,7 @@ func (sc scenario) row(service int, runs []outcome) []any {
 	if sc.fault == overload {
 		good := slices.DeleteFunc(slices.Clone(runs), func(o outcome) bool { return !o.recovered })
 		recovered = fmt.Sprint(len(good), " of ", len(runs))
+		holders = span(0, func(o outcome) float64 { return float64(o.heldAfter) })
 	}
 	return []any{
 		sc.name, sc.jobs, names[service], len(runs),
@@ -186,6 +188,6 @@ func (sc scenario) row(service int, runs []outcome) []any {
 		span(0, func(o outcome) float64 { return float64(o.elections) }),
 		refusals,
 		span(1, func(o outcome) float64 { return o.connections }),
-		recovered,
+		recovered, holders,
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/leasekeeper/lkactor/bench/internal/harness"
 )
 
-// A slowCPU confines the servers to one core, which they share with a busy loop for each server.
+// A slowCPU confines the servers to one core, which they share with busy loops.
 // The clients get the other cores.
 type slowCPU struct {
 	servers, clients unix.CPUSet
@@ -39,14 +39,19 @@ func newSlowCPU() (*slowCPU, error) {
 }
 
 // slowDown slows running servers down. The caller must call stop.
-func (c *slowCPU) slowDown(members []*harness.Member) error {
-	for _, m := range members {
+func (c *slowCPU) slowDown(members []*harness.Member, loops int) error {
+	for range loops {
 		loop := &harness.Process{Args: []string{"sh", "-c", "while :; do :; done"}, Log: os.DevNull, Prepare: ownGroup}
 		if err := loop.Start(); err != nil {
 			return err
 		}
 		c.loops = append(c.loops, loop)
-		if err := errors.Join(pin(loop.PID(), &c.servers), pin(m.PID(), &c.servers)); err != nil {
+		if err := pin(loop.PID(), &c.servers); err != nil {
+			return err
+		}
+	}
+	for _, m := range members {
+		if err := pin(m.PID(), &c.servers); err != nil {
 			return err
 		}
 	}

@@ -28,7 +28,7 @@ const (
 	// herdRamp is the time within which all jobs of a herd arrive.
 	herdRamp = time.Second
 	// overloadTime is how long an overload lasts before the observation begins.
-	overloadTime = 25 * time.Second
+	overloadTime = 50 * time.Second
 	// observation is how long jobs must survive. It exceeds the TTL, so a survivor must have
 	// completed a keepalive after the fault.
 	observation = harness.DefaultTTL + 2*time.Second
@@ -152,7 +152,11 @@ func (t *trial) rampUp(ctx context.Context) error {
 }
 
 func (t *trial) slowDown() error {
-	return errors.Join(t.cpu.keepAway(&t.holders), t.cpu.slowDown(t.service.processes()))
+	loops := 3 // which leaves the three servers half of their core
+	if t.fault == overload {
+		loops = 9 // a quarter, because the clients' core could not run twice the limit of half a core
+	}
+	return errors.Join(t.cpu.keepAway(&t.holders), t.cpu.slowDown(t.service.processes(), loops))
 }
 
 // measure causes the fault and observes the fleet.
