@@ -57,7 +57,7 @@ type call struct {
 	retryAfter time.Duration
 	ctx        context.Context // canceling it ends the call and all its attempts
 	cancel     context.CancelFunc
-	inFlight   atomic.Int32 // the attempts that await a response over the network
+	pending    atomic.Pointer[conn] // over which a keepalive awaits its response, or nil
 
 	mu       sync.Mutex
 	timer    *time.Timer   // starts the next attempt
@@ -189,6 +189,19 @@ func overdue(due time.Time) time.Duration {
 func (c *call) retryNow() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.retryNowLocked()
+}
+
+// retryIfReplaced is like retryNow, if the latest attempt used a conn that has been closed since.
+func (c *call) retryIfReplaced() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.conn.closed.Err() != nil {
+		c.retryNowLocked()
+	}
+}
+
+func (c *call) retryNowLocked() {
 	if !c.waiting.IsZero() && c.ctx.Err() == nil {
 		c.waiting = time.Time{}
 		c.schedule(0)
@@ -252,7 +265,7 @@ func (c *call) attempt() (reusable bool) {
 // retryLater schedules the next attempt after attempt n has failed. The caller must hold mu.
 func (c *call) retryLater(n int, err error) {
 	least := min(retryAfterOf(err), maxOverloadPause)
-	if least == 0 {
+	if least <= 0 {
 		c.schedule(min(backoff(n), c.retryAfter))
 		return
 	}
@@ -322,13 +335,13 @@ func (c *call) send(n int) (resp *pb.Response, sent time.Time, err error) {
 		defer cancel()
 	}
 	if network != nil && c.req.GetKeepAlive() != nil {
-		// It may not have waited for a search, so it follows as soon as that finds another member.
-		stop := context.AfterFunc(conn.closed, c.retryNow)
+		// Resend the keepalive as soon as a search replaces this conn.
+		stop := context.AfterFunc(conn.closed, c.retryIfReplaced)
 		defer stop()
+		c.pending.Store(conn)
+		defer c.pending.CompareAndSwap(conn, nil)
 	}
 	if network != nil {
-		c.inFlight.Add(1)
-		defer c.inFlight.Add(-1)
 		resp, err = network.roundTrip(ctx, conn, c.req)
 	} else {
 		resp, err = c.client.transport.RoundTrip(ctx, c.req)
@@ -370,8 +383,8 @@ func (c *call) awaitConn(ctx context.Context, n int) (*conn, error) {
 		if !searching {
 			return conn, err
 		}
-		if c.inFlight.Load() == 0 {
-			return network.conn(), nil
+		if current := network.conn(); current != c.pending.Load() {
+			return current, nil
 		}
 	}
 }

@@ -22,8 +22,8 @@ const (
 // fails or is slow, a single search looks for a better one, and requests wait for its result. The
 // traffic during an outage therefore does not depend on the number of callers.
 //
-// Keepalives wait only briefly, because the whole cluster may be slow, and the connection that the
-// client already has is then the best one. Any success on that connection ends the search.
+// One attempt of each keepalive stays on the current route meanwhile, because the whole cluster may
+// be slow, and that route is then the best one. Any success on it ends the search.
 type network struct {
 	ctx       context.Context // canceled by close
 	cancel    context.CancelFunc
@@ -242,6 +242,13 @@ func (n *network) succeeded(c *conn) {
 	}
 }
 
+// respondedSince reports whether the current route has responded to any request after t.
+func (n *network) respondedSince(t time.Time) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.responded.After(t)
+}
+
 // roundTrip sends req over c once, and fails over if the result calls for it.
 func (n *network) roundTrip(ctx context.Context, c *conn, req *pb.Request) (*pb.Response, error) {
 	sent := time.Now()
@@ -251,7 +258,7 @@ func (n *network) roundTrip(ctx context.Context, c *conn, req *pb.Request) (*pb.
 	case err != nil && ctx.Err() != nil:
 		// The caller gave up. Fail over if the attempt was slow, or callers whose timeouts are
 		// shorter than the retry interval would never leave a frozen member.
-		if !mayPark(req) && time.Since(sent) >= minRetryAfter {
+		if !mayPark(req) && time.Since(sent) >= minRetryAfter && !n.respondedSince(sent) {
 			n.slow(c, sent)
 		}
 	case err != nil, rejection != nil && needsFailover(rejection):

@@ -39,7 +39,7 @@ const (
 )
 
 // A dialer has a few routes to the service, each of which is a conn to one endpoint. A route keeps
-// its conn until that fails, so repeated searches do not dial again.
+// its conn until that fails, so a later search can reuse the connection of an answered probe.
 type dialer struct {
 	ctx       context.Context // for new conns
 	endpoints []string

@@ -137,6 +137,7 @@ func TestKeepAlivesDoNotWaitForSearch(t *testing.T) {
 		n.slow(current, time.Now())
 
 		keepAlive := (&Client{network: n}).newCall(t.Context(), new(Session).keepAliveRequest(), time.Second)
+		keepAlive.pending.Store(new(conn)) // an attempt is stuck on an earlier member
 		for attempt, want := range map[int]time.Duration{1: 0, 2: time.Second / 2} {
 			start := time.Now()
 			c, err := keepAlive.awaitConn(t.Context(), attempt)
@@ -179,6 +180,26 @@ func TestSlowKeepAliveAddsLittleLoad(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAbandonedAttemptOnAResponsiveMemberStartsNoSearch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var dials atomic.Int32
+		n := connectWith(t, threeMembers, slowProbe(new(atomic.Int64), &dials))
+		c := n.conn()
+		c.http.DialContext = func(context.Context, string, string) (net.Conn, error) {
+			<-t.Context().Done()
+			return nil, errRefused
+		}
+		time.AfterFunc(time.Second/2, func() { n.succeeded(c) })
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, _ = n.roundTrip(ctx, c, new(Session).keepAliveRequest())
+		synctest.Wait()
+		if dials.Load() != 1 {
+			t.Error("the client dialed another member")
+		}
+	})
 }
 
 func TestLeaderlessMembersAreDialedOnce(t *testing.T) {
