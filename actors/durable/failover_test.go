@@ -70,7 +70,7 @@ var stalls = map[string]func(*testMember, *brake) (resume func()){
 // latestLeader returns the leader of the highest term, or nil. Unlike leader, it sends no request.
 func (c *cluster) latestLeader() (leader *testMember) {
 	for _, m := range c.members {
-		if m.leaderName() == m.Member() && (leader == nil || m.term() > leader.term()) {
+		if m.Leader() == m.Member() && (leader == nil || m.term() > leader.term()) {
 			leader = m
 		}
 	}
@@ -83,7 +83,7 @@ func (c *cluster) wantNoElection(f func(leader *testMember)) {
 	leader := c.leader()
 	term := leader.term()
 	f(leader)
-	equal(c.t, "leader", leader.leaderName(), leader.Member())
+	equal(c.t, "leader", leader.Leader(), leader.Member())
 	equal(c.t, "term", leader.term(), term)
 }
 

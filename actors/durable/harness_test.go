@@ -244,13 +244,8 @@ func (m *testMember) lock(name string) *pb.Lock {
 // isLeader reports whether the member leads and has a quorum. A read alone does not show that,
 // because a follower forwards it.
 func (m *testMember) isLeader() bool {
-	return m.leaderName() == m.Member() && m.try(&pb.GetLockRequest{Lock: "L"}).GetError() == nil &&
-		m.leaderName() == m.Member()
-}
-
-func (m *testMember) leaderName() string {
-	name, _ := m.WatchLeader()
-	return name
+	return m.Leader() == m.Member() && m.try(&pb.GetLockRequest{Lock: "L"}).GetError() == nil &&
+		m.Leader() == m.Member()
 }
 
 func (m *testMember) isReady() bool { return m.Ready() == nil }
@@ -435,7 +430,7 @@ func (c *cluster) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response,
 	members := slices.Collect(maps.Values(c.members))
 	c.mu.Unlock()
 	for _, m := range members {
-		if m.leaderName() != m.Member() {
+		if m.Leader() != m.Member() {
 			continue
 		}
 		resp, err := m.engine.RoundTrip(ctx, req)

@@ -365,7 +365,7 @@ func TestAdminCallsWorkOnFollowers(t *testing.T) {
 		wantError(t, b.RemoveMember(t.Context(), "c"), "no such member")
 		must(t, b.TransferLeader(t.Context(), "a"))
 		must(t, b.TransferLeader(t.Context(), "d"))
-		equal(t, "leader", b.leaderName(), "d")
+		equal(t, "leader", b.Leader(), "d")
 
 		dir := tempDir(t)
 		must(t, restore(dir, b.backUp(), 1000))
@@ -474,7 +474,7 @@ func TestRemovedMemberIsRefused(t *testing.T) {
 			}
 
 			c.members["b"].stop()
-			eventually(t, "the loss of the leader", func() bool { return a.leaderName() == "" })
+			eventually(t, "the loss of the leader", func() bool { return a.Leader() == "" })
 			for _, path := range []string{"/raft", "/snapshot"} {
 				_, err := impostor.Post(t.Context(), a.parts.self, path, nil)
 				wantError(t, err, "has been removed")
@@ -580,7 +580,7 @@ func TestLaggingMemberFollowsALeaderThatItDoesNotKnow(t *testing.T) {
 		lagging := c.start("c")
 		lagging.acquire("L")
 		c.converge()
-		equal(t, "leader", lagging.leaderName(), "d")
+		equal(t, "leader", lagging.Leader(), "d")
 	})
 }
 
@@ -608,7 +608,7 @@ func TestLaggingMemberFollowsALeaderThatHasMoved(t *testing.T) {
 		must(t, a.TransferLeader(t.Context(), "b"))
 		lagging := c.start("c")
 		c.converge()
-		equal(t, "leader", lagging.leaderName(), "b")
+		equal(t, "leader", lagging.Leader(), "b")
 	})
 }
 
@@ -659,6 +659,6 @@ func TestLaggingMemberFollowsALeaderWithARemovedName(t *testing.T) {
 		must(t, a.TransferLeader(t.Context(), "c"))
 		lagging := c.start("d")
 		c.converge()
-		equal(t, "leader", lagging.leaderName(), "c")
+		equal(t, "leader", lagging.Leader(), "c")
 	})
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-func TestWatchLeaderAndReady(t *testing.T) {
+func TestLeaderAndReady(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newStoppedCluster(t, "a", "b", "c")
@@ -25,14 +25,12 @@ func TestWatchLeaderAndReady(t *testing.T) {
 		follower := c.next(leader)
 		eventually(t, "readiness", follower.isReady)
 		synctest.Wait()
-		name, changed := follower.WatchLeader()
-		equal(t, "leader", name, leader.Member())
+		equal(t, "leader", follower.Leader(), leader.Member())
 		time.Sleep(time.Second)
-		must(t, changed.Err())
 		must(t, leader.Ready())
 
 		c.isolate(leader, true)
-		eventually(t, "a new leader", func() bool { return changed.Err() != nil && follower.isReady() })
+		eventually(t, "a new leader", func() bool { return follower.Leader() != leader.Member() && follower.isReady() })
 		time.Sleep(time.Second)
 		wantError(t, leader.Ready(), "no leader")
 		follower.stop()

@@ -175,7 +175,7 @@ func (f *fleet) random() *simMember {
 // leader returns the member that leads the latest term. If no member leads, it is like random.
 func (f *fleet) leader() (leader *simMember) {
 	for _, m := range f.running() {
-		if m.leaderName() == m.Member() && (leader == nil || m.term() > leader.term()) {
+		if m.Leader() == m.Member() && (leader == nil || m.term() > leader.term()) {
 			leader = m
 		}
 	}
@@ -302,7 +302,7 @@ func (f *fleet) String() string {
 	var b strings.Builder
 	for _, m := range f.running() {
 		fmt.Fprintf(&b, "%v: term %d, leader %q, %+v, members %v, readiness %v\n", m.parts.self, m.term(),
-			m.leaderName(), m.parts.node.Progress(), m.parts.node.Members().Members, m.Ready())
+			m.Leader(), m.parts.node.Progress(), m.parts.node.Members().Members, m.Ready())
 	}
 	return b.String()
 }

@@ -59,7 +59,7 @@ func (o *operator) begin() {
 		o.wanted = slices.DeleteFunc(o.wanted, func(other string) bool { return other == name })
 		o.leaving = name
 		o.change = func(ctx context.Context, m *simMember) error {
-			if m.leaderName() == name {
+			if m.Leader() == name {
 				return m.TransferLeader(ctx, "")
 			}
 			return m.RemoveMember(ctx, name)

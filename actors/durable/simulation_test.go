@@ -79,7 +79,7 @@ func TestSimulationDetectsClockJump(t *testing.T) {
 			// The clock continues from the last command, so there must be a recent one.
 			leader.try(openRequest())
 			term := sequencer.Term{Number: leader.term(), Since: time.Now().Add(-jump), ConfirmReads: true}
-			if leader.leaderName() == leader.Member() {
+			if leader.Leader() == leader.Member() {
 				leader.parts.replica.Lead(term)
 			}
 		}

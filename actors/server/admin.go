@@ -185,7 +185,7 @@ func (s *Server) getClusterStatus(ctx context.Context, _ *pb.GetClusterStatusReq
 // waits up to leaderWait for the result.
 func (s *Server) clusterStatus(ctx context.Context) (*pb.ClusterStatus, error) {
 	_ = s.retryNotLogged(ctx, func() error {
-		if leader, _ := s.config.Journal.WatchLeader(); leader == "" {
+		if s.config.Journal.Leader() == "" {
 			return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "no leader")
 		}
 		return nil

@@ -301,7 +301,7 @@ func TestProbesWriteNoLogEntry(t *testing.T) {
 	})
 }
 
-func TestCallsAreNotRetriedWhileThereIsNoLeader(t *testing.T) {
+func TestCallsAreRarelyRetriedWhileThereIsNoLeader(t *testing.T) {
 	t.Parallel()
 	a, b, c := startCluster(t)
 	b.stop()
@@ -312,8 +312,8 @@ func TestCallsAreNotRetriedWhileThereIsNoLeader(t *testing.T) {
 		attempts++
 		return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "no leader")
 	})
-	// The second attempt is at the deadline, and the shared wait may end just before that.
-	if attempts > 3 {
-		t.Errorf("got %d attempts, want at most 3", attempts)
+	// The shared wait may end just before the deadline, which adds one attempt.
+	if limit := int(leaderWait/unreadyRetryDelay) + 2; attempts > limit {
+		t.Errorf("got %d attempts, want at most %d", attempts, limit)
 	}
 }

@@ -17,6 +17,8 @@ const (
 	// While the member is ready, the pause between the attempts of a call doubles within this range.
 	minRetryDelay = 20 * time.Millisecond
 	maxRetryDelay = 500 * time.Millisecond
+	// A member that is catching up is not ready but can forward, so calls still try now and then.
+	unreadyRetryDelay = time.Second
 )
 
 // retryNotLogged calls try again as long as it fails with REASON_NOT_LOGGED, which guarantees that
@@ -58,6 +60,7 @@ func (b *backoff) wait(ctx context.Context, deadline time.Time) bool {
 	}
 	var ready <-chan singleflight.Result
 	if b.server.ready() != nil {
+		pause = min(pause, unreadyRetryDelay)
 		ready = b.server.recovery.DoChan("", b.server.awaitReady)
 	} else {
 		pause = min(pause, b.delay)

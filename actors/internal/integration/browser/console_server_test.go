@@ -130,7 +130,7 @@ func startCluster(t *testing.T) (members []*consoleServer) {
 	start := time.Now()
 	for time.Since(start) < waitTimeout {
 		for i := range members {
-			leader, _ := journals[i].WatchLeader()
+			leader := journals[i].Leader()
 			if leader == journals[i].Member() {
 				members[0], members[i] = members[i], members[0]
 				return members
