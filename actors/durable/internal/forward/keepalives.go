@@ -12,7 +12,7 @@ import (
 
 const (
 	// A shared batch has at most maxSharedKeepAlives calls, which keeps it below largeRequestBytes.
-	// Only sessions with at most maxSharedLeases leases wait for it, which keeps its response small.
+	// Sessions with more than maxSharedLeases leases are not held, because their responses are large.
 	maxSharedKeepAlives = 128
 	maxSharedLeases     = 8
 	// The leader is behind if it has not answered maxUnansweredBatches batches of a user.
@@ -49,7 +49,7 @@ type userQueue struct {
 	calls      []*sequencer.Call
 	urgent     bool        // whether any of the calls is urgent
 	timer      *time.Timer // sends the calls after sequencer.KeepAliveHold
-	unanswered int         // the batches that have been sent
+	unanswered int         // the batches that await a response
 }
 
 func newKeepAliveBatcher(forward func([]*sequencer.Call)) *keepAliveBatcher {
