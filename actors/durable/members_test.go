@@ -552,6 +552,37 @@ func TestTypoInOwnAddressIsReportedAndNotStored(t *testing.T) {
 	})
 }
 
+func TestTypoInOwnAddressCanBeCorrectedWhileGrowing(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newStoppedCluster(t, "a")
+		dir := filepath.Join(c.dir, "a")
+		restoreInto(t, dir)
+		mistyped := start(t, dir, Options{Member: "a", Cluster: &Cluster{
+			Members: map[string]string{"a": address("z")},
+			Timeout: c.timeout,
+			network: host{c.network, address("z")},
+			Listen:  address("y"),
+		}})
+		mistyped.acquire("L")
+		c.addresses["b"] = address("b")
+		b := c.start("b")
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		if mistyped.AddMember(ctx, "b", address("b")) == nil {
+			t.Fatal("b was added although it cannot reach a")
+		}
+		mistyped.stop()
+
+		a := c.start("a")
+		a.acquire("M")
+		must(t, a.AddMember(t.Context(), "b", address("b")))
+		b.acquire("N")
+		stored, _ := b.parts.node.Members().Find(a.parts.self.ID)
+		equal(t, "the address of a", stored.Address, address("a"))
+	})
+}
+
 func TestMemberMovesToAnotherAddress(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -63,7 +63,8 @@ func (l *leadership) replace(ctx context.Context, name, address string) error {
 		self, _ := t.Find(l.Self.ID)
 		existing, exists := t.Find(m.ID)
 		switch {
-		case len(t.Members) == 1 && self.Address != l.Self.Address: // it has been a single server
+		case t.IsOnlyVoter(self.ID) && self.Address != l.Self.Address:
+			// It has been a single server, or an earlier attempt has stored a mistyped address.
 			return &member.Change{Kind: member.SetAddress, Member: l.Self}, nil
 		case t.IsRemoved(m.ID):
 			return nil, errRemoved
