@@ -3,7 +3,6 @@ package serve
 import (
 	"fmt"
 	"strconv"
-	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
@@ -25,9 +24,7 @@ func (f *tokenFloor) String() string {
 func (f *tokenFloor) Set(text string) error {
 	if text == "auto" {
 		*f = tokenFloor(actors.AutoTokenFloor)
-		// The engine checks the clock too, but only after the data directory has been created.
-		_, err := machine.ClockTokenFloor(time.Now())
-		return err
+		return nil
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || machine.CheckTokenFloor(lease.Token(n)) != nil {

@@ -73,11 +73,14 @@ is a number, the new floor must be higher.`,
 func describeTimes(r *durable.Restored, setting lease.Token, now time.Time) string {
 	const day = 24 * time.Hour
 	age := now.Sub(r.BackupTime)
-	ageText := age.Round(time.Second).String()
-	if age >= 2*day {
-		ageText = fmt.Sprintf("%d days", age/day)
+	ageText := fmt.Sprint(age.Round(time.Second), " ago")
+	switch {
+	case age < 0:
+		ageText = "which this machine's clock has not reached"
+	case age >= 2*day:
+		ageText = fmt.Sprintf("%d days ago", age/day)
 	}
-	text := fmt.Sprintf("The backup was taken at %s, %s ago.", r.BackupTime.UTC().Format(time.RFC3339), ageText)
+	text := fmt.Sprintf("The backup was taken at %s, %s.", r.BackupTime.UTC().Format(time.RFC3339), ageText)
 	if setting != actors.AutoTokenFloor {
 		return text
 	}

@@ -111,3 +111,12 @@ func TestMetricsKeepEverySeries(t *testing.T) {
 		t.Errorf("got %d series, want %d", got, users)
 	}
 }
+
+// Only the engine knows whether the floor applies, and existing state must start on any clock.
+func TestE4_AutoFloorFlagIgnoresTheClock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // in the year 2000
+		if err := new(tokenFloor).Set("auto"); err != nil {
+			t.Error(err)
+		}
+	})
+}
