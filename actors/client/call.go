@@ -135,7 +135,7 @@ func (c *call) canceledError(ctx context.Context) error {
 	if !c.waiting.IsZero() && !idempotent(c.req) {
 		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 	}
-	if isClientRejected(c.lastErr) || isOverload(c.lastErr) {
+	if isClientRejected(c.lastErr) || isOverload(c.lastErr) || retryAfterOf(c.lastErr) > 0 {
 		return fmt.Errorf("%w (last attempt: %w)", err, rpcError(c.lastErr))
 	}
 	if failure := c.client.describeFailure(c.lastErr); failure != "" && c.attempts > 0 {

@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"io"
 	"log"
+	"math"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -97,6 +98,27 @@ func TestRunExitsWith69WhenOverloaded(t *testing.T) {
 		flags := "--connect-timeout 1s --server " + gateway.Listener.Addr().String()
 		sh.await("lkactor run --lock a "+flags+" -- true || echo $?", "(?s)"+limit+`.*\n69\n`)
 	}
+}
+
+func TestOverloadIsNoConflict(t *testing.T) {
+	sh, address := newServer(t)
+	var refusals atomic.Int32 // that remain
+	gateway := newGateway(t, address, func(w http.ResponseWriter, r *http.Request) bool {
+		if r.URL.Path != pbconnect.LockServiceOpenSessionProcedure || refusals.Add(-1) < 0 {
+			return true
+		}
+		rejection := pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "overloaded")
+		rejection.RetryAfter = durationpb.New(10 * time.Millisecond)
+		writeRejection(w, r, connect.CodeUnavailable, rejection)
+		return false
+	})
+	gateway.Start()
+	run := "lkactor run --lock a --wait 0s --conflict-exit-code 0 --server " + gateway.Listener.Addr().String()
+
+	refusals.Store(5)
+	sh.run(run+" -- echo ran", 0, "^ran\n$")
+	refusals.Store(math.MaxInt32)
+	sh.await(run+" --connect-timeout 1s -- echo ran || echo $?", `^lkactor: overloaded\nTry again later.*\n69\n$`)
 }
 
 func TestHTTPSProxy(t *testing.T) {

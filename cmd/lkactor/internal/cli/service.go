@@ -65,6 +65,8 @@ func ServiceError(err error) error {
 		return WithFlagNames(err)
 	case errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded):
 		return &CodeError{Code: ExitInterrupted}
+	case rejection.GetRetryAfter() != nil:
+		return Exitf(ExitUnavailable, "%w\nTry again later, or raise --connect-timeout. The members need more CPU.", rejection)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, client.ErrOutcomeUnknown),
 		rejected && rejection.Reason == pb.Reason_REASON_UNSPECIFIED:
 		return unavailableError(WithFlagNames(err))
