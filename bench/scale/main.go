@@ -26,7 +26,7 @@ import (
 const concurrency = 512
 
 func main() {
-	n := flag.Uint("n", 0, "number of sessions (default 50000), jobs (1000000) or ttl rounds (5)")
+	n := flag.Uint("n", 0, "number of sessions (default 50000), jobs (1000000) or ttl rounds (3)")
 	harness.Main(func(ctx context.Context, binary string) (*report.Result, error) {
 		switch strings.Join(flag.Args(), " ") {
 		case "sessions":
@@ -34,7 +34,7 @@ func main() {
 		case "jobs":
 			return manyJobs(ctx, binary, cmp.Or(int(*n), 1_000_000))
 		case "ttl":
-			return shortestTTL(ctx, binary, cmp.Or(int(*n), 5))
+			return shortestTTL(ctx, binary, cmp.Or(int(*n), 3))
 		}
 		return nil, errors.New("usage: scale [flags] sessions|jobs|ttl")
 	})

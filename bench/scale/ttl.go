@@ -40,17 +40,15 @@ var failures = [...]failure{
 // losses counts the lost jobs for each element of ttlSeconds.
 type losses [len(ttlSeconds)]struct{ goJobs, runJobs int }
 
-// shortestTTL counts the jobs lost in each failure. A round tries all failures at once, on separate
-// clusters.
+// shortestTTL counts the jobs lost in each failure. A round tries each failure on a new cluster.
 func shortestTTL(ctx context.Context, binary string, rounds int) (*report.Result, error) {
 	var lost [len(failures)]losses
 	for round := range rounds {
 		log.Printf("round %d of %d", round+1, rounds)
-		err := forEach(len(failures), func(i int) error {
-			return trial(ctx, binary, failures[i], &lost[i])
-		})
-		if err != nil {
-			return nil, err
+		for i, f := range failures {
+			if err := trial(ctx, binary, f, &lost[i]); err != nil {
+				return nil, err
+			}
 		}
 	}
 
