@@ -43,7 +43,7 @@ func (c *ClientState) Handle(request any, r *Response) (response any, err error)
 			verdict = Busy
 		}
 	case *KeepAlive:
-		err = c.keepAlive(req.Now)
+		err = c.keepAlive(req)
 	case *Acquire:
 		verdict, err = c.acquire(req)
 	case *Cancel:
@@ -110,11 +110,13 @@ func (c *ClientState) checkSession() error {
 	return nil
 }
 
-func (c *ClientState) keepAlive(now lease.Instant) error {
+func (c *ClientState) keepAlive(req *KeepAlive) error {
 	if c.session == nil {
 		return errNoSession
 	}
-	c.session.keepAlive(now)
+	// The request may be a late duplicate, so it never lowers the TTL (N2).
+	c.session.TTL = max(c.session.TTL, req.TTL)
+	c.session.keepAlive(req.Now)
 	return nil
 }
 

@@ -27,6 +27,8 @@ type CheckBusy struct {
 // invalid without a session.
 type KeepAlive struct {
 	Now lease.Instant
+	// TTL first replaces the session's TTL if it is longer.
+	TTL lease.Duration
 }
 
 // Acquire is the command that records request Seq (N5). It is invalid without a session, a Seq or a

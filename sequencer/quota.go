@@ -69,6 +69,10 @@ func (a *sequencerActor) reserve(r *reservation, call *Call) *pb.Error {
 			return access.LimitError("max_ttl", user.quota.MaxTTL)
 		}
 		return a.reserveUsage(r, user, machine.Usage{Sessions: 1})
+	case *pb.Request_KeepAlive:
+		if op.KeepAlive.Ttl.AsDuration() > user.quota.MaxTTL {
+			return access.LimitError("max_ttl", user.quota.MaxTTL)
+		}
 	case *pb.Request_Acquire:
 		return a.reserveAcquire(r, user, op.Acquire)
 	case *pb.Request_Write:

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -107,9 +108,13 @@ func (s *Server) routes(open, protected *http.ServeMux) http.Handler {
 }
 
 func getUser(ctx context.Context, _ *pb.GetUserRequest) (proto.Message, error) {
-	user := exchangeOf(ctx).User
-	resp := &pb.GetUserResponse{Name: user.Name, Roles: make(map[string]string)}
-	for prefix, role := range user.Roles {
+	x := exchangeOf(ctx)
+	resp := &pb.GetUserResponse{
+		Name:   x.User.Name,
+		Roles:  make(map[string]string),
+		MaxTtl: durationpb.New(x.quota.MaxTTL),
+	}
+	for prefix, role := range x.User.Roles {
 		if role != access.RoleNone {
 			resp.Roles[prefix] = role.String()
 		}

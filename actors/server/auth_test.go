@@ -167,7 +167,7 @@ func TestResponsesAreRedacted(t *testing.T) {
 		team.call("ListEvents", `{"afterRevision": 0, "sessionId": %q}`, hidden).ok("events=[]"),
 		team.call("ListProblems", `{}`).ok("deadlocks.0.cycle.1.lock=(redacted)"),
 		team.call("ListProblems", `{"lock": "secret/3"}`).ok("expiries=[]"),
-		team.call("GetUser", `{}`).ok("name=user:team/", "roles=map[team/:user]"),
+		team.call("GetUser", `{}`).ok("name=user:team/", "roles=map[team/:user]", "maxTtl=86400s"),
 		team.stream("Watch", `{"afterRevision": 0}`)().ok("events.5.cycle.1.lock=(redacted)"))
 	for _, r := range replies {
 		if strings.Contains(r.body, "secret") || strings.Contains(r.body, hidden) {

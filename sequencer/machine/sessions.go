@@ -87,7 +87,7 @@ func (m *Machine) keepAlive(req *pb.KeepAliveRequest) *pb.Response {
 	if err != nil {
 		return err.Response()
 	}
-	m.commandClient(c, &clientactor.KeepAlive{Now: m.now})
+	m.commandClient(c, &clientactor.KeepAlive{Now: m.now, TTL: lease.Duration(req.Ttl.AsDuration())})
 	resp := &pb.KeepAliveResponse{
 		Leases:     m.describeLeases(c),
 		LastSeq:    c.Session.Last.Seq,

@@ -185,8 +185,11 @@ func (x *OpenSessionResponse) GetSessionId() string {
 }
 
 type KeepAliveRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	SessionId     string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	SessionId string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	// If set, the session's TTL is first raised to this value, from 100 ms to 24 h. It is never
+	// lowered, because the request may be a late duplicate (N2).
+	Ttl           *durationpb.Duration `protobuf:"bytes,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -226,6 +229,13 @@ func (x *KeepAliveRequest) GetSessionId() string {
 		return x.SessionId
 	}
 	return ""
+}
+
+func (x *KeepAliveRequest) GetTtl() *durationpb.Duration {
+	if x != nil {
+		return x.Ttl
+	}
+	return nil
 }
 
 type KeepAliveResponse struct {
@@ -2482,7 +2492,9 @@ type GetUserResponse struct {
 	// Empty without authentication.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// "viewer", "user" or "admin", by prefix.
-	Roles         map[string]string `protobuf:"bytes,2,rep,name=roles,proto3" json:"roles,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Roles map[string]string `protobuf:"bytes,2,rep,name=roles,proto3" json:"roles,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The user's quota for the TTL of a session and for a minimum hold.
+	MaxTtl        *durationpb.Duration `protobuf:"bytes,3,opt,name=max_ttl,json=maxTtl,proto3" json:"max_ttl,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2527,6 +2539,13 @@ func (x *GetUserResponse) GetName() string {
 func (x *GetUserResponse) GetRoles() map[string]string {
 	if x != nil {
 		return x.Roles
+	}
+	return nil
+}
+
+func (x *GetUserResponse) GetMaxTtl() *durationpb.Duration {
+	if x != nil {
+		return x.MaxTtl
 	}
 	return nil
 }
@@ -3948,10 +3967,11 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"4\n" +
 	"\x13OpenSessionResponse\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"1\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\"^\n" +
 	"\x10KeepAliveRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"\x95\x01\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\x12+\n" +
+	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\"\x95\x01\n" +
 	"\x11KeepAliveResponse\x12)\n" +
 	"\x06leases\x18\x01 \x03(\v2\x11.lkactor.v1.LeaseR\x06leases\x12\x19\n" +
 	"\blast_seq\x18\x02 \x01(\x04R\alastSeq\x12:\n" +
@@ -4152,10 +4172,11 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\x13longest_wait_behind\x18\t \x01(\v2\x19.google.protobuf.DurationR\x11longestWaitBehind\x12!\n" +
 	"\fholder_count\x18\n" +
 	" \x01(\rR\vholderCount\"\x10\n" +
-	"\x0eGetUserRequest\"\x9d\x01\n" +
+	"\x0eGetUserRequest\"\xd1\x01\n" +
 	"\x0fGetUserResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12<\n" +
-	"\x05roles\x18\x02 \x03(\v2&.lkactor.v1.GetUserResponse.RolesEntryR\x05roles\x1a8\n" +
+	"\x05roles\x18\x02 \x03(\v2&.lkactor.v1.GetUserResponse.RolesEntryR\x05roles\x122\n" +
+	"\amax_ttl\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x06maxTtl\x1a8\n" +
 	"\n" +
 	"RolesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -4348,149 +4369,151 @@ var file_lkactor_v1_lock_proto_goTypes = []any{
 var file_lkactor_v1_lock_proto_depIdxs = []int32{
 	54,  // 0: lkactor.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
 	46,  // 1: lkactor.v1.OpenSessionRequest.metadata:type_name -> lkactor.v1.OpenSessionRequest.MetadataEntry
-	55,  // 2: lkactor.v1.KeepAliveResponse.leases:type_name -> lkactor.v1.Lease
-	56,  // 3: lkactor.v1.KeepAliveResponse.last_status:type_name -> lkactor.v1.AcquireStatus
-	55,  // 4: lkactor.v1.CloseSessionResponse.leases:type_name -> lkactor.v1.Lease
-	57,  // 5: lkactor.v1.AcquireRequest.mode:type_name -> lkactor.v1.Mode
-	54,  // 6: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
-	54,  // 7: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
-	54,  // 8: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
-	56,  // 9: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	55,  // 10: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
-	58,  // 11: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
-	59,  // 12: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
-	60,  // 13: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
-	56,  // 14: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	54,  // 15: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
-	55,  // 16: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
-	61,  // 17: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
-	62,  // 18: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
-	63,  // 19: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
-	61,  // 20: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
-	47,  // 21: lkactor.v1.GetSessionResponse.blocked:type_name -> lkactor.v1.GetSessionResponse.Blocked
-	61,  // 22: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
-	0,   // 23: lkactor.v1.ListSessionsRequest.state:type_name -> lkactor.v1.ListSessionsRequest.State
-	63,  // 24: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
-	48,  // 25: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
-	54,  // 26: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
-	64,  // 27: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
-	64,  // 28: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
-	64,  // 29: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
-	64,  // 30: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
-	35,  // 31: lkactor.v1.ListProblemsResponse.refusing_leases:type_name -> lkactor.v1.RefusingLease
-	65,  // 32: lkactor.v1.RefusingLease.session:type_name -> lkactor.v1.SessionInfo
-	54,  // 33: lkactor.v1.RefusingLease.held_for:type_name -> google.protobuf.Duration
-	54,  // 34: lkactor.v1.RefusingLease.refused_ago:type_name -> google.protobuf.Duration
-	49,  // 35: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
-	50,  // 36: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
-	54,  // 37: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
-	51,  // 38: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	51,  // 39: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	52,  // 40: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
-	64,  // 41: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
-	44,  // 42: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
-	53,  // 43: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
-	1,   // 44: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
-	3,   // 45: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
-	5,   // 46: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
-	7,   // 47: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
-	9,   // 48: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
-	11,  // 49: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
-	13,  // 50: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
-	15,  // 51: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
-	17,  // 52: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
-	66,  // 53: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
-	67,  // 54: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
-	19,  // 55: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
-	21,  // 56: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
-	23,  // 57: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
-	25,  // 58: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
-	27,  // 59: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
-	29,  // 60: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
-	31,  // 61: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
-	33,  // 62: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
-	36,  // 63: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
-	68,  // 64: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
-	2,   // 65: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
-	4,   // 66: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
-	6,   // 67: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
-	8,   // 68: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
-	10,  // 69: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
-	12,  // 70: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
-	14,  // 71: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
-	16,  // 72: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
-	18,  // 73: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
-	69,  // 74: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
-	70,  // 75: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
-	20,  // 76: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
-	22,  // 77: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
-	24,  // 78: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
-	26,  // 79: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
-	28,  // 80: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
-	30,  // 81: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
-	32,  // 82: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
-	34,  // 83: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
-	37,  // 84: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
-	71,  // 85: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
-	65,  // 86: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
-	71,  // 87: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
-	61,  // 88: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
-	54,  // 89: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
-	54,  // 90: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
-	54,  // 91: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
-	58,  // 92: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
-	54,  // 93: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
-	65,  // 94: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
-	59,  // 95: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
-	54,  // 96: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
-	45,  // 97: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
-	1,   // 98: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
-	3,   // 99: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
-	5,   // 100: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
-	7,   // 101: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
-	9,   // 102: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
-	11,  // 103: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
-	13,  // 104: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
-	15,  // 105: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
-	17,  // 106: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
-	19,  // 107: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
-	21,  // 108: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
-	23,  // 109: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
-	25,  // 110: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
-	27,  // 111: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
-	29,  // 112: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
-	31,  // 113: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
-	33,  // 114: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
-	36,  // 115: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
-	38,  // 116: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
-	40,  // 117: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
-	42,  // 118: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
-	2,   // 119: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
-	4,   // 120: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
-	6,   // 121: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
-	8,   // 122: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
-	10,  // 123: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
-	12,  // 124: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
-	14,  // 125: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
-	16,  // 126: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
-	18,  // 127: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
-	20,  // 128: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
-	22,  // 129: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
-	24,  // 130: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
-	26,  // 131: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
-	28,  // 132: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
-	30,  // 133: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
-	32,  // 134: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
-	34,  // 135: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
-	37,  // 136: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
-	39,  // 137: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
-	41,  // 138: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
-	43,  // 139: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
-	119, // [119:140] is the sub-list for method output_type
-	98,  // [98:119] is the sub-list for method input_type
-	98,  // [98:98] is the sub-list for extension type_name
-	98,  // [98:98] is the sub-list for extension extendee
-	0,   // [0:98] is the sub-list for field type_name
+	54,  // 2: lkactor.v1.KeepAliveRequest.ttl:type_name -> google.protobuf.Duration
+	55,  // 3: lkactor.v1.KeepAliveResponse.leases:type_name -> lkactor.v1.Lease
+	56,  // 4: lkactor.v1.KeepAliveResponse.last_status:type_name -> lkactor.v1.AcquireStatus
+	55,  // 5: lkactor.v1.CloseSessionResponse.leases:type_name -> lkactor.v1.Lease
+	57,  // 6: lkactor.v1.AcquireRequest.mode:type_name -> lkactor.v1.Mode
+	54,  // 7: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
+	54,  // 8: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
+	54,  // 9: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
+	56,  // 10: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	55,  // 11: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
+	58,  // 12: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
+	59,  // 13: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
+	60,  // 14: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
+	56,  // 15: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	54,  // 16: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
+	55,  // 17: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
+	61,  // 18: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
+	62,  // 19: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
+	63,  // 20: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
+	61,  // 21: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
+	47,  // 22: lkactor.v1.GetSessionResponse.blocked:type_name -> lkactor.v1.GetSessionResponse.Blocked
+	61,  // 23: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
+	0,   // 24: lkactor.v1.ListSessionsRequest.state:type_name -> lkactor.v1.ListSessionsRequest.State
+	63,  // 25: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
+	48,  // 26: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
+	54,  // 27: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
+	64,  // 28: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
+	64,  // 29: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
+	64,  // 30: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
+	64,  // 31: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
+	35,  // 32: lkactor.v1.ListProblemsResponse.refusing_leases:type_name -> lkactor.v1.RefusingLease
+	65,  // 33: lkactor.v1.RefusingLease.session:type_name -> lkactor.v1.SessionInfo
+	54,  // 34: lkactor.v1.RefusingLease.held_for:type_name -> google.protobuf.Duration
+	54,  // 35: lkactor.v1.RefusingLease.refused_ago:type_name -> google.protobuf.Duration
+	49,  // 36: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
+	50,  // 37: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
+	54,  // 38: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
+	51,  // 39: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	51,  // 40: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	52,  // 41: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
+	54,  // 42: lkactor.v1.GetUserResponse.max_ttl:type_name -> google.protobuf.Duration
+	64,  // 43: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
+	44,  // 44: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
+	53,  // 45: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
+	1,   // 46: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
+	3,   // 47: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
+	5,   // 48: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
+	7,   // 49: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
+	9,   // 50: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
+	11,  // 51: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
+	13,  // 52: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
+	15,  // 53: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
+	17,  // 54: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
+	66,  // 55: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
+	67,  // 56: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
+	19,  // 57: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
+	21,  // 58: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
+	23,  // 59: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
+	25,  // 60: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
+	27,  // 61: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
+	29,  // 62: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
+	31,  // 63: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
+	33,  // 64: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
+	36,  // 65: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
+	68,  // 66: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
+	2,   // 67: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
+	4,   // 68: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
+	6,   // 69: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
+	8,   // 70: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
+	10,  // 71: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
+	12,  // 72: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
+	14,  // 73: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
+	16,  // 74: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
+	18,  // 75: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
+	69,  // 76: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
+	70,  // 77: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
+	20,  // 78: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
+	22,  // 79: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
+	24,  // 80: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
+	26,  // 81: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
+	28,  // 82: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
+	30,  // 83: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
+	32,  // 84: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
+	34,  // 85: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
+	37,  // 86: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
+	71,  // 87: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
+	65,  // 88: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
+	71,  // 89: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
+	61,  // 90: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
+	54,  // 91: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
+	54,  // 92: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
+	54,  // 93: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
+	58,  // 94: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
+	54,  // 95: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
+	65,  // 96: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
+	59,  // 97: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
+	54,  // 98: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
+	45,  // 99: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
+	1,   // 100: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
+	3,   // 101: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
+	5,   // 102: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
+	7,   // 103: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
+	9,   // 104: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
+	11,  // 105: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
+	13,  // 106: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
+	15,  // 107: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
+	17,  // 108: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
+	19,  // 109: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
+	21,  // 110: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
+	23,  // 111: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
+	25,  // 112: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
+	27,  // 113: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
+	29,  // 114: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
+	31,  // 115: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
+	33,  // 116: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
+	36,  // 117: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
+	38,  // 118: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
+	40,  // 119: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
+	42,  // 120: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
+	2,   // 121: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
+	4,   // 122: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
+	6,   // 123: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
+	8,   // 124: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
+	10,  // 125: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
+	12,  // 126: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
+	14,  // 127: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
+	16,  // 128: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
+	18,  // 129: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
+	20,  // 130: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
+	22,  // 131: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
+	24,  // 132: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
+	26,  // 133: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
+	28,  // 134: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
+	30,  // 135: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
+	32,  // 136: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
+	34,  // 137: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
+	37,  // 138: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
+	39,  // 139: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
+	41,  // 140: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
+	43,  // 141: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
+	121, // [121:142] is the sub-list for method output_type
+	100, // [100:121] is the sub-list for method input_type
+	100, // [100:100] is the sub-list for extension type_name
+	100, // [100:100] is the sub-list for extension extendee
+	0,   // [0:100] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_lock_proto_init() }

@@ -65,7 +65,7 @@ const (
 // kinds has one row for each field of pb.Request.
 var kinds = index(
 	row[*pb.OpenSessionRequest](user, anyPrefix, Session, validateOpenSession),
-	row[*pb.KeepAliveRequest](user, anyPrefix, Session|Reserved|DescribesState|ListsLeases, checkSessionID),
+	row[*pb.KeepAliveRequest](user, anyPrefix, Session|Reserved|DescribesState|ListsLeases, validateKeepAlive),
 	row[*pb.CloseSessionRequest](user, anyPrefix, Session|Reserved|ChangesLeases|DescribesState, checkSessionID),
 	row[*pb.AcquireRequest](user, itsLock, Session|DescribesState, validateAcquire),
 	row[*pb.CancelAcquireRequest](user, anyPrefix, Session|Reserved, validateCancelAcquire),

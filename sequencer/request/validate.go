@@ -47,6 +47,10 @@ func validateOpenSession(r *pb.OpenSessionRequest) *pb.Error {
 		checkMetadata(r.GetMetadata()))
 }
 
+func validateKeepAlive(r *pb.KeepAliveRequest) *pb.Error {
+	return cmp.Or(checkSessionID(r), checkOptionalTTL("ttl", r.GetTtl(), MinSessionTTL))
+}
+
 func validateAcquire(r *pb.AcquireRequest) *pb.Error {
 	return cmp.Or(
 		checkSessionID(r),

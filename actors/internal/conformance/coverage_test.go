@@ -18,6 +18,8 @@ var specialCases = []string{
 	"E4 value prevents a drop",
 	"L1 more than 20 holders",
 	"N2 more than 20 leases",
+	"N2 TTL raised",
+	"N2 lower TTL ignored",
 	"N3 waiter and holder expire together",
 	"N4 lease expires before its session",
 	"N5 higher seq withdraws",

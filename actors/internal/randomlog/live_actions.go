@@ -128,7 +128,13 @@ func (g *liveGen) renew(c *client) {
 	g.send(c.user, &pb.RenewRequest{SessionId: c.id, Lock: lock, Token: token, Ttl: g.duration()})
 }
 
-func (g *liveGen) keepAlive(c *client) { g.send(c.user, &pb.KeepAliveRequest{SessionId: c.id}) }
+func (g *liveGen) keepAlive(c *client) {
+	req := &pb.KeepAliveRequest{SessionId: c.id}
+	if g.percent(20) {
+		req.Ttl = g.duration()
+	}
+	g.send(c.user, req)
+}
 
 func (g *liveGen) close(c *client) {
 	g.send(c.user, &pb.CloseSessionRequest{SessionId: c.id, Expired: c.seq%2 == 1})

@@ -68,7 +68,7 @@ func invalidField(req *pb.Request) string {
 			checkDuration("ttl", r.Ttl, 100*time.Millisecond, day),
 			checkMetadata(r.Metadata))
 	case *pb.Request_KeepAlive:
-		return checkSession(op.KeepAlive)
+		return cmp.Or(checkSession(op.KeepAlive), checkDuration("ttl", op.KeepAlive.Ttl, 100*time.Millisecond, day))
 	case *pb.Request_CloseSession:
 		return checkSession(op.CloseSession)
 	case *pb.Request_Acquire:

@@ -23,7 +23,13 @@ func (m *Live) openSession(id, user string, req *pb.OpenSessionRequest) *pb.Resp
 }
 
 // keepAlive implements N2.
-func (m *Live) keepAlive(s *session, _ *pb.KeepAliveRequest) *pb.Response {
+func (m *Live) keepAlive(s *session, req *pb.KeepAliveRequest) *pb.Response {
+	ttl := req.Ttl.AsDuration()
+	m.note("N2 TTL raised", ttl > s.ttl)
+	m.note("N2 lower TTL ignored", ttl != 0 && ttl < s.ttl)
+	if ttl > s.ttl {
+		s.ttl = ttl
+	}
 	s.deadline = m.now + s.ttl
 	resp := &pb.KeepAliveResponse{Leases: m.describeLeases(s), LastSeq: s.last.seq, LastStatus: s.last.status}
 	m.note("N2 more than 20 leases", len(resp.Leases) > 20)

@@ -122,7 +122,7 @@ type LockServiceClient interface {
 	ListProblems(context.Context, *pb.ListProblemsRequest) (*pb.ListProblemsResponse, error)
 	// GetStats returns totals, recent activity and the sessions that block others (A6).
 	GetStats(context.Context, *pb.GetStatsRequest) (*pb.GetStatsResponse, error)
-	// GetUser returns the user's name and roles. It needs no leader.
+	// GetUser returns the user's name, roles and longest TTL. It needs no leader.
 	GetUser(context.Context, *pb.GetUserRequest) (*pb.GetUserResponse, error)
 	// Watch streams events without gaps or duplicates, or ends with an error (A4).
 	Watch(context.Context, *pb.WatchRequest) (*connect.ServerStreamForClient[pb.WatchResponse], error)
@@ -517,7 +517,7 @@ type LockServiceHandler interface {
 	ListProblems(context.Context, *pb.ListProblemsRequest) (*pb.ListProblemsResponse, error)
 	// GetStats returns totals, recent activity and the sessions that block others (A6).
 	GetStats(context.Context, *pb.GetStatsRequest) (*pb.GetStatsResponse, error)
-	// GetUser returns the user's name and roles. It needs no leader.
+	// GetUser returns the user's name, roles and longest TTL. It needs no leader.
 	GetUser(context.Context, *pb.GetUserRequest) (*pb.GetUserResponse, error)
 	// Watch streams events without gaps or duplicates, or ends with an error (A4).
 	Watch(context.Context, *pb.WatchRequest, *connect.ServerStream[pb.WatchResponse]) error
