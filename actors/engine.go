@@ -61,8 +61,9 @@ type Config struct {
 	// actor. The results are the same, but locks no longer appear in goroutine profiles.
 	Inline bool
 
-	// Logger receives leadership changes, deadlocks, revocations, expiries and failures. If it
-	// falls behind, the engine drops records instead of waiting. The default logs nothing.
+	// Logger receives leadership changes, deadlocks, revocations, expiries and failures, and the
+	// long waits and lost leases of [Engine.Client]. If it falls behind, the engine drops records
+	// instead of waiting. The default logs nothing.
 	Logger *slog.Logger
 
 	// Meter receives the metrics named lkactor.*. Its instruments must not block. The default
@@ -173,8 +174,13 @@ func (e *Engine) shutDown() {
 }
 
 // Client returns a new in-process client. It works on every member of a cluster, because a
-// follower forwards the calls to the leader.
-func (e *Engine) Client() *client.Client { return client.New(e) }
+// follower forwards the calls to the leader. It logs to [Config.Logger].
+func (e *Engine) Client() *client.Client { return client.New(loggingTransport{e}) }
+
+// A loggingTransport passes the engine's logger to [client.New].
+type loggingTransport struct{ *Engine }
+
+func (t loggingTransport) Logger() *slog.Logger { return t.log.Logger }
 
 // PID returns the address of the sequencer actor, which answers a *pb.Request message with a
 // *pb.Response, on every member of a cluster. Any actor that can reach it can also revoke leases

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -32,13 +33,16 @@ func (s *Session) Acquire(ctx context.Context, lock string, opts ...Option) (*Le
 	for _, opt := range opts {
 		opt(o)
 	}
+	if o.onLongWait == nil && s.client.log.Enabled(ctx, slog.LevelInfo) {
+		o.onLongWait = s.logLongWait
+	}
 	if err := s.takeTurn(ctx); err != nil {
 		return nil, &AcquireError{Lock: lock, Err: err}
 	}
 	defer func() { <-s.turn }()
 
 	o.req.Seq = s.nextSeq()
-	l, last, err := s.awaitGrant(ctx, &o.req, o.onQueued)
+	l, last, err := s.awaitGrant(ctx, o)
 	if err != nil {
 		return nil, &AcquireError{Lock: lock, Response: last, Err: err}
 	}
@@ -84,9 +88,8 @@ func (s *Session) takeTurn(ctx context.Context) error {
 
 // awaitGrant polls until the request has a final status (steps 3 and 4). If it stops polling before
 // that, it cancels the request (step 9). It also returns the last response, if any.
-func (s *Session) awaitGrant(
-	ctx context.Context, req *pb.AcquireRequest, onQueued func(string, *pb.AcquireResponse),
-) (l *Lease, last *pb.AcquireResponse, err error) {
+func (s *Session) awaitGrant(ctx context.Context, o *acquireOptions) (l *Lease, last *pb.AcquireResponse, err error) {
+	req := &o.req
 	final := false
 	defer func() {
 		if !final {
@@ -95,10 +98,11 @@ func (s *Session) awaitGrant(
 	}()
 
 	enclosing := s.enclosingSessions(ctx)
-	needsHolders := onQueued != nil || len(enclosing) > 0
-	poll := s.firstPoll(ctx, req, needsHolders)
+	needsHolders := o.onQueued != nil || len(enclosing) > 0
+	timeout := s.firstPollTimeout(ctx, needsHolders)
+	wait := waitReporter{lock: req.Lock, report: o.onLongWait, start: time.Now()}
 	for {
-		r, err := s.sendPoll(ctx, poll)
+		r, err := s.sendPoll(ctx, req, wait.limit(timeout))
 		if err != nil {
 			wasQueued := last.GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_QUEUED
 			if ctx.Err() != nil && wasQueued {
@@ -106,7 +110,7 @@ func (s *Session) awaitGrant(
 			}
 			return nil, last, err
 		}
-		poll = req // only the first poll may have a shortened timeout
+		timeout = s.pollTimeout()
 
 		previousPosition := last.GetPosition()
 		last = r.GetAcquire()
@@ -116,9 +120,10 @@ func (s *Session) awaitGrant(
 				return nil, last, err
 			}
 			enclosing = nil // one check is enough
-			if onQueued != nil && last.Position != previousPosition {
-				onQueued(req.Lock, last)
+			if o.onQueued != nil && last.Position != previousPosition {
+				o.onQueued(req.Lock, last)
 			}
+			wait.queued(last)
 		case pb.AcquireStatus_ACQUIRE_STATUS_LOCKED:
 			final = true
 			if err := s.client.checkNotNested(ctx, enclosing, req.Lock, last); err != nil {
@@ -132,6 +137,7 @@ func (s *Session) awaitGrant(
 			}
 			if l != nil {
 				final = true
+				wait.granted(last)
 				return l, last, nil
 			}
 			// The response is too old to prove that the lease is still held, so poll again.
@@ -156,37 +162,31 @@ var statusErrors = map[pb.AcquireStatus]error{
 	pb.AcquireStatus_ACQUIRE_STATUS_CANCELED:     ErrRevoked,
 }
 
-// firstPoll returns the request for the first poll. The client learns who holds the lock only when
-// a poll returns, so the poll's timeout is shortened in two cases. It is zero if the caller needs
-// to know at once. If ctx has a deadline, it is at most half of the remaining time, so that the
-// error can name the holders.
-func (s *Session) firstPoll(ctx context.Context, req *pb.AcquireRequest, atOnce bool) *pb.AcquireRequest {
-	timeout := s.pollTimeout()
-	deadline, hasDeadline := ctx.Deadline()
+// firstPollTimeout returns how long the first poll may be parked. The client learns who holds the
+// lock only when a poll returns, so the timeout is shortened in two cases. It is zero if the caller
+// needs to know at once. If ctx has a deadline, it is at most half of the remaining time, so that
+// the error can name the holders.
+func (s *Session) firstPollTimeout(ctx context.Context, atOnce bool) time.Duration {
 	if atOnce {
-		timeout = 0
-	} else if hasDeadline {
-		timeout = max(0, time.Until(deadline)/2)
+		return 0
 	}
-	if timeout >= s.pollTimeout() {
-		return req
+	if deadline, ok := ctx.Deadline(); ok {
+		return min(s.pollTimeout(), max(0, time.Until(deadline)/2))
 	}
-	req = proto.CloneOf(req)
-	req.PollTimeout = durationpb.New(timeout)
-	return req
+	return s.pollTimeout()
 }
 
 // pollTimeout returns how long the service parks an acquire by default (A2).
 func (s *Session) pollTimeout() time.Duration { return min(s.ttl/3, maxPoll) }
 
-// sendPoll runs one Acquire call. The call is retried early if a keepalive response shows that the
-// request's status has changed (step 6).
-func (s *Session) sendPoll(ctx context.Context, req *pb.AcquireRequest) (reply, error) {
-	parked := s.pollTimeout()
+// sendPoll runs one Acquire call, which the service parks for at most the given time. The call is
+// retried early if a keepalive response shows that the request's status has changed (step 6).
+func (s *Session) sendPoll(ctx context.Context, req *pb.AcquireRequest, parked time.Duration) (reply, error) {
 	if req.NoWait {
 		parked = 0
-	} else if req.PollTimeout != nil {
-		parked = req.PollTimeout.AsDuration()
+	} else if parked < s.pollTimeout() {
+		req = proto.CloneOf(req)
+		req.PollTimeout = durationpb.New(parked)
 	}
 	c := s.newCall(&pb.Request{Op: &pb.Request_Acquire{Acquire: req}}, s.retryAfter()+parked)
 	s.mu.Lock()

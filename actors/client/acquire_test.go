@@ -3,6 +3,9 @@ package client_test
 import (
 	"context"
 	"fmt"
+	"log/slog"
+	"regexp"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -31,6 +34,54 @@ func TestAcquireWaitsInOrder(t *testing.T) {
 		check(t, <-second)
 		wantEqual(t, "positions", fmt.Sprint(positions), "[2 1]")
 	})
+}
+
+func TestLongWaitIsLogged(t *testing.T) {
+	// The clock of a bubble starts at midnight.
+	const waiting = `00:03.000 level=INFO msg="waiting for a lock" session=waiter lock=L position=1 ` +
+		`reason="held by \"second\" with token 2"`
+	const acquired = `01:00.000 level=INFO msg="acquired a lock" session=waiter lock=L token=3 waited=1m0s`
+	ignoreQueue := client.OnQueued(func(string, *pb.AcquireResponse) {})
+	for name, test := range map[string]struct {
+		ttl, release time.Duration
+		opts         []client.Option
+		want         []string
+	}{
+		"short wait":    {release: 3*time.Second - time.Millisecond},
+		"long wait":     {release: time.Minute, want: []string{waiting, acquired}},
+		"short polls":   {ttl: 2 * time.Second, release: time.Minute, want: []string{waiting, acquired}},
+		"long polls":    {ttl: time.Hour, release: time.Minute, want: []string{waiting, acquired}},
+		"with OnQueued": {release: time.Minute, opts: []client.Option{ignoreQueue}, want: []string{waiting, acquired}},
+		"no grant":      {release: time.Hour, want: []string{waiting}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var log syncBuffer
+				engine := startEngineOn(t, newSystem(), actors.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+				others := newClient(t, engine.RoundTrip)
+				c := engine.Client()
+				defer c.Close()
+
+				// The lock changes hands during the wait, and the log must name the current holder.
+				first := open(t, others, "first")
+				second := open(t, others, "second")
+				acquire(t, first, "L")
+				enqueue(t, second, "L")
+				time.AfterFunc(time.Second, func() { _ = first.Close() })
+				defer time.AfterFunc(test.release, func() { _ = second.Close() }).Stop()
+				waiter := open(t, c, "waiter", client.SessionTTL(test.ttl))
+				_, _ = waiter.Acquire(timeout(t, 2*time.Minute), "L", test.opts...)
+
+				synctest.Wait()
+				var got []string
+				record := regexp.MustCompile(`(\d\d:\d\d\.\d+)\S*( .* session=waiter .*)`)
+				for _, match := range record.FindAllStringSubmatch(log.String(), -1) {
+					got = append(got, match[1]+match[2])
+				}
+				wantEqual(t, "log", strings.Join(got, "\n"), strings.Join(test.want, "\n"))
+			})
+		})
+	}
 }
 
 func TestAcquireTimeoutNamesHolder(t *testing.T) {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,11 +45,17 @@ type Client struct {
 var discardLogger = slog.New(slog.DiscardHandler)
 
 // New returns a Client that reaches a single engine through t. It panics if t is nil.
+//
+// If t has a method Logger() *slog.Logger, the client uses the result like [Config.Logger].
 func New(t Transport) *Client {
 	if t == nil {
 		panic("client: nil transport")
 	}
-	return newClient(t)
+	c := newClient(t)
+	if source, ok := t.(interface{ Logger() *slog.Logger }); ok {
+		c.log = cmp.Or(source.Logger(), discardLogger)
+	}
+	return c
 }
 
 func newClient(t Transport) *Client {

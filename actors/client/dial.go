@@ -26,8 +26,9 @@ type Config struct {
 	// therefore rotate while leases are held. Invalid values are ignored. Reload is never called
 	// concurrently and must not block.
 	Reload func() (tlsConfig *tls.Config, apiKey string)
-	// Logger, if set, receives reconnections, failing keepalives and lost leases. Its handler must
-	// not block or call the client.
+	// Logger, if set, receives reconnections, failing keepalives and lost leases. At level Info, it
+	// also receives the holders of a lock for which an acquire has waited 3 s, and later the grant.
+	// Its handler must not block or call the client.
 	Logger *slog.Logger
 }
 

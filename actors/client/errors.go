@@ -106,19 +106,7 @@ func (e *AcquireError) Unwrap() error { return e.Err }
 
 // Error returns a message that names the holders or the cycle, if they are known.
 func (e *AcquireError) Error() string {
-	var details []string
-	for _, holder := range e.Response.GetHolders() {
-		session := describeSession(holder.GetSession())
-		details = append(details, fmt.Sprintf("held by %s with token %d", session, holder.GetLease().GetToken()))
-	}
-	if more := int(e.Response.GetHolderCount()) - len(details); more > 0 {
-		details = append(details, fmt.Sprintf("and by %d more", more))
-	}
-	if hold := e.Response.GetMinHold(); hold != nil {
-		session := describeSession(hold.GetSession())
-		remaining := hold.Remaining.AsDuration().Round(time.Millisecond)
-		details = append(details, fmt.Sprintf("minimum hold of %s ends in %v", session, remaining))
-	}
+	details := describeBlockers(e.Response)
 	for _, edge := range e.Response.GetCycle() {
 		details = append(details, fmt.Sprintf("%q waits for %q on %q",
 			edge.GetWaiter().GetName(), edge.GetBlocker().GetName(), edge.Lock))
@@ -129,6 +117,24 @@ func (e *AcquireError) Error() string {
 		message += ": " + strings.Join(details, ", ")
 	}
 	return message
+}
+
+// describeBlockers describes the holders and the minimum hold in resp, which may be nil.
+func describeBlockers(resp *pb.AcquireResponse) []string {
+	var details []string
+	for _, holder := range resp.GetHolders() {
+		session := describeSession(holder.GetSession())
+		details = append(details, fmt.Sprintf("held by %s with token %d", session, holder.GetLease().GetToken()))
+	}
+	if more := int(resp.GetHolderCount()) - len(details); more > 0 {
+		details = append(details, fmt.Sprintf("and by %d more", more))
+	}
+	if hold := resp.GetMinHold(); hold != nil {
+		session := describeSession(hold.GetSession())
+		remaining := hold.Remaining.AsDuration().Round(time.Millisecond)
+		details = append(details, fmt.Sprintf("minimum hold of %s ends in %v", session, remaining))
+	}
+	return details
 }
 
 // describeSession returns a session's quoted name, and its host and purpose if it states them.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"time"
 
@@ -89,7 +90,7 @@ func (s *Session) sendKeepAlive() {
 	s.keepAlive.call = c
 	s.mu.Unlock()
 
-	if s.client.log != discardLogger {
+	if s.client.log.Enabled(s.ctx, slog.LevelWarn) {
 		slow := time.AfterFunc(retryAfter, func() { s.logSlowKeepAlive(c) })
 		defer slow.Stop()
 	}

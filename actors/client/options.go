@@ -29,8 +29,9 @@ func Metadata(metadata map[string]string) SessionOption {
 type Option func(*acquireOptions)
 
 type acquireOptions struct {
-	req      pb.AcquireRequest
-	onQueued func(string, *AcquireResponse)
+	req        pb.AcquireRequest
+	onQueued   func(string, *AcquireResponse)
+	onLongWait func(string, time.Duration, *AcquireResponse)
 }
 
 // Shared requests a lease that can coexist with other shared leases. The default is exclusive.
@@ -76,4 +77,11 @@ func MinHold(d time.Duration) Option {
 // Acquire and must not block.
 func OnQueued(fn func(lock string, resp *AcquireResponse)) Option {
 	return func(o *acquireOptions) { o.onQueued = fn }
+}
+
+// OnLongWait is for the lkactor command. It calls fn instead of logging a long wait: once with the
+// holders after 3 s, and then once more with the lease if the lock is granted. fn runs like that of
+// [OnQueued].
+func OnLongWait(fn func(lock string, waited time.Duration, resp *AcquireResponse)) Option {
+	return func(o *acquireOptions) { o.onLongWait = fn }
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"log/slog"
 
 	"github.com/asynkron/protoactor-go/actor"
 	"google.golang.org/protobuf/proto"
@@ -13,7 +14,8 @@ import (
 )
 
 // NewTransport returns a transport for [client.New] that sends requests to the PID of an engine,
-// usually in another process. The caller starts Proto.Actor's remote package on system.
+// usually in another process. The caller starts Proto.Actor's remote package on system. The client
+// logs to the logger of system.
 //
 // Any remote peer can stop the engine or use any session, so this is only for trusted networks.
 func NewTransport(system *actor.ActorSystem, engine *actor.PID) client.Transport {
@@ -24,6 +26,8 @@ type transport struct {
 	system *actor.ActorSystem
 	engine *actor.PID
 }
+
+func (t *transport) Logger() *slog.Logger { return t.system.Logger() }
 
 func (t *transport) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 	// Check that req can be encoded. The remote package does not report encoding errors, so the

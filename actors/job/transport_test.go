@@ -2,8 +2,11 @@ package job_test
 
 import (
 	"context"
+	"log/slog"
+	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
@@ -23,6 +26,33 @@ func TestTransportReachesEngine(t *testing.T) {
 		work := func(context.Context, *client.Lease) error { return nil }
 		check(t, c.WithLock(t.Context(), "L", work))
 		wantError(t, c.WithLock(t.Context(), "\xff", work), client.ErrInvalidArgument)
+	})
+}
+
+func TestTransportLogsLongWaitToItsSystem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		newLogger := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.NewTextHandler(&log, nil)) }
+		system := actor.NewActorSystem(actor.WithLoggerFactory(newLogger))
+		defer system.Shutdown()
+		engine, err := actors.Start(system, actors.Config{})
+		check(t, err)
+		defer engine.Stop(context.Background())
+		c := client.New(job.NewTransport(system, engine.PID()))
+		defer c.Close()
+
+		work := func(context.Context, *client.Group) error { return nil }
+		task := job.Task{Name: "report", Locks: []string{"L"}, Func: work}
+		check(t, c.WithLock(t.Context(), "L", func(context.Context, *client.Lease) error {
+			system.Root.Spawn(actor.PropsFromProducer(job.Run(c, task)))
+			time.Sleep(4 * time.Second)
+			return nil
+		}))
+		synctest.Wait()
+		want := regexp.MustCompile(`INFO msg="waiting for a lock" session=report .*held by.*\n.*INFO msg="acquired`)
+		if !want.MatchString(log.String()) {
+			t.Errorf("the log does not match %s:\n%s", want, &log)
+		}
 	})
 }
 
