@@ -51,7 +51,7 @@ func TestWaitAndConnectTimeoutAreSeparate(t *testing.T) {
 	slow.Start()
 	sh.run("lkactor run --server "+slow.Listener.Addr().String()+" --lock a --lock b --wait 1ms -- true", 0, "^$")
 	sh.holder("--lock a")
-	sh.await("lkactor run --lock a --connect-timeout 1s --wait 2s -v -- true || echo $?", `(?s)waiting.*\n75\n`)
+	sh.await("lkactor run --lock a --connect-timeout 1s --wait 2s -- true || echo $?", `(?s)is locked.*\n75\n`)
 }
 
 func writeRejection(w http.ResponseWriter, r *http.Request, code connect.Code, rejection *pb.Error) {

@@ -179,7 +179,7 @@ func TestTutorial(t *testing.T) {
 
 	// On a busy machine, the second job could need more than five seconds to join the queue. The
 	// first job therefore runs until the second has reported its position.
-	const sleep = "-- sleep 5"
+	const sleep = "-- sleep 6"
 	const awaitSecond = "-- sh -c 'until grep -qs held second.out; do sleep 0.1; done'"
 	queue := &blocks[blockWith(t, blocks, sleep)]
 	queue.script = strings.Replace(queue.script, sleep, awaitSecond, 1)

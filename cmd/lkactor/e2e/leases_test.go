@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -20,8 +21,8 @@ func TestInterruptedAcquireLeavesTheQueue(t *testing.T) {
 	sh, _ := newServer(t)
 	sh.run("lkactor acquire --lock L --ttl 1h", 0, "")
 	for _, signal := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP} {
-		p := sh.start("lkactor acquire --lock L --ttl 1h --verbose")
-		p.await("waiting")
+		p := sh.start("lkactor acquire --lock L --ttl 1h")
+		sh.await("lkactor locks", "waiting")
 		p.signal(signal)
 		p.exits(128+int(signal), "")
 		sh.run("lkactor locks | grep -c '^L '", 0, "^1\n$")
@@ -88,8 +89,8 @@ func TestRevocationOfOneLockIsNoExpiryOfAnother(t *testing.T) {
 func TestInterruptedRunIsNotSkipped(t *testing.T) {
 	sh, _ := newServer(t)
 	sh.run("lkactor acquire --lock L --ttl 1h", 0, "")
-	p := sh.start("lkactor run --lock L --wait 1h --conflict-exit-code 0 --verbose -- true")
-	p.await("waiting")
+	p := sh.start("lkactor run --lock L --wait 1h --conflict-exit-code 0 -- true")
+	sh.await("lkactor locks", "waiting")
 	p.signal(syscall.SIGTERM)
 	p.exits(128+int(syscall.SIGTERM), "")
 }
@@ -143,4 +144,37 @@ func TestDefaultServerExplainsAFrozenJob(t *testing.T) {
 	sh.await("lkactor explain lkactor.data --from 1h", "the server restarted")
 	sh.run("lkactor explain lkactor.data --client frozen@$(uname -n)", 0,
 		`(?s)session TTL: +3s\n.*none for 3s\n.*next holder: +"next" .*token 2`)
+}
+
+func TestLongWaitIsPrinted(t *testing.T) {
+	sh, _ := newServer(t)
+	holder := sh.holder("--lock L --name first --reason backup")
+	cron := sh.start("lkactor run --lock L -- true")
+	sh.await("lkactor locks", "waiting")
+	verbose := sh.start("lkactor run --lock L --verbose -- true")
+	sh.await("lkactor locks", "(?s)waiting.*waiting")
+	pipeline := sh.start("env CI=true lkactor acquire --lock L --ttl 1h >lease.env")
+	verbose.await("waiting")
+	pipeline.await("waiting")
+	holder.finish(0, "")
+
+	const lines = `^lkactor: waiting for "L" at position %d, held by first@\S+ \(reason "backup"\)\n` +
+		`lkactor: acquired "L" after \S+\n$`
+	cron.exits(0, "^$")
+	verbose.exits(0, fmt.Sprintf(lines, 2))
+	pipeline.exits(0, fmt.Sprintf(lines, 3))
+	sh.run("lkactor run --lock free --verbose -- true", 0, "^$")
+}
+
+func TestMaxQueue(t *testing.T) {
+	sh, _ := newServer(t)
+	holder := sh.holder("--lock L --name first")
+	second := sh.waiter("second", "--lock L --max-queue 1")
+	const full = `^lkactor: "L" is locked, and its queue has reached --max-queue 1\n  held by first@`
+	sh.run("lkactor run --lock L --max-queue 1 -- true", 75, full)
+	sh.run("lkactor acquire --lock L --ttl 1h --max-queue 1", 75, full)
+	sh.run("lkactor run --lock L --max-queue 1 --conflict-exit-code 0 -- echo ran", 0, "^$")
+	sh.run("lkactor run --lock L --max-queue 0 -- true", 64, "use --wait 0s")
+	holder.finish(0, "")
+	second.finish(0, "^token=2 ")
 }

@@ -33,6 +33,9 @@ func (s suite) Run() int {
 	// low.
 	_ = flag.Set("test.parallel", "8")
 
+	// With this variable, a slow test would find reports of long waits in its output.
+	_ = os.Unsetenv("CI")
+
 	// If the tests run with a signal ignored, as under nohup, their children would ignore it too.
 	// Installing a handler prevents that, because handlers are not inherited.
 	for _, sig := range []os.Signal{syscall.SIGHUP, syscall.SIGINT} {

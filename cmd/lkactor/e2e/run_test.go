@@ -92,9 +92,7 @@ func TestRunReportsWait(t *testing.T) {
 	sh.holder("--lock a --name first")
 	sh.run("lkactor run --lock a --wait 0s -- true", 75, `^lkactor: "a" is locked\n  held by first@.* expires in`)
 	sh.run("lkactor run --lock a --wait 1ns -- true", 75, `^lkactor: "a" is locked\n  held by first@`)
-	sh.converse("lkactor run --lock a --wait 1ns -- true", `waiting for "a" at position 1\s+held by first@`, "")
-	sh.waiter("second", "--lock a")
-	sh.job("--lock a --verbose").await(`waiting for "a" at position 2\s+held by first@`)
+	sh.converse("lkactor run --lock a --wait 4s -- true", `waiting for "a" at position 1, held by first@`, "")
 }
 
 func TestRunWithBlockedStderr(t *testing.T) {
@@ -123,6 +121,7 @@ func TestRunWithBlockedStderr(t *testing.T) {
 	})
 
 	patient := sh.waiter("patient", flags)
+	sh.job("--lock a --verbose").await("waiting for") // by now, patient has tried to print that too
 	holder.finish(0, "")
 	patient.finish(0, "^token=2")
 }

@@ -40,7 +40,7 @@ variables of 'lkactor run'. The locks stay held until 'lkactor release', or for
 Nothing stops your commands when the locks expire; only fencing protects the
 data then. If one process can do all the work, prefer 'lkactor run'.
 
-The exit code is 75 if a lock is still held after --wait; see 'lkactor help
+The exit code is 75 if --wait or --max-queue ends the wait; see 'lkactor help
 exit-codes' for others.`,
 		Example: `  set -e
   lkactor acquire --lock deploy/prod --ttl 2h --reason "upgrade" >lease.env
@@ -110,7 +110,7 @@ func (a *acquireFlags) acquireAndDetach(ctx context.Context, stdout, stderr io.W
 	}()
 	held, err := a.acquire(ctx, c, stderr)
 	if err != nil {
-		return acquireExit(err)
+		return a.acquireExit(err)
 	}
 	if err := a.handOver(ctx, c, held, stdout); err != nil {
 		held.abandon()

@@ -4,6 +4,7 @@ package run
 
 import (
 	"cmp"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -32,6 +33,7 @@ type lockFlags struct {
 	ttl      time.Duration
 	wait     time.Duration
 	hasWait  bool
+	maxQueue uint32
 	minHold  time.Duration
 	name     string
 	reason   string
@@ -42,17 +44,20 @@ type lockFlags struct {
 
 func (f *lockFlags) isShared() bool { return f.shared || f.limit > 0 }
 
+func (f *lockFlags) neverWaits() bool { return f.hasWait && f.wait == 0 }
+
 // add adds all flags except --ttl and --name, whose defaults depend on the command.
 func (f *lockFlags) add(flags *pflag.FlagSet) {
 	flags.StringArrayVar(&f.locks, "lock", nil, "`NAME` of a lock (repeatable)")
 	flags.BoolVar(&f.shared, "shared", false, "acquire the locks in shared mode")
 	flags.Uint32Var(&f.limit, "limit", 0, "share each lock among at most `N` jobs")
 	flags.DurationVar(&f.wait, "wait", 0, "how long to wait in the queue; 0s fails at\nonce (default: no limit)")
+	flags.Uint32Var(&f.maxQueue, "max-queue", 0, "fail at once if `N` jobs are already waiting")
 	flags.DurationVar(&f.minHold, "min-hold", 0, "keep the locks for at least this long, even\nif the job ends sooner")
 	flags.StringVar(&f.reason, "reason", "", "`TEXT` to show to others who want the locks")
 	flags.StringArrayVar(&f.meta, "meta", nil, "session metadata as `KEY=VALUE` (repeatable)")
 	flags.BoolVarP(&f.verbose, "verbose", "v", false,
-		"while waiting, print the holders and the\nqueue position (default: only on a terminal)")
+		"name the holder after 3s of waiting\n(default: on a terminal, or if CI is set)")
 	f.conn.AddFlags(flags)
 }
 
@@ -63,7 +68,7 @@ func (f *lockFlags) complete(cmd *cobra.Command, defaultName string, metadata ma
 	f.hasWait = flags.Changed("wait")
 	f.name = cmp.Or(f.name, defaultName)
 	if !flags.Changed("verbose") {
-		f.verbose = cli.IsTerminal(cmd.ErrOrStderr())
+		f.verbose = cli.IsTerminal(cmd.ErrOrStderr()) || os.Getenv("CI") != ""
 	}
 	switch {
 	case len(f.locks) == 0 || slices.Contains(f.locks, ""):
@@ -76,6 +81,8 @@ func (f *lockFlags) complete(cmd *cobra.Command, defaultName string, metadata ma
 		return cli.Exitf(cli.ExitUsage, "--min-hold must be between 0s and 24h")
 	case f.limit == 0 && flags.Changed("limit"):
 		return cli.Exitf(cli.ExitUsage, "--limit must be at least 1")
+	case f.maxQueue == 0 && flags.Changed("max-queue"):
+		return cli.Exitf(cli.ExitUsage, "--max-queue must be at least 1; to fail instead of waiting, use --wait 0s")
 	case f.minHold > 0 && f.isShared():
 		return cli.Exitf(cli.ExitUsage, "--min-hold cannot be combined with --shared or --limit")
 	}

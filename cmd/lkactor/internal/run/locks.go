@@ -19,7 +19,12 @@ import (
 func (f *lockFlags) acquire(ctx context.Context, c *client.Client, stderr io.Writer) (*heldLocks, error) {
 	ctx, clock := f.startWaitClock(ctx)
 	defer clock.stop()
-	options := []client.Option{client.Limit(f.limit), client.MinHold(f.minHold), clock.option(stderr)}
+	options := []client.Option{
+		client.Limit(f.limit), client.MaxQueue(f.maxQueue), client.MinHold(f.minHold), clock.option(),
+	}
+	if f.verbose {
+		options = append(options, printLongWaits(stderr))
+	}
 	if f.shared {
 		options = append(options, client.Shared())
 	}

@@ -51,8 +51,8 @@ The command's environment describes the first lock in name order:
   LKACTOR_SLOT    the slot, from 0 (only with --limit)
   LKACTOR_LEASES  all locks and their tokens, as JSON
 
-The exit code is that of the command. It is 75 if a lock is still held after
---wait, and 79 if a lease was lost; see 'lkactor help exit-codes' for others.`,
+The exit code is that of the command. It is 75 if --wait or --max-queue ends the
+wait, and 79 if a lease was lost; see 'lkactor help exit-codes' for others.`,
 		Example: `  lkactor run --lock exports/daily -- ./export.sh
   lkactor run --lock nightly --wait 0s --conflict-exit-code 0 -- ./nightly.sh
   lkactor run --lock gpus --limit 4 -- sh -c './train --gpu $LKACTOR_SLOT'`,
@@ -69,9 +69,10 @@ The exit code is that of the command. It is 75 if a lock is still held after
 			if r.conflictCode < 0 || r.conflictCode > maxExitCode {
 				return cli.Exitf(cli.ExitUsage, "--conflict-exit-code must be between 0 and 255")
 			}
-			if cmd.Flags().Changed("conflict-exit-code") && !r.hasWait {
-				return cli.Exitf(cli.ExitUsage, "--conflict-exit-code requires --wait; to skip the command "+
-					"if a lock is held, add --wait 0s")
+			mayGiveUp := r.hasWait || r.maxQueue > 0
+			if cmd.Flags().Changed("conflict-exit-code") && !mayGiveUp {
+				return cli.Exitf(cli.ExitUsage, "--conflict-exit-code requires --wait or --max-queue; to skip the "+
+					"command if a lock is held, add --wait 0s")
 			}
 			if err := guard.Check(); err != nil {
 				return cli.Exitf(cli.ExitConfig, "cannot track the command's processes: %w", err)
@@ -84,7 +85,7 @@ The exit code is that of the command. It is 75 if a lock is still held after
 	f.DurationVar(&r.ttl, "ttl", 15*time.Second, "how long the locks stay held if this\nmachine dies")
 	f.StringVar(&r.name, "name", "", "session `NAME` (default: the command)")
 	f.IntVar(&r.conflictCode, "conflict-exit-code", cli.ExitLocked,
-		"exit with `N` if a lock is still held after\n--wait; with 0, print nothing")
+		"exit with `N` if --wait or --max-queue ends\nthe wait; with 0, print nothing")
 	f.SetInterspersed(false) // leave flags after the job's command to that command
 	return cmd
 }
@@ -129,7 +130,7 @@ func (r *runFlags) runJob(
 	defer c.Close()
 	held, err := r.acquire(ctx, c, stderr)
 	if err != nil {
-		return guard.Result{}, r.conflictExit(ctx, acquireExit(err))
+		return guard.Result{}, r.conflictExit(ctx, r.acquireExit(err))
 	}
 
 	job := guard.Job{Args: command, Env: jobEnvironment(held), TTL: r.ttl, Deadline: held.guardDeadline}

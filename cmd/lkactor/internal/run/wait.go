@@ -68,18 +68,34 @@ func (w *waitClock) leaveQueue() {
 	w.cancelAfter(w.flags.conn.Timeout, errConnectTimeout)
 }
 
-// option returns the acquire option that starts the --wait timer when the request is queued and,
-// with --verbose, prints its position. For --wait 0 it returns NoWait.
-func (w *waitClock) option(stderr io.Writer) client.Option {
-	if w.flags.hasWait && w.flags.wait == 0 {
+// option returns the acquire option that starts the --wait timer when the request is queued. For
+// --wait 0 it returns NoWait.
+func (w *waitClock) option() client.Option {
+	if w.flags.neverWaits() {
 		return client.NoWait()
 	}
-	return client.OnQueued(func(lock string, resp *pb.AcquireResponse) {
-		w.enterQueue()
-		if w.flags.verbose {
-			line := fmt.Sprintf("lkactor: waiting for %q at position %d%s", lock, resp.Position, blockers(resp))
-			cli.PrintLine(stderr, line)
+	return client.OnQueued(func(string, *pb.AcquireResponse) { w.enterQueue() })
+}
+
+// printLongWaits returns the acquire option that prints a line about a long wait, and another at
+// its grant.
+func printLongWaits(stderr io.Writer) client.Option {
+	return client.OnLongWait(func(lock string, waited time.Duration, resp *pb.AcquireResponse) {
+		if resp.Lease != nil {
+			cli.PrintLine(stderr, fmt.Sprintf("lkactor: acquired %q after %s", lock, cli.ShortDuration(waited)))
+			return
 		}
+		line := fmt.Sprintf("lkactor: waiting for %q at position %d", lock, resp.Position)
+		if len(resp.Holders) > 0 {
+			line += ", held by " + cli.HolderLabel(resp.Holders[0].Session)
+		}
+		if resp.HolderCount > 1 {
+			line += fmt.Sprintf(" and %d more", resp.HolderCount-1)
+		}
+		if resp.MinHold != nil {
+			line += ", " + cli.FormatMinHold(resp.MinHold)
+		}
+		cli.PrintLine(stderr, line)
 	})
 }
 
@@ -98,17 +114,25 @@ func blockers(resp *pb.AcquireResponse) string {
 
 // acquireExit adds an exit code to an error from acquire. The caller handles interruption by a
 // signal.
-func acquireExit(err error) error {
+func (f *lockFlags) acquireExit(err error) error {
 	failure, ok := errors.AsType[*client.AcquireError](err)
 	switch {
 	case errors.Is(err, client.ErrRevoked):
 		return &cli.CodeError{Code: cli.ExitLost, Err: err}
 	case ok && errors.Is(err, client.ErrAlreadyHeld):
 		return nestedError(failure.Lock)
+	case ok && errors.Is(err, client.ErrLocked) && f.queueIsFull(failure.Response):
+		return cli.Exitf(cli.ExitLocked, "%q is locked, and its queue has reached --max-queue %d%s",
+			failure.Lock, f.maxQueue, blockers(failure.Response))
 	case ok && errors.Is(err, client.ErrLocked):
 		return cli.Exitf(cli.ExitLocked, "%q is locked%s", failure.Lock, blockers(failure.Response))
 	case errors.Is(err, errWaitOver):
 		return cli.Exitf(cli.ExitLocked, "the locks were not granted within --wait")
 	}
 	return cli.ServiceError(err)
+}
+
+// queueIsFull reports whether the service refused the request because of --max-queue.
+func (f *lockFlags) queueIsFull(resp *pb.AcquireResponse) bool {
+	return !f.neverWaits() && resp.GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_LOCKED
 }
