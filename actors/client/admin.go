@@ -31,8 +31,35 @@ const (
 // Admin calls fn again only if that RPC certainly had no effect. It returns [ErrOutcomeUnknown] if
 // the member fails or stops responding during the call.
 func (c *Client) Admin(ctx context.Context, fn func(context.Context, pbconnect.AdminServiceClient) error) error {
+	return c.callMember(ctx, func(ctx context.Context, member *conn) error {
+		return fn(ctx, pbconnect.NewAdminServiceClient(member, member.url, clientOptions()))
+	})
+}
+
+// MaxTTL is for the lkactor command. It returns the user's quota for the TTL of a session. It
+// requires a dialed client.
+func (c *Client) MaxTTL(ctx context.Context) (time.Duration, error) {
+	var user *pb.GetUserResponse
+	getUser := func(ctx context.Context, member *conn) (err error) {
+		user, err = invoke[pb.GetUserResponse](ctx, member, pbconnect.LockServiceGetUserProcedure, &pb.GetUserRequest{})
+		return err
+	}
+	for attempt := 1; ; attempt++ {
+		err := c.callMember(ctx, getUser)
+		if err == nil {
+			return user.MaxTtl.AsDuration(), nil
+		}
+		retry := errors.Is(err, ErrOutcomeUnknown) || isOverload(err)
+		if !retry || !sleep(ctx, backoff(attempt)) {
+			return 0, fmt.Errorf("get the user's quota: %w", err)
+		}
+	}
+}
+
+// callMember makes an RPC that has no form in pb.Request, as [Client.Admin] describes.
+func (c *Client) callMember(ctx context.Context, fn func(context.Context, *conn) error) error {
 	if c.network == nil {
-		return fmt.Errorf("%w: Admin requires a client from Dial", ErrInvalidArgument)
+		return fmt.Errorf("%w: this call requires a client from Dial", ErrInvalidArgument)
 	}
 	ctx, stop := withCancelOf(ctx, c.ctx)
 	defer stop()
@@ -73,7 +100,7 @@ func (c *Client) Admin(ctx context.Context, fn func(context.Context, pbconnect.A
 
 // admin calls fn once. An admin action can take minutes, so admin probes the member in the meantime
 // to distinguish a slow action from a frozen process.
-func (c *conn) admin(ctx context.Context, fn func(context.Context, pbconnect.AdminServiceClient) error) error {
+func (c *conn) admin(ctx context.Context, fn func(context.Context, *conn) error) error {
 	defer c.finishCall()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -85,7 +112,7 @@ func (c *conn) admin(ctx context.Context, fn func(context.Context, pbconnect.Adm
 			watchdog.Stop()
 		}
 	}()
-	err := fn(ctx, pbconnect.NewAdminServiceClient(c, c.url, clientOptions()))
+	err := fn(ctx, c)
 	if err != nil && context.Cause(ctx) == silent {
 		return silent
 	}

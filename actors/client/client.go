@@ -11,6 +11,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -108,10 +111,13 @@ func (c *Client) do(ctx context.Context, op, subject string, req *pb.Request) (*
 }
 
 // KeepAlive is for the lkactor command. It extends a session that was left open by
-// [Session.Detach], possibly in another process, by its TTL. It returns the session's leases, or
-// [ErrSessionNotFound].
-func (c *Client) KeepAlive(ctx context.Context, id string) ([]*LeaseStatus, error) {
+// [Session.Detach], possibly in another process, by its TTL. If ttl is longer than that, it first
+// becomes the session's TTL. KeepAlive returns the session's leases, or [ErrSessionNotFound].
+func (c *Client) KeepAlive(ctx context.Context, id string, ttl time.Duration) ([]*LeaseStatus, error) {
 	req := &pb.KeepAliveRequest{SessionId: id}
+	if ttl != 0 {
+		req.Ttl = durationpb.New(ttl)
+	}
 	resp, err := c.do(ctx, "extend session", id, &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: req}})
 	return resp.GetKeepAlive().GetLeases(), err
 }

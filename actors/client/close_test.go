@@ -145,13 +145,13 @@ func TestDetachedSessionLivesOnInAnotherClient(t *testing.T) {
 		wantError(t, context.Cause(l.Context()), client.ErrClosed)
 		for range 3 {
 			time.Sleep(defaultTTL - time.Second)
-			_, err := c.KeepAlive(t.Context(), s.ID())
+			_, err := c.KeepAlive(t.Context(), s.ID(), 0)
 			check(t, err)
 		}
 		resp, err := c.CloseSession(t.Context(), s.ID())
 		check(t, err)
 		wantEqual(t, "leases that were closed", len(resp.Leases), 1)
-		_, err = c.KeepAlive(t.Context(), s.ID())
+		_, err = c.KeepAlive(t.Context(), s.ID(), 0)
 		wantError(t, err, client.ErrSessionNotFound)
 	})
 }

@@ -108,18 +108,6 @@ func TestSessionOfAnotherUserIsRefused(t *testing.T) {
 	sh.run(". ./lease.env; lkactor release --api-key-file etl --json", 0, `^{"lock":"L",`)
 }
 
-func TestReleaseWithdrawsAKilledAcquire(t *testing.T) {
-	sh, _ := newServer(t)
-	sh.run("lkactor acquire --lock L --ttl 1h", 0, "")
-	p := sh.start("lkactor acquire --lock L --ttl 1h --name dead --verbose")
-	p.await("waiting")
-	p.kill()
-	id := sh.run("lkactor sessions dead", 0, `[0-9a-f-]{36}`)
-	sh.env = append(sh.env, "LKACTOR_SESSION="+id)
-	sh.run("lkactor renew", 79, "still waiting")
-	sh.run("lkactor release; lkactor sessions dead", 0, "^No sessions")
-}
-
 func TestExplainNamesTheReasonOfAHolder(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)

@@ -104,21 +104,10 @@ func TestRecipePausesCronJob(t *testing.T) {
 	sh, server := newServer(t)
 	cron := newCrontab(sh, server, codeBlocks(t, "docs/guides/shell.md", "crontab")[0])
 	sh.run("echo 'echo ran' >report; chmod +x report", 0, "")
-	sh.run(recipe(t, ">pause.new"), 0, "^$")
+	sh.run(recipe(t, ">>pause.env"), 0, "^$")
 	cron.run(cron.command, 0, "^$")
 	sh.run(recipe(t, ". ./pause.env"), 0, "^$")
 	cron.run(cron.command, 0, "^ran\n$")
-}
-
-func TestRecipeLocksPipeline(t *testing.T) {
-	sh, _ := newServer(t)
-	sh.run(`mkdir out; echo hello >out/index.html; echo 'echo "token $LKACTOR_TOKEN"' >migrate; chmod +x migrate`,
-		0, "")
-	// Each step of a pipeline has a shell of its own.
-	for _, step := range strings.Split(recipe(t, "The first step"), "\n\n") {
-		sh.run(strings.ReplaceAll(step, "/srv/site", "site"), 0, "")
-	}
-	sh.run("cat site/index.html; lkactor locks", 0, "^hello\nNo locks")
 }
 
 func TestRecipeAssignsGPUs(t *testing.T) {

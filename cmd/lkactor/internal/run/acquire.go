@@ -15,11 +15,13 @@ import (
 	"strconv"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 // acquireFlags holds the flags of lkactor acquire.
@@ -36,6 +38,9 @@ func newAcquire() *cobra.Command {
 		Long: `Acquire the locks and print shell commands that export LKACTOR_SESSION and the
 variables of 'lkactor run'. The locks stay held until 'lkactor release', or for
 --ttl after this command or the last 'lkactor renew'.
+
+If this command is killed while it waits, its request expires within 15s. It
+gives up if its parent process ends, unless it runs under nohup.
 
 Nothing stops your commands when the locks expire; only fencing protects the
 data then. If one process can do all the work, prefer 'lkactor run'.
@@ -89,9 +94,14 @@ func loginName() string {
 func (a *acquireFlags) run(ctx context.Context, stdout, stderr io.Writer) error {
 	ctx, signals := guard.CatchSignals(ctx)
 	defer signals.Restore()
-	err := a.acquireAndDetach(ctx, stdout, newNoticeWriter(stderr))
-	if err != nil && ctx.Err() != nil {
+	withParent, stop := cancelWhenOrphaned(ctx)
+	defer stop()
+	err := a.acquireAndDetach(withParent, stdout, newNoticeWriter(stderr))
+	switch {
+	case err != nil && ctx.Err() != nil:
 		return exitBySignal(interruption(ctx, signals))
+	case err != nil && orphaned():
+		return errOrphaned
 	}
 	return err
 }
@@ -108,7 +118,12 @@ func (a *acquireFlags) acquireAndDetach(ctx context.Context, stdout, stderr io.W
 				fmt.Sprintf("lkactor: cannot close the session; it expires within %v: %v", a.ttl, err))
 		}
 	}()
-	held, err := a.acquire(ctx, c, stderr)
+	if err := a.checkQuota(ctx, c); err != nil {
+		return err
+	}
+	// The session has a short TTL until the output is written. If this process is killed before
+	// that, nobody knows the session's ID, so only its expiry can pass the locks on.
+	held, err := a.acquire(ctx, c, min(a.ttl, request.DefaultSessionTTL), stderr)
 	if err != nil {
 		return a.acquireExit(err)
 	}
@@ -120,20 +135,53 @@ func (a *acquireFlags) acquireAndDetach(ctx context.Context, stdout, stderr io.W
 	return nil
 }
 
-// handOver restarts the TTL and prints the session and its leases.
-func (a *acquireFlags) handOver(ctx context.Context, c *client.Client, held *heldLocks, stdout io.Writer) error {
-	calls, cancel := context.WithTimeout(ctx, a.conn.Timeout)
+// checkQuota returns an error if the service would refuse to raise the TTL after the wait.
+func (a *acquireFlags) checkQuota(ctx context.Context, c *client.Client) error {
+	if a.ttl <= request.DefaultSessionTTL {
+		return nil // opening the session checks it
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.conn.Timeout)
 	defer cancel()
-	session := detachedSession{id: held.session.ID(), lockCount: len(a.locks)}
-	if _, err := session.renew(calls, c); err != nil {
+	maxTTL, err := c.MaxTTL(ctx)
+	if err != nil {
 		return cli.ServiceError(err)
 	}
+	if a.ttl > maxTTL {
+		return cli.Exitf(cli.ExitUnavailable, "--ttl %v exceeds your max_ttl quota of %v\n"+
+			"Choose a shorter TTL, and run 'lkactor renew' more often.", a.ttl, maxTTL)
+	}
+	return nil
+}
 
+// handOver prints the session and its leases, and only then raises the TTL to --ttl (N2).
+func (a *acquireFlags) handOver(ctx context.Context, c *client.Client, held *heldLocks, stdout io.Writer) error {
+	if err := a.print(ctx, c, held, stdout); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.conn.Timeout)
+	defer cancel()
+	session := detachedSession{id: held.session.ID(), lockCount: len(a.locks)}
+	if _, err := session.renew(ctx, c, a.ttl); err != nil {
+		return cli.ServiceError(err)
+	}
+	// The parent may have ended since the last periodic check.
+	if orphaned() {
+		return errOrphaned
+	}
+	return nil
+}
+
+func (a *acquireFlags) print(ctx context.Context, c *client.Client, held *heldLocks, stdout io.Writer) error {
+	if wasClosed(stdout) {
+		return &cli.OutputError{Err: errors.New("standard output is closed, so nobody could release the locks")}
+	}
+	calls, cancel := context.WithTimeout(ctx, a.conn.Timeout)
+	defer cancel()
 	var output bytes.Buffer
 	if a.json {
 		leases := held.leases()
 		fields := cli.Fields{
-			"session": session.id,
+			"session": held.session.ID(),
 			"token":   fmt.Sprint(leases[0].Token),
 			"scope":   leases[0].Scope(),
 			"leases":  leases,
@@ -145,7 +193,7 @@ func (a *acquireFlags) handOver(ctx context.Context, c *client.Client, held *hel
 			return err
 		}
 	} else {
-		variables := []variable{{sessionVariable, session.id}}
+		variables := []variable{{sessionVariable, held.session.ID()}}
 		parents := openParents(calls, c)
 		variables = append(variables, held.variables(parents)...)
 		output.WriteString(shellScript(variables))
@@ -164,6 +212,26 @@ func openParents(ctx context.Context, c *client.Client) []string {
 		_, err := c.GetSession(ctx, id)
 		return errors.Is(err, client.ErrSessionNotFound)
 	})
+}
+
+// wasClosed reports whether the process was started with the descriptor of w closed. Writes to it
+// succeed, because the Go runtime has opened the null device in its place. Unlike a shell that is
+// told to discard the output, the runtime opens it for reading too.
+func wasClosed(w io.Writer) bool {
+	if out, ok := w.(*cli.Output); ok {
+		w = out.Writer
+	}
+	file, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := file.Stat()
+	null, nullErr := os.Stat(os.DevNull)
+	if err != nil || nullErr != nil || !os.SameFile(info, null) {
+		return false
+	}
+	flags, err := unix.FcntlInt(file.Fd(), unix.F_GETFL, 0)
+	return err == nil && flags&unix.O_ACCMODE == unix.O_RDWR
 }
 
 // writeUntilDone writes data, but stops waiting for a blocked reader when ctx is done.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"os"
 	"strconv"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/spf13/cobra"
@@ -20,7 +21,6 @@ import (
 type detachedSession struct {
 	id        string
 	lockCount int
-	waiting   bool // its acquire has not finished, or was killed while it was queued
 }
 
 // A sessionAction acts on a session that holds the given leases. It returns their later state.
@@ -46,7 +46,7 @@ func sessionCommand(cmd *cobra.Command, act sessionAction) *cobra.Command {
 				"To stop another job, use 'lkactor revoke'.", sessionVariable, cli.SessionLabel(state.Info))
 		}
 
-		session := detachedSession{id: id, lockCount: count, waiting: state.WaitingFor != ""}
+		session := detachedSession{id: id, lockCount: count}
 		leases, err := act(ctx, c, session, state.Leases)
 		if err != nil || !*asJSON {
 			return err
@@ -83,9 +83,6 @@ func sessionError(id string, err error) error {
 
 // check returns an error unless the session has all its leases and none is revoked.
 func (s detachedSession) check(leases []*pb.Lease) error {
-	if s.waiting {
-		return cli.Exitf(cli.ExitLost, "the locks are not held: session %s is still waiting for them", s.id)
-	}
 	if missing := s.lockCount - len(leases); missing > 0 {
 		return cli.Exitf(cli.ExitLost, "lease lost: the session no longer holds %d of its %d locks, "+
 			"as after 'lkactor revoke --force'", missing, s.lockCount)
@@ -99,9 +96,10 @@ func (s detachedSession) check(leases []*pb.Lease) error {
 	return nil
 }
 
-// renew extends the session by its TTL, and checks its leases.
-func (s detachedSession) renew(ctx context.Context, c *client.Client) ([]*pb.Lease, error) {
-	leases, err := c.KeepAlive(ctx, s.id)
+// renew extends the session by its TTL, which it first raises to ttl if that is longer, and checks
+// its leases.
+func (s detachedSession) renew(ctx context.Context, c *client.Client, ttl time.Duration) ([]*pb.Lease, error) {
+	leases, err := c.KeepAlive(ctx, s.id, ttl)
 	if err != nil {
 		return nil, sessionError(s.id, err)
 	}

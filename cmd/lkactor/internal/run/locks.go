@@ -14,9 +14,12 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
 )
 
-// acquire waits for the locks. If it becomes a deadlock victim or loses a lease or its session, it
-// starts over, which is safe because the job has not started. Closing c closes the session.
-func (f *lockFlags) acquire(ctx context.Context, c *client.Client, stderr io.Writer) (*heldLocks, error) {
+// acquire waits for the locks, in a session with the given TTL. If it becomes a deadlock victim or
+// loses a lease or its session, it starts over, which is safe because the job has not started.
+// Closing c closes the session.
+func (f *lockFlags) acquire(
+	ctx context.Context, c *client.Client, ttl time.Duration, stderr io.Writer,
+) (*heldLocks, error) {
 	ctx, clock := f.startWaitClock(ctx)
 	defer clock.stop()
 	options := []client.Option{
@@ -36,13 +39,13 @@ func (f *lockFlags) acquire(ctx context.Context, c *client.Client, stderr io.Wri
 	for {
 		var err error
 		if session == nil || session.Err() != nil {
-			session, err = c.NewSession(ctx, f.name, client.SessionTTL(f.ttl), client.Metadata(f.metadata))
+			session, err = c.NewSession(ctx, f.name, client.SessionTTL(ttl), client.Metadata(f.metadata))
 			if err != nil {
 				return nil, err
 			}
 		}
 
-		held := &heldLocks{session: session, ttl: f.ttl, shared: f.isShared(), clock: guard.NewConverter(f.ttl)}
+		held := &heldLocks{session: session, ttl: ttl, shared: f.isShared(), clock: guard.NewConverter(ttl)}
 		err = held.acquireAll(ctx, f.locks, options, clock)
 		if err == nil {
 			return held, nil

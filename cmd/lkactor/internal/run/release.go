@@ -20,16 +20,20 @@ func newRelease() *cobra.Command {
 That includes a session that an earlier 'lkactor release' has ended.`,
 		Example: `  . ./lease.env && lkactor release`,
 	}
-	return sessionCommand(cmd, release)
+	run := sessionCommand(cmd, release).RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		// Finish even if the pipeline is canceled during this step, because no later step would
+		// release the locks. A second signal still terminates the process.
+		cmd.SetContext(context.WithoutCancel(cmd.Context()))
+		return run(cmd, args)
+	}
+	return cmd
 }
 
 func release(ctx context.Context, c *client.Client, s detachedSession, leases []*pb.Lease) ([]*pb.Lease, error) {
 	resp, err := c.CloseSession(ctx, s.id)
 	if err != nil {
 		return nil, err
-	}
-	if s.waiting {
-		return resp.Leases, nil // no work has started, so nothing was lost
 	}
 	// If a duplicate of the request has closed the session, the response lists nothing. The leases
 	// from just before the request still show whether they were held until the work was done.

@@ -28,5 +28,5 @@ func renew(ctx context.Context, c *client.Client, s detachedSession, leases []*p
 	if err := s.check(leases); err != nil {
 		return nil, err
 	}
-	return s.renew(ctx, c)
+	return s.renew(ctx, c, 0)
 }

@@ -128,7 +128,7 @@ func (r *runFlags) runJob(
 		return guard.Result{}, err
 	}
 	defer c.Close()
-	held, err := r.acquire(ctx, c, stderr)
+	held, err := r.acquire(ctx, c, r.ttl, stderr)
 	if err != nil {
 		return guard.Result{}, r.conflictExit(ctx, r.acquireExit(err))
 	}

@@ -76,7 +76,7 @@ func TestJobToleratesOutage(t *testing.T) {
 // enough time left for the guard to let the job run.
 func jobSurvives(ctx context.Context, c *client.Client, lock string, ttl time.Duration) (bool, error) {
 	r := lockFlags{locks: []string{lock}, name: "job", ttl: ttl, conn: cli.Connection{Timeout: time.Minute}}
-	held, err := r.acquire(ctx, c, io.Discard)
+	held, err := r.acquire(ctx, c, ttl, io.Discard)
 	if err != nil {
 		return false, err
 	}
@@ -106,7 +106,7 @@ func TestRevocationMovesTheGuardsDeadlineUp(t *testing.T) {
 		defer c.Close()
 
 		f := lockFlags{locks: []string{"L"}, name: "job", ttl: time.Hour, conn: cli.Connection{Timeout: time.Minute}}
-		held, err := f.acquire(t.Context(), c, io.Discard)
+		held, err := f.acquire(t.Context(), c, f.ttl, io.Discard)
 		if err != nil {
 			t.Fatal(err)
 		}
