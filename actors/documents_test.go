@@ -169,3 +169,15 @@ func TestDeploymentsUseTheTokenFloorAuto(t *testing.T) {
 		}
 	}
 }
+
+// These variables are unset in a job with several locks, and a recipe must then fail.
+func TestRecipesRequireTheVariablesOfTheirLease(t *testing.T) {
+	expansion := regexp.MustCompile(`\$\{?LKACTOR_(TOKEN|SCOPE|SLOT)\b(:\?)?`)
+	for _, file := range slices.Concat([]string{"README.md"}, filesIn(t, "docs", ".md"), filesIn(t, "docs", ".yaml")) {
+		for _, match := range expansion.FindAllStringSubmatch(read(t, file), -1) {
+			if match[2] == "" {
+				t.Errorf("%s: write %s as ${LKACTOR_%s:?}", file, match[0], match[1])
+			}
+		}
+	}
+}

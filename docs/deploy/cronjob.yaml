@@ -36,7 +36,7 @@ spec:
                 - --
                 - sh
                 - -c
-                - echo "exporting with token $LKACTOR_TOKEN"
+                - echo "exporting with token ${LKACTOR_TOKEN:?}"
               env:
                 - name: POD_NAMESPACE
                   valueFrom:

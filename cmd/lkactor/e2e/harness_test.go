@@ -178,7 +178,7 @@ func (sh *shell) await(script, pattern string) string {
 // job starts lkactor run with a command that prints its environment and waits for end of input.
 func (sh *shell) job(flags string) *process {
 	return sh.start("lkactor run " + flags +
-		` -- sh -c 'echo "token=$LKACTOR_TOKEN scope=$LKACTOR_SCOPE slot=${LKACTOR_SLOT-none}"; cat'`)
+		` -- sh -c 'echo "token=$LKACTOR_TOKEN scope=$LKACTOR_SCOPE slot=${LKACTOR_SLOT-none} $LKACTOR_LEASES"; cat'`)
 }
 
 // holder starts a job and waits until it runs.

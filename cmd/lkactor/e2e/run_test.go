@@ -64,7 +64,7 @@ func TestRunReopensExpiredSession(t *testing.T) {
 	waiter.signal(syscall.SIGCONT)
 	sh.await("lkactor locks", "waiting +exclusive +waiter ")
 	holder.finish(0, "")
-	waiter.finish(0, "^token=2 scope=a")
+	waiter.finish(0, `"a","token":"2"`)
 }
 
 func TestRunStartsOverAsDeadlockVictim(t *testing.T) {
@@ -78,7 +78,7 @@ func TestRunStartsOverAsDeadlockVictim(t *testing.T) {
 	_, err = older.Acquire(t.Context(), "a")
 	check(t, err)
 	check(t, older.Close())
-	victim.finish(0, "^token=3 scope=a")
+	victim.finish(0, `"a","token":"3"`)
 }
 
 func TestNestedRunOnAnotherServer(t *testing.T) {

@@ -60,6 +60,8 @@ func TestDocumentedPsqlCommands(t *testing.T) {
 		CREATE TABLE export (day date, total int); INSERT INTO export VALUES ('2026-03-01', 0)`)
 
 	run(create, "", "")
+	run(write, "", "LKACTOR_TOKEN") // as in a job with several locks
+	wantTotal("0")
 	run(write, "71", "")
 	wantTotal("1042")
 

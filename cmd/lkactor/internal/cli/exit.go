@@ -39,7 +39,7 @@ const ExitCodesHelp = `0    Success. check: no problems found.
 4    The output could not be written.
 64   Invalid command line. run, acquire: a parent holds the lock.
      renew, release: LKACTOR_SESSION is not a session of acquire.
-     publish: the job has no suitable lease.
+     select, publish: the job has no suitable lease.
 65   The log, or the SOURCE of publish, is missing or unusable.
 69   The service or store is unavailable or overloaded, a quota is used up, or
      the outcome is unknown. cluster status: there is no leader.

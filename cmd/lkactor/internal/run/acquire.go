@@ -11,7 +11,6 @@ import (
 	"io"
 	"os"
 	"os/user"
-	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -121,13 +120,17 @@ func (a *acquireFlags) acquireAndDetach(ctx context.Context, stdout, stderr io.W
 	if err := a.checkQuota(ctx, c); err != nil {
 		return err
 	}
+	parents, err := a.findParents(ctx, c)
+	if err != nil {
+		return err
+	}
 	// The session has a short TTL until the output is written. If this process is killed before
 	// that, nobody knows the session's ID, so only its expiry can pass the locks on.
 	held, err := a.acquire(ctx, c, min(a.ttl, request.DefaultSessionTTL), stderr)
 	if err != nil {
 		return a.acquireExit(err)
 	}
-	if err := a.handOver(ctx, c, held, stdout); err != nil {
+	if err := a.handOver(ctx, c, parents, held, stdout); err != nil {
 		held.abandon()
 		return err
 	}
@@ -154,8 +157,10 @@ func (a *acquireFlags) checkQuota(ctx context.Context, c *client.Client) error {
 }
 
 // handOver prints the session and its leases, and only then raises the TTL to --ttl (N2).
-func (a *acquireFlags) handOver(ctx context.Context, c *client.Client, held *heldLocks, stdout io.Writer) error {
-	if err := a.print(ctx, c, held, stdout); err != nil {
+func (a *acquireFlags) handOver(
+	ctx context.Context, c *client.Client, p parents, held *heldLocks, stdout io.Writer,
+) error {
+	if err := a.print(ctx, p, held, stdout); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.conn.Timeout)
@@ -171,47 +176,33 @@ func (a *acquireFlags) handOver(ctx context.Context, c *client.Client, held *hel
 	return nil
 }
 
-func (a *acquireFlags) print(ctx context.Context, c *client.Client, held *heldLocks, stdout io.Writer) error {
+func (a *acquireFlags) print(ctx context.Context, p parents, held *heldLocks, stdout io.Writer) error {
 	if wasClosed(stdout) {
 		return &cli.OutputError{Err: errors.New("standard output is closed, so nobody could release the locks")}
 	}
-	calls, cancel := context.WithTimeout(ctx, a.conn.Timeout)
-	defer cancel()
+	id := held.session.ID()
+	leases := held.leases()
 	var output bytes.Buffer
 	if a.json {
-		leases := held.leases()
-		fields := cli.Fields{
-			"session": held.session.ID(),
-			"token":   fmt.Sprint(leases[0].Token),
-			"scope":   leases[0].Scope(),
-			"leases":  leases,
-		}
-		if leases[0].Slot != nil {
-			fields["slot"] = leases[0].Slot
+		fields := cli.Fields{"session": id, "leases": leases}
+		if len(leases) == 1 {
+			fields["token"] = fmt.Sprint(leases[0].Token)
+			fields["scope"] = leases[0].Scope()
+			if leases[0].Slot != nil {
+				fields["slot"] = leases[0].Slot
+			}
 		}
 		if err := cli.WriteJSON(&output, fields); err != nil {
 			return err
 		}
 	} else {
-		variables := []variable{{sessionVariable, held.session.ID()}}
-		parents := openParents(calls, c)
-		variables = append(variables, held.variables(parents)...)
+		for i := range leases {
+			leases[i].Session = id
+		}
+		variables := append([]variable{{sessionVariable, id}}, p.variables(id, leases)...)
 		output.WriteString(shellScript(variables))
 	}
 	return writeUntilDone(ctx, stdout, output.Bytes())
-}
-
-// openParents returns the enclosing sessions, without that of the shell's previous acquire if it
-// has ended. Otherwise the list would grow with each round of a loop.
-func openParents(ctx context.Context, c *client.Client) []string {
-	previous := os.Getenv(sessionVariable)
-	return slices.DeleteFunc(parentSessions(), func(id string) bool {
-		if id != previous {
-			return false
-		}
-		_, err := c.GetSession(ctx, id)
-		return errors.Is(err, client.ErrSessionNotFound)
-	})
 }
 
 // wasClosed reports whether the process was started with the descriptor of w closed. Writes to it

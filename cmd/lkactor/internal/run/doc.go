@@ -1,5 +1,5 @@
 // Package run implements the commands that hold locks for a shell. "lkactor run" acquires locks,
 // runs a job under them and releases them, and package guard stops that job before its leases
-// expire. "lkactor acquire", "renew" and "release" hold locks across several commands. The commands
-// exist only on Unix.
+// expire. "lkactor acquire", "renew" and "release" hold locks across several commands, and
+// "lkactor select" picks one of a job's locks. The commands exist only on Unix.
 package run

@@ -33,30 +33,48 @@ func (h *heldLocks) leases() []Lease {
 	return leases
 }
 
-// variables returns the variables that run and acquire share, given the enclosing sessions.
-func (h *heldLocks) variables(parents []string) []variable {
-	leases := h.leases()
-	first := leases[0]
-	slot := ""
-	if first.Slot != nil {
-		slot = strconv.Itoa(*first.Slot)
+// leaseVariables returns the variables that describe all the leases of a job. With several leases,
+// only LKACTOR_LEASES is set. A script that was written for one lock then fails, instead of fencing
+// its writes in the scope of another, where a stale job's token would still be the highest.
+func leaseVariables(leases []Lease) []variable {
+	var token, scope, slot string
+	if len(leases) == 1 {
+		only := leases[0]
+		token = fmt.Sprint(only.Token)
+		scope = only.Scope()
+		if only.Slot != nil {
+			slot = strconv.Itoa(*only.Slot)
+		}
 	}
 	all, _ := json.Marshal(leases) // cannot fail for these types
 	return []variable{
-		{"LKACTOR_TOKEN", fmt.Sprint(first.Token)},
-		{"LKACTOR_SCOPE", first.Scope()},
+		{"LKACTOR_TOKEN", token},
+		{"LKACTOR_SCOPE", scope},
 		{"LKACTOR_SLOT", slot},
 		{"LKACTOR_LEASES", string(all)},
-		{pb.SessionsVariable, strings.Join(append(parents, h.session.ID()), " ")},
 	}
 }
 
-func parentSessions() []string { return strings.Fields(os.Getenv(pb.SessionsVariable)) }
+// variables returns the variables for a job that has the leases of a new session in addition to
+// those of its parents. A new lease replaces a parent's lease on the same lock.
+func (p parents) variables(session string, own []Lease) []variable {
+	leases := slices.Concat(own, p.leases)
+	slices.SortStableFunc(leases, func(a, b Lease) int { return strings.Compare(a.Lock, b.Lock) })
+	leases = slices.CompactFunc(leases, func(a, b Lease) bool { return a.Lock == b.Lock })
+	sessions := append(slices.Clip(p.sessions), session)
+	return append(leaseVariables(leases), variable{pb.SessionsVariable, strings.Join(sessions, " ")})
+}
 
-// jobEnvironment returns the environment of this process plus the variables that describe leases.
-func jobEnvironment(held *heldLocks) []string {
+// jobEnvironment returns the environment for the job of lkactor run.
+func jobEnvironment(p parents, held *heldLocks) []string {
+	variables := p.variables(held.session.ID(), held.leases())
 	// The job must not be able to renew or release an enclosing session by accident.
-	variables := append(held.variables(parentSessions()), variable{name: sessionVariable})
+	variables = append(variables, variable{name: sessionVariable})
+	return environmentWith(variables)
+}
+
+// environmentWith returns the environment of this process, with variables set or unset.
+func environmentWith(variables []variable) []string {
 	env := os.Environ()
 	for _, v := range variables {
 		env = slices.DeleteFunc(env, func(entry string) bool {

@@ -1,8 +1,13 @@
 package run
 
 import (
+	"encoding/json"
 	"fmt"
+	"os"
+	"slices"
+	"strconv"
 
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
@@ -12,6 +17,9 @@ type Lease struct {
 	Token  lease.Token `json:"token,string"`
 	Slot   *int        `json:"slot,omitempty"`
 	Shared bool        `json:"shared,omitempty"`
+	// Session is set for a lease of lkactor acquire, whose variables stay in the shell after a
+	// release.
+	Session string `json:"session,omitempty"`
 }
 
 // Scope returns the fencing scope of the lease (P3, N11).
@@ -20,4 +28,68 @@ func (l Lease) Scope() string {
 		return fmt.Sprintf("%s#%d", l.Lock, *l.Slot)
 	}
 	return l.Lock
+}
+
+// listedLeases returns the leases in LKACTOR_LEASES, or nil if that is not set.
+func listedLeases() ([]Lease, error) {
+	list := os.Getenv("LKACTOR_LEASES")
+	if list == "" {
+		return nil, nil
+	}
+	var leases []Lease
+	err := json.Unmarshal([]byte(list), &leases)
+	if err != nil || len(leases) == 0 {
+		return nil, cli.Exitf(cli.ExitUsage, "LKACTOR_LEASES is invalid; leave it as 'lkactor run' sets it")
+	}
+	return leases, nil
+}
+
+// JobLease returns the lease on lock that the environment describes, or its only lease if lock is
+// empty. A program that holds a lease through a client library sets only LKACTOR_SCOPE and
+// LKACTOR_TOKEN.
+func JobLease(lock string) (Lease, error) {
+	leases, err := listedLeases()
+	if err != nil {
+		return Lease{}, err
+	}
+	scope := os.Getenv("LKACTOR_SCOPE")
+	token := os.Getenv("LKACTOR_TOKEN")
+	if leases == nil {
+		n, err := strconv.ParseInt(token, 10, 64)
+		if err != nil || scope == "" {
+			return Lease{}, cli.Exitf(cli.ExitUsage, "this command needs a lease: run it inside 'lkactor run --lock "+
+				"NAME', source the output of 'lkactor acquire', or set LKACTOR_SCOPE and LKACTOR_TOKEN")
+		}
+		leases = []Lease{{Lock: scope, Token: lease.Token(n)}}
+	}
+
+	l, err := findLease(leases, lock)
+	if err != nil {
+		return Lease{}, err
+	}
+	scopeDiffers := scope != "" && scope != l.Scope()
+	tokenDiffers := token != "" && token != fmt.Sprint(l.Token)
+	if scopeDiffers || tokenDiffers {
+		return Lease{}, cli.Exitf(cli.ExitUsage, "LKACTOR_SCOPE or LKACTOR_TOKEN contradicts LKACTOR_LEASES; "+
+			"unset LKACTOR_LEASES to use another lease")
+	}
+	return l, nil
+}
+
+func findLease(leases []Lease, lock string) (Lease, error) {
+	var names []string
+	for _, l := range leases {
+		names = append(names, l.Lock)
+	}
+	if lock == "" {
+		if len(names) > 1 {
+			return Lease{}, cli.Exitf(cli.ExitUsage, "the job holds several locks %q; choose one with --lock", names)
+		}
+		return leases[0], nil
+	}
+	i := slices.Index(names, lock)
+	if i < 0 {
+		return Lease{}, cli.Exitf(cli.ExitUsage, "--lock %q is not among the job's locks %q", lock, names)
+	}
+	return leases[i], nil
 }

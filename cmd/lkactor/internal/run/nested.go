@@ -5,12 +5,49 @@ package run
 import (
 	"context"
 	"errors"
+	"os"
 	"slices"
+	"strings"
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
+
+// parents describes the enclosing runs, and the earlier acquires of the calling shell.
+type parents struct {
+	sessions []string
+	leases   []Lease
+}
+
+func parentSessions() []string { return strings.Fields(os.Getenv(pb.SessionsVariable)) }
+
+// findParents returns the parents in the environment. It leaves out each acquire whose session has
+// ended, because release cannot unset the variables of its shell.
+func (f *lockFlags) findParents(ctx context.Context, c *client.Client) (parents, error) {
+	leases, err := listedLeases()
+	if err != nil {
+		return parents{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, f.conn.Timeout)
+	defer cancel()
+	ended := make(map[string]bool) // by session ID
+	for _, l := range leases {
+		if _, checked := ended[l.Session]; checked || l.Session == "" {
+			continue
+		}
+		_, err := c.GetSession(ctx, l.Session)
+		ended[l.Session] = errors.Is(err, client.ErrSessionNotFound)
+		// A session that this user may not see counts as open.
+		if err != nil && !ended[l.Session] && !errors.Is(err, client.ErrPermissionDenied) {
+			return parents{}, cli.ServiceError(err)
+		}
+	}
+	return parents{
+		sessions: slices.DeleteFunc(parentSessions(), func(id string) bool { return ended[id] }),
+		leases:   slices.DeleteFunc(leases, func(l Lease) bool { return ended[l.Session] }),
+	}, nil
+}
 
 // checkParents returns an error if an enclosing run or acquire holds one of several requested locks
 // in a conflicting mode. The client would notice that only after waiting for the earlier locks.

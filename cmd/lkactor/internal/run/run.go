@@ -33,7 +33,7 @@ type runFlags struct {
 
 // Commands returns the commands that need process groups and signals.
 func Commands() []*cobra.Command {
-	return []*cobra.Command{newRun(), newAcquire(), newRenew(), newRelease(), newGuard()}
+	return []*cobra.Command{newRun(), newAcquire(), newRenew(), newRelease(), newSelect(), newGuard()}
 }
 
 func newRun() *cobra.Command {
@@ -45,17 +45,20 @@ func newRun() *cobra.Command {
 cannot be extended, the command gets SIGTERM. It is killed, along with its
 descendants, before the lock passes on.
 
-The command's environment describes the first lock in name order:
+The command's environment describes its lease:
   LKACTOR_TOKEN   the fencing token
   LKACTOR_SCOPE   the name under which a store should compare tokens
   LKACTOR_SLOT    the slot, from 0 (only with --limit)
   LKACTOR_LEASES  all locks and their tokens, as JSON
 
+With several locks, including those of an enclosing run or acquire, only
+LKACTOR_LEASES is set. 'lkactor select' sets the others for one of the locks.
+
 The exit code is that of the command. It is 75 if --wait or --max-queue ends the
 wait, and 79 if a lease was lost; see 'lkactor help exit-codes' for others.`,
 		Example: `  lkactor run --lock exports/daily -- ./export.sh
   lkactor run --lock nightly --wait 0s --conflict-exit-code 0 -- ./nightly.sh
-  lkactor run --lock gpus --limit 4 -- sh -c './train --gpu $LKACTOR_SLOT'`,
+  lkactor run --lock gpus --limit 4 -- sh -c './train --gpu ${LKACTOR_SLOT:?}'`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return errors.New("missing command: lkactor run --lock NAME -- COMMAND")
@@ -128,12 +131,16 @@ func (r *runFlags) runJob(
 		return guard.Result{}, err
 	}
 	defer c.Close()
+	parents, err := r.findParents(ctx, c)
+	if err != nil {
+		return guard.Result{}, err
+	}
 	held, err := r.acquire(ctx, c, r.ttl, stderr)
 	if err != nil {
 		return guard.Result{}, r.conflictExit(ctx, r.acquireExit(err))
 	}
 
-	job := guard.Job{Args: command, Env: jobEnvironment(held), TTL: r.ttl, Deadline: held.guardDeadline}
+	job := guard.Job{Args: command, Env: jobEnvironment(parents, held), TTL: r.ttl, Deadline: held.guardDeadline}
 	result, err := job.Run(ctx, signals)
 	started := err == nil && result.StartError == ""
 	if !started {
