@@ -141,7 +141,7 @@ func TestCommandsWithFrozenMember(t *testing.T) {
 	c.holder("--lock held --ttl 1h")
 	c.running["a"].signal(syscall.SIGSTOP) // the first in LKACTOR_SERVER
 	c.run("lkactor run --lock free --wait 0s -- echo ran", 0, "^ran")
-	c.run("lkactor locks; lkactor why held; lkactor revoke held; lkactor mcp", 0, "Revoked held")
+	c.run("lkactor locks; lkactor why held; lkactor revoke held", 0, "Revoked held")
 	c.run("lkactor cluster status", 1, `(?s)\na +\S+ +unreachable.*lost redundancy`)
 	// An election can interrupt admin commands, which do not retry by themselves.
 	c.await("lkactor backup file", "Wrote")

@@ -15,7 +15,6 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/demo"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/inspect"
-	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/mcp"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/publish"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/replay"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run"
@@ -100,7 +99,7 @@ func newRoot() *cobra.Command {
 		}
 		root.AddCommand(commands...)
 	}
-	group("Run jobs", append(run.Commands(), publish.NewPublish(), publish.NewResolve(), mcp.NewCommand())...)
+	group("Run jobs", append(run.Commands(), publish.NewPublish(), publish.NewResolve())...)
 	group("Inspect and unblock",
 		inspect.NewLocks(), inspect.NewSessions(), inspect.NewWhy(), inspect.NewHistory(), inspect.NewWatch(),
 		inspect.NewRevoke())

@@ -1,3 +1,0 @@
-// Package mcp implements "lkactor mcp", a Model Context Protocol server through which an agent
-// locks and publishes files.
-package mcp
