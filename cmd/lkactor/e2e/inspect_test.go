@@ -206,21 +206,3 @@ func TestWatch(t *testing.T) {
 	resumed.await(`^Watching.*\n\{"revision":"4","type":"EVENT_TYPE_SESSION_OPENED"`)
 	sh.run("lkactor watch --after 1000", 1, "start again without --after")
 }
-
-func TestCheckReadsWatchOutput(t *testing.T) {
-	sh, address := newServer(t)
-	c := dial(t, client.Config{Endpoints: []string{address}})
-	watch := sh.start("lkactor watch --json --after 0")
-	sh.run("lkactor run --lock db/a -- true && lkactor run --lock db/a -- true", 0, "")
-	watch.await(`(?s)(EVENT_TYPE_SESSION_ENDED.*\n.*){2}`)
-	sh.write("clean.json", watch.out.String())
-	sh.run("lkactor check clean.json", 0, `(?s)2 granted.*No problems found`)
-
-	older := openSession(t, c, "older", "w1", "db/a")
-	younger := openSession(t, c, "younger", "w2", "db/b")
-	enqueue(t, older, "db/b")
-	enqueue(t, younger, "db/a")
-	watch.await(`EVENT_TYPE_DEADLOCK.*\n`)
-	sh.write("deadlock.json", watch.out.String())
-	sh.run("lkactor check deadlock.json", 1, "PROBLEM: deadlock on db/a")
-}

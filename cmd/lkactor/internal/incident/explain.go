@@ -22,8 +22,8 @@ import (
 
 const explainHelp = `Explain describes what happened in a server's history, or what happens in a
 plain log under the rules. LOG is a history directory, a data directory, a file
-or "-" for stdin. To compare recorded results with the rules, or to read another
-program's log, use "lkactor check".
+or "-" for stdin. To compare recorded results with the rules, use
+"lkactor check".
 
 Formats:
   text   one event per line, why each lost lease was lost, and a summary;
@@ -197,8 +197,7 @@ func (f *explainFlags) run(cmd *cobra.Command, args []string) error {
 // checkLog returns an error unless explain can read log, and the time flags suit its kind.
 func (f *explainFlags) checkLog(log *trace.Log) error {
 	if !log.IsHistory() && !log.IsPlain() {
-		return cli.Exitf(cli.ExitData,
-			"%s:1: not a plain log or a history file; for other logs, use 'lkactor check'", log.Name)
+		return cli.Exitf(cli.ExitData, "%s:1: not a plain log or a history file", log.Name)
 	}
 	if !log.IsHistory() && (f.from.IsWall() || f.to.IsWall()) {
 		return cli.Exitf(cli.ExitUsage, "--at, --from and --to must be integers, because %s is a plain log", log.Name)

@@ -1,112 +1,251 @@
-// Package check finds lock faults in logs.
-//
-// A log of another program goes through four steps:
-//
-//	reader.go      lines become entries, with a time and fields
-//	parser.go      entries become events, by a [Mapping] or by fields with the standard names
-//	leases.go      events, sorted by time, become leases
-//	transition.go  consecutive leases of a lock are compared
-//
-// lkactor's own logs are run by the state machine instead (results.go), and its events are checked
-// as they are (watch.go).
-//
-// The package never interprets the words of a message. Entries that are not events are only
-// counted. Anything that does not add up, such as a release without a grant, becomes a doubt, and a
-// single doubt prevents the verdict [NoneFound].
+// Package check compares the recorded results of a plain log with the rules.
 package check
 
 import (
-	"bufio"
-	"cmp"
 	"context"
-	"errors"
+	"encoding/json"
 	"fmt"
-	"time"
+	"io"
+	"reflect"
+	"slices"
+	"strings"
 
-	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/oplog"
 )
 
-// DefaultSkew is the largest difference that is assumed between the clocks of two hosts.
-const DefaultSkew = time.Second
-
-// ErrSeveralLogs is returned if one of lkactor's own logs is combined with other logs.
-var ErrSeveralLogs = errors.New("plain logs, histories and watch output are checked one at a time")
-
-// Options configures [Run]. With the zero value, Run reads fields with the standard names.
-type Options struct {
-	Mapping Mapping
-	// Layout is the format of timestamps, as in [time.Parse] or strftime.
-	Layout string
-	// Zone is the time zone of timestamps that do not specify one. If Zone is nil, such timestamps
-	// are read as UTC, and mixing them with other timestamps is reported as a doubt.
-	Zone *time.Location
-	// Skew is the clock difference between hosts that the caller accepts. If it is nil, leases on
-	// different hosts that overlap by up to DefaultSkew are reported as a doubt.
-	Skew *time.Duration
-	// Results holds the recorded results of a plain log, if the log does not include them.
-	Results *trace.Log
+// A comparison runs a plain log and compares the recorded results with those of the rules.
+//
+// After a wrong result, the state of the recorded service is unknown. Further differences that
+// involve the same lock or client are therefore counted as consequences, not as new problems. The
+// store is independent of the leases (F2) and is tracked separately.
+type comparison struct {
+	report       *Report
+	plain        *trace.Plain
+	diverged     map[string]bool
+	consequences int
 }
 
-// Run merges the logs and checks them together. If a log is unreadable, Run returns no report, and
-// the error names the file and the line.
-func Run(ctx context.Context, logs []*trace.Log, opts Options) (*Report, error) {
-	if opts.Results != nil && opts.Results.IsHistory() {
-		return nil, ErrSeveralLogs
+// Run checks a plain log. results is nil if the log includes its results. If either is unreadable,
+// Run returns no report, and the error names the file and the line.
+func Run(ctx context.Context, log, results *trace.Log) (*Report, error) {
+	for _, l := range []*trace.Log{log, results} {
+		if l != nil && l.IsHistory() {
+			return nil, fmt.Errorf("%s: a history records no results; use 'lkactor explain --problems'", l.Name)
+		}
 	}
-	for _, log := range logs {
-		isOwnLog := opts.Results != nil || log.IsPlain() || log.IsHistory()
-		if !isOwnLog {
-			continue
-		}
-		switch {
-		case len(logs) > 1:
-			return nil, ErrSeveralLogs
-		case log.IsHistory() && opts.Results != nil:
-			return nil, ErrSeveralLogs
-		case log.IsHistory():
-			log.Zone = cmp.Or(opts.Zone, time.Local)
-			return checkHistory(ctx, log)
-		}
-		return checkResults(ctx, log, opts.Results)
+	if results == nil && !log.IsPlain() {
+		return nil, fmt.Errorf("%s:1: not a plain log; see 'lkactor check --help' for the format", log.Name)
 	}
 
-	p := newParser(opts)
-	for _, log := range logs {
-		in := bufio.NewReader(log)
-		if isWatch(in) {
-			if len(logs) > 1 {
-				return nil, ErrSeveralLogs
-			}
-			return checkWatch(ctx, log.Name, in)
+	c := &comparison{report: newReport(), diverged: make(map[string]bool)}
+	c.plain = trace.NewPlain(func(e *trace.Event) {
+		if e.IsProblem() {
+			c.report.note("By the rules, this log contains a deadlock or a rejected stale write. " +
+				"See 'lkactor explain --problems'.")
 		}
+	})
+	operations := log.Decoder()
+	var recorded *oplog.Decoder
+	if results != nil {
+		recorded = results.Decoder()
+	}
 
-		r := &reader{name: log.Name, times: newTimeParser(opts), mapping: opts.Mapping}
-		p.sources[log.Name] = sourceOf(log.Name)
-		if p.sources[log.Name] != p.sources[logs[0].Name] {
-			p.severalSources = true
+	for ctx.Err() == nil {
+		var op lease.Operation
+		record, err := operations.ReadRecord(&op)
+		if err == io.EOF {
+			break
 		}
-		before := len(p.events)
-		if err := r.read(ctx, in, p.add); err != nil {
+		if err != nil {
 			return nil, err
 		}
-		p.report.Lines += r.lines
-
-		if r.truncated || len(p.events) >= maxEvents {
-			p.report.doubt(Truncated, "", fmt.Sprintf(
-				"Only the first %d events were checked. Split the log by time or by lock.", maxEvents))
-		} else if len(p.events) == before && len(logs) > 1 {
-			p.report.doubt(MissingFact, "", escape.Quoted(log.Name)+" has no events.")
+		c.report.Lines++
+		line := Line{File: log.Name, Operation: int64(c.report.Lines), Text: record.Op}
+		if recorded != nil {
+			other, err := recorded.ReadResult()
+			if err != nil && err != io.EOF {
+				return nil, err
+			}
+			if other.Op != "" && !reflect.DeepEqual(decode(other.Op), decode(record.Op)) {
+				return nil, fmt.Errorf("%s: operation %d differs from that of %s",
+					results.Name, line.Operation, log.Name)
+			}
+			record.Result = other.Result
+		}
+		c.compare(&op, record.Result, line)
+	}
+	switch {
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
+	case c.report.Lines == 0:
+		return nil, fmt.Errorf("%s:1: the log has no operations", log.Name)
+	case recorded != nil:
+		_, err := recorded.ReadResult()
+		if err == nil {
+			c.report.doubt(Truncated, "There are more results than operations.")
+		} else if err != io.EOF {
+			return nil, err
 		}
 	}
-	if len(p.events) == 0 {
-		p.report.doubt(NoEvents, "", "No line matches a --map event or has an \"event\" field with a standard value.",
-			p.sample...)
+
+	if c.consequences > 0 {
+		c.report.note(fmt.Sprintf("Later differences that may follow from these problems: %d.", c.consequences))
 	}
-	return p.analyze().finish(), nil
+	return c.report.finish(), nil
 }
 
-var rotationSuffix = lazy(`(\.log)([.-][\d_-]+)?(\.gz)?$`)
+func (c *comparison) compare(op *lease.Operation, recorded string, line Line) {
+	result := c.plain.Do(op)
+	if op.Kind == lease.Invalid {
+		// An invalid operation affects no lock or client.
+		op.Lock = ""
+		op.Client = ""
+	}
+	c.report.count(op.Kind.String(), op.Lock, op.Client)
+	if op.Kind == lease.Acquire && op.Lock != "" {
+		c.report.contend(op.Lock, op.Client)
+	}
 
-// sourceOf returns a name that the rotated parts of one log have in common.
-func sourceOf(file string) string { return rotationSuffix.get().ReplaceAllString(file, "$1") }
+	if recorded == "" {
+		c.report.doubt(MissingFact, `An operation has no recorded result. Write it as {"op": [...], `+
+			`"result": ...}, or pass the results with --expect FILE.`, line)
+		return
+	}
+	expected := string(oplog.AppendResult(nil, &result))
+	if expected == recorded || reflect.DeepEqual(decode(expected), decode(recorded)) {
+		return
+	}
+
+	scopes := []string{"lock " + op.Lock, "client " + op.Client}
+	if op.Kind == lease.Write || op.Kind == lease.Read {
+		scopes = []string{"store " + op.Lock}
+	}
+	lacksName := func(scope string) bool { return strings.HasSuffix(scope, " ") }
+	scopes = slices.DeleteFunc(scopes, lacksName)
+	spansLocks := op.Kind == lease.Status || op.Kind == lease.Repeat
+	follows := spansLocks && len(c.diverged) > 0
+	for _, scope := range scopes {
+		if c.diverged[scope] {
+			follows = true
+		}
+		c.diverged[scope] = true
+	}
+	if follows {
+		c.consequences++
+		return
+	}
+
+	f := c.diagnose(op, parseResult(expected, op.Client), parseResult(recorded, op.Client))
+	f.Lock = op.Lock
+	f.Lines = []Line{line}
+	f.Message += fmt.Sprintf("\n  Recorded %s, expected %s.", trace.Excerpt(recorded), trace.Excerpt(expected))
+	c.report.add(true, f)
+}
+
+// diagnose names the rule that a wrong result most likely breaks.
+func (c *comparison) diagnose(op *lease.Operation, want, got result) Finding {
+	fault := func(kind Kind, rule, message string) Finding {
+		return Finding{Kind: kind, Rule: rule, Message: message}
+	}
+	const (
+		stale       = "error: stale token"
+		notHolder   = "error: not holder"
+		unexplained = "The result differs from the rules."
+	)
+	end := c.plain.LastEnd(op.Lock, op.Client)
+	expired := end != nil && end.Kind == trace.Expired
+	grant := c.plain.Grant(op.Lock, want.client)
+	switch {
+	case want.outcome == stale && got.outcome == "ok":
+		return fault(StaleWrite, "F1", "A late write was accepted after a write with a higher token.")
+	case want.outcome == "ok" && got.outcome == stale:
+		return fault(WrongResult, "F1", "A valid write was rejected. "+
+			"A token is good for any number of writes until a higher one is used.")
+	case op.Kind == lease.Read:
+		return fault(WrongResult, "F2", "A read did not return the last accepted value.")
+	case want.outcome == notHolder && got.outcome == "renewed" && expired:
+		return fault(ExpiredUse, "T2", fmt.Sprintf("A lease was renewed although it had expired at %s.", end.At))
+	case want.outcome == notHolder && got.outcome == "released" && expired:
+		return fault(ExpiredUse, "L5", fmt.Sprintf("A release was accepted although the lease had expired at "+
+			"%s. It may have ended or restarted the next holder's lease.", end.At))
+	case want.outcome == notHolder:
+		return fault(NotHolder, "L3", "A client that did not hold the lock was treated as its holder.")
+	case got.outcome == notHolder:
+		return fault(WrongResult, "T2", "A lease or a queued request ended too early.")
+	case want.outcome == "queued" && got.outcome == "granted":
+		return fault(TwoHolders, "Q1", "The lock was granted although it was held, or others were waiting.")
+	case !reflect.DeepEqual(want.victims, got.victims):
+		return fault(Deadlock, "D4", "The wrong clients were aborted. The victim is the youngest client on a cycle.")
+	case want.outcome != got.outcome || want.client != got.client:
+		return fault(WrongResult, "", unexplained)
+	case got.token < want.token:
+		return fault(TokenReused, "Q2", "A token was issued twice. A lock's counter must never restart, "+
+			"even after the lock has been idle.")
+	case got.token > want.token:
+		return fault(WrongResult, "Q2", "A token was skipped, or an extra lease was granted.")
+	case got.expires != want.expires && op.Kind == lease.Renew:
+		return fault(WrongResult, "L2", "A renewal must set the expiry to its own time plus the TTL.")
+	case got.expires > want.expires && op.Kind != lease.Acquire && grant != nil:
+		return fault(WrongResult, "T3", fmt.Sprintf("A lease started late, as if when the lock was next "+
+			"accessed. It must start when the lock became free, at %s.", grant.At))
+	case got.expires != want.expires:
+		return fault(WrongResult, "T2", "A lease must expire at its grant time plus the TTL.")
+	}
+	return fault(WrongResult, "", unexplained)
+}
+
+// A result is the part of a JSON result that diagnose looks at. For inspect, that is the first
+// holder.
+type result struct {
+	outcome string
+	client  string
+	token   float64
+	expires float64
+	victims []any
+}
+
+func parseResult(text, client string) result {
+	var value any
+	_ = json.Unmarshal([]byte(text), &value) // the decoder has validated the text
+	r := result{client: client}
+
+	// A recorded result may have any shape. A part of the wrong type is left at its zero value.
+	var list []any
+	switch value := value.(type) {
+	case string:
+		r.outcome = value
+	case []any:
+		list = value
+	case map[string]any: // the result of inspect; a holder is [client, mode, token, expiry]
+		holders, _ := value["holders"].([]any)
+		if len(holders) > 0 {
+			list, _ = holders[0].([]any)
+		}
+		if len(list) > 0 {
+			r.client, _ = list[0].(string)
+			list = list[1:]
+		}
+	}
+
+	if len(list) > 0 {
+		r.outcome, _ = list[0].(string)
+		r.victims, _ = list[len(list)-1].([]any)
+	}
+	if len(list) >= 3 && r.outcome != "queued" {
+		r.token, _ = list[1].(float64)
+		r.expires, _ = list[2].(float64)
+	}
+	return r
+}
+
+// decode returns a JSON value in a form that can be compared. Numbers keep their text (O9).
+func decode(text string) (value any) {
+	d := json.NewDecoder(strings.NewReader(text))
+	d.UseNumber()
+	if err := d.Decode(&value); err != nil {
+		return text
+	}
+	return value
+}

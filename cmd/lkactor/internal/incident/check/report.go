@@ -26,34 +26,22 @@ const (
 // A Kind classifies a [Finding].
 type Kind string
 
-// Faults. Each is a problem if the log proves it, and otherwise a doubt.
+// Kinds of problems.
 const (
-	TwoHolders       Kind = "two_holders"
-	ExpiredUse       Kind = "expired_lease_used"
-	EarlyGrant       Kind = "early_grant"
-	NotHolder        Kind = "not_holder"
-	TokenReused      Kind = "token_reused"
-	StaleWrite       Kind = "stale_write"
-	Deadlock         Kind = "deadlock"
-	LeaseExpired     Kind = "expired_lease"     // in a history
-	ForcedRevocation Kind = "forced_revocation" // in a history
-	WrongResult      Kind = "wrong_result"      // any other difference from the rules in a plain log
+	TwoHolders  Kind = "two_holders"
+	ExpiredUse  Kind = "expired_lease_used"
+	NotHolder   Kind = "not_holder"
+	TokenReused Kind = "token_reused"
+	StaleWrite  Kind = "stale_write"
+	Deadlock    Kind = "deadlock"
+	WrongResult Kind = "wrong_result" // any other difference from the rules
 )
 
-// Kinds that are always doubts.
+// Kinds of doubts.
 const (
-	NoContention  Kind = "no_contention"
-	MissingFact   Kind = "missing_fact"
-	NoTimestamps  Kind = "no_timestamps"
-	AmbiguousTime Kind = "ambiguous_time"
-	NoEvents      Kind = "no_events"
-	UnknownEvent  Kind = "unknown_event"
-	NoGrant       Kind = "no_grant"
-	NoRelease     Kind = "no_release"
-	RepeatedGrant Kind = "repeated_grant"
-	StuckLock     Kind = "stuck_lock"
-	ClockSkew     Kind = "clock_skew"
-	Truncated     Kind = "truncated"
+	NoContention Kind = "no_contention"
+	MissingFact  Kind = "missing_fact" // an operation has no recorded result
+	Truncated    Kind = "truncated"    // there are more results than operations
 )
 
 const (
@@ -64,14 +52,11 @@ const (
 
 // A Report is the result of [Run].
 type Report struct {
-	Verdict Verdict `json:"verdict"`
-	// Lines is the number of lines read, or of operations for lkactor's own logs.
-	Lines int `json:"lines"`
-	// Unmapped is the number of lines that are neither events nor ignored.
-	Unmapped int            `json:"unmapped,omitzero"`
-	Events   map[string]int `json:"events"` // the recognized events by type
-	Locks    []string       `json:"locks"`
-	Owners   []string       `json:"owners"`
+	Verdict Verdict        `json:"verdict"`
+	Lines   int            `json:"lines"`  // the number of operations
+	Events  map[string]int `json:"events"` // the operations by name
+	Locks   []string       `json:"locks"`
+	Owners  []string       `json:"owners"`
 
 	Problems []*Finding `json:"problems"`
 	Doubts   []*Finding `json:"doubts"`
@@ -82,14 +67,14 @@ type Report struct {
 	owners     map[string]bool
 	groups     map[group]*Finding
 	firstOwner map[string]string // by lock
-	contended  bool              // some lock passed from one owner to another
+	contended  bool              // two owners have requested one lock
 }
 
 // A Finding is a problem or a doubt. It describes the first occurrence of its kind on its lock.
 type Finding struct {
 	Kind    Kind   `json:"kind"`
 	Lock    string `json:"lock,omitzero"`
-	Rule    string `json:"rule,omitzero"` // from docs/reference/rules.md, for plain logs
+	Rule    string `json:"rule,omitzero"` // from docs/reference/rules.md
 	Message string `json:"message"`
 	Count   int    `json:"count"`
 	Lines   []Line `json:"lines"`
@@ -97,18 +82,16 @@ type Finding struct {
 	Repeats []Line `json:"repeats"`
 }
 
-// A Line is evidence for a finding. In lkactor's own logs it has an operation instead of a number.
+// A Line is the operation that a finding concerns.
 type Line struct {
 	File      string `json:"file"`
-	Number    int    `json:"line,omitzero"`
-	Operation int64  `json:"operation,omitzero"`
+	Operation int64  `json:"operation"` // counted from 1
 	Text      string `json:"text"`
 }
 
 type group struct {
-	problem bool
-	kind    Kind
-	key     string
+	kind Kind
+	key  string
 }
 
 func newReport() *Report {
@@ -121,7 +104,7 @@ func newReport() *Report {
 	}
 }
 
-// count records a recognized event.
+// count records an operation.
 func (r *Report) count(event, lock, owner string) {
 	r.Events[event]++
 	r.locks[lock] = true
@@ -138,16 +121,14 @@ func (r *Report) contend(lock, owner string) {
 	}
 }
 
-// add records an occurrence of f, and returns the finding that counts it.
-func (r *Report) add(problem bool, f Finding) *Finding {
+// add records an occurrence of f.
+func (r *Report) add(problem bool, f Finding) {
 	list := &r.Doubts
 	if problem {
 		list = &r.Problems
 	}
-	g := group{problem: problem, kind: f.Kind, key: f.Rule + " " + f.Lock}
-	if f.Kind == MissingFact || f.Kind == ClockSkew {
-		g.key = f.Message
-	} else if r.groups[g] == nil && len(*list) >= maxFindings {
+	g := group{kind: f.Kind, key: f.Rule + " " + f.Lock}
+	if r.groups[g] == nil && len(*list) >= maxFindings {
 		g.key = ""
 	}
 
@@ -156,35 +137,20 @@ func (r *Report) add(problem bool, f Finding) *Finding {
 		first = new(f)
 		r.groups[g] = first
 		*list = append(*list, first)
-	} else if len(first.Repeats) < maxRepeats && len(f.Lines) > 0 {
-		line := f.Lines[0]
-		if len(f.Lines) > 1 {
-			line = f.Lines[1] // the first of several lines is only context
-		}
-		first.Repeats = append(first.Repeats, line)
+	} else if len(first.Repeats) < maxRepeats {
+		first.Repeats = append(first.Repeats, f.Lines...)
 	}
 	first.Count++
-	return first
 }
 
-func (r *Report) doubt(kind Kind, lock, message string, lines ...Line) {
-	r.add(false, Finding{Kind: kind, Lock: lock, Message: message, Lines: lines})
-}
-
-func (r *Report) problem(kind Kind, lock, message string, lines ...Line) {
-	r.add(true, Finding{Kind: kind, Lock: lock, Message: message, Lines: lines})
+func (r *Report) doubt(kind Kind, message string, lines ...Line) {
+	r.add(false, Finding{Kind: kind, Message: message, Lines: lines})
 }
 
 func (r *Report) note(text string) {
 	if !slices.Contains(r.Notes, text) {
 		r.Notes = append(r.Notes, text)
 	}
-}
-
-func (r *Report) hasDoubt(kinds ...Kind) bool {
-	return slices.ContainsFunc(r.Doubts, func(f *Finding) bool {
-		return slices.Contains(kinds, f.Kind)
-	})
 }
 
 // finish fills in the verdict and the lists of names.
@@ -194,9 +160,8 @@ func (r *Report) finish() *Report {
 	r.Locks = slices.Sorted(maps.Keys(r.locks))
 	r.Owners = slices.Sorted(maps.Keys(r.owners))
 
-	if !r.contended && len(r.Problems) == 0 && !r.hasDoubt(NoEvents) {
-		r.doubt(NoContention, "", "No lock was granted to two different owners, so a conflict could not "+
-			"have been seen. Include every client's log. If the locks or owners above are wrong, see --map.")
+	if !r.contended && len(r.Problems) == 0 {
+		r.doubt(NoContention, "No lock was requested by two different owners, so a conflict could not have been seen.")
 	}
 	switch {
 	case len(r.Problems) > 0:
@@ -209,17 +174,6 @@ func (r *Report) finish() *Report {
 	return r
 }
 
-// exampleMapping is shown for a log without events. It is the same for every log.
-const exampleMapping = `
-Describe the log with --map. For example, for lines such as
-    12:00:00 [worker-1] acquired lock payout
-    12:00:09 [worker-1] released lock payout
-use
-    --map 'granted=~acquired lock' --map 'released=~released lock'
-    --map 'lock=~lock (\S+)' --map 'owner=~\[(\S+)\]'
-See 'lkactor check --help' for all names and sources.
-`
-
 // String formats the report for a terminal. The last line is the verdict.
 func (r *Report) String() string {
 	var b strings.Builder
@@ -230,17 +184,11 @@ func (r *Report) String() string {
 	eventList := cmp.Or(strings.Join(events, ", "), "none")
 	fmt.Fprintf(&b, "Events: %s\nLocks:  %s\nOwners: %s\n",
 		eventList, listNames(r.Locks), listNames(r.Owners))
-	if r.Unmapped > 0 {
-		fmt.Fprintf(&b, "Unmapped: %d of %s, not checked\n", r.Unmapped, english.Plural(r.Lines, "line", ""))
-	}
 
 	writeFindings(&b, "PROBLEM", r.Problems)
 	writeFindings(&b, "DOUBT", r.Doubts)
 	for _, note := range r.Notes {
 		fmt.Fprintf(&b, "\nNote: %s\n", note)
-	}
-	if r.hasDoubt(NoEvents) {
-		b.WriteString(exampleMapping)
 	}
 
 	switch r.Verdict {
@@ -290,10 +238,7 @@ func listNames(names []string) string {
 	return cmp.Or(strings.Join(shown, ", "), "none")
 }
 
-// String returns "FILE:LINE: TEXT", or "FILE #OPERATION: TEXT".
+// String returns "FILE #OPERATION: TEXT".
 func (l Line) String() string {
-	if l.Number == 0 {
-		return fmt.Sprintf("%s #%d: %s", l.File, l.Operation, trace.Excerpt(l.Text))
-	}
-	return fmt.Sprintf("%s:%d: %s", l.File, l.Number, trace.Excerpt(l.Text))
+	return fmt.Sprintf("%s #%d: %s", l.File, l.Operation, trace.Excerpt(l.Text))
 }

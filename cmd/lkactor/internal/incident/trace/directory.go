@@ -60,7 +60,6 @@ func NewDirectory(dir string) (*Log, error) {
 
 // skip records that the rest of a file cannot be used.
 func (l *Log) skip(err error) {
-	l.Damaged = true
 	l.Warnings = append(l.Warnings, fmt.Sprintf("%v; the rest of this file was skipped", err))
 }
 

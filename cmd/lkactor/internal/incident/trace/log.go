@@ -45,8 +45,6 @@ type Log struct {
 	First, Last Time
 	// Warnings lists the irregularities that were tolerated.
 	Warnings []string
-	// Damaged is set if a file of a directory was skipped, in whole or in part.
-	Damaged bool
 
 	start []byte
 	files []historyFile
