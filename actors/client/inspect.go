@@ -36,6 +36,13 @@ func (c *Client) RefusingLeases(ctx context.Context, req *pb.ListProblemsRequest
 	return resp.GetListProblems().GetRefusingLeases(), err
 }
 
+// GetStats is for the lkactor command. It returns the totals and the root blockers.
+func (c *Client) GetStats(ctx context.Context) (*pb.GetStatsResponse, error) {
+	req := new(pb.GetStatsRequest)
+	resp, err := c.do(ctx, "get stats for prefix", "", &pb.Request{Op: &pb.Request_GetStats{GetStats: req}})
+	return resp.GetGetStats(), err
+}
+
 // GetSession returns the session with the given ID, or [ErrSessionNotFound].
 func (c *Client) GetSession(ctx context.Context, id string) (*SessionStatus, error) {
 	req := &pb.GetSessionRequest{SessionId: id}

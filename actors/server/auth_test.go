@@ -147,8 +147,7 @@ func TestResponsesAreRedacted(t *testing.T) {
 			ok("links.0.lock.holders.0.session.name=first", "links.1.lock.name=(redacted)", "links.2=<nil>"),
 		team.call("GetSession", `{"sessionId": %q}`, first).ok("session.waitingFor=(redacted)", "session.leaseCount=1",
 			"contended.0.name=team/a", "contended.1=<nil>"),
-		team.call("GetStats", `{}`).ok("totals=<nil>", "blockers.0.waitingFor=(redacted)", "blockers.1=<nil>",
-			"roots.0.waitingFor=(redacted)", "roots.1=<nil>"),
+		team.call("GetStats", `{}`).ok("totals=<nil>", "roots.0.waitingFor=(redacted)", "roots.1=<nil>"),
 	}
 
 	acquire(root, last, 2, "team/b")

@@ -24,27 +24,13 @@ const (
 type lockIndex struct {
 	inUse     *btree.BTreeG[string]
 	contended *btree.BTreeG[string]
-	queues    *btree.BTreeG[queueKey] // the contended locks again, longest queue first
-	droppable *list.List              // of *lockRecord, least recently used first
-}
-
-type queueKey struct {
-	waiters int
-	lock    string
-}
-
-func longerQueue(a, b queueKey) bool {
-	if a.waiters != b.waiters {
-		return a.waiters > b.waiters
-	}
-	return a.lock < b.lock
+	droppable *list.List // of *lockRecord, least recently used first
 }
 
 // lockIndexState records where a lock is in the lockIndex.
 type lockIndexState struct {
 	listedInUse     bool
 	listedContended bool
-	listedWaiters   int
 	droppable       *list.Element // nil if the lock is in use or stores a value
 	lastUsed        lease.Instant
 }
@@ -53,7 +39,6 @@ func newLockIndex() lockIndex {
 	return lockIndex{
 		inUse:     btree.NewOrderedG[string](btreeDegree),
 		contended: btree.NewOrderedG[string](btreeDegree),
-		queues:    btree.NewG(btreeDegree, longerQueue),
 		droppable: list.New(),
 	}
 }
@@ -88,13 +73,6 @@ func (x *lockIndex) update(l *lockRecord, usedAt lease.Instant) {
 	l.lastUsed = usedAt
 	setListed(x.inUse, l.name, &l.listedInUse, l.InUse())
 	setListed(x.contended, l.name, &l.listedContended, l.Waiters > 0)
-	if l.Waiters != l.listedWaiters {
-		x.queues.Delete(queueKey{l.listedWaiters, l.name})
-		l.listedWaiters = l.Waiters
-		if l.Waiters > 0 {
-			x.queues.ReplaceOrInsert(queueKey{l.Waiters, l.name})
-		}
-	}
 
 	if l.droppable != nil {
 		x.droppable.Remove(l.droppable)

@@ -78,16 +78,16 @@ func (v view) getSession(req *pb.GetSessionRequest) *pb.Response {
 	}
 	resp := &pb.GetSessionResponse{Session: v.session(c, math.MaxInt), Revision: v.revision()}
 
-	var queues []queueKey
+	var queues []*lockRecord
 	for _, held := range resp.Session.Leases {
-		if n := v.m.peekLock(held.Lock).Waiters; n > 0 {
-			queues = append(queues, queueKey{n, held.Lock})
+		if l := v.m.peekLock(held.Lock); l.Waiters > 0 {
+			queues = append(queues, l)
 		}
 	}
-	slices.SortStableFunc(queues, func(a, b queueKey) int { return b.waiters - a.waiters })
+	slices.SortStableFunc(queues, func(a, b *lockRecord) int { return b.Waiters - a.Waiters })
 	page := wire.Page[*pb.Lock]{MaxItems: MaxSummaryItems}
 	for i := 0; i < len(queues) && !page.Full(); i++ {
-		page.Add(v.lock(queues[i].lock, MaxSummaryItems))
+		page.Add(v.lock(queues[i].name, MaxSummaryItems))
 	}
 	resp.Contended = page.Items
 	resp.ContendedCount = uint32(len(queues))

@@ -32,9 +32,14 @@ func (v view) getStats() *pb.Response {
 		byClient: make(map[*lease.ClientInfo]*blocker),
 	}
 	s.visitOldest()
-	visit := func(lock string) bool {
-		s.visit(v.m.locks.get(lock))
-		return !s.truncated
+	for _, prefix := range v.user.Visible("") {
+		live.locks.contended.AscendGreaterOrEqual(prefix, func(lock string) bool {
+			if !strings.HasPrefix(lock, prefix) {
+				return false
+			}
+			s.visit(v.m.locks.get(lock))
+			return !s.truncated
+		})
 	}
 
 	if v.sees("") {
@@ -45,21 +50,10 @@ func (v view) getStats() *pb.Response {
 			Waiters:        uint32(v.m.waiters),
 			LongestWait:    v.longestWait(),
 		}
-		live.locks.queues.Ascend(func(q queueKey) bool { return visit(q.lock) })
-	} else {
-		for _, prefix := range v.user.Visible("") {
-			live.locks.contended.AscendGreaterOrEqual(prefix, func(lock string) bool {
-				if !strings.HasPrefix(lock, prefix) {
-					return false
-				}
-				return visit(lock)
-			})
-		}
 	}
 
 	v.m.queryCost += s.examined * wire.ExaminedItemBytes
 	s.propagate()
-	resp.Blockers = s.rankByWaiters()
 	resp.Roots = s.rankRoots()
 	resp.Truncated = s.truncated
 	return &pb.Response{Result: &pb.Response_GetStats{GetStats: resp}}
@@ -80,7 +74,6 @@ type survey struct {
 	view
 	queues       map[*lockRecord]*queue
 	order        []*queue // each queue comes after those in which its holders wait
-	blockers     []*blocker
 	byClient     map[*lease.ClientInfo]*blocker
 	examined     int
 	extraHolders int
@@ -108,24 +101,23 @@ func (b *backlog) merge(other backlog) {
 
 // A queue is a contended lock that the survey has visited.
 type queue struct {
-	lock   *lockRecord
-	behind backlog
-	holds  []hold
+	lock     *lockRecord
+	behind   backlog
+	holds    []hold
+	upstream []*queue // those whose holders wait here
 }
 
 // A hold is a lease or minimum hold on a contended lock.
 type hold struct {
 	blocker *blocker
-	lock    *lockRecord
+	queue   *queue
 	token   lease.Token
 	next    *queue // where the holder waits, or nil if it is a root or the survey stopped there
 }
 
-func (h hold) queueKey() queueKey { return queueKey{h.lock.Waiters, h.lock.name} }
-
 // preference is 0 for the blocker's oldest hold, and 1 for its others.
 func (h hold) preference() int {
-	if h.lock == h.blocker.oldest.lock {
+	if h.queue == h.blocker.oldest.queue {
 		return 0
 	}
 	return 1
@@ -139,18 +131,13 @@ type blocker struct {
 	waiters int           // direct waiters only
 	since   lease.Instant // when the earliest direct waiter was queued
 	behind  backlog
-	busiest hold // the hold with the longest queue
 	oldest  hold // the hold with the longest wait behind it
 }
 
 // visitOldest visits the locks of the oldest requests, so that a stuck job is found however many
-// busy locks there are. It leaves half of maxSurveyed for the longest queues, unless a chain needs
-// more.
+// busy locks there are.
 func (s *survey) visitOldest() {
 	for _, index := range s.m.queuedSince.earliest(maxOldestRequests) {
-		if s.examined >= maxSurveyed/2 {
-			return
-		}
 		if lock := s.m.clients.at(index).Waiting; s.sees(lock) {
 			s.visit(s.m.locks.get(lock))
 		}
@@ -185,7 +172,7 @@ func (s *survey) visit(l *lockRecord) *queue {
 	if d.MinHold != nil {
 		// A minimum hold ends the chain. It expires at its deadline, even if its session is now
 		// waiting for another lock.
-		b := s.newBlocker()
+		b := newBlocker()
 		b.minHold = d.MinHold
 		b.root = true
 		q.holds = append(q.holds, b.credit(q, d.MinHold.Token))
@@ -203,17 +190,15 @@ func (s *survey) visit(l *lockRecord) *queue {
 	return q
 }
 
-func (s *survey) newBlocker() *blocker {
-	b := &blocker{since: lease.Never, behind: backlog{since: lease.Never}}
-	s.blockers = append(s.blockers, b)
-	return b
+func newBlocker() *blocker {
+	return &blocker{since: lease.Never, behind: backlog{since: lease.Never}}
 }
 
 // blockerOf returns the blocker for a session, and creates it if necessary.
 func (s *survey) blockerOf(holder *lease.ClientInfo) *blocker {
 	b := s.byClient[holder]
 	if b == nil {
-		b = s.newBlocker()
+		b = newBlocker()
 		b.client = s.m.clients.at(holder.Index)
 		b.root = b.client.Waiting == "" || !s.sees(b.client.Waiting)
 		s.byClient[holder] = b
@@ -223,13 +208,9 @@ func (s *survey) blockerOf(holder *lease.ClientInfo) *blocker {
 
 // credit attributes the direct waiters of q to b, which holds its lock with the given token.
 func (b *blocker) credit(q *queue, token lease.Token) hold {
-	h := hold{blocker: b, lock: q.lock, token: token}
-	if b.waiters == 0 || longerQueue(h.queueKey(), b.busiest.queueKey()) {
-		b.busiest = h
-	}
 	b.waiters += q.lock.Waiters
 	b.since = min(b.since, q.behind.since)
-	return h
+	return hold{blocker: b, queue: q, token: token}
 }
 
 // propagate passes the backlog of each queue along the wait chains to the root blockers.
@@ -239,7 +220,7 @@ func (s *survey) propagate() {
 	for _, q := range slices.Backward(s.order) {
 		for _, h := range q.holds {
 			b := h.blocker
-			winsTie := q.behind.since == b.behind.since && h.lock.name < b.oldest.lock.name
+			winsTie := q.behind.since == b.behind.since && q.lock.name < b.oldest.queue.lock.name
 			if q.behind.since < b.behind.since || winsTie {
 				b.oldest = h
 			}
@@ -248,24 +229,16 @@ func (s *survey) propagate() {
 				extended := q.behind
 				extended.chainLength++
 				h.next.behind.merge(extended)
+				h.next.upstream = append(h.next.upstream, q)
 			}
 		}
 	}
 }
 
-// rankByWaiters returns the blockers with the most direct waiters.
-func (s *survey) rankByWaiters() []*pb.GetStatsResponse_Blocker {
-	holds := make([]hold, len(s.blockers))
-	for i, b := range s.blockers {
-		holds[i] = b.busiest
-	}
-	return s.rank(holds, func(a, b *blocker) int {
-		return cmp.Or(cmp.Compare(b.waiters, a.waiters), cmp.Compare(a.since, b.since))
-	})
-}
-
-// rankRoots returns the root blockers with the longest waits behind them.
-func (s *survey) rankRoots() []*pb.GetStatsResponse_Blocker {
+// rankRoots describes the root blockers with the longest waits behind them. It lists each lock and
+// each blocker once, with its oldest hold if that lock is not listed yet. Of holders that compare
+// equal, it lists the one that has held the lock the longest.
+func (s *survey) rankRoots() (out []*pb.GetStatsResponse_Blocker) {
 	var holds []hold
 	for _, q := range s.order {
 		for _, h := range q.holds {
@@ -274,36 +247,24 @@ func (s *survey) rankRoots() []*pb.GetStatsResponse_Blocker {
 			}
 		}
 	}
-	return s.rank(holds, func(a, b *blocker) int {
-		return cmp.Or(
-			cmp.Compare(a.behind.since, b.behind.since),
-			cmp.Compare(b.behind.chainLength, a.behind.chainLength))
-	})
-}
-
-// rank sorts holds by their blockers and describes the first ones. It lists each lock and each
-// blocker once, with its oldest hold if that lock is not listed yet. Of holders that compare equal,
-// it lists the one that has held the lock the longest.
-func (s *survey) rank(holds []hold, compare func(a, b *blocker) int) (out []*pb.GetStatsResponse_Blocker) {
 	slices.SortFunc(holds, func(a, b hold) int {
-		if order := compare(a.blocker, b.blocker); order != 0 {
-			return order
-		}
 		return cmp.Or(
+			cmp.Compare(a.blocker.behind.since, b.blocker.behind.since),
+			cmp.Compare(b.blocker.behind.chainLength, a.blocker.behind.chainLength),
 			cmp.Compare(a.preference(), b.preference()),
-			strings.Compare(a.lock.name, b.lock.name),
+			strings.Compare(a.queue.lock.name, b.queue.lock.name),
 			cmp.Compare(a.token, b.token))
 	})
 
 	described := make(map[*blocker]bool)
-	listed := make(map[*lockRecord]bool)
+	listed := make(map[*queue]bool)
 	for _, h := range holds {
 		if len(out) == MaxSummaryItems {
 			break
 		}
-		if !listed[h.lock] && !described[h.blocker] {
+		if !listed[h.queue] && !described[h.blocker] {
 			described[h.blocker] = true
-			listed[h.lock] = true
+			listed[h.queue] = true
 			out = append(out, s.describe(h))
 		}
 	}
@@ -313,20 +274,33 @@ func (s *survey) rank(holds []hold, compare func(a, b *blocker) int) (out []*pb.
 func (s *survey) describe(h hold) *pb.GetStatsResponse_Blocker {
 	b := h.blocker
 	out := &pb.GetStatsResponse_Blocker{
-		Lock:              h.lock.name,
-		HolderCount:       uint32(h.lock.Holders),
+		Lock:              h.queue.lock.name,
+		HolderCount:       uint32(h.queue.lock.Holders),
 		MinHold:           s.minHold(b.minHold),
 		DirectWaiters:     uint32(b.waiters),
+		Blocked:           uint32(h.queue.countWaiters(make(map[*queue]bool))),
 		LongestWait:       s.since(b.since),
 		LongestWaitBehind: s.since(b.behind.since),
-	}
-	if b.root {
-		out.ChainLength = uint32(b.behind.chainLength)
-		out.ChainStart = wire.Session(b.behind.chainStart)
+		ChainLength:       uint32(b.behind.chainLength),
+		ChainStart:        wire.Session(b.behind.chainStart),
 	}
 	if b.client != nil {
 		out.Holder = s.holder(s.m.leaseOf(b.client, out.Lock))
 		out.WaitingFor = s.waitingFor(b.client)
 	}
 	return out
+}
+
+// countWaiters returns the total length of q and the queues behind it, apart from those already
+// counted. A session waits for only one lock, so none is counted twice.
+func (q *queue) countWaiters(counted map[*queue]bool) int {
+	if counted[q] {
+		return 0
+	}
+	counted[q] = true
+	n := q.lock.Waiters
+	for _, other := range q.upstream {
+		n += other.countWaiters(counted)
+	}
+	return n
 }

@@ -33,7 +33,7 @@ func describeBlocker(b *pb.GetStatsResponse_Blocker) string {
 		b.DirectWaiters, b.LongestWait.AsDuration(), b.WaitingFor, b.ChainLength, b.ChainStart.GetName())
 }
 
-func TestA6_BlockersAreRankedByDirectWaiters(t *testing.T) {
+func TestA6_StatsListRootsAndTotals(t *testing.T) {
 	f := machinetest.NewFleet(t)
 	f.Queue("early", 1)
 	f.Sleep(time.Second)
@@ -49,11 +49,10 @@ func TestA6_BlockersAreRankedByDirectWaiters(t *testing.T) {
 		f.Close(fmt.Sprint("gone-waiter", i))
 	}
 	stats := statsOf(f, access.Local())
-	machinetest.WantLines(t, stats.Blockers, describeBlocker,
-		"both holds=team/y waiters=3 wait=0s awaits=a chain=0,",
+	machinetest.WantLines(t, stats.Roots, describeBlocker,
+		"early holds=early waiters=1 wait=1s awaits= chain=1,early-waiter0",
 		"a holds=a waiters=2 wait=0s awaits= chain=2,1",
-		"b holds=b waiters=2 wait=0s awaits= chain=1,b-waiter0",
-		"early holds=early waiters=1 wait=1s awaits= chain=1,early-waiter0")
+		"b holds=b waiters=2 wait=0s awaits= chain=1,b-waiter0")
 	want := &pb.GetStatsResponse_Totals{
 		Sessions:       12,
 		HeldLocks:      7,
@@ -66,11 +65,26 @@ func TestA6_BlockersAreRankedByDirectWaiters(t *testing.T) {
 	}
 
 	stats = statsOf(f, teamViewer)
-	machinetest.WantLines(t, stats.Blockers, describeBlocker,
-		"both holds=team/y waiters=3 wait=0s awaits=(redacted) chain=1,1")
-	if stats.Totals != nil || stats.Samples != nil || len(stats.Roots) != 1 {
+	machinetest.WantLines(t, stats.Roots, describeBlocker,
+		"both holds=team/x waiters=3 wait=0s awaits=(redacted) chain=1,1")
+	if stats.Totals != nil || stats.Samples != nil {
 		t.Errorf("a user with one prefix got %v", stats)
 	}
+}
+
+// Both holders of S wait behind the root, so there are two paths to the queue of S.
+func TestA6_BlockedSessionsAreCountedOnce(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	f.Acquire("root", "R")
+	for _, reader := range []string{"a", "b"} {
+		f.Request(&pb.AcquireRequest{SessionId: reader, Lock: "S", Mode: pb.Mode_MODE_SHARED})
+		f.Acquire(reader, "R")
+	}
+	f.Acquire("c", "C", "S")
+	f.Acquire("d", "C")
+	f.Queue("other", 1)
+	describe := func(b *pb.GetStatsResponse_Blocker) string { return fmt.Sprint(b.Lock, " ", b.Blocked) }
+	machinetest.WantLines(t, statsOf(f, access.Local()).Roots, describe, "R 4", "other 1")
 }
 
 func TestA6_RootOfAnOutrankedChainIsReported(t *testing.T) {
@@ -95,7 +109,7 @@ func TestA6_MinimumHoldIsARoot(t *testing.T) {
 	f.Request(&pb.AcquireRequest{SessionId: "cron", Lock: "M", MinHold: durationpb.New(time.Hour)})
 	f.Send(&pb.Request{Op: &pb.Request_Release{Release: &pb.ReleaseRequest{SessionId: "cron", Lock: "M", Token: 1}}})
 	f.Acquire("a", "A", "M")
-	machinetest.WantLines(t, statsOf(f, access.Local()).Blockers, describeBlocker,
+	machinetest.WantLines(t, statsOf(f, access.Local()).Roots, describeBlocker,
 		"min-hold:cron holds=M waiters=1 wait=0s awaits= chain=1,a")
 
 	f.Acquire("b", "A")
@@ -148,7 +162,6 @@ func TestA6_RootsAreRankedByTheLongestWaitBehindThem(t *testing.T) {
 	}
 	stats := statsOf(f, access.Local())
 	machinetest.WantLines(t, stats.Roots, describe, "hung R 1 2s", "gpu0 gpus 3 1s")
-	machinetest.WantLines(t, stats.Blockers, describe, "gpu0 gpus 3 1s", "hung other 1 2s", "middle M 1 2s")
 }
 
 func TestA6_RootBeyondTheFirstHoldersIsFound(t *testing.T) {
@@ -223,8 +236,8 @@ func TestS_StatsExamineOnlyContendedLocks(t *testing.T) {
 	}
 	examined, _ := work(access.Local())
 	stats := statsOf(f, access.Local())
-	if examined != machine.MaxSurveyed || !stats.Truncated || stats.Blockers[0].Holder.Lease.Lock != "z" {
-		t.Errorf("examined %d locks and holders, want %d and the longest queue; got %v",
-			examined, machine.MaxSurveyed, stats.Blockers[0])
+	if examined != machine.MaxSurveyed || !stats.Truncated {
+		t.Errorf("examined %d locks and holders, want %d; truncated=%v",
+			examined, machine.MaxSurveyed, stats.Truncated)
 	}
 }

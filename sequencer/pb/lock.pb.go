@@ -2365,15 +2365,16 @@ type GetStatsResponse struct {
 	// The last 60 complete periods, oldest first. Empty if totals is unset.
 	Samples      []*GetStatsResponse_Sample `protobuf:"bytes,2,rep,name=samples,proto3" json:"samples,omitempty"`
 	SamplePeriod *durationpb.Duration       `protobuf:"bytes,3,opt,name=sample_period,json=samplePeriod,proto3" json:"sample_period,omitempty"`
-	// The 10 blockers with the most direct waiters, then with the longest wait.
+	// Always empty. Use roots.
+	//
+	// Deprecated: Marked as deprecated in lkactor/v1/lock.proto.
 	Blockers []*GetStatsResponse_Blocker `protobuf:"bytes,4,rep,name=blockers,proto3" json:"blockers,omitempty"`
 	// The 10 root blockers with the highest longest_wait_behind. None of them is waiting, except for
 	// a lock that the user may not see.
 	Roots []*GetStatsResponse_Blocker `protobuf:"bytes,5,rep,name=roots,proto3" json:"roots,omitempty"`
 	// Set if the search for blockers stopped after 8,192 locks and holders. It starts with the
-	// service's 256 oldest requests. It then takes the longest queues first if the user has a role on
-	// the empty prefix, and otherwise goes by name. A chain that it could not follow to its end has no
-	// entry in roots.
+	// service's 256 oldest requests. It then goes by lock name. A chain that it could not follow to
+	// its end has no entry in roots.
 	Truncated     bool `protobuf:"varint,6,opt,name=truncated,proto3" json:"truncated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2430,6 +2431,7 @@ func (x *GetStatsResponse) GetSamplePeriod() *durationpb.Duration {
 	return nil
 }
 
+// Deprecated: Marked as deprecated in lkactor/v1/lock.proto.
 func (x *GetStatsResponse) GetBlockers() []*GetStatsResponse_Blocker {
 	if x != nil {
 		return x.Blockers
@@ -3781,12 +3783,11 @@ type GetStatsResponse_Blocker struct {
 	LongestWait *durationpb.Duration `protobuf:"bytes,3,opt,name=longest_wait,json=longestWait,proto3" json:"longest_wait,omitempty"`
 	// As in Session.
 	WaitingFor string `protobuf:"bytes,4,opt,name=waiting_for,json=waitingFor,proto3" json:"waiting_for,omitempty"`
-	// The number of waiting sessions in the longest wait chain that ends here, or 0 if none does.
+	// The number of waiting sessions in the longest wait chain that ends here.
 	ChainLength uint32 `protobuf:"varint,5,opt,name=chain_length,json=chainLength,proto3" json:"chain_length,omitempty"`
 	// The session at the other end of that chain.
 	ChainStart *SessionInfo `protobuf:"bytes,6,opt,name=chain_start,json=chainStart,proto3" json:"chain_start,omitempty"`
-	// One of the locks that it blocks: in blockers the one with the longest queue, and in roots the
-	// one with the longest wait behind it.
+	// Of the locks that it blocks, the one with the longest wait behind it.
 	Lock string `protobuf:"bytes,7,opt,name=lock,proto3" json:"lock,omitempty"`
 	// Set instead of holder for a minimum hold.
 	MinHold *MinHold `protobuf:"bytes,8,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
@@ -3794,7 +3795,9 @@ type GetStatsResponse_Blocker struct {
 	// sessions.
 	LongestWaitBehind *durationpb.Duration `protobuf:"bytes,9,opt,name=longest_wait_behind,json=longestWaitBehind,proto3" json:"longest_wait_behind,omitempty"`
 	// The number of holders of lock. A list has one entry for all of them.
-	HolderCount   uint32 `protobuf:"varint,10,opt,name=holder_count,json=holderCount,proto3" json:"holder_count,omitempty"`
+	HolderCount uint32 `protobuf:"varint,10,opt,name=holder_count,json=holderCount,proto3" json:"holder_count,omitempty"`
+	// The number of sessions that wait for lock, directly or through other sessions.
+	Blocked       uint32 `protobuf:"varint,11,opt,name=blocked,proto3" json:"blocked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3895,6 +3898,13 @@ func (x *GetStatsResponse_Blocker) GetLongestWaitBehind() *durationpb.Duration {
 func (x *GetStatsResponse_Blocker) GetHolderCount() uint32 {
 	if x != nil {
 		return x.HolderCount
+	}
+	return 0
+}
+
+func (x *GetStatsResponse_Blocker) GetBlocked() uint32 {
+	if x != nil {
+		return x.Blocked
 	}
 	return 0
 }
@@ -4139,12 +4149,12 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\bheld_for\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\aheldFor\x12:\n" +
 	"\vrefused_ago\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"refusedAgo\"\x11\n" +
-	"\x0fGetStatsRequest\"\x8f\t\n" +
+	"\x0fGetStatsRequest\"\xad\t\n" +
 	"\x10GetStatsResponse\x12;\n" +
 	"\x06totals\x18\x01 \x01(\v2#.lkactor.v1.GetStatsResponse.TotalsR\x06totals\x12=\n" +
 	"\asamples\x18\x02 \x03(\v2#.lkactor.v1.GetStatsResponse.SampleR\asamples\x12>\n" +
-	"\rsample_period\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\fsamplePeriod\x12@\n" +
-	"\bblockers\x18\x04 \x03(\v2$.lkactor.v1.GetStatsResponse.BlockerR\bblockers\x12:\n" +
+	"\rsample_period\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\fsamplePeriod\x12D\n" +
+	"\bblockers\x18\x04 \x03(\v2$.lkactor.v1.GetStatsResponse.BlockerB\x02\x18\x01R\bblockers\x12:\n" +
 	"\x05roots\x18\x05 \x03(\v2$.lkactor.v1.GetStatsResponse.BlockerR\x05roots\x12\x1c\n" +
 	"\ttruncated\x18\x06 \x01(\bR\ttruncated\x1a\xc4\x01\n" +
 	"\x06Totals\x12\x1a\n" +
@@ -4157,7 +4167,7 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\x06Sample\x12\x16\n" +
 	"\x06grants\x18\x01 \x01(\rR\x06grants\x126\n" +
 	"\tmean_wait\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\bmeanWait\x124\n" +
-	"\bmax_wait\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\amaxWait\x1a\xca\x03\n" +
+	"\bmax_wait\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\amaxWait\x1a\xe4\x03\n" +
 	"\aBlocker\x12*\n" +
 	"\x06holder\x18\x01 \x01(\v2\x12.lkactor.v1.HolderR\x06holder\x12%\n" +
 	"\x0edirect_waiters\x18\x02 \x01(\rR\rdirectWaiters\x12<\n" +
@@ -4171,7 +4181,8 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\bmin_hold\x18\b \x01(\v2\x13.lkactor.v1.MinHoldR\aminHold\x12I\n" +
 	"\x13longest_wait_behind\x18\t \x01(\v2\x19.google.protobuf.DurationR\x11longestWaitBehind\x12!\n" +
 	"\fholder_count\x18\n" +
-	" \x01(\rR\vholderCount\"\x10\n" +
+	" \x01(\rR\vholderCount\x12\x18\n" +
+	"\ablocked\x18\v \x01(\rR\ablocked\"\x10\n" +
 	"\x0eGetUserRequest\"\xd1\x01\n" +
 	"\x0fGetUserResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12<\n" +

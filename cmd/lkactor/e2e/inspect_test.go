@@ -3,10 +3,8 @@
 package e2e
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"net/http"
 	"strings"
 	"sync"
 	"syscall"
@@ -15,7 +13,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
-	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
 
 // openSession opens a session on the given host that holds the given locks.
@@ -151,9 +148,7 @@ func TestWhyFollowsLongChainsAndQueues(t *testing.T) {
 	sh.run("lkactor why", 0, `^BLOCKED.*\n\d+ +culprit .*\n$`)
 }
 
-// "lkactor why" and GetStats, which serves the console's overview, have separate code for finding
-// root blockers. Their results must agree.
-func TestWhyAgreesWithGetStats(t *testing.T) {
+func TestWhyListsMinimumHoldAsRootBlocker(t *testing.T) {
 	sh, address := newServer(t)
 	c := dial(t, client.Config{Endpoints: []string{address}})
 	openSession(t, c, "culprit", "h", "chain/0")
@@ -161,28 +156,16 @@ func TestWhyAgreesWithGetStats(t *testing.T) {
 	hold, err := cron.Acquire(t.Context(), "hold/0", client.MinHold(time.Hour))
 	check(t, err)
 	check(t, hold.Release(t.Context()))
-	for prefix, length := range map[string]int{"chain/": 3, "hold/": 2} {
-		for i := range length {
+	for n, prefix := range []string{"chain/", "hold/"} {
+		for i := range 3 - n {
 			link := openSession(t, c, "link", "h", fmt.Sprint(prefix, i+1))
 			enqueue(t, link, fmt.Sprint(prefix, i))
 		}
 	}
 	enqueue(t, cron, "chain/3") // does not join the two chains
 
-	service := pbconnect.NewLockServiceClient(http.DefaultClient, "http://"+address)
-	stats, err := service.GetStats(t.Context(), new(pb.GetStatsRequest))
-	check(t, err)
-	if len(stats.Roots) != 2 {
-		t.Fatalf("got roots %v, want 2", stats.Roots)
-	}
-	var want string
-	for _, root := range stats.Roots {
-		session := cmp.Or(root.Holder.GetSession(), root.MinHold.GetSession())
-		want += fmt.Sprintf(`\{"blocked":%d,"holderCount":%d,"lock":%q,`+
-			`"longestWait":"[^"]+","minHold":%t,"session":\{"id":%q.*\n`,
-			root.ChainLength, root.HolderCount, root.Lock, root.MinHold != nil, session.Id)
-	}
-	sh.run("lkactor why --json", 0, "^"+want+"$")
+	sh.run("lkactor why --json", 0, `^\{"blocked":4,.*"lock":"chain/0".*"minHold":false.*"name":"culprit".*\n`+
+		`\{"blocked":2,.*"lock":"hold/0".*"minHold":true.*"name":"cron".*\n$`)
 }
 
 func TestWatch(t *testing.T) {

@@ -17,8 +17,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// The chain's root has only one direct waiter, so hundreds of sessions rank above it in "Most
-// waiters".
+// The chain's root has only one direct waiter, and hundreds of other sessions have more.
 func TestConsoleFindsRootOfChainWithinThreeClicks(t *testing.T) {
 	t.Parallel()
 	history := new(past)
@@ -32,9 +31,6 @@ func TestConsoleFindsRootOfChainWithinThreeClicks(t *testing.T) {
 
 	// From the overview, without knowing any name.
 	p.awaitText(rootsCard+" tbody tr:first-child", "schema-migration db-ops-02")
-	if top := p.text("[data-key='Most waiters']"); strings.Contains(top, "schema-migration") {
-		t.Errorf("the root blocker is in Most waiters, want it ranked too low to appear: %s", top)
-	}
 	p.click("a", "8 deep")
 	p.awaitText(".callout", rootBlocker)
 	p.wantCount(".graph .session", 9)
@@ -89,7 +85,7 @@ func TestConsoleKeyboardOnly(t *testing.T) {
 	history.addChain()
 	s := history.serve(t, server.Config{})
 	p := openConsole(t, s.url, "")
-	p.awaitText("main", "Most waiters")
+	p.awaitText("main", "Root blockers")
 	// Unlike press, this sends the key and its text as one event, as a keyboard does.
 	slash := input.DispatchKeyEventParams{Type: "keyDown", Key: "/", Text: "/"}
 	_, err := chromedp.Call(p.ctx, input.DispatchKeyEvent, slash)
@@ -245,19 +241,21 @@ func TestConsoleRefreshDisturbsNothing(t *testing.T) {
 	history.addChain()
 	history.addHeldLocks(100)
 	s := history.serve(t, server.Config{})
+	s.start("other", "yyy")
+	s.start("waiter", "yyy")
 	s.start("climber", "zzz")
 	s.start("waiter", "zzz")
 	p := openConsole(t, s.url, "")
 	p.emulate("light", phoneWidth)
 
-	// The last blocker moves to the top of its table.
-	const rows = "[data-key='Most waiters'] tbody tr"
+	// The last root blocker moves to the top, because the old chain now ends there.
+	const rows = rootsCard + " tbody tr"
 	p.awaitText(rows+":last-child", "climber")
 	p.eval(`((row) => {
 		row.querySelector("a").focus();
 		getSelection().selectAllChildren(row.querySelector(".lock bdi"));
 	})(document.querySelector(%q))`, rows+":last-child")
-	s.start("waiter", "zzz")
+	s.send(acquireRequest(&pb.AcquireRequest{SessionId: jobID("schema-migration", "db-ops-02"), Seq: 2, Lock: "zzz"}))
 	p.refresh()
 	p.awaitText(rows+":first-child", "climber")
 	if got := p.eval("[document.activeElement.innerText, getSelection()]"); got != "climber,zzz" {

@@ -1,6 +1,6 @@
 import { call } from "../api.js";
 import { h } from "../dom.js";
-import { duration, number, percent, seconds } from "../format.js";
+import { duration, number, seconds } from "../format.js";
 import { href } from "../route.js";
 import { chart } from "../ui/chart.js";
 import { clusterCard } from "../ui/cluster.js";
@@ -38,7 +38,7 @@ export function view(app, { stats, problems, inUse }) {
       totalTiles(stats),
       h("div", { class: "thirds activity", key: "thirds" }, charts(stats), clusterCard(app.cluster)),
     ],
-    columns(inUse ? [rootsCard(stats), blockersCard(stats)] : empty, problemsCard),
+    columns(inUse ? rootsCard(stats) : empty, problemsCard),
   ];
 }
 
@@ -92,8 +92,7 @@ const otherHolders = ({ holderCount }) => holderCount > 1 && muted(` +${number(h
 
 function blockerName(blocker) {
   if (blocker.minHold) return [badge("neutral", "minimum hold"), muted(" of "), blockerLink(blocker)];
-  const waitingMark = blocker.waitingFor && [" ", badge("waiting", "waiting")];
-  return [blockerLink(blocker), otherHolders(blocker), waitingMark];
+  return [blockerLink(blocker), otherHolders(blocker)];
 }
 
 const blockerHost = ({ holder, minHold }) => host((holder ?? minHold).session);
@@ -101,11 +100,7 @@ const blockerHost = ({ holder, minHold }) => host((holder ?? minHold).session);
 const blockerLock = ({ lock }) => lockLink(lock);
 
 const truncationNote = () =>
-  note(
-    "Too many locks are contended to examine them all, so this list is incomplete. Search for a stuck job or run ",
-    h("code", {}, "lkactor why"),
-    ".",
-  );
+  note("Too many locks are contended to examine them all, so this list is incomplete. Search for a stuck job.");
 
 function rootsCard({ roots, truncated }) {
   if (!roots.length && !truncated) return card("Root blockers", null, note("No session is waiting."));
@@ -133,26 +128,6 @@ function rootsCard({ roots, truncated }) {
         ["Longest wait", ({ longestWaitBehind }) => duration(longestWaitBehind), "number"],
         ["Chain", chain, "number"],
       ]),
-    truncated && truncationNote(),
-  );
-}
-
-function blockersCard({ blockers, truncated }) {
-  if (!blockers.length) return false;
-  const waiters = ({ directWaiters }) => {
-    const fill = h("span", { style: { width: percent(directWaiters / blockers[0].directWaiters) } });
-    return h("span", { class: "share" }, h("span", { class: "meter" }, fill), h("span", {}, number(directWaiters)));
-  };
-  return card(
-    "Most waiters",
-    "Direct waiters only",
-    table(blockers, blockerKey, [
-      ["Session", blockerName],
-      ["Host", blockerHost],
-      ["Holds", blockerLock],
-      ["Longest wait", ({ longestWait }) => duration(longestWait), "number"],
-      ["Waiters", waiters, "number"],
-    ]),
     truncated && truncationNote(),
   );
 }

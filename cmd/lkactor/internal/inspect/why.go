@@ -30,11 +30,11 @@ for, and so on. The argument is a session ID, a session name (--name of
 'lkactor run') or a lock name. The output ends with the other sessions that it
 blocks, directly or through other sessions.
 
-Without an argument, list the root blockers: the sessions that others wait for
-and that are not waiting themselves. BLOCKED counts the sessions that wait for
-the lock, directly or through other sessions. The lock with the LONGEST WAIT
-among those sessions comes first. A lock with several holders has one row, which
-names the root blocker that has held it the longest.
+Without an argument, list up to 10 root blockers: the sessions that others wait
+for and that are not waiting themselves. The one with the LONGEST WAIT behind it
+comes first. BLOCKED counts the sessions that wait for its LOCK, directly or
+through other sessions. A lock with several holders has one row, which names the
+root blocker that has held it the longest.
 
 A job with --wait 0s is refused instead of queued. A second table therefore
 lists up to 20 leases that have refused jobs. HELD BY THEN is how long a lease

@@ -1,25 +1,16 @@
 package inspect
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
-	"time"
-
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
-	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
-
-// maxVerifiedRoots limits how many root blockers are verified with an extra call. A session that
-// appears to be a root blocker may be waiting for a lock that the user cannot see.
-const maxVerifiedRoots = 20
 
 // A blocker is a holder or a minimum hold that keeps a lock from its waiters.
 type blocker struct {
@@ -27,10 +18,7 @@ type blocker struct {
 	holder  *pb.Holder  // nil for a minimum hold
 	minHold *pb.MinHold // nil for a holder
 
-	// The remaining fields are set only in the list of root blockers.
-	holders     int           // of the lock
-	blocked     int           // the direct and indirect waiters
-	longestWait time.Duration // among those waiters
+	root *pb.GetStatsResponse_Blocker // set only in the list of root blockers
 }
 
 func blockersOf(lock *pb.Lock) (all []*blocker) {
@@ -60,39 +48,33 @@ func (b *blocker) String() string {
 
 func (b *blocker) MarshalJSON() ([]byte, error) {
 	object := cli.Fields{"lock": b.lock, "session": cli.APIJSON{Message: b.session()}, "minHold": b.minHold != nil}
-	if b.blocked > 0 {
-		object["blocked"] = b.blocked
-		object["longestWait"] = cli.APIJSON{Message: durationpb.New(b.longestWait)}
-		object["holderCount"] = b.holders
+	if b.root != nil {
+		object["blocked"] = b.root.Blocked
+		object["longestWait"] = cli.APIJSON{Message: b.root.LongestWaitBehind}
+		object["holderCount"] = b.root.HolderCount
 	}
 	return json.Marshal(object)
 }
 
 func printRootBlockers(ctx context.Context, c *client.Client, out *cli.Reporter) error {
-	locks, err := listLocks(ctx, c, "", true)
+	stats, err := c.GetStats(ctx)
 	if err != nil {
 		return err
 	}
-	// If the service truncated a queue, any holder may be among the omitted waiters, so all of them
-	// must be verified.
-	verifyAll := slices.ContainsFunc(locks, func(l *pb.Lock) bool {
-		return int(l.WaiterCount) > len(l.Waiters)
-	})
+	stderr := out.Cmd.ErrOrStderr()
 	var roots []*blocker
-	for _, b := range rootBlockers(locks) {
-		if len(roots) > 0 && roots[len(roots)-1].lock == b.lock {
-			continue // the lock already has its row
-		}
-		if b.holder != nil && (verifyAll || len(roots) < maxVerifiedRoots) {
-			s, _ := c.GetSession(ctx, b.session().Id)
-			if s.GetWaitingFor() == access.Redacted {
-				cli.PrintLine(out.Cmd.ErrOrStderr(),
-					cli.SessionLabel(s.Info)+" is itself waiting, for a lock outside your prefixes.")
-			} else if s.GetWaitingFor() != "" {
-				continue
-			}
+	for _, root := range stats.Roots {
+		b := &blocker{lock: root.Lock, holder: root.Holder, minHold: root.MinHold, root: root}
+		if root.WaitingFor != "" {
+			cli.PrintLine(stderr, cli.SessionLabel(b.session())+" is itself waiting, for a lock outside your prefixes.")
 		}
 		roots = append(roots, b)
+	}
+	empty := "No session is waiting."
+	if stats.Truncated {
+		cli.PrintLine(stderr, "Too many locks are contended to examine them all. "+
+			"If a stuck job is missing, run 'lkactor why' with its name.")
+		empty = "No root blocker was found."
 	}
 
 	return cli.Table[*blocker]{
@@ -104,54 +86,22 @@ func printRootBlockers(ctx context.Context, c *client.Client, out *cli.Reporter)
 				held = cli.Rounded(b.holder.HeldFor)
 			}
 			name := cli.Cell(s.Name)
-			if b.holders > 1 {
-				name += fmt.Sprintf(" +%d", b.holders-1)
+			if b.root.HolderCount > 1 {
+				name += fmt.Sprintf(" +%d", b.root.HolderCount-1)
 			}
 			return [][]string{{
-				fmt.Sprint(b.blocked),
+				fmt.Sprint(b.root.Blocked),
 				name,
 				cli.HostCell(s),
 				cli.Cell(b.lock),
 				held,
-				cli.Rounded(durationpb.New(b.longestWait)),
+				cli.Rounded(b.root.LongestWaitBehind),
 				cli.Cell(s.Id),
 				cli.UserAndMetadata(s),
 			}}
 		},
-		Empty: "No session is waiting.",
+		Empty: empty,
 	}.Print(out, roots)
-}
-
-// rootBlockers returns the blockers of the given contended locks that are not themselves waiting
-// for one of those locks. They are sorted by the longest wait behind their lock, longest first.
-// The blockers of one lock are adjacent, in token order.
-func rootBlockers(locks []*pb.Lock) (roots []*blocker) {
-	held := locksByHolder(locks)
-	waiting := make(map[string]bool) // by session ID
-	for _, lock := range locks {
-		for _, w := range lock.Waiters {
-			waiting[w.Session.Id] = true
-		}
-	}
-	for _, lock := range locks {
-		candidates := slices.DeleteFunc(blockersOf(lock), func(b *blocker) bool {
-			return b.minHold == nil && waiting[b.session().Id]
-		})
-		if len(candidates) == 0 {
-			continue
-		}
-		blocked, longestWait := measureQueues(queuesBehind([]*pb.Lock{lock}, held))
-		for _, b := range candidates {
-			b.holders = int(lock.HolderCount)
-			b.blocked = blocked
-			b.longestWait = longestWait
-		}
-		roots = append(roots, candidates...)
-	}
-	slices.SortStableFunc(roots, func(a, b *blocker) int {
-		return cmp.Or(cmp.Compare(b.longestWait, a.longestWait), cmp.Compare(b.blocked, a.blocked))
-	})
-	return roots
 }
 
 // locksByHolder indexes locks by the session IDs of their holders.
@@ -180,16 +130,4 @@ func queuesBehind(start []*pb.Lock, held map[string][]*pb.Lock) (found []*pb.Loc
 		}
 	}
 	return found
-}
-
-// measureQueues returns the number of sessions that wait for locks, and their longest wait. A
-// session waits for only one lock, so none is counted twice.
-func measureQueues(locks []*pb.Lock) (waiters int, longestWait time.Duration) {
-	for _, lock := range locks {
-		waiters += int(lock.WaiterCount)
-		if len(lock.Waiters) > 0 {
-			longestWait = max(longestWait, lock.Waiters[0].WaitedFor.AsDuration())
-		}
-	}
-	return waiters, longestWait
 }
