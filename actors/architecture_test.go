@@ -96,7 +96,8 @@ func TestImportsPointDown(t *testing.T) {
 func TestStateMachinesAreDeterministic(t *testing.T) {
 	machines := []string{
 		"lockactor", "lockactor/lease", "lockactor/slicemap", "lockactor/cell", "clientactor", "deadlock",
-		"sequencer/machine", "sequencer/feed", "sequencer/request", "sequencer/internal/repeat", "sequencer/internal/wire",
+		"sequencer/machine", "sequencer/query", "sequencer/feed", "sequencer/request",
+		"sequencer/internal/repeat", "sequencer/internal/wire",
 	}
 	impure := regexp.MustCompile(`^(math/rand|crypto/rand|os|net|sync|log|context|runtime|github.com/google/uuid)\b`)
 	clock := regexp.MustCompile(`\b(time|timestamppb)\.(Now|Since|Until|Sleep|After|Tick|NewTi)\w*`)
@@ -119,11 +120,14 @@ func TestStateMachinesAreDeterministic(t *testing.T) {
 	}
 }
 
-// What only watchers and the console need must not be able to affect a result.
-func TestRulesDoNotDependOnTheFeed(t *testing.T) {
+// What only watchers and the console need must not be able to affect a result, and the rules do not
+// depend on what a user may see.
+func TestRulesDoNotDependOnTheirReaders(t *testing.T) {
 	for _, s := range sources(t) {
-		if path.Dir(s.path) == "sequencer/machine" && slices.Contains(s.imports, module+"sequencer/feed") {
-			t.Errorf("%s must not import package feed", s.path)
+		for _, name := range []string{"feed", "query", "access"} {
+			if path.Dir(s.path) == "sequencer/machine" && slices.Contains(s.imports, module+"sequencer/"+name) {
+				t.Errorf("%s must not import package %s", s.path, name)
+			}
 		}
 	}
 }

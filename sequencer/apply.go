@@ -9,6 +9,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/feed"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/query"
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
@@ -162,7 +163,7 @@ func (a *sequencerActor) query(req *pb.Request, now lease.Instant, user *access.
 	if op, ok := req.Op.(*pb.Request_ListProblems); ok {
 		return a.feed.ListProblems(op.ListProblems, max(now, a.machine.Now()), user)
 	}
-	resp, cost = a.machine.Query(req, now, user)
+	resp, cost = query.Answer(a.machine.Reader(), req, now, user)
 	if r := req.GetGetLock(); r.GetTimeline() {
 		resp.GetGetLock().Timeline = a.feed.Timeline(r.Lock, max(now, a.machine.Now()))
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
-	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
@@ -193,7 +192,7 @@ func (a *sequencerActor) stateCost(call *Call, acquired map[string]bool) int {
 
 func (a *sequencerActor) acquireCost(req *pb.AcquireRequest, user *userState, acquired map[string]bool) int {
 	lock := a.machine.Lock(req.Lock)
-	cost := min(lock.Holders, machine.MaxSummaryItems) // the response may list them
+	cost := min(lock.Holders, wire.MaxSummaryItems) // the response may list them
 
 	// A search examines the edge to a holder up to twice, and no edge to a waiter (N8).
 	edges := 2 * a.machine.Stats().GraphHolders

@@ -6,6 +6,7 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/query"
 )
 
 // These messages get no response. The sequencer also receives []*Call, *pb.Request and, when a poll
@@ -107,7 +108,7 @@ func (a *sequencerActor) handle(message any) any {
 			a.machine.Do(&msg.operations[i], &msg.results[i])
 		}
 	case replayCommand:
-		response, events := a.machine.ApplyWithEvents(msg.command)
+		response, events := query.Replay(a.machine, msg.command)
 		return commandOutcome{response, events}
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/internal/machinetest"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/query"
 )
 
 func TestS_RepeatedVictimPaysOnlyForNewLeases(t *testing.T) {
@@ -61,23 +62,18 @@ func TestReadsWakeNoIdleLock(t *testing.T) {
 	f.Close("job")
 
 	host.OnRequest = func(request any) { t.Errorf("an actor got a %T", request) }
-	value := f.Send(&pb.Request{Op: &pb.Request_Read{Read: &pb.ReadRequest{Lock: "L", Key: "k"}}})
+	ask := func(req *pb.Request) *pb.Response {
+		resp, _ := query.Answer(f.Reader(), req, f.Now(), access.Local())
+		return resp
+	}
+	value := ask(&pb.Request{Op: &pb.Request_Read{Read: &pb.ReadRequest{Lock: "L", Key: "k"}}})
 	if value.GetRead().GetValue() != "v" {
 		t.Errorf("got %v, want the value that the actor handed back", value)
 	}
-	f.Send(&pb.Request{Op: &pb.Request_GetLock{GetLock: &pb.GetLockRequest{Lock: "L"}}})
-	f.Send(&pb.Request{Op: &pb.Request_ListLocks{}})
+	ask(&pb.Request{Op: &pb.Request_GetLock{GetLock: &pb.GetLockRequest{Lock: "L"}}})
+	ask(&pb.Request{Op: &pb.Request_ListLocks{}})
 	if records := machinetest.ReadSnapshot(t, f.Snapshot()); len(records) != 3 {
 		t.Errorf("got %d records, want the engine and two locks", len(records))
-	}
-}
-
-func TestQueryPaysForEachLockThatItAsks(t *testing.T) {
-	f := machinetest.NewFleet(t)
-	f.Acquire("job", "A", "B", "C")
-	_, cost := f.Query(&pb.Request{Op: &pb.Request_ListLocks{}}, f.Now(), access.Local())
-	if cost != 3*machine.LockQueryBytes {
-		t.Errorf("listing three locks costs %d, want %d", cost, 3*machine.LockQueryBytes)
 	}
 }
 

@@ -2,10 +2,8 @@ package machine
 
 // These are exported for the tests that use package machinetest, which imports this one.
 const (
-	MaxSurveyed    = maxSurveyed
-	LockQueryBytes = lockQueryBytes
-	KeptIdleLocks  = keptIdleLocks
-	MinDrop        = minDrop
+	KeptIdleLocks = keptIdleLocks
+	MinDrop       = minDrop
 )
 
 // LargeSize is the size of the state in tests that count work. The integration tag raises it.

@@ -46,8 +46,9 @@ func NewLive() *Machine {
 func (m *Machine) Epoch() *time.Time { return m.live.epoch }
 
 // Apply advances the clock of a live machine to the command's time and executes the command (E, N).
-// It returns the response to a request, and nil for other commands. An invalid command returns an
-// error response and has no other effect. Apply never waits, so it ignores poll timeouts.
+// It returns the response to a request, and nil for other commands and for a query, which package
+// query answers. An invalid command returns an error response and has no other effect. Apply never
+// waits, so it ignores poll timeouts.
 func (m *Machine) Apply(cmd *pb.Command) *pb.Response {
 	m.live.applied++
 	m.live.user = cmd.GetUser()
@@ -123,7 +124,7 @@ func (m *Machine) applyRequest(req *pb.Request, newSessionID string) *pb.Respons
 	case *pb.Request_RevokeSession:
 		return m.revokeSession(op.RevokeSession)
 	default:
-		return m.viewAt(m.now).query(req)
+		return nil // a query
 	}
 }
 

@@ -33,8 +33,7 @@ type Machine struct {
 	idleLockActors   pool
 	idleClientActors pool
 
-	observer  Observer
-	queryCost int // see Query
+	observer Observer
 
 	// These are reused to avoid allocations.
 	outbox      outbox

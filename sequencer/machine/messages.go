@@ -8,7 +8,6 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/cell"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
-	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
 )
 
 // This file has all the code that talks to the actors. The rules call its typed methods.
@@ -159,7 +158,6 @@ func (m *Machine) describeLock(l *lockRecord, query lockactor.Describe) *lockact
 	if l.actor == nil {
 		return new(lockactor.Description)
 	}
-	m.queryCost += lockQueryBytes
 	return ask[*lockactor.Description](l, l.actor, &query)
 }
 
@@ -181,7 +179,6 @@ func (m *Machine) storedValue(lock, key string) string {
 		value, _ := l.store.Read(key)
 		return value
 	}
-	m.queryCost += lockQueryBytes
 	return ask[string](l, l.actor, &lockactor.Read{Key: key})
 }
 
@@ -257,7 +254,6 @@ func (m *Machine) leases(c *clientRecord) []lease.Entry {
 	if c.Leases == 0 {
 		return nil
 	}
-	m.queryCost += c.Leases * wire.ExaminedItemBytes
 	return ask[[]lease.Entry](c, c.actor, &clientactor.ListLeases{Limit: c.Leases})
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/leasekeeper/lkactor/clientactor"
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
@@ -55,20 +56,12 @@ func (m *Machine) removeSession(c *clientRecord, cause lease.Cause) {
 func (m *Machine) ownSession(id string) (*clientRecord, *pb.Error) {
 	c := m.clients.get(id)
 	if c == nil {
-		return nil, sessionNotFound(id)
+		return nil, wire.SessionNotFound(id)
 	}
 	if c.info.User != m.live.user {
-		return nil, notOwner(id)
+		return nil, wire.NotOwner(id)
 	}
 	return c, nil
-}
-
-func notOwner(id string) *pb.Error {
-	return pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED, "session %q belongs to another user", id)
-}
-
-func sessionNotFound(id string) *pb.Error {
-	return pb.Errorf(pb.Reason_REASON_SESSION_NOT_FOUND, "session %q not found: it has ended or never existed", id)
 }
 
 func staleRequest(c *clientRecord, seq uint64) *pb.Error {
@@ -79,7 +72,7 @@ func staleRequest(c *clientRecord, seq uint64) *pb.Error {
 // describeLeases returns the current leases of a session as a response lists them.
 func (m *Machine) describeLeases(c *clientRecord) []*pb.Lease {
 	held := m.leases(c)
-	return m.viewAt(m.now).leases(held)
+	return m.viewAt(m.now).Leases(held)
 }
 
 func (m *Machine) keepAlive(req *pb.KeepAliveRequest) *pb.Response {
@@ -144,7 +137,7 @@ func (m *Machine) acquire(req *pb.AcquireRequest) *pb.Response {
 		response := m.acquireLock(l, c, options)
 		if c.Session.Last.Status == clientactor.Granted {
 			// The event has the lease, so the most common response needs no further message.
-			return m.viewAt(m.now).granted(&response.Events[0].Entry)
+			return granted(m.viewAt(m.now), &response.Events[0].Entry)
 		}
 		if !response.OK {
 			m.reportRefusal(l)
@@ -206,7 +199,7 @@ func (m *Machine) renew(req *pb.RenewRequest) *pb.Response {
 			"lease not found: the session does not hold lock %q with token %d", req.Lock, req.Token).Response()
 	}
 	renewed := m.leaseOf(c, req.Lock)
-	resp := &pb.RenewResponse{Lease: m.viewAt(m.now).lease(renewed)}
+	resp := &pb.RenewResponse{Lease: m.viewAt(m.now).Lease(renewed)}
 	return &pb.Response{Result: &pb.Response_Renew{Renew: resp}}
 }
 
@@ -240,7 +233,7 @@ func (m *Machine) revoke(req *pb.RevokeRequest) *pb.Response {
 	if held := m.findHolder(l, token); held != nil {
 		c := m.clients.at(held.Client.Index)
 		m.revokeLease(c, l.name, lease.CauseRevoked)
-		resp.Lease = m.viewAt(m.now).lease(m.leaseOf(c, l.name))
+		resp.Lease = m.viewAt(m.now).Lease(m.leaseOf(c, l.name))
 	}
 	return &pb.Response{Result: &pb.Response_Revoke{Revoke: resp}}
 }
@@ -266,7 +259,7 @@ func (m *Machine) forceRevoke(l *lockRecord, token lease.Token) {
 func (m *Machine) revokeSession(req *pb.RevokeSessionRequest) *pb.Response {
 	c := m.clients.get(req.SessionId)
 	if c == nil {
-		return sessionNotFound(req.SessionId).Response()
+		return wire.SessionNotFound(req.SessionId).Response()
 	}
 	m.withdraw(c, lease.CauseRevoked)
 	m.revokeAll(c, lease.CauseRevoked)

@@ -13,6 +13,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/internal/reference"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/query"
 )
 
 // TestLiveMatchesModel compares every response with the model's, and the state implied by the
@@ -85,7 +86,7 @@ type recorder struct {
 func (r *recorder) apply(cmd *pb.Command) outcome {
 	var events []*pb.Event
 	response := allPages(cmd, func(cmd *pb.Command) *pb.Response {
-		resp, caused := r.machine.ApplyWithEvents(cmd)
+		resp, caused := query.Replay(r.machine, cmd)
 		events = append(events, caused...)
 		return resp
 	})

@@ -7,6 +7,10 @@ import (
 )
 
 const (
+	// MaxSummaryItems is the number of holders, waiters or leases that a response lists, unless it
+	// is about that one lock or session (A3).
+	MaxSummaryItems = 10
+
 	// MaxPageItems is the number of items that fill a page.
 	MaxPageItems = 1000
 	// MaxPageBytes is the size at which a page is full. Its last item may exceed it.

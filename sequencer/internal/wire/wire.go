@@ -106,3 +106,13 @@ func Event(e *lease.Event, revision uint64, epoch *time.Time) *pb.Event {
 	}
 	return out
 }
+
+// NotOwner returns the error for a request about another user's session.
+func NotOwner(id string) *pb.Error {
+	return pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED, "session %q belongs to another user", id)
+}
+
+// SessionNotFound returns the error for a request about a session that is not open.
+func SessionNotFound(id string) *pb.Error {
+	return pb.Errorf(pb.Reason_REASON_SESSION_NOT_FOUND, "session %q not found: it has ended or never existed", id)
+}

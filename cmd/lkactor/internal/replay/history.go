@@ -16,6 +16,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/history"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/query"
 )
 
 // forEachCommand calls f for each command in a history file. An incomplete last line causes only a
@@ -50,7 +51,7 @@ func replayHistory(cmd *cobra.Command, in *cli.Input, system *actor.ActorSystem,
 	}
 
 	apply := func(c *pb.Command) (*pb.Response, []*pb.Event, error) {
-		resp, events := m.ApplyWithEvents(c)
+		resp, events := query.Replay(m, c)
 		return resp, events, nil
 	}
 	if system != nil {

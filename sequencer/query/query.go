@@ -1,4 +1,9 @@
-package machine
+// Package query answers the read-only requests about the current state of a live engine: locks,
+// sessions, wait chains and root blockers. It hides what the user may not see, and bounds the work
+// of each request. The package is plumbing, with no compatibility promise.
+//
+// It reads the state through a [machine.Reader], so a query cannot affect the result of a command.
+package query
 
 import (
 	"fmt"
@@ -11,32 +16,42 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
-const (
-	// lockQueryBytes is the cost of asking a lock actor, which takes two goroutine switches.
-	lockQueryBytes = 256
-	// maxChainLinks is the maximum length of a wait chain.
-	maxChainLinks = 100
-)
+// maxChainLinks is the maximum length of a wait chain.
+const maxChainLinks = 100
 
-// Query answers a valid query about the state of a live machine, as the user may see it. Remaining
-// times are measured from the instant at, by which no deadline may be due; see
-// [Machine.NextDeadline]. The cost is the work beyond building the response, in equivalent response
-// bytes.
+// Answer answers a valid query about the state, as the user may see it. Remaining times are
+// measured from the instant at, by which no deadline may be due; see
+// [machine.Machine.NextDeadline]. The cost is the work beyond building the response, in equivalent
+// response bytes.
 //
-// The machine keeps no past events. It rejects ListEvents and ListProblems, and leaves out
+// The machine keeps no past events, so Answer rejects ListEvents and ListProblems, and leaves out
 // timelines and samples. Package feed has those.
-func (m *Machine) Query(req *pb.Request, at lease.Instant, user *access.User) (resp *pb.Response, cost int) {
-	m.queryCost = 0
-	v := view{m: m, at: at, user: user}
+func Answer(state machine.Reader, req *pb.Request, at lease.Instant, user *access.User) (resp *pb.Response, cost int) {
+	v := &view{
+		View:  wire.View{At: at, Now: state.Totals().Now, Sessions: state},
+		state: state,
+		user:  user,
+	}
 	resp = v.query(req)
-	return resp, m.queryCost
+	return resp, v.cost
 }
 
-func (v view) query(req *pb.Request) *pb.Response {
+// Replay is like [machine.Machine.ApplyWithEvents], but also answers a query, as for a user who
+// sees everything. A server logs no queries, but a generated or hand-written log may contain them.
+func Replay(m *machine.Machine, cmd *pb.Command) (*pb.Response, []*pb.Event) {
+	resp, events := m.ApplyWithEvents(cmd)
+	if req := cmd.GetRequest(); req != nil && resp == nil {
+		resp, _ = Answer(m.Reader(), req, m.Now(), access.Local())
+	}
+	return resp, events
+}
+
+func (v *view) query(req *pb.Request) *pb.Response {
 	switch op := req.Op.(type) {
 	case *pb.Request_Read:
 		return v.read(op.Read)
@@ -56,38 +71,41 @@ func (v view) query(req *pb.Request) *pb.Response {
 	return request.Invalid("op", "asks for past events, which only a running engine keeps").Response()
 }
 
-func (v view) revision() uint64 { return v.m.live.revision }
+func (v *view) revision() uint64 { return v.state.Totals().Revision }
 
-func (v view) read(req *pb.ReadRequest) *pb.Response {
+func (v *view) read(req *pb.ReadRequest) *pb.Response {
 	resp := new(pb.ReadResponse)
-	if value := v.m.storedValue(req.Lock, req.Key); value != "" {
+	if l := v.state.Lock(req.Lock); l.InUse() && l.Values > 0 {
+		v.cost += lockQueryBytes
+	}
+	if value := v.state.Value(req.Lock, req.Key); value != "" {
 		resp.Value = &value
 	}
 	return &pb.Response{Result: &pb.Response_Read{Read: resp}}
 }
 
-func (v view) getLock(req *pb.GetLockRequest) *pb.Response {
+func (v *view) getLock(req *pb.GetLockRequest) *pb.Response {
 	resp := &pb.GetLockResponse{Lock: v.lock(req.Lock, wire.MaxPageItems), Revision: v.revision()}
 	return &pb.Response{Result: &pb.Response_GetLock{GetLock: resp}}
 }
 
-func (v view) getSession(req *pb.GetSessionRequest) *pb.Response {
+func (v *view) getSession(req *pb.GetSessionRequest) *pb.Response {
 	c, err := v.visibleSession(req.SessionId)
 	if err != nil {
 		return err.Response()
 	}
 	resp := &pb.GetSessionResponse{Session: v.session(c, math.MaxInt), Revision: v.revision()}
 
-	var queues []*lockRecord
+	var queues []machine.LockInfo
 	for _, held := range resp.Session.Leases {
-		if l := v.m.peekLock(held.Lock); l.Waiters > 0 {
+		if l := v.state.Lock(held.Lock); l.Waiters > 0 {
 			queues = append(queues, l)
 		}
 	}
-	slices.SortStableFunc(queues, func(a, b *lockRecord) int { return b.Waiters - a.Waiters })
-	page := wire.Page[*pb.Lock]{MaxItems: MaxSummaryItems}
+	slices.SortStableFunc(queues, func(a, b machine.LockInfo) int { return b.Waiters - a.Waiters })
+	page := wire.Page[*pb.Lock]{MaxItems: wire.MaxSummaryItems}
 	for i := 0; i < len(queues) && !page.Full(); i++ {
-		page.Add(v.lock(queues[i].name, MaxSummaryItems))
+		page.Add(v.lock(queues[i].Name, wire.MaxSummaryItems))
 	}
 	resp.Contended = page.Items
 	resp.ContendedCount = uint32(len(queues))
@@ -100,22 +118,22 @@ func (v view) getSession(req *pb.GetSessionRequest) *pb.Response {
 
 // blockedBy returns a page of the sessions that wait for root, directly or through other sessions.
 // The leases that it examines count against the size of the page.
-func (v view) blockedBy(root *clientRecord) (blocked []*pb.GetSessionResponse_Blocked, truncated bool) {
+func (v *view) blockedBy(root machine.SessionInfo) (blocked []*pb.GetSessionResponse_Blocked, truncated bool) {
 	var page wire.Page[*pb.GetSessionResponse_Blocked]
 	// A session waits for only one lock, so visiting each lock once lists each session once.
-	seen := make(map[*lockRecord]bool)
-	for pending := []*clientRecord{root}; len(pending) > 0; pending = pending[1:] {
+	seen := make(map[string]bool)
+	for pending := []machine.SessionInfo{root}; len(pending) > 0; pending = pending[1:] {
 		holder := pending[0]
 		if holder.Leases > 0 && page.Full() {
 			return page.Items, true
 		}
 		for _, held := range v.visibleLeases(holder) {
-			l := v.m.peekLock(held.Lock)
-			if l.Waiters == 0 || seen[l] {
+			l := v.state.Lock(held.Lock)
+			if l.Waiters == 0 || seen[l.Name] {
 				continue
 			}
-			seen[l] = true
-			d := v.m.describeLock(l, lockactor.Describe{MaxWaiters: wire.MaxPageItems - len(page.Items)})
+			seen[l.Name] = true
+			d := v.describe(l, lockactor.Describe{MaxWaiters: wire.MaxPageItems - len(page.Items)})
 			for i := range l.Waiters {
 				if page.Full() {
 					return page.Items, true
@@ -123,14 +141,14 @@ func (v view) blockedBy(root *clientRecord) (blocked []*pb.GetSessionResponse_Bl
 				w := &d.Waiters[i]
 				page.Add(&pb.GetSessionResponse_Blocked{
 					Waiter: v.waiter(w, i+1),
-					Lock:   l.name,
-					Holder: wire.Session(holder.info),
+					Lock:   l.Name,
+					Holder: wire.Session(holder.Client),
 				})
-				pending = append(pending, v.m.clients.at(w.Client.Index))
+				pending = append(pending, v.state.SessionOf(w.Client))
 			}
 		}
 		// GetSession examines the leases of root in any case.
-		if holder != root {
+		if holder.Client != root.Client {
 			page.Bytes += holder.Leases * wire.ExaminedItemBytes
 		}
 	}
@@ -138,32 +156,27 @@ func (v view) blockedBy(root *clientRecord) (blocked []*pb.GetSessionResponse_Bl
 }
 
 // listLocks returns a page of locks. The cursor is the name of the page's first lock.
-func (v view) listLocks(req *pb.ListLocksRequest) *pb.Response {
-	names := v.m.live.locks.inUse
-	if req.GetContended() {
-		names = v.m.live.locks.contended
-	}
+func (v *view) listLocks(req *pb.ListLocksRequest) *pb.Response {
 	resp := &pb.ListLocksResponse{Revision: v.revision()}
 	page := wire.Page[*pb.Lock]{MaxItems: req.GetPageSize()}
 	for _, prefix := range v.user.Visible(req.GetPrefix()) {
-		names.AscendGreaterOrEqual(max(prefix, req.GetCursor()), func(name string) bool {
+		for name := range v.state.Locks(max(prefix, req.GetCursor()), req.GetContended()) {
 			if !strings.HasPrefix(name, prefix) || resp.NextCursor != "" {
-				return false
+				break
 			}
 			if page.Full() {
 				resp.NextCursor = name
-				return false
+				break
 			}
 
 			// A lock that does not match also fills the page, which bounds the work of one query.
-			costBefore := v.m.queryCost
+			costBefore := v.cost
 			matches := v.lockMatches(req, name)
-			page.Bytes += v.m.queryCost - costBefore
+			page.Bytes += v.cost - costBefore
 			if matches {
-				page.Add(v.lock(name, MaxSummaryItems))
+				page.Add(v.lock(name, wire.MaxSummaryItems))
 			}
-			return true
-		})
+		}
 	}
 	resp.Locks = page.Items
 	return &pb.Response{Result: &pb.Response_ListLocks{ListLocks: resp}}
@@ -171,18 +184,18 @@ func (v view) listLocks(req *pb.ListLocksRequest) *pb.Response {
 
 // lockMatches reports whether a lock passes the filters of req. It adds its work to the cost of the
 // query, which the caller must count against the page.
-func (v view) lockMatches(req *pb.ListLocksRequest, name string) bool {
+func (v *view) lockMatches(req *pb.ListLocksRequest, name string) bool {
 	if !strings.Contains(name, req.GetContains()) {
-		v.m.queryCost += wire.ExaminedItemBytes
+		v.cost += wire.ExaminedItemBytes
 		return false
 	}
 	if req.GetHost() == "" {
 		return true
 	}
 
-	l := v.m.peekLock(name)
-	d := v.m.describeLock(l, lockactor.Describe{MaxHolders: wire.MaxPageItems, MaxWaiters: wire.MaxPageItems})
-	v.m.queryCost += (len(d.Holders) + len(d.Waiters)) * wire.ExaminedItemBytes
+	l := v.state.Lock(name)
+	d := v.describe(l, lockactor.Describe{MaxHolders: wire.MaxPageItems, MaxWaiters: wire.MaxPageItems})
+	v.cost += (len(d.Holders) + len(d.Waiters)) * wire.ExaminedItemBytes
 	onHost := func(e lease.Entry) bool { return e.Client.Metadata[pb.MetadataHost] == req.Host }
 	if d.MinHold != nil && onHost(*d.MinHold) {
 		return true
@@ -191,7 +204,7 @@ func (v view) lockMatches(req *pb.ListLocksRequest, name string) bool {
 }
 
 // listSessions returns a page of sessions. The cursor is "AGE/NAME" of the page's first session.
-func (v view) listSessions(req *pb.ListSessionsRequest) *pb.Response {
+func (v *view) listSessions(req *pb.ListSessionsRequest) *pb.Response {
 	start := &lease.ClientInfo{User: v.user.Name, Name: req.GetPrefix()}
 	if req.GetCursor() != "" {
 		number, name, _ := strings.Cut(req.Cursor, "/")
@@ -204,51 +217,45 @@ func (v view) listSessions(req *pb.ListSessionsRequest) *pb.Response {
 		start.Age = lease.Age(age)
 	}
 
-	sessions := v.m.live.sessions.byUser
 	seesAll := v.sees("")
-	if seesAll {
-		sessions = v.m.live.sessions.byName
-	}
-
 	resp := &pb.ListSessionsResponse{Revision: v.revision()}
 	page := wire.Page[*pb.Session]{MaxItems: req.GetPageSize()}
-	sessions.AscendGreaterOrEqual(start, func(info *lease.ClientInfo) bool {
+	for info := range v.state.Sessions(start, !seesAll) {
 		visible := seesAll || info.User == v.user.Name
 		if !visible || !strings.HasPrefix(info.Name, req.GetPrefix()) {
-			return false
+			break
 		}
 		if page.Full() {
 			resp.NextCursor = fmt.Sprintf("%d/%s", info.Age, info.Name)
-			return false
+			break
 		}
 
-		c := v.m.clients.at(info.Index)
-		costBefore := v.m.queryCost
+		c := v.state.SessionOf(info)
+		costBefore := v.cost
 		if !v.sessionMatches(req, c) {
-			v.m.queryCost += wire.ExaminedItemBytes
-			page.Bytes += v.m.queryCost - costBefore
-			return true
+			v.cost += wire.ExaminedItemBytes
+			page.Bytes += v.cost - costBefore
+			continue
 		}
-		page.Add(v.session(c, MaxSummaryItems))
+		page.Add(v.session(c, wire.MaxSummaryItems))
 		page.Bytes += c.Leases * wire.ExaminedItemBytes
-		return true
-	})
+	}
 	resp.Sessions = page.Items
 	return &pb.Response{Result: &pb.Response_ListSessions{ListSessions: resp}}
 }
 
 // sessionMatches reports whether a session passes the filters of req.
-func (v view) sessionMatches(req *pb.ListSessionsRequest, c *clientRecord) bool {
-	if !strings.Contains(c.info.Name, req.GetContains()) {
+func (v *view) sessionMatches(req *pb.ListSessionsRequest, c machine.SessionInfo) bool {
+	if !strings.Contains(c.Client.Name, req.GetContains()) {
 		return false
 	}
-	if req.GetHost() != "" && c.info.Metadata[pb.MetadataHost] != req.Host {
+	if req.GetHost() != "" && c.Client.Metadata[pb.MetadataHost] != req.Host {
 		return false
 	}
 	return req.GetState() == pb.ListSessionsRequest_STATE_UNSPECIFIED || req.State == v.sessionState(c)
 }
 
-func (v view) sessionState(c *clientRecord) pb.ListSessionsRequest_State {
+func (v *view) sessionState(c machine.SessionInfo) pb.ListSessionsRequest_State {
 	if c.Waiting != "" {
 		return pb.ListSessionsRequest_STATE_WAITING
 	}
@@ -262,36 +269,36 @@ func (v view) sessionState(c *clientRecord) pb.ListSessionsRequest_State {
 	return pb.ListSessionsRequest_STATE_IDLE
 }
 
-func (v view) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
+func (v *view) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
 	if _, err := v.visibleSession(req.SessionId); err != nil {
 		return err.Response()
 	}
 	resp := &pb.GetWaitChainResponse{Revision: v.revision()}
 	page := wire.Page[*pb.GetWaitChainResponse_Link]{MaxItems: maxChainLinks}
-	seen := make(map[*clientRecord]bool)
+	seen := make(map[string]bool)
 	for queue := []string{req.SessionId}; len(queue) > 0; queue = queue[1:] {
-		c := v.m.clients.get(queue[0])
-		if seen[c] || c.Waiting == "" {
+		c, _ := v.state.Session(queue[0]) // a holder is open
+		if seen[c.Client.ID] || c.Waiting == "" {
 			continue
 		}
-		seen[c] = true
+		seen[c.Client.ID] = true
 		if page.Full() {
 			resp.Truncated = true
 			resp.ContinuesAt = append(resp.ContinuesAt, queue[0])
 			continue
 		}
 		if !v.sees(c.Waiting) {
-			waiter := &pb.Waiter{Session: wire.Session(c.info)}
+			waiter := &pb.Waiter{Session: wire.Session(c.Client)}
 			page.Add(&pb.GetWaitChainResponse_Link{Waiter: waiter, Lock: &pb.Lock{Name: access.Redacted}})
 			continue
 		}
 
-		l := v.m.peekLock(c.Waiting)
-		query := lockactor.Describe{MaxHolders: MaxSummaryItems, MaxWaiters: MaxSummaryItems, Waiter: c.info}
-		d := v.m.describeLock(l, query)
+		l := v.state.Lock(c.Waiting)
+		query := lockactor.Describe{MaxHolders: wire.MaxSummaryItems, MaxWaiters: wire.MaxSummaryItems, Waiter: c.Client}
+		d := v.describe(l, query)
 		link := &pb.GetWaitChainResponse_Link{Waiter: v.waiter(d.Request, d.Position), Lock: v.describedLock(l, d)}
 		page.Add(link)
-		resp.Truncated = resp.Truncated || l.Holders > MaxSummaryItems
+		resp.Truncated = resp.Truncated || l.Holders > wire.MaxSummaryItems
 		for _, h := range link.Lock.Holders {
 			queue = append(queue, h.Session.Id)
 		}

@@ -1,4 +1,4 @@
-package machine_test
+package query
 
 import (
 	"fmt"
@@ -7,7 +7,6 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/internal/machinetest"
 	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
-	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -15,7 +14,7 @@ func TestA6_GetSessionListsWhatItBlocks(t *testing.T) {
 	f := machinetest.NewFleet(t)
 	get := func(user *access.User) *pb.GetSessionResponse {
 		req := &pb.GetSessionRequest{SessionId: "root", Blocked: true}
-		resp, _ := f.Query(&pb.Request{Op: &pb.Request_GetSession{GetSession: req}}, f.Now(), user)
+		resp, _ := Answer(f.Reader(), &pb.Request{Op: &pb.Request_GetSession{GetSession: req}}, f.Now(), user)
 		return resp.GetGetSession()
 	}
 	describe := func(b *pb.GetSessionResponse_Blocked) string {
@@ -47,14 +46,14 @@ func TestA6_GetSessionListsWhatItBlocks(t *testing.T) {
 
 func TestS_FilteredListsExamineABoundedPage(t *testing.T) {
 	f := machinetest.NewFleet(t)
-	for i := range machine.MaxSurveyed {
+	for i := range maxSurveyed {
 		f.Acquire(fmt.Sprint("job", i), fmt.Sprint("lock", i))
 	}
 	f.Acquire("the-needle", "team/the-needle")
 	query := func(req *pb.Request, user *access.User) *pb.Response {
 		t.Helper()
-		resp, cost := f.Query(req, f.Now(), user)
-		if cost == 0 || cost > wire.MaxPageBytes+2*machine.LockQueryBytes {
+		resp, cost := Answer(f.Reader(), req, f.Now(), user)
+		if cost == 0 || cost > wire.MaxPageBytes+2*lockQueryBytes {
 			t.Errorf("%v cost %d, want at most one page", req, cost)
 		}
 		return resp
@@ -84,4 +83,28 @@ func TestS_FilteredListsExamineABoundedPage(t *testing.T) {
 	machinetest.WantLines(t, sessionPage.Sessions, nameOf)
 	sessionPage = sessions(&pb.ListSessionsRequest{Contains: "needle", Cursor: sessionPage.NextCursor})
 	machinetest.WantLines(t, sessionPage.Sessions, nameOf, "the-needle")
+}
+
+func TestQueryPaysForEachLockThatItAsks(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	f.Acquire("job", "A", "B", "C")
+	_, cost := Answer(f.Reader(), &pb.Request{Op: &pb.Request_ListLocks{}}, f.Now(), access.Local())
+	if cost != 3*lockQueryBytes {
+		t.Errorf("listing three locks costs %d, want %d", cost, 3*lockQueryBytes)
+	}
+}
+
+func TestReadPaysOnlyIfItAsksAnActor(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	f.Acquire("gone", "idle")
+	f.Write("idle", 1)
+	f.Close("gone")
+	f.Acquire("job", "held", "empty")
+	f.Write("held", 1)
+	for lock, want := range map[string]int{"held": lockQueryBytes, "idle": 0, "empty": 0} {
+		read := &pb.Request{Op: &pb.Request_Read{Read: &pb.ReadRequest{Lock: lock, Key: "k"}}}
+		if _, cost := Answer(f.Reader(), read, f.Now(), access.Local()); cost != want {
+			t.Errorf("reading from %s costs %d, want %d", lock, cost, want)
+		}
+	}
 }

@@ -1,4 +1,4 @@
-package machine_test
+package query
 
 import (
 	"fmt"
@@ -11,7 +11,6 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/internal/machinetest"
 	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
-	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -20,7 +19,7 @@ var getStats = &pb.Request{Op: &pb.Request_GetStats{}}
 var teamViewer = &access.User{Name: "team", Roles: map[string]access.Role{"team/": access.RoleViewer}}
 
 func statsOf(f *machinetest.Fleet, user *access.User) *pb.GetStatsResponse {
-	resp, _ := f.Query(getStats, f.Now(), user)
+	resp, _ := Answer(f.Reader(), getStats, f.Now(), user)
 	return resp.GetGetStats()
 }
 
@@ -122,7 +121,7 @@ func TestA6_MinimumHoldIsARoot(t *testing.T) {
 func TestA6_TruncatedChainHasNoRoot(t *testing.T) {
 	f := machinetest.NewFleet(t)
 	// The budget covers all but the last lock of the chain.
-	const last = machine.MaxSurveyed / 2
+	const last = maxSurveyed / 2
 	for i := range last + 1 {
 		f.Acquire(fmt.Sprint("job", i), fmt.Sprint("L", i))
 	}
@@ -197,7 +196,7 @@ func TestA6_TruncatedSurveyFindsTheOldestWaits(t *testing.T) {
 		f.Queue(lock, 1)
 		f.Sleep(time.Second)
 	}
-	for i := range machine.MaxSurveyed / 2 {
+	for i := range maxSurveyed / 2 {
 		f.Queue(fmt.Sprint("team/busy", i), 2)
 	}
 	lockOf := (*pb.GetStatsResponse_Blocker).GetLock
@@ -212,23 +211,23 @@ func TestA6_TruncatedSurveyFindsTheOldestWaits(t *testing.T) {
 func TestS_StatsExamineOnlyContendedLocks(t *testing.T) {
 	f := machinetest.NewFleet(t)
 	// Each examined lock has one holder, and costs a message to its actor.
-	const lockCost = machine.LockQueryBytes + 2*wire.ExaminedItemBytes
+	const lockCost = lockQueryBytes + 2*wire.ExaminedItemBytes
 	work := func(user *access.User) (examined int, allocs float64) {
 		var cost int
-		allocs = testing.AllocsPerRun(1, func() { _, cost = f.Query(getStats, f.Now(), user) })
+		allocs = testing.AllocsPerRun(1, func() { _, cost = Answer(f.Reader(), getStats, f.Now(), user) })
 		return 2 * cost / lockCost, allocs
 	}
 	f.Queue("team/L", 1)
 	f.Queue("z", 2)
 	_, before := work(access.Local())
-	for i := range 2 * machine.LargeSize {
+	for i := range 4000 {
 		f.Acquire(fmt.Sprint("holder", i%100), fmt.Sprint("team/held", i))
 	}
 	if examined, allocs := work(access.Local()); examined != 4 || allocs > before+2 {
 		t.Errorf("examined %d locks and holders, want 4; made %v allocations, want %v", examined, allocs, before)
 	}
 
-	for i := range machine.MaxSurveyed {
+	for i := range maxSurveyed {
 		f.Queue(fmt.Sprint("contended", i), 1)
 	}
 	if examined, _ := work(teamViewer); examined != 2 {
@@ -236,8 +235,8 @@ func TestS_StatsExamineOnlyContendedLocks(t *testing.T) {
 	}
 	examined, _ := work(access.Local())
 	stats := statsOf(f, access.Local())
-	if examined != machine.MaxSurveyed || !stats.Truncated {
+	if examined != maxSurveyed || !stats.Truncated {
 		t.Errorf("examined %d locks and holders, want %d; truncated=%v",
-			examined, machine.MaxSurveyed, stats.Truncated)
+			examined, maxSurveyed, stats.Truncated)
 	}
 }

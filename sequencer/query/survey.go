@@ -1,4 +1,4 @@
-package machine
+package query
 
 import (
 	"cmp"
@@ -10,6 +10,7 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -23,57 +24,58 @@ const maxExtraHolders = wire.MaxPageItems
 // maxOldestRequests is the number of oldest requests with which a survey starts.
 const maxOldestRequests = 256
 
-func (v view) getStats() *pb.Response {
-	live := v.m.live
+func (v *view) getStats() *pb.Response {
 	resp := new(pb.GetStatsResponse)
 	s := survey{
 		view:     v,
-		queues:   make(map[*lockRecord]*queue),
+		queues:   make(map[string]*queue),
 		byClient: make(map[*lease.ClientInfo]*blocker),
 	}
-	s.visitOldest()
-	for _, prefix := range v.user.Visible("") {
-		live.locks.contended.AscendGreaterOrEqual(prefix, func(lock string) bool {
-			if !strings.HasPrefix(lock, prefix) {
-				return false
-			}
-			s.visit(v.m.locks.get(lock))
-			return !s.truncated
-		})
-	}
 
-	if v.sees("") {
-		resp.Totals = &pb.GetStatsResponse_Totals{
-			Sessions:       uint32(v.m.clients.len()),
-			HeldLocks:      uint32(live.locks.inUse.Len()),
-			ContendedLocks: uint32(live.locks.contended.Len()),
-			Waiters:        uint32(v.m.waiters),
-			LongestWait:    v.longestWait(),
+	// Begin with the oldest requests, so that a stuck job is found however many busy locks there
+	// are.
+	oldest, since := v.state.OldestWaits(maxOldestRequests)
+	for _, lock := range oldest {
+		if v.sees(lock) {
+			s.visit(lock)
+		}
+	}
+	for _, prefix := range v.user.Visible("") {
+		for lock := range v.state.Locks(prefix, true) {
+			if !strings.HasPrefix(lock, prefix) || s.truncated {
+				break
+			}
+			s.visit(lock)
 		}
 	}
 
-	v.m.queryCost += s.examined * wire.ExaminedItemBytes
+	if v.sees("") {
+		totals := v.state.Totals()
+		resp.Totals = &pb.GetStatsResponse_Totals{
+			Sessions:       uint32(totals.Sessions),
+			HeldLocks:      uint32(totals.LocksInUse),
+			ContendedLocks: uint32(totals.ContendedLocks),
+			Waiters:        uint32(totals.Waiters),
+			LongestWait:    durationpb.New(0),
+		}
+		if since != lease.Never {
+			resp.Totals.LongestWait = v.Since(since)
+		}
+	}
+
+	v.cost += s.examined * wire.ExaminedItemBytes
 	s.propagate()
 	resp.Roots = s.rankRoots()
 	resp.Truncated = s.truncated
 	return &pb.Response{Result: &pb.Response_GetStats{GetStats: resp}}
 }
 
-// longestWait returns how long the oldest queued request has waited, or 0 if there is none.
-func (v view) longestWait() *durationpb.Duration {
-	oldest := v.m.OldestRequest()
-	if oldest == lease.Never {
-		return durationpb.New(0)
-	}
-	return v.since(oldest)
-}
-
 // A survey finds the sessions and minimum holds that block others. It looks only at contended
 // locks, once each.
 type survey struct {
-	view
-	queues       map[*lockRecord]*queue
-	order        []*queue // each queue comes after those in which its holders wait
+	*view
+	queues       map[string]*queue // by lock
+	order        []*queue          // each queue comes after those in which its holders wait
 	byClient     map[*lease.ClientInfo]*blocker
 	examined     int
 	extraHolders int
@@ -101,7 +103,7 @@ func (b *backlog) merge(other backlog) {
 
 // A queue is a contended lock that the survey has visited.
 type queue struct {
-	lock     *lockRecord
+	lock     machine.LockInfo
 	behind   backlog
 	holds    []hold
 	upstream []*queue // those whose holders wait here
@@ -111,7 +113,7 @@ type queue struct {
 type hold struct {
 	blocker *blocker
 	queue   *queue
-	token   lease.Token
+	lease   *lease.Entry
 	next    *queue // where the holder waits, or nil if it is a root or the survey stopped there
 }
 
@@ -125,30 +127,20 @@ func (h hold) preference() int {
 
 // A blocker is a session or a minimum hold.
 type blocker struct {
-	client  *clientRecord // nil for a minimum hold
-	minHold *lease.Entry  // nil for a session
-	root    bool          // it is not waiting for a lock that the user may see
-	waiters int           // direct waiters only
-	since   lease.Instant // when the earliest direct waiter was queued
+	client  machine.SessionInfo // zero for a minimum hold
+	minHold *lease.Entry        // nil for a session
+	root    bool                // it is not waiting for a lock that the user may see
+	waiters int                 // direct waiters only
+	since   lease.Instant       // when the earliest direct waiter was queued
 	behind  backlog
 	oldest  hold // the hold with the longest wait behind it
-}
-
-// visitOldest visits the locks of the oldest requests, so that a stuck job is found however many
-// busy locks there are.
-func (s *survey) visitOldest() {
-	for _, index := range s.m.queuedSince.earliest(maxOldestRequests) {
-		if lock := s.m.clients.at(index).Waiting; s.sees(lock) {
-			s.visit(s.m.locks.get(lock))
-		}
-	}
 }
 
 // visit credits the holders of a contended lock with its waiters, and visits the locks for which
 // those holders wait. It returns nil if the survey has reached maxSurveyed. The recursion
 // terminates because the wait-for graph has no cycle between commands (D3).
-func (s *survey) visit(l *lockRecord) *queue {
-	if q := s.queues[l]; q != nil {
+func (s *survey) visit(lock string) *queue {
+	if q := s.queues[lock]; q != nil {
 		return q
 	}
 	if s.examined >= maxSurveyed {
@@ -156,13 +148,14 @@ func (s *survey) visit(l *lockRecord) *queue {
 		return nil
 	}
 
-	d := s.m.describeLock(l, lockactor.Describe{MaxHolders: MaxSummaryItems, MaxWaiters: 1})
+	l := s.state.Lock(lock)
+	d := s.describe(l, lockactor.Describe{MaxHolders: wire.MaxSummaryItems, MaxWaiters: 1})
 	s.examined += 1 + len(d.Holders)
 	isRoot := func(holder lease.Entry) bool { return s.blockerOf(holder.Client).root }
 	limit := min(maxExtraHolders-s.extraHolders, l.Holders)
 	if limit > len(d.Holders) && !slices.ContainsFunc(d.Holders, isRoot) {
 		// The first holders are all waiting, so the one that is stuck may be further down.
-		d = s.m.describeLock(l, lockactor.Describe{MaxHolders: limit, MaxWaiters: 1})
+		d = s.describe(l, lockactor.Describe{MaxHolders: limit, MaxWaiters: 1})
 		s.examined += len(d.Holders)
 		s.extraHolders += len(d.Holders)
 	}
@@ -175,17 +168,17 @@ func (s *survey) visit(l *lockRecord) *queue {
 		b := newBlocker()
 		b.minHold = d.MinHold
 		b.root = true
-		q.holds = append(q.holds, b.credit(q, d.MinHold.Token))
+		q.holds = append(q.holds, b.credit(q, d.MinHold))
 	}
 	for _, holder := range d.Holders {
 		b := s.blockerOf(holder.Client)
-		h := b.credit(q, holder.Token)
+		h := b.credit(q, &holder)
 		if !b.root {
-			h.next = s.visit(s.m.locks.get(b.client.Waiting))
+			h.next = s.visit(b.client.Waiting)
 		}
 		q.holds = append(q.holds, h)
 	}
-	s.queues[l] = q
+	s.queues[lock] = q
 	s.order = append(s.order, q)
 	return q
 }
@@ -199,18 +192,18 @@ func (s *survey) blockerOf(holder *lease.ClientInfo) *blocker {
 	b := s.byClient[holder]
 	if b == nil {
 		b = newBlocker()
-		b.client = s.m.clients.at(holder.Index)
+		b.client = s.state.SessionOf(holder)
 		b.root = b.client.Waiting == "" || !s.sees(b.client.Waiting)
 		s.byClient[holder] = b
 	}
 	return b
 }
 
-// credit attributes the direct waiters of q to b, which holds its lock with the given token.
-func (b *blocker) credit(q *queue, token lease.Token) hold {
+// credit attributes the direct waiters of q to b, which holds its lock with the given lease.
+func (b *blocker) credit(q *queue, held *lease.Entry) hold {
 	b.waiters += q.lock.Waiters
 	b.since = min(b.since, q.behind.since)
-	return hold{blocker: b, queue: q, token: token}
+	return hold{blocker: b, queue: q, lease: held}
 }
 
 // propagate passes the backlog of each queue along the wait chains to the root blockers.
@@ -220,7 +213,7 @@ func (s *survey) propagate() {
 	for _, q := range slices.Backward(s.order) {
 		for _, h := range q.holds {
 			b := h.blocker
-			winsTie := q.behind.since == b.behind.since && q.lock.name < b.oldest.queue.lock.name
+			winsTie := q.behind.since == b.behind.since && q.lock.Name < b.oldest.queue.lock.Name
 			if q.behind.since < b.behind.since || winsTie {
 				b.oldest = h
 			}
@@ -252,40 +245,41 @@ func (s *survey) rankRoots() (out []*pb.GetStatsResponse_Blocker) {
 			cmp.Compare(a.blocker.behind.since, b.blocker.behind.since),
 			cmp.Compare(b.blocker.behind.chainLength, a.blocker.behind.chainLength),
 			cmp.Compare(a.preference(), b.preference()),
-			strings.Compare(a.queue.lock.name, b.queue.lock.name),
-			cmp.Compare(a.token, b.token))
+			strings.Compare(a.queue.lock.Name, b.queue.lock.Name),
+			cmp.Compare(a.lease.Token, b.lease.Token))
 	})
 
 	described := make(map[*blocker]bool)
 	listed := make(map[*queue]bool)
 	for _, h := range holds {
-		if len(out) == MaxSummaryItems {
+		if len(out) == wire.MaxSummaryItems {
 			break
 		}
 		if !listed[h.queue] && !described[h.blocker] {
 			described[h.blocker] = true
 			listed[h.queue] = true
-			out = append(out, s.describe(h))
+			out = append(out, s.root(h))
 		}
 	}
 	return out
 }
 
-func (s *survey) describe(h hold) *pb.GetStatsResponse_Blocker {
+// root describes a root blocker by one of its holds.
+func (s *survey) root(h hold) *pb.GetStatsResponse_Blocker {
 	b := h.blocker
 	out := &pb.GetStatsResponse_Blocker{
-		Lock:              h.queue.lock.name,
+		Lock:              h.queue.lock.Name,
 		HolderCount:       uint32(h.queue.lock.Holders),
-		MinHold:           s.minHold(b.minHold),
+		MinHold:           s.MinHold(b.minHold),
 		DirectWaiters:     uint32(b.waiters),
 		Blocked:           uint32(h.queue.countWaiters(make(map[*queue]bool))),
-		LongestWait:       s.since(b.since),
-		LongestWaitBehind: s.since(b.behind.since),
+		LongestWait:       s.Since(b.since),
+		LongestWaitBehind: s.Since(b.behind.since),
 		ChainLength:       uint32(b.behind.chainLength),
 		ChainStart:        wire.Session(b.behind.chainStart),
 	}
-	if b.client != nil {
-		out.Holder = s.holder(s.m.leaseOf(b.client, out.Lock))
+	if b.minHold == nil {
+		out.Holder = s.Holder(h.lease)
 		out.WaitingFor = s.waitingFor(b.client)
 	}
 	return out

@@ -1,0 +1,82 @@
+package wire
+
+import (
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// A View converts the leases of a live machine, whose times are relative to a request.
+type View struct {
+	// At is the timestamp of the request being answered, from which remaining times are measured
+	// (N4). For a parked call it may be earlier than Now, and for an unlogged read it may be later.
+	At lease.Instant
+	// Now is the machine's clock.
+	Now lease.Instant
+	// Sessions knows when the session of each lease expires.
+	Sessions interface {
+		SessionDeadline(*lease.ClientInfo) lease.Instant
+	}
+}
+
+// Until returns the time that remains until t.
+func (v View) Until(t lease.Instant) *durationpb.Duration {
+	return durationpb.New(time.Duration(t.Sub(v.At)))
+}
+
+// Since returns the time that has passed since t.
+func (v View) Since(t lease.Instant) *durationpb.Duration {
+	// For a parked call, t may be after v.At, which would make the result negative.
+	now := max(v.At, v.Now)
+	return durationpb.New(time.Duration(now.Sub(t)))
+}
+
+// Lease converts a lease.
+func (v View) Lease(l *lease.Entry) *pb.Lease {
+	sessionDeadline := v.Sessions.SessionDeadline(l.Client)
+	return &pb.Lease{
+		Lock:      l.Lock,
+		Token:     int64(l.Token),
+		Remaining: v.Until(min(l.Deadline, sessionDeadline)), // N4
+		Revoked:   l.Revoked,
+		Slot:      Slot(l),
+		Mode:      Mode(l.Mode),
+	}
+}
+
+// Leases converts leases.
+func (v View) Leases(leases []lease.Entry) []*pb.Lease {
+	out := make([]*pb.Lease, len(leases))
+	for i := range leases {
+		out[i] = v.Lease(&leases[i])
+	}
+	return out
+}
+
+// Holders converts as many leases as fill half a page.
+func (v View) Holders(leases []lease.Entry) []*pb.Holder {
+	var out []*pb.Holder
+	size := 0
+	for i := 0; i < len(leases) && size < MaxPageBytes/2; i++ {
+		h := &leases[i]
+		size += len(h.Lock) + SessionSize(h.Client)
+		out = append(out, v.Holder(h))
+	}
+	return out
+}
+
+// Holder converts a lease together with its session.
+func (v View) Holder(l *lease.Entry) *pb.Holder {
+	return &pb.Holder{Session: Session(l.Client), Lease: v.Lease(l), HeldFor: v.Since(l.Since)}
+}
+
+// MinHold converts a minimum hold, which may be nil.
+func (v View) MinHold(h *lease.Entry) *pb.MinHold {
+	if h == nil {
+		return nil
+	}
+	return &pb.MinHold{Token: int64(h.Token), Remaining: v.Until(h.Deadline), Session: Session(h.Client)}
+}

@@ -1,0 +1,116 @@
+package machine
+
+import (
+	"iter"
+
+	"github.com/leasekeeper/lkactor/clientactor"
+	"github.com/leasekeeper/lkactor/lockactor"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+// A Reader gives read-only access to the state of a live machine. It is all that package query
+// knows of the machine. The caller must not modify a [lease.ClientInfo] or a session's state, or
+// use a result after the next command. A session that is passed to a method must be open.
+type Reader struct{ m *Machine }
+
+// Reader returns a Reader for a live machine.
+func (m *Machine) Reader() Reader { return Reader{m} }
+
+// Totals describes the whole state.
+type Totals struct {
+	Now            lease.Instant
+	Revision       uint64 // of the newest event (A4)
+	Sessions       int
+	LocksInUse     int
+	ContendedLocks int
+	Waiters        int
+}
+
+// Totals returns the totals, in constant time.
+func (r Reader) Totals() Totals {
+	return Totals{
+		Now:            r.m.now,
+		Revision:       r.m.live.revision,
+		Sessions:       r.m.clients.len(),
+		LocksInUse:     r.m.live.locks.inUse.Len(),
+		ContendedLocks: r.m.live.locks.contended.Len(),
+		Waiters:        r.m.waiters,
+	}
+}
+
+// A LockInfo is what the machine knows about a lock without asking its actor.
+type LockInfo struct {
+	Name string
+	lockactor.Summary
+}
+
+// Lock returns the summary of a lock. A lock without a record is idle at the token floor (E4).
+func (r Reader) Lock(name string) LockInfo { return LockInfo{name, r.m.peekLock(name).Summary} }
+
+// Describe returns the holders and waiters of a lock. It sends a message if the lock is in use.
+func (r Reader) Describe(lock string, query lockactor.Describe) *lockactor.Description {
+	return r.m.describeLock(r.m.peekLock(lock), query)
+}
+
+// Value returns a stored value, or "" if there is none. It sends a message if the lock is in use
+// and has values.
+func (r Reader) Value(lock, key string) string { return r.m.storedValue(lock, key) }
+
+// Locks iterates in order over the names of the locks in use, beginning at start. If contended is
+// set, it yields only those with waiters.
+func (r Reader) Locks(start string, contended bool) iter.Seq[string] {
+	names := r.m.live.locks.inUse
+	if contended {
+		names = r.m.live.locks.contended
+	}
+	return func(yield func(string) bool) { names.AscendGreaterOrEqual(start, yield) }
+}
+
+// A SessionInfo is what the machine knows about a session without asking its actor.
+type SessionInfo struct {
+	Client *lease.ClientInfo
+	clientactor.Summary
+}
+
+// Session returns the session with the given ID, and reports whether it is open.
+func (r Reader) Session(id string) (SessionInfo, bool) {
+	c := r.m.clients.get(id)
+	if c == nil {
+		return SessionInfo{}, false
+	}
+	return SessionInfo{c.info, c.Summary}, true
+}
+
+// SessionOf returns the session of a holder or waiter.
+func (r Reader) SessionOf(client *lease.ClientInfo) SessionInfo {
+	return SessionInfo{client, r.m.clients.at(client.Index).Summary}
+}
+
+// SessionDeadline returns when a session expires.
+func (r Reader) SessionDeadline(client *lease.ClientInfo) lease.Instant {
+	return r.m.clients.at(client.Index).Session.Deadline
+}
+
+// Leases returns the leases of a session in lock-name order.
+func (r Reader) Leases(client *lease.ClientInfo) []lease.Entry {
+	return r.m.leases(r.m.clients.at(client.Index))
+}
+
+// Sessions iterates over the sessions by name and age, beginning at start. If byUser is set, it
+// orders them by user first.
+func (r Reader) Sessions(start *lease.ClientInfo, byUser bool) iter.Seq[*lease.ClientInfo] {
+	sessions := r.m.live.sessions.byName
+	if byUser {
+		sessions = r.m.live.sessions.byUser
+	}
+	return func(yield func(*lease.ClientInfo) bool) { sessions.AscendGreaterOrEqual(start, yield) }
+}
+
+// OldestWaits returns the locks for which the n oldest requests are queued, oldest first, and the
+// time at which the first was queued or [lease.Never].
+func (r Reader) OldestWaits(n int) (locks []string, since lease.Instant) {
+	for _, index := range r.m.queuedSince.earliest(n) {
+		locks = append(locks, r.m.clients.at(index).Waiting)
+	}
+	return locks, r.m.OldestRequest()
+}

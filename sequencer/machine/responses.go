@@ -1,0 +1,55 @@
+package machine
+
+import (
+	"github.com/leasekeeper/lkactor/clientactor"
+	"github.com/leasekeeper/lkactor/lockactor"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// viewAt returns a converter for the response to a request with the given timestamp.
+func (m *Machine) viewAt(at lease.Instant) wire.View {
+	return wire.View{At: at, Now: m.now, Sessions: m.Reader()}
+}
+
+// AcquireStatus returns the current response to an acquire that a live machine has applied at the
+// given instant (A2, N4). It changes nothing. The response is a REASON_SESSION_NOT_FOUND error if
+// the session has ended since.
+func (m *Machine) AcquireStatus(req *pb.AcquireRequest, at lease.Instant) *pb.Response {
+	c := m.clients.get(req.SessionId)
+	if c == nil {
+		return wire.SessionNotFound(req.SessionId).Response()
+	}
+
+	v := m.viewAt(at)
+	last := c.Session.Last
+	resp := &pb.AcquireResponse{Status: pb.AcquireStatus(last.Status)}
+	switch {
+	case req.Seq != last.Seq:
+		resp.Status = pb.AcquireStatus_ACQUIRE_STATUS_CANCELED // replaced while it was parked (A2)
+	case last.Status == clientactor.Granted:
+		return granted(v, m.leaseOf(c, last.Lock))
+	case last.Status == clientactor.Deadlock:
+		resp.Cycle = wire.Cycle(last.Cycle)
+	case last.Status == clientactor.Queued || last.Status == clientactor.Locked:
+		query := lockactor.Describe{MaxHolders: wire.MaxSummaryItems}
+		if last.Status == clientactor.Queued {
+			query.Waiter = c.info
+		}
+		l := m.peekLock(last.Lock)
+		d := m.describeLock(l, query)
+		resp.Position = uint32(d.Position)
+		resp.Holders = v.Holders(d.Holders)
+		resp.MinHold = v.MinHold(d.MinHold)
+		resp.HolderCount = uint32(l.Holders)
+		resp.WaiterCount = uint32(l.Waiters)
+	}
+	return &pb.Response{Result: &pb.Response_Acquire{Acquire: resp}}
+}
+
+// granted returns the response to an acquire that holds l.
+func granted(v wire.View, l *lease.Entry) *pb.Response {
+	resp := &pb.AcquireResponse{Status: pb.AcquireStatus_ACQUIRE_STATUS_GRANTED, Lease: v.Lease(l)}
+	return &pb.Response{Result: &pb.Response_Acquire{Acquire: resp}}
+}

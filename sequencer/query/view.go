@@ -1,0 +1,97 @@
+package query
+
+import (
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/lockactor"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// lockQueryBytes is the cost of asking a lock actor, which takes two goroutine switches.
+const lockQueryBytes = 256
+
+// A view answers one query. Its protobuf messages share no memory with the state.
+type view struct {
+	wire.View
+	state machine.Reader
+	user  *access.User // determines what the response omits
+	cost  int          // see Answer
+}
+
+// describe asks a lock for its holders and waiters, and adds the cost.
+func (v *view) describe(l machine.LockInfo, query lockactor.Describe) *lockactor.Description {
+	if l.InUse() {
+		v.cost += lockQueryBytes
+	}
+	return v.state.Describe(l.Name, query)
+}
+
+// leasesOf asks a session for its leases, and adds the cost.
+func (v *view) leasesOf(c machine.SessionInfo) []lease.Entry {
+	v.cost += c.Leases * wire.ExaminedItemBytes
+	return v.state.Leases(c.Client)
+}
+
+// waiters converts as many requests from the head of a queue as fill half a page.
+func (v *view) waiters(queue []lease.Entry) []*pb.Waiter {
+	var out []*pb.Waiter
+	size := 0
+	for i := 0; i < len(queue) && size < wire.MaxPageBytes/2; i++ {
+		w := &queue[i]
+		size += wire.SessionSize(w.Client)
+		out = append(out, v.waiter(w, i+1))
+	}
+	return out
+}
+
+func (v *view) waiter(w *lease.Entry, position int) *pb.Waiter {
+	return &pb.Waiter{
+		Session:   wire.Session(w.Client),
+		Mode:      wire.Mode(w.Mode),
+		Position:  uint32(position),
+		WaitedFor: v.Since(w.Since),
+		Limit:     w.Limit,
+	}
+}
+
+// lock describes the named lock, with at most limit holders and as many waiters.
+func (v *view) lock(name string, limit int) *pb.Lock {
+	l := v.state.Lock(name)
+	d := v.describe(l, lockactor.Describe{MaxHolders: limit, MaxWaiters: limit})
+	return v.describedLock(l, d)
+}
+
+func (v *view) describedLock(l machine.LockInfo, d *lockactor.Description) *pb.Lock {
+	out := &pb.Lock{
+		Name:        l.Name,
+		Holders:     v.Holders(d.Holders),
+		HolderCount: uint32(l.Holders),
+		Waiters:     v.waiters(d.Waiters),
+		WaiterCount: uint32(l.Waiters),
+		MinHold:     v.MinHold(d.MinHold),
+		LastToken:   int64(l.LastToken),
+	}
+	if len(d.Holders) > 0 {
+		out.Limit = d.Holders[0].Limit
+	}
+	return out
+}
+
+// session describes c with at most limit leases.
+func (v *view) session(c machine.SessionInfo, limit int) *pb.Session {
+	leases := v.visibleLeases(c)
+	return &pb.Session{
+		Info:       wire.Session(c.Client),
+		Ttl:        durationpb.New(time.Duration(c.Session.TTL)),
+		Remaining:  v.Until(c.Session.Deadline),
+		Leases:     v.Leases(leases[:min(limit, len(leases))]),
+		LeaseCount: uint32(len(leases)),
+		WaitingFor: v.waitingFor(c),
+	}
+}
