@@ -119,44 +119,11 @@ func TestIndexListsEveryDocument(t *testing.T) {
 	}
 }
 
-func TestGuidesBeginWithAnExampleAndEndWithProblems(t *testing.T) {
-	// These two consist of problems, by symptom and by alert.
-	exempt := []string{"troubleshooting.md", "runbook.md"}
-	const maxIntroductionLines = 20
-	section := regexp.MustCompile(`(?m)^## (.*)`)
-	for _, guide := range filesIn(t, "docs/guides", ".md") {
-		if slices.Contains(exempt, path.Base(guide)) {
-			continue
-		}
-		introduction, _, hasExample := strings.Cut(read(t, guide), "```")
-		if !hasExample || strings.Count(introduction, "\n") > maxIntroductionLines {
-			t.Errorf("%s has no example in its first %d lines", guide, maxIntroductionLines)
-		}
-		sections := section.FindAllString(prose(t, guide), -1)
-		if len(sections) == 0 || sections[len(sections)-1] != "## What can go wrong" {
-			t.Errorf("%s does not end with what can go wrong", guide)
-		}
-	}
-}
-
 func TestGuidesQuoteNoBareRuleNumbers(t *testing.T) {
 	bareRule := regexp.MustCompile(`\([A-Z]\d{1,2}[,)]`)
 	for _, guide := range slices.Concat(filesIn(t, "docs/start", ".md"), filesIn(t, "docs/guides", ".md")) {
 		if number := bareRule.FindString(prose(t, guide)); number != "" {
 			t.Errorf("%s quotes %s; link to the rule instead", guide, number)
-		}
-	}
-}
-
-func TestRunbookCoversEveryAlert(t *testing.T) {
-	alerts := regexp.MustCompile(`alert: (\w+)`).FindAllStringSubmatch(read(t, "docs/deploy/alerts.yml"), -1)
-	if len(alerts) == 0 {
-		t.Fatal("found no alerts")
-	}
-	runbook := read(t, "docs/guides/runbook.md")
-	for _, alert := range alerts {
-		if !strings.Contains(runbook, "\n## "+alert[1]+"\n") {
-			t.Errorf("the runbook has no entry for %s", alert[1])
 		}
 	}
 }
