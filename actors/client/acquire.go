@@ -188,7 +188,7 @@ func (s *Session) sendPoll(ctx context.Context, req *pb.AcquireRequest, parked t
 		req = proto.CloneOf(req)
 		req.PollTimeout = durationpb.New(parked)
 	}
-	c := s.newCall(&pb.Request{Op: &pb.Request_Acquire{Acquire: req}}, s.retryAfter()+parked)
+	c := s.client.newCall(s.ctx, &pb.Request{Op: &pb.Request_Acquire{Acquire: req}}, s.retryAfter()+parked)
 	s.mu.Lock()
 	s.poll = c
 	s.mu.Unlock()

@@ -92,26 +92,13 @@ func (c *Client) newCall(owner context.Context, req *pb.Request, retryAfter time
 // run returns the first response, or an error if the request was rejected or ctx is done.
 func (c *call) run(ctx context.Context) (reply, error) {
 	defer c.cancel()
-	return c.runReusable(ctx)
-}
-
-// runReusable is like run, but leaves c.ctx uncanceled if the first attempt succeeded and was the
-// only one. The caller must then either cancel the call or reset it for another request.
-func (c *call) runReusable(ctx context.Context) (reply, error) {
 	if ctx.Err() != nil {
 		c.cancel()
 	} else if ctx.Done() != nil {
 		stop := context.AfterFunc(ctx, c.cancel)
-		defer func() {
-			if !stop() {
-				c.cancel() // do not let the pending cancellation hit the next request
-			}
-		}()
+		defer stop()
 	}
-	reusable := c.attempt()
-	if reusable {
-		return c.reply, nil
-	}
+	c.attempt()
 	<-c.ctx.Done()
 
 	c.mu.Lock()
@@ -158,17 +145,6 @@ func (c *Client) describeFailure(lastErr error) string {
 	return ""
 }
 
-// reset prepares a reusable call for another idempotent request.
-func (c *call) reset(req *pb.Request, retryAfter time.Duration) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.req = req
-	c.retryAfter = retryAfter
-	c.attempts = 0
-	c.reply = reply{}
-	c.due = time.Time{}
-}
-
 // status returns how late the call's timer has been at most, and why its last attempt failed.
 func (c *call) status() (late time.Duration, err error) {
 	c.mu.Lock()
@@ -209,11 +185,11 @@ func (c *call) retryNowLocked() {
 }
 
 // attempt sends the request once. It either ends the call or leaves the timer running for the next
-// attempt. It reports whether the call has ended and can be reused.
-func (c *call) attempt() (reusable bool) {
+// attempt.
+func (c *call) attempt() {
 	n := c.begin()
 	if n == 0 {
-		return false
+		return
 	}
 	resp, sent, err := c.send(n)
 	if rejection := resp.GetError(); rejection != nil {
@@ -223,19 +199,8 @@ func (c *call) attempt() (reusable bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.ctx.Err() != nil {
-		return false
+		return
 	}
-	onlyAttempt := c.attempts == 1 && !c.waiting.IsZero()
-	if err == nil && onlyAttempt {
-		// If the timer has fired, a retry still needs the call, so it must not be reused.
-		stopped := c.timer.Stop()
-		if stopped {
-			c.reply = reply{resp, sent}
-			c.waiting = time.Time{}
-			return true
-		}
-	}
-
 	latest := n == c.attempts
 	if err == nil {
 		// When a retry arrives, the service answers the earlier, parked attempt with QUEUED (A2).
@@ -248,7 +213,7 @@ func (c *call) attempt() (reusable bool) {
 			c.reply = reply{resp, sent}
 			c.cancel()
 		}
-		return false
+		return
 	}
 
 	c.err = c.finalError(err)
@@ -259,7 +224,6 @@ func (c *call) attempt() (reusable bool) {
 		c.lastErr = err
 		c.retryLater(n, err)
 	}
-	return false
 }
 
 // retryLater schedules the next attempt after attempt n has failed. The caller must hold mu.
@@ -393,7 +357,7 @@ func (c *call) awaitConn(ctx context.Context, n int) (*conn, error) {
 func (c *call) schedule(d time.Duration) {
 	c.due = time.Now().Add(d)
 	if c.timer == nil {
-		c.timer = time.AfterFunc(d, func() { c.attempt() })
+		c.timer = time.AfterFunc(d, c.attempt)
 	} else {
 		c.timer.Reset(d)
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -27,9 +26,8 @@ type Session struct {
 	ttl    time.Duration
 	ctx    context.Context // canceled when the session ends
 	cancel context.CancelCauseFunc
-	base   context.Context      // see leaseParent
-	turn   chan struct{}        // full while an acquire is in progress (step 3)
-	spare  atomic.Pointer[call] // a reusable call, or nil
+	base   context.Context // see leaseParent
+	turn   chan struct{}   // full while an acquire is in progress (step 3)
 
 	closeOnce *closeOnce
 
@@ -133,31 +131,12 @@ func (s *Session) retryAfter() time.Duration { return min(max(s.ttl/8, minRetryA
 // do sends a request that the service answers without parking it.
 func (s *Session) do(ctx context.Context, req *pb.Request) (reply, error) {
 	retryAfter := min(s.retryAfter(), s.keepAliveInterval())
-	return s.run(ctx, s.newCall(req, retryAfter))
-}
-
-// newCall returns a call for s.run. Reusing the previous one saves a context and a timer, which
-// matters with an embedded engine.
-func (s *Session) newCall(req *pb.Request, retryAfter time.Duration) *call {
-	c := s.spare.Swap(nil)
-	if c != nil {
-		c.reset(req, retryAfter)
-		return c
-	}
-	return s.client.newCall(s.ctx, req, retryAfter)
+	return s.run(ctx, s.client.newCall(s.ctx, req, retryAfter))
 }
 
 // run runs a call and ends the session if the service no longer has it (step 2).
 func (s *Session) run(ctx context.Context, c *call) (reply, error) {
-	r, err := c.runReusable(ctx)
-	reusable := c.ctx.Err() == nil
-	if reusable {
-		saved := s.spare.CompareAndSwap(nil, c)
-		if saved {
-			return r, nil
-		}
-	}
-	c.cancel()
+	r, err := c.run(ctx)
 	// Check c.err and not err. err can wrap the cause of ctx, and that cause may be the end of a
 	// different session.
 	s.endIfGone(c.err)
