@@ -123,8 +123,7 @@ func (l *engineLog) logEvent(e *lease.Event, level slog.Level, message string, a
 	if l.eventLimits[key] == nil {
 		l.eventLimits[key] = rate.NewLimiter(eventsPerSecond, eventBurst)
 	}
-	allowed := l.eventLimits[key].Allow()
-	if !allowed {
+	if !l.eventLimits[key].Allow() {
 		l.eventWarnings.Do(func() {
 			l.Warn("too many events to log", "event", message, "user", key.user)
 		})

@@ -141,8 +141,7 @@ func share(n, goroutines int, op func(i int) error) error {
 	for i := range goroutines {
 		group.Go(func() error {
 			for {
-				number := started.Add(1)
-				if number > int64(n) {
+				if started.Add(1) > int64(n) {
 					return nil
 				}
 				if err := op(i); err != nil {

@@ -33,8 +33,7 @@ func (m *Memory) Write(ctx context.Context, scope, key, value string, token Toke
 		c = new(cell.Cell)
 		m.scopes[strings.Clone(scope)] = c
 	}
-	written := c.Write(key, value, token)
-	if !written {
+	if !c.Write(key, value, token) {
 		return &StaleError{Scope: scope, Token: token, Accepted: c.Accepted()}
 	}
 	return nil

@@ -68,8 +68,7 @@ func runCycles(b *testing.B, c *client.Client, cycles *atomic.Int64) error {
 		return err
 	}
 	for {
-		cycle := cycles.Add(1)
-		if cycle > int64(b.N) {
+		if cycles.Add(1) > int64(b.N) {
 			break
 		}
 		l, err := s.Acquire(b.Context(), s.ID())

@@ -28,8 +28,7 @@ func newLimitedLog(logger *slog.Logger) *limitedLog {
 }
 
 func (l *limitedLog) warn(message string, args ...any) {
-	allowed := l.limiter.Allow()
-	if !allowed {
+	if !l.limiter.Allow() {
 		l.suppressed.Add(1)
 		return
 	}

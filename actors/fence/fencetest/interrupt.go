@@ -129,8 +129,7 @@ type countdownContext struct {
 }
 
 func (c *countdownContext) count() {
-	remaining := c.remaining.Add(-1)
-	if remaining < 0 {
+	if c.remaining.Add(-1) < 0 {
 		c.cancel()
 	}
 }

@@ -128,12 +128,9 @@ func (h harness) interceptCommit(n int32, handle interceptor) harness {
 	var count atomic.Int32
 	return h.intercept(func(w http.ResponseWriter, r *http.Request, store http.Handler) {
 		isCommit := r.Method == http.MethodPut && strings.HasSuffix(r.URL.Path, manifestKey)
-		if isCommit {
-			commit := count.Add(1)
-			if commit <= n {
-				handle(w, r, store)
-				return
-			}
+		if isCommit && count.Add(1) <= n {
+			handle(w, r, store)
+			return
 		}
 		store.ServeHTTP(w, r)
 	})

@@ -67,8 +67,7 @@ func testExitStatusAfterFault(t *testing.T, sh *shell, store *miniotest.Server) 
 			w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
 			w.Header().Set("Content-Length", "100")
 		case strings.HasPrefix(request, "POST /exports/lost/") && r.URL.Query().Has("uploadId"):
-			alreadyLost := lost.Swap(true)
-			if alreadyLost {
+			if lost.Swap(true) {
 				store.ServeHTTP(w, r)
 				return
 			}

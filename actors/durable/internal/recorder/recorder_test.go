@@ -213,8 +213,7 @@ func TestStallLeavesAGap(t *testing.T) {
 		defer r.Close()
 		proceed := stall(r, 0)
 		record(t, r, 1, 1)
-		synced := r.Sync()
-		if synced {
+		if r.Sync() {
 			t.Error("Sync succeeded during a stall")
 		}
 		warnings.want(t, "stalled")

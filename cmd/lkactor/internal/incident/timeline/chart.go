@@ -280,8 +280,7 @@ func (c *Chart) layout() (*layout, error) {
 		l := c.lanes[lock]
 		l.assignRows()
 		out.Lanes = append(out.Lanes, l)
-		hasWaits := slices.ContainsFunc(l.Bars, func(b *bar) bool { return b.Wait })
-		if hasWaits {
+		if slices.ContainsFunc(l.Bars, func(b *bar) bool { return b.Wait }) {
 			used[trace.Queued] = true
 		}
 		for _, m := range l.Markers {
