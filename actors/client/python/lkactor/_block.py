@@ -59,16 +59,24 @@ def scope(function: Callable[P, AsyncIterator[T]]) -> Callable[P, AbstractAsyncC
 
 class _HiddenGenerator(AsyncIterator[T]):
     def __init__(self, generator: AsyncIterator[T]) -> None:
-        self._generator = generator
+        self._generator: Any = generator
 
     def __anext__(self) -> Awaitable[T]:
         # The first call passes the generator to the loop's hooks, without running it.
         hooks = sys.get_asyncgen_hooks()
         try:
             sys.set_asyncgen_hooks(firstiter=None, finalizer=None)
-            return self._generator.__anext__()
+            step: Awaitable[T] = self._generator.__anext__()
+            return step
         finally:
             sys.set_asyncgen_hooks(*hooks)
+
+    async def athrow(self, *error: Any) -> T:
+        # The garbage collector finalizes a task and its generators in any order.
+        if self._generator.ag_frame is None:
+            raise error[0] if len(error) == 1 else error[1]
+        result: T = await self._generator.athrow(*error)
+        return result
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._generator, name)

@@ -7,20 +7,26 @@ from collections.abc import AsyncIterator, Iterable, Mapping
 
 from ._block import Block, scope
 from ._clock import Waiter, now, run, wait_blocking
+from ._dispatcher import Call
 from ._lease import Lease
 from ._session import Options, Session, only_lease
-from ._transport import Message, Transport, duration
+from ._tasks import NOBODY, Caller, current_caller
+from ._transport import Transport
+from ._wire import Message, duration
 from .errors import Error
 
 _File = str | os.PathLike[str] | None
+
+# The blocks of Client.acquire. A block that is garbage would release its lock under the work.
+_unreleased: dict[Lease, Block[Lease]] = {}
 
 
 class Client:
     """A client of one server or cluster. It connects on demand and needs no closing.
 
-    Threads, tasks, greenlets and forked children can share a client. It uses TLS if ca or cert is
-    set, or if an address is not on loopback. Unusable addresses and files raise ValueError or
-    OSError.
+    Threads, tasks, greenlets and forked children can share a client, and it can be pickled. It uses
+    TLS if ca or cert is set, or if an address is not on loopback. Unusable addresses and files
+    raise ValueError or OSError.
 
     Args:
         server: Comma-separated host:port list (LKACTOR_SERVER, default 127.0.0.1:7411).
@@ -63,7 +69,14 @@ class Client:
         )
 
     def lock(
-        self, name: str, *, timeout: float | None = None, shared: bool = False, limit: int = 0, min_hold: float = 0
+        self,
+        name: str,
+        *,
+        timeout: float | None = None,
+        shared: bool = False,
+        limit: int = 0,
+        min_hold: float = 0,
+        max_queue: int = 0,
     ) -> Block[Lease]:
         """Hold a lock for the duration of a with or async with block, in a session of its own.
 
@@ -76,8 +89,9 @@ class Client:
             shared: Allow other shared holders (L1).
             limit: Use the lock as a semaphore with this many slots. Implies shared (N11).
             min_hold: Keep an exclusive lock unavailable for this many seconds from the grant (N10).
+            max_queue: Raise LockedError instead of waiting at a position above this. 0 is no limit.
         """
-        options = Options([name], timeout, shared, limit, min_hold)
+        options = Options([name], timeout, shared, limit, min_hold, max_queue)
         return Block(lambda wait: only_lease(self._hold(wait, options)))
 
     def lock_all(
@@ -88,10 +102,38 @@ class Client:
         shared: bool = False,
         limit: int = 0,
         min_hold: float = 0,
+        max_queue: int = 0,
     ) -> Block[dict[str, Lease]]:
         """Like lock, but hold all of the locks or none, and yield their leases by name."""
-        options = Options(names, timeout, shared, limit, min_hold)
+        options = Options(names, timeout, shared, limit, min_hold, max_queue)
         return Block(lambda wait: self._hold(wait, options))
+
+    def acquire(
+        self,
+        name: str,
+        *,
+        timeout: float | None = None,
+        shared: bool = False,
+        limit: int = 0,
+        min_hold: float = 0,
+        max_queue: int = 0,
+    ) -> Lease:
+        """Like lock, but hold the lock until Lease.release is called or the process ends.
+
+        The lease belongs to no thread or task, so a second acquire of the lock waits its turn.
+        """
+        options = Options([name], timeout, shared, limit, min_hold, max_queue, owned=False)
+        block = Block(lambda wait: only_lease(self._hold(wait, options)))
+        lease = block.__enter__()
+
+        def release() -> None:
+            unreleased = _unreleased.pop(lease, None)
+            if unreleased:
+                unreleased.__exit__(None, None, None)
+
+        lease._release = release
+        _unreleased[lease] = block
+        return lease
 
     def session(self) -> Block[Session]:
         """Keep a session open for the duration of a with or async with block (N3).
@@ -104,51 +146,46 @@ class Client:
 
     def read(self, lock: str, key: str) -> str | None:
         """Return a value from the built-in store, or None if the key has none (N12)."""
-        deadline = now() + self._connect_timeout
-        result = run(self._transport.call(wait_blocking, "Read", {"lock": lock, "key": key}, deadline))
-        return result.response.get("value")
+        return self._call("Read", {"lock": lock, "key": key}).get("value")
 
     def write(self, lock: str, key: str, value: str, token: int) -> None:
         """Store a value of 1 byte to 64 KiB. May raise StaleTokenError or OutcomeUnknownError."""
-        self._call_once("Write", {"lock": lock, "key": key, "value": value, "token": token})
+        self._call("Write", {"lock": lock, "key": key, "value": value, "token": token})
 
     def delete(self, lock: str, key: str, token: int) -> None:
         """Delete a key, if it exists. It is fenced like write and raises the same errors."""
-        self._call_once("Delete", {"lock": lock, "key": key, "token": token})
+        self._call("Delete", {"lock": lock, "key": key, "token": token})
 
-    def _call_once(self, method: str, body: Message) -> None:
-        run(self._transport.call_once(wait_blocking, method, body, now() + self._connect_timeout))
+    def _call(self, method: str, body: Message) -> Message:
+        deadline = now() + self._connect_timeout
+        return run(self._transport.call(wait_blocking, Call(method, body), deadline)).response
 
     @scope
     async def _hold(self, wait: Waiter, options: Options) -> AsyncIterator[dict[str, Lease]]:
-        async with self._open(wait) as session, session._hold(wait, options, close=True) as leases:
+        owner = current_caller(wait) if options.owned else NOBODY
+        async with self._open(wait, owner) as session, session._hold(wait, options, close=True) as leases:
             yield leases
 
     @scope
     async def _open_shared(self, wait: Waiter) -> AsyncIterator[Session]:
-        async with self._open(wait) as session:
+        async with self._open(wait, current_caller(wait)) as session:
             try:
                 yield session
             finally:
-                stopped = await session._stop_blocks(wait)
+                stopped = await session._stop_blocks(wait, current_caller(wait))
             if not stopped:
                 raise Error(f"session {session.id} is left to expire, because a block is still using its locks")
 
     @scope
-    async def _open(self, wait: Waiter) -> AsyncIterator[Session]:
+    async def _open(self, wait: Waiter, owner: Caller) -> AsyncIterator[Session]:
         metadata = {"host": socket.gethostname(), "pid": str(os.getpid())} | self._metadata
         body = {"name": self._name, "ttl": duration(self._ttl), "metadata": metadata}
-        deadline = now() + self._connect_timeout
-        opened = await self._transport.call(wait, "OpenSession", body, deadline)
-        # Keepalives have not started yet, so the session expires if the event loop is blocked.
-        while now() - opened.sent > 0.9 * self._ttl and now() < deadline:
-            opened = await self._transport.call(wait, "OpenSession", body, deadline)
-        session = Session(self._transport, opened, self._ttl, self._connect_timeout)
+        session = Session(self._transport, self._ttl, self._connect_timeout, owner)
         try:
-            session._start()
+            await session._open(wait, body)
             yield session
         finally:
-            session._ended = True  # stops the keepalives even if the next call is interrupted
+            session._ended = True  # closes the session even if the next call is interrupted
             await session._close(wait)
 
 

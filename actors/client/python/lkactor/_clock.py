@@ -1,16 +1,18 @@
 """The clock for all deadlines, and the ways to wait for them.
 
-The client's logic is written once, as coroutines that await nothing but a Waiter. With asyncio, the
-waiter suspends them. The other waiters block, so those coroutines never suspend, and run() executes
-them without an event loop.
+The client's logic is written once, as coroutines that await nothing but a Waiter. With asyncio and
+on the background thread, the waiter suspends them. Otherwise it blocks, so those coroutines never
+suspend, and run() executes them without an event loop.
 """
 
+import os
 import sys
+import threading
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import contextmanager, suppress
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 
 from . import _native
 from ._log import use_gevent_loop
@@ -18,8 +20,11 @@ from ._log import use_gevent_loop
 T = TypeVar("T")
 
 # A wait's timeout may not advance while the machine is suspended, so loops that wait read the clock
-# at least this often, in seconds.
+# this often, in seconds.
 MAX_WAIT = 1.0
+# Limits for the application's threads; see _Sleepers.
+MAX_WAKING_THREADS = 8
+MAX_CLOCK_CHECKS = 50  # per second, for all threads together
 
 
 def now() -> float:
@@ -47,48 +52,103 @@ class Flag:
         self._unset = _native.new_lock()
         self._unset.acquire()
 
+    def is_set(self) -> bool:
+        return self._is_set
+
     def set(self) -> None:
+        if self._is_set:
+            return
         self._is_set = True
         self._unblock()
         for callback in self._callbacks.copy():
             callback()
 
-    def block(self, deadline: float) -> None:
-        """Block this thread until the flag is set, for at most until(deadline) seconds."""
-        if self._unset.acquire(timeout=until(deadline)):
+    def block(self, seconds: float) -> None:
+        """Block this thread until the flag is set, for at most the given time."""
+        if self._unset.acquire(timeout=seconds):
             self._unblock()  # wake the next thread
+
+    def subscribe(self, callback: Callable[[], object]) -> None:
+        """Call callback, on any thread and at least once, if the flag is set now or later."""
+        self._callbacks.append(callback)
+        if self._is_set:
+            callback()
+
+    def unsubscribe(self, callback: Callable[[], object]) -> None:
+        self._callbacks.remove(callback)
 
     @contextmanager
     def calling(self, callback: Callable[[], object]) -> Iterator[None]:
-        """Call callback, on any thread, if the flag is set before or during the with block."""
-        self._callbacks.append(callback)
+        """Subscribe for the duration of a with block."""
+        self.subscribe(callback)
         try:
-            if self._is_set:
-                callback()
             yield
         finally:
-            self._callbacks.remove(callback)
+            self.unsubscribe(callback)
 
     def _unblock(self) -> None:
         with suppress(RuntimeError):  # already released
             self._unset.release()
 
 
-# A Waiter waits until a flag is set, for at most until(deadline) seconds. The caller must then
-# recheck its condition.
+class _Sleepers:
+    """Lets many threads wait without waking together.
+
+    A thread that waits for the GIL wakes 200 times per second. One response can be for a thousand
+    threads, which would then leave no CPU for the holder of the GIL, or for keepalives.
+    """
+
+    def __init__(self) -> None:
+        self._mutex = _native.new_mutex()  # guards the following
+        self._all: set[Flag] = set()
+        self._due: deque[Flag] = deque()
+        self._waking: set[Flag] = set()  # set, but their threads have not run yet
+
+    def wait(self, flag: Flag, deadline: float) -> None:
+        woken = Flag()
+        try:
+            with self._mutex:
+                self._all.add(woken)
+            with flag.calling(lambda: self._wake(woken)):
+                longest = max(MAX_WAIT, len(self._all) / MAX_CLOCK_CHECKS)
+                woken.block(min(max(deadline - now(), 0), longest))
+        finally:
+            with self._mutex:
+                self._all.discard(woken)
+                self._waking.discard(woken)
+                self._advance()
+
+    def _wake(self, woken: Flag) -> None:
+        with self._mutex:
+            self._due.append(woken)
+            self._advance()
+
+    def _advance(self) -> None:
+        while self._due and len(self._waking) < MAX_WAKING_THREADS:
+            woken = self._due.popleft()
+            if woken in self._all:
+                self._waking.add(woken)
+                woken.set()
+
+
+_sleepers = _Sleepers()
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_sleepers.__init__)  # type: ignore[misc]
+
+
+# A Waiter waits until a flag is set or a deadline has passed. It may return sooner, so the caller
+# must recheck its condition.
 Waiter = Callable[[Flag, float], Awaitable[None]]
-
-
-async def wait_in_background(flag: Flag, deadline: float) -> None:
-    """The waiter of this package's own threads."""
-    flag.block(deadline)
 
 
 async def wait_blocking(flag: Flag, deadline: float) -> None:
     """The waiter of the application's threads and greenlets."""
     gevent = _native.gevent()
     if gevent is None:
-        flag.block(deadline)
+        if _native.thread_id() == threading.main_thread().ident:
+            flag.block(until(deadline))  # a signal handler must not hold up the other threads
+        else:
+            _sleepers.wait(flag, deadline)
         return
     woken = gevent.event.Event()
     loop = gevent.get_hub().loop
@@ -125,27 +185,3 @@ def run(coroutine: Coroutine[Any, Any, T]) -> T:
         result: T = end.value
         return result
     raise AssertionError("a blocking call was suspended")
-
-
-async def sleep(wait: Waiter, seconds: float) -> None:
-    """Wait for at most MAX_WAIT seconds."""
-    await wait(Flag(), now() + seconds)
-
-
-class Inbox(Generic[T]):
-    """A single-consumer queue. Like Flag, it cannot be corrupted by KeyboardInterrupt."""
-
-    def __init__(self) -> None:
-        self._items: deque[T] = deque()
-        self._arrived = Flag()
-
-    def put(self, item: T) -> None:
-        self._items.append(item)
-        self._arrived.set()
-
-    async def get(self, wait: Waiter, deadline: float) -> T:
-        """Return the oldest item. Raise IndexError if none arrives within until(deadline)."""
-        self._arrived = Flag()
-        if not self._items:
-            await wait(self._arrived, deadline)
-        return self._items.popleft()

@@ -2,12 +2,13 @@
 
 import logging
 
-from ._clock import MAX_WAIT, now
+from ._clock import Flag, now
 from ._log import log
+from ._loop import MAX_SLEEP, wait_in_background
 
 
 class KeepAliveRecord:
-    """The outcome of a session's recent keepalives. Only the keepalive thread changes it.
+    """The outcome of a session's recent keepalives. Only the background thread changes it.
 
     Attributes:
         unexpected: The last unexpected exception since a keepalive has succeeded.
@@ -17,15 +18,16 @@ class KeepAliveRecord:
         self.unexpected: Exception | None = None
         self._succeeded = opened
         self._error = ""
-        self._awake = opened
-        self._longest_sleep = 0.0
-        # The keepalive thread wakes at least once per MAX_WAIT, and once per attempt or interval.
-        self._stall = min(MAX_WAIT, max(ttl / 3, 0.25)) + ttl / 10
+        self._max_sleep = min(MAX_SLEEP, ttl / 3)
+        self._wake_at = opened + self._max_sleep
+        self._longest_delay = 0.0
+        self._stall = ttl / 10  # a longer delay is worth reporting
 
-    def awake(self) -> None:
-        """Record that the keepalive thread is running."""
-        self._longest_sleep = max(self._longest_sleep, now() - self._awake)
-        self._awake = now()
+    async def wait(self, flag: Flag, deadline: float) -> None:
+        """The waiter of the keepalive task. It records how late the task wakes."""
+        self._wake_at = max(now(), min(deadline, now() + self._max_sleep))
+        await wait_in_background(flag, self._wake_at)
+        self._longest_delay = max(self._longest_delay, now() - self._wake_at)
 
     def failed(self, error: str) -> None:
         if not self._error:
@@ -44,14 +46,14 @@ class KeepAliveRecord:
         self.unexpected = None
         self._succeeded = sent
         self._error = ""
-        self._longest_sleep = 0
+        self._longest_delay = 0
 
     def describe_gap(self) -> str:
         """Say when the last keepalive succeeded, and why none has since."""
         text = f"the last keepalive succeeded {now() - self._succeeded:.1f} s earlier"
-        sleep = max(self._longest_sleep, now() - self._awake)
-        if sleep > self._stall:
-            text += f"; this process was stalled for {sleep:.1f} s, or a call held the GIL"
+        delay = max(self._longest_delay, now() - self._wake_at)
+        if delay > self._stall:
+            text += f"; this process was stalled for at least {delay:.1f} s, or a call held the GIL"
             if not self._error:
                 return text
         return f"{text}; the later ones failed: {self._error or 'no response'}"

@@ -5,17 +5,19 @@ import logging
 import math
 import os
 import threading
+from collections.abc import Callable
 from typing import NamedTuple
 
 from ._clock import Flag, Waiter, now, run, wait_blocking
 from ._keepalive import KeepAliveRecord
 from ._log import log
-from ._transport import Message
+from ._wire import Message, parse_duration
 from .errors import LeaseLostError
 
 
 class Cause(enum.Enum):
     EXPIRED = enum.auto()
+    ABANDONED = enum.auto()
     REVOKED = enum.auto()
     DEADLOCK = enum.auto()
     SESSION_ENDED = enum.auto()
@@ -32,6 +34,8 @@ class Loss(NamedTuple):
 
 REVOKED = Loss(Cause.REVOKED, "the lease was revoked")
 REVOKED_BY_FORCE = Loss(Cause.REVOKED, "the lease was revoked by force")
+LOOP_CLOSED = Loss(Cause.ABANDONED, "the event loop of its task was closed")
+CLOSED = Loss(Cause.FINISHED, "the session was closed")
 RELEASED = Loss(Cause.FINISHED, "the lease was released")
 
 
@@ -60,6 +64,7 @@ class Lease:
         self._keepalives = keepalives
         self._known_loss = REVOKED if granted.get("revoked") else None
         self._deadline = _local_deadline(granted, sent)
+        self._release: Callable[[], None] | None = None  # set by Client.acquire
 
     def __repr__(self) -> str:
         return f"<Lease {self.scope!r}, token {self.token}>"
@@ -69,6 +74,15 @@ class Lease:
         loss = self._loss()
         if loss:
             raise self._error(loss) from loss.error
+
+    def release(self) -> None:
+        """Release a lease from Client.acquire, on any thread. Further calls do nothing.
+
+        Like the end of a block, it raises LeaseLostError if the lease was lost.
+        """
+        if self._release is None:
+            raise RuntimeError(f"lock {self.lock!r} is released when its block ends; use Client.acquire instead")
+        self._release()
 
     def _error(self, loss: Loss) -> LeaseLostError:
         return LeaseLostError(f"lock {self.lock!r}, token {self.token}: {loss.text}")
@@ -106,14 +120,13 @@ class Lease:
         if state.get("revoked"):
             self._stop(REVOKED)
 
-    async def _wait_for_loss(self, wait: Waiter, deadline: float = math.inf) -> None:
+    async def _wait_for_loss(self, wait: Waiter, deadline: float) -> None:
         while not self._loss() and now() < deadline:
             await wait(self._stopped, min(deadline, self._deadline - self._margin))
 
 
 def _local_deadline(state: Message, sent: float) -> float:
-    remaining = float(state.get("remaining", "0s").removesuffix("s"))
-    return sent + 0.999 * remaining
+    return sent + 0.999 * parse_duration(state.get("remaining", "0s"))
 
 
 class _LostEvent(threading.Event):

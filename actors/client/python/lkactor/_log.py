@@ -7,13 +7,15 @@ greenlet of the application instead, because their locks must not be shared with
 import atexit
 import logging
 import os
+import time
 from collections import deque
 from contextlib import suppress
 from typing import Any
 
 from ._native import gevent, new_lock, spawn
 
-MAX_PENDING_RECORDS = 100  # beyond that, the oldest are dropped
+MAX_PENDING_RECORDS = 10_000  # beyond that, the oldest are dropped
+START_TIMEOUT = 1.0  # how long a writer may take to start before another is tried, in seconds
 EXIT_TIMEOUT = 1.0  # how long the process waits at exit for a blocked handler, in seconds
 
 logger = logging.getLogger("lkactor")
@@ -21,6 +23,7 @@ logger.addHandler(logging.NullHandler())
 
 _pending: deque[tuple[int, str, BaseException | None]] = deque(maxlen=MAX_PENDING_RECORDS)
 _writing = new_lock()  # held by the thread that empties _pending
+_starting_until = 0.0  # so that a burst of records starts only one writer
 _gevent_loop: Any = None
 
 
@@ -31,11 +34,14 @@ def use_gevent_loop(loop: Any) -> None:
 
 
 def log(level: int, message: str, *args: object, exception: BaseException | None = None) -> None:
+    global _starting_until
     if level < logger.getEffectiveLevel():  # unlike isEnabledFor, this takes no lock
         return
     _pending.append((level, message % args, exception))
-    if _writing.locked():
+    current = time.monotonic()
+    if _writing.locked() or current < _starting_until:
         return
+    _starting_until = current + START_TIMEOUT
     module = gevent()
     if module:
         if _gevent_loop:
@@ -47,6 +53,8 @@ def log(level: int, message: str, *args: object, exception: BaseException | None
 
 
 def _write_in_background() -> None:
+    global _starting_until
+    _starting_until = 0
     # A record can arrive just before the lock is released, so check again afterwards.
     while _pending:
         if not _writing.acquire(blocking=False):
@@ -70,7 +78,8 @@ def _write_and_unlock() -> None:
 
 
 def _reset_after_fork() -> None:
-    global _writing
+    global _starting_until, _writing
+    _starting_until = 0
     _writing = new_lock()
     _pending.clear()
 

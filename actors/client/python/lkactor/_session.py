@@ -2,7 +2,8 @@
 
 KeyboardInterrupt can stop the application's thread anywhere. That thread therefore releases nothing
 itself: it registers each request before sending it, and later merely marks the request as done.
-Background threads, which are never interrupted, then cancel the request or release its lease.
+The background thread, which is never interrupted, then cancels the request or releases its lease.
+For the same reason, that thread opens and closes the session.
 """
 
 import logging
@@ -11,44 +12,51 @@ import os
 import sys
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
-from dataclasses import dataclass, field
-from typing import Any
+from dataclasses import dataclass
 
 from . import errors
 from ._block import Block, scope
-from ._clock import Flag, Inbox, Waiter, now, run, sleep, wait_in_asyncio, wait_in_background
+from ._clock import MAX_WAIT, Flag, Waiter, now, wait_in_asyncio
+from ._dispatcher import MAX_BACKOFF, Call, Result
 from ._keepalive import KeepAliveRecord
-from ._lease import RELEASED, REVOKED_BY_FORCE, Cause, Lease, Loss
-from ._log import log
-from ._native import new_mutex, spawn
-from ._tasks import Caller, cancel_on_loss, current_caller
-from ._transport import MAX_BACKOFF, QUEUED, Attempt, Message, Transport, duration
+from ._lease import CLOSED, LOOP_CLOSED, RELEASED, REVOKED_BY_FORCE, Cause, Lease, Loss
+from ._log import log, logger
+from ._loop import in_background, start, wait_in_background
+from ._native import new_mutex
+from ._tasks import NOBODY, Caller, cancel_on_loss, current_caller
+from ._transport import Transport
+from ._wire import QUEUED, Message, duration
 
 CLEANUP_TIMEOUT = 3.0  # how long the application waits for a release, or for a session to close
 STOP_TIMEOUT = 5.0  # how long a session waits for the blocks of other threads and tasks
 MAX_KEEPALIVE_INTERVAL = 5.0
+KEEPALIVE_BATCHES = 4  # per interval, for all sessions of a client
 MAX_POLL = 20.0
+REPORT_WAIT_AFTER = 3.0
+REFRESH_TIMEOUT = 1.0  # how long that report waits to learn the current holders
 
 
 @dataclass(frozen=True)
 class Options:
-    """The arguments of lock and lock_all."""
+    """The arguments of lock, lock_all and acquire."""
 
     names: Iterable[str]
     timeout: float | None
     shared: bool
     limit: int
     min_hold: float
+    max_queue: int
+    owned: bool = True  # the locks belong to the calling thread or task
 
     def __post_init__(self) -> None:
         if isinstance(self.names, str):
             raise TypeError("lock_all takes a list of names; use lock for a single name")
-        if any(value < 0 for value in (self.timeout or 0, self.limit, self.min_hold)):
-            raise ValueError("timeout, limit and min_hold must not be negative")
+        if any(value < 0 for value in (self.timeout or 0, self.limit, self.min_hold, self.max_queue)):
+            raise ValueError("timeout, limit, min_hold and max_queue must not be negative")
 
     def message(self) -> Message:
         mode = "MODE_SHARED" if self.shared or self.limit else "MODE_EXCLUSIVE"
-        return {"mode": mode, "limit": self.limit, "minHold": duration(self.min_hold)}
+        return {"mode": mode, "limit": self.limit, "minHold": duration(self.min_hold), "maxQueue": self.max_queue}
 
 
 @dataclass(eq=False)
@@ -62,49 +70,86 @@ class _Request:
     lease: Lease | None = None
     started: bool = False  # the application has received the lease
     done: bool = False  # the request must be canceled, or its lease released
-    cleaning: bool = False  # a thread is canceling or releasing it
-    inbox: Inbox[Attempt | None] = field(default_factory=Inbox)  # the current poll's results
+    cleaning: bool = False  # the background thread is canceling or releasing it
+    poll: Call | None = None  # the latest
 
-    def clean_up_call(self) -> tuple[str, Message]:
-        """Return the method and the body of the call that ends the request (steps 7 and 9)."""
+    def clean_up_call(self) -> Call:
+        """Return the call that ends the request (steps 7 and 9)."""
         body: Message = {"sessionId": self.session_id}
         if self.lease is None:
-            return "CancelAcquire", body | {"seq": self.seq}
+            return Call("CancelAcquire", body | {"seq": self.seq})
         body |= {"lock": self.lock, "token": self.lease.token, "skipMinHold": not self.started}
         if self.lease._lost_to(Cause.EXPIRED):
             body["expired"] = True  # N7
-        return "Release", body
+        return Call("Release", body)
 
 
-# The requests of all clients whose blocks have started. It is a plain set, because copying one
-# needs no mutex, which a fork could leave locked.
+class _WaitReport:
+    """Logs a long wait, and then its grant. The application's own thread runs the handlers."""
+
+    def __init__(self) -> None:
+        self._logged = False
+        self._since = now()
+
+    def due(self) -> float:
+        if self._logged or not logger.isEnabledFor(logging.INFO):
+            return math.inf
+        return self._since + REPORT_WAIT_AFTER
+
+    def waiting(self, lock: str, queued: Message) -> None:
+        self._logged = True
+        logger.info("waiting: %s", _locked_error(lock, queued))
+
+    def granted(self, lease: Lease) -> None:
+        if self._logged:
+            logger.info("acquired lock %r after %.1f s, with token %d", lease.lock, now() - self._since, lease.token)
+            self._logged = False
+            self._since = now()
+
+
+# The requests of all clients whose blocks have started, and those whose callers are still
+# acquiring. They are plain sets, because copying one needs no mutex, which a fork could leave
+# locked.
 _started: set[_Request] = set()
+_starting: set[_Request] = set()
 
 
 class Session:
     """An owner of leases, created by Client.session. Those who share it acquire in turn."""
 
-    def __init__(self, transport: Transport, opened: Attempt, ttl: float, connect_timeout: float) -> None:
-        self.id: str = opened.response["sessionId"]
+    def __init__(self, transport: Transport, ttl: float, connect_timeout: float, owner: Caller) -> None:
+        self.id = ""
         self._transport = transport
         self._ttl = ttl
         self._connect_timeout = connect_timeout
+        self._owner = owner
         self._pid = os.getpid()
-        self._opened = opened.sent
-        self._keepalives = KeepAliveRecord(ttl, opened.sent)
+        self._keepalives = KeepAliveRecord(ttl, now())
+        self._opened = Flag()
+        self._open_error: Exception | None = None
+        self._closed = Flag()
+        self._close_response: Message = {}
+        self._close_by = math.inf  # when the application stops waiting for _closed
         self._mutex = new_mutex()  # guards the following
         self._changed = Flag()  # see _notify
         self._requests: list[_Request] = []
         self._seq = 0
+        self._last_keepalive = Result({}, -math.inf)
         self._ended = False
-        self._closed = False  # CloseSession has been sent
         self._stopping = False  # it is waiting for blocks to end, or has given up
 
     def lock(
-        self, name: str, *, timeout: float | None = None, shared: bool = False, limit: int = 0, min_hold: float = 0
+        self,
+        name: str,
+        *,
+        timeout: float | None = None,
+        shared: bool = False,
+        limit: int = 0,
+        min_hold: float = 0,
+        max_queue: int = 0,
     ) -> Block[Lease]:
         """Like Client.lock, but in this session. A nested call can raise DeadlockError."""
-        options = Options([name], timeout, shared, limit, min_hold)
+        options = Options([name], timeout, shared, limit, min_hold, max_queue)
         return Block(lambda wait: only_lease(self._hold(wait, options)))
 
     def lock_all(
@@ -115,27 +160,36 @@ class Session:
         shared: bool = False,
         limit: int = 0,
         min_hold: float = 0,
+        max_queue: int = 0,
     ) -> Block[dict[str, Lease]]:
         """Like Client.lock_all, but in this session. A nested call can raise DeadlockError."""
-        options = Options(names, timeout, shared, limit, min_hold)
+        options = Options(names, timeout, shared, limit, min_hold, max_queue)
         return Block(lambda wait: self._hold(wait, options))
 
-    def _start(self) -> None:
-        spawn(lambda: run(self._keep_alive()))
-        spawn(self._monitor)
+    async def _open(self, wait: Waiter, body: Message) -> None:
+        start(self._run, body)
+        while not self._opened.is_set():
+            self._check()
+            await wait(self._opened, math.inf)
+        if self._open_error:
+            raise self._open_error
 
     @scope
     async def _hold(self, wait: Waiter, options: Options, close: bool = False) -> AsyncIterator[dict[str, Lease]]:
         """Hold locks during a block. With close, a block that ends normally closes the session."""
         names = sorted(set(options.names))  # step 10
         deadline = math.inf if options.timeout is None else now() + options.timeout
+        caller = current_caller(wait)
+        report = _WaitReport()
         while True:
-            requests = [_Request(name, self.id, current_caller()) for name in names]
+            requests = [_Request(name, self.id, caller) for name in names]
             try:
                 try:
                     leases = []
                     for request in requests:
-                        leases.append(await self._acquire(wait, request, options.message(), deadline))
+                        lease = await self._acquire(wait, request, options.message(), deadline, report)
+                        leases.append(lease)
+                        report.granted(lease)
                     with self._mutex:  # a close either sees this block or has stopped its leases
                         for lease in leases:
                             lease.check()
@@ -146,6 +200,9 @@ class Session:
                     raise
                 for request in requests:
                     request.started = True
+                    if not options.owned:
+                        request.caller = NOBODY
+                _starting.difference_update(requests)
                 watch = cancel_on_loss(leases) if wait is wait_in_asyncio else nullcontext()
                 with watch:
                     yield dict(zip(names, leases))
@@ -159,11 +216,13 @@ class Session:
             finally:
                 for request in requests:
                     request.done = True
+                _starting.difference_update(requests)
                 _started.difference_update(requests)
                 if self._has_threads():
                     with self._mutex:
                         _stop_leases(requests, RELEASED)
                         self._notify()
+                if self._may_wait(wait):
                     await self._wait(wait, lambda: set(requests).isdisjoint(self._requests), now() + CLEANUP_TIMEOUT)
 
     def _may_start_over(self, requests: list[_Request], error: errors.Error) -> bool:
@@ -174,7 +233,9 @@ class Session:
         with self._mutex:
             return not any(request.started for request in self._requests)
 
-    async def _acquire(self, wait: Waiter, request: _Request, options: Message, deadline: float) -> Lease:
+    async def _acquire(
+        self, wait: Waiter, request: _Request, options: Message, deadline: float, report: _WaitReport
+    ) -> Lease:
         self._check()
         # However short the timeout is, allow enough time to learn whether the lock is free.
         respond_by = max(deadline, now() + self._connect_timeout)
@@ -182,39 +243,48 @@ class Session:
         if not registered:
             raise errors.UnavailableError(f"lock {request.lock!r}: an earlier request is still pending")
 
-        body = options | {"seq": request.seq, "lock": request.lock, "noWait": now() >= deadline}
-        queued = None
+        body = options | {"sessionId": self.id, "seq": request.seq, "lock": request.lock, "noWait": now() >= deadline}
         while True:
-            poll = min(self._ttl / 3, MAX_POLL) if queued else 0
-            body["pollTimeout"] = duration(poll)
-            request.inbox = Inbox()
-            limit = deadline if queued else respond_by
-            try:
-                result = await self._call(wait, "Acquire", body, limit, poll=poll, inbox=request.inbox)
-            except errors.UnavailableError:
-                if queued:
-                    raise _locked_error(request.lock, queued) from None
-                raise
-
+            result = await self._call(wait, _acquire_call(body, 0), respond_by)
             status = result.response["status"]
-            if status == QUEUED:
-                if not queued:
-                    nesting = await self._find_nesting(wait, request, result.response, respond_by)
-                    if nesting:
-                        raise errors.AlreadyHeldError(nesting)
-                queued = result.response
-                continue
             if status == "ACQUIRE_STATUS_LOCKED":
                 error = _locked_error(request.lock, result.response)
+                if not body["noWait"]:
+                    error.args = (f"{error}, and its queue has reached max_queue={body['maxQueue']}",)
                 nesting = await self._find_nesting(wait, request, result.response, respond_by)
                 if nesting:
                     error.args = (f"{error}; {nesting}",)
                 raise error
+            if status == QUEUED:
+                nesting = await self._find_nesting(wait, request, result.response, respond_by)
+                nesting = nesting or await self._find_blocked_task(wait, request, respond_by)
+                if nesting:
+                    raise errors.AlreadyHeldError(nesting)
+                result = await self._poll(wait, request, body, result.response, deadline, report)
+                respond_by = max(respond_by, now() + self._connect_timeout)
             lease = self._accept(request, result)
             if lease:
                 return lease
 
-    def _accept(self, request: _Request, result: Attempt) -> Lease | None:
+    async def _poll(
+        self, wait: Waiter, request: _Request, body: Message, queued: Message, deadline: float, report: _WaitReport
+    ) -> Result:
+        """Wait until a queued request is decided."""
+        while now() < deadline:
+            if now() >= report.due():
+                with suppress(errors.UnavailableError):
+                    result = await self._call(wait, _acquire_call(body, 0), min(deadline, now() + REFRESH_TIMEOUT))
+                    if result.response["status"] != QUEUED:
+                        return result
+                    queued = result.response
+                report.waiting(request.lock, queued)
+            request.poll = _acquire_call(body, min(self._ttl / 3, MAX_POLL))
+            with suppress(errors.UnavailableError):
+                return await self._call(wait, request.poll, min(deadline, report.due()))
+            queued = request.poll.queued or queued
+        raise _locked_error(request.lock, queued)
+
+    def _accept(self, request: _Request, result: Result) -> Lease | None:
         """Apply a final status. Return None if it is a grant that is too old to use (step 4)."""
         with self._mutex:
             self._check()
@@ -226,6 +296,10 @@ class Session:
                     _stop_leases(self._requests, Loss(Cause.DEADLOCK, str(error), error))  # step 8
                 raise error
             lease = Lease(result.response["lease"], result.sent, self._ttl / 10, self._keepalives)
+            # If the caller was blocked since the grant, keepalives have extended the lease.
+            state = _by_token(self._last_keepalive.response).get((lease.lock, lease.token))
+            if state and not lease._is_late():
+                lease._update(state, self._last_keepalive.sent)
             if lease._is_late():
                 return None
             request.lease = lease
@@ -237,7 +311,7 @@ class Session:
         """Return an explanation if a holder of the lock is waiting for the caller."""
         enclosing = {}
         for held in _started.copy():
-            if held.lock == request.lock and request.caller.blocks(held.caller, wait):
+            if held.lock == request.lock and request.caller.blocks(held.caller):
                 enclosing[held.session_id] = "an enclosing block of this thread or task"
         for parent in os.getenv("LKACTOR_SESSIONS", "").split():
             enclosing[parent] = "a parent 'lkactor run' or 'lkactor acquire'"
@@ -253,37 +327,87 @@ class Session:
             return True
         if len(listed) == response.get("holderCount", 0):
             return False
+        session = await self._get_session(wait, session_id, deadline)
+        return any(lease["lock"] == lock for lease in session.get("leases", []))
+
+    async def _find_blocked_task(self, wait: Waiter, request: _Request, deadline: float) -> str:
+        """Return an explanation if a task that the caller blocks is ahead in the lock's queue."""
+        if request.caller.suspends:
+            return ""
+        for other in _starting.copy():
+            ahead = other.lock == request.lock and other.caller.suspends
+            blocked = ahead and request.caller.blocks(other.caller)
+            if blocked and await self._get_session(wait, other.session_id, deadline):
+                return _blocked_task(request, other)
+        return ""
+
+    async def _get_session(self, wait: Waiter, session_id: str, deadline: float) -> Message:
+        """Return a session, or {} if it has ended or belongs to another cluster or user."""
         try:
-            result = await self._transport.call(wait, "GetSession", {"sessionId": session_id}, deadline)
+            result = await self._transport.call(wait, Call("GetSession", {"sessionId": session_id}), deadline)
         except (errors.SessionEndedError, errors.PermissionDeniedError):
-            return False  # it has ended, or belongs to another cluster or user
-        return any(lease["lock"] == lock for lease in result.response["session"].get("leases", []))
+            return {}
+        session: Message = result.response["session"]
+        return session
 
     def _register(self, request: _Request) -> bool:
         """Add request unless an earlier one is pending (step 3). The caller must hold the mutex."""
-        if not all(r.lease and not r.done for r in self._requests):
-            return False
+        for other in self._requests:
+            if other.done:
+                return False
+            if other.lease is None:
+                if other.caller.suspends and request.caller.blocks(other.caller):
+                    raise errors.AlreadyHeldError(_blocked_task(request, other))
+                return False
         self._seq += 1
         request.seq = self._seq
         self._requests.append(request)
+        _starting.add(request)
         return True
 
-    async def _keep_alive(self) -> None:
+    async def _run(self, body: Message) -> None:
+        """Open the session, serve it and close it, on the background thread."""
+        try:
+            opened = await self._send_open(body)
+            self.id = opened.response["sessionId"]
+        except Exception as e:
+            self._open_error = e
+            self._opened.set()
+            return
+        self._keepalives = KeepAliveRecord(self._ttl, opened.sent)
+        start(self._keep_alive, opened.sent)
+        self._opened.set()
+        await self._monitor()
+        if not self._stopping:
+            self._close_response = await self._send_close()
+        self._closed.set()
+
+    async def _send_open(self, body: Message) -> Result:
+        def check() -> None:
+            # An attempt may be under way, so wait for a moment to close the session that it opens.
+            if now() >= self._close_by:
+                self._check()
+
+        deadline = now() + self._connect_timeout
+        while True:
+            opened = await self._transport.call(wait_in_background, Call("OpenSession", body), deadline, check)
+            # After a stall, the session would expire before its first keepalive.
+            if now() - opened.sent <= 0.9 * self._ttl or now() >= deadline:
+                return opened
+
+    async def _keep_alive(self, opened: float) -> None:
         """Send keepalives until the session ends (step 2)."""
         record = self._keepalives
-
-        async def wait(flag: Flag, deadline: float) -> None:
-            await wait_in_background(flag, deadline)
-            record.awake()
-
-        due = self._opened + min(self._ttl / 3, MAX_KEEPALIVE_INTERVAL)
-        while not await self._wait(wait, lambda: False, due):
+        due = self._keepalive_after(opened)
+        while not await self._wait(record.wait, lambda: False, due):
             try:
-                result = await self._call(wait, "KeepAlive", {}, math.inf, failed=record.failed)
+                call = Call("KeepAlive", {"sessionId": self.id}, failed=record.failed)
+                result = await self._call(record.wait, call, math.inf)
                 with self._mutex:
+                    self._last_keepalive = result
                     self._reconcile(result.response, result.sent)
                 record.succeeded(result.sent)
-                due = result.sent + min(self._ttl / 3, MAX_KEEPALIVE_INTERVAL)
+                due = self._keepalive_after(result.sent)
                 continue
             except errors.SessionEndedError:
                 return
@@ -292,6 +416,13 @@ class Session:
             except Exception as e:
                 record.failed_unexpectedly(e)
             due = now() + min(self._ttl / 8, MAX_BACKOFF)
+
+    def _keepalive_after(self, sent: float) -> float:
+        """Return when the next keepalive is due. It is rounded down, to share a batch."""
+        interval = min(self._ttl / 3, MAX_KEEPALIVE_INTERVAL)
+        step = interval / KEEPALIVE_BATCHES
+        phase = self._transport.phase
+        return (math.floor((sent + interval) / step - phase) + phase) * step
 
     def _reconcile(self, response: Message, sent: float) -> None:
         """Apply a keepalive response (steps 5, 6 and 8). The caller must hold the mutex."""
@@ -303,9 +434,8 @@ class Session:
             decided = request.seq < last or last_decided
             lease = request.lease
             if lease is None:
-                needs_resend = decided or request.seq > last
-                if needs_resend and not request.done:
-                    request.inbox.put(None)
+                if decided and request.poll:
+                    self._transport.fetch(request.poll)
                 continue
             if status == "ACQUIRE_STATUS_DEADLOCK" and request.seq < last:
                 error = errors.DeadlockError("deadlock: this session is the victim")
@@ -316,59 +446,78 @@ class Session:
             elif decided:
                 lease._stop(REVOKED_BY_FORCE)
 
-    def _monitor(self) -> None:
+    async def _monitor(self) -> None:
         """Clean up expired leases and finished requests until the session ends (steps 7 and 9)."""
         while not self._ended:
             with self._mutex:
                 changed = self._changed
-                wake_at = math.inf
-                for request in self._requests:
-                    # While the session waits for a block, keepalives hold the lock of its lease.
-                    if request.lease and not self._stopping:
-                        if now() >= request.lease._deadline:
-                            request.done = True
-                        else:
-                            wake_at = min(wake_at, request.lease._deadline)
-                    if request.done and not request.cleaning:
-                        with suppress(RuntimeError):  # out of threads; try again in the next round
-                            spawn(lambda request: run(self._clean_up(request)), request)
-                            request.cleaning = True
-            changed.block(wake_at)
+                wake_at = min(map(self._inspect, self._requests), default=math.inf)
+            if self._owner.is_stranded():
+                await self._stop_blocks(wait_in_background, NOBODY)
+                self._end(CLOSED)
+            else:
+                # Nothing announces a closed loop, and an interrupt can prevent a notification.
+                await wait_in_background(changed, min(wake_at, now() + MAX_WAIT))
+
+    def _inspect(self, request: _Request) -> float:
+        """Clean request up if needed, and return when to check again. Call it under the mutex."""
+        if request.caller.is_stranded():
+            _stop_leases([request], LOOP_CLOSED)
+            request.done = True
+            _starting.discard(request)
+            _started.discard(request)
+        wake_at = math.inf
+        lease = request.lease
+        if lease and not lease._loss():
+            wake_at = lease._deadline - lease._margin
+        elif lease and not self._stopping:  # while it waits for a block, keepalives hold the lock
+            if now() >= lease._deadline:
+                request.done = True
+            else:
+                wake_at = lease._deadline
+        if request.done and not request.cleaning:
+            request.cleaning = True
+            start(self._clean_up, request)
+        return wake_at
 
     async def _clean_up(self, request: _Request) -> None:
         """Release a request's lease or cancel it, until that succeeds or the session ends."""
         if request.lease:
             request.lease._stop(RELEASED)
-        method, body = request.clean_up_call()
         logged = False
         while not self._ended:
+            call = request.clean_up_call()
             try:
-                await self._call(wait_in_background, method, body, math.inf)
+                await self._call(wait_in_background, call, math.inf)
                 break
             except Exception as e:
                 if not logged and not self._ended:
-                    log(logging.WARNING, "%s of lock %r failed, and is retried", method, request.lock, exception=e)
+                    text = f"{call.method} of lock {request.lock!r} failed, and is retried"
+                    log(logging.WARNING, "%s", text, exception=e)
                     logged = True
-                await sleep(wait_in_background, min(self._ttl / 8, MAX_BACKOFF))
+                await wait_in_background(Flag(), now() + min(self._ttl / 8, MAX_BACKOFF))
         with self._mutex:
-            self._requests.remove(request)
-            self._notify()
+            if not self._ended:  # otherwise _send_close needs it
+                self._requests.remove(request)
+                self._notify()
 
-    async def _stop_blocks(self, wait: Waiter) -> bool:
+    async def _stop_blocks(self, wait: Waiter, caller: Caller) -> bool:
         """Stop the leases of other threads and tasks. Report whether their blocks have ended."""
-        caller = current_caller()
 
         def running() -> bool:
-            return any(r.session_id == self.id and r.caller != caller for r in _started.copy())
+            others = (r for r in _started.copy() if r.session_id == self.id and not caller.is_same(r.caller))
+            return any(not r.caller.is_stranded() for r in others)
 
         if not self._has_threads():
             return True
         with self._mutex:
             if not running():
-                self._end(Loss(Cause.FINISHED, "the session was closed"))
+                self._end(CLOSED)
                 return True
             self._stopping = True
             _stop_leases(self._requests, Loss(Cause.SESSION_ENDED, "the session was closed"))
+        if not self._may_wait(wait):
+            return True  # there is no caller to report to
         stopped = await self._wait(wait, lambda: not running(), now() + STOP_TIMEOUT)
         if not stopped:
             return False
@@ -377,37 +526,33 @@ class Session:
 
     async def _close(self, wait: Waiter) -> Message:
         """End the session. Return the service's response, or {} if there is none."""
-        if self._closed or self._stopping or not self._has_threads():
+        if not self._has_threads():
             return {}
+        self._close_by = min(self._close_by, now() + CLEANUP_TIMEOUT)
+        self._end(CLOSED)
+        if self.id and self._may_wait(wait):
+            while not self._closed.is_set() and now() < self._close_by:
+                await wait(self._closed, self._close_by)
+        return self._close_response
+
+    async def _send_close(self) -> Message:
         body: Message = {"sessionId": self.id}
         with self._mutex:
-            self._end(Loss(Cause.FINISHED, "the session was closed"))
+            self._end(CLOSED)
             leases = [request.lease for request in self._requests if request.lease]
             if leases and all(lease._lost_to(Cause.EXPIRED) for lease in leases):
                 body["expired"] = True  # N7
             unused = [request for request in self._requests if not request.started]
+        _starting.difference_update(unused)
 
-        deadline = now() + CLEANUP_TIMEOUT
-        results: Inbox[Message] = Inbox()
-
-        def send() -> None:
-            response = run(self._send_close(unused, body, deadline))
-            results.put(response)
-
-        spawn(send)
-        self._closed = True
-        while now() < deadline:
-            with suppress(IndexError):
-                return await results.get(wait, deadline)
-        return {}
-
-    async def _send_close(self, unused: list[_Request], body: Message, deadline: float) -> Message:
+        # The application waits less long, but a lock should not stay held because of a failover.
+        deadline = now() + max(CLEANUP_TIMEOUT, min(self._ttl, self._connect_timeout))
         try:
             # Otherwise a lease that the application never used could leave a minimum hold (N10).
             for request in unused:
                 with suppress(errors.Error):
-                    await self._transport.call(wait_in_background, *request.clean_up_call(), deadline)
-            result = await self._transport.call(wait_in_background, "CloseSession", body, deadline)
+                    await self._transport.call(wait_in_background, request.clean_up_call(), deadline)
+            result = await self._transport.call(wait_in_background, Call("CloseSession", body), deadline)
             return result.response
         except Exception as e:
             log(logging.WARNING, "session %s could not be closed, and will expire: %r", self.id, e)
@@ -419,11 +564,10 @@ class Session:
             _stop_leases(self._requests, loss)
             self._notify()
 
-    async def _call(self, wait: Waiter, method: str, body: Message, deadline: float, **options: Any) -> Attempt:
-        """Like Transport.call, but for this session, and until it ends."""
-        body = body | {"sessionId": self.id}
+    async def _call(self, wait: Waiter, call: Call, deadline: float) -> Result:
+        """Like Transport.call, but only until this session ends."""
         try:
-            return await self._transport.call(wait, method, body, deadline, check=self._check, **options)
+            return await self._transport.call(wait, call, deadline, self._check)
         except errors.SessionEndedError:
             self._end(Loss(Cause.SESSION_ENDED, "the session has ended"))
             raise
@@ -457,12 +601,31 @@ class Session:
         """Return False after a fork or during shutdown, when the mutex may be locked forever."""
         return not sys.is_finalizing() and self._pid == os.getpid()
 
+    def _may_wait(self, wait: Waiter) -> bool:
+        """Return False if waiting is impossible, as it can be under the garbage collector."""
+        if wait is wait_in_background:
+            return True
+        if wait is wait_in_asyncio and isinstance(sys.exc_info()[1], GeneratorExit):
+            return False
+        return self._has_threads() and not in_background()
+
 
 @scope
 async def only_lease(hold: AbstractAsyncContextManager[dict[str, Lease]]) -> AsyncIterator[Lease]:
     async with hold as leases:
         (lease,) = leases.values()
         yield lease
+
+
+def _acquire_call(body: Message, poll: float) -> Call:
+    return Call("Acquire", body | {"pollTimeout": duration(poll)}, poll)
+
+
+def _blocked_task(request: _Request, other: _Request) -> str:
+    return (
+        f"lock {request.lock!r}: waiting would block the event loop of a task that is ahead, "
+        f"acquiring {other.lock!r}; use 'async with'"
+    )
 
 
 def _by_token(response: Message) -> dict[tuple[str, int], Message]:

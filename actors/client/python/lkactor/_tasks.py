@@ -4,17 +4,21 @@ import os
 import sys
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
+from contextvars import ContextVar
+from functools import partial
+from types import FrameType
 from typing import Any, NamedTuple
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, ref
 
 from . import _native
 from ._clock import Waiter, wait_in_asyncio
 from ._lease import Cause, Lease
 
-
 # This gives each thread an identity. A thread's number would be reused after it has ended.
 _thread_locals = threading.local()
+# A thread, and an identity for the context in which that thread runs.
+_context: ContextVar[tuple[object, object]] = ContextVar("lkactor", default=(None, None))
 # For each task, the number of its open blocks that have canceled it.
 _losses: WeakKeyDictionary[Any, int] = WeakKeyDictionary()
 
@@ -24,23 +28,56 @@ class Caller(NamedTuple):
 
     pid: int
     thread: object  # or greenlet
-    task: object | None  # the current asyncio task, if any
+    call: object  # distinguishes the unrelated calls that a pool runs on one thread
+    task: Any  # the current asyncio task, if any
+    suspends: bool  # it waits with asyncio
 
-    def blocks(self, holder: "Caller", wait: Waiter) -> bool:
+    def blocks(self, holder: "Caller") -> bool:
         """Report whether holder cannot finish while this caller waits."""
-        if (self.pid, self.thread) != (holder.pid, holder.thread):
+        if (self.pid, self.thread) != (holder.pid, holder.thread) or holder.is_stranded():
             return False
+        if self.task is None and holder.task is None:
+            return self.call == holder.call
         # A blocking wait stops all tasks of its thread. A holder outside any task encloses them.
-        return wait is not wait_in_asyncio or holder.task in (None, self.task)
+        return not self.suspends or holder.task in (None, self.task)
+
+    def is_same(self, other: "Caller") -> bool:
+        return self.task is other.task and self.blocks(other)
+
+    def is_stranded(self) -> bool:
+        """Report whether the caller's block can never end, because its event loop is closed."""
+        if self.task is None or not self.task.get_loop().is_closed():
+            return False
+        # A task that has finished may have passed a plain block on, for example in an ExitStack.
+        return self.suspends or not self.task.done()
 
 
-def current_caller() -> Caller:
+NOBODY = Caller(0, None, None, None, False)
+
+
+def current_caller(wait: Waiter) -> Caller:
     gevent = _native.gevent()
     if gevent:
         thread = gevent.getcurrent()
     else:
         thread = vars(_thread_locals).setdefault("identity", object())
-    return Caller(os.getpid(), thread, _current_task())
+    return Caller(os.getpid(), thread, _current_call(thread), _current_task(), wait is wait_in_asyncio)
+
+
+def _current_call(thread: object) -> object:
+    """Return an identity for the call that a thread pool is running.
+
+    A block that outlives such a call has been passed on, and no longer belongs to the thread. An
+    executor has an object for each call. Other pools, such as AnyIO's, give each a copied context.
+    """
+    frame: FrameType | None = sys._getframe(1)
+    while frame:
+        if frame.f_code.co_name == "run" and frame.f_globals.get("__name__") == "concurrent.futures.thread":
+            return ref(frame.f_locals["self"])  # weak, because its arguments may own the block
+        frame = frame.f_back
+    if _context.get()[0] is not thread:
+        _context.set((thread, object()))
+    return _context.get()[1]
 
 
 def _current_task() -> Any:
@@ -63,25 +100,30 @@ def cancel_on_loss(leases: list[Lease]) -> Iterator[None]:
     task = _current_task()
     earlier_cancellations = _cancellations(task)
     lost: list[Lease] = []
+    inside = True
 
-    async def watch(lease: Lease) -> None:
-        await lease._wait_for_loss(wait_in_asyncio)
-        if not lost:
+    def cancel(lease: Lease) -> None:
+        if inside and not lost:
             lost.append(lease)
             _losses[task] = _losses.get(task, 0) + 1
             task.cancel(f"lock {lease.lock!r} was lost")
 
-    watchers = [asyncio.create_task(watch(lease)) for lease in leases]
+    def notify(lease: Lease) -> None:
+        with suppress(RuntimeError):  # the loop is closed
+            task.get_loop().call_soon_threadsafe(cancel, lease)
+
     canceled = None
     try:
-        yield
+        with ExitStack() as subscriptions:
+            for lease in leases:
+                subscriptions.enter_context(lease._stopped.calling(partial(notify, lease)))
+            yield
     except asyncio.CancelledError as e:
         canceled = e
     finally:
-        for watcher in watchers:
-            watcher.cancel()
+        inside = False
         if lost:
-            _losses[task] -= 1
+            _losses[task] = _losses.get(task, 1) - 1
             if hasattr(task, "uncancel"):
                 task.uncancel()
     if canceled is None:

@@ -48,7 +48,7 @@ class LockedError(Error):
 
 
 class AlreadyHeldError(Error):
-    """The caller would wait for a lock that it holds itself. Locks are not reentrant (C1)."""
+    """The caller would wait for itself, or for a task that it blocks. Locks are not reentrant."""
 
 
 class DeadlockError(Error):

@@ -5,7 +5,7 @@ import time
 from contextlib import ExitStack, suppress
 
 import pytest
-from harness import LONG_TTL, Proxy, Server, background, eventually
+from harness import LONG_TTL, Proxy, Relay, Server, background, eventually
 
 import lkactor
 
@@ -55,6 +55,26 @@ def proxy(server):
 
 
 @pytest.fixture
+def relay(server):
+    with Relay(server.address) as relay:
+        yield relay
+
+
+@pytest.fixture
+def cluster(ports, tmp_path):
+    """The three members of a cluster. The first is the leader."""
+    peers = ",".join(f"{name}=127.0.0.1:{next(ports)}" for name in "abc")
+    with ExitStack() as stack:
+        members = {}
+        for name in "abc":
+            member = Server(next(ports), "--id", name, "--data", tmp_path / name, "--cluster", peers)
+            members[name] = stack.enter_context(member)
+        eventually(lambda: all(member.listening() for member in members.values()))
+        leader = eventually(lambda: members["a"].call("GetClusterStatus", "Admin")["cluster"].get("leader"))
+        yield [members.pop(leader), *members.values()]
+
+
+@pytest.fixture
 def fast_keepalives(monkeypatch):
     """Send frequent keepalives without the risk of a short TTL."""
     monkeypatch.setattr("lkactor._session.MAX_KEEPALIVE_INTERVAL", 0.05)
@@ -69,7 +89,7 @@ def patient_cleanup(monkeypatch):
 @pytest.fixture
 def in_order(monkeypatch):
     """Make clients try their servers in the order of the list."""
-    monkeypatch.setattr("lkactor._transport.RANDOM.shuffle", lambda endpoints: None)
+    monkeypatch.setattr("lkactor._dispatcher.RANDOM.shuffle", lambda endpoints: None)
 
 
 @pytest.fixture

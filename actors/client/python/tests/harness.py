@@ -8,11 +8,12 @@ import sys
 import textwrap
 import threading
 import time
-from concurrent.futures import Future
+from concurrent.futures import Future, as_completed
 from contextlib import closing, suppress
 from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from socketserver import BaseRequestHandler, ThreadingTCPServer
 
 ROOT = Path(__file__).parent.parent
 DOCUMENTS = [ROOT / "README.md", ROOT / "../../../docs/guides/python.md"]
@@ -137,7 +138,8 @@ class Proxy(ThreadingHTTPServer):
     """Forwards calls, unless faults has a handler for the method.
 
     A handler receives a function that forwards the call and returns (status, reason, body). The
-    handler returns such a tuple too, or None to drop the connection.
+    handler returns such a tuple too, or None to drop the connection. The requests of a Batch are
+    handled one by one.
     """
 
     request_queue_size = 128
@@ -164,16 +166,102 @@ class ProxyHandler(BaseHTTPRequestHandler):
         method = self.path.split("/")[-1]
         length = int(self.headers["Content-Length"])
         body = json.loads(self.rfile.read(length))
+        with suppress(OSError):
+            if method == "Batch":
+                self.batch(body["requests"])
+            else:
+                self.respond(self.forward(method, body))
+
+    def forward(self, method, body):
         self.server.calls.append(method)
         fault = self.server.faults.get(method, no_fault)
-        with suppress(OSError):
-            result = fault(lambda: post(self.server.upstream, self.path, body))
-            if result:
-                status, reason, response = result
-                self.send_response_only(status)
-                if reason:
-                    self.send_header("Lkactor-Reason", reason)
-                if "retryAfter" in response:
-                    self.send_header("Retry-After", response["retryAfter"])
-                self.end_headers()
-                self.wfile.write(json.dumps(response).encode())
+        return fault(lambda: post(self.server.upstream, f"/lkactor.v1.LockService/{method}", body))
+
+    def respond(self, result):
+        if not result:
+            return
+        status, reason, response = result
+        self.send_response_only(status)
+        if reason:
+            self.send_header("Lkactor-Reason", reason)
+        if "retryAfter" in response:
+            self.send_header("Retry-After", response["retryAfter"])
+        self.end_headers()
+        self.wfile.write(json.dumps(response).encode() + b"\n")
+
+    def batch(self, requests):
+        self.respond((200, None, {"items": []}))
+        calls = {}
+        for index, request in enumerate(requests):
+            ((kind, body),) = request.items()
+            calls[background(self.forward, kind[0].upper() + kind[1:], body)] = index, kind
+        for call in as_completed(calls):
+            if not call.result():
+                return
+            index, kind = calls[call]
+            status, reason, response = call.result()
+            if status != 200:
+                kind = "error"
+                response = {"reason": reason or "REASON_OUTCOME_UNKNOWN", "retryAfter": response_pause(response)}
+            message = {"items": [{"index": index, "response": {kind: response}}]}
+            self.wfile.write(json.dumps(message).encode() + b"\n")
+
+
+def response_pause(response):
+    return response["retryAfter"] + "s" if "retryAfter" in response else None
+
+
+class Relay(ThreadingTCPServer):
+    """Forwards bytes, and records the connections and what is sent on them.
+
+    Attributes:
+        delay: How long each response is held back.
+        dead: The connections with a lower number forward nothing more.
+        reply: If set, it is the response to every request.
+    """
+
+    daemon_threads = True
+    request_queue_size = 128
+
+    def __init__(self, upstream):
+        super().__init__(("127.0.0.1", 0), RelayHandler)
+        self.upstream = upstream
+        self.address = f"127.0.0.1:{self.server_address[1]}"
+        self.connections = []
+        self.delay = 0
+        self.dead = 0
+        self.reply = None
+        background(self.serve_forever, 0.02)
+
+    def __exit__(self, *error):
+        self.shutdown()
+        super().__exit__(*error)
+
+    def count(self, text):
+        return sum(sent.count(text.encode()) for sent in self.connections.copy())
+
+
+class RelayHandler(BaseRequestHandler):
+    def handle(self):
+        relay = self.server
+        sent = bytearray()
+        self.number = len(relay.connections)
+        self.due = 0
+        relay.connections.append(sent)
+        with suppress(OSError), socket.create_connection(relay.upstream.split(":")) as upstream:
+            background(self.pass_responses, upstream)
+            while data := self.request.recv(1 << 20):
+                sent += data
+                self.due = time.monotonic() + relay.delay
+                if relay.reply:
+                    self.request.sendall(relay.reply)
+                elif self.number >= relay.dead:
+                    upstream.sendall(data)
+            upstream.shutdown(socket.SHUT_RDWR)
+
+    def pass_responses(self, upstream):
+        while data := upstream.recv(1 << 20):
+            time.sleep(max(self.due - time.monotonic(), 0))
+            if self.number >= self.server.dead:
+                self.request.sendall(data)
+        self.request.shutdown(socket.SHUT_RDWR)

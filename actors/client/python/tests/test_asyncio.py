@@ -5,7 +5,7 @@ import time
 from contextlib import ExitStack, suppress
 
 import pytest
-from harness import TIMEOUT, eventually, token
+from harness import LONG_TTL, TIMEOUT, eventually, token
 
 import lkactor
 
@@ -192,3 +192,25 @@ def test_repeated_cancellation_leaves_no_minimum_hold(server, proxy):
     run(main())
     closed.set()
     assert token(lkactor.Client(), "a", timeout=TIMEOUT / 9) == 2
+
+
+def test_grant_during_a_blocked_loop_has_its_full_ttl(server, client, fast_keepalives, suspend):
+    async def work(session):
+        async with session.lock("a") as lease:
+            suspend(0.5 * LONG_TTL)
+            lease.check()
+
+    async def main():
+        holder = client.acquire("a")
+        async with client.session() as session:
+            job = asyncio.create_task(work(session))
+            while not (session._requests and session._requests[0].poll):
+                await asyncio.sleep(0.01)
+            holder.release()
+            eventually(session._requests[0].poll.finished.is_set)
+            suspend(0.5 * LONG_TTL)
+            resumed = lkactor._clock.now()
+            eventually(lambda: session._last_keepalive.sent > resumed)
+            await job
+
+    asyncio.run(main())

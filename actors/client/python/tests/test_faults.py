@@ -6,10 +6,9 @@ import random
 import signal
 import threading
 import time
-from contextlib import ExitStack
 
 import pytest
-from harness import LONG_TTL, TIMEOUT, Server, background, eventually, post, token
+from harness import LONG_TTL, TIMEOUT, Server, background, eventually, no_fault, post, token
 
 import lkactor
 
@@ -110,18 +109,21 @@ def test_old_keepalive_does_not_end_new_lease(proxy, proxied, fast_keepalives):
             await_extension(lease)
 
 
-def test_keepalive_restarts_stuck_poll(proxy, proxied, fast_keepalives, monkeypatch):
-    monkeypatch.setattr(proxied._transport, "_retry_after", LONG_TTL)
-    monkeypatch.setattr("lkactor._transport.ATTEMPT_TIMEOUT", LONG_TTL)
+def test_keepalive_restarts_stuck_poll(client, proxy, proxied, fast_keepalives, monkeypatch):
+    monkeypatch.setattr("lkactor._session.MAX_POLL", LONG_TTL)
+    parked = threading.Event()
     done = threading.Event()
 
     def withhold_response(forward):
-        response = forward()
+        proxy.faults.clear()
+        parked.set()
         done.wait()
-        return response
 
-    proxy.once("Acquire", withhold_response)
-    assert token(proxied, "a") == 1
+    proxy.once("Acquire", no_fault, then=withhold_response)
+    with client.lock("a"):
+        waiter = background(token, proxied, "a", timeout=None)
+        assert parked.wait(TIMEOUT)
+    assert waiter.result(TIMEOUT) == 2
     done.set()
 
 
@@ -154,27 +156,18 @@ def test_unreachable_service(ports):
 
 
 @pytest.mark.parametrize("failure", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "frozen"])
-def test_failover_keeps_lease_and_queue(ports, tmp_path, fast_keepalives, in_order, failure):
-    cluster = ",".join(f"{name}=127.0.0.1:{next(ports)}" for name in "abc")
-    with ExitStack() as stack:
-        members = {}
-        for name in "abc":
-            member = Server(next(ports), "--id", name, "--data", tmp_path / name, "--cluster", cluster)
-            members[name] = stack.enter_context(member)
-        eventually(lambda: all(member.listening() for member in members.values()))
-        leader_name = eventually(lambda: members["a"].call("GetClusterStatus", "Admin")["cluster"].get("leader"))
-        leader = members.pop(leader_name)
-
-        addresses = ",".join(member.address for member in [leader, *members.values()])
-        holder = lkactor.Client(addresses, ttl=LONG_TTL, connect_timeout=TIMEOUT)
-        other = lkactor.Client(addresses, ttl=LONG_TTL, connect_timeout=TIMEOUT)
-        with holder.lock("a") as lease:
-            waiter = background(token, other, "a")
-            leader.await_counts("a", 1, 1)
-            leader.send_signal(failure)
-            await_extension(lease)  # this response may predate the failure
-            await_extension(lease)
-        assert waiter.result(TIMEOUT) == lease.token + 1
+def test_failover_keeps_lease_and_queue(cluster, fast_keepalives, in_order, failure):
+    leader = cluster[0]
+    addresses = ",".join(member.address for member in cluster)
+    holder = lkactor.Client(addresses, ttl=LONG_TTL, connect_timeout=TIMEOUT)
+    other = lkactor.Client(addresses, ttl=LONG_TTL, connect_timeout=TIMEOUT)
+    with holder.lock("a") as lease:
+        waiter = background(token, other, "a")
+        leader.await_counts("a", 1, 1)
+        leader.send_signal(failure)
+        await_extension(lease)  # this response may predate the failure
+        await_extension(lease)
+    assert waiter.result(TIMEOUT) == lease.token + 1
 
 
 def test_write_avoids_frozen_member(ports, server, client, in_order):
@@ -241,7 +234,7 @@ def test_expiry_names_the_failure_and_is_logged(proxy, proxied, fast_keepalives,
 def test_unexpected_exception_surfaces(client, fast_keepalives, monkeypatch, caplog):
     with pytest.raises(lkactor.LeaseLostError, match="ZeroDivisionError") as e, client.lock("a") as lease:
         with monkeypatch.context() as patch:
-            patch.setattr("lkactor._transport._read_response", lambda *_: 1 / 0)
+            patch.setattr("lkactor._wire._decode", lambda *_: 1 / 0)
             pytest.raises(ZeroDivisionError, token, client, "b")
             eventually(lambda: "failed unexpectedly" in caplog.text)
             lease._deadline = 0

@@ -1,12 +1,14 @@
+import logging
 import os
 import pickle
+import re
 import subprocess
 import sys
 import threading
 from contextlib import nullcontext
 
 import pytest
-from harness import EXAMPLES, LONG_TTL, ROOT, TIMEOUT, background, token
+from harness import EXAMPLES, LONG_TTL, ROOT, TIMEOUT, background, eventually, token
 
 import lkactor
 
@@ -216,3 +218,36 @@ def test_session_passes_no_lock_on_under_another_thread(server, client, monkeypa
     assert server.counts("a") == (1 if stuck else 0, 0)
     finish.set()
     assert isinstance(worker.exception(TIMEOUT), lkactor.LeaseLostError)
+
+
+def test_max_queue(server, client):
+    with client.lock("a"):
+        first = background(token, client, "a", max_queue=1)
+        server.await_counts("a", 1, 1)
+        second = background(token, client, "a", max_queue=1)
+        pytest.raises(lkactor.LockedError, second.result, TIMEOUT).match("held by 'etl'.*max_queue=1")
+    assert first.result(TIMEOUT) == 2
+    pytest.raises(ValueError, client.lock, "a", max_queue=-1)
+
+
+def test_long_wait_names_the_current_holder(server, client, caplog, suspend, monkeypatch):
+    monkeypatch.setattr("lkactor._session.REPORT_WAIT_AFTER", 600)
+    monkeypatch.setattr("lkactor._session.REFRESH_TIMEOUT", TIMEOUT)
+    caplog.set_level(logging.INFO, "lkactor")
+    first = client.acquire("a")
+    second = background(lkactor.Client(name="second", ttl=LONG_TTL).acquire, "a")
+    server.await_counts("a", 1, 1)
+    third = background(token, lkactor.Client(ttl=LONG_TTL), "a", timeout=None)
+    server.await_counts("a", 1, 2)
+    first.release()
+    second.result(TIMEOUT)
+    assert caplog.messages == []  # that wait was short
+
+    suspend(600)
+    eventually(lambda: caplog.messages)
+    second.result().release()
+    assert third.result(TIMEOUT) == 3
+    waiting, granted = caplog.messages
+    assert waiting.startswith("waiting: lock 'a' is held by 'second' (token 2, host ")
+    assert re.fullmatch(r"acquired lock 'a' after 6\d\d\.\d s, with token 3", granted)
+    assert {record.levelname for record in caplog.records} == {"INFO"}

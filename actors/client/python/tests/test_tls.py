@@ -1,11 +1,11 @@
 import select
-from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
 from harness import TIMEOUT, token
 
 import lkactor
+from lkactor._http import Connection
 
 
 @pytest.mark.parametrize("variables", [{"API_KEY_FILE": "api.key"}, {"CERT": "job.pem", "KEY": "job.key"}])
@@ -39,19 +39,19 @@ def test_rejected_certificate_is_reloaded(secure):
 
 
 def test_alert_is_read_after_failed_send(secure, monkeypatch):
-    def send_late(conn, data, send=HTTPConnection.send):
+    async def send_late(conn, data, send=Connection._write):
         closed = select.poll()
-        closed.register(conn.sock, select.POLLRDHUP)
+        closed.register(conn._socket, select.POLLRDHUP)
         closed.poll(TIMEOUT * 1000)
-        send(conn, data)
+        await send(conn, data)
 
-    monkeypatch.setattr(HTTPConnection, "send", send_late)
+    monkeypatch.setattr(Connection, "_write", send_late)
     pytest.raises(lkactor.PermissionDeniedError, token, lkactor.Client(cert="stranger.pem", key="stranger.key"), "a")
 
 
 def test_plaintext_only_on_loopback():
-    assert not lkactor.Client("localhost:1,[::1]:1,127.0.0.2:1")._transport._tls
-    assert lkactor.Client("localhost:1,locks.example.com:1")._transport._tls
+    assert not lkactor.Client("localhost:1,[::1]:1,127.0.0.2:1")._transport._credentials.tls
+    assert lkactor.Client("localhost:1,locks.example.com:1")._transport._credentials.tls
 
 
 @pytest.mark.parametrize("address", ["host", "http://host:1", "a:1,", "a:99999"])

@@ -1,0 +1,184 @@
+"""The JSON encoding of unary calls and of Batch, and the credentials that go with them."""
+
+import json
+import os
+import ssl
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, NamedTuple
+
+from ._http import Connection, ProtocolError
+
+Message = dict[str, Any]
+
+QUEUED = "ACQUIRE_STATUS_QUEUED"
+MAX_MESSAGE_BYTES = 64 << 20  # the server sends up to 4 MiB, which are several times that in JSON
+# OpenSSL's names for the TLS alerts that reject a certificate.
+CERTIFICATE_ALERTS = {
+    "SSLV3_ALERT_BAD_CERTIFICATE",
+    "SSLV3_ALERT_CERTIFICATE_EXPIRED",
+    "SSLV3_ALERT_CERTIFICATE_REVOKED",
+    "SSLV3_ALERT_CERTIFICATE_UNKNOWN",
+    "SSLV3_ALERT_UNSUPPORTED_CERTIFICATE",
+    "TLSV1_ALERT_UNKNOWN_CA",
+    "TLSV13_ALERT_CERTIFICATE_REQUIRED",
+}
+
+
+class Failure(NamedTuple):
+    """Why a request has no response."""
+
+    reason: str  # as in the schema, without REASON_; TRANSIENT stands for a transient limit
+    text: str
+    retry_after: float = 0  # seconds; set if the service is overloaded
+
+
+Outcomes = dict[int, Message | Failure]  # by index of the request
+
+
+def duration(seconds: float) -> str:
+    return f"{seconds:.6f}s"
+
+
+def parse_duration(text: str) -> float:
+    return float(text.removesuffix("s"))
+
+
+def encode(body: Message) -> bytes:
+    # A lone surrogate becomes a JSON escape, which the server rejects.
+    return json.dumps(body, ensure_ascii=False, separators=(",", ":")).encode(errors="backslashreplace")
+
+
+class Credentials:
+    """The API key and the TLS configuration of a client."""
+
+    def __init__(self, ca: str, cert: str, key: str, api_key_file: str, remote: bool) -> None:
+        self._ca = ca
+        self._cert = cert
+        self._key = key
+        self._api_key_file = api_key_file
+        self.headers: dict[str, str] = {}
+        self.tls: ssl.SSLContext | None = None
+        if ca or cert or remote:
+            self._load_certificates()
+        if api_key_file:
+            self._load_api_key()
+
+    def reload(self) -> None:
+        # Reload only regular files, because a pipe can be read only once. Ignore errors, because a
+        # file may be half written.
+        with suppress(OSError, ValueError):
+            if os.path.isfile(self._api_key_file):
+                self._load_api_key()
+        paths = [path for path in (self._ca, self._cert, self._key) if path]
+        with suppress(OSError):
+            if self.tls and all(os.path.isfile(path) for path in paths):
+                self._load_certificates()
+
+    def _load_api_key(self) -> None:
+        with open(self._api_key_file, encoding="ascii") as file:
+            words = file.read().split()
+        if len(words) != 1:
+            raise ValueError(f"{self._api_key_file} must contain only an API key")
+        self.headers = {"Authorization": f"Bearer {words[0]}"}
+
+    def _load_certificates(self) -> None:
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        try:
+            if self._ca:
+                tls.load_verify_locations(self._ca)
+            else:
+                tls.load_default_certs()
+            if self._cert:
+                tls.load_cert_chain(self._cert, self._key or None)
+        except OSError as e:
+            raise OSError(f"loading ca={self._ca!r}, cert={self._cert!r}, key={self._key!r}: {e}") from e
+        self.tls = tls
+
+
+async def exchange(
+    connection: Connection,
+    credentials: Credentials,
+    requests: list[tuple[str, bytes]],
+    parks: bool,
+    deliver: Callable[[Outcomes], object],
+) -> Failure | None:
+    """Send methods with their bodies, and pass each message of the response to deliver.
+
+    A single request is a unary call, which waits for an election. Polls are always a Batch, whose
+    first message shows that they are parked. Return the failure of the call as a whole, if any.
+    """
+    unary = len(requests) == 1 and not parks
+    method, data = requests[0] if unary else ("Batch", _encode_batch(requests))
+    headers = credentials.headers | {"Content-Type": "application/json"}
+    if not parks:
+        headers["Lkactor-Immediate"] = "1"
+    pending = bytearray()
+
+    def consume(piece: bytes) -> None:
+        pending.extend(piece)
+        if len(pending) > MAX_MESSAGE_BYTES:
+            raise ProtocolError(f"a response is larger than {MAX_MESSAGE_BYTES} bytes")
+        if status == 200 and not unary and b"\n" in piece:
+            *lines, rest = pending.split(b"\n")
+            pending[:] = rest
+            for line in lines:
+                deliver(_decode_batch(line))
+
+    reason = "NOT_LOGGED"
+    try:
+        await connection.dial(credentials.tls)
+        reason = "OUTCOME_UNKNOWN"
+        status, headers = await connection.post(f"/lkactor.v1.LockService/{method}", headers, data)
+        await connection.read_body(headers, consume)
+        if status != 200:
+            return _decode_failure(status, headers, pending.decode(errors="replace"))
+        if pending:
+            deliver({0: _decode(pending)} if unary else _decode_batch(pending))
+        return None
+    except OSError as e:
+        connection.close()
+        return Failure("UNAUTHENTICATED" if _is_certificate_error(e) else reason, str(e))
+
+
+def _encode_batch(requests: list[tuple[str, bytes]]) -> bytes:
+    items = [b'{"%s":%s}' % ((method[0].lower() + method[1:]).encode(), data) for method, data in requests]
+    return b'{"requests":[%s]}' % b",".join(items)
+
+
+def _decode(data: bytearray | str) -> Message:
+    with suppress(ValueError):
+        message = json.loads(data)
+        if isinstance(message, dict):
+            return message
+    raise ProtocolError(f"the response is not a JSON object: {data[:100]!r}")
+
+
+def _decode_batch(line: bytearray) -> Outcomes:
+    outcomes: Outcomes = {}
+    for item in _decode(line).get("items", []):
+        for kind, response in item.get("response", {}).items():
+            outcomes[item.get("index", 0)] = _decode_error(response) if kind == "error" else response
+    return outcomes
+
+
+def _decode_error(error: Message) -> Failure:
+    reason = "TRANSIENT" if error.get("transient") else error.get("reason", "OUTCOME_UNKNOWN")
+    retry_after = parse_duration(error.get("retryAfter") or "0s")
+    return Failure(reason.removeprefix("REASON_"), error.get("message", ""), retry_after)
+
+
+def _decode_failure(status: int, headers: dict[str, str], text: str) -> Failure:
+    if "lkactor-reason" not in headers:
+        reason = "INVALID_ARGUMENT" if status in (400, 413) else "OUTCOME_UNKNOWN"
+        return Failure(reason, f"HTTP {status}: {text.strip():.200}")
+    body = _decode(text)
+    transient = any(detail.get("debug", {}).get("transient") for detail in body.get("details", []))
+    reason = "TRANSIENT" if transient else headers["lkactor-reason"].removeprefix("REASON_")
+    seconds = headers.get("retry-after", "")
+    return Failure(reason, body.get("message", ""), int(seconds) if seconds.isdecimal() else 0)
+
+
+def _is_certificate_error(error: Exception) -> bool:
+    """Report whether either side of a TLS handshake rejected the other."""
+    return isinstance(error, ssl.SSLCertVerificationError) or getattr(error, "reason", None) in CERTIFICATE_ALERTS

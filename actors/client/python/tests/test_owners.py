@@ -1,0 +1,153 @@
+"""Which thread, task or process a lock belongs to."""
+
+import asyncio
+import contextvars
+import gc
+import multiprocessing
+import pickle
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
+from contextlib import contextmanager
+
+import pytest
+from harness import LONG_TTL, TIMEOUT, background, eventually, token
+
+import lkactor
+
+
+async def hold(client, leases):
+    async with client.lock("a") as lease:
+        leases.append(lease)
+        await asyncio.sleep(LONG_TTL)
+
+
+async def hold_plainly(client, leases):
+    with client.lock("a") as lease:
+        leases.append(lease)
+        await asyncio.sleep(LONG_TTL)
+
+
+async def hold_in_session(client, leases):
+    async with client.session() as session:
+        await hold(session, leases)
+
+
+def strand(coroutine, condition):
+    """Run a task until condition holds, and close its loop."""
+
+    async def wait():
+        while not condition():
+            await asyncio.sleep(0.01)
+
+    loop = asyncio.new_event_loop()
+    loop.create_task(coroutine)
+    loop.run_until_complete(asyncio.wait_for(wait(), TIMEOUT))
+    loop.close()
+
+
+@pytest.mark.parametrize("job", [hold, hold_plainly, hold_in_session])
+def test_closed_loop_releases_its_locks(server, client, job):
+    leases = []
+    strand(job(client, leases), lambda: leases)
+    assert token(client, "a") == 2
+    pytest.raises(lkactor.LeaseLostError, leases[0].check).match("event loop of its task was closed")
+    eventually(lambda: not server.call("ListSessions")["sessions"])
+    gc.collect()  # finalizing the task must not raise
+
+
+def test_closed_loop_leaves_the_queue_of_a_session_that_lives_on(server, client):
+    with client.lock("a"), client.session() as session, session.lock("b") as lease:
+        waiter = background(strand, hold(session, []), lambda: server.counts("a") == (1, 1))
+        waiter.result(TIMEOUT)
+        server.await_counts("a", 1, 0)
+        gc.collect()
+        lease.check()
+        assert token(session, "c") == 1
+
+
+@pytest.mark.parametrize("wrapped", [False, True])
+def test_block_entered_by_a_pool_does_not_belong_to_its_thread(server, client, wrapped):
+    @contextmanager
+    def wrapper():
+        with client.lock("a"):
+            yield
+
+    block = wrapper() if wrapped else client.lock("a")
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(block.__enter__).result(TIMEOUT)
+        waiter = pool.submit(token, client, "a")
+        eventually(lambda: waiter.done() or server.counts("a") == (1, 1))
+        block.__exit__(None, None, None)
+        assert waiter.result(TIMEOUT) == 2
+
+
+def test_block_entered_in_a_copied_context_does_not_belong_to_its_thread(client):
+    def worker():  # like those of AnyIO
+        block = client.lock("a")
+        contextvars.Context().run(block.__enter__)
+        pytest.raises(lkactor.LockedError, contextvars.Context().run, token, client, "a", timeout=0.1)
+        block.__exit__(None, None, None)
+
+    background(worker).result(TIMEOUT)
+
+
+def test_nesting_within_one_call_of_a_pool_is_detected(client):
+    def nested():
+        with client.lock("a"):
+            token(client, "a")
+
+    pytest.raises(lkactor.AlreadyHeldError, asyncio.run, asyncio.to_thread(nested))
+
+
+def test_acquire_belongs_to_no_thread(server, client):
+    lease = client.acquire("a")
+    pytest.raises(lkactor.LockedError, client.acquire, "a", timeout=0.1)
+    background(lease.release).result(TIMEOUT)
+    assert lease.lost.is_set()
+    assert server.counts("a") == (0, 0)
+    lease.release()
+
+    with client.lock("a") as lease:
+        pytest.raises(lkactor.AlreadyHeldError, client.acquire, "a")
+        pytest.raises(RuntimeError, lease.release).match("block ends")
+
+    lease = client.acquire("a")
+    server.revoke(lease, force=True)
+    pytest.raises(lkactor.LeaseLostError, lease.release).match("revoked by force")
+
+
+def test_acquire_outlives_its_loop_and_its_references(server, client):
+    async def acquire():
+        client.acquire("b")
+        await hold(client, [])
+
+    strand(acquire(), lambda: server.counts("a") == (1, 0))
+    eventually(lambda: len(server.call("ListSessions")["sessions"]) < 2)
+    gc.collect()
+    pytest.raises(lkactor.LockedError, token, client, "b", timeout=1.5)
+
+
+@pytest.mark.parametrize("state", ["queued", "granted", "same session"])
+def test_blocking_behind_a_task_of_the_same_loop_fails(server, client, state):
+    async def main(holder, session):
+        task = asyncio.create_task(hold(session, []))
+        await asyncio.to_thread(server.await_counts, "a", 1, 1)
+        if state == "granted":
+            holder.release()
+        owner, lock = (session, "b") if state == "same session" else (client, "a")
+        pytest.raises(lkactor.AlreadyHeldError, token, owner, lock, timeout=5).match("use 'async with'")
+        task.cancel()
+
+    with client.session() as session:
+        holder = client.acquire("a")
+        asyncio.run(main(holder, session))
+
+
+@pytest.mark.parametrize("method", ["fork", "spawn"])
+def test_used_client_can_be_passed_to_a_process(secure, monkeypatch, method):
+    client = lkactor.Client(name="etl", api_key_file="api.key")
+    monkeypatch.delenv("LKACTOR_SERVER")
+    monkeypatch.delenv("LKACTOR_CA")
+    with client.lock("ab"):
+        assert token(pickle.loads(pickle.dumps(client)), "a") == 1
+        with ProcessPoolExecutor(1, multiprocessing.get_context(method)) as pool:
+            assert pool.submit(token, client, "a").result(TIMEOUT) == 2
