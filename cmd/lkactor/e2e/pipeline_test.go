@@ -224,9 +224,6 @@ func TestAcquireOutlivesItsParentOnlyUnderNohup(t *testing.T) {
 func TestAcquireReleasesIfItsOutputIsClosed(t *testing.T) {
 	sh, _ := newServer(t)
 	const acquire = "lkactor acquire --lock a --lock b --ttl 1h --min-hold 1h"
-	sh.run(acquire+" >&-", 4, "standard output is closed")
-	sh.run("lkactor locks", 0, "^No locks")
-
 	reader, writer, err := os.Pipe()
 	check(t, err)
 	defer writer.Close()

@@ -14,7 +14,6 @@ import (
 	"strconv"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
@@ -177,9 +176,6 @@ func (a *acquireFlags) handOver(
 }
 
 func (a *acquireFlags) print(ctx context.Context, p parents, held *heldLocks, stdout io.Writer) error {
-	if wasClosed(stdout) {
-		return &cli.OutputError{Err: errors.New("standard output is closed, so nobody could release the locks")}
-	}
 	id := held.session.ID()
 	leases := held.leases()
 	var output bytes.Buffer
@@ -203,26 +199,6 @@ func (a *acquireFlags) print(ctx context.Context, p parents, held *heldLocks, st
 		output.WriteString(shellScript(variables))
 	}
 	return writeUntilDone(ctx, stdout, output.Bytes())
-}
-
-// wasClosed reports whether the process was started with the descriptor of w closed. Writes to it
-// succeed, because the Go runtime has opened the null device in its place. Unlike a shell that is
-// told to discard the output, the runtime opens it for reading too.
-func wasClosed(w io.Writer) bool {
-	if out, ok := w.(*cli.Output); ok {
-		w = out.Writer
-	}
-	file, ok := w.(*os.File)
-	if !ok {
-		return false
-	}
-	info, err := file.Stat()
-	null, nullErr := os.Stat(os.DevNull)
-	if err != nil || nullErr != nil || !os.SameFile(info, null) {
-		return false
-	}
-	flags, err := unix.FcntlInt(file.Fd(), unix.F_GETFL, 0)
-	return err == nil && flags&unix.O_ACCMODE == unix.O_RDWR
 }
 
 // writeUntilDone writes data, but stops waiting for a blocked reader when ctx is done.
