@@ -126,11 +126,15 @@ func TestPipelineReleasesOnlyItsOwnLock(t *testing.T) {
 	other.run(other.migrate, 0, "^token 1\n$")
 }
 
-func TestPipelineRemembersItsLockIfTheFirstStepIsRepeated(t *testing.T) {
+func TestPipelineStartsOverIfTheFirstStepIsRepeated(t *testing.T) {
 	sh, _ := newServer(t)
 	p := newPipeline(sh, "1")
 	p.run(p.acquire, 0, "")
-	p.run(strings.Replace(p.acquire, "--wait 1h", "--wait 0s", 1), 75, "")
+	p.run(p.acquire, 0, "^$")
+	p.run(p.migrate, 0, "^token 2\n$")
+	sh.run(". ./lease-1.env; lkactor release", 0, "")
+	p.run(p.acquire, 0, "was released")
+	p.run(p.migrate, 0, "^token 3\n$")
 	p.run(p.release+"lkactor locks", 0, "^No locks")
 }
 

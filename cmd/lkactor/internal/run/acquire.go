@@ -195,8 +195,7 @@ func (a *acquireFlags) print(ctx context.Context, p parents, held *heldLocks, st
 		for i := range leases {
 			leases[i].Session = id
 		}
-		variables := append([]variable{{sessionVariable, id}}, p.variables(id, leases)...)
-		output.WriteString(shellScript(variables))
+		output.WriteString(p.shellScript(id, leases))
 	}
 	return writeUntilDone(ctx, stdout, output.Bytes())
 }

@@ -55,19 +55,22 @@ func leaseVariables(leases []Lease) []variable {
 	}
 }
 
-// variables returns the variables for a job that has the leases of a new session in addition to
-// those of its parents. A new lease replaces a parent's lease on the same lock.
-func (p parents) variables(session string, own []Lease) []variable {
+// leasesWith returns a job's own leases and those of its parents, in name order. An own lease
+// replaces a parent's lease on the same lock.
+func (p parents) leasesWith(own []Lease) []Lease {
 	leases := slices.Concat(own, p.leases)
 	slices.SortStableFunc(leases, func(a, b Lease) int { return strings.Compare(a.Lock, b.Lock) })
-	leases = slices.CompactFunc(leases, func(a, b Lease) bool { return a.Lock == b.Lock })
-	sessions := append(slices.Clip(p.sessions), session)
-	return append(leaseVariables(leases), variable{pb.SessionsVariable, strings.Join(sessions, " ")})
+	return slices.CompactFunc(leases, func(a, b Lease) bool { return a.Lock == b.Lock })
+}
+
+// sessionsWith returns the variable that lists the sessions of a job's parents, and its own.
+func (p parents) sessionsWith(own string) variable {
+	return variable{pb.SessionsVariable, strings.Join(append(slices.Clip(p.sessions), own), " ")}
 }
 
 // jobEnvironment returns the environment for the job of lkactor run.
 func jobEnvironment(p parents, held *heldLocks) []string {
-	variables := p.variables(held.session.ID(), held.leases())
+	variables := append(leaseVariables(p.leasesWith(held.leases())), p.sessionsWith(held.session.ID()))
 	// The job must not be able to renew or release an enclosing session by accident.
 	variables = append(variables, variable{name: sessionVariable})
 	return environmentWith(variables)
@@ -87,16 +90,32 @@ func environmentWith(variables []variable) []string {
 	return env
 }
 
-// shellScript returns POSIX shell commands that set and unset variables.
-func shellScript(variables []variable) string {
+// shellScript returns the POSIX shell commands that acquire prints.
+func (p parents) shellScript(session string, own []Lease) string {
 	var script strings.Builder
-	for _, v := range variables {
+	assign := func(v variable) {
 		if v.value == "" {
 			fmt.Fprintf(&script, "unset %s\n", v.name)
-			continue
+		} else {
+			fmt.Fprintf(&script, "export %s=%s\n", v.name, shellQuote(v.value))
 		}
-		// Only the single quote itself is special between single quotes.
-		fmt.Fprintf(&script, "export %s='%s'\n", v.name, strings.ReplaceAll(v.value, "'", `'\''`))
 	}
+	assign(variable{sessionVariable, session})
+	var names []string
+	for _, v := range leaseVariables(p.leasesWith(own)) {
+		assign(v)
+		// The empty quotes keep a search for the name from finding the line that unsets it.
+		names = append(names, strings.Replace(v.name, "_", "_''", 1))
+	}
+
+	// A shell that has other sessions than those which acquire saw holds locks that these variables
+	// do not list. They must not pass for the variables of those locks.
+	sessions := p.sessionsWith(session)
+	fmt.Fprintf(&script, "case ${%s:-} in ''|%s|%s) ;; *) unset %s ;; esac\n", sessions.name,
+		shellQuote(os.Getenv(sessions.name)), shellQuote(sessions.value), strings.Join(names, " "))
+	assign(sessions)
 	return script.String()
 }
+
+// shellQuote quotes s for a POSIX shell. Only the single quote is special between single quotes.
+func shellQuote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
