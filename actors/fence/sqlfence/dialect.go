@@ -21,18 +21,17 @@ type statements struct {
 	createFence string
 	createValue string
 
+	// raiseToken creates or locks a scope's row, raises its token, and returns the highest token.
+	// Its parameters are the scope and the token. A dialect that has it needs none of the four
+	// statements that follow.
+	raiseToken string
+
 	// lockDatabase takes the write lock of a database that has no row locks. It is optional.
 	lockDatabase string
-	// lockScope locks a scope's row. It returns the token, and whether the row must be updated even
-	// if the token does not change.
-	//
-	// That update is needed under PostgreSQL's snapshot isolation. A transaction that has waited
-	// for the row would otherwise continue with a snapshot from before its predecessor's commit. If
-	// the predecessor updated the row, the waiting transaction gets a serialization failure
-	// instead.
-	lockScope   string
-	updateToken string // parameters: token, scope
-	insertScope string // creates a scope's row with token 0, unless it exists
+	lockScope    string // locks a scope's row and returns its token
+	updateToken  string // parameters: token, scope
+	insertScope  string // creates a scope's row with token 0, unless it exists
+
 	selectToken string
 
 	putValue string // parameters: scope, name, value
@@ -69,12 +68,15 @@ var dialects = map[Dialect]*statements{
 			name bytea NOT NULL,
 			value bytea NOT NULL,
 			PRIMARY KEY (scope, name)`),
-		// NO KEY lets other transactions insert rows that reference the scope. The isolation level
-		// comes from the server, because the default is configurable.
-		lockScope: `SELECT token, current_setting('transaction_isolation') IN ('repeatable read', 'serializable')
-			FROM lkactor_fence WHERE scope = $1 FOR NO KEY UPDATE`,
-		updateToken: `UPDATE lkactor_fence SET token = $1 WHERE scope = $2`,
-		insertScope: `INSERT INTO lkactor_fence (scope, token) VALUES ($1, 0) ON CONFLICT (scope) DO NOTHING`,
+		// Under SERIALIZABLE, a SELECT or UPDATE would take a predicate lock on the whole table
+		// while it is small, and writers of different scopes would abort each other. An upsert
+		// takes none.
+		//
+		// The row is updated even if the token is equal. Under snapshot isolation, a transaction
+		// that has waited for the row then gets a serialization failure. It would otherwise
+		// continue with a snapshot from before its predecessor's commit.
+		raiseToken: `INSERT INTO lkactor_fence AS f (scope, token) VALUES ($1, $2)
+			ON CONFLICT (scope) DO UPDATE SET token = GREATEST(f.token, excluded.token) RETURNING token`,
 		selectToken: `SELECT token FROM lkactor_fence WHERE scope = $1`,
 		putValue: `INSERT INTO lkactor_value (scope, name, value) VALUES ($1, $2, $3)
 			ON CONFLICT (scope, name) DO UPDATE SET value = excluded.value`,
@@ -92,7 +94,7 @@ var dialects = map[Dialect]*statements{
 		// An UPDATE waits for the write lock even if it matches no rows. A transaction that began
 		// with a SELECT could not wait for the lock later, and would fail with SQLITE_BUSY.
 		lockDatabase: `UPDATE lkactor_fence SET token = token WHERE 0`,
-		lockScope:    `SELECT token, 0 FROM lkactor_fence WHERE scope = ?`,
+		lockScope:    `SELECT token FROM lkactor_fence WHERE scope = ?`,
 		updateToken:  `UPDATE lkactor_fence SET token = ? WHERE scope = ?`,
 		insertScope:  `INSERT INTO lkactor_fence (scope, token) VALUES (?, 0) ON CONFLICT (scope) DO NOTHING`,
 		selectToken:  `SELECT token FROM lkactor_fence WHERE scope = ?`,
@@ -111,7 +113,7 @@ var dialects = map[Dialect]*statements{
 			PRIMARY KEY (scope, name)) ENGINE = InnoDB ROW_FORMAT = DYNAMIC`,
 		// A locking read sees the latest committed row. InnoDB takes the snapshot only at the first
 		// plain read, which comes after the lock is held.
-		lockScope:   `SELECT token, 0 FROM lkactor_fence WHERE scope = ? FOR UPDATE`,
+		lockScope:   `SELECT token FROM lkactor_fence WHERE scope = ? FOR UPDATE`,
 		updateToken: `UPDATE lkactor_fence SET token = ? WHERE scope = ?`,
 		insertScope: `INSERT INTO lkactor_fence (scope, token) VALUES (?, 0) ON DUPLICATE KEY UPDATE token = token`,
 		selectToken: `SELECT token FROM lkactor_fence WHERE scope = ?`,

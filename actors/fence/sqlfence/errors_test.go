@@ -38,9 +38,9 @@ func TestGuardClassifiesErrors(t *testing.T) {
 		want          error
 	}{
 		{"cannot begin", PostgreSQL, "begin", errEOF, false, nil},
-		{"serialization failure", PostgreSQL, "lockScope", pgError("40001"), false, fence.ErrConflict},
+		{"serialization failure", PostgreSQL, "raiseToken", pgError("40001"), false, fence.ErrConflict},
 		{"serialization failure", PostgreSQL, "commit", pgError("40001"), false, fence.ErrConflict},
-		{"lock timeout", PostgreSQL, "updateToken", pgError("55P03"), false, fence.ErrConflict},
+		{"lock timeout", PostgreSQL, "raiseToken", pgError("55P03"), false, fence.ErrConflict},
 		{"deadlock", PostgreSQL, "work", pgError("40P01"), false, fence.ErrConflict},
 		{"constraint violation", PostgreSQL, "work", pgError("23505"), false, nil},
 		{"constraint violation", PostgreSQL, "commit", pgError("23503"), false, nil},
@@ -58,6 +58,7 @@ func TestGuardClassifiesErrors(t *testing.T) {
 		{"aborted transaction", PostgreSQL, "release", pgError("25P02"), false, nil},
 
 		{"lock wait timeout", MySQL, "lockScope", &mysqlError{1205}, false, fence.ErrConflict},
+		{"deadlock", MySQL, "updateToken", &mysqlError{1213}, false, fence.ErrConflict},
 		{"deadlock", MySQL, "work", &mysqlError{1213}, false, fence.ErrConflict},
 		{"joined deadlock", MySQL, "work", errors.Join(errEOF, &mysqlError{1213}), false, fence.ErrConflict},
 		{"duplicate key", MySQL, "work", &mysqlError{1062}, false, nil},
@@ -119,7 +120,7 @@ func TestCancellationIsReported(t *testing.T) {
 		step      string
 		err, want error
 	}{
-		{"lockScope", pgError("57014"), nil},
+		{"raiseToken", pgError("57014"), nil},
 		{"work", pgError("57014"), nil},
 		{"work", nil, nil},
 		{"commit", errEOF, fence.ErrOutcomeUnknown},

@@ -17,11 +17,10 @@ const noRow = -1
 // A fakeDB is a database/sql driver that records statements and fails them on demand. Package
 // actors/internal/integration/sqlstores has the tests on real databases.
 type fakeDB struct {
-	token      int64  // of every scope
-	mustUpdate bool   // returned by the lockScope statement
-	value      []byte // of every key; nil if there is none
-	errs       stepErrors
-	onStep     func(name string) // optional
+	token  int64  // of every scope
+	value  []byte // of every key; nil if there is none
+	errs   stepErrors
+	onStep func(name string) // optional
 
 	statements *statements
 	mu         sync.Mutex // database/sql rolls back on another goroutine when a context is done
@@ -48,7 +47,7 @@ func (db *fakeDB) step(query string, args []driver.NamedValue) error {
 		s.createFence:    "createFence",
 		s.createValue:    "createValue",
 		s.lockDatabase:   "lockDatabase",
-		s.lockScope:      "lockScope",
+		s.raiseToken:     "raiseToken",
 		s.updateToken:    "updateToken",
 		s.insertScope:    "insertScope",
 		s.selectToken:    "selectToken",
@@ -57,6 +56,7 @@ func (db *fakeDB) step(query string, args []driver.NamedValue) error {
 		setSavepoint:     "savepoint",
 		releaseSavepoint: "release",
 	}
+	names[s.lockScope] = "lockScope" // in SQLite, selectToken has the same text
 	name, ok := names[query]
 	if !ok {
 		name = query
@@ -114,7 +114,9 @@ func (db *fakeDB) QueryContext(_ context.Context, query string, args []driver.Na
 	case query == db.statements.getValue && db.value != nil:
 		rows.row = []driver.Value{db.value}
 	case query == db.statements.lockScope && db.token != noRow:
-		rows.row = []driver.Value{db.token, db.mustUpdate}
+		rows.row = []driver.Value{db.token}
+	case query == db.statements.raiseToken:
+		rows.row = []driver.Value{max(db.token, args[1].Value.(int64))}
 	case query == db.statements.selectToken && db.token != noRow:
 		rows.row = []driver.Value{db.token}
 	}

@@ -27,9 +27,6 @@ type Option func(*Fence)
 // WithIsolation sets the isolation level of guarded transactions, instead of the database's
 // default. Tokens are enforced at every level, but stricter levels return [fence.ErrConflict] more
 // often.
-//
-// All writers of a scope should use the same level. Otherwise, in PostgreSQL, a REPEATABLE READ or
-// SERIALIZABLE transaction may miss the writes of a READ COMMITTED one that preceded it.
 func WithIsolation(level sql.IsolationLevel) Option {
 	return func(f *Fence) { f.isolation = level }
 }
@@ -90,8 +87,7 @@ func (f *Fence) tryCreateTable(ctx context.Context, statement string) error {
 // panics, Guard rolls back both its writes and the token.
 //
 // Other calls for the same scope wait until the transaction ends, so fn should be short. The
-// callback sees everything that earlier calls committed, provided that all calls use the same
-// isolation level.
+// callback sees everything that earlier calls committed.
 //
 // The callback must return the error of any failed statement. It must not end the transaction, run
 // a statement that commits implicitly (such as CREATE TABLE in MySQL), or call Guard for the same
@@ -115,7 +111,7 @@ func (f *Fence) Guard(ctx context.Context, scope string, token fence.Token, fn f
 		return err
 	}
 	// Create the row in a transaction of its own. Inserting it after a failed lookup could deadlock
-	// in MySQL. In PostgreSQL, the snapshot could be too old to see another writer's new row.
+	// in MySQL.
 	if _, err := f.db.ExecContext(ctx, f.sql.insertScope, []byte(scope)); err != nil {
 		return f.wrapError(ctx, "create scope", err)
 	}
@@ -132,19 +128,14 @@ func (f *Fence) tryGuard(ctx context.Context, scope string, token fence.Token, f
 	}
 	defer func() { _ = tx.Rollback() }() // has no effect after Commit
 
-	accepted, mustUpdate, err := f.lockScope(ctx, tx, scope)
+	accepted, err := f.raiseToken(ctx, tx, scope, token)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
 		return errNoScope
 	case err != nil:
-		return f.rollback(ctx, tx, "lock scope", err)
+		return f.rollback(ctx, tx, "check token", err)
 	case token < accepted:
 		return &fence.StaleError{Scope: scope, Token: token, Accepted: accepted}
-	}
-	if token > accepted || mustUpdate {
-		if _, err := tx.ExecContext(ctx, f.sql.updateToken, int64(token), []byte(scope)); err != nil {
-			return f.rollback(ctx, tx, "record token", err)
-		}
 	}
 
 	if err := f.runCallback(ctx, tx, fn); err != nil {
@@ -153,17 +144,27 @@ func (f *Fence) tryGuard(ctx context.Context, scope string, token fence.Token, f
 	return f.commit(ctx, tx)
 }
 
-// lockScope runs the dialect's locking statements. It returns sql.ErrNoRows if scope has no row.
-func (f *Fence) lockScope(
-	ctx context.Context, tx *sql.Tx, scope string,
-) (accepted fence.Token, mustUpdate bool, err error) {
+// raiseToken locks the scope's row until tx ends, and records token unless the row has a higher one
+// (P2). It returns the row's token, or sql.ErrNoRows if the row must be created first.
+func (f *Fence) raiseToken(
+	ctx context.Context, tx *sql.Tx, scope string, token fence.Token,
+) (accepted fence.Token, err error) {
+	if f.sql.raiseToken != "" {
+		err = tx.QueryRowContext(ctx, f.sql.raiseToken, []byte(scope), int64(token)).Scan((*int64)(&accepted))
+		return accepted, err
+	}
+
 	if f.sql.lockDatabase != "" {
 		if _, err := tx.ExecContext(ctx, f.sql.lockDatabase); err != nil {
-			return 0, false, err
+			return 0, err
 		}
 	}
-	err = tx.QueryRowContext(ctx, f.sql.lockScope, []byte(scope)).Scan((*int64)(&accepted), &mustUpdate)
-	return accepted, mustUpdate, err
+	err = tx.QueryRowContext(ctx, f.sql.lockScope, []byte(scope)).Scan((*int64)(&accepted))
+	if err != nil || token <= accepted {
+		return accepted, err
+	}
+	_, err = tx.ExecContext(ctx, f.sql.updateToken, int64(token), []byte(scope))
+	return token, err
 }
 
 // runCallback calls fn and, if the check is enabled, verifies that the transaction is still open.

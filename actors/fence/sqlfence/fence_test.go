@@ -24,10 +24,9 @@ func TestP2_GuardLocksBeforeCallback(t *testing.T) {
 		options []Option
 		want    string
 	}{
-		{"equal token", PostgreSQL, &fakeDB{token: 5}, nil, "begin lockScope work commit"},
-		{"higher token", PostgreSQL, &fakeDB{token: 4}, nil, "begin lockScope updateToken work commit"},
-		{"snapshot isolation", PostgreSQL, &fakeDB{token: 5, mustUpdate: true}, nil,
-			"begin lockScope updateToken work commit"},
+		{"PostgreSQL", PostgreSQL, &fakeDB{token: noRow}, nil, "begin raiseToken work commit"},
+		{"equal token", MySQL, &fakeDB{token: 5}, nil, "begin lockScope work commit"},
+		{"higher token", MySQL, &fakeDB{token: 4}, nil, "begin lockScope updateToken work commit"},
 		{"new scope", MySQL, &fakeDB{token: noRow}, nil,
 			"begin lockScope rollback insertScope begin lockScope updateToken work commit"},
 		{"transaction check", MySQL, &fakeDB{token: 4}, []Option{WithTransactionCheck()},
@@ -42,15 +41,19 @@ func TestP2_GuardLocksBeforeCallback(t *testing.T) {
 }
 
 func TestF1_GuardRejectsStaleToken(t *testing.T) {
-	db := &fakeDB{token: 5, mustUpdate: true}
-	err := db.open(t, PostgreSQL).Guard(t.Context(), "s", 4, work)
-	want := &fence.StaleError{Scope: "s", Token: 4, Accepted: 5}
-	if got, ok := errors.AsType[*fence.StaleError](err); !ok || *got != *want {
-		t.Errorf("Guard = %v, want %v", err, want)
-	}
-	const wantTrace = "begin lockScope rollback"
-	if got := db.trace(); got != wantTrace {
-		t.Errorf("Guard ran %q, want %q", got, wantTrace)
+	for dialect, wantTrace := range map[Dialect]string{
+		PostgreSQL: "begin raiseToken rollback",
+		MySQL:      "begin lockScope rollback",
+	} {
+		db := &fakeDB{token: 5}
+		err := db.open(t, dialect).Guard(t.Context(), "s", 4, work)
+		want := &fence.StaleError{Scope: "s", Token: 4, Accepted: 5}
+		if got, ok := errors.AsType[*fence.StaleError](err); !ok || *got != *want {
+			t.Errorf("Guard = %v, want %v", err, want)
+		}
+		if got := db.trace(); got != wantTrace {
+			t.Errorf("Guard ran %q, want %q", got, wantTrace)
+		}
 	}
 }
 
@@ -79,7 +82,7 @@ func TestNamesArePassedAsParameters(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := []byte(name)
-	if want := [][]any{{b}, {int64(6), b}, {b, b, b}}; !reflect.DeepEqual(db.args, want) {
+	if want := [][]any{{b, int64(6)}, {b, b, b}}; !reflect.DeepEqual(db.args, want) {
 		t.Errorf("got parameters %q, want %q", db.args, want)
 	}
 }

@@ -25,9 +25,13 @@ _POSTGRESQL_SCHEMA = """DO $$ BEGIN IF to_regclass('lkactor_fence') IS NULL THEN
 _SQLITE_SCHEMA = """CREATE TABLE IF NOT EXISTS lkactor_fence (
     scope BLOB NOT NULL PRIMARY KEY, token INTEGER NOT NULL CHECK (token >= 0)) WITHOUT ROWID"""
 _PSYCOPG2_LEVELS = {1: "READ COMMITTED", 2: "REPEATABLE READ", 3: "SERIALIZABLE", 4: "READ UNCOMMITTED"}
-# This locks the row until the transaction ends, so the check and the writes are one step (P2).
-_ADVANCE = """INSERT INTO lkactor_fence (scope, token) VALUES ({0}, {0})
-    ON CONFLICT (scope) DO UPDATE SET token = excluded.token WHERE lkactor_fence.token <= excluded.token"""
+# Both statements lock the row until the transaction ends, so the check and the writes are one step
+# (P2). They update it even for an equal token, so that a transaction that has waited for the row
+# cannot continue with an old snapshot.
+_POSTGRESQL_RAISE = """INSERT INTO lkactor_fence AS f (scope, token) VALUES (%s, %s)
+    ON CONFLICT (scope) DO UPDATE SET token = GREATEST(f.token, excluded.token) RETURNING token"""
+_SQLITE_RAISE = """INSERT INTO lkactor_fence (scope, token) VALUES (?, ?)
+    ON CONFLICT (scope) DO UPDATE SET token = max(token, excluded.token)"""
 
 
 def create_fence_table(connection: Any) -> None:
@@ -46,12 +50,14 @@ def fenced(connection: Any, lease: Lease | tuple[str, int], *more: Lease | tuple
     or rolls back if the block raises. The block itself must do neither.
     """
     tokens = sorted(map(_scope_and_token, (lease, *more)))
-    parameter = "?" if _is_sqlite(connection) else "%s"
     pid = os.getpid()
     with _transaction(connection) as cursor:
         for scope, token in tokens:
-            cursor.execute(_ADVANCE.format(parameter), (scope.encode(), token))
-            cursor.execute(f"SELECT token FROM lkactor_fence WHERE scope = {parameter}", (scope.encode(),))
+            if _is_sqlite(connection):  # RETURNING would need SQLite 3.35
+                cursor.execute(_SQLITE_RAISE, (scope.encode(), token))
+                cursor.execute("SELECT token FROM lkactor_fence WHERE scope = ?", (scope.encode(),))
+            else:  # under SERIALIZABLE, a SELECT would make writers of other scopes fail
+                cursor.execute(_POSTGRESQL_RAISE, (scope.encode(), token))
             row = cursor.fetchone()
             accepted = row["token"] if isinstance(row, Mapping) else row[0]
             if token < accepted:

@@ -6,7 +6,7 @@ import sqlite3
 import subprocess
 import sys
 import tempfile
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import psycopg
@@ -115,6 +115,35 @@ def test_check_and_write_are_atomic(url):
             successor = background(insert, new, 2)
             eventually(lambda: cursor.execute("SELECT 1 FROM pg_locks WHERE NOT granted").fetchone())
         successor.result(TIMEOUT)
+
+
+@pytest.mark.parametrize("driver", [psycopg, psycopg2])
+def test_serializable_scopes_are_independent(url, driver):
+    options = "-c default_transaction_isolation=serializable"
+    with ExitStack() as stack:
+        admin = stack.enter_context(psycopg.connect(url, autocommit=True))
+        lkactor.create_fence_table(admin)
+        jobs = [stack.enter_context(closing(driver.connect(url, options=options))) for _ in range(4)]
+        for token in 1, 1, 2:
+            with ExitStack() as overlapping:
+                for i, conn in enumerate(jobs):
+                    overlapping.enter_context(lkactor.fenced(conn, (f"job/{i}", token)))
+            admin.execute("ANALYZE lkactor_fence")  # the planner now prefers to scan the whole table
+        assert admin.execute("SELECT token FROM lkactor_fence").fetchall() == [(2,)] * len(jobs)
+
+
+@pytest.mark.parametrize("level", ["REPEATABLE_READ", "SERIALIZABLE"])
+@pytest.mark.parametrize("token", [1, 2, 3])
+def test_waiter_cannot_use_old_snapshot(url, level, token):
+    with psycopg.connect(url) as first, psycopg.connect(url) as second:
+        second.isolation_level = psycopg.IsolationLevel[level]
+        lkactor.create_fence_table(first)
+        with lkactor.fenced(first, ("a", 2)) as cursor:
+            cursor.execute("CREATE TABLE exports (token bigint)")
+        with lkactor.fenced(first, ("a", 2)) as cursor:
+            waiter = background(insert, second, token)
+            eventually(lambda: cursor.execute("SELECT 1 FROM pg_locks WHERE NOT granted").fetchone())
+        pytest.raises(psycopg.errors.SerializationFailure, waiter.result, TIMEOUT)
 
 
 @pytest.mark.parametrize("driver", ["psycopg", "psycopg2"])

@@ -51,6 +51,60 @@ func TestP2_CallbackSeesPredecessorsWrites(t *testing.T) {
 	})
 }
 
+// The same holds if the two writers have equal tokens and different isolation levels.
+func TestP2_MixedIsolationLevels(t *testing.T) {
+	for _, level := range postgres.levels {
+		h := newHarness(t, postgres, sqlfence.WithIsolation(level))
+		h.check(h.guard(71, h.put("1", "old")))
+		var got string
+		var waiter <-chan error
+		readCommitted := sqlfence.New(h.db, h.dialect, sqlfence.WithIsolation(sql.LevelReadCommitted))
+		h.check(readCommitted.Guard(h.ctx, h.table, 71, func(tx *sql.Tx) error {
+			waiter = h.guardAsync(71, h.get(&got))
+			h.awaitWaiter()
+			return h.put("1", "new")(tx)
+		}))
+		if err := <-waiter; got != "new" || err != nil {
+			h.Errorf("%v: read %q, %v; want the predecessor's write", level, got, err)
+		}
+	}
+}
+
+// The first writer of a scope has no row to lock, and must still make its successor wait.
+func TestP2_SuccessorWaitsForFirstWriter(t *testing.T) {
+	forEachLevel(t, mainBackends, func(h *harness) {
+		var successor <-chan error
+		h.check(h.guard(71, func(tx *sql.Tx) error {
+			successor = h.guardAsync(72, h.put("1", "successor"))
+			h.awaitWaiter()
+			return h.put("1", "predecessor")(tx)
+		}))
+		h.check(<-successor)
+		h.wantRow("1", "successor")
+		h.wantToken(72)
+	})
+}
+
+// Overlapping transactions of different scopes all commit, with a new, an equal or a higher token.
+func TestSerializableScopesAreIndependent(t *testing.T) {
+	h := newHarness(t, postgres, sqlfence.WithIsolation(sql.LevelSerializable))
+	var overlap func(writers int, token fence.Token) error
+	overlap = func(writers int, token fence.Token) error {
+		if writers == 0 {
+			return nil
+		}
+		scope := fmt.Sprint(h.table, "/", writers)
+		return h.fence.Guard(h.ctx, scope, token, func(tx *sql.Tx) error {
+			h.check(h.put(scope, "body")(tx))
+			return overlap(writers-1, token)
+		})
+	}
+	for _, token := range []fence.Token{1, 1, 2} {
+		h.wantError(overlap(4, token), nil)
+		h.exec("ANALYZE lkactor_fence") // the planner now prefers to scan the whole table
+	}
+}
+
 // A writer that is overtaken while it waits for the lock gets ErrStale or, if its snapshot predates
 // the new token, ErrConflict.
 func TestF1_WaiterIsOvertaken(t *testing.T) {
