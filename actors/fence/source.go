@@ -160,3 +160,10 @@ func (r countingReader) ReadAt(p []byte, offset int64) (int, error) {
 	r.count.Add(int64(n))
 	return n, err
 }
+
+// Uncounted returns a reader of the same file that does not add to the progress of the Source.
+// Package s3fence uses it to compute checksums.
+func (r countingReader) Uncounted() io.ReaderAt {
+	r.count = new(atomic.Int64)
+	return r
+}

@@ -18,6 +18,8 @@
 // is lost, the publisher checks the history to learn whether the PUT was applied. [Publisher.Prune]
 // uses the history to determine when each version was superseded.
 //
+// Every upload carries a checksum, which buckets with Object Lock require.
+//
 // The store must offer strongly consistent reads and listings, and atomic If-Match and
 // If-None-Match on PUT. The package is tested on MinIO. It has not been tested on Amazon S3.
 package s3fence

@@ -1,7 +1,6 @@
 package s3fence
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -126,8 +125,7 @@ func (p *Publisher) putIf(ctx context.Context, key, etag string, data []byte) er
 	} else {
 		opts.SetMatchETag(etag)
 	}
-	_, err := p.client.PutObject(ctx, p.bucket, p.prefix+key, bytes.NewReader(data), int64(len(data)), opts)
-	return err
+	return p.putObject(ctx, key, sectionOf(data), opts)
 }
 
 // conditionFailed reports whether putIf was rejected because of another write.
@@ -148,10 +146,13 @@ func (p *Publisher) probe(ctx context.Context) error {
 	if conditionFailed(err) {
 		err = p.putIf(ctx, probeKey, wrongETag, data)
 	}
+	unsupported := minio.ToErrorResponse(err).StatusCode == http.StatusNotImplemented
 	switch {
 	case conditionFailed(err):
 		return nil
-	case err == nil, minio.ToErrorResponse(err).StatusCode == http.StatusNotImplemented:
+	case unsupported && p.encryption != nil:
+		return fmt.Errorf("the store lacks either this encryption or conditional writes: %w", err)
+	case err == nil, unsupported:
 		return fmt.Errorf("%w: it ignores conditional writes; use a store that supports If-Match and "+
 			"If-None-Match on PUT", fence.ErrUnsafeStore)
 	}

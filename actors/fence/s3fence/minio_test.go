@@ -6,6 +6,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"io/fs"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -18,6 +20,7 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 	"github.com/rogpeppe/go-internal/txtar"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
@@ -42,6 +45,10 @@ func TestMinIO(t *testing.T) {
 		"InvalidManifestIsRefused":    testInvalidManifestIsRefused,
 		"PruneDeletesOnlyOldVersions": testPruneDeletesOnlyOldVersions,
 		"GraceUsesStoreClock":         testGraceUsesStoreClock,
+		"LockedBucket":                testLockedBucket,
+		"Encryption":                  testEncryption,
+		"ProgressCountsUploadsOnly":   testProgressCountsUploadsOnly,
+		"UploadsAreRetried":           testUploadsAreRetried,
 		"V01Layout":                   testV01Layout,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -402,5 +409,108 @@ func testV01Layout(h harness) {
 	for _, keep := range []int{3, 2} {
 		h.want(h.Prune(h.Context(), scope, 103, fence.Retention{Keep: keep}), nil)
 		h.wantObjects("versions/", keep)
+	}
+}
+
+// everySize returns files that need an empty PUT, an ordinary PUT and a multipart upload. The parts
+// differ from each other.
+func everySize() map[string]string {
+	return map[string]string{"empty": "", "small": "rows", "big": strings.Repeat("1234567", maxSinglePutBytes/7+9)}
+}
+
+// publishEverySize makes every kind of request that writes or deletes. It returns the location of
+// the current version.
+func (h harness) publishEverySize() string {
+	h.publish("s", 1, "old", nil)
+	p, err := h.Publish(h.Context(), "s", 2, h.source(everySize()))
+	h.want(err, nil)
+	h.publish("s", 1, "stale", fence.ErrStale)
+	h.want(h.Prune(h.Context(), "s", 2, fence.Retention{}), nil)
+	return p.Location
+}
+
+// MinIO verifies checksums. The proxy also requires them, as Amazon S3 does under Object Lock.
+func testLockedBucket(h harness) {
+	const bucket = "locked"
+	h.want(h.client.MakeBucket(h.Context(), bucket, minio.MakeBucketOptions{ObjectLocking: true}), nil)
+	h.want(h.client.SetBucketObjectLockConfig(h.Context(), bucket,
+		new(minio.Governance), new(uint(1)), new(minio.Days)), nil)
+	h = h.intercept(func(w http.ResponseWriter, r *http.Request, store http.Handler) {
+		if r.Method == http.MethodPut && r.Header.Get("Content-MD5") == "" {
+			http.Error(w, "<Error><Code>InvalidRequest</Code></Error>", http.StatusBadRequest)
+			return
+		}
+		store.ServeHTTP(w, r)
+	})
+	h.bucket = bucket
+	current := h.publishEverySize()
+	opts := minio.ListObjectsOptions{Prefix: h.prefix + versionsDir, Recursive: true}
+	for object := range h.client.ListObjectsIter(h.Context(), bucket, opts) {
+		if !strings.HasPrefix("s3://"+bucket+"/"+object.Key, current) {
+			h.Errorf("%q remains after pruning (error %v)", object.Key, object.Err)
+		}
+	}
+}
+
+func testEncryption(h harness) {
+	kms, err := encrypt.NewSSEKMS(miniotest.KMSKey, nil)
+	h.want(err, nil)
+	for want, sse := range map[string]encrypt.ServerSide{"AES256": encrypt.NewSSE(), "aws:kms": kms} {
+		h := h.nested(string(sse.Type())).intercept(func(w http.ResponseWriter, r *http.Request, store http.Handler) {
+			query := r.URL.Query()
+			isSinglePut := r.Method == http.MethodPut && !query.Has("uploadId")
+			createsObject := isSinglePut || (r.Method == http.MethodPost && query.Has("uploads"))
+			if got := r.Header.Get(encrypt.SseGenericHeader); (got == want) != createsObject {
+				h.Errorf("%s %s has the encryption header %q", r.Method, r.URL, got)
+			}
+			store.ServeHTTP(w, r)
+		})
+		WithEncryption(sse)(h.Publisher)
+		location := h.publishEverySize()
+		if !maps.Equal(h.server.Objects(h, location+"/"), everySize()) {
+			h.Errorf("%s: the published files differ from the source", want)
+		}
+
+		// The ETag of an encrypted manifest must still fence out a slow publisher.
+		slow := h.beforeCommit(func() { h.publish("s", 4, "new", nil) })
+		slow.encryption = sse
+		slow.publish("s", 3, "stale", fence.ErrStale)
+		h.wantCurrent("new")
+	}
+
+	_, err = New(h.client, "s3://exports/a", WithEncryption(encrypt.DefaultPBKDF([]byte("password"), nil)))
+	h.want(err, fence.ErrInvalid)
+}
+
+func testProgressCountsUploadsOnly(h harness) {
+	src := h.source(everySize())
+	hash := func(_ context.Context, _ string, _ fs.FileMode, data *io.SectionReader) error {
+		_, err := contentMD5(data, 0, data.Size())
+		return err
+	}
+	h.want(src.Copy(h.Context(), hash), nil)
+	if read, _ := src.Progress(); read != 0 {
+		h.Errorf("the checksums advanced the progress to %d bytes", read)
+	}
+	_, err := h.Publish(h.Context(), "s", 1, src)
+	h.want(err, nil)
+	if read, total := src.Progress(); read != total {
+		h.Errorf("the upload advanced the progress to %d of %d bytes", read, total)
+	}
+}
+
+func testUploadsAreRetried(h harness) {
+	var failed sync.Map
+	h = h.intercept(func(w http.ResponseWriter, r *http.Request, store http.Handler) {
+		if r.Method == http.MethodPut && strings.Contains(r.URL.Path, versionsDir) {
+			if _, isRetry := failed.LoadOrStore(r.URL.String(), true); !isRetry {
+				w.WriteHeader(http.StatusServiceUnavailable)
+				return
+			}
+		}
+		store.ServeHTTP(w, r)
+	})
+	if !maps.Equal(h.server.Objects(h, h.publishEverySize()+"/"), everySize()) {
+		h.Error("the published files differ from the source")
 	}
 }

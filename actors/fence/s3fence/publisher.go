@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
@@ -37,12 +38,24 @@ type Publisher struct {
 	client *minio.Client
 	bucket string
 	prefix string // empty, or ends in a slash
+
+	encryption encrypt.ServerSide // nil for the bucket's default
+}
+
+// An Option configures a [Publisher].
+type Option func(*Publisher)
+
+// WithEncryption requests server-side encryption for every object, as some bucket policies require.
+// Pass the result of [encrypt.NewSSE] or [encrypt.NewSSEKMS], or nil for the bucket's default.
+// [New] rejects customer-provided keys, because every reader would need them.
+func WithEncryption(sse encrypt.ServerSide) Option {
+	return func(p *Publisher) { p.encryption = sse }
 }
 
 // New returns a Publisher for dest, which has the form s3://BUCKET/PREFIX and is not
 // percent-encoded. The error matches [fence.ErrInvalid] if dest is malformed or lies within the
 // versions or metadata of another destination.
-func New(client *minio.Client, dest string) (*Publisher, error) {
+func New(client *minio.Client, dest string, options ...Option) (*Publisher, error) {
 	rest, hasScheme := strings.CutPrefix(dest, "s3://")
 	rest = strings.TrimSuffix(rest, "/")
 	bucket, prefix, _ := strings.Cut(rest+"/", "/") // a non-empty prefix keeps the added slash
@@ -55,7 +68,15 @@ func New(client *minio.Client, dest string) (*Publisher, error) {
 			return nil, fmt.Errorf("%w: the name %q is reserved; choose another destination", fence.ErrInvalid, part)
 		}
 	}
-	return &Publisher{client: client, bucket: bucket, prefix: prefix}, nil
+
+	p := &Publisher{client: client, bucket: bucket, prefix: prefix}
+	for _, option := range options {
+		option(p)
+	}
+	if p.encryption != nil && p.encryption.Type() == encrypt.SSEC {
+		return nil, fmt.Errorf("%w: customer-provided keys are not supported; use a KMS key", fence.ErrInvalid)
+	}
+	return p, nil
 }
 
 // Resolve returns the current version, or [fence.ErrNotPublished]. It needs only read access.
@@ -135,10 +156,8 @@ func (p *Publisher) precheck(ctx context.Context, scope string, token fence.Toke
 
 func (p *Publisher) upload(ctx context.Context, version string, src *fence.Source) error {
 	return src.Copy(ctx, func(ctx context.Context, name string, _ fs.FileMode, data *io.SectionReader) error {
-		// Because data is an io.ReaderAt, the client streams parts in parallel without buffering.
-		key := p.prefix + versionsDir + version + "/" + name
 		opts := minio.PutObjectOptions{ContentType: mime.TypeByExtension(path.Ext(name))}
-		if _, err := p.client.PutObject(ctx, p.bucket, key, data, data.Size(), opts); err != nil {
+		if err := p.putObject(ctx, versionsDir+version+"/"+name, data, opts); err != nil {
 			return fmt.Errorf("upload %q: %w", name, err)
 		}
 		return nil
@@ -204,8 +223,7 @@ func (p *Publisher) archive(ctx context.Context, m manifest) error {
 	if m.Sequence == 0 {
 		return nil
 	}
-	key := p.prefix + historyDir + m.record().Name()
-	_, err := p.client.PutObject(ctx, p.bucket, key, strings.NewReader(""), 0, minio.PutObjectOptions{})
+	err := p.putObject(ctx, historyDir+m.record().Name(), sectionOf(nil), minio.PutObjectOptions{})
 	if err != nil {
 		return fmt.Errorf("record the previous version: %w", err)
 	}

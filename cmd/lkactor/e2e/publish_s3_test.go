@@ -47,6 +47,7 @@ func TestPublishOnMinIO(t *testing.T) {
 		runBlocks(sh, shellBlocks(sh, "docs/guides/publishing.md"))
 	})
 	run("ExitStatus", func(t *testing.T, sh *shell) { testExitStatusAfterFault(t, sh, store) })
+	run("Encryption", func(t *testing.T, sh *shell) { testEncryptionFlag(t, sh, store) })
 	run("BoundedMemory", func(t *testing.T, sh *shell) { testBoundedMemory(t, sh, store) })
 	for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGTERM, syscall.SIGKILL} {
 		run(signal.String(), func(t *testing.T, sh *shell) {
@@ -85,6 +86,41 @@ func testExitStatusAfterFault(t *testing.T, sh *shell, store *miniotest.Server) 
 	sh.run("lkactor publish big s3://exports/lost", 69, "upload does not exist")
 	sh.run("lkactor publish small s3://exports/unprunable", 0, "")
 	sh.run("LKACTOR_TOKEN=2 lkactor publish --keep 1 --grace 0s small s3://exports/unprunable", 0, "pruning failed")
+}
+
+func testEncryptionFlag(t *testing.T, sh *shell, store *miniotest.Server) {
+	const header = "X-Amz-Server-Side-Encryption"
+	var sent atomic.Value
+	proxy := store.Proxy(t, func(w http.ResponseWriter, r *http.Request, store http.Handler) {
+		switch {
+		case r.Method != http.MethodPut:
+			store.ServeHTTP(w, r)
+		case r.Header.Get(header) == "":
+			http.Error(w, "<Error><Code>AccessDenied</Code></Error>", http.StatusForbidden)
+		case strings.HasPrefix(r.URL.Path, "/exports/no-kms/"):
+			http.Error(w, "<Error><Code>NotImplemented</Code></Error>", http.StatusNotImplemented)
+		default:
+			sent.Store(r.Header.Get(header) + " " + r.Header.Get(header+"-Aws-Kms-Key-Id"))
+			store.ServeHTTP(w, r)
+		}
+	})
+	sh.env = append(sh.env, proxy.Env...)
+	sh.env = append(sh.env, "LKACTOR_SCOPE=a", "LKACTOR_TOKEN=1")
+	sh.run("echo rows > data; lkactor publish data s3://exports/encrypted", 77, "--sse")
+	for mode, want := range map[string]string{
+		"AES256":  "AES256 ",
+		"aws:kms": "aws:kms ",
+		"aws:kms:arn:aws:kms:" + miniotest.KMSKey: "aws:kms arn:aws:kms:" + miniotest.KMSKey,
+	} {
+		sh.run("lkactor publish --sse "+mode+" data s3://exports/encrypted", 0, "^s3://")
+		if got := sent.Load(); got != want {
+			t.Errorf("--sse %s sent %q, want %q", mode, got, want)
+		}
+	}
+	sh.run("lkactor resolve s3://exports/encrypted", 0, "^s3://")
+	sh.run("lkactor publish --sse aws:kms data s3://exports/no-kms", 78, "lacks either this encryption")
+	sh.run("lkactor publish --sse aws:kms: data s3://exports/encrypted", 64, "aws:kms:KEY")
+	sh.run("lkactor publish --sse AES256 data local", 64, "--sse applies only")
 }
 
 // testBoundedMemory reads the publisher's peak memory while a proxy blocks its commit. It cannot

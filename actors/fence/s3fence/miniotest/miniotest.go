@@ -6,6 +6,7 @@ package miniotest
 
 import (
 	"crypto/rand"
+	"encoding/base64"
 	"fmt"
 	"io"
 	"log"
@@ -25,8 +26,12 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-// Bucket is the bucket that Start creates.
-const Bucket = "exports"
+const (
+	// Bucket is the bucket that Start creates.
+	Bucket = "exports"
+	// KMSKey is the name of the server's only key for server-side encryption.
+	KMSKey = "export-key"
+)
 
 const (
 	user         = "tester"
@@ -74,7 +79,8 @@ func Start(t testing.TB) *Server {
 		cmd := exec.CommandContext(t.Context(), "minio", "server", "--quiet", "--address", address,
 			"--certs-dir", t.TempDir(), t.TempDir())
 		cmd.Env = append(os.Environ(), "MINIO_ROOT_USER="+user, "MINIO_ROOT_PASSWORD="+s.secret,
-			"MINIO_BROWSER=off", "MINIO_UPDATE=off")
+			"MINIO_BROWSER=off", "MINIO_UPDATE=off",
+			"MINIO_KMS_SECRET_KEY="+KMSKey+":"+base64.StdEncoding.EncodeToString(make([]byte, 32)))
 		cmd.Stdout = &output
 		cmd.Stderr = &output
 		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}

@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/fence/filefence"
@@ -30,13 +31,17 @@ type destination interface {
 	Resolve(ctx context.Context) (fence.Publication, error)
 }
 
-func openDestination(ctx context.Context, dest string) (destination, error) {
+// openDestination opens dest. If sse is not nil, dest must be in S3.
+func openDestination(ctx context.Context, dest string, sse encrypt.ServerSide) (destination, error) {
 	if strings.HasPrefix(dest, "s3://") {
 		client, err := s3fence.NewClient(ctx)
 		if err != nil {
 			return nil, &cli.CodeError{Code: cli.ExitConfig, Err: err}
 		}
-		return s3fence.New(client, dest)
+		return s3fence.New(client, dest, s3fence.WithEncryption(sse))
+	}
+	if sse != nil {
+		return nil, cli.Exitf(cli.ExitUsage, "--sse applies only to s3://BUCKET/PREFIX")
 	}
 	if dest == "" || strings.Contains(dest, "://") {
 		return nil, cli.Exitf(cli.ExitUsage, "DEST must be a local path or s3://BUCKET/PREFIX")
@@ -81,7 +86,10 @@ func destinationError(ctx context.Context, dest string, err error) error {
 			dest, stale.Token, stale.Scope, stale.Accepted, fence.StaleHint)
 	// This takes precedence over an unknown outcome, because a retry cannot help.
 	case response.StatusCode == http.StatusForbidden:
-		return cli.Exitf(cli.ExitForbidden, "%w\nCheck the AWS credentials and the bucket's policy.", err)
+		return cli.Exitf(cli.ExitForbidden, "%w\nCheck the AWS credentials and the bucket's policy. "+
+			"If it requires encryption, publish with --sse.", err)
+	case response.StatusCode == http.StatusNotImplemented:
+		return &cli.CodeError{Code: cli.ExitConfig, Err: err}
 	case errors.Is(err, fence.ErrOutcomeUnknown):
 		return cli.Exitf(cli.ExitUnavailable, "%w\nReaders see either the old or the new version. Publish again.", err)
 	case ctx.Err() != nil:

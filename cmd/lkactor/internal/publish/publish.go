@@ -17,9 +17,10 @@ const progressInterval = 200 * time.Millisecond
 
 // publishFlags holds the flags of lkactor publish.
 type publishFlags struct {
-	lock      string
-	retention fence.Retention
-	json      bool
+	lock       string
+	retention  fence.Retention
+	encryption encryptionFlag
+	json       bool
 }
 
 // NewPublish returns the command "lkactor publish".
@@ -57,6 +58,8 @@ worth trying again. See 'lkactor help exit-codes' for others.`,
 	f.IntVar(&p.retention.Keep, "keep", 0, "keep the latest `N` versions and prune older ones\n(default: keep all)")
 	f.DurationVar(&p.retention.Grace, "grace", time.Hour, "how long --keep spares a version after it has been\n"+
 		"superseded")
+	f.Var(&p.encryption, "sse", "server-side encryption `MODE` in S3: AES256, aws:kms\n"+
+		"or aws:kms:KEY (default: the bucket's)")
 	f.BoolVar(&p.json, "json", false, "print the location, scope and token as JSON")
 	return cmd
 }
@@ -72,7 +75,7 @@ func (p *publishFlags) run(cmd *cobra.Command, source, target string) error {
 	if err != nil {
 		return cli.Exitf(cli.ExitData, "invalid source: %w", err)
 	}
-	dest, err := openDestination(ctx, target)
+	dest, err := openDestination(ctx, target, p.encryption.sse)
 	if err != nil {
 		return destinationError(ctx, target, err)
 	}

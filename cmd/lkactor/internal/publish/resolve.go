@@ -25,7 +25,7 @@ for the S3 settings.`,
 		Args:    cli.ExactArgs(1, "one argument, DEST"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
-			dest, err := openDestination(ctx, args[0])
+			dest, err := openDestination(ctx, args[0], nil)
 			if err != nil {
 				return destinationError(ctx, args[0], err)
 			}
