@@ -59,9 +59,14 @@ func TestReplayOnTerminalShowsOperations(t *testing.T) {
 	history, err := filepath.Abs("../../../docs/examples/incidents/outage.ndjson")
 	check(t, err)
 	sh.write("log", "[[\"acquire\", 0,\n \"a\u202e\", \"L\", 5], [\"renew\", 9, \"a\", \"L\", 5], {}]")
+	sh.write("ttl", `[["acquire",0,"a","L",1.5]]`)
+	sh.write("repeat", `[["repeat",4611686018427387900,9,1,["inspect","L"]]]`)
 	for script, want := range map[string]string{
+		"lkactor replay ttl":    `arguments"  the ttl 1.5 is not an integer`,
+		"lkactor replay repeat": `arguments"  its last run`,
 		"lkactor replay log": `^\["acquire",0,"a\\u202e","L",5\] +-> \["granted",1,5\]\s+` +
-			`\["renew",9,"a","L",5\] +-> "error: not holder"\s+\{\} +-> "error: invalid arguments"\s+finished`,
+			`\["renew",9,"a","L",5\] +-> "error: not holder"\s+` +
+			`\{\} +-> "error: invalid arguments"  \w.* \(O\d\)\s+finished`,
 		"lkactor replay --json log": `^\[\s+\["granted",1,5\],`,
 		"lkactor replay " + history: `\{"acquire":.* -> \{"acquire":\{"status":"ACQUIRE_STATUS_GRANTED"`,
 	} {

@@ -91,7 +91,7 @@ func writeExchange(w io.Writer, req *pb.Request, resp *pb.Response) error {
 	if err != nil {
 		return err
 	}
-	return writePair(w, request, response)
+	return writePair(w, request, response, "")
 }
 
 // writeOutcome writes the response and events of the command on the given line.

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
@@ -19,7 +20,7 @@ import (
 
 const replayHelp = `Run the operation log FILE ("-" for standard input) against a fresh lock
 service, and print the result of every operation in order. On a terminal, each
-operation is shown next to its result.
+operation is shown next to its result, and an invalid one with the reason.
 
 A log is a JSON array of operations, and so are its results. With --format
 lines, there is one operation and one result per line, and the log may be larger
@@ -149,25 +150,36 @@ func (r *replayFlags) replayPlain(cmd *cobra.Command, in *cli.Input, system *act
 type pairWriter struct {
 	decoder *oplog.Decoder
 	out     io.Writer
+	last    lease.Operation
 }
 
 func (p *pairWriter) read(ops []lease.Operation) (int, error) {
-	return p.decoder.Read(ops[:1])
+	n, err := p.decoder.Read(ops[:1])
+	p.last = ops[0]
+	return n, err
 }
 
 func (p *pairWriter) Write(results []lease.Result) error {
-	return writePair(p.out, []byte(p.decoder.Text()), oplog.AppendResult(nil, &results[0]))
+	result := &results[0]
+	var reason string
+	if result.Outcome == lease.Failed {
+		reason = trace.InvalidReason(&p.last)
+	}
+	return writePair(p.out, []byte(p.decoder.Text()), oplog.AppendResult(nil, result), reason)
 }
 
 func (*pairWriter) Abort() error { return nil }
 func (*pairWriter) Close() error { return nil }
 
-// writePair writes two JSON values on one line.
-func writePair(w io.Writer, operation, result jsontext.Value) error {
+// writePair writes two JSON values on one line, followed by the reason unless it is empty.
+func writePair(w io.Writer, operation, result jsontext.Value, reason string) error {
 	// Compact cannot fail, because both values are valid JSON.
 	_ = operation.Compact()
 	_ = result.Compact()
-	_, err := fmt.Fprintf(w, "%-*s -> %s\n", operationWidth, []byte(operation), []byte(result))
+	if reason != "" {
+		reason = "  " + reason
+	}
+	_, err := fmt.Fprintf(w, "%-*s -> %s%s\n", operationWidth, []byte(operation), []byte(result), reason)
 	return err
 }
 

@@ -95,13 +95,22 @@ func (p *Plain) end(r *lease.Result) {
 	p.emit(e)
 }
 
+// InvalidReason returns why op, which has failed, was invalid. It returns "" if op was valid and
+// failed because of the state. The result is safe to print on one line.
+func InvalidReason(op *lease.Operation) string {
+	switch op.Kind {
+	case lease.Invalid:
+		return Excerpt(op.Reason)
+	case lease.Repeat:
+		return "its last run would be later than 2^62 (R3)"
+	}
+	return ""
+}
+
 // describeFailure explains why the current operation was rejected.
 func (p *Plain) describeFailure(e *Event, code lease.Code) string {
-	if p.op.Kind == lease.Invalid {
-		return fmt.Sprintf("operation rejected (%v): %s", code, Excerpt(p.op.Reason))
-	}
-	if p.op.Kind == lease.Repeat {
-		return fmt.Sprintf("operation rejected (%v): its last run would be later than 2^62 (R3)", code)
+	if reason := InvalidReason(p.op); reason != "" {
+		return fmt.Sprintf("operation rejected (%v): %s", code, reason)
 	}
 
 	l := p.lock(e.Lock)
