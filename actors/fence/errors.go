@@ -34,17 +34,19 @@ type StaleError struct {
 	Accepted Token // the highest token accepted in the scope
 }
 
-// StaleHint is for the lkactor command. It ends the message of a [StaleError]. A store cannot
-// distinguish a stalled job from a lock service that has lost its state and repeats tokens, so it
-// names both.
-const StaleHint = "a newer holder has written, or the lock service has lost its state; if new holders are " +
-	"rejected too, stop all jobs, then back up the service and restore it with 'lkactor restore', or " +
-	"restart an in-memory service with the token floor auto"
+// lostStateRatio is how many times lower than the accepted token a token must be to suggest that
+// the lock service has started again at 1. A stalled job is usually only a few tokens behind. The
+// Python client uses the same ratio.
+const lostStateRatio = 10
 
-// Error returns a message with the scope, both tokens and the likely causes.
+// Error returns a message with the scope and both tokens. If they are far apart, it adds that the
+// lock service may have lost its state.
 func (e *StaleError) Error() string {
-	return fmt.Sprintf("fence: %v %d: scope %q has accepted %d (%s)",
-		ErrStale, e.Token, e.Scope, e.Accepted, StaleHint)
+	message := fmt.Sprintf("%v %d: the store has accepted token %d for %q", ErrStale, e.Token, e.Accepted, e.Scope)
+	if e.Token <= e.Accepted/lostStateRatio {
+		message += "; if new jobs fail too, see \"lost state\" in docs/guides/troubleshooting.md"
+	}
+	return message
 }
 
 // Unwrap returns [ErrStale].

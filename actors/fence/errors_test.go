@@ -51,13 +51,16 @@ func TestStaleErrorMatchesTheClientsError(t *testing.T) {
 	}
 }
 
-func TestStaleErrorNamesBothCauses(t *testing.T) {
-	message := (&StaleError{Scope: "L", Token: 1, Accepted: 2}).Error()
-	for _, part := range []string{
-		`token 1: scope "L" has accepted 2`, "newer holder", "lost its state", "lkactor restore", "in-memory",
+func TestStaleErrorMessage(t *testing.T) {
+	const hint = `; if new jobs fail too, see "lost state" in docs/guides/troubleshooting.md`
+	for err, want := range map[StaleError]string{
+		{"L", 1, 2}:       `stale token 1: the store has accepted token 2 for "L"`,
+		{"L", 1, 9}:       `stale token 1: the store has accepted token 9 for "L"`,
+		{"L", 1, 10}:      `stale token 1: the store has accepted token 10 for "L"` + hint,
+		{"L", 5000, 5500}: `stale token 5000: the store has accepted token 5500 for "L"`,
 	} {
-		if !strings.Contains(message, part) {
-			t.Errorf("%q does not contain %q", message, part)
+		if got := err.Error(); got != want {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }

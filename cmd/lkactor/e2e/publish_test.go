@@ -37,7 +37,7 @@ func testPublishing(sh *shell, base string, read func(location string) string) {
 	second := sh.run(job+"lkactor publish --keep 1 a.csv $DEST", 0, line)
 	want(first, "one") // within the default grace period
 	sh.run(". ./old.env; lkactor publish --keep 1 --grace 0s dir $DEST", 79,
-		`stale token 1: .*"daily".* token 2 .*lost its state.*\n$`)
+		`^lkactor: \S+: stale token 1: the store has accepted token 2 for "daily"\n$`)
 	sh.run("lkactor run --lock other -- lkactor publish dir $DEST", 78, `another lock.*"daily", not "other"`)
 	sh.run("lkactor resolve --json $DEST", 0,
 		`^{"location":"`+regexp.QuoteMeta(second)+`","scope":"daily","token":"2"}\n$`)

@@ -83,7 +83,7 @@ func testOutput(t *testing.T, cmd *exec.Cmd) {
 	lines := []string{
 		"starts over", "transfer-ab finished", "transfer-ba finished",
 		"cleanup panics", "cleanup finished",
-		"report finished", "failed", "report-stalled failed: fence: stale token",
+		"report finished", "failed", "report-stalled failed: stale token",
 	}
 	for i := range *exports {
 		lines = append(lines, fmt.Sprintf("export-%d uses warehouse#", i), fmt.Sprintf("export-%d finished", i))

@@ -10,11 +10,9 @@ from ._block import block
 from ._lease import Lease
 from .errors import Error, StaleTokenError
 
-_STALE_HINT = (
-    "a newer holder has written, or the lock service has lost its state; if new holders are rejected too, "
-    "stop all jobs, then back up the service and restore it with 'lkactor restore', "
-    "or restart an in-memory service with the token floor auto"
-)
+# A stalled job is usually only a few tokens behind. A token that is this many times too low
+# suggests that the lock service has started again at 1.
+_LOST_STATE_RATIO = 10
 
 # CREATE TABLE IF NOT EXISTS is not enough: it is racy, needs the CREATE privilege even if the table
 # exists, and checks only the first schema in search_path.
@@ -61,9 +59,7 @@ def fenced(connection: Any, lease: Lease | tuple[str, int], *more: Lease | tuple
             row = cursor.fetchone()
             accepted = row["token"] if isinstance(row, Mapping) else row[0]
             if token < accepted:
-                raise StaleTokenError(
-                    f"{scope!r}: token {token} is stale; the database has accepted {accepted} ({_STALE_HINT})"
-                )
+                raise _stale(scope, token, accepted)
         cursor.execute("SAVEPOINT lkactor_guard")
         with closing(connection.cursor()) as work:
             yield work
@@ -72,6 +68,13 @@ def fenced(connection: Any, lease: Lease | tuple[str, int], *more: Lease | tuple
                 cursor.execute("RELEASE SAVEPOINT lkactor_guard")  # fails if the block ended the transaction
         except Exception as e:
             raise Error(f"the fenced transaction ended or failed inside the block: {e}") from e
+
+
+def _stale(scope: str, token: int, accepted: int) -> StaleTokenError:
+    message = f"stale token {token}: the store has accepted token {accepted} for {scope!r}"
+    if token * _LOST_STATE_RATIO <= accepted:
+        message += '; if new jobs fail too, see "lost state" in docs/guides/troubleshooting.md'
+    return StaleTokenError(message)
 
 
 def _scope_and_token(lease: Lease | tuple[str, int]) -> tuple[str, int]:

@@ -83,10 +83,17 @@ def test_stale_token_is_rejected(database):
     conn, committed = database
     insert(conn, 2, ("b", 5))
     stale = pytest.raises(lkactor.StaleTokenError, insert, conn, 1)
-    stale.match("token 1 .* accepted 2 .* lost its state.*lkactor restore")
+    assert str(stale.value) == "stale token 1: the store has accepted token 2 for 'a'"
     pytest.raises(lkactor.StaleTokenError, insert, conn, 3, ("b", 4))
     insert(conn, 2)
     assert committed() == [2, 2]
+
+
+def test_distant_token_suggests_lost_state(database):
+    conn, _ = database
+    insert(conn, 20)
+    pytest.raises(lkactor.StaleTokenError, insert, conn, 3).match("token 20 for 'a'$")
+    pytest.raises(lkactor.StaleTokenError, insert, conn, 2).match("lost state")
 
 
 def test_exception_rolls_back_data_and_token(database):
@@ -208,6 +215,6 @@ def test_readme_job_is_frozen_overtaken_and_resumed(server, url, monkeypatch):
         with Job.holding(code) as new:
             assert "committed" in new.finish()
         old.send_signal(signal.SIGCONT)
-        assert "lkactor.errors.StaleTokenError: 'exports/daily': token" in old.finish()
+        assert "lkactor.errors.StaleTokenError: stale token 1: the store has accepted token 2" in old.finish()
     with psycopg.connect(url) as conn:
         assert conn.execute("TABLE exports").fetchall() == conn.execute("SELECT token FROM lkactor_fence").fetchall()

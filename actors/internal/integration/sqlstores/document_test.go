@@ -70,7 +70,7 @@ func TestDocumentedPsqlCommands(t *testing.T) {
 		_, err := tx.Exec("UPDATE export SET total = 7")
 		return err
 	}))
-	run(write, "71", `violates check constraint "lkactor_fence_token_check"`)
+	run(write, "71", "stale token 71: the store has accepted token 72")
 	wantTotal("7")
 	run(write, "72", "")
 	wantTotal("1042")

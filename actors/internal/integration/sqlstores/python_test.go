@@ -40,7 +40,7 @@ func TestPythonAndGoFenceEachOther(t *testing.T) {
 		}
 		h.wantError(h.fence.Guard(h.ctx, scope, 1, noop), fence.ErrStale)
 		h.check(h.fence.Guard(h.ctx, scope, 3, noop))
-		if out, err := python("2"); !strings.Contains(out, "the database has accepted 3") {
+		if out, err := python("2"); !strings.Contains(out, "stale token 2: the store has accepted token 3") {
 			h.Errorf("Python with a stale token: %v\n%s", err, out)
 		}
 	})

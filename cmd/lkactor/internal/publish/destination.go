@@ -78,12 +78,10 @@ func (d localDestination) Resolve(context.Context) (fence.Publication, error) {
 // destinationError adds the destination, an exit code and advice to a non-nil error.
 func destinationError(ctx context.Context, dest string, err error) error {
 	err = fmt.Errorf("%s: %w", dest, err)
-	stale, isStale := errors.AsType[*fence.StaleError](err)
 	response, _ := errors.AsType[minio.ErrorResponse](err)
 	switch {
-	case isStale:
-		return cli.Exitf(cli.ExitLost, "%s: stale token %d: %q has been published with token %d (%s)",
-			dest, stale.Token, stale.Scope, stale.Accepted, fence.StaleHint)
+	case errors.Is(err, fence.ErrStale):
+		return &cli.CodeError{Code: cli.ExitLost, Err: err}
 	// This takes precedence over an unknown outcome, because a retry cannot help.
 	case response.StatusCode == http.StatusForbidden:
 		return cli.Exitf(cli.ExitForbidden, "%w\nCheck the AWS credentials and the bucket's policy. "+
