@@ -44,7 +44,7 @@ const lostStateRatio = 10
 func (e *StaleError) Error() string {
 	message := fmt.Sprintf("%v %d: the store has accepted token %d for %q", ErrStale, e.Token, e.Accepted, e.Scope)
 	if e.Token <= e.Accepted/lostStateRatio {
-		message += "; if new jobs fail too, see \"lost state\" in docs/guides/troubleshooting.md"
+		message += "; if new jobs fail too, the lock service may have lost its state"
 	}
 	return message
 }

@@ -52,7 +52,7 @@ func TestStaleErrorMatchesTheClientsError(t *testing.T) {
 }
 
 func TestStaleErrorMessage(t *testing.T) {
-	const hint = `; if new jobs fail too, see "lost state" in docs/guides/troubleshooting.md`
+	const hint = "; if new jobs fail too, the lock service may have lost its state"
 	for err, want := range map[StaleError]string{
 		{"L", 1, 2}:       `stale token 1: the store has accepted token 2 for "L"`,
 		{"L", 1, 9}:       `stale token 1: the store has accepted token 9 for "L"`,

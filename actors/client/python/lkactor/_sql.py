@@ -73,7 +73,7 @@ def fenced(connection: Any, lease: Lease | tuple[str, int], *more: Lease | tuple
 def _stale(scope: str, token: int, accepted: int) -> StaleTokenError:
     message = f"stale token {token}: the store has accepted token {accepted} for {scope!r}"
     if token * _LOST_STATE_RATIO <= accepted:
-        message += '; if new jobs fail too, see "lost state" in docs/guides/troubleshooting.md'
+        message += "; if new jobs fail too, the lock service may have lost its state"
     return StaleTokenError(message)
 
 

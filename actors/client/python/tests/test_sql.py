@@ -93,7 +93,7 @@ def test_distant_token_suggests_lost_state(database):
     conn, _ = database
     insert(conn, 20)
     pytest.raises(lkactor.StaleTokenError, insert, conn, 3).match("token 20 for 'a'$")
-    pytest.raises(lkactor.StaleTokenError, insert, conn, 2).match("lost state")
+    pytest.raises(lkactor.StaleTokenError, insert, conn, 2).match("lost its state")
 
 
 def test_exception_rolls_back_data_and_token(database):
