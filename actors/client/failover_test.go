@@ -139,8 +139,7 @@ func TestProxyErrors(t *testing.T) {
 				if r.URL.Path != procedure {
 					return false
 				}
-				failedBefore := failed.Swap(true)
-				if failedBefore {
+				if failed.Swap(true) {
 					return false
 				}
 				return errorPage(status)(w, r)

@@ -109,8 +109,7 @@ func TestStuckBatchDoesNotBlockOtherRequests(t *testing.T) {
 		if r.URL.Path == pbconnect.LockServiceKeepAliveProcedure || isProbe(r) {
 			return false
 		}
-		isWrite := writing.Swap(false)
-		if !isWrite {
+		if !writing.Swap(false) {
 			return false
 		}
 		stuck <- r.Context()

@@ -358,8 +358,7 @@ func (n *faultyNetwork) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Res
 			resp, _ = n.sim.cluster.RoundTrip(context.Background(), req)
 		}
 		if resp != nil {
-			arrived := n.transmit(&n.responsesCut)
-			if arrived {
+			if n.transmit(&n.responsesCut) {
 				responses <- resp
 				return
 			}
