@@ -37,12 +37,18 @@ type keepAliveState struct {
 
 func (s *Session) keepAliveInterval() time.Duration { return min(s.ttl/3, maxKeepAliveInterval) }
 
-// keepAliveRetryAfter returns how long a keepalive may go without a response. If possible, that is
-// all of the interval except the time for one attempt on another member. With the default TTL it
-// outlasts an election, during which a fleet would otherwise dial the other members in vain.
+// keepAliveRetryAfter returns how long a keepalive may go without a response.
+//
+// A dialed client waits for all of the interval, if possible, except the time for one attempt on
+// another member. With the default TTL that outlasts an election, during which a fleet would
+// otherwise dial the other members in vain. A [Transport] may lose requests, so it retries sooner.
 func (s *Session) keepAliveRetryAfter() time.Duration {
 	interval := s.keepAliveInterval()
-	return max(min(s.retryAfter(), interval), interval-maxRetryAfter)
+	retryAfter := min(s.retryAfter(), interval)
+	if s.client.network == nil {
+		return retryAfter
+	}
+	return max(retryAfter, interval-maxRetryAfter)
 }
 
 // untilKeepAlive returns the delay until the next keepalive, given when the last one was sent. For

@@ -171,8 +171,8 @@ func TestSlowKeepAliveAddsLittleLoad(t *testing.T) {
 				return nil, errRefused
 			}
 
-			s := &Session{ttl: 15 * time.Second}
-			call := (&Client{network: n}).newCall(t.Context(), s.keepAliveRequest(), s.keepAliveRetryAfter())
+			s := &Session{client: &Client{network: n}, ttl: 15 * time.Second}
+			call := s.client.newCall(t.Context(), s.keepAliveRequest(), s.keepAliveRetryAfter())
 			go call.run(t.Context())
 			time.Sleep(tt.silence)
 			if keepAlives.Load() != 1 || dials.Load() != tt.wantDials {
