@@ -97,6 +97,9 @@ func TestCrontabsRunJobOnceAndStaySilent(t *testing.T) {
 func recipe(t *testing.T, text string) string {
 	blocks := codeBlocks(t, "docs/guides/shell.md", "sh")
 	i := slices.IndexFunc(blocks, func(block string) bool { return strings.Contains(block, text) })
+	if i < 0 {
+		t.Fatalf("no shell block contains %q", text)
+	}
 	return blocks[i]
 }
 
@@ -104,7 +107,7 @@ func TestRecipePausesCronJob(t *testing.T) {
 	sh, server := newServer(t)
 	cron := newCrontab(sh, server, codeBlocks(t, "docs/guides/shell.md", "crontab")[0])
 	sh.run("echo 'echo ran' >report; chmod +x report", 0, "")
-	sh.run(recipe(t, ">>pause.env"), 0, "^$")
+	sh.run(recipe(t, ">pause.new"), 0, "^$")
 	cron.run(cron.command, 0, "^$")
 	sh.run(recipe(t, ". ./pause.env"), 0, "^$")
 	cron.run(cron.command, 0, "^ran\n$")
