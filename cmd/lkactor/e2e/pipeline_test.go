@@ -51,6 +51,7 @@ func (p pipeline) startStep(step string) *process {
 // cancellations are the ways in which CI systems stop a step.
 var cancellations = map[string]func(step *process){
 	"SIGTERM to the group": func(step *process) { _ = syscall.Kill(-step.cmd.Process.Pid, syscall.SIGTERM) },
+	"SIGHUP to the group":  func(step *process) { _ = syscall.Kill(-step.cmd.Process.Pid, syscall.SIGHUP) },
 	"SIGKILL to the group": func(step *process) { _ = syscall.Kill(-step.cmd.Process.Pid, syscall.SIGKILL) },
 	"SIGTERM to the shell": func(step *process) { step.signal(syscall.SIGTERM) },
 	"SIGKILL to the shell": func(step *process) { step.signal(syscall.SIGKILL) },

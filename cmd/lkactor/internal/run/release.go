@@ -4,6 +4,8 @@ package run
 
 import (
 	"context"
+	"os/signal"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -23,8 +25,9 @@ That includes a session that an earlier 'lkactor release' has ended.`,
 	run := sessionCommand(cmd, release).RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		// Finish even if the pipeline is canceled during this step, because no later step would
-		// release the locks. A second signal still terminates the process.
+		// release the locks. A second SIGINT or SIGTERM still terminates the process.
 		cmd.SetContext(context.WithoutCancel(cmd.Context()))
+		signal.Ignore(syscall.SIGHUP)
 		return run(cmd, args)
 	}
 	return cmd
