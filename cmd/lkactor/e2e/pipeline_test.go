@@ -226,6 +226,16 @@ func TestAcquireOutlivesItsParentOnlyUnderNohup(t *testing.T) {
 	sh.await("lkactor locks", `^LOCK.*\nL +held .* (59m|1h).*\n$`)
 }
 
+func TestAcquireNoticesThatItsParentEndedBeforeItStarted(t *testing.T) {
+	sh, _ := newServer(t)
+	sh.write("step", `(while [ -e /proc/$$ ]; do sleep 0.01; done; exec lkactor acquire --lock L --ttl 1h) &`)
+	sh.run("setsid sh step", 0, "^lkactor: gave up the locks, because the parent process has ended")
+	sh.run("lkactor locks", 0, "^No locks")
+
+	// A session of its own does not make it an orphan.
+	sh.run("setsid lkactor acquire --lock L --ttl 1h; lkactor locks", 0, "L +held")
+}
+
 func TestAcquireReleasesIfItsOutputIsClosed(t *testing.T) {
 	sh, _ := newServer(t)
 	const acquire = "lkactor acquire --lock a --lock b --ttl 1h --min-hold 1h"
