@@ -5,6 +5,7 @@ package e2e
 import (
 	"bytes"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -15,6 +16,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -57,13 +59,17 @@ var cancellations = map[string]func(step *process){
 	"SIGKILL to the shell": func(step *process) { step.signal(syscall.SIGKILL) },
 }
 
-// intercept returns the address of a proxy for a server. It passes each request and its body to
-// admit, and forwards it if that returns true.
-func intercept(t *testing.T, server string, admit func(http.ResponseWriter, *http.Request, []byte) bool) string {
-	forward := &httputil.ReverseProxy{
+func forwardTo(server string) http.Handler {
+	return &httputil.ReverseProxy{
 		Rewrite:      func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: server}) },
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) },
 	}
+}
+
+// intercept returns the address of a proxy for a server. It passes each request and its body to
+// admit, and forwards it if that returns true.
+func intercept(t *testing.T, server string, admit func(http.ResponseWriter, *http.Request, []byte) bool) string {
+	forward := forwardTo(server)
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		r.Body = io.NopCloser(bytes.NewReader(body))
@@ -264,6 +270,31 @@ func TestAcquireFailsIfItCannotRaiseTheTTL(t *testing.T) {
 	})
 	sh.run("lkactor acquire --lock L --ttl 1h --min-hold 1h --server "+proxy, 69, "extend session")
 	sh.run("lkactor locks", 0, "^No locks")
+}
+
+func TestAcquireFailsIfItsLeaseExpiresWhileItRaisesTheTTL(t *testing.T) {
+	sh, server := newServer(t)
+	var raising atomic.Bool
+	// The service raises the TTL, but its response is late, and no later keepalive reaches it.
+	proxy := intercept(t, server, func(w http.ResponseWriter, r *http.Request, body []byte) bool {
+		if !raisesTTL(r, body) {
+			if raising.Load() {
+				w.WriteHeader(http.StatusBadGateway)
+				return false
+			}
+			return true
+		}
+		raising.Store(true)
+		response := httptest.NewRecorder()
+		forwardTo(server).ServeHTTP(response, r)
+		time.Sleep(1200 * time.Millisecond) // more than the TTL, but too little for a retry
+		raising.Store(false)
+		maps.Copy(w.Header(), response.Header())
+		w.WriteHeader(response.Code)
+		_, _ = response.Body.WriteTo(w)
+		return false
+	})
+	sh.run("lkactor acquire --lock L --ttl 1s --server "+proxy, 79, "lease lost")
 }
 
 func TestAcquireChecksTheQuotaBeforeItWaits(t *testing.T) {

@@ -165,7 +165,13 @@ func (a *acquireFlags) handOver(
 	ctx, cancel := context.WithTimeout(ctx, a.conn.Timeout)
 	defer cancel()
 	session := detachedSession{id: held.session.ID(), lockCount: len(a.locks)}
-	if _, err := session.renew(ctx, c, a.ttl); err != nil {
+	_, err := session.renew(ctx, c, a.ttl)
+	// If an outage has outlasted the short TTL, the client has given the leases up and is releasing
+	// them, even if the service still had them when it raised the TTL.
+	if lost := held.loss(); lost != nil {
+		return &cli.CodeError{Code: cli.ExitLost, Err: lost}
+	}
+	if err != nil {
 		return cli.ServiceError(err)
 	}
 	// The parent may have ended since the last periodic check.

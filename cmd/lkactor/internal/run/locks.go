@@ -149,6 +149,17 @@ func (h *heldLocks) expire() {
 	}
 }
 
+// loss returns the reason why a lease is lost, or nil. It also reads the deadlines, because the
+// client's timers fire late after the process has stalled.
+func (h *heldLocks) loss() error {
+	for _, l := range h.group.Leases() {
+		if time.Until(l.Deadline()) <= 0 {
+			l.Expire()
+		}
+	}
+	return context.Cause(h.group.Context())
+}
+
 // lossExit returns an error if a lease was lost while the job ran. The session must have been
 // closed, with the result closeErr.
 func (h *heldLocks) lossExit(result guard.Result, closeErr error) error {
