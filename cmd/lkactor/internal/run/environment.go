@@ -37,6 +37,15 @@ func (h *heldLocks) leases() []Lease {
 // only LKACTOR_LEASES is set. A script that was written for one lock then fails, instead of fencing
 // its writes in the scope of another, where a stale job's token would still be the highest.
 func leaseVariables(leases []Lease) []variable {
+	return append(singleLockVariables(leases), listVariable(leases))
+}
+
+func listVariable(leases []Lease) variable {
+	all, _ := json.Marshal(leases) // cannot fail for these types
+	return variable{"LKACTOR_LEASES", string(all)}
+}
+
+func singleLockVariables(leases []Lease) []variable {
 	var token, scope, slot string
 	if len(leases) == 1 {
 		only := leases[0]
@@ -46,12 +55,10 @@ func leaseVariables(leases []Lease) []variable {
 			slot = strconv.Itoa(*only.Slot)
 		}
 	}
-	all, _ := json.Marshal(leases) // cannot fail for these types
 	return []variable{
 		{"LKACTOR_TOKEN", token},
 		{"LKACTOR_SCOPE", scope},
 		{"LKACTOR_SLOT", slot},
-		{"LKACTOR_LEASES", string(all)},
 	}
 }
 
@@ -91,30 +98,41 @@ func environmentWith(variables []variable) []string {
 }
 
 // shellScript returns the POSIX shell commands that acquire prints.
+//
+// A shell that has other sessions than those which acquire saw holds further locks. The commands
+// then add to its lists instead of replacing them, and unset the variables of a single lock.
 func (p parents) shellScript(session string, own []Lease) string {
+	leases := p.leasesWith(own)
 	var script strings.Builder
-	assign := func(v variable) {
-		if v.value == "" {
-			fmt.Fprintf(&script, "unset %s\n", v.name)
-		} else {
-			fmt.Fprintf(&script, "export %s=%s\n", v.name, shellQuote(v.value))
-		}
-	}
-	assign(variable{sessionVariable, session})
 	var names []string
-	for _, v := range leaseVariables(p.leasesWith(own)) {
-		assign(v)
-		// The empty quotes keep a search for the name from finding the line that unsets it.
+	fmt.Fprintln(&script, variable{sessionVariable, session}.command())
+	for _, v := range singleLockVariables(leases) {
+		fmt.Fprintln(&script, v.command())
+		// The empty quotes keep a search for the name from finding the lines that unset it.
 		names = append(names, strings.Replace(v.name, "_", "_''", 1))
 	}
+	unset := "unset " + strings.Join(names, " ")
 
-	// A shell that has other sessions than those which acquire saw holds locks that these variables
-	// do not list. They must not pass for the variables of those locks.
+	list := listVariable(leases)
 	sessions := p.sessionsWith(session)
-	fmt.Fprintf(&script, "case ${%s:-} in ''|%s|%s) ;; *) unset %s ;; esac\n", sessions.name,
-		shellQuote(os.Getenv(sessions.name)), shellQuote(sessions.value), strings.Join(names, " "))
-	assign(sessions)
+	seen := os.Getenv(sessions.name)
+	fmt.Fprintf(&script, "case ${%s:-} in\n", sessions.name)
+	fmt.Fprintf(&script, "''|%s|%s)\n%s\n%s\n;;\n",
+		shellQuote(seen), shellQuote(sessions.value), list.command(), sessions.command())
+	// The shell has sourced this output before, so its lists are complete.
+	fmt.Fprintf(&script, "*%s*) %s ;;\n", session, unset)
+	// Join the two JSON arrays, without the brackets between them.
+	fmt.Fprintf(&script, `*) %s; export %s=%s"${%[2]s#?}" %[4]s=%[5]s" $%[4]s" ;;`+"\nesac\n", unset,
+		list.name, shellQuote(strings.TrimSuffix(list.value, "]")+","), sessions.name, shellQuote(sessions.value))
 	return script.String()
+}
+
+// command returns the shell command that sets or unsets v.
+func (v variable) command() string {
+	if v.value == "" {
+		return "unset " + v.name
+	}
+	return "export " + v.name + "=" + shellQuote(v.value)
 }
 
 // shellQuote quotes s for a POSIX shell. Only the single quote is special between single quotes.
