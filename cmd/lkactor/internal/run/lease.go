@@ -30,11 +30,17 @@ func (l Lease) Scope() string {
 	return l.Lock
 }
 
-// listedLeases returns the leases in LKACTOR_LEASES, or nil if that is not set.
-func listedLeases() ([]Lease, error) {
+// inheritedLeases returns the leases that the environment describes, if any. A program that holds a
+// lease through a client library sets only LKACTOR_SCOPE and LKACTOR_TOKEN.
+func inheritedLeases() ([]Lease, error) {
 	list := os.Getenv("LKACTOR_LEASES")
 	if list == "" {
-		return nil, nil
+		scope := os.Getenv("LKACTOR_SCOPE")
+		token, err := strconv.ParseInt(os.Getenv("LKACTOR_TOKEN"), 10, 64)
+		if err != nil || scope == "" {
+			return nil, nil
+		}
+		return []Lease{{Lock: scope, Token: lease.Token(token)}}, nil
 	}
 	var leases []Lease
 	err := json.Unmarshal([]byte(list), &leases)
@@ -45,28 +51,23 @@ func listedLeases() ([]Lease, error) {
 }
 
 // JobLease returns the lease on lock that the environment describes, or its only lease if lock is
-// empty. A program that holds a lease through a client library sets only LKACTOR_SCOPE and
-// LKACTOR_TOKEN.
+// empty.
 func JobLease(lock string) (Lease, error) {
-	leases, err := listedLeases()
+	leases, err := inheritedLeases()
 	if err != nil {
 		return Lease{}, err
 	}
-	scope := os.Getenv("LKACTOR_SCOPE")
-	token := os.Getenv("LKACTOR_TOKEN")
 	if leases == nil {
-		n, err := strconv.ParseInt(token, 10, 64)
-		if err != nil || scope == "" {
-			return Lease{}, cli.Exitf(cli.ExitUsage, "this command needs a lease: run it inside 'lkactor run --lock "+
-				"NAME', source the output of 'lkactor acquire', or set LKACTOR_SCOPE and LKACTOR_TOKEN")
-		}
-		leases = []Lease{{Lock: scope, Token: lease.Token(n)}}
+		return Lease{}, cli.Exitf(cli.ExitUsage, "this command needs a lease: run it inside 'lkactor run --lock "+
+			"NAME', source the output of 'lkactor acquire', or set LKACTOR_SCOPE and LKACTOR_TOKEN")
 	}
 
 	l, err := findLease(leases, lock)
 	if err != nil {
 		return Lease{}, err
 	}
+	scope := os.Getenv("LKACTOR_SCOPE")
+	token := os.Getenv("LKACTOR_TOKEN")
 	scopeDiffers := scope != "" && scope != l.Scope()
 	tokenDiffers := token != "" && token != fmt.Sprint(l.Token)
 	if scopeDiffers || tokenDiffers {

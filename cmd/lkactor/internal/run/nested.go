@@ -25,7 +25,7 @@ func parentSessions() []string { return strings.Fields(os.Getenv(pb.SessionsVari
 // findParents returns the parents in the environment. It leaves out each acquire whose session has
 // ended, because release cannot unset the variables of its shell.
 func (f *lockFlags) findParents(ctx context.Context, c *client.Client) (parents, error) {
-	leases, err := listedLeases()
+	leases, err := inheritedLeases()
 	if err != nil {
 		return parents{}, err
 	}
