@@ -124,7 +124,7 @@ func TestPipelineReleasesOnlyItsOwnLock(t *testing.T) {
 	sh, _ := newServer(t)
 	other := newPipeline(sh, "1")
 	other.run(other.acquire, 0, "")
-	sh.env = append(sh.env, "LKACTOR_SESSION="+sh.run("cat lease-1.env", 0, `SESSION='(.*)'`))
+	sh.env = append(sh.env, "LKACTOR_SESSION="+sh.run("cat lease-prod-1.env", 0, `SESSION='(.*)'`))
 
 	p := newPipeline(sh, "2")
 	p.run(p.release, 0, "^$") // canceled before its first step
@@ -133,13 +133,22 @@ func TestPipelineReleasesOnlyItsOwnLock(t *testing.T) {
 	other.run(other.migrate, 0, "^token 1\n$")
 }
 
+func TestPipelineUsesTheRecipeForTwoLocks(t *testing.T) {
+	sh, _ := newServer(t)
+	p := newPipeline(sh, "1")
+	p.run(p.acquire, 0, "")
+	p.run(strings.ReplaceAll(p.acquire, "prod", "staging"), 0, "^$")
+	sh.run("lkactor locks", 0, `deploy/prod +held.*\ndeploy/staging +held`)
+	p.run(p.release+"lkactor locks", 0, `^LOCK.*\ndeploy/staging +held.*\n$`)
+}
+
 func TestPipelineStartsOverIfTheFirstStepIsRepeated(t *testing.T) {
 	sh, _ := newServer(t)
 	p := newPipeline(sh, "1")
 	p.run(p.acquire, 0, "")
 	p.run(p.acquire, 0, "^$")
 	p.run(p.migrate, 0, "^token 2\n$")
-	sh.run(". ./lease-1.env; lkactor release", 0, "")
+	sh.run(". ./lease-prod-1.env; lkactor release", 0, "")
 	p.run(p.acquire, 0, "was released")
 	p.run(p.migrate, 0, "^token 3\n$")
 	p.run(p.release+"lkactor locks", 0, "^No locks")
