@@ -359,8 +359,16 @@ func TestOutageAndLostLeaseAreLogged(t *testing.T) {
 	var log syncBuffer
 	logger := slog.New(slog.NewTextHandler(&log, nil))
 	c := dialConfig(t, client.Config{Endpoints: []string{address}, Logger: logger})
-	s := open(t, c, "a", client.SessionTTL(2*time.Second))
-	l := acquire(t, s, "L")
+	var s *client.Session
+	var l *client.Lease
+	for l == nil { // on a busy machine, the session can expire before it has the lock
+		var err error
+		s = open(t, c, "a", client.SessionTTL(2*time.Second))
+		l, err = s.Acquire(t.Context(), "L")
+		if !errors.Is(err, client.ErrSessionNotFound) {
+			check(t, err)
+		}
+	}
 	check(t, srv.Close())
 	<-l.Context().Done()
 	s.Detach()

@@ -38,6 +38,7 @@ func TestStatusShowsMemberThatHearsNoLeader(t *testing.T) {
 
 		deaf.Store(behind.parts.self.ID)
 		leader.acquire("L")
+		synctest.Wait() // the response can overtake the applied index
 		lag := leader.applied() - behind.applied()
 		equal(t, "the member lags", lag > 0, true)
 		equal(t, "lag in its own status", behind.statusOf(behind).Lag, lag)

@@ -302,7 +302,6 @@ func TestProbesWriteNoLogEntry(t *testing.T) {
 }
 
 func TestCallsAreRarelyRetriedWhileThereIsNoLeader(t *testing.T) {
-	t.Parallel()
 	a, b, c := startCluster(t)
 	b.stop()
 	c.stop()
