@@ -1,18 +1,18 @@
 """What differs between the threads, greenlets and asyncio tasks that use locks."""
 
+import math
 import os
 import sys
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from contextvars import ContextVar
-from functools import partial
 from types import FrameType
 from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary, ref
 
 from . import _native
-from ._clock import Waiter, wait_in_asyncio
+from ._clock import Waiter, until, wait_in_asyncio
 from ._lease import Cause, Lease
 
 # This gives each thread an identity. A thread's number would be reused after it has ended.
@@ -101,27 +101,40 @@ def cancel_on_loss(leases: list[Lease]) -> Iterator[None]:
     earlier_cancellations = _cancellations(task)
     lost: list[Lease] = []
     inside = True
+    timer: asyncio.Handle
 
-    def cancel(lease: Lease) -> None:
-        if inside and not lost:
-            lost.append(lease)
+    def check() -> None:
+        if not inside or lost:
+            return
+        lost.extend(lease for lease in leases if lease._loss())
+        if lost:
             _losses[task] = _losses.get(task, 0) + 1
-            task.cancel(f"lock {lease.lock!r} was lost")
+            task.cancel(f"lock {lost[0].lock!r} was lost")
 
-    def notify(lease: Lease) -> None:
+    def tick() -> None:
+        # After a stall, the task must not resume while the background thread has yet to notice.
+        nonlocal timer
+        check()
+        if inside and not lost:
+            expiry = min((lease._deadline - lease._margin for lease in leases), default=math.inf)
+            timer = task.get_loop().call_later(until(expiry), tick)
+
+    def notify() -> None:
         with suppress(RuntimeError):  # the loop is closed
-            task.get_loop().call_soon_threadsafe(cancel, lease)
+            task.get_loop().call_soon_threadsafe(check)
 
+    timer = task.get_loop().call_soon(tick)
     canceled = None
     try:
         with ExitStack() as subscriptions:
             for lease in leases:
-                subscriptions.enter_context(lease._stopped.calling(partial(notify, lease)))
+                subscriptions.enter_context(lease._stopped.calling(notify))
             yield
     except asyncio.CancelledError as e:
         canceled = e
     finally:
         inside = False
+        timer.cancel()
         if lost:
             _losses[task] = _losses.get(task, 1) - 1
             if hasattr(task, "uncancel"):

@@ -165,3 +165,28 @@ def test_loss_is_logged_before_the_process_exits(server):
     """
     with Job(code) as job:
         assert "WARNING:lkactor:lock 'a', token 1: the lease expired" in job.finish()
+
+
+@pytest.mark.parametrize("stall", ["process", "background thread"])
+def test_task_does_not_resume_after_its_lease_has_expired(server, stall):
+    code = f"""{PRELUDE}
+        import asyncio, time
+
+        async def main():
+            async with lkactor.Client(ttl=1).lock("a"):
+                print("holding")
+                if {stall == "process"}:
+                    sys.setswitchinterval(60)
+                    asyncio.get_running_loop().call_later(0.01, ctypes.PyDLL(None).sleep, 3)
+                lkactor._loop.post(lambda: time.sleep(10))  # as a slow finalizer would
+                await asyncio.sleep(2)
+                print("resumed")
+                os._exit(0)
+
+        lkactor._session.CLEANUP_TIMEOUT = 0
+        asyncio.run(main())
+    """
+    with Job.holding(code) as job:
+        output = job.finish()
+    assert "resumed\n" not in output
+    assert "LeaseLostError" in output
