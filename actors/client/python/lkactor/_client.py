@@ -9,6 +9,7 @@ from ._block import Block, scope
 from ._clock import Waiter, now, run, wait_blocking
 from ._dispatcher import Call
 from ._lease import Lease
+from ._loop import check_can_call
 from ._session import Options, Session, only_lease
 from ._tasks import NOBODY, Caller, current_caller
 from ._transport import Transport
@@ -157,6 +158,7 @@ class Client:
         self._call("Delete", {"lock": lock, "key": key, "token": token})
 
     def _call(self, method: str, body: Message) -> Message:
+        check_can_call()
         deadline = now() + self._connect_timeout
         return run(self._transport.call(wait_blocking, Call(method, body), deadline)).response
 

@@ -9,6 +9,7 @@ import heapq
 import itertools
 import logging
 import os
+import sys
 import types
 from collections import deque
 from collections.abc import Callable, Coroutine, Generator
@@ -17,6 +18,7 @@ from typing import Any
 from . import _native
 from ._clock import MAX_WAIT, Flag, now, until
 from ._log import log
+from .errors import UnavailableError
 
 # How long callbacks may run before the loop looks at its sockets again. It does not look after each
 # one, because it may then have to wait for the GIL.
@@ -141,6 +143,14 @@ def start(function: Callable[..., _Task], *args: object) -> None:
 def in_background() -> bool:
     """Report whether the caller is on the background thread, as any finalizer may be."""
     return _loop.thread == _native.thread_id()
+
+
+def check_can_call() -> None:
+    """Refuse a call that would wait forever, because the background thread cannot serve it."""
+    if sys.is_finalizing():
+        raise UnavailableError("cannot call the lock service while Python is shutting down; call it earlier")
+    if in_background():
+        raise UnavailableError("cannot call the lock service from a finalizer such as __del__; call it earlier")
 
 
 @types.coroutine

@@ -21,7 +21,7 @@ from ._dispatcher import MAX_BACKOFF, Call, Result
 from ._keepalive import KeepAliveRecord
 from ._lease import CLOSED, LOOP_CLOSED, RELEASED, REVOKED_BY_FORCE, Cause, Lease, Loss
 from ._log import log, logger
-from ._loop import in_background, start, wait_in_background
+from ._loop import check_can_call, in_background, start, wait_in_background
 from ._native import new_mutex
 from ._tasks import NOBODY, Caller, cancel_on_loss, current_caller
 from ._transport import Transport
@@ -167,6 +167,7 @@ class Session:
         return Block(lambda wait: self._hold(wait, options))
 
     async def _open(self, wait: Waiter, body: Message) -> None:
+        check_can_call()
         start(self._run, body)
         while not self._opened.is_set():
             self._check()
@@ -177,6 +178,7 @@ class Session:
     @scope
     async def _hold(self, wait: Waiter, options: Options, close: bool = False) -> AsyncIterator[dict[str, Lease]]:
         """Hold locks during a block. With close, a block that ends normally closes the session."""
+        check_can_call()
         names = sorted(set(options.names))  # step 10
         deadline = math.inf if options.timeout is None else now() + options.timeout
         caller = current_caller(wait)

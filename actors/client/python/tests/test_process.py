@@ -190,3 +190,25 @@ def test_task_does_not_resume_after_its_lease_has_expired(server, stall):
         output = job.finish()
     assert "resumed\n" not in output
     assert "LeaseLostError" in output
+
+
+@pytest.mark.parametrize("call", ["client.write('a', 'k', 'v', 1)", "client.acquire('b')", "session.lock('b')"])
+@pytest.mark.parametrize("where", ["shutting down", "finalizer"])
+def test_call_that_nothing_can_serve_fails(server, where, call):
+    code = f"""{PRELUDE}
+        class Garbage:
+            def __del__(self):
+                try:
+                    with {call}:
+                        pass
+                except lkactor.UnavailableError as e:
+                    print(e)
+
+        with client.session() as session:
+            garbage = [Garbage()]
+            if {where == "finalizer"}:
+                lkactor._loop.post(garbage.clear)  # the garbage collector runs on any thread
+                client.read("a", "k")
+    """
+    with Job(code) as job:
+        assert where in job.finish()
