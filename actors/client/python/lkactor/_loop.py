@@ -114,7 +114,13 @@ class _Loop:
         self._sleeping = True
         if self._ready:
             timeout = 0
-        ready = poller.wait({fd: write for fd, (write, _) in self.sockets.items()}, timeout)
+        try:
+            ready = poller.wait({fd: write for fd, (write, _) in self.sockets.items()}, timeout)
+        except Exception as e:
+            # Callers rely on this thread even for their timeouts, so it must go on.
+            log(logging.ERROR, "waiting for the network failed unexpectedly", exception=e)
+            Flag().block(timeout)
+            ready = []
         self._sleeping = False
         # Sockets come first. After a stall, a response that has arrived must not count as late.
         for fd in ready:

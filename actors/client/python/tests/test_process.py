@@ -212,3 +212,20 @@ def test_call_that_nothing_can_serve_fails(server, where, call):
     """
     with Job(code) as job:
         assert where in job.finish()
+
+
+def test_background_thread_survives_a_failing_poll(server):
+    code = f"""{PRELUDE}
+        def fail(sockets, timeout):
+            raise OSError("out of memory")
+
+        working = lkactor._native._poll
+        lkactor._native._poll = fail
+        try:
+            lkactor.Client(connect_timeout=0.1).acquire("a")
+        except lkactor.UnavailableError:
+            lkactor._native._poll = working
+            print(client.acquire("a").token)
+    """
+    with Job(code) as job:
+        assert job.finish() == "1\n"
