@@ -12,6 +12,10 @@ from ._http import Endpoint
 from ._loop import post
 from ._wire import Credentials
 
+# A forked child must not finalize its parent's sockets. A daemon closes all descriptors, and may
+# have reused their numbers.
+_inherited: list[Dispatcher] = []
+
 
 class Transport:
     """Passes calls to a dispatcher. It uses no mutex, because a fork could leave one locked."""
@@ -57,6 +61,7 @@ class Transport:
 
     def _submit(self, call: Call) -> None:
         if self._dispatcher.pid != os.getpid():  # after a fork, the parent still uses its sockets
+            _inherited.append(self._dispatcher)
             self._dispatcher = Dispatcher(self._endpoints, self._credentials, self._ttl)
             self.phase = RANDOM.random()
         self._dispatcher.submit(call)

@@ -229,3 +229,23 @@ def test_background_thread_survives_a_failing_poll(server):
     """
     with Job(code) as job:
         assert job.finish() == "1\n"
+
+
+def test_daemon_keeps_its_own_files(server):
+    code = f"""{PRELUDE}
+        import gc, time
+        client.read("a", "k")
+        while len(os.listdir("/proc/self/task")) > 1:
+            time.sleep(0.05)
+        if os.fork():
+            os.wait()
+        else:
+            os.closerange(3, 100)
+            files = [os.open(os.devnull, os.O_RDONLY) for _ in range(20)]
+            with client.lock("a"):
+                gc.collect()
+                print(set(os.readlink(f"/proc/self/fd/{{fd}}") for fd in files))
+        os._exit(0)
+    """
+    with Job(code) as job:
+        assert job.finish() == "{'/dev/null'}\n"
