@@ -13,6 +13,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, TypeVar
+from weakref import ref
 
 from . import _native
 from ._log import use_gevent_loop
@@ -164,17 +165,31 @@ async def wait_in_asyncio(flag: Flag, deadline: float) -> None:
 
     loop = asyncio.get_running_loop()
     woken = asyncio.Event()
-
-    def wake() -> None:
-        with suppress(RuntimeError):  # the loop is closed
-            loop.call_soon_threadsafe(woken.set)
-
-    timer = loop.call_later(until(deadline), woken.set)
+    wake = woken.set
+    timer = loop.call_later(until(deadline), wake)
     try:
-        with flag.calling(wake):
+        with flag.calling(in_loop(loop, wake)):
             await woken.wait()
     finally:
         timer.cancel()
+
+
+def in_loop(loop: Any, callback: Callable[[], object]) -> Callable[[], None]:
+    """Return a function that schedules callback from any thread. The caller must keep callback.
+
+    The references are weak, so that the garbage collector can end the blocks of an abandoned loop.
+    """
+    weak_loop = ref(loop)
+    weak_callback = ref(callback)
+
+    def schedule() -> None:
+        loop = weak_loop()
+        callback = weak_callback()
+        if loop and callback:
+            with suppress(RuntimeError):  # the loop is closed
+                loop.call_soon_threadsafe(callback)
+
+    return schedule
 
 
 def run(coroutine: Coroutine[Any, Any, T]) -> T:

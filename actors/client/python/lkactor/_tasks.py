@@ -5,14 +5,14 @@ import os
 import sys
 import threading
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
 from types import FrameType
 from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary, ref
 
 from . import _native
-from ._clock import Waiter, until, wait_in_asyncio
+from ._clock import Waiter, in_loop, until, wait_in_asyncio
 from ._lease import Cause, Lease
 
 # This gives each thread an identity. A thread's number would be reused after it has ended.
@@ -29,7 +29,9 @@ class Caller(NamedTuple):
     pid: int
     thread: object  # or greenlet
     call: object  # distinguishes the unrelated calls that a pool runs on one thread
-    task: Any  # the current asyncio task, if any
+    # The current asyncio task and its loop, if any. Weak references let an abandoned loop end.
+    task: ref[Any] | None
+    loop: ref[Any] | None
     suspends: bool  # it waits with asyncio
 
     def blocks(self, holder: "Caller") -> bool:
@@ -42,17 +44,21 @@ class Caller(NamedTuple):
         return not self.suspends or holder.task in (None, self.task)
 
     def is_same(self, other: "Caller") -> bool:
-        return self.task is other.task and self.blocks(other)
+        return self.task == other.task and self.blocks(other)
 
     def is_stranded(self) -> bool:
         """Report whether the caller's block can never end, because its event loop is closed."""
-        if self.task is None or not self.task.get_loop().is_closed():
+        if self.task is None or self.loop is None:
+            return False
+        loop = self.loop()
+        if loop and not loop.is_closed():
             return False
         # A task that has finished may have passed a plain block on, for example in an ExitStack.
-        return self.suspends or not self.task.done()
+        task = self.task()
+        return self.suspends or (task is not None and not task.done())
 
 
-NOBODY = Caller(0, None, None, None, False)
+NOBODY = Caller(0, None, None, None, None, False)
 
 
 def current_caller(wait: Waiter) -> Caller:
@@ -61,7 +67,15 @@ def current_caller(wait: Waiter) -> Caller:
         thread = gevent.getcurrent()
     else:
         thread = vars(_thread_locals).setdefault("identity", object())
-    return Caller(os.getpid(), thread, _current_call(thread), _current_task(), wait is wait_in_asyncio)
+    task = _current_task()
+    return Caller(
+        pid=os.getpid(),
+        thread=thread,
+        call=_current_call(thread),
+        task=ref(task) if task else None,
+        loop=ref(task.get_loop()) if task else None,
+        suspends=wait is wait_in_asyncio,
+    )
 
 
 def _current_call(thread: object) -> object:
@@ -119,10 +133,7 @@ def cancel_on_loss(leases: list[Lease]) -> Iterator[None]:
             expiry = min((lease._deadline - lease._margin for lease in leases), default=math.inf)
             timer = task.get_loop().call_later(until(expiry), tick)
 
-    def notify() -> None:
-        with suppress(RuntimeError):  # the loop is closed
-            task.get_loop().call_soon_threadsafe(check)
-
+    notify = in_loop(task.get_loop(), check)
     timer = task.get_loop().call_soon(tick)
     canceled = None
     try:

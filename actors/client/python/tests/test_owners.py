@@ -31,27 +31,49 @@ async def hold_in_session(client, leases):
         await hold(session, leases)
 
 
-def strand(coroutine, condition):
-    """Run a task until condition holds, and close its loop."""
+def pause(coroutine, condition):
+    """Run a task on a new loop until condition holds, and return the task."""
 
     async def wait():
         while not condition():
             await asyncio.sleep(0.01)
 
     loop = asyncio.new_event_loop()
-    loop.create_task(coroutine)
+    task = loop.create_task(coroutine)
     loop.run_until_complete(asyncio.wait_for(wait(), TIMEOUT))
-    loop.close()
+    return task
+
+
+def strand(coroutine, condition):
+    """Like pause, but close the loop."""
+    task = pause(coroutine, condition)
+    task.get_loop().close()
+    return task
 
 
 @pytest.mark.parametrize("job", [hold, hold_plainly, hold_in_session])
 def test_closed_loop_releases_its_locks(server, client, job):
     leases = []
-    strand(job(client, leases), lambda: leases)
+    task = strand(job(client, leases), lambda: leases)
     assert token(client, "a") == 2
     pytest.raises(lkactor.LeaseLostError, leases[0].check).match("event loop of its task was closed")
     eventually(lambda: not server.call("ListSessions")["sessions"])
+    del task
     gc.collect()  # finalizing the task must not raise
+
+
+@pytest.mark.filterwarnings("ignore::ResourceWarning")
+@pytest.mark.parametrize("job", [hold, hold_plainly, hold_in_session])
+def test_loop_that_is_garbage_releases_its_locks(server, client, job):
+    leases = []
+    holder = pause(job(client, leases), lambda: leases)
+    pause(hold(client, []), lambda: server.counts("a") == (1, 1))
+    eventually(lambda: gc.collect() >= 0 and server.counts("a") == (1, 0))
+    leases[0].check()  # a loop that is only paused can run again
+
+    del holder
+    eventually(lambda: gc.collect() >= 0 and not server.call("ListSessions")["sessions"])
+    assert leases[0].lost.is_set()
 
 
 def test_closed_loop_leaves_the_queue_of_a_session_that_lives_on(server, client):
@@ -59,6 +81,7 @@ def test_closed_loop_leaves_the_queue_of_a_session_that_lives_on(server, client)
         waiter = background(strand, hold(session, []), lambda: server.counts("a") == (1, 1))
         waiter.result(TIMEOUT)
         server.await_counts("a", 1, 0)
+        del waiter
         gc.collect()
         lease.check()
         assert token(session, "c") == 1
