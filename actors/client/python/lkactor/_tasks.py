@@ -38,7 +38,8 @@ class Caller(NamedTuple):
         """Report whether holder cannot finish while this caller waits."""
         if (self.pid, self.thread) != (holder.pid, holder.thread) or holder.is_stranded():
             return False
-        if self.task is None and holder.task is None:
+        # A task's context says nothing about the call that runs its loop, but an executor does.
+        if holder.task is None and (self.task is None or isinstance(holder.call, ref)):
             return self.call == holder.call
         # A blocking wait stops all tasks of its thread. A holder outside any task encloses them.
         return not self.suspends or holder.task in (None, self.task)
@@ -87,7 +88,9 @@ def _current_call(thread: object) -> object:
     frame: FrameType | None = sys._getframe(1)
     while frame:
         if frame.f_code.co_name == "run" and frame.f_globals.get("__name__") == "concurrent.futures.thread":
-            return ref(frame.f_locals["self"])  # weak, because its arguments may own the block
+            item = frame.f_locals["self"]
+            if hasattr(item, "future"):  # since Python 3.14, the thread's context has a run too
+                return ref(item)  # weak, because its arguments may own the block
         frame = frame.f_back
     if _context.get()[0] is not thread:
         _context.set((thread, object()))

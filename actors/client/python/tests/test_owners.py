@@ -103,6 +103,23 @@ def test_block_entered_by_a_pool_does_not_belong_to_its_thread(server, client, w
         assert waiter.result(TIMEOUT) == 2
 
 
+def test_block_entered_by_a_pool_does_not_enclose_a_later_loop(client):
+    async def wait():
+        async with client.lock("a", timeout=0.1):
+            pytest.fail("the lock was granted")
+
+    def nested():
+        with client.lock("a"):
+            asyncio.run(wait())
+
+    block = client.lock("a")
+    with ThreadPoolExecutor(1) as pool:
+        pytest.raises(lkactor.AlreadyHeldError, pool.submit(nested).result, TIMEOUT)
+        pool.submit(block.__enter__).result(TIMEOUT)
+        pytest.raises(lkactor.LockedError, pool.submit(asyncio.run, wait()).result, TIMEOUT)
+        block.__exit__(None, None, None)
+
+
 def test_block_entered_in_a_copied_context_does_not_belong_to_its_thread(client):
     def worker():  # like those of AnyIO
         block = client.lock("a")
