@@ -96,9 +96,9 @@ class _WaitReport:
             return math.inf
         return self._since + REPORT_WAIT_AFTER
 
-    def waiting(self, lock: str, queued: Message) -> None:
+    def waiting(self, reason: str) -> None:
         self._logged = True
-        logger.info("waiting: %s", _locked_error(lock, queued))
+        logger.info("waiting: %s", reason)
 
     def granted(self, lease: Lease) -> None:
         if self._logged:
@@ -241,9 +241,11 @@ class Session:
         self._check()
         # However short the timeout is, allow enough time to learn whether the lock is free.
         respond_by = max(deadline, now() + self._connect_timeout)
-        registered = await self._wait(wait, lambda: self._register(request), respond_by)
-        if not registered:
-            raise errors.UnavailableError(f"lock {request.lock!r}: an earlier request is still pending")
+        while not await self._wait(wait, lambda: self._register(request), min(respond_by, report.due())):
+            text = f"lock {request.lock!r}: an earlier request of this session is still pending"
+            if now() >= respond_by:
+                raise errors.UnavailableError(text)
+            report.waiting(text)
 
         body = options | {"sessionId": self.id, "seq": request.seq, "lock": request.lock, "noWait": now() >= deadline}
         while True:
@@ -279,7 +281,7 @@ class Session:
                     if result.response["status"] != QUEUED:
                         return result
                     queued = result.response
-                report.waiting(request.lock, queued)
+                report.waiting(str(_locked_error(request.lock, queued)))
             request.poll = _acquire_call(body, min(self._ttl / 3, MAX_POLL))
             with suppress(errors.UnavailableError):
                 return await self._call(wait, request.poll, min(deadline, report.due()))

@@ -251,3 +251,16 @@ def test_long_wait_names_the_current_holder(server, client, caplog, suspend, mon
     assert waiting.startswith("waiting: lock 'a' is held by 'second' (token 2, host ")
     assert re.fullmatch(r"acquired lock 'a' after 6\d\d\.\d s, with token 3", granted)
     assert {record.levelname for record in caplog.records} == {"INFO"}
+
+
+def test_wait_behind_another_thread_of_the_session_is_logged(server, client, caplog, monkeypatch):
+    monkeypatch.setattr("lkactor._session.REPORT_WAIT_AFTER", 0.1)
+    caplog.set_level("INFO", "lkactor")
+    with client.session() as session:
+        with client.lock("a"):
+            first = background(token, session, "a")
+            server.await_counts("a", 1, 1)
+            second = background(token, session, "b")
+            eventually(lambda: "waiting: lock 'b': an earlier request of this session" in caplog.text)
+        assert (first.result(TIMEOUT), second.result(TIMEOUT)) == (2, 1)
+    assert "acquired lock 'b'" in caplog.text
