@@ -6,7 +6,7 @@ import math
 import os
 import threading
 from collections.abc import Callable
-from typing import NamedTuple
+from typing import NamedTuple, NoReturn
 
 from ._clock import Flag, Waiter, now, run, wait_blocking
 from ._keepalive import KeepAliveRecord
@@ -68,6 +68,9 @@ class Lease:
 
     def __repr__(self) -> str:
         return f"<Lease {self.scope!r}, token {self.token}>"
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError("a lease cannot be pickled; pass (lease.scope, lease.token), which fenced accepts")
 
     def check(self) -> None:
         """Raise LeaseLostError if the work must stop. This makes no network call."""

@@ -13,6 +13,7 @@ import sys
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import dataclass
+from typing import NoReturn
 
 from . import errors
 from ._block import Block, scope
@@ -137,6 +138,9 @@ class Session:
         self._last_keepalive = Result({}, -math.inf)
         self._ended = False
         self._stopping = False  # it is waiting for blocks to end, or has given up
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError("a session cannot be pickled; pass the client, and open a session in the other process")
 
     def lock(
         self,

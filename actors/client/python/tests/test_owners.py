@@ -191,3 +191,9 @@ def test_used_client_can_be_passed_to_a_process(secure, monkeypatch, method):
         assert token(pickle.loads(pickle.dumps(client)), "a") == 1
         with ProcessPoolExecutor(1, multiprocessing.get_context(method)) as pool:
             assert pool.submit(token, client, "a").result(TIMEOUT) == 2
+
+
+def test_pickling_a_lease_or_session_says_what_to_pass(client):
+    with client.session() as session, session.lock("a") as lease:
+        pytest.raises(TypeError, pickle.dumps, lease).match("lease.scope, lease.token")
+        pytest.raises(TypeError, pickle.dumps, session).match("pass the client")
