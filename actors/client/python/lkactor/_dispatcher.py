@@ -7,8 +7,9 @@ service therefore gets larger batches instead of more, and no lane can delay ano
     keepalives   releases   requests   writes   polls
         1           1          1         1      3 + 1     connections, dialed when needed
 
-Polls are parked, so their attempts stay open. Once there are three, new polls are sent together
-with those of the smallest. That makes the old polls return (A2), which frees their connection.
+Polls are parked, so their attempts stay open, and they never take the last idle connection. Once
+there are three, new polls are sent together with those of the smallest. That makes the old polls
+return (A2), which frees their connection.
 
 When an attempt fails or is overdue, the dispatcher searches for a member that works. It sends only
 keepalives and small probes until one of them succeeds. Retrying the calls themselves would multiply
@@ -327,7 +328,11 @@ class Dispatcher:
         # Whatever has silenced a connection may have silenced the idle ones too.
         silent = [a.sent for a in self._attempts if a.endpoint is endpoint and self._is_overdue(a)]
         since = max(silent, default=0) if lane is Lane.PROBES else 0
+        # Keepalives and releases must not have to dial, which needs DNS and a free descriptor.
+        reserved = [connection for connection in self._idle if connection.endpoint is self._current][-1:]
         for connection in self._idle[::-1]:
+            if lane is Lane.POLLS and connection in reserved:
+                continue
             if connection.endpoint is endpoint and connection.used >= since:
                 self._idle.remove(connection)
                 if connection.is_usable():
@@ -336,8 +341,10 @@ class Dispatcher:
 
         limit = MAX_CONNECTIONS + full + sum(a.full and not a.superseded for a in self._attempts)
         while len(self._idle) + len(self._attempts) >= limit:
-            if self._idle:
-                self._idle.pop(0).close()
+            spare = [connection for connection in self._idle if connection not in reserved]
+            if spare:
+                self._idle.remove(spare[0])
+                spare[0].close()
             else:
                 victim = min(self._attempts, key=self._worth)
                 self._supersede(victim)

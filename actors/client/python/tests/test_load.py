@@ -1,6 +1,8 @@
 """The load that the client puts on slow and failing servers."""
 
+import _socket
 import json
+import threading
 import time
 from contextlib import ExitStack
 
@@ -110,3 +112,26 @@ def test_refusal_holds_back_all_new_sessions_but_no_keepalive(proxy, fast_keepal
     assert opens[1] - opens[0] >= 1
     assert opens[11] - opens[1] >= 2
     assert proxy.calls[0] == "KeepAlive"
+
+
+@pytest.mark.parametrize("resolver", ["fails", "hangs"])
+def test_waiter_leaves_a_connection_for_keepalives(server, client, relay, fast_keepalives, monkeypatch, resolver):
+    def resolve(host, *args, real=_socket.getaddrinfo):
+        if host != "localhost":
+            return real(host, *args)
+        if resolver == "hangs":
+            done.wait()
+        raise OSError("DNS is down")
+
+    done = threading.Event()
+    named = lkactor.Client(relay.address.replace("127.0.0.1", "localhost"), ttl=LONG_TTL)
+    with ExitStack() as stack:
+        stack.callback(done.set)
+        session = stack.enter_context(named.session())
+        with client.lock("a"):
+            monkeypatch.setattr(_socket, "getaddrinfo", resolve)
+            waiter = background(token, session, "a")
+            server.await_counts("a", 1, 1)
+            before = relay.count("/KeepAlive")
+            eventually(lambda: relay.count("/KeepAlive") > before + 30)
+        assert waiter.result(TIMEOUT) == 2
