@@ -317,15 +317,18 @@ class Session:
 
     async def _find_nesting(self, wait: Waiter, request: _Request, response: Message, deadline: float) -> str:
         """Return an explanation if a holder of the lock is waiting for the caller."""
-        enclosing = {}
+        enclosing = {}  # the explanations, by session
         for held in _started.copy():
             if held.lock == request.lock and request.caller.blocks(held.caller):
-                enclosing[held.session_id] = "an enclosing block of this thread or task"
+                enclosing[held.session_id] = (
+                    "an enclosing block of this thread or task, and locks are not reentrant "
+                    "(use Client.acquire for a lock that is released elsewhere)"
+                )
         for parent in os.getenv("LKACTOR_SESSIONS", "").split():
-            enclosing[parent] = "a parent 'lkactor run' or 'lkactor acquire'"
-        for session_id, holder in enclosing.items():
+            enclosing[parent] = "a parent 'lkactor run' or 'lkactor acquire', and locks are not reentrant"
+        for session_id, explanation in enclosing.items():
             if await self._holds(wait, session_id, request.lock, response, deadline):
-                return f"lock {request.lock!r} is already held by {holder}, and locks are not reentrant"
+                return f"lock {request.lock!r} is already held by {explanation}"
         return ""
 
     async def _holds(self, wait: Waiter, session_id: str, lock: str, response: Message, deadline: float) -> bool:

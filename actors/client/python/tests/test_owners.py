@@ -135,7 +135,7 @@ def test_nesting_within_one_call_of_a_pool_is_detected(client):
         with client.lock("a"):
             token(client, "a")
 
-    pytest.raises(lkactor.AlreadyHeldError, asyncio.run, asyncio.to_thread(nested))
+    pytest.raises(lkactor.AlreadyHeldError, asyncio.run, asyncio.to_thread(nested)).match("use Client.acquire")
 
 
 def test_acquire_belongs_to_no_thread(server, client):
