@@ -156,6 +156,8 @@ func TestE3_ReplayReproducesResponsesAndEvents(t *testing.T) {
 				}
 				gotEvents = append(gotEvents, events...)
 			})
+			// A lease may have expired between the snapshot and the first stop.
+			gotEvents = slices.DeleteFunc(gotEvents, func(e *pb.Event) bool { return e.Revision <= revision })
 			equal(t, "responses", fmt.Sprint(got), fmt.Sprint(want))
 			equal(t, "events", fmt.Sprint(gotEvents), fmt.Sprint(events))
 		})
