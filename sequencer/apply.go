@@ -94,6 +94,7 @@ func (a *sequencerActor) answerQueries(p *proposal) {
 // whose status the command changed.
 func (a *sequencerActor) apply(cmd *pb.Command, call *Call) *pb.Response {
 	a.command = cmd
+	a.feed.Before(cmd, a.machine)
 	// Advancing the clock can expire leases and grant their locks to parked acquires. Report those
 	// grants now, because the command may replace a session's last acquire.
 	a.machine.Advance(lease.Instant(cmd.Time))

@@ -8,16 +8,13 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/feed"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 const (
-	// maxTickInterval is the longest gap between commands while a deadline is pending. After a
-	// restart the clock resumes from the last command, so this bounds how far the clock can fall
-	// back (E2, E5).
-	maxTickInterval = lease.Duration(10 * time.Second)
 	// wallTimeInterval is how often the leader logs its wall clock (E2).
 	wallTimeInterval = lease.Duration(time.Hour)
 	// appendBackoff delays the leader's own commands after a failed proposal.
@@ -140,7 +137,7 @@ func (a *sequencerActor) nextTick() lease.Instant {
 	if deadline == lease.Never {
 		return lease.Never
 	}
-	return min(deadline, a.machine.Now().Add(maxTickInterval))
+	return min(deadline, a.machine.Now().Add(feed.MaxTickInterval))
 }
 
 // propose stamps the queued calls and passes them to the journal. Only one proposal is in flight

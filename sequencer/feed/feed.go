@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 // A Feed is built from the events of one live machine. It is not safe for concurrent use.
@@ -19,6 +21,7 @@ type Feed struct {
 	refusers  refusers
 	timelines timelines
 	activity  activity
+	witness   Witness
 }
 
 // New returns a feed that continues after the given revision, such as that of a snapshot.
@@ -30,12 +33,16 @@ func New(revision uint64) *Feed {
 	}
 }
 
+// Before must be called for each command, before m advances to its time.
+func (f *Feed) Before(cmd *pb.Command, m *machine.Machine) { f.witness.Before(cmd, m) }
+
 // Add records the next event, and does not retain e. The epoch is the wall-clock time at instant 0,
 // or nil if it is unknown (E2). The caller must not modify it afterwards.
 func (f *Feed) Add(e *lease.Event, epoch *time.Time) {
 	logged := loggedEvent{Event: *e, epoch: epoch}
 	f.log.append(&logged)
-	f.problems.record(&logged, f.log.revision)
+	f.problems.record(&logged, f.log.revision, &f.witness)
+	f.witness.Observe(e)
 	f.refusers.record(e)
 	f.timelines.record(e)
 	f.activity.record(e)

@@ -1,6 +1,10 @@
 package feed
 
 import (
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
@@ -25,11 +29,22 @@ type problems struct {
 type problem struct {
 	loggedEvent
 	revision uint64
+	outage   time.Duration // see Silence.Downtime
+}
+
+// event returns p as the user may see it.
+func (p *problem) event(user *access.User) *pb.Event {
+	e := p.redacted(p.revision, user)
+	if p.outage > 0 {
+		e.Outage = durationpb.New(p.outage)
+	}
+	return e
 }
 
 // record retains e if it is a problem.
-func (p *problems) record(e *loggedEvent, revision uint64) {
+func (p *problems) record(e *loggedEvent, revision uint64, witness *Witness) {
 	var buffer *recent[problem]
+	var outage time.Duration
 	bytes := len(e.Lock)
 	switch {
 	case e.Type == lease.EventDeadlock:
@@ -40,6 +55,7 @@ func (p *problems) record(e *loggedEvent, revision uint64) {
 		}
 	case e.IsExpiry():
 		buffer = &p.expiries
+		outage = witness.Explain(&e.Event).Downtime
 		bytes += wire.SessionSize(e.Client)
 	case e.Type == lease.EventWriteRejected:
 		buffer = &p.rejectedWrites
@@ -47,7 +63,7 @@ func (p *problems) record(e *loggedEvent, revision uint64) {
 	default:
 		return
 	}
-	buffer.add(problem{*e, revision}, bytes, maxProblems, maxProblemBytes)
+	buffer.add(problem{*e, revision, outage}, bytes, maxProblems, maxProblemBytes)
 }
 
 // ListProblems returns the recent deadlocks, expiries and rejected writes, and the refusing leases,
@@ -65,7 +81,7 @@ func (f *Feed) ListProblems(
 			otherLock := req.GetLock() != "" && p.Lock != req.Lock
 			tooNew := req.GetMaxRevision() != 0 && p.revision > req.MaxRevision
 			if !otherLock && !tooNew && filter.matches(&p.loggedEvent) {
-				page.Add(p.redacted(p.revision, user))
+				page.Add(p.event(user))
 			}
 		}
 		return page.Items

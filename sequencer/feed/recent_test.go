@@ -21,12 +21,18 @@ import (
 // A fleet is a machine whose events go to a feed.
 type fleet struct {
 	*machinetest.Fleet
-	feed *Feed
+	feed    *Feed
+	onEvent func(*lease.Event) // may be nil
 }
 
 func newFleet(t *testing.T) *fleet {
 	f := &fleet{Fleet: machinetest.NewFleet(t), feed: New(0)}
-	f.Observe(machine.Observer{Event: func(e *lease.Event) { f.feed.Add(e, f.Epoch()) }})
+	f.Observe(machine.Observer{Event: func(e *lease.Event) {
+		f.feed.Add(e, f.Epoch())
+		if f.onEvent != nil {
+			f.onEvent(e)
+		}
+	}})
 	return f
 }
 

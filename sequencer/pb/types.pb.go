@@ -1140,6 +1140,9 @@ type Event struct {
 	// For a rejected write: its key, and the highest token that the store has accepted.
 	Key           string `protobuf:"bytes,12,opt,name=key,proto3" json:"key,omitempty"`
 	AcceptedToken int64  `protobuf:"varint,13,opt,name=accepted_token,json=acceptedToken,proto3" json:"accepted_token,omitempty"`
+	// Only in ListProblems, for an expiry that an outage of the service caused: the length of that
+	// outage, which may include up to 10 s before it in which the service was idle (A6).
+	Outage        *durationpb.Duration `protobuf:"bytes,14,opt,name=outage,proto3" json:"outage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1263,6 +1266,13 @@ func (x *Event) GetAcceptedToken() int64 {
 		return x.AcceptedToken
 	}
 	return 0
+}
+
+func (x *Event) GetOutage() *durationpb.Duration {
+	if x != nil {
+		return x.Outage
+	}
+	return nil
 }
 
 // Error describes a failed request. It is the detail of an RPC error, or the result of one
@@ -1425,7 +1435,7 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x06waiter\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\x06waiter\x12\x12\n" +
 	"\x04lock\x18\x02 \x01(\tR\x04lock\x121\n" +
 	"\ablocker\x18\x03 \x01(\v2\x17.lkactor.v1.SessionInfoR\ablocker\x12\x14\n" +
-	"\x05token\x18\x04 \x01(\x03R\x05token\"\xc5\x03\n" +
+	"\x05token\x18\x04 \x01(\x03R\x05token\"\xf8\x03\n" +
 	"\x05Event\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12)\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x15.lkactor.v1.EventTypeR\x04type\x12.\n" +
@@ -1440,7 +1450,8 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	" \x01(\tR\x04user\x12*\n" +
 	"\x05cycle\x18\v \x03(\v2\x14.lkactor.v1.WaitEdgeR\x05cycle\x12\x10\n" +
 	"\x03key\x18\f \x01(\tR\x03key\x12%\n" +
-	"\x0eaccepted_token\x18\r \x01(\x03R\racceptedTokenB\a\n" +
+	"\x0eaccepted_token\x18\r \x01(\x03R\racceptedToken\x121\n" +
+	"\x06outage\x18\x0e \x01(\v2\x19.google.protobuf.DurationR\x06outageB\a\n" +
 	"\x05_slot\"\xd5\x01\n" +
 	"\x05Error\x12*\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x12.lkactor.v1.ReasonR\x06reason\x12\x18\n" +
@@ -1570,13 +1581,14 @@ var file_lkactor_v1_types_proto_depIdxs = []int32{
 	0,  // 27: lkactor.v1.Event.mode:type_name -> lkactor.v1.Mode
 	3,  // 28: lkactor.v1.Event.cause:type_name -> lkactor.v1.Cause
 	13, // 29: lkactor.v1.Event.cycle:type_name -> lkactor.v1.WaitEdge
-	4,  // 30: lkactor.v1.Error.reason:type_name -> lkactor.v1.Reason
-	17, // 31: lkactor.v1.Error.retry_after:type_name -> google.protobuf.Duration
-	32, // [32:32] is the sub-list for method output_type
-	32, // [32:32] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	17, // 30: lkactor.v1.Event.outage:type_name -> google.protobuf.Duration
+	4,  // 31: lkactor.v1.Error.reason:type_name -> lkactor.v1.Reason
+	17, // 32: lkactor.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	33, // [33:33] is the sub-list for method output_type
+	33, // [33:33] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_types_proto_init() }

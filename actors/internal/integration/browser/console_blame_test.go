@@ -139,6 +139,9 @@ func TestConsoleBlamesTheRightJob(t *testing.T) {
 	history.write(480, "data", "k", 2)
 	history.write(470, "data", "k", 1).User = "intruder"
 
+	history.job(460, "unlucky", "h", "export").freeze(15)
+	history.outages = []outage{{459, 439}}
+
 	history.job(400, "odd-names", "h", "(redacted)", " ", "\u3164")
 	s := history.serve(t, server.Config{Authenticate: byRole})
 	p := openConsole(t, s.url, "")
@@ -173,6 +176,7 @@ func TestConsoleBlamesTheRightJob(t *testing.T) {
 
 	p.visit("#/problems")
 	p.awaitText("main", "A job of user intruder tried to write key k under data with token 1, last held by expired")
+	p.wantText("main", "when its keepalives stopped", "when the lock service was unavailable for up to 20s")
 
 	p.visit(sessionPage("odd-names", "h"))
 	p.awaitText("td a.lock", `\u{20} (redacted) \u{3164}`)

@@ -29,8 +29,12 @@ const pastLength = time.Hour
 // the engine's journal, which is how the engine gets the resulting state.
 type past struct {
 	commands []*pb.Command
+	outages  []outage
 	replica  *sequencer.Replica
 }
+
+// An outage is a period in which the service had no leader.
+type outage struct{ fromAgo, toAgo int }
 
 func (p *past) Start(r *sequencer.Replica) error {
 	p.replica = r
@@ -45,13 +49,14 @@ func (p *past) Forward([]*sequencer.Call) bool     { return false }
 func (p *past) Stop()                              {}
 
 func (p *past) serve(t *testing.T, config server.Config) *consoleServer {
+	epoch := time.Now().Add(-pastLength)
+	p.addTicks(epoch)
 	slices.SortStableFunc(p.commands, func(a, b *pb.Command) int {
 		return cmp.Compare(a.Time, b.Time)
 	})
-	wall := timestamppb.New(time.Now().Add(-pastLength))
+	wall := timestamppb.New(epoch)
 	start := &pb.Command{Kind: &pb.Command_Tick_{Tick: &pb.Command_Tick{WallTime: wall}}}
-	end := &pb.Command{Time: int64(pastLength), Kind: &pb.Command_Tick_{Tick: new(pb.Command_Tick)}}
-	p.commands = slices.Concat([]*pb.Command{start}, p.commands, []*pb.Command{end})
+	p.commands = slices.Insert(p.commands, 0, start)
 
 	// The engine does not report the responses to a journal's commands, so check them separately.
 	check := machine.NewLive()
@@ -62,6 +67,22 @@ func (p *past) serve(t *testing.T, config server.Config) *consoleServer {
 		}
 	}
 	return startServer(t, p, config)
+}
+
+// addTicks adds a tick for each second outside the outages. Without them, every expiry would look
+// like the result of a stalled leader.
+func (p *past) addTicks(epoch time.Time) {
+	for at := time.Second; at <= pastLength; at += time.Second {
+		ago := int((pastLength - at).Seconds())
+		if slices.ContainsFunc(p.outages, func(o outage) bool { return o.fromAgo > ago && ago > o.toAgo }) {
+			continue
+		}
+		tick := new(pb.Command_Tick)
+		if slices.ContainsFunc(p.outages, func(o outage) bool { return o.toAgo == ago }) {
+			tick = &pb.Command_Tick{WallTime: timestamppb.New(epoch.Add(at)), NewLeader: true}
+		}
+		p.commands = append(p.commands, &pb.Command{Time: int64(at), Kind: &pb.Command_Tick_{Tick: tick}})
+	}
 }
 
 func (p *past) add(ago float64, req *pb.Request) *pb.Command {

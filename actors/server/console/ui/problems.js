@@ -1,5 +1,5 @@
 import { h } from "../dom.js";
-import { ago, secondsSince } from "../format.js";
+import { ago, duration, secondsSince } from "../format.js";
 import { href } from "../route.js";
 import { icon, note } from "./components.js";
 import { lockLink, name, sessionOnHost } from "./names.js";
@@ -37,7 +37,8 @@ function describe(event, expiries) {
     return { tone: "bad", iconName: "cycle", title: "Deadlock victim", text };
   }
   if (type === "EVENT_TYPE_LEASE_ENDED") {
-    const reason = event.cause === "CAUSE_SESSION_EXPIRED" ? "its keepalives stopped" : "it reached its deadline";
+    let reason = event.cause === "CAUSE_SESSION_EXPIRED" ? "its keepalives stopped" : "it reached its deadline";
+    if (event.outage) reason = `the lock service was unavailable for up to ${duration(event.outage)}`;
     const text = [sessionOnHost(session), " lost ", lockLink(lock), ` (token\u00a0${token}) when ${reason}.`];
     return { tone: "waiting", iconName: "clock", title: "Lease expired", text };
   }

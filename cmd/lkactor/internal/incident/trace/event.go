@@ -48,6 +48,7 @@ const (
 	MinHoldStarted Kind = "min_hold_started"
 	MinHoldEnded   Kind = "min_hold_ended"
 	LeaderChanged  Kind = "leader_changed" // or a single server restarted
+	Stalled        Kind = "stalled"        // the leader missed a deadline, and has recovered
 	Gap            Kind = "gap"            // commands are missing until Expires
 )
 
@@ -65,6 +66,9 @@ type Event struct {
 	Expires   Time        `json:"expires_at,omitzero"` // unset if only the session limits the lease
 	Text      string      `json:"text"`                // a sentence, safe to print on a terminal
 	Cycle     []string    `json:"cycle,omitzero"`      // for a deadlock, one sentence per wait
+
+	// Since is the time of the last command before an outage, for LeaderChanged and Stalled.
+	Since Time `json:"since,omitzero"`
 
 	Loss *Loss `json:"loss,omitzero"` // in a history, for an expiry or a forced revocation
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/feed"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -53,9 +54,9 @@ type historyTracer struct {
 	names    map[string]bool
 	start    []*pb.LockState // the locks of the snapshot, until begin is called
 
-	losses        map[string][]*Loss // by session ID
-	lossOrder     []string           // the keys of losses, oldest first
-	leaderChanges []*Event
+	losses    map[string][]*Loss // by session ID
+	lossOrder []string           // the keys of losses, oldest first
+	witness   feed.Witness
 }
 
 // newHistoryTracer returns a tracer that continues from the state m.
@@ -152,11 +153,14 @@ func (h *historyTracer) begin() {
 // apply applies the next command. Ticks, keepalives and retries usually emit no event.
 func (h *historyTracer) apply(cmd *pb.Command) {
 	h.position.Operation++
-	leaderChange := h.setClock(cmd)
+	if wall := cmd.GetTick().GetWallTime(); wall.IsValid() {
+		h.clock.set(lease.Instant(cmd.Time), wall.AsTime())
+	}
+	outage := h.witness.Before(cmd, h.machine)
 	req := cmd.GetRequest()
 	resp := h.machine.Apply(cmd)
-	if leaderChange != nil {
-		h.emit(leaderChange)
+	if outage != nil {
+		h.emit(h.describeOutage(*outage))
 	}
 	h.noteLateRequest(req, resp)
 
@@ -184,30 +188,17 @@ func (h *historyTracer) apply(cmd *pb.Command) {
 	h.emit(e)
 }
 
-// setClock reads the wall-clock time from a tick. It returns an event if the tick is the first
-// command of a new leader.
-func (h *historyTracer) setClock(cmd *pb.Command) *Event {
-	tick := cmd.GetTick()
-	if !tick.GetWallTime().IsValid() {
-		return nil
+func (h *historyTracer) describeOutage(o feed.Outage) *Event {
+	e := h.newEvent(Stalled, o.End)
+	e.Text = "the server recovered from a stall"
+	if o.NewLeader {
+		e.Kind = LeaderChanged
+		e.Text = "a new leader took over, or the server restarted"
 	}
-	at := lease.Instant(cmd.Time)
-	isFirstStart := !h.clock.isSet()
-	outage := tick.WallTime.AsTime().Sub(h.clock.time(at)).Round(time.Second)
-	h.clock.set(at, tick.WallTime.AsTime())
-	if !tick.NewLeader || isFirstStart {
-		return nil
+	if o.Length > 0 {
+		e.Since = wallTime(e.At.Wall.Add(-o.Length))
+		e.Text += fmt.Sprintf("; nothing had been logged for %s", formatSeconds(o.Length.Seconds()))
 	}
-
-	e := h.newEvent(LeaderChanged, at)
-	e.Text = "a new leader took over, or the server restarted"
-	if outage > 0 {
-		e.Text += fmt.Sprintf("; its clock had stood still for %v", outage)
-	}
-	if len(h.leaderChanges) == maxLeaderChanges {
-		h.leaderChanges = h.leaderChanges[1:]
-	}
-	h.leaderChanges = append(h.leaderChanges, e)
 	return e
 }
 
@@ -282,6 +273,7 @@ func (h *historyTracer) observeRenamed(original *lease.Event) {
 	described := h.describe(&e)
 	h.describeLoss(described, &e)
 	h.emit(described)
+	h.witness.Observe(original)
 	if e.Type == lease.EventClientEnded {
 		delete(h.sessions, e.Client.ID)
 		delete(h.names, e.Client.Name)

@@ -15,8 +15,6 @@ const (
 	maxLateRequests = 5
 	// maxLostSessions is the number of ended sessions whose late requests are still recognized.
 	maxLostSessions = 10_000
-	// maxLeaderChanges is the number of recent leader changes that are remembered.
-	maxLeaderChanges = 10
 )
 
 // A Loss explains why a session's lease expired or was revoked by force. The log keeps adding what
@@ -25,14 +23,18 @@ type Loss struct {
 	Cause string `json:"cause"`
 	// The remaining exported fields are set for an expiry.
 	SessionTTLSeconds float64 `json:"session_ttl_seconds,omitzero"`
-	LastKeepAlive     Time    `json:"last_keepalive,omitzero"`
-	SilenceSeconds    float64 `json:"silence_seconds,omitzero"`
-	LeaderChanges     []Time  `json:"leader_changes,omitzero"` // since the last keepalive
+	// LastKeepAlive begins the gap in the keepalives that cost the lease. A client that gives a
+	// lease up may send more keepalives before it says so.
+	LastKeepAlive  Time    `json:"last_keepalive,omitzero"`
+	SilenceSeconds float64 `json:"silence_seconds,omitzero"`
+	LeaderChanges  []Time  `json:"leader_changes,omitzero"` // around that gap
+	// OutageSeconds is set only if an outage of the service caused the expiry.
+	OutageSeconds float64 `json:"outage_seconds,omitzero"`
 
 	event     *Event
 	forced    bool
 	byClient  bool // the client reported the expiry before the service noticed it
-	changes   []*Event
+	outages   []*Event
 	next      *Event // the next grant of the lock
 	late      []string
 	lateCount int
@@ -74,22 +76,25 @@ func (h *historyTracer) describeLoss(e *Event, change *lease.Event) {
 }
 
 func (h *historyTracer) describeExpiry(loss *Loss, change *lease.Event) {
-	last := change.Detail.LastKeepAlive
+	silence := h.witness.Explain(change)
 	loss.SessionTTLSeconds = time.Duration(change.Detail.SessionTTL).Seconds()
-	loss.LastKeepAlive = h.time(last)
-	loss.SilenceSeconds = time.Duration(change.At.Sub(last)).Seconds()
-	for _, c := range h.leaderChanges {
-		if c.At.Instant > last {
-			loss.changes = append(loss.changes, c)
-			loss.LeaderChanges = append(loss.LeaderChanges, c.At)
+	loss.LastKeepAlive = h.time(silence.LastKeepAlive)
+	loss.SilenceSeconds = silence.Length.Seconds()
+	loss.OutageSeconds = silence.Downtime.Seconds()
+	loss.byClient = silence.GaveUp
+	for _, o := range silence.Outages {
+		e := h.describeOutage(o)
+		loss.outages = append(loss.outages, e)
+		if o.NewLeader {
+			loss.LeaderChanges = append(loss.LeaderChanges, e.At)
 		}
 	}
 
-	sessionDeadline := last.Add(change.Detail.SessionTTL)
-	endedEarly := change.At < min(change.Deadline, sessionDeadline)
 	switch {
-	case endedEarly:
-		loss.byClient = true
+	case silence.Downtime > 0:
+		loss.Cause = fmt.Sprintf("the service was unavailable for up to %s, so the job could not extend it",
+			formatSeconds(loss.OutageSeconds))
+	case silence.GaveUp:
 		loss.Cause = "the client gave it up, because it had not been extended in time"
 	case change.Cause == lease.CauseSessionExpired:
 		loss.Cause = "its session expired, because no keepalive arrived within the TTL"
@@ -155,14 +160,7 @@ func (l *Loss) String() string {
 	add("cause:", l.Cause)
 	if !l.forced {
 		add("session TTL:", formatSeconds(l.SessionTTLSeconds))
-		silence := formatSeconds(l.SilenceSeconds)
-		lastKeepAlive := e.format(l.LastKeepAlive)
-		add("last keepalive:", fmt.Sprintf("%s, then none for %s", lastKeepAlive, silence))
-		var changes []string
-		for _, c := range l.changes {
-			changes = append(changes, e.format(c.At)+": "+c.Text)
-		}
-		add("leader change:", changes...)
+		l.describeSilence(add)
 	}
 	if next := l.next; next != nil {
 		holder := describeClient(next.session)
@@ -176,6 +174,25 @@ func (l *Loss) String() string {
 		add("", fmt.Sprintf("and %d more", more))
 	}
 	return strings.Join(lines, "\n")
+}
+
+// describeSilence adds the lines about the keepalives and the state of the service.
+func (l *Loss) describeSilence(add func(label string, values ...string)) {
+	e := l.event
+	if l.byClient && l.SilenceSeconds <= l.SessionTTLSeconds/2 {
+		add("keepalives:", "no long gap; their responses or a renewal may have been late")
+	} else {
+		silence := formatSeconds(l.SilenceSeconds)
+		add("last keepalive:", fmt.Sprintf("%s, then none for %s", e.format(l.LastKeepAlive), silence))
+	}
+	byKind := make(map[Kind][]string)
+	for _, o := range l.outages {
+		byKind[o.Kind] = append(byKind[o.Kind], e.format(o.At)+": "+o.Text)
+	}
+	add("leader change:", byKind[LeaderChanged]...)
+	if stalls := byKind[Stalled]; stalls != nil {
+		add("stall:", stalls...)
+	}
 }
 
 func formatSeconds(seconds float64) string {
