@@ -1,5 +1,6 @@
 // Package timeline draws the events of package trace: a lane for each lock, a bar for each lease
-// and each wait, and a marker for every other event.
+// and each wait, and a marker for every other event. A lane above them shows the outages and
+// leader changes of the service.
 //
 // [Chart.WriteSVG] writes a static picture and [Chart.WriteHTML] an interactive page. Both are
 // single files that load nothing.
@@ -35,6 +36,7 @@ type Chart struct {
 	lanes   map[string]*lane
 	open    map[holder]*bar
 	colors  map[string]int // by client
+	outages []*trace.Event
 }
 
 type holder struct{ lock, client string }
@@ -48,13 +50,14 @@ type lane struct {
 	Rows    int       `json:"rows"` // the number of rows of bars
 }
 
-// A bar is a lease, or the wait for one.
+// A bar is a lease, the wait for one, or an outage.
 type bar struct {
 	Client string  `json:"client"`
 	Color  int     `json:"color"` // an index into the palette in chart.css
 	Label  string  `json:"label"`
 	Wait   bool    `json:"wait,omitzero"`
 	Shared bool    `json:"shared,omitzero"`
+	Outage bool    `json:"outage,omitzero"`
 	Row    int     `json:"row"` // within the lane; waits are below leases
 	From   float64 `json:"from"`
 	To     float64 `json:"to"`
@@ -99,6 +102,8 @@ var symbols = []symbol{
 	{trace.Wrote, "write accepted", "M-4 0L-1 3.5L4.5-4"},
 	{trace.StaleWrite, "stale write rejected", "M-4.5-4.5L4.5 4.5M4.5-4.5L-4.5 4.5"},
 	{trace.Deadlock, "deadlock", "M0-6L6 0L0 6L-6 0Z"},
+	{trace.Stalled, "outage: nothing was logged", "M-8-5H8V5H-8Z"},
+	{trace.LeaderChanged, "new leader or restart", "M0 7V-7L7-4L0-1"},
 }
 
 // paletteSize is the number of client colors in chart.css.
@@ -117,6 +122,9 @@ func symbolFor(kind trace.Kind) (symbol, bool) {
 func (c *Chart) Add(e *trace.Event, visible bool) error {
 	if e.Kind == trace.Gap {
 		c.endBars(e, visible)
+	}
+	if e.IsOutage() && visible {
+		c.outages = append(c.outages, e)
 	}
 	_, drawn := symbolFor(e.Kind)
 	if !drawn || e.Lock == "" || !e.At.Valid {
@@ -245,7 +253,7 @@ type layout struct {
 	Wall    bool     `json:"wall"` // times are Unix times
 	From    float64  `json:"from"`
 	To      float64  `json:"to"`
-	Lanes   []*lane  `json:"lanes"`   // in name order
+	Lanes   []*lane  `json:"lanes"`   // the service, if it has a lane, and the locks in name order
 	Symbols []symbol `json:"symbols"` // those in use
 }
 
@@ -276,6 +284,11 @@ func (c *Chart) layout() (*layout, error) {
 	clear(c.open)
 
 	used := map[trace.Kind]bool{trace.Granted: true}
+	if service := c.serviceLane(out); service.Bars != nil || service.Markers != nil {
+		out.Lanes = append(out.Lanes, service)
+		used[trace.Stalled] = service.Bars != nil
+		used[trace.LeaderChanged] = service.Markers != nil
+	}
 	for _, lock := range slices.Sorted(maps.Keys(c.lanes)) {
 		l := c.lanes[lock]
 		l.assignRows()
@@ -291,6 +304,32 @@ func (c *Chart) layout() (*layout, error) {
 		return !used[s.Kind]
 	})
 	return out, nil
+}
+
+// serviceLane returns the lane for the outages that overlap the period of out. It extends the
+// period to show them in full, because an outage may begin before the expiry that it causes and end
+// after it.
+func (c *Chart) serviceLane(out *layout) *lane {
+	l := &lane{Name: "(service)", Rows: 1}
+	first := out.From
+	last := out.To
+	for _, e := range c.outages {
+		from := cmp.Or(e.Since, e.At).Seconds()
+		to := e.At.Seconds()
+		if to < first || from > last {
+			continue
+		}
+		out.From = min(out.From, from)
+		out.To = max(out.To, to+(to-from)/8)
+		text := fmt.Sprintf("At %s (%s): %s", e.At, e.Position, e.Text)
+		if e.Since.Valid {
+			l.Bars = append(l.Bars, &bar{Label: "outage", Outage: true, From: from, To: to, Events: []string{text}})
+		}
+		if e.Kind == trace.LeaderChanged {
+			l.Markers = append(l.Markers, &marker{Kind: e.Kind, At: to, Text: text})
+		}
+	}
+	return l
 }
 
 // assignRows puts each bar in the first row that is free, and each marker on its bar.

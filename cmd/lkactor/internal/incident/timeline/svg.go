@@ -43,7 +43,7 @@ func (c *Chart) WriteSVG(w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if len(l.Lanes) > maxSVGLanes || c.summary.Events > maxSVGEvents {
+	if len(c.lanes) > maxSVGLanes || c.summary.Events > maxSVGEvents {
 		return fmt.Errorf("%w: the limit for SVG is %d events on %d locks, and HTML allows more",
 			ErrTooLarge, maxSVGEvents, maxSVGLanes)
 	}
@@ -127,6 +127,9 @@ func (c *canvas) drawBar(b *bar, y float64) {
 	}
 	if b.Shared {
 		class += " shared"
+	}
+	if b.Outage {
+		class += " stalled"
 	}
 	x := c.x(b.From)
 	width := max(c.x(b.To)-c.x(b.From), 1)

@@ -90,6 +90,9 @@ func (e *Event) setClient(c *lease.ClientInfo) {
 	}
 }
 
+// IsOutage reports whether e is a change of leader or the end of a stall.
+func (e *Event) IsOutage() bool { return e.Kind == LeaderChanged || e.Kind == Stalled }
+
 // IsProblem reports whether e is a stale write, a deadlock or the loss of a session's lease.
 func (e *Event) IsProblem() bool { return e.problem() != "" }
 

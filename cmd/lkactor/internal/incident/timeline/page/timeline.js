@@ -128,7 +128,7 @@ function renderBars(bars, x) {
       height: ROW_HEIGHT - 2,
       rx: 3,
     });
-    rect.classed("wait", bar.wait).classed("shared", bar.shared);
+    rect.classed("wait", bar.wait).classed("shared", bar.shared).classed("stalled", bar.outage);
     makeInteractive(rect, bar);
 
     const label = [bar.label, bar.client].find((text) => text.length * CHAR_WIDTH + 12 <= to - from);
