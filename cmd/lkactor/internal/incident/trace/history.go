@@ -177,11 +177,11 @@ func (h *historyTracer) apply(cmd *pb.Command) {
 		e.Token = lease.Token(d.Token)
 		h.wrote(e, d.Key, "")
 	case status == pb.AcquireStatus_ACQUIRE_STATUS_LOCKED:
-		h.describeFailure(e, req, "the lock is not available")
+		h.describeFailure(e, req, h.describeBlocker(e, resp.GetAcquire()))
 	case status == pb.AcquireStatus_ACQUIRE_STATUS_ALREADY_HELD:
 		h.describeFailure(e, req, "the session already holds the lock")
 	case resp.GetError() != nil && resp.GetError().Reason != pb.Reason_REASON_STALE_TOKEN:
-		h.describeFailure(e, req, resp.GetError().Message) // a stale token has its own event
+		h.describeFailure(e, req, Excerpt(resp.GetError().Message)) // a stale token has its own event
 	default:
 		return
 	}
@@ -231,7 +231,8 @@ func summarize(req *pb.Request) requestSummary {
 	return summary
 }
 
-// describeFailure fills in the event for a failed command. req is nil if it is not a request.
+// describeFailure fills in the event for a failed command. req is nil if it is not a request. The
+// message must be safe to print.
 func (h *historyTracer) describeFailure(e *Event, req *pb.Request, message string) {
 	r := summarize(req)
 	e.Lock = r.lock
@@ -243,7 +244,37 @@ func (h *historyTracer) describeFailure(e *Event, req *pb.Request, message strin
 	if e.session != nil {
 		subject += " by " + escape.Quoted(e.Client)
 	}
-	e.Text = subject + " rejected: " + Excerpt(message)
+	e.Text = subject + " rejected: " + message
+}
+
+// describeBlocker says why an acquire got the status LOCKED. e is the event for that acquire.
+func (h *historyTracer) describeBlocker(e *Event, resp *pb.AcquireResponse) string {
+	var text string
+	if hold := resp.MinHold; hold != nil {
+		until := h.time(h.machine.Now().Add(lease.Duration(hold.Remaining.AsDuration())))
+		text = fmt.Sprintf("blocked until %s by the minimum hold of %s with token %d",
+			e.format(until), describeOwner(h.client(hold.Session)), hold.Token)
+	} else if len(resp.Holders) > 0 {
+		oldest := resp.Holders[0]
+		since := h.time(h.machine.Now().Add(-lease.Duration(oldest.HeldFor.AsDuration())))
+		text = fmt.Sprintf("held by %s with token %d since %s",
+			describeOwner(h.client(oldest.Session)), oldest.Lease.Token, e.format(since))
+	}
+	if resp.HolderCount > 1 {
+		text += fmt.Sprintf(", and by %d more", resp.HolderCount-1)
+	}
+	if resp.WaiterCount > 0 {
+		text += fmt.Sprintf("; %d waiting", resp.WaiterCount)
+	}
+	return text
+}
+
+// client returns the session s with its unique name, or with its own name if it has ended.
+func (h *historyTracer) client(s *pb.SessionInfo) *lease.ClientInfo {
+	if open := h.sessions[s.GetId()]; open != nil {
+		return open
+	}
+	return &lease.ClientInfo{Name: s.GetName(), User: s.GetUser(), Metadata: s.GetMetadata()}
 }
 
 func (h *historyTracer) addSession(c lease.ClientInfo) {

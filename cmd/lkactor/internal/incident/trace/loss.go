@@ -206,3 +206,16 @@ func describeClient(c *lease.ClientInfo) string {
 	}
 	return escape.Quoted(c.Name)
 }
+
+// describeOwner is like describeClient, and adds the session's user and reason if it has them.
+func describeOwner(c *lease.ClientInfo) string {
+	info := &pb.SessionInfo{User: c.User, Metadata: c.Metadata}
+	purpose := info.Purpose()
+	if purpose == "" && c.User != "" {
+		purpose = fmt.Sprintf("user %q", c.User)
+	}
+	if purpose == "" {
+		return describeClient(c)
+	}
+	return describeClient(c) + " (" + escape.Message(purpose) + ")"
+}

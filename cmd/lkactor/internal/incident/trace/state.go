@@ -100,7 +100,7 @@ func (l *LockState) String() string {
 	lines := []string{escape.Terminal(l.Lock) + ":"}
 	for _, c := range l.Holders {
 		line := fmt.Sprintf("  held by %s%s with token %d since %s",
-			describeClient(c.session), c.mode(), c.Token, reference.format(c.At))
+			describeOwner(c.session), c.mode(), c.Token, reference.format(c.At))
 		if c.Revoked {
 			line += ", revoked"
 		}

@@ -130,8 +130,8 @@ func (t *tracer) queued(e *Event) {
 	if len(l.holders) > 1 {
 		blocker = fmt.Sprintf("held by %d clients", len(l.holders))
 	} else {
-		for holder := range l.holders {
-			blocker = "held by " + escape.Quoted(holder)
+		for _, grant := range l.holders {
+			blocker = "held by " + describeOwner(grant.session)
 		}
 	}
 	e.Kind = Queued
