@@ -26,8 +26,8 @@ or "-" for stdin. To compare recorded results with the rules, use
 "lkactor check".
 
 Formats:
-  text   one event per line, why each lost lease was lost, and a summary;
-         #7 is the seventh operation
+  text   one event per line, why each lost lease was lost, and a summary that
+         ranks the locks by total waiting time; #7 is the seventh operation
   html   an interactive timeline in one self-contained file
   svg    a static timeline
 

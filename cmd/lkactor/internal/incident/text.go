@@ -88,6 +88,7 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 		losses  []*trace.Loss
 		lost    int
 	)
+	waits := trace.Waits{From: f.from}
 	needsState := f.from.Valid && !f.problems
 	printedState := false
 	printStart := func() error {
@@ -107,6 +108,10 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 	}
 
 	err := f.each(cmd, log, func(e *trace.Event) error {
+		selected := !isAfter(e.At, f.to) && e.Involves(f.lock, f.client)
+		if selected {
+			waits.Add(e)
+		}
 		if f.precedesWindow(e) {
 			if needsState {
 				state.Add(e)
@@ -121,7 +126,7 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 				return err
 			}
 		}
-		if isAfter(e.At, f.to) || !e.Involves(f.lock, f.client) {
+		if !selected {
 			return nil
 		}
 
@@ -143,7 +148,15 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 		}
 	}
 
+	end := log.Last
+	if isAfter(end, f.to) {
+		end = f.to
+	}
+	ranking := waits.Ranking(end)
 	switch {
+	case summary.Events == 0 && ranking != "" && !f.json:
+		_, err = fmt.Fprint(w, "Nothing changed in this period.\n", ranking)
+		return err
 	case summary.Events == 0 && printedState && !f.json:
 		_, err = fmt.Fprintln(w, "Nothing changed in this period.")
 		return err
@@ -153,7 +166,11 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 	case f.json:
 		return nil
 	}
-	return f.printConclusion(w, &summary, losses, lost)
+	if err := f.printConclusion(w, &summary, losses, lost); err != nil {
+		return err
+	}
+	_, err = io.WriteString(w, ranking)
+	return err
 }
 
 // printConclusion explains the given losses, which are the first of lost, and prints the summary.

@@ -1,0 +1,108 @@
+package trace
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+)
+
+// maxRankedLocks is the number of locks that a ranking lists.
+const maxRankedLocks = 10
+
+// Waits adds up the time that requests have spent in each lock's queue. A wait counts however it
+// ends, and also if it has not ended. The zero value is ready to use.
+type Waits struct {
+	// From is the start of the period of interest, or unset. Earlier waiting does not count.
+	From Time
+
+	queued map[holder]Time
+	locks  map[string]*lockWaits
+}
+
+// lockWaits has the totals of one lock, in seconds.
+type lockWaits struct {
+	name           string
+	count          int
+	total, longest float64
+}
+
+// Add applies the next event. It needs the events before From too.
+func (w *Waits) Add(e *Event) {
+	if w.queued == nil {
+		w.queued = make(map[holder]Time)
+		w.locks = make(map[string]*lockWaits)
+	}
+	key := holder{e.Lock, e.Client}
+	switch e.Kind {
+	case Queued:
+		w.queued[key] = e.At
+	case Granted, Withdrawn:
+		w.end(key, e.At)
+	case Gap:
+		w.endAll(e.At)
+		// The snapshot after the gap repeats the requests that are still queued.
+		if !w.From.Valid || e.Expires.Seconds() > w.From.Seconds() {
+			w.From = e.Expires
+		}
+	}
+}
+
+func (w *Waits) endAll(at Time) {
+	for key := range w.queued {
+		w.end(key, at)
+	}
+}
+
+func (w *Waits) end(key holder, at Time) {
+	start, ok := w.queued[key]
+	if !ok {
+		return
+	}
+	delete(w.queued, key)
+	waited := at.Seconds() - start.Seconds()
+	if w.From.Valid {
+		waited = min(waited, at.Seconds()-w.From.Seconds())
+	}
+	if waited <= 0 {
+		return
+	}
+	l := w.locks[key.lock]
+	if l == nil {
+		l = &lockWaits{name: key.lock}
+		w.locks[key.lock] = l
+	}
+	l.count++
+	l.total += waited
+	l.longest = max(l.longest, waited)
+}
+
+// Ranking ends the remaining waits at the given time, and lists the locks with the most waiting. It
+// returns whole lines, or "" if no request has waited.
+func (w *Waits) Ranking(end Time) string {
+	w.endAll(end)
+	locks := slices.SortedFunc(maps.Values(w.locks), func(a, b *lockWaits) int {
+		return cmp.Or(cmp.Compare(b.total, a.total), strings.Compare(a.name, b.name))
+	})
+	if len(locks) == 0 {
+		return ""
+	}
+	format := formatSeconds
+	if !end.IsWall() { // the timestamps of a plain log exceed the range of time.Duration
+		format = func(seconds float64) string { return fmt.Sprintf("%.0fs", seconds) }
+	}
+	text := "Locks by total waiting time:\n"
+	for _, l := range locks[:min(len(locks), maxRankedLocks)] {
+		text += fmt.Sprintf("  %s: %s in %s, longest %s\n",
+			escape.Terminal(l.name), format(l.total), english.Plural(l.count, "wait", ""), format(l.longest))
+	}
+	if more := len(locks) - maxRankedLocks; more > 0 {
+		text += fmt.Sprintf("  and %d more\n", more)
+	}
+	return text
+}
