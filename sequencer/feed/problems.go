@@ -17,13 +17,14 @@ const (
 	maxProblemBytes = 4 << 20
 )
 
-// maxProblemListBytes lets the four lists of a response share one page.
-const maxProblemListBytes = wire.MaxPageBytes / 4
+// maxProblemListBytes lets the five lists of a response share one page.
+const maxProblemListBytes = wire.MaxPageBytes / 5
 
 type problems struct {
 	deadlocks      recent[problem]
 	expiries       recent[problem]
 	rejectedWrites recent[problem]
+	revocations    recent[problem]
 }
 
 type problem struct {
@@ -60,15 +61,19 @@ func (p *problems) record(e *loggedEvent, revision uint64, witness *Witness) {
 	case e.Type == lease.EventWriteRejected:
 		buffer = &p.rejectedWrites
 		bytes += len(e.Detail.Key)
+	case e.Cause == lease.CauseRevoked && (e.Type == lease.EventRevoked || e.Type == lease.EventLeaseEnded):
+		buffer = &p.revocations
+		bytes += wire.SessionSize(e.Client)
 	default:
 		return
 	}
 	buffer.add(problem{*e, revision, outage}, bytes, maxProblems, maxProblemBytes)
 }
 
-// ListProblems returns the recent deadlocks, expiries and rejected writes, and the refusing leases,
-// that match req and that the user may see (A6). The instant now must not precede the newest
-// refusal. The cost is the work beyond building the response, in equivalent response bytes.
+// ListProblems returns the recent deadlocks, expiries, revocations and rejected writes, and the
+// refusing leases, that match req and that the user may see (A6). The instant now must not precede
+// the newest refusal. The cost is the work beyond building the response, in equivalent response
+// bytes.
 func (f *Feed) ListProblems(
 	req *pb.ListProblemsRequest, now lease.Instant, user *access.User,
 ) (resp *pb.Response, cost int) {
@@ -93,6 +98,7 @@ func (f *Feed) ListProblems(
 		Deadlocks:      newest(&f.problems.deadlocks),
 		Expiries:       newest(&f.problems.expiries),
 		RejectedWrites: newest(&f.problems.rejectedWrites),
+		Revocations:    newest(&f.problems.revocations),
 	}
 	return &pb.Response{Result: &pb.Response_ListProblems{ListProblems: list}}, cost
 }

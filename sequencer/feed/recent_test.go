@@ -83,6 +83,21 @@ func TestA6_ProblemsOutliveOtherEvents(t *testing.T) {
 	}
 }
 
+func TestA6_RevocationsNameTheirUser(t *testing.T) {
+	f := newFleet(t)
+	f.Queue("L", 1)
+	revoke := func(user string, force bool) {
+		req := &pb.Request{Op: &pb.Request_Revoke{Revoke: &pb.RevokeRequest{Lock: "L", Token: 1, Force: force}}}
+		f.Apply(&pb.Command{User: user, Kind: &pb.Command_Request{Request: req}})
+	}
+	revoke("maria", false)
+	revoke("omar", true)
+	resp, _ := f.feed.ListProblems(nil, f.Now(), access.Local())
+	describe := func(e *pb.Event) string { return describeProblem(e) + " by " + e.User }
+	machinetest.WantLines(t, resp.GetListProblems().Revocations, describe,
+		"LEASE_ENDED L L by omar", "REVOKED L L by maria")
+}
+
 func TestA6_TimelineOutlivesOtherEvents(t *testing.T) {
 	f := newFleet(t)
 	f.Queue("L", 2)

@@ -2171,8 +2171,10 @@ type ListProblemsResponse struct {
 	// The current leases that have refused a request, greatest held_for first. Unless lock is set,
 	// only the service's first 8,192 are examined. max_revision does not apply to them.
 	RefusingLeases []*RefusingLease `protobuf:"bytes,4,rep,name=refusing_leases,json=refusingLeases,proto3" json:"refusing_leases,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The leases that a user has revoked: EVENT_TYPE_REVOKED, or EVENT_TYPE_LEASE_ENDED for force.
+	Revocations   []*Event `protobuf:"bytes,5,rep,name=revocations,proto3" json:"revocations,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListProblemsResponse) Reset() {
@@ -2229,6 +2231,13 @@ func (x *ListProblemsResponse) GetRejectedWrites() []*Event {
 func (x *ListProblemsResponse) GetRefusingLeases() []*RefusingLease {
 	if x != nil {
 		return x.RefusingLeases
+	}
+	return nil
+}
+
+func (x *ListProblemsResponse) GetRevocations() []*Event {
+	if x != nil {
+		return x.Revocations
 	}
 	return nil
 }
@@ -4135,12 +4144,13 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\n" +
 	"session_id\x18\x02 \x01(\tR\tsessionId\x12\x1b\n" +
 	"\tpage_size\x18\x03 \x01(\rR\bpageSize\x12!\n" +
-	"\fmax_revision\x18\x04 \x01(\x04R\vmaxRevision\"\xf6\x01\n" +
+	"\fmax_revision\x18\x04 \x01(\x04R\vmaxRevision\"\xab\x02\n" +
 	"\x14ListProblemsResponse\x12/\n" +
 	"\tdeadlocks\x18\x01 \x03(\v2\x11.lkactor.v1.EventR\tdeadlocks\x12-\n" +
 	"\bexpiries\x18\x02 \x03(\v2\x11.lkactor.v1.EventR\bexpiries\x12:\n" +
 	"\x0frejected_writes\x18\x03 \x03(\v2\x11.lkactor.v1.EventR\x0erejectedWrites\x12B\n" +
-	"\x0frefusing_leases\x18\x04 \x03(\v2\x19.lkactor.v1.RefusingLeaseR\x0erefusingLeases\"\xfa\x01\n" +
+	"\x0frefusing_leases\x18\x04 \x03(\v2\x19.lkactor.v1.RefusingLeaseR\x0erefusingLeases\x123\n" +
+	"\vrevocations\x18\x05 \x03(\v2\x11.lkactor.v1.EventR\vrevocations\"\xfa\x01\n" +
 	"\rRefusingLease\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\tR\x04lock\x121\n" +
 	"\asession\x18\x02 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12\x14\n" +
@@ -4411,120 +4421,121 @@ var file_lkactor_v1_lock_proto_depIdxs = []int32{
 	64,  // 30: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
 	64,  // 31: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
 	35,  // 32: lkactor.v1.ListProblemsResponse.refusing_leases:type_name -> lkactor.v1.RefusingLease
-	65,  // 33: lkactor.v1.RefusingLease.session:type_name -> lkactor.v1.SessionInfo
-	54,  // 34: lkactor.v1.RefusingLease.held_for:type_name -> google.protobuf.Duration
-	54,  // 35: lkactor.v1.RefusingLease.refused_ago:type_name -> google.protobuf.Duration
-	49,  // 36: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
-	50,  // 37: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
-	54,  // 38: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
-	51,  // 39: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	51,  // 40: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	52,  // 41: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
-	54,  // 42: lkactor.v1.GetUserResponse.max_ttl:type_name -> google.protobuf.Duration
-	64,  // 43: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
-	44,  // 44: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
-	53,  // 45: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
-	1,   // 46: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
-	3,   // 47: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
-	5,   // 48: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
-	7,   // 49: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
-	9,   // 50: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
-	11,  // 51: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
-	13,  // 52: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
-	15,  // 53: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
-	17,  // 54: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
-	66,  // 55: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
-	67,  // 56: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
-	19,  // 57: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
-	21,  // 58: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
-	23,  // 59: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
-	25,  // 60: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
-	27,  // 61: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
-	29,  // 62: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
-	31,  // 63: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
-	33,  // 64: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
-	36,  // 65: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
-	68,  // 66: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
-	2,   // 67: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
-	4,   // 68: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
-	6,   // 69: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
-	8,   // 70: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
-	10,  // 71: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
-	12,  // 72: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
-	14,  // 73: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
-	16,  // 74: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
-	18,  // 75: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
-	69,  // 76: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
-	70,  // 77: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
-	20,  // 78: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
-	22,  // 79: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
-	24,  // 80: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
-	26,  // 81: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
-	28,  // 82: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
-	30,  // 83: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
-	32,  // 84: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
-	34,  // 85: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
-	37,  // 86: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
-	71,  // 87: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
-	65,  // 88: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
-	71,  // 89: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
-	61,  // 90: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
-	54,  // 91: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
-	54,  // 92: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
-	54,  // 93: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
-	58,  // 94: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
-	54,  // 95: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
-	65,  // 96: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
-	59,  // 97: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
-	54,  // 98: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
-	45,  // 99: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
-	1,   // 100: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
-	3,   // 101: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
-	5,   // 102: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
-	7,   // 103: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
-	9,   // 104: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
-	11,  // 105: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
-	13,  // 106: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
-	15,  // 107: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
-	17,  // 108: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
-	19,  // 109: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
-	21,  // 110: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
-	23,  // 111: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
-	25,  // 112: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
-	27,  // 113: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
-	29,  // 114: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
-	31,  // 115: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
-	33,  // 116: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
-	36,  // 117: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
-	38,  // 118: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
-	40,  // 119: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
-	42,  // 120: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
-	2,   // 121: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
-	4,   // 122: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
-	6,   // 123: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
-	8,   // 124: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
-	10,  // 125: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
-	12,  // 126: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
-	14,  // 127: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
-	16,  // 128: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
-	18,  // 129: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
-	20,  // 130: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
-	22,  // 131: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
-	24,  // 132: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
-	26,  // 133: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
-	28,  // 134: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
-	30,  // 135: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
-	32,  // 136: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
-	34,  // 137: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
-	37,  // 138: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
-	39,  // 139: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
-	41,  // 140: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
-	43,  // 141: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
-	121, // [121:142] is the sub-list for method output_type
-	100, // [100:121] is the sub-list for method input_type
-	100, // [100:100] is the sub-list for extension type_name
-	100, // [100:100] is the sub-list for extension extendee
-	0,   // [0:100] is the sub-list for field type_name
+	64,  // 33: lkactor.v1.ListProblemsResponse.revocations:type_name -> lkactor.v1.Event
+	65,  // 34: lkactor.v1.RefusingLease.session:type_name -> lkactor.v1.SessionInfo
+	54,  // 35: lkactor.v1.RefusingLease.held_for:type_name -> google.protobuf.Duration
+	54,  // 36: lkactor.v1.RefusingLease.refused_ago:type_name -> google.protobuf.Duration
+	49,  // 37: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
+	50,  // 38: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
+	54,  // 39: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
+	51,  // 40: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	51,  // 41: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	52,  // 42: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
+	54,  // 43: lkactor.v1.GetUserResponse.max_ttl:type_name -> google.protobuf.Duration
+	64,  // 44: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
+	44,  // 45: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
+	53,  // 46: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
+	1,   // 47: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
+	3,   // 48: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
+	5,   // 49: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
+	7,   // 50: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
+	9,   // 51: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
+	11,  // 52: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
+	13,  // 53: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
+	15,  // 54: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
+	17,  // 55: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
+	66,  // 56: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
+	67,  // 57: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
+	19,  // 58: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
+	21,  // 59: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
+	23,  // 60: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
+	25,  // 61: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
+	27,  // 62: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
+	29,  // 63: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
+	31,  // 64: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
+	33,  // 65: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
+	36,  // 66: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
+	68,  // 67: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
+	2,   // 68: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
+	4,   // 69: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
+	6,   // 70: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
+	8,   // 71: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
+	10,  // 72: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
+	12,  // 73: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
+	14,  // 74: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
+	16,  // 75: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
+	18,  // 76: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
+	69,  // 77: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
+	70,  // 78: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
+	20,  // 79: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
+	22,  // 80: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
+	24,  // 81: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
+	26,  // 82: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
+	28,  // 83: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
+	30,  // 84: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
+	32,  // 85: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
+	34,  // 86: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
+	37,  // 87: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
+	71,  // 88: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
+	65,  // 89: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
+	71,  // 90: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
+	61,  // 91: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
+	54,  // 92: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
+	54,  // 93: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
+	54,  // 94: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
+	58,  // 95: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
+	54,  // 96: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
+	65,  // 97: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
+	59,  // 98: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
+	54,  // 99: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
+	45,  // 100: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
+	1,   // 101: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
+	3,   // 102: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
+	5,   // 103: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
+	7,   // 104: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
+	9,   // 105: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
+	11,  // 106: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
+	13,  // 107: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
+	15,  // 108: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
+	17,  // 109: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
+	19,  // 110: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
+	21,  // 111: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
+	23,  // 112: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
+	25,  // 113: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
+	27,  // 114: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
+	29,  // 115: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
+	31,  // 116: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
+	33,  // 117: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
+	36,  // 118: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
+	38,  // 119: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
+	40,  // 120: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
+	42,  // 121: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
+	2,   // 122: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
+	4,   // 123: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
+	6,   // 124: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
+	8,   // 125: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
+	10,  // 126: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
+	12,  // 127: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
+	14,  // 128: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
+	16,  // 129: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
+	18,  // 130: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
+	20,  // 131: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
+	22,  // 132: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
+	24,  // 133: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
+	26,  // 134: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
+	28,  // 135: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
+	30,  // 136: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
+	32,  // 137: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
+	34,  // 138: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
+	37,  // 139: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
+	39,  // 140: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
+	41,  // 141: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
+	43,  // 142: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
+	122, // [122:143] is the sub-list for method output_type
+	101, // [101:122] is the sub-list for method input_type
+	101, // [101:101] is the sub-list for extension type_name
+	101, // [101:101] is the sub-list for extension extendee
+	0,   // [0:101] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_lock_proto_init() }

@@ -117,8 +117,8 @@ type LockServiceClient interface {
 	GetWaitChain(context.Context, *pb.GetWaitChainRequest) (*pb.GetWaitChainResponse, error)
 	// ListEvents returns one page of recent events. It is the long-poll form of Watch.
 	ListEvents(context.Context, *pb.ListEventsRequest) (*pb.ListEventsResponse, error)
-	// ListProblems returns the latest deadlocks, expired leases and rejected writes, and the leases
-	// that have refused requests (A6).
+	// ListProblems returns the latest deadlocks, expired leases, revocations and rejected writes, and
+	// the leases that have refused requests (A6).
 	ListProblems(context.Context, *pb.ListProblemsRequest) (*pb.ListProblemsResponse, error)
 	// GetStats returns totals, recent activity and the sessions that block others (A6).
 	GetStats(context.Context, *pb.GetStatsRequest) (*pb.GetStatsResponse, error)
@@ -512,8 +512,8 @@ type LockServiceHandler interface {
 	GetWaitChain(context.Context, *pb.GetWaitChainRequest) (*pb.GetWaitChainResponse, error)
 	// ListEvents returns one page of recent events. It is the long-poll form of Watch.
 	ListEvents(context.Context, *pb.ListEventsRequest) (*pb.ListEventsResponse, error)
-	// ListProblems returns the latest deadlocks, expired leases and rejected writes, and the leases
-	// that have refused requests (A6).
+	// ListProblems returns the latest deadlocks, expired leases, revocations and rejected writes, and
+	// the leases that have refused requests (A6).
 	ListProblems(context.Context, *pb.ListProblemsRequest) (*pb.ListProblemsResponse, error)
 	// GetStats returns totals, recent activity and the sessions that block others (A6).
 	GetStats(context.Context, *pb.GetStatsRequest) (*pb.GetStatsResponse, error)

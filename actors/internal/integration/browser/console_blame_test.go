@@ -142,6 +142,10 @@ func TestConsoleBlamesTheRightJob(t *testing.T) {
 	history.job(460, "unlucky", "h", "export").freeze(15)
 	history.outages = []outage{{459, 439}}
 
+	history.job(430, "hung", "h", "import")
+	revoke := &pb.RevokeRequest{Lock: "import", Token: 1}
+	history.add(420, &pb.Request{Op: &pb.Request_Revoke{Revoke: revoke}}).User = "maria"
+
 	history.job(400, "odd-names", "h", "(redacted)", " ", "\u3164")
 	s := history.serve(t, server.Config{Authenticate: byRole})
 	p := openConsole(t, s.url, "")
@@ -177,6 +181,8 @@ func TestConsoleBlamesTheRightJob(t *testing.T) {
 	p.visit("#/problems")
 	p.awaitText("main", "A job of user intruder tried to write key k under data with token 1, last held by expired")
 	p.wantText("main", "when its keepalives stopped", "when the lock service was unavailable for up to 20s")
+	p.visit("#/lock?name=import")
+	p.awaitText("[data-key='Recent problems']", "User maria revoked import")
 
 	p.visit(sessionPage("odd-names", "h"))
 	p.awaitText("td a.lock", `\u{20} (redacted) \u{3164}`)

@@ -10,7 +10,7 @@ export const title = () => "Problems";
 
 export const load = () => call("ListProblems", { pageSize });
 
-export function view(app, { deadlocks, expiries, rejectedWrites }) {
+export function view(app, { deadlocks, expiries, revocations, rejectedWrites }) {
   const list = (title, events, remark) =>
     card(
       title,
@@ -22,9 +22,10 @@ export function view(app, { deadlocks, expiries, rejectedWrites }) {
     heading("Problems"),
     h(
       "div",
-      { class: "thirds top", key: "lists" },
+      { class: "halves top", key: "lists" },
       list("Deadlock victims", deadlocks),
       list("Expired leases", expiries),
+      list("Revoked leases", revocations),
       list("Rejected writes", rejectedWrites, "Covers only the built-in store, not what your own stores reject."),
     ),
   ];

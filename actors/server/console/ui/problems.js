@@ -9,11 +9,11 @@ export const when = ({ time }) =>
   time && h("time", { datetime: time, title: new Date(time).toLocaleString() }, ago(secondsSince(time)));
 
 /** Returns the events of a ListProblems response, newest first. */
-export const allProblems = ({ deadlocks, expiries, rejectedWrites }) =>
-  [...deadlocks, ...expiries, ...rejectedWrites].sort((a, b) => b.revision - a.revision);
+export const allProblems = ({ deadlocks, expiries, revocations, rejectedWrites }) =>
+  [...deadlocks, ...expiries, ...revocations, ...rejectedWrites].sort((a, b) => b.revision - a.revision);
 
 /** Returns a list of problems. It uses expiries to find out who held a rejected token. */
-export function problemList(events, expiries, emptyText = "No recent deadlocks, expiries or rejected writes.") {
+export function problemList(events, expiries, emptyText = "No recent problems.") {
   if (!events.length) return note(emptyText);
   const items = events.map((event) => {
     const { tone, iconName, title, text } = describe(event, expiries);
@@ -35,6 +35,14 @@ function describe(event, expiries) {
     const cycle = h("a", { href: href("deadlock", { revision: event.revision }) }, "Show the cycle");
     const text = [sessionOnHost(session), " was aborted while it waited for ", lockLink(lock), ". ", cycle];
     return { tone: "bad", iconName: "cycle", title: "Deadlock victim", text };
+  }
+  if (event.cause === "CAUSE_REVOKED") {
+    const text = [
+      event.user ? ["User ", name(event.user)] : "An operator",
+      [" revoked ", lockLink(lock), ` (token\u00a0${token}) from `, sessionOnHost(session)],
+      type === "EVENT_TYPE_LEASE_ENDED" ? " by force." : ".",
+    ];
+    return { tone: "bad", iconName: "alert", title: "Lease revoked", text };
   }
   if (type === "EVENT_TYPE_LEASE_ENDED") {
     let reason = event.cause === "CAUSE_SESSION_EXPIRED" ? "its keepalives stopped" : "it reached its deadline";

@@ -83,7 +83,7 @@ func NewExplain() *cobra.Command {
 	f.StringVar(&flags.fromText, "from", "", "only events at or after this `TIME`")
 	f.StringVar(&flags.toText, "to", "", "only events at or before this `TIME`")
 	f.StringVar(&flags.zone, "zone", "Local", "time `ZONE` of the flags and the output")
-	f.BoolVar(&flags.problems, "problems", false, "list only lost leases, deadlocks and stale writes")
+	f.BoolVar(&flags.problems, "problems", false, "only lost or revoked leases, deadlocks, stale writes")
 	f.BoolVar(&flags.json, "json", false, "print one JSON object per event")
 	return cmd
 }

@@ -78,6 +78,8 @@ type Event struct {
 	session *lease.ClientInfo   // the client, if it is known
 	others  []*lease.ClientInfo // the other clients in a deadlock or a stale write
 	request *Event              // for a deadlock, the Queued event that closed it, which all its victims share
+
+	revokedByUser bool // for Revoked: the cause is not a deadlock
 }
 
 // setClient makes c, which may be nil, the client of e.
@@ -93,7 +95,8 @@ func (e *Event) setClient(c *lease.ClientInfo) {
 // IsOutage reports whether e is a change of leader or the end of a stall.
 func (e *Event) IsOutage() bool { return e.Kind == LeaderChanged || e.Kind == Stalled }
 
-// IsProblem reports whether e is a stale write, a deadlock or the loss of a session's lease.
+// IsProblem reports whether e is a stale write, a deadlock, a revocation or the loss of a session's
+// lease.
 func (e *Event) IsProblem() bool { return e.problem() != "" }
 
 // problem returns the name of the problem, or "" if e is none.
@@ -103,6 +106,8 @@ func (e *Event) problem() string {
 		return "stale write"
 	case e.Kind == Deadlock:
 		return "deadlock"
+	case e.revokedByUser:
+		return "revocation"
 	case e.Loss == nil:
 		return ""
 	case e.Loss.forced:

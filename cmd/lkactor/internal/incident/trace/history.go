@@ -305,6 +305,9 @@ func (h *historyTracer) observeRenamed(original *lease.Event) {
 	h.describeLoss(described, &e)
 	h.emit(described)
 	h.witness.Observe(original)
+	if e.Type == lease.EventLeaseEnded {
+		delete(h.lock(e.Lock).revoked, e.Token)
+	}
 	if e.Type == lease.EventClientEnded {
 		delete(h.sessions, e.Client.ID)
 		delete(h.names, e.Client.Name)

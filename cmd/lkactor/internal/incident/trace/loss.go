@@ -1,6 +1,7 @@
 package trace
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -94,12 +95,14 @@ func (h *historyTracer) describeExpiry(loss *Loss, change *lease.Event) {
 	case silence.Downtime > 0:
 		loss.Cause = fmt.Sprintf("the service was unavailable for up to %s, so the job could not extend it",
 			formatSeconds(loss.OutageSeconds))
+	case change.Revoked:
+		// A snapshot does not say how a lease was revoked.
+		how := cmp.Or(h.lock(change.Lock).revoked[change.Token], "was revoked or lost in a deadlock")
+		loss.Cause = "it " + how + ", and was not released in time"
 	case silence.GaveUp:
 		loss.Cause = "the client gave it up, because it had not been extended in time"
 	case change.Cause == lease.CauseSessionExpired:
 		loss.Cause = "its session expired, because no keepalive arrived within the TTL"
-	case change.Revoked:
-		loss.Cause = "it had been revoked or lost in a deadlock, and was not released in time"
 	default:
 		ttl := time.Duration(change.Deadline.Sub(change.Since)).Round(time.Millisecond)
 		loss.Cause = fmt.Sprintf("it reached its own TTL after %v; keepalives do not extend that", ttl)

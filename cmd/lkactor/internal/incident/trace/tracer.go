@@ -33,9 +33,10 @@ type lockState struct {
 	waiters    map[string]*Event // by client: the Queued event
 	owners     map[lease.Token]*lease.ClientInfo
 	losses     map[lease.Token]*Loss
-	unreplaced []*Loss // the losses since the latest grant
-	lastEnd    string  // how the latest lease or request ended
-	lastWrite  *Event  // the latest accepted write
+	revoked    map[lease.Token]string // how each current lease was revoked, if it was
+	unreplaced []*Loss                // the losses since the latest grant
+	lastEnd    string                 // how the latest lease or request ended
+	lastWrite  *Event                 // the latest accepted write
 }
 
 func (t *tracer) lock(name string) *lockState {
@@ -46,6 +47,7 @@ func (t *tracer) lock(name string) *lockState {
 			waiters: make(map[string]*Event),
 			owners:  make(map[lease.Token]*lease.ClientInfo),
 			losses:  make(map[lease.Token]*Loss),
+			revoked: make(map[lease.Token]string),
 		}
 		t.locks[strings.Clone(name)] = l
 	}
@@ -90,6 +92,8 @@ func (t *tracer) describe(change *lease.Event) *Event {
 		e.Text = fmt.Sprintf("%s renewed token %d until %s", client, e.Token, e.format(e.Expires))
 	case lease.EventRevoked:
 		e.Kind = Revoked
+		e.revokedByUser = change.Cause == lease.CauseRevoked
+		t.lock(e.Lock).revoked[e.Token] = outcome(change)
 		e.Expires = t.time(change.Deadline)
 		e.Text = fmt.Sprintf("token %d of %s %s; it expires at %s",
 			e.Token, client, outcome(change), e.format(e.Expires))
