@@ -187,3 +187,16 @@ func TestConsoleBlamesTheRightJob(t *testing.T) {
 	p.visit(sessionPage("odd-names", "h"))
 	p.awaitText("td a.lock", `\u{20} (redacted) \u{3164}`)
 }
+
+func TestConsoleShowsTheEndsOfLongTokens(t *testing.T) {
+	t.Parallel()
+	floor := &pb.Command{Kind: &pb.Command_TokenFloor{TokenFloor: 1798331020000000}}
+	history := &past{commands: []*pb.Command{floor}}
+	history.job(90, "first", "h", "L").close(80)
+	history.job(80, "second", "h", "L")
+	p := openConsole(t, history.serve(t, server.Config{}).url, "#/lock?name=L")
+	p.awaitText(".timeline", "…001")
+	p.wantText(".timeline", "…002")
+	p.emulate("light", phoneWidth)
+	p.await(`[...document.querySelectorAll(".tile, .bar, td")].every((e) => e.scrollWidth <= e.clientWidth)`)
+}

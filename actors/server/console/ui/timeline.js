@@ -20,6 +20,10 @@ export const timelineLegend = () => [
 
 const legend = (tone, text) => h("span", { class: "key" }, h("span", { class: `dot ${tone}` }), text);
 
+// The narrowest bar with a label has room for five digits. The tokens of a lock differ at the end,
+// so a longer one loses its beginning.
+const shortToken = (token) => (token.length > 5 ? `…${token.slice(-3)}` : token);
+
 /** Reports whether an interval ended involuntarily. */
 export const endedBadly = ({ cause, revoked }) => revoked || /EXPIRED|REVOKED|VICTIM/.test(cause);
 
@@ -55,7 +59,7 @@ export function timeline(lock, intervals, rejectedWrites) {
     const style = { ...at(end), width: percent((start - end) / span) };
     const writes = rejectedWrites.filter((write) => write.token === token && secondsSince(write.time) < span);
     return [
-      h("span", { class: `bar ${tone}`, title, style }, token && h("span", {}, token)),
+      h("span", { class: `bar ${tone}`, title, style }, token && h("span", {}, shortToken(token))),
       writes.map(({ time }) =>
         h("span", { class: "cross", title: `Write with token ${token} rejected`, style: at(secondsSince(time)) }, "×"),
       ),
