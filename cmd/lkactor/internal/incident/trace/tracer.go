@@ -297,11 +297,12 @@ func (e *Event) format(t Time) string {
 	return t.String()
 }
 
-// since formats the log time that passed between start and e.
+// since formats the time that passed between start and e.
 func (e *Event) since(start *Event) string {
 	elapsed := uint64(e.At.Instant - start.At.Instant) // timestamps may be 2^63 apart
 	if e.At.IsWall() {
-		return time.Duration(elapsed).Round(time.Microsecond).String()
+		// The engine's clock stops during an outage, and a new leader's wall clock may be behind.
+		return max(time.Duration(elapsed), e.At.Wall.Sub(start.At.Wall)).Round(time.Microsecond).String()
 	}
 	return fmt.Sprintf("%ds", elapsed)
 }
