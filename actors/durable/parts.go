@@ -38,6 +38,7 @@ type parts struct {
 	applier *apply.Applier
 	node    *node.Node
 	admin   *admin.Admin
+	archive *admin.History
 
 	// These are nil for a single server.
 	server    *peer.Server
@@ -120,8 +121,10 @@ func newParts(o Options, s *store.Store, contents *store.Contents, replica *sequ
 		CheckAddress: c.checkAddress,
 		LeaderSince:  p.applier.LeaderSince,
 	})
+	p.archive = admin.NewHistory(p.admin, filepath.Join(s.Dir(), historyDir))
 	if o.Cluster != nil {
 		p.admin.Register(p.server)
+		p.archive.Register(p.server)
 	}
 	return p, nil
 }

@@ -20,17 +20,21 @@ import (
 const (
 	// clusterActionTimeout limits a cluster action. A new member may have a large state to copy.
 	clusterActionTimeout = 10 * time.Minute
-	// backupChunkBytes limits one message of a backup.
-	backupChunkBytes = 64 << 10
+	// chunkBytes limits one message of a backup or a history file.
+	chunkBytes = 64 << 10
 )
 
-// registerAdmin registers the RPCs that the journal handles. GetClusterStatus requires the viewer
-// role on the whole cluster, and every other RPC requires the admin role on the whole cluster.
+// registerAdmin registers the RPCs that the journal handles. The status and the history require the
+// viewer role on the whole cluster, and every other RPC requires the admin role on it.
 func (s *Server) registerAdmin(parent *http.ServeMux) {
 	mux := http.NewServeMux()
 	parent.Handle("/"+pbconnect.AdminServiceName+"/", requireRole(access.RoleAdmin, mux))
 	parent.Handle(pbconnect.AdminServiceGetClusterStatusProcedure, requireRole(access.RoleViewer, mux))
+	parent.Handle(pbconnect.AdminServiceListHistoryProcedure, requireRole(access.RoleViewer, mux))
+	parent.Handle(pbconnect.AdminServiceReadHistoryProcedure, requireRole(access.RoleViewer, mux))
 
+	handleUnary(mux, pbconnect.AdminServiceListHistoryProcedure, new(pb.ListHistoryRequest), s.listHistory)
+	handleStream(mux, pbconnect.AdminServiceReadHistoryProcedure, new(pb.ReadHistoryRequest), s.readHistory)
 	handleStream(mux, pbconnect.AdminServiceBackupProcedure, new(pb.BackupRequest), s.backup)
 	handleUnary(mux, pbconnect.AdminServiceGetClusterStatusProcedure, new(pb.GetClusterStatusRequest),
 		s.getClusterStatus)
@@ -52,7 +56,7 @@ func (s *Server) audit(user *access.User, req proto.Message) {
 }
 
 func errNoJournal() error {
-	return pb.Errorf(pb.Reason_REASON_CLUSTER_STATE, "an in-memory server has no cluster and no backups")
+	return pb.Errorf(pb.Reason_REASON_CLUSTER_STATE, "an in-memory server has no cluster, backups or history")
 }
 
 // journalError adds a pb.Reason to a journal error that lacks one.
@@ -198,7 +202,9 @@ func (s *Server) clusterStatus(ctx context.Context) (*pb.ClusterStatus, error) {
 }
 
 func (s *Server) backup(ctx context.Context, req *pb.BackupRequest, send sendFunc) error {
-	out := bufio.NewWriterSize(&backupWriter{exchange: exchangeOf(ctx), send: send}, backupChunkBytes)
+	out := newChunkWriter(ctx, access.RoleAdmin, func(chunk []byte) error {
+		return send(&pb.BackupResponse{Data: chunk}, false)
+	})
 	// A backup that fails with REASON_NOT_LOGGED has written nothing, so it can be repeated.
 	err := s.runAdmin(ctx, req, func() error { return s.config.Journal.Backup(ctx, out) })
 	if err != nil {
@@ -207,21 +213,47 @@ func (s *Server) backup(ctx context.Context, req *pb.BackupRequest, send sendFun
 	return out.Flush()
 }
 
-// A backupWriter turns writes into messages of a Backup stream.
-type backupWriter struct {
-	exchange *exchange
-	send     sendFunc
+func (s *Server) listHistory(ctx context.Context, _ *pb.ListHistoryRequest) (proto.Message, error) {
+	if s.config.Journal == nil {
+		return nil, errNoJournal()
+	}
+	list, err := s.config.Journal.ListHistory(ctx)
+	return list, journalError(err)
 }
 
-func (w *backupWriter) Write(data []byte) (n int, err error) {
-	for chunk := range slices.Chunk(data, backupChunkBytes) {
+func (s *Server) readHistory(ctx context.Context, req *pb.ReadHistoryRequest, send sendFunc) error {
+	if s.config.Journal == nil {
+		return errNoJournal()
+	}
+	out := newChunkWriter(ctx, access.RoleViewer, func(chunk []byte) error {
+		return send(&pb.ReadHistoryResponse{Data: chunk}, false)
+	})
+	if err := s.config.Journal.ReadHistory(ctx, req.Member, req.FirstCommand, out); err != nil {
+		return journalError(err)
+	}
+	return out.Flush()
+}
+
+// A chunkWriter turns writes into messages of a stream, for as long as its user has a role.
+type chunkWriter struct {
+	exchange *exchange
+	role     access.Role
+	send     func(chunk []byte) error
+}
+
+func newChunkWriter(ctx context.Context, role access.Role, send func(chunk []byte) error) *bufio.Writer {
+	return bufio.NewWriterSize(&chunkWriter{exchange: exchangeOf(ctx), role: role, send: send}, chunkBytes)
+}
+
+func (w *chunkWriter) Write(data []byte) (n int, err error) {
+	for chunk := range slices.Chunk(data, chunkBytes) {
 		if err := w.exchange.extend(); err != nil {
 			return n, err
 		}
-		if err := w.exchange.Require(access.RoleAdmin, ""); err != nil {
+		if err := w.exchange.Require(w.role, ""); err != nil {
 			return n, err
 		}
-		if err := w.send(&pb.BackupResponse{Data: chunk}, false); err != nil {
+		if err := w.send(chunk); err != nil {
 			return n, err
 		}
 		n += len(chunk)

@@ -45,7 +45,7 @@ const (
 
 	// readTimeout limits the time for a request to arrive.
 	readTimeout = 10 * time.Second
-	// writeTimeout limits the time for a response, or one message of Watch or Backup, to be
+	// writeTimeout limits the time for a response, or one message of a stream, to be
 	// produced and read. It exceeds readTimeout plus leaderWait plus the longest poll (A2).
 	writeTimeout = 45 * time.Second
 	// idleTimeout is how long a connection without calls stays open.
@@ -79,7 +79,7 @@ type Config struct {
 	// "Authorization: Bearer KEY". If Authenticate returns an error or a nil user, the request is
 	// rejected. The error's text is sent to the client.
 	//
-	// Authenticate is called concurrently, and repeatedly during Watch, Backup and reflection. If
+	// Authenticate is called concurrently, and repeatedly during Watch and other streams. If
 	// it is nil, requests from loopback come from an admin without a name, and others are denied.
 	// Package authfile has an implementation. The server keeps a small record for every user name
 	// that it has seen.

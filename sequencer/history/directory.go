@@ -1,11 +1,19 @@
 package history
 
 import (
+	"errors"
 	"fmt"
+	"io"
+	"io/fs"
 	"os"
 	"regexp"
 	"strconv"
 	"sync"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 // CompressedSuffix is added to the name of a finished file, which is compressed with gzip.
@@ -39,4 +47,56 @@ func List(dir string) ([]string, error) {
 		}
 	}
 	return names, err
+}
+
+// Open opens a history file, which the server may have compressed since it was listed.
+func Open(path string) (*os.File, error) {
+	file, err := os.Open(path)
+	if !errors.Is(err, fs.ErrNotExist) {
+		return file, err
+	}
+	compressed, compressedErr := os.Open(path + CompressedSuffix)
+	if compressedErr != nil {
+		return nil, err // the error names the uncompressed file
+	}
+	return compressed, nil
+}
+
+// Stat describes a history file, except for its member. It reads only the first lines.
+func Stat(path string) (*pb.HistoryFile, error) {
+	in, err := Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer in.Close()
+	info, err := in.Stat()
+	if err != nil {
+		return nil, err
+	}
+	engine, err := ReadEngineState(in, path)
+	if err != nil {
+		return nil, err
+	}
+	file := &pb.HistoryFile{
+		FirstCommand: engine.Applied + 1,
+		EngineTime:   engine.Time,
+		Modified:     timestamppb.New(info.ModTime()),
+	}
+	if engine.Epoch.IsValid() {
+		file.Start = timestamppb.New(engine.Epoch.AsTime().Add(time.Duration(engine.Time)))
+		return file, nil
+	}
+
+	// The first file of a cluster learns the time from its first command.
+	if _, err := in.Seek(0, io.SeekStart); err != nil {
+		return nil, err
+	}
+	reader, _, err := NewReader(in, path)
+	if err != nil {
+		return nil, err
+	}
+	cmd, _ := reader.Next() // reading the whole file reports any error
+	file.EngineTime = cmd.GetTime()
+	file.Start = cmd.GetTick().GetWallTime()
+	return file, nil
 }

@@ -94,6 +94,7 @@ func WriteLine(w io.Writer, m proto.Message) error {
 // number. It is not safe for concurrent use.
 type Reader struct {
 	name       string
+	header     header
 	scanner    *bufio.Scanner
 	line       int
 	incomplete bool // the current line has no newline
@@ -186,8 +187,8 @@ func (r *Reader) readHeader() error {
 	if err != nil && err != io.EOF {
 		return err
 	}
-	var h header
-	err = json.Unmarshal(line, &h)
+	h := &r.header
+	err = json.Unmarshal(line, h)
 	switch {
 	case err != nil || h.Version < 1:
 		return errors.New("not a history file: the header is missing")

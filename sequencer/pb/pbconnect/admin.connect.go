@@ -40,6 +40,12 @@ const (
 	AdminServiceRevokeSessionProcedure = "/lkactor.v1.AdminService/RevokeSession"
 	// AdminServiceBackupProcedure is the fully-qualified name of the AdminService's Backup RPC.
 	AdminServiceBackupProcedure = "/lkactor.v1.AdminService/Backup"
+	// AdminServiceListHistoryProcedure is the fully-qualified name of the AdminService's ListHistory
+	// RPC.
+	AdminServiceListHistoryProcedure = "/lkactor.v1.AdminService/ListHistory"
+	// AdminServiceReadHistoryProcedure is the fully-qualified name of the AdminService's ReadHistory
+	// RPC.
+	AdminServiceReadHistoryProcedure = "/lkactor.v1.AdminService/ReadHistory"
 	// AdminServiceGetClusterStatusProcedure is the fully-qualified name of the AdminService's
 	// GetClusterStatus RPC.
 	AdminServiceGetClusterStatusProcedure = "/lkactor.v1.AdminService/GetClusterStatus"
@@ -65,6 +71,11 @@ type AdminServiceClient interface {
 	// Backup streams the leader's state in the format that "lkactor restore" reads. The backup is
 	// complete only if the stream ends without an error.
 	Backup(context.Context, *pb.BackupRequest) (*connect.ServerStreamForClient[pb.BackupResponse], error)
+	// ListHistory returns the history files of all members that respond (E3). It needs no leader.
+	ListHistory(context.Context, *pb.ListHistoryRequest) (*pb.ListHistoryResponse, error)
+	// ReadHistory streams a history file of any member, compressed with gzip. Every stored value is
+	// replaced with "(redacted)". The file is complete only if the stream ends without an error.
+	ReadHistory(context.Context, *pb.ReadHistoryRequest) (*connect.ServerStreamForClient[pb.ReadHistoryResponse], error)
 	// GetClusterStatus returns the called member's view of the cluster. It needs no leader.
 	GetClusterStatus(context.Context, *pb.GetClusterStatusRequest) (*pb.GetClusterStatusResponse, error)
 	// AddMember adds a running server with an empty data directory, and waits until it is a voter.
@@ -106,6 +117,18 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(adminServiceMethods.ByName("Backup")),
 			connect.WithClientOptions(opts...),
 		),
+		listHistory: connect.NewClient[pb.ListHistoryRequest, pb.ListHistoryResponse](
+			httpClient,
+			baseURL+AdminServiceListHistoryProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ListHistory")),
+			connect.WithClientOptions(opts...),
+		),
+		readHistory: connect.NewClient[pb.ReadHistoryRequest, pb.ReadHistoryResponse](
+			httpClient,
+			baseURL+AdminServiceReadHistoryProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ReadHistory")),
+			connect.WithClientOptions(opts...),
+		),
 		getClusterStatus: connect.NewClient[pb.GetClusterStatusRequest, pb.GetClusterStatusResponse](
 			httpClient,
 			baseURL+AdminServiceGetClusterStatusProcedure,
@@ -144,6 +167,8 @@ type adminServiceClient struct {
 	revoke           *connect.Client[pb.RevokeRequest, pb.RevokeResponse]
 	revokeSession    *connect.Client[pb.RevokeSessionRequest, pb.RevokeSessionResponse]
 	backup           *connect.Client[pb.BackupRequest, pb.BackupResponse]
+	listHistory      *connect.Client[pb.ListHistoryRequest, pb.ListHistoryResponse]
+	readHistory      *connect.Client[pb.ReadHistoryRequest, pb.ReadHistoryResponse]
 	getClusterStatus *connect.Client[pb.GetClusterStatusRequest, pb.GetClusterStatusResponse]
 	addMember        *connect.Client[pb.AddMemberRequest, pb.AddMemberResponse]
 	removeMember     *connect.Client[pb.RemoveMemberRequest, pb.RemoveMemberResponse]
@@ -172,6 +197,20 @@ func (c *adminServiceClient) RevokeSession(ctx context.Context, req *pb.RevokeSe
 // Backup calls lkactor.v1.AdminService.Backup.
 func (c *adminServiceClient) Backup(ctx context.Context, req *pb.BackupRequest) (*connect.ServerStreamForClient[pb.BackupResponse], error) {
 	return c.backup.CallServerStream(ctx, connect.NewRequest(req))
+}
+
+// ListHistory calls lkactor.v1.AdminService.ListHistory.
+func (c *adminServiceClient) ListHistory(ctx context.Context, req *pb.ListHistoryRequest) (*pb.ListHistoryResponse, error) {
+	response, err := c.listHistory.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ReadHistory calls lkactor.v1.AdminService.ReadHistory.
+func (c *adminServiceClient) ReadHistory(ctx context.Context, req *pb.ReadHistoryRequest) (*connect.ServerStreamForClient[pb.ReadHistoryResponse], error) {
+	return c.readHistory.CallServerStream(ctx, connect.NewRequest(req))
 }
 
 // GetClusterStatus calls lkactor.v1.AdminService.GetClusterStatus.
@@ -228,6 +267,11 @@ type AdminServiceHandler interface {
 	// Backup streams the leader's state in the format that "lkactor restore" reads. The backup is
 	// complete only if the stream ends without an error.
 	Backup(context.Context, *pb.BackupRequest, *connect.ServerStream[pb.BackupResponse]) error
+	// ListHistory returns the history files of all members that respond (E3). It needs no leader.
+	ListHistory(context.Context, *pb.ListHistoryRequest) (*pb.ListHistoryResponse, error)
+	// ReadHistory streams a history file of any member, compressed with gzip. Every stored value is
+	// replaced with "(redacted)". The file is complete only if the stream ends without an error.
+	ReadHistory(context.Context, *pb.ReadHistoryRequest, *connect.ServerStream[pb.ReadHistoryResponse]) error
 	// GetClusterStatus returns the called member's view of the cluster. It needs no leader.
 	GetClusterStatus(context.Context, *pb.GetClusterStatusRequest) (*pb.GetClusterStatusResponse, error)
 	// AddMember adds a running server with an empty data directory, and waits until it is a voter.
@@ -263,6 +307,18 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		AdminServiceBackupProcedure,
 		svc.Backup,
 		connect.WithSchema(adminServiceMethods.ByName("Backup")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceListHistoryHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceListHistoryProcedure,
+		svc.ListHistory,
+		connect.WithSchema(adminServiceMethods.ByName("ListHistory")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceReadHistoryHandler := connect.NewServerStreamHandlerSimple(
+		AdminServiceReadHistoryProcedure,
+		svc.ReadHistory,
+		connect.WithSchema(adminServiceMethods.ByName("ReadHistory")),
 		connect.WithHandlerOptions(opts...),
 	)
 	adminServiceGetClusterStatusHandler := connect.NewUnaryHandlerSimple(
@@ -303,6 +359,10 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceRevokeSessionHandler.ServeHTTP(w, r)
 		case AdminServiceBackupProcedure:
 			adminServiceBackupHandler.ServeHTTP(w, r)
+		case AdminServiceListHistoryProcedure:
+			adminServiceListHistoryHandler.ServeHTTP(w, r)
+		case AdminServiceReadHistoryProcedure:
+			adminServiceReadHistoryHandler.ServeHTTP(w, r)
 		case AdminServiceGetClusterStatusProcedure:
 			adminServiceGetClusterStatusHandler.ServeHTTP(w, r)
 		case AdminServiceAddMemberProcedure:
@@ -332,6 +392,14 @@ func (UnimplementedAdminServiceHandler) RevokeSession(context.Context, *pb.Revok
 
 func (UnimplementedAdminServiceHandler) Backup(context.Context, *pb.BackupRequest, *connect.ServerStream[pb.BackupResponse]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("lkactor.v1.AdminService.Backup is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ListHistory(context.Context, *pb.ListHistoryRequest) (*pb.ListHistoryResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("lkactor.v1.AdminService.ListHistory is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ReadHistory(context.Context, *pb.ReadHistoryRequest, *connect.ServerStream[pb.ReadHistoryResponse]) error {
+	return connect.NewError(connect.CodeUnimplemented, errors.New("lkactor.v1.AdminService.ReadHistory is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) GetClusterStatus(context.Context, *pb.GetClusterStatusRequest) (*pb.GetClusterStatusResponse, error) {

@@ -1,5 +1,6 @@
 // Package admin carries out what operators ask of a cluster: changes of members, transfers of
-// leadership, backups and the status. A follower passes all but the status on to the leader.
+// leadership, backups, the history and the status. A follower passes all but the last two on to the
+// leader.
 package admin
 
 import (

@@ -1,0 +1,126 @@
+package durable
+
+import (
+	"bytes"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/leasekeeper/lkactor/sequencer/history"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+func (m *testMember) readHistory(member string, firstCommand uint64) string {
+	m.t.Helper()
+	var file bytes.Buffer
+	must(m.t, m.ReadHistory(m.t.Context(), member, firstCommand, &file))
+	zip, err := gzip.NewReader(&file)
+	must(m.t, err)
+	text, err := io.ReadAll(zip)
+	must(m.t, err)
+	return string(text)
+}
+
+func TestAnyMemberServesEveryHistoryWithoutValues(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{History: true})
+		leader := c.leader()
+		token := leader.acquire("L").Lease.Token
+		leader.do(&pb.WriteRequest{Lock: "L", Key: "k", Value: "SECRET", Token: token})
+		c.converge()
+
+		// The follower catches up from a snapshot, so its second file begins with the value.
+		follower := c.next(leader)
+		follower.stop()
+		for range 3 {
+			leader.acquire("M")
+			must(t, leader.snapshot(t.Context()))
+		}
+		follower = c.start(follower.Member())
+		c.converge()
+		leader.acquire("M")
+		c.converge()
+		synctest.Wait()
+
+		list, err := follower.ListHistory(t.Context())
+		must(t, err)
+		equal(t, "files", len(list.Files), 4)
+		equal(t, "member", list.Member, follower.Member())
+		equal(t, "applied", list.Applied, leader.records()[0].GetEngine().Applied)
+		for _, file := range list.Files {
+			for _, via := range []*testMember{leader, follower} {
+				text := via.readHistory(file.Member, file.FirstCommand)
+				if strings.Contains(text, "SECRET") || !strings.Contains(text, "(redacted)") {
+					t.Errorf("%v through %s:\n%s", file, via.Member(), text)
+				}
+			}
+		}
+
+		wantError(t, follower.ReadHistory(t.Context(), "../"+leader.Member(), 1, io.Discard), "there is no member")
+		wantError(t, follower.ReadHistory(t.Context(), leader.Member(), 2, io.Discard), "has no history-0")
+
+		// An error from the decoder would quote the file.
+		damaged := filepath.Join(leader.dir, historyDir, history.FileName(999))
+		must(t, os.WriteFile(damaged, []byte("{\"lkactor\":3}\nSECRET\n"), 0o600))
+		other := c.next(follower)
+		if other == leader {
+			other = c.next(leader)
+		}
+		other.stop()
+		list, err = follower.ListHistory(t.Context())
+		must(t, err)
+		if len(list.Files) != 3 || len(list.Problems) != 2 || strings.Contains(fmt.Sprint(list), "SECRET") {
+			t.Errorf("got %v, want the files of two members and two problems", list)
+		}
+	})
+}
+
+// A stalledWriter blocks until it is closed.
+type stalledWriter chan struct{}
+
+func (w stalledWriter) Write(data []byte) (int, error) {
+	<-w
+	return len(data), nil
+}
+
+func TestHistoryTransfersAreLimited(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := start(t, tempDir(t), Options{})
+		eventually(t, "leadership", m.isLeader)
+		const tick = `{"time":"1000000000","tick":{}}` + "\n"
+		text := "{\"lkactor\":3}\n{\"engine\":{\"clusterVersion\":1}}\n" + strings.Repeat(tick, 1<<20/len(tick))
+		must(t, os.MkdirAll(filepath.Join(m.dir, historyDir), 0o700))
+		must(t, os.WriteFile(filepath.Join(m.dir, historyDir, history.FileName(1)), []byte(text), 0o600))
+
+		stalled := make(stalledWriter)
+		var readers sync.WaitGroup
+		for range 4 {
+			readers.Go(func() {
+				if err := m.ReadHistory(t.Context(), m.Member(), 1, stalled); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		time.Sleep(time.Second)
+		rejection, _ := errors.AsType[*pb.Error](m.ReadHistory(t.Context(), m.Member(), 1, io.Discard))
+		equal(t, "the limit that a fifth call exceeds", rejection.GetField(), "history_calls")
+		m.acquire("L")
+
+		began := time.Now()
+		close(stalled)
+		readers.Wait()
+		if took := time.Since(began); took < 450*time.Millisecond {
+			t.Errorf("4 MiB took %v, want about half a second", took)
+		}
+	})
+}
