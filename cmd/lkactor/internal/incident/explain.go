@@ -25,6 +25,10 @@ plain log under the rules. LOG is a history directory, a data directory, a file
 or "-" for stdin. To compare recorded results with the rules, use
 "lkactor check".
 
+Without LOG, it reads the history from the service, by default for the last 24
+hours. That requires the viewer role on the empty prefix. Stored values appear
+as "(redacted)".
+
 Formats:
   text   one event per line, why each lost lease was lost, and a summary that
          ranks the locks by total waiting time; #7 is the seventh operation
@@ -38,13 +42,18 @@ time, or an age such as 2h or 3d. In a plain log, it is a timestamp. --from and
 The exit code is 1 if the history does not cover the time, or if there is
 nothing to draw, or too much. See 'lkactor help exit-codes' for others.`
 
-const explainExample = `  lkactor explain lkactor.data/history --lock exports/daily --at 03:12
-  lkactor explain lkactor.data/history --client etl-a@worker-3 --from 2h
-  lkactor explain lkactor.data/history --problems --from 22:00 --to 06:00
+const explainExample = `  lkactor explain --lock exports/daily --at 03:12
+  lkactor explain --client etl-a@worker-3 --from 2h
+  lkactor explain --problems --from 22:00 --to 06:00
+  lkactor explain /var/lib/lkactor --problems
   lkactor explain docs/examples/inc-5127.json --format html -o incident.html`
 
-// maxIdleTime is the longest time for which a running server records nothing (E2).
-const maxIdleTime = time.Hour
+const (
+	// maxIdleTime is the longest time for which a running server records nothing (E2).
+	maxIdleTime = time.Hour
+	// defaultPeriod is how much of a service's history is read without --from or --at.
+	defaultPeriod = 24 * time.Hour
+)
 
 type explainFlags struct {
 	format   string
@@ -59,6 +68,9 @@ type explainFlags struct {
 	problems bool
 	json     bool
 
+	conn cli.Connection
+
+	remote   bool       // the log is the service's history
 	from, to trace.Time // both are the time of --at, if it is set
 }
 
@@ -66,26 +78,34 @@ type explainFlags struct {
 func NewExplain() *cobra.Command {
 	var flags explainFlags
 	cmd := &cobra.Command{
-		Use:     "explain LOG",
+		Use:     "explain [LOG]",
 		Short:   "Say who held a lock and why a job lost it, from a history or log",
 		Long:    explainHelp,
 		Example: explainExample,
-		Args:    cli.ExactArgs(1, "one file or directory"),
+		Args:    atMostOneLog,
 		RunE:    flags.run,
 	}
 	f := cmd.Flags()
-	f.StringVar(&flags.format, "format", "", "output `FORMAT`: text, html or svg (default: from -o)")
+	f.StringVar(&flags.format, "format", "", "`FORMAT`: text, html or svg (default: from -o)")
 	f.StringVarP(&flags.output, "output", "o", "", "write to `FILE` instead of stdout")
 	f.StringVar(&flags.title, "title", "", "`TITLE` of a timeline (default: the log's name)")
 	f.StringVar(&flags.lock, "lock", "", "only events that involve this lock `NAME`")
-	f.StringVar(&flags.client, "client", "", "only events of this `SESSION`: name, name@host or ID")
+	f.StringVar(&flags.client, "client", "", "only this `SESSION`: name, name@host or ID")
 	f.StringVar(&flags.atText, "at", "", "show only the holders and queues at this `TIME`")
 	f.StringVar(&flags.fromText, "from", "", "only events at or after this `TIME`")
 	f.StringVar(&flags.toText, "to", "", "only events at or before this `TIME`")
-	f.StringVar(&flags.zone, "zone", "Local", "time `ZONE` of the flags and the output")
-	f.BoolVar(&flags.problems, "problems", false, "only lost or revoked leases, deadlocks, stale writes")
+	f.StringVar(&flags.zone, "zone", "Local", "time `ZONE` of flags and output")
+	f.BoolVar(&flags.problems, "problems", false, "only lost or revoked leases, deadlocks and\nstale writes")
 	f.BoolVar(&flags.json, "json", false, "print one JSON object per event")
+	flags.conn.AddFlags(f)
 	return cmd
+}
+
+func atMostOneLog(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	return cli.ExactArgs(1, "at most one file or directory")(cmd, args)
 }
 
 // chooseFormat returns the function that writes the output.
@@ -145,11 +165,13 @@ func (f *explainFlags) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	if err := f.parseTimes(cmd, time.Now().In(zone)); err != nil {
+	now := time.Now().In(zone)
+	if err := f.parseTimes(cmd, now); err != nil {
 		return err
 	}
 
-	log, closeLog, err := openIncidentLog(cmd, args[0])
+	status := &progress{terminal: cmd.ErrOrStderr()}
+	log, closeLog, err := f.open(cmd, args, status)
 	if err != nil {
 		return err
 	}
@@ -157,11 +179,13 @@ func (f *explainFlags) run(cmd *cobra.Command, args []string) error {
 	if err := f.checkLog(log); err != nil {
 		return err
 	}
+	log.Zone = zone
+	if f.remote {
+		f.limitPeriod(cmd, log, now)
+	}
 	log.From = f.from.Wall
 	log.To = f.to.Wall
-	log.Zone = zone
 
-	status := &progress{terminal: cmd.ErrOrStderr()}
 	out := bufio.NewWriter(clearingWriter{cmd.OutOrStdout(), status})
 	if cli.IsTerminal(status.terminal) {
 		log.Progress = func(file, files int) {
@@ -194,6 +218,33 @@ func (f *explainFlags) run(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
+// open opens the argument LOG or, if there is none, the service's history. The caller must call
+// closeLog.
+func (f *explainFlags) open(
+	cmd *cobra.Command, args []string, status *progress,
+) (log *trace.Log, closeLog func(), err error) {
+	if len(args) == 0 {
+		f.remote = true
+		return openService(cmd, &f.conn, status)
+	}
+	if cmd.Flags().Changed("server") {
+		return nil, nil, flagError(cmd, "server", errors.New("cannot be combined with a LOG; omit one of them"))
+	}
+	return openIncidentLog(cmd, args[0])
+}
+
+// limitPeriod applies defaultPeriod to the history of a service, and says which times it covers.
+func (f *explainFlags) limitPeriod(cmd *cobra.Command, log *trace.Log, now time.Time) {
+	first, last := log.Extent()
+	notice := fmt.Sprintf("lkactor: the history covers %s to %s", first, last)
+	start := trace.Time{Wall: cmp.Or(f.to.Wall, now).Add(-defaultPeriod), Valid: true}
+	if !f.from.Valid && isBefore(first, start) {
+		f.from = start
+		notice += fmt.Sprintf("; reading the 24 hours from %s (see --from)", start)
+	}
+	cli.PrintLine(cmd.ErrOrStderr(), notice)
+}
+
 // checkLog returns an error unless explain can read log, and the time flags suit its kind.
 func (f *explainFlags) checkLog(log *trace.Log) error {
 	if !log.IsHistory() && !log.IsPlain() {
@@ -205,7 +256,7 @@ func (f *explainFlags) checkLog(log *trace.Log) error {
 	isInteger := func(t trace.Time) bool { return t.Valid && !t.IsWall() }
 	if log.IsHistory() && (isInteger(f.from) || isInteger(f.to)) {
 		return cli.Exitf(cli.ExitUsage,
-			"%s is a history, so a time must look like 03:12, 2h or 2026-03-01T03:12:00Z", log.Name)
+			"in a history, a time must look like 03:12, 2h or 2026-03-01T03:12:00Z")
 	}
 	return nil
 }
@@ -244,7 +295,7 @@ func (f *explainFlags) each(cmd *cobra.Command, log *trace.Log, emit func(*trace
 		return cli.Exitf(cli.ExitFailed, "%s is after the history, which covers %s to %s", f.from, log.First, log.Last)
 	case beginsLater():
 		return cli.Exitf(cli.ExitFailed, "%s is before the history, which covers %s to %s", f.to, log.First, log.Last)
-	case f.from.IsWall() && isAfter(log.First, f.from):
+	case f.from.IsWall() && isAfter(log.First, f.from) && !f.remote:
 		log.Warnings = append(log.Warnings, "the history begins at "+log.First.String())
 	}
 	if !sawLock && f.atText != "" {

@@ -1,6 +1,7 @@
 package incident
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"time"
@@ -34,6 +35,9 @@ func openIncidentLog(cmd *cobra.Command, file string) (log *trace.Log, closeLog 
 
 // logError adds an exit code to an error from reading a log.
 func logError(cmd *cobra.Command, err error) error {
+	if _, hasCode := errors.AsType[*cli.CodeError](err); hasCode {
+		return err
+	}
 	if cmd.Context().Err() != nil {
 		return cli.Exitf(cli.ExitInterrupted, "interrupted")
 	}

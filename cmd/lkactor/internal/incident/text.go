@@ -38,8 +38,11 @@ func (f *explainFlags) writeState(cmd *cobra.Command, log *trace.Log, w io.Write
 		return err
 	}
 	if gap != nil {
-		return cli.Exitf(cli.ExitFailed, "the state at %s is unknown: from %s, %s; try another member's history",
-			f.to, gap.At, gap.Text)
+		advice := "without LOG, explain reads the history of all members"
+		if f.remote {
+			advice = "no reachable member has recorded it"
+		}
+		return cli.Exitf(cli.ExitFailed, "the state at %s is unknown: from %s, %s; %s", f.to, gap.At, gap.Text, advice)
 	}
 	return f.printState(w, &state)
 }

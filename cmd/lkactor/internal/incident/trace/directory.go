@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,18 +12,35 @@ import (
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/history"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 // margin is how far beyond the requested period a directory is read, to find what led to a loss and
 // what followed it.
 const margin = 5 * time.Minute
 
-// A historyFile is one file of a history directory.
+// A historyFile is one file of a directory or a service.
 type historyFile struct {
-	path    string
+	name    string // for messages
+	member  string // empty in a directory
+	open    func() (io.ReadCloser, error)
 	applied uint64        // the number of commands before its first
 	start   time.Time     // of its snapshot
 	instant lease.Instant // the same in engine time
+	end     time.Time     // when it was last written
+	read    bool
+}
+
+func newHistoryFile(name string, info *pb.HistoryFile, open func() (io.ReadCloser, error)) *historyFile {
+	return &historyFile{
+		name:    name,
+		member:  info.Member,
+		open:    open,
+		applied: info.FirstCommand - 1,
+		start:   info.Start.AsTime(),
+		instant: lease.Instant(info.EngineTime),
+		end:     info.Modified.AsTime(),
+	}
 }
 
 // NewDirectory returns the log that consists of the history files in dir, which may also be a data
@@ -44,13 +60,15 @@ func NewDirectory(dir string) (*Log, error) {
 	l := &Log{Name: dir}
 	var errs []error
 	for _, name := range names {
-		file, err := readStart(filepath.Join(dir, name))
+		path := filepath.Join(dir, name)
+		info, err := history.Stat(path)
 		if err != nil {
 			errs = append(errs, err)
 			l.skip(err)
 			continue
 		}
-		l.files = append(l.files, file)
+		open := func() (io.ReadCloser, error) { return history.Open(path) }
+		l.files = append(l.files, newHistoryFile(path, info, open))
 	}
 	if len(l.files) == 0 {
 		return nil, errors.Join(errs...)
@@ -63,108 +81,102 @@ func (l *Log) skip(err error) {
 	l.Warnings = append(l.Warnings, fmt.Sprintf("%v; the rest of this file was skipped", err))
 }
 
-// openHistoryFile opens a file, which the server may have compressed since it was listed.
-func openHistoryFile(path string) (*os.File, error) {
-	file, err := os.Open(path)
-	if !errors.Is(err, fs.ErrNotExist) {
-		return file, err
-	}
-	compressed, compressedErr := os.Open(path + history.CompressedSuffix)
-	if compressedErr != nil {
-		return file, err // the error names the uncompressed file
-	}
-	return compressed, nil
+// Extent returns when the oldest file of a directory or service begins, and when any of its files
+// was last written.
+func (l *Log) Extent() (first, last Time) {
+	byEnd := func(a, b *historyFile) int { return a.end.Compare(b.end) }
+	newest := slices.MaxFunc(slices.Concat(l.files, l.spares), byEnd)
+	return wallTime(l.oldest().start.In(l.zone())), wallTime(newest.end.In(l.zone()))
 }
 
-func readStart(path string) (historyFile, error) {
-	in, err := openHistoryFile(path)
-	if err != nil {
-		return historyFile{}, err
+func (l *Log) oldest() *historyFile {
+	oldest := l.files[0]
+	for _, f := range l.spares {
+		if f.applied < oldest.applied {
+			oldest = f
+		}
 	}
-	defer in.Close()
-	engine, err := history.ReadEngineState(in, path)
-	if err != nil {
-		return historyFile{}, err
-	}
-	file := historyFile{path: path, applied: engine.Applied, instant: lease.Instant(engine.Time)}
-	if engine.Epoch.IsValid() {
-		file.start = engine.Epoch.AsTime().Add(time.Duration(engine.Time))
-		return file, nil
-	}
-
-	// The first file of a cluster learns the time from its first command.
-	if _, err := in.Seek(0, io.SeekStart); err != nil {
-		return file, err
-	}
-	reader, _, err := history.NewReader(in, path)
-	if err != nil {
-		return file, err
-	}
-	cmd, _ := reader.Next() // Run reports any error
-	file.instant = lease.Instant(cmd.GetTime())
-	file.start = cmd.GetTick().GetWallTime().AsTime()
-	return file, nil
+	return oldest
 }
 
-// selectFiles returns the files that cover the period from l.From to l.To, and the file after them,
-// if any. If the history begins later, it returns the last file, which tells where the history
-// ends.
-func (l *Log) selectFiles() (files []historyFile, next *historyFile) {
+// isEarly and isPast report whether t is before or after the period of interest and its margin.
+func (l *Log) isEarly(t time.Time) bool { return !t.After(l.From.Add(-margin)) }
+func (l *Log) isPast(t time.Time) bool  { return !l.To.IsZero() && t.After(l.To.Add(margin)) }
+
+// selectFiles returns those of l.files that cover the period from l.From to l.To, and the file
+// after them, if any. If the history begins later, it returns the last file, which tells where the
+// history ends.
+func (l *Log) selectFiles() (files []*historyFile, next *historyFile) {
 	files = l.files
-	if !l.To.IsZero() && l.To.Before(files[0].start) {
+	if l.beginsLater() {
 		return files[len(files)-1:], nil
 	}
-	firstAfter := func(t time.Time) int {
-		return slices.IndexFunc(files, func(f historyFile) bool { return f.start.After(t) })
+	end := slices.IndexFunc(files, func(f *historyFile) bool { return l.isPast(f.start) })
+	if end >= 0 {
+		next = files[end]
+		files = files[:end]
 	}
-	if i := firstAfter(l.To.Add(margin)); i > 0 && !l.To.IsZero() {
-		next = &files[i]
-		files = files[:i]
-	}
-	i := firstAfter(l.From.Add(-margin))
+	i := slices.IndexFunc(files, func(f *historyFile) bool { return !l.isEarly(f.start) })
 	if i < 0 {
 		i = len(files)
 	}
 	return files[max(i-1, 0):], next
 }
 
-func (l *Log) runDirectory(ctx context.Context, emit func(*Event)) {
-	l.First = wallTime(l.files[0].start.In(l.zone()))
+func (l *Log) beginsLater() bool { return !l.To.IsZero() && l.To.Before(l.oldest().start) }
+
+func (l *Log) runFiles(ctx context.Context, emit func(*Event)) {
+	l.First = wallTime(l.oldest().start.In(l.zone()))
 	files, next := l.selectFiles()
+	l.planned = len(files)
 	var h *historyTracer
 	for i, file := range files {
+		coversStart := i == 0 && (l.isEarly(file.start) || l.beginsLater())
+		if !coversStart {
+			h = l.fillGap(ctx, h, file.applied, emit)
+		}
 		if ctx.Err() != nil {
 			return
 		}
-		if l.Progress != nil {
-			l.Progress(i+1, len(files))
-		}
-		var err error
-		h, err = l.runFile(ctx, h, file, emit)
-		isBeingWritten := errors.Is(err, history.ErrTruncated) && file == l.files[len(l.files)-1]
-		if isBeingWritten {
-			l.Warnings = append(l.Warnings, fmt.Sprintf("%v and was ignored", err))
-		} else if err != nil {
-			l.skip(err)
-		}
+		h = l.read(ctx, h, file, emit)
 	}
-	if next != nil {
-		l.findGap(h, *next, emit)
-		l.Last = wallTime(next.start.In(l.zone()))
+	if next == nil {
+		l.fillGap(ctx, h, l.applied, emit)
+		return
 	}
+	h = l.fillGap(ctx, h, next.applied, emit)
+	l.findGap(h, next, emit)
+	l.Last = wallTime(next.start.In(l.zone()))
+}
+
+// read is like runFile, but reports progress and turns an error into a warning.
+func (l *Log) read(ctx context.Context, h *historyTracer, file *historyFile, emit func(*Event)) *historyTracer {
+	file.read = true
+	l.started++
+	if l.Progress != nil {
+		l.Progress(l.started, l.planned)
+	}
+	h, err := l.runFile(ctx, h, file, emit)
+	isBeingWritten := errors.Is(err, history.ErrTruncated) && file == l.files[len(l.files)-1]
+	if isBeingWritten {
+		l.Warnings = append(l.Warnings, fmt.Sprintf("%v and was ignored", err))
+	} else if err != nil && ctx.Err() == nil {
+		l.skip(err)
+	}
+	return h
 }
 
 // runFile continues the tracer h with a file, or starts a new one if h is nil or there is a gap. It
 // returns the tracer for the next file.
 func (l *Log) runFile(
-	ctx context.Context, h *historyTracer, file historyFile, emit func(*Event),
+	ctx context.Context, h *historyTracer, file *historyFile, emit func(*Event),
 ) (*historyTracer, error) {
-	in, err := openHistoryFile(file.path)
+	in, err := file.open()
 	if err != nil {
 		return h, err
 	}
 	defer in.Close()
-	reader, state, err := history.NewReader(in, file.path)
+	reader, state, err := history.NewReader(in, file.name)
 	if err != nil {
 		return h, err
 	}
@@ -193,23 +205,25 @@ func (l *Log) runFile(
 
 // epochsBefore returns the epochs at which the earlier files began. They date the leases of a
 // snapshot that were granted before an outage.
-func (l *Log) epochsBefore(file historyFile) []epoch {
+func (l *Log) epochsBefore(file *historyFile) []epoch {
 	var clock wallClock
-	for _, earlier := range l.files[:slices.Index(l.files, file)] {
-		clock.set(earlier.instant, earlier.start)
+	for _, earlier := range l.files {
+		if earlier.applied < file.applied {
+			clock.set(earlier.instant, earlier.start)
+		}
 	}
 	return clock.epochs
 }
 
 // findGap emits a Gap if commands are missing before a file, and reports whether it did. h is nil
 // if no earlier file could be read.
-func (l *Log) findGap(h *historyTracer, file historyFile, emit func(*Event)) bool {
+func (l *Log) findGap(h *historyTracer, file *historyFile, emit func(*Event)) bool {
 	e := &Event{Kind: Gap, Expires: wallTime(file.start.In(l.zone()))}
 	switch {
-	case h == nil && file != l.files[0] && file.start.After(l.From):
+	case h == nil && file.applied > l.oldest().applied && file.start.After(l.From):
 		e.At = l.First
 		e.Text = "the history has a gap until " + e.Expires.String()
-	case h != nil && uint64(h.position.Operation) < file.applied:
+	case h != nil && h.applied() < file.applied:
 		e.At = h.now()
 		e.Position = h.position
 		e.Text = fmt.Sprintf("the history has a gap until %s: operations %d to %d are missing",

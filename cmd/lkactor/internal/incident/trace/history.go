@@ -108,6 +108,9 @@ func newHistoryTracer(m *machine.Machine, zone *time.Location, emit func(*Event)
 // now returns the time of the latest command.
 func (h *historyTracer) now() Time { return h.time(h.machine.Now()) }
 
+// applied returns the number of the latest command.
+func (h *historyTracer) applied() uint64 { return uint64(h.position.Operation) }
+
 // begin emits the leases, requests and minimum holds of the snapshot as operation 0, oldest first.
 func (h *historyTracer) begin() {
 	var events []lease.Event

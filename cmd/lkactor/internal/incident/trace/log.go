@@ -27,9 +27,10 @@ const (
 	operationStart = `^\[\s*"\w+"\s*,\s*[-\d]`
 )
 
-// A Log is a history directory, or an input whose format is detected from its content.
+// A Log is a history directory, the history of a service, or an input whose format is detected from
+// its content.
 type Log struct {
-	io.Reader        // nil for a directory
+	io.Reader        // nil for a directory or a service
 	Name      string // for messages
 
 	// From and To are the period of interest. Either may be zero. [Log.Run] skips the files of a
@@ -47,7 +48,11 @@ type Log struct {
 	Warnings []string
 
 	start []byte
-	files []historyFile
+
+	files            []*historyFile // of one member, oldest first
+	spares           []*historyFile // of the other members, grouped by member
+	applied          uint64         // the number of commands that a service had applied when it listed them
+	started, planned int            // the files so far, for Progress
 }
 
 func (l *Log) zone() *time.Location { return cmp.Or(l.Zone, time.UTC) }
@@ -137,7 +142,7 @@ func (l *Log) runPlain(ctx context.Context, emit func(*Event)) error {
 
 func (l *Log) runHistory(ctx context.Context, emit func(*Event)) error {
 	if l.files != nil {
-		l.runDirectory(ctx, emit)
+		l.runFiles(ctx, emit)
 		return nil
 	}
 	reader, machine, err := history.NewReader(l, l.Name)
