@@ -20,15 +20,6 @@ func (c *Client) GetLock(ctx context.Context, lock string) (*LockStatus, error) 
 	return resp.GetGetLock().GetLock(), err
 }
 
-// GetLockHistory is for the lkactor command. It is like GetLock, and also returns the last 32
-// leases and waits that have ended. A member keeps them in memory, so they may be incomplete after
-// a restart.
-func (c *Client) GetLockHistory(ctx context.Context, lock string) (*pb.GetLockResponse, error) {
-	req := &pb.GetLockRequest{Lock: lock, Timeline: true}
-	resp, err := c.do(ctx, "get lock", lock, &pb.Request{Op: &pb.Request_GetLock{GetLock: req}})
-	return resp.GetGetLock(), err
-}
-
 // RefusingLeases is for the lkactor command. It returns the current leases that match req and have
 // made an acquire fail with [ErrLocked]. Those that had been held the longest by then come first.
 func (c *Client) RefusingLeases(ctx context.Context, req *pb.ListProblemsRequest) ([]*pb.RefusingLease, error) {

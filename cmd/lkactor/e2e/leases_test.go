@@ -125,7 +125,7 @@ func TestDefaultServerExplainsAFrozenJob(t *testing.T) {
 	sh.run("lkactor run --lock X --name next -- true", 0, "")
 	server.await(`"lease expired" lock=X token=1 cause="session expired" host=\S+ ` +
 		`ttl=3s last_keepalive_ago=3s session=frozen`)
-	sh.run("lkactor history X", 0, `(?s)frozen +\S+ +held +1 .* ago +session.expired\n.*next +\S+ +held +2 `)
+	sh.await("lkactor explain --lock X", `token 1 of "frozen" expired.*\n.*granted to "next" with token 2`)
 
 	server.stop()
 	sh.serve("")

@@ -1,3 +1,3 @@
 // Package inspect implements the commands that show the holders and waiters of locks (locks,
-// sessions, history, why and watch), and revoke, which unblocks them.
+// sessions, why and watch), and revoke, which unblocks them.
 package inspect
