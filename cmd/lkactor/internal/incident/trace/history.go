@@ -93,13 +93,7 @@ func newHistoryTracer(m *machine.Machine, zone *time.Location, emit func(*Event)
 
 	slices.SortFunc(sessions, func(a, b *pb.SessionInfo) int { return cmp.Compare(a.Age, b.Age) })
 	for _, s := range sessions {
-		h.addSession(lease.ClientInfo{
-			ID:       s.Id,
-			Name:     s.Name,
-			Age:      lease.Age(s.Age),
-			User:     s.User,
-			Metadata: s.Metadata,
-		})
+		h.addSession(*h.client(s))
 	}
 	m.Observe(machine.Observer{Event: h.observeRenamed})
 	return h
@@ -121,6 +115,7 @@ func (h *historyTracer) begin() {
 				At:   h.machine.Now(),
 				Entry: lease.Entry{
 					Lock:     l.Name,
+					Client:   h.client(hold.Session),
 					Token:    lease.Token(hold.Token),
 					Deadline: lease.Instant(hold.Deadline),
 				},
@@ -272,12 +267,18 @@ func (h *historyTracer) describeBlocker(e *Event, resp *pb.AcquireResponse) stri
 	return text
 }
 
-// client returns the session s with its unique name, or with its own name if it has ended.
+// client returns the session s with its unique name, or with its own name if it is not open.
 func (h *historyTracer) client(s *pb.SessionInfo) *lease.ClientInfo {
 	if open := h.sessions[s.GetId()]; open != nil {
 		return open
 	}
-	return &lease.ClientInfo{Name: s.GetName(), User: s.GetUser(), Metadata: s.GetMetadata()}
+	return &lease.ClientInfo{
+		ID:       s.GetId(),
+		Name:     s.GetName(),
+		Age:      lease.Age(s.GetAge()),
+		User:     s.GetUser(),
+		Metadata: s.GetMetadata(),
+	}
 }
 
 func (h *historyTracer) addSession(c lease.ClientInfo) {

@@ -110,8 +110,8 @@ func (l *LockState) String() string {
 		lines = append(lines, line)
 	}
 	if c := l.MinHold; c != nil {
-		until := reference.format(c.Expires)
-		lines = append(lines, fmt.Sprintf("  blocked by the minimum hold of token %d until %s", c.Token, until))
+		lines = append(lines, fmt.Sprintf("  blocked until %s by the minimum hold of %s with token %d",
+			reference.format(c.Expires), describeOwner(c.session), c.Token))
 	}
 	for i, c := range l.Waiters {
 		waiter := describeClient(c.session)
