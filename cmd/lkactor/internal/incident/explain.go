@@ -283,18 +283,21 @@ func (f *explainFlags) each(cmd *cobra.Command, log *trace.Log, emit func(*trace
 		return logError(cmd, err)
 	}
 
+	covers := fmt.Sprintf(", which covers %s to %s", log.First, log.Last)
+	if f.remote {
+		covers = "" // limitPeriod has printed it
+	}
 	endsEarlier := isBefore(log.Last, f.from)
 	switch {
 	case endsEarlier && !log.IsHistory():
 		return cli.Exitf(cli.ExitFailed, "%s ends at %s", log.Name, log.Last)
 	case endsEarlier && f.from.Wall.Sub(log.Last.Wall) <= maxIdleTime:
-		log.Warnings = append(log.Warnings, fmt.Sprintf(
-			"the history covers %s to %s; since then, the server has been idle, down or not recording",
-			log.First, log.Last))
+		log.Warnings = append(log.Warnings,
+			fmt.Sprintf("since %s, the server has been idle, down or not recording", log.Last))
 	case endsEarlier:
-		return cli.Exitf(cli.ExitFailed, "%s is after the history, which covers %s to %s", f.from, log.First, log.Last)
+		return cli.Exitf(cli.ExitFailed, "%s is after the history%s", f.from, covers)
 	case beginsLater():
-		return cli.Exitf(cli.ExitFailed, "%s is before the history, which covers %s to %s", f.to, log.First, log.Last)
+		return cli.Exitf(cli.ExitFailed, "%s is before the history%s", f.to, covers)
 	case f.from.IsWall() && isAfter(log.First, f.from) && !f.remote:
 		log.Warnings = append(log.Warnings, "the history begins at "+log.First.String())
 	}
