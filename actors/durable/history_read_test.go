@@ -84,6 +84,28 @@ func TestAnyMemberServesEveryHistoryWithoutValues(t *testing.T) {
 	})
 }
 
+func TestLongHistoryOfAnotherMemberIsListed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		leader := c.leader()
+		dir := filepath.Join(leader.dir, historyDir)
+		must(t, os.MkdirAll(dir, 0o700))
+		first := filepath.Join(dir, history.FileName(1))
+		const text = `{"lkactor":3}` + "\n" + `{"engine":{"epoch":"2026-03-01T00:00:00Z"}}` + "\n"
+		must(t, os.WriteFile(first, []byte(text), 0o600))
+		const files = 500 * 24
+		for i := uint64(2); i <= files; i++ {
+			must(t, os.Link(first, filepath.Join(dir, history.FileName(i))))
+		}
+		list, err := c.next(leader).ListHistory(t.Context())
+		must(t, err)
+		if len(list.Files) != files {
+			t.Errorf("got %d files and the problems %q, want %d files", len(list.Files), list.Problems, files)
+		}
+	})
+}
+
 // A stalledWriter blocks until it is closed.
 type stalledWriter chan struct{}
 

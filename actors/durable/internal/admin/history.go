@@ -44,9 +44,10 @@ const (
 	// members. A further call waits for up to maxHistoryWait.
 	maxHistoryCalls = 4
 	maxHistoryWait  = 20 * time.Second
-	// listTimeout and maxListBytes limit another member's list.
-	listTimeout  = 5 * time.Second
-	maxListBytes = 1 << 20
+	// listTimeout and maxListBytes limit another member's list. They allow for 40,000 files, which
+	// is over four years of one file per hour.
+	listTimeout  = 20 * time.Second
+	maxListBytes = 4 << 20
 )
 
 // A History serves the history files of all members. Stored values never leave the member that has
