@@ -89,6 +89,9 @@ func TestKubernetes(t *testing.T) {
 	awaitEviction(k, http.StatusTooManyRequests)
 	k.complete(k.startScript(asAdmin + replace))
 	k.await(showStatus, `^NAME.*\n(\S+ +\S+ +(leader|follower).*\n){3}$`)
+	// The replaced member also answers for the time before it joined.
+	k.complete(k.startScript(strings.Replace(asAdmin, "lkactor-0", "lkactor-2", 1) +
+		"lkactor explain --lock reports/a | grep 'granted to'"))
 	runAgain := strings.ReplaceAll(runJob, "export-now", "export-again")
 	k.complete(k.startScript(runAgain))
 	if next := checkJobOutput(k, "export-again", token); next != token+1 {

@@ -1,0 +1,57 @@
+//go:build linux && integration
+
+package e2e
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+// A viewer reaches only one member, as through a port-forward. The member c has lost its history.
+func TestExplainThroughAnyOneMember(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, onLoopback)
+	c.env = append(c.env, "LKACTOR_AUTH_FILE=auth.yaml", "LKACTOR_CA=ca.pem")
+	c.run("lkactor key create ops --role admin >ops; lkactor key create eve --role viewer >eve", 0, "")
+	c.env = append(c.env, "LKACTOR_API_KEY_FILE=ops")
+	for _, name := range memberNames {
+		c.flags[name] += fmt.Sprintf(" --tls-cert %s.pem --tls-key %[1]s.key", name)
+	}
+	c.startMembers("lkactor", memberNames...)
+	c.awaitHealthy()
+
+	c.run("lkactor acquire --lock db --name upgrade --ttl 1h --reason schema", 0, "")
+	c.run("lkactor run --lock db --name backup --wait 0 -- true", 75, "")
+	report := c.waiter("report", "--lock db")
+	busy := time.Now().Format(time.RFC3339Nano)
+	c.run("lkactor revoke db --force", 0, "")
+	report.finish(0, "token=2")
+
+	export := c.holder("--lock x --name export --ttl 3s")
+	c.running["a"].kill()
+	c.running["b"].kill()
+	if export.wait() == 0 {
+		t.Fatal("the job kept its lock without a quorum")
+	}
+	c.startMembers("lkactor", "a", "b")
+	c.awaitHealthy()
+	c.await("lkactor explain c --client export", `"export" on \S+ lost x`)
+	c.run("rm c/history/history-*", 0, "")
+	c.await("lkactor run --lock later -- true; lkactor explain c --lock later", "granted")
+	c.run("lkactor explain c --lock db --at "+busy, 1, "is before the history")
+
+	const upgrade = `held by "upgrade" on \S+ \(user "ops", .*reason "schema"\) with token 1`
+	for _, endpoint := range c.endpoints {
+		explain := "lkactor explain --api-key-file eve --server " + endpoint
+		for flags, want := range map[string]string{
+			"--lock db --at " + busy: upgrade + `.*\n  1\. "report"`,
+			"--problems":             `token 1 of "upgrade" was revoked by "ops"(?s:.*)waiting time:\n  db: `,
+			"--client backup":        `acquire by "backup" rejected: ` + upgrade,
+			"--client export":        `cause: +the service was unavailable(?s:.*)leader change: .* a new leader`,
+		} {
+			c.run(explain+" "+flags, 0, want)
+			c.run(explain+" "+flags+" >remote; lkactor explain a "+flags+" | diff - remote", 0, "")
+		}
+	}
+}
