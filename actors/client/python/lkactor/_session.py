@@ -90,21 +90,25 @@ class _WaitReport:
 
     def __init__(self) -> None:
         self._logged = False
+        self._current = False  # whether the last line still says what the wait is for
         self._since = now()
 
     def due(self) -> float:
-        if self._logged or not logger.isEnabledFor(logging.INFO):
+        if self._current or not logger.isEnabledFor(logging.INFO):
             return math.inf
         return self._since + REPORT_WAIT_AFTER
 
     def waiting(self, reason: str) -> None:
-        self._logged = True
+        self._logged = self._current = True
         logger.info("waiting: %s", reason)
+
+    def reason_changed(self) -> None:
+        self._current = False
 
     def granted(self, lease: Lease) -> None:
         if self._logged:
             logger.info("acquired lock %r after %.1f s, with token %d", lease.lock, now() - self._since, lease.token)
-            self._logged = False
+            self._logged = self._current = False
             self._since = now()
 
 
@@ -245,11 +249,15 @@ class Session:
         self._check()
         # However short the timeout is, allow enough time to learn whether the lock is free.
         respond_by = max(deadline, now() + self._connect_timeout)
+        waited = False
         while not await self._wait(wait, lambda: self._register(request), min(respond_by, report.due())):
             text = f"lock {request.lock!r}: an earlier request of this session is still pending"
             if now() >= respond_by:
                 raise errors.UnavailableError(text)
             report.waiting(text)
+            waited = True
+        if waited:
+            report.reason_changed()
 
         body = options | {"sessionId": self.id, "seq": request.seq, "lock": request.lock, "noWait": now() >= deadline}
         while True:

@@ -2,6 +2,7 @@
 
 import math
 import os
+import weakref
 from collections.abc import Callable
 from typing import Any
 
@@ -14,7 +15,10 @@ from ._wire import Credentials
 
 # A forked child must not finalize its parent's sockets. A daemon closes all descriptors, and may
 # have reused their numbers.
+_dispatchers: "weakref.WeakSet[Dispatcher]" = weakref.WeakSet()
 _inherited: list[Dispatcher] = []
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=lambda: _inherited.extend(_dispatchers))
 
 
 class Transport:
@@ -27,7 +31,7 @@ class Transport:
         self._endpoints = [Endpoint(address) for address in server.split(",")]
         remote = not all(endpoint.loopback for endpoint in self._endpoints)
         self._credentials = Credentials(ca, cert, key, api_key_file, remote)
-        self._dispatcher = Dispatcher(self._endpoints, self._credentials, ttl)
+        self._dispatcher = self._new_dispatcher()
         self.phase = RANDOM.random()  # of keepalives, so that a fleet's are spread over time
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -59,9 +63,13 @@ class Transport:
         """Repeat a poll whose request is known to be decided. Only for the background thread."""
         self._dispatcher.fetch(poll)
 
+    def _new_dispatcher(self) -> Dispatcher:
+        dispatcher = Dispatcher(self._endpoints, self._credentials, self._ttl)
+        _dispatchers.add(dispatcher)
+        return dispatcher
+
     def _submit(self, call: Call) -> None:
         if self._dispatcher.pid != os.getpid():  # after a fork, the parent still uses its sockets
-            _inherited.append(self._dispatcher)
-            self._dispatcher = Dispatcher(self._endpoints, self._credentials, self._ttl)
+            self._dispatcher = self._new_dispatcher()
             self.phase = RANDOM.random()
         self._dispatcher.submit(call)

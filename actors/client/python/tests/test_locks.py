@@ -257,10 +257,12 @@ def test_wait_behind_another_thread_of_the_session_is_logged(server, client, cap
     monkeypatch.setattr("lkactor._session.REPORT_WAIT_AFTER", 0.1)
     caplog.set_level("INFO", "lkactor")
     with client.session() as session:
-        with client.lock("a"):
-            first = background(token, session, "a")
-            server.await_counts("a", 1, 1)
-            second = background(token, session, "b")
-            eventually(lambda: "waiting: lock 'b': an earlier request of this session" in caplog.text)
-        assert (first.result(TIMEOUT), second.result(TIMEOUT)) == (2, 1)
+        with client.lock("b"):
+            with client.lock("a"):
+                first = background(token, session, "a")
+                server.await_counts("a", 1, 1)
+                second = background(token, session, "b")
+                eventually(lambda: "waiting: lock 'b': an earlier request of this session" in caplog.text)
+            eventually(lambda: "waiting: lock 'b' is held by" in caplog.text)
+        assert (first.result(TIMEOUT), second.result(TIMEOUT)) == (2, 2)
     assert "acquired lock 'b'" in caplog.text

@@ -231,7 +231,8 @@ def test_background_thread_survives_a_failing_poll(server):
         assert job.finish() == "1\n"
 
 
-def test_daemon_keeps_its_own_files(server):
+@pytest.mark.parametrize("new_client", [False, True])
+def test_daemon_keeps_its_own_files(server, new_client):
     code = f"""{PRELUDE}
         import gc, time
         client.read("a", "k")
@@ -242,6 +243,8 @@ def test_daemon_keeps_its_own_files(server):
         else:
             os.closerange(3, 100)
             files = [os.open(os.devnull, os.O_RDONLY) for _ in range(20)]
+            if {new_client}:
+                client = lkactor.Client()
             with client.lock("a"):
                 gc.collect()
                 print(set(os.readlink(f"/proc/self/fd/{{fd}}") for fd in files))
