@@ -122,8 +122,10 @@ func (p parents) shellScript(session string, own []Lease) string {
 	// The shell has sourced this output before, so its lists are complete.
 	fmt.Fprintf(&script, "*%s*) %s ;;\n", session, unset)
 	// Join the two JSON arrays, without the brackets between them.
-	fmt.Fprintf(&script, `*) %s; export %s=%s"${%[2]s#?}" %[4]s=%[5]s" $%[4]s" ;;`+"\nesac\n", unset,
-		list.name, shellQuote(strings.TrimSuffix(list.value, "]")+","), sessions.name, shellQuote(sessions.value))
+	fmt.Fprintf(&script, "*)\n%s\n", unset)
+	fmt.Fprintf(&script, "%s=${%[1]s:+,${%[1]s#?}}\n", list.name)
+	fmt.Fprintf(&script, `export %s=%s"${%[1]s:-]}"`+"\n", list.name, shellQuote(strings.TrimSuffix(list.value, "]")))
+	fmt.Fprintf(&script, `export %s=%s" $%[1]s"`+"\n;;\nesac\n", sessions.name, shellQuote(sessions.value))
 	return script.String()
 }
 

@@ -47,7 +47,13 @@ func inheritedLeases() ([]Lease, error) {
 	if err != nil || len(leases) == 0 {
 		return nil, cli.Exitf(cli.ExitUsage, "LKACTOR_LEASES is invalid; leave it as 'lkactor run' sets it")
 	}
-	return leases, nil
+	// If a shell has sourced two leases on one lock, the first entry is the one that it sourced last.
+	listed := make(map[string]bool)
+	return slices.DeleteFunc(leases, func(l Lease) bool {
+		repeated := listed[l.Lock]
+		listed[l.Lock] = true
+		return repeated
+	}), nil
 }
 
 // JobLease returns the lease on lock that the environment describes, or its only lease if lock is
