@@ -58,25 +58,6 @@ func newEtcd(binary string, size int) (s etcdService, err error) {
 	return s, nil
 }
 
-func (s etcdService) secure(dir string) error {
-	config, err := clientTLS(dir)
-	if err != nil {
-		return err
-	}
-	for _, m := range s.members {
-		m.TLS = config
-		for i, arg := range m.Args {
-			m.Args[i] = strings.ReplaceAll(arg, "http://", "https://")
-		}
-		m.Args = append(m.Args, "--peer-auto-tls",
-			"--cert-file", filepath.Join(dir, m.Name, "server.pem"),
-			"--key-file", filepath.Join(dir, m.Name, "server.key"),
-			// With a separate address for HTTP, etcd serves gRPC directly, which is faster.
-			"--listen-client-http-urls", "http://"+harness.Loopback()+":12381")
-	}
-	return nil
-}
-
 func (s etcdService) start(ctx context.Context) (leader int, err error) {
 	for _, m := range s.members {
 		if !m.Running() {
@@ -140,11 +121,11 @@ func (s etcdService) dial(ctx context.Context, members ...int) (conn, error) {
 	for _, i := range members {
 		endpoints = append(endpoints, s.members[i].Endpoint)
 	}
-	return dialEtcd(ctx, endpoints, s.members[0].TLS)
+	return dialEtcd(ctx, endpoints, nil)
 }
 
-func dialEtcd(ctx context.Context, endpoints []string, tlsConfig *tls.Config) (conn, error) {
-	c, err := clientv3.New(clientv3.Config{Endpoints: endpoints, TLS: tlsConfig, Logger: zap.NewNop()})
+func dialEtcd(ctx context.Context, endpoints []string, _ *tls.Config) (conn, error) {
+	c, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop()})
 	if err != nil {
 		return nil, err
 	}

@@ -32,7 +32,7 @@ type scenario struct {
 	jobs   int
 	fault  fault
 	slow   bool // whether the servers are slowed down once the fleet has started
-	secure bool
+	secure bool // only for lkactor
 }
 
 var scenarios = []scenario{
@@ -92,7 +92,7 @@ func fleet(ctx context.Context, binaries pair[string]) (*report.Result, error) {
 		var outcomes pair[[]outcome]
 		for round := range cmp.Or(int(*rounds), 3) {
 			for _, i := range turns(round) {
-				skipped := *only != "" && *only != names[i]
+				skipped := (*only != "" && *only != names[i]) || (sc.secure && i != lkactor)
 				if skipped || ctx.Err() != nil {
 					continue
 				}

@@ -39,7 +39,8 @@ func (s lkactorService) start(ctx context.Context) (int, error) { return s.Start
 func (s lkactorService) kill(member int)                        { s.Members[member].Kill() }
 func (s lkactorService) processes() []*harness.Member           { return s.Members }
 
-// secure also makes the members require an API key.
+// secure makes the members require TLS and an API key. The directory comes from
+// harness.NewCertificates.
 func (s lkactorService) secure(dir string) error {
 	config, err := clientTLS(dir)
 	if err != nil {

@@ -48,8 +48,6 @@ var selected *regexp.Regexp
 type service interface {
 	// start starts the members that are down, waits until all are healthy and returns the leader.
 	start(ctx context.Context) (leader int, err error)
-	// secure enables TLS before the start. The directory comes from harness.NewCertificates.
-	secure(dir string) error
 	// term returns the latest Raft term.
 	term(ctx context.Context) (int64, error)
 	// refusals returns how many sessions a member has refused because it was overloaded.

@@ -98,7 +98,7 @@ func (sc scenario) run(ctx context.Context, binaries pair[string], index int) (o
 	return t.measure(ctx)
 }
 
-// startServers starts the cluster. The lkactor binary creates the certificates of both services.
+// startServers starts the cluster. The lkactor binary creates the certificates.
 func (t *trial) startServers(ctx context.Context, binary string) (err error) {
 	for _, m := range t.service.processes() {
 		t.plan.Endpoints = append(t.plan.Endpoints, m.Endpoint)
@@ -115,7 +115,7 @@ func (t *trial) startServers(ctx context.Context, binary string) (err error) {
 		if err != nil {
 			return err
 		}
-		if err := t.service.secure(t.plan.Certificates); err != nil {
+		if err := t.service.(lkactorService).secure(t.plan.Certificates); err != nil {
 			return err
 		}
 	}
