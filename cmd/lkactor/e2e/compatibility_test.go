@@ -11,22 +11,22 @@ import (
 )
 
 // These tests read files that earlier programs wrote. If one fails, fix the code: the files must
-// never be regenerated. testdata/v0.1/README.md describes them.
+// never be regenerated. A README next to them describes them.
 
-// etlSession is the ID of the session that holds "exports" in state.backup.
-const etlSession = "24bae09c-fcc7-4a94-8ac2-a7c7a3aaff88"
+// etlSession is the ID of the session that holds "exports" in the files of 0.1.
+const etlSession = "e0048672-9162-446f-a4cf-ca988582720d"
 
-// newShellWithV01Files starts a parallel test in a directory with a copy of the files.
-func newShellWithV01Files(t *testing.T) *shell {
+// newShellWithFiles starts a parallel test in a directory with a copy of the files of a version.
+func newShellWithFiles(t *testing.T, version string) *shell {
 	t.Parallel()
 	sh := newShell(t)
-	files := os.DirFS("testdata/v0.1")
+	files := os.DirFS("testdata/" + version)
 	check(t, os.CopyFS(sh.dir, files))
 	return sh
 }
 
-// checkV01Values checks the built-in store of a server that has loaded the files.
-func checkV01Values(sh *shell, address string, values map[string]string) {
+// checkStoredValues checks the built-in store of a server that has loaded the files.
+func checkStoredValues(sh *shell, address string, values map[string]string) {
 	t := sh.t
 	c := dial(t, client.Config{Endpoints: []string{address}})
 	for key, want := range values {
@@ -39,8 +39,8 @@ func checkV01Values(sh *shell, address string, values map[string]string) {
 	}
 }
 
-func TestV01DataDirectoryIsRefused(t *testing.T) {
-	sh := newShellWithV01Files(t)
+func TestPrereleaseDataDirectoryIsRefused(t *testing.T) {
+	sh := newShellWithFiles(t, "prerelease")
 	sh.write("data/raft.db", "a log in the old format")
 	sh.run("cp -r data before", 0, "")
 	for command, code := range map[string]int{
@@ -54,8 +54,8 @@ func TestV01DataDirectoryIsRefused(t *testing.T) {
 }
 
 // This is the way out that the refusal recommends.
-func TestV01OfflineBackup(t *testing.T) {
-	sh := newShellWithV01Files(t)
+func TestPrereleaseBackup(t *testing.T) {
+	sh := newShellWithFiles(t, "prerelease")
 	sh.run("lkactor restore offline.backup --data restored --token-floor 1000", 0, "")
 	sh.run("lkactor verify restored", 0, "intact")
 	_, address := sh.serve("--data restored")
@@ -63,15 +63,35 @@ func TestV01OfflineBackup(t *testing.T) {
 exports +revoked +exclusive +etl +\S+ +102 .*
 nightly +min-hold .* 101 .* (1d0h|23h59m) .*
 $`)
-	checkV01Values(sh, address, map[string]string{"before": "first value", "after": "second value"})
+	checkStoredValues(sh, address, map[string]string{"before": "first value", "after": "second value"})
 	sh.run("lkactor revoke --force --session 11a47615-40c7-4ae9-84d1-b13dac682d2c", 0, "Ended session etl@")
 	for _, lock := range []string{"exports", "idle", "new"} {
 		sh.run("lkactor run --lock "+lock+" -- printenv LKACTOR_TOKEN", 0, "^1001\n")
 	}
 }
 
+func TestV01DataDirectory(t *testing.T) {
+	sh := newShellWithFiles(t, "v0.1")
+	sh.run("tar -xzf data.tar.gz --no-same-owner; lkactor verify data", 0, "intact")
+	_, address := sh.serve("--data data")
+	sh.run("lkactor locks", 0, `^LOCK .*
+exports +held +exclusive +etl +worker-1 +102 .*
+exports +waiting .* report .*
+exports +waiting .* mail .*
+gpus +held +slot-0 +etl +worker-1 +101 .*
+gpus +held +slot-1 +mail +worker-1 +102 .*
+nightly +min-hold .* 101 .*
+$`)
+	checkStoredValues(sh, address, map[string]string{"before": "in the snapshot", "after": "in the log"})
+	sh.run("lkactor run --lock idle -- printenv LKACTOR_TOKEN", 0, "^103\n")
+
+	// The grant has the TTL to which the log raised the session's.
+	sh.run("lkactor revoke --force --session "+etlSession, 0, "Ended session etl@")
+	sh.run("lkactor locks", 0, `\nexports +held +exclusive +report +worker-1 +103 .* (1d0h|23h59m)`)
+}
+
 func TestV01Backup(t *testing.T) {
-	sh := newShellWithV01Files(t)
+	sh := newShellWithFiles(t, "v0.1")
 	sh.run("lkactor restore state.backup --data restored --token-floor 1000", 0, "")
 	_, address := sh.serve("--data restored")
 	sh.run("lkactor locks", 0, `^LOCK .*
@@ -80,15 +100,16 @@ gpus +revoked +slot-0 +etl +worker-1 +101 .* (1d0h|23h59m)
 gpus +revoked +slot-1 +mail +worker-1 +102 .* (12h0m|11h59m)
 nightly +min-hold .* 101 .* (1d0h|23h59m)
 $`)
-	checkV01Values(sh, address, map[string]string{"before": "in the snapshot", "after": "in the log"})
+	checkStoredValues(sh, address, map[string]string{"before": "in the snapshot", "after": "in the log"})
 	sh.run("lkactor revoke --force --session "+etlSession, 0, "Ended session etl@")
 	sh.run("lkactor run --lock exports -- printenv LKACTOR_TOKEN", 0, "^1001\n")
 }
 
 func TestV01History(t *testing.T) {
-	sh := newShellWithV01Files(t)
+	sh := newShellWithFiles(t, "v0.1")
+	sh.run("tar -xzf data.tar.gz --no-same-owner", 0, "")
 	sh.run("lkactor explain data/history/*.ndjson", 0, `(?s)exports: granted to "etl" with token 102.*`+
 		`exports: "mail" queued at position 2.*\n`+
-		`7 grants, 0 expiries, 0 rejected requests, 1 stale write, 0 deadlocks\n`)
+		`10 grants, 0 expiries, 0 rejected requests, 1 stale write, 1 deadlock\n`)
 	sh.run("lkactor replay data/history/*.ndjson", 0, `"reason":"REASON_STALE_TOKEN"`)
 }
