@@ -3,7 +3,6 @@ package durable
 import (
 	"bytes"
 	"compress/gzip"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -106,15 +105,7 @@ func TestLongHistoryOfAnotherMemberIsListed(t *testing.T) {
 	})
 }
 
-// A stalledWriter blocks until it is closed.
-type stalledWriter chan struct{}
-
-func (w stalledWriter) Write(data []byte) (int, error) {
-	<-w
-	return len(data), nil
-}
-
-func TestHistoryTransfersAreLimited(t *testing.T) {
+func TestHistoryTransfersShareOneRate(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := start(t, tempDir(t), Options{})
@@ -124,22 +115,15 @@ func TestHistoryTransfersAreLimited(t *testing.T) {
 		must(t, os.MkdirAll(filepath.Join(m.dir, historyDir), 0o700))
 		must(t, os.WriteFile(filepath.Join(m.dir, historyDir, history.FileName(1)), []byte(text), 0o600))
 
-		stalled := make(stalledWriter)
+		began := time.Now()
 		var readers sync.WaitGroup
 		for range 4 {
 			readers.Go(func() {
-				if err := m.ReadHistory(t.Context(), m.Member(), 1, stalled); err != nil {
+				if err := m.ReadHistory(t.Context(), m.Member(), 1, io.Discard); err != nil {
 					t.Error(err)
 				}
 			})
 		}
-		time.Sleep(time.Second)
-		rejection, _ := errors.AsType[*pb.Error](m.ReadHistory(t.Context(), m.Member(), 1, io.Discard))
-		equal(t, "the limit that a fifth call exceeds", rejection.GetField(), "history_calls")
-		m.acquire("L")
-
-		began := time.Now()
-		close(stalled)
 		readers.Wait()
 		if took := time.Since(began); took < 450*time.Millisecond {
 			t.Errorf("4 MiB took %v, want about half a second", took)

@@ -217,6 +217,11 @@ func (s *Server) listHistory(ctx context.Context, _ *pb.ListHistoryRequest) (pro
 	if s.config.Journal == nil {
 		return nil, errNoJournal()
 	}
+	end, rejection := exchangeOf(ctx).startHistoryCall()
+	if rejection != nil {
+		return nil, rejection
+	}
+	defer end()
 	list, err := s.config.Journal.ListHistory(ctx)
 	return list, journalError(err)
 }
@@ -225,6 +230,11 @@ func (s *Server) readHistory(ctx context.Context, req *pb.ReadHistoryRequest, se
 	if s.config.Journal == nil {
 		return errNoJournal()
 	}
+	end, rejection := exchangeOf(ctx).startHistoryCall()
+	if rejection != nil {
+		return rejection
+	}
+	defer end()
 	out := newChunkWriter(ctx, access.RoleViewer, func(chunk []byte) error {
 		return send(&pb.ReadHistoryResponse{Data: chunk}, false)
 	})

@@ -107,6 +107,14 @@ func (x *exchange) startWatch() (end func(), err *pb.Error) {
 	return func() { x.usage.watches.add(-1) }, nil
 }
 
+// startHistoryCall counts a call against maxHistoryCalls until the caller calls end.
+func (x *exchange) startHistoryCall() (end func(), err *pb.Error) {
+	if !x.usage.history.tryAdd(1, maxHistoryCalls) {
+		return nil, x.reject(access.OverloadError("history_calls", maxHistoryCalls))
+	}
+	return func() { x.usage.history.add(-1) }, nil
+}
+
 func (x *exchange) newBuffer() buffer {
 	return buffer{usage: x.usage, limit: max(minBufferBytes, x.quota.InFlight*bufferBytesPerRequest)}
 }

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"compress/gzip"
 	"context"
 	"encoding/json"
@@ -17,13 +16,11 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/peer"
-	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/history"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -40,10 +37,6 @@ const (
 	historyBurst = 64 << 10
 	// listedFileBytes is charged for reading the start of a file.
 	listedFileBytes = 4 << 10
-	// maxHistoryCalls limits the calls that a member serves at once, not counting those of other
-	// members. A further call waits for up to maxHistoryWait.
-	maxHistoryCalls = 4
-	maxHistoryWait  = 20 * time.Second
 	// listTimeout and maxListBytes limit another member's list. They allow for 40,000 files, which
 	// is over four years of one file per hour.
 	listTimeout  = 20 * time.Second
@@ -56,7 +49,6 @@ const (
 type History struct {
 	cluster *cluster
 	dir     string
-	calls   *semaphore.Weighted
 	limiter *rate.Limiter
 }
 
@@ -65,7 +57,6 @@ func NewHistory(a *Admin, dir string) *History {
 	return &History{
 		cluster: a.cluster,
 		dir:     dir,
-		calls:   semaphore.NewWeighted(maxHistoryCalls),
 		limiter: rate.NewLimiter(historyRate, historyBurst),
 	}
 }
@@ -74,16 +65,6 @@ func NewHistory(a *Admin, dir string) *History {
 func (h *History) Register(server *peer.Server) {
 	server.Handle(listHistoryPath, peer.KnownMembers, h.serveList)
 	server.Handle(readHistoryPath, peer.KnownMembers, h.serveRead)
-}
-
-// admit waits until a call may start. Unless it fails, the caller must release h.calls.
-func (h *History) admit(ctx context.Context) error {
-	waiting, cancel := context.WithTimeout(ctx, maxHistoryWait)
-	defer cancel()
-	if err := h.calls.Acquire(waiting, 1); err != nil {
-		return cmp.Or(ctx.Err(), error(access.OverloadError("history_calls", maxHistoryCalls)))
-	}
-	return nil
 }
 
 // pacer returns a function that keeps its caller within historyRate.
@@ -103,10 +84,6 @@ func (h *History) pacer(ctx context.Context) func(cost int) error {
 
 // List returns the files of all members that respond.
 func (h *History) List(ctx context.Context) (*pb.ListHistoryResponse, error) {
-	if err := h.admit(ctx); err != nil {
-		return nil, err
-	}
-	defer h.calls.Release(1)
 	stats, err := h.cluster.Replica.Stats()
 	if err != nil {
 		return nil, err
@@ -197,10 +174,6 @@ func (h *History) serveList(w http.ResponseWriter, r *http.Request, _ peer.Sende
 
 // Read writes a member's file to out, redacted and compressed.
 func (h *History) Read(ctx context.Context, name string, firstCommand uint64, out io.Writer) error {
-	if err := h.admit(ctx); err != nil {
-		return err
-	}
-	defer h.calls.Release(1)
 	if name == h.cluster.Self.Name {
 		file, err := h.open(firstCommand)
 		if err != nil {
