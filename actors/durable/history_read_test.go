@@ -130,3 +130,24 @@ func TestHistoryTransfersShareOneRate(t *testing.T) {
 		}
 	})
 }
+
+func TestHistoryOfAnotherClusterIsNotServed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		leader := c.leader()
+		dir := filepath.Join(leader.dir, historyDir)
+		must(t, os.MkdirAll(dir, 0o700))
+		const text = `{"lkactor":3,"cluster":"old"}` + "\n" + `{"engine":{"epoch":"2026-03-01T00:00:00Z"}}` + "\n"
+		must(t, os.WriteFile(filepath.Join(dir, history.FileName(1)), []byte(text), 0o600))
+
+		for _, via := range []*testMember{leader, c.next(leader)} {
+			list, err := via.ListHistory(t.Context())
+			must(t, err)
+			if len(list.Files) > 0 || !strings.Contains(fmt.Sprint(list.Problems), "another cluster") {
+				t.Errorf("got %v, want no files and a problem", list)
+			}
+			wantError(t, via.ReadHistory(t.Context(), leader.Member(), 1, io.Discard), "another cluster")
+		}
+	})
+}

@@ -62,41 +62,46 @@ func Open(path string) (*os.File, error) {
 	return compressed, nil
 }
 
-// Stat describes a history file, except for its member. It reads only the first lines.
-func Stat(path string) (*pb.HistoryFile, error) {
+// Stat describes a history file, except for its member, and returns the ID of the cluster that
+// wrote it, or "" if the file does not say. It reads only the first lines.
+func Stat(path string) (file *pb.HistoryFile, cluster string, err error) {
 	in, err := Open(path)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	defer in.Close()
 	info, err := in.Stat()
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
-	engine, err := ReadEngineState(in, path)
+	r, err := readStart(in, path)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
-	file := &pb.HistoryFile{
+	engine, err := r.readEngineState()
+	if err != nil {
+		return nil, "", err
+	}
+	file = &pb.HistoryFile{
 		FirstCommand: engine.Applied + 1,
 		EngineTime:   engine.Time,
 		Modified:     timestamppb.New(info.ModTime()),
 	}
 	if engine.Epoch.IsValid() {
 		file.Start = timestamppb.New(engine.Epoch.AsTime().Add(time.Duration(engine.Time)))
-		return file, nil
+		return file, r.header.Cluster, nil
 	}
 
 	// The first file of a cluster learns the time from its first command.
 	if _, err := in.Seek(0, io.SeekStart); err != nil {
-		return nil, err
+		return nil, "", err
 	}
-	reader, _, err := NewReader(in, path)
+	r, _, err = NewReader(in, path)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
-	cmd, _ := reader.Next() // reading the whole file reports any error
+	cmd, _ := r.Next() // reading the whole file reports any error
 	file.EngineTime = cmd.GetTime()
 	file.Start = cmd.GetTick().GetWallTime()
-	return file, nil
+	return file, r.header.Cluster, nil
 }

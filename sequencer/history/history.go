@@ -125,6 +125,10 @@ func ReadEngineState(in io.Reader, name string) (*pb.EngineState, error) {
 	if err != nil {
 		return nil, err
 	}
+	return r.readEngineState()
+}
+
+func (r *Reader) readEngineState() (*pb.EngineState, error) {
 	record := new(pb.SnapshotRecord)
 	if err := r.read(record); err != nil && err != io.EOF {
 		return nil, r.wrap(err)

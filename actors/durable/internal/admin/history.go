@@ -84,6 +84,9 @@ func (h *History) pacer(ctx context.Context) func(cost int) error {
 
 // List returns the files of all members that respond.
 func (h *History) List(ctx context.Context) (*pb.ListHistoryResponse, error) {
+	if err := h.cluster.checkJoined(); err != nil {
+		return nil, err
+	}
 	stats, err := h.cluster.Replica.Stats()
 	if err != nil {
 		return nil, err
@@ -140,23 +143,38 @@ func (h *History) listOwn(ctx context.Context) (*pb.ListHistoryResponse, error) 
 		return history.FirstCommand(a) == history.FirstCommand(b)
 	})
 
-	self := h.cluster.Self.Name
 	list := new(pb.ListHistoryResponse)
 	pace := h.pacer(ctx)
 	for _, name := range names {
 		if err := pace(listedFileBytes); err != nil {
 			return nil, err
 		}
-		file, err := history.Stat(filepath.Join(h.dir, name))
+		file, err := h.stat(name)
 		if err != nil {
-			// The error may quote a stored value.
-			list.Problems = append(list.Problems, fmt.Sprintf("member %q cannot read %s", self, name))
+			list.Problems = append(list.Problems, err.Error())
 			continue
 		}
-		file.Member = self
 		list.Files = append(list.Files, file)
 	}
 	return list, nil
+}
+
+// stat describes one of this member's files, or returns why it must not be served.
+func (h *History) stat(name string) (*pb.HistoryFile, error) {
+	self := h.cluster.Self.Name
+	file, cluster, err := history.Stat(filepath.Join(h.dir, name))
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, fmt.Errorf("member %q has no %s; it may have been deleted to free space", self, name)
+	case err != nil: // it may quote a stored value
+		return nil, fmt.Errorf("member %q cannot read %s", self, name)
+	case cluster != "" && cluster != h.cluster.Joiner.Cluster().String():
+		// Commands are matched by their numbers, which mean nothing in another cluster.
+		return nil, fmt.Errorf("%s of member %q is from another cluster, or from before a restore; "+
+			"move it out of the data directory", name, self)
+	}
+	file.Member = self
+	return file, nil
 }
 
 func (h *History) serveList(w http.ResponseWriter, r *http.Request, _ peer.Sender) error {
@@ -218,10 +236,10 @@ func (h *History) serveRead(w http.ResponseWriter, r *http.Request, _ peer.Sende
 // historyRate.
 func (h *History) open(firstCommand uint64) (io.ReadCloser, error) {
 	name := history.FileName(firstCommand)
-	file, err := history.Open(filepath.Join(h.dir, name))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("member %q has no %s; it may have been deleted to free space", h.cluster.Self.Name, name)
+	if _, err := h.stat(name); err != nil {
+		return nil, err
 	}
+	file, err := history.Open(filepath.Join(h.dir, name))
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package trace
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,13 +60,20 @@ func NewDirectory(dir string) (*Log, error) {
 
 	l := &Log{Name: dir}
 	var errs []error
+	var firstCluster string
 	for _, name := range names {
 		path := filepath.Join(dir, name)
-		info, err := history.Stat(path)
+		info, cluster, err := history.Stat(path)
 		if err != nil {
 			errs = append(errs, err)
 			l.skip(err)
 			continue
+		}
+		firstCluster = cmp.Or(firstCluster, cluster)
+		if cluster != "" && cluster != firstCluster {
+			return nil, fmt.Errorf("%s has the files of two clusters, %.64q and %.64q; "+
+				"the first line of a file names its cluster, so give each a directory of its own",
+				dir, firstCluster, cluster)
 		}
 		open := func() (io.ReadCloser, error) { return history.Open(path) }
 		l.files = append(l.files, newHistoryFile(path, info, open))
