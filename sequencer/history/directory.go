@@ -100,8 +100,14 @@ func Stat(path string) (file *pb.HistoryFile, cluster string, err error) {
 	if err != nil {
 		return nil, "", err
 	}
-	cmd, _ := r.Next() // reading the whole file reports any error
-	file.EngineTime = cmd.GetTime()
+	cmd, err := r.Next()
+	if err == io.EOF {
+		return nil, "", fmt.Errorf("%s: no command has been recorded", path)
+	}
+	if err != nil {
+		return nil, "", err
+	}
+	file.EngineTime = cmd.Time
 	file.Start = cmd.GetTick().GetWallTime()
 	return file, r.header.Cluster, nil
 }

@@ -208,6 +208,9 @@ func (r *Reader) read(m proto.Message) error {
 	if err != nil {
 		return err
 	}
+	if string(line) == corruptLine {
+		return errors.New("the member cannot read this line, because its file is corrupt or truncated")
+	}
 	err = protojson.Unmarshal(line, m)
 	if err != nil && r.incomplete {
 		return ErrTruncated

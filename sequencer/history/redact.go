@@ -15,7 +15,7 @@ import (
 const (
 	// corruptLine replaces a line that cannot be decoded, so that a [Reader] fails at the same place.
 	// Neither that line nor the decoder's error may be passed on, because they may contain a value.
-	corruptLine = "corrupt\n"
+	corruptLine = "corrupt"
 	// decodeCost is about how many bytes can be copied in the time that it takes to decode a line.
 	decodeCost = 1 << 10
 )
@@ -101,6 +101,6 @@ func redactValues(m proto.Message) {
 }
 
 func writeCorrupt(w io.Writer) error {
-	_, err := io.WriteString(w, corruptLine)
+	_, err := io.WriteString(w, corruptLine+"\n")
 	return err
 }

@@ -76,7 +76,7 @@ func TestRedactLeaksNothingFromDamagedFiles(t *testing.T) {
 	redact(t, start+`{"lock":{"name":"L","values":{"k":"SECRET"}}}`+"\n")
 
 	_, all, err := read(redact(t, start+commands+"SECRET\n"+writes))
-	if len(all) != 6 || !strings.HasPrefix(fmt.Sprint(err), "file:9: ") {
+	if len(all) != 6 || !strings.HasPrefix(fmt.Sprint(err), "file:9: the member cannot read this line") {
 		t.Errorf("got %d commands and error %v, want 6 and an error in line 9", len(all), err)
 	}
 }

@@ -31,7 +31,7 @@ func TestExplainReadsTheLastDayFromTheService(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
 	_, address := sh.serve("--history=false")
-	sh.run("lkactor explain", 1, "no reachable member has a history")
+	sh.run("lkactor explain", 1, "no member has a history")
 	check(t, os.MkdirAll(filepath.Join(sh.dir, "lkactor.data/history"), 0o700))
 	start := time.Now().Add(-30 * time.Hour).Format(time.RFC3339)
 	sh.write("lkactor.data/history/"+history.FileName(1), fmt.Sprintf(yesterday, start))

@@ -40,7 +40,7 @@ func (f *explainFlags) writeState(cmd *cobra.Command, log *trace.Log, w io.Write
 	if gap != nil {
 		advice := "without LOG, explain reads the history of all members"
 		if f.remote {
-			advice = "no reachable member has recorded it"
+			advice = "no member could provide it"
 		}
 		return cli.Exitf(cli.ExitFailed, "the state at %s is unknown: from %s, %s; %s", f.to, gap.At, gap.Text, advice)
 	}

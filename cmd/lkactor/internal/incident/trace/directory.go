@@ -133,7 +133,7 @@ func (l *Log) selectFiles() (files []*historyFile, next *historyFile) {
 
 func (l *Log) beginsLater() bool { return !l.To.IsZero() && l.To.Before(l.oldest().start) }
 
-func (l *Log) runFiles(ctx context.Context, emit func(*Event)) {
+func (l *Log) runFiles(ctx context.Context, emit func(*Event)) error {
 	l.First = wallTime(l.oldest().start.In(l.zone()))
 	files, next := l.selectFiles()
 	l.planned = len(files)
@@ -144,17 +144,20 @@ func (l *Log) runFiles(ctx context.Context, emit func(*Event)) {
 			h = l.fillGap(ctx, h, file.applied, emit)
 		}
 		if ctx.Err() != nil {
-			return
+			return nil // Run returns the cause
 		}
 		h = l.read(ctx, h, file, emit)
 	}
 	if next == nil {
-		l.fillGap(ctx, h, l.applied, emit)
-		return
+		if l.fillGap(ctx, h, l.applied, emit) == nil {
+			return errors.New("no history file for that time could be read")
+		}
+		return nil
 	}
 	h = l.fillGap(ctx, h, next.applied, emit)
 	l.findGap(h, next, emit)
 	l.Last = wallTime(next.start.In(l.zone()))
+	return nil
 }
 
 // read is like runFile, but reports progress and turns an error into a warning.

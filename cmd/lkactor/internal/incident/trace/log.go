@@ -142,8 +142,7 @@ func (l *Log) runPlain(ctx context.Context, emit func(*Event)) error {
 
 func (l *Log) runHistory(ctx context.Context, emit func(*Event)) error {
 	if l.files != nil {
-		l.runFiles(ctx, emit)
-		return nil
+		return l.runFiles(ctx, emit)
 	}
 	reader, machine, err := history.NewReader(l, l.Name)
 	if err != nil {

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/sequencer/history"
@@ -20,8 +22,11 @@ func NewService(list *pb.ListHistoryResponse, fetch func(*pb.HistoryFile) (io.Re
 	for _, problem := range list.Problems {
 		l.Warnings = append(l.Warnings, escape.Message(problem))
 	}
+	if len(list.Files) == 0 && len(l.Warnings) > 0 {
+		return nil, fmt.Errorf("no member can provide a history: %s", strings.Join(l.Warnings, "; "))
+	}
 	if len(list.Files) == 0 {
-		return nil, errors.New("no reachable member has a history; start the servers without --history=false")
+		return nil, errors.New("no member has a history; start the servers without --history=false")
 	}
 	preferred := list.Member
 	if !slices.ContainsFunc(list.Files, func(f *pb.HistoryFile) bool { return f.Member == preferred }) {
@@ -29,7 +34,13 @@ func NewService(list *pb.ListHistoryResponse, fetch func(*pb.HistoryFile) (io.Re
 	}
 	for _, listed := range list.Files {
 		name := escape.Terminal(listed.Member) + ":" + history.FileName(listed.FirstCommand)
-		file := newHistoryFile(name, listed, func() (io.ReadCloser, error) { return fetch(listed) })
+		file := newHistoryFile(name, listed, func() (io.ReadCloser, error) {
+			content, err := fetch(listed)
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", name, err)
+			}
+			return content, nil
+		})
 		if file.member == preferred {
 			l.files = append(l.files, file)
 		} else {

@@ -82,3 +82,22 @@ func TestServiceReadsOtherMembersOnlyForGaps(t *testing.T) {
 		})
 	}
 }
+
+func TestServiceNamesTheFilesThatItCannotUse(t *testing.T) {
+	list := &pb.ListHistoryResponse{Member: "a", Problems: []string{`member "b" cannot read a file`}}
+	fetch := func(*pb.HistoryFile) (io.ReadCloser, error) { return nil, io.ErrUnexpectedEOF }
+	if _, err := NewService(list, fetch); !strings.Contains(fmt.Sprint(err), list.Problems[0]) {
+		t.Errorf("got %v, want the reason why there are no files", err)
+	}
+
+	list.Files = []*pb.HistoryFile{{Member: "c", FirstCommand: 1}}
+	log, err := NewService(list, fetch)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = log.Run(t.Context(), func(*Event) error { return nil }) // only the warnings matter
+	const want = "c:history-00000000000000000001.ndjson: unexpected EOF"
+	if !strings.Contains(fmt.Sprint(log.Warnings), want) {
+		t.Errorf("got the warnings %q, want %q", log.Warnings, want)
+	}
+}
