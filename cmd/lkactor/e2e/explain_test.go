@@ -66,6 +66,8 @@ func TestViewerInvestigatesWithoutTheDisk(t *testing.T) {
 	sh.await(explain+"--problems", `token 1 of "upgrade" was revoked by "ops"(?s:.*)waiting time:\n  db: `)
 	sh.run(explain+"--lock db --at now", 0, upgrade)
 	sh.run(explain+"--client backup", 0, `acquire by "backup" rejected: `+upgrade)
+	soon := time.Now().Add(30 * time.Minute).Format(time.RFC3339)
+	sh.run(explain+"--lock db --at "+soon, 1, "is after the history")
 	sh.run("lkactor explain --api-key-file team", 77, "")
 }
 

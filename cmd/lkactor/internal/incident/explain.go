@@ -15,7 +15,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
-	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/timeline"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
 )
@@ -266,11 +265,7 @@ func (f *explainFlags) checkLog(log *trace.Log) error {
 func (f *explainFlags) each(cmd *cobra.Command, log *trace.Log, emit func(*trace.Event) error) error {
 	beginsLater := func() bool { return log.First.Valid && f.to.IsWall() && isAfter(log.First, f.to) }
 	var emitErr error
-	sawLock := f.lock == ""
 	err := log.Run(cmd.Context(), func(e *trace.Event) error {
-		if e.Lock == f.lock {
-			sawLock = true
-		}
 		if !beginsLater() {
 			emitErr = emit(e)
 		}
@@ -288,10 +283,11 @@ func (f *explainFlags) each(cmd *cobra.Command, log *trace.Log, emit func(*trace
 		covers = "" // limitPeriod has printed it
 	}
 	endsEarlier := isBefore(log.Last, f.from)
+	mayBeIdle := f.from.Wall.Sub(log.Last.Wall) <= maxIdleTime && !f.from.Wall.After(time.Now())
 	switch {
 	case endsEarlier && !log.IsHistory():
 		return cli.Exitf(cli.ExitFailed, "%s ends at %s", log.Name, log.Last)
-	case endsEarlier && f.from.Wall.Sub(log.Last.Wall) <= maxIdleTime:
+	case endsEarlier && mayBeIdle:
 		log.Warnings = append(log.Warnings,
 			fmt.Sprintf("since %s, the server has been idle, down or not recording", log.Last))
 	case endsEarlier:
@@ -300,10 +296,6 @@ func (f *explainFlags) each(cmd *cobra.Command, log *trace.Log, emit func(*trace
 		return cli.Exitf(cli.ExitFailed, "%s is before the history%s", f.to, covers)
 	case f.from.IsWall() && isAfter(log.First, f.from) && !f.remote:
 		log.Warnings = append(log.Warnings, "the history begins at "+log.First.String())
-	}
-	if !sawLock && f.atText != "" {
-		warning := fmt.Sprintf("no lock named %s was used around that time", escape.Quoted(f.lock))
-		log.Warnings = append(log.Warnings, warning)
 	}
 	return nil
 }

@@ -19,7 +19,11 @@ func (f *explainFlags) writeState(cmd *cobra.Command, log *trace.Log, w io.Write
 	var state trace.State
 	var gap *trace.Event
 	passed := false
+	sawLock := f.lock == ""
 	err := f.each(cmd, log, func(e *trace.Event) error {
+		if e.Lock == f.lock {
+			sawLock = true
+		}
 		// The snapshot after a gap has leases that were granted before it, so stop for good.
 		if isAfter(e.At, f.to) {
 			passed = true
@@ -43,6 +47,10 @@ func (f *explainFlags) writeState(cmd *cobra.Command, log *trace.Log, w io.Write
 			advice = "no member could provide it"
 		}
 		return cli.Exitf(cli.ExitFailed, "the state at %s is unknown: from %s, %s; %s", f.to, gap.At, gap.Text, advice)
+	}
+	if !sawLock {
+		warning := fmt.Sprintf("no lock named %s was used around that time", escape.Quoted(f.lock))
+		log.Warnings = append(log.Warnings, warning)
 	}
 	return f.printState(w, &state)
 }
