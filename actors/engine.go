@@ -14,6 +14,7 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/feed"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -125,9 +126,9 @@ func start(system *actor.ActorSystem, config Config) (*Engine, error) {
 		Logger:     log.Logger,
 		OnCommit:   metrics.recordCommit,
 		OnRefusal:  metrics.recordRefusal,
-		OnEvent: func(event *lease.Event) {
+		OnEvent: func(event *lease.Event, silence feed.Silence) {
 			metrics.recordEvent(event)
-			log.event(event)
+			log.event(event, silence)
 		},
 		OnLimit: e.RecordRejection,
 	})

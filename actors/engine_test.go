@@ -167,11 +167,41 @@ func TestLoggerAndMeter(t *testing.T) {
 			`cycle="b waits for a on L, a waits for b on M" session=b`,
 			`"revoked a lease" lock=L token=1 force=true`,
 			"engine stopped",
-			`WARN msg="lease expired" lock=N token=1 cause=expired host="" ttl=15s last_keepalive_ago=`,
+			`WARN msg="lease expired" lock=N token=1 cause=expired host="" ttl=15s keepalive_gap=`,
 		} {
 			if !strings.Contains(log.String(), want) {
 				t.Errorf("the log does not contain %s:\n%s", want, &log)
 			}
+		}
+	})
+}
+
+func TestLogBlamesAnOutageForAnExpiry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		var log strings.Builder
+		run := func(f func(*actors.Engine)) {
+			journal := must(durable.Open(dir, durable.Options{}))
+			defer journal.Close()
+			config := actors.Config{Journal: journal, Logger: slog.New(slog.NewTextHandler(&log, nil))}
+			engine := must(actors.Start(newSystem(), config))
+			defer engine.Stop(t.Context())
+			synctest.Wait()
+			f(engine)
+		}
+		run(func(engine *actors.Engine) {
+			open := &pb.Request{Op: &pb.Request_OpenSession{OpenSession: &pb.OpenSessionRequest{Name: "job"}}}
+			id := must(engine.RoundTrip(t.Context(), open)).GetOpenSession().GetSessionId()
+			acquire := &pb.AcquireRequest{SessionId: id, Seq: 1, Lock: "L"}
+			must(engine.RoundTrip(t.Context(), &pb.Request{Op: &pb.Request_Acquire{Acquire: acquire}}))
+			time.Sleep(time.Second)
+			must(engine.RoundTrip(t.Context(), open)) // the last command before the outage
+		})
+		time.Sleep(time.Minute)
+		run(func(*actors.Engine) { time.Sleep(time.Minute) })
+
+		if want := "ttl=15s keepalive_gap=1m15s outage=1m0s"; !strings.Contains(log.String(), want) {
+			t.Errorf("the log does not contain %s:\n%s", want, &log)
 		}
 	})
 }

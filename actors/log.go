@@ -13,6 +13,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/feed"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -84,7 +85,7 @@ func (l *engineLog) close() {
 }
 
 // event logs the events that an operator may need to know about.
-func (l *engineLog) event(e *lease.Event) {
+func (l *engineLog) event(e *lease.Event, silence feed.Silence) {
 	switch {
 	case e.Type == lease.EventDeadlock:
 		var cycle []string
@@ -103,10 +104,14 @@ func (l *engineLog) event(e *lease.Event) {
 		if e.Cause == lease.CauseExpired && e.Deadline <= e.At {
 			ttl = e.Deadline.Sub(e.Since) // including renewals
 		}
-		silence := time.Duration(e.At.Sub(e.Detail.LastKeepAlive)).Round(time.Millisecond)
-		l.logEvent(e, slog.LevelWarn, "lease expired", "lock", e.Lock, "token", e.Token, "cause", e.Cause.String(),
-			"host", e.Client.Metadata[pb.MetadataHost], "ttl", time.Duration(ttl),
-			"last_keepalive_ago", silence)
+		args := []any{
+			"lock", e.Lock, "token", e.Token, "cause", e.Cause.String(), "host", e.Client.Metadata[pb.MetadataHost],
+			"ttl", time.Duration(ttl), "keepalive_gap", silence.Length.Round(time.Millisecond),
+		}
+		if silence.Downtime > 0 {
+			args = append(args, "outage", silence.Downtime.Round(time.Millisecond))
+		}
+		l.logEvent(e, slog.LevelWarn, "lease expired", args...)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/feed"
 	"github.com/leasekeeper/lkactor/sequencer/internal/machinetest"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -128,7 +129,7 @@ func TestFailureStopsTheEngine(t *testing.T) {
 	panics := actor.ReceiveFunc(func(actor.Context) { panic("sabotage") })
 	sabotages := map[string]func(*harness, *saboteur){
 		"panic: callback": func(h *harness, _ *saboteur) {
-			h.config.OnEvent = func(*lease.Event) { panic("callback") }
+			h.config.OnEvent = func(*lease.Event, feed.Silence) { panic("callback") }
 		},
 		`actor of lock "L": panic`:   func(_ *harness, s *saboteur) { s.lock.actor = panics },
 		`actor of client "a": panic`: func(_ *harness, s *saboteur) { s.client.actor = panics },
@@ -245,7 +246,7 @@ func TestA4_FeedContinuesAtTheSnapshotsRevision(t *testing.T) {
 // therefore not report any token from such an entry.
 func TestFailedProposalSendsNoResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		panicOnPoison := func(e *lease.Event) {
+		panicOnPoison := func(e *lease.Event, _ feed.Silence) {
 			if e.Lock == "poison" {
 				panic(e.Lock)
 			}

@@ -125,7 +125,7 @@ func (a *sequencerActor) onEvent(e *lease.Event) {
 		}
 	}
 	if a.term != nil && a.config.OnEvent != nil {
-		a.config.OnEvent(e)
+		a.config.OnEvent(e, a.feed.Explain(e))
 	}
 }
 

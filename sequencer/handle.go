@@ -14,6 +14,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/feed"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -49,8 +50,9 @@ type Config struct {
 
 	// The callbacks may be nil, and must not block.
 
-	// OnEvent is called for each event while this member is the leader.
-	OnEvent func(*lease.Event)
+	// OnEvent is called for each event while this member is the leader. The silence is set only
+	// for an expiry.
+	OnEvent func(*lease.Event, feed.Silence)
 	// OnRefusal is called for each new acquire that gets LOCKED while this member is the leader.
 	OnRefusal func()
 	// OnCommit is called when the journal has committed one of this member's proposals.

@@ -36,6 +36,15 @@ func New(revision uint64) *Feed {
 // Before must be called for each command, before m advances to its time.
 func (f *Feed) Before(cmd *pb.Command, m *machine.Machine) { f.witness.Before(cmd, m) }
 
+// Explain returns the silence that preceded e if it is an expiry, and otherwise the zero value. It
+// must be called before the next event is added.
+func (f *Feed) Explain(e *lease.Event) Silence {
+	if !e.IsExpiry() {
+		return Silence{}
+	}
+	return f.witness.Explain(e)
+}
+
 // Add records the next event, and does not retain e. The epoch is the wall-clock time at instant 0,
 // or nil if it is unknown (E2). The caller must not modify it afterwards.
 func (f *Feed) Add(e *lease.Event, epoch *time.Time) {

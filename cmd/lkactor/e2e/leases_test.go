@@ -124,7 +124,7 @@ func TestDefaultServerExplainsAFrozenJob(t *testing.T) {
 	sh.holder("--lock X --name frozen --ttl 3s").kill()
 	sh.run("lkactor run --lock X --name next -- true", 0, "")
 	server.await(`"lease expired" lock=X token=1 cause="session expired" host=\S+ ` +
-		`ttl=3s last_keepalive_ago=3s session=frozen`)
+		`ttl=3s keepalive_gap=3s session=frozen`)
 	sh.await("lkactor explain --lock X", `token 1 of "frozen" expired.*\n.*granted to "next" with token 2`)
 
 	server.stop()
