@@ -1,7 +1,9 @@
 package forward
 
 import (
+	"encoding/base64"
 	"errors"
+	"net/http"
 	"reflect"
 	"slices"
 	"strings"
@@ -13,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/peer"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -137,7 +140,11 @@ func TestCallThatTheLeaderDidNotAcceptIsNotLogged(t *testing.T) {
 				h := newHarness(t)
 				fail(h)
 				synctest.Wait()
-				h.want(h.submit(writeRequest("v"), readRequest()), "NOT_LOGGED", "NOT_LOGGED")
+				sent := h.submit(writeRequest("v"), readRequest())
+				h.want(sent, "NOT_LOGGED", "NOT_LOGGED")
+				if got := sent[0].response.Load().GetError().GetLeader(); got != leader.Name {
+					t.Errorf("the error names the leader %q, want %q", got, leader.Name)
+				}
 				if n := h.network.dials.Load(); n != 1 {
 					t.Errorf("the follower dialed %d times, want only once for the link", n)
 				}
@@ -214,6 +221,67 @@ func TestLeaderLearnsOfAbandonedCalls(t *testing.T) {
 	})
 }
 
+func TestBatchContinuesWhileOneSenderWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		gone := make(chan struct{})
+		close(gone)
+		for _, waiting := range []chan struct{}{nil, make(chan struct{})} {
+			sent := newCalls(nil, readRequest(), readRequest(), readRequest())
+			sent[0].Abandoned = gone
+			sent[1].Abandoned = waiting
+			sent[2].Abandoned = gone
+			h.forwardCalls(sent)
+			h.want(sent, "pending", "pending", "pending")
+			answer("v", h.receive(3)...)
+			h.want(sent, "ok", "ok", "ok")
+		}
+	})
+}
+
+func TestOnlySmallResponsesWaitForTheRestOfTheirBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		sent := h.submit(readRequest(), readRequest(), readRequest())
+		calls := h.receive(3)
+		calls[0].Parked()
+		answer("small", calls[0])
+		h.want(sent, "pending", "pending", "pending")
+		answer(strings.Repeat("v", smallResponseBytes), calls[1])
+		h.want(sent, "ok", "ok", "pending")
+		answer("small", calls[2])
+		h.want(sent, "ok", "ok", "ok")
+	})
+}
+
+func TestForwardLeavesTheCallersSliceIntact(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		call := &newCalls(nil, readRequest())[0].Call
+		calls := []*sequencer.Call{call}
+		h.Forward(calls)
+		answer("v", h.receive(1)...)
+		synctest.Wait()
+		if calls[0] != call {
+			t.Errorf("the slice holds %v", calls)
+		}
+	})
+}
+
+// A call without a user has every role, so the leader must not fall back to that.
+func TestCallsOfAnUnreadableUserAreRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		for _, user := range []string{"not base64", base64.StdEncoding.EncodeToString([]byte("not JSON"))} {
+			_, err := h.link.Load().Post(t.Context(), callsPath, http.Header{userHeader: {user}}, nil)
+			if _, refused := errors.AsType[*peer.RefusedError](err); !refused {
+				t.Errorf("%q: got %v, want a refusal", user, err)
+			}
+			h.receive(0)
+		}
+	})
+}
+
 func TestOneLargeUploadAtATime(t *testing.T) {
 	large := strings.Repeat("v", largeRequestBytes)
 	synctest.Test(t, func(t *testing.T) {
@@ -262,19 +330,96 @@ func TestFailedUploadLetsTheNextOneStart(t *testing.T) {
 	})
 }
 
+var renewed = &pb.Response{Result: &pb.Response_KeepAlive{KeepAlive: &pb.KeepAliveResponse{
+	Leases: []*pb.Lease{{Remaining: durationpb.New(15 * time.Second)}},
+}}}
+
+// holdableKeepAlive returns a keepalive for a new session that is known to have time left.
+func (h *harness) holdableKeepAlive(user *access.User) *pb.Request {
+	req := keepAliveRequest(uuid.NewString())
+	h.forwardCalls(newCalls(user, req))
+	h.receive(1)[0].Reply(renewed)
+	synctest.Wait()
+	return req
+}
+
+// A session accepts keepalives only from its own user.
+func TestN2_HeldKeepAlivesKeepTheirUsers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		owners := make(map[string]*access.User) // by session ID
+		var calls []*sentCall
+		for _, user := range slices.Repeat([]*access.User{{Name: "etl"}, {Name: "web"}, nil}, 2) {
+			req := h.holdableKeepAlive(user)
+			owners[req.GetKeepAlive().SessionId] = user
+			calls = append(calls, newCalls(user, req)...)
+		}
+		h.forwardCalls(calls)
+		h.receive(0)
+
+		time.Sleep(sequencer.KeepAliveHold)
+		batches := h.drain()
+		if len(batches) != 3 {
+			t.Errorf("got %d batches, want one for each of 3 users", len(batches))
+		}
+		for _, call := range slices.Concat(batches...) {
+			if want := owners[call.Request.GetKeepAlive().SessionId]; !reflect.DeepEqual(call.User, want) {
+				t.Errorf("got user %+v, want %+v", call.User, want)
+			}
+		}
+	})
+}
+
+func TestN2_SharedBatchStaysBelowItsUsersQuota(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		h.config.Quota.InFlight = 12
+		for user, want := range map[*access.User]int{
+			{Name: "own quota", Quota: access.Quota{InFlight: 8}}: 2,
+			{Name: "the engine's quota"}:                          3,
+		} {
+			var held []*pb.Request
+			for range want {
+				held = append(held, h.holdableKeepAlive(user))
+			}
+			for _, req := range held {
+				h.forwardCalls(newCalls(user, req))
+			}
+			h.receive(want)
+		}
+	})
+}
+
+func TestN2_OnlyUrgentCallsTakeAHeldKeepAliveAlong(t *testing.T) {
+	list := func(req *pb.ListEventsRequest) *pb.Request {
+		return &pb.Request{Op: &pb.Request_ListEvents{ListEvents: req}}
+	}
+	unknown := keepAliveRequest(uuid.NewString())
+	for name, test := range map[string]struct {
+		requests []*pb.Request
+		want     int // calls that leave at once
+	}{
+		"another keepalive":      {[]*pb.Request{unknown}, 2},
+		"a probe":                {[]*pb.Request{list(new(pb.ListEventsRequest))}, 2},
+		"a poll":                 {[]*pb.Request{list(&pb.ListEventsRequest{PollTimeout: durationpb.New(time.Second)})}, 1},
+		"a keepalive in a batch": {[]*pb.Request{unknown, readRequest(), readRequest()}, 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newHarness(t)
+				h.submit(h.holdableKeepAlive(nil))
+				h.submit(test.requests...)
+				h.receive(test.want)
+			})
+		})
+	}
+}
+
 func TestN2_SharedKeepAlivesReachTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t)
-		leases := []*pb.Lease{{Remaining: durationpb.New(15 * time.Second)}}
-		renewed := &pb.Response{Result: &pb.Response_KeepAlive{KeepAlive: &pb.KeepAliveResponse{Leases: leases}}}
-		a := keepAliveRequest(uuid.NewString())
-		b := keepAliveRequest(uuid.NewString())
-		for _, req := range []*pb.Request{a, b} {
-			h.submit(req)
-			h.receive(1)[0].Reply(renewed)
-		}
-		synctest.Wait()
-
+		a := h.holdableKeepAlive(nil)
+		b := h.holdableKeepAlive(nil)
 		sent := slices.Concat(h.submit(a), h.submit(b))
 		h.receive(0)
 		time.Sleep(sequencer.KeepAliveHold)
@@ -357,4 +502,30 @@ func TestAbortedBatchFreesItsBuffer(t *testing.T) {
 		answer(large, h.receive(1)...)
 		h.want(sent, "ok")
 	})
+}
+
+func TestLateResponsesUseNoBuffer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		h.submit(readRequest())
+		late := h.receive(1)
+		h.setLeader(leader) // in a later term
+		time.Sleep(abortDelay)
+		synctest.Wait()
+		answer(strings.Repeat("v", maxBufferedBytes), late...)
+
+		sent := h.submit(readRequest())
+		answer(strings.Repeat("v", smallResponseBytes), h.receive(1)...)
+		h.want(sent, "ok")
+	})
+}
+
+func TestGrantIsNeverDropped(t *testing.T) {
+	full := account{user: "slow"}
+	rc := &receiver{buffered: map[account]int{full: maxBufferedBytes}}
+	acquired := &pb.AcquireResponse{Lease: &pb.Lease{Lock: strings.Repeat("L", 2*smallResponseBytes)}}
+	grant := &pb.Response{Result: &pb.Response_Acquire{Acquire: acquired}}
+	if got, _ := rc.admit(full, grant); got != grant {
+		t.Errorf("got %v, want the grant", got)
+	}
 }

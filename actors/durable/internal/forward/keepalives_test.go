@@ -2,6 +2,7 @@ package forward
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -69,9 +70,9 @@ func TestN2_FollowerSharesBatchesPerUser(t *testing.T) {
 			h.shared = nil // only the second round can be held
 			for i := range maxSharedKeepAlives + 2 {
 				h.send("etl", fmt.Sprint(i))
-			}
-			for _, session := range []string{"x", "y", "z"} {
-				h.send("web", session)
+				if i < 3 { // while the other user's batch is open
+					h.send("web", fmt.Sprint("web", i))
+				}
 			}
 		}
 		time.Sleep(sequencer.KeepAliveHold)
@@ -89,11 +90,13 @@ func TestN2_FollowerHoldsOnlyKeepAlivesThatCanWait(t *testing.T) {
 		remaining, pause time.Duration
 		want             bool
 	}{
-		"on time":     {1, 15 * time.Second, 5 * time.Second, true},
-		"late":        {1, 15 * time.Second, 9 * time.Second, false},
-		"short TTL":   {1, 6 * time.Second, 0, false},
-		"unknown TTL": {0, 0, 0, false},
-		"many leases": {maxSharedLeases + 1, time.Hour, 0, false},
+		"on time":         {1, 15 * time.Second, 15*time.Second - sequencer.MinRemainingForHold - 1, true},
+		"late":            {1, 15 * time.Second, 15*time.Second - sequencer.MinRemainingForHold, false},
+		"short TTL":       {1, 6 * time.Second, 0, false},
+		"unknown TTL":     {0, 0, 0, false},
+		"long silence":    {1, time.Hour, maxHoldableTime, false},
+		"several leases":  {maxSharedLeases, time.Hour, 0, true},
+		"too many leases": {maxSharedLeases + 1, time.Hour, 0, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			h := newBatcherHarness(tt.leases, tt.remaining)
@@ -118,11 +121,112 @@ func TestFollowerForgetsEndedSessions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newBatcherHarness(1, time.Hour)
 		h.send("etl", "ended")
-		time.Sleep(2 * maxHoldableTime)
+		time.Sleep(maxHoldableTime)
 		h.send("etl", "open")
-		if len(h.holdable) != 1 {
-			t.Errorf("the follower remembers %v", h.holdable)
+		time.Sleep(time.Second)
+		h.send("etl", "new")
+		if got := slices.Sorted(maps.Keys(h.holdable)); !slices.Equal(got, []string{"new", "open"}) {
+			t.Errorf("the follower remembers %v", got)
 		}
+	})
+}
+
+func TestFollowerRemembersALimitedNumberOfSessions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newBatcherHarness(1, time.Hour)
+		for i := range maxHoldableSessions - 1 {
+			h.holdable[fmt.Sprint(i)] = time.Now().Add(time.Second)
+		}
+		h.send("etl", "last")
+		h.send("etl", "too many")
+		if len(h.holdable) != maxHoldableSessions {
+			t.Errorf("the follower remembers %d sessions", len(h.holdable))
+		}
+	})
+}
+
+// wantShared checks the batches that were sent since the last call.
+func (h *batcherHarness) wantShared(t *testing.T, want ...string) {
+	t.Helper()
+	synctest.Wait()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !slices.Equal(h.shared, want) {
+		t.Errorf("got batches %v, want %v", h.shared, want)
+	}
+	h.shared = nil
+}
+
+// introduce sends a first keepalive for each session, so that its next one can be held.
+func (h *batcherHarness) introduce(sessions ...string) {
+	for _, session := range sessions {
+		h.send("etl", session)
+		time.Sleep(h.latency)
+	}
+	synctest.Wait()
+	h.shared = nil
+}
+
+func TestN2_HoldBeginsWithTheFirstKeepAliveOfABatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const half = sequencer.KeepAliveHold / 2
+		h := newBatcherHarness(1, time.Hour)
+		h.introduce("a", "b", "c")
+		h.send("etl", "a")
+		time.Sleep(half / 2)
+		h.send("etl", "urgent")
+		h.wantShared(t, "etl×2")
+
+		h.send("etl", "b")
+		time.Sleep(half)
+		h.send("etl", "c")
+		time.Sleep(half - 1)
+		h.wantShared(t)
+		time.Sleep(1)
+		h.wantShared(t, "etl×2")
+	})
+}
+
+func TestN2_SessionLastsAsLongAsItsLongestLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newBatcherHarness(2, time.Second)
+		h.leases = slices.Insert(h.leases, 1, &pb.Lease{Remaining: durationpb.New(time.Hour)})
+		h.introduce("a")
+		if !h.send("etl", "a") {
+			t.Error("the keepalive was not held")
+		}
+		time.Sleep(time.Second)
+	})
+}
+
+// The leader may have stamped the keepalive long before its response arrived.
+func TestN4_SlowResponseLeavesLessTimeToHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newBatcherHarness(1, sequencer.MinRemainingForHold+time.Second)
+		h.latency = time.Second
+		h.introduce("a")
+		h.send("etl", "a")
+		h.wantShared(t, "etl×1")
+		time.Sleep(h.latency)
+	})
+}
+
+func TestStalledLeaderDelaysUrgentCallsByOneHoldAtMost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newBatcherHarness(1, time.Hour)
+		h.latency = time.Minute
+		for i := range maxUnansweredBatches + 2 {
+			h.send("etl", fmt.Sprint(i))
+		}
+		h.wantShared(t, slices.Repeat([]string{"etl×1"}, maxUnansweredBatches)...)
+		time.Sleep(sequencer.KeepAliveHold)
+		h.wantShared(t, "etl×2")
+
+		time.Sleep(h.latency)
+		synctest.Wait()
+		h.send("etl", "after the stall")
+		h.wantShared(t, "etl×1")
+		time.Sleep(h.latency)
 	})
 }
 
