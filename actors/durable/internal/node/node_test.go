@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -28,14 +29,23 @@ type testMachine struct {
 	started uint64
 	applied []string
 	pings   int
+
+	ended atomic.Uint64 // the argument of the last EndTerm
 }
 
 func (m *testMachine) Restore(io.Reader) error      { return nil }
 func (m *testMachine) Stored(uint64, uint64)        {}
 func (m *testMachine) Establish(bool) error         { return nil }
-func (m *testMachine) EndTerm(uint64)               {}
+func (m *testMachine) EndTerm(term uint64)          { m.ended.Store(term) }
 func (m *testMachine) StartedTerm() uint64          { return m.started }
 func (m *testMachine) TermStart(term uint64) []byte { return strconv.AppendUint(nil, term, 10) }
+
+func (m *testMachine) Snapshot() (Snapshot, error) { return emptySnapshot{}, nil }
+
+type emptySnapshot struct{}
+
+func (emptySnapshot) Write(context.Context, io.Writer) error { return nil }
+func (emptySnapshot) Close()                                 {}
 
 func (m *testMachine) Apply(e *raftpb.Entry) error {
 	m.mu.Lock()
