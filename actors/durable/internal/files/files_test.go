@@ -1,6 +1,8 @@
 package files
 
 import (
+	"io"
+	"os"
 	"path/filepath"
 	"testing"
 )
@@ -12,5 +14,48 @@ func TestDirectoriesAreNotSyncedOnWindows(t *testing.T) {
 	}
 	if syncDir("linux", missing) == nil {
 		t.Error("the directory was not synced on Linux")
+	}
+}
+
+func TestReplaceIsAtomic(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "file")
+	if err := os.WriteFile(path+".new", []byte("the leftover of a crash"), FileMode); err != nil {
+		t.Fatal(err)
+	}
+	if err := Replace(path, []byte("old")); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Mkdir(path+".new", DirMode); err != nil {
+		t.Fatal(err)
+	}
+	if Replace(path, []byte("new")) == nil {
+		t.Error("Replace succeeded without its temporary file")
+	}
+	if data, err := os.ReadFile(path); string(data) != "old" {
+		t.Errorf("got %q, %v, want the old content", data, err)
+	}
+}
+
+func TestSyncWriterSyncsAfterEachInterval(t *testing.T) {
+	r, pipe, err := os.Pipe() // syncing it fails, which shows when that happens
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	defer pipe.Close()
+	go io.Copy(io.Discard, r)
+	if pipe.Sync() == nil {
+		t.Skip("pipes can be synced on this system")
+	}
+
+	w := &SyncWriter{File: pipe, Interval: 4}
+	for _, step := range []struct {
+		data    string
+		written int
+		synced  bool
+	}{{"123", 3, false}, {"4", 1, true}, {"123456789", 4, true}, {"123", 3, false}} {
+		if n, err := w.Write([]byte(step.data)); n != step.written || (err != nil) != step.synced {
+			t.Errorf("%+v: got %d, %v", step, n, err)
+		}
 	}
 }

@@ -255,8 +255,9 @@ func TestErrorLeavesAGap(t *testing.T) {
 		record(t, r, 1, 2)
 		synctest.Wait()
 		warnings.want(t, io.ErrShortWrite.Error())
+		time.Sleep(retryDelay - 1)
 		record(t, r, 3, 3)
-		time.Sleep(retryDelay)
+		time.Sleep(1)
 		record(t, r, 4, 5)
 		synctest.Wait()
 		wantFiles(t, r.dir, "4-5")
@@ -453,6 +454,182 @@ func TestSyncDuringAppend(t *testing.T) {
 	syncs.Wait()
 	r.Close()
 	wantFiles(t, r.dir, "1-99", "101-199")
+}
+
+// Each waiting file keeps a snapshot open, which slows the engine down.
+func TestFewFilesWaitForTheDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := open(t, tempDir(t))
+		proceed := stall(r, 0)
+		record(t, r, 1, 1)
+		synctest.Wait()
+		for n := uint64(10); n <= 60; n += 10 { // each follows a gap
+			record(t, r, n, n)
+		}
+		proceed()
+		synctest.Wait()
+		record(t, r, 61, 61)
+		r.Close()
+		wantFiles(t, r.dir, "1-1", "10-10", "20-20", "30-30", "61-61")
+		if r.Dropped() != 3 {
+			t.Errorf("dropped %d commands, want 3", r.Dropped())
+		}
+	})
+}
+
+func TestEverySnapshotIsReleased(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, _ := openWithWarnings(tempDir(t))
+		var released atomic.Int64
+		done := func() { released.Add(1) }
+		r.StartFile(0, func(w io.Writer) error { return writeStart(w, 0) }, done)
+		r.StartFile(1, func(io.Writer) error { return io.ErrShortWrite }, done)
+		proceed := stall(r, 2)
+		r.StartFile(3, func(w io.Writer) error { return writeStart(w, 3) }, done) // never written
+		r.Close()
+		proceed()
+		synctest.Wait()
+		if n := released.Load(); n != 3 {
+			t.Errorf("released %d snapshots, want 3", n)
+		}
+	})
+}
+
+func TestSyncWaitsForLaterFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := open(t, tempDir(t))
+		defer r.Close()
+		first := stall(r, 0)
+		synctest.Wait()
+		record(t, r, 1, 1)
+		second := stall(r, 4)
+		synced := make(chan bool, 1)
+		go func() { synced <- r.Sync() }()
+		synctest.Wait()
+		first()
+		synctest.Wait()
+		if len(synced) > 0 {
+			t.Error("Sync returned before the second file existed")
+		}
+		second()
+	})
+}
+
+func TestAppendWarnsOnlyDuringAStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, warnings := openWithWarnings(tempDir(t))
+		defer r.Close()
+		record(t, r, 1, 1)
+		time.Sleep(2 * stallTimeout)
+		proceed := stall(r, 1)
+		defer proceed()
+		record(t, r, 2, 2)
+		time.Sleep(stallTimeout)
+		record(t, r, 3, 3)
+		if warnings.text != "" {
+			t.Errorf("got the warnings %q too early", warnings.text)
+		}
+		time.Sleep(time.Second)
+		record(t, r, 4, 4)
+		warnings.want(t, "stalled")
+	})
+}
+
+func TestFileGrowsToTwiceItsSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := Open(tempDir(t), Config{FileBytes: 1, TotalBytes: 1 << 30})
+		defer r.Close()
+		var start bytes.Buffer
+		must(t, writeStart(&start, 0))
+		for n := uint64(1); n < 100; n++ {
+			record(t, r, n, n)
+			synctest.Wait()
+			size := fileSize(filepath.Join(r.dir, history.FileName(1)))
+			full := r.NeedsFile(proposal(n+1, n+1))
+			if full != (size >= 2*int64(start.Len())) {
+				t.Fatalf("full is %v at %d bytes, after a snapshot of %d", full, size, start.Len())
+			}
+			if full {
+				return
+			}
+		}
+		t.Error("the file never became full")
+	})
+}
+
+func TestNewestFileIsNeverDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var free atomic.Int64
+		free.Store(1 << 20)
+		var warnings warnings
+		r := Open(tempDir(t), Config{
+			FileBytes:  1 << 20,
+			TotalBytes: 1,
+			Warn:       warnings.add,
+			diskSpace:  func(string) (int64, int64) { return free.Load(), 1 << 20 },
+		})
+		defer r.Close()
+		record(t, r, 1, 2)
+		synctest.Wait()
+		record(t, r, 5, 6)
+		synctest.Wait()
+		free.Store(0)
+		record(t, r, 7, 7)
+		synctest.Wait()
+		wantFiles(t, r.dir, "5-6")
+	})
+}
+
+func TestLargeDiskKeepsAFixedReserve(t *testing.T) {
+	dir := tempDir(t)
+	for _, n := range []uint64{10, 20, 30} {
+		writeErr := os.WriteFile(filepath.Join(dir, history.FileName(n)), nil, 0o600)
+		must(t, writeErr)
+	}
+	r := &Recorder{dir: dir}
+	r.config.Warn = new(warnings).add
+	r.config.diskSpace = func(string) (free, total int64) {
+		return maxReserveBytes + 100*int64(3-len(r.list())), 1 << 40 // each file has 100 bytes
+	}
+	must(t, r.makeRoom(100, ""))
+	if want := []string{history.FileName(20), history.FileName(30)}; !slices.Equal(r.list(), want) {
+		t.Errorf("files = %v, want %v", r.list(), want)
+	}
+}
+
+func TestFileTruncatedBetweenRuns(t *testing.T) {
+	dir := tempDir(t)
+	path := filepath.Join(dir, history.FileName(1))
+	run(t, dir, 1, 3)
+	size := fileSize(path)
+	run(t, dir, 4, 5)
+	must(t, os.Truncate(path, size)) // the checkpoint is now beyond the end
+	run(t, dir, 1, 6)
+	wantFiles(t, dir, "1-6")
+
+	must(t, os.Truncate(path, 0))
+	run(t, dir, 7, 8)
+	wantFiles(t, dir, "7-8")
+}
+
+// After a crash, the checkpoint may still describe the previous file.
+func TestCheckpointOfAnotherFileIsIgnored(t *testing.T) {
+	dir := tempDir(t)
+	path := filepath.Join(dir, checkpointFile)
+	run(t, dir, 1, 3)
+	old, err := os.ReadFile(path)
+	must(t, err)
+	run(t, dir, 11, 30)
+	must(t, os.WriteFile(path, old, 0o600))
+	r := open(t, dir)
+	record(t, r, 11, 31)
+	r.Close()
+	archived, err := filepath.Glob(filepath.Join(dir, history.FileName(1)+"*"))
+	must(t, err)
+	for _, path := range archived { // Close may have interrupted its compression
+		must(t, os.Remove(path))
+	}
+	wantFiles(t, dir, "11-31")
 }
 
 func BenchmarkAppend(b *testing.B) {

@@ -199,3 +199,40 @@ func TestLostOverwriteIsRefused(t *testing.T) {
 		t.Errorf("got %v, want ErrCorrupt", err)
 	}
 }
+
+// Each kind of write must move the mark, and so must a restart after a crash that left it behind.
+func TestLostWriteIsRefused(t *testing.T) {
+	for name, write := range map[string]func(testStore){
+		"a term":   func(s testStore) { must(s.t, s.Save(hardState(5, 0, 1), nil)) },
+		"a vote":   func(s testStore) { must(s.t, s.Save(hardState(4, 1, 1), nil)) },
+		"an entry": func(s testStore) { must(s.t, s.Save(nil, []*raftpb.Entry{entry(4, 6, 1)})) },
+	} {
+		for _, restart := range []bool{false, true} {
+			s := newStore(t)
+			s.write(3, 2, 5)
+			must(t, s.Save(hardState(4, 0, 1), nil))
+			markPath := filepath.Join(s.dir, MarkFile)
+			logPath := logFiles(t, s.dir)[0]
+			oldMark := readFile(t, markPath)
+			oldLog := readFile(t, logPath)
+			write(s)
+			s.close()
+			if restart {
+				writeFile(t, markPath, oldMark)
+				reopen(t, s.dir, Options{}).close()
+			}
+			writeFile(t, logPath, oldLog)
+			if _, err := read(s.dir); !errors.Is(err, ErrCorrupt) {
+				t.Errorf("%s, restart=%v: got %v, want ErrCorrupt", name, restart, err)
+			}
+		}
+	}
+}
+
+func TestIdentityWithoutChecksumIsRefused(t *testing.T) {
+	dir := tempDir(t)
+	writeFile(t, filepath.Join(dir, IdentityFile), fmt.Appendf(nil, `{"lkactor_member":%d,"id":1}`, member.Format))
+	if _, err := readIdentity(dir); !errors.Is(err, ErrCorrupt) {
+		t.Errorf("got %v, want ErrCorrupt", err)
+	}
+}

@@ -1,14 +1,19 @@
 package store
 
 import (
+	"bytes"
+	"cmp"
 	"errors"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
+	"github.com/google/uuid"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
@@ -232,4 +237,236 @@ func TestInterruptedCreationIsResumed(t *testing.T) {
 	if _, _, err := Open(dir, Options{}); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("got %v, want ErrCorrupt", err)
 	}
+}
+
+func TestPositionsCompareByTermFirst(t *testing.T) {
+	ascending := []Position{{2, 9}, {3, 1}, {3, 2}}
+	for i, p := range ascending {
+		for j, other := range ascending {
+			if got := p.Compare(other); got != cmp.Compare(i, j) {
+				t.Errorf("%v.Compare(%v) = %d", p, other, got)
+			}
+		}
+	}
+}
+
+func TestSaveSyncsAllButTheCommitIndex(t *testing.T) {
+	s := newStore(t)
+	defer s.close()
+	s.write(3, 2, 5)
+	syncs := 0
+	s.log.disk = func(write func() error) error {
+		syncs++
+		return write()
+	}
+	for _, step := range []struct {
+		what    string
+		state   *raftpb.HardState
+		entries []*raftpb.Entry
+		syncs   int
+	}{
+		{"nothing", nil, nil, 0},
+		{"the commit index", hardState(3, 2, 4), nil, 0},
+		{"the term", hardState(4, 0, 4), nil, 1},
+		{"the vote", hardState(4, 1, 4), nil, 1},
+		{"an entry", nil, []*raftpb.Entry{entry(4, 6, 1)}, 1},
+		{"the last entry again", nil, []*raftpb.Entry{entry(4, 6, 2)}, 1},
+	} {
+		syncs = 0
+		must(t, s.Save(step.state, step.entries))
+		if syncs != step.syncs {
+			t.Errorf("saving %s took %d syncs, want %d", step.what, syncs, step.syncs)
+		}
+	}
+}
+
+// The state is written after the entries, so a crash can leave an entry without its term.
+func TestVoteOfAnEarlierTermIsDropped(t *testing.T) {
+	s := newStore(t)
+	s.write(3, 2, 5)
+	must(t, s.Save(nil, []*raftpb.Entry{entry(4, 6, 1)}))
+	s.close()
+	if got := mustRead(t, s.dir).state; !proto.Equal(got, hardState(4, 0, 1)) {
+		t.Errorf("state = %v, want term 4 without a vote", got)
+	}
+}
+
+func TestInstallStoresTheTermBeforeTheSnapshot(t *testing.T) {
+	s := newStore(t)
+	defer s.close()
+	s.write(3, 2, 5)
+	installed := Position{4, 60}
+	s.log.disk = func(write func() error) error {
+		if c := mustRead(t, image(t, s.dir)); c.End() == installed && c.state.GetTerm() != 5 {
+			t.Errorf("a crash leaves the snapshot with the state %v", c.state)
+		}
+		return write()
+	}
+	must(t, s.install(5, installed))
+}
+
+func TestFoundStoresNoTermWithoutTheSnapshot(t *testing.T) {
+	s := reopen(t, tempDir(t), Options{})
+	defer s.close()
+	must(t, s.SetIdentity(member.Identity{Format: member.Format, Name: "a", ID: 1}))
+	s.log.disk = func(write func() error) error {
+		err := write()
+		if c := mustRead(t, image(t, s.dir)); c.Snapshot.Index == 0 || c.state.GetTerm() != firstTerm {
+			t.Errorf("a crash leaves snapshot %d with the state %v", c.Snapshot.Index, c.state)
+		}
+		return err
+	}
+	must(t, s.Found(founders, writeState))
+}
+
+func TestMembershipBeforeTheFirstSnapshot(t *testing.T) {
+	cluster := uuid.New()
+	for name, test := range map[string]struct {
+		identity            member.Identity
+		hasCluster, isAlone bool
+	}{
+		"new":               {member.Identity{ID: 1}, false, false},
+		"tentative founder": {member.Identity{ID: 1, Cluster: cluster, Founders: founders}, false, false},
+		"only founder":      {member.Identity{ID: 1, Cluster: cluster, Founders: founders[:1]}, true, true},
+		"invited":           {member.Identity{ID: 1, Cluster: cluster}, true, false},
+	} {
+		c := &Contents{Identity: test.identity, Members: new(member.Table)}
+		if c.HasCluster() != test.hasCluster || c.IsAlone() != test.isAlone {
+			t.Errorf("%s: HasCluster() = %v, IsAlone() = %v", name, c.HasCluster(), c.IsAlone())
+		}
+	}
+}
+
+func TestRemovedMemberIsNotAlone(t *testing.T) {
+	c := &Contents{
+		Identity: member.Identity{ID: 2},
+		Snapshot: Snapshot{Position: Position{firstTerm, 1}},
+		Members:  &member.Table{Members: founders[:1]},
+	}
+	if c.IsAlone() {
+		t.Error("the member takes another member's cluster for its own")
+	}
+}
+
+// A follower that lags slightly should get entries instead of a snapshot.
+func TestEntriesSinceThePreviousSnapshotStayInMemory(t *testing.T) {
+	s := newStore(t)
+	defer s.close()
+	s.write(3, 2, 30)
+	s.takeSnapshot(10)
+	s.takeSnapshot(20)
+	if first, _ := s.FirstIndex(); first != 11 {
+		t.Errorf("the log begins with entry %d, want 11", first)
+	}
+}
+
+func TestOvertakenSnapshotDoesNotBecomeTheNewest(t *testing.T) {
+	s := newStore(t)
+	s.write(3, 2, 10)
+	s.commit(5)
+	written, err := s.WriteSnapshot(Position{3, 5}, table, writeState)
+	must(t, err)
+	installed := Position{4, 60}
+	must(t, s.install(4, installed))
+	must(t, s.Compact(written))
+	if got := s.Newest().Position; got != installed {
+		t.Errorf("the newest snapshot is at %v, want %v", got, installed)
+	}
+	s.close()
+	wantEnd(t, s.dir, installed)
+}
+
+func TestPruneKeepsWhatTheSnapshotsNeed(t *testing.T) {
+	s := newStore(t)
+	defer s.close()
+	s.write(3, 2, 120)
+	s.commit(120)
+	segments, err := listSegments(filepath.Join(s.dir, LogDir))
+	must(t, err)
+	second := segments[1].first
+	// The last snapshot stands for one that has been written, but not passed to Compact yet.
+	indexes := []uint64{second - 2, 119, 120}
+	var want []string
+	for _, index := range indexes {
+		written, err := s.WriteSnapshot(Position{3, index}, table, writeState)
+		must(t, err)
+		want = append(want, written.path)
+	}
+
+	must(t, s.janitor.prune(retention{previous: indexes[0], newest: indexes[1]}))
+	if got, _ := listSnapshots(s.snapshotDir()); !slices.Equal(got, want) {
+		t.Errorf("snapshots = %v, want %v", got, want)
+	}
+	if got := logFiles(t, s.dir)[0]; got != segments[0].path {
+		t.Errorf("the log begins with %s, so it has lost entry %d", got, second-1)
+	}
+}
+
+func TestOpenDeletesUnfinishedSnapshots(t *testing.T) {
+	s := newStore(t)
+	received, err := s.ReceiveSnapshot(bytes.NewReader(readFile(t, s.Newest().path)))
+	must(t, err)
+	s.close()
+	reopen(t, s.dir, Options{}).close()
+	if _, err := os.Stat(received.path); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("got %v, want the file to be deleted", err)
+	}
+}
+
+func TestNewFileSystemCountsAsEmpty(t *testing.T) {
+	dir := tempDir(t)
+	must(t, os.Mkdir(filepath.Join(dir, "lost+found"), 0o700))
+	reopen(t, dir, Options{}).close()
+}
+
+func TestMovedDirectoryGetsNoSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStore(t)
+		defer s.Close()
+		file := readFile(t, s.Newest().path)
+		synctest.Wait()
+		must(t, os.Rename(s.dir, filepath.Join(tempDir(t), "moved")))
+		_, writeErr := s.WriteSnapshot(Position{firstTerm, 1}, table, writeState)
+		_, receiveErr := s.ReceiveSnapshot(bytes.NewReader(file))
+		if _, err := os.Stat(s.dir); writeErr == nil || receiveErr == nil || err == nil {
+			t.Errorf("got %v and %v, want two errors and no new directory", writeErr, receiveErr)
+		}
+	})
+}
+
+func TestInspectExcludesOnlyWriters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStore(t)
+		s.close()
+		must(t, Inspect(s.dir, func(*Contents) error {
+			if _, _, err := Open(s.dir, Options{}); !errors.Is(err, ErrInUse) {
+				t.Errorf("Open returned %v, want ErrInUse", err)
+			}
+			return Inspect(s.dir, func(*Contents) error { return nil })
+		}))
+		reopen(t, s.dir, Options{}).close()
+	})
+}
+
+func TestInspectLeavesOtherDirectoriesUnchanged(t *testing.T) {
+	for _, identity := range []string{"", `{"lkactor_member":99}`} {
+		dir := tempDir(t)
+		if identity != "" {
+			writeFile(t, filepath.Join(dir, IdentityFile), []byte(identity))
+		}
+		err := Inspect(dir, func(*Contents) error { return nil })
+		if _, statErr := os.Stat(filepath.Join(dir, lockFile)); err == nil || statErr == nil {
+			t.Errorf("identity %q: got %v, want an error and no lock file", identity, err)
+		}
+	}
+}
+
+func TestRefusedDirectoryIsReleased(t *testing.T) {
+	s := newStore(t)
+	s.close()
+	refusal := errors.New("refused")
+	if _, _, err := Open(s.dir, Options{Check: func(*Contents) error { return refusal }}); !errors.Is(err, refusal) {
+		t.Errorf("got %v, want the refusal", err)
+	}
+	reopen(t, s.dir, Options{}).close()
 }
