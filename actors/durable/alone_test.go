@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/join"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
 )
 
 // copyDir copies a stopped member's directory, and returns a function that puts the copy back.
@@ -172,5 +174,14 @@ func TestMembersLogWhenTheyHaveJoined(t *testing.T) {
 			line := `"joined the cluster" member=` + name + " cluster_id=" + id
 			equal(t, "lines with "+line, strings.Count(log.String(), line), 1)
 		}
+	})
+}
+
+func TestLoneMemberIsNotConfirmedByTheWrongMember(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newStoppedCluster(t, "a", "b")
+		c.reportAs(member.Member{ID: 3, Name: "c", Address: address("b")}, func() join.Report { return join.Report{} })
+		c.startAlone("a").wantWaiting(`holds a one-member cluster, but the member at ` + address("b") + ` is named "c"`)
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"errors"
+	"io"
 	"maps"
 	"path/filepath"
 	"testing"
@@ -229,4 +230,32 @@ func TestBackupDirAfterQuorumLoss(t *testing.T) {
 		after := readTree(t, survivor.dir)
 		equal(t, "the directory is unchanged", maps.Equal(after, before), true)
 	})
+}
+
+// Restoring such a backup would start a service without any of the locks.
+func TestBackupDirRefusesAMemberWithoutState(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		waiting := newStoppedCluster(t, "a", "b").start("a")
+		waiting.stop()
+		wantError(t, BackupDir(t.Context(), waiting.dir, nil, io.Discard), "never joined")
+	})
+}
+
+func TestRestoredDirectoryBelongsToTheNamedMember(t *testing.T) {
+	t.Parallel()
+	old := start(t, tempDir(t), Options{})
+	old.acquire("L")
+	backup := old.backUp()
+	clusters := map[string]bool{old.ClusterID(): true}
+	for range 2 {
+		dir := tempDir(t)
+		restored, err := Restore(dir, bytes.NewReader(backup), 1000, Options{Member: "b"})
+		must(t, err)
+		equal(t, "floor", restored.TokenFloor, 1000)
+		m := start(t, dir, Options{Member: "b"})
+		m.openSession()
+		clusters[m.ClusterID()] = true
+	}
+	equal(t, "distinct cluster IDs", len(clusters), 3)
 }

@@ -213,3 +213,32 @@ func TestE3_NewFileAfterInstalledSnapshot(t *testing.T) {
 		leader.stopAndCheckHistory(1)
 	})
 }
+
+// After a crash, only the entries that follow the snapshot are replayed into the history.
+func TestE3_HistoryIsSyncedBeforeASnapshot(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := start(t, tempDir(t), Options{History: true})
+		m.acquire("L")
+		synctest.Wait()
+		must(t, m.snapshot(t.Context()))
+		checkpoint, err := os.ReadFile(filepath.Join(m.dir, historyDir, "synced.json"))
+		must(t, err)
+		if want := fmt.Sprintf(`"applied":%d}`, m.records()[0].GetEngine().Applied); !bytes.Contains(checkpoint, []byte(want)) {
+			t.Errorf("the checkpoint is %s, want %s in it", checkpoint, want)
+		}
+	})
+}
+
+func TestDroppedHistoryIsCounted(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		dir := tempDir(t)
+		start(t, dir, Options{}).stop()
+		must(t, os.WriteFile(filepath.Join(dir, historyDir), nil, 0o600)) // in place of the directory
+		m := start(t, dir, Options{History: true})
+		m.acquire("L")
+		synctest.Wait()
+		equal(t, "dropped commands", m.DroppedHistory(), m.records()[0].GetEngine().Applied)
+	})
+}

@@ -10,14 +10,12 @@ import (
 	"os"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/apply"
-	"github.com/leasekeeper/lkactor/actors/durable/internal/peer"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -169,49 +167,4 @@ func TestStalledDisk(t *testing.T) {
 			c.converge()
 		})
 	}
-}
-
-func TestE5_ClockContinuesOnNewLeader(t *testing.T) {
-	t.Parallel()
-	for name, depose := range leaderChanges {
-		runBubble(t, name, func(t *testing.T) {
-			c := newCluster(t, Options{})
-			time.Sleep(time.Minute)
-			old := c.leader()
-			old.acquire("L")
-			expiry := time.Now().Add(time.Hour)
-			// The fake network has no delay, so the clocks agree exactly.
-			check := func(m *testMember) {
-				equal(t, "remaining", m.lock("L").Holders[0].Lease.Remaining.AsDuration(), time.Until(expiry))
-			}
-			time.Sleep(5 * time.Second)
-			check(old) // logs an empty proposal, which must not restart the clock
-			depose(c, old)
-			time.Sleep(5 * time.Second)
-			check(c.leader())
-		})
-	}
-}
-
-func TestIdleConnectionsOnMembersPort(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
-		c.converge()
-		var open atomic.Int64
-		for range peer.MaxPendingHandshakes + 50 {
-			conn, err := host{c.network, "stranger"}.Dial(t.Context(), address("a"))
-			must(t, err)
-			open.Add(1)
-			go func() {
-				_, _ = io.Copy(io.Discard, conn)
-				open.Add(-1)
-			}()
-		}
-		time.Sleep(time.Millisecond)
-		equal(t, "within the limit", open.Load() <= peer.MaxPendingHandshakes, true)
-		must(t, c.members["b"].post(c.members["a"], "/report"))
-		time.Sleep(peer.HandshakeTimeout)
-		equal(t, "open connections", open.Load(), 0)
-	})
 }

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/join"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/peer"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -225,6 +226,61 @@ func TestBootstrapExplainsMisconfiguration(t *testing.T) {
 			m.wantWaiting(test.want)
 		})
 	}
+}
+
+// A founder that lost its disk before storing the list would come back with another ID.
+func TestFounderStartsOnceTheListIsAgreed(t *testing.T) {
+	t.Parallel()
+	for name, agree := range map[string]func(b, c *join.Report, stored member.Identity){
+		"all have stored it": func(b, c *join.Report, stored member.Identity) {
+			b.Identity = stored
+			c.Identity = stored
+		},
+		"one has started": func(b, _ *join.Report, stored member.Identity) {
+			b.Identity = stored
+			b.Joined = true
+		},
+	} {
+		runBubble(t, name, func(t *testing.T) {
+			c := newStoppedCluster(t, "a", "b", "c")
+			// The clocks are far apart, which matters only for the token floor auto.
+			reports := [2]join.Report{{Listed: c.addresses}, {Listed: c.addresses}}
+			var current atomic.Pointer[[2]join.Report]
+			current.Store(new(reports))
+			for i, m := range []member.Member{peerB, peerC} {
+				c.reportAs(m, func() join.Report { return current.Load()[i] })
+			}
+			a := c.start("a")
+			synctest.Wait()
+			stored := a.parts.joiner.Report().Identity
+			reports[0].Identity = stored
+			current.Store(new(reports))
+			time.Sleep(c.timeout)
+			wantError(t, a.Ready(), "has not joined")
+			equal(t, "cluster ID while it waits", a.ClusterID(), "")
+
+			agree(&reports[0], &reports[1], stored)
+			current.Store(new(reports))
+			time.Sleep(c.timeout)
+			equal(t, "cluster ID", a.ClusterID(), stored.Cluster.String())
+		})
+	}
+}
+
+func TestJoiningMemberWaitsToBeAdded(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newStoppedCluster(t, "a")
+		c.startAlone("a")
+		b := start(t, tempDir(t), Options{Member: "b", Cluster: &Cluster{
+			Members: map[string]string{"b": address("b")},
+			Join:    true,
+			network: host{c.network, address("b")},
+		}})
+		b.wantWaiting("AddMember")
+		must(t, c.leader().AddMember(t.Context(), "b", address("b")))
+		equal(t, "members", b.memberList(), "a b")
+	})
 }
 
 func TestMemberWithUnknownFormatCannotJoin(t *testing.T) {

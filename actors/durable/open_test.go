@@ -97,6 +97,10 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		return Options{Cluster: &Cluster{Members: map[string]string{"a": a, "b": b}}}
 	}
 	alone := Options{Cluster: &Cluster{Members: map[string]string{"a": "localhost:1"}}}
+	exposed := members("localhost:1", "localhost:2")
+	exposed.Cluster.Listen = ":1"
+	hasty := members("localhost:1", "localhost:2")
+	hasty.Cluster.Timeout = minTimeout - 1
 
 	for name, test := range map[string]struct {
 		setup   setup
@@ -119,6 +123,11 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		"same address":     {nil, members("localhost:1", "localhost:1"), `"a" and "b" have the same address`},
 		"empty and alone":  {nil, alone, "list all"},
 		"no port":          {nil, members("localhost", "localhost:2"), "host:port"},
+		"any port":         {nil, members("localhost:1", "localhost:0"), "host:port"},
+		"any host":         {nil, members("localhost:1", "0.0.0.0:2"), "host:port"},
+		"exposed peer":     {nil, members("localhost:1", "b.example:2"), "beyond loopback"},
+		"exposed listener": {nil, exposed, "Cluster.Listen: :1 is beyond loopback"},
+		"short timeout":    {nil, hasty, "must be at least 20ms"},
 	} {
 		runBubble(t, name, func(t *testing.T) {
 			dir := tempDir(t)

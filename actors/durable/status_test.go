@@ -1,42 +1,25 @@
 package durable
 
 import (
+	"context"
 	"errors"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"go.etcd.io/raft/v3/raftpb"
-
-	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 )
-
-// A deafNetwork drops the messages to one member.
-type deafNetwork struct {
-	node.Network
-	deaf *atomic.Uint64 // an ID, or 0
-}
-
-func (n deafNetwork) Send(m *raftpb.Message) {
-	if m.GetTo() != n.deaf.Load() {
-		n.Network.Send(m)
-	}
-}
 
 func TestStatusShowsMemberThatHearsNoLeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var deaf atomic.Uint64
-		c := newStoppedCluster(t, "a", "b", "c")
-		c.intercept = func(_ string, network node.Network) node.Network { return deafNetwork{network, &deaf} }
-		c.startAll()
+		c, filter := newFilteredCluster(t)
 		leader := c.leader()
 		behind := c.next(leader)
 		time.Sleep(10 * time.Second)
 		c.converge()
 
-		deaf.Store(behind.parts.self.ID)
+		filter.drop(behind)
 		leader.acquire("L")
 		synctest.Wait() // the response can overtake the applied index
 		lag := leader.applied() - behind.applied()
@@ -86,5 +69,38 @@ func TestStatusListsServersThatWereNeverAdded(t *testing.T) {
 		equal(t, "after adding b", notAdded(), "c")
 		must(t, a.RemoveMember(t.Context(), "b"))
 		equal(t, "after removing b", notAdded(), "c")
+	})
+}
+
+func TestStatusDescribesTheCluster(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newStoppedCluster(t, "b")
+		b := c.startAlone("b")
+		elected := time.Now()
+		time.Sleep(time.Second)
+		equal(t, "the only member's address", b.statusOf(b).Address, address("b"))
+
+		c.addresses["a"] = address("a")
+		c.options.clockOffset = -time.Hour
+		a := c.start("a")
+		must(t, b.AddMember(t.Context(), "a", address("a")))
+		equal(t, "members", b.memberList(), "a b")
+		equal(t, "clock skew", b.statusOf(a).ClockSkew.AsDuration(), -time.Hour)
+		equal(t, "newest version", b.statusOf(a).MaxVersion, machine.ClusterVersion)
+
+		status, err := a.Status(t.Context()) // it has learned all of this from a snapshot
+		must(t, err)
+		equal(t, "leader", status.Leader, "b")
+		equal(t, "time of the election", status.LeaderSince.AsTime(), elected.UTC())
+		equal(t, "cluster ID", status.ClusterId, b.ClusterID())
+		equal(t, "version", status.Version, machine.ClusterVersion)
+
+		b.stop()
+		equal(t, "the error about itself, with nobody to check it", a.statusOf(a).Error, "")
+		canceled, cancel := context.WithCancel(t.Context())
+		cancel()
+		_, err = a.Status(canceled)
+		wantError(t, err, context.Canceled.Error())
 	})
 }

@@ -8,12 +8,14 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/pem"
 	"math/big"
 	"net"
 	"testing"
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/durable/certs"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/join"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/peer"
@@ -129,4 +131,39 @@ func TestTLSNeverTrustsTheSystemRoots(t *testing.T) {
 	cluster := &Cluster{Members: map[string]string{"a": "127.0.0.1:1"}, TLS: config}
 	_, err := Open(t.TempDir(), Options{Cluster: cluster})
 	wantError(t, err, "RootCAs must be set")
+}
+
+func TestMemberCertificateMustWorkInBothDirections(t *testing.T) {
+	t.Parallel()
+	encode := func(kind string, der []byte) []byte { return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}) }
+	root := newAuthority(t)
+	intermediate := &authority{t: t}
+	intermediate.cert, intermediate.key = root.sign(&x509.Certificate{
+		Subject:               pkix.Name{CommonName: "intermediate"},
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageCertSign,
+	})
+	both := []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
+	for _, test := range []struct {
+		usages []x509.ExtKeyUsage
+		host   string
+		valid  bool
+	}{{both, "a.example", true}, {both, "", true}, {both, "b.example", false}, {both[:1], "", false}, {both[1:], "", false}} {
+		cert, key := intermediate.sign(&x509.Certificate{DNSNames: []string{"a.example"}, ExtKeyUsage: test.usages})
+		der, err := x509.MarshalECPrivateKey(key)
+		must(t, err)
+		_, err = certs.ParseMember(
+			certs.File{Data: encode("CERTIFICATE", root.cert.Raw)},
+			certs.File{Data: append(encode("CERTIFICATE", cert.Raw), encode("CERTIFICATE", intermediate.cert.Raw)...)},
+			certs.File{Data: encode("EC PRIVATE KEY", der)},
+			test.host)
+		if (err == nil) != test.valid {
+			t.Errorf("%+v: got %v", test, err)
+		}
+	}
+
+	ca := encode("CERTIFICATE", root.cert.Raw)
+	_, err := certs.ParsePool(append(ca, ca[:len(ca)/2]...))
+	wantError(t, err, "truncated")
 }

@@ -114,4 +114,11 @@ func TestLoadTLSFollowsRenewal(t *testing.T) {
 	// The new certificate is valid only with the new CA.
 	copyFile(t, "theirs/a/cluster-ca.pem", "ours/a/cluster-ca.pem")
 	wantCertificateOf("theirs/a")
+
+	// A problem that was solved is news when it comes back.
+	copyFile(t, "renewed/cluster-ca.pem", "ours/a/cluster-ca.pem")
+	wantCertificateOf("theirs/a")
+	if n := strings.Count(logged.String(), "keeping the previous"); n != 3 {
+		t.Errorf("got %d warnings, want a third one:\n%s", n, &logged)
+	}
 }

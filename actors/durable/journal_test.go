@@ -1,0 +1,111 @@
+package durable
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+func TestOptionDefaults(t *testing.T) {
+	t.Parallel()
+	given := &Cluster{Members: map[string]string{"a": "localhost:1"}}
+	o, err := Options{Cluster: given}.withDefaults()
+	must(t, err)
+	equal(t, "HistoryFileBytes", o.HistoryFileBytes, DefaultHistoryFileBytes)
+	equal(t, "HistoryMaxBytes", o.HistoryMaxBytes, DefaultHistoryMaxBytes)
+	equal(t, "Listen", o.Cluster.Listen, "localhost:1")
+	equal(t, "Timeout", o.Cluster.Timeout, DefaultTimeout)
+	equal(t, "the caller's Timeout", given.Timeout, 0)
+
+	given.Timeout = minTimeout
+	o, err = Options{Cluster: given, HistoryFileBytes: 900, HistoryMaxBytes: 1000}.withDefaults()
+	must(t, err)
+	equal(t, "capped HistoryFileBytes", o.HistoryFileBytes, 500)
+}
+
+func TestJournalServesOneEngine(t *testing.T) {
+	t.Parallel()
+	j, err := Open(tempDir(t), Options{History: true})
+	must(t, err)
+	_, statusErr := j.Status(t.Context())
+	for _, err := range []error{j.Ready(), statusErr, j.Backup(t.Context(), io.Discard), j.RemoveMember(t.Context(), "b")} {
+		wantReason(t, "before the start", err, pb.Reason_REASON_NOT_LOGGED)
+	}
+	voters, _ := j.Voters()
+	equal(t, "metrics before the start", fmt.Sprint(j.ClusterID(), voters, j.Elections(), j.DroppedHistory()), "0 0 0")
+
+	m, err := startEngine(t, j, actors.Config{})
+	must(t, err)
+	must(t, m.engine.Stop(t.Context()))
+	_, err = startEngine(t, j, actors.Config{})
+	wantError(t, err, "another engine has used it")
+
+	j, err = Open(m.dir, Options{})
+	must(t, err)
+	must(t, j.Close())
+	_, err = startEngine(t, j, actors.Config{})
+	wantError(t, err, "this journal is closed")
+}
+
+func TestStartFailsIfThePortIsTaken(t *testing.T) {
+	t.Parallel()
+	members := freeAddresses(t, "a", "b")
+	l, err := net.Listen("tcp", members["a"])
+	must(t, err)
+	defer l.Close()
+	_, err = tryStart(t, tempDir(t), Options{Cluster: &Cluster{Members: members}}, actors.Config{})
+	wantError(t, err, "listening for other members")
+}
+
+func TestMemberFailsWithoutItsListener(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newStoppedCluster(t, "a", "b")
+		a := c.start("a")
+		var l *listener
+		c.network.change(func() { l = c.network.listeners[address("a")] })
+		must(t, l.Close())
+		wantError(t, a.awaitFailure(), "accepting connections from other members")
+	})
+}
+
+func TestFullDiskErrorSaysWhatToDo(t *testing.T) {
+	t.Parallel()
+	_, err := Open(tempDir(t), Options{disk: func(func() error) error { return syscall.ENOSPC }})
+	wantError(t, err, "durable: open: ", "free some space")
+	equal(t, "the error is ENOSPC", errors.Is(err, syscall.ENOSPC), true)
+}
+
+func TestThrottleCountsRepeatedWarnings(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		logger := throttled(slog.New(slog.NewTextHandler(&log, nil)))
+		for range 7 {
+			logger.Info("info")
+			logger.Warn("warning")
+			logger.Error("error")
+			time.Sleep(repeatInterval / 3)
+		}
+		for text, want := range map[string]int{"=info": 7, "=warning": 3, "=error": 3, "=warning suppressed=2\n": 2} {
+			equal(t, "lines with "+text, strings.Count(log.String(), text), want)
+		}
+
+		for i := range 2 * maxThrottledMessages {
+			logger.Warn(fmt.Sprint(i))
+		}
+		remembered := len(logger.Handler().(*throttle).messages)
+		equal(t, "within the limit", remembered <= maxThrottledMessages, true)
+	})
+}
