@@ -4,6 +4,8 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"fmt"
+	"maps"
 	"net/http"
 	"reflect"
 	"strings"
@@ -83,10 +85,109 @@ func TestParseErrors(t *testing.T) {
 			`line 8: user "etl" already has this API key`,
 		},
 		{"  web:", "---\n  web:", "after the first YAML document"},
+		{"etl:", `"":`, "line 3: user name"},
+		{"etl:", strings.Repeat("e", 129) + ":", "line 3: user name"},
+		{hashKey("new"), hashKey("new") + "0", "line 4: key 2 must be"},
+		{hashKey("new"), "sha256:" + strings.Repeat("0A", 32), "line 4: key 2 must be"},
+		{hashKey("new"), strings.Repeat("0a", 32), "line 4: key 2 must be"},
+		{`["` + hashKey("old") + `", "` + hashKey("new") + `"]`, "secret", "line 4: keys must be a list"},
+		{"viewer", "none", `line 5: unknown role "none"`},
+		{`"":`, "~:", "line 5:"},
+		{"quota:", "limits:", `line 6: unknown field "limits"`},
+		{"web.example.com", `""`, "line 8: certificate must be"},
+		{"quota:", "certificate: web.example.com\n    quota:", `line 9: user "etl" already has this certificate`},
 	} {
 		_, err := Parse([]byte(strings.Replace(example, c.old, c.new, 1)))
 		if err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("with %q: got %v, want %q", c.new, err, c.want)
+		}
+	}
+}
+
+func TestUnverifiedCertificateIsIgnored(t *testing.T) {
+	f, err := Parse([]byte(example))
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := request("", "web.example.com")
+	r.TLS = &tls.ConnectionState{PeerCertificates: r.TLS.VerifiedChains[0]}
+	if user, err := f.Authenticate(r); err == nil {
+		t.Errorf("authenticated as %+v", user)
+	}
+}
+
+// A script that hashes an unset variable must not open the server to everyone.
+func TestEmptyKeyIsNeverValid(t *testing.T) {
+	f, err := Parse([]byte(strings.Replace(example, hashKey("old"), hashKey(""), 1)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if user, err := f.Authenticate(request("Bearer", "")); err == nil {
+		t.Errorf("authenticated as %+v", user)
+	}
+}
+
+func TestEachQuotaSetsItsLimit(t *testing.T) {
+	const quota = "sessions: 1, leases: 2, leases_per_session: 3, watches: 4, stored_bytes: 5, in_flight: 6"
+	f, err := Parse([]byte(strings.Replace(example, "sessions: 5", quota, 1)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := access.Quota{
+		Sessions: 1, Leases: 2, LeasesPerSession: 3, Watches: 4, StoredBytes: 5, InFlight: 6, MaxTTL: time.Minute,
+	}
+	if got := f.byHash[hashKey("old")].Quota; got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestRolesAreLimited(t *testing.T) {
+	for _, c := range []struct {
+		roles, prefixBytes int
+		valid              bool
+	}{{maxRoles, maxPrefixBytes, true}, {maxRoles + 1, 2, false}, {1, maxPrefixBytes + 1, false}} {
+		roles := make(map[string]access.Role)
+		for i := range c.roles {
+			roles[fmt.Sprintf("%0*d", c.prefixBytes, i)] = access.RoleUser
+		}
+		if _, _, err := AddKey(nil, strings.Repeat("n", 128), roles); (err == nil) != c.valid {
+			t.Errorf("%+v: got %v", c, err)
+		}
+	}
+}
+
+func TestAddKeyKeepsOtherKeysAndRoles(t *testing.T) {
+	first, text, err := AddKey(nil, "etl", map[string]access.Role{"a/": access.RoleAdmin, "b/": access.RoleUser})
+	if err != nil {
+		t.Fatal(err)
+	}
+	second, text, err := AddKey(text, "etl", map[string]access.Role{"a/": access.RoleViewer})
+	if err != nil || first == second || !strings.HasPrefix(second, keyPrefix) {
+		t.Fatalf("got the keys %q and %q, and the error %v", first, second, err)
+	}
+	f, err := Parse(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := map[string]access.Role{"a/": access.RoleViewer, "b/": access.RoleUser}
+	for _, key := range []string{first, second} {
+		if user, err := f.Authenticate(request("Bearer "+key, "")); err != nil || !maps.Equal(user.Roles, want) {
+			t.Errorf("got %+v, %v, want the roles %v", user, err, want)
+		}
+	}
+}
+
+func TestAddKeyChangesNothingThatIsShared(t *testing.T) {
+	for _, c := range []struct {
+		name, text string
+		roles      map[string]access.Role
+	}{
+		{"web", example, map[string]access.Role{"": access.RoleAdmin}},
+		{"a", "users: {a: {certificate: a, roles: {x: &r user}}, b: {roles: {x: *r}}}", map[string]access.Role{"x": access.RoleAdmin}},
+		{"b", "users: {c: {certificate: c}, a: &u {roles: {x: user}}, b: *u}", nil},
+	} {
+		if _, text, err := AddKey([]byte(c.text), c.name, c.roles); err == nil {
+			t.Errorf("a key for %s was added:\n%s", c.name, text)
 		}
 	}
 }

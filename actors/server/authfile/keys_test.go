@@ -1,6 +1,7 @@
 package authfile
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -9,12 +10,18 @@ import (
 
 func TestDeleteKey(t *testing.T) {
 	keys, err := ListKeys([]byte(example))
-	if err != nil || len(keys) != 2 {
-		t.Fatalf("got %v, %v, want two keys", keys, err)
+	id := func(key string) string { return hashKey(key)[len("sha256:"):][:12] }
+	if want := []Key{{User: "etl", ID: id("old")}, {User: "etl", ID: id("new")}}; !slices.Equal(keys, want) {
+		t.Fatalf("got %v, %v, want %v", keys, err, want)
 	}
-	for _, c := range []struct{ user, id string }{{"etl", ""}, {"etl", "0"}, {"web", ""}, {"web", keys[0].ID}} {
-		if _, _, err := DeleteKey([]byte(example), c.user, c.id); err == nil {
-			t.Errorf("%+v: a key was deleted", c)
+	if _, err := ListKeys([]byte(example + "    unknown: 1")); err == nil {
+		t.Error("listed the keys of an invalid file")
+	}
+	for _, c := range []struct{ user, id string }{
+		{"etl", ""}, {"etl", "secret"}, {"etl", keys[0].ID[:6]}, {"web", ""}, {"web", keys[0].ID},
+	} {
+		if _, _, err := DeleteKey([]byte(example), c.user, c.id); err == nil || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%+v: got %v, want an error that omits the ID", c, err)
 		}
 	}
 	_, text, err := DeleteKey([]byte(example), "etl", keys[0].ID)
@@ -70,5 +77,13 @@ func TestFileWithoutKeys(t *testing.T) {
 		if _, err := Parse(full[:length]); err == nil {
 			t.Errorf("the half-written file %q is valid", full[:length])
 		}
+	}
+}
+
+func TestDeleteKeyNeverLeavesAnInvalidFile(t *testing.T) {
+	// Without its only key, this file would look half written.
+	text := "users: {a: {keys: ['" + hashKey("a") + "']}, b: {roles: {x: user}}}"
+	if _, updated, err := DeleteKey([]byte(text), "a", ""); err == nil {
+		t.Errorf("got the file:\n%s", updated)
 	}
 }
