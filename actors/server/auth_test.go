@@ -18,6 +18,7 @@ import (
 	"connectrpc.com/grpcreflect"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -121,6 +122,44 @@ func TestConsoleHasStrictPolicy(t *testing.T) {
 			t.Errorf("got the policy %q, want %q and nothing unsafe", policy, want)
 		}
 	}
+}
+
+func TestConsoleFilesAreServedWholeAndFresh(t *testing.T) {
+	r := httptest.NewRequest("GET", "/console/main.js", nil)
+	r.Header.Set("Range", "bytes=0-0")
+	w := httptest.NewRecorder()
+	start(t, Config{}).serveHTTP(w, r)
+	header := w.Header()
+	if w.Code != 200 || header.Get("Cache-Control") != "no-cache" || header.Get("X-Content-Type-Options") != "nosniff" {
+		t.Errorf("got status %d with %v", w.Code, header)
+	}
+}
+
+func TestLoginCookie(t *testing.T) {
+	h := start(t, Config{Authenticate: byRole})
+	const (
+		plain  = loginCookie + "=viewer; Path=/; HttpOnly; SameSite=Strict"
+		secure = loginCookie + "=viewer; Path=/; HttpOnly; Secure; SameSite=Strict"
+	)
+	for _, c := range []struct{ method, url, origin, key, want string }{
+		{"POST", "http://locks.example", "http://locks.example", "viewer", plain},
+		{"POST", "https://locks.example", "", "viewer", secure},
+		{"POST", "http://locks.example", "https://proxy.example", "viewer", secure},
+		{"POST", "http://locks.example", "", "wrong", ""},
+		{"DELETE", "http://locks.example", "", "viewer", loginCookie + "=; Path=/; Max-Age=0"},
+	} {
+		r := httptest.NewRequest(c.method, c.url+"/login", nil)
+		r.Header = http.Header{"Authorization": {"Bearer " + c.key}, "Origin": {c.origin}}
+		w := httptest.NewRecorder()
+		h.serveHTTP(w, r)
+		if got := w.Header().Get("Set-Cookie"); got != c.want {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+
+	browser := h.with("Cookie", loginCookie+"=admin")
+	browser.call("GetUser", `{}`).ok("name=admin")
+	browser.as("none").call("GetUser", `{}`).ok("name=none", "roles=map[]")
 }
 
 func TestResponsesAreRedacted(t *testing.T) {
@@ -283,7 +322,9 @@ func TestOnlyLoopbackIsAdminWithoutAuthentication(t *testing.T) {
 			t.Errorf("from %s: got %d, want %d", address, w.Code, want)
 		}
 	}
-	h.with("X-Forwarded-For", "192.0.2.1").call("ListLocks", `{}`).fails("permission_denied", "PERMISSION_DENIED")
+	for _, header := range []string{"Forwarded", "X-Forwarded-For", "X-Real-IP"} {
+		h.with(header, "192.0.2.1").call("ListLocks", `{}`).fails("permission_denied", "PERMISSION_DENIED")
+	}
 }
 
 func TestHostAndOriginChecks(t *testing.T) {
@@ -292,7 +333,9 @@ func TestHostAndOriginChecks(t *testing.T) {
 	h.with("Origin", "http://evil.example").call("ListLocks", `{}`).fails("permission_denied", "PERMISSION_DENIED")
 	h.with("Host", "localhost:7411").call("ListLocks", `{}`).ok()
 	h.with("Host", "[::1]").call("ListLocks", `{}`).ok()
-	h.with("Host", "evil.example").call("ListLocks", `{}`).fails("permission_denied", "PERMISSION_DENIED")
+	for _, host := range []string{"evil.example", "localhost.evil.example", "evil-localhost:7411"} {
+		h.with("Host", host).call("ListLocks", `{}`).fails("permission_denied", "PERMISSION_DENIED")
+	}
 
 	h = start(t, Config{Authenticate: byRole}).with("Cookie", loginCookie+"=admin")
 	h.with("Host", "locks.example").call("ListLocks", `{}`).ok()
@@ -309,4 +352,17 @@ func TestHostAndOriginChecks(t *testing.T) {
 func TestNilUserIsUnauthenticated(t *testing.T) {
 	h := start(t, Config{Authenticate: func(*http.Request) (*access.User, error) { return nil, nil }})
 	h.call("ListLocks", `{}`).fails("unauthenticated", "UNAUTHENTICATED")
+}
+
+func TestAuthenticationErrorOverridesTheUser(t *testing.T) {
+	h := start(t, Config{Authenticate: func(*http.Request) (*access.User, error) {
+		return access.Local(), errors.New("expired")
+	}})
+	h.call("ListLocks", `{}`).fails("unauthenticated", "UNAUTHENTICATED").has("message=expired")
+}
+
+func TestEngineSuppliesTheLimitsThatAUserLacks(t *testing.T) {
+	config := Config{Authenticate: func(*http.Request) (*access.User, error) { return &access.User{Name: "etl"}, nil }}
+	h := startWith(t, listen(t), config, actors.Config{Quota: access.Quota{MaxTTL: time.Minute}})
+	h.call("GetUser", `{}`).ok("maxTtl=60s")
 }

@@ -2,6 +2,7 @@ package server
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -86,14 +87,23 @@ func start(t testing.TB, config Config) *harness { return startOn(t, listen(t), 
 
 func startOn(t testing.TB, l net.Listener, config Config) *harness {
 	t.Helper()
-	quiet := slog.New(slog.DiscardHandler)
-	newLogger := func(*actor.ActorSystem) *slog.Logger { return quiet }
-	system := actor.NewActorSystem(actor.WithLoggerFactory(newLogger))
-	engineConfig := actors.Config{Logger: quiet}
+	var engineConfig actors.Config
 	commits := new(atomic.Int64)
 	if config.Journal != nil {
 		engineConfig.Journal = countingJournal{config.Journal, commits}
 	}
+	h := startWith(t, l, config, engineConfig)
+	h.commits = commits
+	return h
+}
+
+// startWith is like startOn, but does not pass config.Journal to the engine.
+func startWith(t testing.TB, l net.Listener, config Config, engineConfig actors.Config) *harness {
+	t.Helper()
+	quiet := slog.New(slog.DiscardHandler)
+	newLogger := func(*actor.ActorSystem) *slog.Logger { return quiet }
+	system := actor.NewActorSystem(actor.WithLoggerFactory(newLogger))
+	engineConfig.Logger = cmp.Or(engineConfig.Logger, quiet)
 	engine, err := actors.Start(system, engineConfig)
 	check(t, err)
 
@@ -108,7 +118,6 @@ func startOn(t testing.TB, l net.Listener, config Config) *harness {
 		address: l.Addr().String(),
 		client:  &http.Client{Transport: transport},
 		header:  http.Header{},
-		commits: commits,
 	}
 	go h.server.Serve(l)
 	t.Cleanup(func() {

@@ -6,17 +6,23 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 	"time"
 
+	"connectrpc.com/connect"
+	"connectrpc.com/grpcreflect"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
@@ -267,6 +273,220 @@ func TestRejectionsSlowDown(t *testing.T) {
 			t.Errorf("an unread body blocked its HTTP/2 connection for %v", got)
 		}
 	})
+}
+
+func TestLimitsAreInclusive(t *testing.T) {
+	h := start(t, Config{})
+	h.call("Batch", "%s", batchOf(`{}`, maxBatchRequests)).ok(fmt.Sprintf("items.%d.index=%[1]d", maxBatchRequests-1))
+	h.call("Batch", "%s", batchOf(`{}`, maxBatchRequests+1)).exceeds("batch_requests")
+	h.call("Batch", "%s", batchOf(`{"listLocks": {}}`, maxBatchLargeReads)).ok()
+	h.call("Batch", "%s", batchOf(`{"getLock": {}}`, maxBatchLargeReads+1)).exceeds("batch_list_and_get_requests")
+	check(t, unmarshalBinary(bytes.Repeat([]byte("\x0a\x00"), maxBatchRequests), new(pb.BatchRequest)))
+
+	if r := h.with("X-Padding", strings.Repeat("x", 2*maxHeaderBytes)).call("ListLocks", `{}`); r.status == 200 {
+		t.Error("oversized headers were accepted")
+	}
+	for size, want := range map[int]int{maxRequestBytes: 200, maxRequestBytes + 1: 429} {
+		// Without a Content-Length, the size is known only at the end.
+		body := iotest.DataErrReader(strings.NewReader("{}" + strings.Repeat(" ", size-2)))
+		r := httptest.NewRequest("POST", "http://localhost"+pbconnect.LockServiceBatchProcedure, body)
+		r.RemoteAddr = "127.0.0.1:9"
+		r.Header.Set("Content-Type", jsonType)
+		w := httptest.NewRecorder()
+		h.serveHTTP(w, r)
+		if w.Code != want {
+			t.Errorf("a body of %d bytes: got status %d, want %d", size, w.Code, want)
+		}
+	}
+}
+
+func TestFullBuffersAdmitOnlySmallAndReservedCalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := startOn(t, newPipeListener(), Config{Authenticate: byRole}).as("user")
+		id := h.hold("L")
+		shared := &h.server.usageOf("user").sharedBytes
+		shared.add(minBufferBytes)
+		padding := strings.Repeat(" ", smallBytes)
+		h.call("Write", writeJSON).ok()
+		h.call("Write", writeJSON+"%s", padding).exceeds("buffered_bytes")
+		h.call("KeepAlive", `{"sessionId": %q}%s`, id, padding).ok()
+		h.call("KeepAlive", `{"sessionId": %q}%s`, id, strings.Repeat(" ", maxReservedBodyBytes)).exceeds("buffered_bytes")
+		h.call("Batch", "%s", batchOf(`{}`, smallBytes/itemBytes)).exceeds("buffered_bytes")
+		h.call("Batch", "%s", batchOf(`{"acquire": `+fmt.Sprintf(acquireJSON, id, 1, "L")+`}`, smallBytes/itemBytes)).
+			ok("items.0.response.acquire.lease.token=1")
+		shared.add(-minBufferBytes)
+		synctest.Wait()
+		h.checkIdle("user")
+	})
+}
+
+func TestBufferLimitFollowsTheQuota(t *testing.T) {
+	for inFlight, want := range map[int]int{1: 4 << 20, 1 << 13: 16 << 20} {
+		x := &exchange{quota: access.Quota{InFlight: inFlight}}
+		if got := x.newBuffer().limit; got != want {
+			t.Errorf("with %d requests in flight, the limit is %d, want %d", inFlight, got, want)
+		}
+	}
+}
+
+func TestParkedCallUsesNoBuffer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := startOn(t, newPipeListener(), Config{Authenticate: byRole}).as("user")
+		h.hold("L")
+		go h.call("Acquire", acquireJSON, h.open("waiter"), 1, "L")
+		synctest.Wait()
+		if n := h.server.usageOf("user").sharedBytes.n.Load(); n != 0 {
+			t.Errorf("the call occupies %d bytes", n)
+		}
+	})
+}
+
+func TestLargeMessagesDelayNoSmallOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := startOn(t, newPipeListener(), Config{Authenticate: byRole}).as("user")
+		h.hold("L")
+		write := fmt.Sprintf(`{"lock": "L", "key": "k", "token": 1, "value": %q}`, strings.Repeat("v", smallBytes))
+		h.call("Write", "%s", write).ok()
+		usage := h.server.usageOf("user")
+		for range cap(usage.largeTurns) {
+			go usage.inTurn(smallBytes+1, func() { time.Sleep(time.Second) })
+		}
+		synctest.Wait()
+
+		began := time.Now()
+		var calls sync.WaitGroup
+		for _, c := range []struct {
+			user, method, body string
+			want               time.Duration
+		}{
+			{"user", "Write", write, time.Second},
+			{"user", "Read", `{"lock": "L", "key": "k"}`, time.Second},
+			{"user", "GetUser", `{}`, 0},
+			{"user two", "Write", write, 0},
+		} {
+			calls.Go(func() {
+				if r := h.as(c.user).call(c.method, "%s", c.body); r.status != 200 || time.Since(began) != c.want {
+					t.Errorf("%s as %s: status %d after %v, want %v", c.method, c.user, r.status, time.Since(began), c.want)
+				}
+			})
+		}
+		calls.Wait()
+	})
+}
+
+func TestEachClassOfCallsHasItsOwnLimit(t *testing.T) {
+	quota := access.UserQuota()
+	regular := quota.InFlight + quota.Watches
+	synctest.Test(t, func(t *testing.T) {
+		h := startOn(t, newPipeListener(), Config{Authenticate: byRole}).as("user")
+		usage := h.server.usageOf("user")
+		for _, c := range []struct {
+			class   callClass
+			limit   int
+			methods []string
+		}{
+			{regularCall, regular, []string{"OpenSession", "Write", "GetUser"}},
+			{mixedCall, regular + quota.Sessions, []string{"Acquire", "Batch"}},
+			{reservedCall, regular, []string{"KeepAlive", "Renew", "Release", "CancelAcquire", "CloseSession"}},
+		} {
+			for _, method := range c.methods {
+				usage.calls[c.class].add(c.limit - 1)
+				h.call(method, `{"unknown": 1}`).fails("invalid_argument", "INVALID_ARGUMENT")
+				synctest.Wait()
+				usage.calls[c.class].add(1)
+				h.call(method, `{}`).exceeds("calls")
+				synctest.Wait()
+				usage.calls[c.class].add(-c.limit)
+			}
+		}
+
+		usage.calls[regularCall].add(regular)
+		usage.excessCalls.add(maxExcessCalls - 1)
+		h.call("GetUser", `{}`).exceeds("calls")
+		synctest.Wait()
+		usage.excessCalls.add(1)
+		if r := h.call("GetUser", `{}`); r.status != 0 {
+			t.Errorf("got %s, want a reset", r.body)
+		}
+	})
+}
+
+func TestReflectionCountsAsAWatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newPipeListener()
+		var log strings.Builder
+		h := startWith(t, l, Config{}, actors.Config{
+			Quota:  access.Quota{Watches: 1},
+			Logger: slog.New(slog.NewTextHandler(&log, nil)),
+		})
+		h.stream("Watch", `{}`)().ok()
+		h2 := h.h2c()
+		h2.Transport.(*http.Transport).DialContext = l.dial
+		stream := grpcreflect.NewClient(h2, h.url(), connect.WithGRPC()).NewStream(t.Context())
+		defer stream.Close()
+		if _, err := stream.ListServices(); connect.CodeOf(err) != connect.CodeResourceExhausted {
+			t.Errorf("got %v, want the limit of watches", err)
+		}
+		h.stop()
+		synctest.Wait()
+		if !strings.Contains(log.String(), "watches") {
+			t.Errorf("the engine has not logged the rejection:\n%s", &log)
+		}
+	})
+}
+
+func TestAnonymousStreamsAreBounded(t *testing.T) {
+	for _, c := range []struct {
+		name          string
+		free          int // of maxAnonymousStreams
+		authenticated bool
+		wantClosed    bool
+	}{
+		{"at the limit", maxStreams - 1, false, false},
+		{"beyond it", maxStreams - 2, false, true},
+		{"beyond it, behind a proxy", 0, true, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newPipeListener()
+			cs := startOn(t, l, Config{Authenticate: byRole}).server.conns
+			cs.streams.add(maxAnonymousStreams - c.free)
+			client := l.send("")
+			if c.authenticated {
+				cs.adopt(cs.anonymous.Front().Value.(*conn), new(userUsage), 1)
+			}
+			go io.Copy(io.Discard, client)
+			go io.WriteString(client, stalledStreams("", "/"))
+			if got := isClosed(client); got != c.wantClosed {
+				t.Errorf("%s: closed is %v", c.name, got)
+			}
+			client.Close()
+			synctest.Wait()
+			if free := maxAnonymousStreams - int(cs.streams.n.Load()); free != c.free {
+				t.Errorf("%s: %d streams are free afterwards, want %d", c.name, free, c.free)
+			}
+		})
+	}
+}
+
+func TestSilentConnectionsAreClosed(t *testing.T) {
+	for _, c := range []struct {
+		name, text string
+		want       time.Duration
+	}{
+		{"an incomplete request", rawCall("viewer", "ListLocks", 2, "{"), readTimeout},
+		{"no further request", rawCall("viewer", "ListLocks", 2, "{}"), idleTimeout},
+		{"no response to a ping", stalledStreams("viewer", "/unknown"), 2 * pingTimeout},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newPipeListener()
+			startOn(t, l, Config{Authenticate: byRole})
+			began := time.Now()
+			io.Copy(io.Discard, l.send(c.text))
+			if got := time.Since(began).Truncate(time.Second); got != c.want {
+				t.Errorf("%s: closed after %v, want %v", c.name, got, c.want)
+			}
+		})
+	}
 }
 
 // FuzzRequests sends a batch, in JSON or binary, as a user who has no role on the lock "secret".

@@ -1,6 +1,10 @@
 package server
 
 import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,4 +27,71 @@ func TestWaitingForALeaderIsCheap(t *testing.T) {
 				err, waited, attempts, leaderWait)
 		}
 	})
+}
+
+func TestWaitingCallsWakeWhenTheMemberIsReady(t *testing.T) {
+	// The second outage outlasts the wait that an earlier call has started on behalf of all.
+	for _, earlier := range []time.Duration{0, leaderWait - unreadyRetryDelay/2} {
+		synctest.Test(t, func(t *testing.T) {
+			journal := openJournal(t)
+			h := startUnready(t, Config{Journal: journal})
+			go h.server.retryNotLogged(t.Context(), journal.Ready)
+			time.Sleep(earlier)
+
+			var attempts [3]int
+			var calls sync.WaitGroup
+			for i := range attempts {
+				calls.Go(func() {
+					_ = h.server.retryNotLogged(t.Context(), func() error {
+						attempts[i]++
+						return journal.Ready()
+					})
+				})
+			}
+			time.Sleep(unreadyRetryDelay*7/4 + time.Millisecond)
+			startOn(t, newPipeListener(), Config{Journal: journal})
+			began := time.Now()
+			calls.Wait()
+			if waited := time.Since(began); waited > 10*time.Millisecond {
+				t.Errorf("the calls continued %v after the member was ready", waited)
+			}
+			// A call tries at first, now and then while it waits, and at the end.
+			if slices.Min(attempts[:]) < 3 || slices.Max(attempts[:]) > 4 {
+				t.Errorf("the calls made %v attempts, want 3 or 4 each", attempts)
+			}
+		})
+	}
+}
+
+func TestRetryDelayDoubles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		retries := startOn(t, newPipeListener(), Config{}).server.newBackoff()
+		deadline := time.Now().Add(2 * time.Second)
+		var pauses []time.Duration
+		for began := time.Now(); retries.wait(t.Context(), deadline); began = time.Now() {
+			pauses = append(pauses, time.Since(began))
+		}
+		if got, want := fmt.Sprint(pauses), "[20ms 40ms 80ms 160ms 320ms 500ms 500ms 380ms]"; got != want {
+			t.Errorf("got the pauses %s, want %s", got, want)
+		}
+	})
+}
+
+func TestWaitForALeaderEndsEarly(t *testing.T) {
+	for name, end := range map[string]func(*harness, context.CancelFunc){
+		"the call":   func(_ *harness, cancel context.CancelFunc) { cancel() },
+		"the server": func(h *harness, _ context.CancelFunc) { h.server.Close() },
+		"the engine": func(h *harness, _ context.CancelFunc) { h.engine.Stop(context.Background()) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			h := startOn(t, newPipeListener(), Config{})
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			time.AfterFunc(time.Millisecond, func() { end(h, cancel) })
+			retries := h.server.newBackoff()
+			if retries.wait(ctx, time.Now().Add(leaderWait)) {
+				t.Errorf("another attempt is due after the end of %s", name)
+			}
+		})
+	}
 }

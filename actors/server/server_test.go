@@ -4,7 +4,9 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -16,6 +18,7 @@ import (
 	"connectrpc.com/grpcreflect"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
@@ -174,6 +177,46 @@ func TestProbes(t *testing.T) {
 	expect(http.StatusOK, grpchealth.StatusServing)
 	check(t, h.engine.Stop(t.Context()))
 	expect(http.StatusServiceUnavailable, grpchealth.StatusNotServing)
+}
+
+// A member that is not ready must not be restarted for that.
+func TestUnreadyMemberIsAlive(t *testing.T) {
+	h := startWith(t, listen(t), Config{Journal: openJournal(t)}, actors.Config{})
+	if alive, ready := h.getStatus("/healthz"), h.getStatus("/readyz"); alive != 200 || ready != 503 {
+		t.Errorf("/healthz returned %d and /readyz %d, want 200 and 503", alive, ready)
+	}
+	health := grpchealth.NewClient(h.h2c(), h.url(), connect.WithGRPC())
+	for _, service := range []string{"", pbconnect.LockServiceName, pbconnect.AdminServiceName} {
+		resp, err := health.Check(t.Context(), &grpchealth.CheckRequest{Service: service})
+		if err != nil || resp.Status != grpchealth.StatusNotServing {
+			t.Errorf("service %q: got %v, %v", service, resp, err)
+		}
+	}
+	for service, want := range map[string]connect.Code{
+		"other":                            connect.CodeNotFound,
+		strings.Repeat("x", maxProbeBytes): connect.CodeResourceExhausted,
+	} {
+		if _, err := health.Check(t.Context(), &grpchealth.CheckRequest{Service: service}); connect.CodeOf(err) != want {
+			t.Errorf("service %.10q: got %v, want %v", service, connect.CodeOf(err), want)
+		}
+	}
+}
+
+func TestConnectionErrorsAreLoggedAtALimitedRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		h := startOn(t, newPipeListener(), Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		for _, n := range []int{warningBurst + 2, 4, 1} {
+			for range n {
+				h.server.http.ErrorLog.Print("handshake")
+			}
+			time.Sleep(warningInterval)
+		}
+		got := strings.Join(regexp.MustCompile(`\d+\n`).FindAllString(log.String(), -1), "")
+		if want := strings.Repeat("0\n", warningBurst) + "2\n3\n"; got != want {
+			t.Errorf("got the counts of suppressed lines %q, want %q", got, want)
+		}
+	})
 }
 
 func TestReflection(t *testing.T) {
