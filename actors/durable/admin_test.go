@@ -187,7 +187,8 @@ func TestForwardedActionIsNotLoggedOnlyIfItWasNotSent(t *testing.T) {
 		synctest.Wait()
 		wantReason(t, "without a link", c.members["b"].RemoveMember(t.Context(), "c"), pb.Reason_REASON_NOT_LOGGED)
 		c.isolate(a, true)
-		wantReason(t, "without a response", c.members["c"].RemoveMember(t.Context(), "b"), pb.Reason_REASON_OUTCOME_UNKNOWN)
+		err := c.members["c"].RemoveMember(t.Context(), "b")
+		wantReason(t, "without a response", err, pb.Reason_REASON_OUTCOME_UNKNOWN)
 	})
 }
 
@@ -205,8 +206,11 @@ func TestAddMemberChecksTheMember(t *testing.T) {
 		c.start("b")
 		wantError(t, a.AddMember(t.Context(), "b", address("z")), "already exists")
 		wantError(t, a.ReplaceMember(t.Context(), "a", address("a")), "it is the leader")
-		must(t, a.AddMember(t.Context(), "a", address("a")))
 		equal(t, "members", a.memberList(), "a b c")
+
+		// The leader needs no connection to know that it is a member.
+		c.network.dropDials(func(_, to string) bool { return to == address("a") })
+		must(t, a.AddMember(t.Context(), "a", address("a")))
 	})
 }
 
@@ -269,7 +273,8 @@ func TestLearnerDoesNotCount(t *testing.T) {
 		d := c.start("d")
 		must(t, join.Invite(t.Context(), a.parts.dialer, d.parts.self))
 		n := a.parts.node
-		must(t, n.ChangeMembers(t.Context(), n.View(), n.Members(), member.Change{Kind: member.AddLearner, Member: d.parts.self}))
+		addition := member.Change{Kind: member.AddLearner, Member: d.parts.self}
+		must(t, n.ChangeMembers(t.Context(), n.View(), n.Members(), addition))
 		eventually(t, "the learner", d.isReady)
 
 		voters, reachable := a.Voters()
@@ -325,5 +330,19 @@ func TestMemberThatIsCatchingUpIsNotReady(t *testing.T) {
 		wantError(t, b.Ready(), "is catching up")
 		filter.drops.Store(nil)
 		eventually(t, "readiness", b.isReady)
+	})
+}
+
+func TestMemberBecomesAVoterOnlyOnceItHasCaughtUp(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, filter := newFilteredCluster(t)
+		a := c.lead("a")
+		c.addresses["d"] = address("d")
+		filter.drop(c.start("d")) // it still responds to probes, and reports no problem
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		wantError(t, a.AddMember(ctx, "d", address("d")), "has not caught up")
+		equal(t, "members", a.memberList(), "a b c d?")
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -185,6 +186,7 @@ func TestCorruptEntryIsNotApplied(t *testing.T) {
 	corrupt(t, listFiles(t, m.dir, store.LogDir)[0], "exports/daily")
 	verifyErr := verify(m.dir)
 	equal(t, "Verify reports corruption", errors.Is(verifyErr, ErrCorrupt), true)
+	wantError(t, BackupDir(t.Context(), m.dir, nil, io.Discard), "replace this member")
 	_, err := tryStart(t, m.dir, Options{}, actors.Config{})
 	wantError(t, err, "replace this member")
 }

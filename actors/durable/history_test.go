@@ -224,7 +224,8 @@ func TestE3_HistoryIsSyncedBeforeASnapshot(t *testing.T) {
 		must(t, m.snapshot(t.Context()))
 		checkpoint, err := os.ReadFile(filepath.Join(m.dir, historyDir, "synced.json"))
 		must(t, err)
-		if want := fmt.Sprintf(`"applied":%d}`, m.records()[0].GetEngine().Applied); !bytes.Contains(checkpoint, []byte(want)) {
+		want := fmt.Sprintf(`"applied":%d}`, m.records()[0].GetEngine().Applied)
+		if !bytes.Contains(checkpoint, []byte(want)) {
 			t.Errorf("the checkpoint is %s, want %s in it", checkpoint, want)
 		}
 	})
@@ -240,5 +241,33 @@ func TestDroppedHistoryIsCounted(t *testing.T) {
 		m.acquire("L")
 		synctest.Wait()
 		equal(t, "dropped commands", m.DroppedHistory(), m.records()[0].GetEngine().Applied)
+	})
+}
+
+func TestHistoryFollowsItsOptions(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		dir := tempDir(t)
+		files := func(o Options) []string {
+			m := start(t, dir, o)
+			keepAlive := &pb.KeepAliveRequest{SessionId: m.openSession()}
+			for range 50 {
+				m.do(keepAlive)
+				synctest.Wait()
+			}
+			m.stop()
+			names, err := history.List(filepath.Join(dir, historyDir))
+			must(t, err)
+			newest, err := os.ReadFile(filepath.Join(dir, historyDir, names[len(names)-1]))
+			must(t, err)
+			equal(t, "the file names its cluster", bytes.Contains(newest, []byte(m.ClusterID())), true)
+			return names
+		}
+		if names := files(Options{History: true, HistoryFileBytes: 1000}); len(names) < 3 {
+			t.Errorf("got the files %v, want several", names)
+		}
+		if names := files(Options{History: true, HistoryMaxBytes: 1000}); len(names) != 1 {
+			t.Errorf("got the files %v, want only the newest", names)
+		}
 	})
 }

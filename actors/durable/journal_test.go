@@ -39,7 +39,9 @@ func TestJournalServesOneEngine(t *testing.T) {
 	j, err := Open(tempDir(t), Options{History: true})
 	must(t, err)
 	_, statusErr := j.Status(t.Context())
-	for _, err := range []error{j.Ready(), statusErr, j.Backup(t.Context(), io.Discard), j.RemoveMember(t.Context(), "b")} {
+	for _, err := range []error{
+		j.Ready(), statusErr, j.Backup(t.Context(), io.Discard), j.RemoveMember(t.Context(), "b"),
+	} {
 		wantReason(t, "before the start", err, pb.Reason_REASON_NOT_LOGGED)
 	}
 	voters, _ := j.Voters()
@@ -107,5 +109,42 @@ func TestThrottleCountsRepeatedWarnings(t *testing.T) {
 		}
 		remembered := len(logger.Handler().(*throttle).messages)
 		equal(t, "within the limit", remembered <= maxThrottledMessages, true)
+	})
+}
+
+func TestWarningsNameOnlyRealProblems(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var log bytes.Buffer // the handler serializes its writes
+		c := newStoppedCluster(t, "a", "b", "c")
+		c.logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+		warnings := func(text string) int {
+			c.stopAll()
+			synctest.Wait()
+			defer log.Reset()
+			return strings.Count(log.String(), text)
+		}
+
+		c.startAll()
+		c.lead("a")
+		c.members["c"].stop()
+		time.Sleep(c.timeout / 2)
+		c.start("c").acquire("L")
+		must(t, c.members["c"].snapshot(t.Context()))
+		equal(t, "warnings about a quick restart", warnings("no connection to member c"), 0)
+
+		corrupt(t, snapshotFiles(t, c.members["c"].dir)[1], "Members")
+		c.start("c")
+		equal(t, "warnings about a corrupt snapshot", warnings("ignoring a corrupt snapshot"), 1)
+
+		for _, extra := range []time.Duration{0, 1} {
+			c.options = Options{}
+			c.start("a")
+			c.start("b")
+			c.options = slowDisk(c.timeout/2 + extra)
+			c.start("c").acquire("L")
+			time.Sleep(time.Second)
+			equal(t, fmt.Sprint("warnings about a sync of ", c.timeout/2+extra), warnings("the disk is slow"), int(extra))
+		}
 	})
 }

@@ -48,6 +48,18 @@ func TestStatusNoticesAFirewallAtTheCalledMember(t *testing.T) {
 	})
 }
 
+func TestOneInboundConnectionIsEnoughForTheStatus(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		a := c.lead("a")
+		c.network.dropDials(func(from, to string) bool { return from == address("b") && to == address("a") })
+		// The success takes two round trips, and so arrives after the failure.
+		c.network.between(address("a"), []string{address("c")}, func(r *route) { r.latency = c.timeout * 2 / 5 })
+		equal(t, "the error about itself", a.statusOf(a).Error, "")
+	})
+}
+
 func TestStatusListsServersThatWereNeverAdded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -149,7 +149,13 @@ func TestMemberCertificateMustWorkInBothDirections(t *testing.T) {
 		usages []x509.ExtKeyUsage
 		host   string
 		valid  bool
-	}{{both, "a.example", true}, {both, "", true}, {both, "b.example", false}, {both[:1], "", false}, {both[1:], "", false}} {
+	}{
+		{both, "a.example", true},
+		{both, "", true},
+		{both, "b.example", false},
+		{both[:1], "", false},
+		{both[1:], "", false},
+	} {
 		cert, key := intermediate.sign(&x509.Certificate{DNSNames: []string{"a.example"}, ExtKeyUsage: test.usages})
 		der, err := x509.MarshalECPrivateKey(key)
 		must(t, err)

@@ -1,7 +1,6 @@
 package files
 
 import (
-	"io"
 	"os"
 	"path/filepath"
 	"testing"
@@ -17,6 +16,16 @@ func TestDirectoriesAreNotSyncedOnWindows(t *testing.T) {
 	}
 }
 
+// unsyncable returns a file that accepts writes but fails to sync, which shows when that happens.
+func unsyncable(t *testing.T) *os.File {
+	file, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
+	if err != nil || file.Sync() == nil {
+		t.Skip("this system has no such file")
+	}
+	t.Cleanup(func() { file.Close() })
+	return file
+}
+
 func TestReplaceIsAtomic(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(path+".new", []byte("the leftover of a crash"), FileMode); err != nil {
@@ -25,11 +34,11 @@ func TestReplaceIsAtomic(t *testing.T) {
 	if err := Replace(path, []byte("old")); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Mkdir(path+".new", DirMode); err != nil {
+	if err := os.Symlink(unsyncable(t).Name(), path+".new"); err != nil {
 		t.Fatal(err)
 	}
 	if Replace(path, []byte("new")) == nil {
-		t.Error("Replace succeeded without its temporary file")
+		t.Error("Replace succeeded without a sync")
 	}
 	if data, err := os.ReadFile(path); string(data) != "old" {
 		t.Errorf("got %q, %v, want the old content", data, err)
@@ -37,18 +46,7 @@ func TestReplaceIsAtomic(t *testing.T) {
 }
 
 func TestSyncWriterSyncsAfterEachInterval(t *testing.T) {
-	r, pipe, err := os.Pipe() // syncing it fails, which shows when that happens
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer r.Close()
-	defer pipe.Close()
-	go io.Copy(io.Discard, r)
-	if pipe.Sync() == nil {
-		t.Skip("pipes can be synced on this system")
-	}
-
-	w := &SyncWriter{File: pipe, Interval: 4}
+	w := &SyncWriter{File: unsyncable(t), Interval: 4}
 	for _, step := range []struct {
 		data    string
 		written int

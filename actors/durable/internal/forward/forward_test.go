@@ -82,6 +82,27 @@ func TestLeaderLearnsTheUserOfEachCall(t *testing.T) {
 	})
 }
 
+func TestLargeRequestArrivesWhole(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		value := strings.Repeat("v", 64<<10)
+		h.submit(writeRequest(value))
+		if got := h.receive(1)[0].Request.GetWrite().GetValue(); got != value {
+			t.Errorf("got %d bytes, want %d", len(got), len(value))
+		}
+	})
+}
+
+func TestSecondResponseToACallFailsTheOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		sent := h.submit(readRequest(), readRequest())
+		first := h.receive(2)[0]
+		answer("v", first, first)
+		h.want(sent, "ok", "OUTCOME_UNKNOWN")
+	})
+}
+
 func TestLongBatchIsSplit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t)

@@ -24,7 +24,8 @@ import (
 )
 
 const (
-	timeout = time.Second
+	timeout       = time.Second
+	snapshotBytes = 4 << 10
 	// foundingTerm is the term of a cluster's first snapshot, which is at index 1.
 	foundingTerm = 2
 )
@@ -66,9 +67,9 @@ type harness struct {
 
 	mu        sync.Mutex
 	sent      []*raftpb.Message
-	snapshots int           // attempts to send one, all of which fail
-	followers []uint64      // these IDs vote for a and accept its entries, but never take over
-	syncTime  time.Duration // of the log
+	snapshots []context.Context // of the attempts to send one, all of which fail
+	followers []uint64          // these IDs vote for a and accept its entries, but never take over
+	syncTime  time.Duration     // of the log
 	failure   error
 }
 
@@ -82,11 +83,12 @@ func newHarness(t *testing.T) *harness {
 		return write()
 	}})
 	h.Node = New(t.Context(), Config{
-		Self:    self,
-		Store:   s,
-		Machine: h.machine,
-		Timeout: timeout,
-		Logger:  slog.New(slog.DiscardHandler),
+		Self:          self,
+		Store:         s,
+		Machine:       h.machine,
+		Timeout:       timeout,
+		SnapshotBytes: snapshotBytes,
+		Logger:        slog.New(slog.DiscardHandler),
 		Fail: func(err error) {
 			if h.Stopped() {
 				t.Errorf("the node stopped before it reported %v", err)
@@ -123,8 +125,8 @@ func (h *harness) slowDisk(syncTime time.Duration) { h.locked(func() { h.syncTim
 
 func (*harness) SetPeers([]member.Member) {}
 
-func (h *harness) SendSnapshot(context.Context, member.Member, uint64, io.Reader) error {
-	h.locked(func() { h.snapshots++ })
+func (h *harness) SendSnapshot(ctx context.Context, _ member.Member, _ uint64, _ io.Reader) error {
+	h.locked(func() { h.snapshots = append(h.snapshots, ctx) })
 	return errors.New("refused")
 }
 
@@ -176,7 +178,8 @@ func appendMessage(term uint64, after store.Position, data ...string) *raftpb.Me
 	m.LogTerm = &after.Term
 	m.Index = &after.Index
 	for i, text := range data {
-		m.Entries = append(m.Entries, &raftpb.Entry{Term: &term, Index: new(after.Index + uint64(i) + 1), Data: []byte(text)})
+		index := after.Index + uint64(i) + 1
+		m.Entries = append(m.Entries, &raftpb.Entry{Term: &term, Index: &index, Data: []byte(text)})
 	}
 	return m
 }
@@ -296,6 +299,72 @@ func TestLeaderIsUnknownUntilItsFirstEntryIsApplied(t *testing.T) {
 	})
 }
 
+func TestAnotherLeadersEntryDoesNotCompleteAProposal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, view := newLeader(t)
+		h.locked(func() { h.followers = nil })
+		last := h.Progress().Applied
+		h.machine.onApply = func() {
+			if h.machine.ended.Load() != view.Term {
+				t.Error("the state machine still leads while it applies the entry")
+			}
+		}
+		proposed := make(chan error)
+		go func() { proposed <- h.Propose(view.Term, []byte("x")) }()
+		synctest.Wait()
+		h.deliver(committing(last+1, appendMessage(view.Term+1, at(view.Term, last), "x")))
+		if err := <-proposed; err != ErrLeadershipLost {
+			t.Errorf("Propose returned %v, want ErrLeadershipLost", err)
+		}
+	})
+}
+
+func TestPanicInTheLoopIsAFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		h.machine.onApply = func() { panic("broken invariant") }
+		h.deliver(committing(2, appendMessage(3, at(foundingTerm, 1), "3")))
+		if !strings.Contains(fmt.Sprint(h.failure), "broken invariant") {
+			t.Errorf("got the failure %v", h.failure)
+		}
+	})
+}
+
+func TestActionsEndWithTheirContextOrView(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, view := newLeader(t)
+		h.locked(func() { h.followers = nil })
+		removal := member.Change{Kind: member.Remove, Member: c}
+		for name, action := range map[string]func(context.Context) error{
+			"change":   func(ctx context.Context) error { return h.ChangeMembers(ctx, view, h.Members(), removal) },
+			"transfer": func(ctx context.Context) error { return h.TransferLeader(ctx, view, b.ID) },
+		} {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+			if err := action(ctx); err != context.DeadlineExceeded {
+				t.Errorf("the %s returned %v, want the context's error", name, err)
+			}
+			cancel()
+		}
+		time.AfterFunc(time.Millisecond, func() { h.Receive(b, message(raftpb.MsgHeartbeat, b, view.Term+1)) })
+		if err := h.ChangeMembers(t.Context(), view, h.Members(), removal); err != ErrLeadershipLost {
+			t.Errorf("the change returned %v, want ErrLeadershipLost", err)
+		}
+	})
+}
+
+func TestOneSnapshotPerInterval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, view := newLeader(t)
+		for range 3 * 4 {
+			must(t, h.Propose(view.Term, bytes.Repeat([]byte("x"), snapshotBytes/4-entryOverheadBytes)))
+			synctest.Wait()
+		}
+		if opened, closed := h.machine.opened.Load(), h.machine.closed.Load(); opened != 3 || closed != 3 {
+			t.Errorf("%d snapshots were opened and %d closed, want 3", opened, closed)
+		}
+	})
+}
+
 func TestFailedTransferDelaysProposalsByOneTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, view := newLeader(t)
@@ -372,9 +441,13 @@ func TestFailedSnapshotIsSentOncePerTimeout(t *testing.T) {
 				rejected = len(h.sent)
 			})
 		}
+		h.deliver(message(raftpb.MsgHeartbeat, b, view.Term+1))
 		h.locked(func() {
-			if h.snapshots < 3 || h.snapshots > 5 {
-				t.Errorf("got %d attempts in 5 timeouts", h.snapshots)
+			if n := len(h.snapshots); n < 3 || n > 5 {
+				t.Fatalf("got %d attempts in 5 timeouts", n)
+			}
+			if h.snapshots[0].Err() == nil {
+				t.Error("an attempt could outlast its term")
 			}
 		})
 	})

@@ -29,8 +29,10 @@ type testMachine struct {
 	started uint64
 	applied []string
 	pings   int
+	onApply func() // may be nil
 
-	ended atomic.Uint64 // the argument of the last EndTerm
+	ended          atomic.Uint64 // the argument of the last EndTerm
+	opened, closed atomic.Int64  // snapshots
 }
 
 func (m *testMachine) Restore(io.Reader) error      { return nil }
@@ -40,16 +42,22 @@ func (m *testMachine) EndTerm(term uint64)          { m.ended.Store(term) }
 func (m *testMachine) StartedTerm() uint64          { return m.started }
 func (m *testMachine) TermStart(term uint64) []byte { return strconv.AppendUint(nil, term, 10) }
 
-func (m *testMachine) Snapshot() (Snapshot, error) { return emptySnapshot{}, nil }
+func (m *testMachine) Snapshot() (Snapshot, error) {
+	m.opened.Add(1)
+	return emptySnapshot{m}, nil
+}
 
-type emptySnapshot struct{}
+type emptySnapshot struct{ machine *testMachine }
 
 func (emptySnapshot) Write(context.Context, io.Writer) error { return nil }
-func (emptySnapshot) Close()                                 {}
+func (s emptySnapshot) Close()                               { s.machine.closed.Add(1) }
 
 func (m *testMachine) Apply(e *raftpb.Entry) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if m.onApply != nil {
+		m.onApply()
+	}
 	if term, err := strconv.ParseUint(string(e.Data), 10, 64); err == nil {
 		m.started = term
 	} else {

@@ -622,7 +622,7 @@ func TestCheckpointOfAnotherFileIsIgnored(t *testing.T) {
 	run(t, dir, 11, 30)
 	must(t, os.WriteFile(path, old, 0o600))
 	r := open(t, dir)
-	record(t, r, 11, 31)
+	record(t, r, 31, 31)
 	r.Close()
 	archived, err := filepath.Glob(filepath.Join(dir, history.FileName(1)+"*"))
 	must(t, err)
@@ -630,6 +630,39 @@ func TestCheckpointOfAnotherFileIsIgnored(t *testing.T) {
 		must(t, os.Remove(path))
 	}
 	wantFiles(t, dir, "11-31")
+}
+
+// unsyncable returns a file that accepts writes but fails to sync, which shows when that happens.
+func unsyncable(t *testing.T) *os.File {
+	file, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
+	if err != nil || file.Sync() == nil {
+		t.Skip("this system has no such file")
+	}
+	t.Cleanup(func() { file.Close() })
+	return file
+}
+
+func TestWriterSyncs(t *testing.T) {
+	start := &fileStart{write: func(w io.Writer) error { return writeStart(w, 0) }}
+	for name, do := range map[string]func(*writer) error{
+		"before a checkpoint":  (*writer).checkpoint,
+		"before the next file": func(w *writer) error { return w.create(start) },
+		"a new file": func(w *writer) error {
+			must(t, os.Symlink(os.DevNull, filepath.Join(w.dir, tmpFile)))
+			return replace(filepath.Join(w.dir, "new"), tmpFile, start.write)
+		},
+		"after syncBytes": func(w *writer) error {
+			must(t, w.write(make([]byte, syncBytes-1), 1))
+			w.end.Offset = 0 // the file does not grow
+			return w.write([]byte("\n"), 1)
+		},
+	} {
+		w := &writer{Recorder: &Recorder{dir: tempDir(t)}, file: unsyncable(t)}
+		w.config.diskSpace = func(string) (free, total int64) { return 1 << 40, 1 << 40 }
+		if err := do(w); err == nil || !strings.HasPrefix(err.Error(), "sync ") {
+			t.Errorf("%s: got %v, want a sync", name, err)
+		}
+	}
 }
 
 func BenchmarkAppend(b *testing.B) {

@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"io"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/google/uuid"
 	"go.etcd.io/raft/v3/raftpb"
@@ -469,4 +471,70 @@ func TestRefusedDirectoryIsReleased(t *testing.T) {
 		t.Errorf("got %v, want the refusal", err)
 	}
 	reopen(t, s.dir, Options{}).close()
+}
+
+// unsyncable returns a file that accepts writes but fails to sync, which shows when that happens.
+func unsyncable(t *testing.T) *os.File {
+	file, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
+	if err != nil || file.Sync() == nil {
+		t.Skip("this system has no such file")
+	}
+	t.Cleanup(func() { file.Close() })
+	return file
+}
+
+// A power cut must not bring back a mark that is ahead of the log.
+func TestMarkIsSyncedOnlyBeforeAnOverwrite(t *testing.T) {
+	for name, overwrite := range map[string]func(testStore) error{
+		"an entry":   func(s testStore) error { return s.Save(nil, []*raftpb.Entry{entry(3, 5, 1)}) },
+		"a snapshot": func(s testStore) error { return s.install(4, Position{4, 4}) },
+	} {
+		s := newStore(t)
+		defer s.log.markFile.Close()
+		s.log.markFile = unsyncable(t)
+		s.write(3, 2, 5)
+		if overwrite(s) == nil {
+			t.Errorf("%s has overwritten the log without a sync of the mark", name)
+		}
+		s.close()
+	}
+}
+
+func TestBusyMarkIsSyncedInTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := &logWriter{markFile: unsyncable(t), markChanged: make(chan struct{}, 1)}
+		j := &janitor{markFile: l.markFile, markChanged: l.markChanged}
+		ctx, cancel := context.WithTimeout(t.Context(), 3*markSyncInterval)
+		defer cancel()
+		must(t, l.setMark(mark{}))
+		time.AfterFunc(markSyncInterval/2, func() { l.setMark(mark{}) })
+		began := time.Now()
+		if err := j.run(ctx); err == nil || time.Since(began) != markSyncInterval {
+			t.Errorf("got %v after %v, want a sync after %v", err, time.Since(began), markSyncInterval)
+		}
+	})
+}
+
+// A member that has voted must not start as a new one, even if it has no snapshot yet.
+func TestVoteWithoutIdentityIsRefused(t *testing.T) {
+	s := reopen(t, tempDir(t), Options{})
+	must(t, s.Save(hardState(3, 2, 0), nil))
+	s.close()
+	if _, _, err := Open(s.dir, Options{}); !errors.Is(err, ErrCorrupt) {
+		t.Errorf("got %v, want ErrCorrupt", err)
+	}
+}
+
+func TestLogWithMissingEntriesIsRefused(t *testing.T) {
+	for name, entries := range map[string][]*raftpb.Entry{
+		"before the commit index": {entry(3, 2, 1), entry(3, 3, 1)},
+		"in the middle":           {entry(3, 2, 1), entry(3, 4, 1), entry(3, 5, 1)},
+	} {
+		s := newStore(t)
+		must(t, s.log.wal.Save(hardState(3, 0, 4), entries))
+		s.close()
+		if _, err := read(s.dir); !errors.Is(err, ErrCorrupt) {
+			t.Errorf("%s: got %v, want ErrCorrupt", name, err)
+		}
+	}
 }
