@@ -62,6 +62,19 @@ func TestClusterActionsOnASingleServer(t *testing.T) {
 	})
 }
 
+func TestStatusWaitsForAnElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		config := Config{Journal: openJournal(t)}
+		startOn(t, newPipeListener(), config).stop() // the journal has no leader from now on
+		h := startUnready(t, config)
+		began := time.Now()
+		h.call("AdminService/GetClusterStatus", `{}`).fails("unavailable", "OUTCOME_UNKNOWN")
+		if waited := time.Since(began); waited != leaderWait {
+			t.Errorf("the call waited %v, want %v", waited, leaderWait)
+		}
+	})
+}
+
 func TestInterruptedClusterActionHasAnUnknownOutcome(t *testing.T) {
 	for cause, want := range map[error]pb.Reason{
 		context.Canceled:                     pb.Reason_REASON_OUTCOME_UNKNOWN,
@@ -99,6 +112,7 @@ func TestClusterActionMayOutlastTheWriteTimeout(t *testing.T) {
 }
 
 func TestAuditLog(t *testing.T) {
+	const maxLogBytes = 2500
 	const revoke = `{"lock": "team/L", "token": 1}`
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
@@ -114,6 +128,7 @@ func TestAuditLog(t *testing.T) {
 			{"admin", "AdminService/Backup", `{}`, 1, leaderWait},
 			{"admin", "AdminService/RemoveMember", `{"name": "b"}`, 1, leaderWait},
 			{"admin", "Batch", batchOf(`{"revoke": `+revoke+`}`, 2), 2, 0},
+			{"admin", "AdminService/Revoke", `{"lock": "` + strings.Repeat("L", 2*maxLogBytes) + `"}`, 1, leaderWait},
 			{"admin", "Write", writeJSON, 0, leaderWait},
 			{"admin:team/", "AdminService/Revoke", revoke, 0, leaderWait},
 			{"user", "AdminService/RemoveMember", `{"name": "b"}`, 0, 0},
@@ -123,7 +138,7 @@ func TestAuditLog(t *testing.T) {
 			h.as(c.user).call(c.method, "%s", c.body)
 			synctest.Wait()
 			n := strings.Count(log.String(), `"admin request" user=`+c.user+" ")
-			if took := time.Since(began); n != c.records || took != c.took {
+			if took := time.Since(began); n != c.records || took != c.took || log.Len() > maxLogBytes {
 				t.Errorf("%+v: took %v, with the log %q", c, took, &log)
 			}
 		}

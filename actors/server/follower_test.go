@@ -232,7 +232,8 @@ func TestWatchResumesAfterTransientErrors(t *testing.T) {
 			t.Helper()
 			call := <-leader
 			r := call.Request.GetListEvents()
-			if got := fmt.Sprintf("%s %s %d %v", r.Prefix, r.SessionId, r.GetAfterRevision(), r.PollTimeout.AsDuration()); got != want {
+			got := fmt.Sprintf("%s %s %d %v", r.Prefix, r.SessionId, r.GetAfterRevision(), r.PollTimeout.AsDuration())
+			if got != want {
 				t.Errorf("got the poll %q, want %q", got, want)
 			}
 			return call
@@ -240,7 +241,9 @@ func TestWatchResumesAfterTransientErrors(t *testing.T) {
 		page := func(revision uint64) *pb.Response {
 			return &pb.Response{Result: &pb.Response_ListEvents{ListEvents: &pb.ListEventsResponse{Revision: revision}}}
 		}
-		stream := async(func() func() reply { return h.stream("Watch", `{"prefix": "p", "sessionId": "s", "afterRevision": 3}`) })
+		stream := async(func() func() reply {
+			return h.stream("Watch", `{"prefix": "p", "sessionId": "s", "afterRevision": 3}`)
+		})
 		poll("p s 3 0s").Reply(page(5))
 		next := <-stream
 		next().ok("revision=5")
@@ -280,10 +283,10 @@ func TestRejectedBatchesSlowDown(t *testing.T) {
 		h, leader := startFollower(t, Config{})
 		leader.failAll(t, access.LimitError("sessions", 1))
 		rejections := h.server.usageOf("user").rejections
-		batch := func(wantDelay time.Duration) {
+		batch := func(size int, wantDelay time.Duration) {
 			t.Helper()
 			began := time.Now()
-			next := h.stream("Batch", "%s", batchOf(`{"openSession": {}}`, 4*itemsPerRejection))
+			next := h.stream("Batch", "%s", batchOf(`{"openSession": {}}`, size))
 			next().ok("items.0.response.error.field=sessions")
 			responded := time.Since(began)
 			next()
@@ -292,10 +295,10 @@ func TestRejectedBatchesSlowDown(t *testing.T) {
 			}
 		}
 		rejections.ReserveN(time.Now(), rejectionRate)
-		batch(5 * time.Second / rejectionRate)
+		batch(4*itemsPerRejection, 5*time.Second/rejectionRate)
 		for range 5 {
 			rejections.ReserveN(time.Now(), rejectionRate)
 		}
-		batch(maxRejectionDelay)
+		batch(1, maxRejectionDelay)
 	})
 }

@@ -110,6 +110,18 @@ func TestAnonymousConnectionsAreBounded(t *testing.T) {
 	})
 }
 
+func TestClosedConnectionsAreForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newPipeListener()
+		cs := startOn(t, l, Config{}).server.conns
+		l.send("").Close()
+		synctest.Wait()
+		if len(cs.open) > 0 || cs.anonymous.Len() > 0 {
+			t.Errorf("%d connections are tracked, and %d count as anonymous", len(cs.open), cs.anonymous.Len())
+		}
+	})
+}
+
 // stalledStreams returns HTTP/2 frames for maxStreams GET requests with a flow-control window of 0.
 func stalledStreams(key, path string) string {
 	const (
@@ -305,12 +317,15 @@ func TestFullBuffersAdmitOnlySmallAndReservedCalls(t *testing.T) {
 		h := startOn(t, newPipeListener(), Config{Authenticate: byRole}).as("user")
 		id := h.hold("L")
 		shared := &h.server.usageOf("user").sharedBytes
-		shared.add(minBufferBytes)
 		padding := strings.Repeat(" ", smallBytes)
+		shared.add(minBufferBytes - 1)
+		h.call("Write", writeJSON+"%s", padding).ok() // it fills the buffers itself
+		synctest.Wait()
+		shared.add(1)
 		h.call("Write", writeJSON).ok()
 		h.call("Write", writeJSON+"%s", padding).exceeds("buffered_bytes")
 		h.call("KeepAlive", `{"sessionId": %q}%s`, id, padding).ok()
-		h.call("KeepAlive", `{"sessionId": %q}%s`, id, strings.Repeat(" ", maxReservedBodyBytes)).exceeds("buffered_bytes")
+		h.call("KeepAlive", `{}%s`, strings.Repeat(" ", maxReservedBodyBytes)).exceeds("buffered_bytes")
 		h.call("Batch", "%s", batchOf(`{}`, smallBytes/itemBytes)).exceeds("buffered_bytes")
 		h.call("Batch", "%s", batchOf(`{"acquire": `+fmt.Sprintf(acquireJSON, id, 1, "L")+`}`, smallBytes/itemBytes)).
 			ok("items.0.response.acquire.lease.token=1")
@@ -365,8 +380,9 @@ func TestLargeMessagesDelayNoSmallOnes(t *testing.T) {
 			{"user two", "Write", write, 0},
 		} {
 			calls.Go(func() {
-				if r := h.as(c.user).call(c.method, "%s", c.body); r.status != 200 || time.Since(began) != c.want {
-					t.Errorf("%s as %s: status %d after %v, want %v", c.method, c.user, r.status, time.Since(began), c.want)
+				r := h.as(c.user).call(c.method, "%s", c.body)
+				if took := time.Since(began); r.status != 200 || took != c.want {
+					t.Errorf("%s as %s: status %d after %v, want %v", c.method, c.user, r.status, took, c.want)
 				}
 			})
 		}

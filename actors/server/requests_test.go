@@ -105,6 +105,9 @@ func testBatch(t *testing.T, h *harness) {
 	if got := first.header.Get("X-Accel-Buffering"); got != "no" {
 		t.Errorf("X-Accel-Buffering = %q, want no", got)
 	}
+	if got := first.header.Get("Content-Type"); got != "application/x-ndjson" {
+		t.Errorf("Content-Type = %q, want application/x-ndjson", got)
+	}
 	h.call("CloseSession", `{"sessionId": %q}`, holder).ok()
 	next().ok("items.0.index=1", "items.0.response.acquire.lease.token=2")
 	if r := next(); r.body != "" {

@@ -109,6 +109,16 @@ func TestMalformedRequests(t *testing.T) {
 	h.call("ListLocks", "{}%s", strings.Repeat(" ", maxRequestBytes-1)).fails("resource_exhausted", "LIMIT_EXCEEDED")
 }
 
+// A user's buffers count the bytes as they arrive, so a body must not grow afterwards.
+func TestCompressedRequestsAreRefused(t *testing.T) {
+	h := start(t, Config{})
+	locks := pbconnect.NewLockServiceClient(h.client, h.url(), connect.WithSendGzip())
+	_, err := locks.GetLock(t.Context(), &pb.GetLockRequest{Lock: "L"})
+	if connect.CodeOf(err) != connect.CodeUnimplemented {
+		t.Errorf("got %v, want a refusal of the encoding", err)
+	}
+}
+
 func TestEveryReasonHasCode(t *testing.T) {
 	for number, name := range pb.Reason_name {
 		if number != 0 && statusCode(pb.Reason(number)) == connect.CodeInternal {
@@ -196,7 +206,8 @@ func TestUnreadyMemberIsAlive(t *testing.T) {
 		"other":                            connect.CodeNotFound,
 		strings.Repeat("x", maxProbeBytes): connect.CodeResourceExhausted,
 	} {
-		if _, err := health.Check(t.Context(), &grpchealth.CheckRequest{Service: service}); connect.CodeOf(err) != want {
+		_, err := health.Check(t.Context(), &grpchealth.CheckRequest{Service: service})
+		if connect.CodeOf(err) != want {
 			t.Errorf("service %.10q: got %v, want %v", service, connect.CodeOf(err), want)
 		}
 	}

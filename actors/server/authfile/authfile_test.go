@@ -183,7 +183,10 @@ func TestAddKeyChangesNothingThatIsShared(t *testing.T) {
 		roles      map[string]access.Role
 	}{
 		{"web", example, map[string]access.Role{"": access.RoleAdmin}},
-		{"a", "users: {a: {certificate: a, roles: {x: &r user}}, b: {roles: {x: *r}}}", map[string]access.Role{"x": access.RoleAdmin}},
+		{
+			"a", "users: {a: {certificate: a, roles: {x: &r user}}, b: {roles: {x: *r}}}",
+			map[string]access.Role{"x": access.RoleAdmin},
+		},
 		{"b", "users: {c: {certificate: c}, a: &u {roles: {x: user}}, b: *u}", nil},
 	} {
 		if _, text, err := AddKey([]byte(c.text), c.name, c.roles); err == nil {

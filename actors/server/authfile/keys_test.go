@@ -20,7 +20,8 @@ func TestDeleteKey(t *testing.T) {
 	for _, c := range []struct{ user, id string }{
 		{"etl", ""}, {"etl", "secret"}, {"etl", keys[0].ID[:6]}, {"web", ""}, {"web", keys[0].ID},
 	} {
-		if _, _, err := DeleteKey([]byte(example), c.user, c.id); err == nil || strings.Contains(err.Error(), "secret") {
+		_, _, err := DeleteKey([]byte(example), c.user, c.id)
+		if err == nil || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%+v: got %v, want an error that omits the ID", c, err)
 		}
 	}
