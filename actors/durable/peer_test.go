@@ -318,7 +318,7 @@ func TestMemberRespondsWhileItSendsAndCanBeReached(t *testing.T) {
 		b.sendTo(peerA)
 		time.Sleep(2*DefaultTimeout - 1)
 		equal(t, "after a message", a.Responds(peerB.ID), true)
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		equal(t, "after two timeouts", a.Responds(peerB.ID), false)
 
 		p.network.reset(func(from, _ string) bool { return from == peerA.Address })

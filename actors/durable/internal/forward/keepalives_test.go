@@ -182,7 +182,7 @@ func TestN2_HoldBeginsWithTheFirstKeepAliveOfABatch(t *testing.T) {
 		h.send("etl", "c")
 		time.Sleep(half - 1)
 		h.wantShared(t)
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		h.wantShared(t, "etl×2")
 	})
 }

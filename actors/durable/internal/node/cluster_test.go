@@ -246,7 +246,7 @@ func TestBlockedLeaderLearnsOfItsSuccessor(t *testing.T) {
 		if stall := h.Stall(); stall != "" {
 			t.Errorf("the member %s", stall)
 		}
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		if stall := h.Stall(); !strings.Contains(stall, "writing to the log") {
 			t.Errorf("Stall() = %q", stall)
 		}

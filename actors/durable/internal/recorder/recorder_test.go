@@ -257,7 +257,7 @@ func TestErrorLeavesAGap(t *testing.T) {
 		warnings.want(t, io.ErrShortWrite.Error())
 		time.Sleep(retryDelay - 1)
 		record(t, r, 3, 3)
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		record(t, r, 4, 5)
 		synctest.Wait()
 		wantFiles(t, r.dir, "4-5")
