@@ -123,10 +123,10 @@ func (s *Session) endFunction(g *Group) {
 // jobs that nest the same locks in opposite orders wait until a context is done. To hold several
 // locks, use [Session.Transact] or [Session.AcquireAll].
 //
-// WithLock starts over if the session expires while waiting for the lock, but not after a
-// revocation. It calls fn at most once. If the acquire fails, WithLock returns the error of
-// [Session.Acquire]. Otherwise it returns the error of fn, joined with [ErrLeaseLost] if the lease
-// was lost.
+// WithLock starts over if the session expires or is ended by force while waiting for the lock, but
+// not after any other revocation. It calls fn at most once. If the acquire fails, WithLock returns
+// the error of [Session.Acquire]. Otherwise it returns the error of fn, joined with [ErrLeaseLost]
+// if the lease was lost.
 func (c *Client) WithLock(
 	ctx context.Context, lock string, fn func(context.Context, *Lease) error, opts ...Option,
 ) error {
