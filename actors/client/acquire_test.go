@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -10,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
@@ -231,5 +234,262 @@ func TestBystanderKeepsItsPosition(t *testing.T) {
 		wantLock(t, c, "L", "holder <bystander")
 		check(t, l.Release(t.Context()))
 		check(t, <-granted)
+	})
+}
+
+// aboutToDeadlock returns a session of c that holds B, and that becomes a victim if it waits for A.
+func aboutToDeadlock(t *testing.T, others, c *client.Client) (*client.Session, *client.Lease) {
+	older := open(t, others, "older")
+	acquire(t, older, "A")
+	victim := open(t, c, "victim")
+	held := acquire(t, victim, "B")
+	enqueue(t, older, "B")
+	return victim, held
+}
+
+func TestVictimLearnsOfDeadlockWithoutTheResponse(t *testing.T) {
+	// The cancellation reveals it after 1 s, and otherwise the keepalive after 5 s.
+	for limit, want := range map[time.Duration]time.Duration{time.Second: time.Second, time.Minute: 5 * time.Second} {
+		withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+			victim, held := aboutToDeadlock(t, c, spy.client)
+			spy.on("acquire", spy.loseResponse)
+			startAcquire(timeout(t, limit), victim, "A")
+			wantEqual(t, "delay", elapsed(func() { <-held.Context().Done() }), want)
+			wantError(t, context.Cause(held.Context()), client.ErrDeadlock)
+		})
+	}
+}
+
+func TestAcquiresOfOneSessionTakeTurns(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		other := acquire(t, open(t, c, "other"), "busy")
+		s := open(t, c, "a")
+		first := enqueue(t, s, "busy")
+		_, err := s.Acquire(timeout(t, time.Minute), "free")
+		wantMessage(t, err, `^acquire "free": context deadline exceeded$`)
+		second := startAcquire(t.Context(), s, "free")
+		wantLock(t, c, "busy", "other <a")
+		wantLock(t, c, "free", "")
+		check(t, other.Release(t.Context()))
+		check(t, <-first)
+		check(t, <-second)
+
+		// Close keeps the turn forever.
+		check(t, s.Close())
+		_, err = s.Acquire(timeout(t, time.Minute), "M")
+		wantError(t, err, client.ErrClosed)
+	})
+}
+
+func TestAcquireReportsARejectedRelease(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+		s := open(t, spy.client, "a")
+		spy.on("release", refuse(pb.Reason_REASON_PERMISSION_DENIED))
+		_ = acquire(t, s, "A").Release(t.Context())
+		_, err := s.Acquire(timeout(t, time.Minute), "B")
+		wantError(t, err, client.ErrPermissionDenied)
+		spy.on("release", nil)
+		acquire(t, s, "B")
+
+		before, _ := spy.sent("release")
+		acquire(t, s, "C")
+		after, _ := spy.sent("release")
+		wantEqual(t, "repetitions of the acknowledged release", len(after)-len(before), 0)
+	})
+}
+
+func TestWithdrawalPrecedesTheNextAcquire(t *testing.T) {
+	stale := refuse(pb.Reason_REASON_STALE_REQUEST)
+	for name, retry := range map[string]transportFunc{"accepted": nil, "stale": stale} {
+		t.Run(name, func(t *testing.T) {
+			withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+				s := open(t, spy.client, "a")
+				spy.next("acquire", loseRequest)
+				spy.on("cancel_acquire", loseRequest)
+				took := elapsed(func() { _, _ = s.Acquire(timeout(t, time.Second), "A") })
+				wantEqual(t, "time in Acquire", took, time.Second)
+				_, err := s.Acquire(timeout(t, time.Minute), "B")
+				wantError(t, err, context.DeadlineExceeded)
+				spy.on("cancel_acquire", retry)
+				acquire(t, s, "B")
+			})
+		})
+	}
+}
+
+func TestOnlyARequestWithoutFinalStatusIsWithdrawn(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+		acquire(t, open(t, c, "other"), "busy")
+		s := open(t, spy.client, "a")
+		acquire(t, s, "L")
+		_, err := s.Acquire(t.Context(), "L")
+		wantError(t, err, client.ErrAlreadyHeld)
+		_, err = s.Acquire(t.Context(), "busy", client.NoWait())
+		wantError(t, err, client.ErrLocked)
+		spy.wantSent(t, "cancel_acquire", "[]")
+
+		spy.next("acquire", func(context.Context, *pb.Request) (*pb.Response, error) {
+			return &pb.Response{Result: &pb.Response_Acquire{Acquire: &pb.AcquireResponse{Status: 99}}}, nil
+		})
+		_, err = s.Acquire(t.Context(), "M")
+		wantMessage(t, err, "unknown acquire status 99")
+		spy.wantSent(t, "cancel_acquire", "[0s]")
+	})
+}
+
+func TestErrLockedRequiresAQueuedRequestAndADoneContext(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+		acquire(t, open(t, c, "other"), "L")
+		s := open(t, spy.client, "a")
+		spy.on("acquire", loseRequest)
+		_, err := s.Acquire(timeout(t, time.Minute), "L")
+		wantOtherError(t, err, client.ErrLocked)
+
+		spy.on("acquire", nil)
+		waiting := enqueue(t, s, "L")
+		check(t, s.Close())
+		wantOtherError(t, <-waiting, client.ErrLocked)
+	})
+}
+
+// Each test ends after 50 s.
+func TestPollSchedule(t *testing.T) {
+	ignoreQueue := client.OnQueued(func(string, *pb.AcquireResponse) {})
+	noWait := client.NoWait()
+	for name, test := range map[string]struct {
+		ttl, limit time.Duration
+		option     client.Option
+		loseFirst  bool
+		want       string
+	}{
+		"a third of the TTL":        {ttl: 48 * time.Second, want: "[0s 16s 32s 48s]"},
+		"at most 20 s":              {ttl: time.Hour, want: "[0s 20s 40s]"},
+		"half of the time left":     {ttl: time.Hour, limit: 30 * time.Second, want: "[0s 15s]"},
+		"at once for OnQueued":      {ttl: time.Hour, option: ignoreQueue, want: "[0s 0s 20s 40s]"},
+		"a keepalive shows a loss":  {ttl: time.Hour, loseFirst: true, want: "[0s 5s 25s 45s]"},
+		"NoWait is retried earlier": {ttl: time.Hour, option: noWait, loseFirst: true, want: "[0s 2s]"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+				acquire(t, open(t, c, "other"), "L")
+				if test.loseFirst {
+					spy.next("acquire", loseRequest)
+				}
+				quiet := newClient(t, spy.RoundTrip) // a logger would add a poll after 3 s
+				s := open(t, quiet, "a", client.SessionTTL(test.ttl))
+				var opts []client.Option
+				if test.option != nil {
+					opts = append(opts, test.option)
+				}
+				startAcquire(timeout(t, cmp.Or(test.limit, time.Hour)), s, "L", opts...)
+				time.Sleep(50 * time.Second)
+				spy.wantSent(t, "acquire", test.want)
+			})
+		})
+	}
+}
+
+func TestLostResponseOfAQueuedPollIsRetriedAfterItsTimeout(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+		acquire(t, open(t, c, "other"), "L")
+		spy.next("acquire", spy.loseResponse)
+		s := open(t, newClient(t, spy.RoundTrip), "a", client.SessionTTL(48*time.Second))
+		startAcquire(timeout(t, time.Hour), s, "L")
+		time.Sleep(30 * time.Second)
+		spy.wantSent(t, "acquire", "[0s 18s]")
+	})
+}
+
+func TestKeepAliveDoesNotShortenThePauseAfterARefusal(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+		spy.next("acquire", failWith(&pb.Error{
+			Reason:     pb.Reason_REASON_NOT_LOGGED,
+			RetryAfter: durationpb.New(time.Minute),
+		}))
+		s := open(t, spy.client, "a")
+		wantBetween(t, "wait", elapsed(func() { acquire(t, s, "L") }), time.Minute, 2*time.Minute)
+	})
+}
+
+// The first poll reaches the service late, so it is still parked when its retry arrives.
+func TestDisplacedPollDoesNotDisplaceItsRetry(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+		acquire(t, open(t, c, "other"), "L")
+		s := open(t, newClient(t, spy.RoundTrip), "a", client.SessionTTL(time.Hour))
+		spy.next("acquire", func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+			time.Sleep(4 * time.Second)
+			return spy.engine.RoundTrip(ctx, req)
+		})
+		startAcquire(t.Context(), s, "L")
+		time.Sleep(50 * time.Second)
+		spy.wantSent(t, "acquire", "[0s 22s 42s]")
+	})
+}
+
+func TestSlowServiceStillReportsTheQueue(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+		acquire(t, open(t, c, "other"), "L")
+		spy.on("acquire", spy.delayResponse(3*time.Second)) // longer than the retry interval
+		var queued []time.Duration
+		record := client.OnQueued(func(string, *pb.AcquireResponse) { queued = append(queued, time.Since(spy.start)) })
+		_, _ = open(t, spy.client, "a").Acquire(timeout(t, time.Minute), "L", record)
+		wantEqual(t, "reports", fmt.Sprint(queued), "[3s]")
+	})
+}
+
+// Only the keepalives succeed for a while, so the lease outlives the deadline in its grant.
+func TestOldGrantIsConfirmedBeforeUse(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+		const delay = defaultTTL - 100*time.Millisecond // within the margin
+		spy.on("acquire", spy.delayResponse(delay))
+		time.AfterFunc(delay-time.Millisecond, func() { spy.on("acquire", nil) })
+		l := acquire(t, open(t, spy.client, "a"), "L", client.NoWait())
+		wantEqual(t, "token", l.Token(), 1)
+		wantBetween(t, "time left", time.Until(l.Deadline()), defaultTTL/2, defaultTTL)
+	})
+}
+
+func TestOptionsWithZeroHaveNoEffect(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		zeros := []client.Option{client.Limit(0), client.TTL(0), client.MinHold(0), client.MaxQueue(0)}
+		l := acquire(t, open(t, c, "a"), "L", zeros...)
+		_, hasSlot := l.Slot()
+		wantEqual(t, "has a slot", hasSlot, false)
+		startAcquire(t.Context(), open(t, c, "b"), "L", append(zeros, client.Shared())...)
+		time.Sleep(time.Minute)
+		wantLock(t, c, "L", "a <b")
+		check(t, l.Release(t.Context()))
+		wantLock(t, c, "L", "b")
+	})
+}
+
+func TestOnLongWaitReplacesTheLog(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+		other := acquire(t, open(t, c, "other"), "L")
+		time.AfterFunc(time.Minute, func() { _ = other.Release(t.Context()) })
+		var calls []string
+		record := client.OnLongWait(func(lock string, waited time.Duration, resp *client.AcquireResponse) {
+			calls = append(calls, fmt.Sprintf("%s %v %t", lock, waited, resp.Lease != nil))
+		})
+		acquire(t, open(t, spy.client, "a"), "L", record)
+		wantEqual(t, "calls", strings.Join(calls, ", "), "L 3s false, L 1m0s true")
+		wantEqual(t, "log", spy.log.String(), "")
+	})
+}
+
+func TestAcquireErrorDescribesTheBlockers(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		s := open(t, c, "a", client.Metadata(map[string]string{"host": "h", "reason": "backup"}))
+		check(t, acquire(t, s, "once", client.MinHold(time.Hour)).Release(t.Context()))
+		for range 11 {
+			acquire(t, open(t, c, "reader"), "shared", client.Shared())
+		}
+		for lock, want := range map[string]string{
+			"once":   `locked: minimum hold of "a" on "h" \(reason "backup"\) ends in 1h0m0s$`,
+			"shared": `locked: (held by "reader" with token \d+, ){10}and by 1 more$`,
+		} {
+			_, err := open(t, c, "b").Acquire(t.Context(), lock, client.NoWait())
+			wantMessage(t, err, want)
+		}
 	})
 }

@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -183,4 +184,193 @@ func TestConcurrentClosesWaitForWithLock(t *testing.T) {
 		check(t, closing.Close())
 		wantEndings(t, c, "L CAUSE_SESSION_CLOSED")
 	})
+}
+
+func TestClientClosesItsSessionsConcurrently(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+		for _, name := range []string{"a", "b", "c"} {
+			open(t, spy.client, name)
+		}
+		spy.on("close_session", loseRequest)
+		var err error
+		wantEqual(t, "time in Close", elapsed(func() { err = spy.client.Close() }), 5*time.Second)
+		for _, name := range []string{"a", "b", "c"} {
+			wantMessage(t, err, `close session "`+name+`": context deadline exceeded`)
+		}
+		wantEqual(t, "second result", spy.client.Close(), err)
+	})
+}
+
+func TestClientCloseFailsPendingAndLaterCalls(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+		getLock := func() error {
+			_, err := spy.client.GetLock(timeout(t, time.Minute), "L")
+			return err
+		}
+		spy.on("get_lock", loseRequest)
+		pending := inBackground(getLock)
+
+		// The second session opens while Close is waiting for the first.
+		open(t, spy.client, "a")
+		spy.on("close_session", spy.delayResponse(time.Second))
+		spy.on("open_session", spy.delayResponse(time.Second/2))
+		opening := inBackground(func() error {
+			_, err := spy.client.NewSession(t.Context(), "b")
+			return err
+		})
+		check(t, spy.client.Close())
+		wantError(t, <-opening, client.ErrClosed)
+		wantError(t, <-pending, client.ErrClosed)
+		spy.on("get_lock", nil)
+		wantError(t, getLock(), client.ErrClosed)
+	})
+}
+
+func TestClientForgetsSessionsThatHaveEnded(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		check(t, open(t, c, "closed").Close())
+		open(t, c, "detached").Detach()
+		_, err := c.RevokeSession(t.Context(), open(t, c, "revoked").ID(), true)
+		check(t, err)
+		open(t, c, "open")
+		time.Sleep(defaultTTL)
+		wantEqual(t, "sessions", c.NumSessions(), 1)
+	})
+}
+
+func TestCloseWaitsForTheServiceForOneTTL(t *testing.T) {
+	for ttl, want := range map[time.Duration]time.Duration{
+		500 * time.Millisecond: time.Second,
+		3 * time.Second:        3 * time.Second,
+		time.Hour:              5 * time.Second,
+	} {
+		withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+			s := open(t, spy.client, "a", client.SessionTTL(ttl))
+			spy.on("close_session", loseRequest)
+			took := elapsed(func() {
+				wantError(t, s.Close(), context.DeadlineExceeded)
+				wantError(t, s.Close(), context.DeadlineExceeded)
+			})
+			wantEqual(t, "time in Close", took, want)
+			wantError(t, s.Err(), client.ErrClosed)
+		})
+	}
+}
+
+func TestCloseWaitsFiveSecondsForAllFunctions(t *testing.T) {
+	for slowest, wantErr := range map[time.Duration]bool{3 * time.Second: false, time.Minute: true} {
+		inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+			s := open(t, c, "a")
+			l := acquire(t, s, "L")
+			for _, stopTime := range []time.Duration{time.Second, slowest} {
+				inBackground(func() error {
+					return s.Transact(t.Context(), func(ctx context.Context, _ *client.Group) error {
+						<-ctx.Done()
+						time.Sleep(stopTime)
+						return nil
+					})
+				})
+			}
+			closed := inBackground(s.Close)
+			wantError(t, context.Cause(l.Context()), client.ErrClosed)
+			_, err := s.Acquire(t.Context(), "M")
+			wantError(t, err, client.ErrClosed)
+			took := elapsed(func() { err = <-closed })
+			wantEqual(t, "time in Close", took, min(slowest, 5*time.Second))
+			wantEqual(t, "Close failed", err != nil, wantErr)
+			time.Sleep(slowest)
+		})
+	}
+}
+
+func TestCloseReportsOnlyLossesThatTheHolderCouldNotKnow(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+		s := open(t, spy.client, "a")
+		warned := []*client.Lease{acquire(t, s, "first"), acquire(t, s, "second")}
+		released := acquire(t, s, "released")
+		for _, l := range warned {
+			revoke(t, c, l, false)
+		}
+		released.Expire()
+		revoke(t, c, released, true)
+		for _, l := range warned {
+			time.Sleep(6 * time.Second) // a keepalive reveals the revocations so far
+			revoke(t, c, l, true)
+		}
+		wantError(t, released.Release(t.Context()), client.ErrLeaseLost)
+		for _, lock := range []string{"C", "A", "D", "B"} {
+			revoke(t, c, acquire(t, s, lock), true)
+		}
+		wantMessage(t, s.Close(), `^close session "a": lock "A".*\nlock "B".*\nlock "C".*\nlock "D".*force$`)
+		wantEqual(t, "logged losses", strings.Count(spy.log.String(), "revoked by force"), 4)
+	})
+}
+
+func TestCloseReportsForcedRevocationOfLeaseThatWasGivenUp(t *testing.T) {
+	for _, reachable := range []bool{true, false} {
+		withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+			s := open(t, spy.client, "a")
+			l := acquire(t, s, "L")
+			l.Expire()
+			revoke(t, c, l, true)
+			if !reachable {
+				time.Sleep(defaultTTL / 2) // a keepalive finds the lease gone
+				spy.on("close_session", loseRequest)
+			}
+			wantError(t, s.Close(), client.ErrLeaseLost, client.ErrRevoked)
+		})
+	}
+}
+
+func TestCloseSucceedsIfTheServiceHasNoSession(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+		spy.on("close_session", refuse(pb.Reason_REASON_SESSION_NOT_FOUND))
+		check(t, open(t, spy.client, "a").Close())
+	})
+}
+
+func TestCloseWithoutLeasesIsNoExpiry(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+		check(t, open(t, spy.client, "a").Close())
+		requests, _ := spy.sent("close_session")
+		wantEqual(t, "expired", requests[0].GetCloseSession().Expired, false)
+	})
+}
+
+func TestCloseFinishesAnAbandonFirst(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+		s := open(t, spy.client, "a")
+		l := acquire(t, s, "L", client.MinHold(time.Hour))
+		spy.next("release", loseRequest, loseRequest)
+		wantError(t, l.Abandon(canceledContext()), context.Canceled)
+		synctest.Wait()
+		check(t, s.Close())
+		wantLock(t, c, "L", "")
+	})
+}
+
+// Closing the session would leave a minimum hold at once, and the caller would not be told.
+func TestCloseFailsIfAnAbandonIsRejected(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+		s := open(t, spy.client, "a")
+		spy.on("release", refuse(pb.Reason_REASON_PERMISSION_DENIED))
+		_ = acquire(t, s, "L", client.MinHold(time.Hour)).Abandon(t.Context())
+		wantError(t, s.Close(), client.ErrPermissionDenied)
+	})
+}
+
+func TestDetachedSessionExpiresAfterItsTTL(t *testing.T) {
+	for raised, want := range map[time.Duration]time.Duration{0: defaultTTL, time.Hour: time.Hour} {
+		inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+			s := open(t, c, "a")
+			acquire(t, s, "L")
+			s.Detach()
+			wantError(t, s.Transact(t.Context(), func(context.Context, *client.Group) error { return nil }),
+				client.ErrClosed)
+			leases, err := c.KeepAlive(t.Context(), s.ID(), raised)
+			check(t, err)
+			wantEqual(t, "leases", len(leases), 1)
+			wantEqual(t, "wait", elapsed(func() { acquire(t, open(t, c, "b"), "L") }), want)
+		})
+	}
 }

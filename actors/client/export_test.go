@@ -12,3 +12,10 @@ func (s *Session) Stall(d time.Duration) {
 		l.deadline = l.deadline.Add(-d)
 	}
 }
+
+// NumSessions returns how many sessions the client keeps in memory.
+func (c *Client) NumSessions() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.sessions)
+}

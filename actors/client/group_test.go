@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -54,7 +56,7 @@ func TestTransactRetriesVictim(t *testing.T) {
 		for i, locks := range [][]string{{"A", "B"}, {"B", "A"}} {
 			s := open(t, c, "job")
 			wg.Go(func() {
-				err := s.Transact(t.Context(), func(ctx context.Context, g *client.Group) error {
+				err := s.TransactAndClose(t.Context(), func(ctx context.Context, g *client.Group) error {
 					attempts[i]++
 					for _, lock := range locks {
 						if _, err := g.Acquire(ctx, lock); err != nil {
@@ -278,5 +280,116 @@ func TestAcquireAllStopsWithContextOfOtherVictim(t *testing.T) {
 		s := open(t, c, "a")
 		_, err := s.AcquireAll(ctx, []string{"A"})
 		wantError(t, err, context.Canceled)
+	})
+}
+
+func acquireAll(t *testing.T, s *client.Session, locks string, opts ...client.Option) *client.Group {
+	t.Helper()
+	g, err := s.AcquireAll(t.Context(), strings.Fields(locks), opts...)
+	check(t, err)
+	return g
+}
+
+func TestGroupSharesNoSliceWithItsCaller(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		locks := []string{"B", "A", "B"}
+		g, err := open(t, c, "a").AcquireAll(t.Context(), locks)
+		check(t, err)
+		wantEqual(t, "argument", fmt.Sprint(locks), "[B A B]")
+		slices.Reverse(g.Leases())
+		wantEqual(t, "first lock", g.Leases()[0].Lock(), "A")
+	})
+}
+
+func TestGroupStopsAllLeasesAndReleasesInReverse(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+		g := acquireAll(t, open(t, spy.client, "a"), "A B C", client.MinHold(time.Hour))
+		spy.on("release", func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+			wantError(t, g.Lease("A").Context().Err(), context.Canceled)
+			return spy.engine.RoundTrip(ctx, req)
+		})
+		check(t, g.Release(t.Context()))
+		wantEndings(t, c, "C CAUSE_RELEASED", "B CAUSE_RELEASED", "A CAUSE_RELEASED")
+		wantLock(t, c, "A", "(min hold)")
+		wantOtherError(t, context.Cause(g.Context()), client.ErrLeaseLost)
+	})
+}
+
+func TestGroupReportsEveryLoss(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		g := acquireAll(t, open(t, c, "a"), "A B C", client.MinHold(time.Hour))
+		g.Lease("C").Expire()
+		g.Lease("A").Expire()
+		wantEqual(t, "cause", context.Cause(g.Context()), context.Cause(g.Lease("C").Context()))
+		wantMessage(t, g.Abandon(t.Context()), `^lock "C".*\nlock "A".*$`)
+		for _, l := range g.Leases() {
+			wantLock(t, c, l.Lock(), "")
+		}
+	})
+}
+
+func TestCanceledGroupAcquiresNothing(t *testing.T) {
+	for name, cancel := range map[string]func(*client.Group){
+		"release of a lease":   func(g *client.Group) { _ = g.Lease("A").Release(context.Background()) },
+		"release of the group": func(g *client.Group) { _ = g.Release(context.Background()) },
+		"loss":                 func(g *client.Group) { g.Lease("A").Expire() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+				acquire(t, open(t, c, "other"), "busy")
+				g := acquireAll(t, open(t, c, "a"), "A")
+				time.AfterFunc(time.Minute, func() { cancel(g) })
+				for _, lock := range []string{"busy", "free"} {
+					_, err := g.Acquire(timeout(t, time.Hour), lock)
+					wantError(t, err, context.Cause(g.Context()))
+					wantOtherError(t, err, client.ErrLocked)
+				}
+				wantLock(t, c, "busy", "other")
+				wantEqual(t, "first token of the free lock", acquire(t, open(t, c, "b"), "free").Token(), 1)
+			})
+		})
+	}
+}
+
+func TestGrantForACanceledGroupIsAbandoned(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		acquire(t, open(t, c, "other"), "L", client.TTL(time.Minute))
+		g := acquireAll(t, open(t, c, "a"), "")
+		releaseAtGrant := client.OnLongWait(func(_ string, _ time.Duration, resp *client.AcquireResponse) {
+			if resp.Lease != nil {
+				check(t, g.Release(t.Context()))
+			}
+		})
+		_, err := g.Acquire(t.Context(), "L", client.MinHold(time.Hour), releaseAtGrant)
+		wantError(t, err, context.Canceled)
+		wantEqual(t, "leases", len(g.Leases()), 0)
+		wantLock(t, c, "L", "")
+	})
+}
+
+func TestDeadlockCancelsAGroupWithoutLeases(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		victim, _ := aboutToDeadlock(t, c, c)
+		g := acquireAll(t, victim, "")
+		_, err := g.Acquire(t.Context(), "A", client.NoWait())
+		wantError(t, err, client.ErrLocked)
+		check(t, g.Context().Err())
+		_, err = g.Acquire(t.Context(), "A")
+		wantError(t, err, client.ErrDeadlock)
+		wantError(t, context.Cause(g.Context()), client.ErrDeadlock)
+	})
+}
+
+func TestGroupRefusesALeaseThatIsLostAtItsGrant(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		acquire(t, open(t, c, "other"), "L", client.TTL(time.Minute))
+		s := open(t, c, "a")
+		detachAtGrant := client.OnLongWait(func(_ string, _ time.Duration, resp *client.AcquireResponse) {
+			if resp.Lease != nil {
+				s.Detach()
+			}
+		})
+		_, err := s.AcquireAll(t.Context(), []string{"L"}, detachAtGrant)
+		wantError(t, err, client.ErrLeaseLost)
 	})
 }

@@ -46,6 +46,44 @@ func wantError(t testing.TB, err error, targets ...error) {
 	}
 }
 
+// wantOtherError checks that err is not nil and matches none of the targets.
+func wantOtherError(t testing.TB, err error, targets ...error) {
+	t.Helper()
+	for _, target := range targets {
+		if err == nil || errors.Is(err, target) {
+			t.Errorf("got error %v, want one that does not match %v", err, target)
+		}
+	}
+}
+
+func wantBetween(t testing.TB, what string, got, least, most time.Duration) {
+	t.Helper()
+	if got < least || got > most {
+		t.Errorf("%s = %v, want %v to %v", what, got, least, most)
+	}
+}
+
+// elapsed returns how long f takes on the clock of the bubble.
+func elapsed(f func()) time.Duration {
+	start := time.Now()
+	f()
+	return time.Since(start)
+}
+
+// inBackground calls f, and returns once the bubble is idle. The result arrives on the channel.
+func inBackground(f func() error) <-chan error {
+	result := make(chan error, 1)
+	go func() { result <- f() }()
+	synctest.Wait()
+	return result
+}
+
+func canceledContext() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}
+
 func wantEqual[T comparable](t testing.TB, what string, got, want T) {
 	t.Helper()
 	if got != want {
@@ -178,6 +216,21 @@ func enqueue(t testing.TB, s *client.Session, lock string) <-chan error {
 	}()
 	<-queued.Done()
 	return result
+}
+
+// startAcquire is like enqueue, but uses only the given options and returns once the bubble is
+// idle.
+func startAcquire(ctx context.Context, s *client.Session, lock string, opts ...client.Option) <-chan error {
+	return inBackground(func() error {
+		_, err := s.Acquire(ctx, lock, opts...)
+		return err
+	})
+}
+
+func revoke(t testing.TB, c *client.Client, l *client.Lease, force bool) {
+	t.Helper()
+	_, err := c.Revoke(t.Context(), l.Lock(), l.Token(), force)
+	check(t, err)
 }
 
 // wantLock waits for the bubble to be idle and checks a lock's state, written as in

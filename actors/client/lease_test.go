@@ -209,3 +209,217 @@ func TestReleaseWithTheContextOfTheWork(t *testing.T) {
 		wantEndings(t, c, "L CAUSE_RELEASED")
 	})
 }
+
+func TestMarginIsATwentiethOfAShortLease(t *testing.T) {
+	for name, test := range map[string]struct{ session, lease time.Duration }{
+		"short lease":   {time.Hour, 2 * time.Second},
+		"short session": {2 * time.Second, time.Hour},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+				spy.on("keep_alive", loseRequest)
+				s := open(t, spy.client, "a", client.SessionTTL(test.session))
+				l := acquire(t, s, "L", client.TTL(test.lease))
+				<-l.Context().Done()
+				wantEqual(t, "margin", time.Until(l.Deadline()), 100*time.Millisecond)
+			})
+		})
+	}
+}
+
+func TestDeadlineStaysOnceTheContextIsCanceled(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		l := acquire(t, open(t, c, "a"), "L")
+		deadline := l.Deadline()
+		l.Expire()
+		acquire(t, open(t, c, "b"), "L") // although the keepalives continue
+		wantEqual(t, "deadline", l.Deadline(), deadline)
+		wantEqual(t, "delay of the next grant", time.Since(deadline), 0)
+	})
+}
+
+func TestExtendedWakesEveryCallerOnlyForALaterDeadline(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+		s := open(t, spy.client, "a", client.SessionTTL(time.Hour))
+		l := acquire(t, s, "L", client.TTL(10*time.Second))
+		first, second := l.Extended(), l.Extended()
+		check(t, l.Renew(t.Context(), time.Second))
+		wantEqual(t, "closed without an extension", isClosed(first), false)
+
+		// The response to the keepalive at 5 s has the old deadline, and arrives after the renewal.
+		spy.next("keep_alive", spy.delayResponse(1500*time.Millisecond))
+		spy.next("renew", spy.delayResponse(time.Second/4))
+		time.Sleep(6 * time.Second)
+		check(t, l.Renew(t.Context(), 100*time.Second))
+		wantEqual(t, "both closed", isClosed(first) && isClosed(second), true)
+		time.Sleep(time.Second)
+		wantEqual(t, "deadline", l.Deadline().Sub(spy.start), 105900*time.Millisecond)
+		wantEqual(t, "the next channel is closed", isClosed(l.Extended()), false)
+	})
+}
+
+func TestRenewWithoutResponse(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+		l := acquire(t, open(t, spy.client, "a"), "L", client.TTL(10*time.Second))
+		spy.on("renew", loseRequest)
+		err := l.Renew(timeout(t, time.Second), time.Minute)
+		wantMessage(t, err, `^renew "L": context deadline exceeded$`)
+		check(t, l.Context().Err())
+
+		err = l.Renew(timeout(t, time.Hour), time.Minute)
+		wantError(t, err, client.ErrLeaseLost)
+		wantOtherError(t, err, client.ErrRevoked)
+		wantEqual(t, "time until the deadline", time.Until(l.Deadline()), 250*time.Millisecond)
+	})
+}
+
+func TestRenewWaitsBrieflyForTheCauseOfARevocation(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+		l := acquire(t, open(t, spy.client, "a", client.SessionTTL(time.Hour)), "L", client.TTL(time.Hour))
+		revoke(t, c, l, false)
+		spy.on("keep_alive", loseRequest)
+		took := elapsed(func() { wantError(t, l.Renew(t.Context(), time.Hour), client.ErrRevoked) })
+		wantEqual(t, "time in Renew", took, 2*time.Second)
+	})
+}
+
+func TestReleaseIsNoLoss(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+		s := open(t, spy.client, "a")
+		l := acquire(t, s, "L")
+		spy.on("release", func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+			wantError(t, l.Context().Err(), context.Canceled) // before the lock passes on
+			return spy.engine.RoundTrip(ctx, req)
+		})
+		check(t, l.Release(t.Context()))
+		l.Expire()
+		time.Sleep(time.Minute)
+		check(t, s.Close())
+		wantOtherError(t, context.Cause(l.Context()), client.ErrLeaseLost)
+		check(t, l.Release(t.Context()))
+		spy.wantSent(t, "release", "[0s]")
+		wantEqual(t, "log", spy.log.String(), "")
+	})
+}
+
+func TestFailedReleaseContinuesInBackground(t *testing.T) {
+	denied := refuse(pb.Reason_REASON_PERMISSION_DENIED)
+	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+		s := open(t, spy.client, "a", client.SessionTTL(time.Hour))
+		spy.next("release", denied, denied, denied)
+		wantError(t, acquire(t, s, "rejected").Release(t.Context()), client.ErrPermissionDenied)
+		time.Sleep(time.Minute)
+		spy.wantSent(t, "release", "[0s 0s 2s 4s]")
+		wantLock(t, c, "rejected", "")
+
+		wantError(t, acquire(t, s, "canceled").Release(canceledContext()), context.Canceled)
+		wantLock(t, c, "canceled", "")
+
+		lost := acquire(t, s, "lost")
+		lost.Expire()
+		for range 2 {
+			wantError(t, lost.Release(canceledContext()), client.ErrLeaseLost)
+		}
+		wantLock(t, c, "lost", "")
+	})
+}
+
+func TestReleaseWithTheContextOfTheWorkWaitsALimitedTime(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+		l := acquire(t, open(t, spy.client, "a"), "L")
+		spy.on("release", loseRequest)
+		took := elapsed(func() { wantError(t, l.Release(l.Context()), context.DeadlineExceeded) })
+		wantEqual(t, "time in Release", took, 5*time.Second)
+	})
+}
+
+func TestAbandonClearsTheMinHoldOfAnEndedLease(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		l := acquire(t, open(t, c, "a"), "L", client.TTL(time.Second), client.MinHold(time.Hour))
+		time.Sleep(time.Minute)
+		wantLock(t, c, "L", "(min hold)")
+		wantError(t, l.Abandon(t.Context()), client.ErrLeaseLost)
+		wantLock(t, c, "L", "")
+	})
+}
+
+func TestNewGrantEndsAnEarlierLeaseOnTheSameLock(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		s := open(t, c, "a")
+		earlier := acquire(t, s, "L")
+		revoke(t, c, earlier, true)
+		l := acquire(t, s, "L")
+		wantError(t, context.Cause(earlier.Context()), client.ErrLeaseLost, client.ErrRevoked)
+
+		wantError(t, earlier.Abandon(t.Context()), client.ErrRevoked)
+		time.Sleep(time.Minute)
+		check(t, context.Cause(l.Context()))
+		check(t, l.Release(t.Context()))
+		wantLock(t, c, "L", "")
+	})
+}
+
+func TestLeaseThatEndsDuringAStallWasNotRevoked(t *testing.T) {
+	ctx := context.Background()
+	for name, notice := range map[string]func(*client.Session, *client.Lease){
+		"the lease is gone":   func(_ *client.Session, l *client.Lease) { _ = l.Renew(ctx, time.Hour) },
+		"the session is gone": func(s *client.Session, _ *client.Lease) { _, _ = s.Acquire(ctx, "M") },
+		"the session closes":  func(s *client.Session, _ *client.Lease) { _ = s.Close() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+				s := open(t, spy.client, "a")
+				l := acquire(t, s, "L")
+				spy.on("renew", refuse(pb.Reason_REASON_LEASE_NOT_FOUND))
+				spy.on("acquire", refuse(pb.Reason_REASON_SESSION_NOT_FOUND))
+				s.Stall(time.Minute)
+				notice(s, l)
+				wantMessage(t, context.Cause(l.Context()), "lease lost: expired: .* stalled for at least 55s$")
+				check(t, s.Close())
+			})
+		})
+	}
+}
+
+// The remaining time in a grant counts from the start of the poll.
+func TestWaitDoesNotWidenTheMargin(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		acquire(t, open(t, c, "other"), "L", client.TTL(4*time.Second))
+		l := acquire(t, open(t, c, "a"), "L", client.TTL(2*time.Second))
+		<-l.Context().Done()
+		wantEqual(t, "margin", time.Until(l.Deadline()), 100*time.Millisecond)
+	})
+}
+
+func TestReleaseOfAnEndedLeaseSendsNothing(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+		s := open(t, spy.client, "a")
+		expired := acquire(t, s, "A", client.TTL(time.Second))
+		revoked := acquire(t, s, "B")
+		revoke(t, c, revoked, true)
+		time.Sleep(2 * time.Second)
+		wantError(t, expired.Release(t.Context()), client.ErrLeaseLost)
+		time.Sleep(4 * time.Second)
+		wantError(t, revoked.Release(t.Context()), client.ErrRevoked)
+		spy.wantSent(t, "release", "[999ms]") // at the deadline of the first
+	})
+}
+
+func TestReleaseSucceedsIfTheSessionIsGone(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+		spy.on("release", refuse(pb.Reason_REASON_SESSION_NOT_FOUND))
+		check(t, acquire(t, open(t, spy.client, "a"), "L").Release(t.Context()))
+	})
+}
+
+func TestRevokedLeaseIsNotRecordedAsExpired(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+		l := acquire(t, open(t, spy.client, "a"), "L")
+		revoke(t, c, l, false)
+		<-l.Context().Done()
+		l.Expire()
+		wantError(t, l.Release(t.Context()), client.ErrRevoked)
+		requests, _ := spy.sent("release")
+		wantEqual(t, "expired", requests[0].GetRelease().Expired, false)
+	})
+}

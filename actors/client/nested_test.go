@@ -77,3 +77,66 @@ func TestAcquireAllRemembersEnclosingSessions(t *testing.T) {
 		check(t, err)
 	})
 }
+
+func TestSessionDoesNotEncloseItself(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+		acquire(t, open(t, c, "other"), "B", client.TTL(time.Second))
+		s := open(t, spy.client, "a")
+		_, err := s.Acquire(acquire(t, s, "A").Context(), "B")
+		check(t, err)
+		spy.wantSent(t, "acquire", "[0s 0s]") // no extra poll asks for the holders of B
+	})
+}
+
+func TestSiblingsDoNotEncloseEachOther(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		ctx := t.Context()
+		for _, lock := range []string{"A", "B", "C", "D", "E"} { // at some depth, a slice has spare capacity
+			first, err := open(t, c, "first").Acquire(ctx, lock)
+			check(t, err)
+			_, err = open(t, c, "second").Acquire(ctx, "sibling of "+lock)
+			check(t, err)
+			ctx = first.Context()
+			wantError(t, c.WithLock(ctx, lock, doNothing, client.NoWait()), client.ErrAlreadyHeld)
+			wantOtherError(t, c.WithLock(ctx, "sibling of "+lock, doNothing, client.NoWait()), client.ErrAlreadyHeld)
+		}
+	})
+}
+
+func TestNestedCallAmongManyOtherHolders(t *testing.T) {
+	for name, test := range map[string]struct {
+		getSession transportFunc
+		want       error
+	}{
+		"the enclosing session holds another lock": {nil, client.ErrLocked},
+		"it belongs to another user":               {refuse(pb.Reason_REASON_PERMISSION_DENIED), client.ErrLocked},
+		"it cannot be read":                        {refuse(pb.Reason_REASON_LIMIT_EXCEEDED), client.ErrLimitExceeded},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+				for range 20 { // more than a response lists
+					acquire(t, open(t, c, "reader"), "L", client.Shared())
+				}
+				enclosing := acquire(t, open(t, c, "enclosing"), "M")
+				spy.on("get_session", test.getSession)
+				ctx, cancel := context.WithTimeout(enclosing.Context(), time.Minute)
+				defer cancel()
+				wantError(t, spy.client.WithLock(ctx, "L", doNothing), test.want)
+				spy.wantSent(t, "get_session", "[0s]")
+			})
+		})
+	}
+}
+
+func TestCompleteListOfHoldersNeedsNoQuery(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+		acquire(t, open(t, c, "other"), "busy")
+		ctx := acquire(t, open(t, c, "enclosing"), "L", client.Shared()).Context()
+		for range 20 { // the response lists only the first holders
+			acquire(t, open(t, c, "reader"), "L", client.Shared())
+		}
+		wantError(t, spy.client.WithLock(ctx, "L", doNothing), client.ErrAlreadyHeld)
+		wantError(t, spy.client.WithLock(ctx, "busy", doNothing, client.NoWait()), client.ErrLocked)
+		spy.wantSent(t, "get_session", "[]")
+	})
+}

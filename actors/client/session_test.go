@@ -155,3 +155,46 @@ func TestListsSpanPages(t *testing.T) {
 		wantEqual(t, "sessions", sessions, count)
 	})
 }
+
+func TestContextsLimitOnlyTheirCalls(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		ctx := timeout(t, time.Second)
+		s, err := c.NewSession(ctx, "a")
+		check(t, err)
+		l, err := s.Acquire(ctx, "L")
+		check(t, err)
+		time.Sleep(time.Minute)
+		check(t, s.Err())
+		check(t, l.Context().Err())
+		wantLock(t, c, "L", "a")
+	})
+}
+
+func TestMetadataIsCopied(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+		metadata := map[string]string{"host": "first"}
+		open(t, spy.client, "a", client.Metadata(metadata))
+		metadata["host"] = "second" // a slow attempt could still be reading the request
+		requests, _ := spy.sent("open_session")
+		wantEqual(t, "host", requests[0].GetOpenSession().Metadata["host"], "first")
+	})
+}
+
+func TestAnyCallNoticesTheEndOfItsSession(t *testing.T) {
+	for name, call := range map[string]func(context.Context, *client.Session, *client.Lease){
+		"Acquire": func(ctx context.Context, s *client.Session, _ *client.Lease) { _, _ = s.Acquire(ctx, "M") },
+		"Renew":   func(ctx context.Context, _ *client.Session, l *client.Lease) { _ = l.Renew(ctx, time.Hour) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+				s := open(t, c, "a")
+				l := acquire(t, s, "L")
+				_, err := c.RevokeSession(t.Context(), s.ID(), true)
+				check(t, err)
+				call(t.Context(), s, l)
+				wantError(t, s.Err(), client.ErrSessionNotFound)
+				wantError(t, context.Cause(l.Context()), client.ErrLeaseLost, client.ErrSessionNotFound)
+			})
+		})
+	}
+}
