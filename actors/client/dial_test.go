@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"bytes"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -157,6 +158,8 @@ func TestDialRejectsInvalidConfig(t *testing.T) {
 	for _, cfg := range []client.Config{
 		{},
 		{Endpoints: []string{"localhost"}},
+		{Endpoints: []string{"localhost:"}},
+		{Endpoints: []string{"localhost:1/path"}},
 		{Endpoints: []string{"http://localhost"}},
 		{Endpoints: []string{"localhost:1"}, APIKey: "key\n"},
 		{Endpoints: []string{"localhost:1", "192.0.2.1:1"}, APIKey: "key"},
@@ -273,4 +276,45 @@ func TestNewPanicsWithoutTransport(t *testing.T) {
 		}
 	}()
 	client.New(nil)
+}
+
+func TestDialAcceptsConfigThatExposesNoKey(t *testing.T) {
+	for _, cfg := range []client.Config{
+		{Endpoints: []string{"localhost:1", "127.0.0.2:1", "[::1]:1"}, APIKey: "key"},
+		{Endpoints: []string{"192.0.2.1:1"}, APIKey: "key", TLS: &tls.Config{}},
+		{Endpoints: []string{"192.0.2.1:1"}},
+	} {
+		_, err := client.Dial(canceledContext(), cfg)
+		wantError(t, err, context.Canceled)
+	}
+}
+
+func TestDialedClientOutlivesItsArguments(t *testing.T) {
+	target, _ := serve(t, startEngine(t), server.Config{})
+	member := newFront(t, target, "http")
+	ctx, cancel := context.WithCancel(t.Context())
+	endpoints := []string{member.address}
+	c, err := client.Dial(ctx, client.Config{Endpoints: endpoints})
+	check(t, err)
+	defer c.Close()
+	cancel()
+	endpoints[0] = "127.0.0.1:1"
+
+	var failures atomic.Int32 // a call and a probe, so that the client must reconnect
+	member.set(func(w http.ResponseWriter, r *http.Request) bool {
+		return failures.Add(1) <= 2 && errorPage(http.StatusUnauthorized)(w, r)
+	})
+	_, err = c.GetLock(timeout(t, time.Minute), "L")
+	check(t, err)
+}
+
+func TestDialFailsEarlyWithoutAClientCertificate(t *testing.T) {
+	member := newProxy(t, "", nil)
+	member.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert}
+	member.StartTLS()
+	trusted := &tls.Config{RootCAs: x509.NewCertPool()}
+	trusted.RootCAs.AddCert(member.Certificate())
+	cfg := client.Config{Endpoints: []string{member.Listener.Addr().String()}, TLS: trusted}
+	_, err := client.Dial(timeout(t, time.Minute), cfg)
+	wantError(t, err, client.ErrPermissionDenied)
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"log/slog"
 	"net"
@@ -121,9 +122,12 @@ func TestRepeatedSearchesReuseConnections(t *testing.T) {
 			n.slow(n.conn(), time.Now())
 			time.Sleep(3900 * time.Millisecond)
 			n.succeeded(n.conn()) // the slow request has got its response
+			if outage := n.outage(); outage != "" {
+				t.Fatalf("the search continues: %s", outage)
+			}
 		}
-		if dials.Load() != 3 || n.outage() != "" {
-			t.Errorf("got %d connections and the outage %q, want 3 and none", dials.Load(), n.outage())
+		if dials.Load() != 3 {
+			t.Errorf("got %d connections, want 3", dials.Load())
 		}
 	})
 }
@@ -208,6 +212,9 @@ func TestLeaderlessMembersAreDialedOnce(t *testing.T) {
 		count := slowProbe(new(atomic.Int64), &dials)
 		leaderless := func(c *conn, ctx context.Context) error {
 			_ = count(c, ctx)
+			if c.route == 0 {
+				return rpcError(pb.Errorf(pb.Reason_REASON_OUTCOME_UNKNOWN, "the leader has changed"))
+			}
 			return rpcError(pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "no leader"))
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -322,7 +329,8 @@ func TestIdleClientStopsDialing(t *testing.T) {
 
 		down.Store(true)
 		n.failed(n.conn(), time.Now())
-		time.Sleep(time.Minute)
+		_, _ = n.await(within(t, 10*time.Second), false) // the last caller gives up
+		time.Sleep(5 * time.Second)
 		dials.Store(0)
 		time.Sleep(time.Hour)
 		synctest.Wait()
@@ -335,4 +343,199 @@ func TestIdleClientStopsDialing(t *testing.T) {
 			t.Errorf("the next request got %v, want it to wait for the endpoint", err)
 		}
 	})
+}
+
+var errBadKey = rpcError(pb.Errorf(pb.Reason_REASON_UNAUTHENTICATED, "invalid API key"))
+
+// Each letter stands for the member on one route. It passes, is frozen, refuses connections,
+// rejects the client, or passes after 1 s.
+func TestResultOfDial(t *testing.T) {
+	const limit = 10 * time.Second
+	for _, test := range []struct {
+		members     string
+		limit       time.Duration
+		want        error
+		least, most time.Duration
+	}{
+		{"ccp", limit, nil, 0, 0},
+		{"rrp", limit, nil, 0, 0},
+		{"rrs", limit, nil, time.Second, time.Second},
+		{"fpf", limit, nil, 400 * time.Millisecond, 800 * time.Millisecond},
+		{"cfp", limit, nil, 400 * time.Millisecond, 800 * time.Millisecond},
+		{"ffp", limit, nil, 1900 * time.Millisecond, 3800 * time.Millisecond},
+		{"rrr", limit, ErrPermissionDenied, 0, 0},
+		{"rrf", limit, ErrPermissionDenied, 2 * time.Second, 2 * time.Second},
+		{"rrf", time.Second, ErrPermissionDenied, time.Second, time.Second},
+		{"rcc", limit, context.DeadlineExceeded, limit, limit},
+		{"rrcc", limit, context.DeadlineExceeded, limit, limit},
+	} {
+		t.Run(test.members, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				cfg := Config{Endpoints: []string{"a:1", "b:1", "c:1", "d:1"}[:len(test.members)]}
+				start := time.Now()
+				n, err := connectNetwork(within(t, test.limit), cfg, func(c *conn, ctx context.Context) error {
+					switch test.members[c.route] {
+					case 'f':
+						sleep(ctx, never)
+					case 'c':
+						return errRefused
+					case 'r':
+						return errBadKey
+					case 's':
+						sleep(ctx, time.Second)
+					}
+					return ctx.Err()
+				})
+				if err == nil {
+					if member := test.members[n.conn().route]; member != 'p' && member != 's' {
+						t.Errorf("the client uses the member %c", member)
+					}
+					n.close()
+				}
+				if took := time.Since(start); !errors.Is(err, test.want) || took < test.least || took > test.most {
+					t.Errorf("got %v after %v, want %v after %v to %v", err, took, test.want, test.least, test.most)
+				}
+			})
+		})
+	}
+}
+
+// A new connection to a load balancer may reach another member.
+func TestSingleEndpointGetsNewConnections(t *testing.T) {
+	leaderless := func(*conn, context.Context) error {
+		return rpcError(pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "no leader"))
+	}
+	frozen := func(_ *conn, ctx context.Context) error {
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	for _, test := range []struct {
+		broken func(*conn, context.Context) error
+		count  int32 // of the connections that reach a broken member
+		most   time.Duration
+	}{
+		{leaderless, 3, 200 * time.Millisecond},
+		{frozen, 2, 3800 * time.Millisecond},
+		{frozen, 3, 4 * time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var dials atomic.Int32
+			var numbers sync.Map
+			start := time.Now()
+			n, err := connectNetwork(within(t, test.most+1), Config{Endpoints: []string{"a:1"}},
+				func(c *conn, ctx context.Context) error {
+					if _, known := numbers.Load(c); !known {
+						numbers.Store(c, dials.Add(1))
+					}
+					if number, _ := numbers.Load(c); number.(int32) <= test.count {
+						return test.broken(c, ctx)
+					}
+					return nil
+				})
+			if err != nil {
+				t.Fatalf("%d broken connections: %v after %v", test.count, err, time.Since(start))
+			}
+			n.close()
+		})
+	}
+}
+
+func TestSlowServiceGetsALongerHeadStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var delay atomic.Int64
+		var dials atomic.Int32
+		n := connectWith(t, threeMembers, slowProbe(&delay, &dials))
+		n.measure(time.Minute)
+		delay.Store(int64(never))
+		n.failed(n.conn(), time.Now())
+		time.Sleep(1499 * time.Millisecond)
+		early := dials.Load()
+		time.Sleep(1501 * time.Millisecond)
+		if early != 1 || dials.Load() == 1 {
+			t.Errorf("got %d connections before 1.5 s and %d after 3 s", early, dials.Load())
+		}
+	})
+}
+
+func TestRejectedCredentialsAreReloaded(t *testing.T) {
+	for _, test := range []struct {
+		reloaded, wantKey string
+		want              error
+	}{
+		{"new", "new", nil},
+		{"wrong", "wrong", ErrPermissionDenied},
+		{"invalid\n", "old", ErrPermissionDenied},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var valid atomic.Value
+			valid.Store("old")
+			cfg := Config{
+				Endpoints: []string{"localhost:1"},
+				APIKey:    "old",
+				Reload:    func() (*tls.Config, string) { return nil, test.reloaded },
+				Logger:    discardLogger,
+			}
+			n := connectWith(t, cfg, func(c *conn, _ context.Context) error {
+				if c.apiKey != valid.Load() {
+					return errBadKey
+				}
+				return nil
+			})
+			valid.Store("new")
+			n.failed(n.conn(), time.Now())
+			_, err := n.await(within(t, time.Minute), false)
+			if key := n.conn().apiKey; !errors.Is(err, test.want) || key != test.wantKey {
+				t.Errorf("got error %v and key %q, want %v and %q", err, key, test.want, test.wantKey)
+			}
+		})
+	}
+}
+
+func TestFailoverUsesReloadedCredentials(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := Config{
+			Endpoints: []string{"localhost:1"},
+			APIKey:    "old",
+			Reload:    func() (*tls.Config, string) { return nil, "new" },
+			Logger:    discardLogger,
+		}
+		n := connectWith(t, cfg, pass)
+		n.slow(n.conn(), time.Now())
+		synctest.Wait()
+		if key := n.conn().apiKey; key != "new" {
+			t.Errorf("the new connection has the key %q", key)
+		}
+	})
+}
+
+func TestProbesOfARouteSlowDown(t *testing.T) {
+	const ms = time.Millisecond
+	for name, test := range map[string]struct {
+		duration time.Duration   // of a probe
+		longest  []time.Duration // from one probe to the next, which jitter can halve after a failure
+	}{
+		"refused": {0, []time.Duration{200 * ms, 400 * ms, 800 * ms, time.Second, time.Second}},
+		"frozen":  {never, []time.Duration{4 * time.Second, 8 * time.Second, 16 * time.Second, 20 * time.Second}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var starts []time.Time
+			probe := func(c *conn, ctx context.Context) error {
+				if c.route == 0 {
+					starts = append(starts, time.Now())
+				}
+				sleep(ctx, test.duration)
+				return errRefused
+			}
+			_, _ = connectNetwork(within(t, 2*time.Minute), Config{Endpoints: []string{"a:1"}}, probe)
+			for i, longest := range test.longest {
+				shortest := longest
+				if test.duration == 0 {
+					shortest /= 2
+				}
+				if got := starts[i+1].Sub(starts[i]); got < shortest || got > longest {
+					t.Errorf("%s: interval %d was %v, want %v to %v", name, i+1, got, shortest, longest)
+				}
+			}
+		})
+	}
 }

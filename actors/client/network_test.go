@@ -1,0 +1,401 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+func getLock(ctx context.Context, c *Client) error {
+	_, err := c.GetLock(ctx, "L")
+	return err
+}
+
+func write(ctx context.Context, c *Client) error { return c.Write(ctx, "L", "k", "v", 1) }
+
+func wantResult(t *testing.T, err, want error) {
+	t.Helper()
+	if !errors.Is(err, want) {
+		t.Errorf("got error %v, want %v", err, want)
+	}
+}
+
+func TestResultOfAFailedAttempt(t *testing.T) {
+	disconnect := func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
+	denied := answerReason(pb.Reason_REASON_PERMISSION_DENIED)
+	busy := &pb.Error{Reason: pb.Reason_REASON_LIMIT_EXCEEDED, Transient: true}
+	slowDown := &pb.Error{Reason: pb.Reason_REASON_NOT_LOGGED, RetryAfter: durationpb.New(time.Millisecond)}
+	for name, test := range map[string]struct {
+		failure     http.HandlerFunc
+		read, write error
+		search      bool
+	}{
+		"disconnection":   {disconnect, nil, ErrOutcomeUnknown, true},
+		"not logged":      {answerReason(pb.Reason_REASON_NOT_LOGGED), nil, nil, true},
+		"outcome unknown": {answerReason(pb.Reason_REASON_OUTCOME_UNKNOWN), nil, ErrOutcomeUnknown, true},
+		"stopped":         {answerReason(pb.Reason_REASON_STOPPED), nil, ErrOutcomeUnknown, true},
+		"unauthenticated": {answerReason(pb.Reason_REASON_UNAUTHENTICATED), nil, nil, true},
+		"denied":          {denied, ErrPermissionDenied, ErrPermissionDenied, false},
+		"busy":            {answerError(busy), nil, nil, false},
+		"slow down":       {answerError(slowDown), nil, nil, false},
+		"redirect":        {answerStatus(http.StatusTemporaryRedirect), nil, ErrOutcomeUnknown, true},
+		"400":             {answerStatus(http.StatusBadRequest), nil, ErrOutcomeUnknown, true},
+		"403":             {answerStatus(http.StatusForbidden), nil, nil, true},
+		"413":             {answerStatus(http.StatusRequestEntityTooLarge), ErrLimitExceeded, ErrLimitExceeded, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+				members[0].once("GetLock", test.failure)
+				wantResult(t, getLock(t.Context(), c), test.read)
+				if searched := len(members[0].calls(probeRPC)) > 1; searched != test.search {
+					t.Errorf("searched = %t, want %t", searched, test.search)
+				}
+				members[0].once("Write", test.failure)
+				wantResult(t, write(t.Context(), c), test.write)
+				members[0].wantCalls(t, "elsewhere", "[]")
+				members[1].wantCalls(t, probeRPC, "[]") // the failure may have been the leader's
+			})
+		})
+	}
+}
+
+func TestSlowMemberIsLeftForTheNext(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		var log strings.Builder
+		c.network.log = slog.New(slog.NewTextHandler(&log, nil))
+		members[0].on("GetLock", answerAfter(never))
+		wantResult(t, getLock(within(t, time.Minute), c), nil)
+		members[0].wantCalls(t, probeRPC, "[0s]")
+		members[1].wantCalls(t, "GetLock", "[2s]")
+		members[2].wantCalls(t, probeRPC, "[]")
+		if n := members[0].conns.Load(); n != 0 || strings.Count(log.String(), "reconnected") != 1 {
+			t.Errorf("%d connections to the slow member are left, and the log is %q", n, &log)
+		}
+	})
+}
+
+func TestCloseLeavesNoConnection(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		wantResult(t, c.Close(), nil)
+		synctest.Wait()
+		if n := members[0].conns.Load(); n != 0 {
+			t.Errorf("%d connections are left", n)
+		}
+
+		_ = c.network.conn().probe(t.Context()) // a call that began just before Close
+		synctest.Wait()
+		if n := members[0].conns.Load(); n != 0 {
+			t.Errorf("a late call has left %d connections", n)
+		}
+	})
+}
+
+func TestRejectionOfEveryProbeReachesTheCaller(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		for _, m := range members {
+			m.on(probeRPC, answerStatus(http.StatusUnauthorized))
+		}
+		time.Sleep(time.Minute) // so that these calls begin with a search
+		ctx := within(t, time.Hour)
+		wantResult(t, write(ctx, c), ErrPermissionDenied)
+		wantResult(t, c.Admin(ctx, transferLeader), ErrPermissionDenied)
+		wantResult(t, ctx.Err(), nil)
+	})
+}
+
+func TestWriteIsNotResentAfterAFailover(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		members[0].on("Write", answerAfter(5*time.Second))
+		time.AfterFunc(time.Second, func() { c.network.slow(c.network.conn(), time.Now()) })
+		wantResult(t, write(t.Context(), c), nil)
+		members[1].wantCalls(t, probeRPC, "[1s]")
+		members[1].wantCalls(t, "Write", "[]")
+	})
+}
+
+func TestKeepAliveIsRepeatedOnTheOnlyMemberLeft(t *testing.T) {
+	for name, test := range map[string]struct{ keepAlive, probe http.HandlerFunc }{
+		"after a search has confirmed it": {answerAfter(never), nil},
+		"after a failure during a search": {answerStatus(http.StatusBadGateway), answerAfter(never)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+				members[0].once("KeepAlive", test.keepAlive)
+				members[0].on(probeRPC, test.probe)
+				members[1].down.Store(true)
+				members[2].down.Store(true)
+				members[0].on("Batch", answerAfter(never)) // a retry is batched if it overlaps the first attempt
+				_, _ = c.KeepAlive(within(t, 2*time.Second+1), "id", 0)
+				if n := len(members[0].calls("KeepAlive")) + len(members[0].calls("Batch")); n != 2 {
+					t.Errorf("the member got %d keepalives, want 2", n)
+				}
+			})
+		})
+	}
+}
+
+func TestRetryOnASlowServiceGetsTimeToFinish(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		c.network.measure(time.Minute)
+		members[0].on("OpenSession", answerAfter(never))
+		members[1].on("OpenSession", answerAfter(4*time.Second))
+		open := &pb.Request{Op: &pb.Request_OpenSession{OpenSession: new(pb.OpenSessionRequest)}}
+		_, err := c.newCall(t.Context(), open, minRetryAfter).run(within(t, time.Minute))
+		wantResult(t, err, nil)
+		members[1].wantCalls(t, "OpenSession", "[6.25s]")
+	})
+}
+
+// A bubble's timers are never late, so this test moves the time at which they were due.
+func TestStallDuringAKeepAliveIsNamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &Session{client: newClient(nil), ttl: 15 * time.Second}
+		call := s.client.newCall(t.Context(), s.keepAliveRequest(), time.Second)
+		defer call.cancel()
+		s.keepAlive = keepAliveState{succeeded: time.Now().Add(-time.Minute), call: call}
+		call.schedule(time.Hour)
+		call.timer.Stop()
+		call.due = call.due.Add(-time.Hour - 50*time.Second)
+		for _, when := range []string{"before its timer fires", "in the retry", "in the next retry"} {
+			if gap := s.describeGap(); !strings.HasSuffix(gap, "stalled for at least 50s") {
+				t.Errorf("%s: got %q", when, gap)
+			}
+			call.begin()
+			time.Sleep(time.Second)
+		}
+	})
+}
+
+func TestRejectedClientIsRetriedForFifteenSeconds(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		members[0].on("GetLock", answerStatus(http.StatusUnauthorized))
+		err := getLock(within(t, time.Second), c)
+		wantResult(t, err, context.DeadlineExceeded)
+		wantResult(t, err, ErrPermissionDenied)
+
+		start := time.Now()
+		wantResult(t, getLock(within(t, time.Minute), c), ErrPermissionDenied)
+		if took := time.Since(start); took < 15*time.Second || took > 15*time.Second+maxBackoff {
+			t.Errorf("the call failed after %v", took)
+		}
+	})
+}
+
+func TestTimeoutNamesTheFailureOfEachMember(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		members[0].on("GetLock", answerStatus(http.StatusBadGateway))
+		members[0].on(probeRPC, answerReason(pb.Reason_REASON_NOT_LOGGED))
+		members[1].down.Store(true)
+		members[2].on(probeRPC, answerAfter(never))
+		message := fmt.Sprint(getLock(within(t, time.Minute), c))
+		for route, want := range []string{"injected", "connection refused", "no response, or no leader"} {
+			want = threeMembers.Endpoints[c.network.dialer.endpoint(route)] + ": " + want
+			if !strings.Contains(message, want) {
+				t.Errorf("%q does not contain %q", message, want)
+			}
+		}
+	})
+}
+
+func TestWriteFirstProbesASilentMember(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		for range 3 { // each response shows that the member is alive
+			time.Sleep(time.Second)
+			wantResult(t, write(t.Context(), c), nil)
+		}
+		time.Sleep(2 * time.Second)
+		wantResult(t, getLock(t.Context(), c), nil)
+		members[0].wantCalls(t, probeRPC, "[0s]")
+
+		time.Sleep(2 * time.Second)
+		members[0].on(probeRPC, answerAfter(never))
+		members[0].on("Write", answerAfter(never))
+		err := write(within(t, time.Millisecond), c)
+		if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrOutcomeUnknown) {
+			t.Errorf("got %v for a write that was never sent", err)
+		}
+		wantResult(t, write(t.Context(), c), nil)
+		members[0].wantCalls(t, "Write", "[1s 2s 3s]")
+	})
+}
+
+func TestWriteIsRetriedIfItGotNoConnection(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		synctest.Wait()
+		members[0].down.Store(true)
+		c.network.conn().http.CloseIdleConnections()
+		wantResult(t, write(t.Context(), c), nil)
+	})
+}
+
+func TestWriteTimeoutIgnoresLatency(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		c.network.measure(time.Second)
+		members[0].on("Write", answerAfter(11*time.Second))
+		wantResult(t, write(t.Context(), c), ErrOutcomeUnknown)
+	})
+}
+
+func TestOnlyImmediateRequestsShowThatAMemberIsSlow(t *testing.T) {
+	acquire := func(noWait bool) *pb.Request {
+		return &pb.Request{Op: &pb.Request_Acquire{Acquire: &pb.AcquireRequest{NoWait: noWait}}}
+	}
+	listEvents := func(poll *durationpb.Duration) *pb.Request {
+		return &pb.Request{Op: &pb.Request_ListEvents{ListEvents: &pb.ListEventsRequest{PollTimeout: poll}}}
+	}
+	for name, test := range map[string]struct {
+		req             *pb.Request
+		limit           time.Duration
+		measured, moves bool
+	}{
+		"NoWait":        {acquire(true), 250 * time.Millisecond, true, true},
+		"short timeout": {acquire(true), 249 * time.Millisecond, true, false},
+		"acquire":       {acquire(false), time.Minute, false, false},
+		"revision":      {listEvents(nil), time.Minute, true, true},
+		"watch":         {listEvents(durationpb.New(time.Hour)), time.Minute, false, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+				n := c.network
+				send := func(limit, latency time.Duration) {
+					members[0].on("Acquire", answerAfter(latency))
+					members[0].on("ListEvents", answerAfter(latency))
+					_, _ = n.roundTrip(within(t, limit), n.conn(), test.req)
+					synctest.Wait()
+				}
+				send(never, time.Second)
+				if measured := n.patience() == 2*time.Second; measured != test.measured {
+					t.Errorf("the patience is %v", n.patience())
+				}
+				send(test.limit, never)
+				if moved := n.conn().route == 1; moved != test.moves {
+					t.Errorf("moved = %t, want %t", moved, test.moves)
+				}
+			})
+		})
+	}
+}
+
+func TestOldAttemptsDoNotAffectTheSearch(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		n := c.network
+		first := n.conn()
+		sent := time.Now()
+		time.Sleep(time.Second)
+		n.failed(first, sent)
+		synctest.Wait()
+		n.failed(first, sent) // that search has dealt with it
+		members[0].wantCalls(t, probeRPC, "[0s 1s]")
+
+		n.slow(first, time.Now())
+		synctest.Wait()
+		n.slow(first, time.Now()) // the client has left that member
+		members[1].wantCalls(t, probeRPC, "[1s]")
+
+		members[2].on(probeRPC, answerAfter(100*time.Millisecond))
+		n.slow(n.conn(), time.Now())
+		synctest.Wait()
+		n.succeeded(first)
+		if next, err := n.await(t.Context(), false); err != nil || next.route != 2 {
+			t.Errorf("got route %d and error %v, want the result of the search", next.route, err)
+		}
+	})
+}
+
+func TestCallerWithShortTimeoutsKeepsTheSearchGoing(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		for _, m := range members {
+			m.on(probeRPC, answerAfter(9*time.Second))
+		}
+		c.network.slow(c.network.conn(), time.Now())
+		for getLock(within(t, time.Millisecond), c) != nil {
+			time.Sleep(3499 * time.Millisecond)
+		}
+		members[1].wantCalls(t, "GetLock", "[10.5s]")
+		if got := c.network.patience(); got != 9*time.Second {
+			t.Errorf("the patience after a slow probe and a fast call is %v", got)
+		}
+	})
+}
+
+func TestResentAttemptCausesNoFailover(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		members[0].once("GetLock", answerAfter(never))
+		call := c.newCall(t.Context(), &pb.Request{Op: &pb.Request_GetLock{GetLock: new(pb.GetLockRequest)}}, time.Hour)
+		time.AfterFunc(time.Second, call.retryNow)
+		_, err := call.run(t.Context())
+		wantResult(t, err, nil)
+		members[0].wantCalls(t, "GetLock", "[0s 1s]")
+	})
+}
+
+func TestDialedSessionsSpreadTheirKeepAlives(t *testing.T) {
+	s := &Session{client: &Client{network: new(network)}, ttl: 15 * time.Second}
+	synctest.Test(t, func(t *testing.T) {
+		earliest, latest := time.Hour, time.Duration(0)
+		for range 1000 {
+			delay := s.untilKeepAlive(time.Now())
+			earliest = min(earliest, delay)
+			latest = max(latest, delay)
+		}
+		if earliest < 4500*time.Millisecond || latest > 5*time.Second || latest-earliest < 400*time.Millisecond {
+			t.Errorf("the delays range from %v to %v, want 4.5s to 5s", earliest, latest)
+		}
+	})
+}
+
+func TestProbeNeedsNoPermission(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		members[0].on(probeRPC, answerReason(pb.Reason_REASON_PERMISSION_DENIED))
+		wantResult(t, c.network.conn().probe(t.Context()), nil)
+	})
+}
+
+func TestOversizedResponseIsRejected(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		members[0].once("GetLock", func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/proto")
+			chunk := make([]byte, 1<<20)
+			for range 65 {
+				_, _ = w.Write(chunk)
+			}
+		})
+		wantResult(t, getLock(t.Context(), c), ErrLimitExceeded)
+	})
+}
+
+func TestDialedKeepAliveLeavesTimeForAnotherMember(t *testing.T) {
+	for ttl, want := range map[time.Duration]time.Duration{
+		300 * time.Millisecond: 100 * time.Millisecond,
+		6 * time.Second:        750 * time.Millisecond,
+		15 * time.Second:       3 * time.Second,
+		time.Hour:              3 * time.Second,
+	} {
+		s := &Session{client: &Client{network: new(network)}, ttl: ttl}
+		if got := s.keepAliveRetryAfter(); got != want {
+			t.Errorf("with a TTL of %v, a keepalive gets %v, want %v", ttl, got, want)
+		}
+	}
+}
+
+func TestClientWithoutAPIKeySendsNone(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		members[0].on("GetLock", func(w http.ResponseWriter, r *http.Request) {
+			if values := r.Header.Values("Authorization"); values != nil {
+				t.Errorf("got the credentials %q", values)
+			}
+			answerAfter(0)(w, r)
+		})
+		wantResult(t, getLock(t.Context(), c), nil)
+	})
+}
