@@ -257,15 +257,7 @@ func TestFailureOfActorCancelsGroupFirst(t *testing.T) {
 func TestStopEndsActorThatPanicsWhileStopping(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
-		slow := actor.PropsFromFunc(on[*actor.Stopping](func(actor.Context) { time.Sleep(time.Minute) }))
-		pid := p.run(actorTask(actor.PropsFromFunc(func(ctx actor.Context) {
-			switch ctx.Message().(type) {
-			case *actor.Started:
-				ctx.Spawn(slow)
-			case *actor.Stopping:
-				panic("bug") // Proto.Actor now fails to stop the slow child
-			}
-		})))
+		pid := p.run(actorTask(leavesBehind(time.Minute)))
 		h.System.Root.Stop(pid)
 		time.Sleep(time.Minute - time.Second)
 		h.wantLock("L", "a")
@@ -429,4 +421,164 @@ func TestRouterServesUntilLeaseIsLost(t *testing.T) {
 		h.Disconnect("a")
 		wantError(t, p.result(), client.ErrLeaseLost) // inBubble checks that the routees are gone
 	})
+}
+
+func TestJobForwardsOnlyForAnActorAndOnlyBeforeDone(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		h.System.Root.Send(p.run(job.Task{Name: "a", Func: workFor(time.Second)}), "dropped")
+		check(t, p.result())
+
+		fail := on[string](func(actor.Context) { t.Error("it reached the child") })
+		pid := p.run(actorTask(actor.PropsFromFunc(fail)))
+		h.System.Root.Send(pid, "forwarded")
+		wantEqual(t, "message", expect[string](p), "forwarded")
+
+		p.send(func(actor.Context) { time.Sleep(time.Minute) }) // so the job awaits its acknowledgment
+		h.System.Root.Stop(childOf(pid))
+		time.Sleep(time.Second)
+		h.System.Root.Send(pid, "too late")
+		check(t, p.result())
+	})
+}
+
+func TestJobDoesNotForwardItsOwnMessages(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		var touches atomic.Int32
+		var pid *actor.PID
+		parent := h.System.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
+			switch ctx.Message().(type) {
+			case *actor.Started:
+				pid = ctx.Spawn(actor.PropsFromProducer(job.Run(h.Client, actorTask(actor.PropsFromFunc(idle)))))
+			case *actor.Touch:
+				touches.Add(1)
+			}
+		}))
+		defer h.System.Root.Stop(parent)
+		h.wantLock("L", "a")
+		check(t, h.System.Root.RequestFuture(pid, &actor.Touch{}, time.Second).Wait())
+		h.wantLock("L", "a")
+		wantEqual(t, "touches of the parent", touches.Load(), 0)
+	})
+}
+
+func TestTaskOwnsOnlyTheIDsBelowItsActor(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		pid := p.run(actorTask(actor.PropsFromFunc(idle)))
+		neighbor, err := h.System.Root.SpawnNamed(actor.PropsFromFunc(idle), childOf(pid).Id+"2")
+		check(t, err)
+		defer h.System.Root.Stop(neighbor)
+		h.System.Root.Stop(pid)
+		wantError(t, p.result(), context.Canceled)
+		_, alive := h.System.ProcessRegistry.Get(neighbor)
+		wantEqual(t, "alive", alive, true)
+	})
+}
+
+func TestActorThatCannotBeSpawnedFails(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent(noRestarts)
+		fail := func(*actor.ActorSystem, string, *actor.Props, actor.SpawnerContext) (*actor.PID, error) {
+			return nil, actor.ErrNameExists
+		}
+		p.run(actorTask(actor.PropsFromFunc(idle, actor.WithSpawnFunc(fail))))
+		wantEqual(t, "result", fmt.Sprint(p.result()), "panic: "+actor.ErrNameExists.Error())
+	})
+}
+
+func TestFirstFailureOfActorIsReported(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent(noRestarts)
+		p.run(actorTask(actor.PropsFromFunc(func(ctx actor.Context) { panic(fmt.Sprintf("%T", ctx.Message())) })))
+		wantEqual(t, "result", fmt.Sprint(p.result()), "panic: *actor.Started")
+	})
+}
+
+func TestVictimActorThatPanicsDoesNotStartOver(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent(noRestarts)
+		p.run(job.Task{Name: "older", Locks: []string{"A"}, Func: func(ctx context.Context, g *client.Group) error {
+			time.Sleep(time.Second)
+			_, err := g.Acquire(ctx, "B")
+			time.Sleep(time.Minute)
+			return err
+		}})
+		p.run(job.Task{Name: "victim", Locks: []string{"B"}, Actor: func(g *client.Group) *actor.Props {
+			wantEqual(t, "token", g.Lease("B").Token(), 1)
+			return actor.PropsFromFunc(on[*actor.Started](func(actor.Context) {
+				_, _ = g.Acquire(g.Context(), "A")
+				panic("bug")
+			}))
+		}})
+		wantEqual(t, "result", fmt.Sprint(p.result()), "panic: bug")
+		check(t, p.result())
+	})
+}
+
+func TestSiblingRestartWaitsForActor(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		slow := on[*actor.Stopping](func(actor.Context) { time.Sleep(time.Minute) })
+		pid := p.run(actorTask(actor.PropsFromFunc(slow)))
+		h.restart(pid)
+		time.Sleep(time.Minute - time.Second)
+		wantEqual(t, "token while the actor stops", h.lock("L").Holders[0].Lease.Token, 1)
+		time.Sleep(time.Second)
+		wantEqual(t, "token after that", h.lock("L").Holders[0].Lease.Token, 2)
+		h.wantLock("L", "a")
+		h.System.Root.Stop(childOf(pid))
+		check(t, p.result())
+	})
+}
+
+func TestLocksPassOnSoonAfterALeftoverHasStopped(t *testing.T) {
+	for cleanup, delay := range map[time.Duration]time.Duration{
+		5 * time.Millisecond: 5 * time.Millisecond,
+		time.Minute:          100 * time.Millisecond,
+	} {
+		inBubble(t, func(t *testing.T, h *harness) {
+			p := h.newParent()
+			pid := p.run(actorTask(leavesBehind(cleanup)))
+			start := time.Now()
+			h.System.Root.Stop(pid)
+			_ = p.result()
+			if late := time.Since(start) - cleanup; late < 0 || late > delay {
+				t.Errorf("the job ended %v after the leftover, want at most %v", late, delay)
+			}
+		})
+	}
+}
+
+// leavesBehind returns an actor that fails to stop its child, which needs the given time to stop.
+func leavesBehind(cleanup time.Duration) *actor.Props {
+	slow := actor.PropsFromFunc(on[*actor.Stopping](func(actor.Context) { time.Sleep(cleanup) }))
+	return actor.PropsFromFunc(func(ctx actor.Context) {
+		switch ctx.Message().(type) {
+		case *actor.Started:
+			ctx.Spawn(slow)
+		case *actor.Stopping:
+			panic("bug")
+		}
+	})
+}
+
+// Proto.Actor can report an earlier child, which had the same PID, a second time.
+func TestJobIgnoresTerminatedUnlessItsActorHasStopped(t *testing.T) {
+	for _, task := range []job.Task{
+		{Name: "a", Locks: []string{"L"}, Func: workFor(time.Hour)},
+		actorTask(actor.PropsFromFunc(idle)),
+	} {
+		inBubble(t, func(t *testing.T, h *harness) {
+			p := h.newParent(noRestarts)
+			pid := p.run(task)
+			for _, who := range []*actor.PID{childOf(pid), h.System.NewLocalPID("other")} {
+				h.System.Root.Send(pid, &actor.Terminated{Who: who})
+			}
+			time.Sleep(time.Minute)
+			h.wantLock("L", "a")
+			h.System.Root.Stop(pid)
+			wantError(t, p.result(), context.Canceled)
+		})
+	}
 }

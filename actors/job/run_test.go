@@ -390,13 +390,17 @@ func (h *harness) restart(pid *actor.PID) {
 func TestOwnMinHoldDoesNotHideInterruption(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
-		runOnce := []client.Option{client.MinHold(time.Hour), client.NoWait()}
-		task := job.Task{Name: "a", Locks: []string{"L"}, Options: runOnce, Func: workFor(time.Minute)}
-		pid := p.run(task)
-		h.restart(pid)
-		err := p.result()
-		wantError(t, err, context.Canceled)
-		wantEqual(t, "matches ErrLocked", errors.Is(err, client.ErrLocked), false)
+		for _, task := range []job.Task{
+			{Name: "a", Locks: []string{"M"}, Func: workFor(time.Minute)},
+			actorTask(actor.PropsFromFunc(idle)),
+		} {
+			task.Options = []client.Option{client.MinHold(time.Hour), client.NoWait()}
+			h.restart(p.run(task))
+			err := p.result()
+			wantError(t, err, context.Canceled)
+			wantEqual(t, "matches ErrLocked", errors.Is(err, client.ErrLocked), false)
+			wantEqual(t, "matches ErrLeaseLost", errors.Is(err, client.ErrLeaseLost), false)
+		}
 	})
 }
 
@@ -576,5 +580,324 @@ func TestSkippedTaskReportsErrLocked(t *testing.T) {
 		}
 		p.run(job.Task{Name: "a", Locks: []string{"M"}, Func: skip})
 		wantError(t, p.result(), client.ErrLocked)
+	})
+}
+
+func TestRunPassesSessionOptionsAndCopiesLocks(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		locks := []string{"B", "A"}
+		task := job.Task{Name: "a", Locks: locks, Options: minHold, Func: workFor(time.Minute)}
+		producer := job.Run(h.Client, task, client.Metadata(map[string]string{"team": "etl"}))
+		wantEqual(t, "first argument", locks[0], "B")
+		locks[0] = "changed"
+
+		p := h.newParent()
+		p.send(func(ctx actor.Context) { ctx.Spawn(actor.PropsFromProducer(producer)) })
+		wantEqual(t, "metadata", h.lock("B").Holders[0].Session.Metadata["team"], "etl")
+		check(t, p.result())
+		h.wantLock("A", "(min hold)")
+		h.wantLock("B", "(min hold)")
+	})
+}
+
+func TestTimeoutCoversTheWholeWaitButNotTheWork(t *testing.T) {
+	for name, test := range map[string]struct {
+		after30s func(*harness, *client.Lease)
+		want     error
+		took     time.Duration
+	}{
+		"the second lock": {
+			func(_ *harness, first *client.Lease) { _ = first.Release(context.Background()) },
+			client.ErrLocked, time.Minute,
+		},
+		"a new session": {
+			func(h *harness, _ *client.Lease) {
+				_, _ = h.Client.RevokeSession(context.Background(), h.lock("A").Waiters[0].Session.Id, true)
+			},
+			client.ErrLocked, time.Minute,
+		},
+		"the work": {
+			func(h *harness, _ *client.Lease) {
+				for _, lock := range []string{"A", "B"} {
+					_, _ = h.Client.Revoke(context.Background(), lock, 1, true)
+				}
+			},
+			nil, time.Hour/2 + 30*time.Second,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, h *harness) {
+				first := h.hold("other", "A")
+				h.hold("other", "B")
+				p := h.newParent()
+				start := time.Now()
+				work := workFor(time.Hour / 2)
+				p.run(job.Task{Name: "a", Locks: []string{"A", "B"}, Timeout: time.Minute, Func: work})
+				time.Sleep(30 * time.Second)
+				test.after30s(h, first)
+				wantError(t, p.result(), test.want)
+				wantEqual(t, "time", time.Since(start), test.took)
+			})
+		})
+	}
+}
+
+func TestTimeoutCoversTheWaitsOfAVictimThatNeverBegan(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		p.run(job.Task{Name: "older", Locks: []string{"B"}, Func: func(ctx context.Context, g *client.Group) error {
+			time.Sleep(30 * time.Second)
+			_, err := g.Acquire(ctx, "A")
+			time.Sleep(2 * time.Minute)
+			return err
+		}})
+		start := time.Now()
+		p.run(job.Task{Name: "victim", Locks: []string{"A", "B"}, Timeout: time.Minute, Func: succeed})
+		wantError(t, p.result(), client.ErrLocked) // no work was interrupted
+		wantEqual(t, "time", time.Since(start), time.Minute)
+		check(t, p.result())
+	})
+}
+
+func TestRunPausesBeforeItReplacesASession(t *testing.T) {
+	for _, stop := range []bool{false, true} {
+		inBubble(t, func(t *testing.T, h *harness) {
+			other := h.hold("other", "L")
+			p := h.newParent()
+			pid := p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: succeed})
+			_, err := h.Client.RevokeSession(t.Context(), h.lock("L").Waiters[0].Session.Id, true)
+			check(t, err)
+			check(t, other.Release(t.Context()))
+			synctest.Wait()
+
+			start := time.Now()
+			if stop {
+				h.System.Root.Stop(pid)
+				wantError(t, p.result(), context.Canceled)
+				wantEqual(t, "time to stop", time.Since(start), 0)
+				return
+			}
+			check(t, p.result())
+			wantEqual(t, "pause", time.Since(start), 100*time.Millisecond)
+		})
+	}
+}
+
+func TestFuncIsNotRepeatedAfterItsSessionHasEnded(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		h.hold("other", "L")
+		p := h.newParent()
+		p.run(job.Task{Name: "a", Func: func(ctx context.Context, g *client.Group) error {
+			_, err := g.Acquire(ctx, "L")
+			return err
+		}})
+		_, err := h.Client.RevokeSession(t.Context(), h.lock("L").Waiters[0].Session.Id, true)
+		check(t, err)
+		wantError(t, p.result(), client.ErrSessionNotFound)
+	})
+}
+
+func TestStoppedWaitForLocksDoesNotLookSkipped(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		h.hold("other", "L")
+		p := h.newParent()
+		pid := p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: succeed})
+		time.Sleep(time.Minute) // the service has reported the request as queued
+		h.System.Root.Stop(pid)
+		err := p.result()
+		wantError(t, err, context.Canceled)
+		wantEqual(t, "matches ErrLocked", errors.Is(err, client.ErrLocked), false)
+	})
+}
+
+func TestStoppedJobWaitsASecondForItsParent(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		pid := p.run(job.Task{Name: "a", Func: workFor(time.Hour)})
+		p.send(func(actor.Context) { time.Sleep(time.Minute) })
+		synctest.Wait()
+		start := time.Now()
+		check(t, h.System.Root.StopFuture(pid).Wait())
+		wantEqual(t, "time to stop", time.Since(start), time.Second)
+		p.next()
+		p.next()
+	})
+}
+
+func TestFinishedJobDoesNotWaitForItsParentAgain(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		var pid *actor.PID
+		parent := h.System.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
+			switch ctx.Message().(type) {
+			case *actor.Started:
+				pid = ctx.Spawn(actor.PropsFromProducer(job.Run(h.Client, job.Task{Name: "a", Func: succeed})))
+			case *job.Done:
+				time.Sleep(time.Second) // the job's Touch arrives
+				ctx.Send(ctx.Self(), "work")
+			case string:
+				time.Sleep(time.Minute)
+			}
+		}))
+		defer h.System.Root.Stop(parent)
+		time.Sleep(time.Second)
+		synctest.Wait()
+		_, alive := h.System.ProcessRegistry.Get(pid)
+		wantEqual(t, "alive", alive, false)
+	})
+}
+
+func TestSiblingRestartsRepeatAnInterruptedTaskWithoutLimit(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		const restarts = 12
+		p := h.newParent()
+		pid := p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: func(ctx context.Context, g *client.Group) error {
+			switch g.Lease("L").Token() {
+			case restarts + 1:
+				panic("bug")
+			case restarts + 2:
+				return nil
+			}
+			return sleep(ctx, time.Hour)
+		}})
+		for range restarts {
+			h.restart(pid)
+			synctest.Wait()
+		}
+		check(t, p.result())
+	})
+}
+
+func TestSiblingRestartWhileWaitingIsNoInterruption(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		h.hold("other", "L")
+		p := h.newParent()
+		h.restart(p.run(job.Task{Name: "a", Locks: []string{"L"}, Timeout: time.Minute, Func: succeed}))
+		wantError(t, p.result(), client.ErrLocked)
+	})
+}
+
+// The victim is restarted while its function is returning, or later while it waits for its lock.
+func TestSiblingRestartDoesNotHideADeadlock(t *testing.T) {
+	for _, delay := range []time.Duration{2 * time.Second, 20 * time.Second} {
+		inBubble(t, func(t *testing.T, h *harness) {
+			p := h.newParent()
+			p.run(job.Task{Name: "older", Locks: []string{"A"}, Func: func(ctx context.Context, g *client.Group) error {
+				time.Sleep(time.Second)
+				_, err := g.Acquire(ctx, "B")
+				time.Sleep(time.Hour / 2)
+				return err
+			}})
+			work := func(ctx context.Context, g *client.Group) error {
+				_, err := g.Acquire(ctx, "A")
+				time.Sleep(5 * time.Second)
+				return err
+			}
+			start := time.Now()
+			pid := p.run(job.Task{Name: "victim", Locks: []string{"B"}, Timeout: time.Minute, Func: work})
+			time.Sleep(delay)
+			h.restart(pid)
+			err := p.result()
+			wantError(t, err, context.DeadlineExceeded) // it ran again
+			wantEqual(t, "matches ErrLocked", errors.Is(err, client.ErrLocked), false)
+			wantEqual(t, "it waited", time.Since(start) > time.Minute, true)
+			check(t, p.result())
+		})
+	}
+}
+
+func TestErrorAfterAPanicWrapsOnlyThePanic(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		pid := p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: func(ctx context.Context, g *client.Group) error {
+			if g.Lease("L").Token() == 1 {
+				panic("bug")
+			}
+			_ = sleep(ctx, time.Minute)
+			return io.EOF
+		}})
+		h.restart(pid) // a sibling's failure must not replace the panic either
+		err := p.result()
+		wantPanic(t, err)
+		wantEqual(t, "message", err.Error(), "panic: bug; after a restart: EOF")
+		wantEqual(t, "matches EOF", errors.Is(err, io.EOF), false)
+	})
+}
+
+func TestRestartAfterDoneRunsNothing(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		var calls atomic.Int32
+		pid := p.run(job.Task{Name: "a", Func: func(context.Context, *client.Group) error {
+			calls.Add(1)
+			time.Sleep(time.Second)
+			return io.EOF
+		}})
+		p.send(func(actor.Context) { time.Sleep(time.Minute) }) // so the job awaits its acknowledgment
+		for range 2 {
+			time.Sleep(2 * time.Second)
+			h.restart(pid)
+		}
+		wantError(t, p.result(), io.EOF)
+		wantEqual(t, "calls", calls.Load(), 1)
+	})
+}
+
+// The function fails while the job is busy, and a restart overtakes the message that says so.
+func TestEndOfAnEarlierRunDoesNotEndTheNext(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		task := job.Task{Name: "a", Locks: []string{"L"}, Func: func(ctx context.Context, g *client.Group) error {
+			err := sleep(ctx, time.Second)
+			if g.Lease("L").Token() == 1 {
+				return io.EOF
+			}
+			return err
+		}}
+		busy := func(next actor.ReceiverFunc) actor.ReceiverFunc {
+			return func(ctx actor.ReceiverContext, envelope *actor.MessageEnvelope) {
+				if envelope.Message == "pause" {
+					time.Sleep(time.Minute)
+				}
+				next(ctx, envelope)
+			}
+		}
+		p := h.newParent()
+		p.send(func(ctx actor.Context) {
+			pid := ctx.Spawn(actor.PropsFromProducer(job.Run(h.Client, task), actor.WithReceiverMiddleware(busy)))
+			ctx.Send(pid, "pause")
+			time.AfterFunc(2*time.Second, func() { h.restart(pid) })
+		})
+		check(t, p.result())
+	})
+}
+
+func TestVictimReplacesASessionThatEndsWhileItWaitsAgain(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		for _, locks := range [][]string{{"A", "B"}, {"B", "A"}} {
+			p.run(job.Task{Name: "a", Locks: locks[:1], Func: func(ctx context.Context, g *client.Group) error {
+				time.Sleep(time.Second)
+				if _, err := g.Acquire(ctx, locks[1]); err != nil {
+					return err
+				}
+				return sleep(ctx, time.Minute)
+			}})
+		}
+		time.Sleep(10 * time.Second)
+		_, err := h.Client.RevokeSession(t.Context(), h.lock("B").Waiters[0].Session.Id, true)
+		check(t, err)
+		check(t, p.result())
+		check(t, p.result())
+	})
+}
+
+func TestFailedWaitEndsDuringAnOutage(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		h.hold("other", "B")
+		p := h.newParent()
+		start := time.Now()
+		p.run(job.Task{Name: "a", Locks: []string{"A", "B"}, Timeout: time.Second, Func: succeed})
+		h.Disconnect("a")
+		wantError(t, p.result(), context.DeadlineExceeded)
+		wantEqual(t, "time for the wait and Close", time.Since(start), 6*time.Second)
 	})
 }

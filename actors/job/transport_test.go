@@ -82,3 +82,39 @@ func TestTransportRetriesAnEngineThatRestarts(t *testing.T) {
 		check(t, err)
 	})
 }
+
+func TestTransportLeavesNothingBehind(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		senders := make(chan *actor.PID, 2)
+		engine := h.System.Root.Spawn(actor.PropsFromFunc(on[*pb.Request](func(ctx actor.Context) {
+			senders <- ctx.Sender()
+		})))
+		transport := job.NewTransport(h.System, engine)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		results := make(chan error, 2)
+		for range 2 {
+			go func() {
+				_, err := transport.RoundTrip(ctx, new(pb.Request))
+				results <- err
+			}()
+		}
+
+		invalid := &pb.Request{Op: &pb.Request_GetLock{GetLock: &pb.GetLockRequest{Lock: "\xff"}}}
+		resp, err := transport.RoundTrip(ctx, invalid) // a remote engine would never receive it
+		check(t, err)
+		wantEqual(t, "reason", resp.GetError().GetReason(), pb.Reason_REASON_INVALID_ARGUMENT)
+
+		answered, unanswered := <-senders, <-senders
+		process, _ := h.System.ProcessRegistry.Get(answered)
+		for range 3 { // duplicates must not block the sender
+			process.SendUserMessage(answered, new(pb.Response))
+		}
+		check(t, <-results)
+		wantError(t, <-results, context.DeadlineExceeded)
+		for _, pid := range []*actor.PID{answered, unanswered} {
+			_, registered := h.System.ProcessRegistry.GetLocal(pid.Id)
+			wantEqual(t, "registered", registered, false)
+		}
+	})
+}
