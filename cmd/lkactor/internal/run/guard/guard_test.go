@@ -3,99 +3,191 @@
 package guard
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"os"
+	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"runtime"
+	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
 )
 
-// TestMain also acts as the guard.
+// TestMain also acts as the wrapper and the guard.
 func TestMain(m *testing.M) {
-	if len(os.Args) < 2 || os.Args[1] != "guard" {
+	switch {
+	case len(os.Args) > 1 && os.Args[1] == "wrapper":
+		wrapperMain(os.Args[2])
+	case len(os.Args) > 1 && os.Args[1] == "guard":
+		go func() {
+			for range time.Tick(50 * time.Millisecond) {
+				runtime.GC() // as during a long job; a finalizer must not close the connection
+			}
+		}()
+		if err := Main(os.Args[2:]); err != nil {
+			panic(err)
+		}
+	default:
 		os.Exit(m.Run())
 	}
-	go func() {
-		for range time.Tick(50 * time.Millisecond) {
-			runtime.GC() // as during a long job; a finalizer must not close the connection
-		}
-	}()
-	if err := Main(os.Args[2:]); err != nil {
+	syscall.Exit(0) // with the race detector, os.Exit would pause for a second
+}
+
+// prelude has the functions that a script can use. The TTL is an hour, and left sets how much of it
+// the lease has left. idle ends by itself, so that a broken guard fails the test.
+const prelude = `
+left() { echo $1 >left; }
+idle() { i=0; until [ -e done ] || [ $((i += 1)) -gt 400 ]; do sleep 0.05; done; [ -e done ] || echo survived; }
+await() { i=0; until [ -e $1 ] || [ $((i += 1)) -gt 2000 ]; do sleep 0.01; done; }
+`
+
+// wrapperMain runs a script as a job, and prints the result. $WRAPPER is its process ID.
+func wrapperMain(script string) {
+	deadline := Now() + time.Hour
+	var previous time.Duration
+	job := Job{
+		Args: []string{"sh", "-c", prelude + script},
+		Env:  append(os.Environ(), "WRAPPER="+strconv.Itoa(os.Getpid())),
+		TTL:  time.Hour,
+		Deadline: func() time.Duration {
+			text, _ := os.ReadFile("left")
+			left, err := time.ParseDuration(strings.TrimSpace(string(text)))
+			if err == nil && left != previous {
+				previous = left
+				deadline = Now() + left
+			}
+			return deadline
+		},
+	}
+	result, err := job.Run(CatchSignals(context.Background()))
+	if err != nil {
 		panic(err)
 	}
+	fmt.Println(describe(result))
 }
 
-// runScript runs a job whose TTL is an hour and whose lease always has the given time left.
-func runScript(t *testing.T, script string, left time.Duration) Result {
+func describe(r Result) string {
+	text := fmt.Sprint("code ", r.Code)
+	if r.Signal != 0 {
+		text += ", " + r.Signal.String()
+	}
+	if r.Lost {
+		text += ", lost"
+	}
+	if r.StartError != "" {
+		text += ", " + r.StartError
+	}
+	return text
+}
+
+// A scenario is a job, and the lines that it and its wrapper must print, joined with "; ".
+type scenario struct {
+	name, script, want string
+	setup              string // shell commands that precede the wrapper
+}
+
+// runScenarios runs each scenario under a wrapper that leads a new Unix session.
+func runScenarios(t *testing.T, scenarios []scenario) {
+	t.Parallel()
+	// If the tests run with these signals ignored, their children would ignore them too.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP, syscall.SIGINT)
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var tests sync.WaitGroup // they mostly wait, so all run at once
+	for _, s := range scenarios {
+		tests.Go(func() {
+			t.Run(s.name, func(t *testing.T) {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				cmd := exec.CommandContext(ctx, "sh", "-c", s.setup+"\n"+`exec "$0" wrapper "$1"`, self, s.script)
+				cmd.Dir = t.TempDir()
+				cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+				cmd.WaitDelay = 30 * time.Second // until then, it waits for the output of survivors
+				out, err := cmd.Output()
+				if got := strings.ReplaceAll(strings.TrimSpace(string(out)), "\n", "; "); got != s.want {
+					t.Errorf("got %q and error %v, want %q", got, err, s.want)
+				}
+			})
+		})
+	}
+	tests.Wait()
+}
+
+func TestJobEndsBeforeItsLease(t *testing.T) {
+	runScenarios(t, []scenario{
+		{
+			name:   "no start",
+			setup:  "echo 19m >left",
+			script: "echo ran",
+			want:   "code 0, lost, the lease is about to expire",
+		},
+		{name: "more than a third left", setup: "echo 21m >left", script: "sleep 0.5; exit 3", want: "code 3"},
+		{name: "a third left", script: `trap 'exit 7' TERM; left 19m; idle`, want: "code 7, lost"},
+		{
+			name:   "more than a sixth left",
+			script: `trap 'echo TERM; : >got' TERM; left 11m; await got; sleep 0.2`,
+			want:   "TERM; code 0, lost",
+		},
+		{name: "a sixth left", script: `trap '' TERM; idle & left 9m; wait`, want: "code 137, lost"},
+		{name: "stopped guard", script: `left 20m0.5s; sleep 0.4; kill -STOP $PPID; idle`, want: "code 143, lost"},
+		{name: "killed wrapper", script: `trap 'echo TERM; exit' TERM; kill -KILL $WRAPPER; idle`, want: "TERM"},
+		{
+			name:   "the wrapper's death extends nothing",
+			setup:  "exec 3>&1 >/dev/null", // on a busy machine, the wrapper may live to print a result
+			script: `trap 'kill -KILL $WRAPPER' TERM; left 10m1s; idle >&3`,
+		},
+		{name: "killed guard", script: `idle & sleep 0.1; kill -KILL $PPID; idle`, want: "code 137"},
+	})
+}
+
+func TestSignalsToTheWrapperReachTheJob(t *testing.T) {
+	runScenarios(t, []scenario{
+		{name: "fatal", script: `kill -TERM $WRAPPER; idle`, want: "code 143, terminated"},
+		{name: "caught", script: `trap 'exit 1' INT; kill -INT $WRAPPER; idle`, want: "code 1"},
+		{name: "only to the job", script: `kill -TERM $$`, want: "code 143"},
+		{
+			name: "only some",
+			script: `for s in CONT PIPE URG; do trap "echo $s" $s; kill -$s $WRAPPER; done
+				for s in HUP QUIT USR1 WINCH; do trap "echo $s; : >$s" $s; kill -$s $WRAPPER; await $s; done`,
+			want: "HUP; QUIT; USR1; WINCH; code 0",
+		},
+		{name: "nohup", setup: `trap '' HUP`, script: `kill -HUP $WRAPPER $$; echo alive`, want: "alive; code 0"},
+		{
+			name: "no second SIGTERM",
+			script: `(trap 'echo child; : >done' TERM; : >ready; idle) & await ready
+				trap 'echo main; left 19m' TERM; kill -TERM $WRAPPER; idle; wait`,
+			want: "main; child; code 0, lost",
+		},
+	})
+}
+
+func TestOnlyTheFirstTerminatingSignalInterruptsTheWait(t *testing.T) {
+	defer signal.Reset()
+	ctx, signals := CatchSignals(t.Context())
+	for _, s := range []syscall.Signal{syscall.SIGWINCH, syscall.SIGUSR2, syscall.SIGUSR1} {
+		signals.caught <- s
+	}
+	if got := signals.Interruption(); got != syscall.SIGUSR2 || ctx.Err() == nil {
+		t.Errorf("got %v and the context's error %v, want an interruption by SIGUSR2", got, ctx.Err())
+	}
+
+	file := filepath.Join(t.TempDir(), "ran")
 	job := Job{
-		Args:     []string{"sh", "-c", script},
+		Args:     []string{"touch", file},
 		Env:      os.Environ(),
 		TTL:      time.Hour,
-		Deadline: func() time.Duration { return Now() + left },
+		Deadline: func() time.Duration { return Now() + time.Hour },
 	}
-	defer signal.Reset()
-	result, err := job.Run(CatchSignals(t.Context()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return result
-}
-
-func TestJobDoesNotStartOnExpiringLease(t *testing.T) {
-	if got := runScript(t, "true", time.Minute); !got.Lost || got.StartError == "" {
-		t.Errorf("got %+v, want a job that never started", got)
-	}
-}
-
-// runUntilReady runs a job whose TTL is an hour. Its lease has the full TTL left until the job has
-// written to the file $READY, and from then on the given time.
-func runUntilReady(t *testing.T, script string, left time.Duration) (result Result, ready string) {
-	file := filepath.Join(t.TempDir(), "ready")
-	deadline := func() time.Duration {
-		if data, _ := os.ReadFile(file); len(data) > 0 {
-			return Now() + left
-		}
-		return Now() + time.Hour
-	}
-	job := Job{
-		Args:     []string{"sh", "-c", script},
-		Env:      append(os.Environ(), "READY="+file),
-		TTL:      time.Hour,
-		Deadline: deadline,
-	}
-	defer signal.Reset()
-	result, err := job.Run(CatchSignals(t.Context()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	data, _ := os.ReadFile(file)
-	return result, strings.TrimSpace(string(data))
-}
-
-// The jobs below end by themselves after 20 s, so that a broken guard fails the test.
-
-func TestJobGetsSIGTERMWithAThirdLeft(t *testing.T) {
-	const script = `trap 'exit 7' TERM; echo ready >"$READY"; sleep 20 & wait`
-	got, _ := runUntilReady(t, script, 19*time.Minute)
-	if got != (Result{Code: 7, Lost: true}) {
-		t.Errorf("got %+v, want a lost job that handled SIGTERM", got)
-	}
-}
-
-func TestJobRunsWithMoreThanAThirdLeft(t *testing.T) {
-	got, _ := runUntilReady(t, `echo ready >"$READY"; sleep 0.5`, 21*time.Minute)
-	if got != (Result{}) {
-		t.Errorf("got %+v, want success", got)
-	}
-}
-
-func TestJobAndDescendantsGetSIGKILLWithASixthLeft(t *testing.T) {
-	const script = `trap '' TERM; (sleep 20; echo survived >>"$READY") & echo ready >"$READY"; wait`
-	got, ready := runUntilReady(t, script, 9*time.Minute)
-	if got != (Result{Code: 128 + int(syscall.SIGKILL), Lost: true}) || ready != "ready" {
-		t.Errorf("got %+v and %q, want a killed job without survivors", got, ready)
+	_, err := job.Run(ctx, signals)
+	if _, statErr := os.Stat(file); !errors.Is(err, context.Canceled) || statErr == nil {
+		t.Errorf("got error %v, want that the job does not start", err)
 	}
 }

@@ -2,16 +2,10 @@
 
 package guard
 
-import (
-	"testing"
-	"time"
-)
+import "testing"
 
 func TestJobRunsWhileLeaseIsExtended(t *testing.T) {
 	// Without extensions, the job would get SIGTERM after 3 s.
-	left := StopTime(time.Hour) + 3*time.Second
-	got := runScript(t, "sleep 4; exit 7", left)
-	if got != (Result{Code: 7}) {
-		t.Errorf("got %+v, want exit status 7", got)
-	}
+	const script = `for i in 1 2 3 4 5 6 7 8; do left 20m3.${i}s; sleep 0.5; done; exit 7`
+	runScenarios(t, []scenario{{name: "4 s", script: script, want: "code 7"}})
 }
