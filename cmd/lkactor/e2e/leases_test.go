@@ -95,6 +95,56 @@ func TestInterruptedRunIsNotSkipped(t *testing.T) {
 	p.exits(128+int(syscall.SIGTERM), "")
 }
 
+// A shell aborts its script only if the command has died of the signal.
+func TestRunDiesOfTheSignalThatEndedItsJobOrItsWait(t *testing.T) {
+	sh, _ := newServer(t)
+	for signal, want := range map[syscall.Signal]string{
+		syscall.SIGHUP:  "signal: hangup",
+		syscall.SIGINT:  "signal: interrupt",
+		syscall.SIGTERM: "signal: terminated",
+		syscall.SIGUSR1: "exit status 138",
+	} {
+		holder := sh.start("lkactor run --lock L -- cat")
+		fmt.Fprintln(holder.stdin, "running")
+		holder.await("running")
+		for _, p := range []*process{sh.waiter("waiter", "--lock L"), holder} {
+			p.signal(signal)
+			p.wait()
+			if got := p.cmd.ProcessState.String(); got != want {
+				t.Errorf("%s ended with %s, want %s", p.script, got, want)
+			}
+		}
+	}
+	sh.run("lkactor sessions", 0, "^No sessions")
+}
+
+func TestSignalDoesNotHideALoss(t *testing.T) {
+	sh, _ := newServer(t)
+	p := sh.holder("--lock L")
+	sh.run("lkactor revoke --force L", 0, "")
+	p.signal(syscall.SIGTERM)
+	p.exits(79, "revoked by force")
+}
+
+func TestFailureToReleaseIsOnlyAWarning(t *testing.T) {
+	sh, server := newServer(t)
+	proxy := intercept(t, server, func(w http.ResponseWriter, r *http.Request, _ []byte) bool {
+		if r.URL.Path == pbconnect.LockServiceCloseSessionProcedure {
+			w.WriteHeader(http.StatusRequestEntityTooLarge)
+			return false
+		}
+		return true
+	})
+	sh.env = append(sh.env, "LKACTOR_SERVER="+proxy)
+	sh.run("lkactor run --lock L --ttl 1h -- true", 0, "^lkactor: cannot release the locks; they expire within 1h")
+	sh.run("lkactor acquire --lock L --ttl 1h --wait 0s", 75, "^lkactor: cannot close the session")
+}
+
+func TestAcquireKeepsAShortTTL(t *testing.T) {
+	sh, _ := newServer(t)
+	sh.run("lkactor acquire --lock L --ttl 12s >lease.env; . ./lease.env; lkactor renew --json", 0, `"remaining":"12s"`)
+}
+
 func TestSessionOfAnotherUserIsRefused(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)

@@ -7,7 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"os/signal"
+	"os/user"
+	"strconv"
+	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -93,34 +99,84 @@ func jobSurvives(ctx context.Context, c *client.Client, lock string, ttl time.Du
 	return true, nil
 }
 
-func TestRevocationMovesTheGuardsDeadlineUp(t *testing.T) {
+func TestDefaultSessionNameIsValid(t *testing.T) {
+	end := strings.Repeat("x", 1023)
+	for command, want := range map[string]string{
+		"./job":      "./job",
+		"":           "?",
+		"a\xffb":     "a?b",
+		"dir/" + end: "/" + end,
+		"é" + end:    "?" + end,
+	} {
+		wantEqual(t, "name", defaultSessionName(command), want)
+	}
+}
+
+func TestConflictExitCodeAppliesOnlyToConflicts(t *testing.T) {
+	locked := cli.Exitf(cli.ExitLocked, "locked")
+	skip := runFlags{conflictCode: 0}
+	wantExit(t, skip.conflictExit(t.Context(), locked), 0, "nil")
+	wantExit(t, skip.conflictExit(t.Context(), cli.Exitf(cli.ExitUnavailable, "down")), cli.ExitUnavailable, "down")
+	wantExit(t, (&runFlags{conflictCode: 9}).conflictExit(t.Context(), locked), 9, "locked")
+
+	interrupted, cancel := context.WithCancel(t.Context())
+	cancel()
+	wantExit(t, skip.conflictExit(interrupted, locked), cli.ExitLocked, "locked")
+}
+
+func TestSignalBeforeTheCommandBeganIsRemembered(t *testing.T) {
+	defer signal.Reset()
+	for _, want := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM} {
+		ctx, cancel := context.WithCancelCause(t.Context())
+		cancel(cli.SignalError{Signal: want})
+		wantEqual(t, "signal", interruption(guard.CatchSignals(ctx)), want)
+	}
+}
+
+func TestInterruptedSelectRunsNothing(t *testing.T) {
+	setEnv(t, "SCOPE=L TOKEN=1")
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	cmd := newSelect()
+	cmd.SetContext(ctx)
+	check(t, cmd.Flags().Set("lock", "L"))
+	wantExit(t, cmd.RunE(cmd, []string{"no-such-command"}), cli.ExitInterrupted, "")
+}
+
+func TestLoginWithoutSudoIsTheCurrentUser(t *testing.T) {
+	t.Setenv("SUDO_USER", "")
+	want := strconv.Itoa(os.Getuid())
+	if u, err := user.Current(); err == nil {
+		want = u.Username
+	}
+	wantEqual(t, "login", personMetadata()[pb.MetadataLogin], want)
+	wantEqual(t, "process ID", personMetadata()["pid"], "")
+}
+
+func TestNoticesAreDroppedWhileStderrIsBlocked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		system := cli.NewActorSystem()
-		defer system.Shutdown()
-		engine, err := actors.Start(system, actors.Config{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer func() { _ = engine.Stop(t.Context()) }()
-		c := engine.Client()
-		defer c.Close()
-
-		f := lockFlags{locks: []string{"L"}, name: "job", ttl: time.Hour, conn: cli.Connection{Timeout: time.Minute}}
-		held, err := f.acquire(t.Context(), c, f.ttl, io.Discard)
-		if err != nil {
-			t.Fatal(err)
+		reader, stderr := io.Pipe()
+		w := newNoticeWriter(stderr)
+		start := time.Now()
+		buffer := make([]byte, 4)
+		for _, text := range []string{"slow", "lost"} {
+			copy(buffer, text) // fmt reuses its buffers too
+			n, err := w.Write(buffer)
+			check(t, err)
+			wantEqual(t, "bytes", n, len(text))
+			wantEqual(t, "time", time.Since(start), 100*time.Millisecond)
 		}
 
-		mustStop := func() bool { return held.guardDeadline()-guard.StopTime(f.ttl) <= guard.Now() }
-		if mustStop() {
-			t.Error("the guard would stop a job with a new lease")
-		}
-		if _, err := c.Revoke(t.Context(), "L", 1, false); err != nil {
-			t.Fatal(err)
-		}
-		<-held.group.Context().Done()
-		if !mustStop() {
-			t.Error("the guard would not stop the job after a revocation")
-		}
+		output := make(chan []byte)
+		go func() {
+			all, _ := io.ReadAll(reader)
+			output <- all
+		}()
+		synctest.Wait()
+		fmt.Fprint(w, " one")
+		fmt.Fprint(w, " two")
+		stderr.Close()
+		wantEqual(t, "output", string(<-output), "slow one two")
+		wantEqual(t, "time", time.Since(start), 100*time.Millisecond)
 	})
 }

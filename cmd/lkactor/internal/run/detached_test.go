@@ -1,0 +1,136 @@
+//go:build unix
+
+package run
+
+import (
+	"context"
+	"io"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// detach returns a session with the locks a and b and a TTL of an hour, as acquire leaves it.
+func (h *harness) detach() detachedSession {
+	held := h.mustAcquire("--lock a --lock b --ttl 1h")
+	held.session.Detach()
+	return detachedSession{id: held.session.ID(), lockCount: 2}
+}
+
+func (h *harness) leasesOf(s detachedSession) []*pb.Lease {
+	state, err := h.client.GetSession(h.t.Context(), s.id)
+	check(h.t, err)
+	return state.Leases
+}
+
+func TestRenewExtendsOnlyAnIntactSession(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		s := h.detach()
+		time.Sleep(time.Minute)
+		_, err := renew(t.Context(), h.client, s, h.leasesOf(s))
+		check(t, err)
+		h.revoke("b", false)
+		time.Sleep(time.Minute)
+		_, err = renew(t.Context(), h.client, s, h.leasesOf(s))
+		wantExit(t, err, cli.ExitLost, `revoked "b"`)
+		wantEqual(t, "time left", h.leasesOf(s)[0].Remaining.AsDuration(), 59*time.Minute)
+	})
+}
+
+func TestLossJustBeforeTheRequestIsReported(t *testing.T) {
+	for name, act := range map[string]sessionAction{"renew": renew, "release": release} {
+		for force, want := range map[bool]string{false: `revoked "b"`, true: "no longer holds 1 of its 2"} {
+			t.Run(name, func(t *testing.T) {
+				inBubble(t, func(t *testing.T, h *harness) {
+					s := h.detach()
+					leases := h.leasesOf(s)
+					h.revoke("b", force)
+					_, err := act(t.Context(), h.client, s, leases)
+					wantExit(t, err, cli.ExitLost, want)
+				})
+			})
+		}
+	}
+}
+
+func TestSessionThatEndsJustBeforeARenewalIsALoss(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		s := h.detach()
+		leases := h.leasesOf(s)
+		time.Sleep(time.Hour)
+		_, err := renew(t.Context(), h.client, s, leases)
+		wantExit(t, err, cli.ExitLost, "the locks are not held")
+	})
+}
+
+func TestReleaseReportsAFailureToClose(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		s := h.detach()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		_, err := release(ctx, h.dropping(func(*pb.Request) bool { return true }), s, h.leasesOf(s))
+		wantExit(t, err, cli.ExitFailed, "close session")
+	})
+}
+
+func TestSessionIDMustBeAsPrinted(t *testing.T) {
+	const id = "abcdef00-0000-4000-8000-000000000000"
+	check(t, checkSessionID(id))
+	for _, other := range []string{strings.ToUpper(id), "urn:uuid:" + id} {
+		wantExit(t, checkSessionID(other), cli.ExitUsage, "not a session ID")
+	}
+}
+
+func TestHandOverRaisesTheTTLOnlyAfterItsOutput(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		held := h.mustAcquire("--lock L")
+		a := acquireFlags{lockFlags: *h.flags("--lock L --ttl 1h")}
+		reader, blocked := io.Pipe()
+		defer reader.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		wantExit(t, a.handOver(ctx, h.client, parents{}, held, blocked), cli.ExitFailed, "deadline exceeded")
+		wantEqual(t, "time left", h.lock("L").Holders[0].Lease.Remaining.AsDuration(), 15*time.Second)
+
+		check(t, a.handOver(t.Context(), h.client, parents{}, held, io.Discard))
+		wantEqual(t, "time left", h.lock("L").Holders[0].Lease.Remaining.AsDuration(), time.Hour)
+	})
+}
+
+func TestHandOverFails(t *testing.T) {
+	for name, test := range map[string]struct {
+		fault func(*harness)
+		code  int
+		want  string
+		after time.Duration
+	}{
+		"lost lease":  {func(h *harness) { h.revoke("b", true) }, cli.ExitLost, "no longer holds 1 of its 2", 0},
+		"no response": {after: 30 * time.Second, code: cli.ExitUnavailable, want: "extend session"},
+		"no parent":   {func(*harness) { originalParent = -1 }, cli.ExitFailed, "parent process has ended", 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			// Under nohup, the end of the parent would not count.
+			signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
+			defer signal.Reset(syscall.SIGHUP)
+			defer func(parent int) { originalParent = parent }(originalParent)
+			inBubble(t, func(t *testing.T, h *harness) {
+				held := h.mustAcquire("--lock a --lock b")
+				a := acquireFlags{lockFlags: *h.flags("--lock a --lock b --ttl 1h")}
+				if test.fault != nil {
+					test.fault(h)
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+				defer cancel()
+				c := h.dropping(func(*pb.Request) bool { return test.fault == nil })
+				wantExit(t, a.handOver(ctx, c, parents{}, held, io.Discard), test.code, test.want)
+				wantEqual(t, "time", h.elapsed(), test.after)
+			})
+		})
+	}
+}

@@ -1,0 +1,113 @@
+//go:build unix
+
+package run
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// The locks a, b and c are held for 1, 2 and 3 minutes. Requests for the lock x are lost.
+func TestWaitAndConnectTimeout(t *testing.T) {
+	for args, want := range map[string]struct {
+		code    int
+		message string
+		after   time.Duration
+	}{
+		"--lock a --lock c":                     {0, "nil", 3 * time.Minute},
+		"--lock a --wait 0s":                    {cli.ExitLocked, `^"a" is locked\n  held by other`, 0},
+		"--lock a --wait 0s --max-queue 1":      {cli.ExitLocked, `^"a" is locked\n`, 0},
+		"--lock a --wait 1ns --max-queue 1":     {cli.ExitLocked, `^"a" is locked\n`, 1},
+		"--lock a --wait 61s":                   {0, "nil", time.Minute},
+		"--lock a --lock b --lock c --wait 90s": {cli.ExitLocked, `^"b" is locked\n`, 90 * time.Second},
+		"--lock a --lock b --lock c --wait 150s": {
+			cli.ExitLocked, `^"c" is locked\n`, 150 * time.Second,
+		},
+		"--lock x --wait 1s":             {cli.ExitUnavailable, "--connect-timeout", 30 * time.Second},
+		"--lock a --lock x --wait 61s":   {cli.ExitUnavailable, "--connect-timeout", 90 * time.Second},
+		"--lock a --lock free --lock x":  {cli.ExitUnavailable, "--connect-timeout", 90 * time.Second},
+		"--lock free --lock x --wait 0s": {cli.ExitUnavailable, "--connect-timeout", 30 * time.Second},
+	} {
+		t.Run(args, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, h *harness) {
+				for i, lock := range []string{"a", "b", "c"} {
+					h.hold(lock, time.Duration(i+1)*time.Minute)
+				}
+				c := h.dropping(func(req *pb.Request) bool { return req.GetAcquire().GetLock() == "x" })
+				_, err := h.acquire(c, args)
+				wantExit(t, err, want.code, want.message)
+				wantEqual(t, "time", h.elapsed(), want.after)
+			})
+		})
+	}
+}
+
+func TestZeroWaitJoinsNoQueue(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		h.hold("L", forever)
+		c := h.connect(func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+			resp, err := h.engine.RoundTrip(ctx, req)
+			wantEqual(t, "position", resp.GetAcquire().GetPosition(), 0)
+			return resp, err
+		})
+		_, err := h.acquire(c, "--lock L --wait 0s")
+		wantExit(t, err, cli.ExitLocked, "is locked")
+	})
+}
+
+func TestWaitDoesNotRestartWhenThePositionChanges(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		h.hold("L", forever)
+		go h.acquire(h.client, "--lock L --wait 10s")
+		h.lock("L")
+		_, err := h.acquire(h.client, "--lock L --wait 1m")
+		wantExit(t, err, cli.ExitLocked, "is locked")
+		wantEqual(t, "time", h.elapsed(), time.Minute)
+	})
+}
+
+func TestTimeOutsideQueuesDoesNotCountTowardWait(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		h.hold("a", 10*time.Second)
+		h.hold("b", forever)
+		c := h.connect(func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+			if req.GetAcquire().GetLock() == "b" && req.GetAcquire().PollTimeout != nil {
+				time.Sleep(time.Second)
+			}
+			return h.engine.RoundTrip(ctx, req)
+		})
+		_, err := h.acquire(c, "--lock a --lock b --wait 1m")
+		wantExit(t, err, cli.ExitLocked, `"b" is locked`)
+		wantEqual(t, "time", h.elapsed(), 61*time.Second)
+	})
+}
+
+func TestWaitThatEndsWithoutAHolderIsAConflict(t *testing.T) {
+	err := new(lockFlags).acquireExit(&client.AcquireError{Lock: "L", Err: errWaitOver})
+	wantExit(t, err, cli.ExitLocked, "not granted within --wait")
+}
+
+func TestLongWaitNamesTheBlockers(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		h.hold("a", time.Second, client.MinHold(time.Minute))
+		for range 3 {
+			h.hold("b", 2*time.Minute, client.Shared())
+		}
+		var stderr strings.Builder
+		f := h.flags("--lock a --lock b --verbose")
+		_, err := f.acquire(t.Context(), h.client, f.ttl, &stderr)
+		check(t, err)
+		wantEqual(t, "stderr", stderr.String(),
+			`lkactor: waiting for "a" at position 1, under a minimum hold by other, token 1, ends in 1m0s
+lkactor: acquired "a" after 1m0s
+lkactor: waiting for "b" at position 1, held by other and 2 more
+lkactor: acquired "b" after 1m0s
+`)
+	})
+}
