@@ -32,6 +32,7 @@ type openBatch struct {
 	requests []*pb.Request
 	stream   *connect.ServerStream[pb.BatchResponse]
 	end      context.CancelFunc
+	sending  *sync.Mutex // orders a Send before the handler's return
 }
 
 func withBatches(t *testing.T, test func(*testing.T, *batchTest)) {
@@ -49,10 +50,13 @@ func (b *batchTest) serve(
 	ctx context.Context, req *connect.Request[pb.BatchRequest], stream *connect.ServerStream[pb.BatchResponse],
 ) error {
 	ctx, end := context.WithCancel(ctx)
+	sending := new(sync.Mutex)
 	b.mu.Lock()
-	b.batches = append(b.batches, openBatch{ctx, req.Msg.Requests, stream, end})
+	b.batches = append(b.batches, openBatch{ctx, req.Msg.Requests, stream, end, sending})
 	b.mu.Unlock()
 	<-ctx.Done()
+	sending.Lock()
+	defer sending.Unlock()
 	return nil
 }
 
@@ -105,7 +109,9 @@ func (b *batchTest) wantSizes(t *testing.T, want string) {
 
 func (o openBatch) answer(index uint32, value string) {
 	resp := &pb.Response{Result: &pb.Response_Read{Read: &pb.ReadResponse{Value: &value}}}
+	o.sending.Lock()
 	_ = o.stream.Send(&pb.BatchResponse{Items: []*pb.BatchResponse_Item{{Index: index, Response: resp}}})
+	o.sending.Unlock()
 	synctest.Wait()
 }
 
