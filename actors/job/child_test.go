@@ -109,7 +109,7 @@ func TestSchedulerCanRespondToStoppingActor(t *testing.T) {
 }
 
 func TestLocksPassOnAfterActorHasStopped(t *testing.T) {
-	const cleanup = time.Minute // several TTLs, and longer than a router waits for its routees
+	const cleanup = 20 * time.Second // longer than the TTL, and than a router waits for its routees
 	shapes := map[string]func(actor.ReceiveFunc) *actor.Props{
 		"actor": func(f actor.ReceiveFunc) *actor.Props { return actor.PropsFromFunc(f) },
 		"grandchild": func(f actor.ReceiveFunc) *actor.Props {
