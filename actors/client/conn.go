@@ -42,12 +42,23 @@ func immediate(ctx context.Context) context.Context {
 	return context.WithValue(ctx, immediateKey{}, true)
 }
 
+type noDialKey struct{}
+
+// withoutDialing returns a context whose calls fail with errWouldDial, unless a connection is
+// available at once.
+func withoutDialing(ctx context.Context) context.Context {
+	return context.WithValue(ctx, noDialKey{}, true)
+}
+
+var errWouldDial = pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "no connection is idle")
+
 // A conn is a pool of HTTP connections to one endpoint with one set of credentials.
 type conn struct {
 	route  int // see dialer
 	url    string
 	apiKey string
 	http   *http.Transport
+	dial   func(ctx context.Context, network, address string) (net.Conn, error)
 	rpcs   sync.Map // lazily created Connect clients, keyed by procedure or pb.Request field
 
 	closed     context.Context // canceled by close
@@ -67,11 +78,12 @@ func newConn(ctx context.Context, cfg Config, index int) *conn {
 		scheme = "https://"
 	}
 	c := &conn{url: scheme + cfg.Endpoints[index], apiKey: cfg.APIKey}
+	c.dial = (&net.Dialer{Timeout: connectTimeout}).DialContext
 	c.closed, c.markClosed = context.WithCancel(context.Background())
 	// Plaintext connections use HTTP/1.1, which needs less CPU. With TLS, HTTP/2 saves handshakes.
 	c.http = &http.Transport{
 		Proxy:                  http.ProxyFromEnvironment,
-		DialContext:            (&net.Dialer{Timeout: connectTimeout}).DialContext,
+		DialContext:            c.dialIfAllowed,
 		TLSClientConfig:        cfg.TLS.Clone(),
 		TLSHandshakeTimeout:    connectTimeout,
 		ForceAttemptHTTP2:      cfg.TLS != nil,
@@ -85,6 +97,13 @@ func newConn(ctx context.Context, cfg Config, index int) *conn {
 	c.sessions = newBatcher(ctx, c, maxSessionBatchBytes)
 	c.bulk = newBatcher(ctx, c, maxBulkBatchBytes)
 	return c
+}
+
+func (c *conn) dialIfAllowed(ctx context.Context, network, address string) (net.Conn, error) {
+	if ctx.Value(noDialKey{}) != nil {
+		return nil, errWouldDial
+	}
+	return c.dial(ctx, network, address)
 }
 
 // close closes the idle connections now, and the others once their calls have finished.
@@ -148,6 +167,9 @@ func (c *conn) Do(req *http.Request) (*http.Response, error) {
 	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
 	ctx := httptrace.WithClientTrace(req.Context(), trace)
 	resp, err := c.http.RoundTrip(req.WithContext(ctx))
+	if errors.Is(err, errWouldDial) {
+		return nil, errWouldDial
+	}
 	if isTLSRejection(err) {
 		return nil, pb.Errorf(pb.Reason_REASON_UNAUTHENTICATED, "%v", err)
 	}

@@ -77,7 +77,7 @@ func (*fakeMember) Addr() net.Addr { return &net.UnixAddr{} }
 // attach makes c connect to the member. It must be called before c is used.
 func (m *fakeMember) attach(c *conn) {
 	c.http.Proxy = nil
-	c.http.DialContext = func(context.Context, string, string) (net.Conn, error) {
+	c.dial = func(context.Context, string, string) (net.Conn, error) {
 		if m.down.Load() {
 			return nil, errRefused
 		}

@@ -144,6 +144,32 @@ func TestKeepAliveIsRepeatedOnTheOnlyMemberLeft(t *testing.T) {
 	}
 }
 
+// A busy member may take longer than a TTL to accept another connection.
+func TestSlowKeepAliveKeepsItsOnlyConnection(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		for _, m := range members {
+			m.on(probeRPC, answerAfter(never))
+		}
+		members[0].once("KeepAlive", answerAfter(9*time.Second))
+		_, err := c.KeepAlive(within(t, time.Minute), "id", 0)
+		wantResult(t, err, nil)
+		members[0].wantCalls(t, probeRPC, "[0s]")
+
+		members[0].down.Store(true)
+		_, err = c.KeepAlive(within(t, time.Second), "id", 0)
+		wantResult(t, err, nil)
+	})
+}
+
+func TestStuckConnectionIsReplacedIfTheOtherMembersAreSilent(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		members[0].once("GetLock", answerAfter(never))
+		members[1].on(probeRPC, answerAfter(never))
+		members[2].on(probeRPC, answerAfter(never))
+		wantResult(t, getLock(within(t, 20*time.Second), c), nil)
+	})
+}
+
 func TestRetryOnASlowServiceGetsTimeToFinish(t *testing.T) {
 	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
 		c.network.measure(time.Minute)

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -149,7 +150,7 @@ func (d *dialer) search(ctx context.Context, first int, current *conn, patience 
 		case <-next.C:
 			if started < len(d.routes) {
 				route := (first + started) % len(d.routes)
-				probers.Go(func() { d.keepProbing(probing, route, current, outcomes) })
+				probers.Go(func() { d.keepProbing(probing, route, current, route == first, outcomes) })
 				next.Reset(jitter(delay))
 				delay = laterHeadStart
 				started++
@@ -186,7 +187,13 @@ func (d *dialer) search(ctx context.Context, first int, current *conn, patience 
 
 // keepProbing probes a route until it passes or ctx is done, and reports every probe that does not
 // time out.
-func (d *dialer) keepProbing(ctx context.Context, route int, current *conn, outcomes chan<- outcome) {
+//
+// If the conn in use is not the first that a search tries, it is slow rather than broken. While
+// there is hope for another route, its probes then only use an idle connection. A probe that waited
+// for one would get that of the slow request as it succeeds, and close it on being canceled a moment
+// later. The client would lose the only connection that the busy member has accepted.
+func (d *dialer) keepProbing(ctx context.Context, route int, current *conn, isFirst bool, outcomes chan<- outcome) {
+	began := time.Now()
 	timeout := probeTimeout
 	if d.mayBeBalanced() {
 		timeout = balancedProbeTimeout
@@ -194,11 +201,19 @@ func (d *dialer) keepProbing(ctx context.Context, route int, current *conn, outc
 	for pause := minDialInterval; ; pause = min(2*pause, maxDialInterval) {
 		c, isNew := d.conn(route)
 		attempt, cancel := context.WithTimeout(ctx, timeout)
+		isSlow := c == current && !isFirst
+		if isSlow && time.Since(began) < probeTimeout && !d.othersHaveFailed() {
+			attempt = withoutDialing(attempt)
+		}
 		err := d.probe(c, attempt)
 		timedOut := err != nil && attempt.Err() != nil
 		cancel()
 		if ctx.Err() != nil {
 			return
+		}
+		if errors.Is(err, errWouldDial) {
+			sleep(ctx, pause)
+			continue
 		}
 		if err != nil && d.needsNewConn(c == current, err) {
 			d.discard(c)
@@ -246,6 +261,20 @@ func (d *dialer) setFailure(endpoint int, err error) (rejections int) {
 		}
 	}
 	return rejections
+}
+
+// othersHaveFailed reports whether all endpoints but one, or the only one, have failed in the
+// latest search.
+func (d *dialer) othersHaveFailed() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	failed := 0
+	for _, err := range d.failures {
+		if err != nil {
+			failed++
+		}
+	}
+	return failed >= max(1, len(d.endpoints)-1)
 }
 
 // describeFailures says for each endpoint why it has not passed in the latest search.
