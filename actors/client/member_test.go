@@ -146,6 +146,14 @@ func answerAfter(d time.Duration) http.HandlerFunc {
 	}
 }
 
+// answerBatch answers a batch of one request.
+func answerBatch(w http.ResponseWriter, r *http.Request) {
+	answer := func(_ context.Context, _ *pb.BatchRequest, out *connect.ServerStream[pb.BatchResponse]) error {
+		return out.Send(&pb.BatchResponse{Items: []*pb.BatchResponse_Item{{Response: new(pb.Response)}}})
+	}
+	connect.NewServerStreamHandlerSimple(r.URL.Path, answer).ServeHTTP(w, r)
+}
+
 func answerStatus(code int) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Location", "/elsewhere")

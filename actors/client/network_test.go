@@ -414,6 +414,44 @@ func TestDialedKeepAliveLeavesTimeForAnotherMember(t *testing.T) {
 	}
 }
 
+// lkactor run stops a job once a keepalive is a third of the TTL late. It promises to survive an
+// outage of about a quarter, even one that begins just as a keepalive is sent.
+func TestDialedKeepAliveOutlastsAnOutageOfAQuarterOfTheTTL(t *testing.T) {
+	const ttl = 15 * time.Second
+	for name, outage := range map[string]func(*fakeMember){
+		"no leader": func(m *fakeMember) {
+			m.on(probeRPC, answerReason(pb.Reason_REASON_NOT_LOGGED))
+			m.on("KeepAlive", answerReason(pb.Reason_REASON_NOT_LOGGED))
+		},
+		"restart": func(m *fakeMember) {
+			m.down.Store(true)
+			m.on(probeRPC, answerStatus(http.StatusBadGateway))
+			m.on("KeepAlive", answerStatus(http.StatusBadGateway))
+		},
+		"the keepalive is lost": func(m *fakeMember) {
+			m.down.Store(true)
+			m.on("KeepAlive", answerAfter(never))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+				for _, m := range members {
+					m.on("Batch", answerBatch) // a retry is batched if it overlaps the first attempt
+					outage(m)
+					time.AfterFunc(ttl/4, func() {
+						m.down.Store(false)
+						m.on(probeRPC, nil)
+						m.on("KeepAlive", nil)
+					})
+				}
+				s := &Session{client: c, ttl: ttl}
+				_, err := c.newCall(t.Context(), s.keepAliveRequest(), s.keepAliveRetryAfter()).run(within(t, ttl/3))
+				wantResult(t, err, nil)
+			})
+		})
+	}
+}
+
 func TestClientWithoutAPIKeySendsNone(t *testing.T) {
 	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
 		members[0].on("GetLock", func(w http.ResponseWriter, r *http.Request) {
