@@ -16,6 +16,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/logtest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -59,7 +60,7 @@ func TestLongWaitIsLogged(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				var log syncBuffer
+				var log logtest.Buffer
 				engine := startEngineOn(t, newSystem(), actors.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 				others := newClient(t, engine.RoundTrip)
 				c := engine.Client()

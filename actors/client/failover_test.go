@@ -22,6 +22,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/logtest"
 	"github.com/leasekeeper/lkactor/actors/server"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -356,7 +357,7 @@ func TestKeepAlivesInProgressAreLimited(t *testing.T) {
 func TestOutageAndLostLeaseAreLogged(t *testing.T) {
 	t.Parallel()
 	address, srv := serve(t, startEngine(t), server.Config{})
-	var log syncBuffer
+	var log logtest.Buffer
 	logger := slog.New(slog.NewTextHandler(&log, nil))
 	c := dialConfig(t, client.Config{Endpoints: []string{address}, Logger: logger})
 	var s *client.Session

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/logtest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -20,7 +21,7 @@ import (
 type spy struct {
 	engine *actors.Engine
 	client *client.Client // sends its requests through the spy
-	log    syncBuffer     // of that client
+	log    logtest.Buffer // of that client
 	start  time.Time
 
 	mu       sync.Mutex

@@ -5,8 +5,6 @@ import (
 	"io"
 	"log/slog"
 	"regexp"
-	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -14,25 +12,8 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
+	"github.com/leasekeeper/lkactor/actors/logtest"
 )
-
-// A syncBuffer collects a log. It is safe for concurrent use.
-type syncBuffer struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (b *syncBuffer) Write(data []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.Write(data)
-}
-
-func (b *syncBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.String()
-}
 
 // Each job has no parent, and is stopped after a second.
 func TestJobLogsWhatNoParentWouldLearn(t *testing.T) {
@@ -74,7 +55,7 @@ func TestJobLogsWhatNoParentWouldLearn(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, h *harness) {
-				var log syncBuffer
+				var log logtest.Buffer
 				newLogger := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.NewTextHandler(&log, nil)) }
 				system := actor.NewActorSystem(actor.WithLoggerFactory(newLogger))
 				task := actorTask(leavesBehind(time.Minute))

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/logtest"
 )
 
 // testTimeout limits every wait. It is reached only when a test fails.
@@ -203,7 +204,7 @@ type process struct {
 	script string
 	cmd    *exec.Cmd
 	stdin  io.WriteCloser
-	out    syncBuffer // stdout and stderr
+	out    logtest.Buffer // stdout and stderr
 	done   chan struct{}
 }
 
@@ -256,23 +257,6 @@ func (p *process) finish(code int, pattern string) string {
 	p.t.Helper()
 	p.stdin.Close()
 	return p.exits(code, pattern)
-}
-
-type syncBuffer struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (b *syncBuffer) Write(data []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.Write(data)
-}
-
-func (b *syncBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.String()
 }
 
 func dial(t *testing.T, config client.Config) *client.Client {

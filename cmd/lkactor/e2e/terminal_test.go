@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/leasekeeper/lkactor/actors/logtest"
 )
 
 // converse runs a script on a new terminal. The dialog alternates between a pattern to await and
@@ -42,7 +44,7 @@ func (sh *shell) converse(script string, dialog ...string) string {
 	defer cmd.Wait()
 	defer pty.Close() // hangs up on anything that is still running
 
-	var out syncBuffer
+	var out logtest.Buffer
 	go io.Copy(&out, pty)
 	for step := range slices.Chunk(dialog, 2) {
 		await(t, step[0], out.String)
