@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/leasekeeper/lkactor/actors/durable/internal/filetest"
 )
 
 func TestDirectoriesAreNotSyncedOnWindows(t *testing.T) {
@@ -16,16 +18,6 @@ func TestDirectoriesAreNotSyncedOnWindows(t *testing.T) {
 	}
 }
 
-// unsyncable returns a file that accepts writes but fails to sync, which shows when that happens.
-func unsyncable(t *testing.T) *os.File {
-	file, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
-	if err != nil || file.Sync() == nil {
-		t.Skip("this system has no such file")
-	}
-	t.Cleanup(func() { file.Close() })
-	return file
-}
-
 func TestReplaceIsAtomic(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(path+".new", []byte("the leftover of a crash"), FileMode); err != nil {
@@ -34,7 +26,7 @@ func TestReplaceIsAtomic(t *testing.T) {
 	if err := Replace(path, []byte("old")); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Symlink(unsyncable(t).Name(), path+".new"); err != nil {
+	if err := os.Symlink(filetest.Unsyncable(t).Name(), path+".new"); err != nil {
 		t.Fatal(err)
 	}
 	if Replace(path, []byte("new")) == nil {
@@ -46,7 +38,7 @@ func TestReplaceIsAtomic(t *testing.T) {
 }
 
 func TestSyncWriterSyncsAfterEachInterval(t *testing.T) {
-	w := &SyncWriter{File: unsyncable(t), Interval: 4}
+	w := &SyncWriter{File: filetest.Unsyncable(t), Interval: 4}
 	for _, step := range []struct {
 		data    string
 		written int

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/durable/internal/filetest"
 	"github.com/leasekeeper/lkactor/sequencer/history"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -632,16 +633,6 @@ func TestCheckpointOfAnotherFileIsIgnored(t *testing.T) {
 	wantFiles(t, dir, "11-31")
 }
 
-// unsyncable returns a file that accepts writes but fails to sync, which shows when that happens.
-func unsyncable(t *testing.T) *os.File {
-	file, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
-	if err != nil || file.Sync() == nil {
-		t.Skip("this system has no such file")
-	}
-	t.Cleanup(func() { file.Close() })
-	return file
-}
-
 func TestWriterSyncs(t *testing.T) {
 	start := &fileStart{write: func(w io.Writer) error { return writeStart(w, 0) }}
 	for name, do := range map[string]func(*writer) error{
@@ -657,7 +648,7 @@ func TestWriterSyncs(t *testing.T) {
 			return w.write([]byte("\n"), 1)
 		},
 	} {
-		w := &writer{Recorder: &Recorder{dir: tempDir(t)}, file: unsyncable(t)}
+		w := &writer{Recorder: &Recorder{dir: tempDir(t)}, file: filetest.Unsyncable(t)}
 		w.config.diskSpace = func(string) (free, total int64) { return 1 << 40, 1 << 40 }
 		if err := do(w); err == nil || !strings.HasPrefix(err.Error(), "sync ") {
 			t.Errorf("%s: got %v, want a sync", name, err)

@@ -19,6 +19,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/leasekeeper/lkactor/actors/durable/internal/filetest"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
 )
 
@@ -473,16 +474,6 @@ func TestRefusedDirectoryIsReleased(t *testing.T) {
 	reopen(t, s.dir, Options{}).close()
 }
 
-// unsyncable returns a file that accepts writes but fails to sync, which shows when that happens.
-func unsyncable(t *testing.T) *os.File {
-	file, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
-	if err != nil || file.Sync() == nil {
-		t.Skip("this system has no such file")
-	}
-	t.Cleanup(func() { file.Close() })
-	return file
-}
-
 // A power cut must not bring back a mark that is ahead of the log.
 func TestMarkIsSyncedOnlyBeforeAnOverwrite(t *testing.T) {
 	for name, overwrite := range map[string]func(testStore) error{
@@ -491,7 +482,7 @@ func TestMarkIsSyncedOnlyBeforeAnOverwrite(t *testing.T) {
 	} {
 		s := newStore(t)
 		defer s.log.markFile.Close()
-		s.log.markFile = unsyncable(t)
+		s.log.markFile = filetest.Unsyncable(t)
 		s.write(3, 2, 5)
 		if overwrite(s) == nil {
 			t.Errorf("%s has overwritten the log without a sync of the mark", name)
@@ -502,7 +493,7 @@ func TestMarkIsSyncedOnlyBeforeAnOverwrite(t *testing.T) {
 
 func TestBusyMarkIsSyncedInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := &logWriter{markFile: unsyncable(t), markChanged: make(chan struct{}, 1)}
+		l := &logWriter{markFile: filetest.Unsyncable(t), markChanged: make(chan struct{}, 1)}
 		j := &janitor{markFile: l.markFile, markChanged: l.markChanged}
 		ctx, cancel := context.WithTimeout(t.Context(), 3*markSyncInterval)
 		defer cancel()
