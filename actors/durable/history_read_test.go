@@ -151,3 +151,32 @@ func TestHistoryOfAnotherClusterIsNotServed(t *testing.T) {
 		}
 	})
 }
+
+// An operator restores a backup, and copies the history of the old cluster back.
+func TestHistoryFromBeforeARestoreIsNotContinued(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		old := start(t, tempDir(t), Options{History: true})
+		eventually(t, "leadership", old.isLeader)
+		backup := old.backUp()
+		for range 5 {
+			old.acquire("before")
+		}
+		old.stop()
+		name := history.FileName(1)
+		want, err := os.ReadFile(filepath.Join(old.dir, historyDir, name))
+		must(t, err)
+
+		dir := tempDir(t)
+		must(t, restore(dir, backup, 1000))
+		must(t, os.CopyFS(filepath.Join(dir, historyDir), os.DirFS(filepath.Join(old.dir, historyDir))))
+		m := start(t, dir, Options{History: true})
+		eventually(t, "leadership", m.isLeader)
+		m.acquire("after")
+		m.stopAndCheckHistory(1)
+
+		got, err := os.ReadFile(filepath.Join(dir, historyDir, "cluster-"+old.ClusterID(), name))
+		must(t, err)
+		equal(t, "the old file", string(got), string(want))
+	})
+}

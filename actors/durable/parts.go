@@ -89,7 +89,12 @@ func newParts(o Options, s *store.Store, contents *store.Contents, replica *sequ
 		}
 	}
 	if o.History {
-		config := recorder.Config{FileBytes: o.HistoryFileBytes, TotalBytes: o.HistoryMaxBytes, Warn: logger.Warn}
+		config := recorder.Config{
+			Cluster:    contents.Identity.Cluster.String(),
+			FileBytes:  o.HistoryFileBytes,
+			TotalBytes: o.HistoryMaxBytes,
+			Warn:       logger.Warn,
+		}
 		p.history = recorder.Open(filepath.Join(s.Dir(), historyDir), config)
 	}
 	p.applier = apply.New(apply.Config{

@@ -31,6 +31,9 @@ var errBufferFull = errors.New("the disk is stalled or too slow")
 
 // Config configures a [Recorder].
 type Config struct {
+	// Cluster is the ID of the cluster whose commands are recorded. The file of another one is never
+	// continued.
+	Cluster string
 	// FileBytes is the size at which a new file begins. A file always grows to twice the size of
 	// its snapshot, so that a large state does not cause constant rotation.
 	FileBytes int64

@@ -40,7 +40,7 @@ func tempDir(t *testing.T) string {
 // open returns a recorder without size limits. Any warning fails the test.
 func open(t testing.TB, dir string) *Recorder {
 	warn := func(message string, args ...any) { t.Error("warning:", message, args) }
-	return Open(dir, Config{FileBytes: 1 << 40, TotalBytes: 1 << 50, Warn: warn})
+	return Open(dir, Config{Cluster: "test", FileBytes: 1 << 40, TotalBytes: 1 << 50, Warn: warn})
 }
 
 // warnings collects the warnings of a recorder.
@@ -66,7 +66,7 @@ func (w *warnings) want(t *testing.T, part string) {
 
 func openWithWarnings(dir string) (*Recorder, *warnings) {
 	w := new(warnings)
-	return Open(dir, Config{FileBytes: 1 << 40, TotalBytes: 1 << 50, Warn: w.add}), w
+	return Open(dir, Config{Cluster: "test", FileBytes: 1 << 40, TotalBytes: 1 << 50, Warn: w.add}), w
 }
 
 // proposal returns the commands first to last. Each is a tick whose time is its number.
@@ -358,7 +358,7 @@ func TestRotationAndRetention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := tempDir(t)
 		for _, last := range []uint64{500, 1000} { // the second run starts with a replay
-			r := Open(dir, Config{FileBytes: 2000, TotalBytes: 3200})
+			r := Open(dir, Config{Cluster: "test", FileBytes: 2000, TotalBytes: 3200})
 			for n := uint64(50); n <= last; n += 50 {
 				record(t, r, n-49, n) // about 1,250 bytes, or 170 once they are compressed
 				synctest.Wait()
@@ -376,7 +376,7 @@ func TestReplayBeginsNoFileBeforeTheNewest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := tempDir(t)
 		replay := func(fileBytes int64) {
-			r := Open(dir, Config{FileBytes: fileBytes, TotalBytes: 1 << 30})
+			r := Open(dir, Config{Cluster: "test", FileBytes: fileBytes, TotalBytes: 1 << 30})
 			defer r.Close()
 			for n := uint64(50); n <= 300; n += 50 {
 				record(t, r, n-49, n)

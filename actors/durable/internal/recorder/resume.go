@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/leasekeeper/lkactor/actors/durable/internal/files"
@@ -22,6 +24,8 @@ const (
 	tmpArchive = "compress.tmp"
 	// checkpointFile holds the last synced position, so that Open need not read the whole file.
 	checkpointFile = "synced.json"
+	// foreignDirPrefix and the ID of another cluster name the subdirectory for that cluster's files.
+	foreignDirPrefix = "cluster-"
 )
 
 // A position is the end of a line in a history file.
@@ -43,6 +47,9 @@ func (r *Recorder) writeCheckpoint(p position) error {
 // command.
 func (w *writer) resume() error {
 	if err := files.MakeDir(w.dir); err != nil {
+		return err
+	}
+	if err := w.moveForeignFiles(); err != nil {
 		return err
 	}
 	var newest string
@@ -80,6 +87,30 @@ func (w *writer) resume() error {
 		w.end = start
 		checkpointErr := w.writeCheckpoint(position{})
 		return errors.Join(err, checkpointErr)
+	}
+	return nil
+}
+
+// moveForeignFiles moves the files of other clusters to a subdirectory, until the newest file is
+// not one of them. The recorder would otherwise take their commands for its own.
+func (w *writer) moveForeignFiles() error {
+	for _, name := range slices.Backward(w.list()) {
+		path := filepath.Join(w.dir, name)
+		_, cluster, err := history.Stat(path)
+		if err != nil {
+			continue // an earlier file may become the newest
+		}
+		if cluster == "" || cluster == w.config.Cluster {
+			break
+		}
+		dir := filepath.Join(w.dir, foreignDirPrefix+url.PathEscape(cluster))
+		if err := files.MakeDir(dir); err != nil {
+			return err
+		}
+		if err := os.Rename(path, filepath.Join(dir, name)); err != nil {
+			return err
+		}
+		w.config.Warn("moved a history file of another cluster, or from before a restore", "file", name, "to", dir)
 	}
 	return nil
 }
