@@ -99,15 +99,18 @@ func (c *Client) close() error {
 }
 
 // do sends a request that belongs to no session. Error messages start with op and the quoted
-// subject.
+// subject, unless that is empty.
 func (c *Client) do(ctx context.Context, op, subject string, req *pb.Request) (*pb.Response, error) {
 	parked := req.GetListEvents().GetPollTimeout().AsDuration() // zero for other requests
 	retryAfter := maxRetryAfter + parked
 	r, err := c.newCall(c.ctx, req, retryAfter).run(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("%s %q: %w", op, subject, err)
+	switch {
+	case err == nil:
+		return r.Response, nil
+	case subject == "":
+		return nil, fmt.Errorf("%s: %w", op, err)
 	}
-	return r.Response, nil
+	return nil, fmt.Errorf("%s %q: %w", op, subject, err)
 }
 
 // KeepAlive is for the lkactor command. It extends a session that was left open by

@@ -30,7 +30,7 @@ func (c *Client) RefusingLeases(ctx context.Context, req *pb.ListProblemsRequest
 // GetStats is for the lkactor command. It returns the totals and the root blockers.
 func (c *Client) GetStats(ctx context.Context) (*pb.GetStatsResponse, error) {
 	req := new(pb.GetStatsRequest)
-	resp, err := c.do(ctx, "get stats for prefix", "", &pb.Request{Op: &pb.Request_GetStats{GetStats: req}})
+	resp, err := c.do(ctx, "get stats", "", &pb.Request{Op: &pb.Request_GetStats{GetStats: req}})
 	return resp.GetGetStats(), err
 }
 

@@ -54,6 +54,14 @@ func watchGrants(t *testing.T, c *client.Client, filter *client.WatchRequest) st
 	return fmt.Sprint(locks)
 }
 
+func TestErrorQuotesNoEmptySubject(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+		spy.next("get_stats", refuse(pb.Reason_REASON_PERMISSION_DENIED))
+		_, err := spy.client.GetStats(t.Context())
+		wantMessage(t, err, `^get stats: .*`)
+	})
+}
+
 func TestWatchFilters(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		a := open(t, c, "a")
