@@ -71,6 +71,33 @@ func TestViewerInvestigatesWithoutTheDisk(t *testing.T) {
 	sh.run("lkactor explain --api-key-file team", 77, "")
 }
 
+// The server dies between two files, while explain waits for its output to be read. The next call
+// either fails on the old connection or finds no member.
+func TestExplainSaysWhatToDoIfItsMemberDies(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	server, _ := sh.serve("--history=false")
+	check(t, os.MkdirAll(filepath.Join(sh.dir, "lkactor.data/history"), 0o700))
+	const (
+		start    = `{"lkactor":3}` + "\n" + `{"engine":{"clusterVersion":1,"epoch":%q,"applied":%d}}` + "\n"
+		open     = `{"newSessionId":"%d","request":{"openSession":{"name":"%01000[1]d"}}}` + "\n"
+		sessions = 300 // their events do not fit into a pipe
+	)
+	epoch := time.Now().Format(time.RFC3339)
+	first := fmt.Appendf(nil, start, epoch, 0)
+	for i := range sessions {
+		first = fmt.Appendf(first, open, i)
+	}
+	sh.write("lkactor.data/history/"+history.FileName(1), string(first))
+	sh.write("lkactor.data/history/"+history.FileName(sessions+1), fmt.Sprintf(start, epoch, sessions))
+
+	explain := sh.startScript(`exec 3<&0; { lkactor explain --connect-timeout 2s || echo "exit $?" >&2; } |` +
+		`{ read -r line; echo paused; cat <&3; cat >/dev/null; }`)
+	explain.await("paused")
+	server.kill()
+	explain.finish(0, `the output is incomplete\nRun the command again.*--server.\nexit 69`)
+}
+
 func TestExplainNeedsADurableServer(t *testing.T) {
 	sh, _ := newServer(t)
 	sh.run("lkactor explain", 1, "an in-memory server has no cluster, backups or history")

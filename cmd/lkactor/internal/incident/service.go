@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -22,6 +23,7 @@ const maxDownloadBytes = 1 << 30
 // A service is the history of a running service.
 type service struct {
 	client   *client.Client
+	timeout  time.Duration // for finding a member
 	progress *progress
 	// ctx is canceled with an error that affects more than one file.
 	ctx  context.Context
@@ -37,7 +39,7 @@ func openService(
 	if err != nil {
 		return nil, nil, err
 	}
-	s := &service{client: c, progress: status}
+	s := &service{client: c, timeout: conn.Timeout, progress: status}
 	s.ctx, s.fail = context.WithCancelCause(cmd.Context())
 	cmd.SetContext(s.ctx)
 	closeLog = func() {
@@ -46,7 +48,7 @@ func openService(
 	}
 
 	var list *pb.ListHistoryResponse
-	err = c.Admin(s.ctx, func(ctx context.Context, admin cli.AdminConn) (err error) {
+	err = s.call(func(ctx context.Context, admin cli.AdminConn) (err error) {
 		list, err = admin.ListHistory(ctx, &pb.ListHistoryRequest{})
 		return err
 	})
@@ -60,9 +62,35 @@ func openService(
 	return log, closeLog, nil
 }
 
+// errMemberLost means that a call was cut off, or that no member was left to take it.
+var errMemberLost = cli.Exitf(cli.ExitUnavailable, "lost the connection to the service, so the output is incomplete\n"+
+	"Run the command again. If the member stays down, pass another one to --server.")
+
+// call makes one RPC. It limits the search for a member but not the RPC, which can take minutes.
+func (s *service) call(rpc func(context.Context, cli.AdminConn) error) error {
+	ctx, cancel := context.WithCancelCause(s.ctx)
+	defer cancel(nil)
+	search := time.AfterFunc(s.timeout, func() { cancel(errMemberLost) })
+	defer search.Stop()
+	err := s.client.Admin(ctx, func(ctx context.Context, admin cli.AdminConn) error {
+		search.Stop()
+		defer search.Reset(s.timeout) // Admin may search again
+		return rpc(ctx, admin)
+	})
+	switch {
+	case err == nil || s.ctx.Err() != nil:
+		return err
+	case ctx.Err() != nil || errors.Is(err, client.ErrOutcomeUnknown):
+		return errMemberLost
+	case errors.Is(err, client.ErrLimitExceeded):
+		return fmt.Errorf("%w; try again when this user's other calls have finished", err)
+	}
+	return err
+}
+
 func (s *service) fetch(file *pb.HistoryFile) (io.ReadCloser, error) {
 	var content bytes.Buffer
-	err := s.client.Admin(s.ctx, func(ctx context.Context, admin cli.AdminConn) error {
+	err := s.call(func(ctx context.Context, admin cli.AdminConn) error {
 		content.Reset()
 		stream, err := admin.ReadHistory(ctx, &pb.ReadHistoryRequest{Member: file.Member, FirstCommand: file.FirstCommand})
 		if err != nil {
