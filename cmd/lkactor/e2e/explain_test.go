@@ -39,6 +39,7 @@ func TestExplainReadsTheLastDayFromTheService(t *testing.T) {
 	sh.run("lkactor explain", 0, `^lkactor: the history covers \S+ to \S+; reading the 24 hours from .*\n`+
 		`.*session "etl" opened\n.*\n.*set "k" to "\(redacted\)"`)
 	sh.run("lkactor explain --at 3d", 1, `^lkactor: the history covers .*\nlkactor: \S+ is before the history\n$`)
+	sh.run("lkactor explain --to 2999-01-01", 0, `granted to "etl"`)
 	sh.run("lkactor explain --to 20h", 0, `granted to "old"`)
 	for _, flags := range []string{"--from 2d", "--from 2d --json", "--from 2d --format svg --title T"} {
 		sh.run("lkactor explain "+flags+" >remote; lkactor explain lkactor.data "+flags+" >local\n"+

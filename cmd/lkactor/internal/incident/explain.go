@@ -236,7 +236,11 @@ func (f *explainFlags) open(
 func (f *explainFlags) limitPeriod(cmd *cobra.Command, log *trace.Log, now time.Time) {
 	first, last := log.Extent()
 	notice := fmt.Sprintf("lkactor: the history covers %s to %s", first, last)
-	start := trace.Time{Wall: cmp.Or(f.to.Wall, now).Add(-defaultPeriod), Valid: true}
+	end := now
+	if f.to.Valid && f.to.Wall.Before(now) {
+		end = f.to.Wall
+	}
+	start := trace.Time{Wall: end.Add(-defaultPeriod), Valid: true}
 	if !f.from.Valid && isBefore(first, start) {
 		f.from = start
 		notice += fmt.Sprintf("; reading the 24 hours from %s (see --from)", start)

@@ -72,8 +72,12 @@ func parseWallTime(text string, now time.Time, start trace.Time) (time.Time, boo
 	return time.Time{}, false
 }
 
-// parseAge is like time.ParseDuration, but also accepts whole days and ignores the sign.
+// parseAge is like time.ParseDuration, but also accepts whole days and ignores a minus sign. It
+// rejects a plus sign, which suggests a time in the future.
 func parseAge(text string) (time.Duration, bool) {
+	if strings.HasPrefix(text, "+") {
+		return 0, false
+	}
 	if number, ok := strings.CutSuffix(text, "d"); ok {
 		days, err := strconv.ParseInt(number, 10, 16)
 		return (time.Duration(days) * 24 * time.Hour).Abs(), err == nil

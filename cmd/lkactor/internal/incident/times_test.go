@@ -23,6 +23,7 @@ func TestParseTime(t *testing.T) {
 		{"", "2026-03-01T03:12:00.5Z", "2026-03-01T04:12:00.500+01:00"},
 		{"", "30", "30"},
 		{"", "25:00", "-"},
+		{"", "+1h", "-"},
 	} {
 		start, _ := parseTime(test.start, now, trace.Time{})
 		got, err := parseTime(test.text, now, start)
