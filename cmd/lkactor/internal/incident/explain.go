@@ -291,6 +291,9 @@ func (f *explainFlags) each(cmd *cobra.Command, log *trace.Log, emit func(*trace
 	switch {
 	case endsEarlier && !log.IsHistory():
 		return cli.Exitf(cli.ExitFailed, "%s ends at %s", log.Name, log.Last)
+	case endsEarlier && log.EndIsLost:
+		return cli.Exitf(cli.ExitFailed, "the state at %s is unknown, because the history cannot be read after %s",
+			f.from, log.Last)
 	case endsEarlier && mayBeIdle:
 		log.Warnings = append(log.Warnings,
 			fmt.Sprintf("since %s, the server has been idle, down or not recording", log.Last))

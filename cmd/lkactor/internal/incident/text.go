@@ -177,7 +177,7 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 	case f.json:
 		return nil
 	}
-	if err := f.printConclusion(w, &summary, losses, lost); err != nil {
+	if err := f.printConclusion(w, log, &summary, losses, lost); err != nil {
 		return err
 	}
 	_, err = io.WriteString(w, ranking)
@@ -185,10 +185,15 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 }
 
 // printConclusion explains the given losses, which are the first of lost, and prints the summary.
-func (f *explainFlags) printConclusion(w io.Writer, summary *trace.Summary, losses []*trace.Loss, lost int) error {
+func (f *explainFlags) printConclusion(
+	w io.Writer, log *trace.Log, summary *trace.Summary, losses []*trace.Loss, lost int,
+) error {
 	text := ""
 	if f.problems && !summary.HasProblems() {
 		text = "No problems found.\n"
+		if log.EndIsLost {
+			text = fmt.Sprintf("No problems found up to %s. The end of the history cannot be read.\n", log.Last)
+		}
 	}
 	for _, loss := range losses {
 		text += "\n" + loss.String() + "\n"

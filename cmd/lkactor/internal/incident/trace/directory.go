@@ -64,6 +64,7 @@ func NewDirectory(dir string) (*Log, error) {
 	for _, name := range names {
 		path := filepath.Join(dir, name)
 		info, cluster, err := history.Stat(path)
+		l.EndIsLost = err != nil // the newest file decides
 		if err != nil {
 			errs = append(errs, err)
 			l.skip(err)
@@ -149,8 +150,13 @@ func (l *Log) runFiles(ctx context.Context, emit func(*Event)) error {
 		h = l.read(ctx, h, file, emit)
 	}
 	if next == nil {
-		if l.fillGap(ctx, h, l.applied, emit) == nil {
+		h = l.fillGap(ctx, h, l.applied, emit)
+		if h == nil {
 			return errors.New("no history file for that time could be read")
+		}
+		// A service says where its history ends. If no file failed, the recorder is only late.
+		if l.applied > 0 {
+			l.EndIsLost = h.applied() < l.applied && len(l.Warnings) > 0
 		}
 		return nil
 	}
@@ -168,11 +174,12 @@ func (l *Log) read(ctx context.Context, h *historyTracer, file *historyFile, emi
 		l.Progress(l.started, l.planned)
 	}
 	h, err := l.runFile(ctx, h, file, emit)
-	isBeingWritten := errors.Is(err, history.ErrTruncated) && file == l.files[len(l.files)-1]
-	if isBeingWritten {
+	isNewest := file == l.files[len(l.files)-1]
+	if isNewest && errors.Is(err, history.ErrTruncated) { // the server may still be writing
 		l.Warnings = append(l.Warnings, fmt.Sprintf("%v and was ignored", err))
 	} else if err != nil && ctx.Err() == nil {
 		l.skip(err)
+		l.EndIsLost = l.EndIsLost || isNewest
 	}
 	return h
 }

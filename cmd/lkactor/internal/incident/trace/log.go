@@ -44,6 +44,8 @@ type Log struct {
 	// First is the time at which the log begins. It is set before the first event. Last is the time
 	// up to which [Log.Run] has read it, which is its end unless that is after To.
 	First, Last Time
+	// EndIsLost is set by [Log.Run] if the history goes on after Last, in a file that is unusable.
+	EndIsLost bool
 	// Warnings lists the irregularities that were tolerated.
 	Warnings []string
 

@@ -83,6 +83,29 @@ func TestServiceReadsOtherMembersOnlyForGaps(t *testing.T) {
 	}
 }
 
+// The file of member a is corrupt after the first of two commands.
+func TestServiceKnowsWhetherItsEndIsLost(t *testing.T) {
+	const (
+		start = `{"lkactor":3}` + "\n" + `{"engine":{"clusterVersion":1,"epoch":"2026-03-01T00:00:00Z"}}` + "\n"
+		tick  = `{"tick":{}}` + "\n"
+	)
+	for secondOfB, want := range map[string]bool{tick: false, "corrupt\n": true} {
+		second := map[string]string{"a": "corrupt\n", "b": secondOfB}
+		files := []*pb.HistoryFile{{Member: "a", FirstCommand: 1}, {Member: "b", FirstCommand: 1}}
+		list := &pb.ListHistoryResponse{Member: "a", Applied: 2, Files: files}
+		log, err := NewService(list, func(f *pb.HistoryFile) (io.ReadCloser, error) {
+			return io.NopCloser(strings.NewReader(start + tick + second[f.Member])), nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = log.Run(t.Context(), func(*Event) error { return nil })
+		if err != nil || log.EndIsLost != want {
+			t.Errorf("if b has %q, got EndIsLost %v and error %v, want %v", secondOfB, log.EndIsLost, err, want)
+		}
+	}
+}
+
 func TestServiceNamesTheFilesThatItCannotUse(t *testing.T) {
 	list := &pb.ListHistoryResponse{Member: "a", Problems: []string{`member "b" cannot read a file`}}
 	fetch := func(*pb.HistoryFile) (io.ReadCloser, error) { return nil, io.ErrUnexpectedEOF }
