@@ -71,8 +71,7 @@ func (l *engineLog) writePending(out *slog.Logger) {
 			return
 		}
 		write()
-		dropped := l.dropped.Swap(0)
-		if dropped > 0 {
+		if dropped := l.dropped.Swap(0); dropped > 0 {
 			out.Warn("dropped log records", "count", dropped)
 		}
 	}

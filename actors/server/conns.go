@@ -98,8 +98,7 @@ func (cs *conns) update(nc net.Conn, state http.ConnState) {
 	if c := cs.open[nc]; c != nil {
 		delete(cs.open, nc)
 		cs.unlist(c)
-		owner := c.owner.Swap(nil)
-		if owner != nil {
+		if owner := c.owner.Swap(nil); owner != nil {
 			owner.conns.add(-1)
 			c.timer.Stop()
 		}

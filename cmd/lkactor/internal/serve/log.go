@@ -63,8 +63,7 @@ func (l *serverLog) writeLines(out io.Writer, direct *slog.Logger) {
 }
 
 func (l *serverLog) reportDropped(direct *slog.Logger) {
-	n := l.dropped.Swap(0)
-	if n > 0 {
+	if n := l.dropped.Swap(0); n > 0 {
 		direct.Warn("dropped log records", "count", n)
 	}
 }
