@@ -23,6 +23,12 @@ _context: ContextVar[tuple[object, object]] = ContextVar("lkactor", default=(Non
 _losses: WeakKeyDictionary[Any, int] = WeakKeyDictionary()
 
 
+class _PoolCall(NamedTuple):
+    """A call that a thread pool of the standard library is running."""
+
+    identity: object
+
+
 class Caller(NamedTuple):
     """Who waits for a lock, or holds it."""
 
@@ -38,8 +44,8 @@ class Caller(NamedTuple):
         """Report whether holder cannot finish while this caller waits."""
         if (self.pid, self.thread) != (holder.pid, holder.thread) or holder.is_stranded():
             return False
-        # A task's context says nothing about the call that runs its loop, but an executor does.
-        if holder.task is None and (self.task is None or isinstance(holder.call, ref)):
+        # A task's context says nothing about the call that runs its loop, but a pool does.
+        if holder.task is None and (self.task is None or isinstance(holder.call, _PoolCall)):
             return self.call == holder.call
         # A blocking wait stops all tasks of its thread. A holder outside any task encloses them.
         return not self.suspends or holder.task in (None, self.task)
@@ -83,14 +89,19 @@ def _current_call(thread: object) -> object:
     """Return an identity for the call that a thread pool is running.
 
     A block that outlives such a call has been passed on, and no longer belongs to the thread. An
-    executor has an object for each call. Other pools, such as AnyIO's, give each a copied context.
+    executor has an object for each call, and a ThreadPool has numbers. Other pools, such as
+    AnyIO's, give each call a copied context.
     """
     frame: FrameType | None = sys._getframe(1)
     while frame:
-        if frame.f_code.co_name == "run" and frame.f_globals.get("__name__") == "concurrent.futures.thread":
+        function = frame.f_globals.get("__name__"), frame.f_code.co_name
+        if function == ("concurrent.futures.thread", "run"):
             item = frame.f_locals["self"]
             if hasattr(item, "future"):  # since Python 3.14, the thread's context has a run too
-                return ref(item)  # weak, because its arguments may own the block
+                return _PoolCall(ref(item))  # weak, because its arguments may own the block
+        # The workers of a process pool run the same function, but have nobody to pass a block to.
+        if function == ("multiprocessing.pool", "worker") and not frame.f_locals.get("wrap_exception"):
+            return _PoolCall((frame.f_locals.get("job"), frame.f_locals.get("i")))
         frame = frame.f_back
     if _context.get()[0] is not thread:
         _context.set((thread, object()))

@@ -7,6 +7,7 @@ import multiprocessing
 import pickle
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from contextlib import contextmanager
+from multiprocessing.pool import ThreadPool
 
 import pytest
 from harness import LONG_TTL, TIMEOUT, background, eventually, token
@@ -29,6 +30,11 @@ async def hold_plainly(client, leases):
 async def hold_in_session(client, leases):
     async with client.session() as session:
         await hold(session, leases)
+
+
+def keep_open(client):
+    client.block = client.lock("a")
+    client.block.__enter__()
 
 
 def pause(coroutine, condition):
@@ -120,6 +126,22 @@ def test_block_entered_by_a_pool_does_not_enclose_a_later_loop(client):
         block.__exit__(None, None, None)
 
 
+def test_thread_pool_tells_its_calls_apart(client):
+    def nested():
+        with client.lock("a"):
+            token(client, "a")
+
+    def wait():
+        pytest.raises(lkactor.LockedError, token, client, "a", timeout=0.05)
+
+    block = client.lock("a")
+    with ThreadPool(1) as pool:
+        pytest.raises(lkactor.AlreadyHeldError, pool.apply, nested)
+        pool.map(lambda call: call(), [block.__enter__, wait], chunksize=1)
+        pool.apply(wait)
+        block.__exit__(None, None, None)
+
+
 def test_block_entered_in_a_copied_context_does_not_belong_to_its_thread(client):
     def worker():  # like those of AnyIO
         block = client.lock("a")
@@ -197,3 +219,16 @@ def test_pickling_a_lease_or_session_says_what_to_pass(client):
     with client.session() as session, session.lock("a") as lease:
         pytest.raises(TypeError, pickle.dumps, lease).match("lease.scope, lease.token")
         pytest.raises(TypeError, pickle.dumps, session).match("pass the client")
+
+
+def test_block_of_an_ended_thread_belongs_to_no_later_one(client):
+    block = client.lock("a")
+    background(block.__enter__).result(TIMEOUT)  # the next thread probably gets the same number
+    attempt = background(token, client, "a", timeout=0.05)
+    assert "reentrant" not in str(pytest.raises(lkactor.LockedError, attempt.result, TIMEOUT).value)
+    block.__exit__(None, None, None)
+
+
+def test_worker_of_a_process_pool_keeps_its_blocks(client):
+    with multiprocessing.get_context("fork").Pool(1, keep_open, [client]) as pool:
+        pytest.raises(lkactor.AlreadyHeldError, pool.apply, token, (client, "a"), {"timeout": 1})
