@@ -3,8 +3,8 @@
 import json
 import os
 import ssl
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
 
 from ._http import Connection, ProtocolError
@@ -123,7 +123,7 @@ async def exchange(
             *lines, rest = pending.split(b"\n")
             pending[:] = rest
             for line in lines:
-                deliver(_decode_batch(line))
+                deliver(_decode_batch(line, requests))
 
     reason = "NOT_LOGGED"
     try:
@@ -134,7 +134,7 @@ async def exchange(
         if status != 200:
             return _decode_failure(status, headers, pending.decode(errors="replace"))
         if pending:
-            deliver({0: _decode(pending)} if unary else _decode_batch(pending))
+            deliver(_decode_unary(pending, method) if unary else _decode_batch(pending, requests))
         return None
     except OSError as e:
         connection.close()
@@ -146,19 +146,47 @@ def _encode_batch(requests: list[tuple[str, bytes]]) -> bytes:
     return b'{"requests":[%s]}' % b",".join(items)
 
 
-def _decode(data: bytearray | str) -> Message:
-    with suppress(ValueError):
-        message = json.loads(data)
-        if isinstance(message, dict):
-            return message
-    raise ProtocolError(f"the response is not a JSON object: {data[:100]!r}")
+@contextmanager
+def _decode(data: bytearray | str) -> Iterator[Any]:
+    """Yield a JSON value. If the block finds it to have the wrong shape, raise ProtocolError."""
+    try:
+        yield json.loads(data)
+    except (AttributeError, LookupError, TypeError, ValueError) as e:
+        text = data if isinstance(data, str) else data.decode(errors="replace")
+        raise ProtocolError(f"the response is not from lkactor; check the address and any proxy: {text!r:.100}") from e
 
 
-def _decode_batch(line: bytearray) -> Outcomes:
+def _checked(method: str, response: Message) -> Message:
+    """Return a response if it has the fields that have no default. Call it inside _decode."""
+    match method, response:
+        case "Acquire", {"status": "ACQUIRE_STATUS_GRANTED"}:
+            complete = {"lock", "token"} <= response["lease"].keys()
+        case "Acquire", _:
+            complete = response["status"].startswith("ACQUIRE_STATUS_")
+        case "OpenSession", _:
+            complete = isinstance(response["sessionId"], str)
+        case "GetSession", _:
+            complete = isinstance(response["session"], dict)
+        case _:
+            complete = isinstance(response, dict)
+    if not complete:
+        raise ValueError(f"incomplete response to {method}")
+    return response
+
+
+def _decode_unary(data: bytearray, method: str) -> Outcomes:
+    with _decode(data) as response:
+        return {0: _checked(method, response)}
+
+
+def _decode_batch(line: bytearray, requests: list[tuple[str, bytes]]) -> Outcomes:
     outcomes: Outcomes = {}
-    for item in _decode(line).get("items", []):
-        for kind, response in item.get("response", {}).items():
-            outcomes[item.get("index", 0)] = _decode_error(response) if kind == "error" else response
+    with _decode(line) as message:
+        for item in message.get("items", []):
+            index = item.get("index", 0)
+            method, _ = requests[index]
+            for kind, response in item.get("response", {}).items():
+                outcomes[index] = _decode_error(response) if kind == "error" else _checked(method, response)
     return outcomes
 
 
@@ -172,8 +200,8 @@ def _decode_failure(status: int, headers: dict[str, str], text: str) -> Failure:
     if "lkactor-reason" not in headers:
         reason = "INVALID_ARGUMENT" if status in (400, 413) else "OUTCOME_UNKNOWN"
         return Failure(reason, f"HTTP {status}: {text.strip():.200}")
-    body = _decode(text)
-    transient = any(detail.get("debug", {}).get("transient") for detail in body.get("details", []))
+    with _decode(text) as body:
+        transient = any(detail.get("debug", {}).get("transient") for detail in body.get("details", []))
     reason = "TRANSIENT" if transient else headers["lkactor-reason"].removeprefix("REASON_")
     seconds = headers.get("retry-after", "")
     return Failure(reason, body.get("message", ""), int(seconds) if seconds.isdecimal() else 0)
