@@ -228,6 +228,7 @@ class Dispatcher:
                 self._changed = Flag()
                 self._wake_at = math.inf
                 self._check_attempts()
+                self._expire_writes()
                 for lane in Lane:
                     self._serve(lane)
                 if not self._attempts and not any(self._lanes.values()):
@@ -252,10 +253,6 @@ class Dispatcher:
             return
         if not self._lanes[lane]:
             return
-        if lane is Lane.WRITES:
-            for call in self._lanes[lane]:
-                if self._reached(call.deadline):
-                    call.finish(None)
         self._lanes[lane] = {call: None for call in self._lanes[lane] if not call.done}
         if not self._is_free(lane):
             return
@@ -267,6 +264,16 @@ class Dispatcher:
             batch = _first_batch(lane, calls)
             full = lane is Lane.POLLS and len(batch) < len(calls)
             self._send(lane, self._current, batch, full)
+
+    def _expire_writes(self) -> None:
+        """Fail the writes that have not been sent by their deadlines."""
+        unsent = list(self._lanes[Lane.WRITES])
+        for attempt in self._attempts:
+            if attempt.lane is Lane.WRITES and not attempt.writing:
+                unsent += attempt.dependents()
+        for call in unsent:
+            if self._reached(call.deadline):
+                call.finish(None)
 
     def _is_free(self, lane: Lane) -> bool:
         unanswered = [a for a in self._attempts if a.lane is lane and not a.parked]
