@@ -52,8 +52,8 @@ class Options:
     def __post_init__(self) -> None:
         if isinstance(self.names, str):
             raise TypeError("lock_all takes a list of names; use lock for a single name")
-        if any(value < 0 for value in (self.timeout or 0, self.limit, self.min_hold, self.max_queue)):
-            raise ValueError("timeout, limit, min_hold and max_queue must not be negative")
+        if not all(value >= 0 for value in (self.timeout or 0, self.limit, self.min_hold, self.max_queue)):
+            raise ValueError("timeout, limit, min_hold and max_queue must not be negative or NaN")
 
     def message(self) -> Message:
         mode = "MODE_SHARED" if self.shared or self.limit else "MODE_EXCLUSIVE"
