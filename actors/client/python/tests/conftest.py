@@ -6,6 +6,7 @@ from contextlib import ExitStack, suppress
 
 import pytest
 from harness import LONG_TTL, Proxy, Relay, Server, background, eventually
+from simulation import Simulation
 
 import lkactor
 
@@ -72,6 +73,12 @@ def cluster(ports, tmp_path):
         eventually(lambda: all(member.listening() for member in members.values()))
         leader = eventually(lambda: members["a"].call("GetClusterStatus", "Admin")["cluster"].get("leader"))
         yield [members.pop(leader), *members.values()]
+
+
+@pytest.fixture
+def sim(monkeypatch, caplog):
+    yield Simulation(monkeypatch)
+    assert not [record for record in caplog.get_records("call") if "a background task failed" in record.message]
 
 
 @pytest.fixture

@@ -214,3 +214,46 @@ def test_grant_during_a_blocked_loop_has_its_full_ttl(server, client, fast_keepa
             await job
 
     asyncio.run(main())
+
+
+def test_loss_does_not_swallow_another_cancellation(client):
+    async def main():
+        async with client.lock("a") as lease:
+            lease.lost.set()
+            try:
+                await until_canceled()
+            finally:
+                asyncio.current_task().cancel()
+                await until_canceled()
+
+    # Python 3.10 does not count cancellations.
+    pytest.raises(asyncio.CancelledError if sys.version_info >= (3, 11) else lkactor.LeaseLostError, run, main())
+
+
+def test_any_lost_lease_cancels_the_task_but_only_once(client):
+    async def main():
+        async with client.lock_all(["a", "b"]) as leases:
+            leases["b"].lost.set()
+            try:
+                await until_canceled()
+            finally:
+                leases["a"].lost.set()
+                await asyncio.sleep(0.01)
+                cleaned.append(True)
+
+    cleaned = []
+    pytest.raises(lkactor.LeaseLostError, run, main()).match("lock 'b'")
+    assert cleaned
+
+
+def test_loss_cancels_nothing_after_the_block_or_in_a_plain_block(client):
+    async def main():
+        with pytest.raises(lkactor.LeaseLostError):
+            async with client.lock("a") as lease:
+                lease.lost.set()
+        with pytest.raises(lkactor.LeaseLostError), client.lock("a") as lease:
+            lease.lost.set()
+            await asyncio.sleep(0.01)
+        await asyncio.sleep(0.01)
+
+    run(main())

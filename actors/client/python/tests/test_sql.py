@@ -218,3 +218,49 @@ def test_readme_job_is_frozen_overtaken_and_resumed(server, url, monkeypatch):
         assert "lkactor.errors.StaleTokenError: stale token 1: the store has accepted token 2" in old.finish()
     with psycopg.connect(url) as conn:
         assert conn.execute("TABLE exports").fetchall() == conn.execute("SELECT token FROM lkactor_fence").fetchall()
+
+
+def test_scopes_are_locked_in_order():
+    with closing(sqlite3.connect(":memory:")) as conn:
+        lkactor.create_fence_table(conn)
+        conn.execute("CREATE TABLE raised (scope)")
+        conn.execute("CREATE TRIGGER t AFTER INSERT ON lkactor_fence BEGIN INSERT INTO raised VALUES (new.scope); END")
+        with lkactor.fenced(conn, ("b", 1), ("é", 1), ("a", 1)) as cursor:
+            assert [scope.decode() for (scope,) in cursor.execute("SELECT * FROM raised")] == ["a", "b", "é"]
+
+
+def test_lost_lease_can_write_until_a_newer_holder_has(sim):
+    with sim.client().lock("a") as lease:
+        pass
+    with closing(sqlite3.connect(":memory:")) as conn:
+        lkactor.create_fence_table(conn)
+        with lkactor.fenced(conn, lease):
+            pass
+        assert conn.execute("SELECT * FROM lkactor_fence").fetchall() == [(b"a", 1)]
+
+
+def test_transaction_in_progress_is_refused_and_left_alone(database):
+    conn, committed = database
+    if isinstance(conn, sqlite3.Connection) and getattr(conn, "autocommit", None) is False:
+        pytest.skip("this mode always has a transaction in progress")
+    with lkactor.fenced(conn, ("b", 1)) as cursor:
+        cursor.execute("INSERT INTO exports VALUES (7)")
+        pytest.raises(lkactor.Error, insert, conn, 1).match("already in a transaction")
+    assert committed() == [7]
+
+
+def test_failing_rollback_does_not_hide_the_error(url):
+    conn = psycopg.connect(url)
+    lkactor.create_fence_table(conn)
+    with pytest.raises(KeyError), lkactor.fenced(conn, ("a", 1)):
+        conn.close()
+        raise KeyError
+
+
+def test_jobs_create_the_table_concurrently(url):
+    with psycopg.connect(url) as first, psycopg.connect(url) as second:
+        first.execute(lkactor._sql._POSTGRESQL_SCHEMA)
+        creator = background(lkactor.create_fence_table, second)
+        eventually(lambda: first.execute("SELECT 1 FROM pg_locks WHERE NOT granted").fetchone())
+        first.commit()
+        creator.result(TIMEOUT)

@@ -1,0 +1,474 @@
+"""The rules for sessions and leases, on a fake clock."""
+
+import logging
+import math
+import os
+import pickle
+import socket
+import sys
+
+import pytest
+from simulation import NEVER, Late, Reject, about, simulated, status
+
+import lkactor
+
+SILENT = Late(NEVER)
+ENDED = Reject("SESSION_NOT_FOUND")
+TTL = 12  # keepalives are due at multiples of 4 s
+EXPIRY = 0.999 * TTL
+LOSS = EXPIRY - TTL / 10
+
+
+@pytest.fixture
+def client(sim):
+    return sim.client(ttl=TTL)
+
+
+@pytest.fixture
+def session(client):
+    with client.session() as session:
+        yield session
+
+
+def enter(block):
+    with block as value:
+        return value
+
+
+def lost(pattern):
+    return pytest.raises(lkactor.LeaseLostError, match=pattern)
+
+
+def listing(seq, last, *leases):
+    return {"lastSeq": str(seq), "lastStatus": f"ACQUIRE_STATUS_{last}", "leases": leases}
+
+
+def state(lock="a", token=1, remaining=TTL, **fields):
+    return {"lock": lock, "token": str(token), "remaining": f"{remaining}s", **fields}
+
+
+def methods(sim):
+    return [method for post in sim.posts for method, _ in post.calls]
+
+
+# Settings
+
+
+def test_defaults(sim, monkeypatch):
+    monkeypatch.setattr(sys, "argv", ["/opt/jobs/export.py"])
+    enter(sim.client().lock("a"))
+    metadata = {"host": socket.gethostname(), "pid": str(os.getpid())}
+    assert sim.bodies("OpenSession") == [{"name": "export.py", "ttl": "15.000000s", "metadata": metadata}]
+    assert methods(sim) == ["OpenSession", "Acquire", "CloseSession"]
+    assert sim.bodies("CloseSession") == [{"sessionId": "1"}]
+    assert lkactor.Client()._transport._server == "127.0.0.1:7411"
+
+    sim.down.add("a")
+    pytest.raises(lkactor.UnavailableError, enter, sim.client().session()).match("refused")
+    assert sim.time == about(30)
+
+
+def test_metadata_is_copied_and_overrides_the_defaults(sim, monkeypatch):
+    monkeypatch.setattr(sys, "argv", [""])
+    metadata = {"host": "w1", "run": "7"}
+    client = sim.client(metadata=metadata)
+    metadata.clear()
+    enter(client.session())
+    (body,) = sim.bodies("OpenSession")
+    assert (body["name"], body["metadata"]) == ("python", {"host": "w1", "run": "7", "pid": str(os.getpid())})
+
+
+def test_ttl_range():
+    for ttl in 0.1, 86400:
+        lkactor.Client(ttl=ttl)
+    for ttl in 0.099, 86400.1, math.nan:
+        pytest.raises(ValueError, lkactor.Client, ttl=ttl)
+
+
+@pytest.mark.parametrize("value", [-0.001, math.nan])
+@pytest.mark.parametrize("option", ["timeout", "limit", "min_hold", "max_queue"])
+def test_invalid_option(client, option, value):
+    pytest.raises(ValueError, client.lock, "a", **{option: value})
+
+
+@pytest.mark.parametrize("method", ["lock", "lock_all", "acquire", "session.lock", "session.lock_all"])
+@pytest.mark.parametrize(
+    "options, fields",
+    [
+        ({}, {}),
+        ({"timeout": 0}, {"noWait": True}),
+        ({"shared": True}, {"mode": "MODE_SHARED"}),
+        ({"limit": 2}, {"mode": "MODE_SHARED", "limit": 2}),
+        ({"min_hold": 1.5, "max_queue": 3}, {"minHold": "1.500000s", "maxQueue": 3}),
+    ],
+)
+def test_options_reach_the_service(sim, client, session, method, options, fields):
+    function = getattr(session if "." in method else client, method.split(".")[-1])
+    result = function(["a"] if "all" in method else "a", **options)
+    if method == "acquire":
+        result.release()
+    else:
+        enter(result)
+    defaults = {"mode": "MODE_EXCLUSIVE", "limit": 0, "minHold": "0.000000s", "maxQueue": 0, "noWait": False}
+    (body,) = sim.bodies("Acquire")
+    assert {name: body[name] for name in defaults} == defaults | fields
+
+
+def test_lock_all_takes_each_name_once_in_code_point_order(sim, client):
+    leases = enter(client.lock_all(iter(["é", "b", "Z", "b"])))
+    assert [(body["seq"], body["lock"]) for body in sim.bodies("Acquire")] == [(1, "Z"), (2, "b"), (3, "é")]
+    assert all(name == lease.lock for name, lease in leases.items())
+    pytest.raises(TypeError, client.lock_all, "ab")
+
+
+def test_block_cannot_be_used_twice(client):
+    block = client.lock("a")
+    with block as lease:
+        pytest.raises(RuntimeError, enter, block)
+        lease.check()
+    pytest.raises(RuntimeError, enter, block)
+
+
+# Keepalives and deadlines
+
+
+@pytest.mark.parametrize("ttl, interval", [(3, 1), (12, 4), (3600, 5)])
+def test_keepalive_interval_counts_from_the_send_time(sim, ttl, interval):
+    sim.always["a"] = Late(0.3 * interval)
+    with sim.client(ttl=ttl).session():
+        sim.run(3 * interval)
+    sim.run(20)
+    assert sim.times("KeepAlive") == about([interval, 2 * interval, 3 * interval])
+
+
+def test_keepalives_are_rounded_down_to_the_phase_of_the_client(sim, client):
+    client._transport.phase = 0.25
+    sim.run(0.3)
+    with client.session():
+        sim.run(0.9)
+        with client.session():
+            sim.run(4)
+    assert sim.times("KeepAlive") == about([4.25])
+    assert sim.sizes("KeepAlive") == [2]
+
+
+def test_lease_is_lost_a_tenth_of_the_ttl_before_it_is_released(sim, session):
+    sim.script["Acquire"] = [Late(0.5)]
+    sim.always["KeepAlive"] = SILENT
+    with lost("succeeded 10.8 s earlier; the later ones failed: no response"), session.lock("a") as lease:
+        assert lease.lost.wait()
+        assert sim.time == about(LOSS)
+        sim.run(5)
+    assert sim.times("Release") == about([EXPIRY])
+    assert sim.bodies("Release") == [{"sessionId": "1", "lock": "a", "token": 1, "skipMinHold": False, "expired": True}]
+
+
+def test_extension_counts_from_the_send_time_of_the_attempt_that_got_it(sim, client):
+    sim.script["KeepAlive"] = [Late(5)]
+    sim.always["KeepAlive"] = SILENT
+    with lost("expired"), client.lock("a") as lease:
+        lease.lost.wait()
+        assert sim.time == about(4 + LOSS)
+
+
+@pytest.mark.parametrize(
+    "response",
+    [
+        listing(1, "GRANTED", state(remaining=1)),
+        listing(0, "GRANTED", state(token=2)),
+        listing(0, "GRANTED", state(lock="b")),
+        listing(1, "QUEUED"),
+        listing(0, "DEADLOCK"),
+        {},
+    ],
+    ids=["shorter", "other token", "other lock", "undecided", "older", "empty"],
+)
+def test_keepalive_that_neither_extends_nor_ends_a_lease(sim, client, response):
+    sim.always["KeepAlive"] = response
+    with lost("expired"), client.lock("a") as lease:
+        lease.lost.wait()
+        assert sim.time == about(LOSS)
+
+
+@pytest.mark.parametrize(
+    "response, text",
+    [
+        (listing(1, "GRANTED"), "revoked by force"),
+        (listing(2, "QUEUED"), "revoked by force"),
+        (listing(1, "GRANTED", state(token=2)), "revoked by force"),
+        (listing(1, "GRANTED", state(revoked=True)), "was revoked$"),
+        (listing(2, "DEADLOCK", state(revoked=True)), "deadlock"),
+        (ENDED, "the session has ended"),
+    ],
+)
+def test_keepalive_that_ends_a_lease(sim, client, caplog, response, text):
+    sim.script["KeepAlive"] = [response]
+    with lost(text) as e, client.lock("a") as lease:
+        lease.lost.wait()
+        assert sim.time == about(4)
+        sim.run(20)  # neither later keepalives nor the deadline change the cause
+    assert caplog.record_tuples == [("lkactor", logging.WARNING, str(e.value))]
+    assert not any("expired" in body for body in sim.bodies("Release") + sim.bodies("CloseSession"))
+
+
+def test_revoked_lease_is_held_until_its_last_deadline(sim, session):
+    with lost("revoked"), session.lock("a"):
+        sim.leases["1"]["a"]["revoked"] = True
+        sim.run(30)
+    assert sim.times("Release") == about([4 + EXPIRY])
+
+
+def test_late_keepalive_does_not_revive_a_lease(sim, session):
+    sim.always["KeepAlive"] = SILENT
+    sim.script["KeepAlive"] = [Late(7)]
+    with lost("expired"), session.lock("a") as lease:
+        sim.run(20)
+        lease.lost.clear()
+        assert lease.lost.is_set()
+    assert sim.times("Release") == about([EXPIRY])
+
+
+def test_keepalives_go_on_after_a_final_error_and_log_it_once(sim, session, caplog):
+    caplog.set_level(logging.INFO, "lkactor")
+    sim.script["KeepAlive"] = [Reject("PERMISSION_DENIED")] * 2
+    with session.lock("a"):
+        sim.run(11)
+    assert sim.times("KeepAlive") == about([4, 5, 6, 10])
+    assert caplog.messages == [
+        "a keepalive failed: KeepAlive at localhost:97: PERMISSION_DENIED",
+        "keepalives have resumed",
+    ]
+
+
+def test_expiry_does_not_blame_what_happened_before_the_last_success(sim, client):
+    sim.script["KeepAlive"] = [Reject("NOT_LOGGED"), None]
+    sim.always["KeepAlive"] = SILENT
+    with lost("succeeded 10.8 s earlier; the later ones failed: no response$"), client.lock("a") as lease:
+        sim.time += 4  # a stall
+        lease.lost.wait()
+
+
+def test_expiry_reports_a_stall_that_is_over(sim, client):
+    sim.always["KeepAlive"] = SILENT
+    with lost("stalled for at least 5.0 s, or a call held the GIL$"), client.lock("a") as lease:
+        sim.time += 9
+        lease.lost.wait()
+
+
+def test_session_outlives_an_outage(sim, session):
+    sim.down.add("a")
+    sim.run(10 * TTL)
+    sim.down.clear()
+    assert enter(session.lock("a")).token == 1
+
+
+def test_lost_event(sim, session, caplog):
+    with session.lock("a") as lease:
+        assert not lease.lost.wait(0)
+        assert not lease.lost.wait(100)
+        assert sim.time == about(100)
+    assert lease.lost.wait()
+    with lost("the application stopped"), session.lock("a") as lease:
+        lease.lost.set()
+    assert caplog.messages == []
+
+
+# Acquiring
+
+
+@pytest.mark.parametrize("delay, opens", [(0.89, 1), (0.91, 2)])
+def test_session_that_arrives_too_late_is_replaced(sim, delay, opens):
+    sim.script["OpenSession"] = [Late(delay)]
+    sim.always["ListEvents"] = SILENT
+    with sim.client(ttl=1).session() as session:
+        assert session.id == str(opens)
+
+
+def test_grant_that_is_too_old_is_polled_again(sim, client):
+    sim.script["Acquire"] = [status("GRANTED", lease=state(remaining=TTL / 10))]
+    enter(client.lock("a", timeout=0))
+    first, second = sim.bodies("Acquire")
+    assert first == second
+
+
+@pytest.mark.parametrize("ttl, poll", [(12, "4.000000s"), (3600, "20.000000s")])
+def test_polls_differ_only_in_their_timeout(sim, ttl, poll):
+    sim.busy.add("a")
+    sim.after(100.5, sim.busy.clear)
+    enter(sim.client(ttl=ttl).lock("a"))
+    assert sim.time == about(100.5)
+    first, *later = sim.bodies("Acquire")
+    assert first["pollTimeout"] == "0.000000s"
+    assert all(body == first | {"pollTimeout": poll} for body in later)
+
+
+def test_timeout_covers_all_locks_and_the_rollback_skips_the_minimum_hold(sim, session):
+    sim.busy = {"a", "b"}
+    sim.after(2, lambda: sim.busy.remove("a"))
+    error = pytest.raises(lkactor.LockedError, enter, session.lock_all(["a", "b"], timeout=7)).value
+    assert (error.lock, sim.time) == ("b", about(7))
+    assert sim.bodies("Release") == [{"sessionId": "1", "lock": "a", "token": 1, "skipMinHold": True}]
+    assert sim.bodies("CancelAcquire") == [{"sessionId": "1", "seq": 2}]
+
+
+def test_timeout_does_not_include_opening_the_session(sim, client):
+    sim.busy.add("a")
+    sim.script["OpenSession"] = [Late(0.5)]
+    pytest.raises(lkactor.LockedError, enter, client.lock("a", timeout=1))
+    assert sim.time == about(1.5)
+
+
+@pytest.mark.parametrize("timeout, limit", [(0, 30), (50, 50)])
+def test_first_response_may_take_the_longer_of_both_timeouts(sim, session, timeout, limit):
+    sim.always["Acquire"] = SILENT
+    pytest.raises(lkactor.UnavailableError, enter, session.lock("a", timeout=timeout))
+    assert sim.time == pytest.approx(limit, abs=1)
+    assert sim.bodies("CancelAcquire") == [{"sessionId": "1", "seq": 1}]
+
+
+def test_waiter_outlasts_an_outage_that_is_longer_than_the_connect_timeout(sim, client):
+    sim.busy.add("a")
+    sim.after(1, lambda: sim.down.add("a"))
+    sim.after(100, sim.down.clear)
+    sim.after(100, sim.busy.clear)
+    assert enter(client.lock("a")).token == 1
+
+
+def test_timeout_names_the_latest_holders(sim, client):
+    def queued(name):
+        session = {"name": name, "user": "ann", "metadata": {"host": "w1", "pid": "9", "run": "7"}}
+        return status("QUEUED", holderCount=1, holders=[{"session": session, "lease": {"token": "5"}}])
+
+    sim.script["Acquire"] = [queued("old")]
+    sim.always["Acquire"] = queued("new")
+    error = pytest.raises(lkactor.LockedError, enter, client.lock("a", timeout=1)).value
+    assert str(error) == "lock 'a' is held by 'new' (token 5, host w1, pid 9, user 'ann')"
+    copy = pickle.loads(pickle.dumps(error))
+    assert (copy.lock, copy.holders) == ("a", (("new", 5, {"host": "w1", "pid": "9", "run": "7"}, "ann"),))
+
+
+def test_wait_is_logged_once_after_three_seconds(sim, client, caplog):
+    caplog.set_level(logging.INFO, "lkactor")
+    sim.busy.add("a")
+    counts = []
+    for seconds in 2.99, 3.01, 19:
+        sim.after(seconds, lambda: counts.append(len(caplog.messages)))
+    sim.after(20, sim.busy.clear)
+    enter(client.lock_all(["a", "b"]))
+    assert counts == [0, 1, 1]
+    assert caplog.messages[1:] == ["acquired lock 'a' after 20.0 s, with token 1"]
+
+
+@pytest.mark.parametrize("outcome", ["DEADLOCK", "ENDED"])
+def test_call_starts_over_in_the_same_session(sim, client, outcome):
+    sim.script["Acquire"] = [None, status(outcome)]
+    leases = enter(client.lock_all(["a", "b"]))
+    assert [lease.token for lease in leases.values()] == [3, 4]
+    assert methods(sim)[3:-1] == ["Release", "CancelAcquire", "Acquire", "Acquire"]
+
+
+def test_call_starts_over_if_an_earlier_lease_expires_during_the_wait(sim, client):
+    sim.busy.add("b")
+    sim.always["KeepAlive"] = {}
+    sim.after(11, sim.busy.clear)
+    assert enter(client.lock_all(["a", "b"]))["a"].token == 3
+
+
+@pytest.mark.parametrize(
+    "outcome, timeout, error",
+    [("CANCELED", None, lkactor.Error), ("DEADLOCK", 0, lkactor.DeadlockError), ("ENDED", 0, lkactor.LeaseLostError)],
+)
+def test_call_does_not_start_over(sim, client, outcome, timeout, error):
+    sim.script["Acquire"] = [status(outcome)]
+    assert pytest.raises(error, enter, client.lock("a", timeout=timeout)).type is error
+
+
+def test_victim_starts_over_although_a_keepalive_has_reported_the_revocation_first(sim):
+    sim.script["Acquire"] = [None, Late(0.7, status("DEADLOCK"))]
+    sim.script["KeepAlive"] = [listing(2, "QUEUED", state(revoked=True))]
+    with sim.client(ttl=TTL).session() as session:
+        sim.run(3.5)
+        assert enter(session.lock_all(["a", "b"]))["a"].token == 3
+
+
+@pytest.mark.parametrize("answer", [ENDED, Reject("PERMISSION_DENIED"), {"session": {"leases": [{"lock": "b"}]}}])
+def test_parent_that_does_not_hold_the_lock_is_no_obstacle(sim, client, monkeypatch, answer):
+    monkeypatch.setenv("LKACTOR_SESSIONS", "parent")
+    sim.script["Acquire"] = [status("QUEUED", holderCount=11)]
+    sim.script["GetSession"] = [{}, answer]
+    enter(client.lock("a"))
+    assert len(sim.bodies("GetSession")) == 2
+
+
+# Releasing
+
+
+def test_release_is_repeated_until_it_is_acknowledged(sim, session, caplog):
+    sim.script["Release"] = [Reject("PERMISSION_DENIED")] * 4
+    enter(session.lock("a"))
+    assert sim.time == about(3)
+    enter(session.lock("b"))
+    assert sim.times("Acquire") == about([0, 4])
+    assert caplog.messages == ["Release of lock 'a' failed, and is retried"]
+
+
+def test_request_behind_a_pending_one_gives_up(sim, session):
+    sim.always["Release"] = Reject("PERMISSION_DENIED")
+    enter(session.lock("a"))
+    pytest.raises(lkactor.UnavailableError, enter, session.lock("b", timeout=0)).match("still pending")
+    assert sim.time == about(33)
+
+
+def test_interrupt_during_an_outage_gives_up_after_six_seconds_but_the_close_goes_on(sim, client):
+    with pytest.raises(KeyboardInterrupt), client.lock("a"):
+        sim.down.add("a")
+        raise KeyboardInterrupt
+    assert sim.time == about(6)
+    sim.run(7)
+    sim.down.clear()
+    sim.run(1)
+    assert sim.bodies("CloseSession") == [{"sessionId": "1"}]
+
+
+def test_close_that_fails_is_logged_and_no_error(sim, client, caplog):
+    with client.lock("a"):
+        sim.down.add("a")
+    assert sim.time == about(3)
+    sim.run(TTL - 3.1)
+    assert caplog.messages == []
+    sim.run(0.2)
+    assert "session 1 could not be closed" in caplog.text
+
+
+def test_session_that_opens_after_an_interrupt_is_closed(sim, client):
+    async def interrupt(flag, deadline):
+        raise KeyboardInterrupt
+
+    sim.script["OpenSession"] = [Late(0.5)]
+    block = client.session()
+    pytest.raises(KeyboardInterrupt, simulated._clock.run, block._enter(interrupt))
+    sim.run(1)
+    assert methods(sim) == ["OpenSession", "CloseSession"]
+
+
+def test_close_reports_an_expiry_only_if_all_leases_have_expired(sim, client):
+    sim.always["Release"] = Reject("PERMISSION_DENIED")
+    with lost("'a'.* expired"), client.lock_all(["a", "b"]) as leases:
+        sim.always["KeepAlive"] = listing(0, "GRANTED", state("b", 2))
+        leases["a"].lost.wait()
+    assert sim.bodies("CloseSession") == [{"sessionId": "1"}]
+
+
+def test_ended_session_sends_nothing_but_the_close(sim, session):
+    sim.script["KeepAlive"] = [ENDED]
+    sim.run(20)
+    pytest.raises(lkactor.SessionEndedError, enter, session.lock("a"))
+    assert methods(sim) == ["OpenSession", "KeepAlive", "CloseSession"]
+
+
+def test_release_raises_a_loss_only_once(sim, client):
+    lease = client.acquire("a")
+    sim.time += TTL
+    pytest.raises(lkactor.LeaseLostError, lease.release)
+    lease.release()
+    assert lease not in simulated._client._unreleased
