@@ -6,7 +6,7 @@ from contextlib import ExitStack, suppress
 
 import pytest
 from harness import LONG_TTL, Proxy, Relay, Server, background, eventually
-from simulation import Simulation
+from simulation import Simulation, simulated
 
 import lkactor
 
@@ -78,6 +78,7 @@ def cluster(ports, tmp_path):
 @pytest.fixture
 def sim(monkeypatch, caplog):
     yield Simulation(monkeypatch)
+    assert not simulated._session._started | simulated._session._starting
     assert not [record for record in caplog.get_records("call") if "a background task failed" in record.message]
 
 

@@ -19,6 +19,7 @@ import lkactor
 START = 1200.0  # of the clock; a multiple of every keepalive interval in the tests
 MAX_TURNS = 10_000  # of the background loop; more suggest that it spins, or that a call hangs
 NEVER = math.inf
+OMITTED = object()  # stands for a response that is missing from its Batch
 
 sys.modules["simulated.errors"] = lkactor.errors
 spec = importlib.util.spec_from_file_location("simulated", lkactor.__file__)
@@ -70,7 +71,7 @@ class Simulation:
     """The members a, b and c. They grant every lock that is not busy, and expire nothing.
 
     Attributes:
-        script: By method, the next responses. None stands for the usual one.
+        script: By method, the next responses. None stands for the usual one. Batch takes a Reject.
         always: By method or member, the response once the script is empty.
         down: The members that refuse connections.
         busy: The locks for which requests are queued.
@@ -101,6 +102,8 @@ class Simulation:
         monkeypatch.setattr(simulated._clock, "time", boot_clock)
         monkeypatch.setattr(Flag, "block", lambda flag, seconds: self.run(seconds, flag.is_set))
         monkeypatch.setattr(simulated._loop, "_loop", self._loop)
+        monkeypatch.setattr(simulated._session, "_started", set())
+        monkeypatch.setattr(simulated._session, "_starting", set())
         monkeypatch.setattr(simulated._log, "spawn", lambda write: write())
         monkeypatch.setattr(simulated._dispatcher, "RANDOM", random)
         monkeypatch.setattr(simulated._dispatcher, "Connection", lambda endpoint: Connection(endpoint, self))
@@ -231,6 +234,9 @@ class Connection:
             requests = [request.popitem() for request in body["requests"]]
             self.calls = [(kind[0].upper() + kind[1:], body) for kind, body in requests]
         sim.posts.append(Post(sim.time, self.member, self, self.calls))
+        if self.batch and sim.script["Batch"]:
+            self.batch = False
+            return self.reject(sim.script["Batch"].pop(0))
         handled = [sim.handle(self.member, *call) for call in self.calls]
         self.responses = [response for _, response in handled]
         await self.sleep(max(due for due, _ in handled))
@@ -238,8 +244,11 @@ class Connection:
         first = self.responses[0]
         if self.batch or not isinstance(first, Reject):
             return 200, {}
-        self.responses = [{"message": first.reason, "details": [{"debug": {"transient": first.transient}}]}]
-        return 503, {"lkactor-reason": f"REASON_{first.reason}", "retry-after": str(first.retry_after)}
+        return self.reject(first)
+
+    def reject(self, error):
+        self.responses = [{"message": error.reason, "details": [{"debug": {"transient": error.transient}}]}]
+        return 503, {"lkactor-reason": f"REASON_{error.reason}", "retry-after": str(error.retry_after)}
 
     async def read_body(self, headers, consume):
         if self.batch:
@@ -251,9 +260,8 @@ class Connection:
     async def stream(self, send):
         """Send the responses of a Batch. A poll is parked until it is granted or repeated."""
         sim = self.simulation
-        send_first = [(i, r) for i, r in enumerate(self.responses) if not self.parks(i)]
         parked = {i: sim.time + self.poll_timeout(i) for i in range(len(self.calls)) if self.parks(i)}
-        send([item(*pair) for pair in send_first])
+        send([item(i, r) for i, r in enumerate(self.responses) if i not in parked and r is not OMITTED])
         while parked:
             await self.pause(min(parked.values()))
             for index, due in list(parked.items()):

@@ -4,7 +4,7 @@ import logging
 from itertools import pairwise
 
 import pytest
-from simulation import NEVER, START, Late, Reject, about, status
+from simulation import NEVER, OMITTED, START, Late, Reject, about, status
 
 import lkactor
 
@@ -128,6 +128,41 @@ def test_slow_cluster_does_not_make_keepalives_wait_beyond_a_quarter_of_the_ttl(
     assert gaps(sim.times("KeepAlive")) == about([2])  # and no third one while both are unanswered
 
 
+def test_patience_outlasts_one_fast_response(sim):
+    sim.always = dict.fromkeys("abc", Late(3))
+    client = sim.client("abc", ttl=8)
+    client.read("a", "k")
+    sim.run(10)
+    sim.always = {}
+    client.read("a", "k")
+    sim.always = {"a": FROZEN}
+    client.read("a", "k")
+    assert gaps(sim.times("Read"))[-1] == about(3)
+
+
+def test_patience_grows_with_each_retry_of_a_call(sim):
+    client = warm(sim, ttl=8)
+    sim.script["Read"] = [FROZEN] * 3
+    client.read("a", "k")
+    assert gaps(sim.times("Read")) == about([1, 2, 3])
+
+
+def test_probes_obey_an_overloaded_member(sim):
+    sim.script["Read"] = [LEADERLESS]
+    sim.script["ListEvents"] = [OVERLOADED]
+    sim.client("abc").read("a", "k")
+    assert sim.times("ListEvents") == about([0, 1])
+
+
+def test_failure_at_a_former_member_starts_no_search(sim):
+    sim.always["a"] = Late(2, LEADERLESS)
+    client = sim.client("abc")
+    client.read("a", "k")
+    sim.script["Read"] = [Late(1.5)]
+    client.read("a", "k")
+    assert sim.route("ListEvents") == "b"
+
+
 def test_member_without_a_leader_is_probed_first_and_keeps_its_connection(sim):
     sim.script["Read"] = [LEADERLESS]
     sim.client("abc").read("a", "k")
@@ -247,6 +282,19 @@ def test_client_gives_up_once_most_members_have_rejected_it_twice(sim, rejecting
     error = lkactor.PermissionDeniedError if denied else lkactor.UnavailableError
     pytest.raises(error, sim.client("abc").read, "a", "k")
     assert all(post.connection.closed for post in sim.posts if post.member in rejecting)
+
+
+def test_rejection_closes_idle_connections_and_each_call_gets_a_second_attempt(sim):
+    client = sim.client()
+    for method in "Read", "Release", "KeepAlive":
+        sim.script[method] = [Late(0.1)]
+        sim.submit(client, method)
+    sim.run(1)
+    sim.always["a"] = Reject("UNAUTHENTICATED")
+    for _ in range(2):
+        sim.posts.clear()
+        pytest.raises(lkactor.PermissionDeniedError, client.read, "a", "k")
+        assert (len(sim.posts), sim.open_connections()) == (2, 0)
 
 
 def test_success_forgets_rejections(sim):
@@ -371,6 +419,31 @@ def test_transient_limit_halves_the_batch(sim):
     assert sim.sizes("Read") == [8, 4, 4]
 
 
+@pytest.mark.parametrize(
+    "reason, sizes", [("INVALID_ARGUMENT", [4, 2, 2]), ("LIMIT_EXCEEDED", [4, 2, 2]), ("OUTCOME_UNKNOWN", [4, 4])]
+)
+def test_batch_that_is_invalid_as_a_whole_is_split(sim, reason, sizes):
+    sim.script["Batch"] = [Reject(reason)]
+    client = sim.client()
+    calls = [sim.submit(client, "Read") for _ in range(4)]
+    sim.run(1)
+    assert sim.sizes("Read") == sizes
+    assert all(call.result.response == {} for call in calls)
+
+
+@pytest.mark.parametrize(
+    "method, sizes, result", [("Read", [2, 1], tuple), ("Write", [2], lkactor.OutcomeUnknownError)]
+)
+def test_response_that_is_missing_from_its_batch(sim, method, sizes, result):
+    sim.script[method] = [None, OMITTED]
+    client = sim.client()
+    first, second = [sim.submit(client, method) for _ in range(2)]
+    sim.run(1)
+    assert sim.sizes(method) == sizes
+    assert first.result.response == {}
+    assert isinstance(second.result, result)
+
+
 def test_abandoned_call_is_not_sent(sim):
     sim.script["Read"] = [BUSY] * 100
     pytest.raises(lkactor.UnavailableError, sim.client(connect_timeout=1).read, "a", "k").match("Read at localhost")
@@ -395,6 +468,47 @@ def test_merge_leaves_a_much_larger_batch_alone(sim):
             poll(sim, client, f"{batch}/{i}")
         sim.run(0.5)
     assert sim.sizes("Acquire") == [16, 1, 1, 3]
+
+
+@pytest.mark.parametrize("size, pause", [(20, 0.06), (100, 0.25)])
+def test_merges_are_paced_by_their_size(sim, size, pause):
+    client = sim.client()
+    for batch, count in enumerate([size, size, size, 1, 1, 1, 1]):
+        for i in range(count):
+            poll(sim, client, f"{batch}/{i}")
+        sim.run(0.0001)
+    sim.run(1)
+    assert sim.sizes("Acquire") == [size, size, size, 3 * size + 1, 1, 1, 3]
+    assert sim.times("Acquire")[-1] == about(pause)
+
+
+def test_poll_is_sent_as_soon_as_the_previous_one_is_parked(sim):
+    client = sim.client()
+    sim.script["Acquire"] = [Late(0.2)]
+    poll(sim, client, 1)
+    sim.run(0.1)
+    poll(sim, client, 2)
+    sim.run(1)
+    assert sim.times("Acquire") == about([0, 0.2])
+
+
+def test_full_batches_of_polls_get_connections_of_their_own(sim, monkeypatch):
+    monkeypatch.setattr("simulated._dispatcher.MAX_BATCH_CALLS", 2)
+    client = sim.client()
+    for session in range(21):
+        poll(sim, client, session)
+    sim.run(10)
+    assert sim.sizes("Acquire") == [2] * 10 + [1]
+    assert sim.open_connections() == 11
+
+
+def test_poll_leaves_the_last_idle_connection(sim):
+    client = warm(sim)
+    poll(sim, client, 1)
+    sim.run(1)
+    sim.submit(client, "KeepAlive")
+    sim.run(1)
+    assert [post.connection for post in sim.posts] == sim.connections[::-1]
 
 
 def test_parked_poll_is_not_overdue(sim):

@@ -1,5 +1,6 @@
 """The rules for sessions and leases, on a fake clock."""
 
+import contextvars
 import logging
 import math
 import os
@@ -284,6 +285,22 @@ def test_session_that_arrives_too_late_is_replaced(sim, delay, opens):
         assert session.id == str(opens)
 
 
+def test_late_session_is_kept_once_the_connect_timeout_is_over(sim):
+    sim.after(0.05, lambda: setattr(sim, "time", 40))  # a stall
+    sim.script["OpenSession"] = [Late(0.1)]
+    with sim.client().session() as session:
+        assert session.id == "1"
+
+
+def test_keepalive_fetches_a_decided_poll_although_its_lane_is_stuck(sim, session):
+    sim.busy.add("a")
+    sim.script["Acquire"] = [None, SILENT]
+    sim.run(3.5)
+    sim.after(0.1, sim.busy.clear)
+    enter(session.lock("a"))
+    assert sim.time == about(4)
+
+
 def test_grant_that_is_too_old_is_polled_again(sim, client):
     sim.script["Acquire"] = [status("GRANTED", lease=state(remaining=TTL / 10))]
     enter(client.lock("a", timeout=0))
@@ -357,6 +374,26 @@ def test_wait_is_logged_once_after_three_seconds(sim, client, caplog):
     enter(client.lock_all(["a", "b"]))
     assert counts == [0, 1, 1]
     assert caplog.messages[1:] == ["acquired lock 'a' after 20.0 s, with token 1"]
+
+
+def test_wait_that_ends_just_before_its_report_is_not_logged(sim, client, caplog):
+    caplog.set_level(logging.INFO, "lkactor")
+    sim.busy.add("a")
+    sim.script["Acquire"] = [None, None, status("GRANTED", lease=state())]
+    with client.lock("a"):
+        assert sim.time == about(3)
+        sim.leases["1"]["a"] = state()
+    assert caplog.messages == []
+
+
+def test_deadlock_stops_the_outer_lease_and_may_have_no_cycle(sim, session):
+    with lost("deadlock") as e, session.lock("a") as lease:
+        sim.script["Acquire"] = [status("DEADLOCK")]
+        error = pytest.raises(lkactor.DeadlockError, enter, session.lock("b")).value
+        assert (str(error), error.cycle) == ("deadlock: this session is one of many victims", ())
+        assert lease.lost.is_set()
+        assert sim.bodies("Release") == []
+    assert e.value.__cause__ is error
 
 
 @pytest.mark.parametrize("outcome", ["DEADLOCK", "ENDED"])
@@ -457,6 +494,24 @@ def test_close_reports_an_expiry_only_if_all_leases_have_expired(sim, client):
         sim.always["KeepAlive"] = listing(0, "GRANTED", state("b", 2))
         leases["a"].lost.wait()
     assert sim.bodies("CloseSession") == [{"sessionId": "1"}]
+
+
+def test_session_keeps_the_locks_of_a_block_that_does_not_end(sim, client):
+    async def acquire():
+        with pytest.raises(lkactor.SessionEndedError, match="is closing"):
+            await session.lock("b")._enter(simulated._loop.wait_in_background)
+
+    with pytest.raises(lkactor.Error, match="left to expire"), client.session() as session:
+        block = session.lock("a")
+        lease = contextvars.Context().run(block.__enter__)  # as if on another thread
+        lease._deadline -= TTL - 3
+        sim.script["Acquire"] = [Late(1)]
+        simulated._loop.start(acquire)
+        sim.run(0)
+    assert sim.time == about(5)
+    sim.run(2 * TTL)
+    assert methods(sim) == ["OpenSession", "Acquire", "Acquire", "CancelAcquire", "KeepAlive"]
+    pytest.raises(lkactor.LeaseLostError, block.__exit__, None, None, None).match("session was closed")
 
 
 def test_ended_session_sends_nothing_but_the_close(sim, session):
