@@ -16,7 +16,7 @@ export function revokeLeaseButton(app, { session, lease: { lock, token } }) {
     label: `Revoke token ${token} of ${printable(lock)}`,
     question: "Revoke this lease?",
     subject: [["Lock", fullName(lock)], ...sessionFacts(session), ["Token", token]],
-    effect: "The job is told to stop. The lock passes on when the job releases it or the lease expires.",
+    effect: "The job is asked to stop. The lock passes on when the job releases it or the lease expires.",
     async send(force) {
       const state = await call("GetSession", { sessionId: session.id }).catch(ignore("not_found", "permission_denied"));
       const isHeld = state?.session.leases.some((lease) => lease.lock === lock && lease.token === token);
@@ -36,7 +36,7 @@ export function revokeSessionButton(app, { info, leaseCount }) {
     key: info.id,
     question: "Revoke this session?",
     subject: [...sessionFacts(info), ["Leases", leaseCount]],
-    effect: "Its queued request is canceled, and the job is told to stop. Each lock passes on when its lease ends.",
+    effect: "Its queued request is canceled, and the job is asked to stop. Each lock passes on when its lease ends.",
     async send(force) {
       await callAdmin("RevokeSession", { sessionId: info.id, force });
       return "The session was revoked.";

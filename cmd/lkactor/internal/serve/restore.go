@@ -68,8 +68,8 @@ is a number, the new floor must be higher.`,
 	return cmd
 }
 
-// describeTimes gives the backup's age and the date of a floor from the clock, so that the operator
-// notices a wrong clock before any token is issued.
+// describeTimes returns the backup's age and the date of a floor from the clock, so that the
+// operator notices a wrong clock before any token is issued.
 func describeTimes(r *durable.Restored, setting lease.Token, now time.Time) string {
 	const day = 24 * time.Hour
 	age := now.Sub(r.BackupTime)
