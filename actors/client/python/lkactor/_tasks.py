@@ -99,7 +99,7 @@ def _current_call(thread: object) -> object:
             item = frame.f_locals["self"]
             if hasattr(item, "future"):  # since Python 3.14, the thread's context has a run too
                 return _PoolCall(ref(item))  # weak, because its arguments may own the block
-        # The workers of a process pool run the same function, but have nobody to pass a block to.
+        # The workers of a process pool run the same function, but cannot pass a block on.
         if function == ("multiprocessing.pool", "worker") and not frame.f_locals.get("wrap_exception"):
             return _PoolCall((frame.f_locals.get("job"), frame.f_locals.get("i")))
         frame = frame.f_back
