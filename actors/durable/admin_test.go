@@ -3,6 +3,8 @@ package durable
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"io"
@@ -10,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -174,6 +177,39 @@ func TestForwardedBackupFailsWithItsLeader(t *testing.T) {
 		synctest.Wait()
 		abort()
 		wantError(t, <-failure)
+	})
+}
+
+func TestForwardedBackupFailsIfItsLeaderFailsMidway(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		a := c.lead("a")
+		// The backup exceeds HTTP/2's window of 4 MiB, so the leader waits for the reader.
+		token := a.acquire("L").Lease.Token
+		random := make([]byte, 48<<10)
+		for i := range 100 {
+			rand.Read(random)
+			value := base64.StdEncoding.EncodeToString(random)
+			a.do(&pb.WriteRequest{Lock: "L", Key: strconv.Itoa(i), Value: value, Token: token})
+		}
+		r, w := io.Pipe()
+		defer r.Close()
+		go func() { w.CloseWithError(c.members["b"].Backup(t.Context(), w)) }()
+		_, err := r.Read(make([]byte, 1))
+		must(t, err)
+		synctest.Wait()
+
+		// The members' port outlasts the sequencer, so the response can still end normally.
+		stop := a.parts.stop
+		a.parts.stop = func() {
+			time.Sleep(time.Second)
+			stop()
+		}
+		a.parts.fail(errors.New("failure"))
+		synctest.Wait()
+		_, err = io.Copy(io.Discard, r)
+		wantError(t, err)
 	})
 }
 
