@@ -488,6 +488,18 @@ def test_session_that_opens_after_an_interrupt_is_closed(sim, client):
     assert methods(sim) == ["OpenSession", "CloseSession"]
 
 
+def test_lease_that_is_missing_at_the_close_is_lost_only_before_its_deadline(sim):
+    client = sim.client(ttl=1)
+    sim.always["CloseSession"] = Late(0.99, {"closed": True})
+    with lost("revoked by force"):
+        enter(client.lock("a"))
+
+    sim.always["CloseSession"] = Late(1, {"closed": True})
+    start = sim.time
+    enter(client.lock("b"))
+    assert sim.time - start < simulated._session.CLEANUP_TIMEOUT  # the response has arrived
+
+
 def test_close_reports_an_expiry_only_if_all_leases_have_expired(sim, client):
     sim.always["Release"] = Reject("PERMISSION_DENIED")
     with lost("'a'.* expired"), client.lock_all(["a", "b"]) as leases:
