@@ -81,8 +81,8 @@ func TestExplainSaysWhatToDoIfItsMemberDies(t *testing.T) {
 	check(t, os.MkdirAll(filepath.Join(sh.dir, "lkactor.data/history"), 0o700))
 	const (
 		start    = `{"lkactor":3}` + "\n" + `{"engine":{"clusterVersion":1,"epoch":%q,"applied":%d}}` + "\n"
-		open     = `{"newSessionId":"%d","request":{"openSession":{"name":"%01000[1]d"}}}` + "\n"
-		sessions = 300 // their events do not fit into a pipe
+		open     = `{"newSessionId":"%d","request":{"openSession":{"name":"%060[1]d"}}}` + "\n"
+		sessions = 5000 // their events take 500 kB, far more than a pipe holds
 	)
 	epoch := time.Now().Format(time.RFC3339)
 	first := fmt.Appendf(nil, start, epoch, 0)
