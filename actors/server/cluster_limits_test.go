@@ -27,7 +27,7 @@ type slowClients struct {
 
 func (h *harness) slowClients() *slowClients {
 	l := newPipeListener()
-	go h.server.Serve(l)
+	go h.serve(l)
 	return &slowClients{h: h, listener: l}
 }
 

@@ -97,6 +97,15 @@ func startOn(t testing.TB, l net.Listener, config Config) *harness {
 	return h
 }
 
+// serve does not pace the connections of a pipeListener. The pauses depend on the real run queue,
+// and would show on the clock of a bubble.
+func (h *harness) serve(l net.Listener) error {
+	if _, ok := l.(*pipeListener); ok {
+		return h.server.http.Serve(l)
+	}
+	return h.server.Serve(l)
+}
+
 // startWith is like startOn, but does not pass config.Journal to the engine.
 func startWith(t testing.TB, l net.Listener, config Config, engineConfig actors.Config) *harness {
 	t.Helper()
@@ -119,7 +128,7 @@ func startWith(t testing.TB, l net.Listener, config Config, engineConfig actors.
 		client:  &http.Client{Transport: transport},
 		header:  http.Header{},
 	}
-	go h.server.Serve(l)
+	go h.serve(l)
 	t.Cleanup(func() {
 		h.stop()
 		transport.CloseIdleConnections()
