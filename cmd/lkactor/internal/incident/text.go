@@ -164,12 +164,13 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 		end = f.to
 	}
 	ranking := waits.Ranking(end)
+	unchanged := f.qualify(log, "Nothing changed", " in this period")
 	switch {
 	case summary.Events == 0 && ranking != "" && !f.json:
-		_, err = fmt.Fprint(w, "Nothing changed in this period.\n", ranking)
+		_, err = fmt.Fprint(w, unchanged, ranking)
 		return err
 	case summary.Events == 0 && printedState && !f.json:
-		_, err = fmt.Fprintln(w, "Nothing changed in this period.")
+		_, err = fmt.Fprint(w, unchanged)
 		return err
 	case summary.Events == 0 && !printedState:
 		cli.PrintLine(cmd.ErrOrStderr(), "lkactor: no event matches")
@@ -190,10 +191,7 @@ func (f *explainFlags) printConclusion(
 ) error {
 	text := ""
 	if f.problems && !summary.HasProblems() {
-		text = "No problems found.\n"
-		if log.EndIsLost {
-			text = fmt.Sprintf("No problems found up to %s. The end of the history cannot be read.\n", log.Last)
-		}
+		text = f.qualify(log, "No problems found", "")
 	}
 	for _, loss := range losses {
 		text += "\n" + loss.String() + "\n"
@@ -203,6 +201,15 @@ func (f *explainFlags) printConclusion(
 	}
 	_, err := fmt.Fprintf(w, "%s\n%s\n", text, summary)
 	return err
+}
+
+// qualify returns a line that consists of a finding and its scope. If the period reaches into an
+// unreadable end of the history, the scope is instead the time that could be read.
+func (f *explainFlags) qualify(log *trace.Log, finding, scope string) string {
+	if log.EndIsLost && !isAfter(log.Last, f.to) {
+		return fmt.Sprintf("%s up to %s. The end of the history cannot be read.\n", finding, log.Last)
+	}
+	return finding + scope + ".\n"
 }
 
 // precedesWindow reports whether e is over before --from.
