@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import ssl
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -22,6 +23,25 @@ CERTIFICATE_ALERTS = {
     "SSLV3_ALERT_UNSUPPORTED_CERTIFICATE",
     "TLSV1_ALERT_UNKNOWN_CA",
     "TLSV13_ALERT_CERTIFICATE_REQUIRED",
+}
+
+# The shapes of responses. A shape is a type, a pattern for a string, a list with the shape of its
+# entries, or a dict with the shapes of its fields. A field whose name ends in "?" may be missing.
+INTEGER = r"\d{1,20}"
+LEASE = {"lock": str, "token": INTEGER, "remaining?": r"-?\d+(\.\d+)?s"}
+SESSION = {"metadata?": dict}
+SHAPES = {
+    "OpenSession": {"sessionId": str},
+    "KeepAlive": {"leases?": [LEASE], "lastSeq?": INTEGER},
+    "CloseSession": {"leases?": [LEASE]},
+    "Acquire": {
+        "status": "ACQUIRE_STATUS_.+",
+        "lease?": LEASE,
+        "holders?": [{"session": SESSION, "lease": {"token": INTEGER}}],
+        "minHold?": {"session": SESSION, "token": INTEGER},
+        "cycle?": [{"waiter": SESSION, "lock": str, "blocker": SESSION}],
+    },
+    "GetSession": {"session": {"leases?": [{"lock": str}]}},
 }
 
 
@@ -157,21 +177,29 @@ def _decode(data: bytearray | str) -> Iterator[Any]:
 
 
 def _checked(method: str, response: Message) -> Message:
-    """Return a response if it has the fields that have no default. Call it inside _decode."""
-    match method, response:
-        case "Acquire", {"status": "ACQUIRE_STATUS_GRANTED"}:
-            complete = {"lock", "token"} <= response["lease"].keys()
-        case "Acquire", _:
-            complete = response["status"].startswith("ACQUIRE_STATUS_")
-        case "OpenSession", _:
-            complete = isinstance(response["sessionId"], str)
-        case "GetSession", _:
-            complete = isinstance(response["session"], dict)
-        case _:
-            complete = isinstance(response, dict)
-    if not complete:
-        raise ValueError(f"incomplete response to {method}")
+    """Return a response if it has the shape that the client relies on. Call it inside _decode."""
+    _check_shape(response, SHAPES.get(method, {}))
+    if method == "Acquire" and response["status"] == "ACQUIRE_STATUS_GRANTED":
+        _check_shape(response, {"lease": dict})
     return response
+
+
+def _check_shape(value: Any, shape: Any) -> None:
+    if isinstance(shape, dict):
+        _check_shape(value, dict)
+        for key, field in shape.items():
+            name = key.removesuffix("?")
+            if name in value or not key.endswith("?"):
+                _check_shape(value[name], field)
+    elif isinstance(shape, list):
+        _check_shape(value, list)
+        for entry in value:
+            _check_shape(entry, shape[0])
+    elif isinstance(shape, str):
+        if not re.fullmatch(shape, value):
+            raise ValueError(f"{value!r} does not match {shape}")
+    elif not isinstance(value, shape):
+        raise TypeError(f"{value!r} is not a {shape.__name__}")
 
 
 def _decode_unary(data: bytearray, method: str) -> Outcomes:

@@ -321,6 +321,12 @@ def test_success_forgets_the_last_error(sim):
         ("Acquire", {"status": 200}),
         ("Acquire", status("GRANTED")),
         ("Acquire", status("GRANTED", lease={})),
+        ("Acquire", status("GRANTED", lease={"lock": "a", "token": "one"})),
+        ("Acquire", status("LOCKED", holders=[{"session": {}}])),
+        ("Acquire", status("LOCKED", holders=[{"session": {"metadata": 1}, "lease": {"token": "1"}}])),
+        ("Acquire", status("LOCKED", minHold={"token": "1"})),
+        ("Acquire", status("QUEUED", holders=[{"lease": {"token": "1"}}])),
+        ("Acquire", status("DEADLOCK", cycle=[{"lock": "a"}])),
     ],
 )
 def test_response_of_the_wrong_shape_counts_as_a_failed_attempt(sim, method, response):
@@ -330,6 +336,24 @@ def test_response_of_the_wrong_shape_counts_as_a_failed_attempt(sim, method, res
         assert sim.route(method) == "ab"
     sim.always[method] = response
     pytest.raises(lkactor.UnavailableError, client.lock("a", timeout=0).__enter__).match("not from lkactor")
+
+
+@pytest.mark.parametrize(
+    "method, response",
+    [
+        ("KeepAlive", {"lastSeq": "1", "leases": [{"lock": "a"}]}),
+        ("KeepAlive", {"lastSeq": "1", "leases": [{"lock": "a", "token": "1", "remaining": "soon"}]}),
+        ("KeepAlive", {"lastSeq": "1", "leases": {}}),
+        ("KeepAlive", {"lastSeq": "one"}),
+        ("CloseSession", {"closed": True, "leases": [{"token": "1"}]}),
+    ],
+)
+def test_lease_survives_a_response_of_the_wrong_shape(sim, caplog, method, response):
+    sim.script[method] = [response]
+    with sim.client("ab").lock("a"):
+        sim.run(6)
+    assert len(sim.bodies(method)) == 2
+    assert all(record.levelno < logging.ERROR for record in caplog.records)
 
 
 # Writes

@@ -432,9 +432,9 @@ def test_victim_starts_over_although_a_keepalive_has_reported_the_revocation_fir
 def test_parent_that_does_not_hold_the_lock_is_no_obstacle(sim, client, monkeypatch, answer):
     monkeypatch.setenv("LKACTOR_SESSIONS", "parent")
     sim.script["Acquire"] = [status("QUEUED", holderCount=11)]
-    sim.script["GetSession"] = [{}, answer]
+    sim.script["GetSession"] = [{}, {"session": {"leases": [{}]}}, answer]
     enter(client.lock("a"))
-    assert len(sim.bodies("GetSession")) == 2
+    assert len(sim.bodies("GetSession")) == 3
 
 
 # Releasing
