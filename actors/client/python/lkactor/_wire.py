@@ -27,13 +27,16 @@ CERTIFICATE_ALERTS = {
 
 # The shapes of responses. A shape is a type, a pattern for a string, a list with the shape of its
 # entries, or a dict with the shapes of its fields. A field whose name ends in "?" may be missing.
+# The server writes zero values, so each shape can require a field that a proxy's {} lacks.
 INTEGER = r"\d{1,20}"
 LEASE = {"lock": str, "token": INTEGER, "remaining?": r"-?\d+(\.\d+)?s"}
 SESSION = {"metadata?": dict}
 SHAPES = {
     "OpenSession": {"sessionId": str},
-    "KeepAlive": {"leases?": [LEASE], "lastSeq?": INTEGER},
-    "CloseSession": {"leases?": [LEASE]},
+    "KeepAlive": {"leases?": [LEASE], "lastSeq": INTEGER},
+    "CloseSession": {"leases?": [LEASE], "closed": bool},
+    "Release": {"released": bool},
+    "CancelAcquire": {"status": "ACQUIRE_STATUS_.+"},
     "Acquire": {
         "status": "ACQUIRE_STATUS_.+",
         "lease?": LEASE,
@@ -42,6 +45,7 @@ SHAPES = {
         "cycle?": [{"waiter": SESSION, "lock": str, "blocker": SESSION}],
     },
     "GetSession": {"session": {"leases?": [{"lock": str}]}},
+    "ListEvents": {"revision": INTEGER},
 }
 
 
@@ -126,9 +130,11 @@ async def exchange(
     """Send methods with their bodies, and pass each message of the response to deliver.
 
     A single request is a unary call, which waits for an election. Polls are always a Batch, whose
-    first message shows that they are parked. Return the failure of the call as a whole, if any.
+    first message shows that they are parked. So are methods without a shape, such as Write: their
+    response can be {}, and only the Batch around it shows that it is from lkactor. Return the
+    failure of the call as a whole, if any.
     """
-    unary = len(requests) == 1 and not parks
+    unary = len(requests) == 1 and not parks and requests[0][0] in SHAPES
     method, data = requests[0] if unary else ("Batch", _encode_batch(requests))
     headers = credentials.headers | {"Content-Type": "application/json"}
     if not parks:
@@ -210,7 +216,7 @@ def _decode_unary(data: bytearray, method: str) -> Outcomes:
 def _decode_batch(line: bytearray, requests: list[tuple[str, bytes]]) -> Outcomes:
     outcomes: Outcomes = {}
     with _decode(line) as message:
-        for item in message.get("items", []):
+        for item in message["items"]:
             index = item.get("index", 0)
             method, _ = requests[index]
             for kind, response in item.get("response", {}).items():

@@ -202,13 +202,20 @@ class ProxyHandler(BaseHTTPRequestHandler):
             status, reason, response = call.result()
             if status != 200:
                 kind = "error"
-                response = {"reason": reason or "REASON_OUTCOME_UNKNOWN", "retryAfter": response_pause(response)}
+                response = batch_error(reason, response)
             message = {"items": [{"index": index, "response": {kind: response}}]}
             self.wfile.write(json.dumps(message).encode() + b"\n")
 
 
-def response_pause(response):
-    return response["retryAfter"] + "s" if "retryAfter" in response else None
+def batch_error(reason, response):
+    """Convert the error of a unary call to that of a request in a Batch."""
+    error = {"reason": reason or "REASON_OUTCOME_UNKNOWN"}
+    if isinstance(response, dict):
+        error["message"] = response.get("message", "")
+        error["transient"] = any(detail["debug"].get("transient") for detail in response.get("details", []))
+    if "retryAfter" in response:
+        error["retryAfter"] = response["retryAfter"] + "s"
+    return error
 
 
 class Relay(ThreadingTCPServer):

@@ -189,7 +189,11 @@ class Simulation:
                 lease = {"lock": body["lock"], "token": str(body["seq"]), "remaining": self._ttls[session]}
                 return status("GRANTED", lease=dict(leases.setdefault(body["lock"], lease)))
             case "Release":
-                leases.pop(body.get("lock"), None)
+                return {"released": leases.pop(body.get("lock"), None) is not None}
+            case "CancelAcquire":
+                return status("CANCELED")
+            case "ListEvents":
+                return {"revision": "0"}
             case "KeepAlive" | "CloseSession":
                 last = self.latest.get(session, {})
                 return {
@@ -293,5 +297,5 @@ class Connection:
 def item(index, response):
     if not isinstance(response, Reject):
         return {"index": index, "response": {"result": response}}
-    error = {"reason": f"REASON_{response.reason}", "transient": response.transient}
+    error = {"reason": f"REASON_{response.reason}", "message": response.reason, "transient": response.transient}
     return {"index": index, "response": {"error": error | {"retryAfter": f"{response.retry_after}s"}}}

@@ -180,7 +180,7 @@ def test_extension_counts_from_the_send_time_of_the_attempt_that_got_it(sim, cli
         listing(0, "GRANTED", state(lock="b")),
         listing(1, "QUEUED"),
         listing(0, "DEADLOCK"),
-        {},
+        listing(0, "UNSPECIFIED"),
     ],
     ids=["shorter", "other token", "other lock", "undecided", "older", "empty"],
 )
@@ -406,7 +406,7 @@ def test_call_starts_over_in_the_same_session(sim, client, outcome):
 
 def test_call_starts_over_if_an_earlier_lease_expires_during_the_wait(sim, client):
     sim.busy.add("b")
-    sim.always["KeepAlive"] = {}
+    sim.always["KeepAlive"] = listing(0, "UNSPECIFIED")
     sim.after(11, sim.busy.clear)
     assert enter(client.lock_all(["a", "b"]))["a"].token == 3
 

@@ -14,6 +14,7 @@ from lkactor._clock import run
 from lkactor._http import Connection, Endpoint
 from lkactor._wire import Credentials, Failure, exchange
 
+OPEN = ("OpenSession", b"{}")
 READ = ("Read", b"{}")
 OK = "HTTP/1.1 200 OK\r\n"
 CHUNKED = OK + "Transfer-Encoding: Chunked\r\n\r\n"
@@ -36,7 +37,7 @@ class Canned(Connection):
     async def _receive(self):
         return next(self.pieces, b"")
 
-    def exchange(self, requests=(READ,), parks=False):
+    def exchange(self, requests=(OPEN,), parks=False):
         self.outcomes = []
         return run(exchange(self, Credentials("", "", "", "", False), requests, parks, self.outcomes.append))
 
@@ -50,24 +51,24 @@ def response(body, status=200, headers=""):
 @pytest.mark.parametrize(
     "text, reusable",
     [
-        (response('{"value": "0123"}'), True),
-        ("HTTP/1.1 100 Continue\r\n\r\n" + response('{"value": "0123"}'), True),
-        (CHUNKED + '1;x=y\r\n{\r\n10\r\n"value": "0123"}\r\n0\r\nA: 1\r\nB: 2\r\n\r\n', True),
-        (response('{"value": "0123"}', headers="CONNECTION: Close\r\n"), False),
-        (response('{"value": "0123"}').replace("1.1", "1.0"), False),
-        (OK + '\r\n{"value": "0123"}', False),
+        (response('{"sessionId": ""}'), True),
+        ("HTTP/1.1 100 Continue\r\n\r\n" + response('{"sessionId": ""}'), True),
+        (CHUNKED + '1;x=y\r\n{\r\n10\r\n"sessionId": ""}\r\n0\r\nA: 1\r\nB: 2\r\n\r\n', True),
+        (response('{"sessionId": ""}', headers="CONNECTION: Close\r\n"), False),
+        (response('{"sessionId": ""}').replace("1.1", "1.0"), False),
+        (OK + '\r\n{"sessionId": ""}', False),
     ],
 )
 def test_framing(text, reusable, piece):
     connection = Canned(text, piece)
     assert connection.exchange() is None
-    assert connection.outcomes == [{0: {"value": "0123"}}]
+    assert connection.outcomes == [{0: {"sessionId": ""}}]
     assert connection.closed != reusable
     assert list(connection.pieces) == []
 
 
 def test_connection_with_surplus_bytes_is_not_reused():
-    connection = Canned(response({}) * 2)
+    connection = Canned(response({"sessionId": "1"}) * 2)
     assert connection.exchange() is None
     assert connection.closed
 
@@ -116,7 +117,7 @@ def test_retry_after(header, seconds):
 def test_batch_is_decoded_line_by_line(piece):
     errors = [{"reason": "REASON_NOT_LOGGED", "message": "busy", "retryAfter": "1.5s"}, {"transient": True}, {}]
     items = [{"index": i, "response": {"error": error}} for i, error in enumerate(errors, 1)]
-    lines = [{}, {"items": items}, {"items": [{"response": {"read": {}}}]}]
+    lines = [{"items": []}, {"items": items}, {"items": [{"response": {"read": {}}}]}]
     connection = Canned(response("\n".join(map(json.dumps, lines))), piece)
     assert connection.exchange([READ] * 4) is None
     failures = {1: ("NOT_LOGGED", "busy", 1.5), 2: ("TRANSIENT", "", 0), 3: ("OUTCOME_UNKNOWN", "", 0)}
@@ -128,6 +129,19 @@ def test_batch_is_decoded_line_by_line(piece):
 )
 def test_batch_of_the_wrong_shape(items):
     assert "not from lkactor" in Canned(response({"items": items})).exchange([("Acquire", b"{}")] * 2).text
+
+
+@pytest.mark.parametrize("count", [1, 2])
+@pytest.mark.parametrize("body", [{}, {"ok": True}], ids=str)
+@pytest.mark.parametrize(
+    "method", ["Write", "Delete", "Read", "KeepAlive", "Release", "CancelAcquire", "CloseSession", "ListEvents"]
+)
+def test_success_of_a_proxy_is_no_response(method, body, count):
+    connection = Canned(response(body))
+    failure = connection.exchange([(method, b"{}")] * count)
+    assert connection.outcomes == []
+    assert failure.reason == "OUTCOME_UNKNOWN"
+    assert "not from lkactor" in failure.text
 
 
 @pytest.mark.parametrize("parks, path", [(False, b"/Acquire "), (True, b"/Batch ")])
@@ -149,6 +163,12 @@ def test_write_that_never_connected_is_repeated(client, proxy, monkeypatch):
     monkeypatch.setattr(Connection, "dial", refuse_second)
     lkactor.Client(proxy.address).write("a", "k", "v", token(client, "a"))
     assert proxy.calls.count("Write") == 1
+
+
+def test_write_avoids_a_proxy_that_accepts_everything(server, client, relay, in_order):
+    relay.reply = response({}).encode()
+    lkactor.Client(f"{relay.address},{server.address}").write("a", "k", "v", token(client, "a"))
+    assert client.read("a", "k") == "v"
 
 
 def test_lone_surrogate_is_an_invalid_request(client):
