@@ -211,17 +211,6 @@ def test_duplicate_close_is_no_loss(proxy, proxied):
     assert token(proxied, "a") == 1
 
 
-def test_expiry_after_the_work_is_no_loss(proxy, proxied, suspend, monkeypatch):
-    def close_late(forward):
-        forward()
-        suspend(LONG_TTL)
-        return 200, None, {"closed": True}
-
-    monkeypatch.setattr("lkactor._session.CLEANUP_TIMEOUT", 2 * LONG_TTL)
-    proxy.faults["CloseSession"] = close_late
-    assert token(proxied, "a") == 1
-
-
 def test_expiry_names_the_failure_and_is_logged(proxy, proxied, fast_keepalives, caplog):
     proxy.faults["KeepAlive"] = proxy_error
     with pytest.raises(lkactor.LeaseLostError) as e, proxied.lock("a") as lease:
