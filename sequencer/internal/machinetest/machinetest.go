@@ -20,12 +20,12 @@ type Fleet struct {
 	// Metadata is given to new sessions.
 	Metadata map[string]string
 
-	t   *testing.T
+	t   testing.TB
 	seq uint64
 }
 
 // NewFleet returns a fleet with an empty live machine.
-func NewFleet(t *testing.T) *Fleet { return &Fleet{Machine: machine.NewLive(), t: t} }
+func NewFleet(t testing.TB) *Fleet { return &Fleet{Machine: machine.NewLive(), t: t} }
 
 // Send applies a request at the current instant.
 func (f *Fleet) Send(req *pb.Request) *pb.Response {

@@ -1,0 +1,112 @@
+package sequencer
+
+import (
+	"fmt"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/leasekeeper/lkactor/sequencer/internal/machinetest"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// BenchmarkLongEntry measures how long one log entry can occupy the sequencer, for a user with the
+// default quotas of 2,000 sessions and 10,000 leases. SECURITY.md quotes the results.
+func BenchmarkLongEntry(b *testing.B) {
+	b.Run("deadlock", func(b *testing.B) { measureEntry(b, craftedDeadlock) })
+	b.Run("expiry", func(b *testing.B) { measureEntry(b, massExpiry) })
+}
+
+// A longEntry prepares the state, and returns a function that applies the entry and checks its
+// effect.
+type longEntry func(*machinetest.Fleet) (apply func() error)
+
+// craftedDeadlock prepares a request with 990 victims. Aborting each one lets a reader join the
+// holders of a lock, so the search of about 8,000 edges has to be repeated.
+func craftedDeadlock(f *machinetest.Fleet) func() error {
+	const (
+		victims  = 990
+		branches = 7
+	)
+	share := func(session, lock string) {
+		f.Request(&pb.AcquireRequest{SessionId: session, Lock: lock, Mode: pb.Mode_MODE_SHARED})
+	}
+	share("requester", "held")
+	for branch := range branches {
+		share(fmt.Sprint("branch", branch), "wanted")
+	}
+	for i := range victims {
+		for branch := range branches {
+			share(fmt.Sprint("victim", i), fmt.Sprint("lock", branch))
+		}
+	}
+	for branch := range branches {
+		f.Acquire(fmt.Sprint("branch", branch), fmt.Sprint("lock", branch))
+	}
+	for i := victims - 1; i >= 0; i-- { // the youngest is aborted first, so it heads the queue
+		f.Acquire(fmt.Sprint("victim", i), "held")
+		share(fmt.Sprint("reader", i), "held")
+	}
+	return func() error {
+		f.Acquire("requester", "wanted")
+		if got := f.Lock("held").Holders; got != victims+1 {
+			return fmt.Errorf("got %d holders, want the requester and all %d readers", got, victims)
+		}
+		return nil
+	}
+}
+
+// massExpiry prepares 10,000 leases of different locks that all expire at the same instant.
+func massExpiry(f *machinetest.Fleet) func() error {
+	const (
+		sessions = 2000
+		leases   = 10_000
+	)
+	for i := range leases {
+		f.Acquire(fmt.Sprint("session", i%sessions), fmt.Sprint("lock", i))
+	}
+	return func() error {
+		before := f.Usage("").Leases
+		f.Sleep(time.Hour)
+		if got := before - f.Usage("").Leases; got != leases {
+			return fmt.Errorf("got %d expired leases, want %d", got, leases)
+		}
+		return nil
+	}
+}
+
+func measureEntry(b *testing.B, entry longEntry) {
+	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
+		return slog.New(slog.DiscardHandler)
+	}))
+	defer system.Shutdown()
+	b.StopTimer()
+	for range b.N {
+		a, err := spawn(system, Config{})
+		if err != nil {
+			b.Fatal(err)
+		}
+		// A reply runs on the sequencer's goroutine, so it can use the machine and its actors.
+		result := make(chan error, 1)
+		reply := func(*pb.Response) {
+			f := machinetest.NewFleet(b)
+			f.Machine = a.machine
+			apply := entry(f)
+			b.StartTimer()
+			err := apply()
+			b.StopTimer()
+			result <- err
+		}
+		req := &pb.Request{Op: &pb.Request_ListLocks{ListLocks: new(pb.ListLocksRequest)}}
+		if err := a.Send(b.Context(), &Call{Request: req, Reply: reply}); err != nil {
+			b.Fatal(err)
+		}
+		if err := <-result; err != nil {
+			b.Error(err)
+		}
+		a.Stop()
+		<-a.Done()
+	}
+}
