@@ -26,11 +26,11 @@ import (
 const concurrency = 512
 
 func main() {
-	n := flag.Uint("n", 0, "number of sessions (default 50000), jobs (1000000) or ttl rounds (3)")
+	n := flag.Uint("n", 0, "number of sessions (default 20000), jobs (1000000) or ttl rounds (3)")
 	harness.Main(func(ctx context.Context, binary string) (*report.Result, error) {
 		switch strings.Join(flag.Args(), " ") {
 		case "sessions":
-			return manySessions(ctx, binary, cmp.Or(int(*n), 50_000))
+			return manySessions(ctx, binary, cmp.Or(int(*n), 20_000))
 		case "jobs":
 			return manyJobs(ctx, binary, cmp.Or(int(*n), 1_000_000))
 		case "ttl":

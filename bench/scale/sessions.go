@@ -5,7 +5,9 @@ package main
 import (
 	"context"
 	"fmt"
+	"io/fs"
 	"log"
+	"os"
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
@@ -26,10 +28,10 @@ const (
 	observation = harness.DefaultTTL + 2*time.Second
 )
 
-// manySessions kills the leader while n sessions hold a lock each. They share a few clients, each
-// of which has its own connection.
+// manySessions kills the leader while n sessions hold a lock each, and then lets the members rotate
+// their history. The sessions share a few clients, each of which has its own connection.
 func manySessions(ctx context.Context, binary string, n int) (*report.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, 5*harness.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, 10*harness.Timeout)
 	defer cancel()
 	cluster, err := harness.NewCluster(binary, 3)
 	if err != nil {
@@ -84,6 +86,10 @@ func manySessions(ctx context.Context, binary string, n int) (*report.Result, er
 		return nil, err
 	}
 
+	log.Printf("waiting for a new history file; %d sessions lost so far", countLost(jobs))
+	awaitRotation(ctx, cluster, jobs)
+	harness.Sleep(ctx, observation)
+
 	held := 0
 	for lock, err := range clients[0].Locks(ctx, "job/") {
 		if err != nil {
@@ -108,6 +114,24 @@ func manySessions(ctx context.Context, binary string, n int) (*report.Result, er
 		return r, fmt.Errorf("lost %d sessions", lost)
 	}
 	return r, nil
+}
+
+// awaitRotation waits until every member has compressed a history file, a job is lost, or ctx is
+// done. The snapshot that begins the next file and the compression are the largest bursts of work
+// for a member with many sessions.
+func awaitRotation(ctx context.Context, cluster *harness.Cluster, jobs []harness.Job) {
+	for _, m := range cluster.Members {
+		for !hasRotated(m) {
+			if countLost(jobs) > 0 || !harness.Sleep(ctx, time.Second) {
+				return
+			}
+		}
+	}
+}
+
+func hasRotated(m *harness.Member) bool {
+	compressed, _ := fs.Glob(os.DirFS(m.Data), "history/*.gz") // the pattern is valid
+	return len(compressed) > 0
 }
 
 func countLost(jobs []harness.Job) (lost int) {
