@@ -13,7 +13,7 @@ import (
 )
 
 // BenchmarkLongEntry measures how long one log entry can occupy the sequencer, for a user with the
-// default quotas of 2,000 sessions and 10,000 leases. SECURITY.md quotes the results.
+// default quotas of 2,000 sessions and 10,000 leases. .github/SECURITY.md quotes the results.
 func BenchmarkLongEntry(b *testing.B) {
 	b.Run("deadlock", func(b *testing.B) { measureEntry(b, craftedDeadlock) })
 	b.Run("expiry", func(b *testing.B) { measureEntry(b, massExpiry) })
