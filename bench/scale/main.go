@@ -30,7 +30,7 @@ func main() {
 	harness.Main(func(ctx context.Context, binary string) (*report.Result, error) {
 		switch strings.Join(flag.Args(), " ") {
 		case "sessions":
-			return manySessions(ctx, binary, cmp.Or(int(*n), 20_000))
+			return manySessions(ctx, binary, cmp.Or(int(*n), defaultSessions))
 		case "jobs":
 			return manyJobs(ctx, binary, cmp.Or(int(*n), 1_000_000))
 		case "ttl":

@@ -11,11 +11,13 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/bench/internal/harness"
 	"github.com/leasekeeper/lkactor/bench/internal/report"
 )
 
 const (
+	defaultSessions = 20_000
 	// Each client chooses a member at random. With this many, the leader has none of them in fewer
 	// than one run in a hundred.
 	batchingClients = 12
@@ -33,7 +35,9 @@ const (
 func manySessions(ctx context.Context, binary string, n int) (*report.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*harness.Timeout)
 	defer cancel()
-	cluster, err := harness.NewCluster(binary, 3)
+	// Fewer sessions get smaller history files, which they would otherwise take too long to fill.
+	fileKiB := (durable.DefaultHistoryFileBytes >> 10) * min(n, defaultSessions) / defaultSessions
+	cluster, err := harness.NewCluster(binary, 3, "--history-file-size", fmt.Sprint(fileKiB, "KiB"))
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +91,9 @@ func manySessions(ctx context.Context, binary string, n int) (*report.Result, er
 	}
 
 	log.Printf("waiting for a new history file; %d sessions lost so far", countLost(jobs))
-	awaitRotation(ctx, cluster, jobs)
+	if err := awaitRotation(ctx, cluster, jobs); err != nil {
+		return nil, err
+	}
 	harness.Sleep(ctx, observation)
 
 	held := 0
@@ -116,17 +122,18 @@ func manySessions(ctx context.Context, binary string, n int) (*report.Result, er
 	return r, nil
 }
 
-// awaitRotation waits until every member has compressed a history file, a job is lost, or ctx is
-// done. The snapshot that begins the next file and the compression are the largest bursts of work
-// for a member with many sessions.
-func awaitRotation(ctx context.Context, cluster *harness.Cluster, jobs []harness.Job) {
+// awaitRotation waits until every member has compressed a history file, or a job is lost. The
+// snapshot that begins the next file and the compression are the largest bursts of work for a
+// member with many sessions.
+func awaitRotation(ctx context.Context, cluster *harness.Cluster, jobs []harness.Job) error {
 	for _, m := range cluster.Members {
-		for !hasRotated(m) {
-			if countLost(jobs) > 0 || !harness.Sleep(ctx, time.Second) {
-				return
+		for !hasRotated(m) && countLost(jobs) == 0 {
+			if !harness.Sleep(ctx, time.Second) {
+				return fmt.Errorf("member %s has compressed no history file: %w; see %s", m.Name, ctx.Err(), m.Log)
 			}
 		}
 	}
+	return nil
 }
 
 func hasRotated(m *harness.Member) bool {
