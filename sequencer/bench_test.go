@@ -12,8 +12,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// BenchmarkLongEntry measures how long one log entry can occupy the sequencer, for a user with the
-// default quotas of 2,000 sessions and 10,000 leases. .github/SECURITY.md quotes the results.
+// BenchmarkLongEntry measures how long the actors need for one costly log entry of a user with the
+// default quotas of 2,000 sessions and 10,000 leases. It excludes the responses to parked requests
+// and the logging of events. The security policy quotes the results.
 func BenchmarkLongEntry(b *testing.B) {
 	b.Run("deadlock", func(b *testing.B) { measureEntry(b, craftedDeadlock) })
 	b.Run("expiry", func(b *testing.B) { measureEntry(b, massExpiry) })
@@ -89,22 +90,26 @@ func measureEntry(b *testing.B, entry longEntry) {
 			b.Fatal(err)
 		}
 		// A reply runs on the sequencer's goroutine, so it can use the machine and its actors.
-		result := make(chan error, 1)
+		done := make(chan struct{})
 		reply := func(*pb.Response) {
+			defer close(done)
 			f := machinetest.NewFleet(b)
 			f.Machine = a.machine
 			apply := entry(f)
 			b.StartTimer()
 			err := apply()
 			b.StopTimer()
-			result <- err
+			if err != nil {
+				b.Error(err)
+			}
 		}
 		req := &pb.Request{Op: &pb.Request_ListLocks{ListLocks: new(pb.ListLocksRequest)}}
 		if err := a.Send(b.Context(), &Call{Request: req, Reply: reply}); err != nil {
 			b.Fatal(err)
 		}
-		if err := <-result; err != nil {
-			b.Error(err)
+		<-done
+		if b.Failed() {
+			return // the sequencer's goroutine may have ended, so it could not stop
 		}
 		a.Stop()
 		<-a.Done()
