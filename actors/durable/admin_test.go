@@ -167,14 +167,7 @@ func TestForwardedBackupFailsWithItsLeader(t *testing.T) {
 		go func() { failure <- c.members["b"].Backup(t.Context(), io.Discard) }()
 		synctest.Wait()
 
-		// The members' port outlasts the sequencer, so the response can still end normally.
-		stop := a.parts.stop
-		a.parts.stop = func() {
-			time.Sleep(time.Second)
-			stop()
-		}
-		a.parts.fail(errors.New("failure"))
-		synctest.Wait()
+		a.failBeforePortCloses()
 		abort()
 		wantError(t, <-failure)
 	})
@@ -200,17 +193,22 @@ func TestForwardedBackupFailsIfItsLeaderFailsMidway(t *testing.T) {
 		must(t, err)
 		synctest.Wait()
 
-		// The members' port outlasts the sequencer, so the response can still end normally.
-		stop := a.parts.stop
-		a.parts.stop = func() {
-			time.Sleep(time.Second)
-			stop()
-		}
-		a.parts.fail(errors.New("failure"))
-		synctest.Wait()
+		a.failBeforePortCloses()
 		_, err = io.Copy(io.Discard, r)
 		wantError(t, err)
 	})
+}
+
+// failBeforePortCloses makes the member fail. Its members' port outlasts the sequencer, so a
+// response in progress can still end normally.
+func (m *testMember) failBeforePortCloses() {
+	stop := m.parts.stop
+	m.parts.stop = func() {
+		time.Sleep(time.Second)
+		stop()
+	}
+	m.parts.fail(errors.New("failure"))
+	synctest.Wait()
 }
 
 func TestForwardedActionIsNotLoggedOnlyIfItWasNotSent(t *testing.T) {
