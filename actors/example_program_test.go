@@ -22,7 +22,7 @@ func Example() {
 
 	export := job.Run(engine.Client(), job.Task{
 		Name:  "etl-a",
-		Locks: []string{"exports/daily"},
+		Locks: []client.Claim{client.Lock("exports/daily")},
 		Func: func(ctx context.Context, g *client.Group) error {
 			fmt.Println("exporting with token", g.Lease("exports/daily").Token())
 			return nil

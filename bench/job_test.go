@@ -75,7 +75,7 @@ func (s *scheduler) start(ctx actor.Context, slot int) {
 	lock := s.audit.lockName(slot)
 	task := job.Task{
 		Name:  strconv.Itoa(slot),
-		Locks: []string{lock},
+		Locks: []client.Claim{client.Lock(lock)},
 		Func: func(_ context.Context, g *client.Group) error {
 			return s.audit.hold(slot, g.Lease(lock).Token())
 		},

@@ -65,6 +65,23 @@ func (g *Group) Acquire(ctx context.Context, lock string, opts ...Option) (*Leas
 	return l, nil
 }
 
+// AcquireAll acquires the claimed locks in name order, each with its own options, and adds the
+// leases to the group. It holds the first lock while it waits for the next. Identical claims count
+// once. If two claims on a lock differ, it acquires nothing and returns [ErrInvalidArgument]. Other
+// errors are as for [Group.Acquire].
+func (g *Group) AcquireAll(ctx context.Context, claims ...Claim) error {
+	claims, err := inNameOrder(claims)
+	if err != nil {
+		return err
+	}
+	for _, c := range claims {
+		if _, err := g.Acquire(ctx, c.lock, c.opts...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // add adds l to the group, unless the lease or the group has been canceled.
 func (g *Group) add(l *Lease) error {
 	g.session.mu.Lock()
@@ -128,34 +145,27 @@ func (g *Group) finish(ctx context.Context, skipMinHold bool) error {
 	return nil
 }
 
-// AcquireAll acquires each lock with the same options, ignoring duplicates. It proceeds in name
-// order, so sessions that use only AcquireAll cannot deadlock. If it fails, it releases the leases
-// acquired so far without leaving a minimum hold. Errors are as for [Session.Acquire].
+// AcquireAll returns a new group with a lease for each claim, as by [Group.AcquireAll]. It proceeds
+// in name order and holds the first lock while it waits for the next, so sessions that use only
+// AcquireAll cannot deadlock. If it fails, it releases the leases acquired so far without leaving a
+// minimum hold.
 //
 // Sessions that use another order can still make this one a deadlock victim. If it held no lease
 // before the call, AcquireAll starts over, until ctx is done.
-func (s *Session) AcquireAll(ctx context.Context, locks []string, opts ...Option) (*Group, error) {
-	locks = slices.Sorted(slices.Values(locks)) // a copy, so that the caller's slice is unchanged
-	locks = slices.Compact(locks)
+func (s *Session) AcquireAll(ctx context.Context, claims ...Claim) (*Group, error) {
 	heldNothing := s.holdsNothing()
 	for {
-		g, err := s.acquireInOrder(ctx, locks, opts)
+		g := s.newGroup(s.leaseParent(ctx))
+		err := g.AcquireAll(ctx, claims...)
+		if err == nil {
+			return g, nil
+		}
+		_ = g.finish(ctx, true) // a loss does not matter, because no work has started
 		startOver := heldNothing && errors.Is(err, ErrDeadlock) && ctx.Err() == nil
 		if !startOver {
-			return g, err
-		}
-	}
-}
-
-func (s *Session) acquireInOrder(ctx context.Context, locks []string, opts []Option) (*Group, error) {
-	g := s.newGroup(s.leaseParent(ctx))
-	for _, lock := range locks {
-		if _, err := g.Acquire(ctx, lock, opts...); err != nil {
-			_ = g.finish(ctx, true) // a loss does not matter, because no work has started
 			return nil, err
 		}
 	}
-	return g, nil
 }
 
 // withCancelOf returns a child of parent that is also canceled when other is, with the same cause.

@@ -19,7 +19,7 @@ import (
 func TestAcquireAllUsesNameOrder(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		s := open(t, c, "a")
-		g, err := s.AcquireAll(t.Context(), []string{"B", "A", "B"})
+		g, err := s.AcquireAll(t.Context(), client.Lock("B"), client.Lock("A"), client.Lock("B"))
 		check(t, err)
 		wantEqual(t, "leases", len(g.Leases()), 2)
 		wantEqual(t, "first lock", g.Leases()[0].Lock(), "A")
@@ -41,7 +41,7 @@ func TestFailedAcquireAllLeavesNothing(t *testing.T) {
 			client.ErrLeaseLost:      client.TTL(time.Second), // A expires during the wait for B
 			context.DeadlineExceeded: client.TTL(time.Hour),
 		} {
-			_, err := s.AcquireAll(timeout(t, time.Minute), []string{"A", "B"}, opt, client.MinHold(time.Hour))
+			_, err := s.AcquireAll(timeout(t, time.Minute), claims("A B", opt, client.MinHold(time.Hour))...)
 			wantError(t, err, want)
 			wantLock(t, c, "A", "")
 			wantLock(t, c, "B", "other")
@@ -252,7 +252,7 @@ func TestAcquireAllStartsOverAfterDeadlock(t *testing.T) {
 			wantError(t, older.Close(), nil)
 		})
 		s := open(t, c, "victim")
-		g, err := s.AcquireAll(t.Context(), []string{"A", "B"})
+		g, err := s.AcquireAll(t.Context(), client.Lock("A"), client.Lock("B"))
 		check(t, err)
 		wantEqual(t, "token of A", g.Lease("A").Token(), 3)
 		wantEqual(t, "token of B", g.Lease("B").Token(), 2)
@@ -267,7 +267,7 @@ func TestAcquireAllReportsDeadlockOfEarlierLease(t *testing.T) {
 		acquire(t, older, "B")
 		acquire(t, victim, "C")
 		enqueue(t, older, "C")
-		_, err := victim.AcquireAll(timeout(t, time.Minute), []string{"A", "B"})
+		_, err := victim.AcquireAll(timeout(t, time.Minute), client.Lock("A"), client.Lock("B"))
 		wantError(t, err, client.ErrDeadlock)
 		wantLock(t, c, "A", "")
 	})
@@ -278,24 +278,36 @@ func TestAcquireAllStopsWithContextOfOtherVictim(t *testing.T) {
 		ctx, cancel := context.WithCancelCause(t.Context())
 		cancel(client.ErrDeadlock)
 		s := open(t, c, "a")
-		_, err := s.AcquireAll(ctx, []string{"A"})
+		_, err := s.AcquireAll(ctx, client.Lock("A"))
 		wantError(t, err, context.Canceled)
 	})
 }
 
+// claims returns a claim with the given options for each word of locks.
+func claims(locks string, opts ...client.Option) []client.Claim {
+	var claims []client.Claim
+	for lock := range strings.FieldsSeq(locks) {
+		claims = append(claims, client.Lock(lock, opts...))
+	}
+	return claims
+}
+
 func acquireAll(t *testing.T, s *client.Session, locks string, opts ...client.Option) *client.Group {
 	t.Helper()
-	g, err := s.AcquireAll(t.Context(), strings.Fields(locks), opts...)
+	g, err := s.AcquireAll(t.Context(), claims(locks, opts...)...)
 	check(t, err)
 	return g
 }
 
 func TestGroupSharesNoSliceWithItsCaller(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		locks := []string{"B", "A", "B"}
-		g, err := open(t, c, "a").AcquireAll(t.Context(), locks)
+		locks := claims("B A B")
+		g, err := open(t, c, "a").AcquireAll(t.Context(), locks...)
 		check(t, err)
-		wantEqual(t, "argument", fmt.Sprint(locks), "[B A B]")
+		for i, want := range []string{"B", "A", "B"} {
+			_, err := open(t, c, "b").AcquireAll(timeout(t, time.Second), locks[i])
+			wantMessage(t, err, `^acquire "`+want)
+		}
 		slices.Reverse(g.Leases())
 		wantEqual(t, "first lock", g.Leases()[0].Lock(), "A")
 	})
@@ -389,7 +401,7 @@ func TestGroupRefusesALeaseThatIsLostAtItsGrant(t *testing.T) {
 				s.Detach()
 			}
 		})
-		_, err := s.AcquireAll(t.Context(), []string{"L"}, detachAtGrant)
+		_, err := s.AcquireAll(t.Context(), client.Lock("L", detachAtGrant))
 		wantError(t, err, client.ErrLeaseLost)
 	})
 }

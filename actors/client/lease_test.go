@@ -118,7 +118,7 @@ func TestOnlyFirstReleaseOrAbandonCounts(t *testing.T) {
 		check(t, l.Abandon(t.Context()))
 		wantLock(t, c, "done", "(min hold)")
 
-		g, err := s.AcquireAll(t.Context(), []string{"group"}, client.MinHold(time.Hour))
+		g, err := s.AcquireAll(t.Context(), client.Lock("group", client.MinHold(time.Hour)))
 		check(t, err)
 		check(t, g.Release(t.Context()))
 		check(t, g.Abandon(t.Context()))

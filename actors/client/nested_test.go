@@ -63,7 +63,7 @@ func TestAcquireAllRemembersEnclosingSessions(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		err := c.WithLock(t.Context(), "A", func(ctx context.Context, _ *client.Lease) error {
 			waitCtx, stopWaiting := context.WithCancel(ctx)
-			g, err := open(t, c, "inner").AcquireAll(waitCtx, []string{"B"})
+			g, err := open(t, c, "inner").AcquireAll(waitCtx, client.Lock("B"))
 			stopWaiting()
 			check(t, err)
 			check(t, g.Context().Err()) // the context of AcquireAll limits only the wait

@@ -21,7 +21,7 @@ import (
 
 // actorTask returns a task named "a" that runs props under the lock L.
 func actorTask(props *actor.Props) job.Task {
-	return job.Task{Name: "a", Locks: []string{"L"}, Actor: func(*client.Group) *actor.Props { return props }}
+	return job.Task{Name: "a", Locks: claims("L"), Actor: func(*client.Group) *actor.Props { return props }}
 }
 
 // childOf returns the documented PID of a job's actor.
@@ -175,7 +175,7 @@ func TestActorIsNotSpawnedAfterCancellation(t *testing.T) {
 			inBubble(t, func(t *testing.T, h *harness) {
 				p := h.newParent()
 				task := actorTask(nil)
-				task.Options = []client.Option{client.TTL(time.Second)}
+				task.Locks = []client.Claim{client.Lock("L", client.TTL(time.Second))}
 				task.Actor = func(g *client.Group) *actor.Props {
 					<-g.Context().Done()
 					return actor.PropsFromFunc(func(actor.Context) { t.Error("the actor was spawned") })
@@ -321,7 +321,7 @@ func TestVictimActorStartsOver(t *testing.T) {
 					ctx.Stop(ctx.Self())
 				}))
 			}
-			p.run(job.Task{Name: "a", Locks: locks[:1], Actor: newProps})
+			p.run(job.Task{Name: "a", Locks: claims(locks[0]), Actor: newProps})
 		}
 		check(t, p.result())
 		check(t, p.result())
@@ -498,13 +498,13 @@ func TestFirstFailureOfActorIsReported(t *testing.T) {
 func TestVictimActorThatPanicsDoesNotStartOver(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent(noRestarts)
-		p.run(job.Task{Name: "older", Locks: []string{"A"}, Func: func(ctx context.Context, g *client.Group) error {
+		p.run(job.Task{Name: "older", Locks: claims("A"), Func: func(ctx context.Context, g *client.Group) error {
 			time.Sleep(time.Second)
 			_, err := g.Acquire(ctx, "B")
 			time.Sleep(time.Minute)
 			return err
 		}})
-		p.run(job.Task{Name: "victim", Locks: []string{"B"}, Actor: func(g *client.Group) *actor.Props {
+		p.run(job.Task{Name: "victim", Locks: claims("B"), Actor: func(g *client.Group) *actor.Props {
 			wantEqual(t, "token", g.Lease("B").Token(), 1)
 			return actor.PropsFromFunc(on[*actor.Started](func(actor.Context) {
 				_, _ = g.Acquire(g.Context(), "A")
@@ -566,7 +566,7 @@ func leavesBehind(cleanup time.Duration) *actor.Props {
 // Proto.Actor can report an earlier child, which had the same PID, a second time.
 func TestJobIgnoresTerminatedUnlessItsActorHasStopped(t *testing.T) {
 	for _, task := range []job.Task{
-		{Name: "a", Locks: []string{"L"}, Func: workFor(time.Hour)},
+		{Name: "a", Locks: claims("L"), Func: workFor(time.Hour)},
 		actorTask(actor.PropsFromFunc(idle)),
 	} {
 		inBubble(t, func(t *testing.T, h *harness) {

@@ -22,7 +22,7 @@ func ExampleRun() {
 
 	task := job.Task{
 		Name:  "etl-a",
-		Locks: []string{"exports/daily"},
+		Locks: []client.Claim{client.Lock("exports/daily")},
 		Func: func(ctx context.Context, g *client.Group) error {
 			fmt.Println("exporting with token", g.Lease("exports/daily").Token())
 			return nil
@@ -70,7 +70,7 @@ func ExampleTask_actor() {
 
 	task := job.Task{
 		Name:  "compactor",
-		Locks: []string{"tables/events"},
+		Locks: []client.Claim{client.Lock("tables/events")},
 		Actor: func(g *client.Group) *actor.Props {
 			token := g.Lease("tables/events").Token()
 			return actor.PropsFromProducer(func() actor.Actor { return &compactor{token: token} })

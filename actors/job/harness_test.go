@@ -20,6 +20,17 @@ const defaultTTL = 15 * time.Second
 
 var minHold = []client.Option{client.MinHold(time.Hour)}
 
+// claims returns an exclusive claim on each lock.
+func claims(locks ...string) []client.Claim { return claimsWith(nil, locks...) }
+
+func claimsWith(opts []client.Option, locks ...string) []client.Claim {
+	var claims []client.Claim
+	for _, lock := range locks {
+		claims = append(claims, client.Lock(lock, opts...))
+	}
+	return claims
+}
+
 func check(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {

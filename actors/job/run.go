@@ -35,8 +35,7 @@ const (
 // ends the job without asking the supervisor, so the parent gets a result. If the supervisor
 // escalates, its own supervisor must restart or stop it: resuming it leaves the job suspended.
 func Run(c *client.Client, t Task, opts ...client.SessionOption) actor.Producer {
-	t.Locks = slices.Sorted(slices.Values(t.Locks)) // a copy, so that the caller's slice is unchanged
-	t.Locks = slices.Compact(t.Locks)
+	t.Locks = slices.Clone(t.Locks)
 	open := func(ctx context.Context) (*client.Session, error) { return c.NewSession(ctx, t.Name, opts...) }
 	return func() actor.Actor { return &jobActor{task: t, open: open} }
 }

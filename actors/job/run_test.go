@@ -33,7 +33,7 @@ func TestRunHoldsLocksDuringFunc(t *testing.T) {
 			sleepErr := sleep(ctx, time.Minute)
 			return errors.Join(err, sleepErr, io.EOF)
 		}
-		p.run(job.Task{Name: "a", Locks: []string{"B", "A", "B"}, Func: work})
+		p.run(job.Task{Name: "a", Locks: claims("B", "A", "B"), Func: work})
 		for _, lock := range []string{"A", "B", "C"} {
 			h.wantLock(lock, "a")
 		}
@@ -52,7 +52,7 @@ func TestDoneFollowsRelease(t *testing.T) {
 			time.AfterFunc(time.Second, func() { h.Reconnect("a") })
 			return nil
 		}
-		p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: work})
+		p.run(job.Task{Name: "a", Locks: claims("L"), Func: work})
 		check(t, p.result())
 		h.wantLock("L", "")
 	})
@@ -70,9 +70,9 @@ func TestRunRepeatsVictim(t *testing.T) {
 				_, err := g.Acquire(ctx, locks[1])
 				return err
 			}
-			task := job.Task{Name: "a", Locks: locks[:1], Timeout: time.Second, Func: work}
+			task := job.Task{Name: "a", Locks: claims(locks[0]), Timeout: time.Second, Func: work}
 			if i == 1 { // the younger job, which is the victim
-				task.Options = minHold
+				task.Locks = claimsWith(minHold, locks[0])
 			}
 			p.run(task)
 		}
@@ -91,8 +91,7 @@ func TestRunTimeout(t *testing.T) {
 			start := time.Now()
 			p.run(job.Task{
 				Name:    name,
-				Locks:   []string{"A", "B"},
-				Options: minHold,
+				Locks:   claimsWith(minHold, "A", "B"),
 				Timeout: time.Minute,
 				Func:    succeed,
 			})
@@ -108,7 +107,7 @@ func TestRunReplacesSessionThatExpiresWhileWaiting(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		other := h.hold("other", "B")
 		p := h.newParent()
-		p.run(job.Task{Name: "a", Locks: []string{"A", "B"}, Func: succeed})
+		p.run(job.Task{Name: "a", Locks: claims("A", "B"), Func: succeed})
 		h.Disconnect("a")
 		time.Sleep(4 * defaultTTL)
 		h.wantLock("B", "other")
@@ -122,7 +121,7 @@ func TestRunEndsAfterRevocationWhileWaiting(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		h.hold("other", "B")
 		p := h.newParent()
-		p.run(job.Task{Name: "a", Locks: []string{"A", "B"}, Func: succeed})
+		p.run(job.Task{Name: "a", Locks: claims("A", "B"), Func: succeed})
 		_, err := h.Client.Revoke(t.Context(), "A", 1, false)
 		check(t, err)
 		wantError(t, p.result(), client.ErrRevoked)
@@ -139,9 +138,9 @@ func TestRunReportsLossAndFencesLateWrite(t *testing.T) {
 			}
 		}
 		p := h.newParent()
-		p.run(job.Task{Name: "stalled", Locks: []string{"L"}, Func: write(time.Minute)})
+		p.run(job.Task{Name: "stalled", Locks: claims("L"), Func: write(time.Minute)})
 		h.Disconnect("stalled")
-		p.run(job.Task{Name: "next", Locks: []string{"L"}, Func: write(0)})
+		p.run(job.Task{Name: "next", Locks: claims("L"), Func: write(0)})
 		check(t, p.result())
 		h.Reconnect("stalled")
 		err := p.result()
@@ -158,8 +157,8 @@ func TestStopWaitsForFunc(t *testing.T) {
 			time.Sleep(time.Minute) // several TTLs
 			return io.EOF
 		}
-		working := p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: work})
-		waiting := p.run(job.Task{Name: "b", Locks: []string{"L"}, Func: succeed})
+		working := p.run(job.Task{Name: "a", Locks: claims("L"), Func: work})
+		waiting := p.run(job.Task{Name: "b", Locks: claims("L"), Func: succeed})
 		h.System.Root.Stop(waiting)
 		wantError(t, p.result(), context.Canceled)
 
@@ -232,7 +231,7 @@ func TestPanicReachesSupervisor(t *testing.T) {
 					time.Sleep(time.Second)
 					panic("bug")
 				}
-				p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: work})
+				p.run(job.Task{Name: "a", Locks: claims("L"), Func: work})
 				wantPanic(t, p.result())
 				wantEqual(t, "calls", calls, want)
 				wantEqual(t, "failures", failures, want)
@@ -257,7 +256,7 @@ func TestDefaultStrategyRestartsTaskTenTimes(t *testing.T) {
 				time.Sleep(duration)
 				panic("bug")
 			}
-			p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: work})
+			p.run(job.Task{Name: "a", Locks: claims("L"), Func: work})
 			wantPanic(t, p.result())
 			wantEqual(t, "calls", calls, 11)
 		})
@@ -273,7 +272,7 @@ func TestRestartCanSucceed(t *testing.T) {
 			}
 			return sleep(ctx, time.Second)
 		}
-		p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: work})
+		p.run(job.Task{Name: "a", Locks: claims("L"), Func: work})
 		check(t, p.result())
 	})
 }
@@ -285,7 +284,7 @@ func TestOwnMinHoldDoesNotHidePanic(t *testing.T) {
 		work := func(context.Context, *client.Group) error {
 			panic("bug")
 		}
-		p.run(job.Task{Name: "a", Locks: []string{"L"}, Options: runOnce, Func: work})
+		p.run(job.Task{Name: "a", Locks: claimsWith(runOnce, "L"), Func: work})
 		err := p.result()
 		wantPanic(t, err)
 		if errors.Is(err, client.ErrLocked) {
@@ -332,7 +331,7 @@ func TestGoexitEndsJob(t *testing.T) {
 			runtime.Goexit()
 			return nil
 		}
-		p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: work})
+		p.run(job.Task{Name: "a", Locks: claims("L"), Func: work})
 		if p.result() == nil {
 			t.Error("a function that never returned counts as a success")
 		}
@@ -342,7 +341,7 @@ func TestGoexitEndsJob(t *testing.T) {
 func TestRunWithoutParent(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		// The actors share a producer, but not their state.
-		producer := job.Run(h.Client, job.Task{Name: "a", Locks: []string{"L"}, Func: succeed})
+		producer := job.Run(h.Client, job.Task{Name: "a", Locks: claims("L"), Func: succeed})
 		for _, props := range []*actor.Props{
 			actor.PropsFromProducer(producer),
 			actor.PropsFromProducer(producer, actor.WithGuardian(actor.DefaultSupervisorStrategy())),
@@ -362,7 +361,7 @@ func TestStoppingParentCancelsNewJobs(t *testing.T) {
 		work := func(ctx context.Context, _ *client.Group) error {
 			return sleep(ctx, time.Minute)
 		}
-		task := job.Task{Name: "a", Locks: []string{"L"}, Func: work}
+		task := job.Task{Name: "a", Locks: claims("L"), Func: work}
 		remaining := 5
 		parent := h.System.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 			switch ctx.Message().(type) {
@@ -390,11 +389,11 @@ func (h *harness) restart(pid *actor.PID) {
 func TestOwnMinHoldDoesNotHideInterruption(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
-		for _, task := range []job.Task{
-			{Name: "a", Locks: []string{"M"}, Func: workFor(time.Minute)},
-			actorTask(actor.PropsFromFunc(idle)),
+		for lock, task := range map[string]job.Task{
+			"M": {Name: "a", Func: workFor(time.Minute)},
+			"L": actorTask(actor.PropsFromFunc(idle)),
 		} {
-			task.Options = []client.Option{client.MinHold(time.Hour), client.NoWait()}
+			task.Locks = []client.Claim{client.Lock(lock, client.MinHold(time.Hour), client.NoWait())}
 			h.restart(p.run(task))
 			err := p.result()
 			wantError(t, err, context.Canceled)
@@ -414,7 +413,7 @@ func TestSiblingRestartDoesNotHideLostLease(t *testing.T) {
 			time.Sleep(time.Minute)
 			return nil
 		}
-		pid := p.run(job.Task{Name: "a", Locks: []string{"L"}, Options: short, Func: work})
+		pid := p.run(job.Task{Name: "a", Locks: claimsWith(short, "L"), Func: work})
 		time.Sleep(2 * time.Second)
 		h.restart(pid)
 		wantError(t, p.result(), client.ErrLeaseLost)
@@ -426,7 +425,7 @@ func TestSiblingRestartDoesNotHideLaterError(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
 		short := []client.Option{client.TTL(time.Second)}
-		task := job.Task{Name: "a", Locks: []string{"L"}, Options: short, Func: workFor(time.Minute)}
+		task := job.Task{Name: "a", Locks: claimsWith(short, "L"), Func: workFor(time.Minute)}
 		pid := p.run(task)
 		h.restart(pid)
 		wantError(t, p.result(), client.ErrLeaseLost)
@@ -437,7 +436,7 @@ func TestRunOnSynchronizedDispatcher(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
 		p.send(func(ctx actor.Context) {
-			producer := job.Run(h.Client, job.Task{Name: "a", Locks: []string{"L"}, Func: workFor(time.Second)})
+			producer := job.Run(h.Client, job.Task{Name: "a", Locks: claims("L"), Func: workFor(time.Second)})
 			dispatcher := actor.NewSynchronizedDispatcher(1)
 			props := actor.PropsFromProducer(producer, actor.WithDispatcher(dispatcher))
 			ctx.Spawn(props)
@@ -453,7 +452,7 @@ func TestRunReportsForcedRevocationBetweenKeepAlives(t *testing.T) {
 			_, err := h.Client.Revoke(ctx, "L", g.Lease("L").Token(), true)
 			return err
 		}
-		p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: work})
+		p.run(job.Task{Name: "a", Locks: claims("L"), Func: work})
 		wantError(t, p.result(), client.ErrLeaseLost)
 	})
 }
@@ -468,7 +467,7 @@ func TestClosingTheClientWaitsForFunc(t *testing.T) {
 			returned.Store(true)
 			return nil
 		}
-		p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: work})
+		p.run(job.Task{Name: "a", Locks: claims("L"), Func: work})
 		check(t, h.Client.Close())
 		wantEqual(t, "Func has returned", returned.Load(), true)
 		wantError(t, p.result(), client.ErrClosed)
@@ -481,8 +480,8 @@ func TestInterruptedTaskDoesNotLookSkipped(t *testing.T) {
 		task job.Task
 		want error
 	}{
-		"run once": {job.Task{Options: runOnce}, client.ErrDeadlock},
-		"timeout":  {job.Task{Timeout: time.Second}, context.DeadlineExceeded},
+		"run once": {job.Task{Locks: claimsWith(runOnce, "B")}, client.ErrDeadlock},
+		"timeout":  {job.Task{Locks: claims("B"), Timeout: time.Second}, context.DeadlineExceeded},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -494,10 +493,9 @@ func TestInterruptedTaskDoesNotLookSkipped(t *testing.T) {
 					time.Sleep(time.Minute)
 					return err
 				}
-				p.run(job.Task{Name: "older", Locks: []string{"A"}, Func: older})
+				p.run(job.Task{Name: "older", Locks: claims("A"), Func: older})
 				victim := test.task
 				victim.Name = "victim"
-				victim.Locks = []string{"B"}
 				victim.Func = func(ctx context.Context, g *client.Group) error {
 					_, err := g.Acquire(ctx, "A")
 					return err
@@ -523,7 +521,7 @@ func TestTimeoutExcludesPauseAfterDeadlock(t *testing.T) {
 				_, err := g.Acquire(ctx, locks[1])
 				return err
 			}
-			p.run(job.Task{Name: "a", Locks: locks[:1], Timeout: time.Millisecond, Func: work})
+			p.run(job.Task{Name: "a", Locks: claims(locks[0]), Timeout: time.Millisecond, Func: work})
 		}
 		check(t, p.result())
 		check(t, p.result())
@@ -540,7 +538,7 @@ func TestInterruptedWaitDoesNotLookSkipped(t *testing.T) {
 					_, err := g.Acquire(ctx, "B")
 					return err
 				}
-				pid := p.run(job.Task{Name: "a", Locks: []string{"A"}, Func: work})
+				pid := p.run(job.Task{Name: "a", Locks: claims("A"), Func: work})
 				time.Sleep(time.Minute) // the service has reported the request as queued
 				if name == "stop" {
 					h.System.Root.Stop(pid)
@@ -571,25 +569,24 @@ func TestSkippedTaskReportsErrLocked(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		h.hold("other", "L")
 		p := h.newParent()
-		p.run(job.Task{Name: "a", Locks: []string{"L"}, Options: []client.Option{client.NoWait()}, Func: succeed})
+		p.run(job.Task{Name: "a", Locks: []client.Claim{client.Lock("L", client.NoWait())}, Func: succeed})
 		wantError(t, p.result(), client.ErrLocked)
 
 		skip := func(ctx context.Context, g *client.Group) error {
 			_, err := g.Acquire(ctx, "L", client.NoWait())
 			return errors.Join(err, g.Abandon(t.Context()))
 		}
-		p.run(job.Task{Name: "a", Locks: []string{"M"}, Func: skip})
+		p.run(job.Task{Name: "a", Locks: claims("M"), Func: skip})
 		wantError(t, p.result(), client.ErrLocked)
 	})
 }
 
 func TestRunPassesSessionOptionsAndCopiesLocks(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
-		locks := []string{"B", "A"}
-		task := job.Task{Name: "a", Locks: locks, Options: minHold, Func: workFor(time.Minute)}
+		locks := claimsWith(minHold, "B", "A")
+		task := job.Task{Name: "a", Locks: locks, Func: workFor(time.Minute)}
 		producer := job.Run(h.Client, task, client.Metadata(map[string]string{"team": "etl"}))
-		wantEqual(t, "first argument", locks[0], "B")
-		locks[0] = "changed"
+		locks[0] = client.Lock("changed")
 
 		p := h.newParent()
 		p.send(func(ctx actor.Context) { ctx.Spawn(actor.PropsFromProducer(producer)) })
@@ -632,7 +629,7 @@ func TestTimeoutCoversTheWholeWaitButNotTheWork(t *testing.T) {
 				p := h.newParent()
 				start := time.Now()
 				work := workFor(time.Hour / 2)
-				p.run(job.Task{Name: "a", Locks: []string{"A", "B"}, Timeout: time.Minute, Func: work})
+				p.run(job.Task{Name: "a", Locks: claims("A", "B"), Timeout: time.Minute, Func: work})
 				time.Sleep(30 * time.Second)
 				test.after30s(h, first)
 				wantError(t, p.result(), test.want)
@@ -645,14 +642,14 @@ func TestTimeoutCoversTheWholeWaitButNotTheWork(t *testing.T) {
 func TestTimeoutCoversTheWaitsOfAVictimThatNeverBegan(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
-		p.run(job.Task{Name: "older", Locks: []string{"B"}, Func: func(ctx context.Context, g *client.Group) error {
+		p.run(job.Task{Name: "older", Locks: claims("B"), Func: func(ctx context.Context, g *client.Group) error {
 			time.Sleep(30 * time.Second)
 			_, err := g.Acquire(ctx, "A")
 			time.Sleep(2 * time.Minute)
 			return err
 		}})
 		start := time.Now()
-		p.run(job.Task{Name: "victim", Locks: []string{"A", "B"}, Timeout: time.Minute, Func: succeed})
+		p.run(job.Task{Name: "victim", Locks: claims("A", "B"), Timeout: time.Minute, Func: succeed})
 		wantError(t, p.result(), client.ErrLocked) // no work was interrupted
 		wantEqual(t, "time", time.Since(start), time.Minute)
 		check(t, p.result())
@@ -664,7 +661,7 @@ func TestRunPausesBeforeItReplacesASession(t *testing.T) {
 		inBubble(t, func(t *testing.T, h *harness) {
 			other := h.hold("other", "L")
 			p := h.newParent()
-			pid := p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: succeed})
+			pid := p.run(job.Task{Name: "a", Locks: claims("L"), Func: succeed})
 			_, err := h.Client.RevokeSession(t.Context(), h.lock("L").Waiters[0].Session.Id, true)
 			check(t, err)
 			check(t, other.Release(t.Context()))
@@ -701,7 +698,7 @@ func TestStoppedWaitForLocksDoesNotLookSkipped(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		h.hold("other", "L")
 		p := h.newParent()
-		pid := p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: succeed})
+		pid := p.run(job.Task{Name: "a", Locks: claims("L"), Func: succeed})
 		time.Sleep(time.Minute) // the service has reported the request as queued
 		h.System.Root.Stop(pid)
 		err := p.result()
@@ -750,7 +747,7 @@ func TestSiblingRestartsRepeatAnInterruptedTaskWithoutLimit(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		const restarts = 12
 		p := h.newParent()
-		pid := p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: func(ctx context.Context, g *client.Group) error {
+		pid := p.run(job.Task{Name: "a", Locks: claims("L"), Func: func(ctx context.Context, g *client.Group) error {
 			switch g.Lease("L").Token() {
 			case restarts + 1:
 				panic("bug")
@@ -771,7 +768,7 @@ func TestSiblingRestartWhileWaitingIsNoInterruption(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		h.hold("other", "L")
 		p := h.newParent()
-		h.restart(p.run(job.Task{Name: "a", Locks: []string{"L"}, Timeout: time.Minute, Func: succeed}))
+		h.restart(p.run(job.Task{Name: "a", Locks: claims("L"), Timeout: time.Minute, Func: succeed}))
 		wantError(t, p.result(), client.ErrLocked)
 	})
 }
@@ -781,7 +778,7 @@ func TestSiblingRestartDoesNotHideADeadlock(t *testing.T) {
 	for _, delay := range []time.Duration{2 * time.Second, 20 * time.Second} {
 		inBubble(t, func(t *testing.T, h *harness) {
 			p := h.newParent()
-			p.run(job.Task{Name: "older", Locks: []string{"A"}, Func: func(ctx context.Context, g *client.Group) error {
+			p.run(job.Task{Name: "older", Locks: claims("A"), Func: func(ctx context.Context, g *client.Group) error {
 				time.Sleep(time.Second)
 				_, err := g.Acquire(ctx, "B")
 				time.Sleep(time.Hour / 2)
@@ -793,7 +790,7 @@ func TestSiblingRestartDoesNotHideADeadlock(t *testing.T) {
 				return err
 			}
 			start := time.Now()
-			pid := p.run(job.Task{Name: "victim", Locks: []string{"B"}, Timeout: time.Minute, Func: work})
+			pid := p.run(job.Task{Name: "victim", Locks: claims("B"), Timeout: time.Minute, Func: work})
 			time.Sleep(delay)
 			h.restart(pid)
 			err := p.result()
@@ -808,7 +805,7 @@ func TestSiblingRestartDoesNotHideADeadlock(t *testing.T) {
 func TestErrorAfterAPanicWrapsOnlyThePanic(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
-		pid := p.run(job.Task{Name: "a", Locks: []string{"L"}, Func: func(ctx context.Context, g *client.Group) error {
+		pid := p.run(job.Task{Name: "a", Locks: claims("L"), Func: func(ctx context.Context, g *client.Group) error {
 			if g.Lease("L").Token() == 1 {
 				panic("bug")
 			}
@@ -845,7 +842,7 @@ func TestRestartAfterDoneRunsNothing(t *testing.T) {
 // The function fails while the job is busy, and a restart overtakes the message that says so.
 func TestEndOfAnEarlierRunDoesNotEndTheNext(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
-		task := job.Task{Name: "a", Locks: []string{"L"}, Func: func(ctx context.Context, g *client.Group) error {
+		task := job.Task{Name: "a", Locks: claims("L"), Func: func(ctx context.Context, g *client.Group) error {
 			err := sleep(ctx, time.Second)
 			if g.Lease("L").Token() == 1 {
 				return io.EOF
@@ -874,7 +871,7 @@ func TestVictimReplacesASessionThatEndsWhileItWaitsAgain(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
 		for _, locks := range [][]string{{"A", "B"}, {"B", "A"}} {
-			p.run(job.Task{Name: "a", Locks: locks[:1], Func: func(ctx context.Context, g *client.Group) error {
+			p.run(job.Task{Name: "a", Locks: claims(locks[0]), Func: func(ctx context.Context, g *client.Group) error {
 				time.Sleep(time.Second)
 				if _, err := g.Acquire(ctx, locks[1]); err != nil {
 					return err
@@ -895,7 +892,7 @@ func TestFailedWaitEndsDuringAnOutage(t *testing.T) {
 		h.hold("other", "B")
 		p := h.newParent()
 		start := time.Now()
-		p.run(job.Task{Name: "a", Locks: []string{"A", "B"}, Timeout: time.Second, Func: succeed})
+		p.run(job.Task{Name: "a", Locks: claims("A", "B"), Timeout: time.Second, Func: succeed})
 		h.Disconnect("a")
 		wantError(t, p.result(), context.DeadlineExceeded)
 		wantEqual(t, "time for the wait and Close", time.Since(start), 6*time.Second)

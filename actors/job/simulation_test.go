@@ -267,7 +267,7 @@ func (p *plan) panicOnce() {
 }
 
 func (p *plan) producer(style string) actor.Producer {
-	task := job.Task{Name: p.name, Locks: p.locks[:p.declared]}
+	task := job.Task{Name: p.name, Locks: claims(p.locks[:p.declared]...)}
 	if style == "Func" {
 		task.Func = p.run
 	} else {

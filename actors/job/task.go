@@ -16,11 +16,11 @@ type Task struct {
 	// Name labels the job's session and its [Done]. It is required, but need not be unique.
 	Name string
 
-	// Locks are acquired in name order before the work begins. Duplicates are ignored.
-	Locks []string
-
-	// Options apply to each of Locks.
-	Options []client.Option
+	// Locks are acquired before the work begins, each with its own options; see [client.Lock]. They
+	// are taken in name order, and the job holds the first while it waits for the next. Identical
+	// claims count once. If two claims on a lock differ, the job fails with
+	// [client.ErrInvalidArgument].
+	Locks []client.Claim
 
 	// Timeout limits each wait before the work begins: for the session and all of Locks together.
 	// It does not limit the work. Zero means no limit.

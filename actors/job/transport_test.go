@@ -42,7 +42,7 @@ func TestTransportLogsLongWaitToItsSystem(t *testing.T) {
 		defer c.Close()
 
 		work := func(context.Context, *client.Group) error { return nil }
-		task := job.Task{Name: "report", Locks: []string{"L"}, Func: work}
+		task := job.Task{Name: "report", Locks: claims("L"), Func: work}
 		check(t, c.WithLock(t.Context(), "L", func(context.Context, *client.Lease) error {
 			system.Root.Spawn(actor.PropsFromProducer(job.Run(c, task)))
 			time.Sleep(4 * time.Second)

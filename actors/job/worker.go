@@ -159,11 +159,8 @@ func (w *worker) attempt(ctx context.Context, g *client.Group) error {
 func (w *worker) acquireLocks(ctx context.Context, g *client.Group) error {
 	waitCtx, cancel := w.waitContext(ctx)
 	defer cancel()
-	for _, lock := range w.task.Locks {
-		_, err := g.Acquire(waitCtx, lock, w.task.Options...)
-		if err != nil {
-			return notLockedIfCanceled(ctx, err)
-		}
+	if err := g.AcquireAll(waitCtx, w.task.Locks...); err != nil {
+		return notLockedIfCanceled(ctx, err)
 	}
 	return context.Cause(ctx)
 }

@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -20,8 +21,10 @@ func openSession(t *testing.T, c *client.Client, name, host string, locks ...str
 	metadata := client.Metadata(map[string]string{"host": host})
 	s, err := c.NewSession(t.Context(), name, client.SessionTTL(time.Hour), metadata)
 	check(t, err)
-	_, err = s.AcquireAll(t.Context(), locks)
-	check(t, err)
+	for _, lock := range slices.Sorted(slices.Values(locks)) {
+		_, err = s.Acquire(t.Context(), lock)
+		check(t, err)
+	}
 	return s
 }
 

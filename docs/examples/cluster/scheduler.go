@@ -108,7 +108,7 @@ func (s *standby) Receive(ctx actor.Context) {
 	switch ctx.Message().(type) {
 	case *actor.Started, *actor.ReceiveTimeout:
 		if !s.stopping {
-			task := job.Task{Name: "monitor@" + *self, Locks: []string{"monitor"}, Actor: s.monitor}
+			task := job.Task{Name: "monitor@" + *self, Locks: []client.Claim{client.Lock("monitor")}, Actor: s.monitor}
 			ctx.Spawn(actor.PropsFromProducer(job.Run(s.locks, task)))
 		}
 	case *job.Done: // the monitor has stopped or lost its lease, so queue again after a pause

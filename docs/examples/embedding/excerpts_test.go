@@ -90,7 +90,7 @@ func TestPipelineRunsInOrderUntilFailure(t *testing.T) {
 				}
 				return nil
 			}
-			p.tasks = append(p.tasks, job.Task{Name: "step", Locks: []string{"L"}, Func: run})
+			p.tasks = append(p.tasks, job.Task{Name: "step", Locks: []client.Claim{client.Lock("L")}, Func: run})
 		}
 		env.System.Root.Spawn(actor.PropsFromProducer(func() actor.Actor { return p }))
 		time.Sleep(time.Minute)

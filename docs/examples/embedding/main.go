@@ -58,9 +58,13 @@ func runAll(ctx context.Context, system *actor.ActorSystem, c *client.Client, ta
 func newTasks(work func(context.Context, []*client.Lease) error) []job.Task {
 	var tasks []job.Task
 	for i := range 30 {
+		var locks []client.Claim
+		for _, table := range randomTables() {
+			locks = append(locks, client.Lock(table))
+		}
 		tasks = append(tasks, job.Task{
 			Name:  fmt.Sprint("job-", i),
-			Locks: randomTables(),
+			Locks: locks,
 			Func:  func(ctx context.Context, g *client.Group) error { return work(ctx, g.Leases()) },
 		})
 	}

@@ -54,7 +54,7 @@ func TestLateWriteIsRejected(t *testing.T) {
 			// A frozen job does not notice that its context was canceled.
 			return write(context.Background(), g.Lease("exports/daily"))
 		}
-		task := job.Task{Name: "stalled", Locks: []string{"exports/daily"}, Func: stall}
+		task := job.Task{Name: "stalled", Locks: []client.Claim{client.Lock("exports/daily")}, Func: stall}
 		err := runAll(t.Context(), env.System, env.Client, []job.Task{task})[0].Err
 		if !errors.Is(err, client.ErrStaleToken) || !errors.Is(err, client.ErrLeaseLost) {
 			t.Errorf("got error %v, want a stale token and a lost lease", err)

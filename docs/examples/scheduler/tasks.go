@@ -65,7 +65,7 @@ func (w *workload) export(i int) job.Task {
 			return context.Cause(ctx)
 		}
 	}
-	locks := []string{fmt.Sprint("exports/", i), fmt.Sprint("tables/", i%tables)}
+	locks := []client.Claim{client.Lock(fmt.Sprint("exports/", i)), client.Lock(fmt.Sprint("tables/", i%tables))}
 	return job.Task{Name: name, Locks: locks, Timeout: time.Hour, Func: run}
 }
 
@@ -86,7 +86,7 @@ func (w *workload) transfers() []job.Task {
 			}
 			return w.write(ctx, g, name)
 		}
-		return job.Task{Name: name, Locks: []string{"accounts/" + from}, Func: run}
+		return job.Task{Name: name, Locks: []client.Claim{client.Lock("accounts/" + from)}, Func: run}
 	}
 	return []job.Task{transfer("a", "b"), transfer("b", "a")}
 }
@@ -116,7 +116,7 @@ func (w *workload) reports() []job.Task {
 		return w.write(ctx, g, "new report")
 	}
 	return []job.Task{
-		{Name: "report-stalled", Locks: []string{lock}, Options: []client.Option{client.TTL(stallLimit)}, Func: stall},
+		{Name: "report-stalled", Locks: []client.Claim{client.Lock(lock, client.TTL(stallLimit))}, Func: stall},
 		{Name: "report", Func: takeOver},
 	}
 }
@@ -132,7 +132,7 @@ func (w *workload) cleanup() job.Task {
 		}
 		return w.write(ctx, g, "cleanup")
 	}
-	return job.Task{Name: "cleanup", Locks: []string{"scratch"}, Func: run}
+	return job.Task{Name: "cleanup", Locks: []client.Claim{client.Lock("scratch")}, Func: run}
 }
 
 // maxCueWait keeps two schedulers on one engine from waiting for each other's tasks forever.

@@ -75,7 +75,7 @@ type heldLocks struct {
 // acquireAll acquires the locks in order and then calls awaitMargin. If it fails, the caller must
 // call abandon.
 func (h *heldLocks) acquireAll(ctx context.Context, locks []string, options []client.Option, clock *waitClock) error {
-	h.group, _ = h.session.AcquireAll(ctx, nil) // an empty group, which cannot fail
+	h.group, _ = h.session.AcquireAll(ctx) // an empty group, which cannot fail
 	for _, lock := range locks {
 		_, err := h.group.Acquire(ctx, lock, options...)
 		clock.leaveQueue()
