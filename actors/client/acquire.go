@@ -40,6 +40,7 @@ func (s *Session) Acquire(ctx context.Context, lock string, opts ...Option) (*Le
 		return nil, &AcquireError{Lock: lock, Err: err}
 	}
 	defer func() { <-s.turn }()
+	defer s.recordWait(time.Now()) // only during the turn, so that concurrent calls count once
 
 	o.req.Seq = s.nextSeq()
 	l, last, err := s.awaitGrant(ctx, o)

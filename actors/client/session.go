@@ -39,6 +39,7 @@ type Session struct {
 	seq       uint64              // of the latest acquire
 	poll      *call               // the latest acquire's call, while it is running
 	leases    map[string]*Lease   // by lock, until they end or their release is sent
+	waited    time.Duration       // see Waited
 	// unreported is the last lease that was found to be revoked by force after its context had been
 	// canceled. Close reports it.
 	unreported *Lease
@@ -102,6 +103,20 @@ func (s *Session) Done() <-chan struct{} { return s.ctx.Done() }
 
 // Err returns nil until Done is closed, and then [ErrClosed], [ErrSessionNotFound] or [ErrStopped].
 func (s *Session) Err() error { return context.Cause(s.ctx) }
+
+// Waited returns the total time that the session has spent acquiring locks, successfully or not,
+// and pausing in [Session.Transact] as a deadlock victim. A wait counts once it has ended.
+func (s *Session) Waited() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.waited
+}
+
+func (s *Session) recordWait(start time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.waited += time.Since(start)
+}
 
 // end cancels the session's leases and calls. It reports whether the session was still open.
 func (s *Session) end(cause error) bool {

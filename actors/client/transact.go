@@ -51,10 +51,16 @@ func (s *Session) transact(
 		if !retry {
 			return err
 		}
-		if !sleep(ctx, victimBackoff(attempt)) {
+		if !s.pause(ctx, victimBackoff(attempt)) {
 			return fmt.Errorf("%w (last attempt: %w)", contextError(ctx), err)
 		}
 	}
+}
+
+// pause is like sleep, but counts as a wait of the session.
+func (s *Session) pause(ctx context.Context, d time.Duration) bool {
+	defer s.recordWait(time.Now())
+	return sleep(ctx, d)
 }
 
 // victimBackoff returns a jittered delay to follow the nth deadlock, counting from 1.

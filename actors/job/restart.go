@@ -1,6 +1,8 @@
 package job
 
 import (
+	"time"
+
 	"github.com/asynkron/protoactor-go/actor"
 	"github.com/asynkron/protoactor-go/ctxext"
 )
@@ -12,6 +14,13 @@ type restartState struct {
 	reported bool  // the job has sent Done
 	earlier  error // why a restart repeated the work, or nil
 	restarts int   // after a panic
+	totals   totals
+}
+
+// totals are the figures for Done. Each worker adds to them, and owns them until it has ended.
+type totals struct {
+	attempts int
+	waited   time.Duration
 }
 
 var (

@@ -128,10 +128,11 @@ func (a *jobActor) start(ctx actor.Context) {
 	root := ctx.ActorSystem().Root
 	a.self = ctx.Self()
 	a.worker = &worker{
-		task: a.task,
-		open: a.open,
-		log:  ctx.Logger(),
-		send: func(msg any) { root.Send(a.self, msg) },
+		task:   a.task,
+		open:   a.open,
+		log:    ctx.Logger(),
+		send:   func(msg any) { root.Send(a.self, msg) },
+		totals: &state.totals,
 	}
 	a.worker.start()
 }
@@ -250,7 +251,8 @@ func (a *jobActor) report(ctx actor.Context) {
 	}
 
 	if hasParent(ctx) {
-		ctx.Send(ctx.Parent(), &Done{Name: a.task.Name, Err: err})
+		done := &Done{Name: a.task.Name, Err: err, Attempts: state.totals.attempts, Waited: state.totals.waited}
+		ctx.Send(ctx.Parent(), done)
 	} else if err != nil {
 		ctx.Logger().Error("job without a parent failed", "job", a.task.Name, "error", err)
 	}

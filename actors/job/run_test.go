@@ -898,3 +898,65 @@ func TestFailedWaitEndsDuringAnOutage(t *testing.T) {
 		wantEqual(t, "time for the wait and Close", time.Since(start), 6*time.Second)
 	})
 }
+
+func wantTotals(p *parent, attempts int, least, most time.Duration) {
+	p.t.Helper()
+	done := expect[*job.Done](p)
+	expect[*actor.Terminated](p)
+	wantEqual(p.t, "attempts of "+done.Name, done.Attempts, attempts)
+	if done.Waited < least || done.Waited > most {
+		p.t.Errorf("%s waited %v, want %v to %v", done.Name, done.Waited, least, most)
+	}
+}
+
+func TestDoneCountsTheWaitsButNotTheWork(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		p.run(job.Task{Name: "first", Locks: claims("A"), Func: workFor(time.Minute)})
+		p.run(job.Task{Name: "second", Locks: claims("B"), Func: workFor(5 * time.Minute)})
+		p.run(job.Task{Name: "waiter", Locks: claims("A"), Func: func(ctx context.Context, g *client.Group) error {
+			time.Sleep(2 * time.Minute)
+			_, err := g.Acquire(ctx, "B")
+			time.Sleep(time.Minute)
+			return err
+		}})
+		wantTotals(p, 1, 0, 0)
+		wantTotals(p, 1, 0, 0)
+		wantTotals(p, 1, 3*time.Minute, 3*time.Minute)
+
+		h.Disconnect("unreachable")
+		p.run(job.Task{Name: "unreachable", Timeout: time.Minute, Func: succeed})
+		wantTotals(p, 0, time.Minute, time.Minute)
+	})
+}
+
+func TestDoneCountsTheAttemptsAndThePauseOfAVictim(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		for _, locks := range [][]string{{"A", "B"}, {"B", "A"}} {
+			p.run(job.Task{Name: "a", Locks: claims(locks[0]), Func: func(ctx context.Context, g *client.Group) error {
+				time.Sleep(time.Second)
+				_, err := g.Acquire(ctx, locks[1])
+				return err
+			}})
+		}
+		wantTotals(p, 1, 0, 0)
+		wantTotals(p, 2, 20*time.Millisecond, 40*time.Millisecond)
+	})
+}
+
+func TestDoneCountsAcrossRestartsAndSessions(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		other := h.hold("other", "L")
+		p := h.newParent()
+		pid := p.run(job.Task{Name: "a", Locks: claims("L"), Func: succeed})
+		time.Sleep(time.Minute)
+		h.restart(pid)
+		time.Sleep(time.Minute)
+		_, err := h.Client.RevokeSession(t.Context(), h.lock("L").Waiters[0].Session.Id, true)
+		check(t, err)
+		time.Sleep(time.Minute)
+		check(t, other.Release(t.Context()))
+		wantTotals(p, 3, 3*time.Minute, 3*time.Minute)
+	})
+}

@@ -89,6 +89,15 @@ type Done struct {
 	// it". Err matches the cause of the interruption instead. That is [client.ErrDeadlock] for a
 	// victim that could not get its locks again.
 	Err error
+
+	// Attempts is how often the job has begun to acquire its locks. It is 1 for an undisturbed job,
+	// and grows each time the job starts over: as a deadlock victim, after a restart, or in a new
+	// session. It is 0 if the job never opened a session.
+	Attempts int
+
+	// Waited is the time that all attempts have spent waiting: for a session, for Locks, for locks
+	// that the work acquired through its group, and in the pauses between attempts.
+	Waited time.Duration
 }
 
 // A PanicError reports that the work of a [Task] panicked.

@@ -28,6 +28,7 @@ type worker struct {
 	done    chan struct{}
 
 	// The goroutine owns these until it closes done.
+	totals       *totals
 	waitingSince time.Time // when the current wait for the task's locks began
 	called       bool      // the last attempt got as far as the work
 	deadlock     error     // why the work was interrupted and had to be repeated, or nil
@@ -102,10 +103,12 @@ func (w *worker) run(ctx context.Context) {
 			w.err = afterInterruption(w.deadlock, err)
 			return
 		}
+		start := time.Now()
 		select {
 		case <-time.After(startOverDelay):
 		case <-ctx.Done():
 		}
+		w.totals.waited += time.Since(start)
 	}
 }
 
@@ -113,10 +116,13 @@ func (w *worker) run(ctx context.Context) {
 func (w *worker) runSession(ctx context.Context) error {
 	waitCtx, cancel := w.waitContext(ctx)
 	defer cancel()
+	start := time.Now()
 	session, err := w.open(waitCtx)
+	w.totals.waited += time.Since(start)
 	if err != nil {
 		return err
 	}
+	defer func() { w.totals.waited += session.Waited() }()
 	defer w.closeSession(session)
 	return session.TransactAndClose(ctx, w.attempt)
 }
@@ -132,6 +138,7 @@ func (w *worker) closeSession(s *client.Session) {
 
 // attempt acquires the task's locks and does its work. ctx is the context of g.
 func (w *worker) attempt(ctx context.Context, g *client.Group) error {
+	w.totals.attempts++
 	if w.called { // a deadlock victim is starting over
 		w.waitingSince = time.Now()
 	}
