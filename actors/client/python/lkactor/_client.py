@@ -9,6 +9,7 @@ from ._block import Block, scope
 from ._clock import Waiter, now, run, wait_blocking
 from ._dispatcher import Call
 from ._lease import Lease
+from ._lock import Lock, in_name_order
 from ._loop import check_can_call
 from ._session import Options, Session, only_lease
 from ._tasks import NOBODY, Caller, current_caller
@@ -85,28 +86,23 @@ class Client:
         with block, a loss also cancels the task. Waiting for a lock that the same thread or task
         holds, or that a parent "lkactor run" holds, raises AlreadyHeldError.
 
-        Args:
-            timeout: Seconds in the queue before LockedError. 0 tries once, and None waits forever.
-            shared: Allow other shared holders (L1).
-            limit: Use the lock as a semaphore with this many slots. Implies shared (N11).
-            min_hold: Keep an exclusive lock unavailable for this many seconds from the grant (N10).
-            max_queue: Raise LockedError instead of waiting at a position above this. 0 is no limit.
+        The timeout is the time in the queue before LockedError, in seconds. 0 tries once, and None
+        waits forever. Lock describes the other options.
         """
-        options = Options([name], timeout, shared, limit, min_hold, max_queue)
+        lock = Lock(name, shared=shared, limit=limit, min_hold=min_hold, max_queue=max_queue)
+        options = Options([lock], timeout, releasable=False)
         return Block(lambda wait: only_lease(self._hold(wait, options)))
 
-    def lock_all(
-        self,
-        names: Iterable[str],
-        *,
-        timeout: float | None = None,
-        shared: bool = False,
-        limit: int = 0,
-        min_hold: float = 0,
-        max_queue: int = 0,
-    ) -> Block[dict[str, Lease]]:
-        """Like lock, but hold all of the locks or none, and yield their leases by name."""
-        options = Options(names, timeout, shared, limit, min_hold, max_queue)
+    def lock_all(self, locks: Iterable[str | Lock], *, timeout: float | None = None) -> Block[dict[str, Lease]]:
+        """Like lock, but hold all of the locks or none, and yield their leases by name.
+
+        A string stands for an exclusive lock. The locks are acquired in name order, and the call
+        holds the first while it waits for the next. The timeout covers all of them. A lock that is
+        named twice with different options raises ValueError before anything is acquired.
+
+        The block can release a lease early with Lease.release, and go on under the others.
+        """
+        options = Options(in_name_order(locks), timeout)
         return Block(lambda wait: self._hold(wait, options))
 
     def acquire(
@@ -123,7 +119,8 @@ class Client:
 
         The lease belongs to no thread or task, so a second acquire of the lock waits its turn.
         """
-        options = Options([name], timeout, shared, limit, min_hold, max_queue, owned=False)
+        lock = Lock(name, shared=shared, limit=limit, min_hold=min_hold, max_queue=max_queue)
+        options = Options([lock], timeout, owned=False)
         block = Block(lambda wait: only_lease(self._hold(wait, options)))
         lease = block.__enter__()
 

@@ -48,7 +48,8 @@ class Lease:
         shared: Whether other sessions can hold the lock at the same time.
         slot: The semaphore slot, counting from 0, or None without a limit (N11).
         scope: The name under which an external store should compare tokens (P3).
-        lost: An event that is set, and never cleared, when the work must stop or the block ends.
+        lost: An event that is set, and never cleared, when the work must stop or the lease is
+            released.
     """
 
     def __init__(self, granted: Message, sent: float, margin: float, keepalives: KeepAliveRecord) -> None:
@@ -63,8 +64,9 @@ class Lease:
         self._margin = margin
         self._keepalives = keepalives
         self._known_loss = REVOKED if granted.get("revoked") else None
+        self._stopped_at = math.inf
         self._deadline = _local_deadline(granted, sent)
-        self._release: Callable[[], None] | None = None  # set by Client.acquire
+        self._release: Callable[[], None] | None = None  # None if only the end of its block may
 
     def __repr__(self) -> str:
         return f"<Lease {self.scope!r}, token {self.token}>"
@@ -79,12 +81,19 @@ class Lease:
             raise self._error(loss) from loss.error
 
     def release(self) -> None:
-        """Release a lease from Client.acquire, on any thread. Further calls do nothing.
+        """Release the lease, on any thread. Further calls do nothing.
 
-        Like the end of a block, it raises LeaseLostError if the lease was lost.
+        Inside a block, only this lease ends: the block goes on, and may acquire the lock again in
+        any mode. If the lease was lost, release raises LeaseLostError, and the end of its block
+        still does. It waits up to 3 s for the service, unless the lease is from an async with.
+
+        Client.lock holds its lock until the block ends, so its lease raises RuntimeError.
         """
         if self._release is None:
-            raise RuntimeError(f"lock {self.lock!r} is released when its block ends; use Client.acquire instead")
+            raise RuntimeError(
+                f"lock {self.lock!r} is released when its block ends; "
+                "to release it sooner, use lock_all, Session.lock or Client.acquire"
+            )
         self._release()
 
     def _error(self, loss: Loss) -> LeaseLostError:
@@ -98,6 +107,10 @@ class Lease:
             text = f"the lease expired: {self._keepalives.describe_gap()}"
             self._lose(Loss(Cause.EXPIRED, text, self._keepalives.unexpected))
         return self._known_loss
+
+    def _is_released(self) -> bool:
+        """Report whether the application has released the lease before it was lost."""
+        return self._known_loss is RELEASED
 
     def _is_late(self) -> bool:
         """Report whether the lease's time is up, although no loss has been recorded."""
@@ -113,8 +126,11 @@ class Lease:
 
     def _lose(self, loss: Loss) -> None:
         self._known_loss = loss
+        self._stopped_at = now()
         self._stopped.set()
-        if loss.cause is not Cause.FINISHED:
+        if loss.cause is Cause.DEADLOCK:  # routine: the victim starts over, or gets DeadlockError
+            log(logging.DEBUG, "%s", self._error(loss))
+        elif loss.cause is not Cause.FINISHED:
             log(logging.WARNING, "%s", self._error(loss))
 
     def _update(self, state: Message, sent: float) -> None:
@@ -126,6 +142,11 @@ class Lease:
     async def _wait_for_loss(self, wait: Waiter, deadline: float) -> None:
         while not self._loss() and now() < deadline:
             await wait(self._stopped, min(deadline, self._deadline - self._margin))
+
+
+def unreleased(leases: list[Lease]) -> list[Lease]:
+    """Return the leases on which a block still depends, including those that it has lost."""
+    return [lease for lease in leases if not lease._is_released()]
 
 
 def _local_deadline(state: Message, sent: float) -> float:

@@ -10,17 +10,19 @@ import logging
 import math
 import os
 import sys
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import NoReturn
 
 from . import errors
 from ._block import Block, scope
-from ._clock import MAX_WAIT, Flag, Waiter, now, wait_in_asyncio
+from ._clock import MAX_WAIT, Flag, Waiter, now, run, wait_in_asyncio
 from ._dispatcher import MAX_BACKOFF, Call, Result
 from ._keepalive import KeepAliveRecord
-from ._lease import CLOSED, LOOP_CLOSED, RELEASED, REVOKED_BY_FORCE, Cause, Lease, Loss
+from ._lease import CLOSED, LOOP_CLOSED, RELEASED, REVOKED_BY_FORCE, Cause, Lease, Loss, unreleased
+from ._lock import Lock, in_name_order
 from ._log import log, logger
 from ._loop import check_can_call, in_background, start, wait_in_background
 from ._native import new_mutex
@@ -35,29 +37,24 @@ KEEPALIVE_BATCHES = 4  # per interval, for all sessions of a client
 MAX_POLL = 20.0
 REPORT_WAIT_AFTER = 3.0
 REFRESH_TIMEOUT = 1.0  # how long that report waits to learn the current holders
+REPORT_RUNNING_AFTER = 10.0  # how long a block may go on after a loss before it is reported
+REPORT_ABORTS = 10  # how often in a row a session may be a deadlock victim before it is reported
+
+UPGRADE_ADVICE = "a shared lease cannot be upgraded: release it, acquire the lock exclusively, and read again"
 
 
 @dataclass(frozen=True)
 class Options:
     """The arguments of lock, lock_all and acquire."""
 
-    names: Iterable[str]
+    locks: list[Lock]  # in name order
     timeout: float | None
-    shared: bool
-    limit: int
-    min_hold: float
-    max_queue: int
     owned: bool = True  # the locks belong to the calling thread or task
+    releasable: bool = True  # the block may release a lease and go on
 
     def __post_init__(self) -> None:
-        if isinstance(self.names, str):
-            raise TypeError("lock_all takes a list of names; use lock for a single name")
-        if not all(value >= 0 for value in (self.timeout or 0, self.limit, self.min_hold, self.max_queue)):
-            raise ValueError("timeout, limit, min_hold and max_queue must not be negative or NaN")
-
-    def message(self) -> Message:
-        mode = "MODE_SHARED" if self.shared or self.limit else "MODE_EXCLUSIVE"
-        return {"mode": mode, "limit": self.limit, "minHold": duration(self.min_hold), "maxQueue": self.max_queue}
+        if not (self.timeout or 0) >= 0:
+            raise ValueError("timeout must not be negative or NaN")
 
 
 @dataclass(eq=False)
@@ -65,6 +62,7 @@ class _Request:
     """An acquire, tracked until its cancellation or release is acknowledged."""
 
     lock: str
+    shared: bool
     session_id: str
     caller: Caller
     seq: int = 0
@@ -112,7 +110,7 @@ class _WaitReport:
             self._since = now()
 
 
-# The requests of all clients whose blocks have started, and those whose callers are still
+# The requests of all clients whose leases a block is using, and those whose callers are still
 # acquiring. They are plain sets, because copying one needs no mutex, which a fork could leave
 # locked.
 _started: set[_Request] = set()
@@ -124,6 +122,7 @@ class Session:
 
     def __init__(self, transport: Transport, ttl: float, connect_timeout: float, owner: Caller) -> None:
         self.id = ""
+        self._name = ""
         self._transport = transport
         self._ttl = ttl
         self._connect_timeout = connect_timeout
@@ -135,10 +134,12 @@ class Session:
         self._closed = Flag()
         self._close_response: Message = {}
         self._close_by = math.inf  # when the application stops waiting for _closed
+        self._blocks: set[tuple[_Request, ...]] = set()  # running, and not yet reported for it
         self._mutex = new_mutex()  # guards the following
         self._changed = Flag()  # see _notify
         self._requests: list[_Request] = []
         self._seq = 0
+        self._aborts = 0  # since the session last finished its work
         self._last_keepalive = Result({}, -math.inf)
         self._ended = False
         self._stopping = False  # it is waiting for blocks to end, or has given up
@@ -156,26 +157,22 @@ class Session:
         min_hold: float = 0,
         max_queue: int = 0,
     ) -> Block[Lease]:
-        """Like Client.lock, but in this session. A nested call can raise DeadlockError."""
-        options = Options([name], timeout, shared, limit, min_hold, max_queue)
+        """Like Client.lock, but in this session. A nested call can raise DeadlockError.
+
+        The block can release its lease early with Lease.release, and go on.
+        """
+        lock = Lock(name, shared=shared, limit=limit, min_hold=min_hold, max_queue=max_queue)
+        options = Options([lock], timeout)
         return Block(lambda wait: only_lease(self._hold(wait, options)))
 
-    def lock_all(
-        self,
-        names: Iterable[str],
-        *,
-        timeout: float | None = None,
-        shared: bool = False,
-        limit: int = 0,
-        min_hold: float = 0,
-        max_queue: int = 0,
-    ) -> Block[dict[str, Lease]]:
+    def lock_all(self, locks: Iterable[str | Lock], *, timeout: float | None = None) -> Block[dict[str, Lease]]:
         """Like Client.lock_all, but in this session. A nested call can raise DeadlockError."""
-        options = Options(names, timeout, shared, limit, min_hold, max_queue)
+        options = Options(in_name_order(locks), timeout)
         return Block(lambda wait: self._hold(wait, options))
 
     async def _open(self, wait: Waiter, body: Message) -> None:
         check_can_call()
+        self._name = body["name"]
         start(self._run, body)
         while not self._opened.is_set():
             self._check()
@@ -187,17 +184,18 @@ class Session:
     async def _hold(self, wait: Waiter, options: Options, close: bool = False) -> AsyncIterator[dict[str, Lease]]:
         """Hold locks during a block. With close, a block that ends normally closes the session."""
         check_can_call()
-        names = sorted(set(options.names))  # step 10
         deadline = math.inf if options.timeout is None else now() + options.timeout
         caller = current_caller(wait)
         report = _WaitReport()
         while True:
-            requests = [_Request(name, self.id, caller) for name in names]
+            requests = tuple(_Request(lock.name, lock.shared, self.id, caller) for lock in options.locks)
             try:
                 try:
                     leases = []
-                    for request in requests:
-                        lease = await self._acquire(wait, request, options.message(), deadline, report)
+                    for request, lock in zip(requests, options.locks):
+                        lease = await self._acquire(wait, request, lock._message(), deadline, report)
+                        if options.releasable:
+                            lease._release = partial(self._release, wait, request, lease)
                         leases.append(lease)
                         report.granted(lease)
                     with self._mutex:  # a close either sees this block or has stopped its leases
@@ -213,29 +211,64 @@ class Session:
                     if not options.owned:
                         request.caller = NOBODY
                 _starting.difference_update(requests)
+                self._blocks.add(requests)
                 watch = cancel_on_loss(leases) if wait is wait_in_asyncio else nullcontext()
                 with watch:
-                    yield dict(zip(names, leases))
+                    yield {lease.lock: lease for lease in leases}
+                self._blocks.discard(requests)
                 if self._has_threads():
-                    for lease in leases:
+                    held = unreleased(leases)
+                    for lease in held:
                         lease.check()
+                    if not self._blocks:  # otherwise an enclosing block may still be aborted
+                        with self._mutex:
+                            self._aborts = 0
                     if close:
                         response = await self._close(wait)
-                        _check_closed(leases, response)
+                        _check_closed(held, response)
                 return
             finally:
                 for request in requests:
                     request.done = True
-                _starting.difference_update(requests)
-                _started.difference_update(requests)
-                if self._has_threads():
-                    with self._mutex:
-                        _stop_leases(requests, RELEASED)
-                        self._notify()
-                if self._may_wait(wait):
-                    await self._wait(wait, lambda: set(requests).isdisjoint(self._requests), now() + CLEANUP_TIMEOUT)
+                self._blocks.discard(requests)
+                self._finish(requests)
+                await self._wait_for_clean_up(wait, requests)
 
-    def _may_start_over(self, requests: list[_Request], error: errors.Error) -> bool:
+    def _release(self, wait: Waiter, request: _Request, lease: Lease) -> None:
+        """Release one lease of a running block. wait is the block's waiter."""
+        if request not in _started:
+            return  # it has been released, or the block has ended
+        request.done = True
+        self._finish([request])
+        if wait is not wait_in_asyncio:  # the session's next acquire waits in any case (step 3)
+            run(self._wait_for_clean_up(wait, [request]))
+        if self._has_threads() and not lease._is_released():
+            lease.check()
+
+    def _finish(self, requests: Sequence[_Request]) -> None:
+        """Stop the leases of requests that are done, and have the background thread clean up."""
+        _starting.difference_update(requests)
+        _started.difference_update(requests)
+        if self._has_threads():
+            with self._mutex:
+                _stop_leases(requests, RELEASED)
+                self._notify()
+
+    async def _wait_for_clean_up(self, wait: Waiter, requests: Sequence[_Request]) -> None:
+        if self._may_wait(wait):
+            await self._wait(wait, lambda: set(requests).isdisjoint(self._requests), now() + CLEANUP_TIMEOUT)
+
+    def _count_abort(self, error: errors.DeadlockError) -> None:
+        """Warn once if the session is a victim again and again. The caller must hold the mutex."""
+        self._aborts += 1
+        if self._aborts == REPORT_ABORTS:
+            text = (
+                "job %r has been a deadlock victim %d times in a row; run fewer jobs at once, with a count in "
+                "the scheduler or a semaphore among the locks taken first (%s)"
+            )
+            log(logging.WARNING, text, self._name, REPORT_ABORTS, error)
+
+    def _may_start_over(self, requests: Sequence[_Request], error: errors.Error) -> bool:
         """Report whether no work has started, and no operator wants the job stopped (step 10)."""
         revoked = any(r.lease and r.lease._lost_to(Cause.REVOKED) for r in requests)
         if revoked and not isinstance(error, errors.DeadlockError):
@@ -306,10 +339,13 @@ class Session:
             self._check()
             if self._stopping:
                 raise errors.SessionEndedError(f"session {self.id} is closing")
+            if result.response["status"] == "ACQUIRE_STATUS_ALREADY_HELD":
+                raise self._already_held(request)
             if result.response["status"] != "ACQUIRE_STATUS_GRANTED":
                 error = _acquire_error(request.lock, result.response)
                 if isinstance(error, errors.DeadlockError):
                     _stop_leases(self._requests, Loss(Cause.DEADLOCK, str(error), error))  # step 8
+                    self._count_abort(error)
                 raise error
             lease = Lease(result.response["lease"], result.sent, self._ttl / 10, self._keepalives)
             # If the caller was blocked since the grant, keepalives have extended the lease.
@@ -323,17 +359,27 @@ class Session:
             lease.check()
             return lease
 
+    def _already_held(self, request: _Request) -> errors.AlreadyHeldError:
+        """Return the error for a lock that this session holds. The caller must hold the mutex."""
+        held_shared = any(other.lease and other.lock == request.lock and other.shared for other in self._requests)
+        advice = UPGRADE_ADVICE if held_shared and not request.shared else "locks are not reentrant"
+        return errors.AlreadyHeldError(f"lock {request.lock!r} is already held by this session; {advice}")
+
     async def _find_nesting(self, wait: Waiter, request: _Request, response: Message, deadline: float) -> str:
         """Return an explanation if a holder of the lock is waiting for the caller."""
+        held_shared = any(holder["lease"].get("mode") == "MODE_SHARED" for holder in response.get("holders", []))
+        if held_shared and not request.shared:
+            block_advice = UPGRADE_ADVICE
+            parent_advice = f"{UPGRADE_ADVICE}; or have the parent take it with --lock"
+        else:
+            block_advice = "locks are not reentrant (use Client.acquire for a lock that is released elsewhere)"
+            parent_advice = "locks are not reentrant"
         enclosing = {}  # the explanations, by session
         for held in _started.copy():
             if held.lock == request.lock and request.caller.blocks(held.caller):
-                enclosing[held.session_id] = (
-                    "an enclosing block of this thread or task, and locks are not reentrant "
-                    "(use Client.acquire for a lock that is released elsewhere)"
-                )
+                enclosing[held.session_id] = f"an enclosing block of this thread or task, and {block_advice}"
         for parent in os.getenv("LKACTOR_SESSIONS", "").split():
-            enclosing[parent] = "a parent 'lkactor run' or 'lkactor acquire', and locks are not reentrant"
+            enclosing[parent] = f"a parent 'lkactor run' or 'lkactor acquire', and {parent_advice}"
         for session_id, explanation in enclosing.items():
             if await self._holds(wait, session_id, request.lock, response, deadline):
                 return f"lock {request.lock!r} is already held by {explanation}"
@@ -397,6 +443,8 @@ class Session:
         start(self._keep_alive, opened.sent)
         self._opened.set()
         await self._monitor()
+        if self._blocks:
+            start(self._monitor_last_blocks)
         if not self._stopping:
             self._close_response = await self._send_close()
         self._closed.set()
@@ -471,12 +519,22 @@ class Session:
             with self._mutex:
                 changed = self._changed
                 wake_at = min(map(self._inspect, self._requests), default=math.inf)
+            wake_at = min(wake_at, self._inspect_blocks())
             if self._owner.is_stranded():
                 await self._stop_blocks(wait_in_background, NOBODY)
                 self._end(CLOSED)
             else:
                 # Nothing announces a closed loop, and an interrupt can prevent a notification.
                 await wait_in_background(changed, min(wake_at, now() + MAX_WAIT))
+
+    async def _monitor_last_blocks(self) -> None:
+        """Watch the blocks that outlive the session, until they end or have been reported."""
+        while True:
+            changed = self._changed
+            wake_at = self._inspect_blocks()
+            if wake_at == math.inf:
+                return
+            await wait_in_background(changed, wake_at)
 
     def _inspect(self, request: _Request) -> float:
         """Clean request up if needed, and return when to check again. Call it under the mutex."""
@@ -498,6 +556,24 @@ class Session:
             request.cleaning = True
             start(self._clean_up, request)
         return wake_at
+
+    def _inspect_blocks(self) -> float:
+        return min(map(self._inspect_block, self._blocks.copy()), default=math.inf)
+
+    def _inspect_block(self, block: tuple[_Request, ...]) -> float:
+        """Report a block that goes on after a loss, once. Return when to check again."""
+        leases = unreleased([request.lease for request in block if request.lease])
+        due = min((lease._stopped_at for lease in leases), default=math.inf) + REPORT_RUNNING_AFTER
+        if now() < due:
+            return due
+        self._blocks.discard(block)
+        if not block[0].caller.is_stranded():
+            text = (
+                "job %r is still running %g s after it was told to stop, under the locks %r; "
+                "call lease.check() between units of work"
+            )
+            log(logging.WARNING, text, self._name, REPORT_RUNNING_AFTER, [lease.lock for lease in leases])
+        return math.inf
 
     async def _clean_up(self, request: _Request) -> None:
         """Release a request's lease or cancel it, until that succeeds or the session ends."""
@@ -665,7 +741,7 @@ def _check_closed(leases: list[Lease], response: Message) -> None:
             raise error
 
 
-def _stop_leases(requests: list[_Request], loss: Loss) -> None:
+def _stop_leases(requests: Iterable[_Request], loss: Loss) -> None:
     for request in requests:
         if request.lease:
             request.lease._stop(loss)
@@ -699,6 +775,4 @@ def _acquire_error(lock: str, response: Message) -> errors.Error:
             return errors.DeadlockError(f"deadlock: {detail}", cycle)
         case "ENDED":
             return errors.LeaseLostError(f"lock {lock!r}: the lease ended before the grant arrived")
-        case "ALREADY_HELD":
-            return errors.AlreadyHeldError(f"this session already holds {lock!r}; locks are not reentrant")
     return errors.Error(f"lock {lock!r}: an operator canceled the request")

@@ -13,7 +13,7 @@ from weakref import WeakKeyDictionary, ref
 
 from . import _native
 from ._clock import Waiter, in_loop, until, wait_in_asyncio
-from ._lease import Cause, Lease
+from ._lease import Cause, Lease, unreleased
 
 # This gives each thread an identity. A thread's number would be reused after it has ended.
 _thread_locals = threading.local()
@@ -134,7 +134,8 @@ def cancel_on_loss(leases: list[Lease]) -> Iterator[None]:
     def check() -> None:
         if not inside or lost:
             return
-        lost.extend(lease for lease in leases if lease._loss())
+        # Another thread may release a lease at any moment, so test for that second.
+        lost.extend(unreleased([lease for lease in leases if lease._loss()]))
         if lost:
             _losses[task] = _losses.get(task, 0) + 1
             task.cancel(f"lock {lost[0].lock!r} was lost")
@@ -144,7 +145,7 @@ def cancel_on_loss(leases: list[Lease]) -> Iterator[None]:
         nonlocal timer
         check()
         if inside and not lost:
-            expiry = min((lease._deadline - lease._margin for lease in leases), default=math.inf)
+            expiry = min((lease._deadline - lease._margin for lease in unreleased(leases)), default=math.inf)
             timer = task.get_loop().call_later(until(expiry), tick)
 
     notify = in_loop(task.get_loop(), check)

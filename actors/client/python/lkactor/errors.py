@@ -48,7 +48,10 @@ class LockedError(Error):
 
 
 class AlreadyHeldError(Error):
-    """The caller would wait for itself, or for a task that it blocks. Locks are not reentrant."""
+    """The caller would wait for itself, or for a task that it blocks.
+
+    Locks are not reentrant, and a shared lease cannot be upgraded.
+    """
 
 
 class DeadlockError(Error):

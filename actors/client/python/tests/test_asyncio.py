@@ -257,3 +257,63 @@ def test_loss_cancels_nothing_after_the_block_or_in_a_plain_block(client):
         await asyncio.sleep(0.01)
 
     run(main())
+
+
+def test_release_does_not_cancel_the_task_but_a_later_loss_does(server, client, fast_keepalives):
+    async def main():
+        async with client.session() as session, session.lock_all([lkactor.Lock("a", shared=True), "b"]) as leases:
+            leases["a"].release()
+            tokens.append(await hold(session, "a", 0.1))
+            server.revoke(leases["b"])
+            await until_canceled()
+
+    tokens = []
+    pytest.raises(lkactor.LeaseLostError, run, main()).match("lock 'b'.* revoked")
+    assert tokens == [2]
+
+
+def test_release_does_not_block_the_loop(proxy):
+    returned = threading.Event()
+
+    def delay(forward):
+        in_time.append(returned.wait(TIMEOUT / 9))
+        return forward()
+
+    async def main():
+        async with lkactor.Client(proxy.address, ttl=LONG_TTL).session() as session, session.lock("a") as lease:
+            lease.release()
+            returned.set()
+            assert await hold(session, "a") == 2
+
+    in_time = []
+    proxy.faults["Release"] = delay
+    run(main())
+    assert in_time and all(in_time)
+
+
+def test_deadline_of_a_released_lease_does_not_wake_the_loop(client, monkeypatch):
+    def until(deadline):
+        delays.append(lkactor._clock.until(deadline))
+        return delays[-1]
+
+    async def main():
+        async with client.lock_all(["a", "b"]) as leases:
+            leases["a"].release()
+            leases["a"]._deadline -= LONG_TTL
+            await asyncio.sleep(0.01)
+
+    delays = []
+    monkeypatch.setattr("lkactor._tasks.until", until)
+    run(main())
+    assert delays and 0 not in delays
+
+
+def test_release_of_a_lost_lease_does_not_prevent_the_cancellation(server, client, fast_keepalives):
+    async def main():
+        async with client.lock_all(["a", "b"]) as leases:
+            server.revoke(leases["a"])
+            assert leases["a"].lost.wait(TIMEOUT)
+            pytest.raises(lkactor.LeaseLostError, leases["a"].release)
+            await until_canceled()
+
+    pytest.raises(lkactor.LeaseLostError, run, main()).match("revoked")

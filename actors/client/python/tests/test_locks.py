@@ -11,6 +11,7 @@ import pytest
 from harness import EXAMPLES, LONG_TTL, ROOT, TIMEOUT, background, eventually, token
 
 import lkactor
+from lkactor import Lock
 
 
 def test_readme_examples(client):
@@ -68,9 +69,34 @@ def test_min_hold(client):
 
 
 def test_lock_all_acquires_in_order_and_rolls_back(client):
-    with client.lock("b"), pytest.raises(lkactor.LockedError), client.lock_all(["b", "a"], timeout=0, min_hold=3600):
+    locks = [Lock("b", min_hold=3600), Lock("a", min_hold=3600)]
+    with client.lock("b"), pytest.raises(lkactor.LockedError), client.lock_all(locks, timeout=0):
         pass
     assert token(client, "a", timeout=0) == 2
+
+
+def test_exclusive_lock_stays_exclusive_next_to_a_semaphore(client):
+    def job(tenant):
+        return client.lock_all([tenant, Lock("fleet", limit=3), Lock("config", shared=True)], timeout=0)
+
+    with job("tenant/a") as first, job("tenant/b") as second:
+        assert [lease.scope for lease in first.values()] == ["config", "fleet#0", "tenant/a"]
+        assert second["fleet"].slot == 1
+        assert pytest.raises(lkactor.LockedError, job("tenant/a").__enter__).value.lock == "tenant/a"
+
+
+def test_reader_releases_and_acquires_exclusively(server, client):
+    advice = "already held .* release it, acquire the lock exclusively, and read again"
+    with client.session() as session, session.lock("a", shared=True) as reading, session.lock("b") as other:
+        pytest.raises(lkactor.AlreadyHeldError, token, session, "a").match(advice)
+        pytest.raises(lkactor.AlreadyHeldError, token, client, "a").match(advice)
+        pytest.raises(lkactor.AlreadyHeldError, token, session, "a", shared=True).match("not reentrant")
+        reading.release()
+        assert server.counts("a") == (0, 0)
+        with session.lock("a") as writing:
+            reading.release()  # must not affect the new lease
+            assert (writing.token, writing.shared, server.counts("a")) == (2, False, (1, 0))
+        other.check()
 
 
 def test_deadlock_names_cycle_and_stops_leases(server, client):
@@ -189,7 +215,7 @@ def test_waiting_for_parent_fails_at_once(server, monkeypatch):
         parent = server.call("OpenSession", name="reader", ttl="3600s")["sessionId"]
         server.call("Acquire", sessionId=parent, seq=1, lock="a", mode="MODE_SHARED")
     monkeypatch.setenv("LKACTOR_SESSIONS", f"ended {parent}")
-    pytest.raises(lkactor.AlreadyHeldError, token, lkactor.Client(), "a").match("parent 'lkactor run'")
+    pytest.raises(lkactor.AlreadyHeldError, token, lkactor.Client(), "a").match("parent 'lkactor run'.*upgraded")
 
 
 def test_holder_from_the_shell_is_explained(client):

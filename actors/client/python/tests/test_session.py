@@ -13,6 +13,8 @@ from simulation import NEVER, Late, Reject, about, simulated, status
 
 import lkactor
 
+Lock = simulated.Lock
+
 SILENT = Late(NEVER)
 ENDED = Reject("SESSION_NOT_FOUND")
 TTL = 12  # keepalives are due at multiples of 4 s
@@ -105,7 +107,11 @@ def test_invalid_option(client, option, value):
 )
 def test_options_reach_the_service(sim, client, session, method, options, fields):
     function = getattr(session if "." in method else client, method.split(".")[-1])
-    result = function(["a"] if "all" in method else "a", **options)
+    if "all" in method:
+        own = {name: value for name, value in options.items() if name != "timeout"}
+        result = function([simulated.Lock("a", **own)], timeout=options.get("timeout"))
+    else:
+        result = function("a", **options)
     if method == "acquire":
         result.release()
     else:
@@ -119,7 +125,43 @@ def test_lock_all_takes_each_name_once_in_code_point_order(sim, client):
     leases = enter(client.lock_all(iter(["é", "b", "Z", "b"])))
     assert [(body["seq"], body["lock"]) for body in sim.bodies("Acquire")] == [(1, "Z"), (2, "b"), (3, "é")]
     assert all(name == lease.lock for name, lease in leases.items())
-    pytest.raises(TypeError, client.lock_all, "ab")
+
+
+def test_each_lock_has_its_own_options(sim, client):
+    locks = ["out", Lock("in", shared=True), Lock("db", limit=8, max_queue=2), Lock("cron", min_hold=1)]
+    enter(client.lock_all(locks))
+    fields = "lock", "mode", "limit", "minHold", "maxQueue"
+    assert [tuple(body[name] for name in fields) for body in sim.bodies("Acquire")] == [
+        ("cron", "MODE_EXCLUSIVE", 0, "1.000000s", 0),
+        ("db", "MODE_SHARED", 8, "0.000000s", 2),
+        ("in", "MODE_SHARED", 0, "0.000000s", 0),
+        ("out", "MODE_EXCLUSIVE", 0, "0.000000s", 0),
+    ]
+    pytest.raises(TypeError, client.lock_all, ["a", "b"], limit=3)
+
+
+def test_equal_locks_are_merged(sim, client):
+    enter(client.lock_all(["a", Lock("a"), Lock("b", limit=2), Lock("b", shared=True, limit=2)]))
+    assert [body["lock"] for body in sim.bodies("Acquire")] == ["a", "b"]
+
+
+@pytest.mark.parametrize(
+    "first, second, text",
+    [
+        ("b", Lock("b", shared=True), "as Lock('b') and as Lock('b', shared=True)"),
+        (Lock("b", limit=2), Lock("b", limit=3), "as Lock('b', limit=2) and as Lock('b', limit=3)"),
+        (Lock("b", min_hold=1), "b", "as Lock('b', min_hold=1) and as Lock('b')"),
+    ],
+)
+def test_lock_named_twice_in_different_ways_is_refused(sim, client, first, second, text):
+    assert text in str(pytest.raises(ValueError, client.lock_all, ["a", first, second]).value)
+    assert methods(sim) == []
+
+
+@pytest.mark.parametrize("locks", ["ab", Lock("a"), [("a", "shared")], [["a"]], b"ab"])
+def test_lock_all_takes_only_a_list_of_locks(client, session, locks):
+    pytest.raises(TypeError, client.lock_all, locks)
+    pytest.raises(TypeError, session.lock_all, locks)
 
 
 def test_block_cannot_be_used_twice(client):
@@ -202,13 +244,16 @@ def test_keepalive_that_neither_extends_nor_ends_a_lease(sim, client, response):
         (ENDED, "the session has ended"),
     ],
 )
-def test_keepalive_that_ends_a_lease(sim, client, caplog, response, text):
+def test_keepalive_that_ends_a_lease(sim, client, caplog, monkeypatch, response, text):
+    monkeypatch.setattr(simulated._session, "REPORT_RUNNING_AFTER", NEVER)
+    caplog.set_level(logging.DEBUG, "lkactor")
     sim.script["KeepAlive"] = [response]
     with lost(text) as e, client.lock("a") as lease:
         lease.lost.wait()
         assert sim.time == about(4)
         sim.run(20)  # neither later keepalives nor the deadline change the cause
-    assert caplog.record_tuples == [("lkactor", logging.WARNING, str(e.value))]
+    level = logging.DEBUG if text == "deadlock" else logging.WARNING
+    assert caplog.record_tuples == [("lkactor", level, str(e.value))]
     assert not any("expired" in body for body in sim.bodies("Release") + sim.bodies("CloseSession"))
 
 
@@ -404,6 +449,74 @@ def test_call_starts_over_in_the_same_session(sim, client, outcome):
     assert methods(sim)[3:-1] == ["Release", "CancelAcquire", "Acquire", "Acquire"]
 
 
+@pytest.mark.parametrize("aborts, warnings", [(9, 0), (10, 1), (25, 1)])
+def test_repeated_victim_warns_only_at_its_tenth_abort(sim, caplog, aborts, warnings):
+    sim.script["Acquire"] = [None, status("DEADLOCK")] * aborts
+    enter(sim.client(name="etl").lock_all(["a", "b"]))
+    assert len(caplog.messages) == warnings
+    for message in caplog.messages:
+        assert message.startswith("job 'etl' has been a deadlock victim 10 times in a row; run fewer jobs at once")
+
+
+def test_aborts_of_repeated_work_are_counted_until_it_finishes(sim, session, caplog):
+    def abort(times):
+        for _ in range(times):
+            with pytest.raises(lkactor.DeadlockError), session.lock("a"):
+                enter(session.lock("b"))  # finishes, but the job does not
+                sim.script["Acquire"] = [status("DEADLOCK")]
+                enter(session.lock("c"))
+
+    abort(9)
+    enter(session.lock("a"))
+    abort(9)
+    assert caplog.messages == []
+    abort(1)
+    (message,) = caplog.messages
+    assert "deadlock victim 10 times in a row" in message
+
+
+def test_block_that_outlives_its_session_is_reported(sim, client, caplog):
+    sim.script["KeepAlive"] = [ENDED]
+    with lost("the session has ended"), client.lock("a") as lease:
+        lease.lost.wait()
+        caplog.clear()
+        sim.run(9.99)
+        assert caplog.messages == []
+        sim.run(60)
+    (message,) = caplog.messages
+    assert "still running 10 s after it was told to stop" in message
+
+
+@pytest.mark.parametrize("release", [False, True])
+def test_block_that_ignores_a_loss_is_reported_once(sim, caplog, release):
+    with lost("revoked"), sim.client(name="etl", ttl=TTL).lock_all(["a", "b", "c"]) as leases:
+        leases["c"].release()
+        sim.leases["1"]["a"]["revoked"] = True
+        leases["a"].lost.wait()
+        if release:
+            pytest.raises(lkactor.LeaseLostError, leases["a"].release)
+        caplog.clear()
+        sim.run(9.99)
+        assert caplog.messages == []
+        sim.run(0.02)
+        (message,) = caplog.messages
+        assert message.startswith("job 'etl' is still running 10 s after it was told to stop")
+        assert "under the locks ['a', 'b']" in message
+        sim.run(60)
+    assert caplog.record_tuples == [("lkactor", logging.WARNING, message)]
+
+
+def test_victim_that_stops_in_time_logs_no_warning(sim, session, caplog):
+    with pytest.raises(lkactor.DeadlockError), session.lock("a"):
+        sim.script["Acquire"] = [status("DEADLOCK")]
+        try:
+            enter(session.lock("b"))
+        finally:
+            sim.run(9)
+    sim.run(60)
+    assert caplog.messages == []
+
+
 def test_call_starts_over_if_an_earlier_lease_expires_during_the_wait(sim, client):
     sim.busy.add("b")
     sim.always["KeepAlive"] = listing(0, "UNSPECIFIED")
@@ -438,6 +551,43 @@ def test_parent_that_does_not_hold_the_lock_is_no_obstacle(sim, client, monkeypa
 
 
 # Releasing
+
+
+@pytest.mark.parametrize("owner", ["client", "session"])
+def test_block_goes_on_after_a_release(sim, request, caplog, owner):
+    sim.script["Release"] = [Late(0.5)]
+    with request.getfixturevalue(owner).lock_all(["a", "b"]) as leases:
+        leases["a"].release()
+        assert sim.time == about(0.5)
+        leases["a"].release()
+        assert sim.bodies("Release") == [{"sessionId": "1", "lock": "a", "token": 1, "skipMinHold": False}]
+        assert leases["a"].lost.is_set()
+        pytest.raises(lkactor.LeaseLostError, leases["a"].check).match("released")
+        assert not leases["b"].lost.wait(5 * TTL)
+    leases["b"].release()  # does nothing after the block
+    assert caplog.messages == []
+
+
+def test_loss_after_a_release_still_fails_the_block(sim, client):
+    with lost("'b'.* revoked by force"), client.lock_all(["a", "b"]) as leases:
+        leases["a"].release()
+        del sim.leases["1"]["b"]
+
+
+@pytest.mark.parametrize("loss", ["revoked", "expired", "deadlock"])
+def test_release_does_not_clear_a_loss(sim, session, loss):
+    with lost(f"'a'.*{loss}"), session.lock_all(["a", "b"]) as leases:
+        if loss == "revoked":
+            sim.leases["1"]["a"]["revoked"] = True
+            leases["a"].lost.wait()
+        elif loss == "expired":
+            sim.time += LOSS + 0.1  # a stall, so release is the first to notice
+        else:
+            sim.script["Acquire"] = [status("DEADLOCK")]
+            pytest.raises(lkactor.DeadlockError, enter, session.lock("c"))
+        pytest.raises(lkactor.LeaseLostError, leases["a"].release).match(loss)
+        leases["a"].release()
+        assert [body["lock"] for body in sim.bodies("Release")] == ["a"]
 
 
 def test_release_is_repeated_until_it_is_acknowledged(sim, session, caplog):

@@ -1,0 +1,63 @@
+"""What a job asks for: locks, each with its own options."""
+
+from collections.abc import Iterable
+from dataclasses import KW_ONLY, dataclass
+
+from ._wire import Message, duration
+
+
+@dataclass(frozen=True)
+class Lock:
+    """A lock and its options, as an item for lock_all. Creating one acquires nothing.
+
+    Attributes:
+        name: The name of the lock.
+        shared: Allow other shared holders (L1).
+        limit: Use the lock as a semaphore with this many slots. Implies shared (N11).
+        min_hold: Keep an exclusive lock unavailable for this many seconds from the grant (N10).
+        max_queue: Raise LockedError instead of waiting at a position above this. 0 is no limit.
+    """
+
+    name: str
+    _: KW_ONLY
+    shared: bool = False
+    limit: int = 0
+    min_hold: float = 0
+    max_queue: int = 0
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.name, str):
+            raise TypeError(f"the name of a lock must be a string, not {self.name!r}")
+        if not all(value >= 0 for value in (self.limit, self.min_hold, self.max_queue)):
+            raise ValueError(f"lock {self.name!r}: limit, min_hold and max_queue must not be negative or NaN")
+        if self.limit:
+            object.__setattr__(self, "shared", True)  # so that both spellings are equal
+
+    def __repr__(self) -> str:
+        options = {"shared": self.shared, "limit": self.limit, "min_hold": self.min_hold, "max_queue": self.max_queue}
+        if self.limit:
+            del options["shared"]
+        arguments = [repr(self.name)] + [f"{key}={value!r}" for key, value in options.items() if value]
+        return f"Lock({', '.join(arguments)})"
+
+    def _message(self) -> Message:
+        """Return the fields of an AcquireRequest that hold this lock's options."""
+        return {
+            "mode": "MODE_SHARED" if self.shared else "MODE_EXCLUSIVE",
+            "limit": self.limit,
+            "minHold": duration(self.min_hold),
+            "maxQueue": self.max_queue,
+        }
+
+
+def in_name_order(items: Iterable[str | Lock]) -> list[Lock]:
+    """Return the argument of lock_all in the order of acquisition, without duplicates (step 10)."""
+    if isinstance(items, (str, Lock)):
+        raise TypeError(f"lock_all takes a list, such as [{items!r}]; use lock for a single name")
+    locks: dict[str, Lock] = {}
+    for item in items:
+        lock = item if isinstance(item, Lock) else Lock(item)
+        first = locks.setdefault(lock.name, lock)
+        if first != lock:
+            raise ValueError(f"lock {lock.name!r} is named twice, as {first!r} and as {lock!r}; keep one of them")
+    return [locks[name] for name in sorted(locks)]
