@@ -46,7 +46,7 @@ func testPublishing(sh *shell, base string, read func(location string) string) {
 	want(first, "")
 	want(second, "one")
 	sh.run(job+"lkactor publish a.csv "+third+"/nested", 64, "choose another destination")
-	sh.run("lkactor run --lock a --lock gpu --limit 2 -- lkactor publish --lock gpu --json dir $BASE/gpu", 0,
+	sh.run("lkactor run --lock a --semaphore gpu=2 -- lkactor publish --lock gpu --json dir $BASE/gpu", 0,
 		`"scope":"gpu#0","token":"1"`)
 }
 

@@ -37,9 +37,9 @@ $`)
 
 func TestWhyShowsWriterAheadOfReader(t *testing.T) {
 	sh, _ := newServer(t)
-	sh.holder("--name reader1 --shared --lock cat")
+	sh.holder("--name reader1 --shared-lock cat")
 	sh.waiter("writer", "--lock cat")
-	sh.waiter("reader2", "--shared --lock cat")
+	sh.waiter("reader2", "--shared-lock cat")
 	sh.run("lkactor why reader2", 0, `\n  writer@\S+ has waited .*\n  cat is shared by reader1@`)
 }
 

@@ -26,15 +26,30 @@ func TestRunSignals(t *testing.T) {
 	job.exits(7, "caught")
 }
 
-func TestRunLimit(t *testing.T) {
+func TestRunSemaphore(t *testing.T) {
 	sh, _ := newServer(t)
-	const flags = "--lock pool --limit 2"
+	const flags = "--semaphore pool=2"
 	first := sh.holder(flags)
 	second := sh.holder(flags)
 	third := sh.waiter("third", flags)
 	first.finish(0, "token=1 scope=pool#0 slot=0")
 	third.finish(0, "token=3 scope=pool#0 slot=0")
 	second.finish(0, "token=2 scope=pool#1 slot=1")
+}
+
+func TestExclusiveLockNextToASemaphoreExcludes(t *testing.T) {
+	sh, _ := newServer(t)
+	const common = " --semaphore fleet=3 --shared-lock config"
+	first := sh.holder("--lock tenant/a" + common)
+	second := sh.waiter("second", "--lock tenant/a"+common)
+	sh.run("lkactor locks tenant/a", 0, `^LOCK.*\n.*held +exclusive .*\n.*waiting +exclusive +second .*\n$`)
+
+	// The waiter holds its slot, so the job of another tenant gets the last one.
+	other := sh.holder("--lock tenant/b" + common)
+	sh.run("lkactor run --wait 0s --lock tenant/c"+common+" -- true", 75, `"fleet" is locked`)
+	other.finish(0, `"fleet","token":"3","slot":2`)
+	first.finish(0, `{"lock":"tenant/a","token":"1"}`)
+	second.finish(0, `{"lock":"tenant/a","token":"2"}`)
 }
 
 func TestRunMinHold(t *testing.T) {
@@ -134,7 +149,7 @@ func TestRunSendsOneSIGTERM(t *testing.T) {
 		trap 'echo got SIGTERM' TERM; trap 'stop=1' USR1
 		(trap 'kill -USR1 $$; exit' TERM; echo child; while :; do sleep 0.1; done) &
 		echo ready; until [ "$stop" ]; do sleep 0.1; done`)
-	const run = "lkactor run --ttl 1h --shared --lock a -- sh job"
+	const run = "lkactor run --ttl 1h --shared-lock a -- sh job"
 	fresh := sh.start(run)
 	signaled := sh.start(run)
 	for _, p := range []*process{fresh, signaled} {

@@ -13,7 +13,7 @@ func publishingLease(lock string) (run.Lease, error) {
 	}
 	if l.Shared && l.Slot == nil {
 		return run.Lease{}, cli.Exitf(cli.ExitUsage, "cannot publish under a shared lease on %q, which does not "+
-			"exclude other writers; run the job without --shared, or with --limit", l.Lock)
+			"exclude other writers; hold it with --lock or --semaphore instead of --shared-lock", l.Lock)
 	}
 	return l, nil
 }

@@ -37,6 +37,8 @@ func newAcquire() *cobra.Command {
 variables of 'lkactor run'. The locks stay held until 'lkactor release', or for
 --ttl after this command or the last 'lkactor renew'.
 
+` + severalLocksHelp + `
+
 If this command is killed while it waits, its request expires within 15s. It
 gives up if its parent process ends, unless it runs under nohup.
 

@@ -24,7 +24,8 @@ type variable struct{ name, value string }
 func (h *heldLocks) leases() []Lease {
 	var leases []Lease
 	for _, l := range h.group.Leases() {
-		entry := Lease{Lock: l.Lock(), Token: l.Token(), Shared: h.shared}
+		request, _ := h.locks.find(l.Lock())
+		entry := Lease{Lock: l.Lock(), Token: l.Token(), Shared: request.shared}
 		if slot, ok := l.Slot(); ok {
 			entry.Slot = &slot
 		}

@@ -5,7 +5,6 @@ package run
 import (
 	"cmp"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -24,12 +23,17 @@ const (
 	maxDuration = 24 * time.Hour
 )
 
+// severalLocksHelp is a paragraph in the help of run and acquire.
+const severalLocksHelp = `--lock, --shared-lock and --semaphore can be combined, and each names one lock.
+The locks are acquired in name order, and the job holds the first while it waits
+for the next. Another job that tries the first with --wait 0s meanwhile fails or
+is skipped, although no command is running under that lock.`
+
 // lockFlags holds the flags with which run and acquire ask for their locks.
 type lockFlags struct {
 	conn     cli.Connection
-	locks    []string
-	shared   bool
-	limit    uint32
+	modes    modeFlags
+	locks    lockRequests // set by complete
 	ttl      time.Duration
 	wait     time.Duration
 	hasWait  bool
@@ -42,18 +46,15 @@ type lockFlags struct {
 	verbose  bool
 }
 
-func (f *lockFlags) isShared() bool { return f.shared || f.limit > 0 }
-
 func (f *lockFlags) neverWaits() bool { return f.hasWait && f.wait == 0 }
 
 // add adds all flags except --ttl and --name, whose defaults depend on the command.
 func (f *lockFlags) add(flags *pflag.FlagSet) {
-	flags.StringArrayVar(&f.locks, "lock", nil, "`NAME` of a lock (repeatable)")
-	flags.BoolVar(&f.shared, "shared", false, "acquire the locks in shared mode")
-	flags.Uint32Var(&f.limit, "limit", 0, "share each lock among at most `N` jobs")
+	f.modes.add(flags)
 	flags.DurationVar(&f.wait, "wait", 0, "how long to wait in the queue; 0s fails at\nonce (default: no limit)")
 	flags.Uint32Var(&f.maxQueue, "max-queue", 0, "fail at once if `N` jobs are already waiting")
-	flags.DurationVar(&f.minHold, "min-hold", 0, "keep the locks for at least this long, even\nif the job ends sooner")
+	flags.DurationVar(&f.minHold, "min-hold", 0,
+		"keep the exclusive locks for at least this\nlong, even if the job ends sooner")
 	flags.StringVar(&f.reason, "reason", "", "`TEXT` to show to others who want the locks")
 	flags.StringArrayVar(&f.meta, "meta", nil, "session metadata as `KEY=VALUE` (repeatable)")
 	flags.BoolVarP(&f.verbose, "verbose", "v", false,
@@ -70,25 +71,24 @@ func (f *lockFlags) complete(cmd *cobra.Command, defaultName string, metadata ma
 	if !flags.Changed("verbose") {
 		f.verbose = cli.IsTerminal(cmd.ErrOrStderr()) || os.Getenv("CI") != ""
 	}
+	var err error
+	f.locks, err = f.modes.requests(flags)
+	if err != nil {
+		return err
+	}
 	switch {
-	case len(f.locks) == 0 || slices.Contains(f.locks, ""):
-		return cli.Exitf(cli.ExitUsage, "--lock is required and must not be empty")
 	case f.wait < 0:
 		return cli.Exitf(cli.ExitUsage, "--wait must not be negative")
 	case f.ttl < minTTL || f.ttl > maxDuration:
 		return cli.Exitf(cli.ExitUsage, "--ttl must be between 1s and 24h")
 	case f.minHold < 0 || f.minHold > maxDuration:
 		return cli.Exitf(cli.ExitUsage, "--min-hold must be between 0s and 24h")
-	case f.limit == 0 && flags.Changed("limit"):
-		return cli.Exitf(cli.ExitUsage, "--limit must be at least 1")
 	case f.maxQueue == 0 && flags.Changed("max-queue"):
 		return cli.Exitf(cli.ExitUsage, "--max-queue must be at least 1; to fail instead of waiting, use --wait 0s")
-	case f.minHold > 0 && f.isShared():
-		return cli.Exitf(cli.ExitUsage, "--min-hold cannot be combined with --shared or --limit")
+	case f.minHold > 0 && !f.locks.hasExclusive():
+		return cli.Exitf(cli.ExitUsage, "--min-hold applies only to exclusive locks; add a --lock, or remove it")
 	}
 
-	slices.Sort(f.locks)
-	f.locks = slices.Compact(f.locks)
 	f.metadata = metadata
 	if reason := strings.TrimSpace(f.reason); reason != "" {
 		f.metadata[pb.MetadataReason] = reason

@@ -22,14 +22,9 @@ func (f *lockFlags) acquire(
 ) (*heldLocks, error) {
 	ctx, clock := f.startWaitClock(ctx)
 	defer clock.stop()
-	options := []client.Option{
-		client.Limit(f.limit), client.MaxQueue(f.maxQueue), client.MinHold(f.minHold), clock.option(),
-	}
+	options := []client.Option{client.MaxQueue(f.maxQueue), clock.option()}
 	if f.verbose {
 		options = append(options, printLongWaits(stderr))
-	}
-	if f.shared {
-		options = append(options, client.Shared())
 	}
 	if err := f.checkParents(ctx, c); err != nil {
 		return nil, err
@@ -45,8 +40,8 @@ func (f *lockFlags) acquire(
 			}
 		}
 
-		held := &heldLocks{session: session, ttl: ttl, shared: f.isShared(), clock: guard.NewConverter(ttl)}
-		err = held.acquireAll(ctx, f.locks, options, clock)
+		held := &heldLocks{session: session, locks: f.locks, ttl: ttl, clock: guard.NewConverter(ttl)}
+		err = held.acquireAll(ctx, f.minHold, options, clock)
 		if err == nil {
 			return held, nil
 		}
@@ -64,20 +59,26 @@ func (f *lockFlags) acquire(
 type heldLocks struct {
 	session *client.Session
 	group   *client.Group
+	locks   lockRequests
 	ttl     time.Duration
-	shared  bool
 	clock   *guard.Converter
 	lostAt  time.Duration // on the clock of guard.Now, or 0
 	// gaveUp is set if guardDeadline found a lease so close to its end that the guard must act.
 	gaveUp bool
 }
 
-// acquireAll acquires the locks in order and then calls awaitMargin. If it fails, the caller must
-// call abandon.
-func (h *heldLocks) acquireAll(ctx context.Context, locks []string, options []client.Option, clock *waitClock) error {
+// acquireAll acquires the locks in order and then calls awaitMargin. It takes them one by one,
+// because the clock must know when each wait ends. If it fails, the caller must call abandon.
+func (h *heldLocks) acquireAll(
+	ctx context.Context, minHold time.Duration, options []client.Option, clock *waitClock,
+) error {
 	h.group, _ = h.session.AcquireAll(ctx) // an empty group, which cannot fail
-	for _, lock := range locks {
-		_, err := h.group.Acquire(ctx, lock, options...)
+	for _, lock := range h.locks {
+		own := []client.Option{client.MinHold(minHold)}
+		if lock.shared {
+			own = []client.Option{client.Shared(), client.Limit(lock.limit)}
+		}
+		_, err := h.group.Acquire(ctx, lock.name, append(own, options...)...)
 		clock.leaveQueue()
 		if err != nil {
 			return err

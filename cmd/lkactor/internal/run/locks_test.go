@@ -128,17 +128,30 @@ func TestAbandonDoesNotWaitForTheService(t *testing.T) {
 
 func TestFlagsReachTheService(t *testing.T) {
 	for args, want := range map[string]string{
-		"":          "MODE_EXCLUSIVE, shared false, slot false",
-		"--shared":  "MODE_SHARED, shared true, slot false",
-		"--limit 2": "MODE_SHARED, shared true, slot true",
+		"--lock L":        "MODE_EXCLUSIVE, shared false, slot false",
+		"--shared-lock L": "MODE_SHARED, shared true, slot false",
+		"--semaphore L=2": "MODE_SHARED, shared true, slot true",
 	} {
 		inBubble(t, func(t *testing.T, h *harness) {
-			l := h.mustAcquire("--lock L --ttl 1m " + args).leases()[0]
+			l := h.mustAcquire("--ttl 1m " + args).leases()[0]
 			granted := h.lock("L").Holders[0].Lease
 			wantEqual(t, "lease", fmt.Sprintf("%v, shared %t, slot %t", granted.Mode, l.Shared, l.Slot != nil), want)
 			wantEqual(t, "time left", granted.Remaining.AsDuration(), time.Minute)
 		})
 	}
+}
+
+func TestMixedLocksKeepTheirModes(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		held := h.mustAcquire("--lock out --shared-lock in --semaphore pool=2 --min-hold 1h")
+		wantEqual(t, "leases", listVariable(held.leases()).value, `[{"lock":"in","token":"1","shared":true},`+
+			`{"lock":"out","token":"1"},{"lock":"pool","token":"1","slot":0,"shared":true}]`)
+
+		check(t, held.session.Close())
+		for lock, want := range map[string]bool{"in": false, "out": true, "pool": false} {
+			wantEqual(t, "minimum hold on "+lock, h.lock(lock).MinHold != nil, want)
+		}
+	})
 }
 
 // The guard's clock is real, so these tests allow minutes for what takes microseconds.

@@ -5,6 +5,7 @@ package run
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -64,16 +65,30 @@ func (f *lockFlags) checkParents(ctx context.Context, c *client.Client) error {
 			return err
 		}
 		for _, l := range session.Leases {
-			compatible := l.Mode == pb.Mode_MODE_SHARED && f.isShared()
-			if slices.Contains(f.locks, l.Lock) && !compatible {
-				return nestedError(l.Lock)
+			request, requested := f.locks.find(l.Lock)
+			heldShared := l.Mode == pb.Mode_MODE_SHARED
+			compatible := heldShared && request.shared
+			if requested && !compatible {
+				return nestedError(request, heldShared)
 			}
 		}
 	}
 	return nil
 }
 
-func nestedError(lock string) error {
+// nestedError returns the error for a request whose lock a parent holds.
+func nestedError(request lockRequest, heldShared bool) error {
+	advice := "Locks are not reentrant. Run the nested command directly: it is already under the lock."
+	if heldShared && !request.shared {
+		advice = fmt.Sprintf("The parent shares the lock, and a shared lease cannot be upgraded. Release it, "+
+			"acquire the lock exclusively, and read again; or give the parent %v.", request)
+	}
 	return cli.Exitf(cli.ExitUsage, "%q is held by a parent 'lkactor run' or 'lkactor acquire', so waiting for it "+
-		"could deadlock\nLocks are not reentrant. Run the nested command directly: it is already under the lock.", lock)
+		"could deadlock\n%s", request.name, advice)
+}
+
+// isHeldShared reports whether the holders that resp lists share their lock.
+func isHeldShared(resp *pb.AcquireResponse) bool {
+	holders := resp.GetHolders()
+	return len(holders) > 0 && holders[0].GetLease().GetMode() == pb.Mode_MODE_SHARED
 }

@@ -28,29 +28,35 @@ func (h *harness) refusingSession(id string, reason pb.Reason) *client.Client {
 
 // The lock a is busy for a minute, so a conflict that is noticed late takes time.
 func TestConflictWithAParentIsNoticedBeforeAnyWait(t *testing.T) {
-	for _, test := range []struct {
-		parent, child string
-		conflict      bool
-	}{
-		{"--lock z", "--lock z", true},
-		{"--lock y --lock z", "--lock a --lock z", true},
-		{"--lock z", "--lock a --lock z --shared", true},
-		{"--lock z --shared", "--lock a --lock z", true},
-		{"--lock z --limit 1", "--lock z --limit 1", true},
-		{"--lock z --shared", "--lock a --lock z --shared", false},
-		{"--lock z --limit 2", "--lock a --lock z --limit 2", false},
-		{"--lock z", "--lock a --lock b", false},
+	const (
+		reentrant = "Locks are not reentrant"
+		upgrade   = "Release it, acquire the lock exclusively, and read again; or give the parent --lock z"
+	)
+	for _, test := range []struct{ parent, child, advice string }{
+		{"--lock z", "--lock z", reentrant},
+		{"--lock y --lock z", "--lock a --lock z", reentrant},
+		{"--lock z", "--shared-lock a --shared-lock z", reentrant},
+		{"--shared-lock y --lock z", "--lock a --shared-lock y --semaphore z=2", reentrant},
+		{"--semaphore z=1", "--semaphore z=1", reentrant},
+		{"--shared-lock z", "--lock z", upgrade},
+		{"--shared-lock z", "--lock z --wait 0s", upgrade},
+		{"--shared-lock z", "--lock a --lock z", upgrade},
+		{"--semaphore z=2", "--shared-lock a --lock z", upgrade},
+		{"--shared-lock z", "--shared-lock a --shared-lock z", ""},
+		{"--shared-lock z", "--lock a --shared-lock z", ""},
+		{"--semaphore z=2", "--semaphore a=2 --semaphore z=2", ""},
+		{"--lock z", "--lock a --lock b", ""},
 	} {
 		t.Run(test.parent+", then "+test.child, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, h *harness) {
 				h.hold("a", time.Minute)
 				t.Setenv(pb.SessionsVariable, "ended foreign "+h.mustAcquire(test.parent).session.ID())
 				_, err := h.acquire(h.refusingSession("foreign", pb.Reason_REASON_PERMISSION_DENIED), test.child)
-				if !test.conflict {
+				if test.advice == "" {
 					check(t, err)
 					return
 				}
-				wantExit(t, err, cli.ExitUsage, `^"z" is held by a parent`)
+				wantExit(t, err, cli.ExitUsage, `^"z" is held by a parent.*\n.*`+test.advice)
 				wantEqual(t, "time", h.elapsed(), 0)
 			})
 		})

@@ -45,10 +45,12 @@ func newRun() *cobra.Command {
 cannot be extended, the command gets SIGTERM. It is killed, along with its
 descendants, before the lock passes on.
 
+` + severalLocksHelp + `
+
 The command's environment describes its lease:
   LKACTOR_TOKEN   the fencing token
   LKACTOR_SCOPE   the name under which a store should compare tokens
-  LKACTOR_SLOT    the slot, from 0 (only with --limit)
+  LKACTOR_SLOT    the slot, from 0 (only for a semaphore)
   LKACTOR_LEASES  all locks and their tokens, as JSON
 
 With several locks, including those of an enclosing run or acquire, only
@@ -58,7 +60,9 @@ The exit code is that of the command. It is 75 if --wait or --max-queue ends the
 wait, and 79 if a lease was lost; see 'lkactor help exit-codes' for others.`,
 		Example: `  lkactor run --lock exports/daily -- ./export.sh
   lkactor run --lock nightly --wait 0s --conflict-exit-code 0 -- ./nightly.sh
-  lkactor run --lock gpus --limit 4 -- sh -c './train --gpu ${LKACTOR_SLOT:?}'`,
+  lkactor run --semaphore gpus=4 -- sh -c './train --gpu ${LKACTOR_SLOT:?}'
+  lkactor run --lock tables/out --shared-lock tables/in \
+    --semaphore db/pool=8 -- ./job.sh`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return errors.New("missing command: lkactor run --lock NAME -- COMMAND")

@@ -81,7 +81,7 @@ func TestJobToleratesOutage(t *testing.T) {
 // jobSurvives acquires a lock as run does. It reports whether, for two TTLs, the lease always has
 // enough time left for the guard to let the job run.
 func jobSurvives(ctx context.Context, c *client.Client, lock string, ttl time.Duration) (bool, error) {
-	r := lockFlags{locks: []string{lock}, name: "job", ttl: ttl, conn: cli.Connection{Timeout: time.Minute}}
+	r := lockFlags{locks: lockRequests{{name: lock}}, name: "job", ttl: ttl, conn: cli.Connection{Timeout: time.Minute}}
 	held, err := r.acquire(ctx, c, ttl, io.Discard)
 	if err != nil {
 		return false, err

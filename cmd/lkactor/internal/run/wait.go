@@ -120,7 +120,8 @@ func (f *lockFlags) acquireExit(err error) error {
 	case errors.Is(err, client.ErrRevoked):
 		return &cli.CodeError{Code: cli.ExitLost, Err: err}
 	case ok && errors.Is(err, client.ErrAlreadyHeld):
-		return nestedError(failure.Lock)
+		request, _ := f.locks.find(failure.Lock)
+		return nestedError(request, isHeldShared(failure.Response))
 	case ok && errors.Is(err, client.ErrLocked) && f.queueIsFull(failure.Response):
 		return cli.Exitf(cli.ExitLocked, "%q is locked, and its queue has reached --max-queue %d%s",
 			failure.Lock, f.maxQueue, blockers(failure.Response))
