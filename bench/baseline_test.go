@@ -15,36 +15,6 @@ const (
 	opsPerTurn = 2000
 )
 
-// BenchmarkBaseline measures Proto.Actor without lkactor. One actor forwards each request to
-// another with RequestFuture and waits for the response, as the sequencer does with a lock. An op
-// is a cycle of two requests, which stand for an acquire and a release.
-func BenchmarkBaseline(b *testing.B) {
-	for _, callers := range []int{1, 64} {
-		b.Run(fmt.Sprint("callers=", callers), func(b *testing.B) {
-			measure(b, baselineLoad(b, callers))
-		})
-	}
-}
-
-// BenchmarkOverhead reports the time of an uncontended cycle in memory as a multiple of the time of
-// a baseline cycle, with as many callers as sessions. The two take turns, so that a change in the
-// speed of the machine affects both.
-func BenchmarkOverhead(b *testing.B) {
-	for _, sessions := range []int{1, 64} {
-		b.Run(fmt.Sprint("sessions=", sessions), func(b *testing.B) {
-			embedded := embeddedLoad(b, setup{sessions: sessions, locks: sessions})
-			baseline := baselineLoad(b, sessions)
-			var embeddedTime, baselineTime time.Duration
-			for b.Loop() {
-				embeddedTime += timeTurn(b, embedded)
-				baselineTime += timeTurn(b, baseline)
-			}
-			b.ReportMetric(0, "ns/op") // hides the time of a pair of turns
-			b.ReportMetric(float64(embeddedTime)/float64(baselineTime), "x-baseline")
-		})
-	}
-}
-
 func timeTurn(b *testing.B, run load) time.Duration {
 	start := time.Now()
 	if err := run(opsPerTurn); err != nil {

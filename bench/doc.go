@@ -1,4 +1,4 @@
-// Package bench has load benchmarks for plain logs, the embedded engine and job actors, and a
+// Package bench has load benchmarks for schedulers, the embedded engine and plain logs, and a
 // baseline of bare Proto.Actor actors. They need only Go:
 //
 //	go test -bench . ./bench

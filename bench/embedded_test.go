@@ -44,28 +44,9 @@ func (s setup) contended() bool { return s.sessions > s.locks }
 func (s setup) start(tb testing.TB, system *actor.ActorSystem) *client.Client {
 	var config actors.Config
 	if s.journal {
-		journal, err := durable.Open(tb.TempDir(), durable.Options{})
-		if err != nil {
-			tb.Fatal(err)
-		}
-		tb.Cleanup(func() {
-			if err := journal.Close(); err != nil {
-				tb.Error(err)
-			}
-		})
-		config.Journal = journal
+		config.Journal = openJournal(tb, durable.Options{})
 	}
-	c := startEngine(tb, system, config).Client()
-	tb.Cleanup(func() {
-		if err := c.Close(); err != nil {
-			tb.Error(err)
-		}
-	})
-	// A journal first has to elect itself, which must not be part of a measurement.
-	if _, err := c.Revision(tb.Context()); err != nil {
-		tb.Fatal(err)
-	}
-	return c
+	return readyClient(tb, startEngine(tb, system, config))
 }
 
 // A load performs n ops, and returns an error if they did not have the expected effect.
@@ -80,14 +61,6 @@ func measure(b *testing.B, run load) {
 	}
 	b.StopTimer()
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "ops/s")
-}
-
-// BenchmarkEmbedded measures an embedded engine through its client. An op is a cycle: one acquire
-// and one release, in a session that is already open.
-func BenchmarkEmbedded(b *testing.B) {
-	for _, s := range setups {
-		b.Run(s.String(), func(b *testing.B) { measure(b, embeddedLoad(b, s)) })
-	}
 }
 
 func TestEmbeddedLoads(t *testing.T) {

@@ -2,12 +2,17 @@ package bench_test
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
+	"math/rand/v2"
+	"net"
 	"testing"
 
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/durable"
 )
 
 // newSystem returns a silent actor system that is shut down when the test ends.
@@ -30,4 +35,85 @@ func startEngine(tb testing.TB, system *actor.ActorSystem, config actors.Config)
 		}
 	})
 	return engine
+}
+
+// openJournal returns a journal in a new directory. It is closed when the test ends.
+func openJournal(tb testing.TB, options durable.Options) *durable.Journal {
+	journal, err := durable.Open(tb.TempDir(), options)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	tb.Cleanup(func() {
+		if err := journal.Close(); err != nil {
+			tb.Error(err)
+		}
+	})
+	return journal
+}
+
+// readyClient returns a client of engine, once that has a leader: an election must not be part of a
+// measurement. The client is closed when the test ends.
+func readyClient(tb testing.TB, engine *actors.Engine) *client.Client {
+	c := engine.Client()
+	tb.Cleanup(func() {
+		if err := c.Close(); err != nil {
+			tb.Error(err)
+		}
+	})
+	if _, err := c.Revision(tb.Context()); err != nil {
+		tb.Fatal(err)
+	}
+	return c
+}
+
+// A service is one engine in memory, or three members of a cluster in this process.
+type service struct {
+	system  *actor.ActorSystem
+	clients []*client.Client // one for each engine
+}
+
+var stores = []struct {
+	name  string
+	start func(testing.TB) *service
+}{
+	{"memory", startInMemory},
+	{"cluster", startCluster},
+}
+
+func startInMemory(tb testing.TB) *service {
+	system := newSystem(tb)
+	engine := startEngine(tb, system, actors.Config{})
+	return &service{system: system, clients: []*client.Client{readyClient(tb, engine)}}
+}
+
+func startCluster(tb testing.TB) *service {
+	s := &service{system: newSystem(tb)}
+	members := freeAddresses(tb, "a", "b", "c")
+	var engines []*actors.Engine
+	for name := range members {
+		journal := openJournal(tb, durable.Options{Member: name, Cluster: &durable.Cluster{Members: members}})
+		engines = append(engines, startEngine(tb, s.system, actors.Config{Journal: journal}))
+	}
+	for _, engine := range engines {
+		s.clients = append(s.clients, readyClient(tb, engine))
+	}
+	return s
+}
+
+// freeAddresses returns unused loopback addresses, below the range of ephemeral ports.
+func freeAddresses(tb testing.TB, names ...string) map[string]string {
+	addresses := map[string]string{}
+	for range 1000 {
+		l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 25_000+rand.N(1000)))
+		if err != nil {
+			continue
+		}
+		defer l.Close()
+		addresses[names[len(addresses)]] = l.Addr().String()
+		if len(addresses) == len(names) {
+			return addresses
+		}
+	}
+	tb.Fatal("no ports are free")
+	return nil
 }

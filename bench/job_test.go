@@ -12,15 +12,6 @@ import (
 	"github.com/leasekeeper/lkactor/actors/job"
 )
 
-// BenchmarkJobs measures a scheduler that keeps one job running for each session of the setup. An
-// op is a whole job: job.Run starts an actor, opens a session, acquires a lock, calls a function
-// that does no work, releases the lock and reports to the scheduler.
-func BenchmarkJobs(b *testing.B) {
-	for _, s := range setups {
-		b.Run(s.String(), func(b *testing.B) { measure(b, jobLoad(b, s)) })
-	}
-}
-
 func TestJobLoads(t *testing.T) {
 	for _, s := range setups {
 		t.Run(s.String(), func(t *testing.T) {

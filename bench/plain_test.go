@@ -25,26 +25,6 @@ var plainLoads = []struct {
 	{"cycle", []int{250, 1000}, waitCycles},
 }
 
-// BenchmarkPlain runs logs through actors.Run, including their JSON. An op is one operation of the
-// log, so the figures for the two sizes of a load show how the cost of an operation grows (rule S).
-func BenchmarkPlain(b *testing.B) {
-	for _, load := range plainLoads {
-		for _, engine := range []string{"actors", "inline"} {
-			for _, n := range load.sizes {
-				b.Run(fmt.Sprintf("load=%s/engine=%s/n=%d", load.name, engine, n), func(b *testing.B) {
-					var system *actor.ActorSystem
-					if engine == "actors" {
-						system = newSystem(b)
-					}
-					log := new(plainLog)
-					load.write(log, n)
-					measureLog(b, system, log)
-				})
-			}
-		}
-	}
-}
-
 func measureLog(b *testing.B, system *actor.ActorSystem, log *plainLog) {
 	ops := jsonArray(log.ops)
 	want := jsonArray(log.results)

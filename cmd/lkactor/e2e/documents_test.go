@@ -222,7 +222,9 @@ func TestBenchmarksGuide(t *testing.T) {
 	command := strings.TrimSpace(blocks[blockWith(t, blocks, "-bench")].script)
 	sh := newShell(t)
 	sh.dir = repositoryRoot
-	sh.run(command+" -benchtime 10x", 0, `\nBenchmarkEmbedded/.* ops/s.*\nPASS`)
+	// Only the first row, because the second takes long on a busy machine.
+	command = strings.Replace(command, "-bench DAG", "-bench DAG/memory", 1)
+	sh.run(command+" -benchtime 1x", 0, `\nBenchmarkDAG/.* aborts/job.* jobs/s.*\nPASS`)
 }
 
 func TestBackupGuideSingleServer(t *testing.T) {

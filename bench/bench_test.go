@@ -1,0 +1,123 @@
+// The benchmarks are in one file, because they run in the order of the source. Those for schedulers
+// come first. Their loads are in the other files.
+
+package bench_test
+
+import (
+	"flag"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+)
+
+// The default is below smallBurst, because a burst without a limit is slow on a cluster.
+var clusterBurst = flag.Int("cluster-burst", 200, "number of jobs in BenchmarkDeadlocks on three members")
+
+// BenchmarkDAG measures a scheduler whose jobs depend on each other. Each reads some tables, writes
+// another and needs a connection from a pool. Some discover one more table, and so can deadlock. An
+// op is a whole job.
+func BenchmarkDAG(b *testing.B) {
+	for _, store := range stores {
+		b.Run(fmt.Sprintf("store=%s/jobs=%d", store.name, dagJobs), func(b *testing.B) {
+			s := store.start(b)
+			var sum totals
+			for seed := uint64(0); b.Loop(); seed++ {
+				s.runDAG(b, newDAG(dagJobs, dagTables, seed), &sum)
+			}
+			sum.report(b)
+		})
+	}
+}
+
+// BenchmarkDeadlocks measures bursts of jobs that acquire their locks in random order, and so keep
+// deadlocking, with and without a limit on running jobs. An op is a whole job.
+//
+// A burst is compared with the same jobs in name order and without a limit, which cannot deadlock.
+// The large burst is compared with the small one instead.
+func BenchmarkDeadlocks(b *testing.B) {
+	compareLimits := func(b *testing.B, s *service, jobs int) {
+		for _, limit := range limits {
+			load := burst{jobs: jobs, limit: limit}
+			reference := burst{jobs: jobs, limit: noLimit, inNameOrder: true}
+			b.Run(load.String(), func(b *testing.B) { s.compareBursts(b, load, reference, "x-name-order") })
+		}
+	}
+	b.Run("store=memory", func(b *testing.B) {
+		s := startInMemory(b)
+		compareLimits(b, s, smallBurst)
+		large := burst{jobs: largeBurst, limit: noLimit}
+		small := burst{jobs: smallBurst, limit: noLimit}
+		unit := fmt.Sprintf("x-%d-jobs", smallBurst)
+		b.Run(large.String(), func(b *testing.B) { s.compareBursts(b, large, small, unit) })
+	})
+	b.Run("store=cluster", func(b *testing.B) { compareLimits(b, startCluster(b), *clusterBurst) })
+}
+
+// BenchmarkJobs measures a scheduler that keeps one job running for each session of the setup. An
+// op is a whole job: job.Run starts an actor, opens a session, acquires a lock, calls a function
+// that does no work, releases the lock and reports to the scheduler.
+func BenchmarkJobs(b *testing.B) {
+	for _, s := range setups {
+		b.Run(s.String(), func(b *testing.B) { measure(b, jobLoad(b, s)) })
+	}
+}
+
+// BenchmarkEmbedded measures an embedded engine through its client. An op is a cycle: one acquire
+// and one release, in a session that is already open.
+func BenchmarkEmbedded(b *testing.B) {
+	for _, s := range setups {
+		b.Run(s.String(), func(b *testing.B) { measure(b, embeddedLoad(b, s)) })
+	}
+}
+
+// BenchmarkPlain runs logs through actors.Run, including their JSON. An op is one operation of the
+// log, so the figures for the two sizes of a load show how the cost of an operation grows (rule S).
+func BenchmarkPlain(b *testing.B) {
+	for _, load := range plainLoads {
+		for _, engine := range []string{"actors", "inline"} {
+			for _, n := range load.sizes {
+				b.Run(fmt.Sprintf("load=%s/engine=%s/n=%d", load.name, engine, n), func(b *testing.B) {
+					var system *actor.ActorSystem
+					if engine == "actors" {
+						system = newSystem(b)
+					}
+					log := new(plainLog)
+					load.write(log, n)
+					measureLog(b, system, log)
+				})
+			}
+		}
+	}
+}
+
+// BenchmarkBaseline measures Proto.Actor without lkactor. One actor forwards each request to
+// another with RequestFuture and waits for the response, as the sequencer does with a lock. An op
+// is a cycle of two requests, which stand for an acquire and a release.
+func BenchmarkBaseline(b *testing.B) {
+	for _, callers := range []int{1, 64} {
+		b.Run(fmt.Sprint("callers=", callers), func(b *testing.B) {
+			measure(b, baselineLoad(b, callers))
+		})
+	}
+}
+
+// BenchmarkOverhead reports the time of an uncontended cycle in memory as a multiple of the time of
+// a baseline cycle, with as many callers as sessions. The two take turns, so that a change in the
+// speed of the machine affects both.
+func BenchmarkOverhead(b *testing.B) {
+	for _, sessions := range []int{1, 64} {
+		b.Run(fmt.Sprint("sessions=", sessions), func(b *testing.B) {
+			embedded := embeddedLoad(b, setup{sessions: sessions, locks: sessions})
+			baseline := baselineLoad(b, sessions)
+			var embeddedTime, baselineTime time.Duration
+			for b.Loop() {
+				embeddedTime += timeTurn(b, embedded)
+				baselineTime += timeTurn(b, baseline)
+			}
+			b.ReportMetric(0, "ns/op") // hides the time of a pair of turns
+			b.ReportMetric(float64(embeddedTime)/float64(baselineTime), "x-baseline")
+		})
+	}
+}

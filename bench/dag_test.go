@@ -1,0 +1,211 @@
+package bench_test
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/job"
+)
+
+const (
+	dagJobs    = 2000
+	dagTables  = 200
+	dagRunning = 32 // jobs that run at once
+
+	// Each job depends on dagDependencies jobs of the previous layer.
+	dagLayers       = 10
+	dagDependencies = 2
+
+	dagMaxInputs       = 3
+	dagDiscoverPercent = 15
+	// dagWork is how long a job uses its tables, so that the warehouse can notice an overlap.
+	dagWork = time.Millisecond
+
+	// The pool's name sorts after the tables, so a job that discovers a table waits for it with a
+	// connection, while other jobs hold their tables and wait for a connection.
+	pool        = "warehouse/pool"
+	connections = 8
+)
+
+// A dagJob reads some tables and writes another, over one connection.
+type dagJob struct {
+	name       string
+	after      []*dagJob
+	inputs     []string
+	output     string
+	discovered string // if set, a second table to write, which is not among the task's locks
+	finished   atomic.Bool
+}
+
+// newDAG returns the jobs of a random DAG, of which there must be at least dagLayers.
+func newDAG(jobs, tables int, seed uint64) []*dagJob {
+	random := rand.New(rand.NewPCG(seed, 0))
+	// A few tables are read, and discovered, much more often than the others.
+	popular := rand.NewZipf(random, 1.1, 8, uint64(tables-1))
+	names := random.Perm(tables) // so that the popular tables do not sort first
+	layerSize := jobs / dagLayers
+
+	dag := make([]*dagJob, jobs)
+	for i := range dag {
+		var used []string
+		unusedTable := func(pick func() uint64) string {
+			for {
+				table := fmt.Sprint("tables/", names[pick()])
+				if !slices.Contains(used, table) {
+					used = append(used, table)
+					return table
+				}
+			}
+		}
+
+		j := &dagJob{name: fmt.Sprint("job-", i)}
+		j.output = unusedTable(func() uint64 { return random.Uint64N(uint64(tables)) })
+		for range random.IntN(dagMaxInputs + 1) {
+			j.inputs = append(j.inputs, unusedTable(popular.Uint64))
+		}
+		if random.IntN(100) < dagDiscoverPercent {
+			j.discovered = unusedTable(popular.Uint64)
+		}
+		if layer := i / layerSize; layer > 0 {
+			for range dagDependencies {
+				j.after = append(j.after, dag[(layer-1)*layerSize+random.IntN(layerSize)])
+			}
+		}
+		dag[i] = j
+	}
+	return dag
+}
+
+func (j *dagJob) step(w *warehouse) *step {
+	locks := []client.Claim{client.Lock(j.output), client.Lock(pool, client.Limit(connections))}
+	for _, table := range j.inputs {
+		locks = append(locks, client.Lock(table, client.Shared()))
+	}
+	run := func(ctx context.Context, g *client.Group) error { return j.run(ctx, g, w) }
+	s := &step{task: job.Task{Name: j.name, Locks: locks, Func: run}}
+	for _, dependency := range j.after {
+		s.after = append(s.after, dependency.name)
+	}
+	return s
+}
+
+func (j *dagJob) run(ctx context.Context, g *client.Group, w *warehouse) error {
+	for _, dependency := range j.after {
+		if !dependency.finished.Load() {
+			return fmt.Errorf("started before %s had finished", dependency.name)
+		}
+	}
+	if j.discovered != "" {
+		if _, err := g.Acquire(ctx, j.discovered); err != nil {
+			return err
+		}
+	}
+	for _, l := range g.Leases() {
+		leave, err := w.enter(l.Scope(), slices.Contains(j.inputs, l.Lock()))
+		if err != nil {
+			return err
+		}
+		defer leave()
+	}
+	if slot, _ := g.Lease(pool).Slot(); slot >= connections {
+		return fmt.Errorf("got connection %d from a pool of %d", slot, connections)
+	}
+	time.Sleep(dagWork)
+	if j.finished.Swap(true) {
+		return fmt.Errorf("%s finished twice", j.name)
+	}
+	return nil
+}
+
+// A warehouse stands in for the tables and connections. It is safe for concurrent use.
+type warehouse struct {
+	mutexes sync.Map // from the name of a table or connection to a *sync.RWMutex
+}
+
+// enter marks a table or connection as in use, until leave is called. It returns an error if that
+// conflicts with another job's use.
+func (w *warehouse) enter(name string, readOnly bool) (leave func(), err error) {
+	value, _ := w.mutexes.LoadOrStore(name, new(sync.RWMutex))
+	mu := value.(*sync.RWMutex)
+	switch {
+	case readOnly && mu.TryRLock():
+		return mu.RUnlock, nil
+	case !readOnly && mu.TryLock():
+		return mu.Unlock, nil
+	}
+	return nil, fmt.Errorf("another job is using %s", name)
+}
+
+func stepsOf(dag []*dagJob) []*step {
+	w := new(warehouse)
+	var steps []*step
+	for _, j := range dag {
+		steps = append(steps, j.step(w))
+	}
+	return steps
+}
+
+// runDAG fails unless every job runs once, after its dependencies and without an overlap.
+func (s *service) runDAG(tb testing.TB, dag []*dagJob, sum *totals) {
+	if err := s.run(stepsOf(dag), dagRunning, sum); err != nil {
+		tb.Fatal(err)
+	}
+	for _, j := range dag {
+		if !j.finished.Load() {
+			tb.Fatalf("%s did not finish", j.name)
+		}
+	}
+}
+
+func TestDAGFinishes(t *testing.T) {
+	for _, store := range stores {
+		t.Run(store.name, func(t *testing.T) {
+			t.Parallel()
+			store.start(t).runDAG(t, newDAG(100, 20, 0), new(totals))
+		})
+	}
+}
+
+func TestDAGChecksDependencies(t *testing.T) {
+	steps := stepsOf(newDAG(100, 20, 0))
+	slices.Reverse(steps)
+	for _, step := range steps {
+		step.after = nil
+	}
+	err := startInMemory(t).run(steps, 1, new(totals))
+	if err == nil || !strings.Contains(err.Error(), "started before") {
+		t.Errorf("got error %v, want a job that started too early", err)
+	}
+}
+
+func TestDAGChecksOverlaps(t *testing.T) {
+	for _, test := range []struct {
+		inUse    string
+		readOnly bool
+		wantErr  bool
+	}{
+		{inUse: "tables/in", readOnly: true},
+		{inUse: "tables/in", wantErr: true},
+		{inUse: "tables/out", readOnly: true, wantErr: true},
+		{inUse: "tables/late", readOnly: true, wantErr: true},
+		{inUse: pool + "#0", wantErr: true},
+	} {
+		w := new(warehouse)
+		if _, err := w.enter(test.inUse, test.readOnly); err != nil {
+			t.Fatal(err)
+		}
+		j := &dagJob{name: "job", inputs: []string{"tables/in"}, output: "tables/out", discovered: "tables/late"}
+		err := startInMemory(t).run([]*step{j.step(w)}, 1, new(totals))
+		if (err != nil) != test.wantErr {
+			t.Errorf("%+v: got error %v", test, err)
+		}
+	}
+}
