@@ -171,6 +171,7 @@ func (h *harness) start(name, role string) {
 	h.must(err)
 	defer out.Close()
 	cmd := exec.Command(os.Args[0], "-node", name, "-nodes", h.list, "-jobs", "10",
+		"-running", fmt.Sprint(gatedJobs+deadlockingJobs), // all gated jobs must hold their locks at once
 		"-data", h.dir, "-certs", filepath.Join(h.dir, "certs", name))
 	cmd.Env = append(os.Environ(), roleVariable+"="+role)
 	cmd.Stdout = out

@@ -33,9 +33,10 @@ var (
 	self  = flag.String("node", "a", "name of this node")
 	nodes = flag.String("nodes", "a=localhost:7421,b=localhost:7422,c=localhost:7423",
 		"all nodes; each also uses PORT+10 and PORT+20")
-	data  = flag.String("data", filepath.Join(os.TempDir(), "lkactor-cluster"), "parent of the data directories")
-	certs = flag.String("certs", "", "this node's folder from 'lkactor cluster init'; required beyond loopback")
-	jobs  = flag.Int("jobs", 100, "number of jobs that this node submits")
+	data    = flag.String("data", filepath.Join(os.TempDir(), "lkactor-cluster"), "parent of the data directories")
+	certs   = flag.String("certs", "", "this node's folder from 'lkactor cluster init'; required beyond loopback")
+	jobs    = flag.Int("jobs", 100, "number of jobs that this node submits")
+	running = flag.Uint("running", 8, "number of jobs that run at once, on all nodes together")
 )
 
 // A node is one process of the scheduler.

@@ -88,14 +88,17 @@ func newTask(locks *client.Client, name, tables string) job.Task {
 				return err // after a deadlock, job.Run calls this function again
 			}
 		}
-		for _, l := range g.Leases() {
-			if err := locks.Write(ctx, l.Lock(), "exported-by", name, l.Token()); err != nil {
+		for table := range strings.FieldsSeq(tables) {
+			if err := locks.Write(ctx, table, "exported-by", name, g.Lease(table).Token()); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	return job.Task{Name: name + "@" + *self, Func: run}
+	// The more of these jobs run at once, the more often they deadlock. No node knows how many the
+	// others run, so a semaphore counts them.
+	admission := client.Lock("admission", client.Limit(uint32(*running)))
+	return job.Task{Name: name + "@" + *self, Locks: []client.Claim{admission}, Func: run}
 }
 
 // A standby runs the monitor whenever it gets the lock "monitor". Every node has one.
@@ -108,7 +111,8 @@ func (s *standby) Receive(ctx actor.Context) {
 	switch ctx.Message().(type) {
 	case *actor.Started, *actor.ReceiveTimeout:
 		if !s.stopping {
-			task := job.Task{Name: "monitor@" + *self, Locks: []client.Claim{client.Lock("monitor")}, Actor: s.monitor}
+			locks := []client.Claim{client.Lock("monitor")}
+			task := job.Task{Name: "monitor@" + *self, Locks: locks, Actor: s.monitor}
 			ctx.Spawn(actor.PropsFromProducer(job.Run(s.locks, task)))
 		}
 	case *job.Done: // the monitor has stopped or lost its lease, so queue again after a pause

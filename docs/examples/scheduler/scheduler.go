@@ -18,34 +18,47 @@ const (
 	restartWindow = time.Hour
 )
 
+// maxRunning limits the jobs that run at once. Jobs that discover their locks deadlock more often
+// the more of them compete.
+const maxRunning = 8
+
 // A scheduler runs each task as a child actor, and stops when all have ended.
 type scheduler struct {
 	client  *client.Client
 	ttl     time.Duration
-	tasks   []job.Task
-	ended   int
+	pending []job.Task
+	running int
 	stopped chan struct{}
 }
 
 func (s *scheduler) Receive(ctx actor.Context) {
 	switch msg := ctx.Message().(type) {
 	case *actor.Started:
-		for _, task := range s.tasks {
-			producer := job.Run(s.client, task, client.SessionTTL(s.ttl))
-			ctx.Spawn(actor.PropsFromProducer(producer))
-		}
+		s.startJobs(ctx)
 	case *job.Done:
-		s.record(msg)
-		if s.ended == len(s.tasks) {
-			ctx.Stop(ctx.Self())
-		}
+		s.running--
+		report(msg)
+		s.startJobs(ctx)
+	case *actor.Stopping, *actor.Restarting:
+		s.pending = nil // an actor that is stopping must spawn nothing
 	case *actor.Stopped:
 		close(s.stopped)
 	}
 }
 
-func (s *scheduler) record(done *job.Done) {
-	s.ended++
+func (s *scheduler) startJobs(ctx actor.Context) {
+	for s.running < maxRunning && len(s.pending) > 0 {
+		producer := job.Run(s.client, s.pending[0], client.SessionTTL(s.ttl))
+		ctx.Spawn(actor.PropsFromProducer(producer))
+		s.pending = s.pending[1:]
+		s.running++
+	}
+	if s.running == 0 {
+		ctx.Stop(ctx.Self())
+	}
+}
+
+func report(done *job.Done) {
 	if done.Err != nil {
 		fmt.Println(done.Name, "failed:", strings.ReplaceAll(done.Err.Error(), "\n", "; "))
 		return
@@ -53,12 +66,12 @@ func (s *scheduler) record(done *job.Done) {
 	fmt.Println(done.Name, "finished")
 }
 
-// schedule runs the tasks, of which there must be at least one. If ctx is done first, it stops
-// them. Either way, their locks have been released when it returns.
+// schedule runs the tasks. If ctx is done first, it stops them. Either way, their locks have been
+// released when it returns.
 func schedule(
 	ctx context.Context, system *actor.ActorSystem, c *client.Client, ttl time.Duration, tasks []job.Task,
 ) error {
-	s := &scheduler{client: c, ttl: ttl, tasks: tasks, stopped: make(chan struct{})}
+	s := &scheduler{client: c, ttl: ttl, pending: tasks, stopped: make(chan struct{})}
 	supervisor := actor.NewOneForOneStrategy(maxRestarts, restartWindow, actor.DefaultDecider)
 	props := actor.PropsFromProducer(func() actor.Actor { return s }, actor.WithSupervisor(supervisor))
 	pid := system.Root.Spawn(props)

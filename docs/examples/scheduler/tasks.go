@@ -48,16 +48,12 @@ func (w *workload) write(ctx context.Context, g *client.Group, value string) err
 	return nil
 }
 
-// export returns a well-behaved task. It declares the locks that it knows in advance, and adds a
-// semaphore, which needs an option of its own.
+// export returns a well-behaved task, which declares all its locks in advance. The semaphore's name
+// sorts last, so the job holds no connection while it waits for its table.
 func (w *workload) export(i int) job.Task {
 	name := fmt.Sprint("export-", i)
 	run := func(ctx context.Context, g *client.Group) error {
-		connection, err := g.Acquire(ctx, "warehouse", client.Limit(connections))
-		if err != nil {
-			return err
-		}
-		fmt.Println(name, "uses", connection.Scope())
+		fmt.Println(name, "uses", g.Lease("warehouse").Scope())
 		select {
 		case <-time.After(w.work):
 			return w.write(ctx, g, name)
@@ -65,7 +61,11 @@ func (w *workload) export(i int) job.Task {
 			return context.Cause(ctx)
 		}
 	}
-	locks := []client.Claim{client.Lock(fmt.Sprint("exports/", i)), client.Lock(fmt.Sprint("tables/", i%tables))}
+	locks := []client.Claim{
+		client.Lock(fmt.Sprint("exports/", i)),
+		client.Lock(fmt.Sprint("tables/", i%tables)),
+		client.Lock("warehouse", client.Limit(connections)),
+	}
 	return job.Task{Name: name, Locks: locks, Timeout: time.Hour, Func: run}
 }
 
