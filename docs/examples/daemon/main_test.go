@@ -1,0 +1,98 @@
+//go:build unix
+
+package main
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+)
+
+// runMainEnv makes the test binary act as the daemon.
+const runMainEnv = "DAEMON_TEST_RUN_MAIN"
+
+func TestMain(m *testing.M) {
+	if os.Getenv(runMainEnv) != "" {
+		main()
+		return
+	}
+	m.Run()
+}
+
+// A daemon is the program, running as a process. Its sessions cannot expire during a test.
+type daemon struct {
+	*exec.Cmd
+	address string
+	token   client.Token // of the job "load"
+	client  *client.Client
+}
+
+func command(ctx context.Context, dir string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, os.Args[0], "-data", dir, "-listen", "127.0.0.1:0", "-ttl", "1h")
+	cmd.Env = append(os.Environ(), runMainEnv+"=1")
+	return cmd
+}
+
+// startDaemon returns when one job holds the lock and the other waits for it.
+func startDaemon(t *testing.T, dir string) *daemon {
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	t.Cleanup(cancel)
+	d := &daemon{Cmd: command(ctx, dir)}
+	d.Stderr = t.Output()
+	stdout, err := d.StdoutPipe()
+	check(t, err)
+	check(t, d.Start())
+	t.Cleanup(func() { d.Wait() })
+
+	out := bufio.NewReader(stdout)
+	_, err = fmt.Fscanf(out, "console at http://%s\nload started with token %d\n", &d.address, &d.token)
+	check(t, err)
+	go io.Copy(io.Discard, out)
+	d.client, err = client.Dial(ctx, client.Config{Endpoints: []string{d.address}})
+	check(t, err)
+	t.Cleanup(func() { d.client.Close() })
+	for range time.Tick(10 * time.Millisecond) {
+		lock, err := d.client.GetLock(ctx, "tables/orders")
+		check(t, err)
+		if lock.WaiterCount > 0 {
+			break
+		}
+	}
+	return d
+}
+
+func TestRestartAfterKillDoesNotWaitForTheTTL(t *testing.T) {
+	dir := t.TempDir()
+	first := startDaemon(t, dir)
+	outside, err := first.client.NewSession(t.Context(), "outside", client.SessionTTL(time.Hour))
+	check(t, err)
+	outside.Detach()
+	check(t, first.Process.Kill())
+	first.Wait()
+
+	second := startDaemon(t, dir)
+	if second.token <= first.token {
+		t.Errorf("token %d follows %d", second.token, first.token)
+	}
+	wantSessions(t, second.client, "load", "outside", "report")
+	check(t, second.Process.Signal(os.Interrupt))
+	check(t, second.Wait())
+}
+
+func TestSecondProcessLeavesARunningOneAlone(t *testing.T) {
+	dir := t.TempDir()
+	first := startDaemon(t, dir)
+	out, err := command(t.Context(), dir).CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "in use") {
+		t.Errorf("got error %v and output %q, want the directory to be in use", err, out)
+	}
+	wantSessions(t, first.client, "load", "report")
+}
