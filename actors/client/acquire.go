@@ -26,6 +26,9 @@ const maxPoll = 20 * time.Second
 // the session of a lease or group from whose context ctx is derived, as inside [Client.WithLock],
 // or that of a parent "lkactor run" or "lkactor acquire".
 //
+// A shared lease cannot be upgraded. Release it, acquire the lock exclusively, and read again,
+// because another session may have written in between.
+//
 // Errors are of type [*AcquireError]. They include [ErrDeadlock], [ErrAlreadyHeld], [ErrRevoked],
 // [ErrSessionNotFound], and [ErrLeaseLost] if the lease was lost before the grant arrived.
 func (s *Session) Acquire(ctx context.Context, lock string, opts ...Option) (*Lease, error) {
@@ -54,6 +57,16 @@ func (s *Session) holdsNothing() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.leases) == 0
+}
+
+// heldMode returns the mode of the session's lease on lock, or zero if it knows of none.
+func (s *Session) heldMode(lock string) pb.Mode {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if l := s.leases[lock]; l != nil {
+		return l.granted.Mode
+	}
+	return pb.Mode_MODE_UNSPECIFIED
 }
 
 func (s *Session) nextSeq() uint64 {
@@ -117,7 +130,7 @@ func (s *Session) awaitGrant(ctx context.Context, o *acquireOptions) (l *Lease, 
 		last = r.GetAcquire()
 		switch last.GetStatus() {
 		case pb.AcquireStatus_ACQUIRE_STATUS_QUEUED:
-			if err := s.client.checkNotNested(ctx, enclosing, req.Lock, last); err != nil {
+			if err := s.client.checkNotNested(ctx, enclosing, req, last); err != nil {
 				return nil, last, err
 			}
 			enclosing = nil // one check is enough
@@ -127,7 +140,7 @@ func (s *Session) awaitGrant(ctx context.Context, o *acquireOptions) (l *Lease, 
 			wait.queued(last)
 		case pb.AcquireStatus_ACQUIRE_STATUS_LOCKED:
 			final = true
-			if err := s.client.checkNotNested(ctx, enclosing, req.Lock, last); err != nil {
+			if err := s.client.checkNotNested(ctx, enclosing, req, last); err != nil {
 				return nil, last, fmt.Errorf("%w: %w", ErrLocked, err)
 			}
 			return nil, last, ErrLocked
@@ -146,6 +159,9 @@ func (s *Session) awaitGrant(ctx context.Context, o *acquireOptions) (l *Lease, 
 			// final is still false, so the deferred function cancels the request. That clears the
 			// minimum hold of this lease, which was never used (N10).
 			return nil, last, fmt.Errorf("%w: it ended before the grant arrived", ErrLeaseLost)
+		case pb.AcquireStatus_ACQUIRE_STATUS_ALREADY_HELD:
+			final = true
+			return nil, last, alreadyHeld("this session", s.heldMode(req.Lock), req.Mode)
 		default:
 			err, known := statusErrors[last.GetStatus()]
 			if !known {
@@ -158,9 +174,8 @@ func (s *Session) awaitGrant(ctx context.Context, o *acquireOptions) (l *Lease, 
 }
 
 var statusErrors = map[pb.AcquireStatus]error{
-	pb.AcquireStatus_ACQUIRE_STATUS_ALREADY_HELD: fmt.Errorf("%w by this session", ErrAlreadyHeld),
-	pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK:     ErrDeadlock,
-	pb.AcquireStatus_ACQUIRE_STATUS_CANCELED:     ErrRevoked,
+	pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK: ErrDeadlock,
+	pb.AcquireStatus_ACQUIRE_STATUS_CANCELED: ErrRevoked,
 }
 
 // firstPollTimeout returns how long the first poll may be parked. The client learns who holds the

@@ -25,6 +25,7 @@ import (
 //   - orphan: a live session has a lease or request that its worker does not know about.
 //   - position: a waiter was overtaken, moved back without a deadlock, or was withdrawn although
 //     it did not give up.
+//   - group: releasing one lease canceled its group, left the lease in it, or cleared a loss.
 //   - token: a lock's tokens did not increase.
 //   - watch: an event was missed or repeated.
 //   - hang, leak: a worker never finished, or a session, lock or actor remained at the end.

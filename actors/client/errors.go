@@ -19,7 +19,8 @@ var (
 	// ended the wait. An [AcquireError] names the holders.
 	ErrLocked = errors.New("locked")
 	// ErrAlreadyHeld means that the caller would wait for itself: the session holds the lock, or a
-	// session that encloses the call does. Locks are not reentrant. See [Session.Acquire].
+	// session that encloses the call does. Locks are not reentrant, and a shared lease cannot be
+	// upgraded. See [Session.Acquire].
 	ErrAlreadyHeld = errors.New("already held")
 	// ErrDeadlock means that the session is a deadlock victim and its leases are revoked. Release
 	// them and start over. An [AcquireError] names the cycle.

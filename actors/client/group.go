@@ -6,13 +6,20 @@ import (
 	"slices"
 )
 
-// A Group is a set of leases that are used and released together. [Session.AcquireAll] and
+// A Group is the set of leases on which one piece of work depends. [Session.AcquireAll] and
 // [Session.Transact] create groups. A Group is safe for concurrent use.
+//
+// [Lease.Release] takes one lease out of the group. The work goes on under the others, and may
+// acquire that lock again in any mode. A lease that is known to be lost stays in the group even
+// after its release, so the group still reports the loss.
 type Group struct {
 	session *Session
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
-	leases  []*Lease // guarded by session.mu
+	// single is set by WithLock, whose work ends with its only lease. It is set before that lease
+	// is added.
+	single bool
+	leases []*Lease // guarded by session.mu
 }
 
 func (s *Session) newGroup(parent context.Context) *Group {
@@ -20,8 +27,8 @@ func (s *Session) newGroup(parent context.Context) *Group {
 	return &Group{session: s, ctx: ctx, cancel: cancel}
 }
 
-// Context returns a context that is canceled when the context of any lease in the group is
-// canceled, and with the same cause.
+// Context returns a context that is canceled when any lease in the group is lost, with the same
+// cause, and when the whole group is released. Releasing one lease does not cancel it.
 func (g *Group) Context() context.Context { return g.ctx }
 
 // Leases returns the group's leases in the order in which they were acquired.
@@ -31,7 +38,7 @@ func (g *Group) Leases() []*Lease {
 	return slices.Clone(g.leases)
 }
 
-// Lease returns the group's lease on lock, or nil if it has none.
+// Lease returns the group's lease on lock, or nil if it has none, as after [Lease.Release].
 func (g *Group) Lease(lock string) *Lease {
 	g.session.mu.Lock()
 	defer g.session.mu.Unlock()
@@ -97,7 +104,8 @@ func (g *Group) add(l *Lease) error {
 	return nil
 }
 
-// Release releases every lease, as by [Lease.Release], and joins the errors.
+// Release cancels the group's context, releases every lease as by [Lease.Release], and joins the
+// errors. The group cannot acquire locks afterwards.
 func (g *Group) Release(ctx context.Context) error { return g.release(ctx, false) }
 
 // Abandon is like Release, but leaves no minimum hold (see [MinHold]). Use it if the work never
@@ -154,7 +162,7 @@ func (g *Group) finish(ctx context.Context, skipMinHold bool) error {
 // before the call, AcquireAll starts over, until ctx is done.
 func (s *Session) AcquireAll(ctx context.Context, claims ...Claim) (*Group, error) {
 	heldNothing := s.holdsNothing()
-	for {
+	for attempt := 1; ; attempt++ {
 		g := s.newGroup(s.leaseParent(ctx))
 		err := g.AcquireAll(ctx, claims...)
 		if err == nil {
@@ -165,6 +173,7 @@ func (s *Session) AcquireAll(ctx context.Context, claims ...Claim) (*Group, erro
 		if !startOver {
 			return nil, err
 		}
+		s.logAbort(attempt, err)
 	}
 }
 

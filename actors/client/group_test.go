@@ -342,7 +342,6 @@ func TestGroupReportsEveryLoss(t *testing.T) {
 
 func TestCanceledGroupAcquiresNothing(t *testing.T) {
 	for name, cancel := range map[string]func(*client.Group){
-		"release of a lease":   func(g *client.Group) { _ = g.Lease("A").Release(context.Background()) },
 		"release of the group": func(g *client.Group) { _ = g.Release(context.Background()) },
 		"loss":                 func(g *client.Group) { g.Lease("A").Expire() },
 	} {

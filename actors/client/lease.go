@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strconv"
 	"time"
@@ -184,6 +185,10 @@ func (s *Session) learnRevocationCause(ctx context.Context) {
 // Release cancels the lease's context and passes the lock on. Call it for a lost lease too: a
 // revoked lease blocks the lock until it is released or expires.
 //
+// If the lease is in a [Group] and is not known to be lost, it leaves the group, whose work goes
+// on. Stop using what the lock protects first. Inside [Client.WithLock], which has no other lease,
+// Release also cancels the function's context.
+//
 // Release returns [ErrLeaseLost] if the lease is known to have been lost first, in which case the
 // work may have been unprotected. After any other error, including the cancellation of ctx, the
 // release continues in the background. A forced revocation since the last keepalive goes unnoticed;
@@ -201,6 +206,7 @@ func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
 	s := l.session
 	s.mu.Lock()
 	l.checkExpiry()
+	l.leaveGroup()
 	l.stop(errReleased)
 	lost := l.lost
 	first := !l.released
@@ -346,8 +352,23 @@ func (l *Lease) lossError(cause error) error {
 }
 
 func (l *Lease) logLoss(cause error) {
+	level := slog.LevelWarn
+	if cause == ErrDeadlock {
+		level = slog.LevelDebug // the victim starts over, or its caller gets the error
+	}
 	s := l.session
-	s.client.log.Warn("lease lost", "session", s.name, "lock", l.Lock(), "token", l.Token(), "cause", cause)
+	s.client.log.Log(s.ctx, level, "lease lost", "session", s.name, "lock", l.Lock(), "token", l.Token(), "cause", cause)
+}
+
+// leaveGroup takes the lease out of its group, unless it has been stopped. A lost lease must stay,
+// because the group reports the losses of its members.
+func (l *Lease) leaveGroup() {
+	g := l.group
+	if g == nil || g.single || l.ctx.Err() != nil {
+		return
+	}
+	g.leases = slices.DeleteFunc(g.leases, func(member *Lease) bool { return member == l })
+	l.group = nil
 }
 
 // stop cancels the contexts of the lease and its group.

@@ -39,9 +39,11 @@ func (s *Session) enclosingSessions(ctx context.Context) []string {
 
 // checkNotNested returns an error that matches ErrAlreadyHeld if one of the enclosing sessions
 // holds the lock, given a response that did not grant it.
-func (c *Client) checkNotNested(ctx context.Context, enclosing []string, lock string, resp *pb.AcquireResponse) error {
+func (c *Client) checkNotNested(
+	ctx context.Context, enclosing []string, req *pb.AcquireRequest, resp *pb.AcquireResponse,
+) error {
 	for _, id := range enclosing {
-		holds, err := c.holds(ctx, id, lock, resp)
+		holds, err := c.holds(ctx, id, req.Lock, resp)
 		if err != nil {
 			return err
 		}
@@ -52,9 +54,22 @@ func (c *Client) checkNotNested(ctx context.Context, enclosing []string, lock st
 		if slices.Contains(c.parents, id) {
 			holder = "a parent 'lkactor run' or 'lkactor acquire'"
 		}
-		return fmt.Errorf("%w by %s, and locks are not reentrant", ErrAlreadyHeld, holder)
+		var held pb.Mode
+		if len(resp.Holders) > 0 {
+			held = resp.Holders[0].GetLease().GetMode() // all holders have the same mode
+		}
+		return alreadyHeld(holder, held, req.Mode)
 	}
 	return nil
+}
+
+// alreadyHeld returns the error for a request that would wait for its own caller, the holder.
+func alreadyHeld(holder string, held, wanted pb.Mode) error {
+	if held == pb.Mode_MODE_SHARED && wanted != pb.Mode_MODE_SHARED {
+		return fmt.Errorf("%w by %s, and a shared lease cannot be upgraded: "+
+			"release it, acquire the lock exclusively, and read again", ErrAlreadyHeld, holder)
+	}
+	return fmt.Errorf("%w by %s, and locks are not reentrant", ErrAlreadyHeld, holder)
 }
 
 // holds reports whether a session holds the lock that resp describes.

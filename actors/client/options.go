@@ -1,6 +1,7 @@
 package client
 
 import (
+	"log/slog"
 	"maps"
 	"time"
 
@@ -12,7 +13,10 @@ import (
 // A SessionOption configures [Client.NewSession].
 type SessionOption func(*sessionOptions)
 
-type sessionOptions struct{ req pb.OpenSessionRequest }
+type sessionOptions struct {
+	req      pb.OpenSessionRequest
+	abortLog *slog.Logger
+}
 
 // SessionTTL sets how long the session and its leases outlive the last keepalive, from 100 ms to
 // 24 h. Zero selects the default of 15 s.
@@ -23,6 +27,12 @@ func SessionTTL(ttl time.Duration) SessionOption {
 // Metadata sets labels that appear in lists and events: at most 32 entries and 4,096 bytes.
 func Metadata(metadata map[string]string) SessionOption {
 	return func(o *sessionOptions) { o.req.Metadata = maps.Clone(metadata) }
+}
+
+// AbortLogger is for package job. It sends the warning about a session that is a deadlock victim
+// many times in a row to log, instead of the client's logger.
+func AbortLogger(log *slog.Logger) SessionOption {
+	return func(o *sessionOptions) { o.abortLog = log }
 }
 
 // An Option configures [Session.Acquire]. An option with a zero argument has no effect.

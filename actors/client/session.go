@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -29,6 +30,7 @@ type Session struct {
 	base   context.Context // see leaseParent
 	turn   chan struct{}   // full while an acquire is in progress (step 3)
 
+	abortLog  *slog.Logger // see AbortLogger
 	closeOnce *closeOnce
 
 	mu        sync.Mutex // also guards the session's leases and groups
@@ -61,6 +63,7 @@ func (c *Client) NewSession(ctx context.Context, name string, opts ...SessionOpt
 		name:      name,
 		ttl:       cmp.Or(req.Ttl.AsDuration(), defaultSessionTTL),
 		turn:      make(chan struct{}, 1),
+		abortLog:  cmp.Or(o.abortLog, c.log),
 		closeOnce: newCloseOnce(),
 		leases:    make(map[string]*Lease),
 	}

@@ -3,6 +3,7 @@ package client_test
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -38,7 +39,8 @@ var simLocks = []string{"a", "b", "c", "semaphore"}
 
 // TestSimulation runs real clients against three real engines on a fake clock. The network loses,
 // duplicates and delays messages, the leader changes, an operator revokes leases, and workers
-// cancel acquires and run into deadlocks. The checker lists the invariants.
+// cancel acquires, release leases of a group early and run into deadlocks. The checker lists the
+// invariants.
 //
 // A seed fixes the fault rates and the random numbers but not the goroutine schedule, so
 // reproducing a failure may take several runs:
@@ -70,6 +72,7 @@ func TestSimulation(t *testing.T) {
 	for _, kind := range []string{
 		"elections", "audits", "DEADLOCK", "MIN_HOLD_STARTED", "RENEWED", "REVOKED REVOKED", "WITHDRAWN CANCELED",
 		"LEASE_ENDED CANCELED", "LEASE_ENDED REVOKED", "LEASE_ENDED SESSION_EXPIRED",
+		"early releases", "early releases of lost leases",
 	} {
 		if coverage[kind] == 0 {
 			t.Errorf("no run covered %s", kind)
@@ -214,13 +217,17 @@ func (w *worker) run(c *client.Client) {
 	}
 }
 
-// runJob acquires up to three locks in random order, works, and releases them.
+// runJob acquires up to three locks in random order, works, and releases them. Some jobs use a
+// group. Those may release a lock early, and acquire it again later.
 func (w *worker) runJob(s *client.Session) {
+	var g *client.Group
+	if w.withProbability(0.5) {
+		g, _ = s.AcquireAll(w.ctx) // an empty group, which cannot fail
+	}
 	var held []*holder
-	locks := w.shuffledLocks()
-	count := 1 + w.IntN(3)
-	for _, lock := range locks[:count] {
-		h := w.acquire(s, lock)
+	locks := w.shuffledLocks()[:1+w.IntN(3)]
+	for i := 0; i < len(locks); i++ {
+		h := w.acquire(s, g, locks[i])
 		if h == nil {
 			break
 		}
@@ -235,6 +242,14 @@ func (w *worker) runJob(s *client.Session) {
 			ttl := time.Millisecond + w.upTo(simTTL)
 			err := h.Renew(w.ctx, ttl)
 			w.allow(err, client.ErrLeaseLost)
+		}
+		if g != nil && w.withProbability(0.4) {
+			first := held[0]
+			held = held[1:]
+			w.releaseEarly(g, first)
+			if w.withProbability(0.5) {
+				locks = append(locks, first.Lock())
+			}
 		}
 	}
 	time.Sleep(w.upTo(simTTL / 6)) // a job takes time to stop, even after a loss
@@ -252,8 +267,35 @@ func (w *worker) runJob(s *client.Session) {
 	}
 }
 
-// acquire requests a lock with random options. It returns nil if that fails.
-func (w *worker) acquire(s *client.Session, lock string) *holder {
+// releaseEarly releases one lease of a group, and checks what that does to the group.
+func (w *worker) releaseEarly(g *client.Group, h *holder) {
+	w.stopped(h)
+	ctx, cancel := context.WithTimeout(w.ctx, w.upTo(simTTL/10))
+	defer cancel()
+	err := h.Release(ctx)
+	w.allow(err, client.ErrLeaseLost, context.DeadlineExceeded)
+
+	cause := context.Cause(g.Context())
+	if cause != nil && !errors.Is(cause, client.ErrLeaseLost) {
+		w.t.Errorf("group: the release of %s canceled it: %v", h.id(), cause)
+	}
+	isMember := g.Lease(h.Lock()) != nil
+	if errors.Is(err, client.ErrLeaseLost) {
+		w.count("early releases of lost leases")
+		if cause == nil || !isMember {
+			w.t.Errorf("group: the release of %s cleared its loss", h.id())
+		}
+		return
+	}
+	w.count("early releases")
+	if isMember {
+		w.t.Errorf("group: it still has %s after the release", h.id())
+	}
+}
+
+// acquire requests a lock with random options, through g unless that is nil. It returns nil if that
+// fails.
+func (w *worker) acquire(s *client.Session, g *client.Group, lock string) *holder {
 	var opts []client.Option
 	maybe := func(probability float64, opt client.Option) bool {
 		chosen := w.withProbability(probability)
@@ -285,8 +327,15 @@ func (w *worker) acquire(s *client.Session, lock string) *holder {
 		defer timer.Stop()
 	}
 
-	l, err := s.Acquire(ctx, lock, opts...)
+	acquire := s.Acquire
+	if g != nil {
+		acquire = g.Acquire
+	}
+	l, err := acquire(ctx, lock, opts...)
 	if err != nil {
+		if g != nil && errors.Is(err, context.Cause(g.Context())) && errors.Is(err, client.ErrLeaseLost) {
+			err = context.Canceled // the loss of another lease has ended the wait
+		}
 		w.acquireFailed(s, lock, err)
 		return nil
 	}

@@ -15,14 +15,23 @@ const (
 	maxVictimBackoff = 5 * time.Second
 )
 
+// manyAborts is the number of aborts in a row at which a deadlock victim logs a warning.
+const manyAborts = 10
+
 // Transact calls fn with an empty group, to which fn adds locks in any order, and releases the
 // group when fn returns or panics. The context passed to fn is the group's, derived from ctx.
-// Closing the session or the client cancels it too.
+// Closing the session or the client cancels it too. fn may release a lease early and go on; see
+// [Group].
 //
 // If fn fails after the session became a deadlock victim, Transact calls fn again, until ctx is
 // done. The session keeps its age, so newer sessions cannot starve it. Nothing is rolled back, so
-// fn must be safe to repeat. In all other cases Transact returns the error of fn, joined with
-// [ErrLeaseLost] if a lease is known to have been lost.
+// all of fn must be safe to repeat, including any part under a lock that it had already released.
+// In all other cases Transact returns the error of fn, joined with [ErrLeaseLost] if a lease is
+// known to have been lost.
+//
+// Hundreds of transactions that compete for the same locks abort each other again and again. Run
+// fewer at once, for example by acquiring a semaphore (see [Limit]) first. The client logs a
+// warning at a transaction's tenth abort.
 func (s *Session) Transact(ctx context.Context, fn func(context.Context, *Group) error) error {
 	return s.transact(ctx, fn, func(g *Group) error { return g.finish(ctx, false) })
 }
@@ -51,10 +60,21 @@ func (s *Session) transact(
 		if !retry {
 			return err
 		}
+		s.logAbort(attempt, err)
 		if !s.pause(ctx, victimBackoff(attempt)) {
 			return fmt.Errorf("%w (last attempt: %w)", contextError(ctx), err)
 		}
 	}
+}
+
+// logAbort is called after the nth abort in a row. It logs one warning, when n reaches manyAborts.
+func (s *Session) logAbort(n int, err error) {
+	if n != manyAborts {
+		return
+	}
+	s.abortLog.Warn("a job has been a deadlock victim many times in a row; run fewer jobs at once, "+
+		"with a count in the scheduler or a semaphore among the locks taken first",
+		"session", s.name, "aborts", n, "error", err)
 }
 
 // pause is like sleep, but counts as a wait of the session.
@@ -121,9 +141,9 @@ func (s *Session) endFunction(g *Group) {
 }
 
 // WithLock opens a session named after the program, acquires the lock, calls fn and closes the
-// session. The context passed to fn is canceled when ctx is done, the lease is lost or the client
-// is closed. If fn passes that context to a nested WithLock for the same lock, the nested call
-// returns [ErrAlreadyHeld] instead of waiting forever.
+// session. The context passed to fn is canceled when ctx is done, the lease is lost or released, or
+// the client is closed. If fn passes that context to a nested WithLock for the same lock, the
+// nested call returns [ErrAlreadyHeld] instead of waiting forever.
 //
 // Each call has its own session, so the service cannot detect a deadlock between nested calls. Two
 // jobs that nest the same locks in opposite orders wait until a context is done. To hold several
@@ -143,6 +163,7 @@ func (c *Client) WithLock(
 		}
 		called := false
 		err = s.TransactAndClose(ctx, func(ctx context.Context, g *Group) error {
+			g.single = true
 			l, err := g.Acquire(ctx, lock, opts...)
 			if err != nil {
 				return err

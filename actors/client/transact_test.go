@@ -3,9 +3,11 @@ package client_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -163,6 +165,39 @@ func TestWithLockStopsIfItsWaitIsRevokedWithoutForce(t *testing.T) {
 			_, err = c.RevokeSession(t.Context(), lock.Waiters[0].Session.Id, force)
 			check(t, err)
 			wantError(t, <-result, want)
+		})
+	}
+}
+
+func TestVictimWarnsOnceAtItsTenthAbort(t *testing.T) {
+	for name, run := range map[string]func(*client.Session) error{
+		"Transact": func(s *client.Session) error {
+			return s.Transact(context.Background(), func(ctx context.Context, g *client.Group) error {
+				return g.AcquireAll(ctx, claims("A B")...)
+			})
+		},
+		"AcquireAll": func(s *client.Session) error {
+			_, err := s.AcquireAll(context.Background(), claims("A B")...)
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+				older := open(t, c, "older")
+				b := acquire(t, older, "B")
+				victim := open(t, spy.client, "victim")
+				result := inBackground(func() error { return run(victim) })
+				for aborts := 1; aborts <= 25; aborts++ {
+					check(t, acquire(t, older, "A").Release(t.Context()))
+					time.Sleep(6 * time.Second) // longer than the victim's pause
+					warnings := strings.Count(spy.log.String(), "level=WARN")
+					wantEqual(t, fmt.Sprint("warnings after abort ", aborts), warnings, min(aborts/10, 1))
+				}
+				check(t, b.Release(t.Context()))
+				check(t, <-result)
+				wantMessage(t, errors.New(spy.log.String()),
+					`WARN msg=".*run fewer jobs at once.*count.*semaphore.*" session=victim aborts=10 error=.*deadlock victim`)
+			})
 		})
 	}
 }

@@ -582,3 +582,62 @@ func TestJobIgnoresTerminatedUnlessItsActorHasStopped(t *testing.T) {
 		})
 	}
 }
+
+// parentOf returns an actor that spawns one child.
+func parentOf(child *actor.Props) *actor.Props {
+	return actor.PropsFromFunc(on[*actor.Started](func(ctx actor.Context) { ctx.Spawn(child) }))
+}
+
+func TestJobEndsAfterADescendantPanicsOnceWhileStopping(t *testing.T) {
+	for _, depth := range []int{1, 3} {
+		for name, want := range map[string]error{"job stops": context.Canceled, "actor stops": nil} {
+			t.Run(fmt.Sprint(name, "/depth ", depth), func(t *testing.T) {
+				inBubble(t, func(t *testing.T, h *harness) {
+					var stops atomic.Int32
+					props := actor.PropsFromFunc(on[*actor.Stopping](func(actor.Context) {
+						if stops.Add(1) == 1 {
+							panic("bug")
+						}
+					}))
+					for range depth {
+						props = parentOf(props)
+					}
+					p := h.newParent()
+					pid := p.run(actorTask(props))
+					if want == nil {
+						pid = childOf(pid)
+					}
+					h.System.Root.Stop(pid)
+					time.Sleep(time.Second)
+					h.wantLock("L", "")
+					wantEqual(t, "Stopping messages", stops.Load(), 2)
+					wantError(t, p.result(), want)
+				})
+			})
+		}
+	}
+}
+
+func TestActorCanUseItsChildDuringASlowStop(t *testing.T) {
+	for depth := range 2 {
+		inBubble(t, func(t *testing.T, h *harness) {
+			flushed := errors.New("not flushed")
+			props := actor.PropsFromFunc(func(ctx actor.Context) {
+				switch ctx.Message().(type) {
+				case *actor.Started:
+					ctx.SpawnPrefix(actor.PropsFromFunc(idle), "writers/")
+				case *actor.Stopping:
+					time.Sleep(time.Minute)
+					flushed = ctx.RequestFuture(ctx.Children()[0], &actor.Touch{}, time.Second).Wait()
+				}
+			})
+			for range depth {
+				props = parentOf(props)
+			}
+			p := h.newParent()
+			h.System.Root.Stop(p.run(actorTask(props)))
+			wantError(t, p.result(), context.Canceled)
+			check(t, flushed)
+		})
+	}
+}

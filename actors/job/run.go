@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -27,7 +28,9 @@ const (
 // reach a lock's queue in the order in which they were spawned.
 //
 // Stopping the actor cancels the work and waits for it to end. Only then do the locks pass on.
-// Closing c does the same, but waits only for a limited time.
+// Closing c does the same, but waits only for a limited time. If the work is still running 10 s
+// after it was told to stop, for any reason, the job logs a warning with its locks. It also warns
+// once when it has been a deadlock victim 10 times in a row. Both go to the actor system's logger.
 //
 // If the work panics, the locks are released and the actor fails with the same value, so its
 // supervisor decides what happens. A restart runs the task again, in a new session; any other
@@ -36,7 +39,11 @@ const (
 // escalates, its own supervisor must restart or stop it: resuming it leaves the job suspended.
 func Run(c *client.Client, t Task, opts ...client.SessionOption) actor.Producer {
 	t.Locks = slices.Clone(t.Locks)
-	open := func(ctx context.Context) (*client.Session, error) { return c.NewSession(ctx, t.Name, opts...) }
+	open := func(ctx context.Context, log *slog.Logger) (*client.Session, error) {
+		// A client logs nothing by default, but an actor system always has a logger.
+		opts := append(slices.Clip(opts), client.AbortLogger(log))
+		return c.NewSession(ctx, t.Name, opts...)
+	}
 	return func() actor.Actor { return &jobActor{task: t, open: open} }
 }
 
@@ -56,7 +63,7 @@ type (
 // actor has stopped or failed, so the job must keep receiving until then.
 type jobActor struct {
 	task         Task
-	open         func(context.Context) (*client.Session, error)
+	open         opener
 	self         *actor.PID
 	worker       *worker // nil if an earlier incarnation has sent Done
 	child        *child  // nil unless the task's actor is running
@@ -125,13 +132,13 @@ func (a *jobActor) start(ctx actor.Context) {
 		ctx.Unwatch(ctx.Parent())
 	}
 
-	root := ctx.ActorSystem().Root
 	a.self = ctx.Self()
 	a.worker = &worker{
 		task:   a.task,
 		open:   a.open,
 		log:    ctx.Logger(),
-		send:   func(msg any) { root.Send(a.self, msg) },
+		system: ctx.ActorSystem(),
+		job:    a.self,
 		totals: &state.totals,
 	}
 	a.worker.start()

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 func succeed(context.Context, *client.Group) error { return nil }
@@ -959,4 +960,67 @@ func TestDoneCountsAcrossRestartsAndSessions(t *testing.T) {
 		check(t, other.Release(t.Context()))
 		wantTotals(p, 3, 3*time.Minute, 3*time.Minute)
 	})
+}
+
+// bothKinds returns a task of each kind that does work, by the name of the kind. The actor ignores
+// the error of work.
+func bothKinds(work func(context.Context, *client.Group) error) map[string]job.Task {
+	newProps := func(g *client.Group) *actor.Props {
+		return actor.PropsFromFunc(on[*actor.Started](func(ctx actor.Context) {
+			_ = work(g.Context(), g)
+			ctx.Stop(ctx.Self())
+		}))
+	}
+	return map[string]job.Task{"Func": {Name: "a", Func: work}, "Actor": {Name: "a", Actor: newProps}}
+}
+
+func TestJobReleasesOneLockAndGoesOn(t *testing.T) {
+	work := func(ctx context.Context, g *client.Group) error {
+		for _, lock := range []string{"pool", "table"} {
+			if err := g.Lease(lock).Release(ctx); err != nil {
+				return err
+			}
+		}
+		if _, err := g.Acquire(ctx, "table"); err != nil {
+			return err
+		}
+		return sleep(ctx, time.Minute)
+	}
+	for kind, task := range bothKinds(work) {
+		t.Run(kind, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, h *harness) {
+				task.Locks = []client.Claim{
+					client.Lock("out"), client.Lock("table", client.Shared()), client.Lock("pool", client.Limit(8)),
+				}
+				p := h.newParent()
+				p.run(task)
+				time.Sleep(time.Minute - time.Second)
+				h.wantLock("out", "a")
+				h.wantLock("pool", "")
+				h.wantLock("table", "a")
+				wantEqual(t, "mode", h.lock("table").Holders[0].Lease.Mode, pb.Mode_MODE_EXCLUSIVE)
+				check(t, p.result())
+			})
+		})
+	}
+}
+
+func TestJobCannotHideALossByReleasingTheLease(t *testing.T) {
+	work := func(ctx context.Context, g *client.Group) error {
+		<-ctx.Done()
+		_ = g.Lease("L").Release(ctx)
+		return nil
+	}
+	for kind, task := range bothKinds(work) {
+		t.Run(kind, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, h *harness) {
+				task.Locks = claims("L")
+				p := h.newParent()
+				p.run(task)
+				_, err := h.Client.Revoke(t.Context(), "L", 1, false)
+				check(t, err)
+				wantError(t, p.result(), client.ErrRevoked)
+			})
+		})
+	}
 }

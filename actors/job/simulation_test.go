@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -32,6 +33,8 @@ const (
 	simJobs  = 30
 	simLocks = 6
 	simTTL   = 2 * time.Second
+	simPool  = "lock-0" // a semaphore
+	simSlots = 2
 	maxWork  = 200 * time.Millisecond
 	// cleanupTime is how long work continues after its context is canceled. It is less than the
 	// margin by which a lease's context ends before the lease.
@@ -40,9 +43,10 @@ const (
 	seedsPerEngine = 10
 )
 
-// TestSimulation runs jobs that take their locks in random order, and that panic, are stopped, are
-// restarted and are disconnected at random. No two may work under one lock at a time, each must end
-// exactly once, and each that was neither stopped nor disconnected must succeed.
+// TestSimulation runs jobs that take their locks in random order and modes, and that release one
+// early, panic, are stopped, are restarted and are disconnected at random. Only readers may work
+// under one lock or slot at a time, each job must end exactly once, and each that was neither
+// stopped nor disconnected must succeed.
 //
 // A seed fixes the plan but not the goroutine schedule, so reproducing a failure may take several
 // runs:
@@ -73,17 +77,43 @@ type simulation struct {
 	*harness
 
 	mu      sync.Mutex
-	working map[string]string       // the job that is working, by lock
-	tokens  map[string]client.Token // the latest that was used, by lock
+	working map[*client.Lease]use
+	writers map[string]*client.Lease // the latest that was used for writing, by scope
+}
+
+// A use is a job's work under one lease.
+type use struct {
+	job   string
+	reads bool
+}
+
+// A step is a lock and the mode in which a job takes it.
+type step struct {
+	lock  string
+	reads bool // it is shared, and not the pool
+}
+
+func (s step) claim() client.Claim {
+	switch {
+	case s.lock == simPool:
+		return client.Lock(s.lock, client.Limit(simSlots))
+	case s.reads:
+		return client.Lock(s.lock, client.Shared())
+	}
+	return client.Lock(s.lock)
 }
 
 // A plan says what one job does and what happens to it.
 type plan struct {
 	*simulation
 	name     string
-	locks    []string
+	locks    []step
 	declared int // how many of locks are in Task.Locks
 	work     time.Duration
+	// If releases is set, the job works, releases its first lock, and works again. If upgrades is
+	// set too, it takes that lock again in between, for writing.
+	releases bool
+	upgrades bool
 
 	stopAfter       time.Duration // or zero
 	restartAfter    time.Duration // or zero
@@ -99,7 +129,7 @@ type plan struct {
 // simulate runs one seed and returns the number of deadlock victims.
 func simulate(h *harness, style string, seed uint64) (victims int) {
 	t := h.t
-	sim := &simulation{harness: h, working: make(map[string]string), tokens: make(map[string]client.Token)}
+	sim := &simulation{harness: h, working: make(map[*client.Lease]use), writers: make(map[string]*client.Lease)}
 	random := rand.New(rand.NewPCG(seed, 0))
 	plans := make(map[string]*plan)
 	for i := range simJobs {
@@ -162,8 +192,11 @@ func (s *simulation) newPlan(name string, random *rand.Rand) *plan {
 	upTo := func(d time.Duration) time.Duration { return 1 + time.Duration(random.Int64N(int64(d))) }
 	p := &plan{simulation: s, name: name, work: upTo(maxWork)}
 	for _, i := range random.Perm(simLocks)[:1+random.IntN(3)] {
-		p.locks = append(p.locks, fmt.Sprint("lock-", i))
+		lock := fmt.Sprint("lock-", i)
+		p.locks = append(p.locks, step{lock: lock, reads: lock != simPool && random.Float64() < 0.3})
 	}
+	p.releases = random.Float64() < 0.3
+	p.upgrades = p.releases && random.Float64() < 0.5
 	p.declared = random.IntN(len(p.locks) + 1)
 	p.panics = random.Float64() < 0.1
 	if random.Float64() < 0.1 {
@@ -220,34 +253,42 @@ func (p *plan) checkResult(err error) {
 }
 
 // doWork uses the locks until the work is done or ctx is canceled.
-func (p *plan) doWork(ctx context.Context, leases []*client.Lease) error {
+func (p *plan) doWork(ctx context.Context, g *client.Group, steps []step) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	p.enter(leases)
-	defer p.leave(leases)
+	p.enter(g, steps)
+	defer p.leave(g.Leases())
 	err := sleep(ctx, p.work)
 	if err != nil {
 		time.Sleep(cleanupTime)
-		return err
 	}
-	p.completed++
-	return nil
+	return err
 }
 
-func (p *plan) enter(leases []*client.Lease) {
+func (p *plan) enter(g *client.Group, steps []step) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	wantEqual(p.t, "leases of "+p.name, len(leases), len(p.locks))
-	for _, l := range leases {
-		if other := p.working[l.Lock()]; other != "" {
-			p.t.Errorf("%s overlaps with %s on %s", p.name, other, l.Lock())
+	wantEqual(p.t, "leases of "+p.name, len(g.Leases()), len(steps))
+	for _, s := range steps {
+		l := g.Lease(s.lock)
+		for held, other := range p.working {
+			bothRead := s.reads && other.reads
+			if held.Scope() == l.Scope() && !bothRead {
+				p.t.Errorf("%s overlaps with %s on %s", p.name, other.job, l.Scope())
+			}
 		}
-		if l.Token() <= p.tokens[l.Lock()] {
-			p.t.Errorf("%s uses the stale token %d for %s", p.name, l.Token(), l.Lock())
+		if slot, _ := l.Slot(); slot >= simSlots {
+			p.t.Errorf("%s has slot %d", p.name, slot)
 		}
-		p.working[l.Lock()] = p.name
-		p.tokens[l.Lock()] = l.Token()
+		// A job that works twice uses the same lease again.
+		if latest := p.writers[l.Scope()]; latest != nil && latest != l && l.Token() <= latest.Token() {
+			p.t.Errorf("%s uses the stale token %d for %s", p.name, l.Token(), l.Scope())
+		}
+		p.working[l] = use{job: p.name, reads: s.reads}
+		if !s.reads {
+			p.writers[l.Scope()] = l
+		}
 	}
 }
 
@@ -255,7 +296,7 @@ func (p *plan) leave(leases []*client.Lease) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, l := range leases {
-		delete(p.working, l.Lock())
+		delete(p.working, l)
 	}
 }
 
@@ -267,7 +308,10 @@ func (p *plan) panicOnce() {
 }
 
 func (p *plan) producer(style string) actor.Producer {
-	task := job.Task{Name: p.name, Locks: claims(p.locks[:p.declared]...)}
+	task := job.Task{Name: p.name}
+	for _, s := range p.locks[:p.declared] {
+		task.Locks = append(task.Locks, s.claim())
+	}
 	if style == "Func" {
 		task.Func = p.run
 	} else {
@@ -277,14 +321,38 @@ func (p *plan) producer(style string) actor.Producer {
 }
 
 func (p *plan) run(ctx context.Context, g *client.Group) error {
-	for _, lock := range p.locks[p.declared:] {
-		_, err := g.Acquire(ctx, lock)
-		if err != nil {
+	for _, s := range p.locks[p.declared:] {
+		if err := g.AcquireAll(ctx, s.claim()); err != nil {
 			return err
 		}
 	}
 	p.panicOnce()
-	return p.doWork(ctx, g.Leases())
+	if err := p.doWork(ctx, g, p.locks); err != nil {
+		return err
+	}
+	if p.releases {
+		if err := p.releaseAndGoOn(ctx, g); err != nil {
+			return err
+		}
+	}
+	p.completed++
+	return nil
+}
+
+func (p *plan) releaseAndGoOn(ctx context.Context, g *client.Group) error {
+	first := p.locks[0].lock
+	steps := slices.Clone(p.locks[1:])
+	if err := g.Lease(first).Release(ctx); err != nil {
+		return err
+	}
+	if p.upgrades {
+		again := step{lock: first}
+		if err := g.AcquireAll(ctx, again.claim()); err != nil {
+			return err
+		}
+		steps = append(steps, again)
+	}
+	return p.doWork(ctx, g, steps)
 }
 
 // props returns an actor that does the work while it starts, and then stops. If routed is set, it

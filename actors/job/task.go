@@ -27,22 +27,25 @@ type Task struct {
 	Timeout time.Duration
 
 	// Func does the work, on its own goroutine. g has the leases on Locks, and Func may acquire
-	// more through it, in any order. ctx is canceled when a lease is lost or the job is stopped.
+	// more through it, in any order. It may also release a lease early and go on; see
+	// [client.Group]. ctx is canceled when a lease is lost or the job is stopped.
 	//
 	// If Func returns an error after the job became a deadlock victim, all leases are released and
 	// Func is called again. Nothing is rolled back, so a Func that acquires locks must be safe to
-	// repeat. Func is not repeated after a lease is lost in any other way.
+	// repeat, including any part under a lock that it had already released. Func is not repeated
+	// after a lease is lost in any other way.
 	Func func(ctx context.Context, g *client.Group) error
 
 	// Actor returns the props of an actor that does the work. The job calls it once it holds Locks,
-	// and spawns the props, unchanged, as its own child. The task ends when that child stops. The
-	// child's ID is the job's followed by "/actor", so a job that is spawned with a name gives it
-	// the stable ID that persistence needs. All IDs below that one belong to the task. Finding them
-	// when it ends takes about a millisecond per 10,000 actors in the system.
+	// and spawns the props as its own child. The task ends when that child stops. The child's ID is
+	// the job's followed by "/actor", so a job that is spawned with a name gives it the stable ID
+	// that persistence needs. All IDs below that one belong to the task. Finding them when it ends
+	// takes about a millisecond per 10,000 actors in the system.
 	//
-	// When a lease is lost or released, or the job is stopped, the job cancels g.Context(), stops
-	// the child, and waits for it and its descendants before it releases the locks. A deadlock
-	// victim then starts over, with another call of Actor.
+	// When a lease is lost or the job is stopped, the job cancels g.Context(), stops the child, and
+	// waits for it and its descendants before it releases the locks. A deadlock victim then starts
+	// over, with another call of Actor. Like Func, the child may acquire and release single leases
+	// through g.
 	//
 	// A failure of the child counts as a panic of Func, so the child is never restarted under the
 	// same leases. It supervises its own children as usual. A child that stops itself has

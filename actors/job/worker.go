@@ -5,23 +5,38 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"runtime/debug"
+	"slices"
 	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/actors/client"
 )
 
-// startOverDelay is the pause before a job replaces a session that it lost while waiting.
-const startOverDelay = 100 * time.Millisecond
+const (
+	// startOverDelay is the pause before a job replaces a session that it lost while waiting.
+	startOverDelay = 100 * time.Millisecond
+	// stopGrace is how long the work may take to stop before it is reported.
+	stopGrace = 10 * time.Second
+)
 
-var errGoexit = errors.New("the job's function called runtime.Goexit")
+var (
+	errGoexit        = errors.New("the job's function called runtime.Goexit")
+	errActorStopping = errors.New("the task's actor began to stop")
+)
+
+// An opener opens a session for a job that logs to log.
+type opener func(ctx context.Context, log *slog.Logger) (*client.Session, error)
 
 // A worker is the goroutine that runs a task.
 type worker struct {
-	task Task
-	open func(context.Context) (*client.Session, error)
-	log  *slog.Logger
-	send func(msg any) // to the job
+	task   Task
+	open   opener
+	log    *slog.Logger
+	system *actor.ActorSystem
+	job    *actor.PID
 
 	cancel  context.CancelFunc
 	stopped chan struct{} // closed when the job no longer receives messages for this worker
@@ -63,6 +78,8 @@ func (w *worker) stop() {
 	}
 	<-w.done
 }
+
+func (w *worker) send(msg any) { w.system.Root.Send(w.job, msg) }
 
 func isClosed(c <-chan struct{}) bool {
 	select {
@@ -117,7 +134,7 @@ func (w *worker) runSession(ctx context.Context) error {
 	waitCtx, cancel := w.waitContext(ctx)
 	defer cancel()
 	start := time.Now()
-	session, err := w.open(waitCtx)
+	session, err := w.open(waitCtx, w.log)
 	w.totals.waited += time.Since(start)
 	if err != nil {
 		return err
@@ -152,11 +169,7 @@ func (w *worker) attempt(ctx context.Context, g *client.Group) error {
 	}
 
 	w.called = true
-	work := w.task.Func
-	if work == nil {
-		work = w.runChild
-	}
-	err := work(ctx, g)
+	err := w.work(ctx, g)
 	if cause := context.Cause(ctx); errors.Is(cause, client.ErrDeadlock) {
 		w.deadlock = cause
 	}
@@ -179,21 +192,58 @@ func (w *worker) waitContext(ctx context.Context) (context.Context, context.Canc
 	return context.WithDeadline(ctx, w.waitingSince.Add(w.task.Timeout))
 }
 
+// work runs the task's function or actor, and reports it if it is slow to stop.
+func (w *worker) work(ctx context.Context, g *client.Group) error {
+	// Unlike ctx, this is also canceled when an actor stops by itself.
+	stopping, markStopping := context.WithCancelCause(ctx)
+	defer markStopping(nil)
+	ended := make(chan struct{})
+	defer close(ended)
+	disarm := context.AfterFunc(stopping, func() {
+		select {
+		case <-time.After(stopGrace):
+			w.logStillRunning(g, context.Cause(stopping))
+		case <-ended:
+		}
+	})
+	defer disarm()
+
+	if w.task.Func != nil {
+		return w.task.Func(ctx, g)
+	}
+	return w.runChild(ctx, g, stopping.Done(), func() { markStopping(errActorStopping) })
+}
+
+func (w *worker) logStillRunning(g *client.Group, cause error) {
+	var locks []string
+	for _, l := range g.Leases() {
+		locks = append(locks, l.Lock())
+	}
+	args := []any{"job", w.task.Name, "locks", locks, "cause", cause}
+	if w.task.Actor != nil {
+		args = append(args, "actors", slices.Sorted(maps.Keys(descendants(w.system, w.job.Id))))
+	}
+	w.log.Warn(fmt.Sprintf("a job is still running %v after it was told to stop", stopGrace), args...)
+}
+
 // runChild is the work of a task that is an actor. It asks the job to spawn the actor, and returns
-// when that has stopped.
-func (w *worker) runChild(ctx context.Context, g *client.Group) error {
+// when that and its descendants have stopped. It calls markStopping, which closes stopping, when
+// the actor begins to stop.
+func (w *worker) runChild(ctx context.Context, g *client.Group, stopping <-chan struct{}, markStopping func()) error {
 	props := w.task.Actor(g)
 	if props == nil {
 		return errors.Join(fmt.Errorf("the Actor function of task %q returned nil", w.task.Name), context.Cause(ctx))
 	}
-	c := &child{ctx: ctx, props: props, ended: make(chan struct{})}
+	id := w.job.Id + "/" + childName
+	c := &child{ctx: ctx, props: onStopping(props, id, markStopping), ended: make(chan struct{})}
+	r := newReaper(w.system, id)
+	defer r.close()
 	go w.send(c) // a synchronized dispatcher must not run the job on this goroutine
-	select {
-	case <-c.ended:
-	case <-w.stopped: // the child has ended, or will never be spawned
-	}
+	w.awaitChild(c, r, stopping)
 	if c.pid != nil {
-		c.cleanUp()
+		markStopping() // a router receives no Stopping
+		c.disarm()
+		r.finish()
 	}
 
 	if c.failure != nil {
@@ -204,4 +254,25 @@ func (w *worker) runChild(ctx context.Context, g *client.Group) error {
 		return nil
 	}
 	return context.Cause(ctx)
+}
+
+// awaitChild waits until the child has ended or will never be spawned. Once stopping is closed, the
+// child may be waiting for a descendant that needs another Stop.
+func (w *worker) awaitChild(c *child, r *reaper, stopping <-chan struct{}) {
+	var poll <-chan time.Time
+	var began time.Time
+	for {
+		select {
+		case <-c.ended:
+			return
+		case <-w.stopped:
+			return
+		case <-stopping:
+			stopping = nil
+			began = time.Now()
+		case <-poll:
+			r.sweep()
+		}
+		poll = time.After(pollInterval(began))
+	}
 }

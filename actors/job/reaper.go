@@ -1,0 +1,111 @@
+package job
+
+import (
+	"crypto/rand"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+)
+
+// A reaper stops the descendants of a task's actor that Proto.Actor would leave running:
+//
+//   - the children of an actor that panics while it stops;
+//   - the routees of a router whose parent stops, or that has waited 10 s for them;
+//   - an actor that panics while it stops. Its parent restarts it, and then waits for it forever.
+//
+// It stops an actor only after its parent has handled Stopping, because the parent may use its
+// children until then. A parent shows that by answering Watch with Terminated, so the reaper is an
+// actor.Process that records those answers.
+type reaper struct {
+	system *actor.ActorSystem
+	root   string // the ID of the task's actor
+	self   *actor.PID
+	// pastStopping has the IDs of the actors that no longer use their children, as keys.
+	pastStopping sync.Map
+}
+
+// newReaper returns a reaper for the actors below root. The caller must close it.
+func newReaper(system *actor.ActorSystem, root string) *reaper {
+	r := &reaper{system: system, root: root}
+	r.self, _ = system.ProcessRegistry.Add(r, "lkactor-reaper-"+rand.Text())
+	return r
+}
+
+func (r *reaper) close() { r.system.ProcessRegistry.Remove(r.self) }
+
+func (r *reaper) SendSystemMessage(_ *actor.PID, msg any) {
+	if terminated, ok := msg.(*actor.Terminated); ok {
+		r.pastStopping.Store(terminated.Who.Id, nil)
+	}
+}
+
+func (*reaper) SendUserMessage(*actor.PID, any) {}
+
+func (*reaper) Stop(*actor.PID) {}
+
+// sweep stops the actors whose parents no longer use them, and asks the other parents again. It
+// reports whether any descendants exist.
+func (r *reaper) sweep() bool {
+	left := descendants(r.system, r.root)
+	busy := make(map[string]bool)
+	// Each message gets a goroutine, because a router or a synchronized dispatcher blocks its sender.
+	for id, process := range left {
+		parent := r.parentOf(id, left)
+		if _, ok := r.pastStopping.Load(parent); ok {
+			go process.Stop(r.system.NewLocalPID(id))
+		} else {
+			busy[parent] = true
+		}
+	}
+	for id := range busy {
+		pid := r.system.NewLocalPID(id)
+		process, _ := r.system.ProcessRegistry.Get(pid)
+		go process.SendSystemMessage(pid, &actor.Watch{Watcher: r.self})
+	}
+	return len(left) > 0
+}
+
+// parentOf returns the nearest ancestor of id that is among left, or else the root.
+func (r *reaper) parentOf(id string, left map[string]actor.Process) string {
+	for {
+		id = id[:strings.LastIndex(id, "/")]
+		if id == r.root || left[id] != nil {
+			return id
+		}
+	}
+}
+
+// finish waits until all descendants have stopped. The root must have been reported as terminated.
+func (r *reaper) finish() {
+	r.pastStopping.Store(r.root, nil)
+	began := time.Now()
+	// Begin with short pauses, because most actors stop at once.
+	for pause := time.Millisecond; r.sweep(); pause = min(2*pause, pollInterval(began)) {
+		time.Sleep(pause)
+	}
+	// The root is still registered if it panicked while it stopped.
+	r.system.ProcessRegistry.Remove(r.system.NewLocalPID(r.root))
+}
+
+// pollInterval returns the pause between two sweeps of a wait that began at the given time. It
+// grows after 100 s, because the messages of each sweep pile up at an actor that is blocked.
+func pollInterval(began time.Time) time.Duration {
+	return max(100*time.Millisecond, time.Since(began)/1000)
+}
+
+// descendants returns the processes below an actor, by ID. It examines all processes of the system,
+// because only an actor itself knows its children.
+func descendants(system *actor.ActorSystem, ancestor string) map[string]actor.Process {
+	prefix := ancestor + "/"
+	found := make(map[string]actor.Process)
+	for _, shard := range system.ProcessRegistry.LocalPIDs.LocalPIDs {
+		shard.IterCb(func(id string, process any) {
+			if strings.HasPrefix(id, prefix) {
+				found[id] = process.(actor.Process)
+			}
+		})
+	}
+	return found
+}
