@@ -11,7 +11,7 @@ import (
 // Campaign waits until this process is the leader, calls lead, and resigns when lead returns.
 // The context passed to lead is canceled when ctx is done or the leadership is lost.
 func Campaign(ctx context.Context, c *client.Client, lock, address string,
-	lead func(context.Context, *client.Lease) error,
+	lead func(context.Context, client.Token) error,
 ) error {
 	session, err := c.NewSession(ctx, "candidate", client.Metadata(map[string]string{"address": address}))
 	if err != nil {
@@ -23,7 +23,7 @@ func Campaign(ctx context.Context, c *client.Client, lock, address string,
 		if err != nil {
 			return err
 		}
-		return lead(ctx, lease)
+		return lead(ctx, lease.Token())
 	})
 }
 

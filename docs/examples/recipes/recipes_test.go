@@ -72,7 +72,7 @@ func TestFollowersFindTheLeader(t *testing.T) {
 		campaign := func(address string) (resign func()) {
 			ctx, resign := context.WithCancel(t.Context())
 			go func() {
-				results <- Campaign(ctx, c, "leader", address, func(ctx context.Context, _ *client.Lease) error {
+				results <- Campaign(ctx, c, "leader", address, func(ctx context.Context, _ client.Token) error {
 					other := leading.Swap(address)
 					if other != "" {
 						t.Errorf("%s and %s both lead", address, other)
