@@ -62,7 +62,7 @@ func TestReaderReleasesAndBecomesAWriter(t *testing.T) {
 					_, err = g.Acquire(ctx, "L")
 					wantError(t, err, client.ErrAlreadyHeld)
 
-					// The next acquire must not overtake a release that continues in the background.
+					// The next acquire must not overtake a release in the background.
 					spy.next("release", loseRequest, loseRequest)
 					wantError(t, read.Release(timeout(t, time.Second)), context.DeadlineExceeded)
 					write, err := g.Acquire(ctx, "L")

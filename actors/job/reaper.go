@@ -9,6 +9,9 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 )
 
+// pollInterval is the usual pause between two sweeps of a reaper.
+const pollInterval = 100 * time.Millisecond
+
 // A reaper stops the descendants of a task's actor that Proto.Actor would leave running:
 //
 //   - the children of an actor that panics while it stops;
@@ -50,7 +53,7 @@ func (*reaper) Stop(*actor.PID) {}
 func (r *reaper) sweep() bool {
 	left := descendants(r.system, r.root)
 	busy := make(map[string]bool)
-	// Each message gets a goroutine, because a router or a synchronized dispatcher blocks its sender.
+	// Each message gets a goroutine, because a router or a synchronized dispatcher would block.
 	for id, process := range left {
 		parent := r.parentOf(id, left)
 		if _, ok := r.pastStopping.Load(parent); ok {
@@ -81,18 +84,15 @@ func (r *reaper) parentOf(id string, left map[string]actor.Process) string {
 func (r *reaper) finish() {
 	r.pastStopping.Store(r.root, nil)
 	began := time.Now()
-	// Begin with short pauses, because most actors stop at once.
-	for pause := time.Millisecond; r.sweep(); pause = min(2*pause, pollInterval(began)) {
+	pause := time.Millisecond // most actors stop at once
+	for r.sweep() {
 		time.Sleep(pause)
+		// The limit grows after 100 s, because each sweep's messages pile up at a blocked actor.
+		limit := max(pollInterval, time.Since(began)/1000)
+		pause = min(2*pause, limit)
 	}
 	// The root is still registered if it panicked while it stopped.
 	r.system.ProcessRegistry.Remove(r.system.NewLocalPID(r.root))
-}
-
-// pollInterval returns the pause between two sweeps of a wait that began at the given time. It
-// grows after 100 s, because the messages of each sweep pile up at an actor that is blocked.
-func pollInterval(began time.Time) time.Duration {
-	return max(100*time.Millisecond, time.Since(began)/1000)
 }
 
 // descendants returns the processes below an actor, by ID. It examines all processes of the system,

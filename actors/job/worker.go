@@ -273,6 +273,7 @@ func (w *worker) awaitChild(c *child, r *reaper, stopping <-chan struct{}) {
 		case <-poll:
 			r.sweep()
 		}
-		poll = time.After(pollInterval(began))
+		// Sweeps are expensive, and a child that is merely slow needs none, so they become rarer.
+		poll = time.After(max(pollInterval, time.Since(began)/10))
 	}
 }
