@@ -23,28 +23,71 @@ func (g *Graph) explain(req *Explain) (*lease.Deadlock, error) {
 		return nil, err
 	}
 
-	g.findPathsTo(requester, req.HoldersOnly)
-	members := g.cycleMembers(requester)
+	g.searchFrom(requester, requester.waitsFor)
+	e := &explainer{visits: &g.summary.Visits}
+	if req.Rule != AnyCycle {
+		e.stuck = g.findStuck(req.Rule)
+	}
+	members := e.cycleMembers(requester)
 	if !slices.Contains(members, req.Victim) {
 		return nil, fmt.Errorf("deadlock: client %q is not on a cycle through %q", req.Victim.Name, req.Requester.Name)
 	}
 
 	omitted := max(len(members)-maxMembers, 0)
-	d := &lease.Deadlock{
+	return &lease.Deadlock{
 		Requester: requester.client,
 		Lock:      requester.waitsFor.name,
 		Victim:    victim.client,
-		Through:   g.shortestPath(requester, requester),
+		Through:   e.cycleThrough(requester, victim),
 		Count:     len(members),
 		Members:   slices.Clone(members[omitted:]),
+	}, nil
+}
+
+// An explainer searches the clients that are on cycles through the requester of the current search.
+type explainer struct {
+	stuck  *stuckSet // nil under the rule AnyCycle
+	visits *uint64
+}
+
+// onCycle reports whether c, which must be reachable from the requester, is one of those clients.
+func (e *explainer) onCycle(c *clientNode) bool {
+	if e.stuck == nil {
+		return c.reachesRequester()
 	}
-	includesVictim := slices.ContainsFunc(d.Through, func(w lease.Wait) bool {
-		return w.Waiter == req.Victim
-	})
-	if !includesVictim {
-		d.Through = append(g.shortestPath(requester, victim), g.shortestPath(victim, requester)...)
+	return e.stuck.contains(c)
+}
+
+// cycleThrough returns a short cycle that includes the victim, and if possible the requester.
+func (e *explainer) cycleThrough(requester, victim *clientNode) []lease.Wait {
+	cycle := e.shortestPath(requester, requester)
+	if slices.ContainsFunc(cycle, func(w lease.Wait) bool { return w.Waiter == victim.client }) {
+		return cycle
 	}
-	return d, nil
+	cycle = append(e.shortestPath(requester, victim), e.shortestPath(victim, requester)...)
+	if e.stuck != nil && repeatsLock(cycle) {
+		// The two paths cross, so the victim is on a cycle through a semaphore that was harmless
+		// until the request.
+		return e.shortestPath(victim, victim)
+	}
+	return cycle
+}
+
+func repeatsLock(path []lease.Wait) bool {
+	locks := make(map[string]bool)
+	for _, w := range path {
+		locks[w.Lock] = true
+	}
+	return len(locks) < len(path)
+}
+
+// describe converts an edge.
+func (e *explainer) describe(from *clientNode, to blocker) lease.Wait {
+	w := lease.Wait{Waiter: from.client, Lock: from.waitsFor.name, Blocker: to.client, Mode: to.mode, Token: to.token}
+	if e.stuck != nil && e.stuck.needs[from.subIndex] > 1 {
+		w.StuckHolders = e.stuck.holders[from.waitsFor.subIndex]
+	}
+	return w
 }
 
 // An edge is one step of a breadth-first search.
@@ -56,19 +99,12 @@ type edge struct {
 
 // shortestPath returns a shortest path of at least one edge, which is a cycle if from equals to.
 // Both clients must be on a cycle through the requester of the current search.
-func (g *Graph) shortestPath(from, to *clientNode) []lease.Wait {
-	edges := g.walk(from, to)
+func (e *explainer) shortestPath(from, to *clientNode) []lease.Wait {
+	edges := e.walk(from, to)
 	var path []lease.Wait
 	// The path ends with the last edge, and each edge names its predecessor, so go backward.
 	for i := len(edges) - 1; i >= 0; i = edges[i].previous {
-		e := edges[i]
-		path = append(path, lease.Wait{
-			Waiter:  e.from.client,
-			Lock:    e.from.waitsFor.name,
-			Blocker: e.to.client,
-			Mode:    e.to.mode,
-			Token:   e.to.token,
-		})
+		path = append(path, e.describe(edges[i].from, edges[i].to))
 	}
 	slices.Reverse(path)
 	return path
@@ -77,7 +113,7 @@ func (g *Graph) shortestPath(from, to *clientNode) []lease.Wait {
 // walk searches breadth first from start and returns the edges it follows, all of which lie on
 // cycles. If target is not nil, walk stops after the first edge to target. It follows the edges to
 // a lock's holders only once.
-func (g *Graph) walk(start, target *clientNode) []edge {
+func (e *explainer) walk(start, target *clientNode) []edge {
 	type item struct {
 		client *clientNode
 		edge   int
@@ -96,15 +132,15 @@ func (g *Graph) walk(start, target *clientNode) []edge {
 			// The order of the map depends on its history, which must not affect the result.
 			slices.SortFunc(blockers, func(a, b blocker) int { return cmp.Compare(a.token, b.token) })
 		}
-		if !g.holdersOnly {
+		if e.stuck == nil {
 			for a := c.ahead; a != nil && !seen[a]; a = a.ahead {
 				blockers = append(blockers, blocker{clientNode: a, mode: a.mode})
 			}
 		}
-		g.visits += uint64(len(blockers))
+		*e.visits += uint64(len(blockers))
 
 		for _, b := range blockers {
-			if !b.onCycle() {
+			if !e.onCycle(b.clientNode) {
 				continue
 			}
 			edges = append(edges, edge{from: c, to: b, previous: queue[0].edge})
@@ -121,10 +157,10 @@ func (g *Graph) walk(start, target *clientNode) []edge {
 }
 
 // cycleMembers returns the clients on cycles through r, oldest first.
-func (g *Graph) cycleMembers(r *clientNode) []*lease.ClientInfo {
+func (e *explainer) cycleMembers(r *clientNode) []*lease.ClientInfo {
 	var members []*lease.ClientInfo
-	for _, e := range g.walk(r, nil) {
-		members = append(members, e.to.client)
+	for _, edge := range e.walk(r, nil) {
+		members = append(members, edge.to.client)
 	}
 	slices.SortFunc(members, func(a, b *lease.ClientInfo) int { return cmp.Compare(a.Age, b.Age) })
 	return slices.Compact(members)

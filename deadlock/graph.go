@@ -3,7 +3,6 @@ package deadlock
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/lockactor/slicemap"
@@ -17,15 +16,13 @@ import (
 type Graph struct {
 	clients []*clientNode // by lease.ClientInfo.Index
 	locks   []*lockNode   // by Update.Lock
-	holders int           // see Summary
+	summary Summary
 
 	// search is the number of the current search. A node's marks are valid only if they carry this
 	// number, so the counter must never wrap.
-	search      uint64
-	holdersOnly bool // the current search ignores the edges between waiters
-	stack       []*lockNode
-	finished    []*lockNode // the locks that the current search reached, in postorder
-	visits      uint64
+	search   uint64
+	stack    []*lockNode
+	finished []*lockNode // the locks that the current search reached, in postorder
 }
 
 type clientNode struct {
@@ -35,6 +32,8 @@ type clientNode struct {
 
 	waitsFor      *lockNode // nil unless the client is queued
 	mode          lease.Mode
+	limit         uint32 // see limitOf
+	leaf          int    // in the tree of its queue
 	ahead, behind *clientNode
 
 	clientMarks
@@ -43,7 +42,7 @@ type clientNode struct {
 type lockNode struct {
 	name    string
 	holders slicemap.Map[*clientNode, blocker]
-	last    *clientNode // the tail of the queue
+	queue   queue
 
 	lockMarks
 }
@@ -61,17 +60,20 @@ type blocker struct {
 // time avoids allocating it.
 func (g *Graph) Handle(request any, r *Response) (response any, err error) {
 	var victims []*lease.ClientInfo
+	var circular Circular
 	switch req := request.(type) {
 	case *Explain:
 		return g.explain(req)
-	case *HasCycle:
-		return g.hasCycle(), nil
+	case *HasDeadlock:
+		return g.hasDeadlock(req.Rule), nil
 	case *Update:
 		err = g.update(req)
 	case *Remove:
 		err = g.remove(req.Lock)
 	case *FindVictims:
 		victims, err = g.findVictims(req)
+	case *FindCircular:
+		circular = g.findCircular(req)
 	default:
 		err = fmt.Errorf("deadlock: unknown request %T; send a pointer to one of the package's requests", request)
 	}
@@ -79,7 +81,8 @@ func (g *Graph) Handle(request any, r *Response) (response any, err error) {
 		return nil, err
 	}
 	r.Victims = victims
-	r.Summary = Summary{Holders: g.holders, Visits: g.visits}
+	r.Circular = circular
+	r.Summary = g.summary
 	return r, nil
 }
 
@@ -102,7 +105,7 @@ func (g *Graph) apply(l *lockNode, e *lease.Event) error {
 		return nil
 	}
 	// The node of an empty lock is free, so it takes the name of the next lock with its number.
-	if l.last == nil && l.holders.Len() == 0 {
+	if l.queue.len == 0 && l.holders.Len() == 0 {
 		l.name = e.Lock
 	}
 	if l.name != e.Lock {
@@ -118,7 +121,11 @@ func (g *Graph) apply(l *lockNode, e *lease.Event) error {
 		if c.waitsFor != l {
 			return fmt.Errorf("client %q is not queued", e.Client.Name)
 		}
-		g.dequeue(c)
+		if e.Type == lease.EventWithdrawn {
+			g.withdraw(c)
+		} else {
+			c.dequeue()
+		}
 	}
 
 	isHolder := l.holders.Get(c) != nil
@@ -127,7 +134,7 @@ func (g *Graph) apply(l *lockNode, e *lease.Event) error {
 		if isHolder || c.waitsFor != nil {
 			return fmt.Errorf("client %q already holds the lock or is waiting", e.Client.Name)
 		}
-		g.enqueue(l, c, e.Mode)
+		c.enqueue(l, &e.Options)
 	case lease.EventGranted:
 		if isHolder || c.waitsFor == l {
 			return fmt.Errorf("client %q already holds or awaits the lock", e.Client.Name)
@@ -151,13 +158,21 @@ func changesEdges(t lease.EventType) bool {
 	return false
 }
 
+// lock returns the node with the given number, or nil.
+func (g *Graph) lock(number int) *lockNode {
+	if number < 0 || number >= len(g.locks) {
+		return nil
+	}
+	return g.locks[number]
+}
+
 func (g *Graph) remove(lock int) error {
-	if lock < 0 || lock >= len(g.locks) || g.locks[lock] == nil {
+	l := g.lock(lock)
+	if l == nil {
 		return fmt.Errorf("deadlock: lock %d is not in the graph", lock)
 	}
-	l := g.locks[lock]
-	for l.last != nil {
-		g.dequeue(l.last)
+	for l.queue.len > 0 {
+		l.queue.last.dequeue()
 	}
 	for l.holders.Len() > 0 {
 		g.removeHolder(l, l.holders.At(0).clientNode)
@@ -170,9 +185,19 @@ func (g *Graph) findVictims(req *FindVictims) ([]*lease.ClientInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	victims := g.victims(r, req.HoldersOnly)
-	// The marks are current only if the search ran, which it does for a client that holds a lock.
-	if len(victims) == 0 && r.holds > 0 && r.onCycle() {
+	if r.holds == 0 {
+		return nil, nil // r holds nothing and is last in its queue, so no edge leads to it
+	}
+	g.searchFrom(r, r.waitsFor)
+	if !r.reachesRequester() {
+		return nil, nil
+	}
+	g.summary.Cycles++
+	if req.Rule != AnyCycle {
+		return g.findStuck(req.Rule).victims(r), nil
+	}
+	victims := g.victims(r)
+	if len(victims) == 0 {
 		return nil, fmt.Errorf("deadlock: client %q is on a cycle without a youngest member; "+
 			"each client needs its own Age", req.Requester.Name)
 	}
@@ -224,59 +249,38 @@ func node[T any](nodes *[]*T, i int) *T {
 func (g *Graph) addHolder(l *lockNode, holder blocker) {
 	l.holders.Add(holder.clientNode, holder)
 	holder.holds++
-	g.holders++
+	g.summary.Holders++
 }
 
 func (g *Graph) removeHolder(l *lockNode, c *clientNode) {
 	l.holders.Delete(c)
 	c.holds--
-	g.holders--
+	g.summary.Holders--
 }
 
-func (g *Graph) enqueue(l *lockNode, c *clientNode, mode lease.Mode) {
+func (c *clientNode) enqueue(l *lockNode, o *lease.Options) {
 	c.waitsFor = l
-	c.mode = mode
-	c.ahead = l.last
-	if l.last != nil {
-		l.last.behind = c
-	}
-	l.last = c
+	c.mode = o.Mode
+	c.limit = limitOf(o)
+	l.queue.push(c)
 }
 
-func (g *Graph) dequeue(c *clientNode) {
-	if c.ahead != nil {
-		c.ahead.behind = c.behind
-	}
-	if c.behind != nil {
-		c.behind.ahead = c.ahead
-	} else {
-		c.waitsFor.last = c.ahead
-	}
+func (c *clientNode) dequeue() {
+	c.waitsFor.queue.remove(c)
 	c.waitsFor = nil
-	c.ahead = nil
-	c.behind = nil
 }
 
-// hasCycle searches depth first. It follows only the edges to holders: a waiter ahead waits for the
-// same holders, so a cycle through it implies a cycle without it.
-func (g *Graph) hasCycle() bool {
-	onPath := make(map[*lockNode]bool) // false once the lock is finished
-	var visit func(*lockNode) bool
-	visit = func(l *lockNode) bool {
-		if l == nil {
-			return false
-		}
-		if cycle, seen := onPath[l]; seen {
-			return cycle
-		}
-		onPath[l] = true
-		for i := range l.holders.Len() {
-			if visit(l.holders.At(i).waitsFor) {
-				return true
-			}
-		}
-		onPath[l] = false
-		return false
+// withdraw dequeues c, and counts it if that raises a need. Needs only fall along a queue, so none
+// rises unless that of the next waiter does.
+func (g *Graph) withdraw(c *clientNode) {
+	next := c.behind
+	if next == nil {
+		c.dequeue()
+		return
 	}
-	return slices.ContainsFunc(g.locks, visit)
+	before := next.need()
+	c.dequeue()
+	if next.need() > before {
+		g.summary.RaisedNeeds++
+	}
 }

@@ -19,18 +19,31 @@ type Remove struct {
 	Lock int
 }
 
+// A Rule determines which cycles are deadlocks.
+type Rule uint8
+
+const (
+	// AnyCycle is the rule of plain logs. A waiter has edges to the holders of its lock and to the
+	// waiters ahead of it, and every cycle is a deadlock (D1).
+	AnyCycle Rule = iota
+	// HolderCycle ignores the edges between waiters (N8). It finds the same deadlocks, but a client
+	// that is only queued ahead of a cycle is not a victim. It is the rule of cluster version 1.
+	HolderCycle
+	// Stuck is like HolderCycle, but a cycle through a semaphore is a deadlock only if no holder
+	// that can still finish would resolve it (N11). The other cycles stay in the graph.
+	Stuck
+)
+
 // FindVictims is the command that finds the clients to abort after Requester has joined a queue (D3
 // to D6). It is invalid unless Requester is queued. It aborts nothing itself: the sender does, and
-// reports the resulting events.
+// reports the resulting events. The graph must have had no deadlock before the request.
 //
-// An abort may let a waiter join a lock's existing holders, which can break other cycles too. If
-// that happens, the sender must discard the remaining victims and ask again.
+// An abort can break other cycles too, if it lets a waiter join a lock's existing holders or, under
+// the rule Stuck, increases [Summary.RaisedNeeds]. The sender must then discard the remaining
+// victims and ask again.
 type FindVictims struct {
 	Requester *lease.ClientInfo
-	// HoldersOnly ignores the edges from a waiter to the waiters ahead of it, as a live engine does
-	// (N8). The search finds the same deadlocks, but it visits no queue, and a client that is only
-	// queued ahead of a cycle is not a victim.
-	HoldersOnly bool
+	Rule      Rule
 }
 
 // Explain is the query that describes the cycles through Requester that caused Victim to be chosen.
@@ -38,25 +51,44 @@ type FindVictims struct {
 type Explain struct {
 	Requester *lease.ClientInfo
 	Victim    *lease.ClientInfo
-	// HoldersOnly must be the same as in the FindVictims that chose Victim.
-	HoldersOnly bool
+	Rule      Rule // as in the FindVictims that chose Victim
 }
 
-// HasCycle is the query that searches the whole graph for a cycle. The response is a bool. The
-// graph is acyclic between operations (D3), so a cycle in a restored graph means that the snapshot
-// is corrupt.
-type HasCycle struct{}
+// HasDeadlock is the query that searches the whole graph for a deadlock. The response is a bool.
+// There is none between operations (D6), so one in a restored graph means that the snapshot is
+// corrupt.
+type HasDeadlock struct {
+	Rule Rule
+}
+
+// FindCircular is the command that finds the circular holders of the given locks, and of all locks
+// that are reachable from them. It ignores a lock that is not in the graph, and changes nothing.
+type FindCircular struct {
+	Locks []int
+}
+
+// Circular has the circular holders of locks, by the name of the lock.
+//
+// A holder of a semaphore is circular if it is itself waiting for that semaphore's queue to move,
+// through other sessions, and the queue can move without it (N11). The edges to all other holders
+// form no cycle, and lead from every waiter to a session or minimum hold that is not waiting.
+type Circular map[string]map[*lease.ClientInfo]bool
 
 // A Response is the outcome of a command.
 type Response struct {
 	// Victims is the result of FindVictims, in abort order.
 	Victims []*lease.ClientInfo
+	// Circular is the result of FindCircular.
+	Circular Circular
 	// Summary describes the graph after the command.
 	Summary Summary
 }
 
 // A Summary describes the size of a graph and the work that it has done.
 type Summary struct {
-	Holders int    // the number of holders, which bounds a search with HoldersOnly
+	Holders int    // the number of holders, which bounds a search under any rule but AnyCycle
 	Visits  uint64 // the edges that all searches and explanations so far have examined
+	Cycles  uint64 // the searches so far that found a cycle, whether or not it was a deadlock
+	// RaisedNeeds counts the withdrawals so far that have raised the need of another waiter (N11).
+	RaisedNeeds uint64
 }

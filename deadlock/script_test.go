@@ -3,6 +3,7 @@ package deadlock
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -13,12 +14,18 @@ import (
 )
 
 // TestScripts runs each block in testdata on a new graph. Clients are named by their ages, and
-// locks by capital letters. An input line is "CLIENT VERB LOCK", "remove LOCK" or "search CLIENT".
-// The argument holders-only sets HoldersOnly in every search.
+// locks by capital letters. An input line is "CLIENT VERB LOCK [shared|LIMIT]", "remove LOCK",
+// "search CLIENT" or "circular LOCK". The argument holder-cycle or stuck selects that rule.
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-			h := harness{holdersOnly: d.HasArg("holders-only")}
+			h := harness{rule: AnyCycle}
+			if d.HasArg("holder-cycle") {
+				h.rule = HolderCycle
+			}
+			if d.HasArg("stuck") {
+				h.rule = Stuck
+			}
 			return h.run(t, d.Input)
 		})
 	})
@@ -46,7 +53,7 @@ func TestInvalidRequestChangesNothing(t *testing.T) {
 	sameNumber.Lock = lockNumber("A")
 	for _, request := range []any{
 		"unknown",
-		HasCycle{},
+		HasDeadlock{},
 		&Update{Lock: -1},
 		&Update{Lock: lockNumber("C"), Events: []lease.Event{{Type: lease.EventGranted}}},
 		sameIndex,
@@ -101,10 +108,10 @@ var verbs = map[string]lease.Event{
 }
 
 type harness struct {
-	graph       Graph
-	clients     []*lease.ClientInfo
-	token       lease.Token
-	holdersOnly bool
+	graph   Graph
+	clients []*lease.ClientInfo
+	token   lease.Token
+	rule    Rule
 }
 
 // handle returns the response to a request that must be valid.
@@ -119,7 +126,7 @@ func handle[T any](t *testing.T, h *harness, request any) T {
 
 func lockNumber(name string) int { return int(name[0] - 'A') }
 
-// update converts a line "CLIENT VERB LOCK" to a request.
+// update converts a line "CLIENT VERB LOCK [shared|LIMIT]" to a request.
 func (h *harness) update(t *testing.T, line string) *Update {
 	fields := strings.Fields(line)
 	e, ok := verbs[fields[1]]
@@ -128,6 +135,10 @@ func (h *harness) update(t *testing.T, line string) *Update {
 	}
 	h.token++
 	e.Entry = lease.Entry{Client: h.client(fields[0]), Lock: fields[2], Token: h.token}
+	if len(fields) > 3 {
+		limit, _ := strconv.Atoi(fields[3]) // 0 for "shared"
+		e.Options = lease.Options{Mode: lease.Shared, Limit: uint32(limit)}
+	}
 	return &Update{Lock: lockNumber(fields[2]), Events: []lease.Event{e}}
 }
 
@@ -143,6 +154,8 @@ func (h *harness) run(t *testing.T, script string) (out string) {
 		switch fields := strings.Fields(line); fields[0] {
 		case "search":
 			out += h.search(t, h.client(fields[1]))
+		case "circular":
+			out += h.circular(t, fields[1])
 		case "remove":
 			handle[*Response](t, h, &Remove{Lock: lockNumber(fields[1])})
 		default:
@@ -152,20 +165,34 @@ func (h *harness) run(t *testing.T, script string) (out string) {
 	return out
 }
 
+func (h *harness) circular(t *testing.T, lock string) string {
+	var found []string
+	for lock, holders := range handle[*Response](t, h, &FindCircular{Locks: []int{lockNumber(lock)}}).Circular {
+		for holder := range holders {
+			found = append(found, holder.Name+" of "+lock)
+		}
+	}
+	slices.Sort(found)
+	return fmt.Sprintln("circular:", found)
+}
+
 func (h *harness) search(t *testing.T, requester *lease.ClientInfo) (out string) {
-	victims := handle[*Response](t, h, &FindVictims{Requester: requester, HoldersOnly: h.holdersOnly}).Victims
-	if cycle := handle[bool](t, h, &HasCycle{}); cycle != (len(victims) > 0) {
-		t.Errorf("HasCycle = %v, but there are %d victims", cycle, len(victims))
+	victims := handle[*Response](t, h, &FindVictims{Requester: requester, Rule: h.rule}).Victims
+	if found := handle[bool](t, h, &HasDeadlock{Rule: h.rule}); found != (len(victims) > 0) {
+		t.Errorf("HasDeadlock = %v, but there are %d victims", found, len(victims))
 	}
 	if len(victims) == 0 {
 		return "no deadlock\n"
 	}
 	for _, victim := range victims {
-		query := &Explain{Requester: requester, Victim: victim, HoldersOnly: h.holdersOnly}
+		query := &Explain{Requester: requester, Victim: victim, Rule: h.rule}
 		d := handle[*lease.Deadlock](t, h, query)
-		out += fmt.Sprintf("victim %s: %s", victim.Name, requester.Name)
+		out += fmt.Sprintf("victim %s: %s", victim.Name, d.Through[0].Waiter.Name)
 		for _, w := range d.Through {
 			out += fmt.Sprintf(" -%s-> %s", w.Lock, w.Blocker.Name)
+			if w.StuckHolders > 0 {
+				out += fmt.Sprintf(" (of %d stuck)", w.StuckHolders)
+			}
 		}
 		out += "\n"
 	}

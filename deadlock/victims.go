@@ -19,6 +19,7 @@ type lockMarks struct {
 	out        lease.Age   // the cost of the cheapest path from the lock to the requester
 	in         lease.Age   // the cost of the cheapest path from the requester to the lock
 	rear       *clientNode // the rearmost waiter at which a path enters the queue
+	subIndex   int         // in the subgraph, if one has been copied
 }
 
 // clientMarks holds what one search has computed about a waiter.
@@ -27,9 +28,13 @@ type clientMarks struct {
 	in      lease.Age // the lowest cost of a path from the requester that enters the queue here
 	reached bool      // a path enters the queue here or farther back
 	victim  bool
+
+	copied   bool // it is in the subgraph
+	subIndex int  // in the subgraph
 }
 
-// victims returns the clients to abort after r has joined a queue, youngest first.
+// victims returns the clients to abort under the rule AnyCycle, youngest first. The current search
+// must have found a cycle through r.
 //
 // Rules D3 to D6 abort the youngest client on any cycle and then search again, which is quadratic
 // if there are many victims. One search is enough, because a client is aborted if and only if it is
@@ -47,19 +52,10 @@ type clientMarks struct {
 // 3, so 5 is a victim. Client 4 is also a victim, with costs 2 and 0. Client 3 survives, because
 // the only path to it costs 5. The requester survives too, because its cheapest cycle costs 4.
 //
-// Every cycle passes through r, so the rest of the graph is acyclic. Pass 1 computes the costs back
-// to r depth first. Pass 2 computes the costs from r in topological order. Each pass examines a
-// reachable holder or waiter at most twice (S). If holdersOnly is set, a path that reaches a queue
-// goes straight on to the lock's holders, so neither pass examines the other waiters (N8).
-func (g *Graph) victims(r *clientNode, holdersOnly bool) []*lease.ClientInfo {
-	if r.holds == 0 {
-		return nil // r holds nothing and is last in its queue, so no edge leads to it
-	}
-	g.findPathsTo(r, holdersOnly)
-	if r.waitsFor.out == noPath {
-		return nil
-	}
-
+// Every cycle passes through r, so the rest of the graph is acyclic. Pass 1, which is searchFrom,
+// computes the costs back to r depth first. Pass 2 computes the costs from r in topological order.
+// Each pass examines a reachable holder or waiter at most twice (S).
+func (g *Graph) victims(r *clientNode) []*lease.ClientInfo {
 	var victims []*lease.ClientInfo
 	// consider makes c a victim if c is the youngest client on a cycle. others is the highest age
 	// among the other clients on that cycle.
@@ -84,8 +80,8 @@ func (g *Graph) victims(r *clientNode, holdersOnly bool) []*lease.ClientInfo {
 			behind = min(behind, g.marks(c).in)
 		}
 		for i := range l.holders.Len() {
-			if c := l.holders.At(i).clientNode; c != r && c.onCycle() {
-				g.visits++
+			if c := l.holders.At(i).clientNode; c != r && c.reachesRequester() {
+				g.summary.Visits++
 				consider(c, max(l.in, c.waitsFor.out))
 				g.enterQueue(c, max(l.in, c.age))
 			}
@@ -96,13 +92,25 @@ func (g *Graph) victims(r *clientNode, holdersOnly bool) []*lease.ClientInfo {
 	return victims
 }
 
-// findPathsTo starts a new search and runs pass 1. It computes lockMarks.out for every lock that is
-// reachable from r.
-func (g *Graph) findPathsTo(r *clientNode, holdersOnly bool) {
+// searchFrom starts a new search, which follows the edges to holders from the given locks. It lists
+// the locks that it reaches in g.finished, and computes their lockMarks.out. Any argument may be
+// nil.
+//
+// If there are cycles that avoid the requester r, only the lock at which the search begins is sure
+// to learn of a path to r.
+func (g *Graph) searchFrom(r *clientNode, locks ...*lockNode) {
 	g.search++
-	g.holdersOnly = holdersOnly
 	g.finished = g.finished[:0]
-	g.push(r.waitsFor)
+	for _, l := range locks {
+		if l != nil && l.search != g.search {
+			g.descend(l, r)
+		}
+	}
+}
+
+// descend searches depth first from a lock that the current search has not reached yet.
+func (g *Graph) descend(start *lockNode, r *clientNode) {
+	g.push(start)
 	for len(g.stack) > 0 {
 		l := g.stack[len(g.stack)-1]
 		if l.nextHolder == l.holders.Len() {
@@ -111,7 +119,7 @@ func (g *Graph) findPathsTo(r *clientNode, holdersOnly bool) {
 			continue
 		}
 
-		g.visits++
+		g.summary.Visits++
 		holder := l.holders.At(l.nextHolder).clientNode
 		next := holder.waitsFor
 		if holder == r {
@@ -133,17 +141,14 @@ func (g *Graph) push(l *lockNode) {
 	g.stack = append(g.stack, l)
 }
 
-// onCycle reports whether there is a path from c back to the requester. c must be reachable from
-// the requester.
-func (c *clientNode) onCycle() bool { return c.waitsFor != nil && c.waitsFor.out != noPath }
+// reachesRequester reports whether the current search has found a path from c to the requester. c
+// must be reachable from the requester.
+func (c *clientNode) reachesRequester() bool { return c.waitsFor != nil && c.waitsFor.out != noPath }
 
 // enterQueue records that a path with the given cost enters a queue at waiter c.
 func (g *Graph) enterQueue(c *clientNode, cost lease.Age) {
 	l := c.waitsFor
 	l.in = min(l.in, cost)
-	if g.holdersOnly {
-		return // l.rear stays nil, so pass 2 skips the queue
-	}
 	marks := g.marks(c)
 	marks.in = min(marks.in, cost)
 	if !marks.reached {
@@ -151,7 +156,7 @@ func (g *Graph) enterQueue(c *clientNode, cost lease.Age) {
 	}
 	// Stop at the first waiter that was reached before, because all those ahead of it were too.
 	for ; c != nil && !g.marks(c).reached; c = c.ahead {
-		g.visits++
+		g.summary.Visits++
 		c.reached = true
 	}
 }

@@ -100,7 +100,11 @@ func (a *sequencerActor) apply(cmd *pb.Command, call *Call) *pb.Response {
 	a.machine.Advance(lease.Instant(cmd.Time))
 	a.wakeAcquirePolls()
 
+	cycles := a.machine.Stats().Cycles
 	resp := a.machine.Apply(cmd)
+	if call != nil && a.machine.Stats().Cycles > cycles {
+		call.userState.cycleProneUntil = a.machine.Now().Add(cycleMemory)
+	}
 	a.wakeAcquirePolls()
 	if call != nil {
 		a.answerCommand(call, resp)
@@ -117,11 +121,6 @@ func (a *sequencerActor) onEvent(e *lease.Event) {
 		// An observer must not query the machine, so wakeAcquirePolls answers the poll later.
 		if p := a.acquirePolls[e.Client.ID]; p != nil {
 			a.decided = append(a.decided, p)
-		}
-	}
-	if e.Type == lease.EventDeadlock {
-		if user := a.userStates[e.Detail.Deadlock.Requester.User]; user != nil {
-			user.deadlockProneUntil = e.At.Add(deadlockMemory)
 		}
 	}
 	if a.term != nil && a.config.OnEvent != nil {

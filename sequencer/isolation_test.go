@@ -158,8 +158,35 @@ func TestRepeatedDeadlocksPayForTheirExplanations(t *testing.T) {
 		}
 		h.call("%s", lines[0])
 		first := h.backlog(lines[1:])[0]
-		if n := len(first.Commands); n*chain > maxLaneCost*explainedEdgesPerUnit {
+		if n := len(first.Commands); n*chain > maxLaneCost*cycleEdgesPerUnit {
 			t.Errorf("the first proposal explains %d cycles of %d edges", n, chain)
+		}
+	})
+}
+
+func TestHarmlessCyclesPayForTheirCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const chain = 1000
+		const slot = "lock:'pool' mode:MODE_SHARED limit:2 poll_timeout:{}"
+		h := newHarness(t, Config{Inline: true}, false)
+		for i := range chain {
+			h.call("s%d open_session", i)
+			h.call("s%d acquire seq:1 lock:'L%d'", i, i)
+		}
+		h.call("running open_session")
+		h.call("running acquire seq:1 %s", slot)
+		h.call("s0 acquire seq:2 %s", slot)
+		for i := range chain - 1 {
+			h.call("s%d acquire seq:3 lock:'L%d' poll_timeout:{}", i, i+1)
+		}
+		var lines []string
+		for seq := 2; seq < 50; seq++ { // each closes a cycle through the pool
+			lines = append(lines, fmt.Sprintf("s%d acquire seq:%d %s", chain-1, seq, slot))
+		}
+		h.call("%s", lines[0])
+		first := h.backlog(lines[1:])[0]
+		if n := len(first.Commands); n*chain > maxLaneCost*cycleEdgesPerUnit {
+			t.Errorf("the first proposal checks %d cycles of %d edges", n, chain)
 		}
 	})
 }

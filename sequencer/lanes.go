@@ -34,11 +34,11 @@ const (
 	leasesPerUnit = 2   // in a keepalive response
 	edgesPerUnit  = 256 // in a deadlock search
 
-	// Explaining a deadlock is far slower than searching for one, but rare. The estimate includes
-	// the cost of an explanation only if the user has caused a deadlock within the last
-	// deadlockMemory.
-	explainedEdgesPerUnit = 8
-	deadlockMemory        = lease.Duration(time.Minute)
+	// Deciding whether a cycle is a deadlock and explaining it is far slower than searching for
+	// one, but rare. The estimate includes that cost only if one of the user's acquires has closed
+	// a cycle within the last cycleMemory.
+	cycleEdgesPerUnit = 8
+	cycleMemory       = lease.Duration(time.Minute)
 
 	// maxReadBytes limits the responses to one user's queries between two proposals.
 	maxReadBytes = wire.MaxPageBytes
@@ -212,8 +212,8 @@ func (a *sequencerActor) acquireCost(req *pb.AcquireRequest, user *userState, ac
 	if !mayHold || !mayWait {
 		return cost
 	}
-	if a.machine.Now() < user.deadlockProneUntil {
-		return cost + edges/explainedEdgesPerUnit
+	if a.machine.Now() < user.cycleProneUntil {
+		return cost + edges/cycleEdgesPerUnit
 	}
 	return cost + edges/edgesPerUnit
 }

@@ -24,7 +24,7 @@ type userState struct {
 	readBytes int    // spent on queries in readRound; see mayRead
 	readRound uint64 // a value of sequencerActor.round
 
-	deadlockProneUntil lease.Instant // see deadlockMemory
+	cycleProneUntil lease.Instant // see cycleMemory
 }
 
 func (a *sequencerActor) stateOf(user *access.User) *userState {

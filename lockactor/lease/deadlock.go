@@ -8,6 +8,9 @@ type Wait struct {
 	Blocker *ClientInfo
 	Mode    Mode  // of the blocker's lease or request
 	Token   Token // of the blocker's lease, or zero if it is queued
+	// StuckHolders is set if Lock is a semaphore, for which the waiter does not need every holder
+	// to leave. It is the number of holders that are stuck, including Blocker (N11).
+	StuckHolders uint32
 }
 
 // A Deadlock explains one round of rule D3, just before its victim is aborted.
@@ -16,10 +19,11 @@ type Deadlock struct {
 	Lock      string      // the lock that it asked for
 	Victim    *ClientInfo // the youngest client on a cycle (D4)
 
-	// Through is a shortest cycle that includes the victim. It starts and ends at the requester. In
-	// a live engine, it starts at the victim instead, and may be truncated.
+	// Through is a short cycle that includes the victim. It starts and ends at the requester. In a
+	// live engine, it starts at the victim instead, may be truncated, and may avoid the requester.
 	Through []Wait
-	// Count is the number of clients on cycles through the requester.
+	// Count is the number of clients on cycles through the requester. In a live engine, only stuck
+	// sessions count (N11).
 	Count int
 	// Members lists those clients from oldest to youngest, so the victim is last. If there are more
 	// than 100, the oldest are omitted.

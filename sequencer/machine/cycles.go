@@ -3,6 +3,7 @@ package machine
 import (
 	"slices"
 
+	"github.com/leasekeeper/lkactor/deadlock"
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
@@ -55,8 +56,19 @@ func (m *Machine) addToGraph(l *lockRecord) {
 	m.sendToGraph(l, m.graphEvents)
 }
 
-// breakCycles aborts clients until the request that c has just made, if it is queued, is on no
-// cycle. It returns their names in abort order (D2 to D6, N8).
+// deadlockRule returns the rule that is in force.
+func (m *Machine) deadlockRule() deadlock.Rule {
+	switch {
+	case m.live == nil:
+		return deadlock.AnyCycle
+	case m.live.version < stuckVersion:
+		return deadlock.HolderCycle
+	}
+	return deadlock.Stuck
+}
+
+// breakCycles aborts clients until the request that c has just made, if it is queued, is in no
+// deadlock. It returns their names in abort order (D2 to D6, N8, N11).
 func (m *Machine) breakCycles(c *clientRecord) (aborted []string) {
 	if c.Waiting == "" {
 		return nil
@@ -74,11 +86,13 @@ func (m *Machine) breakCycles(c *clientRecord) (aborted []string) {
 			m.emitDeadlock(c, victim, len(aborted) < explanations)
 		}
 		aborted = append(aborted, victim.info.Name)
+		raisedNeeds := m.graph.RaisedNeeds
 		joined := m.abort(victim)
 		if c.Waiting == "" {
-			break // c was aborted or has been granted the lock, so no cycle remains (D6)
+			break // c was aborted or has been granted the lock, so no deadlock remains (D6)
 		}
-		if joined {
+		raisedNeed := m.graph.RaisedNeeds > raisedNeeds && m.deadlockRule() == deadlock.Stuck
+		if joined || raisedNeed {
 			victims = m.findVictims(c)
 		}
 	}

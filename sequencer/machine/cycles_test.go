@@ -61,3 +61,88 @@ func TestN8_SearchAndExplanationWalkNoQueue(t *testing.T) {
 		t.Errorf("examined %d edges with long queues, want %d as without them", got, want)
 	}
 }
+
+// edgesOfAcquire returns the number of edges that an acquire examines, and the number of its
+// victims.
+func edgesOfAcquire(f *machinetest.Fleet, acquire func()) (edges, victims int) {
+	f.Observe(machine.Observer{Event: func(e *lease.Event) {
+		if e.Type == lease.EventDeadlock {
+			victims++
+		}
+	}})
+	before := f.Stats().Visits
+	acquire()
+	return int(f.Stats().Visits - before), victims
+}
+
+// In each case, session "me" holds lock L and then requests a slot of the pool.
+func TestN11_CostOfARequest(t *testing.T) {
+	fillPool := func(f *machinetest.Fleet, n int) {
+		for i := range n {
+			f.Take(fmt.Sprint("holder", i), "pool", n)
+		}
+	}
+	awaitL := func(f *machinetest.Fleet, n int) {
+		for i := range n {
+			f.Acquire(fmt.Sprint("holder", i), "L")
+		}
+	}
+	tests := []struct {
+		name string
+		// setup builds a state of size n. It returns the limit of the request, and what to expect.
+		setup func(f *machinetest.Fleet, n int) (limit, victims, maxEdges int)
+	}{
+		{"without a cycle, each holder is examined once", func(f *machinetest.Fleet, n int) (int, int, int) {
+			fillPool(f, n)
+			return n, 0, n
+		}},
+		{"all holders but one are on cycles", func(f *machinetest.Fleet, n int) (int, int, int) {
+			fillPool(f, n)
+			awaitL(f, n-1)
+			return n, 0, 5 * n
+		}},
+		{"half of the holders must be aborted", func(f *machinetest.Fleet, n int) (int, int, int) {
+			fillPool(f, n)
+			awaitL(f, n)
+			return n / 2, n/2 + 1, 40 * n // the first four victims get an explanation
+		}},
+		{"the queue is long and has many limits", func(f *machinetest.Fleet, n int) (int, int, int) {
+			fillPool(f, 2)
+			awaitL(f, 1)
+			for i := range n {
+				waiter := fmt.Sprint("waiter", i)
+				f.Acquire(waiter, waiter)
+				f.Take(waiter, "pool", 2+i)
+			}
+			return 2, 0, 10
+		}},
+		{"other cycles are not reachable", func(f *machinetest.Fleet, n int) (int, int, int) {
+			fillPool(f, 2)
+			awaitL(f, 1)
+			for i := range n {
+				id := fmt.Sprint(i)
+				f.Take("running"+id, "pool"+id, 2)
+				f.Take("a"+id, "pool"+id, 2)
+				f.Acquire("b"+id, "L"+id)
+				f.Take("b"+id, "pool"+id, 2)
+				f.Acquire("a"+id, "L"+id)
+			}
+			return 2, 0, 10
+		}},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			for _, n := range []int{100, machine.LargeSize} {
+				f := machinetest.NewFleet(t)
+				f.Acquire("me", "L")
+				f.Acquire("bystander", "L")
+				limit, wantVictims, maxEdges := test.setup(f, n)
+				edges, victims := edgesOfAcquire(f, func() { f.Take("me", "pool", limit) })
+				if victims != wantVictims || edges == 0 || edges > maxEdges {
+					t.Errorf("size %d: %d victims, want %d; %d edges examined, want 1 to %d",
+						n, victims, wantVictims, edges, maxEdges)
+				}
+			}
+		})
+	}
+}

@@ -123,6 +123,7 @@ type Stats struct {
 	Waiters      int    // queued requests
 	GraphHolders int    // holders of the locks in the wait-for graph
 	Visits       uint64 // edges examined by deadlock searches
+	Cycles       uint64 // deadlock searches that found a cycle, even if it was no deadlock (N11)
 
 	// The remaining fields are zero in a plain machine.
 
@@ -142,6 +143,7 @@ func (m *Machine) Stats() Stats {
 		Waiters:      m.waiters,
 		GraphHolders: m.graph.Holders,
 		Visits:       m.graph.Visits,
+		Cycles:       m.graph.Cycles,
 		TokenFloor:   m.floor,
 	}
 	if m.live != nil {

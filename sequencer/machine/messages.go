@@ -283,13 +283,26 @@ func (m *Machine) removeFromGraph(l *lockRecord) {
 
 // findVictims returns the clients to abort because c has joined a queue, in abort order.
 func (m *Machine) findVictims(c *clientRecord) []*lease.ClientInfo {
-	m.outbox.findVictims = deadlock.FindVictims{Requester: c.info, HoldersOnly: m.live != nil}
+	m.outbox.findVictims = deadlock.FindVictims{Requester: c.info, Rule: m.deadlockRule()}
 	return m.commandGraph(&m.outbox.findVictims).Victims
 }
 
 func (m *Machine) explainVictim(requester, victim *lease.ClientInfo) *lease.Deadlock {
-	query := &deadlock.Explain{Requester: requester, Victim: victim, HoldersOnly: m.live != nil}
+	query := &deadlock.Explain{Requester: requester, Victim: victim, Rule: m.deadlockRule()}
 	return ask[*lease.Deadlock](&m.graph, m.graph.actor, query)
 }
 
-func (m *Machine) hasCycle() bool { return ask[bool](&m.graph, m.graph.actor, &deadlock.HasCycle{}) }
+func (m *Machine) hasDeadlock() bool {
+	return ask[bool](&m.graph, m.graph.actor, &deadlock.HasDeadlock{Rule: m.deadlockRule()})
+}
+
+// findCircular returns the circular holders of the named locks, and of those that they lead to.
+func (m *Machine) findCircular(locks []string) deadlock.Circular {
+	command := new(deadlock.FindCircular)
+	for _, name := range locks {
+		if l := m.locks.get(name); l != nil && l.inGraph {
+			command.Locks = append(command.Locks, l.index)
+		}
+	}
+	return m.commandGraph(command).Circular
+}

@@ -4,6 +4,7 @@ import (
 	"iter"
 
 	"github.com/leasekeeper/lkactor/clientactor"
+	"github.com/leasekeeper/lkactor/deadlock"
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
@@ -50,6 +51,14 @@ func (r Reader) Lock(name string) LockInfo { return LockInfo{name, r.m.peekLock(
 // Describe returns the holders and waiters of a lock. It sends a message if the lock is in use.
 func (r Reader) Describe(lock string, query lockactor.Describe) *lockactor.Description {
 	return r.m.describeLock(r.m.peekLock(lock), query)
+}
+
+// Circular returns the circular holders of the named locks, and of all locks that are reachable
+// from them (N11). It also returns the number of edges that it has examined.
+func (r Reader) Circular(locks []string) (circular deadlock.Circular, edges int) {
+	before := r.m.graph.Visits
+	circular = r.m.findCircular(locks)
+	return circular, int(r.m.graph.Visits - before)
 }
 
 // Value returns a stored value, or "" if there is none. It sends a message if the lock is in use

@@ -131,10 +131,11 @@ func (r *restorer) restoreSession(s *pb.SessionState) error {
 	}
 	for _, e := range s.LastCycle {
 		last.Cycle = append(last.Cycle, lease.Wait{
-			Waiter:  clientFromProto(e.Waiter),
-			Lock:    e.Lock,
-			Blocker: clientFromProto(e.Blocker),
-			Token:   lease.Token(e.Token),
+			Waiter:       clientFromProto(e.Waiter),
+			Lock:         e.Lock,
+			Blocker:      clientFromProto(e.Blocker),
+			Token:        lease.Token(e.Token),
+			StuckHolders: e.StuckHolders,
 		})
 	}
 	session := &clientactor.SessionState{
@@ -251,8 +252,8 @@ func (r *restorer) checkRestored() error {
 	if r.NextDeadline() <= r.now {
 		return errors.New("a lease, minimum hold or session should have expired")
 	}
-	if r.hasCycle() {
-		return errors.New("the wait-for graph has a cycle")
+	if r.hasDeadlock() {
+		return errors.New("the wait-for graph has a deadlock")
 	}
 	return nil
 }

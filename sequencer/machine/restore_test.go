@@ -48,7 +48,7 @@ func TestRestoreRejectsInconsistentSnapshots(t *testing.T) {
 			m.Claims[0].SessionId = a.Info.Id
 			m.Claims = append(m.Claims, l.Claims[1])
 		},
-		"has a cycle": func() {
+		"has a deadlock": func() {
 			request := proto.CloneOf(l.Claims[1])
 			request.SessionId = a.Info.Id
 			a.LastLock = "M"
@@ -68,5 +68,24 @@ func TestRestoreRejectsInconsistentSnapshots(t *testing.T) {
 		if _, err := machinetest.Restore(records); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got error %v, want one with %q", err, want)
 		}
+	}
+}
+
+func TestN11_RestoreAcceptsAHarmlessCycle(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	f.Take("running", "pool", 2)
+	f.Take("a", "pool", 2)
+	f.Acquire("b", "L")
+	f.Take("b", "pool", 2)
+	f.Acquire("a", "L")
+
+	records := machinetest.ReadSnapshot(t, f.Snapshot())
+	restored, err := machinetest.Restore(records)
+	if err != nil || restored.Stats().Waiters != 2 {
+		t.Fatalf("the two waiters on the cycle were not restored: %v", err)
+	}
+	records[0].GetEngine().ClusterVersion = 1
+	if _, err := machinetest.Restore(records); err == nil {
+		t.Error("a snapshot of cluster version 1 has a cycle, but was accepted")
 	}
 }

@@ -1883,13 +1883,15 @@ func (x *GetWaitChainRequest) GetSessionId() string {
 type GetWaitChainResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The requested session, followed breadth first by the listed holders that are waiting
-	// themselves. Empty if the session is not waiting. At most 100 links.
+	// themselves and are not circular, so the links form no cycle. Empty if the session is not
+	// waiting. At most 100 links.
 	Links []*GetWaitChainResponse_Link `protobuf:"bytes,1,rep,name=links,proto3" json:"links,omitempty"`
 	// Set if holders or links were left out.
 	Truncated bool   `protobuf:"varint,2,opt,name=truncated,proto3" json:"truncated,omitempty"`
 	Revision  uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The IDs of the listed holders that are waiting, but whose links were left out. Call
-	// GetWaitChain for them to continue. Any other listed holder without a link is a root blocker.
+	// GetWaitChain for them to continue. Any other listed holder without a link is a root blocker,
+	// unless it is circular.
 	ContinuesAt   []string `protobuf:"bytes,4,rep,name=continues_at,json=continuesAt,proto3" json:"continues_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3780,8 +3782,8 @@ func (x *GetStatsResponse_Sample) GetMaxWait() *durationpb.Duration {
 	return nil
 }
 
-// Blocker is a session that is among the first 10 holders of a lock with waiters, or the minimum
-// hold on such a lock.
+// Blocker is a session that is among the first 10 holders of a lock with waiters, not counting
+// circular ones, or the minimum hold on such a lock.
 type GetStatsResponse_Blocker struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The session, with its lease on lock. Unset for a minimum hold.

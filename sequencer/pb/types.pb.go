@@ -655,10 +655,14 @@ func (x *Session) GetWaitingFor() string {
 
 // Holder is a lease together with its session.
 type Holder struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Session       *SessionInfo           `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
-	Lease         *Lease                 `protobuf:"bytes,2,opt,name=lease,proto3" json:"lease,omitempty"`
-	HeldFor       *durationpb.Duration   `protobuf:"bytes,3,opt,name=held_for,json=heldFor,proto3" json:"held_for,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Session *SessionInfo           `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
+	Lease   *Lease                 `protobuf:"bytes,2,opt,name=lease,proto3" json:"lease,omitempty"`
+	HeldFor *durationpb.Duration   `protobuf:"bytes,3,opt,name=held_for,json=heldFor,proto3" json:"held_for,omitempty"`
+	// Only in GetLock and GetWaitChain, for a holder of a semaphore: it is itself waiting for this
+	// lock's queue to move, through other sessions. That is no deadlock, because the queue depends on
+	// the other holders (N11).
+	Circular      bool `protobuf:"varint,4,opt,name=circular,proto3" json:"circular,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -712,6 +716,13 @@ func (x *Holder) GetHeldFor() *durationpb.Duration {
 		return x.HeldFor
 	}
 	return nil
+}
+
+func (x *Holder) GetCircular() bool {
+	if x != nil {
+		return x.Circular
+	}
+	return false
 }
 
 // Waiter is a queued request.
@@ -859,7 +870,7 @@ func (x *MinHold) GetSession() *SessionInfo {
 type Lock struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// In token order.
+	// In token order. If not all of them fit, circular holders are left out first.
 	Holders     []*Holder `protobuf:"bytes,2,rep,name=holders,proto3" json:"holders,omitempty"`
 	HolderCount uint32    `protobuf:"varint,3,opt,name=holder_count,json=holderCount,proto3" json:"holder_count,omitempty"`
 	// In queue order.
@@ -1057,7 +1068,10 @@ type WaitEdge struct {
 	Lock    string                 `protobuf:"bytes,2,opt,name=lock,proto3" json:"lock,omitempty"`
 	Blocker *SessionInfo           `protobuf:"bytes,3,opt,name=blocker,proto3" json:"blocker,omitempty"`
 	// The token of the blocker's lease.
-	Token         int64 `protobuf:"varint,4,opt,name=token,proto3" json:"token,omitempty"`
+	Token int64 `protobuf:"varint,4,opt,name=token,proto3" json:"token,omitempty"`
+	// Set if the lock is a semaphore, for which the waiter does not need every holder to leave. It is
+	// the number of holders that were stuck, including the blocker (N11).
+	StuckHolders  uint32 `protobuf:"varint,5,opt,name=stuck_holders,json=stuckHolders,proto3" json:"stuck_holders,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1116,6 +1130,13 @@ func (x *WaitEdge) GetBlocker() *SessionInfo {
 func (x *WaitEdge) GetToken() int64 {
 	if x != nil {
 		return x.Token
+	}
+	return 0
+}
+
+func (x *WaitEdge) GetStuckHolders() uint32 {
+	if x != nil {
+		return x.StuckHolders
 	}
 	return 0
 }
@@ -1398,11 +1419,12 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\vlease_count\x18\x05 \x01(\rR\n" +
 	"leaseCount\x12\x1f\n" +
 	"\vwaiting_for\x18\x06 \x01(\tR\n" +
-	"waitingFor\"\x9a\x01\n" +
+	"waitingFor\"\xb6\x01\n" +
 	"\x06Holder\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12'\n" +
 	"\x05lease\x18\x02 \x01(\v2\x11.lkactor.v1.LeaseR\x05lease\x124\n" +
-	"\bheld_for\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\aheldFor\"\xcd\x01\n" +
+	"\bheld_for\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\aheldFor\x12\x1a\n" +
+	"\bcircular\x18\x04 \x01(\bR\bcircular\"\xcd\x01\n" +
 	"\x06Waiter\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12$\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x10.lkactor.v1.ModeR\x04mode\x12\x1a\n" +
@@ -1430,12 +1452,13 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\bduration\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\bduration\x126\n" +
 	"\tended_ago\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\bendedAgo\x12'\n" +
 	"\x05cause\x18\x05 \x01(\x0e2\x11.lkactor.v1.CauseR\x05cause\x12\x18\n" +
-	"\arevoked\x18\x06 \x01(\bR\arevoked\"\x98\x01\n" +
+	"\arevoked\x18\x06 \x01(\bR\arevoked\"\xbd\x01\n" +
 	"\bWaitEdge\x12/\n" +
 	"\x06waiter\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\x06waiter\x12\x12\n" +
 	"\x04lock\x18\x02 \x01(\tR\x04lock\x121\n" +
 	"\ablocker\x18\x03 \x01(\v2\x17.lkactor.v1.SessionInfoR\ablocker\x12\x14\n" +
-	"\x05token\x18\x04 \x01(\x03R\x05token\"\xf8\x03\n" +
+	"\x05token\x18\x04 \x01(\x03R\x05token\x12#\n" +
+	"\rstuck_holders\x18\x05 \x01(\rR\fstuckHolders\"\xf8\x03\n" +
 	"\x05Event\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12)\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x15.lkactor.v1.EventTypeR\x04type\x12.\n" +

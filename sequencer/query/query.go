@@ -85,7 +85,10 @@ func (v *view) read(req *pb.ReadRequest) *pb.Response {
 }
 
 func (v *view) getLock(req *pb.GetLockRequest) *pb.Response {
-	resp := &pb.GetLockResponse{Lock: v.lock(req.Lock, wire.MaxPageItems), Revision: v.revision()}
+	v.origins = []string{req.Lock}
+	query := lockactor.Describe{MaxHolders: wire.MaxPageItems, MaxWaiters: wire.MaxPageItems}
+	lock, _ := v.tracedLock(v.state.Lock(req.Lock), query)
+	resp := &pb.GetLockResponse{Lock: lock, Revision: v.revision()}
 	return &pb.Response{Result: &pb.Response_GetLock{GetLock: resp}}
 }
 
@@ -133,12 +136,16 @@ func (v *view) blockedBy(root machine.SessionInfo) (blocked []*pb.GetSessionResp
 				continue
 			}
 			seen[l.Name] = true
-			d := v.describe(l, lockactor.Describe{MaxWaiters: wire.MaxPageItems - len(page.Items)})
+			// One more than fits on the page is needed, because root may be among them.
+			d := v.describe(l, lockactor.Describe{MaxWaiters: wire.MaxPageItems - len(page.Items) + 1})
 			for i := range l.Waiters {
 				if page.Full() {
 					return page.Items, true
 				}
 				w := &d.Waiters[i]
+				if w.Client == root.Client {
+					continue // a cycle through a semaphore has led back to it (N11)
+				}
 				page.Add(&pb.GetSessionResponse_Blocked{
 					Waiter: v.waiter(w, i+1),
 					Lock:   l.Name,
@@ -270,9 +277,11 @@ func (v *view) sessionState(c machine.SessionInfo) pb.ListSessionsRequest_State 
 }
 
 func (v *view) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
-	if _, err := v.visibleSession(req.SessionId); err != nil {
+	start, err := v.visibleSession(req.SessionId)
+	if err != nil {
 		return err.Response()
 	}
+	v.origins = []string{start.Waiting}
 	resp := &pb.GetWaitChainResponse{Revision: v.revision()}
 	page := wire.Page[*pb.GetWaitChainResponse_Link]{MaxItems: maxChainLinks}
 	seen := make(map[string]bool)
@@ -295,12 +304,13 @@ func (v *view) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
 
 		l := v.state.Lock(c.Waiting)
 		query := lockactor.Describe{MaxHolders: wire.MaxSummaryItems, MaxWaiters: wire.MaxSummaryItems, Waiter: c.Client}
-		d := v.describe(l, query)
-		link := &pb.GetWaitChainResponse_Link{Waiter: v.waiter(d.Request, d.Position), Lock: v.describedLock(l, d)}
-		page.Add(link)
+		lock, d := v.tracedLock(l, query)
+		page.Add(&pb.GetWaitChainResponse_Link{Waiter: v.waiter(d.Request, d.Position), Lock: lock})
 		resp.Truncated = resp.Truncated || l.Holders > wire.MaxSummaryItems
-		for _, h := range link.Lock.Holders {
-			queue = append(queue, h.Session.Id)
+		for _, h := range lock.Holders {
+			if !h.Circular {
+				queue = append(queue, h.Session.Id)
+			}
 		}
 	}
 	resp.Links = page.Items

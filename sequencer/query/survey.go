@@ -32,21 +32,10 @@ func (v *view) getStats() *pb.Response {
 		byClient: make(map[*lease.ClientInfo]*blocker),
 	}
 
-	// Begin with the oldest requests, so that a stuck job is found however many busy locks there
-	// are.
 	oldest, since := v.state.OldestWaits(maxOldestRequests)
-	for _, lock := range oldest {
-		if v.sees(lock) {
-			s.visit(lock)
-		}
-	}
-	for _, prefix := range v.user.Visible("") {
-		for lock := range v.state.Locks(prefix, true) {
-			if !strings.HasPrefix(lock, prefix) || s.truncated {
-				break
-			}
-			s.visit(lock)
-		}
+	v.origins = v.surveyOrigins(oldest)
+	for _, lock := range v.origins {
+		s.visit(lock)
 	}
 
 	if v.sees("") {
@@ -68,6 +57,23 @@ func (v *view) getStats() *pb.Response {
 	resp.Roots = s.rankRoots()
 	resp.Truncated = s.truncated
 	return &pb.Response{Result: &pb.Response_GetStats{GetStats: resp}}
+}
+
+// surveyOrigins returns the visible locks at which a survey starts. If it leaves any out, it
+// returns more than the survey can examine. The locks of the oldest requests come first, so that a
+// stuck job is found however many busy locks there are.
+func (v *view) surveyOrigins(oldest []string) []string {
+	origins := slices.DeleteFunc(oldest, func(lock string) bool { return !v.sees(lock) })
+	limit := len(origins) + maxSurveyed + 1
+	for _, prefix := range v.user.Visible("") {
+		for lock := range v.state.Locks(prefix, true) {
+			if !strings.HasPrefix(lock, prefix) || len(origins) == limit {
+				break
+			}
+			origins = append(origins, lock)
+		}
+	}
+	return origins
 }
 
 // A survey finds the sessions and minimum holds that block others. It looks only at contended
@@ -138,7 +144,7 @@ type blocker struct {
 
 // visit credits the holders of a contended lock with its waiters, and visits the locks for which
 // those holders wait. It returns nil if the survey has reached maxSurveyed. The recursion
-// terminates because the wait-for graph has no cycle between commands (D3).
+// terminates because every cycle passes through a circular holder, and it skips those (N11).
 func (s *survey) visit(lock string) *queue {
 	if q := s.queues[lock]; q != nil {
 		return q
@@ -149,13 +155,13 @@ func (s *survey) visit(lock string) *queue {
 	}
 
 	l := s.state.Lock(lock)
-	d := s.describe(l, lockactor.Describe{MaxHolders: wire.MaxSummaryItems, MaxWaiters: 1})
+	d := s.describeWithoutCircular(l, wire.MaxSummaryItems)
 	s.examined += 1 + len(d.Holders)
 	isRoot := func(holder lease.Entry) bool { return s.blockerOf(holder.Client).root }
 	limit := min(maxExtraHolders-s.extraHolders, l.Holders)
 	if limit > len(d.Holders) && !slices.ContainsFunc(d.Holders, isRoot) {
 		// The first holders are all waiting, so the one that is stuck may be further down.
-		d = s.describe(l, lockactor.Describe{MaxHolders: limit, MaxWaiters: 1})
+		d = s.describeWithoutCircular(l, limit)
 		s.examined += len(d.Holders)
 		s.extraHolders += len(d.Holders)
 	}
@@ -181,6 +187,14 @@ func (s *survey) visit(lock string) *queue {
 	s.queues[lock] = q
 	s.order = append(s.order, q)
 	return q
+}
+
+// describeWithoutCircular returns the first waiter of a lock, and up to limit of the holders that
+// it depends on.
+func (s *survey) describeWithoutCircular(l machine.LockInfo, limit int) *lockactor.Description {
+	d, circular := s.describeBlockers(l, lockactor.Describe{MaxHolders: limit, MaxWaiters: 1})
+	d.Holders = slices.DeleteFunc(d.Holders, func(h lease.Entry) bool { return circular[h.Client] })
+	return d
 }
 
 func newBlocker() *blocker {

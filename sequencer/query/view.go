@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/leasekeeper/lkactor/deadlock"
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/access"
@@ -13,8 +14,12 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// lockQueryBytes is the cost of asking a lock actor, which takes two goroutine switches.
-const lockQueryBytes = 256
+const (
+	// lockQueryBytes is the cost of asking a lock actor, which takes two goroutine switches.
+	lockQueryBytes = 256
+	// edgeBytes is the cost of examining an edge of the wait-for graph.
+	edgeBytes = 16
+)
 
 // A view answers one query. Its protobuf messages share no memory with the state.
 type view struct {
@@ -22,6 +27,9 @@ type view struct {
 	state machine.Reader
 	user  *access.User // determines what the response omits
 	cost  int          // see Answer
+
+	origins  []string          // the locks from which the query follows waits
+	circular deadlock.Circular // nil until it is needed; see circularHolders
 }
 
 // describe asks a lock for its holders and waiters, and adds the cost.
@@ -30,6 +38,52 @@ func (v *view) describe(l machine.LockInfo, query lockactor.Describe) *lockactor
 		v.cost += lockQueryBytes
 	}
 	return v.state.Describe(l.Name, query)
+}
+
+// mayHaveCircular reports whether a lock can have circular holders: its first waiter must not need
+// all of them to leave (N11). The description must include that waiter.
+func mayHaveCircular(d *lockactor.Description) bool {
+	return len(d.Waiters) > 0 && d.Waiters[0].Limit > 1
+}
+
+// circularHolders returns the circular holders of a lock, which must be reachable from v.origins.
+// The first call that needs them searches the wait-for graph, and adds the cost.
+func (v *view) circularHolders(lock string, d *lockactor.Description) map[*lease.ClientInfo]bool {
+	if !mayHaveCircular(d) {
+		return nil
+	}
+	if v.circular == nil {
+		var edges int
+		v.circular, edges = v.state.Circular(v.origins)
+		v.cost += edges * edgeBytes
+	}
+	return v.circular[lock]
+}
+
+// describeBlockers is like describe, but if not all holders fit, it leaves out circular ones first,
+// so that a wait chain always leads to a root blocker. It also returns the circular holders.
+func (v *view) describeBlockers(
+	l machine.LockInfo, query lockactor.Describe,
+) (*lockactor.Description, map[*lease.ClientInfo]bool) {
+	d := v.describe(l, query)
+	circular := v.circularHolders(l.Name, d)
+	if len(circular) == 0 || l.Holders <= query.MaxHolders {
+		return d, circular
+	}
+
+	all := v.describe(l, lockactor.Describe{MaxHolders: query.MaxHolders + len(circular)})
+	room := query.MaxHolders - (l.Holders - len(circular)) // for circular holders
+	d.Holders = d.Holders[:0]
+	for _, h := range all.Holders {
+		if circular[h.Client] {
+			room--
+		}
+		fits := !circular[h.Client] || room >= 0
+		if fits && len(d.Holders) < query.MaxHolders {
+			d.Holders = append(d.Holders, h)
+		}
+	}
+	return d, circular
 }
 
 // leasesOf asks a session for its leases, and adds the cost.
@@ -65,6 +119,16 @@ func (v *view) lock(name string, limit int) *pb.Lock {
 	l := v.state.Lock(name)
 	d := v.describe(l, lockactor.Describe{MaxHolders: limit, MaxWaiters: limit})
 	return v.describedLock(l, d)
+}
+
+// tracedLock is like describeBlockers, but returns the lock as a response has it.
+func (v *view) tracedLock(l machine.LockInfo, query lockactor.Describe) (*pb.Lock, *lockactor.Description) {
+	d, circular := v.describeBlockers(l, query)
+	out := v.describedLock(l, d)
+	for i, h := range out.Holders {
+		h.Circular = circular[d.Holders[i].Client]
+	}
+	return out, d
 }
 
 func (v *view) describedLock(l machine.LockInfo, d *lockactor.Description) *pb.Lock {

@@ -26,11 +26,12 @@ type LiveProfile struct {
 
 	sessions int
 	locks    int
-	acquires int // weight of new acquires; all other actions weigh about 100 together
-	advance  int // percentage of actions that advance the clock
-	shared   int // percentage of acquires in shared mode
-	minHold  int // percentage of exclusive acquires with a minimum hold
-	mutate   int // percentage of requests with one field set to a boundary value
+	acquires int      // weight of new acquires; all other actions weigh about 100 together
+	advance  int      // percentage of actions that advance the clock
+	shared   int      // percentage of acquires in shared mode
+	minHold  int      // percentage of exclusive acquires with a minimum hold
+	limits   []uint32 // of the shared acquires, if not the usual mix
+	mutate   int      // percentage of requests with one field set to a boundary value
 
 	// setup builds a state that random actions are unlikely to reach.
 	setup func(*liveGen)
@@ -42,6 +43,9 @@ var LiveProfiles = []LiveProfile{
 	{Name: "minimum holds", sessions: 3, locks: 2, acquires: 30, advance: 8, minHold: 90},
 	{Name: "semaphores", sessions: 9, locks: 2, acquires: 60, advance: 5, shared: 95},
 	{Name: "deadlocks", sessions: 12, locks: 5, acquires: 250, advance: 2, shared: 55, minHold: 10},
+	{Name: "pools", sessions: 10, locks: 4, acquires: 400, advance: 1, shared: 80, limits: []uint32{2, 2, 3, 3, 4}},
+	{Name: "large pool", sessions: 18, locks: 3, acquires: 60, advance: 1, shared: 50, limits: []uint32{11, 12, 13},
+		setup: (*liveGen).largePool},
 	{Name: "idle locks", sessions: 2, locks: 6, acquires: 20, advance: 30, shared: 20, minHold: 20},
 	{Name: "boundary values", sessions: 4, locks: 3, acquires: 50, advance: 8, shared: 40, minHold: 30, mutate: 35},
 	{Name: "many holders", sessions: 36, locks: 2, acquires: 40, advance: 2, shared: 90, setup: (*liveGen).manyHolders},
@@ -66,7 +70,7 @@ func Commands(seed uint64, p LiveProfile) []*pb.Command {
 	upgradeAt := g.rng.IntN(liveSteps / 4) // until then, the rules of version 1 apply
 	for i := range liveSteps {
 		if i == upgradeAt {
-			g.append(&pb.Command{Kind: &pb.Command_ClusterVersion{ClusterVersion: reference.ClusterVersion}})
+			g.upgrade()
 		}
 		g.step()
 	}
@@ -98,6 +102,11 @@ type client struct {
 	user string
 	seq  uint64
 	last *pb.AcquireRequest
+}
+
+// upgrade enables the newest cluster version.
+func (g *liveGen) upgrade() {
+	g.append(&pb.Command{Kind: &pb.Command_ClusterVersion{ClusterVersion: reference.ClusterVersion}})
 }
 
 // step advances the clock, possibly by zero, and runs one action.

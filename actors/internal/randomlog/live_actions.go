@@ -2,6 +2,7 @@ package randomlog
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -49,7 +50,7 @@ func (g *liveGen) acquire(c *client) {
 	req := &pb.AcquireRequest{Lock: g.lock(), NoWait: g.percent(8), Mode: choose(g, 0, pb.Mode_MODE_EXCLUSIVE)}
 	if g.percent(g.p.shared) {
 		req.Mode = pb.Mode_MODE_SHARED
-		req.Limit = choose[uint32](g, 0, 0, 0, 1, 2, 3, 4, 30, 100)
+		req.Limit = g.limit()
 	} else if g.percent(g.p.minHold) {
 		req.MinHold = g.duration()
 	}
@@ -60,6 +61,13 @@ func (g *liveGen) acquire(c *client) {
 		req.MaxQueue = choose[uint32](g, 1, 2, 3)
 	}
 	g.sendAcquire(c, req)
+}
+
+func (g *liveGen) limit() uint32 {
+	if g.p.limits != nil {
+		return choose(g, g.p.limits...)
+	}
+	return choose[uint32](g, 0, 0, 0, 1, 2, 3, 4, 30, 100)
 }
 
 // sendAcquire sends req with a new seq.
@@ -205,6 +213,23 @@ func (g *liveGen) manyHolders() {
 			Ttl:   choose(g, nil, g.duration()),
 		})
 	}
+}
+
+// largePool fills a semaphore with more holders than a wait chain lists. Most of them then wait for
+// a session that is itself queued for the semaphore.
+func (g *liveGen) largePool() {
+	g.upgrade()
+	clients := g.rng.Perm(len(g.clients))
+	g.sendAcquire(g.clients[clients[0]], &pb.AcquireRequest{Lock: lockName(1)})
+	for _, i := range slices.Backward(clients) {
+		g.sendAcquire(g.clients[i], &pb.AcquireRequest{Lock: lockName(0), Mode: pb.Mode_MODE_SHARED, Limit: 12})
+	}
+	for _, i := range clients[len(clients)-12:] {
+		if g.percent(90) {
+			g.sendAcquire(g.clients[i], &pb.AcquireRequest{Lock: lockName(1)})
+		}
+	}
+	g.send("viewer", &pb.GetWaitChainRequest{SessionId: g.clients[clients[0]].id})
 }
 
 // manyLeases makes one session hold every lock.

@@ -14,7 +14,7 @@ const (
 	maxCycles     = 4 // per acquire
 )
 
-// deadlock is the wait-for graph at the moment a victim was chosen.
+// deadlock is the wait-for graph of the stuck sessions at the moment a victim was chosen.
 type deadlock struct {
 	victim   string
 	edges    []edge
@@ -23,15 +23,21 @@ type deadlock struct {
 
 type edge struct {
 	waiter, blocker *claim
-	token           int64 // the blocker's token at the time
+	token           int64  // the blocker's token at the time
+	stuckHolders    uint32 // as in pb.WaitEdge
 }
 
-// waitFor returns the edges that count in a live engine: those from each waiter to every holder of
-// its lock (D1, N8).
-func (m *Live) waitFor() (edges []edge) {
-	for _, waiter := range m.queue {
-		for _, blocker := range onLock(m.leases, waiter.lock) {
-			edges = append(edges, edge{waiter: waiter, blocker: blocker, token: blocker.token})
+// waitFor returns the edges between the given queued requests that count in a live engine: those
+// from each waiter to every holder of its lock (D1, N8).
+func (m *Live) waitFor(waiters []*claim) (edges []edge) {
+	for _, waiter := range waiters {
+		blockers := m.holdersAmong(waiters, waiter.lock)
+		for _, blocker := range blockers {
+			e := edge{waiter: waiter, blocker: blocker, token: blocker.token}
+			if m.need(waiter) > 1 {
+				e.stuckHolders = uint32(len(blockers))
+			}
+			edges = append(edges, e)
 		}
 	}
 	return edges
@@ -57,11 +63,15 @@ func onCycle(edges []edge, id string) map[string]bool {
 	return members
 }
 
-// resolveDeadlocks aborts victims until no cycle passes through requester (D3, D4, D6, N8).
+// resolveDeadlocks aborts victims until no cycle of stuck sessions passes through requester (D3,
+// D4, D6, N8, N11).
 func (m *Live) resolveDeadlocks(requester *session) {
 	for n := 1; ; n++ {
-		edges := m.waitFor()
+		edges := m.waitFor(m.stuck())
 		members := onCycle(edges, requester.info.Id)
+		spared := len(onCycle(m.waitFor(m.queue), requester.info.Id)) - len(members)
+		m.note("N11 cycle stays", len(members) == 0 && spared > 0)
+		m.note("N11 deadlock beside a harmless cycle", len(members) > 0 && spared > 0)
 		if len(members) == 0 {
 			return
 		}
@@ -71,14 +81,21 @@ func (m *Live) resolveDeadlocks(requester *session) {
 		m.note("N8 victim is the requester", victim == requester)
 		m.note("N8 younger bystander is spared", m.hasYoungerAhead(victim))
 		m.note("N8 victim waits for a semaphore", victim.last.limit > 0)
+		m.note("N11 victim needs only some holders", m.need(victim.last) > 1)
 		m.note("N8 several victims", n == 2)
 		m.note("N8 more than 4 victims", n > maxCycles)
 
 		victim.last.deadlock = &deadlock{victim: victim.info.Id, edges: edges, hasCycle: n <= maxCycles}
+		needs := map[string]uint32{}
+		for id := range members {
+			needs[id] = m.need(m.session(id).last)
+		}
 		m.abort(victim, pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK)
 
 		for id := range members {
-			m.note("N8 abort grants another candidate", id != requester.info.Id && m.session(id).last.token != 0)
+			s := m.session(id)
+			m.note("N11 abort raises a need", s.waiting() && m.need(s.last) > needs[id])
+			m.note("N8 abort grants another candidate", id != requester.info.Id && s.last.token != 0)
 		}
 	}
 }
@@ -141,10 +158,11 @@ func (d *deadlock) contains(want *pb.WaitEdge) bool {
 		blocker := e.blocker.session.info
 		if waiter.Id == want.Waiter.GetId() && blocker.Id == want.Blocker.GetId() {
 			return proto.Equal(want, &pb.WaitEdge{
-				Waiter:  waiter,
-				Lock:    e.waiter.lock,
-				Blocker: blocker,
-				Token:   e.token,
+				Waiter:       waiter,
+				Lock:         e.waiter.lock,
+				Blocker:      blocker,
+				Token:        e.token,
+				StuckHolders: e.stuckHolders,
 			})
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 // ClusterVersion is the newest version of the rules that [Live] models. Behavior that a version
 // introduced applies only once a command has enabled that version.
-const ClusterVersion = 1
+const ClusterVersion = 2
 
 const day = 24 * time.Hour
 

@@ -18,7 +18,7 @@ const (
 )
 
 func (m *Live) getLock(req *pb.GetLockRequest) *pb.Response {
-	resp := &pb.GetLockResponse{Lock: m.describeLock(req.Lock, maxDetail)}
+	resp := &pb.GetLockResponse{Lock: m.traceLock(req.Lock, maxDetail)}
 	return &pb.Response{Result: &pb.Response_GetLock{GetLock: resp}}
 }
 
@@ -78,8 +78,11 @@ func (m *Live) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
 	// The search is breadth first: chain grows while the loop reads it.
 	chain := ownedBy(m.queue, s)
 	for i := 0; i < min(len(chain), maxLinks); i++ {
-		for _, h := range first(onLock(m.leases, chain[i].lock), maxSummary) {
-			if h.session.waiting() && !slices.Contains(chain, h.session.last) {
+		circular := m.circular(chain[i].lock)
+		m.note("N11 wait chain has a circular holder", len(circular) > 0)
+		for _, h := range m.listedHolders(chain[i].lock, maxSummary) {
+			leadsOn := h.session.waiting() && !slices.Contains(circular, h)
+			if leadsOn && !slices.Contains(chain, h.session.last) {
 				chain = append(chain, h.session.last)
 			}
 		}
@@ -88,7 +91,7 @@ func (m *Live) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
 	m.note("A1 wait chain with several links", len(chain) > 1)
 	resp := &pb.GetWaitChainResponse{Truncated: len(chain) > maxLinks}
 	for _, c := range first(chain, maxLinks) {
-		lock := m.describeLock(c.lock, maxSummary)
+		lock := m.traceLock(c.lock, maxSummary)
 		resp.Links = append(resp.Links, &pb.GetWaitChainResponse_Link{Waiter: m.describeWaiter(c), Lock: lock})
 		if lock.HolderCount > maxSummary {
 			resp.Truncated = true
@@ -130,12 +133,7 @@ func (m *Live) describeLock(name string, limit int) *pb.Lock {
 		lock.Limit = holders[0].limit
 	}
 	for _, c := range first(holders, limit) {
-		holder := &pb.Holder{
-			Session: c.session.info,
-			Lease:   m.describeLease(c),
-			HeldFor: durationpb.New(m.now - c.since),
-		}
-		lock.Holders = append(lock.Holders, holder)
+		lock.Holders = append(lock.Holders, m.describeHolder(c))
 	}
 	for _, c := range first(waiters, limit) {
 		lock.Waiters = append(lock.Waiters, m.describeWaiter(c))
@@ -180,6 +178,10 @@ func (m *Live) describeLease(c *claim) *pb.Lease {
 		Remaining: durationpb.New(c.expiry() - m.now),
 		Revoked:   c.revoked,
 	}
+}
+
+func (m *Live) describeHolder(c *claim) *pb.Holder {
+	return &pb.Holder{Session: c.session.info, Lease: m.describeLease(c), HeldFor: durationpb.New(m.now - c.since)}
 }
 
 func (m *Live) describeWaiter(c *claim) *pb.Waiter {

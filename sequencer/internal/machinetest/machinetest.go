@@ -24,8 +24,12 @@ type Fleet struct {
 	seq uint64
 }
 
-// NewFleet returns a fleet with an empty live machine.
-func NewFleet(t testing.TB) *Fleet { return &Fleet{Machine: machine.NewLive(), t: t} }
+// NewFleet returns a fleet with an empty live machine at the newest cluster version.
+func NewFleet(t testing.TB) *Fleet {
+	f := &Fleet{Machine: machine.NewLive(), t: t}
+	f.Apply(&pb.Command{Kind: &pb.Command_ClusterVersion{ClusterVersion: machine.ClusterVersion}})
+	return f
+}
 
 // Send applies a request at the current instant.
 func (f *Fleet) Send(req *pb.Request) *pb.Response {
@@ -41,6 +45,11 @@ func (f *Fleet) Acquire(session string, locks ...string) {
 	for _, lock := range locks {
 		f.Request(&pb.AcquireRequest{SessionId: session, Lock: lock})
 	}
+}
+
+// Take requests a slot of a semaphore for a session, which it opens if necessary.
+func (f *Fleet) Take(session, lock string, limit int) {
+	f.Request(&pb.AcquireRequest{SessionId: session, Lock: lock, Mode: pb.Mode_MODE_SHARED, Limit: uint32(limit)})
 }
 
 // Request sends an acquire with the next seq, and opens its session first if necessary.

@@ -59,10 +59,11 @@ func Cycle(cycle []lease.Wait) []*pb.WaitEdge {
 	var out []*pb.WaitEdge
 	for _, w := range cycle {
 		out = append(out, &pb.WaitEdge{
-			Waiter:  Session(w.Waiter),
-			Lock:    w.Lock,
-			Blocker: Session(w.Blocker),
-			Token:   int64(w.Token),
+			Waiter:       Session(w.Waiter),
+			Lock:         w.Lock,
+			Blocker:      Session(w.Blocker),
+			Token:        int64(w.Token),
+			StuckHolders: w.StuckHolders,
 		})
 	}
 	return out

@@ -1,0 +1,171 @@
+package deadlock
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+// A stuckSet is the largest set of a subgraph's waiters in which each one waits for a lock that has
+// at least its need of holders in the set (N11). Its members wait forever unless one is aborted.
+//
+// No session is stuck between operations. A request can therefore make sessions stuck only if it
+// makes the requester stuck, and each of them then has a path to the requester within the set. So a
+// member is on a cycle through the requester if and only if the requester has a path to it.
+type stuckSet struct {
+	*subgraph
+	has     []bool   // by waiter
+	needs   []uint32 // by waiter
+	holders []uint32 // by lock: the number of its holders in the set
+	// unsatisfied lists, by lock, the waiters whose need its holders in the set still meet. The
+	// highest need comes first, because that waiter is the first to get the lock.
+	unsatisfied [][]int
+	visits      *uint64
+}
+
+// findStuck returns the stuck set of the locks that the current search has reached. It starts with
+// all waiters, and removes those that can finish.
+func (g *Graph) findStuck(rule Rule) *stuckSet {
+	sub := g.copyReached()
+	s := &stuckSet{
+		subgraph:    sub,
+		has:         make([]bool, len(sub.waiters)),
+		needs:       make([]uint32, len(sub.waiters)),
+		holders:     make([]uint32, len(sub.locks)),
+		unsatisfied: make([][]int, len(sub.locks)),
+		visits:      &g.summary.Visits,
+	}
+	for w := range s.waiters {
+		s.has[w] = true
+		s.needs[w] = 1
+		if rule == Stuck {
+			s.needs[w] = s.waiters[w].node.need()
+		}
+	}
+
+	var free []int
+	for l, lock := range s.locks {
+		slices.SortFunc(lock.waiters, func(a, b int) int { return cmp.Compare(s.needs[b], s.needs[a]) })
+		s.holders[l] = uint32(len(lock.holders))
+		s.unsatisfied[l] = lock.waiters
+		free = s.appendSatisfied(free, l)
+	}
+	s.remove(free)
+	return s
+}
+
+// need returns the number of holders that keep c waiting for as long as they stay (N11). No request
+// overtakes another, so the limits of those ahead count too.
+func (c *clientNode) need() uint32 {
+	l := c.waitsFor
+	if l.holders.Len() > 0 && l.holders.At(0).mode != lease.Shared {
+		return 1
+	}
+	return l.queue.lowestLimit(c)
+}
+
+// contains reports whether c is stuck. The current search must have reached a lock that c holds.
+func (s *stuckSet) contains(c *clientNode) bool { return c.waitsFor != nil && s.has[c.subIndex] }
+
+// appendSatisfied appends the waiters of lock l whose need exceeds its holders in the set. It
+// returns each waiter only once.
+func (s *stuckSet) appendSatisfied(free []int, l int) []int {
+	waiters := s.unsatisfied[l]
+	for len(waiters) > 0 && s.needs[waiters[0]] > s.holders[l] {
+		free = append(free, waiters[0])
+		waiters = waiters[1:]
+	}
+	s.unsatisfied[l] = waiters
+	return free
+}
+
+// remove removes the given waiters from the set, and all others that can finish once they have. It
+// returns the waiters that it has removed, beginning with the given ones.
+func (s *stuckSet) remove(pending []int) (removed []int) {
+	for ; len(pending) > 0; pending = pending[1:] {
+		w := pending[0]
+		if !s.has[w] {
+			continue
+		}
+		s.has[w] = false
+		removed = append(removed, w)
+		for _, l := range s.waiters[w].holds {
+			*s.visits++
+			s.holders[l]--
+			pending = s.appendSatisfied(pending, l)
+		}
+	}
+	return removed
+}
+
+// victims returns the sessions to abort after r has joined a queue, youngest first. It assumes that
+// no abort raises a need.
+//
+// Rules D3 to D6 abort the youngest member that r has a path to, and then search again, which is
+// quadratic if there are many victims. Two passes give the same result:
+//
+//  1. Remove the youngest member, with all that can finish as a result, and repeat that until r is
+//     gone. Each such step is a round. It does no harm to remove a member that r has no path to,
+//     because no member that r has a path to depends on it.
+//  2. Put the rounds back, last first, and extend the paths from r after each. The youngest member
+//     of a round is a victim if r has a path to it by then.
+//
+// Each pass examines a holder at most once (S).
+func (s *stuckSet) victims(r *clientNode) []*lease.ClientInfo {
+	var members []int
+	for w := range s.waiters {
+		if s.has[w] {
+			members = append(members, w)
+		}
+	}
+	slices.SortFunc(members, func(a, b int) int {
+		return cmp.Compare(s.waiters[b].node.age, s.waiters[a].node.age)
+	})
+
+	var rounds [][]int
+	for _, w := range members {
+		if s.has[w] && s.contains(r) {
+			rounds = append(rounds, s.remove([]int{w}))
+		}
+	}
+
+	var victims []*lease.ClientInfo
+	hasPath := make([]bool, len(s.waiters)) // a path through the set ends at this waiter
+	hasPath[r.subIndex] = true
+	followed := make([]bool, len(s.locks))
+	for _, round := range slices.Backward(rounds) {
+		for _, w := range round {
+			s.has[w] = true
+		}
+		s.extendPaths(round, hasPath, followed)
+		if youngest := round[0]; hasPath[youngest] {
+			victims = append(victims, s.waiters[youngest].node.client)
+		}
+	}
+	slices.Reverse(victims)
+	return victims
+}
+
+// extendPaths continues the paths that end at the given waiters, through the members of the set.
+func (s *stuckSet) extendPaths(from []int, hasPath, followed []bool) {
+	for pending := slices.Clone(from); len(pending) > 0; pending = pending[1:] {
+		w := pending[0]
+		l := s.waiters[w].awaits
+		if !s.has[w] || !hasPath[w] || followed[l] {
+			continue
+		}
+		followed[l] = true
+		for _, holder := range s.locks[l].holders {
+			*s.visits++
+			hasPath[holder] = true
+			pending = append(pending, holder)
+		}
+	}
+}
+
+// hasDeadlock reports whether any client in the graph is stuck.
+func (g *Graph) hasDeadlock(rule Rule) bool {
+	g.searchFrom(nil, g.locks...)
+	return slices.Contains(g.findStuck(rule).has, true)
+}
